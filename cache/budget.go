@@ -106,6 +106,7 @@ func (s *store) evict() bool {
 		return false
 	}
 	s.voidCompleteness()
+	s.noteEvicted(table.slots[at].Load())
 	s.removeAt(table, at)
 	s.shrink()
 	s.tenant.evictions++

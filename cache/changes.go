@@ -3,6 +3,7 @@ package cache
 import (
 	"container/list"
 	"math/rand/v2"
+	"strings"
 	"time"
 	"unsafe"
 )
@@ -20,6 +21,7 @@ type history struct {
 	begin      instant // it has all changes from then on
 	elements   map[noted]*list.Element
 	order      list.List     // of *change, by their numbers
+	bytes      int64         // charged to the tenant
 	last       uint64        // number of the last change
 	forgotten  uint64        // number of the last change that is no longer in it
 	keepUntil  instant       // it is deleted later
@@ -41,6 +43,8 @@ type change struct {
 const (
 	// maxHistory limits the changes in a history. Beyond it, the oldest is forgotten.
 	maxHistory = 4096
+	// historyShare divides the budget of a tenant. Its history may use one part.
+	historyShare = 4
 	// historyTime is how long a history is kept after the last call of Changes.
 	historyTime = time.Minute
 	// changeSize is about the size of a change in a history without the text of its key.
@@ -70,6 +74,8 @@ type KeyChange struct {
 	After Position
 	// Confirmed is set if the origin has only confirmed a provisional value.
 	Confirmed bool
+	// Evicted is set if the item has not changed, but has left the memory; see [Evictions].
+	Evicted bool
 	// Age is the time since the change.
 	Age time.Duration
 }
@@ -173,7 +179,7 @@ func (t *Tenant) keepHistory(until instant) *history {
 	}
 	h := t.history
 	if g := t.generation(); h.id == 0 || h.generation != g {
-		t.charge(-h.charge())
+		t.charge(-h.bytes)
 		*h = history{
 			id: rand.Uint64() | 1, generation: g, begin: t.cache.clock.now(),
 			elements: make(map[noted]*list.Element), keepUntil: h.keepUntil, changed: h.changed,
@@ -195,6 +201,7 @@ func (t *Tenant) noteChange(k *Kind, key string, onlyConfirmed bool) {
 		t.endHistory()
 		return
 	}
+	key = strings.Clone(key) // it may share its memory with a value
 	h, id := t.keepHistory(0), noted{itemKey{k, key}, onlyConfirmed}
 	t.forget(h.elements[id])
 	if !onlyConfirmed {
@@ -202,8 +209,10 @@ func (t *Tenant) noteChange(k *Kind, key string, onlyConfirmed bool) {
 	}
 	h.last++
 	h.elements[id] = h.order.PushBack(&change{id, h.last, now})
-	t.charge(changeSize + int64(len(key)))
-	if oldest := h.order.Front(); h.order.Len() > maxHistory {
+	t.chargeHistory(changeSize + int64(len(key)))
+	room := t.cfg.TenantBytes(t.name) / historyShare
+	for h.order.Len() > maxHistory || h.bytes > room {
+		oldest := h.order.Front()
 		c := oldest.Value.(*change)
 		h.forgotten, h.begin = c.number, c.at.add(1)
 		t.forget(oldest)
@@ -218,24 +227,21 @@ func (t *Tenant) forget(e *list.Element) {
 	}
 	c := t.history.order.Remove(e).(*change)
 	delete(t.history.elements, c.noted)
-	t.charge(-changeSize - int64(len(c.key)))
+	t.chargeHistory(-changeSize - int64(len(c.key)))
 }
 
 // endHistory frees the history. Callers hold mu.
 func (t *Tenant) endHistory() {
 	if h := t.history; h != nil {
-		t.charge(-h.charge())
+		t.charge(-h.bytes)
 		t.history = nil
 		h.wake()
 	}
 }
 
-// charge returns the bytes that the tenant is charged for the history.
-func (h *history) charge() (n int64) {
-	for c := range h.elements {
-		n += changeSize + int64(len(c.key))
-	}
-	return n
+func (t *Tenant) chargeHistory(n int64) {
+	t.history.bytes += n
+	t.charge(n)
 }
 
 // renewHistory begins a new history after a doubt, unless nobody watches. Callers hold mu.
@@ -262,5 +268,60 @@ func (s *store) noteReplaced(old, e *entry) {
 		(e.flags^old.flags)&negative == 0 && e.sameValue(old.value())
 	if confirms || !e.sameAs(old) {
 		s.tenant.noteChange(s.kind, e.key(), confirms)
+	}
+}
+
+// Evictions collects the entries that a tenant evicts. They are not in the history, where a scan
+// would push out the changes.
+type Evictions struct {
+	// More has a value if Take has more to return.
+	More chan struct{}
+
+	tenant *Tenant
+	keys   []KeyChange // the tenant's mutex guards it and next
+	next   *Evictions  // of the same tenant
+}
+
+// maxEvictions limits the evictions that wait for a reader. It misses the others. That breaks no
+// promise, because the history also has the changes of evicted entries.
+const maxEvictions = 1024
+
+// WatchEvictions collects evictions until [Evictions.Close].
+func (t *Tenant) WatchEvictions() *Evictions {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.evicted = &Evictions{More: make(chan struct{}, 1), tenant: t, next: t.evicted}
+	return t.evicted
+}
+
+// Take returns the evictions since the last call. They have no position.
+func (v *Evictions) Take() (keys []KeyChange) {
+	v.tenant.mu.Lock()
+	defer v.tenant.mu.Unlock()
+	keys, v.keys = v.keys, nil
+	return keys
+}
+
+// Close stops collecting. Call it once.
+func (v *Evictions) Close() {
+	v.tenant.mu.Lock()
+	defer v.tenant.mu.Unlock()
+	link := &v.tenant.evicted
+	for *link != v {
+		link = &(*link).next
+	}
+	*link = v.next
+}
+
+// noteEvicted records an eviction if anybody watches them. Callers hold the tenant's mutex.
+func (s *store) noteEvicted(e *entry) {
+	for v := s.tenant.evicted; v != nil; v = v.next {
+		if len(v.keys) < maxEvictions {
+			v.keys = append(v.keys, KeyChange{Kind: s.kind, Key: strings.Clone(e.key()), Evicted: true})
+		}
+		select {
+		case v.More <- struct{}{}:
+		default:
+		}
 	}
 }

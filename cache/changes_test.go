@@ -67,3 +67,19 @@ func (f *fixture) noteChanges(n int, onlyConfirmed bool) {
 		f.tenant.noteChange(f.user, fmt.Sprint(i), onlyConfirmed)
 	}
 }
+
+// The history leaves most of a small budget to the entries.
+func TestHistoryFitsIntoBudget(t *testing.T) {
+	const budget = 64 << 10
+	small := func(c *Config) { c.TenantBytes = func(string) int64 { return budget } }
+	inBubble(t, small, func(f *fixture) {
+		_, start, _, _ := f.tenant.Changes(Position{}, 1)
+		f.noteChanges(maxHistory, false)
+		if n := f.tenant.Bytes(); n > budget/3 {
+			t.Errorf("the tenant has %d bytes", n)
+		}
+		if _, _, loss, _ := f.tenant.Changes(start, 1); loss != LossOverflow {
+			t.Errorf("loss %d", loss)
+		}
+	})
+}

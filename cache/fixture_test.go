@@ -198,7 +198,7 @@ func (t *Tenant) recount() int64 {
 	defer t.mu.Unlock()
 	n := tenantSize(t.name)
 	if t.history != nil {
-		n += t.history.charge()
+		n += t.history.bytes
 	}
 	if more := t.moreStores.Load(); more != nil {
 		n += int64(len(*more)) * slotSize

@@ -28,7 +28,8 @@ type Tenant struct {
 	retiredReads uint64
 	index        int // in tenantSet.tenants; guarded by tenantSet.mu
 	closed       bool
-	history      *history // nil: nobody watches
+	history      *history   // nil: nobody watches
+	evicted      *Evictions // a list with one element for each reader
 }
 
 // maxInlineStores is the number of kinds for which the stores are part of the tenant. This saves a

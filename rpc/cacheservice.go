@@ -11,7 +11,6 @@ import (
 	"connectrpc.com/connect"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
@@ -23,10 +22,9 @@ const (
 	// with resource_exhausted.
 	maxBatchBytes = 32 << 20
 	batchLimit    = "32 MiB of values in a batch"
-	// maxCopiedBytes bounds the copies of values that a batch requests more than once. A small request
-	// could otherwise get a very large response from a single entry.
+	// maxCopiedBytes bounds the copies of values that a batch requests more than once. Beyond it, a
+	// batchWriter sends the response.
 	maxCopiedBytes = 1 << 20
-	copyLimit      = "1 MiB for items that a batch repeats"
 )
 
 // cacheService serves entries as they are.
@@ -74,9 +72,12 @@ func (s *cacheService) BatchGet(ctx context.Context,
 	if err := b.unread.Load(); err != nil {
 		return nil, *err
 	}
-	res := b.response()
+	res, bytes := b.response()
 	if err := dispatch.ReserveSmall(ctx, req.GetTenant(), res.GetResults()); err != nil {
 		return nil, err
+	}
+	if bytes > maxCopiedBytes && b.repeatedBytes() > maxCopiedBytes {
+		return sendInParts(ctx, res), nil
 	}
 	return res, nil
 }
@@ -86,8 +87,11 @@ func (s *cacheService) Watch(ctx context.Context, req *tenantryv1.WatchRequest,
 	if err := request.ValidateTenant("tenant", req.GetTenant()); err != nil {
 		return err
 	}
-	if err := request.AuthorizeTenant(ctx, req.GetTenant(), auth.ScopeRead); err != nil {
+	if err := s.dispatcher.Admit(ctx, req.GetTenant(), 1); err != nil {
 		return err
+	}
+	if req.GetEvictions() && !request.IsForwarded(ctx) { // each such watch has a queue of its own
+		return request.InvalidField("evictions", "is only for other nodes")
 	}
 	check := s.newStreamCheck(ctx, stream.Conn().RequestHeader(), req.GetTenant())
 	err := s.dispatcher.Watch(ctx, req, func(m *tenantryv1.WatchResponse) error {
@@ -170,9 +174,9 @@ func (b *batch) readItem(ctx context.Context, k request.Key,
 	return res, err
 }
 
-func (b *batch) response() *tenantryv1.BatchGetResponse {
+// response returns the response, and the size of all values that were read.
+func (b *batch) response() (_ *tenantryv1.BatchGetResponse, bytes int) {
 	results := make([]*tenantryv1.BatchGetResult, len(b.items))
-	bytes := 0
 	for i := range b.items {
 		results[i] = &b.items[i]
 		if bytes += len(results[i].Value); bytes > maxBatchBytes && results[i].Error == nil {
@@ -180,28 +184,22 @@ func (b *batch) response() *tenantryv1.BatchGetResponse {
 			b.fail(i, request.LimitExceeded(batchLimit))
 		}
 	}
-	if bytes > maxCopiedBytes {
-		b.limitCopies()
-	}
 	node, epoch := b.dispatcher.AnsweredBy(b.remote.Load())
-	return &tenantryv1.BatchGetResponse{Results: results, Node: node, Epoch: epoch}
+	return &tenantryv1.BatchGetResponse{Results: results, Node: node, Epoch: epoch}, bytes
 }
 
-// limitCopies fails the items that repeat others, once their values exceed maxCopiedBytes.
-func (b *batch) limitCopies() {
+// repeatedBytes returns the size of the values of all items that repeat others.
+func (b *batch) repeatedBytes() (bytes int) {
 	type name struct{ kind, key string }
-	seen, bytes := make(map[name]bool, len(b.items)), 0
+	seen := make(map[name]bool, len(b.items))
 	for i, item := range b.request.GetItems() {
 		k := name{item.GetKind(), item.GetKey()}
-		if !seen[k] {
-			seen[k] = true
-			continue
+		if seen[k] {
+			bytes += len(b.items[i].Value)
 		}
-		if bytes += len(b.items[i].Value); bytes > maxCopiedBytes && b.items[i].Error == nil {
-			b.items[i].Freshness = nil
-			b.fail(i, request.LimitExceeded(copyLimit))
-		}
+		seen[k] = true
 	}
+	return bytes
 }
 
 // results collects the results of a call that reads several entries, in two allocations.

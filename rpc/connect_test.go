@@ -284,26 +284,6 @@ func TestBatchGetSizeIsLimited(t *testing.T) {
 	}
 }
 
-// An item that a batch repeats is copied up to 1 MiB.
-func TestBatchGetCopiesAreLimited(t *testing.T) {
-	h := serve(t, nil)
-	h.node.Set("t", "user", "u", fresh(`"`+strings.Repeat("x", 300<<10)+`"`))
-	c := tenantryv1connect.NewCacheServiceClient(h1(t), h.url)
-	req := &tenantryv1.BatchGetRequest{Tenant: "t"}
-	for range 6 {
-		req.Items = append(req.Items, &tenantryv1.BatchGetItem{Kind: "user", Key: "u"})
-	}
-	res, err := c.BatchGet(t.Context(), req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, r := range res.GetResults() {
-		if refused := r.GetError().GetCode() == "resource_exhausted"; refused != (i >= 4) {
-			t.Errorf("item %d: %v", i, r.GetError())
-		}
-	}
-}
-
 func TestEntitlements(t *testing.T) {
 	h := serve(t, nil)
 	h.node.Set("t", "credit-config", "op", fresh(`{"cost":3.10}`))

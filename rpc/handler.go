@@ -168,7 +168,8 @@ func NewHandler(cfg Config) *Handler {
 
 	options := connect.WithHandlerOptions(m.HandlerOptions(), compression(),
 		connect.WithCodec(codec.Proto{}))
-	h.mount(tenantryv1connect.NewCacheServiceHandler(cache, options))
+	path, cacheHandler := tenantryv1connect.NewCacheServiceHandler(cache, options)
+	h.mount(path, withBatchWriter(cacheHandler))
 	h.mount(tenantryv1connect.NewEntitlementServiceHandler(entitlements, options))
 	h.mount(tenantryv1connect.NewClusterServiceHandler(cluster, options))
 	path, peerHandler := tenantryv1connect.NewPeerServiceHandler(peer, options)
@@ -196,7 +197,7 @@ const jsonWeight = 4
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if h.responses != nil {
 		weight := int64(1)
-		if strings.HasSuffix(r.Header.Get("Content-Type"), "json") {
+		if isJSON(r) {
 			weight = jsonWeight
 		}
 		call := h.responses.Track(r.Context(), weight)
@@ -210,6 +211,13 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	h.rest.ServeHTTP(w, r)
+}
+
+// isJSON reports whether a call has its messages in JSON. A GET says so in its query.
+func isJSON(r *http.Request) bool {
+	return strings.Contains(strings.ToLower(r.Header.Get("Content-Type")), "json") ||
+		r.URL.RawQuery != "" && strings.HasPrefix(r.URL.Path, "/tenantry.") &&
+			r.URL.Query().Get("encoding") != "proto"
 }
 
 func (h *handler) mount(path string, service http.Handler) {

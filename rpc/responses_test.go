@@ -1,8 +1,13 @@
 package rpc_test
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"net"
+	"net/http"
+	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -87,5 +92,65 @@ func waitUntil(t *testing.T, what string, condition func() bool) {
 		case <-timeout:
 			t.Fatal("timed out waiting until " + what)
 		}
+	}
+}
+
+// repeatedBatch requests the same item n times.
+func repeatedBatch(n int) *tenantryv1.BatchGetRequest {
+	return &tenantryv1.BatchGetRequest{
+		Tenant: "t", Items: slices.Repeat([]*tenantryv1.BatchGetItem{{Kind: "user", Key: "u"}}, n),
+	}
+}
+
+func TestBatchRepeatsLargeValue(t *testing.T) {
+	h := serve(t, nil)
+	value := `"` + strings.Repeat("x", 300<<10) + `"`
+	h.node.Set("t", "user", "u", fresh(value))
+	req := repeatedBatch(6)
+	req.Items[2] = &tenantryv1.BatchGetItem{Kind: "user", Key: "none"}
+	for name, options := range map[string][]connect.ClientOption{
+		"Connect": nil, "JSON": {connect.WithProtoJSON()},
+		"GET":  {connect.WithHTTPGet(), connect.WithProtoJSON()},
+		"gRPC": {connect.WithGRPC()}, "gRPC-Web": {connect.WithGRPCWeb()},
+		"gRPC with JSON": {connect.WithGRPC(), connect.WithProtoJSON()},
+	} {
+		c := tenantryv1connect.NewCacheServiceClient(h2c(t), h.url, options...)
+		res, err := c.BatchGet(t.Context(), req)
+		if err != nil || len(res.GetResults()) != 6 || res.GetNode() != "n1" || res.GetEpoch() != 42 {
+			t.Fatalf("%s: %.200v, %v", name, res, err)
+		}
+		for i, r := range res.GetResults() {
+			if (string(r.GetValue()) == value) != (i != 2) || r.GetFreshness() == nil {
+				t.Errorf("%s: item %d: %.200v", name, i, r)
+			}
+		}
+	}
+}
+
+// A response of 30 MB that repeats one value takes little memory while its client does not read.
+func TestRepeatedValueIsNotCopied(t *testing.T) {
+	h := serve(t, nil)
+	h.node.Set("t", "user", "u", fresh(`"`+strings.Repeat("x", 30_000)+`"`))
+	body, err := json.Marshal(repeatedBatch(1000))
+	if err != nil {
+		t.Fatal(err)
+	}
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC() // empties the pools
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	before := heap()
+	c := &http.Client{Transport: &http.Transport{DisableCompression: true, DisableKeepAlives: true}}
+	res, err := c.Post(h.url+tenantryv1connect.CacheServiceBatchGetProcedure, "application/json",
+		bytes.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	if grown := heap() - before; res.StatusCode != http.StatusOK || grown > 5<<20 {
+		t.Errorf("status %d, and the heap has grown by %d bytes", res.StatusCode, grown)
 	}
 }

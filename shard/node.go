@@ -42,6 +42,9 @@ type Config struct {
 	ResyncPerSecond int
 	// TenantWatches limits the watches of a tenant on this node. Default 10,000.
 	TenantWatches int
+	// ActivationRefused and WatchRefused are called when a limit refuses the activation or a watch of
+	// a tenant. They must return soon. Default: nothing.
+	ActivationRefused, WatchRefused func(tenant string)
 	// Exists asks the origin whether a tenant exists. A node asks once if a new tenant has no item.
 	// Default: a tenant is deactivated if it still has no item after 30 s.
 	Exists func(ctx context.Context, tenant string) (bool, error)
@@ -65,6 +68,12 @@ func (c *Config) setDefaults() {
 	if c.TenantBytes == nil {
 		c.TenantBytes = func(string) int64 { return 16 << 20 }
 	}
+	if c.ActivationRefused == nil {
+		c.ActivationRefused = func(string) {}
+	}
+	if c.WatchRefused == nil {
+		c.WatchRefused = func(string) {}
+	}
 	if c.Faults == nil {
 		c.Faults = faults.New()
 	}
@@ -80,15 +89,16 @@ type Node struct {
 	*tenantSet
 	*handoff
 
-	loader      *loader
-	kinds       atomic.Pointer[kindSet]
-	cache       *cache.Cache
-	tenantBytes func(string) int64
-	faults      *faults.Log
-	log         *slog.Logger
-	metrics     *metrics
-	doubts      doubts
-	room        room
+	loader       *loader
+	kinds        atomic.Pointer[kindSet]
+	cache        *cache.Cache
+	tenantBytes  func(string) int64
+	watchRefused func(tenant string)
+	faults       *faults.Log
+	log          *slog.Logger
+	metrics      *metrics
+	doubts       doubts
+	room         room
 }
 
 // New returns a node without tenants. Call [Node.SetBus] before its first use.
@@ -99,7 +109,7 @@ func New(cfg Config) *Node {
 	tenants := newTenantSet(&cfg, p, m)
 	n := &Node{
 		placement: p, tenantSet: tenants, cache: cfg.Cache, tenantBytes: cfg.TenantBytes,
-		faults: cfg.Faults, log: cfg.Logger, metrics: m,
+		faults: cfg.Faults, log: cfg.Logger, metrics: m, watchRefused: cfg.WatchRefused,
 		doubts: doubts{lines: rate.Sometimes{Interval: doubtLogInterval}},
 		room:   room{lines: rate.Sometimes{Interval: coldLogInterval}},
 	}

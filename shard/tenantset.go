@@ -33,13 +33,14 @@ type tenantSet struct {
 	activations *rate.Limiter // of activations by reads
 	idleTimeout time.Duration
 	metrics     *metrics
+	refused     func(tenant string)
 }
 
 func newTenantSet(cfg *Config, p *placement, m *metrics) *tenantSet {
 	s := &tenantSet{
 		byName: xsync.NewMap[string, *tenant](), placement: p, cache: cfg.Cache,
 		preload: make(map[string]bool), activations: newLimiter(cfg.ActivationsPerSecond),
-		idleTimeout: cfg.IdleTimeout, metrics: m,
+		idleTimeout: cfg.IdleTimeout, metrics: m, refused: cfg.ActivationRefused,
 	}
 	s.maxActive.Store(int64(cfg.ActiveTenants))
 	s.maxWatches.Store(int64(cfg.TenantWatches))
@@ -89,9 +90,13 @@ func (s *tenantSet) activate(name string) *tenant {
 // returns an active tenant as it is. It returns nil if another node owns the tenant, the
 // origin does not know it, or a limit is reached, such as allow.
 func (s *tenantSet) activateIf(name string, idle time.Duration, allow func() bool) *tenant {
+	refused := false
 	t, _ := s.byName.Compute(name, func(old *tenant, active bool) (*tenant, xsync.ComputeOp) {
-		if active || !s.admit(name, allow) {
+		if active || !s.mayHold(name) {
 			return old, xsync.CancelOp
+		}
+		if refused = !s.admit(name, allow); refused {
+			return nil, xsync.CancelOp
 		}
 		conn := s.conns[s.bus.Conn(name)]
 		t := &tenant{
@@ -102,20 +107,25 @@ func (s *tenantSet) activateIf(name string, idle time.Duration, allow func() boo
 		s.bus.Follow(name)
 		return t, xsync.UpdateOp
 	})
+	if refused {
+		s.metrics.refused.Inc()
+		s.refused(name)
+	}
 	return t
 }
 
-// admit checks whether a tenant may become active, and counts it if so. After
-// [Node.Drain] it admits none, so that Run can deactivate all.
-func (s *tenantSet) admit(name string, allow func() bool) bool {
+// mayHold reports whether a tenant belongs on this node. After [Node.Drain] none does, so that Run
+// can deactivate all.
+func (s *tenantSet) mayHold(name string) bool {
 	p := s.placement
-	if p.Leaving() || !p.ringKnown() || !p.view.Load().shouldHold(name) || s.unknown.has(name) {
-		return false
-	}
+	return !p.Leaving() && p.ringKnown() && p.view.Load().shouldHold(name) && !s.unknown.has(name)
+}
+
+// admit checks whether the limits have room for a tenant, and counts it if so.
+func (s *tenantSet) admit(name string, allow func() bool) bool {
 	count := s.active.Add(1)
 	if !s.preload[name] && (count > s.maxActive.Load() || s.paused.Load() || !allow()) {
 		s.active.Add(-1)
-		s.metrics.refused.Inc()
 		return false
 	}
 	return true

@@ -63,16 +63,25 @@ type Update struct {
 	Age    time.Duration
 }
 
-// Watch sends the changes of a tenant in the given kinds, or in all. It continues after a position
-// if this node understands it. The first update is a proof or a reset. After that there is one at
-// least each second. An error of send ends the watch.
+// WatchOptions select what a watch sends.
+type WatchOptions struct {
+	// Kinds are the names of the kinds. Default: all.
+	Kinds []string
+	// From is the position to continue after, if this node understands it. Default: now.
+	From *WatchPosition
+	// Evictions adds a change for each evicted entry.
+	Evictions bool
+}
+
+// Watch sends the changes of a tenant. The first update is a proof or a reset. After that there is
+// one at least each second. An error of send ends the watch.
 //
 // Other errors: [*UnknownKindError], [ErrNotCached], [ErrWatchLimit], [ErrUnknownTenant],
 // [ErrTenantLimit], the error of ctx, and [ErrNotHeld] if the tenant is not active here, or no
 // longer. Ask another owner then.
-func (n *Node) Watch(ctx context.Context, tenant string, kinds []string, from *WatchPosition,
+func (n *Node) Watch(ctx context.Context, tenant string, o WatchOptions,
 	send func(*Update) error) error {
-	w, err := n.newWatcher(tenant, kinds, from)
+	w, err := n.newWatcher(tenant, o)
 	if err != nil {
 		return err
 	}
@@ -92,6 +101,7 @@ func (n *Node) Watch(ctx context.Context, tenant string, kinds []string, from *W
 		select {
 		case <-w.more:
 		case <-w.doubted:
+		case <-w.evicted:
 		case <-timer.C:
 		case <-ctx.Done():
 			return ctx.Err()
@@ -102,25 +112,26 @@ func (n *Node) Watch(ctx context.Context, tenant string, kinds []string, from *W
 
 // watcher follows the changes of a tenant on this node.
 type watcher struct {
-	node     *Node
-	tenant   *tenant
-	kinds    []string // none: all
-	from     *WatchPosition
-	begun    bool
-	at       WatchPosition
-	pending  []cache.KeyChange
-	started  time.Duration
-	provenAt time.Duration // of the last proof or sign of life
+	node      *Node
+	tenant    *tenant
+	kinds     []string // none: all
+	from      *WatchPosition
+	begun     bool
+	at        WatchPosition
+	pending   []cache.KeyChange
+	evictions *cache.Evictions // nil: not wanted
+	started   time.Duration
+	provenAt  time.Duration // of the last proof or sign of life
 
 	// What to wait for; see next.
-	more, doubted <-chan struct{}
-	delay         time.Duration
+	more, doubted, evicted <-chan struct{}
+	delay                  time.Duration
 }
 
 // newWatcher returns a watcher. The caller closes it.
-func (n *Node) newWatcher(tenant string, kinds []string, from *WatchPosition) (*watcher, error) {
-	w := &watcher{node: n, from: from, started: n.Now()}
-	for _, name := range kinds {
+func (n *Node) newWatcher(tenant string, o WatchOptions) (*watcher, error) {
+	w := &watcher{node: n, from: o.From, started: n.Now()}
+	for _, name := range o.Kinds {
 		k, err := n.kinds.Load().find(name)
 		if err != nil {
 			return nil, err
@@ -143,16 +154,26 @@ func (n *Node) newWatcher(tenant string, kinds []string, from *WatchPosition) (*
 	watches := w.tenant.watches.Add(1)
 	if int64(watches) > n.maxWatches.Load() {
 		w.tenant.watches.Add(-1)
+		n.watchRefused(tenant)
 		return nil, ErrWatchLimit
 	}
 	if watches == 1 { // the other owners keep the changes, too
 		w.tenant.setAnnounced(0)
 		n.announce(w.tenant)
 	}
+	if o.Evictions {
+		w.evictions = w.tenant.cache.WatchEvictions()
+		w.evicted = w.evictions.More
+	}
 	return w, nil
 }
 
-func (w *watcher) close() { w.tenant.watches.Add(-1) }
+func (w *watcher) close() {
+	w.tenant.watches.Add(-1)
+	if w.evictions != nil {
+		w.evictions.Close()
+	}
+}
 
 // next returns the next update, or nil if there is none yet. Then the caller waits for the channels
 // or the delay in w.
@@ -189,9 +210,23 @@ func (w *watcher) next() (*Update, error) {
 		if w.delay <= 0 {
 			return w.proof(age, proven), nil
 		}
-		w.more, w.doubted = more, doubted
-		return nil, nil
+		if !w.takeEvictions() {
+			w.more, w.doubted = more, doubted
+			return nil, nil
+		}
 	}
+}
+
+// takeEvictions makes the latest evictions pending, and reports whether there are any.
+func (w *watcher) takeEvictions() bool {
+	if w.evictions == nil {
+		return false
+	}
+	w.pending = w.evictions.Take()
+	for i := range w.pending {
+		w.pending[i].After = w.at.Position
+	}
+	return len(w.pending) > 0
 }
 
 // nextChange returns the next pending change of the wanted kinds.

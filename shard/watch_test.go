@@ -13,7 +13,7 @@ import (
 // watch starts a watch, and ends it with the test.
 func (f *fixture) watch(tenant string, from *WatchPosition, kinds ...string) *watcher {
 	f.Helper()
-	w, err := f.node.newWatcher(tenant, kinds, from)
+	w, err := f.node.newWatcher(tenant, WatchOptions{Kinds: kinds, From: from})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -180,7 +180,7 @@ func TestWatchWithoutBus(t *testing.T) {
 		var got []string
 		ctx, cancel := context.WithTimeout(f.Context(), 3*time.Second)
 		defer cancel()
-		err := f.node.Watch(ctx, "t", nil, nil, func(u *Update) error {
+		err := f.node.Watch(ctx, "t", WatchOptions{}, func(u *Update) error {
 			got = append(got, fmt.Sprint(u.Reset, u.Proven))
 			return nil
 		})
@@ -196,12 +196,12 @@ func TestWatchWithoutBus(t *testing.T) {
 func TestWatchErrors(t *testing.T) {
 	testNode(t, Config{TenantWatches: 1}, func(f *fixture) {
 		w := f.watch("t", nil)
-		if _, err := f.node.newWatcher("t", nil, nil); !errors.Is(err, ErrWatchLimit) {
+		if _, err := f.node.newWatcher("t", WatchOptions{}); !errors.Is(err, ErrWatchLimit) {
 			f.Errorf("got %v, want the limit", err)
 		}
 		w.close()
 		f.watch("t", nil).close()
-		if _, err := f.node.newWatcher("t", []string{"none"}, nil); err == nil {
+		if _, err := f.node.newWatcher("t", WatchOptions{Kinds: []string{"none"}}); err == nil {
 			f.Error("no error for an unknown kind")
 		}
 	})

@@ -253,6 +253,8 @@ type Config struct {
 	// CutOff is called when a passthrough ends because its receiver is slow and others need its slot.
 	// Default: nothing.
 	CutOff func(tenant string)
+	// TenantRefused is called for each read that fails because of TenantConcurrency. Default: nothing.
+	TenantRefused func(tenant string)
 	// Faults gets the failed reads. Default: a new log.
 	Faults *faults.Log
 }
@@ -275,6 +277,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.CutOff == nil {
 		c.CutOff = func(string) {}
+	}
+	if c.TenantRefused == nil {
+		c.TenantRefused = func(string) {}
 	}
 	if c.Faults == nil {
 		c.Faults = faults.New()

@@ -138,6 +138,9 @@ func (r *Reader) reportNotSent(kind string, rt route, err error) {
 	if fault.Reason != reasonThrottled && fault.Reason != reasonTenantReads {
 		return
 	}
+	if fault.Reason == reasonTenantReads {
+		r.cfg.TenantRefused(rt.tenant)
+	}
 	f, log := r.faults.Failed(faults.Fault{
 		Tenant: rt.tenant, Kind: kind, Reason: fault.Reason, Text: fault.Err.Error(),
 	})

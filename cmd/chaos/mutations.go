@@ -157,7 +157,7 @@ func mutations() []mutation { //nolint:funlen // a table
 		{
 			"overtaking", "Near caches: an invalidation follows the replies that may be older",
 			[]edit{{"rpc/resp/output.go", "if o.phase != idle {",
-				"if _, err := o.to.Write(message); err == nil { return 0 }; if o.phase != idle {"}},
+				"if _, err := o.to.Write(message); err == nil { return }; if o.phase != idle {"}},
 			[]string{"origin-late"}, func(s *engine.Settings) {
 				nearCaches(s)
 				s.Hold = time.Minute

@@ -83,7 +83,9 @@ func (c *conn) hello(args [][]byte) error {
 			"protocol version at the same time")
 		return nil
 	}
-	c.resp3, c.name = resp3, name
+	if c.resp3, c.name = resp3, name; !resp3 { // RESP2 has no pushes
+		c.stopTracking()
+	}
 	c.mapping(7)
 	c.pair("server", "redis")
 	c.pair("version", version)

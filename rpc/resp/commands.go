@@ -190,7 +190,7 @@ func (c *conn) execute(args [][]byte) (err error) {
 			c.tracking.caching = 0
 		}
 	}
-	if err == nil && (len(c.buffer) >= flushBytes || len(c.reads.reserved) > 0 && !c.executing) {
+	if err == nil && len(c.buffer) >= flushBytes {
 		err = c.flush()
 	}
 	return err
@@ -236,18 +236,19 @@ func (s *Server) unknown(args [][]byte) string {
 	return b.String()
 }
 
-// Bounds of the commands between MULTI and EXEC.
+// Bounds of the commands between MULTI and EXEC. For an MGET of 1,000 keys, a near cache may send
+// 1,001.
 const (
-	maxQueued      = 1000
-	maxQueuedBytes = 64 << 10
+	maxQueued      = 2000
+	maxQueuedBytes = 1 << 20
 	argumentBytes  = 24 // of memory, besides its text
 )
 
 // transaction is the commands after MULTI.
 type transaction struct {
 	queue   [][][]byte // nil: there was no MULTI
-	size    int
-	spoiled bool // a command was refused
+	size    int        // counts toward maxLargeBytes
+	spoiled bool       // a command was refused
 	// executing is set while EXEC runs them.
 	executing bool
 	// replyAt is where the reply of EXEC begins in the buffer, or -1 if its beginning has been sent.
@@ -270,11 +271,18 @@ func (c *conn) enqueue(args [][]byte) {
 	for _, arg := range args {
 		size += len(arg)
 	}
-	if c.size += size + len(args)*argumentBytes; len(c.queue) == maxQueued || c.size > maxQueuedBytes {
+	memory := size + len(args)*argumentBytes
+	if len(c.queue) == maxQueued || c.size+memory > maxQueuedBytes {
 		c.refuse(fmt.Sprintf("ERR limit exceeded: %d commands or %d bytes after MULTI", maxQueued,
 			maxQueuedBytes))
 		return
 	}
+	if !c.buffers.large.reserve(memory, c.size+memory) {
+		c.socket.Report(LimitCommands)
+		c.refuse("TRYAGAIN limit exceeded: bytes of all transactions; retry in 1s")
+		return
+	}
+	c.size += memory
 	text, copied := make([]byte, 0, size), make([][]byte, len(args))
 	for i, arg := range args {
 		text = append(text, arg...)
@@ -286,7 +294,8 @@ func (c *conn) enqueue(args [][]byte) {
 
 func (c *conn) exec([][]byte) error {
 	t := c.transaction
-	c.transaction = transaction{}
+	c.queue = nil // so that the commands run
+	defer c.endTransaction()
 	switch {
 	case t.queue == nil:
 		c.failure("ERR EXEC without MULTI")
@@ -294,7 +303,6 @@ func (c *conn) exec([][]byte) error {
 		c.failure("EXECABORT Transaction discarded because of previous errors.")
 	default:
 		c.executing, c.replyAt = true, len(c.buffer)
-		defer func() { c.executing = false }()
 		c.array(len(t.queue))
 		for i, args := range t.queue {
 			c.reads.queued = t.queue[i+1:]
@@ -312,9 +320,14 @@ func (c *conn) discard([][]byte) error {
 		c.failure("ERR DISCARD without MULTI")
 		return nil
 	}
-	c.transaction = transaction{}
+	c.endTransaction()
 	c.ok()
 	return nil
+}
+
+func (c *conn) endTransaction() {
+	c.buffers.large.add(-c.size)
+	c.transaction = transaction{}
 }
 
 // watch has no effect, because nothing that follows it can write.

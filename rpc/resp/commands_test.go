@@ -97,13 +97,13 @@ func TestTransactions(t *testing.T) {
 	c := h.dial(t)
 	c.play("transactions.txt")
 	// The transaction never ends. A command may also have many arguments without any bytes.
-	for range 1000 {
+	for range 2000 {
 		c.want("PING", "+QUEUED")
 	}
-	c.want("PING", "-ERR limit exceeded: 1000 commands or 65536 bytes after MULTI")
+	c.want("PING", "-ERR limit exceeded: 2000 commands or 1048576 bytes after MULTI")
 	c.want("RESET", "+RESET")
 	c.want("MULTI", "+OK")
-	c.send("*3000\r\n$4\r\nMGET\r\n" + strings.Repeat("$0\r\n\r\n", 2999))
+	c.send("*50000\r\n$4\r\nMGET\r\n" + strings.Repeat("$0\r\n\r\n", 49_999))
 	if got := c.reply(); !strings.HasPrefix(got, "-ERR limit exceeded") {
 		t.Error(got)
 	}
@@ -131,4 +131,9 @@ func TestRequestRate(t *testing.T) {
 		t.Errorf("got %s, %s", first, second)
 	}
 	c.want("GET acme:role:a", "3")
+	c.send(strings.Repeat("GET other:role:none\r\n", 4)) // one read of the origin
+	got := c.reply() + c.reply() + c.reply() + c.reply()
+	if !strings.HasPrefix(got, "$-1$-1$-1-THROTTLED") {
+		t.Error(got)
+	}
 }

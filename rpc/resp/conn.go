@@ -2,7 +2,6 @@ package resp
 
 import (
 	"cmp"
-	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -43,9 +42,7 @@ type conn struct {
 	lap   time.Time    // the end of the last command
 	code  connect.Code // of the command in progress; 0: success
 	reads readAhead
-	// tracked are the entries that the near cache of the client may have, oldest first. The tracker's
-	// mutex guards it.
-	tracked list.List
+	near  nearCache
 }
 
 // run answers commands until the connection ends.
@@ -53,7 +50,7 @@ func (c *conn) run() {
 	defer func() {
 		c.reset()
 		c.reads.clear()
-		c.reads.release()
+		_ = c.finish() // fails if the client is gone
 		c.in.release()
 	}()
 	if raw := c.socket.Raw(); raw != nil && c.tls == nil {
@@ -66,14 +63,22 @@ func (c *conn) run() {
 // serveSocket reads only when something has arrived, so that a silent client needs no buffer. It
 // sends the replies when nothing more has arrived, so that a busy client gets many at once.
 func (c *conn) serveSocket(raw syscall.RawConn) {
-	_ = raw.Read(func(fd uintptr) (done bool) { // fails if the connection has ended
+	var err error
+	receive := func(fd uintptr) (done bool) { // Close waits for it, so it must not block
 		read := func(p []byte) (int, error) { return syscall.Read(int(fd), p) }
-		err := c.answer(read)
-		for (err == nil || errors.Is(err, syscall.EINTR)) && !c.in.ended.Load() {
-			err = c.answer(read)
+		if err = c.in.receive(read, c.isKnown); c.busy || !errors.Is(err, syscall.EAGAIN) {
+			return true
 		}
-		return c.finish() != nil || !errors.Is(err, syscall.EAGAIN)
-	})
+		c.in.rest()
+		return false
+	}
+	for err == nil && raw.Read(receive) == nil {
+		if errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EINTR) {
+			err = c.finish()
+		} else {
+			err = c.answer(err)
+		}
+	}
 }
 
 // serveStream serves an encrypted connection. It waits with a small buffer.
@@ -85,8 +90,7 @@ func (c *conn) serveStream() {
 			n, _ := c.in.from.Read(small) // without a byte, the connection has ended
 			read = func(p []byte) (int, error) { return copy(p, small[:n]), nil }
 		}
-		err := c.answer(read)
-		if c.finish() != nil || err != nil {
+		if c.answer(c.in.receive(read, c.isKnown)) != nil || c.finish() != nil {
 			return
 		}
 	}
@@ -95,11 +99,12 @@ func (c *conn) serveStream() {
 // errQuit ends a connection in order.
 var errQuit = errors.New("the client quits")
 
-// answer reads once, and answers the commands that have arrived. After an error, the connection
-// ends, unless the error is temporary.
-func (c *conn) answer(read func([]byte) (int, error)) error {
-	err := c.in.receive(read, c.isKnown)
-	if err != nil && !errors.Is(err, errLargeInput) {
+// answer answers the commands that have arrived. It takes the result of [input.receive]. After an
+// error, the connection ends.
+func (c *conn) answer(err error) error {
+	if errors.Is(err, errLargeInput) {
+		c.socket.Report(LimitCommands)
+	} else if err != nil {
 		return err
 	}
 	if !c.busy {
@@ -120,7 +125,10 @@ func (c *conn) answer(read func([]byte) (int, error)) error {
 	if err != nil {
 		c.failure(err.Error())
 	}
-	c.reads.clear() // what arrives later needs a later read
+	c.reads.clear()                                                       // what arrives later needs a later read
+	if err == nil && (c.out.holdsPushes() || len(c.reads.reserved) > 0) { // a client may never pause
+		return c.flush()
+	}
 	return err
 }
 
@@ -130,19 +138,34 @@ func (c *conn) finish() error {
 		c.in.rest()
 		return nil
 	}
-	err := c.out.finish(c.buffer)
+	err := c.out.finish(c.buffer, idle)
+	c.reads.release()
 	c.in.output, c.buffer, c.busy = c.buffer[:0], nil, false
 	c.in.rest()
 	c.socket.End()
 	return err
 }
 
-// flush sends the replies so far.
+// flush sends the replies so far, and the pushes that follow them. Call it between two commands.
 func (c *conn) flush() error {
-	err := c.out.write(c.buffer)
-	c.buffer, c.replyAt = c.buffer[:0], -1
-	c.reads.release()
-	return err
+	defer c.reads.release()
+	if c.executing {
+		return c.flushPart()
+	}
+	defer c.emptyBuffer()
+	return c.out.finish(c.buffer, answering)
+}
+
+// flushPart sends the replies so far, while a command runs.
+func (c *conn) flushPart() error {
+	defer c.emptyBuffer()
+	return c.out.write(c.buffer)
+}
+
+func (c *conn) emptyBuffer() {
+	if c.buffer, c.replyAt = c.buffer[:0], -1; cap(c.buffer) > 2*flushBytes {
+		c.buffer = nil
+	}
 }
 
 // flushWhole sends the replies that are complete. It reports whether nothing else has been sent, so
@@ -150,7 +173,7 @@ func (c *conn) flush() error {
 func (c *conn) flushWhole() bool {
 	switch {
 	case !c.executing:
-		_ = c.flush() // if it fails, the next one fails too
+		_ = c.flushPart() // if it fails, the next one fails too
 		return true
 	case c.replyAt < 0:
 		return false
@@ -194,10 +217,21 @@ func (c *conn) identify(token string) error {
 	}
 	if c.forget != nil {
 		c.forget()
+		c.changeCaller(ctx)
 	}
 	c.caller, c.forget = ctx, cancel
 	c.Requests.Recheck(ctx, header, c.in.end)
 	return nil
+}
+
+// changeCaller drops what the last caller has read and followed, unless the next one may read the
+// same tenants.
+func (c *conn) changeCaller(next context.Context) {
+	c.reads.clear()
+	caller := request.CallerFromContext(next)
+	if c.tracking.on && !caller.Equal(request.CallerFromContext(c.caller)) {
+		c.tracker.restrict(c, caller.Tenants.Contains)
+	}
 }
 
 // reset forgets everything about the client.
@@ -206,6 +240,7 @@ func (c *conn) reset() {
 		c.forget()
 	}
 	c.tracker.forget(c)
+	c.endTransaction()
 	c.caller, c.forget = nil, nil
 	c.client = client{connected: c.connected}
 	c.resp3 = false

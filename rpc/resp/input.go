@@ -14,7 +14,8 @@ import (
 const (
 	// bufferBytes is the size of a buffer for input. A pipeline of 200 short commands fits.
 	bufferBytes = 16 << 10
-	// maxLargeBytes bounds the buffers of all connections that have grown beyond bufferBytes.
+	// maxLargeBytes bounds the buffers of all connections that have grown beyond bufferBytes, and
+	// their transactions.
 	maxLargeBytes = 128 << 20
 	// arrivalTimeout bounds the time from the first byte of a command to the last one.
 	arrivalTimeout = 30 * time.Second
@@ -35,9 +36,8 @@ type buffers struct {
 
 // bufferPool holds the buffers that no connection uses.
 type bufferPool struct {
-	free  sync.Pool    // of *buffers
-	large atomic.Int64 // size of the buffers in use that have grown
-	scale func(limit int64) int64
+	free  sync.Pool // of *buffers
+	large budget    // see maxLargeBytes
 }
 
 func (p *bufferPool) get() *buffers {
@@ -50,11 +50,11 @@ func (p *bufferPool) get() *buffers {
 // put takes buffers back, except for those that have grown.
 func (p *bufferPool) put(b *buffers) {
 	if grown := cap(b.data) - bufferBytes; grown > 0 {
-		p.large.Add(-int64(grown))
+		p.large.add(-grown)
 		return
 	}
 	const most = 2048
-	if cap(b.output) > 2*flushBytes || cap(b.args) > most || cap(b.parser.bounds) > most {
+	if cap(b.output) > 2*flushBytes || cap(b.args) > most {
 		return
 	}
 	b.parser.missing, b.data, b.done, b.output = 0, b.data[:0], 0, b.output[:0]
@@ -77,8 +77,7 @@ func (in *input) receive(read func([]byte) (int, error), mayGrow func() bool) er
 		in.buffers = in.pool.get()
 	}
 	if size := cap(in.data); len(in.data) == size {
-		if in.pool.large.Add(int64(size)) > in.pool.scale(maxLargeBytes) || !mayGrow() {
-			in.pool.large.Add(-int64(size))
+		if !mayGrow() || !in.pool.large.reserve(size, size) {
 			return errLargeInput
 		}
 		in.data = append(make([]byte, 0, 2*size), in.data...)
@@ -101,6 +100,7 @@ func (in *input) next() (args [][]byte, err error) {
 		}
 		in.args = args
 		in.done += size
+		in.setSlow(false)
 		if len(args) > 0 {
 			return args, nil
 		}
@@ -110,19 +110,25 @@ func (in *input) next() (args [][]byte, err error) {
 // rest gives the client time for the rest of a command. If there is none, it returns the buffers.
 func (in *input) rest() {
 	isPart := in.buffers != nil && len(in.data) > 0
-	if isPart != in.slow {
-		in.slow = isPart
-		var end time.Time
-		if isPart {
-			end = time.Now().Add(arrivalTimeout)
-		}
-		_ = in.from.SetReadDeadline(end)
-		if in.ended.Load() {
-			in.end()
-		}
-	}
+	in.setSlow(isPart)
 	if !isPart {
 		in.release()
+	}
+}
+
+// setSlow sets or clears the deadline for the rest of a command.
+func (in *input) setSlow(slow bool) {
+	if slow == in.slow {
+		return
+	}
+	in.slow = slow
+	var end time.Time
+	if slow {
+		end = time.Now().Add(arrivalTimeout)
+	}
+	_ = in.from.SetReadDeadline(end)
+	if in.ended.Load() {
+		in.end()
 	}
 }
 

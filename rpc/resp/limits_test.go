@@ -281,25 +281,26 @@ func TestPanic(t *testing.T) {
 	c.want("PING", "+PONG")
 }
 
+func usedBytes() int {
+	runtime.GC()
+	runtime.GC()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc + m.StackInuse)
+}
+
 // An idle connection takes little memory, although it has read.
 func TestIdleConnections(t *testing.T) {
 	h := serve(t, nil)
 	fill(h.node)
-	used := func() uint64 {
-		runtime.GC()
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		return m.HeapAlloc + m.StackInuse
-	}
-	before := used()
+	before := usedBytes()
 	const conns = 400
 	for range conns {
 		c := h.dial(t)
 		c.want("GET 123:role:b", "2")
 		c.in = nil
 	}
-	if each := int(used()-before) / conns; each > 16<<10 {
+	if each := (usedBytes() - before) / conns; each > 16<<10 {
 		t.Errorf("a connection takes %d bytes", each)
 	}
 }

@@ -5,8 +5,13 @@ import (
 	"sync"
 )
 
-// maxPushBytes bounds the messages that a client has not read. Beyond it, the connection is closed.
-const maxPushBytes = 1 << 20
+// Bounds of the messages that clients have not read. A connection is closed if it has more than
+// maxPushBytes, or more than fewPushBytes while all together have more than maxAllPushBytes.
+const (
+	maxPushBytes    = 1 << 20
+	fewPushBytes    = 8 << 10
+	maxAllPushBytes = 64 << 20
+)
 
 // output orders what a connection sends: the replies of its own goroutine, and the pushes of
 // others.
@@ -16,15 +21,18 @@ const maxPushBytes = 1 << 20
 // follows their replies. If a command waits, for example for the origin, the push is sent at once,
 // too, because the client may have the value from an earlier reply.
 type output struct {
-	to io.WriteCloser
+	to       io.WriteCloser
+	all      *budget // the pushes of all connections
+	overflow func()  // ends the connection
 
 	writing sync.Mutex // held during a write
 
-	mu      sync.Mutex
-	phase   phase
-	pushes  []byte // to be sent at once
-	after   []byte // to be sent after the current replies
-	sending bool   // a goroutine sends pushes
+	mu     sync.Mutex
+	phase  phase
+	pushes []byte // to be sent at once
+	after  []byte // to be sent after the current replies
+	unread int    // bytes of pushes, after, and the pushes in a write
+	full   bool   // overflow was called
 }
 
 // phase is what the goroutine of a connection does.
@@ -43,77 +51,98 @@ func (o *output) enter(p phase) {
 	defer o.mu.Unlock()
 	o.phase = p
 	if p == waiting && len(o.after) > 0 {
+		o.count(len(o.after))
 		o.send(o.after)
 	}
 }
 
-// write sends replies.
+// write sends replies. The last one may be incomplete if the phase is answering.
 func (o *output) write(replies []byte) error {
-	if len(replies) == 0 {
-		return nil
-	}
 	o.writing.Lock()
 	defer o.writing.Unlock()
-	_, err := o.to.Write(replies)
-	return err
+	o.writePushes() // later, they would land inside of a reply
+	return o.writeAll(replies, 0)
 }
 
-// finish sends the last replies to the commands that have arrived, and the pushes that follow them.
-func (o *output) finish(replies []byte) error {
+// finish sends whole replies and the pushes that follow them, and begins the next phase.
+func (o *output) finish(replies []byte, next phase) error {
 	o.writing.Lock()
 	defer o.writing.Unlock()
 	o.mu.Lock()
-	replies = append(replies, o.after...)
-	o.phase, o.after = idle, nil
+	after := o.after
+	o.phase, o.after = next, nil
 	o.mu.Unlock()
-	if len(replies) == 0 {
-		return nil
-	}
-	_, err := o.to.Write(replies)
-	return err
+	return o.writeAll(append(replies, after...), len(after))
+}
+
+// holdsPushes reports whether pushes wait for finish.
+func (o *output) holdsPushes() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.after) > 0
 }
 
 // push sends a message from any goroutine. It never waits for the client.
 func (o *output) push(message []byte) {
-	if o.queue(message) > maxPushBytes {
-		go func() { _ = o.to.Close() }() // with TLS, this may wait
-	}
-}
-
-// queue returns the bytes that wait.
-func (o *output) queue(message []byte) int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if o.full {
+		return
+	}
 	if o.phase != idle {
+		o.count(len(message))
 		o.after = append(o.after, message...)
 	}
 	if o.phase != answering {
+		o.count(len(message))
 		o.send(message)
 	}
-	return len(o.pushes) + len(o.after)
+}
+
+// count counts n more bytes, and ends the connection if they are too many. The caller holds mu.
+func (o *output) count(n int) {
+	o.unread += n
+	limit := maxPushBytes
+	if !o.all.add(n) {
+		limit = fewPushBytes
+	}
+	if o.unread > limit && !o.full {
+		o.full = true
+		go o.overflow()
+	}
 }
 
 // send sends pushes in another goroutine. The caller holds mu.
 func (o *output) send(pushes []byte) {
-	o.pushes = append(o.pushes, pushes...)
-	if !o.sending {
-		o.sending = true
-		go o.sendPushes()
+	if len(o.pushes) == 0 { // otherwise a goroutine already waits for its turn
+		go func() { _ = o.write(nil) }()
 	}
+	o.pushes = append(o.pushes, pushes...)
 }
 
-// sendPushes sends all pushes.
-func (o *output) sendPushes() {
-	o.writing.Lock()
-	defer o.writing.Unlock()
-	for {
-		o.mu.Lock()
-		pushes := o.pushes
-		o.pushes, o.sending = nil, len(pushes) > 0
-		o.mu.Unlock()
-		if len(pushes) == 0 {
-			return
-		}
-		_, _ = o.to.Write(pushes) // after an error, the connection ends
+// writePushes writes the pushes that need not wait. The caller holds writing.
+func (o *output) writePushes() {
+	o.mu.Lock()
+	pushes := o.pushes
+	o.pushes = nil
+	o.mu.Unlock()
+	_ = o.writeAll(pushes, len(pushes))
+}
+
+// writeAll writes data that contains the given bytes of pushes. After an error it closes the
+// connection, because the client may have missed a push. The caller holds writing.
+func (o *output) writeAll(data []byte, pushes int) error {
+	if len(data) == 0 {
+		return nil
 	}
+	_, err := o.to.Write(data)
+	if err != nil {
+		_ = o.to.Close()
+	}
+	if pushes > 0 {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.count(-pushes)
+	}
+	return err
 }

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
+
+	"github.com/tidwall/redcon"
 )
 
 const (
@@ -15,6 +18,9 @@ const (
 	maxArguments = 100_000
 	// maxLineBytes bounds a command without lengths, as people type it.
 	maxLineBytes = 16 << 10
+	// maxQuotedBytes bounds the memory for such a command with quotes. For each word, redcon
+	// allocates the size of the line.
+	maxQuotedBytes = 64 << 10
 	// maxNumberBytes bounds the line of a number.
 	maxNumberBytes = 32
 )
@@ -28,16 +34,16 @@ var (
 	errTooLarge     = fmt.Errorf("ERR Protocol error: command larger than %d bytes", maxCommandBytes)
 )
 
-// parser finds the commands in the bytes that a client sends. It looks at each byte about once,
-// however slowly they arrive, and allocates nothing for bytes that have not arrived.
+// parser finds the commands in the bytes that a client sends. It gives redcon only whole commands
+// with valid lengths: redcon panics on a negative length, waits for any number of bytes, and starts
+// over whenever another byte arrives.
 type parser struct {
-	at      int      // bytes of the current command that are parsed
-	missing int      // arguments that have not arrived; 0 at the beginning of a command
-	bounds  [][2]int // the beginning and the end of each argument
+	at      int // bytes of the current command that are checked
+	missing int // arguments that have not arrived; 0 at the beginning of a command
 }
 
 // next parses the command at the beginning of data. It returns size 0 if the rest has not arrived.
-// Then the next call needs the same data and more. The arguments are parts of data. An empty
+// Then the next call needs the same data and more. The arguments may be parts of data. An empty
 // command has none.
 func (p *parser) next(data []byte, args [][]byte) (_ [][]byte, size int, err error) {
 	args = args[:0]
@@ -49,52 +55,50 @@ func (p *parser) next(data []byte, args [][]byte) (_ [][]byte, size int, err err
 			return parseLine(data, args)
 		}
 		n, end, err := parseNumber(data, 1, maxArguments, errArrayLength)
-		if err != nil || end == 0 {
-			return args, 0, err
-		}
 		if n <= 0 {
-			return args, end, nil
+			return args, end, err
 		}
-		p.at, p.missing, p.bounds = end, n, p.bounds[:0]
+		p.at, p.missing = end, n
 	}
 	for ; p.missing > 0; p.missing-- {
-		begin, end, err := p.argument(data)
-		if err != nil || begin == 0 {
+		end, err := p.argumentEnd(data)
+		if end == 0 {
 			return args, 0, err
 		}
-		p.bounds = append(p.bounds, [2]int{begin, end})
-		p.at = end + len("\r\n")
+		p.at = end
 	}
-	for _, b := range p.bounds {
-		args = append(args, data[b[0]:b[1]])
+	args, ok := split(data[:p.at], args)
+	if !ok {
+		return args, 0, errStringLength
 	}
 	return args, p.at, nil
 }
 
-// argument returns where the next argument is. Begin is 0 if it has not arrived.
-func (p *parser) argument(data []byte) (begin, end int, err error) {
+// split returns the arguments of a whole command.
+func split(command []byte, args [][]byte) (_ [][]byte, ok bool) {
+	complete, args, _, _, err := redcon.ReadNextCommand(command, args)
+	return args, complete && err == nil
+}
+
+// argumentEnd returns the end of the next argument, or 0 if it has not arrived.
+func (p *parser) argumentEnd(data []byte) (int, error) {
 	if p.at == len(data) {
-		return 0, 0, nil
+		return 0, nil
 	}
 	if data[p.at] != '$' {
-		return 0, 0, fmt.Errorf("ERR Protocol error: expected '$', got '%c'", printable(data[p.at]))
+		return 0, fmt.Errorf("ERR Protocol error: expected '$', got '%c'", printable(data[p.at]))
 	}
 	n, begin, err := parseNumber(data, p.at+1, maxCommandBytes, errStringLength)
-	if err != nil || begin == 0 {
-		return 0, 0, err
-	}
-	end = begin + n
+	end := begin + n + len("\r\n")
 	switch {
 	case n < 0:
-		return 0, 0, errStringLength
+		return 0, errStringLength
 	case end > maxCommandBytes:
-		return 0, 0, errTooLarge
-	case len(data) < end+len("\r\n"):
-		return 0, 0, nil
-	case data[end] != '\r' || data[end+1] != '\n':
-		return 0, 0, errStringLength
+		return 0, errTooLarge
+	case begin == 0, len(data) < end:
+		return 0, err
 	}
-	return begin, end, nil
+	return end, nil
 }
 
 // parseNumber parses the number at begin and its line end. End is 0 if the line has not arrived. A
@@ -130,21 +134,22 @@ func parseInt(b []byte) (n int64, ok bool) {
 	return n, len(digits) > 0
 }
 
-// parseLine parses a command that has no lengths. Its words are separated by spaces.
+// parseLine parses a command that has no lengths. Spaces separate its words, except within quotes.
 func parseLine(data []byte, args [][]byte) (_ [][]byte, size int, err error) {
-	end := bytes.IndexByte(data[:min(len(data), maxLineBytes)], '\n')
-	switch {
-	case end < 0 && len(data) >= maxLineBytes:
+	size = bytes.IndexByte(data[:min(len(data), maxLineBytes)], '\n') + 1
+	switch line := data[:size]; {
+	case size == 0 && len(data) >= maxLineBytes:
 		return args, 0, errLongLine
-	case end < 0:
-		return args, 0, nil
-	case bytes.ContainsAny(data[:end], `"'`):
+	case !bytes.ContainsAny(line, `"'`), line[0] == '$': // for redcon, $ begins another protocol
+		return slices.AppendSeq(args, bytes.FieldsSeq(line)), size, nil
+	case size*bytes.Count(line, []byte(" ")) > maxQuotedBytes:
+		return args, 0, errLongLine
+	}
+	args, ok := split(data[:size], args)
+	if !ok {
 		return args, 0, errQuotes
 	}
-	for word := range bytes.FieldsSeq(data[:end]) {
-		args = append(args, word)
-	}
-	return args, end + 1, nil
+	return args, size, nil
 }
 
 // printable replaces a byte that must not be part of an error.

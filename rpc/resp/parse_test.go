@@ -57,6 +57,9 @@ func TestParse(t *testing.T) {
 		{"*1048576\r\n", nil, errArrayLength},
 		{"*a\r\n", nil, errArrayLength},
 		{"*" + strings.Repeat("1", 40), nil, errArrayLength},
+		{"GET \"a b\" 'c'\r\n", []string{`["GET" "a b" "c"]`}, nil},
+		{"$9223372036854775807 'a'\r\n", []string{`["$9223372036854775807" "'a'"]`}, nil},
+		{"MGET" + strings.Repeat(" 'a'", 1000) + "\r\n", nil, errLongLine},
 		{"PING 'a\r\n", nil, errQuotes},
 		{strings.Repeat("x", maxLineBytes), nil, errLongLine},
 	} {

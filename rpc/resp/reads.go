@@ -46,7 +46,7 @@ func (c *conn) read(name []byte) (dispatch.Result, error) {
 		return dispatch.Result{}, err
 	}
 	res, start, err := c.readEntry(k)
-	if err == nil && c.tracking.tracks() {
+	if err == nil && c.tracking.tracks() && c.tracking.covers(name) {
 		c.tracker.add(c, k, string(name), &res, start)
 	}
 	return res, err
@@ -54,11 +54,14 @@ func (c *conn) read(name []byte) (dispatch.Result, error) {
 
 // readEntry returns an entry and, if the client has a near cache, a time before it was read.
 func (c *conn) readEntry(k request.Key) (res dispatch.Result, start time.Time, err error) {
-	if r := c.reads.take(k); r != nil {
-		return r.result, r.start, r.err
+	r := c.reads.byKey[k]
+	if r == nil || r.used { // otherwise readMany has admitted it
+		if err := c.Dispatcher.Admit(c.caller, k.Tenant, 1); err != nil {
+			return res, start, err
+		}
 	}
-	if err := c.Dispatcher.Admit(c.caller, k.Tenant, 1); err != nil {
-		return res, start, err
+	if r != nil {
+		return r.use()
 	}
 	if c.tracking.tracks() {
 		c.follow(k.Tenant)
@@ -68,25 +71,25 @@ func (c *conn) readEntry(k request.Key) (res dispatch.Result, start time.Time, e
 		return res, start, nil
 	}
 	c.readMany(k)
-	r := c.reads.take(k)
-	return r.result, r.start, r.err
+	return c.reads.byKey[k].use()
 }
 
-// follow follows the changes of a tenant. Its first read waits a little, so that a near cache can
-// keep the value.
-func (c *conn) follow(tenant string) {
-	f, isNew := c.tracker.follow(tenant)
-	if !isNew {
-		return
-	}
-	_ = c.wait(func(ctx context.Context) error {
-		select {
-		case <-f.ready:
-		case <-time.After(firstProofTimeout):
-		case <-ctx.Done():
+// follow follows the changes of tenants. The first time it waits a little, so that a near cache can
+// keep the next value.
+func (c *conn) follow(tenants ...string) {
+	for _, tenant := range tenants {
+		f, isNew := c.tracker.follow(tenant)
+		if !isNew {
+			continue
 		}
-		return nil
-	})
+		_ = c.wait(func(context.Context) error {
+			select {
+			case <-f.ready:
+			case <-time.After(firstProofTimeout - time.Since(f.created)):
+			}
+			return nil
+		})
+	}
 }
 
 const (
@@ -181,7 +184,13 @@ type read struct {
 	start  time.Time
 	result dispatch.Result
 	err    error
-	call   *dispatch.TrackedCall // nil: its value does not count, or counts in reserved
+	call   *dispatch.TrackedCall // nil: its value does not count
+	used   bool
+}
+
+func (r *read) use() (res dispatch.Result, start time.Time, err error) {
+	r.used = true
+	return r.result, r.start, r.err
 }
 
 // readAhead has the entries that were read for commands that have not run yet.
@@ -199,19 +208,6 @@ func (a *readAhead) add(r *read) {
 	a.byKey[r.key] = r
 }
 
-// take returns the result for a command, or nil.
-func (a *readAhead) take(k request.Key) *read {
-	if len(a.byKey) == 0 {
-		return nil
-	}
-	r := a.byKey[k]
-	if r != nil {
-		a.reserve(r.call)
-		r.call = nil
-	}
-	return r
-}
-
 // reserve counts the value of a call, which may be nil, until the replies have been sent.
 func (a *readAhead) reserve(call *dispatch.TrackedCall) {
 	if call != nil {
@@ -227,12 +223,10 @@ func (a *readAhead) release() {
 	a.reserved = a.reserved[:0]
 }
 
-// clear forgets what no command has used.
+// clear forgets the entries. Their values count until the next release.
 func (a *readAhead) clear() {
 	for _, r := range a.byKey {
-		if r.call != nil {
-			r.call.Release()
-		}
+		a.reserve(r.call)
 	}
 	a.byKey = nil
 }
@@ -303,6 +297,11 @@ func (c *conn) mget(args [][]byte) error {
 			c.null()
 		} else {
 			c.bytes(r.GetValue())
+		}
+		if len(c.buffer) >= flushBytes { // so that a value is not copied 1,000 times
+			if err := c.flushPart(); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -3,6 +3,8 @@ package resp
 import (
 	"math"
 	"strconv"
+
+	"github.com/tidwall/redcon"
 )
 
 // replies collects the replies to commands, in the version of the protocol that the client has
@@ -73,17 +75,8 @@ func (r *replies) boolean(b bool) {
 	}
 }
 
-func (r *replies) bytes(b []byte) {
-	r.number('$', int64(len(b)))
-	r.buffer = append(r.buffer, b...)
-	r.buffer = append(r.buffer, '\r', '\n')
-}
-
-func (r *replies) text(s string) {
-	r.number('$', int64(len(s)))
-	r.buffer = append(r.buffer, s...)
-	r.buffer = append(r.buffer, '\r', '\n')
-}
+func (r *replies) bytes(b []byte) { r.buffer = redcon.AppendBulk(r.buffer, b) }
+func (r *replies) text(s string)  { r.buffer = redcon.AppendBulkString(r.buffer, s) }
 
 // document is a text for people.
 func (r *replies) document(s string) {

@@ -36,6 +36,31 @@ type BatchGetter interface {
 		req *tenantryv1.BatchGetRequest) (*tenantryv1.BatchGetResponse, error)
 }
 
+// The limits of a [Server], besides that of its connections.
+const (
+	LimitCommands server.Limit = "commands"      // bytes of large commands and of transactions
+	LimitPushes   server.Limit = "unread_pushes" // bytes of invalidations
+)
+
+// budget counts the bytes that all connections use for one purpose.
+type budget struct {
+	used  atomic.Int64
+	limit func() int64
+}
+
+// add counts n bytes, and reports whether all are within the limit.
+func (b *budget) add(n int) bool { return b.used.Add(int64(n)) <= b.limit() }
+
+// reserve counts n more bytes of a connection that then has own bytes, if as many stay free. So the
+// connections with the most are refused first.
+func (b *budget) reserve(n, own int) bool {
+	if b.used.Add(int64(n))+int64(own) <= b.limit() {
+		return true
+	}
+	b.add(-n)
+	return false
+}
+
 // Server serves the Redis protocol on one listener.
 type Server struct {
 	*server.ConnServer
@@ -45,6 +70,7 @@ type Server struct {
 	commands map[string]*command // by name in upper case
 	refusals map[string]string   // the same
 	buffers  bufferPool
+	pushes   budget
 	started  time.Time
 	tracker  *tracker
 	lastID   atomic.Int64
@@ -57,8 +83,10 @@ func New(l net.Listener, services Services, config *tls.Config) *Server {
 		Services: services, tls: config, started: time.Now(),
 		commands: newCommands(services.Requests), refusals: newRefusals(),
 	}
-	s.ConnServer, s.tracker = server.NewConnServer(l, s.serve), newTracker(&s.Services)
-	s.buffers.scale = s.Scale
+	s.ConnServer = server.NewConnServer(l, s.serve)
+	s.tracker = newTracker(&s.Services, s.Scale)
+	s.buffers.large.limit = func() int64 { return s.Scale(maxLargeBytes) }
+	s.pushes.limit = func() int64 { return s.Scale(maxAllPushBytes) }
 	return s
 }
 
@@ -80,6 +108,10 @@ func (s *Server) serve(ctx context.Context, socket *server.Conn) {
 	c := &conn{Server: s, socket: socket, id: s.lastID.Add(1), base: context.Background()}
 	c.connected = time.Now()
 	c.in.from, c.in.pool, c.out.to = socket, &s.buffers, socket
+	c.out.all, c.out.overflow = &s.pushes, func() {
+		socket.Report(LimitPushes)
+		_ = socket.Close()
+	}
 	if s.tls != nil {
 		encrypted := s.handshake(ctx, socket)
 		if encrypted == nil {

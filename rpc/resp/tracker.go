@@ -4,6 +4,8 @@ import (
 	"container/heap"
 	"container/list"
 	"context"
+	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -23,16 +25,21 @@ type tracker struct {
 	ctx     context.Context //nolint:containedctx // of all feeds
 	stop    context.CancelFunc
 	running sync.WaitGroup // feeds
+	scale   func(limit int64) int64
 
 	mu     sync.Mutex
 	feeds  map[string]*feed // by tenant
 	expiry expiryHeap
+	order  list.List // of all entries, oldest first
+	bytes  int64     // of all entries
 }
 
 const (
-	// maxTracked and maxTrackedByOne limit the tracked entries of a node and of a connection. Beyond
-	// them, the oldest are invalidated.
-	maxTracked, maxTrackedByOne = 1_000_000, 100_000
+	// maxTrackedBytes limits the tracked entries of a node, and maxTrackedByOne those of a connection.
+	// Beyond them, the oldest are invalidated.
+	maxTrackedBytes, maxTrackedByOne = 256 << 20, 100_000
+	// trackedBytes is about the memory of a tracked entry without its name.
+	trackedBytes = 400
 	// maxFeeds limits the followed tenants. No near cache keeps entries of others.
 	maxFeeds = 10_000
 	// firstProofTimeout is how long the first read of a tenant waits until its changes are followed.
@@ -51,10 +58,11 @@ const (
 
 // feed follows the changes of a tenant. The tracker's mutex guards it.
 type feed struct {
-	tenant string
-	end    context.CancelFunc
-	ready  chan struct{} // closed after the first message, or when the feed ends
-	begun  bool
+	tenant  string
+	end     context.CancelFunc
+	ready   chan struct{} // closed after the first message, or when the feed ends
+	begun   bool
+	created time.Time
 
 	// node is the node whose changes these are. It has sent all of them since the time since, and up
 	// to the time proven.
@@ -78,12 +86,23 @@ type trackedEntry struct {
 	id      entryID
 	name    string // as the client wrote it
 	expires time.Time
-	index   int           // in the heap
-	place   *list.Element // in conn.tracked
+
+	inHeap, inFeed int // indexes
+	inConn, inNode *list.Element
 }
 
-func newTracker(s *Services) *tracker {
-	t := &tracker{Services: s, feeds: make(map[string]*feed)}
+func (e *trackedEntry) size() int64 { return trackedBytes + 2*int64(len(e.name)) }
+
+// nearCache has the entries that a client may have. The tracker's mutex guards it.
+type nearCache struct {
+	byName map[string]*trackedEntry
+	order  list.List // oldest first
+}
+
+func oldest(entries *list.List) *trackedEntry { return entries.Front().Value.(*trackedEntry) }
+
+func newTracker(s *Services, scale func(limit int64) int64) *tracker {
+	t := &tracker{Services: s, scale: scale, feeds: make(map[string]*feed)}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	return t
 }
@@ -122,12 +141,31 @@ func (t *tracker) check(now time.Time) {
 		if len(f.tracked) > 0 || len(f.broadcast) > 0 {
 			f.usedAt = now
 		}
-		if f.begun && !t.isLive(f, now) {
-			t.reset(f, now)
+		if !t.isLive(f, now) {
+			t.lose(f, now)
 		}
+		f.forgetChanges(now.Add(-t.Bound - commandTimeout))
 		if now.Sub(f.usedAt) > feedIdleTimeout {
 			f.end()
+			delete(t.feeds, f.tenant)
 		}
+	}
+}
+
+// lose resets a feed that has no valid proof. Once is enough, because clients keep no entry of it
+// until the next proof.
+func (t *tracker) lose(f *feed, now time.Time) {
+	if !f.proven.IsZero() {
+		f.proven = time.Time{}
+		t.reset(f, now)
+	}
+}
+
+// forgetChanges forgets the changes before a time.
+func (f *feed) forgetChanges(before time.Time) {
+	if f.since.Before(before.Add(-commandTimeout)) { // rarely, because it visits all of them
+		f.since = before
+		maps.DeleteFunc(f.changes, func(_ entryID, at time.Time) bool { return at.Before(before) })
 	}
 }
 
@@ -138,12 +176,13 @@ func (t *tracker) isLive(f *feed, now time.Time) bool { return now.Sub(f.proven)
 func (t *tracker) follow(tenant string) (f *feed, isNew bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if f = t.feeds[tenant]; f != nil || len(t.feeds) >= maxFeeds || t.ctx.Err() != nil {
+	f = t.feeds[tenant]
+	if f != nil || int64(len(t.feeds)) >= t.scale(maxFeeds) || t.ctx.Err() != nil {
 		return f, f != nil && !f.begun
 	}
 	ctx, end := context.WithCancel(t.ctx)
 	f = &feed{
-		tenant: tenant, end: end, ready: make(chan struct{}), usedAt: time.Now(),
+		tenant: tenant, end: end, ready: make(chan struct{}), created: time.Now(), usedAt: time.Now(),
 		changes: make(map[entryID]time.Time), tracked: make(map[entryID][]*trackedEntry),
 		broadcast: make(map[*conn][]string),
 	}
@@ -159,23 +198,19 @@ func (t *tracker) watch(ctx context.Context, f *feed) {
 		t.watchOnce(ctx, f)
 		t.mu.Lock()
 		t.begin(f)
-		t.reset(f, time.Now())
-		f.node, f.proven = "", time.Time{} // the next watch does not go on from here
+		t.lose(f, time.Now())
+		f.node = "" // the next watch does not go on from here
 		t.mu.Unlock()
 		select {
 		case <-time.After(feedRetry):
 		case <-ctx.Done():
 		}
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.reset(f, time.Now())
-	delete(t.feeds, f.tenant)
 }
 
 func (t *tracker) watchOnce(ctx context.Context, f *feed) {
 	defer request.Recover(func(err error) { _ = t.Requests.ToError(err) }) // logs it
-	req := &tenantryv1.WatchRequest{Tenant: f.tenant, KeysOnly: true}
+	req := &tenantryv1.WatchRequest{Tenant: f.tenant, KeysOnly: true, Evictions: true}
 	_ = t.Dispatcher.Watch(ctx, req, func(m *tenantryv1.WatchResponse) error {
 		t.receive(f, m)
 		return nil
@@ -199,9 +234,12 @@ func (t *tracker) receive(f *feed, m *tenantryv1.WatchResponse) {
 	}
 	switch what := m.GetWhat().(type) {
 	case *tenantryv1.WatchResponse_Change_:
-		c := what.Change
-		if c.GetEffect() != tenantryv1.WatchResponse_Change_EFFECT_CONFIRMED {
-			t.change(f, entryID{c.GetKind(), c.GetKey()}, now)
+		switch id := (entryID{what.Change.GetKind(), what.Change.GetKey()}); what.Change.GetEffect() {
+		case tenantryv1.WatchResponse_Change_EFFECT_CONFIRMED:
+		case tenantryv1.WatchResponse_Change_EFFECT_EVICTED:
+			t.invalidateCopies(f, id)
+		default:
+			t.change(f, id, now)
 		}
 	case *tenantryv1.WatchResponse_Reset_:
 		t.reset(f, now)
@@ -223,13 +261,18 @@ func (t *tracker) change(f *feed, id entryID, now time.Time) {
 		clear(f.changes)
 	}
 	f.changes[id] = now
-	for len(f.tracked[id]) > 0 {
-		t.invalidate(f.tracked[id][0])
-	}
 	for c, prefixes := range f.broadcast {
-		if name := changedName(f.tenant, id, prefixes); name != "" {
+		if name := changedName(f.tenant, id, prefixes); name != "" && c.near.byName[name] == nil {
 			t.push(c, name)
 		}
+	}
+	t.invalidateCopies(f, id)
+}
+
+// invalidateCopies invalidates an entry for the clients that have read it.
+func (t *tracker) invalidateCopies(f *feed, id entryID) {
+	for len(f.tracked[id]) > 0 {
+		t.invalidate(f.tracked[id][0])
 	}
 }
 
@@ -240,7 +283,7 @@ func (t *tracker) reset(f *feed, now time.Time) {
 	clear(f.changes)
 	names := make(map[*conn][]string)
 	for _, entries := range f.tracked {
-		for _, e := range entries {
+		for _, e := range slices.Backward(entries) { // remove moves the last one
 			names[e.conn] = append(names[e.conn], e.name)
 			t.remove(e)
 		}
@@ -273,23 +316,43 @@ func (t *tracker) push(c *conn, names ...string) {
 
 // pushAll tells a client to drop everything that it has.
 func (t *tracker) pushAll(c *conn) {
-	for c.tracked.Len() > 0 {
-		t.remove(c.tracked.Front().Value.(*trackedEntry))
-	}
+	t.removeAll(c)
 	c.out.push([]byte(">2\r\n$10\r\ninvalidate\r\n_\r\n"))
 }
 
-func (t *tracker) remove(e *trackedEntry) {
-	heap.Remove(&t.expiry, e.index)
-	e.conn.tracked.Remove(e.place)
-	all := e.feed.tracked[e.id]
-	for i, other := range all {
-		if other == e {
-			all = append(all[:i:i], all[i+1:]...)
-			break
-		}
+func (t *tracker) removeAll(c *conn) {
+	for c.near.order.Len() > 0 {
+		t.remove(oldest(&c.near.order))
 	}
-	if e.feed.tracked[e.id] = all; len(all) == 0 {
+}
+
+func (t *tracker) insert(e *trackedEntry) {
+	heap.Push(&t.expiry, e)
+	t.bytes += e.size()
+	near := &e.conn.near
+	e.inNode, e.inConn = t.order.PushBack(e), near.order.PushBack(e)
+	if near.byName == nil {
+		near.byName = make(map[string]*trackedEntry)
+	}
+	near.byName[e.name] = e
+	e.inFeed = len(e.feed.tracked[e.id])
+	e.feed.tracked[e.id] = append(e.feed.tracked[e.id], e)
+}
+
+func (t *tracker) remove(e *trackedEntry) {
+	heap.Remove(&t.expiry, e.inHeap)
+	t.bytes -= e.size()
+	t.order.Remove(e.inNode)
+	near := &e.conn.near
+	near.order.Remove(e.inConn)
+	if delete(near.byName, e.name); len(near.byName) == 0 {
+		near.byName = nil // a map never shrinks
+	}
+	all := e.feed.tracked[e.id]
+	last := len(all) - 1
+	all[last].inFeed = e.inFeed
+	all[e.inFeed], all[last] = all[last], nil
+	if e.feed.tracked[e.id] = all[:last]; last == 0 {
 		delete(e.feed.tracked, e.id)
 	}
 }
@@ -309,19 +372,17 @@ func (t *tracker) add(c *conn, k request.Key, name string, res *dispatch.Result,
 	if c.tracking.broadcast && len(c.tracking.prefixes) == 0 {
 		f.broadcast[c] = nil
 	}
-	for _, e := range f.tracked[id] {
-		if e.conn == c && e.name == name {
-			e.expires = now.Add(res.TTL)
-			heap.Fix(&t.expiry, e.index)
-			return
-		}
+	if e := c.near.byName[name]; e != nil {
+		e.expires = now.Add(res.TTL)
+		heap.Fix(&t.expiry, e.inHeap)
+		return
 	}
-	e := &trackedEntry{conn: c, feed: f, id: id, name: name, expires: now.Add(res.TTL)}
-	e.place = c.tracked.PushBack(e)
-	heap.Push(&t.expiry, e)
-	f.tracked[id] = append(f.tracked[id], e)
-	if c.tracked.Len() > maxTrackedByOne || len(t.expiry) > maxTracked {
-		t.invalidate(c.tracked.Front().Value.(*trackedEntry))
+	t.insert(&trackedEntry{conn: c, feed: f, id: id, name: name, expires: now.Add(res.TTL)})
+	if c.near.order.Len() > maxTrackedByOne {
+		t.invalidate(oldest(&c.near.order))
+	}
+	for t.bytes > t.scale(maxTrackedBytes) {
+		t.invalidate(oldest(&t.order))
 	}
 }
 
@@ -349,11 +410,25 @@ func (t *tracker) broadcast(c *conn, tenant string, prefixes []string) {
 func (t *tracker) forget(c *conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for c.tracked.Len() > 0 {
-		t.remove(c.tracked.Front().Value.(*trackedEntry))
-	}
+	t.removeAll(c)
 	if c.tracking.broadcast {
 		for _, f := range t.feeds {
+			delete(f.broadcast, c)
+		}
+	}
+}
+
+// restrict ends the tracking of the tenants that a connection may no longer read.
+func (t *tracker) restrict(c *conn, mayRead func(tenant string) bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, e := range c.near.byName {
+		if !mayRead(e.feed.tenant) {
+			t.pushAll(c)
+		}
+	}
+	for tenant, f := range t.feeds {
+		if _, ok := f.broadcast[c]; ok && !mayRead(tenant) {
 			delete(f.broadcast, c)
 		}
 	}
@@ -368,12 +443,12 @@ func (h expiryHeap) Less(i, j int) bool { return h[i].expires.Before(h[j].expire
 
 func (h expiryHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].index, h[j].index = i, j
+	h[i].inHeap, h[j].inHeap = i, j
 }
 
 func (h *expiryHeap) Push(x any) {
 	e := x.(*trackedEntry)
-	e.index = len(*h)
+	e.inHeap = len(*h)
 	*h = append(*h, e)
 }
 

@@ -3,13 +3,17 @@ package resp_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/resp"
 	"github.com/tenantry/tenantry/rpc/rpctest"
+	"github.com/tenantry/tenantry/rpc/server"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -227,5 +231,110 @@ func TestInvalidationDuringTransaction(t *testing.T) {
 	close(goOn)
 	if got := c.reply(); got != "*[+string 5]" {
 		t.Errorf("EXEC: got %s", got)
+	}
+}
+
+func (c *client) wantPush(want string) {
+	c.Helper()
+	if got := c.reply(); got != want {
+		c.Errorf("got %s, want %s", got, want)
+	}
+}
+
+// A second CLIENT TRACKING ON keeps the tracked entries, as in Redis.
+func TestTrackingOnAgain(t *testing.T) {
+	h, node := serveFollowed(t, false, nil)
+	updates := feed(node)
+	c := h.dialTracking(t, "")
+	c.want("GET 123:role:b", "2")
+	c.want("CLIENT TRACKING ON", "+OK")
+	c.want("CLIENT TRACKING ON BCAST", "-ERR You can't switch BCAST mode on/off before disabling "+
+		"tracking for this client, and then re-enabling it with a different mode.")
+	updates <- changeOf("role", "b")
+	c.wantPush(invalidate("123:role:b"))
+}
+
+// With BCAST, a client hears of each change within its prefixes once, whatever it has read.
+func TestBroadcastOnce(t *testing.T) {
+	h, node := serveFollowed(t, false, nil)
+	node.Set("123", "config", "x", fresh("1"))
+	updates := feed(node)
+	c := h.dialTracking(t, " BCAST PREFIX 123:role:")
+	c.want("MGET 123:role:b 123:config:x", "*[2 1]")
+	updates <- changeOf("config", "x")
+	updates <- changeOf("role", "b")
+	updates <- changeOf("role", "c")
+	c.wantPush(invalidate("123:role:b"))
+	c.wantPush(invalidate("123:role:c"))
+}
+
+// A client cannot keep the changes of a tenant by switching to a token that outlives the first.
+func TestTrackingFollowsTheToken(t *testing.T) {
+	tokens := &callers{tokens: map[string][]string{"": {"123"}, "two": {"acme"}}}
+	h, node := serveFollowed(t, false, func(c *rpc.Config) { c.Authenticate = tokens.authenticate })
+	updates := feed(node)
+	c, other := h.dialTracking(t, " BCAST PREFIX 123:"), h.dialTracking(t, " BCAST PREFIX 123:")
+	c.want("GET 123:role:b", "2")
+	c.want("AUTH two", "+OK")
+	c.wantPush(">[invalidate _]")
+	for _, key := range []string{"b", "c"} {
+		updates <- changeOf("role", key)
+		other.wantPush(invalidate("123:role:" + key))
+	}
+	c.want("PING", "+PONG")
+}
+
+// An invalidation does not wait for the end of a long pipeline.
+func TestInvalidationDuringPipeline(t *testing.T) {
+	h, node := serveFollowed(t, false, nil)
+	feed(node)
+	c := h.dialTracking(t, "")
+	c.want("GET 123:role:b", "2")
+	const pings = 8000
+	c.send("GET 123:role:stale\r\n" + strings.Repeat("PING\r\n", pings))
+	for range pings / 2 {
+		if c.reply() == invalidate("123:role:stale") {
+			return
+		}
+	}
+	t.Error("no invalidation in the first half of the replies")
+}
+
+// At the limit of a node, the oldest entries go, and not those of the client that reads next.
+func TestTrackedEntriesAreLimited(t *testing.T) {
+	node := &rpctest.Node{Clock: time.Hour}
+	feed(node)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	handler := rpc.NewHandler(rpc.Config{Node: node, Authenticate: auth.Anonymous, Name: "n1"})
+	s, limits := resp.New(l, handler.Redis(), nil), server.New(nil, nil, nil)
+	limits.ScaleLimits(func() float64 { return 1.0 / 4096 }) // room for about 150 entries
+	s.ShareLimits(limits)
+	run(t, s)
+	h := &harness{address: l.Addr().String()}
+	clients := []*client{h.dialTracking(t, ""), h.dialTracking(t, "")}
+	for i := range 200 {
+		node.Set("123", "role", fmt.Sprint(i), fresh("1"))
+		clients[i/100].want(fmt.Sprint("GET 123:role:", i), "1")
+	}
+	clients[0].wantPush(invalidate("123:role:0"))
+}
+
+// An MGET that repeats a large value 1,000 times needs memory for one copy.
+func TestRepeatedValueIsNotCopied(t *testing.T) {
+	h, node := serveFollowed(t, false, nil)
+	feed(node)
+	node.Set("123", "role", "x", fresh(strings.Repeat("x", 30_000)))
+	for _, c := range []*client{h.dial(t), h.dialTracking(t, "")} {
+		before := usedBytes()
+		c.send("MGET" + strings.Repeat(" 123:role:x", 1000) + "\r\n")
+		if line, _ := c.in.ReadString('\n'); line != "*1000\r\n" {
+			t.Fatal(line)
+		}
+		if grown := usedBytes() - before; grown > 5<<20 {
+			t.Errorf("the memory has grown by %d bytes", grown)
+		}
 	}
 }

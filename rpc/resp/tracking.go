@@ -3,6 +3,7 @@ package resp
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tenantry/tenantry/rpc/auth"
@@ -19,7 +20,8 @@ type tracking struct {
 	caching int8
 }
 
-const maxPrefixes = 100
+// Bounds of the prefixes of a connection. The name of each entry is shorter than maxPrefixBytes.
+const maxPrefixes, maxPrefixBytes = 100, 650
 
 // parseTracking parses the arguments of CLIENT TRACKING. The error has the text of Redis.
 func parseTracking(args [][]byte) (t tracking, problem string) {
@@ -40,7 +42,7 @@ func parseTracking(args [][]byte) (t tracking, problem string) {
 			t.optOut = true
 		case option == "NOLOOP":
 			t.noLoop = true
-		case option == "PREFIX" && len(rest) > 1 && len(t.prefixes) < maxPrefixes:
+		case option == "PREFIX" && len(rest) > 1:
 			rest = rest[1:]
 			t.prefixes = append(t.prefixes, string(rest[0]))
 		case option == "REDIRECT" && len(rest) > 1:
@@ -64,8 +66,15 @@ func (t *tracking) conflict() string {
 	case t.optIn && t.optOut:
 		return "ERR You can't specify both OPTIN mode and OPTOUT mode"
 	}
-	for i, p := range t.prefixes {
-		for _, other := range t.prefixes[:i] {
+	return checkPrefixes(t.prefixes)
+}
+
+func checkPrefixes(prefixes []string) (problem string) {
+	for i, p := range prefixes {
+		if i == maxPrefixes || len(p) > maxPrefixBytes {
+			return fmt.Sprintf("ERR limit exceeded: %d prefixes of %d bytes", maxPrefixes, maxPrefixBytes)
+		}
+		for _, other := range prefixes[:i] {
 			if strings.HasPrefix(p, other) || strings.HasPrefix(other, p) {
 				return fmt.Sprintf("ERR Prefix '%.64s' overlaps with another provided prefix '%.64s'. "+
 					"Prefixes for a single client must not overlap.", other, p)
@@ -75,12 +84,35 @@ func (t *tracking) conflict() string {
 	return ""
 }
 
+// extend adds the options of an earlier CLIENT TRACKING ON. The error has the text of Redis.
+func (t *tracking) extend(earlier *tracking) (problem string) {
+	const first = " before disabling tracking for this client, and then re-enabling it with a " +
+		"different mode."
+	switch {
+	case t.broadcast != earlier.broadcast:
+		return "ERR You can't switch BCAST mode on/off" + first
+	case t.optIn && earlier.optOut, t.optOut && earlier.optIn:
+		return "ERR You can't switch OPTIN/OPTOUT mode" + first
+	case t.broadcast && (len(t.prefixes) == 0 || len(earlier.prefixes) == 0):
+		t.prefixes = nil // all entries
+		return ""
+	}
+	t.prefixes = slices.Concat(earlier.prefixes, t.prefixes)
+	return checkPrefixes(t.prefixes)
+}
+
 func (c *conn) clientTracking(args [][]byte) error {
 	t, problem := parseTracking(args[2:])
+	if problem == "" && t.on && c.tracking.on {
+		problem = t.extend(&c.tracking)
+	}
 	switch {
 	case problem != "":
 		c.failure(problem)
-	case t.on && !c.resp3:
+	case !t.on:
+		c.stopTracking()
+		c.ok()
+	case !c.resp3:
 		c.failure("ERR CLIENT TRACKING needs RESP3; begin with HELLO 3")
 	default:
 		tenants, err := c.tenantsOf(t.prefixes)
@@ -88,14 +120,19 @@ func (c *conn) clientTracking(args [][]byte) error {
 			c.fail(err)
 			return nil
 		}
-		c.tracker.forget(c)
 		c.tracking = t
 		for _, tenant := range tenants {
 			c.tracker.broadcast(c, tenant, t.prefixes)
 		}
+		c.follow(tenants...) // so that the client hears of each change after the reply
 		c.ok()
 	}
 	return nil
+}
+
+func (c *conn) stopTracking() {
+	c.tracker.forget(c)
+	c.tracking = tracking{}
 }
 
 // tenantsOf returns the tenants of prefixes, which the client may read.
@@ -120,6 +157,12 @@ func (c *conn) tenantsOf(prefixes []string) (tenants []string, err error) {
 // tracks reports whether the client may keep what it reads now.
 func (t *tracking) tracks() bool {
 	return t.on && (!t.optIn || t.caching > 0) && t.caching >= 0
+}
+
+// covers reports whether the client wants to hear of an entry.
+func (t *tracking) covers(name []byte) bool {
+	return len(t.prefixes) == 0 ||
+		slices.ContainsFunc(t.prefixes, func(p string) bool { return bytes.HasPrefix(name, []byte(p)) })
 }
 
 func (c *conn) clientCaching(args [][]byte) error {

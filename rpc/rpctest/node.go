@@ -106,12 +106,12 @@ func (n *Node) ReadCached(tenant, kind, key string,
 }
 
 // Watch calls OnWatch.
-func (n *Node) Watch(ctx context.Context, _ string, kinds []string, from *shard.WatchPosition,
+func (n *Node) Watch(ctx context.Context, _ string, o shard.WatchOptions,
 	send func(*shard.Update) error) error {
 	if n.OnWatch == nil {
 		return send(&shard.Update{Proven: true})
 	}
-	return n.OnWatch(ctx, kinds, from, send)
+	return n.OnWatch(ctx, o.Kinds, o.From, send)
 }
 
 // Keys returns all keys of the table in one page. The kind "user" is incomplete.
@@ -349,8 +349,7 @@ func (Alone) Now() time.Duration { return time.Hour }
 func (Alone) Definition(string) (d shard.KindVersion, ok bool) { return d, false }
 
 // Watch returns [shard.ErrNotHeld].
-func (Alone) Watch(context.Context, string, []string, *shard.WatchPosition,
-	func(*shard.Update) error) error {
+func (Alone) Watch(context.Context, string, shard.WatchOptions, func(*shard.Update) error) error {
 	return shard.ErrNotHeld
 }
 

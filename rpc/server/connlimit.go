@@ -19,7 +19,7 @@ import (
 const (
 	// DefaultMaxConnections is the largest number of connections of a [Server], if the process may
 	// open enough files. An idle connection takes about 20 KB.
-	DefaultMaxConnections = 20_000
+	DefaultMaxConnections = 25_000
 	// reservedFiles is the number of open files that connections of callers leave for everything else:
 	// connections to other servers and from other nodes, other ports, and files. If the process may
 	// open few files, it is half of them.
@@ -46,24 +46,29 @@ const (
 	maxResets   = resetWindow / 2
 )
 
-// MaxConnections returns the default limit of connections for each of several ports. It follows the
-// number of files that the process may open.
-func MaxConnections(ports int) int {
+// MaxConnections returns the default limit of connections. It follows the number of files that the
+// process may open.
+func MaxConnections() int {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		return DefaultMaxConnections
 	}
-	return maxConnections(files.Cur, uint64(ports))
+	return maxConnections(files.Cur)
 }
 
-func maxConnections(files, ports uint64) int {
-	return int(max(1, min(DefaultMaxConnections, (files-min(files/2, reservedFiles))/ports)))
+func maxConnections(files uint64) int {
+	return int(max(1, min(DefaultMaxConnections, files-min(files/2, reservedFiles))))
 }
 
 // connLimiter bounds the connections of a listener. At the limit, a new connection replaces another
 // one; see priority. Without such a connection, the new one is closed.
 type connLimiter struct {
 	net.Listener
+	*connSet
+}
+
+// connSet has the open connections and their limit. Several listeners may share it.
+type connSet struct {
 	max     int
 	share   func() float64 // see [Server.ScaleLimits]
 	started time.Time
@@ -94,11 +99,11 @@ type host struct {
 }
 
 func newConnLimiter(l net.Listener) *connLimiter {
-	return &connLimiter{
-		Listener: l, max: MaxConnections(1), share: func() float64 { return 1 }, started: time.Now(),
+	return &connLimiter{l, &connSet{
+		max: MaxConnections(), share: func() float64 { return 1 }, started: time.Now(),
 		refused: func(Limit, func() string) {}, open: make(map[*conn]struct{}),
 		hosts: make(map[string]*host),
-	}
+	}}
 }
 
 // scale returns the part of a limit that applies now.

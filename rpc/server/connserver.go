@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -14,6 +15,7 @@ import (
 type ConnServer struct {
 	listener *connLimiter
 	serve    func(context.Context, *Conn)
+	open     atomic.Int64
 }
 
 // NewConnServer returns a server that calls serve in a goroutine for each connection, and closes
@@ -23,17 +25,13 @@ func NewConnServer(l net.Listener, serve func(context.Context, *Conn)) *ConnServ
 	return &ConnServer{listener: newConnLimiter(l), serve: serve}
 }
 
-// LimitConnections is like [Server.LimitConnections].
-func (s *ConnServer) LimitConnections(n int) { s.listener.max = max(n, 1) }
+// ShareLimits makes the connections count toward the limit of another server, so that either port
+// can use what the other one does not need. Refusals go to the observer of that server. Call it
+// before Run.
+func (s *ConnServer) ShareLimits(with *Server) { s.listener.connSet = with.listener.connSet }
 
-// ScaleLimits is like [Server.ScaleLimits].
-func (s *ConnServer) ScaleLimits(share func() float64) { s.listener.share = share }
-
-// Scale returns the part of a limit that applies now.
+// Scale returns the part of a limit that applies now; see [Server.ScaleLimits].
 func (s *ConnServer) Scale(limit int64) int64 { return s.listener.scale(limit) }
-
-// ReportRefusals is like [Server.ReportRefusals].
-func (s *ConnServer) ReportRefusals(f RefusedFunc) { s.listener.refused = f }
 
 // acceptPause is the time until the next attempt after the system has refused a connection.
 const acceptPause = 50 * time.Millisecond
@@ -61,6 +59,8 @@ func (s *ConnServer) accept(ctx context.Context, conns *sync.WaitGroup) error {
 		switch {
 		case err == nil:
 			conns.Go(func() {
+				s.open.Add(1)
+				defer s.open.Add(-1)
 				defer func() { _ = c.Close() }()
 				s.serve(ctx, &Conn{c})
 			})
@@ -79,16 +79,14 @@ func (s *ConnServer) closeAll() {
 	s.listener.mu.Lock()
 	defer s.listener.mu.Unlock()
 	for c := range s.listener.open {
-		_ = c.Conn.Close()
+		if c.limiter == s.listener {
+			_ = c.Conn.Close()
+		}
 	}
 }
 
 // Connections returns the number of open connections.
-func (s *ConnServer) Connections() int {
-	s.listener.mu.Lock()
-	defer s.listener.mu.Unlock()
-	return len(s.listener.open)
-}
+func (s *ConnServer) Connections() int { return int(s.open.Load()) }
 
 // Conn is a connection of a [ConnServer]. A write fails if the client does not read 64 KiB within
 // 30 s. Writes must not overlap.
@@ -102,6 +100,11 @@ func (c *Conn) Begin() { c.calls.Add(1) }
 func (c *Conn) End() {
 	c.calls.Add(-1)
 	c.markWaiting(time.Now().Add(activeBonus))
+}
+
+// Report reports that the client has reached a limit.
+func (c *Conn) Report(limit Limit) {
+	c.limiter.refused(limit, func() string { return c.host.name })
 }
 
 // Raw returns the socket, or nil if the connection has none.

@@ -471,12 +471,26 @@ func TestMaxConnectionsFollowsTheProcess(t *testing.T) {
 		1: 1, 256: 128, 4096: 3072, 20_000: 18_976, 1 << 20: DefaultMaxConnections,
 		1<<64 - 1: DefaultMaxConnections,
 	} {
-		if got := maxConnections(files, 1); got != want {
+		if got := maxConnections(files); got != want {
 			t.Errorf("%d files: got %d, want %d", files, got, want)
 		}
 	}
-	if got := maxConnections(4096, 2); got != 1536 {
-		t.Errorf("two ports: got %d", got)
+}
+
+// One port can use all connections, and gives them up when the other one needs them.
+func TestPortsShareConnections(t *testing.T) {
+	first, second := New(nil, nil, nil), NewConnServer(nil, nil)
+	first.LimitConnections(8)
+	second.ShareLimits(first)
+	for _, l := range []*connLimiter{second.listener, first.listener} {
+		for range 8 {
+			if c, _ := net.Pipe(); l.admit(c) == nil {
+				t.Error("a connection was refused")
+			}
+		}
+		if open, _ := first.Connections(); open != 8 {
+			t.Errorf("%d connections, want 8", open)
+		}
 	}
 }
 

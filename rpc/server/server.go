@@ -91,7 +91,7 @@ func (s *Server) IdentifyClients(key, name func(*http.Request) string) {
 func (s *Server) Connections() (open, limit int) {
 	s.listener.mu.Lock()
 	defer s.listener.mu.Unlock()
-	return len(s.listener.open), s.listener.max
+	return len(s.listener.open), s.listener.limit()
 }
 
 // Limit names a limit of a [Server].

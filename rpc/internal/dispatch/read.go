@@ -37,7 +37,7 @@ type cacheReader interface {
 	// or on-demand kind.
 	Definition(kind string) (d shard.KindVersion, ok bool)
 	// Watch sends the changes of a tenant; see [shard.Node.Watch].
-	Watch(ctx context.Context, tenant string, kinds []string, from *shard.WatchPosition,
+	Watch(ctx context.Context, tenant string, o shard.WatchOptions,
 		send func(*shard.Update) error) error
 	// Keys returns a page of the items of a kind, and the cursor of the next page or 0. It returns ok
 	// false if this node does not have all of them in memory.
@@ -153,7 +153,10 @@ func (d *Dispatcher) ReadSmall(k request.Key) (res Result, ok bool) {
 		return res, false // ReadCached would activate the tenant
 	}
 	res.Answer, ok, _ = d.node.ReadCached(k.Tenant, k.Kind, k.Key, cache.ReadOptions{})
-	return res, ok && len(res.Value) <= smallValue
+	if ok = ok && len(res.Value) <= smallValue; ok {
+		d.answers.count(&res.Answer)
+	}
+	return res, ok
 }
 
 // ReadCached returns an entry from the memory of this node. It returns ok false without one, and

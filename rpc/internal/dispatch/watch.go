@@ -36,6 +36,7 @@ func (d *Dispatcher) Watch(ctx context.Context, req *tenantryv1.WatchRequest,
 		begin: time.Now(),
 		request: &tenantryv1.WatchRequest{
 			Tenant: req.GetTenant(), Kinds: req.GetKinds(), KeysOnly: req.GetKeysOnly(),
+			Evictions: req.GetEvictions(),
 		},
 	}
 	if w.forwarded { // this node answers itself, owner or not (C8)
@@ -126,8 +127,10 @@ func (w *watch) nextNode() *shard.Peer {
 
 // followHere sends the changes from this node until it no longer has the tenant.
 func (w *watch) followHere(ctx context.Context) error {
-	return w.node.Watch(ctx, w.request.GetTenant(), w.request.GetKinds(), decodePosition(w.position),
-		w.sendUpdate)
+	return w.node.Watch(ctx, w.request.GetTenant(), shard.WatchOptions{
+		Kinds: w.request.GetKinds(), From: decodePosition(w.position),
+		Evictions: w.request.GetEvictions(),
+	}, w.sendUpdate)
 }
 
 // followThere sends the changes from another node. An error that every node would return ends the
@@ -192,6 +195,10 @@ func (w *watch) change(u *shard.Update) *tenantryv1.WatchResponse_Change {
 	k := request.Key{Tenant: w.request.GetTenant(), Kind: u.Change.Kind.Name, Key: u.Change.Key}
 	c := &tenantryv1.WatchResponse_Change{
 		Kind: k.Kind, Key: k.Key, Effect: tenantryv1.WatchResponse_Change_EFFECT_INVALIDATED,
+	}
+	if u.Change.Evicted {
+		c.Effect = tenantryv1.WatchResponse_Change_EFFECT_EVICTED
+		return c
 	}
 	now := w.node.Now()
 	res := Result{Answer: cache.Answer{

@@ -17,7 +17,10 @@ const recheckInterval = 5 * time.Second
 // It calls ended once if the caller is no longer known or has other permissions. Then the client
 // should connect again. Recheck returns at once, and needs no goroutine between the checks.
 func (m *Middleware) Recheck(ctx context.Context, header http.Header, ended func()) {
-	time.AfterFunc(recheckInterval, func() {
+	// The context frees its timer when ctx ends, and with it the connection.
+	due, cancel := context.WithTimeout(ctx, recheckInterval)
+	context.AfterFunc(due, func() {
+		cancel()
 		if ctx.Err() != nil {
 			return
 		}

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
@@ -32,7 +31,7 @@ func (h *Handler) watch(ctx context.Context, r *http.Request, args []string) (re
 	if err := request.ValidateTenant("tenant", args[0]); err != nil {
 		return nil, err
 	}
-	if err := request.AuthorizeTenant(ctx, args[0], auth.ScopeRead); err != nil {
+	if err := h.dispatcher.Admit(ctx, args[0], 1); err != nil {
 		return nil, err
 	}
 	query, err := url.ParseQuery(r.URL.RawQuery)

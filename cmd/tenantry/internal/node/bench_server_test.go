@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -28,7 +29,7 @@ import (
 // Benchmarks start a server as a process of its own, to measure its CPU time alone. The process
 // runs this test binary with these variables.
 const (
-	roleVar   = "TENANTRY_BENCH_ROLE"   // node or bare
+	roleVar   = "TENANTRY_BENCH_ROLE"   // node, bare, stream, or refusal
 	filesVar  = "TENANTRY_BENCH_FILES"  // number of files that a node may open; default: no limit
 	redisVar  = "TENANTRY_BENCH_REDIS"  // host:port, for a node
 	originVar = "TENANTRY_BENCH_ORIGIN" // URL, for a node
@@ -45,7 +46,14 @@ func TestMain(m *testing.M) {
 	case "node":
 		serveNode()
 	case "bare":
-		serveBare()
+		_, h := tenantryv1connect.NewCacheServiceHandler(newBareHandler(os.Getenv(nodeVar)))
+		serveBare(h.ServeHTTP)
+	case "stream":
+		serveBare(bareStream)
+	case "refusal":
+		serveBare(func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusTooManyRequests)
+		})
 	default:
 		m.Run()
 	}
@@ -76,32 +84,42 @@ func serveNode() {
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		defer cancel()
-		reportCPU(n.RPC(), n.Admin(), n.RESP())
+		reportUsage(n.RPC(), n.Admin(), n.RESP())
 	}()
 	if err := n.Run(ctx); err != nil {
 		panic(err)
 	}
 }
 
-// serveBare runs a Connect handler over a sync.Map of responses.
-func serveBare() {
+// serveBare runs a yardstick on net/http.
+func serveBare(h http.HandlerFunc) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		panic(err)
 	}
-	_, h := tenantryv1connect.NewCacheServiceHandler(newBareHandler(os.Getenv(nodeVar)))
 	go func() { _ = http.Serve(l, h) }()
-	reportCPU(l.Addr().String())
+	reportUsage(l.Addr().String())
 }
 
-// reportCPU prints the addresses of the server. For each line of input, it then prints the CPU time
-// of the process in nanoseconds.
-func reportCPU(addresses ...string) {
+// reportUsage prints the addresses of the server. Then it answers each line of input with a number:
+// its memory in bytes, its goroutines, or its CPU time in nanoseconds.
+func reportUsage(addresses ...string) {
 	fmt.Println(strings.Join(addresses, " "))
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {
-		var u syscall.Rusage
-		_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
-		fmt.Println(u.Utime.Nano() + u.Stime.Nano())
+		switch in.Text() {
+		case "memory":
+			var m runtime.MemStats
+			runtime.GC()
+			runtime.GC()
+			runtime.ReadMemStats(&m)
+			fmt.Println(m.HeapAlloc + m.StackInuse)
+		case "goroutines":
+			fmt.Println(runtime.NumGoroutine())
+		default:
+			var u syscall.Rusage
+			_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
+			fmt.Println(u.Utime.Nano() + u.Stime.Nano())
+		}
 	}
 }
 
@@ -189,14 +207,17 @@ func (p *process) line(b testing.TB) string {
 }
 
 // cpu returns the CPU time of the process.
-func (p *process) cpu(b testing.TB) time.Duration {
+func (p *process) cpu(b testing.TB) time.Duration { return time.Duration(p.usage(b, "cpu")) }
+
+// usage asks the process for a number; see reportUsage.
+func (p *process) usage(b testing.TB, name string) int64 {
 	b.Helper()
-	if _, err := p.in.Write([]byte("\n")); err != nil {
+	if _, err := p.in.Write([]byte(name + "\n")); err != nil {
 		b.Fatal(err)
 	}
 	n, err := strconv.ParseInt(p.line(b), 10, 64)
 	if err != nil {
 		b.Fatal(err)
 	}
-	return time.Duration(n)
+	return n
 }

@@ -99,24 +99,32 @@ func BenchmarkClientGet(b *testing.B) {
 		_, err := c.Get(b.Context(), "acme", "config", benchKey(i%benchKeys))
 		return err
 	}
-	d.yardstick.call = getFromRedis(b, redis)
+	fillRedis(b, redis)
+	d.yardstick.call = getThroughRueidis(b, redis.Addr())
 	d.run(b)
 	d.report(b, "keys/s", keysPerSecond)
 	assertFresh(b, n.url)
 }
 
-// getFromRedis stores the values of the benchmark in Redis, and returns a GET through rueidis.
-func getFromRedis(b *testing.B, redis *redistest.Server) func(i int) error {
+// redisKeys returns the names of the entries in the Redis protocol.
+func redisKeys() (names []string) {
 	for i := range benchKeys {
-		if err := redis.Client().Set(b.Context(), benchKey(i), benchValue(i), 0).Err(); err != nil {
+		names = append(names, "acme:config:"+benchKey(i))
+	}
+	return names
+}
+
+// fillRedis stores the values of the benchmarks in Redis, under the same names as in a node.
+func fillRedis(b *testing.B, redis *redistest.Server) {
+	for i, name := range redisKeys() {
+		if err := redis.Client().Set(b.Context(), name, benchValue(i), 0).Err(); err != nil {
 			b.Fatal(err)
 		}
 	}
-	return getThroughRueidis(b, redis.Addr(), "")
 }
 
 // getThroughRueidis returns a GET that joins the commands of concurrent callers in one write.
-func getThroughRueidis(b *testing.B, address, prefix string) func(i int) error {
+func getThroughRueidis(b *testing.B, address string) func(i int) error {
 	c, err := rueidis.NewClient(rueidis.ClientOption{
 		InitAddress: []string{address}, DisableCache: true,
 	})
@@ -124,8 +132,9 @@ func getThroughRueidis(b *testing.B, address, prefix string) func(i int) error {
 		b.Fatal(err)
 	}
 	b.Cleanup(c.Close)
+	names := redisKeys()
 	return func(i int) error {
-		value, err := c.Do(b.Context(), c.B().Get().Key(prefix+benchKey(i%benchKeys)).Build()).AsBytes()
+		value, err := c.Do(b.Context(), c.B().Get().Key(names[i%benchKeys]).Build()).AsBytes()
 		if err == nil && len(value) != 256 {
 			err = fmt.Errorf("%d bytes", len(value))
 		}
@@ -139,9 +148,10 @@ func BenchmarkRedisProtocol(b *testing.B) {
 	n := startNode(b, redis)
 	d := duel{callers: 64, calls: 64000, keys: 1}
 	d.ours = side{
-		call: getThroughRueidis(b, n.resp, "acme:config:"), cpu: func() time.Duration { return n.cpu(b) },
+		call: getThroughRueidis(b, n.resp), cpu: func() time.Duration { return n.cpu(b) },
 	}
-	d.yardstick.call = getFromRedis(b, redis)
+	fillRedis(b, redis)
+	d.yardstick.call = getThroughRueidis(b, redis.Addr())
 	d.run(b)
 	d.report(b, "keys/s", keysPerSecond)
 	assertFresh(b, n.url)
@@ -154,7 +164,7 @@ func BenchmarkRedisProtocolCPU(b *testing.B) {
 	c := plainClient(b, bare.url)
 	d := duel{callers: 64, calls: 16000, keys: 1}
 	d.ours = side{
-		call: getThroughRueidis(b, n.resp, "acme:config:"), cpu: func() time.Duration { return n.cpu(b) },
+		call: getThroughRueidis(b, n.resp), cpu: func() time.Duration { return n.cpu(b) },
 	}
 	d.yardstick = side{
 		call: func(i int) error { _, err := c.Get(b.Context(), benchGet(i)); return err },
@@ -165,8 +175,29 @@ func BenchmarkRedisProtocolCPU(b *testing.B) {
 	assertFresh(b, n.url)
 }
 
-// BenchmarkRefused compares two loads of a node: 16 clients of a tenant far above its limit ignore
-// Retry-After, and the same clients are served.
+// BenchmarkNearCacheHit compares hits in the near cache of rueidis to the same beside Redis.
+func BenchmarkNearCacheHit(b *testing.B) {
+	redis := redistest.Start(b)
+	fillRedis(b, redis)
+	hit := func(address string) side {
+		c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{address}})
+		if err != nil {
+			b.Fatal(err)
+		}
+		b.Cleanup(c.Close)
+		names := redisKeys()
+		return side{call: func(i int) error {
+			return c.DoCache(b.Context(), c.B().Get().Key(names[i%benchKeys]).Cache(), time.Hour).Error()
+		}}
+	}
+	d := duel{callers: 1, calls: 200_000, keys: 1}
+	d.ours, d.yardstick = hit(startNode(b, redis).resp), hit(redis.Addr())
+	d.run(b)
+	d.report(b, "ns/hit", func(r round) float64 { return 1e9 / keysPerSecond(r) })
+}
+
+// BenchmarkRefused compares the CPU time for a call of a tenant over its limit to that for a served
+// one. The floor is a server on net/http that refuses everything.
 func BenchmarkRefused(b *testing.B) {
 	file := filepath.Join(b.TempDir(), "limits.yaml")
 	const limits = "limits: {overrides: {greedy: {tenant_requests_per_second: 1}}}"
@@ -175,21 +206,33 @@ func BenchmarkRefused(b *testing.B) {
 	}
 	b.Setenv(authVar, file)
 	n := startNode(b, redistest.Start(b))
-	c := plainClient(b, n.url)
-	cpu := func() time.Duration { return n.cpu(b) }
-	d := duel{callers: 16, calls: 320, keys: 1}
-	d.ours = side{cpu: cpu, call: func(i int) error {
-		req := benchBatchGet(i)
-		req.Tenant = "greedy"
-		_, _ = c.BatchGet(b.Context(), req) // one per second is not refused
-		return nil
-	}}
-	d.yardstick = side{cpu: cpu, call: func(i int) error {
-		_, err := c.BatchGet(b.Context(), benchBatchGet(i))
-		return err
-	}}
-	d.run(b)
-	d.report(b, "cpu-%", func(r round) float64 { return 100 * r.cpu.Seconds() / r.wall.Seconds() })
+	calls := func(b *testing.B, p *process, tenant string, batch bool) side {
+		c := plainClient(b, p.url)
+		return side{cpu: func() time.Duration { return p.cpu(b) }, call: func(i int) (err error) {
+			if batch {
+				req := benchBatchGet(i)
+				req.Tenant = tenant
+				_, err = c.BatchGet(b.Context(), req)
+			} else {
+				req := benchGet(i)
+				req.Tenant = tenant
+				_, err = c.Get(b.Context(), req)
+			}
+			if tenant == "greedy" {
+				return nil
+			}
+			return err
+		}}
+	}
+	floor := startProcess(b, roleVar+"=refusal")
+	for name, p := range map[string]*process{"Get": n, "BatchGet": n, "floor": floor} {
+		b.Run(name, func(b *testing.B) {
+			d, batch := duel{callers: 64, calls: 640, keys: 1}, name == "BatchGet"
+			d.ours, d.yardstick = calls(b, p, "greedy", batch), calls(b, n, "acme", batch)
+			d.run(b)
+			d.report(b, "cpu-µs/call", cpuPerCall)
+		})
+	}
 }
 
 // startNode starts a node with the entries of tenant acme in memory. It uses a client with the

@@ -84,12 +84,12 @@ func New(cfg *config.Config, version string, log *slog.Logger, rings *ring.Share
 	apply()
 	n.registerMetrics(version)
 	set := n.kinds.set
-	if n.origin, err = newOrigin(cfg, set, &n.limits, &n.tls, n.refusals.tenant(limitSlowReceivers),
-		n.faults, log, n.history); err != nil {
+	if n.origin, err = newOrigin(cfg, set, &n.limits, &n.tls, n.refusals, n.faults, log,
+		n.history); err != nil {
 		return nil, err
 	}
 	n.cache = newCache(cfg, set, &n.limits, n.origin, n.faults, log, reg)
-	shard := newShard(cfg, set, n.origin, n.cache, &n.limits, n.faults, log, n.history)
+	shard := newShard(cfg, set, n.origin, n.cache, &n.limits, n.refusals, n.faults, log, n.history)
 	n.memory = newMemoryGuard(&n.limits, log, reg)
 	n.memory.cache, n.memory.shard = n.cache, shard
 	if n.bus, err = newBus(cfg, set, shard, &n.tls, log, reg); err != nil {
@@ -202,7 +202,7 @@ func (n *Node) serve(cfg *config.Config, rpcListener, adminListener net.Listener
 	n.rpc.ScaleLimits(n.limits.share)
 	n.rpc.ReportRefusals(n.refusals.report)
 	if n.resp != nil {
-		n.rpc.LimitConnections(server.MaxConnections(2))
+		n.resp.ShareLimits(n.rpc)
 	}
 	n.admin = server.New(adminListener, adminHandler, n.log)
 	n.admin.LimitConnections(maxAdminConnections())
@@ -244,14 +244,11 @@ func (n *Node) serveRESP(cfg *config.Config, l net.Listener, services resp.Servi
 		encryption = n.tls.serveRESP()
 	}
 	n.resp = resp.New(l, services, encryption)
-	n.resp.ScaleLimits(n.limits.share)
-	n.resp.ReportRefusals(n.refusals.report)
-	n.resp.LimitConnections(server.MaxConnections(2))
 }
 
 // maxAdminConnections returns the limit of the admin port. Its files are a part of those that the
 // rpc port leaves.
-func maxAdminConnections() int { return min(max(server.MaxConnections(1)/8, 1), 256) }
+func maxAdminConnections() int { return min(max(server.MaxConnections()/8, 1), 256) }
 
 // registerMetrics registers the metrics about the node itself.
 func (n *Node) registerMetrics(version string) {

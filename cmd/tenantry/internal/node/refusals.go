@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tenantry/tenantry/rpc/peers"
+	"github.com/tenantry/tenantry/rpc/resp"
 	"github.com/tenantry/tenantry/rpc/server"
 )
 
@@ -29,15 +30,18 @@ const (
 	limitTenantRate    server.Limit = "tenant_rate"      // requests per second
 	limitSlowReceivers server.Limit = "slow_receivers"   // bytes that wait for slow receivers
 	limitResponses     server.Limit = "unread_responses" // bytes of values in them
+	limitTenantReads   server.Limit = "tenant_reads"     // concurrent origin reads
+	limitWatches       server.Limit = "watches"          // open watches
+	limitActivations   server.Limit = "activations"      // active tenants, new ones, or memory for them
 )
 
-// isOfTenant reports whether tenants reach a limit, and not clients.
-func isOfTenant(limit server.Limit) bool {
-	return limit == limitTenantRate || limit == limitSlowReceivers || limit == limitResponses
+// limitsOfTenants returns the limits that tenants reach. Clients reach all others.
+func limitsOfTenants() []server.Limit {
+	return []server.Limit{
+		limitTenantRate, limitSlowReceivers, limitResponses, limitTenantReads, limitWatches,
+		limitActivations,
+	}
 }
-
-// isOfNode reports whether a limit concerns all clients, so that a node at it is degraded.
-func isOfNode(limit server.Limit) bool { return !isOfTenant(limit) && limit != server.LimitResets }
 
 // refusals counts and logs what a node refuses because of a limit.
 type refusals struct {
@@ -65,11 +69,10 @@ func newRefusals(log *slog.Logger, reg prometheus.Registerer) *refusals {
 			Help: "Requests and connections that this node refused, by the limit that was reached.",
 		}, []string{"limit"}),
 	}
-	for _, limit := range []server.Limit{
+	for _, limit := range append(limitsOfTenants(),
 		server.LimitCalls, server.LimitArriving, server.LimitBodies, server.LimitConnections,
-		server.LimitFiles, server.LimitResets, limitTenantRate, limitSlowReceivers,
-		limitResponses,
-	} {
+		server.LimitFiles, server.LimitResets, resp.LimitCommands, resp.LimitPushes,
+	) {
 		r.total.WithLabelValues(string(limit))
 		r.limits[limit] = new(refused)
 	}
@@ -101,7 +104,7 @@ func (r *refusals) report(limit server.Limit, client func() string) {
 	name := client()
 	if count := r.line(l, name, now); count > 0 {
 		who := []any{"client", name}
-		if isOfTenant(limit) {
+		if slices.Contains(limitsOfTenants(), limit) {
 			who = []any{"tenant", name}
 		}
 		r.log.Warn("limit reached, refusing work", append(who, "limit", limit, "refused", count)...)
@@ -120,12 +123,12 @@ func (r *refusals) line(l *refused, client string, now time.Time) (count int) {
 	return count
 }
 
-// degraded returns a text for each limit of the node that was reached lately.
+// degraded returns a text for each limit that was reached lately.
 func (r *refusals) degraded() (all []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for limit, l := range r.limits {
-		if isOfNode(limit) && time.Since(l.last) < refusalMemory {
+		if time.Since(l.last) < refusalMemory {
 			all = append(all, fmt.Sprintf("refusing work: limit of %s reached", limit))
 		}
 	}

@@ -24,7 +24,9 @@ func TestRefusals(t *testing.T) {
 			tenant("greedy")
 			time.Sleep(50 * time.Millisecond)
 		}
-		want := []string{"refusing work: limit of calls reached"}
+		want := []string{
+			"refusing work: limit of calls reached", "refusing work: limit of tenant_rate reached",
+		}
 		if got := r.degraded(); !slices.Equal(got, want) {
 			t.Errorf("degraded: %q", got)
 		}

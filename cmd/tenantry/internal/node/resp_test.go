@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
@@ -149,4 +150,28 @@ func TestRESPWithTLSAndTokens(t *testing.T) {
 	if _, err := tls.Dial("tcp", s.node.RESP(), anonymous); err == nil {
 		t.Error("the certificate is of another authority")
 	}
+}
+
+// A near cache drops an entry that the node evicts.
+func TestEvictionInvalidates(t *testing.T) {
+	var cfg config.Config
+	s := newStack(t, redistest.Start(t), func(c *config.Config) {
+		withRESP(c)
+		cfg = *c
+	})
+	s.activate("123")
+	c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{s.node.RESP()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	isHit := func() bool {
+		return c.DoCache(t.Context(), c.B().Get().Key(roleKey).Cache(), time.Hour).IsCacheHit()
+	}
+	s.until("the near cache has the role", isHit)
+	cfg.Limits.TenantBytes = 1
+	if err := s.node.Reload(&cfg); err != nil {
+		t.Fatal(err)
+	}
+	s.until("the near cache drops the role", func() bool { return !isHit() })
 }

@@ -2,44 +2,35 @@ package node_test
 
 import (
 	"bufio"
-	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
-	"net/http/httptest"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
-// streamCount is the number of connections in one measurement. Both ends are in this process.
-const streamCount = 4000
+// streamCount is the number of connections in one measurement.
+const streamCount = 10_000
 
 // BenchmarkStreamMemory reports the memory of a watch as server-sent events, beside a stream of
-// bare net/http, and that of a connection with a near cache. Both include the client's socket.
+// bare net/http, and that of a connection whose near cache has one entry.
 func BenchmarkStreamMemory(b *testing.B) {
+	const get = "GET /v1/tenants/acme/watch HTTP/1.1\r\nHost: x\r\n\r\n"
+	track := "HELLO 3\r\nCLIENT TRACKING ON\r\nGET acme:config:" + benchKey(0) + "\r\n"
 	redis := redistest.Start(b)
-	cfg := localConfig("bench-node", redis.Addr(), "http://127.0.0.1:1")
-	cfg.Listen.RESP = "127.0.0.1:0"
-	n, err := node.New(cfg, "test", slog.New(slog.DiscardHandler), nil)
-	if err != nil {
-		b.Fatal(err)
-	}
-	runNode(b, n)
-	bare := httptest.NewServer(http.HandlerFunc(bareStream))
-	b.Cleanup(bare.Close)
-	const get = "GET /v1/tenants/123/watch HTTP/1.1\r\nHost: x\r\n\r\n"
-	const track = "HELLO 3\r\nCLIENT TRACKING ON\r\nGET 123:role:sales-manager\r\n"
 	for b.Loop() {
-		ours := connectionBytes(b, n.RPC(), get, "event: ")
-		yardstick := connectionBytes(b, bare.Listener.Addr().String(), get, "event: ")
+		watched, tracked := startNode(b, redis), startNode(b, redis)
+		bare := startProcess(b, roleVar+"=stream")
+		ours, left := connectionBytes(b, watched, watched.url, get, "event: proof")
+		yardstick, bareLeft := connectionBytes(b, bare, bare.url, get, "event: proof")
 		reportPair(b, "B/stream", ours, yardstick, ours-yardstick)
-		b.ReportMetric(connectionBytes(b, n.RESP(), track, "TRYAGAIN"), "tracking-B/conn")
+		reportPair(b, "B/closed", left, bareLeft, left-bareLeft)
+		ours, left = connectionBytes(b, tracked, tracked.resp, track, "value")
+		b.ReportMetric(ours, "tracking-B/conn")
+		b.ReportMetric(left, "tracking-B/closed")
 	}
 	b.ReportMetric(0, "ns/op")
 }
@@ -60,13 +51,14 @@ func bareStream(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// connectionBytes returns the memory for each of many connections that have sent a text and
-// received another one. It checks that nothing is left after they close.
-func connectionBytes(b *testing.B, addr, send, receive string) float64 {
-	before, goroutines := usedBytes(), runtime.NumGoroutine()
+// connectionBytes returns the memory of a server for each of many connections that have sent a text
+// and received another one, and what is left of it after they close.
+func connectionBytes(b *testing.B, p *process, addr, send, receive string) (open, left float64) {
+	before, goroutines := p.usage(b, "memory"), p.usage(b, "goroutines")
+	each := func() float64 { return float64(p.usage(b, "memory")-before) / streamCount }
 	conns := make([]net.Conn, streamCount)
 	for i := range conns {
-		c, err := net.Dial("tcp", addr)
+		c, err := net.Dial("tcp", strings.TrimPrefix(addr, "http://"))
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -84,19 +76,10 @@ func connectionBytes(b *testing.B, addr, send, receive string) float64 {
 			}
 		}
 	}
-	each := (usedBytes() - before) / streamCount
+	open = each()
 	for _, c := range conns {
 		_ = c.Close()
 	}
-	untilB(b, fmt.Sprintf("the goroutines of %s end", addr),
-		func() bool { return runtime.NumGoroutine() < goroutines+streamCount/100 })
-	return each
-}
-
-func usedBytes() float64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return float64(m.HeapAlloc + m.StackInuse)
+	untilB(b, "the goroutines end", func() bool { return p.usage(b, "goroutines") < goroutines+5 })
+	return open, each()
 }

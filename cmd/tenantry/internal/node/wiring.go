@@ -38,12 +38,11 @@ func NewOrigin(cfg *config.Config, set originKinds, f *faults.Log,
 	if err != nil {
 		return nil, err
 	}
-	return newOrigin(cfg, set, limits, e, nil, f, log, nil)
+	return newOrigin(cfg, set, limits, e, newRefusals(log, prometheus.NewRegistry()), f, log, nil)
 }
 
 func newOrigin(cfg *config.Config, set originKinds, l *tenantLimits, e *encryption,
-	cutOff func(tenant string), f *faults.Log, log *slog.Logger,
-	reg prometheus.Registerer) (*origin.Reader, error) {
+	r *refusals, f *faults.Log, log *slog.Logger, reg prometheus.Registerer) (*origin.Reader, error) {
 	o := &cfg.Origin
 	header, err := newHeaderSource(o, o.Headers, log)
 	if err != nil {
@@ -57,7 +56,8 @@ func newOrigin(cfg *config.Config, set originKinds, l *tenantLimits, e *encrypti
 		URL: string(o.URL), Timeout: o.Timeout, MaxBytes: int64(o.MaxBytes), Concurrency: o.Concurrency,
 		Retries: maxRetries(o.Retries), TenantConcurrency: l.originConcurrency,
 		Header: header, TLS: e.origin(o), Absent: origin.Absence(o.Absent),
-		AheadBytes: l.aheadBytes, CutOff: cutOff, Faults: f,
+		AheadBytes: l.aheadBytes, Faults: f,
+		CutOff: r.tenant(limitSlowReceivers), TenantRefused: r.tenant(limitTenantReads),
 		TenantPath: cfg.Tenants.Exists, Wrap: traces.ToOrigin, Exemplar: traces.Exemplar,
 	}, all, log, reg)
 }
@@ -110,7 +110,7 @@ func newCache(cfg *config.Config, set *kinds.Set, l *tenantLimits, source cache.
 }
 
 func newShard(cfg *config.Config, set *kinds.Set, o *origin.Reader, c *cache.Cache, l *tenantLimits,
-	f *faults.Log, log *slog.Logger, reg prometheus.Registerer) *shard.Node {
+	r *refusals, f *faults.Log, log *slog.Logger, reg prometheus.Registerer) *shard.Node {
 	var exists func(context.Context, string) (bool, error)
 	if cfg.Tenants.Exists != "" {
 		exists = o.TenantExists
@@ -120,8 +120,8 @@ func newShard(cfg *config.Config, set *kinds.Set, o *origin.Reader, c *cache.Cac
 		Kinds:  set.Cache(), Cache: c, Preload: cfg.Tenants.Preload, IdleTimeout: cfg.Tenants.IdleTimeout,
 		ActiveTenants: cfg.Limits.ActiveTenants, ActivationsPerSecond: cfg.Limits.ActivationsPerSecond,
 		ResyncPerSecond: cfg.Coherence.ResyncPerSecond, TenantWatches: cfg.Limits.TenantWatches,
-		TenantBytes: l.bytes, Faults: f, Logger: log,
-		Registerer: reg,
+		ActivationRefused: r.tenant(limitActivations), WatchRefused: r.tenant(limitWatches),
+		TenantBytes: l.bytes, Faults: f, Logger: log, Registerer: reg,
 	})
 }
 

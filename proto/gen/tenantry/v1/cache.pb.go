@@ -37,6 +37,9 @@ const (
 	// The origin confirmed the value of an earlier provisional change. The
 	// message repeats the value.
 	WatchResponse_Change_EFFECT_CONFIRMED WatchResponse_Change_Effect = 4
+	// The item has not changed, but the node has evicted its entry. Only sent
+	// with `evictions`.
+	WatchResponse_Change_EFFECT_EVICTED WatchResponse_Change_Effect = 5
 )
 
 // Enum value maps for WatchResponse_Change_Effect.
@@ -47,6 +50,7 @@ var (
 		2: "EFFECT_INVALIDATED",
 		3: "EFFECT_REMOVED",
 		4: "EFFECT_CONFIRMED",
+		5: "EFFECT_EVICTED",
 	}
 	WatchResponse_Change_Effect_value = map[string]int32{
 		"EFFECT_UNSPECIFIED": 0,
@@ -54,6 +58,7 @@ var (
 		"EFFECT_INVALIDATED": 2,
 		"EFFECT_REMOVED":     3,
 		"EFFECT_CONFIRMED":   4,
+		"EFFECT_EVICTED":     5,
 	}
 )
 
@@ -642,7 +647,10 @@ type WatchRequest struct {
 	// stream starts with the next change.
 	Position []byte `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
 	// Omit the values of changes.
-	KeysOnly      bool `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	KeysOnly bool `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	// Also report evicted entries. Only nodes may set it, for the near caches of
+	// their clients.
+	Evictions     bool `protobuf:"varint,5,opt,name=evictions,proto3" json:"evictions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -701,6 +709,13 @@ func (x *WatchRequest) GetPosition() []byte {
 func (x *WatchRequest) GetKeysOnly() bool {
 	if x != nil {
 		return x.KeysOnly
+	}
+	return false
+}
+
+func (x *WatchRequest) GetEvictions() bool {
+	if x != nil {
+		return x.Evictions
 	}
 	return false
 }
@@ -1057,31 +1072,33 @@ const file_tenantry_v1_cache_proto_rawDesc = "" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12:\n" +
 	"\vretry_delay\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"retryDelay\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xbf\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xdd\x01\n" +
 	"\fWatchRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x128\n" +
 	"\x05kinds\x18\x02 \x03(\tB\"\xbaH\x1f\x92\x01\x1c\"\x1ar\x182\x16^[A-Za-z0-9._-]{1,64}$R\x05kinds\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\fR\bposition\x12\x1b\n" +
-	"\tkeys_only\x18\x04 \x01(\bR\bkeysOnly\"\xc8\x06\n" +
+	"\tkeys_only\x18\x04 \x01(\bR\bkeysOnly\x12\x1c\n" +
+	"\tevictions\x18\x05 \x01(\bR\tevictions\"\xdd\x06\n" +
 	"\rWatchResponse\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\fR\bposition\x12;\n" +
 	"\x06change\x18\x02 \x01(\v2!.tenantry.v1.WatchResponse.ChangeH\x00R\x06change\x128\n" +
 	"\x05reset\x18\x03 \x01(\v2 .tenantry.v1.WatchResponse.ResetH\x00R\x05reset\x128\n" +
 	"\x05proof\x18\x04 \x01(\v2 .tenantry.v1.WatchResponse.ProofH\x00R\x05proof\x12\x12\n" +
-	"\x04node\x18\x05 \x01(\tR\x04node\x1a\xb0\x02\n" +
+	"\x04node\x18\x05 \x01(\tR\x04node\x1a\xc5\x02\n" +
 	"\x06Change\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12@\n" +
 	"\x06effect\x18\x03 \x01(\x0e2(.tenantry.v1.WatchResponse.Change.EffectR\x06effect\x12\x14\n" +
 	"\x05value\x18\x04 \x01(\fR\x05value\x124\n" +
-	"\tfreshness\x18\x05 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"r\n" +
+	"\tfreshness\x18\x05 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\x86\x01\n" +
 	"\x06Effect\x12\x16\n" +
 	"\x12EFFECT_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
 	"EFFECT_SET\x10\x01\x12\x16\n" +
 	"\x12EFFECT_INVALIDATED\x10\x02\x12\x12\n" +
 	"\x0eEFFECT_REMOVED\x10\x03\x12\x14\n" +
-	"\x10EFFECT_CONFIRMED\x10\x04\x1a\xaf\x01\n" +
+	"\x10EFFECT_CONFIRMED\x10\x04\x12\x12\n" +
+	"\x0eEFFECT_EVICTED\x10\x05\x1a\xaf\x01\n" +
 	"\x05Reset\x12<\n" +
 	"\x05cause\x18\x01 \x01(\x0e2&.tenantry.v1.WatchResponse.Reset.CauseR\x05cause\"h\n" +
 	"\x05Cause\x12\x15\n" +
