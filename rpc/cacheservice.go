@@ -60,11 +60,14 @@ func (s *cacheService) BatchGet(ctx context.Context,
 	if err := s.dispatcher.Admit(ctx, req.GetTenant(), max(n, 1)); err != nil {
 		return nil, err
 	}
+	if err := dispatch.ReserveItems(ctx, req.GetTenant(), n); err != nil {
+		return nil, err
+	}
 	b := &batch{request: req, results: newResults(s.dispatcher, s.toError, n)}
 	if s.dispatcher.IsLocal(req.GetTenant()) {
-		dispatch.Parallel(n, func(i int) { b.read(ctx, i) })
-	} else {
-		dispatch.Concurrently(n, func(i int) { b.read(ctx, i) }) // so that they share calls to an owner
+		dispatch.Parallel(ctx, req.GetTenant(), n, func(i int) { b.read(ctx, i) })
+	} else { // so that the reads share calls to an owner
+		dispatch.Concurrently(ctx, req.GetTenant(), n, func(i int) { b.read(ctx, i) })
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, err

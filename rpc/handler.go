@@ -167,7 +167,8 @@ func NewHandler(cfg Config) *Handler {
 	}
 
 	options := connect.WithHandlerOptions(m.HandlerOptions(), compression(),
-		connect.WithCodec(codec.Proto{}))
+		connect.WithCodec(codec.Proto{}), connect.WithCodec(codec.JSON("json")),
+		connect.WithCodec(codec.JSON("json; charset=utf-8")))
 	path, cacheHandler := tenantryv1connect.NewCacheServiceHandler(cache, options)
 	h.mount(path, withBatchWriter(cacheHandler))
 	h.mount(tenantryv1connect.NewEntitlementServiceHandler(entitlements, options))
@@ -195,6 +196,9 @@ type handler struct {
 const jsonWeight = 4
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if h.middleware.RefuseEarly(w, r) {
+		return
+	}
 	if h.responses != nil {
 		weight := int64(1)
 		if isJSON(r) {

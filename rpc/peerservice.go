@@ -68,7 +68,7 @@ func (s *peerService) Get(ctx context.Context,
 			b.read(ctx, i)
 		}
 	} else {
-		dispatch.Parallel(n, func(i int) { b.read(ctx, i) })
+		dispatch.Parallel(ctx, "", n, func(i int) { b.read(ctx, i) })
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, err

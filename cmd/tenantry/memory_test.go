@@ -54,6 +54,8 @@ func TestMemory(t *testing.T) {
 				{"churn of 20 KB", n.reads(20_000, 30, func() int { return rand.IntN(20_000) })},
 				{"churn of 100 B", n.reads(100, 500, func() int { return rand.IntN(1_000_000) })},
 				{"unread responses", n.unread},
+				{"batches that wait for the origin", n.waiting},
+				{"batches of a million empty items", n.emptyItems},
 			} {
 				n.resetPeak()
 				ctx, cancel := context.WithTimeout(t.Context(), duration)
@@ -117,6 +119,10 @@ limits: {memory: %dMiB, tenant_origin_concurrency: 64}
 func answerWithSize(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	key := r.URL.Path[strings.LastIndex(r.URL.Path, "/")+1:]
+	if key == "hang" {
+		<-r.Context().Done()
+		return
+	}
 	size, _, isItem := strings.Cut(key, "-")
 	n, err := strconv.Atoi(size)
 	if !isItem || err != nil {
@@ -180,7 +186,27 @@ func (n *limitedNode) unread(ctx context.Context) {
 	if err != nil {
 		n.Fatal(err)
 	}
-	for range 200 {
+	n.flood(ctx, 200, "json", body)
+}
+
+// waiting sends 1,000 batches for an item that the origin never answers.
+func (n *limitedNode) waiting(ctx context.Context) {
+	items := strings.Repeat(`,{"kind":"user","key":"hang"}`, 500)
+	n.flood(ctx, 1000, "json", []byte(`{"tenant":"waits","items":[`+items[1:]+`]}`))
+}
+
+// emptyItems sends requests that would need over 100 MB each if the node decoded them.
+func (n *limitedNode) emptyItems(ctx context.Context) {
+	var floods sync.WaitGroup
+	floods.Go(func() { n.flood(ctx, 10, "proto", bytes.Repeat([]byte{2<<3 | 2, 0}, 1_000_000)) })
+	n.flood(ctx, 10, "json", []byte(`{"items":[{}`+strings.Repeat(",{}", 690_000)+`]}`))
+	floods.Wait()
+}
+
+// flood sends a batch on each of many connections, and reads no response. Other tenants read until
+// ctx ends, and none of their reads may fail.
+func (n *limitedNode) flood(ctx context.Context, conns int, encoding string, body []byte) {
+	for range conns {
 		c, err := net.Dial("tcp", n.address)
 		if err != nil {
 			n.Error(err)
@@ -188,9 +214,12 @@ func (n *limitedNode) unread(ctx context.Context) {
 		}
 		defer func() { _ = c.Close() }()
 		fmt.Fprintf(c, "POST /tenantry.v1.CacheService/BatchGet HTTP/1.1\r\nHost: node\r\n"+
-			"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
+			"Content-Type: application/%s\r\nContent-Length: %d\r\n\r\n%s", encoding, len(body), body)
 	}
 	n.reads(100, 10, func() int { return rand.IntN(100) })(ctx)
+	if failed := n.failed.Load(); failed > 0 {
+		n.Errorf("%d reads of other tenants failed", failed)
+	}
 }
 
 // resetPeak begins a new measurement of the largest resident memory.

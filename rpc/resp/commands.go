@@ -190,7 +190,7 @@ func (c *conn) execute(args [][]byte) (err error) {
 			c.tracking.caching = 0
 		}
 	}
-	if err == nil && len(c.buffer) >= flushBytes {
+	if err == nil && (len(c.buffer) >= flushBytes || len(c.reads.reserved) > 0 && !c.executing) {
 		err = c.flush()
 	}
 	return err

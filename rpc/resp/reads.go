@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"strings"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -106,13 +107,15 @@ func (c *conn) readMany(first request.Key) {
 	start := time.Now()
 	reads := []*read{{key: first, start: start}}
 	c.reads.add(reads[0])
+	readers, call := c.track(c.caller)
+	defer call.Release()
 	for k := range c.following() {
-		if len(reads) == maxAhead {
-			break
-		}
 		if c.reads.byKey[k] != nil ||
 			request.AuthorizeTenant(c.caller, k.Tenant, auth.ScopeRead) != nil {
 			continue // its own command reports the error
+		}
+		if len(reads) == maxAhead || dispatch.ReserveReaders(readers, first.Tenant, 1) == 0 {
+			break
 		}
 		r := &read{key: k, start: start}
 		if r.err = c.Dispatcher.Admit(c.caller, k.Tenant, 1); r.err == nil {
@@ -121,11 +124,12 @@ func (c *conn) readMany(first request.Key) {
 		c.reads.add(r)
 	}
 	_ = c.wait(func(ctx context.Context) error { // each read has its error
-		if len(reads) == 1 {
-			c.readOne(ctx, reads[0])
-		} else {
-			dispatch.Concurrently(len(reads), func(i int) { c.readOne(ctx, reads[i]) })
+		var others sync.WaitGroup
+		for _, r := range reads[1:] {
+			others.Go(func() { c.readOne(ctx, r) })
 		}
+		c.readOne(ctx, reads[0])
+		others.Wait()
 		return nil
 	})
 }
@@ -332,6 +336,18 @@ func (c *conn) readBatch(names [][]byte) ([]*tenantryv1.BatchGetResult, error) {
 	if len(names) > maxKeys {
 		return nil, request.InvalidField("keys", "more than 1000")
 	}
+	first, err := parseKey(names[0])
+	if err == nil {
+		err = request.AuthorizeTenant(c.caller, first.Tenant, auth.ScopeRead)
+	}
+	if err != nil {
+		return nil, err
+	}
+	work, call := c.track(c.caller) // counts toward the first tenant
+	c.reads.reserve(call)
+	if err := dispatch.ReserveItems(work, first.Tenant, len(names)); err != nil {
+		return nil, err
+	}
 	if c.tracking.tracks() {
 		return c.readTracked(names)
 	}
@@ -341,7 +357,8 @@ func (c *conn) readBatch(names [][]byte) ([]*tenantryv1.BatchGetResult, error) {
 	}
 	results := make([]*tenantryv1.BatchGetResult, len(names))
 	err = c.wait(func(ctx context.Context) (err error) {
-		dispatch.Parallel(len(batches), func(i int) { c.readTenant(ctx, batches[i], results) })
+		dispatch.Parallel(work, first.Tenant, len(batches),
+			func(i int) { c.readTenant(ctx, batches[i], results) })
 		for _, b := range batches {
 			c.reads.reserve(b.call)
 			err = cmp.Or(err, b.err)

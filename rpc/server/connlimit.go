@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"math"
 	"math/bits"
 	"net"
 	"net/netip"
@@ -37,6 +38,9 @@ const (
 	writeBuffer = 256 << 10
 	// readBuffer is how much a connection reads ahead.
 	readBuffer = 2 << 10
+	// Only one in largeHeaderShare connections may have headers of more than smallHeader bytes.
+	smallHeader      = 16 << 10
+	largeHeaderShare = 8
 	// deadlineRefresh is how long a connection reuses a write deadline. Setting one for each
 	// write would be expensive.
 	deadlineRefresh = 5 * time.Second
@@ -73,6 +77,7 @@ type connSet struct {
 	share   func() float64 // see [Server.ScaleLimits]
 	started time.Time
 	refused RefusedFunc
+	large   atomic.Int64 // connections with large headers
 
 	mu    sync.Mutex
 	open  map[*conn]struct{}
@@ -195,7 +200,7 @@ func (a *connLimiter) closeWaiting() {
 	a.mu.Unlock()
 	if c != nil {
 		_ = c.Close()
-		a.refused(LimitFiles, func() string { return c.host.name })
+		c.report(LimitFiles)
 	}
 }
 
@@ -263,7 +268,7 @@ func (a *connLimiter) closeMostArriving(total int64) {
 	a.mu.Unlock()
 	if greedy {
 		_ = most.Close()
-		a.refused(LimitArriving, func() string { return most.host.name })
+		most.report(LimitArriving)
 	}
 }
 
@@ -294,6 +299,7 @@ type conn struct {
 	calls        atomic.Int64 // active, whose requests have arrived
 	arriving     atomic.Int64 // requests that have not
 	waitingSince atomic.Int64 // nanoseconds after limiter.started; only valid without calls
+	header       atomic.Int64 // bytes that have arrived since then, without a call or a body
 	ended        atomic.Int64 // calls
 	resets       atomic.Int64 // calls that the client has canceled, of the last resetWindow
 
@@ -305,6 +311,7 @@ type conn struct {
 // markWaiting marks a connection that waits for a request from now on.
 func (c *conn) markWaiting(now time.Time) {
 	c.waitingSince.Store(int64(now.Sub(c.limiter.started)))
+	c.resetHeader(0)
 }
 
 // countReset counts a call that has ended, and whether the client has canceled it.
@@ -314,7 +321,7 @@ func (c *conn) countReset(call context.Context) {
 	}
 	if c.ended.Add(1)%resetWindow == 0 && c.resets.Swap(0) > maxResets {
 		_ = c.Close()
-		c.limiter.refused(LimitResets, func() string { return c.host.name })
+		c.report(LimitResets)
 	}
 }
 
@@ -323,6 +330,7 @@ func (c *conn) Close() error {
 	c.limiter.mu.Lock()
 	c.limiter.remove(c)
 	c.limiter.mu.Unlock()
+	c.resetHeader(math.MinInt64) // a read that returns later counts nothing
 	return c.Conn.Close()
 }
 
@@ -336,9 +344,33 @@ func (c *conn) peek() (byte, error) {
 	return first[0], nil
 }
 
-// Read reads ahead for HTTP/2, which asks first for the 9 bytes of a frame's header, and then for
-// its content. HTTP/1.1 and TLS have buffers of their own. They ask for a single byte or for many.
+// Read closes the connection if its headers become large while those of many others are.
 func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.readAhead(p)
+	if c.calls.Load() > 0 || c.arriving.Load() > 0 {
+		return n, err
+	}
+	if size := c.header.Add(int64(n)); size > smallHeader && size-int64(n) <= smallHeader &&
+		c.limiter.large.Add(1) > c.limiter.scale(DefaultMaxConnections/largeHeaderShare) {
+		_ = c.Close()
+		c.report(LimitHeaders)
+	}
+	return n, err
+}
+
+func (c *conn) resetHeader(size int64) {
+	if c.header.Swap(size) > smallHeader {
+		c.limiter.large.Add(-1)
+	}
+}
+
+func (c *conn) report(limit Limit) {
+	c.limiter.refused(limit, func() string { return c.host.name })
+}
+
+// readAhead reads ahead for HTTP/2, which asks first for the 9 bytes of a frame's header, and then for
+// its content. HTTP/1.1 and TLS have buffers of their own. They ask for a single byte or for many.
+func (c *conn) readAhead(p []byte) (int, error) {
 	if len(c.peeked) == 0 {
 		if len(p) <= 1 || len(p) >= bytes.MinRead {
 			return c.Conn.Read(p)

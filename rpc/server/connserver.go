@@ -103,9 +103,7 @@ func (c *Conn) End() {
 }
 
 // Report reports that the client has reached a limit.
-func (c *Conn) Report(limit Limit) {
-	c.limiter.refused(limit, func() string { return c.host.name })
-}
+func (c *Conn) Report(limit Limit) { c.report(limit) }
 
 // Raw returns the socket, or nil if the connection has none.
 func (c *Conn) Raw() syscall.RawConn {

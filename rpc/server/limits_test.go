@@ -546,3 +546,30 @@ func TestIdleConnectionsDoNotBlockOthers(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// Only some connections may have large headers at a time.
+func TestLargeHeadersAreLimited(t *testing.T) {
+	a, refused := newConnLimiter(nil), 0
+	a.share = func() float64 { return 0.001 } // 25 connections, 3 with large headers
+	a.refused = func(Limit, func() string) { refused++ }
+	receive := func(size int) *conn {
+		here, there := net.Pipe()
+		go func() { _, _ = there.Write(make([]byte, size)) }()
+		c := a.admit(here)
+		_, _ = io.ReadFull(c, make([]byte, size))
+		return c
+	}
+	const large = smallHeader + 1
+	closed, answered, _ := receive(large), receive(large), receive(large)
+	if receive(smallHeader); refused != 0 {
+		t.Error("a connection within the limit was refused")
+	}
+	if receive(large); refused != 1 {
+		t.Error("the fourth was not refused")
+	}
+	_ = closed.Close()
+	answered.markWaiting(time.Now())
+	if n := a.large.Load(); n != 1 {
+		t.Errorf("%d connections count, want 1", n)
+	}
+}

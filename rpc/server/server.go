@@ -77,7 +77,7 @@ func (s *Server) LimitConnections(n int) { s.listener.max = max(n, 1) }
 
 // ScaleLimits sets which share of the limits applies, from 0 to 1: of connections, active calls,
 // requests that have not arrived, and bytes of request bodies. At their limits, all together take
-// up to 2 GiB. The function is called for each request. Call ScaleLimits before Run. Default: 1.
+// up to 2.5 GiB. The function is called for each request. Call ScaleLimits before Run. Default: 1.
 func (s *Server) ScaleLimits(share func() float64) { s.listener.share = share }
 
 // IdentifyClients sets how the server tells clients apart. Requests with the same key belong to the
@@ -102,6 +102,7 @@ const (
 	LimitCalls       Limit = "calls"       // active calls
 	LimitArriving    Limit = "arriving"    // requests whose bodies have not arrived
 	LimitBodies      Limit = "bodies"      // bytes of request bodies
+	LimitHeaders     Limit = "headers"     // requests with large headers
 	LimitConnections Limit = "connections" // of the port
 	LimitFiles       Limit = "files"       // open files of the process
 	LimitResets      Limit = "resets"      // calls of a connection that the client has canceled

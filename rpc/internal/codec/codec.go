@@ -1,13 +1,14 @@
-// Package codec provides the binary protobuf codec for Connect servers and for calls
-// between nodes.
+// Package codec provides the codecs for Connect servers and for calls between nodes.
 package codec
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"unicode/utf8"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -65,6 +66,12 @@ func (Proto) MarshalStable(message any) ([]byte, error) {
 // overflowing numbers, and unknown groups without an end. So its result only counts if
 // the message is plain and has exactly the size of data. Otherwise protobuf decodes it again.
 func (Proto) Unmarshal(data []byte, message any) error {
+	switch message.(type) {
+	case *tenantryv1.BatchGetRequest, *tenantryv1.WatchRequest: // the requests of clients with lists
+		if len(data) > maxFields && hasManyFields(data) {
+			return errManyFields
+		}
+	}
 	if m, ok := message.(generated); ok && m.UnmarshalVT(data) == nil && m.SizeVT() == len(data) &&
 		isPlain(message) {
 		return nil
@@ -74,6 +81,25 @@ func (Proto) Unmarshal(data []byte, message any) error {
 		return errNotProto(message)
 	}
 	return proto.Unmarshal(data, m) // resets m
+}
+
+// maxFields bounds the fields of a request before it is decoded. An empty item takes 2 bytes in a
+// request, and 130 in memory. The largest valid batch has 5,000 fields in JSON.
+const maxFields = 10_000
+
+var errManyFields = errors.New("too many items or fields; a batch may have 1000 items")
+
+// hasManyFields reports whether a message has more than maxFields, without the nested ones. A large
+// message that is malformed counts, too, because vtprotobuf might read on.
+func hasManyFields(data []byte) bool {
+	for range maxFields {
+		_, _, size := protowire.ConsumeField(data)
+		if size < 0 {
+			return len(data) > 2*maxFields
+		}
+		data = data[size:]
+	}
+	return len(data) > 0
 }
 
 func errNotProto(message any) error { return fmt.Errorf("%T is not a protobuf message", message) }

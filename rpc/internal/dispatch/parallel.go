@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,8 +18,8 @@ const (
 )
 
 // Parallel calls f for 0 to n-1 and returns when all calls have returned. Fast calls all run in
-// this goroutine. Slow calls get help from others.
-func Parallel(n int, f func(int)) {
+// this goroutine. Slow calls get help from others, as far as the tenant has room for them.
+func Parallel(ctx context.Context, tenant string, n int, f func(int)) {
 	var next atomic.Int64
 	work := func() {
 		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
@@ -33,7 +34,8 @@ func Parallel(n int, f func(int)) {
 	helpers.Add(1) // for the timer
 	timer := time.AfterFunc(parallelDelay, func() {
 		defer helpers.Done()
-		for range min(maxParallel-1, n-int(min(next.Load(), int64(n)))) {
+		left := max(0, n-int(next.Load()))
+		for range ReserveReaders(ctx, tenant, min(maxParallel-1, left)) {
 			helpers.Go(work)
 		}
 	})
@@ -47,11 +49,11 @@ func Parallel(n int, f func(int)) {
 // maxConcurrent bounds the reads of one batch that may be forwarded at the same time.
 const maxConcurrent = 256
 
-// Concurrently calls f for 0 to n-1, each in a goroutine, and returns when all calls have
-// returned.
-func Concurrently(n int, f func(int)) {
+// Concurrently calls f for 0 to n-1, in as many goroutines as the tenant has room for. It
+// returns when all calls have returned.
+func Concurrently(ctx context.Context, tenant string, n int, f func(int)) {
 	var g errgroup.Group
-	g.SetLimit(maxConcurrent)
+	g.SetLimit(max(1, ReserveReaders(ctx, tenant, min(n, maxConcurrent))))
 	for i := range n {
 		g.Go(func() error { f(i); return nil })
 	}

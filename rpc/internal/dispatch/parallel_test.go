@@ -12,7 +12,7 @@ func TestParallelRunsFastCallsInline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before := runtime.NumGoroutine()
 		calls := make([]int, 1000)
-		Parallel(len(calls), func(i int) {
+		Parallel(t.Context(), "t", len(calls), func(i int) {
 			calls[i]++ // no lock: the race detector would find a second goroutine
 			if n := runtime.NumGoroutine(); n > before {
 				t.Errorf("%d more goroutines", n-before)
@@ -30,7 +30,7 @@ func TestParallelLimitsSlowCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var now, most, calls atomic.Int64
 		start := time.Now()
-		Parallel(100, func(int) {
+		Parallel(t.Context(), "t", 100, func(int) {
 			if n := now.Add(1); n > most.Load() {
 				most.Store(n)
 			}
@@ -51,5 +51,5 @@ func TestParallelLimitsSlowCalls(t *testing.T) {
 }
 
 func TestParallelWithoutCalls(t *testing.T) {
-	Parallel(0, func(int) { t.Error("called") })
+	Parallel(t.Context(), "t", 0, func(int) { t.Error("called") })
 }

@@ -14,7 +14,8 @@ import (
 )
 
 // Responses bounds the memory of the responses that clients have not read yet. A call counts from
-// its first read until its response has been sent. A tenant may use half of the limit.
+// its first read until its response has been sent. A tenant may use as much as stays free: half of
+// the limit if it is alone. So several tenants together cannot take all of it.
 type Responses struct {
 	limit   func() int64
 	refused func(tenant string)
@@ -73,9 +74,9 @@ func (r *Responses) Track(ctx context.Context, weight int64) *TrackedCall {
 	return &TrackedCall{Context: ctx, responses: r, weight: weight}
 }
 
-// Release ends the call.
+// Release ends the call, which may be nil.
 func (c *TrackedCall) Release() {
-	if c.bytes.CompareAndSwap(0, released) {
+	if c == nil || c.bytes.CompareAndSwap(0, released) {
 		return // most calls: no lock
 	}
 	r := c.responses
@@ -110,10 +111,57 @@ var ErrUnread = errors.New("clients do not read their responses")
 // Reserve adds values to the response of a call. It returns an error if there is no room.
 func Reserve(ctx context.Context, tenant string, bytes int) error {
 	c, ok := ctx.Value(trackedCallKey{}).(*TrackedCall)
-	if !ok || c.reserve(tenant, int64(bytes)) {
+	if !ok {
 		return nil
 	}
-	c.responses.refused(tenant)
+	return c.reserve(tenant, int64(bytes)*c.weight)
+}
+
+// The memory of an item in a batch without its value, and that of a goroutine that waits for one.
+const (
+	itemBytes   = 512
+	readerBytes = 12 << 10
+)
+
+// ReserveItems adds n items without their values to a call, before it reads them. It returns an
+// error if there is no room.
+func ReserveItems(ctx context.Context, tenant string, n int) error {
+	c, ok := ctx.Value(trackedCallKey{}).(*TrackedCall)
+	if !ok || n*itemBytes <= smallValue {
+		return nil
+	}
+	return c.reserve(tenant, int64(n)*itemBytes)
+}
+
+// ReserveReaders adds up to n goroutines to a call, and returns their number. A call can do without
+// them, so they leave most of the room to values. Other nodes bound their own calls.
+func ReserveReaders(ctx context.Context, tenant string, n int) int {
+	c, ok := ctx.Value(trackedCallKey{}).(*TrackedCall)
+	if !ok || n == 0 || request.IsForwarded(ctx) {
+		return n
+	}
+	r, limit := c.responses, c.responses.limit()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n = min(n, int(((limit-r.total)/4-r.tenants[tenant])/readerBytes)); n <= 0 {
+		return 0
+	}
+	c.add(tenant, int64(n)*readerBytes)
+	return n
+}
+
+func (c *TrackedCall) reserve(tenant string, bytes int64) error {
+	r, limit := c.responses, c.responses.limit()
+	r.mu.Lock()
+	fits := r.tenants[tenant]+bytes <= limit-r.total-bytes
+	if fits {
+		c.add(tenant, bytes)
+	}
+	r.mu.Unlock()
+	if fits {
+		return nil
+	}
+	r.refused(tenant)
 	return &request.Error{
 		Code: connect.CodeResourceExhausted, Reason: "unread_responses", Retry: request.DefaultRetry,
 		Cause:   ErrUnread,
@@ -121,19 +169,12 @@ func Reserve(ctx context.Context, tenant string, bytes int) error {
 	}
 }
 
-func (c *TrackedCall) reserve(tenant string, bytes int64) bool {
-	r, limit := c.responses, c.responses.limit()
-	bytes *= c.weight
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.total+bytes > limit || r.tenants[tenant]+bytes > limit/2 {
-		return false
-	}
+// add counts bytes. The caller holds responses.mu.
+func (c *TrackedCall) add(tenant string, bytes int64) {
 	if before := c.bytes.Load(); before == released || !c.bytes.CompareAndSwap(before, before+bytes) {
-		return true
+		return
 	}
 	c.tenant = tenant // a call concerns only one
-	r.total += bytes
-	r.tenants[tenant] += bytes
-	return true
+	c.responses.total += bytes
+	c.responses.tenants[tenant] += bytes
 }

@@ -66,7 +66,7 @@ func (s *Service) Decide(ctx context.Context, q *AuthorizeRequest) (*Decision, e
 		return nil, err
 	}
 	in := &inputs{Service: s, request: q}
-	dispatch.Parallel(3, func(i int) {
+	dispatch.Parallel(ctx, q.Tenant, 3, func(i int) {
 		switch i {
 		case 0: // first, because the roles follow it
 			in.readUser(ctx)
@@ -105,7 +105,8 @@ func (in *inputs) readUser(ctx context.Context) {
 		return
 	}
 	in.roles = make([]role, len(names))
-	dispatch.Parallel(len(names), func(i int) { in.roles[i] = in.readRole(ctx, names[i]) })
+	dispatch.Parallel(ctx, in.request.Tenant, len(names),
+		func(i int) { in.roles[i] = in.readRole(ctx, names[i]) })
 }
 
 // distinct drops repeated names. It stops after one more than maxRoles.

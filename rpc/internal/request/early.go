@@ -24,17 +24,18 @@ const (
 	tenantWithin = 256
 )
 
-// refuseEarly answers a call over the limit of its tenant without decoding its message, which would
+// RefuseEarly answers a call over the limit of its tenant without decoding its message, which would
 // take as long as to serve the call. It does so only for unary calls of the Connect protocol. It
 // returns false for all other calls, also for those that the normal way refuses.
-func (m *Middleware) refuseEarly(w http.ResponseWriter, r *http.Request) bool {
+func (m *Middleware) RefuseEarly(w http.ResponseWriter, r *http.Request) bool {
 	if m.Rates == nil || !m.Rates.isRefusing() {
 		return false
 	}
 	method := m.limited[r.URL.Path]
-	isJSON := r.Header.Get("Content-Type") == "application/json"
+	contentType := r.Header.Get("Content-Type")
+	isJSON := contentType == "application/json"
 	if method == nil || r.Method != http.MethodPost || r.Header["Content-Encoding"] != nil ||
-		!isJSON && r.Header.Get("Content-Type") != "application/proto" {
+		!isJSON && contentType != "application/proto" {
 		return false
 	}
 	tenant := tenantOf(peekBody(r), isJSON)
@@ -60,7 +61,7 @@ func (m *Middleware) refuseEarly(w http.ResponseWriter, r *http.Request) bool {
 // slowDown delays the refusal of a tenant that sends more than twice as many requests as it may. A
 // refusal takes nearly as much processor time as a served request, and most of it is not ours.
 func (r *Rates) slowDown(ctx context.Context, tenant string) {
-	if _, wait := r.refusals.take(tenant, 1, 1); wait == 0 {
+	if _, wait := r.refusals.take(tenant, 1, 1); wait == 0 || ctx.Err() != nil {
 		return
 	}
 	select {
@@ -84,17 +85,17 @@ func isLimited(procedure string) bool {
 // peekBody returns the beginning of the body, which the next reads return again.
 func peekBody(r *http.Request) []byte {
 	b := &peekedBody{ReadCloser: r.Body}
-	p := make([]byte, tenantWithin)
-	n, err := r.Body.Read(p)
-	b.peeked, b.err = p[:n], err
+	n, err := r.Body.Read(b.buffer[:])
+	b.peeked, b.err = b.buffer[:n], err
 	r.Body = b
-	return p[:n]
+	return b.peeked
 }
 
 type peekedBody struct {
 	io.ReadCloser
 	peeked []byte
 	err    error // after peeked
+	buffer [tenantWithin]byte
 }
 
 func (b *peekedBody) Read(p []byte) (int, error) {

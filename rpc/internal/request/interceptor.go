@@ -28,7 +28,7 @@ type Middleware struct {
 	secrets      peerSecrets
 	metrics      *metrics
 	log          *slog.Logger
-	limited      map[string]*Method // by procedure; see refuseEarly
+	limited      map[string]*Method // by procedure; see RefuseEarly
 }
 
 // NewMiddleware returns the middleware of a node. Secrets authenticate other nodes.

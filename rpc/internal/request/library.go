@@ -29,16 +29,7 @@ func fromLibrary(e *connect.Error) *Error {
 		}
 		code = connect.CodeInvalidArgument
 	}
-	return &Error{Code: code, Message: withoutType(message), Reason: reasonOf(e)}
-}
-
-// withoutType removes the Go type from "unmarshal message: unmarshal into *T: …".
-func withoutType(message string) string {
-	before, after, _ := strings.Cut(message, "unmarshal into *")
-	if _, cause, ok := strings.Cut(after, ": "); ok {
-		return before + cause
-	}
-	return message
+	return &Error{Code: code, Message: message, Reason: reasonOf(e)}
 }
 
 // shorten cuts a long message.
@@ -64,9 +55,6 @@ const fromTable = "from table"
 func (m *Middleware) CorrectErrors(next http.Handler) http.Handler {
 	c := &corrector{middleware: m, errors: connect.NewErrorWriter()}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if m.refuseEarly(w, r) {
-			return
-		}
 		if strings.HasPrefix(r.Header.Get("Content-Type"), "application/connect+") {
 			cutStreamHeaders(r.Header)
 		}

@@ -73,7 +73,7 @@ func (l *tenantLimits) aheadBytes() int64 { return l.responseBytes() / 4 }
 // share returns the share of the server's limits that limits.memory has room for.
 func (l *tenantLimits) share() float64 {
 	if memory := l.current.Load().Memory; memory > 0 {
-		return min(1, float64(memory)/(2<<30))
+		return min(1, float64(memory)/(2.5*(1<<30)))
 	}
 	return 1
 }

@@ -71,7 +71,8 @@ func newRefusals(log *slog.Logger, reg prometheus.Registerer) *refusals {
 	}
 	for _, limit := range append(limitsOfTenants(),
 		server.LimitCalls, server.LimitArriving, server.LimitBodies, server.LimitConnections,
-		server.LimitFiles, server.LimitResets, resp.LimitCommands, resp.LimitPushes,
+		server.LimitHeaders, server.LimitFiles, server.LimitResets,
+		resp.LimitCommands, resp.LimitPushes,
 	) {
 		r.total.WithLabelValues(string(limit))
 		r.limits[limit] = new(refused)
