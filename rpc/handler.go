@@ -106,19 +106,7 @@ type Config struct {
 	TracerProvider trace.TracerProvider
 }
 
-// Handler serves the rpc port.
-type Handler struct {
-	http.Handler
-
-	redis resp.Services
-}
-
-// Redis returns the services for the Redis protocol; see [resp.New]. They share the permissions,
-// limits, and metrics of the rpc port.
-func (h *Handler) Redis() resp.Services { return h.redis }
-
-// NewHandler returns the handler of the rpc port.
-func NewHandler(cfg Config) *Handler {
+func (cfg *Config) setDefaults() {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -135,6 +123,22 @@ func NewHandler(cfg Config) *Handler {
 	if cfg.ActiveStatuses == nil {
 		cfg.ActiveStatuses = func() []string { return []string{"active"} }
 	}
+}
+
+// Handler serves the rpc port.
+type Handler struct {
+	http.Handler
+
+	redis resp.Services
+}
+
+// Redis returns the services for the Redis protocol; see [resp.New]. They share the permissions,
+// limits, and metrics of the rpc port.
+func (h *Handler) Redis() resp.Services { return h.redis }
+
+// NewHandler returns the handler of the rpc port.
+func NewHandler(cfg Config) *Handler {
+	cfg.setDefaults()
 	m := request.NewMiddleware(cfg.Authenticate, cfg.Secrets, cfg.Registerer, cfg.Logger)
 	m.AcceptPeer = cfg.AcceptPeer
 	if cfg.TracerProvider != nil {

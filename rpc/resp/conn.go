@@ -125,9 +125,9 @@ func (c *conn) answer(err error) error {
 	if err != nil {
 		c.failure(err.Error())
 	}
-	c.reads.clear()                                                       // what arrives later needs a later read
-	if err == nil && (c.out.holdsPushes() || len(c.reads.reserved) > 0) { // a client may never pause
-		return c.flush()
+	c.reads.clear() // what arrives later needs a later read
+	if err == nil && (c.out.holdsPushes() || len(c.reads.reserved) > 0) {
+		return c.flush() // a client may never pause
 	}
 	return err
 }

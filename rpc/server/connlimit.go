@@ -368,8 +368,8 @@ func (c *conn) report(limit Limit) {
 	c.limiter.refused(limit, func() string { return c.host.name })
 }
 
-// readAhead reads ahead for HTTP/2, which asks first for the 9 bytes of a frame's header, and then for
-// its content. HTTP/1.1 and TLS have buffers of their own. They ask for a single byte or for many.
+// readAhead reads ahead for HTTP/2, which asks first for the 9 bytes of a frame's header, and then
+// for its content. HTTP/1.1 and TLS have buffers of their own. They ask for one byte or for many.
 func (c *conn) readAhead(p []byte) (int, error) {
 	if len(c.peeked) == 0 {
 		if len(p) <= 1 || len(p) >= bytes.MinRead {

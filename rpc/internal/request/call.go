@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -47,11 +48,13 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
-// Method observes the calls of one method. Successful calls need no lookup by label.
+// Method observes the calls of one method. Successful calls and those over a limit need no lookup
+// by label.
 type Method struct {
 	requests *prometheus.CounterVec // by method and code
 	name     string
 	ok       prometheus.Counter
+	refused  func() prometheus.Counter
 	seconds  prometheus.Observer
 	tracer   trace.Tracer // nil: no spans
 }
@@ -63,6 +66,9 @@ func (m *Middleware) Method(name string) *Method {
 		requests: m.metrics.requests, name: name,
 		ok:      m.metrics.requests.WithLabelValues(name, "ok"),
 		seconds: m.metrics.seconds.WithLabelValues(name),
+		refused: sync.OnceValue(func() prometheus.Counter {
+			return m.metrics.requests.WithLabelValues(name, connect.CodeResourceExhausted.String())
+		}),
 	}
 	if !strings.HasPrefix(name, "grpc.") &&
 		!strings.HasPrefix(name, tenantryv1connect.PeerServiceName) {
@@ -111,9 +117,12 @@ func (m *Method) Count(code connect.Code, took time.Duration) {
 }
 
 func (m *Method) countCode(code connect.Code) {
-	if code == 0 {
+	switch code {
+	case 0:
 		m.ok.Inc()
-	} else {
+	case connect.CodeResourceExhausted:
+		m.refused().Inc()
+	default:
 		m.requests.WithLabelValues(m.name, code.String()).Inc()
 	}
 }

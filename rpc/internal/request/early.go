@@ -50,9 +50,8 @@ func (m *Middleware) RefuseEarly(w http.ResponseWriter, r *http.Request) bool {
 	if err != nil || IsForwarded(ctx) || AuthorizeTenant(ctx, tenant, auth.ScopeRead) != nil {
 		return false
 	}
-	call := Call{method: method, start: time.Now()}
 	m.Rates.report(tenant)
-	call.End(connect.CodeResourceExhausted)
+	method.Count(connect.CodeResourceExhausted, 0)
 	m.Rates.slowDown(r.Context(), tenant)
 	m.Rates.refusal(tenant, perSecond, wait).send(w)
 	return true

@@ -32,7 +32,7 @@ const (
 	limitResponses     server.Limit = "unread_responses" // bytes of values in them
 	limitTenantReads   server.Limit = "tenant_reads"     // concurrent origin reads
 	limitWatches       server.Limit = "watches"          // open watches
-	limitActivations   server.Limit = "activations"      // active tenants, new ones, or memory for them
+	limitActivations   server.Limit = "activations"      // active tenants, and new ones
 )
 
 // limitsOfTenants returns the limits that tenants reach. Clients reach all others.
