@@ -130,7 +130,8 @@ bench: ## Compare a node with its yardsticks, as docs/performance.md does (BENCH
 
 .PHONY: eviction
 eviction: ## Compare hit ratios with other policies, for docs/eviction.md (TRACES=DIR)
-	cd .ci/eviction && go run . -page ../../docs/eviction.md -plot ../../docs/eviction.svg '$(TRACES)'
+	cd .ci/eviction && go run . -page ../../docs/eviction.md -plot ../../docs/eviction.svg \
+		'$(if $(filter-out /%,$(firstword $(TRACES))),$(CURDIR)/)$(TRACES)'
 
 .PHONY: fuzz
 fuzz: ## Run every fuzz target for FUZZTIME (5s)

@@ -9,10 +9,10 @@ import (
 // evictor chooses the entries that a store evicts. A store has one since its first eviction, so
 // that small tenants need no memory for it.
 //
-// Each eviction compares a few entries. It removes either the one whose last read is the oldest, or
-// the one that was read in the fewest epochs. The first choice suits reads of the latest items, the
-// second one scans, loops, and stable favorites. The evictor learns how often to use each: it
-// counts the reads that would have had another result if recency alone decided.
+// Each eviction compares a few entries, either by recency or by frequency; see [evictionRank].
+// Recency suits reads of the latest items. Frequency suits scans, loops, and stable favorites. The
+// evictor learns how often to use each: it counts the reads that would have had another result if
+// recency alone decided.
 type evictor struct {
 	ghosts  []uint32 // history of evicted entries, by hash
 	added   int      // new entries in the current epoch
@@ -20,9 +20,8 @@ type evictor struct {
 	// horizon is the age in epochs up to which an entry would still be in memory if recency alone
 	// decided.
 	horizon atomic.Uint32
-	// lateReads counts the entries that were read after the horizon, and firstReads those that were
-	// read again for the first time.
-	lateReads, firstReads atomic.Uint32
+	// lateReads counts the entries that were read after the horizon.
+	lateReads atomic.Uint32
 }
 
 // The sizes of an evictor and of each of its ghosts in bytes.
@@ -33,22 +32,27 @@ const (
 
 const (
 	// comparedEntries is the number of entries that an eviction compares.
-	comparedEntries = 32
+	comparedEntries = 64
 	// turnEpochs is the number of epochs in which a store adds as many entries as it holds.
 	turnEpochs = 64
 	// halfLife is the number of epochs after which a frequency counts half.
 	halfLife = 2048
 	// learningRate is the change of recency for as many signals as there are entries.
 	learningRate = 16
-	// forgetting lowers recency with each new entry, in signals, unless another entry was read again
-	// meanwhile. Without it, a store that evicts only by recency would never see a sign against it.
-	forgetting = 0.05
+	// earlyMiss is the number of signals for a miss that recency would have avoided. A late read is
+	// one signal against recency.
+	earlyMiss = 3
+	// forgetting lowers recency with each new entry, in signals. Without it, a store that evicts
+	// only by recency would see few signs against it.
+	forgetting = 0.1
+	// doublingReads is the frequency at which recency keeps an entry twice as long.
+	doublingReads = 5
 )
 
 // The history of an entry is a part of entry.refBits, so that a read changes only one word.
 const (
 	ghostTag       = 1<<frequencyShift - 1 // in a ghost: bits of the hash
-	frequencyShift = 12
+	frequencyShift = 13
 	maxFrequency   = 1<<(epochShift-frequencyShift) - 1
 	epochShift     = 16
 	maxEpoch       = 1<<(32-epochShift) - 1
@@ -88,50 +92,42 @@ func (s *store) markFirstRead(e *entry, b uint32) {
 	if !e.refBits.CompareAndSwap(b, next) {
 		return
 	}
-	v := s.evictor.Load()
-	if v == nil {
-		return
-	}
-	if since > v.horizon.Load() {
+	if v := s.evictor.Load(); v != nil && since > v.horizon.Load() {
 		v.lateReads.Add(1)
-	}
-	if b&usedBit == 0 {
-		v.firstReads.Add(1)
 	}
 }
 
-// wasReadLately reports whether an entry was read in about the last turn of the store.
+// wasReadLately reports whether an entry was read in about the last turn of the store. Before the
+// first eviction, every read counts.
 func (s *store) wasReadLately(e *entry) bool {
 	b := e.refBits.Load()
-	return b&usedBit != 0 && age(b, s.epoch.Load()) <= turnEpochs
+	return b&usedBit != 0 && (s.evictor.Load() == nil || age(b, s.epoch.Load()) <= turnEpochs)
 }
 
 // noteNew gives a new entry the history that it had before its eviction. Callers hold the tenant's
 // mutex.
 func (s *store) noteNew(e *entry, entries int) {
-	v := s.evictor.Load()
-	if v == nil {
-		return
-	}
-	epoch := s.epoch.Load()
-	if v.added++; v.added*turnEpochs >= entries {
-		v.added = 0
+	v, epoch, reads := s.evictor.Load(), s.epoch.Load(), uint32(0)
+	if v.countNew(entries) {
 		epoch = (epoch + 1) & maxEpoch
 		s.epoch.Store(epoch)
 	}
-	signals, reads := 0.0, uint32(0)
-	if v.firstReads.Swap(0) == 0 {
-		signals = -forgetting
+	if v != nil {
+		reads = v.learn(e.hash, epoch, entries)
 	}
-	if ghost := v.ghost(e.hash); *ghost&ghostTag == e.hash>>(32-frequencyShift) {
-		reads = frequency(*ghost, epoch) + 1
-		if age(*ghost, epoch) < v.horizon.Load() {
-			signals++
-		}
-		*ghost = 0
-	}
-	v.learn(signals, entries)
 	e.refBits.Store(e.refBits.Load()&^historyBits | newHistory(reads, epoch))
+}
+
+// countNew counts a new entry and reports whether it ends the epoch. A nil evictor has no counter
+// and ends epochs at random, so that the first evictions can already tell the entries apart.
+func (v *evictor) countNew(entries int) bool {
+	if v == nil {
+		return entries > 0 && rand.IntN(entries) < turnEpochs
+	}
+	if v.added++; v.added*turnEpochs >= entries {
+		v.added = 0
+	}
+	return v.added == 0
 }
 
 // charge returns the bytes of the ghosts. The evictor may be nil.
@@ -144,9 +140,30 @@ func (v *evictor) charge() int64 {
 
 func (v *evictor) ghost(hash uint32) *uint32 { return &v.ghosts[hash&uint32(len(v.ghosts)-1)] }
 
-func (v *evictor) learn(signals float64, entries int) {
-	signals -= float64(v.lateReads.Swap(0))
+// learn adjusts recency after a miss. It returns the frequency of the item, or 0 without a ghost.
+func (v *evictor) learn(hash, epoch uint32, entries int) (reads uint32) {
+	signals := -forgetting - float64(v.lateReads.Swap(0))
+	if ghost := v.ghost(hash); *ghost&ghostTag == hash>>(32-frequencyShift) {
+		reads = frequency(*ghost, epoch) + 1
+		if age(*ghost, epoch) < v.horizon.Load() {
+			signals += earlyMiss
+		}
+		*ghost = 0
+	}
 	v.recency = min(1, max(0, v.recency+learningRate*signals/float64(entries+1)))
+	return reads
+}
+
+// evictionRank orders entries by their frequency and age. The highest rank goes first.
+func evictionRank(reads, since uint32, byRecency bool) uint32 {
+	switch {
+	case since == 0: // A new entry needs time for its second read.
+		return maxFrequency - reads
+	case byRecency:
+		return since << epochShift / (doublingReads + reads)
+	default: // At equal frequency the latest entry goes, so that the others survive a loop.
+		return (maxFrequency-reads)<<epochShift | maxEpoch - since
+	}
 }
 
 // victim returns the slot of the next entry to evict.
@@ -167,12 +184,7 @@ func (s *store) victim(t *table) (at int, found bool) {
 		if since < v.horizon.Load() {
 			recent += t.entries
 		}
-		// Among entries with the same frequency, the latest one goes: the others survive a loop.
-		rank := (maxFrequency-reads)<<epochShift | maxEpoch - since
-		if byRecency {
-			rank = since<<epochShift | maxFrequency - reads
-		}
-		if !found || rank > worst {
+		if rank := evictionRank(reads, since, byRecency); !found || rank > worst {
 			at, worst, found = t.hand, rank, true
 		}
 	}

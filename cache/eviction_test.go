@@ -60,6 +60,23 @@ func TestFavoritesChange(t *testing.T) {
 	}
 }
 
+func TestReadsCountBeforeFirstEviction(t *testing.T) {
+	f := newEvictionFixture(t)
+	f.hitRatio(f.user, []int{0, 1, 0, 2, 0})
+	s := f.tenant.store(f.user)
+	if got := frequency(s.entry("k0").refBits.Load(), s.epoch.Load()); got != 2 {
+		t.Errorf("the frequency is %d, want 2", got)
+	}
+}
+
+func TestNewEntryGoesLast(t *testing.T) {
+	for _, byRecency := range []bool{false, true} {
+		if evictionRank(0, 0, byRecency) >= evictionRank(maxFrequency, 1, byRecency) {
+			t.Errorf("a new entry goes before an older one (by recency: %t)", byRecency)
+		}
+	}
+}
+
 // All reference kinds of a tenant lose entries, not only the first.
 func TestKindsShareEvictions(t *testing.T) {
 	other := &Kind{ID: 2, Name: "other", Class: Reference, TTL: 1 << 50}

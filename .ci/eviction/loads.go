@@ -88,9 +88,10 @@ func eachLine(r *bufio.Reader, f func(string) error) error {
 	}
 }
 
-// traces reads all traces in a folder.
+// traces reads all traces in a folder. A folder without traces is an error.
 func traces(folder string) (loads []load, err error) {
-	for _, suffix := range slices.Sorted(maps.Keys(formats)) {
+	suffixes := slices.Sorted(maps.Keys(formats))
+	for _, suffix := range suffixes {
 		files, err := filepath.Glob(filepath.Join(folder, "*"+suffix))
 		if err != nil {
 			return nil, err
@@ -103,6 +104,9 @@ func traces(folder string) (loads []load, err error) {
 			}
 			loads = append(loads, l)
 		}
+	}
+	if len(loads) == 0 {
+		return nil, fmt.Errorf("no traces (%s) in %s", strings.Join(suffixes, ", "), folder)
 	}
 	return loads, nil
 }
