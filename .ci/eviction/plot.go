@@ -9,11 +9,11 @@ import (
 // The layout of the plot in pixels: panels side by side, each with a chart and a title.
 const (
 	panels       = 4 // in a row
-	panelWidth   = 220
+	panelWidth   = 232
 	panelHeight  = 190
 	chartWidth   = 170
 	chartHeight  = 130
-	marginLeft   = 36
+	marginLeft   = 44
 	marginTop    = 24
 	legendHeight = 30
 )

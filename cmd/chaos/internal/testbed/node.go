@@ -173,7 +173,7 @@ func (n *Node) Start(ctx context.Context) error {
 	if err := n.process.start(); err != nil {
 		return err
 	}
-	if err := awaitListener(ctx, n.rpc); err != nil {
+	if err := awaitListener(ctx, n.admin); err != nil { // a node binds it after the rpc port
 		return fmt.Errorf("%s: %w; the end of its log:\n%s", n.Name, err, n.process.tail())
 	}
 	if n.cluster.cfg.Nodes > 1 {
@@ -294,7 +294,8 @@ func (n *Node) watchReadiness(ctx context.Context) {
 func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
 	res, err := n.getAdmin(ctx, "/metrics")
 	if err != nil {
-		return nil, fmt.Errorf("metrics of %s: %w", n.Name, err)
+		return nil, fmt.Errorf("metrics of %s: %w; the end of its log:\n%s", n.Name, err,
+			n.process.tail())
 	}
 	defer func() { _ = res.Body.Close() }()
 	all := make(map[string]float64)
