@@ -67,6 +67,11 @@ console: ## Build the web console into rpc/console/dist
 check-console: build ## Check that the console is up to date, and test it in a browser
 	@bash .ci/console check
 
+.PHONY: console-cost
+console-cost: build ## Measure the CPU time and memory that 20 open pages cost a node
+	@bash .ci/console
+	@cd rpc/console && node test/cost.mjs
+
 .PHONY: console-images
 console-images: build ## Take the images in docs/images, after twenty minutes of traffic
 	@bash .ci/console

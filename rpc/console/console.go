@@ -51,6 +51,7 @@ type file struct {
 func load() map[string]file {
 	files := make(map[string]file)
 	root, _ := fs.Sub(dist, "dist") // the name is valid
+	z := gzip.NewWriter(nil)        // one for all files, because it takes about 1 MB
 	_ = fs.WalkDir(root, ".", func(name string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
@@ -65,7 +66,7 @@ func load() map[string]file {
 			version: hex.EncodeToString(sum[:8]),
 		}
 		var b bytes.Buffer
-		z := gzip.NewWriter(&b)
+		z.Reset(&b)
 		_, _ = z.Write(plain) // a buffer accepts everything
 		_ = z.Close()
 		f.gzipped = b.Bytes()

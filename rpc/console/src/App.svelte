@@ -1,5 +1,5 @@
 <script>
-  import { onMount } from "svelte";
+  import { untrack } from "svelte";
   import { cluster } from "./lib/cluster.svelte.js";
   import { session } from "./lib/session.svelte.js";
   import icon from "./icon.svg";
@@ -15,9 +15,22 @@
   const route = $derived.by(() => {
     const [path, query] = hash.replace(/^#\/?/, "").split("?");
     const [view, name] = path.split("/");
-    return { view, name: name && decodeURIComponent(name), query: new URLSearchParams(query) };
+    return { view, name: name && decode(name), query: new URLSearchParams(query) };
   });
   const title = $derived(route.name ?? (route.view === "tenants" ? "Tenants" : "Overview"));
+
+  function decode(name) {
+    try {
+      return decodeURIComponent(name);
+    } catch {
+      return name; // the view says that nothing has this name
+    }
+  }
+
+  function changeCost() {
+    session.wantsChange = true;
+    location.hash = "#/tenants/123";
+  }
 
   function navigate() {
     if (!/^#?$|^#\//.test(location.hash)) return; // an anchor within the view
@@ -26,18 +39,12 @@
     document.getElementById("main").focus({ preventScroll: true }); // the keyboard goes on there
   }
 
-  onMount(() => {
-    cluster.start();
-    return () => cluster.stop();
-  });
-
-  // A new token sees other things.
-  let started = session.token;
+  // A new token sees other things. Without a valid one, the page asks nothing.
   $effect(() => {
-    if (session.token === started) return;
-    started = session.token;
-    cluster.stop();
-    cluster.start();
+    void session.token;
+    if (session.asks) return;
+    untrack(() => cluster.start());
+    return () => cluster.stop();
   });
 </script>
 
@@ -54,8 +61,11 @@
   <span class="self">
     {#if cluster.node}<span class="muted">Served by</span>
       <a href="#/nodes/{encodeURIComponent(cluster.node)}">{cluster.node}</a>{/if}
+    {#if cluster.node && session.demo && !route.view}
+      <button class="wide" onclick={changeCost}>Change a cost</button>
+    {/if}
     {#if session.token}<button class="quiet" onclick={() => session.use("")}>
-        Forget the token
+        Sign out
       </button>{/if}
   </span>
 </header>
@@ -67,8 +77,12 @@
     <SignIn />
   {:else if cluster.error && !cluster.members}
     <section class="empty">
-      <h1>This page may not see the cluster</h1>
-      <p>{cluster.error}</p>
+      <h1>
+        {cluster.error.code === "permission_denied"
+          ? "This page may not see the cluster"
+          : "No answer about the cluster"}
+      </h1>
+      <p>{cluster.error.message}</p>
     </section>
   {:else if route.view === "tenants" && route.name}
     {#key route.name}<Tenant name={route.name} />{/key}

@@ -1,21 +1,28 @@
 // Starts a Redis, the sample origin, and nodes as processes, and a browser that looks at them.
 
 import { spawn } from "node:child_process";
-import { mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import http from "node:http";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
 
 const binary =
   process.env.TENANTRY_BINARY ?? fileURLToPath(new URL("../../../bin/tenantry", import.meta.url));
 
+function onPath(name) {
+  const folders = process.env.PATH.split(delimiter);
+  const found = folders.map((folder) => join(folder, name)).find(existsSync);
+  if (!found) throw new Error(`${name} is not on PATH: install it, or set CHROMIUM`);
+  return found;
+}
+
 export const launch = () =>
   chromium.launch({
-    executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
+    executablePath: process.env.CHROMIUM ?? onPath("chromium"),
     args: [
-      "--no-sandbox",
       "--disable-gpu",
       "--disable-quic",
       "--disable-background-networking",
@@ -49,6 +56,26 @@ export async function until(what, check, limit = 30_000) {
   }
 }
 
+/** proxy serves the admin port of its field "node" below a path, as a load balancer does. */
+export async function proxy(t, prefix, node) {
+  const self = { node };
+  const server = http.createServer((req, res) => {
+    if (!req.url.startsWith(prefix)) return res.writeHead(404).end();
+    const url = self.node.url + req.url.slice(prefix.length);
+    const out = http.request(url, { method: req.method, headers: req.headers }, (answer) => {
+      answer.on("error", () => res.destroy());
+      answer.pipe(res.writeHead(answer.statusCode, answer.headers));
+    });
+    out.on("error", () => (res.headersSent ? res.destroy() : res.writeHead(502).end()));
+    res.on("close", () => out.destroy());
+    req.pipe(out);
+  });
+  await new Promise((resolve) => server.listen(0, "127.0.0.1", resolve));
+  t.after(() => server.close().closeAllConnections());
+  self.url = `http://127.0.0.1:${server.address().port}${prefix}`;
+  return self;
+}
+
 export class Cluster {
   #folder = mkdtempSync(join(tmpdir(), "tenantry-console-"));
   #processes = [];
@@ -74,7 +101,7 @@ export class Cluster {
   }
 
   /** services starts Redis and the sample origin. */
-  async services() {
+  async services(...originArgs) {
     [this.redis, this.origin] = await freePorts(2);
     this.#start("redis", "redis-server", [
       "--port",
@@ -87,7 +114,7 @@ export class Cluster {
       "no",
     ]);
     await until("Redis answers", () => this.log("redis").includes("Ready to accept connections"));
-    this.startOrigin();
+    this.startOrigin(...originArgs);
     await until("the origin answers", () =>
       fetch(`http://127.0.0.1:${this.origin}/`).then(
         (r) => r.ok,
@@ -96,7 +123,7 @@ export class Cluster {
     );
   }
 
-  startOrigin() {
+  startOrigin(...args) {
     this.originProcess = this.#start("origin", binary, [
       "sample-wrapper",
       "--listen",
@@ -105,6 +132,7 @@ export class Cluster {
       `127.0.0.1:${this.redis}`,
       "--latency",
       "5ms",
+      ...args,
     ]);
   }
 

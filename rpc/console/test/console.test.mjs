@@ -5,7 +5,7 @@ import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { Cluster, launch, until } from "./cluster.mjs";
+import { Cluster, launch, proxy, until } from "./cluster.mjs";
 
 const axe = createRequire(import.meta.url).resolve("axe-core");
 const shared = new Cluster();
@@ -47,9 +47,21 @@ async function open(t, url, { expected, elsewhere, ...options } = {}) {
   return page;
 }
 
-/** shows waits until an element has a text. */
+/** shows waits until an element has a text. It looks more often than a locator does. */
 const shows = (page, selector, text, timeout = 15_000) =>
-  page.locator(selector).filter({ hasText: text }).first().waitFor({ timeout });
+  until(
+    `${selector} shows ${text}`,
+    () => page.locator(selector).filter({ hasText: text }).first().isVisible(),
+    timeout,
+  );
+
+/** views has an element for each view that appears with its last data. */
+const views = {
+  "#/": "#incidents:not(:has-text('Loading'))",
+  "#/tenants": ".tenants td.name",
+  "#/tenants/tenant-0002": ".stream .live:not(.off)",
+  "#/nodes/a": "main:has(.meter b) #incidents:not(:has-text('Loading'))",
+};
 
 /** confirm types a name into the dialog. */
 async function confirm(page, name, action) {
@@ -63,7 +75,7 @@ test("a join, a drain, and a kill appear within 2 s", async (t) => {
   const page = await open(t, shared.nodes.a.url);
   await shows(page, ".verdict", "2 nodes, all live");
   const c = await shared.node("c");
-  await shows(page, ".nodes td", "c", 2000);
+  await shows(page, ".nodes td.name", "c", 2000);
   await shared.ready("c");
   await shows(page, ".verdict", "3 nodes, all live", 2000);
   await shows(page, ".ring .name", "c", 2000);
@@ -86,11 +98,95 @@ test("a join, a drain, and a kill appear within 2 s", async (t) => {
 
 test("the demo's button changes a cost, which is provisional and then fresh", async (t) => {
   const cluster = new Cluster();
-  const page = await open(t, `${await cluster.demo("--nodes", "2")}#/tenants/123`);
+  const page = await open(t, await cluster.demo("--nodes", "2", "--latency", "200ms"));
   t.after(() => cluster.stop());
+  await page.getByRole("button", { name: "Change a cost" }).click(); // leads to the tenant
+  await shows(page, ".steps", "fresh after");
   await shows(page, ".head .state", "live");
+  await page.reload();
   await page.getByRole("button", { name: "Change a cost" }).click();
   await shows(page, ".steps", /provisional after.*fresh after/s, 1000);
+});
+
+test("a changed cost arrives in the stream within 1 s", async (t) => {
+  await shared.read("a", "tenant-0004");
+  const page = await open(t, `${shared.nodes.a.url}#/tenants/tenant-0004`);
+  await shows(page, ".stream h2", "live");
+  await Promise.all([
+    shared.changeCost("tenant-0004", 41.75),
+    shows(page, ".stream li", /fresh.*crm\.leads\.create.*41\.75/s, 1000),
+  ]);
+});
+
+test("no view shifts while it loads", async (t) => {
+  await shared.read("a", "tenant-0002");
+  for (const width of [390, 1280]) {
+    const viewport = { width, height: 900 };
+    const page = await open(t, "about:blank", { viewport, elsewhere: true });
+    for (const [view, loaded] of Object.entries(views)) {
+      await page.goto("about:blank");
+      await page.goto(shared.nodes.a.url + view);
+      await shows(page, loaded, "");
+      const shift = await page.evaluate(async () => {
+        await new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)));
+        const observer = new PerformanceObserver(() => {});
+        observer.observe({ type: "layout-shift", buffered: true });
+        return observer.takeRecords().reduce((sum, entry) => sum + entry.value, 0);
+      });
+      assert.ok(shift < 0.01, `${view} shifts by ${shift} at ${width} px`);
+    }
+  }
+});
+
+test("an answer does not cause the next call", async (t) => {
+  for (const [view, method] of [
+    ["#/tenants", "ListTenants"],
+    ["#/nodes/a", "GetHistory"],
+  ]) {
+    const page = await open(t, shared.nodes.a.url + view);
+    let calls = 0;
+    page.on("request", (r) => r.url().endsWith(method) && calls++);
+    for (let i = 0; i < 3; i++) await page.waitForResponse(/ListMembers/);
+    // The view and the shared state each ask at the start, and at most once more.
+    assert.ok(calls <= 4, `${view} called ${method} ${calls} times`);
+  }
+});
+
+test("tenants come in pages, and one at its limit does not degrade the node", async (t) => {
+  const cluster = new Cluster();
+  await cluster.services("--tenants", "120");
+  const node = await cluster.node("one", { TENANTRY_LIMITS_TENANT_REQUESTS_PER_SECOND: "5" });
+  await cluster.ready("one");
+  for (let i = 1; i <= 120; i++) await cluster.read("one", `tenant-${String(i).padStart(4, "0")}`);
+  const page = await open(t, `${node.url}#/tenants`);
+  t.after(() => cluster.stop());
+  await page.getByRole("button", { name: "Show more" }).click();
+  await shows(page, ".tenants tr", /tenant-0120.*fresh/s);
+  await page.waitForResponse(/ListMembers/);
+  assert.equal(await page.locator(".tenants td.name").count(), 120);
+  await page.getByRole("searchbox").fill("x".repeat(64));
+  await shows(page, "h2", "No active tenant begins with");
+
+  await until("a refusal", async () => (await cluster.read("one", "123")).status === 429);
+  await page.goto(`${node.url}#/nodes/one`);
+  await shows(page, ".lead", "A tenant reached its limit of requests per second.");
+  await shows(page, ".head .state", "live");
+});
+
+test("below a path of a proxy, the page goes on through another node", async (t) => {
+  const cluster = new Cluster();
+  await cluster.services();
+  const [first, second] = [await cluster.node("first"), await cluster.node("second")];
+  const front = await proxy(t, "/tools/cache/", first);
+  const page = await open(t, front.url, { expected: /502|ERR_/ });
+  t.after(() => cluster.stop());
+  await shows(page, ".verdict", "2 nodes, all live");
+  first.process.kill("SIGKILL");
+  await shows(page, ".banner", "first does not answer", 2000);
+  await shows(page, ".verdict", "These are the last figures");
+  front.node = second;
+  await shows(page, ".self", "second");
+  assert.equal(await page.locator(".banner").count(), 0);
 });
 
 test("a tenant can be found, read, invalidated, and dropped", async (t) => {
@@ -150,13 +246,14 @@ test("a tenant can be found, read, invalidated, and dropped", async (t) => {
   await shows(page, ".lead", /Dropped on/);
 });
 
-test("tokens: none, read, admin, and one that is removed", async (t) => {
+test("tokens: none, read, admin, a removed one, and one that expires", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "tenantry-tokens-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const file = join(folder, "tokens.yaml");
-  const entry = (name, tenants, scope) => {
+  const entry = (name, tenants, scope, more = "") => {
     const sha256 = createHash("sha256").update(`token-${name}`).digest("hex");
-    return `  - {name: ${name}, sha256: "${sha256}", tenants: [${tenants}], scope: ${scope}}\n`;
+    const rights = `tenants: [${tenants}], scope: ${scope}${more}`;
+    return `  - {name: ${name}, sha256: "${sha256}", ${rights}}\n`;
   };
   writeFileSync(
     file,
@@ -201,6 +298,11 @@ test("tokens: none, read, admin, and one that is removed", async (t) => {
   await page.goto(`${node.url}#/tenants`);
   await shows(page, ".tenants", "Name");
   assert.equal(await page.evaluate(() => localStorage.length), 0);
+
+  const expires = `, expires: ${new Date(Date.now() + 1000).toISOString()}`;
+  writeFileSync(file, `tokens:\n${entry("admin", '"*"', "admin", expires)}`);
+  node.process.kill("SIGHUP");
+  await shows(page, "h1", "This token is not valid any more");
 });
 
 test("the page says that its node died, and links to another", async (t) => {
@@ -227,7 +329,7 @@ test("an origin that is down is named", async (t) => {
   await shows(page, ".head .state", "fault");
   await page.goto(`${shared.nodes.a.url}#/`);
   await shows(page, ".incidents", /origin/i);
-  await shows(page, ".verdict.bad", /has a fault|have faults|origin/i);
+  await shows(page, ".verdict.bad", "The origin does not respond");
 });
 
 test("axe finds nothing serious, and no view is too wide", async (t) => {
@@ -242,9 +344,9 @@ test("axe finds nothing serious, and no view is too wide", async (t) => {
       reducedMotion: "reduce",
     });
     await page.addScriptTag({ path: axe });
-    for (const view of ["#/", "#/tenants", "#/tenants/tenant-0002", "#/nodes/a"]) {
+    for (const [view, loaded] of Object.entries(views)) {
       await page.evaluate((hash) => (location.hash = hash), view);
-      await page.waitForFunction(() => !document.querySelector("tr.wait"));
+      await shows(page, loaded, "");
       const { violations } = await page.evaluate(() => axe.run());
       const serious = violations.filter((v) => ["serious", "critical"].includes(v.impact));
       assert.deepEqual(
@@ -281,7 +383,7 @@ test("the first paint does not wait for the script", async (t) => {
   await until("the paint", () =>
     page.evaluate(() => performance.getEntriesByName("first-contentful-paint").length),
   );
-  await script.continue();
+  await (await until("the request for the script", () => script)).continue();
   await shows(page, ".verdict", "live");
 });
 

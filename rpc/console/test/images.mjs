@@ -6,14 +6,17 @@ import { Cluster, launch } from "./cluster.mjs";
 
 const folder = process.argv[2] ?? fileURLToPath(new URL("../../../docs/images", import.meta.url));
 const minutes = Number(process.argv[3] ?? 20); // of traffic before the first image
-const desk = { width: 1280, height: 860 };
-const phone = { width: 390, height: 844 };
-const views = [
-  ["overview-light", "#/", desk, "light"],
-  ["tenant-dark", "#/tenants/123", desk, "dark"],
-  ["overview-phone", "#/", phone, "dark"],
-  ["tenants-phone", "#/tenants", phone, "light"],
-  ["node-phone", "#/nodes/demo-2", phone, "dark"],
+const views = {
+  overview: "#/",
+  tenants: "#/tenants",
+  tenant: "#/tenants/123",
+  node: "#/nodes/demo-2",
+};
+const screens = [
+  ["light", { width: 1280, height: 1000 }, "light"],
+  ["dark", { width: 1280, height: 1000 }, "dark"],
+  ["phone-light", { width: 390, height: 1000 }, "light"],
+  ["phone-dark", { width: 390, height: 1000 }, "dark"],
 ];
 
 mkdirSync(folder, { recursive: true });
@@ -21,18 +24,21 @@ const cluster = new Cluster();
 const browser = await launch();
 const url = await cluster.demo("--traffic");
 await new Promise((resolve) => setTimeout(resolve, minutes * 60_000));
-for (const [name, hash, viewport, colorScheme] of views) {
-  const page = await browser.newPage({ viewport, colorScheme, deviceScaleFactor: 1.5 });
-  await page.goto(url + hash);
-  if (name.startsWith("tenant-")) {
-    await page.waitForFunction(() => !document.querySelector("tr.wait"));
-    await page.getByRole("button", { name: "Change a cost" }).click();
-    await page.getByText("fresh after").waitFor();
-  }
-  await page.waitForTimeout(1500); // the charts and the figures are there
+for (const [screen, viewport, colorScheme] of screens) {
+  const page = await browser.newPage({ viewport, colorScheme });
   const session = await page.context().newCDPSession(page);
-  const image = await session.send("Page.captureScreenshot", { format: "webp", quality: 60 });
-  writeFileSync(`${folder}/${name}.webp`, Buffer.from(image.data, "base64"));
+  for (const [view, hash] of Object.entries(views)) {
+    await page.goto(url + hash);
+    if (view === "tenant") {
+      await page.locator(".stream .live:not(.off)").waitFor();
+      await page.getByRole("button", { name: "Change a cost" }).click();
+      await page.getByText("fresh after").waitFor();
+      await page.mouse.move(0, 0);
+    }
+    await page.waitForTimeout(1500); // the charts and the figures are there
+    const image = await session.send("Page.captureScreenshot", { format: "webp", quality: 75 });
+    writeFileSync(`${folder}/${view}-${screen}.webp`, Buffer.from(image.data, "base64"));
+  }
   await page.close();
 }
 await browser.close();

@@ -16,19 +16,26 @@ const codes = { 401: "unauthenticated", 403: "permission_denied", 404: "not_foun
 
 async function post(method, contentType, body, signal) {
   const headers = { "Content-Type": contentType, "Connect-Protocol-Version": "1" };
-  if (session.token) headers.Authorization = `Bearer ${session.token}`;
+  const { token } = session;
+  if (token) headers.Authorization = `Bearer ${token}`;
   let res;
   try {
     res = await fetch(`./tenantry.v1.${method}`, { method: "POST", headers, body, signal });
   } catch (error) {
     if (signal?.aborted && signal.reason?.name !== "TimeoutError") throw error;
-    session.lost();
-    throw new CallError("unreachable", "This node does not answer.");
+    throw unreachable();
   }
+  const answer = res.ok ? {} : await res.json().catch(() => ({}));
+  if (res.status >= 502 && !answer.code) throw unreachable(); // a proxy answered for the node
   session.answered(res);
   if (res.ok) return res;
-  const answer = await res.json().catch(() => ({}));
+  if (token !== session.token) throw new CallError("canceled", "The token changed.");
   throw fail(answer.code ?? codes[res.status] ?? "unavailable", answer);
+}
+
+function unreachable() {
+  session.lost();
+  return new CallError("unreachable", "This node does not answer.");
 }
 
 function fail(code, { message, error }) {

@@ -3,8 +3,10 @@
 import { call, stream } from "./api.js";
 import { seconds } from "./format.js";
 import { follow, poll } from "./poll.js";
-import { session } from "./session.svelte.js";
 
+/** tick is the time in ms between two lists of members. Other intervals are multiples. */
+export const tick = 1250;
+const settleTime = 1000; // ms for which the overview waits for slow members
 const moveTime = 6000; // ms for which the ring shows what moved
 
 class Cluster {
@@ -19,21 +21,27 @@ class Cluster {
   /** Summaries of the tenants in trouble. Null: the token may not list tenants. */
   troubled = $state.raw([]);
   /** The last error of a call that is not about the token or this node. */
-  error = $state("");
+  error = $state.raw(null);
+  /** The first answers are there, or take too long. The overview then appears at once. */
+  settled = $state(false);
 
   #moveTimer;
   #parts = [];
 
   start() {
     this.troubled = [];
+    const settle = () => (this.settled = true);
+    let pending = 2;
+    const answered = () => --pending || settle();
+    setTimeout(settle, settleTime);
     // In large clusters each list asks many nodes, so it comes less often.
-    const interval = () => 1200 + 10 * (this.members?.length ?? 0);
+    const interval = () => tick * Math.ceil((this.members?.length || 1) / 100);
     this.#parts = [
       poll(() => this.#loadMembers(), interval),
-      poll(() => this.#loadHistory(), 10_000),
+      poll(() => this.#loadHistory().finally(answered), 8 * tick),
       poll(
-        () => this.#loadTroubled(),
-        () => 5 * interval(),
+        () => this.#loadTroubled().finally(answered),
+        () => 8 * interval(),
       ),
       follow(
         (signal) => stream("ClusterService/WatchRing", {}, signal),
@@ -56,9 +64,9 @@ class Cluster {
         tenants: Number(m.activeTenants ?? 0),
         loading: Number(m.loadingTenants ?? 0),
       }));
-      this.error = "";
+      this.error = null;
     } catch (error) {
-      if (!["unauthenticated", "unreachable"].includes(error.code)) this.error = error.message;
+      if (!["unauthenticated", "unreachable", "canceled"].includes(error.code)) this.error = error;
       throw error;
     }
   }
@@ -82,6 +90,7 @@ class Cluster {
 
   #setRing(ring) {
     if (this.ring) {
+      this.#loadMembers().catch(() => {}); // the next poll tries again
       this.moves = movesBetween(this.ring, ring);
       clearTimeout(this.#moveTimer);
       this.#moveTimer = setTimeout(() => (this.moves = []), moveTime);

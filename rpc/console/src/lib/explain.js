@@ -11,13 +11,48 @@ const faults = {
   tenant_reads: "The tenant has as many reads of the origin as it may.",
   tenant_rate: "The tenant sends more requests than it may.",
   open: "Recent reads of the origin failed, so the node pauses them.",
-  oversized: "A response of the origin is larger than origin.max_bytes.",
-  malformed: "Not the expected JSON.",
+  oversized: "An event or a response of the origin is too large.",
+  malformed: "An event or a response of the origin is not the expected JSON.",
   redirect: "The origin redirects to another host or item.",
   mismatch: "The origin sent a document with another key.",
   no_list: "The origin has items of the tenant, but no list of the kind.",
+  invalid_value: "A document lacks a field that the answer needs.",
+  too_old: "The origin has an older version than an event announced.",
+  version_regression: "The origin returned to an older version.",
+  too_deep: "A node refused an event that is nested too deeply.",
+  foreign_tenant: "A node refused an event that names another tenant than its channel.",
+  unknown_topic: "A node refused an event because no kind has its topic.",
+  no_key: "A node refused an event without a key.",
+  bad_key: "A node refused an event with an invalid key.",
+  wrong_type: "A node refused an event with a field of the wrong type.",
+  sequence: "An event is missing from a sequence.",
   absent: "The origin does not know the tenant.",
 };
+
+/** fault explains a fault in one sentence. */
+export const fault = (f) => faults[f.reason] ?? `Fault: ${f.reason.replaceAll("_", " ")}.`;
+
+/** originIsDown reports whether a fault is more than the problem of one tenant. */
+export const originIsDown = (f) =>
+  f.reason === "connect" || (!f.tenant && ["timeout", "open"].includes(f.reason));
+
+// The limits of tenantry_refused_total that a single tenant reaches.
+const tenantLimits = {
+  tenant_rate: "requests per second",
+  tenant_reads: "reads of the origin",
+  slow_receivers: "data for slow receivers",
+  unread_responses: "unread responses",
+  watches: "watches",
+};
+
+/** problem explains a text of /readyz. A tenant at its limit is no problem of the node. */
+export function problem(text) {
+  const limit = text.match(/^refusing work: limit of (.+) reached$/)?.[1];
+  if (tenantLimits[limit])
+    return { ofNode: false, text: `A tenant reached its limit of ${tenantLimits[limit]}.` };
+  if (limit) text = `it refuses work at its limit of ${limit.replaceAll("_", " ")}`;
+  return { ofNode: true, text: `${text[0].toUpperCase()}${text.slice(1)}.` };
+}
 
 const doubts = {
   connection: "A connection to the bus failed.",
@@ -51,8 +86,7 @@ export function incidents(history) {
     i.age = Math.min(i.age, seconds(x.age) + (Date.now() - history.at) / 1000);
     all.set(key, i);
   };
-  for (const f of history.faults)
-    add(faults[f.reason] ?? `Fault: ${f.reason}.`, f, !f.over, f.failures ?? 1, f.text);
+  for (const f of history.faults) add(fault(f), f, !f.over, f.failures ?? 1, f.text);
   for (const d of history.doubts)
     add(
       doubts[d.cause] ?? `Doubt: ${d.cause}.`,

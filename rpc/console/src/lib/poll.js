@@ -1,6 +1,10 @@
+import { untrack } from "svelte";
+
 /**
  * poll calls load now and after each interval, until the returned function is called. A hidden page
  * asks nothing, so that open tabs cost nothing. Interval may be a function.
+ *
+ * Calls follow the clock. All pages then ask together, and the node wakes up once for them.
  */
 export function poll(load, interval) {
   let timer, stopped, running;
@@ -9,12 +13,14 @@ export function poll(load, interval) {
     if (stopped || running || document.hidden) return;
     running = true;
     try {
-      await load();
+      await untrack(load); // or each answer would restart the effect that polls
     } catch {
       // The view shows it. The next call tries again.
     }
     running = false;
-    if (!stopped) timer = setTimeout(run, typeof interval === "function" ? interval() : interval);
+    const period = typeof interval === "function" ? interval() : interval;
+    const early = 20; // ms by which a timer may fire before the clock gets there
+    if (!stopped) timer = setTimeout(run, early + period - ((Date.now() + early) % period));
   };
   document.addEventListener("visibilitychange", run);
   run();
@@ -26,7 +32,7 @@ export function poll(load, interval) {
 }
 
 /** follow reads a stream while the page is visible, and opens it again after it ends. */
-export function follow(open, handle) {
+export function follow(open, handle, ended) {
   let abort;
   const start = async () => {
     if (document.hidden || abort) return;
@@ -39,6 +45,7 @@ export function follow(open, handle) {
     }
     if (abort !== own) return;
     abort = undefined;
+    ended?.();
     if (retry) timer = setTimeout(start, 1000);
   };
   let timer;

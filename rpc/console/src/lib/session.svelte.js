@@ -10,6 +10,8 @@ class Session {
   lostSince = $state(0);
   /** The cluster is the demo, which can change a cost. */
   demo = $state(false);
+  /** The next view of a tenant changes a cost at once. */
+  wantsChange = false;
 
   /** use keeps a token until the tab is closed. Without one, it forgets the last. */
   use(token) {

@@ -1,6 +1,7 @@
 // The sentence on top of the overview. It names what is wrong and links to it.
 
 import { isSilent } from "./cluster.svelte.js";
+import { originIsDown } from "./explain.js";
 import { list, percent, plural, seconds } from "./format.js";
 
 const tenantLink = (name) => `#/tenants/${name}`;
@@ -13,7 +14,15 @@ function named(names, link, all, word) {
 }
 
 /** verdict returns the tone ("good", "busy", or "bad") and the parts of the sentence. */
-export function verdict({ members, troubled, history }) {
+export function verdict({ members, troubled, history, node }, lost) {
+  if (lost)
+    return {
+      tone: "bad",
+      parts: [
+        { text: node, href: nodeLink(node) },
+        { text: " does not answer. These are the last figures." },
+      ],
+    };
   const problems = [];
   const say = (names, link, all, word, one, many) => {
     if (names.length)
@@ -29,19 +38,21 @@ export function verdict({ members, troubled, history }) {
   const silent = present.filter(isSilent).map((m) => m.name);
   const names = (test) =>
     present.filter((m) => !silent.includes(m.name) && test(m)).map((m) => m.name);
-  say(silent, nodeLink, "#/", "node", "does not answer", "do not answer");
+  say(silent, nodeLink, "#members", "node", "does not answer", "do not answer");
   say(
     names((m) => !m.busLive && m.state !== "joining"),
     nodeLink,
-    "#/",
+    "#members",
     "node",
     "has lost the bus",
     "have lost the bus",
   );
 
   const open = (history?.faults ?? []).filter((f) => !f.over);
-  if (open.some((f) => !f.tenant))
+  if (open.some(originIsDown))
     problems.push([{ text: "The origin", href: "#incidents" }, { text: " does not respond. " }]);
+  else if (open.some((f) => !f.tenant))
+    problems.push([{ text: "A fault", href: "#incidents" }, { text: " affects all tenants. " }]);
   const failing = new Set(open.map((f) => f.tenant).filter(Boolean));
   for (const t of troubled ?? []) if (t.faults) failing.add(t.name);
   say([...failing], tenantLink, "#/tenants?order=trouble", "tenant", "has a fault", "have faults");
@@ -56,12 +67,12 @@ export function verdict({ members, troubled, history }) {
   const draining = names((m) => m.state === "draining");
   if (joining.length)
     moving.push([
-      named(joining, nodeLink, "#/", "node"),
+      named(joining, nodeLink, "#members", "node"),
       { text: joining.length === 1 ? " is joining. " : " are joining. " },
     ]);
   if (draining.length)
     moving.push([
-      named(draining, nodeLink, "#/", "node"),
+      named(draining, nodeLink, "#members", "node"),
       { text: draining.length === 1 ? " hands over its tenants. " : " hand over their tenants. " },
     ]);
 

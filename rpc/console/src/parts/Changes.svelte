@@ -1,5 +1,5 @@
 <script>
-  // The live stream of a tenant's changes. It shows nothing until a node serves it.
+  // The live stream of a tenant's changes.
   import { stream, text } from "../lib/api.js";
   import { follow } from "../lib/poll.js";
   import State from "./State.svelte";
@@ -40,28 +40,35 @@
         if (message.change)
           add({ ...message.change, value: message.change.value && text(message.change.value) });
       },
+      () => (answered = false),
     ),
   );
 </script>
 
-{#if answered}
-  <section class="card">
-    <h2>Changes <span class="live">live</span></h2>
-    {#if !changes.length}<p class="muted">The next change appears here.</p>{/if}
-    <ul class="changes">
-      {#each changes as c (c.number)}
-        <li>
-          <time>{c.time}</time>
-          {#if c.reset}
-            <State tone="busy">reset</State><span>{c.reset}</span>
-          {:else}
-            <State tone={{ FRESH: "good", PROVISIONAL: "busy" }[c.freshness?.state] ?? "muted"}>
-              {effects[c.effect]}
-            </State>
-            <span class="what"><b>{c.kind}</b> {c.key} <code>{c.value ?? ""}</code></span>
-          {/if}
-        </li>
-      {/each}
-    </ul>
-  </section>
-{/if}
+<!-- svelte-ignore a11y_no_noninteractive_tabindex -->
+<section class="card stream" tabindex="0" aria-label="Changes">
+  <h2>
+    Changes <span class="live" class:off={!answered}>{answered ? "live" : "connecting…"}</span>
+  </h2>
+  {#if !changes.length}<p class="muted">The next change appears here.</p>{/if}
+  <ul class="changes">
+    {#each changes as c (c.number)}
+      <li>
+        <time>{c.time}</time>
+        {#if c.reset}
+          <State tone="busy">reset</State><span>{c.reset}</span>
+        {:else}
+          <State tone={{ FRESH: "good", PROVISIONAL: "busy" }[c.freshness?.state] ?? "muted"}>
+            {c.freshness?.state?.toLowerCase() ?? effects[c.effect]}
+          </State>
+          <span class="what">
+            <b>{c.kind}</b>
+            {c.key}
+            {#if c.freshness?.state}<span class="muted">{effects[c.effect]}</span>{/if}
+            <code title={c.value}>{c.value ?? ""}</code>
+          </span>
+        {/if}
+      </li>
+    {/each}
+  </ul>
+</section>

@@ -101,9 +101,11 @@
   <p class="values">
     {#each series as s (s.label)}
       <span>
-        <b>{value(s)}</b>{#if s.label}<i class="key {s.color}"></i><span class="muted">
-            {s.label}
-          </span>{/if}
+        <b>{value(s)}</b>
+        <span class="muted">
+          <i class="key {s.color}"></i>
+          {#if s.term}<Word term={s.term}>{s.label}</Word>{:else}{s.label}{/if}
+        </span>
       </span>
     {/each}
   </p>

@@ -1,6 +1,6 @@
 <script>
   import { quantile } from "../lib/cluster.svelte.js";
-  import { perSecond, seconds, span } from "../lib/format.js";
+  import { percent as ratio, perSecond, seconds, span } from "../lib/format.js";
   import Chart from "./Chart.svelte";
 
   let { history } = $props();
@@ -14,15 +14,18 @@
   const line = (label, color, values, fill) => ({ label, color, values, now: last(values), fill });
   const rate = (field) => of((s) => (s[field] ?? 0) / history.interval);
   const sum = (field) => samples.reduce((total, s) => total + (s[field] ?? 0), 0);
-  // These two count for the whole time, because a few answers in an hour matter.
+  // Shares of freshness count for the whole time, because a few answers in an hour matter.
   const whole = (field) =>
     share(
       sum(field),
       samples.reduce((total, s) => total + answers(s), 0),
     );
   const latency = (q) => of((s) => quantile(q, s.latency, history.bounds));
-  const percent = (v) =>
-    `${v >= 10 || v === 0 ? Math.round(v) : v < 0.01 ? "<0.01" : +v.toFixed(2)}\u00a0%`;
+  function freshness(field, color) {
+    const values = of((s) => share(s[field] ?? 0, answers(s)));
+    return { label: field, term: field, color, values, now: whole(field) };
+  }
+  const percent = (v) => ratio(v, 100, v > 99 || v < 1 ? 2 : 0);
 </script>
 
 <div class="charts">
@@ -51,7 +54,7 @@
     max={100}
     series={[
       line(
-        "",
+        "hit ratio",
         "accent",
         of((s) => share(s.fromMemory ?? 0, answers(s))),
         true,
@@ -59,28 +62,15 @@
     ]}
   />
   <Chart
-    title="Answers that were not fresh"
-    term="fresh"
+    title="Freshness of answers"
+    term="freshness"
     {times}
     unit={percent}
-    max={0.1}
+    max={100}
     series={[
-      {
-        ...line(
-          "provisional",
-          "busy",
-          of((s) => share(s.provisional ?? 0, answers(s))),
-        ),
-        now: whole("provisional"),
-      },
-      {
-        ...line(
-          "stale",
-          "bad",
-          of((s) => share(s.stale ?? 0, answers(s))),
-        ),
-        now: whole("stale"),
-      },
+      freshness("fresh", "good"),
+      freshness("provisional", "busy"),
+      freshness("stale", "bad"),
     ]}
   />
   <Chart

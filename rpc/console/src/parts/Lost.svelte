@@ -17,6 +17,7 @@
       (m) =>
         m.name !== cluster.node &&
         m.adminAddress &&
+        m.adminAddress !== location.host &&
         m.state !== "left" &&
         !isSilent(m) &&
         isLocal(m.adminAddress) === isLocal(location.host),

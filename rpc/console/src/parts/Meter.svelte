@@ -8,9 +8,12 @@
 <div class="meter">
   <div>
     <Word {term}>{label}</Word>
-    <span>
-      <b>{format(value)}</b> <span class="muted">{limit ? `of ${format(limit)}` : "no limit"}</span>
-    </span>
+    {#if value !== null}
+      <span>
+        <b>{format(value)}</b>
+        <span class="muted">{limit ? `of ${format(limit)}` : "· no limit"}</span>
+      </span>
+    {/if}
   </div>
   {#if limit}<div
       class="track"
@@ -23,5 +26,5 @@
     >
       <span class={share > 0.9 ? "bad" : share > 0.75 ? "busy" : ""} style:width="{share * 100}%"
       ></span>
-    </div>{/if}
+    </div>{:else}<div class="track"></div>{/if}
 </div>

@@ -12,18 +12,20 @@
 
   const arcs = $derived.by(() => {
     let start = 0;
-    const gap = Math.min(3 / circle, 0.2 / Math.max(1, shares(ring).size));
-    return [...shares(ring)].map(([name, share]) => {
+    const all = shares(ring);
+    const byName = new Map(members?.map((m) => [m.name, m]));
+    const gap = Math.min(3 / circle, 0.2 / Math.max(1, all.size));
+    return [...all].map(([name, share]) => {
       const arc = {
         name,
         share,
         start,
         middle: start + share / 2,
-        gap: shares(ring).size > 1 ? gap : 0,
+        gap: all.size > 1 ? gap : 0,
       };
       start += share;
       places.set(name, arc.middle);
-      return { ...arc, ...look(members?.find((m) => m.name === name)) };
+      return { ...arc, ...look(byName.get(name)) };
     });
   });
 

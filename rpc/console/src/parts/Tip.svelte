@@ -20,14 +20,15 @@
     owner = tip = undefined;
   }
 
-  $effect(() => {
-    if (!box || !owner) return;
+  function place() {
+    if (!tip || !box || !owner) return;
     const at = owner.getBoundingClientRect();
     const left = Math.min(at.left, innerWidth - box.offsetWidth - 12);
     const above = at.top - box.offsetHeight - 8;
     box.style.left = `${Math.max(12, left)}px`;
     box.style.top = `${above > 8 ? above : at.bottom + 8}px`;
-  });
+  }
+  $effect(place);
 </script>
 
 <svelte:document
@@ -36,7 +37,7 @@
   onmouseout={(e) =>
     owner && !owner.contains(e.relatedTarget) && owner !== document.activeElement && hide()}
   onfocusout={hide}
-  onscrollcapture={hide}
+  onscrollcapture={place}
   onkeydown={(e) => e.key === "Escape" && hide()}
 />
 {#if tip}<div class="tip" id="tip" role="tooltip" bind:this={box}>{tip}</div>{/if}

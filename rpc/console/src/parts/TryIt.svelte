@@ -1,11 +1,13 @@
 <script>
   // Reads as an application does, and says why the answer is what it is.
+  import { onMount } from "svelte";
   import { call, text } from "../lib/api.js";
   import { why } from "../lib/explain.js";
   import { span } from "../lib/format.js";
   import { session } from "../lib/session.svelte.js";
   import Confirm from "./Confirm.svelte";
   import State from "./State.svelte";
+  import Word from "./Word.svelte";
 
   let { tenant, kinds } = $props();
 
@@ -27,16 +29,15 @@
 
   async function read(event) {
     event?.preventDefault();
+    if (busy) return; // a disabled button would lose the focus
     busy = true;
     done = "";
     changes = [];
-    const began = performance.now();
     try {
       answer = mode === "entry" ? await readEntry() : await ask();
     } catch (e) {
       answer = { error: e, none: e.code === "not_found" };
     }
-    answer.took = (performance.now() - began) / 1000;
     busy = false;
   }
 
@@ -91,18 +92,27 @@
       method: "POST",
       headers: { "Content-Type": "application/json" },
     }).catch(() => null);
-    if (!res?.ok) return (done = "The sample service did not accept the change.");
+    if (!res?.ok) {
+      answer = null;
+      done = "The sample service did not accept the change.";
+      return;
+    }
     while (performance.now() - began < 4000) {
       const now = await readEntry(entry).catch(() => null);
       const last = changes.at(-1);
       if (now && now.value !== before?.value && (!last || last.state !== now.freshness.state)) {
-        answer = { ...now, took: 0 };
+        answer = now;
         changes.push({ state: now.freshness.state, after: (performance.now() - began) / 1000 });
         if (now.freshness.state === "FRESH") return;
       }
       await new Promise((resolve) => setTimeout(resolve, 30));
     }
   }
+
+  onMount(() => {
+    if (session.wantsChange) change();
+    session.wantsChange = false;
+  });
 
   const tones = { FRESH: "good", PROVISIONAL: "busy", STALE: "bad" };
 </script>
@@ -162,7 +172,7 @@
         />
       </label>
     {/if}
-    <button class="primary" disabled={busy}>Read</button>
+    <button class="primary" aria-disabled={busy}>Read</button>
     {#if session.demo}<button type="button" onclick={change}>Change a cost</button>{/if}
   </form>
 
@@ -175,8 +185,9 @@
       </p>
       <p>{answer.error.message}</p>
     {:else if answer}
+      {@const term = answer.freshness.state.toLowerCase()}
       <p>
-        <State tone={tones[answer.freshness.state]}>{answer.freshness.state.toLowerCase()}</State>
+        <State tone={tones[answer.freshness.state]}><Word {term}>{term}</Word></State>
         <span class="why">{why(answer.freshness)}</span>
       </p>
       {#if changes.length}

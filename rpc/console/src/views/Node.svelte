@@ -1,6 +1,7 @@
 <script>
   import { call } from "../lib/api.js";
-  import { cluster, isSilent, loadHistory, shares } from "../lib/cluster.svelte.js";
+  import { cluster, isSilent, loadHistory, shares, tick } from "../lib/cluster.svelte.js";
+  import { originIsDown, problem } from "../lib/explain.js";
   import { bytes, count, percent, plural, seconds, span } from "../lib/format.js";
   import { poll } from "../lib/poll.js";
   import Charts from "../parts/Charts.svelte";
@@ -32,12 +33,12 @@
       } catch (e) {
         error = e;
       }
-    }, 2000),
+    }, 2 * tick),
   );
   $effect(() =>
     poll(async () => {
       if (answers) history = await loadHistory(history, name);
-    }, 10_000),
+    }, 8 * tick),
   );
   $effect(() => {
     if (member?.state === "draining") first = Math.max(first, member.tenants);
@@ -51,12 +52,22 @@
         member.state === "left" ? "left" : "stopped",
       ];
     if (isSilent(member)) return ["bad", "no answer"];
+    if (member.state === "ready" && problems.some((p) => p.ofNode)) return ["warn", "degraded"];
     return [
       { ready: "good" }[member.state] ?? "busy",
       { ready: "live" }[member.state] ?? member.state,
     ];
   });
-  const problems = $derived([...(node?.reasons ?? []), ...(node?.degraded ?? [])]);
+  const problems = $derived([...(node?.reasons ?? []), ...(node?.degraded ?? [])].map(problem));
+  const others = $derived((cluster.members ?? []).filter((m) => m.state !== "left"));
+  const origin = $derived.by(() => {
+    if (!history || !answers) return ["muted", "unknown"];
+    if (history.faults.some((f) => !f.over && originIsDown(f))) return ["bad", "no answer"];
+    const last = history.samples.findLast((s) => s.originRequests);
+    if (!last) return ["muted", "not asked lately"];
+    if (!last.originFailures) return ["good", "answers"];
+    return ["warn", `${percent(last.originFailures, last.originRequests, 0)} of reads failed`];
+  });
   const says = $derived.by(() => {
     if (!member) return cluster.members ? "The cluster has no member with this name." : "\u00a0";
     if (member.state === "left")
@@ -64,7 +75,8 @@
     if (member.state === "dead") return "It stopped without leaving. Other nodes own its tenants.";
     if (isSilent(member)) return "It does not answer. Other nodes answer for its tenants.";
     if (member.state === "draining") return "It is out of the ring, and hands over its tenants.";
-    if (problems.length) return problems.join("; ").replace(/^./, (c) => c.toUpperCase()) + ".";
+    if (problems.length) return problems.map((p) => p.text).join(" ");
+    if (origin[0] === "bad") return "It cannot read the origin.";
     return node ? `All is well. It started ${span(seconds(node.uptime))} ago.` : "\u00a0";
   });
 
@@ -92,7 +104,7 @@
       <div>
         <span>
           {left ? `${plural(left, "tenant")} to hand over` : "All tenants are handed over"}
-        </span><b>{percent(first - left, first || 1, 0)}</b>
+        </span><b>{percent(first ? first - left : 1, first || 1, 0)}</b>
       </div>
       <div
         class="track"
@@ -112,40 +124,52 @@
   <p class="notice" role="status">{error.message}</p>
 {/if}
 
-<div class="pair even">
+<div class="pair even" class:pending={!member}>
   <section class="card">
     <h2>Limits</h2>
     <Meter
       label="Tenants' memory"
       term="budget"
-      value={Number(node?.tenantBytes ?? 0)}
+      value={node && Number(node.tenantBytes ?? 0)}
       limit={Number(node?.tenantBytesLimit ?? 0)}
       format={bytes}
     />
     <Meter
       label="Process memory"
-      term="node"
-      value={Number(node?.memory ?? 0)}
+      term="process"
+      value={node && Number(node.memory ?? 0)}
       limit={Number(node?.memoryLimit ?? 0)}
       format={bytes}
     />
     <Meter
       label="Connections"
       term="connections"
-      value={node?.connections ?? 0}
+      value={node && (node.connections ?? 0)}
       limit={node?.connectionsLimit ?? 0}
       format={count}
     />
+    <h2 class="next"><Word term="member">Members</Word></h2>
+    <p class="members">
+      {#each others.slice(0, 6) as m (m.name)}
+        <State tone={isSilent(m) ? "bad" : m.state === "ready" ? "good" : "busy"}>
+          <a class="what" href="#/nodes/{encodeURIComponent(m.name)}">{m.name}</a>
+          {isSilent(m) ? "no answer" : m.state === "ready" ? "" : m.state}
+        </State>
+      {/each}
+      {#if others.length > 6}<a href="#/">All {count(others.length)}</a>{/if}
+    </p>
   </section>
   <section class="card">
     <h2>Facts</h2>
     <dl class="rows">
       <dt><Word term="bus">Bus</Word></dt>
       <dd>
-        {#if member}<State tone={member.busLive ? "good" : "bad"}>
+        {#if member && member.state !== "left" && !isSilent(member)}<State tone={member.busLive ? "good" : "bad"}>
             {member.busLive ? "live" : "lost"}
-          </State>{/if}
+          </State>{:else}<State tone="muted">unknown</State>{/if}
       </dd>
+      <dt><Word term="origin">Origin</Word></dt>
+      <dd><State tone={origin[0]}>{origin[1]}</State></dd>
       <dt><Word term="tenant">Tenants</Word></dt>
       <dd>{count(member?.tenants)}{member?.loading ? `, ${count(member.loading)} loading` : ""}</dd>
       <dt><Word term="share">Share</Word></dt>
@@ -154,15 +178,17 @@
       <dd>{member?.version ?? "–"}</dd>
       <dt>RPC</dt>
       <dd><code>{member?.rpcAddress ?? "–"}</code></dd>
-      <dt>Gossip</dt>
+      <dt><Word term="gossip">Gossip</Word></dt>
       <dd><code>{member?.gossipAddress ?? "–"}</code></dd>
       {#if member?.zone}<dt>Zone</dt>
         <dd>{member.zone}</dd>{/if}
     </dl>
   </section>
 </div>
-<Charts {history} />
-<Incidents {history} />
+{#if member && (answers || history)}
+  <Charts {history} />
+  <Incidents {history} />
+{/if}
 
 {#if draining}
   <Confirm

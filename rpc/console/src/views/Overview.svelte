@@ -1,6 +1,7 @@
 <script>
   import { cluster, isSilent, shares } from "../lib/cluster.svelte.js";
   import { count, percent, span, seconds } from "../lib/format.js";
+  import { session } from "../lib/session.svelte.js";
   import { verdict } from "../lib/verdict.js";
   import Charts from "../parts/Charts.svelte";
   import Incidents from "../parts/Incidents.svelte";
@@ -12,11 +13,11 @@
   let selected = $state("");
   let all = $state(false);
 
-  const says = $derived(cluster.members ? verdict(cluster) : null);
+  const says = $derived(cluster.settled && cluster.members && verdict(cluster, session.lostSince));
   const digits = $derived(cluster.members?.length > 50 ? 1 : 0);
   const part = $derived(shares(cluster.ring));
   const trouble = (m) =>
-    isSilent(m) ? 0 : m.state !== "ready" || !m.busLive ? 1 : m.state === "left" ? 3 : 2;
+    isSilent(m) ? 0 : m.state === "left" ? 3 : m.state !== "ready" || !m.busLive ? 1 : 2;
   // A large cluster begins with the members that need a look.
   const members = $derived.by(() => {
     const list = (cluster.members ?? []).filter(
@@ -27,7 +28,7 @@
 
   function mark(m) {
     if (m.state === "dead") return ["bad", "stopped"];
-    if (isSilent(m)) return ["bad", "no answer"];
+    if (isSilent(m) || (session.lostSince && m.name === cluster.node)) return ["bad", "no answer"];
     if (m.state === "ready" && !m.busLive) return ["warn", "no bus"];
     return [
       { ready: "good", joining: "busy", draining: "busy" }[m.state] ?? "muted",
@@ -46,12 +47,12 @@
   {/if}
 </h1>
 
-<div class="pair">
+<div class="pair" class:pending={!says}>
   <section class="card ringcard" aria-label="Ring">
     <Ring ring={cluster.ring} members={cluster.members} moves={cluster.moves} bind:selected />
   </section>
   <div class="column">
-    <section class="card">
+    <section class="card" id="members">
       <h2><Word term="node">Nodes</Word></h2>
       <table class="nodes">
         <thead>
@@ -60,7 +61,8 @@
               class="n"
             >
               <Word term="tenant">Tenants</Word>
-            </th><th class="n wide">Moving</th><th class="wide">Version</th>
+            </th><th class="n wide"><Word term="moving">Moving</Word></th>
+            <th class="wide">Version</th>
           </tr>
         </thead>
         <tbody>
@@ -120,9 +122,9 @@
   </div>
 </div>
 
-<Charts history={cluster.history} />
+{#if says}<Charts history={cluster.history} />{/if}
 {#if cluster.history?.nodes === 64}
   <p class="muted note">The charts add up 64 of {count(members.length)} nodes.</p>
 {/if}
 
-<Incidents history={cluster.history} />
+{#if says}<Incidents history={cluster.history} />{/if}

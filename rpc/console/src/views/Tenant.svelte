@@ -1,5 +1,7 @@
 <script>
   import { call } from "../lib/api.js";
+  import { tick } from "../lib/cluster.svelte.js";
+  import { fault } from "../lib/explain.js";
   import { ago, bytes, count, percent, perSecond, plural, seconds, span } from "../lib/format.js";
   import { poll } from "../lib/poll.js";
   import Changes from "../parts/Changes.svelte";
@@ -31,7 +33,7 @@
       } catch (e) {
         error = e;
       }
-    }, 2000),
+    }, 2 * tick),
   );
 
   const short = (state) =>
@@ -61,7 +63,7 @@
       return t.load?.error === "absent"
         ? "The origin does not know this tenant."
         : "Not active. Its first request activates it.";
-    if (open.length) return "Something goes wrong for this tenant. See its faults below.";
+    if (open.length) return fault(open[0]);
     if (t.doubtful) return "Events may be lost. The nodes verify the data again.";
     if (!t.proofAge) return "The bus is not live, so answers count as fresh only for a short time.";
     if (short(t.state) !== "live") return "The nodes load its data.";
@@ -73,6 +75,7 @@
     dropped = where.length
       ? `Dropped on ${where.join(" and ")}.`
       : "No node had this tenant in memory.";
+    setTimeout(() => (dropped = ""), 8000); // then the line shows the state again
   }
 </script>
 
@@ -82,9 +85,9 @@
   {#if t}<State tone={open.length ? "bad" : t.doubtful ? "busy" : tone(short(t.state))}>
       {open.length ? "fault" : t.doubtful ? "in doubt" : short(t.state)}
     </State>{/if}
-  <button class="danger end" onclick={() => (dropping = true)}>Drop the tenant…</button>
+  {#if t}<button class="danger end" onclick={() => (dropping = true)}>Drop the tenant…</button>{/if}
 </div>
-<p class="lead" aria-live="polite">{dropped || says || "\u00a0"}</p>
+<p class="lead" aria-live="polite">{dropped || says || (error ? "" : "Asking its owners…")}</p>
 
 {#if error && !t}
   <section class="empty">
@@ -95,7 +98,7 @@
     </h2>
     <p>{error.code === "permission_denied" ? "Ask for a token with its name." : error.message}</p>
   </section>
-{:else}
+{:else if t}
   {#if error}<p class="notice" role="status">{error.message} These are the last figures.</p>{/if}
   {#if t?.missingOwners?.length}<p class="notice" role="status">
       No answer from {t.missingOwners.join(" and ")}. The figures do not include {t.missingOwners
@@ -123,14 +126,13 @@
             <tr>
               <td class="name"><a href="#/nodes/{encodeURIComponent(n.node)}">{n.node}</a> </td>
               <td><State tone={tone(short(n.state))}>{short(n.state)}</State></td>
-              <td class="muted wide">{n.primary ? "primary" : ""}</td>
+              <td class="muted wide">{n.primary ? "primary" : "replica"}</td>
               <td class="n">{count(n.entries)}</td><td class="n">{bytes(n.bytes)}</td>
             </tr>
-          {:else}
-            {#each [1, 2] as i (i)}<tr class="wait"><td colspan="5">&nbsp;</td></tr>{/each}
           {/each}
         </tbody>
       </table>
+      <h2 class="next">Limits</h2>
       <Meter
         label="Memory"
         term="budget"
@@ -159,8 +161,12 @@
           <dd>{count(t?.originRequests)}</dd>
         </div>
         <div>
-          <dt>Evictions</dt>
+          <dt><Word term="eviction">Evictions</Word></dt>
           <dd>{count(t?.evictions)}</dd>
+        </div>
+        <div>
+          <dt><Word term="watch">Watches</Word></dt>
+          <dd>{count(t?.watches)}</dd>
         </div>
       </dl>
     </section>
@@ -168,7 +174,7 @@
 
   {#if t?.faults?.length}
     <section class="card">
-      <h2>Faults</h2>
+      <h2><Word term="fault">Faults</Word></h2>
       <ul class="incidents">
         {#each t.faults as f, i (i)}
           <li>
@@ -176,8 +182,8 @@
               {f.over ? `${span(seconds(f.age))} ago` : "Now"}
             </State>
             <div>
-              <b>{f.kind || "All kinds"}: {f.reason}</b><span class="muted">
-                {f.node} · {plural(f.failures, "time")}
+              <b>{fault(f)}</b><span class="muted">
+                {f.kind || "All kinds"} · {f.reason} · {f.node} · {plural(f.failures, "time")}
               </span>{#if f.text}<span class="detail">{f.text}</span>{/if}
             </div>
           </li>
@@ -185,6 +191,8 @@
       </ul>
     </section>
   {/if}
+
+  <Changes tenant={name} />
 
   <section class="card flush">
     <h2><Word term="kind">Kinds</Word></h2>
@@ -195,7 +203,7 @@
             <Word term="entry">Entries</Word>
           </th><th class="n wide">Memory</th><th class="n">Reads</th><th class="n">
             <Word term="memory">From memory</Word>
-          </th><th class="n wide">TTL</th>
+          </th><th class="n wide"><Word term="ttl">TTL</Word></th>
         </tr>
       </thead>
       <tbody>
@@ -210,13 +218,11 @@
             <td class="n wide">{k.ttl ? span(seconds(k.ttl)) : "–"}</td>
           </tr>
         {:else}
-          <tr><td colspan="7" class="muted">{t ? "Nothing is in memory." : "\u00a0"}</td></tr>
+          <tr><td colspan="7" class="muted">Nothing is in memory.</td></tr>
         {/each}
       </tbody>
     </table>
   </section>
-
-  <Changes tenant={name} />
 
   {#if t?.lastEvents?.length}
     <section class="card">

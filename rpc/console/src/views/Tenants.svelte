@@ -1,6 +1,7 @@
 <script>
+  import { untrack } from "svelte";
   import { call } from "../lib/api.js";
-  import { byTenant } from "../lib/cluster.svelte.js";
+  import { byTenant, cluster, tick } from "../lib/cluster.svelte.js";
   import { ago, bytes, count, percent, perSecond } from "../lib/format.js";
   import { poll } from "../lib/poll.js";
   import State from "../parts/State.svelte";
@@ -52,7 +53,7 @@
     version++;
     more = false;
     let stop = () => {};
-    const wait = setTimeout(() => (stop = poll(load, 5000)), rows ? 120 : 0);
+    const wait = setTimeout(() => (stop = poll(load, 8 * tick)), untrack(() => rows) ? 120 : 0);
     return () => {
       clearTimeout(wait);
       stop();
@@ -60,18 +61,24 @@
   });
 
   async function showMore() {
-    const res = await ask(next).catch((e) => (error = e));
-    if (!res.tenants) return;
+    const own = ++version;
+    const res = await ask(next).catch((e) => void (error = e));
+    if (!res || own !== version) return;
+    version++; // drops a first page that is on its way
+    error = null;
     more = true;
-    rows = rows.concat(res.tenants);
+    rows = rows.concat(res.tenants ?? []);
     next = res.nextPageToken ?? "";
   }
 
   const tenants = $derived(rows && byTenant(rows));
+  const atRisk = (t) =>
+    t.faults || t.doubtful || t.nodes.map((n) => cluster.member(n)).some((m) => m && !m.busLive);
 
   function open(event) {
     event.preventDefault();
-    const name = tenants?.length === 1 ? tenants[0].name : search;
+    const found = tenants?.filter((t) => t.name.startsWith(search)); // the list may be older
+    const name = found?.length === 1 ? found[0].name : search;
     if (name && valid.test(name)) location.hash = `#/tenants/${name}`;
   }
 
@@ -131,6 +138,7 @@
           <th>Name</th><th>State</th><th><Word term="owner">Owners</Word></th>
           <th class="n"><Word term="entry">Entries</Word></th><th class="n">Memory</th>
           <th class="n"><Word term="memory">From memory</Word></th>
+          <th><Word term="freshness">Freshness</Word></th>
           <th class="n">{order === "reads" ? "Reads" : "Last read"}</th>
         </tr>
       </thead>
@@ -138,17 +146,18 @@
         {#each tenants ?? [] as t (t.name)}
           {@const [tone, text] = mark(t)}
           <tr>
-            <td class="name"><a href="#/tenants/{t.name}">{t.name}</a></td>
+            <td class="name"><a href="#/tenants/{t.name}" title={t.name}>{t.name}</a></td>
             <td class="st"><State {tone}>{text}</State></td>
             <td class="ow">{t.owners.join(", ")}</td>
             <td class="n" data-label="entries">{count(t.entries)}</td>
             <td class="n" data-label="">{bytes(t.bytes)}</td>
             <td class="n" data-label="from memory">{percent(t.hits, t.hits + t.misses, 1)}</td>
+            <td class="fr" class:risk={atRisk(t)}>{atRisk(t) ? "at risk" : "fresh"}</td>
             <td class="n last">{order === "reads" ? perSecond(t.reads) : ago(t.idle)}</td>
           </tr>
         {/each}
         {#if !tenants}
-          {#each Array(12) as _, i (i)}<tr class="wait"><td colspan="7">&nbsp;</td></tr>{/each}
+          {#each Array(12) as _, i (i)}<tr class="wait"><td colspan="8">&nbsp;</td></tr>{/each}
         {/if}
       </tbody>
     </table>
