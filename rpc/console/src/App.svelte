@@ -17,6 +17,9 @@
     const [view, name] = path.split("/");
     return { view, name: name && decode(name), query: new URLSearchParams(query) };
   });
+  const view = $derived(
+    route.view === "tenants" || (route.view === "nodes" && route.name) ? route.view : "overview",
+  );
   const title = $derived(route.name ?? (route.view === "tenants" ? "Tenants" : "Overview"));
 
   function decode(name) {
@@ -42,8 +45,9 @@
   // A new token sees other things. Without a valid one, the page asks nothing.
   $effect(() => {
     void session.token;
+    void view;
     if (session.asks) return;
-    untrack(() => cluster.start());
+    untrack(() => cluster.start(view));
     return () => cluster.stop();
   });
 </script>

@@ -146,9 +146,9 @@ test("an answer does not cause the next call", async (t) => {
     const page = await open(t, shared.nodes.a.url + view);
     let calls = 0;
     page.on("request", (r) => r.url().endsWith(method) && calls++);
-    for (let i = 0; i < 3; i++) await page.waitForResponse(/ListMembers/);
-    // The view and the shared state each ask at the start, and at most once more.
-    assert.ok(calls <= 4, `${view} called ${method} ${calls} times`);
+    await page.waitForTimeout(3000); // the time in which calls count
+    // The view asks at the start, and a slow machine may reach the next interval.
+    assert.ok(calls <= 2, `${view} called ${method} ${calls} times`);
   }
 });
 

@@ -13,8 +13,8 @@ const views = {
   node: "#/nodes/demo-2",
 };
 const screens = [
-  ["light", { width: 1280, height: 1000 }, "light"],
-  ["dark", { width: 1280, height: 1000 }, "dark"],
+  ["light", { width: 1280, height: 1080 }, "light"],
+  ["dark", { width: 1280, height: 1080 }, "dark"],
   ["phone-light", { width: 390, height: 1000 }, "light"],
   ["phone-dark", { width: 390, height: 1000 }, "dark"],
 ];

@@ -28,26 +28,34 @@ class Cluster {
   #moveTimer;
   #parts = [];
 
-  start() {
-    this.troubled = [];
+  /** start asks for the data of a view: "overview", "nodes", or "tenants". */
+  start(view) {
+    this.troubled ??= [];
+    // In large clusters each list asks many nodes, so it comes less often.
+    const interval = () => tick * Math.ceil((this.members?.length || 1) / 100);
+    this.#parts = [
+      poll(
+        () => this.#loadMembers(),
+        () => (view === "tenants" && this.members ? 4 : 1) * interval(),
+        true,
+      ),
+      follow(
+        (signal) => stream("ClusterService/WatchRing", { knownEpoch: this.ring?.epoch }, signal),
+        (message) => message.ring && this.#setRing(message.ring),
+      ),
+    ];
+    if (view !== "overview") return;
     const settle = () => (this.settled = true);
     let pending = 2;
     const answered = () => --pending || settle();
     setTimeout(settle, settleTime);
-    // In large clusters each list asks many nodes, so it comes less often.
-    const interval = () => tick * Math.ceil((this.members?.length || 1) / 100);
-    this.#parts = [
-      poll(() => this.#loadMembers(), interval),
+    this.#parts.push(
       poll(() => this.#loadHistory().finally(answered), 8 * tick),
       poll(
         () => this.#loadTroubled().finally(answered),
-        () => 8 * interval(),
+        () => 6 * interval(),
       ),
-      follow(
-        (signal) => stream("ClusterService/WatchRing", {}, signal),
-        (message) => message.ring && this.#setRing(message.ring),
-      ),
-    ];
+    );
   }
 
   stop() {

@@ -4,9 +4,9 @@ import { untrack } from "svelte";
  * poll calls load now and after each interval, until the returned function is called. A hidden page
  * asks nothing, so that open tabs cost nothing. Interval may be a function.
  *
- * Calls follow the clock. All pages then ask together, and the node wakes up once for them.
+ * Aligned calls follow the clock. All pages then ask together, and the node shares one answer.
  */
-export function poll(load, interval) {
+export function poll(load, interval, aligned) {
   let timer, stopped, running;
   const run = async () => {
     clearTimeout(timer);
@@ -20,7 +20,8 @@ export function poll(load, interval) {
     running = false;
     const period = typeof interval === "function" ? interval() : interval;
     const early = 20; // ms by which a timer may fire before the clock gets there
-    if (!stopped) timer = setTimeout(run, early + period - ((Date.now() + early) % period));
+    const passed = aligned ? ((Date.now() + early) % period) - early : 0;
+    if (!stopped) timer = setTimeout(run, period - passed);
   };
   document.addEventListener("visibilitychange", run);
   run();

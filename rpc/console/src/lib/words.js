@@ -23,7 +23,6 @@ export const words = {
   ttl: "The time after which a node verifies an entry again, even without an event.",
   eviction: "The removal of an entry to stay within the memory limit.",
   fault: "A failed read of the origin, a refused event, or a reached limit.",
-  watch: "An open stream of a tenant's changes.",
   process: "All memory that the node uses, including that of its tenants.",
   provisional: "Announced by an event without a version. The origin has not confirmed it yet.",
   stale: "Possibly out of date, because an event may be lost or the origin does not respond.",

@@ -35,7 +35,7 @@
         width: box.clientWidth,
         height: 120,
         legend: { show: false },
-        padding: [8, 4, 0, 0],
+        padding: [8, 16, 0, 0],
         cursor: { y: false, drag: { x: false, y: false }, points: { size: 6 } },
         hooks: { setCursor: [(u) => (at = u.cursor.idx ?? null)] },
         scales: {

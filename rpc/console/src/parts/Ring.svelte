@@ -75,14 +75,14 @@
       role="presentation"
     />
     {#if arcs.length <= maxLabels}
-      {@const [x, y] = point(a.middle, radius + 16).split(" ")}
+      {@const [x, y] = point(a.middle, radius + 22).split(" ")}
       <text
         class="name"
         {x}
-        y={+y + 1}
+        y={y - 2}
         text-anchor={Math.abs(x) < 12 ? "middle" : x > 0 ? "start" : "end"}
       >
-        <tspan {x} dy={Math.abs(x) < 12 && y < 0 ? -10 : 0}>{short(a.name)}</tspan><tspan
+        <tspan {x}>{short(a.name)}</tspan><tspan
           class="part {a.tone}"
           {x}
           dy="13"

@@ -218,7 +218,7 @@
       {:else}
         <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
         <pre tabindex="0" aria-label="Value">{answer.value}</pre>
-        <button class="quiet" onclick={() => (invalidating = answer.entry)}>
+        <button class="danger" onclick={() => (invalidating = answer.entry)}>
           Invalidate this entry…
         </button>
       {/if}

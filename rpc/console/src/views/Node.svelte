@@ -164,9 +164,11 @@
     <dl class="rows">
       <dt><Word term="bus">Bus</Word></dt>
       <dd>
-        {#if member && member.state !== "left" && !isSilent(member)}<State tone={member.busLive ? "good" : "bad"}>
-            {member.busLive ? "live" : "lost"}
-          </State>{:else}<State tone="muted">unknown</State>{/if}
+        {#if member && member.state !== "left" && !isSilent(member)}
+          <State tone={member.busLive ? "good" : "bad"}>{member.busLive ? "live" : "lost"}</State>
+        {:else}
+          <State tone="muted">unknown</State>
+        {/if}
       </dd>
       <dt><Word term="origin">Origin</Word></dt>
       <dd><State tone={origin[0]}>{origin[1]}</State></dd>

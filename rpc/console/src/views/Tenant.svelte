@@ -164,10 +164,6 @@
           <dt><Word term="eviction">Evictions</Word></dt>
           <dd>{count(t?.evictions)}</dd>
         </div>
-        <div>
-          <dt><Word term="watch">Watches</Word></dt>
-          <dd>{count(t?.watches)}</dd>
-        </div>
       </dl>
     </section>
   </div>
