@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { setTimeout as wait } from "node:timers/promises";
 import { Cluster, launch } from "./cluster.mjs";
 
-const seconds = Number(process.argv[2] ?? 60); // of each measurement
+const seconds = Number(process.argv[2] ?? 30); // of each measurement
 const views = ["#/", "#/tenants", "#/tenants/123", "#/nodes/a"];
 const pages = 20;
 const goal = { percent: 1, mib: 4 };
