@@ -278,6 +278,7 @@ test("tokens: none, read, admin, a removed one, and one that expires", async (t)
   await shows(page, "h1", "This token is not valid any more");
   await enter("token-reader");
   await shows(page, ".verdict", "One node, live");
+  await shows(page, ".nodes td", /100\s%/);
   await shows(page, ".card", "Your token may not list tenants");
   await page.getByRole("link", { name: "Tenants", exact: true }).first().click();
   await shows(page, "h2", "Your token may not list tenants");

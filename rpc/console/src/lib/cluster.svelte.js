@@ -126,7 +126,8 @@ export function shares(ring) {
   const counts = new Map((ring?.members ?? []).map((m) => [m.name, 0]));
   if (!ring) return counts;
   const owners = primaries(ring);
-  for (const name of owners) counts.set(name, counts.get(name) + 1 / owners.length);
+  for (const name of owners) counts.set(name, counts.get(name) + 1);
+  for (const [name, count] of counts) counts.set(name, count / (owners.length || 1));
   return counts;
 }
 

@@ -143,7 +143,7 @@
       <Meter
         label="Reads per second"
         term="rate"
-        value={rate ?? 0}
+        value={rate}
         limit={t?.requestsPerSecondLimit ?? 0}
         format={perSecond}
       />
