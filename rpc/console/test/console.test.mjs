@@ -55,6 +55,12 @@ const shows = (page, selector, text, timeout = 15_000) =>
     timeout,
   );
 
+/** showsStopped waits until gossip gives up a node. Until then, the list of tenants fails. */
+async function showsStopped(page, name) {
+  await shows(page, `.nodes tr:has(a[href="#/nodes/${name}"])`, "stopped", 30_000);
+  await page.locator(".ring .name", { hasText: "no answer" }).waitFor({ state: "detached" });
+}
+
 /** views has an element for each view that appears with its last data. */
 const views = {
   "#/": "#incidents:not(:has-text('Loading'))",
@@ -94,6 +100,7 @@ test("a join, a drain, and a kill appear within 2 s", async (t) => {
   d.process.kill("SIGKILL");
   await shows(page, ".verdict", "d does not answer", 2000);
   await shows(page, ".nodes .state.bad", /no answer|stopped/, 2000);
+  await showsStopped(page, "d");
 });
 
 test("the demo's button changes a cost, which is provisional and then fresh", async (t) => {
@@ -316,6 +323,7 @@ test("the page says that its node died, and links to another", async (t) => {
   await shows(page, ".banner", "e does not answer", 2000);
   await page.locator(".banner").getByRole("link", { name: "a", exact: true }).click();
   await shows(page, ".self", "a");
+  await showsStopped(page, "e");
 });
 
 test("an origin that is down is named", async (t) => {
