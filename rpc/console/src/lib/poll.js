@@ -1,20 +1,27 @@
+import { untrack } from "svelte";
+
 /**
  * poll calls load now and after each interval, until the returned function is called. A hidden page
  * asks nothing, so that open tabs cost nothing. Interval may be a function.
+ *
+ * Aligned calls follow the clock. All pages then ask together, and the node shares one answer.
  */
-export function poll(load, interval) {
+export function poll(load, interval, aligned) {
   let timer, stopped, running;
   const run = async () => {
     clearTimeout(timer);
     if (stopped || running || document.hidden) return;
     running = true;
     try {
-      await load();
+      await untrack(load); // or each answer would restart the effect that polls
     } catch {
       // The view shows it. The next call tries again.
     }
     running = false;
-    if (!stopped) timer = setTimeout(run, typeof interval === "function" ? interval() : interval);
+    const period = typeof interval === "function" ? interval() : interval;
+    const early = 20; // ms by which a timer may fire before the clock gets there
+    const passed = aligned ? ((Date.now() + early) % period) - early : 0;
+    if (!stopped) timer = setTimeout(run, period - passed);
   };
   document.addEventListener("visibilitychange", run);
   run();
@@ -26,7 +33,7 @@ export function poll(load, interval) {
 }
 
 /** follow reads a stream while the page is visible, and opens it again after it ends. */
-export function follow(open, handle) {
+export function follow(open, handle, ended) {
   let abort;
   const start = async () => {
     if (document.hidden || abort) return;
@@ -39,6 +46,7 @@ export function follow(open, handle) {
     }
     if (abort !== own) return;
     abort = undefined;
+    ended?.();
     if (retry) timer = setTimeout(start, 1000);
   };
   let timer;

@@ -35,7 +35,7 @@
         width: box.clientWidth,
         height: 120,
         legend: { show: false },
-        padding: [8, 4, 0, 0],
+        padding: [8, 16, 0, 0],
         cursor: { y: false, drag: { x: false, y: false }, points: { size: 6 } },
         hooks: { setCursor: [(u) => (at = u.cursor.idx ?? null)] },
         scales: {
@@ -101,9 +101,11 @@
   <p class="values">
     {#each series as s (s.label)}
       <span>
-        <b>{value(s)}</b>{#if s.label}<i class="key {s.color}"></i><span class="muted">
-            {s.label}
-          </span>{/if}
+        <b>{value(s)}</b>
+        <span class="muted">
+          <i class="key {s.color}"></i>
+          {#if s.term}<Word term={s.term}>{s.label}</Word>{:else}{s.label}{/if}
+        </span>
       </span>
     {/each}
   </p>
