@@ -24,6 +24,7 @@ type Description struct {
 	InState    time.Duration
 	Generation uint64
 	BytesLimit int64
+	Watches    int
 	// ProofAge is the age of the newest proof of the tenant's connection, if Proven is set.
 	ProofAge time.Duration
 	Proven   bool
@@ -103,7 +104,7 @@ func (n *Node) Describe(name string) Description {
 	now := n.Now()
 	kinds := n.kinds.Load() // before the statistics, which then have all of them
 	d.Stats, d.Generation, d.Channels = t.cache.Stats(), t.cache.Generation(), n.bus.Channels(name)
-	d.Summary = t.summary(&d.Stats)
+	d.Summary, d.Watches = t.summary(&d.Stats), int(t.watches.Load())
 	d.Kinds = kinds.describe(d.Stats.Kinds)
 	d.ProofAge, d.Proven = t.conn.proofAge(now)
 	t.describe(&d, now)

@@ -71,6 +71,9 @@ func TestWatch(t *testing.T) {
 		all, users := f.watch("t", nil), f.watch("t", nil, "user")
 		f.wantUpdates(all, "proof", "nothing")
 		f.wantUpdates(users, "proof", "nothing")
+		if n := f.node.Describe("t").Watches; n != 2 {
+			t.Errorf("%d watches", n)
+		}
 		f.event("t", "user", "a", "1")
 		f.wantUpdates(all, "a provisional 1", "confirmed a 1", "nothing")
 		f.wantUpdates(users, "a fresh 1", "nothing")

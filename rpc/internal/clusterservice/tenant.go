@@ -232,7 +232,7 @@ func (s *Service) tenantMessage(d *shard.Description) *tenantryv1.GetTenantRespo
 		Owners: o.names, Partition: uint32(o.partition), State: TenantState(d.State),
 		Generation: d.Generation, Doubtful: d.Doubtful, Preloaded: d.Preloaded,
 		Bytes: uint64(d.Bytes), BytesLimit: uint64(d.BytesLimit), Events: d.Events,
-		Evictions: d.Stats.Evictions, OriginRequests: d.Stats.OriginRequests,
+		Evictions: d.Stats.Evictions, OriginRequests: d.Stats.OriginRequests, Watches: uint32(d.Watches),
 		CacheStats: cacheStats(d), Channels: d.Channels, Load: loadMessage(&d.Load),
 	}
 	if s.tenantRate != nil {

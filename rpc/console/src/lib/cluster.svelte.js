@@ -37,7 +37,6 @@ class Cluster {
       poll(
         () => this.#loadMembers(),
         () => (view === "tenants" && this.members ? 4 : 1) * interval(),
-        true,
       ),
       follow(
         (signal) => stream("ClusterService/WatchRing", { knownEpoch: this.ring?.epoch }, signal),

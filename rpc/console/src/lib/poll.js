@@ -4,9 +4,9 @@ import { untrack } from "svelte";
  * poll calls load now and after each interval, until the returned function is called. A hidden page
  * asks nothing, so that open tabs cost nothing. Interval may be a function.
  *
- * Aligned calls follow the clock. All pages then ask together, and the node shares one answer.
+ * The calls follow the clock. All pages ask together: the node wakes up once, and shares answers.
  */
-export function poll(load, interval, aligned) {
+export function poll(load, interval) {
   let timer, stopped, running;
   const run = async () => {
     clearTimeout(timer);
@@ -20,7 +20,7 @@ export function poll(load, interval, aligned) {
     running = false;
     const period = typeof interval === "function" ? interval() : interval;
     const early = 20; // ms by which a timer may fire before the clock gets there
-    const passed = aligned ? ((Date.now() + early) % period) - early : 0;
+    const passed = ((Date.now() + early) % period) - early;
     if (!stopped) timer = setTimeout(run, period - passed);
   };
   document.addEventListener("visibilitychange", run);
