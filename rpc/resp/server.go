@@ -36,7 +36,7 @@ type BatchGetter interface {
 		req *tenantryv1.BatchGetRequest) (*tenantryv1.BatchGetResponse, error)
 }
 
-// The limits of a [Server], besides that of its connections.
+// A [Server] reports these limits, and the limit of connections.
 const (
 	LimitCommands server.Limit = "commands"      // bytes of large commands and of transactions
 	LimitPushes   server.Limit = "unread_pushes" // bytes of invalidations

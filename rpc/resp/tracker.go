@@ -35,7 +35,7 @@ type tracker struct {
 }
 
 const (
-	// maxTrackedBytes limits the tracked entries of a node, and maxTrackedByOne those of a connection.
+	// maxTrackedBytes limits the tracked entries per node, and maxTrackedByOne per connection.
 	// Beyond them, the oldest are invalidated.
 	maxTrackedBytes, maxTrackedByOne = 256 << 20, 100_000
 	// trackedBytes is about the memory of a tracked entry without its name.

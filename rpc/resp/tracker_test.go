@@ -254,7 +254,7 @@ func TestTrackingOnAgain(t *testing.T) {
 	c.wantPush(invalidate("123:role:b"))
 }
 
-// With BCAST, a client hears of each change within its prefixes once, whatever it has read.
+// With BCAST, a client hears of each change within its prefixes once, even after a read.
 func TestBroadcastOnce(t *testing.T) {
 	h, node := serveFollowed(t, false, nil)
 	node.Set("123", "config", "x", fresh("1"))
@@ -300,7 +300,7 @@ func TestInvalidationDuringPipeline(t *testing.T) {
 	t.Error("no invalidation in the first half of the replies")
 }
 
-// At the limit of a node, the oldest entries go, and not those of the client that reads next.
+// At the limit of a node, the oldest entries go. The client that reads next keeps its own.
 func TestTrackedEntriesAreLimited(t *testing.T) {
 	node := &rpctest.Node{Clock: time.Hour}
 	feed(node)

@@ -344,7 +344,7 @@ func (c *conn) peek() (byte, error) {
 	return first[0], nil
 }
 
-// Read closes the connection if its headers become large while those of many others are.
+// Read closes the connection if it is one of too many with large headers.
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.readAhead(p)
 	if c.calls.Load() > 0 || c.arriving.Load() > 0 {

@@ -117,7 +117,7 @@ func Reserve(ctx context.Context, tenant string, bytes int) error {
 	return c.reserve(tenant, int64(bytes)*c.weight)
 }
 
-// The memory of an item in a batch without its value, and that of a goroutine that waits for one.
+// An item of a batch takes itemBytes without its value. A waiting goroutine takes readerBytes.
 const (
 	itemBytes   = 512
 	readerBytes = 12 << 10

@@ -16,7 +16,7 @@ import (
 const streamCount = 10_000
 
 // BenchmarkStreamMemory reports the memory of a watch as server-sent events, beside a stream of
-// bare net/http, and that of a connection whose near cache has one entry.
+// bare net/http. It also measures a connection whose near cache has one entry.
 func BenchmarkStreamMemory(b *testing.B) {
 	const get = "GET /v1/tenants/acme/watch HTTP/1.1\r\nHost: x\r\n\r\n"
 	track := "HELLO 3\r\nCLIENT TRACKING ON\r\nGET acme:config:" + benchKey(0) + "\r\n"
@@ -52,7 +52,7 @@ func bareStream(w http.ResponseWriter, r *http.Request) {
 }
 
 // connectionBytes returns the memory of a server for each of many connections that have sent a text
-// and received another one, and what is left of it after they close.
+// and received another one. Left is the part that stays after they close.
 func connectionBytes(b *testing.B, p *process, addr, send, receive string) (open, left float64) {
 	before, goroutines := p.usage(b, "memory"), p.usage(b, "goroutines")
 	each := func() float64 { return float64(p.usage(b, "memory")-before) / streamCount }
