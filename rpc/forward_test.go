@@ -3,6 +3,7 @@ package rpc_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -224,6 +225,22 @@ func TestForwardedFreshness(t *testing.T) {
 		res, _ = ms.all[0].rest(t, "/v1/tenants/acme/entries/role/a")
 		if res.Header.Get("Tenantry-Node") != "n2" || res.Header.Get("Age") != "1" {
 			t.Error(res.Header)
+		}
+	})
+}
+
+// A node without its origin waits a moment for owners that have just gone down.
+func TestReadWaitsForBusyOwners(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, ms *members) {
+		ms.all[0].node.Fail("acme", "user", "u", &cache.FaultError{Reason: "open", Err: io.EOF})
+		for _, owner := range ms.all[1:] {
+			owner.node.Set("acme", "user", "u", fresh("1"))
+			owner.Kill()
+			time.AfterFunc(100*time.Millisecond, func() { owner.Work(0) })
+		}
+		req := &tenantryv1.GetRequest{Tenant: "acme", Kind: "user", Key: "u"}
+		if _, err := ms.all[0].cache().Get(t.Context(), req); err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -264,3 +264,31 @@ func TestWatchEndsWithPermission(t *testing.T) {
 		}
 	})
 }
+
+// A client that does not read its watch must not make the owner count as down for everybody.
+func TestSlowWatchKeepsOwnerUp(t *testing.T) {
+	bubble(t, 2, func(t *testing.T, ms *members) {
+		ms.all[1].node.Set("acme", "user", "u", fresh("1"))
+		ms.all[1].node.OnWatch = func(ctx context.Context, _ []string, _ *shard.WatchPosition,
+			send func(*shard.Update) error) error {
+			_ = send(&shard.Update{Proven: true})
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		c := ms.all[0].cache()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		stream, err := c.Watch(ctx, &tenantryv1.WatchRequest{Tenant: "acme"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer stream.Close()
+		time.Sleep(5 * time.Second)
+		stream.Receive()
+		time.Sleep(time.Millisecond)
+		_, err = c.Get(ctx, &tenantryv1.GetRequest{Tenant: "acme", Kind: "user", Key: "u"})
+		if cancel(); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -40,6 +41,23 @@ func (p *Peers) Get(ctx context.Context, owners []shard.Peer,
 	a, err := g.run()
 	p.metrics.countGet(a, err, g.hedged)
 	return a, err
+}
+
+// AwaitOwner reports whether one of the owners is up. If one has just gone down, it waits for the
+// next ping, because a busy node can miss a deadline.
+func (p *Peers) AwaitOwner(ctx context.Context, owners []shard.Peer) bool {
+	mayBeBusy := func(o shard.Peer) bool { return p.peer(&o).health.justWentDown() }
+	for len(p.reachable(owners)) == 0 {
+		if !slices.ContainsFunc(owners, mayBeBusy) {
+			return false
+		}
+		select {
+		case <-time.After(pingInterval / 4):
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
 }
 
 // reachable returns the peers for those owners that are not known to be down.

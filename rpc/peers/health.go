@@ -64,6 +64,13 @@ func (h *health) up() bool {
 	return h.upCtx.Err() == nil
 }
 
+// justWentDown reports whether the node went down so lately that the next ping may not have ended.
+func (h *health) justWentDown() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return time.Since(h.wentDown) < pingInterval+pingTimeout
+}
+
 // responded records that the node responds.
 func (h *health) responded() {
 	h.mu.Lock()

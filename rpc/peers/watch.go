@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -33,9 +34,11 @@ func (p *Peers) Watch(ctx context.Context, at shard.Peer, req *tenantryv1.WatchR
 		if p := stream.Msg().GetProof(); p.GetElapsed() != nil { // it may have waited on its way
 			p.Age = durationpb.New(time.Since(begin) - p.GetElapsed().AsDuration() + p.GetAge().AsDuration())
 		}
-		if err := receive(stream.Msg()); err != nil {
+		// If the time runs out in receive, the client is slow. The other node is not down.
+		if err := cmp.Or(receive(stream.Msg()), ctx.Err()); err != nil {
 			return err
 		}
+		received()
 	}
 	return to.streamError(ctx, stream.Err())
 }

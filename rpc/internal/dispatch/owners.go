@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"connectrpc.com/connect"
@@ -17,6 +18,7 @@ import (
 // peerReader reads from other nodes; see [peers.Peers].
 type peerReader interface {
 	Get(ctx context.Context, owners []shard.Peer, read *tenantryv1.PeerRead) (peers.Answer, error)
+	AwaitOwner(ctx context.Context, owners []shard.Peer) bool
 	Peek(ctx context.Context, from []shard.Peer, tenant string, d shard.KindVersion,
 		key string) (a cache.Answer, ok bool)
 	Watch(ctx context.Context, at shard.Peer, req *tenantryv1.WatchRequest,
@@ -51,6 +53,16 @@ func (d *Dispatcher) readFromOwners(ctx context.Context, k request.Key, b Bounds
 		return Result{}, err
 	}
 	return resultFromPeer(&a, b)
+}
+
+// insistOnOwners is readFromOwners for a read that has no other source. If no owner answers, it
+// tries once more.
+func (d *Dispatcher) insistOnOwners(ctx context.Context, k request.Key, b Bounds) (Result, error) {
+	res, err := d.readFromOwners(ctx, k, b)
+	if errors.Is(err, peers.ErrNoOwner) && d.peers.AwaitOwner(ctx, d.node.OtherOwners(k.Tenant)) {
+		return d.readFromOwners(ctx, k, b)
+	}
+	return res, err
 }
 
 // resultFromPeer converts another node's answer.

@@ -209,7 +209,7 @@ func (d *Dispatcher) read(ctx context.Context, k request.Key, b Bounds,
 	}
 	return hedge(ctx,
 		func(ctx context.Context) (Result, error) { return d.readOrigin(ctx, k, opts) },
-		func(ctx context.Context) (Result, error) { return d.readFromOwners(ctx, k, b) })
+		func(ctx context.Context) (Result, error) { return d.insistOnOwners(ctx, k, b) })
 }
 
 // readOrigin reads an entry from the origin, or from memory if another read has just filled it.
@@ -229,6 +229,11 @@ func (d *Dispatcher) forward(ctx context.Context, k request.Key, b Bounds) (Resu
 	own, ownErr := d.read(ctx, k, b, false)
 	if ownErr != nil && !noOwner {
 		return Result{}, err // the owner knows more about the tenant than this node
+	}
+	if ownErr != nil && request.IsUnavailable(ownErr) {
+		if res, err := d.insistOnOwners(ctx, k, b); err == nil {
+			return res, nil
+		}
 	}
 	return own, ownErr
 }
