@@ -2,6 +2,7 @@ package rpc_test
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -9,6 +10,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,6 +19,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
 // A tenant whose clients do not read their responses gets no more of them. Others do.
@@ -152,5 +155,21 @@ func TestRepeatedValueIsNotCopied(t *testing.T) {
 	defer res.Body.Close()
 	if grown := heap() - before; res.StatusCode != http.StatusOK || grown > 5<<20 {
 		t.Errorf("status %d, and the heap has grown by %d bytes", res.StatusCode, grown)
+	}
+}
+
+// A batch whose caller has given up starts no more reads.
+func TestCanceledBatchStops(t *testing.T) {
+	h := serve(t, nil)
+	ctx, cancel := context.WithCancel(t.Context())
+	var begun atomic.Int64
+	h.node.Wait = func(call context.Context, _ rpctest.Entry) {
+		begun.Add(1)
+		cancel()
+		<-call.Done()
+	}
+	_, _ = tenantryv1connect.NewCacheServiceClient(h1(t), h.url).BatchGet(ctx, repeatedBatch(1000))
+	if h.stop(); begun.Load() > 32 {
+		t.Errorf("%d reads", begun.Load())
 	}
 }

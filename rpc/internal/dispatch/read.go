@@ -215,6 +215,10 @@ func (d *Dispatcher) read(ctx context.Context, k request.Key, b Bounds,
 // readOrigin reads an entry from the origin, or from memory if another read has just filled it.
 func (d *Dispatcher) readOrigin(ctx context.Context, k request.Key,
 	opts cache.ReadOptions) (Result, error) {
+	// An origin read outlives its caller. A canceled batch would start one for each remaining item.
+	if err := ctx.Err(); err != nil {
+		return Result{}, err
+	}
 	a, err := d.node.Read(ctx, k.Tenant, k.Kind, k.Key, opts)
 	return Result{Answer: a}, err
 }
