@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -100,11 +101,18 @@ func (p *process) tail() string {
 	return strings.Join(lines[max(0, len(lines)-20):], "")
 }
 
+// chosenPorts has the ports that freePort has tried. A port looks free until its server starts.
+var chosenPorts sync.Map //nolint:gochecknoglobals // all clusters share the ports of the machine
+
 // freePort returns a loopback port that is free for TCP and UDP. It is below the ephemeral ports.
 // Otherwise a client that dials a stopped server could connect to itself and keep the port.
 func freePort() (port string, err error) {
 	for range 100 {
 		port = strconv.Itoa(10_000 + rand.IntN(20_000))
+		if _, chosen := chosenPorts.LoadOrStore(port, true); chosen {
+			err = syscall.EADDRINUSE
+			continue
+		}
 		var l net.Listener
 		if l, err = net.Listen("tcp", "127.0.0.1:"+port); err != nil {
 			continue
