@@ -273,7 +273,7 @@ telemetry:
   otlp_protocol: ""
   # share of the requests to record; a caller that sends a traceparent decides itself
   trace_sample_ratio: 0.01
-  # number of FRESH answers per second to compare with the origin
+  # number of FRESH answers per second to compare with the origin; 0: off
   audit_per_second: 10
   # serve profiles at /debug/pprof/ of the admin port; they need an admin token for all tenants
   pprof: false

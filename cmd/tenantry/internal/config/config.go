@@ -214,7 +214,7 @@ type Telemetry struct {
 	OTLPEndpoint     URL     `yaml:"otlp_endpoint" doc:"URL of the OpenTelemetry collector that gets traces, such as http://collector:4318; default: no traces"`
 	OTLPProtocol     string  `yaml:"otlp_protocol" doc:"grpc or http/protobuf; default: grpc if otlp_endpoint has port 4317, else http/protobuf"`
 	TraceSampleRatio float64 `yaml:"trace_sample_ratio" min:"0" max:"1" doc:"share of the requests to record; a caller that sends a traceparent decides itself"`
-	AuditPerSecond   int     `yaml:"audit_per_second" min:"0" max:"100000" doc:"number of FRESH answers per second to compare with the origin"`
+	AuditPerSecond   int     `yaml:"audit_per_second" min:"0" max:"100000" doc:"number of FRESH answers per second to compare with the origin; 0: off"`
 	Pprof            bool    `yaml:"pprof" doc:"serve profiles at /debug/pprof/ of the admin port; they need an admin token for all tenants"`
 }
 

@@ -286,7 +286,6 @@ func TestKeysWithoutEffect(t *testing.T) {
 		{"redis.addresses", "redis: {addresses: [a:1, b:2]}"},
 		{"auth.tokens_file", "auth: {tokens_file: missing}"},
 		{"auth.jwt.tenant_claim", "auth: {jwt: {tenant_claim: t}}"},
-		{"telemetry.audit_per_second", "telemetry: {audit_per_second: 0}"},
 	} {
 		_, err := config.Parse("c.yaml", []byte("node: {}\n"+c.file), nil)
 		if err == nil || !strings.HasPrefix(err.Error(), "c.yaml:2: "+c.key+": has ") ||

@@ -49,7 +49,6 @@ func unsupportedKeys() []unsupportedKey {
 	return []unsupportedKey{
 		{"redis.mode", "sentinel and cluster"},
 		{"redis.master_name", "sentinel"},
-		{"telemetry.audit_per_second", "the audit"},
 	}
 }
 
