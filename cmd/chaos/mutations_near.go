@@ -1,0 +1,53 @@
+package main
+
+import (
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/chaos/internal/engine"
+)
+
+// nearMutations break the rules for watches and near caches.
+func nearMutations() []mutation {
+	return []mutation{
+		{
+			"lost-invalidation", "Near caches: an event is a change, whatever it does to the entry",
+			[]edit{{"cache/event.go", "t.noteChange(c.Kind, c.Key, false)", ""}},
+			nil, func(s *engine.Settings) {
+				nearCaches(s)
+				s.Calm = true
+			},
+		},
+		{
+			"overtaking", "Near caches: an invalidation follows the replies that may be older",
+			[]edit{{"rpc/resp/output.go", "if o.phase != idle {",
+				"if _, err := o.to.Write(message); err == nil { return }; if o.phase != idle {"}},
+			[]string{"origin-late"}, func(s *engine.Settings) {
+				nearCaches(s)
+				s.Hold = time.Minute
+			},
+		},
+		{
+			"lying-proof", "Near caches: a proof is as old as the newest heartbeat",
+			[]edit{{"cache/changes.go", "age = t.cache.clock.now().sub(t.bus.lastProof())", "age = 0"}},
+			[]string{"bus-cut"}, func(s *engine.Settings) {
+				nearCaches(s)
+				s.Hold = 5 * time.Second
+			},
+		},
+		{
+			"foreign-position", "Near caches: a node goes on only at a position that it understands",
+			[]edit{{"shard/watch.go", "if w.from.History == end.History {",
+				"if w.from.History != end.History { return end.Position, true }; {"}},
+			[]string{"node-stop"}, func(s *engine.Settings) {
+				nearCaches(s)
+				s.Nodes, s.Hold, s.Quiet = 2, 2*time.Second, 4*time.Second
+			},
+		},
+	}
+}
+
+// nearCaches reads through near caches. The changes are so rare that the next one does not correct
+// a copy in time.
+func nearCaches(s *engine.Settings) {
+	s.Tenants, s.Hot, s.Writes, s.Reads, s.Copies, s.For = 6, 6, 60, 200, 4000, long
+}
