@@ -35,6 +35,8 @@ type Config struct {
 	// SoftTimeout is how long a read of a reference kind waits for the origin before it accepts a
 	// STALE value. The origin read continues. Default: no soft timeout.
 	SoftTimeout time.Duration
+	// MaxLag is how long the origin may show a value that is older than its event. Default: never.
+	MaxLag time.Duration
 	// AdaptiveTTL adapts the TTLs of reference kinds to the reads. Default: fixed TTLs.
 	AdaptiveTTL AdaptiveTTL
 	// TenantBytes returns the memory budget of a tenant in bytes. It is called at each write and
@@ -106,7 +108,7 @@ func New(cfg Config) *Cache {
 	c.budget.limit.Store(c.cfg.NodeBytes)
 	c.budget.reduced = make(chan struct{}, 1)
 	c.confirms = newConfirmQueue(c.clock)
-	c.kinds.Store(&kindSet{byID: cfg.Kinds})
+	c.kinds.Store(&kindSet{byID: cfg.Kinds, criticalStale: criticalStale(cfg.Kinds)})
 	c.SetAdaptiveTTL(cfg.AdaptiveTTL)
 	c.tenants.growReads(len(cfg.Kinds))
 	c.metrics = newMetrics(cfg.Registerer, c)

@@ -89,22 +89,33 @@ func (f *freshness) isInDoubt(e *entry) bool {
 		f.bus.clock.now() < e.expires
 }
 
-// canServeStale reports whether an entry may be served as STALE (C9): at most MaxStale after it was
-// last known to be current, and never a critical entry after an event has announced a change.
-// Callers hold the tenant's mutex.
-func (f *freshness) canServeStale(k *Kind, e *entry, now instant) bool {
+// staleLimits say which STALE values a read accepts (C9).
+type staleLimits struct {
+	maxStale time.Duration // since the value was last known to be current
+	knownOld bool          // also after an event has announced a change
+}
+
+func (c *Cache) staleLimits(k *Kind, o *ReadOptions) staleLimits {
+	if k.Class == Critical || !o.Decision {
+		return staleLimits{maxStale: k.MaxStale, knownOld: k.Class != Critical}
+	}
+	return staleLimits{maxStale: min(k.MaxStale, c.kinds.Load().criticalStale)}
+}
+
+// canServeStale reports whether an entry may be served as STALE. Callers hold the tenant's mutex.
+func (f *freshness) canServeStale(l staleLimits, e *entry, now instant) bool {
 	switch {
-	case e.has(stub), e.has(invalidated) && k.Class == Critical:
+	case e.has(stub):
 		return false
 	case e.has(invalidated): // later proofs do not apply to this value
-		return now.sub(e.verified) <= k.MaxStale
+		return l.knownOld && now.sub(e.verified) <= l.maxStale
 	}
-	return now.sub(f.knownCurrentAt(e.verified, e.expires, e.generation)) <= k.MaxStale
+	return now.sub(f.knownCurrentAt(e.verified, e.expires, e.generation)) <= l.maxStale
 }
 
 // canServeStaleAbsence is canServeStale for a key that is missing in a complete store.
-func (f *freshness) canServeStaleAbsence(k *Kind, c *completeness, now instant) bool {
-	return now.sub(f.knownCurrentAt(c.verified, c.expires, c.generation)) <= k.MaxStale
+func (f *freshness) canServeStaleAbsence(l staleLimits, c *completeness, now instant) bool {
+	return now.sub(f.knownCurrentAt(c.verified, c.expires, c.generation)) <= l.maxStale
 }
 
 // knownCurrentAt returns the last instant at which a value was known to be current. The value was

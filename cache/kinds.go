@@ -1,6 +1,9 @@
 package cache
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // kindSet is the kinds of a cache. It is immutable.
 //
@@ -9,6 +12,24 @@ import "slices"
 type kindSet struct {
 	// byID contains removed kinds too. They are copies, so that no kind in use has their pointer.
 	byID []*Kind
+	// criticalStale is the shortest MaxStale of the critical kinds in use.
+	criticalStale time.Duration
+}
+
+// defaultCriticalStale takes the place of criticalStale if no kind is critical.
+const defaultCriticalStale = 5 * time.Minute
+
+func criticalStale(kinds []*Kind) time.Duration {
+	var limits []time.Duration
+	for _, k := range kinds {
+		if k.Class == Critical {
+			limits = append(limits, k.MaxStale)
+		}
+	}
+	if len(limits) == 0 {
+		return defaultCriticalStale
+	}
+	return slices.Min(limits)
 }
 
 // has reports whether a kind is in use.
@@ -17,7 +38,7 @@ func (s *kindSet) has(k *Kind) bool { return k.ID < len(s.byID) && s.byID[k.ID] 
 // replaced returns the next set, and the kinds in use in the order of next. An unchanged kind keeps
 // its pointer. The others get their IDs.
 func (s *kindSet) replaced(next []*Kind) (*kindSet, []*Kind) {
-	n := &kindSet{byID: make([]*Kind, len(s.byID))}
+	n := &kindSet{byID: make([]*Kind, len(s.byID)), criticalStale: criticalStale(next)}
 	for id, k := range s.byID {
 		removed := *k
 		n.byID[id] = &removed

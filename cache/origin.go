@@ -18,6 +18,9 @@ type Document struct {
 	// ETag identifies the state of the item in a later Get: the entity tag of the response, or another
 	// text that the origin understands. Items of a list have no ETag.
 	ETag string
+	// Age is the longest time that the response may have spent in an HTTP cache. Get also sets it
+	// with ErrAbsent and ErrNotModified.
+	Age time.Duration
 }
 
 // Origin reads the authoritative service. Every call has its own timeout, even if ctx has no

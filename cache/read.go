@@ -72,6 +72,10 @@ type ReadOptions struct {
 	// that answer: one whose origin read began before ReadBy, so that the two reads may have
 	// overlapped, or one from an event of unknown order.
 	AsOf, ReadBy time.Duration
+	// Decision marks a read on which a yes or no depends. It treats every kind as critical: it never
+	// gets a value that an event declared old, it has no soft timeout, and it accepts a STALE value no
+	// longer than any critical kind does.
+	Decision bool
 }
 
 // tooOld reports whether the origin's answer has a lower version than MinVersion.
@@ -285,7 +289,7 @@ func (m *miss) noteExpiry() {
 // softTimeout returns a channel that receives after the soft timeout (C9). Without a soft timeout
 // it returns nil.
 func (m *miss) softTimeout() <-chan time.Time {
-	if m.kind.Class != Reference || m.tenant.cfg.SoftTimeout <= 0 {
+	if m.kind.Class != Reference || m.options.Decision || m.tenant.cfg.SoftTimeout <= 0 {
 		return nil
 	}
 	return time.After(m.tenant.cfg.SoftTimeout)
@@ -368,10 +372,11 @@ func (m *miss) stale() (a Answer, ok bool) {
 	}
 	now := t.cache.clock.now()
 	e, c := s.find(t.cache.hash(m.key), m.key)
+	limits := t.cache.staleLimits(m.kind, &m.options)
 	switch {
-	case e != nil && t.canServeStale(m.kind, e, now) && e.satisfies(&m.options, now):
+	case e != nil && t.canServeStale(limits, e, now) && e.satisfies(&m.options, now):
 		e.fillAnswer(&a, now)
-	case c != nil && t.canServeStaleAbsence(m.kind, c, now) && c.satisfies(&m.options, now):
+	case c != nil && t.canServeStaleAbsence(limits, c, now) && c.satisfies(&m.options, now):
 		a = c.answer(now)
 	default:
 		return a, false

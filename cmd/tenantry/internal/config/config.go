@@ -111,6 +111,7 @@ type Origin struct {
 	URL         URL           `yaml:"url" doc:"http or https URL; its path becomes a prefix of the kinds' paths"`
 	Timeout     time.Duration `yaml:"timeout" min:"1ms" max:"5m" doc:"timeout of one read, including the body"`
 	SoftTimeout time.Duration `yaml:"soft_timeout" min:"0s" max:"5m" doc:"time after which a STALE entry is served instead of waiting for the origin; 0s: never"`
+	MaxLag      time.Duration `yaml:"max_lag" min:"0s" max:"1h" doc:"how long the origin may show a value that is older than its event, as a read replica does; 0s: never"`
 	Token       Secret        `yaml:"token" doc:"bearer token"`
 	TokenFile   File          `yaml:"token_file" doc:"file that contains the token, instead of token"`
 	Retries     int           `yaml:"retries" min:"0" max:"10" doc:"number of retries of a failed read"`
@@ -234,7 +235,7 @@ func Default() *Config {
 		Coherence: Coherence{Bound: 4 * time.Second, ProofTTL: 3 * time.Second, ResyncPerSecond: 500},
 		Origin: Origin{
 			URL: "http://127.0.0.1:9000", Timeout: 2 * time.Second, SoftTimeout: 200 * time.Millisecond,
-			Retries: 2, Concurrency: 64, MaxBytes: 8 << 20,
+			MaxLag: 10 * time.Second, Retries: 2, Concurrency: 64, MaxBytes: 8 << 20,
 			Absent: kinds.Absent{Status: []int{404, 410}, Body: "json"},
 		},
 		Kinds: Kinds{
