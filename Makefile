@@ -134,8 +134,8 @@ bench: ## Compare a node with its yardsticks, as docs/performance.md does (BENCH
 	@bash .ci/bench '$(BENCH)'
 
 .PHONY: eviction
-eviction: ## Compare hit ratios with other policies, for docs/eviction.md (TRACES=DIR)
-	cd .ci/eviction && go run . -page ../../docs/eviction.md -plot ../../docs/eviction.svg \
+eviction: ## Compare hit ratios with other policies, for docs/performance.md (TRACES=DIR)
+	cd .ci/eviction && go run . -page ../../docs/performance.md -plot ../../docs/eviction.svg \
 		'$(if $(filter-out /%,$(firstword $(TRACES))),$(CURDIR)/)$(TRACES)'
 
 .PHONY: fuzz

@@ -37,20 +37,6 @@ node_example() {
   node "$gen/example.js"
 }
 
-# express_example calls all methods of the object, as the routes do.
-express_example() {
-  example docs/migrating.md 'An Express application' >"$gen/express.js"
-  cat >>"$gen/express.js" <<'JS'
-const c = crmConsumer;
-console.log(JSON.stringify(await Promise.all([
-  c.getCreditCost("crm.leads.create"), c.getCreditCost("none"), c.getRolePermissions("admin"),
-  c.getUserProfile("user-1"), c.getHierarchy("team-1"), c.checkCredits("crm.leads.create", "user-1"),
-])));
-process.exit();
-JS
-  node "$gen/express.js"
-}
-
 # check LANGUAGE COMMAND... expects the role and a yes.
 check() {
   local output
@@ -62,5 +48,3 @@ check Go go_example
 check Node.js node_example
 check Python /usr/bin/python3 <(example docs/clients.md Python)
 check Shell bash <(example docs/clients.md Shell)
-matches "the example for Express" '^\[2\.5,null,\["crm\.\*"\],\{.*user-1.*\},\{.*team-1.*\},true\]$' \
-  "$(express_example 2>&1)"

@@ -1,15 +1,15 @@
 // Eviction compares the hit ratio of Tenantry's cache with other policies at equal bytes. It drives
-// the cache itself, not a model of it. It writes the table and the plot of docs/eviction.md.
+// the cache itself, not a model of it. It writes the table and the plot of docs/performance.md.
 //
 // The argument is a folder with public traces, or empty.
 package main
 
 import (
-	"bytes"
 	"flag"
 	"fmt"
 	"log"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -25,7 +25,7 @@ type result struct {
 
 func main() {
 	log.SetFlags(0)
-	page := flag.String("page", "docs/eviction.md", "the page whose table is replaced")
+	page := flag.String("page", "docs/performance.md", "the page whose table is replaced")
 	plot := flag.String("plot", "docs/eviction.svg", "the file for the plot")
 	flag.Parse()
 	loads := generated()
@@ -72,49 +72,38 @@ func run(l load) result {
 	return r
 }
 
-// behind returns how far Tenantry is behind the best other policy, in points.
-func (r *result) behind(size int) float64 {
-	best := 0.0
-	for _, ratios := range r.ratios[1:] {
-		best = max(best, ratios[size])
-	}
-	return best - r.ratios[0][size]
-}
-
-// table returns a Markdown table with one row for each load and size.
+// table returns a Markdown table with the mean hit ratios of each load. The last column divides
+// Tenantry's by the best other one.
 func table(results []result) string {
 	var b strings.Builder
-	b.WriteString("| load | size |")
+	b.WriteString("| load |")
 	for _, p := range policies {
 		b.WriteString(" " + p.name + " |")
 	}
-	b.WriteString(" behind the best |\n| --- | ---: |")
-	b.WriteString(strings.Repeat(" ---: |", len(policies)+1) + "\n")
+	b.WriteString(" ratio |\n| --- |" + strings.Repeat(" ---: |", len(policies)+1) + "\n")
 	for _, r := range results {
-		for i, percent := range sizes {
-			fmt.Fprintf(&b, "| %s | %d %% |", r.name, percent)
-			for _, ratios := range r.ratios {
-				fmt.Fprintf(&b, " %.1f |", ratios[i])
+		fmt.Fprintf(&b, "| %s |", r.name)
+		means := make([]float64, len(policies))
+		for p, ratios := range r.ratios {
+			for _, ratio := range ratios {
+				means[p] += ratio / float64(len(sizes))
 			}
-			fmt.Fprintf(&b, " %.1f |\n", max(0, r.behind(i)))
+			fmt.Fprintf(&b, " %.1f |", means[p])
 		}
+		fmt.Fprintf(&b, " × %.2f |\n", means[0]/slices.Max(means[1:]))
 	}
 	return b.String()
 }
 
-// writePage replaces the table of a page, its only one.
+// writePage replaces the table of loads on a page.
 func writePage(file, table string) error {
 	page, err := os.ReadFile(file)
 	if err != nil {
 		return err
 	}
-	lines := bytes.SplitAfter(page, []byte("\n"))
-	isRow := func(line []byte) bool { return bytes.HasPrefix(line, []byte("|")) }
-	start := slices.IndexFunc(lines, isRow)
-	if start < 0 {
-		return fmt.Errorf("%s has no table", file)
+	at := regexp.MustCompile(`(?m)^\| load \|.*\n(\|.*\n)+`).FindIndex(page)
+	if at == nil {
+		return fmt.Errorf("%s has no table of loads", file)
 	}
-	rest := slices.DeleteFunc(lines[start:], isRow)
-	page = slices.Concat(bytes.Join(lines[:start], nil), []byte(table), bytes.Join(rest, nil))
-	return os.WriteFile(file, page, 0o644)
+	return os.WriteFile(file, slices.Concat(page[:at[0]], []byte(table), page[at[1]:]), 0o644)
 }

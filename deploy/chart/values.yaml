@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains the installation step by step.
+# docs/install.md explains the installation step by step.
 
 # Number of nodes. Each tenant has two owners, so two nodes are the minimum for high availability.
 replicas: 3

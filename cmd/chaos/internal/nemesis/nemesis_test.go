@@ -8,14 +8,14 @@ import (
 )
 
 func TestFaultsAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/faults.md")
+	page, err := os.ReadFile("../../../../docs/testing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, ours, _ := strings.Cut(string(page), "## Faults in `make chaos`")
 	for _, name := range Names(2) {
 		if !strings.Contains(ours, "`"+name+"`") {
-			t.Errorf("docs/faults.md does not name %s", name)
+			t.Errorf("docs/testing.md does not name %s", name)
 		}
 	}
 }
