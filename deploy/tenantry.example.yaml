@@ -122,6 +122,8 @@ origin:
   timeout: 2s
   # time after which a STALE entry is served instead of waiting for the origin; 0s: never
   soft_timeout: 200ms
+  # how long the origin may show a value that is older than its event, as a read replica does; 0s: never
+  max_lag: 10s
   # bearer token
   token: ""
   # file that contains the token, instead of token
