@@ -22,11 +22,11 @@ const evictionTries = 64
 
 // reserve charges n bytes to the node and evicts entries of large tenants if needed. The caller
 // holds the mutex of t.
-func (b *nodeBudget) reserve(n int64, t *Tenant, class Class) bool {
+func (b *nodeBudget) reserve(n int64, t *Tenant, p priority) bool {
 	for range evictionTries {
 		used := b.bytes.Load()
 		if used+n > b.limit.Load() {
-			t.evictLargest(class)
+			t.evictLargest(p)
 			continue
 		}
 		if b.bytes.CompareAndSwap(used, used+n) {
@@ -38,7 +38,7 @@ func (b *nodeBudget) reserve(n int64, t *Tenant, class Class) bool {
 
 // evictLargest removes an entry of a large tenant. It does not wait for that tenant's mutex.
 // Callers hold mu.
-func (t *Tenant) evictLargest(class Class) {
+func (t *Tenant) evictLargest(p priority) {
 	victim := t.cache.tenants.largest(t)
 	if victim != t {
 		if !victim.mu.TryLock() {
@@ -46,7 +46,7 @@ func (t *Tenant) evictLargest(class Class) {
 		}
 		defer victim.mu.Unlock()
 	}
-	victim.evict(class)
+	victim.evict(p)
 }
 
 // charge adds n bytes to the charges of the tenant and the node.
@@ -55,41 +55,78 @@ func (t *Tenant) charge(n int64) {
 	t.cache.budget.bytes.Add(n)
 }
 
-// reserve charges n bytes for an entry of the given class. If needed, it evicts entries of this
+// reserve charges n bytes for an entry of the given priority. If needed, it evicts entries of this
 // tenant for the tenant's budget, and of large tenants for the node's. Callers hold mu.
-func (t *Tenant) reserve(n int64, class Class) bool {
+func (t *Tenant) reserve(n int64, p priority) bool {
 	limit := t.cfg.TenantBytes(t.name)
 	if n > min(limit, t.cache.budget.limit.Load()) {
 		return false // no eviction would help
 	}
 	for t.bytes.Load()+n > limit {
-		if !t.evict(class) {
+		if !t.evict(p) {
 			return false
 		}
 	}
-	if !t.cache.budget.reserve(n, t, class) {
+	if !t.cache.budget.reserve(n, t, p) {
 		return false
 	}
 	t.bytes.Add(n)
 	return true
 }
 
-// evict removes one entry to make room for an entry of the given class. Reference entries go first.
-// Critical entries are evicted only for another critical entry. Callers hold mu.
-func (t *Tenant) evict(class Class) bool {
-	s := t.storeToEvict(Reference)
-	if s == nil && class == Critical {
-		s = t.storeToEvict(Critical)
+// priority orders kinds for eviction. An entry never evicts one of a higher priority.
+type priority uint8
+
+const (
+	priorityReference priority = iota
+	priorityBulk
+	priorityCritical
+)
+
+func (k *Kind) priority() priority {
+	switch {
+	case k.Class != Critical:
+		return priorityReference
+	case k.Bulk:
+		return priorityBulk
 	}
+	return priorityCritical
+}
+
+// evict removes one entry to make room for an entry of the given priority. Callers hold mu.
+func (t *Tenant) evict(p priority) bool {
+	s := t.storeToEvict(p)
 	return s != nil && s.evict()
 }
 
-// storeToEvict returns a random store of a class, or nil if all are empty. Each entry of the class
-// has the same chance that its store is chosen. Callers hold mu.
-func (t *Tenant) storeToEvict(class Class) (chosen *store) {
+// storeToEvict returns a store with entries of the lowest priority up to limit, or nil. Callers
+// hold mu.
+func (t *Tenant) storeToEvict(limit priority) *store {
+	s := t.randomStore(priorityReference)
+	for p := priorityBulk; s == nil && p <= limit; p++ {
+		s = t.largestStore(p)
+	}
+	return s
+}
+
+// largestStore returns the store of a priority with the most entries, or nil if all are empty. Its
+// evictions leave the smaller stores complete.
+func (t *Tenant) largestStore(p priority) (largest *store) {
+	most := 0
+	for s := range t.usedStores {
+		if n := s.table.Load().entries; s.kind.priority() == p && n > most {
+			largest, most = s, n
+		}
+	}
+	return largest
+}
+
+// randomStore returns a random store of a priority, or nil if all are empty. Each entry has the
+// same chance that its store is chosen.
+func (t *Tenant) randomStore(p priority) (chosen *store) {
 	entries := 0
 	for s := range t.usedStores {
-		if n := s.table.Load().entries; s.kind.Class == class && n > 0 {
+		if n := s.table.Load().entries; s.kind.priority() == p && n > 0 {
 			if entries += n; rand.IntN(entries) < n {
 				chosen = s
 			}
@@ -117,7 +154,7 @@ func (s *store) evict() bool {
 // put stores an entry within the budgets and reports whether it fits. If it does not fit, put
 // removes the old entry of the key, which is out of date. Callers hold the tenant's mutex.
 func (s *store) put(e *entry) bool {
-	if !s.tenant.reserve(e.charge(), s.kind.Class) {
+	if !s.tenant.reserve(e.charge(), s.kind.priority()) {
 		s.drop(e)
 		return false
 	}
@@ -150,7 +187,7 @@ func (s *store) makeRoom(e *entry) bool {
 	}
 	size := table.nextSize()
 	growth := max(0, tableSize(size)-table.charge())
-	if !s.tenant.reserve(growth, s.kind.Class) {
+	if !s.tenant.reserve(growth, s.kind.priority()) {
 		return false
 	}
 	table = s.table.Load() // the eviction may have replaced it with a smaller one
@@ -285,7 +322,7 @@ func (t *Tenant) trim(limit int64) (more bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for range evictionTries {
-		if t.bytes.Load() <= limit || !t.evict(Critical) {
+		if t.bytes.Load() <= limit || !t.evict(priorityCritical) {
 			return false
 		}
 	}

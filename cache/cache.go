@@ -288,6 +288,9 @@ type Kind struct {
 	// Snapshot reports whether the pages of a list show one consistent state. Only then does a list
 	// of several pages make the kind complete (C10).
 	Snapshot bool
+	// Bulk marks a critical kind that grows with the tenant, such as one with an entry for each user.
+	// Its entries are evicted before those of other critical kinds, and never evict them.
+	Bulk bool
 	// Definition is a hash of the topics, expressions, and origin of the kind. Nodes exchange
 	// entries only if their definitions are equal.
 	Definition uint64

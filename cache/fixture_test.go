@@ -166,14 +166,14 @@ func (f *fixture) entry(k *Kind, key string) *entry { return f.tenant.store(k).e
 func (f *fixture) evictOne() {
 	f.tenant.mu.Lock()
 	defer f.tenant.mu.Unlock()
-	f.tenant.evict(Critical)
+	f.tenant.evict(priorityCritical)
 }
 
 func (f *fixture) evictAll() {
 	f.tenant.mu.Lock()
 	defer f.tenant.mu.Unlock()
 	for more := true; more; {
-		more = f.tenant.evict(Critical)
+		more = f.tenant.evict(priorityCritical)
 	}
 }
 
