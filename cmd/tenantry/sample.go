@@ -32,7 +32,8 @@ func sampleWrapperCommand() *cobra.Command {
 With --kinds shop, it is the origin of deploy/kinds/feature-flags.yaml, with the
 tenant acme and the namespace shop.
 
-A PUT on an item changes it and publishes the event. GET / lists the paths, and
+A PUT on an item changes it and publishes the event. So does a POST that spends
+credits, as the preset crm-live expects. GET / lists the paths, and
 GET /stats counts the requests.`,
 		Example: "  tenantry sample-wrapper --listen 127.0.0.1:9000 --redis 127.0.0.1:6379",
 		Args:    cobra.NoArgs,
@@ -43,6 +44,7 @@ GET /stats counts the requests.`,
 	c.Flags().StringVar(&cfg.Namespace, "namespace", "crm", "first part of each channel name")
 	c.Flags().IntVar(&cfg.Tenants, "tenants", 20, "number of tenants besides 123")
 	c.Flags().IntVar(&cfg.Items, "items", 0, "minimum number of items of each kind and tenant")
+	c.Flags().IntVar(&cfg.Users, "users", 20, "minimum number of users of each tenant")
 	c.Flags().DurationVar(&cfg.Latency, "latency", 50*time.Millisecond, "time to add to each read")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := checkSampleFlags(cfg, redis); err != nil {
@@ -75,6 +77,8 @@ func checkSampleFlags(cfg samplewrapper.Config, redis string) error {
 		return fmt.Errorf("--tenants %d: must be 0 or more", cfg.Tenants)
 	case cfg.Items < 0:
 		return fmt.Errorf("--items %d: must be 0 or more", cfg.Items)
+	case cfg.Users < 0:
+		return fmt.Errorf("--users %d: must be 0 or more", cfg.Users)
 	case cfg.Latency < 0:
 		return fmt.Errorf("--latency %v: must be 0s or more", cfg.Latency)
 	}

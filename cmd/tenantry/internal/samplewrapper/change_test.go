@@ -35,7 +35,7 @@ func TestPutPublishes(t *testing.T) {
 			"123:hierarchy", "hierarchy-changed", `{"entityId":"org-1","entityName":"Org"}`},
 		{"users/user-1/credits", `{"availableCredits":7.00}`,
 			`{"userId":"user-1","availableCredits":7.00,"version":2}`,
-			"123:credit-balances", "credit-balance-changed", `{"userId":"user-1"}`},
+			"123:credit-balances", "credit-balance-changed", `{"userId":"user-1","availableCredits":7.00}`},
 	}
 	b := &bus{}
 	w := samplewrapper.New(samplewrapper.Config{Publisher: b})

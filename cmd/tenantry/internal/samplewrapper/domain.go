@@ -23,7 +23,7 @@ func domainOf(name string) *domain {
 	return crm()
 }
 
-// crm is the domain of the crm preset.
+// crm is the domain of the presets crm and crm-live.
 func crm() *domain {
 	role := []field{
 		{name: "roleName", check: isText},
@@ -33,6 +33,7 @@ func crm() *domain {
 		{name: "status", check: isText, initial: `"active"`},
 		{name: "roles", check: isTexts, initial: `[]`},
 	}
+	balance := []field{{name: "availableCredits", check: isAmount, required: true}}
 	config := []field{{name: "value", check: isAnything, required: true}}
 	return &domain{
 		prefix: "/api/tenants/{tenant}/", tenants: []string{"123", SpecTenant},
@@ -57,9 +58,9 @@ func crm() *domain {
 				name: "hierarchy", table: entities, topic: "hierarchy", event: "hierarchy", id: "entityId",
 				object: "entity", changes: entityChange,
 			}, {
-				name: "credits", pattern: "users/{key}/credits", table: balances, topic: "credit-balances",
-				event: "credit-balance", id: "userId",
-				fields: []field{{name: "availableCredits", check: isAmount, required: true}},
+				name: "credits", pattern: "users/{key}/credits", list: "credit-balances", listed: true,
+				table: balances, topic: "credit-balances", event: "credit-balance", id: "userId",
+				fields: balance, changes: allOf(balance),
 			},
 		},
 		example: `curl -X PUT -d '{"creditCost": 3.10}' \

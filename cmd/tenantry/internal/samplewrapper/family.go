@@ -17,6 +17,7 @@ type family struct {
 	// name is the path of the list after the tenant.
 	name    string
 	pattern string // path of an item, if it is not name/{key}
+	list    string // path of the list, if it is not name
 	listed  bool
 	table   table
 	// topic is the canonical topic. event is the event type without "-changed".
@@ -51,6 +52,9 @@ type member struct {
 
 // itemPattern returns the path of an item after the tenant.
 func (f *family) itemPattern() string { return cmp.Or(f.pattern, f.name+"/{key}") }
+
+// listPath returns the path of the list after the tenant.
+func (f *family) listPath() string { return cmp.Or(f.list, f.name) }
 
 // allOf returns the changes of a family whose events carry all fields.
 func allOf(fields []field) func(old, now record) []member {

@@ -173,6 +173,8 @@ func changeStatus(err error) int {
 	switch {
 	case errors.Is(err, errAbsent):
 		return http.StatusNotFound
+	case errors.Is(err, errNoCredits):
+		return http.StatusPaymentRequired
 	case errors.Is(err, errFull):
 		return http.StatusInsufficientStorage
 	}

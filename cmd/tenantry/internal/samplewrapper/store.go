@@ -34,7 +34,10 @@ type tableKey struct {
 
 // store holds the changed records. All others are computed.
 type store struct {
-	items   int // minimum number of items of each table
+	items int      // minimum number of items of each table
+	users int      // minimum number of users and balances
+	seeds sync.Map // table → its sorted keys before any change
+
 	mu      sync.RWMutex
 	changed map[tableKey]map[string]record
 	size    int // number of changed records
@@ -48,8 +51,16 @@ var (
 	errFull   = errors.New("too many changed items for this sample")
 )
 
-func newStore(items int) *store {
-	return &store{items: items, changed: make(map[tableKey]map[string]record)}
+func newStore(items, users int) *store {
+	return &store{items: items, users: users, changed: make(map[tableKey]map[string]record)}
+}
+
+// minimum returns the minimum number of items of a table.
+func (s *store) minimum(t table) int {
+	if t == users || t == balances {
+		return s.users
+	}
+	return s.items
 }
 
 // get returns the current record of an item.
@@ -58,24 +69,30 @@ func (s *store) get(at tableKey, key string) (record, bool) {
 	r, ok := s.changed[at][key]
 	s.mu.RUnlock()
 	if !ok {
-		r, ok = seeded(at, key, s.items)
+		r, ok = seeded(at, key, s.minimum(at.table))
 	}
 	return r, ok && !r.deleted
 }
 
 // keys returns the keys of all existing items, sorted.
 func (s *store) keys(at tableKey) []string {
-	seeds := seedKeys(at.table, s.items)
+	known, _ := s.seeds.Load(at.table)
+	seeds, ok := known.([]string)
+	if !ok { // sorted once, because a long list has hundreds of pages
+		seeds = slices.Sorted(slices.Values(seedKeys(at.table, s.minimum(at.table))))
+		s.seeds.Store(at.table, seeds)
+	}
+	keys := slices.Clone(seeds)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	changed := s.changed[at]
-	keys := slices.DeleteFunc(seeds, func(key string) bool { _, ok := changed[key]; return ok })
-	for key, r := range changed {
-		if !r.deleted {
-			keys = append(keys, key)
+	for key, r := range s.changed[at] {
+		switch i, found := slices.BinarySearch(keys, key); {
+		case found && r.deleted:
+			keys = slices.Delete(keys, i, i+1)
+		case !found && !r.deleted:
+			keys = slices.Insert(keys, i, key)
 		}
 	}
-	slices.Sort(keys)
 	return keys
 }
 
@@ -89,7 +106,7 @@ func (s *store) change(at tableKey, key string, edit editFunc) (old, now record,
 	defer s.mu.Unlock()
 	old, kept := s.changed[at][key]
 	if !kept {
-		old, _ = seeded(at, key, s.items)
+		old, _ = seeded(at, key, s.minimum(at.table))
 	}
 	now, err = old.next(edit)
 	if err == nil && !kept && s.size == maxChanged {

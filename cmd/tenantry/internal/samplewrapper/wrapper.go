@@ -28,6 +28,8 @@ type Config struct {
 	// Items is the minimum number of credit configs, roles, users, and configs of each tenant.
 	// Generated items follow the named ones. At most 100,000.
 	Items int
+	// Users is the minimum number of users of each tenant, with their balances. At most 1,000,000.
+	Users int
 	// Latency is added to each read.
 	Latency time.Duration
 	// Publisher publishes changes. Nil: no events.
@@ -57,12 +59,13 @@ type Wrapper struct {
 func New(cfg Config) *Wrapper {
 	cfg.Namespace = cmp.Or(cfg.Namespace, cfg.Kinds, "crm")
 	cfg.Items = min(max(cfg.Items, 0), 100_000)
+	cfg.Users = min(max(cfg.Users, cfg.Items), 1_000_000)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	w := &Wrapper{
 		cfg: cfg, mux: http.NewServeMux(), domain: domainOf(cfg.Kinds), counts: make(map[string]*counts),
-		store: newStore(cfg.Items), outbox: newOutbox(cfg.Publisher, cfg.Logger),
+		store: newStore(cfg.Items, cfg.Users), outbox: newOutbox(cfg.Publisher, cfg.Logger),
 		started: strconv.FormatInt(time.Now().UnixNano(), 36),
 	}
 	w.route()
@@ -84,7 +87,10 @@ func (w *Wrapper) route() {
 		w.mux.HandleFunc("PUT "+tenant+f.itemPattern(), counted(&n.Put, w.put(f)))
 		w.mux.HandleFunc("DELETE "+tenant+f.itemPattern(), counted(&n.Delete, w.remove(f)))
 		if f.listed {
-			w.mux.HandleFunc("GET "+tenant+f.name, counted(&n.List, w.list(f)))
+			w.mux.HandleFunc("GET "+tenant+f.listPath(), counted(&n.List, w.list(f)))
+		}
+		if f.table == balances {
+			w.mux.HandleFunc("POST "+tenant+spendPattern, counted(&n.Put, w.spend(f)))
 		}
 	}
 	for _, name := range w.domain.logs {
@@ -164,7 +170,10 @@ func (w *Wrapper) index(rw http.ResponseWriter, _ *http.Request) {
 	prefix := w.domain.prefix
 	for _, f := range w.domain.families {
 		if f.listed {
-			fmt.Fprintf(rw, "GET             %s%s[?page=N]\n", prefix, f.name)
+			fmt.Fprintf(rw, "GET             %s%s[?page=N]\n", prefix, f.listPath())
+		}
+		if f.table == balances {
+			fmt.Fprintf(rw, "POST            %s%s  {\"operation\": NAME}\n", prefix, spendPattern)
 		}
 		fmt.Fprintf(rw, "GET PUT DELETE  %s%s\n", prefix, f.itemPattern())
 		fmt.Fprintf(rw, "                  events on %s:{tenant}:%s; example key %s\n", w.cfg.Namespace,
