@@ -155,10 +155,12 @@ origin:
 
 # the kinds of data
 kinds:
-  # name of a built-in set; the only one is crm
+  # built-in set: crm, or crm-live for an origin that lists and publishes balances
   preset: crm
   # kinds file, instead of the preset
   file: ""
+  # keys of single kinds, laid over the preset or file, such as {role: {ttl: 10m}, config: {enabled: false}}
+  overrides: {}
   # also follow the aliases of topics
   aliases: true
   # statuses of users who may run operations, in upper or lower case

@@ -2,6 +2,7 @@ package config_test
 
 import (
 	"encoding/json"
+	"maps"
 	"os"
 	"reflect"
 	"regexp"
@@ -89,6 +90,33 @@ func section(doc string) map[string]any {
 	return s
 }
 
+// kindOverride returns the schema of the keys of a kind. They have no types, because null and ""
+// remove any of them. Nodes check the values.
+func kindOverride() map[string]any {
+	s := section("")
+	keys := s["properties"].(map[string]any)
+	maps.Copy(keys, kindKeys(kinds.Shape()))
+	keys["enabled"] = map[string]any{"type": "boolean", "description": "false removes the kind"}
+	return s
+}
+
+func kindKeys(t reflect.Type) map[string]any {
+	keys := map[string]any{}
+	if t.Kind() != reflect.Struct {
+		return keys
+	}
+	for f := range t.Fields() {
+		key := map[string]any{"description": f.Tag.Get("doc")}
+		if inner := kindKeys(f.Type); len(inner) > 0 {
+			key["properties"], key["additionalProperties"] = inner, false
+		}
+		if name := f.Tag.Get("yaml"); name != "" {
+			keys[name] = key
+		}
+	}
+	return keys
+}
+
 // leaf returns the schema of a key. Nodes check the format of texts.
 func leaf(t reflect.Type, tag reflect.StructTag) map[string]any {
 	s := map[string]any{"type": "string"}
@@ -103,6 +131,9 @@ func leaf(t reflect.Type, tag reflect.StructTag) map[string]any {
 		return s
 	case kinds.Headers:
 		s["type"] = "object"
+		return s
+	case kinds.Overrides:
+		s["type"], s["additionalProperties"] = "object", kindOverride()
 		return s
 	case map[string]config.Override:
 		tenant := section("")

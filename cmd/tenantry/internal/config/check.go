@@ -93,6 +93,10 @@ func (k checker) unsupported(c *Config) {
 
 // isDefault compares two values. An empty list or mapping equals nil.
 func isDefault(v reflect.Value, standard any) bool {
+	if o, ok := standard.(kinds.Overrides); ok { // their lines do not count
+		other, _ := reflect.TypeAssert[kinds.Overrides](v)
+		return o.Equal(other)
+	}
 	if k := v.Kind(); (k == reflect.Slice || k == reflect.Map) && v.Len() == 0 {
 		return reflect.ValueOf(standard).Len() == 0
 	}
@@ -266,7 +270,9 @@ func (k checker) kinds(c *Kinds) {
 		c = &valid
 	}
 	if c.File == "" {
-		if _, err := c.Set(); err != nil {
+		if _, err := c.Set(); slices.Contains(kinds.Presets(), c.Preset) {
+			k.addAll("kinds.overrides", err)
+		} else {
 			k.add("kinds.preset", "%v; correct it, or set kinds.file", err)
 		}
 		return
@@ -300,17 +306,17 @@ func (k checker) addAll(key string, err error) {
 	}
 }
 
-// Set reads the kinds from the file, or from the preset without a file.
+// Set reads the kinds from the file, or from the preset without a file, and applies the overrides.
 func (c *Kinds) Set() (*kinds.Set, error) {
 	o := kinds.Options{Aliases: c.Aliases, Envelope: c.Envelope}
 	if c.File == "" {
-		return kinds.Preset(c.Preset, o)
+		return kinds.Preset(c.Preset, o, c.Overrides)
 	}
 	data, err := read(c.File)
 	if err != nil {
 		return nil, err
 	}
-	return kinds.Parse(string(c.File), data, o)
+	return kinds.Parse(string(c.File), data, o, c.Overrides)
 }
 
 func (k checker) tenants(c *Tenants) {

@@ -132,12 +132,13 @@ type ClientTLS struct {
 
 // Kinds selects the kinds of data.
 type Kinds struct {
-	Preset         string         `yaml:"preset" doc:"name of a built-in set; the only one is crm"`
-	File           File           `yaml:"file" doc:"kinds file, instead of the preset"`
-	Aliases        bool           `yaml:"aliases" doc:"also follow the aliases of topics"`
-	ActiveStatuses []string       `yaml:"active_statuses" doc:"statuses of users who may run operations, in upper or lower case"`
-	Envelope       kinds.Envelope `yaml:"envelope" doc:"fields of the publishers' events, as CEL expressions over event; \"\": no event has the field"`
-	AdaptiveTTL    AdaptiveTTL    `yaml:"adaptive_ttl" doc:"adapt the TTL of reference kinds to the reads of each tenant"`
+	Preset         string          `yaml:"preset" doc:"built-in set: crm, or crm-live for an origin that lists and publishes balances"`
+	File           File            `yaml:"file" doc:"kinds file, instead of the preset"`
+	Overrides      kinds.Overrides `yaml:"overrides" doc:"keys of single kinds, laid over the preset or file, such as {role: {ttl: 10m}, config: {enabled: false}}"`
+	Aliases        bool            `yaml:"aliases" doc:"also follow the aliases of topics"`
+	ActiveStatuses []string        `yaml:"active_statuses" doc:"statuses of users who may run operations, in upper or lower case"`
+	Envelope       kinds.Envelope  `yaml:"envelope" doc:"fields of the publishers' events, as CEL expressions over event; \"\": no event has the field"`
+	AdaptiveTTL    AdaptiveTTL     `yaml:"adaptive_ttl" doc:"adapt the TTL of reference kinds to the reads of each tenant"`
 }
 
 // AdaptiveTTL bounds the TTL that a node chooses for each tenant and reference kind.

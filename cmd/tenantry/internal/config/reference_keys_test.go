@@ -77,6 +77,8 @@ func typeText(t reflect.Type) string {
 		return "size"
 	case time.Duration:
 		return "duration"
+	case kinds.Overrides:
+		return "mapping of kinds"
 	case kinds.Headers:
 		return "mapping of headers"
 	}

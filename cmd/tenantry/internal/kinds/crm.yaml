@@ -1,5 +1,5 @@
-# The kinds of a CRM with an identity and billing service. This is the built-in
-# preset. Copy it to start a file of your own.
+# The kinds of a CRM with an identity and billing service. To change single keys,
+# use kinds.overrides in the configuration.
 kinds:
   # The cost of an operation.
   - name: credit-config
@@ -61,6 +61,7 @@ kinds:
       one: /api/tenants/{tenant}/user-status/{key}
       list: /api/tenants/{tenant}/user-status
     ttl: 1h
+    bulk: true
 
   # Active configurations: a name with any JSON value.
   - name: config
@@ -91,7 +92,7 @@ kinds:
     origin: {one: "/api/tenants/{tenant}/hierarchy/{key}"}
     ttl: 15m
 
-  # The credits of a user. They change with each operation, so the TTL is short.
+  # The credits of a user. They change with each operation.
   - name: credit-balance
     class: reference
     topics: [{name: credit-balances, aliases: [credit-balance-changed]}]
@@ -100,6 +101,7 @@ kinds:
     origin: {one: "/api/tenants/{tenant}/users/{key}/credits"}
     ttl: 5s
     negative_ttl: 5s
+    max_stale: 5m
 
   # Forwarded to the origin, never kept.
   - name: history

@@ -1,5 +1,6 @@
 // Package kinds compiles a kinds file for the cache, the origin reader, and the bus. Kinds are
-// configuration, not code: the built-in preset is such a file too.
+// configuration, not code: the built-in presets are such files too. [Overrides] change single keys
+// of a file before it is compiled.
 //
 // CEL expressions map an event and an origin document of a kind to the same canonical value. They
 // see the event as `event` and the document as `doc`. An expression that only names a member, such

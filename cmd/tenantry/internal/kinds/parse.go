@@ -1,7 +1,6 @@
 package kinds
 
 import (
-	_ "embed"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -31,30 +30,21 @@ type Options struct {
 	Envelope Envelope
 }
 
-//go:embed crm.yaml
-var crm []byte
-
-// Preset returns a built-in set. The only one is "crm".
-func Preset(name string, o Options) (*Set, error) {
-	if name != "crm" {
-		return nil, fmt.Errorf("unknown preset %.70q; use crm", name)
-	}
-	return Parse("crm.yaml (built in)", crm, o)
-}
-
-// Parse compiles a kinds file. The name of the file appears in messages. An invalid file returns a
-// [*strictyaml.ProblemsError] with all problems, each with its line and key.
-func Parse(file string, data []byte, o Options) (*Set, error) {
+// Parse compiles a kinds file with layers of overrides. The name of the file appears in messages.
+// An invalid file returns a [*strictyaml.ProblemsError] with all problems, each with its line and
+// key.
+func Parse(file string, data []byte, o Options, layers ...Overrides) (*Set, error) {
 	var spec fileSpec
-	p, err := newParser(file, strictyaml.Decode(file, data, &spec))
+	doc := newOverlay(file, data, layers)
+	p, err := newParser(file, doc.Decode(&spec))
 	if err != nil {
 		return nil, err
 	}
 	set := p.set(spec.Kinds)
-	if err := p.r.Err(); err != nil {
+	if err := doc.err(); err != nil {
 		return nil, err
 	}
-	set.options = o
+	set.options, set.file, set.root = o, file, doc.Root
 	set.link(p.aliases(), o.Aliases)
 	if err := subscriber.CheckTopics(set.topics); err != nil {
 		p.r.Add("kinds", "%v", err)
@@ -132,7 +122,7 @@ func cacheKind(id int, spec *kindSpec) *cache.Kind {
 		ID: id, Name: spec.Name, Class: classOf(spec.Class),
 		TTL: spec.TTL, NegativeTTL: spec.NegativeTTL, MaxStale: spec.MaxStale,
 		ConfirmAfter: spec.ConfirmAfter,
-		Listed:       spec.Origin.List != "", Snapshot: spec.Origin.Snapshot,
+		Listed:       spec.Origin.List != "", Snapshot: spec.Origin.Snapshot, Bulk: spec.Bulk,
 	}
 }
 
@@ -222,6 +212,7 @@ type kindSpec struct {
 	NegativeTTL  time.Duration `yaml:"negative_ttl" min:"1ms" max:"8760h" doc:"how long the absence of an item is kept"`
 	MaxStale     time.Duration `yaml:"max_stale" min:"0s" max:"8760h" doc:"how long an entry may be served STALE after it was last known to be current"`
 	ConfirmAfter time.Duration `yaml:"confirm_after" min:"0s" max:"1m" doc:"time between an event without a version and the read that confirms it"`
+	Bulk         bool          `yaml:"bulk" doc:"the critical kind grows with the tenant, and never evicts critical kinds without this key" json:"-"`
 }
 
 type topicSpec struct {
@@ -295,6 +286,9 @@ func (p *parser) warn(at string, spec *kindSpec) {
 	if classOf(spec.Class) == cache.Critical && spec.Origin.List == "" {
 		note("origin", "critical without origin.list: entries are not loaded in advance, "+
 			"and each missing key costs a read of the origin")
+	}
+	if spec.Bulk && classOf(spec.Class) == cache.Reference {
+		note("bulk", "bulk has no effect: reference kinds are evicted before all critical ones")
 	}
 	if !strings.Contains(spec.Origin.One, "{tenant}") {
 		note("origin.one",
@@ -372,12 +366,17 @@ func (p *parser) checkName(at, name string) {
 	p.names[name] = key
 }
 
+// keysOfKept returns the keys that on-demand kinds do not have.
+func keysOfKept() []string {
+	return []string{
+		"topics", "event", "document", "ttl", "negative_ttl", "max_stale", "confirm_after", "bulk",
+		"origin.list", "origin.snapshot", "origin.document", "origin.items", "origin.next",
+	}
+}
+
 // checkOnDemand rejects settings of kinds that are kept.
 func (p *parser) checkOnDemand(at string) {
-	for _, key := range []string{
-		"topics", "event", "document", "ttl", "negative_ttl", "max_stale", "confirm_after", "origin.list",
-		"origin.snapshot", "origin.document", "origin.items", "origin.next",
-	} {
+	for _, key := range keysOfKept() {
 		if p.r.Given(at + "." + key) {
 			p.r.Add(at+"."+key, "contradicts class on-demand, whose values are never kept; remove it")
 		}

@@ -192,7 +192,7 @@ func TestPresetCache(t *testing.T) {
 		"config critical ttl=1h0m0s negative=30s stale=5m0s confirm=200ms listed=true",
 		"user reference ttl=5m0s negative=30s stale=24h0m0s confirm=200ms listed=false",
 		"hierarchy reference ttl=15m0s negative=30s stale=24h0m0s confirm=200ms listed=false",
-		"credit-balance reference ttl=5s negative=5s stale=24h0m0s confirm=200ms listed=false",
+		"credit-balance reference ttl=5s negative=5s stale=5m0s confirm=200ms listed=false",
 		"history on-demand",
 		"audit-log on-demand",
 	}

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/cespare/xxhash/v2"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin"
@@ -29,6 +30,8 @@ type Set struct {
 	envelope subscriber.Envelope // nil: the default
 	options  Options
 	warnings []string
+	file     string
+	root     *yaml.Node // of the file, with all overrides
 }
 
 // Kinds returns all kinds. Callers must not change the slice.

@@ -29,12 +29,7 @@ type NodeDecoder interface {
 // Decode reads data into the struct behind the pointer. The report has the place of each key. An
 // empty file sets nothing.
 func Decode(file string, data []byte, pointer any) *Report {
-	r := NewReport(file)
-	root := r.parse(data)
-	if root != nil {
-		r.walk(root, reflect.ValueOf(pointer).Elem(), "", "")
-	}
-	return r
+	return Parse(file, data).Decode(pointer)
 }
 
 func (r *Report) parse(data []byte) *yaml.Node {
@@ -78,7 +73,7 @@ func (r *Report) syntax(err error) {
 // walk decodes a node into v. The tag belongs to the field of v.
 func (r *Report) walk(n *yaml.Node, v reflect.Value, key string, tag reflect.StructTag) {
 	if key != "" {
-		r.places[key] = place{r.source, n.Line}
+		r.places[key] = r.placeOf(n)
 	}
 	if !r.checkPlain(n, key) {
 		return
@@ -198,7 +193,7 @@ func (r *Report) name(n *yaml.Node, parent string, seen map[string]int) (string,
 		return "", false
 	}
 	seen[n.Value] = n.Line
-	r.places[path] = place{r.source, n.Line}
+	r.places[path] = r.placeOf(n)
 	return n.Value, true
 }
 

@@ -68,6 +68,7 @@ func (p place) String() string {
 // Report collects the problems of a file and of the variables that override it.
 type Report struct {
 	source   string
+	sources  map[*yaml.Node]string // of the nodes of patches
 	places   map[string]place
 	problems []Problem
 	omitted  int
@@ -75,7 +76,7 @@ type Report struct {
 
 // NewReport returns an empty report. Source is the place of missing keys, usually the file.
 func NewReport(source string) *Report {
-	return &Report{source: source, places: map[string]place{}}
+	return &Report{source: source, sources: map[*yaml.Node]string{}, places: map[string]place{}}
 }
 
 // Given reports whether the file or a variable sets the key.
@@ -121,7 +122,11 @@ func (r *Report) add(p place, key, text string) {
 
 // node adds a problem at the place of a node.
 func (r *Report) node(n *yaml.Node, key, format string, args ...any) {
-	r.add(place{r.source, n.Line}, key, fmt.Sprintf(format, args...))
+	r.add(r.placeOf(n), key, fmt.Sprintf(format, args...))
+}
+
+func (r *Report) placeOf(n *yaml.Node) place {
+	return place{cmp.Or(r.sources[n], r.source), n.Line}
 }
 
 func (r *Report) at(key string) place {

@@ -1,0 +1,1 @@
+#env TENANTRY_KINDS_OVERRIDES={config: {enabled: false}, user: {class: hot}}
