@@ -6,12 +6,9 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"net"
-	"net/http"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
@@ -22,8 +19,6 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/logs"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
-	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/shard/ring"
 	"github.com/tenantry/tenantry/subscriber"
 )
@@ -279,125 +274,3 @@ Ctrl-C ends the demo.
 const demoEvent = `{"eventId":"change-123","eventType":"credit-config-changed","tenantId":"123",` +
 	`"data":{"operationCode":"crm.leads.create","changedFields":["credit_cost"],` +
 	`"newValue":3.0,"oldValue":2.5}}`
-
-const (
-	fewReads       = 20  // per second, so that the console shows something
-	trafficReads   = 200 // per second, with --traffic
-	trafficReaders = 8
-	reportInterval = 5 * time.Second
-)
-
-// traffic reads and changes data, and counts the results since the last report.
-type traffic struct {
-	nodes   []demoNode
-	origin  *http.Client
-	tenants []string
-
-	reads, fresh, memory, changes, failed atomic.Int64
-}
-
-// demoNode receives requests while it is ready, as behind a load balancer.
-type demoNode struct {
-	client *client.Client
-	ready  func() (ready bool, reasons, degraded []string)
-}
-
-// runTraffic runs until ctx ends.
-func (d *demo) runTraffic(ctx context.Context, out io.Writer) error {
-	t := &traffic{origin: &http.Client{Timeout: 2 * time.Second}, tenants: []string{"123"}}
-	defer t.origin.CloseIdleConnections()
-	for _, n := range d.nodes {
-		c, err := client.New(client.Config{Nodes: []string{"http://" + n.RPC()}})
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		t.nodes = append(t.nodes, demoNode{c, n.Readiness})
-	}
-	for i := range d.tenants {
-		t.tenants = append(t.tenants, samplewrapper.TenantName(i+1))
-	}
-	reads := time.Duration(fewReads)
-	if d.traffic {
-		reads = trafficReads
-	}
-	for range trafficReaders {
-		go every(ctx, trafficReaders*time.Second/reads, func() { t.read(ctx) })
-	}
-	go every(ctx, time.Second, func() { t.change(ctx, d.wrapper.Addr().String()) })
-	every(ctx, reportInterval, func() {
-		if d.traffic {
-			t.report(out)
-		}
-	})
-	return nil
-}
-
-// every calls f at each interval until ctx ends.
-func every(ctx context.Context, interval time.Duration, f func()) {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			f()
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (t *traffic) read(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	tenant := t.tenants[rand.IntN(len(t.tenants))]
-	var options []client.Option
-	if rand.IntN(100) == 0 { // a few applications ask the origin
-		options = append(options, client.MaxAge(0))
-	}
-	entry, err := t.pickNode().Get(ctx, tenant, "credit-config", "crm.leads.create", options...)
-	t.reads.Add(1)
-	if err != nil {
-		t.failed.Add(1)
-		return
-	}
-	if entry.Freshness.GetState() == tenantryv1.Freshness_FRESH {
-		t.fresh.Add(1)
-	}
-	switch entry.Freshness.GetSource() {
-	case tenantryv1.Freshness_MEMORY, tenantryv1.Freshness_EVENT:
-		t.memory.Add(1)
-	}
-}
-
-// pickNode returns a random ready node, or any node if none is ready.
-func (t *traffic) pickNode() *client.Client {
-	first := rand.IntN(len(t.nodes))
-	for i := range t.nodes {
-		n := t.nodes[(first+i)%len(t.nodes)]
-		if ready, _, _ := n.ready(); ready {
-			return n.client
-		}
-	}
-	return t.nodes[first].client
-}
-
-// change changes a cost at the origin. The first tenant, 123, belongs to the user of the demo.
-func (t *traffic) change(ctx context.Context, origin string) {
-	if len(t.tenants) < 2 {
-		return
-	}
-	tenant := t.tenants[1+rand.IntN(len(t.tenants)-1)]
-	cost := strconv.Itoa(1 + rand.IntN(9))
-	if _, err := changeCost(ctx, t.origin, origin, tenant, cost, ""); err == nil {
-		t.changes.Add(1)
-	}
-}
-
-func (t *traffic) report(out io.Writer) {
-	reads := max(t.reads.Swap(0), 1)
-	percent := func(n *atomic.Int64) float64 { return 100 * float64(n.Swap(0)) / float64(reads) }
-	fmt.Fprintf(out, "%s  %d reads, %.1f %% fresh, %.1f %% from memory, %d failed; %d changes\n",
-		time.Now().Format(time.TimeOnly), reads, percent(&t.fresh), percent(&t.memory),
-		t.failed.Swap(0), t.changes.Swap(0))
-}

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/eventcheck"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -74,7 +75,7 @@ type eventsCheck struct {
 	end      *time.Timer // stops listening
 
 	mu    sync.Mutex
-	stats *eventStats
+	stats *eventcheck.Stats
 }
 
 func (e *eventsCheck) prepare(file, address string) error {
@@ -95,7 +96,7 @@ func (e *eventsCheck) prepare(file, address string) error {
 	if err != nil {
 		return &exitError{exitUsage, err}
 	}
-	e.stats = newEventStats(set, cfg.Kinds.Envelope)
+	e.stats = eventcheck.New(set, cfg.Kinds.Envelope)
 	e.bus, err = busConfig(cfg, address)
 	return err
 }
@@ -121,11 +122,11 @@ func (e *eventsCheck) run(parent context.Context, out, errs io.Writer) error {
 	if err != nil {
 		return &exitError{exitUnreachable, err}
 	}
-	report := e.stats.report()
+	report := e.stats.Report()
 	if e.output == "json" {
 		err = printJSON(out, report)
 	} else {
-		err = report.write(out)
+		err = writeReport(out, report)
 	}
 	if err != nil {
 		return err
@@ -183,7 +184,7 @@ func (e *eventsCheck) lookAround(ctx context.Context) {
 	_ = subscriber.Listen(ctx, e.bus, subscriber.Everything, func() {}, func(m subscriber.Message) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		if seen++; seen == most || !e.stats.addElsewhere(m.Channel) {
+		if seen++; seen == most || !e.stats.AddElsewhere(m.Channel) {
 			cancel()
 		}
 	})
@@ -195,13 +196,13 @@ func (e *eventsCheck) onMessage(m subscriber.Message) {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.stats.add(m, time.Now())
+	e.stats.Add(m, time.Now())
 }
 
 func (e *eventsCheck) onDisconnect(err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.stats.addInterruption(err)
+	e.stats.AddInterruption(err)
 }
 
 // showProgress updates the status line every second until stop.
@@ -216,7 +217,7 @@ func (e *eventsCheck) showProgress(p *progress, stop <-chan struct{}) {
 			return
 		}
 		e.mu.Lock()
-		events, topics := e.stats.events, len(e.stats.topics)
+		events, topics := e.stats.Counts()
 		e.mu.Unlock()
 		p.update(fmt.Sprintf("listening, %v of %v: %d events, %d topics",
 			time.Since(began).Round(time.Second), e.duration, events, topics))

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"regexp"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +13,8 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/eventcheck"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/subscriber"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -64,12 +64,12 @@ func TestEventsCheck(t *testing.T) {
 	t.Run("every problem", func(t *testing.T) {
 		got := checkWhile(t, r, publishProblems, "-o", "json")
 		got.expect(t, 1, `"verdict": "refused"`, "")
-		var report checkReport
+		var report eventcheck.Report
 		if err := json.Unmarshal([]byte(got.out), &report); err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(problemsReport, report, cmpopts.IgnoreFields(topicStats{}, "Bytes",
-			"Advice", "Examples"), cmpopts.IgnoreFields(checkReport{}, "Bytes")); diff != "" {
+		if diff := cmp.Diff(problemsReport, report, cmpopts.IgnoreFields(eventcheck.Topic{}, "Bytes",
+			"Advice", "Examples"), cmpopts.IgnoreFields(eventcheck.Report{}, "Bytes")); diff != "" {
 			t.Errorf("report (-want +got):\n%s", diff)
 		}
 		text := checkWhile(t, r, publishProblems)
@@ -118,7 +118,7 @@ func publishProblems(publish func(channel, message string)) {
 	publish("crm:123:roles", `{"tenantId":"124","data":{"roleId":"x"}}`)
 	publish("crm:123:roles", `{"data":{"roleId":"x"}`)
 	publish("crm:12!3:roles", `{"data":{"roleId":"x"}}`)
-	publish("crm:123:roles", strings.Repeat("x", maxEvent+1))
+	publish("crm:123:roles", strings.Repeat("x", kinds.MaxEvent+1))
 	publish("crm:123:roles", `{"version":8,"data":{"roleId":"x"}}`)
 	publish("crm:123:roles", `{"deleted":true,"data":{"roleId":"x"}}`)
 	publish("crm:123:roles", `{"eventType":"tenant-deleted"}`)
@@ -128,9 +128,9 @@ func publishProblems(publish func(channel, message string)) {
 	publish("crm:123", "no topic")
 }
 
-var problemsReport = checkReport{
+var problemsReport = eventcheck.Report{
 	Events: 16, Refused: 5, Interruptions: []string{},
-	Topics: []*topicStats{
+	Topics: []*eventcheck.Topic{
 		{
 			Topic: "roles", Kinds: []string{"role"}, Verdict: "refused", Events: 8, Unversioned: 2,
 			Unsequenced: 3, Invalidating: 1,
@@ -163,7 +163,7 @@ func TestLookAround(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := &eventsCheck{
-		duration: time.Millisecond, stats: newEventStats(set, cfg.Kinds.Envelope),
+		duration: time.Millisecond, stats: eventcheck.New(set, cfg.Kinds.Envelope),
 		bus: subscriber.Config{Addresses: []string{r.Addr()}},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -176,118 +176,17 @@ func TestLookAround(t *testing.T) {
 		_ = r.Client().Publish(t.Context(), "shop:123:roles", "{}").Err()
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		return len(e.stats.elsewhere) > 0
+		return len(e.stats.Report().Elsewhere) > 0
 	})
 	cancel()
 	<-done
 	var text strings.Builder
-	if err := e.stats.report().write(&text); err != nil {
+	if err := writeReport(&text, e.stats.Report()); err != nil {
 		t.Fatal(err)
 	}
 	const want = "  shop:123:roles\n\nThis configuration follows them:\n\nredis:\n  namespace: shop\n"
 	if !strings.Contains(text.String(), want) {
 		t.Errorf("no %q in\n%s", want, text.String())
-	}
-}
-
-// TestSuggest finds the envelope of messages in the shapes that publishers send.
-func TestSuggest(t *testing.T) {
-	const role = `{"roleId":"r","permissions":["p"]}`
-	message := func(tenant, payload string) subscriber.Message {
-		return subscriber.Message{
-			Channel: "crm:" + tenant + ":roles", Tenant: tenant, Topic: "roles", Payload: payload,
-		}
-	}
-	const renamed = `{?"roleId": D.?role_id, ?"permissions": D.?permissions, ` +
-		`?"operationCode": D.?operation_code, ?"changedFields": D.?changed_fields, ` +
-		`?"newValue": D.?new_value, ?"userId": D.?user_id, ?"status": D.?status, ?"roles": D.?roles, ` +
-		`?"name": D.?name, ?"value": D.?value, ?"entityId": D.?entity_id}`
-	cfg := config.Default()
-	set, err := cfg.Kinds.Set()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		name     string
-		payloads []string // of the tenants 123 and 124
-		want     string   // the lines of the envelope
-		then     int
-	}{
-		{"nothing to improve", []string{`{"tenantId":"123","version":7,"data":` + role + `}`}, "", 0},
-		{"no idea", []string{`{"x":1}`, `[]`}, "", 0},
-		{"only a time", []string{`{"time":"2026-12-18T10:04:05Z","data":` + role + `}`}, "", 0},
-		{"other names", []string{
-			`{"tenant_id":"123","rev":7,"payload":` + role + `}`,
-			`{"tenant_id":"124","rev":8,"payload":` + role + `}`,
-		}, "tenant: event.tenant_id; version: event.rev; data: event.payload", 2},
-		{"snake case", []string{
-			`{"tenantId":"123","version":1,"data":{"role_id":"r","permissions":["p"]}}`,
-		}, "data: '" + strings.ReplaceAll(renamed, "D.", "event.data.") + "'", 1},
-		{"snake case without data", []string{
-			`{"tenant_id":123,"version":1,"role_id":7,"permissions":["p"]}`,
-		}, "tenant: event.tenant_id; data: '" + strings.ReplaceAll(renamed, "D.", "event.") + "'", 1},
-		{"everything at the top", []string{
-			`{"org":123,"roleId":"r","permissions":["p"],"revision":"7","deleted":false}`,
-		}, "tenant: event.org; version: event.revision; data: event", 1},
-		{"another user", []string{
-			`{"meta":{"roleId":"admin"},"body":{"roleId":"r","permissions":["p"]}}`,
-		}, "data: event.body", 1},
-		{"version of the format", []string{
-			`{"version":"1.0","data":` + role + `}`, `{"version":"1.0","data":` + role + `}`,
-		}, "version: ''", 2},
-		{"whole version of the format", []string{
-			`{"version":1,"data":{"roleId":"r","permissions":["p"]}}`, "",
-			`{"version":1,"data":{"roleId":"r","permissions":["q"]}}`,
-		}, "version: ''", 2},
-		{"CloudEvents", []string{
-			`{"specversion":"1.0","id":"a","source":"/w","type":"role.changed",` +
-				`"time":"2026-12-18T10:04:05Z","data":` + role + `}`,
-		}, "id: event.id; type: event.type; occurred_at: event.time", 1},
-		{"sequence", []string{
-			`{"header":{"seq":1,"producer":"w"},"data":` + role + `}`, "",
-			`{"header":{"seq":2,"producer":"w"},"data":` + role + `}`,
-		}, "source: event.header.producer; sequence: event.header.seq", 2},
-		{"Debezium", []string{
-			`{"before":null,"after":` + role + `,"source":{"lsn":1},"op":"c","ts_ms":1797588245123}`,
-			`{"before":` + role + `,"after":null,"source":{"lsn":2},"op":"d","ts_ms":1797588245124}`,
-		}, `occurred_at: event.ts_ms; deleted: 'event.op == "d"'; ` +
-			`data: 'event.after != null ? event.after : event.before'`, 2},
-		{"Debezium with snake case", []string{
-			`{"before":null,"after":{"role_id":1,"permissions":["p"]},"op":"c"}`,
-			`{"before":{"role_id":1,"permissions":["p"]},"after":null,"op":"d"}`,
-		}, `deleted: 'event.op == "d"'; data: '` + regexp.MustCompile(`D(\.\?\w+)`).
-			ReplaceAllString(renamed, "event.after$1.or(event.before$1)") + "'", 2},
-		{"Supabase", []string{
-			`{"type":"UPDATE","table":"roles","record":` + role + `,"old_record":` + role + `}`,
-		}, `type: event.type; deleted: 'event.type == "DELETE"'; ` +
-			`data: 'event.record != null ? event.record : event.old_record'`, 1},
-		{"type called kind", []string{
-			`{"kind":"role.changed","data":` + role + `}`, `{"kind":"role.changed","data":` + role + `}`,
-		}, "type: event.kind", 2},
-		{"one bad event", []string{
-			`{"tenantId":"123","data":` + role + `}`, `{"tenantId":"125","data":` + role + `}`,
-		}, "", 0},
-	} {
-		var samples []subscriber.Message
-		for i, payload := range c.payloads {
-			if payload != "" {
-				samples = append(samples, message([]string{"123", "124"}[i%2], payload))
-			}
-		}
-		got, then := "", 0
-		if s := suggest(set, cfg.Kinds.Envelope, samples); s != nil {
-			lines := strings.Split(strings.TrimSpace(s.yaml), "\n")
-			for _, line := range lines[2:] {
-				got += "; " + strings.TrimSpace(line)
-			}
-			got, then = strings.TrimPrefix(got, "; "), s.Then
-			if _, err := config.Parse("c.yaml", []byte(s.yaml), nil); err != nil {
-				t.Error(c.name, err)
-			}
-		}
-		if got != c.want || then != c.then {
-			t.Errorf("%s:\n got %s, then %d\nwant %s, then %d", c.name, got, then, c.want, c.then)
-		}
 	}
 }
 
@@ -341,39 +240,6 @@ func TestWrongServers(t *testing.T) {
 			t.Fatal("events check refuses a replica with a master")
 		}
 	}
-}
-
-func TestEventStatsAreBounded(t *testing.T) {
-	cfg := config.Default()
-	set, err := cfg.Kinds.Set()
-	if err != nil {
-		t.Fatal(err)
-	}
-	stats := newEventStats(set, cfg.Kinds.Envelope)
-	before := heapInUse()
-	for i := range 50_000 {
-		topic := strings.Repeat("x", 1000) + fmt.Sprint(i)
-		stats.add(subscriber.Message{
-			Channel: "crm:a:" + topic, Tenant: "a", Topic: topic, Payload: strings.Repeat("y", 1000),
-		}, time.Now())
-	}
-	stats.add(subscriber.Message{Channel: "crm:a:roles", Tenant: "a", Topic: "roles", Payload: "{}"},
-		time.Now())
-	grown := int64(heapInUse()) - int64(before)
-	if len(stats.topics) != maxTopics+2 || stats.topics[otherTopics].Events != 49_000 ||
-		stats.topics["roles"].refused() != 1 || grown > 8<<20 {
-		t.Errorf("%d topics, %d bytes", len(stats.topics), grown)
-	}
-	if err := stats.report().write(&lockedBuffer{}); err != nil {
-		t.Error(err)
-	}
-}
-
-func heapInUse() uint64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return m.HeapAlloc
 }
 
 func TestIsTerminal(t *testing.T) {
@@ -442,4 +308,19 @@ func TestPublishAddsMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	tenantry("{}", "publish", "123", "roles", "--redis", r.Addr()).expect(t, 3, "", "needs +publish")
+}
+
+func TestPublishJudgesAsNodes(t *testing.T) {
+	r := redistest.Start(t)
+	conf := file(t, "bus.yaml", fmt.Sprintf("redis: {addresses: [%q]}\n", r.Addr()))
+	const noKey = `{"data":{"permissions":[]}}`
+	held := tenantry(`{"data":{"roleId":"r"}}`+"\n"+noKey, "publish", "123", "roles", "--lines",
+		"--config", conf)
+	if held.expect(t, 2, "", "no_key"); held.out != "" {
+		t.Errorf("one bad event must hold back all: %s", held.out)
+	}
+	tenantry(noKey, "publish", "123", "roles", "--redis", r.Addr()).
+		expect(t, 0, "published", "warning: nodes with the default kinds would refuse")
+	tenantry(noKey, "publish", "123", "rolls", "--config", conf).
+		expect(t, 0, "published", `warning: unknown topic "rolls"`)
 }

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kindstry"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -59,7 +60,7 @@ func TestKindsTrySamples(t *testing.T) {
 			}
 		}
 		asJSON := tenantry("", append(args, "-o", "json")...)
-		var report struct{ Steps []tryStep }
+		var report struct{ Steps []kindstry.Step }
 		if err := json.Unmarshal([]byte(asJSON.out), &report); err != nil || len(report.Steps) < 7 {
 			t.Errorf("%s: %v, %+v", test.kinds, err, report)
 		}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -20,12 +21,8 @@ import (
 	"github.com/tenantry/tenantry/subscriber"
 )
 
-const (
-	// maxEvent is the size of the largest event that nodes accept, in bytes.
-	maxEvent = 1 << 20
-	// maxData bounds the input of one command, in bytes.
-	maxData = 64 << 20
-)
+// maxData bounds the input of one command, in bytes.
+const maxData = 64 << 20
 
 // publishOptions are the flags of the publish command.
 type publishOptions struct {
@@ -46,9 +43,10 @@ func publishCommand() *cobra.Command {
 		Long: `Publish a JSON object on the channel {namespace}:TENANT:TOPIC, and print how
 many subscribers received it. A node subscribes only to its active tenants.
 
-Events that nodes would refuse are not published. The command retries until
-Redis acknowledges the event or --timeout expires. Redis must be a master,
-because a replica does not pass events on. Otherwise the exit status is 3.`,
+Events that nodes would refuse are not published. Without --config the kinds are
+unknown, so a missing key is only a warning. The command retries until Redis
+acknowledges the event or --timeout expires. Redis must be a master, because a
+replica does not pass events on. Otherwise the exit status is 3.`,
 		Example: `  echo '{"data":{"operationCode":"crm.leads.create","newValue":3.0}}' |
     tenantry publish 123 credit-configs --version 7`,
 		Args: cobra.ExactArgs(2),
@@ -57,7 +55,7 @@ because a replica does not pass events on. Otherwise the exit status is 3.`,
 	flags.StringVar(&p.data, "data", "-", "`FILE` with the event; - reads standard input")
 	flags.BoolVar(&p.lines, "lines", false, "publish each line of the data as an event")
 	registerBus(c, &file, &address,
-		"configuration `FILE` of a node, for its redis section and kinds.envelope")
+		"configuration `FILE` of a node, for its redis and kinds sections")
 	flags.DurationVar(&p.timeout, "timeout", 5*time.Second, "maximum time to publish one event")
 	flags.Uint64Var(&p.version, "version", 0, "add the version of the item")
 	flags.StringVar(&p.id, "event-id", "", "add an event `ID`")
@@ -71,9 +69,17 @@ because a replica does not pass events on. Otherwise the exit status is 3.`,
 		if err != nil {
 			return err
 		}
-		events, err := p.events(c.InOrStdin(), flags.Changed, cfg.Kinds.Envelope, args[0], args[1])
+		events, err := p.events(c.InOrStdin(), flags.Changed, cfg.Kinds.Envelope)
 		if err != nil {
 			return &exitError{exitUsage, err}
+		}
+		assumed := file == "" && cfg.Kinds.File == ""
+		warning, err := checkEvents(&cfg.Kinds, assumed, args[0], args[1], events)
+		if err != nil {
+			return &exitError{exitUsage, err}
+		}
+		if warning != "" {
+			fmt.Fprintln(c.ErrOrStderr(), "tenantry: warning: "+warning)
 		}
 		bus, err := busConfig(cfg, address)
 		if err != nil {
@@ -90,14 +96,9 @@ func registerBus(c *cobra.Command, file, address *string, usage string) {
 	c.Flags().StringVar(address, "redis", "", "`ADDRESS` of Redis; overrides the configuration")
 }
 
-// events reads the events, adds the members, and checks them as nodes do. One bad event is an
-// error for all, so that the command publishes everything or nothing.
+// events reads the events and adds the members.
 func (p *publishOptions) events(in io.Reader, changed func(flag string) bool,
-	names kinds.Envelope, tenant, topic string) ([][]byte, error) {
-	envelope, err := names.Compile()
-	if err != nil {
-		return nil, err
-	}
+	names kinds.Envelope) ([][]byte, error) {
 	if err := checkMembers(changed, names); err != nil {
 		return nil, err
 	}
@@ -112,14 +113,36 @@ func (p *publishOptions) events(in io.Reader, changed func(flag string) bool,
 	}
 	for i := range events {
 		events[i] = p.addMembers(events[i], changed, uint64(i))
-		if len(events[i]) > maxEvent {
-			return nil, errors.New("the event is larger than 1 MiB: nodes would refuse it")
-		}
-		if _, err := subscriber.Decode(envelope, tenant, topic, events[i]); err != nil {
-			return nil, fmt.Errorf("not published, because nodes would refuse it: %w", err)
-		}
 	}
 	return events, nil
+}
+
+// checkEvents judges events as nodes do. One bad event is an error for all, so that the command
+// publishes everything or nothing. If the kinds of the nodes are only assumed, their verdict is a
+// warning.
+func checkEvents(k *config.Kinds, assumed bool, tenant, topic string,
+	events [][]byte) (warning string, err error) {
+	set, err := k.Set()
+	if err != nil {
+		return "", err
+	}
+	if !subscriber.IsTenant(tenant) {
+		return "", fmt.Errorf("%q: %w", tenant, subscriber.ErrChannel)
+	}
+	for _, event := range events {
+		switch e, err := set.Decode(tenant, topic, event); {
+		case err == nil:
+		case e != nil && len(set.ForTopic(topic)) == 0:
+			warning = fmt.Sprintf("unknown topic %q; the kinds follow only %s", topic,
+				strings.Join(set.Topics(), ", "))
+		case e != nil && assumed:
+			warning = fmt.Sprintf("nodes with the default kinds would refuse it: %v; "+
+				"pass --config to hold such events back", err)
+		default:
+			return "", fmt.Errorf("not published, because nodes would refuse it: %w", err)
+		}
+	}
+	return warning, nil
 }
 
 // checkMembers refuses the flags whose members the nodes do not read.
@@ -140,8 +163,8 @@ func checkMembers(changed func(flag string) bool, names kinds.Envelope) error {
 }
 
 // addMembers adds the members of the flags to the text of the i-th event. It does not look for
-// duplicates or check the type: nodes refuse such an event, and so does events. Of two IDs, nodes
-// use the last one, which comes from the flag.
+// duplicates or check the type: nodes refuse such an event, and so does checkEvents. Of two IDs,
+// nodes use the last one, which comes from the flag.
 func (p *publishOptions) addMembers(event []byte, changed func(flag string) bool, i uint64) []byte {
 	var added []byte
 	for _, m := range []struct {

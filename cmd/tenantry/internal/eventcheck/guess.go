@@ -1,4 +1,4 @@
-package main
+package eventcheck
 
 import (
 	"bytes"
@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strconv"
@@ -18,8 +17,8 @@ import (
 	"github.com/tenantry/tenantry/subscriber"
 )
 
-// suggestion is an envelope that fits the messages of a bus better than the configured one.
-type suggestion struct {
+// Suggestion is an envelope that fits the messages of a bus better than the configured one.
+type Suggestion struct {
 	// Envelope has the fields to change in kinds.envelope.
 	Envelope map[string]string `json:"envelope"`
 	Samples  int               `json:"samples"`
@@ -28,20 +27,8 @@ type suggestion struct {
 	Then    int `json:"then"`
 	// Refused is the first refusal that remains.
 	Refused string `json:"refused,omitempty"`
-
-	yaml string
-}
-
-func (s *suggestion) write(out io.Writer) {
-	effect := fmt.Sprintf("they apply %d", s.Then)
-	if s.Then == s.Applied {
-		effect = "they read more fields"
-	}
-	fmt.Fprintf(out, "\nNodes apply %d of %d samples. With this configuration %s:\n\n%s", s.Applied,
-		s.Samples, effect, s.yaml)
-	if s.Refused != "" {
-		fmt.Fprintf(out, "\nStill refused, such as %s\n", printable(s.Refused))
-	}
+	// YAML is Envelope as a part of a configuration file.
+	YAML string `json:"-"`
 }
 
 // guesser finds the fields of messages by their names and values. It decodes the samples with each
@@ -64,7 +51,7 @@ type member struct {
 }
 
 // suggest returns nil if the current envelope is the best.
-func suggest(set *kinds.Set, current kinds.Envelope, samples []subscriber.Message) *suggestion {
+func suggest(set *kinds.Set, current kinds.Envelope, samples []subscriber.Message) *Suggestion {
 	g := &guesser{set: set, current: current, samples: samples}
 	for i, m := range samples {
 		g.addMembers(i, m)
@@ -73,17 +60,17 @@ func suggest(set *kinds.Set, current kinds.Envelope, samples []subscriber.Messag
 		return nil
 	}
 	g.guess()
-	s := &suggestion{Envelope: map[string]string{}, Samples: len(samples)}
+	s := &Suggestion{Envelope: map[string]string{}, Samples: len(samples)}
 	useful := false
 	now := map[string]string{}
 	for key := range strictyaml.Keys(&current) {
 		now[key.Path] = key.Value.String()
 	}
-	s.yaml = "kinds:\n  envelope:\n"
+	s.YAML = "kinds:\n  envelope:\n"
 	for key := range strictyaml.Keys(&g.envelope) {
 		if text := key.Value.String(); text != now[key.Path] {
 			s.Envelope[key.Path] = text
-			s.yaml += "    " + key.Path + ": " + yamlText(text) + "\n"
+			s.YAML += "    " + key.Path + ": " + yamlText(text) + "\n"
 			useful = useful || key.Path != "id" && key.Path != "occurred_at"
 		}
 	}
@@ -110,7 +97,7 @@ func (g *guesser) decode(e kinds.Envelope) (applied []*subscriber.Event, refused
 		return nil, err.Error()
 	}
 	for _, m := range g.samples {
-		event, err := decodeEvent(set, m)
+		event, err := set.Decode(m.Tenant, m.Topic, []byte(m.Payload))
 		if err == nil {
 			applied = append(applied, event)
 		} else if r, ok := errors.AsType[*subscriber.RefusedError](err); ok && refused == "" {
