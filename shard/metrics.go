@@ -130,3 +130,8 @@ func (m *metrics) lag(occurred time.Time) {
 		m.eventLag.Observe(max(0, time.Since(occurred).Seconds()))
 	}
 }
+
+// Sampled returns the metrics of event lag and doubts. Unlike others, they scan no tenants.
+func (n *Node) Sampled() []prometheus.Collector {
+	return []prometheus.Collector{n.metrics.eventLag, n.metrics.doubts}
+}

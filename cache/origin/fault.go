@@ -275,3 +275,8 @@ func (m *metrics) read(ctx context.Context, kind string, started time.Time, err 
 		o.ObserveWithExemplar(time.Since(started).Seconds(), labels)
 	}
 }
+
+// Sampled returns the counter of requests to the origin. It is cheap to read.
+func (r *Reader) Sampled() []prometheus.Collector {
+	return []prometheus.Collector{r.metrics.requests}
+}

@@ -7,15 +7,11 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
-	"runtime/debug"
-	"slices"
 	"strings"
-	"sync"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
-	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/logs"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
@@ -49,15 +45,7 @@ too. "tenantry config show" prints the result.`,
   REDIS_HOST=redis TENANTRY_ORIGIN_URL=http://wrapper:9000 tenantry serve`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			hups := make(chan os.Signal, 1) // an early SIGHUP waits instead of ending the process
-			signal.Notify(hups, syscall.SIGHUP)
-			defer signal.Stop(hups)
-			loaded, err := readSnapshot(file)
-			if err != nil {
-				return configError(err)
-			}
-			r := &reloader{file: file, insecure: insecure, running: loaded.Config, loaded: loaded}
-			return serve(c.Context(), r, hups, c.ErrOrStderr())
+			return serve(c.Context(), file, insecure, c.ErrOrStderr())
 		},
 	}
 	registerConfig(c, &file)
@@ -85,63 +73,34 @@ func configError(err error) error {
 	return &exitError{exitUsage, fmt.Errorf("invalid configuration:\n%w", err)}
 }
 
-// serve runs a node with the configuration of the reloader until ctx ends. It reloads at each value
-// from hups.
-func serve(ctx context.Context, r *reloader, hups <-chan os.Signal, errs io.Writer) error {
-	cfg := r.running
-	if reasons := config.Insecure(cfg); len(reasons) > 0 && !r.insecure {
+// serve runs a node until ctx ends.
+func serve(ctx context.Context, file string, insecure bool, errs io.Writer) error {
+	hups := make(chan os.Signal, 1) // an early SIGHUP waits instead of ending the process
+	signal.Notify(hups, syscall.SIGHUP)
+	defer signal.Stop(hups)
+	r, err := node.NewReloader(file, insecure)
+	if err != nil {
+		return configError(err)
+	}
+	cfg := r.Config()
+	if reasons := config.Insecure(cfg); len(reasons) > 0 && !insecure {
 		return &exitError{exitUsage, fmt.Errorf("refusing to serve without protection:\n  %s\n"+
 			"listen on loopback, or pass --insecure if the network is private",
 			strings.Join(reasons, "\n  "))}
 	}
-	log, lines := startLog(&cfg.Telemetry, &r.level, errs)
+	log, lines := startLog(&cfg.Telemetry, r.Level(), errs)
 	defer lines.Close()
-	logNotices(log, cfg)
-	tuneGC(&cfg.Limits)
+	node.LogNotices(log, cfg)
 	n, err := node.New(cfg, version, log, nil)
 	if err != nil {
 		return &exitError{exitUsage, err}
 	}
-	r.node, r.log, r.metrics = n, log, newReloadMetrics()
-	for _, metric := range append(r.metrics.all(), lines.Metric()) {
-		n.Register(metric)
-	}
+	n.TuneCollector()
+	n.Register(lines.Metric())
 	log.Info("serving", "rpc", n.RPC(), "admin", n.Admin(), "version", version)
-	reloading, stop := context.WithCancel(context.WithoutCancel(ctx)) // also while the node drains
-	var running sync.WaitGroup
-	running.Go(func() { r.run(reloading, hups) })
-	err = n.Run(ctx)
-	stop()
-	running.Wait()
+	err = r.Serve(ctx, n, hups)
 	log.Info("stopped")
 	return err
-}
-
-func logNotices(log *slog.Logger, cfg *config.Config) {
-	for _, text := range notices(cfg) {
-		log.Warn("configuration needs attention", "note", text)
-	}
-}
-
-// notices returns warnings about a valid configuration.
-func notices(cfg *config.Config) []string {
-	set, err := cfg.Kinds.Set()
-	if err != nil {
-		return nil // the node reports it
-	}
-	return slices.Concat(set.Warnings(), cfg.Auth.Warnings(), config.EncryptionNotes(cfg),
-		memoryNotes(&cfg.Limits, cache.EmptyTenantBytes(set.Cache())))
-}
-
-// memoryNotes warns if the tenants alone would fill the memory for data.
-func memoryNotes(l *config.Limits, emptyTenant int64) []string {
-	most := int64(l.Budget()) / 2 / emptyTenant
-	if int64(l.ActiveTenants) <= most {
-		return nil
-	}
-	return []string{fmt.Sprintf("limits.active_tenants is %d, but limits.node_bytes (%s) has room "+
-		"for about %d tenants and their data; beyond that, the node deactivates the coldest ones",
-		l.ActiveTenants, sizeText(l.Budget()), most)}
 }
 
 // startLog returns the configured logger of a command that serves, also for package log. It drops
@@ -155,7 +114,7 @@ func startLog(t *config.Telemetry, level *slog.LevelVar, errs io.Writer) (*slog.
 	w := logs.New(errs, func(lines uint64) {
 		log.Warn("log lines dropped, because nobody read them in time", "lines", lines)
 	})
-	level.Set(levelOf(t))
+	level.Set(t.Level())
 	o := &slog.HandlerOptions{Level: level, ReplaceAttr: likeJSON}
 	if t.LogFormat == "json" {
 		log = slog.New(slog.NewJSONHandler(w, o))
@@ -176,44 +135,6 @@ func likeJSON(_ []string, a slog.Attr) slog.Attr {
 	}
 	return a
 }
-
-// levelOf returns the configured level. The default is info.
-func levelOf(t *config.Telemetry) (level slog.Level) {
-	_ = level.UnmarshalText([]byte(t.LogLevel))
-	return level
-}
-
-// Settings of the garbage collector, unless GOGC or GOMEMLIMIT is set. Requests create most of
-// the garbage, and a small heap makes the collector run far too often: GOGC=400 answered 44 %
-// more reads per second than 100. The memory limit makes it run more often again before a full
-// cache reaches twice its budget.
-const (
-	gcPercent      = 400
-	memoryHeadroom = 256 << 20
-	// binaryBytes is the resident memory that the collector does not count: mostly the binary.
-	binaryBytes = 32 << 20
-)
-
-func tuneGC(l *config.Limits) {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
-	}
-	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(collectorLimit(l))
-	}
-}
-
-// collectorLimit returns the memory limit of the garbage collector. The heap may exceed it for a
-// moment, so there is a reserve.
-func collectorLimit(l *config.Limits) int64 {
-	if l.Memory > 0 {
-		return int64(l.Memory) - int64(l.Memory)/10 - binaryBytes
-	}
-	return memoryLimit(int64(l.Budget()))
-}
-
-// memoryLimit returns the memory that a node needs for limits.node_bytes.
-func memoryLimit(nodeBytes int64) int64 { return 2*nodeBytes + memoryHeadroom }
 
 func configCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -244,7 +165,7 @@ func configCheck(c *cobra.Command, file string) error {
 	if err != nil {
 		return err
 	}
-	for _, text := range notices(cfg) {
+	for _, text := range node.Notices(cfg) {
 		fmt.Fprintln(c.OutOrStdout(), "note: "+text)
 	}
 	for _, text := range config.Insecure(cfg) {

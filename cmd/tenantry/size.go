@@ -13,6 +13,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 	"github.com/tenantry/tenantry/shard"
 )
@@ -200,7 +201,7 @@ func (l *sizeLoad) on(nodes int) share {
 		float64(l.events)*owners*eventMicros) / 1e6 / n
 	s.tenants = math.Ceil(float64(l.active) * owners / n * s.busiest)
 	s.bytes = roundUp(s.tenants*l.tenantBytes(), 64<<20)
-	s.memory = config.Size(memoryLimit(int64(s.bytes))) + systemBytes
+	s.memory = config.Size(node.MemoryLimit(int64(s.bytes))) + systemBytes
 	return s
 }
 

@@ -10,20 +10,23 @@ import (
 )
 
 // answerCounters counts the entries that clients get, by state and source.
-type answerCounters [cache.Stale + 1][cache.SourceOrigin + 1]prometheus.Counter
+type answerCounters struct {
+	all *prometheus.CounterVec
+	by  [cache.Stale + 1][cache.SourceOrigin + 1]prometheus.Counter
+}
 
 func newAnswerCounters(reg prometheus.Registerer) (a answerCounters) {
-	all := prometheus.NewCounterVec(prometheus.CounterOpts{
+	a.all = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "tenantry_answers_total",
 		Help: "Entries that this node returned to clients, by freshness and source. One call can read " +
 			"several.",
 	}, []string{"freshness", "source"})
 	if reg != nil {
-		reg.MustRegister(all)
+		reg.MustRegister(a.all)
 	}
-	for state := range a {
-		for source := range a[state] {
-			a[state][source] = all.WithLabelValues(
+	for state := range a.by {
+		for source := range a.by[state] {
+			a.by[state][source] = a.all.WithLabelValues(
 				strings.ToLower(tenantryv1.Freshness_State(state+1).String()),
 				strings.ToLower(tenantryv1.Freshness_Source(source+1).String()))
 		}
@@ -31,9 +34,14 @@ func newAnswerCounters(reg prometheus.Registerer) (a answerCounters) {
 	return a
 }
 
+// Sampled returns the counters of answers.
+func (d *Dispatcher) Sampled() []prometheus.Collector {
+	return []prometheus.Collector{d.answers.all}
+}
+
 // count counts an answer. One from another node may have a state that this version does not know.
 func (a *answerCounters) count(answer *cache.Answer) {
-	if int(answer.State) < len(a) && int(answer.Source) < len(a[0]) {
-		a[answer.State][answer.Source].Inc()
+	if int(answer.State) < len(a.by) && int(answer.Source) < len(a.by[0]) {
+		a.by[answer.State][answer.Source].Inc()
 	}
 }

@@ -48,6 +48,11 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
+// Sampled returns the metrics of requests.
+func (m *Middleware) Sampled() []prometheus.Collector {
+	return []prometheus.Collector{m.metrics.requests, m.metrics.seconds}
+}
+
 // Method observes the calls of one method. Successful calls and those over a limit need no lookup
 // by label.
 type Method struct {

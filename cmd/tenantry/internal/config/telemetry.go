@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"log/slog"
 	"net/url"
 	"strings"
 
@@ -62,4 +63,10 @@ func (c *Config) applySampler(r *strictyaml.Report, sampler, ratio string) {
 	default:
 		r.Variable(name, key, "%.70q is not supported; write parentbased_traceidratio", sampler)
 	}
+}
+
+// Level returns the level of the log. The default is info.
+func (t *Telemetry) Level() (level slog.Level) {
+	_ = level.UnmarshalText([]byte(t.LogLevel))
+	return level
 }

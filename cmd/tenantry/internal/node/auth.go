@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
@@ -13,49 +12,36 @@ import (
 	"github.com/tenantry/tenantry/rpc/server"
 )
 
-// prepareAuth prepares the authentication of clients. It reads the tokens and keys again.
-func (n *Node) prepareAuth(cfg *config.Config) (apply func(), err error) {
-	replace := func(authenticate auth.Authenticate, keys *auth.Keys) func() {
-		return func() {
-			n.auth.Replace(authenticate, keys)
-			n.usesTokens.Store(cfg.Auth.Mode != "none")
-		}
-	}
-	switch cfg.Auth.Mode {
+// loadAuth reads the tokens or keys that authenticate clients. The current keys, which may be nil,
+// stay if their URL is the same.
+func loadAuth(cfg *config.Auth, current *auth.Keys) (auth.Authenticate, *auth.Keys, error) {
+	switch cfg.Mode {
 	case "none":
-		return replace(auth.Anonymous, nil), nil
+		return auth.Anonymous, nil, nil
 	case "tokens":
-		file, err := cfg.Auth.Tokens()
+		file, err := cfg.Tokens()
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		tokens := file.List()
-		return replace(tokens.Authenticate, nil), nil
+		return tokens.Authenticate, nil, nil
 	}
-	c := &cfg.Auth.JWT
-	keys, err := n.jwtKeys(c)
-	if err != nil {
-		return nil, fmt.Errorf("auth.jwt.jwks: %w", err)
+	c, keys := &cfg.JWT, current
+	if keys == nil || keys.URL() != string(c.JWKS) {
+		var err error
+		if keys, err = c.Keys(); err != nil {
+			return nil, nil, fmt.Errorf("auth.jwt.jwks: %w", err)
+		}
 	}
 	verifier := auth.NewJWT(auth.JWTConfig{
 		Issuer: c.Issuer, Audience: c.Audience, TenantClaim: c.TenantClaim, ScopeClaim: c.ScopeClaim,
 		AdminScope: c.AdminScope,
 	}, keys)
-	return replace(verifier.Authenticate, keys), nil
+	return verifier.Authenticate, keys, nil
 }
 
-// jwtKeys returns the keys of the configuration. A node starts before a URL
-// answers. A running node requests new keys first, so that a wrong URL locks nobody out.
-func (n *Node) jwtKeys(c *config.JWT) (*auth.Keys, error) {
-	if current := n.auth.Keys(); current != nil && current.URL() == string(c.JWKS) {
-		return current, nil
-	}
-	keys, err := c.Keys()
-	if err == nil && keys.URL() != "" && n.rpc != nil {
-		err = keys.Refresh(context.Background())
-	}
-	return keys, err
-}
+// usesTokens returns false if everybody may call.
+func (n *Node) usesTokens() bool { return n.settings.Load().cfg.Auth.Mode != "none" }
 
 // refuseConsole returns why the services on the admin port refuse a request, or an empty text. With
 // auth.mode, they authenticate the caller like the rpc port. Without it, the addresses and the
@@ -63,7 +49,7 @@ func (n *Node) jwtKeys(c *config.JWT) (*auth.Keys, error) {
 // machine, and asks for a certificate if the rpc port does. The name in the request must be the
 // machine's own, so that no web page can lead a browser here under another name.
 func (n *Node) refuseConsole(r *http.Request) string {
-	if n.usesTokens.Load() {
+	if n.usesTokens() {
 		return ""
 	}
 	listen := config.Address(n.Admin())

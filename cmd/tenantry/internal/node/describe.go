@@ -2,11 +2,15 @@ package node
 
 import (
 	"net"
+	"slices"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/samples"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc"
 )
 
 // describe returns the state of this node for operators.
@@ -31,4 +35,22 @@ func reachable(listening net.Addr, advertised string) string {
 		return net.JoinHostPort(host, port)
 	}
 	return listening.String()
+}
+
+// newHistory samples a few metrics. They get a registry of their own, because others scan all
+// tenants.
+func newHistory(sampled ...[]prometheus.Collector) *samples.History {
+	reg := prometheus.NewRegistry()
+	reg.MustRegister(slices.Concat(sampled...)...)
+	return samples.New(reg)
+}
+
+// historyMessage adds the last faults to [samples.History.Message].
+func (n *Node) historyMessage(limit int) *tenantryv1.GetHistoryResponse {
+	const maxFaults = 32
+	m := n.history.Message(n.name, limit)
+	for _, f := range n.faults.Recent(maxFaults) {
+		m.Faults = append(m.Faults, rpc.FaultMessage(&f, n.name))
+	}
+	return m
 }

@@ -28,12 +28,6 @@ func (l *tenantLimits) set(next *config.Limits) {
 	l.current.Store(&limits{next, prefixes})
 }
 
-// prepareLimits prepares the limits of tenants.
-func (n *Node) prepareLimits(cfg *config.Config) (apply func(), err error) {
-	next := cfg.Limits
-	return func() { n.limits.set(&next) }, nil
-}
-
 // of returns a limit of a tenant. Own returns it from an override, or nil.
 func of[T any](l *limits, tenant string, general T, own func(*config.Override) *T) T {
 	if len(l.Overrides) == 0 {

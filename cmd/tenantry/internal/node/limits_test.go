@@ -36,11 +36,7 @@ func TestReloadReplacesLimits(t *testing.T) {
 			},
 		}, 1 << 20, 2},
 	} {
-		apply, err := n.prepareLimits(&config.Config{Limits: test.limits})
-		if err != nil {
-			t.Fatal(err)
-		}
-		apply()
+		n.limits.set(&test.limits)
 		bytes, reads := n.limits.bytes("acme"), n.limits.originConcurrency("acme")
 		if bytes != test.bytes || reads != test.reads {
 			t.Errorf("%+v: %d bytes and %d reads, want %d and %d", test.limits, bytes, reads, test.bytes,

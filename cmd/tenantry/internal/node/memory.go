@@ -25,6 +25,8 @@ type memoryGuard struct {
 	shard interface{ PauseActivations(pause bool) }
 	usage func() memoryUsage
 	log   *slog.Logger
+	// ownsProcess is set if the guard also sets the limit of the collector.
+	ownsProcess bool
 
 	mu      sync.Mutex
 	missing int64  // part of limits.node_bytes that the cache must not use
@@ -114,26 +116,41 @@ func (g *memoryGuard) check() {
 	if u.cycle == g.cycle {
 		return
 	}
-	g.cycle = u.cycle
-	budget, most := int64(g.limits.current.Load().Budget()), u.limit/4*3
 	before := g.missing
-	switch excess := u.used - most; {
-	case excess > 0:
-		g.missing = min(max(budget-g.cache.Bytes(), 0)+excess, budget)
-	case excess < -most/8:
-		g.missing = max(0, g.missing+excess/2)
-	}
+	g.measure(u)
 	if g.missing != before {
 		g.apply()
 		g.report(before)
 	}
 }
 
-// limitsChanged applies new limits.
+// measure computes the missing memory. The caller holds mu.
+func (g *memoryGuard) measure(u memoryUsage) {
+	g.cycle = u.cycle
+	budget, most := int64(g.limits.current.Load().Budget()), u.limit/4*3
+	switch excess := u.used - most; {
+	case excess > 0:
+		g.missing = min(max(budget-g.cache.Bytes(), 0)+excess, budget)
+	case excess < -most/8:
+		g.missing = max(0, g.missing+excess/2)
+	}
+}
+
+// limitsChanged applies new limits. A shortage ends unless it persists under them.
 func (g *memoryGuard) limitsChanged() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	l, before := g.limits.current.Load(), g.missing
+	if g.ownsProcess {
+		tuneGC(l.Limits)
+	}
+	if g.missing = 0; l.Memory > 0 && before > 0 {
+		g.measure(g.usage())
+	}
 	g.apply()
+	if g.missing != before {
+		g.report(before)
+	}
 }
 
 // apply sets the budget of the cache. The caller holds mu.

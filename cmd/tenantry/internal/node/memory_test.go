@@ -53,6 +53,16 @@ func TestMemoryGuard(t *testing.T) {
 	if g.missing != 0 {
 		t.Errorf("%d bytes are still missing", g.missing)
 	}
+	other, cycle = 700*mebi, cycle+1
+	g.check()
+	other += mebi
+	if g.limitsChanged(); !f.paused {
+		t.Error("a reload of the same limits ended a shortage")
+	}
+	l.set(&config.Limits{NodeBytes: 400 * mebi})
+	if g.limitsChanged(); f.paused || g.budget() != 400*mebi {
+		t.Errorf("without limits.memory: paused %v, budget %d", f.paused, g.budget())
+	}
 	if u := readMemory(); u.used <= 0 || u.limit <= 0 {
 		t.Errorf("the process has %+v", u)
 	}

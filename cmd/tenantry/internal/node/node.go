@@ -23,6 +23,7 @@ import (
 	"github.com/tenantry/tenantry/cache/faults"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/samples"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/traces"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/auth"
@@ -35,25 +36,23 @@ import (
 
 // Node is a node of a cluster.
 type Node struct {
-	log    *slog.Logger
-	faults *faults.Log
-	limits tenantLimits
-	kinds  kindSettings
-	auth   *auth.Authenticator
-	// usesTokens is false if everybody may call.
-	usesTokens atomic.Bool
-	refusals   *refusals
-	tls        encryption
-	origin     *origin.Reader
-	cache      *cache.Cache
-	memory     *memoryGuard
-	bus        *subscriber.Subscriber
-	member     *member
-	traces     *traces.Provider // nil: this node records no spans
+	log      *slog.Logger
+	faults   *faults.Log
+	limits   tenantLimits
+	settings atomic.Pointer[settings]
+	auth     *auth.Authenticator
+	refusals *refusals
+	tls      encryption
+	origin   *origin.Reader
+	cache    *cache.Cache
+	memory   *memoryGuard
+	bus      *subscriber.Subscriber
+	member   *member
+	traces   *traces.Provider // nil: this node records no spans
 
 	name               string
 	started            time.Time
-	history            *history
+	history            *samples.History
 	registry           *prometheus.Registry
 	rpc, admin         *server.Server
 	resp               *resp.Server // nil: off
@@ -74,22 +73,20 @@ func New(cfg *config.Config, version string, log *slog.Logger, rings *ring.Share
 	n := &Node{
 		log: log, registry: reg, faults: faults.New(), auth: auth.New(log, reg),
 		refusals: newRefusals(log, reg), drained: make(chan struct{}), started: time.Now(),
-		history: newHistory(reg),
 	}
 	n.drain = sync.OnceFunc(func() { close(n.drained) })
-	apply, err := n.prepare(cfg)
+	s, err := n.load(cfg)
 	if err != nil {
 		return nil, err
 	}
-	apply()
 	n.registerMetrics(version)
-	set := n.kinds.set
+	set := s.kinds
 	if n.origin, err = newOrigin(cfg, set, &n.limits, &n.tls, n.refusals, n.faults, log,
-		n.history); err != nil {
+		reg); err != nil {
 		return nil, err
 	}
 	n.cache = newCache(cfg, set, &n.limits, n.origin, n.faults, log, reg)
-	shard := newShard(cfg, set, n.origin, n.cache, &n.limits, n.refusals, n.faults, log, n.history)
+	shard := newShard(cfg, set, n.origin, n.cache, &n.limits, n.refusals, n.faults, log, reg)
 	n.memory = newMemoryGuard(&n.limits, log, reg)
 	n.memory.cache, n.memory.shard = n.cache, shard
 	if n.bus, err = newBus(cfg, set, shard, &n.tls, log, reg); err != nil {
@@ -111,6 +108,7 @@ func New(cfg *config.Config, version string, log *slog.Logger, rings *ring.Share
 		shard: shard, timeouts: timeouts{c.WarmTimeout, c.DrainTimeout, c.DrainLinger}, log: log,
 		tls: c.TLS.Cert != "",
 	}
+	n.apply(s)
 	if err := n.listen(cfg, version, rings, reg); err != nil {
 		return nil, err
 	}
@@ -155,6 +153,7 @@ func (n *Node) listen(cfg *config.Config, version string, rings *ring.Shared,
 		return errors.Join(err, rpcListener.Close(), adminListener.Close())
 	}
 	handler := n.newHandler(cfg, version, cmp.Or(peerSecret, n.member.token()), gossip.Address)
+	n.history = newHistory(handler.Sampled(), n.member.shard.Sampled(), n.origin.Sampled())
 	if respListener != nil {
 		n.serveRESP(cfg, respListener, handler.Redis())
 	}
@@ -178,10 +177,10 @@ func (n *Node) newHandler(cfg *config.Config, version, peerSecret, address strin
 		Secrets:        []string{peerSecret},
 		AcceptPeer:     n.member.acceptPeer,
 		Proxy:          &passthrough{origin: n.origin, cache: n.cache, shard: n.member.shard},
-		ActiveStatuses: n.kinds.statuses,
+		ActiveStatuses: n.activeStatuses,
 		ResponseBytes:  n.limits.responseBytes, ResponseRefused: n.refusals.tenant(limitResponses),
 		TenantRate: n.limits.requests, TenantRefused: n.refusals.tenant(limitTenantRate),
-		CORSOrigins: cfg.CORS.Origins, Logger: n.log, Registerer: n.history,
+		CORSOrigins: cfg.CORS.Origins, Logger: n.log, Registerer: n.registry,
 		TracerProvider: spans,
 		Version:        version, ProofTTL: cfg.Coherence.ProofTTL, Bound: cfg.Coherence.Bound,
 		AdminAddress: reachable(n.adminAddr, address), Describe: n.describe,
@@ -316,7 +315,7 @@ func (n *Node) Run(ctx context.Context) error {
 	defer stop()
 	g, inner := errgroup.WithContext(inner)
 	tasks := append(n.member.tasks(), n.bus.Run, n.cache.Run, n.memory.run, n.auth.Run, n.admin.Run,
-		n.history.run)
+		n.history.Run)
 	if n.traces != nil {
 		tasks = append(tasks, n.traces.Run)
 	}

@@ -144,7 +144,7 @@ func (n *Node) clientKey(r *http.Request) string {
 		if secret := r.Header[peers.SecretHeader]; len(secret) == 1 {
 			return secret[0]
 		}
-		if token := r.Header["Authorization"]; len(token) == 1 && n.usesTokens.Load() {
+		if token := r.Header["Authorization"]; len(token) == 1 && n.usesTokens() {
 			return token[0]
 		}
 	}
@@ -154,7 +154,7 @@ func (n *Node) clientKey(r *http.Request) string {
 // clientName describes the client of a request for operators.
 func (n *Node) clientName(r *http.Request) string {
 	host := server.Host(r.Context())
-	if !n.usesTokens.Load() {
+	if !n.usesTokens() {
 		return host
 	}
 	c, err := n.auth.Recognize(r.Context(), r.Header)

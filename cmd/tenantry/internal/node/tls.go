@@ -26,17 +26,9 @@ type encryption struct {
 
 func newEncryption(cfg *config.Config) (*encryption, error) {
 	e := new(encryption)
-	apply, err := e.prepare(cfg)
-	if err == nil {
-		apply()
-	}
+	loaded, err := cfg.Encryption()
+	e.current.Store(loaded)
 	return e, err
-}
-
-// prepare loads the files that a configuration names.
-func (e *encryption) prepare(cfg *config.Config) (apply func(), err error) {
-	next, err := cfg.Encryption()
-	return func() { e.current.Store(next) }, err
 }
 
 // serveRPC returns the settings of the rpc port. Other nodes ask for [config.NodeName]. Only they
@@ -46,13 +38,13 @@ func (e *encryption) serveRPC() *tls.Config {
 		current := e.current.Load()
 		if cluster := current.Sections["cluster.tls"]; cluster.Certificate != nil &&
 			hello.ServerName == config.NodeName {
-			c := settings(cluster, tls.RequireAndVerifyClientCert)
+			c := serverTLS(cluster, tls.RequireAndVerifyClientCert)
 			c.VerifyConnection = func(s tls.ConnectionState) error {
 				return s.PeerCertificates[0].VerifyHostname(config.NodeName)
 			}
 			return c
 		}
-		return settings(current.Sections["tls"], current.ClientAuth)
+		return serverTLS(current.Sections["tls"], current.ClientAuth)
 	})
 }
 
@@ -60,7 +52,7 @@ func (e *encryption) serveRPC() *tls.Config {
 func (e *encryption) serveRESP() *tls.Config {
 	return serve(func(*tls.ClientHelloInfo) *tls.Config {
 		current := e.current.Load()
-		c := settings(current.Sections["tls"], current.ClientAuth)
+		c := serverTLS(current.Sections["tls"], current.ClientAuth)
 		c.NextProtos = nil // it does not speak HTTP
 		return c
 	})
@@ -71,7 +63,7 @@ func (e *encryption) serveRESP() *tls.Config {
 func (e *encryption) serveAdmin() *tls.Config {
 	return serve(func(*tls.ClientHelloInfo) *tls.Config {
 		current := e.current.Load()
-		return settings(current.Sections["tls"], min(current.ClientAuth, tls.VerifyClientCertIfGiven))
+		return serverTLS(current.Sections["tls"], min(current.ClientAuth, tls.VerifyClientCertIfGiven))
 	})
 }
 
@@ -84,10 +76,10 @@ func serve(choose func(*tls.ClientHelloInfo) *tls.Config) *tls.Config {
 	}
 }
 
-// settings returns the settings of a connection from a client. All connections of a port share the
+// serverTLS returns the settings of a connection from a client. All connections of a port share the
 // keys of session tickets, and a session can resume with other settings than it began with. So
 // there are no tickets where certificates count.
-func settings(c config.Credentials, auth tls.ClientAuthType) *tls.Config {
+func serverTLS(c config.Credentials, auth tls.ClientAuthType) *tls.Config {
 	s := &tls.Config{
 		MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
 		ClientAuth: auth, ClientCAs: c.Authorities, SessionTicketsDisabled: auth != tls.NoClientCert,

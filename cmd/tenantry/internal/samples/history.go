@@ -1,11 +1,10 @@
-package node
+package samples
 
 import (
 	"cmp"
 	"context"
 	"math"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -14,7 +13,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/subscriber"
 )
@@ -23,15 +21,11 @@ const (
 	sampleInterval = 10 * time.Second
 	maxSamples     = int(time.Hour / sampleInterval)
 	maxDoubts      = 32
-	maxFaults      = 32
 )
 
-// history remembers what a node did in the last hour, for the console. At each interval it reads a
-// few metrics. They are in a registry of their own, because others scan all tenants.
-type history struct {
-	prometheus.Registerer // of the node
-
-	metrics *prometheus.Registry
+// History remembers what a node did in the last hour.
+type History struct {
+	metrics prometheus.Gatherer
 
 	mu      sync.Mutex
 	last    totals
@@ -64,60 +58,26 @@ type doubt struct {
 	count uint32
 }
 
-func newHistory(reg prometheus.Registerer) *history {
-	return &history{Registerer: reg, metrics: prometheus.NewRegistry()}
-}
+// New returns an empty history of the metrics.
+func New(metrics prometheus.Gatherer) *History { return &History{metrics: metrics} }
 
-// historyMetrics returns the metrics that the history needs.
-func historyMetrics() []string {
-	return []string{
-		"tenantry_requests_total", "tenantry_request_seconds", "tenantry_answers_total",
-		"tenantry_event_lag_seconds", "tenantry_doubts_total", "tenantry_origin_requests_total",
-	}
-}
-
-// Register registers a metric of the node. The history remembers those that it needs.
-func (h *history) Register(c prometheus.Collector) error {
-	descriptions := make(chan *prometheus.Desc, 16)
-	go func() {
-		c.Describe(descriptions)
-		close(descriptions)
-	}()
-	needed := false
-	for d := range descriptions {
-		needed = needed || slices.ContainsFunc(historyMetrics(), func(name string) bool {
-			return strings.Contains(d.String(), `"`+name+`"`)
-		})
-	}
-	if needed {
-		if err := h.metrics.Register(c); err != nil {
-			return err
-		}
-	}
-	return h.Registerer.Register(c)
-}
-
-// MustRegister implements [prometheus.Registerer].
-func (h *history) MustRegister(all ...prometheus.Collector) {
-	for _, c := range all {
-		if err := h.Register(c); err != nil {
-			panic(err)
-		}
-	}
-}
-
-// run takes a sample at each interval until ctx ends.
-func (h *history) run(ctx context.Context) error {
+// Run takes a sample at each interval until ctx ends.
+func (h *History) Run(ctx context.Context) error {
 	h.take(time.Now())
-	poll(ctx, sampleInterval, func() bool {
-		h.take(time.Now())
-		return false
-	})
-	return nil
+	ticker := time.NewTicker(sampleInterval)
+	defer ticker.Stop()
+	for {
+		h.take(time.Now()) // the first sample is there at once
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
 }
 
 // read adds up the metrics.
-func (h *history) read() totals {
+func (h *History) read() totals {
 	t := totals{
 		answers: make(map[string]float64), doubts: make(map[string]float64),
 		latency: make([]float64, len(sample{}.latency)),
@@ -142,14 +102,14 @@ func (t *totals) add(name string, m *dto.Metric) {
 	n := m.GetCounter().GetValue()
 	switch name {
 	case "tenantry_requests_total":
-		if isOfClients(label("method")) {
+		if rpc.IsClientCall(label("method")) {
 			t.requests += n
 			if isFailure(label("code")) {
 				t.failures += n
 			}
 		}
 	case "tenantry_request_seconds":
-		if isOfClients(label("method")) {
+		if rpc.IsClientCall(label("method")) {
 			t.addLatency(m.GetHistogram())
 		}
 	case "tenantry_answers_total":
@@ -183,13 +143,6 @@ func (t *totals) addLatency(m *dto.Histogram) {
 	t.latency[len(t.latency)-1] += float64(m.GetSampleCount() - before)
 }
 
-// isOfClients reports whether a method is for applications, not for nodes and operators.
-func isOfClients(method string) bool {
-	return !strings.HasPrefix(method, tenantryv1connect.PeerServiceName) &&
-		!strings.HasPrefix(method, tenantryv1connect.ClusterServiceName) &&
-		!strings.HasPrefix(method, "grpc.")
-}
-
 // isFailure reports whether a code is a fault of the node or of the origin.
 func isFailure(code string) bool {
 	switch code {
@@ -200,7 +153,7 @@ func isFailure(code string) bool {
 }
 
 // take adds a sample of the time since the last call.
-func (h *history) take(now time.Time) {
+func (h *History) take(now time.Time) {
 	t := h.read()
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -241,22 +194,16 @@ func (h *history) take(now time.Time) {
 	h.doubts = h.doubts[max(0, len(h.doubts)-maxDoubts):]
 }
 
-// historyMessage returns the last faults and doubts, and the latest samples, at most limit. 0 means
-// all samples, and -1 none.
-func (n *Node) historyMessage(limit int) *tenantryv1.GetHistoryResponse {
-	m := &tenantryv1.GetHistoryResponse{
-		Interval: durationpb.New(sampleInterval),
-	}
-	for _, f := range n.faults.Recent(maxFaults) {
-		m.Faults = append(m.Faults, rpc.FaultMessage(&f, n.name))
-	}
-	h := n.history
+// Message returns the last doubts of the node, and the latest samples, at most limit. 0 means all
+// samples, and -1 none.
+func (h *History) Message(name string, limit int) *tenantryv1.GetHistoryResponse {
+	m := &tenantryv1.GetHistoryResponse{Interval: durationpb.New(sampleInterval)}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := len(h.doubts) - 1; i >= 0; i-- {
 		d := &h.doubts[i]
 		m.Doubts = append(m.Doubts, &tenantryv1.Doubt{
-			Node: n.name, Cause: d.cause, Count: d.count,
+			Node: name, Cause: d.cause, Count: d.count,
 			Age: durationpb.New(time.Since(d.at).Round(time.Second)),
 		})
 	}

@@ -1,4 +1,4 @@
-package main
+package node
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -28,9 +29,9 @@ const (
 	maxUnsettled = 2
 )
 
-// reloader reloads the configuration at each SIGHUP, and when the configuration file or a file that
+// Reloader reloads the configuration at each SIGHUP, and when the configuration file or a file that
 // it names has changed.
-type reloader struct {
+type Reloader struct {
 	file     string
 	insecure bool // the flag --insecure
 	node     interface{ Reload(*config.Config) error }
@@ -46,8 +47,39 @@ type reloader struct {
 	unsettled int               // polls since the files began to change
 }
 
+// NewReloader reads a configuration file, or without one the environment. Unless insecure is set,
+// it refuses a reload that leaves the node without protection.
+func NewReloader(file string, insecure bool) (*Reloader, error) {
+	loaded, err := readSnapshot(file)
+	if err != nil {
+		return nil, err
+	}
+	return &Reloader{
+		file: file, insecure: insecure, running: loaded.Config, loaded: loaded,
+		metrics: newReloadMetrics(),
+	}, nil
+}
+
+// Config returns the configuration for [New]. Call it before Serve.
+func (r *Reloader) Config() *config.Config { return r.running }
+
+// Level returns the level of the log, which reloads change.
+func (r *Reloader) Level() *slog.LevelVar { return &r.level }
+
+// Serve runs a node, and reloads it until it has stopped: also while it drains.
+func (r *Reloader) Serve(ctx context.Context, n *Node, hups <-chan os.Signal) error {
+	r.node, r.log = n, n.log
+	n.registry.MustRegister(r.metrics.all()...)
+	var running sync.WaitGroup
+	defer running.Wait()
+	reloading, stop := context.WithCancel(context.WithoutCancel(ctx))
+	defer stop()
+	running.Go(func() { r.run(reloading, hups) })
+	return n.Run(ctx)
+}
+
 // run reloads until ctx ends.
-func (r *reloader) run(ctx context.Context, hups <-chan os.Signal) {
+func (r *Reloader) run(ctx context.Context, hups <-chan os.Signal) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
 	for {
@@ -65,7 +97,7 @@ func (r *reloader) run(ctx context.Context, hups <-chan os.Signal) {
 // poll reloads if the files have changed and were the same for one more poll, so that a certificate
 // and its key are read together. After a failure it tries again each time, because the cause may be
 // elsewhere, such as a missing file.
-func (r *reloader) poll() {
+func (r *Reloader) poll() {
 	sums := checksums(r.loaded.files)
 	settled := maps.Equal(sums, r.seen)
 	r.seen = sums
@@ -85,7 +117,7 @@ var timestamp = regexp.MustCompile(`\d{4}-\d\d-\d\dT\S+`)
 
 // reload applies what can change in a running node. An invalid configuration changes nothing. The
 // same mistakes are logged only once, unless an operator requested the reload.
-func (r *reloader) reload(requested bool) {
+func (r *Reloader) reload(requested bool) {
 	next, err := r.read()
 	var merged *config.Config
 	var keys, restart []string
@@ -106,19 +138,19 @@ func (r *reloader) reload(requested bool) {
 	before := r.loaded
 	r.running, r.loaded, r.failure = merged, next, ""
 
-	level := levelOf(&merged.Telemetry)
+	level := merged.Telemetry.Level()
 	r.level.Set(min(r.level.Level(), level)) // log the messages below at the old and the new level
 	defer r.level.Set(level)
 	r.log.Info("configuration reloaded", "keys", keys, "files", next.changedFiles(before))
 	if restart = next.changedKeys(before, restart); len(restart) > 0 {
 		r.log.Warn("some changes need a restart", "keys", restart)
 	}
-	logNotices(r.log, merged)
+	LogNotices(r.log, merged)
 }
 
 // read reads the configuration again. That is impossible for a pipe, but not for the files that the
 // configuration names.
-func (r *reloader) read() (*snapshot, error) {
+func (r *Reloader) read() (*snapshot, error) {
 	info, err := os.Stat(r.file)
 	switch {
 	case err != nil || info.IsDir():
@@ -130,15 +162,11 @@ func (r *reloader) read() (*snapshot, error) {
 	return readSnapshot(r.file)
 }
 
-func (r *reloader) apply(cfg *config.Config) error {
+func (r *Reloader) apply(cfg *config.Config) error {
 	if reasons := config.Insecure(cfg); len(reasons) > 0 && !r.insecure {
 		return errors.New("the node would serve without protection: " + strings.Join(reasons, "; "))
 	}
-	if err := r.node.Reload(cfg); err != nil {
-		return err
-	}
-	tuneGC(&cfg.Limits)
-	return nil
+	return r.node.Reload(cfg)
 }
 
 // snapshot is a configuration and the checksums of its files. It takes the checksums before the
@@ -150,7 +178,7 @@ type snapshot struct {
 	sums  map[string]string // by path
 }
 
-// readSnapshot reads a configuration, as [loadConfig] does.
+// readSnapshot reads a configuration with the environment.
 func readSnapshot(file string) (*snapshot, error) {
 	sum := checksum(file)
 	cfg, err := config.Load(file, os.Environ())

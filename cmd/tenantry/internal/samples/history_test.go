@@ -1,21 +1,18 @@
-package node
+package samples
 
 import (
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/tenantry/tenantry/cache/faults"
 )
 
 func TestHistory(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	n := &Node{name: "n1", history: newHistory(reg), faults: faults.New()}
-	h := n.history
+	h := New(reg)
 	counter := func(name string, labels ...string) *prometheus.CounterVec {
 		c := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: name}, labels)
-		h.MustRegister(c)
+		reg.MustRegister(c)
 		return c
 	}
 	requests := counter("tenantry_requests_total", "method", "code")
@@ -24,13 +21,11 @@ func TestHistory(t *testing.T) {
 	latency := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "tenantry_request_seconds", Help: "x", Buckets: []float64{.001, .1},
 	}, []string{"method"})
-	h.MustRegister(latency, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "tenantry_expensive", Help: "x",
-	}, func() float64 { t.Error("a sample read another metric"); return 0 }))
+	reg.MustRegister(latency)
 
 	requests.WithLabelValues("/api", "ok").Add(1000) // before the first sample
 	h.take(time.Now())
-	if m := n.historyMessage(0); len(m.GetSamples()) != 0 {
+	if m := h.Message("n1", 0); len(m.GetSamples()) != 0 {
 		t.Errorf("a sample without a beginning: %v", m)
 	}
 	requests.WithLabelValues("/api", "ok").Add(7)
@@ -42,8 +37,11 @@ func TestHistory(t *testing.T) {
 	doubts.WithLabelValues("pong").Add(3)
 	latency.WithLabelValues("/api").Observe(.01)
 	latency.WithLabelValues("/api").Observe(9)
+	for _, stream := range []string{"tenantry.v1.CacheService/Watch", "/v1/tenants/{tenant}/watch"} {
+		latency.WithLabelValues(stream).Observe(3600)
+	}
 	h.take(time.Now())
-	m := n.historyMessage(0)
+	m := h.Message("n1", 0)
 	s := m.GetSamples()[0]
 	if s.GetRequests() != 10 || s.GetFailures() != 2 || s.GetFresh() != 5 || s.GetStale() != 1 ||
 		s.GetFromMemory() != 5 || s.GetLatency()[1] != 1 || s.GetLatency()[len(s.GetLatency())-1] != 1 {
@@ -57,16 +55,16 @@ func TestHistory(t *testing.T) {
 		requests.WithLabelValues("/api", "ok").Add(float64(i))
 		h.take(time.Now())
 	}
-	all := n.historyMessage(0).GetSamples()
+	all := h.Message("n1", 0).GetSamples()
 	if len(all) != maxSamples || all[0].GetRequests() != 5 ||
 		all[maxSamples-1].GetRequests() != uint32(maxSamples+4) {
 		t.Errorf("%d samples from %v to %v", len(all), all[0], all[len(all)-1])
 	}
-	if some := n.historyMessage(2).GetSamples(); len(some) != 2 ||
+	if some := h.Message("n1", 2).GetSamples(); len(some) != 2 ||
 		some[1].GetRequests() != uint32(maxSamples+4) {
 		t.Errorf("the last two are %v", some)
 	}
-	if none := n.historyMessage(-1).GetSamples(); len(none) != 0 {
+	if none := h.Message("n1", -1).GetSamples(); len(none) != 0 {
 		t.Errorf("got %v", none)
 	}
 }
