@@ -59,6 +59,9 @@ func (t *Tenant) charge(n int64) {
 // tenant for the tenant's budget, and of large tenants for the node's. Callers hold mu.
 func (t *Tenant) reserve(n int64, p priority) bool {
 	limit := t.cfg.TenantBytes(t.name)
+	if t.history != nil {
+		limit -= changeSize // for the note that the entry has changed
+	}
 	if n > min(limit, t.cache.budget.limit.Load()) {
 		return false // no eviction would help
 	}

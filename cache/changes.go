@@ -45,6 +45,9 @@ const (
 	maxHistory = 4096
 	// historyShare divides the budget of a tenant. Its history may use one part.
 	historyShare = 4
+	// leastHistoryShare gives the part that the history keeps even at the cost of critical entries.
+	// Without it, each change would reset the watches of a full tenant.
+	leastHistoryShare = 32
 	// historyTime is how long a history is kept after the last call of Changes.
 	historyTime = time.Minute
 	// changeSize is about the size of a change in a history without the text of its key.
@@ -212,12 +215,33 @@ func (t *Tenant) noteChange(k *Kind, key string, onlyConfirmed bool) {
 	t.chargeHistory(changeSize + int64(len(key)))
 	room := t.cfg.TenantBytes(t.name) / historyShare
 	for h.order.Len() > maxHistory || h.bytes > room {
-		oldest := h.order.Front()
-		c := oldest.Value.(*change)
-		h.forgotten, h.begin = c.number, c.at.add(1)
-		t.forget(oldest)
+		t.forgetOldest()
 	}
 	h.wake()
+}
+
+// fitHistory brings the tenant back into its budget after the history has grown. It evicts entries,
+// so callers must be done with the tables. Callers hold mu.
+func (t *Tenant) fitHistory() {
+	if t.history == nil {
+		return
+	}
+	for limit := t.cfg.TenantBytes(t.name); t.bytes.Load() > limit; {
+		switch {
+		case t.evict(priorityBulk):
+		case t.history.bytes > limit/leastHistoryShare:
+			t.forgetOldest()
+		case !t.evict(priorityCritical):
+			return
+		}
+	}
+}
+
+func (t *Tenant) forgetOldest() {
+	h := t.history
+	c := h.order.Front().Value.(*change)
+	h.forgotten, h.begin = c.number, c.at.add(1)
+	t.forget(h.order.Front())
 }
 
 // forget removes a change from the history. It accepts nil.

@@ -83,3 +83,27 @@ func TestHistoryFitsIntoBudget(t *testing.T) {
 		}
 	})
 }
+
+// A full tenant stays within its budget while it is watched, and the watch gets each change.
+func TestWatchedTenantStaysWithinBudget(t *testing.T) {
+	const budget = 64 << 10
+	small := func(c *Config) { c.TenantBytes = func(string) int64 { return budget } }
+	inBubble(t, small, func(f *fixture) {
+		for i := range 2000 {
+			f.set(fmt.Sprint(i), "1", 1)
+		}
+		_, at, _, _ := f.tenant.Changes(Position{}, 1)
+		for i := range 2000 {
+			if i < 1000 {
+				f.invalidate(f.user, fmt.Sprint(i), 0)
+			} else {
+				f.set(fmt.Sprint(i), "2", 2)
+			}
+			changes, next, _, _ := f.tenant.Changes(at, 10)
+			if n := f.tenant.Bytes(); n > budget || n < budget*3/4 || len(changes) != 1 {
+				t.Fatalf("event %d: %d bytes, %d changes", i, n, len(changes))
+			}
+			at = next
+		}
+	})
+}

@@ -54,6 +54,7 @@ func (t *Tenant) Apply(c Change) Outcome {
 	outcome := s.apply(&c)
 	// Also an old event: a copy somewhere else may be older than the entry here.
 	t.noteChange(c.Kind, c.Key, false)
+	t.fitHistory()
 	return outcome
 }
 

@@ -200,6 +200,7 @@ func (l *listLoad) end(etag string, err error) (restart bool) {
 	}
 	s.listGeneration.Store(uint64(l.generation))
 	l.complete(l.start)
+	s.tenant.fitHistory()
 	return false
 }
 
