@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -25,6 +26,7 @@ type Server struct {
 	t      testing.TB
 	port   string
 	args   []string
+	dir    string  // of a server that keeps its files in a restart
 	master *Server // of a sentinel
 	client *redis.Client
 	cmd    *exec.Cmd
@@ -52,11 +54,24 @@ func StartSentinel(t testing.TB, master *Server) *Server {
 // New returns a server that is not running yet. Restart starts it.
 func New(t testing.TB, args ...string) *Server {
 	t.Helper()
-	s := &Server{t: t, port: FreePort(t), args: args}
-	s.client = redis.NewClient(&redis.Options{Addr: s.Addr(), MaxRetries: -1, DialerRetries: 1})
+	s := newServer(t, &redis.Options{})
+	s.args = append([]string{
+		"--bind", "127.0.0.1", "--port", s.port, "--save", "", "--appendonly", "no",
+	}, args...)
+	return s
+}
+
+func newServer(t testing.TB, client *redis.Options) *Server {
+	t.Helper()
+	s := &Server{t: t, port: FreePort(t)}
+	client.Addr, client.MaxRetries, client.DialerRetries = s.Addr(), -1, 1
+	s.client = redis.NewClient(client)
 	t.Cleanup(func() {
 		_ = s.client.Close()
 		s.Stop()
+		if _, report, crashed := strings.Cut(s.output.String(), "BUG REPORT START"); crashed {
+			t.Logf("redis-server on %s crashed: %.2000s", s.Addr(), report)
+		}
 	})
 	return s
 }
@@ -72,6 +87,9 @@ func FreePort(t testing.TB) string {
 	const first, count, perProcess = 10000, 20000, 101
 	for range count {
 		port := first + (uint32(os.Getpid())*perProcess+ports.Add(1))%count
+		if !reserve(t, port) {
+			continue
+		}
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 		if err == nil {
 			_ = l.Close()
@@ -88,7 +106,8 @@ func (s *Server) Addr() string { return net.JoinHostPort("127.0.0.1", s.port) }
 // Client returns a client of the server. It is closed when the test ends.
 func (s *Server) Client() *redis.Client { return s.client }
 
-// Restart stops the server if it is running, and starts it without its data.
+// Restart stops the server if it is running, and starts it without its data. A server of a
+// [Cluster] or of [Sentinels] remembers its role.
 func (s *Server) Restart() {
 	s.t.Helper()
 	s.Stop()
@@ -96,10 +115,10 @@ func (s *Server) Restart() {
 	if err != nil {
 		s.t.Fatal("redis-server is missing: install the package redis-server")
 	}
-	dir := s.t.TempDir()
-	args := append([]string{
-		"--bind", "127.0.0.1", "--port", s.port, "--save", "", "--appendonly", "no",
-	}, s.args...)
+	dir, args := s.dir, s.args
+	if dir == "" {
+		dir = s.t.TempDir()
+	}
 	if s.master != nil {
 		args = []string{s.sentinelFile(dir), "--sentinel"}
 	}
