@@ -20,12 +20,14 @@ type listLoad struct {
 	changedKeys    map[string]bool     // from events during the load; true without a version
 	overflow       bool                // changedKeys was full
 	incomplete     bool                // an entry was removed or did not fit
+	leftOut        int                 // documents that did not fit
 	inexact        bool                // a document was not stored as listed
 	etag           string              // of the earlier list, sent with the request
 	edits          uint64              // of the store after the last page
 }
 
-// maxChangedKeys limits the changed keys that a load records. Beyond that, the load starts again.
+// maxChangedKeys limits the changed keys that a load records, unless it has listed more keys than
+// that. Beyond the limit, the load starts again.
 const maxChangedKeys = 4096
 
 // maxListTries limits the restarts after an overflow.
@@ -69,6 +71,7 @@ func (t *Tenant) LoadPaced(ctx context.Context, kind *Kind,
 		if restart := l.end(etag, err); restart {
 			continue
 		}
+		l.reportLeftOut()
 		if err == nil || errors.Is(err, ErrNotModified) || errors.Is(err, ErrClosed) {
 			return nil
 		}
@@ -139,6 +142,9 @@ func (l *listLoad) addPage(docs []Document) error {
 func (l *listLoad) add(d *Document) {
 	s := l.store
 	l.keys[d.Key] = struct{}{}
+	if !l.admits(d) {
+		return
+	}
 	r, _ := newOriginResult(d.Key, d, nil, l.pageStart)
 	r.generation = l.pageGeneration
 	if unversioned, changed := l.changedKeys[d.Key]; changed {
@@ -254,7 +260,7 @@ func (l *listLoad) removeMissing(start instant) {
 
 // noteChange records that an event has named a key during the load.
 func (l *listLoad) noteChange(key string, versioned bool) {
-	if len(l.changedKeys) >= maxChangedKeys {
+	if len(l.changedKeys) >= max(maxChangedKeys, len(l.keys)) {
 		l.overflow = true
 		return
 	}

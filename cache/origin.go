@@ -43,6 +43,10 @@ var ErrAbsent = errors.New("the origin has no such item")
 // ErrNotModified is the result of a conditional read whose ETag is still valid.
 var ErrNotModified = errors.New("not modified since the given ETag")
 
+// ErrListTooLong is the cause of a [FaultError] if the pages of a list arrive, but take too long
+// together. A retry would end in the same way.
+var ErrListTooLong = errors.New("the list has too many pages for its time limit")
+
 // FaultError is an origin read without an answer.
 type FaultError struct {
 	// Reason is a metric label, one of: timeout, connect, status, throttled, oversized, malformed,

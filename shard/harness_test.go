@@ -36,10 +36,10 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 			NegativeTTL: time.Minute, MaxStale: time.Minute, ConfirmAfter: 200 * time.Millisecond,
 		}
 	}
-	cfg.Kinds = []*cache.Kind{
+	cfg.Kinds = append([]*cache.Kind{
 		kind(0, "cost", cache.Critical), kind(1, "role", cache.Critical),
 		kind(2, "user", cache.Reference),
-	}
+	}, cfg.Kinds...)
 	cfg.Cache = cache.New(cache.Config{Kinds: cfg.Kinds, Origin: f.origin})
 	f.node = New(cfg)
 	f.bus.node = f.node

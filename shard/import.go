@@ -114,9 +114,10 @@ func (l *loader) importFrom(ctx context.Context, t *tenant, from *Peer, kinds []
 	err = cache.ErrOverflow
 	for try := 0; try < maxOverflowTries && errors.Is(err, cache.ErrOverflow); try++ {
 		startedAt := l.now()
-		var age time.Duration
-		if imported, age, err = l.importOnce(ctx, t, from, kinds); err == nil {
+		var age, shortAge time.Duration
+		if imported, age, shortAge, err = l.importOnce(ctx, t, from, kinds); err == nil {
 			a.startedAt = min(a.startedAt, startedAt-age)
+			a.shortAt = min(a.shortAt, startedAt-shortAge)
 		}
 	}
 	l.countImport(ctx, t, from, err)
@@ -125,12 +126,13 @@ func (l *loader) importFrom(ctx context.Context, t *tenant, from *Peer, kinds []
 }
 
 func (l *loader) importOnce(ctx context.Context, t *tenant, from *Peer,
-	kinds []*cache.Kind) (imported []*cache.Kind, age time.Duration, err error) {
+	kinds []*cache.Kind) (imported []*cache.Kind, age, shortAge time.Duration, err error) {
 	type keepFunc = func(*cache.Kind, []cache.ExportedEntry) error
 	var end cache.ExportResult
 	pull := func(keep keepFunc) (cache.ExportResult, error) {
 		count := func(k *cache.Kind, entries []cache.ExportedEntry) error {
 			l.metrics.countTransferred(directionIn, entries)
+			shortAge = max(shortAge, l.kinds.Load().shortAge(k, entries))
 			return keep(k, entries)
 		}
 		end, err = l.peers.Export(ctx, *from, t.name, kinds, count)
@@ -144,7 +146,7 @@ func (l *loader) importOnce(ctx context.Context, t *tenant, from *Peer,
 	case !end.Consistent:
 		err = errExporterInDoubt
 	}
-	return imported, age, err
+	return imported, age, shortAge, err
 }
 
 func (l *loader) countImport(ctx context.Context, t *tenant, from *Peer, err error) {

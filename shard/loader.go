@@ -3,10 +3,9 @@ package shard
 import (
 	"context"
 	"errors"
-	"fmt"
 	"hash/maphash"
 	"log/slog"
-	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,17 +22,18 @@ import (
 type loader struct {
 	imports, first, refresh queue
 
-	tenants   *tenantSet
-	placement *placement
-	peers     peerClient // nil without a cluster
-	kinds     *atomic.Pointer[kindSet]
-	exists    func(ctx context.Context, tenant string) (bool, error) // see [Config.Exists]
-	pace      *pacer                                                 // of refreshes
-	seed      maphash.Seed                                           // for the jitter of refreshAfter
-	now       func() time.Duration
-	faults    *faults.Log
-	log       *slog.Logger
-	metrics   *metrics
+	tenants     *tenantSet
+	placement   *placement
+	peers       peerClient // nil without a cluster
+	kinds       *atomic.Pointer[kindSet]
+	exists      func(ctx context.Context, tenant string) (bool, error) // see [Config.Exists]
+	pace        *pacer                                                 // of refreshes
+	seed        maphash.Seed                                           // for the jitter of refreshAfter
+	now         func() time.Duration
+	faults      *faults.Log
+	log         *slog.Logger
+	metrics     *metrics
+	absentLists sync.Map // names of the kinds that noteAbsent has logged
 }
 
 func newLoader(cfg *Config, tenants *tenantSet, kinds *atomic.Pointer[kindSet],
@@ -73,11 +73,13 @@ func (l *loader) enqueue(t *tenant) {
 func (l *loader) dueRefresh(t *tenant) (refresh task, ok bool) {
 	now, kinds := l.now(), l.kinds.Load()
 	switch {
-	case t.retryDue(now), t.needsRefresh(now, l.refreshAfter(t.name, kinds), kinds):
+	case t.retryDue(now), t.needsRefresh(now, l.refreshAfter(t.name, kinds.longTTL), kinds):
 		if t.currentState() == Live {
 			return task{tenant: t, reads: t.recentReads()}, true
 		}
 		l.enqueue(t)
+	case len(kinds.short) > 0 && t.needsShortLists(now, l.refreshAfter(t.name, kinds.shortTTL)):
+		return task{tenant: t, short: true, reads: t.recentReads()}, true
 	case t.conn.isProven() && t.needsRevalidation():
 		return task{tenant: t, revalidate: true, reads: t.recentReads()}, true
 	}
@@ -94,17 +96,17 @@ const (
 	maxRefreshAge    = 1000 * time.Hour // if no kind is listed
 )
 
-// MeanRefreshAge returns the average age at which a node reads the lists of a tenant again. ttl is
-// the shortest TTL of the listed kinds.
+// MeanRefreshAge returns the average age at which a node reads a list again. ttl is the longest TTL
+// of the listed kinds if the list has it, and otherwise the shortest.
 func MeanRefreshAge(ttl time.Duration) time.Duration {
 	return ttl / 20 * (minRefreshTenths + maxRefreshTenths)
 }
 
 // refreshAfter returns the age at which the lists of a tenant are refreshed. It differs
 // between tenants, so that those activated together drift apart.
-func (l *loader) refreshAfter(name string, kinds *kindSet) time.Duration {
+func (l *loader) refreshAfter(name string, ttl time.Duration) time.Duration {
 	const steps = 1 << 16
-	least, most := kinds.refreshAge/10*minRefreshTenths, kinds.refreshAge/10*maxRefreshTenths
+	least, most := ttl/10*minRefreshTenths, ttl/10*maxRefreshTenths
 	step := int64(maphash.String(l.seed, name) % steps)
 	return least + time.Duration(int64(most-least)/steps*step)
 }
@@ -119,6 +121,10 @@ func (l *loader) handleFirst(ctx context.Context, todo task) {
 // doubt it asks the other holders of the tenant first.
 func (l *loader) handleRefresh(ctx context.Context, todo task) {
 	t := todo.tenant
+	if todo.short {
+		l.refreshShort(ctx, t)
+		return
+	}
 	if todo.revalidate {
 		l.revalidate(ctx, t)
 		return
@@ -142,22 +148,16 @@ func (l *loader) handleRefresh(ctx context.Context, todo task) {
 // neither a list nor an item of the tenant, the tenant is unknown and is deactivated.
 func (l *loader) loadFromOrigin(ctx context.Context, t *tenant, a *loadAttempt,
 	load func(context.Context, *cache.Kind) error) {
-	var absent []*cache.Kind
+	absent := make(map[*cache.Kind]error)
 	for _, k := range a.kinds {
-		err := load(ctx, k)
-		switch {
-		case err == nil:
-			l.reportList(t, k)
-			continue
+		switch err := load(ctx, k); {
 		case errors.Is(err, cache.ErrAbsent):
-			absent = append(absent, k)
-			continue
-		case ctx.Err() == nil:
-			l.metrics.failedLoads.Inc()
-			l.log.Log(ctx, levelOf(err), "cannot load a list, retrying", "tenant", t.name,
-				"kind", k.Name, "error", err)
+			absent[k] = err
+		case a.isTooSlow(err):
+			l.reportTooLarge(t, k, err)
+		case !l.settle(ctx, t, k, err):
+			a.failed, a.lastError = append(a.failed, k), errorReason(err)
 		}
-		a.failed, a.lastError = append(a.failed, k), errorReason(err)
 	}
 	if len(absent) > 0 && !l.checkAbsent(ctx, t, absent) ||
 		len(a.failed) == 0 && !l.isKnown(ctx, t, l.kinds.Load().cached) {
@@ -165,55 +165,6 @@ func (l *loader) loadFromOrigin(ctx context.Context, t *tenant, a *loadAttempt,
 		return
 	}
 	t.loadDone(l.now(), a)
-}
-
-// checkAbsent reports the lists that should exist, because an item does. A single list may be
-// absent because it would be empty. It returns false if the origin does not know the tenant.
-func (l *loader) checkAbsent(ctx context.Context, t *tenant, absent []*cache.Kind) (known bool) {
-	isWrong := func(k *cache.Kind) bool { return t.cache.HasItem(ctx, []*cache.Kind{k}) }
-	if kinds := l.kinds.Load(); slices.Equal(absent, kinds.listed) {
-		if !t.cache.HasItem(ctx, kinds.cached) {
-			return t.pinned
-		}
-		isWrong = func(*cache.Kind) bool { return true }
-	}
-	for _, k := range absent {
-		if isWrong(k) {
-			l.reportNoList(t, k)
-		}
-	}
-	return true
-}
-
-// sourceLoad is the source of the faults of the loader.
-const sourceLoad = "load"
-
-func (l *loader) reportNoList(t *tenant, k *cache.Kind) {
-	f, log := l.faults.Failed(faults.Fault{
-		Tenant: t.name, Kind: k.Name, Source: sourceLoad, Reason: "no_list",
-		Text: fmt.Sprintf("the origin has items, but no list of %s; "+
-			"remove origin.list from the kind, or serve it", k.Name),
-	})
-	if log {
-		l.log.Warn("origin has no list", "tenant", t.name, "kind", k.Name, "reason", f.Reason,
-			"error", f.Text, "left_out", f.LeftOut, "now", "reading the items one by one")
-	}
-}
-
-// reportList ends the fault of reportNoList.
-func (l *loader) reportList(t *tenant, k *cache.Kind) {
-	for _, f := range l.faults.Succeeded(t.name, k.Name, sourceLoad, "") {
-		l.log.Info("origin has the list now", "tenant", t.name, "kind", k.Name, "reason", f.Reason,
-			"after", time.Since(f.First), "left_out", f.LeftOut)
-	}
-}
-
-// levelOf returns the level for the error of a list. The reader of the origin logs its own faults.
-func levelOf(err error) slog.Level {
-	if _, ok := errors.AsType[*cache.FaultError](err); ok {
-		return slog.LevelDebug
-	}
-	return slog.LevelWarn
 }
 
 // revalidateBatchSize is the number of entries that one task revalidates. Then it is the

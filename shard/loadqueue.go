@@ -14,6 +14,8 @@ type task struct {
 	tenant *tenant
 	// revalidate asks for the entries that are in no list, instead of the lists.
 	revalidate bool
+	// short asks only for the lists with a short TTL.
+	short bool
 	// from is the node from which a live tenant imports unlisted entries; nil: any other
 	// task.
 	from *Peer

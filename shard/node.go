@@ -364,22 +364,26 @@ type kindSet struct {
 	cached   []*cache.Kind // all but the on-demand kinds: listed, then unlisted
 	listed   []*cache.Kind // critical kinds that the origin lists: a live tenant has all their entries
 	unlisted []*cache.Kind
-	// refreshAge is the shortest TTL of a listed kind; see [loader.refreshAfter].
-	refreshAge time.Duration
+	short    []*cache.Kind // listed, with a TTL below longTTL
+	// The shortest and the longest TTL of a listed kind; see [loader.refreshAfter].
+	shortTTL, longTTL time.Duration
 }
 
 func newKindSet(kinds []*cache.Kind) *kindSet {
-	s := &kindSet{byName: make(map[string]*cache.Kind), refreshAge: maxRefreshAge}
+	s := &kindSet{byName: make(map[string]*cache.Kind), shortTTL: maxRefreshAge}
 	for _, k := range kinds {
 		s.byName[k.Name], s.names = k, append(s.names, k.Name)
 		switch {
 		case k.Class == cache.Critical && k.Listed:
 			s.listed = append(s.listed, k)
-			s.refreshAge = min(s.refreshAge, k.TTL)
+			s.shortTTL, s.longTTL = min(s.shortTTL, k.TTL), max(s.longTTL, k.TTL)
 		case k.Class != cache.OnDemand:
 			s.unlisted = append(s.unlisted, k)
 		}
 	}
+	s.longTTL = max(s.longTTL, s.shortTTL)
+	s.short = slices.DeleteFunc(slices.Clone(s.listed),
+		func(k *cache.Kind) bool { return k.TTL == s.longTTL })
 	s.cached = slices.Concat(s.listed, s.unlisted)
 	return s
 }

@@ -71,6 +71,7 @@ type loadState struct {
 	retryAt   time.Duration // of a failed load; 0: no retry is waiting
 	lastError string        // why the last load failed; contains no address
 	lastReads uint64        // the tenant's reads when it was last queued
+	short     shortLists
 }
 
 // request requests a load of all lists, and reports whether the tenant must be queued. A
@@ -201,7 +202,9 @@ const (
 type loadAttempt struct {
 	kinds      []*cache.Kind // still to load
 	startedAt  time.Duration
-	generation uint64 // at the start
+	shortAt    time.Duration // startedAt for the lists with a short TTL
+	failures   uint16        // of the attempts before
+	generation uint64        // at the start
 	failed     []*cache.Kind
 	lastError  string // of the last failed kind
 }
@@ -209,7 +212,7 @@ type loadAttempt struct {
 // startLoad begins an attempt. It loads all lists if the kinds have been replaced since the
 // request. It returns nil if the tenant is draining.
 func (t *tenant) startLoad(now time.Duration, kinds *atomic.Pointer[kindSet]) *loadAttempt {
-	a := &loadAttempt{startedAt: now, generation: t.cache.Generation()}
+	a := &loadAttempt{startedAt: now, shortAt: now, generation: t.cache.Generation()}
 	current := kinds.Load() // after the generation, which began later than the kinds
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -219,7 +222,7 @@ func (t *tenant) startLoad(now time.Duration, kinds *atomic.Pointer[kindSet]) *l
 	if t.load.kinds != current.version {
 		t.load.kinds, t.load.missing = current.version, current.listed
 	}
-	a.kinds = t.load.missing
+	a.kinds, a.failures = t.load.missing, t.load.failures
 	return a
 }
 
@@ -233,7 +236,7 @@ func (t *tenant) loadDone(now time.Duration, a *loadAttempt) {
 	}
 	l := &t.load
 	if l.partial == 0 {
-		l.partial, l.startedAt = a.generation, a.startedAt
+		l.partial, l.startedAt, l.short.readAt = a.generation, a.startedAt, a.shortAt
 	}
 	l.lastError = a.lastError
 	if len(a.failed) > 0 {
@@ -256,7 +259,7 @@ func (t *tenant) stillMissing(a *loadAttempt) (enqueue bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(a.kinds) < len(t.load.missing) && t.load.partial == 0 {
-		t.load.partial, t.load.startedAt = a.generation, a.startedAt
+		t.load.partial, t.load.startedAt, t.load.short.readAt = a.generation, a.startedAt, a.shortAt
 	}
 	t.load.missing = a.kinds
 	return t.state != Draining

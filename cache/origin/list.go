@@ -38,6 +38,10 @@ func (r *Reader) List(ctx context.Context, tenant string, ck *cache.Kind, etag s
 	etag = entityTag(etag)
 	for n := range r.cfg.MaxPages {
 		p, err := l.read(ctx, to, etag)
+		if err != nil && n > 0 && errors.Is(context.Cause(ctx), errTimeout) {
+			return "", fault(reasonTimeout, "%w: %d pages in %v; serve larger pages",
+				cache.ErrListTooLong, n, r.cfg.ListTimeout)
+		}
 		if err != nil {
 			return "", err
 		}
@@ -84,7 +88,7 @@ func (l *listRead) read(ctx context.Context, to target, etag string) (p listPage
 	req := request{
 		kind: l.kind, tenant: l.route.tenant, to: to, etag: etag,
 		maxBytes: min(l.bytesLeft, l.reader.cfg.MaxBytes), maxDepth: maxDepth + 1,
-		isLaterPage: len(l.visited) > 0,
+		isList: true, isLaterPage: len(l.visited) > 0,
 	}
 	l.visited[to.url.RequestURI()] = struct{}{}
 	err = l.reader.read(ctx, l.kind.Name, l.route, req, func(resp response) error {

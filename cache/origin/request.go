@@ -35,7 +35,8 @@ type request struct {
 	accept         string // application/json if empty
 	maxBytes       int64  // of the body
 	maxDepth       int    // of the body's nesting
-	isLaterPage    bool   // of a list, so it must exist
+	isList         bool
+	isLaterPage    bool // of a list, so it must exist
 }
 
 // exchange sends the request and reads the response.
@@ -191,7 +192,8 @@ func (a Absence) check(resp *http.Response) error {
 		return err
 	}
 	if err != nil || len(body) == 0 || !isAnswer(resp.Header.Get("Content-Type"), body) {
-		return fault(reasonStatus, "%w without JSON"+absenceAdvice, status, "body: any")
+		return fault(reasonStatus, "%w without JSON"+absenceAdvice+
+			"; if the route is missing, give the kind {enabled: false} instead", status, "body: any")
 	}
 	return cache.ErrAbsent
 }
@@ -235,8 +237,8 @@ func receive(resp *http.Response, req request, at *url.URL) (response, error) {
 		return response{}, cache.ErrNotModified
 	}
 	err := req.kind.Absent.check(resp)
-	if req.isLaterPage && errors.Is(err, cache.ErrAbsent) {
-		err = fault(reasonStatus, "%w for a later page of the list", statusError(resp.StatusCode))
+	if req.isList {
+		err = req.listError(resp.StatusCode, err)
 	}
 	return response{}, err
 }

@@ -1,0 +1,38 @@
+package origin
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/tenantry/tenantry/cache"
+)
+
+// listError adapts the error of a response to a list. It never advises origin.absent for a route
+// that may be missing: all items behind it would then count as absent, and be FRESH.
+func (req *request) listError(status int, err error) error {
+	route := fmt.Sprintf("GET %.120s", req.to.url.EscapedPath())
+	absent := errors.Is(err, cache.ErrAbsent)
+	switch {
+	case req.isLaterPage && (absent || mayLackRoute(status)):
+		return fault(reasonStatus, "%w for a later page of the list", statusError(status))
+	case absent:
+		return fmt.Errorf("%s: %w", route, err)
+	case mayLackRoute(status):
+		return fault(reasonStatus, "%w; if the origin has no %s, set kinds.overrides.%s to "+
+			"{enabled: false}, or to {origin: {list: null}} to read single items", statusError(status),
+			route, req.kind.Name)
+	}
+	return err
+}
+
+// mayLackRoute reports whether servers answer an unknown route with the status. Some take its last
+// part for a parameter of another route, and reject that.
+func mayLackRoute(status int) bool {
+	switch status {
+	case http.StatusBadRequest, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusGone,
+		http.StatusUnprocessableEntity, http.StatusNotImplemented:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,113 @@
+package shard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/faults"
+)
+
+// sourceLoad is the source of the faults of the loader.
+const sourceLoad = "load"
+
+// settle reports the result of a list. It returns false if the list must be retried. One that is
+// too large waits for its next refresh, and its other items are read on demand.
+func (l *loader) settle(ctx context.Context, t *tenant, k *cache.Kind, err error) (done bool) {
+	switch {
+	case err == nil:
+		l.reportList(t, k)
+		return true
+	case errorReason(err) == "oversized", errors.Is(err, cache.ErrListTooLong),
+		k.Bulk && errors.Is(err, cache.ErrOverflow):
+		l.reportTooLarge(t, k, err)
+		return true
+	case ctx.Err() == nil:
+		l.metrics.failedLoads.Inc()
+		l.log.Log(ctx, levelOf(err), "cannot load a list, retrying", "tenant", t.name,
+			"kind", k.Name, "error", err)
+	}
+	return false
+}
+
+// maxBulkTimeouts is the number of failed attempts after which a bulk list may count as too large.
+const maxBulkTimeouts = 3
+
+// isTooSlow reports whether the origin has served all other lists, but keeps timing out on bulk
+// ones. An origin without pages does that for a large tenant.
+func (a *loadAttempt) isTooSlow(err error) bool {
+	return a.failures >= maxBulkTimeouts && errorReason(err) == "timeout" &&
+		!slices.ContainsFunc(a.kinds, func(k *cache.Kind) bool { return !k.Bulk })
+}
+
+func (l *loader) reportTooLarge(t *tenant, k *cache.Kind, err error) {
+	f, log := l.faults.Failed(faults.Fault{
+		Tenant: t.name, Kind: k.Name, Source: sourceLoad, Reason: "list_too_large", Text: err.Error(),
+	})
+	if log {
+		l.log.Warn("list is too large", "tenant", t.name, "kind", k.Name, "reason", f.Reason,
+			"error", f.Text, "left_out", f.LeftOut, "now", "reading the other items one by one")
+	}
+}
+
+// checkAbsent reports the lists that should exist, because an item does. A single list may be
+// absent because it would be empty. It returns false if the origin does not know the tenant.
+func (l *loader) checkAbsent(ctx context.Context, t *tenant,
+	absent map[*cache.Kind]error) (known bool) {
+	kinds := l.kinds.Load()
+	hasNone := !slices.ContainsFunc(kinds.listed, func(k *cache.Kind) bool { return absent[k] == nil })
+	if hasNone && !t.cache.HasItem(ctx, kinds.cached) {
+		return t.pinned
+	}
+	for _, k := range kinds.listed {
+		switch err := absent[k]; {
+		case err == nil:
+		case hasNone || t.cache.HasItem(ctx, []*cache.Kind{k}):
+			l.reportNoList(t, k, err)
+		default:
+			l.noteAbsent(t, k, err)
+		}
+	}
+	return true
+}
+
+// noteAbsent logs the first absent list of a kind. It is no fault if the list would be empty.
+func (l *loader) noteAbsent(t *tenant, k *cache.Kind, err error) {
+	if _, logged := l.absentLists.LoadOrStore(k.Name, true); !logged {
+		l.log.Info("list is absent", "tenant", t.name, "kind", k.Name, "error", fmt.Sprintf(
+			"%v; if the route is missing, set kinds.overrides.%s to {enabled: false}", err, k.Name))
+	}
+}
+
+func (l *loader) reportNoList(t *tenant, k *cache.Kind, err error) {
+	f, log := l.faults.Failed(faults.Fault{
+		Tenant: t.name, Kind: k.Name, Source: sourceLoad, Reason: "no_list",
+		Text: fmt.Sprintf("the origin has items, but no list of %s; remove origin.list or the kind "+
+			"with kinds.overrides.%[1]s: {origin: {list: null}} or "+
+			"{enabled: false}, or serve the list (%v)", k.Name, err),
+	})
+	if log {
+		l.log.Warn("origin has no list", "tenant", t.name, "kind", k.Name, "reason", f.Reason,
+			"error", f.Text, "left_out", f.LeftOut, "now", "reading the items one by one")
+	}
+}
+
+// reportList ends the faults of reportNoList and reportTooLarge.
+func (l *loader) reportList(t *tenant, k *cache.Kind) {
+	for _, f := range l.faults.Succeeded(t.name, k.Name, sourceLoad, "") {
+		l.log.Info("origin has the list now", "tenant", t.name, "kind", k.Name, "reason", f.Reason,
+			"after", time.Since(f.First), "left_out", f.LeftOut)
+	}
+}
+
+// levelOf returns the level for the error of a list. The reader of the origin logs its own faults.
+func levelOf(err error) slog.Level {
+	if _, ok := errors.AsType[*cache.FaultError](err); ok {
+		return slog.LevelDebug
+	}
+	return slog.LevelWarn
+}

@@ -1,0 +1,66 @@
+package shard
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/tenantry/tenantry/cache"
+)
+
+// A refresh of all lists follows the longest TTL. Lists with a shorter one, such as balances, are
+// also read in between, together. So they neither pull the others along nor wait for their retries.
+
+// shortLists is the state of a tenant's lists with a short TTL. tenant.mu guards it.
+type shortLists struct {
+	readAt  time.Duration // start of the oldest read; 0: none yet
+	retryAt time.Duration // after a failure
+	queued  bool
+}
+
+// needsShortLists reports whether the tenant must be queued because its short lists are older than
+// maxAge.
+func (t *tenant) needsShortLists(now, maxAge time.Duration) (enqueue bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s, isLoading := &t.load.short, t.load.queued && t.load.retryAt == 0
+	if s.queued || isLoading || s.readAt == 0 || now-s.readAt < maxAge || now < s.retryAt {
+		return false
+	}
+	s.queued = true
+	return true
+}
+
+// refreshShort reads the short lists of a tenant again.
+func (l *loader) refreshShort(ctx context.Context, t *tenant) {
+	startedAt, failed, kinds := l.now(), false, l.kinds.Load()
+	for _, k := range kinds.short {
+		err := t.cache.LoadPaced(ctx, k, l.pace.wait)
+		if !errors.Is(err, cache.ErrAbsent) && !l.settle(ctx, t, k, err) {
+			failed = true
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := &t.load.short
+	if s.queued = false; failed { // soon enough for several tries before the entries expire
+		s.retryAt = l.now() + min(max(kinds.shortTTL/30, minRetryDelay), maxRetryDelay)
+	} else {
+		s.readAt = max(s.readAt, startedAt)
+	}
+}
+
+// shortAge returns the highest age of exported entries if their kind has a short list. It counts
+// from their last origin read, because events do not extend the TTL.
+func (s *kindSet) shortAge(k *cache.Kind, entries []cache.ExportedEntry) (age time.Duration) {
+	if !slices.Contains(s.short, k) {
+		return 0
+	}
+	for i := range entries {
+		if e := &entries[i]; e.Current && e.Form == cache.FormValue {
+			age = max(age, e.Age, k.TTL/10*9-e.ExpiresIn)
+		}
+	}
+	return age
+}
