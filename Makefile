@@ -59,6 +59,11 @@ full-size: ## Run tests at the size that is too much for the race detector
 clients: build ## Run the examples of docs/clients.md, and call nodes from other clients
 	@bash .ci/clients/run
 
+.PHONY: guides
+guides: ## Install with "go install", run the demo, and follow the guides in empty folders
+	@bash .ci/prepare-tests ip:iproute2 node:nodejs
+	@AS_ROOT='$(AS_ROOT)' bash .ci/guides/run
+
 .PHONY: console
 console: ## Build the web console into rpc/console/dist
 	@bash .ci/console
@@ -225,7 +230,7 @@ scale: build ## Measure the load of a node in clusters of 1, 2, 4, and 8 (ARGS='
 
 .PHONY: demo
 demo: build ## Run everything in one process, with requests to copy (ARGS='--help')
-	./bin/tenantry demo $(ARGS)
+	bin/tenantry demo $(ARGS)
 
 .PHONY: ci
 ci: build test full-size fuzz ## Run all checks, as CI does
@@ -233,4 +238,4 @@ ci: build test full-size fuzz ## Run all checks, as CI does
 	@bash .ci/prepare-tests buildah chromium ip:iproute2 jq node:nodejs npm prometheus \
 	  systemd-analyze:systemd umoci
 	@bash .ci/side-by-side "lint vulnerabilities check-generate monitoring packages image chart" \
-	  "trials clients check-console e2e e2e-tls upgrade"
+	  "trials clients guides check-console e2e e2e-tls upgrade"

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -155,7 +156,7 @@ func (d *demo) createNodes() (err error) {
 		return err
 	}
 	for i := range d.count {
-		n, err := node.New(d.config(i), version, d.log, d.rings)
+		n, err := node.New(d.config(i), thisBuild().version, d.log, d.rings)
 		if err != nil {
 			return err
 		}
@@ -229,6 +230,7 @@ func (d *demo) welcome(w io.Writer) {
 		"{resp-host}", respHost,
 		"{resp-port}", respPort,
 		"{last-tenant}", samplewrapper.TenantName(max(d.tenants, 1)),
+		"{tenantry}", commandName(os.Args[0]),
 		"{event}", demoEvent,
 	).WriteString(w, welcomeText)
 }
@@ -258,14 +260,14 @@ Change the cost at the origin, which publishes an event. Then ask again:
 
 Which node owns which tenant? You can ask any node about all tenants.
 
-  bin/tenantry members --server http://{node}
-  bin/tenantry ring 123 --server http://{node}
+  {tenantry} members --server http://{node}
+  {tenantry} ring 123 --server http://{node}
 
 Publish an event yourself. It has no version, so its value is provisional until the origin
 confirms or replaces it.
 
   redis-cli -h {redis-host} -p {redis-port} publish crm:123:credit-config-changed '{event}'
-  echo '{event}' | bin/tenantry publish 123 credit-configs --redis {redis}
+  echo '{event}' | {tenantry} publish 123 credit-configs --redis {redis}
 
 Ctrl-C ends the demo.
 `

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"os"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -125,7 +126,7 @@ func TestDemoCommandsWork(t *testing.T) {
 	}
 
 	lines = printedCommands(demo.out.String(), "echo")
-	event, rest, _ := strings.Cut(lines[0], " | bin/tenantry ")
+	event, rest, _ := strings.Cut(lines[0], " | "+commandName(os.Args[0])+" ")
 	until(t, "only the two owners receive the event", func() bool {
 		return strings.Contains(tenantry(strings.Trim(event, "'"), strings.Fields(rest)...).out,
 			"to 2 subscribers")

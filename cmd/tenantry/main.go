@@ -10,19 +10,12 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"runtime"
 	"syscall"
 
 	"github.com/redis/go-redis/v9/logging"
 	"github.com/spf13/cobra"
 
 	"github.com/tenantry/tenantry/rpc/client"
-)
-
-// The linker sets both (make build).
-var (
-	version = "dev"
-	commit  = "unknown" //nolint:gochecknoglobals // as above
 )
 
 // Exit statuses, as tenantry --help lists them.
@@ -100,9 +93,12 @@ Errors go to standard error. With -o json they are one JSON object:
 {"error": "…", "reason": "…"}`,
 		Example: `  # Try it: a cluster, Redis, and sample data in one process
   tenantry demo`,
+		Version:       thisBuild().version,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
+	root.Flags().Bool("version", false, "print the version")
+	root.SetVersionTemplate("tenantry {{.Version}}\n")
 	root.CompletionOptions.HiddenDefaultCmd = true
 	addGroup(root, "Run:", demoCommand(), serveCommand(), configCommand(), kindsCommand(),
 		tokenCommand(), sampleWrapperCommand(), sizeCommand())
@@ -121,29 +117,6 @@ func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
 		c.GroupID = title
 	}
 	root.AddCommand(commands...)
-}
-
-func versionCommand() *cobra.Command {
-	var output string
-	c := &cobra.Command{
-		Use: "version", Short: "Print the version", Example: "  tenantry version -o json",
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if err := checkOutput(output); err != nil {
-				return err
-			}
-			if output == "json" {
-				return printJSON(c.OutOrStdout(), map[string]string{
-					"version": version, "commit": commit, "goVersion": runtime.Version(),
-					"platform": runtime.GOOS + "/" + runtime.GOARCH,
-				})
-			}
-			fmt.Fprintln(c.OutOrStdout(), "tenantry", version)
-			return nil
-		},
-	}
-	registerOutput(c, &output)
-	return c
 }
 
 // progress is a status line on a terminal. It prints nothing to files and pipes.

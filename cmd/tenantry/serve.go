@@ -91,13 +91,13 @@ func serve(ctx context.Context, file string, insecure bool, errs io.Writer) erro
 	log, lines := startLog(&cfg.Telemetry, r.Level(), errs)
 	defer lines.Close()
 	node.LogNotices(log, cfg)
-	n, err := node.New(cfg, version, log, nil)
+	n, err := node.New(cfg, thisBuild().version, log, nil)
 	if err != nil {
 		return &exitError{exitUsage, err}
 	}
 	n.TuneCollector()
 	n.Register(lines.Metric())
-	log.Info("serving", "rpc", n.RPC(), "admin", n.Admin(), "version", version)
+	log.Info("serving", "rpc", n.RPC(), "admin", n.Admin(), "version", thisBuild().version)
 	err = r.Serve(ctx, n, hups)
 	log.Info("stopped")
 	return err
