@@ -12,18 +12,19 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kindstry"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
 func kindsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "kinds", Short: "Try a kinds file",
+		Use: "kinds", Short: "Print or try a kinds file",
 		Example: "  tenantry kinds try kinds.yaml --origin http://127.0.0.1:9000 --tenant 123",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(kindsTryCommand())
+	c.AddCommand(kindsShowCommand(), kindsTryCommand())
 	return c
 }
 
@@ -34,8 +35,8 @@ func kindsTryCommand() *cobra.Command {
 		Short: "Try a kinds file with a real origin",
 		Long: `Read each list and one item of each kind from an origin, as a node does. Show
 the responses, the values that a node keeps, and each mistake with its line in
-the file. A note is something to look at that may be intended. FILE may be crm,
-the built-in kinds.
+the file. A note is something to look at that may be intended. FILE may be a
+preset: crm or crm-live.
 
 The key of the item comes from the list of the kind, or of another kind with the
 same key in its events. --key names others. With --event, also apply an event.
@@ -83,8 +84,8 @@ func (t *kindsTry) newTrial(file string) (*kindstry.Trial, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.Kinds.File, cfg.Kinds.Preset = config.File(file), "crm"
-	if file == cfg.Kinds.Preset {
+	cfg.Kinds.File, cfg.Kinds.Preset = config.File(file), file
+	if slices.Contains(kinds.Presets(), file) {
 		cfg.Kinds.File = ""
 	}
 	return kindstry.New(cfg, t.tenant)

@@ -211,7 +211,8 @@ func (t *Trial) add(k *kinds.Kind, step Step, key string, err error) error {
 		step.Came, step.Problem = "404", "the origin has no such item, or does not know the tenant"
 		if step.Step == "list" {
 			step.Problem = "the origin has no such list, or does not know the tenant; " +
-				"if it has none, remove origin.list from the kind"
+				"if it has none, remove origin.list from the kind, or set kinds.overrides." + k.Name() +
+				" to {enabled: false}"
 		}
 	default:
 		if step.Problem = err.Error(); fault != nil {
