@@ -3,6 +3,7 @@ package shard
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -11,6 +12,20 @@ import (
 
 // A refresh of all lists follows the longest TTL. Lists with a shorter one, such as balances, are
 // also read in between, together. So they neither pull the others along nor wait for their retries.
+
+// MeanListTTL returns the TTL at which lists would be refreshed as often as lists with these TTLs
+// are. There must be at least one.
+func MeanListTTL(ttls []time.Duration) time.Duration {
+	short, long, reads := slices.Min(ttls), slices.Max(ttls), 0.0 // reads per refresh of all lists
+	for _, ttl := range ttls {
+		if ttl == long {
+			reads++
+		} else {
+			reads += math.Ceil(float64(long) / float64(short))
+		}
+	}
+	return time.Duration(float64(len(ttls)) / reads * float64(long))
+}
 
 // shortLists is the state of a tenant's lists with a short TTL. tenant.mu guards it.
 type shortLists struct {

@@ -32,6 +32,11 @@ func TestShortListsAreRefreshedAlone(t *testing.T) {
 			f.want("acme", "balance", "a", "1 fresh memory")
 		}
 		n := f.origin.countLists()
+		age := MeanRefreshAge(MeanListTTL([]time.Duration{time.Hour, time.Hour, 5 * time.Minute}))
+		planned, got := 3+int(3*65*time.Minute/age), n["cost"]+n["role"]+n["balance"]
+		if got < planned-4 || got > planned+4 {
+			f.Errorf("%d lists, but the formula expects %d", got, planned)
+		}
 		if n["cost"] != 2 || n["balance"] < 16 || n["balance"] > 23 || f.origin.countItems() > 0 {
 			f.Errorf("lists in 65 minutes: %v, and %d items", n, f.origin.countItems())
 		}

@@ -65,7 +65,7 @@ type sizeLoad struct {
 	cfg    *config.Config
 	topics int           // with the aliases
 	lists  int           // of each tenant
-	ttl    time.Duration // the shortest one of the lists
+	ttl    time.Duration // of the lists; see [shard.MeanListTTL]
 }
 
 func sizeCommand() *cobra.Command {
@@ -165,11 +165,14 @@ func (l *sizeLoad) configure(file string) error {
 		return configError(err)
 	}
 	l.cfg, l.topics, l.ttl = cfg, len(set.Topics()), maxListTTL
+	var ttls []time.Duration
 	for _, k := range set.Cache() {
 		if k.Listed && k.Class == cache.Critical {
-			l.lists++
-			l.ttl = min(l.ttl, k.TTL)
+			ttls = append(ttls, k.TTL)
 		}
+	}
+	if l.lists = len(ttls); l.lists > 0 {
+		l.ttl = shard.MeanListTTL(ttls)
 	}
 	return nil
 }
