@@ -1,0 +1,29 @@
+import { setTimeout } from "node:timers/promises";
+import express from "express";
+import { Redis } from "ioredis";
+import { actionRoutes } from "./actions.js";
+import { connect } from "./database.js";
+import { originRoutes } from "./origin.js";
+import { publish } from "./outbox.js";
+
+const {
+  PORT = "9000",
+  REDIS_URL = "redis://127.0.0.1:6379",
+  TENANTRY_SERVER = "http://127.0.0.1:7070",
+} = process.env;
+
+const pool = connect(10);
+const outboxPool = connect(2); // a slow Redis must not take the connections of reads
+const redis = new Redis(REDIS_URL, { commandTimeout: 1000, enableOfflineQueue: false });
+redis.on("error", (error) => console.error(`Redis: ${error.message}`));
+
+express()
+  .use(originRoutes(pool))
+  .use(actionRoutes(pool, TENANTRY_SERVER, () => publish(outboxPool, redis)))
+  .listen(Number(PORT), "127.0.0.1");
+
+// Events remain after a crash, or while Redis is down.
+for (;;) {
+  await setTimeout(1000);
+  await publish(outboxPool, redis);
+}

@@ -1,0 +1,11 @@
+# A node in front of the example. It keeps only the kinds that the service has.
+origin:
+  url: http://127.0.0.1:9000
+kinds:
+  preset: crm-live
+  overrides:
+    config: {enabled: false}
+    user: {enabled: false}
+    hierarchy: {enabled: false}
+    history: {enabled: false}
+    audit-log: {enabled: false}
