@@ -23,21 +23,15 @@ func StartCluster(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	c := &Cluster{Group: newGroup(t, &o)}
 	for range o.Masters * (1 + o.Replicas) {
-		c.addServer(fmt.Sprintf("cluster-enabled yes\ncluster-port %s\ncluster-node-timeout %d\n",
-			FreePort(t), o.FailAfter.Milliseconds()), o.Users)
+		c.addServer(fmt.Sprintf(`cluster-enabled yes
+cluster-announce-ip 127.0.0.1
+cluster-port %s
+cluster-node-timeout %d
+`, FreePort(t), o.FailAfter.Milliseconds()), o.Users)
 	}
 	c.ClusterAdmin = clients(c.Servers)
-	c.setTimeout(time.Second, "yes") // servers exchange their roles twice per timeout
-	c.must(c.Form(t.Context(), o.Masters))
-	c.setTimeout(o.FailAfter, "no")
+	c.must(c.Form(t.Context(), o.Masters, o.FailAfter))
 	return c
-}
-
-func (c *Cluster) setTimeout(d time.Duration, noFailover string) {
-	for _, s := range c.Servers {
-		c.must(s.client.Do(c.t.Context(), "CONFIG", "SET", "cluster-node-timeout", d.Milliseconds(),
-			"cluster-replica-no-failover", noFailover).Err())
-	}
 }
 
 // Addrs returns the addresses of all servers.
@@ -47,8 +41,29 @@ func (c *Cluster) Addrs() []string { return addrs(c.Servers) }
 // servers by their index, need all of them to answer, and wait up to a minute for each step.
 type ClusterAdmin []*redis.Client
 
-// Form joins empty servers to a healthy cluster. The first ones become the masters.
-func (a ClusterAdmin) Form(ctx context.Context, masters int) error {
+// Form joins empty servers to a healthy cluster. The first ones become the masters. failAfter
+// becomes cluster-node-timeout.
+func (a ClusterAdmin) Form(ctx context.Context, masters int, failAfter time.Duration) error {
+	// A handshake that exceeds the timeout is not repeated.
+	if err := errors.Join(a.setTimeout(ctx, startTimeout, "yes"), a.join(ctx, masters)); err != nil {
+		return err
+	}
+	// Servers exchange their roles twice per timeout.
+	return errors.Join(a.setTimeout(ctx, time.Second, "yes"), a.Await(ctx),
+		a.setTimeout(ctx, failAfter, "no"), a.Await(ctx))
+}
+
+func (a ClusterAdmin) setTimeout(ctx context.Context, d time.Duration, noFailover string) error {
+	var err error
+	for _, server := range a {
+		err = errors.Join(err, server.Do(ctx, "CONFIG", "SET", "cluster-node-timeout", d.Milliseconds(),
+			"cluster-replica-no-failover", noFailover).Err())
+	}
+	return err
+}
+
+// join assigns slots and roles, and returns when all servers know each other.
+func (a ClusterAdmin) join(ctx context.Context, masters int) error {
 	const slots = 16384
 	for i, server := range a {
 		err := server.Do(ctx, "CLUSTER", "SET-CONFIG-EPOCH", i+1).Err()
@@ -62,14 +77,19 @@ func (a ClusterAdmin) Form(ctx context.Context, masters int) error {
 			return err
 		}
 	}
-	for i, replica := range a[masters:] {
-		if err := eventually(ctx, func() error {
-			return replica.ClusterReplicate(ctx, a[i%masters].ClusterMyID(ctx).Val()).Err()
-		}); err != nil {
-			return err
+	err := eventually(ctx, func() error {
+		for i, server := range a {
+			nodes := server.ClusterNodes(ctx)
+			if strings.Count(nodes.Val(), "master") != len(a) {
+				return fmt.Errorf("server %d misses others: %v", i, nodes)
+			}
 		}
+		return nil
+	})
+	for i, replica := range a[masters:] {
+		err = errors.Join(err, replica.ClusterReplicate(ctx, a[i%masters].ClusterMyID(ctx).Val()).Err())
 	}
-	return a.Await(ctx)
+	return err
 }
 
 // introduce lets all earlier servers meet a new one. That is faster than gossip.
