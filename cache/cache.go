@@ -37,6 +37,9 @@ type Config struct {
 	SoftTimeout time.Duration
 	// MaxLag is how long the origin may show a value that is older than its event. Default: never.
 	MaxLag time.Duration
+	// DecisionTimeout limits the wait of a decision for an origin that is behind an event. Default:
+	// OriginTimeout.
+	DecisionTimeout time.Duration
 	// AdaptiveTTL adapts the TTLs of reference kinds to the reads. Default: fixed TTLs.
 	AdaptiveTTL AdaptiveTTL
 	// TenantBytes returns the memory budget of a tenant in bytes. It is called at each write and
@@ -65,6 +68,7 @@ func (c Config) withDefaults() Config {
 	c.Bound = cmp.Or(c.Bound, defaultBound)
 	c.ProofTTL = cmp.Or(c.ProofTTL, defaultProofTTL)
 	c.OriginTimeout = cmp.Or(c.OriginTimeout, defaultOriginTimeout)
+	c.DecisionTimeout = cmp.Or(c.DecisionTimeout, c.OriginTimeout)
 	c.NodeBytes = cmp.Or(c.NodeBytes, defaultNodeBytes)
 	if c.TenantBytes == nil {
 		c.TenantBytes = func(string) int64 { return defaultTenantBytes }
@@ -86,6 +90,8 @@ type Cache struct {
 	metrics *metrics
 	tenants tenantSet
 	budget  nodeBudget
+	lag     lagRule
+	events  *eventTimes
 
 	kinds       atomic.Pointer[kindSet]
 	adaptiveTTL atomic.Pointer[AdaptiveTTL]
@@ -107,6 +113,7 @@ func New(cfg Config) *Cache {
 	}
 	c.budget.limit.Store(c.cfg.NodeBytes)
 	c.budget.reduced = make(chan struct{}, 1)
+	c.lag, c.events = newLagRule(&c.cfg), new(eventTimes)
 	c.confirms = newConfirmQueue(c.clock)
 	c.kinds.Store(&kindSet{byID: cfg.Kinds, criticalStale: criticalStale(cfg.Kinds)})
 	c.SetAdaptiveTTL(cfg.AdaptiveTTL)

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// pendingConfirms holds the keys of a store that the origin must confirm: provisional entries (C4)
-// and entries for which it returned a document below the floor (C3). Guarded by the tenant's mutex.
+// pendingConfirms holds the keys of a store that the origin must confirm: those of entries
+// with an unconfirmed flag (C3, C4). Guarded by the tenant's mutex.
 type pendingConfirms struct {
 	due      map[string]instant  // by key
 	oneByOne map[string]struct{} // keys that a list read did not confirm
@@ -30,19 +30,19 @@ const (
 	maxBackoff = 30 * time.Second
 )
 
-// scheduleConfirm schedules an origin read that confirms a key, unless one is pending. Callers hold
-// the tenant's mutex.
+// scheduleConfirm schedules an origin read that confirms a key, unless an earlier one is pending.
+// Callers hold the tenant's mutex.
 func (s *store) scheduleConfirm(key string, after time.Duration) {
 	if s.confirms == nil {
 		s.confirms = &pendingConfirms{
 			due: make(map[string]instant), oneByOne: make(map[string]struct{}),
 		}
 	}
-	if _, pending := s.confirms.due[key]; pending {
-		return
-	}
 	c := s.tenant.cache
 	due := c.clock.now().add(after)
+	if earlier, pending := s.confirms.due[key]; pending && earlier <= due {
+		return
+	}
 	s.confirms.due[key] = due
 	c.confirms.add(confirmTask{s, due})
 }
@@ -52,7 +52,14 @@ func (s *store) scheduleConfirm(key string, after time.Duration) {
 // tenant's mutex.
 func (s *store) followUp(key string, failed bool) {
 	e := s.entry(key)
-	if e == nil || !e.has(provisional|belowFloor) {
+	if e == nil || !e.has(unconfirmed) {
+		s.confirmed(key)
+		return
+	}
+	if s.postpone(key, e) {
+		if s.confirms != nil {
+			delete(s.confirms.due, key)
+		}
 		s.confirmed(key)
 		return
 	}
@@ -78,7 +85,7 @@ func (s *store) freeConfirms() {
 	}
 }
 
-// confirmTask is the time at which a store has keys to confirm.
+// confirmTask is the time at which a store has keys to confirm or claims to review.
 type confirmTask struct {
 	store *store
 	due   instant
@@ -90,11 +97,15 @@ func (t confirmTask) takeDue() (keys []string, list bool) {
 	s := t.store
 	s.tenant.mu.Lock()
 	defer s.tenant.mu.Unlock()
-	c := s.confirms
-	if c == nil || s.closed {
+	if s.closed {
 		return nil, false
 	}
 	now := s.tenant.cache.clock.now()
+	s.review(now)
+	c := s.confirms
+	if c == nil {
+		return nil, false
+	}
 	anyDue, listable := c.count(now)
 	if !anyDue {
 		return nil, false
@@ -128,7 +139,7 @@ func (t confirmTask) confirmOne(key string, slot chan struct{}) bool {
 	tenant.mu.Lock()
 	defer tenant.mu.Unlock()
 	e := s.entry(key)
-	if s.closed || e == nil || !e.has(provisional|belowFloor) {
+	if s.closed || e == nil || !e.has(unconfirmed) {
 		s.confirmed(key)
 		return false
 	}

@@ -15,7 +15,8 @@
 //     kept.
 //   - The version of an event proves that this version existed, not that it is the latest. The
 //     value is FRESH only if the version before it was known to be current.
-//   - The version of an entry falls only if the origin returns a lower version twice (C3).
+//   - When an event and the origin disagree, neither is FRESH until the node knows which one is
+//     behind (C3). lag.go has this rule. Only the origin lowers the version of an entry.
 //   - An import from another node holds a lease of every key, as a list read does. Its entries are
 //     known to be current only after all of them have arrived and neither node had a doubt. An
 //     import extends no TTL.

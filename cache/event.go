@@ -46,12 +46,20 @@ func (t *Tenant) Apply(c Change) Outcome {
 	if s == nil || c.Kind.Class == OnDemand {
 		return OutcomeIgnoredOld
 	}
-	// Even an old event may be newer than the reads in flight.
-	t.flights.revoke(itemKey{c.Kind, c.Key})
+	a := s.arrival(&c)
+	news := s.hear(c.Key, &a)
 	if s.load != nil {
 		s.load.noteChange(c.Key, c.Versioned)
 	}
-	outcome := s.apply(&c)
+	outcome := OutcomeIgnoredOld
+	if !a.isRival() {
+		outcome = s.apply(&c)
+	} else if news {
+		s.challenge(c.Key, &a)
+	}
+	if news || outcome != OutcomeIgnoredOld { // even an old event may be newer than a read in flight
+		t.flights.revoke(itemKey{c.Kind, c.Key})
+	}
 	// Also an old event: a copy somewhere else may be older than the entry here.
 	t.noteChange(c.Kind, c.Key, false)
 	t.fitHistory()
@@ -60,7 +68,7 @@ func (t *Tenant) Apply(c Change) Outcome {
 
 func (s *store) apply(c *Change) Outcome {
 	old := s.entry(c.Key)
-	if c.isOld(old) {
+	if c.repeats(old) {
 		return OutcomeIgnoredOld
 	}
 	switch c.Effect {
@@ -76,24 +84,19 @@ func (s *store) apply(c *Change) Outcome {
 	}
 }
 
-// isOld reports whether the entry already reflects the change: it has this version or a higher one
-// (C3). The same version with another value is not old. One of the two is wrong, and the origin
-// must decide.
-func (c *Change) isOld(e *entry) bool {
-	if !c.Versioned || e == nil || c.Version > e.highestVersion() {
+// repeats reports whether the entry already reflects the change. The same version with another
+// value is no repetition. One of the two is wrong, and the origin must decide.
+func (c *Change) repeats(e *entry) bool {
+	if !c.Versioned || e == nil || c.Version != e.highestVersion() {
 		return false
 	}
-	if c.Version < e.highestVersion() {
-		return true
-	}
-	hasVersion := e.has(versioned) && e.version == c.Version && !e.has(invalidated|stub)
 	switch c.Effect {
 	case Set:
-		return hasVersion && !e.has(negative) && e.sameValue(c.Value)
+		return e.isValid() && !e.has(negative) && e.sameValue(c.Value)
 	case Remove:
-		return hasVersion && e.has(negative)
-	default: // the invalidation announces the version in memory, or is a repetition
-		return hasVersion || e.has(invalidated|stub)
+		return e.isValid() && e.has(negative)
+	default: // the invalidation announces the version in memory, or came before
+		return !e.isValid() || e.has(versioned) && e.version == c.Version
 	}
 }
 
@@ -108,6 +111,7 @@ func (s *store) applySet(old *entry, c *Change) {
 	switch {
 	case e.succeeds(old):
 		e.expires = min(e.expires, old.expires)
+		e.flags |= old.flags & (recheck | unsettled)
 	case s.kind.ConfirmAfter > 0:
 		e.flags |= provisional
 	}
@@ -144,17 +148,22 @@ func (s *store) applyRemove(old *entry, c *Change) {
 func (s *store) applyInvalidate(old *entry, c *Change) {
 	switch {
 	case old != nil:
-		e := old.with(invalidated, provisional|belowFloor)
+		e := old.with(invalidated, unconfirmed)
 		e.floor = max(old.highestVersion(), c.Version)
 		if !c.Versioned || old.has(provisional) {
 			e.generation = 0
 		}
 		s.put(e)
 	case c.Versioned || s.needsStub():
-		e := s.newFromEvent(nil, c).withPayload(payload{key: c.Key})
-		e.flags |= stub
-		s.put(e)
+		s.putStub(c.Key, c.Version)
 	}
+}
+
+// putStub records that an item without an entry may exist.
+func (s *store) putStub(key string, floor uint64) {
+	e := s.newFromEvent(nil, &Change{Key: key, Version: floor}).withPayload(payload{key: key})
+	e.flags |= stub
+	s.put(e)
 }
 
 // newFromEvent returns the entry that an event creates, without its payload.

@@ -205,6 +205,9 @@ func (t *Tenant) recount() int64 {
 	}
 	for s := range t.usedStores {
 		n += storeSize + s.table.Load().charge() + int64(len(s.list.etag))
+		for key := range s.claims.byKey {
+			n += claimSize + int64(len(key))
+		}
 		if v := s.evictor.Load(); v != nil {
 			n += evictorSize + ghostSize*int64(len(v.ghosts))
 		}

@@ -26,6 +26,7 @@ type flight struct {
 	start      instant
 	generation generation    // when the flight started
 	base       *entry        // the entry whose ETag the request carries, or nil
+	claim      *claim        // a copy from the start, which still applies if an event revokes the lease
 	slot       chan struct{} // receives at the end, to free the slot of a background read
 	done       chan struct{}
 
@@ -33,13 +34,23 @@ type flight struct {
 	revoked bool
 	final   bool // the second read below the floor: the origin wins (C3)
 
-	// The result, written before done is closed.
+	landing // written before done is closed
+}
+
+// landing is the result of a flight.
+type landing struct {
 	answer      Answer
 	err         error
 	kept        bool
 	expires     instant // only valid if kept
-	outdated    bool    // an event has announced a higher version
-	revalidated bool    // the origin confirmed the entry by its ETag
+	outdated    bool    // an event has announced a newer state
+	verdict     verdict
+	announced   *entry // with the event's value, if the result is behind it
+	floor       uint64 // the highest version known at the end
+	cached      bool   // the response comes from an HTTP cache
+	counts      bool   // for the generation of the flight
+	overruled   bool   // the origin has won a dispute by outlasting it
+	revalidated bool   // the origin confirmed the entry by its ETag
 	// regressedFrom is the highest known version if the origin returned to an older one. Otherwise it
 	// is 0.
 	regressedFrom uint64
@@ -105,6 +116,9 @@ func (t *Tenant) startFlight(ctx context.Context, item itemKey, slot chan struct
 		if e := s.entry(item.key); e != nil && e.etagLen > 0 && !e.has(fromEvent|negative|stub) {
 			f.base = e
 		}
+		if c := s.claims.byKey[item.key]; c != nil {
+			f.claim = new(c.claim)
+		}
 	}
 	t.flights.add(f)
 	t.requests++
@@ -141,6 +155,7 @@ func (f *flight) run(ctx context.Context) {
 	if f.regressedFrom > 0 {
 		f.reportRegression()
 	}
+	f.reportLag()
 	if f.slot != nil {
 		<-f.slot
 	}
@@ -155,30 +170,57 @@ func (f *flight) land(doc *Document, err error) {
 	t.flights.remove(f)
 	s := t.ensureStore(f.item.kind)
 	r, err := f.result(doc, err)
-	if err != nil {
-		f.err = err
-	} else {
-		f.answer = r.answer()
-		if s != nil && !f.revoked {
+	if f.err = err; err == nil {
+		f.answer, f.cached = r.answer(), r.cached
+	}
+	if s == nil {
+		return
+	}
+	if err == nil {
+		f.judge(s, &r)
+		if !f.revoked {
 			f.fill(s, r)
-		} else if s != nil {
-			f.outdated = r.isOutdated(s.entry(f.item.key))
 		}
+		f.compare(s.entry(f.item.key), &r)
 	}
-	if s != nil {
-		s.followUp(f.item.key, err != nil)
+	s.followUp(f.item.key, err != nil || r.cached)
+}
+
+// judge sets the verdict. Events that arrived during the flight do not count, because all of its
+// readers have asked before them.
+func (f *flight) judge(s *store, r *originResult) {
+	switch {
+	case !f.revoked || r.cached:
+		s.judge(r)
+	case f.claim != nil:
+		r.verdict = s.tenant.cache.lag.judge(f.claim, r)
 	}
+	f.verdict, f.counts = r.verdict, r.generation == f.generation
 }
 
 // fill stores the result, and notes whether the origin has returned to an older version.
 func (f *flight) fill(s *store, r originResult) {
-	known := s.entry(f.item.key).highestVersion()
+	old := s.entry(f.item.key)
 	if f.kept, f.outdated = s.fill(r); !f.kept {
 		return
 	}
 	f.expires = s.entry(f.item.key).expires
-	if r.versioned && r.version < known {
-		f.regressedFrom = known
+	if r.isOutdated(old) {
+		f.regressedFrom = old.highestVersion()
+	} else if old != nil && old.has(disputed) && r.verdict.finding == undecided {
+		f.overruled = r.statement().differs(old.statement())
+	}
+}
+
+// compare notes whether the result is older than the entry that is in memory after it.
+func (f *flight) compare(e *entry, r *originResult) {
+	if f.outdated && !f.verdict.isBehind() { // below the floor of an earlier event
+		f.verdict.knownOld = true
+	}
+	f.floor = e.highestVersion()
+	f.outdated = f.outdated || f.verdict.isBehind() || r.isOutdated(e)
+	if f.verdict.isBehind() && e.isValid() && e.has(provisional|fromEvent) {
+		f.announced = e
 	}
 }
 
@@ -206,6 +248,7 @@ func (f *flight) result(doc *Document, err error) (originResult, error) {
 		}
 		f.revalidated, err = true, nil
 		doc = &Document{
+			Age:   doc.Age,
 			Value: f.base.value(), ETag: f.base.etag(),
 			Version: f.base.version, Versioned: f.base.has(versioned),
 		}
@@ -221,14 +264,16 @@ type originResult struct {
 	version    uint64
 	versioned  bool
 	absent     bool
-	start      instant // of the request
+	start      instant // of the request, minus the age of the response
+	cached     bool    // the response has an age
+	verdict    verdict
 	generation generation
 	final      bool // is kept even below the floor
 }
 
 // newOriginResult converts the result of [Origin.Get]. [ErrAbsent] is a result, not an error.
 func newOriginResult(key string, d *Document, err error, start instant) (originResult, error) {
-	r := originResult{payload: payload{key: key}, start: start}
+	r := originResult{payload: payload{key: key}, start: start.add(-d.Age), cached: d.Age > 0}
 	switch {
 	case errors.Is(err, ErrAbsent):
 		r.absent = true
@@ -241,6 +286,14 @@ func newOriginResult(key string, d *Document, err error, start instant) (originR
 		r.version, r.versioned = d.Version, true
 	}
 	return r, nil
+}
+
+// result returns the origin read that the entry came from.
+func (e *entry) result() originResult {
+	return originResult{
+		payload: payload{e.key(), e.value(), e.etag()}, start: e.verified,
+		version: e.version, versioned: e.has(versioned), absent: e.has(negative),
+	}
 }
 
 // answer returns the result as an answer. The caller sets its age.
@@ -261,16 +314,20 @@ func (r *originResult) isNewer(e *entry) bool {
 	return r.versioned && e.has(versioned) && r.version > e.highestVersion()
 }
 
-// fill stores the result of an origin read, unless the current entry was verified later or has a
-// higher version. Callers hold the tenant's mutex and have checked the lease.
+// fill stores the result of an origin read, unless the current entry was verified later or the
+// result is behind. Callers hold the tenant's mutex, have checked the lease, and judged the result.
 func (s *store) fill(r originResult) (kept, outdated bool) {
 	old := s.entry(r.payload.key)
-	if old != nil && old.verified > r.start && !r.isNewer(old) {
+	if old != nil && old.verified > r.start && !r.isNewer(old) && r.verdict.finding != predates {
 		return false, r.isOutdated(old)
+	}
+	if r.verdict.isBehind() {
+		s.dispute(old, &r)
+		return false, true
 	}
 	floor := max(old.highestVersion(), r.version)
 	if r.isOutdated(old) {
-		if !r.final {
+		if !r.final && !old.has(disputed) && r.verdict.finding != rewound {
 			s.markBelowFloor(old)
 			return false, true
 		}
@@ -278,11 +335,17 @@ func (s *store) fill(r originResult) (kept, outdated bool) {
 		floor = r.version
 	}
 	s.observeProvisional(old)
-	return s.replace(old, s.newEntry(&r, floor)), false
+	if c := s.complete.Load(); old == nil && !r.absent && c != nil && c.generation == r.generation {
+		s.tenant.noteChange(s.kind, r.payload.key, false) // near caches hold its absence
+	}
+	e := s.newEntry(&r, floor)
+	s.accept(e, &r)
+	return s.replace(old, e), false
 }
 
-// markBelowFloor records that the origin returned a document below the floor. The item is read
-// again after ConfirmAfter. If the document is still below the floor, the origin wins (C3).
+// markBelowFloor records that the origin returned a document below the floor, although no recent
+// event explains it. The item is read again after ConfirmAfter. If the document is still below the
+// floor, the origin wins (C3).
 func (s *store) markBelowFloor(e *entry) {
 	if !e.has(belowFloor) {
 		s.put(e.with(belowFloor, 0))

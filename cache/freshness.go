@@ -46,6 +46,7 @@ type freshness struct {
 	// provenUntil is the newest proof at the time when doubts last rose. Guarded by the tenant's
 	// mutex.
 	provenUntil instant
+	doubtedAt   instant // when doubts last rose; guarded by the tenant's mutex
 }
 
 // generation returns the tenant's current generation.
@@ -55,8 +56,13 @@ func (f *freshness) generation() generation {
 
 // nextGeneration begins a generation of the tenant. Callers hold its mutex.
 func (f *freshness) nextGeneration() {
-	f.provenUntil = f.bus.lastProof()
+	f.provenUntil, f.doubtedAt = f.bus.lastProof(), f.bus.clock.now()
 	f.doubts.Add(1)
+}
+
+// generationStart returns when the current generation began. Callers hold the tenant's mutex.
+func (f *freshness) generationStart() instant {
+	return max(f.doubtedAt, instant(f.bus.doubtedAt.Load()))
 }
 
 // isProven reports whether the bus proves that a value verified in generation g is current (C0 a).
@@ -157,6 +163,7 @@ type BusState struct {
 	clock      clock
 	generation atomic.Uint32
 	proof      atomic.Int64 // an instant; 0 without a proof
+	doubtedAt  atomic.Int64 // an instant
 
 	mu              sync.Mutex
 	pastGenerations [maxPastGenerations]pastGeneration // a ring, indexed by generation
@@ -187,6 +194,7 @@ func (b *BusState) Doubt() {
 	defer b.mu.Unlock()
 	g := b.generation.Load()
 	b.pastGenerations[g%maxPastGenerations] = pastGeneration{generation: g, until: b.lastProof()}
+	b.doubtedAt.Store(int64(b.clock.now()))
 	b.generation.Store(g + 1)
 	b.proof.Store(0)
 	close(b.doubted)

@@ -45,6 +45,8 @@ type ExportedEntry struct {
 	Invalidated bool
 	// Current reports whether the value was verified in the exporter's current generation.
 	Current bool
+	// Unsettled is set if the origin may have lagged behind an event of the item, or still may.
+	Unsettled bool
 }
 
 // CompleteKind is a kind whose entries were all exported, so that a missing key does not exist.
@@ -52,6 +54,8 @@ type CompleteKind struct {
 	Kind *Kind
 	// Age is the time since the start of the list read that made the kind complete.
 	Age time.Duration
+	// Unsettled is set if the list must be read once more, because the origin may have lagged.
+	Unsettled bool
 }
 
 // ExportResult describes a finished export.
@@ -158,7 +162,7 @@ func (e *exportJob) exportKind(k *Kind) (_ CompleteKind, complete bool, err erro
 	if s == nil {
 		return CompleteKind{}, false, nil
 	}
-	before := s.complete.Load()
+	early, before := s.isListUnsettled(), s.complete.Load()
 	now := e.cache.clock.now()
 	var entries []ExportedEntry
 	size := 0
@@ -182,14 +186,21 @@ func (e *exportJob) exportKind(k *Kind) (_ CompleteKind, complete bool, err erro
 		now >= before.expires {
 		return CompleteKind{}, false, nil
 	}
-	return CompleteKind{Kind: k, Age: e.cache.clock.now().sub(before.verified)}, true, nil
+	return CompleteKind{
+		Kind: k, Age: e.cache.clock.now().sub(before.verified), Unsettled: early || s.isListUnsettled(),
+	}, true, nil
 }
 
 // exportEntry converts an entry. An entry that may not even be served STALE becomes a stub.
 func (e *exportJob) exportEntry(k *Kind, one *entry, now instant) ExportedEntry {
+	early := one.has(unsettled | recheck)
+	if !one.isValid() {
+		early = e.HasRecentEvent(k, one.key())
+	}
 	if !one.isExportable(k, now) {
 		return ExportedEntry{
 			Key: one.key(), Form: FormStub, Floor: one.highestVersion(), Current: true,
+			Unsettled: early && !one.isValid(),
 		}
 	}
 	x := ExportedEntry{
@@ -197,8 +208,8 @@ func (e *exportJob) exportEntry(k *Kind, one *entry, now instant) ExportedEntry 
 		Lag: time.Duration(one.lag) * time.Millisecond, ExpiresIn: max(0, one.expires.sub(now)),
 		Version: one.version, Versioned: one.has(versioned), Floor: one.floor,
 		Provisional: one.has(provisional), FromEvent: one.has(fromEvent),
-		Invalidated: one.has(invalidated),
-		Current:     one.generation == e.fenced && !one.has(invalidated) && now < one.expires,
+		Invalidated: one.has(invalidated), Unsettled: early,
+		Current: one.generation == e.fenced && !one.has(invalidated) && now < one.expires,
 	}
 	if one.has(negative) {
 		x.Form = FormAbsent
@@ -297,17 +308,62 @@ func (i *importJob) addPage(k *Kind, entries []ExportedEntry) error {
 // addEntry stores one entry unless this node has a better one.
 func (i *importTarget) addEntry(x *ExportedEntry) {
 	i.keys[x.Key] = struct{}{}
+	acceptable := i.checkClaim(x)
 	old := i.store.entry(x.Key)
 	if x.Current {
 		i.oldest = max(i.oldest, x.Age)
 	}
 	switch {
-	case i.hasBetter(old, x):
+	case !acceptable, i.hasBetter(old, x):
+		return
 	case x.Form == FormStub:
 		i.addStub(old, x)
 	default:
 		i.addValue(old, x)
 	}
+	i.adoptClaim(x)
+}
+
+// isValid reports whether the entry has a value or absence that no event has declared old.
+func (x *ExportedEntry) isValid() bool { return x.Form != FormStub && !x.Invalidated }
+
+func (i *importTarget) result(x *ExportedEntry) *originResult {
+	return &originResult{
+		payload: payload{key: x.Key, value: x.Value}, absent: x.Form == FormAbsent,
+		version: x.Version, versioned: x.Versioned, start: i.agedStart(x.Age),
+	}
+}
+
+// checkClaim reports whether an exported entry agrees with the recent events of this node, which
+// the exporter may have missed.
+func (i *importTarget) checkClaim(x *ExportedEntry) bool {
+	c := i.store.claims.byKey[x.Key]
+	if c == nil || !x.isValid() {
+		return true
+	}
+	v := i.store.tenant.cache.lag.judge(&c.claim, i.result(x))
+	return !v.isBehind() && v.recheckAt == 0
+}
+
+// adoptClaim records a recent event that only the exporter has received.
+func (i *importTarget) adoptClaim(x *ExportedEntry) {
+	s, r := i.store, i.result(x)
+	switch {
+	case s.claims.byKey[x.Key] != nil, !x.isValid() && !x.Unsettled:
+	case !x.isValid():
+		says := statement{version: x.Floor, versioned: x.Floor > 0}
+		s.hear(x.Key, &arrival{says: says, at: i.start, published: i.start})
+	case x.Provisional, x.FromEvent && s.tenant.cache.lag.mayLag(r.start, i.start):
+		s.hear(x.Key, &arrival{says: r.statement(), at: r.start, published: r.start})
+	}
+}
+
+// missedEvent reports whether the exporter knows of a change that one of the first reads of this
+// node lacks.
+func (i *importTarget) missedEvent(old *entry, x *ExportedEntry) bool {
+	return old.has(unsettled) && old.isValid() && i.store.claims.byKey[x.Key] == nil &&
+		!x.isOutdated(old) && !old.sameValue(x.Value) &&
+		(x.Provisional || (old.has(versioned) || x.FromEvent) && x.Floor > old.highestVersion())
 }
 
 // hasBetter reports whether this node's entry, or an event since the import began, is newer than
@@ -317,7 +373,7 @@ func (i *importTarget) hasBetter(old *entry, x *ExportedEntry) bool {
 	if unversioned, changed := i.changedKeys[x.Key]; changed && (unversioned || !newer) {
 		return true
 	}
-	if old == nil {
+	if old == nil || i.missedEvent(old, x) {
 		return false
 	}
 	verifiedLater := old.verified >= i.start.add(-x.Age)
@@ -387,7 +443,7 @@ func (i *importTarget) addStub(old *entry, x *ExportedEntry) {
 		}
 		i.incomplete = !s.put(e.withPayload(payload{key: x.Key})) || i.incomplete
 	case old.highestVersion() < x.Floor:
-		e := old.with(invalidated, provisional|belowFloor)
+		e := old.with(invalidated, unconfirmed)
 		e.floor, e.generation = x.Floor, 0
 		s.put(e)
 	}
@@ -423,6 +479,10 @@ func (i *importTarget) newEntry(old *entry, x *ExportedEntry) *entry {
 	if x.Versioned {
 		e.version = x.Version
 	}
+	if x.Unsettled {
+		s.tenant.settling.imported = i.start
+		e.flags |= s.tenant.unsettledFlag(i.start)
+	}
 	ttl := s.ttl()
 	if x.Form == FormAbsent {
 		ttl = s.kind.NegativeTTL
@@ -450,8 +510,7 @@ func (i *importJob) end(result ExportResult,
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	for _, target := range i.targets {
-		target.store.load = nil
-		close(target.done)
+		defer target.release()
 		switch {
 		case err != nil:
 		case target.store.closed:
@@ -466,9 +525,14 @@ func (i *importJob) end(result ExportResult,
 	for _, target := range i.targets {
 		target.verifyCurrent()
 	}
+	for _, k := range result.Kinds {
+		if target := i.targets[k]; target != nil { // the exporter may only have had a 304
+			target.store.growth.possible.Store(k.Listed && !k.Bulk && !target.incomplete)
+		}
+	}
 	for _, k := range result.Complete {
 		if target := i.targets[k.Kind]; target != nil {
-			target.finishComplete(k.Age)
+			target.finishComplete(k)
 		}
 	}
 	for _, k := range result.Kinds {
@@ -480,15 +544,16 @@ func (i *importJob) end(result ExportResult,
 }
 
 // verifyCurrent moves the entries that the exporter knows to be current into the generation in
-// which the import began. It skips entries that have been replaced since.
+// which the import began. It skips entries that have been replaced since, unless only challenged.
 func (i *importTarget) verifyCurrent() {
 	table := i.store.table.Load()
 	for _, e := range i.current {
 		at, found := table.slot(e.hash, e.key())
-		if !found || table.slots[at].Load() != e {
+		n := table.slots[at].Load()
+		if !found || n != e && (n.flags != e.flags|recheck || n.verified != e.verified) {
 			continue
 		}
-		n := e.with(0, 0)
+		n = n.with(0, 0)
 		n.generation = i.generation
 		i.store.verifyAt(table, at, n)
 	}
@@ -497,9 +562,13 @@ func (i *importTarget) verifyCurrent() {
 // finishComplete makes the store complete, unless an entry did not fit. It removes entries that the
 // complete export did not contain, except those that this node has verified after the exporter's
 // list read.
-func (i *importTarget) finishComplete(age time.Duration) {
-	s, verified := i.store, i.agedStart(age)
-	i.oldest = age
+func (i *importTarget) finishComplete(k CompleteKind) {
+	s, verified := i.store, i.agedStart(k.Age)
+	if i.oldest = k.Age; k.Unsettled {
+		s.tenant.settling.imported = i.start
+	}
+	i.setUnsettled(k.Unsettled)
+	s.growth.possible.Store(false)
 	i.removeMissing(verified)
 	if !s.anyInDoubt() {
 		s.listGeneration.Store(uint64(i.generation))

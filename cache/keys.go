@@ -19,6 +19,8 @@ func (t *Tenant) Keys(kind *Kind, cursor uint64, n int) (page []string, next uin
 	if s == nil {
 		return nil, 0, false
 	}
+	s.growth.matters.Store(true)
+	s.needCompleteness()
 	proof, c := t.bus.lastProof(), s.complete.Load()
 	p := keyPage{size: n, last: math.MaxUint64}
 	for _, e := range s.table.Load().all {

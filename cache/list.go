@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 )
 
 // listLoad is a list read or an import in flight. It holds a lease of every key that it may contain
@@ -12,7 +13,9 @@ type listLoad struct {
 	store          *store
 	done           chan struct{}
 	generation     generation          // at the start
-	start          instant             // of the list read
+	start          instant             // of the list read, or of its oldest cached page
+	cached         bool                // a page came from an HTTP cache
+	forgotten      instant             // of the store's claims, at the start
 	pageStart      instant             // of the current page
 	pageGeneration generation          // at the start of the current page
 	pages          int                 // so far
@@ -59,16 +62,16 @@ func (t *Tenant) LoadPaced(ctx context.Context, kind *Kind,
 		if err != nil || l == nil {
 			return err
 		}
-		addPage := func(docs []Document) error {
+		addPage := func(docs []Document, age time.Duration) error {
 			if l.pages > 0 {
 				if err := wait(ctx); err != nil {
 					return err
 				}
 			}
-			return l.addPage(docs)
+			return l.addPage(docs, age)
 		}
-		etag, err := t.cfg.Origin.List(ctx, t.name, kind, l.etag, addPage)
-		if restart := l.end(etag, err); restart {
+		result, err := listPages(ctx, t.cfg.Origin, t.name, kind, l.etag, addPage)
+		if restart := l.end(result, err); restart {
 			continue
 		}
 		l.reportLeftOut()
@@ -110,14 +113,17 @@ func (t *Tenant) tryBeginLoad(kind *Kind, requests uint64) (l, current *listLoad
 	s.load = &listLoad{
 		store: s, done: make(chan struct{}), etag: s.listETag(),
 		changedKeys: map[string]bool{}, keys: map[string]struct{}{},
-		generation: g, start: now, pageStart: now, pageGeneration: g,
+		generation: g, start: now, pageStart: now, pageGeneration: g, forgotten: s.claims.forgotten,
+	}
+	if s.list.full && s.growth.matters.Load() {
+		s.load.etag = ""
 	}
 	t.requests += requests
 	return s.load, nil
 }
 
 // addPage stores one page of the list. The request for the next page begins after it returns.
-func (l *listLoad) addPage(docs []Document) error {
+func (l *listLoad) addPage(docs []Document, age time.Duration) error {
 	t := l.store.tenant
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -127,6 +133,7 @@ func (l *listLoad) addPage(docs []Document) error {
 	case l.overflow:
 		return ErrOverflow
 	}
+	l.backdate(age)
 	for i := range docs {
 		l.add(&docs[i])
 	}
@@ -135,6 +142,12 @@ func (l *listLoad) addPage(docs []Document) error {
 	}
 	l.pageStart, l.pageGeneration, l.edits = t.cache.clock.now(), t.generation(), l.store.edits
 	return nil
+}
+
+// backdate accounts for the age of the current page.
+func (l *listLoad) backdate(age time.Duration) {
+	l.pageStart = l.pageStart.add(-age)
+	l.start, l.cached = min(l.start, l.pageStart), l.cached || age > 0
 }
 
 // add stores one document. If events have named its key during the load, only a document with a
@@ -146,22 +159,23 @@ func (l *listLoad) add(d *Document) {
 		return
 	}
 	r, _ := newOriginResult(d.Key, d, nil, l.pageStart)
-	r.generation = l.pageGeneration
+	r.generation, r.cached = l.pageGeneration, l.cached
 	if unversioned, changed := l.changedKeys[d.Key]; changed {
 		old := s.entry(d.Key)
-		if !unversioned && r.provesLatest(old) {
+		if !unversioned && r.provesLatest(old) && !s.isBlind(&r) {
 			old = s.confirmEvent(old, &r)
 		}
 		if unversioned || !r.versioned || r.version <= old.highestVersion() {
 			return
 		}
 	}
+	s.judge(&r)
 	kept, outdated := s.fill(r)
 	l.inexact = l.inexact || !kept
 	if !kept && !outdated && s.entry(d.Key) == nil {
 		l.incomplete = true // it does not fit
 	}
-	s.followUp(d.Key, false)
+	s.followUp(d.Key, r.cached)
 }
 
 // provesLatest reports whether a listed document proves that the version of an event is the latest:
@@ -176,19 +190,24 @@ func (r *originResult) provesLatest(e *entry) bool {
 // confirmEvent makes a provisional entry FRESH, and returns the new entry.
 func (s *store) confirmEvent(old *entry, r *originResult) *entry {
 	s.observeProvisional(old)
-	e := old.with(0, provisional)
+	e := old.with(s.tenant.unsettledFlag(r.start), provisional|disputed)
 	e.expires = min(old.expires, r.start.add(jitter(s.ttl())))
 	s.put(e)
 	return e
 }
 
+// release lets the next load begin. Until then, an eviction still makes this one incomplete.
+func (l *listLoad) release() {
+	l.store.load = nil
+	close(l.done)
+}
+
 // end ends the load and reports whether it must start again.
-func (l *listLoad) end(etag string, err error) (restart bool) {
+func (l *listLoad) end(result ListResult, err error) (restart bool) {
 	s, t := l.store, l.store.tenant
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.load = nil
-	close(l.done)
+	defer l.release()
 	coversKind := err == nil && (l.pages <= 1 || s.kind.Snapshot)
 	switch {
 	case s.closed:
@@ -198,16 +217,63 @@ func (l *listLoad) end(etag string, err error) (restart bool) {
 	case errors.Is(err, ErrNotModified) && s.listETag() == "":
 		return true // the entries have changed since the request
 	case errors.Is(err, ErrNotModified):
+		l.backdate(result.Age)
 		l.verifyEntries()
 	case !coversKind:
+		l.outgrow(err)
 		return false
 	default:
-		l.apply(etag)
+		l.apply(result.ETag)
 	}
-	s.listGeneration.Store(uint64(l.generation))
-	l.complete(l.start)
+	l.cover(result.PageSize, err != nil)
 	s.tenant.fitHistory()
 	return false
+}
+
+// outgrow ends a completeness that waited for a verification, if the list can no longer give it.
+func (l *listLoad) outgrow(err error) {
+	s := l.store
+	if err != nil && !errors.Is(err, ErrAbsent) {
+		return
+	}
+	if early, grown := s.listUnsettled.Swap(0) != 0, s.growth.possible.Swap(false); early || grown {
+		s.voidCompleteness()
+	}
+}
+
+// cover records that a list has covered the kind. It makes the store complete, unless the list may
+// be too old or may have gained a page.
+func (l *listLoad) cover(pageSize int, notModified bool) {
+	s, t := l.store, l.store.tenant
+	s.list.full = s.list.size >= max(pageSize, 1)
+	mayHaveGrown := notModified && s.list.full
+	s.growth.possible.Store(mayHaveGrown)
+	l.setUnsettled(l.isTooOld() || l.start < t.settledFrom())
+	if l.isTooOld() {
+		return
+	}
+	s.listGeneration.Store(uint64(l.generation))
+	if !mayHaveGrown {
+		l.complete(l.start)
+	}
+}
+
+// isTooOld reports whether the list may lack changes for which the store has no claims.
+func (l *listLoad) isTooOld() bool {
+	s := l.store
+	return l.cached && l.start < s.tenant.generationStart() ||
+		s.mayLack(l.forgotten, l.start, l.cached)
+}
+
+// setUnsettled records whether the list must be read once more.
+func (l *listLoad) setUnsettled(again bool) {
+	s, t := l.store, l.store.tenant
+	if !again || t.cfg.MaxLag <= 0 {
+		s.listUnsettled.Store(0)
+		return
+	}
+	s.listUnsettled.Store(uint64(l.generation))
+	t.settling.request(max(t.settledFrom(), l.forgotten.add(t.cfg.MaxLag)))
 }
 
 // apply removes the entries that the list does not contain. It keeps the ETag of the list if the
@@ -216,16 +282,48 @@ func (l *listLoad) apply(etag string) {
 	s := l.store
 	exact := l.pages == 1 && !l.inexact && !l.incomplete && len(l.changedKeys) == 0 &&
 		s.edits == l.edits
-	l.removeMissing(l.start)
+	if !l.isTooOld() {
+		l.removeMissing(l.start)
+	}
+	exact = l.judgeMissing() && exact
 	if !exact || len(etag) > maxETag || !s.table.Load().hasOnly(l.keys) {
 		etag = ""
 	}
 	s.tenant.charge(int64(len(etag) - len(s.list.etag)))
-	s.list = listTag{etag, s.edits}
+	s.list = listTag{etag: etag, edits: s.edits, size: len(l.keys)}
 }
 
-// complete makes the store complete as of the given instant, unless an entry is missing.
+// judgeMissing treats the unlisted items with a claim as if the origin had answered 404. It reports
+// whether all of these absences were kept.
+func (l *listLoad) judgeMissing() (exact bool) {
+	exact = true
+	for key := range l.store.claims.byKey {
+		_, listed := l.keys[key]
+		if _, changed := l.changedKeys[key]; !listed && !changed {
+			exact = l.imply(originResult{payload: payload{key: key}, absent: true}) && exact
+		}
+	}
+	return exact
+}
+
+// imply stores a result that follows from the list as a whole.
+func (l *listLoad) imply(r originResult) (kept bool) {
+	s := l.store
+	r.start, r.generation, r.cached = l.start, l.generation, l.cached
+	s.judge(&r)
+	kept, _ = s.fill(r)
+	s.followUp(r.payload.key, r.cached)
+	return kept
+}
+
+// complete makes the store complete as of the given instant, unless an entry is missing. An item
+// with a claim may exist although the list lacks it.
 func (l *listLoad) complete(verified instant) {
+	for key, c := range l.store.claims.byKey {
+		if l.store.entry(key) == nil && !l.incomplete {
+			l.store.putStub(key, c.floor)
+		}
+	}
 	if l.incomplete {
 		return
 	}
@@ -247,7 +345,7 @@ func (l *listLoad) removeMissing(start instant) {
 		}
 		_, listed := l.keys[e.key()]
 		_, changed := l.changedKeys[e.key()]
-		if !listed && !changed {
+		if !listed && !changed && s.claims.byKey[e.key()] == nil {
 			s.observeProvisional(e)
 			s.removeAt(table, at)
 			if !e.has(negative | stub) {
@@ -273,6 +371,8 @@ func (l *listLoad) noteChange(key string, versioned bool) {
 type listTag struct {
 	etag  string
 	edits uint64 // store.edits at which the entries match
+	size  int    // documents in the list
+	full  bool   // its page may have no room for another one
 }
 
 // listETag returns the ETag of the list that the entries match, or "".
@@ -289,6 +389,8 @@ func (s *store) listETag() string {
 func (l *listLoad) verifyEntries() {
 	s := l.store
 	table := s.table.Load()
+	early, tooOld := s.tenant.unsettledFlag(l.start), l.isTooOld()
+	var toJudge []*entry // after the loop, because they may change the table
 	for at, e := range table.all {
 		if e.has(negative) || e.verified >= l.start {
 			continue
@@ -296,9 +398,16 @@ func (l *listLoad) verifyEntries() {
 		if _, changed := l.changedKeys[e.key()]; changed {
 			continue
 		}
-		n := e.with(0, 0)
+		if tooOld || e.has(unconfirmed) || s.claims.byKey[e.key()] != nil {
+			toJudge = append(toJudge, e)
+			continue
+		}
+		n := e.with(early, unsettled)
 		n.verified, n.generation, n.expires = l.start, l.generation, l.start.add(jitter(s.ttl()))
 		n.lag = lagSince(l.start, s.tenant.cache.clock.now())
 		s.verifyAt(table, at, n)
+	}
+	for _, e := range toJudge {
+		l.imply(e.result())
 	}
 }

@@ -3,6 +3,7 @@ package cache
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 )
 
@@ -37,6 +38,36 @@ type Origin interface {
 		page func([]Document) error) (newETag string, err error)
 }
 
+// PagedOrigin is an [Origin] whose lists may come from an HTTP cache, or grow by a page.
+type PagedOrigin interface {
+	Origin
+	// ListPages is List with more details. Page also gets the age of the page, like [Document.Age].
+	// The result is valid with ErrNotModified, too.
+	ListPages(ctx context.Context, tenant string, kind *Kind, etag string,
+		page func(docs []Document, age time.Duration) error) (ListResult, error)
+}
+
+// ListResult describes a finished list read.
+type ListResult struct {
+	// ETag is the ETag of a list of one page.
+	ETag string
+	// Age is the age of a 304 response.
+	Age time.Duration
+	// PageSize is the highest number of documents that any page of the kind has had. A shorter page
+	// is not full, so its ETag changes with each new item.
+	PageSize int
+}
+
+// listPages reads a list of any origin.
+func listPages(ctx context.Context, o Origin, tenant string, kind *Kind, etag string,
+	page func([]Document, time.Duration) error) (ListResult, error) {
+	if paged, ok := o.(PagedOrigin); ok {
+		return paged.ListPages(ctx, tenant, kind, etag, page)
+	}
+	etag, err := o.List(ctx, tenant, kind, etag, func(docs []Document) error { return page(docs, 0) })
+	return ListResult{ETag: etag, PageSize: math.MaxInt}, err
+}
+
 // ErrAbsent means that the origin itself answered that the item, or the tenant, does not exist.
 var ErrAbsent = errors.New("the origin has no such item")
 
@@ -50,7 +81,7 @@ var ErrListTooLong = errors.New("the list has too many pages for its time limit"
 // FaultError is an origin read without an answer.
 type FaultError struct {
 	// Reason is a metric label, one of: timeout, connect, status, throttled, oversized, malformed,
-	// redirect, mismatch, canceled, open.
+	// redirect, mismatch, canceled, open, cached.
 	Reason string
 	// RetryAfter is the delay that the origin asked for. Zero leaves the delay to the caller.
 	RetryAfter time.Duration

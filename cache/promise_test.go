@@ -27,6 +27,10 @@ type item struct {
 	kind    *Kind
 	key     string
 	commits []commit
+
+	slack    time.Duration // added to the bound where the node only has to heal
+	setback  uint64        // subtracted from the next version
+	restored int           // the first commit after the last restore
 }
 
 const (
@@ -65,7 +69,7 @@ func (h *item) violation(value string, asked time.Time) (reason string, broken b
 		if next.at.After(seen) {
 			seen = next.at
 		}
-		if t := seen.Add(promisedBound); t.Before(until) {
+		if t := seen.Add(promisedBound + h.slack); t.Before(until) {
 			until = t
 		}
 	}
@@ -97,6 +101,7 @@ func inRapidBubble(t *testing.T, test func(t *testing.T)) {
 // No FRESH answer breaks the promise, despite random faults of events, connections, the origin, and
 // the node.
 func TestPromise(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {
 		inRapidBubble(t, func(t *testing.T) {
 			n := newSimNode(t, r)
@@ -113,6 +118,7 @@ func TestPromise(t *testing.T) {
 // The promise also holds for two nodes that import from each other, although each may have missed
 // other events.
 func TestPromiseWithHandoffs(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {
 		inRapidBubble(t, func(t *testing.T) {
 			n := newSimNode(t, r)
@@ -133,4 +139,65 @@ func TestPromiseWithHandoffs(t *testing.T) {
 			})
 		})
 	})
+}
+
+// The promise holds behind origins that are late, cached, or restored. With a longer lag, or after
+// a missed event, the nodes heal long before a TTL ends.
+func TestPromiseBehindOrigins(t *testing.T) {
+	t.Parallel()
+	origins := []struct {
+		name               string
+		lag, cached, slack time.Duration
+		restores, misses   bool
+	}{
+		{name: "promised lag", lag: 2 * time.Second},
+		{name: "long lag", lag: 9 * time.Second, slack: testMaxLag + defaultProofTTL},
+		{name: "missed events", lag: 9 * time.Second, slack: 55 * time.Second, misses: true},
+		{name: "cached", cached: 15 * time.Second},
+		{name: "restored", restores: true},
+	}
+	rapid.Check(t, func(r *rapid.T) {
+		tc := rapid.SampledFrom(origins).Draw(r, "origin")
+		inRapidBubble(t, func(t *testing.T) {
+			budget := rapid.SampledFrom([]int64{1 << 20, 1 << 20, 4 << 10}).Draw(r, "budget")
+			n := newSimNode(t, r, behindCache(tc.cached), tenantBudget(budget))
+			n.lag = tc.lag / time.Duration(rapid.IntRange(1, 3).Draw(r, "part of the lag"))
+			for _, h := range n.items {
+				h.slack, h.kind.TTL, h.kind.NegativeTTL = tc.slack, time.Hour, time.Hour
+			}
+			n.addPeer(t)
+			n.run(n.lagActions(tc.restores, tc.misses))
+		})
+	})
+}
+
+func (n *simNode) lagActions(restores, misses bool) []func() {
+	wait := func() { n.wait(); n.peer.peekAll(); n.peer.check() }
+	actions := []func(){n.commit, n.commit, n.commitDuringReads, n.commitDuringHandoffs, wait, wait}
+	fault := (*simNode).stopOrigin
+	if misses {
+		fault = (*simNode).disconnect
+	}
+	for _, action := range []func(*simNode){
+		(*simNode).readOne, (*simNode).readAll, (*simNode).loadList, (*simNode).evictOne,
+		fault, func(to *simNode) { to.importFrom(n.otherThan(to)) },
+	} {
+		actions = append(actions, func() { action(n.either()) })
+	}
+	if misses { // until it gets an event, a node cannot know of a lag
+		actions = append(actions, n.stall)
+	}
+	if restores {
+		actions = append(actions, n.restore, n.restore)
+	}
+	return actions
+}
+
+// restore changes an item whose versions start again from a lower number.
+func (n *simNode) restore() {
+	h := n.randomItem()
+	n.mu.Lock()
+	h.setback, h.restored = 1000, len(h.commits)
+	n.mu.Unlock()
+	n.commitTo(h)
 }

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -162,6 +163,9 @@ func (t *Tenant) readCached(kind *Kind, key string, o *ReadOptions, a *Answer) b
 	e, c := s.find(t.cache.hash(key), key)
 	now := t.cache.clock.now()
 	t.touch(now)
+	if e == nil {
+		s.needCompleteness()
+	}
 	switch {
 	case e != nil && t.isKnownCurrent(e, o, proof, now):
 		s.markRead(e)
@@ -234,6 +238,10 @@ type miss struct {
 	key     string
 	options ReadOptions
 	arrival instant
+
+	// A decision sets these when it begins to wait for an origin that is behind.
+	deadline <-chan time.Time
+	awaited  uint64 // a version, or 0
 }
 
 // readOrigin answers a miss from the origin. If the origin fails or is too slow, it answers with a
@@ -249,8 +257,8 @@ func (t *Tenant) readOrigin(ctx context.Context, kind *Kind, key string,
 		if f == nil {
 			return a, nil
 		}
-		landed := f.wait(ctx, softTimeout)
-		if !landed && ctx.Err() == nil {
+		landed := f.wait(ctx, cmp.Or(softTimeout, m.deadline))
+		if !landed && ctx.Err() == nil && softTimeout != nil {
 			if a, ok := m.stale(); ok {
 				m.count(resultStale)
 				return a, nil
@@ -260,11 +268,14 @@ func (t *Tenant) readOrigin(ctx context.Context, kind *Kind, key string,
 		}
 		switch {
 		case !landed:
-			m.count(resultFailed)
-			return Answer{}, ctx.Err()
+			return Answer{}, m.giveUp(ctx)
 		case !joined: // it only waited for the flight to end
 		case f.err != nil:
 			return m.fallBack(f.err)
+		case m.mustWait(f):
+			if err := m.pause(ctx); err != nil {
+				return Answer{}, err
+			}
 		default:
 			return m.answer(f)
 		}
@@ -305,6 +316,9 @@ func (m *miss) join(ctx context.Context) (f *flight, joined bool, a Answer) {
 	if t.readCached(m.kind, m.key, &m.options, &a) {
 		return nil, false, a
 	}
+	if f := m.recall(); f != nil {
+		return f, true, a
+	}
 	item, earliest := itemKey{m.kind, m.key}, m.earliestStart()
 	f, joined = t.flights.find(item, func(f *flight) bool { return !f.revoked && f.start >= earliest })
 	if f == nil {
@@ -327,21 +341,25 @@ func (m *miss) earliestStart() instant {
 	return max(m.arrival.add(-maxAge), min(instant(o.ReadBy), m.arrival))
 }
 
-// answer returns the result of a flight.
+// answer returns the result of a flight, or a newer value from memory.
 func (m *miss) answer(f *flight) (Answer, error) {
-	a, t := f.answer, m.tenant
+	if a, ok := m.announced(f); ok {
+		m.count(resultMiss)
+		return a, nil
+	}
+	a := m.grade(f)
+	if f.cached && a.State == Stale {
+		if newer, ok := m.stale(); ok && newer.AsOf > a.AsOf {
+			m.count(resultStale)
+			return newer, nil
+		}
+	}
 	if m.options.tooOld(&a) {
 		m.count(resultFailed)
 		return Answer{}, ErrTooOld
 	}
-	now := t.cache.clock.now()
-	a.Age, a.ReadBy = now.sub(f.start), time.Duration(now)
-	isProven := f.kept && t.isProven(f.generation, t.bus.lastProof(), now)
-	if isProven {
-		a.TTL = max(0, f.expires.sub(now))
-	}
-	if f.outdated || a.Age > t.cfg.Bound && !isProven {
-		a.State = Stale
+	if err := m.tenant.cache.checkAge(m.kind, &a, &m.options, f.cached); err != nil {
+		return m.fallBack(err)
 	}
 	if f.revalidated {
 		m.count(resultRevalidated)
@@ -349,6 +367,23 @@ func (m *miss) answer(f *flight) (Answer, error) {
 		m.count(resultMiss)
 	}
 	return a, nil
+}
+
+// grade returns the result of a flight with its age and state.
+func (m *miss) grade(f *flight) Answer {
+	a, t := f.answer, m.tenant
+	now := t.cache.clock.now()
+	a.Age, a.ReadBy = now.sub(instant(a.AsOf)), time.Duration(now)
+	isProven := f.kept && f.counts && now < f.expires &&
+		t.isProven(f.generation, t.bus.lastProof(), now)
+	if isProven {
+		a.TTL = f.expires.sub(now)
+	}
+	mayLag := f.verdict.freshUntil != 0 && m.arrival >= f.verdict.freshUntil
+	if f.outdated || mayLag || a.Age > t.cfg.Bound && !isProven {
+		a.State = Stale
+	}
+	return a
 }
 
 // fallBack answers with a STALE value after an origin fault.
@@ -423,9 +458,12 @@ func (c *Cache) readUncached(ctx context.Context, tenant string, kind *Kind, key
 		return Answer{}, ErrTooOld
 	}
 	now := c.clock.now()
-	a.Age, a.ReadBy = now.sub(start), time.Duration(now)
+	a.Age, a.ReadBy = now.sub(r.start), time.Duration(now)
 	if a.Age > c.cfg.Bound {
 		a.State = Stale
+	}
+	if err := c.checkAge(kind, &a, o, r.cached); err != nil {
+		return Answer{}, &UnavailableError{RetryAfter: defaultRetryAfter, Err: err}
 	}
 	return a, nil
 }

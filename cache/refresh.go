@@ -89,7 +89,7 @@ func (t *Tenant) Revalidate(ctx context.Context, n int,
 		if err := wait(ctx); err != nil {
 			return false, err
 		}
-		if err := t.revalidate(ctx, item); err != nil {
+		if err := t.revalidate(ctx, item, t.isInDoubt); err != nil {
 			return false, err
 		}
 	}
@@ -128,10 +128,10 @@ func (s *store) anyInDoubt() bool {
 	return false
 }
 
-// revalidate reads an item from the origin and waits for the result.
-func (t *Tenant) revalidate(ctx context.Context, item itemKey) error {
+// revalidate reads an item from the origin if its entry needs it, and waits for the result.
+func (t *Tenant) revalidate(ctx context.Context, item itemKey, needs func(*entry) bool) error {
 	for {
-		f, joined := t.joinRevalidation(item)
+		f, joined := t.joinRevalidation(item, needs)
 		switch {
 		case f == nil:
 			return nil
@@ -146,14 +146,14 @@ func (t *Tenant) revalidate(ctx context.Context, item itemKey) error {
 // joinRevalidation returns a flight that revalidates the item, and starts one if needed. If too
 // many are in flight, it returns one only to wait for its end, and joined is false. It returns nil
 // if the item no longer needs revalidation.
-func (t *Tenant) joinRevalidation(item itemKey) (f *flight, joined bool) {
+func (t *Tenant) joinRevalidation(item itemKey, needs func(*entry) bool) (f *flight, joined bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.store(item.kind)
 	if s == nil || t.closed {
 		return nil, false
 	}
-	if e := s.entry(item.key); e == nil || !t.isInDoubt(e) {
+	if e := s.entry(item.key); e == nil || !needs(e) {
 		return nil, false
 	}
 	f, joined = t.flights.find(item, func(f *flight) bool { return f.generation == t.generation() })

@@ -21,9 +21,10 @@ type simNode struct {
 	*fixture
 	r     *rapid.T
 	items []*item
-	other *Kind    // critical; its documents have no versions
-	last  int      // the value of the last commit; each commit has a new one
-	peer  *simNode // another node with the same tenant, or nil
+	other *Kind         // critical; its documents have no versions
+	last  int           // the value of the last commit; each commit has a new one
+	peer  *simNode      // another node with the same tenant, or nil
+	lag   time.Duration // of the origin behind the commits
 
 	mu        *sync.Mutex // shared with the peer
 	inbox     []message   // in the order of arrival
@@ -50,7 +51,7 @@ func (m *message) handle(t *Tenant) {
 	t.Apply(m.change)
 }
 
-func newSimNode(t *testing.T, r *rapid.T) *simNode {
+func newSimNode(t *testing.T, r *rapid.T, configure ...func(*Config)) *simNode {
 	n := &simNode{r: r, connected: true, mu: new(sync.Mutex)}
 	n.other = &Kind{
 		ID: 2, Name: "other", Class: Critical, Listed: rapid.Bool().Draw(r, "other is listed"),
@@ -70,13 +71,17 @@ func newSimNode(t *testing.T, r *rapid.T) *simNode {
 		c.Origin = &distantOrigin{
 			fakeOrigin: c.Origin.(*fakeOrigin), rnd: rand.New(rand.NewPCG(seed, 0)),
 		}
+		c.MaxLag = rapid.SampledFrom([]time.Duration{0, testMaxLag}).Draw(r, "max lag")
+		for _, change := range configure {
+			change(c)
+		}
 	})
 	n.cost.TTL, n.user.TTL = time.Minute, 30*time.Second
 	n.cost.Listed = rapid.Bool().Draw(r, "cost is listed")
 	for i, k := range []*Kind{n.cost, n.cost, n.user, n.other} {
 		n.items = append(n.items, &item{
 			kind: k, key: fmt.Sprint("k", i),
-			commits: []commit{{at: time.Now(), acked: time.Now(), version: 1}},
+			commits: []commit{{at: time.Now(), acked: time.Now(), version: 1_000_000}},
 		})
 	}
 	return n
@@ -141,6 +146,11 @@ func (n *simNode) run(actions []func()) {
 func (n *simNode) startIn(ctx, reading context.Context, running *sync.WaitGroup) {
 	running.Go(func() { _ = n.cache.Run(ctx) })
 	running.Go(func() { n.receive(ctx) })
+	running.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(time.Second) {
+			n.settleIfDue()
+		}
+	})
 	pause := rapid.SampledFrom([]time.Duration{
 		0, 20 * time.Millisecond, 300 * time.Millisecond,
 	}).Draw(n.r, "pause between reads")
@@ -167,7 +177,7 @@ func (n *simNode) settle() {
 		if s == nil {
 			continue
 		}
-		if e := s.entry(h.key); e != nil && e.has(provisional|belowFloor) || s.confirms != nil {
+		if e := s.entry(h.key); e != nil && e.has(unconfirmed) || s.confirms != nil {
 			n.r.Fatalf("%s %s is not confirmed", h.kind.Name, h.key)
 		}
 	}
@@ -194,54 +204,6 @@ func (n *simNode) wait() {
 	}).Draw(n.r, "wait"))
 	n.readAll()
 	n.check()
-}
-
-// distantOrigin adds a random latency before and after each read.
-type distantOrigin struct {
-	*fakeOrigin
-	mu  sync.Mutex
-	rnd *rand.Rand
-}
-
-var latencies = []time.Duration{
-	0, 0, time.Millisecond, 20 * time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond,
-	2 * time.Second,
-}
-
-func (o *distantOrigin) sleep() {
-	o.mu.Lock()
-	d := latencies[o.rnd.IntN(len(latencies))]
-	o.mu.Unlock()
-	time.Sleep(d)
-}
-
-func (o *distantOrigin) Get(ctx context.Context, tenant string, k *Kind,
-	key, etag string) (Document, error) {
-	o.sleep()
-	defer o.sleep()
-	d, err := o.fakeOrigin.Get(ctx, tenant, k, key, etag)
-	d.Value = valueFor(k, d.Value)
-	return d, err
-}
-
-func (o *distantOrigin) List(ctx context.Context, tenant string, k *Kind, etag string,
-	page func([]Document) error) (string, error) {
-	o.sleep()
-	return o.fakeOrigin.List(ctx, tenant, k, etag, func(docs []Document) error {
-		o.sleep()
-		for i := range docs {
-			docs[i].Value = valueFor(k, docs[i].Value)
-		}
-		return page(docs)
-	})
-}
-
-// valueFor returns a value as a kind defines it: with an apostrophe for each change of the kind.
-func valueFor(k *Kind, value []byte) []byte {
-	if len(value) == 0 {
-		return value
-	}
-	return append(bytes.Clone(value), strings.Repeat("'", int(k.Definition))...)
 }
 
 // inUse returns the current kind in place of one of the first kinds.
@@ -364,10 +326,11 @@ func (n *simNode) commitTo(h *item) {
 	}
 	n.mu.Lock()
 	i := len(h.commits)
-	c.version = h.commits[i-1].version + 1
+	c.version = h.commits[i-1].version + 1 - h.setback
+	h.setback = 0
 	h.commits = append(h.commits, c)
 	n.mu.Unlock()
-	n.putDocument(h, &c)
+	n.replicate(h, &c)
 	change := n.newChange(h, &c)
 	delays := []time.Duration{
 		0, 0, 0, 5 * time.Millisecond, 300 * time.Millisecond, 7 * time.Second, 40 * time.Second,
@@ -417,6 +380,9 @@ func (n *simNode) newChange(h *item, c *commit) Change {
 func (n *simNode) publish(h *item, commit int, c Change, latencies []time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if commit < h.restored {
+		return // the restore has emptied the outbox
+	}
 	if h.commits[commit].acked.IsZero() {
 		h.commits[commit].acked = time.Now()
 	}

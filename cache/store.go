@@ -24,8 +24,12 @@ type store struct {
 	confirms *pendingConfirms // nil if no entry is to be confirmed
 	closed   bool             // the tenant is closed or the kind replaced; nothing is kept
 	adaptive ttlState
+	claims   claimSet
+	growth   listGrowth
 	// listGeneration is the generation of the last list or import that covered the whole kind.
 	listGeneration atomic.Uint64
+	// listUnsettled is the generation of that list if it must be read once more, or 0.
+	listUnsettled atomic.Uint64
 
 	// reads is more than a cache line away from table, which every read loads first. Cores that
 	// count reads therefore do not slow down other readers of the table.
@@ -57,7 +61,7 @@ func (s *store) charge() int64 {
 	for _, e := range table.all {
 		n += e.charge()
 	}
-	return n
+	return n + s.claims.bytes
 }
 
 // find returns the entry of a key. If there is none, it returns the completeness that proves the
@@ -224,6 +228,12 @@ const (
 	stub                          // without a value; keeps a floor, or records that the key may exist
 	fromEvent                     // an event set the value, and no origin read has verified it
 	belowFloor                    // the origin returned a document below the floor once (C3)
+	disputed                      // the origin is behind the claim of the item
+	recheck                       // FRESH, but its claim is blind: the origin must verify it again
+	unsettled                     // read soon after the generation began; see [Tenant.Settle]
+
+	// unconfirmed are the flags that call for an origin read in the background.
+	unconfirmed = provisional | belowFloor | disputed | recheck
 )
 
 // entry is an item in memory. It is immutable except for refBits. It contains no pointers and is

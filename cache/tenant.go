@@ -18,6 +18,7 @@ type Tenant struct {
 	// moreStores are the stores of all other kinds, or nil. A longer slice replaces it.
 	moreStores atomic.Pointer[[]atomic.Pointer[store]]
 	name       string
+	settling   settling
 
 	mu        sync.Mutex
 	flights   flights

@@ -13,14 +13,15 @@ import (
 	"github.com/tenantry/tenantry/cache/faults"
 )
 
-// loader fills tenants from another node (see import.go) or from the origin. It has three
+// loader fills tenants from another node (see import.go) or from the origin. It has four
 // queues, each with its own workers:
 //
 //   - imports: tenants that another node may hold
 //   - first: other tenants that have never been loaded
 //   - refresh: live tenants after a doubt, or before their TTL ends
+//   - unsettled: tenants that were read while the origin may have lagged
 type loader struct {
-	imports, first, refresh queue
+	imports, first, refresh, unsettled queue
 
 	tenants     *tenantSet
 	placement   *placement
@@ -39,7 +40,7 @@ type loader struct {
 func newLoader(cfg *Config, tenants *tenantSet, kinds *atomic.Pointer[kindSet],
 	m *metrics) *loader {
 	return &loader{
-		imports: newQueue(), first: newQueue(), refresh: newQueue(),
+		imports: newQueue(), first: newQueue(), refresh: newQueue(), unsettled: newQueue(),
 		tenants: tenants, placement: tenants.placement, kinds: kinds,
 		exists: cfg.Exists, pace: newPacer(cfg.ResyncPerSecond), seed: maphash.MakeSeed(),
 		now: cfg.Cache.Now, faults: cfg.Faults, log: cfg.Logger, metrics: m,

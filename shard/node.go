@@ -181,6 +181,7 @@ func (n *Node) Run(ctx context.Context) error {
 	for range loadWorkers {
 		running.Go(func() { n.loader.first.process(ctx, n.loader.handleFirst) })
 		running.Go(func() { n.loader.refresh.process(ctx, n.loader.handleRefresh) })
+		running.Go(func() { n.loader.unsettled.process(ctx, n.loader.handleUnsettled) })
 	}
 	running.Go(func() { n.runReconciler(ctx) })
 	running.Wait()
@@ -226,6 +227,8 @@ func (n *Node) reconcile() {
 			n.metrics.deactivated(deactivatedEmpty)
 		} else if refresh, ok := n.loader.dueRefresh(t); ok {
 			refreshes = append(refreshes, refresh)
+		} else {
+			n.loader.enqueueUnsettled(t)
 		}
 	}
 	n.loader.refresh.add(refreshes...)

@@ -45,6 +45,8 @@ type tenant struct {
 	pinned bool // preloaded: no limit applies, and it is never idle
 	// watches is the number of open watches on this node.
 	watches atomic.Int32
+	// settling is set while the tenant is in the queue unsettled, or with one of its workers.
+	settling atomic.Bool
 
 	mu         sync.Mutex // guards the fields below; held for field access only
 	state      State

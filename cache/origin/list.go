@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/tenantry/tenantry/cache"
@@ -23,10 +24,18 @@ import (
 // pages, and then those pages are not the whole list.
 func (r *Reader) List(ctx context.Context, tenant string, ck *cache.Kind, etag string,
 	page func([]cache.Document) error) (newETag string, err error) {
+	result, err := r.ListPages(ctx, tenant, ck, etag,
+		func(docs []cache.Document, _ time.Duration) error { return page(docs) })
+	return result.ETag, err
+}
+
+// ListPages implements [cache.PagedOrigin].
+func (r *Reader) ListPages(ctx context.Context, tenant string, ck *cache.Kind, etag string,
+	page func([]cache.Document, time.Duration) error) (result cache.ListResult, err error) {
 	k := r.kinds.Load().find(ck)
 	to, err := r.listTarget(k, tenant)
 	if err != nil {
-		return "", fault(reasonMalformed, "%w", err)
+		return result, fault(reasonMalformed, "%w", err)
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, r.cfg.ListTimeout, errTimeout)
 	defer cancel()
@@ -39,21 +48,32 @@ func (r *Reader) List(ctx context.Context, tenant string, ck *cache.Kind, etag s
 	for n := range r.cfg.MaxPages {
 		p, err := l.read(ctx, to, etag)
 		if err != nil && n > 0 && errors.Is(context.Cause(ctx), errTimeout) {
-			return "", fault(reasonTimeout, "%w: %d pages in %v; serve larger pages",
+			return result, fault(reasonTimeout, "%w: %d pages in %v; serve larger pages",
 				cache.ErrListTooLong, n, r.cfg.ListTimeout)
 		}
+		result = cache.ListResult{Age: responseAge(p.header), PageSize: k.notePage(len(p.docs))}
 		if err != nil {
-			return "", err
+			return result, err
 		}
-		if n > 0 {
-			p.etag = "" // it does not cover the earlier pages
+		if n == 0 && p.next == nil { // an ETag covers only its own page
+			result.ETag = p.etag
 		}
-		if err := page(p.docs); err != nil || p.next == nil {
-			return p.etag, err
+		if err := page(p.docs, result.Age); err != nil || p.next == nil {
+			return result, err
 		}
 		to.url, etag = p.next, ""
 	}
-	return "", fault(reasonOversized, "list of more than %d pages", r.cfg.MaxPages)
+	return result, fault(reasonOversized, "list of more than %d pages", r.cfg.MaxPages)
+}
+
+// notePage returns the number of documents in the longest page so far.
+func (k *kind) notePage(docs int) int {
+	for {
+		longest := k.pageSize.Load()
+		if int64(docs) <= longest || k.pageSize.CompareAndSwap(longest, int64(docs)) {
+			return max(docs, int(longest))
+		}
+	}
 }
 
 func (r *Reader) listTarget(k *kind, tenant string) (target, error) {
@@ -78,9 +98,10 @@ type listRead struct {
 }
 
 type listPage struct {
-	docs []cache.Document
-	next *url.URL // nil after the last page
-	etag string
+	docs   []cache.Document
+	next   *url.URL // nil after the last page
+	etag   string
+	header http.Header
 }
 
 // read reads one page. The ETag belongs to an earlier list and is sent only with the first page.
@@ -91,6 +112,7 @@ func (l *listRead) read(ctx context.Context, to target, etag string) (p listPage
 		isList: true, isLaterPage: len(l.visited) > 0,
 	}
 	l.visited[to.url.RequestURI()] = struct{}{}
+	req.onHeader = func(h http.Header) { p.header = h }
 	err = l.reader.read(ctx, l.kind.Name, l.route, req, func(resp response) error {
 		l.bytesLeft -= int64(len(resp.body))
 		p.etag = resp.etag
@@ -100,7 +122,17 @@ func (l *listRead) read(ctx context.Context, to target, etag string) (p listPage
 		p.next, err = l.next(resp)
 		return err
 	})
+	if errors.Is(err, cache.ErrNotModified) && hasNextPage(p.header) {
+		clear(l.visited)
+		return l.read(ctx, to, "")
+	}
 	return p, err
+}
+
+// hasNextPage reports whether the header of a 304 may name another page.
+func hasNextPage(h http.Header) bool {
+	link, err := nextLink(h.Values("Link"))
+	return link != "" || err != nil || h.Get("X-Next-Page") != ""
 }
 
 // parse parses the documents of a page. Errors count documents from the start of the list.

@@ -43,7 +43,7 @@ type Reader struct {
 	metrics          *metrics
 }
 
-var _ cache.Origin = (*Reader)(nil)
+var _ cache.PagedOrigin = (*Reader)(nil)
 
 // ErrNotServed means that the kind has no path for this type of read.
 var ErrNotServed = errors.New("the kind has no path at the origin for this read")
@@ -135,11 +135,14 @@ func (r *Reader) Get(ctx context.Context, tenant string, ck *cache.Kind, key,
 		req.modified = httpDate(etag)
 	}
 	var doc cache.Document
+	var age time.Duration
+	req.onHeader = func(h http.Header) { age = responseAge(h) }
 	err = r.read(ctx, k.Name, route{tenant: tenant, kind: ck.ID}, req, func(resp response) error {
 		var err error
 		doc, err = k.parseItem(resp, key, ck.Class == cache.OnDemand)
 		return err
 	})
+	doc.Age = age
 	return doc, err
 }
 
@@ -387,6 +390,7 @@ type kind struct {
 	Kind
 
 	item, list template
+	pageSize   atomic.Int64 // documents in the longest page so far
 }
 
 // kindSet is the kinds of a reader. It is immutable.

@@ -16,6 +16,7 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -37,6 +38,8 @@ type request struct {
 	maxDepth       int    // of the body's nesting
 	isList         bool
 	isLaterPage    bool // of a list, so it must exist
+	// onHeader gets the header of each final response, also of a 304 or 404. It may be nil.
+	onHeader func(http.Header)
 }
 
 // exchange sends the request and reads the response.
@@ -45,7 +48,30 @@ func (r *Reader) exchange(ctx context.Context, req request, reached *progress) (
 	if err != nil {
 		return response{}, err
 	}
+	if req.onHeader != nil {
+		req.onHeader(resp.Header)
+	}
 	return receive(resp, req, at)
+}
+
+// maxAge keeps sums of ages and instants from overflowing.
+const maxAge = 365 * 24 * time.Hour
+
+// responseAge returns the longest time that a response may have spent in caches (RFC 9111, 5.1).
+// Caches round down to seconds. Many also send 0 with a response that they have just fetched, so 0
+// counts as no age, and the rest of that second as a lag of the origin.
+func responseAge(h http.Header) time.Duration {
+	var seconds uint64
+	for _, line := range h.Values("Age") {
+		for text := range strings.SplitSeq(line, ",") {
+			n, _ := strconv.ParseUint(strings.TrimSpace(text), 10, 32) // 0 if invalid; saturates
+			seconds = max(seconds, n)
+		}
+	}
+	if seconds == 0 {
+		return 0
+	}
+	return min(time.Duration(seconds+1)*time.Second, maxAge)
 }
 
 // follow sends the request and follows redirects. It returns the response with its body unread, and
@@ -77,12 +103,12 @@ func (r *Reader) follow(ctx context.Context, req request,
 }
 
 // httpRequest requires intermediate caches to revalidate: a read that starts after a commit must
-// see that commit.
+// see that commit. With no-cache instead of max-age=0, Express would never answer 304.
 func (r *Reader) httpRequest(ctx context.Context, req request, at *url.URL) *http.Request {
 	h := http.Header{
 		"Accept":          {cmp.Or(req.accept, "application/json")},
 		"Accept-Encoding": {"identity"},
-		"Cache-Control":   {"no-cache"},
+		"Cache-Control":   {"max-age=0"},
 		"User-Agent":      {"tenantry"},
 		"X-Tenant-Id":     {req.tenant},
 	}

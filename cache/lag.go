@@ -1,0 +1,291 @@
+package cache
+
+import (
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// This file is the rule for origins that are late, cached, or restored (C3):
+//
+//	When an event and the origin disagree, neither is FRESH until the node knows which one is behind.
+//
+// Events leave a claim about their item for MaxLag. Each result of an item read, a list, or an
+// import is compared with the claim, as of the time when the origin produced the result:
+//
+//   - It agrees: it has the event's value, or at least its version. It is FRESH.
+//   - It contradicts. The event's value is PROVISIONAL, the result is STALE, and the node asks again
+//     at growing intervals. The origin wins after MaxLag, or if it has gone back to an older version
+//     and an event has announced that version.
+//   - It comes from an HTTP cache and is older than the event. It never wins.
+//   - The claim is blind, so that a lag would not show: an event has neither value nor version, or
+//     the order of two events is unknown. The result is FRESH, and is verified again after the
+//     promised lag and after MaxLag.
+//
+// A generation begins like a blind claim about all items, because the node may have missed an event
+// just before. It costs only the verification after MaxLag.
+//
+// The code here only decides. claims.go keeps the claims, dispute.go applies the verdicts, and
+// settle.go verifies the first reads of a generation.
+
+// lagRule holds the times of the rule.
+type lagRule struct {
+	maxLag   time.Duration
+	promised time.Duration // the lag up to which FRESH answers keep the promise
+	bound    time.Duration
+}
+
+const (
+	maxPromisedLag = 2 * time.Second
+	// ageResolution is the error of [Document.Age]. HTTP counts whole seconds.
+	ageResolution = time.Second
+)
+
+// newLagRule leaves half of the bound for the read that corrects a late result.
+func newLagRule(cfg *Config) lagRule {
+	return lagRule{
+		maxLag: cfg.MaxLag, promised: min(maxPromisedLag, cfg.Bound/2, cfg.MaxLag), bound: cfg.Bound,
+	}
+}
+
+// mayLag reports whether the origin may still lack the change of an event at the given time.
+func (l lagRule) mayLag(event, at instant) bool { return at < event.add(l.maxLag) }
+
+// caughtUp returns when an origin with the promised lag has a change, with a margin for timers.
+func (l lagRule) caughtUp(event instant) instant { return event.add(l.promised + l.promised/20) }
+
+// digest identifies a value.
+type digest uint64
+
+const (
+	unknown digest = iota
+	absence
+)
+
+func digestOf(value []byte, absent bool) digest {
+	if absent {
+		return absence
+	}
+	return max(digest(xxhash.Sum64(value)), absence+1)
+}
+
+// statement is the state of an item according to an event, an entry, or the origin.
+type statement struct {
+	value     digest
+	version   uint64
+	versioned bool
+}
+
+// claim is the summary of the recent events of an item.
+type claim struct {
+	says     statement // the latest event, not counting rivals
+	at       instant   // its arrival
+	replaced statement // the value and the highest version before it
+	shown    bool      // the origin has agreed with it
+	proven   bool      // and the state before the event would not have agreed
+
+	floor   uint64 // the highest version of an event
+	floorAt instant
+
+	origin  statement // the last state that the origin is known to have had
+	rival   statement // a later event with a lower version: it is late, or the origin went back
+	blindAt instant   // arrival of the last event that made the claim blind
+	// published is an instant before the publication of all events within the promised lag.
+	published instant
+}
+
+// last returns the arrival of the last event.
+func (c *claim) last() instant { return max(c.at, c.floorAt, c.blindAt) }
+
+// arrival is an event, and the state of its item in memory before.
+type arrival struct {
+	says, held statement
+	floor      uint64 // the highest version known before
+	// The event was published after the first instant, and arrived at the second.
+	published, at instant
+}
+
+// isRival reports whether the event has a lower version than the node knows.
+func (a *arrival) isRival() bool { return a.says.versioned && a.says.version < a.floor }
+
+// hear adds an event to a claim, and reports whether it was more than a repetition.
+func (l lagRule) hear(c *claim, a *arrival) (news bool) {
+	if c.last() == 0 {
+		c.origin = a.held
+	}
+	if a.at >= l.caughtUp(c.last()) {
+		c.published = a.published
+	}
+	switch {
+	case a.isRival() && a.says == c.rival, a.says.versioned && a.says == c.says && !a.isRival():
+		return false
+	case a.isRival():
+		c.rival, c.blindAt = a.says, a.at
+		return true
+	case l.blinds(c, a):
+		c.blindAt = a.at
+	}
+	if a.says != c.says || a.held.value != a.says.value {
+		c.replaced = statement{value: a.held.value, version: a.floor}
+	}
+	c.says, c.at, c.shown, c.proven = a.says, a.at, false, false
+	if a.says.versioned {
+		c.floor, c.floorAt, c.rival = a.says.version, a.at, statement{}
+	}
+	return true
+}
+
+// blinds reports whether an origin that agrees with an event may still be behind.
+func (l lagRule) blinds(c *claim, a *arrival) bool {
+	switch {
+	case a.says == statement{}:
+		return true
+	case a.says.versioned && a.says.version == a.floor && a.says.differs(a.held):
+		return a.says.value != absence // a deletion may have the last version of its row
+	case a.says == c.says, a.says.versioned && c.says.versioned:
+		return false
+	}
+	return !c.proven && l.mayLag(c.at, a.at) // the earlier event may be the newer one
+}
+
+// differs reports whether both values are known and are not the same.
+func (s statement) differs(o statement) bool {
+	return s.value != unknown && o.value != unknown && s.value != o.value
+}
+
+// finding is the relation of a result to a claim.
+type finding uint8
+
+const (
+	undecided   finding = iota // no claim, or nothing to compare
+	agrees                     // with the latest event
+	rewound                    // agrees with the rival: a recreated row, a restored database
+	contradicts                // the origin or the event is behind
+	predates                   // a cached response from before the event
+)
+
+// verdict says how far a result can be trusted. The zero value trusts it.
+type verdict struct {
+	finding finding
+	// knownOld is set if an event has replaced this very state. No decision may use it.
+	knownOld bool
+	// If the claim is blind, the result is verified again at recheckAt. Without that, it is FRESH
+	// only until freshUntil.
+	recheckAt, freshUntil instant
+}
+
+// isBehind reports whether the result must not be FRESH.
+func (v *verdict) isBehind() bool { return v.finding >= contradicts }
+
+// judge compares a result of the origin with a claim.
+func (l lagRule) judge(c *claim, r *originResult) verdict {
+	got := r.statement()
+	if r.cached && r.start < c.last() {
+		return verdict{finding: predates, knownOld: !c.mayBeShownBy(got, r.start)}
+	}
+	v, blindAt := verdict{finding: l.compare(c, got, r.start)}, c.blindAt
+	switch {
+	case v.finding == contradicts && c.isRewound(got):
+		v.finding, blindAt = rewound, c.last()
+	case v.finding == contradicts:
+		v.knownOld = c.hasReplaced(got)
+		return v
+	case v.finding == undecided:
+		blindAt = max(blindAt, c.at)
+	}
+	switch {
+	case !l.mayLag(blindAt, r.start):
+	case r.start < l.caughtUp(blindAt):
+		v.recheckAt = l.caughtUp(blindAt)
+		v.freshUntil = max(min(c.published, r.start), r.start.add(-l.promised)).add(l.bound)
+	default:
+		v.recheckAt = blindAt.add(l.maxLag)
+		v.freshUntil = v.recheckAt.add(l.bound)
+	}
+	return v
+}
+
+// compare compares versions if there are any, and otherwise values.
+func (l lagRule) compare(c *claim, got statement, at instant) finding {
+	switch {
+	case got.versioned && got.version < c.floor && l.mayLag(c.floorAt, at):
+		return contradicts
+	case !l.mayLag(c.at, at):
+		return undecided
+	case !got.versioned || !c.says.versioned:
+		return c.compareValues(got)
+	case c.says.value == absence && got.version == c.says.version:
+		return contradicts
+	}
+	return agrees
+}
+
+// compareValues allows for a further change: after the origin has agreed, a third value is newer.
+// An event with only a version may announce a deletion.
+func (c *claim) compareValues(got statement) finding {
+	changed := got.differs(c.replaced)
+	switch {
+	case got.value == c.says.value:
+		return agrees
+	case c.says.value != unknown && !(c.shown && changed):
+		return contradicts
+	case c.says.versioned && got.value == absence && !changed:
+		return contradicts
+	}
+	return undecided
+}
+
+// isRewound reports whether the origin has gone back, as the rival says. A late origin only moves
+// forward.
+func (c *claim) isRewound(got statement) bool {
+	switch {
+	case !c.rival.versioned:
+		return false
+	case !got.versioned:
+		return c.shown && got.value == c.rival.value
+	case got.version < c.rival.version:
+		return false
+	}
+	return c.shown || got.version < c.origin.version ||
+		got.version == c.origin.version && got.differs(c.origin)
+}
+
+// hasReplaced reports whether a contradicting state may be one that events have replaced. Otherwise
+// the origin has moved on since, and only counts versions differently from its events.
+func (c *claim) hasReplaced(got statement) bool {
+	return !got.versioned || c.says.value != unknown || c.replaced.version == 0 ||
+		got.version <= c.replaced.version || got.version+1 == c.floor
+}
+
+// mayBeShownBy reports whether a cached state seems to contain the change despite its age. The
+// commit precedes the event, and the age is rounded up.
+func (c *claim) mayBeShownBy(got statement, at instant) bool {
+	switch {
+	case c.says.value != unknown:
+		return got.value == c.says.value
+	case c.says.versioned && got.versioned:
+		return got.version >= c.says.version
+	}
+	return at.add(ageResolution) >= c.last() && got.differs(c.replaced)
+}
+
+// accept updates a claim with a result that has won.
+func (c *claim) accept(got statement, f finding) {
+	switch c.origin = got; f {
+	case agrees:
+		c.shown = true
+		c.proven = got.versioned && c.says.versioned || got.differs(c.replaced)
+	case rewound:
+		*c = claim{origin: got, rival: c.rival, blindAt: c.last(), published: c.published}
+	}
+}
+
+// nextTry returns when to ask an origin again that contradicts a claim. The intervals double, but
+// skip neither the promised lag nor MaxLag.
+func (l lagRule) nextTry(c *claim, now instant) instant {
+	next := min(now.add(max(recheckAfter, now.sub(c.at))), c.at.add(l.maxLag))
+	if promised := l.caughtUp(c.at); now < promised {
+		return min(next, promised)
+	}
+	return next
+}
