@@ -48,6 +48,10 @@ func newLagRule(cfg *Config) lagRule {
 	}
 }
 
+// PromisedLag returns the time after an event by which the origin must show its change for FRESH
+// answers to keep the promise.
+func (c *Cache) PromisedLag() time.Duration { return time.Duration(c.lag.caughtUp(0)) }
+
 // mayLag reports whether the origin may still lack the change of an event at the given time.
 func (l lagRule) mayLag(event, at instant) bool { return at < event.add(l.maxLag) }
 
@@ -208,6 +212,8 @@ func (l lagRule) judge(c *claim, r *originResult) verdict {
 // compare compares versions if there are any, and otherwise values.
 func (l lagRule) compare(c *claim, got statement, at instant) finding {
 	switch {
+	case c.says.versioned && got.value == c.says.value: // events may count differently
+		return agrees
 	case got.versioned && got.version < c.floor && l.mayLag(c.floorAt, at):
 		return contradicts
 	case !l.mayLag(c.at, at):
@@ -274,7 +280,7 @@ func (c *claim) accept(got statement, f finding) {
 	switch c.origin = got; f {
 	case agrees:
 		c.shown = true
-		c.proven = got.versioned && c.says.versioned || got.differs(c.replaced)
+		c.proven = c.says.versioned && got.version >= c.says.version || got.differs(c.replaced)
 	case rewound:
 		*c = claim{origin: got, rival: c.rival, blindAt: c.last(), published: c.published}
 	}

@@ -352,3 +352,72 @@ func TestClaimsAreBounded(t *testing.T) {
 		f.want(f.user, "k", "new fresh origin")
 	})
 }
+
+func TestAgreeingValueWithVersionOfAnotherScale(t *testing.T) {
+	withOld(t, lagging, func(f *fixture) {
+		f.catchUp("new")
+		f.set("k", "new", 1_700_000_000)
+		f.pass(time.Second)
+		f.wantPeek(f.cost, "k", "new fresh memory")
+		f.pass(time.Minute)
+		f.wantReads(f.cost, "k", 2)
+	})
+}
+
+// join activates the tenant a second time, as a node does that has missed all earlier events.
+func (f *fixture) join() *fixture {
+	joined := *f
+	joined.tenant = f.cache.NewTenant("acme", f.bus)
+	joined.subscribe()
+	return &joined
+}
+
+func (f *fixture) takeOver(from *fixture) {
+	kinds := []*Kind{f.cost}
+	_, _, err := f.tenant.Import(f.Context(), kinds,
+		func(keep func(*Kind, []ExportedEntry) error) (ExportResult, error) {
+			return from.tenant.Export(kinds, from.tenant.Generation(), 1<<20, keep)
+		})
+	if err != nil {
+		f.Fatal(err)
+	}
+}
+
+func TestImportsDuringLag(t *testing.T) {
+	for _, e := range lagEvents {
+		withOld(t, lagging, func(f *fixture) {
+			f.load()
+			e.send(f)
+			f.pass(time.Millisecond)
+			joined := f.join()
+			joined.load()
+			f.takeOver(joined)
+			joined.takeOver(f)
+			f.pass(time.Second)
+			for i, node := range []*fixture{f, joined} {
+				node.load()
+				f.pass(time.Second)
+				a, err := node.read(f.cost, "k", ReadOptions{})
+				if err != nil || a.State == Fresh {
+					f.Errorf("%s: node %d read %s", e.name, i, describe(a, err))
+				}
+			}
+		})
+	}
+}
+
+func TestImporterVerifiesOnlyUnsettledData(t *testing.T) {
+	for age, lists := range map[time.Duration]int{time.Second: 1, testMaxLag: 0} {
+		inBubble(t, lagging, func(f *fixture) {
+			f.origin.put("cost", "k", doc("old", 5))
+			f.load()
+			f.pass(age)
+			before, joined := f.origin.total(), f.join()
+			joined.takeOver(f)
+			joined.pass(time.Minute)
+			if got := f.origin.total() - before; got != lists {
+				f.Errorf("%d origin reads after an import at %v, want %d", got, age, lists)
+			}
+		})
+	}
+}

@@ -233,7 +233,7 @@ func (l *listLoad) end(result ListResult, err error) (restart bool) {
 // outgrow ends a completeness that waited for a verification, if the list can no longer give it.
 func (l *listLoad) outgrow(err error) {
 	s := l.store
-	if err != nil && !errors.Is(err, ErrAbsent) {
+	if isTransient(err) {
 		return
 	}
 	if early, grown := s.listUnsettled.Swap(0) != 0, s.growth.possible.Swap(false); early || grown {

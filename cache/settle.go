@@ -56,7 +56,7 @@ func (t *Tenant) Settle(ctx context.Context, wait func(context.Context) error) {
 	for s := range t.usedStores {
 		keys, list := s.toSettle()
 		if wanted := s.growth.takeWanted(); wanted || list {
-			if err := t.LoadPaced(ctx, s.kind, wait); err != nil && !errors.Is(err, ErrAbsent) {
+			if isTransient(t.LoadPaced(ctx, s.kind, wait)) {
 				continue
 			}
 			keys, _ = s.toSettle()
@@ -75,6 +75,13 @@ func (t *Tenant) Settle(ctx context.Context, wait func(context.Context) error) {
 			t.settling.request(next)
 		}
 	}
+}
+
+// isTransient reports whether a list has failed, and another try may do better.
+func isTransient(err error) bool {
+	f, isFault := errors.AsType[*FaultError](err)
+	tooLarge := isFault && f.Reason == "oversized" || errors.Is(err, ErrListTooLong)
+	return err != nil && !errors.Is(err, ErrAbsent) && !tooLarge
 }
 
 func (s *store) settleItems(ctx context.Context, keys []string, wait func(context.Context) error) {

@@ -89,7 +89,7 @@ func (n *Node) Event(e *subscriber.Event) {
 	n.metrics.lag(e.OccurredAt)
 	n.reportEvent(e)
 	if e.TenantDeleted {
-		n.deactivate(t)
+		n.dropDeleted(t)
 		return
 	}
 	for i := range e.Changes {

@@ -24,7 +24,7 @@ type fixture struct {
 	stop   func() // stops the node and waits until Run has returned
 }
 
-func newFixture(t *testing.T, cfg Config) *fixture {
+func newFixture(t *testing.T, cfg Config, configure ...func(*cache.Config)) *fixture {
 	f := &fixture{T: t, origin: &fakeOrigin{start: time.Now(), value: "1", errs: map[string]error{}}}
 	f.bus = &fakeBus{
 		poke: make(chan struct{}, 1), followed: map[string]int{},
@@ -40,7 +40,11 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 		kind(0, "cost", cache.Critical), kind(1, "role", cache.Critical),
 		kind(2, "user", cache.Reference),
 	}, cfg.Kinds...)
-	cfg.Cache = cache.New(cache.Config{Kinds: cfg.Kinds, Origin: f.origin})
+	c := cache.Config{Kinds: cfg.Kinds, Origin: f.origin}
+	for _, change := range configure {
+		change(&c)
+	}
+	cfg.Cache = cache.New(c)
 	f.node = New(cfg)
 	f.bus.node = f.node
 	f.node.SetBus(f.bus)
@@ -49,10 +53,10 @@ func newFixture(t *testing.T, cfg Config) *fixture {
 
 // testNode runs a test with a running node in a bubble. At the end, it checks that the node
 // holds nothing.
-func testNode(t *testing.T, cfg Config, test func(f *fixture)) {
+func testNode(t *testing.T, cfg Config, test func(f *fixture), configure ...func(*cache.Config)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, cfg)
+		f := newFixture(t, cfg, configure...)
 		ctx, cancel := context.WithCancel(t.Context())
 		var fakes, node sync.WaitGroup
 		fakes.Go(func() { f.bus.run(ctx) })
