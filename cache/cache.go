@@ -99,6 +99,8 @@ type Cache struct {
 	confirms     *confirmQueue
 	refreshSlots chan struct{}       // one for each refresh in flight
 	inFlight     *semaphore.Weighted // one for each flight, so that Run can wait for all of them
+
+	observation observation
 }
 
 // maxInFlight exceeds any possible number of flights.

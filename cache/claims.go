@@ -1,9 +1,7 @@
 package cache
 
 import (
-	"hash/maphash"
 	"strings"
-	"sync"
 	"time"
 	"unsafe"
 )
@@ -160,36 +158,4 @@ func (s *store) review(now instant) {
 		return
 	}
 	s.scheduleReview(max(next, now.add(reviewInterval)))
-}
-
-// eventTimes remembers when the items of a node last had an event, in a fixed amount of memory. An
-// HTTP cache may keep a response for much longer than a claim lasts.
-type eventTimes struct {
-	mu    sync.Mutex
-	slots [1 << 14]eventTime
-}
-
-type eventTime struct {
-	item uint64 // a hash
-	at   instant
-}
-
-func (s *store) itemHash(key string) uint64 {
-	return maphash.Comparable(s.tenant.cache.seed, [...]string{s.tenant.name, s.kind.Name, key})
-}
-
-func (e *eventTimes) note(item uint64, at instant) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	slot := &e.slots[item%uint64(len(e.slots))]
-	*slot = eventTime{item, max(at, slot.at)}
-}
-
-// last returns the arrival of the last event of an item. If another item has taken its slot, exact
-// is false, and the item has had no event after the result.
-func (e *eventTimes) last(item uint64) (at instant, exact bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	slot := e.slots[item%uint64(len(e.slots))]
-	return slot.at, slot.item == item
 }

@@ -335,6 +335,7 @@ func (s *store) fill(r originResult) (kept, outdated bool) {
 		floor = r.version
 	}
 	s.observeProvisional(old)
+	s.reportReplaced(old, &r)
 	if c := s.complete.Load(); old == nil && !r.absent && c != nil && c.generation == r.generation {
 		s.tenant.noteChange(s.kind, r.payload.key, false) // near caches hold its absence
 	}

@@ -347,6 +347,7 @@ func (l *listLoad) removeMissing(start instant) {
 		_, changed := l.changedKeys[e.key()]
 		if !listed && !changed && s.claims.byKey[e.key()] == nil {
 			s.observeProvisional(e)
+			s.reportReplaced(e, &originResult{payload: payload{key: e.key()}, absent: true, start: start})
 			s.removeAt(table, at)
 			if !e.has(negative | stub) {
 				s.tenant.noteChange(s.kind, e.key(), false)

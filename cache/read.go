@@ -160,7 +160,8 @@ func (t *Tenant) readCached(kind *Kind, key string, o *ReadOptions, a *Answer) b
 	}
 	start := s.reads.begin(&t.cache.clock)
 	proof := t.bus.lastProof() // load the proof before the value, and now after it (C0)
-	e, c := s.find(t.cache.hash(key), key)
+	hash := t.cache.hash(key)
+	e, c := s.find(hash, key)
 	now := t.cache.clock.now()
 	t.touch(now)
 	if e == nil {
@@ -185,6 +186,9 @@ func (t *Tenant) readCached(kind *Kind, key string, o *ReadOptions, a *Answer) b
 		return false
 	}
 	s.reads.countHit(a.Absent, start, now)
+	if bit, ok := t.cache.observation.wants(s, hash); ok {
+		t.cache.observation.report(s, key, bit)
+	}
 	return true
 }
 

@@ -13,6 +13,8 @@
 //	tenantSet  holds the active tenants; activates and deactivates them
 //	placement  knows the ring and the phase of this node
 //
+// An [Auditor] stands beside the node and has its own Run. It compares answers with the origin.
+//
 // # A tenant's life
 //
 //	cold → subscribing → loading → live → draining → cold

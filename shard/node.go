@@ -17,6 +17,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/faults"
+	"github.com/tenantry/tenantry/shard/internal/audit"
 	"github.com/tenantry/tenantry/shard/ring"
 )
 
@@ -99,6 +100,7 @@ type Node struct {
 	metrics      *metrics
 	doubts       doubts
 	room         room
+	auditor      *audit.Auditor // nil: none
 }
 
 // New returns a node without tenants. Call [Node.SetBus] before its first use.
@@ -354,6 +356,9 @@ func (n *Node) ReplaceKinds(kinds []*cache.Kind) {
 	next := newKindSet(kinds)
 	next.version = n.kinds.Load().version + 1
 	n.kinds.Store(next)
+	if n.auditor != nil {
+		n.auditor.ExportKinds(next.cached)
+	}
 }
 
 // Now is the clock of [cache.Answer.Position]. It is monotonic and never 0.

@@ -203,24 +203,27 @@ func smallest(names []string, n int) []string {
 	return names[:min(n, len(names))]
 }
 
-// Invalidate marks an entry as out of date, as an event without a version does. The next
-// read asks the origin, and the result of a read in progress is not cached. It reports
-// whether the tenant is active. If not, there is nothing to invalidate. Errors:
-// [*UnknownKindError], [ErrNotCached].
+// Invalidate marks an entry as out of date; see [cache.Tenant.Discard]. The next read asks the
+// origin, and the result of a read in progress is not cached. It reports whether the tenant is
+// active. If not, there is nothing to invalidate. Errors: [*UnknownKindError], [ErrNotCached].
 func (n *Node) Invalidate(tenant, kind, key string) (active bool, err error) {
+	t, k, err := n.findCached(tenant, kind)
+	if t != nil {
+		t.cache.Discard(k, key)
+	}
+	return t != nil, err
+}
+
+// findCached returns a kind that has entries, and a tenant if it is active.
+func (n *Node) findCached(name, kind string) (*tenant, *cache.Kind, error) {
 	k, err := n.kinds.Load().find(kind)
 	if err != nil {
-		return false, err
+		return nil, nil, err
 	}
 	if k.Class == cache.OnDemand {
-		return false, ErrNotCached
+		return nil, nil, ErrNotCached
 	}
-	t := n.lookup(tenant)
-	if t == nil {
-		return false, nil
-	}
-	t.cache.Apply(cache.Change{Kind: k, Key: key, Effect: cache.Invalidate})
-	return true, nil
+	return n.lookup(name), k, nil
 }
 
 // Drop deactivates a tenant and reports whether it was active. It also forgets that the

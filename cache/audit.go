@@ -1,0 +1,141 @@
+package cache
+
+import (
+	"context"
+	"iter"
+	"math"
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unsafe"
+)
+
+// Observer learns which answers are worth an audit (C11). Its methods may run with the tenant
+// locked. They must not wait, and must not read or change entries.
+type Observer interface {
+	// Served reports a read from memory, about once for each item between two calls of
+	// [Cache.RenewObserver]. If it returns false, the next read reports the item again.
+	Served(t *Tenant, kind *Kind, key string) bool
+	// Replaced reports that an origin read has returned another value than a FRESH answer.
+	Replaced(t *Tenant, kind *Kind, key string, served Sample, origin Answer)
+}
+
+// Sample is a FRESH answer that only events keep current.
+type Sample struct {
+	Answer
+	// Generation is the tenant's generation at the time of the answer.
+	Generation uint64
+}
+
+// observation filters the reads for the observer. Items hash to bits, and the first read clears its
+// bit. So most reads only test a bit, and the number of bits limits the work of all others.
+type observation struct {
+	observer Observer
+	salt     atomic.Uint64 // changes which items share a bit
+	wanted   [1 << observedBits / 64]atomic.Uint64
+}
+
+const observedBits = 14
+
+// Observe sets the observer. Call it before the first read.
+func (c *Cache) Observe(o Observer) {
+	c.observation.observer = o
+	c.RenewObserver()
+}
+
+// RenewObserver makes the cache report the next read of each item again.
+func (c *Cache) RenewObserver() {
+	if o := &c.observation; o.observer != nil {
+		o.salt.Store(rand.Uint64() | 1)
+		for i := range o.wanted {
+			o.wanted[i].Store(math.MaxUint64)
+		}
+	}
+}
+
+// wants reports whether a read must be reported. The compiler inlines it.
+func (o *observation) wants(s *store, hash uint32) (bit uint64, ok bool) {
+	bit = (uint64(uintptr(unsafe.Pointer(s))) + uint64(hash)) * o.salt.Load() >> (64 - observedBits)
+	return bit, o.wanted[bit/64].Load()&(1<<(bit%64)) != 0
+}
+
+func (o *observation) report(s *store, key string, bit uint64) {
+	if o.observer.Served(s.tenant, s.kind, strings.Clone(key)) {
+		o.wanted[bit/64].And(^uint64(1 << (bit % 64)))
+	}
+}
+
+// reportReplaced tells the observer if a result is about to replace a FRESH answer with another.
+func (s *store) reportReplaced(old *entry, r *originResult) {
+	o := s.tenant.cache.observation.observer
+	if o == nil || old == nil && (r.absent || s.complete.Load() == nil) ||
+		old != nil && old.has(negative) == r.absent && old.sameValue(r.payload.value) {
+		return
+	}
+	if served, ok := s.tenant.Sample(s.kind, r.payload.key); ok {
+		o.Replaced(s.tenant, s.kind, strings.Clone(r.payload.key), served, r.answer())
+	}
+}
+
+// Sample is [Tenant.Peek] for FRESH answers of the current generation.
+func (t *Tenant) Sample(kind *Kind, key string) (_ Sample, ok bool) {
+	s, g := t.store(kind), t.generation()
+	if s == nil {
+		return Sample{}, false
+	}
+	e, c := s.find(t.cache.hash(key), key)
+	isCurrent := g.started() && (e != nil && e.generation == g || c != nil && c.generation == g)
+	a, ok := t.Peek(kind, key)
+	return Sample{a, uint64(g)}, ok && isCurrent && a.State == Fresh
+}
+
+// Keeps reports whether the tenant is active and has entries of a kind, or had them.
+func (t *Tenant) Keeps(kind *Kind) bool { return t.store(kind) != nil }
+
+// Items yields the kind and key of each entry. It takes no lock, and may miss concurrent changes.
+func (t *Tenant) Items() iter.Seq2[*Kind, string] {
+	return func(yield func(*Kind, string) bool) {
+		for s := range t.usedStores {
+			for _, e := range s.table.Load().all {
+				if !yield(s.kind, e.key()) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Fetch reads an item from the origin. It keeps nothing and counts as no read. It sends no ETag,
+// because a change without an event often leaves the version, and with it the ETag, as it was.
+func (t *Tenant) Fetch(ctx context.Context, kind *Kind, key string) (Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.cfg.OriginTimeout)
+	defer cancel()
+	t.countRequest()
+	start := t.cache.clock.now()
+	doc, err := t.cfg.Origin.Get(ctx, t.name, kind, key, "")
+	r, err := newOriginResult(key, &doc, err, start)
+	return r.answer(), err
+}
+
+// FetchList is [Tenant.Fetch] for all items of a list. It calls wait after each page.
+func (t *Tenant) FetchList(ctx context.Context, kind *Kind, wait func(context.Context) error,
+	item func(key string, a Answer)) error {
+	start := t.cache.clock.now()
+	page := func(docs []Document, age time.Duration) error {
+		t.countRequest()
+		for i := range docs {
+			r, _ := newOriginResult(docs[i].Key, &docs[i], nil, start.add(-age))
+			item(docs[i].Key, r.answer())
+		}
+		return wait(ctx)
+	}
+	_, err := listPages(ctx, t.cfg.Origin, t.name, kind, "", page)
+	return err
+}
+
+func (t *Tenant) countRequest() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.requests++
+}

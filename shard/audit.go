@@ -1,0 +1,130 @@
+package shard
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/shard/internal/audit"
+)
+
+// The results of an [Auditor].
+type (
+	// AuditReport has the numbers of comparisons by kind, and the latest disagreements.
+	AuditReport = audit.Report
+	// AuditProgress is the state of [Auditor.CompareTenant].
+	AuditProgress = audit.Progress
+	// Comparison is the result of [Auditor.Compare].
+	Comparison = audit.Comparison
+)
+
+// AuditConfig configures an [Auditor].
+type AuditConfig struct {
+	// PerSecond limits the origin reads for samples. Default: no samples.
+	PerSecond int
+	// MaxLag is [cache.Config.MaxLag].
+	MaxLag time.Duration
+	// HasRoom reports whether the origin can take a read without delaying a client. It is required.
+	HasRoom func(tenant string, kind *cache.Kind) bool
+	// Invalidate invalidates entries on another node. It is required in a cluster.
+	Invalidate func(context.Context, Peer, Invalidation) (nodes []string, err error)
+	// Registerer registers the metrics. Default: none.
+	Registerer prometheus.Registerer
+}
+
+// Auditor compares the FRESH answers of a node with the origin, and heals those that disagree on
+// every owner (C11). It is safe for concurrent use.
+type Auditor struct {
+	node     *Node
+	audit    *audit.Auditor
+	healer   *healer
+	sampling bool
+	full     chan struct{} // one for each running CompareTenant
+}
+
+// maxFullAudits limits the concurrent calls of [Auditor.CompareTenant].
+const maxFullAudits = 4
+
+// ErrAuditLimit reports that a node compares too many whole tenants at once.
+var ErrAuditLimit = errors.New("4 full audits are running on this node; try again later")
+
+// NewAuditor returns the auditor of a node. Call it at most once, before [Node.Run].
+func NewAuditor(n *Node, cfg AuditConfig) *Auditor {
+	h := newHealer(n.PossibleHolders, cfg.Invalidate, n.log)
+	n.auditor = audit.New(audit.Config{
+		Cache: n.cache, PerSecond: cfg.PerSecond, MaxLag: cfg.MaxLag, HasRoom: cfg.HasRoom,
+		Heal: h.add, Logger: n.log, Registerer: cfg.Registerer,
+	})
+	n.auditor.ExportKinds(n.kinds.Load().cached)
+	return &Auditor{
+		node: n, audit: n.auditor, healer: h, sampling: cfg.PerSecond > 0,
+		full: make(chan struct{}, maxFullAudits),
+	}
+}
+
+// Run takes samples and heals other owners until ctx ends.
+func (a *Auditor) Run(ctx context.Context) error {
+	var running sync.WaitGroup
+	running.Go(func() { a.audit.Run(ctx) })
+	running.Go(func() { a.healer.run(ctx) })
+	running.Wait()
+	return nil
+}
+
+// Report returns the results of the matching tenants since the start, and whether the node takes
+// samples. With many tenants, some counts lose their tenant and belong to the empty name.
+func (a *Auditor) Report(match func(tenant string) bool) (_ AuditReport, sampling bool) {
+	return a.audit.Report(match), a.sampling
+}
+
+// Compare compares an entry with the origin. It does not activate the tenant.
+//
+// Errors: [*UnknownKindError], [ErrNotCached], [*cache.FaultError].
+func (a *Auditor) Compare(ctx context.Context, tenant, kind, key string) (Comparison, error) {
+	t, k, err := a.node.findCached(tenant, kind)
+	if t == nil {
+		return Comparison{}, err
+	}
+	return a.audit.Compare(ctx, t.cache, k, key)
+}
+
+// CompareTenant compares all lists and entries of an active tenant at the rate of resyncs. Progress
+// is called from several goroutines and must not wait. With an error, the report is incomplete.
+//
+// Errors: [ErrAuditLimit], [*cache.FaultError], and the error of ctx.
+func (a *Auditor) CompareTenant(ctx context.Context, tenant string,
+	progress func(AuditProgress)) (AuditReport, error) {
+	n, t := a.node, a.node.lookup(tenant)
+	if t == nil {
+		return AuditReport{}, nil
+	}
+	select {
+	case a.full <- struct{}{}:
+		defer func() { <-a.full }()
+	default:
+		return AuditReport{}, ErrAuditLimit
+	}
+	return a.audit.CompareTenant(ctx, t.cache, n.kinds.Load().listed, n.loader.pace.wait, progress)
+}
+
+// Invalidate discards entries of a kind on this node; see [cache.Tenant.Discard]. Without keys, it
+// discards the whole kind and reads its list again. It reports whether the tenant is active.
+//
+// Errors: [*UnknownKindError], [ErrNotCached].
+func (a *Auditor) Invalidate(tenant, kind string, keys []string) (active bool, err error) {
+	t, k, err := a.node.findCached(tenant, kind)
+	if t == nil {
+		return false, err
+	}
+	for _, key := range keys {
+		t.cache.Discard(k, key)
+	}
+	if len(keys) == 0 {
+		t.cache.DiscardKind(k)
+	}
+	return true, nil
+}
