@@ -162,6 +162,10 @@ linters:
             - *no-rpc-root
             - *no-rest
             - *no-clusterservice
+        rpc-decision: # clients import it
+          files: ["${base-path}/rpc/internal/decision/*.go", "!$test"]
+          list-mode: strict
+          allow: [$gostd]
         rpc-dispatch:
           files: ["${base-path}/rpc/internal/dispatch/*.go"]
           deny:

@@ -167,7 +167,7 @@ func NewHandler(cfg Config) *Handler {
 	cache := &cacheService{dispatcher: d, toError: m.ToError, newStreamCheck: m.NewStreamCheck}
 	peer := &peerService{
 		node: cfg.Node, name: cfg.Name, epoch: cfg.Epoch, dispatcher: d, toError: m.ToError,
-		tracer: m.Tracer,
+		tracer: m.Tracer, decisions: entitlements,
 	}
 
 	options := connect.WithHandlerOptions(m.HandlerOptions(), compression(),

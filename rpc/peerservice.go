@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
+	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/shard"
 )
@@ -49,6 +51,7 @@ type peerService struct {
 	name       string
 	epoch      func() uint64
 	dispatcher *dispatch.Dispatcher
+	decisions  *entitlement.Service
 	toError    func(error) *request.Error
 	tracer     trace.Tracer // nil: no spans
 }
@@ -61,7 +64,7 @@ func (s *peerService) Get(ctx context.Context,
 	}
 	b := &peerBatch{
 		results: newResults(s.dispatcher, s.toError, n), request: req, tracer: s.tracer,
-		peerResults: make([]tenantryv1.PeerResult, n),
+		peerResults: make([]tenantryv1.PeerResult, n), decisions: s.decisions,
 	}
 	if req.GetNoWait() {
 		for i := range n {
@@ -84,6 +87,7 @@ type peerBatch struct {
 
 	request     *tenantryv1.PeerServiceGetRequest
 	tracer      trace.Tracer
+	decisions   *entitlement.Service
 	peerResults []tenantryv1.PeerResult
 }
 
@@ -92,12 +96,17 @@ func (b *peerBatch) read(ctx context.Context, i int) {
 	p := &b.peerResults[i]
 	p.Result = &b.items[i]
 	read := b.request.GetReads()[i]
+	p.ForDecision = read.GetForDecision()
 	if read.GetTraceparent() != "" {
 		var span trace.Span
 		ctx, span = request.StartPeerRead(ctx, b.tracer, read)
 		defer func() { request.EndPeerRead(span, read, p) }()
 	}
 	defer request.Recover(func(err error) { b.fail(i, err) })
+	if read.GetQuestion() != nil {
+		b.decide(ctx, i, read)
+		return
+	}
 	k := request.Key{Tenant: read.GetTenant(), Kind: read.GetKind(), Key: read.GetKey()}
 	res, found, err := b.readEntry(ctx, k, read)
 	if err == nil && !found {
@@ -106,6 +115,22 @@ func (b *peerBatch) read(ctx context.Context, i int) {
 	}
 	b.set(i, k, &res, err)
 	p.LeftMs = uint64(res.TTL / time.Millisecond)
+}
+
+// decide fills result i with the answer to a question.
+func (b *peerBatch) decide(ctx context.Context, i int, read *tenantryv1.PeerRead) {
+	p := &b.peerResults[i]
+	switch d, err := b.decisions.DecideForPeer(ctx, read, b.request.GetNoWait()); {
+	case errors.Is(err, entitlement.ErrNotInMemory):
+		p.Result, p.Deferred = nil, true
+	case err != nil:
+		b.fail(i, err)
+	default:
+		p.Result.Freshness = d.Freshness.ToItem(&b.freshness[i], b.now)
+		p.Verdict = &tenantryv1.PeerVerdict{
+			Reasons: d.Reasons, CreditCost: d.Cost, AvailableCredits: d.Available,
+		}
+	}
 }
 
 // readEntry reads from this node. It returns found false for an entry that needs the origin
@@ -118,6 +143,9 @@ func (b *peerBatch) readEntry(ctx context.Context, k request.Key,
 	bounds, err := dispatch.ParseBounds(read.GetMaxAge(), read.GetMinVersion(), read.GetAfter(), k)
 	if err != nil {
 		return dispatch.Result{}, false, err
+	}
+	if read.GetForDecision() {
+		bounds = bounds.ForDecision()
 	}
 	if b.request.GetNoWait() {
 		return b.dispatcher.ReadCached(k, bounds)
@@ -132,11 +160,12 @@ func (b *peerBatch) finish() []*tenantryv1.PeerResult {
 	bytes := 0
 	for i := range b.peerResults {
 		results[i] = &b.peerResults[i]
-		n := len(b.items[i].Value)
+		n := len(b.items[i].Value) + results[i].GetVerdict().SizeVT()
 		if bytes += n; bytes <= maxPeerBytes || bytes == n {
 			continue
 		}
 		bytes -= n
+		results[i].Verdict = nil
 		if b.request.GetNoWait() {
 			results[i].Result, results[i].Deferred = nil, true
 		} else {

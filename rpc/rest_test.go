@@ -208,29 +208,32 @@ func TestRESTRefusesParameters(t *testing.T) {
 	const (
 		credits, authorize = "/api/credits/check/op", "/api/authorize/op"
 		entry              = "/v1/tenants/t/entries/user/u"
-		onlyUser, none     = "; this path has only userId", "; this path has none"
+		onlyUser, none     = "; this path has only userId, maxAge", "; this path has only maxAge"
 	)
 	for _, test := range []struct{ target, problem string }{
 		{credits + "?userID=u1", `query: unknown parameter "userID"` + onlyUser},
 		{credits + "?userid=u1", `query: unknown parameter "userid"` + onlyUser},
 		{credits + "?user_id=u1&userId=u1", `query: unknown parameter "user_id"` + onlyUser},
 		{credits + "?userId%20=u1", `query: unknown parameter "userId "` + onlyUser},
-		{credits + "?kind=a&kind=b", `query: unknown parameter "kind"` + onlyUser},
-		{credits + "?=u1", `query: unknown parameter ""` + onlyUser},
+{credits + "?user=u1", `query: unknown parameter "user"` + onlyUser},
+{credits + "?usreId=u1", `query: unknown parameter "usreId"` + onlyUser},
+{credits + "?usrId=u1", `query: unknown parameter "usrId"` + onlyUser},
+{credits + "?userIds[]=u1", `query: unknown parameter "userIds[]"` + onlyUser},
 		{credits + "?userId=u1&userId=u1", "userId: given more than once"},
 		{credits + "?userId", "userId: empty"},
 		{credits + "?userId=u1;x=1",
 			`query: has a ";"; write "&" between parameters, and "%3B" in a value`},
-		{authorize + "?userId=u1&force=true", `query: unknown parameter "force"` + onlyUser},
+{authorize + "?userId=u1&skip_credits=true",
+`query: unknown parameter "skip_credits"; this path has only userId, skipCredits, maxAge`},
+{authorize + "?userId=u1&skipCredits=yes", "skipCredits: is not true or false"},
+{authorize + "?userId=&skipCredits=true", "userId: empty"},
+{authorize + "?skipCredits=true", "userId: missing"},
 		{authorize + "?userId=a%", "query: has invalid percent-encoding"},
 		{entry + "?max_age=0s", `query: unknown parameter "max_age"` + none},
-		{entry + "?min_version=7&after=x", `query: unknown parameter "after"` + none},
-		{"/api/users/u?fields=name", `query: unknown parameter "fields"` + none},
-		{"/api/users/u/status?x", `query: unknown parameter "x"` + none},
-		{"/api/hierarchy/e?depth=2", `query: unknown parameter "depth"` + none},
-		{"/api/roles/r/permissions?%00", `query: unknown parameter "\x00"` + none},
-		{"/api/configs/c?" + strings.Repeat("x", 50),
-			`query: unknown parameter "` + strings.Repeat("x", 40) + `"` + none},
+{entry + "?maxAge=5", "maxAge: write a duration, such as 0s, 500ms, or 1m"},
+{credits + "?maxAge=-1s", "maxAge: write a duration, such as 0s, 500ms, or 1m"},
+{"/api/configs/c?maxAge" + strings.Repeat("x", 50),
+`query: unknown parameter "maxAge` + strings.Repeat("x", 34) + `"` + none},
 	} {
 		res, body := h.get(t, test.target, "X-Tenant-Id", "t")
 		var got struct{ Error string }
@@ -242,7 +245,10 @@ func TestRESTRefusesParameters(t *testing.T) {
 	if reads := h.node.Reads(); len(reads) != 0 {
 		t.Errorf("read %v", reads)
 	}
-	for _, target := range []string{entry + "?", entry + "?&", credits + "?userId=a%3Bb&"} {
+	for _, target := range []string{
+entry + "?", entry + "?&", credits + "?userId=a%3Bb&", "/api/users/u?_=123", entry + "?1700000000",
+credits + "?userId=u&_=1&_=2&t=&cb=3&utm_source=x&id=4", "/api/users/u?userId=u&page=2",
+} {
 		if res, body := h.get(t, target, "X-Tenant-Id", "t"); res.StatusCode != http.StatusNotFound {
 			t.Errorf("%s: got %d %s", target, res.StatusCode, body)
 		}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -17,9 +16,20 @@ import (
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
+// maxAgeFlag adds --max-age to a command. The result applies the flag to a client.
+func maxAgeFlag(c *cobra.Command) func(*client.Client) *client.Client {
+	maxAge := c.Flags().Duration("max-age", 0,
+		"maximum time since a value was verified; 0s reads the origin (default: no limit)")
+	return func(n *client.Client) *client.Client {
+		if !c.Flags().Changed("max-age") {
+			return n
+		}
+		return n.WithMaxAge(*maxAge)
+	}
+}
+
 func getCommand() *cobra.Command {
 	var f clientFlags
-	var maxAge time.Duration
 	var minVersion uint64
 	c := &cobra.Command{
 		Use:   "get TENANT KIND KEY",
@@ -34,19 +44,11 @@ The value goes to standard output, its freshness to standard error.`,
 		Args: cobra.ExactArgs(3),
 	}
 	f.register(c)
-	c.Flags().DurationVar(&maxAge, "max-age", 0,
-		"maximum time since the value was verified; 0s reads the origin (default: no limit)")
+	bounded := maxAgeFlag(c)
 	c.Flags().Uint64Var(&minVersion, "min-version", 0, "lowest acceptable version of the value")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		var options []client.Option
-		if c.Flags().Changed("max-age") {
-			options = append(options, client.MaxAge(maxAge))
-		}
-		if minVersion > 0 {
-			options = append(options, client.MinVersion(minVersion))
-		}
 		entry, err := query(c, &f, func(ctx context.Context, n *client.Client) (client.Entry, error) {
-			return n.Get(ctx, args[0], args[1], args[2], options...)
+			return bounded(n).Get(ctx, args[0], args[1], args[2], client.MinVersion(minVersion))
 		})
 		if err != nil {
 			return err
@@ -83,13 +85,14 @@ cost configured.`,
 		Args: cobra.ExactArgs(2),
 	}
 	f.register(c)
+	bounded := maxAgeFlag(c)
 	c.Flags().StringVar(&user, "user", "", "`ID` of the user who pays")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if user == "" && c.Flags().Changed("user") { // usually an unset shell variable
 			return errors.New("--user is empty; omit it to print the cost alone")
 		}
 		credits, err := query(c, &f, func(ctx context.Context, n *client.Client) (client.Credits, error) {
-			return n.CheckCredits(ctx, args[0], args[1], user)
+			return bounded(n).CheckCredits(ctx, args[0], args[1], user)
 		})
 		if err != nil {
 			return err
@@ -113,12 +116,17 @@ If the answer is no, the command prints every reason and exits with status 1.`,
 		Args:    cobra.ExactArgs(2),
 	}
 	f.register(c)
+	bounded := maxAgeFlag(c)
 	c.Flags().StringVar(&user, "user", "", "`ID` of the user")
 	_ = c.MarkFlagRequired("user")
+	skipCredits := c.Flags().Bool("skip-credits", false, "check only the status and the roles")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		answer, err := query(c, &f,
 			func(ctx context.Context, n *client.Client) (client.Authorization, error) {
-				return n.Authorize(ctx, args[0], args[1], user)
+				if *skipCredits {
+					return bounded(n).Permits(ctx, args[0], args[1], user)
+				}
+				return bounded(n).Authorize(ctx, args[0], args[1], user)
 			})
 		if err != nil {
 			return err

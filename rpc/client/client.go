@@ -58,6 +58,7 @@ type Client struct {
 	cache       tenantryv1connect.CacheServiceClient
 	entitlement tenantryv1connect.EntitlementServiceClient
 	cluster     tenantryv1connect.ClusterServiceClient
+	maxAge      *durationpb.Duration // nil: no limit
 }
 
 // New returns a client. It does not connect yet. The error names a wrong field of the
@@ -83,6 +84,16 @@ func New(config Config) (*Client, error) {
 		entitlement: tenantryv1connect.NewEntitlementServiceClient(n, anyNode, options),
 		cluster:     tenantryv1connect.NewClusterServiceClient(n, anyNode, options),
 	}, nil
+}
+
+// WithMaxAge returns a client whose reads and decisions all have a maximum age; see [MaxAge]. It is
+// cheap, and shares the connections of c:
+//
+//	answer, err := c.WithMaxAge(0).Authorize(ctx, tenant, operation, user)
+func (c *Client) WithMaxAge(d time.Duration) *Client {
+	bounded := *c
+	bounded.maxAge = durationpb.New(d)
+	return &bounded
 }
 
 // Close closes the idle connections. Call it when no call is in progress.
@@ -118,7 +129,7 @@ type Entry struct {
 // [*UnavailableError], and the error of ctx.
 func (c *Client) Get(ctx context.Context, tenant, kind, key string,
 	options ...Option) (Entry, error) {
-	req := &tenantryv1.GetRequest{Tenant: tenant, Kind: kind, Key: key}
+	req := &tenantryv1.GetRequest{Tenant: tenant, Kind: kind, Key: key, MaxAge: c.maxAge}
 	for _, o := range options {
 		o(req)
 	}
@@ -160,7 +171,7 @@ type Result struct {
 // BatchGet reads up to 1,000 entries of one tenant, and returns one result for each, in the
 // same order. It returns an error only if the whole call failed.
 func (c *Client) BatchGet(ctx context.Context, tenant string, items ...Item) ([]Result, error) {
-	res, err := c.cache.BatchGet(ctx, batchRequest(tenant, items))
+	res, err := c.cache.BatchGet(ctx, c.batchRequest(tenant, items))
 	if err != nil {
 		return nil, wrapError(err)
 	}
@@ -177,10 +188,10 @@ func (c *Client) BatchGet(ctx context.Context, tenant string, items ...Item) ([]
 	return results, nil
 }
 
-func batchRequest(tenant string, items []Item) *tenantryv1.BatchGetRequest {
+func (c *Client) batchRequest(tenant string, items []Item) *tenantryv1.BatchGetRequest {
 	all := make([]tenantryv1.BatchGetItem, len(items)) // one allocation
 	req := &tenantryv1.BatchGetRequest{
-		Tenant: tenant, Items: make([]*tenantryv1.BatchGetItem, len(items)),
+		Tenant: tenant, Items: make([]*tenantryv1.BatchGetItem, len(items)), MaxAge: c.maxAge,
 	}
 	for i, item := range items {
 		all[i].Kind, all[i].Key = item.Kind, item.Key

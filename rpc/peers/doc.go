@@ -1,6 +1,6 @@
 // Package peers calls the other nodes of the cluster.
 //
-//	[Peers.Get]       reads an entry from the owners of its tenant
+//	[Peers.Get]       gets an entry or a decision from the owners of a tenant
 //	[Peers.Peek]      reads an entry from a node that still has it in memory
 //	[Peers.Export]    imports a tenant from a node that has it
 //	[Peers.Activity]  reports to another owner which tenants had requests

@@ -25,20 +25,34 @@ type Answer struct {
 	Took time.Duration
 	// TTL is the time until the entry expires on the other node.
 	TTL time.Duration
+	// Verdict answers a question, unless Result has an error.
+	Verdict *tenantryv1.PeerVerdict
+	// ForDecision is set if the read was for a decision, and the node knows what that means.
+	ForDecision bool
 }
 
 // ErrNoOwner means that no owner has an answer. The caller should read the origin itself.
 var ErrNoOwner = errors.New("no owner of the tenant answers")
 
-// Get reads an entry from the owners of its tenant, in the given order. It returns
-// [ErrNoOwner] or the error of ctx.
+// ErrOlderOwner means that an owner cannot answer questions. The caller should read the entries.
+var ErrOlderOwner = errors.New("the owner of the tenant does not decide for other nodes")
+
+// Get sends a read or a question to the owners of its tenant, in the given order. It returns
+// [ErrNoOwner], [ErrOlderOwner], or the error of ctx.
 func (p *Peers) Get(ctx context.Context, owners []shard.Peer,
 	read *tenantryv1.PeerRead) (Answer, error) {
 	p.budget.deposit()
 	g := hedgedGet{peers: p, ctx: ctx, read: read, owners: p.reachable(owners)}
+	isQuestion := read.GetQuestion() != nil
+	if isQuestion && len(g.owners) > 0 && g.owners[0].older.Load() {
+		return Answer{}, ErrOlderOwner
+	}
 	// Each owner has at most two calls: one for memory and one for the origin.
 	g.outcomes = make(chan readOutcome, 2*len(g.owners))
 	a, err := g.run()
+	if err == nil && isQuestion && !a.ForDecision {
+		return Answer{}, ErrOlderOwner
+	}
 	p.metrics.countGet(a, err, g.hedged)
 	return a, err
 }

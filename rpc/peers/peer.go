@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -39,6 +40,8 @@ type peer struct {
 	health *health
 	reads  batcher[pendingRead]
 	peeks  peekBatchers
+	// older is set while the node ignores that reads are for decisions.
+	older atomic.Bool
 	// lastUsed is guarded by Peers.mu.
 	lastUsed time.Time
 }
@@ -110,7 +113,7 @@ func (p *peer) callCached(pending []pendingRead) {
 	p.health.recordCached(took)
 	p.peers.metrics.shared.Observe(float64(len(pending)))
 	for i := range pending {
-		pending[i].finish(toOutcome(res, i, took))
+		pending[i].finish(p.toOutcome(reads[i], res, i, took))
 	}
 }
 
@@ -141,7 +144,7 @@ func (p *peer) callOrigin(ctx context.Context, read *tenantryv1.PeerRead) readOu
 	case len(res.GetResults()) != 1:
 		return readOutcome{err: errInvalidResponse}
 	}
-	o := toOutcome(res, 0, time.Since(start))
+	o := p.toOutcome(read, res, 0, time.Since(start))
 	switch {
 	case o.deferred:
 		return readOutcome{err: errInvalidResponse}
@@ -171,18 +174,24 @@ func (p *peer) ping(ctx context.Context, unanswered []*tenantryv1.PeerRead) erro
 }
 
 // toOutcome converts result i of a response.
-func toOutcome(res *tenantryv1.PeerServiceGetResponse, i int, took time.Duration) readOutcome {
+func (p *peer) toOutcome(read *tenantryv1.PeerRead, res *tenantryv1.PeerServiceGetResponse, i int,
+	took time.Duration) readOutcome {
 	r := res.GetResults()[i]
+	if read.GetForDecision() {
+		p.older.Store(!r.GetForDecision())
+	}
 	switch {
 	case r.GetDeferred():
 		return readOutcome{deferred: true}
-	case !isValidResult(r.GetResult()):
+	case !isValidResult(r.GetResult()),
+		// A missing verdict has no reasons, so it would be a yes.
+		read.GetQuestion() != nil && r.GetVerdict() == nil && r.GetResult().GetError() == nil:
 		return readOutcome{err: errInvalidResponse}
 	}
 	left := time.Duration(min(r.GetLeftMs(), uint64(maxDuration/time.Millisecond))) * time.Millisecond
 	return readOutcome{answer: Answer{
 		Result: r.GetResult(), Node: res.GetNode(), Epoch: res.GetEpoch(), Took: took,
-		TTL: max(0, left-took),
+		TTL: max(0, left-took), Verdict: r.GetVerdict(), ForDecision: r.GetForDecision(),
 	}}
 }
 

@@ -106,6 +106,10 @@ func errNotProto(message any) error { return fmt.Errorf("%T is not a protobuf me
 
 // isUnusual reports whether a read of another node is not plain.
 func isUnusual(r *tenantryv1.PeerRead) bool {
+	if q := r.GetQuestion(); q != nil &&
+		(q.GetType() < 0 || !isValid(q, q.GetOperation(), q.GetUserId())) {
+		return true
+	}
 	return !isPlainRead(r, r.GetTenant()) || isInvalid(r.GetTraceparent()) ||
 		isInvalid(r.GetTracestate())
 }
@@ -127,7 +131,8 @@ func isPlain(message any) bool {
 		return isValid(m, m.GetNode()) && !slices.ContainsFunc(m.GetReads(), isUnusual)
 	case *tenantryv1.PeerServiceGetResponse:
 		for _, r := range m.GetResults() {
-			if !isValid(r) || r.GetLeftMs() > math.MaxInt64 || !isPlainResult(r.GetResult()) {
+			if !isValid(r) || r.GetLeftMs() > math.MaxInt64 || !isPlainResult(r.GetResult()) ||
+				!isPlainVerdict(r.GetVerdict()) {
 				return false
 			}
 		}
@@ -152,6 +157,11 @@ func isPlainResult(m *tenantryv1.BatchGetResult) bool {
 	return m.GetError() == nil && isValid(m) && isValid(f, f.GetNode()) &&
 		f.GetState() >= 0 && f.GetSource() >= 0 && f.GetVersion() <= math.MaxInt64 &&
 		isPlainTime(f.GetAge()) && isPlainTime(f.GetAsOf())
+}
+
+func isPlainVerdict(m *tenantryv1.PeerVerdict) bool {
+	return m == nil || isValid(m, m.GetCreditCost(), m.GetAvailableCredits()) &&
+		!slices.ContainsFunc(m.GetReasons(), isInvalid)
 }
 
 func isPlainTime(m interface {

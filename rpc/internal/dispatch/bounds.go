@@ -6,7 +6,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/cache"
-	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
@@ -17,14 +16,12 @@ type BoundedRequest interface {
 	GetAfter() []byte
 }
 
-// Unbounded returns a request without bounds.
-func Unbounded() BoundedRequest { return (*tenantryv1.GetRequest)(nil) }
-
 // Bounds limit how old an answer may be. A token limits only the reads of the entries that
 // it names. The zero value has no limits.
 type Bounds struct {
 	maxAge     time.Duration
 	hasMaxAge  bool
+	decision   bool
 	minVersion uint64
 	after      token
 }
@@ -60,12 +57,20 @@ func (b *Bounds) CheckToken(keys ...request.Key) error {
 	return errTokenMismatch
 }
 
+// ForDecision returns the bounds for the inputs of a decision; see [cache.ReadOptions].
+func (b *Bounds) ForDecision() Bounds {
+	strict := *b
+	strict.decision = true
+	return strict
+}
+
 // HasToken reports whether the request had a token.
 func (b *Bounds) HasToken() bool { return len(b.after.states) > 0 }
 
 // readOptions returns the bounds of a read as the cache of this node takes them.
 func (d *Dispatcher) readOptions(k request.Key, b Bounds) (opts cache.ReadOptions, err error) {
 	opts.MaxAge, opts.HasMaxAge, opts.MinVersion = b.maxAge, b.hasMaxAge, b.minVersion
+	opts.Decision = b.decision
 	if s := b.after.lookup(k); s != nil {
 		err = s.applyTo(d.processID, d.node.Now(), &opts)
 	}

@@ -37,22 +37,37 @@ type PeerAnswer struct {
 
 // readFromOwners asks the other owners of a tenant.
 func (d *Dispatcher) readFromOwners(ctx context.Context, k request.Key, b Bounds) (Result, error) {
-	read := &tenantryv1.PeerRead{
-		Tenant: k.Tenant, Kind: k.Kind, Key: k.Key, MinVersion: b.minVersion,
-	}
-	if b.hasMaxAge {
-		read.MaxAge = durationpb.New(b.maxAge)
-	}
+	read := &tenantryv1.PeerRead{Tenant: k.Tenant, Kind: k.Kind, Key: k.Key}
 	if s := b.after.lookup(k); s != nil {
 		read.After = appendToken(nil, *s)
 	}
-	span := request.StartForward(ctx, read)
-	a, err := d.peers.Get(ctx, d.node.OtherOwners(k.Tenant), read)
-	request.EndForward(span, a.Node, err)
+	a, err := d.callOwners(ctx, read, b)
 	if err != nil {
 		return Result{}, err
 	}
-	return resultFromPeer(&a, b)
+	res, err := resultFromPeer(&a, b)
+	switch {
+	case !b.decision || a.ForDecision || res.State != cache.Stale:
+		return res, err
+	case res.Source == cache.SourceOrigin || b.hasMaxAge && b.maxAge == 0:
+		return Result{}, cache.ErrTooOld // the origin may lag behind an event
+	}
+	// An older node serves an entry that an event declared old, unless it must read the origin.
+	b.maxAge, b.hasMaxAge = 0, true
+	return d.readFromOwners(ctx, k, b)
+}
+
+// callOwners adds the bounds to a read, except for the token, and sends it to the other owners.
+func (d *Dispatcher) callOwners(ctx context.Context, read *tenantryv1.PeerRead,
+	b Bounds) (peers.Answer, error) {
+	read.MinVersion, read.ForDecision = b.minVersion, b.decision
+	if b.hasMaxAge {
+		read.MaxAge = durationpb.New(b.maxAge)
+	}
+	span := request.StartForward(ctx, read)
+	a, err := d.peers.Get(ctx, d.node.OtherOwners(read.GetTenant()), read)
+	request.EndForward(span, a.Node, err)
+	return a, err
 }
 
 // insistOnOwners is readFromOwners for a read that has no other source. If no owner answers, it

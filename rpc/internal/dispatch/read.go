@@ -227,7 +227,7 @@ func (d *Dispatcher) readOrigin(ctx context.Context, k request.Key,
 func (d *Dispatcher) forward(ctx context.Context, k request.Key, b Bounds) (Result, error) {
 	res, err := d.readFromOwners(ctx, k, b)
 	noOwner := errors.Is(err, peers.ErrNoOwner)
-	if err == nil || !noOwner && !request.IsUnavailable(err) {
+	if err == nil || !request.IsUnavailable(err) || b.decision && !request.IsOriginUnavailable(err) {
 		return res, err
 	}
 	own, ownErr := d.read(ctx, k, b, false)

@@ -78,6 +78,12 @@ func appendToken(b []byte, states ...keyState) []byte {
 	return b
 }
 
+// extendToken adds a state to a token.
+func extendToken(token []byte, s *keyState) []byte {
+	token[1]++
+	return s.append(token)
+}
+
 func (s *keyState) append(b []byte) []byte {
 	var flags byte
 	if s.versioned {

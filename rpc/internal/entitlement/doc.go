@@ -1,8 +1,8 @@
-// Package entitlement answers what an operation costs, and whether a user may run it. It reads
-// entries of the crm preset, and is the only package that looks inside of values.
+// Package entitlement answers what an operation costs, and whether a user may run it. Package
+// decision has the rules. This one reads their inputs and says how fresh the answer is.
 //
-// A decision depends on every entry. If one of them is unavailable or unusable, the call fails
-// rather than guess.
+// An owner of the tenant decides. Another node forwards the whole question in one hop. It reads
+// the inputs one by one only if the owner is too old for that, or has no answer.
 //
 // A [Service] is safe for concurrent use. Its goroutines end before a call returns.
 package entitlement

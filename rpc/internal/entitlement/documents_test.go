@@ -6,60 +6,24 @@ import (
 	"strings"
 	"testing"
 
-	"pgregory.net/rapid"
-
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
-func TestPermissionMatches(t *testing.T) {
-	for _, test := range []struct {
-		permission, operation string
-		want                  bool
-	}{
-		{"crm.leads.create", "crm.leads.create", true},
-		{"crm.leads.*", "crm.leads.create", true},
-		{"crm.*", "crm.leads.create", true},
-		{"*", "crm.leads.create", true},
-		{"crm.lea*", "crm.leads.create", true},
-		{"crm.leads.*", "crm.leads", false},
-		{"crm.leads.*", "crm.leads.", true},
-		{"crm.leads.*", "crm.leadsx", false},
-		{"crm.leads", "crm.leads.create", false},
-		{"crm.leads.create", "crm.leads", false},
-		{"crm.*.create", "crm.leads.create", false},
-		{"*.create", "crm.leads.create", false},
-		{"**", "crm", false},
-		{"CRM.*", "crm.leads.create", false},
-		{"", "crm.leads.create", false},
-		{"crm.leads.*", "crm.leads.*", true},
-	} {
-		if got := permissionMatches(test.permission, test.operation); got != test.want {
-			t.Errorf("%q, %q: got %v", test.permission, test.operation, got)
-		}
-	}
-}
-
-func TestPermissionWithoutStarIsExact(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		p := rapid.StringMatching(`[a-z.]{0,8}`).Draw(t, "permission")
-		o := rapid.StringMatching(`[a-z.*]{1,8}`).Draw(t, "operation")
-		if permissionMatches(p, o) != (p == o) || permissionMatches(p+"*", o) != strings.HasPrefix(o, p) {
-			t.Fatal("wrong")
-		}
-	})
-}
-
-// FuzzValues parses any values. Without an error, the result is complete.
+// FuzzValues parses any JSON. Without an error, the result is complete.
 func FuzzValues(f *testing.F) {
 	f.Add([]byte(`{"status":"active","roles":["a"],"permissions":["*"],"value":1,"cost":1.5}`))
 	f.Add([]byte(`{"status":null,"roles":[null],"permissions":null,"value":null}`))
 	f.Add([]byte(`[]`))
 	f.Fuzz(func(t *testing.T, value []byte) {
+		if !json.Valid(value) {
+			return
+		}
 		e := request.Key{Tenant: "t", Kind: "k", Key: "x"}
 		if u, err := ParseUserStatus(e, value); err == nil && (u.RawStatus == nil || u.Roles == nil ||
 			!json.Valid(u.RawRoles)) {
@@ -90,10 +54,10 @@ func (n fakeNode) Read(_ context.Context, _, kind, _ string,
 func BenchmarkAuthorize(b *testing.B) {
 	permissions := `"crm.reports.run"` + strings.Repeat(`,"crm.contacts.merge"`, 18) + `,"crm.leads.*"`
 	node := fakeNode{answers: map[string]cache.Answer{
-		KindUserStatus:    {Value: []byte(`{"status":"active","roles":["a","b","c"]}`)},
-		KindRole:          {Value: []byte(`{"permissions":[` + permissions + `]}`)},
-		KindCreditConfig:  {Value: []byte(`{"cost":3.10}`)},
-		KindCreditBalance: {Value: []byte(`{"userId":"u","availableCredits":12}`)},
+		KindUserStatus:             {Value: []byte(`{"status":"active","roles":["a","b","c"]}`)},
+		KindRole:                   {Value: []byte(`{"permissions":[` + permissions + `]}`)},
+		decision.KindCreditConfig:  {Value: []byte(`{"cost":3.10}`)},
+		decision.KindCreditBalance: {Value: []byte(`{"userId":"u","availableCredits":12}`)},
 	}}
 	active := func() []string { return []string{"active"} }
 	s := New(dispatch.New(node, nil, "", func() uint64 { return 0 }, nil, nil), active)

@@ -2,11 +2,10 @@ package entitlement
 
 import (
 	"context"
-	"slices"
-	"strings"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
@@ -14,20 +13,15 @@ import (
 // Service answers from the entries of the crm preset.
 type Service struct {
 	tenantryv1connect.UnimplementedEntitlementServiceHandler
-	*dispatch.Dispatcher
 
+	dispatcher     *dispatch.Dispatcher
 	activeStatuses func() []string
 }
 
 // New returns the service of a node. Only users with one of the active statuses may run operations.
 // Letter case does not matter.
 func New(d *dispatch.Dispatcher, activeStatuses func() []string) *Service {
-	return &Service{Dispatcher: d, activeStatuses: activeStatuses}
-}
-
-func (s *Service) isActive(status string) bool {
-	return slices.ContainsFunc(s.activeStatuses(),
-		func(active string) bool { return strings.EqualFold(active, status) })
+	return &Service{dispatcher: d, activeStatuses: activeStatuses}
 }
 
 // CheckCredits implements the service.
@@ -37,16 +31,15 @@ func (s *Service) CheckCredits(ctx context.Context,
 	if err != nil {
 		return nil, err
 	}
-	c, err := s.Credits(ctx, &CreditsRequest{
-		Tenant: req.GetTenant(), Operation: req.GetOperation(), User: req.GetUserId(),
-		UserField: "user_id", Bounds: bounds,
-	})
+	q := &Question{Tenant: req.GetTenant(), UserField: "user_id", Bounds: bounds}
+	q.Question = decision.ForCredits(req.GetOperation(), req.GetUserId())
+	d, err := s.Ask(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	return &tenantryv1.CheckCreditsResponse{
-		Operation: req.GetOperation(), CreditCost: c.Cost.String(), CanAfford: c.CanAfford,
-		AvailableCredits: c.Available.String(), Freshness: c.Freshness.ToProto(s.Dispatcher),
+		Operation: req.GetOperation(), CreditCost: d.Cost, CanAfford: d.Allowed(),
+		AvailableCredits: d.Available, Freshness: d.Freshness.ToProto(s.dispatcher),
 	}, nil
 }
 
@@ -57,16 +50,15 @@ func (s *Service) Authorize(ctx context.Context,
 	if err != nil {
 		return nil, err
 	}
-	d, err := s.Decide(ctx, &AuthorizeRequest{
-		Tenant: req.GetTenant(), User: req.GetUserId(), Operation: req.GetOperation(),
-		UserField: "user_id", Bounds: bounds,
-	})
+	q := &Question{Tenant: req.GetTenant(), UserField: "user_id", Bounds: bounds}
+	q.Question = decision.ForUser(req.GetOperation(), req.GetUserId(), req.GetSkipCredits())
+	d, err := s.Ask(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	return &tenantryv1.AuthorizeResponse{
-		Allowed: len(d.Reasons) == 0, Reasons: d.Reasons, CreditCost: d.Cost.String(),
-		AvailableCredits: d.Available.String(), Freshness: d.Freshness.ToProto(s.Dispatcher),
+		Allowed: d.Allowed(), Reasons: d.Reasons, CreditCost: d.Cost,
+		AvailableCredits: d.Available, Freshness: d.Freshness.ToProto(s.dispatcher),
 	}, nil
 }
 
@@ -74,7 +66,7 @@ func (s *Service) Authorize(ctx context.Context,
 func (s *Service) GetRolePermissions(ctx context.Context,
 	req *tenantryv1.GetRolePermissionsRequest) (*tenantryv1.GetRolePermissionsResponse, error) {
 	k := request.Key{Tenant: req.GetTenant(), Kind: KindRole, Key: req.GetRoleId()}
-	res, err := s.Get(ctx, k, "role_id", req)
+	res, err := s.dispatcher.Get(ctx, k, "role_id", req)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +75,7 @@ func (s *Service) GetRolePermissions(ctx context.Context,
 		return nil, err
 	}
 	return &tenantryv1.GetRolePermissionsResponse{
-		RoleId: req.GetRoleId(), Permissions: permissions, Freshness: s.Freshness(k, &res),
+		RoleId: req.GetRoleId(), Permissions: permissions, Freshness: s.dispatcher.Freshness(k, &res),
 	}, nil
 }
 
@@ -91,12 +83,12 @@ func (s *Service) GetRolePermissions(ctx context.Context,
 func (s *Service) GetUserProfile(ctx context.Context,
 	req *tenantryv1.GetUserProfileRequest) (*tenantryv1.GetUserProfileResponse, error) {
 	k := request.Key{Tenant: req.GetTenant(), Kind: KindUser, Key: req.GetUserId()}
-	res, err := s.Get(ctx, k, "user_id", req)
+	res, err := s.dispatcher.Get(ctx, k, "user_id", req)
 	if err != nil {
 		return nil, err
 	}
 	return &tenantryv1.GetUserProfileResponse{
-		Value: res.Value, Freshness: s.Freshness(k, &res),
+		Value: res.Value, Freshness: s.dispatcher.Freshness(k, &res),
 	}, nil
 }
 
@@ -104,18 +96,20 @@ func (s *Service) GetUserProfile(ctx context.Context,
 func (s *Service) GetHierarchy(ctx context.Context,
 	req *tenantryv1.GetHierarchyRequest) (*tenantryv1.GetHierarchyResponse, error) {
 	k := request.Key{Tenant: req.GetTenant(), Kind: KindHierarchy, Key: req.GetEntityId()}
-	res, err := s.Get(ctx, k, "entity_id", req)
+	res, err := s.dispatcher.Get(ctx, k, "entity_id", req)
 	if err != nil {
 		return nil, err
 	}
-	return &tenantryv1.GetHierarchyResponse{Value: res.Value, Freshness: s.Freshness(k, &res)}, nil
+	return &tenantryv1.GetHierarchyResponse{
+		Value: res.Value, Freshness: s.dispatcher.Freshness(k, &res),
+	}, nil
 }
 
 // GetUserStatus implements the service.
 func (s *Service) GetUserStatus(ctx context.Context,
 	req *tenantryv1.GetUserStatusRequest) (*tenantryv1.GetUserStatusResponse, error) {
 	k := request.Key{Tenant: req.GetTenant(), Kind: KindUserStatus, Key: req.GetUserId()}
-	res, err := s.Get(ctx, k, "user_id", req)
+	res, err := s.dispatcher.Get(ctx, k, "user_id", req)
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +119,7 @@ func (s *Service) GetUserStatus(ctx context.Context,
 	}
 	return &tenantryv1.GetUserStatusResponse{
 		UserId: req.GetUserId(), Status: user.Status, Roles: user.Roles,
-		Freshness: s.Freshness(k, &res),
+		Freshness: s.dispatcher.Freshness(k, &res),
 	}, nil
 }
 
@@ -133,7 +127,7 @@ func (s *Service) GetUserStatus(ctx context.Context,
 func (s *Service) GetConfig(ctx context.Context,
 	req *tenantryv1.GetConfigRequest) (*tenantryv1.GetConfigResponse, error) {
 	k := request.Key{Tenant: req.GetTenant(), Kind: KindConfig, Key: req.GetName()}
-	res, err := s.Get(ctx, k, "name", req)
+	res, err := s.dispatcher.Get(ctx, k, "name", req)
 	if err != nil {
 		return nil, err
 	}
@@ -142,6 +136,6 @@ func (s *Service) GetConfig(ctx context.Context,
 		return nil, err
 	}
 	return &tenantryv1.GetConfigResponse{
-		Name: req.GetName(), Value: value, Freshness: s.Freshness(k, &res),
+		Name: req.GetName(), Value: value, Freshness: s.dispatcher.Freshness(k, &res),
 	}, nil
 }

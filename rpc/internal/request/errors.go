@@ -69,7 +69,7 @@ func Absent(k Key, freshness *tenantryv1.Freshness) *Error {
 func InvalidValue(k Key, field string) *Error {
 	return &Error{
 		Code:    connect.CodeUnavailable,
-		Reason:  "invalid_value",
+		Reason:  reasonInvalidValue,
 		Message: fmt.Sprintf("the origin's %s %q has no usable %s", k.Kind, k.Key, field),
 		Retry:   DefaultRetry,
 	}
@@ -203,7 +203,7 @@ const reasonTenantReads = "tenant_reads"
 func asUnavailable(err error) *Error {
 	if errors.Is(err, cache.ErrTooOld) {
 		return &Error{
-			Code: connect.CodeUnavailable, Reason: "too_old", Message: cache.ErrTooOld.Error(),
+			Code: connect.CodeUnavailable, Reason: reasonTooOld, Message: cache.ErrTooOld.Error(),
 			Retry: DefaultRetry,
 		}
 	}
@@ -233,6 +233,21 @@ func asUnavailable(err error) *Error {
 
 // IsUnavailable reports whether callers see an error as "unavailable".
 func IsUnavailable(err error) bool { return asError(err).Code == connect.CodeUnavailable }
+
+// The reasons of errors for an answer of the origin that is of no use.
+const (
+	reasonInvalidValue = "invalid_value"
+	reasonTooOld       = "too_old"
+)
+
+// IsOriginUnavailable reports whether a node got no answer from the origin, so that another node
+// may try. That must not happen after an answer that was too old: the other node may not know the
+// event that says so.
+func IsOriginUnavailable(err error) bool {
+	e := asError(err)
+	return e.Code == connect.CodeUnavailable && e.Reason != reasonTooOld &&
+		e.Reason != reasonInvalidValue
+}
 
 // statusClientClosed is a convention of HTTP proxies for a caller that closed the connection.
 const statusClientClosed = 499

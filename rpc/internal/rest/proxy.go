@@ -70,7 +70,7 @@ func (h *Handler) handleProxy(pattern, kind string) {
 		if err := errors.Join(validateProxyPath(args), validateProxyQuery(r.URL.RawQuery)); err != nil {
 			return nil, err
 		}
-		if err := h.entitlement.Admit(ctx, tenant, 1); err != nil {
+		if err := h.dispatcher.Admit(ctx, tenant, 1); err != nil {
 			return nil, err
 		}
 		return h.proxyRequest(ctx, tenant, kind, args, r.URL.RawQuery)

@@ -3,13 +3,12 @@ package rest
 import (
 	"context"
 	"encoding/json"
-	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -20,8 +19,8 @@ import (
 func New(m *request.Middleware, d *dispatch.Dispatcher, s *entitlement.Service, p Proxy,
 	node string) *Handler {
 	h := &Handler{middleware: m, dispatcher: d, entitlement: s, proxy: p, node: node}
-	h.handleJSON("/api/credits/check/{operation}", h.credits, "userId")
-	h.handleJSON("/api/authorize/{operation}", h.authorize, "userId")
+	h.handleJSON("/api/credits/check/{operation}", h.credits, paramUser)
+	h.handleJSON("/api/authorize/{operation}", h.authorize, paramUser, paramSkipCredits)
 	h.handleJSON("/api/users/{userId}", h.document(entitlement.KindUser, "userId", nil))
 	h.handleJSON("/api/users/{userId}/status",
 		h.document(entitlement.KindUserStatus, "userId", userStatus))
@@ -45,11 +44,12 @@ func (h *Handler) handle(pattern string, f routeFunc) {
 type jsonFunc func(ctx context.Context, r *http.Request, args []string) (jsonResponse, error)
 
 // handleJSON adds a route that this node answers itself. Parameters are the names that its query
-// may have. The request's Form has their values.
+// may have besides the maximum age. The request's Form has their values.
 func (h *Handler) handleJSON(pattern string, f jsonFunc, parameters ...string) {
+	parameters = append(parameters, paramMaxAge)
 	h.handle(pattern, func(ctx context.Context, r *http.Request, args []string) (response, error) {
 		var err error
-		if r.Form, err = parseQuery(r.URL.RawQuery, parameters); err != nil {
+		if r.Form, err = parseQuery(r.URL.RawQuery, parameters...); err != nil {
 			return nil, err
 		}
 		return f(ctx, r, args)
@@ -71,11 +71,21 @@ func tenantOf(ctx context.Context, r *http.Request) (string, error) {
 	return "", request.InvalidField(TenantHeader, "missing")
 }
 
-func (h *Handler) entry(ctx context.Context, _ *http.Request,
+func (h *Handler) entry(ctx context.Context, r *http.Request,
 	args []string) (jsonResponse, error) {
 	k := request.Key{Tenant: args[0], Kind: args[1], Key: args[2]}
-	res, err := h.entitlement.Get(ctx, k, "key", dispatch.Unbounded())
+	res, err := h.get(ctx, r, k, "key")
 	return toJSONResponse(&res), err
+}
+
+// get reads an entry. Field is the name of its key in the path.
+func (h *Handler) get(ctx context.Context, r *http.Request, k request.Key,
+	field string) (dispatch.Result, error) {
+	maxAge, err := parseMaxAge(r.Form)
+	if err != nil {
+		return dispatch.Result{}, err
+	}
+	return h.dispatcher.Get(ctx, k, field, &tenantryv1.GetRequest{MaxAge: maxAge})
 }
 
 func toJSONResponse(res *dispatch.Result) jsonResponse {
@@ -96,7 +106,7 @@ func (h *Handler) document(kind, field string,
 			return jsonResponse{}, err
 		}
 		k := request.Key{Tenant: tenant, Kind: kind, Key: args[0]}
-		value, err := h.entitlement.Get(ctx, k, field, dispatch.Unbounded())
+		value, err := h.get(ctx, r, k, field)
 		res := toJSONResponse(&value)
 		if err != nil || convert == nil {
 			return res, err
@@ -135,15 +145,30 @@ func config(k request.Key, value []byte) (any, error) {
 	}{k.Key, raw}, err
 }
 
+// ask decides a question with the tenant and the maximum age of a request.
+func (h *Handler) ask(ctx context.Context, r *http.Request,
+	question decision.Question) (d entitlement.Decision, err error) {
+	q := &entitlement.Question{Question: question, UserField: paramUser}
+	if q.Tenant, err = tenantOf(ctx, r); err != nil {
+		return d, err
+	}
+	maxAge, err := parseMaxAge(r.Form)
+	if err != nil {
+		return d, err
+	}
+	if q.Bounds, err = dispatch.ParseBounds(maxAge, 0, nil); err != nil {
+		return d, err
+	}
+	return h.entitlement.Ask(ctx, q)
+}
+
 func (h *Handler) authorize(ctx context.Context, r *http.Request,
 	args []string) (jsonResponse, error) {
-	tenant, err := tenantOf(ctx, r)
+	skipCredits, err := parseBool(r.Form, paramSkipCredits)
 	if err != nil {
 		return jsonResponse{}, err
 	}
-	d, err := h.entitlement.Decide(ctx, &entitlement.AuthorizeRequest{
-		Tenant: tenant, Operation: args[0], User: r.Form.Get("userId"), UserField: "userId",
-	})
+	d, err := h.ask(ctx, r, decision.ForUser(args[0], r.Form.Get(paramUser), skipCredits))
 	if err != nil {
 		return jsonResponse{}, err
 	}
@@ -152,68 +177,29 @@ func (h *Handler) authorize(ctx context.Context, r *http.Request,
 		Reasons          []string    `json:"reasons"`
 		CreditCost       json.Number `json:"creditCost,omitempty"`
 		AvailableCredits json.Number `json:"availableCredits,omitempty"`
-	}{len(d.Reasons) == 0, append([]string{}, d.Reasons...), d.Cost, d.Available})
+	}{d.Allowed(), append([]string{}, d.Reasons...), json.Number(d.Cost), json.Number(d.Available)})
 }
 
 func (h *Handler) credits(ctx context.Context, r *http.Request,
 	args []string) (jsonResponse, error) {
-	tenant, err := tenantOf(ctx, r)
+	d, err := h.ask(ctx, r, decision.ForCredits(args[0], r.Form.Get(paramUser)))
 	if err != nil {
 		return jsonResponse{}, err
 	}
-	c, err := h.entitlement.Credits(ctx, &entitlement.CreditsRequest{
-		Tenant: tenant, Operation: args[0], User: r.Form.Get("userId"), UserField: "userId",
-	})
-	if err != nil {
-		return jsonResponse{}, err
-	}
-	return combined(&c.Freshness, struct {
+	return combined(&d.Freshness, struct {
 		Operation        string      `json:"operation"`
 		CreditCost       json.Number `json:"creditCost"`
 		CanAfford        bool        `json:"canAfford"`
 		AvailableCredits json.Number `json:"availableCredits,omitempty"`
-	}{args[0], c.Cost, c.CanAfford, c.Available})
+	}{args[0], json.Number(d.Cost), d.Allowed(), json.Number(d.Available)})
 }
 
 // combined returns a document that is made of several entries.
 func combined(f *dispatch.CombinedFreshness, document any) (jsonResponse, error) {
 	body, err := Marshal(document)
 	return jsonResponse{
-		body: body, state: f.State, source: f.Source, age: f.Age, node: f.Node(),
+		body: body, state: f.State, source: f.Source, age: f.Age, node: f.Node,
 	}, err
-}
-
-// parseQuery returns the parameters of a query. It refuses unknown ones, because without them the
-// answer could be to another question: a credits check without a user always succeeds. For the
-// same reason it refuses empty and repeated ones.
-func parseQuery(raw string, known []string) (url.Values, error) {
-	if strings.Contains(raw, ";") {
-		return nil, request.InvalidField("query",
-			`has a ";"; write "&" between parameters, and "%3B" in a value`)
-	}
-	query, err := url.ParseQuery(raw)
-	if err != nil {
-		return nil, request.InvalidField("query", "has invalid percent-encoding")
-	}
-	for _, name := range slices.Sorted(maps.Keys(query)) {
-		switch values := query[name]; {
-		case !slices.Contains(known, name):
-			return nil, request.InvalidField("query",
-				fmt.Sprintf("unknown parameter %.40q; %s", name, knownParameters(known)))
-		case len(values) > 1:
-			return nil, request.InvalidField(name, "given more than once")
-		case values[0] == "":
-			return nil, request.InvalidField(name, "empty")
-		}
-	}
-	return query, nil
-}
-
-func knownParameters(names []string) string {
-	if len(names) == 0 {
-		return "this path has none"
-	}
-	return "this path has only " + strings.Join(names, ", ")
 }
 
 // maxSegments bounds the segments of a REST path.

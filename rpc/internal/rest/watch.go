@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 
 	"connectrpc.com/connect"
@@ -34,21 +33,13 @@ func (h *Handler) watch(ctx context.Context, r *http.Request, args []string) (re
 	if err := h.dispatcher.Admit(ctx, args[0], 1); err != nil {
 		return nil, err
 	}
-	query, err := url.ParseQuery(r.URL.RawQuery)
+	query, err := parseQuery(r.URL.RawQuery, "kind", "keys_only", "position")
 	if err != nil {
-		return nil, request.InvalidField("query", "has invalid percent-encoding")
-	}
-	req := &tenantryv1.WatchRequest{Tenant: args[0], Kinds: query["kind"]}
-	query.Del("kind") // the only one that may repeat
-	if _, err := parseQuery(query.Encode(), []string{"keys_only", "position"}); err != nil {
 		return nil, err
 	}
-	switch query.Get("keys_only") {
-	case "true":
-		req.KeysOnly = true
-	case "", "false":
-	default:
-		return nil, request.InvalidField("keys_only", "is not true or false")
+	req := &tenantryv1.WatchRequest{Tenant: args[0], Kinds: query["kind"]}
+	if req.KeysOnly, err = parseBool(query, "keys_only"); err != nil {
+		return nil, err
 	}
 	position := r.Header.Get("Last-Event-ID")
 	if position == "" {

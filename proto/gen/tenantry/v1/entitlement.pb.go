@@ -189,6 +189,9 @@ type AuthorizeRequest struct {
 	UserId string                 `protobuf:"bytes,2,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
 	// The operation's code, such as "crm.leads.create".
 	Operation string `protobuf:"bytes,3,opt,name=operation,proto3" json:"operation,omitempty"`
+	// Check only the status and the roles. The operation needs no cost and the user no
+	// balance, and the response has neither.
+	SkipCredits bool `protobuf:"varint,4,opt,name=skip_credits,json=skipCredits,proto3" json:"skip_credits,omitempty"`
 	// As in GetRequest.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
 	// As in GetRequest.
@@ -246,6 +249,13 @@ func (x *AuthorizeRequest) GetOperation() string {
 		return x.Operation
 	}
 	return ""
+}
+
+func (x *AuthorizeRequest) GetSkipCredits() bool {
+	if x != nil {
+		return x.SkipCredits
+	}
+	return false
 }
 
 func (x *AuthorizeRequest) GetMaxAge() *durationpb.Duration {
@@ -1057,11 +1067,12 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	"\n" +
 	"can_afford\x18\x03 \x01(\bR\tcanAfford\x12+\n" +
 	"\x11available_credits\x18\x04 \x01(\tR\x10availableCredits\x124\n" +
-	"\tfreshness\x18\x05 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\xb9\x02\n" +
+	"\tfreshness\x18\x05 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\xdc\x02\n" +
 	"\x10AuthorizeRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12F\n" +
 	"\auser_id\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x06userId\x12K\n" +
-	"\toperation\x18\x03 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\toperation\x12<\n" +
+	"\toperation\x18\x03 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\toperation\x12!\n" +
+	"\fskip_credits\x18\x04 \x01(\bR\vskipCredits\x12<\n" +
 	"\amax_age\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x14\n" +
 	"\x05after\x18\f \x01(\fR\x05after\"\xcb\x01\n" +

@@ -145,7 +145,8 @@ func (Freshness_Source) EnumDescriptor() ([]byte, []int) {
 // computes it for each read, after it has read the value, and never stores it.
 //
 // An answer that combines several entries has the worst freshness of its parts:
-// the worst state, the greatest age, and the earliest as_of.
+// the worst state, the greatest age, and the earliest as_of. Its source is ORIGIN
+// if any part was read there.
 type Freshness struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	State  Freshness_State        `protobuf:"varint,1,opt,name=state,proto3,enum=tenantry.v1.Freshness_State" json:"state,omitempty"`

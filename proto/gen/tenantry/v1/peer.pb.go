@@ -22,6 +22,65 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type PeerQuestion_Type int32
+
+const (
+	PeerQuestion_TYPE_UNSPECIFIED PeerQuestion_Type = 0
+	// Authorize.
+	PeerQuestion_TYPE_AUTHORIZE PeerQuestion_Type = 1
+	// Authorize with skip_credits.
+	PeerQuestion_TYPE_PERMIT PeerQuestion_Type = 2
+	// CheckCredits with a user.
+	PeerQuestion_TYPE_AFFORD PeerQuestion_Type = 3
+	// CheckCredits without a user.
+	PeerQuestion_TYPE_PRICE PeerQuestion_Type = 4
+)
+
+// Enum value maps for PeerQuestion_Type.
+var (
+	PeerQuestion_Type_name = map[int32]string{
+		0: "TYPE_UNSPECIFIED",
+		1: "TYPE_AUTHORIZE",
+		2: "TYPE_PERMIT",
+		3: "TYPE_AFFORD",
+		4: "TYPE_PRICE",
+	}
+	PeerQuestion_Type_value = map[string]int32{
+		"TYPE_UNSPECIFIED": 0,
+		"TYPE_AUTHORIZE":   1,
+		"TYPE_PERMIT":      2,
+		"TYPE_AFFORD":      3,
+		"TYPE_PRICE":       4,
+	}
+)
+
+func (x PeerQuestion_Type) Enum() *PeerQuestion_Type {
+	p := new(PeerQuestion_Type)
+	*p = x
+	return p
+}
+
+func (x PeerQuestion_Type) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PeerQuestion_Type) Descriptor() protoreflect.EnumDescriptor {
+	return file_tenantry_v1_peer_proto_enumTypes[0].Descriptor()
+}
+
+func (PeerQuestion_Type) Type() protoreflect.EnumType {
+	return &file_tenantry_v1_peer_proto_enumTypes[0]
+}
+
+func (x PeerQuestion_Type) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PeerQuestion_Type.Descriptor instead.
+func (PeerQuestion_Type) EnumDescriptor() ([]byte, []int) {
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{2, 0}
+}
+
 type Entry_Form int32
 
 const (
@@ -62,11 +121,11 @@ func (x Entry_Form) String() string {
 }
 
 func (Entry_Form) Descriptor() protoreflect.EnumDescriptor {
-	return file_tenantry_v1_peer_proto_enumTypes[0].Descriptor()
+	return file_tenantry_v1_peer_proto_enumTypes[1].Descriptor()
 }
 
 func (Entry_Form) Type() protoreflect.EnumType {
-	return &file_tenantry_v1_peer_proto_enumTypes[0]
+	return &file_tenantry_v1_peer_proto_enumTypes[1]
 }
 
 func (x Entry_Form) Number() protoreflect.EnumNumber {
@@ -75,7 +134,7 @@ func (x Entry_Form) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Entry_Form.Descriptor instead.
 func (Entry_Form) EnumDescriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{8, 0}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{10, 0}
 }
 
 type PeerServiceGetRequest struct {
@@ -171,6 +230,12 @@ type PeerRead struct {
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Kind   string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key    string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// The read is for a decision: it accepts no entry that an event declared old,
+	// and waits for a slow origin.
+	ForDecision bool `protobuf:"varint,4,opt,name=for_decision,json=forDecision,proto3" json:"for_decision,omitempty"`
+	// Asks for a whole decision. Kind and key are empty, so that a node that does
+	// not know this field refuses the read. for_decision is set.
+	Question *PeerQuestion `protobuf:"bytes,5,opt,name=question,proto3" json:"question,omitempty"`
 	// As in GetRequest.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
 	// As in GetRequest.
@@ -236,6 +301,20 @@ func (x *PeerRead) GetKey() string {
 	return ""
 }
 
+func (x *PeerRead) GetForDecision() bool {
+	if x != nil {
+		return x.ForDecision
+	}
+	return false
+}
+
+func (x *PeerRead) GetQuestion() *PeerQuestion {
+	if x != nil {
+		return x.Question
+	}
+	return nil
+}
+
 func (x *PeerRead) GetMaxAge() *durationpb.Duration {
 	if x != nil {
 		return x.MaxAge
@@ -271,6 +350,129 @@ func (x *PeerRead) GetTracestate() string {
 	return ""
 }
 
+// PeerQuestion is a question of EntitlementService.
+type PeerQuestion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Type          PeerQuestion_Type      `protobuf:"varint,1,opt,name=type,proto3,enum=tenantry.v1.PeerQuestion_Type" json:"type,omitempty"`
+	Operation     string                 `protobuf:"bytes,2,opt,name=operation,proto3" json:"operation,omitempty"`
+	UserId        string                 `protobuf:"bytes,3,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerQuestion) Reset() {
+	*x = PeerQuestion{}
+	mi := &file_tenantry_v1_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerQuestion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerQuestion) ProtoMessage() {}
+
+func (x *PeerQuestion) ProtoReflect() protoreflect.Message {
+	mi := &file_tenantry_v1_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerQuestion.ProtoReflect.Descriptor instead.
+func (*PeerQuestion) Descriptor() ([]byte, []int) {
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PeerQuestion) GetType() PeerQuestion_Type {
+	if x != nil {
+		return x.Type
+	}
+	return PeerQuestion_TYPE_UNSPECIFIED
+}
+
+func (x *PeerQuestion) GetOperation() string {
+	if x != nil {
+		return x.Operation
+	}
+	return ""
+}
+
+func (x *PeerQuestion) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+// PeerVerdict answers a PeerQuestion. The fields are as in AuthorizeResponse.
+type PeerVerdict struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if the answer is yes.
+	Reasons          []string `protobuf:"bytes,1,rep,name=reasons,proto3" json:"reasons,omitempty"`
+	CreditCost       string   `protobuf:"bytes,2,opt,name=credit_cost,json=creditCost,proto3" json:"credit_cost,omitempty"`
+	AvailableCredits string   `protobuf:"bytes,3,opt,name=available_credits,json=availableCredits,proto3" json:"available_credits,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *PeerVerdict) Reset() {
+	*x = PeerVerdict{}
+	mi := &file_tenantry_v1_peer_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerVerdict) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerVerdict) ProtoMessage() {}
+
+func (x *PeerVerdict) ProtoReflect() protoreflect.Message {
+	mi := &file_tenantry_v1_peer_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerVerdict.ProtoReflect.Descriptor instead.
+func (*PeerVerdict) Descriptor() ([]byte, []int) {
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PeerVerdict) GetReasons() []string {
+	if x != nil {
+		return x.Reasons
+	}
+	return nil
+}
+
+func (x *PeerVerdict) GetCreditCost() string {
+	if x != nil {
+		return x.CreditCost
+	}
+	return ""
+}
+
+func (x *PeerVerdict) GetAvailableCredits() string {
+	if x != nil {
+		return x.AvailableCredits
+	}
+	return ""
+}
+
 type PeerServiceGetResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for each read, in the same order.
@@ -285,7 +487,7 @@ type PeerServiceGetResponse struct {
 
 func (x *PeerServiceGetResponse) Reset() {
 	*x = PeerServiceGetResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[2]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -297,7 +499,7 @@ func (x *PeerServiceGetResponse) String() string {
 func (*PeerServiceGetResponse) ProtoMessage() {}
 
 func (x *PeerServiceGetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[2]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -310,7 +512,7 @@ func (x *PeerServiceGetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceGetResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceGetResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{2}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PeerServiceGetResponse) GetResults() []*PeerResult {
@@ -343,14 +545,19 @@ type PeerResult struct {
 	// Not set anymore.
 	Owner bool `protobuf:"varint,3,opt,name=owner,proto3" json:"owner,omitempty"`
 	// Milliseconds until the entry expires. 0 if the node did not keep it.
-	LeftMs        uint64 `protobuf:"varint,4,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
+	LeftMs uint64 `protobuf:"varint,4,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
+	// Repeats for_decision of the read. An older node ignores that field and
+	// leaves this one unset.
+	ForDecision bool `protobuf:"varint,5,opt,name=for_decision,json=forDecision,proto3" json:"for_decision,omitempty"`
+	// The answer to a question. result has its freshness, or an error instead.
+	Verdict       *PeerVerdict `protobuf:"bytes,6,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeerResult) Reset() {
 	*x = PeerResult{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[3]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -362,7 +569,7 @@ func (x *PeerResult) String() string {
 func (*PeerResult) ProtoMessage() {}
 
 func (x *PeerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[3]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -375,7 +582,7 @@ func (x *PeerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerResult.ProtoReflect.Descriptor instead.
 func (*PeerResult) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{3}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PeerResult) GetResult() *BatchGetResult {
@@ -406,6 +613,20 @@ func (x *PeerResult) GetLeftMs() uint64 {
 	return 0
 }
 
+func (x *PeerResult) GetForDecision() bool {
+	if x != nil {
+		return x.ForDecision
+	}
+	return false
+}
+
+func (x *PeerResult) GetVerdict() *PeerVerdict {
+	if x != nil {
+		return x.Verdict
+	}
+	return nil
+}
+
 type PeekRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the calling node.
@@ -419,7 +640,7 @@ type PeekRequest struct {
 
 func (x *PeekRequest) Reset() {
 	*x = PeekRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[4]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -431,7 +652,7 @@ func (x *PeekRequest) String() string {
 func (*PeekRequest) ProtoMessage() {}
 
 func (x *PeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[4]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -444,7 +665,7 @@ func (x *PeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekRequest.ProtoReflect.Descriptor instead.
 func (*PeekRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{4}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PeekRequest) GetNode() string {
@@ -481,7 +702,7 @@ type PeekItem struct {
 
 func (x *PeekItem) Reset() {
 	*x = PeekItem{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[5]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -493,7 +714,7 @@ func (x *PeekItem) String() string {
 func (*PeekItem) ProtoMessage() {}
 
 func (x *PeekItem) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[5]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -506,7 +727,7 @@ func (x *PeekItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekItem.ProtoReflect.Descriptor instead.
 func (*PeekItem) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{5}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PeekItem) GetKind() string {
@@ -540,7 +761,7 @@ type PeekResponse struct {
 
 func (x *PeekResponse) Reset() {
 	*x = PeekResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[6]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -552,7 +773,7 @@ func (x *PeekResponse) String() string {
 func (*PeekResponse) ProtoMessage() {}
 
 func (x *PeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[6]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -565,7 +786,7 @@ func (x *PeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekResponse.ProtoReflect.Descriptor instead.
 func (*PeekResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PeekResponse) GetResults() []*PeekResult {
@@ -587,7 +808,7 @@ type PeekResult struct {
 
 func (x *PeekResult) Reset() {
 	*x = PeekResult{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[7]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -599,7 +820,7 @@ func (x *PeekResult) String() string {
 func (*PeekResult) ProtoMessage() {}
 
 func (x *PeekResult) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[7]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -612,7 +833,7 @@ func (x *PeekResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekResult.ProtoReflect.Descriptor instead.
 func (*PeekResult) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PeekResult) GetEntry() *Entry {
@@ -660,14 +881,16 @@ type Entry struct {
 	Left *durationpb.Duration `protobuf:"bytes,12,opt,name=left,proto3" json:"left,omitempty"`
 	// An event announced that the value changed. The value may only be served as
 	// stale.
-	KnownOld      bool `protobuf:"varint,13,opt,name=known_old,json=knownOld,proto3" json:"known_old,omitempty"`
+	KnownOld bool `protobuf:"varint,13,opt,name=known_old,json=knownOld,proto3" json:"known_old,omitempty"`
+	// The origin may have lagged behind an event. The receiver verifies it again.
+	Unsettled     bool `protobuf:"varint,14,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[8]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -679,7 +902,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[8]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -692,7 +915,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Entry) GetKey() string {
@@ -786,6 +1009,13 @@ func (x *Entry) GetKnownOld() bool {
 	return false
 }
 
+func (x *Entry) GetUnsettled() bool {
+	if x != nil {
+		return x.Unsettled
+	}
+	return false
+}
+
 // KindDefinition identifies a kind as it is configured on a node.
 type KindDefinition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -800,7 +1030,7 @@ type KindDefinition struct {
 
 func (x *KindDefinition) Reset() {
 	*x = KindDefinition{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[9]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -812,7 +1042,7 @@ func (x *KindDefinition) String() string {
 func (*KindDefinition) ProtoMessage() {}
 
 func (x *KindDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[9]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -825,7 +1055,7 @@ func (x *KindDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindDefinition.ProtoReflect.Descriptor instead.
 func (*KindDefinition) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *KindDefinition) GetName() string {
@@ -857,7 +1087,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[10]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -869,7 +1099,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[10]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -882,7 +1112,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ExportRequest) GetNode() string {
@@ -930,7 +1160,7 @@ type ExportResponse struct {
 
 func (x *ExportResponse) Reset() {
 	*x = ExportResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[11]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -942,7 +1172,7 @@ func (x *ExportResponse) String() string {
 func (*ExportResponse) ProtoMessage() {}
 
 func (x *ExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[11]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -955,7 +1185,7 @@ func (x *ExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse.ProtoReflect.Descriptor instead.
 func (*ExportResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ExportResponse) GetPart() isExportResponse_Part {
@@ -1026,7 +1256,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[12]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1038,7 +1268,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[12]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1051,7 +1281,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FenceRequest) GetNode() string {
@@ -1078,7 +1308,7 @@ type FenceResponse struct {
 
 func (x *FenceResponse) Reset() {
 	*x = FenceResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[13]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1090,7 +1320,7 @@ func (x *FenceResponse) String() string {
 func (*FenceResponse) ProtoMessage() {}
 
 func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[13]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1103,7 +1333,7 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
 func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FenceResponse) GetTenants() []string {
@@ -1125,7 +1355,7 @@ type ActivityRequest struct {
 
 func (x *ActivityRequest) Reset() {
 	*x = ActivityRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[14]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1137,7 +1367,7 @@ func (x *ActivityRequest) String() string {
 func (*ActivityRequest) ProtoMessage() {}
 
 func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[14]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1150,7 +1380,7 @@ func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityRequest.ProtoReflect.Descriptor instead.
 func (*ActivityRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ActivityRequest) GetNode() string {
@@ -1182,7 +1412,7 @@ type TenantActivity struct {
 
 func (x *TenantActivity) Reset() {
 	*x = TenantActivity{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[15]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1194,7 +1424,7 @@ func (x *TenantActivity) String() string {
 func (*TenantActivity) ProtoMessage() {}
 
 func (x *TenantActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[15]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1207,7 +1437,7 @@ func (x *TenantActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantActivity.ProtoReflect.Descriptor instead.
 func (*TenantActivity) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TenantActivity) GetTenant() string {
@@ -1239,7 +1469,7 @@ type ActivityResponse struct {
 
 func (x *ActivityResponse) Reset() {
 	*x = ActivityResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1251,7 +1481,7 @@ func (x *ActivityResponse) String() string {
 func (*ActivityResponse) ProtoMessage() {}
 
 func (x *ActivityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1264,7 +1494,7 @@ func (x *ActivityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityResponse.ProtoReflect.Descriptor instead.
 func (*ActivityResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 type TenantStatesRequest struct {
@@ -1297,7 +1527,7 @@ type TenantStatesRequest struct {
 
 func (x *TenantStatesRequest) Reset() {
 	*x = TenantStatesRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1309,7 +1539,7 @@ func (x *TenantStatesRequest) String() string {
 func (*TenantStatesRequest) ProtoMessage() {}
 
 func (x *TenantStatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1322,7 +1552,7 @@ func (x *TenantStatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantStatesRequest.ProtoReflect.Descriptor instead.
 func (*TenantStatesRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TenantStatesRequest) GetNode() string {
@@ -1387,7 +1617,7 @@ type TenantStatesResponse struct {
 
 func (x *TenantStatesResponse) Reset() {
 	*x = TenantStatesResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1399,7 +1629,7 @@ func (x *TenantStatesResponse) String() string {
 func (*TenantStatesResponse) ProtoMessage() {}
 
 func (x *TenantStatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1412,7 +1642,7 @@ func (x *TenantStatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantStatesResponse.ProtoReflect.Descriptor instead.
 func (*TenantStatesResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TenantStatesResponse) GetStates() []TenantState {
@@ -1439,7 +1669,7 @@ type TenantsRequest struct {
 
 func (x *TenantsRequest) Reset() {
 	*x = TenantsRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1451,7 +1681,7 @@ func (x *TenantsRequest) String() string {
 func (*TenantsRequest) ProtoMessage() {}
 
 func (x *TenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1464,7 +1694,7 @@ func (x *TenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantsRequest.ProtoReflect.Descriptor instead.
 func (*TenantsRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TenantsRequest) GetNode() string {
@@ -1484,7 +1714,7 @@ type TenantsResponse struct {
 
 func (x *TenantsResponse) Reset() {
 	*x = TenantsResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1726,7 @@ func (x *TenantsResponse) String() string {
 func (*TenantsResponse) ProtoMessage() {}
 
 func (x *TenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1739,7 @@ func (x *TenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantsResponse.ProtoReflect.Descriptor instead.
 func (*TenantsResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TenantsResponse) GetTenants() []*TenantActivity {
@@ -1535,7 +1765,7 @@ type KeysRequest struct {
 
 func (x *KeysRequest) Reset() {
 	*x = KeysRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1777,7 @@ func (x *KeysRequest) String() string {
 func (*KeysRequest) ProtoMessage() {}
 
 func (x *KeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1790,7 @@ func (x *KeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysRequest.ProtoReflect.Descriptor instead.
 func (*KeysRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *KeysRequest) GetNode() string {
@@ -1610,7 +1840,7 @@ type KeysResponse struct {
 
 func (x *KeysResponse) Reset() {
 	*x = KeysResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1622,7 +1852,7 @@ func (x *KeysResponse) String() string {
 func (*KeysResponse) ProtoMessage() {}
 
 func (x *KeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1635,7 +1865,7 @@ func (x *KeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysResponse.ProtoReflect.Descriptor instead.
 func (*KeysResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *KeysResponse) GetKeys() []string {
@@ -1668,7 +1898,7 @@ type ExportResponse_Start struct {
 
 func (x *ExportResponse_Start) Reset() {
 	*x = ExportResponse_Start{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1680,7 +1910,7 @@ func (x *ExportResponse_Start) String() string {
 func (*ExportResponse_Start) ProtoMessage() {}
 
 func (x *ExportResponse_Start) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1693,7 +1923,7 @@ func (x *ExportResponse_Start) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_Start.ProtoReflect.Descriptor instead.
 func (*ExportResponse_Start) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{11, 0}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{13, 0}
 }
 
 func (x *ExportResponse_Start) GetNode() string {
@@ -1728,7 +1958,7 @@ type ExportResponse_Page struct {
 
 func (x *ExportResponse_Page) Reset() {
 	*x = ExportResponse_Page{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +1970,7 @@ func (x *ExportResponse_Page) String() string {
 func (*ExportResponse_Page) ProtoMessage() {}
 
 func (x *ExportResponse_Page) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +1983,7 @@ func (x *ExportResponse_Page) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_Page.ProtoReflect.Descriptor instead.
 func (*ExportResponse_Page) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{11, 1}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{13, 1}
 }
 
 func (x *ExportResponse_Page) GetKind() string {
@@ -1785,7 +2015,7 @@ type ExportResponse_End struct {
 
 func (x *ExportResponse_End) Reset() {
 	*x = ExportResponse_End{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +2027,7 @@ func (x *ExportResponse_End) String() string {
 func (*ExportResponse_End) ProtoMessage() {}
 
 func (x *ExportResponse_End) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +2040,7 @@ func (x *ExportResponse_End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_End.ProtoReflect.Descriptor instead.
 func (*ExportResponse_End) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{11, 2}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{13, 2}
 }
 
 func (x *ExportResponse_End) GetComplete() []*ExportResponse_Completeness {
@@ -1832,14 +2062,16 @@ type ExportResponse_Completeness struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Time since the node requested the list that the knowledge comes from.
-	Age           *durationpb.Duration `protobuf:"bytes,2,opt,name=age,proto3" json:"age,omitempty"`
+	Age *durationpb.Duration `protobuf:"bytes,2,opt,name=age,proto3" json:"age,omitempty"`
+	// The origin may have lagged behind an event. The receiver verifies it again.
+	Unsettled     bool `protobuf:"varint,3,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExportResponse_Completeness) Reset() {
 	*x = ExportResponse_Completeness{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1851,7 +2083,7 @@ func (x *ExportResponse_Completeness) String() string {
 func (*ExportResponse_Completeness) ProtoMessage() {}
 
 func (x *ExportResponse_Completeness) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1864,7 +2096,7 @@ func (x *ExportResponse_Completeness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_Completeness.ProtoReflect.Descriptor instead.
 func (*ExportResponse_Completeness) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{11, 3}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{13, 3}
 }
 
 func (x *ExportResponse_Completeness) GetKind() string {
@@ -1881,6 +2113,13 @@ func (x *ExportResponse_Completeness) GetAge() *durationpb.Duration {
 	return nil
 }
 
+func (x *ExportResponse_Completeness) GetUnsettled() bool {
+	if x != nil {
+		return x.Unsettled
+	}
+	return false
+}
+
 var File_tenantry_v1_peer_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_peer_proto_rawDesc = "" +
@@ -1891,11 +2130,13 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x06R\x05epoch\x12+\n" +
 	"\x05reads\x18\x03 \x03(\v2\x15.tenantry.v1.PeerReadR\x05reads\x12\x17\n" +
 	"\ano_wait\x18\x04 \x01(\bR\x06noWait\x12\x18\n" +
-	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\xf5\x01\n" +
+	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\xcf\x02\n" +
 	"\bPeerRead\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
-	"\x03key\x18\x03 \x01(\tR\x03key\x122\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12!\n" +
+	"\ffor_decision\x18\x04 \x01(\bR\vforDecision\x125\n" +
+	"\bquestion\x18\x05 \x01(\v2\x19.tenantry.v1.PeerQuestionR\bquestion\x122\n" +
 	"\amax_age\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\x12\x1f\n" +
 	"\vmin_version\x18\v \x01(\x04R\n" +
@@ -1904,17 +2145,35 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\vtraceparent\x18\r \x01(\tR\vtraceparent\x12\x1e\n" +
 	"\n" +
 	"tracestate\x18\x0e \x01(\tR\n" +
-	"tracestate\"u\n" +
+	"tracestate\"\xdd\x01\n" +
+	"\fPeerQuestion\x122\n" +
+	"\x04type\x18\x01 \x01(\x0e2\x1e.tenantry.v1.PeerQuestion.TypeR\x04type\x12\x1c\n" +
+	"\toperation\x18\x02 \x01(\tR\toperation\x12\x17\n" +
+	"\auser_id\x18\x03 \x01(\tR\x06userId\"b\n" +
+	"\x04Type\x12\x14\n" +
+	"\x10TYPE_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eTYPE_AUTHORIZE\x10\x01\x12\x0f\n" +
+	"\vTYPE_PERMIT\x10\x02\x12\x0f\n" +
+	"\vTYPE_AFFORD\x10\x03\x12\x0e\n" +
+	"\n" +
+	"TYPE_PRICE\x10\x04\"u\n" +
+	"\vPeerVerdict\x12\x18\n" +
+	"\areasons\x18\x01 \x03(\tR\areasons\x12\x1f\n" +
+	"\vcredit_cost\x18\x02 \x01(\tR\n" +
+	"creditCost\x12+\n" +
+	"\x11available_credits\x18\x03 \x01(\tR\x10availableCredits\"u\n" +
 	"\x16PeerServiceGetResponse\x121\n" +
 	"\aresults\x18\x01 \x03(\v2\x17.tenantry.v1.PeerResultR\aresults\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
-	"\x05epoch\x18\x03 \x01(\x06R\x05epoch\"\x8c\x01\n" +
+	"\x05epoch\x18\x03 \x01(\x06R\x05epoch\"\xe3\x01\n" +
 	"\n" +
 	"PeerResult\x123\n" +
 	"\x06result\x18\x01 \x01(\v2\x1b.tenantry.v1.BatchGetResultR\x06result\x12\x1a\n" +
 	"\bdeferred\x18\x02 \x01(\bR\bdeferred\x12\x14\n" +
 	"\x05owner\x18\x03 \x01(\bR\x05owner\x12\x17\n" +
-	"\aleft_ms\x18\x04 \x01(\x04R\x06leftMs\"f\n" +
+	"\aleft_ms\x18\x04 \x01(\x04R\x06leftMs\x12!\n" +
+	"\ffor_decision\x18\x05 \x01(\bR\vforDecision\x122\n" +
+	"\averdict\x18\x06 \x01(\v2\x18.tenantry.v1.PeerVerdictR\averdict\"f\n" +
 	"\vPeekRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12+\n" +
@@ -1928,7 +2187,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"PeekResult\x12(\n" +
 	"\x05entry\x18\x01 \x01(\v2\x12.tenantry.v1.EntryR\x05entry\x122\n" +
-	"\x05state\x18\x02 \x01(\x0e2\x1c.tenantry.v1.Freshness.StateR\x05state\"\x8f\x04\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x1c.tenantry.v1.Freshness.StateR\x05state\"\xad\x04\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
 	"\x04form\x18\x02 \x01(\x0e2\x17.tenantry.v1.Entry.FormR\x04form\x12\x14\n" +
@@ -1944,7 +2203,8 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	" \x01(\bR\acurrent\x12+\n" +
 	"\x03lag\x18\v \x01(\v2\x19.google.protobuf.DurationR\x03lag\x12-\n" +
 	"\x04left\x18\f \x01(\v2\x19.google.protobuf.DurationR\x04left\x12\x1b\n" +
-	"\tknown_old\x18\r \x01(\bR\bknownOld\"L\n" +
+	"\tknown_old\x18\r \x01(\bR\bknownOld\x12\x1c\n" +
+	"\tunsettled\x18\x0e \x01(\bR\tunsettled\"L\n" +
 	"\x04Form\x12\x14\n" +
 	"\x10FORM_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1962,7 +2222,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x121\n" +
 	"\x05kinds\x18\x03 \x03(\v2\x1b.tenantry.v1.KindDefinitionR\x05kinds\x12\x1d\n" +
 	"\n" +
-	"page_bytes\x18\x04 \x01(\rR\tpageBytes\"\xb6\x04\n" +
+	"page_bytes\x18\x04 \x01(\rR\tpageBytes\"\xd4\x04\n" +
 	"\x0eExportResponse\x129\n" +
 	"\x05start\x18\x01 \x01(\v2!.tenantry.v1.ExportResponse.StartH\x00R\x05start\x126\n" +
 	"\x04page\x18\x02 \x01(\v2 .tenantry.v1.ExportResponse.PageH\x00R\x04page\x123\n" +
@@ -1978,10 +2238,11 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\aentries\x18\x02 \x03(\v2\x12.tenantry.v1.EntryR\aentries\x1ai\n" +
 	"\x03End\x12D\n" +
 	"\bcomplete\x18\x01 \x03(\v2(.tenantry.v1.ExportResponse.CompletenessR\bcomplete\x12\x1c\n" +
-	"\tundoubted\x18\x02 \x01(\bR\tundoubted\x1aO\n" +
+	"\tundoubted\x18\x02 \x01(\bR\tundoubted\x1am\n" +
 	"\fCompleteness\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12+\n" +
-	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03ageB\x06\n" +
+	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x1c\n" +
+	"\tunsettled\x18\x03 \x01(\bR\tunsettledB\x06\n" +
 	"\x04part\"<\n" +
 	"\fFenceRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
@@ -2042,89 +2303,95 @@ func file_tenantry_v1_peer_proto_rawDescGZIP() []byte {
 	return file_tenantry_v1_peer_proto_rawDescData
 }
 
-var file_tenantry_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_tenantry_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_tenantry_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_tenantry_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_tenantry_v1_peer_proto_goTypes = []any{
-	(Entry_Form)(0),                     // 0: tenantry.v1.Entry.Form
-	(*PeerServiceGetRequest)(nil),       // 1: tenantry.v1.PeerServiceGetRequest
-	(*PeerRead)(nil),                    // 2: tenantry.v1.PeerRead
-	(*PeerServiceGetResponse)(nil),      // 3: tenantry.v1.PeerServiceGetResponse
-	(*PeerResult)(nil),                  // 4: tenantry.v1.PeerResult
-	(*PeekRequest)(nil),                 // 5: tenantry.v1.PeekRequest
-	(*PeekItem)(nil),                    // 6: tenantry.v1.PeekItem
-	(*PeekResponse)(nil),                // 7: tenantry.v1.PeekResponse
-	(*PeekResult)(nil),                  // 8: tenantry.v1.PeekResult
-	(*Entry)(nil),                       // 9: tenantry.v1.Entry
-	(*KindDefinition)(nil),              // 10: tenantry.v1.KindDefinition
-	(*ExportRequest)(nil),               // 11: tenantry.v1.ExportRequest
-	(*ExportResponse)(nil),              // 12: tenantry.v1.ExportResponse
-	(*FenceRequest)(nil),                // 13: tenantry.v1.FenceRequest
-	(*FenceResponse)(nil),               // 14: tenantry.v1.FenceResponse
-	(*ActivityRequest)(nil),             // 15: tenantry.v1.ActivityRequest
-	(*TenantActivity)(nil),              // 16: tenantry.v1.TenantActivity
-	(*ActivityResponse)(nil),            // 17: tenantry.v1.ActivityResponse
-	(*TenantStatesRequest)(nil),         // 18: tenantry.v1.TenantStatesRequest
-	(*TenantStatesResponse)(nil),        // 19: tenantry.v1.TenantStatesResponse
-	(*TenantsRequest)(nil),              // 20: tenantry.v1.TenantsRequest
-	(*TenantsResponse)(nil),             // 21: tenantry.v1.TenantsResponse
-	(*KeysRequest)(nil),                 // 22: tenantry.v1.KeysRequest
-	(*KeysResponse)(nil),                // 23: tenantry.v1.KeysResponse
-	(*ExportResponse_Start)(nil),        // 24: tenantry.v1.ExportResponse.Start
-	(*ExportResponse_Page)(nil),         // 25: tenantry.v1.ExportResponse.Page
-	(*ExportResponse_End)(nil),          // 26: tenantry.v1.ExportResponse.End
-	(*ExportResponse_Completeness)(nil), // 27: tenantry.v1.ExportResponse.Completeness
-	(*durationpb.Duration)(nil),         // 28: google.protobuf.Duration
-	(*BatchGetResult)(nil),              // 29: tenantry.v1.BatchGetResult
-	(Freshness_State)(0),                // 30: tenantry.v1.Freshness.State
-	(TenantState)(0),                    // 31: tenantry.v1.TenantState
+	(PeerQuestion_Type)(0),              // 0: tenantry.v1.PeerQuestion.Type
+	(Entry_Form)(0),                     // 1: tenantry.v1.Entry.Form
+	(*PeerServiceGetRequest)(nil),       // 2: tenantry.v1.PeerServiceGetRequest
+	(*PeerRead)(nil),                    // 3: tenantry.v1.PeerRead
+	(*PeerQuestion)(nil),                // 4: tenantry.v1.PeerQuestion
+	(*PeerVerdict)(nil),                 // 5: tenantry.v1.PeerVerdict
+	(*PeerServiceGetResponse)(nil),      // 6: tenantry.v1.PeerServiceGetResponse
+	(*PeerResult)(nil),                  // 7: tenantry.v1.PeerResult
+	(*PeekRequest)(nil),                 // 8: tenantry.v1.PeekRequest
+	(*PeekItem)(nil),                    // 9: tenantry.v1.PeekItem
+	(*PeekResponse)(nil),                // 10: tenantry.v1.PeekResponse
+	(*PeekResult)(nil),                  // 11: tenantry.v1.PeekResult
+	(*Entry)(nil),                       // 12: tenantry.v1.Entry
+	(*KindDefinition)(nil),              // 13: tenantry.v1.KindDefinition
+	(*ExportRequest)(nil),               // 14: tenantry.v1.ExportRequest
+	(*ExportResponse)(nil),              // 15: tenantry.v1.ExportResponse
+	(*FenceRequest)(nil),                // 16: tenantry.v1.FenceRequest
+	(*FenceResponse)(nil),               // 17: tenantry.v1.FenceResponse
+	(*ActivityRequest)(nil),             // 18: tenantry.v1.ActivityRequest
+	(*TenantActivity)(nil),              // 19: tenantry.v1.TenantActivity
+	(*ActivityResponse)(nil),            // 20: tenantry.v1.ActivityResponse
+	(*TenantStatesRequest)(nil),         // 21: tenantry.v1.TenantStatesRequest
+	(*TenantStatesResponse)(nil),        // 22: tenantry.v1.TenantStatesResponse
+	(*TenantsRequest)(nil),              // 23: tenantry.v1.TenantsRequest
+	(*TenantsResponse)(nil),             // 24: tenantry.v1.TenantsResponse
+	(*KeysRequest)(nil),                 // 25: tenantry.v1.KeysRequest
+	(*KeysResponse)(nil),                // 26: tenantry.v1.KeysResponse
+	(*ExportResponse_Start)(nil),        // 27: tenantry.v1.ExportResponse.Start
+	(*ExportResponse_Page)(nil),         // 28: tenantry.v1.ExportResponse.Page
+	(*ExportResponse_End)(nil),          // 29: tenantry.v1.ExportResponse.End
+	(*ExportResponse_Completeness)(nil), // 30: tenantry.v1.ExportResponse.Completeness
+	(*durationpb.Duration)(nil),         // 31: google.protobuf.Duration
+	(*BatchGetResult)(nil),              // 32: tenantry.v1.BatchGetResult
+	(Freshness_State)(0),                // 33: tenantry.v1.Freshness.State
+	(TenantState)(0),                    // 34: tenantry.v1.TenantState
 }
 var file_tenantry_v1_peer_proto_depIdxs = []int32{
-	2,  // 0: tenantry.v1.PeerServiceGetRequest.reads:type_name -> tenantry.v1.PeerRead
-	28, // 1: tenantry.v1.PeerRead.max_age:type_name -> google.protobuf.Duration
-	4,  // 2: tenantry.v1.PeerServiceGetResponse.results:type_name -> tenantry.v1.PeerResult
-	29, // 3: tenantry.v1.PeerResult.result:type_name -> tenantry.v1.BatchGetResult
-	6,  // 4: tenantry.v1.PeekRequest.items:type_name -> tenantry.v1.PeekItem
-	8,  // 5: tenantry.v1.PeekResponse.results:type_name -> tenantry.v1.PeekResult
-	9,  // 6: tenantry.v1.PeekResult.entry:type_name -> tenantry.v1.Entry
-	30, // 7: tenantry.v1.PeekResult.state:type_name -> tenantry.v1.Freshness.State
-	0,  // 8: tenantry.v1.Entry.form:type_name -> tenantry.v1.Entry.Form
-	28, // 9: tenantry.v1.Entry.age:type_name -> google.protobuf.Duration
-	28, // 10: tenantry.v1.Entry.lag:type_name -> google.protobuf.Duration
-	28, // 11: tenantry.v1.Entry.left:type_name -> google.protobuf.Duration
-	10, // 12: tenantry.v1.ExportRequest.kinds:type_name -> tenantry.v1.KindDefinition
-	24, // 13: tenantry.v1.ExportResponse.start:type_name -> tenantry.v1.ExportResponse.Start
-	25, // 14: tenantry.v1.ExportResponse.page:type_name -> tenantry.v1.ExportResponse.Page
-	26, // 15: tenantry.v1.ExportResponse.end:type_name -> tenantry.v1.ExportResponse.End
-	16, // 16: tenantry.v1.ActivityRequest.tenants:type_name -> tenantry.v1.TenantActivity
-	28, // 17: tenantry.v1.TenantActivity.idle:type_name -> google.protobuf.Duration
-	28, // 18: tenantry.v1.TenantStatesRequest.idle:type_name -> google.protobuf.Duration
-	31, // 19: tenantry.v1.TenantStatesResponse.states:type_name -> tenantry.v1.TenantState
-	16, // 20: tenantry.v1.TenantsResponse.tenants:type_name -> tenantry.v1.TenantActivity
-	10, // 21: tenantry.v1.ExportResponse.Start.kinds:type_name -> tenantry.v1.KindDefinition
-	9,  // 22: tenantry.v1.ExportResponse.Page.entries:type_name -> tenantry.v1.Entry
-	27, // 23: tenantry.v1.ExportResponse.End.complete:type_name -> tenantry.v1.ExportResponse.Completeness
-	28, // 24: tenantry.v1.ExportResponse.Completeness.age:type_name -> google.protobuf.Duration
-	1,  // 25: tenantry.v1.PeerService.Get:input_type -> tenantry.v1.PeerServiceGetRequest
-	5,  // 26: tenantry.v1.PeerService.Peek:input_type -> tenantry.v1.PeekRequest
-	11, // 27: tenantry.v1.PeerService.Export:input_type -> tenantry.v1.ExportRequest
-	13, // 28: tenantry.v1.PeerService.Fence:input_type -> tenantry.v1.FenceRequest
-	15, // 29: tenantry.v1.PeerService.Activity:input_type -> tenantry.v1.ActivityRequest
-	18, // 30: tenantry.v1.PeerService.TenantStates:input_type -> tenantry.v1.TenantStatesRequest
-	20, // 31: tenantry.v1.PeerService.Tenants:input_type -> tenantry.v1.TenantsRequest
-	22, // 32: tenantry.v1.PeerService.Keys:input_type -> tenantry.v1.KeysRequest
-	3,  // 33: tenantry.v1.PeerService.Get:output_type -> tenantry.v1.PeerServiceGetResponse
-	7,  // 34: tenantry.v1.PeerService.Peek:output_type -> tenantry.v1.PeekResponse
-	12, // 35: tenantry.v1.PeerService.Export:output_type -> tenantry.v1.ExportResponse
-	14, // 36: tenantry.v1.PeerService.Fence:output_type -> tenantry.v1.FenceResponse
-	17, // 37: tenantry.v1.PeerService.Activity:output_type -> tenantry.v1.ActivityResponse
-	19, // 38: tenantry.v1.PeerService.TenantStates:output_type -> tenantry.v1.TenantStatesResponse
-	21, // 39: tenantry.v1.PeerService.Tenants:output_type -> tenantry.v1.TenantsResponse
-	23, // 40: tenantry.v1.PeerService.Keys:output_type -> tenantry.v1.KeysResponse
-	33, // [33:41] is the sub-list for method output_type
-	25, // [25:33] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	3,  // 0: tenantry.v1.PeerServiceGetRequest.reads:type_name -> tenantry.v1.PeerRead
+	4,  // 1: tenantry.v1.PeerRead.question:type_name -> tenantry.v1.PeerQuestion
+	31, // 2: tenantry.v1.PeerRead.max_age:type_name -> google.protobuf.Duration
+	0,  // 3: tenantry.v1.PeerQuestion.type:type_name -> tenantry.v1.PeerQuestion.Type
+	7,  // 4: tenantry.v1.PeerServiceGetResponse.results:type_name -> tenantry.v1.PeerResult
+	32, // 5: tenantry.v1.PeerResult.result:type_name -> tenantry.v1.BatchGetResult
+	5,  // 6: tenantry.v1.PeerResult.verdict:type_name -> tenantry.v1.PeerVerdict
+	9,  // 7: tenantry.v1.PeekRequest.items:type_name -> tenantry.v1.PeekItem
+	11, // 8: tenantry.v1.PeekResponse.results:type_name -> tenantry.v1.PeekResult
+	12, // 9: tenantry.v1.PeekResult.entry:type_name -> tenantry.v1.Entry
+	33, // 10: tenantry.v1.PeekResult.state:type_name -> tenantry.v1.Freshness.State
+	1,  // 11: tenantry.v1.Entry.form:type_name -> tenantry.v1.Entry.Form
+	31, // 12: tenantry.v1.Entry.age:type_name -> google.protobuf.Duration
+	31, // 13: tenantry.v1.Entry.lag:type_name -> google.protobuf.Duration
+	31, // 14: tenantry.v1.Entry.left:type_name -> google.protobuf.Duration
+	13, // 15: tenantry.v1.ExportRequest.kinds:type_name -> tenantry.v1.KindDefinition
+	27, // 16: tenantry.v1.ExportResponse.start:type_name -> tenantry.v1.ExportResponse.Start
+	28, // 17: tenantry.v1.ExportResponse.page:type_name -> tenantry.v1.ExportResponse.Page
+	29, // 18: tenantry.v1.ExportResponse.end:type_name -> tenantry.v1.ExportResponse.End
+	19, // 19: tenantry.v1.ActivityRequest.tenants:type_name -> tenantry.v1.TenantActivity
+	31, // 20: tenantry.v1.TenantActivity.idle:type_name -> google.protobuf.Duration
+	31, // 21: tenantry.v1.TenantStatesRequest.idle:type_name -> google.protobuf.Duration
+	34, // 22: tenantry.v1.TenantStatesResponse.states:type_name -> tenantry.v1.TenantState
+	19, // 23: tenantry.v1.TenantsResponse.tenants:type_name -> tenantry.v1.TenantActivity
+	13, // 24: tenantry.v1.ExportResponse.Start.kinds:type_name -> tenantry.v1.KindDefinition
+	12, // 25: tenantry.v1.ExportResponse.Page.entries:type_name -> tenantry.v1.Entry
+	30, // 26: tenantry.v1.ExportResponse.End.complete:type_name -> tenantry.v1.ExportResponse.Completeness
+	31, // 27: tenantry.v1.ExportResponse.Completeness.age:type_name -> google.protobuf.Duration
+	2,  // 28: tenantry.v1.PeerService.Get:input_type -> tenantry.v1.PeerServiceGetRequest
+	8,  // 29: tenantry.v1.PeerService.Peek:input_type -> tenantry.v1.PeekRequest
+	14, // 30: tenantry.v1.PeerService.Export:input_type -> tenantry.v1.ExportRequest
+	16, // 31: tenantry.v1.PeerService.Fence:input_type -> tenantry.v1.FenceRequest
+	18, // 32: tenantry.v1.PeerService.Activity:input_type -> tenantry.v1.ActivityRequest
+	21, // 33: tenantry.v1.PeerService.TenantStates:input_type -> tenantry.v1.TenantStatesRequest
+	23, // 34: tenantry.v1.PeerService.Tenants:input_type -> tenantry.v1.TenantsRequest
+	25, // 35: tenantry.v1.PeerService.Keys:input_type -> tenantry.v1.KeysRequest
+	6,  // 36: tenantry.v1.PeerService.Get:output_type -> tenantry.v1.PeerServiceGetResponse
+	10, // 37: tenantry.v1.PeerService.Peek:output_type -> tenantry.v1.PeekResponse
+	15, // 38: tenantry.v1.PeerService.Export:output_type -> tenantry.v1.ExportResponse
+	17, // 39: tenantry.v1.PeerService.Fence:output_type -> tenantry.v1.FenceResponse
+	20, // 40: tenantry.v1.PeerService.Activity:output_type -> tenantry.v1.ActivityResponse
+	22, // 41: tenantry.v1.PeerService.TenantStates:output_type -> tenantry.v1.TenantStatesResponse
+	24, // 42: tenantry.v1.PeerService.Tenants:output_type -> tenantry.v1.TenantsResponse
+	26, // 43: tenantry.v1.PeerService.Keys:output_type -> tenantry.v1.KeysResponse
+	36, // [36:44] is the sub-list for method output_type
+	28, // [28:36] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_peer_proto_init() }
@@ -2135,8 +2402,8 @@ func file_tenantry_v1_peer_proto_init() {
 	file_tenantry_v1_cache_proto_init()
 	file_tenantry_v1_cluster_proto_init()
 	file_tenantry_v1_freshness_proto_init()
-	file_tenantry_v1_peer_proto_msgTypes[8].OneofWrappers = []any{}
-	file_tenantry_v1_peer_proto_msgTypes[11].OneofWrappers = []any{
+	file_tenantry_v1_peer_proto_msgTypes[10].OneofWrappers = []any{}
+	file_tenantry_v1_peer_proto_msgTypes[13].OneofWrappers = []any{
 		(*ExportResponse_Start_)(nil),
 		(*ExportResponse_Page_)(nil),
 		(*ExportResponse_End_)(nil),
@@ -2146,8 +2413,8 @@ func file_tenantry_v1_peer_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tenantry_v1_peer_proto_rawDesc), len(file_tenantry_v1_peer_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   27,
+			NumEnums:      2,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -60,7 +60,8 @@ const (
 type EntitlementServiceClient interface {
 	// CheckCredits returns the cost of an operation and whether a user can afford it.
 	// It reads `credit-config`, and `credit-balance` if the request names a user. The
-	// error is not_found if the operation is not configured.
+	// error is not_found with the reason operation_not_configured if the operation has
+	// no cost, and with the reason absent if the origin has no balance for the user.
 	//
 	// REST: `GET /api/credits/check/{operation}?userId={userId}`
 	CheckCredits(context.Context, *v1.CheckCreditsRequest) (*v1.CheckCreditsResponse, error)
@@ -74,7 +75,7 @@ type EntitlementServiceClient interface {
 	// unreadable role does not matter if another role permits the operation. The call
 	// also fails with unavailable for a user with more than 64 roles.
 	//
-	// REST: `GET /api/authorize/{operation}?userId={userId}`
+	// REST: `GET /api/authorize/{operation}?userId={userId}&skipCredits=false`
 	Authorize(context.Context, *v1.AuthorizeRequest) (*v1.AuthorizeResponse, error)
 	// GetRolePermissions reads a `role`.
 	//
@@ -239,7 +240,8 @@ func (c *entitlementServiceClient) GetConfig(ctx context.Context, req *v1.GetCon
 type EntitlementServiceHandler interface {
 	// CheckCredits returns the cost of an operation and whether a user can afford it.
 	// It reads `credit-config`, and `credit-balance` if the request names a user. The
-	// error is not_found if the operation is not configured.
+	// error is not_found with the reason operation_not_configured if the operation has
+	// no cost, and with the reason absent if the origin has no balance for the user.
 	//
 	// REST: `GET /api/credits/check/{operation}?userId={userId}`
 	CheckCredits(context.Context, *v1.CheckCreditsRequest) (*v1.CheckCreditsResponse, error)
@@ -253,7 +255,7 @@ type EntitlementServiceHandler interface {
 	// unreadable role does not matter if another role permits the operation. The call
 	// also fails with unavailable for a user with more than 64 roles.
 	//
-	// REST: `GET /api/authorize/{operation}?userId={userId}`
+	// REST: `GET /api/authorize/{operation}?userId={userId}&skipCredits=false`
 	Authorize(context.Context, *v1.AuthorizeRequest) (*v1.AuthorizeResponse, error)
 	// GetRolePermissions reads a `role`.
 	//

@@ -1,4 +1,4 @@
-package entitlement
+package decision
 
 import (
 	"encoding/json"
@@ -11,7 +11,7 @@ import (
 
 func TestAffords(t *testing.T) {
 	for _, test := range []struct {
-		credits, cost json.Number
+		credits, cost string
 		want          bool
 	}{
 		{"3", "3.0", true},
@@ -41,7 +41,7 @@ func TestAffords(t *testing.T) {
 }
 
 func TestDecimalTextKeepsTheText(t *testing.T) {
-	for raw, want := range map[string]json.Number{
+	for raw, want := range map[string]string{
 		"3.10": "3.10", "3.0": "3.0", `"2.50"`: "2.50", "1e5": "1e5", "-0": "-0",
 		"null": "", "true": "", `""`: "", `"x"`: "", "{}": "", `"1_0"`: "", `"0x1p2"`: "", `".5"`: "",
 		`"01"`: "", `"1."`: "", `"1e"`: "", "": "", `"NaN"`: "", `"Infinity"`: "",
@@ -56,7 +56,7 @@ func TestDecimalTextKeepsTheText(t *testing.T) {
 
 func TestHostileDecimalsAreCheap(t *testing.T) {
 	start := time.Now()
-	long := json.Number(strings.Repeat("9", 1<<20))
+	long := strings.Repeat("9", 1<<20)
 	affords("1e2147483647", "1e-2147483647")
 	affords(long, long+".5")
 	if took := time.Since(start); took > time.Second {

@@ -1,0 +1,101 @@
+package decision
+
+import (
+	"math"
+	"strconv"
+	"strings"
+)
+
+// decimal is an exact number: 0.digits × 10^exponent. The digits neither begin nor end with a
+// zero. The number zero has no digits.
+type decimal struct {
+	negative bool
+	digits   string
+	exponent int64
+}
+
+// maxExponent bounds an exponent, so that the sums below fit in 64 bits. The cost of a comparison
+// does not depend on the exponent.
+const maxExponent = math.MaxInt32
+
+// decimalText returns the exact text of a JSON number, or of a number in a JSON string.
+func decimalText(raw []byte) (string, bool) {
+	text := strings.Trim(string(raw), `"`)
+	_, ok := parseDecimal(text)
+	return text, ok
+}
+
+// parseDecimal parses a number in the syntax of JSON.
+func parseDecimal(text string) (decimal, bool) {
+	var d decimal
+	text, d.negative = strings.CutPrefix(text, "-")
+	mantissa, exponent, scientific := text, "", false
+	if i := strings.IndexAny(text, "eE"); i >= 0 {
+		mantissa, exponent, scientific = text[:i], text[i+1:], true
+	}
+	whole, fraction, pointed := strings.Cut(mantissa, ".")
+	if !isDigits(whole) || pointed && !isDigits(fraction) || len(whole) > 1 && whole[0] == '0' {
+		return decimal{}, false
+	}
+	if scientific {
+		e, err := strconv.ParseInt(exponent, 10, 64)
+		if err != nil || e > maxExponent || e < -maxExponent {
+			return decimal{}, false
+		}
+		d.exponent = e
+	}
+	return d.withDigits(whole, fraction), true
+}
+
+func isDigits(s string) bool {
+	for i := range len(s) {
+		if s[i] < '0' || s[i] > '9' {
+			return false
+		}
+	}
+	return s != ""
+}
+
+// withDigits returns d with the digits before and after the point.
+func (d decimal) withDigits(whole, fraction string) decimal {
+	all := whole + fraction
+	significant := strings.TrimLeft(all, "0")
+	d.exponent += int64(len(whole) - (len(all) - len(significant)))
+	d.digits = strings.TrimRight(significant, "0")
+	if d.digits == "" {
+		return decimal{}
+	}
+	return d
+}
+
+// compare returns -1 if d is less than other, 0 if they are equal, and 1 if d is greater.
+func (d decimal) compare(other decimal) int {
+	sign := d.sign()
+	if sign != other.sign() || sign == 0 {
+		return max(-1, min(1, sign-other.sign()))
+	}
+	switch {
+	case d.exponent < other.exponent:
+		return -sign
+	case d.exponent > other.exponent:
+		return sign
+	}
+	return sign * strings.Compare(d.digits, other.digits)
+}
+
+func (d decimal) sign() int {
+	switch {
+	case d.digits == "":
+		return 0
+	case d.negative:
+		return -1
+	}
+	return 1
+}
+
+// affords reports whether the credits cover the cost. Both are results of decimalText.
+func affords(credits, cost string) bool {
+	a, _ := parseDecimal(credits)
+	b, _ := parseDecimal(cost)
+	return a.compare(b) >= 0
+}

@@ -1,0 +1,122 @@
+package decision
+
+import (
+	"bytes"
+	"encoding/json"
+	"unicode/utf8"
+)
+
+// A decision needs one or two fields of each document, and a node has checked the syntax before it
+// kept the document. So these functions only skip to a field. For valid JSON they agree with
+// encoding/json. For other input their results mean nothing, but they do not panic.
+
+// Field returns the value of a field of a JSON object, or nil. Of several, it returns the last.
+func Field(object []byte, name string) (value []byte) {
+	rest, more := cutByte(object, '{')
+	for more {
+		var key, v []byte
+		key, rest = cutValue(rest)
+		rest, _ = cutByte(rest, ':')
+		v, rest = cutValue(rest)
+		if text, ok := Text(key); ok && string(text) == name {
+			value = v
+		}
+		rest, more = cutByte(rest, ',')
+	}
+	return value
+}
+
+// Text returns the text of a JSON string. It may share memory with value.
+func Text(value []byte) (text []byte, ok bool) {
+	if len(value) < 2 || value[0] != '"' {
+		return nil, false
+	}
+	if text = value[1 : len(value)-1]; bytes.IndexByte(text, '\\') < 0 && utf8.Valid(text) {
+		return text, true
+	}
+	var s string
+	err := json.Unmarshal(value, &s)
+	return []byte(s), err == nil
+}
+
+// Texts returns the texts of a JSON array of strings.
+func Texts(array []byte) (texts []string, ok bool) {
+	texts = []string{}
+	ok = eachText(array, func(text []byte) { texts = append(texts, string(text)) })
+	return texts, ok
+}
+
+// eachText visits the elements of a JSON array, and reports whether it is an array of strings.
+func eachText(array []byte, visit func(text []byte)) bool {
+	rest, more := cutByte(array, '[')
+	if _, empty := cutByte(rest, ']'); !more || empty {
+		return more
+	}
+	for more {
+		var element []byte
+		element, rest = cutValue(rest)
+		text, ok := Text(element)
+		if !ok {
+			return false
+		}
+		visit(text)
+		rest, more = cutByte(rest, ',')
+	}
+	return true
+}
+
+// cutByte removes c from the beginning of b, after any space.
+func cutByte(b []byte, c byte) (rest []byte, found bool) {
+	if b = skipSpace(b); len(b) > 0 && b[0] == c {
+		return b[1:], true
+	}
+	return b, false
+}
+
+func skipSpace(b []byte) []byte {
+	for len(b) > 0 && b[0] <= ' ' {
+		b = b[1:]
+	}
+	return b
+}
+
+// cutValue splits b after its first value.
+func cutValue(b []byte) (value, rest []byte) {
+	b = skipSpace(b)
+	depth := 0
+	for i := 0; i < len(b); i++ {
+		switch b[i] {
+		case '"':
+			i = closingQuote(b, i)
+		case '{', '[':
+			depth++
+		case '}', ']':
+			if depth--; depth < 0 {
+				return b[:i], b[i:]
+			}
+		case ',', ':', ' ', '\t', '\r', '\n':
+			if depth == 0 {
+				return b[:i], b[i:]
+			}
+		}
+	}
+	return b, nil
+}
+
+// closingQuote returns the index of the quote that ends the string at index i, or len(b).
+func closingQuote(b []byte, i int) int {
+	for {
+		n := bytes.IndexByte(b[i+1:], '"')
+		if n < 0 {
+			return len(b)
+		}
+		i += 1 + n
+		backslashes := 0
+		for b[i-1-backslashes] == '\\' {
+			backslashes++
+		}
+		if backslashes%2 == 0 {
+			return i
+		}
+	}
+}

@@ -1,0 +1,106 @@
+package dispatch
+
+import (
+	"context"
+	"time"
+
+	"github.com/tenantry/tenantry/cache"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/request"
+)
+
+// HasTenant reports whether this node may read a tenant from its memory: it is an owner, or it
+// still holds the tenant.
+func (d *Dispatcher) HasTenant(tenant string) bool {
+	return d.IsLocal(tenant) || d.node.Holds(tenant)
+}
+
+// Input is an entry that a decision depends on, or the error of its read.
+type Input struct {
+	Result
+
+	Key request.Key
+	Err error
+}
+
+// ReadInput reads an entry for a decision. It asks the owners only with mayForward. The value goes
+// into no response, so it reserves no memory.
+func (d *Dispatcher) ReadInput(ctx context.Context, k request.Key, b Bounds,
+	mayForward bool) (Result, error) {
+	return d.read(ctx, k, b.ForDecision(), mayForward)
+}
+
+// AskOwners lets an owner of a tenant decide. The error is the owner's, or one of
+// [peers.Peers.Get].
+func (d *Dispatcher) AskOwners(ctx context.Context, tenant string, q *tenantryv1.PeerQuestion,
+	b Bounds) (_ *tenantryv1.PeerVerdict, c CombinedFreshness, _ error) {
+	read := &tenantryv1.PeerRead{Tenant: tenant, Question: q}
+	if b.HasToken() {
+		read.After = appendToken(nil, b.after.states...)
+	}
+	a, err := d.callOwners(ctx, read, b.ForDecision())
+	if err != nil {
+		return nil, c, err
+	}
+	if e := a.Result.GetError(); e != nil {
+		return nil, c, request.FromBatch(e)
+	}
+	f := a.Result.GetFreshness()
+	return a.Verdict, CombinedFreshness{
+		State: cache.State(f.GetState() - 1), Source: cache.Source(f.GetSource() - 1),
+		Age: localAge(f.GetAge().AsDuration(), a.Took, b), Node: a.Node, epoch: a.Epoch,
+		token: f.GetToken(),
+	}, nil
+}
+
+// CombinedFreshness is the freshness of an answer made of several entries.
+type CombinedFreshness struct {
+	State cache.State // the worst of all entries
+	// Source is the origin if the answer waited for it. Otherwise it is the source of the entry that
+	// decided State.
+	Source cache.Source
+	Age    time.Duration // the greatest
+	Node   string        // another node that answered; empty: this one
+	epoch  uint64        // of Node
+	token  []byte
+}
+
+// Combine counts the inputs of a decision as answers, and returns their freshness. It ignores
+// those with an error. There are at most MaxKeyStates.
+func (d *Dispatcher) Combine(inputs []Input) (c CombinedFreshness) {
+	c.token = appendToken(make([]byte, 0, tokenHeader+len(inputs)*maxKeyStateSize))
+	for i := range inputs {
+		in := &inputs[i]
+		if in.Err != nil {
+			continue
+		}
+		d.answers.count(&in.Answer)
+		isWorst := in.State > c.State || in.State == c.State && in.Age >= c.Age
+		if in.Source == cache.SourceOrigin || isWorst && c.Source != cache.SourceOrigin {
+			c.Source = in.Source
+		}
+		c.State, c.Age = max(c.State, in.State), max(c.Age, in.Age)
+		state := keyStateOf(d.processID, in.Key, &in.Answer)
+		if in.Remote != nil {
+			state, c.Node, c.epoch = in.Remote.state, in.Remote.Node, in.Remote.Epoch
+		}
+		c.token = extendToken(c.token, &state)
+	}
+	return c
+}
+
+// ToProto returns the message. It has no version.
+func (c *CombinedFreshness) ToProto(d *Dispatcher) *tenantryv1.Freshness {
+	m := c.ToItem(new(FreshnessBuffer), time.Now())
+	if m.Node, m.Epoch = c.Node, c.epoch; c.Node == "" {
+		m.Node, m.Epoch = d.AnsweredBy(nil)
+	}
+	return m
+}
+
+// ToItem returns the message for one item of a batch, without the node.
+func (c *CombinedFreshness) ToItem(buf *FreshnessBuffer, now time.Time) *tenantryv1.Freshness {
+	m := buf.fill(&cache.Answer{State: c.State, Source: c.Source, Age: c.Age}, now)
+	m.Token = c.token
+	return m
+}
