@@ -22,6 +22,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/engine"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/nemesis"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
@@ -108,7 +109,8 @@ func (c *command) cobra() *cobra.Command {
 		},
 	}
 	var some pflag.FlagSet
-	addFlags(cmd.Flags(), &some, &s, &o)
+	addFlags(cmd.Flags(), &s, &o)
+	addSpecialFlags(&some, &s)
 	some.VisitAll(func(f *pflag.Flag) {
 		if slices.Contains(strings.Fields(c.flags), f.Name) {
 			cmd.Flags().AddFlag(f)
@@ -118,9 +120,8 @@ func (c *command) cobra() *cobra.Command {
 	return cmd
 }
 
-// addFlags adds shared flags to common, and the flags of single commands to some.
-func addFlags(common, some *pflag.FlagSet, s *engine.Settings, o *options) {
-	f := common
+// addFlags adds the flags that all commands have.
+func addFlags(f *pflag.FlagSet, s *engine.Settings, o *options) {
 	f.IntSliceVar(&o.nodes, "nodes", o.nodes, "number of nodes; a run for each")
 	f.IntSliceVar(&o.tenants, "tenants", o.tenants, "number of tenants; a run for each")
 	f.Uint64Var(&s.Seed, "seed", s.Seed, "seed for changes, reads, and faults")
@@ -134,11 +135,20 @@ func addFlags(common, some *pflag.FlagSet, s *engine.Settings, o *options) {
 	f.DurationVar(&s.Heartbeat, "heartbeat", s.Heartbeat, "redis.heartbeat of the nodes")
 	f.DurationVar(&s.TTL, "ttl", s.TTL, "ttl of critical kinds")
 	f.DurationVar(&s.MaxStale, "max-stale", s.MaxStale, "max_stale of critical kinds")
+	f.DurationVar(&s.MaxLag, "max-lag", s.MaxLag, "origin.max_lag of the nodes")
+	f.IntVar(&s.Audits, "audits", s.Audits, "telemetry.audit_per_second of the nodes")
+	f.BoolVar(&s.LiveBalances, "live-balances", s.LiveBalances, "balances as in crm-live, not crm")
+	f.StringVar(&s.RedisServer, "redis-server", s.RedisServer, "binary of Redis or Valkey")
 	f.StringVar(&s.Binary, "binary", "bin/tenantry", "path of the node's binary")
 	f.StringVar(&o.keep, "keep", "", "folder for configurations and logs (default: a temporary one)")
 	f.StringVarP(&o.output, "output", "o", "text", "text or json")
+}
 
-	f = some
+// addSpecialFlags adds the flags that only some commands have.
+func addSpecialFlags(f *pflag.FlagSet, s *engine.Settings) {
+	f.StringVar(&s.Redis, "redis", s.Redis, "the bus: "+strings.Join(testbed.RedisModes(), ", "))
+	f.BoolVar(&s.Secure, "tls", s.Secure, "encrypt the connections of clients, and those to Redis")
+	f.Float64Var(&s.Decisions, "decisions", s.Decisions, "calls of Authorize per second, in addition")
 	f.DurationVar(&s.For, "for", s.For, "duration of a run")
 	f.DurationVar(&s.Hold, "hold", s.Hold, "duration of a fault")
 	f.DurationVar(&s.Quiet, "quiet", s.Quiet, "time between two faults or steps")
@@ -161,6 +171,9 @@ func addFlags(common, some *pflag.FlagSet, s *engine.Settings, o *options) {
 
 // run runs the scenario for each combination of nodes, tenants, and faults.
 func (c *command) run(ctx context.Context, s engine.Settings, o options) (*engine.Report, error) {
+	if err := c.validate(&s, o); err != nil {
+		return nil, err
+	}
 	variants, err := c.variants(s, o)
 	if err != nil {
 		return nil, err
@@ -192,14 +205,24 @@ func (c *command) run(ctx context.Context, s engine.Settings, o options) (*engin
 	return all, nil
 }
 
-// variants returns the settings of each run.
-func (c *command) variants(s engine.Settings, o options) (all []engine.Settings, err error) {
+func (c *command) validate(s *engine.Settings, o options) error {
 	if len(o.nodes) == 0 || slices.Min(o.nodes) < max(c.minNodes, 1) {
-		return nil, fmt.Errorf("--nodes must be at least %d", max(c.minNodes, 1))
+		return fmt.Errorf("--nodes must be at least %d", max(c.minNodes, 1))
 	}
 	if len(o.tenants) == 0 || slices.Min(o.tenants) < 1 || s.Items < 1 {
-		return nil, errors.New("--tenants and --items must be at least 1")
+		return errors.New("--tenants and --items must be at least 1")
 	}
+	if modes := testbed.RedisModes(); !slices.Contains(modes, s.Redis) {
+		return fmt.Errorf("--redis must be one of %s", strings.Join(modes, ", "))
+	}
+	if s.Secure && s.Redis != testbed.Standalone {
+		return errors.New("--tls needs --redis standalone")
+	}
+	return nil
+}
+
+// variants returns the settings of each run.
+func (c *command) variants(s engine.Settings, o options) (all []engine.Settings, err error) {
 	faults := [][]string{s.Faults}
 	if len(c.faults) > 0 && !c.together {
 		faults = slices.Collect(slices.Chunk(s.Faults, 1))
@@ -207,7 +230,7 @@ func (c *command) variants(s engine.Settings, o options) (all []engine.Settings,
 	for _, s.Nodes = range o.nodes {
 		known := c.faults
 		if len(known) == 0 {
-			known = nemesis.Names(s.Nodes)
+			known = nemesis.Names(s.Nodes, s.Redis)
 		}
 		if err := nemesis.Check(s.Faults, known); err != nil {
 			return nil, err

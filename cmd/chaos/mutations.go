@@ -42,6 +42,22 @@ func mutations() []mutation {
 // fewTenants concentrates the changes on a few entries.
 func fewTenants(s *engine.Settings) { s.Tenants, s.Hot = 6, 3 }
 
+// lateOrigin lets nodes expect a late origin. Neither the TTL nor the next change corrects an entry
+// in time.
+func lateOrigin(s *engine.Settings) {
+	s.MaxLag, s.TTL, s.For = 3*time.Second, time.Hour, long
+	s.Hold, s.Quiet, s.Reads, s.SlowOrigin = 4*time.Second, 2*time.Second, 400, 0
+}
+
+// onBus chooses a bus of several servers. A loss fits between two heartbeats.
+func onBus(redis string) func(*engine.Settings) {
+	return func(s *engine.Settings) {
+		s.Redis, s.TTL, s.For, s.Writes, s.Reads = redis, time.Hour, long, 100, 400
+		s.Heartbeat, s.ProofTTL, s.Bound = 500*time.Millisecond, time.Second, 2*time.Second
+		s.Hold, s.Quiet = 4*time.Second, 3*time.Second
+	}
+}
+
 // edit replaces a piece of a node's source. The old text occurs exactly once in the file,
 // whose path is relative to the module.
 type edit struct{ file, old, new string }
@@ -190,7 +206,9 @@ func (m *mutation) try(ctx context.Context, out io.Writer, correct, mutant strin
 		if report, err = m.run(ctx, mutant, uint64(seed+1)); err != nil {
 			return 0, err
 		}
-		if report.Violations[string(checker.RuleFresh)]+report.Violations[string(checker.RuleAge)] == 0 {
+		if !slices.ContainsFunc(catching(), func(r checker.Rule) bool {
+			return report.Violations[string(r)] > 0
+		}) {
 			continue
 		}
 		caught++
@@ -204,8 +222,14 @@ func (m *mutation) try(ctx context.Context, out io.Writer, correct, mutant strin
 	return caught, err
 }
 
-// run runs a node in the scenario that reveals the mutation, until an answer breaks the promise or
-// has a wrong age. Other rules may be broken in passing.
+// catching returns the rules that catch a mutation. Others may be broken in passing.
+func catching() []checker.Rule {
+	return []checker.Rule{
+		checker.RuleFresh, checker.RuleAge, checker.RuleKnownOld, checker.RuleDecision,
+	}
+}
+
+// run runs a node in the scenario that reveals the mutation, until it is caught.
 func (m *mutation) run(ctx context.Context, binary string, seed uint64) (*engine.Report, error) {
 	dir, err := os.MkdirTemp("", "chaos")
 	if err != nil {
@@ -217,15 +241,16 @@ func (m *mutation) run(ctx context.Context, binary string, seed uint64) (*engine
 		m.settings(&s)
 	}
 	s.Binary, s.Dir, s.Seed, s.Faults = binary, dir, seed, m.faults
-	s.Until = []checker.Rule{checker.RuleFresh, checker.RuleAge}
+	s.Until = catching()
 	scenario := chaosCommand().Scenario
 	return engine.Execute(ctx, &scenario, s)
 }
 
 // brief changes settings so that much happens in little time. The nodes get the smallest times
-// that their configuration allows.
+// that their configuration allows. Neither audits nor the reads for max_lag repair a mistake.
 func brief(s *engine.Settings) {
 	s.Nodes, s.Tenants, s.Calm = 1, 30, false
+	s.Audits, s.MaxLag = 0, 0
 	s.For, s.Hold, s.Quiet = 15*time.Second, 1200*time.Millisecond, 300*time.Millisecond
 	s.Heartbeat, s.ProofTTL = 100*time.Millisecond, 300*time.Millisecond
 	s.Bound = 1300 * time.Millisecond

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/engine"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/flood"
-	"github.com/tenantry/tenantry/cmd/chaos/internal/nemesis"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
@@ -20,6 +19,8 @@ func defaults(changes ...func(*engine.Settings)) (s engine.Settings) {
 	s.Heartbeat, s.ProofTTL, s.Bound = time.Second, 3*time.Second, 4*time.Second
 	s.TTL, s.MaxStale = time.Hour, 5*time.Minute
 	s.Writes, s.Reads, s.Readers = 50, 200, 24
+	s.MaxLag, s.Audits = testbed.DefaultMaxLag, testbed.DefaultAudits
+	s.Redis, s.RedisServer = testbed.Standalone, "redis-server"
 	for _, change := range changes {
 		change(&s)
 	}
@@ -38,54 +39,6 @@ func commands() []command {
 // answers are the columns that count reads by their answer.
 const answers = "reads, fresh, provisional, stale, failed"
 
-// chaosCommand injects faults into nodes with their default configuration, except for short TTLs.
-// An event that only invalidates costs a read of the origin. With many more changes, fewer than
-// 99.9 % of the reads would be from memory.
-func chaosCommand() command {
-	return command{
-		name:  "chaos",
-		short: "Try to make nodes break their promise",
-		long: `Starts nodes, a redis-server, an origin, and proxies between them. Changes items, publishes
-events, reads, and injects faults. Checks every answer against the data of the origin.
-
-Exit status 1 if an answer broke the promise, or if too few answers were fresh. In a cluster
-also if a running node did not answer a read while the origin worked. The output has the seed
-and the shortest history of a violation. Exit status 2 if the run itself failed.
-
-Faults: ` + strings.Join(nemesis.Names(1), ", ") + `.
-Only in clusters: ` + strings.Join(nemesis.Names(2)[len(nemesis.Names(1)):], ", ") + `.`,
-		example: `  chaos --for 10m --seed 7
-  chaos --for 1m --faults bus-freeze,node-stop -o json
-  chaos --nodes 3 --for 2m --faults node-kill,gossip-cut,split`,
-		flags: "for hold quiet hot faults fresh overlap resyncs",
-		nodes: []int{1}, tenants: []int{1000},
-		settings: func(s *engine.Settings) {
-			s.Calm, s.For, s.Hold, s.Quiet = false, 10*time.Minute, 6*time.Second, 14*time.Second
-			s.Hot, s.Writes, s.Reads, s.Readers, s.SlowOrigin = 250, 4, 1500, 48, 10
-			s.Copies = 8000
-			s.TTL, s.MaxStale, s.Resyncs, s.Fresh = time.Minute, 5*time.Second, 1500, 99.9
-		},
-		Scenario: engine.Scenario{
-			Steps: func(*engine.Run) []engine.Step { return []engine.Step{engine.Faults()} },
-			Place: engine.ByFault,
-			Columns: "times, " + answers + ", copies, critical %, reference %, from memory %, " +
-				"node was down, machine stalled, errors, slowest s",
-			Checks: []engine.Check{
-				engine.FreshFromMemory, engine.AnsweredMost, engine.ReadCopies, answeredByCluster,
-			},
-		},
-	}
-}
-
-// answeredByCluster checks that running nodes of a cluster answer every read. A single node may
-// have no answer during a fault.
-func answeredByCluster(r *engine.Run, row *engine.Row) string {
-	if r.Nodes == 1 {
-		return ""
-	}
-	return engine.AtMost("errors", 0)(r, row)
-}
-
 func soakCommand() command {
 	return command{
 		name:  "soak",
@@ -93,9 +46,10 @@ func soakCommand() command {
 		long: `Runs a node under a steady load without faults, and measures it many times. Every entry
 expires during the run. Exit status 1 if a read had a wrong answer or none, or if memory or
 goroutines grow: if the median of the last third of the measurements is more than 5 % (and 20
-goroutines) above the median of the middle third.`,
+goroutines) above the median of the middle third. Every change is published, so it also fails if an
+audit disagrees.`,
 		example: "  chaos soak\n  chaos soak --for 1m --tenants 100 -o json",
-		flags:   "for hot times slack",
+		flags:   "for hot times slack redis decisions",
 		nodes:   []int{1}, tenants: []int{2000},
 		settings: func(s *engine.Settings) {
 			s.For, s.Times, s.TTL = 10*time.Minute, 30, 5*time.Minute
@@ -111,9 +65,9 @@ goroutines) above the median of the middle third.`,
 				return steps
 			},
 			Columns: "resident MB, heap MB, goroutines, open files, active tenants, entries, charged MB, " +
-				"events, reads, failed, origin lists, origin items",
+				"events, reads, failed, origin lists, origin items, audited, disagreed",
 			Checks: []engine.Check{
-				engine.AtMost("failed", 0), engine.Steady("goroutines", 20),
+				engine.AtMost("failed", 0), engine.Steady("goroutines", 20), engine.AuditsAgreed,
 				func(r *engine.Run, row *engine.Row) string {
 					return engine.Steady("resident MB", r.Slack)(r, row)
 				},
@@ -225,7 +179,7 @@ kills one, and stops one for a while. Exit status 1 if an answer was wrong, if a
 not answer a read, if a read took more than a second after the kill, or if a channel has too many
 or too few subscribers in the end.`,
 		example: "  chaos e2e\n  chaos e2e --nodes 3 --quiet 5s -o json",
-		flags:   "hold quiet hot settle slowest",
+		flags:   "hold quiet hot settle slowest redis",
 		nodes:   []int{5}, tenants: []int{200}, minNodes: 2,
 		settings: func(s *engine.Settings) {
 			s.Hold, s.Quiet, s.Settle = 10*time.Second, 15*time.Second, 30*time.Second
@@ -256,7 +210,7 @@ func fastAfterKill(r *engine.Run, row *engine.Row) string {
 
 // rolling completes a command whose nodes join and leave without a failure.
 func rolling(c command, steps func(*engine.Run) []engine.Step) command {
-	c.flags += " quiet hot items settle slower handover"
+	c.flags += " quiet hot items settle slower handover redis"
 	c.minNodes = 2
 	change := c.settings
 	c.settings = func(s *engine.Settings) {
@@ -338,9 +292,9 @@ func upgradeCommand() command {
 the new version, one by one, and then as the previous one. Exit status 1 for the reasons of "chaos
 move", except that reads may be slower.`,
 		example: "  chaos upgrade --previous bin/tenantry-previous --nodes 5 --tenants 2000 -o json",
-		flags:   "previous",
+		flags:   "previous decisions",
 		nodes:   []int{3}, tenants: []int{300},
-		settings: func(*engine.Settings) {},
+		settings: func(s *engine.Settings) { s.Decisions, s.LiveBalances, s.Older = 50, true, true },
 	}, func(r *engine.Run) []engine.Step {
 		return []engine.Step{engine.Restart("upgrade", r.Binary), engine.Restart("go back", r.Previous)}
 	})
@@ -354,6 +308,7 @@ func handoffCommand() command {
 One node joins, and another is drained. Exit status 1 for the reasons of "chaos move", except that
 reads may be slower.`,
 		example: "  chaos handoff\n  chaos handoff --tenants 100,1000 --items 3 -o json",
+		flags:   "tls",
 		nodes:   []int{3}, tenants: []int{1000, 10_000},
 		settings: func(s *engine.Settings) {
 			s.Handover, s.Writes, s.Reads, s.Readers = 5*time.Minute, 10, 50, 8

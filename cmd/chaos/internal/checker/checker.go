@@ -29,6 +29,7 @@ const (
 	RuleState       Rule = "state"       // no state, or one that contradicts the source
 	RuleUnannounced Rule = "unannounced" // from an event that nobody published
 	RuleUnconfirmed Rule = "unconfirmed" // PROVISIONAL for too long without a fault
+	RuleDecision    Rule = "decision"    // a decision that does not follow from its inputs
 )
 
 // Violation is an answer that breaks a rule.
@@ -41,18 +42,36 @@ type Violation struct {
 	Late time.Duration
 }
 
-// Checker checks the reads of a history.
-type Checker struct {
-	log   *history.Log
-	bound time.Duration
+// Promise has the settings of the nodes that the promise depends on.
+type Promise struct {
+	// Bound is coherence.bound, and MaxLag is origin.max_lag.
+	Bound, MaxLag time.Duration
+	// Resync is the time in which a node can verify all of its entries.
+	Resync time.Duration
 }
 
-// New returns a checker for the coherence.bound of the nodes.
-func New(log *history.Log, bound time.Duration) *Checker { return &Checker{log, bound} }
+// Checker checks the reads of a history. It is not safe for concurrent use.
+type Checker struct {
+	Promise
+	log       *history.Log
+	activated map[string]history.Time // the first answer for each tenant
+}
+
+// New returns a checker of a history.
+func New(log *history.Log, p Promise) *Checker {
+	return &Checker{p, log, make(map[string]history.Time)}
+}
 
 // Check returns the rule that a read breaks, or nil. Call it when the history is complete up to
 // the end of the read minus the bound.
 func (c *Checker) Check(r *history.Read) *Violation {
+	tenant := c.log.ItemOf(r).Tenant
+	if _, ok := c.activated[tenant]; !ok && r.Answered() {
+		c.activated[tenant] = r.Done
+	}
+	if r.Decision != 0 && r.Answered() {
+		return c.checkDecision(r)
+	}
 	switch r.Result {
 	case history.Malformed:
 		return &Violation{Rule: RuleUnknown, Read: *r, Commit: -1}
@@ -89,7 +108,7 @@ func (c *Checker) checkAbsence(r *history.Read) (newest *Violation) {
 	c.log.ItemOf(r).View(func(commits []history.Commit, events []history.Event) {
 		newest = &Violation{Rule: RuleNotAbsent, Read: *r, Commit: -1}
 		for i, commit := range slices.Backward(commits) {
-			if !commit.Absent || commit.At > r.Done {
+			if !commit.Absent || commit.Begun > r.Done {
 				continue
 			}
 			v := c.compare(r, commits, events, i)

@@ -18,7 +18,8 @@ const (
 // story is a written history in a bubble. Its time begins at 0.
 type story struct {
 	*history.Log
-	t *testing.T
+	t       *testing.T
+	checker *checker.Checker
 }
 
 // The entries of a story. The first two are critical.
@@ -41,6 +42,7 @@ func tell(t *testing.T, steps func(s *story)) {
 		for item := range s.Items {
 			s.Commit(item, 1, false) // #1, #2, #3, at 0
 		}
+		s.checker = checker.New(s.Log, checker.Promise{Bound: bound})
 		steps(s)
 	})
 }
@@ -74,7 +76,7 @@ func (s *story) value(number uint32) history.Read {
 func (s *story) verdict(what string, r history.Read, want checker.Rule) {
 	s.t.Helper()
 	var got checker.Rule
-	if v := checker.New(s.Log, bound).Check(&r); v != nil {
+	if v := s.checker.Check(&r); v != nil {
 		got = v.Rule
 	}
 	if got != want {

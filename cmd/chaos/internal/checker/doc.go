@@ -7,6 +7,9 @@
 //
 //	i > min(max(r, a) + bound, r + 1.1 × TTL + bound)
 //
+// This also holds if the origin lags by up to 2 s and the node received the event, and behind an
+// HTTP cache that sends Age. With a lag of up to origin.max_lag, the node has that much more time.
+//
 // A value identifies its commit, an absence does not. The checker accepts an absence if any
 // deletion of the item justifies it.
 package checker

@@ -11,26 +11,36 @@ import (
 type answer struct {
 	*history.Read
 	*Checker
-	kind   *history.Kind
-	commit history.Commit
-	index  int
-	events []history.Event
+	kind         history.Kind
+	commit, next history.Commit
+	index        int
+	events       []history.Event
 	// replaced and announced are r and a of the promise; Never while the commit is current.
 	replaced, announced history.Time
-	after               int // index of the commit of Read.After; -1 without one
+	// hidden is the last time at which the origin may have shown the commit as current.
+	hidden history.Time
+	// restored means that the versions of the item fell between the commit and the answer.
+	restored bool
+	after    int // index of the commit of Read.After; -1 without one
 }
 
 func (c *Checker) newAnswer(r *history.Read, commits []history.Commit, events []history.Event,
 	index int) *answer {
 	a := &answer{
-		Read: r, Checker: c, kind: c.log.KindOf(r), commit: commits[index], index: index,
-		events: events, replaced: history.Never, announced: history.Never, after: -1,
+		Read: r, Checker: c, kind: *c.log.KindOf(r), commit: commits[index], index: index,
+		events: events, replaced: history.Never, announced: history.Never, hidden: history.Never,
+		after: -1,
 	}
 	if index+1 < len(commits) {
-		a.replaced = commits[index+1].At
+		a.next = commits[index+1]
+		a.replaced, a.hidden = a.next.At, hiddenUntil(&a.next)
 	}
-	for _, later := range commits[index+1:] {
+	if r.Decision != 0 { // all inputs count as critical
+		a.kind.Critical, a.kind.MaxStale = true, c.log.Kinds[0].MaxStale
+	}
+	for i, later := range commits[index+1:] {
 		a.announced = min(a.announced, later.Acked)
+		a.restored = a.restored || later.Begun <= r.Done && later.Version < commits[index+i].Version
 	}
 	if r.After != 0 {
 		a.after = slices.IndexFunc(commits, func(c history.Commit) bool { return c.Number == r.After })
@@ -44,8 +54,8 @@ func identity(a *answer) (Rule, time.Duration) {
 		return e.Commit == a.index && e.Sets && e.First <= a.Done
 	})
 	switch {
-	case a.commit.At > a.Done:
-		return RuleFuture, a.commit.At - a.Done
+	case a.commit.Begun > a.Done:
+		return RuleFuture, a.commit.Begun - a.Done
 	case a.commit.Absent != (a.Result == history.Absent):
 		return RuleAbsent, 0
 	case a.Version != 0 && uint64(a.Version) != a.commit.Version:
@@ -64,9 +74,9 @@ func freshness(a *answer) (Rule, time.Duration) {
 	if a.State != history.Fresh || a.replaced == history.Never {
 		return "", 0
 	}
-	limit := a.replaced + a.kind.TTL*11/10 + a.bound
+	limit := a.hidden + a.kind.TTL*11/10 + a.Bound
 	if a.announced != history.Never {
-		limit = min(limit, max(a.replaced, a.announced)+a.bound)
+		limit = min(limit, a.freshUntil())
 	}
 	return ifLate(RuleFresh, a.Sent-limit-a.Protocol.Slack())
 }
@@ -75,12 +85,12 @@ func freshness(a *answer) (Rule, time.Duration) {
 // event of the successor. Without a version the node cannot know which is newer.
 func (a *answer) announcedAgain() bool {
 	return slices.ContainsFunc(a.events, func(e history.Event) bool {
-		return e.Commit <= a.index && e.First <= a.Done && e.Acked >= a.announced-a.bound
+		return e.Commit <= a.index && e.First <= a.Done && e.Acked >= a.announced-a.Bound
 	})
 }
 
 // confirmation checks that PROVISIONAL ends. Without a fault, the origin confirms the last event
-// long before twice the bound.
+// long before twice the bound. If it contradicts the event, the node waits for max_lag.
 func confirmation(a *answer) (Rule, time.Duration) {
 	if a.State != history.Provisional {
 		return "", 0
@@ -94,7 +104,11 @@ func confirmation(a *answer) (Rule, time.Duration) {
 			return "", 0
 		}
 	}
-	if late := a.Sent - last - 2*a.bound; late > 0 && a.log.NoFaults(last, a.Done) {
+	late := a.Sent - last - 2*a.Bound
+	if a.replaced <= a.Done {
+		late -= a.MaxLag
+	}
+	if late > 0 && a.log.NoFaults(last, a.Done) {
 		return RuleUnconfirmed, late
 	}
 	return "", 0
@@ -106,24 +120,29 @@ func staleness(a *answer) (Rule, time.Duration) {
 	if a.State != history.Stale || a.replaced == history.Never {
 		return "", 0
 	}
-	current := a.replaced + a.kind.TTL*11/10
+	current := a.hidden + a.kind.TTL*11/10
 	if a.announced != history.Never && !a.announcedAgain() {
-		current = min(current, max(a.replaced, a.announced))
+		current = min(current, a.announced)
 	}
-	return ifLate(RuleStale, a.Sent-(current+a.bound+a.kind.MaxStale))
+	current = max(current, a.lastShown())
+	return ifLate(RuleStale, a.Sent-(current+a.Bound+a.kind.MaxStale))
 }
 
 // knownOld checks that a node does not answer with a critical value after the event of its
-// successor, if no event can have been lost.
+// successor, if no event can have been lost. Reads may get it from a late origin, but decisions
+// must not.
 func knownOld(a *answer) (Rule, time.Duration) {
-	if a.State != history.Stale || !a.kind.Critical || a.announced == history.Never ||
-		a.Sent <= a.announced+a.bound {
+	if a.State == history.Fresh || !a.kind.Critical || a.announced == history.Never ||
+		a.Sent <= a.announced+a.Bound {
 		return "", 0
 	}
-	if a.announcedAgain() || !a.log.NoLoss(a.announced-a.bound, a.Done) {
+	if a.announcedAgain() || !a.log.NoLoss(a.announced-a.Bound, a.Done) {
 		return "", 0
 	}
-	return RuleKnownOld, a.Sent - a.announced - a.bound
+	if a.Sent <= a.lastShown()+a.Bound && (a.Decision == 0 || !a.replacedByVersion()) {
+		return "", 0
+	}
+	return RuleKnownOld, a.Sent - a.announced - a.Bound
 }
 
 // age checks that the value was still current when it was verified. The age of an event counts
@@ -132,7 +151,7 @@ func age(a *answer) (Rule, time.Duration) {
 	if a.Source != history.SourceMemory && a.Source != history.SourceOrigin {
 		return "", 0
 	}
-	return ifLate(RuleAge, a.Sent-a.Age-a.replaced)
+	return ifLate(RuleAge, a.Sent-a.Age-a.hidden)
 }
 
 // maxAge checks that the value was verified within max_age before the request. A max_age of 0
@@ -150,7 +169,7 @@ func maxAge(a *answer) (Rule, time.Duration) {
 	if a.Source == history.SourceEvent {
 		return "", 0
 	}
-	return ifLate(RuleMaxAge, a.Sent-a.MaxAge-a.replaced)
+	return ifLate(RuleMaxAge, a.Sent-a.MaxAge-a.hidden)
 }
 
 // minVersion checks min_version. An answer without a version must have been current when the
@@ -160,7 +179,7 @@ func minVersion(a *answer) (Rule, time.Duration) {
 	case a.MinVersion == 0:
 		return "", 0
 	case a.Result == history.Absent || a.Version == 0:
-		return ifLate(RuleMinVersion, a.Sent-a.replaced)
+		return ifLate(RuleMinVersion, a.Sent-a.hidden)
 	case a.commit.Version < uint64(a.MinVersion):
 		return RuleMinVersion, 0
 	}
@@ -168,8 +187,9 @@ func minVersion(a *answer) (Rule, time.Duration) {
 }
 
 // after checks that an answer is not older than the one whose token the request contained.
+// Nothing orders the two while the origin hides the newer one, or after versions fell.
 func after(a *answer) (Rule, time.Duration) {
-	if a.index < a.after {
+	if a.index < a.after && a.Sent >= a.hidden && !a.restored {
 		return RuleAfter, 0
 	}
 	return "", 0

@@ -46,8 +46,9 @@ type Settings struct {
 	// Seed determines changes, reads, and faults, but not the timing of the machine.
 	Seed uint64
 	// For is the duration of a run, Hold the duration of a fault, and Quiet the time without faults.
+	// With a For of 0, the step [Faults] injects each fault once.
 	For, Hold, Quiet time.Duration
-	// Faults are the names of the faults to inject; empty means all.
+	// Faults are the names of the faults to inject; empty means the default ones.
 	Faults []string
 	// Overlap injects faults into several parts of the cluster at the same time.
 	Overlap bool
@@ -71,6 +72,14 @@ type Load struct {
 	Readers       int
 	// Copies is the number of reads per second through near caches, in addition to Reads.
 	Copies float64
+	// Decisions is the number of calls of Authorize per second, in addition to Reads.
+	Decisions float64
+	// LiveBalances makes balances critical, as the preset crm-live does.
+	LiveBalances bool
+	// Paged gives the lists of all tenants two pages.
+	Paged bool
+	// Older means that nodes may lack the options of decisions.
+	Older bool
 	// SlowOrigin is the part of the origin's answers, per thousand, that are slow.
 	SlowOrigin int
 	// TTL and MaxStale apply to the critical kinds.
@@ -130,7 +139,7 @@ func Execute(ctx context.Context, sc *Scenario, s Settings) (*Report, error) {
 			r.Cluster.Close()
 		}
 	}()
-	for index := range count { // one by one, so that no two choose the same port
+	for index := range count {
 		if sc.Separate {
 			s.Dir = filepath.Join(dir, strconv.Itoa(index))
 		}
@@ -166,7 +175,7 @@ func (r *Run) start(ctx context.Context) (err error) {
 		return err
 	}
 	cfg := r.Config
-	cfg.RESP = r.Copies > 0
+	cfg.RESP = r.Copies > 0 || r.Decisions > 0
 	cfg.Binary = cmp.Or(r.Previous, r.Binary)
 	r.Cluster, err = testbed.New(ctx, cfg, r.Log, r.Origin)
 	return err
@@ -177,10 +186,15 @@ func newRun(sc *Scenario, s Settings, index, count int) *Run {
 	s.Hot = min(cmp.Or(s.Hot, s.Tenants), s.Tenants)
 	r := &Run{
 		Settings: s, Index: index, Count: count, scenario: sc,
-		Log: history.NewLog(origin.Kinds(s.TTL, s.MaxStale)), broken: make(map[checker.Rule]int),
+		Log:    history.NewLog(origin.Kinds(s.TTL, s.MaxStale, s.LiveBalances)),
+		broken: make(map[checker.Rule]int),
 	}
 	r.Origin = origin.New(r.Log, s.Tenants, s.Items, s.SlowOrigin)
-	r.checker = checker.New(r.Log, s.Bound)
+	r.Origin.Paged = s.Paged
+	perResync := time.Second / time.Duration(cmp.Or(s.Resyncs, testbed.DefaultResyncs))
+	r.checker = checker.New(r.Log, checker.Promise{
+		Bound: s.Bound, MaxLag: s.MaxLag, Resync: time.Duration(len(r.Log.Entries)) * perResync,
+	})
 	return r
 }
 
@@ -199,7 +213,7 @@ func (r *Run) execute(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		readers := r.readers(r.Reads)
-		readers.Copies = r.Copies
+		readers.Copies, readers.Decisions, readers.PlainDecisions = r.Copies, r.Decisions, r.Older
 		readers.Run(ctx, r.Seed)
 		return nil
 	})
@@ -247,7 +261,7 @@ func (r *Run) writer() *workload.Writer {
 	hot := all / r.Tenants * r.Hot // the first ones
 	return &workload.Writer{
 		Log: r.Log, Origin: r.Origin, Publish: r.Cluster.Publish, PerSecond: r.Writes, MaxDelay: r.Bound,
-		Silent: !r.Calm && r.TTL < r.For, Churn: r.Churn,
+		Silent: !r.Calm && (r.For == 0 || r.TTL < r.For), Churn: r.Churn,
 		Choose: func(random *rand.Rand) int {
 			if r.Copies > 0 && random.IntN(100) < copiedShare {
 				return random.IntN(all / r.Tenants * min(copiedTenants, r.Tenants))

@@ -106,7 +106,7 @@ func TestStalledReadsAreNotJudged(t *testing.T) {
 func TestOriginFaultsExcuseFailures(t *testing.T) {
 	r := newTestRun(Scenario{})
 	r.faults = []history.Fault{
-		{Type: "origin-500", Start: 10 * time.Second, End: 12 * time.Second},
+		{Type: "origin-500", Origin: true, Start: 10 * time.Second, End: 12 * time.Second},
 		{Type: "bus-cut", Start: 30 * time.Second, End: 31 * time.Second},
 	}
 	for seconds, want := range map[int]bool{9: false, 11: true, 21: true, 23: false, 30: false} {

@@ -69,6 +69,9 @@ func shownMetrics() map[string]shown {
 		"tenantry_bytes":                      {"charged MB", 1e-6},
 		"tenantry_subscribed_channels":        {"channels", 1},
 		"tenantry_bus_messages_total":         {"messages", 1},
+		"tenantry_audit_checked_total":        {"audited", 1},
+		"tenantry_audit_lagging_total":        {"lagging", 1},
+		"tenantry_audit_stale_total":          {"disagreed", 1},
 		refusedGossip:                         {"refused gossip", 1},
 		"tenantry_refused_total":              {"refused", 1},
 		"tenantry_handoff_entries_total" + in: {"entries taken", 1},
@@ -118,7 +121,7 @@ func (r *Run) watchSubscribers(ctx context.Context, row *Row) (stop func()) {
 	go func() {
 		defer close(ended)
 		for testbed.Sleep(ctx, settleInterval) {
-			got, err := r.Cluster.Redis.PubSubNumSub(ctx, r.tenantChannels()...).Result()
+			got, err := r.Cluster.Subscribers(ctx, r.tenantChannels())
 			if err != nil {
 				return // ctx ended, or the next step fails
 			}

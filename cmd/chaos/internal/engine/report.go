@@ -25,6 +25,9 @@ type Report struct {
 	Commits int            `json:"commits"`
 	Events  int            `json:"events"`
 	Rows    []*Row         `json:"rows"`
+	// Totals has the numbers of decisions (decisions, allowed, forwarded) and of the auditors' samples
+	// (audited, lagging, disagreed). A node that a fault restarts forgets its samples.
+	Totals map[string]int `json:"totals"`
 	// Failures are the reads without an answer by their result.
 	Failures map[string]int `json:"failures"`
 	// Violations are the answers that broke a rule by the rule.
@@ -75,7 +78,7 @@ func newReport(runs []*Run) *Report {
 	res := &Report{
 		Seed: first.Seed, Failures: make(map[string]int), Violations: make(map[string]int),
 		OldestFresh: -first.Bound.Seconds(), Copies: make(map[string]int),
-		OldestCopies: make(map[string]float64),
+		OldestCopies: make(map[string]float64), Totals: make(map[string]int),
 	}
 	for _, r := range runs {
 		(&summary{r}).addTo(res)
@@ -136,6 +139,9 @@ func (r *summary) addTo(res *Report) {
 			res.Commits += len(commits)
 			res.Events += len(events)
 		})
+	}
+	for name := range strings.FieldsSeq("decisions allowed forwarded audited lagging disagreed") {
+		res.Totals[name] += int(r.sum(name))
 	}
 	res.Seconds = max(res.Seconds, r.Log.Now().Seconds())
 	for rule, n := range r.broken {
@@ -220,6 +226,9 @@ func (r *Report) Add(other *Report) {
 		r.Copies[name] += n
 		r.OldestCopies[name] = max(r.OldestCopies[name], other.OldestCopies[name])
 	}
+	for name, n := range other.Totals {
+		r.Totals[name] += n
+	}
 	for name, n := range other.Failures {
 		r.Failures[name] += n
 	}
@@ -264,6 +273,13 @@ oldest FRESH answer: %.3f s after its successor was announced (bound %v)
 reads without an answer: %v
 violations: %v
 `, r.OldestFresh, bound, r.OldestUnannounced, r.Failures, r.Violations)
+	t := r.Totals
+	fmt.Fprintf(out, "auditors: %d samples, %d lagging, %d disagreed\n", t["audited"], t["lagging"],
+		t["disagreed"])
+	if t["decisions"] > 0 {
+		fmt.Fprintf(out, "decisions: %d checked, %d allowed, at least %d forwarded\n", t["decisions"],
+			t["allowed"], t["forwarded"])
+	}
 	for _, name := range slices.Sorted(maps.Keys(r.Copies)) {
 		fmt.Fprintf(out, "copies in %s: %d reads checked, the oldest %.3f s after its successor was "+
 			"announced\n", name, r.Copies[name], r.OldestCopies[name])
@@ -294,7 +310,7 @@ func (r *summary) beginOf(v *checker.Violation) (begin history.Time) {
 	begin = v.Read.Sent
 	if v.Commit >= 0 {
 		r.Log.ItemOf(&v.Read).View(func(commits []history.Commit, _ []history.Event) {
-			begin = min(begin, commits[v.Commit].At)
+			begin = min(begin, commits[v.Commit].Begun)
 		})
 	}
 	return begin
@@ -331,12 +347,16 @@ func (r *summary) historyOf(v *checker.Violation) string {
 func itemLines(commits []history.Commit, events []history.Event,
 	begin, end history.Time) (lines []line) {
 	for _, c := range commits {
-		if c.At < begin || c.At > end {
+		if c.At < begin || c.Begun > end {
 			continue
 		}
 		text := fmt.Sprintf("commit #%d, version %d", c.Number, c.Version)
 		if c.Absent {
 			text += ", absent"
+		}
+		if c.Settled > c.At {
+			text += fmt.Sprintf(", visible at %.3f s, in all responses at %.3f s", c.Visible.Seconds(),
+				c.Settled.Seconds())
 		}
 		lines = append(lines, line{c.At, text})
 	}
@@ -357,7 +377,8 @@ const maxReadLines = 25
 func (r *summary) readLines(v *checker.Violation, begin, end history.Time) (lines []line) {
 	var last history.Read
 	for q := range r.Log.Reads(0) {
-		if q.Entry != v.Read.Entry || q.Sent < begin || q.Done > end || q == v.Read {
+		if q.Entry != v.Read.Entry || q.Sent < begin || q.Done > end || q == v.Read ||
+			q.Decision != 0 {
 			continue
 		}
 		if q.Number != last.Number || q.State != last.State || q.Source != last.Source ||
@@ -391,6 +412,12 @@ func (r *summary) describe(q *history.Read) string {
 	add(q.Version != 0, " version %d", q.Version)
 	add(r.Nodes > 1 && q.By != 0 && q.By != q.Node+1, " by n%d", q.By)
 	add(q.Answered(), ", %s, age %v", describeAnswer(q), q.Age.Round(time.Millisecond))
+	if q.Decision != 0 {
+		d := r.Log.DecisionOf(q)
+		add(true, ", in a decision")
+		add(q.Answered(), ": allowed %t %v, cost #%d, balance #%d", d.Allowed, d.Reasons, d.CostNumber,
+			d.BalanceNumber)
+	}
 	return b.String()
 }
 

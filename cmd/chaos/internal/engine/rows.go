@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
-	"github.com/tenantry/tenantry/cmd/chaos/internal/nemesis"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
@@ -16,6 +15,7 @@ import (
 //
 //	reads, fresh, provisional, stale, failed
 //	copies             reads of copies in near caches; the other values leave them out
+//	decisions          answered calls of Authorize, and of these: allowed, denied, forwarded
 //	node was down      failed for this reason
 //	machine stalled    not judged for this reason
 //	errors             failed for no known reason
@@ -75,6 +75,10 @@ const warmTime = 10 * time.Second
 // count counts a read.
 func (r *summary) count(row *Row, q *history.Read) {
 	v, critical := row.Values, r.Log.KindOf(q).Critical
+	if q.Decision != 0 {
+		r.countDecision(row, q)
+		return
+	}
 	v["reads"]++
 	if q.Answered() {
 		v[q.State.String()]++
@@ -93,6 +97,18 @@ func (r *summary) count(row *Row, q *history.Read) {
 	row.addShare(fromMemory, isFromMemory(q))
 	if !isFromMemory(q) {
 		row.others[describeAnswer(q)]++
+	}
+}
+
+func (r *summary) countDecision(row *Row, q *history.Read) {
+	v := row.Values
+	if r.judge(row, q); !q.Answered() {
+		return
+	}
+	v["decisions"]++
+	v[map[bool]string{true: "allowed", false: "denied"}[r.Log.DecisionOf(q).Allowed]]++
+	if q.By != 0 && q.By != q.Node+1 {
+		v["forwarded"]++
 	}
 }
 
@@ -144,14 +160,13 @@ func describeAnswer(q *history.Read) string {
 	return q.State.String() + " from " + q.Source.String()
 }
 
-// originGrace is how long reads may fail after a fault of the origin. The node probes a path that
-// has failed within ten seconds with one read, and does not send the others.
-const originGrace = 10 * time.Second
-
-// originFailed reports whether a read may have failed because of the origin.
+// originFailed reports whether a read may have failed because of the origin. A late origin excuses
+// only decisions and reads with constraints.
 func (r *summary) originFailed(q *history.Read) bool {
+	demanding := q.Decision != 0 || !q.Unconstrained()
 	return slices.ContainsFunc(r.faults, func(f history.Fault) bool {
-		return f.Start <= q.Done && q.Sent <= f.End+originGrace && nemesis.AffectsOrigin(f.Type)
+		return f.Start <= q.Done && (f.Origin && f.Node == "" && q.Sent <= f.End+history.OriginGrace ||
+			f.Late && demanding && q.Sent <= f.End+r.MaxLag)
 	})
 }
 
@@ -242,10 +257,7 @@ func AnsweredMost(r *Run, row *Row) string {
 	if row != r.rows[len(r.rows)-1] {
 		return ""
 	}
-	var reads, failed float64
-	for _, row := range r.rows {
-		reads, failed = reads+row.Values["reads"], failed+row.Values["failed"]
-	}
+	reads, failed := r.sum("reads"), r.sum("failed")
 	if answered := reads - failed; answered < failed || answered < 400*r.For.Seconds() {
 		return fmt.Sprintf("%.0f of %.0f reads had an answer in %s", answered, reads, r.For)
 	}
@@ -259,15 +271,45 @@ func ReadCopies(r *Run, row *Row) string {
 		return ""
 	}
 	for _, p := range history.NearCaches() {
-		sum, name := 0.0, "copies in "+p.String()
-		for _, row := range r.rows {
-			sum += row.Values[name]
-		}
-		if sum < least {
+		name := "copies in " + p.String()
+		if sum := r.sum(name); sum < least {
 			return fmt.Sprintf("%s: %.0f reads, want %d", name, sum, least)
 		}
 	}
 	return ""
+}
+
+// Decided checks the whole run: nodes allowed, denied, and forwarded decisions.
+func Decided(r *Run, row *Row) string {
+	if r.Decisions == 0 || row != r.rows[len(r.rows)-1] {
+		return ""
+	}
+	for _, name := range []string{"allowed", "denied", "forwarded"} {
+		if r.sum(name) == 0 && (name != "forwarded" || r.Nodes > replicas) {
+			return "no decision was " + name
+		}
+	}
+	return ""
+}
+
+// AuditsAgreed checks a whole run that publishes every change: the auditors took samples, and none
+// disagreed.
+func AuditsAgreed(r *Run, row *Row) string {
+	if r.Audits == 0 || row != r.rows[len(r.rows)-1] {
+		return ""
+	}
+	if samples, disagreed := r.sum("audited"), r.sum("disagreed"); samples == 0 || disagreed > 0 {
+		return fmt.Sprintf("%.0f of %.0f audits disagreed, want 0 of many", disagreed, samples)
+	}
+	return ""
+}
+
+// sum returns the sum of a value in all rows.
+func (r *Run) sum(value string) (sum float64) {
+	for _, row := range r.rows {
+		sum += row.Values[value]
+	}
+	return sum
 }
 
 // Steady checks that a value does not grow during a run. It compares the medians of the middle and

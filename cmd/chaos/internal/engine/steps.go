@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -109,7 +110,7 @@ func (r *Run) settle(ctx context.Context, row *Row) error {
 // wrongChannels returns the number of channels with too many or too few subscribers.
 func (r *Run) wrongChannels(ctx context.Context) (wrong int, err error) {
 	want := int64(min(replicas, len(r.Cluster.Running())))
-	got, err := r.Cluster.Redis.PubSubNumSub(ctx, origin.Channels(r.Tenants)...).Result()
+	got, err := r.Cluster.Subscribers(ctx, origin.Channels(r.Tenants))
 	for _, n := range got {
 		if n != want {
 			wrong++
@@ -161,7 +162,7 @@ func (r *Run) warmUp(ctx context.Context) error {
 // CriticalLists returns the number of lists that the nodes keep: one for each critical kind of
 // each tenant.
 func (r *Run) CriticalLists() (n int) {
-	for _, k := range origin.Kinds(r.TTL, r.MaxStale) {
+	for _, k := range origin.Kinds(r.TTL, r.MaxStale, r.LiveBalances) {
 		if k.Critical {
 			n += r.Tenants
 		}
@@ -279,7 +280,7 @@ func (r *Run) drain(ctx context.Context, n *testbed.Node, row *Row) error {
 // Faults returns a step that injects random faults for the time Settings.For.
 func Faults() Step {
 	return Step{Do: func(ctx context.Context, r *Run, _ *Row) error {
-		ctx, cancel := context.WithTimeout(ctx, r.For)
+		ctx, cancel := context.WithTimeout(ctx, cmp.Or(r.For, history.Never))
 		defer cancel()
 		for _, name := range []string{noFault, laterAfterFault, soonAfterFault} {
 			r.row(name)
@@ -288,17 +289,17 @@ func Faults() Step {
 			<-ctx.Done()
 			return nil
 		}
-		names := r.Faults
-		if len(names) == 0 {
-			names = nemesis.Names(r.Nodes)
+		n := r.nemesis()
+		if len(n.Faults) == 0 {
+			n.Faults = nemesis.Defaults(r.Nodes, r.Redis)
 		}
 		// A run that is long enough must inject every fault.
-		if r.For >= time.Duration(len(names))*(r.Hold+r.Quiet) {
-			for _, name := range names {
+		if r.For >= time.Duration(len(n.Faults))*(r.Hold+r.Quiet) {
+			for _, name := range n.Faults {
 				r.row(name).Set("times", 0)
 			}
 		}
-		err := r.nemesis().Run(ctx, r.Seed)
+		err := n.Run(ctx, r.Seed)
 		for _, f := range r.Log.Faults() {
 			r.row(f.Type).Values["times"]++
 		}
@@ -308,8 +309,8 @@ func Faults() Step {
 
 func (r *Run) nemesis() *nemesis.Nemesis {
 	return &nemesis.Nemesis{
-		Cluster: r.Cluster, Origin: r.Origin, Log: r.Log, Faults: r.Faults,
-		Hold: r.Hold, Quiet: r.Quiet, Overlap: r.Overlap,
+		Cluster: r.Cluster, Config: &r.Config, Origin: r.Origin, Log: r.Log, Faults: r.Faults,
+		Hold: r.Hold, Quiet: r.Quiet, Overlap: r.Overlap, Once: r.For == 0,
 	}
 }
 

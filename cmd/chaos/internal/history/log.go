@@ -19,8 +19,10 @@ type Fault struct {
 	// Node is the affected node; empty if the fault affects several, or the only one.
 	Node string
 	// Loses means that events may be lost or late during the fault.
-	Loses      bool
-	Start, End Time
+	Loses bool
+	// Origin means that reads of the origin may fail. Late means that they may disagree with events.
+	Origin, Late bool
+	Start, End   Time
 }
 
 // overlaps reports whether the fault was active at any time from one time to another.
@@ -33,12 +35,13 @@ type Log struct {
 	Items   []*Item
 	Entries []Entry
 
-	mu      sync.Mutex
-	owners  []int32 // items of the commits, by number - 1
-	faults  []Fault
-	outages []outage
-	reads   [][]Read // in blocks of readsPerBlock
-	errors  []string // different ones of the reads
+	mu        sync.Mutex
+	owners    []int32 // items of the commits, by number - 1
+	faults    []Fault
+	outages   []outage
+	reads     [][]Read // in blocks of readsPerBlock
+	decisions []*Decision
+	errors    []string // different ones of the reads
 }
 
 // outage is a time without service of a node or of Redis.
@@ -97,6 +100,11 @@ func (l *Log) ErrorOf(r *Read) string {
 
 // Commit commits the next state of an item and returns it with its index.
 func (l *Log) Commit(item int, version uint64, absent bool) (c Commit, index int) {
+	return l.CommitLate(item, version, absent, Delays{})
+}
+
+// CommitLate is like Commit for a state that reads see later. They see commits in order.
+func (l *Log) CommitLate(item int, version uint64, absent bool, d Delays) (c Commit, index int) {
 	l.mu.Lock()
 	l.owners = append(l.owners, int32(item))
 	c = Commit{Number: uint32(len(l.owners)), Version: version, Absent: absent, Acked: Never}
@@ -104,7 +112,14 @@ func (l *Log) Commit(item int, version uint64, absent bool) (c Commit, index int
 	i := l.Items[item]
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	c.At = l.Now() // while nobody can read the item
+	var last Commit
+	if len(i.commits) > 0 {
+		last = i.commits[len(i.commits)-1]
+	}
+	c.Begun = l.Now() // while nobody can read the item
+	c.At = max(c.Begun+d.Transaction, last.At)
+	c.Visible = max(c.At+d.Lag, last.Visible)
+	c.Settled = max(c.Visible, d.CacheUntil)
 	i.commits = append(i.commits, c)
 	return c, len(i.commits) - 1
 }
@@ -227,6 +242,20 @@ func (l *Log) NoLoss(from, to Time) bool {
 // NoFaults reports whether no fault was active from one time to another.
 func (l *Log) NoFaults(from, to Time) bool {
 	return !l.hasFault(func(f Fault) bool { return f.overlaps(from, to) })
+}
+
+// Undisturbed reports whether the only faults from one time to another were those of a late origin.
+func (l *Log) Undisturbed(from, to Time) bool {
+	return !l.hasFault(func(f Fault) bool { return (f.Loses || !f.Late) && f.overlaps(from, to) })
+}
+
+// OriginGrace is how long reads may fail after a fault of the origin. The node probes a path that
+// has failed within ten seconds with one read, and does not send the others.
+const OriginGrace = 10 * time.Second
+
+// OriginWorked reports whether all nodes could read the origin from one time to another.
+func (l *Log) OriginWorked(from, to Time) bool {
+	return !l.hasFault(func(f Fault) bool { return f.Origin && f.overlaps(from-OriginGrace, to) })
 }
 
 func (l *Log) hasFault(match func(Fault) bool) bool {

@@ -30,7 +30,9 @@ type Entry struct {
 
 // Commit is a state of an item at the origin.
 type Commit struct {
-	At Time
+	// The transaction begins at Begun and commits at At. The origin shows the state from Visible on.
+	// Its HTTP cache may show older ones until Settled. Without [Delays], all are equal.
+	Begun, At, Visible, Settled Time
 	// Number is unique in the run and starts at 1. The value contains it, so that an answer
 	// identifies its commit.
 	Number uint32
@@ -43,13 +45,27 @@ type Commit struct {
 	Acked Time
 }
 
+// Late reports whether a read that follows the commit's event may return an older state.
+func (c Commit) Late() bool { return c.Settled > c.Begun }
+
+// Delays separate a change from the reads that see it.
+type Delays struct {
+	Transaction, Lag time.Duration
+	CacheUntil       Time
+}
+
+// ShortLag returns the longest lag of the origin under which the promise holds unchanged.
+func ShortLag(bound time.Duration) time.Duration { return min(2*time.Second, bound/2) }
+
 // Event is a published event, acknowledged or not.
 type Event struct {
 	Commit       int // index of the announced commit
 	First, Acked Time
 	// Sets means that the event carries the whole value or announces a deletion.
 	Sets bool
-	Text string // for people
+	// Versioned means that the event carries the version, if the item has one.
+	Versioned bool
+	Text      string // for people
 }
 
 // Item is a piece of a tenant's data that changes as a whole.
@@ -61,11 +77,22 @@ type Item struct {
 	events  []Event
 }
 
-// Current returns the state at the origin.
+// Current returns the newest state.
 func (i *Item) Current() Commit {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.commits[len(i.commits)-1]
+}
+
+// Shown returns the state that the origin showed at a time.
+func (i *Item) Shown(at Time) Commit {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	n := len(i.commits) - 1
+	for n > 0 && i.commits[n].Visible > at {
+		n--
+	}
+	return i.commits[n]
 }
 
 // View calls see with the recorded commits and events. It must not keep the slices.
@@ -201,6 +228,8 @@ type Read struct {
 	// Copies is the number of equal reads of a copy that this one, the last, stands for; 0 if a node
 	// answered.
 	Copies uint32
+	// Decision is the number of a decision, see [Log.DecisionOf]; 0 for the read of one entry.
+	Decision uint32
 }
 
 // Answered reports whether the answer is a value or an absence.

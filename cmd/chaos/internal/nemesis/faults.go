@@ -15,13 +15,13 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
-// faults returns the faults that a cluster of this size can have.
-func faults(nodes int) []fault {
+// faults returns the faults that a cluster can have.
+func faults(nodes int, redis string) []fault {
 	all := slices.Concat([]fault{
 		{"node-kill", partNodes, true, true, killNode},
 		{"node-stop", partNodes, true, true, stopNode},
 		{"node-pauses", partNodes, true, true, pauseNode},
-	}, busFaults(), originFaults())
+	}, busFaults(redis), originFaults(), lateFaults())
 	if nodes == 1 {
 		return all
 	}
@@ -31,6 +31,9 @@ func faults(nodes int) []fault {
 			all = append(all, fault{f.name + "-one", f.part, true, f.loses, f.inject})
 		}
 	}
+	if redis == testbed.Standalone {
+		all = append(all, fault{"node-join-late", partNodes, false, true, joinLate})
+	}
 	return append(all, clusterFaults()...)
 }
 
@@ -39,7 +42,10 @@ func freeze(*injection) proxy.Fault     { return proxy.Fault{FreezeUp: true, Fre
 func silence(*injection) proxy.Fault    { return proxy.Fault{FreezeDown: true} }
 func delay(i *injection) proxy.Fault    { return proxy.Fault{Delay: i.upTo(i.hold / 4)} }
 
-func busFaults() []fault {
+func busFaults(redis string) []fault {
+	if redis != testbed.Standalone {
+		return serverFaults(redis)
+	}
 	drop := func(i *injection) proxy.Fault { return proxy.Fault{DropAfter: 1 + i.rand.Int64N(20_000)} }
 	return []fault{
 		{"bus-cut", partBus, false, true, onLink((*injection).setBus, disconnect)},
@@ -57,6 +63,7 @@ func busFaults() []fault {
 		{"redis-output-buffer", partBus, false, true, overflow},
 		{"flood", partBus, false, true, flood},
 		{"bad-events", partBus, false, true, badEvents},
+		{"lag-reconnect", partStorage, false, true, reconnectDuringLag},
 	}
 }
 
@@ -101,7 +108,6 @@ func clusterFaults() []fault {
 		{"node-drain", partNodes, true, false, drainNode},
 		{"node-restart", partNodes, true, false, restartNode},
 		{"node-join", partNodes, false, false, joinNode},
-		{"node-join-late", partNodes, false, true, joinLate},
 		{"node-flap", partNodes, true, true, flapNode},
 		{"nodes-restart", partNodes, false, true, restartAll},
 	}

@@ -19,14 +19,17 @@ import (
 // Nemesis injects faults into a cluster.
 type Nemesis struct {
 	Cluster *testbed.Cluster
+	Config  *testbed.Config
 	Origin  *origin.Origin
 	Log     *history.Log
-	// Faults are the names of the faults to inject; empty means all.
+	// Faults are the names of the faults to inject.
 	Faults []string
 	// Hold is the average duration of a fault, Quiet the time between two.
 	Hold, Quiet time.Duration
 	// Overlap injects faults into nodes, Redis, the origin, and the links at the same time.
 	Overlap bool
+	// Once ends the run when each fault was injected once.
+	Once bool
 }
 
 // part is a part of the cluster. Overlapping faults affect different parts.
@@ -36,7 +39,8 @@ const (
 	partNodes part = iota
 	partBus
 	partOrigin
-	partPeers // the links between nodes
+	partStorage // behind the origin
+	partPeers   // the links between nodes
 	parts
 )
 
@@ -65,9 +69,20 @@ type injection struct {
 	direction testbed.Direction
 }
 
-// Names returns the names of the faults that a cluster of this size can have.
-func Names(nodes int) (names []string) {
-	for _, f := range faults(nodes) {
+// Names returns the names of the faults that a cluster with a mode of Redis can have.
+func Names(nodes int, redis string) []string { return namesOf(faults(nodes, redis)) }
+
+// Defaults returns the faults of a run that names none: those of the servers for a bus of several
+// servers, else all.
+func Defaults(nodes int, redis string) []string {
+	if redis == testbed.Standalone {
+		return Names(nodes, redis)
+	}
+	return namesOf(serverFaults(redis))
+}
+
+func namesOf(faults []fault) (names []string) {
+	for _, f := range faults {
 		names = append(names, f.name)
 	}
 	return names
@@ -83,17 +98,10 @@ func Check(faults, known []string) error {
 	return nil
 }
 
-// AffectsOrigin reports whether no node may be able to read the origin during a fault.
-func AffectsOrigin(name string) bool {
-	return slices.ContainsFunc(faults(1), func(f fault) bool {
-		return f.name == name && f.part == partOrigin
-	})
-}
-
 // Run injects faults until ctx ends. An error means that the cluster is unusable.
 func (n *Nemesis) Run(ctx context.Context, seed uint64) error {
-	all := slices.DeleteFunc(faults(len(n.Cluster.Nodes())), func(f fault) bool {
-		return len(n.Faults) > 0 && !slices.Contains(n.Faults, f.name)
+	all := slices.DeleteFunc(faults(n.Config.Nodes, n.Config.Redis), func(f fault) bool {
+		return !slices.Contains(n.Faults, f.name)
 	})
 	if !n.Overlap {
 		return n.loop(ctx, all, rand.New(rand.NewPCG(seed, 2)))
@@ -122,13 +130,17 @@ func (n *Nemesis) loop(ctx context.Context, all []fault, random *rand.Rand) erro
 				return err
 			}
 		}
+		if n.Once {
+			testbed.Sleep(ctx, max(n.Quiet, 2*n.Config.Bound)) // a lost event shows after the bound
+			break
+		}
 	}
 	return nil
 }
 
 // Inject injects one fault for a given time.
 func (n *Nemesis) Inject(ctx context.Context, name string, hold time.Duration) error {
-	all := faults(len(n.Cluster.Nodes()))
+	all := faults(n.Config.Nodes, n.Config.Redis)
 	k := slices.IndexFunc(all, func(f fault) bool { return f.name == name })
 	return (&injection{Nemesis: n, rand: rand.New(rand.NewPCG(0, 0)), hold: hold}).run(ctx, &all[k])
 }
@@ -140,18 +152,32 @@ func (i *injection) run(ctx context.Context, f *fault) error {
 		i.nodes = []*testbed.Node{running[i.rand.IntN(len(running))]}
 		affected = i.nodes[0].Name
 	}
-	end := i.Log.Begin(history.Fault{Type: f.name, Node: affected, Loses: f.loses})
-	defer end()
-	undo, err := f.inject(ctx, i)
+	defer i.Log.Begin(history.Fault{
+		Type: f.name, Node: affected, Loses: f.loses,
+		Origin: f.part == partOrigin, Late: f.part == partStorage,
+	})()
+	if err := i.perform(ctx, f.inject); err != nil {
+		return fmt.Errorf("%s: %w", f.name, err)
+	}
+	return nil
+}
+
+// perform begins a fault, holds it, and ends it.
+func (i *injection) perform(ctx context.Context, begin inject) error {
+	undo, err := begin(ctx, i)
 	if err == nil && undo != nil {
 		testbed.Sleep(ctx, i.hold)
 		err = undo()
 		testbed.Sleep(ctx, i.after)
 	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", f.name, err)
-	}
-	return nil
+	return err
+}
+
+// fork returns a copy for another goroutine.
+func (i *injection) fork() *injection {
+	other := *i
+	other.rand = rand.New(rand.NewPCG(i.rand.Uint64(), 0))
+	return &other
 }
 
 func (i *injection) upTo(most time.Duration) time.Duration {

@@ -14,7 +14,7 @@ import (
 type family struct {
 	topic, alias string
 	// key is the format of the event data that identifies the item. value is the format of the
-	// data that sets it to a number; empty if events only invalidate.
+	// data that sets it to a number.
 	key, value string
 	views      []view
 }
@@ -31,52 +31,81 @@ type view struct {
 	marker string
 }
 
-// families returns all families. The items of users have two views.
-func families() []family {
+// families returns all families. The items of users have two views. Live balances are critical,
+// as in the preset crm-live. STATUS, ROLE, and PERMISSION are the words of [meaning].
+func families(live bool) []family {
 	return []family{
 		{"credit-configs", "credit-config-changed", `"operationCode":%q`, `,"newValue":%d`, []view{{
 			"credit-config", true, "credit-configs", "",
 			`{"operationCode":%q,"creditCost":%d%s}`, `"cost":`,
 		}}},
-		{"roles", "role-changed", `"roleId":%q`, `,"permissions":["p%d"]`, []view{{
+		{"roles", "role-changed", `"roleId":%q`, `,"permissions":["p%d","PERMISSION"]`, []view{{
 			"role", true, "roles", "",
-			`{"roleId":%q,"roleName":"a role","permissions":["p%d"]%s}`, `["p`,
+			`{"roleId":%q,"roleName":"a role","permissions":["p%d","PERMISSION"]%s}`, `["p`,
 		}}},
-		{"users", "user-changed", `"userId":%q`, `,"status":"active","roles":["r%d"]`, []view{{
+		{"users", "user-changed", `"userId":%q`, `,"status":"STATUS","roles":["r%d","ROLE"]`, []view{{
 			"user-status", true, "user-status", "",
-			`{"userId":%q,"status":"active","roles":["r%d"]%s}`, `["r`,
+			`{"userId":%q,"status":"STATUS","roles":["r%d","ROLE"]%s}`, `["r`,
 		}, {
 			"user", false, "users", "", `{"userId":%q,"n":%d%s}`, `"n":`,
 		}}},
 		{"configs", "config-changed", `"name":%q`, `,"value":{"n":%d}`, []view{{
 			"config", true, "configs", "", `{"name":%q,"value":{"n":%d}%s}`, `"n":`,
 		}}},
-		{balances, "credit-balance-changed", `"userId":%q`, "", []view{{
-			"credit-balance", false, "users", "credits",
+		{balances, "credit-balance-changed", `"userId":%q`, `,"availableCredits":%d`, []view{{
+			"credit-balance", live, "users", "credits",
 			`{"userId":%q,"availableCredits":%d%s}`, `"availableCredits":`,
 		}}},
 	}
 }
 
-// balances is the topic of the family without versions, whose values change with use.
+// balances is the topic of the family whose values change with use. Only live ones have versions.
 const balances = "credit-balances"
 
+// liveBalances reports whether balances, the last of the kinds, are critical.
+func liveBalances(kinds []history.Kind) bool { return kinds[len(kinds)-1].Critical }
+
+// listName returns the last part of the path of the view's list.
+func (v *view) listName() string {
+	if v.suffix != "" {
+		return balances
+	}
+	return v.collection
+}
+
+// meaning fills in the words of a user or a role that decisions depend on.
+func meaning(text, key string, c history.Commit) string {
+	status, role, permission := "suspended", "none", "none"
+	if c.Active() {
+		status = "active"
+	}
+	if c.HasRole() {
+		role = key
+	}
+	if c.Permits() {
+		permission = "*"
+	}
+	text = strings.Replace(text, "STATUS", status, 1)
+	text = strings.Replace(text, "ROLE", role, 1)
+	return strings.Replace(text, "PERMISSION", permission, 1)
+}
+
 // views returns the views of all families, in the order of [Kinds].
-func views() (all []view) {
-	for _, f := range families() {
+func views(live bool) (all []view) {
+	for _, f := range families(live) {
 		all = append(all, f.views...)
 	}
 	return all
 }
 
 // Kinds returns the kinds. The times apply to the critical ones.
-func Kinds(ttl, maxStale time.Duration) (kinds []history.Kind) {
-	for _, v := range views() {
+func Kinds(ttl, maxStale time.Duration, liveBalances bool) (kinds []history.Kind) {
+	for _, v := range views(liveBalances) {
 		k := history.Kind{Name: v.kind, Critical: v.critical, TTL: ttl, MaxStale: maxStale}
 		if !v.critical {
 			k.TTL, k.MaxStale = ttl/2, 4*maxStale
 		}
-		if v.suffix != "" {
+		if v.suffix != "" && !v.critical {
 			k.TTL = 5 * time.Second
 		}
 		kinds = append(kinds, k)
@@ -84,8 +113,14 @@ func Kinds(ttl, maxStale time.Duration) (kinds []history.Kind) {
 	return kinds
 }
 
-//go:embed kinds.yaml
-var kindsFile string
+var (
+	//go:embed kinds.yaml
+	kindsFile string
+	//go:embed balance.yaml
+	balanceKind string
+	//go:embed balance-live.yaml
+	liveBalanceKind string
+)
 
 // KindsFile returns the kinds file of the nodes: the crm kinds that have events, with the times
 // of the run.
@@ -94,7 +129,11 @@ func KindsFile(kinds []history.Kind) string {
 	for _, k := range kinds {
 		pairs = append(pairs, "TTL_"+k.Name, k.TTL.String(), "STALE_"+k.Name, k.MaxStale.String())
 	}
-	return strings.NewReplacer(pairs...).Replace(kindsFile)
+	balance := balanceKind
+	if liveBalances(kinds) {
+		balance = liveBalanceKind
+	}
+	return strings.NewReplacer(pairs...).Replace(kindsFile + balance)
 }
 
 func (v *view) render(key string, c history.Commit) string {
@@ -102,7 +141,7 @@ func (v *view) render(key string, c history.Commit) string {
 	if c.Version != 0 {
 		version = fmt.Sprintf(`,"version":%d`, c.Version)
 	}
-	return fmt.Sprintf(v.document, key, c.Number, version)
+	return meaning(fmt.Sprintf(v.document, key, c.Number, version), key, c)
 }
 
 // Number returns the number of the commit in a node's answer; 0 if the answer is not a value of
@@ -150,8 +189,8 @@ func (o *Origin) Event(index int, c history.Commit, a Announcement) (channel, me
 		topic = i.family.alias
 	}
 	data := fmt.Sprintf(i.family.key, i.key)
-	if a.Value && !c.Absent && i.family.value != "" {
-		data += fmt.Sprintf(i.family.value, c.Number)
+	if a.Value && !c.Absent {
+		data += meaning(fmt.Sprintf(i.family.value, c.Number), i.key, c)
 	}
 	head := fmt.Sprintf(`"eventId":"c%d","eventType":%q,"tenantId":%q,"occurredAt":%q`, c.Number,
 		i.family.alias, i.tenant, time.Now().Format(time.RFC3339Nano))
@@ -167,12 +206,12 @@ func (o *Origin) Event(index int, c history.Commit, a Announcement) (channel, me
 func channelOf(tenant, topic string) string { return "crm:" + tenant + ":" + topic }
 
 // Channel returns one of a tenant's channels.
-func Channel(tenant string) string { return channelOf(tenant, families()[0].topic) }
+func Channel(tenant string) string { return channelOf(tenant, families(false)[0].topic) }
 
 // Channels returns all channels of the given number of tenants.
 func Channels(tenants int) (all []string) {
 	for t := range tenants {
-		for _, f := range families() {
+		for _, f := range families(false) {
 			all = append(all, channelOf(Tenant(t), f.topic), channelOf(Tenant(t), f.alias))
 		}
 	}

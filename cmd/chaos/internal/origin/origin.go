@@ -20,6 +20,9 @@ import (
 
 // Origin is the service. It is an [http.Handler]. Create it with [New].
 type Origin struct {
+	// Paged gives the lists of all tenants two pages. Set it before the first request.
+	Paged bool
+
 	log       *history.Log
 	families  []family
 	views     []view
@@ -29,6 +32,7 @@ type Origin struct {
 	// slowShare is the part of the requests, per thousand, that are slow without a fault.
 	slowShare int
 	fault     atomic.Pointer[Fault]
+	storage   atomic.Pointer[Storage]
 	text      string // for greedy tenants
 
 	mu       sync.Mutex
@@ -67,14 +71,16 @@ type Fault struct {
 // New returns an origin with perFamily items of each family for each tenant, and adds them to the
 // log. Without a fault, slowShare of 1,000 requests are slow.
 func New(log *history.Log, tenants, perFamily, slowShare int) *Origin {
+	live := liveBalances(log.Kinds)
 	o := &Origin{
-		log: log, families: families(), views: views(), byName: make(map[string]int),
+		log: log, families: families(live), views: views(live), byName: make(map[string]int),
 		perFamily: perFamily, slowShare: slowShare, text: strings.Repeat("x", networkChunk),
 	}
+	o.SetStorage(Storage{})
 	for t := range tenants {
 		for f := range o.families {
 			for k := range perFamily {
-				versioned := o.families[f].topic != balances && (t+k)%3 != 0
+				versioned := (live || o.families[f].topic != balances) && (t+k)%3 != 0
 				o.add(item{Tenant(t), fmt.Sprintf("k%d", k), &o.families[f], versioned})
 			}
 		}
@@ -107,17 +113,6 @@ func (o *Origin) Entries() (byTenant map[string][]int32) {
 		byTenant[tenant] = append(byTenant[tenant], int32(e))
 	}
 	return byTenant
-}
-
-// Commit commits the next state of an item.
-func (o *Origin) Commit(item int, absent bool) (c history.Commit, index int) {
-	version := uint64(0)
-	if o.items[item].versioned {
-		o.log.Items[item].View(func(commits []history.Commit, _ []history.Event) {
-			version = uint64(len(commits)) + 1
-		})
-	}
-	return o.log.Commit(item, version, absent)
 }
 
 // Set replaces the current fault.
@@ -179,7 +174,8 @@ func (o *Origin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !delay(r.Context(), f.Before) {
 		return
 	}
-	body, next := o.lookup(path, r.URL.RawQuery)
+	at, cached := o.storage.Load().cachedAt(o.log.Now(), r.RequestURI)
+	body, next := snapshot{o, at}.lookup(path, r.URL.RawQuery)
 	if !delay(r.Context(), f.After) {
 		return
 	}
@@ -191,6 +187,9 @@ func (o *Origin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
 		w.WriteHeader(f.Status)
 		return
+	}
+	if cached {
+		w.Header().Set("Age", strconv.Itoa(int((o.log.Now() - at).Seconds())))
 	}
 	if next != "" {
 		w.Header().Set("Link", "<"+next+`>; rel="next"`)
@@ -255,8 +254,14 @@ func answer(w http.ResponseWriter, r *http.Request, f Fault, body string) {
 	panic(http.ErrAbortHandler)
 }
 
+// snapshot is the data that the origin showed at a time.
+type snapshot struct {
+	*Origin
+	at history.Time
+}
+
 // lookup returns the document of a path, or an empty one, and the next page of a list.
-func (o *Origin) lookup(path, query string) (body, next string) {
+func (o snapshot) lookup(path, query string) (body, next string) {
 	parts := strings.Split(strings.Trim(path, "/"), "/") // api tenants T collection [key [suffix]]
 	if len(parts) < 4 {
 		return "", ""
@@ -265,10 +270,9 @@ func (o *Origin) lookup(path, query string) (body, next string) {
 	for _, f := range o.families {
 		for _, v := range f.views {
 			switch {
-			case v.collection != collection:
-			case rest[0] == "" && v.critical:
+			case rest[0] == "" && v.critical && collection == v.listName():
 				return o.list(tenant, &f, &v, path, query)
-			case rest[0] != "" && rest[1] == v.suffix:
+			case rest[0] != "" && collection == v.collection && rest[1] == v.suffix:
 				return o.document(tenant, &f, &v, rest[0]), ""
 			}
 		}
@@ -276,12 +280,12 @@ func (o *Origin) lookup(path, query string) (body, next string) {
 	return "", ""
 }
 
-func (o *Origin) document(tenant string, f *family, v *view, key string) string {
+func (o snapshot) document(tenant string, f *family, v *view, key string) string {
 	index, ok := o.byName[tenant+"/"+f.topic+"/"+key]
 	if !ok {
 		return ""
 	}
-	if c := o.log.Items[index].Current(); !c.Absent {
+	if c := o.log.Items[index].Shown(o.at); !c.Absent {
 		return v.render(key, c)
 	}
 	return ""
@@ -291,23 +295,21 @@ func (o *Origin) document(tenant string, f *family, v *view, key string) string 
 const firstPage = 2
 
 // list returns all documents of a view. The lists of the tenants t7, t17, … t97 have two pages,
-// so nodes cannot conclude an absence from them.
-func (o *Origin) list(tenant string, f *family, v *view, path, query string) (body, next string) {
+// unless the second would be empty. So a list can grow while its first page stays the same.
+func (o snapshot) list(tenant string, f *family, v *view, path, query string) (body, next string) {
 	if _, known := o.byName[tenant+"/"+f.topic+"/k0"]; !known {
 		return "", ""
 	}
 	var documents []string
-	paged := strings.HasSuffix(tenant, "7") && len(tenant) <= len("t97")
+	paged := o.Paged || strings.HasSuffix(tenant, "7") && len(tenant) <= len("t97")
 	for k := range o.perFamily {
-		if paged && (k >= firstPage) != (query == "page=2") {
-			continue
-		}
-		if d := o.document(tenant, f, v, fmt.Sprintf("k%d", k)); d != "" {
+		switch d := o.document(tenant, f, v, fmt.Sprintf("k%d", k)); {
+		case d == "":
+		case !paged || (k >= firstPage) == (query == "page=2"):
 			documents = append(documents, d)
+		case k >= firstPage:
+			next = path + "?page=2"
 		}
-	}
-	if paged && query == "" {
-		next = path + "?page=2"
 	}
 	return "[" + strings.Join(documents, ",") + "]", next
 }

@@ -24,7 +24,7 @@ func (c *Cluster) StartBare(ctx context.Context) (addr string, err error) {
 	if p.path, err = os.Executable(); err != nil {
 		return "", err
 	}
-	port, err := freePort()
+	port, err := c.ports.reserve()
 	if err != nil {
 		return "", err
 	}

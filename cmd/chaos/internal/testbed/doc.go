@@ -1,4 +1,4 @@
-// Package testbed runs a cluster for a test: nodes and a redis-server as separate processes, and
+// Package testbed runs a cluster for a test: nodes and Redis servers as separate processes, and
 // the origin in this process. Each node reaches Redis and the origin through a proxy. Nodes also
 // reach the gossip and rpc ports of other nodes through proxies. Clients connect directly.
 //

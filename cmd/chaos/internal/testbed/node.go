@@ -26,7 +26,8 @@ type Node struct {
 	URL string
 	// RESP is the address for Redis clients; empty without Config.RESP.
 	RESP string
-	// Bus and Origin are the proxies between this node and Redis, and the origin.
+	// Bus and Origin are the proxies between this node and Redis, and the origin. Bus needs
+	// [Standalone].
 	Bus, Origin *proxy.Proxy
 
 	// rpcProxy and gossipProxy receive the traffic of the other nodes; nil for a single node.
@@ -62,25 +63,27 @@ func (c *Cluster) newNode() (*Node, error) {
 
 // open chooses the node's ports and starts its proxies.
 func (n *Node) open() error {
+	c := n.cluster
 	for _, at := range []*string{&n.rpc, &n.admin, &n.gossip} {
-		port, err := freePort()
+		port, err := c.ports.reserve()
 		if err != nil {
 			return err
 		}
 		*at = net.JoinHostPort("127.0.0.1", port)
 	}
 	n.URL = n.cluster.url(n.rpc)
-	c := n.cluster
 	if c.cfg.RESP {
-		port, err := freePort()
+		port, err := c.ports.reserve()
 		if err != nil {
 			return err
 		}
 		n.RESP = net.JoinHostPort("127.0.0.1", port)
 	}
 	var err error
-	if n.Bus, err = proxy.Start(c.redis.at); err != nil {
-		return err
+	if c.Bus == nil {
+		if n.Bus, err = proxy.Start(c.redis.at); err != nil {
+			return err
+		}
 	}
 	if n.Origin, err = proxy.Start(c.originAt); err != nil || c.cfg.Nodes == 1 {
 		return err
@@ -120,19 +123,26 @@ func (n *Node) Reconfigure(text string) error {
 }
 
 func (n *Node) config() string {
-	cfg, bus, origin := &n.cluster.cfg, n.Bus.Addr(), n.Origin.Addr()
+	cfg, origin, maxLag := &n.cluster.cfg, n.Origin.Addr(), ""
 	if cfg.Direct {
-		bus, origin = n.cluster.redis.at, n.cluster.originAt
+		origin = n.cluster.originAt
+	}
+	if cfg.MaxLag != DefaultMaxLag {
+		maxLag = cfg.MaxLag.String()
 	}
 	text := fmt.Sprintf(`node: {name: %s}
 listen: {rpc: "%s", admin: "%s", gossip: "%s"%s}
-redis: {addresses: ["%s"], heartbeat: %v%s%s}
+redis: {%s, heartbeat: %v%s%s}
 coherence: {bound: %v, proof_ttl: %v%s}
-origin: {url: "http://%s"%s}
+origin: {url: "http://%s"%s%s}
 kinds: {preset: "", file: kinds.yaml}
-`, n.Name, n.rpc, n.admin, n.gossip, option("resp", n.RESP), bus, cfg.Heartbeat,
+`, n.Name, n.rpc, n.admin, n.gossip, option("resp", n.RESP), n.busKeys(), cfg.Heartbeat,
 		option("replica", cfg.Replica), n.cluster.Secrets.redisOptions(), cfg.Bound, cfg.ProofTTL,
-		option("resync_per_second", cfg.Resyncs), origin, option("concurrency", cfg.Concurrency))
+		option("resync_per_second", cfg.Resyncs), origin, option("concurrency", cfg.Concurrency),
+		option("max_lag", maxLag))
+	if cfg.Audits != DefaultAudits {
+		text += fmt.Sprintf("telemetry: {audit_per_second: %d}\n", cfg.Audits)
+	}
 	if cfg.Concurrency > 0 {
 		text += fmt.Sprintf("limits: {tenant_origin_concurrency: %d}\n", cfg.Concurrency)
 	}
@@ -154,6 +164,19 @@ cluster: {label: "%s", join: ["%s"], expect: %d, rejoin_interval: 5s, peer_secre
 `, n.rpcProxy.Addr(), n.gossipProxy.Addr(), n.cluster.label, strings.Join(join, `", "`), cfg.Nodes,
 		PeerSecret, option("warm_timeout", cfg.Handover), option("drain_timeout", cfg.Handover),
 		n.cluster.Secrets.clusterOptions())
+}
+
+// busKeys returns the keys that lead the node to its bus.
+func (n *Node) busKeys() string {
+	const format = `addresses: ["%s"]`
+	switch c := n.cluster; {
+	case c.Bus != nil:
+		return fmt.Sprintf(format, strings.Join(c.Bus.addresses, `", "`)) + c.Bus.options
+	case c.cfg.Direct:
+		return fmt.Sprintf(format, c.redis.at)
+	default:
+		return fmt.Sprintf(format, n.Bus.Addr())
+	}
 }
 
 // option returns a key of a YAML mapping, or nothing for the zero value.

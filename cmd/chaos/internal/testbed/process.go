@@ -6,15 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -99,33 +96,6 @@ func (p *process) tail() string {
 	}
 	lines := strings.SplitAfter(string(all), "\n")
 	return strings.Join(lines[max(0, len(lines)-20):], "")
-}
-
-// chosenPorts has the ports that freePort has tried. A port looks free until its server starts.
-var chosenPorts sync.Map //nolint:gochecknoglobals // all clusters share the ports of the machine
-
-// freePort returns a loopback port that is free for TCP and UDP. It is below the ephemeral ports.
-// Otherwise a client that dials a stopped server could connect to itself and keep the port.
-func freePort() (port string, err error) {
-	for range 100 {
-		port = strconv.Itoa(10_000 + rand.IntN(20_000))
-		if _, chosen := chosenPorts.LoadOrStore(port, true); chosen {
-			err = syscall.EADDRINUSE
-			continue
-		}
-		var l net.Listener
-		if l, err = net.Listen("tcp", "127.0.0.1:"+port); err != nil {
-			continue
-		}
-		var c net.PacketConn
-		if c, err = net.ListenPacket("udp", "127.0.0.1:"+port); err == nil {
-			_ = c.Close()
-		}
-		if _ = l.Close(); err == nil {
-			return port, nil
-		}
-	}
-	return "", err
 }
 
 const (

@@ -22,7 +22,7 @@ type Prometheus struct {
 
 // StartPrometheus starts a Prometheus with a file of rules. [Cluster.Close] ends it.
 func (c *Cluster) StartPrometheus(ctx context.Context, rules string) (*Prometheus, error) {
-	port, err := freePort()
+	port, err := c.ports.reserve()
 	if err != nil {
 		return nil, err
 	}

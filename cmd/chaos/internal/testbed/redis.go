@@ -32,11 +32,38 @@ func (s *redisServer) close() {
 // startServer starts a redis-server on a free port.
 func (c *Cluster) startServer(ctx context.Context, name string, args ...string) (*redisServer,
 	error) {
-	port, err := freePort()
+	s, err := c.newServer(name, args)
 	if err != nil {
 		return nil, err
 	}
-	path, err := exec.LookPath("redis-server")
+	if err := s.run(ctx); err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+// run starts the process and waits until it listens.
+func (s *redisServer) run(ctx context.Context) error {
+	if err := s.start(); err != nil {
+		return err
+	}
+	if err := awaitListener(ctx, s.at); err != nil {
+		return fmt.Errorf("%w; the end of its log:\n%s", err, s.tail())
+	}
+	return nil
+}
+
+// newServer returns a server that does not run yet.
+func (c *Cluster) newServer(name string, args []string) (*redisServer, error) {
+	port, err := c.ports.reserve()
+	if err != nil {
+		return nil, err
+	}
+	path, err := exec.LookPath(c.cfg.RedisServer)
+	if err == nil {
+		path, err = filepath.Abs(path)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -52,13 +79,6 @@ func (c *Cluster) startServer(ctx context.Context, name string, args ...string) 
 		options.Password, options.TLSConfig = redisPassword, c.Secrets.redisTLS()
 	}
 	s.client = redis.NewClient(options)
-	if err := s.start(); err != nil {
-		return nil, err
-	}
-	if err := awaitListener(ctx, s.at); err != nil {
-		s.close()
-		return nil, fmt.Errorf("%w; the end of its log:\n%s", err, s.tail())
-	}
 	return s, nil
 }
 
@@ -72,6 +92,9 @@ func withoutFiles(more ...string) []string {
 }
 
 func (c *Cluster) startRedis(ctx context.Context) (err error) {
+	if c.cfg.Redis != Standalone {
+		return c.startBus(ctx)
+	}
 	c.redis, err = c.startServer(ctx, "redis",
 		withoutFiles("--client-output-buffer-limit", outputBuffer)...)
 	if err == nil {
@@ -84,7 +107,18 @@ func (c *Cluster) startRedis(ctx context.Context) (err error) {
 // Publish publishes a message at the server that publishers use now. It returns when the server has
 // acknowledged it.
 func (c *Cluster) Publish(ctx context.Context, channel, message string) error {
+	if c.Bus != nil {
+		return c.Bus.publish(ctx, channel, message)
+	}
 	return c.publishers.Load().client.Publish(ctx, channel, message).Err()
+}
+
+// Subscribers returns the number of subscribers of each channel.
+func (c *Cluster) Subscribers(ctx context.Context, channels []string) (map[string]int64, error) {
+	if c.Bus != nil {
+		return c.Bus.subscribers(ctx, channels)
+	}
+	return c.Redis.PubSubNumSub(ctx, channels...).Result()
 }
 
 // StopRedis kills Redis. The returned function starts it again.
@@ -93,10 +127,7 @@ func (c *Cluster) StopRedis(ctx context.Context) (start func() error) {
 	up := c.log.RedisDown()
 	return func() error {
 		up()
-		if err := c.redis.start(); err != nil {
-			return err
-		}
-		return awaitListener(ctx, c.redis.at)
+		return c.redis.run(ctx)
 	}
 }
 

@@ -21,6 +21,13 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
 )
 
+// Defaults of the nodes.
+const (
+	DefaultMaxLag  = 10 * time.Second
+	DefaultAudits  = 10
+	DefaultResyncs = 500
+)
+
 // Config describes the nodes of a cluster.
 type Config struct {
 	// Binary is the path of the node's binary. Dir is the folder for configurations and logs.
@@ -35,6 +42,14 @@ type Config struct {
 	Concurrency int
 	// Handover is cluster.warm_timeout and drain_timeout; 0 means the defaults.
 	Handover time.Duration
+	// MaxLag is origin.max_lag, and Audits is telemetry.audit_per_second. Configurations leave out
+	// [DefaultMaxLag] and [DefaultAudits], because older nodes do not know these keys.
+	MaxLag time.Duration
+	Audits int
+	// Redis is one of [RedisModes]. Secure and Direct need [Standalone].
+	Redis string
+	// RedisServer is the name or path of the server's binary.
+	RedisServer string
 	// Replica is redis.replica; empty means the default.
 	Replica string
 	// Direct connects the nodes to Redis and the origin without proxies, which take processor time.
@@ -52,13 +67,16 @@ type Config struct {
 
 // Cluster is a running cluster with its Redis and its origin.
 type Cluster struct {
-	// Redis is a client of the nodes' server that does not use a proxy.
+	// Redis is a client of the nodes' server that does not use a proxy. It needs [Standalone].
+	// The other modes have a Bus.
 	Redis *redis.Client
+	Bus   *Bus
 	// Secrets is the zero value without Config.Secure.
 	Secrets Secrets
 
 	cfg         Config
 	log         *history.Log
+	ports       ports
 	label       string // keeps clusters apart that reuse each other's ports
 	nodes       atomic.Pointer[[]*Node]
 	identifying sync.Mutex // one search for a socket at a time
@@ -267,6 +285,10 @@ func (c *Cluster) Close() {
 	if c.redis != nil {
 		c.redis.close()
 	}
+	if c.Bus != nil {
+		c.Bus.close()
+	}
+	c.ports.release()
 	if c.server != nil {
 		_ = c.server.Close()
 		<-c.stopped

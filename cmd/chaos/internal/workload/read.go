@@ -38,6 +38,10 @@ type Readers struct {
 	// none. CopiedTenant returns a tenant for them.
 	Copies       float64
 	CopiedTenant func(*rand.Rand) string
+	// Decisions is the number of calls of Authorize per second, in addition. PlainDecisions leaves
+	// out the options that older nodes do not know.
+	Decisions      float64
+	PlainDecisions bool
 	// ProofTTL and Bound are the settings of the nodes.
 	ProofTTL, Bound time.Duration
 }
@@ -54,7 +58,12 @@ func (r *Readers) Run(ctx context.Context, seed uint64) {
 	var wg sync.WaitGroup
 	for n := range r.Count {
 		one := r.newReader(n, rand.New(rand.NewPCG(seed, uint64(n)+100)), entries)
-		wg.Go(func() { one.run(ctx) })
+		wg.Go(func() { one.run(ctx, r.PerSecond/float64(r.Count), one.readEntries) })
+	}
+	if r.Decisions > 0 {
+		for n := range deciders {
+			wg.Go(func() { r.runDecider(ctx, n, rand.New(rand.NewPCG(seed, uint64(n)+1e5)), entries) })
+		}
 	}
 	if r.Copies > 0 {
 		wg.Go(func() { r.runCopies(ctx, seed, entries) })
@@ -78,9 +87,9 @@ type reader struct {
 
 // pastAnswer is an answer whose token a later request may contain.
 type pastAnswer struct {
-	entry  int32
-	number uint32
-	token  []byte
+	entry           int32
+	number, version uint32
+	token           []byte
 }
 
 // maxAnswers is the number of past answers that a reader keeps.
@@ -107,12 +116,15 @@ func (r *Readers) newReader(n int, random *rand.Rand, entries map[string][]int32
 // flushInterval is the longest time that completed reads wait until the history has them.
 const flushInterval = 100 * time.Millisecond
 
-func (r *reader) run(ctx context.Context) {
+// request sends a request and appends its reads to those of the reader.
+type request func(ctx context.Context, node *testbed.Node, tenant string)
+
+func (r *reader) run(ctx context.Context, perSecond float64, send request) {
 	defer r.http.CloseIdleConnections()
-	interval := time.Duration(float64(time.Second) * float64(r.Count) / r.PerSecond)
+	interval := time.Duration(float64(time.Second) / perSecond)
 	next, flushed := r.Log.Now()+time.Duration(r.rand.Int64N(int64(interval))), r.Log.Now()
 	for testbed.Sleep(ctx, next-r.Log.Now()) {
-		r.read(ctx)
+		r.read(ctx, send)
 		now := r.Log.Now()
 		if len(r.reads) >= 64 || now-flushed > flushInterval {
 			r.Log.Append(r.reads)
@@ -124,11 +136,21 @@ func (r *reader) run(ctx context.Context) {
 }
 
 // read sends one request.
-func (r *reader) read(parent context.Context) {
+func (r *reader) read(parent context.Context, send request) {
 	sent := r.Log.Now() // before the timeout begins, so that a stall in between can excuse it
 	ctx, cancel := context.WithTimeout(parent, readTimeout)
 	defer cancel()
 	tenant, node, before := r.Tenant(r.rand), r.chooseNode(), len(r.reads)
+	send(ctx, node, tenant)
+	for i := range r.reads[before:] {
+		r.reads[before+i].Sent, r.reads[before+i].Node = sent, uint8(node.Number)
+	}
+	if parent.Err() != nil {
+		r.reads = r.reads[:before] // the run ended and canceled the request
+	}
+}
+
+func (r *reader) readEntries(ctx context.Context, node *testbed.Node, tenant string) {
 	entries := r.entries[tenant]
 	switch r.protocol {
 	case history.REST:
@@ -137,12 +159,6 @@ func (r *reader) read(parent context.Context) {
 		r.callBatch(ctx, node, tenant, entries)
 	default:
 		r.call(ctx, node, entries)
-	}
-	for i := range r.reads[before:] {
-		r.reads[before+i].Sent, r.reads[before+i].Node = sent, uint8(node.Number)
-	}
-	if parent.Err() != nil {
-		r.reads = r.reads[:before] // the run ended and canceled the request
 	}
 }
 
@@ -200,7 +216,9 @@ func (r *reader) call(ctx context.Context, node *testbed.Node, entries []int32) 
 	q, token := r.newRead(entries[r.rand.IntN(len(entries))], true), []byte(nil)
 	if past := r.answers[r.rand.IntN(maxAnswers)]; past.token != nil && r.rand.IntN(10) == 0 {
 		q = r.newRead(past.entry, false)
-		q.After, token = past.number, past.token
+		if r.Log.ItemOf(&q).Current().Version >= uint64(past.version) { // else it was restored
+			q.After, token = past.number, past.token
+		}
 	}
 	r.callFor(ctx, node, q, token)
 }
@@ -219,7 +237,7 @@ func (r *reader) callFor(ctx context.Context, node *testbed.Node, q history.Read
 	} else {
 		r.setValue(&q, res.GetValue(), res.GetFreshness())
 		if token := res.GetFreshness().GetToken(); q.Result == history.Value && len(token) > 0 {
-			r.answers[r.next%maxAnswers] = pastAnswer{q.Entry, q.Number, token}
+			r.answers[r.next%maxAnswers] = pastAnswer{q.Entry, q.Number, q.Version, token}
 			r.next++
 		}
 	}

@@ -157,7 +157,9 @@ func (w *Writer) publish(ctx context.Context, after time.Duration, item int, c h
 		if !testbed.Sleep(ctx, after) {
 			return
 		}
-		e := history.Event{Commit: index, First: w.Log.Now(), Sets: a.Value, Text: a.String()}
+		e := history.Event{
+			Commit: index, First: w.Log.Now(), Sets: a.Value, Versioned: a.Versioned, Text: a.String(),
+		}
 		w.Log.PublishStarted(item, e)
 		for w.Publish(ctx, channel, message) != nil {
 			if !testbed.Sleep(ctx, retryInterval) {

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"strings"
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/chaos/internal/engine"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/nemesis"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
+)
+
+// chaosCommand injects faults into nodes with their default configuration, except for short TTLs.
+// An event that only invalidates costs a read of the origin. With many more changes, fewer than
+// 99.9 % of the reads would be from memory.
+func chaosCommand() command {
+	return command{
+		name:  "chaos",
+		short: "Try to make nodes break their promise",
+		long: `Starts nodes, a redis-server, an origin, and proxies between them. Changes items, publishes
+events, reads, and injects faults. Checks every answer against the data of the origin.
+
+Exit status 1 if an answer broke the promise, or if too few answers were fresh. In a cluster
+also if a running node did not answer a read while the origin worked. The output has the seed
+and the shortest history of a violation. Exit status 2 if the run itself failed.
+
+With --for 0, each fault occurs once.
+
+` + faultsHelp(),
+		example: `  chaos --for 10m --seed 7
+  chaos --for 1m --faults bus-freeze,node-stop -o json
+  chaos --nodes 3 --for 2m --faults node-kill,gossip-cut,split
+  chaos --nodes 3 --for 5m --redis sharded --redis-server valkey-server`,
+		flags: "for hold quiet hot faults fresh overlap resyncs redis decisions",
+		nodes: []int{1}, tenants: []int{1000},
+		settings: func(s *engine.Settings) {
+			s.Calm, s.For, s.Hold, s.Quiet = false, 10*time.Minute, 6*time.Second, 14*time.Second
+			s.Hot, s.Writes, s.Reads, s.Readers, s.SlowOrigin = 250, 4, 1500, 48, 10
+			s.Copies, s.Decisions, s.LiveBalances = 8000, 150, true
+			s.TTL, s.MaxStale, s.Resyncs, s.Fresh = time.Minute, 5*time.Second, 1500, 99.9
+		},
+		Scenario: engine.Scenario{
+			Steps: func(*engine.Run) []engine.Step { return []engine.Step{engine.Faults()} },
+			Place: engine.ByFault,
+			Columns: "times, " + answers + ", decisions, copies, critical %, reference %, " +
+				"from memory %, node was down, machine stalled, errors, slowest s",
+			Checks: []engine.Check{
+				engine.FreshFromMemory, engine.AnsweredMost, engine.ReadCopies, engine.Decided,
+				answeredByCluster,
+			},
+		},
+	}
+}
+
+// faultsHelp lists the faults.
+func faultsHelp() string {
+	single, all := nemesis.Names(1, testbed.Standalone), nemesis.Names(2, testbed.Standalone)
+	lines := []string{
+		"Faults: " + strings.Join(single, ", "),
+		"Only with several nodes: " + strings.Join(all[len(single):], ", "),
+	}
+	for _, mode := range testbed.RedisModes()[1:] {
+		lines = append(lines, "With --redis "+mode+": "+strings.Join(nemesis.Defaults(1, mode), ", "))
+	}
+	return strings.Join(lines, ".\n") + ". Several nodes come and go during these."
+}
+
+// answeredByCluster checks that running nodes of a cluster answer every read. A single node may
+// have no answer during a fault, except for one of Redis servers.
+func answeredByCluster(r *engine.Run, row *engine.Row) string {
+	if r.Nodes == 1 && r.Redis == testbed.Standalone {
+		return ""
+	}
+	return engine.AtMost("errors", 0)(r, row)
+}

@@ -1,0 +1,97 @@
+package checker
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
+)
+
+// decision is an answer of Authorize. It is right if it follows from one state of each input that a
+// read with the same freshness may have returned.
+type decision struct {
+	*history.Decision
+	checker *Checker
+	read    *history.Read
+}
+
+func (c *Checker) checkDecision(r *history.Read) *Violation {
+	d := decision{c.log.DecisionOf(r), c, r}
+	if !d.consistent() {
+		return &Violation{Rule: RuleDecision, Read: *r, Commit: -1}
+	}
+	if d.SkipCredits {
+		return d.checkUser()
+	}
+	return cmp.Or(d.checkUser(), d.checkAmount(d.Cost, d.CostNumber),
+		d.checkAmount(d.Balance, d.BalanceNumber))
+}
+
+func (d *decision) says(reason string) bool { return slices.Contains(d.Reasons, reason) }
+
+// consistent reports whether verdict, reasons, and amounts agree with each other.
+func (d *decision) consistent() bool {
+	cost, balance, credits := d.CostNumber, d.BalanceNumber, !d.SkipCredits
+	return d.Allowed == (len(d.Reasons) == 0) &&
+		d.says("operation_not_configured") == (credits && cost == 0) &&
+		d.says("balance_unknown") == (credits && balance == 0) &&
+		d.says("credits_insufficient") == (credits && balance != 0 && balance < cost)
+}
+
+func (d *decision) checkAmount(entry int32, number uint32) *Violation {
+	return d.checkInput(entry, func(c history.Commit) bool {
+		return c.Absent == (number == 0) && (c.Absent || c.Number == number)
+	})
+}
+
+// checkUser checks the reasons that concern the user and the user's role.
+func (d *decision) checkUser() *Violation {
+	if d.says("user_unknown") {
+		return d.checkInput(d.read.Entry, func(c history.Commit) bool { return c.Absent })
+	}
+	user := func(hasRole bool) *Violation {
+		return d.checkInput(d.read.Entry, func(c history.Commit) bool {
+			return !c.Absent && c.Active() != d.says("user_inactive") && c.HasRole() == hasRole
+		})
+	}
+	permitted := !d.says("operation_not_permitted")
+	if !permitted && user(false) == nil {
+		return nil
+	}
+	return cmp.Or(user(true), d.checkInput(d.Role, func(c history.Commit) bool {
+		return permitted == (!c.Absent && c.Permits())
+	}))
+}
+
+// checkInput looks for a commit that explains the decision and breaks no rule. Without one, the
+// result is the violation of the newest commit that explains it.
+func (d *decision) checkInput(entry int32, explains func(history.Commit) bool) (newest *Violation) {
+	r := *d.read
+	r.Entry = entry
+	newest = &Violation{Rule: RuleDecision, Read: r, Commit: -1}
+	if r.MaxAge != 0 {
+		r.Source = history.NoSource // the answer has the source of only one input
+	}
+	d.checker.log.ItemOf(&r).View(func(commits []history.Commit, events []history.Event) {
+		for i, commit := range slices.Backward(commits) {
+			if commit.Begun > r.Done || !explains(commit) {
+				continue
+			}
+			if r.Result, r.Number = history.Value, commit.Number; commit.Absent {
+				r.Result, r.Number = history.Absent, 0
+			}
+			// The answer has the worst state of its inputs.
+			for r.State = d.read.State; r.State >= history.Fresh; r.State-- {
+				v := d.checker.compare(&r, commits, events, i)
+				if v == nil {
+					newest = nil
+					return
+				}
+				if newest.Commit < 0 {
+					newest = v
+				}
+			}
+		}
+	})
+	return newest
+}

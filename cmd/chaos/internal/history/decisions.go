@@ -1,0 +1,42 @@
+package history
+
+// The number of a commit also determines its meaning for decisions. Costs and balances are the
+// number itself.
+
+// Active reports whether the commit of a user has the status active.
+func (c Commit) Active() bool { return c.Number%5 != 0 }
+
+// HasRole reports whether the commit of a user lists the role with the user's key.
+func (c Commit) HasRole() bool { return c.Number%7 != 0 }
+
+// Permits reports whether the commit of a role permits all operations. Otherwise it permits none.
+func (c Commit) Permits() bool { return c.Number%4 != 0 }
+
+// Decision is a call of Authorize. Its [Read] has the times, the freshness, and the entry of the
+// user's status.
+type Decision struct {
+	// Role, Cost, and Balance are the entries of the other inputs.
+	Role, Cost, Balance int32
+	SkipCredits         bool
+
+	Allowed bool
+	// Reasons are the codes of the reasons.
+	Reasons []string
+	// CostNumber and BalanceNumber are the answered amounts; 0 without one.
+	CostNumber, BalanceNumber uint32
+}
+
+// AddDecision returns the number of a decision for [Read.Decision].
+func (l *Log) AddDecision(d *Decision) uint32 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.decisions = append(l.decisions, d)
+	return uint32(len(l.decisions))
+}
+
+// DecisionOf returns the decision of a read that has one.
+func (l *Log) DecisionOf(r *Read) *Decision {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.decisions[r.Decision-1]
+}

@@ -1,0 +1,52 @@
+package nemesis
+
+import (
+	"context"
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
+)
+
+// lateFaults returns the faults in which the origin answers, but disagrees with events.
+func lateFaults() []fault {
+	return []fault{
+		{"origin-lag", partStorage, false, false, onStorage(func(i *injection) origin.Storage {
+			return origin.Storage{Lag: history.ShortLag(i.Config.Bound)}
+		})},
+		{"origin-lag-long", partStorage, false, false, onStorage(longLag)},
+		{"early-events", partStorage, false, false, onStorage(func(i *injection) origin.Storage {
+			return origin.Storage{Transaction: history.ShortLag(i.Config.Bound)}
+		})},
+		{"http-cache", partStorage, false, false, onStorage(func(i *injection) origin.Storage {
+			i.hold *= 2
+			return origin.Storage{CacheFrom: i.Log.Now(), CacheUntil: i.Log.Now() + i.hold}
+		})},
+		{"origin-restore", partStorage, false, false, onStorage(func(i *injection) origin.Storage {
+			return origin.Storage{RestoreAfter: 2 * i.Config.Bound}
+		})},
+	}
+}
+
+func longLag(i *injection) origin.Storage { return origin.Storage{Lag: i.Config.MaxLag} }
+
+func onStorage(storage func(*injection) origin.Storage) inject {
+	return func(_ context.Context, i *injection) (func() error, error) {
+		s := storage(i)
+		i.Origin.SetStorage(s)
+		i.after = s.Lag + s.Transaction
+		return func() error { i.Origin.SetStorage(origin.Storage{}); return nil }, nil
+	}
+}
+
+// reconnectDuringLag lets the nodes miss events, and then read an origin that does not show them.
+func reconnectDuringLag(ctx context.Context, i *injection) (func() error, error) {
+	undo, err := onStorage(longLag)(ctx, i)
+	i.conns = proxy.AllConns
+	i.setBus(proxy.Fault{Disconnect: true})
+	testbed.Sleep(ctx, min(i.hold, 2*time.Second)) // the nodes soon try again
+	i.setBus(proxy.Fault{})
+	return undo, err
+}

@@ -1,0 +1,148 @@
+package workload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/redis/go-redis/v9"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
+)
+
+// deciders is the number of concurrent decisions.
+const deciders = 18
+
+// decider asks for decisions over Connect, gRPC, or the Redis protocol.
+type decider struct {
+	*reader
+	redis map[string]*redis.Client // by address
+}
+
+func (r *Readers) runDecider(ctx context.Context, n int, random *rand.Rand,
+	entries map[string][]int32) {
+	protocol := []history.Protocol{history.Connect, history.GRPC, history.GoRedis}[n%3]
+	d := decider{r.newReader(int(protocol), random, entries), make(map[string]*redis.Client)}
+	d.protocol = protocol
+	d.run(ctx, r.Decisions/deciders, d.decide)
+	for _, c := range d.redis {
+		_ = c.Close()
+	}
+}
+
+// decide asks whether a random user may perform a random operation.
+func (r *decider) decide(ctx context.Context, node *testbed.Node, tenant string) {
+	entries := r.entries[tenant]
+	randomKey := func() string { return r.Log.Entries[entries[r.rand.IntN(len(entries))]].Key }
+	entry := func(kind, key string) int32 {
+		return entries[slices.IndexFunc(entries, func(e int32) bool {
+			return r.Log.Entries[e].Key == key && r.Log.Kinds[r.Log.Entries[e].Kind].Name == kind
+		})]
+	}
+	user, operation := randomKey(), randomKey()
+	q := r.newRead(entry("user-status", user), false)
+	d := &history.Decision{
+		Role: entry("role", user), Cost: entry("credit-config", operation),
+		Balance: entry("credit-balance", user),
+	}
+	m := &tenantryv1.AuthorizeRequest{
+		Tenant: tenant, UserId: user, Operation: operation,
+	}
+	if r.protocol != history.GoRedis && !r.PlainDecisions && r.rand.IntN(50) == 0 {
+		q.MaxAge, m.MaxAge = 0, durationpb.New(0)
+	}
+	ask := r.authorize
+	if r.protocol == history.GoRedis {
+		ask = r.authorizeOverRedis
+	}
+	res := ask(ctx, node, m, &q)
+	q.Done = r.Log.Now()
+	setFreshness(&q, res.GetFreshness())
+	d.Allowed = res.GetAllowed()
+	d.CostNumber = amount(res.GetCreditCost())
+	d.BalanceNumber = amount(res.GetAvailableCredits())
+	for _, reason := range res.GetReasons() {
+		code, _, _ := strings.Cut(reason, ":")
+		d.Reasons = append(d.Reasons, code)
+	}
+	q.Decision = r.Log.AddDecision(d)
+	r.reads = append(r.reads, q)
+}
+
+// amount returns 0 for a text that is no number. The checker then expects a reason for it.
+func amount(text string) uint32 {
+	n, _ := strconv.ParseUint(text, 10, 32)
+	return uint32(n)
+}
+
+// authorize returns nil after it has recorded an error.
+func (r *decider) authorize(ctx context.Context, node *testbed.Node, m *tenantryv1.AuthorizeRequest,
+	q *history.Read) *tenantryv1.AuthorizeResponse {
+	client := tenantryv1connect.NewEntitlementServiceClient(r.http, node.URL, r.options...)
+	res, err := client.Authorize(ctx, m)
+	if err != nil {
+		r.setError(q, err)
+	}
+	return res
+}
+
+func (r *decider) authorizeOverRedis(ctx context.Context, node *testbed.Node,
+	m *tenantryv1.AuthorizeRequest, q *history.Read) *tenantryv1.AuthorizeResponse {
+	if r.redis[node.RESP] == nil {
+		r.redis[node.RESP] = redis.NewClient(&redis.Options{
+			Addr: node.RESP, MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true,
+		})
+	}
+	args := []any{"TENANTRY.AUTHORIZE", m.GetTenant(), m.GetOperation(), m.GetUserId()}
+	if m.GetMaxAge() != nil {
+		args = append(args, "MAXAGE", 0)
+	}
+	reply, err := r.redis[node.RESP].Do(ctx, args...).Result()
+	if err != nil {
+		q.Result, q.Error = resultOfRedis(err), r.Log.AddError(err.Error())
+		// After failed dials, a client does not dial for a second.
+		_ = r.redis[node.RESP].Close()
+		delete(r.redis, node.RESP)
+		return nil
+	}
+	fields, _ := reply.(map[any]any)
+	return responseOf(fields)
+}
+
+func resultOfRedis(err error) history.Result {
+	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
+		return history.Timeout
+	}
+	if _, replied := errors.AsType[redis.Error](err); replied {
+		return history.Unavailable
+	}
+	return history.Unreachable
+}
+
+// responseOf converts a reply of TENANTRY.AUTHORIZE.
+func responseOf(fields map[any]any) *tenantryv1.AuthorizeResponse {
+	text := func(name string) string { return fmt.Sprint(fields[name]) }
+	state := tenantryv1.Freshness_State_value[strings.ToUpper(text("freshness"))]
+	source := tenantryv1.Freshness_Source_value[strings.ToUpper(text("source"))]
+	res := &tenantryv1.AuthorizeResponse{
+		Allowed: text("allowed") == "true", CreditCost: text("credit_cost"),
+		AvailableCredits: text("available_credits"),
+		Freshness: &tenantryv1.Freshness{
+			State: tenantryv1.Freshness_State(state), Source: tenantryv1.Freshness_Source(source),
+		},
+	}
+	reasons, _ := fields["reasons"].([]any)
+	for _, reason := range reasons {
+		res.Reasons = append(res.Reasons, fmt.Sprint(reason))
+	}
+	return res
+}
