@@ -40,6 +40,9 @@ type Config struct {
 	// first key encrypts, all keys decrypt. [Cluster.SetKeys] changes them. Default: none, the gossip
 	// is not encrypted.
 	Keys [][]byte
+	// Origin and Bus name where the node gets its data. Only hashes leave the node. With the default
+	// label and without keys, a peer for which both differ is rejected. Default: no such check.
+	Origin, Bus string
 
 	// Bind is the host:port to listen on, for TCP and UDP. An empty host selects all addresses, port 0
 	// a free port. It is ignored if Transport is set. Default: 127.0.0.1:7946.
@@ -72,10 +75,13 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-const maxLabel = 64
+const (
+	maxLabel     = 64
+	defaultLabel = "tenantry"
+)
 
 func (c Config) withDefaults() (Config, error) {
-	c.Label = cmp.Or(c.Label, "tenantry")
+	c.Label = cmp.Or(c.Label, defaultLabel)
 	c.Bind = cmp.Or(c.Bind, "127.0.0.1:7946")
 	c.RejoinInterval = cmp.Or(c.RejoinInterval, 30*time.Second)
 	c.Expect = cmp.Or(c.Expect, 1)
@@ -95,6 +101,7 @@ func (c Config) withDefaults() (Config, error) {
 func (c Config) meta() Meta {
 	return Meta{
 		Address: c.Address, TLS: c.TLS, Zone: c.Zone, Algorithm: c.Algorithm, Version: c.Version,
+		Sources: c.sources(),
 	}
 }
 

@@ -132,6 +132,10 @@ func (d delegate) check(n *memberlist.Node) (Meta, *rejection) {
 		return Meta{}, reject(reasonAlgorithm, "the peer's ring is %q, this node's ring is %q",
 			meta.Algorithm, d.cfg.Algorithm)
 	}
+	if meta.Sources.isForeign(d.cfg.sources()) {
+		return Meta{}, reject(reasonForeign, "the peer has another origin and another Redis, so it "+
+			"belongs to another cluster; give each cluster a cluster.label of its own")
+	}
 	return meta, nil
 }
 
@@ -281,12 +285,15 @@ const (
 	reasonAlgorithm = "algorithm" // another ring
 	reasonName      = "name"      // the name belongs to another live node
 	reasonLabel     = "label"     // another cluster
+	reasonForeign   = "foreign"   // another origin and another bus
 	reasonKey       = "key"       // an unknown key, or no encryption
 	reasonLimit     = "limit"     // more members than maxMembers
 )
 
 func rejectReasons() []string {
-	return []string{reasonMetadata, reasonAlgorithm, reasonName, reasonLabel, reasonKey, reasonLimit}
+	return []string{
+		reasonMetadata, reasonAlgorithm, reasonName, reasonLabel, reasonForeign, reasonKey, reasonLimit,
+	}
 }
 
 // rejection describes a rejected peer.

@@ -26,6 +26,7 @@ const (
 	tagFlags
 	tagEpoch
 	tagPadding
+	tagSources
 )
 
 const (
@@ -35,7 +36,7 @@ const (
 
 // maxMeta is the sum of the limits below, in bytes. memberlist panics above 512 bytes, and several
 // alive messages should fit into one packet.
-const maxMeta = 396
+const maxMeta = 406
 
 // Limits in bytes.
 const (
@@ -70,6 +71,9 @@ func (m *Meta) encode() []byte {
 	}
 	if m.Epoch != 0 {
 		b = appendField(b, tagEpoch, binary.BigEndian.AppendUint64(nil, m.Epoch))
+	}
+	if m.Sources != (Sources{}) {
+		b = appendField(b, tagSources, m.Sources[:])
 	}
 	return appendField(b, tagPadding, make([]byte, m.ID[len(m.ID)-1]%64))
 }
@@ -133,6 +137,8 @@ func (m *Meta) setField(tag byte, value []byte) {
 		m.BusLive, m.TLS = value[0]&flagBusLive != 0, value[0]&flagTLS != 0
 	case tag == tagEpoch && len(value) >= 8:
 		m.Epoch = binary.BigEndian.Uint64(value)
+	case tag == tagSources:
+		m.Sources = parseSources(value)
 	}
 }
 

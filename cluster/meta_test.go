@@ -22,6 +22,7 @@ func drawMeta(t *rapid.T) Meta {
 		Epoch: rapid.Uint64().Draw(t, "epoch"),
 	}
 	copy(m.ID[:], rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "id"))
+	copy(m.Sources[:], rapid.SliceOfN(rapid.Byte(), 8, 8).Draw(t, "sources"))
 	m.ID[0] |= 1 // an ID is never zero
 	return m
 }
@@ -48,7 +49,7 @@ func TestLargestMeta(t *testing.T) {
 	x := func(n int) string { return strings.Repeat("x", n) }
 	m := Meta{
 		ID: newID(), Address: x(maxAddress), Zone: x(maxZone), Algorithm: x(maxAlgorithm),
-		Version: x(maxVersion), State: Leaving, BusLive: true, TLS: true, Epoch: 1,
+		Version: x(maxVersion), State: Leaving, BusLive: true, TLS: true, Epoch: 1, Sources: Sources{1},
 	}
 	m.ID[15] = 63 // selects the longest padding
 	if n := len(m.encode()); n != maxMeta {

@@ -10,7 +10,9 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/tenantry/tenantry/cluster"
@@ -278,7 +280,8 @@ func clusterConfig(cfg *config.Config, name, version string,
 		Algorithm: RingSettings(cfg).Algorithm(), Label: cfg.Cluster.Label,
 		Bind: string(cfg.Listen.Gossip), Advertise: string(cfg.Advertise.Gossip),
 		RejoinInterval: cfg.Cluster.RejoinInterval, Expect: cfg.Cluster.Expect,
-		Keys: gossipKeys(cfg),
+		Keys: gossipKeys(cfg), Origin: strings.TrimRight(string(cfg.Origin.URL), "/"),
+		Bus: fmt.Sprint(slices.Sorted(slices.Values(cfg.Redis.Addresses)), cfg.Redis.Namespace),
 	}
 	for _, seed := range cfg.Cluster.Join {
 		c.Join = append(c.Join, string(seed))
