@@ -1,10 +1,17 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 )
 
 // TestDrain drains a node through another one and through itself. The tenants stay live on the
@@ -35,4 +42,31 @@ func TestDrain(t *testing.T) {
 	tenantry("", "drain", "demo-3", "--server", server(2), "-o", "json").expect(t, 0, `"demo-3"`, "")
 	tenantry("", "drain", "demo-1", "--server", server(0), "--no-wait").
 		expect(t, 0, "demo-1 drains", "")
+}
+
+// vanishing is a node that goes away after it has accepted the drain of another.
+type vanishing struct {
+	tenantryv1connect.UnimplementedClusterServiceHandler
+	gone atomic.Bool
+}
+
+func (v *vanishing) Drain(context.Context,
+	*tenantryv1.DrainRequest) (*tenantryv1.DrainResponse, error) {
+	v.gone.Store(true)
+	return &tenantryv1.DrainResponse{RemainingTenants: 5}, nil
+}
+
+func (v *vanishing) ListMembers(context.Context,
+	*tenantryv1.ListMembersRequest) (*tenantryv1.ListMembersResponse, error) {
+	if v.gone.Load() {
+		panic(http.ErrAbortHandler)
+	}
+	return &tenantryv1.ListMembersResponse{Node: "node-1"}, nil
+}
+
+func TestDrainLosesItsServer(t *testing.T) {
+	_, handler := tenantryv1connect.NewClusterServiceHandler(&vanishing{})
+	s := httptest.NewServer(handler)
+	defer s.Close()
+	tenantry("", "drain", "node-2", "--server", s.URL).expect(t, 3, "", "node-2 may still drain")
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"time"
 
@@ -60,6 +61,10 @@ func (c *Client) Watch(ctx context.Context, tenant string,
 			case ctx.Err() != nil:
 				yield(nil, ctx.Err())
 				return
+			case !connected && errors.Is(err, context.Canceled):
+				yield(nil, wrapError(connect.NewError(connect.CodeUnavailable,
+					fmt.Errorf("the node sent nothing for %v", watchTimeout))))
+				return
 			case err != nil && (!connected || sentinel(connect.CodeOf(err)) != nil):
 				yield(nil, wrapError(err))
 				return
@@ -98,9 +103,5 @@ func (c *Client) watchOnce(ctx context.Context, req *tenantryv1.WatchRequest,
 		}
 		stalled.Reset(watchTimeout)
 	}
-	err = stream.Err()
-	if errors.Is(err, context.Canceled) {
-		err = nil // it stalled, or the caller's own context has ended
-	}
-	return received, false, err
+	return received, false, stream.Err()
 }
