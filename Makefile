@@ -15,8 +15,9 @@ ARGS ?=
 # The largest factor between the 99th percentiles of reads while nodes come and go, and before; 0
 # means any, for a machine with other load.
 SLOWER ?= 3
-# The previous version, a tag or a commit. "make upgrade" upgrades nodes from it.
-PREVIOUS ?= 7f6862f
+# The previous version, a tag or a commit. "make lint" compares the Go API with it, and
+# "make upgrade" upgrades nodes from it.
+PREVIOUS ?= e996968
 # A regular expression that selects benchmarks.
 BENCH ?= .
 # A folder with public cache traces for "make eviction". Default: only generated loads.
@@ -101,13 +102,14 @@ packages: release-files ## Check the .deb, the systemd unit, and the release con
 	@bash .ci/packages
 
 .PHONY: lint
-lint: ## Check style, prose, import directions, formatting, and go.mod
+lint: ## Check style, prose, import directions, formatting, go.mod, and the released API
 	go vet ./...
 	go fix -diff ./...
 	go mod tidy -diff
 	$(GOLANGCI_LINT) run --allow-parallel-runners ./...
 	@bash .ci/check-sleeps
 	go run ./.ci/prose
+	bash .ci/check-api $(PREVIOUS)
 
 .PHONY: vulnerabilities
 vulnerabilities: ## Check for known vulnerabilities that the code can reach
