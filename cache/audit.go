@@ -26,6 +26,9 @@ type Sample struct {
 	Answer
 	// Generation is the tenant's generation at the time of the answer.
 	Generation uint64
+	// Unsettled is set if the value is from just after a doubt or a handover, when the origin may have
+	// lagged behind a missed event. [Tenant.Settle] will verify it again.
+	Unsettled bool
 }
 
 // observation filters the reads for the observer. Items hash to bits, and the first read clears its
@@ -73,21 +76,35 @@ func (s *store) reportReplaced(old *entry, r *originResult) {
 		old != nil && old.has(negative) == r.absent && old.sameValue(r.payload.value) {
 		return
 	}
-	if served, ok := s.tenant.Sample(s.kind, r.payload.key); ok {
+	if served, ok := s.sample(r.payload.key); ok {
 		o.Replaced(s.tenant, s.kind, strings.Clone(r.payload.key), served, r.answer())
 	}
 }
 
 // Sample is [Tenant.Peek] for FRESH answers of the current generation.
 func (t *Tenant) Sample(kind *Kind, key string) (_ Sample, ok bool) {
-	s, g := t.store(kind), t.generation()
-	if s == nil {
-		return Sample{}, false
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.store(kind); s != nil {
+		return s.sample(key)
 	}
-	e, c := s.find(t.cache.hash(key), key)
-	isCurrent := g.started() && (e != nil && e.generation == g || c != nil && c.generation == g)
-	a, ok := t.Peek(kind, key)
-	return Sample{a, uint64(g)}, ok && isCurrent && a.State == Fresh
+	return Sample{}, false
+}
+
+// sample implements [Tenant.Sample]. Callers hold the tenant's mutex.
+func (s *store) sample(key string) (_ Sample, ok bool) {
+	t := s.tenant
+	var g generation
+	var early bool
+	if e, c := s.find(t.cache.hash(key), key); e != nil {
+		g, early = e.generation, e.has(unsettled)
+	} else if c != nil {
+		g, early = c.generation, s.isListUnsettled()
+	}
+	// An activation alone is no sign of a missed event.
+	early = early && (t.doubts.Load() > 1 || t.settling.imported != 0)
+	a, ok := t.Peek(s.kind, key)
+	return Sample{a, uint64(g), early}, ok && a.State == Fresh && g.started() && g == t.generation()
 }
 
 // Keeps reports whether the tenant is active and has entries of a kind, or had them.

@@ -153,6 +153,18 @@ func TestExcuses(t *testing.T) {
 	}
 }
 
+func TestOriginLagsBehindAnEventLostInADoubt(t *testing.T) {
+	run(t, 10, func(f *fixture) {
+		f.tenant.Doubt()
+		f.load()
+		f.put("k1", `{"a":2}`, 6)
+		time.Sleep(maxLag)
+		f.tenant.Settle(f.ctx, context.Context.Err)
+		time.Sleep(time.Minute)
+		f.wantDisagreed(0)
+	})
+}
+
 func TestOldResponseOfHTTPCacheHealsNothing(t *testing.T) {
 	run(t, 10, func(f *fixture) {
 		f.locked(func() { f.docs["k1"] = cache.Document{Value: []byte(`{"a":0}`), Age: time.Hour} })

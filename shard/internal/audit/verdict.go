@@ -53,8 +53,8 @@ func (a *Auditor) patience() time.Duration {
 func (a *Auditor) isExcused(c *comparison) bool {
 	_, proven := c.tenant.ProofAge()
 	switch {
-	case !proven, c.tenant.Generation() != c.served.Generation: // the event may be lost
-		return true
+	case !proven, c.tenant.Generation() != c.served.Generation, c.served.Unsettled:
+		return true // the event may be lost
 	case c.origin.AsOf < c.served.AsOf: // an HTTP cache has an older response
 		return true
 	case c.served.Source == cache.SourceEvent && c.served.Age <= a.window(): // also before an import
