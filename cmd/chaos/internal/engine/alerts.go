@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
@@ -165,7 +166,7 @@ func alertFaults() map[string]func(ctx context.Context, r *Run) error {
 	return map[string]func(ctx context.Context, r *Run) error{
 		"config-invalid": invalidateConfig, "certificate-old": ageCertificate,
 		"old-version": announceVersion, "tenants-limited": limitTenants,
-		"memory-limited": limitMemory, "origin-busy": occupyOrigin,
+		"memory-limited": limitMemory, "origin-busy": occupyOrigin, "silent-change": readClock,
 	}
 }
 
@@ -206,6 +207,20 @@ func announceVersion(ctx context.Context, r *Run) error {
 		if err != nil && ctx.Err() == nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// readClock reads an item that changes without events. It is not part of the history.
+func readClock(ctx context.Context, r *Run) error {
+	client := r.Cluster.NewClient(new(http.Transport))
+	defer client.CloseIdleConnections()
+	node := tenantryv1connect.NewCacheServiceClient(client, r.Cluster.Nodes()[0].URL)
+	for testbed.Sleep(ctx, queryInterval) {
+		// With a maximum age, the read itself finds the change and need not wait for a sample.
+		_, _ = node.Get(ctx, &tenantryv1.GetRequest{
+			Tenant: origin.Greedy(0), Kind: "user", Key: "clock", MaxAge: durationpb.New(time.Second),
+		})
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"path"
@@ -16,8 +17,8 @@ const greedy = "greedy-"
 const networkChunk = 64 << 10
 
 // Greedy returns the name of a tenant that is not part of the history. The first part of a key
-// determines the answer of the origin: a document with a number of bytes, none for "hang", and 404
-// for any other text. All lists are empty.
+// determines the answer of the origin: a document with a number of bytes, none for "hang", a new
+// version each second for "clock", and 404 for any other text. All lists are empty.
 func Greedy(n int) string { return greedy + strconv.Itoa(n) }
 
 func isGreedy(r *http.Request) bool {
@@ -33,6 +34,8 @@ func (o *Origin) serveGreedy(w http.ResponseWriter, r *http.Request, list bool) 
 		_, _ = io.WriteString(w, "[]")
 	case answer == "hang":
 		<-r.Context().Done()
+	case answer == "clock":
+		_, _ = fmt.Fprintf(w, `{"version":%d}`, time.Now().Unix())
 	case err != nil:
 		w.WriteHeader(http.StatusNotFound)
 		_, _ = io.WriteString(w, `{"error":"not found"}`)
