@@ -10,8 +10,10 @@
 //	resp                     the commands of the Redis protocol
 //	internal/rest            the REST routes, and the proxy to the origin
 //	internal/clusterservice  the calls of operators
-//	internal/entitlement     credits, roles, and permissions
+//	internal/entitlement     the inputs of decisions
+//	internal/decision        their rules
 //	internal/dispatch        where a read is answered
+//	internal/limit           the rate of a tenant, and the memory of its responses
 //	internal/request         names, authorization, and errors
 //	auth                     authentication and permissions of callers
 //	server, peers            connections, and calls to other nodes

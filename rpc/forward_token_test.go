@@ -73,13 +73,12 @@ func wantOptions(t *testing.T, how string, want cache.ReadOptions, reads []rpcte
 	}
 }
 
-// The entries of an answer may come from several nodes. Each node recognizes its own in the token.
+// The token of a decision reaches each owner. Only the one that decided recognizes it as its own.
 func TestTokenOfCombinedAnswer(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, ms *members) {
 		ms.seed()
 		down := &cache.UnavailableError{}
 		ms.all[1].node.Fail("acme", "credit-balance", "u1", down)
-		ms.all[1].node.Fail("acme", "role", "admin", down)
 		authorize := &tenantryv1.AuthorizeRequest{
 			Tenant: "acme", Operation: "crm.leads.create", UserId: "u1",
 		}
@@ -94,9 +93,11 @@ func TestTokenOfCombinedAnswer(t *testing.T) {
 		if err != nil || !check.GetCanAfford() {
 			t.Fatal(check, err)
 		}
-		own := cache.ReadOptions{MinVersion: 7, AsOf: time.Minute, ReadBy: time.Minute}
-		other := cache.ReadOptions{MinVersion: 7}
-		for i, ask := range []func() error{
+		want := map[string]cache.ReadOptions{
+			"n2": {MinVersion: 7, Decision: true},
+			"n3": {MinVersion: 7, Decision: true, AsOf: time.Minute, ReadBy: time.Minute},
+		}
+		for _, ask := range []func() error{
 			func() error {
 				authorize.After = res.GetFreshness().GetToken()
 				_, err := ms.all[0].entitlement().Authorize(t.Context(), authorize)
@@ -113,25 +114,16 @@ func TestTokenOfCombinedAnswer(t *testing.T) {
 			if err := ask(); err != nil {
 				t.Fatal(err)
 			}
-			got := make(map[string]cache.ReadOptions)
 			for _, m := range ms.all[1:] {
-				for _, r := range m.node.CachedReads() {
-					got[m.peer.Name+" "+r.Kind] = r.Options
+				reads := m.node.CachedReads()
+				if len(reads) == 0 {
+					t.Errorf("%s read nothing", m.peer.Name)
 				}
-			}
-			want := map[string]cache.ReadOptions{
-				"n2 credit-config": own, "n2 credit-balance": other, "n3 credit-balance": own,
-			}
-			if i == 0 {
-				want["n2 user-status"], want["n2 role"], want["n3 role"] = own, other, own
-			}
-			delete(got, "n3 user-status")
-			if i == 0 { // of two roles, the map has the one that was read last
-				delete(got, "n2 role")
-				delete(want, "n2 role")
-			}
-			if diff := cmp.Diff(want, got); diff != "" {
-				t.Error(diff)
+				for _, r := range reads {
+					if r.Key != "none" && r.Options != want[m.peer.Name] { // an absent role has no version
+						t.Errorf("%s: got %+v", m.peer.Name, r)
+					}
+				}
 			}
 		}
 	})

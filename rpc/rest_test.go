@@ -215,25 +215,25 @@ func TestRESTRefusesParameters(t *testing.T) {
 		{credits + "?userid=u1", `query: unknown parameter "userid"` + onlyUser},
 		{credits + "?user_id=u1&userId=u1", `query: unknown parameter "user_id"` + onlyUser},
 		{credits + "?userId%20=u1", `query: unknown parameter "userId "` + onlyUser},
-{credits + "?user=u1", `query: unknown parameter "user"` + onlyUser},
-{credits + "?usreId=u1", `query: unknown parameter "usreId"` + onlyUser},
-{credits + "?usrId=u1", `query: unknown parameter "usrId"` + onlyUser},
-{credits + "?userIds[]=u1", `query: unknown parameter "userIds[]"` + onlyUser},
+		{credits + "?user=u1", `query: unknown parameter "user"` + onlyUser},
+		{credits + "?usreId=u1", `query: unknown parameter "usreId"` + onlyUser},
+		{credits + "?usrId=u1", `query: unknown parameter "usrId"` + onlyUser},
+		{credits + "?userIds[]=u1", `query: unknown parameter "userIds[]"` + onlyUser},
 		{credits + "?userId=u1&userId=u1", "userId: given more than once"},
 		{credits + "?userId", "userId: empty"},
 		{credits + "?userId=u1;x=1",
 			`query: has a ";"; write "&" between parameters, and "%3B" in a value`},
-{authorize + "?userId=u1&skip_credits=true",
-`query: unknown parameter "skip_credits"; this path has only userId, skipCredits, maxAge`},
-{authorize + "?userId=u1&skipCredits=yes", "skipCredits: is not true or false"},
-{authorize + "?userId=&skipCredits=true", "userId: empty"},
-{authorize + "?skipCredits=true", "userId: missing"},
+		{authorize + "?userId=u1&skip_credits=true",
+			`query: unknown parameter "skip_credits"; this path has only userId, skipCredits, maxAge`},
+		{authorize + "?userId=u1&skipCredits=yes", "skipCredits: is not true or false"},
+		{authorize + "?userId=&skipCredits=true", "userId: empty"},
+		{authorize + "?skipCredits=true", "userId: missing"},
 		{authorize + "?userId=a%", "query: has invalid percent-encoding"},
 		{entry + "?max_age=0s", `query: unknown parameter "max_age"` + none},
-{entry + "?maxAge=5", "maxAge: write a duration, such as 0s, 500ms, or 1m"},
-{credits + "?maxAge=-1s", "maxAge: write a duration, such as 0s, 500ms, or 1m"},
-{"/api/configs/c?maxAge" + strings.Repeat("x", 50),
-`query: unknown parameter "maxAge` + strings.Repeat("x", 34) + `"` + none},
+		{entry + "?maxAge=5", "maxAge: write a duration, such as 0s, 500ms, or 1m"},
+		{credits + "?maxAge=-1s", "maxAge: write a duration, such as 0s, 500ms, or 1m"},
+		{"/api/configs/c?maxAge" + strings.Repeat("x", 50),
+			`query: unknown parameter "maxAge` + strings.Repeat("x", 34) + `"` + none},
 	} {
 		res, body := h.get(t, test.target, "X-Tenant-Id", "t")
 		var got struct{ Error string }
@@ -246,9 +246,9 @@ func TestRESTRefusesParameters(t *testing.T) {
 		t.Errorf("read %v", reads)
 	}
 	for _, target := range []string{
-entry + "?", entry + "?&", credits + "?userId=a%3Bb&", "/api/users/u?_=123", entry + "?1700000000",
-credits + "?userId=u&_=1&_=2&t=&cb=3&utm_source=x&id=4", "/api/users/u?userId=u&page=2",
-} {
+		entry + "?", entry + "?&", credits + "?userId=a%3Bb&", "/api/users/u?_=123", entry + "?1700000000",
+		credits + "?userId=u&_=1&_=2&t=&cb=3&utm_source=x&id=4", "/api/users/u?userId=u&page=2",
+	} {
 		if res, body := h.get(t, target, "X-Tenant-Id", "t"); res.StatusCode != http.StatusNotFound {
 			t.Errorf("%s: got %d %s", target, res.StatusCode, body)
 		}
