@@ -67,6 +67,8 @@ type ExportResult struct {
 	// Consistent reports whether there was no doubt since the fence. If there was one, none of the
 	// exported values is known to be current.
 	Consistent bool
+	// Mark is the last mark of the exporter's bus after the fence, or 0. This package ignores it.
+	Mark uint64
 }
 
 // ErrClosed means that the tenant was closed or a kind replaced during an export or import, which

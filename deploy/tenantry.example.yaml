@@ -74,19 +74,27 @@ ring:
 redis:
   # standalone, sentinel, or cluster
   mode: standalone
-  # addresses of the servers, as host:port; in sentinel mode, of the sentinels
+  # the server, all sentinels, or some servers of the cluster; each is host:port, or a redis:// or rediss:// URL
   addresses: ['127.0.0.1:6379']
   # name of the master in sentinel mode
   master_name: ""
+  # in cluster mode: events come by SPUBLISH, on channels such as crm:{123}:roles
+  sharded: false
   # ACL user; default: the default user
   username: ""
   # password of the user
   password: ""
   # file that contains the password, instead of password
   password_file: ""
+  # ACL user at the sentinels; default: the default user
+  sentinel_username: ""
+  # password at the sentinels
+  sentinel_password: ""
+  # file that contains that password, instead of sentinel_password
+  sentinel_password_file: ""
   # encryption; all files are PEM
   tls:
-    # encrypt the connections
+    # encrypt the connections; a rediss:// address turns it on
     enabled: false
     # file with the trusted authorities; default: the system's
     ca: ""
@@ -94,13 +102,13 @@ redis:
     cert: ""
     # file with the key of the client certificate
     key: ""
-    # expected name in the server's certificate; default: the host of the address
+    # expected name in the server's certificate; default: the host of each server
     server_name: ""
-  # first part of each channel name
+  # first part of each channel name, such as crm or prod:crm
   namespace: crm
   # time between heartbeats on each connection
   heartbeat: 1s
-  # number of subscriber connections
+  # number of subscriber connections; with sharded, the default is 16, and all nodes need the same
   connections: 2
   # whether a server that is not a master can be the bus; refuse or allow
   replica: refuse

@@ -62,10 +62,15 @@ func (c *busConn) proofAge(now time.Duration) (age time.Duration, proven bool) {
 func (c *busConn) fence(ctx context.Context) error { return c.bus.Fence(ctx, c.number) }
 
 // isReplicated reports whether events may arrive through another server than the one that
-// answers a fence, as in Redis Cluster. A fence then proves too little.
-func (c *busConn) isReplicated() bool { return c.bus.Status()[c.number].Replicated }
+// answers a fence, as at a replica. A fence then proves too little.
+func (c *busConn) isReplicated() bool { return c.status().Replicated }
 
-var _ subscriber.Handler = (*Node)(nil)
+func (c *busConn) status() subscriber.ConnStatus { return c.bus.Status()[c.number] }
+
+var (
+	_ subscriber.Handler       = (*Node)(nil)
+	_ subscriber.DenialHandler = (*Node)(nil)
+)
 
 // Confirmed implements [subscriber.Handler]. It begins a generation of the tenant and
 // queues its lists.
@@ -74,9 +79,23 @@ func (n *Node) Confirmed(_ int, name string) {
 	if t == nil {
 		return // deactivated meanwhile
 	}
+	t.denied.Store(false)
 	t.cache.BeginGeneration()
 	if t.subscribed(n.Now(), n.kinds.Load()) {
 		n.loader.enqueue(t)
+	}
+}
+
+// Denied implements [subscriber.DenialHandler]. A tenant that was confirmed on an earlier connection
+// starts again without a generation, so that no proof counts for it (C1).
+func (n *Node) Denied(_ int, name string) {
+	if t := n.awaitActivation(name); t != nil && t.currentState() != Subscribing {
+		idle := t.cache.LastRead()
+		n.deactivate(t)
+		n.activateIf(name, idle, func() bool { return true })
+	}
+	if t := n.lookup(name); t != nil {
+		t.denied.Store(true)
 	}
 }
 
@@ -181,6 +200,9 @@ func (n *Node) doubtTenant(name string, cause subscriber.Cause) {
 func (n *Node) Doubt(conn int, cause subscriber.Cause) {
 	n.metrics.doubt(cause)
 	n.conns[conn].doubt()
+	if cause != subscriber.CauseOverflow {
+		n.conns[conn].marks.endSession()
+	}
 	if cause != subscriber.CauseKinds { // the log already has the reload
 		n.doubts.latest.Store(&cause)
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // ErrFenceTooWeak reports that the receiver must revalidate the exported entries. The
-// fence does not prove enough on a replicated bus, such as Redis Cluster. All nodes share
+// fence does not prove enough on a replicated bus, such as a replica. All nodes share
 // the bus, so no other node can do better.
 var ErrFenceTooWeak = errors.New("the bus cannot prove that exported entries are current")
 
@@ -68,7 +68,7 @@ func (h *handoff) Export(ctx context.Context, tenant string, wanted []KindVersio
 	if err != nil {
 		return end, err
 	}
-	kinds := h.matchingKinds(wanted)
+	kinds, mark := h.matchingKinds(wanted), t.conn.marks.last()
 	err = slot.send(func() error { return to.Begin(kinds, !t.conn.isReplicated()) })
 	if err != nil {
 		return end, err
@@ -81,6 +81,7 @@ func (h *handoff) Export(ctx context.Context, tenant string, wanted []KindVersio
 		return slot.send(func() error { return to.Page(k, entries) })
 	}
 	end, err = t.cache.Export(kinds, generation, pageBytes, page)
+	end.Mark = mark
 	if errors.Is(err, cache.ErrClosed) {
 		err = ErrNotHeld
 	}

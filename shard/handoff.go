@@ -112,8 +112,8 @@ func (h *handoff) Warm(ctx context.Context, timeout time.Duration) {
 		"after", time.Since(startedAt).Round(time.Millisecond))
 }
 
-// isSettled reports whether a tenant is live, or draining and will never be.
-func isSettled(t *tenant) bool { return t.currentState() >= Live }
+// isSettled reports whether a tenant is live, or will not be: it is draining or denied.
+func isSettled(t *tenant) bool { return t.currentState() >= Live || t.denied.Load() }
 
 // awaitRing waits until the ring includes every current member, so that this node does not
 // activate tenants of other nodes.

@@ -24,6 +24,9 @@ const (
 // errExporterInDoubt reports a doubt on the other node during the export.
 var errExporterInDoubt = errors.New("the other node had a doubt during the export")
 
+// errOtherBus reports that this node has not seen the last mark of the exporter.
+var errOtherBus = errors.New("the other node may follow another Redis server")
+
 func (l *loader) handleImport(ctx context.Context, todo task) {
 	if todo.from != nil {
 		l.importUnlisted(ctx, todo.tenant, todo.from)
@@ -136,17 +139,27 @@ func (l *loader) importOnce(ctx context.Context, t *tenant, from *Peer,
 			return keep(k, entries)
 		}
 		end, err = l.peers.Export(ctx, *from, t.name, kinds, count)
+		if err == nil && end.Consistent {
+			err = t.conn.checkExport(ctx, end.Mark)
+		}
 		return end, err
 	}
 	imported, age, err = t.cache.Import(ctx, kinds, pull)
-	switch {
-	case err != nil:
-	case t.conn.isReplicated(): // an older version exports without checking this
-		err = ErrFenceTooWeak
-	case !end.Consistent:
+	if err == nil && !end.Consistent {
 		err = errExporterInDoubt
 	}
 	return imported, age, shortAge, err
+}
+
+// checkExport returns an error if the exporter's fence says too little about this connection.
+func (c *busConn) checkExport(ctx context.Context, mark uint64) error {
+	switch {
+	case c.isReplicated():
+		return ErrFenceTooWeak
+	case !c.sharesBus(ctx, mark):
+		return errOtherBus
+	}
+	return nil
 }
 
 func (l *loader) countImport(ctx context.Context, t *tenant, from *Peer, err error) {
@@ -159,7 +172,7 @@ func (l *loader) countImport(ctx context.Context, t *tenant, from *Peer, err err
 	case errors.Is(err, ErrNotHeld):
 		l.metrics.handoff(outcomeRefused)
 		return
-	case errors.Is(err, errExporterInDoubt), errors.Is(err, ErrFenceTooWeak):
+	case errors.Is(err, errExporterInDoubt), errors.Is(err, errOtherBus), errors.Is(err, ErrFenceTooWeak):
 		l.metrics.handoff(outcomeDoubted)
 	default:
 		l.metrics.handoff(outcomeBroken)

@@ -129,7 +129,7 @@ func (r *releaser) askNext(ctx context.Context) {
 }
 
 // tryRelease deactivates a tenant if every owner is live for it, or if no owner has worked
-// on it for releaseTimeout. It reports whether it did.
+// on it for releaseTimeout. A denied tenant has nothing to hand over. It reports whether it did.
 func (r *releaser) tryRelease(t *lostTenant, owners int, s ownerStates, now time.Duration) bool {
 	t.offeredAt, t.askedAt = cmp.Or(t.offeredAt, now), now
 	if s.loading+s.subscribing > 0 {
@@ -140,7 +140,7 @@ func (r *releaser) tryRelease(t *lostTenant, owners int, s ownerStates, now time
 	switch {
 	case owners > 0 && s.live >= owners:
 		r.metrics.handoff(outcomeHandedOver)
-	case t.stalledSince != 0 && now-t.stalledSince >= releaseTimeout:
+	case t.denied.Load(), t.stalledSince != 0 && now-t.stalledSince >= releaseTimeout:
 		r.metrics.handoff(outcomeGivenUp)
 	default:
 		return false

@@ -47,6 +47,8 @@ type tenant struct {
 	watches atomic.Int32
 	// settling is set while the tenant is in the queue unsettled, or with one of its workers.
 	settling atomic.Bool
+	// denied is set while the bus does not permit its channels. No handoff waits for it.
+	denied atomic.Bool
 
 	mu         sync.Mutex // guards the fields below; held for field access only
 	state      State

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
@@ -282,6 +281,9 @@ func (w *watcher) resume(end WatchPosition) (cache.Position, bool) {
 	if !ok {
 		return cache.Position{}, false
 	}
+	if w.tenant.conn.status().Unordered { // the other node may have had the mark much earlier
+		age += w.node.cache.ProofTTL()
+	}
 	return w.tenant.cache.PositionBefore(age + w.node.cache.Bound())
 }
 
@@ -298,47 +300,3 @@ func (w *watcher) proof(age time.Duration, proven bool) *Update {
 	w.tenant.cache.NoteRemoteRead(0) // a watched tenant is not idle
 	return &Update{Position: w.at, Proven: proven, Age: age}
 }
-
-// marks are the last marks of a bus connection, a ring buffer.
-type marks struct {
-	mu     sync.Mutex
-	ring   [maxMarks]markArrival
-	number int
-}
-
-// maxMarks is the number of marks to remember. A node gets one or two each second.
-const maxMarks = 128
-
-type markArrival struct {
-	mark uint64
-	at   time.Duration
-}
-
-func (m *marks) add(mark uint64, now time.Duration) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.ring[m.number%maxMarks] = markArrival{mark, now}
-	m.number++
-}
-
-// last returns the last mark, or 0.
-func (m *marks) last() uint64 {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.ring[(m.number+maxMarks-1)%maxMarks].mark
-}
-
-// age returns the time since a mark first arrived.
-func (m *marks) age(mark uint64, now time.Duration) (age time.Duration, ok bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, a := range m.ring {
-		if a.mark == mark && mark != 0 && now-a.at >= age {
-			age, ok = now-a.at, true
-		}
-	}
-	return age, ok
-}
-
-// Mark implements [subscriber.Handler].
-func (n *Node) Mark(conn int, mark uint64) { n.conns[conn].marks.add(mark, n.Now()) }

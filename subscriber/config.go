@@ -12,17 +12,38 @@ import (
 	"unicode/utf8"
 )
 
+// Mode says how to find the servers of the bus.
+type Mode string
+
+// The modes.
+const (
+	// ModeStandalone has one address, which may lead to another master at any time. If the server
+	// belongs to a cluster, the proofs cover as much of the cluster as the subscriber has access to.
+	ModeStandalone Mode = "standalone"
+	// ModeSentinel uses the master that a majority of the sentinels names.
+	ModeSentinel Mode = "sentinel"
+	// ModeCluster uses a Redis Cluster. The subscriber must reach all of its servers.
+	ModeCluster Mode = "cluster"
+)
+
+// ShardedConnections is the default number of connections to a sharded bus. When a slot moves, all
+// tenants of its connection are in doubt.
+const ShardedConnections = 16
+
 // Config configures the connections to the bus and how closely they are watched. Zero fields take
 // their defaults.
 type Config struct {
-	// Addresses are host:port. Only the first is used. Default: 127.0.0.1:6379.
+	// Addresses are those of the server, of all sentinels, or of some servers of the cluster.
+	// [ModeStandalone] uses only the first. Each is host:port or a URL; see [Config.WithoutURLs].
+	// The credentials in a URL replace those below, in [ModeSentinel] those of the sentinels.
+	// Default: 127.0.0.1:6379.
 	Addresses []string
 	// Username and Password authenticate at the server. Without Username, it takes the default user.
 	Username, Password string
 	// PasswordFile replaces Password. It is read for each connection, so that a rotated secret needs
 	// no restart. White space around the password and a byte order mark are removed.
 	PasswordFile string
-	// TLS, if set, applies to all connections. Default for ServerName: the host of the address.
+	// TLS, if set, applies to all connections. Default for ServerName: the host of each server.
 	TLS *tls.Config
 	// Namespace is the start of every channel: {namespace}:{tenant}:{topic}. It may contain ':'.
 	// Default: crm.
@@ -40,15 +61,28 @@ type Config struct {
 	// write. It is at least twice Heartbeat. Default: 3 s.
 	ProofTTL time.Duration
 	// Connections is the number of pub/sub connections, over which the tenants are spread. 1 to 64.
-	// Default: 2.
+	// Default: 2, or [ShardedConnections].
 	Connections int
 	// MaxEventBytes is the maximum size of a message. Larger ones are refused. Default: 1 MiB.
 	MaxEventBytes int
 	// QueueEvents and QueueBytes limit the messages that each connection has received and not yet
 	// handled. Messages beyond a limit are dropped, which raises a doubt. QueueBytes must be at least
 	// MaxEventBytes + 64 KiB. Defaults: 65,536 and 32 MiB. By default, Redis disconnects a client that
-	// is 32 MiB behind. A larger reply of the server ends the connection.
+	// is 32 MiB behind. A larger reply of the server ends the connection. On a sharded bus, which has
+	// more connections, QueueBytes defaults to 4 MiB.
 	QueueEvents, QueueBytes int
+
+	// Mode defaults to [ModeStandalone].
+	Mode Mode
+	// MasterName is the name by which the sentinels know the master. [ModeSentinel] needs it.
+	MasterName string
+	// These are like Username, Password, and PasswordFile, for the sentinels.
+	SentinelUsername, SentinelPassword, SentinelPasswordFile string
+	// Sharded selects SPUBLISH and SSUBSCRIBE, on channels such as crm:{123}:roles. It needs
+	// [ModeCluster] and Redis 7. Publishers and subscribers must agree on it.
+	Sharded bool
+	// Topics are the topics for [Listen] on a sharded bus, which has no patterns.
+	Topics []string
 }
 
 const (
@@ -69,6 +103,15 @@ func (c Config) withDefaults() (Config, error) {
 	if len(c.Addresses) == 0 {
 		c.Addresses = []string{"127.0.0.1:6379"}
 	}
+	c, err := c.WithoutURLs()
+	if err != nil {
+		return c, err
+	}
+	if c.Sharded {
+		setDefault(&c.Connections, ShardedConnections)
+		setDefault(&c.QueueBytes, max(4<<20, c.MaxEventBytes+queueSlack))
+	}
+	setDefault(&c.Mode, ModeStandalone)
 	setDefault(&c.Namespace, "crm")
 	setDefault(&c.Source, "publisher")
 	setDefault(&c.Heartbeat, time.Second)
@@ -101,6 +144,13 @@ func (c Config) check() error {
 		}
 	}
 	refuse(c.Addresses[0] == "", "the first address is empty")
+	refuse(c.Mode != ModeStandalone && c.Mode != ModeSentinel && c.Mode != ModeCluster,
+		"mode %q: must be standalone, sentinel, or cluster", c.Mode)
+	refuse((c.Mode == ModeSentinel) != (c.MasterName != ""),
+		"master name %q: mode sentinel needs one, and other modes have none", c.MasterName)
+	refuse(c.Sharded && c.Mode != ModeCluster, "a sharded bus needs mode cluster")
+	refuse(c.Sharded && strings.ContainsAny(c.Namespace, "{}"),
+		"namespace %q: must not have braces on a sharded bus", c.Namespace)
 	refuse(!isPrintable(c.Namespace), "namespace %q: spaces, control characters or invalid UTF-8",
 		c.Namespace)
 	refuse(!isSource(c.Source),
@@ -145,27 +195,6 @@ func hasOnly(s, others string) bool {
 		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') &&
 			!strings.ContainsRune(others, c)
 	})
-}
-
-// Channel returns the name of a tenant's channel for a topic.
-func (c Config) Channel(tenant, topic string) string {
-	return c.prefix() + tenant + ":" + topic
-}
-
-func (c Config) prefix() string {
-	namespace := c.Namespace
-	setDefault(&namespace, "crm")
-	return namespace + ":"
-}
-
-// parseChannel is the inverse of [Config.Channel]. The prefix and the topic may contain ':', the
-// tenant may not.
-func parseChannel(prefix, channel string) (tenant, topic string, ok bool) {
-	rest, ok := strings.CutPrefix(channel, prefix)
-	if !ok {
-		return "", "", false
-	}
-	return strings.Cut(rest, ":")
 }
 
 func (c Config) credentials(context.Context) (username, password string, err error) {

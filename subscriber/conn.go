@@ -3,10 +3,14 @@ package subscriber
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
+	"unicode"
 )
 
 // conn is one of the subscriber's connections: its tenants, and one session after another.
@@ -49,20 +53,20 @@ const (
 )
 
 // run runs one session after another until ctx ends. It logs the first failure after a live
-// session, and later ones only if their cause differs.
+// session, and later ones only if their reason is new.
 func (c *conn) run(ctx context.Context) {
-	backoff, logged := minBackoff, Cause("")
+	backoff, logged := minBackoff, []string(nil)
 	for {
 		wasLive, err := c.runSession(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		if wasLive {
-			backoff, logged = minBackoff, ""
+			backoff, logged = minBackoff, nil
 		}
-		if cause := causeOf(err); cause != logged && cause != CauseKinds {
+		if reason := reasonOf(err); !slices.Contains(logged, reason) && causeOf(err) != CauseKinds {
 			c.log.Warn("bus connection lost", "conn", c.id, "error", err)
-			logged = cause
+			logged = append(logged[max(0, len(logged)-maxReasons):], reason)
 		}
 		// Half of the delay is random, so that nodes do not reconnect in step.
 		if !sleep(ctx, backoff/2+rand.N(backoff/2)) {
@@ -72,9 +76,23 @@ func (c *conn) run(ctx context.Context) {
 	}
 }
 
+// maxReasons limits the logged reasons that a connection remembers.
+const maxReasons = 16
+
+// reasonOf tells failures apart for the log. Faults of the topology need different remedies, so
+// their words count, but not their ports and numbers.
+func reasonOf(err error) string {
+	if cause := causeOf(err); cause != CauseTopology {
+		return string(cause)
+	}
+	return strings.Join(strings.FieldsFunc(err.Error(), unicode.IsDigit), "")
+}
+
 // runSession runs one session. It returns whether the session was live, and why it ended.
 func (c *conn) runSession(ctx context.Context) (wasLive bool, err error) {
-	to, err := c.dial(ctx)
+	dialing, cancel := context.WithTimeout(ctx, c.cfg.ProofTTL)
+	to, err := c.locator.dial(dialing, c.id)
+	cancel()
 	if err != nil {
 		return c.setLive(false, err), err
 	}
@@ -124,6 +142,7 @@ func (c *conn) setServer(server *serverState) {
 	c.published.Store(server.published)
 	c.mu.Lock()
 	c.state.Replicated, c.state.Weakness = server.replicated, weakness
+	c.state.Unordered = server.unordered
 	changed := refused != c.refused
 	c.refused = refused
 	c.mu.Unlock()
@@ -136,12 +155,32 @@ func (c *conn) setServer(server *serverState) {
 }
 
 func (c *conn) status() ConnStatus {
-	tenants := c.subscriptions.len()
+	tenants, denial := c.subscriptions.len(), c.denial()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	status := c.state
 	status.Tenants, status.Channels = tenants, int(c.channels.Load())
+	if status.Weakness == nil {
+		status.Weakness = denial
+	} else if denial != nil {
+		status.Weakness = fmt.Errorf("%w; %w", status.Weakness, denial)
+	}
 	return status
+}
+
+// denial returns an error that names the denied tenants, or nil.
+func (c *conn) denial() error {
+	tenants, all := c.subscriptions.deniedTenants(10)
+	if all == 0 {
+		return nil
+	}
+	slices.Sort(tenants)
+	list := strings.Join(tenants, ", ")
+	if all > len(tenants) {
+		list += fmt.Sprintf(", and %d more", all-len(tenants))
+	}
+	return fmt.Errorf("the server does not permit the channels of these tenants (NOPERM), so their "+
+		"reads go to the origin: %s; grant a rule such as &%s*", list, c.names.start(tenants[0]))
 }
 
 // sleep waits for d. It returns false if ctx ends first.

@@ -102,12 +102,21 @@ type Handler interface { //nolint:interfacebloat // one consumer, which needs al
 	// of the connection are void.
 	Doubt(conn int, cause Cause)
 	// Proof reports that everything that the server had sent on the connection at that time has been
-	// handled. After a lost connection, the first proof comes when all followed tenants are confirmed.
+	// handled. After a lost connection, the first proof comes when all followed tenants are confirmed
+	// or denied; see [DenialHandler].
 	Proof(conn int, sent time.Time)
 	// Mark delivers a mark: a random number that a node publishes about once per heartbeat, and that
 	// all nodes get. So two nodes can tell which events came before the same moment. A mark may be
 	// missing, and anybody who may publish can repeat one.
 	Mark(conn int, mark uint64)
+}
+
+// DenialHandler is a [Handler] that can leave single tenants out of the proofs. Any other handler
+// gets a Gap for each denied tenant before each proof.
+type DenialHandler interface {
+	// Denied reports that the server does not permit the channels of a followed tenant (NOPERM). No
+	// proof holds for the tenant until it is confirmed. The subscriber keeps asking.
+	Denied(conn int, tenant string)
 }
 
 // Cause is the reason for a doubt (C5), and a label of the doubts metric.
@@ -124,13 +133,15 @@ const (
 	CauseKinds      Cause = "kinds"      // the kinds have changed
 	CauseRefused    Cause = "refused"    // an event was refused
 	CauseSequence   Cause = "sequence"   // a sequence has a gap, or fell
+	CauseLink       Cause = "link"       // a link between two servers of a cluster is new or missing
+	CauseTopology   Cause = "topology"   // the servers of the bus have changed, or are not certain
 )
 
 // Causes returns all causes.
 func Causes() []Cause {
 	return []Cause{
 		CauseConnection, CauseReconnect, CausePong, CauseBeat, CauseOverflow, CauseRole, CauseKinds,
-		CauseRefused, CauseSequence,
+		CauseRefused, CauseSequence, CauseLink, CauseTopology,
 	}
 }
 

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/redis/go-redis/v9"
 )
 
 // bubble runs test in a synctest bubble, with a subscriber on a fake bus. The subscriber has one
@@ -31,7 +30,7 @@ func bubble(t *testing.T, cfg Config,
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.dial = b.dial
+		s.locator = b
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- s.Run(ctx) }()
@@ -45,6 +44,8 @@ func bubble(t *testing.T, cfg Config,
 
 // fakeBus is the pub/sub part of a Redis server, in memory.
 type fakeBus struct {
+	locator
+
 	mu    sync.Mutex
 	links map[*fakeLink]struct{} // open connections
 	dials int
@@ -72,7 +73,9 @@ func (nopermError) RedisError()   {}
 
 func newFakeBus() *fakeBus { return &fakeBus{links: make(map[*fakeLink]struct{})} }
 
-func (b *fakeBus) dial(context.Context) (link, error) {
+func (*fakeBus) close() {}
+
+func (b *fakeBus) dial(context.Context, int) (link, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.dials++
@@ -106,7 +109,7 @@ func (b *fakeBus) each(f func(*fakeLink)) {
 
 // send delivers a message to all connections, subscribed or not.
 func (b *fakeBus) send(channel, payload string) {
-	b.each(func(l *fakeLink) { l.deliver(&redis.Message{Channel: channel, Payload: payload}) })
+	b.each(func(l *fakeLink) { l.deliver(queued{channel: channel, payload: payload}) })
 }
 
 func (b *fakeBus) holdReplies() { b.set(func() { b.holding = true }) }
@@ -126,8 +129,8 @@ func (b *fakeBus) heldPings() (tokens []string) {
 	b.set(func() {
 		for l := range b.links {
 			for _, reply := range l.held {
-				if pong, ok := reply.(*redis.Pong); ok {
-					tokens = append(tokens, pong.Payload)
+				if reply.kind == itemPong {
+					tokens = append(tokens, reply.payload)
 				}
 			}
 		}
@@ -140,7 +143,7 @@ func (b *fakeBus) heldBeats() (n int) {
 	b.set(func() {
 		for l := range b.links {
 			for _, reply := range l.held {
-				if m, ok := reply.(*redis.Message); ok && strings.Contains(m.Channel, ":~beat:") {
+				if reply.kind == itemMessage && strings.Contains(reply.channel, ":~beat:") {
 					n++
 				}
 			}
@@ -164,31 +167,31 @@ type fakeLink struct {
 	bus *fakeBus
 	// The bus's mu guards these.
 	channels map[string]bool
-	commands []int // the number of channels of each command
-	held     []any // replies that the bus holds
+	commands []int    // the number of channels of each command
+	held     []queued // replies that the bus holds
 
 	mu      sync.Mutex
-	inbox   []any // unlimited, like a socket that never blocks
+	inbox   []queued // unlimited, like a socket that never blocks
 	arrived chan struct{}
 
 	closeOnce sync.Once
 	closed    chan struct{}
 }
 
-func (l *fakeLink) deliver(m any) {
+func (l *fakeLink) deliver(m queued) {
 	l.mu.Lock()
 	l.inbox = append(l.inbox, m)
 	l.mu.Unlock()
 	poke(l.arrived)
 }
 
-func (l *fakeLink) command(kind string, channels []string) error {
+func (l *fakeLink) command(kind itemKind, channels []string) error {
 	l.bus.mu.Lock()
 	defer l.bus.mu.Unlock()
 	l.commands = append(l.commands, len(channels))
 	for _, c := range channels {
-		l.channels[c] = kind == "subscribe"
-		l.held = append(l.held, &redis.Subscription{Kind: kind, Channel: c})
+		l.channels[c] = kind == itemSubscribed
+		l.held = append(l.held, queued{kind: kind, channel: c})
 	}
 	l.flush()
 	return l.err()
@@ -215,24 +218,24 @@ func (l *fakeLink) err() error {
 }
 
 func (l *fakeLink) Subscribe(_ context.Context, channels ...string) error {
-	return l.command("subscribe", channels)
+	return l.command(itemSubscribed, channels)
 }
 
 func (l *fakeLink) Unsubscribe(_ context.Context, channels ...string) error {
-	return l.command("unsubscribe", channels)
+	return l.command(itemUnsubscribed, channels)
 }
 
-func (l *fakeLink) Ping(_ context.Context, payload ...string) error {
+func (l *fakeLink) Ping(_ context.Context, token string) error {
 	l.bus.mu.Lock()
 	defer l.bus.mu.Unlock()
 	if !l.bus.dropPongs {
-		l.held = append(l.held, &redis.Pong{Payload: payload[0]})
+		l.held = append(l.held, queued{kind: itemPong, payload: token})
 	}
 	l.flush()
 	return l.err()
 }
 
-func (l *fakeLink) Receive(ctx context.Context) (any, error) {
+func (l *fakeLink) Receive(ctx context.Context) (queued, error) {
 	for {
 		l.mu.Lock()
 		if len(l.inbox) > 0 {
@@ -245,19 +248,21 @@ func (l *fakeLink) Receive(ctx context.Context) (any, error) {
 		select {
 		case <-l.arrived:
 		case <-l.closed:
-			return nil, io.EOF
+			return queued{}, io.EOF
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return queued{}, ctx.Err()
 		}
 	}
 }
 
-func (l *fakeLink) Beat(_ context.Context, token string, channels ...string) (serverState, error) {
+func (l *fakeLink) Beat(_ context.Context, b beat) (serverState, error) {
 	l.bus.mu.Lock()
 	faults := l.bus.faults
-	if faults.beatErr == nil && !faults.forbidBeats && !faults.dropBeats && l.channels[channels[0]] {
-		for _, channel := range channels {
-			l.held = append(l.held, &redis.Message{Channel: channel, Payload: token})
+	if faults.beatErr == nil && !faults.forbidBeats && !faults.dropBeats && l.channels[b.channel] {
+		for _, command := range b.commands() {
+			if channel := command[1].(string); l.channels[channel] {
+				l.held = append(l.held, queued{channel: channel, payload: b.token})
+			}
 		}
 		l.flush()
 	}

@@ -2,11 +2,10 @@ package subscriber
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // Message is a message on any channel of the namespace.
@@ -29,6 +28,9 @@ const Everything = "*"
 // connection failed, the server does not permit the pattern (NOPERM), it disconnected a listener
 // that was too slow, or it gets no events ([ErrWrongServer]). The caller may call Listen again.
 //
+// Listen stays at one server, and does not notice messages that never reach it. On a sharded bus
+// it needs a tenant and [Config.Topics].
+//
 // Both functions run in this goroutine. Messages wait at the server in the meantime.
 func Listen(ctx context.Context, cfg Config, tenant string, onSubscribed func(),
 	onMessage func(Message)) error {
@@ -36,7 +38,7 @@ func Listen(ctx context.Context, cfg Config, tenant string, onSubscribed func(),
 	if err != nil {
 		return fmt.Errorf("bus: %w", err)
 	}
-	r, err := cfg.openListener(ctx)
+	r, err := cfg.connectListener(ctx, tenant)
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
@@ -64,26 +66,54 @@ type listener struct {
 	done         chan struct{} // closed when run has returned
 }
 
+// connectListener connects to the server that has the messages of a tenant.
+func (c Config) connectListener(ctx context.Context, tenant string) (*redisPubSub, error) {
+	if c.Sharded && (!isName(tenant) || len(c.Topics) == 0) {
+		return nil, errors.New("a sharded bus has no patterns; name a tenant and its topics")
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.ProofTTL)
+	defer cancel()
+	servers := newLocator(c)
+	defer servers.close()
+	route, err := servers.locate(ctx)
+	if err != nil {
+		return nil, err
+	}
+	addr, err := route(slotOf(tenant))
+	if err != nil {
+		return nil, err
+	}
+	return c.openListener(ctx, addr)
+}
+
+// subscribe sends one command, and returns the name in its last reply. A refusal becomes an error
+// of Receive.
+func (l *listener) subscribe(ctx context.Context, tenant string) (last string, err error) {
+	if l.cfg.Sharded {
+		channels := l.cfg.naming().channels(tenant, distinct(l.cfg.Topics))
+		return channels[len(channels)-1], l.pubsub.SSubscribe(ctx, channels...)
+	}
+	pattern := l.cfg.pattern(tenant)
+	return pattern, l.pubsub.PSubscribe(ctx, pattern)
+}
+
 // run passes on messages until the fence returns.
 func (l *listener) run(ctx context.Context, tenant string) error {
-	if err := l.pubsub.PSubscribe(ctx, l.cfg.pattern(tenant)); err != nil {
+	last, err := l.subscribe(ctx, tenant)
+	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	for {
-		received, err := l.Receive(ctx)
-		if err != nil {
+	for names := l.cfg.naming(); ; {
+		switch item, err := l.Receive(ctx); {
+		case err != nil:
 			return fmt.Errorf("listen: %w", err)
-		}
-		switch r := received.(type) {
-		case *redis.Subscription:
+		case item.kind == itemSubscribed && item.channel == last:
 			l.onSubscribed()
-		case *redis.Pong:
-			if r.Payload == l.fence {
-				return nil
-			}
-		case *redis.Message:
-			m := Message{Channel: r.Channel, Payload: r.Payload}
-			m.Tenant, m.Topic, _ = parseChannel(l.cfg.prefix(), r.Channel)
+		case item.kind == itemPong && item.payload == l.fence:
+			return nil
+		case item.kind == itemMessage:
+			m := Message{Channel: item.channel, Payload: item.payload}
+			m.Tenant, m.Topic, _ = names.parse(item.channel)
 			if !strings.HasPrefix(m.Tenant, controlTenant) {
 				l.onMessage(m)
 			}
@@ -109,10 +139,6 @@ func (l *listener) closeAfter(ctx context.Context) {
 	}
 }
 
-// controlTenant is the start of the names that nodes use in place of a tenant, for their own
-// messages.
-const controlTenant = "~"
-
 // pattern matches the channels of a tenant, of the whole namespace if tenant is empty, or
 // [Everything].
 func (c Config) pattern(tenant string) string {
@@ -121,7 +147,7 @@ func (c Config) pattern(tenant string) string {
 	case Everything:
 		return "*"
 	case "":
-		return escape(c.prefix()) + "*"
+		return escape(c.naming().prefix) + "*"
 	}
-	return escape(c.prefix()+tenant) + ":*"
+	return escape(c.naming().start(tenant)) + "*"
 }

@@ -81,21 +81,6 @@ func (l *pendingProbes) take(token string) (probe, bool) {
 	return p, ok
 }
 
-// takeOldest is take for a PING that the server answered without its token.
-func (l *pendingProbes) takeOldest() (probe, bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	oldest := ""
-	for token, p := range l.probes {
-		if oldest == "" || p.sent.Before(l.probes[oldest].sent) {
-			oldest = token
-		}
-	}
-	p, ok := l.probes[oldest]
-	delete(l.probes, oldest)
-	return p, ok
-}
-
 // overdue reports whether an expected probe has not returned within the TTL.
 func (l *pendingProbes) overdue(now time.Time) bool {
 	l.mu.Lock()
@@ -111,13 +96,16 @@ func (l *pendingProbes) overdue(now time.Time) bool {
 // token returns a random text of 26 characters that cannot be guessed.
 func token() string { return rand.Text() }
 
-// sendProbes sends a beat and a PING at each heartbeat, for the first proof, and for each fence.
+// sendProbes sends a beat and a PING at each heartbeat, for the first proof, and for each fence. The
+// sessions of a subscriber beat at the same time, so that they can share the survey of a cluster.
 func (s *session) sendProbes(ctx context.Context) {
-	tick := time.NewTicker(s.cfg.Heartbeat)
+	untilNext := func() time.Duration { return s.cfg.Heartbeat - time.Since(s.created)%s.cfg.Heartbeat }
+	tick := time.NewTimer(untilNext())
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
+			tick.Reset(untilNext())
 		case <-s.probeDue:
 		case <-ctx.Done():
 			return
@@ -141,17 +129,20 @@ func (s *session) sendBeat(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ProofTTL)
 	defer cancel()
-	channels := []string{s.beatChannel}
-	if s.markDue(sent) {
-		channels = append(channels, s.markChannel)
+	b := beat{channel: s.beatChannel, token: id}
+	if !s.marksDenied.Load() {
+		b.markChannel, b.isMark = s.markChannel, s.markDue(sent)
 	}
-	state, err := s.link.Beat(ctx, id, channels...)
+	state, err := s.link.Beat(ctx, b)
 	if err != nil {
 		s.fail(beatCause(err), err)
 		return false
 	}
 	s.setServer(&state)
-	proves := sent.Add(-state.silence)
+	if !state.repeats {
+		s.checked = sent
+	}
+	proves := s.checked.Add(-state.silence)
 	if !state.published {
 		s.pingProof.Store(&proves)
 		return true
@@ -173,7 +164,8 @@ func (s *session) markDue(now time.Time) bool {
 // server that does not permit beats may do so later.
 func (s *session) subscribeToBeats(ctx context.Context) bool {
 	return !s.beatState.CompareAndSwap(beatNotSubscribed, beatSubscribing) ||
-		s.command(ctx, s.link.Subscribe, s.beatChannel, s.markChannel)
+		s.command(ctx, s.link.Subscribe, s.markChannel) &&
+			s.command(ctx, s.link.Subscribe, s.beatChannel)
 }
 
 // sendPing sends a PING. It returns false if that fails.
@@ -191,7 +183,7 @@ func (s *session) sendPing(ctx context.Context) bool {
 // when it is live.
 var ErrNotLive = errors.New("the bus connection is not live")
 
-// Fence returns when everything that the server had received before the call has been handled on
+// Fence returns when everything that the bus had acknowledged before the call has been handled on
 // this connection (C7). To find out, it waits for the next proof that begins after the call. If an
 // event was lost, the handler learns of the doubt before Fence returns. Fence returns [ErrNotLive]
 // or the error of ctx.

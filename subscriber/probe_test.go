@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
-	"github.com/redis/go-redis/v9"
 )
 
 func TestMissingBeatRaisesDoubt(t *testing.T) {
@@ -157,7 +156,7 @@ func TestUnknownTokensProveNothing(t *testing.T) {
 		r.take()
 		for _, payload := range []string{"", "1", strings.Repeat("x", 1<<20), token()} {
 			b.send(s.conns[0].current.Load().beatChannel, payload)
-			b.each(func(l *fakeLink) { l.deliver(&redis.Pong{Payload: payload}) })
+			b.each(func(l *fakeLink) { l.deliver(queued{kind: itemPong, payload: payload}) })
 		}
 		r.expect(t)
 		if got := testutil.ToFloat64(s.metrics.ignored); got != 4 {
@@ -344,7 +343,7 @@ func TestFenceNeedsLaterBeat(t *testing.T) {
 		synctest.Wait() // its beat is held
 		b.set(func() {
 			for l := range b.links {
-				l.held = append(l.held, &redis.Message{Channel: "crm:a:roles", Payload: simpleEvent})
+				l.held = append(l.held, queued{channel: "crm:a:roles", payload: simpleEvent})
 			}
 		})
 		for range 10 {

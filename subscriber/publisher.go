@@ -12,8 +12,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // Publisher publishes events until Redis has acknowledged them. Calls from several goroutines share
@@ -22,14 +20,18 @@ import (
 // Events leave in the order of the calls, one batch after another. After a failure, the Publisher
 // sends the first failed event and all later ones again, in the same order. So Redis never
 // acknowledges an event before one with a lower sequence number. An event that arrives twice has
-// the same number and text, which is harmless.
+// the same number and text, which is harmless. On a sharded bus, the order holds for each tenant.
+//
+// The Publisher looks for its servers again after each Heartbeat and each failure. In a cluster,
+// Redis counts only the subscribers of the server that took the event.
 type Publisher struct {
 	cfg    Config
-	client *redis.Client
+	router *router
 	// sendBatch tries once to publish a batch, and stores the result in each event.
 	sendBatch func(ctx context.Context, batch []*pendingEvent)
-	slots     chan struct{} // has one element for each pending event
-	closed    chan struct{}
+	slots     chan struct{}   // has one element for each pending event
+	open      context.Context //nolint:containedctx // ends with Close
+	cancel    context.CancelFunc
 	flushes   sync.WaitGroup
 
 	mu           sync.Mutex
@@ -42,17 +44,18 @@ type Publisher struct {
 
 // NewPublisher returns a publisher. It does no I/O and starts nothing. Of cfg it uses the
 // connection settings, Namespace, Source, and MaxEventBytes. Each attempt may take ProofTTL for
-// dialing, for writing, and for reading.
+// finding the servers, for dialing, for writing, and for reading.
 func NewPublisher(cfg Config) (*Publisher, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, fmt.Errorf("bus: %w", err)
 	}
 	p := &Publisher{
-		cfg: cfg, client: redis.NewClient(cfg.options()), sequencer: newSequencer(cfg.Source),
-		slots: make(chan struct{}, maxPendingEvents), closed: make(chan struct{}),
+		cfg: cfg, router: newRouter(cfg), sequencer: newSequencer(cfg.Source),
+		slots: make(chan struct{}, maxPendingEvents),
 	}
-	p.sendBatch = p.pipeline
+	p.open, p.cancel = context.WithCancel(context.Background())
+	p.sendBatch = p.router.send
 	return p, nil
 }
 
@@ -109,7 +112,7 @@ func (p *Publisher) Announce(ctx context.Context, tenant, topic string,
 	if _, err := Decode(nil, tenant, topic, append(slices.Clip(text), '}')); err != nil {
 		return 0, fmt.Errorf("announce on %s: %w", channel, err)
 	}
-	return p.deliver(ctx, channel, func() []byte { return p.sequencer.finish(text, channel) })
+	return p.deliver(ctx, tenant, channel, func() []byte { return p.sequencer.finish(text, channel) })
 }
 
 // Publish publishes a message on a tenant's channel as it is, and returns the number of
@@ -127,7 +130,7 @@ func (p *Publisher) Publish(ctx context.Context, tenant, topic string,
 	if err := p.check(tenant, topic, len(message)); err != nil {
 		return 0, err
 	}
-	return p.deliver(ctx, p.cfg.Channel(tenant, topic), func() []byte { return message })
+	return p.deliver(ctx, tenant, p.cfg.Channel(tenant, topic), func() []byte { return message })
 }
 
 func (p *Publisher) check(tenant, topic string, size int) error {
@@ -144,16 +147,12 @@ func (p *Publisher) check(tenant, topic string, size int) error {
 // Close closes the connections and ends all pending calls. It returns when everything has ended.
 func (p *Publisher) Close() error {
 	p.mu.Lock()
-	first := !p.isClosed
 	p.isClosed = true
 	p.mu.Unlock()
-	var err error
-	if first {
-		close(p.closed)
-		err = p.client.Close() // also ends the current attempt
-	}
+	p.cancel() // also ends the current attempt
 	p.flushes.Wait()
-	return err
+	p.router.close()
+	return nil
 }
 
 const (
@@ -169,6 +168,7 @@ const (
 // pendingEvent is an event that Redis has not acknowledged yet.
 type pendingEvent struct {
 	channel string
+	slot    int // the hash slot; 0 unless the bus is sharded
 	message []byte
 	done    chan struct{} // closed when the result is final
 
@@ -183,15 +183,18 @@ type pendingEvent struct {
 
 // deliver queues an event and waits for its acknowledgement. It calls message when the event has
 // its place in the queue, so that sequence numbers follow the order of the queue.
-func (p *Publisher) deliver(ctx context.Context, channel string,
+func (p *Publisher) deliver(ctx context.Context, tenant, channel string,
 	message func() []byte) (receivers int64, err error) {
 	e := &pendingEvent{channel: channel, done: make(chan struct{})}
+	if p.cfg.Sharded {
+		e.slot = slotOf(tenant)
+	}
 	select {
 	case p.slots <- struct{}{}:
 	case <-ctx.Done():
 		return 0, fmt.Errorf("publish on %s: %w: %d events are pending", channel, ctx.Err(),
 			maxPendingEvents)
-	case <-p.closed:
+	case <-p.open.Done():
 		return 0, fmt.Errorf("publish on %s: %w", channel, ErrClosed)
 	}
 	if err := p.enqueue(ctx, e, message); err != nil {
@@ -245,23 +248,13 @@ func (p *Publisher) abandon(ctx context.Context, e *pendingEvent) error {
 func (p *Publisher) flush() {
 	backoff := minBackoff
 	for batch := p.nextBatch(); batch != nil; batch = p.nextBatch() {
-		p.sendBatch(context.Background(), batch)
+		p.sendBatch(p.open, batch)
 		if p.settle(batch) {
 			backoff = minBackoff
 			continue
 		}
-		p.pause(backoff/2 + rand.N(backoff/2)) // random, so that publishers do not retry in step
+		sleep(p.open, backoff/2+rand.N(backoff/2)) // random, so that publishers do not retry in step
 		backoff = min(2*backoff, maxBackoff)
-	}
-}
-
-// pause waits for d, or until the publisher is closed.
-func (p *Publisher) pause(d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-p.closed:
 	}
 }
 
@@ -299,53 +292,27 @@ func (p *Publisher) end(e *pendingEvent) {
 	<-p.slots
 }
 
-// settle removes the events of a batch that were acknowledged or are forbidden, up to the first
-// that failed for another reason. It returns false if there is one.
+// settle removes the events of a batch that were acknowledged or are forbidden, in each hash slot up
+// to the first that failed for another reason. It returns false if there is one.
 func (p *Publisher) settle(batch []*pendingEvent) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for i, e := range batch {
-		if e.err != nil && !redis.IsPermissionError(e.err) {
-			for _, unsettled := range batch[i:] {
-				unsettled.lastErr = e.err
-			}
-			return false
-		}
-		p.end(e)
-		p.queue[0] = nil
-		p.queue = p.queue[1:]
-	}
-	return true
-}
-
-// pipeline sends a batch in one round trip, and checks the role of the server.
-func (p *Publisher) pipeline(ctx context.Context, batch []*pendingEvent) {
-	pipe := p.client.Pipeline()
-	hello := pipe.Do(ctx, "HELLO", "2")
-	replies := make([]*redis.IntCmd, len(batch))
-	for i, e := range batch {
-		replies[i] = pipe.Publish(ctx, e.channel, e.message)
-	}
-	_, _ = pipe.Exec(ctx) // the replies have the errors
-	wrong := p.cfg.checkPublishing(hello)
-	for i, e := range batch {
-		if e.receivers, e.err = replies[i].Result(); wrong != nil {
-			e.err = wrong
+	var kept []*pendingEvent
+	for _, e := range batch {
+		i := slices.IndexFunc(kept, func(failed *pendingEvent) bool { return failed.slot == e.slot })
+		switch {
+		case i >= 0:
+			e.lastErr, kept = kept[i].err, append(kept, e)
+		case e.needsRetry():
+			e.lastErr, kept = e.err, append(kept, e)
+		default:
+			p.end(e)
 		}
 	}
-	if wrong != nil {
-		p.redial()
-	}
-}
-
-// redial replaces the connections, because the host name may stand for another server now.
-func (p *Publisher) redial() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.isClosed {
-		_ = p.client.Close()
-		p.client = redis.NewClient(p.cfg.options())
-	}
+	clear(p.queue[:len(batch)])
+	p.queue = p.queue[len(batch)-len(kept):]
+	copy(p.queue, kept)
+	return len(kept) == 0
 }
 
 // envelope has the members of an announcement, except data, source, and sequence.

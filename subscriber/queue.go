@@ -17,8 +17,8 @@ const (
 	itemOversized
 	itemSubscribed
 	itemUnsubscribed
+	itemDenied // in place of itemSubscribed; the first of a command has the error as payload
 	itemPong
-	itemPingError // an error in place of a PONG
 	itemBeat
 	itemMark
 	itemDropped // marks the place of dropped messages

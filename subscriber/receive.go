@@ -3,73 +3,45 @@ package subscriber
 import (
 	"context"
 	"fmt"
-	"strings"
+	"math"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/redis/go-redis/v9"
 )
 
 // This file follows a message from the socket to the [Handler]: the session's reader puts it into
-// the queue, and the dispatcher takes it out, decodes it, and calls the handler.
+// the queue, and the dispatcher takes it out. It leaves events to the [deliverer].
 
 // read queues everything that the server sends, until the session ends. It never waits for the
 // dispatcher.
 func (s *session) read(ctx context.Context) {
 	defer s.queue.close()
 	for {
-		item, err := s.receive(ctx)
+		item, err := s.link.Receive(ctx)
 		if err != nil {
 			s.fail(CauseConnection, err)
 			return
 		}
-		if !s.enqueue(item) {
+		if !s.enqueue(s.classify(item)) {
 			s.fail(CauseOverflow, errOverflow)
 			return
 		}
 	}
 }
 
-// receive waits for the next message or reply. A server that cannot save its data to disk answers
-// a PING with MISCONF, but still delivers messages.
-func (s *session) receive(ctx context.Context) (queued, error) {
-	received, err := s.link.Receive(ctx)
-	if err != nil && strings.HasPrefix(err.Error(), "MISCONF ") {
-		return queued{kind: itemPingError}, nil
-	}
-	if err != nil {
-		return queued{}, err
-	}
-	switch m := received.(type) {
-	case *redis.Message:
-		return s.toQueued(m), nil
-	case *redis.Pong:
-		return queued{kind: itemPong, payload: tokenOf(m.Payload)}, nil
-	case *redis.Subscription:
-		switch m.Kind {
-		case "subscribe":
-			return queued{kind: itemSubscribed, channel: m.Channel}, nil
-		case "unsubscribe":
-			return queued{kind: itemUnsubscribed, channel: m.Channel}, nil
-		}
-		return queued{}, fmt.Errorf("unexpected %s", m.Kind)
-	default:
-		return queued{}, fmt.Errorf("unexpected %T", m)
-	}
-}
-
-func (s *session) toQueued(m *redis.Message) queued {
+// classify tells the beats, the marks, and oversized messages from the other messages.
+func (s *session) classify(item queued) queued {
 	switch {
-	case m.Channel == s.beatChannel:
-		return queued{kind: itemBeat, payload: tokenOf(m.Payload)}
-	case m.Channel == s.markChannel:
+	case item.kind != itemMessage:
+	case item.channel == s.beatChannel:
+		return queued{kind: itemBeat, payload: tokenOf(item.payload)}
+	case item.channel == s.markChannel:
 		s.lastMark.Store(time.Now().UnixNano())
-		return queued{kind: itemMark, payload: tokenOf(m.Payload)}
-	case len(m.Payload) > s.cfg.MaxEventBytes:
-		return queued{kind: itemOversized, channel: m.Channel, size: len(m.Payload)}
-	default:
-		return queued{kind: itemMessage, channel: m.Channel, payload: m.Payload}
+		return queued{kind: itemMark, payload: tokenOf(item.payload)}
+	case len(item.payload) > s.cfg.MaxEventBytes:
+		return queued{kind: itemOversized, channel: item.channel, size: len(item.payload)}
 	}
+	return item
 }
 
 // tokenOf returns the payload, or "" if it is too long for a token. Anyone may publish on the beat
@@ -106,7 +78,7 @@ type dispatcher struct {
 	replies int64
 	// lastProof is the time of the newest proof. It is zero until the session is live.
 	lastProof time.Time
-	sequences sequences
+	events    *deliverer
 	// heldUntil is set while a fence that has its proof waits for missing sequence numbers. It is
 	// released when they have arrived, and then at the latest.
 	heldUntil time.Time
@@ -123,7 +95,7 @@ func (d *dispatcher) run(parent, ctx context.Context) {
 			d.dispatch(ctx, &batch[i])
 		}
 		d.repeatConfirmations(ctx)
-		d.reportGaps()
+		d.events.reportGaps()
 		if ctx.Err() == nil {
 			d.releaseFence()
 		}
@@ -139,7 +111,7 @@ func (d *dispatcher) run(parent, ctx context.Context) {
 
 // wait waits for the queue, for a tenant to confirm again, or for the deadline of a missing number.
 func (d *dispatcher) wait() {
-	deadline, ok := d.sequences.deadline()
+	deadline, ok := d.events.sequences.deadline()
 	if !ok {
 		<-d.wake
 		return
@@ -158,13 +130,13 @@ func (d *dispatcher) dispatch(ctx context.Context, item *queued) {
 	d.answered = true
 	switch item.kind {
 	case itemMessage:
-		d.onMessage(item)
+		d.events.onMessage(item)
 		return
 	case itemOversized:
-		d.onOversized(item)
+		d.events.onOversized(item)
 		return
 	case itemDropped:
-		d.sequences.forgetAll() // the doubt covers the numbers that were dropped
+		d.events.sequences.forgetAll() // the doubt covers the numbers that were dropped
 		d.handler.Doubt(d.id, CauseOverflow)
 		return
 	}
@@ -174,8 +146,6 @@ func (d *dispatcher) dispatch(ctx context.Context, item *queued) {
 	switch item.kind {
 	case itemPong:
 		d.onPong(d.pings.take(item.payload))
-	case itemPingError:
-		d.onPong(d.pings.takeOldest())
 	case itemBeat:
 		d.onBeat(item.payload)
 	case itemMark:
@@ -185,75 +155,72 @@ func (d *dispatcher) dispatch(ctx context.Context, item *queued) {
 	}
 }
 
-// onMessage decodes an event and delivers it. Its sequence number never holds it back, and may only
-// raise a doubt afterward.
-func (d *dispatcher) onMessage(item *queued) {
-	d.metrics.messages.Inc()
-	d.metrics.lastTime.SetToCurrentTime()
-	tenant, topic, ok := parseChannel(d.prefix, item.channel)
-	if !ok || !d.subscriptions.follows(tenant) {
-		return
-	}
-	e, err := decode(tenant, topic, item.payload, d.kinds)
-	if err != nil {
-		d.refuse(tenant, topic, err)
-		return
-	}
-	d.handler.Event(e)
-	if !d.sequences.take(e, time.Now) {
-		d.handler.Gap(tenant, topic)
-	}
-}
-
-func (d *dispatcher) onOversized(item *queued) {
-	tenant, topic, ok := parseChannel(d.prefix, item.channel)
-	if ok && d.subscriptions.follows(tenant) {
-		d.refuse(tenant, topic, refusal("oversized", "%d bytes", item.size))
-	}
-}
-
-func (d *dispatcher) refuse(tenant, topic string, err *RefusedError) {
-	d.sequences.forget(streamKey{tenant, topic}) // its number is unknown
-	d.handler.Refused(tenant, topic, err)
-}
-
-// reportGaps reports the sequence numbers that did not arrive in time.
-func (d *dispatcher) reportGaps() {
-	if _, waiting := d.sequences.deadline(); !waiting {
-		return
-	}
-	now := time.Now()
-	for key, ok := d.sequences.overdue(now); ok; key, ok = d.sequences.overdue(now) {
-		d.handler.Gap(key.tenant, key.topic)
-	}
-}
-
 // onReply counts a subscription reply and confirms its tenant after the last one.
 func (d *dispatcher) onReply(item *queued) {
 	d.replies++
-	if item.channel == d.markChannel {
+	if item.channel == d.markChannel || item.channel == d.beatChannel {
+		d.onControlReply(item)
 		return
 	}
-	if item.kind == itemSubscribed {
+	tenant, topic, _ := d.names.parse(item.channel)
+	d.events.sequences.forget(streamKey{tenant, topic})
+	o := d.subscriptions.reply(tenant, item.kind)
+	switch {
+	case !o.expected:
+		d.fail(CauseReconnect, errUnexpectedReply)
+	case item.kind == itemSubscribed:
 		d.channels.Add(1)
-	} else {
+	case item.kind == itemDenied && item.payload != "":
+		d.deny(tenant, item.payload, o.wasDenied)
+	case !o.wasDenied:
 		d.channels.Add(-1)
 	}
-	if item.channel == d.beatChannel {
-		if !d.beatState.CompareAndSwap(beatSubscribing, beatSubscribed) {
-			d.fail(CauseReconnect, errUnexpectedReply)
-		}
-		poke(d.probeDue) // from now on, beats return
-		return
+	if o.confirmed {
+		d.confirm(tenant)
 	}
-	tenant, topic, _ := parseChannel(d.prefix, item.channel)
-	d.sequences.forget(streamKey{tenant, topic})
-	confirmed, expected := d.subscriptions.reply(tenant)
-	if !expected {
+}
+
+// onControlReply handles a subscription reply for the marks or the beats.
+func (d *dispatcher) onControlReply(item *queued) {
+	switch {
+	case item.channel == d.markChannel && item.kind == itemDenied:
+		d.marksDenied.Store(true)
+		d.log.Info("the bus does not permit marks, so a watch resets when it moves to another node",
+			"conn", d.id, "channel", d.markChannel)
+	case item.channel == d.markChannel:
+	case item.kind == itemDenied:
+		d.fail(CauseConnection, fmt.Errorf("subscribe to heartbeats: %s", item.payload))
+	case d.beatState.CompareAndSwap(beatSubscribing, beatSubscribed):
+		d.channels.Add(1)
+		poke(d.probeDue) // from now on, beats return
+	default:
 		d.fail(CauseReconnect, errUnexpectedReply)
 	}
-	if confirmed {
-		d.confirm(tenant)
+}
+
+// deny reports a tenant whose channels the server does not permit.
+func (d *dispatcher) deny(tenant, reason string, again bool) {
+	if h, ok := d.handler.(DenialHandler); ok {
+		h.Denied(d.id, tenant)
+	}
+	if again {
+		return
+	}
+	d.deniedLines.Do(func() {
+		d.log.Warn("the bus does not permit the channels of a tenant", "tenant", tenant,
+			"grant", "&"+d.names.start(tenant)+"*", "error", reason)
+	})
+	d.requestFirstProof()
+}
+
+// doubtDenied keeps the next proof from counting for denied tenants, if the handler cannot.
+func (d *dispatcher) doubtDenied() {
+	if _, ok := d.handler.(DenialHandler); ok {
+		return
+	}
+	tenants, _ := d.subscriptions.deniedTenants(math.MaxInt)
+	for _, tenant := range tenants {
+		d.handler.Gap(tenant, d.kinds.topics[0])
 	}
 }
 
@@ -268,14 +235,18 @@ func (d *dispatcher) repeatConfirmations(ctx context.Context) {
 	}
 }
 
-// confirm reports a confirmed tenant. After the last one that the first proof needs, it requests a
-// probe.
+// confirm reports a confirmed tenant.
 func (d *dispatcher) confirm(tenant string) {
 	for _, topic := range d.kinds.topics {
-		d.sequences.forget(streamKey{tenant, topic})
+		d.events.sequences.forget(streamKey{tenant, topic})
 	}
 	d.handler.Confirmed(d.id, tenant)
 	d.subscriptions.endConfirm()
+	d.requestFirstProof()
+}
+
+// requestFirstProof requests a probe when no tenant blocks the first proof anymore.
+func (d *dispatcher) requestFirstProof() {
 	if d.lastProof.IsZero() && d.subscriptions.allConfirmed() {
 		poke(d.probeDue)
 	}
@@ -323,6 +294,7 @@ func (d *dispatcher) prove(p probe) {
 	}
 	if !p.proves.Before(d.lastProof) {
 		d.lastProof = p.proves
+		d.doubtDenied()
 		d.handler.Proof(d.id, p.proves)
 	}
 	if d.heldUntil.IsZero() && d.fences.reached(p.sent) {
@@ -335,7 +307,7 @@ func (d *dispatcher) prove(p probe) {
 // until they arrive or count as lost, because an event from before the fence may still raise a
 // doubt.
 func (d *dispatcher) releaseFence() {
-	if d.heldUntil.IsZero() || d.sequences.incomplete() && time.Now().Before(d.heldUntil) {
+	if d.heldUntil.IsZero() || d.events.sequences.incomplete() && time.Now().Before(d.heldUntil) {
 		return
 	}
 	d.heldUntil = time.Time{}

@@ -3,35 +3,18 @@ package subscriber
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
+	"os"
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 )
 
-// link connects a session to its server. After an error it is closed and never used again. Close
-// may be called at any time, from any goroutine. It does not wait, and it ends all other calls.
-type link interface {
-	Subscribe(ctx context.Context, channels ...string) error
-	Unsubscribe(ctx context.Context, channels ...string) error
-	// Ping only writes the PING. Receive returns the PONG.
-	Ping(ctx context.Context, payload ...string) error
-	// Receive returns the next *redis.Message, *redis.Subscription, or *redis.Pong.
-	Receive(ctx context.Context) (any, error)
-	// Beat publishes a token and asks the server what it is. It returns [ErrWrongServer] if the server
-	// is not the bus.
-	Beat(ctx context.Context, token string, channels ...string) (serverState, error)
-	Close() error
-}
-
 // options returns the options of every connection.
 func (c Config) options() *redis.Options {
 	return &redis.Options{
-		Addr:                       c.Addresses[0],
 		Protocol:                   2, // RESP3 mixes push notifications into the replies
-		Dialer:                     c.dialSecure,
 		CredentialsProviderContext: c.credentials,
 		MaxRetries:                 -1, // an error is a sign of loss, and must not be hidden
 		DialerRetries:              1,
@@ -46,33 +29,26 @@ func (c Config) options() *redis.Options {
 	}
 }
 
-func (c Config) dialSecure(ctx context.Context, network, addr string) (net.Conn, error) {
-	socket, err := (&net.Dialer{Timeout: c.ProofTTL}).DialContext(ctx, network, addr)
-	if err != nil {
-		return nil, err
-	}
-	return c.secure(ctx, socket, addr)
-}
-
 // redisConn is a client that has one connection and cannot replace it.
 type redisConn struct {
 	cfg    Config
+	addr   string // its host is the name for TLS
 	socket net.Conn
 	dialed atomic.Bool
 	client *redis.Client
 }
 
-// connect connects to an address. The handshake (TLS, AUTH) follows with the first command, and
-// then onConnect, unless it is nil.
-func (c Config) connect(ctx context.Context, addr string,
+// connect connects to target, which is addr or one of its IP addresses. The handshake (TLS, AUTH)
+// follows with the first command, and then onConnect, unless it is nil.
+func (c Config) connect(ctx context.Context, addr, target string,
 	onConnect func(context.Context, *redis.Conn) error) (*redisConn, error) {
-	socket, err := (&net.Dialer{Timeout: c.ProofTTL}).DialContext(ctx, "tcp", addr)
+	socket, err := (&net.Dialer{Timeout: c.ProofTTL}).DialContext(ctx, "tcp", target)
 	if err != nil {
 		return nil, err
 	}
-	r := &redisConn{cfg: c, socket: socket}
+	r := &redisConn{cfg: c, addr: addr, socket: socket}
 	opt := c.options()
-	opt.Dialer, opt.OnConnect = r.dialOnce, onConnect
+	opt.Addr, opt.Dialer, opt.OnConnect = addr, r.dialOnce, onConnect
 	r.client = redis.NewClient(opt)
 	return r, nil
 }
@@ -97,53 +73,57 @@ func (r *redisConn) Close() error {
 	return err
 }
 
-// redisPubSub is a redis.PubSub that cannot reconnect.
-type redisPubSub struct {
-	*redisConn
+// args is a command with its arguments.
+type args []any
 
-	pubsub *redis.PubSub
-}
+func hello() args { return args{"HELLO", "2"} }
 
-// open connects to the server for subscriptions.
-func (c Config) open(ctx context.Context,
-	onConnect func(context.Context, *redis.Conn) error) (*redisPubSub, error) {
-	r, err := c.connect(ctx, c.Addresses[0], onConnect)
-	if err != nil {
-		return nil, err
+// ask sends commands in one round trip. The replies have the errors of the server. After any other
+// error, such as the end of ctx, the connection is unusable.
+func (r *redisConn) ask(ctx context.Context, commands ...args) ([]*redis.Cmd, error) {
+	defer context.AfterFunc(ctx, func() { _ = r.socket.Close() })()
+	pipe := r.client.Pipeline()
+	replies := make([]*redis.Cmd, len(commands))
+	for i, command := range commands {
+		replies[i] = pipe.Do(ctx, command...)
 	}
-	return &redisPubSub{r, r.client.Subscribe(ctx)}, nil
-}
-
-func (r *redisPubSub) Subscribe(ctx context.Context, channels ...string) error {
-	return r.pubsub.Subscribe(ctx, channels...)
-}
-
-func (r *redisPubSub) Unsubscribe(ctx context.Context, channels ...string) error {
-	return r.pubsub.Unsubscribe(ctx, channels...)
-}
-
-func (r *redisPubSub) Ping(ctx context.Context, payload ...string) error {
-	return r.pubsub.Ping(ctx, payload...)
-}
-
-// Receive has no timeout, because one in the middle of a reply would break the stream. go-redis
-// panics on some replies that violate the protocol. Receive returns an error instead, so that such
-// a server costs the connection and not the process.
-func (r *redisPubSub) Receive(ctx context.Context) (received any, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			received, err = nil, fmt.Errorf("unexpected reply: %v", p)
+	_, _ = pipe.Exec(ctx) // the replies have the errors
+	for _, reply := range replies {
+		if err := ignoreRefusal(reply.Err()); err != nil {
+			if isTimeout(ctx.Err()) {
+				err = os.ErrDeadlineExceeded
+			}
+			return nil, err
 		}
-	}()
-	return r.pubsub.Receive(ctx)
+	}
+	return replies, nil
 }
 
-// Close closes the socket first. Otherwise closing the redis.PubSub would wait for calls that hold
-// its lock while they write or shake hands.
-func (r *redisPubSub) Close() error {
-	r.dialed.Store(true)
-	err := r.socket.Close()
-	_ = r.pubsub.Close()
-	_ = r.redisConn.Close()
+// field returns a value from a reply that has names and values in turn, or the zero value.
+func field[T any](reply any, name string) (value T) {
+	pairs, _ := reply.([]any)
+	for i := 0; i+1 < len(pairs); i += 2 {
+		if pairs[i] == name {
+			value, _ = pairs[i+1].(T)
+		}
+	}
+	return value
+}
+
+// isRefusal reports whether err is an error reply of the server.
+func isRefusal(err error) bool {
+	_, refused := errors.AsType[redis.Error](err)
+	return refused
+}
+
+// ignoreRefusal returns nil if err is an error reply of the server.
+func ignoreRefusal(err error) error {
+	if isRefusal(err) {
+		return nil
+	}
 	return err
+}
+
+func isTimeout(err error) bool {
+	return errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
 }

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
@@ -19,7 +17,7 @@ func dialLink(t *testing.T, r *redistest.Server) link {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := cfg.dial(t.Context())
+	l, err := cfg.dialServer(t.Context(), r.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,8 +32,7 @@ func TestRedisPubSubNeverReconnects(t *testing.T) {
 	if err := l.Subscribe(t.Context(), "crm:a:roles"); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := l.Receive(t.Context()); err != nil ||
-		got.(*redis.Subscription).Channel != "crm:a:roles" {
+	if got, err := l.Receive(t.Context()); err != nil || got.channel != "crm:a:roles" {
 		t.Fatalf("received %v, %v", got, err)
 	}
 	if err := r.Client().ClientKillByFilter(t.Context(), "TYPE", "pubsub").Err(); err != nil {
@@ -89,23 +86,5 @@ func TestRedisPubSubCloseEndsBlockedWrite(t *testing.T) {
 	}
 	if took := time.Since(start); took > 30*time.Second { // the write would take a minute
 		t.Errorf("Close took %v", took)
-	}
-}
-
-func TestRedisLinkDetectsCluster(t *testing.T) {
-	t.Parallel()
-	for want, args := range map[bool][]string{false: nil, true: {
-		"--cluster-enabled", "yes", "--cluster-port", redistest.FreePort(t),
-	}} {
-		l := dialLink(t, redistest.Start(t, args...))
-		for range 2 { // before and after the first connection knows its role
-			got, err := l.Beat(t.Context(), "x", "crm:~beat:x")
-			if err != nil || got.replicated != want || !got.published || got.refused != nil {
-				t.Errorf("%v: %+v, %v, want replicated %v", args, got, err, want)
-			}
-			if err := l.Ping(t.Context(), "x"); err != nil {
-				t.Fatal(err)
-			}
-		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"syscall"
 )
 
-// secure adds TLS, if configured, and the check of replies to a socket. addr is the configured
+// secure adds TLS, if configured, and the check of replies to a socket. addr is the server's
 // host:port.
 func (c Config) secure(ctx context.Context, socket net.Conn, addr string) (net.Conn, error) {
 	checked := &replyConn{Conn: socket, replies: replyCheck{limit: int64(c.QueueBytes)}}
@@ -22,6 +22,12 @@ func (c Config) secure(ctx context.Context, socket net.Conn, addr string) (net.C
 	conf := c.TLS.Clone()
 	if conf.ServerName == "" {
 		conf.ServerName, _, _ = net.SplitHostPort(addr)
+	}
+	if verify := conf.VerifyConnection; verify != nil {
+		conf.VerifyConnection = func(s tls.ConnectionState) error {
+			s.ServerName = conf.ServerName // crypto/tls leaves out an IP address
+			return verify(s)
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.ProofTTL)
 	defer cancel()

@@ -64,7 +64,7 @@ func TestSequenceGaps(t *testing.T) {
 				if got := countPrefix(lines, "gap a roles"); got != test.gaps {
 					t.Errorf("%d gaps, want %d: %q", got, test.gaps, lines)
 				}
-				if len(s.conns[0].current.Load().dispatcher.sequences.gaps) != 0 {
+				if len(s.conns[0].current.Load().dispatcher.events.sequences.gaps) != 0 {
 					t.Error("still waiting for a number")
 				}
 				if got := countPrefix(lines, "event"); got != events {
@@ -195,7 +195,7 @@ func TestSequencesAreFreed(t *testing.T) {
 	bubble(t, Config{}, func(t *testing.T, b *fakeBus, s *Subscriber, r *recorder) {
 		s.Follow("a", "b")
 		synctest.Wait()
-		q := &s.conns[0].current.Load().dispatcher.sequences
+		q := &s.conns[0].current.Load().dispatcher.events.sequences
 		b.send("crm:b:roles", simpleEvent)
 		synctest.Wait()
 		if len(q.streams) != 0 {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strconv"
 	"strings"
 	"time"
@@ -25,6 +24,30 @@ type serverState struct {
 	replicated bool
 	// silence is the longest time for which a replica may have heard nothing from its master.
 	silence time.Duration
+	// unordered is [ConnStatus.Unordered].
+	unordered bool
+	// repeats is true if the beat proves no later time than the one before. It only serves a fence.
+	repeats bool
+}
+
+// weaken keeps the first reason why the proofs are weak.
+func (s *serverState) weaken(reason error) {
+	if s.refused == nil {
+		s.refused = reason
+	}
+}
+
+// setPublished takes the result of publishing a beat. It returns an error if the session must end.
+func (s *serverState) setPublished(err error) error {
+	switch {
+	case redis.IsPermissionError(err):
+		s.refused = fmt.Errorf("the server does not permit heartbeats: %w", err)
+	case err != nil:
+		return fmt.Errorf("publish a heartbeat: %w", err)
+	default:
+		s.published = true
+	}
+	return nil
 }
 
 // ErrWrongServer means that the server is a sentinel or a replica. Such a server may miss events of
@@ -33,12 +56,10 @@ var ErrWrongServer = errors.New("not the bus")
 
 // beatCause returns the cause of the doubt after a failed beat.
 func beatCause(err error) Cause {
-	_, refused := errors.AsType[redis.Error](err)
-	broken, ok := errors.AsType[net.Error](err)
 	switch {
 	case errors.Is(err, ErrWrongServer):
 		return CauseRole
-	case refused, ok && broken.Timeout():
+	case isRefusal(err), isTimeout(err):
 		return CauseBeat
 	}
 	return CauseConnection
@@ -56,74 +77,63 @@ type redisLink struct {
 	history string
 }
 
-// dial connects a session. The second connection goes to the address that the first one has
+// dialServer connects a session. The second connection goes to the address that the first one has
 // reached, not to another one that the host name may have.
-func (c Config) dial(ctx context.Context) (link, error) {
+func (c Config) dialServer(ctx context.Context, addr string) (*redisLink, error) {
 	l := new(redisLink)
 	findRole := func(ctx context.Context, conn *redis.Conn) (err error) {
 		l.role, err = l.checkRole(conn.Do(ctx, "HELLO", "2"))
 		return ignoreRefusal(err)
 	}
 	var err error
-	if l.redisPubSub, err = c.open(ctx, findRole); err != nil {
+	if l.redisPubSub, err = c.open(ctx, addr, findRole); err != nil {
 		return nil, err
 	}
-	if l.beats, err = c.connect(ctx, l.socket.RemoteAddr().String(), nil); err != nil {
+	if l.beats, err = c.connect(ctx, addr, l.socket.RemoteAddr().String(), nil); err != nil {
 		_ = l.redisPubSub.Close()
 		return nil, err
 	}
 	return l, nil
 }
 
-// ignoreRefusal returns nil if err is an error reply of the server.
-func ignoreRefusal(err error) error {
-	if _, refused := errors.AsType[redis.Error](err); refused {
-		return nil
+// Beat implements [link].
+func (l *redisLink) Beat(ctx context.Context, b beat) (serverState, error) {
+	state, last, err := l.check(ctx, b.commands()...)
+	if err == nil {
+		err = state.setPublished(last.Err())
 	}
-	return err
+	return state, err
 }
 
-// Beat implements [link].
-func (l *redisLink) Beat(ctx context.Context, token string,
-	channels ...string) (serverState, error) {
-	var state serverState
-	pipe := l.beats.client.Pipeline()
-	hello := pipe.Do(ctx, "HELLO", "2")
-	var info *redis.Cmd
+// check asks the server what it is, and returns [ErrWrongServer] if it is not the bus. It sends
+// more commands in the same round trip, and returns the last reply.
+func (l *redisLink) check(ctx context.Context,
+	more ...args) (state serverState, last *redis.Cmd, err error) {
+	commands := []args{hello()}
 	if l.cfg.AllowReplica {
-		info = pipe.Do(ctx, "INFO", "replication")
+		commands = append(commands, args{"INFO", "replication"})
 	}
-	var published *redis.IntCmd
-	for _, channel := range channels {
-		published = pipe.Publish(ctx, channel, token)
+	replies, err := l.beats.ask(ctx, append(commands, more...)...)
+	if err != nil {
+		return state, nil, fmt.Errorf("%s does not answer: %w", l.addr, err)
 	}
-	_, _ = pipe.Exec(ctx) // the commands have their errors
-
-	role, err := l.checkRole(hello)
+	role, err := l.checkRole(replies[0])
 	switch {
 	case ignoreRefusal(err) != nil:
-		return state, err
+		return state, nil, err
 	case err != nil:
 		state.refused = fmt.Errorf("the server does not tell its role: %w", err)
 	case l.role != "" && l.role != role:
-		return state, fmt.Errorf("%w: %v changed its role, or stands for several servers",
+		return state, nil, fmt.Errorf("%w: %v changed its role, or stands for several servers",
 			ErrWrongServer, l.socket.RemoteAddr())
 	}
 	state.replicated = role != "" && role != roleMaster
-	if info != nil {
-		if err := l.checkReplication(&state, role, info); err != nil {
-			return state, err
+	if l.cfg.AllowReplica {
+		if err := l.checkReplication(&state, role, replies[1]); err != nil {
+			return state, nil, err
 		}
 	}
-	switch err := published.Err(); {
-	case redis.IsPermissionError(err):
-		state.refused = fmt.Errorf("the server does not permit heartbeats: %w", err)
-	case err != nil:
-		return state, fmt.Errorf("publish a heartbeat: %w", err)
-	default:
-		state.published = true
-	}
-	return state, nil
+	return state, replies[len(replies)-1], nil
 }
 
 // The roles of servers that can be the bus.
@@ -147,8 +157,9 @@ func (l *redisLink) checkRole(hello *redis.Cmd) (string, error) {
 	case role == roleMaster:
 		return roleMaster, nil
 	case mode == "sentinel":
-		return "", fmt.Errorf("%w: %v is a sentinel; connect to the master", ErrWrongServer, address)
-	case role == nil:
+		return "", fmt.Errorf("%w: %v is a sentinel; connect to the master, or set redis.mode to "+
+			"sentinel", ErrWrongServer, address)
+	case role == "":
 		return "", fmt.Errorf("%w: %v does not say that it is a master", ErrWrongServer, address)
 	case !l.cfg.AllowReplica:
 		return "", fmt.Errorf("%w: %v is a replica; connect to its master, or allow it (redis.replica)",
@@ -158,40 +169,32 @@ func (l *redisLink) checkRole(hello *redis.Cmd) (string, error) {
 }
 
 // readHello returns two members of the reply to HELLO. A sentinel has no role.
-func readHello(hello *redis.Cmd) (mode, role any, err error) {
-	reply, err := hello.Slice()
-	for i := 0; i+1 < len(reply); i += 2 {
-		switch reply[i] {
-		case "mode":
-			mode = reply[i+1]
-		case "role":
-			role = reply[i+1]
-		}
-	}
-	return mode, role, err
+func readHello(hello *redis.Cmd) (mode, role string, err error) {
+	return field[string](hello.Val(), "mode"), field[string](hello.Val(), "role"), hello.Err()
 }
 
 // checkPublishing returns [ErrWrongServer] if the server does not pass events to all nodes. A
 // replica acknowledges them, but only its own subscribers get them. Each server of a cluster passes
 // them to all others. A server that refuses HELLO counts as a master.
-func (c Config) checkPublishing(hello *redis.Cmd) error {
+func checkPublishing(addr string, hello *redis.Cmd) error {
 	mode, role, _ := readHello(hello)
 	switch {
 	case mode == "sentinel":
-		return fmt.Errorf("%w: %s is a sentinel; publish at the master", ErrWrongServer, c.Addresses[0])
-	case role == nil, role == roleMaster, mode == "cluster":
+		return fmt.Errorf("%w: %s is a sentinel; publish at the master, or set redis.mode to sentinel",
+			ErrWrongServer, addr)
+	case role == "", role == roleMaster, mode == "cluster":
 		return nil
 	}
-	return fmt.Errorf("%w: %s is a replica; publish at its master", ErrWrongServer, c.Addresses[0])
+	return fmt.Errorf("%w: %s is a replica; publish at its master", ErrWrongServer, addr)
 }
 
 // openListener connects to a server that gets the events of all publishers: a master, or a replica
 // that hears from its master.
-func (c Config) openListener(ctx context.Context) (*redisPubSub, error) {
+func (c Config) openListener(ctx context.Context, addr string) (*redisPubSub, error) {
 	c.AllowReplica = true
 	l := new(redisLink)
 	var err error
-	l.redisPubSub, err = c.open(ctx, func(ctx context.Context, conn *redis.Conn) error {
+	l.redisPubSub, err = c.open(ctx, addr, func(ctx context.Context, conn *redis.Conn) error {
 		role, err := l.checkRole(conn.Do(ctx, "HELLO", "2"))
 		if err != nil || role != roleReplica {
 			return ignoreRefusal(err)

@@ -38,6 +38,10 @@ type session struct {
 	beatState atomic.Uint32
 	// lastMark is the time when the last mark arrived, in Unix nanoseconds.
 	lastMark atomic.Int64
+	// marksDenied is set if the server does not permit the channel of the marks.
+	marksDenied atomic.Bool
+	// checked is the time of the last beat that checked everything. Only sendBeat uses it.
+	checked time.Time
 }
 
 // The values of beatState.
@@ -74,15 +78,18 @@ var (
 
 func newSession(c *conn, to link) *session {
 	s := &session{
-		conn: c, kinds: c.kinds.Load(), link: to, beatChannel: c.prefix + "~beat:" + token(),
-		markChannel: c.prefix + "~mark",
+		conn: c, kinds: c.kinds.Load(), link: to, beatChannel: c.names.prefix + beatTenant + ":" + token(),
+		markChannel: c.names.prefix + markTenant,
 		queue:       &queue{maxItems: c.cfg.QueueEvents, maxBytes: c.cfg.QueueBytes, wake: c.wake},
 		pings:       newPendingProbes(c.cfg.ProofTTL),
 		beats:       newPendingProbes(c.cfg.ProofTTL - c.cfg.Heartbeat),
 		fences:      fences{due: c.probeDue},
 		ended:       make(chan struct{}),
 	}
-	s.dispatcher = &dispatcher{session: s}
+	s.dispatcher = &dispatcher{session: s, events: &deliverer{
+		names: c.names, kinds: s.kinds, follows: c.subscriptions.follows, handler: c.handler,
+		metrics: c.metrics,
+	}}
 	return s
 }
 
@@ -115,33 +122,45 @@ func (s *session) runGoroutines(parent, ctx context.Context) {
 	wg.Wait()
 }
 
-// fail ends the session. Only the first call has an effect.
-func (s *session) fail(cause Cause, err error) { s.cancel(&sessionError{cause, err}) }
+// fail ends the session. Only the first call has an effect. The error may bring its own cause.
+func (s *session) fail(cause Cause, err error) {
+	if _, ok := errors.AsType[*sessionError](err); !ok {
+		err = &sessionError{cause, err}
+	}
+	s.cancel(err)
+}
+
+// deniedRetryBeats is the number of heartbeats after which denied tenants are subscribed again.
+const deniedRetryBeats = 5
 
 // sendCommands subscribes to each tenant's channels, or unsubscribes from them, as soon as that is
 // due.
 func (s *session) sendCommands(ctx context.Context) {
+	retry := time.NewTicker(deniedRetryBeats * s.cfg.Heartbeat)
+	defer retry.Stop()
 	for {
 		for c, ok := s.subscriptions.next(); ok; c, ok = s.subscriptions.next() {
-			if !s.command(ctx, s.link.Unsubscribe, s.channelsOf(c.unsubscribe...)...) ||
-				!s.command(ctx, s.link.Subscribe, s.channelsOf(c.subscribe...)...) {
+			send := s.link.Unsubscribe
+			if c.subscribe {
+				send = s.link.Subscribe
+			}
+			if !s.command(ctx, send, s.names.channels(c.tenant, s.kinds.topics)...) {
 				return
 			}
 		}
 		select {
 		case <-s.commandsDue:
+		case <-retry.C:
+			s.subscriptions.retryDenied()
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// command sends a subscription command, unless it has no channels. It returns false if that fails.
+// command sends a subscription command. It returns false if that fails.
 func (s *session) command(ctx context.Context, send func(context.Context, ...string) error,
 	channels ...string) bool {
-	if len(channels) == 0 {
-		return true
-	}
 	if err := send(ctx, channels...); err != nil {
 		s.fail(CauseConnection, err)
 		return false

@@ -12,21 +12,24 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
 )
 
 // Subscriber follows tenants on the bus. Create it with [New] and call Run once.
 type Subscriber struct {
 	cfg     Config
 	kinds   atomic.Pointer[kindSet]
-	prefix  string // of every channel
+	names   naming
+	created time.Time // heartbeats count from here
 	handler Handler
 	log     *slog.Logger
 	metrics *metrics
 	conns   []*conn
 	// sessions has a unit for each session, so that Replace can wait for the end of all.
 	sessions *semaphore.Weighted
-
-	dial func(context.Context) (link, error)
+	locator  locator
+	// deniedLines limits the log lines about denied tenants, whose names come from clients.
+	deniedLines rate.Sometimes
 }
 
 // New returns a subscriber for the channels of kinds that calls h. It does no I/O and starts
@@ -41,8 +44,9 @@ func New(cfg Config, kinds Kinds, h Handler, logger *slog.Logger,
 		return nil, fmt.Errorf("bus: %w", err)
 	}
 	s := &Subscriber{
-		cfg: cfg, prefix: cfg.prefix(), handler: h, log: logger,
-		sessions: semaphore.NewWeighted(maxConnections), dial: cfg.dial,
+		cfg: cfg, names: cfg.naming(), created: time.Now(), handler: h, log: logger,
+		sessions: semaphore.NewWeighted(maxConnections), locator: newLocator(cfg),
+		deniedLines: rate.Sometimes{First: 10, Interval: time.Second},
 	}
 	set := newKindSet(kinds)
 	s.kinds.Store(set)
@@ -78,6 +82,7 @@ func (s *Subscriber) Run(ctx context.Context) error {
 		wg.Go(func() { c.run(ctx) })
 	}
 	wg.Wait()
+	s.locator.close()
 	return nil
 }
 
@@ -131,6 +136,9 @@ func (s *Subscriber) Unfollow(tenants ...string) {
 // Conn returns the number of the connection that carries all channels of the tenant, from 0 to
 // Connections() - 1. It never changes.
 func (s *Subscriber) Conn(tenant string) int {
+	if s.cfg.Sharded {
+		return connOf(slotOf(tenant), len(s.conns))
+	}
 	return int(xxhash.Sum64String(tenant) % uint64(len(s.conns)))
 }
 
@@ -145,33 +153,13 @@ func (s *Subscriber) Channels(tenant string) []string {
 	if session == nil || !c.subscriptions.isConfirmed(tenant) {
 		return nil
 	}
-	return session.channelsOf(tenant)
-}
-
-// channelsOf returns the names of the tenants' channels. go-redis keeps them, so the names of one
-// tenant share one allocation.
-func (s *session) channelsOf(tenants ...string) []string {
-	topics := s.kinds.topics
-	names := make([]string, 0, len(tenants)*len(topics))
-	var text []byte
-	for _, tenant := range tenants {
-		text = text[:0]
-		for _, topic := range topics {
-			text = append(append(append(append(text, s.prefix...), tenant...), ':'), topic...)
-		}
-		rest := string(text)
-		for _, topic := range topics {
-			n := len(s.prefix) + len(tenant) + 1 + len(topic)
-			names, rest = append(names, rest[:n]), rest[n:]
-		}
-	}
-	return names
+	return s.names.channels(tenant, session.kinds.topics)
 }
 
 // ConnStatus is the state of a connection.
 type ConnStatus struct {
 	// Live is true while the connection gives proofs: it is connected, and every tenant that was
-	// followed when it connected is confirmed.
+	// followed when it connected is confirmed or denied.
 	Live bool
 	// Since is the time when Live last changed, or zero.
 	Since time.Time
@@ -179,13 +167,18 @@ type ConnStatus struct {
 	// reconnect.
 	Err error
 	// Weakness is nil, or the reason why the proofs of a live connection are weaker than usual: the
-	// server does not permit a part of the check, or a replica has not heard from its master lately.
+	// server does not permit a part of the check or the channels of a tenant, a part of a cluster is
+	// out of reach, or a replica has not heard from its master lately.
 	Weakness error
 	// Tenants is the number of followed tenants, Channels the number of subscribed channels.
 	Tenants, Channels int
-	// Replicated is true if the server is a replica or belongs to a cluster. It then also passes on
-	// events that other servers received, and a fence covers only those that had reached this one.
+	// Replicated is true if the server is a replica, or belongs to a cluster that the subscriber cannot
+	// check. It then also passes on events that other servers received, and a fence covers only those
+	// that had reached this one.
 	Replicated bool
+	// Unordered is true in a cluster. Two subscribers may then get events and marks in different
+	// orders, up to ProofTTL apart.
+	Unordered bool
 }
 
 // Status returns the state of each connection, by its number.

@@ -20,6 +20,8 @@ type subscriptions struct {
 	// dirty lists tenants that may need a command, toConfirm those whose confirmation must be
 	// repeated. A tenant is at most once in each.
 	dirty, toConfirm []string
+	// denied has the tenants with that flag.
+	denied map[string]struct{}
 	// pendingReplies is the sum of all pending.
 	pendingReplies int
 	// unconfirmed is the number of subscriptions with blocksProofs.
@@ -44,16 +46,20 @@ const (
 	inToConfirm                     // it is in toConfirm
 	// blocksProofs: it was followed at the start of the session and is not confirmed yet.
 	blocksProofs
+	denied // the server has refused its last SUBSCRIBE
 )
 
 func (s subscription) has(f flags) bool { return s.flags&f != 0 }
 
 // confirmed reports whether the server has subscribed all channels (C1).
-func (s subscription) confirmed() bool { return s.pending == 0 && s.has(subscribeSent) }
+func (s subscription) confirmed() bool {
+	return s.pending == 0 && s.has(subscribeSent) && !s.has(denied)
+}
 
 func newSubscriptions(channels int, commandsDue, wake chan<- struct{}) *subscriptions {
 	return &subscriptions{
 		channels: channels, commandsDue: commandsDue, wake: wake, tenants: make(map[string]subscription),
+		denied: make(map[string]struct{}),
 	}
 }
 
@@ -104,7 +110,8 @@ func (r *subscriptions) unblockProofs(s subscription) subscription {
 
 // put stores a subscription, or deletes it if it is empty.
 func (r *subscriptions) put(tenant string, s subscription) {
-	if s.pending == 0 && s.flags == 0 {
+	if s.pending == 0 && s.flags&^denied == 0 {
+		delete(r.denied, tenant)
 		delete(r.tenants, tenant)
 		return
 	}
@@ -117,6 +124,7 @@ func (r *subscriptions) reset(channels int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.channels = channels
+	clear(r.denied)
 	old := r.tenants
 	r.tenants = make(map[string]subscription, len(old))
 	r.dirty, r.toConfirm, r.pendingReplies = nil, nil, 0
@@ -130,72 +138,110 @@ func (r *subscriptions) reset(channels int) {
 	poke(r.commandsDue)
 }
 
-// command lists the tenants to subscribe and to unsubscribe next. Together they have at most
-// maxCommandChannels channels.
-type command struct{ subscribe, unsubscribe []string }
+// command subscribes to the channels of a tenant, or unsubscribes from them. Each tenant has its
+// own, because Redis refuses a whole command for one forbidden channel, or for two slots.
+type command struct {
+	tenant    string
+	subscribe bool
+}
 
 // next returns the next command and counts it as sent. It returns false if none is due. commandsDue
 // is poked when that changes.
 func (r *subscriptions) next() (command, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var c command
-	room := maxCommandChannels / r.channels
-	for n := len(r.dirty); n > 0 && room > 0 && r.pendingReplies < replyWindow; n-- {
+	for n := len(r.dirty); n > 0 && r.pendingReplies < replyWindow; n-- {
 		tenant := r.dirty[0]
 		r.dirty = r.dirty[1:]
 		if tenant == r.confirming {
 			r.dirty = append(r.dirty, tenant)
 			continue
 		}
-		if r.addTo(&c, tenant) {
-			room--
+		s := r.tenants[tenant]
+		s.flags &^= inDirty
+		if s.has(wanted) == s.has(subscribeSent) {
+			r.put(tenant, s)
+			continue
 		}
-	}
-	return c, len(c.subscribe)+len(c.unsubscribe) > 0
-}
-
-// addTo adds a tenant to the command. It returns false if the tenant needs none.
-func (r *subscriptions) addTo(c *command, tenant string) bool {
-	s := r.tenants[tenant]
-	s.flags &^= inDirty
-	due := s.has(wanted) != s.has(subscribeSent)
-	if due {
 		s.flags ^= subscribeSent
 		s.pending += int32(r.channels)
 		r.pendingReplies += r.channels
-		if s.has(subscribeSent) {
-			c.subscribe = append(c.subscribe, tenant)
-		} else {
-			c.unsubscribe = append(c.unsubscribe, tenant)
-		}
+		r.put(tenant, s)
+		return command{tenant, s.has(subscribeSent)}, true
 	}
-	r.put(tenant, s)
-	return due
+	return command{}, false
 }
 
-// reply counts a subscription reply. expected is false if no command explains it. If confirmed is
-// true, the caller must handle the confirmation and then call endConfirm.
-func (r *subscriptions) reply(tenant string) (confirmed, expected bool) {
+// outcome is the meaning of a subscription reply.
+type outcome struct {
+	// expected is false if no command explains the reply.
+	expected bool
+	// confirmed obliges the caller to handle the confirmation, and then to call endConfirm.
+	confirmed bool
+	// wasDenied is the state of the tenant before the reply.
+	wasDenied bool
+}
+
+// reply counts a subscription reply.
+func (r *subscriptions) reply(tenant string, kind itemKind) outcome {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s, found := r.tenants[tenant]
 	if !found || s.pending == 0 {
-		return false, false
+		return outcome{}
 	}
+	o := outcome{expected: true, wasDenied: s.has(denied)}
 	s.pending--
 	if r.pendingReplies--; r.pendingReplies == replyWindow-1 {
 		poke(r.commandsDue)
 	}
+	switch kind {
+	case itemDenied:
+		s = r.unblockProofs(s)
+		s.flags |= denied
+		r.denied[tenant] = struct{}{}
+	case itemSubscribed:
+		s.flags &^= denied
+		delete(r.denied, tenant)
+	}
 	if s.confirmed() {
 		s = r.unblockProofs(s)
-		confirmed = s.has(wanted)
+		o.confirmed = s.has(wanted)
 	}
 	r.put(tenant, s)
-	if confirmed {
+	if o.confirmed {
 		r.confirming = tenant
 	}
-	return confirmed, true
+	return o
+}
+
+// maxDeniedRetries limits the denied tenants that are subscribed again at once.
+const maxDeniedRetries = 1000
+
+// retryDenied makes commands due for denied tenants, because the ACL may have changed.
+func (r *subscriptions) retryDenied() {
+	tenants, _ := r.deniedTenants(maxDeniedRetries)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, tenant := range tenants {
+		if s := r.tenants[tenant]; s.pending == 0 && s.has(denied) {
+			s.flags &^= subscribeSent
+			r.put(tenant, r.markDirty(tenant, s))
+		}
+	}
+}
+
+// deniedTenants returns up to limit denied tenants, chosen at random, and the number of all.
+func (r *subscriptions) deniedTenants(limit int) (tenants []string, all int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for tenant := range r.denied {
+		if len(tenants) == limit {
+			break
+		}
+		tenants = append(tenants, tenant)
+	}
+	return tenants, len(r.denied)
 }
 
 // nextToConfirm returns the next tenant whose confirmation must be repeated. If ok is true, the

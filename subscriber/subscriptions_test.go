@@ -14,6 +14,8 @@ type subscriptionsModel struct {
 	*subscriptions
 
 	replies    []string        // on their way, by tenant
+	kinds      []itemKind      // of these replies
+	forbidden  string          // a tenant outside the ACL
 	subscribed map[string]bool // at the server, after those replies
 	wanted     map[string]bool
 	unreported map[string]bool // followed without a confirmation since then
@@ -41,39 +43,39 @@ func (m *subscriptionsModel) unfollow(t *rapid.T) {
 }
 
 func (m *subscriptionsModel) write(t *rapid.T) {
-	c, _ := m.next()
-	for _, tenant := range c.subscribe {
-		m.command(t, tenant, true)
+	c, ok := m.next()
+	if !ok {
+		return
 	}
-	for _, tenant := range c.unsubscribe {
-		m.command(t, tenant, false)
+	kind := itemUnsubscribed
+	switch {
+	case c.subscribe && m.subscribed[c.tenant]:
+		t.Fatalf("%s: subscribed twice", c.tenant)
+	case c.subscribe && m.forbidden == c.tenant:
+		kind = itemDenied
+	case c.subscribe:
+		kind = itemSubscribed
 	}
-}
-
-func (m *subscriptionsModel) command(t *rapid.T, tenant string, subscribe bool) {
-	if m.subscribed[tenant] == subscribe {
-		t.Fatalf("%s: the same command twice", tenant)
-	}
-	m.subscribed[tenant] = subscribe
+	m.subscribed[c.tenant] = kind == itemSubscribed
 	for range modelChannels {
-		m.replies = append(m.replies, tenant)
+		m.replies, m.kinds = append(m.replies, c.tenant), append(m.kinds, kind)
 	}
 }
 
 func (m *subscriptionsModel) receive(t *rapid.T) {
 	if len(m.replies) == 0 {
-		if _, expected := m.reply("a"); expected {
+		if m.reply("a", itemSubscribed).expected {
 			t.Fatal("accepted a reply without a command")
 		}
 		return
 	}
 	tenant := m.replies[0]
-	m.replies = m.replies[1:]
-	confirmed, expected := m.reply(tenant)
-	if !expected {
+	o := m.reply(tenant, m.kinds[0])
+	m.replies, m.kinds = m.replies[1:], m.kinds[1:]
+	if !o.expected {
 		t.Fatalf("%s: did not expect the reply to its command", tenant)
 	}
-	if confirmed {
+	if o.confirmed {
 		m.confirm(t, tenant)
 	}
 }
@@ -97,7 +99,7 @@ func (m *subscriptionsModel) repeatConfirmation(t *rapid.T) {
 
 func (m *subscriptionsModel) reconnect(*rapid.T) {
 	m.reset(modelChannels)
-	m.replies, m.subscribed = nil, map[string]bool{}
+	m.replies, m.kinds, m.subscribed = nil, nil, map[string]bool{}
 	for tenant := range m.wanted {
 		m.unreported[tenant] = true
 	}
@@ -106,7 +108,9 @@ func (m *subscriptionsModel) reconnect(*rapid.T) {
 // finish runs everything that is due, and checks that the server follows exactly the wanted
 // tenants.
 func (m *subscriptionsModel) finish(t *rapid.T) {
+	m.forbidden = ""
 	for range 20 {
+		m.retryDenied()
 		m.write(t)
 		for len(m.replies) > 0 {
 			m.receive(t)
@@ -114,7 +118,7 @@ func (m *subscriptionsModel) finish(t *rapid.T) {
 		m.repeatConfirmation(t)
 	}
 	if len(m.unreported) > 0 || m.pendingReplies != 0 || !m.allConfirmed() ||
-		len(m.dirty)+len(m.toConfirm) > 0 {
+		len(m.dirty)+len(m.toConfirm)+len(m.denied) > 0 {
 		t.Fatalf("not finished: no confirmation of %v, %+v", m.unreported, m.subscriptions)
 	}
 	if m.len() != len(m.wanted) {
@@ -136,6 +140,8 @@ func TestSubscriptionsConverge(t *testing.T) {
 		t.Repeat(map[string]func(*rapid.T){
 			"follow": m.follow, "unfollow": m.unfollow, "write": m.write, "receive": m.receive,
 			"repeat confirmation": m.repeatConfirmation, "reconnect": m.reconnect,
+			"forbid": func(t *rapid.T) { m.forbidden = drawTenant(t) },
+			"retry":  func(*rapid.T) { m.retryDenied() },
 		})
 		m.finish(t)
 	})
@@ -158,7 +164,7 @@ func TestNoCommandWhileConfirming(t *testing.T) {
 	s := newTestSubscriptions(1)
 	s.follow("a")
 	s.next()
-	if confirmed, _ := s.reply("a"); !confirmed {
+	if !s.reply("a", itemSubscribed).confirmed {
 		t.Fatal("not confirmed")
 	}
 	s.unfollow("a")
@@ -166,7 +172,7 @@ func TestNoCommandWhileConfirming(t *testing.T) {
 		t.Errorf("command %v before endConfirm", c)
 	}
 	s.endConfirm()
-	if c, ok := s.next(); !ok || len(c.unsubscribe) != 1 {
+	if c, ok := s.next(); !ok || c.subscribe {
 		t.Errorf("command %v after endConfirm, want UNSUBSCRIBE", c)
 	}
 }

@@ -178,7 +178,7 @@ func (d *demo) config(i int) *config.Config {
 	if cfg.Cluster.Expect = d.count; i > 0 {
 		cfg.Cluster.Join = []config.Address{config.Address(d.address(gossipPort))}
 	}
-	cfg.Redis.Addresses = []config.Address{config.Address(d.redis.Addr())}
+	cfg.Redis.Addresses = []config.RedisAddress{config.RedisAddress(d.redis.Addr())}
 	cfg.Origin.URL = config.URL("http://" + d.wrapper.Addr().String())
 	cfg.Tenants.Preload = []string{"123"}
 	return cfg

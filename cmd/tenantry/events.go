@@ -44,6 +44,9 @@ The Redis user needs +psubscribe and +ping, and exactly the pattern
 {namespace}:*, because Redis compares patterns as text: ACL SETUSER … &crm:*
 +psubscribe +ping
 
+A sharded bus has no patterns. There the command needs --tenant, sees only the
+topics of the kinds, and needs +ssubscribe, +cluster|nodes, and +ping.
+
 The exit status is 1 if nodes would refuse an event, and 3 if Redis is
 unreachable, a sentinel, or a replica without its master.`,
 		Example: `  tenantry events check
@@ -97,7 +100,11 @@ func (e *eventsCheck) prepare(file, address string) error {
 		return &exitError{exitUsage, err}
 	}
 	e.stats = eventcheck.New(set, cfg.Kinds.Envelope)
+	if cfg.Redis.Sharded && e.tenant == "" {
+		return errors.New("a sharded bus has no patterns; name one tenant with --tenant")
+	}
 	e.bus, err = busConfig(cfg, address)
+	e.bus.Topics = set.Topics()
 	return err
 }
 
@@ -148,7 +155,7 @@ func (e *eventsCheck) listen(ctx context.Context) error {
 		switch {
 		case err == nil:
 			return nil
-		case !connected && errors.Is(err, subscriber.ErrWrongServer):
+		case !connected && (errors.Is(err, subscriber.ErrWrongServer) || e.bus.Sharded):
 			return err
 		case !connected && tenant != "" && redis.IsPermissionError(err):
 			tenant = "" // the user may have the right to the whole namespace

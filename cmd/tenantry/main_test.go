@@ -248,7 +248,7 @@ func TestServeAndConfigCheckFindTheSameMistakes(t *testing.T) {
 		{"cluster.peer_secret", `cluster: {peer_secret: "a "}`},
 		{"advertise.rpc", `advertise: {rpc: "` + long + `:1"}`},
 		{"listen.admin", `listen: {rpc: "127.0.0.1:7070", admin: ":7070"}`},
-		{"redis.mode", `redis: {mode: sentinel}`},
+		{"redis.master_name", `redis: {mode: sentinel}`},
 		{"redis.namespace", `redis: {namespace: "a b"}`},
 		{"redis.tls.ca", `redis: {tls: {enabled: true, ca: "` + file(t, "ca.pem", "no PEM") + `"}}`},
 		{"coherence.proof_ttl", `coherence: {proof_ttl: 20m, bound: 30m}`},

@@ -46,7 +46,10 @@ many subscribers received it. A node subscribes only to its active tenants.
 Events that nodes would refuse are not published. Without --config the kinds are
 unknown, so a missing key is only a warning. The command retries until Redis
 acknowledges the event or --timeout expires. Redis must be a master, because a
-replica does not pass events on. Otherwise the exit status is 3.`,
+replica does not pass events on. Otherwise the exit status is 3.
+
+For Sentinel and Redis Cluster, pass --config. A cluster counts only the
+subscribers of one server.`,
 		Example: `  echo '{"data":{"operationCode":"crm.leads.create","newValue":3.0}}' |
     tenantry publish 123 credit-configs --version 7`,
 		Args: cobra.ExactArgs(2),
@@ -93,7 +96,7 @@ replica does not pass events on. Otherwise the exit status is 3.`,
 // registerBus adds the flags that busConfig needs.
 func registerBus(c *cobra.Command, file, address *string, usage string) {
 	c.Flags().StringVar(file, "config", "", usage)
-	c.Flags().StringVar(address, "redis", "", "`ADDRESS` of Redis; overrides the configuration")
+	c.Flags().StringVar(address, "redis", "", "`ADDRESS` or URL of Redis; overrides the configuration")
 }
 
 // events reads the events and adds the members.
@@ -209,7 +212,7 @@ func (p *publishOptions) publish(ctx context.Context, out io.Writer, bus subscri
 			return &exitError{exitUsage, err}
 		case redis.IsPermissionError(err):
 			return &exitError{exitUnreachable,
-				fmt.Errorf("%w; the Redis user needs +publish on the channel", err)}
+				fmt.Errorf("%w; the Redis user needs +publish on the channel, or +spublish if it is sharded", err)}
 		case errors.Is(err, subscriber.ErrWrongServer):
 			return &exitError{exitUnreachable, err}
 		case err != nil:
@@ -230,11 +233,11 @@ func (p *publishOptions) publishOne(ctx context.Context, publisher *subscriber.P
 // busConfig returns the bus of a configuration. A non-empty address replaces its addresses.
 func busConfig(cfg *config.Config, address string) (subscriber.Config, error) {
 	if address != "" {
-		var a config.Address
+		var a config.RedisAddress
 		if err := a.UnmarshalText([]byte(address)); err != nil {
 			return subscriber.Config{}, &exitError{exitUsage, fmt.Errorf("--redis: %w", err)}
 		}
-		cfg.Redis.Addresses = []config.Address{a}
+		cfg.Redis.Addresses = []config.RedisAddress{a}
 	}
 	bus, err := node.Bus(cfg)
 	if err != nil {

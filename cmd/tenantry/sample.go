@@ -21,7 +21,7 @@ import (
 )
 
 func sampleWrapperCommand() *cobra.Command {
-	var listen, redis string
+	var listen, redis, file string
 	var cfg samplewrapper.Config
 	c := &cobra.Command{
 		Use:   "sample-wrapper",
@@ -39,7 +39,9 @@ GET /stats counts the requests.`,
 		Args:    cobra.NoArgs,
 	}
 	c.Flags().StringVar(&listen, "listen", "127.0.0.1:9000", "`ADDRESS` to serve on")
-	c.Flags().StringVar(&redis, "redis", "127.0.0.1:6379", "`ADDRESS` of Redis, for the events")
+	c.Flags().StringVar(&redis, "redis", "127.0.0.1:6379", "`ADDRESS` or URL of Redis, for the events")
+	c.Flags().StringVar(&file, "config", "", "configuration `FILE` of a node, for its redis section")
+	c.MarkFlagsMutuallyExclusive("config", "redis")
 	c.Flags().StringVar(&cfg.Kinds, "kinds", "crm", "`KINDS` of data: crm or shop")
 	c.Flags().StringVar(&cfg.Namespace, "namespace", "crm", "first part of each channel name")
 	c.Flags().IntVar(&cfg.Tenants, "tenants", 20, "number of tenants besides 123")
@@ -47,12 +49,17 @@ GET /stats counts the requests.`,
 	c.Flags().IntVar(&cfg.Users, "users", 20, "minimum number of users of each tenant")
 	c.Flags().DurationVar(&cfg.Latency, "latency", 50*time.Millisecond, "time to add to each read")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if err := checkSampleFlags(cfg, redis); err != nil {
+		if err := checkSampleFlags(cfg); err != nil {
 			return err
 		}
-		if !c.Flags().Changed("namespace") {
-			cfg.Namespace = cfg.Kinds
+		bus, err := sampleBus(file, redis, cfg.Kinds)
+		if err != nil {
+			return err
 		}
+		if c.Flags().Changed("namespace") {
+			bus.Namespace = cfg.Namespace
+		}
+		cfg.Namespace = bus.Namespace
 		l, err := net.Listen("tcp", listen)
 		if err != nil {
 			return &exitError{exitUsage, fmt.Errorf("--listen: %w", err)}
@@ -60,15 +67,28 @@ GET /stats counts the requests.`,
 		log, lines := startLog(&config.Telemetry{}, &slog.LevelVar{}, c.ErrOrStderr())
 		defer lines.Close()
 		cfg.Logger = log
-		cfg.Logger.Info("serving the sample origin", "url", "http://"+l.Addr().String(), "redis", redis)
-		return runWrapper(c.Context(), l, cfg, subscriber.Config{
-			Addresses: []string{redis}, Namespace: cfg.Namespace,
-		})
+		cfg.Logger.Info("serving the sample origin", "url", "http://"+l.Addr().String(),
+			"redis", bus.Addresses[0])
+		return runWrapper(c.Context(), l, cfg, bus)
 	}
 	return c
 }
 
-func checkSampleFlags(cfg samplewrapper.Config, redis string) error {
+// sampleBus returns the bus of a configuration file, or else the given one.
+func sampleBus(file, address, namespace string) (subscriber.Config, error) {
+	if file == "" {
+		cfg := config.Default()
+		cfg.Redis.Namespace = namespace
+		return busConfig(cfg, address)
+	}
+	cfg, err := loadConfig(file)
+	if err != nil {
+		return subscriber.Config{}, err
+	}
+	return busConfig(cfg, "")
+}
+
+func checkSampleFlags(cfg samplewrapper.Config) error {
 	switch {
 	case !slices.Contains(samplewrapper.Domains(), cfg.Kinds):
 		return fmt.Errorf("--kinds %q: must be %s", cfg.Kinds,
@@ -81,10 +101,6 @@ func checkSampleFlags(cfg samplewrapper.Config, redis string) error {
 		return fmt.Errorf("--users %d: must be 0 or more", cfg.Users)
 	case cfg.Latency < 0:
 		return fmt.Errorf("--latency %v: must be 0s or more", cfg.Latency)
-	}
-	var address config.Address
-	if err := address.UnmarshalText([]byte(redis)); err != nil {
-		return fmt.Errorf("--redis: %w", err)
 	}
 	return nil
 }

@@ -24,7 +24,6 @@ import (
 // by itself.
 func (c *Config) check(r *strictyaml.Report) {
 	k := checker{r}
-	k.unsupported(c)
 	k.names(c)
 	k.addresses(c)
 	k.redis(&c.Redis)
@@ -73,24 +72,6 @@ func (k checker) conflict(key, other, format string, args ...any) {
 	}
 }
 
-// unsupported rejects keys that would have no effect.
-func (k checker) unsupported(c *Config) {
-	const noEffect = "has no effect yet: this version does not support %s; remove the key"
-	standard := map[string]any{}
-	for key := range strictyaml.Keys(Default()) {
-		standard[key.Path] = key.Value.Interface()
-	}
-	for key := range strictyaml.Keys(c) {
-		needs, ok := unsupportedReason(key.Path)
-		if ok && !isDefault(key.Value, standard[key.Path]) {
-			k.add(key.Path, noEffect, needs)
-		}
-	}
-	if n := len(c.Redis.Addresses); n > 1 {
-		k.add("redis.addresses", "has %d servers, but this version uses only one; remove the others", n)
-	}
-}
-
 // isDefault compares two values. An empty list or mapping equals nil.
 func isDefault(v reflect.Value, standard any) bool {
 	if o, ok := standard.(kinds.Overrides); ok { // their lines do not count
@@ -116,10 +97,6 @@ func (k checker) names(c *Config) {
 	}
 	if s := c.Cluster.PeerSecret.Reveal(); s != strings.TrimSpace(s) {
 		k.add("cluster.peer_secret", "begins or ends with white space; remove it")
-	}
-	if strings.ContainsFunc(c.Redis.Username, isInvisible) {
-		k.add("redis.username", "%.70q has white space or an invisible character; remove it",
-			c.Redis.Username)
 	}
 }
 
@@ -173,19 +150,6 @@ func (k checker) reachable(key string, a Address) {
 	if a.Host() == "" || err == nil && ip.IsUnspecified() || strings.HasSuffix(string(a), ":0") {
 		k.add(key, "%q is not reachable; write a host and a port such as 10.0.0.5:7070", string(a))
 	}
-}
-
-func (k checker) redis(r *Redis) {
-	if len(r.Addresses) == 0 {
-		k.add("redis.addresses", "is empty; write at least one, such as 127.0.0.1:6379")
-	}
-	for i, a := range r.Addresses {
-		k.reachable(strictyaml.Index("redis.addresses", i), a)
-	}
-	if !isName(r.Namespace) {
-		k.add("redis.namespace", invalidName, r.Namespace)
-	}
-	k.secret("redis.password", r.Password, r.PasswordFile, nil)
 }
 
 func (k checker) coherence(c *Config) {

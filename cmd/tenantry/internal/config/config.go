@@ -77,26 +77,30 @@ type Ring struct {
 
 // Redis configures the bus.
 type Redis struct {
-	Mode         string        `yaml:"mode" oneof:"standalone|sentinel|cluster" doc:"standalone, sentinel, or cluster"`
-	Addresses    []Address     `yaml:"addresses" doc:"addresses of the servers, as host:port; in sentinel mode, of the sentinels"`
-	MasterName   string        `yaml:"master_name" doc:"name of the master in sentinel mode"`
-	Username     string        `yaml:"username" doc:"ACL user; default: the default user"`
-	Password     Secret        `yaml:"password" doc:"password of the user"`
-	PasswordFile File          `yaml:"password_file" doc:"file that contains the password, instead of password"`
-	TLS          RedisTLS      `yaml:"tls" doc:"encryption; all files are PEM"`
-	Namespace    string        `yaml:"namespace" doc:"first part of each channel name"`
-	Heartbeat    time.Duration `yaml:"heartbeat" min:"100ms" max:"1m" doc:"time between heartbeats on each connection"`
-	Connections  int           `yaml:"connections" min:"1" max:"64" doc:"number of subscriber connections"`
-	Replica      string        `yaml:"replica" oneof:"refuse|allow" doc:"whether a server that is not a master can be the bus; refuse or allow"`
+	Mode                 string         `yaml:"mode" oneof:"standalone|sentinel|cluster" doc:"standalone, sentinel, or cluster"`
+	Addresses            []RedisAddress `yaml:"addresses" doc:"the server, all sentinels, or some servers of the cluster; each is host:port, or a redis:// or rediss:// URL"`
+	MasterName           string         `yaml:"master_name" doc:"name of the master in sentinel mode"`
+	Sharded              bool           `yaml:"sharded" doc:"in cluster mode: events come by SPUBLISH, on channels such as crm:{123}:roles"`
+	Username             string         `yaml:"username" doc:"ACL user; default: the default user"`
+	Password             Secret         `yaml:"password" doc:"password of the user"`
+	PasswordFile         File           `yaml:"password_file" doc:"file that contains the password, instead of password"`
+	SentinelUsername     string         `yaml:"sentinel_username" doc:"ACL user at the sentinels; default: the default user"`
+	SentinelPassword     Secret         `yaml:"sentinel_password" doc:"password at the sentinels"`
+	SentinelPasswordFile File           `yaml:"sentinel_password_file" doc:"file that contains that password, instead of sentinel_password"`
+	TLS                  RedisTLS       `yaml:"tls" doc:"encryption; all files are PEM"`
+	Namespace            string         `yaml:"namespace" doc:"first part of each channel name, such as crm or prod:crm"`
+	Heartbeat            time.Duration  `yaml:"heartbeat" min:"100ms" max:"1m" doc:"time between heartbeats on each connection"`
+	Connections          int            `yaml:"connections" min:"1" max:"64" doc:"number of subscriber connections; with sharded, the default is 16, and all nodes need the same"`
+	Replica              string         `yaml:"replica" oneof:"refuse|allow" doc:"whether a server that is not a master can be the bus; refuse or allow"`
 }
 
 // RedisTLS configures the encryption of the bus.
 type RedisTLS struct {
-	Enabled    bool   `yaml:"enabled" doc:"encrypt the connections"`
+	Enabled    bool   `yaml:"enabled" doc:"encrypt the connections; a rediss:// address turns it on"`
 	CA         File   `yaml:"ca" doc:"file with the trusted authorities; default: the system's"`
 	Cert       File   `yaml:"cert" doc:"file with the client certificate"`
 	Key        File   `yaml:"key" doc:"file with the key of the client certificate"`
-	ServerName string `yaml:"server_name" doc:"expected name in the server's certificate; default: the host of the address"`
+	ServerName string `yaml:"server_name" doc:"expected name in the server's certificate; default: the host of each server"`
 }
 
 // Coherence configures the promise of FRESH answers.
@@ -230,7 +234,7 @@ func Default() *Config {
 		},
 		Ring: Ring{Partitions: 4099, VirtualNodes: 100, Load: 1.25, Replicas: 2},
 		Redis: Redis{
-			Mode: "standalone", Addresses: []Address{"127.0.0.1:6379"}, Namespace: "crm",
+			Mode: "standalone", Addresses: []RedisAddress{"127.0.0.1:6379"}, Namespace: "crm",
 			Heartbeat: time.Second, Connections: 2, Replica: "refuse",
 		},
 		Coherence: Coherence{Bound: 4 * time.Second, ProofTTL: 3 * time.Second, ResyncPerSecond: 500},

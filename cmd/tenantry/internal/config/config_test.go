@@ -112,7 +112,7 @@ func TestRedisVariables(t *testing.T) {
 	}
 }
 
-func sprint(addresses []config.Address) string {
+func sprint(addresses []config.RedisAddress) string {
 	parts := make([]string, len(addresses))
 	for i, a := range addresses {
 		parts[i] = string(a)
@@ -281,9 +281,7 @@ func TestKeysHaveDocsAndVariables(t *testing.T) {
 // TestKeysWithoutEffect sets each key without effect to another value than the default.
 func TestKeysWithoutEffect(t *testing.T) {
 	for _, c := range []struct{ key, file string }{
-		{"redis.mode", "redis: {mode: sentinel}"},
 		{"redis.master_name", "redis: {master_name: m}"},
-		{"redis.addresses", "redis: {addresses: [a:1, b:2]}"},
 		{"auth.tokens_file", "auth: {tokens_file: missing}"},
 		{"auth.jwt.tenant_claim", "auth: {jwt: {tenant_claim: t}}"},
 	} {
@@ -293,8 +291,8 @@ func TestKeysWithoutEffect(t *testing.T) {
 			t.Errorf("%s: got %v", c.key, err)
 		}
 	}
-	_, err := config.Parse("", nil, []string{"TENANTRY_REDIS_MODE=cluster"})
-	if err == nil || !strings.HasPrefix(err.Error(), "TENANTRY_REDIS_MODE: redis.mode: has no") {
+	_, err := config.Parse("", nil, []string{"TENANTRY_REDIS_MASTER_NAME=m"})
+	if err == nil || !strings.HasPrefix(err.Error(), "TENANTRY_REDIS_MASTER_NAME: redis.master_name") {
 		t.Errorf("variable: %v", err)
 	}
 	parse(t, "redis: {mode: standalone}\nauth: {mode: none}\ntelemetry: {audit_per_second: 10}\n"+

@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -52,6 +53,7 @@ func Parse(file string, data []byte, environ []string) (*Config, error) {
 	c.applyRedisVariables(r, set)
 	c.applyOpenTelemetryVariables(r, set)
 	c.override(r, set)
+	c.Redis.derive(r)
 	c.check(r)
 	if err := r.Err(); err != nil {
 		return nil, err
@@ -118,6 +120,10 @@ func (c *Config) dropAlternative(key string) {
 		c.Redis.PasswordFile = ""
 	case "redis.password_file":
 		c.Redis.Password = ""
+	case "redis.sentinel_password":
+		c.Redis.SentinelPasswordFile = ""
+	case "redis.sentinel_password_file":
+		c.Redis.SentinelPassword = ""
 	case "origin.token":
 		c.Origin.TokenFile = ""
 	case "origin.token_file":
@@ -197,13 +203,20 @@ func (c *Config) redisAddress(host, port string) string {
 	if host == "" {
 		host = "127.0.0.1"
 		if len(c.Redis.Addresses) > 0 {
-			host = c.Redis.Addresses[0].Host()
+			host = c.Redis.Addresses[0].hostPort().Host()
 		}
 	}
 	if port == "" {
 		port = "6379"
 	}
-	return net.JoinHostPort(strings.Trim(host, "[]"), port)
+	address := net.JoinHostPort(strings.Trim(host, "[]"), port)
+	if len(c.Redis.Addresses) > 0 { // a URL keeps its encryption and its credentials
+		if u, err := url.Parse(string(c.Redis.Addresses[0])); err == nil && u.Host != "" {
+			u.Host = address
+			return strings.ReplaceAll(u.String(), ",", "%2C")
+		}
+	}
+	return address
 }
 
 func (c *Config) apply(r *strictyaml.Report, path, variable, value string) {

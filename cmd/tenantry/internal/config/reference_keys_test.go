@@ -18,8 +18,7 @@ func Reference(w io.Writer) error {
 	v := reflect.ValueOf(Default()).Elem()
 	for i := range v.NumField() {
 		tag := v.Type().Field(i).Tag
-		fmt.Fprintf(&b, "### %s\n\n%s.%s\n\n", tag.Get("yaml"), capitalize(tag.Get("doc")),
-			sectionNote(tag.Get("yaml")))
+		fmt.Fprintf(&b, "### %s\n\n%s.\n\n", tag.Get("yaml"), capitalize(tag.Get("doc")))
 		b.WriteString("| key | value | default | variable | |\n| --- | --- | --- | --- | --- |\n")
 		writeRows(&b, v.Field(i), tag.Get("yaml"), true)
 		b.WriteByte('\n')
@@ -42,8 +41,8 @@ func writeRows(b *strings.Builder, section reflect.Value, path string, variables
 		if variables {
 			variable = code(Variable(key))
 		}
-		fmt.Fprintf(b, "| `%s` | %s | %s | %s | %s%s |\n", key, valueText(value.Type(), field.Tag),
-			defaultText(value), variable, field.Tag.Get("doc"), keyNote(key))
+		fmt.Fprintf(b, "| `%s` | %s | %s | %s | %s |\n", key, valueText(value.Type(), field.Tag),
+			defaultText(value), variable, field.Tag.Get("doc"))
 		if value.Type() == reflect.TypeFor[map[string]Override]() {
 			writeRows(b, reflect.New(value.Type().Elem()).Elem(), key+".TENANT", false)
 		}
@@ -65,6 +64,8 @@ func typeText(t reflect.Type) string {
 	switch reflect.Zero(t).Interface().(type) {
 	case Address:
 		return "host:port"
+	case RedisAddress:
+		return "host:port or URL"
 	case File:
 		return "file"
 	case URL:
@@ -143,23 +144,3 @@ func code(s string) string {
 }
 
 func capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
-
-// sectionNote marks an unsupported section.
-func sectionNote(section string) string {
-	if _, ok := unsupportedReason(section); ok {
-		return " **Not supported yet.**"
-	}
-	return ""
-}
-
-// keyNote marks an unsupported key, unless its whole section is marked.
-func keyNote(key string) string {
-	section, _, _ := strings.Cut(key, ".")
-	if _, ok := unsupportedReason(section); ok {
-		return ""
-	}
-	if _, ok := unsupportedReason(key); !ok {
-		return ""
-	}
-	return ". **Not supported yet**"
-}

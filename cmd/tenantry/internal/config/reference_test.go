@@ -67,9 +67,8 @@ func TestReferenceHasEveryKey(t *testing.T) {
 	for key, part := range map[string]string{
 		"origin.timeout":                       "duration, 1ms to 5m | `2s`",
 		"limits.overrides.TENANT.tenant_bytes": "size, 64KiB to 1TiB |  |  | maximum memory",
-		"redis.addresses":                      "list of host:port | `[127.0.0.1:6379]`",
+		"redis.addresses":                      "list of host:port or URL | `[127.0.0.1:6379]`",
 		"tenants.idle_timeout":                 "| `15m` |",
-		"redis.master_name":                    "**Not supported yet**",
 	} {
 		if !strings.Contains(rows[key], part) {
 			t.Errorf("%s: no %q in %q", key, part, rows[key])

@@ -41,26 +41,6 @@ func Example(w io.Writer) error {
 	return err
 }
 
-// unsupportedKey is a key without effect in this version. Needs names the missing feature.
-type unsupportedKey struct{ key, needs string }
-
-// unsupportedKeys returns the keys without effect. A section stands for all of its keys.
-func unsupportedKeys() []unsupportedKey {
-	return []unsupportedKey{
-		{"redis.mode", "sentinel and cluster"},
-		{"redis.master_name", "sentinel"},
-	}
-}
-
-func unsupportedReason(key string) (needs string, ok bool) {
-	for _, row := range unsupportedKeys() {
-		if key == row.key || strings.HasPrefix(key, row.key+".") {
-			return row.needs, true
-		}
-	}
-	return "", false
-}
-
 // Insecure returns a sentence for each reason why the node needs --insecure to start.
 func Insecure(c *Config) []string {
 	var all []string

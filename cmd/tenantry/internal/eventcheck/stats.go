@@ -157,8 +157,9 @@ func (s *Stats) AddElsewhere(channel string) bool {
 func (s *Stats) namespace() string {
 	for _, channel := range s.elsewhere {
 		parts := strings.Split(channel, ":")
-		if len(parts) == 3 && len(s.set.ForTopic(parts[2])) > 0 && subscriber.IsTenant(parts[1]) {
-			return parts[0]
+		n := len(parts)
+		if n >= 3 && len(s.set.ForTopic(parts[n-1])) > 0 && subscriber.IsTenant(parts[n-2]) {
+			return strings.Join(parts[:n-2], ":")
 		}
 	}
 	return ""

@@ -72,7 +72,7 @@ func localConfig(name, redis, origin string) *config.Config {
 	cfg := config.Default()
 	cfg.Node.Name = name
 	cfg.Listen = config.Listen{RPC: "127.0.0.1:0", Admin: "127.0.0.1:0", Gossip: "127.0.0.1:0"}
-	cfg.Redis.Addresses = []config.Address{config.Address(redis)}
+	cfg.Redis.Addresses = []config.RedisAddress{config.RedisAddress(redis)}
 	cfg.Origin.URL = config.URL(origin)
 	return cfg
 }

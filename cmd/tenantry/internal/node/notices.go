@@ -22,8 +22,8 @@ func Notices(cfg *config.Config) []string {
 	if err != nil {
 		return nil // the node reports it
 	}
-	return slices.Concat(set.Warnings(), cfg.Auth.Warnings(), config.EncryptionNotes(cfg),
-		memoryNotes(&cfg.Limits, cache.EmptyTenantBytes(set.Cache())))
+	return slices.Concat(set.Warnings(), cfg.Auth.Warnings(), cfg.Redis.Warnings(),
+		config.EncryptionNotes(cfg), memoryNotes(&cfg.Limits, cache.EmptyTenantBytes(set.Cache())))
 }
 
 // memoryNotes warns if the tenants alone would fill the memory for data.

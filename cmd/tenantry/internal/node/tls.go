@@ -105,9 +105,11 @@ func (e *encryption) call(section, name string) *tls.Config {
 			for _, c := range s.PeerCertificates[1:] {
 				chain.AddCert(c)
 			}
-			// s.ServerName is empty for an IP address, and then Verify would accept any name.
+			// s.ServerName is empty for an IP address, and then Verify would accept any name. Only
+			// the bus, which has several servers, always sets it.
 			_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{
-				DNSName: name, Roots: e.current.Load().Sections[section].Authorities, Intermediates: chain,
+				DNSName: cmp.Or(name, s.ServerName), Intermediates: chain,
+				Roots: e.current.Load().Sections[section].Authorities,
 			})
 			if err != nil {
 				return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err}
@@ -115,14 +117,6 @@ func (e *encryption) call(section, name string) *tls.Config {
 			return nil
 		},
 	}
-}
-
-// redis returns the settings of connections to Redis, or nil without encryption.
-func (e *encryption) redis(r *config.Redis) *tls.Config {
-	if !r.TLS.Enabled {
-		return nil
-	}
-	return e.call("redis.tls", cmp.Or(r.TLS.ServerName, r.Addresses[0].Host()))
 }
 
 // origin returns the settings of https connections to the origin.

@@ -295,7 +295,7 @@ func TestEncryptedRedis(t *testing.T) {
 	var cfg *config.Config
 	s := newStack(t, redis, func(c *config.Config) {
 		cfg = c
-		cfg.Redis.Addresses = []config.Address{config.Address(net.JoinHostPort("127.0.0.1", port))}
+		cfg.Redis.Addresses = []config.RedisAddress{config.RedisAddress(net.JoinHostPort("127.0.0.1", port))}
 		own := first.Issue("node")
 		cfg.Redis.TLS = config.RedisTLS{
 			Enabled: true, CA: config.File(first.File), Cert: config.File(own.Cert),

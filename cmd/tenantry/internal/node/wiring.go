@@ -128,7 +128,11 @@ func newShard(cfg *config.Config, set *kinds.Set, o *origin.Reader, c *cache.Cac
 
 func newBus(cfg *config.Config, set *kinds.Set, h subscriber.Handler, e *encryption,
 	log *slog.Logger, reg prometheus.Registerer) (*subscriber.Subscriber, error) {
-	return subscriber.New(busConfig(cfg, e), set, h, log, reg)
+	bus, err := busConfig(cfg, e)
+	if err != nil {
+		return nil, err
+	}
+	return subscriber.New(bus, set, h, log, reg)
 }
 
 // Bus returns the settings of the connection to Redis.
@@ -137,21 +141,16 @@ func Bus(cfg *config.Config) (subscriber.Config, error) {
 	if err != nil {
 		return subscriber.Config{}, err
 	}
-	return busConfig(cfg, e), nil
+	return busConfig(cfg, e)
 }
 
-func busConfig(cfg *config.Config, e *encryption) subscriber.Config {
-	addresses := make([]string, len(cfg.Redis.Addresses))
-	for i, a := range cfg.Redis.Addresses {
-		addresses[i] = string(a)
+func busConfig(cfg *config.Config, e *encryption) (subscriber.Config, error) {
+	bus, err := cfg.Redis.Bus()
+	bus.ProofTTL = cfg.Coherence.ProofTTL
+	if bus.TLS != nil || cfg.Redis.TLS.Enabled {
+		bus.TLS = e.call("redis.tls", cfg.Redis.TLS.ServerName)
 	}
-	return subscriber.Config{
-		Addresses: addresses, Username: cfg.Redis.Username, Password: cfg.Redis.Password.Reveal(),
-		PasswordFile: string(cfg.Redis.PasswordFile), TLS: e.redis(&cfg.Redis),
-		Namespace: cfg.Redis.Namespace,
-		Heartbeat: cfg.Redis.Heartbeat, ProofTTL: cfg.Coherence.ProofTTL,
-		Connections: cfg.Redis.Connections, AllowReplica: cfg.Redis.Replica == "allow",
-	}
+	return bus, err
 }
 
 // secretAge is the time after which files with secrets are read again.

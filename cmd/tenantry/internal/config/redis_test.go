@@ -1,0 +1,62 @@
+package config_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+)
+
+func TestRedisURLIsNeverShown(t *testing.T) {
+	c, err := config.Parse("f", []byte(`redis: {addresses: ["rediss://app:hunter2,%2F@bus/0"]}`),
+		[]string{"REDIS_PORT=6380"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	bus, err := c.Redis.Bus()
+	got := fmt.Sprintln(bus.Addresses, bus.Username, bus.Password, c.Redis.TLS.Enabled, err)
+	if want := "[bus:6380] app hunter2,/ true <nil>\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	var shown strings.Builder
+	fmt.Fprintf(&shown, "%v %+v %#v", config.Show(&shown, c), c, c)
+	for _, address := range []string{
+		"redis://app:hunter2/x@bus", "redis://app:1#hunter2@bus", "app:hunter2@bus:6379", "redis://:hunter2@",
+		"http://:hunter2@bus", "redis://bus?password=hunter2", "bus:6380,password=hunter2",
+		"redis://:hunter2@bus:0", "redis://:hunter2@bus:99999", "redis://app:hunter2",
+	} {
+		_, err := config.Parse("f", fmt.Appendf(nil, "redis: {addresses: [%q]}", address), nil)
+		if fmt.Fprintln(&shown, err); err == nil {
+			t.Errorf("accepted %s", address)
+		}
+	}
+	if strings.Contains(shown.String(), "hunter2") {
+		t.Errorf("the password is in:\n%s", &shown)
+	}
+}
+
+func TestRedisSection(t *testing.T) {
+	for text, want := range map[string]string{
+		`mode: cluster, sharded: true`:                 "16 connections []",
+		`mode: cluster, sharded: true, connections: 2`: "2 connections []",
+		`namespace: "prod:crm"`:                        "2 connections []",
+		`addresses: ["a:1", "b:1"]`:                    "2 connections [redis.addresses has 2 servers",
+		`addresses: ["redis://:x@a"], password: y`:     "2 connections [the password in redis.addresses",
+		`addresses: ["redis://a", "rediss://b"]`:       "the URLs differ",
+		`namespace: "crm:"`:                            "not a valid name",
+		`namespace: "{crm}"`:                           "not a valid name",
+		`sharded: true`:                                "set redis.mode to cluster",
+		`mode: sentinel`:                               "redis.master_name: is empty",
+		`sentinel_password: x`:                         "set redis.mode to sentinel",
+	} {
+		c, err := config.Parse("f", []byte("redis: {"+text+"}"), nil)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprint(c.Redis.Connections, " connections ", c.Redis.Warnings())
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
+}

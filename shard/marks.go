@@ -1,0 +1,84 @@
+package shard
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// marks are the last marks of a bus connection, a ring buffer.
+type marks struct {
+	mu     sync.Mutex
+	ring   [maxMarks]markArrival
+	number int
+	// session is the number of the first mark since the last reconnect.
+	session int
+}
+
+// maxMarks is the number of marks to remember. A node gets one or two each second.
+const maxMarks = 128
+
+type markArrival struct {
+	mark uint64
+	at   time.Duration
+}
+
+func (m *marks) add(mark uint64, now time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.ring[m.number%maxMarks] = markArrival{mark, now}
+	m.number++
+}
+
+// last returns the last mark, or 0.
+func (m *marks) last() uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.ring[(m.number+maxMarks-1)%maxMarks].mark
+}
+
+// age returns the time since a mark first arrived.
+func (m *marks) age(mark uint64, now time.Duration) (age time.Duration, ok bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, a := range m.ring {
+		if a.mark == mark && mark != 0 && now-a.at >= age {
+			age, ok = now-a.at, true
+		}
+	}
+	return age, ok
+}
+
+// endSession records that later marks may come from another server.
+func (m *marks) endSession() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.session = m.number
+}
+
+// inSession reports whether a mark has arrived since the last reconnect, and whether none has.
+func (m *marks) inSession(mark uint64) (found, empty bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for n := m.number - 1; n >= max(m.session, m.number-maxMarks) && !found; n-- {
+		found = m.ring[n%maxMarks].mark == mark
+	}
+	return found, m.session == m.number
+}
+
+// sharesBus reports whether another node, whose last mark is given, follows the same servers. One
+// address may lead two nodes to different masters for a while. A fence at the old one says nothing
+// about the events at the new one (C7). If either node gets no marks, the result is true.
+func (c *busConn) sharesBus(ctx context.Context, mark uint64) bool {
+	if found, _ := c.marks.inSession(mark); found || mark == 0 {
+		return true
+	}
+	if c.fence(ctx) != nil { // the mark may be on its way
+		return false
+	}
+	found, empty := c.marks.inSession(mark)
+	return found || empty
+}
+
+// Mark implements [subscriber.Handler].
+func (n *Node) Mark(conn int, mark uint64) { n.conns[conn].marks.add(mark, n.Now()) }

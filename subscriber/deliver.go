@@ -1,0 +1,57 @@
+package subscriber
+
+import "time"
+
+// deliverer decodes the messages of a session, passes them to the [Handler], and follows their
+// sequence numbers. Only the dispatcher uses it.
+type deliverer struct {
+	names     naming
+	kinds     Kinds
+	follows   func(tenant string) bool
+	handler   Handler
+	metrics   *metrics
+	sequences sequences
+}
+
+// onMessage decodes an event and delivers it. Its sequence number never holds it back, and may only
+// raise a doubt afterward.
+func (d *deliverer) onMessage(item *queued) {
+	d.metrics.messages.Inc()
+	d.metrics.lastTime.SetToCurrentTime()
+	tenant, topic, ok := d.names.parse(item.channel)
+	if !ok || !d.follows(tenant) {
+		return
+	}
+	e, err := decode(tenant, topic, item.payload, d.kinds)
+	if err != nil {
+		d.refuse(tenant, topic, err)
+		return
+	}
+	d.handler.Event(e)
+	if !d.sequences.take(e, time.Now) {
+		d.handler.Gap(tenant, topic)
+	}
+}
+
+func (d *deliverer) onOversized(item *queued) {
+	tenant, topic, ok := d.names.parse(item.channel)
+	if ok && d.follows(tenant) {
+		d.refuse(tenant, topic, refusal("oversized", "%d bytes", item.size))
+	}
+}
+
+func (d *deliverer) refuse(tenant, topic string, err *RefusedError) {
+	d.sequences.forget(streamKey{tenant, topic}) // its number is unknown
+	d.handler.Refused(tenant, topic, err)
+}
+
+// reportGaps reports the sequence numbers that did not arrive in time.
+func (d *deliverer) reportGaps() {
+	if _, waiting := d.sequences.deadline(); !waiting {
+		return
+	}
+	now := time.Now()
+	for key, ok := d.sequences.overdue(now); ok; key, ok = d.sequences.overdue(now) {
+		d.handler.Gap(key.tenant, key.topic)
+	}
+}

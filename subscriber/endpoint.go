@@ -1,0 +1,101 @@
+package subscriber
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/redis/go-redis/v9"
+	"golang.org/x/time/rate"
+)
+
+// endpoint is the [locator] of [ModeStandalone]: one address, which may lead to another server at
+// any time.
+type endpoint struct {
+	cfg Config
+	// cluster takes over if the server belongs to a cluster.
+	cluster *cluster
+}
+
+func (e *endpoint) locate(context.Context) (route, error) { return routeTo(e.cfg.Addresses[0]), nil }
+
+func (e *endpoint) close() { e.cluster.close() }
+
+func (e *endpoint) dial(ctx context.Context, conn int) (link, error) {
+	l, err := e.cfg.dialServer(ctx, e.cfg.Addresses[0])
+	if err != nil {
+		return nil, err
+	}
+	replies, err := l.beats.ask(ctx, hello())
+	if err == nil && redis.IsAuthError(replies[0].Err()) {
+		err = replies[0].Err()
+	}
+	if err != nil {
+		_ = l.Close()
+		return nil, err
+	}
+	mode, role, _ := readHello(replies[0])
+	switch {
+	case mode == string(ModeCluster):
+		_ = l.Close()
+		return e.cluster.dial(ctx, conn)
+	case role != "" && role != roleMaster: // the name of a replica may stand for many
+		return l, nil
+	}
+	every := rate.Every(e.cfg.Heartbeat / dialsPerHeartbeat)
+	return &endpointLink{redisLink: l, dials: rate.NewLimiter(every, dialsPerHeartbeat)}, nil
+}
+
+// dialsPerHeartbeat limits the new connections of a link. A handoff has a fence for each tenant.
+// A handshake for each would keep Redis busy, and use up the node's ports.
+const dialsPerHeartbeat = 8
+
+// endpointLink publishes its beats as a new publisher would: it resolves the address again, and
+// connects. If the address leads to another master now, the beat does not return.
+type endpointLink struct {
+	*redisLink
+
+	dials *rate.Limiter
+}
+
+// Beat implements [link]. Beyond dialsPerHeartbeat, a beat takes the old connection and proves
+// nothing new. As a fence it covers only the old server. That is enough for an export if there are
+// marks, because the importer then checks that it has the same server.
+func (l *endpointLink) Beat(ctx context.Context, b beat) (serverState, error) {
+	if b.markChannel != "" && !l.dials.Allow() {
+		state, err := l.redisLink.Beat(ctx, b)
+		state.repeats = true
+		return state, err
+	}
+	replies, err := l.askAddress(ctx, append([]args{hello()}, b.commands()...))
+	if err != nil {
+		return serverState{}, fmt.Errorf("publish a heartbeat on a new connection: %w", err)
+	}
+	role, err := l.checkRole(replies[0])
+	if ignoreRefusal(err) != nil {
+		return serverState{}, err
+	}
+	if role == roleReplica { // the name also stands for replicas, so publishers use another one
+		return l.redisLink.Beat(ctx, b)
+	}
+	// The beat also returns if the old server has become a replica of the new one.
+	state, _, err := l.check(ctx)
+	if err == nil {
+		err = state.setPublished(replies[len(replies)-1].Err())
+	}
+	return state, err
+}
+
+// askAddress sends commands on a new connection. It dials twice, so that one lost packet of DNS
+// does not cost a doubt.
+func (l *endpointLink) askAddress(ctx context.Context, commands []args) ([]*redis.Cmd, error) {
+	brief, cancel := context.WithTimeout(ctx, l.cfg.patience())
+	defer cancel()
+	conn, err := l.cfg.connect(brief, l.addr, l.addr, nil)
+	if err != nil {
+		if conn, err = l.cfg.connect(ctx, l.addr, l.addr, nil); err != nil {
+			return nil, err
+		}
+	}
+	defer conn.Close()
+	return conn.ask(ctx, commands...)
+}

@@ -1,0 +1,216 @@
+package subscriber
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// pool sends commands to any servers, and keeps a connection for each concurrent caller. Unlike a
+// subscription, such a connection has no state, so the pool may replace it.
+type pool struct {
+	cfg Config
+
+	open    context.Context //nolint:containedctx // ends when the pool is closed
+	cancel  context.CancelFunc
+	waiters sync.WaitGroup
+
+	mu      sync.Mutex
+	servers map[string]*pooled // by address
+	// lastReturn is the last time when a silent server answered again.
+	lastReturn time.Time
+}
+
+// pooled is the state of one address.
+type pooled struct {
+	idle []*redisConn
+	used time.Time
+	// silent is set from the timeout of a poll until the next sign of life.
+	silent bool
+}
+
+func newPool(cfg Config) *pool {
+	p := &pool{cfg: cfg, servers: make(map[string]*pooled)}
+	p.open, p.cancel = context.WithCancel(context.Background())
+	return p
+}
+
+// with calls f with the state of an address, under the lock.
+func (p *pool) with(addr string, f func(*pooled)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.servers[addr] == nil {
+		p.servers[addr] = new(pooled)
+	}
+	f(p.servers[addr])
+}
+
+// ask is [redisConn.ask] on any connection to addr. The server may get the commands twice.
+func (p *pool) ask(ctx context.Context, addr string, commands ...args) ([]*redis.Cmd, error) {
+	var conn *redisConn
+	p.with(addr, func(s *pooled) {
+		if s.used = time.Now(); len(s.idle) > 0 {
+			conn, s.idle = s.idle[0], s.idle[1:]
+		}
+	})
+	if conn != nil {
+		replies, err := p.askOn(ctx, conn, commands...)
+		if err == nil || isTimeout(err) { // otherwise the server may have closed an idle connection
+			return replies, err
+		}
+	}
+	conn, err := p.cfg.connect(ctx, addr, addr, nil)
+	if err != nil {
+		return nil, err
+	}
+	return p.askOn(ctx, conn, commands...)
+}
+
+// askOn uses a connection, and keeps it if it works. If it does not, the others to the same server
+// are suspect too.
+func (p *pool) askOn(ctx context.Context, conn *redisConn, commands ...args) ([]*redis.Cmd, error) {
+	replies, err := conn.ask(ctx, commands...)
+	p.with(conn.addr, func(s *pooled) { s.idle = append(s.idle, conn) })
+	if err != nil || redis.IsAuthError(replies[0].Err()) {
+		p.drop(func(addr string, _ *pooled) bool { return addr == conn.addr })
+	}
+	return replies, err
+}
+
+// answer is the result of a poll at one server.
+type answer struct {
+	addr    string
+	replies []*redis.Cmd
+	err     error
+}
+
+// pollFunc is [pool.poll] or [pool.insist].
+type pollFunc func(ctx context.Context, addrs []string, commands ...args) []answer
+
+// insist asks servers in parallel, and waits for all until ctx ends.
+func (p *pool) insist(ctx context.Context, addrs []string, commands ...args) []answer {
+	return inParallel(addrs, func(addr string) answer {
+		replies, err := p.ask(ctx, addr, commands...)
+		return answer{addr, replies, err}
+	})
+}
+
+// poll asks servers that may be absent, in parallel. A server that does not answer in time delays
+// only one poll. Later ones leave it out until it answers a call in the background. Dead servers
+// can stay on the lists of Redis for months, and must not slow down each fence.
+func (p *pool) poll(ctx context.Context, addrs []string, commands ...args) []answer {
+	p.drop(func(_ string, s *pooled) bool { return p.isUnused(s) })
+	brief, cancel := context.WithTimeout(ctx, p.cfg.patience())
+	defer cancel()
+	return inParallel(addrs, func(addr string) answer {
+		var silent bool
+		if p.with(addr, func(s *pooled) { silent, s.used = s.silent, time.Now() }); silent {
+			return answer{addr: addr, err: os.ErrDeadlineExceeded}
+		}
+		replies, err := p.ask(brief, addr, commands...)
+		if isTimeout(err) && ctx.Err() == nil {
+			if p.with(addr, func(s *pooled) { silent, s.silent = s.silent, true }); !silent {
+				p.waiters.Go(func() { p.await(addr) })
+			}
+		}
+		return answer{addr, replies, err}
+	})
+}
+
+// patience is the time in which a server that may be absent must answer: a quarter of the time that
+// a beat may take. By default, that is half a heartbeat.
+func (c Config) patience() time.Duration { return (c.ProofTTL - c.Heartbeat) / 4 }
+
+func (p *pool) isUnused(s *pooled) bool { return time.Since(s.used) > 10*p.cfg.ProofTTL }
+
+// await keeps a call to a silent server under way, until one ends without a timeout or nobody polls
+// the server anymore.
+func (p *pool) await(addr string) {
+	for silent := true; silent; {
+		brief, cancel := context.WithTimeout(p.open, p.cfg.patience())
+		conn, err := p.cfg.connect(brief, addr, addr, nil)
+		cancel()
+		if err == nil {
+			ctx, cancel := context.WithTimeout(p.open, p.cfg.Heartbeat+p.cfg.patience())
+			_, err = p.askOn(ctx, conn, hello())
+			cancel()
+		}
+		p.with(addr, func(s *pooled) {
+			silent = isTimeout(err) && !p.isUnused(s)
+			if s.silent = silent; err == nil {
+				p.lastReturn = time.Now()
+			}
+		})
+	}
+}
+
+// checkSettled returns an error if a silent server has just returned. Other nodes may not know
+// that yet. Their fences would miss its events, so this node must not import from them.
+func (p *pool) checkSettled() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Since(p.lastReturn) < p.cfg.Heartbeat+p.cfg.patience() {
+		return topologyError("a silent server has just returned")
+	}
+	return nil
+}
+
+// drop closes the idle connections of the selected servers.
+func (p *pool) drop(selects func(addr string, s *pooled) bool) {
+	var conns []*redisConn
+	p.mu.Lock()
+	for addr, s := range p.servers {
+		if selects(addr, s) {
+			if conns, s.idle = append(conns, s.idle...), nil; !s.silent && p.isUnused(s) {
+				delete(p.servers, addr)
+			}
+		}
+	}
+	p.mu.Unlock()
+	for _, conn := range conns {
+		_ = conn.Close()
+	}
+}
+
+func (p *pool) dropAll() { p.drop(func(string, *pooled) bool { return true }) }
+
+// close ends all connections and goroutines. No call may be running.
+func (p *pool) close() {
+	p.cancel()
+	p.waiters.Wait()
+	p.dropAll()
+}
+
+// inParallel returns the results of f for all inputs. The first runs in the caller's goroutine.
+func inParallel[In, Out any](inputs []In, f func(In) Out) []Out {
+	results := make([]Out, len(inputs))
+	var wg sync.WaitGroup
+	for i := 1; i < len(inputs); i++ {
+		wg.Go(func() { results[i] = f(inputs[i]) })
+	}
+	if len(inputs) > 0 {
+		results[0] = f(inputs[0])
+	}
+	wg.Wait()
+	return results
+}
+
+// summarize joins errors in one line. It names at most three.
+func summarize(errs []error) error {
+	var all error
+	for i, err := range errs {
+		switch i {
+		case 0:
+			all = err
+		case 3:
+			return fmt.Errorf("%w; and %d more", all, len(errs)-i)
+		default:
+			all = fmt.Errorf("%w; %w", all, err)
+		}
+	}
+	return all
+}
