@@ -1,11 +1,11 @@
 package rpc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -21,10 +21,6 @@ const (
 	// maxBatchBytes bounds the total size of the values in one BatchGet. Items beyond it fail
 	// with resource_exhausted.
 	maxBatchBytes = 32 << 20
-	batchLimit    = "32 MiB of values in a batch"
-	// maxCopiedBytes bounds the copies of values that a batch requests more than once. Beyond it, a
-	// batchWriter sends the response.
-	maxCopiedBytes = 1 << 20
 )
 
 // cacheService serves entries as they are.
@@ -56,32 +52,30 @@ func (s *cacheService) BatchGet(ctx context.Context,
 	if err := checkBatch(req); err != nil {
 		return nil, err
 	}
-	n := len(req.GetItems())
-	if err := s.dispatcher.Admit(ctx, req.GetTenant(), max(n, 1)); err != nil {
+	begin := time.Now()
+	key := func(i int) request.Key {
+		return request.Key{Tenant: req.Tenant, Kind: req.Items[i].GetKind(), Key: req.Items[i].GetKey()}
+	}
+	items, err := s.dispatcher.ReadMany(ctx, dispatch.Batch{
+		Tenant: req.GetTenant(), Len: len(req.GetItems()), Key: key, MaxBytes: maxBatchBytes,
+		Bounds: func(i int, k request.Key) (dispatch.Bounds, error) {
+			item := req.Items[i]
+			age := cmp.Or(item.GetMaxAge(), req.GetMaxAge())
+			return dispatch.ParseBounds(age, item.GetMinVersion(), item.GetAfter(), k)
+		},
+	})
+	if err != nil {
 		return nil, err
 	}
-	if err := dispatch.ReserveItems(ctx, req.GetTenant(), n); err != nil {
-		return nil, err
+	all := newResults(s.dispatcher, s.toError, len(items))
+	all.now = begin // so that no value looks newer than it is
+	res := &tenantryv1.BatchGetResponse{Results: make([]*tenantryv1.BatchGetResult, len(items))}
+	var remote *dispatch.PeerAnswer
+	for i := range items {
+		all.set(i, key(i), &items[i].Result, items[i].Err)
+		res.Results[i], remote = &all.items[i], cmp.Or(items[i].Remote, remote)
 	}
-	b := &batch{request: req, results: newResults(s.dispatcher, s.toError, n)}
-	if s.dispatcher.IsLocal(req.GetTenant()) {
-		dispatch.Parallel(ctx, req.GetTenant(), n, func(i int) { b.read(ctx, i) })
-	} else { // so that the reads share calls to an owner
-		dispatch.Concurrently(ctx, req.GetTenant(), n, func(i int) { b.read(ctx, i) })
-	}
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	if err := b.unread.Load(); err != nil {
-		return nil, *err
-	}
-	res, bytes := b.response()
-	if err := dispatch.ReserveSmall(ctx, req.GetTenant(), res.GetResults()); err != nil {
-		return nil, err
-	}
-	if bytes > maxCopiedBytes && b.repeatedBytes() > maxCopiedBytes {
-		return sendInParts(ctx, res), nil
-	}
+	res.Node, res.Epoch = s.dispatcher.AnsweredBy(remote)
 	return res, nil
 }
 
@@ -123,86 +117,6 @@ func checkBatch(req *tenantryv1.BatchGetRequest) error {
 		}
 	}
 	return nil
-}
-
-// batch is a BatchGet in progress.
-type batch struct {
-	results
-
-	request     *tenantryv1.BatchGetRequest
-	remote      atomic.Pointer[dispatch.PeerAnswer] // the latest answer of another node, or nil
-	remoteBytes atomic.Int64                        // size of all values from other nodes
-	// unread is the error of a value without room; see [dispatch.Responses]. It is the error of the
-	// whole batch, because a response with a thousand errors would need memory, too.
-	unread atomic.Pointer[error]
-}
-
-// read fills result i.
-func (b *batch) read(ctx context.Context, i int) {
-	if b.unread.Load() != nil {
-		return
-	}
-	defer request.Recover(func(err error) { b.fail(i, err) })
-	item := b.request.GetItems()[i]
-	k := request.Key{Tenant: b.request.GetTenant(), Kind: item.GetKind(), Key: item.GetKey()}
-	res, err := b.readItem(ctx, k, item)
-	if errors.Is(err, dispatch.ErrUnread) {
-		b.unread.Store(&err)
-		return
-	}
-	b.set(i, k, &res, err)
-}
-
-func (b *batch) readItem(ctx context.Context, k request.Key,
-	item *tenantryv1.BatchGetItem) (dispatch.Result, error) {
-	if err := k.ValidateItem("key"); err != nil {
-		return dispatch.Result{}, err
-	}
-	age := item.GetMaxAge()
-	if age == nil {
-		age = b.request.GetMaxAge()
-	}
-	bounds, err := dispatch.ParseBounds(age, item.GetMinVersion(), item.GetAfter(), k)
-	if err != nil {
-		return dispatch.Result{}, err
-	}
-	res, err := b.dispatcher.Read(ctx, k, bounds)
-	if err == nil && res.Remote != nil {
-		b.remote.Store(res.Remote)
-		// Only values from other nodes need memory: the cache has the others anyway.
-		if b.remoteBytes.Add(int64(len(res.Value))) > maxBatchBytes {
-			return dispatch.Result{}, request.LimitExceeded(batchLimit)
-		}
-	}
-	return res, err
-}
-
-// response returns the response, and the size of all values that were read.
-func (b *batch) response() (_ *tenantryv1.BatchGetResponse, bytes int) {
-	results := make([]*tenantryv1.BatchGetResult, len(b.items))
-	for i := range b.items {
-		results[i] = &b.items[i]
-		if bytes += len(results[i].Value); bytes > maxBatchBytes && results[i].Error == nil {
-			results[i].Freshness = nil
-			b.fail(i, request.LimitExceeded(batchLimit))
-		}
-	}
-	node, epoch := b.dispatcher.AnsweredBy(b.remote.Load())
-	return &tenantryv1.BatchGetResponse{Results: results, Node: node, Epoch: epoch}, bytes
-}
-
-// repeatedBytes returns the size of the values of all items that repeat others.
-func (b *batch) repeatedBytes() (bytes int) {
-	type name struct{ kind, key string }
-	seen := make(map[name]bool, len(b.items))
-	for i, item := range b.request.GetItems() {
-		k := name{item.GetKind(), item.GetKey()}
-		if seen[k] {
-			bytes += len(b.items[i].Value)
-		}
-		seen[k] = true
-	}
-	return bytes
 }
 
 // results collects the results of a call that reads several entries, in two allocations.

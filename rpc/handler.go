@@ -22,6 +22,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/codec"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
+	"github.com/tenantry/tenantry/rpc/internal/limit"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/internal/rest"
 	"github.com/tenantry/tenantry/rpc/peers"
@@ -80,7 +81,7 @@ type Config struct {
 	// ResponseBytes returns the largest size of the values in all responses that clients have not read
 	// yet. A tenant may use half of it. Default: no limit.
 	ResponseBytes func() int64
-	// ResponseRefused is called for each value over that limit. It must return soon.
+	// ResponseRefused is called for each call that gets no room in time. It must return soon.
 	ResponseRefused func(tenant string)
 	// Drain makes the node leave the cluster, and returns at once. Default: unimplemented.
 	Drain func()
@@ -154,7 +155,9 @@ func NewHandler(cfg Config) *Handler {
 		rest: rest.New(m, d, entitlements, cfg.Proxy, cfg.Name),
 	}
 	if cfg.ResponseBytes != nil {
-		h.responses = dispatch.NewResponses(cfg.ResponseBytes, cfg.ResponseRefused, cfg.Registerer)
+		h.responses = &dispatch.Responses{
+			Responses: limit.NewResponses(cfg.ResponseBytes, cfg.ResponseRefused, cfg.Registerer),
+		}
 	}
 	cluster := clusterservice.New(clusterservice.Config{
 		Node: cfg.Node, Name: cfg.Name, Epoch: cfg.Epoch, Members: cfg.Members, Drain: cfg.Drain,
@@ -173,8 +176,7 @@ func NewHandler(cfg Config) *Handler {
 	options := connect.WithHandlerOptions(m.HandlerOptions(), compression(),
 		connect.WithCodec(codec.Proto{}), connect.WithCodec(codec.JSON("json")),
 		connect.WithCodec(codec.JSON("json; charset=utf-8")))
-	path, cacheHandler := tenantryv1connect.NewCacheServiceHandler(cache, options)
-	h.mount(path, withBatchWriter(cacheHandler))
+	h.mount(tenantryv1connect.NewCacheServiceHandler(cache, options))
 	h.mount(tenantryv1connect.NewEntitlementServiceHandler(entitlements, options))
 	h.mount(tenantryv1connect.NewClusterServiceHandler(cluster, options))
 	path, peerHandler := tenantryv1connect.NewPeerServiceHandler(peer, options)

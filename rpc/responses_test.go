@@ -1,15 +1,13 @@
 package rpc_test
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
-	"net/http"
-	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -24,6 +22,7 @@ import (
 
 // A tenant whose clients do not read their responses gets no more of them. Others do.
 func TestUnreadResponses(t *testing.T) {
+	t.Parallel()
 	const limit, size = 64 << 20, 8 << 20
 	refused := make(chan string, 100)
 	h := serve(t, func(c *rpc.Config) {
@@ -130,32 +129,51 @@ func TestBatchRepeatsLargeValue(t *testing.T) {
 	}
 }
 
-// A response of 30 MB that repeats one value takes little memory while its client does not read.
-func TestRepeatedValueIsNotCopied(t *testing.T) {
-	h := serve(t, nil)
-	h.node.Set("t", "user", "u", fresh(`"`+strings.Repeat("x", 30_000)+`"`))
-	body, err := json.Marshal(repeatedBatch(1000))
-	if err != nil {
-		t.Fatal(err)
+// A batch that can never fit says so, also if it only repeats one value.
+func TestBatchBeyondTheBudget(t *testing.T) {
+	h := serve(t, func(c *rpc.Config) { c.ResponseBytes = func() int64 { return 4 << 20 } })
+	c := tenantryv1connect.NewCacheServiceClient(h1(t), h.url)
+	for _, size := range []int{3000, 30_000} {
+		h.node.Set("t", "user", "u", fresh(strings.Repeat("1", size)))
+		_, err := c.BatchGet(t.Context(), repeatedBatch(1000))
+		wantCode(t, err, connect.CodeResourceExhausted,
+			"limit exceeded: 2048 KiB in one response; split the batch")
+		if e, _ := errors.AsType[*connect.Error](err); reasonOf(err) != "response_too_large" ||
+			e.Meta().Get("Retry-After") != "" {
+			t.Errorf("reason %s, header %v", reasonOf(err), e.Meta())
+		}
 	}
-	heap := func() int64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.GC() // empties the pools
-		runtime.ReadMemStats(&m)
-		return int64(m.HeapAlloc)
+}
+
+// Batches that fit one at a time all succeed, although their values arrive at the same time.
+func TestBatchesShareTheBudget(t *testing.T) {
+	const clients, items = 12, 15
+	h := serve(t, func(c *rpc.Config) { c.ResponseBytes = func() int64 { return 1 << 20 } })
+	var begun atomic.Int64
+	all := make(chan struct{})
+	h.node.Wait = func(_ context.Context, e rpctest.Entry) {
+		if e.Key == "last" {
+			if begun.Add(1) == clients {
+				close(all)
+			}
+			<-all
+		}
 	}
-	before := heap()
-	c := &http.Client{Transport: &http.Transport{DisableCompression: true, DisableKeepAlives: true}}
-	res, err := c.Post(h.url+tenantryv1connect.CacheServiceBatchGetProcedure, "application/json",
-		bytes.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
+	c := tenantryv1connect.NewCacheServiceClient(h1(t), h.url)
+	var running sync.WaitGroup
+	for i := range clients {
+		req, value := repeatedBatch(items+1), strings.Repeat(fmt.Sprint(i%10), 20_000)
+		req.Tenant, req.Items[items] = fmt.Sprint(i), &tenantryv1.BatchGetItem{Kind: "user", Key: "last"}
+		h.node.Set(req.Tenant, "user", "u", fresh(value))
+		running.Go(func() {
+			res, err := c.BatchGet(t.Context(), req)
+			if err != nil || slices.ContainsFunc(res.GetResults()[:items],
+				func(r *tenantryv1.BatchGetResult) bool { return string(r.GetValue()) != value }) {
+				t.Errorf("tenant %d: %v, or a wrong value", i, err)
+			}
+		})
 	}
-	defer res.Body.Close()
-	if grown := heap() - before; res.StatusCode != http.StatusOK || grown > 5<<20 {
-		t.Errorf("status %d, and the heap has grown by %d bytes", res.StatusCode, grown)
-	}
+	running.Wait()
 }
 
 // A batch whose caller has given up starts no more reads.

@@ -23,6 +23,9 @@ import (
 	"testing"
 	"time"
 
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/subscriber/redistest"
@@ -54,6 +57,8 @@ func TestMemory(t *testing.T) {
 				{"churn of 20 KB", n.reads(20_000, 30, func() int { return rand.IntN(20_000) })},
 				{"churn of 100 B", n.reads(100, 500, func() int { return rand.IntN(1_000_000) })},
 				{"unread responses", n.unread},
+				{"batches that repeat a large value", n.repeated},
+				{"cold batches of 3 MB in JSON", n.largeBatches},
 				{"batches that wait for the origin", n.waiting},
 				{"batches of a million empty items", n.emptyItems},
 			} {
@@ -187,6 +192,40 @@ func (n *limitedNode) unread(ctx context.Context) {
 		n.Fatal(err)
 	}
 	n.flood(ctx, 200, "json", body)
+}
+
+// repeated sends batches that repeat a value of 500 KB, and does not read the responses. Some just
+// fit, and some never can.
+func (n *limitedNode) repeated(ctx context.Context) {
+	var floods sync.WaitGroup
+	for _, items := range []int{7, 30, 1000} {
+		req := batch(fmt.Sprint("repeats-", items), 500_000, items, func() int { return 0 })
+		text, _ := json.Marshal(req)
+		binary, _ := proto.Marshal(req)
+		floods.Go(func() { n.flood(ctx, 30, "json", text) })
+		floods.Go(func() { n.flood(ctx, 30, "proto", binary) })
+	}
+	floods.Wait()
+}
+
+// largeBatches sends batches of which only one fits at a time. None may fail.
+func (n *limitedNode) largeBatches(ctx context.Context) {
+	client := tenantryv1connect.NewCacheServiceClient(
+		&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, "http://"+n.address,
+		connect.WithProtoJSON())
+	var readers sync.WaitGroup
+	for i := range 4 {
+		readers.Go(func() {
+			for ctx.Err() == nil {
+				res, err := client.BatchGet(n.Context(), batch(fmt.Sprint("tenant-", i), 20_000, 150, rand.Int))
+				if n.items.Add(int64(len(res.GetResults()))); err != nil {
+					n.Error(err)
+					return
+				}
+			}
+		})
+	}
+	readers.Wait()
 }
 
 // waiting sends 1,000 batches for an item that the origin never answers.

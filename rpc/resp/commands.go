@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"time"
@@ -14,124 +15,124 @@ type command struct {
 	name string
 	// arity is the number of arguments with the name. If it is negative, there may be more.
 	arity int
-	run   func(c *conn, args [][]byte) error
-	// keys are the positions of the first and the last key. The last one counts from the end if it is
-	// negative.
-	keys  [2]int
 	flags flags
+	// A query has parse and reply. Other commands have run.
+	parse func(*query, [][]byte) error
+	reply func(*replies, *read)
+	run   handler
 	// method counts the reads. Nil: they are not counted.
 	method *request.Method
 }
 
-// flags say how a command fits between others.
+// handler answers a command. It either replies, or returns the error that is the reply.
+type handler func(c *conn, args [][]byte) error
+
 type flags uint8
 
 const (
-	single    flags = 1 << iota // reads one entry, so that others can be read at the same time
-	open                        // needs no authentication
-	immediate                   // runs at once, also after MULTI
+	open       flags = 1 << iota // needs no authentication
+	immediate                    // runs at once, also after MULTI
+	barrier                      // no read of a later command may begin before it
+	oneKey                       // the first argument is a key
+	allKeys                      // all arguments are keys
+	sendsValue                   // the reply of the query contains the value
+	saysOK                       // the handler leaves the reply OK to its caller
 )
 
-// newCommands returns all commands by their names in upper case.
-func newCommands(m *request.Middleware) map[string]*command {
-	all := make(map[string]*command)
-	for _, cmd := range readCommands() {
-		cmd.method = m.Method("resp/" + strings.ToUpper(cmd.name))
-		all[strings.ToUpper(cmd.name)] = &cmd
+func (cmd *command) keysOf(args [][]byte) [][]byte {
+	switch {
+	case cmd.flags&oneKey != 0:
+		return args[1:2]
+	case cmd.flags&allKeys != 0:
+		return args[1:]
 	}
-	for _, cmd := range otherCommands() {
-		all[strings.ToUpper(cmd.name)] = &cmd
-	}
-	return all
+	return nil
 }
 
-func readCommands() []command {
-	one, many, none := [2]int{1, 1}, [2]int{1, -1}, [2]int{}
-	return []command{
-		{"get", 2, (*conn).get, one, single, nil},
-		{"strlen", 2, (*conn).strlen, one, single, nil},
-		{"type", 2, (*conn).typeOf, one, single, nil},
-		{"ttl", 2, (*conn).ttl, one, single, nil},
-		{"pttl", 2, (*conn).pttl, one, single, nil},
-		{"mget", -2, (*conn).mget, many, 0, nil},
-		{"exists", -2, (*conn).exists, many, 0, nil},
-		{"scan", -2, (*conn).scan, none, 0, nil},
-		{"tenantry.get", -2, (*conn).tenantryGet, one, 0, nil},
-		{"tenantry.check", -3, (*conn).tenantryCheck, none, 0, nil},
-		{"tenantry.authorize", 4, (*conn).tenantryAuthorize, none, 0, nil},
+// commandTable has all commands by their names in upper case.
+type commandTable map[string]*command
+
+func (t commandTable) add(name string, arity int, f flags, run handler) *command {
+	cmd := &command{name: name, arity: arity, flags: f, run: run}
+	t[strings.ToUpper(name)] = cmd
+	return cmd
+}
+
+// on turns the methods of one part of a connection into handlers.
+func on[T any](part func(*conn) T) func(func(T, [][]byte) error) handler {
+	return func(method func(T, [][]byte) error) handler {
+		return func(c *conn, args [][]byte) error { return method(part(c), args) }
 	}
 }
 
-func otherCommands() []command {
-	many, none := [2]int{1, -1}, [2]int{}
-	return []command{
-		{"auth", -2, (*conn).auth, none, open, nil},
-		{"hello", -1, (*conn).hello, none, open, nil},
-		{"ping", -1, (*conn).ping, none, 0, nil},
-		{"echo", 2, (*conn).echo, none, 0, nil},
-		{"select", 2, (*conn).selectDB, none, 0, nil},
-		{"info", -1, (*conn).info, none, 0, nil},
-		{"reset", 1, (*conn).resetAll, none, open | immediate, nil},
-		{"quit", -1, (*conn).quit, none, open | immediate, nil},
-		{"multi", 1, (*conn).multi, none, immediate, nil},
-		{"exec", 1, (*conn).exec, none, immediate, nil},
-		{"discard", 1, (*conn).discard, none, immediate, nil},
-		{"watch", -2, (*conn).watch, many, immediate, nil},
-		{"unwatch", 1, (*conn).acknowledge, none, 0, nil},
-		{"command", -1, (*conn).commandAll, none, 0, nil},
-		{"command|count", 2, (*conn).commandCount, none, 0, nil},
-		{"command|docs", -2, (*conn).commandDocs, none, 0, nil},
-		{"command|info", -2, (*conn).commandInfo, none, 0, nil},
-		{"command|list", -2, (*conn).commandList, none, 0, nil},
-		{"client", -2, nil, none, 0, nil},
-		{"client|id", 2, (*conn).clientID, none, 0, nil},
-		{"client|info", 2, (*conn).clientInfo, none, 0, nil},
-		{"client|list", -2, (*conn).clientInfo, none, 0, nil},
-		{"client|getname", 2, (*conn).clientGetName, none, 0, nil},
-		{"client|setname", 3, (*conn).clientSetName, none, 0, nil},
-		{"client|setinfo", 4, (*conn).clientSetInfo, none, 0, nil},
-		{"client|no-evict", 3, (*conn).clientSwitch, none, 0, nil},
-		{"client|no-touch", 3, (*conn).clientSwitch, none, 0, nil},
-		{"client|caching", 3, (*conn).clientCaching, none, 0, nil},
-		{"client|tracking", -3, (*conn).clientTracking, none, 0, nil},
-		{"client|trackinginfo", 2, (*conn).clientTrackingInfo, none, 0, nil},
+func newCommands(m *request.Middleware) commandTable {
+	t := make(commandTable)
+	ask := func(name string, arity int, f flags, parse func(*query, [][]byte) error,
+		reply func(*replies, *read)) {
+		cmd := t.add(name, arity, f, nil)
+		cmd.parse, cmd.reply = parse, reply
 	}
+	ask("get", 2, oneKey|sendsValue, (*query).parseEntry, replyValue)
+	ask("strlen", 2, oneKey, (*query).parseEntry, replyLength)
+	ask("type", 2, oneKey, (*query).parseEntry, replyType)
+	ask("ttl", 2, oneKey, (*query).parseEntry, replyTTL(time.Second))
+	ask("pttl", 2, oneKey, (*query).parseEntry, replyTTL(time.Millisecond))
+	ask("tenantry.get", -2, oneKey|sendsValue, (*query).parseGet, replyEntry)
+	ask("tenantry.check", -3, 0, (*query).parseCheck, replyCheck)
+	ask("tenantry.authorize", -4, 0, (*query).parseAuthorize, replyAuthorize)
+	reads := on(func(c *conn) *reader { return &c.reads })
+	t.add("mget", -2, allKeys|barrier, reads((*reader).mget))
+	t.add("exists", -2, allKeys|barrier, reads((*reader).exists))
+	t.add("scan", -2, barrier, reads((*reader).scan))
+	for name, cmd := range t {
+		cmd.method = m.Method("resp/" + name)
+	}
+	t.addOthers()
+	return t
 }
 
-// writes are the commands of Redis that change data.
-const writes = `
-APPEND BITFIELD BITOP BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN COPY DECR
-DECRBY DEL EXPIRE EXPIREAT FLUSHALL FLUSHDB GEOADD GEORADIUS GEORADIUSBYMEMBER GEOSEARCHSTORE
-GETDEL GETEX GETSET HDEL HEXPIRE HEXPIREAT HINCRBY HINCRBYFLOAT HMSET HPERSIST HPEXPIRE
-HPEXPIREAT HSET HSETNX INCR INCRBY INCRBYFLOAT LINSERT LMOVE LMPOP LPOP LPUSH LPUSHX LREM LSET
-LTRIM MIGRATE MOVE MSET MSETNX PERSIST PEXPIRE PEXPIREAT PFADD PFMERGE PSETEX RENAME RENAMENX
-RESTORE RPOP RPOPLPUSH RPUSH RPUSHX SADD SDIFFSTORE SET SETBIT SETEX SETNX SETRANGE SINTERSTORE
-SMOVE SORT SPOP SREM SUNIONSTORE SWAPDB UNLINK XACK XADD XAUTOCLAIM XCLAIM XDEL XGROUP
-XREADGROUP XSETID XTRIM ZADD ZDIFFSTORE ZINCRBY ZINTERSTORE ZMPOP ZPOPMAX ZPOPMIN ZRANGESTORE
-ZREM ZREMRANGEBYLEX ZREMRANGEBYRANK ZREMRANGEBYSCORE ZUNIONSTORE
-`
+func (t commandTable) addOthers() {
+	t.add("reset", 1, open|immediate|barrier, (*conn).reset)
+	t.add("quit", -1, open|immediate|barrier|saysOK, (*conn).quit)
+	t.add("exec", 1, immediate, (*conn).exec)
+	t.add("client|reply", 3, 0, func(c *conn, args [][]byte) error { return c.w.clientReply(args) })
 
-// otherTypes are the commands of Redis that read a value that is not a string.
-const otherTypes = `
-GEODIST GEOHASH GEOPOS GEOSEARCH HEXISTS HGET HGETALL HKEYS HLEN HMGET HRANDFIELD HSCAN HSTRLEN
-HVALS LINDEX LLEN LPOS LRANGE SCARD SDIFF SINTER SISMEMBER SMEMBERS SMISMEMBER SRANDMEMBER SSCAN
-SUNION XLEN XPENDING XRANGE XREVRANGE ZCARD ZCOUNT ZDIFF ZINTER ZLEXCOUNT ZMSCORE ZRANDMEMBER
-ZRANGE ZRANGEBYLEX ZRANGEBYSCORE ZRANK ZREVRANGE ZREVRANGEBYLEX ZREVRANGEBYSCORE ZREVRANK ZSCAN
-ZSCORE ZUNION
-`
+	tx := on(func(c *conn) *transaction { return &c.tx })
+	t.add("multi", 1, immediate|saysOK, tx((*transaction).multi))
+	t.add("discard", 1, immediate|saysOK, tx((*transaction).discard))
+	t.add("watch", -2, allKeys|immediate|barrier|saysOK, tx((*transaction).watch))
+	t.add("unwatch", 1, saysOK, tx((*transaction).unwatch))
 
-// newRefusals returns the errors for commands of Redis that can never succeed here, by their names
-// in upper case.
-func newRefusals() map[string]string {
-	all := make(map[string]string)
-	for name := range strings.FieldsSeq(writes) {
-		all[name] = "ERR " + name +
-			" changes data, and Tenantry only reads; change the item at its origin"
-	}
-	for name := range strings.FieldsSeq(otherTypes) {
-		all[name] = "WRONGTYPE Operation against a key holding the wrong kind of value"
-	}
-	return all
+	client := on(func(c *conn) *session { return &c.session })
+	t.add("auth", -2, open|barrier|saysOK, client((*session).auth))
+	t.add("hello", -1, open|barrier, client((*session).hello))
+	t.add("ping", -1, 0, client((*session).ping))
+	t.add("echo", 2, 0, client((*session).ping))
+	t.add("select", 2, saysOK, client((*session).selectDB))
+	t.add("dbsize", 1, 0, client((*session).dbSize))
+	t.add("client", -2, 0, nil)
+	t.add("client|id", 2, 0, client((*session).getID))
+	t.add("client|info", 2, 0, client((*session).info))
+	t.add("client|list", -2, 0, client((*session).info))
+	t.add("client|getname", 2, 0, client((*session).getName))
+	t.add("client|setname", 3, saysOK, client((*session).setName))
+	t.add("client|setinfo", 4, saysOK, client((*session).setInfo))
+	t.add("client|no-evict", 3, saysOK, client((*session).toggle))
+	t.add("client|no-touch", 3, saysOK, client((*session).toggle))
+
+	near := on(func(c *conn) *nearCache { return &c.near })
+	t.add("client|caching", 3, saysOK, near((*nearCache).setCaching))
+	t.add("client|tracking", -3, barrier|saysOK, near((*nearCache).setTracking))
+	t.add("client|trackinginfo", 2, 0, near((*nearCache).info))
+	t.add("client|getredir", 2, 0, near((*nearCache).redirect))
+
+	about := on(func(c *conn) catalog { return catalog{c.server, &c.w.replies} })
+	t.add("info", -1, 0, about(catalog.info))
+	t.add("command", -1, 0, about(catalog.describe))
+	t.add("command|info", -2, 0, about(catalog.describe))
+	t.add("command|count", 2, 0, about(catalog.count))
+	t.add("command|docs", -2, 0, about(catalog.docs))
+	t.add("command|list", 2, 0, about(catalog.list))
 }
 
 // maxNameBytes is more than the length of the longest name of a command.
@@ -156,191 +157,94 @@ func (s *Server) find(container, name []byte) *command {
 	return s.commands[string(full)]
 }
 
-// resolve returns the command that the arguments call. Without one, it returns the error of Redis.
-func (s *Server) resolve(args [][]byte) (cmd *command, problem string) {
-	cmd = s.find(nil, args[0])
-	if cmd == nil {
+// resolve returns the command that the arguments call, or nil, and the error of Redis if it cannot
+// run.
+func (s *Server) resolve(args [][]byte) (*command, error) {
+	cmd := s.find(nil, args[0])
+	if cmd == nil || cmd.parse == nil && strings.Contains(cmd.name, "|") {
 		return nil, s.unknown(args)
 	}
 	if len(args) > 1 && (cmd.name == "client" || cmd.name == "command") {
 		if cmd = s.find(args[0], args[1]); cmd == nil {
-			return nil, fmt.Sprintf("ERR unknown subcommand '%.128s'. Try %s HELP.", args[1],
+			return nil, errorf("ERR unknown subcommand '%.128s'. Try %s HELP.", args[1],
 				strings.ToUpper(string(args[0])))
 		}
 	}
 	if n := len(args); cmd.arity >= 0 && n != cmd.arity || n < -cmd.arity {
-		return nil, "ERR wrong number of arguments for '" + cmd.name + "' command"
+		return cmd, errorf("ERR wrong number of arguments for '%s' command", cmd.name)
 	}
-	return cmd, ""
+	return cmd, nil
 }
 
-// execute answers a command, or queues it after MULTI. An error ends the connection.
-func (c *conn) execute(args [][]byte) (err error) {
-	cmd, problem := c.resolve(args)
-	switch {
-	case problem != "":
-		c.refuse(problem)
-	case cmd.flags&open == 0 && !c.isKnown():
-		c.refuseUnknown()
-	case cmd.flags&immediate == 0 && c.queue != nil:
-		c.enqueue(args)
-	default:
-		err = c.call(cmd, args)
-		if c.queue == nil && !c.executing && cmd.name != "client|caching" {
-			c.tracking.caching = 0
+// catalog answers the commands that describe the server.
+type catalog struct {
+	server *Server
+	w      *replies
+}
+
+// info replies to INFO. Some clients wait until "loading" is 0.
+func (c catalog) info([][]byte) error {
+	s := c.server
+	c.w.document(fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:standalone\r\n"+
+		"tenantry_version:%s\r\ntenantry_node:%s\r\nuptime_in_seconds:%d\r\n\r\n"+
+		"# Clients\r\nconnected_clients:%d\r\n\r\n# Persistence\r\nloading:0\r\n\r\n"+
+		"# Stats\r\ntracking_total_keys:%d\r\n\r\n"+
+		"# Replication\r\nrole:master\r\n\r\n# Cluster\r\ncluster_enabled:0\r\n", version, s.Version,
+		s.Node, int(time.Since(s.started).Seconds()), s.Connections(), s.tracker.size()))
+	return nil
+}
+
+// names returns the names of the commands that are no subcommands.
+func (c catalog) names() (names []string) {
+	for _, cmd := range c.server.commands {
+		if !strings.Contains(cmd.name, "|") {
+			names = append(names, cmd.name)
 		}
 	}
-	if err == nil && (len(c.buffer) >= flushBytes || len(c.reads.reserved) > 0 && !c.executing) {
-		err = c.flush()
+	return names
+}
+
+// describe describes the named commands, or all.
+func (c catalog) describe(args [][]byte) error {
+	names := args[min(len(args), 2):]
+	if len(names) == 0 {
+		names = bytes.Fields([]byte(strings.Join(c.names(), " ")))
 	}
-	return err
-}
-
-// call runs a command, and counts it if it reads.
-func (c *conn) call(cmd *command, args [][]byte) error {
-	c.code = 0
-	err := cmd.run(c, args)
-	if cmd.method != nil {
-		now := time.Now()
-		cmd.method.Count(c.code, now.Sub(c.lap))
-		c.lap = now
-	}
-	return err
-}
-
-// refuse replies with an error to a command that does not run. It spoils a transaction.
-func (c *conn) refuse(text string) {
-	c.spoiled = c.queue != nil
-	c.failure(text)
-}
-
-// refuseUnknown refuses a command because the client must authenticate first, or cannot do so yet.
-func (c *conn) refuseUnknown() {
-	c.spoiled = c.queue != nil
-	c.fail(c.identify(""))
-}
-
-// unknown returns the error for a command that does not exist here.
-func (s *Server) unknown(args [][]byte) string {
-	if text := s.refusals[strings.ToUpper(string(args[0]))]; text != "" {
-		return text
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "ERR unknown command '%.128s', with args beginning with: ", args[0])
-	for _, arg := range args[1:] {
-		if b.Len() > 256 {
-			break
+	c.w.array(len(names))
+	for _, name := range names {
+		cmd := c.server.find(nil, name)
+		if cmd == nil {
+			c.w.null()
+			continue
 		}
-		fmt.Fprintf(&b, "'%.128s' ", arg)
-	}
-	return b.String()
-}
-
-// Bounds of the commands between MULTI and EXEC. For an MGET of 1,000 keys, a near cache may send
-// 1,001.
-const (
-	maxQueued      = 2000
-	maxQueuedBytes = 1 << 20
-	argumentBytes  = 24 // of memory, besides its text
-)
-
-// transaction is the commands after MULTI.
-type transaction struct {
-	queue   [][][]byte // nil: there was no MULTI
-	size    int        // counts toward maxLargeBytes
-	spoiled bool       // a command was refused
-	// executing is set while EXEC runs them.
-	executing bool
-	// replyAt is where the reply of EXEC begins in the buffer, or -1 if its beginning has been sent.
-	replyAt int
-}
-
-func (c *conn) multi([][]byte) error {
-	if c.queue != nil {
-		c.failure("ERR MULTI calls can not be nested")
-		return nil
-	}
-	c.queue = [][][]byte{}
-	c.ok()
-	return nil
-}
-
-// enqueue copies a command, because its bytes will be overwritten.
-func (c *conn) enqueue(args [][]byte) {
-	size := 0
-	for _, arg := range args {
-		size += len(arg)
-	}
-	memory := size + len(args)*argumentBytes
-	if len(c.queue) == maxQueued || c.size+memory > maxQueuedBytes {
-		c.refuse(fmt.Sprintf("ERR limit exceeded: %d commands or %d bytes after MULTI", maxQueued,
-			maxQueuedBytes))
-		return
-	}
-	if !c.buffers.large.reserve(memory, c.size+memory) {
-		c.socket.Report(LimitCommands)
-		c.refuse("TRYAGAIN limit exceeded: bytes of all transactions; retry in 1s")
-		return
-	}
-	c.size += memory
-	text, copied := make([]byte, 0, size), make([][]byte, len(args))
-	for i, arg := range args {
-		text = append(text, arg...)
-		copied[i] = text[len(text)-len(arg):]
-	}
-	c.queue = append(c.queue, copied)
-	c.simple("QUEUED")
-}
-
-func (c *conn) exec([][]byte) error {
-	t := c.transaction
-	c.queue = nil // so that the commands run
-	defer c.endTransaction()
-	switch {
-	case t.queue == nil:
-		c.failure("ERR EXEC without MULTI")
-	case t.spoiled:
-		c.failure("EXECABORT Transaction discarded because of previous errors.")
-	default:
-		c.executing, c.replyAt = true, len(c.buffer)
-		c.array(len(t.queue))
-		for i, args := range t.queue {
-			c.reads.queued = t.queue[i+1:]
-			if err := c.execute(args); err != nil {
-				return err
-			}
+		c.w.array(6)
+		c.w.text(cmd.name)
+		c.w.integer(int64(cmd.arity))
+		if c.w.set(1); cmd.method != nil {
+			c.w.simple("readonly")
+		} else {
+			c.w.simple("fast")
 		}
-		c.reads.queued = nil
+		keys := map[flags][3]int64{oneKey: {1, 1, 1}, allKeys: {1, -1, 1}} // first, last, and step
+		for _, n := range keys[cmd.flags&(oneKey|allKeys)] {
+			c.w.integer(n)
+		}
 	}
 	return nil
 }
 
-func (c *conn) discard([][]byte) error {
-	if c.queue == nil {
-		c.failure("ERR DISCARD without MULTI")
-		return nil
-	}
-	c.endTransaction()
-	c.ok()
+func (c catalog) count([][]byte) error {
+	c.w.integer(int64(len(c.names())))
 	return nil
 }
 
-func (c *conn) endTransaction() {
-	c.buffers.large.add(-c.size)
-	c.transaction = transaction{}
-}
-
-// watch has no effect, because nothing that follows it can write.
-func (c *conn) watch([][]byte) error {
-	if c.queue != nil {
-		c.failure("ERR WATCH inside MULTI is not allowed")
-		return nil
-	}
-	c.ok()
+// docs has no documentation.
+func (c catalog) docs([][]byte) error {
+	c.w.mapping(0)
 	return nil
 }
 
-func (c *conn) acknowledge([][]byte) error {
-	c.ok()
+func (c catalog) list([][]byte) error {
+	c.w.texts(c.names())
 	return nil
 }

@@ -1,59 +1,67 @@
 package resp
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"net/http"
 	"syscall"
 	"time"
 
 	"connectrpc.com/connect"
 
-	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/server"
 )
 
 const (
-	// flushBytes is the size at which replies are sent before the last command has been answered.
-	flushBytes = 32 << 10
-	// smallBytes is the size of the buffer in which an encrypted connection waits for a command.
-	smallBytes = 512
+	// smallBytes is the size of the buffer in which an encrypted connection waits for a command. It
+	// is a prime, so that equal commands rarely end with it.
+	smallBytes = 509
+	// maxFollowing bounds the commands that are searched for more reads.
+	maxFollowing = 2000
 )
 
-// conn is a connection. Only its goroutine uses it, except for out.push and in.end.
+// conn receives the commands of a client, and passes each to the part that answers it. Only its
+// goroutine uses the parts, except for output.push, input.end, and the tracked entries.
 type conn struct {
-	*Server
-	client
-	replies // to the commands that have arrived
+	server  *Server
+	socket  *server.Conn
+	in      input
+	w       writer
+	caller  caller
+	session session
+	reads   reader
+	near    nearCache
+	tx      transaction
 
-	id     int64
-	socket *server.Conn
-	in     input
-	out    output
+	busy bool      // answers commands; they have replies that are not sent
+	lap  time.Time // the end of the last command
+}
 
-	base context.Context //nolint:containedctx // of the connection, without a caller
-	// caller is base with the caller, or nil: nobody has asked who it is. Forget ends it.
-	caller context.Context //nolint:containedctx // of the connection
-	forget context.CancelFunc
-
-	busy  bool         // answers commands; they have replies that are not sent
-	lap   time.Time    // the end of the last command
-	code  connect.Code // of the command in progress; 0: success
-	reads readAhead
-	near  nearCache
+func newConn(s *Server, socket *server.Conn) *conn {
+	c := &conn{server: s, socket: socket, in: input{from: socket, pool: &s.buffers}}
+	w, who, near := &c.w, &c.caller, &c.near
+	c.w.out = output{to: socket, all: &s.pushes, overflow: func() {
+		socket.Report(LimitPushes)
+		_ = socket.Close()
+	}}
+	c.caller = caller{requests: s.Requests, revoked: c.in.end, base: context.Background()}
+	c.session = session{
+		w: w, caller: who, near: near, socket: socket, id: s.lastID.Add(1), connected: time.Now(),
+	}
+	c.reads = reader{server: s, caller: who, w: w, near: near, following: c.following}
+	c.near = nearCache{tracker: s.tracker, caller: who, w: w}
+	c.tx = transaction{w: w, reads: &c.reads, near: near, memory: &s.buffers.large, socket: socket}
+	return c
 }
 
 // run answers commands until the connection ends.
 func (c *conn) run() {
 	defer func() {
-		c.reset()
-		c.reads.clear()
+		c.tx.end()     // a panic may have ended EXEC
 		_ = c.finish() // fails if the client is gone
+		c.forget()
 		c.in.release()
 	}()
-	if raw := c.socket.Raw(); raw != nil && c.tls == nil {
+	if raw := c.socket.Raw(); raw != nil && c.server.tls == nil {
 		c.serveSocket(raw)
 	} else {
 		c.serveStream()
@@ -66,7 +74,7 @@ func (c *conn) serveSocket(raw syscall.RawConn) {
 	var err error
 	receive := func(fd uintptr) (done bool) { // Close waits for it, so it must not block
 		read := func(p []byte) (int, error) { return syscall.Read(int(fd), p) }
-		if err = c.in.receive(read, c.isKnown); c.busy || !errors.Is(err, syscall.EAGAIN) {
+		if err = c.in.receive(read, c.caller.isKnown); c.busy || !errors.Is(err, syscall.EAGAIN) {
 			return true
 		}
 		c.in.rest()
@@ -85,12 +93,17 @@ func (c *conn) serveSocket(raw syscall.RawConn) {
 func (c *conn) serveStream() {
 	small := make([]byte, smallBytes)
 	for {
-		read := c.in.from.Read
+		read, cut := c.in.from.Read, false
 		if c.in.buffers == nil {
 			n, _ := c.in.from.Read(small) // without a byte, the connection has ended
 			read = func(p []byte) (int, error) { return copy(p, small[:n]), nil }
+			cut = n == len(small) && small[n-1] != '\n'
 		}
-		if c.answer(c.in.receive(read, c.isKnown)) != nil || c.finish() != nil {
+		err := c.in.receive(read, c.caller.isKnown)
+		if !cut { // otherwise the rest of a pipeline comes first, so that its reads run together
+			err = c.answer(err)
+		}
+		if err != nil || c.finish() != nil {
 			return
 		}
 	}
@@ -108,169 +121,145 @@ func (c *conn) answer(err error) error {
 		return err
 	}
 	if !c.busy {
-		c.busy, c.buffer = true, c.in.output
+		c.busy, c.w.buffer = true, c.in.output
 		c.socket.Begin()
-		c.out.enter(answering)
+		c.w.out.enter(answering)
 	}
 	c.lap = time.Now()
 	var args [][]byte
-	for err == nil {
+	for err == nil && c.w.err == nil {
 		if args, err = c.in.next(); args == nil {
 			break
 		}
-		if err = c.execute(args); err != nil {
-			return err
-		}
+		c.w.begin()
+		c.execute(args)
+		c.w.end()
 	}
 	if err != nil {
-		c.failure(err.Error())
+		c.w.failure(err.Error())
+		return err
 	}
-	c.reads.clear() // what arrives later needs a later read
-	if err == nil && (c.out.holdsPushes() || len(c.reads.reserved) > 0) {
-		return c.flush() // a client may never pause
+	c.reads.forget() // what arrives later needs a later read
+	c.reads.current = read{}
+	if c.w.out.holdsPushes() || len(c.w.rooms) > 0 {
+		c.w.flush(answering) // a client may never pause
 	}
-	return err
+	return c.w.err
 }
 
 // finish sends the replies, and returns the buffers.
 func (c *conn) finish() error {
-	if !c.busy {
-		c.in.rest()
-		return nil
+	if c.busy {
+		c.w.flush(idle)
+		c.in.output, c.w.buffer, c.busy = c.w.buffer, nil, false
+		c.socket.End()
 	}
-	err := c.out.finish(c.buffer, idle)
-	c.reads.release()
-	c.in.output, c.buffer, c.busy = c.buffer[:0], nil, false
 	c.in.rest()
-	c.socket.End()
-	return err
+	return c.w.err
 }
 
-// flush sends the replies so far, and the pushes that follow them. Call it between two commands.
-func (c *conn) flush() error {
-	defer c.reads.release()
-	if c.executing {
-		return c.flushPart()
+// execute answers a command, or queues it after MULTI.
+func (c *conn) execute(args [][]byte) {
+	cmd, err := c.server.resolve(args)
+	if err == nil && cmd.flags&open == 0 {
+		err = c.caller.check()
 	}
-	defer c.emptyBuffer()
-	return c.out.finish(c.buffer, answering)
-}
-
-// flushPart sends the replies so far, while a command runs.
-func (c *conn) flushPart() error {
-	defer c.emptyBuffer()
-	return c.out.write(c.buffer)
-}
-
-func (c *conn) emptyBuffer() {
-	if c.buffer, c.replyAt = c.buffer[:0], -1; cap(c.buffer) > 2*flushBytes {
-		c.buffer = nil
+	if err == nil && c.tx.open && cmd.flags&immediate == 0 {
+		err = c.tx.enqueue(args)
+	} else if err == nil {
+		c.call(cmd, args)
 	}
-}
-
-// flushWhole sends the replies that are complete. It reports whether nothing else has been sent, so
-// that a push may follow.
-func (c *conn) flushWhole() bool {
-	switch {
-	case !c.executing:
-		_ = c.flushPart() // if it fails, the next one fails too
-		return true
-	case c.replyAt < 0:
-		return false
-	}
-	_ = c.out.write(c.buffer[:c.replyAt])
-	c.buffer, c.replyAt = append(c.buffer[:0], c.buffer[c.replyAt:]...), 0
-	return true
-}
-
-// commandTimeout bounds a command. The commands behind it wait.
-const commandTimeout = 10 * time.Second
-
-// wait calls f, which may take long. It does not delay earlier replies and pushes. A panic becomes
-// an error.
-func (c *conn) wait(f func(context.Context) error) (err error) {
-	defer request.Recover(func(panicked error) { err = panicked })
-	if c.flushWhole() {
-		c.out.enter(waiting)
-		defer c.out.enter(answering)
-	}
-	ctx, cancel := context.WithTimeout(c.caller, commandTimeout)
-	defer cancel()
-	return f(ctx)
-}
-
-// isKnown reports whether the client has authenticated, if it needs to.
-func (c *conn) isKnown() bool { return c.caller != nil || c.identify("") == nil }
-
-// identify finds the caller by a token. Without a token, a client certificate can identify it. The
-// connection ends soon after the caller has lost a permission.
-func (c *conn) identify(token string) error {
-	header := http.Header{}
-	if token != "" {
-		header["Authorization"] = []string{"Bearer " + token}
-	}
-	ctx, cancel := context.WithCancel(c.base)
-	ctx, err := c.Requests.Identify(ctx, header)
 	if err != nil {
-		cancel()
-		return err
+		c.refuse(cmd, args, err)
 	}
-	if c.forget != nil {
-		c.forget()
-		c.changeCaller(ctx)
+	if c.near.caching && !c.tx.open && !c.w.nested && (cmd == nil || !is(args[0], "CLIENT")) {
+		c.near.caching = false
 	}
-	c.caller, c.forget = ctx, cancel
-	c.Requests.Recheck(ctx, header, c.in.end)
+	if c.w.isFull() {
+		c.w.flush(answering)
+	}
+}
+
+// call runs a command, and counts it if it reads.
+func (c *conn) call(cmd *command, args [][]byte) {
+	if cmd.flags&barrier != 0 {
+		c.reads.forget()
+	}
+	var err error
+	if cmd.parse != nil {
+		err = c.reads.answer(cmd, args)
+	} else if err = cmd.run(c, args); err == nil && cmd.flags&saysOK != 0 {
+		c.w.ok()
+	}
+	var code connect.Code
+	if err != nil {
+		code = c.w.fail(c.server.Requests, err)
+		if cmd.method != nil {
+			c.near.abandon(cmd.keysOf(args))
+		}
+	}
+	if cmd.method != nil {
+		now := time.Now()
+		cmd.method.Count(code, now.Sub(c.lap))
+		c.lap = now
+	}
+}
+
+// refuse replies to a command that does not run, and may be unknown. That spoils a transaction.
+func (c *conn) refuse(cmd *command, args [][]byte, err error) {
+	c.tx.spoiled = c.tx.open
+	if cmd != nil && cmd.name == "exec" {
+		c.tx.end()
+		if errors.As(err, new(redisError)) {
+			err = errorf("EXECABORT Transaction discarded because of: %s", err.Error()[len("ERR "):])
+		}
+	}
+	c.w.fail(c.server.Requests, err)
+	if cmd == nil && len(args) > 1 {
+		if _, err := parseKey(args[1]); err == nil { // a read that only Redis has, such as HGET
+			c.near.abandon(args[1:2])
+		}
+	}
+}
+
+// following yields the commands behind the current one, as far as they have arrived.
+func (c *conn) following(yield func(args [][]byte) bool) {
+	for _, args := range c.tx.queue {
+		if !yield(args) {
+			return
+		}
+	}
+	var p parser
+	var args [][]byte
+	rest := c.in.data[c.in.done:]
+	for range maxFollowing {
+		var size int
+		if args, size, _ = p.next(rest, args); size == 0 || len(args) > 0 && !yield(args) {
+			return
+		}
+		rest = rest[size:]
+	}
+}
+
+// forget forgets everything about the client.
+func (c *conn) forget() {
+	c.caller.forget()
+	c.reads.forget()
+	c.near.end()
+	c.tx.end()
+	c.session.name, c.session.library, c.session.libVersion = "", "", ""
+	c.w.resp3, c.w.off, c.w.muted = false, false, c.w.muted && !c.w.off
+}
+
+func (c *conn) reset([][]byte) error {
+	c.forget()
+	c.w.simple("RESET")
 	return nil
 }
 
-// changeCaller drops what the last caller has read and followed, unless the next one may read the
-// same tenants.
-func (c *conn) changeCaller(next context.Context) {
-	c.reads.clear()
-	caller := request.CallerFromContext(next)
-	if c.tracking.on && !caller.Equal(request.CallerFromContext(c.caller)) {
-		c.tracker.restrict(c, caller.Tenants.Contains)
-	}
-}
+func (c *conn) exec([][]byte) error { return c.tx.exec(c.execute) }
 
-// reset forgets everything about the client.
-func (c *conn) reset() {
-	if c.forget != nil {
-		c.forget()
-	}
-	c.tracker.forget(c)
-	c.endTransaction()
-	c.caller, c.forget = nil, nil
-	c.client = client{connected: c.connected}
-	c.resp3 = false
-}
-
-// fail replies with an error.
-func (c *conn) fail(err error) {
-	e := c.Requests.ToError(err)
-	c.code = e.Code
-	if e.Code == connect.CodeUnauthenticated {
-		c.failure("NOAUTH Authentication required.")
-		return
-	}
-	c.failure(describe(e.Code, e.Reason, e.Message, e.Retry))
-}
-
-// describe returns the text of an error. Its first word tells clients what to do.
-func describe(code connect.Code, reason, message string, retry time.Duration) string {
-	word := "ERR"
-	switch {
-	case code == connect.CodePermissionDenied:
-		word = "NOPERM"
-	case reason == request.ReasonTenantRate:
-		word = "THROTTLED"
-	case retry > 0, code == connect.CodeUnavailable, code == connect.CodeDeadlineExceeded:
-		word, retry = "TRYAGAIN", cmp.Or(retry, request.DefaultRetry)
-	}
-	if retry == 0 {
-		return word + " " + message
-	}
-	retry = max(retry.Round(time.Millisecond), time.Millisecond)
-	return fmt.Sprintf("%s %s; retry in %v", word, message, retry)
+func (c *conn) quit([][]byte) error {
+	c.w.err = errQuit
+	return nil
 }

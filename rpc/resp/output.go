@@ -69,10 +69,21 @@ func (o *output) finish(replies []byte, next phase) error {
 	o.writing.Lock()
 	defer o.writing.Unlock()
 	o.mu.Lock()
-	after := o.after
-	o.phase, o.after = next, nil
+	before, after := o.pushes, o.after
+	o.phase, o.pushes, o.after = next, nil, nil
 	o.mu.Unlock()
+	_ = o.writeAll(before, len(before)) // if it fails, the next one fails too
 	return o.writeAll(append(replies, after...), len(after))
+}
+
+// dropPushes drops the pushes that wait for finish, and reports whether there were any.
+func (o *output) dropPushes() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	n := len(o.after)
+	o.after = nil
+	o.count(-n)
+	return n > 0
 }
 
 // holdsPushes reports whether pushes wait for finish.

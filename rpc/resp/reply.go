@@ -3,8 +3,11 @@ package resp
 import (
 	"math"
 	"strconv"
+	"time"
 
 	"github.com/tidwall/redcon"
+
+	"github.com/tenantry/tenantry/cache"
 )
 
 // replies collects the replies to commands, in the version of the protocol that the client has
@@ -54,24 +57,24 @@ func (r *replies) set(n int) {
 	}
 }
 
-func (r *replies) null() {
+func (r *replies) protocol() int64 {
 	if r.resp3 {
-		r.buffer = append(r.buffer, "_\r\n"...)
-	} else {
-		r.buffer = append(r.buffer, "$-1\r\n"...)
+		return 3
 	}
+	return 2
 }
 
+// either appends the form of RESP2 or that of RESP3.
+func (r *replies) either(forms ...string) { r.buffer = append(r.buffer, forms[r.protocol()-2]...) }
+
+func (r *replies) null()      { r.either("$-1\r\n", "_\r\n") }
+func (r *replies) nullArray() { r.either("*-1\r\n", "_\r\n") }
+
 func (r *replies) boolean(b bool) {
-	switch {
-	case r.resp3 && b:
-		r.buffer = append(r.buffer, "#t\r\n"...)
-	case r.resp3:
-		r.buffer = append(r.buffer, "#f\r\n"...)
-	case b:
-		r.integer(1)
-	default:
-		r.integer(0)
+	if b {
+		r.either(":1\r\n", "#t\r\n")
+	} else {
+		r.either(":0\r\n", "#f\r\n")
 	}
 }
 
@@ -103,5 +106,32 @@ func (r *replies) texts(all []string) {
 	r.array(len(all))
 	for _, s := range all {
 		r.text(s)
+	}
+}
+
+// pair appends a pair of a map.
+func (r *replies) pair(key, value string) {
+	r.text(key)
+	r.text(value)
+}
+
+// count appends a pair of a map.
+func (r *replies) count(key string, n int64) {
+	r.text(key)
+	r.integer(n)
+}
+
+// freshness appends three pairs of a map.
+func (r *replies) freshness(state cache.State, source cache.Source, age time.Duration) {
+	r.pair("freshness", state.String())
+	r.pair("source", [...]string{"memory", "event", "peer", "origin", "unknown"}[min(source, 4)])
+	r.count("age_ms", age.Milliseconds())
+}
+
+func (r *replies) value(a *cache.Answer) {
+	if a.Absent {
+		r.null()
+	} else {
+		r.bytes(a.Value)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
+	"github.com/tenantry/tenantry/rpc/internal/limit"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/server"
 )
@@ -22,15 +23,28 @@ type Services struct {
 	Requests     *request.Middleware
 	Dispatcher   *dispatch.Dispatcher
 	Entitlements *entitlement.Service
-	Entries      BatchGetter
-	Responses    *dispatch.Responses // nil: no limit
+	// Deprecated: The server reads batches through Dispatcher.
+	Entries   BatchGetter
+	Responses *dispatch.Responses // nil: no limit
 	// Node is the name of the node, and Version that of the binary.
 	Node, Version string
 	// ProofTTL and Bound are the settings of the cache.
 	ProofTTL, Bound time.Duration
 }
 
+// track returns a context whose values count until the call is released. Without a limit, the call
+// is nil.
+func (s *Services) track(ctx context.Context) (context.Context, *limit.Call) {
+	if s.Responses == nil {
+		return ctx, nil
+	}
+	call := s.Responses.Track(ctx, 1)
+	return call, call
+}
+
 // BatchGetter reads several entries of a tenant, as CacheService does.
+//
+// Deprecated: The server does not call it.
 type BatchGetter interface {
 	BatchGet(ctx context.Context,
 		req *tenantryv1.BatchGetRequest) (*tenantryv1.BatchGetResponse, error)
@@ -66,9 +80,9 @@ type Server struct {
 	*server.ConnServer
 	Services
 
-	tls      *tls.Config         // nil: plaintext
-	commands map[string]*command // by name in upper case
-	refusals map[string]string   // the same
+	tls      *tls.Config // nil: plaintext
+	commands commandTable
+	refusals map[string]redisError // by name in upper case
 	buffers  bufferPool
 	pushes   budget
 	started  time.Time
@@ -105,13 +119,7 @@ func (s *Server) FailedHandshakes() uint64 { return s.failed.Load() }
 // serve answers the commands of a connection until the client ends it, or ctx.
 func (s *Server) serve(ctx context.Context, socket *server.Conn) {
 	defer request.Recover(func(err error) { _ = s.Requests.ToError(err) }) // logs it
-	c := &conn{Server: s, socket: socket, id: s.lastID.Add(1), base: context.Background()}
-	c.connected = time.Now()
-	c.in.from, c.in.pool, c.out.to = socket, &s.buffers, socket
-	c.out.all, c.out.overflow = &s.pushes, func() {
-		socket.Report(LimitPushes)
-		_ = socket.Close()
-	}
+	c := newConn(s, socket)
 	if s.tls != nil {
 		encrypted := s.handshake(ctx, socket)
 		if encrypted == nil {
@@ -119,8 +127,8 @@ func (s *Server) serve(ctx context.Context, socket *server.Conn) {
 			return
 		}
 		state := encrypted.ConnectionState()
-		c.base = server.WithConnectionState(c.base, &state)
-		c.in.from, c.out.to = encrypted, encrypted
+		c.caller.base = server.WithConnectionState(c.caller.base, &state)
+		c.in.from, c.w.out.to = encrypted, encrypted
 	}
 	defer context.AfterFunc(ctx, c.in.end)()
 	c.run()

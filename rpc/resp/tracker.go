@@ -72,7 +72,7 @@ type feed struct {
 	changes map[entryID]time.Time
 	tracked map[entryID][]*trackedEntry
 	// broadcast has the connections that get all changes, with their prefixes.
-	broadcast map[*conn][]string
+	broadcast map[*nearCache][]string
 	usedAt    time.Time
 }
 
@@ -81,7 +81,7 @@ type entryID struct{ kind, key string }
 
 // trackedEntry is an entry that the near cache of a connection may have.
 type trackedEntry struct {
-	conn    *conn
+	near    *nearCache
 	feed    *feed
 	id      entryID
 	name    string // as the client wrote it
@@ -92,12 +92,6 @@ type trackedEntry struct {
 }
 
 func (e *trackedEntry) size() int64 { return trackedBytes + 2*int64(len(e.name)) }
-
-// nearCache has the entries that a client may have. The tracker's mutex guards it.
-type nearCache struct {
-	byName map[string]*trackedEntry
-	order  list.List // oldest first
-}
 
 func oldest(entries *list.List) *trackedEntry { return entries.Front().Value.(*trackedEntry) }
 
@@ -184,7 +178,7 @@ func (t *tracker) follow(tenant string) (f *feed, isNew bool) {
 	f = &feed{
 		tenant: tenant, end: end, ready: make(chan struct{}), created: time.Now(), usedAt: time.Now(),
 		changes: make(map[entryID]time.Time), tracked: make(map[entryID][]*trackedEntry),
-		broadcast: make(map[*conn][]string),
+		broadcast: make(map[*nearCache][]string),
 	}
 	t.feeds[tenant] = f
 	t.running.Go(func() { t.watch(ctx, f) })
@@ -262,7 +256,7 @@ func (t *tracker) change(f *feed, id entryID, now time.Time) {
 	}
 	f.changes[id] = now
 	for c, prefixes := range f.broadcast {
-		if name := changedName(f.tenant, id, prefixes); name != "" && c.near.byName[name] == nil {
+		if name := changedName(f.tenant, id, prefixes); name != "" && c.byName[name] == nil {
 			t.push(c, name)
 		}
 	}
@@ -281,10 +275,10 @@ func (t *tracker) invalidateCopies(f *feed, id entryID) {
 func (t *tracker) reset(f *feed, now time.Time) {
 	f.since = now
 	clear(f.changes)
-	names := make(map[*conn][]string)
+	names := make(map[*nearCache][]string)
 	for _, entries := range f.tracked {
 		for _, e := range slices.Backward(entries) { // remove moves the last one
-			names[e.conn] = append(names[e.conn], e.name)
+			names[e.near] = append(names[e.near], e.name)
 			t.remove(e)
 		}
 	}
@@ -303,33 +297,33 @@ func (t *tracker) reset(f *feed, now time.Time) {
 // invalidate tells a client to drop an entry, which is then no longer tracked.
 func (t *tracker) invalidate(e *trackedEntry) {
 	t.remove(e)
-	t.push(e.conn, e.name)
+	t.push(e.near, e.name)
 }
 
-func (t *tracker) push(c *conn, names ...string) {
+func (t *tracker) push(c *nearCache, names ...string) {
 	var r replies
 	r.number('>', 2)
 	r.text("invalidate")
 	r.texts(names)
-	c.out.push(r.buffer)
+	c.w.out.push(r.buffer)
 }
 
 // pushAll tells a client to drop everything that it has.
-func (t *tracker) pushAll(c *conn) {
+func (t *tracker) pushAll(c *nearCache) {
 	t.removeAll(c)
-	c.out.push([]byte(">2\r\n$10\r\ninvalidate\r\n_\r\n"))
+	c.w.out.push([]byte(">2\r\n$10\r\ninvalidate\r\n_\r\n"))
 }
 
-func (t *tracker) removeAll(c *conn) {
-	for c.near.order.Len() > 0 {
-		t.remove(oldest(&c.near.order))
+func (t *tracker) removeAll(c *nearCache) {
+	for c.order.Len() > 0 {
+		t.remove(oldest(&c.order))
 	}
 }
 
 func (t *tracker) insert(e *trackedEntry) {
 	heap.Push(&t.expiry, e)
 	t.bytes += e.size()
-	near := &e.conn.near
+	near := e.near
 	e.inNode, e.inConn = t.order.PushBack(e), near.order.PushBack(e)
 	if near.byName == nil {
 		near.byName = make(map[string]*trackedEntry)
@@ -343,7 +337,7 @@ func (t *tracker) remove(e *trackedEntry) {
 	heap.Remove(&t.expiry, e.inHeap)
 	t.bytes -= e.size()
 	t.order.Remove(e.inNode)
-	near := &e.conn.near
+	near := e.near
 	near.order.Remove(e.inConn)
 	if delete(near.byName, e.name); len(near.byName) == 0 {
 		near.byName = nil // a map never shrinks
@@ -360,7 +354,7 @@ func (t *tracker) remove(e *trackedEntry) {
 // add tracks an entry that a client gets now. It was read after start. If the tracker cannot tell
 // the client of the next change, or if the value is not current, the client must drop the entry
 // right after the reply.
-func (t *tracker) add(c *conn, k request.Key, name string, res *dispatch.Result, start time.Time) {
+func (t *tracker) add(c *nearCache, k request.Key, name string, res *dispatch.Result, start time.Time) {
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -369,17 +363,17 @@ func (t *tracker) add(c *conn, k request.Key, name string, res *dispatch.Result,
 		t.push(c, name)
 		return
 	}
-	if c.tracking.broadcast && len(c.tracking.prefixes) == 0 {
+	if c.broadcast && len(c.prefixes) == 0 {
 		f.broadcast[c] = nil
 	}
-	if e := c.near.byName[name]; e != nil {
+	if e := c.byName[name]; e != nil {
 		e.expires = now.Add(res.TTL)
 		heap.Fix(&t.expiry, e.inHeap)
 		return
 	}
-	t.insert(&trackedEntry{conn: c, feed: f, id: id, name: name, expires: now.Add(res.TTL)})
-	if c.near.order.Len() > maxTrackedByOne {
-		t.invalidate(oldest(&c.near.order))
+	t.insert(&trackedEntry{near: c, feed: f, id: id, name: name, expires: now.Add(res.TTL)})
+	if c.order.Len() > maxTrackedByOne {
+		t.invalidate(oldest(&c.order))
 	}
 	for t.bytes > t.scale(maxTrackedBytes) {
 		t.invalidate(oldest(&t.order))
@@ -396,8 +390,16 @@ func (t *tracker) isComplete(f *feed, id entryID, res *dispatch.Result, start, n
 	return t.isLive(f, now) && !f.since.After(start) && (!ok || changed.Before(start))
 }
 
+// changedSince reports whether the feed of an entry remembers a change after the given time.
+func (t *tracker) changedSince(k request.Key, since time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f := t.feeds[k.Tenant]
+	return f != nil && f.changes[entryID{k.Kind, k.Key}].After(since)
+}
+
 // broadcast sends all changes of a tenant to a connection, as far as they match its prefixes.
-func (t *tracker) broadcast(c *conn, tenant string, prefixes []string) {
+func (t *tracker) broadcast(c *nearCache, tenant string, prefixes []string) {
 	f, _ := t.follow(tenant)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -407,11 +409,11 @@ func (t *tracker) broadcast(c *conn, tenant string, prefixes []string) {
 }
 
 // forget ends the tracking of a connection.
-func (t *tracker) forget(c *conn) {
+func (t *tracker) forget(c *nearCache) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.removeAll(c)
-	if c.tracking.broadcast {
+	if c.broadcast {
 		for _, f := range t.feeds {
 			delete(f.broadcast, c)
 		}
@@ -419,10 +421,13 @@ func (t *tracker) forget(c *conn) {
 }
 
 // restrict ends the tracking of the tenants that a connection may no longer read.
-func (t *tracker) restrict(c *conn, mayRead func(tenant string) bool) {
+func (t *tracker) restrict(c *nearCache, mayRead func(tenant string) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, e := range c.near.byName {
+	if c.w.out.dropPushes() { // they name entries of the last caller
+		t.pushAll(c)
+	}
+	for _, e := range c.byName {
 		if !mayRead(e.feed.tenant) {
 			t.pushAll(c)
 		}

@@ -2,11 +2,13 @@ package resp
 
 import (
 	"bytes"
-	"fmt"
+	"container/list"
+	"context"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
@@ -15,22 +17,21 @@ type tracking struct {
 	on, broadcast, optIn, optOut, noLoop bool
 
 	prefixes []string
-	// caching is the answer of CLIENT CACHING for the next command: 0 without one, 1 for yes, -1 for
-	// no. It lasts until the end of a transaction.
-	caching int8
+	// caching reverses optIn or optOut for the next command or transaction.
+	caching bool
 }
 
-// Bounds of the prefixes of a connection. The name of each entry is shorter than maxPrefixBytes.
-const maxPrefixes, maxPrefixBytes = 100, 650
+// maxPrefixes bounds the prefixes of a connection.
+const maxPrefixes = 100
 
 // parseTracking parses the arguments of CLIENT TRACKING. The error has the text of Redis.
-func parseTracking(args [][]byte) (t tracking, problem string) {
+func parseTracking(args [][]byte) (t tracking, problem redisError) {
 	switch strings.ToUpper(string(args[0])) {
 	case "ON":
 		t.on = true
 	case "OFF":
 	default:
-		return t, "ERR syntax error"
+		return t, errSyntax
 	}
 	for rest := args[1:]; len(rest) > 0; rest = rest[1:] {
 		switch option := strings.ToUpper(string(rest[0])); {
@@ -48,14 +49,14 @@ func parseTracking(args [][]byte) (t tracking, problem string) {
 		case option == "REDIRECT" && len(rest) > 1:
 			return t, "ERR REDIRECT is not supported; use RESP3"
 		default:
-			return t, "ERR syntax error"
+			return t, errSyntax
 		}
 	}
 	return t, t.conflict()
 }
 
 // conflict returns the error for options that exclude each other.
-func (t *tracking) conflict() string {
+func (t *tracking) conflict() redisError {
 	switch {
 	case !t.on:
 		return ""
@@ -66,18 +67,22 @@ func (t *tracking) conflict() string {
 	case t.optIn && t.optOut:
 		return "ERR You can't specify both OPTIN mode and OPTOUT mode"
 	}
-	return checkPrefixes(t.prefixes)
+	return checkPrefixes(t.prefixes, false)
 }
 
-func checkPrefixes(prefixes []string) (problem string) {
+func checkPrefixes(prefixes []string, extended bool) (problem redisError) {
 	for i, p := range prefixes {
-		if i == maxPrefixes || len(p) > maxPrefixBytes {
-			return fmt.Sprintf("ERR limit exceeded: %d prefixes of %d bytes", maxPrefixes, maxPrefixBytes)
+		if i == maxPrefixes || len(p) > maxKeyBytes {
+			return errorf("ERR limit exceeded: %d prefixes of %d bytes", maxPrefixes, maxKeyBytes)
 		}
 		for _, other := range prefixes[:i] {
 			if strings.HasPrefix(p, other) || strings.HasPrefix(other, p) {
-				return fmt.Sprintf("ERR Prefix '%.64s' overlaps with another provided prefix '%.64s'. "+
-					"Prefixes for a single client must not overlap.", other, p)
+				which := "another provided"
+				if extended {
+					which, p, other = "an existing", other, p
+				}
+				return errorf("ERR Prefix '%.64s' overlaps with %s prefix '%.64s'. "+
+					"Prefixes for a single client must not overlap.", other, which, p)
 			}
 		}
 	}
@@ -85,7 +90,7 @@ func checkPrefixes(prefixes []string) (problem string) {
 }
 
 // extend adds the options of an earlier CLIENT TRACKING ON. The error has the text of Redis.
-func (t *tracking) extend(earlier *tracking) (problem string) {
+func (t *tracking) extend(earlier *tracking) (problem redisError) {
 	const first = " before disabling tracking for this client, and then re-enabling it with a " +
 		"different mode."
 	switch {
@@ -98,66 +103,11 @@ func (t *tracking) extend(earlier *tracking) (problem string) {
 		return ""
 	}
 	t.prefixes = slices.Concat(earlier.prefixes, t.prefixes)
-	return checkPrefixes(t.prefixes)
-}
-
-func (c *conn) clientTracking(args [][]byte) error {
-	t, problem := parseTracking(args[2:])
-	if problem == "" && t.on && c.tracking.on {
-		problem = t.extend(&c.tracking)
-	}
-	switch {
-	case problem != "":
-		c.failure(problem)
-	case !t.on:
-		c.stopTracking()
-		c.ok()
-	case !c.resp3:
-		c.failure("ERR CLIENT TRACKING needs RESP3; begin with HELLO 3")
-	default:
-		tenants, err := c.tenantsOf(t.prefixes)
-		if err != nil {
-			c.fail(err)
-			return nil
-		}
-		c.tracking = t
-		for _, tenant := range tenants {
-			c.tracker.broadcast(c, tenant, t.prefixes)
-		}
-		c.follow(tenants...) // so that the client hears of each change after the reply
-		c.ok()
-	}
-	return nil
-}
-
-func (c *conn) stopTracking() {
-	c.tracker.forget(c)
-	c.tracking = tracking{}
-}
-
-// tenantsOf returns the tenants of prefixes, which the client may read.
-func (c *conn) tenantsOf(prefixes []string) (tenants []string, err error) {
-	for _, p := range prefixes {
-		tenant, _, ok := strings.Cut(p, ":")
-		if !ok {
-			return nil, request.InvalidField("prefix", "write at least TENANT:, such as 123:role:")
-		}
-		tenant = withoutBraces(tenant)
-		if err := request.ValidateTenant("prefix", tenant); err != nil {
-			return nil, err
-		}
-		if err := request.AuthorizeTenant(c.caller, tenant, auth.ScopeRead); err != nil {
-			return nil, err
-		}
-		tenants = append(tenants, tenant)
-	}
-	return tenants, nil
+	return checkPrefixes(t.prefixes, true)
 }
 
 // tracks reports whether the client may keep what it reads now.
-func (t *tracking) tracks() bool {
-	return t.on && (!t.optIn || t.caching > 0) && t.caching >= 0
-}
+func (t *tracking) tracks() bool { return t.on && (t.optIn == t.caching || !t.optIn && !t.optOut) }
 
 // covers reports whether the client wants to hear of an entry.
 func (t *tracking) covers(name []byte) bool {
@@ -165,56 +115,186 @@ func (t *tracking) covers(name []byte) bool {
 		slices.ContainsFunc(t.prefixes, func(p string) bool { return bytes.HasPrefix(name, []byte(p)) })
 }
 
-func (c *conn) clientCaching(args [][]byte) error {
-	t := &c.tracking
-	yes, no := bytes.EqualFold(args[2], []byte("yes")), bytes.EqualFold(args[2], []byte("no"))
+// nearCache stands for the copies that the client of a connection may have.
+type nearCache struct {
+	tracking
+
+	tracker *tracker
+	caller  *caller
+	w       *writer
+
+	// The tracker's mutex guards the entries.
+	byName map[string]*trackedEntry
+	order  list.List // oldest first
+}
+
+// prepare comes before the reads of a command. It returns their start, for [nearCache.track].
+func (n *nearCache) prepare(tenants ...string) time.Time {
+	if n.tracks() {
+		n.follow(tenants)
+	}
+	return time.Now()
+}
+
+// follow follows the changes of the tenants that the caller may read. The first time it waits a
+// little, so that the client can keep the next value.
+func (n *nearCache) follow(tenants []string) {
+	var feeds []*feed
+	for _, tenant := range tenants {
+		if n.caller.authorize(tenant) != nil {
+			continue
+		}
+		if f, isNew := n.tracker.follow(tenant); isNew {
+			feeds = append(feeds, f)
+		}
+	}
+	for _, f := range feeds {
+		_ = n.w.wait(n.caller.ctx, func(context.Context) error {
+			select {
+			case <-f.ready:
+			case <-time.After(firstProofTimeout - time.Since(f.created)):
+			}
+			return nil
+		})
+	}
+}
+
+// track tracks an entry that the client gets now.
+func (n *nearCache) track(name []byte, k request.Key, res *dispatch.Result, start time.Time) {
+	if n.tracks() && n.covers(name) {
+		n.tracker.add(n, k, string(name), res, start)
+	}
+}
+
+// abandon invalidates the keys of a read that has failed. Otherwise redis-py keeps their
+// placeholder, and its next read waits forever.
+func (n *nearCache) abandon(keys [][]byte) {
+	var names []string
+	for _, name := range keys[:min(len(keys), maxNames)] {
+		if n.tracks() && n.covers(name) && len(name) <= maxKeyBytes {
+			names = append(names, string(name))
+		}
+	}
+	if len(names) > 0 {
+		n.tracker.push(n, names...)
+	}
+}
+
+// changeCaller limits the tracking to the tenants of a new caller. Before has the last one.
+func (n *nearCache) changeCaller(before context.Context) {
+	if n.on && !request.CallerFromContext(before).Equal(request.CallerFromContext(n.caller.ctx)) {
+		n.tracker.restrict(n, func(tenant string) bool { return n.caller.authorize(tenant) == nil })
+		n.followPrefixes()
+	}
+}
+
+// followPrefixes makes the client hear of each later change within the prefixes that it may read.
+func (n *nearCache) followPrefixes() {
+	var tenants []string
+	for _, p := range n.prefixes {
+		if tenant, err := n.tenantOf(p); err == nil {
+			n.tracker.broadcast(n, tenant, n.prefixes)
+			tenants = append(tenants, tenant)
+		}
+	}
+	n.follow(tenants)
+}
+
+// tenantOf returns the tenant of a prefix, if the client may read it.
+func (n *nearCache) tenantOf(prefix string) (string, error) {
+	tenant, _, ok := strings.Cut(prefix, ":")
+	if !ok {
+		return "", request.InvalidField("prefix", "write at least TENANT:, such as 123:role:")
+	}
+	tenant = parseTenant(tenant)
+	if err := request.ValidateTenant("prefix", tenant); err != nil {
+		return "", err
+	}
+	return tenant, n.caller.authorize(tenant)
+}
+
+// end ends the tracking. No push follows the reply, which may be for another caller, or in RESP2.
+func (n *nearCache) end() {
+	n.tracker.forget(n)
+	n.w.out.dropPushes()
+	n.tracking = tracking{}
+}
+
+func (n *nearCache) setTracking(args [][]byte) error {
+	t, problem := parseTracking(args[2:])
+	added := t.prefixes
+	if problem == "" && t.on && n.on {
+		problem = t.extend(&n.tracking)
+	}
 	switch {
-	case !t.optIn && !t.optOut:
-		c.failure("ERR CLIENT CACHING can be called only when the client is in tracking mode with " +
-			"OPTIN or OPTOUT mode enabled")
-	case yes && t.optIn:
-		t.caching = 1
-		c.ok()
-	case no && t.optOut:
-		t.caching = -1
-		c.ok()
-	case yes:
-		c.failure("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
-	case no:
-		c.failure("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
-	default:
-		c.failure("ERR syntax error")
+	case problem != "":
+		return problem
+	case !t.on:
+		n.end()
+		return nil
+	case !n.w.resp3:
+		return redisError("ERR CLIENT TRACKING needs RESP3; begin with HELLO 3")
+	}
+	for _, p := range added {
+		if _, err := n.tenantOf(p); err != nil {
+			return err
+		}
+	}
+	t.caching = n.caching
+	n.tracking = t
+	n.followPrefixes()
+	return nil
+}
+
+func (n *nearCache) setCaching(args [][]byte) error {
+	switch yes, no := is(args[2], "YES"), is(args[2], "NO"); {
+	case !n.on:
+		return redisError("ERR CLIENT CACHING can be called only when the client is in tracking mode " +
+			"with OPTIN or OPTOUT mode enabled")
+	case yes && !n.optIn:
+		return redisError("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
+	case no && !n.optOut:
+		return redisError("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
+	case !yes && !no:
+		return errSyntax
+	}
+	n.caching = true
+	return nil
+}
+
+// redirect replies with 0 if the client itself gets invalidations, and -1 if nobody does.
+func (n *nearCache) redirect([][]byte) error {
+	if n.on {
+		n.w.integer(0)
+	} else {
+		n.w.integer(-1)
 	}
 	return nil
 }
 
-func (c *conn) clientTrackingInfo([][]byte) error {
-	t := &c.tracking
+func (n *nearCache) info([][]byte) error {
 	var flags []string
 	for _, f := range []struct {
 		set  bool
 		name string
 	}{
-		{!t.on, "off"}, {t.on, "on"}, {t.broadcast, "bcast"}, {t.optIn, "optin"}, {t.optOut, "optout"},
-		{t.caching > 0, "caching-yes"}, {t.caching < 0, "caching-no"}, {t.noLoop, "noloop"},
+		{!n.on, "off"}, {n.on, "on"}, {n.broadcast, "bcast"}, {n.optIn, "optin"}, {n.optOut, "optout"},
+		{n.caching && n.optIn, "caching-yes"}, {n.caching && n.optOut, "caching-no"},
+		{n.noLoop, "noloop"},
 	} {
 		if f.set {
 			flags = append(flags, f.name)
 		}
 	}
-	c.mapping(3)
-	c.text("flags")
-	c.set(len(flags))
+	n.w.mapping(3)
+	n.w.text("flags")
+	n.w.set(len(flags))
 	for _, name := range flags {
-		c.text(name)
+		n.w.text(name)
 	}
-	c.text("redirect")
-	if t.on {
-		c.integer(0)
-	} else {
-		c.integer(-1)
-	}
-	c.text("prefixes")
-	c.texts(t.prefixes)
+	n.w.text("redirect")
+	_ = n.redirect(nil)
+	n.w.text("prefixes")
+	n.w.texts(n.prefixes)
 	return nil
 }

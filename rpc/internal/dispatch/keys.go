@@ -2,11 +2,15 @@ package dispatch
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"connectrpc.com/connect"
 
+	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/shard"
 )
 
 // MaxKeys is the largest number of keys that a caller can ask for at once.
@@ -14,13 +18,22 @@ const MaxKeys = 1000
 
 // Keys returns a page of the items of a kind, and the cursor of the next page or 0. It asks the
 // owners of the tenant if this node does not have all of them in memory. The caller has checked and
-// authorized the request.
+// authorized the request. Keys waits briefly for a list that is being loaded.
 func (d *Dispatcher) Keys(ctx context.Context, tenant, kind string, cursor uint64,
 	count int) (keys []string, next uint64, err error) {
 	forwarded := request.IsForwarded(ctx)
+	later := false // somebody may have the list soon
 	if forwarded || d.IsLocal(tenant) {
-		keys, next, ok, err := d.node.Keys(tenant, kind, cursor, count)
-		if ok || err != nil {
+		var ok bool
+		try := func() bool {
+			keys, next, ok, err = d.node.Keys(tenant, kind, cursor, count)
+			return ok || err != nil
+		}
+		if try() {
+			return keys, next, err
+		}
+		// The load may have ended just before expectsList.
+		if later = d.expectsList(tenant, kind); try() || later && poll(ctx, try) {
 			return keys, next, err
 		}
 	}
@@ -28,15 +41,46 @@ func (d *Dispatcher) Keys(ctx context.Context, tenant, kind string, cursor uint6
 		res, err := d.peers.Keys(ctx, d.node.OtherOwners(tenant), &tenantryv1.KeysRequest{
 			Tenant: tenant, Kind: kind, Cursor: cursor, Count: uint32(count),
 		})
-		if err == nil {
-			return res.GetKeys(), res.GetCursor(), nil
+		final := []connect.Code{connect.CodeFailedPrecondition, connect.CodeInvalidArgument}
+		if err == nil || !later && slices.Contains(final, connect.CodeOf(err)) {
+			return res.GetKeys(), res.GetCursor(), err // the owner says more about the kind
 		}
-		if code := connect.CodeOf(err); code == connect.CodeFailedPrecondition ||
-			code == connect.CodeInvalidArgument {
-			return nil, 0, err // the owner says more about the kind
+		later = later || !d.IsLocal(tenant)
+	}
+	return nil, 0, noList(kind, later)
+}
+
+// poll reports whether try succeeds within about 1.3 s. Another node waits longer for Keys.
+func poll(ctx context.Context, try func() bool) bool {
+	for pause := 5 * time.Millisecond; pause < time.Second; pause *= 2 {
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return false
+		}
+		if try() {
+			return true
 		}
 	}
-	return nil, 0, &request.Error{
+	return false
+}
+
+// expectsList reports whether this node is about to load or verify the list of a kind.
+func (d *Dispatcher) expectsList(tenant, kind string) bool {
+	t := d.node.Describe(tenant)
+	isListed := func(k shard.KindDescription) bool { return k.Name == kind && k.Class == cache.Critical }
+	return slices.ContainsFunc(t.Kinds, isListed) &&
+		(t.State != shard.Live || t.Doubtful || !t.Proven || slices.Contains(t.Load.Missing, kind))
+}
+
+func noList(kind string, later bool) error {
+	if later {
+		return &request.Error{
+			Code: connect.CodeUnavailable, Retry: request.DefaultRetry,
+			Message: "no owner of the tenant has the current list of " + kind + " yet",
+		}
+	}
+	return &request.Error{
 		Code: connect.CodeFailedPrecondition,
 		Message: "kind: no owner of the tenant has all items of " + kind + " in memory, so nobody can " +
 			"list them",

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/tenantry/tenantry/rpc/internal/limit"
+	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
 const (
@@ -35,7 +38,7 @@ func Parallel(ctx context.Context, tenant string, n int, f func(int)) {
 	timer := time.AfterFunc(parallelDelay, func() {
 		defer helpers.Done()
 		left := max(0, n-int(next.Load()))
-		for range ReserveReaders(ctx, tenant, min(maxParallel-1, left)) {
+		for range readers(ctx, tenant, min(maxParallel-1, left)) {
 			helpers.Go(work)
 		}
 	})
@@ -49,13 +52,21 @@ func Parallel(ctx context.Context, tenant string, n int, f func(int)) {
 // maxConcurrent bounds the reads of one batch that may be forwarded at the same time.
 const maxConcurrent = 256
 
-// Concurrently calls f for 0 to n-1, in as many goroutines as the tenant has room for. It
+// concurrently calls f for 0 to n-1, in as many goroutines as the tenant has room for. It
 // returns when all calls have returned.
-func Concurrently(ctx context.Context, tenant string, n int, f func(int)) {
+func concurrently(ctx context.Context, tenant string, n int, f func(int)) {
 	var g errgroup.Group
-	g.SetLimit(max(1, ReserveReaders(ctx, tenant, min(n, maxConcurrent))))
+	g.SetLimit(max(1, readers(ctx, tenant, min(n, maxConcurrent))))
 	for i := range n {
 		g.Go(func() error { f(i); return nil })
 	}
 	_ = g.Wait()
+}
+
+// readers returns how many of n goroutines a call has room for. Other nodes bound their own calls.
+func readers(ctx context.Context, tenant string, n int) int {
+	if request.IsForwarded(ctx) {
+		return n
+	}
+	return limit.CallFromContext(ctx).Readers(tenant, n)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/internal/limit"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/shard"
@@ -18,6 +19,8 @@ import (
 type Node interface {
 	cacheReader
 	tenantLocator
+	// Describe describes a tenant without activating it.
+	Describe(tenant string) shard.Description
 }
 
 type cacheReader interface {
@@ -105,6 +108,9 @@ type Result struct {
 	Remote *PeerAnswer // nil: this node answered
 }
 
+// IsCached reports whether the value shares its memory with the cache of this node.
+func (r *Result) IsCached() bool { return r.Remote == nil && r.Source != cache.SourceOrigin }
+
 // Get checks and authorizes a read of one entry, and reads it. Field is the name of the key
 // in the request. An absent item is an error.
 func (d *Dispatcher) Get(ctx context.Context, k request.Key, field string,
@@ -133,12 +139,12 @@ func (d *Dispatcher) ReadExisting(ctx context.Context, k request.Key, b Bounds) 
 
 // Read returns an entry. The caller has checked and authorized the request. An absent item is an
 // answer, not an error. A forwarded call is never forwarded again (C8). Large values for clients
-// count toward the limit of [Responses].
+// wait for room; see [limit.Responses].
 func (d *Dispatcher) Read(ctx context.Context, k request.Key, b Bounds) (Result, error) {
 	forwarded := request.IsForwarded(ctx)
 	res, err := d.read(ctx, k, b, !forwarded)
-	if err == nil && len(res.Value) > smallValue && !forwarded {
-		err = Reserve(ctx, k.Tenant, len(res.Value))
+	if err == nil && len(res.Value) > limit.SmallValue && !forwarded {
+		err = limit.CallFromContext(ctx).Reserve(ctx, k.Tenant, len(res.Value), res.IsCached())
 	}
 	if err == nil && !forwarded {
 		d.answers.count(&res.Answer)
@@ -153,7 +159,7 @@ func (d *Dispatcher) ReadSmall(k request.Key) (res Result, ok bool) {
 		return res, false // ReadCached would activate the tenant
 	}
 	res.Answer, ok, _ = d.node.ReadCached(k.Tenant, k.Kind, k.Key, cache.ReadOptions{})
-	if ok = ok && len(res.Value) <= smallValue; ok {
+	if ok = ok && len(res.Value) <= limit.SmallValue; ok {
 		d.answers.count(&res.Answer)
 	}
 	return res, ok

@@ -1,0 +1,172 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/tenantry/tenantry/rpc/internal/limit"
+	"github.com/tenantry/tenantry/rpc/internal/request"
+)
+
+// Responses is the response budget under the name that the exported resp.Services has for it.
+type Responses struct{ *limit.Responses }
+
+// Batch names the entries of [Dispatcher.ReadMany].
+type Batch struct {
+	// Tenant is the tenant of the first entry. The memory of the batch counts toward it.
+	Tenant string
+	Len    int
+	// Key returns the key of an entry. The caller has checked its tenant.
+	Key func(i int) request.Key
+	// Bounds returns the bounds of an entry. Nil: none.
+	Bounds func(i int, k request.Key) (Bounds, error)
+	// MaxBytes bounds the size of all values. The entries beyond it fail. 0: no bound.
+	MaxBytes int
+}
+
+// Item is the outcome for one entry of a batch.
+type Item struct {
+	Result
+	Err error
+
+	dropped int // size of a value that had no room while the batch read others
+}
+
+// ReadMany checks and admits the reads of a batch, runs them, and waits until the response has
+// room. It returns an item for each entry, unless the whole batch fails.
+func (d *Dispatcher) ReadMany(ctx context.Context, b Batch) ([]Item, error) {
+	local, err := d.admitMany(ctx, &b)
+	if err != nil {
+		return nil, err
+	}
+	b.MaxBytes = cmp.Or(b.MaxBytes, math.MaxInt)
+	m := &many{
+		Batch: b, dispatcher: d, call: limit.CallFromContext(ctx), begin: time.Now(),
+		forwarded: request.IsForwarded(ctx),
+	}
+	if err := m.call.BeginBatch(ctx, b.Tenant, b.Len); err != nil {
+		return nil, err
+	}
+	m.items = make([]Item, b.Len)
+	each := Parallel
+	if !local { // so that the reads share calls to an owner
+		each = concurrently
+	}
+	each(ctx, b.Tenant, b.Len, func(i int) { m.read(ctx, i) })
+	if err := m.tooLarge.Load(); err != nil {
+		return nil, *err
+	}
+	bytes, dropped := m.measure()
+	if err := m.call.EndBatch(ctx, b.Tenant, b.Len, bytes); err != nil {
+		return nil, err
+	}
+	each(ctx, b.Tenant, len(dropped), func(i int) { m.readAgain(ctx, dropped[i]) })
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	for i := range m.items {
+		if m.items[i].Err == nil && !m.forwarded {
+			d.answers.count(&m.items[i].Answer)
+		}
+	}
+	return m.items, nil
+}
+
+// admitMany admits the reads of each tenant together. It reports whether this node reads all of
+// the tenants itself.
+func (d *Dispatcher) admitMany(ctx context.Context, b *Batch) (local bool, err error) {
+	own, others := b.Len, map[string]int{}
+	for i := range b.Len {
+		if tenant := b.Key(i).Tenant; tenant != b.Tenant {
+			others[tenant]++
+			own--
+		}
+	}
+	local, err = d.IsLocal(b.Tenant), d.Admit(ctx, b.Tenant, max(own, 1))
+	for tenant, n := range others {
+		if err == nil {
+			local, err = local && d.IsLocal(tenant), d.Admit(ctx, tenant, n)
+		}
+	}
+	return local, err
+}
+
+// many is a ReadMany in progress.
+type many struct {
+	Batch
+
+	dispatcher *Dispatcher
+	call       *limit.Call
+	begin      time.Time
+	forwarded  bool
+	items      []Item
+	large      atomic.Int64 // size of the large values so far
+	tooLarge   atomic.Pointer[error]
+}
+
+// read fills item i. It never waits for room: batches that each had a part of their values would
+// wait for each other.
+func (m *many) read(ctx context.Context, i int) {
+	if m.tooLarge.Load() != nil {
+		return
+	}
+	item := m.fill(ctx, i, 0)
+	size := len(item.Value)
+	if size <= limit.SmallValue {
+		return
+	}
+	all := int(m.large.Add(int64(size)))
+	if err := m.call.CheckSize(m.Len, min(all, m.MaxBytes)); err != nil {
+		m.tooLarge.Store(new(err))
+	} else if all > m.MaxBytes || !m.call.Keep(m.Tenant, size) {
+		item.Value, item.dropped = nil, size
+	}
+}
+
+// readAgain reads a dropped value, which is usually in memory now.
+func (m *many) readAgain(ctx context.Context, i int) {
+	first := m.items[i]
+	item := m.fill(ctx, i, time.Since(m.begin))
+	item.Source = max(item.Source, first.Source)
+	if grown := len(item.Value) - first.dropped; grown > limit.SmallValue {
+		item.Err = m.call.Reserve(ctx, m.Tenant, grown, item.IsCached())
+	}
+}
+
+// fill reads item i. Its maximum age counts from the arrival of the batch, which is elapsed ago.
+func (m *many) fill(ctx context.Context, i int, elapsed time.Duration) (item *Item) {
+	item = &m.items[i]
+	defer request.Recover(func(err error) { item.Err = err })
+	k, b := m.Key(i), Bounds{}
+	if item.Err = k.ValidateItem("key"); item.Err == nil && m.Bounds != nil {
+		b, item.Err = m.Bounds(i, k)
+	}
+	if item.Err == nil {
+		b.maxAge = max(b.maxAge, b.maxAge+elapsed) // the sum may overflow
+		item.Result, item.Err = m.dispatcher.read(ctx, k, b, !m.forwarded)
+	}
+	return item
+}
+
+// measure fails the items beyond MaxBytes. It returns the size of the other values, and the places
+// of those that were dropped.
+func (m *many) measure() (bytes int, dropped []int) {
+	all := 0
+	for i := range m.items {
+		item := &m.items[i]
+		if all += len(item.Value) + item.dropped; all <= m.MaxBytes {
+			bytes = all
+		} else if item.Err == nil && !item.Absent {
+			*item = Item{Err: request.LimitExceeded(
+				fmt.Sprintf("%d MiB of values in a batch; split the batch", m.MaxBytes>>20))}
+		}
+		if item.dropped > 0 {
+			dropped = append(dropped, i)
+		}
+	}
+	return bytes, dropped
+}

@@ -1,0 +1,172 @@
+package resp
+
+import (
+	"math"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/dispatch"
+	"github.com/tenantry/tenantry/rpc/internal/request"
+)
+
+// query is a decoded command that asks for one entry or one decision.
+type query struct {
+	way
+
+	key      request.Key // a decision has only the tenant
+	question decision.Question
+}
+
+// way is how a query reads.
+type way struct {
+	decides, takesBounds, hasMaxAge bool
+
+	maxAge     time.Duration
+	minVersion uint64
+}
+
+func (w *way) bounds() dispatch.Bounds {
+	var age *durationpb.Duration
+	if w.hasMaxAge {
+		age = durationpb.New(w.maxAge)
+	}
+	b, _ := dispatch.ParseBounds(age, w.minVersion, nil) // parseOptions has checked them
+	return b
+}
+
+// scope is equal for all queries that may read the same entry.
+func (q *query) scope() request.Key {
+	switch q.key.Kind {
+	case decision.KindUserStatus, decision.KindRole, decision.KindCreditConfig,
+		decision.KindCreditBalance:
+		return request.Key{Tenant: q.key.Tenant}
+	}
+	return q.key
+}
+
+// parseEntry parses a command that has only a key.
+func (q *query) parseEntry(args [][]byte) (err error) {
+	q.key, err = parseKey(args[1])
+	return err
+}
+
+// parseGet parses TENANTRY.GET KEY [MAXAGE MILLISECONDS] [MINVERSION VERSION].
+func (q *query) parseGet(args [][]byte) error {
+	if err := q.parseEntry(args); err != nil {
+		return err
+	}
+	return q.parseOptions(args[2:], "write MAXAGE and milliseconds, or MINVERSION and a number")
+}
+
+// parseCheck parses TENANTRY.CHECK TENANT OPERATION [USER] [MAXAGE MILLISECONDS]. The number of
+// arguments shows whether there is a user, so that a user may have any name.
+func (q *query) parseCheck(args [][]byte) error {
+	q.decides, q.key.Tenant = true, string(args[1])
+	q.question = decision.Question{Type: decision.Price, Operation: string(args[2])}
+	if args = args[3:]; len(args)%2 == 1 {
+		q.question.Type, q.question.User, args = decision.Afford, string(args[0]), args[1:]
+	}
+	return q.parseOptions(args, "write TENANTRY.CHECK tenant operation [user] [MAXAGE milliseconds]")
+}
+
+// parseAuthorize parses TENANTRY.AUTHORIZE TENANT OPERATION USER and its options.
+func (q *query) parseAuthorize(args [][]byte) error {
+	q.decides, q.key.Tenant = true, string(args[1])
+	q.question = decision.Question{
+		Type: decision.Authorize, Operation: string(args[2]), User: string(args[3]),
+	}
+	return q.parseOptions(args[4:], "write SKIPCREDITS, or MAXAGE and milliseconds")
+}
+
+func (q *query) parseOptions(args [][]byte, usage string) error {
+	for q.takesBounds = true; len(args) > 0; {
+		n, ok := parseInt(args[min(1, len(args)-1)])
+		switch ok = ok && n >= 0; {
+		case is(args[0], "SKIPCREDITS") && q.decides && q.question.Type == decision.Authorize:
+			q.question.Type, args = decision.Permit, args[1:]
+		case is(args[0], "MAXAGE") && ok:
+			n = min(n, math.MaxInt64/int64(time.Millisecond))
+			q.hasMaxAge, q.maxAge, args = true, time.Duration(n)*time.Millisecond, args[2:]
+		case is(args[0], "MINVERSION") && ok && !q.decides:
+			q.minVersion, args = uint64(n), args[2:]
+		default:
+			return request.InvalidField("options", usage)
+		}
+	}
+	return nil
+}
+
+// is reports whether an argument is a word in any case.
+func is(arg []byte, word string) bool {
+	return len(arg) == len(word) && strings.EqualFold(string(arg), word)
+}
+
+func replyValue(w *replies, r *read)  { w.value(&r.entry.Answer) }
+func replyLength(w *replies, r *read) { w.integer(int64(len(r.entry.Value) + r.dropped)) }
+
+func replyType(w *replies, r *read) {
+	if r.entry.Absent {
+		w.simple("none")
+	} else {
+		w.simple("string")
+	}
+}
+
+// replyTTL replies with the time until a near cache must ask again, and -2 for an absent item. A
+// near cache must not keep a value that is not fresh.
+func replyTTL(unit time.Duration) func(*replies, *read) {
+	return func(w *replies, r *read) {
+		switch {
+		case r.entry.Absent:
+			w.integer(-2)
+		case r.entry.State != cache.Fresh:
+			w.integer(0)
+		default:
+			w.integer(int64(r.entry.TTL / unit))
+		}
+	}
+}
+
+func replyEntry(w *replies, r *read) {
+	if r.entry.Absent {
+		w.null()
+		return
+	}
+	w.mapping(5)
+	w.text("value")
+	w.bytes(r.entry.Value)
+	w.freshness(r.entry.State, r.entry.Source, r.entry.Age)
+	w.text("version")
+	if r.entry.Versioned {
+		w.unsigned(r.entry.Version)
+	} else {
+		w.null()
+	}
+}
+
+func replyCheck(w *replies, r *read) {
+	d := &r.decision
+	w.mapping(7)
+	w.pair("operation", r.question.Operation)
+	w.pair("credit_cost", d.Cost)
+	w.text("can_afford")
+	w.boolean(d.Allowed())
+	w.pair("available_credits", d.Available)
+	w.freshness(d.Freshness.State, d.Freshness.Source, d.Freshness.Age)
+}
+
+func replyAuthorize(w *replies, r *read) {
+	d := &r.decision
+	w.mapping(7)
+	w.text("allowed")
+	w.boolean(d.Allowed())
+	w.text("reasons")
+	w.texts(d.Reasons)
+	w.pair("credit_cost", d.Cost)
+	w.pair("available_credits", d.Available)
+	w.freshness(d.Freshness.State, d.Freshness.Source, d.Freshness.Age)
+}
