@@ -59,7 +59,9 @@ func (t *Tenant) Settle(ctx context.Context, wait func(context.Context) error) {
 			if isTransient(t.LoadPaced(ctx, s.kind, wait)) {
 				continue
 			}
-			keys, _ = s.toSettle()
+			if keys, _ = s.toSettle(); s.isListUnsettled() && len(keys) > listThreshold {
+				continue // a cached list; the next try is cheaper than a read of each item
+			}
 		}
 		s.settleItems(ctx, keys, wait)
 	}

@@ -83,7 +83,7 @@ func endToProto(end *cache.ExportResult) *tenantryv1.ExportResponse_End {
 	m := &tenantryv1.ExportResponse_End{Undoubted: end.Consistent}
 	for _, w := range end.Complete {
 		m.Complete = append(m.Complete, &tenantryv1.ExportResponse_Completeness{
-			Kind: w.Kind.Name, Age: durationpb.New(w.Age),
+			Kind: w.Kind.Name, Age: durationpb.New(w.Age), Unsettled: w.Unsettled,
 		})
 	}
 	return m

@@ -211,7 +211,9 @@ func (s *importStream) receiveEnd(m *tenantryv1.ExportResponse_End) error {
 		if k == nil || !isValidDuration(age) {
 			return errInvalidEntry
 		}
-		s.result.Complete = append(s.result.Complete, cache.CompleteKind{Kind: k, Age: age})
+		s.result.Complete = append(s.result.Complete, cache.CompleteKind{
+			Kind: k, Age: age, Unsettled: c.GetUnsettled(),
+		})
 	}
 	return nil
 }
@@ -240,6 +242,7 @@ func EntryToProto(e *cache.ExportedEntry) *tenantryv1.Entry {
 		Key: e.Key, Form: tenantryv1.Entry_Form(e.Form) + 1, Etag: e.ETag,
 		Age: durationpb.New(e.Age), Lag: durationpb.New(e.Lag), Left: durationpb.New(e.ExpiresIn),
 		Provisional: e.Provisional, FromEvent: e.FromEvent, Current: e.Current, KnownOld: e.Invalidated,
+		Unsettled: e.Unsettled,
 	}
 	if e.Form == cache.FormValue {
 		m.Value = e.Value
@@ -261,7 +264,7 @@ func entryFromProto(m *tenantryv1.Entry) (cache.ExportedEntry, error) {
 		Age: m.GetAge().AsDuration(), Lag: m.GetLag().AsDuration(), ExpiresIn: m.GetLeft().AsDuration(),
 		Version: m.GetVersion(), Versioned: m.Version != nil, Floor: m.GetFloor(),
 		Provisional: m.GetProvisional(), FromEvent: m.GetFromEvent(), Current: m.GetCurrent(),
-		Invalidated: m.GetKnownOld(),
+		Invalidated: m.GetKnownOld(), Unsettled: m.GetUnsettled(),
 	}
 	validForm := form >= tenantryv1.Entry_FORM_VALUE && form <= tenantryv1.Entry_FORM_STUB
 	validKey := e.Key != "" && len(e.Key) <= maxKeyBytes

@@ -116,7 +116,7 @@ func fullEntry(key string) cache.ExportedEntry {
 	return cache.ExportedEntry{
 		Key: key, Value: []byte("{}"), ETag: `"e"`, Version: 7, Versioned: true, Floor: 8,
 		Age: time.Minute, Lag: time.Millisecond, ExpiresIn: time.Hour,
-		Provisional: true, FromEvent: true, Invalidated: true, Current: true,
+		Provisional: true, FromEvent: true, Invalidated: true, Current: true, Unsettled: true,
 	}
 }
 

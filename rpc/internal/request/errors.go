@@ -202,8 +202,12 @@ const reasonTenantReads = "tenant_reads"
 // failure may name internal addresses, so callers get only its reason.
 func asUnavailable(err error) *Error {
 	if errors.Is(err, cache.ErrTooOld) {
+		cause := cache.ErrTooOld
+		if errors.Is(err, cache.ErrBehind) {
+			cause = cache.ErrBehind
+		}
 		return &Error{
-			Code: connect.CodeUnavailable, Reason: reasonTooOld, Message: cache.ErrTooOld.Error(),
+			Code: connect.CodeUnavailable, Reason: reasonTooOld, Message: cause.Error(),
 			Retry: DefaultRetry,
 		}
 	}
