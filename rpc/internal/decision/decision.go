@@ -97,9 +97,9 @@ func (e *UnusableError) Error() string {
 // ReadFunc returns a document, which must be valid JSON, or that the origin has no such item.
 type ReadFunc func(kind, key string) (document []byte, exists bool, err error)
 
-// Decide answers a question. A user is active with one of the given statuses, in any letter case.
+// Decide answers a question. A user is active with one of the active statuses, in any letter case.
 // The error is an [*UnusableError], or comes from read.
-func Decide(q Question, active []string, read ReadFunc) (v Verdict, err error) {
+func Decide(q Question, active func() []string, read ReadFunc) (v Verdict, err error) {
 	if q.Type.ChecksRoles() {
 		err = v.checkUser(q, active, read)
 	}
@@ -110,7 +110,7 @@ func Decide(q Question, active []string, read ReadFunc) (v Verdict, err error) {
 }
 
 // checkUser adds the reasons that concern the user. An unknown user has only one.
-func (v *Verdict) checkUser(q Question, active []string, read ReadFunc) error {
+func (v *Verdict) checkUser(q Question, active func() []string, read ReadFunc) error {
 	document, exists, err := read(KindUserStatus, q.User)
 	if err != nil {
 		return err
@@ -127,7 +127,8 @@ func (v *Verdict) checkUser(q Question, active []string, read ReadFunc) error {
 	if err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(active, func(a string) bool { return bytes.EqualFold([]byte(a), status) }) {
+	isStatus := func(s string) bool { return bytes.EqualFold([]byte(s), status) }
+	if !slices.ContainsFunc(active(), isStatus) {
 		v.deny(UserInactive, "the user's status is %.80q", status)
 	}
 	return v.checkRoles(q.Operation, roles, read)

@@ -57,7 +57,8 @@ func TestCases(t *testing.T) {
 	for _, c := range file.Cases {
 		documents := maps.Clone(file.Documents)
 		maps.Copy(documents, c.Documents)
-		got := outcomeOf(Decide(Question{types[c.Type], file.Operation, file.User}, file.Active,
+		got := outcomeOf(Decide(Question{types[c.Type], file.Operation, file.User},
+			func() []string { return file.Active },
 			func(kind, key string) ([]byte, bool, error) {
 				name := kind + "/" + key
 				if slices.Contains(c.Unavailable, name) {

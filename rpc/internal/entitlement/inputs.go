@@ -93,12 +93,8 @@ func (q *Question) input(read readInput, kind, key string) (in dispatch.Input) {
 // decide applies the rules. It reads the inputs that it does not have yet.
 func (s *Service) decide(q *Question, inputs []dispatch.Input,
 	read readInput) (d Decision, err error) {
-	var active []string
-	if q.Type.ChecksRoles() {
-		active = s.activeStatuses()
-	}
 	var fatal error // the rules can do without a role, but only if it is unavailable
-	d.Verdict, err = decision.Decide(q.Question, active,
+	d.Verdict, err = decision.Decide(q.Question, s.activeStatuses,
 		func(kind, key string) ([]byte, bool, error) {
 			i := 0
 			for i < len(inputs) && (inputs[i].Key.Kind != kind || inputs[i].Key.Key != key) {
