@@ -20,6 +20,7 @@ x-node: &node
     TENANTRY_CLUSTER_EXPECT: 3
     TENANTRY_REDIS_ADDRESSES: redis:6379
     TENANTRY_ORIGIN_URL: http://wrapper:9000
+    TENANTRY_KINDS_PRESET: crm-live
   read_only: true
   cap_drop: [ALL]
   stop_grace_period: 40s # cluster.drain_timeout, and some seconds for running requests

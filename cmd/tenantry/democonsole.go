@@ -37,9 +37,15 @@ func (d *demo) serveChanges(next http.Handler) http.Handler {
 // changeCost changes the cost of crm.leads.create at the sample origin, which publishes an event.
 func changeCost(ctx context.Context, c *http.Client, origin, tenant, cost,
 	query string) (status int, err error) {
-	url := "http://" + origin + "/api/tenants/" + tenant + "/credit-configs/crm.leads.create" + query
-	req, err := http.NewRequestWithContext(ctx, http.MethodPut, url, //nolint:gosec // in the demo
-		strings.NewReader(`{"creditCost":`+cost+`}`))
+	return changeSample(ctx, c, http.MethodPut, origin,
+		tenant+"/credit-configs/crm.leads.create"+query, `{"creditCost":`+cost+`}`)
+}
+
+// changeSample sends a change to the sample origin. The path begins with the tenant.
+func changeSample(ctx context.Context, c *http.Client, method, origin, path,
+	body string) (status int, err error) {
+	req, err := http.NewRequestWithContext(ctx, method, //nolint:gosec // in the demo
+		"http://"+origin+"/api/tenants/"+path, strings.NewReader(body))
 	if err != nil {
 		return 0, err
 	}

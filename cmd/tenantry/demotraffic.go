@@ -65,6 +65,10 @@ func (d *demo) runTraffic(ctx context.Context, out io.Writer) error {
 }
 
 func (t *traffic) read(ctx context.Context, tenant string) (*tenantryv1.Freshness, error) {
+	if rand.IntN(2) == 0 {
+		d, err := t.pickNode().Authorize(ctx, tenant, "crm.leads.create", randomUser())
+		return d.Freshness, err
+	}
 	var options []client.Option
 	if rand.IntN(100) == 0 { // a few applications ask the origin
 		options = append(options, client.MaxAge(0))
@@ -75,6 +79,8 @@ func (t *traffic) read(ctx context.Context, tenant string) (*tenantryv1.Freshnes
 	}
 	return entry.Freshness, nil
 }
+
+func randomUser() string { return "user-" + strconv.Itoa(1+rand.IntN(20)) }
 
 // pickNode returns a random ready node, or any node if none is ready.
 func (t *traffic) pickNode() *client.Client {
@@ -88,7 +94,8 @@ func (t *traffic) pickNode() *client.Client {
 	return t.nodes[first].client
 }
 
-// change changes a cost at the origin. The first tenant, 123, belongs to the user of the demo.
+// change changes a cost at the origin, and lets a user spend credits or buy new ones. The first
+// tenant, 123, belongs to the user of the demo.
 func (t *traffic) change(ctx context.Context, origin string) {
 	if len(t.tenants) < 2 {
 		return
@@ -96,6 +103,16 @@ func (t *traffic) change(ctx context.Context, origin string) {
 	tenant := t.tenants[1+rand.IntN(len(t.tenants)-1)]
 	cost := strconv.Itoa(1 + rand.IntN(9))
 	if _, err := changeCost(ctx, t.origin, origin, tenant, cost, ""); err == nil {
+		t.changes.Add(1)
+	}
+	user := tenant + "/users/" + randomUser()
+	status, _ := changeSample(ctx, t.origin, http.MethodPost, origin, user+"/spend",
+		`{"operation":"crm.leads.create"}`)
+	if status == http.StatusPaymentRequired {
+		status, _ = changeSample(ctx, t.origin, http.MethodPut, origin, user+"/credits",
+			`{"availableCredits":100}`)
+	}
+	if status == http.StatusOK {
 		t.changes.Add(1)
 	}
 }
