@@ -34,6 +34,8 @@ export GOTOOLCHAIN := go1.27.5
 export GOFLAGS := -trimpath
 
 AS_ROOT := $(if $(filter 0,$(shell id -u)),,sudo -n)
+# Debian keeps the server out of the PATH.
+POSTGRES := $(firstword $(wildcard /usr/lib/postgresql/*/bin/initdb) initdb):postgresql
 GOLANGCI_LINT := go tool -modfile=.golangci.mod golangci-lint
 
 .PHONY: help
@@ -234,10 +236,15 @@ scale: build ## Measure the load of a node in clusters of 1, 2, 4, and 8 (ARGS='
 demo: build ## Run everything in one process, with requests to copy (ARGS='--help')
 	bin/tenantry demo $(ARGS)
 
+.PHONY: example
+example: build ## Run a service on Express and PostgreSQL behind a node (ARGS=--keep)
+	@bash .ci/prepare-tests jq node:nodejs npm $(POSTGRES)
+	@bash deploy/examples/express/run $(ARGS)
+
 .PHONY: ci
 ci: build test full-size fuzz ## Run all checks, as CI does
 	@# All packages at once, because apt-get cannot run beside itself.
 	@bash .ci/prepare-tests buildah chromium ip:iproute2 jq node:nodejs npm prometheus \
-	  systemd-analyze:systemd umoci
+	  systemd-analyze:systemd umoci $(POSTGRES)
 	@bash .ci/side-by-side "lint vulnerabilities check-generate monitoring packages image chart" \
-	  "trials clients guides check-console e2e e2e-tls upgrade"
+	  "trials clients example guides check-console e2e e2e-tls upgrade"
