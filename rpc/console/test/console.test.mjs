@@ -253,6 +253,44 @@ test("a tenant can be found, read, invalidated, and dropped", async (t) => {
   await shows(page, ".lead", /Dropped on/);
 });
 
+test("a change without an event differs, is listed, and heals", async (t) => {
+  const cluster = new Cluster();
+  await cluster.services();
+  const node = await cluster.node("deaf", {
+    TENANTRY_REDIS_NAMESPACE: "elsewhere", // no event arrives
+    TENANTRY_ORIGIN_MAX_LAG: "0s",
+  });
+  await cluster.ready("deaf");
+  await cluster.read("deaf", "123");
+  const page = await open(t, `${node.url}#/tenants/123`, { expected: /404/ });
+  t.after(() => cluster.stop());
+  await shows(page, ".head .state", "live");
+  const compare = page.getByRole("button", { name: "Compare with the origin" });
+  for (const [key, answer] of [
+    ["none", "Does not exist"],
+    ["crm.leads.create", "cost"],
+  ]) {
+    await page.getByLabel("Key").fill(key);
+    await page.getByRole("button", { name: "Read", exact: true }).click();
+    await shows(page, ".answer", answer);
+    await compare.click();
+    await shows(page, ".comparison", "deaf: agrees");
+  }
+  await cluster.changeCost("123", 9.75);
+  await compare.click();
+  await shows(page, ".comparison", /deaf: differs.*\.cost/s);
+  if (process.env.IMAGES) await page.screenshot({ path: `${process.env.IMAGES}/compare.png` });
+
+  const cost = async () => (await cluster.read("deaf", "123")).text();
+  await until("the entry heals", async () => (await cost()).includes("9.75"));
+  await page.goto(`${node.url}#/`);
+  await shows(page, "#audit .figure", /%\sagreed.*95\s%\sconfidence/s);
+  await shows(page, "#audit h3", "credit-config: 1 disagreed");
+  await shows(page, "#audit li", /crm\.leads\.create.*changed at the origin without an event/s);
+  if (process.env.IMAGES)
+    await page.screenshot({ path: `${process.env.IMAGES}/audit.png`, fullPage: true });
+});
+
 test("tokens: none, read, admin, a removed one, and one that expires", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "tenantry-tokens-"));
   t.after(() => rmSync(folder, { recursive: true }));
@@ -287,6 +325,7 @@ test("tokens: none, read, admin, a removed one, and one that expires", async (t)
   await shows(page, ".verdict", "One node, live");
   await shows(page, ".nodes td", /100\s%/);
   await shows(page, ".card", "Your token may not list tenants");
+  await shows(page, "#audit", "needs a token with the scope admin");
   await page.getByRole("link", { name: "Tenants", exact: true }).first().click();
   await shows(page, "h2", "Your token may not list tenants");
   await page.keyboard.type("tenant-0001");

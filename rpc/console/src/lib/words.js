@@ -17,6 +17,7 @@ export const words = {
     "A sign that an event may be lost. The node verifies its data before it calls it fresh again.",
   fresh: "Known to be current.",
   freshness: "Answers are fresh unless a fault, a doubt, or a lost bus puts them at risk.",
+  audit: "Each node compares samples of its fresh answers with the origin, and heals wrong ones.",
   member: "A node that the cluster knows through gossip.",
   moving: "Tenants that the node still loads or hands over.",
   gossip: "The messages by which nodes find each other and notice a loss.",

@@ -1,6 +1,7 @@
 <script>
   // Reads as an application does, and says why the answer is what it is.
   import { onMount } from "svelte";
+  import Compare from "../audit/Compare.svelte";
   import { call, text } from "../lib/api.js";
   import { why } from "../lib/explain.js";
   import { span } from "../lib/format.js";
@@ -33,10 +34,11 @@
     busy = true;
     done = "";
     changes = [];
+    const entry = mode === "entry" && { tenant, kind, key };
     try {
       answer = mode === "entry" ? await readEntry() : await ask();
     } catch (e) {
-      answer = { error: e, none: e.code === "not_found" };
+      answer = { error: e, none: e.code === "not_found", entry };
     }
     busy = false;
   }
@@ -184,6 +186,7 @@
         </State>
       </p>
       <p>{answer.error.message}</p>
+      {#if answer.none && answer.entry}{#key answer}<Compare entry={answer.entry} />{/key}{/if}
     {:else if answer}
       {@const term = answer.freshness.state.toLowerCase()}
       <p>
@@ -218,6 +221,7 @@
       {:else}
         <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
         <pre tabindex="0" aria-label="Value">{answer.value}</pre>
+        {#key answer}<Compare entry={answer.entry} />{/key}
         <button class="danger" onclick={() => (invalidating = answer.entry)}>
           Invalidate this entry…
         </button>

@@ -1,4 +1,5 @@
 <script>
+  import Audit from "../audit/Audit.svelte";
   import { cluster, isSilent, shares } from "../lib/cluster.svelte.js";
   import { count, percent, span, seconds } from "../lib/format.js";
   import { session } from "../lib/session.svelte.js";
@@ -127,4 +128,4 @@
   <p class="muted note">The charts add up 64 of {count(members.length)} nodes.</p>
 {/if}
 
-{#if says}<Incidents history={cluster.history} />{/if}
+{#if says}<Audit /><Incidents history={cluster.history} />{/if}

@@ -1,4 +1,5 @@
 <script>
+  import Audit from "../audit/Audit.svelte";
   import { call } from "../lib/api.js";
   import { tick } from "../lib/cluster.svelte.js";
   import { fault } from "../lib/explain.js";
@@ -219,6 +220,8 @@
       </tbody>
     </table>
   </section>
+
+  {#if t}<Audit tenant={name} />{/if}
 
   {#if t?.lastEvents?.length}
     <section class="card">
