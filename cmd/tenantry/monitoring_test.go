@@ -86,7 +86,7 @@ func TestAlerts(t *testing.T) {
 	if err := yaml.Unmarshal(text, &rules); err != nil {
 		t.Fatal(err)
 	}
-	known, sections := metricLabels(t), []string{"runbook"}
+	known, sections := metricLabels(t), []string{"runbook", "an-answer-was-wrong"}
 	for _, rule := range rules.Groups[0].Rules {
 		checkNames(t, rule.Alert, rule.Expr, known)
 		section := strings.ToLower(rule.Alert)

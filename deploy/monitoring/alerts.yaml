@@ -24,9 +24,9 @@ groups:
     expr: |
       sum by (namespace, job) (rate(tenantry_requests_total{
         code=~"unavailable|deadline_exceeded|internal|unknown",
-        method!~"grpc.*|.*(Peer|Cluster)Service.*|.*Watch"}[5m]))
+        method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*Watch"}[5m]))
       / sum by (namespace, job) (rate(tenantry_requests_total{
-        method!~"grpc.*|.*(Peer|Cluster)Service.*|.*Watch"}[5m])) > 0.02
+        method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*Watch"}[5m])) > 0.02
     for: 5m
     labels: {severity: page}
     annotations:
@@ -48,13 +48,22 @@ groups:
   - alert: TenantryRequestsSlow
     expr: |
       histogram_quantile(0.99, sum by (namespace, job, le) (rate(tenantry_request_seconds_bucket{
-        method!~"grpc.*|.*(Peer|Cluster)Service.*|.*Watch|/api/(history|audit-logs)/.*"}[5m]))) > 0.5
+        method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*Watch|/api/(history|audit-logs)/.*"}[5m]))) > 0.5
     for: 10m
     labels: {severity: page}
     annotations:
       summary: Applications wait for Tenantry
       description: "One request in 100 to {{ $labels.job }} takes {{ $value | humanizeDuration }} or longer."
       runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantryrequestsslow
+
+  - alert: TenantryAnswersWrong
+    expr: sum by (namespace, job, kind) (increase(tenantry_audit_stale_total[15m])) > 0
+    for: 1m
+    labels: {severity: ticket}
+    annotations:
+      summary: Fresh answers disagreed with the origin
+      description: "Items of {{ $labels.kind }} changed without an event. Run tenantry audit on {{ $labels.job }}."
+      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantryanswerswrong
 
   # Causes
   - alert: TenantryBusDown

@@ -225,3 +225,15 @@ tests:
       - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{alertname="TenantryCertificateExpires", severity="ticket"}', value: 1}]
+
+  - name: TenantryAnswersWrong
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_audit_stale_total{job="tenantry",instance="a",kind="role"}', values: '0x4 1x25'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="TenantryAnswersWrong", severity="ticket"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 21m, exp_samples: []}
