@@ -114,6 +114,11 @@ func accessTable() map[string]string {
 		"tenantry.v1.ClusterService/DropTenant":      "admin",
 		"tenantry.v1.ClusterService/Drain":           "operator",
 
+		"tenantry.v1.AuditService/GetAudit":       "admin, unimplemented",
+		"tenantry.v1.AuditService/AuditTenant":    "admin, unimplemented",
+		"tenantry.v1.AuditService/CompareEntry":   "admin, unimplemented",
+		"tenantry.v1.AuditService/InvalidateKind": "admin, unimplemented",
+
 		"tenantry.v1.PeerService/Get":          "nodes",
 		"tenantry.v1.PeerService/Peek":         "nodes",
 		"tenantry.v1.PeerService/Activity":     "nodes",

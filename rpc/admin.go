@@ -73,7 +73,7 @@ func NewAdmin(cfg AdminConfig) http.Handler {
 	if cfg.Services != nil {
 		for _, name := range []string{
 			tenantryv1connect.CacheServiceName, tenantryv1connect.EntitlementServiceName,
-			tenantryv1connect.ClusterServiceName,
+			tenantryv1connect.ClusterServiceName, tenantryv1connect.AuditServiceName,
 		} {
 			mux.Handle("POST /"+name+"/", cfg.serveServices())
 		}

@@ -27,6 +27,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/rest"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/resp"
+	"github.com/tenantry/tenantry/shard"
 )
 
 // The types of the internal packages that a [Config] takes.
@@ -51,6 +52,8 @@ func FaultMessage(f *faults.Fault, node string) *tenantryv1.Fault {
 type Config struct {
 	Node      Node
 	Readiness Readiness
+	// Auditor serves AuditService. Default: it is unimplemented.
+	Auditor *shard.Auditor
 	// Proxy serves the on-demand kinds. Default: they are unimplemented.
 	Proxy Proxy
 	// Authenticate finds the caller of a request. If it is nil, every call is refused.
@@ -179,6 +182,8 @@ func NewHandler(cfg Config) *Handler {
 	h.mount(tenantryv1connect.NewCacheServiceHandler(cache, options))
 	h.mount(tenantryv1connect.NewEntitlementServiceHandler(entitlements, options))
 	h.mount(tenantryv1connect.NewClusterServiceHandler(cluster, options))
+	audit := clusterservice.NewAudit(cluster, cfg.Auditor, m)
+	h.mount(tenantryv1connect.NewAuditServiceHandler(audit, options))
 	path, peerHandler := tenantryv1connect.NewPeerServiceHandler(peer, options)
 	h.mount(path, bufferExports(peerHandler))
 	h.mountStandard(cfg.Readiness, options)
@@ -238,7 +243,8 @@ func (h *handler) mount(path string, service http.Handler) {
 func (h *handler) mountStandard(readiness Readiness, options connect.HandlerOption) {
 	names := []string{
 		tenantryv1connect.CacheServiceName, tenantryv1connect.EntitlementServiceName,
-		tenantryv1connect.ClusterServiceName, healthv1connect.HealthName,
+		tenantryv1connect.ClusterServiceName, tenantryv1connect.AuditServiceName,
+		healthv1connect.HealthName,
 	}
 	health := &healthService{readiness: readiness, services: make(map[string]bool)}
 	for _, name := range names {

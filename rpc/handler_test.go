@@ -230,7 +230,8 @@ func TestReflection(t *testing.T) {
 	}
 	slices.Sort(got)
 	want := []string{
-		"grpc.health.v1.Health", "tenantry.v1.CacheService", "tenantry.v1.ClusterService",
+		"grpc.health.v1.Health", "tenantry.v1.AuditService", "tenantry.v1.CacheService",
+		"tenantry.v1.ClusterService",
 		"tenantry.v1.EntitlementService",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {

@@ -85,6 +85,10 @@ func (n *Node) Watch(ctx context.Context, tenant string, o WatchOptions,
 		return err
 	}
 	defer w.close()
+	if n.auditor != nil {
+		n.auditor.Follow(w.tenant.cache, 1)
+		defer n.auditor.Follow(w.tenant.cache, -1)
+	}
 	for {
 		u, err := w.next()
 		if u != nil {

@@ -26,7 +26,7 @@ const (
 )
 
 // services are in the order of the page. PeerService is missing, because only nodes call it.
-var services = []string{"CacheService", "EntitlementService", "ClusterService"}
+var services = []string{"CacheService", "EntitlementService", "ClusterService", "AuditService"}
 
 func main() {
 	if len(os.Args) != 2 {

@@ -18,20 +18,21 @@ func invalidateCommand() *cobra.Command {
 	var f clientFlags
 	var all bool
 	c := &cobra.Command{
-		Use:   "invalidate [TENANT [KIND KEY]] [--all]",
-		Short: "Invalidate an entry, a tenant, or everything",
+		Use:   "invalidate [TENANT [KIND [KEY]]] [--all]",
+		Short: "Invalidate an entry, a kind, a tenant, or everything",
 		Long: `Invalidate cached data, so that the next read asks the origin.
 
-With a kind and a key, invalidate one entry. With --all, drop all entries of a
-tenant, or without a tenant, of every active tenant. --timeout applies to each
-call.`,
+With a kind and a key, invalidate one entry. Without the key, invalidate the
+whole kind of the tenant. With --all, drop all entries of a tenant, or without a
+tenant, of every active tenant. --timeout applies to each call.`,
 		Example: `  tenantry invalidate 123 credit-config crm.leads.create
+  tenantry invalidate 123 user-status
   tenantry invalidate 123 --all
   tenantry invalidate --all`,
 		Args: func(_ *cobra.Command, args []string) error {
-			if all && len(args) > 1 || !all && len(args) != 3 {
-				return errors.New("usage: invalidate TENANT KIND KEY, invalidate TENANT --all, " +
-					"or invalidate --all")
+			if n := len(args); n > 3 || all && n == 3 || !all && n < 2 {
+				return errors.New("usage: invalidate TENANT KIND KEY, invalidate TENANT KIND, " +
+					"invalidate TENANT --all, or invalidate --all")
 			}
 			return nil
 		},
@@ -40,8 +41,8 @@ call.`,
 	c.Flags().BoolVar(&all, "all", false, "drop all entries of the tenant, or of all active tenants")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		switch len(args) {
-		case 3:
-			return f.invalidateEntry(c, args[0], args[1], args[2])
+		case 2, 3:
+			return f.invalidate(c, args[0], args[1], args[2:]...)
 		case 1:
 			return f.dropTenant(c, args[0])
 		}
@@ -50,9 +51,12 @@ call.`,
 	return c
 }
 
-func (f *clientFlags) invalidateEntry(c *cobra.Command, tenant, kind, key string) error {
+func (f *clientFlags) invalidate(c *cobra.Command, tenant, kind string, key ...string) error {
 	nodes, err := query(c, f, func(ctx context.Context, n *client.Client) ([]string, error) {
-		return n.Invalidate(ctx, tenant, kind, key)
+		if len(key) == 0 {
+			return n.InvalidateKind(ctx, tenant, kind)
+		}
+		return n.Invalidate(ctx, tenant, kind, key[0])
 	})
 	if err != nil {
 		return err

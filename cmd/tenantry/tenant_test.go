@@ -90,7 +90,7 @@ func (s stack) checkInvalidate(t *testing.T) {
 		{"123 rule admin", 2, "", "credit-config"},
 		{"123 history x", 2, "", "on-demand"},
 		{"12:3 role x", 2, "", "tenant"},
-		{"123 role", 2, "", "invalidate TENANT KIND KEY"},
+		{"123", 2, "", "invalidate TENANT KIND KEY"},
 		{"", 2, "", "invalidate TENANT KIND KEY"},
 		{"123 role x --all", 2, "", "invalidate --all"},
 		{"123 --all", 0, "dropped on node-1\n", ""},

@@ -88,6 +88,18 @@ func (t *Tenants) Contains(tenant string) bool {
 	return ok || i > 0 && strings.HasPrefix(tenant, t.prefixes[i-1])
 }
 
+// Patterns returns patterns from which [ParseTenants] builds the same set.
+func (t *Tenants) Patterns() []string {
+	if t.all {
+		return []string{"*"}
+	}
+	patterns := slices.Clone(t.exact)
+	for _, prefix := range t.prefixes {
+		patterns = append(patterns, prefix+"*")
+	}
+	return patterns
+}
+
 func (t *Tenants) equal(other *Tenants) bool {
 	return t.all == other.all && slices.Equal(t.exact, other.exact) &&
 		slices.Equal(t.prefixes, other.prefixes)

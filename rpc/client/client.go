@@ -58,6 +58,7 @@ type Client struct {
 	cache       tenantryv1connect.CacheServiceClient
 	entitlement tenantryv1connect.EntitlementServiceClient
 	cluster     tenantryv1connect.ClusterServiceClient
+	audit       tenantryv1connect.AuditServiceClient
 	maxAge      *durationpb.Duration // nil: no limit
 }
 
@@ -83,6 +84,7 @@ func New(config Config) (*Client, error) {
 		cache:       tenantryv1connect.NewCacheServiceClient(n, anyNode, options),
 		entitlement: tenantryv1connect.NewEntitlementServiceClient(n, anyNode, options),
 		cluster:     tenantryv1connect.NewClusterServiceClient(n, anyNode, options),
+		audit:       tenantryv1connect.NewAuditServiceClient(n, anyNode, options),
 	}, nil
 }
 

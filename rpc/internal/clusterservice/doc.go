@@ -1,7 +1,8 @@
-// Package clusterservice lets operators see the cluster and its tenants, and change them.
+// Package clusterservice lets operators see the cluster and its tenants, and change them. It
+// implements ClusterService and AuditService.
 //
 // A node that gets a call passes it to the other nodes that it concerns. A call from another
 // node concerns only this one. A list has only the tenants that its caller may access.
 //
-// A [Service] is safe for concurrent use. Its goroutines end before a call returns.
+// Both services are safe for concurrent use. Their goroutines end before a call returns.
 package clusterservice

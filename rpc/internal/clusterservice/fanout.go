@@ -21,9 +21,11 @@ const (
 
 type clusterClient = tenantryv1connect.ClusterServiceClient
 
-// clusterClients returns the client of a node; see [peers.Peers.Cluster].
+// clusterClients calls other nodes; see [peers.Peers].
 type clusterClients interface {
 	Cluster(to shard.Peer) clusterClient
+	Audit(to shard.Peer) tenantryv1connect.AuditServiceClient
+	Invalidate(ctx context.Context, to shard.Peer, what shard.Invalidation) ([]string, error)
 }
 
 // others returns the other nodes that a call concerns. A call from another node concerns
@@ -43,16 +45,26 @@ func callPeer[T any](ctx context.Context, s *Service, to shard.Peer,
 	return call(ctx, s.clients.Cluster(to))
 }
 
-// forEachPeer calls several nodes at the same time. Their answers and errors have the order
-// of the nodes.
+// forEachPeer is fanOut for a method of ClusterService.
 func forEachPeer[T any](ctx context.Context, s *Service, to []shard.Peer,
 	call func(context.Context, clusterClient) (T, error)) ([]T, []error) {
+	return fanOut(ctx, to, func(ctx context.Context, peer shard.Peer) (T, error) {
+		return call(ctx, s.clients.Cluster(peer))
+	})
+}
+
+// fanOut calls several nodes at the same time. Their answers and errors have the order of the
+// nodes.
+func fanOut[T any](ctx context.Context, to []shard.Peer,
+	call func(context.Context, shard.Peer) (T, error)) ([]T, []error) {
 	answers, errs := make([]T, len(to)), make([]error, len(to))
 	var g errgroup.Group
 	g.SetLimit(maxPeerCalls)
 	for i, peer := range to {
 		g.Go(func() error {
-			answers[i], errs[i] = callPeer(ctx, s, peer, call)
+			ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+			defer cancel()
+			answers[i], errs[i] = call(ctx, peer)
 			return nil
 		})
 	}
@@ -64,8 +76,8 @@ func forEachPeer[T any](ctx context.Context, s *Service, to []shard.Peer,
 // something, and adds this node if changedHere is set. If a node fails, the others still make
 // the change.
 func (s *Service) apply(ctx context.Context, changedHere bool, to []shard.Peer,
-	change func(context.Context, clusterClient) ([]string, error)) (nodes []string, err error) {
-	answers, errs := forEachPeer(ctx, s, to, change)
+	change func(context.Context, shard.Peer) ([]string, error)) (nodes []string, err error) {
+	answers, errs := fanOut(ctx, to, change)
 	for i := range to {
 		if errs[i] != nil {
 			return nil, unreachable(ctx, to[i].Name, errs[i])

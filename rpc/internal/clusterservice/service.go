@@ -117,8 +117,7 @@ func New(cfg Config) *Service {
 }
 
 // InvalidateEntry marks an entry as old on every node that may hold the tenant, and returns
-// the names of the nodes where the tenant is active. It asks all of them twice: between two
-// calls, a node may import the tenant from one that was not asked yet.
+// the names of the nodes where the tenant is active.
 func (s *Service) InvalidateEntry(ctx context.Context,
 	req *tenantryv1.InvalidateEntryRequest) (*tenantryv1.InvalidateEntryResponse, error) {
 	k := request.Key{Tenant: req.GetTenant(), Kind: req.GetKind(), Key: req.GetKey()}
@@ -128,35 +127,37 @@ func (s *Service) InvalidateEntry(ctx context.Context,
 	if err := request.AuthorizeTenant(ctx, k.Tenant, auth.ScopeAdmin); err != nil {
 		return nil, err
 	}
+	nodes, err := s.invalidate(ctx, k.Tenant,
+		func() (bool, error) { return s.node.Invalidate(k.Tenant, k.Kind, k.Key) },
+		func(ctx context.Context, to shard.Peer) ([]string, error) {
+			res, err := s.clients.Cluster(to).InvalidateEntry(ctx, req)
+			return res.GetNodes(), err
+		})
+	return &tenantryv1.InvalidateEntryResponse{Nodes: nodes}, err
+}
+
+// invalidate invalidates here, then on the other nodes that may hold the tenant. It does so twice:
+// between two calls, a node may import the tenant from one that was not asked yet.
+func (s *Service) invalidate(ctx context.Context, tenant string, here func() (bool, error),
+	there func(context.Context, shard.Peer) ([]string, error)) (nodes []string, _ error) {
 	rounds := 1
 	if len(s.others(ctx, s.node.Peers)) > 0 {
 		rounds = 2
 	}
-	var nodes []string
 	for range rounds {
-		names, err := s.invalidate(ctx, k, req)
+		active, err := here()
+		if err != nil {
+			return nil, err
+		}
+		holders := s.others(ctx, func() []shard.Peer { return s.node.PossibleHolders(tenant) })
+		names, err := s.apply(ctx, active, holders, there)
 		if err != nil {
 			return nil, err
 		}
 		nodes = append(nodes, names...)
 	}
 	slices.Sort(nodes)
-	return &tenantryv1.InvalidateEntryResponse{Nodes: slices.Compact(nodes)}, nil
-}
-
-// invalidate marks an entry as old here, then on the other nodes.
-func (s *Service) invalidate(ctx context.Context, k request.Key,
-	req *tenantryv1.InvalidateEntryRequest) ([]string, error) {
-	active, err := s.node.Invalidate(k.Tenant, k.Kind, k.Key)
-	if err != nil {
-		return nil, err
-	}
-	holders := s.others(ctx, func() []shard.Peer { return s.node.PossibleHolders(k.Tenant) })
-	return s.apply(ctx, active, holders,
-		func(ctx context.Context, c clusterClient) ([]string, error) {
-			res, err := c.InvalidateEntry(ctx, req)
-			return res.GetNodes(), err
-		})
+	return slices.Compact(nodes), nil
 }
 
 // DropTenant deactivates a tenant on every node.
@@ -171,8 +172,8 @@ func (s *Service) DropTenant(ctx context.Context,
 	}
 	active := s.node.Drop(tenant)
 	nodes, err := s.apply(ctx, active, s.others(ctx, s.node.Peers),
-		func(ctx context.Context, c clusterClient) ([]string, error) {
-			res, err := c.DropTenant(ctx, req)
+		func(ctx context.Context, to shard.Peer) ([]string, error) {
+			res, err := s.clients.Cluster(to).DropTenant(ctx, req)
 			return res.GetNodes(), err
 		})
 	if err != nil {

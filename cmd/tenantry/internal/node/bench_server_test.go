@@ -36,6 +36,8 @@ const (
 	respVar   = "TENANTRY_BENCH_RESP"   // listen.resp of a node
 	authVar   = "TENANTRY_BENCH_AUTH"   // file with auth, limits, and origin.timeout of a node
 	nodeVar   = "TENANTRY_BENCH_NODE"   // URL of the node whose answers the bare handler copies
+
+	noAuditVar = "TENANTRY_BENCH_NO_AUDIT" // turns the auditor of a node off
 )
 
 // serverGOGC is the GOGC of tenantry serve.
@@ -70,6 +72,9 @@ func serveNode() {
 	}
 	cfg := localConfig("bench-node", os.Getenv(redisVar), os.Getenv(originVar))
 	cfg.Listen.RESP = config.Address(os.Getenv(respVar))
+	if os.Getenv(noAuditVar) != "" {
+		cfg.Telemetry.AuditPerSecond = 0
+	}
 	if file := os.Getenv(authVar); file != "" {
 		c, err := config.Load(file, nil)
 		if err != nil {

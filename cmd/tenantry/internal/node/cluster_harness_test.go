@@ -19,7 +19,6 @@ import (
 	"github.com/tenantry/tenantry/cluster/clustertest"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/rpctest"
@@ -39,6 +38,8 @@ type testCluster struct {
 	origin   *fakeOrigin
 	rings    *ring.Shared
 	cleanups []func()
+	// auditRate applies to the nodes that start next. With 0, they have no auditor.
+	auditRate int
 
 	mu    sync.Mutex
 	nodes []*testNode // in the order of their start, including stopped ones
@@ -51,6 +52,7 @@ type testNode struct {
 	name, gossipAddr, rpcAddr string
 
 	cache     *cache.Cache
+	auditor   *shard.Auditor
 	bus       *fakeConn
 	transport *clustertest.Transport
 	host      *rpctest.Host
@@ -167,10 +169,16 @@ func (c *testCluster) startNamed(name string, number int) *testNode {
 	}, peers.Config{Transport: c.links.From(n.rpcAddr), Logger: log}, c.rings); err != nil {
 		c.Fatal(err)
 	}
+	if c.auditRate > 0 {
+		n.auditor = shard.NewAuditor(n.shard, shard.AuditConfig{
+			PerSecond: c.auditRate, MaxLag: 10 * time.Second, Invalidate: n.peers.Invalidate,
+			HasRoom: func(string, *cache.Kind) bool { return true },
+		})
+	}
 	n.host = c.hosts.Serve(n.rpcAddr, rpc.NewHandler(rpc.Config{
-		Node: n.shard, Readiness: n.shard, Authenticate: auth.Anonymous, Name: name,
+		Node: n.shard, Readiness: n.shard, Authenticate: tenantAdmin, Name: name,
 		Epoch: n.shard.Epoch, Peers: n.peers, Secrets: []string{n.token()}, Members: n.list,
-		Logger: log,
+		Logger: log, Auditor: n.auditor,
 	}))
 	var err error
 	n.client, err = client.New(client.Config{
@@ -204,6 +212,9 @@ func (c *testCluster) run(n *testNode) {
 	g, ctx := errgroup.WithContext(ctx)
 	for _, run := range append(n.tasks(), n.bus.run, n.cache.Run) {
 		g.Go(func() error { return run(ctx) })
+	}
+	if n.auditor != nil {
+		g.Go(func() error { return n.auditor.Run(ctx) })
 	}
 	go func() {
 		defer close(n.ended)

@@ -30,6 +30,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/resp"
 	"github.com/tenantry/tenantry/rpc/server"
+	"github.com/tenantry/tenantry/shard"
 	"github.com/tenantry/tenantry/shard/ring"
 	"github.com/tenantry/tenantry/subscriber"
 )
@@ -48,6 +49,7 @@ type Node struct {
 	memory   *memoryGuard
 	bus      *subscriber.Subscriber
 	member   *member
+	auditor  *shard.Auditor
 	traces   *traces.Provider // nil: this node records no spans
 
 	name               string
@@ -152,6 +154,7 @@ func (n *Node) listen(cfg *config.Config, version string, rings *ring.Shared,
 		}
 		return errors.Join(err, rpcListener.Close(), adminListener.Close())
 	}
+	n.auditor = n.newAuditor(cfg)
 	handler := n.newHandler(cfg, version, cmp.Or(peerSecret, n.member.token()), gossip.Address)
 	n.history = newHistory(handler.Sampled(), n.member.shard.Sampled(), n.origin.Sampled())
 	if respListener != nil {
@@ -184,7 +187,7 @@ func (n *Node) newHandler(cfg *config.Config, version, peerSecret, address strin
 		TracerProvider: spans,
 		Version:        version, ProofTTL: cfg.Coherence.ProofTTL, Bound: cfg.Coherence.Bound,
 		AdminAddress: reachable(n.adminAddr, address), Describe: n.describe,
-		History: n.historyMessage,
+		History: n.historyMessage, Auditor: n.auditor,
 	})
 }
 
@@ -315,7 +318,7 @@ func (n *Node) Run(ctx context.Context) error {
 	defer stop()
 	g, inner := errgroup.WithContext(inner)
 	tasks := append(n.member.tasks(), n.bus.Run, n.cache.Run, n.memory.run, n.auth.Run, n.admin.Run,
-		n.history.Run)
+		n.history.Run, n.auditor.Run)
 	if n.traces != nil {
 		tasks = append(tasks, n.traces.Run)
 	}

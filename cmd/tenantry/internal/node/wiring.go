@@ -103,7 +103,7 @@ func newCache(cfg *config.Config, set *kinds.Set, l *tenantLimits, source cache.
 	f *faults.Log, log *slog.Logger, reg prometheus.Registerer) *cache.Cache {
 	return cache.New(cache.Config{
 		Kinds: set.Cache(), Origin: source, Bound: cfg.Coherence.Bound, ProofTTL: cfg.Coherence.ProofTTL,
-		MaxLag:        cfg.Origin.MaxLag, DecisionTimeout: cfg.Origin.Timeout,
+		MaxLag: cfg.Origin.MaxLag, DecisionTimeout: cfg.Origin.Timeout,
 		SoftTimeout:   cfg.Origin.SoftTimeout,
 		OriginTimeout: cfg.Origin.Timeout + cfg.Origin.Timeout/4, TenantBytes: l.bytes,
 		NodeBytes: int64(cfg.Limits.Budget()), Faults: f, Logger: log, Registerer: reg,

@@ -1,0 +1,82 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/time/rate"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/auditreport"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/client"
+)
+
+func auditCommand() *cobra.Command {
+	var f clientFlags
+	var tenant string
+	var full bool
+	c := &cobra.Command{
+		Use:   "audit [--tenant TENANT [--full]]",
+		Short: "Show how many fresh answers agreed with the origin",
+		Long: `Show how samples of fresh answers compared with the origin since each node
+started, and which were wrong. It needs a token with the scope admin.
+
+--full compares all entries and lists of a tenant now, and heals them. --timeout
+then limits the silence of the node. The exit status is 1 if an answer
+disagreed, and 3 if a full audit is incomplete.`,
+		Example: "  tenantry audit\n  tenantry audit --tenant 123 --full",
+		Args:    cobra.NoArgs,
+	}
+	f.register(c)
+	c.Flags().StringVar(&tenant, "tenant", "", "show only this `TENANT`")
+	c.Flags().BoolVar(&full, "full", false, "compare everything of the tenant now")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if full && tenant == "" {
+			return errors.New("--full needs --tenant")
+		}
+		r, err := query(c, &f,
+			func(ctx context.Context, n *client.Client) (*tenantryv1.AuditReport, error) {
+				if full {
+					return f.auditTenant(c, n, tenant)
+				}
+				return n.Audit(ctx, tenant)
+			})
+		if err != nil {
+			return err
+		}
+		if f.output == "json" {
+			err = printJSON(c.OutOrStdout(), auditreport.JSON(r))
+		} else {
+			err = auditreport.Write(c.OutOrStdout(), r)
+		}
+		if r.GetTotal().GetDisagreed() > 0 {
+			return &exitError{exitNegative, err}
+		}
+		if missing := auditreport.Incomplete(r); full && missing != nil {
+			return &exitError{exitUnreachable, missing}
+		}
+		return err
+	}
+	return c
+}
+
+// auditTenant runs a full audit and shows its progress. A log file gets a line every 5 s.
+func (f *clientFlags) auditTenant(c *cobra.Command, n *client.Client,
+	tenant string) (*tenantryv1.AuditReport, error) {
+	ctx, cancel := context.WithCancel(c.Context())
+	defer cancel()
+	silence := time.AfterFunc(f.timeout, cancel)
+	defer silence.Stop()
+	p, lines := newProgress(c.ErrOrStderr()), rate.Sometimes{Interval: 5 * time.Second}
+	defer p.clear()
+	return n.AuditTenant(ctx, tenant, func(m *tenantryv1.AuditTenantResponse) {
+		silence.Reset(f.timeout)
+		p.update(auditreport.Progress(m))
+		if f.output == "text" && !isTerminal(c.ErrOrStderr()) {
+			lines.Do(func() { fmt.Fprintln(c.ErrOrStderr(), auditreport.Progress(m)) })
+		}
+	})
+}
