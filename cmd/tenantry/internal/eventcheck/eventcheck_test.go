@@ -73,16 +73,17 @@ func TestSuggest(t *testing.T) {
 			`{"before":null,"after":` + role + `,"source":{"lsn":1},"op":"c","ts_ms":1797588245123}`,
 			`{"before":` + role + `,"after":null,"source":{"lsn":2},"op":"d","ts_ms":1797588245124}`,
 		}, `occurred_at: event.ts_ms; deleted: 'event.op == "d"'; ` +
-			`data: 'event.after != null ? event.after : event.before'`, 2},
+			`data: 'event.after != null ? event.after : event.before'; previous: event.before`, 2},
 		{"Debezium with snake case", []string{
 			`{"before":null,"after":{"role_id":1,"permissions":["p"]},"op":"c"}`,
 			`{"before":{"role_id":1,"permissions":["p"]},"after":null,"op":"d"}`,
 		}, `deleted: 'event.op == "d"'; data: '` + regexp.MustCompile(`D(\.\?\w+)`).
-			ReplaceAllString(renamed, "event.after$1.or(event.before$1)") + "'", 2},
+			ReplaceAllString(renamed, "event.after$1.or(event.before$1)") +
+			"'; previous: '" + strings.ReplaceAll(renamed, "D.", "event.before.") + "'", 2},
 		{"Supabase", []string{
 			`{"type":"UPDATE","table":"roles","record":` + role + `,"old_record":` + role + `}`,
 		}, `type: event.type; deleted: 'event.type == "DELETE"'; ` +
-			`data: 'event.record != null ? event.record : event.old_record'`, 1},
+			`data: 'event.record != null ? event.record : event.old_record'; previous: event.old_record`, 1},
 		{"type called kind", []string{
 			`{"kind":"role.changed","data":` + role + `}`, `{"kind":"role.changed","data":` + role + `}`,
 		}, "type: event.kind", 2},

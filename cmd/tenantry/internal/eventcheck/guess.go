@@ -153,6 +153,7 @@ func simplify(name string) string {
 // guess fills the envelope. The data comes first, because an event without a key has no effect.
 func (g *guesser) guess() {
 	g.envelope = kinds.Envelope{Data: g.data()}
+	g.envelope.Previous = cmp.Or(g.current.Previous, g.previous(g.envelope.Data))
 	for _, f := range []struct {
 		field      func(*kinds.Envelope) *string
 		candidates []string
@@ -370,6 +371,20 @@ func (g *guesser) images() (data, deleted []string) {
 		}
 	}
 	return data, deleted
+}
+
+// previous returns the expression for the item before the change, if data is one of the images.
+func (g *guesser) previous(data string) string {
+	images, _ := g.images()
+	for _, image := range images {
+		switch _, before, _ := strings.Cut(image, " : "); data {
+		case image:
+			return before
+		case g.renamed(image):
+			return g.renamed(before)
+		}
+	}
+	return ""
 }
 
 // deletions returns expressions that tell whether an item was removed.

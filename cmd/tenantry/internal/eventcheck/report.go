@@ -121,7 +121,7 @@ func remedy(reason string) string {
 	case "bad_key":
 		return "a key has 1 to 512 bytes of text without control characters"
 	case "bad_tenant":
-		return "a tenant has 1 to 64 letters, digits, '.', '_', and '-'"
+		return "a tenant has 1 to 64 letters, digits, '.', '_', and '-', spelled as tenants.case says"
 	case "foreign_tenant":
 		return "set tenantId to the tenant of the channel, or omit it"
 	case "malformed":

@@ -18,6 +18,11 @@ func (s *Set) Decode(tenant, topic string, payload []byte) (*subscriber.Event, e
 			Reason: "bad_tenant", Detail: fmt.Sprintf("no node can follow the tenant %.80q", tenant),
 		}
 	}
+	if folded := s.options.TenantCase.Fold(tenant); folded != tenant {
+		return nil, &subscriber.RefusedError{
+			Reason: "bad_tenant", Detail: "by tenants.case, nodes follow the channels of " + folded,
+		}
+	}
 	if len(payload) > MaxEvent {
 		return nil, &subscriber.RefusedError{
 			Reason: "oversized", Detail: fmt.Sprintf("%d bytes, larger than 1 MiB", len(payload)),

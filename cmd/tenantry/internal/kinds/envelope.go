@@ -26,6 +26,7 @@ type Envelope struct {
 	OccurredAt string `yaml:"occurred_at" doc:"time of the change, for tenantry_event_lag_seconds"`
 	Deleted    string `yaml:"deleted" doc:"whether the item was removed"`
 	Data       string `yaml:"data" doc:"object with the key and the value of the item; expressions of kinds see it as event.data"`
+	Previous   string `yaml:"previous" doc:"data before the change; if its key differs, the item with that key was removed" json:",omitzero"`
 }
 
 // DefaultEnvelope returns the members of an event that needs no configuration.
@@ -36,6 +37,9 @@ func DefaultEnvelope() Envelope {
 		OccurredAt: "event.occurredAt", Deleted: "event.deleted", Data: "event.data",
 	}
 }
+
+// fieldPrevious is a field that only kinds read.
+const fieldPrevious subscriber.Field = -1
 
 // namedField is a field with its key in the configuration.
 type namedField struct {
@@ -60,6 +64,7 @@ func (e Envelope) fields() []namedField {
 		{subscriber.FieldOccurredAt, "occurred_at", e.OccurredAt, nil},
 		{subscriber.FieldDeleted, "deleted", e.Deleted, yes},
 		{subscriber.FieldData, "data", e.Data, nil},
+		{fieldPrevious, "previous", e.Previous, nil},
 	}
 }
 
@@ -152,16 +157,23 @@ type envelopeField struct {
 func (e envelope) Fields(message []byte, f subscriber.Fields) (subscriber.Fields, error) {
 	m := newMessage(message)
 	for i := range e {
+		if e[i].field == fieldPrevious {
+			continue
+		}
 		value, err := e[i].find(m)
 		isLogged := e[i].field == subscriber.FieldID || e[i].field == subscriber.FieldOccurredAt
 		if err != nil && !isLogged {
-			return f, &subscriber.RefusedError{
-				Reason: "wrong_type", Detail: fmt.Sprintf("kinds.envelope.%s: %v", e[i].key, err),
-			}
+			return f, e[i].refuse(err)
 		}
 		f[e[i].field] = value
 	}
 	return f, nil
+}
+
+func (f *envelopeField) refuse(err error) error {
+	return &subscriber.RefusedError{
+		Reason: "wrong_type", Detail: fmt.Sprintf("kinds.envelope.%s: %v", f.key, err),
+	}
 }
 
 // find returns the JSON text of a field, or nil if the message lacks a member that it needs.
@@ -187,11 +199,22 @@ func (f *envelopeField) find(m *input) ([]byte, error) {
 // Envelope implements [subscriber.Kinds].
 func (s *Set) Envelope() subscriber.Envelope { return s.envelope }
 
-// WithEnvelope returns the same kinds for events with another envelope. Their definitions stay, so
-// this is only for tools.
+// WithEnvelope returns the same kinds for events with another envelope. Their definitions stay.
 func (s *Set) WithEnvelope(e Envelope) (*Set, error) {
+	compiled, err := e.Compile()
+	if err != nil {
+		return nil, err
+	}
 	changed := *s
-	var err error
-	changed.envelope, err = e.Compile()
-	return &changed, err
+	changed.envelope, changed.previous = compiled, envelopeField{}
+	fields, _ := compiled.(envelope)
+	for _, f := range fields {
+		if f.field == fieldPrevious {
+			changed.previous = f
+		}
+	}
+	if c := s.options.TenantCase; c.Folds() {
+		changed.envelope = foldedTenant{compiled, c}
+	}
+	return &changed, nil
 }

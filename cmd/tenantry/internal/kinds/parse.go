@@ -28,6 +28,8 @@ type Options struct {
 	Aliases bool
 	// Envelope names the fields of events. Zero: [DefaultEnvelope].
 	Envelope Envelope
+	// TenantCase is the spelling of tenants in the names of channels.
+	TenantCase Case
 }
 
 // Parse compiles a kinds file with layers of overrides. The name of the file appears in messages.
@@ -53,10 +55,7 @@ func Parse(file string, data []byte, o Options, layers ...Overrides) (*Set, erro
 	for _, k := range set.kinds {
 		k.cache.Definition = definition(&k.spec, p.aliases(), &o)
 	}
-	if set.envelope, err = o.Envelope.Compile(); err != nil {
-		return nil, err
-	}
-	return set, nil
+	return set.WithEnvelope(o.Envelope)
 }
 
 // parser checks and compiles a kinds file.
@@ -105,6 +104,7 @@ func (p *parser) kind(id int, spec *kindSpec) *Kind {
 	k.event.key = p.expression(at+".event.key", p.event, spec.Event.Key, cel.StringType)
 	k.event.sets = p.expression(at+".event.sets", p.event, spec.Event.Sets, cel.BoolType)
 	k.event.value = p.value(at+".event.value", p.event, spec.Event.Value)
+	k.event.members = spec.Event.members()
 	k.document.key = p.expression(at+".document.key", p.doc, spec.Document.Key, cel.StringType)
 	k.document.version = p.expression(at+".document.version", p.doc, spec.Document.Version,
 		cel.UintType, cel.IntType)
@@ -203,6 +203,7 @@ type fileSpec struct {
 type kindSpec struct {
 	Name         string        `yaml:"name" doc:"name of the kind: 1 to 64 letters, digits, '.', '_', and '-'"`
 	Class        string        `yaml:"class" oneof:"critical|reference|on-demand" doc:"how long entries are kept and how reads fail"`
+	KeyCase      Case          `yaml:"key_case" oneof:"exact|lower|upper" doc:"spelling to which nodes fold keys, for an origin that ignores their case" json:",omitzero"`
 	Topics       []topicSpec   `yaml:"topics" doc:"topics with events about the kind"`
 	Event        eventSpec     `yaml:"event" doc:"how to read these events"`
 	Document     documentSpec  `yaml:"document" doc:"how to read a document of the origin"`
@@ -370,7 +371,7 @@ func (p *parser) checkName(at, name string) {
 func keysOfKept() []string {
 	return []string{
 		"topics", "event", "document", "ttl", "negative_ttl", "max_stale", "confirm_after", "bulk",
-		"origin.list", "origin.snapshot", "origin.document", "origin.items", "origin.next",
+		"origin.list", "origin.snapshot", "origin.document", "origin.items", "origin.next", "key_case",
 	}
 }
 

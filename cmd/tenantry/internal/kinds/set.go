@@ -28,6 +28,8 @@ type Set struct {
 	byTopic  map[string][]*Kind  // aliases included
 	topics   []string            // sorted
 	envelope subscriber.Envelope // nil: the default
+	previous envelopeField       // finds the data before a change
+	keyCases map[string]Case     // of the kinds that fold their keys
 	options  Options
 	warnings []string
 	file     string
@@ -116,6 +118,9 @@ func (s *Set) Changes(e *subscriber.Event) ([]subscriber.Change, error) {
 	if len(changes) == 0 {
 		return nil, missing
 	}
+	if s.previous.from != nil {
+		return s.removePrevious(e, changes)
+	}
 	return changes, nil
 }
 
@@ -158,10 +163,13 @@ func memberOf(err error) string {
 	return ""
 }
 
-// link indexes the kinds by topic.
+// link indexes the topics and spellings of the kinds.
 func (s *Set) link(aliases map[string][]string, useAliases bool) {
-	s.byTopic = map[string][]*Kind{}
+	s.byTopic, s.keyCases = map[string][]*Kind{}, map[string]Case{}
 	for _, k := range s.kinds {
+		if k.spec.KeyCase.Folds() {
+			s.keyCases[k.spec.Name] = k.spec.KeyCase
+		}
 		for _, t := range k.spec.Topics {
 			names := []string{t.Name}
 			if useAliases {
@@ -186,9 +194,10 @@ type Kind struct {
 }
 
 type eventMapping struct {
-	key   *expression
-	sets  *expression // nil: the event sets the value if it has one
-	value *value      // nil: the event always invalidates
+	key     *expression
+	sets    *expression // nil: the event sets the value if it has one
+	value   *value      // nil: the event always invalidates
+	members []string    // of event.data that these read
 }
 
 type documentMapping struct {
@@ -212,8 +221,9 @@ func (k *Kind) Headers() Headers { return k.spec.Origin.Headers }
 func (k *Kind) EventKey() string { return k.spec.Event.Key }
 
 // EventMembers returns the names of the members of event.data that the kind reads.
-func (k *Kind) EventMembers() (names []string) {
-	e := &k.spec.Event
+func (k *Kind) EventMembers() []string { return k.event.members }
+
+func (e *eventSpec) members() (names []string) {
 	texts := []string{e.Key, e.Sets, e.Value.Single}
 	for _, m := range e.Value.Members {
 		texts = append(texts, m.Expression)
@@ -246,20 +256,30 @@ func (k *Kind) HasEventValue() bool { return k.event.value != nil }
 // change returns the change that an event makes to the kind. It fails only without a valid key. An
 // event that may remove the item never sets its value, so that the origin decides.
 func (k *Kind) change(m *input, e *subscriber.Event) (subscriber.Change, error) {
-	key, err := k.event.key.text(m)
+	key, err := k.eventKey(m)
 	if err != nil {
-		return subscriber.Change{}, err
-	}
-	if err := checkKey(key); err != nil {
 		return subscriber.Change{}, err
 	}
 	c := subscriber.Change{Kind: k.spec.Name, Key: key, Effect: subscriber.Invalidate}
 	if e.Deleted {
 		c.Effect = subscriber.Remove
-	} else if v, ok := k.event.set(m); ok && !e.NamesRemoval() {
+	} else if v, ok := k.event.set(m); ok && !e.NamesRemoval() && !k.usesPlaceholder(m, v) {
 		c.Effect, c.Value = subscriber.Set, v
 	}
 	return c, nil
+}
+
+// eventKey returns the valid key of an event, in the spelling of the kind.
+func (k *Kind) eventKey(m *input) (string, error) {
+	key, err := k.event.key.text(m)
+	if err != nil {
+		return "", err
+	}
+	if hasPlaceholder([]byte(key)) {
+		return "", invalidKeyError("the key is Debezium's placeholder; set REPLICA IDENTITY FULL")
+	}
+	key = k.spec.KeyCase.Fold(key)
+	return key, checkKey(key)
 }
 
 // set returns the canonical value, or false if the event does not set it.
@@ -304,7 +324,7 @@ func (k *Kind) Map(doc []byte) (key string, value []byte, version uint64, versio
 	if version, versioned, err = k.document.versionOf(m); err != nil {
 		return "", nil, 0, false, fmt.Errorf("the document's version: %w", err)
 	}
-	return key, value, version, versioned, nil
+	return k.spec.KeyCase.Fold(key), value, version, versioned, nil
 }
 
 func (d *documentMapping) keyOf(m *input) (string, error) {
@@ -403,6 +423,9 @@ func (v *value) json(m *input) ([]byte, error) {
 func definition(spec *kindSpec, aliases map[string][]string, o *Options) uint64 {
 	normal := *spec
 	normal.Topics, normal.TTL, normal.NegativeTTL, normal.MaxStale = nil, 0, 0, 0
+	if !spec.KeyCase.Folds() {
+		normal.KeyCase = ""
+	}
 	normal.ConfirmAfter = min(spec.ConfirmAfter, 1)
 	for _, t := range spec.Topics {
 		t.Aliases = nil
