@@ -193,6 +193,8 @@ kinds:
     deleted: event.deleted
     # object with the key and the value of the item; expressions of kinds see it as event.data
     data: event.data
+    # data before the change; if its key differs, the item with that key was removed
+    previous: ""
   # adapt the TTL of reference kinds to the reads of each tenant
   adaptive_ttl:
     # use a longer TTL if expired entries cause more than two misses per hit, and a shorter one above three hits per miss
@@ -204,6 +206,8 @@ kinds:
 
 # when tenants are active
 tenants:
+  # spelling of tenants in the names of channels; lower and upper fold the tenants of requests, tokens, and settings
+  case: exact
   # tenants that are active from the start and never idle
   preload: []
   # time after the last request until a tenant is deactivated

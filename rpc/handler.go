@@ -61,6 +61,10 @@ type Config struct {
 	// ActiveStatuses returns the statuses of users who may run operations, in any letter case. It is
 	// called for each such request. Default: only "active".
 	ActiveStatuses func() []string
+	// FoldTenant and FoldKey return the one spelling of a name in a request. Authenticate must spell
+	// tenants in the same way. Default: names stay as they are.
+	FoldTenant func(tenant string) string
+	FoldKey    func(kind, key string) string
 	// Name of the node in its answers.
 	Name string
 	// Version of the binary, Zone, and Address (host:port of the rpc port) describe the node in
@@ -145,6 +149,7 @@ func NewHandler(cfg Config) *Handler {
 	cfg.setDefaults()
 	m := request.NewMiddleware(cfg.Authenticate, cfg.Secrets, cfg.Registerer, cfg.Logger)
 	m.AcceptPeer = cfg.AcceptPeer
+	m.Names = request.Names{FoldTenant: cfg.FoldTenant, FoldKey: cfg.FoldKey}
 	if cfg.TracerProvider != nil {
 		m.Tracer = cfg.TracerProvider.Tracer(request.TracerName)
 	}
@@ -152,7 +157,7 @@ func NewHandler(cfg Config) *Handler {
 		m.Rates = request.NewRates(cfg.TenantRate, cfg.TenantRefused)
 	}
 	d := dispatch.New(cfg.Node, cfg.Peers, cfg.Name, cfg.Epoch, m.Rates, cfg.Registerer)
-	entitlements := entitlement.New(d, cfg.ActiveStatuses)
+	entitlements := entitlement.New(d, m.Names, cfg.ActiveStatuses)
 	h := &handler{
 		middleware: m, services: make(map[string]http.Handler),
 		rest: rest.New(m, d, entitlements, cfg.Proxy, cfg.Name),

@@ -113,8 +113,10 @@ func (n *Node) Event(e *subscriber.Event) {
 	}
 	for i := range e.Changes {
 		c := &e.Changes[i]
+		kind := n.kinds.Load().byName[c.Kind]
+		n.spellings.checkKey(t, kind, c.Key)
 		outcome := t.cache.Apply(cache.Change{
-			Kind: n.kinds.Load().byName[c.Kind], Key: c.Key, Effect: effectOf(c.Effect), Value: c.Value,
+			Kind: kind, Key: c.Key, Effect: effectOf(c.Effect), Value: c.Value,
 			Version: e.Version, Versioned: e.Versioned,
 		})
 		n.metrics.applied(c.Kind, outcome)

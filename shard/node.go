@@ -29,6 +29,9 @@ type Config struct {
 	Cache *cache.Cache
 	// Preload names tenants that are active from the start and never idle.
 	Preload []string
+	// FoldedTenants says that each tenant has one spelling. Otherwise the node warns of names that
+	// differ only in letter case.
+	FoldedTenants bool
 	// IdleTimeout is the time without a read after which a tenant is deactivated.
 	// Default 15 minutes.
 	IdleTimeout time.Duration
@@ -246,7 +249,11 @@ func (n *Node) Read(ctx context.Context, tenant, kind, key string,
 		return cache.Answer{}, err
 	}
 	if t := n.tenantForRead(tenant); t != nil {
-		return t.cache.Read(ctx, k, key, o)
+		a, err := t.cache.Read(ctx, k, key, o)
+		if (a.Absent || a.Source == cache.SourceOrigin) && k.Class != cache.OnDemand {
+			n.spellings.checkKey(t, k, key)
+		}
+		return a, err
 	}
 	a, err := n.cache.ReadThrough(ctx, tenant, k, key, o)
 	if err == nil && !a.Absent && k.Class != cache.OnDemand {
@@ -267,7 +274,9 @@ func (n *Node) ReadCached(tenant, kind, key string,
 	if t == nil {
 		return a, false, nil
 	}
-	a, ok = t.cache.ReadCached(k, key, o)
+	if a, ok = t.cache.ReadCached(k, key, o); a.Absent {
+		n.spellings.checkKey(t, k, key)
+	}
 	return a, ok, nil
 }
 

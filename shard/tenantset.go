@@ -33,6 +33,7 @@ type tenantSet struct {
 	activations *rate.Limiter // of activations by reads
 	idleTimeout time.Duration
 	metrics     *metrics
+	spellings   *spellings
 	refused     func(tenant string)
 }
 
@@ -41,6 +42,7 @@ func newTenantSet(cfg *Config, p *placement, m *metrics) *tenantSet {
 		byName: xsync.NewMap[string, *tenant](), placement: p, cache: cfg.Cache,
 		preload: make(map[string]bool), activations: newLimiter(cfg.ActivationsPerSecond),
 		idleTimeout: cfg.IdleTimeout, metrics: m, refused: cfg.ActivationRefused,
+		spellings: newSpellings(cfg),
 	}
 	s.maxActive.Store(int64(cfg.ActiveTenants))
 	s.maxWatches.Store(int64(cfg.TenantWatches))
@@ -110,6 +112,8 @@ func (s *tenantSet) activateIf(name string, idle time.Duration, allow func() boo
 	if refused {
 		s.metrics.refused.Inc()
 		s.refused(name)
+	} else if t != nil {
+		s.spellings.checkTenant(name)
 	}
 	return t
 }

@@ -464,8 +464,12 @@ func (k *kind) parseItem(resp response, key string, onDemand bool) (cache.Docume
 			advice("origin.document", text, isDocument))
 	}
 	if doc.Key != "" && doc.Key != key {
+		hint := ""
+		if strings.EqualFold(doc.Key, key) {
+			hint = "; if the origin ignores letter case, set key_case of the kind"
+		}
 		return cache.Document{}, fault(reasonMismatch,
-			"requested key %.80q, received a document with key %.80q", key, doc.Key)
+			"requested key %.80q, received a document with key %.80q%s", key, doc.Key, hint)
 	}
 	doc.ETag = cmp.Or(resp.etag, resp.modified)
 	return doc, nil

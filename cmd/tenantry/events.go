@@ -99,6 +99,7 @@ func (e *eventsCheck) prepare(file, address string) error {
 	if err != nil {
 		return &exitError{exitUsage, err}
 	}
+	e.tenant = cfg.Tenants.Case.Fold(e.tenant)
 	e.stats = eventcheck.New(set, cfg.Kinds.Envelope)
 	if cfg.Redis.Sharded && e.tenant == "" {
 		return errors.New("a sharded bus has no patterns; name one tenant with --tenant")

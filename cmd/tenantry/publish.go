@@ -76,8 +76,9 @@ subscribers of one server.`,
 		if err != nil {
 			return &exitError{exitUsage, err}
 		}
+		tenant, topic := cfg.Tenants.Case.Fold(args[0]), args[1]
 		assumed := file == "" && cfg.Kinds.File == ""
-		warning, err := checkEvents(&cfg.Kinds, assumed, args[0], args[1], events)
+		warning, err := checkEvents(&cfg.Kinds, assumed, tenant, topic, events)
 		if err != nil {
 			return &exitError{exitUsage, err}
 		}
@@ -88,7 +89,7 @@ subscribers of one server.`,
 		if err != nil {
 			return err
 		}
-		return p.publish(c.Context(), c.OutOrStdout(), bus, args[0], args[1], events)
+		return p.publish(c.Context(), c.OutOrStdout(), bus, tenant, topic, events)
 	}
 	return c
 }

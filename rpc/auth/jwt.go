@@ -18,7 +18,7 @@ import (
 // clockSkew is the tolerated difference between the clocks of the issuer and the node.
 const clockSkew = time.Minute
 
-// JWTConfig configures a [JWT]. All fields are required.
+// JWTConfig configures a [JWT]. All fields but Spelling are required.
 type JWTConfig struct {
 	// Issuer and Audience are the expected claims iss and aud.
 	Issuer, Audience string
@@ -29,6 +29,8 @@ type JWTConfig struct {
 	ScopeClaim string
 	// AdminScope is the scope that gives [ScopeAdmin]. Every valid token has [ScopeRead].
 	AdminScope string
+	// Spelling folds the tenants of the claim. Nil: they stay as they are.
+	Spelling interface{ Fold(name string) string }
 }
 
 // JWT verifies signed tokens (RFC 7519). It remembers the callers of verified tokens.
@@ -122,6 +124,11 @@ func (j *JWT) validate(c *jwt.Claims) error {
 func (j *JWT) caller(standard *jwt.Claims, all map[string]any) *Caller {
 	patterns := slices.DeleteFunc(texts(all[j.cfg.TenantClaim]),
 		func(p string) bool { return CheckPattern(p) != nil })
+	if j.cfg.Spelling != nil {
+		for i, p := range patterns {
+			patterns[i] = j.cfg.Spelling.Fold(p)
+		}
+	}
 	tenants, _ := ParseTenants(patterns) // without an invalid pattern, it never fails
 	c := &Caller{Name: cmp.Or(standard.Subject, "unnamed"), Tenants: tenants, Scope: ScopeRead}
 	for _, scopes := range texts(all[j.cfg.ScopeClaim]) {

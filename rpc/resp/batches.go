@@ -41,7 +41,7 @@ func (rd *reader) readNames(names [][]byte) (items []dispatch.Item, err error) {
 	}
 	keys, tenants := make([]request.Key, len(names)), make([]string, len(names))
 	for i, name := range names {
-		if keys[i], err = parseKey(name); err != nil {
+		if keys[i], err = rd.server.entry(name); err != nil {
 			return nil, err
 		}
 		tenants[i] = keys[i].Tenant
@@ -104,7 +104,7 @@ func (rd *reader) scan(args [][]byte) error {
 			return errSyntax
 		}
 	}
-	k, err := parseKey(pattern)
+	k, err := rd.server.entry(pattern)
 	if err != nil || k.Key != "*" {
 		return errScan
 	}

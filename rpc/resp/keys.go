@@ -18,6 +18,19 @@ var (
 	errKeys = request.InvalidField("keys", "more than 1000")
 )
 
+// entry returns the entry that a client's key names.
+func (s *Services) entry(name []byte) (request.Key, error) {
+	k, err := parseKey(name)
+	return s.Requests.Names.Key(k), err
+}
+
+// parseQuery parses a command that is a query.
+func (s *Services) parseQuery(cmd *command, q *query, args [][]byte) error {
+	err := cmd.parse(q, args)
+	q.key = s.Requests.Names.Key(q.key)
+	return err
+}
+
 // parseKey parses TENANT:KIND:KEY.
 func parseKey(name []byte) (k request.Key, err error) {
 	tenant, rest, _ := strings.Cut(string(name), ":")

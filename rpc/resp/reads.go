@@ -85,7 +85,7 @@ func (r *read) run(ctx context.Context, s *Services, room *limit.Call) {
 func (rd *reader) answer(cmd *command, args [][]byte) error {
 	r := &rd.current
 	*r = read{}
-	if err := cmd.parse(&r.query, args); err != nil {
+	if err := rd.server.parseQuery(cmd, &r.query, args); err != nil {
 		return err
 	}
 	if err := rd.find(r); err != nil {
@@ -143,7 +143,8 @@ func (rd *reader) lookAhead(first *read) []*read {
 		if err != nil || cmd.flags&barrier != 0 || len(rd.ahead) == maxAhead {
 			break
 		}
-		if *q = (query{}); cmd.parse == nil || cmd.parse(q, args) != nil || rd.ahead[*q] != nil {
+		*q = query{}
+		if cmd.parse == nil || rd.server.parseQuery(cmd, q, args) != nil || rd.ahead[*q] != nil {
 			continue
 		}
 		if w, ok := ways[q.scope()]; ok && w != q.way || rd.room.Readers(first.key.Tenant, 1) == 0 {

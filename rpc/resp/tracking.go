@@ -206,7 +206,7 @@ func (n *nearCache) tenantOf(prefix string) (string, error) {
 	if !ok {
 		return "", request.InvalidField("prefix", "write at least TENANT:, such as 123:role:")
 	}
-	tenant = parseTenant(tenant)
+	tenant = n.tracker.Requests.Names.Tenant(parseTenant(tenant))
 	if err := request.ValidateTenant("prefix", tenant); err != nil {
 		return "", err
 	}

@@ -134,7 +134,7 @@ func (t *transaction) watch(args [][]byte) error {
 	var tenants []string
 	size := 0
 	for _, name := range args[1:] {
-		if k, err := parseKey(name); err == nil && t.watched[k].at.IsZero() {
+		if k, err := t.reads.server.entry(name); err == nil && t.watched[k].at.IsZero() {
 			keys, tenants, size = append(keys, k), append(tenants, k.Tenant), size+len(name)+watchedBytes
 		}
 	}

@@ -30,7 +30,7 @@ func (s *Service) decideFromMemory(q *Question) (Decision, error) {
 	}
 	inputs := make([]dispatch.Input, 0, usualInputs)
 	if q.Type.ChecksBalance() { // first, because it is missing most often
-		inputs = append(inputs, q.input(read, decision.KindCreditBalance, q.User))
+		inputs = append(inputs, s.input(q, read, decision.KindCreditBalance, q.User))
 		if errors.Is(inputs[0].Err, ErrNotInMemory) {
 			return Decision{}, ErrNotInMemory
 		}
@@ -47,7 +47,7 @@ func (s *Service) decideFromReads(ctx context.Context, q *Question,
 	}
 	var inputs []dispatch.Input
 	if q.Type.ChecksRoles() {
-		inputs = q.readAll(ctx, read)
+		inputs = s.readAll(ctx, q, read)
 	}
 	if err := ctx.Err(); err != nil {
 		return Decision{}, err
@@ -56,7 +56,7 @@ func (s *Service) decideFromReads(ctx context.Context, q *Question,
 }
 
 // readAll reads the inputs side by side. The rules would wait for one after the other.
-func (q *Question) readAll(ctx context.Context, read readInput) []dispatch.Input {
+func (s *Service) readAll(ctx context.Context, q *Question, read readInput) []dispatch.Input {
 	inputs := make([]dispatch.Input, 1, usualInputs)
 	if q.Type.ChecksBalance() {
 		inputs = inputs[:3]
@@ -65,23 +65,23 @@ func (q *Question) readAll(ctx context.Context, read readInput) []dispatch.Input
 	dispatch.Parallel(ctx, q.Tenant, len(inputs), func(i int) {
 		switch i {
 		case 0: // first, because the roles follow it
-			inputs[i] = q.input(read, decision.KindUserStatus, q.User)
+			inputs[i] = s.input(q, read, decision.KindUserStatus, q.User)
 			names, _ := decision.Roles(q.User, inputs[i].Value) // the rules report the error
 			roles = make([]dispatch.Input, len(names))
 			dispatch.Parallel(ctx, q.Tenant, len(names),
-				func(i int) { roles[i] = q.input(read, decision.KindRole, names[i]) })
+				func(i int) { roles[i] = s.input(q, read, decision.KindRole, names[i]) })
 		case 1:
-			inputs[i] = q.input(read, decision.KindCreditConfig, q.Operation)
+			inputs[i] = s.input(q, read, decision.KindCreditConfig, q.Operation)
 		case 2:
-			inputs[i] = q.input(read, decision.KindCreditBalance, q.User)
+			inputs[i] = s.input(q, read, decision.KindCreditBalance, q.User)
 		}
 	})
 	return append(inputs, roles...)
 }
 
 // input reads an input. An invalid name of a role is a mistake in the user's status.
-func (q *Question) input(read readInput, kind, key string) (in dispatch.Input) {
-	in.Key = q.key(kind, key)
+func (s *Service) input(q *Question, read readInput, kind, key string) (in dispatch.Input) {
+	in.Key = s.names.Key(q.key(kind, key))
 	if kind == decision.KindRole && request.ValidateKey("role", key) != nil {
 		in.Err = request.InvalidValue(q.key(decision.KindUserStatus, q.User), "roles")
 		return in
@@ -96,12 +96,12 @@ func (s *Service) decide(q *Question, inputs []dispatch.Input,
 	var fatal error // the rules can do without a role, but only if it is unavailable
 	d.Verdict, err = decision.Decide(q.Question, s.activeStatuses,
 		func(kind, key string) ([]byte, bool, error) {
-			i := 0
-			for i < len(inputs) && (inputs[i].Key.Kind != kind || inputs[i].Key.Key != key) {
+			i, k := 0, s.names.Key(q.key(kind, key))
+			for i < len(inputs) && inputs[i].Key != k {
 				i++
 			}
 			if i == len(inputs) {
-				inputs = append(inputs, q.input(read, kind, key))
+				inputs = append(inputs, s.input(q, read, kind, key))
 			}
 			in := &inputs[i]
 			if in.Err != nil && !request.IsUnavailable(in.Err) {
@@ -116,7 +116,7 @@ func (s *Service) decide(q *Question, inputs []dispatch.Input,
 		return d, request.InvalidValue(q.key(e.Kind, e.Key), e.Field)
 	}
 	if err == nil {
-		err = q.checkToken(inputs)
+		err = s.checkToken(q, inputs)
 	}
 	if err == nil {
 		d.Freshness = s.dispatcher.Combine(inputs)
@@ -125,12 +125,12 @@ func (s *Service) decide(q *Question, inputs []dispatch.Input,
 }
 
 // checkToken refuses a token that names no input.
-func (q *Question) checkToken(inputs []dispatch.Input) error {
+func (s *Service) checkToken(q *Question, inputs []dispatch.Input) error {
 	if !q.Bounds.HasToken() {
 		return nil
 	}
 	// A credits check without a cost has not read the balance.
-	keys := []request.Key{q.key(decision.KindCreditBalance, q.User)}
+	keys := []request.Key{s.names.Key(q.key(decision.KindCreditBalance, q.User))}
 	for i := range inputs {
 		keys = append(keys, inputs[i].Key)
 	}

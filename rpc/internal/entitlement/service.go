@@ -15,13 +15,14 @@ type Service struct {
 	tenantryv1connect.UnimplementedEntitlementServiceHandler
 
 	dispatcher     *dispatch.Dispatcher
+	names          request.Names
 	activeStatuses func() []string
 }
 
 // New returns the service of a node. Only users with one of the active statuses may run operations.
 // Letter case does not matter.
-func New(d *dispatch.Dispatcher, activeStatuses func() []string) *Service {
-	return &Service{dispatcher: d, activeStatuses: activeStatuses}
+func New(d *dispatch.Dispatcher, names request.Names, activeStatuses func() []string) *Service {
+	return &Service{dispatcher: d, names: names, activeStatuses: activeStatuses}
 }
 
 // CheckCredits implements the service.
@@ -65,7 +66,7 @@ func (s *Service) Authorize(ctx context.Context,
 // GetRolePermissions implements the service.
 func (s *Service) GetRolePermissions(ctx context.Context,
 	req *tenantryv1.GetRolePermissionsRequest) (*tenantryv1.GetRolePermissionsResponse, error) {
-	k := request.Key{Tenant: req.GetTenant(), Kind: KindRole, Key: req.GetRoleId()}
+	k := s.names.Key(request.Key{Tenant: req.GetTenant(), Kind: KindRole, Key: req.GetRoleId()})
 	res, err := s.dispatcher.Get(ctx, k, "role_id", req)
 	if err != nil {
 		return nil, err
@@ -82,7 +83,7 @@ func (s *Service) GetRolePermissions(ctx context.Context,
 // GetUserProfile implements the service.
 func (s *Service) GetUserProfile(ctx context.Context,
 	req *tenantryv1.GetUserProfileRequest) (*tenantryv1.GetUserProfileResponse, error) {
-	k := request.Key{Tenant: req.GetTenant(), Kind: KindUser, Key: req.GetUserId()}
+	k := s.names.Key(request.Key{Tenant: req.GetTenant(), Kind: KindUser, Key: req.GetUserId()})
 	res, err := s.dispatcher.Get(ctx, k, "user_id", req)
 	if err != nil {
 		return nil, err
@@ -95,7 +96,7 @@ func (s *Service) GetUserProfile(ctx context.Context,
 // GetHierarchy implements the service.
 func (s *Service) GetHierarchy(ctx context.Context,
 	req *tenantryv1.GetHierarchyRequest) (*tenantryv1.GetHierarchyResponse, error) {
-	k := request.Key{Tenant: req.GetTenant(), Kind: KindHierarchy, Key: req.GetEntityId()}
+	k := s.names.Key(request.Key{Tenant: req.GetTenant(), Kind: KindHierarchy, Key: req.GetEntityId()})
 	res, err := s.dispatcher.Get(ctx, k, "entity_id", req)
 	if err != nil {
 		return nil, err
@@ -108,7 +109,7 @@ func (s *Service) GetHierarchy(ctx context.Context,
 // GetUserStatus implements the service.
 func (s *Service) GetUserStatus(ctx context.Context,
 	req *tenantryv1.GetUserStatusRequest) (*tenantryv1.GetUserStatusResponse, error) {
-	k := request.Key{Tenant: req.GetTenant(), Kind: KindUserStatus, Key: req.GetUserId()}
+	k := s.names.Key(request.Key{Tenant: req.GetTenant(), Kind: KindUserStatus, Key: req.GetUserId()})
 	res, err := s.dispatcher.Get(ctx, k, "user_id", req)
 	if err != nil {
 		return nil, err
@@ -126,7 +127,7 @@ func (s *Service) GetUserStatus(ctx context.Context,
 // GetConfig implements the service.
 func (s *Service) GetConfig(ctx context.Context,
 	req *tenantryv1.GetConfigRequest) (*tenantryv1.GetConfigResponse, error) {
-	k := request.Key{Tenant: req.GetTenant(), Kind: KindConfig, Key: req.GetName()}
+	k := s.names.Key(request.Key{Tenant: req.GetTenant(), Kind: KindConfig, Key: req.GetName()})
 	res, err := s.dispatcher.Get(ctx, k, "name", req)
 	if err != nil {
 		return nil, err

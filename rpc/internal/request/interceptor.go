@@ -19,6 +19,8 @@ import (
 type Middleware struct {
 	// Tracer records the spans of requests. Nil: none.
 	Tracer trace.Tracer
+	// Names folds the tenants and keys of requests.
+	Names Names
 	// AcceptPeer reports whether another node may call over the connection of a request. Nil: always.
 	AcceptPeer func(context.Context) bool
 	// Rates limits the requests of tenants. It may be nil.
@@ -102,6 +104,7 @@ func (i *interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (res connect.AnyResponse, err error) {
 		ctx, call := i.method.Start(ctx, req.Header())
 		defer func() { err = i.finish(req.Header(), &call, recover(), err) }()
+		i.Names.foldMessage(req.Any())
 		res, err = next(ctx, req)
 		if call.IsRecorded() {
 			var answer any
@@ -124,7 +127,7 @@ func (i *interceptor) WrapStreamingHandler(
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) (err error) {
 		ctx, call := i.method.Start(ctx, conn.RequestHeader())
 		defer func() { err = i.finish(conn.RequestHeader(), &call, recover(), err) }()
-		return next(ctx, conn)
+		return next(ctx, foldingConn{conn, &i.Names})
 	}
 }
 

@@ -83,14 +83,14 @@ func (h *Handler) respond(w http.ResponseWriter, r *http.Request, to *route,
 }
 
 // describe adds attributes of a request and its response to the span. The response may be nil.
-func describe(ctx context.Context, call *request.Call, r *http.Request, args []string,
+func (h *Handler) describe(ctx context.Context, call *request.Call, r *http.Request, args []string,
 	res response) {
 	if strings.HasPrefix(r.URL.Path, "/v1/") {
 		call.Describe(request.TenantAttribute(args[0]))
 		if len(args) > 1 {
 			call.Describe(request.KindAttribute(args[1]))
 		}
-	} else if tenant, err := tenantOf(ctx, r); err == nil {
+	} else if tenant, err := h.tenantOf(ctx, r); err == nil {
 		call.Describe(request.TenantAttribute(tenant))
 	}
 	if document, ok := res.(jsonResponse); ok {
@@ -110,7 +110,7 @@ func (h *Handler) call(ctx context.Context, call *request.Call, r *http.Request,
 		res = nil
 	}
 	if call.IsRecorded() {
-		describe(ctx, call, r, args, res)
+		h.describe(ctx, call, r, args, res)
 	}
 	return res, err
 }

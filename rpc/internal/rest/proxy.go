@@ -63,7 +63,7 @@ func (h *Handler) handleProxy(pattern, kind string) {
 		if h.proxy == nil {
 			return nil, request.Unimplemented(pattern)
 		}
-		tenant, err := tenantOf(ctx, r)
+		tenant, err := h.tenantOf(ctx, r)
 		if err != nil {
 			return nil, err
 		}

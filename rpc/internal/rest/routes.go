@@ -57,13 +57,13 @@ func (h *Handler) handleJSON(pattern string, f jsonFunc, parameters ...string) {
 }
 
 // tenantOf returns the tenant from the header. Without a header, it is the caller's only tenant.
-func tenantOf(ctx context.Context, r *http.Request) (string, error) {
+func (h *Handler) tenantOf(ctx context.Context, r *http.Request) (string, error) {
 	values := r.Header.Values(TenantHeader)
 	if len(values) > 1 {
 		return "", request.InvalidField(TenantHeader, "given more than once")
 	}
 	if len(values) == 1 {
-		return values[0], request.ValidateTenant(TenantHeader, values[0])
+		return h.middleware.Names.Tenant(values[0]), request.ValidateTenant(TenantHeader, values[0])
 	}
 	if c := request.CallerFromContext(ctx); c != nil && c.Tenants.Single() != "" {
 		return c.Tenants.Single(), nil
@@ -85,6 +85,7 @@ func (h *Handler) get(ctx context.Context, r *http.Request, k request.Key,
 	if err != nil {
 		return dispatch.Result{}, err
 	}
+	k = h.middleware.Names.Key(k)
 	return h.dispatcher.Get(ctx, k, field, &tenantryv1.GetRequest{MaxAge: maxAge})
 }
 
@@ -101,7 +102,7 @@ func toJSONResponse(res *dispatch.Result) jsonResponse {
 func (h *Handler) document(kind, field string,
 	convert func(k request.Key, value []byte) (any, error)) jsonFunc {
 	return func(ctx context.Context, r *http.Request, args []string) (jsonResponse, error) {
-		tenant, err := tenantOf(ctx, r)
+		tenant, err := h.tenantOf(ctx, r)
 		if err != nil {
 			return jsonResponse{}, err
 		}
@@ -149,7 +150,7 @@ func config(k request.Key, value []byte) (any, error) {
 func (h *Handler) ask(ctx context.Context, r *http.Request,
 	question decision.Question) (d entitlement.Decision, err error) {
 	q := &entitlement.Question{Question: question, UserField: paramUser}
-	if q.Tenant, err = tenantOf(ctx, r); err != nil {
+	if q.Tenant, err = h.tenantOf(ctx, r); err != nil {
 		return d, err
 	}
 	maxAge, err := parseMaxAge(r.Form)

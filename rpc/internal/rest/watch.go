@@ -27,17 +27,18 @@ type watch struct {
 func (*watch) code() connect.Code { return 0 }
 
 func (h *Handler) watch(ctx context.Context, r *http.Request, args []string) (response, error) {
-	if err := request.ValidateTenant("tenant", args[0]); err != nil {
+	tenant := h.middleware.Names.Tenant(args[0])
+	if err := request.ValidateTenant("tenant", tenant); err != nil {
 		return nil, err
 	}
-	if err := h.dispatcher.Admit(ctx, args[0], 1); err != nil {
+	if err := h.dispatcher.Admit(ctx, tenant, 1); err != nil {
 		return nil, err
 	}
 	query, err := parseQuery(r.URL.RawQuery, "kind", "keys_only", "position")
 	if err != nil {
 		return nil, err
 	}
-	req := &tenantryv1.WatchRequest{Tenant: args[0], Kinds: query["kind"]}
+	req := &tenantryv1.WatchRequest{Tenant: tenant, Kinds: query["kind"]}
 	if req.KeysOnly, err = parseBool(query, "keys_only"); err != nil {
 		return nil, err
 	}

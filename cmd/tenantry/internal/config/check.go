@@ -272,7 +272,7 @@ func (k checker) addAll(key string, err error) {
 
 // Set reads the kinds from the file, or from the preset without a file, and applies the overrides.
 func (c *Kinds) Set() (*kinds.Set, error) {
-	o := kinds.Options{Aliases: c.Aliases, Envelope: c.Envelope}
+	o := kinds.Options{Aliases: c.Aliases, Envelope: c.Envelope, TenantCase: c.TenantCase}
 	if c.File == "" {
 		return kinds.Preset(c.Preset, o, c.Overrides)
 	}

@@ -143,6 +143,9 @@ type Kinds struct {
 	ActiveStatuses []string        `yaml:"active_statuses" doc:"statuses of users who may run operations, in upper or lower case"`
 	Envelope       kinds.Envelope  `yaml:"envelope" doc:"fields of the publishers' events, as CEL expressions over event; \"\": no event has the field"`
 	AdaptiveTTL    AdaptiveTTL     `yaml:"adaptive_ttl" doc:"adapt the TTL of reference kinds to the reads of each tenant"`
+
+	// TenantCase is tenants.case if that folds names, for the tenants within events.
+	TenantCase kinds.Case
 }
 
 // AdaptiveTTL bounds the TTL that a node chooses for each tenant and reference kind.
@@ -154,6 +157,7 @@ type AdaptiveTTL struct {
 
 // Tenants configures when tenants are active.
 type Tenants struct {
+	Case        kinds.Case    `yaml:"case" oneof:"exact|lower|upper" doc:"spelling of tenants in the names of channels; lower and upper fold the tenants of requests, tokens, and settings"`
 	Preload     []string      `yaml:"preload" doc:"tenants that are active from the start and never idle"`
 	IdleTimeout time.Duration `yaml:"idle_timeout" min:"1s" max:"8760h" doc:"time after the last request until a tenant is deactivated"`
 	Exists      string        `yaml:"exists" doc:"path at the origin that answers 404 for an unknown tenant, such as /api/tenants/{tenant}; a node asks it once about a new tenant without data; default: such a tenant is deactivated after 30 s"`
@@ -248,7 +252,7 @@ func Default() *Config {
 			Envelope:    kinds.DefaultEnvelope(),
 			AdaptiveTTL: AdaptiveTTL{Min: 0.25, Max: 4},
 		},
-		Tenants: Tenants{IdleTimeout: 15 * time.Minute},
+		Tenants: Tenants{Case: "exact", IdleTimeout: 15 * time.Minute},
 		Limits: Limits{
 			ActiveTenants: 100_000, ActivationsPerSecond: 1000, TenantBytes: 16 << 20,
 			TenantOriginConcurrency: 8, TenantWatches: 10_000,

@@ -55,6 +55,7 @@ func Parse(file string, data []byte, environ []string) (*Config, error) {
 	c.override(r, set)
 	c.Redis.derive(r)
 	c.check(r)
+	c.foldTenants(r)
 	if err := r.Err(); err != nil {
 		return nil, err
 	}

@@ -54,6 +54,7 @@ type Trial struct {
 
 // New returns a trial with the origin reader of a node. The caller closes it.
 func New(cfg *config.Config, tenant string) (t *Trial, err error) {
+	tenant = cfg.Tenants.Case.Fold(tenant)
 	t = &Trial{tenant: tenant, faults: faults.New(), known: make(map[string]string)}
 	if t.set, err = cfg.Kinds.Set(); err != nil {
 		return nil, err
@@ -69,7 +70,7 @@ func (t *Trial) Close() { t.reader.Close() }
 
 // UseKey names the item of a kind that ReadAll reads. It reports whether the kind exists.
 func (t *Trial) UseKey(kind, key string) bool {
-	t.known[kind] = key
+	t.known[kind] = t.set.FoldKey(kind, key)
 	return t.set.Kind(kind) != nil
 }
 

@@ -8,13 +8,15 @@ import (
 	"strings"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/server"
 )
 
 // loadAuth reads the tokens or keys that authenticate clients. The current keys, which may be nil,
 // stay if their URL is the same.
-func loadAuth(cfg *config.Auth, current *auth.Keys) (auth.Authenticate, *auth.Keys, error) {
+func loadAuth(cfg *config.Auth, spelling kinds.Case,
+	current *auth.Keys) (auth.Authenticate, *auth.Keys, error) {
 	switch cfg.Mode {
 	case "none":
 		return auth.Anonymous, nil, nil
@@ -22,6 +24,9 @@ func loadAuth(cfg *config.Auth, current *auth.Keys) (auth.Authenticate, *auth.Ke
 		file, err := cfg.Tokens()
 		if err != nil {
 			return nil, nil, err
+		}
+		for _, token := range file.Tokens {
+			spelling.FoldAll(token.Tenants)
 		}
 		tokens := file.List()
 		return tokens.Authenticate, nil, nil
@@ -35,7 +40,7 @@ func loadAuth(cfg *config.Auth, current *auth.Keys) (auth.Authenticate, *auth.Ke
 	}
 	verifier := auth.NewJWT(auth.JWTConfig{
 		Issuer: c.Issuer, Audience: c.Audience, TenantClaim: c.TenantClaim, ScopeClaim: c.ScopeClaim,
-		AdminScope: c.AdminScope,
+		AdminScope: c.AdminScope, Spelling: spelling,
 	}, keys)
 	return verifier.Authenticate, keys, nil
 }

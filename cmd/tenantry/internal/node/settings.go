@@ -24,7 +24,8 @@ func (n *Node) load(cfg *config.Config) (s *settings, err error) {
 	if s.kinds, err = cfg.Kinds.Set(); err != nil {
 		return nil, err
 	}
-	if s.authenticate, s.keys, err = loadAuth(&cfg.Auth, n.auth.Keys()); err != nil {
+	s.authenticate, s.keys, err = loadAuth(&cfg.Auth, cfg.Tenants.Case, n.auth.Keys())
+	if err != nil {
 		return nil, err
 	}
 	if s.encryption, err = cfg.Encryption(); err != nil {
@@ -90,3 +91,7 @@ func (n *Node) apply(s *settings) {
 
 // activeStatuses returns the statuses of users who may run operations.
 func (n *Node) activeStatuses() []string { return n.settings.Load().cfg.Kinds.ActiveStatuses }
+
+func (n *Node) foldKey(kind, key string) string {
+	return n.settings.Load().kinds.FoldKey(kind, key)
+}

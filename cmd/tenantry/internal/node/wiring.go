@@ -117,8 +117,8 @@ func newShard(cfg *config.Config, set *kinds.Set, o *origin.Reader, c *cache.Cac
 		exists = o.TenantExists
 	}
 	return shard.New(shard.Config{
-		Exists: exists,
-		Kinds:  set.Cache(), Cache: c, Preload: cfg.Tenants.Preload, IdleTimeout: cfg.Tenants.IdleTimeout,
+		Exists: exists, FoldedTenants: cfg.Tenants.Case.Folds(),
+		Kinds: set.Cache(), Cache: c, Preload: cfg.Tenants.Preload, IdleTimeout: cfg.Tenants.IdleTimeout,
 		ActiveTenants: cfg.Limits.ActiveTenants, ActivationsPerSecond: cfg.Limits.ActivationsPerSecond,
 		ResyncPerSecond: cfg.Coherence.ResyncPerSecond, TenantWatches: cfg.Limits.TenantWatches,
 		ActivationRefused: r.tenant(limitActivations), WatchRefused: r.tenant(limitWatches),

@@ -1,0 +1,93 @@
+package request
+
+import (
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+)
+
+// Names gives tenants and keys their one spelling, for origins that ignore letter case. Each name
+// passes through it where it enters, before permissions, limits, and the ring. The zero value
+// changes nothing.
+type Names struct {
+	FoldTenant func(tenant string) string
+	FoldKey    func(kind, key string) string
+}
+
+// Tenant returns the spelling of a tenant.
+func (n *Names) Tenant(name string) string {
+	if n.FoldTenant == nil {
+		return name
+	}
+	return n.FoldTenant(name)
+}
+
+// Key returns the spelling of an entry.
+func (n *Names) Key(k Key) Key {
+	return Key{n.Tenant(k.Tenant), k.Kind, n.key(k.Kind, k.Key)}
+}
+
+func (n *Names) key(kind, key string) string {
+	if n.FoldKey == nil {
+		return key
+	}
+	return n.FoldKey(kind, key)
+}
+
+// foldMessage folds the tenants of a request, and the keys that stand beside their kind.
+func (n *Names) foldMessage(message any) {
+	switch m := message.(type) {
+	case *tenantryv1.ListTenantsRequest:
+		m.Prefix = n.Tenant(m.Prefix)
+	case *tenantryv1.BatchGetRequest:
+		for _, item := range m.Items {
+			item.Key = n.key(item.Kind, item.Key)
+		}
+	case interface{ GetReads() []*tenantryv1.PeerRead }: // the other node may not fold yet
+		for _, read := range m.GetReads() {
+			n.foldMessage(read)
+		}
+	case keyed:
+		setField(m, "key", m.GetKey(), n.key(m.GetKind(), m.GetKey()))
+	case multiKeyed:
+		for i, key := range m.GetKeys() {
+			m.GetKeys()[i] = n.key(m.GetKind(), key)
+		}
+	}
+	if m, ok := message.(interface{ GetTenant() string }); ok {
+		setField(m, "tenant", m.GetTenant(), n.Tenant(m.GetTenant()))
+	}
+}
+
+type keyed interface {
+	GetKind() string
+	GetKey() string
+}
+
+type multiKeyed interface {
+	GetKind() string
+	GetKeys() []string
+}
+
+func setField(message any, name protoreflect.Name, old, value string) {
+	if m, ok := message.(protoreflect.ProtoMessage); ok && value != old {
+		r := m.ProtoReflect()
+		r.Set(r.Descriptor().Fields().ByName(name), protoreflect.ValueOfString(value))
+	}
+}
+
+// foldingConn folds the requests of a stream.
+type foldingConn struct {
+	connect.StreamingHandlerConn
+
+	names *Names
+}
+
+func (c foldingConn) Receive(message any) error {
+	err := c.StreamingHandlerConn.Receive(message)
+	if err == nil {
+		c.names.foldMessage(message)
+	}
+	return err
+}
