@@ -145,9 +145,9 @@ func redisInfo(b *testing.B, redis *redistest.Server, section, field string) flo
 type sizedNodes map[string]*sizedNode
 
 type sizedNode struct {
-	url     string
-	process *os.Process
-	client  *client.Client
+	name, url, admin string
+	process          *os.Process
+	client           *client.Client
 }
 
 func startNodes(b *testing.B, redis, origin string, env ...string) sizedNodes {
@@ -176,7 +176,7 @@ func startNodes(b *testing.B, redis, origin string, env ...string) sizedNodes {
 			b.Fatal(err)
 		}
 		b.Cleanup(one.Close)
-		all[name] = &sizedNode{url, c.Process, one}
+		all[name] = &sizedNode{name, url, "http://127.0.0.1:" + admin, c.Process, one}
 	}
 	for _, n := range all {
 		untilB(b, "the node has a ring of three", func() bool {
