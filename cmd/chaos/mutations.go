@@ -36,7 +36,8 @@ const long = 40 * time.Second
 // mutations returns every mutation. Choose short texts that survive a rewrite of the code
 // around them: TestMutationsApply fails when one no longer occurs.
 func mutations() []mutation {
-	return slices.Concat(cacheMutations(), lagMutations(), busMutations(), nearMutations())
+	return slices.Concat(cacheMutations(), lagMutations(), busMutations(), nearMutations(),
+		decisionMutations())
 }
 
 // fewTenants concentrates the changes on a few entries.

@@ -69,9 +69,7 @@ func (d *decision) checkInput(entry int32, explains func(history.Commit) bool) (
 	r := *d.read
 	r.Entry = entry
 	newest = &Violation{Rule: RuleDecision, Read: r, Commit: -1}
-	if r.MaxAge != 0 {
-		r.Source = history.NoSource // the answer has the source of only one input
-	}
+	r.Source = history.NoSource // the answer has the source of only one input
 	d.checker.log.ItemOf(&r).View(func(commits []history.Commit, events []history.Event) {
 		for i, commit := range slices.Backward(commits) {
 			if commit.Begun > r.Done || !explains(commit) {

@@ -155,12 +155,13 @@ func age(a *answer) (Rule, time.Duration) {
 }
 
 // maxAge checks that the value was verified within max_age before the request. A max_age of 0
-// requires a read of the origin.
+// requires a read of the origin. If that is behind, the answer may be an event's value.
 func maxAge(a *answer) (Rule, time.Duration) {
 	if a.MaxAge == history.NoMaxAge {
 		return "", 0
 	}
-	if a.MaxAge == 0 && a.Source != history.SourceOrigin {
+	if a.MaxAge == 0 && a.Decision == 0 && a.Source != history.SourceOrigin &&
+		(a.State != history.Provisional || a.commit.Settled < a.Sent) {
 		return RuleMaxAge, 0
 	}
 	if late := a.Age - a.MaxAge - (a.Done - a.Sent); late > 0 {

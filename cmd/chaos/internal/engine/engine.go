@@ -243,7 +243,7 @@ const copiedTenants, copiedShare = 12, 25
 func (r *Run) readers(perSecond float64) *workload.Readers {
 	return &workload.Readers{
 		Log: r.Log, Origin: r.Origin, Cluster: r.Cluster, Count: r.Readers, PerSecond: perSecond,
-		ProofTTL: r.ProofTTL, Bound: r.Bound,
+		ProofTTL: r.ProofTTL, Bound: r.Bound, MaxLag: r.MaxLag,
 		CopiedTenant: func(random *rand.Rand) string {
 			return origin.Tenant(random.IntN(min(copiedTenants, r.Tenants)))
 		},
@@ -274,7 +274,7 @@ func (r *Run) writer() *workload.Writer {
 	}
 }
 
-// maxViolations limits the violations that a run keeps.
+// maxViolations limits the violations of each rule that a run keeps.
 const maxViolations = 20
 
 // check checks the new reads that ended before a time. The history of later ones may be
@@ -285,7 +285,7 @@ func (r *Run) check(before history.Time) {
 			return
 		}
 		if v := r.checker.Check(&q); v != nil {
-			if r.broken[v.Rule]++; len(r.violations) < maxViolations {
+			if r.broken[v.Rule]++; r.broken[v.Rule] <= maxViolations {
 				r.violations = append(r.violations, v)
 			}
 		}

@@ -45,7 +45,7 @@ type Report struct {
 	Missed []string `json:"missed,omitempty"`
 	// Unanswered describes the first reads that failed for no known reason.
 	Unanswered []string `json:"unanswered,omitempty"`
-	// Histories has the shortest history of a violation for each run.
+	// Histories has the shortest history of each broken rule, in one text for each run.
 	Histories []string `json:"histories,omitempty"`
 }
 
@@ -149,7 +149,7 @@ func (r *summary) addTo(res *Report) {
 	}
 	if len(r.violations) > 0 {
 		res.FirstViolation = r.violations[0].Read.Done.Seconds()
-		res.Histories = append(res.Histories, r.shortestHistory())
+		res.Histories = append(res.Histories, r.shortestHistories())
 	}
 }
 
@@ -297,12 +297,20 @@ type line struct {
 	text string
 }
 
-// shortestHistory returns the history of the violation with the least time between the answered
-// commit and the answer.
-func (r *summary) shortestHistory() string {
-	return r.historyOf(slices.MinFunc(r.violations, func(a, b *checker.Violation) int {
+// shortestHistories returns a history for each broken rule: that of the violation with the least
+// time between the answered commit and the answer.
+func (r *summary) shortestHistories() string {
+	var text strings.Builder
+	seen := make(map[checker.Rule]bool)
+	for _, v := range slices.SortedFunc(slices.Values(r.violations), func(a, b *checker.Violation) int {
 		return cmp.Compare(a.Read.Done-r.beginOf(a), b.Read.Done-r.beginOf(b))
-	}))
+	}) {
+		if !seen[v.Rule] {
+			text.WriteString(r.historyOf(v))
+		}
+		seen[v.Rule] = true
+	}
+	return text.String()
 }
 
 // beginOf returns the time of the answered commit, or of the request if that is earlier.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/nemesis"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
@@ -161,11 +162,13 @@ func describeAnswer(q *history.Read) string {
 }
 
 // originFailed reports whether a read may have failed because of the origin. A late origin excuses
-// only decisions and reads with constraints.
+// only decisions and reads with constraints, until its responses are older than max_stale.
 func (r *summary) originFailed(q *history.Read) bool {
 	demanding := q.Decision != 0 || !q.Unconstrained()
 	return slices.ContainsFunc(r.faults, func(f history.Fault) bool {
-		return f.Start <= q.Done && (f.Origin && f.Node == "" && q.Sent <= f.End+history.OriginGrace ||
+		tooOld := f.Type == nemesis.HTTPCache && q.Sent <= f.End &&
+			q.Done-f.Start+time.Second > r.Log.KindOf(q).MaxStale
+		return tooOld || f.Start <= q.Done && (f.Origin && f.Node == "" && q.Sent <= f.End+history.OriginGrace ||
 			f.Late && demanding && q.Sent <= f.End+r.MaxLag)
 	})
 }

@@ -1,5 +1,5 @@
 // Package near keeps copies of a tenant's answers in an application, and knows which are still
-// current. It applies the three rules in docs/clients.md. The application follows the changes of
+// current. It applies the rules in docs/clients.md. The application follows the changes of
 // the tenant, and tells the cache of each message.
 package near
 
@@ -10,7 +10,8 @@ import (
 
 // Cache has copies of answers of one tenant. It is safe for concurrent use.
 type Cache[V any] struct {
-	// ProofTTL and Bound are coherence.proof_ttl and coherence.bound of the nodes.
+	// ProofTTL and Bound are coherence.proof_ttl and coherence.bound of the nodes. Behind an origin
+	// with a long lag, add origin.max_lag to Bound. Only Keep reads it.
 	ProofTTL, Bound time.Duration
 
 	mu     sync.Mutex

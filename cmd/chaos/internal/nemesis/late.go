@@ -10,6 +10,9 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
+// HTTPCache is the fault whose responses may be older than max_stale.
+const HTTPCache = "http-cache"
+
 // lateFaults returns the faults in which the origin answers, but disagrees with events.
 func lateFaults() []fault {
 	return []fault{
@@ -20,7 +23,7 @@ func lateFaults() []fault {
 		{"early-events", partStorage, false, false, onStorage(func(i *injection) origin.Storage {
 			return origin.Storage{Transaction: history.ShortLag(i.Config.Bound)}
 		})},
-		{"http-cache", partStorage, false, false, onStorage(func(i *injection) origin.Storage {
+		{HTTPCache, partStorage, false, false, onStorage(func(i *injection) origin.Storage {
 			i.hold *= 2
 			return origin.Storage{CacheFrom: i.Log.Now(), CacheUntil: i.Log.Now() + i.hold}
 		})},

@@ -52,12 +52,12 @@ func (r *decider) decide(ctx context.Context, node *testbed.Node, tenant string)
 	q := r.newRead(entry("user-status", user), false)
 	d := &history.Decision{
 		Role: entry("role", user), Cost: entry("credit-config", operation),
-		Balance: entry("credit-balance", user),
+		Balance: entry("credit-balance", user), SkipCredits: !r.PlainDecisions && r.rand.IntN(5) == 0,
 	}
 	m := &tenantryv1.AuthorizeRequest{
-		Tenant: tenant, UserId: user, Operation: operation,
+		Tenant: tenant, UserId: user, Operation: operation, SkipCredits: d.SkipCredits,
 	}
-	if r.protocol != history.GoRedis && !r.PlainDecisions && r.rand.IntN(50) == 0 {
+	if !r.PlainDecisions && r.rand.IntN(50) == 0 {
 		q.MaxAge, m.MaxAge = 0, durationpb.New(0)
 	}
 	ask := r.authorize
@@ -103,6 +103,9 @@ func (r *decider) authorizeOverRedis(ctx context.Context, node *testbed.Node,
 		})
 	}
 	args := []any{"TENANTRY.AUTHORIZE", m.GetTenant(), m.GetOperation(), m.GetUserId()}
+	if m.GetSkipCredits() {
+		args = append(args, "SKIPCREDITS")
+	}
 	if m.GetMaxAge() != nil {
 		args = append(args, "MAXAGE", 0)
 	}

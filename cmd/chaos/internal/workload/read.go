@@ -42,8 +42,8 @@ type Readers struct {
 	// out the options that older nodes do not know.
 	Decisions      float64
 	PlainDecisions bool
-	// ProofTTL and Bound are the settings of the nodes.
-	ProofTTL, Bound time.Duration
+	// ProofTTL, Bound, and MaxLag are the settings of the nodes.
+	ProofTTL, Bound, MaxLag time.Duration
 }
 
 // readTimeout is short, so that few requests wait for a node that is stopped.

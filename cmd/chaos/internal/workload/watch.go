@@ -74,9 +74,24 @@ func (w *watchCache) read(parent context.Context, tenant string,
 	answer := &w.reads[last]
 	answer.Sent, answer.Node, answer.Protocol = sent, uint8(node.Number), w.protocol
 	if answer.Answered() && answer.State == history.Fresh {
+		c.Bound = w.boundOf(answer)
 		c.Keep(key, *answer, began, w.Log.KindOf(answer).TTL-answer.Age)
 	}
 	return *answer, false
+}
+
+// boundOf returns how long an entry must have rested before a copy is safe. It adds max_lag only
+// for items that have had a long lag, so that a run tests both rules.
+func (w *watchCache) boundOf(q *history.Read) time.Duration {
+	bound := w.Bound
+	w.Log.ItemOf(q).View(func(commits []history.Commit, _ []history.Event) {
+		for _, c := range commits {
+			if c.Visible-c.Begun > history.ShortLag(w.Bound) {
+				bound = w.Bound + w.MaxLag
+			}
+		}
+	})
+	return bound
 }
 
 // watchPause is the time before a watch begins again.
