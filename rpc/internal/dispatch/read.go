@@ -206,12 +206,38 @@ func (d *Dispatcher) read(ctx context.Context, k request.Key, b Bounds,
 		return d.forward(ctx, k, b)
 	}
 
-	if a, ok := d.peek(ctx, k, opts); ok {
-		return Result{Answer: a}, nil
+	return d.readMiss(ctx, k, b, opts, mayForward)
+}
+
+// eventKnower is a [Node] that knows its recent events; see [shard.Node.HasRecentEvent].
+type eventKnower interface {
+	HasRecentEvent(tenant, kind, key string) bool
+}
+
+// readMiss reads an entry that is not in memory. Other nodes may have missed a recent event, and
+// trust an origin that lags behind it. So after one, this node does not peek, and a decision asks
+// another owner only if the origin fails.
+func (d *Dispatcher) readMiss(ctx context.Context, k request.Key, b Bounds, opts cache.ReadOptions,
+	mayForward bool) (Result, error) {
+	events, ok := d.node.(eventKnower)
+	recent := ok && events.HasRecentEvent(k.Tenant, k.Kind, k.Key)
+	if !recent {
+		if a, ok := d.peek(ctx, k, opts); ok {
+			return Result{Answer: a}, nil
+		}
 	}
 
 	if !mayForward || len(d.node.OtherOwners(k.Tenant)) == 0 {
 		return d.readOrigin(ctx, k, opts)
+	}
+	if recent && opts.Decision {
+		res, err := d.readOrigin(ctx, k, opts)
+		if err != nil && request.IsOriginUnavailable(err) {
+			if other, otherErr := d.insistOnOwners(ctx, k, b); otherErr == nil {
+				return other, nil
+			}
+		}
+		return res, err
 	}
 	return hedge(ctx,
 		func(ctx context.Context) (Result, error) { return d.readOrigin(ctx, k, opts) },
