@@ -102,10 +102,19 @@ func (s *store) claimAt(r *originResult) *claim {
 		return nil
 	}
 	at, exact := c.events.last(s.itemHash(key))
-	if !exact { // no reason to say that the result predates an event
-		at = min(at, s.claims.forgotten, r.start)
+	e := s.entry(key)
+	if !exact {
+		at = min(at, s.claims.forgotten)
 	}
-	return &claim{blindAt: at, says: s.entry(key).statement()}
+	// Without a sign of an event, the result does not predate one. It is only not FRESH for long.
+	if !exact && c.lag.maxLag > 0 && (e == nil || e.isValid() && !e.has(provisional)) {
+		at = min(at, r.start)
+	}
+	blind := &claim{blindAt: at}
+	if e != nil && e.has(fromEvent|agreed) && !e.has(recheck) {
+		blind.says = e.statement()
+	}
+	return blind
 }
 
 // mayLack reports whether a response of the given time may lack the change of an earlier event.

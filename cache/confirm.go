@@ -20,6 +20,8 @@ const (
 	// listThreshold is the number of pending keys above which one list read replaces their single
 	// reads (C4).
 	listThreshold = 20
+	// listedPerRead is the number of listed items that cost the origin about one single read.
+	listedPerRead = 50
 	// maxConfirms limits the confirmations in flight on a node. They are background work and must
 	// not slow down the reads of clients.
 	maxConfirms = 16
@@ -110,7 +112,7 @@ func (t confirmTask) takeDue() (keys []string, list bool) {
 	if !anyDue {
 		return nil, false
 	}
-	list = s.kind.Listed && listable > listThreshold
+	list = s.load == nil && s.prefersList(listable) // a second load would wait with its slot
 	for key, due := range c.due {
 		if _, single := c.oneByOne[key]; due <= now || list && !single {
 			keys = append(keys, key)
@@ -119,6 +121,12 @@ func (t confirmTask) takeDue() (keys []string, list bool) {
 	}
 	s.freeConfirms()
 	return keys, list
+}
+
+// prefersList reports whether the list is cheaper than single reads of some keys. Callers hold the
+// tenant's mutex.
+func (s *store) prefersList(keys int) bool {
+	return s.kind.Listed && keys > max(listThreshold, s.table.Load().entries/listedPerRead)
 }
 
 // count reports whether any key is due, and counts the keys that a list read may confirm.

@@ -95,6 +95,9 @@ func (s *store) dispute(old *entry, r *originResult) {
 func (s *store) accept(e *entry, r *originResult) {
 	c, v := s.claims.byKey[r.payload.key], &r.verdict
 	e.flags |= s.tenant.unsettledFlag(r.start)
+	if v.finding == agrees {
+		e.flags |= agreed
+	}
 	if c != nil {
 		c.accept(r.statement(), v.finding)
 		c.contradictedAt, c.recheckAt, c.askAt = 0, v.recheckAt, 0

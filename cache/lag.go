@@ -1,10 +1,6 @@
 package cache
 
-import (
-	"time"
-
-	"github.com/cespare/xxhash/v2"
-)
+import "time"
 
 // This file is the rule for origins that are late, cached, or restored (C3):
 //
@@ -57,21 +53,6 @@ func (l lagRule) mayLag(event, at instant) bool { return at < event.add(l.maxLag
 
 // caughtUp returns when an origin with the promised lag has a change, with a margin for timers.
 func (l lagRule) caughtUp(event instant) instant { return event.add(l.promised + l.promised/20) }
-
-// digest identifies a value.
-type digest uint64
-
-const (
-	unknown digest = iota
-	absence
-)
-
-func digestOf(value []byte, absent bool) digest {
-	if absent {
-		return absence
-	}
-	return max(digest(xxhash.Sum64(value)), absence+1)
-}
 
 // statement is the state of an item according to an event, an entry, or the origin.
 type statement struct {
@@ -233,6 +214,7 @@ func (c *claim) compareValues(got statement) finding {
 	switch {
 	case got.value == c.says.value:
 		return agrees
+	case got.value.resembles(c.says.value) && got.value != c.replaced.value: // perhaps a set
 	case c.says.value != unknown && !(c.shown && changed):
 		return contradicts
 	case c.says.versioned && got.value == absence && !changed:

@@ -421,3 +421,73 @@ func TestImporterVerifiesOnlyUnsettledData(t *testing.T) {
 		})
 	}
 }
+
+func TestOriginSpellsValueDifferently(t *testing.T) {
+	for shown, reads := range map[string]int{`{"b":[1,2],"a":3}`: 1, `{"a":3.0,"b":[2,1]}`: 3} {
+		withOld(t, lagging, func(f *fixture) {
+			f.catchUp(shown)
+			f.set("k", `{"a":3.0,"b":[1,2]}`, 0)
+			f.pass(f.cost.ConfirmAfter)
+			f.wantPeek(f.cost, "k", shown+" fresh memory")
+			f.pass(time.Minute)
+			f.wantReads(f.cost, "k", reads)
+		})
+	}
+}
+
+// The old response may pass once, with an age of 0. Other events may push out all memory of this one.
+func TestCachedResponseAfterClaimHasEnded(t *testing.T) {
+	for _, flood := range []bool{false, true} {
+		withOld(t, behindCache(time.Hour), func(f *fixture) {
+			f.want(f.user, "k", "old fresh origin")
+			f.pass(200 * time.Millisecond)
+			f.invalidate(f.user, "k", 0)
+			if flood {
+				for i := range uint64(300_000) {
+					f.cache.events.note(mix(i, 0), f.cache.clock.now()+instant(i))
+				}
+			} else {
+				f.want(f.user, "k", "old fresh origin")
+			}
+			f.pass(20 * time.Second)
+			f.wantWith(f.user, "k", deciding, "*cache.UnavailableError")
+		})
+	}
+}
+
+func TestDecisionThatWaitedSaysOrigin(t *testing.T) {
+	withOld(t, lagging, func(f *fixture) {
+		f.invalidate(f.cost, "k", 6)
+		time.AfterFunc(250*time.Millisecond, func() { f.catchUp("new"); f.load() })
+		f.wantWith(f.cost, "k", deciding, "new fresh origin")
+	})
+}
+
+func TestFirstReadsAreVerifiedWithoutList(t *testing.T) {
+	inBubble(t, lagging, func(f *fixture) {
+		f.origin.listFault = errDown
+		for i := range 2 * listThreshold {
+			f.want(f.cost, fmt.Sprint(i), "absent fresh origin")
+		}
+		f.origin.put("cost", "0", doc("missed", 1))
+		f.pass(testMaxLag)
+		f.wantPeek(f.cost, "0", "missed fresh memory")
+		f.pass(testMaxLag)
+		f.wantReads(f.cost, "", 1)
+	})
+}
+
+func TestFewEventsDoNotReadLongList(t *testing.T) {
+	withOld(t, lagging, func(f *fixture) {
+		for i := range 3 * listThreshold * listedPerRead {
+			f.origin.put("cost", fmt.Sprint(i), doc("1", 0))
+		}
+		f.load()
+		for i := range 2 * listThreshold {
+			f.set(fmt.Sprint(i), "1", 0)
+		}
+		f.pass(time.Second)
+		f.wantPeek(f.cost, "0", "1 fresh memory")
+		f.wantReads(f.cost, "", 1)
+	})
+}

@@ -255,6 +255,15 @@ func (t *Tenant) readOrigin(ctx context.Context, kind *Kind, key string,
 	m := &miss{tenant: t, kind: kind, key: key, options: o, arrival: t.cache.clock.now()}
 	t.touch(m.arrival)
 	m.noteExpiry()
+	a, err := m.resolve(ctx)
+	if m.deadline != nil && err == nil && a.Source == SourceMemory { // it has waited for the origin
+		a.Source = SourceOrigin
+	}
+	return a, err
+}
+
+// resolve waits for flights until one of them, or memory, has an answer.
+func (m *miss) resolve(ctx context.Context) (Answer, error) {
 	softTimeout := m.softTimeout()
 	for {
 		f, joined, a := m.join(ctx)

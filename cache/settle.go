@@ -56,11 +56,9 @@ func (t *Tenant) Settle(ctx context.Context, wait func(context.Context) error) {
 	for s := range t.usedStores {
 		keys, list := s.toSettle()
 		if wanted := s.growth.takeWanted(); wanted || list {
-			if isTransient(t.LoadPaced(ctx, s.kind, wait)) {
-				continue
-			}
+			_ = t.LoadPaced(ctx, s.kind, wait) // after a failure, the list stays unsettled
 			if keys, _ = s.toSettle(); s.isListUnsettled() && len(keys) > listThreshold {
-				continue // a cached list; the next try is cheaper than a read of each item
+				continue // its next try is cheaper than a read of each item
 			}
 		}
 		s.settleItems(ctx, keys, wait)
@@ -122,7 +120,7 @@ func (s *store) unsettled() (keys []string, list bool) {
 			keys = append(keys, e.key())
 		}
 	}
-	return keys, s.isListUnsettled() || s.kind.Listed && len(keys) > listThreshold
+	return keys, s.isListUnsettled() || s.prefersList(len(keys))
 }
 
 func (s *store) isListUnsettled() bool {

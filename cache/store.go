@@ -231,6 +231,7 @@ const (
 	disputed                      // the origin is behind the claim of the item
 	recheck                       // FRESH, but its claim is blind: the origin must verify it again
 	unsettled                     // read soon after the generation began; see [Tenant.Settle]
+	agreed                        // the origin has shown the value or version of the last event
 
 	// unconfirmed are the flags that call for an origin read in the background.
 	unconfirmed = provisional | belowFloor | disputed | recheck
