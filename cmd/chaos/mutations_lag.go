@@ -55,7 +55,8 @@ func lagMutations() []mutation { //nolint:funlen // a table
 			},
 			[]string{"bus-cut"}, func(s *engine.Settings) {
 				s.Paged, s.Churn, s.TTL, s.For = true, true, time.Hour, long
-				s.Tenants, s.Hot, s.Quiet = 60, 60, 4*time.Second
+				s.Tenants, s.Hot, s.Writes, s.Reads = 100, 100, 120, 1500
+				s.Hold, s.Quiet = 2*time.Second, 3*time.Second
 			},
 		},
 	}
