@@ -15,7 +15,7 @@ import (
 // and the error of ctx.
 func (c *Client) Audit(ctx context.Context, tenant string) (*tenantryv1.AuditReport, error) {
 	res, err := c.audit.GetAudit(ctx, &tenantryv1.GetAuditRequest{Tenant: tenant})
-	return res.GetReport(), wrapError(err)
+	return res.GetReport(), auditError(err)
 }
 
 // AuditTenant compares all entries and lists of a tenant with the origin, and heals those that
@@ -25,7 +25,7 @@ func (c *Client) AuditTenant(ctx context.Context, tenant string,
 	progress func(*tenantryv1.AuditTenantResponse)) (*tenantryv1.AuditReport, error) {
 	stream, err := c.audit.AuditTenant(ctx, &tenantryv1.AuditTenantRequest{Tenant: tenant})
 	if err != nil {
-		return nil, wrapError(err)
+		return nil, auditError(err)
 	}
 	defer stream.Close()
 	for stream.Receive() {
@@ -37,7 +37,7 @@ func (c *Client) AuditTenant(ctx context.Context, tenant string,
 		}
 	}
 	ended := connect.NewError(connect.CodeUnavailable, errors.New("the node ended the audit early"))
-	return nil, wrapError(cmp.Or[error](stream.Err(), ended))
+	return nil, auditError(cmp.Or[error](stream.Err(), ended))
 }
 
 // InvalidateKind is [Client.Invalidate] for all entries and absences of a kind.
@@ -45,5 +45,14 @@ func (c *Client) InvalidateKind(ctx context.Context, tenant,
 	kind string) (nodes []string, err error) {
 	req := &tenantryv1.InvalidateKindRequest{Tenant: tenant, Kind: kind}
 	res, err := c.audit.InvalidateKind(ctx, req)
-	return res.GetNodes(), wrapError(err)
+	return res.GetNodes(), auditError(err)
+}
+
+// auditError explains the empty answer of a node without AuditService.
+func auditError(err error) error {
+	if connect.CodeOf(err) == connect.CodeUnimplemented {
+		return connect.NewWireError(connect.CodeUnimplemented,
+			errors.New("its version has no AuditService; upgrade it, or ask a newer node"))
+	}
+	return wrapError(err)
 }

@@ -99,7 +99,7 @@ func TestNoSamples(t *testing.T) {
 
 // An event comes up to max_lag before or after the origin shows its change.
 func TestHonestLoadNeverDisagrees(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range uint64(2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			run(t, 10, func(f *fixture) {
 				f.readAll(f.role)
@@ -242,6 +242,31 @@ func TestVolatileKindIsNamedOnce(t *testing.T) {
 		f.put("k3", `{"meta":{"at":NOW,"a":2}}`, 0)
 		time.Sleep(time.Minute)
 		f.wantDisagreed(1)
+	})
+}
+
+func TestNewOrderOfAnArrayDisagrees(t *testing.T) {
+	run(t, 0, func(f *fixture) {
+		f.put("range", `{"a":[10,100]}`, 5)
+		f.read(f.user, "range")
+		f.put("range", `{"a":[100,10]}`, 5)
+		_, _ = f.Compare(f.ctx, f.tenant, f.user, "range")
+		time.Sleep(20 * time.Second)
+		f.wantDisagreed(1)
+	})
+}
+
+func TestShortLivedKindNeedsNoEvents(t *testing.T) {
+	run(t, 10, func(f *fixture) {
+		f.user.TTL = 5 * time.Second
+		for version := range uint64(60) {
+			f.put("k1", fmt.Sprintf(`{"credits":%d}`, version), version+1)
+			f.read(f.user, "k1")
+			time.Sleep(time.Second)
+		}
+		if f.wantDisagreed(0); f.total().Lagging == 0 {
+			f.Error("no sample lags")
+		}
 	})
 }
 

@@ -29,8 +29,17 @@ func clip(a cache.Answer) cache.Answer {
 // The path of the whole value is empty.
 //
 // Events, lists, and items often spell one value in different ways. So the order of members and the
-// notation of numbers never count, and the order of elements counts only between two versions.
-func diff(a, b *cache.Answer) []string {
+// notation of numbers never count. An event may also have another order of elements than the
+// document of its version.
+func diff(served, origin *cache.Answer) []string {
+	d := differ{ordered: served.Source != cache.SourceEvent || !sameVersion(served, origin)}
+	return d.diff(served, origin)
+}
+
+// isShuffled reports whether two answers differ only in the order of elements.
+func isShuffled(a, b *cache.Answer) bool { return len(new(differ).diff(a, b)) == 0 }
+
+func (d *differ) diff(a, b *cache.Answer) []string {
 	if a.Absent != b.Absent {
 		return []string{""}
 	}
@@ -42,7 +51,6 @@ func diff(a, b *cache.Answer) []string {
 	if errX != nil || errY != nil {
 		return []string{""}
 	}
-	d := differ{ordered: !sameVersion(a, b)}
 	d.compare("", x, y)
 	slices.Sort(d.paths)
 	return d.paths

@@ -9,7 +9,9 @@ import (
 )
 
 func answer(value string, version uint64) *cache.Answer {
-	return new(clip(cache.Answer{Value: []byte(value), Version: version, Versioned: true}))
+	return new(clip(cache.Answer{
+		Value: []byte(value), Version: version, Versioned: true, Source: cache.SourceEvent,
+	}))
 }
 
 func TestDiff(t *testing.T) {

@@ -182,7 +182,10 @@ func (f *fixture) readAll(kind *cache.Kind) {
 
 func (f *fixture) results() Report { return f.Report(func(string) bool { return true }) }
 
-func (f *fixture) total() Counts { return f.results().Kinds["role"].plus(f.results().Kinds["user"]) }
+func (f *fixture) total() Counts {
+	kinds := f.results().Kinds
+	return kinds["role"].plus(kinds["user"])
+}
 
 func (f *fixture) itemReads() (n int) {
 	f.locked(func() {

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -55,6 +56,8 @@ func (a *Auditor) isExcused(c *comparison) bool {
 	switch {
 	case !proven, c.tenant.Generation() != c.served.Generation, c.served.Unsettled:
 		return true // the event may be lost
+	case c.kind.Class == cache.Reference && c.kind.TTL < restTime: // the TTL takes the place of events
+		return true
 	case c.origin.AsOf < c.served.AsOf: // an HTTP cache has an older response
 		return true
 	case c.served.Source == cache.SourceEvent && c.served.Age <= a.window(): // also before an import
@@ -133,6 +136,8 @@ func (a *Auditor) secondLook(ctx context.Context, c *comparison, wait pace) (Ver
 			return Lagging, nil
 		case !sameVersion(&c.served.Answer, &next):
 			return Disagreed, nil
+		case a.habits.of(c.kind) == volatile && isShuffled(&c.served.Answer, &next):
+			return Volatile, nil // a random order may come twice
 		}
 		again := diff(&last, &next)
 		if len(again) == 0 {
@@ -253,11 +258,18 @@ func (a *Auditor) judgeSuspects(ctx context.Context) {
 		select {
 		case c := <-a.suspects.queue:
 			if !a.isNoise(c) && len(c.fields()) > 0 {
-				_, _ = a.judge(ctx, c, a.limiter.Wait) // after a fault, a later sample finds it again
+				_, _ = a.judge(ctx, c, a.afterRest(c)) // after a fault, a later sample finds it again
 			}
 			a.suspects.remove(c)
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// afterRest returns the pace of a second look in the background.
+func (a *Auditor) afterRest(c *comparison) pace {
+	return func(ctx context.Context) error {
+		return cmp.Or(sleep(ctx, restTime-time.Since(c.at)), a.limiter.Wait(ctx))
 	}
 }

@@ -219,7 +219,7 @@ func readClock(ctx context.Context, r *Run) error {
 	for testbed.Sleep(ctx, queryInterval) {
 		// With a maximum age, the read itself finds the change and need not wait for a sample.
 		_, _ = node.Get(ctx, &tenantryv1.GetRequest{
-			Tenant: origin.Greedy(0), Kind: "user", Key: "clock", MaxAge: durationpb.New(time.Second),
+			Tenant: origin.Greedy(0), Kind: "config", Key: "clock", MaxAge: durationpb.New(time.Second),
 		})
 	}
 	return nil

@@ -35,7 +35,7 @@ func (o *Origin) serveGreedy(w http.ResponseWriter, r *http.Request, list bool) 
 	case answer == "hang":
 		<-r.Context().Done()
 	case answer == "clock":
-		_, _ = fmt.Fprintf(w, `{"version":%d}`, time.Now().Unix())
+		_, _ = fmt.Fprintf(w, `{"name":"clock","value":%d,"version":%[1]d}`, time.Now().Unix())
 	case err != nil:
 		w.WriteHeader(http.StatusNotFound)
 		_, _ = io.WriteString(w, `{"error":"not found"}`)

@@ -39,7 +39,8 @@ func (c *testCluster) ownedBy(primary, second *testNode) string {
 		r, _, _ := primary.shard.Ring()
 		if slices.Equal(r.Names(r.Owners(r.Partition(tenant))), []string{primary.name, second.name}) {
 			c.cost(primary, tenant)
-			c.await(time.Minute, "two owners", func() bool { return second.shard.State(tenant) == shard.Live })
+			c.await(time.Minute, "two owners",
+				func() bool { return second.shard.State(tenant) == shard.Live })
 			return tenant
 		}
 	}
