@@ -52,8 +52,10 @@ type AdminConfig struct {
 // /healthz, /readyz, /metrics, and /debug/pprof/.
 func NewAdmin(cfg AdminConfig) http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /healthz", serveHealthz)
-	mux.Handle("GET /readyz", cfg.serveReadyz())
+	for _, method := range []string{http.MethodGet, http.MethodOptions} { // HAProxy sends OPTIONS
+		mux.HandleFunc(method+" /healthz", serveHealthz)
+		mux.Handle(method+" /readyz", cfg.serveReadyz())
+	}
 	anyCaller := func(context.Context) error { return nil }
 	metrics := promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{EnableOpenMetrics: true})
 	mux.Handle("GET /metrics", cfg.only(anyCaller, metrics))

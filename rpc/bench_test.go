@@ -1,28 +1,20 @@
 package rpc_test
 
 import (
-	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/proto"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
-	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/auth"
-	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
 // The benchmarks compare a node with a bare Connect handler that returns the same messages from
@@ -154,53 +146,3 @@ func compare(b *testing.B, calls, keys int, call func(*child, int) error) {
 	b.ReportMetric(float64(n*keys)/bare.wall.Seconds(), "bare-keys/s")
 	b.ReportMetric(float64(bare.wall)/float64(edge.wall), "rate-ratio")
 }
-
-// BenchmarkRefusedInHandler measures a served and a refused Get without net/http and the network.
-func BenchmarkRefusedInHandler(b *testing.B) {
-	node := &rpctest.Node{Clock: time.Hour}
-	node.Set("served", "config", "k", fresh(strings.Repeat("1", 256)))
-	limits := map[string]int{"refused": 1}
-	h := rpc.NewHandler(rpc.Config{
-		Node: node, Authenticate: auth.Anonymous, ResponseBytes: func() int64 { return 1 << 30 },
-		TenantRate: func(tenant string) (int, int) { return limits[tenant], 1 },
-	})
-	call := func(ctx context.Context, tenant string) func() int {
-		body, _ := proto.Marshal(&tenantryv1.GetRequest{Tenant: tenant, Kind: "config", Key: "k"})
-		r := httptest.NewRequestWithContext(ctx, http.MethodPost,
-			tenantryv1connect.CacheServiceGetProcedure, nil)
-		r.Header.Set("Content-Type", "application/proto")
-		w := &discardedResponse{header: make(http.Header)}
-		return func() int {
-			clear(w.header)
-			r.Body, w.status = io.NopCloser(bytes.NewReader(body)), http.StatusOK
-			h.ServeHTTP(w, r)
-			return w.status
-		}
-	}
-	b.Run("served", func(b *testing.B) {
-		for get := call(b.Context(), "served"); b.Loop(); {
-			if status := get(); status != http.StatusOK {
-				b.Fatal(status)
-			}
-		}
-	})
-	b.Run("refused", func(b *testing.B) {
-		gone, cancel := context.WithCancel(b.Context())
-		cancel() // so that no refusal is delayed
-		get, exhaust := call(gone, "refused"), call(b.Context(), "refused")
-		for b.Loop() {
-			for get() != http.StatusTooManyRequests {
-				exhaust()
-			}
-		}
-	})
-}
-
-type discardedResponse struct {
-	header http.Header
-	status int
-}
-
-func (w *discardedResponse) Header() http.Header         { return w.header }
-func (w *discardedResponse) WriteHeader(status int)      { w.status = status }
-func (w *discardedResponse) Write(p []byte) (int, error) { return len(p), nil }

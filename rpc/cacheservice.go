@@ -3,8 +3,6 @@ package rpc
 import (
 	"cmp"
 	"context"
-	"errors"
-	"net/http"
 	"strconv"
 	"time"
 
@@ -27,8 +25,7 @@ const (
 type cacheService struct {
 	dispatcher *dispatch.Dispatcher
 	toError    func(error) *request.Error
-	// newStreamCheck is [request.Middleware.NewStreamCheck].
-	newStreamCheck func(ctx context.Context, header http.Header, tenant string) func() error
+	middleware *request.Middleware
 }
 
 func (s *cacheService) Get(ctx context.Context,
@@ -81,26 +78,11 @@ func (s *cacheService) BatchGet(ctx context.Context,
 
 func (s *cacheService) Watch(ctx context.Context, req *tenantryv1.WatchRequest,
 	stream *connect.ServerStream[tenantryv1.WatchResponse]) error {
-	if err := request.ValidateTenant("tenant", req.GetTenant()); err != nil {
+	watch, err := s.dispatcher.AdmitWatch(ctx, req)
+	if err != nil {
 		return err
 	}
-	if err := s.dispatcher.Admit(ctx, req.GetTenant(), 1); err != nil {
-		return err
-	}
-	if req.GetEvictions() && !request.IsForwarded(ctx) { // each such watch has a queue of its own
-		return request.InvalidField("evictions", "is only for other nodes")
-	}
-	check := s.newStreamCheck(ctx, stream.Conn().RequestHeader(), req.GetTenant())
-	err := s.dispatcher.Watch(ctx, req, func(m *tenantryv1.WatchResponse) error {
-		if err := check(); err != nil {
-			return err
-		}
-		return stream.Send(m)
-	})
-	if errors.Is(err, request.ErrStreamEnds) {
-		return nil
-	}
-	return err
+	return watch.Run(ctx, s.middleware, stream.Conn().RequestHeader(), stream.Send)
 }
 
 // checkBatch checks what all items have in common.

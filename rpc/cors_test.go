@@ -29,7 +29,7 @@ func TestCORSPreflight(t *testing.T) {
 		c.CORSOrigins, c.Authenticate = []string{page, "https://*.example.org"}, refuse
 	})
 	allowHeaders := append(connectcors.AllowedHeaders(),
-		"authorization", "x-tenant-id", "if-none-match")
+		"authorization", "x-tenant-id", "if-none-match", "last-event-id", "traceparent", "tracestate")
 	for i := range allowHeaders {
 		allowHeaders[i] = strings.ToLower(allowHeaders[i])
 	}

@@ -153,10 +153,11 @@ func NewHandler(cfg Config) *Handler {
 	if cfg.TracerProvider != nil {
 		m.Tracer = cfg.TracerProvider.Tracer(request.TracerName)
 	}
+	var rates *limit.Rates
 	if cfg.TenantRate != nil {
-		m.Rates = request.NewRates(cfg.TenantRate, cfg.TenantRefused)
+		rates = limit.NewRates(cfg.TenantRate, cfg.TenantRefused)
 	}
-	d := dispatch.New(cfg.Node, cfg.Peers, cfg.Name, cfg.Epoch, m.Rates, cfg.Registerer)
+	d := dispatch.New(cfg.Node, cfg.Peers, cfg.Name, cfg.Epoch, rates, cfg.Registerer)
 	entitlements := entitlement.New(d, m.Names, cfg.ActiveStatuses)
 	h := &handler{
 		middleware: m, services: make(map[string]http.Handler),
@@ -173,9 +174,9 @@ func NewHandler(cfg Config) *Handler {
 			Name: cfg.Name, Zone: cfg.Zone, Address: cfg.Address, Version: cfg.Version,
 		},
 		Peers: cfg.Peers, TenantRate: cfg.TenantRate, AdminAddress: cfg.AdminAddress,
-		Describe: cfg.Describe, History: cfg.History,
+		Describe: cfg.Describe, History: cfg.History, Middleware: m,
 	})
-	cache := &cacheService{dispatcher: d, toError: m.ToError, newStreamCheck: m.NewStreamCheck}
+	cache := &cacheService{dispatcher: d, toError: m.ToError, middleware: m}
 	peer := &peerService{
 		node: cfg.Node, name: cfg.Name, epoch: cfg.Epoch, dispatcher: d, toError: m.ToError,
 		tracer: m.Tracer, decisions: entitlements,
@@ -212,9 +213,6 @@ type handler struct {
 const jsonWeight = 4
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if h.middleware.RefuseEarly(w, r) {
-		return
-	}
 	if h.responses != nil {
 		weight := int64(1)
 		if isJSON(r) {

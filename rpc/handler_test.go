@@ -357,6 +357,12 @@ func TestAdmin(t *testing.T) {
 		if status, body := get("/readyz"); status != test.status || body != test.body {
 			t.Errorf("readyz: got %d %s", status, body)
 		}
+		for path, want := range map[string]int{"/readyz": test.status, "/healthz": 200} {
+			res, _ := (&harness{url: admin.URL}).send(t, admin.Client(), http.MethodOptions, path)
+			if res.StatusCode != want {
+				t.Errorf("OPTIONS %s: got %d", path, res.StatusCode)
+			}
+		}
 		if status, _ := get("/healthz"); status != 200 {
 			t.Errorf("healthz: got %d", status)
 		}

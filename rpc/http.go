@@ -28,7 +28,7 @@ func withCORS(h http.Handler, origins []string) http.Handler {
 		AllowedOrigins: origins,
 		AllowedMethods: append(connectcors.AllowedMethods(), http.MethodHead),
 		AllowedHeaders: append(connectcors.AllowedHeaders(), "Authorization", rest.TenantHeader,
-			"If-None-Match"),
+			"If-None-Match", "Last-Event-ID", "Traceparent", "Tracestate"),
 		ExposedHeaders: append(connectcors.ExposedHeaders(), "Tenantry-Freshness", "Tenantry-Node", "Age",
 			"ETag", "Retry-After"),
 		MaxAge: int(preflightAge / time.Second),

@@ -55,7 +55,7 @@ func TestValidationMatchesProtoRules(t *testing.T) {
 	epoch := func() uint64 { return 0 }
 	m := request.NewMiddleware(nil, nil, nil, slog.New(slog.DiscardHandler))
 	d := dispatch.New(rpctest.Alone{}, nil, "", epoch, nil, nil)
-	c, e := &cacheService{dispatcher: d, toError: m.ToError}, entitlement.New(d, nil)
+	c, e := &cacheService{dispatcher: d, toError: m.ToError}, entitlement.New(d, m.Names, nil)
 	o := clusterservice.New(clusterservice.Config{Node: rpctest.Alone{}, Epoch: epoch})
 	caller, _ := auth.Anonymous(t.Context(), nil)
 	ctx := request.WithCaller(t.Context(), caller)

@@ -292,3 +292,40 @@ func TestSlowWatchKeepsOwnerUp(t *testing.T) {
 		}
 	})
 }
+
+// An EventSource tries again only after a stream with status 200.
+func TestEventSourceTriesAgain(t *testing.T) {
+	retry := regexp.MustCompile(`^retry: 1\d{3}\n: .+\n\n$`)
+	for _, err := range []error{shard.ErrTenantLimit, shard.ErrWatchLimit, shard.ErrNotHeld, nil} {
+		bubble(t, 2, func(t *testing.T, ms *members) {
+			ms.all[1].node.OnWatch = func(context.Context, []string, *shard.WatchPosition,
+				func(*shard.Update) error) error {
+				return err
+			}
+			for _, m := range ms.all {
+				res, body := m.rest(t, "/v1/tenants/acme/watch?_=1", "Accept", "text/event-stream")
+				if res.StatusCode != http.StatusOK || !retry.MatchString(body) ||
+					res.Header.Get("Content-Type") != "text/event-stream" {
+					t.Errorf("%v at %s: got %d %v %q", err, m.url, res.StatusCode, res.Header, body)
+				}
+			}
+		})
+	}
+}
+
+// The second request needs the connection of the first.
+func TestHeadOfWatchEnds(t *testing.T) {
+	h, c := serve(t, nil), h1(t)
+	h.node.OnWatch = func(ctx context.Context, _ []string, _ *shard.WatchPosition,
+		send func(*shard.Update) error) error {
+		_ = send(&shard.Update{Proven: true})
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	for range 2 {
+		res, _ := h.send(t, c, http.MethodHead, "/v1/tenants/acme/watch")
+		if res.StatusCode != http.StatusOK || res.Header.Get("Content-Type") != "text/event-stream" {
+			t.Errorf("got %d %v", res.StatusCode, res.Header)
+		}
+	}
+}

@@ -34,12 +34,12 @@ const (
 // response. At a limit, the client that uses the most is refused first. A server does not bound the
 // duration of a stream.
 type Server struct {
-	listener *connLimiter
-	calls    *callLimiter
-	tls      *tls.Config // nil: only plaintext
-	failed   atomic.Uint64
-	http     *http.Server
-	stopped  chan struct{} // closed when the server begins to stop
+	listener   *connLimiter
+	calls      *callLimiter
+	tls        *tls.Config // nil: only plaintext
+	failed     atomic.Uint64
+	http       *http.Server
+	endStreams context.CancelFunc // called when the server begins to stop
 }
 
 // New returns a server. [Server.Run] starts it. The logger gets the errors of net/http and may
@@ -52,7 +52,8 @@ func New(l net.Listener, h http.Handler, logger *slog.Logger) *Server {
 	protocols.SetHTTP1(true)
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true)
-	s := &Server{listener: newConnLimiter(l), stopped: make(chan struct{})}
+	serving, endStreams := context.WithCancel(context.Background())
+	s := &Server{listener: newConnLimiter(l), endStreams: endStreams}
 	s.calls = newCallLimiter(keepConnectionState(h), s.listener)
 	s.http = &http.Server{
 		Handler: s.calls, Protocols: protocols, ConnState: s.onStateChange, ConnContext: withConn,
@@ -62,7 +63,7 @@ func New(l net.Listener, h http.Handler, logger *slog.Logger) *Server {
 		ReadHeaderTimeout: readHeaderTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context {
-			return context.WithValue(context.Background(), stopKey{}, s.stopped)
+			return context.WithValue(context.Background(), stopKey{}, serving)
 		},
 	}
 	return s
@@ -141,7 +142,7 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 func (s *Server) stop() {
-	close(s.stopped)
+	s.endStreams()
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	if s.http.Shutdown(ctx) != nil {
@@ -153,9 +154,18 @@ type stopKey struct{}
 
 // Stopping returns a channel that is closed when the server of a call begins to stop.
 // Streams end then. It is nil outside of a [Server].
-func Stopping(ctx context.Context) <-chan struct{} {
-	c, _ := ctx.Value(stopKey{}).(chan struct{})
-	return c
+func Stopping(ctx context.Context) <-chan struct{} { return whileServing(ctx).Done() }
+
+// AfterStopping is like [context.AfterFunc] for [Stopping]. It needs no goroutine while it waits.
+func AfterStopping(ctx context.Context, f func()) (stop func() bool) {
+	return context.AfterFunc(whileServing(ctx), f)
+}
+
+func whileServing(ctx context.Context) context.Context {
+	if serving, ok := ctx.Value(stopKey{}).(context.Context); ok {
+		return serving
+	}
+	return context.Background()
 }
 
 type tlsKey struct{}

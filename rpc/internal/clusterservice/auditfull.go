@@ -9,6 +9,8 @@ import (
 	"connectrpc.com/connect"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -24,7 +26,12 @@ func (s *Audit) AuditTenant(ctx context.Context, req *tenantryv1.AuditTenantRequ
 	if err := s.admit(ctx, req.GetTenant()); err != nil {
 		return err
 	}
-	return s.auditOwners(ctx, req, stream.Send)
+	return request.Stream[*tenantryv1.AuditTenantResponse]{
+		Tenant: req.GetTenant(), Scope: auth.ScopeAdmin,
+		Produce: func(ctx context.Context, send func(*tenantryv1.AuditTenantResponse) error) error {
+			return s.auditOwners(ctx, req, send)
+		},
+	}.Run(ctx, s.requests, stream.Conn().RequestHeader(), stream.Send)
 }
 
 func (s *Audit) auditOwners(ctx context.Context, req *tenantryv1.AuditTenantRequest,

@@ -10,7 +10,6 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/request"
-	"github.com/tenantry/tenantry/rpc/server"
 	"github.com/tenantry/tenantry/shard"
 	"github.com/tenantry/tenantry/shard/ring"
 )
@@ -67,30 +66,37 @@ func (s *Service) WatchRing(ctx context.Context, req *tenantryv1.WatchRingReques
 	if _, err := request.AuthorizeScope(ctx, auth.ScopeRead); err != nil {
 		return err
 	}
+	return request.Stream[*tenantryv1.WatchRingResponse]{
+		Produce: func(ctx context.Context, send func(*tenantryv1.WatchRingResponse) error) error {
+			return s.sendRings(ctx, req.GetKnownEpoch(), send)
+		},
+	}.Run(ctx, s.middleware, stream.Conn().RequestHeader(), stream.Send)
+}
+
+// sendRings sends each ring whose epoch the caller does not know.
+func (s *Service) sendRings(ctx context.Context, known uint64,
+	send func(*tenantryv1.WatchRingResponse) error) error {
 	// Send the headers now, so that the caller knows that the watch has begun.
-	if err := stream.Send(nil); err != nil {
+	if err := send(nil); err != nil {
 		return err
 	}
 	alive := time.NewTicker(ringKeepalive)
 	defer alive.Stop()
-	known := req.GetKnownEpoch()
 	for {
 		r, members, changed := s.node.Ring()
 		if r != nil && r.Epoch() != known {
 			known = r.Epoch()
 			res := &tenantryv1.WatchRingResponse{Ring: ringMessage(r, members)}
-			if err := stream.Send(res); err != nil {
+			if err := send(res); err != nil {
 				return err
 			}
 		}
 		select {
 		case <-changed:
 		case <-alive.C:
-			if err := stream.Send(&tenantryv1.WatchRingResponse{}); err != nil {
+			if err := send(&tenantryv1.WatchRingResponse{}); err != nil {
 				return err
 			}
-		case <-server.Stopping(ctx):
-			return nil
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -67,6 +67,8 @@ type Config struct {
 	Drain func()
 	// Peers calls the other nodes. Default: this node is alone.
 	Peers *peers.Peers
+	// Middleware checks the callers of streams.
+	Middleware *request.Middleware
 	// TenantRate returns the limit of a tenant's requests. Default: no limits.
 	TenantRate request.RateLimit
 	// AdminAddress is host:port of the admin port. Default: unknown.
@@ -94,6 +96,7 @@ type Service struct {
 	asked   shared[map[string]*tenantryv1.Member]
 	tops    [shard.ByTrouble + 1]shared[[]shard.Summary]
 
+	middleware   *request.Middleware
 	tenantRate   request.RateLimit // nil: no limits
 	adminAddress string
 	describeNode func() *tenantryv1.GetNodeResponse               // nil: unimplemented
@@ -105,7 +108,7 @@ func New(cfg Config) *Service {
 	s := &Service{
 		node: cfg.Node, name: cfg.Name, epoch: cfg.Epoch, members: cfg.Members, drain: cfg.Drain,
 		tenantRate: cfg.TenantRate, adminAddress: cfg.AdminAddress, describeNode: cfg.Describe,
-		history: cfg.History,
+		history: cfg.History, middleware: cfg.Middleware,
 	}
 	if cfg.Peers != nil {
 		s.clients = cfg.Peers

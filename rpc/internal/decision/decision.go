@@ -137,6 +137,7 @@ func (v *Verdict) checkUser(q Question, active func() []string, read ReadFunc) e
 // Roles returns the distinct roles in the user-status of a user. [Decide] reads each of them. The
 // error is an [*UnusableError].
 func Roles(user string, status []byte) (roles []string, err error) {
+	roles = make([]string, 0, 4)
 	ok := eachText(Field(status, "roles"), func(name []byte) {
 		if len(roles) <= MaxRoles && !slices.Contains(roles, string(name)) {
 			roles = append(roles, string(name))

@@ -12,13 +12,14 @@ import (
 
 // Field returns the value of a field of a JSON object, or nil. Of several, it returns the last.
 func Field(object []byte, name string) (value []byte) {
+	plain := isPlain(object)
 	rest, more := cutByte(object, '{')
 	for more {
 		var key, v []byte
 		key, rest = cutValue(rest)
 		rest, _ = cutByte(rest, ':')
 		v, rest = cutValue(rest)
-		if text, ok := Text(key); ok && string(text) == name {
+		if text, ok := unquote(key, plain); ok && string(text) == name {
 			value = v
 		}
 		rest, more = cutByte(rest, ',')
@@ -27,12 +28,18 @@ func Field(object []byte, name string) (value []byte) {
 }
 
 // Text returns the text of a JSON string. It may share memory with value.
-func Text(value []byte) (text []byte, ok bool) {
+func Text(value []byte) (text []byte, ok bool) { return unquote(value, false) }
+
+// isPlain reports whether all strings in b stand for themselves. One look at a whole document is
+// faster than one at each string.
+func isPlain(b []byte) bool { return bytes.IndexByte(b, '\\') < 0 && utf8.Valid(b) }
+
+func unquote(value []byte, knownPlain bool) (text []byte, ok bool) {
 	if len(value) < 2 || value[0] != '"' {
 		return nil, false
 	}
-	if text = value[1 : len(value)-1]; bytes.IndexByte(text, '\\') < 0 && utf8.Valid(text) {
-		return text, true
+	if knownPlain || isPlain(value) {
+		return value[1 : len(value)-1], true
 	}
 	var s string
 	err := json.Unmarshal(value, &s)
@@ -52,10 +59,10 @@ func eachText(array []byte, visit func(text []byte)) bool {
 	if _, empty := cutByte(rest, ']'); !more || empty {
 		return more
 	}
-	for more {
+	for plain := isPlain(array); more; {
 		var element []byte
 		element, rest = cutValue(rest)
-		text, ok := Text(element)
+		text, ok := unquote(element, plain)
 		if !ok {
 			return false
 		}

@@ -69,13 +69,13 @@ type Dispatcher struct {
 	name      string
 	epoch     func() uint64
 	processID uint64
-	rates     *request.Rates
+	rates     *limit.Rates
 	answers   answerCounters
 }
 
 // New returns the dispatcher of a node. Others calls the other nodes, and is nil if there are
 // none. Epoch returns the epoch of the node's ring. Rates and the registerer may be nil.
-func New(node Node, others *peers.Peers, name string, epoch func() uint64, rates *request.Rates,
+func New(node Node, others *peers.Peers, name string, epoch func() uint64, rates *limit.Rates,
 	reg prometheus.Registerer) *Dispatcher {
 	d := &Dispatcher{
 		node: node, name: name, epoch: epoch, processID: newProcessID(), rates: rates,

@@ -26,6 +26,22 @@ const (
 	firstWatchTimeout = 2 * time.Second
 )
 
+// AdmitWatch checks and admits the watch of a client, and returns its stream.
+func (d *Dispatcher) AdmitWatch(ctx context.Context,
+	req *tenantryv1.WatchRequest) (s request.Stream[*tenantryv1.WatchResponse], err error) {
+	if err := request.ValidateTenant("tenant", req.GetTenant()); err != nil {
+		return s, err
+	}
+	if req.GetEvictions() && !request.IsForwarded(ctx) { // each such watch has a queue of its own
+		return s, request.InvalidField("evictions", "is only for other nodes")
+	}
+	s.Tenant = req.GetTenant()
+	s.Produce = func(ctx context.Context, send func(*tenantryv1.WatchResponse) error) error {
+		return d.Watch(ctx, req, send)
+	}
+	return s, d.Admit(ctx, s.Tenant, 1)
+}
+
 // Watch sends the changes of a tenant until ctx ends or send fails. The caller has checked and
 // authorized the request. The watch moves with the tenant from owner to owner. At least each second
 // there is a message, which may be empty.

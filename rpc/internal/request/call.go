@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -53,13 +52,11 @@ func (m *Middleware) Sampled() []prometheus.Collector {
 	return []prometheus.Collector{m.metrics.requests, m.metrics.seconds}
 }
 
-// Method observes the calls of one method. Successful calls and those over a limit need no lookup
-// by label.
+// Method observes the calls of one method. Successful calls need no lookup by label.
 type Method struct {
 	requests *prometheus.CounterVec // by method and code
 	name     string
 	ok       prometheus.Counter
-	refused  func() prometheus.Counter
 	seconds  prometheus.Observer
 	tracer   trace.Tracer // nil: no spans
 }
@@ -71,9 +68,6 @@ func (m *Middleware) Method(name string) *Method {
 		requests: m.metrics.requests, name: name,
 		ok:      m.metrics.requests.WithLabelValues(name, "ok"),
 		seconds: m.metrics.seconds.WithLabelValues(name),
-		refused: sync.OnceValue(func() prometheus.Counter {
-			return m.metrics.requests.WithLabelValues(name, connect.CodeResourceExhausted.String())
-		}),
 	}
 	if !strings.HasPrefix(name, "grpc.") &&
 		!strings.HasPrefix(name, tenantryv1connect.PeerServiceName) {
@@ -122,12 +116,9 @@ func (m *Method) Count(code connect.Code, took time.Duration) {
 }
 
 func (m *Method) countCode(code connect.Code) {
-	switch code {
-	case 0:
+	if code == 0 {
 		m.ok.Inc()
-	case connect.CodeResourceExhausted:
-		m.refused().Inc()
-	default:
+	} else {
 		m.requests.WithLabelValues(m.name, code.String()).Inc()
 	}
 }

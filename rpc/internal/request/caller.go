@@ -1,16 +1,13 @@
 package request
 
 import (
-	"cmp"
 	"context"
 	"crypto/subtle"
 	"errors"
 	"net/http"
-	"sync/atomic"
 
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/peers"
-	"github.com/tenantry/tenantry/rpc/server"
 )
 
 type callerKey struct{}
@@ -115,29 +112,6 @@ func IsForwarded(ctx context.Context) bool {
 	return c != nil && c.IsNode
 }
 
-// ErrStreamEnds ends a stream without an error. The client goes on with a new one.
-var ErrStreamEnds = errors.New("the server stops, or the permissions of the client have changed")
-
-// NewStreamCheck returns a function that a stream of a tenant's data calls before each message. It
-// returns [ErrStreamEnds], or an error if the caller may no longer read the tenant: a stream can
-// outlive its token.
-func (m *Middleware) NewStreamCheck(ctx context.Context, header http.Header,
-	tenant string) func() error {
-	var ended atomic.Bool
-	m.Recheck(ctx, header, func() { ended.Store(true) })
-	return func() error {
-		select {
-		case <-server.Stopping(ctx):
-			return ErrStreamEnds
-		default:
-		}
-		if !ended.Load() {
-			return nil
-		}
-		current, err := m.Identify(ctx, header)
-		if err != nil {
-			return err
-		}
-		return cmp.Or(AuthorizeTenant(current, tenant, auth.ScopeRead), ErrStreamEnds)
-	}
-}
+// RateLimit returns how many requests a tenant may send per second, and how many at once. Without a
+// limit, perSecond is 0. It is called for each request.
+type RateLimit func(tenant string) (perSecond, burst int)

@@ -5,6 +5,7 @@
 //     refuse a context without a [Caller].
 //   - Every error passes through one table, in errors.go. The caller of an unknown error gets
 //     a fixed text, and the log gets the cause.
+//   - Every watch passes through [Stream.Run].
 //
 // Everything here is safe for concurrent use and starts no goroutines.
 package request

@@ -33,6 +33,9 @@ type Error struct {
 	Reason string
 	// Retry is the delay before the caller should try again. Default: not sent.
 	Retry time.Duration
+	// Delay is how long the protocols on HTTP hold the error back. The Redis protocol must not wait,
+	// because tenants share a connection.
+	Delay time.Duration
 	// Freshness of an absent item, or nil.
 	Freshness *tenantryv1.Freshness
 	// Cause is for logs and for errors.Is. Callers never see it. It may be nil.
@@ -47,6 +50,17 @@ func (e *Error) Error() string {
 }
 
 func (e *Error) Unwrap() error { return e.Cause }
+
+// HoldBack waits for Delay, or until ctx ends.
+func (e *Error) HoldBack(ctx context.Context) {
+	if e.Delay == 0 {
+		return
+	}
+	select {
+	case <-time.After(e.Delay):
+	case <-ctx.Done():
+	}
+}
 
 // InvalidField reports which field of a request is wrong, and how. Neither text may
 // repeat what the caller sent.
@@ -173,7 +187,7 @@ func asError(err error) *Error {
 			peers.ErrNoOwner, connect.CodeUnavailable, "no_owner", peers.ErrNoOwner.Error(), DefaultRetry,
 		},
 		{
-			shard.ErrWatchLimit, connect.CodeResourceExhausted, "watch_limit",
+			shard.ErrWatchLimit, connect.CodeResourceExhausted, ReasonWatchLimit,
 			"limit exceeded: limits.tenant_watches", DefaultRetry,
 		},
 		{
@@ -191,6 +205,12 @@ func asError(err error) *Error {
 	}
 	return &Error{Code: connect.CodeInternal, Message: internalError, Cause: err}
 }
+
+// ReasonTenantRate is the reason of the error for a tenant over its [RateLimit].
+const ReasonTenantRate = "tenant_rate"
+
+// ReasonWatchLimit is the reason of [shard.ErrWatchLimit].
+const ReasonWatchLimit = "watch_limit"
 
 // reasonNotHeld is the reason of [shard.ErrNotHeld].
 const reasonNotHeld = "not_held"

@@ -2,6 +2,7 @@ package request
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/http"
 	"strings"
@@ -23,14 +24,11 @@ type Middleware struct {
 	Names Names
 	// AcceptPeer reports whether another node may call over the connection of a request. Nil: always.
 	AcceptPeer func(context.Context) bool
-	// Rates limits the requests of tenants. It may be nil.
-	Rates *Rates
 
 	authenticate auth.Authenticate
 	secrets      peerSecrets
 	metrics      *metrics
 	log          *slog.Logger
-	limited      map[string]*Method // by procedure; see RefuseEarly
 }
 
 // NewMiddleware returns the middleware of a node. Secrets authenticate other nodes.
@@ -38,7 +36,6 @@ func NewMiddleware(authenticate auth.Authenticate, secrets []string, reg prometh
 	log *slog.Logger) *Middleware {
 	return &Middleware{
 		authenticate: authenticate, secrets: secrets, metrics: newMetrics(reg), log: log,
-		limited: make(map[string]*Method),
 	}
 }
 
@@ -60,9 +57,6 @@ func (m *Middleware) HandlerOptions() connect.HandlerOption {
 	return connect.WithConditionalHandlerOptions(func(spec connect.Spec) []connect.HandlerOption {
 		name := strings.TrimPrefix(spec.Procedure, "/")
 		method := m.Method(name)
-		if isLimited(spec.Procedure) {
-			m.limited[spec.Procedure] = method
-		}
 		options := []connect.HandlerOption{
 			connect.WithInterceptors(&interceptor{Middleware: m, method: method}),
 		}
@@ -103,7 +97,7 @@ type interceptor struct {
 func (i *interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (res connect.AnyResponse, err error) {
 		ctx, call := i.method.Start(ctx, req.Header())
-		defer func() { err = i.finish(req.Header(), &call, recover(), err) }()
+		defer func() { err = i.finish(ctx, req.Header(), &call, recover(), err) }()
 		i.Names.foldMessage(req.Any())
 		res, err = next(ctx, req)
 		if call.IsRecorded() {
@@ -112,6 +106,11 @@ func (i *interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 				answer = res.Any()
 			}
 			call.Describe(ReadAttributes(req.Any(), answer)...)
+		}
+		if e, ok := errors.AsType[*Error](err); ok && e.Delay > 0 {
+			if m, ok := req.Any().(interface{ Reset() }); ok {
+				m.Reset() // a flood of batches must not stay in memory during the delay
+			}
 		}
 		return res, err
 	}
@@ -126,13 +125,14 @@ func (i *interceptor) WrapStreamingHandler(
 	next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) (err error) {
 		ctx, call := i.method.Start(ctx, conn.RequestHeader())
-		defer func() { err = i.finish(conn.RequestHeader(), &call, recover(), err) }()
+		defer func() { err = i.finish(ctx, conn.RequestHeader(), &call, recover(), err) }()
 		return next(ctx, foldingConn{conn, &i.Names})
 	}
 }
 
 // finish ends a call and returns its error as the caller gets it.
-func (i *interceptor) finish(header http.Header, call *Call, panicked any, err error) error {
+func (i *interceptor) finish(ctx context.Context, header http.Header, call *Call, panicked any,
+	err error) error {
 	if panicked != nil {
 		err = Panicked(panicked)
 	}
@@ -142,6 +142,7 @@ func (i *interceptor) finish(header http.Header, call *Call, panicked any, err e
 	}
 	e := i.ToError(err)
 	call.End(e.Code)
+	e.HoldBack(ctx)
 	header[fromTable] = nil
 	return e.ToConnect()
 }

@@ -37,6 +37,7 @@ type route struct {
 	pattern []string
 	handler routeFunc
 	method  *request.Method
+	isWatch bool
 }
 
 // routeFunc answers a request. Args are the segments that matched the pattern's "{…}".
@@ -75,10 +76,19 @@ func (h *Handler) respond(w http.ResponseWriter, r *http.Request, to *route,
 	if err != nil {
 		e := h.middleware.ToError(err)
 		call.End(e.Code)
-		WriteError(w, e)
+		e.HoldBack(ctx)
+		if to.isWatch {
+			refuseWatch(w, r, e)
+		} else {
+			WriteError(w, e)
+		}
 		return nil
 	}
-	call.End(res.code())
+	if stream, ok := res.(*watch); ok {
+		stream.call = call // its result is not known yet
+	} else {
+		call.End(res.code())
+	}
 	return res
 }
 

@@ -38,6 +38,7 @@ func New(m *request.Middleware, d *dispatch.Dispatcher, s *entitlement.Service, 
 func (h *Handler) handle(pattern string, f routeFunc) {
 	h.routes = append(h.routes, route{
 		pattern: strings.Split(pattern[1:], "/"), handler: f, method: h.middleware.Method(pattern),
+		isWatch: strings.HasSuffix(pattern, "/watch"),
 	})
 }
 

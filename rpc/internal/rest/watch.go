@@ -4,10 +4,12 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"io"
+	"math/rand/v2"
 	"net/http"
 	"strings"
+	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -21,19 +23,16 @@ type watch struct {
 	*Handler
 
 	ctx     context.Context //nolint:containedctx // of the call, with its caller
-	request *tenantryv1.WatchRequest
+	stream  request.Stream[*tenantryv1.WatchResponse]
+	call    request.Call
+	result  connect.Code // after send
+	started bool         // the headers have been sent
 }
 
-func (*watch) code() connect.Code { return 0 }
+func (w *watch) code() connect.Code { return w.result }
 
 func (h *Handler) watch(ctx context.Context, r *http.Request, args []string) (response, error) {
 	tenant := h.middleware.Names.Tenant(args[0])
-	if err := request.ValidateTenant("tenant", tenant); err != nil {
-		return nil, err
-	}
-	if err := h.dispatcher.Admit(ctx, tenant, 1); err != nil {
-		return nil, err
-	}
 	query, err := parseQuery(r.URL.RawQuery, "kind", "keys_only", "position")
 	if err != nil {
 		return nil, err
@@ -49,33 +48,70 @@ func (h *Handler) watch(ctx context.Context, r *http.Request, args []string) (re
 	if req.Position, err = base64.RawURLEncoding.DecodeString(position); err != nil {
 		return nil, request.InvalidField("position", "is not base64url")
 	}
-	return &watch{h, ctx, req}, nil
+	stream, err := h.dispatcher.AdmitWatch(ctx, req)
+	return &watch{Handler: h, ctx: ctx, stream: stream}, err
 }
 
-// send sends events until the client closes the connection or the server stops. Before the first
-// one, an error is a normal response.
+// send runs the stream, and ends the call. A HEAD request ends where the first event would be.
 func (w *watch) send(res http.ResponseWriter, r *http.Request) {
-	check := w.middleware.NewStreamCheck(w.ctx, r.Header, w.request.GetTenant())
-	started, flush := false, http.NewResponseController(res).Flush
-	err := w.dispatcher.Watch(w.ctx, w.request, func(m *tenantryv1.WatchResponse) error {
-		if err := check(); err != nil {
-			return err
+	flush, isHead := http.NewResponseController(res).Flush, r.Method == http.MethodHead
+	err := w.stream.Run(w.ctx, w.middleware, r.Header, func(m *tenantryv1.WatchResponse) error {
+		if !w.started {
+			w.started = true
+			setEventHeaders(res.Header())
 		}
-		if !started {
-			started = true
-			header := res.Header()
-			setCaching(header)
-			header.Set("Content-Type", "text/event-stream")
-			header.Set("X-Accel-Buffering", "no") // nginx would keep the events
+		if isHead {
+			return io.EOF
 		}
 		if _, err := res.Write(appendEvent(nil, m)); err != nil {
 			return err
 		}
 		return flush()
 	})
-	if !started && !errors.Is(err, request.ErrStreamEnds) {
-		WriteError(res, w.middleware.ToError(err))
+	switch {
+	case err == nil && !w.started:
+		setEventHeaders(res.Header())
+		writeRetry(res, 0, "the stream has ended")
+	case err != nil && !(isHead && w.started):
+		e := w.middleware.ToError(err)
+		if w.result = e.Code; !w.started {
+			refuseWatch(res, r, e)
+		} else {
+			writeRetry(res, e.Retry, e.StableReason()+": "+e.Message)
+		}
 	}
+	w.call.End(w.code())
+}
+
+const eventStream = "text/event-stream"
+
+func setEventHeaders(h http.Header) {
+	setCaching(h)
+	h.Set("Content-Type", eventStream)
+	h.Set("X-Accel-Buffering", "no") // nginx would keep the events
+}
+
+// refuseWatch answers a watch that cannot begin. An EventSource gives up after any status but 200,
+// so an error that passes ends an empty stream. Too many watches may not pass: other clients get
+// that as a status.
+func refuseWatch(w http.ResponseWriter, r *http.Request, e *request.Error) {
+	passes := e.Code == connect.CodeUnavailable || e.Code == connect.CodeResourceExhausted
+	if !passes ||
+		e.Reason == request.ReasonWatchLimit && !strings.Contains(r.Header.Get("Accept"), eventStream) {
+		WriteError(w, e)
+		return
+	}
+	setEventHeaders(w.Header())
+	w.Header().Set("Retry-After", e.RetryAfter())
+	writeRetry(w, e.Retry, e.StableReason()+": "+e.Message)
+}
+
+// writeRetry ends a stream. It says when to try again, and why. The time varies, so that
+// pages that came together do not return together.
+func writeRetry(w io.Writer, after time.Duration, why string) {
+	after = max(after, request.DefaultRetry) + rand.N(request.DefaultRetry)
+	_, _ = fmt.Fprintf(w, "retry: %d\n: %s\n\n", after.Milliseconds(), // fails if the client is gone
+		strings.Join(strings.Fields(why), " "))
 }
 
 // appendEvent appends a message as a server-sent event. A message without content is a comment.

@@ -29,7 +29,7 @@ import (
 // Benchmarks start a server as a process of its own, to measure its CPU time alone. The process
 // runs this test binary with these variables.
 const (
-	roleVar   = "TENANTRY_BENCH_ROLE"   // node, bare, stream, or refusal
+	roleVar   = "TENANTRY_BENCH_ROLE"   // node, bare, or stream
 	filesVar  = "TENANTRY_BENCH_FILES"  // number of files that a node may open; default: no limit
 	redisVar  = "TENANTRY_BENCH_REDIS"  // host:port, for a node
 	originVar = "TENANTRY_BENCH_ORIGIN" // URL, for a node
@@ -52,10 +52,6 @@ func TestMain(m *testing.M) {
 		serveBare(h.ServeHTTP)
 	case "stream":
 		serveBare(bareStream)
-	case "refusal":
-		serveBare(func(w http.ResponseWriter, _ *http.Request) {
-			w.WriteHeader(http.StatusTooManyRequests)
-		})
 	default:
 		m.Run()
 	}

@@ -6,8 +6,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -194,45 +192,6 @@ func BenchmarkNearCacheHit(b *testing.B) {
 	d.ours, d.yardstick = hit(startNode(b, redis).resp), hit(redis.Addr())
 	d.run(b)
 	d.report(b, "ns/hit", func(r round) float64 { return 1e9 / keysPerSecond(r) })
-}
-
-// BenchmarkRefused compares the CPU time for a call of a tenant over its limit to that for a served
-// one. The floor is a server on net/http that refuses everything.
-func BenchmarkRefused(b *testing.B) {
-	file := filepath.Join(b.TempDir(), "limits.yaml")
-	const limits = "limits: {overrides: {greedy: {tenant_requests_per_second: 1}}}"
-	if err := os.WriteFile(file, []byte(limits), 0o600); err != nil {
-		b.Fatal(err)
-	}
-	b.Setenv(authVar, file)
-	n := startNode(b, redistest.Start(b))
-	calls := func(b *testing.B, p *process, tenant string, batch bool) side {
-		c := plainClient(b, p.url)
-		return side{cpu: func() time.Duration { return p.cpu(b) }, call: func(i int) (err error) {
-			if batch {
-				req := benchBatchGet(i)
-				req.Tenant = tenant
-				_, err = c.BatchGet(b.Context(), req)
-			} else {
-				req := benchGet(i)
-				req.Tenant = tenant
-				_, err = c.Get(b.Context(), req)
-			}
-			if tenant == "greedy" {
-				return nil
-			}
-			return err
-		}}
-	}
-	floor := startProcess(b, roleVar+"=refusal")
-	for name, p := range map[string]*process{"Get": n, "BatchGet": n, "floor": floor} {
-		b.Run(name, func(b *testing.B) {
-			d, batch := duel{callers: 64, calls: 640, keys: 1}, name == "BatchGet"
-			d.ours, d.yardstick = calls(b, p, "greedy", batch), calls(b, n, "acme", batch)
-			d.run(b)
-			d.report(b, "cpu-µs/call", cpuPerCall)
-		})
-	}
 }
 
 // startNode starts a node with the entries of tenant acme in memory. It uses a client with the

@@ -35,11 +35,18 @@ const (
 	limitActivations   server.Limit = "activations"      // active tenants, and new ones
 )
 
-// limitsOfTenants returns the limits that tenants reach. Clients reach all others.
-func limitsOfTenants() []server.Limit {
-	return []server.Limit{
-		limitTenantRate, limitSlowReceivers, limitResponses, limitTenantReads, limitWatches,
-		limitActivations,
+// knownLimits returns all limits, by who reaches them.
+func knownLimits() map[string][]server.Limit {
+	return map[string][]server.Limit{
+		"tenant": {
+			limitTenantRate, limitSlowReceivers, limitResponses, limitTenantReads, limitWatches,
+			limitActivations,
+		},
+		"client": {
+			server.LimitCalls, server.LimitArriving, server.LimitBodies, server.LimitConnections,
+			server.LimitHeaders, server.LimitFiles, server.LimitResets,
+			resp.LimitCommands, resp.LimitPushes,
+		},
 	}
 }
 
@@ -48,12 +55,13 @@ type refusals struct {
 	log   *slog.Logger
 	total *prometheus.CounterVec // by limit
 
-	mu     sync.Mutex                // guards the values of limits
-	limits map[server.Limit]*refused // has every limit
+	mu     sync.Mutex // guards limits and their values
+	limits map[server.Limit]*refused
 }
 
 // refused is about one limit.
 type refused struct {
+	who     string // reaches it; never changes
 	last    time.Time
 	named   time.Time // when the client was last looked up
 	logged  time.Time
@@ -69,13 +77,11 @@ func newRefusals(log *slog.Logger, reg prometheus.Registerer) *refusals {
 			Help: "Requests and connections that this node refused, by the limit that was reached.",
 		}, []string{"limit"}),
 	}
-	for _, limit := range append(limitsOfTenants(),
-		server.LimitCalls, server.LimitArriving, server.LimitBodies, server.LimitConnections,
-		server.LimitHeaders, server.LimitFiles, server.LimitResets,
-		resp.LimitCommands, resp.LimitPushes,
-	) {
-		r.total.WithLabelValues(string(limit))
-		r.limits[limit] = new(refused)
+	for who, limits := range knownLimits() {
+		for _, limit := range limits {
+			r.total.WithLabelValues(string(limit))
+			r.limits[limit] = &refused{who: who}
+		}
 	}
 	reg.MustRegister(r.total)
 	return r
@@ -92,6 +98,10 @@ func (r *refusals) report(limit server.Limit, client func() string) {
 	now := time.Now()
 	r.mu.Lock()
 	l := r.limits[limit]
+	if l == nil {
+		l = &refused{who: "client"}
+		r.limits[limit] = l
+	}
 	l.last = now
 	l.refused++
 	due := now.Sub(l.named) >= nextRefusal
@@ -104,11 +114,7 @@ func (r *refusals) report(limit server.Limit, client func() string) {
 	}
 	name := client()
 	if count := r.line(l, name, now); count > 0 {
-		who := []any{"client", name}
-		if slices.Contains(limitsOfTenants(), limit) {
-			who = []any{"tenant", name}
-		}
-		r.log.Warn("limit reached, refusing work", append(who, "limit", limit, "refused", count)...)
+		r.log.Warn("limit reached, refusing work", l.who, name, "limit", limit, "refused", count)
 	}
 }
 

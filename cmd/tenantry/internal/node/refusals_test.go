@@ -43,3 +43,12 @@ func TestRefusals(t *testing.T) {
 		}
 	})
 }
+
+func TestRefusalOfUnlistedLimit(t *testing.T) {
+	var log strings.Builder
+	r := newRefusals(slog.New(slog.NewTextHandler(&log, nil)), prometheus.NewRegistry())
+	r.report("unlisted", func() string { return "billing" })
+	if !strings.Contains(log.String(), "client=billing limit=unlisted") {
+		t.Error(&log)
+	}
+}

@@ -1,4 +1,4 @@
-package request
+package limit
 
 import (
 	"fmt"
@@ -8,11 +8,13 @@ import (
 
 	"connectrpc.com/connect"
 	"github.com/puzpuzpuz/xsync/v4"
+
+	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
-// RateLimit returns how many requests a tenant may send per second, and how many at once. Without a
-// limit, perSecond is 0. It is called for each request.
-type RateLimit func(tenant string) (perSecond, burst int)
+// refusalDelay slows down clients that ignore Retry-After and wait for each response. A refusal
+// takes nearly as much processor time as a served request.
+const refusalDelay = 100 * time.Millisecond
 
 // maxRatedTenants bounds the tenants whose requests are counted. A node forgets those that were
 // silent while the most others appeared.
@@ -20,36 +22,28 @@ const maxRatedTenants = 100_000
 
 // Rates limits the requests of each tenant. It remembers only tenants with a limit. Nil: no limits.
 type Rates struct {
-	limit   RateLimit
+	limit   request.RateLimit
 	refused func(tenant string)
 	started time.Time
 	tenants atomic.Pointer[generations]
-	// refusedAt is the time of the last refusal, in nanoseconds after started; 0: none yet.
-	refusedAt atomic.Int64
-	// refusals limits the refusals without a delay. It has the limits of the requests.
-	refusals *Rates
 }
 
-// usage is about one tenant.
-type usage struct {
+// usage is about one tenant. It gets as many refusals without a delay as it may send requests.
+type usage struct{ requests, refusals bucket }
+
+// bucket is a token bucket.
+type bucket struct {
 	// fullAt is when the whole burst will be available again, in nanoseconds after [Rates.started].
 	// Each request moves it by the time in which the tenant may send one.
-	fullAt  atomic.Int64
-	refusal atomic.Pointer[refusal] // the last response
+	fullAt atomic.Int64
 }
 
 // generations holds the tenants. When current is full, it replaces previous.
 type generations struct{ current, previous *xsync.Map[string, *usage] }
 
 // NewRates returns a limiter. Refused is called for each refused request.
-func NewRates(limit RateLimit, refused func(tenant string)) *Rates {
-	r := newRates(limit)
-	r.refused, r.refusals = refused, newRates(limit)
-	return r
-}
-
-func newRates(limit RateLimit) *Rates {
-	r := &Rates{limit: limit, started: time.Now()}
+func NewRates(limit request.RateLimit, refused func(tenant string)) *Rates {
+	r := &Rates{limit: limit, refused: refused, started: time.Now()}
 	r.tenants.Store(&generations{newUsages(), newUsages()})
 	return r
 }
@@ -62,46 +56,38 @@ func (r *Rates) Take(tenant string, n int) error {
 	if r == nil {
 		return nil
 	}
-	perSecond, wait := r.take(tenant, n, n)
+	perSecond, burst := r.limit(tenant)
+	if perSecond <= 0 {
+		return nil
+	}
+	u := r.usage(tenant)
+	wait := r.take(&u.requests, n, perSecond, burst)
 	if wait == 0 {
 		return nil
 	}
-	r.report(tenant)
-	return overRate(tenant, perSecond, wait)
-}
-
-// ReasonTenantRate is the reason of the error for a tenant over its limit.
-const ReasonTenantRate = "tenant_rate"
-
-func overRate(tenant string, perSecond int, wait time.Duration) *Error {
-	return &Error{
-		Code: connect.CodeResourceExhausted, Reason: ReasonTenantRate, Retry: wait,
+	r.refused(tenant)
+	e := &request.Error{
+		Code: connect.CodeResourceExhausted, Reason: request.ReasonTenantRate, Retry: wait,
 		Message: fmt.Sprintf("limit exceeded: %d requests per second of tenant %s", perSecond, tenant),
 	}
-}
-
-func (r *Rates) report(tenant string) {
-	r.refusedAt.Store(int64(time.Since(r.started)))
-	r.refused(tenant)
-}
-
-// take counts n requests if there is room for needed ones. Otherwise it returns the limit, and the
-// time until there is room.
-func (r *Rates) take(tenant string, needed, n int) (perSecond int, wait time.Duration) {
-	perSecond, burst := r.limit(tenant)
-	if perSecond <= 0 {
-		return 0, 0
+	if r.take(&u.refusals, 1+n/10, perSecond, burst) > 0 { // a large batch takes longer to decode
+		e.Delay = refusalDelay
 	}
+	return e
+}
+
+// take counts n requests, or returns the time until there is room for them.
+func (r *Rates) take(b *bucket, n, perSecond, burst int) time.Duration {
 	duration := func(n int) int64 { return int64(n) * int64(time.Second) / int64(perSecond) }
-	u := r.usage(tenant)
 	for {
-		now, before := int64(time.Since(r.started)), u.fullAt.Load()
+		before := b.fullAt.Load()
+		now := int64(time.Since(r.started))
 		begin := max(before, now)
-		if wait := begin + duration(min(needed, burst)) - now - duration(burst); wait > 0 {
-			return perSecond, time.Duration(wait)
+		if wait := begin + duration(min(n, burst)) - now - duration(burst); wait > 0 {
+			return time.Duration(wait)
 		}
-		if n == 0 || u.fullAt.CompareAndSwap(before, begin+duration(n)) {
-			return perSecond, 0
+		if b.fullAt.CompareAndSwap(before, begin+duration(n)) {
+			return 0
 		}
 	}
 }

@@ -1,13 +1,14 @@
-package request
+package limit
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
 func TestRates(t *testing.T) {
@@ -19,7 +20,7 @@ func TestRates(t *testing.T) {
 		take := func(tenant string, n int, want time.Duration) {
 			t.Helper()
 			err := r.Take(tenant, n)
-			var e *Error
+			var e *request.Error
 			if errors.As(err, &e) != (want > 0) || e != nil && e.Retry != want {
 				t.Errorf("%s, %d: got %+v, want a delay of %v", tenant, n, err, want)
 			}
@@ -47,21 +48,12 @@ func TestRates(t *testing.T) {
 func TestRefusalsSlowDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := NewRates(func(string) (int, int) { return 10, 10 }, func(string) {})
-		check := func(ctx context.Context, want time.Duration) {
-			t.Helper()
-			start := time.Now()
-			if r.slowDown(ctx, "a"); time.Since(start) != want {
-				t.Errorf("waited for %v, want %v", time.Since(start), want)
+		_ = r.Take("a", 10)
+		for i, want := range []time.Duration{0, 0, refusalDelay} {
+			if e, ok := errors.AsType[*request.Error](r.Take("a", 40)); !ok || e.Delay != want {
+				t.Errorf("batch %d: got %#v, want a delay of %v", i, e, want)
 			}
 		}
-		for range 10 {
-			check(t.Context(), 0)
-		}
-		check(t.Context(), refusalDelay)
-		check(t.Context(), 0) // a tenth of a second permits one more
-		gone, cancel := context.WithCancel(t.Context())
-		cancel()
-		check(gone, 0)
 	})
 }
 

@@ -1,0 +1,65 @@
+package request
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/server"
+)
+
+// errStreamEnds ends a stream without an error. The client goes on with a new one.
+var errStreamEnds = errors.New("the server stops, or the permissions of the client have changed")
+
+// Stream is a stream of messages to a client that has been admitted. Each stream that can outlive
+// a token runs through [Stream.Run], whatever its protocol.
+type Stream[M any] struct {
+	// Tenant is the tenant whose data the stream has, if any.
+	Tenant string
+	// Scope is the scope that the caller needs. Default: [auth.ScopeRead].
+	Scope auth.Scope
+	// Produce sends messages until ctx ends or send fails.
+	Produce func(ctx context.Context, send func(M) error) error
+}
+
+// Run runs the stream of a call with the given header, and returns its result:
+//
+//   - nil if the client should go on with a new stream, for example because the server stops
+//   - the error that a new call would get, if the caller has lost its permission
+//   - [context.Canceled] if the client is gone
+//   - otherwise the error of Produce
+func (s Stream[M]) Run(ctx context.Context, m *Middleware, header http.Header,
+	send func(M) error) error {
+	running, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	defer server.AfterStopping(ctx, func() { end(errStreamEnds) })()
+	m.Recheck(running, header, func() {
+		end(cmp.Or(s.authorize(running, m, header), errStreamEnds))
+	})
+	err := s.Produce(running, func(message M) error {
+		if running.Err() == nil && send(message) != nil {
+			end(context.Canceled)
+		}
+		return running.Err()
+	})
+	if err = cmp.Or(context.Cause(running), err); errors.Is(err, errStreamEnds) {
+		return nil
+	}
+	return err
+}
+
+// authorize checks that the credentials in a header could begin the stream now.
+func (s Stream[M]) authorize(ctx context.Context, m *Middleware, header http.Header) error {
+	ctx, err := m.Identify(ctx, header)
+	if err != nil {
+		return err
+	}
+	scope := cmp.Or(s.Scope, auth.ScopeRead)
+	if s.Tenant != "" {
+		return AuthorizeTenant(ctx, s.Tenant, scope)
+	}
+	_, err = AuthorizeScope(ctx, scope)
+	return err
+}
