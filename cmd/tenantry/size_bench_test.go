@@ -146,6 +146,7 @@ type sizedNodes map[string]*sizedNode
 
 type sizedNode struct {
 	name, url, admin string
+	respPort         string
 	process          *os.Process
 	client           *client.Client
 }
@@ -155,13 +156,14 @@ func startNodes(b *testing.B, redis, origin string, env ...string) sizedNodes {
 	all, gossip := make(sizedNodes), redistest.FreePort(b)
 	for i := range 3 {
 		name, rpc, admin := fmt.Sprintf("node-%d", i), redistest.FreePort(b), redistest.FreePort(b)
-		own := gossip
+		own, resp := gossip, redistest.FreePort(b)
 		if i > 0 {
 			own = redistest.FreePort(b)
 		}
 		c := exec.Command(os.Args[0], "serve")
 		c.Env = append(append(os.Environ(), env...), asCommand+"=1", "TENANTRY_NODE_NAME="+name,
 			"TENANTRY_LISTEN_RPC=127.0.0.1:"+rpc, "TENANTRY_LISTEN_ADMIN=127.0.0.1:"+admin,
+			"TENANTRY_LISTEN_RESP=127.0.0.1:"+resp,
 			"TENANTRY_LISTEN_GOSSIP=127.0.0.1:"+own, "TENANTRY_CLUSTER_JOIN=127.0.0.1:"+gossip,
 			"TENANTRY_CLUSTER_EXPECT=3", "TENANTRY_REDIS_ADDRESSES="+redis,
 			"TENANTRY_ORIGIN_URL="+origin, "TENANTRY_TELEMETRY_LOG_LEVEL=error")
@@ -176,7 +178,7 @@ func startNodes(b *testing.B, redis, origin string, env ...string) sizedNodes {
 			b.Fatal(err)
 		}
 		b.Cleanup(one.Close)
-		all[name] = &sizedNode{name, url, "http://127.0.0.1:" + admin, c.Process, one}
+		all[name] = &sizedNode{name, url, "http://127.0.0.1:" + admin, resp, c.Process, one}
 	}
 	for _, n := range all {
 		untilB(b, "the node has a ring of three", func() bool {
