@@ -165,10 +165,11 @@ func (n *limitedNode) reads(size, items int, next func() int) func(context.Conte
 
 func (n *limitedNode) read(ctx context.Context, req *tenantryv1.BatchGetRequest) {
 	res, err := n.client.BatchGet(ctx, req)
-	if ctx.Err() != nil {
+	if end, _ := ctx.Deadline(); time.Until(end) < time.Millisecond { // the node may notice it first
 		return
 	}
 	if err != nil {
+		n.Log(err)
 		n.failed.Add(int64(len(req.GetItems())))
 		return
 	}

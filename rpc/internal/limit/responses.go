@@ -56,6 +56,9 @@ type room struct {
 	tenants map[string]int64
 	waiters []*waiter // the oldest first
 	moved   time.Time // when the last waiter got room
+	// stuck has the bytes that a tenant used when one of its calls waited in vain. Until it uses less,
+	// its calls do not wait: other tenants may share their connection.
+	stuck map[string]int64
 }
 
 type waiter struct {
@@ -84,7 +87,7 @@ func NewResponses(limit func() int64, refused func(tenant string),
 	reg prometheus.Registerer) *Responses {
 	r := &Responses{limit: limit, refused: refused}
 	for s := range r.rooms {
-		r.rooms[s].tenants = make(map[string]int64)
+		r.rooms[s] = room{tenants: make(map[string]int64), stuck: make(map[string]int64)}
 	}
 	promauto.With(reg).NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "tenantry_response_bytes",
@@ -250,7 +253,8 @@ func (c *Call) enter(ctx context.Context, s stage, tenant string, bytes, own int
 	room, limit := c.lock(s, tenant)
 	ok := c.take(s, bytes, limit)
 	var w *waiter
-	if own = max(own, limit/2/maxWaiters); !ok && c.take(queued, own, limit/2) {
+	own = max(own, limit/2/maxWaiters)
+	if !ok && room.stuck[c.tenant] == 0 && c.take(queued, own, limit/2) {
 		w = &waiter{c, bytes, make(chan struct{})}
 		room.waiters = append(room.waiters, w)
 	}
@@ -271,9 +275,7 @@ func (c *Call) enter(ctx context.Context, s stage, tenant string, bytes, own int
 // wait reports whether a waiter gets room in time.
 func (c *Call) wait(ctx context.Context, s stage, w *waiter) bool {
 	defer c.leave(queued)
-	ctx, cancel := context.WithTimeout(ctx, maxWait)
-	defer cancel()
-	for moves := true; moves; {
+	for start, moves := time.Now(), true; moves; {
 		select {
 		case <-w.admitted:
 			return true
@@ -281,7 +283,7 @@ func (c *Call) wait(ctx context.Context, s stage, w *waiter) bool {
 		case <-time.After(patience):
 		}
 		room, _ := c.lock(s, "")
-		moves = ctx.Err() == nil && time.Since(room.moved) < patience
+		moves = ctx.Err() == nil && time.Since(room.moved) < patience && time.Since(start) < maxWait
 		c.responses.mu.Unlock()
 	}
 	room, limit := c.lock(s, "")
@@ -294,6 +296,8 @@ func (c *Call) wait(ctx context.Context, s stage, w *waiter) bool {
 	fits := room.fits(c.tenant, w.bytes, limit) // it has let others go first for long enough
 	if fits {
 		c.add(s, w.bytes)
+	} else if used := room.tenants[c.tenant]; used > 0 && ctx.Err() == nil {
+		room.stuck[c.tenant] = used
 	}
 	c.responses.wake(s, limit)
 	return fits
@@ -341,5 +345,8 @@ func (c *Call) add(s stage, bytes int64) {
 	room.total += bytes
 	if room.tenants[c.tenant] += bytes; room.tenants[c.tenant] == 0 {
 		delete(room.tenants, c.tenant)
+	}
+	if room.tenants[c.tenant] < room.stuck[c.tenant] {
+		delete(room.stuck, c.tenant)
 	}
 }

@@ -95,7 +95,8 @@ func TestUnreadResponsesDelayNobodyElse(t *testing.T) {
 		if err := reserve(t.Context(), "other", 4<<20); err != nil || time.Since(start) > 0 {
 			t.Errorf("another tenant: %v after %v", err, time.Since(start))
 		}
-		if flood.Wait(); time.Since(start) != patience {
+		flood.Wait() // later calls do not wait
+		if reserve(t.Context(), "flood", 1<<20) == nil || time.Since(start) != patience {
 			t.Errorf("refused after %v", time.Since(start))
 		}
 	})
