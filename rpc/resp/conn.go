@@ -32,8 +32,8 @@ type conn struct {
 	near    nearCache
 	tx      transaction
 
-	busy bool      // answers commands; they have replies that are not sent
-	lap  time.Time // the end of the last command
+	busy bool          // answers commands; they have replies that are not sent
+	lap  time.Duration // the end of the last command, since the start of the server
 }
 
 func newConn(s *Server, socket *server.Conn) *conn {
@@ -125,7 +125,7 @@ func (c *conn) answer(err error) error {
 		c.socket.Begin()
 		c.w.out.enter(answering)
 	}
-	c.lap = time.Now()
+	c.lap = time.Since(c.server.started)
 	var args [][]byte
 	for err == nil && c.w.err == nil {
 		if args, err = c.in.next(); args == nil {
@@ -199,8 +199,8 @@ func (c *conn) call(cmd *command, args [][]byte) {
 		}
 	}
 	if cmd.method != nil {
-		now := time.Now()
-		cmd.method.Count(code, now.Sub(c.lap))
+		now := time.Since(c.server.started) // reads one clock; time.Now reads two
+		cmd.method.Count(code, now-c.lap)
 		c.lap = now
 	}
 }

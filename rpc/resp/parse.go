@@ -34,9 +34,9 @@ var (
 	errTooLarge     = fmt.Errorf("ERR Protocol error: command larger than %d bytes", maxCommandBytes)
 )
 
-// parser finds the commands in the bytes that a client sends. It gives redcon only whole commands
-// with valid lengths: redcon panics on a negative length, waits for any number of bytes, and starts
-// over whenever another byte arrives.
+// parser finds the commands in the bytes that a client sends. It gives redcon only lines with
+// quotes: redcon panics on a negative length, waits for any number of bytes, and starts over
+// whenever another byte arrives.
 type parser struct {
 	at      int // bytes of the current command that are checked
 	missing int // arguments that have not arrived; 0 at the beginning of a command
@@ -47,7 +47,8 @@ type parser struct {
 // command has none.
 func (p *parser) next(data []byte, args [][]byte) (_ [][]byte, size int, err error) {
 	args = args[:0]
-	if p.missing == 0 {
+	resumed := p.missing > 0
+	if !resumed {
 		if len(data) == 0 {
 			return args, 0, nil
 		}
@@ -61,44 +62,38 @@ func (p *parser) next(data []byte, args [][]byte) (_ [][]byte, size int, err err
 		p.at, p.missing = end, n
 	}
 	for ; p.missing > 0; p.missing-- {
-		end, err := p.argumentEnd(data)
+		arg, end, err := p.argument(data)
 		if end == 0 {
-			return args, 0, err
+			return args[:0], 0, err
 		}
-		p.at = end
+		args, p.at = append(args, arg), end
 	}
-	args, ok := split(data[:p.at], args)
-	if !ok {
-		return args, 0, errStringLength
+	if resumed { // the first arguments are missing
+		return p.next(data, args)
 	}
 	return args, p.at, nil
 }
 
-// split returns the arguments of a whole command.
-func split(command []byte, args [][]byte) (_ [][]byte, ok bool) {
-	complete, args, _, _, err := redcon.ReadNextCommand(command, args)
-	return args, complete && err == nil
-}
-
-// argumentEnd returns the end of the next argument, or 0 if it has not arrived.
-func (p *parser) argumentEnd(data []byte) (int, error) {
+// argument returns the next argument and its end, which is 0 if it has not arrived.
+func (p *parser) argument(data []byte) (arg []byte, end int, err error) {
 	if p.at == len(data) {
-		return 0, nil
+		return nil, 0, nil
 	}
 	if data[p.at] != '$' {
-		return 0, fmt.Errorf("ERR Protocol error: expected '$', got '%c'", printable(data[p.at]))
+		return nil, 0, fmt.Errorf("ERR Protocol error: expected '$', got '%c'", printable(data[p.at]))
 	}
 	n, begin, err := parseNumber(data, p.at+1, maxCommandBytes, errStringLength)
-	end := begin + n + len("\r\n")
-	switch {
+	switch end = begin + n + len("\r\n"); {
 	case n < 0:
-		return 0, errStringLength
+		return nil, 0, errStringLength
 	case end > maxCommandBytes:
-		return 0, errTooLarge
+		return nil, 0, errTooLarge
 	case begin == 0, len(data) < end:
-		return 0, err
+		return nil, 0, err
+	case string(data[begin+n:end]) != "\r\n":
+		return nil, 0, errStringLength
 	}
-	return end, nil
+	return data[begin : begin+n], end, nil
 }
 
 // parseNumber parses the number at begin and its line end. End is 0 if the line has not arrived. A
@@ -145,8 +140,8 @@ func parseLine(data []byte, args [][]byte) (_ [][]byte, size int, err error) {
 	case size*bytes.Count(line, []byte(" ")) > maxQuotedBytes:
 		return args, 0, errLongLine
 	}
-	args, ok := split(data[:size], args)
-	if !ok {
+	complete, args, _, _, err := redcon.ReadNextCommand(data[:size], args)
+	if !complete || err != nil {
 		return args, 0, errQuotes
 	}
 	return args, size, nil

@@ -208,6 +208,14 @@ func TestInvalidationFollowsAnError(t *testing.T) {
 	c.wantPush(invalidate("123:role:b"))
 }
 
+func TestBroadcastKeepsTheSpelling(t *testing.T) {
+	h, node := serveFollowed(t, false, func(c *rpc.Config) { c.FoldTenant = strings.ToLower })
+	updates := feed(node)
+	c := h.dialTracking(t, " BCAST PREFIX {ACME}:role:")
+	updates <- changeOf("role", "a")
+	c.wantPush(invalidate("{ACME}:role:a"))
+}
+
 // EXEC does not depend on the news of a change. It fails if it cannot tell.
 func TestWatchWithoutNews(t *testing.T) {
 	h, node := serveTwoCallers(t)

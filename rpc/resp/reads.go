@@ -84,7 +84,7 @@ func (r *read) run(ctx context.Context, s *Services, room *limit.Call) {
 // answer answers a command that is a query.
 func (rd *reader) answer(cmd *command, args [][]byte) error {
 	r := &rd.current
-	*r = read{}
+	r.query, r.dropped = query{}, 0 // the command overwrites all else that it uses
 	if err := rd.server.parseQuery(cmd, &r.query, args); err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (rd *reader) answer(cmd *command, args [][]byte) error {
 			return err
 		}
 	}
-	if !r.decides {
+	if rd.near.on && !r.decides {
 		rd.near.track(args[1], r.key, &r.entry, r.start)
 	}
 	cmd.reply(&rd.w.replies, r)
@@ -123,7 +123,7 @@ func (rd *reader) find(r *read) error {
 		if r.try(&rd.server.Services) {
 			return nil
 		}
-		early = new(*r)
+		early = &read{query: r.query}
 		rd.runAll(rd.lookAhead(early))
 	}
 	early.paid = false

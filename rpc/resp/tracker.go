@@ -71,7 +71,7 @@ type feed struct {
 	// changes are the times of recent changes.
 	changes map[entryID]time.Time
 	tracked map[entryID][]*trackedEntry
-	// broadcast has the connections that get all changes, with their prefixes.
+	// broadcast has the connections that get all changes, with their prefixes of this tenant.
 	broadcast map[*nearCache][]string
 	usedAt    time.Time
 }
@@ -467,17 +467,15 @@ func (h *expiryHeap) Pop() any {
 }
 
 // changedName returns the name of a changed entry for a client with the given prefixes, or "". The
-// tenant stands in braces if it does so in the prefix.
+// tenant has the spelling of the prefix.
 func changedName(tenant string, id entryID, prefixes []string) string {
 	key := ":" + id.kind + ":" + id.key
 	if len(prefixes) == 0 {
 		return tenant + key
 	}
 	for _, p := range prefixes {
-		for _, name := range []string{tenant + key, "{" + tenant + "}" + key} {
-			if strings.HasPrefix(name, p) {
-				return name
-			}
+		if spelled, _, _ := strings.Cut(p, ":"); strings.HasPrefix(key, p[len(spelled):]) {
+			return spelled + key
 		}
 	}
 	return ""

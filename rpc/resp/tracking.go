@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"container/list"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -190,14 +191,16 @@ func (n *nearCache) changeCaller(before context.Context) {
 
 // followPrefixes makes the client hear of each later change within the prefixes that it may read.
 func (n *nearCache) followPrefixes() {
-	var tenants []string
+	prefixes := make(map[string][]string)
 	for _, p := range n.prefixes {
 		if tenant, err := n.tenantOf(p); err == nil {
-			n.tracker.broadcast(n, tenant, n.prefixes)
-			tenants = append(tenants, tenant)
+			prefixes[tenant] = append(prefixes[tenant], p)
 		}
 	}
-	n.follow(tenants)
+	for tenant, own := range prefixes {
+		n.tracker.broadcast(n, tenant, own)
+	}
+	n.follow(slices.Collect(maps.Keys(prefixes)))
 }
 
 // tenantOf returns the tenant of a prefix, if the client may read it.
