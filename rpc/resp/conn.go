@@ -139,7 +139,7 @@ func (c *conn) answer(err error) error {
 		c.w.failure(err.Error())
 		return err
 	}
-	c.reads.forget() // what arrives later needs a later read
+	c.reads.forget() // a later command needs a later read
 	c.reads.current = read{}
 	if c.w.out.holdsPushes() || len(c.w.rooms) > 0 {
 		c.w.flush(answering) // a client may never pause
@@ -214,7 +214,9 @@ func (c *conn) refuse(cmd *command, args [][]byte, err error) {
 			err = errorf("EXECABORT Transaction discarded because of: %s", err.Error()[len("ERR "):])
 		}
 	}
-	c.w.fail(c.server.Requests, err)
+	if code := c.w.fail(c.server.Requests, err); cmd != nil && cmd.method != nil {
+		cmd.method.Count(code, 0)
+	}
 	if cmd == nil && len(args) > 1 {
 		if _, err := parseKey(args[1]); err == nil { // a read that only Redis has, such as HGET
 			c.near.abandon(args[1:2])

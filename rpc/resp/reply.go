@@ -64,7 +64,7 @@ func (r *replies) protocol() int64 {
 	return 2
 }
 
-// either appends the form of RESP2 or that of RESP3.
+// either appends the first form in RESP2, and the second in RESP3.
 func (r *replies) either(forms ...string) { r.buffer = append(r.buffer, forms[r.protocol()-2]...) }
 
 func (r *replies) null()      { r.either("$-1\r\n", "_\r\n") }

@@ -354,7 +354,8 @@ func (t *tracker) remove(e *trackedEntry) {
 // add tracks an entry that a client gets now. It was read after start. If the tracker cannot tell
 // the client of the next change, or if the value is not current, the client must drop the entry
 // right after the reply.
-func (t *tracker) add(c *nearCache, k request.Key, name string, res *dispatch.Result, start time.Time) {
+func (t *tracker) add(c *nearCache, k request.Key, name string, res *dispatch.Result,
+	start time.Time) {
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()

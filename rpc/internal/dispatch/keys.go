@@ -68,7 +68,9 @@ func poll(ctx context.Context, try func() bool) bool {
 // expectsList reports whether this node is about to load or verify the list of a kind.
 func (d *Dispatcher) expectsList(tenant, kind string) bool {
 	t := d.node.Describe(tenant)
-	isListed := func(k shard.KindDescription) bool { return k.Name == kind && k.Class == cache.Critical }
+	isListed := func(k shard.KindDescription) bool {
+		return k.Name == kind && k.Class == cache.Critical
+	}
 	return slices.ContainsFunc(t.Kinds, isListed) &&
 		(t.State != shard.Live || t.Doubtful || !t.Proven || slices.Contains(t.Load.Missing, kind))
 }

@@ -56,7 +56,7 @@ type room struct {
 	tenants map[string]int64
 	waiters []*waiter // the oldest first
 	moved   time.Time // when the last waiter got room
-	// stuck has the bytes that a tenant used when one of its calls waited in vain. Until it uses less,
+	// stuck has the bytes that a tenant used when one of its calls timed out. Until it uses less,
 	// its calls do not wait: other tenants may share their connection.
 	stuck map[string]int64
 }

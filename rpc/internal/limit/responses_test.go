@@ -17,7 +17,7 @@ func newTestResponses() *Responses {
 	return NewResponses(func() int64 { return testBudget }, func(string) {}, nil)
 }
 
-// Clients that read their responses all get them, whatever their sizes, and within the limit.
+// Clients that read their responses get all of them, of any size, and within the limit.
 func TestHonestCallsAllSucceed(t *testing.T) {
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {
