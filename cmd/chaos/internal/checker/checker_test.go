@@ -191,7 +191,7 @@ func TestProvisionalIsNotFresh(t *testing.T) {
 		r := s.value(n)
 		r.State, r.Source = history.Provisional, history.SourceEvent
 		s.verdict("an old value that was announced", r, "")
-		r.Source = history.SourceMemory
+		r.Source = history.SourceOrigin
 		s.verdict("not from an event", r, checker.RuleState)
 		r = s.value(1)
 		r.State, r.Source = history.Provisional, history.SourceEvent

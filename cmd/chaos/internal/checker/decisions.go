@@ -93,3 +93,20 @@ func (d *decision) checkInput(entry int32, explains func(history.Commit) bool) (
 	})
 	return newest
 }
+
+// Undecidable reports whether a decision with a max_age may fail although the origin works. It
+// cannot use the value of a recent event. If the origin has a newer one, it looks like a late origin.
+func (c *Checker) Undecidable(r *history.Read) (disputed bool) {
+	if r.Decision == 0 || r.Unconstrained() {
+		return false
+	}
+	for _, item := range c.log.InputsOf(r) {
+		item.View(func(commits []history.Commit, all []history.Event) {
+			disputed = disputed || slices.ContainsFunc(all, func(e history.Event) bool {
+				recent := e.First <= r.Done && r.Sent <= e.Acked+c.MaxLag+c.Bound
+				return recent && e.Commit+1 < len(commits) && commits[e.Commit+1].At <= r.Done
+			})
+		})
+	}
+	return disputed
+}

@@ -70,6 +70,8 @@ type Load struct {
 	// Writes and Reads are requests per second. Readers is the number of concurrent readers.
 	Writes, Reads float64
 	Readers       int
+	// Timeout limits a request; 0 means 1.5 s.
+	Timeout time.Duration
 	// Copies is the number of reads per second through near caches, in addition to Reads.
 	Copies float64
 	// Decisions is the number of calls of Authorize per second, in addition to Reads.
@@ -243,7 +245,7 @@ const copiedTenants, copiedShare = 12, 25
 func (r *Run) readers(perSecond float64) *workload.Readers {
 	return &workload.Readers{
 		Log: r.Log, Origin: r.Origin, Cluster: r.Cluster, Count: r.Readers, PerSecond: perSecond,
-		ProofTTL: r.ProofTTL, Bound: r.Bound, MaxLag: r.MaxLag,
+		ProofTTL: r.ProofTTL, Bound: r.Bound, MaxLag: r.MaxLag, Timeout: r.Timeout,
 		CopiedTenant: func(random *rand.Rand) string {
 			return origin.Tenant(random.IntN(min(copiedTenants, r.Tenants)))
 		},

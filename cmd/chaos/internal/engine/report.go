@@ -130,7 +130,7 @@ func (r *summary) addTo(res *Report) {
 		if row := r.place(&q); row != nil {
 			errors := row.Values["errors"]
 			if r.count(row, &q); row.Values["errors"] > errors && len(res.Unanswered) < 20 {
-				res.Unanswered = append(res.Unanswered, r.describeFailure(&q))
+				res.Unanswered = append(res.Unanswered, r.describeFailure(&q)+r.describeInputs(&q))
 			}
 		}
 	}
@@ -449,4 +449,20 @@ func (r *summary) describeFailure(q *history.Read) string {
 	return fmt.Sprintf("%9.3f s  %s %s %s: %s, after %.3f s; %s; the machine stalled for up to %v",
 		q.Done.Seconds(), r.Log.ItemOf(q).Tenant, r.Log.KindOf(q).Name, r.Log.Entries[q.Entry].Key,
 		r.describe(q), (q.Done - q.Sent).Seconds(), last, r.stalls.longest(q.Sent, q.Done))
+}
+
+// describeInputs returns the recent commits and events that may have kept a decision waiting.
+func (r *summary) describeInputs(q *history.Read) string {
+	if q.Decision == 0 {
+		return ""
+	}
+	var b strings.Builder
+	for _, item := range r.Log.InputsOf(q) {
+		item.View(func(commits []history.Commit, events []history.Event) {
+			for _, l := range itemLines(commits, events, q.Sent-r.MaxLag, q.Done) {
+				fmt.Fprintf(&b, "\n%13.3f s  %s: %s", l.at.Seconds(), item.Name, l.text)
+			}
+		})
+	}
+	return b.String()
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"strings"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
@@ -115,7 +116,7 @@ func (r *summary) countDecision(row *Row, q *history.Read) {
 
 // judge counts a failure or the duration of a read. It returns false if the node was down.
 func (r *summary) judge(row *Row, q *history.Read) bool {
-	v, down := row.Values, r.Log.WasDown(q)
+	v, down := row.Values, r.Log.WasDown(q) || r.arrivedTooLate(q)
 	switch {
 	case down && !q.Answered():
 		v["node was down"]++
@@ -124,7 +125,7 @@ func (r *summary) judge(row *Row, q *history.Read) bool {
 	case q.Result != history.Unreachable && r.stalls.excuse(q):
 		v["machine stalled"]++
 	default:
-		if !q.Answered() && !r.originFailed(q) {
+		if !q.Answered() && !r.originFailed(q) && !r.checker.Undecidable(q) {
 			v["errors"]++
 		}
 		took := (q.Done - q.Sent).Seconds()
@@ -135,6 +136,17 @@ func (r *summary) judge(row *Row, q *history.Read) bool {
 		}
 	}
 	return true
+}
+
+// arrivedTooLate reports whether this process held a request back until its node had left.
+func (r *summary) arrivedTooLate(q *history.Read) bool {
+	if q.Result != history.Unreachable {
+		return false
+	}
+	late := *q
+	late.Sent = q.Done
+	return r.Log.WasDown(&late) &&
+		(r.stalls.longest(q.Sent, q.Done) > 0 || strings.Contains(r.Log.ErrorOf(q), "connection refused"))
 }
 
 const fromMemory = "from memory %"
@@ -166,7 +178,7 @@ func describeAnswer(q *history.Read) string {
 func (r *summary) originFailed(q *history.Read) bool {
 	demanding := q.Decision != 0 || !q.Unconstrained()
 	return slices.ContainsFunc(r.faults, func(f history.Fault) bool {
-		tooOld := f.Type == nemesis.HTTPCache && q.Sent <= f.End &&
+		tooOld := f.Type == nemesis.HTTPCache && q.Sent <= f.End+time.Second && // a node pauses its reads
 			q.Done-f.Start+time.Second > r.Log.KindOf(q).MaxStale
 		return tooOld || f.Start <= q.Done && (f.Origin && f.Node == "" && q.Sent <= f.End+history.OriginGrace ||
 			f.Late && demanding && q.Sent <= f.End+r.MaxLag)

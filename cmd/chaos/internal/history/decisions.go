@@ -34,6 +34,15 @@ func (l *Log) AddDecision(d *Decision) uint32 {
 	return uint32(len(l.decisions))
 }
 
+// InputsOf returns the items that the decision of a read depends on.
+func (l *Log) InputsOf(r *Read) (items []*Item) {
+	d := l.DecisionOf(r)
+	for _, entry := range []int32{r.Entry, d.Role, d.Cost, d.Balance} {
+		items = append(items, l.Items[l.Entries[entry].Item])
+	}
+	return items
+}
+
 // DecisionOf returns the decision of a read that has one.
 func (l *Log) DecisionOf(r *Read) *Decision {
 	l.mu.Lock()

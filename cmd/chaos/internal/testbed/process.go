@@ -167,8 +167,11 @@ func (c *Cluster) senderOf(from net.Addr) (name string, ok bool) {
 }
 
 // dialerOf returns the node whose process owns the other end of a gossip stream. The search takes
-// 20 ms on a machine with thousands of connections, but gossip streams are rare.
+// seconds on a busy machine with thousands of connections, so it runs only during a fault.
 func (c *Cluster) dialerOf(conn net.Conn) (name string, data []byte, ok bool) {
+	if !c.gossipFault.Load() {
+		return "", nil, true
+	}
 	c.identifying.Lock()
 	defer c.identifying.Unlock()
 	socket := socketOf(conn.RemoteAddr().String())

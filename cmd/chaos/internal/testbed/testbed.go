@@ -79,7 +79,8 @@ type Cluster struct {
 	ports       ports
 	label       string // keeps clusters apart that reuse each other's ports
 	nodes       atomic.Pointer[[]*Node]
-	identifying sync.Mutex // one search for a socket at a time
+	gossipFault atomic.Bool // streams need their caller only then
+	identifying sync.Mutex  // one search for a socket at a time
 	redis       *redisServer
 	publishers  atomic.Pointer[redisServer] // the server that publishers use
 	// These count the calls of StartWrongServer and DemoteRedis.
@@ -226,8 +227,9 @@ const (
 	Both
 )
 
-// SetGossip sets a fault of the gossip between some nodes and the others.
+// SetGossip sets a fault of the gossip between some nodes and the others. Only one can be active.
 func (c *Cluster) SetGossip(some []*Node, d Direction, f proxy.Fault) {
+	c.gossipFault.Store(f != proxy.Fault{})
 	c.between(some, d, func(from, to *Node) { to.gossipProxy.SetFrom(from.Name, f) })
 }
 

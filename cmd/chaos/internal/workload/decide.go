@@ -100,6 +100,7 @@ func (r *decider) authorizeOverRedis(ctx context.Context, node *testbed.Node,
 	if r.redis[node.RESP] == nil {
 		r.redis[node.RESP] = redis.NewClient(&redis.Options{
 			Addr: node.RESP, MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true,
+			ReadTimeout: -1,
 		})
 	}
 	args := []any{"TENANTRY.AUTHORIZE", m.GetTenant(), m.GetOperation(), m.GetUserId()}

@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,8 @@ type Readers struct {
 	Cluster *testbed.Cluster
 	// Tenant returns the tenant to read next.
 	Tenant func(*rand.Rand) string
+	// Timeout limits a request; 0 means 1.5 s.
+	Timeout time.Duration
 	// Count is the number of readers. Each sends one request at a time.
 	Count int
 	// PerSecond is the number of requests of all readers per second. A batch is one request.
@@ -138,7 +141,7 @@ func (r *reader) run(ctx context.Context, perSecond float64, send request) {
 // read sends one request.
 func (r *reader) read(parent context.Context, send request) {
 	sent := r.Log.Now() // before the timeout begins, so that a stall in between can excuse it
-	ctx, cancel := context.WithTimeout(parent, readTimeout)
+	ctx, cancel := context.WithTimeout(parent, cmp.Or(r.Timeout, readTimeout))
 	defer cancel()
 	tenant, node, before := r.Tenant(r.rand), r.chooseNode(), len(r.reads)
 	send(ctx, node, tenant)

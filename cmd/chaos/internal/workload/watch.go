@@ -2,6 +2,7 @@ package workload
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -59,7 +60,7 @@ func (w *watchCache) read(parent context.Context, tenant string,
 		return q, true
 	}
 	began, sent, node := time.Now(), w.Log.Now(), w.chooseNode()
-	ctx, cancel := context.WithTimeout(parent, readTimeout)
+	ctx, cancel := context.WithTimeout(parent, cmp.Or(w.Timeout, readTimeout))
 	defer cancel()
 	if w.protocol == history.Events {
 		w.get(ctx, node, tenant, entry)
