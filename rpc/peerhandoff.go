@@ -80,7 +80,7 @@ func (e exportStream) Page(kind *cache.Kind, entries []cache.ExportedEntry) erro
 }
 
 func endToProto(end *cache.ExportResult) *tenantryv1.ExportResponse_End {
-	m := &tenantryv1.ExportResponse_End{Undoubted: end.Consistent}
+	m := &tenantryv1.ExportResponse_End{Undoubted: end.Consistent, Mark: end.Mark}
 	for _, w := range end.Complete {
 		m.Complete = append(m.Complete, &tenantryv1.ExportResponse_Completeness{
 			Kind: w.Kind.Name, Age: durationpb.New(w.Age), Unsettled: w.Unsettled,

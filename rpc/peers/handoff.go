@@ -201,7 +201,7 @@ func (s *importStream) receivePage(m *tenantryv1.ExportResponse_Page) error {
 }
 
 func (s *importStream) receiveEnd(m *tenantryv1.ExportResponse_End) error {
-	s.ended = true
+	s.ended, s.result.Mark = true, m.GetMark()
 	s.result.Consistent = s.started && m.GetUndoubted() && !s.revalidate
 	if !s.result.Consistent {
 		return nil

@@ -2008,7 +2008,11 @@ type ExportResponse_End struct {
 	Complete []*ExportResponse_Completeness `protobuf:"bytes,1,rep,name=complete,proto3" json:"complete,omitempty"`
 	// No doubt arose between the fence and this message. Otherwise the receiver
 	// revalidates everything, and complete is empty.
-	Undoubted     bool `protobuf:"varint,2,opt,name=undoubted,proto3" json:"undoubted,omitempty"`
+	Undoubted bool `protobuf:"varint,2,opt,name=undoubted,proto3" json:"undoubted,omitempty"`
+	// The last mark that the exporter had from the bus after its fence, or 0. A
+	// receiver that does not get the same mark may follow another server, and
+	// revalidates everything.
+	Mark          uint64 `protobuf:"fixed64,3,opt,name=mark,proto3" json:"mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2055,6 +2059,13 @@ func (x *ExportResponse_End) GetUndoubted() bool {
 		return x.Undoubted
 	}
 	return false
+}
+
+func (x *ExportResponse_End) GetMark() uint64 {
+	if x != nil {
+		return x.Mark
+	}
+	return 0
 }
 
 // Completeness is the knowledge that all entries of a kind are in memory.
@@ -2222,7 +2233,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x121\n" +
 	"\x05kinds\x18\x03 \x03(\v2\x1b.tenantry.v1.KindDefinitionR\x05kinds\x12\x1d\n" +
 	"\n" +
-	"page_bytes\x18\x04 \x01(\rR\tpageBytes\"\xd4\x04\n" +
+	"page_bytes\x18\x04 \x01(\rR\tpageBytes\"\xe8\x04\n" +
 	"\x0eExportResponse\x129\n" +
 	"\x05start\x18\x01 \x01(\v2!.tenantry.v1.ExportResponse.StartH\x00R\x05start\x126\n" +
 	"\x04page\x18\x02 \x01(\v2 .tenantry.v1.ExportResponse.PageH\x00R\x04page\x123\n" +
@@ -2235,10 +2246,11 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"revalidate\x1aH\n" +
 	"\x04Page\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12,\n" +
-	"\aentries\x18\x02 \x03(\v2\x12.tenantry.v1.EntryR\aentries\x1ai\n" +
+	"\aentries\x18\x02 \x03(\v2\x12.tenantry.v1.EntryR\aentries\x1a}\n" +
 	"\x03End\x12D\n" +
 	"\bcomplete\x18\x01 \x03(\v2(.tenantry.v1.ExportResponse.CompletenessR\bcomplete\x12\x1c\n" +
-	"\tundoubted\x18\x02 \x01(\bR\tundoubted\x1am\n" +
+	"\tundoubted\x18\x02 \x01(\bR\tundoubted\x12\x12\n" +
+	"\x04mark\x18\x03 \x01(\x06R\x04mark\x1am\n" +
 	"\fCompleteness\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12+\n" +
 	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x1c\n" +
