@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -142,9 +143,10 @@ func newEvent(tenant, kind, key, value string) *subscriber.Event {
 
 // fakeBus is a bus with one connection. One goroutine calls the handler, in order.
 type fakeBus struct {
-	node  *Node
-	delay time.Duration // before the confirmation of a tenant
-	poke  chan struct{} // capacity 1: calls is not empty
+	server atomic.Uint64 // buses with the same server have the same marks
+	node   *Node
+	delay  time.Duration // before the confirmation of a tenant
+	poke   chan struct{} // capacity 1: calls is not empty
 
 	mu       sync.Mutex
 	silent   bool           // sends no proofs
@@ -181,7 +183,7 @@ func (b *fakeBus) Conn(string) int { return 0 }
 // Fence waits for the earlier calls of the handler.
 func (b *fakeBus) Fence(ctx context.Context, _ int) error {
 	done := make(chan struct{})
-	b.call(func() { close(done) })
+	b.call(func() { b.mark(); close(done) })
 	select {
 	case <-done:
 		return nil
@@ -246,6 +248,16 @@ func (b *fakeBus) reconnect() {
 	}
 }
 
+// mark delivers the marks of the last two seconds.
+func (b *fakeBus) mark() {
+	for _, ago := range []int64{1, 0} {
+		mark := uint64(time.Now().Unix()-ago) + b.server.Load()<<32
+		if found, _ := b.node.conns[0].marks.inSession(mark); !found {
+			b.node.Mark(0, mark)
+		}
+	}
+}
+
 // run calls the handler with a delay of 10 ms, and sends a proof and a mark each second.
 func (b *fakeBus) run(ctx context.Context) {
 	var provenAt time.Time
@@ -261,7 +273,7 @@ func (b *fakeBus) run(ctx context.Context) {
 		if now := time.Now(); now.Sub(provenAt) >= time.Second {
 			if provenAt = now; !silent {
 				b.node.Proof(0, now)
-				b.node.Mark(0, uint64(now.UnixNano()))
+				b.mark()
 			}
 		}
 		select {
