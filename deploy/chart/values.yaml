@@ -21,6 +21,11 @@ secrets:
   tokens: ""
   # Key password: the password of Redis.
   redis: ""
+  # Key password: the password of the sentinels.
+  sentinel: ""
+  # Key url: redis:// or rediss:// URLs with credentials, separated by commas. They replace
+  # config.redis.addresses.
+  redisURL: ""
   # Key token: the bearer token for the origin.
   origin: ""
   # Keys secret_keys and peer_secret: the secrets that nodes share. By default the chart creates them

@@ -76,8 +76,14 @@ tls: {cert: tls/tls.crt, key: tls/tls.key}
 {{- if .Values.secrets.tokens }}
 auth: {mode: tokens, tokens_file: tokens.yaml}
 {{- end }}
-{{- if .Values.secrets.redis }}
-redis: {password_file: redis-password}
+{{- if or .Values.secrets.redis .Values.secrets.sentinel }}
+redis:
+  {{- if .Values.secrets.redis }}
+  password_file: redis-password
+  {{- end }}
+  {{- if .Values.secrets.sentinel }}
+  sentinel_password_file: sentinel-password
+  {{- end }}
 {{- end }}
 {{- if .Values.secrets.origin }}
 origin: {token_file: origin-token}
@@ -86,6 +92,9 @@ telemetry: {log_format: json}
 {{- end }}
 
 {{- define "tenantry.config" -}}
+{{- if regexMatch "://[^\"]*:[^\"]*@" (toJson (.Values.config.redis | default dict).addresses) }}
+{{- fail "config.redis.addresses has a password, which would be in a ConfigMap. Put the URL into a Secret, and set secrets.redisURL." }}
+{{- end }}
 {{- mustMergeOverwrite (include "tenantry.defaults" . | fromYaml) .Values.config | toYaml }}
 {{- end }}
 

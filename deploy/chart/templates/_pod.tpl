@@ -40,6 +40,10 @@ containers:
         valueFrom: {secretKeyRef: {name: {{ $secret }}, key: secret_keys}}
       - name: TENANTRY_CLUSTER_PEER_SECRET
         valueFrom: {secretKeyRef: {name: {{ $secret }}, key: peer_secret}}
+      {{- with .Values.secrets.redisURL }}
+      - name: TENANTRY_REDIS_ADDRESSES
+        valueFrom: {secretKeyRef: {name: {{ . }}, key: url}}
+      {{- end }}
       {{- with .Values.env }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
@@ -97,6 +101,9 @@ volumes:
         {{- end }}
         {{- with .Values.secrets.redis }}
         - secret: {name: {{ . }}, items: [{key: password, path: redis-password}]}
+        {{- end }}
+        {{- with .Values.secrets.sentinel }}
+        - secret: {name: {{ . }}, items: [{key: password, path: sentinel-password}]}
         {{- end }}
         {{- with .Values.secrets.origin }}
         - secret: {name: {{ . }}, items: [{key: token, path: origin-token}]}
