@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/bussize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
@@ -29,10 +30,6 @@ const (
 	readMicros    = 80  // a read that an owner answers from memory
 	forwardMicros = 120 // a call to the owner, if another node gets the read
 	eventMicros   = 20  // an event, on each owner
-
-	// Memory of Redis.
-	channelBytes      = 90
-	subscriptionBytes = 145 // of a node to a channel
 )
 
 const (
@@ -59,7 +56,7 @@ type sizeLoad struct {
 	tenants, active, entries int
 	bytes                    config.Size
 	reads, events            int // per second
-	cores                    int
+	cores, shards            int
 	memory                   config.Size
 
 	cfg    *config.Config
@@ -78,7 +75,7 @@ func sizeCommand() *cobra.Command {
 the load of the origin. Each result has its formula.
 
 The cluster keeps working while one node is down. Half of the CPU time stays
-free. The command contacts nobody. Kinds, TTLs, and the ring come from --config.
+free. The command contacts nobody. Kinds, the ring, and the bus come from --config.
 
 The last part of the output is for the configuration of each node.`,
 		Example: `  tenantry size --tenants 100000 --active 10000
@@ -101,6 +98,7 @@ The last part of the output is for the configuration of each node.`,
 	f.IntVar(&l.events, "events", 100, "change events per second, of the whole cluster")
 	f.IntVar(&l.cores, "cores", 4, "CPU cores of a node")
 	f.TextVar(&l.memory, "memory", config.Size(16<<30), "memory of a node, as a `SIZE` such as 16GiB")
+	f.IntVar(&l.shards, "shards", 0, "masters of a Redis Cluster (default: as many as needed)")
 	registerConfig(c, &file)
 	registerOutput(c, &output)
 	return c
@@ -159,6 +157,10 @@ func (l *sizeLoad) configure(file string) error {
 	cfg, err := loadConfig(file)
 	if err != nil {
 		return err
+	}
+	if l.shards < 0 || l.shards > bussize.MaxShards || l.shards > 0 && cfg.Redis.Mode != "cluster" {
+		return fmt.Errorf("--shards %d: must be 1 to %d, and needs redis.mode cluster", l.shards,
+			bussize.MaxShards)
 	}
 	set, err := cfg.Kinds.Set()
 	if err != nil {
@@ -273,28 +275,30 @@ func (p *sizePlan) nodeResults() []sizeResult {
 	}
 }
 
-// channels returns the channels in Redis, and the subscriptions of all nodes to them. Each
-// connection of a node has one more channel for its heartbeats, and all share one for marks.
-func (l *sizeLoad) channels(nodes int) (channels, subscriptions int) {
-	tenants, beats := l.active*l.topics, nodes*l.cfg.Redis.Connections
-	return tenants + beats + 1, tenants*min(l.cfg.Ring.Replicas, nodes) + 2*beats
+// bus returns the load of the given number of nodes on Redis.
+func (l *sizeLoad) bus(nodes int) bussize.Load {
+	return bussize.Load{
+		Redis: &l.cfg.Redis, Shards: l.shards, Nodes: nodes, Active: l.active, Topics: l.topics,
+		Owners: min(l.cfg.Ring.Replicas, nodes), Events: l.events,
+	}
 }
 
 func (p *sizePlan) redisResults() []sizeResult {
-	l := p.load
-	channels, subscriptions := l.channels(p.all)
-	memory := channels*channelBytes + subscriptions*subscriptionBytes
-	return []sizeResult{
+	bus := p.load.bus(p.all)
+	channels, subscriptions, formula := bus.Channels()
+	memory := channels*bussize.ChannelBytes + subscriptions*bussize.SubscriptionBytes
+	all := []sizeResult{
+		{"redisChannels", "Redis channels", float64(channels), strconv.Itoa(channels), formula},
 		{
-			"redisChannels", "Redis channels", float64(channels), strconv.Itoa(channels),
-			fmt.Sprintf("%d active × %s + %d nodes × %s + 1", l.active, count(l.topics, "topic"), p.all,
-				count(l.cfg.Redis.Connections, "connection")),
-		}, {
 			"redisMemory", "  their memory", float64(memory), bytesText(uint64(memory)),
-			fmt.Sprintf("%d channels × %d B + %d subscriptions × %d B", channels, channelBytes,
-				subscriptions, subscriptionBytes),
+			fmt.Sprintf("%d channels × %d B + %d subscriptions × %d B", channels, bussize.ChannelBytes,
+				subscriptions, bussize.SubscriptionBytes),
 		},
 	}
+	for _, r := range bus.Results() {
+		all = append(all, sizeResult{r.Key, r.Name, r.Value, r.Text, r.Formula})
+	}
+	return all
 }
 
 func (p *sizePlan) originResults() []sizeResult {

@@ -174,7 +174,7 @@ coherence: {proof_ttl: 1m, bound: 2m} # a busy machine raises no doubt
 		}
 	}
 	channels, err := redis.Client().PubSubChannels(t.Context(), "*").Result()
-	if want, _ := l.channels(1); err != nil || len(channels) != want {
+	if want, _, _ := l.bus(1).Channels(); err != nil || len(channels) != want {
 		t.Errorf("Redis has %d channels (%v), by the formula %d", len(channels), err, want)
 	}
 	if got, want := int(origin.lists.Load()), l.active*l.lists; got != want {
