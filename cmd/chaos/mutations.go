@@ -37,7 +37,7 @@ const long = 40 * time.Second
 // around them: TestMutationsApply fails when one no longer occurs.
 func mutations() []mutation {
 	return slices.Concat(cacheMutations(), lagMutations(), busMutations(), nearMutations(),
-		decisionMutations())
+		decisionMutations(), modeMutations())
 }
 
 // fewTenants concentrates the changes on a few entries.
