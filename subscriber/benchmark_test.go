@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/tenantry/tenantry/subscriber"
 	"github.com/tenantry/tenantry/subscriber/redistest"
@@ -208,4 +209,55 @@ func BenchmarkPublish(b *testing.B) {
 			}
 		}
 	})
+}
+
+// BenchmarkHeartbeat measures heartbeats over TLS, through fences. "new" has a new connection for
+// each. "handoff" has the fences of 10,000 exports, four at a time as in a node. "handoff-unmarked"
+// is the same for a user without marks, whose fences all need a new connection.
+func BenchmarkHeartbeat(b *testing.B) {
+	g := redistest.StartSentinels(b, redistest.Options{TLS: true, Users: []string{
+		user + plainRights, "unmarked on >secret resetchannels &prod:crm:~beat:* +@all",
+	}})
+	for _, s := range g.Sentinels {
+		s.Stop()
+	}
+	stat := func(section, name string) float64 {
+		info := g.Servers[0].Client().InfoMap(b.Context(), section)
+		n, err := strconv.ParseFloat(info.Item(section, name), 64)
+		must(b, err)
+		return n
+	}
+	usage := func() (seconds, connections float64) {
+		return stat("CPU", "used_cpu_sys") + stat("CPU", "used_cpu_user"),
+			stat("Stats", "total_connections_received")
+	}
+	for _, c := range []struct {
+		name, user           string
+		callers, fences, per int
+	}{
+		{"new", "unmarked", 1, 500, 500}, {"kept", "bus", 1, 5000, 5000},
+		{"handoff", "bus", 4, 10_000, 1}, {"handoff-unmarked", "unmarked", 4, 10_000, 1},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			cfg, h := secured(&g.Group, subscriber.ModeStandalone, g.Servers[0].Addr()), newHandler()
+			cfg.Username, cfg.Heartbeat = c.user, time.Second
+			s := startSubscriber(b, cfg, h)
+			h.awaitProof(b)
+			cpuBefore, connectionsBefore := usage()
+			for b.Loop() {
+				var callers errgroup.Group
+				callers.SetLimit(c.callers)
+				for range c.fences {
+					callers.Go(func() error { return s.Fence(b.Context(), 0) })
+				}
+				must(b, callers.Wait())
+			}
+			cpu, connections := usage()
+			n := float64(b.N * c.per)
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(1e3*b.Elapsed().Seconds()/n, "ms")
+			b.ReportMetric(1e3*(cpu-cpuBefore)/n, "redis-cpu-ms")
+			b.ReportMetric((connections-connectionsBefore)/n, "connections")
+		})
+	}
 }

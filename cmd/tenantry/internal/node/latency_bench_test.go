@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -30,7 +31,70 @@ const (
 // event's value. The yardstick is the time until a bare go-redis subscriber has the message. Both
 // get 1,000 events per second for 10,000 tenants, on channels of their own.
 func BenchmarkEventVisible(b *testing.B) {
-	r := redistest.Start(b)
+	b.Run("standalone", func(b *testing.B) {
+		r := redistest.Start(b)
+		cfg := subscriber.Config{Addresses: []string{r.Addr()}}
+		eventVisible(b, &pacedBus{Config: cfg, from: r, to: r})
+	})
+	b.Run("sentinel", func(b *testing.B) {
+		s := redistest.StartSentinels(b, redistest.Options{Replicas: 1})
+		eventVisible(b, &pacedBus{from: s.Servers[0], to: s.Servers[0], Config: subscriber.Config{
+			Mode: subscriber.ModeSentinel, Addresses: s.Addrs(), MasterName: redistest.MasterName,
+		}})
+	})
+	for _, mode := range []string{"cluster", "sharded"} {
+		b.Run(mode, func(b *testing.B) {
+			c := redistest.StartCluster(b, redistest.Options{})
+			bus := &pacedBus{from: c.Servers[1], to: c.Servers[0], Config: subscriber.Config{
+				Mode: subscriber.ModeCluster, Addresses: c.Addrs(), Sharded: mode == "sharded",
+			}}
+			if bus.Sharded {
+				bus.findMasters(b, c)
+				defer reportChannels(b, c)
+			}
+			eventVisible(b, bus)
+		})
+	}
+}
+
+// pacedBus says where events enter a bus, and where subscribers get them.
+type pacedBus struct {
+	subscriber.Config
+
+	from, to *redistest.Server
+	masters  [pacedTenants]*redistest.Server // by tenant; on a sharded bus, they replace both
+}
+
+func (p *pacedBus) findMasters(b *testing.B, c *redistest.Cluster) {
+	ranges := p.to.Client().ClusterSlots(b.Context()).Val()
+	for i := range p.masters {
+		slot := int(p.to.Client().ClusterKeySlot(b.Context(), pacedTenant(i)).Val())
+		for _, r := range ranges {
+			if r.Start <= slot && slot <= r.End {
+				p.masters[i] = c.Servers[slices.Index(c.Addrs(), r.Nodes[0].Addr)]
+			}
+		}
+	}
+}
+
+func (p *pacedBus) channel(namespace string, tenant int) string {
+	names := subscriber.Config{Namespace: namespace, Sharded: p.Sharded}
+	return names.Channel(pacedTenant(tenant), "credit-configs")
+}
+
+// reportChannels reports the largest and the smallest share of a master in the node's channels.
+func reportChannels(b *testing.B, c *redistest.Cluster) {
+	var each []float64
+	all := 0.0
+	for _, master := range c.Servers {
+		n := float64(len(master.Client().PubSubShardChannels(b.Context(), "crm:*").Val()))
+		each, all = append(each, n), all+n
+	}
+	b.ReportMetric(slices.Max(each)/all, "most-channels")
+	b.ReportMetric(slices.Min(each)/all, "fewest-channels")
+}
+
+func eventVisible(b *testing.B, r *pacedBus) {
 	ours, bare := new(arrivals), new(arrivals)
 	n := startOwner(b, r, ours)
 	startBareSubscriber(b, r, bare)
@@ -81,19 +145,22 @@ func (a *arrivals) arrived(id string) {
 }
 
 // paced publishes the events of a round at the configured rate and waits for all of them.
-func (a *arrivals) paced(b *testing.B, r *redistest.Server, round int) {
+func (a *arrivals) paced(b *testing.B, r *pacedBus, round int) {
 	a.missing.Store(pacedEvents)
 	a.done = make(chan struct{})
 	tick := time.NewTicker(time.Second / pacedRate)
 	defer tick.Stop()
 	for i := range pacedEvents {
 		<-tick.C
-		channel := fmt.Sprintf("%s:%s:credit-configs", a.namespace, pacedTenant(i*7))
+		channel, publish := r.channel(a.namespace, i*7), r.from.Client().Publish
+		if r.Sharded {
+			publish = r.masters[i*7%pacedTenants].Client().SPublish
+		}
 		event := fmt.Sprintf(`{"eventId":"%d","version":%d,"data":{"operationCode":%q,"newValue":%d}}`, i,
 			heapVersion+round+1, heapKey(0), i)
 		a.sent[i] = time.Now()
-		if n, err := r.Client().Publish(b.Context(), channel, event).Result(); err != nil || n != 1 {
-			b.Fatalf("%d receivers, %v", n, err)
+		if err := publish(b.Context(), channel, event).Err(); err != nil {
+			b.Fatal(err)
 		}
 	}
 	select {
@@ -122,7 +189,7 @@ func (o owner) Event(e *subscriber.Event) {
 }
 
 // startOwner runs a shard without servers, with all tenants active.
-func startOwner(b *testing.B, r *redistest.Server, to *arrivals) *shard.Node {
+func startOwner(b *testing.B, r *pacedBus, to *arrivals) *shard.Node {
 	cfg := config.Default()
 	to.namespace = cfg.Redis.Namespace
 	set, err := cfg.Kinds.Set()
@@ -131,7 +198,7 @@ func startOwner(b *testing.B, r *redistest.Server, to *arrivals) *shard.Node {
 	}
 	c := cache.New(cache.Config{Kinds: set.Cache(), Origin: documents(1)})
 	n := shard.New(shard.Config{Kinds: set.Cache(), Cache: c, ActivationsPerSecond: pacedTenants})
-	bus, err := subscriber.New(subscriber.Config{Addresses: []string{r.Addr()}}, set, owner{n, to},
+	bus, err := subscriber.New(r.Config, set, owner{n, to},
 		slog.New(slog.DiscardHandler), nil)
 	if err != nil {
 		b.Fatal(err)
@@ -161,31 +228,42 @@ func startOwner(b *testing.B, r *redistest.Server, to *arrivals) *shard.Node {
 }
 
 // startBareSubscriber subscribes to one channel of each tenant.
-func startBareSubscriber(b *testing.B, r *redistest.Server, to *arrivals) {
+func startBareSubscriber(b *testing.B, r *pacedBus, to *arrivals) {
 	to.namespace = "bare"
-	client := redis.NewClient(&redis.Options{Addr: r.Addr()})
-	pubsub := client.Subscribe(b.Context())
-	b.Cleanup(func() { _ = pubsub.Close(); _ = client.Close() })
+	sockets := make(map[*redistest.Server]*redis.PubSub)
 	for i := range pacedTenants {
-		if err := pubsub.Subscribe(b.Context(), "bare:"+pacedTenant(i)+":credit-configs"); err != nil {
+		server := cmp.Or(r.masters[i], r.to)
+		if sockets[server] == nil {
+			sockets[server] = server.Client().Subscribe(b.Context())
+		}
+		subscribe := sockets[server].Subscribe
+		if r.Sharded {
+			subscribe = sockets[server].SSubscribe
+		}
+		if err := subscribe(b.Context(), r.channel(to.namespace, i)); err != nil {
 			b.Fatal(err)
 		}
-		if _, err := pubsub.Receive(b.Context()); err != nil {
+		if _, err := sockets[server].Receive(b.Context()); err != nil {
 			b.Fatal(err)
 		}
 	}
-	go func() {
-		for {
-			m, err := pubsub.ReceiveMessage(context.Background())
-			if err != nil {
-				return
-			}
-			var id string
-			if _, err := fmt.Sscanf(m.Payload, `{"eventId":%q`, &id); err == nil {
-				to.arrived(id)
-			}
+	for _, pubsub := range sockets {
+		b.Cleanup(func() { _ = pubsub.Close() })
+		go to.receive(pubsub)
+	}
+}
+
+func (a *arrivals) receive(pubsub *redis.PubSub) {
+	for {
+		m, err := pubsub.ReceiveMessage(context.Background())
+		if err != nil {
+			return
 		}
-	}()
+		var id string
+		if _, err := fmt.Sscanf(m.Payload, `{"eventId":%q`, &id); err == nil {
+			a.arrived(id)
+		}
+	}
 }
 
 // untilB waits for a condition for at most a minute.
