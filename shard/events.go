@@ -79,15 +79,15 @@ func (n *Node) Confirmed(_ int, name string) {
 	if t == nil {
 		return // deactivated meanwhile
 	}
-	t.denied.Store(false)
+	t.setDenied(false)
 	t.cache.BeginGeneration()
 	if t.subscribed(n.Now(), n.kinds.Load()) {
 		n.loader.enqueue(t)
 	}
 }
 
-// Denied implements [subscriber.DenialHandler]. A tenant that was confirmed on an earlier connection
-// starts again without a generation, so that no proof counts for it (C1).
+// Denied implements [subscriber.DenialHandler]. A tenant that was confirmed on an earlier
+// connection starts again without a generation, so that no proof counts for it (C1).
 func (n *Node) Denied(_ int, name string) {
 	if t := n.awaitActivation(name); t != nil && t.currentState() != Subscribing {
 		idle := t.cache.LastRead()
@@ -95,7 +95,7 @@ func (n *Node) Denied(_ int, name string) {
 		n.activateIf(name, idle, func() bool { return true })
 	}
 	if t := n.lookup(name); t != nil {
-		t.denied.Store(true)
+		t.setDenied(true)
 	}
 }
 

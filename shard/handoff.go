@@ -113,7 +113,7 @@ func (h *handoff) Warm(ctx context.Context, timeout time.Duration) {
 }
 
 // isSettled reports whether a tenant is live, or will not be: it is draining or denied.
-func isSettled(t *tenant) bool { return t.currentState() >= Live || t.denied.Load() }
+func isSettled(t *tenant) bool { return t.currentState() >= Live || t.isDenied() }
 
 // awaitRing waits until the ring includes every current member, so that this node does not
 // activate tenants of other nodes.

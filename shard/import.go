@@ -172,7 +172,8 @@ func (l *loader) countImport(ctx context.Context, t *tenant, from *Peer, err err
 	case errors.Is(err, ErrNotHeld):
 		l.metrics.handoff(outcomeRefused)
 		return
-	case errors.Is(err, errExporterInDoubt), errors.Is(err, errOtherBus), errors.Is(err, ErrFenceTooWeak):
+	case errors.Is(err, errExporterInDoubt), errors.Is(err, errOtherBus),
+		errors.Is(err, ErrFenceTooWeak):
 		l.metrics.handoff(outcomeDoubted)
 	default:
 		l.metrics.handoff(outcomeBroken)

@@ -140,7 +140,7 @@ func (r *releaser) tryRelease(t *lostTenant, owners int, s ownerStates, now time
 	switch {
 	case owners > 0 && s.live >= owners:
 		r.metrics.handoff(outcomeHandedOver)
-	case t.denied.Load(), t.stalledSince != 0 && now-t.stalledSince >= releaseTimeout:
+	case t.isDenied(), t.stalledSince != 0 && now-t.stalledSince >= releaseTimeout:
 		r.metrics.handoff(outcomeGivenUp)
 	default:
 		return false

@@ -47,12 +47,11 @@ type tenant struct {
 	watches atomic.Int32
 	// settling is set while the tenant is in the queue unsettled, or with one of its workers.
 	settling atomic.Bool
-	// denied is set while the bus does not permit its channels. No handoff waits for it.
-	denied atomic.Bool
 
 	mu         sync.Mutex // guards the fields below; held for field access only
 	state      State
 	exists     bool // it has had an item, or the origin says so
+	denied     bool // the bus does not permit its channels, so no handoff waits for it
 	stateSince time.Duration
 	load       loadState
 	announced  announced
@@ -108,6 +107,18 @@ func (t *tenant) subscribed(now time.Duration, kinds *kindSet) (enqueue bool) {
 		t.setState(Loading, now)
 	}
 	return t.load.request(kinds)
+}
+
+func (t *tenant) setDenied(denied bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.denied = denied
+}
+
+func (t *tenant) isDenied() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.denied
 }
 
 // drain changes the state to Draining. It reports false if it was Draining already.

@@ -62,8 +62,10 @@ func (c *cluster) dial(ctx context.Context, conn int) (link, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.pool.checkSettled(); err != nil {
-		return nil, err
+	// Other nodes may take that long to notice; see [pool.await]. Until then, their fences miss the
+	// events of that server, and this node must not import from them.
+	if time.Since(t.returned) < c.cfg.Heartbeat+c.cfg.patience() {
+		return nil, topologyError("a failed server has just returned")
 	}
 	return c.connect(ctx, conn, p)
 }

@@ -31,8 +31,8 @@ type conn struct {
 
 	mu    sync.Mutex
 	state ConnStatus // without the numbers
-	// refused is set while the server does not permit a part of the check.
-	refused bool
+	// refused has the words of the reason while the bus does not permit a part of the check.
+	refused string
 }
 
 func newConn(s *Subscriber, id int) *conn {
@@ -80,10 +80,18 @@ func (c *conn) run(ctx context.Context) {
 const maxReasons = 16
 
 // reasonOf tells failures apart for the log. Faults of the topology need different remedies, so
-// their words count, but not their ports and numbers.
+// their words count.
 func reasonOf(err error) string {
 	if cause := causeOf(err); cause != CauseTopology {
 		return string(cause)
+	}
+	return wordsOf(err)
+}
+
+// wordsOf returns the text of an error without ports and other numbers, or "" for nil.
+func wordsOf(err error) string {
+	if err == nil {
+		return ""
 	}
 	return strings.Join(strings.FieldsFunc(err.Error(), unicode.IsDigit), "")
 }
@@ -138,7 +146,7 @@ func (c *conn) setServer(server *serverState) {
 	if weakness == nil && server.silence > c.cfg.ProofTTL {
 		weakness = errSilentMaster
 	}
-	refused := server.refused != nil
+	refused := wordsOf(server.refused)
 	c.published.Store(server.published)
 	c.mu.Lock()
 	c.state.Replicated, c.state.Weakness = server.replicated, weakness
@@ -147,7 +155,7 @@ func (c *conn) setServer(server *serverState) {
 	c.refused = refused
 	c.mu.Unlock()
 	switch {
-	case changed && refused:
+	case changed && refused != "":
 		c.log.Warn("bus proofs are weak", "conn", c.id, "error", weakness)
 	case changed:
 		c.log.Info("bus proofs are complete again", "conn", c.id)

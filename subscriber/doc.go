@@ -14,9 +14,19 @@
 // repaired: the next one subscribes to everything again, with the code that also runs at the start.
 //
 // A session proves itself with beats. A beat is a message that the session publishes to a channel
-// of its own, over a second connection to the same address. In the same pipeline it asks the server
-// for its role (HELLO). The beat is a proof when it has returned and the server has said that it is
-// a master.
+// of its own, over another connection. The beat is a proof when it has returned and the session's
+// link has checked its servers.
+//
+// # Modes
+//
+// A proof must cover every server that can acknowledge an event. If these servers change, the
+// session ends with a doubt. Each [Mode] has a locator, which finds the servers, and a link, which
+// makes them look like one:
+//
+//	endpoint.go   a beat takes a new connection to the configured address
+//	sentinel.go   a majority names the master, and no other server is one
+//	cluster.go    a beat goes through each server, whose link must not be new (clusterlink.go)
+//	sharded.go    the same within each shard, and each slot has exactly one master
 //
 // # The right server
 //
@@ -27,8 +37,8 @@
 //
 // The two connections may reach different servers behind a load balancer. Both ask for the role.
 // Two masters never pass on each other's messages, unless they belong to one cluster. So if a beat
-// returns, both connections are at the same master, or in the same cluster. Neither connection is
-// ever replaced alone.
+// returns, both connections are at the same master, or in the same cluster. The connection of the
+// subscriptions is never replaced.
 //
 // If replicas are allowed, a replica must have a live link to its master. Its beats only prove up
 // to the time when it last heard from its master. That also holds for a chain, because each replica
@@ -53,7 +63,7 @@
 //   - All sessions use the same kinds. [Subscriber.Replace] ends them first, so the kinds that have
 //     decoded an event are still in use when the handler gets it.
 //   - No proof is given before all tenants that were followed at the start of the session are
-//     confirmed.
+//     confirmed, or denied by an ACL.
 //   - A fence is a wait for the next proof. Callers that ask in the meantime share the next fence.
 //   - A missing sequence number may arrive up to 200 ms late. Events are handled at once, whatever
 //     their number. A doubt restarts the sequences that it concerns, so that one loss is not
@@ -63,8 +73,9 @@
 //
 // [Subscriber.Run] starts all goroutines of a Subscriber and returns when they have ended. Each
 // session has five: one reads, one dispatches, one sends subscription commands, one sends beats and
-// PINGs, and one looks for overdue ones. A [Publisher] has one while calls are waiting; Close waits
-// for it.
+// PINGs, and one looks for overdue ones. With several masters, each has a reader too. A silent
+// server has one that waits for it. A [Publisher] has one while calls are waiting. Close waits for
+// all.
 //
 // All methods of [Subscriber] and [Publisher] are safe for concurrent use.
 package subscriber

@@ -16,7 +16,9 @@ type endpoint struct {
 	cluster *cluster
 }
 
-func (e *endpoint) locate(context.Context) (route, error) { return routeTo(e.cfg.Addresses[0]), nil }
+func (e *endpoint) locate(context.Context) (route, error) {
+	return routeTo(e.cfg.Addresses[0]), nil
+}
 
 func (e *endpoint) close() { e.cluster.close() }
 

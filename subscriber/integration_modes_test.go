@@ -36,8 +36,8 @@ func secured(g *redistest.Group, mode subscriber.Mode, addrs ...string) subscrib
 	return cfg
 }
 
-// follower is a subscriber of the tenants a, b, and c, with a publisher. Of three shards, b is on the
-// first, c on the second, and a on the third.
+// follower is a subscriber of the tenants a, b, and c, with a publisher. Of three shards, b is on
+// the first, c on the second, and a on the third.
 type follower struct {
 	*handler
 
@@ -226,11 +226,12 @@ func TestRedisWrongModes(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	sentinel := redistest.StartSentinel(t, server)
+	servers, sentinels := []string{server.Addr()}, []string{sentinel.Addr()}
 	for reason, cfg := range map[string]subscriber.Config{
-		"is not a sentinel":            {Mode: "sentinel", MasterName: "main", Addresses: []string{server.Addr()}},
-		`the master name "man"`:        {Mode: "sentinel", MasterName: "man", Addresses: []string{sentinel.Addr()}},
-		"set redis.mode to standalone": {Mode: "cluster", Addresses: []string{server.Addr()}},
-		"set redis.mode to sentinel":   {Mode: "cluster", Addresses: []string{sentinel.Addr()}},
+		"is not a sentinel":            {Mode: "sentinel", MasterName: "main", Addresses: servers},
+		`the master name "man"`:        {Mode: "sentinel", MasterName: "man", Addresses: sentinels},
+		"set redis.mode to standalone": {Mode: "cluster", Addresses: servers},
+		"set redis.mode to sentinel":   {Mode: "cluster", Addresses: sentinels},
 	} {
 		follow(t, cfg).stops(reason)
 	}

@@ -35,7 +35,7 @@ func (j *joiner) expect(item queued, parts []string) {
 	w := &whole{item: item, missing: len(parts), since: time.Now()}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	maps.DeleteFunc(j.wholes, func(_ string, old *whole) bool { return w.since.Sub(old.since) > j.ttl })
+	maps.DeleteFunc(j.wholes, func(_ string, o *whole) bool { return w.since.Sub(o.since) > j.ttl })
 	for _, part := range parts {
 		j.wholes[part] = w
 	}

@@ -21,8 +21,6 @@ type pool struct {
 
 	mu      sync.Mutex
 	servers map[string]*pooled // by address
-	// lastReturn is the last time when a silent server answered again.
-	lastReturn time.Time
 }
 
 // pooled is the state of one address.
@@ -141,22 +139,9 @@ func (p *pool) await(addr string) {
 		}
 		p.with(addr, func(s *pooled) {
 			silent = isTimeout(err) && !p.isUnused(s)
-			if s.silent = silent; err == nil {
-				p.lastReturn = time.Now()
-			}
+			s.silent = silent
 		})
 	}
-}
-
-// checkSettled returns an error if a silent server has just returned. Other nodes may not know
-// that yet. Their fences would miss its events, so this node must not import from them.
-func (p *pool) checkSettled() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if time.Since(p.lastReturn) < p.cfg.Heartbeat+p.cfg.patience() {
-		return topologyError("a silent server has just returned")
-	}
-	return nil
 }
 
 // drop closes the idle connections of the selected servers.

@@ -96,10 +96,12 @@ func (l *pendingProbes) overdue(now time.Time) bool {
 // token returns a random text of 26 characters that cannot be guessed.
 func token() string { return rand.Text() }
 
-// sendProbes sends a beat and a PING at each heartbeat, for the first proof, and for each fence. The
-// sessions of a subscriber beat at the same time, so that they can share the survey of a cluster.
+// sendProbes sends a beat and a PING at each heartbeat, for the first proof, and for each fence.
+// The sessions of a subscriber beat at the same time, so that they can share the survey of a
+// cluster.
 func (s *session) sendProbes(ctx context.Context) {
-	untilNext := func() time.Duration { return s.cfg.Heartbeat - time.Since(s.created)%s.cfg.Heartbeat }
+	every := s.cfg.Heartbeat
+	untilNext := func() time.Duration { return every - time.Since(s.created)%every }
 	tick := time.NewTimer(untilNext())
 	defer tick.Stop()
 	for {

@@ -292,8 +292,8 @@ func (p *Publisher) end(e *pendingEvent) {
 	<-p.slots
 }
 
-// settle removes the events of a batch that were acknowledged or are forbidden, in each hash slot up
-// to the first that failed for another reason. It returns false if there is one.
+// settle removes the events of a batch that were acknowledged or are forbidden, in each hash slot
+// up to the first that failed for another reason. It returns false if there is one.
 func (p *Publisher) settle(batch []*pendingEvent) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

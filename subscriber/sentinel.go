@@ -108,7 +108,8 @@ func (s *sentinels) agree(ctx context.Context) (sentinelView, error) {
 			return sentinelView{}, err
 		}
 	}
-	newest := slices.MaxFunc(views, func(a, b sentinelView) int { return cmp.Compare(a.epoch, b.epoch) })
+	newest := slices.MaxFunc(views,
+		func(a, b sentinelView) int { return cmp.Compare(a.epoch, b.epoch) })
 	for _, v := range views {
 		for addr, id := range v.runIDs {
 			newest.runIDs[addr] = cmp.Or(newest.runIDs[addr], id)

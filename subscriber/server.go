@@ -139,7 +139,7 @@ func (l *redisLink) check(ctx context.Context,
 // The roles of servers that can be the bus.
 const (
 	roleMaster  = "master"
-	roleCluster = "cluster master"
+	roleCluster = "cluster"
 	roleReplica = "replica"
 )
 
@@ -152,7 +152,7 @@ func (l *redisLink) checkRole(hello *redis.Cmd) (string, error) {
 	}
 	address := l.socket.RemoteAddr()
 	switch {
-	case role == roleMaster && mode == "cluster":
+	case mode == "cluster": // its replicas get all events too
 		return roleCluster, nil
 	case role == roleMaster:
 		return roleMaster, nil

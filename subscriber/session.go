@@ -78,7 +78,8 @@ var (
 
 func newSession(c *conn, to link) *session {
 	s := &session{
-		conn: c, kinds: c.kinds.Load(), link: to, beatChannel: c.names.prefix + beatTenant + ":" + token(),
+		conn: c, kinds: c.kinds.Load(), link: to,
+		beatChannel: c.names.prefix + beatTenant + ":" + token(),
 		markChannel: c.names.prefix + markTenant,
 		queue:       &queue{maxItems: c.cfg.QueueEvents, maxBytes: c.cfg.QueueBytes, wake: c.wake},
 		pings:       newPendingProbes(c.cfg.ProofTTL),

@@ -10,8 +10,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// On a sharded bus, an event stays within the shard that has its tenant's hash slot. Each connection
-// of a subscriber carries a fixed range of slots, and subscribes at the masters of that range.
+// On a sharded bus, an event stays within the shard that has its tenant's hash slot. Each
+// connection of a subscriber carries a fixed range of slots, and subscribes at the masters of that
+// range.
 
 // slotCount is the number of hash slots of a cluster.
 const slotCount = 16384

@@ -172,9 +172,9 @@ type ConnStatus struct {
 	Weakness error
 	// Tenants is the number of followed tenants, Channels the number of subscribed channels.
 	Tenants, Channels int
-	// Replicated is true if the server is a replica, or belongs to a cluster that the subscriber cannot
-	// check. It then also passes on events that other servers received, and a fence covers only those
-	// that had reached this one.
+	// Replicated is true if the server is a replica, or belongs to a cluster that the subscriber
+	// cannot check. It then also passes on events that other servers received, and a fence covers only
+	// those that had reached this one.
 	Replicated bool
 	// Unordered is true in a cluster. Two subscribers may then get events and marks in different
 	// orders, up to ProofTTL apart.

@@ -154,6 +154,8 @@ type topology struct {
 	members []*member // sorted by ID
 	// entry is the first server that answered, in the order of the configured addresses.
 	entry *member
+	// returned is the last time when a server was back that had been gone and silent.
+	returned time.Time
 }
 
 // surveyor asks the servers of a cluster for their views. The sessions of a subscriber share it.
@@ -190,10 +192,15 @@ func (s *surveyor) survey(ctx context.Context, after time.Time) (*topology, erro
 // remember keeps a topology for the next survey.
 func (s *surveyor) remember(t *topology) {
 	// An address that is the only way into a cluster may lead to another server each time.
-	several := slices.ContainsFunc(t.members, func(m *member) bool { return m != t.entry && m.view != nil })
+	several := slices.ContainsFunc(t.members,
+		func(m *member) bool { return m != t.entry && m.view != nil })
+	t.returned = s.last.returned
 	for _, m := range t.members {
-		before := s.last.member(m.id)
-		m.reached = m.view != nil && (several || len(t.members) == 1) || before != nil && before.reached
+		before := cmp.Or(s.last.member(m.id), new(member))
+		if before.isGone() && isTimeout(before.err) && !m.isGone() {
+			t.returned = time.Now()
+		}
+		m.reached = m.view != nil && (several || len(t.members) == 1) || before.reached
 	}
 	s.last = t
 }
@@ -277,7 +284,8 @@ func merge(views []*clusterView) *topology {
 		}
 	}
 	return &topology{
-		entry:   members[entry.self],
-		members: slices.SortedFunc(maps.Values(members), func(a, b *member) int { return cmp.Compare(a.id, b.id) }),
+		entry: members[entry.self],
+		members: slices.SortedFunc(maps.Values(members),
+			func(a, b *member) int { return cmp.Compare(a.id, b.id) }),
 	}
 }

@@ -213,7 +213,7 @@ func (p *publishOptions) publish(ctx context.Context, out io.Writer, bus subscri
 			return &exitError{exitUsage, err}
 		case redis.IsPermissionError(err):
 			return &exitError{exitUnreachable,
-				fmt.Errorf("%w; the Redis user needs +publish on the channel, or +spublish if it is sharded", err)}
+				fmt.Errorf("%w; the Redis user needs +publish on the channel (sharded: +spublish)", err)}
 		case errors.Is(err, subscriber.ErrWrongServer):
 			return &exitError{exitUnreachable, err}
 		case err != nil:

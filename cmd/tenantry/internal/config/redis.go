@@ -53,8 +53,8 @@ func (a RedisAddress) GoString() string { return strconv.Quote(a.String()) }
 // MarshalText implements [encoding.TextMarshaler].
 func (a RedisAddress) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
-// Bus returns the settings of this section, with addresses that are safe to print. Their TLS is only
-// set by a rediss:// URL, and lacks the files of redis.tls.
+// Bus returns the settings of this section, with addresses that are safe to print. Their TLS is
+// only set by a rediss:// URL, and lacks the files of redis.tls.
 func (r *Redis) Bus() (subscriber.Config, error) {
 	addresses := make([]string, len(r.Addresses))
 	for i, a := range r.Addresses {
@@ -83,8 +83,8 @@ func (r *Redis) derive(report *strictyaml.Report) {
 // Warnings returns the settings of a valid section that have no effect.
 func (r *Redis) Warnings() (all []string) {
 	if n := len(r.Addresses); n > 1 && r.Mode == "standalone" {
-		all = append(all, fmt.Sprintf("redis.addresses has %d servers, but mode standalone uses only the "+
-			"first; remove the others, or set redis.mode", n))
+		all = append(all, fmt.Sprintf("redis.addresses has %d servers, but mode standalone uses only "+
+			"the first; remove the others, or set redis.mode", n))
 	}
 	if r.Replica == "allow" && r.Mode != "standalone" {
 		all = append(all, "redis.replica has no effect in mode "+r.Mode+"; remove it")
@@ -106,7 +106,8 @@ func (k checker) redis(r *Redis) {
 	}
 	_, err := r.Bus()
 	k.valid("redis.addresses", err)
-	if slices.ContainsFunc(strings.Split(r.Namespace, ":"), func(s string) bool { return !isName(s) }) {
+	parts := strings.Split(r.Namespace, ":")
+	if slices.ContainsFunc(parts, func(s string) bool { return !isName(s) }) {
 		k.add("redis.namespace", invalidName+", or join such names with ':'", r.Namespace)
 	}
 	for key, name := range map[string]string{

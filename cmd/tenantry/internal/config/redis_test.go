@@ -22,7 +22,8 @@ func TestRedisURLIsNeverShown(t *testing.T) {
 	var shown strings.Builder
 	fmt.Fprintf(&shown, "%v %+v %#v", config.Show(&shown, c), c, c)
 	for _, address := range []string{
-		"redis://app:hunter2/x@bus", "redis://app:1#hunter2@bus", "app:hunter2@bus:6379", "redis://:hunter2@",
+		"redis://app:hunter2/x@bus", "redis://app:1#hunter2@bus", "app:hunter2@bus:6379",
+		"redis://:hunter2@",
 		"http://:hunter2@bus", "redis://bus?password=hunter2", "bus:6380,password=hunter2",
 		"redis://:hunter2@bus:0", "redis://:hunter2@bus:99999", "redis://app:hunter2",
 	} {

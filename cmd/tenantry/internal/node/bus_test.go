@@ -110,3 +110,49 @@ func TestWrongServers(t *testing.T) {
 		})
 	}
 }
+
+// TestForbiddenTenant takes the channels of a live tenant out of the ACL, and grants them again.
+func TestForbiddenTenant(t *testing.T) {
+	t.Parallel()
+	r := redistest.Start(t, "--user", "node", "on", ">hunter2", "allchannels", "+@all")
+	allow := func(rules ...string) {
+		if err := r.Client().ACLSetUser(t.Context(), "node", rules...).Err(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := newStack(t, r, func(c *config.Config) {
+		shortTimes(c)
+		c.Redis.Addresses = []config.RedisAddress{config.RedisAddress("redis://node:hunter2@" + r.Addr())}
+		c.Redis.Connections = 1
+	})
+	s.activate("123")
+	allow("resetchannels", "&crm:~*", "&crm:tenant-*")
+	s.reports("grant a rule such as &crm:123:*")
+	s.activate("tenant-0001")
+	s.changeCost(1300 * time.Millisecond)
+	if state := s.node.TenantState("123"); state != "subscribing" {
+		t.Errorf("the forbidden tenant is %s", state)
+	}
+	allow("&crm:123:*")
+	s.until("the tenant is live", func() bool { return s.node.TenantState("123") == "live" })
+	log := s.logs.String()
+	if !strings.Contains(log, "tenant=123") || strings.Contains(log, "hunter2") {
+		t.Errorf("the log must name the tenant, and not the password:\n%s", log)
+	}
+}
+
+// TestEncryptedCluster checks the certificate of each server by its own name.
+func TestEncryptedCluster(t *testing.T) {
+	t.Parallel()
+	cluster := redistest.StartCluster(t, redistest.Options{Masters: 2, TLS: true})
+	url := "rediss://" + strings.Replace(cluster.Addrs()[0], "127.0.0.1", "localhost", 1)
+	start := func(serverName string) *stack {
+		return newStack(t, cluster.Servers[0], func(c *config.Config) {
+			c.Redis.Mode, c.Redis.Sharded = "cluster", true
+			c.Redis.Addresses = []config.RedisAddress{config.RedisAddress(url)}
+			c.Redis.TLS.CA, c.Redis.TLS.ServerName = config.File(cluster.CAFile), serverName
+		})
+	}
+	start("other").reports("not other")
+	start("").activate("123")
+}

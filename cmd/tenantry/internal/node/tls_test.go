@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"strings"
@@ -295,7 +294,7 @@ func TestEncryptedRedis(t *testing.T) {
 	var cfg *config.Config
 	s := newStack(t, redis, func(c *config.Config) {
 		cfg = c
-		cfg.Redis.Addresses = []config.RedisAddress{config.RedisAddress(net.JoinHostPort("127.0.0.1", port))}
+		cfg.Redis.Addresses = []config.RedisAddress{config.RedisAddress("127.0.0.1:" + port)}
 		own := first.Issue("node")
 		cfg.Redis.TLS = config.RedisTLS{
 			Enabled: true, CA: config.File(first.File), Cert: config.File(own.Cert),
