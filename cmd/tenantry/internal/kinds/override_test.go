@@ -99,7 +99,8 @@ func TestLivePreset(t *testing.T) {
 		k.TTL != 5*time.Minute {
 		t.Errorf("balances are %+v", k)
 	}
-	_, value, version, _, _ := balance.Map([]byte(`{"userId":7,"availableCredits":"1.50","version":3}`))
+	_, value, version, _, _ := balance.Map(
+		[]byte(`{"userId":7,"availableCredits":"1.50","version":3}`))
 	if string(value) != `{"availableCredits":1.50}` || version != 3 {
 		t.Errorf("the document has the value %s and version %d", value, version)
 	}

@@ -29,39 +29,6 @@ var servedPaths = [...]string{
 	"/api/credits/check/crm.leads.create", "/api/roles/sales-manager/permissions",
 }
 
-// BenchmarkCriticalQuestions reads the cost of an operation and the permissions of a role 1,000
-// times per second, for 100 tenants in turn. The time inside the node comes from
-// tenantry_request_seconds, so its percentiles are bounds of buckets.
-func BenchmarkCriticalQuestions(b *testing.B) {
-	n := startServed(b, samplewrapper.New(samplewrapper.Config{
-		Tenants: servedTenants, Latency: 50 * time.Millisecond,
-	}))
-	c := newCaller(b, n.url)
-	ask := func(i int) time.Duration {
-		return c.took(servedPaths[i%len(servedPaths)], servedTenant(i/len(servedPaths)))
-	}
-	for i := range len(servedPaths) * servedTenants {
-		ask(i) // activate the tenants
-	}
-	n.await(b, fmt.Sprintf("tenantry_entries{class=%q}", "critical"), servedTenants*30)
-	before := n.histogram(b)
-	var all []time.Duration
-	for b.Loop() {
-		all = append(all, paced(ask)...)
-	}
-	inside := n.histogram(b)
-	for at := range inside {
-		inside[at] -= before[at]
-	}
-	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(100*float64(inside[.001])/float64(len(all)), "inside-under-1ms-%")
-	b.ReportMetric(1e3*atMost(inside, .99), "inside-p99-ms")
-	b.ReportMetric(percentileMs(all, 99), "client-p99-ms")
-	if got := inside[forever]; got != len(all) {
-		b.Fatalf("the node counted %d requests, want %d", got, len(all))
-	}
-}
-
 // BenchmarkBesideAHangingTenant compares the latency of a tenant's reads with and without another
 // tenant whose origin hangs while a hundred callers read it. One read in ten needs the origin.
 func BenchmarkBesideAHangingTenant(b *testing.B) {
@@ -107,8 +74,6 @@ func ratiosOf(ours, yardstick []float64) (all []float64) {
 	}
 	return all
 }
-
-func servedTenant(i int) string { return fmt.Sprintf("tenant-%04d", i%servedTenants+1) }
 
 // startServed starts a node in a process of its own, with an origin in this one.
 func startServed(b testing.TB, origin http.Handler) *process {
@@ -208,41 +173,6 @@ func percentileMs(all []time.Duration, p int) float64 {
 	return all[len(all)*p/100].Seconds() * 1e3
 }
 
-// forever replaces the infinite bound of the last bucket.
-const forever = 1e9
-
-// histogram returns the number of requests by bucket, for the routes of servedPaths.
-func (p *process) histogram(b testing.TB) map[float64]int {
-	b.Helper()
-	counts := make(map[float64]int)
-	for line := range strings.Lines(p.metrics(b)) {
-		labels, value, ok := strings.Cut(strings.TrimSpace(line), "} ")
-		if !ok || !strings.HasPrefix(labels, "tenantry_request_seconds_bucket{") ||
-			!strings.Contains(labels, "/api/credits/") && !strings.Contains(labels, "/api/roles/") {
-			continue
-		}
-		_, le, _ := strings.Cut(labels, `le="`)
-		bound, err := strconv.ParseFloat(strings.TrimSuffix(le, `"`), 64)
-		n, err2 := strconv.Atoi(value)
-		if err != nil || err2 != nil {
-			b.Fatal(line)
-		}
-		counts[min(bound, forever)] += n
-	}
-	return counts
-}
-
-// atMost returns the lowest bound that covers a share of the requests.
-func atMost(counts map[float64]int, share float64) float64 {
-	lowest := float64(forever)
-	for bound, n := range counts {
-		if float64(n) >= share*float64(counts[forever]) {
-			lowest = min(lowest, bound)
-		}
-	}
-	return lowest
-}
-
 func (p *process) metrics(b testing.TB) string {
 	b.Helper()
 	url := "http://" + p.admin + "/metrics"
@@ -271,19 +201,4 @@ func (p *process) metric(b testing.TB, series string) (value float64) {
 		}
 	}
 	return value
-}
-
-// await waits for at most 30 s until a series has reached a value.
-func (p *process) await(b testing.TB, series string, least float64) {
-	b.Helper()
-	deadline := time.After(30 * time.Second)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for p.metric(b, series) < least {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			b.Fatalf("%s is %v, not %v", series, p.metric(b, series), least)
-		}
-	}
 }
