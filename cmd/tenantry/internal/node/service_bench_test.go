@@ -202,3 +202,18 @@ func (p *process) metric(b testing.TB, series string) (value float64) {
 	}
 	return value
 }
+
+// await waits for at most 30 s until a series has reached a value.
+func (p *process) await(b testing.TB, series string, least float64) {
+	b.Helper()
+	deadline := time.After(30 * time.Second)
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for p.metric(b, series) < least {
+		select {
+		case <-tick.C:
+		case <-deadline:
+			b.Fatalf("%s is %v, not %v", series, p.metric(b, series), least)
+		}
+	}
+}
