@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -25,8 +26,8 @@ at most cluster.drain_timeout of that node.
 
 The command shows the progress and returns when the node has left. Ctrl-C ends
 the command, but the node continues to drain. The exit status is 1 if no member
-has this name, or if the node dies before it has left. It is 3 if another node
-reports the progress and stops answering.`,
+has this name, or if the node dies before it has left. It is 3 if --server stops
+answering before the end.`,
 		Example: `  tenantry drain node-2
   tenantry drain node-2 --server http://10.0.0.7:7070 --no-wait`,
 		Args: cobra.ExactArgs(1),
@@ -69,6 +70,7 @@ type drainWatch struct {
 	state    tenantryv1.Member_State
 	seen     bool // the queried member has reported the node as draining
 	direct   bool // only the node itself has answered
+	alone    bool // no other member can take tenants
 }
 
 func (d *drainWatch) begin(ctx context.Context) error {
@@ -78,7 +80,8 @@ func (d *drainWatch) begin(ctx context.Context) error {
 	if err != nil {
 		return d.toExitError(err)
 	}
-	d.direct = members.GetNode() == d.node
+	d.direct = true
+	d.noteAnswer(members)
 	res, err := d.client.Drain(ctx, d.node)
 	if err != nil {
 		return d.toExitError(err)
@@ -120,20 +123,21 @@ func (d *drainWatch) watch(ctx context.Context) error {
 }
 
 // poll updates the node's state. If the queried member is the node itself, it has left when it
-// no longer answers.
+// stops answering with nothing to hand over.
 func (d *drainWatch) poll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	res, err := d.client.Members(ctx)
 	switch {
-	case err != nil && d.direct && ctx.Err() == nil && !connect.IsWireError(err):
+	case err != nil && d.direct && (d.left == 0 || d.alone) &&
+		ctx.Err() == nil && !connect.IsWireError(err):
 		d.state, d.left = tenantryv1.Member_STATE_LEFT, 0
 		return nil
 	case err != nil:
 		return &exitError{exitUnreachable, fmt.Errorf(
-			`%s may still drain, see "tenantry members" at another node: %w`, d.node, d.toExitError(err))}
+			`%s may not have left, see "tenantry members" at another node: %w`, d.node, d.toExitError(err))}
 	}
-	d.direct = d.direct && res.GetNode() == d.node
+	d.noteAnswer(res)
 	d.state = tenantryv1.Member_STATE_LEFT
 	for _, m := range res.GetMembers() {
 		if m.GetName() == d.node {
@@ -144,6 +148,13 @@ func (d *drainWatch) poll(ctx context.Context) error {
 		d.left = 0
 	}
 	return nil
+}
+
+func (d *drainWatch) noteAnswer(res *tenantryv1.ListMembersResponse) {
+	d.direct = d.direct && res.GetNode() == d.node
+	d.alone = !slices.ContainsFunc(res.GetMembers(), func(m *tenantryv1.Member) bool {
+		return m.GetName() != d.node && m.GetState() == tenantryv1.Member_STATE_READY
+	})
 }
 
 // setState takes the node's state from another member. That member learns late that the node

@@ -44,7 +44,7 @@ func TestDrain(t *testing.T) {
 		expect(t, 0, "demo-1 drains", "")
 }
 
-// vanishing is a node that goes away after it has accepted the drain of another.
+// vanishing is a node that goes away after it has accepted a drain.
 type vanishing struct {
 	tenantryv1connect.UnimplementedClusterServiceHandler
 	gone atomic.Bool
@@ -61,12 +61,16 @@ func (v *vanishing) ListMembers(context.Context,
 	if v.gone.Load() {
 		panic(http.ErrAbortHandler)
 	}
-	return &tenantryv1.ListMembersResponse{Node: "node-1"}, nil
+	return &tenantryv1.ListMembersResponse{Node: "node-1", Members: []*tenantryv1.Member{
+		{Name: "node-2", State: tenantryv1.Member_STATE_READY},
+	}}, nil
 }
 
 func TestDrainLosesItsServer(t *testing.T) {
-	_, handler := tenantryv1connect.NewClusterServiceHandler(&vanishing{})
-	s := httptest.NewServer(handler)
-	defer s.Close()
-	tenantry("", "drain", "node-2", "--server", s.URL).expect(t, 3, "", "node-2 may still drain")
+	for _, name := range []string{"node-1", "node-2"} {
+		_, handler := tenantryv1connect.NewClusterServiceHandler(&vanishing{})
+		s := httptest.NewServer(handler)
+		t.Cleanup(s.Close)
+		tenantry("", "drain", name, "--server", s.URL).expect(t, 3, "", name+" may not have left")
+	}
 }
