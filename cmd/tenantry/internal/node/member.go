@@ -281,7 +281,8 @@ func clusterConfig(cfg *config.Config, name, version string,
 		Bind: string(cfg.Listen.Gossip), Advertise: string(cfg.Advertise.Gossip),
 		RejoinInterval: cfg.Cluster.RejoinInterval, Expect: cfg.Cluster.Expect,
 		Keys: gossipKeys(cfg), Origin: strings.TrimRight(string(cfg.Origin.URL), "/"),
-		Bus: fmt.Sprint(slices.Sorted(slices.Values(cfg.Redis.Addresses)), cfg.Redis.Namespace),
+		Bus: fmt.Sprintln(slices.Sorted(slices.Values(cfg.Redis.Addresses)), cfg.Redis.MasterName,
+			cfg.Redis.Namespace),
 	}
 	for _, seed := range cfg.Cluster.Join {
 		c.Join = append(c.Join, string(seed))
