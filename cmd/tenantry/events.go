@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/eventcheck"
@@ -69,16 +67,12 @@ unreachable, a sentinel, or a replica without its master.`,
 	return c
 }
 
-// eventsCheck listens, counts, and prints the report.
+// eventsCheck has the flags of events check.
 type eventsCheck struct {
 	duration time.Duration
 	tenant   string
 	output   string
-	bus      subscriber.Config
-	end      *time.Timer // stops listening
-
-	mu    sync.Mutex
-	stats *eventcheck.Stats
+	check    *eventcheck.Check
 }
 
 func (e *eventsCheck) prepare(file, address string) error {
@@ -95,42 +89,29 @@ func (e *eventsCheck) prepare(file, address string) error {
 	if err != nil {
 		return err
 	}
-	set, err := cfg.Kinds.Set()
-	if err != nil {
-		return &exitError{exitUsage, err}
-	}
-	e.tenant = cfg.Tenants.Case.Fold(e.tenant)
-	e.stats = eventcheck.New(set, cfg.Kinds.Envelope)
 	if cfg.Redis.Sharded && e.tenant == "" {
 		return errors.New("a sharded bus has no patterns; name one tenant with --tenant")
 	}
-	e.bus, err = busConfig(cfg, address)
-	e.bus.Topics = set.Topics()
+	bus, err := busConfig(cfg, address)
+	if err != nil {
+		return err
+	}
+	e.check, err = eventcheck.New(cfg, bus, e.tenant, e.duration)
 	return err
 }
 
-// connectTimeout bounds the first connection, for a server that accepts it and never answers.
-const connectTimeout = 10 * time.Second
-
-func (e *eventsCheck) run(parent context.Context, out, errs io.Writer) error {
-	ctx, cancel := context.WithCancel(parent)
-	defer cancel()
-	e.end = time.AfterFunc(connectTimeout+e.duration, cancel)
-	defer e.end.Stop()
+func (e *eventsCheck) run(ctx context.Context, out, errs io.Writer) error {
 	var showing sync.WaitGroup
 	stop := make(chan struct{})
 	if isTerminal(errs) {
 		showing.Go(func() { e.showProgress(newProgress(errs), stop) })
 	}
-	showing.Go(func() { e.lookAround(ctx) })
-	err := e.listen(ctx)
-	cancel()
+	report, err := e.check.Run(ctx)
 	close(stop)
 	showing.Wait()
 	if err != nil {
 		return &exitError{exitUnreachable, err}
 	}
-	report := e.stats.Report()
 	if e.output == "json" {
 		err = printJSON(out, report)
 	} else {
@@ -140,77 +121,6 @@ func (e *eventsCheck) run(parent context.Context, out, errs io.Writer) error {
 		return err
 	}
 	return negativeUnless(report.Refused == 0)
-}
-
-// listen listens until ctx ends, and reconnects after an error. It fails only if the first
-// connection fails. The duration begins with that connection.
-func (e *eventsCheck) listen(ctx context.Context) error {
-	connected, tenant := false, e.tenant
-	for {
-		err := subscriber.Listen(ctx, e.bus, tenant, func() {
-			if !connected {
-				connected = true
-				e.end.Reset(e.duration)
-			}
-		}, e.onMessage)
-		switch {
-		case err == nil:
-			return nil
-		case !connected && (errors.Is(err, subscriber.ErrWrongServer) || e.bus.Sharded):
-			return err
-		case !connected && tenant != "" && redis.IsPermissionError(err):
-			tenant = "" // the user may have the right to the whole namespace
-			continue
-		case !connected && redis.IsPermissionError(err):
-			prefix := strings.TrimSuffix(e.bus.Channel("", ""), ":")
-			return fmt.Errorf("%w; the Redis user needs +psubscribe on exactly the pattern %s*", err, prefix)
-		case !connected:
-			return fmt.Errorf("%w; is Redis at %s?", err, e.bus.Addresses[0])
-		}
-		e.onDisconnect(err)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(500 * time.Millisecond):
-		}
-	}
-}
-
-// lookAround collects the names of other channels if the namespace has no event in the first half
-// of the time. It stops after 1,000 messages, because Redis may carry many. The user may lack the
-// right to see them.
-func (e *eventsCheck) lookAround(ctx context.Context) {
-	const most = 1000
-	select {
-	case <-ctx.Done():
-		return
-	case <-time.After(e.duration / 2):
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	seen := 0
-	_ = subscriber.Listen(ctx, e.bus, subscriber.Everything, func() {}, func(m subscriber.Message) {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		if seen++; seen == most || !e.stats.AddElsewhere(m.Channel) {
-			cancel()
-		}
-	})
-}
-
-func (e *eventsCheck) onMessage(m subscriber.Message) {
-	if e.tenant != "" && m.Tenant != e.tenant {
-		return
-	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.stats.Add(m, time.Now())
-}
-
-func (e *eventsCheck) onDisconnect(err error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.stats.AddInterruption(err)
 }
 
 // showProgress updates the status line every second until stop.
@@ -224,9 +134,7 @@ func (e *eventsCheck) showProgress(p *progress, stop <-chan struct{}) {
 		case <-stop:
 			return
 		}
-		e.mu.Lock()
-		events, topics := e.stats.Counts()
-		e.mu.Unlock()
+		events, topics := e.check.Counts()
 		p.update(fmt.Sprintf("listening, %v of %v: %d events, %d topics",
 			time.Since(began).Round(time.Second), e.duration, events, topics))
 	}

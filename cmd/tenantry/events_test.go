@@ -1,21 +1,20 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/eventcheck"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
-	"github.com/tenantry/tenantry/subscriber"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/load"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
@@ -157,37 +156,18 @@ var problemsReport = eventcheck.Report{
 
 // TestLookAround finds the events of another namespace.
 func TestLookAround(t *testing.T) {
-	r, cfg := redistest.Start(t), config.Default()
-	set, err := cfg.Kinds.Set()
-	if err != nil {
-		t.Fatal(err)
-	}
-	e := &eventsCheck{
-		duration: time.Millisecond, stats: eventcheck.New(set, cfg.Kinds.Envelope),
-		bus: subscriber.Config{Addresses: []string{r.Addr()}},
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		e.lookAround(ctx)
-	}()
-	until(t, "the command sees the channel", func() bool {
-		_ = r.Client().Publish(t.Context(), "shop:123:roles", "{}").Err()
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		return len(e.stats.Report().Elsewhere) > 0
-	})
-	cancel()
-	<-done
-	var text strings.Builder
-	if err := writeReport(&text, e.stats.Report()); err != nil {
-		t.Fatal(err)
-	}
+	r := redistest.Start(t)
 	const want = "  shop:123:roles\n\nThis configuration follows them:\n\nredis:\n  namespace: shop\n"
-	if !strings.Contains(text.String(), want) {
-		t.Errorf("no %q in\n%s", want, text.String())
-	}
+	var publishing sync.WaitGroup
+	t.Cleanup(publishing.Wait)
+	publishing.Go(func() {
+		load.Every(t.Context(), 5*time.Millisecond,
+			func() { r.Client().Publish(t.Context(), "shop:123:roles", "{}") })
+	})
+	until(t, "the command names the namespace", func() bool {
+		got := tenantry("", "events", "check", "--redis", r.Addr(), "--for", "300ms")
+		return strings.Contains(got.out, want)
+	})
 }
 
 func TestEventsCheckErrors(t *testing.T) {

@@ -1,5 +1,5 @@
 // Package eventcheck judges the events of a live system as nodes would. It counts their problems by
 // topic, and guesses the envelope that fits them best.
 //
-// It starts no goroutines, and nothing in it is safe for concurrent use.
+// [Check.Run] starts one goroutine and waits for it. [Check.Counts] is safe to call beside it.
 package eventcheck

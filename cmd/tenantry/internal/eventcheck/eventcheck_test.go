@@ -120,22 +120,22 @@ func TestEventStatsAreBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stats := New(set, cfg.Kinds.Envelope)
+	stats := newStats(set, cfg.Kinds.Envelope)
 	before := heapInUse()
 	for i := range 50_000 {
 		topic := strings.Repeat("x", 1000) + fmt.Sprint(i)
-		stats.Add(subscriber.Message{
+		stats.add(subscriber.Message{
 			Channel: "crm:a:" + topic, Tenant: "a", Topic: topic, Payload: strings.Repeat("y", 1000),
 		}, time.Now())
 	}
-	stats.Add(subscriber.Message{Channel: "crm:a:roles", Tenant: "a", Topic: "roles", Payload: "{}"},
+	stats.add(subscriber.Message{Channel: "crm:a:roles", Tenant: "a", Topic: "roles", Payload: "{}"},
 		time.Now())
 	grown := int64(heapInUse()) - int64(before)
 	if len(stats.topics) != maxTopics+2 || stats.topics[otherTopics].Events != 49_000 ||
 		stats.topics["roles"].AllRefused() != 1 || grown > 8<<20 {
 		t.Errorf("%d topics, %d bytes", len(stats.topics), grown)
 	}
-	if r := stats.Report(); r.Events != 50_001 || r.Refused != 1 {
+	if r := stats.report(); r.Events != 50_001 || r.Refused != 1 {
 		t.Errorf("%d events, %d refused", r.Events, r.Refused)
 	}
 }

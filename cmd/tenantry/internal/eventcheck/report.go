@@ -27,8 +27,8 @@ type Report struct {
 	Suggestion *Suggestion `json:"suggestion,omitempty"`
 }
 
-// Report adds verdicts and advice, and puts the worst topics first.
-func (s *Stats) Report() *Report {
+// report adds verdicts and advice, and puts the worst topics first.
+func (s *stats) report() *Report {
 	s.addGaps(s.sequences.Overdue(time.Now()))
 	r := &Report{
 		Events: s.events, Topics: slices.AppendSeq([]*Topic{}, maps.Values(s.topics)),
@@ -86,9 +86,9 @@ func (t *Topic) advise() {
 		"raise sequence by one for each event of a source, tenant, and topic, "+
 		"and choose a new source when a publisher starts")
 	add(t.Provisional, "%d set a value without a version: it stays PROVISIONAL until the origin "+
-		"confirms it. Add a version that rises with each change and is in the origin's document too")
+		"confirms it. add a version that rises with each change and is in the origin's document too")
 	add(t.Invalidating, "%d carry no value: the next read waits for the origin. "+
-		"Add the complete value")
+		"add the complete value")
 	if t.Provisional < t.Unversioned {
 		add(t.Unversioned-t.Provisional, "%d set no value and have no version: "+
 			"with a version, nodes reject an older document of the origin")

@@ -11,7 +11,7 @@ import (
 	"github.com/tenantry/tenantry/subscriber"
 )
 
-// Limits of a Stats, so that publishers cannot fill the memory.
+// Limits of a stats, so that publishers cannot fill the memory.
 const (
 	// maxTopics is the number of topics that no kind has and that get a row of their own.
 	maxTopics = 1000
@@ -28,9 +28,9 @@ const (
 	swappedTopics = "(topic:tenant)" // the channel names the topic before the tenant
 )
 
-// Stats counts events by topic. Its size does not depend on the number of events: it keeps
+// stats counts events by topic. Its size does not depend on the number of events: it keeps
 // one example for each problem of a topic.
-type Stats struct {
+type stats struct {
 	set           *kinds.Set
 	envelope      kinds.Envelope
 	samples       []subscriber.Message
@@ -76,16 +76,12 @@ type Example struct {
 	Message string `json:"message"`
 }
 
-// New returns empty statistics for the kinds and the envelope of a configuration.
-func New(set *kinds.Set, envelope kinds.Envelope) *Stats {
-	return &Stats{set: set, envelope: envelope, topics: make(map[string]*Topic)}
+func newStats(set *kinds.Set, envelope kinds.Envelope) *stats {
+	return &stats{set: set, envelope: envelope, topics: make(map[string]*Topic)}
 }
 
-// Counts returns the numbers of events and topics so far.
-func (s *Stats) Counts() (events uint64, topics int) { return s.events, len(s.topics) }
-
-// Add counts one message.
-func (s *Stats) Add(m subscriber.Message, now time.Time) {
+// add counts one message.
+func (s *stats) add(m subscriber.Message, now time.Time) {
 	s.events++
 	row := s.row(m)
 	row.Events++
@@ -109,7 +105,7 @@ func (s *Stats) Add(m subscriber.Message, now time.Time) {
 }
 
 // row returns the row of a message's topic.
-func (s *Stats) row(m subscriber.Message) *Topic {
+func (s *stats) row(m subscriber.Message) *Topic {
 	topic := m.Topic
 	if len(s.set.ForTopic(topic)) == 0 && len(s.set.ForTopic(m.Tenant)) > 0 {
 		topic = swappedTopics
@@ -142,8 +138,8 @@ func (s *Stats) row(m subscriber.Message) *Topic {
 // singular makes Role and roles equal.
 func singular(topic string) string { return strings.TrimSuffix(simplify(topic), "s") }
 
-// AddElsewhere records a channel of another namespace. It returns false if the own one has events.
-func (s *Stats) AddElsewhere(channel string) bool {
+// addElsewhere records a channel of another namespace. It returns false if the own one has events.
+func (s *stats) addElsewhere(channel string) bool {
 	const most = 5
 	channel = shorten(channel)
 	if len(s.elsewhere) < most && !slices.Contains(s.elsewhere, channel) &&
@@ -154,7 +150,7 @@ func (s *Stats) AddElsewhere(channel string) bool {
 }
 
 // namespace returns the first part of a channel elsewhere that ends in a tenant and a known topic.
-func (s *Stats) namespace() string {
+func (s *stats) namespace() string {
 	for _, channel := range s.elsewhere {
 		parts := strings.Split(channel, ":")
 		n := len(parts)
@@ -165,7 +161,7 @@ func (s *Stats) namespace() string {
 	return ""
 }
 
-func (s *Stats) addGaps(doubted []subscriber.Message) {
+func (s *stats) addGaps(doubted []subscriber.Message) {
 	for _, m := range doubted {
 		if row := s.topics[m.Topic]; row != nil {
 			row.Gaps++
@@ -173,8 +169,8 @@ func (s *Stats) addGaps(doubted []subscriber.Message) {
 	}
 }
 
-// AddInterruption counts a lost connection. Events are missed until the next one.
-func (s *Stats) AddInterruption(err error) {
+// addInterruption counts a lost connection. Events are missed until the next one.
+func (s *stats) addInterruption(err error) {
 	s.sequences.Forget()
 	if s.interrupted++; len(s.interruptions) < 5 {
 		s.interruptions = append(s.interruptions, shorten(err.Error()))
