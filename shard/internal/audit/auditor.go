@@ -83,7 +83,7 @@ const (
 	// idleTime is the pause when no item is due.
 	idleTime = 200 * time.Millisecond
 	// minAge is the age from which a value is worth a sample. It exceeds the resolution of most
-	// timestamps, so a document that agrees has none.
+	// timestamps, so a document that agrees contains no clock.
 	minAge = 2 * time.Second
 	// followedTurn gives followed tenants one of this many samples, and all that reads leave unused.
 	followedTurn = 4

@@ -188,7 +188,7 @@ func TestFindingsOfTheCacheCostNoRead(t *testing.T) {
 		f.load()
 		time.Sleep(15 * time.Second)
 		if f.wantDisagreed(4); f.itemReads() != 1 {
-			f.Errorf("%d item reads, want only that of the client", f.itemReads())
+			f.Errorf("%d item reads, want only the client's", f.itemReads())
 		}
 
 		f.read(f.role, "k5")

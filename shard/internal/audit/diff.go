@@ -29,7 +29,7 @@ func clip(a cache.Answer) cache.Answer {
 // The path of the whole value is empty.
 //
 // Events, lists, and items often spell one value in different ways. So the order of members and the
-// notation of numbers never count. An event may also have another order of elements than the
+// notation of numbers never count. An event may also order elements differently from the
 // document of its version.
 func diff(served, origin *cache.Answer) []string {
 	d := differ{ordered: served.Source != cache.SourceEvent || !sameVersion(served, origin)}

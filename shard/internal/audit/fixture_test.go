@@ -91,7 +91,7 @@ func (f *fixture) every(d time.Duration, do func()) {
 	})
 }
 
-// put changes an item at the origin. The empty value deletes it, and version 0 is none.
+// put changes an item at the origin. The empty value deletes it. Version 0 means unversioned.
 func (f *fixture) put(key, value string, version uint64) {
 	f.locked(func() {
 		f.docs[key] = cache.Document{

@@ -33,7 +33,7 @@ func (v Verdict) counts() Counts {
 // Side describes an answer without its value.
 type Side struct {
 	Absent bool
-	// Version is nil if the answer has none.
+	// Version is nil for an unversioned answer.
 	Version *uint64
 }
 
