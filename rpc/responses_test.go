@@ -14,6 +14,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
@@ -147,7 +148,12 @@ func TestBatchBeyondTheBudget(t *testing.T) {
 
 // Batches that fit one at a time all succeed, although their values arrive at the same time.
 func TestBatchesShareTheBudget(t *testing.T) {
-	const clients, items = 12, 15
+	t.Run("large values", func(t *testing.T) { shareBudget(t, 15, 20_000) })
+	t.Run("small values", func(t *testing.T) { shareBudget(t, 75, 4000) })
+}
+
+func shareBudget(t *testing.T, items, size int) {
+	const clients = 8
 	h := serve(t, func(c *rpc.Config) { c.ResponseBytes = func() int64 { return 1 << 20 } })
 	var begun atomic.Int64
 	all := make(chan struct{})
@@ -156,15 +162,19 @@ func TestBatchesShareTheBudget(t *testing.T) {
 			if begun.Add(1) == clients {
 				close(all)
 			}
-			<-all
+			select {
+			case <-all:
+			case <-time.After(200 * time.Millisecond): // the others may wait for its room
+			}
 		}
 	}
 	c := tenantryv1connect.NewCacheServiceClient(h1(t), h.url)
 	var running sync.WaitGroup
 	for i := range clients {
-		req, value := repeatedBatch(items+1), strings.Repeat(fmt.Sprint(i%10), 20_000)
+		req, value := repeatedBatch(items+1), strings.Repeat(fmt.Sprint(i), size)
 		req.Tenant, req.Items[items] = fmt.Sprint(i), &tenantryv1.BatchGetItem{Kind: "user", Key: "last"}
-		h.node.Set(req.Tenant, "user", "u", fresh(value))
+		h.node.Set(req.Tenant, "user", "u",
+			cache.Answer{Value: []byte(value), Source: cache.SourceOrigin})
 		running.Go(func() {
 			res, err := c.BatchGet(t.Context(), req)
 			if err != nil || slices.ContainsFunc(res.GetResults()[:items],

@@ -36,6 +36,8 @@ type Item struct {
 	dropped int // size of a value that had no room while the batch read others
 }
 
+func (i *Item) drop() { i.Value, i.Remote, i.dropped = nil, nil, len(i.Value) }
+
 // ReadMany checks and admits the reads of a batch, runs them, and waits until the response has
 // room. It returns an item for each entry, unless the whole batch fails.
 func (d *Dispatcher) ReadMany(ctx context.Context, b Batch) ([]Item, error) {
@@ -60,11 +62,10 @@ func (d *Dispatcher) ReadMany(ctx context.Context, b Batch) ([]Item, error) {
 	if err := m.tooLarge.Load(); err != nil {
 		return nil, *err
 	}
-	bytes, dropped := m.measure()
-	if err := m.call.EndBatch(ctx, b.Tenant, b.Len, bytes); err != nil {
+	if err := m.call.EndBatch(ctx, b.Tenant, b.Len, m.measure(), m.shed); err != nil {
 		return nil, err
 	}
-	each(ctx, b.Tenant, len(dropped), func(i int) { m.readAgain(ctx, dropped[i]) })
+	each(ctx, b.Tenant, len(m.again), func(i int) { m.readAgain(ctx, m.again[i]) })
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -104,6 +105,7 @@ type many struct {
 	begin      time.Time
 	forwarded  bool
 	items      []Item
+	again      []int        // places of the dropped values
 	large      atomic.Int64 // size of the large values so far
 	tooLarge   atomic.Pointer[error]
 }
@@ -123,7 +125,7 @@ func (m *many) read(ctx context.Context, i int) {
 	if err := m.call.CheckSize(m.Len, min(all, m.MaxBytes)); err != nil {
 		m.tooLarge.Store(new(err))
 	} else if all > m.MaxBytes || !m.call.Keep(m.Tenant, size) {
-		item.Value, item.dropped = nil, size
+		item.drop()
 	}
 }
 
@@ -152,9 +154,8 @@ func (m *many) fill(ctx context.Context, i int, elapsed time.Duration) (item *It
 	return item
 }
 
-// measure fails the items beyond MaxBytes. It returns the size of the other values, and the places
-// of those that were dropped.
-func (m *many) measure() (bytes int, dropped []int) {
+// measure fails the items beyond MaxBytes. It returns the size of the other values.
+func (m *many) measure() (bytes int) {
 	all := 0
 	for i := range m.items {
 		item := &m.items[i]
@@ -165,8 +166,26 @@ func (m *many) measure() (bytes int, dropped []int) {
 				fmt.Sprintf("%d MiB of values in a batch; split the batch", m.MaxBytes>>20))}
 		}
 		if item.dropped > 0 {
-			dropped = append(dropped, i)
+			m.again = append(m.again, i)
 		}
 	}
-	return bytes, dropped
+	return bytes
+}
+
+// shed drops the small values that the cache does not have, unless there is room to keep them.
+func (m *many) shed() {
+	var places []int
+	bytes := 0
+	for i := range m.items {
+		if size := len(m.items[i].Value); size > 0 && size <= limit.SmallValue && !m.items[i].IsCached() {
+			places, bytes = append(places, i), bytes+size
+		}
+	}
+	if m.call.Keep(m.Tenant, bytes) {
+		return
+	}
+	for _, i := range places {
+		m.items[i].drop()
+	}
+	m.again = append(m.again, places...)
 }

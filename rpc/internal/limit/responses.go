@@ -68,9 +68,11 @@ type waiter struct {
 }
 
 // fits reports whether a tenant may take more bytes. It may use as much as stays free: half of the
-// limit if it is alone. So several tenants together cannot take all of it.
+// limit if it is alone. So several tenants together cannot take all of it. Its first call only
+// needs to leave an eighth, so that one slow client does not block all large responses.
 func (r *room) fits(tenant string, bytes, limit int64) bool {
-	return r.tenants[tenant]+bytes <= limit-r.total-bytes
+	used, free := r.tenants[tenant], limit-r.total-bytes
+	return used+bytes <= free || used == 0 && bytes <= limit/2 && free >= limit/8
 }
 
 // admits is fits for a call behind waiters. A large call overtakes only other tenants that already
@@ -195,15 +197,17 @@ func (c *Call) spare(tenant string, n int, size, fifths int64) int {
 	return n
 }
 
-// EndBatch waits for room for a response with n items and the given bytes of values.
-func (c *Call) EndBatch(ctx context.Context, tenant string, n, bytes int) error {
+// EndBatch waits for room for a response with n items and the given bytes of values. Before it
+// waits, it calls shed to give up the values that do not count yet.
+func (c *Call) EndBatch(ctx context.Context, tenant string, n, bytes int, shed func()) error {
 	if c == nil || max(n*itemBytes, bytes) <= SmallValue {
 		return nil
 	}
 	defer c.leave(reading)
-	if err := c.CheckSize(n, bytes); err != nil {
+	if err := c.CheckSize(n, bytes); err != nil || c.trySend(tenant, c.size(n, bytes)) {
 		return err
 	}
+	shed()
 	return c.enter(ctx, sending, tenant, c.size(n, bytes), 0)
 }
 
@@ -221,12 +225,13 @@ func (c *Call) Reserve(ctx context.Context, tenant string, bytes int, cached boo
 
 // TryReserve is Reserve without waiting.
 func (c *Call) TryReserve(tenant string, bytes int) bool {
-	if c == nil {
-		return true
-	}
+	return c == nil || c.trySend(tenant, c.size(0, bytes))
+}
+
+func (c *Call) trySend(tenant string, bytes int64) bool {
 	_, limit := c.lock(sending, tenant)
 	defer c.responses.mu.Unlock()
-	return c.take(sending, c.size(0, bytes), limit)
+	return c.take(sending, bytes, limit)
 }
 
 func (c *Call) size(items, bytes int) int64 {

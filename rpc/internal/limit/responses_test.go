@@ -53,7 +53,7 @@ func runBatch(t *testing.T, r *Responses, tenant string, random *rand.Rand) erro
 	c.Readers(tenant, 31)
 	c.Keep(tenant, bytes)
 	time.Sleep(time.Duration(random.IntN(100)) * time.Millisecond)
-	err := c.EndBatch(c, tenant, items, bytes)
+	err := c.EndBatch(c, tenant, items, bytes, func() {})
 	time.Sleep(20 * time.Millisecond)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,7 +92,7 @@ func TestUnreadResponsesDelayNobodyElse(t *testing.T) {
 		if n := len(r.rooms[sending].waiters); n != maxWaiters/2 {
 			t.Errorf("%d calls wait", n)
 		}
-		if err := reserve(t.Context(), "other", 4<<20); err != nil || time.Since(start) > 0 {
+		if err := reserve(t.Context(), "other", 12<<20); err != nil || time.Since(start) > 0 {
 			t.Errorf("another tenant: %v after %v", err, time.Since(start))
 		}
 		flood.Wait() // later calls do not wait
