@@ -184,6 +184,24 @@ func TestDecisionWithoutOwner(t *testing.T) {
 	}
 }
 
+// The primary waits for an origin that lags behind an event. The second owner has missed the event.
+func TestDecisionStaysWithOwnerThatWaits(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, ms *members) {
+		for _, m := range ms.all {
+			seedAuthorize(m.node)
+		}
+		c, primary := ms.all[0].client(t), ms.all[1].node
+		for range 40 { // so that the node may hedge
+			c.Get(t.Context(), "t", "role", "rep")
+		}
+		primary.Fail("t", "user-status", "ann", cache.ErrTooOld)
+		primary.Wait = func(context.Context, rpctest.Entry) { time.Sleep(2 * time.Second) }
+		if a, err := c.Authorize(t.Context(), "t", createLead, "ann"); client.Reason(err) != "too_old" {
+			t.Errorf("got %+v, %v", a, err)
+		}
+	})
+}
+
 // downgrade makes a member ignore the fields for decisions, as an older version does.
 func (ms *members) downgrade(m *member, node rpc.Node) {
 	ms.network.Serve("inner", rpc.NewHandler(rpc.Config{

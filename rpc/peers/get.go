@@ -148,9 +148,12 @@ func (g *hedgedGet) askNext() bool {
 // hedge asks the next owner while the current one may still answer. If the budget is empty,
 // it tries again later, but only for a read that needs the origin: that owner may be the
 // only one without access to the origin.
+//
+// A decision stays with an owner that reads the origin. That owner may be waiting because the
+// origin lags behind an event, which the next owner may have missed.
 func (g *hedgedGet) hedge() {
 	switch {
-	case g.next == len(g.owners):
+	case g.next == len(g.owners), g.originCtx != nil && g.read.GetForDecision():
 	case g.peers.budget.tryWithdraw():
 		g.hedged = true
 		g.askNext()
@@ -168,7 +171,8 @@ func (g *hedgedGet) accept(o *readOutcome) bool {
 		return false
 	case o.err != nil:
 		g.peers.metrics.countFault(o.err)
-	case !isRetryable(o.answer.Result.GetError()):
+	case !isRetryable(o.answer.Result.GetError()),
+		g.read.GetForDecision() && o.answer.Result.GetError().GetReason() == "too_old": // see hedge
 		return true
 	case g.fallback.Result == nil:
 		g.fallback = o.answer
