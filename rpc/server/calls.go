@@ -98,15 +98,22 @@ func (l *callLimiter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if !fits(c.share.calls.Load(), l.calls.Load(), l.conns.scale(l.maxCalls)) {
 		l.report(LimitCalls, r)
-		writeBusy(w)
+		writeBusy(w, r)
 		return
 	}
 	l.next.ServeHTTP(w, r)
 }
 
-func writeBusy(w http.ResponseWriter) {
+func writeBusy(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h.Set("Retry-After", "1")
+	if r.Header.Get("Accept") == "text/event-stream" { // an EventSource gives up after a 503
+		h.Set("Content-Type", "text/event-stream")
+		h.Set("Cache-Control", "no-store")
+		h.Set("Access-Control-Allow-Origin", "*") // the response has no data
+		_, _ = io.WriteString(w, "retry: 2000\n: busy: limit exceeded: active calls\n\n")
+		return
+	}
 	h.Set("Content-Type", "application/json")
 	h.Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(http.StatusServiceUnavailable)

@@ -8,6 +8,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -131,4 +133,12 @@ func TestStopBreaksStuckCalls(t *testing.T) {
 			t.Errorf("took %v", took)
 		}
 	})
+}
+
+func TestBusyEventSourceTriesAgain(t *testing.T) {
+	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
+	r.Header.Set("Accept", "text/event-stream")
+	if writeBusy(w, r); w.Code != http.StatusOK || !strings.HasPrefix(w.Body.String(), "retry: ") {
+		t.Errorf("got %d %s", w.Code, w.Body)
+	}
 }
