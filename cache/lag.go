@@ -207,10 +207,11 @@ func (l lagRule) compare(c *claim, got statement, at instant) finding {
 	return agrees
 }
 
-// compareValues allows for a further change: after the origin has agreed, a third value is newer.
-// An event with only a version may announce a deletion.
+// compareValues allows for a further change: after the origin has agreed, a third value is newer,
+// and so is a higher version. An event with only a version may announce a deletion.
 func (c *claim) compareValues(got statement) finding {
-	changed := got.differs(c.replaced)
+	changed := got.differs(c.replaced) ||
+		got.versioned && c.origin.versioned && got.version >= c.origin.version
 	switch {
 	case got.value == c.says.value:
 		return agrees

@@ -491,3 +491,15 @@ func TestFewEventsDoNotReadLongList(t *testing.T) {
 		f.wantReads(f.cost, "", 1)
 	})
 }
+
+func TestOriginMovesOnAfterItHasAgreed(t *testing.T) {
+	withOld(t, lagging, func(f *fixture) {
+		f.catchUp("new")
+		f.set("k", "new", 0)
+		f.pass(time.Second)
+		f.origin.put("cost", "k", doc("old", 7))
+		f.wantWith(f.cost, "k", ReadOptions{HasMaxAge: true}, "old fresh origin")
+		f.pass(3 * time.Second)
+		f.wantPeek(f.cost, "k", "old fresh memory")
+	})
+}

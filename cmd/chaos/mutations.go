@@ -43,13 +43,6 @@ func mutations() []mutation {
 // fewTenants concentrates the changes on a few entries.
 func fewTenants(s *engine.Settings) { s.Tenants, s.Hot = 6, 3 }
 
-// lateOrigin lets nodes expect a late origin. Neither the TTL nor the next change corrects an entry
-// in time.
-func lateOrigin(s *engine.Settings) {
-	s.MaxLag, s.TTL, s.For = 3*time.Second, time.Hour, long
-	s.Hold, s.Quiet, s.Reads, s.SlowOrigin = 4*time.Second, 2*time.Second, 400, 0
-}
-
 // onBus chooses a bus of several servers. A loss fits between two heartbeats.
 func onBus(redis string) func(*engine.Settings) {
 	return func(s *engine.Settings) {

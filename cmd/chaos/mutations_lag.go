@@ -34,7 +34,7 @@ func lagMutations() []mutation { //nolint:funlen // a table
 			[]edit{{"cache/settle.go", "return due != 0 &&", "return false &&"}},
 			[]string{"lag-reconnect"}, func(s *engine.Settings) {
 				lateOrigin(s)
-				s.Hold, s.Quiet = 1500*time.Millisecond, 15*time.Second
+				s.Hold, s.Quiet = 1500*time.Millisecond, 18*time.Second
 			},
 		},
 		{
@@ -60,4 +60,12 @@ func lagMutations() []mutation { //nolint:funlen // a table
 			},
 		},
 	}
+}
+
+// lateOrigin turns the rules for late origins on. No TTL corrects a mistake. The proofs last long,
+// because a busy node that loses its connection misses events, and then only has to heal.
+func lateOrigin(s *engine.Settings) {
+	s.Heartbeat, s.ProofTTL, s.Bound = time.Second, 2*time.Second, 3*time.Second
+	s.MaxLag, s.TTL, s.For = 6*time.Second, time.Hour, long
+	s.Hold, s.Quiet, s.Reads, s.SlowOrigin = 8*time.Second, 4*time.Second, 300, 0
 }
