@@ -100,7 +100,7 @@ func (c rule) check(s *site, w way) {
 
 // way is a call in a protocol.
 type way struct {
-	protocol, method string // the method is that of the metrics
+	protocol, method string // method is a label of the metrics
 	call             func(s *site, tenant string) (outcome string)
 }
 
@@ -305,7 +305,7 @@ func (s *site) command(text string) string {
 	}[strings.Fields(reply)[0]]
 }
 
-// siteNode has every entry. The origin of the tenants "down" and "slow" is what they are called.
+// siteNode has every entry. The origin fails for the tenant "down", and is slow for "slow".
 type siteNode struct{ rpctest.Alone }
 
 func (siteNode) Read(ctx context.Context, tenant, _, _ string,

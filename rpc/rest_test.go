@@ -246,7 +246,8 @@ func TestRESTRefusesParameters(t *testing.T) {
 		t.Errorf("read %v", reads)
 	}
 	for _, target := range []string{
-		entry + "?", entry + "?&", credits + "?userId=a%3Bb&", "/api/users/u?_=123", entry + "?1700000000",
+		entry + "?", entry + "?&", credits + "?userId=a%3Bb&", "/api/users/u?_=123",
+		entry + "?1700000000",
 		credits + "?userId=u&_=1&_=2&t=&cb=3&utm_source=x&id=4", "/api/users/u?userId=u&page=2",
 	} {
 		if res, body := h.get(t, target, "X-Tenant-Id", "t"); res.StatusCode != http.StatusNotFound {

@@ -80,7 +80,7 @@ type Verdict struct {
 	// Reasons has every reason for a no.
 	Reasons []string
 	// Cost and Available are decimal numbers with the digits that the origin sent. Each is empty if
-	// the question does not read it, or if the origin has none.
+	// the question does not read it, or if the item does not exist.
 	Cost, Available string
 }
 

@@ -14,7 +14,7 @@ import (
 var errStreamEnds = errors.New("the server stops, or the permissions of the client have changed")
 
 // Stream is a stream of messages to a client that has been admitted. Each stream that can outlive
-// a token runs through [Stream.Run], whatever its protocol.
+// a token runs through [Stream.Run], in all protocols.
 type Stream[M any] struct {
 	// Tenant is the tenant whose data the stream has, if any.
 	Tenant string
