@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -200,24 +201,25 @@ func (c *Config) applyRedisVariables(r *strictyaml.Report, set map[string]string
 	}
 }
 
+// redisAddress returns the value of redis.addresses. A port alone applies to each address.
 func (c *Config) redisAddress(host, port string) string {
-	if host == "" {
-		host = "127.0.0.1"
-		if len(c.Redis.Addresses) > 0 {
-			host = c.Redis.Addresses[0].hostPort().Host()
+	configured := c.Redis.Addresses
+	if len(configured) == 0 {
+		configured = Default().Redis.Addresses
+	}
+	if host != "" {
+		configured = configured[:1]
+	}
+	all := make([]string, len(configured))
+	for i, a := range configured {
+		name := cmp.Or(strings.Trim(host, "[]"), a.hostPort().Host())
+		all[i] = net.JoinHostPort(name, cmp.Or(port, "6379"))
+		if u, err := url.Parse(string(a)); err == nil && u.Host != "" {
+			u.Host = all[i] // a URL keeps its encryption and its credentials
+			all[i] = strings.ReplaceAll(u.String(), ",", "%2C")
 		}
 	}
-	if port == "" {
-		port = "6379"
-	}
-	address := net.JoinHostPort(strings.Trim(host, "[]"), port)
-	if len(c.Redis.Addresses) > 0 { // a URL keeps its encryption and its credentials
-		if u, err := url.Parse(string(c.Redis.Addresses[0])); err == nil && u.Host != "" {
-			u.Host = address
-			return strings.ReplaceAll(u.String(), ",", "%2C")
-		}
-	}
-	return address
+	return strings.Join(all, ",")
 }
 
 func (c *Config) apply(r *strictyaml.Report, path, variable, value string) {

@@ -9,14 +9,14 @@ import (
 )
 
 func TestRedisURLIsNeverShown(t *testing.T) {
-	c, err := config.Parse("f", []byte(`redis: {addresses: ["rediss://app:hunter2,%2F@bus/0"]}`),
+	c, err := config.Parse("f", []byte(`redis: {addresses: ["rediss://app:hunter2,%2F@bus/0", b:1]}`),
 		[]string{"REDIS_PORT=6380"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	bus, err := c.Redis.Bus()
 	got := fmt.Sprintln(bus.Addresses, bus.Username, bus.Password, c.Redis.TLS.Enabled, err)
-	if want := "[bus:6380] app hunter2,/ true <nil>\n"; got != want {
+	if want := "[bus:6380 b:6380] app hunter2,/ true <nil>\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	var shown strings.Builder
