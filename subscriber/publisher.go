@@ -32,6 +32,7 @@ type Publisher struct {
 	slots     chan struct{}   // has one element for each pending event
 	open      context.Context //nolint:containedctx // ends with Close
 	cancel    context.CancelFunc
+	enqueued  chan struct{} // has room for one poke
 	flushes   sync.WaitGroup
 
 	mu           sync.Mutex
@@ -52,7 +53,7 @@ func NewPublisher(cfg Config) (*Publisher, error) {
 	}
 	p := &Publisher{
 		cfg: cfg, router: newRouter(cfg), sequencer: newSequencer(cfg.Source),
-		slots: make(chan struct{}, maxPendingEvents),
+		slots: make(chan struct{}, maxPendingEvents), enqueued: make(chan struct{}, 1),
 	}
 	p.open, p.cancel = context.WithCancel(context.Background())
 	p.sendBatch = p.router.send
@@ -178,7 +179,8 @@ type pendingEvent struct {
 
 	// The publisher's mu guards the rest.
 	lastErr   error // of the last attempt, for a caller that gives up
-	abandoned bool  // its caller has given up
+	settled   bool
+	abandoned bool // its caller has given up
 }
 
 // deliver queues an event and waits for its acknowledgement. It calls message when the event has
@@ -225,6 +227,7 @@ func (p *Publisher) enqueue(ctx context.Context, e *pendingEvent, message func()
 	}
 	e.message = message()
 	p.queue = append(p.queue, e)
+	poke(p.enqueued)
 	if !p.flushing {
 		p.flushing = true
 		p.flushes.Go(p.flush)
@@ -244,37 +247,70 @@ func (p *Publisher) abandon(ctx context.Context, e *pendingEvent) error {
 	return fmt.Errorf("publish on %s: not acknowledged: %w", e.channel, ctx.Err())
 }
 
-// flush sends batches until the queue is empty.
+// flush sends batches until the queue is empty. After a failure, the events of its hash slot wait,
+// and those of other shards go on.
 func (p *Publisher) flush() {
-	backoff := minBackoff
-	for batch := p.nextBatch(); batch != nil; batch = p.nextBatch() {
-		p.sendBatch(p.open, batch)
-		if p.settle(batch) {
-			backoff = minBackoff
+	backoff, held := minBackoff, make(map[int]bool)
+	var retryAt time.Time
+	for {
+		if !time.Now().Before(retryAt) {
+			clear(held)
+		}
+		batch, more := p.nextBatch(held)
+		if !more {
+			return
+		}
+		if batch == nil {
+			p.pause(time.Until(retryAt))
 			continue
 		}
-		sleep(p.open, backoff/2+rand.N(backoff/2)) // random, so that publishers do not retry in step
-		backoff = min(2*backoff, maxBackoff)
+		p.sendBatch(p.open, batch)
+		failures := p.settle(batch)
+		switch {
+		case len(held) > 0:
+		case len(failures) == 0:
+			backoff = minBackoff
+		default: // random, so that publishers do not retry in step
+			retryAt = time.Now().Add(backoff/2 + rand.N(backoff/2))
+			backoff = min(2*backoff, maxBackoff)
+		}
+		for slot := range failures {
+			held[slot] = true
+		}
 	}
 }
 
-// nextBatch returns the events to send next, or nil if the queue is empty. They remain in the queue
-// until settle removes them.
-func (p *Publisher) nextBatch() (batch []*pendingEvent) {
+// pause waits for d, for another event, or until the publisher is closed.
+func (p *Publisher) pause(d time.Duration) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-p.enqueued:
+	case <-p.open.Done():
+	}
+}
+
+// nextBatch returns the events to send next, without those of held slots. They remain in the queue
+// until settle removes them. more is false if the queue is empty.
+func (p *Publisher) nextBatch(held map[int]bool) (batch []*pendingEvent, more bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.isClosed || p.hasAbandoned {
 		p.queue, p.hasAbandoned = slices.DeleteFunc(p.queue, p.drop), false
 	}
 	size := 0
-	for i, e := range p.queue {
-		if size += len(e.message); i == maxBatch || i > 0 && size > maxBatchBytes {
+	for _, e := range p.queue {
+		if held[e.slot] {
+			continue
+		}
+		if size += len(e.message); len(batch) == maxBatch || batch != nil && size > maxBatchBytes {
 			break
 		}
 		batch = append(batch, e)
 	}
-	p.flushing = len(batch) > 0
-	return batch
+	p.flushing = len(p.queue) > 0
+	return batch, p.flushing
 }
 
 // drop ends an event that must not be sent again. It returns false for all others.
@@ -293,26 +329,22 @@ func (p *Publisher) end(e *pendingEvent) {
 }
 
 // settle removes the events of a batch that were acknowledged or are forbidden, in each hash slot
-// up to the first that failed for another reason. It returns false if there is one.
-func (p *Publisher) settle(batch []*pendingEvent) bool {
+// up to the first that failed for another reason. It returns these reasons by slot.
+func (p *Publisher) settle(batch []*pendingEvent) map[int]error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var kept []*pendingEvent
+	failures := make(map[int]error)
 	for _, e := range batch {
-		i := slices.IndexFunc(kept, func(failed *pendingEvent) bool { return failed.slot == e.slot })
-		switch {
-		case i >= 0:
-			e.lastErr, kept = kept[i].err, append(kept, e)
-		case e.needsRetry():
-			e.lastErr, kept = e.err, append(kept, e)
-		default:
+		if failures[e.slot] == nil && e.needsRetry() {
+			failures[e.slot] = e.err
+		}
+		if e.lastErr = failures[e.slot]; e.lastErr == nil {
+			e.settled = true
 			p.end(e)
 		}
 	}
-	clear(p.queue[:len(batch)])
-	p.queue = p.queue[len(batch)-len(kept):]
-	copy(p.queue, kept)
-	return len(kept) == 0
+	p.queue = slices.DeleteFunc(p.queue, func(e *pendingEvent) bool { return e.settled })
+	return failures
 }
 
 // envelope has the members of an announcement, except data, source, and sequence.

@@ -428,3 +428,24 @@ func TestSequencerRestartsWhenFull(t *testing.T) {
 		t.Errorf("source %s, %d channels", s.source, len(s.last))
 	}
 }
+
+func TestDeadShardDelaysNoOther(t *testing.T) {
+	withPublisher(t, func(t *testing.T, p *Publisher, s *fakeServer) {
+		p.cfg.Sharded = true
+		s.fail = func(_ int, message string) error {
+			if message == "dead" {
+				return io.ErrClosedPipe
+			}
+			return nil
+		}
+		for range 3 * maxBatch {
+			go p.Publish(t.Context(), "a", "roles", []byte("dead"))
+		}
+		time.Sleep(10 * time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if _, err := p.Publish(ctx, "b", "roles", []byte("healthy")); err != nil {
+			t.Error(err)
+		}
+	})
+}
