@@ -79,12 +79,18 @@ func (n *Node) Confirmed(_ int, name string) {
 	if t == nil {
 		return // deactivated meanwhile
 	}
-	t.setDenied(false)
+	if t.isDenied() {
+		t.setDenied(false)
+		n.faults.Succeeded(name, "", sourceBus, "")
+	}
 	t.cache.BeginGeneration()
 	if t.subscribed(n.Now(), n.kinds.Load()) {
 		n.loader.enqueue(t)
 	}
 }
+
+// sourceBus is the source of the fault of a denied tenant.
+const sourceBus = "bus"
 
 // Denied implements [subscriber.DenialHandler]. A tenant that was confirmed on an earlier
 // connection starts again without a generation, so that no proof counts for it (C1).
@@ -97,6 +103,10 @@ func (n *Node) Denied(_ int, name string) {
 	if t := n.lookup(name); t != nil {
 		t.setDenied(true)
 	}
+	n.faults.Failed(faults.Fault{ // the subscriber logs it
+		Tenant: name, Source: sourceBus, Reason: "channels_denied",
+		Text: "the Redis user may not subscribe to the channels of tenant " + name,
+	})
 }
 
 // Event implements [subscriber.Handler]. It applies the changes of an event.

@@ -176,19 +176,14 @@ func (c *conn) status() ConnStatus {
 	return status
 }
 
-// denial returns an error that names the denied tenants, or nil.
+// denial returns an error if tenants are denied. It has no names, because the status may be public.
 func (c *conn) denial() error {
-	tenants, all := c.subscriptions.deniedTenants(10)
-	if all == 0 {
+	_, n := c.subscriptions.deniedTenants(0)
+	if n == 0 {
 		return nil
 	}
-	slices.Sort(tenants)
-	list := strings.Join(tenants, ", ")
-	if all > len(tenants) {
-		list += fmt.Sprintf(", and %d more", all-len(tenants))
-	}
-	return fmt.Errorf("the server does not permit the channels of these tenants (NOPERM), so their "+
-		"reads go to the origin: %s; grant a rule such as &%s*", list, c.names.start(tenants[0]))
+	return fmt.Errorf("the server does not permit the channels of %d of the tenants (NOPERM), so "+
+		"their reads go to the origin; the log names them; grant &%s*", n, c.names.start("TENANT"))
 }
 
 // sleep waits for d. It returns false if ctx ends first.

@@ -47,7 +47,7 @@ func (e *endpoint) dial(ctx context.Context, conn int) (link, error) {
 	return &endpointLink{redisLink: l, dials: rate.NewLimiter(every, dialsPerHeartbeat)}, nil
 }
 
-// dialsPerHeartbeat limits the new connections of a link. A handoff has a fence for each tenant.
+// dialsPerHeartbeat limits the new connections for fences. A handoff has a fence for each tenant.
 // A handshake for each would keep Redis busy, and use up the node's ports.
 const dialsPerHeartbeat = 8
 
@@ -63,9 +63,9 @@ type endpointLink struct {
 // nothing new. As a fence it covers only the old server. That is enough for an export if there are
 // marks, because the importer then checks that it has the same server.
 func (l *endpointLink) Beat(ctx context.Context, b beat) (serverState, error) {
-	if b.markChannel != "" && !l.dials.Allow() {
+	if b.isExtra && b.markChannel != "" && !l.dials.Allow() {
 		state, err := l.redisLink.Beat(ctx, b)
-		state.repeats = true
+		state.onlyFences = true
 		return state, err
 	}
 	replies, err := l.askAddress(ctx, append([]args{hello()}, b.commands()...))

@@ -194,7 +194,7 @@ func TestRedisFencesOpenFewConnections(t *testing.T) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if n := e.accepted.Load(); n > 12 || f.proof.After(exhausted) {
+	if n := e.accepted.Load(); n > 13 || f.proof.After(exhausted) {
 		t.Errorf("%d connections; proof of %v after the last one", n, f.proof.Sub(exhausted))
 	}
 }
@@ -206,7 +206,7 @@ func TestRedisForbiddenTenantAndMarks(t *testing.T) {
 	addUser(t, r, "bus", narrow...)
 	f := follow(t, config("redis://bus:secret@"+r.Addr()))
 	for doubts := range 2 { // Redis disconnects a client that loses a channel
-		f.degrades("origin: b; grant a rule such as &crm:b:*", false)
+		f.degrades("channels of 1 of the tenants", false)
 		f.awaitLine(t, "gap b roles")
 		f.awaitLine(t, "confirmed c")
 		if !f.delivers("a") || !f.delivers("c") || f.has("confirmed b") {

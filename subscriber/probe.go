@@ -12,7 +12,7 @@ import (
 type probe struct {
 	// sent is a time before the probe was written.
 	sent time.Time
-	// proves is the time up to which the probe proves that no event is missing.
+	// proves is the time up to which the probe proves that no event is missing, or zero.
 	proves time.Time
 	// replies is the number of subscription replies that must arrive before a PING.
 	replies int64
@@ -105,14 +105,16 @@ func (s *session) sendProbes(ctx context.Context) {
 	tick := time.NewTimer(untilNext())
 	defer tick.Stop()
 	for {
+		isExtra := false
 		select {
 		case <-tick.C:
 			tick.Reset(untilNext())
 		case <-s.probeDue:
+			isExtra = true
 		case <-ctx.Done():
 			return
 		}
-		if !s.sendBeat(ctx) || !s.sendPing(ctx) {
+		if !s.sendBeat(ctx, isExtra) || !s.sendPing(ctx) {
 			return
 		}
 	}
@@ -123,7 +125,7 @@ func (s *session) sendProbes(ctx context.Context) {
 //
 // The beat is a proof when it has returned and the server has replied, in any order. It is also a
 // mark, if no node has sent one lately.
-func (s *session) sendBeat(ctx context.Context) bool {
+func (s *session) sendBeat(ctx context.Context, isExtra bool) bool {
 	id, sent := token(), time.Now()
 	subscribed := s.beatState.Load() == beatSubscribed
 	if subscribed {
@@ -131,7 +133,7 @@ func (s *session) sendBeat(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.ProofTTL)
 	defer cancel()
-	b := beat{channel: s.beatChannel, token: id}
+	b := beat{channel: s.beatChannel, token: id, isExtra: isExtra}
 	if !s.marksDenied.Load() {
 		b.markChannel, b.isMark = s.markChannel, s.markDue(sent)
 	}
@@ -141,15 +143,15 @@ func (s *session) sendBeat(ctx context.Context) bool {
 		return false
 	}
 	s.setServer(&state)
-	if !state.repeats {
-		s.checked = sent
-	}
-	proves := s.checked.Add(-state.silence)
+	proves := sent.Add(-state.silence)
 	if !state.published {
 		s.pingProof.Store(&proves)
 		return true
 	}
 	s.pingProof.Store(nil)
+	if state.onlyFences {
+		proves = time.Time{}
+	}
 	if subscribed && s.beats.expect(id, proves) {
 		s.queue.push(queued{kind: itemBeat, payload: id})
 	}

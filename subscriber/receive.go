@@ -285,7 +285,7 @@ func (d *dispatcher) onBeat(token string) {
 // prove reports a proof, unless a newer one was reported. The first proof makes the connection
 // live.
 func (d *dispatcher) prove(p probe) {
-	if !d.subscriptions.allConfirmed() {
+	if !d.subscriptions.allConfirmed() || p.proves.IsZero() && d.lastProof.IsZero() {
 		return
 	}
 	if d.lastProof.IsZero() {

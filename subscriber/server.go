@@ -26,8 +26,8 @@ type serverState struct {
 	silence time.Duration
 	// unordered is [ConnStatus.Unordered].
 	unordered bool
-	// repeats is true if the beat proves no later time than the one before. It only serves a fence.
-	repeats bool
+	// onlyFences is true if the beat releases a fence, but is no proof.
+	onlyFences bool
 }
 
 // weaken keeps the first reason why the proofs are weak.

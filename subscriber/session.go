@@ -40,8 +40,6 @@ type session struct {
 	lastMark atomic.Int64
 	// marksDenied is set if the server does not permit the channel of the marks.
 	marksDenied atomic.Bool
-	// checked is the time of the last beat that checked everything. Only sendBeat uses it.
-	checked time.Time
 }
 
 // The values of beatState.
@@ -101,7 +99,7 @@ func (s *session) run(parent context.Context) error {
 	s.cancel = cancel
 	context.AfterFunc(ctx, func() { defer close(s.ended); _ = s.link.Close() })
 	defer context.AfterFunc(s.kinds.inUse, func() { s.fail(CauseKinds, errReplaced) })()
-	if s.sendBeat(ctx) && s.sendPing(ctx) { // first of all, the server must be the bus
+	if s.sendBeat(ctx, false) && s.sendPing(ctx) { // first of all, the server must be the bus
 		s.metrics.connects.Inc()
 		s.runGoroutines(parent, ctx)
 	}

@@ -127,8 +127,12 @@ func TestForbiddenTenant(t *testing.T) {
 	})
 	s.activate("123")
 	allow("resetchannels", "&crm:~*", "&crm:tenant-*")
-	s.reports("grant a rule such as &crm:123:*")
-	s.activate("tenant-0001")
+	s.reports("channels of 1 of the tenants")
+	s.until("/readyz names the tenant", func() bool {
+		return strings.Contains(s.getURL("http://"+s.node.Admin()+"/readyz", "").body, "of tenant 123")
+	})
+	s.get("/v1/tenants/tenant-0001/entries/credit-config/crm.leads.create", "")
+	s.until("another is live", func() bool { return s.node.TenantState("tenant-0001") == "live" })
 	s.changeCost(1300 * time.Millisecond)
 	if state := s.node.TenantState("123"); state != "subscribing" {
 		t.Errorf("the forbidden tenant is %s", state)
