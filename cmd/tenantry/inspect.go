@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 )
@@ -356,16 +357,7 @@ func durationText(d time.Duration) string {
 
 func countText(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// bytesText prints a size in its largest unit, with at most one decimal.
-func bytesText(n uint64) string {
-	const step = 1024
-	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
-	value, unit := float64(n), 0
-	for value >= step && unit < len(units)-1 {
-		value, unit = value/step, unit+1
-	}
-	return strconv.FormatFloat(float64(int64(value*10))/10, 'f', -1, 64) + " " + units[unit]
-}
+func bytesText(n uint64) string { return config.Size(n).Rounded() }
 
 // pluralize returns a count with its noun.
 func pluralize(n int, noun string) string {

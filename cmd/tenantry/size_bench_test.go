@@ -90,7 +90,7 @@ func BenchmarkSizeRefresh(b *testing.B) {
 		<-time.After(3 * ttl)
 		perSecond := float64(origin.lists.Load()-lists) / time.Since(at).Seconds()
 		b.ReportMetric(perSecond, "lists/s")
-		kept := float64(2 * sizedTenants * l.lists) // each tenant has two owners
+		kept := float64(2 * sizedTenants * l.Lists) // each tenant has two owners
 		b.ReportMetric(kept/shard.MeanRefreshAge(ttl).Seconds(), "formula-lists/s")
 	}
 	b.ReportMetric(0, "ns/op")

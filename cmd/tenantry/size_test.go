@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/sizing"
 	"github.com/tenantry/tenantry/shard/ring"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -85,7 +86,7 @@ func TestSizeConfiguration(t *testing.T) {
 		}
 		var got struct {
 			Results map[string]struct{ Value float64 }
-			Config  sizeConfig
+			Config  sizing.Config
 		}
 		out := tenantry("", append(flags, "-o", "json")...).out
 		if err := json.Unmarshal([]byte(out), &got); err != nil {
@@ -102,7 +103,7 @@ func TestSizeConfiguration(t *testing.T) {
 // TestSizeAgainstRing compares the busiest node of rings with the formula.
 func TestSizeAgainstRing(t *testing.T) {
 	l := newSizeLoad(t)
-	r := l.cfg.Ring
+	r := config.Default().Ring
 	for _, nodes := range []int{3, 10, 30, 100} {
 		b, err := ring.NewBuilder(ring.Settings{
 			Partitions: r.Partitions, VirtualNodes: r.VirtualNodes, Load: r.Load, Replicas: r.Replicas,
@@ -119,7 +120,7 @@ func TestSizeAgainstRing(t *testing.T) {
 			owned[owner]++
 		}
 		got := float64(slices.Max(owned)*nodes) / float64(len(table))
-		want := l.busiestShare(nodes)
+		want := l.BusiestShare(nodes)
 		t.Logf("%d nodes: the busiest has %.2f × the average, the formula %.2f", nodes, got, want)
 		if got > 1.05*want || got < want/1.25 {
 			t.Errorf("%d nodes: the busiest has %.2f × the average, the formula %.2f", nodes, got, want)
@@ -127,10 +128,10 @@ func TestSizeAgainstRing(t *testing.T) {
 	}
 }
 
-func newSizeLoad(t testing.TB) *sizeLoad {
+func newSizeLoad(t testing.TB) *sizing.Load {
 	t.Helper()
-	l := &sizeLoad{active: 250, entries: 100}
-	if err := l.configure(""); err != nil {
+	l := &sizing.Load{Active: 250, Entries: 100}
+	if err := l.Configure(config.Default()); err != nil {
 		t.Fatal(err)
 	}
 	return l
@@ -140,7 +141,7 @@ func newSizeLoad(t testing.TB) *sizeLoad {
 // lists of a node with 25,000 entries.
 func TestSizeAgainstNode(t *testing.T) {
 	l := newSizeLoad(t)
-	origin := &settingsOrigin{count: l.entries}
+	origin := &settingsOrigin{count: l.Entries}
 	wrapper := httptest.NewServer(origin)
 	defer wrapper.Close()
 	redis := redistest.Start(t)
@@ -154,17 +155,17 @@ coherence: {proof_ttl: 1m, bound: 2m} # a busy machine raises no doubt
 	until(t, "the node is ready", func() bool { return answers(t, "http://"+admin+"/readyz") })
 
 	before := liveHeap()
-	for i := range l.active {
+	for i := range l.Active {
 		url := fmt.Sprintf("http://%s/v1/tenants/tenant-%04d/entries/config/%s", server, i, settingKey(0))
 		if !answers(t, url) {
 			t.Fatal("no answer from " + url)
 		}
 	}
 	until(t, "all entries are in memory", func() bool {
-		return metric(t, admin, `tenantry_entries{class="critical"}`) == float64(l.active*l.entries)
+		return metric(t, admin, `tenantry_entries{class="critical"}`) == float64(l.Active*l.Entries)
 	})
-	l.bytes = config.Size(origin.bytes() / l.entries)
-	formula := float64(l.active) * l.tenantBytes() / 1e6
+	l.Bytes = config.Size(origin.bytes() / l.Entries)
+	formula := float64(l.Active) * l.TenantBytes() / 1e6
 	for name, bytes := range map[string]float64{
 		"heap": liveHeap() - before, "charged bytes": metric(t, admin, "tenantry_bytes"),
 	} {
@@ -174,10 +175,10 @@ coherence: {proof_ttl: 1m, bound: 2m} # a busy machine raises no doubt
 		}
 	}
 	channels, err := redis.Client().PubSubChannels(t.Context(), "*").Result()
-	if want, _, _ := l.bus(1).Channels(); err != nil || len(channels) != want {
+	if want, _, _ := l.Bus(1).Channels(); err != nil || len(channels) != want {
 		t.Errorf("Redis has %d channels (%v), by the formula %d", len(channels), err, want)
 	}
-	if got, want := int(origin.lists.Load()), l.active*l.lists; got != want {
+	if got, want := int(origin.lists.Load()), l.Active*l.Lists; got != want {
 		t.Errorf("the node has read %d lists, by the formula %d", got, want)
 	}
 }

@@ -303,3 +303,14 @@ func (k GossipKey) GoString() string { return Secret(k).GoString() }
 
 // MarshalText implements [encoding.TextMarshaler].
 func (k GossipKey) MarshalText() ([]byte, error) { return Secret(k).MarshalText() }
+
+// Rounded returns the size in its largest unit, with at most one decimal.
+func (s Size) Rounded() string {
+	const step = 1024
+	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
+	value, unit := float64(s), 0
+	for value >= step && unit < len(units)-1 {
+		value, unit = value/step, unit+1
+	}
+	return strconv.FormatFloat(float64(int64(value*10))/10, 'f', -1, 64) + " " + units[unit]
+}

@@ -1,4 +1,4 @@
-package bussize
+package sizing
 
 import (
 	"cmp"
@@ -11,29 +11,29 @@ import (
 
 // Costs in Redis 7.0.
 const (
-	// ChannelBytes is the memory of a channel.
-	ChannelBytes = 90
-	// SubscriptionBytes is the memory of a node's subscription to a channel.
-	SubscriptionBytes = 145
+	// channelBytes is the memory of a channel.
+	channelBytes = 90
+	// subscriptionBytes is the memory of a node's subscription to a channel.
+	subscriptionBytes = 145
 
 	// CPU time in microseconds. That of CLUSTER NODES and CLUSTER LINKS grows with the servers.
-	eventMicros                  = 14
+	publishMicros                = 14
 	beatMicros                   = 40 // with its PING
 	nodesMicros, nodesEachMicros = 90, 2
 	linksEachMicros              = 4
 )
 
 const (
-	// MaxShards is the number of masters of the largest Redis Cluster.
-	MaxShards = 500
+	// maxShards is the number of masters of the largest Redis Cluster.
+	maxShards = 500
 	// minShards is the smallest cluster that survives the loss of a master.
 	minShards = 3
-	// A plan uses half of a server's only core, and of its default maxclients.
-	usableCPU, usableClients = 0.5, 5000
+	// usableClients is half of a server's default maxclients.
+	usableClients = 5000
 )
 
-// Load is a cluster of nodes with its bus.
-type Load struct {
+// Bus is a cluster of nodes with its bus.
+type Bus struct {
 	Redis *config.Redis
 	// Owners and Topics count for each active tenant, Events for each second.
 	Nodes, Active, Owners, Topics, Events int
@@ -41,15 +41,8 @@ type Load struct {
 	Shards int
 }
 
-// Result is a result with its formula. The parts of a result follow it, with an indented name.
-type Result struct {
-	Key, Name     string
-	Value         float64
-	Text, Formula string
-}
-
 // Results returns the load of the busiest server.
-func (l Load) Results() (all []Result) {
+func (l Bus) Results() (all []Result) {
 	reason := "--shards"
 	if l.Shards == 0 {
 		l.Shards, reason = l.enoughShards()
@@ -63,12 +56,12 @@ func (l Load) Results() (all []Result) {
 }
 
 // enoughShards returns the fewest shards that carry the load, or else those with the lowest.
-func (l Load) enoughShards() (best int, reason string) {
+func (l Bus) enoughShards() (best int, reason string) {
 	if !l.Redis.Sharded {
 		return minShards, "each gets every event, so more do not help"
 	}
 	lowest := math.Inf(1)
-	for l.Shards = minShards; l.Shards <= MaxShards; l.Shards++ {
+	for l.Shards = minShards; l.Shards <= maxShards; l.Shards++ {
 		used := max(l.cpu().Value/usableCPU, l.clients().Value/usableClients)
 		if used <= 1 {
 			return l.Shards, fmt.Sprintf("the fewest with half a core and %d clients each", usableClients)
@@ -82,7 +75,7 @@ func (l Load) enoughShards() (best int, reason string) {
 
 // sessions returns how many of a node's connections use one server. On a sharded bus, a range of
 // slots may reach into two shards.
-func (l Load) sessions() int {
+func (l Bus) sessions() int {
 	n := l.Redis.Connections
 	if l.Redis.Sharded {
 		return min(n, (n+l.Shards-1)/l.Shards+1)
@@ -90,7 +83,7 @@ func (l Load) sessions() int {
 	return n
 }
 
-func (l Load) clients() Result {
+func (l Bus) clients() Result {
 	n := l.Nodes * 2 * l.sessions()
 	return Result{
 		"redisClients", "  clients", float64(n), strconv.Itoa(n),
@@ -98,7 +91,7 @@ func (l Load) clients() Result {
 	}
 }
 
-func (l Load) cpu() Result {
+func (l Bus) cpu() Result {
 	events, beats, servers := l.Events, l.sessions()*beatMicros, 2*l.Shards
 	if l.Redis.Mode == "cluster" {
 		senders := servers
@@ -106,12 +99,12 @@ func (l Load) cpu() Result {
 			events, senders = (events+l.Shards-1)/l.Shards, 2
 		}
 		beats += nodesMicros + servers*nodesEachMicros +
-			l.sessions()*(senders*eventMicros+servers*linksEachMicros)
+			l.sessions()*(senders*publishMicros+servers*linksEachMicros)
 	}
-	cores := (float64(events*eventMicros) + float64(l.Nodes*beats)/l.Redis.Heartbeat.Seconds()) / 1e6
+	cores := (float64(events*publishMicros) + float64(l.Nodes*beats)/l.Redis.Heartbeat.Seconds()) / 1e6
 	return Result{
 		"redisCores", "Redis CPU, each", cores, fmt.Sprintf("%.0f %%", math.Ceil(100*cores)),
-		fmt.Sprintf("%d events × %d µs + %d nodes × %d µs for heartbeats / %v", events, eventMicros,
+		fmt.Sprintf("%d events × %d µs + %d nodes × %d µs for heartbeats / %v", events, publishMicros,
 			l.Nodes, beats, l.Redis.Heartbeat),
 	}
 }
@@ -119,7 +112,7 @@ func (l Load) cpu() Result {
 // Channels returns the channels of all servers, the subscriptions of all nodes to them, and the
 // formula. Each connection has a channel for its heartbeats, on a sharded bus at each of its
 // masters. All nodes share the channels for marks.
-func (l Load) Channels() (channels, subscriptions int, formula string) {
+func (l Bus) Channels() (channels, subscriptions int, formula string) {
 	beats, marks := l.Redis.Connections, 1
 	if l.Redis.Sharded {
 		enough, _ := l.enoughShards()

@@ -1,4 +1,4 @@
-package bussize_test
+package sizing_test
 
 import (
 	"os"
@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/bussize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/sizing"
 )
 
 // TestSizingPage compares the table of the sharded bus with the formulas.
@@ -19,7 +19,7 @@ func TestSizingPage(t *testing.T) {
 	for name, c := range map[string]struct{ nodes, seconds int }{
 		"100 nodes": {100, 1}, "1,000 nodes": {1000, 1}, "1,000 nodes, `heartbeat: 2s`": {1000, 2},
 	} {
-		l := bussize.Load{Nodes: c.nodes, Events: 100 * c.nodes, Redis: &config.Redis{
+		l := sizing.Bus{Nodes: c.nodes, Events: 100 * c.nodes, Redis: &config.Redis{
 			Mode: "cluster", Sharded: true, Connections: 16,
 			Heartbeat: time.Duration(c.seconds) * time.Second,
 		}}

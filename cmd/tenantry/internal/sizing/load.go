@@ -1,0 +1,165 @@
+package sizing
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
+	"github.com/tenantry/tenantry/shard"
+)
+
+// Costs that the formulas of "tenantry size" use. TestSizeAgainstNode compares the memory with a
+// running node. BenchmarkSize measures the others. Here they are a fifth higher, for slower
+// processors.
+const (
+	activeTenantBytes = 2400 // an active tenant without entries
+	entryBytes        = 96   // an entry, beyond its key, its value, and its ETag
+
+	// CPU time in microseconds.
+	readMicros    = 80  // a read that an owner answers from memory
+	forwardMicros = 120 // a call to the owner, if another node gets the read
+	eventMicros   = 20  // an event, on each owner
+)
+
+const (
+	// usableCPU is the share of a node's cores that the plan uses. The rest is for bursts, the origin,
+	// and tenants that move.
+	usableCPU = 0.5
+	// systemBytes is the memory of a node's machine beyond limits.memory.
+	systemBytes = 256 << 20
+	// maxClusterNodes is the size of the largest plan, and the maximum of cluster.expect.
+	maxClusterNodes = 1000
+	// maxTenantData limits the average data of a tenant. limits.tenant_bytes is four times as much.
+	maxTenantData = 128 << 30
+	// maxNodeTenants is the maximum of limits.active_tenants.
+	maxNodeTenants = 10_000_000
+	// maxListTTL is the TTL without any list.
+	maxListTTL = 1000 * time.Hour
+	// resyncJitter is the average time between two background reads of the origin, as a multiple of
+	// the shortest one.
+	resyncJitter = 1.1
+)
+
+// Load is the load of a cluster, and the machines for its nodes.
+type Load struct {
+	Tenants, Active, Entries int
+	Bytes                    config.Size
+	Reads, Events            int // per second
+	Cores, Shards            int
+	Memory                   config.Size
+	// Lists is the number of lists of each tenant. Configure sets it.
+	Lists int
+
+	cfg    *config.Config
+	topics int           // with the aliases
+	ttl    time.Duration // of the lists; see [shard.MeanListTTL]
+}
+
+// Check reports all flags with a value that no cluster has.
+func (l *Load) Check(hasActive bool) error {
+	var errs []error
+	within := func(flag string, value, most int) {
+		if value < 1 || value > most {
+			errs = append(errs, fmt.Errorf("--%s %d: must be 1 to %d", flag, value, most))
+		}
+	}
+	const billion = 1_000_000_000
+	within("tenants", l.Tenants, billion)
+	if !hasActive {
+		l.Active = l.Tenants
+	} else if within("active", l.Active, billion); l.Active > l.Tenants {
+		errs = append(errs, fmt.Errorf("--active %d: must be at most --tenants, which is %d", l.Active,
+			l.Tenants))
+	}
+	within("entries", l.Entries, billion)
+	within("reads", l.Reads, billion)
+	within("events", l.Events, billion)
+	within("cores", l.Cores, 1024)
+	if l.Bytes < 1 || l.Bytes > 1<<30 {
+		errs = append(errs, fmt.Errorf("--bytes %s: must be 1 to 1GiB", sizeText(l.Bytes)))
+	}
+	if l.Memory < 1<<30 || l.Memory > 16<<40 {
+		errs = append(errs, fmt.Errorf("--memory %s: must be 1GiB to 16TiB", sizeText(l.Memory)))
+	}
+	if data := float64(l.Entries) * float64(l.Bytes); len(errs) == 0 && data > maxTenantData {
+		errs = append(errs, fmt.Errorf("--entries %d and --bytes %s: a tenant must have at most %s",
+			l.Entries, sizeText(l.Bytes), sizeText(maxTenantData)))
+	}
+	return errors.Join(errs...)
+}
+
+// Configure takes the kinds and the ring from a configuration.
+func (l *Load) Configure(cfg *config.Config) error {
+	if l.Shards < 0 || l.Shards > maxShards || l.Shards > 0 && cfg.Redis.Mode != "cluster" {
+		return fmt.Errorf("--shards %d: must be 1 to %d, and needs redis.mode cluster", l.Shards,
+			maxShards)
+	}
+	set, err := cfg.Kinds.Set()
+	if err != nil {
+		return err
+	}
+	l.cfg, l.topics, l.ttl = cfg, len(set.Topics()), maxListTTL
+	var ttls []time.Duration
+	for _, k := range set.Cache() {
+		if k.Listed && k.Class == cache.Critical {
+			ttls = append(ttls, k.TTL)
+		}
+	}
+	if l.Lists = len(ttls); l.Lists > 0 {
+		l.ttl = shard.MeanListTTL(ttls)
+	}
+	return nil
+}
+
+// share is the part of a cluster that its busiest node has while one of the nodes is down.
+type share struct {
+	nodes   int // that are up
+	owners  int // of each tenant
+	busiest float64
+	cores   float64
+	tenants float64
+	bytes   config.Size // limits.node_bytes
+	memory  config.Size // of the machine
+}
+
+// BusiestShare returns the largest number of tenants of a node, as a multiple of the average. The
+// ring limits the primaries of a node to ring.load. Beyond that, a node has up to four more
+// partitions by chance, which matters if it has few. TestSizeAgainstRing compares this with rings.
+func (l *Load) BusiestShare(nodes int) float64 {
+	return l.cfg.Ring.Load + 4*float64(nodes)/float64(l.cfg.Ring.Partitions)
+}
+
+// on returns the share of a node if the given number of nodes are up.
+func (l *Load) on(nodes int) share {
+	s := share{nodes: nodes, owners: min(l.cfg.Ring.Replicas, nodes)}
+	n, owners := float64(nodes), float64(s.owners)
+	s.busiest = min(l.BusiestShare(nodes), n/owners)
+	s.cores = (float64(l.Reads)*(readMicros+(1-owners/n)*forwardMicros) +
+		float64(l.Events)*owners*eventMicros) / 1e6 / n
+	s.tenants = math.Ceil(float64(l.Active) * owners / n * s.busiest)
+	s.bytes = roundUp(s.tenants*l.TenantBytes(), 64<<20)
+	s.memory = config.Size(node.MemoryLimit(int64(s.bytes))) + systemBytes
+	return s
+}
+
+// TenantBytes returns the memory of an active tenant.
+func (l *Load) TenantBytes() float64 {
+	return activeTenantBytes + float64(l.Entries)*(entryBytes+float64(l.Bytes))
+}
+
+// Plan returns the smallest cluster that carries the load while one node is down.
+func (l *Load) Plan() (*Plan, error) {
+	for up := max(1, l.cfg.Ring.Replicas-1); up < maxClusterNodes; up++ {
+		s := l.on(up)
+		if s.cores <= usableCPU*float64(l.Cores) && s.memory <= l.Memory && s.tenants <= maxNodeTenants {
+			return &Plan{load: l, share: s, all: up + 1}, nil
+		}
+	}
+	return nil, fmt.Errorf("this load needs more than %d nodes with %d cores and %s; "+
+		"use larger ones (--cores, --memory) or several clusters", maxClusterNodes, l.Cores,
+		sizeText(l.Memory))
+}

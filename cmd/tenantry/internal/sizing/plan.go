@@ -1,0 +1,173 @@
+package sizing
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/shard"
+)
+
+// Plan is a cluster for a load.
+type Plan struct {
+	share
+
+	load *Load
+	all  int // nodes
+}
+
+// Result is a result with its formula. The parts of a result follow it, with an indented name.
+type Result struct {
+	Key     string // in JSON
+	Name    string
+	Value   float64
+	Text    string // the value with its unit
+	Formula string
+}
+
+// Results returns all results in the order of the output.
+func (p *Plan) Results() []Result {
+	return slices.Concat(p.nodeResults(), p.redisResults(), p.originResults())
+}
+
+func (p *Plan) nodeResults() []Result {
+	l, owners, nodes := p.load, count(p.owners, "owner"), count(p.nodes, "node")
+	forwarded := 100 * (1 - float64(p.owners)/float64(p.nodes))
+	return []Result{
+		{
+			"nodes", "nodes", float64(p.all), strconv.Itoa(p.all),
+			fmt.Sprintf("%d for the load + 1 that may be down", p.nodes),
+		}, {
+			"nodeCores", "  CPU of each", p.cores, fmt.Sprintf("%.1f cores", p.cores),
+			fmt.Sprintf("(%d reads × (%d + %.0f %% × %d) µs + %d events × %d × %d µs) / %s", l.Reads,
+				readMicros, forwarded, forwardMicros, l.Events, p.owners, eventMicros, nodes),
+		}, {
+			"nodeMemory", "  memory of each", float64(p.memory), p.memory.Rounded(),
+			fmt.Sprintf("2 × %s + %s", sizeText(p.bytes), sizeText(p.memory-2*p.bytes)),
+		}, {
+			"nodeBytes", "  data of each", float64(p.bytes), sizeText(p.bytes),
+			fmt.Sprintf("%.0f tenants × (%d + %d entries × (%d + %d)) bytes, rounded up", p.tenants,
+				activeTenantBytes, l.Entries, entryBytes, l.Bytes),
+		}, {
+			"nodeTenants", "  tenants of each", p.tenants, strconv.Itoa(int(p.tenants)),
+			fmt.Sprintf("%d active × %s / %s × %.2f for the busiest", l.Active, owners, nodes, p.busiest),
+		},
+	}
+}
+
+// Bus returns the load of the given number of nodes on Redis.
+func (l *Load) Bus(nodes int) Bus {
+	return Bus{
+		Redis: &l.cfg.Redis, Shards: l.Shards, Nodes: nodes, Active: l.Active, Topics: l.topics,
+		Owners: min(l.cfg.Ring.Replicas, nodes), Events: l.Events,
+	}
+}
+
+func (p *Plan) redisResults() []Result {
+	bus := p.load.Bus(p.all)
+	channels, subscriptions, formula := bus.Channels()
+	memory := channels*channelBytes + subscriptions*subscriptionBytes
+	all := []Result{
+		{"redisChannels", "Redis channels", float64(channels), strconv.Itoa(channels), formula},
+		{
+			"redisMemory", "  their memory", float64(memory), config.Size(memory).Rounded(),
+			fmt.Sprintf("%d channels × %d B + %d subscriptions × %d B", channels, channelBytes,
+				subscriptions, subscriptionBytes),
+		},
+	}
+	return append(all, bus.Results()...)
+}
+
+func (p *Plan) originResults() []Result {
+	l, replicas := p.load, min(p.load.cfg.Ring.Replicas, p.all)
+	lists, owners := count(l.Lists, "list"), count(replicas, "owner")
+	age, idle := shard.MeanRefreshAge(l.ttl).Seconds(), l.cfg.Tenants.IdleTimeout.Seconds()
+	kept := l.Active * replicas * l.Lists
+	refreshes := float64(kept) / age
+	changing := min(l.Active, l.Tenants-l.Active)
+	activations := float64(changing*l.Lists) / idle
+	confirmations := float64(l.Events * replicas)
+	resync := float64(p.all*p.resyncPerSecond()) / resyncJitter
+	perSecond := func(reads float64) string { return fmt.Sprintf("%.0f/s", math.Ceil(reads)) }
+	return []Result{
+		{
+			"originReads", "origin load", refreshes + activations + confirmations,
+			perSecond(refreshes + activations + confirmations), "refreshes + activations + events",
+		}, {
+			"originRefreshes", "  refreshes", refreshes, perSecond(refreshes),
+			fmt.Sprintf("%d active × %s × %s / %.0f s", l.Active, owners, lists, age),
+		}, {
+			"originActivations", "  activations", activations, perSecond(activations),
+			fmt.Sprintf("%d tenants that become active × %s / %.0f s", changing, lists, idle),
+		}, {
+			"originEvents", "  events", confirmations, perSecond(confirmations),
+			fmt.Sprintf("%d events × %s, at most", l.Events, owners),
+		}, {
+			"originPeak", "  if Redis fails", resync + float64(l.Reads),
+			perSecond(resync + float64(l.Reads)),
+			fmt.Sprintf("%d nodes × %d lists / %.1f + %d reads, for %.0f s", p.all, p.resyncPerSecond(),
+				resyncJitter, l.Reads, math.Ceil(float64(kept)/resync)),
+		},
+	}
+}
+
+// resyncPerSecond returns coherence.resync_per_second. It must be at least twice the rate at which
+// lists become old.
+func (p *Plan) resyncPerSecond() int {
+	old := p.tenants * float64(p.load.Lists) / shard.MeanRefreshAge(p.load.ttl).Seconds()
+	return max(p.load.cfg.Coherence.ResyncPerSecond, int(min(math.Ceil(2*old), 1_000_000)))
+}
+
+// Config is the part of a node's configuration that follows from the plan.
+type Config struct {
+	Cluster struct {
+		Expect int `yaml:"expect" json:"expect"`
+	} `yaml:"cluster" json:"cluster"`
+	Ring struct {
+		Replicas int `yaml:"replicas" json:"replicas"`
+	} `yaml:"ring" json:"ring"`
+	Coherence struct {
+		ResyncPerSecond int `yaml:"resync_per_second" json:"resync_per_second"`
+	} `yaml:"coherence" json:"coherence"`
+	Limits struct {
+		ActiveTenants int         `yaml:"active_tenants" json:"active_tenants"`
+		TenantBytes   config.Size `yaml:"tenant_bytes" json:"tenant_bytes"`
+		NodeBytes     config.Size `yaml:"node_bytes" json:"node_bytes"`
+		Memory        config.Size `yaml:"memory" json:"memory"`
+	} `yaml:"limits" json:"limits"`
+}
+
+// Config returns the settings of each node.
+func (p *Plan) Config() *Config {
+	c := new(Config)
+	c.Cluster.Expect = p.all
+	c.Ring.Replicas = p.load.cfg.Ring.Replicas
+	c.Coherence.ResyncPerSecond = p.resyncPerSecond()
+	c.Limits.ActiveTenants = int(p.tenants)
+	// Some tenants are larger than the average.
+	large := roundUp(4*p.load.TenantBytes(), 1<<20)
+	c.Limits.TenantBytes = min(max(p.load.cfg.Limits.TenantBytes, large), p.bytes)
+	c.Limits.NodeBytes = p.bytes
+	c.Limits.Memory = p.memory - systemBytes
+	return c
+}
+
+// count returns a number with its noun.
+func count(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return strconv.Itoa(n) + " " + noun
+}
+
+// roundUp returns the next multiple of step. It cannot overflow.
+func roundUp(bytes float64, step config.Size) config.Size {
+	return config.Size(math.Ceil(min(bytes, 1<<60)/float64(step))) * step
+}
+
+func sizeText(s config.Size) string {
+	text, _ := s.MarshalText()
+	return string(text)
+}
