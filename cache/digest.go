@@ -8,7 +8,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// digest identifies a JSON value, however it is spelled: a publisher may write 3.0 and the origin 3,
+// digest identifies a JSON value, in any spelling: a publisher may write 3.0 and the origin 3,
 // and a database may reorder members. Only its lowest bits depend on the order in arrays.
 type digest uint64
 

@@ -26,7 +26,7 @@ type flight struct {
 	start      instant
 	generation generation    // when the flight started
 	base       *entry        // the entry whose ETag the request carries, or nil
-	claim      *claim        // a copy from the start, which still applies if an event revokes the lease
+	claim      *claim        // a copy from the start; it applies after a revocation
 	slot       chan struct{} // receives at the end, to free the slot of a background read
 	done       chan struct{}
 

@@ -1,6 +1,9 @@
 package cache
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // This file is the rule for origins that are late, cached, or restored (C3):
 //
@@ -10,9 +13,9 @@ import "time"
 // import is compared with the claim, as of the time when the origin produced the result:
 //
 //   - It agrees: it has the event's value, or at least its version. It is FRESH.
-//   - It contradicts. The event's value is PROVISIONAL, the result is STALE, and the node asks again
-//     at growing intervals. The origin wins after MaxLag, or if it has gone back to an older version
-//     and an event has announced that version.
+//   - It contradicts. The event's value is PROVISIONAL, the result is STALE. The node asks again
+//     at growing intervals. The origin wins after MaxLag, or if it has gone back to a version
+//     that a later event has announced.
 //   - It comes from an HTTP cache and is older than the event. It never wins.
 //   - The claim is blind, so that a lag would not show: an event has neither value nor version, or
 //     the order of two events is unknown. The result is FRESH, and is verified again after the
@@ -74,6 +77,7 @@ type claim struct {
 
 	origin  statement // the last state that the origin is known to have had
 	rival   statement // a later event with a lower version: it is late, or the origin went back
+	firstAt instant   // arrival of the first event
 	blindAt instant   // arrival of the last event that made the claim blind
 	// published is an instant before the publication of all events within the promised lag.
 	published instant
@@ -96,7 +100,7 @@ func (a *arrival) isRival() bool { return a.says.versioned && a.says.version < a
 // hear adds an event to a claim, and reports whether it was more than a repetition.
 func (l lagRule) hear(c *claim, a *arrival) (news bool) {
 	if c.last() == 0 {
-		c.origin = a.held
+		c.origin, c.firstAt = a.held, a.at
 	}
 	if a.at >= l.caughtUp(c.last()) {
 		c.published = a.published
@@ -183,9 +187,10 @@ func (l lagRule) judge(c *claim, r *originResult) verdict {
 	case r.start < l.caughtUp(blindAt):
 		v.recheckAt = l.caughtUp(blindAt)
 		v.freshUntil = max(min(c.published, r.start), r.start.add(-l.promised)).add(l.bound)
-	default:
-		v.recheckAt = blindAt.add(l.maxLag)
-		v.freshUntil = v.recheckAt.add(l.bound)
+	default: // a later event must not put off the last read for an earlier one
+		earliest := max(cmp.Or(c.firstAt, blindAt).add(l.maxLag), r.start)
+		v.recheckAt = min(blindAt.add(l.maxLag), earliest.add(l.promised))
+		v.freshUntil = earliest.add(l.bound)
 	}
 	return v
 }
@@ -239,7 +244,7 @@ func (c *claim) isRewound(got statement) bool {
 		got.version == c.origin.version && got.differs(c.origin)
 }
 
-// hasReplaced reports whether a contradicting state may be one that events have replaced. Otherwise
+// hasReplaced reports whether a contradicting state may have been replaced by events. Otherwise
 // the origin has moved on since, and only counts versions differently from its events.
 func (c *claim) hasReplaced(got statement) bool {
 	return !got.versioned || c.says.value != unknown || c.replaced.version == 0 ||

@@ -435,7 +435,7 @@ func TestOriginSpellsValueDifferently(t *testing.T) {
 	}
 }
 
-// The old response may pass once, with an age of 0. Other events may push out all memory of this one.
+// The old response may pass once, with an age of 0. Other events may push this one out.
 func TestCachedResponseAfterClaimHasEnded(t *testing.T) {
 	for _, flood := range []bool{false, true} {
 		withOld(t, behindCache(time.Hour), func(f *fixture) {
@@ -501,5 +501,18 @@ func TestOriginMovesOnAfterItHasAgreed(t *testing.T) {
 		f.wantWith(f.cost, "k", ReadOptions{HasMaxAge: true}, "old fresh origin")
 		f.pass(3 * time.Second)
 		f.wantPeek(f.cost, "k", "old fresh memory")
+	})
+}
+
+func TestLaterBlindEventDoesNotPutOffHealing(t *testing.T) {
+	withOld(t, lagging, func(f *fixture) {
+		f.invalidate(f.cost, "k", 0)
+		f.pass(6 * time.Second)
+		f.invalidate(f.cost, "k", 0)
+		f.want(f.cost, "k", "old fresh origin")
+		f.pass(4 * time.Second)
+		f.catchUp("new")
+		f.pass(3 * time.Second)
+		f.wantPeek(f.cost, "k", "new fresh memory")
 	})
 }

@@ -26,7 +26,7 @@ func lagMutations() []mutation { //nolint:funlen // a table
 		},
 		{
 			"blind-long", "C3: that read is verified again at max_lag",
-			[]edit{{"cache/lag.go", "v.recheckAt = blindAt.add(l.maxLag)", "return v"}},
+			[]edit{{"cache/lag.go", "earliest := max(", "return v; earliest := max("}},
 			[]string{"origin-lag-long"}, lateOrigin,
 		},
 		{
@@ -55,8 +55,8 @@ func lagMutations() []mutation { //nolint:funlen // a table
 			},
 			[]string{"bus-cut"}, func(s *engine.Settings) {
 				s.Paged, s.Churn, s.TTL, s.For = true, true, time.Hour, long
-				s.Tenants, s.Hot, s.Writes, s.Reads = 100, 100, 120, 1500
-				s.Hold, s.Quiet = 2*time.Second, 3*time.Second
+				s.Tenants, s.Hot, s.Writes, s.Reads = 100, 100, 150, 400
+				s.Hold, s.Quiet = time.Second, 2*time.Second
 			},
 		},
 	}
