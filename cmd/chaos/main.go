@@ -128,7 +128,7 @@ func addFlags(f *pflag.FlagSet, s *engine.Settings, o *options) {
 	f.Float64Var(&s.Writes, "writes", s.Writes, "changes per second")
 	f.Float64Var(&s.Reads, "reads", s.Reads, "requests per second; a quarter are batches of 24")
 	f.IntVar(&s.Readers, "readers", s.Readers, "concurrent requests")
-	f.DurationVar(&s.Timeout, "timeout", s.Timeout, "time until a request fails (default 1.5s)")
+	f.DurationVar(&s.Timeout, "timeout", s.Timeout, "of reads; decisions get twice (default 1.5s)")
 	f.Float64Var(&s.Copies, "copies", s.Copies, "reads per second through near caches, in addition")
 	f.IntVar(&s.SlowOrigin, "slow-origin", s.SlowOrigin, "slow answers of the origin per thousand")
 	f.DurationVar(&s.Bound, "bound", s.Bound, "coherence.bound of the nodes")

@@ -109,6 +109,8 @@ func TestWrongArguments(t *testing.T) {
 		"recovery --faults bus-cutt": "redis-restart", "--faults peer-cut": "node-kill",
 		"e2e --nodes 1": "at least 2", "handoff --tenants 0": "at least 1",
 		"wake --faults flood": "unknown flag", "upgrade": "previous",
+		"--redis streams": "sharded", "--redis sentinel --faults slot-move": "sentinel-split",
+		"handoff --tls --redis cluster": "standalone",
 	} {
 		var out, errs strings.Builder
 		status := run(strings.Fields(args), &out, &errs)

@@ -42,7 +42,7 @@ type Group struct {
 	// TLS trusts all servers, and CAFile is the path of their certificate. Both need Options.TLS.
 	TLS    *tls.Config
 	CAFile string
-	// Password is the password of the default user, who has all rights. It may be empty.
+	// Password is the password of the default user, or empty. That user has all rights.
 	Password string
 
 	t       testing.TB

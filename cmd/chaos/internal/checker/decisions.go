@@ -95,7 +95,7 @@ func (d *decision) checkInput(entry int32, explains func(history.Commit) bool) (
 }
 
 // Undecidable reports whether a decision with a max_age may fail although the origin works. It
-// cannot use the value of a recent event. If the origin has a newer one, it looks like a late origin.
+// cannot use the value of a recent event. An origin with a newer value looks like a late one.
 func (c *Checker) Undecidable(r *history.Read) (disputed bool) {
 	if r.Decision == 0 || r.Unconstrained() {
 		return false

@@ -60,7 +60,8 @@ func identity(a *answer) (Rule, time.Duration) {
 		return RuleAbsent, 0
 	case a.Version != 0 && uint64(a.Version) != a.commit.Version:
 		return RuleVersion, 0
-	case a.State == history.NoState, a.State == history.Provisional && a.Source == history.SourceOrigin:
+	case a.State == history.NoState,
+		a.State == history.Provisional && a.Source == history.SourceOrigin:
 		return RuleState, 0
 	case (a.State == history.Provisional || a.Source == history.SourceEvent) && !announced:
 		return RuleUnannounced, 0

@@ -385,3 +385,20 @@ func TestRequestsToTheOrigin(t *testing.T) {
 		t.Errorf("%d channels, want two for each of five topics of three tenants", n)
 	}
 }
+
+func TestDecisionsAndAuditsCanFail(t *testing.T) {
+	for name, bad := range map[string]float64{
+		"allowed": 0, "denied": 0, "forwarded": 0, "audited": 0, "disagreed": 1,
+	} {
+		r := newTestRun(Scenario{})
+		r.Nodes, r.Decisions, r.Audits = 3, 1, 1
+		first, last := r.row("first"), r.row("last")
+		first.Values = map[string]float64{"allowed": 1, "denied": 1, "forwarded": 1, "audited": 1}
+		if missed := Decided(r, last) + AuditsAgreed(r, last); missed != "" {
+			t.Error(missed)
+		}
+		if first.Set(name, bad); Decided(r, last)+AuditsAgreed(r, last) == "" {
+			t.Errorf("passed with %s = %v", name, bad)
+		}
+	}
+}

@@ -297,14 +297,15 @@ type line struct {
 	text string
 }
 
-// shortestHistories returns a history for each broken rule: that of the violation with the least
+// shortestHistories returns a history for each broken rule. It takes the violation with the least
 // time between the answered commit and the answer.
 func (r *summary) shortestHistories() string {
 	var text strings.Builder
 	seen := make(map[checker.Rule]bool)
-	for _, v := range slices.SortedFunc(slices.Values(r.violations), func(a, b *checker.Violation) int {
+	sorted := slices.SortedFunc(slices.Values(r.violations), func(a, b *checker.Violation) int {
 		return cmp.Compare(a.Read.Done-r.beginOf(a), b.Read.Done-r.beginOf(b))
-	}) {
+	})
+	for _, v := range sorted {
 		if !seen[v.Rule] {
 			text.WriteString(r.historyOf(v))
 		}

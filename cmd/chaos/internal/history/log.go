@@ -244,7 +244,7 @@ func (l *Log) NoFaults(from, to Time) bool {
 	return !l.hasFault(func(f Fault) bool { return f.overlaps(from, to) })
 }
 
-// Undisturbed reports whether the only faults from one time to another were those of a late origin.
+// Undisturbed reports whether a late origin was the only fault from one time to another.
 func (l *Log) Undisturbed(from, to Time) bool {
 	return !l.hasFault(func(f Fault) bool { return (f.Loses || !f.Late) && f.overlaps(from, to) })
 }

@@ -72,8 +72,8 @@ type injection struct {
 // Names returns the names of the faults that a cluster with a mode of Redis can have.
 func Names(nodes int, redis string) []string { return namesOf(faults(nodes, redis)) }
 
-// Defaults returns the faults of a run that names none: those of the servers for a bus of several
-// servers, else all.
+// Defaults returns the faults of a run that names none. A bus of several servers gets only its own
+// faults, and a single server gets all.
 func Defaults(nodes int, redis string) []string {
 	if redis == testbed.Standalone {
 		return Names(nodes, redis)

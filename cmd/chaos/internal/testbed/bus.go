@@ -29,7 +29,9 @@ const (
 )
 
 // RedisModes returns the values of Config.Redis.
-func RedisModes() []string { return []string{Standalone, Endpoint, Sentinel, RedisCluster, Sharded} }
+func RedisModes() []string {
+	return []string{Standalone, Endpoint, Sentinel, RedisCluster, Sharded}
+}
 
 const (
 	// failAfter is the time until sentinels and clusters consider a silent server failed.

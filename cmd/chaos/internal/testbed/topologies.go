@@ -51,7 +51,8 @@ func (e *endpoint) publishAt(ctx context.Context, s *Server, channel, message st
 }
 
 // publishWhile publishes at a server that is part of the bus before and afterward.
-func publishWhile(ctx context.Context, s *Server, channel, message string, isBus func() bool) error {
+func publishWhile(ctx context.Context, s *Server, channel, message string,
+	isBus func() bool) error {
 	if !isBus() || s.client.Publish(ctx, channel, message).Err() != nil || !isBus() {
 		return errNotTheBus
 	}

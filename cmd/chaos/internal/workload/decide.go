@@ -33,6 +33,7 @@ func (r *Readers) runDecider(ctx context.Context, n int, random *rand.Rand,
 	protocol := []history.Protocol{history.Connect, history.GRPC, history.GoRedis}[n%3]
 	d := decider{r.newReader(int(protocol), random, entries), make(map[string]*redis.Client)}
 	d.protocol = protocol
+	d.timeout *= 2 // the roles follow the status, and the origin may be slow for both
 	d.run(ctx, r.Decisions/deciders, d.decide)
 	for _, c := range d.redis {
 		_ = c.Close()

@@ -78,6 +78,7 @@ func (r *Readers) Run(ctx context.Context, seed uint64) {
 type reader struct {
 	*Readers
 	protocol history.Protocol
+	timeout  time.Duration
 	rand     *rand.Rand
 	entries  map[string][]int32 // by tenant
 	http     *http.Client
@@ -102,6 +103,7 @@ func (r *Readers) newReader(n int, random *rand.Rand, entries map[string][]int32
 	transport := &http.Transport{DisableCompression: true}
 	one := &reader{
 		Readers: r, protocol: history.Protocol(n % 4), rand: random, entries: entries,
+		timeout: cmp.Or(r.Timeout, readTimeout),
 		http:    r.Cluster.NewClient(transport),
 		options: []connect.ClientOption{connect.WithAcceptCompression("gzip", nil, nil)},
 		clients: make(map[string]tenantryv1connect.CacheServiceClient),
@@ -119,7 +121,7 @@ func (r *Readers) newReader(n int, random *rand.Rand, entries map[string][]int32
 // flushInterval is the longest time that completed reads wait until the history has them.
 const flushInterval = 100 * time.Millisecond
 
-// request sends a request and appends its reads to those of the reader.
+// request sends a request and records its reads in the reader.
 type request func(ctx context.Context, node *testbed.Node, tenant string)
 
 func (r *reader) run(ctx context.Context, perSecond float64, send request) {
@@ -141,7 +143,7 @@ func (r *reader) run(ctx context.Context, perSecond float64, send request) {
 // read sends one request.
 func (r *reader) read(parent context.Context, send request) {
 	sent := r.Log.Now() // before the timeout begins, so that a stall in between can excuse it
-	ctx, cancel := context.WithTimeout(parent, cmp.Or(r.Timeout, readTimeout))
+	ctx, cancel := context.WithTimeout(parent, r.timeout)
 	defer cancel()
 	tenant, node, before := r.Tenant(r.rand), r.chooseNode(), len(r.reads)
 	send(ctx, node, tenant)

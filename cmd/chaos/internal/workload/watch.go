@@ -2,7 +2,6 @@ package workload
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -60,7 +59,7 @@ func (w *watchCache) read(parent context.Context, tenant string,
 		return q, true
 	}
 	began, sent, node := time.Now(), w.Log.Now(), w.chooseNode()
-	ctx, cancel := context.WithTimeout(parent, cmp.Or(w.Timeout, readTimeout))
+	ctx, cancel := context.WithTimeout(parent, w.timeout)
 	defer cancel()
 	if w.protocol == history.Events {
 		w.get(ctx, node, tenant, entry)
