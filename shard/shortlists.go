@@ -27,23 +27,17 @@ func MeanListTTL(ttls []time.Duration) time.Duration {
 	return time.Duration(float64(len(ttls)) / reads * float64(long))
 }
 
-// shortLists is the state of a tenant's lists with a short TTL. tenant.mu guards it.
-type shortLists struct {
-	readAt  time.Duration // start of the oldest read; 0: none yet
-	retryAt time.Duration // after a failure
-	queued  bool
-}
-
 // needsShortLists reports whether the tenant must be queued because its short lists are older than
 // maxAge.
 func (t *tenant) needsShortLists(now, maxAge time.Duration) (enqueue bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s, isLoading := &t.load.short, t.load.queued && t.load.retryAt == 0
-	if s.queued || isLoading || s.readAt == 0 || now-s.readAt < maxAge || now < s.retryAt {
+	l := &t.load
+	isLoading := l.queued && l.retryAt == 0
+	if l.short || isLoading || l.shortAt == 0 || now-l.shortAt < maxAge {
 		return false
 	}
-	s.queued = true
+	l.short = true
 	return true
 }
 
@@ -56,14 +50,13 @@ func (l *loader) refreshShort(ctx context.Context, t *tenant) {
 			failed = true
 		}
 	}
+	if failed { // due again soon enough for several tries before the entries expire
+		delay := min(max(kinds.shortTTL/30, minRetryDelay), maxRetryDelay)
+		startedAt = l.now() + delay - l.refreshAfter(t.name, kinds.shortTTL)
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := &t.load.short
-	if s.queued = false; failed { // soon enough for several tries before the entries expire
-		s.retryAt = l.now() + min(max(kinds.shortTTL/30, minRetryDelay), maxRetryDelay)
-	} else {
-		s.readAt = max(s.readAt, startedAt)
-	}
+	t.load.short, t.load.shortAt = false, max(t.load.shortAt, startedAt)
 }
 
 // shortAge returns the highest age of exported entries if their kind has a short list. It counts

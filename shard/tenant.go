@@ -63,6 +63,7 @@ type tenant struct {
 type loadState struct {
 	missing  []*cache.Kind // kinds to load; shared, read-only
 	queued   bool          // in a queue, with a worker, or waiting for a retry
+	short    bool          // queued for the short lists; see shortlists.go
 	failures uint16        // in a row
 	kinds    uint32        // the version of the kinds in missing
 
@@ -74,7 +75,7 @@ type loadState struct {
 	retryAt   time.Duration // of a failed load; 0: no retry is waiting
 	lastError string        // why the last load failed; contains no address
 	lastReads uint64        // the tenant's reads when it was last queued
-	short     shortLists
+	shortAt   time.Duration // startedAt of the short lists; a failure moves it to delay the retry
 }
 
 // request requests a load of all lists, and reports whether the tenant must be queued. A
@@ -251,7 +252,7 @@ func (t *tenant) loadDone(now time.Duration, a *loadAttempt) {
 	}
 	l := &t.load
 	if l.partial == 0 {
-		l.partial, l.startedAt, l.short.readAt = a.generation, a.startedAt, a.shortAt
+		l.partial, l.startedAt, l.shortAt = a.generation, a.startedAt, a.shortAt
 	}
 	l.lastError = a.lastError
 	if len(a.failed) > 0 {
@@ -274,7 +275,7 @@ func (t *tenant) stillMissing(a *loadAttempt) (enqueue bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(a.kinds) < len(t.load.missing) && t.load.partial == 0 {
-		t.load.partial, t.load.startedAt, t.load.short.readAt = a.generation, a.startedAt, a.shortAt
+		t.load.partial, t.load.startedAt, t.load.shortAt = a.generation, a.startedAt, a.shortAt
 	}
 	t.load.missing = a.kinds
 	return t.state != Draining
