@@ -60,7 +60,8 @@ func BenchmarkAuthorize(b *testing.B) {
 		decision.KindCreditBalance: {Value: []byte(`{"userId":"u","availableCredits":12}`)},
 	}}
 	active := func() []string { return []string{"active"} }
-	s := New(dispatch.New(node, nil, "", func() uint64 { return 0 }, nil, nil), active)
+	s := New(dispatch.New(node, nil, "", func() uint64 { return 0 }, nil, nil),
+		request.Names{}, active)
 	caller, _ := auth.Anonymous(b.Context(), nil)
 	ctx := request.WithCaller(b.Context(), caller)
 	req := &tenantryv1.AuthorizeRequest{Tenant: "t", UserId: "u", Operation: "crm.leads.create"}
