@@ -1,6 +1,7 @@
 package subscriber_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -211,13 +212,10 @@ func BenchmarkPublish(b *testing.B) {
 	})
 }
 
-// BenchmarkHeartbeat measures heartbeats over TLS, through fences. "new" has a new connection for
-// each. "handoff" has the fences of 10,000 exports, four at a time as in a node. "handoff-unmarked"
-// is the same for a user without marks, whose fences all need a new connection.
+// BenchmarkHeartbeat measures heartbeats over TLS, through fences. "new" beats so often that each
+// has a new connection. "handoff" has the fences of 10,000 exports, four at a time as in a node.
 func BenchmarkHeartbeat(b *testing.B) {
-	g := redistest.StartSentinels(b, redistest.Options{TLS: true, Users: []string{
-		user + plainRights, "unmarked on >secret resetchannels &prod:crm:~beat:* +@all",
-	}})
+	g := redistest.StartSentinels(b, redistest.Options{TLS: true, Users: []string{user + plainRights}})
 	for _, s := range g.Sentinels {
 		s.Stop()
 	}
@@ -232,15 +230,16 @@ func BenchmarkHeartbeat(b *testing.B) {
 			stat("Stats", "total_connections_received")
 	}
 	for _, c := range []struct {
-		name, user           string
-		callers, fences, per int
+		name                 string
+		heartbeat            time.Duration
+		callers, fences, per int // per 0: for each connection
 	}{
-		{"new", "unmarked", 1, 500, 500}, {"kept", "bus", 1, 5000, 5000},
-		{"handoff", "bus", 4, 10_000, 1}, {"handoff-unmarked", "unmarked", 4, 10_000, 1},
+		{"new", 4 * time.Millisecond, 1, 100, 0}, {"kept", time.Second, 1, 5000, 5000},
+		{"handoff", time.Second, 4, 10_000, 1},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			cfg, h := secured(&g.Group, subscriber.ModeStandalone, g.Servers[0].Addr()), newHandler()
-			cfg.Username, cfg.Heartbeat = c.user, time.Second
+			cfg.Heartbeat, cfg.ProofTTL = c.heartbeat, 3*time.Second
 			s := startSubscriber(b, cfg, h)
 			h.awaitProof(b)
 			cpuBefore, connectionsBefore := usage()
@@ -253,7 +252,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 				must(b, callers.Wait())
 			}
 			cpu, connections := usage()
-			n := float64(b.N * c.per)
+			n := cmp.Or(float64(b.N*c.per), connections-connectionsBefore)
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(1e3*b.Elapsed().Seconds()/n, "ms")
 			b.ReportMetric(1e3*(cpu-cpuBefore)/n, "redis-cpu-ms")

@@ -33,9 +33,9 @@ const ShardedConnections = 16
 // Config configures the connections to the bus and how closely they are watched. Zero fields take
 // their defaults.
 type Config struct {
-	// Addresses are those of the server, of all sentinels, or of some servers of the cluster.
+	// Addresses name the server, all sentinels, or some servers of the cluster.
 	// [ModeStandalone] uses only the first. Each is host:port or a URL; see [Config.WithoutURLs].
-	// The credentials in a URL replace those below, in [ModeSentinel] those of the sentinels.
+	// The credentials in a URL replace the fields below. In [ModeSentinel] they are for sentinels.
 	// Default: 127.0.0.1:6379.
 	Addresses []string
 	// Username and Password authenticate at the server. Without Username, it takes the default user.

@@ -57,13 +57,14 @@ type endpointLink struct {
 	*redisLink
 
 	dials *rate.Limiter
+	// unheard is true if the last beat on a new connection had no subscriber, as after a switch.
+	unheard bool
 }
 
-// Beat implements [link]. Beyond dialsPerHeartbeat, a beat takes the old connection and proves
-// nothing new. As a fence it covers only the old server. That is enough for an export if there are
-// marks, because the importer then checks that it has the same server.
+// Beat implements [link]. Beyond dialsPerHeartbeat, a fence takes the old connection, and is no
+// proof. It may miss a switch since the last new connection. The marks tell an importer about that.
 func (l *endpointLink) Beat(ctx context.Context, b beat) (serverState, error) {
-	if b.isExtra && b.markChannel != "" && !l.dials.Allow() {
+	if b.isExtra && !l.unheard && !l.dials.Allow() {
 		state, err := l.redisLink.Beat(ctx, b)
 		state.onlyFences = true
 		return state, err
@@ -79,10 +80,12 @@ func (l *endpointLink) Beat(ctx context.Context, b beat) (serverState, error) {
 	if role == roleReplica { // the name also stands for replicas, so publishers use another one
 		return l.redisLink.Beat(ctx, b)
 	}
+	published := replies[len(replies)-1]
+	l.unheard = published.Val() == int64(0)
 	// The beat also returns if the old server has become a replica of the new one.
 	state, _, err := l.check(ctx)
 	if err == nil {
-		err = state.setPublished(replies[len(replies)-1].Err())
+		err = state.setPublished(published.Err())
 	}
 	return state, err
 }

@@ -194,7 +194,7 @@ func TestRedisFencesOpenFewConnections(t *testing.T) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if n := e.accepted.Load(); n > 13 || f.proof.After(exhausted) {
+	if n := e.accepted.Load(); n > 20 || f.proof.After(exhausted) {
 		t.Errorf("%d connections; proof of %v after the last one", n, f.proof.Sub(exhausted))
 	}
 }

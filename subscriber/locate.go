@@ -51,10 +51,9 @@ type link interface {
 // beat is a message that a session publishes to itself.
 type beat struct {
 	channel, token string
-	// isExtra is true for a beat between two heartbeats, such as that of a fence.
+	// isExtra is true for a beat between two heartbeats, as for a fence.
 	isExtra bool
-	// markChannel is empty if the server does not permit marks. If isMark is set, the token goes there
-	// too.
+	// If isMark is set, the token also goes to markChannel.
 	markChannel string
 	isMark      bool
 }

@@ -248,7 +248,7 @@ func (p *Publisher) abandon(ctx context.Context, e *pendingEvent) error {
 }
 
 // flush sends batches until the queue is empty. After a failure, the events of its hash slot wait,
-// and those of other shards go on.
+// and other shards go on.
 func (p *Publisher) flush() {
 	backoff, held := minBackoff, make(map[int]bool)
 	var retryAt time.Time
@@ -291,7 +291,7 @@ func (p *Publisher) pause(d time.Duration) {
 	}
 }
 
-// nextBatch returns the events to send next, without those of held slots. They remain in the queue
+// nextBatch returns the events to send next, and skips held slots. They remain in the queue
 // until settle removes them. more is false if the queue is empty.
 func (p *Publisher) nextBatch(held map[int]bool) (batch []*pendingEvent, more bool) {
 	p.mu.Lock()

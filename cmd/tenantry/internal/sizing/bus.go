@@ -16,9 +16,10 @@ const (
 	// subscriptionBytes is the memory of a node's subscription to a channel.
 	subscriptionBytes = 145
 
-	// CPU time in microseconds. That of CLUSTER NODES and CLUSTER LINKS grows with the servers.
+	// CPU time in microseconds. CLUSTER NODES and CLUSTER LINKS cost more with each server.
 	publishMicros                = 14
-	beatMicros                   = 40 // with its PING
+	beatMicros                   = 40   // with its PING
+	handshakeMicros              = 6600 // of TLS; BenchmarkHeartbeat measures it
 	nodesMicros, nodesEachMicros = 90, 2
 	linksEachMicros              = 4
 )
@@ -100,6 +101,9 @@ func (l Bus) cpu() Result {
 		}
 		beats += nodesMicros + servers*nodesEachMicros +
 			l.sessions()*(senders*publishMicros+servers*linksEachMicros)
+	}
+	if l.Redis.Mode == "standalone" && l.Redis.TLS.Enabled {
+		beats += l.sessions() * handshakeMicros
 	}
 	cores := (float64(events*publishMicros) + float64(l.Nodes*beats)/l.Redis.Heartbeat.Seconds()) / 1e6
 	return Result{
