@@ -41,8 +41,11 @@ func busMutations() []mutation {
 		},
 		{
 			"fence", "C7: an export has every event published before it",
-			[]edit{{"subscriber/probe.go", "if session == nil || !c.status().Live {",
-				"if c.status().Live { return nil }; if session == nil {"}},
+			[]edit{
+				{"subscriber/probe.go", "if session == nil || !c.status().Live {",
+					"if c.status().Live { return nil }; if session == nil {"},
+				{"shard/marks.go", "found || mark == 0", "found || true"}, // marks also reveal a late exporter
+			},
 			[]string{"node-join-late"}, func(s *engine.Settings) {
 				s.Nodes, s.Tenants, s.Hot, s.Writes = 2, 30, 30, 300
 				s.Hold, s.Quiet, s.For = 1600*time.Millisecond, 100*time.Millisecond, long
