@@ -16,6 +16,9 @@ import (
 // takes nearly as much processor time as a served request.
 const refusalDelay = 100 * time.Millisecond
 
+// maxQuickRefusals bounds the refusals of a tenant without that delay, per second and at once.
+const maxQuickRefusals = 20
+
 // maxRatedTenants bounds the tenants whose requests are counted. A node forgets those that were
 // silent while the most others appeared.
 const maxRatedTenants = 100_000
@@ -28,7 +31,7 @@ type Rates struct {
 	tenants atomic.Pointer[generations]
 }
 
-// usage is about one tenant. It gets as many refusals without a delay as it may send requests.
+// usage is about one tenant. Refusals counts those without a delay.
 type usage struct{ requests, refusals bucket }
 
 // bucket is a token bucket.
@@ -70,8 +73,9 @@ func (r *Rates) Take(tenant string, n int) error {
 		Code: connect.CodeResourceExhausted, Reason: request.ReasonTenantRate, Retry: wait,
 		Message: fmt.Sprintf("limit exceeded: %d requests per second of tenant %s", perSecond, tenant),
 	}
-	if r.take(&u.refusals, 1+n/10, perSecond, burst) > 0 { // a large batch takes longer to decode
-		e.Delay = refusalDelay
+	quick := min(perSecond, maxQuickRefusals)
+	if r.take(&u.refusals, 1+n/10, quick, min(burst, maxQuickRefusals)) > 0 {
+		e.Delay = refusalDelay * time.Duration(max(1, n/100)) // a large batch takes long to decode
 	}
 	return e
 }
