@@ -61,6 +61,8 @@ const doubts = {
   beat: "A heartbeat did not come back over the bus in time.",
   overflow: "Events came faster than the node could take them.",
   role: "The Redis server is no longer the master.",
+  link: "A link between two servers of the Redis Cluster broke.",
+  topology: "The servers, masters, or slots of the bus changed.",
   kinds: "The configured kinds changed.",
   refused: "An event was refused.",
   sequence: "An event is missing from a sequence.",
