@@ -15,7 +15,9 @@ type digest uint64
 const (
 	unknown digest = iota
 	absence
+)
 
+const (
 	orderBits digest = 1<<20 - 1
 	// maxDigestDepth is above the nesting of any valid value. Deeper text counts byte for byte.
 	maxDigestDepth = 128

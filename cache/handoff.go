@@ -528,7 +528,9 @@ func (i *importJob) end(result ExportResult,
 		target.verifyCurrent()
 	}
 	for _, k := range result.Kinds {
-		if target := i.targets[k]; target != nil { // the exporter may only have had a 304
+		if target := i.targets[k]; target != nil {
+			imported = append(imported, k)
+			// The exporter may only have had a 304.
 			target.store.growth.possible.Store(k.Listed && !k.Bulk && !target.incomplete)
 		}
 	}
@@ -537,10 +539,8 @@ func (i *importJob) end(result ExportResult,
 			target.finishComplete(k)
 		}
 	}
-	for _, k := range result.Kinds {
-		if target := i.targets[k]; target != nil {
-			imported, oldest = append(imported, k), max(oldest, target.oldest)
-		}
+	for _, k := range imported {
+		oldest = max(oldest, i.targets[k].oldest)
 	}
 	return imported, oldest, nil
 }

@@ -194,8 +194,9 @@ func NewHandler(cfg Config) *Handler {
 	h.mount(path, bufferExports(peerHandler))
 	h.mountStandard(cfg.Readiness, options)
 	return &Handler{withCORS(h, cfg.CORSOrigins), resp.Services{
-		Requests: m, Dispatcher: d, Entitlements: entitlements, Entries: cache, Responses: h.responses,
-		Node: cfg.Name, Version: cfg.Version, ProofTTL: cfg.ProofTTL, Bound: cfg.Bound,
+		Requests: m, Dispatcher: d, Entitlements: entitlements, Responses: h.responses,
+		Entries: cache, //nolint:staticcheck // released programs may call it
+		Node:    cfg.Name, Version: cfg.Version, ProofTTL: cfg.ProofTTL, Bound: cfg.Bound,
 	}}
 }
 

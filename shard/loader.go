@@ -29,7 +29,7 @@ type loader struct {
 	kinds       *atomic.Pointer[kindSet]
 	exists      func(ctx context.Context, tenant string) (bool, error) // see [Config.Exists]
 	pace        *pacer                                                 // of refreshes
-	seed        maphash.Seed                                           // for the jitter of refreshAfter
+	seed        maphash.Seed                                           // for refreshAfter
 	now         func() time.Duration
 	faults      *faults.Log
 	log         *slog.Logger

@@ -141,7 +141,7 @@ func (c *cluster) onlyServer(t *topology, err error) (addr string, reason error)
 		return refused.addr, refused
 	}
 	if err != nil || slices.ContainsFunc(t.members, func(m *member) bool { return m.reached }) {
-		return "", nil
+		return "", nil //nolint:nilerr // the caller has the error
 	}
 	if reason = c.outside(t); reason == nil {
 		return "", nil

@@ -7,7 +7,7 @@ import (
 )
 
 // lagMutations break the rules for origins that are late, cached, or restored.
-func lagMutations() []mutation { //nolint:funlen // a table
+func lagMutations() []mutation {
 	return []mutation{
 		{
 			"late-version", "C3: a version below the event's is not FRESH",

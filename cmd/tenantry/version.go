@@ -74,7 +74,7 @@ func versionCommand() *cobra.Command {
 func commandName(path string) string {
 	if found, err := exec.LookPath(filepath.Base(path)); err == nil {
 		a, _ := os.Stat(found) // SameFile is false for nil
-		b, _ := os.Stat(path)
+		b, _ := os.Stat(path)  //nolint:gosec // the path of this program
 		if os.SameFile(a, b) {
 			path = filepath.Base(path)
 		}

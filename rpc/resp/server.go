@@ -127,6 +127,7 @@ func (s *Server) serve(ctx context.Context, socket *server.Conn) {
 			return
 		}
 		state := encrypted.ConnectionState()
+		//nolint:fatcontext // once for each connection
 		c.caller.base = server.WithConnectionState(c.caller.base, &state)
 		c.in.from, c.w.out.to = encrypted, encrypted
 	}

@@ -154,7 +154,7 @@ func healthyView(ctx context.Context, server *redis.Client) (view []string, err 
 func (a ClusterAdmin) Shard(ctx context.Context, channel string) (master int, replicas []int,
 	err error) {
 	slot := int(a[0].ClusterKeySlot(ctx, channel).Val())
-	ranges, err := a[0].ClusterSlots(ctx).Result()
+	ranges, err := a[0].ClusterSlots(ctx).Result() //nolint:staticcheck // all servers know it
 	at := slices.IndexFunc(ranges, func(r redis.ClusterSlot) bool {
 		return r.Start <= slot && slot <= r.End
 	})
@@ -163,7 +163,7 @@ func (a ClusterAdmin) Shard(ctx context.Context, channel string) (master int, re
 	}
 	// CLUSTER SLOTS leaves out new replicas.
 	owner := ranges[at].Nodes[0].ID
-	lines, err := a[0].ClusterSlaves(ctx, owner).Result()
+	lines, err := a[0].ClusterReplicas(ctx, owner).Result()
 	for i, server := range a {
 		switch id, failure := server.ClusterMyID(ctx).Result(); {
 		case failure != nil:

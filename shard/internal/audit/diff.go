@@ -130,6 +130,6 @@ func canonicalNumber(text string) string {
 	if len(text) > 100 || len(strings.TrimLeft(exponent, "+-0")) > 2 {
 		return text
 	}
-	r, _ := new(big.Rat).SetString(text) //nolint:gosec // a JSON number of bounded size
+	r, _ := new(big.Rat).SetString(text)
 	return r.RatString()
 }

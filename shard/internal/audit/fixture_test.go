@@ -86,7 +86,9 @@ func (f *fixture) Write(line []byte) (n int, err error) {
 
 func (f *fixture) every(d time.Duration, do func()) {
 	f.running.Go(func() {
-		for do(); sleep(f.ctx, d) == nil; do() {
+		do()
+		for sleep(f.ctx, d) == nil {
+			do()
 		}
 	})
 }

@@ -180,8 +180,9 @@ func (r *summary) originFailed(q *history.Read) bool {
 	return slices.ContainsFunc(r.faults, func(f history.Fault) bool {
 		tooOld := f.Type == nemesis.HTTPCache && q.Sent <= f.End+time.Second && // a node pauses its reads
 			q.Done-f.Start+time.Second > r.Log.KindOf(q).MaxStale
-		return tooOld || f.Start <= q.Done && (f.Origin && f.Node == "" && q.Sent <= f.End+history.OriginGrace ||
-			f.Late && demanding && q.Sent <= f.End+r.MaxLag)
+		return tooOld || f.Start <= q.Done &&
+			(f.Origin && f.Node == "" && q.Sent <= f.End+history.OriginGrace ||
+				f.Late && demanding && q.Sent <= f.End+r.MaxLag)
 	})
 }
 

@@ -2,6 +2,7 @@ package kinds_test
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 	"time"
 
@@ -99,7 +100,7 @@ func TestLivePreset(t *testing.T) {
 		k.TTL != 5*time.Minute {
 		t.Errorf("balances are %+v", k)
 	}
-	_, value, version, _, _ := balance.Map(
+	_, value, version, _, _ := balance.Map( //nolint:dogsled // a failure shows in both
 		[]byte(`{"userId":7,"availableCredits":"1.50","version":3}`))
 	if string(value) != `{"availableCredits":1.50}` || version != 3 {
 		t.Errorf("the document has the value %s and version %d", value, version)
@@ -129,7 +130,7 @@ func FuzzOverrides(f *testing.F) {
 	f.Add(`new: {class: on-demand, origin: {one: "/{key}"}}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		layer, err := overrides(text)
-		if err != nil || bytes.Contains([]byte(text), []byte("headers")) { // they name files
+		if err != nil || strings.Contains(text, "headers") { // they name files
 			return
 		}
 		if s, err := kinds.Preset("crm-live", kinds.Options{Aliases: true}, layer); err == nil {

@@ -85,7 +85,7 @@ func TestKeysFoldAlike(t *testing.T) {
 			key := rapid.StringMatching(`[a-zA-Z0-9äÖ@-]{1,40}`).Draw(t, "key")
 			e, err := set.Decode("a", "notes", []byte(`{"after":{"id":"`+strings.ToUpper(key)+`"}}`))
 			doc := `{"id":"` + strings.ToLower(key) + `","text":"","tags":[]}`
-			inDoc, _, _, _, docErr := set.Kind("note").Map([]byte(doc)) //nolint:dogsled // only the key
+			inDoc, _, _, _, docErr := set.Kind("note").Map([]byte(doc))
 			if err := errors.Join(err, docErr); err != nil {
 				t.Fatal(err)
 			}

@@ -92,12 +92,12 @@ func (s *Sample) ChangeCost(ctx context.Context, tenant, cost,
 
 // send sends a change to the sample origin. The path begins with the tenant.
 func (s *Sample) send(ctx context.Context, method, path, body string) (status int, err error) {
-	req, err := http.NewRequestWithContext(ctx, method, //nolint:gosec // in the demo
+	req, err := http.NewRequestWithContext(ctx, method,
 		"http://"+s.Origin+"/api/tenants/"+path, strings.NewReader(body))
 	if err != nil {
 		return 0, err
 	}
-	res, err := s.HTTP.Do(req) //nolint:gosec // the address is that of the sample origin
+	res, err := s.HTTP.Do(req)
 	if err != nil {
 		return 0, err
 	}

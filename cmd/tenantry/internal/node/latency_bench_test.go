@@ -66,7 +66,7 @@ type pacedBus struct {
 }
 
 func (p *pacedBus) findMasters(b *testing.B, c *redistest.Cluster) {
-	ranges := p.to.Client().ClusterSlots(b.Context()).Val()
+	ranges := p.to.Client().ClusterSlots(b.Context()).Val() //nolint:staticcheck // all servers know it
 	for i := range p.masters {
 		slot := int(p.to.Client().ClusterKeySlot(b.Context(), pacedTenant(i)).Val())
 		for _, r := range ranges {
