@@ -163,7 +163,7 @@ func (a ClusterAdmin) Shard(ctx context.Context, channel string) (master int, re
 	}
 	// CLUSTER SLOTS leaves out new replicas.
 	owner := ranges[at].Nodes[0].ID
-	lines, err := a[0].ClusterReplicas(ctx, owner).Result()
+	lines, err := a[0].Do(ctx, "CLUSTER", "REPLICAS", owner).StringSlice()
 	for i, server := range a {
 		switch id, failure := server.ClusterMyID(ctx).Result(); {
 		case failure != nil:
