@@ -34,7 +34,7 @@ func TestDeployKnowsConfiguration(t *testing.T) {
 	key := regexp.MustCompile(`(?:^|[\s(])([a-z]+)\.[a-z_.]*[a-z]\b`)
 	for _, path := range files(t, "") {
 		name, _ := filepath.Rel(repository, path)
-		if !strings.HasPrefix(name, "deploy/") {
+		if !strings.HasPrefix(name, "deploy/") || filepath.Ext(name) == ".ts" { // programs call redis.on
 			continue
 		}
 		text := readFile(t, name)

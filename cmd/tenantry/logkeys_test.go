@@ -23,6 +23,7 @@ func TestLogKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	keys, messages := map[string]bool{"time": true, "level": true, "msg": true}, map[string]bool{}
+	keys["client"] = true // from the table of limits
 	for _, path := range files(t, ".go") {
 		if strings.HasSuffix(path, "_test.go") || strings.Contains(path, "/chaos/") {
 			continue

@@ -139,7 +139,7 @@ node: {name: node-%d}
 listen: {rpc: %q, admin: %q, gossip: %q}
 cluster: {join: [%q], expect: 2, tls: {cert: %q, key: %q, ca: %q}}
 redis: {addresses: [%q]}
-origin: {url: "http://%s", retries: 0}
+origin: {url: "http://%s", retries: 0, max_lag: 0s}
 `, i+1, rpc, admin, gossip[i], gossip[1-i], pair.Cert, pair.Key, authority.File,
 			s.redis.Addr(), front.Addr)))
 		if i == 0 {

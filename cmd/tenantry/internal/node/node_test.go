@@ -23,11 +23,11 @@ const specEvent = `{"eventId":"change-123","eventType":"credit-config-changed","
 const creditURI = "/api/tenants/123/credit-configs/crm.leads.create"
 
 // TestSpecificationEvent publishes the event on both names of the topic. Its value is provisional
-// at once. After confirm_after, one read of the origin replaces it.
+// at once. After confirm_after, one read of an origin that never lags replaces it.
 func TestSpecificationEvent(t *testing.T) {
 	for _, channel := range []string{"crm:123:credit-config-changed", "crm:123:credit-configs"} {
 		t.Run(channel, func(t *testing.T) {
-			s := newStack(t, redistest.Start(t), nil)
+			s := newStack(t, redistest.Start(t), func(cfg *config.Config) { cfg.Origin.MaxLag = 0 })
 			s.activate("123")
 			s.expectCost("2.5", "fresh")
 			gate := s.origin.block(creditURI)
