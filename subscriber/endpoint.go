@@ -43,13 +43,14 @@ func (e *endpoint) dial(ctx context.Context, conn int) (link, error) {
 	case role != "" && role != roleMaster: // the name of a replica may stand for many
 		return l, nil
 	}
-	every := rate.Every(e.cfg.Heartbeat / dialsPerHeartbeat)
-	return &endpointLink{redisLink: l, dials: rate.NewLimiter(every, dialsPerHeartbeat)}, nil
+	every := rate.Every(2 * e.cfg.Heartbeat)
+	return &endpointLink{redisLink: l, dials: rate.NewLimiter(every, extraDials)}, nil
 }
 
-// dialsPerHeartbeat limits the new connections for fences. A handoff has a fence for each tenant.
-// A handshake for each would keep Redis busy, and use up the node's ports.
-const dialsPerHeartbeat = 8
+// extraDials limits a burst of new connections for the first proof and for fences. After it, they
+// get one in two heartbeats. A handoff has a fence for each tenant, and their TLS handshakes would
+// keep Redis so busy that heartbeats come late.
+const extraDials = 6
 
 // endpointLink publishes its beats as a new publisher would: it resolves the address again, and
 // connects. If the address leads to another master now, the beat does not return.
@@ -61,7 +62,7 @@ type endpointLink struct {
 	unheard bool
 }
 
-// Beat implements [link]. Beyond dialsPerHeartbeat, a fence takes the old connection, and is no
+// Beat implements [link]. Beyond extraDials, a fence takes the old connection, and is no
 // proof. It may miss a switch since the last new connection. The marks tell an importer about that.
 func (l *endpointLink) Beat(ctx context.Context, b beat) (serverState, error) {
 	if b.isExtra && !l.unheard && !l.dials.Allow() {
