@@ -452,6 +452,7 @@ that short faults wake nobody.`,
 			s.Secure, s.Settle = true, time.Minute
 			s.Writes, s.Reads, s.Readers = 20, 100, 16
 			s.TTL, s.MaxStale = 8*time.Second, 2*time.Second // the origin is soon missed
+			s.MaxLag = 2 * time.Second
 		},
 		Scenario: engine.Scenario{
 			Warm: true,

@@ -197,10 +197,11 @@ func ageCertificate(ctx context.Context, r *Run) error {
 }
 
 // announceVersion announces a version that the origin does not have, as if somebody had restored an
-// older backup of it.
+// older backup of it. A node waits max_lag after each event before it believes the origin.
 func announceVersion(ctx context.Context, r *Run) error {
 	tenant := origin.Tenant(0)
-	for version := 1_000_000; testbed.Sleep(ctx, time.Second); version++ {
+	for version, wait := 1_000_000, time.Second; testbed.Sleep(ctx, wait); version++ {
+		wait = r.MaxLag + 2*time.Second
 		message := fmt.Sprintf(`{"tenantId":%q,"version":%d,"data":{"operationCode":"k1"}}`, tenant,
 			version)
 		err := r.Cluster.Publish(ctx, origin.Channel(tenant), message)

@@ -24,7 +24,7 @@ func Floods(r *Run) []Step {
 			return err
 		}
 		return errors.Join(bare.Reach(ctx), node.Reach(ctx))
-	}}, Wait("", balanceTime)}
+	}}, Wait("", balanceTime+2*r.MaxLag)} // after max_lag, the node verifies all entries at once
 	for _, f := range flood.All() {
 		if !slices.Contains(r.Faults, f.Name) {
 			continue
