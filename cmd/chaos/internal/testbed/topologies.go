@@ -40,6 +40,7 @@ func (e *endpoint) Shard(ctx context.Context, _ string) (*Server, []*Server, err
 }
 
 func (e *endpoint) Failover(ctx context.Context, to *Server) error {
+	ctx = context.WithoutCancel(ctx) // at the end of a run, a node that restarts still needs a master
 	err := Retry(ctx, func() error { return to.client.ReplicaOf(ctx, "NO", "ONE").Err() })
 	e.master.Store(to)
 	e.address.SetFrom(nodesHost, proxy.Fault{Target: to.front.Addr()})
