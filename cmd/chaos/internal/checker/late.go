@@ -60,3 +60,10 @@ func (a *answer) replacedByVersion() bool {
 	})
 	return rested && !other && !a.commit.Absent && a.next.Version > a.commit.Version && a.received()
 }
+
+// originMaySeemBehind reports whether the origin may contradict the event of the answer. For
+// max_lag after that event, no node can tell a restored database from a late replica.
+func (a *answer) originMaySeemBehind() bool {
+	return a.Sent <= a.commit.Settled || a.restored && slices.ContainsFunc(a.events,
+		func(e history.Event) bool { return e.Commit == a.index && a.Sent-a.MaxLag-a.Bound <= e.Acked })
+}

@@ -161,7 +161,7 @@ func maxAge(a *answer) (Rule, time.Duration) {
 		return "", 0
 	}
 	if a.MaxAge == 0 && a.Decision == 0 && a.Source != history.SourceOrigin &&
-		(a.State != history.Provisional || a.commit.Settled < a.Sent) {
+		(a.State != history.Provisional || !a.originMaySeemBehind()) {
 		return RuleMaxAge, 0
 	}
 	if late := a.Age - a.MaxAge - (a.Done - a.Sent); late > 0 {
