@@ -34,12 +34,13 @@ const (
 // response. At a limit, the client that uses the most is refused first. A server does not bound the
 // duration of a stream.
 type Server struct {
-	listener   *connLimiter
-	calls      *callLimiter
-	tls        *tls.Config // nil: only plaintext
-	failed     atomic.Uint64
-	http       *http.Server
-	endStreams context.CancelFunc // called when the server begins to stop
+	listener *connLimiter
+	calls    *callLimiter
+	tls      *tls.Config // nil: only plaintext
+	failed   atomic.Uint64
+	http     *http.Server
+	// endStreams is called when the server begins to stop. The pointer keeps Server comparable.
+	endStreams *context.CancelFunc
 }
 
 // New returns a server. [Server.Run] starts it. The logger gets the errors of net/http and may
@@ -53,7 +54,7 @@ func New(l net.Listener, h http.Handler, logger *slog.Logger) *Server {
 	protocols.SetHTTP2(true)
 	protocols.SetUnencryptedHTTP2(true)
 	serving, endStreams := context.WithCancel(context.Background())
-	s := &Server{listener: newConnLimiter(l), endStreams: endStreams}
+	s := &Server{listener: newConnLimiter(l), endStreams: &endStreams}
 	s.calls = newCallLimiter(keepConnectionState(h), s.listener)
 	s.http = &http.Server{
 		Handler: s.calls, Protocols: protocols, ConnState: s.onStateChange, ConnContext: withConn,
@@ -142,7 +143,7 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 func (s *Server) stop() {
-	s.endStreams()
+	(*s.endStreams)()
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	if s.http.Shutdown(ctx) != nil {
