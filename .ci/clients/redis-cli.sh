@@ -54,9 +54,11 @@ versions() {
   before=${before#*\"creditCost\":} before=${before%%,*}
   versioned 8 4.25
   eventually "an event with a version is fresh at once" "fresh $(costs crm.leads.create 4.25)" check crm.leads.create
-  versioned 7 9.75
+  versioned 8 4.25
   unversioned crm:123:credit-configs "${seeds_message//crm.leads.create/crm.leads.update}" crm.leads.update 3.0 "$before"
-  equal "the one with a version stays, and no older one replaces it" "fresh $(costs crm.leads.create 4.25)" "$(check crm.leads.create)"
+  equal "the one with a version stays, also if its event is repeated" "fresh $(costs crm.leads.create 4.25)" "$(check crm.leads.create)"
+  versioned 7 9.75
+  eventually "an older one with another cost makes the node ask the origin" "fresh $(costs crm.leads.create 2.5)" check crm.leads.create
 }
 
 subscribed
