@@ -149,7 +149,7 @@ func TestSizeAgainstNode(t *testing.T) {
 	start(t, "serve", "--config", file(t, "node.yaml", fmt.Sprintf(`
 listen: {rpc: %q, admin: %q, gossip: "127.0.0.1:0"}
 redis: {addresses: [%q]}
-origin: {url: %q, timeout: 1m}
+origin: {url: %q, timeout: 1m, max_lag: 0s} # a slow run reads no list twice
 coherence: {proof_ttl: 1m, bound: 2m} # a busy machine raises no doubt
 `, server, admin, redis.Addr(), wrapper.URL)))
 	until(t, "the node is ready", func() bool { return answers(t, "http://"+admin+"/readyz") })

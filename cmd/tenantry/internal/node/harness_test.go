@@ -56,7 +56,7 @@ func newStack(t *testing.T, redis *redistest.Server, configure func(*config.Conf
 	// A busy machine can delay heartbeats and the origin for long. That must not raise doubts.
 	cfg.Origin.Timeout = time.Minute
 	cfg.Coherence.ProofTTL, cfg.Coherence.Bound = time.Minute, 2*time.Minute
-	cfg.Telemetry.AuditPerSecond = 0 // tests count the requests to the origin
+	cfg.Telemetry.AuditPerSecond, cfg.Origin.MaxLag = 0, 0 // tests count the requests to the origin
 	if configure != nil {
 		configure(cfg)
 	}

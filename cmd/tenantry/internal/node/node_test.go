@@ -27,7 +27,7 @@ const creditURI = "/api/tenants/123/credit-configs/crm.leads.create"
 func TestSpecificationEvent(t *testing.T) {
 	for _, channel := range []string{"crm:123:credit-config-changed", "crm:123:credit-configs"} {
 		t.Run(channel, func(t *testing.T) {
-			s := newStack(t, redistest.Start(t), func(cfg *config.Config) { cfg.Origin.MaxLag = 0 })
+			s := newStack(t, redistest.Start(t), nil)
 			s.activate("123")
 			s.expectCost("2.5", "fresh")
 			gate := s.origin.block(creditURI)
@@ -313,4 +313,14 @@ func TestPortInUse(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "listen.rpc") {
 		s.Errorf("%v", err)
 	}
+}
+
+// While the origin may lag, its old value does not replace the value of an event.
+func TestEventOutlastsLateOrigin(t *testing.T) {
+	s := newStack(t, redistest.Start(t), func(cfg *config.Config) { cfg.Origin.MaxLag = time.Minute })
+	s.activate("123")
+	before := s.origin.count(creditURI)
+	s.publishEvent("crm:123:credit-configs", specEvent)
+	s.until("the node asks again", func() bool { return s.origin.count(creditURI) >= before+3 })
+	s.expectCost("3.0", "provisional")
 }
