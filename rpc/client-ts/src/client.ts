@@ -81,6 +81,9 @@ export class Client {
    * property `allowed`, or call {@link allowed}.
    */
   async authorize(tenant: Id, operation: Id, userId: Id, options?: CostOptions): Promise<Decision> {
+    if (options && Object.hasOwn(options, "skipCredits")) {
+      throw invalid("skipCredits", "is not an option of authorize; call permits to skip credits");
+    }
     checkOptions(options, COST);
     return this.#backend.decide(question("authorize", tenant, operation, userId, options), options);
   }

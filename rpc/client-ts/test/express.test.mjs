@@ -160,6 +160,15 @@ test("only true skips the credits", async () => {
   assert.equal(await newFake().allowed(1, "leads.create", "poor", { skipCredits: "false" }), false);
 });
 
+test("authorize names permits as the way to skip the credits", async () => {
+  const client = newFake();
+  await assert.rejects(client.authorize(1, "leads.create", "poor", { skipCredits: true }), {
+    code: "invalid_argument",
+    message: /skipCredits: .* call permits/,
+  });
+  assert.equal((await client.permits(1, "leads.create", "poor")).allowed, true);
+});
+
 test("a boolean is never a stale yes, unless an option accepts it", async () => {
   const client = newFake().setState("stale", 5000);
   const check = (options, user) =>
