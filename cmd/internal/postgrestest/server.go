@@ -24,6 +24,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cmd/internal/portlock"
 )
 
 // Password is the password in the URLs of all users but postgres.
@@ -144,8 +146,8 @@ func (s *Server) choosePort() error {
 	start := rand.IntN(count)
 	for i := range count {
 		port := first + (start+i)%count
-		release, ok := reserve(port)
-		if !ok {
+		release, err := portlock.Lock(port)
+		if err != nil {
 			continue
 		}
 		l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port))

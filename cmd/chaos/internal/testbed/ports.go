@@ -6,13 +6,15 @@ import (
 	"net"
 	"strconv"
 	"sync"
+
+	"github.com/tenantry/tenantry/cmd/internal/portlock"
 )
 
 // ports are the ports of a cluster's processes. A port looks free while its process is down, so
-// each has a lock that other runs on the machine respect: an abstract socket.
+// each has a lock that other runs on the machine respect.
 type ports struct {
-	mu    sync.Mutex
-	locks []net.Listener
+	mu      sync.Mutex
+	unlocks []func()
 }
 
 // reserve returns a loopback port that is free for TCP and UDP. It is below the ephemeral ports.
@@ -21,12 +23,13 @@ func (p *ports) reserve() (port string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for range 100 {
-		port = strconv.Itoa(10_000 + rand.IntN(20_000))
-		var lock net.Listener
-		if lock, err = net.Listen("unix", "@tenantry-port-"+port); err != nil {
+		number := 10_000 + rand.IntN(20_000)
+		var unlock func()
+		if unlock, err = portlock.Lock(number); err != nil {
 			continue
 		}
-		p.locks = append(p.locks, lock)
+		p.unlocks = append(p.unlocks, unlock)
+		port = strconv.Itoa(number)
 		if err = tryPort(port); err == nil {
 			return port, nil
 		}
@@ -49,7 +52,7 @@ func tryPort(port string) error {
 func (p *ports) release() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, lock := range p.locks {
-		_ = lock.Close()
+	for _, unlock := range p.unlocks {
+		unlock()
 	}
 }
