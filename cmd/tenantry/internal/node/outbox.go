@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
@@ -62,14 +61,6 @@ func (n *Node) connectBus(cfg *config.Config, set *kinds.Set, tenants *shard.Nod
 func (c *changes) run(ctx context.Context) error {
 	defer c.close()
 	return c.Run(ctx)
-}
-
-// fenceCommits is [shard.Config.FenceCommits].
-func (n *Node) fenceCommits(ctx context.Context) error {
-	if n.changes == nil {
-		return errors.ErrUnsupported
-	}
-	return n.changes.Fence(ctx)
 }
 
 // rowsHandler is the handler of the bus in a node with a database.

@@ -117,9 +117,14 @@ func (n *Node) newShard(cfg *config.Config, set *kinds.Set) *shard.Node {
 	if cfg.Tenants.Exists != "" {
 		exists = n.origin.TenantExists
 	}
+	var fence func(context.Context) error
+	if cfg.Origin.Postgres.Enabled() {
+		// The follower needs the shard, so it does not exist yet.
+		fence = func(ctx context.Context) error { return n.changes.Fence(ctx) }
+	}
 	return shard.New(shard.Config{
 		Exists: exists, FoldedTenants: cfg.Tenants.Case.Folds(),
-		Kinds: set.Cache(), KindsOfTopic: n.kindsOfTopic, Cache: n.cache, FenceCommits: n.fenceCommits,
+		Kinds: set.Cache(), KindsOfTopic: n.kindsOfTopic, Cache: n.cache, FenceCommits: fence,
 		Preload: cfg.Tenants.Preload, IdleTimeout: cfg.Tenants.IdleTimeout,
 		ActiveTenants: cfg.Limits.ActiveTenants, ActivationsPerSecond: cfg.Limits.ActivationsPerSecond,
 		ResyncPerSecond: cfg.Coherence.ResyncPerSecond, TenantWatches: cfg.Limits.TenantWatches,
