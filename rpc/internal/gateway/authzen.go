@@ -46,10 +46,7 @@ func (h *Handler) serveAuthZEN(w http.ResponseWriter, r *http.Request, endpoint 
 	}
 	answer, err := h.answerAuthZEN(ctx, r, endpoint, tenant)
 	if err != nil {
-		e := h.middleware.ToError(err)
-		call.End(e.Code)
-		e.HoldBack(ctx)
-		rest.WriteError(w, e)
+		rest.WriteError(w, h.middleware.Fail(ctx, &call, err))
 		return
 	}
 	call.End(0)

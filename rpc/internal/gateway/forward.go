@@ -67,10 +67,7 @@ func (h *Handler) serveForward(w http.ResponseWriter, r *http.Request, s *Settin
 		return
 	}
 	if err != nil {
-		e := h.middleware.ToError(err)
-		call.End(e.Code)
-		e.HoldBack(ctx)
-		writeFailure(w, e)
+		writeFailure(w, h.middleware.Fail(ctx, &call, err))
 		return
 	}
 	call.End(0)

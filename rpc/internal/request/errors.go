@@ -52,8 +52,8 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Cause }
 
-// HoldBack waits for Delay, or until ctx ends.
-func (e *Error) HoldBack(ctx context.Context) {
+// holdBack waits for Delay, or until ctx ends.
+func (e *Error) holdBack(ctx context.Context) {
 	if e.Delay == 0 {
 		return
 	}

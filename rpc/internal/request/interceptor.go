@@ -50,6 +50,15 @@ func (m *Middleware) ToError(err error) *Error {
 	return e
 }
 
+// Fail ends a call with an error, and returns the error as callers see it. It waits for
+// [Error.Delay] after it has counted the call, so that the delay is not part of the call's time.
+func (m *Middleware) Fail(ctx context.Context, call *Call, err error) *Error {
+	e := m.ToError(err)
+	call.End(e.Code)
+	e.holdBack(ctx)
+	return e
+}
+
 // HandlerOptions authenticate a call before its message is decoded. Then they count it, and
 // convert its error or panic.
 func (m *Middleware) HandlerOptions() connect.HandlerOption {
@@ -138,9 +147,7 @@ func (i *interceptor) finish(ctx context.Context, header http.Header, call *Call
 		call.End(0)
 		return nil
 	}
-	e := i.ToError(err)
-	call.End(e.Code)
-	e.HoldBack(ctx)
+	e := i.Fail(ctx, call, err)
 	header[fromTable] = nil
 	return e.ToConnect()
 }

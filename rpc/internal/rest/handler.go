@@ -82,9 +82,7 @@ func (h *Handler) respond(w http.ResponseWriter, r *http.Request, to *route,
 	res, err := h.call(ctx, &call, r, to, args)
 	w.Header().Set("Tenantry-Node", h.node)
 	if err != nil {
-		e := h.middleware.ToError(err)
-		call.End(e.Code)
-		e.HoldBack(ctx)
+		e := h.middleware.Fail(ctx, &call, err)
 		if to.isWatch {
 			refuseWatch(w, r, e)
 		} else {
