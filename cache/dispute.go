@@ -33,15 +33,11 @@ func (s *store) judge(r *originResult) {
 	}
 	if c := cmp.Or(s.reopenClaim(r), s.claimAt(r)); c != nil {
 		r.verdict = s.lag().judge(c, r)
-		if o, ok := s.tenant.cfg.Origin.(movingOrigin); ok && c.isMissedBy(r) {
+		if o, ok := s.tenant.cfg.Origin.(MovingOrigin); ok && c.isMissedBy(r) {
 			o.Contradicted()
 		}
 	}
 }
-
-// movingOrigin is an [Origin] whose connections may lead to a former deployment. Contradicted must
-// not wait.
-type movingOrigin interface{ Contradicted() }
 
 // isMissedBy reports whether a judged result lacks the change of the latest event. After an event
 // without a value, the only sign is a result that has not changed.

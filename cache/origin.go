@@ -50,6 +50,18 @@ type PagedOrigin interface {
 		page func(docs []Document, age time.Duration) error) (ListResult, error)
 }
 
+// MovingOrigin is an [Origin] whose connections may lead to a former deployment.
+type MovingOrigin interface {
+	// Contradicted says that a read lacked the change of an event. It must not wait.
+	Contradicted()
+}
+
+// CongestedOrigin is an [Origin] that lets reads wait.
+type CongestedOrigin interface {
+	// Congested reports whether reads wait right now.
+	Congested() bool
+}
+
 // ListResult describes a finished list read.
 type ListResult struct {
 	// ETag is the ETag of a list of one page.

@@ -67,12 +67,9 @@ func (r *itemRequest) leaveQueue() {
 	}
 }
 
-// congestedOrigin is an [Origin] that lets reads wait.
-type congestedOrigin interface{ Congested() bool }
-
 // Congested reports whether reads wait for the origin right now. A second request for the same
 // answer would then only add to its load.
 func (c *Cache) Congested() bool {
-	o, ok := c.cfg.Origin.(congestedOrigin)
+	o, ok := c.cfg.Origin.(CongestedOrigin)
 	return ok && o.Congested()
 }

@@ -29,6 +29,8 @@ func fault(reason, format string, args ...any) *cache.FaultError {
 // statusError is an unexpected HTTP status.
 type statusError int
 
+var _ guard.Cause = statusError(0)
+
 func (s statusError) Error() string { return fmt.Sprintf("status %d", int(s)) }
 
 // Trouble implements [guard.Cause].

@@ -36,7 +36,11 @@ type Reader struct {
 	sender     http.RoundTripper // transport, as [Config.Wrap] wraps it
 }
 
-var _ cache.PagedOrigin = (*Reader)(nil)
+var (
+	_ cache.PagedOrigin     = (*Reader)(nil)
+	_ cache.MovingOrigin    = (*Reader)(nil)
+	_ cache.CongestedOrigin = (*Reader)(nil)
+)
 
 // ErrNotServed means that the kind has no path for this type of read.
 var ErrNotServed = errors.New("the kind has no path at the origin for this read")

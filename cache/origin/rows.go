@@ -167,6 +167,8 @@ type stateError struct {
 	state string
 }
 
+var _ guard.Cause = stateError{}
+
 func (e stateError) Unwrap() error { return e.error }
 
 // Trouble implements [guard.Cause].

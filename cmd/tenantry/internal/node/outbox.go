@@ -69,6 +69,11 @@ type rowsHandler struct {
 	follower *outbox.Follower
 }
 
+var (
+	_ subscriber.RowsHandler   = rowsHandler{}
+	_ subscriber.DenialHandler = rowsHandler{}
+)
+
 // Rows implements [subscriber.RowsHandler].
 func (h rowsHandler) Rows(tenant, message string) { h.follower.Rows(tenant, message) }
 

@@ -11,6 +11,9 @@ import (
 // queryCanceled is the SQLSTATE of a statement that has timed out.
 const queryCanceled = "57014"
 
+// Package origin tells the errors of the server from those of the network by this method.
+var _ interface{ SQLState() string } = (*pgconn.PgError)(nil)
+
 // Explain shortens an error of pgx to one line, and adds what to do about it. The result wraps the
 // error of the server, if there is one.
 func Explain(err error) error {
