@@ -2,58 +2,36 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
-	"github.com/alicebob/miniredis/v2"
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/demo"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/load"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/logs"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
-	"github.com/tenantry/tenantry/shard/ring"
-	"github.com/tenantry/tenantry/subscriber"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 
-// Ports of the demo, as offsets from the base port. The base port is the rpc port of the first
-// node. The ports of each further node are portStep higher.
-const (
-	adminPort = iota + 1
-	redisPort
-	wrapperPort
-	gossipPort
-	portStep     = 10
-	respPort     = 309 // 7379 by default
-	maxDemoNodes = 50
-)
+const maxDemoNodes = 50
 
-// demo is a cluster with its Redis and origin in one process.
-type demo struct {
-	base     int
-	count    int
-	tenants  int
-	latency  time.Duration
+// demoFlags are the flags of the command demo.
+type demoFlags struct {
+	demo.Config
+
 	duration time.Duration
 	traffic  bool
-
-	log     *slog.Logger
-	redis   *miniredis.Miniredis
-	wrapper net.Listener
-	rings   *ring.Shared
-	nodes   []*node.Node
 }
 
 func demoCommand() *cobra.Command {
-	d := &demo{}
+	d := &demoFlags{}
 	c := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a cluster with sample data in one process",
@@ -68,23 +46,19 @@ The demo prints its addresses and requests to try. Ctrl-C ends it.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return d.run(c) },
 	}
-	c.Flags().IntVar(&d.base, "base-port", 7070, "rpc `PORT` of the first node; the next four "+
+	c.Flags().IntVar(&d.BasePort, "base-port", 7070, "rpc `PORT` of the first node; the next four "+
 		"are for admin, Redis, the origin, and gossip; the one 309 higher is for the Redis protocol; "+
 		"each further node adds ten")
-	c.Flags().IntVar(&d.count, "nodes", 3, "number of nodes")
-	c.Flags().IntVar(&d.tenants, "tenants", 20, "number of tenants besides 123")
-	c.Flags().DurationVar(&d.latency, "latency", 50*time.Millisecond, "latency of the origin")
+	c.Flags().IntVar(&d.Nodes, "nodes", 3, "number of nodes")
+	c.Flags().IntVar(&d.Tenants, "tenants", 20, "number of tenants besides 123")
+	c.Flags().DurationVar(&d.Latency, "latency", 50*time.Millisecond, "latency of the origin")
 	c.Flags().BoolVar(&d.traffic, "traffic", false,
 		"read 200 times per second instead of 20, and report every five seconds")
 	c.Flags().DurationVar(&d.duration, "for", 0, "end after this time (default: at Ctrl-C)")
 	return c
 }
 
-func (d *demo) address(offset int) string {
-	return net.JoinHostPort("127.0.0.1", strconv.Itoa(d.base+offset))
-}
-
-func (d *demo) run(c *cobra.Command) error {
+func (d *demoFlags) run(c *cobra.Command) error {
 	if err := d.checkFlags(); err != nil {
 		return err
 	}
@@ -93,147 +67,68 @@ func (d *demo) run(c *cobra.Command) error {
 	if d.duration > 0 {
 		time.AfterFunc(d.duration, cancel)
 	}
-	var lines *logs.Writer // only warnings and errors, so that the output stays readable
-	d.log, lines = startLog(&config.Telemetry{LogLevel: "warn"}, &slog.LevelVar{}, c.ErrOrStderr())
+	// The log has only warnings and errors, so that the output stays readable.
+	log, lines := startLog(&config.Telemetry{LogLevel: "warn"}, &slog.LevelVar{}, c.ErrOrStderr())
 	defer lines.Close()
 	out := logs.New(c.OutOrStdout(), func(uint64) {})
 	defer out.Close()
-	if err := d.listen(); err != nil {
+	d.Logger, d.Version = log, thisBuild().version
+	if d.traffic {
+		d.Report = func(r *load.Result, changes int64) { writeTraffic(out, r, changes) }
+	}
+	cluster, err := demo.Listen(d.Config)
+	if err != nil {
 		return &exitError{exitUsage, fmt.Errorf("%w; choose other ports with --base-port", err)}
 	}
-	defer d.redis.Close()
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error {
-		return runWrapper(ctx, d.wrapper, samplewrapper.Config{
-			Tenants: d.tenants, Latency: d.latency, Logger: d.log,
-		}, subscriber.Config{Addresses: []string{d.redis.Addr()}})
-	})
-	for _, n := range d.nodes {
-		g.Go(func() error { return n.Run(ctx) })
-	}
-	g.Go(func() error {
-		if !d.awaitReady(ctx) {
-			return nil
-		}
-		d.welcome(out)
-		return d.runTraffic(ctx, out)
-	})
-	return g.Wait()
+	return cluster.Run(ctx, func() { d.welcome(out, cluster) })
 }
 
-func (d *demo) checkFlags() error {
-	if d.count < 1 || d.count > maxDemoNodes {
-		return fmt.Errorf("--nodes %d: must be 1 to %d", d.count, maxDemoNodes)
+func (d *demoFlags) checkFlags() error {
+	if d.Nodes < 1 || d.Nodes > maxDemoNodes {
+		return fmt.Errorf("--nodes %d: must be 1 to %d", d.Nodes, maxDemoNodes)
 	}
-	if highest := 65535 - respPort - (d.count-1)*portStep; d.base < 1 || d.base > highest {
-		return fmt.Errorf("--base-port %d: must be 1 to %d", d.base, highest)
+	highest := 65535 - demo.RESPPort - (d.Nodes-1)*demo.PortStep
+	if d.BasePort < 1 || d.BasePort > highest {
+		return fmt.Errorf("--base-port %d: must be 1 to %d", d.BasePort, highest)
 	}
-	if d.tenants < 0 {
-		return fmt.Errorf("--tenants %d: must be 0 or more", d.tenants)
+	if d.Tenants < 0 {
+		return fmt.Errorf("--tenants %d: must be 0 or more", d.Tenants)
 	}
 	return nil
 }
 
-// listen binds all ports and creates the nodes.
-func (d *demo) listen() (err error) {
-	d.redis = miniredis.NewMiniRedis()
-	if err := d.redis.StartAddr(d.address(redisPort)); err != nil {
-		return fmt.Errorf("embedded Redis: %w", err)
-	}
-	if d.wrapper, err = net.Listen("tcp", d.address(wrapperPort)); err != nil {
-		d.redis.Close()
-		return fmt.Errorf("sample origin: %w", err)
-	}
-	if err := d.createNodes(); err != nil {
-		d.redis.Close()
-		return errors.Join(err, d.wrapper.Close())
-	}
-	return nil
+func writeTraffic(out io.Writer, r *load.Result, changes int64) {
+	fromMemory := r.Sources[tenantryv1.Freshness_MEMORY] + r.Sources[tenantryv1.Freshness_EVENT]
+	fmt.Fprintf(out, "%s  %d reads, %.1f %% fresh, %.1f %% from memory, %d failed; %d changes\n",
+		time.Now().Format(time.TimeOnly), r.Requests, r.Percent(r.States[tenantryv1.Freshness_FRESH]),
+		r.Percent(fromMemory), r.Errors, changes)
 }
 
-func (d *demo) createNodes() (err error) {
-	if d.rings, err = ring.NewShared(node.RingSettings(config.Default())); err != nil {
-		return err
-	}
-	for i := range d.count {
-		n, err := node.New(d.config(i), thisBuild().version, d.log, d.rings)
-		if err != nil {
-			return err
-		}
-		n.WrapAdmin(d.serveChanges)
-		d.nodes = append(d.nodes, n)
-	}
-	return nil
-}
-
-// config returns the configuration of a node. The nodes wait for each other, so that no tenant
-// moves while they start.
-func (d *demo) config(i int) *config.Config {
-	at := func(offset int) config.Address { return config.Address(d.address(i*portStep + offset)) }
-	cfg := config.Default()
-	cfg.Node.Name = "demo-" + strconv.Itoa(i+1)
-	cfg.Listen = config.Listen{
-		RPC: at(0), Admin: at(adminPort), Gossip: at(gossipPort), RESP: at(respPort),
-	}
-	if cfg.Cluster.Expect = d.count; i > 0 {
-		cfg.Cluster.Join = []config.Address{config.Address(d.address(gossipPort))}
-	}
-	cfg.Redis.Addresses = []config.RedisAddress{config.RedisAddress(d.redis.Addr())}
-	cfg.Origin.URL = config.URL("http://" + d.wrapper.Addr().String())
-	cfg.Origin.MaxOutage = time.Hour
-	cfg.Kinds.Preset = "crm-live"
-	cfg.Tenants.Preload = []string{"123"}
-	return cfg
-}
-
-// awaitReady returns true once every node is ready and has the complete ring, or false if ctx
-// ends first.
-func (d *demo) awaitReady(ctx context.Context) bool {
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
-	for !d.ready() {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return false
-		}
-	}
-	return true
-}
-
-func (d *demo) ready() bool {
-	for _, n := range d.nodes {
-		if ready, _, _ := n.Readiness(); !ready || n.RingMembers() < d.count {
-			return false
-		}
-	}
-	return true
-}
-
-func (d *demo) welcome(w io.Writer) {
-	redisHost, redisPort, _ := net.SplitHostPort(d.redis.Addr())
-	respHost, respPort, _ := net.SplitHostPort(d.nodes[0].RESP())
+func (d *demoFlags) welcome(w io.Writer, cluster *demo.Cluster) {
+	first := cluster.Nodes()[0]
+	redisHost, redisPort, _ := net.SplitHostPort(cluster.Redis())
+	respHost, respPort, _ := net.SplitHostPort(first.RESP())
 	var nodes strings.Builder
-	for i, n := range d.nodes {
+	for i, n := range cluster.Nodes() {
 		fmt.Fprintf(&nodes, "  node demo-%-5d http://%s   admin http://%s (/readyz, /metrics)\n", i+1,
 			n.RPC(), n.Admin())
 	}
 	_, _ = strings.NewReplacer(
-		"{count}", pluralize(d.count, "node"),
-		"{console}", "http://"+d.nodes[0].Admin()+"/",
+		"{count}", pluralize(d.Nodes, "node"),
+		"{console}", "http://"+first.Admin()+"/",
 		"{nodes}\n", nodes.String(),
-		"{node}", d.nodes[0].RPC(),
-		"{wrapper}", d.wrapper.Addr().String(),
-		"{cost-url}", "http://"+d.wrapper.Addr().String()+
+		"{node}", first.RPC(),
+		"{wrapper}", cluster.Origin(),
+		"{cost-url}", "http://"+cluster.Origin()+
 			"/api/tenants/123/credit-configs/crm.leads.create",
-		"{authorize-url}", "http://"+d.nodes[0].RPC()+"/tenantry.v1.EntitlementService/Authorize",
+		"{authorize-url}", "http://"+first.RPC()+"/tenantry.v1.EntitlementService/Authorize",
 		"{question}", `{"tenant":"123","operation":"crm.leads.create","userId":"user-2"}`,
-		"{redis}", d.redis.Addr(),
+		"{redis}", cluster.Redis(),
 		"{redis-host}", redisHost,
 		"{redis-port}", redisPort,
 		"{resp-host}", respHost,
 		"{resp-port}", respPort,
-		"{last-tenant}", samplewrapper.TenantName(max(d.tenants, 1)),
+		"{last-tenant}", samplewrapper.TenantName(max(d.Tenants, 1)),
 		"{tenantry}", commandName(os.Args[0]),
 		"{event}", demoEvent,
 	).WriteString(w, welcomeText)

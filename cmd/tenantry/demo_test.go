@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/demo"
 )
 
 // basePort returns the first port of a demo of three nodes whose ports are all free. It stays
@@ -20,7 +22,7 @@ func basePort(t *testing.T) string {
 	t.Helper()
 	for range 100 {
 		base := 30_000 + rand.IntN(1000)
-		if allFree(base, 3*portStep) && allFree(base+respPort, 3*portStep) {
+		if allFree(base, 3*demo.PortStep) && allFree(base+demo.RESPPort, 3*demo.PortStep) {
 			return strconv.Itoa(base)
 		}
 	}

@@ -1,23 +1,19 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/demo"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
-	"github.com/tenantry/tenantry/rpc/server"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -71,7 +67,7 @@ GET /stats counts the requests.`,
 		cfg.Logger = log
 		cfg.Logger.Info("serving the sample origin", "url", "http://"+l.Addr().String(),
 			"redis", bus.Addresses[0])
-		return runWrapper(c.Context(), l, cfg, bus)
+		return demo.ServeOrigin(c.Context(), l, cfg, bus)
 	}
 	return c
 }
@@ -111,28 +107,4 @@ func checkSampleFlags(cfg samplewrapper.Config) error {
 		return fmt.Errorf("--latency %v: must be 0s or more", cfg.Latency)
 	}
 	return nil
-}
-
-// samplePublisher publishes the events of a sample Wrapper.
-type samplePublisher struct{ *subscriber.Publisher }
-
-func (p samplePublisher) Publish(ctx context.Context, tenant, topic string, payload []byte) error {
-	_, err := p.Publisher.Publish(ctx, tenant, topic, payload)
-	return err
-}
-
-// runWrapper serves a sample Wrapper on a listener until ctx ends.
-func runWrapper(ctx context.Context, l net.Listener, cfg samplewrapper.Config,
-	bus subscriber.Config) error {
-	p, err := subscriber.NewPublisher(bus)
-	if err != nil {
-		return errors.Join(&exitError{exitUsage, err}, l.Close())
-	}
-	defer p.Close()
-	cfg.Publisher = samplePublisher{p}
-	w := samplewrapper.New(cfg)
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return w.Run(ctx) })
-	g.Go(func() error { return server.New(l, http.Handler(w), cfg.Logger).Run(ctx) })
-	return g.Wait()
 }

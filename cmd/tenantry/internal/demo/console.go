@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"math/rand/v2"
@@ -8,7 +8,7 @@ import (
 
 // serveChanges adds the route to the admin port by which the console changes a cost at the sample
 // origin. The header tells the console to show its button. Only the demo has either.
-func (d *demo) serveChanges(next http.Handler) http.Handler {
+func (c *Cluster) serveChanges(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Tenantry-Demo", "true")
 		if r.URL.Path != "/demo/cost" {
@@ -22,7 +22,7 @@ func (d *demo) serveChanges(next http.Handler) http.Handler {
 		}
 		cost := strconv.Itoa(1+rand.IntN(99)) + "." + strconv.Itoa(1+rand.IntN(9))
 		// The event has no version, so the cost is provisional until a node has read the origin.
-		status, err := d.sample().ChangeCost(r.Context(), r.URL.Query().Get("tenant"), cost,
+		status, err := c.sample().ChangeCost(r.Context(), r.URL.Query().Get("tenant"), cost,
 			"?unversioned")
 		if err != nil {
 			status = http.StatusBadGateway
