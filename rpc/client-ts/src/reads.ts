@@ -107,10 +107,7 @@ export async function decideFromReads(
     const entry = await load(name);
     if (name[0] === "user-status") await Promise.all(dependentsOf(q, terms, entry).map(load));
   };
-  const names = inputsOf(q, terms);
-  if (q.type !== "permit") {
-    for (const operation of new Set(operations)) names.push(["credit-config", operation]);
-  }
+  const names = inputsOf(q, operations, terms);
   // If the origin hangs, the node needs the rest of the time for its own answer.
   await atMost(call.timeoutMs / 3, names.map(loadWithDependents));
 

@@ -38,6 +38,7 @@ export interface Terms {
 }
 
 export const checksRoles = (q: Question) => q.type === "authorize" || q.type === "permit";
+const checksCost = (q: Question) => q.type !== "permit";
 const checksBalance = (q: Question) => q.type === "authorize" || q.type === "afford";
 
 export interface Inputs {
@@ -78,7 +79,7 @@ export function decide(q: Question, inputs: Inputs): Decision | undefined {
   if (checksRoles(q) && !(checkUser(q, inputs, d.reasons) && checkPlan(q, inputs, d.reasons))) {
     return undefined;
   }
-  if (q.type !== "permit" && !checkCredits(q, inputs, d)) return undefined;
+  if (checksCost(q) && !checkCredits(q, inputs, d)) return undefined;
   d.allowed = d.reasons.length === 0;
   return d;
 }
@@ -96,13 +97,16 @@ export function decideAll(q: Question, operations: string[], inputs: Inputs) {
 
 export type Name = [kind: string, key: string];
 
-/** Returns the inputs that follow from the question and the terms, apart from the cost. */
-export function inputsOf(q: Question, terms: Terms): Name[] {
+/** Returns the inputs that follow from the question, its operations, and the terms. */
+export function inputsOf(q: Question, operations: readonly string[], terms: Terms): Name[] {
   const names: Name[] = [];
   if (checksRoles(q) || needsAccount(q, terms)) names.push(["user-status", q.user]);
   if (checksRoles(q) && terms.plan) names.push(["plan", q.tenant]);
   if (checksBalance(q) && !needsAccount(q, terms)) {
     names.push(["credit-balance", terms.payer === "tenant" ? q.tenant : q.user]);
+  }
+  if (checksCost(q)) {
+    for (const operation of new Set(operations)) names.push(["credit-config", operation]);
   }
   return names;
 }
