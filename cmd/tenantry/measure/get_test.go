@@ -66,7 +66,7 @@ func BenchmarkBatchGet(b *testing.B) {
 func againstBare(b *testing.B, calls, keys int,
 	call func(c tenantryv1connect.CacheServiceClient, i int) error) {
 	n := startFilled(b, rig{})
-	bare := startYardstick(b, "connect", copiedVar+"="+n.url)
+	bare := startYardstick(b, "connect", nextVar+"="+n.url)
 	side := func(p *process) side {
 		c := plainClient(b, p.url)
 		return side{
@@ -134,7 +134,7 @@ func BenchmarkRedisProtocol(b *testing.B) {
 // BenchmarkRedisProtocolCPU compares the CPU time for such a GET to a bare Connect handler.
 func BenchmarkRedisProtocolCPU(b *testing.B) {
 	n := startFilled(b, rig{})
-	bare := startYardstick(b, "connect", copiedVar+"="+n.url)
+	bare := startYardstick(b, "connect", nextVar+"="+n.url)
 	c := plainClient(b, bare.url)
 	d := duel{callers: 64, calls: 16000, keys: 1}
 	d.ours = side{

@@ -14,7 +14,6 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sizing"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/shard"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -140,7 +139,7 @@ func redisInfo(b *testing.B, redis *redistest.Server, section, field string) flo
 // sizedTenant is a tenant with an owner and a node that is not its owner.
 type sizedTenant struct {
 	name         string
-	owner, other *client.Client
+	owner, other *process
 }
 
 // place finds the owners of a tenant, and waits until they have its entries.
@@ -153,10 +152,10 @@ func (c cluster) place(b *testing.B, name string) sizedTenant {
 	}
 	for _, n := range c {
 		if !slices.Contains(ring.GetOwners(), n.name) {
-			t.other = n.client
+			t.other = n
 			continue
 		}
-		t.owner = n.client
+		t.owner = n
 		until(b, "the tenant is live", func() bool {
 			t.read(b, true)
 			for held, err := range n.client.Tenants(b.Context(), name, n.name) {
@@ -169,11 +168,11 @@ func (c cluster) place(b *testing.B, name string) sizedTenant {
 }
 
 func (t *sizedTenant) read(b *testing.B, fromOwner bool) {
-	c := t.other
+	n := t.other
 	if fromOwner {
-		c = t.owner
+		n = t.owner
 	}
-	if _, err := c.Get(b.Context(), t.name, "config", benchKey(0)); err != nil {
+	if _, err := n.client.Get(b.Context(), t.name, "config", benchKey(0)); err != nil {
 		b.Error(err)
 	}
 }

@@ -21,10 +21,10 @@ import (
 // A yardstick is a process of its own, so that it has its own CPU time and memory. The process runs
 // this test binary with these variables.
 const (
-	yardstickVar = "YARDSTICK"       // connect, decide, stream, or nothing
+	yardstickVar = "YARDSTICK"       // connect, forward, decide, stream, or nothing
 	listenVar    = "YARDSTICK_RPC"   // host:port
 	adminVar     = "YARDSTICK_ADMIN" // host:port, for profiles
-	copiedVar    = "YARDSTICK_NODE"  // URL of the node whose answers the Connect handler copies
+	nextVar      = "YARDSTICK_NEXT"  // URL of the server whose answers it copies or forwards
 )
 
 // startYardstick starts a bare server, with the GOGC of a node that has a small heap.
@@ -42,7 +42,9 @@ func serveYardstick(name string) error {
 	var h http.Handler = http.HandlerFunc(bareStream)
 	switch name {
 	case "connect":
-		_, h = tenantryv1connect.NewCacheServiceHandler(newBareHandler(os.Getenv(copiedVar)))
+		_, h = tenantryv1connect.NewCacheServiceHandler(newBareHandler(os.Getenv(nextVar)))
+	case "forward":
+		_, h = tenantryv1connect.NewCacheServiceHandler(newBareForwarder(os.Getenv(nextVar)))
 	case "decide":
 		h = bareDecisions()
 	case "nothing":
