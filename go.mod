@@ -2,6 +2,9 @@ module github.com/tenantry/tenantry
 
 go 1.26.0
 
+// Some packages of npm contain Go files.
+ignore node_modules
+
 toolchain go1.27.5
 
 require (
