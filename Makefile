@@ -54,9 +54,12 @@ CI_PROGRAMS := $(filter-out $(dir $(wildcard ./.ci/*/go.mod)), \
   $(sort $(dir $(wildcard ./.ci/*/*.go ./.ci/*/*/*.go))))
 LINTED := ./... $(filter-out ./.ci/api/ ./.ci/clients/redis/ ./.ci/prose/,$(CI_PROGRAMS))
 
-# The slowest packages come first. Four run at once, because some mostly wait.
-PACKAGES := ./cmd/tenantry/internal/node ./shard ./cmd/tenantry ./subscriber ./...
-GO_TEST := go test -p 4 -vet=off -timeout $(TEST_TIMEOUT)
+# The packages of the product, the slowest first. "make full-size" adds chaos and measure.
+PACKAGES := ./cmd/tenantry/internal/node ./cmd/tenantry ./subscriber/... ./shard/... \
+  ./cmd/tenantry/internal/... ./cache/... ./cluster/... ./rpc/...
+# Four packages and four tests of each run at once, because many mostly wait.
+GO_TEST := go test -p 4 -parallel 4 -vet=off -timeout $(TEST_TIMEOUT)
+SIZE := -short
 # TestMemory needs the machine for itself, and TestProxies more servers. The other tests need
 # loopback addresses beyond 127.0.0.1, which macOS lacks.
 SKIP := -skip '^(TestMemory|TestProxies$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestSecurityPage))$$'
@@ -80,7 +83,7 @@ demo: build ## Run everything in one process, with requests to copy (ARGS='--hel
 .PHONY: test
 test: ## Run the tests with their small sizes (installs redis-server if it may)
 	@bash .ci/prepare-tests
-	$(GO_TEST) -short $(SKIP) $(PACKAGES)
+	$(GO_TEST) $(SIZE) $(SKIP) $(PACKAGES)
 
 .PHONY: lint
 lint: ## Check style, prose, import directions, formatting, go.mod, and the released API
@@ -114,15 +117,14 @@ ci: build ## Run all checks, as CI does (CHECKS='lint faults' selects targets an
 ##@ More checks
 
 .PHONY: full-size
-full-size: ## Run the tests with their full sizes, and fill a node up to its memory limit
-	@bash .ci/prepare-tests
-	$(GO_TEST) $(SKIP) $(PACKAGES)
+full-size: ## Run all tests with their full sizes, and fill a node up to its memory limit
+	@$(MAKE) test SIZE= PACKAGES='$(PACKAGES) ./...'
 	$(GO_TEST) -run '^TestMemory$$' ./cmd/tenantry/measure
 
 .PHONY: race
 race: ## Run the tests under the race detector, with their small sizes
 	@bash .ci/prepare-tests $(C_COMPILER)
-	@bash .ci/race $(TEST_TIMEOUT) $(PACKAGES)
+	@bash .ci/race $(TEST_TIMEOUT) $(PACKAGES) ./cmd/chaos/... ./cmd/internal/...
 
 .PHONY: fuzz
 fuzz: ## Run every fuzz target for FUZZTIME (5s)

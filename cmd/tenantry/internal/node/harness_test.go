@@ -168,16 +168,14 @@ func (s *stack) expectCost(cost, freshness string) {
 	}
 }
 
-// until waits for a condition for at most a minute.
+// until waits for a condition for at most a minute. Its pauses grow, because a scrape is expensive.
 func (s *stack) until(what string, condition func() bool) {
 	s.Helper()
 	ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
 	defer cancel()
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
-	for !condition() {
+	for pause := 10 * time.Millisecond; !condition(); pause = min(pause*9/8, 100*time.Millisecond) {
 		select {
-		case <-ticker.C:
+		case <-time.After(pause):
 		case <-ctx.Done():
 			s.Fatalf("timed out waiting until %s\n%s", what, s.logs)
 		}

@@ -129,7 +129,7 @@ func (c *rollingCluster) read(ctx context.Context, i int) {
 	url := "http://" + string(c.configs[i].Listen.RPC) + creditPath
 	client := &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
-	pace := time.NewTicker(2 * time.Millisecond)
+	pace := time.NewTicker(5 * time.Millisecond)
 	defer pace.Stop()
 	for tenant := 0; ctx.Err() == nil; tenant++ {
 		<-pace.C
