@@ -74,7 +74,11 @@ func TestOneWayLossIsNoDeath(t *testing.T) {
 
 // After random faults, all nodes see each other once the network is whole and all nodes run.
 func TestRandomFaultsHeal(t *testing.T) {
-	for seed := range uint64(8) {
+	seeds := uint64(8)
+	if testing.Short() {
+		seeds = 2
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inBubble(t, func(t *testing.T, net *clustertest.Network) {
 				const size = 5

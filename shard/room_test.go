@@ -14,9 +14,12 @@ import (
 func TestColdTenantsMakeRoom(t *testing.T) {
 	var log strings.Builder
 	testNode(t, Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}, func(f *fixture) {
-		const budget = 8 << 20
+		budget, tenants := int64(8<<20), 12_000
+		if testing.Short() {
+			budget, tenants = budget/4, tenants/4
+		}
 		f.node.cache.SetNodeBytes(budget)
-		for i := range 12_000 {
+		for i := range tenants {
 			f.read(fmt.Sprint("t", i), "user", "a")
 			if i%200 == 0 {
 				f.wait(time.Second)
@@ -32,7 +35,7 @@ func TestColdTenantsMakeRoom(t *testing.T) {
 		}
 		f.wantState("hot", Live)
 		f.wantState("t0", Cold)
-		f.wantState("t11999", Live)
+		f.wantState(fmt.Sprint("t", tenants-1), Live)
 		if n := strings.Count(log.String(), "cold tenants deactivated"); n < 1 || n > 3 {
 			f.Errorf("the log has %d lines about it:\n%s", n, log.String())
 		}

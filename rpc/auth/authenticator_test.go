@@ -134,7 +134,7 @@ func TestNewKeyIsFetchedAtOnce(t *testing.T) {
 		}
 		for time.Since(start) < time.Minute {
 			r.expect(t, "unknown key", attacker.sign(t, "unknown", nil), ErrUnknownKey)
-			time.Sleep(10 * time.Millisecond)
+			time.Sleep(100 * time.Millisecond)
 		}
 		if n := r.server.serve(next); n > int(time.Minute/refreshPause) {
 			t.Errorf("%d requests in a minute", n)

@@ -24,6 +24,9 @@ func TestJoinMovesIdealShare(t *testing.T) {
 		members, clusters int
 		want              float64
 	}{{3, 15, 1.15}, {5, 15, 1.15}, {10, 10, 1.15}, {20, 6, 1.15}, {100, 2, 1.25}} {
+		if testing.Short() && c.members > 5 {
+			break
+		}
 		sum, highest := 0.0, 0.0
 		for range c.clusters {
 			members, b := randomMembers(r, c.members+1), newBuilder(t, defaultSettings)

@@ -60,8 +60,11 @@ func TestBuildCopiesMembers(t *testing.T) {
 // have the same members, they agree on the owners of 100,000 tenants, whether each has its
 // own builder or all use the same Shared.
 func TestManyNodesAgree(t *testing.T) {
-	const nodes, steps = 60, 2
-	tenants := tenantNames(100_000)
+	const steps = 2
+	nodes, tenants := 60, tenantNames(100_000)
+	if testing.Short() {
+		nodes, tenants = 8, tenants[:5000]
+	}
 	all := randomMembers(rand.New(rand.NewPCG(1, 2)), 24, "a", "b", "c")
 	builders := make([]*Builder, nodes)
 	shared, err := NewShared(defaultSettings)

@@ -90,6 +90,9 @@ func TestSamplesFollowTheTraffic(t *testing.T) {
 		"ceiling":      {readsPerSecond: 500, want: 3000},
 		"second looks": {readsPerSecond: 20, want: 500, volatile: true},
 	} {
+		if testing.Short() && name == "ceiling" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			run(t, 10, func(f *fixture) {
 				kind := f.role

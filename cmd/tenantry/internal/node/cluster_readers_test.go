@@ -26,9 +26,9 @@ func tenantNames(n int) []string {
 // startReaders reads the tenants through all serving nodes and changes them, until stop. Each read
 // must succeed in time, and a FRESH answer must keep the coherence promise.
 func (c *testCluster) startReaders(tenants []string) (stop func()) {
-	readers := 6
+	readers, pause := 6, 50*time.Millisecond
 	if small() {
-		readers = 3
+		readers, pause = 3, 2*pause
 	}
 	ctx, cancel := context.WithCancel(c.Context())
 	var running sync.WaitGroup
@@ -37,14 +37,14 @@ func (c *testCluster) startReaders(tenants []string) (stop func()) {
 		running.Go(func() {
 			for ctx.Err() == nil {
 				c.read(stats, tenants[rand.IntN(len(tenants))])
-				time.Sleep(rand.N(50 * time.Millisecond))
+				time.Sleep(rand.N(pause))
 			}
 		})
 	}
 	running.Go(func() {
 		for ctx.Err() == nil {
 			c.change(tenants[rand.IntN(len(tenants))])
-			time.Sleep(rand.N(50 * time.Millisecond))
+			time.Sleep(rand.N(pause))
 		}
 	})
 	stop = sync.OnceFunc(func() {
