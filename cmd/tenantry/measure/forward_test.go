@@ -11,8 +11,8 @@ import (
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 )
 
-// BenchmarkForward measures reads through a node that is not an owner. The yardstick of one caller
-// is a bare Connect handler that calls a second one. That of 16 callers is an owner.
+// BenchmarkForward measures reads through a node that is not an owner. With one caller, the
+// yardstick is a bare Connect handler that calls a second one. With 16 callers, it is an owner.
 func BenchmarkForward(b *testing.B) {
 	nodes := rig{origin: startOrigin(b, &settings{count: benchKeys})}.startCluster(b, 3)
 	tenant := nodes.place(b, "acme")

@@ -27,7 +27,7 @@ const (
 	wrapperPort
 	gossipPort
 
-	// PortStep is the distance between the ports of one node and those of the next.
+	// PortStep is the offset from one node's ports to the next node's.
 	PortStep = 10
 	// RESPPort is the offset of the highest port of a node: 7379 by default.
 	RESPPort = 309

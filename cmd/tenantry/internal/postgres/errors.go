@@ -11,7 +11,7 @@ import (
 // queryCanceled is the SQLSTATE of a statement that has timed out.
 const queryCanceled = "57014"
 
-// Package origin tells the errors of the server from those of the network by this method.
+// Package origin uses this method to tell server errors from network errors.
 var _ interface{ SQLState() string } = (*pgconn.PgError)(nil)
 
 // Explain shortens an error of pgx to one line, and adds what to do about it. The result wraps the
