@@ -131,6 +131,9 @@ func TestBurstOfReadsSavesUpOneSecond(t *testing.T) {
 // origin reads for each decision.
 func TestQuietTenantsCostLittle(t *testing.T) {
 	for name, library := range map[string]bool{"at the node": false, "in a library": true} {
+		if testing.Short() && !library {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			run(t, 10, func(f *fixture) {
 				tenants := make([]*cache.Tenant, 1000)
@@ -187,7 +190,11 @@ func TestNoSamples(t *testing.T) {
 
 // An event comes up to max_lag before or after the origin shows its change.
 func TestHonestLoadNeverDisagrees(t *testing.T) {
-	for seed := range uint64(2) {
+	seeds := uint64(2)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			run(t, 10, func(f *fixture) {
 				f.readAll(f.role)

@@ -34,6 +34,7 @@ type rollingCluster struct {
 	stopped [3]atomic.Int64 // how often the node was told to end
 	running sync.WaitGroup
 	reads   atomic.Int64
+	pause   time.Duration // between two reads from a node
 }
 
 // TestRollingRestartTurnsEncryptionOnAndOff restarts node after node with cluster.tls, and then
@@ -41,7 +42,11 @@ type rollingCluster struct {
 func TestRollingRestartTurnsEncryptionOnAndOff(t *testing.T) {
 	t.Parallel()
 	authority := tlstest.NewAuthority(t.TempDir())
-	c := newRollingCluster(t)
+	c, reads := newRollingCluster(t), int64(200)
+	if testing.Short() {
+		reads = 50
+	}
+	c.pause = time.Second / time.Duration(reads)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer c.running.Wait()
 	defer cancel()
@@ -58,7 +63,7 @@ func TestRollingRestartTurnsEncryptionOnAndOff(t *testing.T) {
 			}
 			c.start(i)
 			before := c.reads.Load()
-			c.until("clients have read", func() bool { return c.reads.Load() > before+200 })
+			c.until("clients have read", func() bool { return c.reads.Load() > before+reads })
 			for other, cfg := range c.configs {
 				want := http.StatusOK
 				if encrypt && i == len(c.configs)-1 {
@@ -129,7 +134,7 @@ func (c *rollingCluster) read(ctx context.Context, i int) {
 	url := "http://" + string(c.configs[i].Listen.RPC) + creditPath
 	client := &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
-	pace := time.NewTicker(5 * time.Millisecond)
+	pace := time.NewTicker(c.pause)
 	defer pace.Stop()
 	for tenant := 0; ctx.Err() == nil; tenant++ {
 		<-pace.C
