@@ -266,10 +266,12 @@ func TestDrop(t *testing.T) {
 		f.origin.fail(cache.ErrAbsent, "cost", "role")
 		f.want("ghost", "cost", "x", "absent fresh origin")
 		f.wait(time.Second)
+		f.origin.takeLists()
 		f.node.Drop("ghost") // the next read may activate it at once
 		f.want("ghost", "cost", "x", "absent fresh origin")
-		if f.node.Active() != 3 {
-			f.Errorf("%d active", f.node.Active())
+		f.wait(time.Second)
+		if n := len(f.origin.takeLists()); n != 2 {
+			f.Errorf("%d lists of the unknown tenant, want 2", n)
 		}
 	})
 }
