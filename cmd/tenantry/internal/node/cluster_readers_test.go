@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
@@ -23,8 +24,8 @@ func tenantNames(n int) []string {
 	return names
 }
 
-// startReaders reads the tenants through all serving nodes and changes them, until stop. Each read
-// must succeed in time, and a FRESH answer must keep the coherence promise.
+// startReaders reads the tenants in turn through all serving nodes and changes them, until stop.
+// Each read must succeed in time, and a FRESH answer must keep the coherence promise.
 func (c *testCluster) startReaders(tenants []string) (stop func()) {
 	readers, pause := 6, 50*time.Millisecond
 	if small() {
@@ -32,11 +33,12 @@ func (c *testCluster) startReaders(tenants []string) (stop func()) {
 	}
 	ctx, cancel := context.WithCancel(c.Context())
 	var running sync.WaitGroup
+	var turn atomic.Int64
 	stats := &readStats{}
 	for range readers {
 		running.Go(func() {
 			for ctx.Err() == nil {
-				c.read(stats, tenants[rand.IntN(len(tenants))])
+				c.read(stats, tenants[int(turn.Add(1))%len(tenants)])
 				time.Sleep(rand.N(pause))
 			}
 		})
