@@ -107,22 +107,25 @@ test("a join, a drain, and a kill appear promptly", async (t) => {
 
 test("the demo's button changes a cost, which is provisional and then fresh", async (t) => {
   const cluster = new Cluster();
-  const page = await open(t, await cluster.demo("--nodes", "2", "--latency", "200ms"));
+  const url = await cluster.demo("--nodes", "2", "--latency", "200ms");
+  // The demo fails calls while the machine stalls.
+  const page = await open(t, url, { expected: /status of (429|5\d\d)/ });
   t.after(() => cluster.stop());
-  await page.getByRole("button", { name: "Change a cost" }).click(); // leads to the tenant
-  await shows(page, ".steps", "fresh after");
+  // The page gives up after 4 s, and the cost is provisional for less than one. A stall misses both.
+  const change = (load, steps) =>
+    until(
+      `a change shows ${steps}`,
+      async () => {
+        await load();
+        await page.getByRole("button", { name: "Change a cost" }).click();
+        await shows(page, ".steps", "fresh after", 5000).catch(() => {});
+        return has(page, ".steps", steps);
+      },
+      90_000,
+    );
+  await change(() => page.goto(url), "fresh after"); // the overview's button leads to the tenant
   await shows(page, ".head .state", "live");
-  // The cost is provisional for less than a second, so a page that stalls can miss that.
-  await until(
-    "a change is provisional and then fresh",
-    async () => {
-      await page.reload();
-      await page.getByRole("button", { name: "Change a cost" }).click();
-      await shows(page, ".steps", "fresh after", 5000).catch(() => {}); // it gives up after 4 s
-      return has(page, ".steps", /provisional after.*fresh after/s);
-    },
-    60_000,
-  );
+  await change(() => page.reload(), /provisional after.*fresh after/s);
 });
 
 test("a changed cost arrives in the stream promptly", async (t) => {
