@@ -29,6 +29,9 @@ func defaults(changes ...func(*engine.Settings)) (s engine.Settings) {
 	return s
 }
 
+// direct saves the CPU time of the proxies, for a scenario in which no link fails.
+func direct(s *engine.Settings) { s.Direct = s.Redis == testbed.Standalone }
+
 // commands returns the commands that run scenarios. The first is the root command.
 func commands() []command {
 	return []command{
@@ -206,6 +209,7 @@ or too few subscribers in the end.`,
 			s.Slowest, s.Hot = time.Second, 50
 			s.TTL, s.MaxStale = time.Minute, 5*time.Second
 		},
+		variant: direct,
 		Scenario: engine.Scenario{
 			Warm: true,
 			Steps: func(r *engine.Run) []engine.Step {
@@ -231,7 +235,7 @@ func fastAfterKill(r *engine.Run, row *engine.Row) string {
 // rolling completes a command whose nodes join and leave without a failure.
 func rolling(c command, steps func(*engine.Run) []engine.Step) command {
 	c.flags += " quiet hot items settle slower handover redis"
-	c.minNodes = 2
+	c.minNodes, c.variant = 2, direct
 	change := c.settings
 	c.settings = func(s *engine.Settings) {
 		s.Quiet, s.Settle, s.Items, s.Hot = 3*time.Second, time.Minute, 17, 200
@@ -439,6 +443,7 @@ suspected another one, or if a node answered a stranger.`,
 		settings: func(s *engine.Settings) {
 			s.Secure, s.Quiet, s.Settle, s.Readers = true, time.Second, 30*time.Second, 16
 		},
+		variant: direct,
 		Scenario: engine.Scenario{
 			Warm: true,
 			Steps: func(r *engine.Run) []engine.Step {
