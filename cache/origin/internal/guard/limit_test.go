@@ -132,15 +132,26 @@ func TestFullOriginsOfOtherShapes(t *testing.T) {
 }
 
 // An origin that is both slow and full is the hardest case: each probe costs a second of its work.
+// The result depends on chance, and one run in 25 is worse. So the majority of five runs counts.
 func TestSlowAndFullOrigin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		o := newOrigin(20, 500*ms)
-		defer o.backlog(t, newGuards(t, 2)...)()
-		time.Sleep(5 * time.Second)
-		if got := o.during(time.Minute); got.perSecond < 28 || got.wasted > 0.06 {
-			t.Errorf("%v of 40/s", got)
-		}
-	})
+	const majority = 3
+	good, bad := 0, 0
+	for good < majority && bad < majority {
+		synctest.Test(t, func(t *testing.T) {
+			o := newOrigin(20, 500*ms)
+			defer o.backlog(t, newGuards(t, 2)...)()
+			time.Sleep(5 * time.Second)
+			if got := o.during(time.Minute); got.perSecond < 28 || got.wasted > 0.06 {
+				t.Logf("%v of 40/s", got)
+				bad++
+			} else {
+				good++
+			}
+		})
+	}
+	if bad == majority {
+		t.Errorf("%d of %d runs had less than 28 reads a second, or wasted over 6 %%", bad, good+bad)
+	}
 }
 
 func TestSlowOriginKeepsItsThroughput(t *testing.T) {

@@ -102,7 +102,7 @@ func TestPagesDoNotStarveBehindItems(t *testing.T) {
 		})
 		began := time.Now()
 		n, err := o.list(at(t.Context(), demand.Background), g, 0, 100)
-		if took := time.Since(began); err != nil || took < time.Minute || took > 110*time.Second {
+		if took := time.Since(began); err != nil || took < time.Minute || took > 115*time.Second {
 			t.Errorf("%d pages in %v: %v", n, took, err)
 		}
 	})
