@@ -39,7 +39,7 @@ async function freePorts(count) {
       server.listen(port, "127.0.0.1", () => server.close(() => resolve(true)));
     });
   for (;;) {
-    const first = 30_000 + Math.floor(Math.random() * 2700);
+    const first = 30_000 + Math.floor(Math.random() * (2700 - count));
     const ports = Array.from({ length: count }, (_, i) => first + i);
     if ((await Promise.all(ports.map(free))).every(Boolean)) return ports;
   }
@@ -171,7 +171,7 @@ export class Cluster {
   }
 
   async demo(...args) {
-    const ports = await freePorts(40);
+    const ports = await freePorts(350); // those of the Redis protocol begin at 309
     const log = `demo`;
     this.#start(log, binary, ["demo", "--base-port", ports[0], "--latency", "20ms", ...args]);
     await until("the demo is ready", () => this.log(log).includes("Ctrl-C ends the demo."));
