@@ -242,6 +242,8 @@ test("the estimate of memory is close to the heap", async (t) => {
   for (let first = 0; first < 1500; first += 50) {
     await Promise.all(Array.from({ length: 50 }, (_, i) => client.authorize(first + i, "x", "u")));
   }
+  heap();
+  await sleep(50); // finalizers and the last calls free memory that belongs to no copy
   const [{ bytes, copies }, full] = [client.stats(), heap()];
   assert.equal(copies, 6000);
   await client.close();

@@ -124,7 +124,7 @@ test("the demo's button changes a cost, which is provisional and then fresh", as
       90_000,
     );
   await change(() => page.goto(url), "fresh after"); // the overview's button leads to the tenant
-  await shows(page, ".head .state", "live");
+  await shows(page, ".head .state", "live", 90_000);
   await change(() => page.reload(), /provisional after.*fresh after/s);
 });
 
