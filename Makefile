@@ -15,7 +15,8 @@ ARGS ?=
 # The largest factor between the 99th percentiles of reads while nodes come and go, and before; 0
 # means any, for a machine with other load.
 SLOWER ?= 3
-# Any value gives "make e2e" shorter pauses. It and the upgrades then have fewer tenants to move.
+# Any value gives "make e2e" shorter pauses. It, "make e2e-tls", and the upgrades then have a load
+# that leaves two cores time for other work.
 BRIEF ?=
 # The newest release and the oldest one that must keep working, each a tag or a commit. The checks
 # compare the Go API and the protos with both, and upgrade nodes from both.
@@ -60,6 +61,7 @@ PACKAGES := ./cmd/tenantry/internal/node ./cmd/tenantry ./subscriber/... ./shard
 # Four packages and four tests of each run at once, because many mostly wait.
 GO_TEST := go test -p 4 -parallel 4 -vet=off -timeout $(TEST_TIMEOUT)
 SIZE := -short
+LOAD := $(if $(BRIEF),--tenants 50 --writes 15 --reads 80)
 # TestMemory needs the machine for itself, and TestProxies more servers. The other tests need
 # loopback addresses beyond 127.0.0.1, which macOS lacks.
 SKIP := -skip '^(TestMemory|TestProxies$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestSecurityPage))$$'
@@ -264,20 +266,20 @@ mutations: build ## Show that chaos catches nodes that break a rule (ARGS='--see
 .PHONY: e2e
 e2e: build ## Let nodes come, go, and fail under load, and read the alerts (ARGS='--nodes 3')
 	@bash .ci/prepare-tests prometheus
-	go run ./cmd/chaos e2e $(if $(BRIEF),--quiet 5s) $(ARGS)
-	go run ./cmd/chaos move --slower $(SLOWER) $(if $(BRIEF),--quiet 3s --tenants 200) $(ARGS)
+	go run ./cmd/chaos e2e $(if $(BRIEF),--quiet 5s) $(LOAD) $(ARGS)
+	go run ./cmd/chaos move --slower $(SLOWER) $(if $(BRIEF),--quiet 3s) $(LOAD) $(ARGS)
 	go run ./cmd/chaos alerts $(ARGS)
 
 .PHONY: e2e-tls
 e2e-tls: build ## Replace certificates, keys, and tokens under load (ARGS='--nodes 5')
 	@bash .ci/prepare-tests
-	go run ./cmd/chaos secure $(ARGS)
+	go run ./cmd/chaos secure $(LOAD) $(ARGS)
 
 .PHONY: upgrade
 upgrade: build ## Upgrade nodes from PREVIOUS under load, and go back (PREVIOUS=v1.2.3)
 	@bash .ci/prepare-tests
 	@bash .ci/build-previous $(PREVIOUS) bin/tenantry-previous
-	go run ./cmd/chaos upgrade --previous bin/tenantry-previous $(if $(BRIEF),--tenants 100) $(ARGS)
+	go run ./cmd/chaos upgrade --previous bin/tenantry-previous $(LOAD) $(ARGS)
 	go run ./cmd/chaos upgrade --previous bin/tenantry-previous --preset --tenants 40 \
 	  --reads 40 --writes 5 --decisions 15 $(ARGS)
 
@@ -286,8 +288,7 @@ upgrade-oldest: build ## Upgrade nodes from OLDEST under load, and go back
 	@bash .ci/prepare-tests
 	@bash .ci/build-previous $(OLDEST) bin/tenantry-oldest
 	@# A decision about an item in dispute can take over 3 s here. It gets the 5 s of the middleware.
-	go run ./cmd/chaos upgrade --previous bin/tenantry-oldest --timeout 2500ms \
-	  $(if $(BRIEF),--tenants 100) $(ARGS)
+	go run ./cmd/chaos upgrade --previous bin/tenantry-oldest --timeout 2500ms $(LOAD) $(ARGS)
 
 .PHONY: soak
 soak: build ## Show that a node does not grow in ten minutes (ARGS='--for 1m')
