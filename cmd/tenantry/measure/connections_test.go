@@ -19,10 +19,10 @@ import (
 // connections, and its memory is bounded.
 func TestManyConnections(t *testing.T) {
 	idleCount, slowCount := 10_000, 1000
-	maxBytes, percent := 32e3, 99 // bytes per connection, and the percentile of the time limit
+	maxBytes, percent := 23e3, 99 // live bytes per connection, and the percentile of the time limit
 	if testing.Short() {
 		idleCount, slowCount = idleCount/10, slowCount/10
-		maxBytes, percent = 256e3, 50 // a busy machine delays some requests, a blocked node all
+		maxBytes, percent = 32e3, 50 // a busy machine delays some requests, a blocked node all
 	}
 	n := rig{
 		origin: startOrigin(t, samplewrapper.New(samplewrapper.Config{})),
@@ -30,8 +30,7 @@ func TestManyConnections(t *testing.T) {
 	}.start(t)
 	c := newCaller(t, n.url)
 	c.took(servedPaths[0], "123")
-	const resident = "process_resident_memory_bytes" // missing on macOS without cgo
-	before := n.metricOrZero(resident)
+	before := n.memory()
 	const head = "GET /api/credits/check/crm.leads.create HTTP/1.1\r\nHost: x\r\nX-Tenant-Id: 123\r\n"
 	addr := strings.TrimPrefix(n.url, "http://")
 	idle := openConnections(t, addr, idleCount, head+"\r\n")
@@ -47,8 +46,8 @@ func TestManyConnections(t *testing.T) {
 		c.client.CloseIdleConnections()
 		all = append(all, c.took(servedPaths[0], "123"))
 	}
-	bytes := (n.metricOrZero(resident) - before) / float64(idleCount+slowCount)
 	open := n.metric("process_open_fds")
+	bytes := (n.memory() - before) / float64(idleCount+slowCount)
 	t.Logf("%.0f open files, %.1f KB per connection, p%d of other requests %.1f ms", open, bytes/1e3,
 		percent, percentileMs(all, percent))
 	if open < float64(idleCount) {
