@@ -3,7 +3,6 @@ package node
 import (
 	"os"
 	"runtime/debug"
-	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 )
@@ -30,43 +29,6 @@ func (n *Node) TuneCollector() {
 // collector sets the garbage collector of the process.
 type collector struct {
 	percent int // the last one that it has set
-	pace    pace
-}
-
-// pace finds the GOGC that the load needs. A cycle takes about 1 ms for each MiB of the live heap.
-// So with 10 % for each MiB that the process allocates in a second, the collector takes 1 % of a
-// core at any heap size.
-type pace struct {
-	at        time.Time // of the last sample
-	allocated uint64    // bytes until then
-	rate      float64   // bytes per second, averaged over paceWindow
-	percent   int
-	neededAt  time.Time // the last time that the load needed percent
-}
-
-const (
-	restingGCPercent = 25
-	percentPerByte   = 10.0 / (1 << 20)
-	paceWindow       = time.Second
-	// paceHold is how long a percentage outlasts its load. A change stops the world for a moment.
-	paceHold = 2 * time.Second
-)
-
-// next takes a sample of the allocated bytes, and returns the percentage.
-func (p *pace) next(now time.Time, allocated uint64) int {
-	elapsed := now.Sub(p.at)
-	p.rate = (p.rate*paceWindow.Seconds() + float64(allocated-p.allocated)) /
-		(paceWindow.Seconds() + elapsed.Seconds())
-	p.at, p.allocated = now, allocated
-
-	needed := restingGCPercent
-	for needed < maxGCPercent && float64(needed) < p.rate*percentPerByte {
-		needed *= 2
-	}
-	if needed >= p.percent || now.Sub(p.neededAt) >= paceHold {
-		p.percent, p.neededAt = needed, now
-	}
-	return p.percent
 }
 
 func (c *collector) setLimit(l *config.Limits) {
@@ -75,22 +37,21 @@ func (c *collector) setLimit(l *config.Limits) {
 	}
 }
 
-// setPace fits GOGC to the live heap and to the load.
-func (c *collector) setPace(l *config.Limits, u memoryUsage) {
-	percent := gcPercent(l, u.live, c.pace.next(time.Now(), u.allocated))
-	if percent != c.percent && os.Getenv("GOGC") == "" {
+// setPace fits GOGC to the live heap. A change stops the world for a moment.
+func (c *collector) setPace(l *config.Limits, live int64) {
+	if percent := gcPercent(l, live); percent != c.percent && os.Getenv("GOGC") == "" {
 		c.percent = percent
 		debug.SetGCPercent(percent)
 	}
 }
 
-// gcPercent returns the garbage that may pile up, in percent of the live heap. The load sets it.
-// Without limits.memory, nobody has set memory aside, so a large heap must not grow fivefold.
-func gcPercent(l *config.Limits, live int64, needed int) int {
+// gcPercent returns the garbage that may pile up, in percent of the live heap. With limits.memory,
+// the operator has set the memory aside. Without it, a large heap must not grow fivefold.
+func gcPercent(l *config.Limits, live int64) int {
 	if l.Memory > 0 {
-		return needed
+		return maxGCPercent
 	}
-	return int(min(max(100*memoryHeadroom/max(live, 1), minGCPercent), int64(needed)))
+	return int(min(max(100*memoryHeadroom/max(live, 1), minGCPercent), maxGCPercent))
 }
 
 // collectorLimit returns the memory limit of the garbage collector. The heap may exceed it for a

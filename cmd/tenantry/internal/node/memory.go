@@ -68,8 +68,6 @@ type memoryUsage struct {
 	used  int64  // bytes that the collector could not free in its last cycle
 	cycle uint64 // number of cycles
 	live  int64  // the part of used that is on the heap
-
-	allocated uint64 // bytes since the start
 }
 
 // readMemory returns the state of this process.
@@ -79,7 +77,6 @@ func readMemory() memoryUsage {
 		{Name: "/gc/heap/live:bytes"},
 		{Name: "/memory/classes/total:bytes"},
 		{Name: "/gc/gomemlimit:bytes"},
-		{Name: "/gc/heap/allocs:bytes"},
 		{Name: "/memory/classes/heap/free:bytes"},
 		{Name: "/memory/classes/heap/objects:bytes"},
 		{Name: "/memory/classes/heap/released:bytes"},
@@ -87,12 +84,12 @@ func readMemory() memoryUsage {
 	}
 	metrics.Read(samples)
 	used := samples[1].Value.Uint64() + samples[2].Value.Uint64()
-	for _, heap := range samples[5:] {
+	for _, heap := range samples[4:] {
 		used -= heap.Value.Uint64()
 	}
 	return memoryUsage{
 		limit: int64(samples[3].Value.Uint64()), used: int64(used), cycle: samples[0].Value.Uint64(),
-		live: int64(samples[1].Value.Uint64()), allocated: samples[4].Value.Uint64(),
+		live: int64(samples[1].Value.Uint64()),
 	}
 }
 
@@ -115,11 +112,14 @@ func (g *memoryGuard) run(ctx context.Context) error {
 func (g *memoryGuard) check() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	l, u := g.limits.current.Load(), g.usage()
-	if g.collector != nil {
-		g.collector.setPace(l.Limits, u)
+	if l := g.limits.current.Load(); l.Memory == 0 {
+		if g.collector != nil {
+			g.collector.setPace(l.Limits, g.usage().live)
+		}
+		return
 	}
-	if l.Memory == 0 || u.cycle == g.cycle {
+	u := g.usage()
+	if u.cycle == g.cycle {
 		return
 	}
 	before := g.missing
@@ -149,7 +149,7 @@ func (g *memoryGuard) limitsChanged() {
 	l, before := g.limits.current.Load(), g.missing
 	if g.collector != nil {
 		g.collector.setLimit(l.Limits)
-		g.collector.setPace(l.Limits, g.usage())
+		g.collector.setPace(l.Limits, g.usage().live)
 	}
 	if g.missing = 0; l.Memory > 0 && before > 0 {
 		g.measure(g.usage())

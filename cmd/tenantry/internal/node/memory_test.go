@@ -3,7 +3,6 @@ package node
 import (
 	"log/slog"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -29,7 +28,7 @@ func TestMemoryGuard(t *testing.T) {
 	g.cache, g.shard = f, f
 	var other int64 // memory of requests
 	cycle := uint64(0)
-	g.usage = func() memoryUsage { return memoryUsage{1000 * mebi, f.bytes + other, cycle, 0, 0} }
+	g.usage = func() memoryUsage { return memoryUsage{1000 * mebi, f.bytes + other, cycle, 0} }
 	for _, step := range []struct {
 		name   string
 		other  int64
@@ -71,33 +70,11 @@ func TestMemoryGuard(t *testing.T) {
 
 func TestGCPercent(t *testing.T) {
 	for live, want := range map[int64]int{0: 400, 64 << 20: 400, 128 << 20: 200, 1 << 30: 80} {
-		if got := gcPercent(&config.Limits{}, live, 400); got != want {
+		if got := gcPercent(&config.Limits{}, live); got != want {
 			t.Errorf("GOGC is %d with %d live bytes, want %d", got, live, want)
 		}
 	}
-	if got := gcPercent(&config.Limits{Memory: 8 << 30}, 1<<30, 400); got != 400 {
+	if got := gcPercent(&config.Limits{Memory: 8 << 30}, 1<<30); got != 400 {
 		t.Errorf("GOGC is %d with limits.memory, want 400", got)
-	}
-}
-
-func TestGCPercentFollowsTheLoad(t *testing.T) {
-	var p pace
-	now, allocated := time.Now(), uint64(0)
-	for i, step := range []struct {
-		mibPerSecond uint64
-		lasts        time.Duration
-		want         int
-	}{
-		{1, time.Minute, 25}, {200, 300 * time.Millisecond, 400}, {0, time.Second, 400},
-		{200, time.Minute, 400}, {0, 8 * time.Second, 25}, {8, time.Minute, 100}, {2, time.Minute, 25},
-	} {
-		needed := 0
-		for range step.lasts / guardInterval {
-			now, allocated = now.Add(guardInterval), allocated+step.mibPerSecond<<20/10
-			needed = p.next(now, allocated)
-		}
-		if got := gcPercent(&config.Limits{}, 16<<20, needed); got != step.want {
-			t.Errorf("step %d: GOGC is %d, want %d", i, got, step.want)
-		}
 	}
 }
