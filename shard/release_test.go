@@ -237,9 +237,6 @@ func TestStuckOwnerDoesNotDelayOthers(t *testing.T) {
 		"full":     func(_ *testCluster, n *clusterNode) { n.node.maxActive.Store(0) },
 		"bus lost": func(_ *testCluster, n *clusterNode) { n.loseBus() },
 	} {
-		if testing.Short() && name != "frozen" {
-			continue
-		}
 		t.Run(name, func(t *testing.T) {
 			runCluster(t, 4, Config{}, func(c *testCluster) {
 				leaving, bad, rest := c.nodes[0], c.nodes[3], c.nodes[1:]

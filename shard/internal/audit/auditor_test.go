@@ -90,9 +90,6 @@ func TestSamplesFollowTheTraffic(t *testing.T) {
 		"ceiling":      {readsPerSecond: 500, want: 3000},
 		"second looks": {readsPerSecond: 20, want: 500, volatile: true},
 	} {
-		if testing.Short() && name == "ceiling" {
-			continue
-		}
 		t.Run(name, func(t *testing.T) {
 			run(t, 10, func(f *fixture) {
 				kind := f.role
@@ -131,9 +128,6 @@ func TestBurstOfReadsSavesUpOneSecond(t *testing.T) {
 // origin reads for each decision.
 func TestQuietTenantsCostLittle(t *testing.T) {
 	for name, library := range map[string]bool{"at the node": false, "in a library": true} {
-		if testing.Short() && !library {
-			continue
-		}
 		t.Run(name, func(t *testing.T) {
 			run(t, 10, func(f *fixture) {
 				tenants := make([]*cache.Tenant, 1000)

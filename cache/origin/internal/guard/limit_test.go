@@ -20,15 +20,9 @@ func expect(t *testing.T, period string, got simStats, perSecond float64, queue 
 	}
 }
 
-// simulated counts the calls of simulate in each test.
-var simulated = map[*testing.T]int{}
-
-// simulate runs a subtest in a bubble. With -short, it runs only the first of a test.
+// simulate runs a subtest in a bubble.
 func simulate(t *testing.T, name string, test func(*testing.T)) {
 	t.Helper()
-	if simulated[t]++; testing.Short() && simulated[t] > 1 {
-		return
-	}
 	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 }
 
@@ -98,11 +92,7 @@ func TestLimitFollowsCapacity(t *testing.T) {
 		defer o.backlog(t, newGuard(t, cfg), newGuard(t, cfg))()
 		time.Sleep(time.Second)
 		expect(t, "200 workers", o.during(3*time.Second), 1940, 500*ms)
-		changes := []int{20, 5, 20, 200}
-		if testing.Short() {
-			changes = changes[:2]
-		}
-		for _, workers := range changes {
+		for _, workers := range []int{20, 5, 20, 200} {
 			o.change(workers, 100*ms)
 			t.Logf("change: %v", o.during(6*time.Second))
 			expect(t, fmt.Sprint(workers, " workers"), o.during(10*time.Second), 9.7*float64(workers),

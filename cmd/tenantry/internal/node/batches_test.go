@@ -113,9 +113,6 @@ func TestColdBatches(t *testing.T) {
 		"pipeline": redisCommands("", "GET %s\r\n"),
 	} {
 		for _, place := range []string{"owner", "other node"} {
-			if small() && place == "owner" { // the other node forwards to the owner
-				continue
-			}
 			t.Run(protocol+" at "+place, func(t *testing.T) {
 				inBubble(t, 0, func(c *testCluster) { testColdBatches(c, read, place == "owner") })
 			})

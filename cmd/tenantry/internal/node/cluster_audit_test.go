@@ -94,9 +94,6 @@ func TestAuditsFollowTheTraffic(t *testing.T) {
 		reads = 60
 	}
 	for i, name := range []string{"primary", "second owner", "no owner"} {
-		if small() && name == "primary" {
-			continue
-		}
 		t.Run(name, func(t *testing.T) {
 			auditedCluster(t, false, func(c *testCluster, nodes []*testNode) {
 				tenant := c.ownedBy(nodes[0], nodes[1])

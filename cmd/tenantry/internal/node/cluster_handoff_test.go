@@ -73,11 +73,9 @@ func (c *testCluster) watchLive(tenants []string, done <-chan struct{}) (wait fu
 }
 
 // TestDisturbedHandoff disturbs a node while it hands over its tenants, or one that takes them
-// over. Clients notice nothing, and in the end each tenant has its owners. A small run has only
-// some of the cases.
+// over. Clients notice nothing, and in the end each tenant has its owners.
 func TestDisturbedHandoff(t *testing.T) {
 	t.Parallel()
-	always := []string{"giver crashes", "taker leaves", "giver pauses"}
 	for name, disturb := range map[string]func(c *testCluster, giver, taker *testNode){
 		"giver crashes":      func(c *testCluster, giver, _ *testNode) { c.crash(giver) },
 		"taker crashes":      func(c *testCluster, _, taker *testNode) { c.crash(taker) },
@@ -91,9 +89,6 @@ func TestDisturbedHandoff(t *testing.T) {
 		},
 		"giver pauses": func(c *testCluster, giver, _ *testNode) { c.pause(giver, 10*time.Second) },
 	} {
-		if small() && !slices.Contains(always, name) {
-			continue
-		}
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 5, func(c *testCluster) {
 				stop := c.startReaders(tenantNames(60))

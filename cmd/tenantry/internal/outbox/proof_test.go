@@ -197,9 +197,6 @@ func TestNewEpoch(t *testing.T) {
 	}
 	n.db.pool.Reset()
 	n.expect("*/*")
-	if testing.Short() {
-		return
-	}
 	standby, err := primary.Standby()
 	if err != nil {
 		t.Fatal(err)
