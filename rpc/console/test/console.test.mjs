@@ -107,25 +107,14 @@ test("a join, a drain, and a kill appear promptly", async (t) => {
 
 test("the demo's button changes a cost, which is provisional and then fresh", async (t) => {
   const cluster = new Cluster();
-  const url = await cluster.demo("--nodes", "2", "--latency", "200ms");
-  // The demo fails calls while the machine stalls.
-  const page = await open(t, url, { expected: /status of (429|5\d\d)/ });
+  const page = await open(t, await cluster.demo("--nodes", "2", "--latency", "200ms"));
   t.after(() => cluster.stop());
-  // The page gives up after 4 s, and the cost is provisional for less than one. A stall misses both.
-  const change = (load, steps) =>
-    until(
-      `a change shows ${steps}`,
-      async () => {
-        await load();
-        await page.getByRole("button", { name: "Change a cost" }).click();
-        await shows(page, ".steps", "fresh after", 5000).catch(() => {});
-        return has(page, ".steps", steps);
-      },
-      90_000,
-    );
-  await change(() => page.goto(url), "fresh after"); // the overview's button leads to the tenant
-  await shows(page, ".head .state", "live", 90_000);
-  await change(() => page.reload(), /provisional after.*fresh after/s);
+  await page.getByRole("button", { name: "Change a cost" }).click(); // leads to the tenant
+  await shows(page, ".steps", "fresh after", promptly);
+  await shows(page, ".head .state", "live");
+  await page.reload();
+  await page.getByRole("button", { name: "Change a cost" }).click();
+  await shows(page, ".steps", /provisional after.*fresh after/s, promptly);
 });
 
 test("a changed cost arrives in the stream promptly", async (t) => {
