@@ -268,24 +268,23 @@ func TestRedisForbiddenBeatsRaiseNoDoubt(t *testing.T) {
 			addUser(t, r, "bus", rules...)
 			cfg := config(r.Addr())
 			cfg.Username, cfg.Password = "bus", "secret"
-			cfg.ProofTTL = 2 * time.Second
+			cfg.ProofTTL = 3 * time.Second // the default
 			startSubscriber(t, cfg, h).Follow("a")
 			h.awaitLine(t, "confirmed a")
-			// On a busy machine, a PONG or the refusal of a beat may be late.
-			waitFor(t, "time without a doubt", func() bool {
-				h.awaitProof(t)
-				h.reset()
-				<-time.After(2 * cfg.ProofTTL) // a beat that is expected would be overdue
-				h.awaitProof(t)
-				return h.count("doubt") == 0
+			overdue := time.Now().Add(2 * cfg.ProofTTL) // for a beat that is wrongly expected
+			h.await(t, "late proof or doubt", func(lines []string) bool {
+				return h.proof.After(overdue) || countPrefix(lines, "doubt") > 0
 			})
+			if h.count("doubt") > 0 {
+				t.Errorf("calls %q, want no doubt", h.without("proof"))
+			}
 		})
 	}
 }
 
 func TestRedisFenceFollowsEarlierEvents(t *testing.T) {
 	t.Parallel()
-	slow := func() { <-time.After(500 * time.Microsecond) }
+	slow := func() { <-time.After(500 * time.Microsecond) } // sleep: lets events queue up
 	for name, test := range map[string]struct {
 		callers int
 		onEvent func()
