@@ -403,7 +403,10 @@ func TestConcurrentHandoffs(t *testing.T) {
 		repeat(to.useRandomEntry)
 		repeat(to.useRandomEntry)
 		repeat(func() { _ = to.tenant.Load(to.Context(), to.cost) })
-		repeat(func() { <-time.After(10 * time.Millisecond); to.disturb() })
+		repeat(func() {
+			<-time.After(10 * time.Millisecond) // sleep: the others never block, so a bubble would stand
+			to.disturb()
+		})
 	}
 	running.Wait()
 	stopped, cancel := context.WithCancel(context.Background())

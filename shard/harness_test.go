@@ -170,7 +170,7 @@ func (b *fakeBus) Follow(tenants ...string) {
 	for _, name := range tenants {
 		b.followed[name]++
 		b.calls = append(b.calls, func() {
-			time.Sleep(b.delay)
+			time.Sleep(b.delay) // sleep: only tests in a bubble set a delay
 			b.node.Confirmed(0, name)
 		})
 	}
@@ -270,7 +270,7 @@ func (b *fakeBus) mark() {
 // run calls the handler with a delay of 10 ms, and sends a proof and a mark each second.
 func (b *fakeBus) run(ctx context.Context) {
 	var provenAt time.Time
-	time.Sleep(time.Millisecond / 2) // never act at the same instant as a test
+	time.Sleep(time.Millisecond / 2) // sleep: never act at the same instant as a test
 	for ctx.Err() == nil {
 		b.mu.Lock()
 		calls, silent := b.calls, b.silent
@@ -287,7 +287,7 @@ func (b *fakeBus) run(ctx context.Context) {
 		}
 		select {
 		case <-b.poke:
-			time.Sleep(10 * time.Millisecond)
+			time.Sleep(10 * time.Millisecond) // sleep: the latency of the bus
 		case <-time.After(time.Until(provenAt.Add(time.Second))):
 		case <-ctx.Done():
 		}
@@ -320,7 +320,7 @@ var errDown = &cache.FaultError{Reason: "connect", Err: errors.New("refused")}
 func (o *fakeOrigin) Get(_ context.Context, _ string, k *cache.Kind, key,
 	_ string) (cache.Document, error) {
 	if o.itemDelay > 0 {
-		time.Sleep(o.itemDelay)
+		time.Sleep(o.itemDelay) // sleep: only tests in a bubble set a delay
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -60,7 +60,7 @@ func (f *follower) awaitStatus(what string, ok func(subscriber.ConnStatus) bool)
 		if time.Now().After(end) {
 			f.t.Fatalf("no %s: %+v", what, f.s.Status())
 		}
-		<-time.After(5 * time.Millisecond)
+		<-time.After(5 * time.Millisecond) // sleep: polls
 	}
 }
 

@@ -35,7 +35,7 @@ func TestRedisWrongServers(t *testing.T) {
 			s := startSubscriber(t, cfg, h)
 			s.Follow("a")
 			waitFor(t, want, func() bool { return strings.Contains(fmt.Sprint(s.Status()[0].Err), want) })
-			<-time.After(3 * cfg.Heartbeat)
+			<-time.After(3 * cfg.Heartbeat) // sleep: the subscriber tries again, and no call shows that
 			if lines := h.without(""); len(lines) != 0 || s.Status()[0].Live {
 				t.Errorf("calls %q, status %+v", lines, s.Status()[0])
 			}

@@ -226,7 +226,7 @@ func waitFor(t testing.TB, what string, ok func() bool) {
 		if time.Now().After(end) {
 			t.Fatalf("no %s", what)
 		}
-		<-time.After(time.Millisecond)
+		<-time.After(time.Millisecond) // sleep: polls
 	}
 }
 

@@ -138,7 +138,7 @@ func TestSilentServerDelaysOnePoll(t *testing.T) {
 			t.Fatalf("poll %d is late, or has no timeout: %v", i, err)
 		}
 	}
-	for r.Thaw(); poll() != nil; <-time.After(time.Millisecond) {
+	for r.Thaw(); poll() != nil; <-time.After(time.Millisecond) { // sleep: polls
 		if time.Now().After(end) {
 			t.Fatal("the server stays silent")
 		}
@@ -218,7 +218,7 @@ func TestClusterHostNamesAndAddresses(t *testing.T) {
 			if time.Now().After(end) {
 				t.Fatalf("user %s: got %q, want %q", user, got, want)
 			}
-			<-time.After(50 * time.Millisecond)
+			<-time.After(50 * time.Millisecond) // sleep: polls
 			s := newCluster(cfg)
 			top, err := s.survey(t.Context(), time.Now())
 			s.close()

@@ -280,7 +280,7 @@ func TestKindsWalkthrough(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		got := shell.run(s.command)
 		for got != s.output && ctx.Err() == nil {
-			<-time.After(50 * time.Millisecond) // a command in the background has not started yet
+			<-time.After(50 * time.Millisecond) // sleep: polls for a command in the background
 			got = shell.run(s.command)
 		}
 		cancel()

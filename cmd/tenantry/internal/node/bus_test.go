@@ -53,7 +53,7 @@ func (s *stack) changeCost(bound time.Duration) {
 		if cost != "3.10" && freshness == "fresh" && began.Sub(changed) > bound {
 			s.Fatalf("%v after the change, the cost is still %s and fresh", began.Sub(changed), cost)
 		}
-		<-time.After(5 * time.Millisecond)
+		<-time.After(5 * time.Millisecond) // sleep: paces the reads of a real node
 	}
 }
 

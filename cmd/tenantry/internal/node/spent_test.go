@@ -29,7 +29,7 @@ func TestSpentCreditsNeverPass(t *testing.T) {
 		case n < 0:
 			w.WriteHeader(http.StatusServiceUnavailable)
 		default:
-			<-time.After(250 * time.Millisecond)
+			<-time.After(250 * time.Millisecond) // sleep: the latency of a real origin
 			fmt.Fprintf(w, `{"userId":"user-1","availableCredits":%d}`, n)
 		}
 	})
