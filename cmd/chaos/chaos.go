@@ -25,6 +25,9 @@ and the shortest history of a violation. Exit status 2 if the run itself failed.
 
 With --for 0, each fault occurs once.
 
+With --only-promise, timeouts and the share of hits do not count, so the machine may have other
+load. Exit status 1 only for a violation, or for too few answers to judge.
+
 With --origin postgres, the items are in a real PostgreSQL, and writers use only SQL. A fresh answer
 may be one bound behind the COMMIT. Exit status 1 also if a write failed or was blocked, or if a
 node does not answer from memory again within --settle of the quiet time after a fault.
@@ -36,7 +39,7 @@ node does not answer from memory again within --settle of the quiet time after a
   chaos --nodes 3 --for 5m --redis sharded --redis-server valkey-server
   chaos --nodes 3 --origin postgres --pgbouncer /usr/sbin/pgbouncer`,
 		flags: "for hold quiet hot faults fresh overlap resyncs redis decisions libraries saas " +
-			"origin postgres-bin pgbouncer settle",
+			"origin postgres-bin pgbouncer settle only-promise",
 		nodes: []int{1}, tenants: []int{1000},
 		settings: func(s *engine.Settings) {
 			s.Calm, s.For, s.Hold, s.Quiet = false, 10*time.Minute, 6*time.Second, 14*time.Second
@@ -45,6 +48,11 @@ node does not answer from memory again within --settle of the quiet time after a
 			s.TTL, s.MaxStale, s.Resyncs, s.Fresh = time.Minute, 5*time.Second, 1500, 99.9
 			s.Settle = 20 * time.Second
 		},
+		variant: func(s *engine.Settings) {
+			if s.OnlyPromise {
+				s.Fresh = 0
+			}
+		},
 		Scenario: engine.Scenario{
 			Steps: func(*engine.Run) []engine.Step { return []engine.Step{engine.Faults()} },
 			Place: engine.ByFault,
@@ -52,8 +60,9 @@ node does not answer from memory again within --settle of the quiet time after a
 				"from memory %, node was down, machine stalled, errors, slowest s, library failed, " +
 				"unproven s",
 			Checks: []engine.Check{
-				engine.FreshFromMemory, engine.AnsweredMost, engine.ReadCopies, engine.Decided,
-				engine.UsedLibraries, answeredByCluster, engine.ProvenAgain, engine.Wrote,
+				engine.FreshFromMemory, engine.EnoughToJudge, engine.ReadCopies, engine.Decided,
+				engine.UsedLibraries, engine.Wrote, unlessOnlyPromise(engine.AnsweredMost),
+				unlessOnlyPromise(answeredByCluster), unlessOnlyPromise(engine.ProvenAgain),
 			},
 		},
 	}
@@ -76,6 +85,16 @@ func faultsHelp() string {
 		lines = append(lines, "With --redis "+mode+": "+strings.Join(names, ", "))
 	}
 	return strings.Join(lines, ".\n") + ". Several nodes come and go during these."
+}
+
+// unlessOnlyPromise turns a check off for --only-promise.
+func unlessOnlyPromise(check engine.Check) engine.Check {
+	return func(r *engine.Run, row *engine.Row) string {
+		if r.OnlyPromise {
+			return ""
+		}
+		return check(r, row)
+	}
 }
 
 // answeredByCluster checks that running nodes of a cluster answer every read. A single node may

@@ -167,6 +167,7 @@ func addSpecialFlags(f *pflag.FlagSet, s *engine.Settings) {
 	f.BoolVar(&s.Overlap, "overlap", false, "inject faults into nodes, Redis, and origin at once")
 	f.Float64Var(&s.Fresh, "fresh", s.Fresh,
 		"smallest percentage of critical reads that are FRESH from memory; 0 means any")
+	f.BoolVar(&s.OnlyPromise, "only-promise", false, "do not judge timeouts and the share of hits")
 	f.IntVar(&s.Resyncs, "resyncs", s.Resyncs, "coherence.resync_per_second of the nodes")
 	f.IntVar(&s.Times, "times", s.Times, "number of measurements or faults")
 	f.Float64Var(&s.Slack, "slack", s.Slack, "MB by which memory may grow in addition")

@@ -86,6 +86,18 @@ func TestChecksCanFail(t *testing.T) {
 	}
 }
 
+func TestOnlyPromiseTurnsOffACheck(t *testing.T) {
+	check := unlessOnlyPromise(engine.AtMost("errors", 0))
+	row := &engine.Row{Values: map[string]float64{"errors": 1}}
+	for _, onlyPromise := range []bool{false, true} {
+		r := &engine.Run{}
+		r.OnlyPromise = onlyPromise
+		if m := check(r, row); (m == "") != onlyPromise {
+			t.Errorf("--only-promise=%v: missed %q", onlyPromise, m)
+		}
+	}
+}
+
 func TestReadsMayBeSlower(t *testing.T) {
 	row := &engine.Row{Name: "start", Values: map[string]float64{"times p99": 100}}
 	if m := missed(upgradeCommand(), row); len(m) > 0 {

@@ -113,6 +113,8 @@ type Limits struct {
 	Slower float64
 	// Slack is the number of MB by which memory may grow in addition to the usual limit.
 	Slack float64
+	// OnlyPromise judges no timeouts and no shares of hits, because a busy machine changes them.
+	OnlyPromise bool
 }
 
 // Run is a running scenario.

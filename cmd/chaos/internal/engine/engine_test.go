@@ -2,6 +2,7 @@ package engine
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -188,6 +189,26 @@ func TestTooFewFreshReads(t *testing.T) {
 		row.Set(fromMemory, c.fresh)
 		if missed := FreshFromMemory(r, row); (missed == "") != c.passes {
 			t.Errorf("%+v: %q", c, missed)
+		}
+	}
+}
+
+func TestEnoughToJudge(t *testing.T) {
+	for name, c := range map[string]struct {
+		last   func(*history.Read)
+		passes bool
+	}{
+		"from memory":     {func(*history.Read) {}, true},
+		"from the origin": {func(q *history.Read) { q.Source = history.SourceOrigin }, false},
+		"stale":           {func(q *history.Read) { q.State = history.Stale }, false},
+	} {
+		r := newTestRun(Scenario{Place: ByFault, Checks: []Check{EnoughToJudge}})
+		r.OnlyPromise = true
+		reads := slices.Repeat([]history.Read{read(time.Second, time.Second)}, 1000)
+		c.last(&reads[999])
+		r.Log.Append(reads)
+		if res := newReport([]*Run{r}); res.Passed() != c.passes {
+			t.Errorf("the last of 1,000 answers is %s: missed %q", name, res.Missed)
 		}
 	}
 }

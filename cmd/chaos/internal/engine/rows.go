@@ -25,6 +25,7 @@ import (
 //	slowest s, p50 ms, p99 ms        durations of the others; a batch counts once
 //	critical %, reference %          answered reads by class
 //	hits %                           reads without constraints that did not need the origin
+//	fresh hits                       the FRESH ones of them
 //	critical, from memory %          critical reads without constraints, and the FRESH ones of them
 //	                                 that did not need the origin
 type Row struct {
@@ -94,6 +95,9 @@ func (r *summary) count(row *Row, q *history.Read) {
 	row.addShare(map[bool]string{true: "critical %", false: "reference %"}[critical], q.Answered())
 	if q.Answered() && q.Unconstrained() && q.Protocol != history.REST {
 		row.addShare("hits %", q.Source != history.SourceOrigin)
+		if isFromMemory(q) {
+			v[freshHits]++
+		}
 	}
 	if !r.judge(row, q) || !r.showsMemory(q) || q.Sent < warmTime {
 		return
@@ -166,7 +170,7 @@ func (r *summary) arrivedTooLate(q *history.Read) bool {
 		(r.stalls.longest(q.Sent, q.Done) > 0 || strings.Contains(r.Log.ErrorOf(q), "connection refused"))
 }
 
-const fromMemory = "from memory %"
+const fromMemory, freshHits = "from memory %", "fresh hits"
 
 // share is a part of some reads.
 type share struct{ part, all int }
@@ -321,6 +325,19 @@ func AnsweredMost(r *Run, row *Row) string {
 	reads, failed := r.sum("reads"), r.sum("failed")
 	if answered := reads - failed; answered < failed || answered < 400*r.For.Seconds() {
 		return fmt.Sprintf("%.0f of %.0f reads had an answer in %s", answered, reads, r.For)
+	}
+	return ""
+}
+
+// EnoughToJudge checks a whole run with Limits.OnlyPromise: many answers were FRESH from memory. A
+// node that always asks the origin breaks no promise.
+func EnoughToJudge(r *Run, row *Row) string {
+	const least = 1000
+	if !r.OnlyPromise || row != r.rows[len(r.rows)-1] {
+		return ""
+	}
+	if hits := r.sum(freshHits); hits < least {
+		return fmt.Sprintf("%.0f answers were FRESH from memory, want %d to judge the nodes", hits, least)
 	}
 	return ""
 }
