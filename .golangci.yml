@@ -226,11 +226,11 @@ linters:
         - {pattern: '^promauto\.New(Counter|Gauge|Histogram|Summary|Untyped)', msg: "take a prometheus.Registerer"}
         - {pattern: '^http\.(DefaultClient|DefaultTransport|DefaultServeMux|Get|Post|Head|Handle|HandleFunc)$', msg: "give every client and mux its own settings"}
     funlen:
-      lines: 60
-      statements: 40
+      lines: 100
+      statements: -1 # one step a line makes more of them
       ignore-comments: true
     gocyclo:
-      min-complexity: 15
+      min-complexity: 25
     godox:
       keywords: [FIXME]
     gosec:

@@ -7,7 +7,7 @@ import (
 )
 
 // cacheMutations break the rules for entries, events, and reads of the origin.
-func cacheMutations() []mutation { //nolint:funlen // a table
+func cacheMutations() []mutation {
 	marks := []edit{skip("cache/event.go", "s.load.noteChange(c.Key, c.Versioned)")}
 	return []mutation{
 		{
