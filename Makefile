@@ -15,19 +15,20 @@ ARGS ?=
 # The largest factor between the 99th percentiles of reads while nodes come and go, and before; 0
 # means any, for a machine with other load.
 SLOWER ?= 3
-# Any value gives "make e2e" shorter pauses. It, "make e2e-tls", and the upgrades then have a load
-# that leaves two cores time for other work.
-BRIEF ?=
 # The newest release and the oldest one that must keep working, each a tag or a commit. The checks
 # compare the Go API and the protos with both, and upgrade nodes from both.
-PREVIOUS ?= d2afcd1
+PREVIOUS ?= 103f2bb
 OLDEST ?= e996968
-# The lanes or targets that "make ci" runs. Default: all. .ci/lanes lists them.
+# The targets that "make ci" or "make release-check" runs. Default: all. .ci/checks lists them.
 CHECKS ?=
+# The target at which one of them continues.
+FROM ?=
 # A regular expression that selects benchmarks.
 BENCH ?= .
 # A folder with public cache traces for "make eviction". Default: only generated loads.
 TRACES ?=
+# The folder to which "make eviction" writes performance.md and its plot.
+DOCS ?= docs
 # How long each fuzz target runs.
 FUZZTIME ?= 5s
 # The limit for the tests of one package. A hanging test prints its goroutines.
@@ -61,7 +62,9 @@ PACKAGES := ./cmd/tenantry/internal/node ./cmd/tenantry ./subscriber/... ./shard
 # Four packages and four tests of each run at once, because many mostly wait.
 GO_TEST := go test -p 4 -parallel 4 -vet=off -timeout $(TEST_TIMEOUT)
 SIZE := -short
-LOAD := $(if $(BRIEF),--tenants 50 --writes 15 --reads 80)
+# The trials of the gate. Nodes have their default times, so a fault must outlast the bound of 4 s.
+PROMISE := go run ./cmd/chaos --only-promise --for 0 --hold 6s --quiet 2s --tenants 40 --hot 6 \
+  --writes 20 --reads 200 --readers 24 --decisions 30 --copies 2000 --libraries 500
 # TestMemory needs the machine for itself, and TestProxies more servers. The other tests need
 # loopback addresses beyond 127.0.0.1, which macOS lacks.
 SKIP := -skip '^(TestMemory|TestProxies$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestSecurityPage))$$'
@@ -93,7 +96,9 @@ lint: ## Check style, prose, import directions, formatting, go.mod, and the rele
 	go fix -diff $(LINTED)
 	go mod tidy -diff
 	$(GOLANGCI_LINT) run --allow-parallel-runners $(LINTED)
+	$(GO_TEST) $(CI_PROGRAMS)
 	@bash .ci/check-sleeps
+	go run ./.ci/headers $(PREVIOUS)
 	go run ./.ci/prose
 	bash .ci/check-api $(PREVIOUS) $(OLDEST)
 
@@ -109,14 +114,17 @@ generate: ## Generate proto/gen and docs/api.md from the protos
 	  go run ../.ci/api ../docs/api.md
 
 .PHONY: ci
-ci: build ## Run all checks, as CI does (CHECKS='lint faults' selects targets and lanes)
-	@# Lanes run side by side, but apt-get and the build of the TypeScript client cannot.
-	@bash .ci/prepare-tests buildah caddy chromium ip:iproute2 jq node:nodejs npm prometheus \
-	  systemd-analyze:systemd umoci openssl $(C_COMPILER) $(NGINX) $(POSTGRES)
-	@bash .ci/libraries/build
-	@REQUIRE_POSTGRES=1 bash .ci/lanes $(CHECKS)
+ci: ## Run the gate, as CI does (CHECKS='lint race' selects targets)
+	@bash .ci/prepare-tests openssl $(POSTGRES)
+	@REQUIRE_POSTGRES=1 FROM='$(FROM)' bash .ci/checks/run .ci/checks/gate bin/ci $(CHECKS)
 
 ##@ More checks
+
+.PHONY: release-check
+release-check: ## Run all that the gate leaves out, for hours on an idle machine (FROM=TARGET continues)
+	@bash .ci/prepare-tests openssl $(POSTGRES)
+	@REQUIRE_POSTGRES=1 FROM='$(FROM)' bash .ci/checks/run .ci/checks/release-check bin/release-check \
+	  $(CHECKS)
 
 .PHONY: full-size
 full-size: ## Run all tests with their full sizes, and fill a node up to its memory limit
@@ -127,6 +135,10 @@ full-size: ## Run all tests with their full sizes, and fill a node up to its mem
 race: ## Run the tests under the race detector, with their small sizes
 	@bash .ci/prepare-tests $(C_COMPILER)
 	@bash .ci/race $(TEST_TIMEOUT) $(PACKAGES) ./cmd/chaos/... ./cmd/internal/...
+
+.PHONY: servers
+servers: ## Run the tests of the bus on Redis 8.8 and Valkey 9.1
+	@bash .ci/servers $(GO_TEST) -count 1 ./subscriber/...
 
 .PHONY: fuzz
 fuzz: ## Run every fuzz target for FUZZTIME (5s)
@@ -244,8 +256,22 @@ chaos: build ## Try for ten minutes to make nodes break their promise (ARGS='--h
 	@bash .ci/libraries/build
 	go run ./cmd/chaos $(ARGS)
 
+.PHONY: promise-http
+promise-http: build ## Check the promise briefly with an HTTP origin, also on a busy machine
+	@bash .ci/prepare-tests
+	@bash .ci/libraries/build
+	$(PROMISE) --nodes 3 --faults node-kill,node-stop,bus-cut,bus-deaf-one,redis-restart,origin-500 \
+	  --faults origin-late,replayed-events,peer-cut $(ARGS)
+
+.PHONY: promise-postgres
+promise-postgres: build ## The same with PostgreSQL as the origin
+	@bash .ci/prepare-tests $(POSTGRES)
+	@bash .ci/libraries/build
+	$(PROMISE) --nodes 2 --origin postgres --faults relay-kill,relay-freeze,truncate \
+	  --faults trigger-off,postgres-restore,redis-restart $(ARGS)
+
 .PHONY: trials
-trials: build ## Run the scenarios of chaos briefly, and one node that breaks a rule
+trials: build ## Run short trials with each bus, a cluster, overlapping faults, and PostgreSQL
 	@bash .ci/prepare-tests $(POSTGRES)
 	@bash .ci/libraries/build
 	@bash .ci/trials
@@ -255,7 +281,7 @@ origin-trials: build ## Run recovery and bad-day briefly, on a machine with spar
 	@bash .ci/prepare-tests
 	go run ./cmd/chaos recovery --quiet 1s --settle 10s --tenants 200 --writes 0 --reads 100 \
 	  --readers 8 --faults redis-kill-pubsub
-	go run ./cmd/chaos bad-day --rows drop,first --clients plain --tenants 300 --watch 30s --slack 1
+	go run ./cmd/chaos bad-day --rows drop,first --clients plain --tenants 300 --watch 30s
 
 .PHONY: mutations
 mutations: build ## Show that chaos catches nodes that break a rule (ARGS='--seeds 3')
@@ -266,20 +292,26 @@ mutations: build ## Show that chaos catches nodes that break a rule (ARGS='--see
 .PHONY: e2e
 e2e: build ## Let nodes come, go, and fail under load, and read the alerts (ARGS='--nodes 3')
 	@bash .ci/prepare-tests prometheus
-	go run ./cmd/chaos e2e $(if $(BRIEF),--quiet 5s) $(LOAD) $(ARGS)
-	go run ./cmd/chaos move --slower $(SLOWER) $(if $(BRIEF),--quiet 3s) $(LOAD) $(ARGS)
+	go run ./cmd/chaos e2e $(ARGS)
+	go run ./cmd/chaos move --slower $(SLOWER) $(ARGS)
 	go run ./cmd/chaos alerts $(ARGS)
 
 .PHONY: e2e-tls
 e2e-tls: build ## Replace certificates, keys, and tokens under load (ARGS='--nodes 5')
 	@bash .ci/prepare-tests
-	go run ./cmd/chaos secure $(LOAD) $(ARGS)
+	go run ./cmd/chaos secure $(ARGS)
+
+.PHONY: e2e-libraries
+e2e-libraries: build ## Restart, freeze, and kill nodes under both libraries (ARGS='--nodes 5')
+	@bash .ci/prepare-tests
+	@bash .ci/libraries/build
+	go run ./cmd/chaos libraries $(ARGS)
 
 .PHONY: upgrade
 upgrade: build ## Upgrade nodes from PREVIOUS under load, and go back (PREVIOUS=v1.2.3)
 	@bash .ci/prepare-tests
 	@bash .ci/build-previous $(PREVIOUS) bin/tenantry-previous
-	go run ./cmd/chaos upgrade --previous bin/tenantry-previous $(LOAD) $(ARGS)
+	go run ./cmd/chaos upgrade --previous bin/tenantry-previous $(ARGS)
 	go run ./cmd/chaos upgrade --previous bin/tenantry-previous --preset --tenants 40 \
 	  --reads 40 --writes 5 --decisions 15 $(ARGS)
 
@@ -288,7 +320,7 @@ upgrade-oldest: build ## Upgrade nodes from OLDEST under load, and go back
 	@bash .ci/prepare-tests
 	@bash .ci/build-previous $(OLDEST) bin/tenantry-oldest
 	@# A decision about an item in dispute can take over 3 s here. It gets the 5 s of the middleware.
-	go run ./cmd/chaos upgrade --previous bin/tenantry-oldest --timeout 2500ms $(LOAD) $(ARGS)
+	go run ./cmd/chaos upgrade --previous bin/tenantry-oldest --timeout 2500ms $(ARGS)
 
 .PHONY: soak
 soak: build ## Show that a node does not grow in ten minutes (ARGS='--for 1m')
@@ -309,6 +341,10 @@ bad-day: build ## Show that nodes spare a limited origin after faults (ARGS='--r
 recovery: build ## Measure how a node with up to 10,000 tenants recovers (ARGS='--tenants 100')
 	@bash .ci/prepare-tests
 	go run ./cmd/chaos recovery $(ARGS)
+
+.PHONY: large-recovery
+large-recovery: ## Measure how 10,000 and 100,000 tenants recover from a dropped connection
+	@$(MAKE) recovery ARGS='--tenants 10000,100000 --writes 0 --reads 100 --faults redis-kill-pubsub'
 
 .PHONY: wake
 wake: build ## Check the answers of nodes that continue after a stop (ARGS='--times 10')
@@ -356,7 +392,9 @@ tenants: build ## Measure a node with 100,000 tenants beside one with a tenth (T
 
 .PHONY: eviction
 eviction: ## Compare hit ratios with other policies, for docs/performance.md (TRACES=DIR)
-	cd .ci/eviction && go run . -page ../../docs/performance.md -plot ../../docs/eviction.svg \
+	@[[ $(DOCS) -ef docs ]] || install -D -m 644 docs/performance.md $(DOCS)/performance.md
+	cd .ci/eviction && go run . -page '$(abspath $(DOCS))/performance.md' \
+		-plot '$(abspath $(DOCS))/eviction.svg' \
 		'$(if $(filter-out /%,$(firstword $(TRACES))),$(CURDIR)/)$(TRACES)'
 
 .PHONY: console-cost
