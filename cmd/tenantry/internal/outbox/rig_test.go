@@ -190,20 +190,11 @@ func (r *rig) pool() *pgxpool.Pool {
 
 func (r *rig) check() string {
 	r.Helper()
-	pool := r.pool()
-	var found string
-	err := patiently(func() error {
-		problems, err := Check(r.Context(), pool, r.set, DefaultSchema)
-		found = strings.Join(problems, "\n")
-		if strings.Contains(found, "SQLSTATE 57014") || strings.Contains(found, "has not answered") {
-			return fmt.Errorf("%w: %s", context.DeadlineExceeded, found)
-		}
-		return err
-	})
+	problems, err := Check(r.Context(), r.pool(), r.set, DefaultSchema)
 	if err != nil {
 		r.Fatal(err)
 	}
-	return found
+	return strings.Join(problems, "\n")
 }
 
 // testNode records what a follower tells its node. Tests take its steps one by one.
@@ -251,22 +242,18 @@ func (n *testNode) KindChanged(tenant, kind string)                 { n.hear(ten
 func (n *testNode) ChangedEverywhere(kind string, keys []string)    { n.hear("*", kind, keys) }
 func (n *testNode) Owns(string) bool                                { return true }
 
-// try tries a proof.
-func (n *testNode) try() error {
-	return patiently(func() error { return n.prove(n.t.Context(), n.kinds.Load().rules) })
-}
-
-// patiently repeats a step for a minute while it only runs out of time, as on a starved machine.
-func patiently(step func() error) error {
-	for end := time.Now().Add(time.Minute); ; {
-		err := step()
+// try tries a proof. A starved machine may need several attempts.
+func (n *testNode) try() (err error) {
+	for range 20 {
+		err = n.prove(n.t.Context(), n.kinds.Load().rules)
 		server, _ := errors.AsType[*pgconn.PgError](err)
 		isSlow := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errBehind) ||
 			(server != nil && server.Code == "57014")
-		if !isSlow || time.Now().After(end) {
-			return err
+		if !isSlow {
+			break
 		}
 	}
+	return err
 }
 
 // take returns what the node has heard since the last call, sorted and without duplicates.
@@ -299,11 +286,7 @@ func (n *testNode) expectNoProof(reason string) {
 // relayAll takes a round as the relay does.
 func (n *testNode) relayAll() {
 	n.t.Helper()
-	err := patiently(func() error {
-		_, err := n.takeRound(n.t.Context(), 1<<62)
-		return err
-	})
-	if err != nil {
+	if _, err := n.takeRound(n.t.Context(), 1<<62); err != nil {
 		n.t.Fatal(err)
 	}
 }
