@@ -10,7 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// source has the word FOUND on each line with a forbidden sleep.
+// source marks each forbidden sleep with FOUND.
 const source = `package p
 
 func TestForms(t *testing.T) {

@@ -26,7 +26,7 @@ and the shortest history of a violation. Exit status 2 if the run itself failed.
 With --for 0, each fault occurs once.
 
 With --only-promise, timeouts and the share of hits do not count, so the machine may have other
-load. Exit status 1 only for a violation, or for too few answers to judge.
+load. Exit status 1 only for a violation, a failed write, or too few answers to judge.
 
 With --origin postgres, the items are in a real PostgreSQL, and writers use only SQL. A fresh answer
 may be one bound behind the COMMIT. Exit status 1 also if a write failed or was blocked, or if a
