@@ -16,6 +16,8 @@ type postgresSpec struct {
 type tableSpec struct {
 	Tenant string `yaml:"tenant" doc:"tenant of a changed row, as SQL over changed; default: all tenants"`
 	Key    string `yaml:"key" doc:"key of its item, as SQL over changed; default: the whole kind"`
+	// The definition of a kind must stay the same in all releases, so JSON omits the default.
+	Unowned bool `yaml:"unowned" json:",omitempty" doc:"the migration may put a trigger on the table, but does not own it; changes by replication or a restore then stay unseen"`
 }
 
 // Table is a table whose changes concern a kind.
@@ -25,6 +27,9 @@ type Table struct {
 	// Tenant and Key are SQL expressions over the row "changed", which are safe to put in brackets.
 	// Without Tenant, a row concerns all tenants. Without Key, it concerns the whole kind.
 	Tenant, Key string
+	// Unowned allows a trigger that does not fire in sessions that replicate. Only the owner of a
+	// table can create one that does.
+	Unowned bool
 }
 
 // Identifier returns the name of the table for a statement.
@@ -149,7 +154,7 @@ func (p *parser) tables(at string, spec *kindSpec) (all []Table) {
 			continue
 		}
 		t := Table{
-			Schema: schema, Name: name,
+			Schema: schema, Name: name, Unowned: given.Unowned,
 			Tenant: p.rowExpression(key+".tenant", given.Tenant),
 			Key:    p.rowExpression(key+".key", given.Key),
 		}

@@ -47,12 +47,8 @@ func CheckDatabase(ctx context.Context, cfg *config.Config,
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	problems, err := outbox.Check(ctx, database.Pool, set, cfg.Origin.Postgres.Outbox)
-	var first []postgres.Finding // a missing migration explains the others
-	for _, text := range problems {
-		first = append(first, postgres.Finding{Text: text})
-	}
-	return append(first, found...), err
+	first, err := outbox.Check(ctx, database.Pool, set, cfg.Origin.Postgres.Outbox)
+	return append(first, found...), err // a missing migration explains the others
 }
 
 // originText names the origin in the gossip. Without a database, it is the same as in earlier

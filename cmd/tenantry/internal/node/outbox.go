@@ -34,7 +34,7 @@ func (n *Node) newChanges(cfg *config.Config, tenants *shard.Node) (*changes, er
 	}
 	follower := outbox.New(outbox.Config{
 		Pool: pool, Schema: cfg.Origin.Postgres.Outbox, Tenants: cfg.Tenants.Case,
-		ProofTTL: cfg.Coherence.ProofTTL, Prove: n.cache.ProveCommits,
+		Poll: cfg.Origin.Postgres.Poll, ProofTTL: cfg.Coherence.ProofTTL, Prove: n.cache.ProveCommits,
 		Node: tenants, Publisher: publisher, Logger: n.log, Registerer: n.registry,
 	})
 	return &changes{follower, func() { pool.Close(); publisher.Close() }}, nil

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -28,6 +29,8 @@ type Config struct {
 	Schema string
 	// Tenants is the spelling of tenants.
 	Tenants kinds.Case
+	// Poll is the pause between two looks at the outbox.
+	Poll time.Duration
 	// ProofTTL is how long a proof is valid.
 	ProofTTL time.Duration
 	// Prove gets each proof.
@@ -132,14 +135,22 @@ func (f *Follower) Doubt() { f.doubts.Add(1) }
 // tenants.
 type message struct {
 	position `json:",omitzero"`
-	Format   int      `json:"format"`
-	Changes  []change `json:"changes,omitempty"`
+	Format   int `json:"format"`
+	// Spelling is tenants.case of the relay, at the end of a round. Release 0.3.0 sends none.
+	Spelling kinds.Case `json:"case,omitempty"`
+	Changes  []change   `json:"changes,omitempty"`
 }
+
+// messageFormat is the version of the messages on the bus.
+const messageFormat = 1
+
+// spelling returns tenants.case, which is never empty.
+func (f *Follower) spelling() kinds.Case { return cmp.Or(f.cfg.Tenants, "exact") }
 
 // Rows implements [subscriber.RowsHandler].
 func (f *Follower) Rows(tenant, text string) {
 	var m message
-	if json.Unmarshal([]byte(text), &m) != nil || m.Format != format {
+	if json.Unmarshal([]byte(text), &m) != nil || m.Format != messageFormat {
 		if tenant != subscriber.RoundsTenant { // a round that does not end is recovered anyway
 			f.cfg.Node.KindChanged(tenant, "")
 		}
@@ -156,11 +167,11 @@ func (f *Follower) Rows(tenant, text string) {
 		}
 	}
 	if tenant == subscriber.RoundsTenant {
-		f.ended.add(m.position)
+		f.ended.add(m.position, m.Spelling)
 	}
 }
 
-// maxKeyBytes is the limit of keys in outbox.sql.
+// maxKeyBytes is the limit of keys in sql/relay.sql.
 const maxKeyBytes = 1024
 
 // keysOf returns the keys of a change as this node spells them, or none for the whole kind.
@@ -197,6 +208,9 @@ func (f *Follower) Degraded() (faults []string) {
 	if err := f.proofs.failure(f.cfg.ProofTTL); err != nil {
 		faults = append(faults, "no proof of the database's changes, so reads go to the origin: "+
 			err.Error())
+	}
+	if o := f.relay.outbox.Load(); o != nil && o.format == format1 {
+		faults = append(faults, harmOfFormat1)
 	}
 	if round, ok := f.ended.lastMissed(); ok {
 		faults = append(faults, fmt.Sprintf("round %d of the outbox did not come over this bus, so "+

@@ -8,7 +8,7 @@ import (
 // The causes of doubts.
 const (
 	causeRound    = "round"    // a round did not come over the bus
-	causeTable    = "table"    // a table was altered or truncated
+	causeTable    = "table"    // a kind's footprint has changed
 	causeDatabase = "database" // a restart, a promotion, a restore, or a migration
 )
 
@@ -29,7 +29,7 @@ func newMetrics(reg prometheus.Registerer, f *Follower) *metrics {
 			Help: "Rounds with a failed trigger or expression, after which all tenants read a kind again.",
 		}),
 		backlog: with.NewGauge(prometheus.GaugeOpts{
-			Name: "tenantry_outbox_backlog_rows", Help: "Upper bound of the rows in the outbox.",
+			Name: "tenantry_outbox_backlog_rows", Help: "Estimate of the rows that wait in the outbox.",
 		}),
 		doubts: with.NewCounterVec(prometheus.CounterOpts{
 			Name: "tenantry_outbox_doubts_total", Help: "Doubts of kinds with tables, by cause.",
@@ -48,12 +48,4 @@ func newMetrics(reg prometheus.Registerer, f *Follower) *metrics {
 		return 1
 	})
 	return m
-}
-
-func (m *metrics) setBacklog(p *progress) {
-	var rows int64
-	if p.Highest != 0 {
-		rows = p.Highest - p.Lowest + 1
-	}
-	m.backlog.Set(float64(rows))
 }

@@ -3,6 +3,7 @@ package outbox
 import (
 	"errors"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,7 +30,7 @@ func TestMigrationAndDown(t *testing.T) {
 	node.exec(r.set.Kind("member").Query())
 	for _, sql := range []string{
 		"select secret from members", "delete from members", "create table tenantry_outbox.x ()",
-		"insert into tenantry_outbox.outbox default values", "delete from tenantry_outbox.grants",
+		"insert into tenantry_outbox.outbox default values", "select from tenantry_outbox.grants",
 	} {
 		if _, err := node.try(sql); err == nil || !strings.Contains(err.Error(), "42501") {
 			t.Errorf("%s: %v, want a refusal", sql, err)
@@ -62,6 +63,7 @@ func TestTwoOutboxes(t *testing.T) {
 		t.Errorf("the other outbox has %s rows, want 1", rows)
 	}
 	r.exec(Down(other))
+	n.expect("*/member", "*/price")
 	r.exec("delete from members")
 	n.expect("a/member/1")
 }
@@ -184,21 +186,28 @@ func TestRowsCostNoTransactionIDs(t *testing.T) {
 	}
 }
 
+// TestOutboxWithoutRelayIsBounded has a bound of 20,000 rows, and sheds rows of any age.
 func TestOutboxWithoutRelayIsBounded(t *testing.T) {
 	r := newRig(t)
+	r.exec(strings.NewReplacer("2000000", "20000", "(8192,0)", "(82,0)", "% 4096", "% 64",
+		"sample(256)", "sample(8)", "'2 s'", "'0 s'").Replace(r.migration()))
 	n := r.node()
-	r.exec(`update members set status = 'x';
-		alter table tenantry_outbox.outbox alter id restart with 2001920`)
-	r.exec("delete from grants")
-	rows := r.exec(`select string_agg(concat(id, source is null), ' ' order by id)
-		from tenantry_outbox.outbox`)
-	if rows != "1t 2001920f" {
-		t.Errorf("the outbox has %q, want one row for everything in place of the old ones", rows)
+	r.exec("update members set status = 'x'")
+	before, err := n.db.status(t.Context(), nil)
+	if err != nil {
+		t.Fatal(err)
 	}
-	n.relayAll()
+	r.exec("insert into members select i, 'a' from generate_series(10, 60000) i")
+	if r.exec("select count(*) between 19000 and 22000 from tenantry_outbox.outbox") != "t" {
+		t.Errorf("the outbox has %s rows", r.exec("select count(*) from tenantry_outbox.outbox"))
+	}
+	// The rows of the first update may be gone, so a proof for them must cover everything.
+	if _, err := n.drain(t.Context(), &before); err != nil {
+		t.Fatal(err)
+	}
 	n.shared.apply(n)
-	if heard := n.take(); len(heard) != 1 || heard[0] != "*/*" {
-		t.Errorf("the round changes %q", heard)
+	if heard := n.take(); !slices.Contains(heard, "*/*") {
+		t.Errorf("the rounds change %q", heard)
 	}
 }
 
@@ -221,7 +230,7 @@ func FuzzQuotes(f *testing.F) {
 		if text == "" || strings.Contains(text, "\x00") {
 			return
 		}
-		for _, quoted := range []string{literal(text), dollarQuote(text)} {
+		for _, quoted := range []string{sqltext.Literal(text), sqltext.Body(text)} {
 			tokens, err := sqltext.Tokens(quoted)
 			if err != nil || len(tokens) != 1 || tokens[0].Type != sqltext.String {
 				t.Errorf("%s is not one constant: %v", quoted, err)

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -29,9 +30,9 @@ type prover struct {
 	// handled is the round up to which each change is applied or has caused a doubt.
 	handled position
 	// since is the state of the bus before any later round began.
-	since    busState
-	version  string          // of the outbox
-	versions map[rule]string // of the tables
+	since   busState
+	version string // of the outbox
+	catalog catalog
 }
 
 // busState tells whether a bus has delivered everything between two times.
@@ -51,8 +52,8 @@ func (p *prover) run(ctx context.Context) {
 	var logged string
 	for {
 		done, start := p.proofs.begin(), time.Now()
-		rules := p.kinds.Load().rules
-		err := p.prove(ctx, rules)
+		set := p.kinds.Load()
+		err := p.prove(ctx, set)
 		if ctx.Err() != nil {
 			return
 		}
@@ -61,7 +62,7 @@ func (p *prover) run(ctx context.Context) {
 		}
 		p.proofs.end(start, err)
 		close(done)
-		if len(rules) > 0 {
+		if len(set.rules) > 0 {
 			logged = p.log(logged)
 		}
 
@@ -95,19 +96,23 @@ func (p *prover) log(logged string) (words string) {
 func isDigit(c rune) bool { return c >= '0' && c <= '9' }
 
 // prove returns nil if each change that was committed before the call is handled.
-func (p *prover) prove(ctx context.Context, rules []rule) error {
-	if len(rules) == 0 {
-		p.relay.works.Store(false)
+func (p *prover) prove(ctx context.Context, set *followed) error {
+	if len(set.rules) == 0 {
+		p.relay.outbox.Store(nil)
 		return errNoProof
 	}
 	before := p.busState()
-	s, err := p.db.status(ctx)
-	if p.relay.works.Store(err == nil); err != nil {
+	s, err := p.db.status(ctx, p.catalog.footprints)
+	if err == nil {
+		err = p.doubtAltered(ctx, set, &s, before)
+	}
+	if err != nil {
+		p.relay.outbox.Store(nil)
 		return err
 	}
-	p.metrics.setBacklog(&s.progress)
-	p.doubtAltered(&s, before)
-	last, err := p.drain(ctx, s.progress)
+	p.relay.outbox.Store(&usableOutbox{s.Format, p.catalog.open(s.Format)})
+	p.metrics.backlog.Set(float64(s.Backlog))
+	last, err := p.drain(ctx, &s)
 	if err != nil {
 		return err
 	}
@@ -119,7 +124,7 @@ func (p *prover) prove(ctx context.Context, rules []rule) error {
 	p.shared.apply(p.cfg.Node)
 	p.handled, p.since = last, before
 	p.ended.forget(last)
-	if problems := s.problems(rules); len(problems) > 0 {
+	if problems := p.catalog.problems; len(problems) > 0 {
 		return errors.New(problems[0])
 	}
 	return nil
@@ -127,48 +132,54 @@ func (p *prover) prove(ctx context.Context, rules []rule) error {
 
 // doubtAltered doubts the kinds whose data may have changed without a row in the outbox. The first
 // status is such a doubt too: nothing is known about the time before it.
-func (p *prover) doubtAltered(s *status, before busState) {
-	versions := make(map[rule]string)
-	for _, source := range s.Sources {
-		versions[source.rule] = source.Version
+func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status, before busState) error {
+	isOther := s.Epoch != p.handled.Epoch || s.Version != p.version || s.Round < p.handled.Round
+	if !isOther && !s.isOutdated && p.catalog.kinds == set && !p.catalog.isPartial {
+		return nil
 	}
-	var altered []string
-	switch {
-	case s.Epoch != p.handled.Epoch, s.Version != p.version, s.Round < p.handled.Round:
+	now, err := p.db.inspect(ctx, set, s)
+	if err != nil {
+		return err
+	}
+	known := p.catalog.footprints
+	p.catalog = now
+	if isOther {
 		if p.handled.Epoch != "" {
 			p.metrics.doubts.WithLabelValues(causeDatabase).Inc()
 			p.cfg.Logger.Warn("database restarted, replaced, or migrated",
 				"now", "reading all kinds with tables again")
 		}
-		altered, p.handled, p.since = []string{""}, s.position, before
-	default:
-		for r, version := range versions {
-			if version != p.versions[r] && !slices.Contains(altered, r.Kind) {
-				p.metrics.doubts.WithLabelValues(causeTable).Inc()
-				p.cfg.Logger.Warn("table altered or truncated", "table", r.Relation, "kind", r.Kind,
-					"now", "reading the kind again")
-				altered = append(altered, r.Kind)
-			}
+		if s.Format == format1 {
+			p.cfg.Logger.Warn("outbox needs a migration", "reason", harmOfFormat1)
 		}
+		p.handled, p.since, p.version = s.position, before, s.Version
+		p.cfg.Node.ChangedEverywhere("", nil)
+		return nil
 	}
-	for _, kind := range altered {
+	for kind, f := range now.footprints {
+		if known[kind] != nil && known[kind].Version == f.Version {
+			continue
+		}
+		p.metrics.doubts.WithLabelValues(causeTable).Inc()
+		p.cfg.Logger.Warn("table altered or truncated, or a view, function, type, or policy changed",
+			"kind", kind, "now", "reading the kind again")
 		p.cfg.Node.ChangedEverywhere(kind, nil)
 	}
-	p.version, p.versions = s.Version, versions
+	return nil
 }
 
 var errBehind = errors.New("the relay is behind")
 
 // drain relays the rows that the outbox held at first. It returns a round that covers them all.
-func (p *prover) drain(ctx context.Context, first progress) (position, error) {
-	now, start := first, time.Now()
+func (p *prover) drain(ctx context.Context, first *status) (position, error) {
+	now, start := first.progress, time.Now()
 	if now.holds(first.Highest) && !p.isLive() {
-		sleep(ctx, 2*pollInterval) // a relay that can publish goes first
+		sleep(ctx, 2*min(p.cfg.Poll, DefaultPoll)) // a relay that can publish goes first
 	}
 	for now.holds(first.Highest) {
 		if time.Since(start) > p.cfg.ProofTTL {
-			return position{}, fmt.Errorf("%w by up to %d rows; wait, or give the look-ups in "+
-				"postgres.tables an index", errBehind, now.Highest-now.Lowest+1)
+			return position{}, fmt.Errorf("%w by about %d rows; wait, or give the look-ups in "+
+				"postgres.tables an index", errBehind, first.Backlog)
 		}
 		r, err := p.takeRound(ctx, first.Highest)
 		if err != nil {
@@ -191,10 +202,14 @@ func (p *prover) cameOverBus(ctx context.Context, last position) bool {
 	defer cancel()
 	for next := p.handled; next.Round < last.Round; {
 		next.Round++
-		if !p.ended.await(ctx, next) {
+		spelling, hasEnded := p.ended.await(ctx, next)
+		if !hasEnded {
 			if isIntact() && p.fence(context.WithoutCancel(ctx)) == nil {
 				p.ended.miss(next)
 			}
+			return false
+		}
+		if spelling != p.spelling() { // the changes may be on channels that this node does not follow
 			return false
 		}
 	}
@@ -296,22 +311,22 @@ type endedRounds struct {
 	arrived chan struct{} // capacity 1
 
 	mu       sync.Mutex
-	rounds   map[position]struct{}
-	missed   position // the last round that an intact bus did not deliver
+	rounds   map[position]kinds.Case // with the relay's spelling of tenants
+	missed   position                // the last round that an intact bus did not deliver
 	missedAt time.Time
 }
 
 // maxEnded limits the rounds while there is no proof. The others count as missing.
 const maxEnded = 1 << 14
 
-func (e *endedRounds) add(p position) {
+func (e *endedRounds) add(p position, spelling kinds.Case) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.rounds == nil {
-		e.rounds = make(map[position]struct{})
+		e.rounds = make(map[position]kinds.Case)
 	}
-	if len(e.rounds) < maxEnded && len(p.Epoch) <= maxKeyBytes {
-		e.rounds[p] = struct{}{}
+	if len(e.rounds) < maxEnded && len(p.Epoch)+len(spelling) <= maxKeyBytes {
+		e.rounds[p] = spelling
 	}
 	if p == e.missed { // it was only late
 		e.missedAt = time.Time{}
@@ -319,19 +334,19 @@ func (e *endedRounds) add(p position) {
 	poke(e.arrived)
 }
 
-// await reports whether a round ends before ctx does.
-func (e *endedRounds) await(ctx context.Context, p position) bool {
+// await reports whether a round ends before ctx does, and the spelling of its tenants.
+func (e *endedRounds) await(ctx context.Context, p position) (kinds.Case, bool) {
 	for {
 		e.mu.Lock()
-		_, ended := e.rounds[p]
+		spelling, ended := e.rounds[p]
 		e.mu.Unlock()
 		if ended {
-			return true
+			return spelling, true
 		}
 		select {
 		case <-e.arrived:
 		case <-ctx.Done():
-			return false
+			return "", false
 		}
 	}
 }
@@ -340,7 +355,7 @@ func (e *endedRounds) await(ctx context.Context, p position) bool {
 func (e *endedRounds) forget(upTo position) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	maps.DeleteFunc(e.rounds, func(p position, _ struct{}) bool {
+	maps.DeleteFunc(e.rounds, func(p position, _ kinds.Case) bool {
 		return p.Epoch != upTo.Epoch || p.Round <= upTo.Round
 	})
 }

@@ -11,19 +11,25 @@ import (
 )
 
 const (
-	// pollInterval is the pause between two looks at an empty outbox.
-	pollInterval = 20 * time.Millisecond
+	// DefaultPoll is the usual value of [Config.Poll].
+	DefaultPoll = 20 * time.Millisecond
 	// maxRows limits the rows of a round, and so the memory of the relay.
 	maxRows = 2000
 )
 
 // relay is the state of the rounds that a node takes.
 type relay struct {
-	// works is set while the outbox has the format of this version and can be read.
-	works atomic.Bool
+	// outbox is nil while the outbox cannot be read, or has an unknown format.
+	outbox atomic.Pointer[usableOutbox]
 	// limit is the size of the next round. It shrinks if the expressions are too slow for a large one.
 	limit  atomic.Int32
 	notice atomic.Pointer[notice]
+}
+
+// usableOutbox is what the last proof has learned for the relay.
+type usableOutbox struct {
+	format int
+	open   footprints // see [catalog.open]
 }
 
 // notice is a fault that /readyz names for a while.
@@ -35,24 +41,35 @@ type notice struct {
 // poll relays rows as they come, while this node owns the reserved name. Without it, they wait for
 // the next proof of any node.
 func (f *Follower) poll(ctx context.Context) {
-	for pause := pollInterval; sleep(ctx, pause); {
-		isRelay := f.relay.works.Load() && f.cfg.Node.Owns(subscriber.RoundsTenant)
-		if !isRelay || !f.isLive() {
+	for pause := f.cfg.Poll; sleep(ctx, pause); {
+		o := f.relay.outbox.Load()
+		if o == nil || !f.cfg.Node.Owns(subscriber.RoundsTenant) || !f.isLive() {
 			pause = f.interval()
 			continue
 		}
 		start := time.Now()
-		switch r, err := f.takeRound(ctx, math.MaxInt64); {
+		switch taken, err := f.pollOnce(ctx, o); {
 		case err != nil: // the proof reports what lasts
-			pause = f.interval()
-		case r.Taken >= int(f.relay.limit.Load()):
+			pause = max(f.cfg.Poll, f.interval())
+		case taken >= int(f.relay.limit.Load()):
 			pause = 0
-		case r.Taken > 0:
-			pause = pollInterval
-		default: // a long transaction keeps dead rows in the outbox, which slow down each look
-			pause = min(max(pollInterval, 4*time.Since(start)), f.interval())
+		case taken > 0:
+			pause = f.cfg.Poll
+		default: // a slow database gets fewer polls
+			pause = max(f.cfg.Poll, min(4*time.Since(start), f.interval()))
 		}
 	}
+}
+
+// pollOnce takes a round if rows wait, and returns its size.
+func (f *Follower) pollOnce(ctx context.Context, o *usableOutbox) (int, error) {
+	if o.format != format1 {
+		if hasRows, err := f.db.hasRows(ctx); !hasRows {
+			return 0, err
+		}
+	}
+	r, err := f.takeRound(ctx, math.MaxInt64)
+	return r.Taken, err
 }
 
 func (f *Follower) isLive() bool { return subscriber.AllLive(f.bus.Status()) }
@@ -60,9 +77,15 @@ func (f *Follower) isLive() bool { return subscriber.AllLive(f.bus.Status()) }
 // takeRound takes the next round with rows up to an ID, and publishes it. If that fails, the nodes
 // find its changes in the database.
 func (f *Follower) takeRound(ctx context.Context, upTo int64) (round, error) {
+	var open footprints
+	if o := f.relay.outbox.Load(); o != nil {
+		open = o.open
+	}
 	limit, start := f.relay.limit.Load(), time.Now()
-	r, err := f.db.take(ctx, upTo, int(limit))
+	r, err := f.db.take(ctx, upTo, int(limit), open)
 	switch {
+	case err != nil: // one row may be the cause, and alone it cannot fail a round
+		f.relay.limit.Store(max(limit/16, 1))
 	case time.Since(start) > queryTimeout/10:
 		f.relay.limit.Store(max(limit/2, 1))
 	case r.Taken == int(limit):
@@ -88,11 +111,11 @@ func (f *Follower) publish(ctx context.Context, r *round) {
 		tenant := f.cfg.Tenants.Fold(c.Tenant)
 		changes[tenant] = append(changes[tenant], change{Kind: c.Kind, Keys: c.Keys})
 	}
-	end := encode(r.position, changes[""])
+	end := encode(message{r.position, messageFormat, f.spelling(), changes[""]})
 	delete(changes, "")
 	byTenant := make(map[string][]byte, len(changes))
 	for tenant, own := range changes {
-		byTenant[tenant] = encode(position{}, own)
+		byTenant[tenant] = encode(message{Format: messageFormat, Changes: own})
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.interval())
 	defer cancel()
@@ -101,8 +124,8 @@ func (f *Follower) publish(ctx context.Context, r *round) {
 	}
 }
 
-func encode(p position, changes []change) []byte {
-	text, _ := json.Marshal(message{p, format, changes}) //nolint:errchkjson // only texts and numbers
+func encode(m message) []byte {
+	text, _ := json.Marshal(m) //nolint:errchkjson // only texts and numbers
 	return text
 }
 

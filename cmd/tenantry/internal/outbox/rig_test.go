@@ -160,7 +160,8 @@ func (s session) exec(sql string) string {
 	s.Helper()
 	value, err := s.try(sql)
 	if err != nil {
-		s.Fatalf("%.200s: %v", sql, err)
+		server, _ := errors.AsType[*pgconn.PgError](err)
+		s.Fatalf("%.200s: %v\n%.1500s", sql, err, fmt.Sprintf("%#v", server))
 	}
 	return value
 }
@@ -190,9 +191,13 @@ func (r *rig) pool() *pgxpool.Pool {
 
 func (r *rig) check() string {
 	r.Helper()
-	problems, err := Check(r.Context(), r.pool(), r.set, DefaultSchema)
+	found, err := Check(r.Context(), r.pool(), r.set, DefaultSchema)
 	if err != nil {
 		r.Fatal(err)
+	}
+	var problems []string
+	for _, f := range found {
+		problems = append(problems, f.Text)
 	}
 	return strings.Join(problems, "\n")
 }
@@ -214,7 +219,7 @@ func (r *rig) nodeOn(bus *fakeBus) *testNode {
 	n := &testNode{t: r.T}
 	n.prover = &prover{Follower: New(Config{
 		Pool: r.pool(), Schema: DefaultSchema, ProofTTL: 3 * time.Second, Prove: func(time.Time) {},
-		Node: n, Publisher: bus, Logger: slog.New(slog.DiscardHandler),
+		Poll: DefaultPoll, Node: n, Publisher: bus, Logger: slog.New(slog.DiscardHandler),
 	})}
 	n.SetBus(bus)
 	n.SetKinds(r.set)
@@ -242,19 +247,8 @@ func (n *testNode) KindChanged(tenant, kind string)                 { n.hear(ten
 func (n *testNode) ChangedEverywhere(kind string, keys []string)    { n.hear("*", kind, keys) }
 func (n *testNode) Owns(string) bool                                { return true }
 
-// try tries a proof. A starved machine may need several attempts.
-func (n *testNode) try() (err error) {
-	for range 20 {
-		err = n.prove(n.t.Context(), n.kinds.Load().rules)
-		server, _ := errors.AsType[*pgconn.PgError](err)
-		isSlow := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errBehind) ||
-			(server != nil && server.Code == "57014")
-		if !isSlow {
-			break
-		}
-	}
-	return err
-}
+// try tries a proof.
+func (n *testNode) try() error { return n.prove(n.t.Context(), n.kinds.Load()) }
 
 // take returns what the node has heard since the last call, sorted and without duplicates.
 func (n *testNode) take() []string {

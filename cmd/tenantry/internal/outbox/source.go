@@ -23,17 +23,30 @@ type rule struct {
 // source is a rule with its trigger. All rules of a table share one.
 type source struct {
 	rule
-	// ID is the name of the trigger's function. It changes with the columns, so that a row in the
-	// outbox is never read with the wrong columns.
+	// ID names the trigger and its function. It changes with the columns, so that a row in the outbox
+	// is never read with the wrong columns.
 	ID      string
 	Columns []string
+	Unowned bool
 }
 
-// naming returns the first arguments of the function naming in outbox.sql.
-func (s *source) naming() string {
+// Naming returns the first arguments of the function naming in sql/relay.sql.
+func (s source) Naming() string {
 	return strings.Join([]string{
-		literal(s.Relation), array(s.Columns, literal), literal(s.Tenant), literal(s.Key),
+		sqltext.Literal(s.Relation), sqltext.Array(s.Columns), sqltext.Literal(s.Tenant),
+		sqltext.Literal(s.Key),
 	}, ", ")
+}
+
+// Values returns the SQL for the columns of a row as texts. Unlike a cast, format runs no function
+// of the table's owner with the rights of the trigger.
+func (s source) Values(row string) string {
+	values := make([]string, len(s.Columns))
+	for i, column := range s.Columns {
+		value := row + "." + sqltext.Quote(column)
+		values[i] = fmt.Sprintf("case when num_nulls(%[1]s) = 0 then format('%%s', %[1]s) end", value)
+	}
+	return "array[" + strings.Join(values, ", ") + "]::text[]"
 }
 
 func rulesOf(set *kinds.Set) (rules []rule) {
@@ -54,10 +67,16 @@ func sourcesOf(set *kinds.Set) (sources []source, err error) {
 		}
 		byTable[r.Relation] = append(byTable[r.Relation], columns...)
 	}
+	unowned := make(map[string]bool)
+	for _, k := range set.Kinds() {
+		for _, t := range k.Tables() {
+			unowned[t.Identifier()] = unowned[t.Identifier()] || t.Unowned
+		}
+	}
 	for _, r := range rules {
 		columns := slices.Compact(slices.Sorted(slices.Values(byTable[r.Relation])))
 		hash := xxhash.Sum64String(r.Relation + "\x00" + strings.Join(columns, "\x00"))
-		sources = append(sources, source{r, fmt.Sprintf("log_%016x", hash), columns})
+		sources = append(sources, source{r, fmt.Sprintf("%016x", hash), columns, unowned[r.Relation]})
 	}
 	return sources, nil
 }

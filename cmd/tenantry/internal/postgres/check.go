@@ -21,13 +21,14 @@ func (d *Database) Probe(ctx context.Context, set *kinds.Set, timeout time.Durat
 		if k.Query() == "" {
 			continue
 		}
-		err := query{d, k}.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
-			if _, err := (query{d, k}).types(ctx, conn); err != nil {
+		q := &query{d, k}
+		err := q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+			if _, err := q.describeColumns(ctx, conn); err != nil {
 				return err
 			}
 			// PostgreSQL checks the rights only for the columns that a statement uses.
 			whole := "select item from (" + k.Query() + ") item limit 0"
-			return read(ctx, conn, whole, nil, func([][]byte) error { return nil })
+			return q.read(ctx, conn, nil, statement{whole, nil, func([][]byte) error { return nil }})
 		})
 		if errors.Is(err, origin.ErrNoConnection) {
 			return append(all, err.Error())
@@ -39,7 +40,7 @@ func (d *Database) Probe(ctx context.Context, set *kinds.Set, timeout time.Durat
 	return all
 }
 
-func (q query) step(ctx context.Context, timeout time.Duration,
+func (q *query) step(ctx context.Context, timeout time.Duration,
 	use func(context.Context, *pgconn.PgConn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -62,6 +63,8 @@ const (
 	checkTimeout = 20 * time.Second
 	// sampleRows is the number of rows of a query that a check turns into values.
 	sampleRows = 1000
+	// sampleItems is the number of those rows that it reads again as items.
+	sampleItems = 20
 )
 
 // Check runs the queries as a node would, and inspects their plans and rows. It fails only if the
@@ -73,7 +76,7 @@ func (d *Database) Check(ctx context.Context, set *kinds.Set) (all []Finding, er
 		}
 		c := &check{query: query{d, k}}
 		for _, step := range []func(context.Context, *pgconn.PgConn) error{
-			c.columns, c.plans, c.sample, c.duplicates,
+			c.describe, c.indexes, c.tables, c.sample, c.items, c.duplicates,
 		} {
 			err := c.step(ctx, checkTimeout, step)
 			if errors.Is(err, origin.ErrNoConnection) {
@@ -92,8 +95,10 @@ func (d *Database) Check(ctx context.Context, set *kinds.Set) (all []Finding, er
 // check is the check of one kind.
 type check struct {
 	query
-	columnTypes columnTypes
-	found       []Finding
+	columns columns
+	// some are the tenants and keys of a few rows.
+	some  [][2]string
+	found []Finding
 }
 
 func (c *check) add(key, format string, args ...any) {
@@ -107,8 +112,8 @@ func (c *check) note(format string, args ...any) {
 	c.found[len(c.found)-1].IsNote = true
 }
 
-func (c *check) columns(ctx context.Context, conn *pgconn.PgConn) (err error) {
-	c.columnTypes, err = c.types(ctx, conn)
+func (c *check) describe(ctx context.Context, conn *pgconn.PgConn) (err error) {
+	c.columns, err = c.describeColumns(ctx, conn)
 	return err
 }
 
@@ -117,12 +122,15 @@ func (c *check) sample(ctx context.Context, conn *pgconn.PgConn) error {
 	var rows int
 	var unusable, unreachable bool
 	sql := fmt.Sprintf("%s limit %d", c.selection(), sampleRows)
-	err := read(ctx, conn, sql, nil, func(row [][]byte) error {
+	err := c.read(ctx, conn, nil, statement{sql, nil, func(row [][]byte) error {
 		if row[0] == nil || row[1] == nil {
 			return nil
 		}
 		rows++
 		tenant, key := c.names(row)
+		if subscriber.IsTenant(tenant) && key != "" && len(c.some) < sampleItems {
+			c.some = append(c.some, [2]string{tenant, key})
+		}
 		if !subscriber.IsTenant(tenant) && !unreachable {
 			unreachable = true
 			c.note("no client can ask for the tenant %.80q; a name has 1 to 64 "+
@@ -134,34 +142,55 @@ func (c *check) sample(ctx context.Context, conn *pgconn.PgConn) error {
 				tenant, row[2])
 		}
 		return nil
-	})
+	}})
 	if err == nil && rows == 0 {
 		c.note("the query returns no rows, so no item exists")
 	}
 	return c.excuseTimeout(err, "checking their values")
 }
 
-func (c *check) duplicates(ctx context.Context, conn *pgconn.PgConn) error {
-	name := func(column string, spelling kinds.Case) string {
-		if spelling.Folds() {
-			return "lower(" + column + "::text)"
+// items reports a row that the read of its item does not find.
+func (c *check) items(ctx context.Context, conn *pgconn.PgConn) error {
+	for _, item := range c.some {
+		isFound := false
+		err := c.rowsOn(ctx, conn, item[0], item[1], func(string, []byte) error {
+			isFound = true
+			return nil
+		})
+		if err != nil {
+			return c.excuseTimeout(err, "reading single items")
 		}
-		return column + "::text"
+		if !isFound {
+			c.add("postgres.query", "the query has the key %.80q of tenant %.80q, but a read of that item "+
+				"finds nothing; unless the row has just changed, cast its names to text", item[1], item[0])
+			break
+		}
 	}
-	sql := "select " + name("item.tenant", c.TenantCase) + ", " + name(c.key(), c.kind.KeyCase()) +
-		", count(*)" + c.from() + " where item.tenant is not null and " + c.key() + " is not null " +
+	return nil
+}
+
+func (c *check) duplicates(ctx context.Context, conn *pgconn.PgConn) error {
+	name := func(c column) string {
+		if c.spelling.Folds() {
+			return "lower(" + c.sql + "::text)"
+		}
+		return c.sql + "::text"
+	}
+	tenant, key := c.columns.tenant, c.columns.key
+	sql := "select " + name(tenant) + ", " + name(key) + ", count(*)" + c.from() +
+		" where item.tenant is not null and " + key.sql + " is not null " +
 		"group by 1, 2 having count(*) > 1 limit 1"
-	err := read(ctx, conn, sql, nil, func(row [][]byte) error {
+	err := c.read(ctx, conn, nil, statement{sql, nil, func(row [][]byte) error {
 		c.add("postgres.query", "the query has %s rows for the key %.80q of tenant %.80q; make it "+
 			"return one, for example with array(select ...) instead of a join", row[2], row[1], row[0])
 		return nil
-	})
+	}})
 	return c.excuseTimeout(err, "looking for keys with several rows")
 }
 
 // excuseTimeout turns the timeout of a step that reads all tenants into a note. No node does that.
 func (c *check) excuseTimeout(err error, doing string) error {
-	if server, ok := errors.AsType[*pgconn.PgError](err); !ok || server.Code != queryCanceled {
+	if !hasState(err, queryCanceled) {
 		return err
 	}
 	c.note("the rows of all tenants take over %v; gave up %s", checkTimeout, doing)

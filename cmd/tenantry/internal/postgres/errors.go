@@ -8,8 +8,22 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// queryCanceled is the SQLSTATE of a statement that has timed out.
-const queryCanceled = "57014"
+// Values of SQLSTATE.
+const (
+	lockNotAvailable = "55P03"
+	queryCanceled    = "57014" // a statement has timed out
+)
+
+func hasState(err error, state string) bool {
+	server, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && server.Code == state
+}
+
+// IsRowSecurity reports whether a statement has failed because a policy might hide rows.
+func IsRowSecurity(err error) bool {
+	server, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && server.Routine == "check_enable_rls"
+}
 
 // Package origin uses this method to tell server errors from network errors.
 var _ interface{ SQLState() string } = (*pgconn.PgError)(nil)
@@ -21,6 +35,8 @@ func Explain(err error) error {
 	switch {
 	case errors.Is(err, ErrStandby):
 		return ErrStandby
+	case errors.Is(err, errReadOnly):
+		return errReadOnly
 	case !ok:
 		return oneLine(err)
 	}
@@ -46,11 +62,12 @@ func adviceFor(err *pgconn.PgError) string {
 	case "53300":
 		return "reduce origin.postgres.connections, or allow more connections at the server"
 	case "42501":
-		if err.Routine == "check_enable_rls" {
-			return "row security would hide items, so give the node's role BYPASSRLS"
+		if IsRowSecurity(err) {
+			return "row security would hide items, so create a policy FOR SELECT TO the node's role " +
+				"USING (true), beside no restrictive one, or give the role BYPASSRLS"
 		}
 		return "grant the right to the node's role"
-	case queryCanceled:
+	case queryCanceled, lockNotAvailable:
 		return "look for locks and missing indexes, or raise origin.timeout"
 	case "42703", "42P01": // no such column or table
 		return "correct the SQL of the kind, or the node's search_path"

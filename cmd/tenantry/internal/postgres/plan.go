@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 )
 
@@ -79,42 +79,43 @@ func varies(condition, alias string) bool {
 
 func isNumber(text string) bool { return strings.Trim(text, "0123456789") == "" }
 
-// explain returns the scans of a statement. The rules make the planner use each index that it can,
-// as it would for large tables.
-func explain(ctx context.Context, conn *pgconn.PgConn, sql string) ([]scan, error) {
-	var rules []string
-	for _, way := range []string{"seqscan", "hashjoin", "mergejoin", "material"} {
-		rules = append(rules, "set_config('enable_"+way+"', 'off', true)")
+// explain returns the scans of a statement. The settings make the planner use each index that it
+// can, as it would for large tables.
+func (q *query) explain(ctx context.Context, conn *pgconn.PgConn, sql string) ([]scan, error) {
+	settings := []string{
+		"enable_seqscan=off", "enable_hashjoin=off", "enable_mergejoin=off", "enable_material=off",
 	}
 	var plans []struct {
 		Plan planNode `json:"Plan"`
 	}
-	err := read(ctx, conn, "explain (verbose, format json) "+sql, nil, func(row [][]byte) error {
-		return json.Unmarshal(row[0], &plans)
-	}, rules...)
+	decode := func(row [][]byte) error { return json.Unmarshal(row[0], &plans) }
+	err := q.read(ctx, conn, settings, statement{"explain (verbose, format json) " + sql, nil, decode})
 	if err != nil || len(plans) == 0 {
 		return nil, err
 	}
 	return plans[0].Plan.scans(""), nil
 }
 
-// plans reports the tables that a read scans without an index, and those that no trigger watches.
-func (c *check) plans(ctx context.Context, conn *pgconn.PgConn) error {
+// indexes reports the tables that a read scans without an index.
+func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 	// The planner does not know the result of a subquery, so it plans for any name.
-	types := c.columnTypes
-	tenant, key := "(select null::"+types.tenant+")", "(select null::"+types.key+")"
-	statements := []string{c.statement(types, tenant, key)}
-	if c.kind.Cache().Listed {
-		statements = append(statements, c.statement(types, tenant, ""))
+	anyName := func(c column) string {
+		condition, _ := c.matches("(select null::"+c.typ+")", "")
+		return condition
 	}
-	var slow, unwatched []string
+	list := c.selection() + " where " + anyName(c.columns.tenant)
+	statements := []string{list + " and " + anyName(c.columns.key)}
+	if c.kind.Cache().Listed {
+		statements = append(statements, list)
+	}
+	var slow []string
 	for _, sql := range statements {
-		scans, err := explain(ctx, conn, sql)
+		scans, err := c.explain(ctx, conn, sql)
 		if err != nil {
 			return err
 		}
 		for _, s := range scans {
-			t, err := c.describe(ctx, conn, &s)
+			t, err := c.describeScan(ctx, conn, &s)
 			if err != nil {
 				return err
 			}
@@ -123,20 +124,67 @@ func (c *check) plans(ctx context.Context, conn *pgconn.PgConn) error {
 				c.add("postgres.query", "a read scans all of %s, because no index fits %.200s; create one",
 					t.name, condition)
 			}
-			if t.isWatched || len(c.kind.Tables()) == 0 || slices.Contains(unwatched, t.name) {
-				continue
-			}
-			unwatched = append(unwatched, t.name)
-			if t.canHaveTriggers {
-				c.add("postgres.tables", "the query reads %s, so its changes stay unseen until the ttl "+
-					"ends; add it to postgres.tables", t.name)
-			} else {
-				c.note("%s is no ordinary table, so its changes stay unseen until the "+
-					"ttl ends", t.name)
-			}
 		}
 	}
 	return nil
+}
+
+// tables reports the tables that no trigger watches.
+func (c *check) tables(ctx context.Context, conn *pgconn.PgConn) error {
+	unwatched, err := c.unwatched(ctx, conn)
+	for _, t := range unwatched {
+		if t.canHaveTriggers {
+			c.add("postgres.tables", "the query reads %s, so its changes stay unseen until the ttl "+
+				"ends; add it to postgres.tables", t.name)
+		} else {
+			c.note("%s is no ordinary table, so its changes stay unseen until the ttl ends", t.name)
+		}
+	}
+	return err
+}
+
+// unwatched returns the tables that the query reads, and that the kind's tables lack.
+func (q *query) unwatched(ctx context.Context, conn *pgconn.PgConn) ([]scannedTable, error) {
+	if len(q.kind.Tables()) == 0 {
+		return nil, nil
+	}
+	scans, err := q.explain(ctx, conn, "select item"+q.from())
+	if err != nil {
+		return nil, err
+	}
+	var all []scannedTable
+	for _, s := range scans {
+		t, err := q.describeScan(ctx, conn, &s)
+		if err != nil {
+			return nil, err
+		}
+		isKnown := slices.ContainsFunc(all, func(o scannedTable) bool { return o.name == t.name })
+		if !t.isWatched && !isKnown {
+			all = append(all, t)
+		}
+	}
+	return all, nil
+}
+
+// Hidden returns a table that a kind's query reads through a view or a function, and that the
+// kind's tables lack, or "". A migration can add such a table unnoticed. A table that the query
+// names itself does not count, because its author may have left it out on purpose.
+func Hidden(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind, f *Footprint) (string, error) {
+	if k.Query() == "" || (!f.hasViews && !f.hasFunctions) {
+		return "", nil
+	}
+	unwatched, err := (&query{new(Database), k}).unwatched(ctx, conn)
+	names := namesIn(k.Query())
+	for _, t := range unwatched {
+		// The name has a schema only if the search path does not find the table.
+		isNamed := !slices.ContainsFunc(namesIn(t.name), func(part string) bool {
+			return !slices.Contains(names, part)
+		})
+		if t.canHaveTriggers && !isNamed {
+			return t.name, nil
+		}
+	}
+	return "", err
 }
 
 // unindexed returns the condition that lacks an index, or "". A B-tree is read whole unless the
@@ -161,34 +209,36 @@ type scannedTable struct {
 	firstColumn     string // of the index, if that is a B-tree over a plain column
 }
 
-func (c *check) describe(ctx context.Context, conn *pgconn.PgConn, s *scan) (t scannedTable,
-	err error) {
+// describeScan needs no right to the table's schema, which a view may hide.
+func (q *query) describeScan(ctx context.Context, conn *pgconn.PgConn,
+	s *scan) (t scannedTable, err error) {
 	const sql = `
-		with recursive family(oid) as (
-			select $1::regclass::oid
+		with recursive scanned as (
+			select c.oid, relkind from pg_class c join pg_namespace n on n.oid = relnamespace
+			where nspname = $1 and relname = $2
+		), family(oid) as (
+			select oid from scanned
 			union select inhparent from pg_inherits join family on inhrelid = family.oid
 		)
 		select coalesce(pg_partition_root(c.oid), c.oid::regclass), c.relkind = 'r',
-			exists (select from family, json_array_elements_text($2) watched
-				where family.oid = to_regclass(watched)),
+			exists (select from family join pg_class f using (oid)
+				join pg_namespace n on n.oid = f.relnamespace
+				join json_to_recordset($3) as watched("Schema" name, "Name" name) on "Name" = f.relname
+				where "Schema" = nspname or ("Schema" = '' and pg_table_is_visible(f.oid))),
 			(select attname from pg_index
 				join pg_class i on i.oid = indexrelid
 				join pg_am on pg_am.oid = i.relam and amname = 'btree'
 				join pg_attribute on attrelid = indrelid and attnum = indkey[0]
-				where indrelid = c.oid and i.relname = $3)
-		from pg_class c where c.oid = $1::regclass`
-	names := []string{}
-	for _, table := range c.kind.Tables() {
-		names = append(names, table.Identifier())
-	}
-	watched, err := json.Marshal(names)
+				where indrelid = c.oid and i.relname = $4)
+		from scanned c`
+	watched, err := json.Marshal(append([]kinds.Table{}, q.kind.Tables()...))
 	if err != nil {
 		return t, err
 	}
-	table := fmt.Appendf(nil, "%s.%s", sqltext.Quote(s.schema), sqltext.Quote(s.table))
-	err = read(ctx, conn, sql, [][]byte{table, watched, []byte(s.index)}, func(row [][]byte) error {
+	parameters := [][]byte{[]byte(s.schema), []byte(s.table), watched, []byte(s.index)}
+	err = read(ctx, conn, nil, statement{sql, parameters, func(row [][]byte) error {
 		t = scannedTable{string(row[0]), string(row[1]) == "t", string(row[2]) == "t", string(row[3])}
 		return nil
-	})
+	}})
 	return t, err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -28,6 +29,10 @@ type Settings struct {
 // ErrStandby means that a server is not the primary.
 var ErrStandby = errors.New("the server is a standby, which may lag; name the primary in " +
 	"origin.postgres.url")
+
+// errReadOnly means that a server does not meet target_session_attrs=read-write.
+var errReadOnly = errors.New("the server is read-only, and origin.postgres.url has " +
+	"target_session_attrs=read-write; name the new primary")
 
 // Open returns a pool of connections to the primary. It connects at the first use. Statements have
 // no names, and take their parameters as text, so a connection keeps no state.
@@ -74,17 +79,30 @@ func (s Settings) Parse() (*pgx.ConnConfig, error) {
 	}
 	conn.RuntimeParams["client_encoding"] = "UTF8"
 	conn.DefaultQueryExecMode = pgx.QueryExecModeExec
-	conn.ValidateConnect = refuseStandby
+	conn.ValidateConnect = refuseUnfit(asksForWritable(conn))
 	return conn, nil
 }
 
-// refuseStandby makes pgx try the next host of the URL.
-func refuseStandby(ctx context.Context, conn *pgconn.PgConn) error {
-	result := conn.ExecParams(ctx, "select pg_is_in_recovery()", nil, nil, nil, nil).Read()
-	if result.Err == nil && (len(result.Rows) != 1 || string(result.Rows[0][0]) != "f") {
-		return ErrStandby
+// asksForWritable reports whether a URL has target_session_attrs=read-write, which pgx keeps only
+// as a function. The other values add nothing to the need for a primary, or contradict it.
+func asksForWritable(conn *pgx.ConnConfig) bool {
+	writable := reflect.ValueOf(pgconn.ValidateConnectTargetSessionAttrsReadWrite)
+	return reflect.ValueOf(conn.ValidateConnect).Pointer() == writable.Pointer()
+}
+
+// refuseUnfit makes pgx try the next host of the URL. Each transaction repeats its test.
+func refuseUnfit(mustBeWritable bool) pgconn.ValidateConnectFunc {
+	return func(ctx context.Context, conn *pgconn.PgConn) error {
+		conn.CustomData()[writableKey] = mustBeWritable
+		result := conn.ExecParams(ctx, "select "+fitness(conn), nil, nil, nil, nil).Read()
+		if result.Err != nil {
+			return result.Err
+		}
+		if len(result.Rows) != 1 {
+			return ErrStandby
+		}
+		return unfit(result.Rows[0])
 	}
-	return result.Err
 }
 
 // ParseURL parses the URL of a database, and reads the files that it names. Its errors do not quote

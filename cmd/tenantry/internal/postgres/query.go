@@ -5,9 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -26,7 +25,18 @@ type Database struct {
 	TenantCase kinds.Case
 	// MaxBytes is the size of the largest document. The server cuts larger ones just above it.
 	MaxBytes int64
+
+	footprints sync.Map // of *inspection, by query
 }
+
+// inspection is a footprint that reads share.
+type inspection struct {
+	*Footprint
+	at time.Time
+}
+
+// inspectionTTL bounds the time until reads notice that a view has begun to call a function.
+const inspectionTTL = time.Minute
 
 // Close closes the pool. It does nothing for a nil database.
 func (d *Database) Close() {
@@ -36,7 +46,7 @@ func (d *Database) Close() {
 }
 
 // Rows returns the reader of a kind with a query.
-func (d *Database) Rows(k *kinds.Kind) origin.Rows { return query{d, k}.rows }
+func (d *Database) Rows(k *kinds.Kind) origin.Rows { return (&query{d, k}).rows }
 
 // query builds and runs the statements about one kind.
 type query struct {
@@ -45,92 +55,117 @@ type query struct {
 }
 
 // from returns the kind's query as a table.
-func (q query) from() string { return " from (" + q.kind.Query() + ") item" }
-
-// key returns the column with the key.
-func (q query) key() string {
-	if q.kind.PerTenant() {
-		return "item.tenant"
-	}
-	return "item.key"
-}
+func (q *query) from() string { return " from (" + q.kind.Query() + ") item" }
 
 // selection returns the statement for all rows: tenant, key, and document as text.
-func (q query) selection() string {
+func (q *query) selection() string {
 	document := fmt.Sprintf("left((to_jsonb(item.*) - 'tenant' - 'key')::text, %d)", q.MaxBytes+1)
-	return "select item.tenant::text, " + q.key() + "::text, " + document + q.from()
-}
-
-// statement returns the statement for the rows of a tenant, and of a key unless that is empty. Both
-// are SQL, such as $1.
-func (q query) statement(types columnTypes, tenant, key string) string {
-	sql := q.selection() + " where " + equals("item.tenant", types.tenant, q.TenantCase, tenant)
-	if key != "" {
-		sql += " and " + equals(q.key(), types.key, q.kind.KeyCase(), key)
-	}
-	return sql
-}
-
-// equals compares a column with a name. If nodes fold the name, the column must ignore case too.
-// Some types do so by themselves, and keep their index.
-func equals(column, typ string, spelling kinds.Case, name string) string {
-	caseless := []string{"smallint", "integer", "bigint", "numeric", "uuid", "citext"}
-	if !spelling.Folds() || slices.Contains(caseless, typ[strings.LastIndex(typ, ".")+1:]) {
-		return column + " = " + name
-	}
-	return "lower(" + column + "::text) = lower(" + name + "::text)"
-}
-
-// columnTypes are the names of the types of two columns, as SQL.
-type columnTypes struct{ tenant, key string }
-
-// types reads no row.
-func (q query) types(ctx context.Context, conn *pgconn.PgConn) (types columnTypes, err error) {
-	sql := "select pg_typeof(item.tenant), pg_typeof(" + q.key() + ") " +
-		"from (select) one left join (" + q.kind.Query() + ") item on false"
-	err = read(ctx, conn, sql, nil, func(row [][]byte) error {
-		types = columnTypes{string(row[0]), string(row[1])}
-		return nil
-	})
-	return types, err
+	return "select item.tenant::text, " + q.nameColumns().key.sql + "::text, " + document + q.from()
 }
 
 // rows implements [origin.Rows].
-func (q query) rows(ctx context.Context, tenant, key string,
+func (q *query) rows(ctx context.Context, tenant, key string,
 	row func(key string, doc []byte) error) error {
-	return q.withConnection(ctx, func(conn *pgconn.PgConn) (err error) {
-		var types columnTypes
-		if q.TenantCase.Folds() || q.kind.KeyCase().Folds() {
-			if types, err = q.types(ctx, conn); err != nil {
-				return err
-			}
-		}
-		sql, names := q.statement(types, "$1", ""), [][]byte{[]byte(tenant)}
-		if key != "" && !q.kind.PerTenant() {
-			sql, names = q.statement(types, "$1", "$2"), append(names, []byte(key))
-		}
-		err = read(ctx, conn, sql, names, func(values [][]byte) error {
-			rowTenant, rowKey := q.names(values)
-			isAsked := rowTenant == tenant && (key == "" || rowKey == key)
-			if !isAsked || values[1] == nil { // an outer join may leave a row without a key
-				return nil
-			}
-			return row(rowKey, values[2])
-		})
-		if isDataError(err) && cannotHold(ctx, conn, sql, names) {
-			return nil
-		}
-		return err
+	return q.withConnection(ctx, func(conn *pgconn.PgConn) error {
+		return q.rowsOn(ctx, conn, tenant, key, row)
 	})
 }
 
+func (q *query) rowsOn(ctx context.Context, conn *pgconn.PgConn, tenant, key string,
+	row func(key string, doc []byte) error) (err error) {
+	c := q.nameColumns()
+	if c.tenant.spelling.Folds() || c.key.spelling.Folds() {
+		if c, err = q.describeColumns(ctx, conn); err != nil {
+			return err
+		}
+	}
+	condition, value := c.tenant.matches("$1", tenant)
+	s := statement{sql: q.selection() + " where " + condition, parameters: [][]byte{[]byte(value)}}
+	if key != "" && !q.kind.PerTenant() {
+		condition, value = c.key.matches("$2", key)
+		s.sql += " and " + condition
+		s.parameters = append(s.parameters, []byte(value))
+	}
+	s.row = func(values [][]byte) error {
+		rowTenant, rowKey := q.names(values)
+		isAsked := rowTenant == tenant && (key == "" || rowKey == key)
+		if !isAsked || values[1] == nil { // an outer join may leave a row without a key
+			return nil
+		}
+		return row(rowKey, values[2])
+	}
+	err = q.read(ctx, conn, nil, s)
+	if isDataError(err) && cannotHold(ctx, conn, s) {
+		return nil
+	}
+	return err
+}
+
 // names returns the tenant and the key of a row, as nodes spell them.
-func (q query) names(row [][]byte) (tenant, key string) {
+func (q *query) names(row [][]byte) (tenant, key string) {
 	tenant = q.TenantCase.Fold(string(row[0]))
 	if q.kind.PerTenant() {
 		return tenant, tenant
 	}
 	return tenant, q.kind.KeyCase().Fold(string(row[1]))
+}
+
+// outdatedError voids the rows of a read. The guard retries after its state.
+type outdatedError struct{}
+
+func (outdatedError) Error() string {
+	return "a table, function, or policy of the query has changed during the read; try again"
+}
+
+// SQLState returns the state of a serialization failure.
+func (outdatedError) SQLState() string { return "40001" }
+
+// read runs a statement that contains the kind's query. It repeats it with a new footprint if the
+// known one may be outdated, unless rows have been passed on.
+func (q *query) read(ctx context.Context, conn *pgconn.PgConn, settings []string,
+	s statement) error {
+	hasRows, row := false, s.row
+	s.row = func(values [][]byte) error {
+		hasRows = true
+		return row(values)
+	}
+	for {
+		f, isNew, err := q.footprint(ctx, conn)
+		if err != nil {
+			return err
+		}
+		all, isOutdated := []statement{s}, false
+		if f.needsCheck() {
+			all = append(all, statement{Outdated(f), nil, func([][]byte) error {
+				isOutdated = true
+				return nil
+			}})
+		}
+		err = read(ctx, conn, append(f.settings(), settings...), all...)
+		if isOutdated {
+			err = outdatedError{}
+		}
+		if !isOutdated && !IsRowSecurity(err) {
+			return err
+		}
+		q.footprints.Delete(q.kind.Query())
+		if isNew || hasRows {
+			return err
+		}
+	}
+}
+
+// footprint returns the footprint of the query, and whether it has just been inspected.
+func (q *query) footprint(ctx context.Context, conn *pgconn.PgConn) (*Footprint, bool, error) {
+	stored, _ := q.footprints.Load(q.kind.Query())
+	if known, ok := stored.(*inspection); ok && time.Since(known.at) < inspectionTTL {
+		return known.Footprint, false, nil
+	}
+	f, err := inspect(ctx, conn, q.kind.Query())
+	if err == nil {
+		q.footprints.Store(q.kind.Query(), &inspection{f, time.Now()})
+	}
+	return f, true, err
 }
 
 // withConnection calls use with a connection of the pool, and explains the error.
@@ -148,61 +183,14 @@ func (d *Database) withConnection(ctx context.Context, use func(*pgconn.PgConn) 
 	switch _, isOwn := errors.AsType[*cache.FaultError](err); {
 	case errors.Is(err, ErrStandby): // behind a pooler
 		return fmt.Errorf("%w: %w", origin.ErrNoConnection, err)
-	case err != nil && !isOwn && ctx.Err() == nil && conn.Conn().IsClosed():
-		// The server may have restarted. The guard retries after this error, with a new connection.
+	case errors.Is(err, errReadOnly),
+		err != nil && !isOwn && ctx.Err() == nil && conn.Conn().IsClosed():
+		// The server may have restarted or stepped down. The guard retries after this error, with a
+		// new connection.
 		d.Pool.Reset()
 		return fmt.Errorf("the connection broke: %w: %w", io.ErrUnexpectedEOF, err)
 	}
 	return Explain(err)
-}
-
-// begin sets the rules of a transaction. Compiling a query would take longer than running it.
-const begin = "select pg_is_in_recovery(), set_config('transaction_read_only', 'on', true), " +
-	"set_config('statement_timeout', $1, true), set_config('row_security', 'off', true), " +
-	"set_config('jit', 'off', true)"
-
-// read runs a statement and calls row with the text of each row. Rules are further calls of
-// set_config. All travel together, and form one transaction.
-func read(ctx context.Context, conn *pgconn.PgConn, sql string, parameters [][]byte,
-	row func([][]byte) error, rules ...string) error {
-	var batch pgconn.Batch
-	batch.ExecParams(strings.Join(append([]string{begin}, rules...), ", "),
-		[][]byte{statementTimeout(ctx)}, nil, nil, nil)
-	batch.ExecParams(sql, parameters, nil, nil, nil)
-
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	results := conn.ExecBatch(ctx, &batch)
-	handle := func(values [][]byte) error {
-		if string(values[0]) != "f" {
-			return ErrStandby
-		}
-		return nil
-	}
-	for results.NextResult() {
-		rows := results.ResultReader()
-		for rows.NextRow() {
-			if err := handle(rows.Values()); err != nil {
-				cancel() // the rest may be long, so the connection ends instead
-				_, _ = rows.Close()
-				_ = results.Close()
-				return err
-			}
-		}
-		_, _ = rows.Close() // results has its error too
-		handle = row
-	}
-	return results.Close()
-}
-
-// statementTimeout returns milliseconds. The server gives up just before the node does, so that the
-// connection survives.
-func statementTimeout(ctx context.Context) []byte {
-	left := time.Minute
-	if deadline, ok := ctx.Deadline(); ok {
-		left = time.Until(deadline)
-	}
-	return strconv.AppendInt(nil, max(1, (left-left/20).Milliseconds()), 10)
 }
 
 // isDataError reports whether the server could not convert or compute a value.
@@ -213,10 +201,25 @@ func isDataError(err error) bool {
 
 // cannotHold reports whether the types of a statement's parameters refuse the names. The error of
 // the statement does not tell: its own casts fail in the same way, and that is no absence.
-func cannotHold(ctx context.Context, conn *pgconn.PgConn, sql string, names [][]byte) bool {
-	described, err := conn.Prepare(ctx, "", sql, nil)
-	if err != nil {
+func cannotHold(ctx context.Context, conn *pgconn.PgConn, s statement) bool {
+	// The description locks the tables, so it needs the rules of a transaction.
+	pipeline := conn.StartPipeline(ctx)
+	pipeline.SendQueryParams(rules(ctx, conn, nil), nil, nil, nil, nil)
+	pipeline.SendPrepare("", s.sql, nil)
+	var described *pgconn.StatementDescription
+	for err := pipeline.Sync(); err == nil && described == nil; {
+		var result any
+		if result, err = pipeline.GetResults(); result == nil {
+			break
+		}
+		if rows, ok := result.(*pgconn.ResultReader); ok {
+			_, err = rows.Close()
+		}
+		described, _ = result.(*pgconn.StatementDescription)
+	}
+	if pipeline.Close() != nil || described == nil {
 		return false
 	}
-	return isDataError(conn.ExecParams(ctx, "select", names, described.ParamOIDs, nil, nil).Read().Err)
+	refusal := conn.ExecParams(ctx, "select", s.parameters, described.ParamOIDs, nil, nil).Read().Err
+	return isDataError(refusal)
 }

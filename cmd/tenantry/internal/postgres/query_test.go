@@ -132,7 +132,7 @@ func TestDatabase(t *testing.T) {
 	server := postgrestest.New(t)
 	must(t, server.Exec("postgres", schema))
 	d := &postgres.Database{Pool: open(t, settings(server.URL("node", "postgres"))), MaxBytes: 1024}
-	t.Run("reads", func(t *testing.T) { testReads(t, *d) })
+	t.Run("reads", func(t *testing.T) { testReads(t, &postgres.Database{Pool: d.Pool, MaxBytes: d.MaxBytes}) })
 	t.Run("check", func(t *testing.T) { testCheck(t, d) })
 	t.Run("no state", func(t *testing.T) { testNoState(t, d) })
 	t.Run("lock", func(t *testing.T) { testLock(t, d, server) })
@@ -141,7 +141,7 @@ func TestDatabase(t *testing.T) {
 	t.Run("restart", func(t *testing.T) { testRestart(t, d, server) })
 }
 
-func testReads(t *testing.T, d postgres.Database) {
+func testReads(t *testing.T, d *postgres.Database) {
 	const twice = "select org as tenant, id as key from members join grants on member = id"
 	for _, tt := range []struct {
 		name, query, more string
@@ -212,7 +212,7 @@ func testReads(t *testing.T, d postgres.Database) {
 		{"lock of rows", byID + " for update", "", "", "1", "3", "origin status: …"},
 	} {
 		d.TenantCase = tt.tenants
-		r := newReader(t, &d, parseKind(t, tt.query, "", tt.more), time.Minute)
+		r := newReader(t, d, parseKind(t, tt.query, "", tt.more), time.Minute)
 		if got := r.read(t.Context(), tt.tenant, tt.key); !matches(got, tt.want) {
 			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
 		}

@@ -195,5 +195,3 @@ func Table(text string) (schema, name string, err error) {
 		`app.members, or '"Members"'`)
 }
 
-// Quote returns a name in double quotes.
-func Quote(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }

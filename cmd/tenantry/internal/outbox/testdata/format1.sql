@@ -1,3 +1,17 @@
+-- Tenantry: the outbox tenantry_outbox, format 1, for PostgreSQL 14 or later.
+-- Run this as the owner of the tables, with psql -v ON_ERROR_STOP=1. It can run twice. Outside of a
+-- transaction, it locks one table at a time, for a moment.
+
+set client_min_messages = warning;
+
+do $$
+begin
+  if not exists (select from pg_catalog.pg_roles where rolname = 'tenantry') then
+    raise 'the role % does not exist; create it with LOGIN and a password', 'tenantry';
+  end if;
+end
+$$;
+
 create schema if not exists tenantry_outbox;
 
 -- One row for each changed row, with the columns that name its items. A row without any concerns
@@ -296,3 +310,153 @@ begin
   end loop;
   drop view tenantry_outbox.probe;
 end $$;
+
+grant usage on schema tenantry_outbox to "tenantry";
+grant select, delete on tenantry_outbox.outbox to "tenantry";
+grant select, insert, update on tenantry_outbox.counter, tenantry_outbox.rounds to "tenantry";
+grant execute on all functions in schema tenantry_outbox to "tenantry";
+
+-- The rights for the queries and expressions of the kinds. A mistake in one of them ends the
+-- migration before it creates a trigger.
+call tenantry_outbox.allow('tenantry', 'select org as tenant, id as key, status,
+  array(select role from grants where member = m.id) as roles from members m', false);
+call tenantry_outbox.allow('tenantry', tenantry_outbox.naming('"grants"', array['member']::text[], '(select org from members where id = changed.member)', 'changed.member', 'null'), false);
+call tenantry_outbox.allow('tenantry', tenantry_outbox.naming('"members"', array['id', 'org']::text[], 'changed.org', 'changed.id', 'null'), false);
+call tenantry_outbox.allow('tenantry', tenantry_outbox.naming('"prices"', array['code']::text[], null, 'changed.code', 'null'), false);
+
+create or replace function tenantry_outbox.log_8bd1d9e13788ca53() returns trigger language plpgsql
+security definer set search_path = pg_catalog, pg_temp set datestyle = iso as $$
+declare
+  old_values text[];
+  new_values text[];
+  newest bigint;
+begin
+  -- A write must not fail here. The insert is outside of the block that catches errors, where each
+  -- row would cost a transaction ID.
+  if to_regclass('tenantry_outbox.outbox') is null then
+    return null;
+  end if;
+  begin
+    if tg_op <> 'INSERT' then
+      old_values := array[case when num_nulls(old."member") = 0 then format('%s', old."member") end]::text[];
+    end if;
+    if tg_op <> 'DELETE' then
+      new_values := array[case when num_nulls(new."member") = 0 then format('%s', new."member") end]::text[];
+    end if;
+  exception when others then -- a column is gone, or has another type
+    old_values := null;
+    new_values := null;
+  end;
+  insert into tenantry_outbox.outbox (source, old_row, new_row)
+  values ('log_8bd1d9e13788ca53', old_values, nullif(new_values, old_values)) returning id into newest;
+  if newest % 1024 = 0 then
+    begin
+      perform tenantry_outbox.shed(newest);
+    exception when others then null;
+    end;
+  end if;
+  return null;
+end
+$$;
+grant execute on function tenantry_outbox.log_8bd1d9e13788ca53() to public; -- a new partition needs it
+call tenantry_outbox.attach('"grants"', 'log_8bd1d9e13788ca53');
+
+create or replace function tenantry_outbox.log_e4f79cb2d23576fa() returns trigger language plpgsql
+security definer set search_path = pg_catalog, pg_temp set datestyle = iso as $$
+declare
+  old_values text[];
+  new_values text[];
+  newest bigint;
+begin
+  -- A write must not fail here. The insert is outside of the block that catches errors, where each
+  -- row would cost a transaction ID.
+  if to_regclass('tenantry_outbox.outbox') is null then
+    return null;
+  end if;
+  begin
+    if tg_op <> 'INSERT' then
+      old_values := array[case when num_nulls(old."id") = 0 then format('%s', old."id") end, case when num_nulls(old."org") = 0 then format('%s', old."org") end]::text[];
+    end if;
+    if tg_op <> 'DELETE' then
+      new_values := array[case when num_nulls(new."id") = 0 then format('%s', new."id") end, case when num_nulls(new."org") = 0 then format('%s', new."org") end]::text[];
+    end if;
+  exception when others then -- a column is gone, or has another type
+    old_values := null;
+    new_values := null;
+  end;
+  insert into tenantry_outbox.outbox (source, old_row, new_row)
+  values ('log_e4f79cb2d23576fa', old_values, nullif(new_values, old_values)) returning id into newest;
+  if newest % 1024 = 0 then
+    begin
+      perform tenantry_outbox.shed(newest);
+    exception when others then null;
+    end;
+  end if;
+  return null;
+end
+$$;
+grant execute on function tenantry_outbox.log_e4f79cb2d23576fa() to public; -- a new partition needs it
+call tenantry_outbox.attach('"members"', 'log_e4f79cb2d23576fa');
+
+create or replace function tenantry_outbox.log_1ef4ef5de619ddd5() returns trigger language plpgsql
+security definer set search_path = pg_catalog, pg_temp set datestyle = iso as $$
+declare
+  old_values text[];
+  new_values text[];
+  newest bigint;
+begin
+  -- A write must not fail here. The insert is outside of the block that catches errors, where each
+  -- row would cost a transaction ID.
+  if to_regclass('tenantry_outbox.outbox') is null then
+    return null;
+  end if;
+  begin
+    if tg_op <> 'INSERT' then
+      old_values := array[case when num_nulls(old."code") = 0 then format('%s', old."code") end]::text[];
+    end if;
+    if tg_op <> 'DELETE' then
+      new_values := array[case when num_nulls(new."code") = 0 then format('%s', new."code") end]::text[];
+    end if;
+  exception when others then -- a column is gone, or has another type
+    old_values := null;
+    new_values := null;
+  end;
+  insert into tenantry_outbox.outbox (source, old_row, new_row)
+  values ('log_1ef4ef5de619ddd5', old_values, nullif(new_values, old_values)) returning id into newest;
+  if newest % 1024 = 0 then
+    begin
+      perform tenantry_outbox.shed(newest);
+    exception when others then null;
+    end;
+  end if;
+  return null;
+end
+$$;
+grant execute on function tenantry_outbox.log_1ef4ef5de619ddd5() to public; -- a new partition needs it
+call tenantry_outbox.attach('"prices"', 'log_1ef4ef5de619ddd5');
+
+-- How the changed rows of each table name the items of each kind.
+create or replace function tenantry_outbox.sources()
+returns table (id text, kind text, relation text, columns text[], tenant text, key text)
+language sql immutable as $$
+  select 'id', 'kind', 'relation', array['columns'], 'tenant', 'key' where false
+  union all select 'log_8bd1d9e13788ca53', 'member', '"grants"', array['member']::text[], '(select org from members where id = changed.member)', 'changed.member'
+  union all select 'log_e4f79cb2d23576fa', 'member', '"members"', array['id', 'org']::text[], 'changed.org', 'changed.id'
+  union all select 'log_1ef4ef5de619ddd5', 'price', '"prices"', array['code']::text[], null, 'changed.code'
+$$;
+
+-- The triggers that no kind needs anymore.
+do $$
+declare
+  obsolete regprocedure;
+begin
+  for obsolete in
+    select oid from pg_catalog.pg_proc
+    where pronamespace = 'tenantry_outbox'::regnamespace and prorettype = 'trigger'::regtype
+      and proname not in (select id from tenantry_outbox.sources())
+  loop
+    call tenantry_outbox.patiently(format('drop function %s cascade', obsolete));
+  end loop;
+end $$;
+
+reset client_min_messages;

@@ -1,0 +1,126 @@
+package outbox
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+)
+
+// catalog is the result of an inspection. It holds until the kinds, the outbox's version, or a
+// footprint change.
+type catalog struct {
+	kinds      *followed
+	footprints footprints
+	// problems say why changes that concern the kinds may not reach the outbox.
+	problems []string
+	// isPartial is set if a query could not be planned, which may pass by itself.
+	isPartial bool
+}
+
+// inspect reads the footprints before the rest. So a change meanwhile causes another inspection.
+func (d database) inspect(ctx context.Context, set *followed, s *status) (catalog, error) {
+	c := catalog{kinds: set, footprints: make(footprints)}
+	var hidden []string
+	for _, k := range set.Kinds() {
+		if len(k.Tables()) == 0 {
+			continue
+		}
+		err := d.use(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
+			f, err := postgres.Inspect(ctx, conn, k)
+			if err != nil {
+				return err
+			}
+			c.footprints[k.Name()] = f
+			switch table, err := postgres.Hidden(ctx, conn, k, f); {
+			case err != nil:
+				c.isPartial = true
+				hidden = append(hidden, fmt.Sprintf("cannot find the tables of kind %s: %v", k.Name(),
+					postgres.Explain(err)))
+			case table != "":
+				hidden = append(hidden, fmt.Sprintf("kind %s reads table %s through a view or a function, "+
+					"but no trigger reports its changes; add it to postgres.tables, and %s", k.Name(), table,
+					migrate))
+			}
+			return nil
+		})
+		if err != nil {
+			return catalog{}, d.explain(err)
+		}
+	}
+	triggers, err := d.triggers(ctx, s.Format)
+	if err != nil {
+		return catalog{}, err
+	}
+	if s.Mute {
+		c.problems = []string{fmt.Sprintf("the owner of the functions in %s may not write to its "+
+			"tables; give all objects of that schema the same owner", d.schema)}
+	}
+	c.problems = slices.Concat(c.problems, problemsOf(triggers, set.rules), hidden)
+	return c, nil
+}
+
+// open returns the kinds whose look-ups may run under row security. After a problem, the database
+// may have other look-ups than the footprints.
+func (c *catalog) open(format int) footprints {
+	open := make(footprints)
+	for kind, f := range c.footprints {
+		if f.HasOpenPolicies && len(c.problems) == 0 && format != format1 {
+			open[kind] = f
+		}
+	}
+	return open
+}
+
+// trigger is the state of a source in the database.
+type trigger struct {
+	rule
+	Exists   bool   `json:"exists"`
+	Unlogged string `json:"unlogged"` // a table or partition without a working trigger
+	Lacks    string `json:"lacks"`    // a column
+}
+
+func (d database) triggers(ctx context.Context, format int) (all []trigger, err error) {
+	function := "triggers()"
+	if format == format1 {
+		function = "status() -> 'sources'"
+	}
+	err = d.query(ctx, "select "+d.schema+"."+function, func(row [][]byte) error {
+		if row[0] == nil {
+			return nil
+		}
+		return json.Unmarshal(row[0], &all)
+	})
+	return all, err
+}
+
+// problemsOf returns what the triggers lack for the rules.
+func problemsOf(triggers []trigger, rules []rule) (all []string) {
+	for _, r := range rules {
+		var problem string
+		i := slices.IndexFunc(triggers, func(t trigger) bool { return t.rule == r })
+		switch {
+		case i < 0:
+			problem = fmt.Sprintf("the migration in the database has no table %s for kind %s, or has "+
+				"other expressions; %s, and give each cluster its own origin.postgres.outbox",
+				r.Relation, r.Kind, migrate)
+		case !triggers[i].Exists:
+			problem = fmt.Sprintf("table %s does not exist; correct postgres.tables, or the search_path "+
+				"of the node's role", r.Relation)
+		case triggers[i].Lacks != "":
+			problem = fmt.Sprintf("table %s has no stored column %q; correct postgres.tables, and %s",
+				r.Relation, triggers[i].Lacks, migrate)
+		case triggers[i].Unlogged != "":
+			problem = fmt.Sprintf("the trigger of table %s is missing, disabled, or not ENABLE ALWAYS; %s",
+				triggers[i].Unlogged, migrate)
+		}
+		if problem != "" && !slices.Contains(all, problem) {
+			all = append(all, problem)
+		}
+	}
+	return all
+}

@@ -1,0 +1,140 @@
+-- How the changed rows of each table name the items of each kind.
+create function tenantry_outbox.sources() returns table (
+  id text, kind text, relation text, columns text[], tenant text, key text, unowned boolean)
+language sql immutable as {{body (include "sources" .)}};
+
+-- Finds a table. Unlike to_regclass, it needs no right to the table's schema.
+create function tenantry_outbox.locate(relation text) returns regclass language plpgsql stable as $$
+declare
+  parts name[] := parse_ident(relation);
+begin
+  if cardinality(parts) = 1 then
+    return to_regclass(relation);
+  end if;
+  return (
+    select c.oid from pg_catalog.pg_class as c join pg_catalog.pg_namespace as n on n.oid = relnamespace
+    where nspname = parts[1] and relname = parts[2]);
+end $$;
+
+-- A table with its partitions and other children.
+create function tenantry_outbox.family(root regclass) returns setof regclass
+language plpgsql stable rows 2 as $$
+begin
+  return query with recursive member(oid) as (
+    select root::oid
+    union select inhrelid from pg_catalog.pg_inherits join member on inhparent = member.oid)
+  select oid::regclass from member;
+end $$;
+
+-- Whether a table logs each change with the trigger function of a source.
+create function tenantry_outbox.is_logged(member regclass, source text, unowned boolean)
+returns boolean language plpgsql stable as $$
+begin
+  return exists (
+    select from pg_catalog.pg_trigger
+    where tgrelid = member and tgfoid = to_regprocedure('tenantry_outbox.note_' || source || '()')
+      and (tgenabled = 'A' or (tgenabled = 'O' and unowned))
+      and tgtype = 29 and tgqual is null and tgattr = '' and not tgdeferrable);
+end $$;
+
+-- The sources, each with what its trigger lacks.
+create function tenantry_outbox.triggers() returns json language plpgsql stable as $$
+begin
+  return (
+    select json_agg(to_jsonb(s) || jsonb_build_object(
+      'exists', root is not null,
+      'unlogged', (
+        select min(m::text) from tenantry_outbox.family(root) as m
+        where not tenantry_outbox.is_logged(m, s.id, s.unowned)),
+      'lacks', (
+        select min(name) from unnest(s.columns) as name
+        where not exists (
+          select from pg_catalog.pg_attribute
+          where attrelid = root and attname = name::name and attgenerated <> 'v'))))
+    from tenantry_outbox.sources() as s, tenantry_outbox.locate(s.relation) as root);
+end $$;
+
+-- Returns the statements that give a table the trigger of a source, or null if it has that. The
+-- trigger also fires in sessions that replicate or restore, unless the table is unowned.
+create function tenantry_outbox.attach(root regclass, source text) returns text
+language plpgsql stable as $$
+declare
+  name text := 'tenantry_outbox_log_' || source;
+  unowned boolean := (select bool_or(s.unowned) from tenantry_outbox.sources() as s where id = source);
+  creates text;
+  enables text;
+  is_own boolean;
+begin
+  if exists (
+    select from pg_catalog.pg_class
+    where oid in (select tenantry_outbox.family(root)) and relkind not in ('r', 'p'))
+  then
+    raise '% is not a table of this database; in postgres.tables, name the tables behind it', root;
+  end if;
+  select
+    string_agg(format('create or replace trigger %I after insert or update or delete on %s '
+      'for each row execute function tenantry_outbox.%I();', name, m, 'note_' || source), '')
+      filter (where m = root or not relispartition),
+    string_agg(format('alter table %s enable always trigger %I;', m, name), ''),
+    bool_and(pg_has_role(relowner, 'usage'))
+  into creates, enables, is_own
+  from tenantry_outbox.family(root) as m join pg_catalog.pg_class on oid = m
+  where not tenantry_outbox.is_logged(m, source, unowned);
+  if not is_own and not unowned then
+    raise '% does not own %; run this as its owner, or give it unowned: true in postgres.tables',
+      current_user, root;
+  end if;
+  return nullif(concat(creates, case when is_own then enables end), '');
+end $$;
+{{range .Triggers}}
+create or replace function tenantry_outbox.note_{{.ID}}() returns trigger language plpgsql
+security definer set search_path = pg_catalog, pg_temp set datestyle = iso
+as {{body (include "note" .)}};
+{{end}}
+
+{{- define "sources" -}}
+select 'id', 'kind', 'relation', array['columns'], 'tenant', 'key', false where false
+{{- range .Sources}}
+union all select '{{.ID}}', {{literal .Kind}}, {{.Naming}}, {{.Unowned}}
+{{- end}}
+{{- end}}
+
+{{- define "note" -}}
+declare
+  old_values text[];
+  new_values text[];
+  place tid;
+begin
+  -- A write must not fail here. Nodes notice an outbox that is gone or closed. The insert is outside
+  -- of the block that catches errors, where each row would cost a transaction ID.
+  begin
+    if not has_table_privilege('tenantry_outbox.outbox'::regclass, 'insert')
+      or not has_table_privilege('tenantry_outbox.outbox'::regclass, 'select')
+      or row_security_active('tenantry_outbox.outbox'::regclass)
+    then
+      return null;
+    end if;
+    if tg_op <> 'INSERT' then
+      old_values := {{.Values "old"}};
+    end if;
+    if tg_op <> 'DELETE' then
+      new_values := {{.Values "new"}};
+    end if;
+  exception
+    when undefined_table or insufficient_privilege then
+      return null;
+    when others then -- a column is gone, or has another type
+      old_values := null;
+      new_values := null;
+  end;
+  insert into tenantry_outbox.outbox (source, old_row, new_row)
+  values ('{{.ID}}', old_values, nullif(new_values, old_values)) returning ctid into place;
+  if place >= '(8192,0)' and hashtid(place) % 4096 = 0 then
+    begin
+      perform tenantry_outbox.shed();
+    exception when others then null;
+    end;
+  end if;
+  return null;
+end
+{{- end}}

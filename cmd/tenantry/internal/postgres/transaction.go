@@ -1,0 +1,159 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// writableKey marks a connection whose URL has target_session_attrs=read-write.
+const writableKey = "must be writable"
+
+// isReadOnly tells whether this session or a new one is read-only. ALTER DATABASE and ALTER ROLE
+// reach no open session.
+const isReadOnly = `current_setting('default_transaction_read_only')::boolean or (
+	select split_part(setting, '=', 2)::boolean from pg_db_role_setting, unnest(setconfig) as setting
+	where starts_with(setting, 'default_transaction_read_only=')
+		and setrole in (0, (select oid from pg_roles where rolname = session_user))
+		and setdatabase in (0, (select oid from pg_database where datname = current_database()))
+	order by setrole desc, setdatabase desc limit 1)`
+
+// fitness returns the columns for unfit.
+func fitness(conn *pgconn.PgConn) string {
+	if mustBeWritable, _ := conn.CustomData()[writableKey].(bool); mustBeWritable {
+		return "pg_is_in_recovery(), " + isReadOnly
+	}
+	return "pg_is_in_recovery()"
+}
+
+// unfit returns why the answers of a server do not count, or nil.
+func unfit(row [][]byte) error {
+	switch {
+	case string(row[0]) != "f":
+		return ErrStandby
+	case len(row) > 1 && string(row[1]) == "t":
+		return errReadOnly
+	}
+	return nil
+}
+
+// lockWait is the longest wait for a lock, in milliseconds. A node may hold one table while it
+// waits for another. It gives up before PostgreSQL looks for a deadlock, whose victim could be the
+// application.
+const lockWait = `least(250, ceil(250 * extract(epoch from
+	current_setting('deadlock_timeout')::interval)))::text`
+
+// rules returns the first query of a transaction. It sets all that a node relies on, whatever the
+// defaults of the database are, and returns the row for unfit. Settings have the form name=value.
+//
+// The server gives up just before the node does, so that the connection survives. It also ends a
+// connection that takes no rows, because a frozen node would keep its locks. Compiling a query
+// would take longer than running it.
+func rules(ctx context.Context, conn *pgconn.PgConn, settings []string) string {
+	left := time.Minute
+	if deadline, ok := ctx.Deadline(); ok {
+		left = time.Until(deadline)
+	}
+	timeout := max(1, (left - left/20).Milliseconds())
+	calls := []string{"set_config('lock_timeout', " + lockWait + ", true)"}
+	for _, setting := range append([]string{
+		fmt.Sprint("statement_timeout=", timeout), fmt.Sprint("tcp_user_timeout=", max(timeout, 1000)),
+		"row_security=off", "jit=off",
+	}, settings...) {
+		name, value, _ := strings.Cut(setting, "=")
+		calls = append(calls, fmt.Sprintf("set_config('%s', '%s', true)", name, value))
+	}
+	return "select " + fitness(conn) + " where concat(" + strings.Join(calls, ", ") + ") <> ''"
+}
+
+// statement is a query of a read.
+type statement struct {
+	sql        string
+	parameters [][]byte
+	// row gets the text of each row. Its error ends the read.
+	row func([][]byte) error
+}
+
+// read runs statements as one read-only transaction. They travel together. After a long wait for a
+// lock, it lets the application go first, and starts again.
+//
+// A stricter isolation would do harm. The application's serializable transactions would fail on
+// a conflict with the read. And a snapshot from before a wait shows a rewritten table as empty.
+func read(ctx context.Context, conn *pgconn.PgConn, settings []string, all ...statement) error {
+	const pause = 10 * time.Millisecond
+	for {
+		hasRows, err := readOnce(ctx, conn, settings, all)
+		if hasRows || !hasState(err, lockNotAvailable) {
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+func readOnce(ctx context.Context, conn *pgconn.PgConn, settings []string,
+	all []statement) (hasRows bool, err error) {
+	var batch pgconn.Batch
+	batch.ExecParams("begin isolation level read committed, read only", nil, nil, nil, nil)
+	batch.ExecParams(rules(ctx, conn, settings), nil, nil, nil, nil)
+	for _, s := range all {
+		batch.ExecParams(s.sql, s.parameters, nil, nil, nil)
+	}
+	batch.ExecParams("commit", nil, nil, nil, nil)
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	const ownStatements = 2
+	err = eachRow(conn.ExecBatch(ctx, &batch), cancel, func(result int, row [][]byte) error {
+		if result < ownStatements {
+			return unfit(row)
+		}
+		hasRows = true
+		return all[result-ownStatements].row(row)
+	})
+	if err != nil && !conn.IsClosed() {
+		_ = conn.Exec(ctx, "rollback").Close() // after an error, the pool drops the connection
+	}
+	return hasRows, err
+}
+
+// Write runs statements as one transaction that need not outlast a crash, and passes on their rows.
+// The server gets all of it in one message, so a node that freezes holds no lock.
+func Write(ctx context.Context, conn *pgconn.PgConn, sql string, each func([][]byte) error) error {
+	sql = "set transaction isolation level read committed, read write; " +
+		rules(ctx, conn, []string{"synchronous_commit=off"}) + "; " + sql
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	const ownStatements = 2
+	return eachRow(conn.Exec(ctx, sql), cancel, func(result int, row [][]byte) error {
+		if result < ownStatements {
+			return unfit(row)
+		}
+		return each(row)
+	})
+}
+
+// eachRow passes on rows with the number of their statement. After an error of each, the rest may
+// be long, so it cancels the results.
+func eachRow(results *pgconn.MultiResultReader, cancel func(),
+	each func(result int, row [][]byte) error) error {
+	for result := 0; results.NextResult(); result++ {
+		rows := results.ResultReader()
+		for rows.NextRow() {
+			if err := each(result, rows.Values()); err != nil {
+				cancel()
+				_, _ = rows.Close()
+				_ = results.Close()
+				return err
+			}
+		}
+		_, _ = rows.Close() // results has its error too
+	}
+	return results.Close()
+}
