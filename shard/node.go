@@ -32,6 +32,9 @@ type Config struct {
 	// FoldedTenants says that each tenant has one spelling. Otherwise the node warns of names that
 	// differ only in letter case.
 	FoldedTenants bool
+	// FoldTenant returns the one spelling of a tenant. The node activates no other spelling, which
+	// other nodes may name. Default: names stay as they are.
+	FoldTenant func(tenant string) string
 	// IdleTimeout is the time without a read after which a tenant is deactivated.
 	// Default 15 minutes.
 	IdleTimeout time.Duration
@@ -75,6 +78,9 @@ func (c *Config) setDefaults() {
 	c.ActivationsPerSecond = cmp.Or(c.ActivationsPerSecond, 1000)
 	c.ResyncPerSecond = cmp.Or(c.ResyncPerSecond, 500)
 	c.TenantWatches = cmp.Or(c.TenantWatches, 10_000)
+	if c.FoldTenant == nil {
+		c.FoldTenant = func(tenant string) string { return tenant }
+	}
 	if c.TenantBytes == nil {
 		c.TenantBytes = func(string) int64 { return 16 << 20 }
 	}

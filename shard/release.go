@@ -258,7 +258,9 @@ func (h *handoff) TakeOver(from string, offers []Activity) []State {
 	h.ReceiveActivity(offers)
 	states := make([]State, len(offers))
 	for i, offer := range offers {
-		if t := h.tenants.lookup(offer.Tenant); t != nil {
+		if h.tenants.isMisspelled(offer.Tenant) {
+			states[i] = Live // otherwise the holder waits in vain
+		} else if t := h.tenants.lookup(offer.Tenant); t != nil {
 			var todo *task
 			if states[i], todo = t.offered(&offer, holder, v.ringGeneration); todo != nil {
 				h.loader.imports.add(*todo)

@@ -36,6 +36,7 @@ type tenantSet struct {
 	idleTimeout time.Duration
 	metrics     *metrics
 	spellings   *spellings
+	fold        func(tenant string) string
 	refused     func(tenant string)
 }
 
@@ -44,7 +45,7 @@ func newTenantSet(cfg *Config, p *placement, m *metrics) *tenantSet {
 		byName: xsync.NewMap[string, *tenant](), placement: p, cache: cfg.Cache,
 		preload: make(map[string]bool), activations: newLimiter(cfg.ActivationsPerSecond),
 		idleTimeout: cfg.IdleTimeout, metrics: m, refused: cfg.ActivationRefused,
-		spellings: newSpellings(cfg), sorted: newSortedTenants(),
+		spellings: newSpellings(cfg), fold: cfg.FoldTenant, sorted: newSortedTenants(),
 	}
 	s.maxActive.Store(int64(cfg.ActiveTenants))
 	s.maxWatches.Store(int64(cfg.TenantWatches))
@@ -124,9 +125,16 @@ func (s *tenantSet) activateIf(name string, idle time.Duration, allow func() boo
 // mayHold reports whether a tenant belongs on this node. After [Node.Drain] none does, so that Run
 // can deactivate all.
 func (s *tenantSet) mayHold(name string) bool {
+	if s.isMisspelled(name) {
+		return false
+	}
 	p := s.placement
 	return !p.Leaving() && p.ringKnown() && p.view.Load().shouldHold(name) && !s.unknown.has(name)
 }
+
+// isMisspelled reports whether this node spells a tenant differently. Neither reads nor changes
+// would reach it under that name.
+func (s *tenantSet) isMisspelled(name string) bool { return s.fold(name) != name }
 
 // admit checks whether the limits have room for a tenant, and counts it if so.
 func (s *tenantSet) admit(name string, allow func() bool) bool {
