@@ -82,6 +82,9 @@ type Config struct {
 	// tenants in the same way. Default: names stay as they are.
 	FoldTenant func(tenant string) string
 	FoldKey    func(kind, key string) string
+	// Spelling describes FoldTenant and FoldKey, as in [peers.Config]. Nodes with another spelling
+	// get no entries whose names it concerns. Default: unknown, and all nodes get them.
+	Spelling func() peers.Spelling
 	// Gateway returns the settings of forward authentication, and the routes of AuthZEN. It is called
 	// for each such request. Default: no proxy, and no routes.
 	Gateway func() *Gateway
@@ -203,7 +206,7 @@ func NewHandler(cfg Config) *Handler {
 	cfg.setDefaults()
 	m := request.NewMiddleware(cfg.Authenticate, cfg.Secrets, cfg.Registerer, cfg.Logger)
 	m.AcceptPeer = cfg.AcceptPeer
-	m.Names = request.Names{FoldTenant: cfg.FoldTenant, FoldKey: cfg.FoldKey}
+	m.Names = request.Names{FoldTenant: cfg.FoldTenant, FoldKey: cfg.FoldKey, Spelling: cfg.Spelling}
 	if cfg.TracerProvider != nil {
 		m.Tracer = cfg.TracerProvider.Tracer(request.TracerName)
 	}

@@ -93,3 +93,29 @@ func cacheMutations() []mutation {
 		},
 	}
 }
+
+// spellingMutations break the rules for nodes that differ in tenants.case or key_case.
+func spellingMutations() []mutation {
+	return []mutation{
+		{
+			"other-spelling", "C8: a node answers no node that means other items by a name",
+			[]edit{never("rpc/internal/request/names.go", "isAmbiguous(message, ours, theirs)")},
+			unitTest{"rpc", "TestNodesWithAnotherSpelling"},
+		},
+		{
+			"reloaded-spelling", "C8: calls of other nodes tell the current spelling",
+			[]edit{never("rpc/peers/peers.go", "to.spelling != spelling")},
+			unitTest{"rpc", "TestNodesWithAnotherSpelling"},
+		},
+		{
+			"respelled-copies", "Near caches: a new spelling of keys ends all copies",
+			[]edit{skip("rpc/internal/feed/hub.go", "h.restart(now)")},
+			unitTest{"rpc", "TestNewSpellingDropsCopies"},
+		},
+		{
+			"misspelled-tenant", "C1: a node holds a tenant only in the spelling of its channels",
+			[]edit{never("shard/tenantset.go", "s.fold(name) != name")},
+			unitTest{"shard", "TestOnlyOwnSpellingIsActivated"},
+		},
+	}
+}

@@ -42,6 +42,8 @@ type peer struct {
 	health *health
 	reads  batcher[pendingRead]
 	peeks  peekBatchers
+	// spelling is the spelling of this node in the headers of the clients.
+	spelling Spelling
 	// older is set while the node has older rules for decisions, or none.
 	older atomic.Bool
 	// lastUsed is guarded by Peers.mu.
@@ -68,15 +70,15 @@ type readOutcome struct {
 	err      error
 }
 
-func newPeer(p *Peers, node shard.Peer) *peer {
-	to := &peer{peers: p, node: node}
-	to.client = tenantryv1connect.NewPeerServiceClient(p.client, node.URL, p.clientOptions(&node)...)
-	to.lists = tenantryv1connect.NewListPeerServiceClient(p.client, node.URL,
-		p.clientOptions(&node)...)
+func newPeer(p *Peers, node shard.Peer, spelling Spelling) *peer {
+	to := &peer{peers: p, node: node, spelling: spelling}
+	auth := p.authFor(&node, spelling)
+	to.client = tenantryv1connect.NewPeerServiceClient(p.client, node.URL, auth.clientOptions()...)
+	to.lists = tenantryv1connect.NewListPeerServiceClient(p.client, node.URL, auth.clientOptions()...)
 	to.cached = cachedClient{
 		url: node.URL, header: http.Header{"Content-Type": {contentType}}, transport: p.cachedTransport,
 	}
-	p.authFor(&node).setHeaders(to.cached.header)
+	auth.setHeaders(to.cached.header)
 	to.health = newHealth(p.tasks, to.ping, func() bool { return p.contains(to) },
 		p.cfg.Logger.With("node", node.Name, "url", node.URL))
 	to.reads = batcher[pendingRead]{

@@ -21,6 +21,8 @@ type Config struct {
 	Self string
 	// Epoch returns the epoch of this node's ring.
 	Epoch func() uint64
+	// Spelling returns the current spelling of this node. By default, it is unknown.
+	Spelling func() Spelling
 	// Secret is the peer secret of the cluster. By default, each node receives its own token.
 	Secret string
 	// TLS configures the calls of nodes whose URL begins with https. They need it.
@@ -61,6 +63,9 @@ func New(cfg Config) *Peers {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+	if cfg.Spelling == nil {
+		cfg.Spelling = func() Spelling { return "" }
+	}
 	cfg.MaxConcurrentCalls = cmp.Or(cfg.MaxConcurrentCalls, defaultConcurrentCalls)
 	p := &Peers{
 		cfg: cfg, metrics: newMetrics(cfg.Registerer), tasks: newTasks(), byID: make(map[string]*peer),
@@ -97,13 +102,14 @@ func (p *Peers) close() {
 	p.streams.CloseIdleConnections()
 }
 
-// peer returns the peer for a node.
+// peer returns the peer for a node. A peer has fixed headers, so a new spelling needs a new one.
 func (p *Peers) peer(node *shard.Peer) *peer {
+	spelling := p.cfg.Spelling()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	to := p.byID[node.ID]
-	if to == nil {
-		to = newPeer(p, *node)
+	if to == nil || to.spelling != spelling {
+		to = newPeer(p, *node, spelling)
 		p.byID[node.ID] = to
 	}
 	to.lastUsed = time.Now()

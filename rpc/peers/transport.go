@@ -133,26 +133,36 @@ const (
 
 // clientOptions returns the options of every Connect client.
 func (p *Peers) clientOptions(to *shard.Peer) []connect.ClientOption {
+	return p.authFor(to, p.cfg.Spelling()).clientOptions()
+}
+
+func (a peerAuth) clientOptions() []connect.ClientOption {
 	return []connect.ClientOption{
 		connect.WithAcceptCompression("gzip", nil, nil), // turns compression off
 		connect.WithReadMaxBytes(maxResponseBytes),
-		connect.WithInterceptors(p.authFor(to)),
+		connect.WithInterceptors(a),
 	}
 }
 
-func (p *Peers) authFor(to *shard.Peer) peerAuth {
+func (p *Peers) authFor(to *shard.Peer, spelling Spelling) peerAuth {
 	if p.cfg.Secret != "" {
-		return peerAuth{p.cfg.Self, p.cfg.Secret}
+		return peerAuth{p.cfg.Self, p.cfg.Secret, spelling}
 	}
-	return peerAuth{p.cfg.Self, to.Token}
+	return peerAuth{p.cfg.Self, to.Token, spelling}
 }
 
 // peerAuth authenticates calls as calls of this node.
-type peerAuth struct{ name, secret string }
+type peerAuth struct {
+	name, secret string
+	spelling     Spelling
+}
 
 func (a peerAuth) setHeaders(h http.Header) {
 	h.Set(NodeHeader, a.name)
 	h.Set(SecretHeader, a.secret)
+	if a.spelling != "" {
+		h.Set(SpellingHeader, string(a.spelling))
+	}
 	// net/http does not send a header without values. But this one makes it retry a request
 	// if the server has closed the idle connection.
 	h["Idempotency-Key"] = nil

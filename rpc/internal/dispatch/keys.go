@@ -42,7 +42,8 @@ func (d *Dispatcher) Keys(ctx context.Context, tenant, kind string, cursor uint6
 			Tenant: tenant, Kind: kind, Cursor: cursor, Count: uint32(count),
 		})
 		final := []connect.Code{connect.CodeFailedPrecondition, connect.CodeInvalidArgument}
-		if err == nil || !later && slices.Contains(final, connect.CodeOf(err)) {
+		isFinal := slices.Contains(final, connect.CodeOf(err)) && !request.IsNotHeld(err)
+		if err == nil || (isFinal && !later) {
 			return res.GetKeys(), res.GetCursor(), err // the owner says more about the kind
 		}
 		later = later || !d.IsLocal(tenant)

@@ -12,6 +12,7 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
+	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
@@ -33,6 +34,7 @@ type fixture struct {
 func withFeed(t *testing.T, test func(f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		hub := NewHub(Config{
+			Requests:   new(request.Middleware),
 			Dispatcher: dispatch.New(rpctest.Alone{}, nil, "n1", func() uint64 { return 0 }, nil, nil),
 			ProofTTL:   proofTTL, Bound: bound,
 		})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/peers"
 )
 
 const (
@@ -45,6 +46,8 @@ type Hub struct {
 	feeds   map[string]*Feed // by tenant
 	links   map[string]*link // by the ID of their peer
 	checked time.Time
+	// spelling is the spelling of this node at the last check.
+	spelling peers.Spelling
 }
 
 // NewHub returns a hub without feeds.
@@ -71,6 +74,7 @@ func (h *Hub) Use() (done func()) {
 	if h.users++; h.users == 1 {
 		ctx, stop := context.WithCancel(context.Background())
 		h.running, h.stop, h.checked = new(sync.WaitGroup), stop, time.Now()
+		h.spelling = h.cfg.Requests.Names.OwnSpelling()
 		h.feeds, h.links = make(map[string]*Feed), make(map[string]*link)
 		h.running.Go(func() { h.run(ctx) })
 	}
@@ -136,6 +140,10 @@ func (h *Hub) check() {
 	h.Lock()
 	defer h.Unlock()
 	now := time.Now()
+	if spelling := h.cfg.Requests.Names.OwnSpelling(); spelling != h.spelling {
+		h.spelling = spelling
+		h.restart(now)
+	}
 	forgotten := now.Add(-h.cfg.Bound - ReadTimeout)
 	for _, f := range h.feeds {
 		if len(f.followers) > 0 {
@@ -157,4 +165,18 @@ func (h *Hub) check() {
 		}
 	}
 	h.checked = now
+}
+
+// restart resets all feeds and closes their links. After a change of key_case, changes no longer
+// name the keys of the copies.
+func (h *Hub) restart(now time.Time) {
+	for _, f := range h.feeds {
+		f.detach()
+		f.position = nil
+		f.settled = now
+		f.lose(now)
+	}
+	for _, l := range h.links {
+		l.close()
+	}
 }

@@ -105,7 +105,9 @@ func (i *interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (res connect.AnyResponse, err error) {
 		ctx, call := i.method.Start(ctx, req.Header())
 		defer func() { err = i.finish(ctx, req.Header(), &call, recover(), err) }()
-		i.Names.foldMessage(req.Any())
+		if err := i.Names.accept(req.Header(), req.Any()); err != nil {
+			return nil, err
+		}
 		res, err = next(ctx, req)
 		if call.IsRecorded() {
 			var answer any

@@ -1,10 +1,16 @@
 package request
 
 import (
+	"net/http"
+	"slices"
+
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/peers"
+	"github.com/tenantry/tenantry/shard"
 )
 
 // Names gives tenants and keys their one spelling, for origins that ignore letter case. Each name
@@ -13,6 +19,49 @@ import (
 type Names struct {
 	FoldTenant func(tenant string) string
 	FoldKey    func(kind, key string) string
+	// Spelling describes both functions.
+	Spelling func() peers.Spelling
+}
+
+// OwnSpelling returns the current spelling of this node, which may be unknown.
+func (n *Names) OwnSpelling() peers.Spelling {
+	if n.Spelling == nil {
+		return ""
+	}
+	return n.Spelling()
+}
+
+// accept folds the names of a request. It returns [shard.ErrNotHeld] to a node that means other
+// items by them. That node then asks the next owner, or the origin.
+func (n *Names) accept(header http.Header, message any) error {
+	ours, theirs := n.OwnSpelling(), peers.Spelling(header.Get(peers.SpellingHeader))
+	areKnown := ours != "" && theirs != ""
+	if areKnown && ours != theirs && isAmbiguous(message, ours, theirs) {
+		return shard.ErrNotHeld
+	}
+	n.foldMessage(message)
+	return nil
+}
+
+// isAmbiguous reports whether the answer to a request depends on the difference of two spellings.
+func isAmbiguous(message any, a, b peers.Spelling) bool {
+	tenants, kinds := a.Compare(b)
+	switch m := message.(type) {
+	case *tenantryv1.PeerServiceGetRequest:
+		return slices.ContainsFunc(m.GetReads(), func(read *tenantryv1.PeerRead) bool {
+			if read.GetQuestion() != nil {
+				return tenants || slices.ContainsFunc(kinds, decision.IsInput)
+			}
+			return tenants || slices.Contains(kinds, read.GetKind())
+		})
+	case *tenantryv1.KeysRequest:
+		return tenants || slices.Contains(kinds, m.GetKind())
+	case *tenantryv1.ExportRequest, *tenantryv1.PeekRequest, *tenantryv1.AwaitListsRequest:
+		return tenants // the definition of a kind covers its keys
+	case *tenantryv1.WatchRequest, *tenantryv1.FollowRequest:
+		return true
+	}
+	return false
 }
 
 // Tenant returns the spelling of a tenant.
@@ -45,7 +94,7 @@ func (n *Names) foldMessage(message any) {
 		for _, item := range m.Items {
 			item.Key = n.Item(item.Kind, item.Key)
 		}
-	case peerReads: // the other node may not fold yet
+	case peerReads: // an older node may not fold yet
 		for _, read := range m.GetReads() {
 			n.foldMessage(read)
 		}
@@ -102,9 +151,8 @@ type foldingConn struct {
 }
 
 func (c foldingConn) Receive(message any) error {
-	err := c.StreamingHandlerConn.Receive(message)
-	if err == nil {
-		c.names.foldMessage(message)
+	if err := c.StreamingHandlerConn.Receive(message); err != nil {
+		return err
 	}
-	return err
+	return c.names.accept(c.RequestHeader(), message)
 }

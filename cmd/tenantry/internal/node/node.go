@@ -24,6 +24,7 @@ import (
 	"github.com/tenantry/tenantry/cache/faults"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/samples"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/traces"
@@ -39,23 +40,25 @@ import (
 
 // Node is a node of a cluster.
 type Node struct {
-	log      *slog.Logger
-	faults   *faults.Log
-	limits   tenantLimits
-	settings atomic.Pointer[settings]
-	auth     *auth.Authenticator
-	endUsers *auth.Authenticator // keeps the keys of gateway.jwt current
-	refusals *refusals
-	tls      encryption
-	origin   *origin.Reader
-	database *postgres.Database // nil: none
-	cache    *cache.Cache
-	memory   *memoryGuard
-	bus      *subscriber.Subscriber
-	changes  *changes // nil: no database
-	member   *member
-	auditor  *shard.Auditor
-	traces   *traces.Provider // nil: this node records no spans
+	log        *slog.Logger
+	faults     *faults.Log
+	limits     tenantLimits
+	settings   atomic.Pointer[settings]
+	spelled    atomic.Pointer[spelledKinds]
+	tenantCase kinds.Case // a reload does not change it
+	auth       *auth.Authenticator
+	endUsers   *auth.Authenticator // keeps the keys of gateway.jwt current
+	refusals   *refusals
+	tls        encryption
+	origin     *origin.Reader
+	database   *postgres.Database // nil: none
+	cache      *cache.Cache
+	memory     *memoryGuard
+	bus        *subscriber.Subscriber
+	changes    *changes // nil: no database
+	member     *member
+	auditor    *shard.Auditor
+	traces     *traces.Provider // nil: this node records no spans
 
 	negations     negations
 	queryFailures atomic.Pointer[[]string]
@@ -83,7 +86,7 @@ func New(cfg *config.Config, version string, log *slog.Logger, rings *ring.Share
 	n := &Node{
 		log: log, registry: reg, faults: faults.New(), auth: auth.New(log, reg),
 		refusals: newRefusals(log, reg), drained: make(chan struct{}), started: time.Now(),
-		negations: negations{log: log},
+		negations: negations{log: log}, tenantCase: cfg.Tenants.Case,
 	}
 	n.endUsers = n.auth.Sibling(endUserKeys)
 	n.drain = sync.OnceFunc(func() { close(n.drained) })
@@ -159,7 +162,7 @@ func (n *Node) listen(cfg *config.Config, version string, rings *ring.Shared,
 	gossip.Greet, n.member.greetings = n.bus.SendNote, n.bus.Notes()
 	err = n.member.join(gossip, peers.Config{
 		Secret: peerSecret, TLS: n.tls.call("cluster.tls", config.NodeName), Logger: n.log,
-		Registerer: reg,
+		Spelling: n.spelling, Registerer: reg,
 	}, rings)
 	if err != nil {
 		if respListener != nil {
@@ -195,7 +198,7 @@ func (n *Node) newHandler(cfg *config.Config, version, peerSecret, address strin
 		AcceptPeer:     n.member.acceptPeer,
 		Proxy:          &passthrough{origin: n.origin, cache: n.cache, shard: n.member.shard},
 		ActiveStatuses: n.activeStatuses, Decisions: n.decisionOptions, Gateway: n.gateway,
-		FoldTenant: cfg.Tenants.Case.Fold, FoldKey: n.foldKey,
+		FoldTenant: cfg.Tenants.Case.Fold, FoldKey: n.foldKey, Spelling: n.spelling,
 		ResponseBytes: n.limits.responseBytes, ResponseRefused: n.refusals.tenant(limitResponses),
 		TenantRate: n.limits.requests, TenantRefused: n.refusals.tenant(limitTenantRate),
 		TenantOriginConcurrency: n.limits.originConcurrency,

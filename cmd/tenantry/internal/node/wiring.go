@@ -20,6 +20,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/traces"
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/shard"
 	"github.com/tenantry/tenantry/subscriber"
 )
@@ -123,7 +124,7 @@ func (n *Node) newShard(cfg *config.Config, set *kinds.Set) *shard.Node {
 		fence = func(ctx context.Context) error { return n.changes.Fence(ctx) }
 	}
 	return shard.New(shard.Config{
-		Exists: exists, FoldedTenants: cfg.Tenants.Case.Folds(),
+		Exists: exists, FoldedTenants: cfg.Tenants.Case.Folds(), FoldTenant: cfg.Tenants.Case.Fold,
 		Kinds: set.Cache(), KindsOfTopic: n.kindsOfTopic, Cache: n.cache, FenceCommits: fence,
 		Preload: cfg.Tenants.Preload, IdleTimeout: cfg.Tenants.IdleTimeout,
 		ActiveTenants: cfg.Limits.ActiveTenants, ActivationsPerSecond: cfg.Limits.ActivationsPerSecond,
@@ -131,6 +132,33 @@ func (n *Node) newShard(cfg *config.Config, set *kinds.Set) *shard.Node {
 		ActivationRefused: r.tenant(limitActivations), WatchRefused: r.tenant(limitWatches),
 		TenantBytes: n.limits.bytes, Faults: n.faults, Logger: n.log, Registerer: n.registry,
 	})
+}
+
+// spelledKinds is a set of kinds with its spelling, which each call between nodes needs.
+type spelledKinds struct {
+	kinds    *kinds.Set
+	spelling peers.Spelling
+}
+
+// spelling returns tenants.case and the key_case of the kinds in force.
+func (n *Node) spelling() peers.Spelling {
+	s, last := n.settings.Load(), n.spelled.Load()
+	if last != nil && last.kinds == s.kinds {
+		return last.spelling
+	}
+	tenants := "exact"
+	if n.tenantCase.Folds() {
+		tenants = string(n.tenantCase)
+	}
+	keys := make(map[string]string)
+	for _, k := range s.kinds.Kinds() {
+		if k.KeyCase().Folds() {
+			keys[k.Name()] = string(k.KeyCase())
+		}
+	}
+	spelling := peers.NewSpelling(tenants, keys)
+	n.spelled.Store(&spelledKinds{s.kinds, spelling})
+	return spelling
 }
 
 func newBus(cfg *config.Config, set *kinds.Set, h subscriber.Handler, e *encryption,
