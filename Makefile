@@ -65,9 +65,9 @@ SIZE := -short
 # The trials of the gate. Nodes have their default times, so a fault must outlast the bound of 4 s.
 PROMISE := go run ./cmd/chaos --only-promise --for 0 --hold 6s --quiet 2s --tenants 40 --hot 6 \
   --writes 20 --reads 200 --readers 24 --decisions 30 --copies 2000 --libraries 500
-# TestMemory needs the machine for itself, and TestProxies more servers. The other tests need
-# loopback addresses beyond 127.0.0.1, which macOS lacks.
-SKIP := -skip '^(TestMemory|TestProxies$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestSecurityPage))$$'
+# TestMemory needs the machine for itself, TestProxies more servers, and TestGuest Knex. The other
+# tests need loopback addresses beyond 127.0.0.1, which macOS lacks.
+SKIP := -skip '^(TestMemory|TestProxies|TestGuest.*$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestSecurityPage))$$'
 
 .PHONY: help
 help:
@@ -182,6 +182,14 @@ postgres-guide: build ## Follow docs/postgres.md, from a schema to a suspension 
 	@bash .ci/prepare-tests ip:iproute2 $(POSTGRES)
 	@bash .ci/libraries/build
 	@AS_ROOT='$(AS_ROOT)' bash .ci/guides/postgres
+
+.PHONY: guest
+guest: build ## Compare an application's database with and without Tenantry (SIZE= for the full size)
+	@bash .ci/prepare-tests node:nodejs npm $(POSTGRES)
+	@# npm writes the inner lockfile last, so a newer one proves a complete installation.
+	@cd .ci/knex && { [[ node_modules/.package-lock.json -nt package-lock.json ]] || npm ci; }
+	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
+	  $(GO_TEST) $(SIZE) -count 1 -run '^TestGuest' ./cmd/tenantry/measure
 
 .PHONY: proxies
 proxies: build ## Guard an application with the proxies of docs/gateway.md (PROXIES=traefik)
