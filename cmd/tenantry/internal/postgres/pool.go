@@ -130,6 +130,9 @@ func ParseURL(url string) (*pgx.ConnConfig, error) {
 			return nil, fmt.Errorf("has the parameter %.40s; set origin.postgres.connections instead", name)
 		}
 	}
+	if err := applyLibpq(conn); err != nil {
+		return nil, err
+	}
 	return conn, nil
 }
 
