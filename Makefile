@@ -276,7 +276,7 @@ promise-postgres: build ## The same with PostgreSQL as the origin
 	@bash .ci/prepare-tests $(POSTGRES)
 	@bash .ci/libraries/build
 	$(PROMISE) --nodes 2 --origin postgres --faults relay-kill,relay-freeze,truncate \
-	  --faults trigger-off,postgres-restore,redis-restart $(ARGS)
+	  --faults trigger-off,format-upgrade,postgres-restore,redis-restart $(ARGS)
 
 .PHONY: trials
 trials: build ## Run short trials with each bus, a cluster, overlapping faults, and PostgreSQL

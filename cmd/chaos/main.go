@@ -240,6 +240,8 @@ func validateOrigin(s *engine.Settings) error {
 		return errors.New("--postgres-bin and --pgbouncer need --origin postgres")
 	case isPostgres && (s.SaaS || !s.LiveBalances):
 		return errors.New("--origin postgres has live balances, and works without --saas")
+	case isPostgres && s.BuiltIn:
+		return errors.New("--origin postgres has its own kinds, and works without --preset")
 	}
 	return nil
 }

@@ -256,7 +256,7 @@ func rolling(c command, steps func(*engine.Run) []engine.Step) command {
 			"usual items, fewest subscribers, without subscriber",
 		Checks: []engine.Check{
 			engine.AtMost("errors", 0), engine.AtMost("wrong channels", 0),
-			engine.AtMost("without subscriber", 0), notSlower, movedTenants, staysWarm,
+			engine.AtMost("without subscriber", 0), notSlower, movedTenants, staysWarm, engine.Wrote,
 		},
 	}
 	return c
@@ -327,9 +327,11 @@ func upgradeCommand() command {
 		short: "Upgrade the nodes of a cluster under load, and go back",
 		long: `Runs nodes of the previous version while clients read and values change. Restarts all as
 the new version, one by one, and then as the previous one. Exit status 1 for the reasons of "chaos
-move", except that reads may be slower. With --preset, also if the nodes read many lists again.`,
+move", except that reads may be slower. With --preset, also if the nodes read many lists again.
+
+With --origin postgres, the outbox keeps the previous format, and no write may fail.`,
 		example: "  chaos upgrade --previous bin/tenantry-previous --nodes 5 --tenants 2000 -o json",
-		flags:   "previous preset decisions libraries",
+		flags:   "previous preset decisions libraries origin postgres-bin pgbouncer",
 		nodes:   []int{3}, tenants: []int{300},
 		settings: func(s *engine.Settings) { s.Decisions, s.LiveBalances, s.Older = 50, true, true },
 	}, func(r *engine.Run) []engine.Step {

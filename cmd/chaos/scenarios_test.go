@@ -147,6 +147,8 @@ func TestWrongArguments(t *testing.T) {
 		"--pgbouncer pgbouncer":         "need --origin postgres",
 		"--origin postgres --saas":      "without --saas", "--faults truncate": "origin-500",
 		"--origin postgres --faults origin-500": "truncate",
+
+		"upgrade --previous old --origin postgres --preset": "without --preset",
 	} {
 		var out, errs strings.Builder
 		status := run(strings.Fields(args), &out, &errs)

@@ -277,7 +277,7 @@ func ByFault(r *Run, q *history.Read) *Row {
 		switch {
 		case f.End < q.Sent:
 			since = min(since, q.Sent-f.End)
-		case name == "":
+		case name == "", name == f.Type:
 			name = f.Type
 		default:
 			name = severalFaults

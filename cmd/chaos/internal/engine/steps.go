@@ -110,7 +110,11 @@ func (r *Run) settle(ctx context.Context, row *Row) error {
 // wrongChannels returns the number of channels with too many or too few subscribers.
 func (r *Run) wrongChannels(ctx context.Context) (wrong int, err error) {
 	want := int64(min(replicas, len(r.Cluster.Running())))
-	got, err := r.Cluster.Subscribers(ctx, origin.Channels(r.Tenants))
+	channels := origin.Channels(r.Tenants)
+	if r.OriginType == testbed.Postgres { // a tenant has only one
+		channels = r.tenantChannels()
+	}
+	got, err := r.Cluster.Subscribers(ctx, channels)
 	for _, n := range got {
 		if n != want {
 			wrong++
@@ -124,6 +128,9 @@ func (r *Run) tenantChannels() []string {
 	all := make([]string, r.Tenants)
 	for t := range all {
 		all[t] = origin.Channel(origin.Tenant(t))
+		if r.OriginType == testbed.Postgres {
+			all[t] = origin.ChannelOf(origin.Tenant(t), origin.RowsTopic)
+		}
 	}
 	return all
 }
@@ -147,6 +154,9 @@ func (r *Run) warmUp(ctx context.Context) error {
 		}
 		lists, _, _ := r.Origin.Requests(0, r.Log.Now())
 		if wrong == 0 && lists == last && lists >= r.CriticalLists() {
+			break
+		}
+		if wrong == 0 && r.OriginType == testbed.Postgres { // it does not count its lists
 			break
 		}
 		if last = lists; !testbed.Sleep(ctx, time.Second) {
@@ -308,7 +318,9 @@ func Faults() Step {
 		}
 		err := n.Run(ctx, r.Seed)
 		for _, f := range r.Log.Faults() {
-			r.row(f.Type).Values["times"]++
+			if !f.Nested {
+				r.row(f.Type).Values["times"]++
+			}
 		}
 		return err
 	}}

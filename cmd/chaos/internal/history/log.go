@@ -23,7 +23,9 @@ type Fault struct {
 	// Origin means that reads of the origin may fail. Late means that they may disagree with events.
 	Origin, Late bool
 	// Peers means that calls between nodes may fail.
-	Peers      bool
+	Peers bool
+	// Nested marks a phase within a longer fault of the same type.
+	Nested     bool
 	Start, End Time
 }
 

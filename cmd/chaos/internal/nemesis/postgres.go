@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
@@ -20,6 +21,9 @@ func postgresFaults() []fault {
 		{"truncate", partTables, false, false, truncate},
 		{"trigger-off", partTables, false, true, disableTriggers},
 		{"trigger-blink", partTables, false, true, bypassTriggers},
+		{"held-snapshot", partTables, false, true, holdSnapshot},
+		{"open-writer", partTables, false, true, keepWriterOpen},
+		{formatUpgrade, partTables, false, true, upgradeFormat},
 		{"postgres-restart", partOrigin, false, true, crashPostgres},
 		{"postgres-promote", partOrigin, false, true, promote(false)},
 		{"postgres-restore", partOrigin, false, true, promote(true)},
@@ -154,6 +158,74 @@ func bypassTriggers(ctx context.Context, i *injection) (func() error, error) {
 	i.Cluster.Database.WriteAlone(ctx, w)
 	i.outlastBound()
 	return func() error { return nil }, nil
+}
+
+// holdSnapshot fills the outbox with dead rows that no vacuum can remove. The nodes must rely on
+// their proofs again before the snapshot ends.
+func holdSnapshot(ctx context.Context, i *injection) (func() error, error) {
+	const transactions, changes = 40, 10_000
+	release, err := i.Cluster.Database.HoldSnapshot(context.WithoutCancel(ctx))
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	for n := 0; n < transactions && ctx.Err() == nil; n++ {
+		i.Cluster.Database.Write(ctx, origin.Transaction{
+			Before: origin.Ballast(changes), Items: i.someItems(),
+		})
+	}
+	i.outlastBound()
+	i.rest(ctx, i.hold)
+	return nil, nil
+}
+
+// keepWriterOpen keeps two large transactions open beyond the bound. One rolls back. The other
+// commits its items behind many other rows, once the nodes have shown that they have proofs.
+func keepWriterOpen(ctx context.Context, i *injection) (func() error, error) {
+	const changes = 50_000
+	i.outlastBound()
+	rollsBack := origin.Transaction{
+		Before: origin.Ballast(changes), Items: i.someItems(), Hold: i.hold, Rollback: true,
+	}
+	commits := origin.Transaction{
+		Before: origin.Ballast(changes), Items: i.someItems(), Hold: i.hold,
+		Await: func() { i.rest(ctx, 0) },
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() { i.Cluster.Database.Write(ctx, rollsBack) })
+	wg.Go(func() { i.Cluster.Database.Write(ctx, commits) })
+	wg.Wait()
+	return func() error { return nil }, nil // the fault lasts while the relay catches up
+}
+
+const formatUpgrade = "format-upgrade"
+
+// upgradeFormat replaces the outbox with one of format 1, waits until the nodes rely on it, and
+// runs the current migration. The writers never pause. Without an outbox the nodes have no right to
+// read, so only that phase excuses failed reads.
+func upgradeFormat(ctx context.Context, i *injection) (func() error, error) {
+	db, detached := i.Cluster.Database, context.WithoutCancel(ctx)
+	end := i.Log.Begin(history.Fault{Type: formatUpgrade, Origin: true, Nested: true})
+	err := db.Downgrade(detached, func() { testbed.Sleep(ctx, i.upTo(i.hold)) })
+	end()
+	if err != nil {
+		return nil, err
+	}
+	i.rest(ctx, max(i.hold, history.OriginGrace))
+
+	// Steady changes make sure that some commit just before and after the migration.
+	feeding, stop := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for feeding.Err() == nil {
+			i.feedRelays(feeding)
+		}
+	})
+	err = db.Migrate(detached)
+	stop()
+	wg.Wait()
+	i.outlastBound()
+	return func() error { return nil }, err
 }
 
 func crashPostgres(ctx context.Context, i *injection) (func() error, error) {

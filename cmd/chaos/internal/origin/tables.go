@@ -22,10 +22,18 @@ var (
 	schema string
 	//go:embed tables.yaml
 	tableKinds string
+	//go:embed format1.sql
+	format1 string
 )
+
+// RowsTopic is the topic on which nodes relay the changed rows of a tenant.
+const RowsTopic = "~rows"
 
 // Schema returns the SQL for the tables, their owner app, and the nodes' role tenantry.
 func Schema(password string) string { return strings.ReplaceAll(schema, "PASSWORD", password) }
+
+// Format1 returns the migration of release 0.3.0 for the kinds of [TableKindsFile].
+func Format1() string { return format1 }
 
 // TableKindsFile is like [KindsFile] for nodes that read the tables. Balances must be live.
 func TableKindsFile(kinds []history.Kind) string { return withTimes(tableKinds, kinds) }
@@ -90,6 +98,8 @@ type Transaction struct {
 	Before, After string
 	// Hold is the time between the changes and the end of the transaction.
 	Hold time.Duration
+	// Await is called after that time, and delays the end further. It may be nil, and must not write.
+	Await func()
 	// Rollback ends it without a commit.
 	Rollback bool
 }
@@ -108,6 +118,38 @@ func (t *Tables) WriteAlone(ctx context.Context, w Transaction) {
 	t.writing.Lock()
 	defer t.writing.Unlock()
 	t.perform(ctx, w, t.statements)
+}
+
+// Ballast returns statements that make an even number of changes to a watched table, and change no
+// item. They insert rows of a tenant that nobody reads, and delete them. No two transactions have a
+// row in common, so none waits for another.
+func Ballast(changes int) string {
+	return fmt.Sprintf(`insert into costs (org, name)
+		select 'ballast', concat(pg_current_xact_id(), '-', i) from generate_series(1, %d) as i;
+		delete from costs where org = 'ballast'`, changes/2)
+}
+
+// HoldSnapshot takes a snapshot and keeps it until release is called, as a backup does.
+func (t *Tables) HoldSnapshot(ctx context.Context) (release func(), err error) {
+	t.writing.RLock()
+	defer t.writing.RUnlock()
+	tx, err := t.pool.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
+	if err != nil {
+		return nil, err
+	}
+	release = func() { _ = tx.Rollback(ctx) } // a fault of the server may have ended it
+	if _, err := tx.Exec(ctx, "select count(*) from costs"); err != nil {
+		release()
+		return nil, err
+	}
+	return release, nil
+}
+
+// Uninterrupted calls do while writers continue, and no fault stops the server. do must not write.
+func (t *Tables) Uninterrupted(do func() error) error {
+	t.writing.RLock()
+	defer t.writing.RUnlock()
+	return do()
 }
 
 // Truncate empties one of [TableNames], and returns its items.
@@ -148,8 +190,10 @@ func (t *Tables) release(items []int) {
 // perform performs a transaction whose items no other one changes. The end of ctx does not end it.
 func (t *Tables) perform(ctx context.Context, w Transaction,
 	statements func(map[int]history.Commit) *pgx.Batch) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout+w.Hold)
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
+	timeout := time.AfterFunc(writeTimeout+w.Hold, cancel)
+	defer timeout.Stop()
 	log, commits := t.o.log, make(map[int]history.Commit)
 	for _, item := range w.Items {
 		version := log.Items[item].Current().Version
@@ -173,6 +217,11 @@ func (t *Tables) perform(ctx context.Context, w Transaction,
 		case <-time.After(w.Hold):
 		case <-ctx.Done():
 			return ctx.Err()
+		}
+		if w.Await != nil {
+			timeout.Stop()
+			w.Await()
+			timeout.Reset(writeTimeout)
 		}
 		if w.Rollback {
 			return errRollback

@@ -1,5 +1,6 @@
 create role app login password 'PASSWORD';
 create role tenantry login password 'PASSWORD';
+alter database postgres owner to app;
 grant create on schema public to app;
 set role app;
 

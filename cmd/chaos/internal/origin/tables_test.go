@@ -51,3 +51,39 @@ func TestHistoryFollowsTheTables(t *testing.T) {
 		t.Errorf("failures: %q, want one by the constraint", got)
 	}
 }
+
+func TestBallastLeavesDeadRows(t *testing.T) {
+	server := postgrestest.New(t)
+	exec := func(sql string) {
+		t.Helper()
+		if err := server.Exec("postgres", sql); err != nil {
+			t.Fatal(err)
+		}
+	}
+	exec(origin.Schema(postgrestest.Password))
+	log := history.NewLog(origin.Kinds(time.Minute, time.Minute, true))
+	tables, err := origin.New(log, 1, 1, 0).NewTables(t.Context(), server.URL("app", "postgres"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tables.Close()
+	exec("set role app;" + origin.Format1())
+	release, err := tables.HoldSnapshot(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer release()
+
+	tables.Write(t.Context(), origin.Transaction{Before: origin.Ballast(100), Await: func() {
+		exec("set lock_timeout = '2s';" + origin.Ballast(20))
+	}})
+	if got := tables.Failures(); len(got) > 0 {
+		t.Errorf("failures: %q", got)
+	}
+	exec(`do $$ begin
+		assert (select count(*) from tenantry_outbox.outbox) = 120, 'the outbox lacks changes';
+		assert (select count(*) from costs) = 1, 'the ballast has stayed';
+		assert exists (select from pg_stat_activity where usename = 'app' and backend_xmin is not null),
+			'no snapshot is held';
+	end $$`)
+}

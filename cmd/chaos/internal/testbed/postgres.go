@@ -104,19 +104,51 @@ func databaseKey(at string) string {
 	return fmt.Sprintf(format, postgrestest.Password, at, database)
 }
 
-// Migrate prints the migration for the kinds of the nodes, and runs it with psql.
+// Migrate prints the migration for the kinds of the nodes, and runs it.
 func (d *Database) Migrate(ctx context.Context) error {
+	sql, err := d.migration(ctx)
+	if err != nil {
+		return err
+	}
+	return d.Uninterrupted(func() error { return d.psql(ctx, sql) })
+}
+
+// Downgrade removes the outbox, and creates one of format 1 when waiting has returned.
+func (d *Database) Downgrade(ctx context.Context, waiting func()) error {
+	down, err := d.migration(ctx, "--down")
+	if err != nil {
+		return err
+	}
+	return d.Uninterrupted(func() error {
+		if err := d.psql(ctx, down); err != nil {
+			return fmt.Errorf("--down: %w", err)
+		}
+		waiting()
+		if err := d.psql(ctx, origin.Format1()); err != nil {
+			return fmt.Errorf("format 1: %w", err)
+		}
+		return nil
+	})
+}
+
+// migration returns the output of "postgres migration".
+func (d *Database) migration(ctx context.Context, flags ...string) (string, error) {
 	var errs strings.Builder
-	cmd := exec.CommandContext(ctx, d.cfg.Binary, //nolint:gosec // a flag
-		"postgres", "migration", "--config", "n1.yaml")
+	args := append([]string{"postgres", "migration", "--config", "n1.yaml"}, flags...)
+	cmd := exec.CommandContext(ctx, d.cfg.Binary, args...) //nolint:gosec // a flag
 	cmd.Dir, cmd.Stderr = d.cfg.Dir, &errs
 	sql, err := cmd.Output()
 	if err != nil {
-		return fmt.Errorf("postgres migration: %w\n%s", err, &errs)
+		return "", fmt.Errorf("postgres migration: %w\n%s", err, &errs)
 	}
-	cmd = exec.CommandContext(ctx, d.server.Program("psql"), //nolint:gosec // the same
-		"--no-psqlrc", "--quiet", "--set", "ON_ERROR_STOP=1", d.server.URL("postgres", database))
-	cmd.Stdin = strings.NewReader(string(sql))
+	return string(sql), nil
+}
+
+// psql runs SQL as the owner of the database and its tables, who is no superuser.
+func (d *Database) psql(ctx context.Context, sql string) error {
+	cmd := exec.CommandContext(ctx, d.server.Program("psql"), //nolint:gosec // a flag
+		"--no-psqlrc", "--quiet", "--set", "ON_ERROR_STOP=1", d.server.URL("app", database))
+	cmd.Stdin = strings.NewReader(sql)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("psql: %w\n%s", err, out)
 	}
