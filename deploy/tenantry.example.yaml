@@ -178,7 +178,7 @@ origin:
     connections: 8
     # schema of the outbox, which begins with tenantry_; each cluster on a database needs its own
     outbox: tenantry_outbox
-    # pause between two looks at the outbox; a longer one spares the database, and shows a commit later, at most after the next proof
+    # time between two looks at the outbox; a longer one spares the database, and shows a commit later, at most after the next proof
     poll: 20ms
 
 # the kinds of data

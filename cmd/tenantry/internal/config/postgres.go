@@ -22,7 +22,7 @@ type Postgres struct {
 	PasswordFile File          `yaml:"password_file" doc:"file that contains the password, instead of password"`
 	Connections  int           `yaml:"connections" min:"1" max:"1000" doc:"maximum number of connections for reads"`
 	Outbox       string        `yaml:"outbox" doc:"schema of the outbox, which begins with tenantry_; each cluster on a database needs its own"`
-	Poll         time.Duration `yaml:"poll" min:"1ms" max:"1h" doc:"pause between two looks at the outbox; a longer one spares the database, and shows a commit later, at most after the next proof"`
+	Poll         time.Duration `yaml:"poll" min:"1ms" max:"1h" doc:"time between two looks at the outbox; a longer one spares the database, and shows a commit later, at most after the next proof"`
 }
 
 // PostgresURL is the URL of a database. Every form of printing masks one that may have a password.

@@ -36,7 +36,10 @@ func (d database) inspect(ctx context.Context, set *followed, s *status) (catalo
 				return err
 			}
 			c.footprints[k.Name()] = f
-			switch table, err := postgres.Hidden(ctx, conn, k, f); {
+			if !f.IsIndirect {
+				return nil
+			}
+			switch table, err := postgres.Hidden(ctx, conn, k); {
 			case err != nil:
 				c.isPartial = true
 				hidden = append(hidden, fmt.Sprintf("cannot find the tables of kind %s: %v", k.Name(),
@@ -66,10 +69,10 @@ func (d database) inspect(ctx context.Context, set *followed, s *status) (catalo
 
 // open returns the kinds whose look-ups may run under row security. After a problem, the database
 // may have other look-ups than the footprints.
-func (c *catalog) open(format int) footprints {
+func (c *catalog) open() footprints {
 	open := make(footprints)
 	for kind, f := range c.footprints {
-		if f.HasOpenPolicies && len(c.problems) == 0 && format != format1 {
+		if f.HasOpenPolicies && len(c.problems) == 0 {
 			open[kind] = f
 		}
 	}

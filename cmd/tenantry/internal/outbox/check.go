@@ -26,8 +26,8 @@ func Check(ctx context.Context, pool *pgxpool.Pool, set *kinds.Set,
 		return nil, nil
 	}
 	var version int
-	err = pool.QueryRow(ctx, "select current_setting('server_version_num')::int / 10000").Scan(&version)
-	if err != nil {
+	const major = "select current_setting('server_version_num')::int / 10000"
+	if err := pool.QueryRow(ctx, major).Scan(&version); err != nil {
 		return nil, postgres.Explain(err)
 	}
 	if version < 14 {
@@ -60,10 +60,11 @@ func (d database) problems(ctx context.Context, set *followed, sources []source,
 	if len(c.problems) > 0 {
 		return c.problems
 	}
-	open := c.open(s.Format)
-	for _, s := range sources {
-		if err := d.tryNaming(ctx, s, open[s.Kind] != nil); err != nil {
-			all = append(all, fmt.Sprintf("kind %s, table %s: %v", s.Kind, s.Relation, err))
+	open := c.open()
+	for _, source := range sources {
+		isOpen := open[source.Kind] != nil && s.Format != format1
+		if err := d.tryNaming(ctx, source, isOpen); err != nil {
+			all = append(all, fmt.Sprintf("kind %s, table %s: %v", source.Kind, source.Relation, err))
 		}
 	}
 	return all

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -128,13 +129,12 @@ const maxKeys = 100
 // applies to the look-ups of the open kinds. The round fails if their policies have changed.
 func (d database) take(ctx context.Context, upTo int64, limit int,
 	open footprints) (r round, err error) {
-	sql := fmt.Sprintf("select %s.take(%d, %d, %d", d.schema, upTo, limit, maxKeys)
+	sql := fmt.Sprintf("select %s.take(%d, %d, %d)", d.schema, upTo, limit, maxKeys)
 	if len(open) > 0 {
-		check := "begin if exists (" + open.outdated() + ") then " +
-			"raise 'a table or a policy has changed during the round'; end if; end"
-		sql += ", " + sqltext.Array(slices.Collect(maps.Keys(open))) + "); do " + sqltext.Body(check)
-	} else {
-		sql += ")"
+		names := sqltext.Literal(strings.Join(slices.Collect(maps.Keys(open)), " "))
+		check := sqltext.Body("begin if exists (" + open.outdated() + ") then " +
+			"raise 'a table or a policy has changed during the round'; end if; end")
+		sql = "set local tenantry.open_kinds = " + names + "; " + sql + "; do " + check
 	}
 	err = d.query(ctx, sql, func(row [][]byte) error { return decode(row[0], &r, &r.progress) })
 	return r, err
@@ -160,7 +160,7 @@ func (d database) changedSince(ctx context.Context, since position, report func(
 	var epoch string
 	sql := fmt.Sprintf("select distinct tenant, kind from %[1]s.rounds where round > %d; "+
 		"select %[1]s.progress() ->> 'epoch'", d.schema, since.Round)
-	err := d.query(ctx, "set local enable_seqscan = off; "+sql, func(row [][]byte) error {
+	err := d.query(ctx, sql, func(row [][]byte) error {
 		if len(row) == 1 {
 			epoch = string(row[0])
 		} else {

@@ -19,14 +19,21 @@
 //
 // Each node repeats these steps, and compares no clocks:
 //
-//  1. At its time t, it reads the highest ID in the outbox, and the versions of the catalog. A new
-//     version or a new epoch is a doubt that no round heals.
+//  1. At its time t, it reads the highest ID in the outbox, and compares the footprint of each kind
+//     with the catalog. A new version or a new epoch is a doubt that no round heals.
 //  2. It relays the rows up to that ID that are left. Each commit before t is now in a round up to
 //     the last one.
-//  3. If each of these rounds has ended on its own bus, without a doubt, a fence shows that it has
-//     handled their changes. Otherwise it asks the database for the tenants and kinds of these
-//     rounds, and doubts only those.
-//  4. If all triggers were in order, t is proven.
+//  3. If each of these rounds has ended on its own bus, without a doubt and in its own spelling of
+//     tenants, a fence shows that it has handled their changes. Otherwise it asks the database for
+//     the tenants and kinds of these rounds, and doubts only those.
+//  4. If all triggers were in order, and no view hides a table without one, t is proven.
+//
+// # IDs
+//
+// The ID of a row is its transaction's. IDs commit out of order, so the outbox remembers the set of
+// transactions that it has relayed. The rows that wait belong to the other ended transactions. A
+// poll thus passes neither the dead rows that a backup keeps, nor the rows of an open transaction.
+// In format 1, a sequence gives each row its ID.
 //
 // # Goroutines
 //

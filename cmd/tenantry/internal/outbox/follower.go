@@ -29,7 +29,7 @@ type Config struct {
 	Schema string
 	// Tenants is the spelling of tenants.
 	Tenants kinds.Case
-	// Poll is the pause between two looks at the outbox.
+	// Poll is the time between two looks at the outbox.
 	Poll time.Duration
 	// ProofTTL is how long a proof is valid.
 	ProofTTL time.Duration

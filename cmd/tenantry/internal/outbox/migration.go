@@ -42,7 +42,7 @@ func inSchema(schema, sql string) string { return strings.ReplaceAll(sql, Defaul
 //
 // The migration of format 1 must not break the triggers, even in a psql that goes on after errors.
 // Its first change fails because rounds is a view. It cannot replace attach, sources, status, or
-// progress, which have other types, nor a trigger's function, which has another name.
+// take, which have other types, and it does not know the names of the triggers' functions.
 //
 //go:embed sql
 var templates embed.FS

@@ -110,7 +110,7 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 		p.relay.outbox.Store(nil)
 		return err
 	}
-	p.relay.outbox.Store(&usableOutbox{s.Format, p.catalog.open(s.Format)})
+	p.relay.outbox.Store(&usableOutbox{s.Format, p.catalog.open()})
 	p.metrics.backlog.Set(float64(s.Backlog))
 	last, err := p.drain(ctx, &s)
 	if err != nil {
@@ -132,7 +132,8 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 
 // doubtAltered doubts the kinds whose data may have changed without a row in the outbox. The first
 // status is such a doubt too: nothing is known about the time before it.
-func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status, before busState) error {
+func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
+	before busState) error {
 	isOther := s.Epoch != p.handled.Epoch || s.Version != p.version || s.Round < p.handled.Round
 	if !isOther && !s.isOutdated && p.catalog.kinds == set && !p.catalog.isPartial {
 		return nil

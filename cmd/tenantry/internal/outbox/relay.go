@@ -26,7 +26,7 @@ type relay struct {
 	notice atomic.Pointer[notice]
 }
 
-// usableOutbox is what the last proof has learned for the relay.
+// usableOutbox describes the outbox as of the last proof.
 type usableOutbox struct {
 	format int
 	open   footprints // see [catalog.open]
@@ -56,7 +56,8 @@ func (f *Follower) poll(ctx context.Context) {
 		case taken > 0:
 			pause = f.cfg.Poll
 		default: // a slow database gets fewer polls
-			pause = max(f.cfg.Poll, min(4*time.Since(start), f.interval()))
+			took := time.Since(start)
+			pause = max(f.cfg.Poll-took, min(4*took, f.interval()))
 		}
 	}
 }

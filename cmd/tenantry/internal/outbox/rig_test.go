@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	stdcmp "cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,6 +76,7 @@ type rig struct {
 	*testing.T
 	server   *postgrestest.Server
 	database string
+	url      string // replaces the URL of the nodes
 	set      *kinds.Set
 	bus      *fakeBus
 }
@@ -178,7 +180,7 @@ func (r *rig) pool() *pgxpool.Pool {
 	r.Helper()
 	pool, err := postgres.Open(postgres.Settings{
 		Source: func() (url, password string, err error) {
-			return r.server.URL("tenantry", r.database), "", nil
+			return stdcmp.Or(r.url, r.server.URL("tenantry", r.database)), "", nil
 		},
 		Connections: Connections, Timeout: time.Minute,
 	})

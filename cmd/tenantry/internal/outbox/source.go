@@ -23,8 +23,8 @@ type rule struct {
 // source is a rule with its trigger. All rules of a table share one.
 type source struct {
 	rule
-	// ID names the trigger and its function. It changes with the columns, so that a row in the outbox
-	// is never read with the wrong columns.
+	// ID is the name of the trigger's function. It changes with the columns, so that a row in the
+	// outbox is never read with the wrong columns.
 	ID      string
 	Columns []string
 	Unowned bool
@@ -76,7 +76,8 @@ func sourcesOf(set *kinds.Set) (sources []source, err error) {
 	for _, r := range rules {
 		columns := slices.Compact(slices.Sorted(slices.Values(byTable[r.Relation])))
 		hash := xxhash.Sum64String(r.Relation + "\x00" + strings.Join(columns, "\x00"))
-		sources = append(sources, source{r, fmt.Sprintf("%016x", hash), columns, unowned[r.Relation]})
+		id := fmt.Sprintf("note_%016x", hash)
+		sources = append(sources, source{r, id, columns, unowned[r.Relation]})
 	}
 	return sources, nil
 }

@@ -4,8 +4,10 @@
 // Invariants:
 //
 //   - Only a primary answers, so a read sees every commit before it.
-//   - A read is one read-only transaction with a timeout, in which row security is an error. A
-//     connection keeps no state, so a pooler may give each transaction another one.
+//   - A read is one read-only transaction that sets its own isolation and timeouts, and gives way
+//     to the locks of the application. A connection keeps no state, so a pooler may give each
+//     transaction another one.
+//   - Row security is an error, unless the query's [Footprint] shows that it hides no row.
 //   - Tenant and key are parameters with the types of their columns. A row counts only if its own
 //     text spells the name that was asked, because no change would reach another spelling.
 //   - No error is an absence, except that the type of a column cannot hold the name.

@@ -10,8 +10,9 @@ import (
 
 // Values of SQLSTATE.
 const (
-	lockNotAvailable = "55P03"
-	queryCanceled    = "57014" // a statement has timed out
+	insufficientPrivilege = "42501"
+	lockNotAvailable      = "55P03"
+	queryCanceled         = "57014" // a statement has timed out
 )
 
 func hasState(err error, state string) bool {
@@ -61,7 +62,7 @@ func adviceFor(err *pgconn.PgError) string {
 		return "check the database in origin.postgres.url"
 	case "53300":
 		return "reduce origin.postgres.connections, or allow more connections at the server"
-	case "42501":
+	case insufficientPrivilege:
 		if IsRowSecurity(err) {
 			return "row security would hide items, so create a policy FOR SELECT TO the node's role " +
 				"USING (true), beside no restrictive one, or give the role BYPASSRLS"

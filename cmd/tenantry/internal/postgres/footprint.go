@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"text/template"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -15,20 +14,14 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 )
 
-//go:embed footprint.sql
-var footprintSQL string
+//go:embed inspect.sql
+var inspectSQL string
 
-// The parts of footprint.sql.
-var inspectSQL, versionSQL = footprintPart("inspect"), footprintPart("version")
-
-func footprintPart(name string) string {
-	var b strings.Builder
-	parts := template.Must(template.New("").Parse(footprintSQL))
-	if err := parts.ExecuteTemplate(&b, name, nil); err != nil {
-		panic(err) // the text is constant
-	}
-	return b.String()
-}
+// versionSQL is a hash of the catalog's rows about the objects in the column ids, and about others
+// with the names. Each change gives a row a new xmin. ANALYZE and VACUUM leave it alone.
+//
+//go:embed version.sql
+var versionSQL string
 
 // Footprint is the part of the catalog that some SQL depends on: its tables with their partitions,
 // policies, and triggers, its views, functions, and types, and all that these depend on.
@@ -40,10 +33,16 @@ type Footprint struct {
 	Version string
 	// HasOpenPolicies is set if row security applies, and plainly shows all rows of each table.
 	HasOpenPolicies bool
-
-	hasFunctions, hasViews bool
-	ids                    string // an array in SQL's notation
-	names                  []string
+	// IsIndirect is set if the SQL uses a view, or a function that may read tables.
+	IsIndirect bool
+	// Behind has the tables that these views and functions name.
+	Behind []struct {
+		Schema, Table string
+		// InFunction is set if no plan may show the table.
+		InFunction bool
+	}
+	// IDs and Names are arrays in SQL's notation. The IDs include the roles that read tables.
+	IDs, Names string
 }
 
 // Inspect returns the footprint of a kind's query, tables, and expressions. It locks none of them.
@@ -56,19 +55,15 @@ func Inspect(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (*Footprin
 }
 
 func inspect(ctx context.Context, conn *pgconn.PgConn, sql string) (*Footprint, error) {
-	f := &Footprint{names: namesIn(sql)}
-	names, err := json.Marshal(f.names)
+	names, err := json.Marshal(namesIn(sql))
 	if err != nil {
 		return nil, err
 	}
-	keep := func(row [][]byte) error {
-		f.ids, f.Version = string(row[0]), string(row[1])
-		f.HasOpenPolicies = string(row[2]) == "t"
-		f.hasFunctions = string(row[3]) == "t"
-		f.hasViews = string(row[4]) == "t"
-		return nil
-	}
-	return f, read(ctx, conn, nil, statement{inspectSQL, [][]byte{names, []byte(sql)}, keep})
+	f := new(Footprint)
+	keep := func(row [][]byte) error { return json.Unmarshal(row[0], f) }
+	withVersion := strings.Replace(inspectSQL, "VERSION", versionSQL, 1)
+	s := statement{withVersion, [][]byte{names, []byte(sql)}, keep}
+	return f, read(ctx, conn, []string{useIndexes}, s)
 }
 
 // namesIn returns the words of SQL that may name an object. The label of a column does not.
@@ -91,8 +86,8 @@ func namesIn(sql string) []string {
 func Outdated(all ...*Footprint) string {
 	rows := make([]string, len(all))
 	for i, f := range all {
-		rows[i] = fmt.Sprintf("(%s::oid[], %s::name[], %s::numeric)", sqltext.Literal(f.ids),
-			sqltext.Array(f.names), sqltext.Literal(f.Version))
+		rows[i] = fmt.Sprintf("(%s::oid[], %s::name[], %s::numeric)", sqltext.Literal(f.IDs),
+			sqltext.Literal(f.Names), sqltext.Literal(f.Version))
 	}
 	return "select from (values " + strings.Join(rows, ", ") + ") as known(ids, names, version) " +
 		"where version <> " + versionSQL
@@ -108,5 +103,6 @@ func (f *Footprint) settings() []string {
 
 // needsCheck reports whether a read counts only if the footprint is current at its end. A new
 // policy may have hidden rows. And a function locks its tables after the read has taken its
-// snapshot, to which a table that was rewritten meanwhile is empty.
-func (f *Footprint) needsCheck() bool { return f.HasOpenPolicies || f.hasFunctions }
+// snapshot, to which a table that was rewritten meanwhile is empty. A view may have
+// begun to call one.
+func (f *Footprint) needsCheck() bool { return f.HasOpenPolicies || f.IsIndirect }

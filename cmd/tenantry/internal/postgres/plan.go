@@ -169,22 +169,32 @@ func (q *query) unwatched(ctx context.Context, conn *pgconn.PgConn) ([]scannedTa
 // Hidden returns a table that a kind's query reads through a view or a function, and that the
 // kind's tables lack, or "". A migration can add such a table unnoticed. A table that the query
 // names itself does not count, because its author may have left it out on purpose.
-func Hidden(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind, f *Footprint) (string, error) {
-	if k.Query() == "" || (!f.hasViews && !f.hasFunctions) {
-		return "", nil
+func Hidden(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (string, error) {
+	q := &query{new(Database), k}
+	f, _, err := q.footprint(ctx, conn)
+	if err != nil {
+		return "", err
 	}
-	unwatched, err := (&query{new(Database), k}).unwatched(ctx, conn)
-	names := namesIn(k.Query())
-	for _, t := range unwatched {
-		// The name has a schema only if the search path does not find the table.
-		isNamed := !slices.ContainsFunc(namesIn(t.name), func(part string) bool {
-			return !slices.Contains(names, part)
-		})
-		if t.canHaveTriggers && !isNamed {
+	for _, behind := range f.Behind {
+		t, err := q.describeScan(ctx, conn, &scan{schema: behind.Schema, table: behind.Table})
+		switch {
+		case err != nil:
+			return "", err
+		case t.isWatched:
+			continue
+		case behind.InFunction:
+			return t.name, nil
+		}
+		// The planner leaves out a table of a view if the query needs nothing from it.
+		unwatched, err := q.unwatched(ctx, conn)
+		if err != nil {
+			return "", err
+		}
+		if slices.ContainsFunc(unwatched, func(o scannedTable) bool { return o.name == t.name }) {
 			return t.name, nil
 		}
 	}
-	return "", err
+	return "", nil
 }
 
 // unindexed returns the condition that lacks an index, or "". A B-tree is read whole unless the

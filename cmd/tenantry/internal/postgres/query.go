@@ -35,7 +35,7 @@ type inspection struct {
 	at time.Time
 }
 
-// inspectionTTL bounds the time until reads notice that a view has begun to call a function.
+// inspectionTTL bounds the time until reads notice that a view has replaced a table.
 const inspectionTTL = time.Minute
 
 // Close closes the pool. It does nothing for a nil database.
@@ -136,10 +136,11 @@ func (q *query) read(ctx context.Context, conn *pgconn.PgConn, settings []string
 		}
 		all, isOutdated := []statement{s}, false
 		if f.needsCheck() {
-			all = append(all, statement{Outdated(f), nil, func([][]byte) error {
+			check := statement{Outdated(f), nil, func([][]byte) error {
 				isOutdated = true
 				return nil
-			}})
+			}}
+			all = append(all, statement{sql: "set local " + useIndexes}, check)
 		}
 		err = read(ctx, conn, append(f.settings(), settings...), all...)
 		if isOutdated {
@@ -162,6 +163,9 @@ func (q *query) footprint(ctx context.Context, conn *pgconn.PgConn) (*Footprint,
 		return known.Footprint, false, nil
 	}
 	f, err := inspect(ctx, conn, q.kind.Query())
+	if hasState(err, insufficientPrivilege) { // the catalog is closed, so row security stays an error
+		f, err = new(Footprint), nil
+	}
 	if err == nil {
 		q.footprints.Store(q.kind.Query(), &inspection{f, time.Now()})
 	}

@@ -132,7 +132,8 @@ func TestDatabase(t *testing.T) {
 	server := postgrestest.New(t)
 	must(t, server.Exec("postgres", schema))
 	d := &postgres.Database{Pool: open(t, settings(server.URL("node", "postgres"))), MaxBytes: 1024}
-	t.Run("reads", func(t *testing.T) { testReads(t, &postgres.Database{Pool: d.Pool, MaxBytes: d.MaxBytes}) })
+	folding := &postgres.Database{Pool: d.Pool, MaxBytes: d.MaxBytes}
+	t.Run("reads", func(t *testing.T) { testReads(t, folding) })
 	t.Run("check", func(t *testing.T) { testCheck(t, d) })
 	t.Run("no state", func(t *testing.T) { testNoState(t, d) })
 	t.Run("lock", func(t *testing.T) { testLock(t, d, server) })

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"unicode/utf8"
 
@@ -19,7 +20,7 @@ type column struct {
 	typ string
 	// caseless is the operator with which the type itself ignores case, or "".
 	caseless string
-	// isTurkish is set if the locale has another lower case of I than i.
+	// isTurkish is set if the locale does not lower I to i.
 	isTurkish bool
 }
 
@@ -62,7 +63,9 @@ func (c *column) traits() string {
 		(select case when typnamespace = 'pg_catalog'::regnamespace then '='
 			else format('operator(%s.=)', typnamespace::regnamespace) end
 		from pg_type where oid = pg_typeof(COLUMN) and has_schema_privilege(typnamespace, 'usage')
-			and typname in ('int2', 'int4', 'int8', 'numeric', 'uuid', 'citext')),
+			and typname in ('int2', 'int4', 'int8', 'numeric', 'uuid', 'citext')
+			and has_function_privilege((select oprcode::oid from pg_operator where oprname = '='
+				and oprleft = pg_type.oid and oprright = oprleft and oprnamespace = typnamespace), 'execute')),
 		lower('I') <> 'i' or lower(coalesce(COLUMN::text, 'I')) <> 'i'`, "COLUMN", c.sql)
 }
 
@@ -88,10 +91,14 @@ func (q *query) describeColumns(ctx context.Context, conn *pgconn.PgConn) (colum
 	c := q.nameColumns()
 	sql := "select " + c.tenant.traits() + ", " + c.key.traits() +
 		" from (select) one left join (" + q.kind.Query() + ") item on false"
-	err := q.read(ctx, conn, nil, statement{sql, nil, func(row [][]byte) error {
+	s := statement{sql, nil, func(row [][]byte) error {
 		c.tenant.learn(row[:3])
 		c.key.learn(row[3:])
 		return nil
-	}})
+	}}
+	err := q.read(ctx, conn, nil, s)
+	if errors.Is(err, outdatedError{}) {
+		err = q.read(ctx, conn, nil, s)
+	}
 	return c, err
 }

@@ -2,7 +2,9 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,8 +48,8 @@ func unfit(row [][]byte) error {
 const lockWait = `least(250, ceil(250 * extract(epoch from
 	current_setting('deadlock_timeout')::interval)))::text`
 
-// rules returns the first query of a transaction. It sets all that a node relies on, whatever the
-// defaults of the database are, and returns the row for unfit. Settings have the form name=value.
+// rules returns the first query of a transaction. It overrides each default of the database that a
+// node relies on, and returns the row for unfit. Settings have the form name=value.
 //
 // The server gives up just before the node does, so that the connection survives. It also ends a
 // connection that takes no rows, because a frozen node would keep its locks. Compiling a query
@@ -68,6 +70,13 @@ func rules(ctx context.Context, conn *pgconn.PgConn, settings []string) string {
 	}
 	return "select " + fitness(conn) + " where concat(" + strings.Join(calls, ", ") + ") <> ''"
 }
+
+// useIndexes is a setting for our own queries. The planner underrates the cost of scanning a
+// catalog, or a table with many dead rows.
+const useIndexes = "enable_seqscan=off"
+
+// ownStatements begin each transaction: its isolation, and its rules.
+const ownStatements = 2
 
 // statement is a query of a read.
 type statement struct {
@@ -99,6 +108,10 @@ func read(ctx context.Context, conn *pgconn.PgConn, settings []string, all ...st
 
 func readOnce(ctx context.Context, conn *pgconn.PgConn, settings []string,
 	all []statement) (hasRows bool, err error) {
+	if conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
+		// The server would fail the read for one row that is not UTF-8. The node refuses only that item.
+		settings = append(slices.Clip(settings), "client_encoding=SQL_ASCII")
+	}
 	var batch pgconn.Batch
 	batch.ExecParams("begin isolation level read committed, read only", nil, nil, nil, nil)
 	batch.ExecParams(rules(ctx, conn, settings), nil, nil, nil, nil)
@@ -109,7 +122,6 @@ func readOnce(ctx context.Context, conn *pgconn.PgConn, settings []string,
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	const ownStatements = 2
 	err = eachRow(conn.ExecBatch(ctx, &batch), cancel, func(result int, row [][]byte) error {
 		if result < ownStatements {
 			return unfit(row)
@@ -127,16 +139,19 @@ func readOnce(ctx context.Context, conn *pgconn.PgConn, settings []string,
 // The server gets all of it in one message, so a node that freezes holds no lock.
 func Write(ctx context.Context, conn *pgconn.PgConn, sql string, each func([][]byte) error) error {
 	sql = "set transaction isolation level read committed, read write; " +
-		rules(ctx, conn, []string{"synchronous_commit=off"}) + "; " + sql
+		rules(ctx, conn, []string{"synchronous_commit=off", useIndexes}) + "; " + sql
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	const ownStatements = 2
-	return eachRow(conn.Exec(ctx, sql), cancel, func(result int, row [][]byte) error {
+	err := eachRow(conn.Exec(ctx, sql), cancel, func(result int, row [][]byte) error {
 		if result < ownStatements {
 			return unfit(row)
 		}
 		return each(row)
 	})
+	if errors.Is(err, errReadOnly) {
+		_ = conn.Close(ctx) // the next connection looks for the new primary
+	}
+	return err
 }
 
 // eachRow passes on rows with the number of their statement. After an error of each, the rest may

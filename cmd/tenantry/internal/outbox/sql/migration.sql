@@ -51,11 +51,19 @@ rights := rights || tenantry_outbox.allow({{literal $.Role}},
 -- The triggers, without those that no kind needs anymore. The tables of format 1 go while no writer
 -- is in a trigger. Their rows are not needed, because nodes doubt everything after a migration.
 steps := array(
-  select tenantry_outbox.attach(relation::regclass, id)
+  select unnest(tenantry_outbox.attach(relation::regclass, id))
   from (select distinct relation, id from tenantry_outbox.sources() order by 1) as s)
+  || array(
+  select format('drop trigger if exists %I on %s', tgname, tgrelid::regclass)
+  from pg_catalog.pg_trigger join pg_catalog.pg_class as c on c.oid = tgrelid
+  where tgparentid = 0 and pg_has_role(relowner, 'usage')
+    and tgfoid in (select to_regproc('tenantry_outbox.' || id) from tenantry_outbox.sources())
+    and (tgfoid, tgrelid) not in (
+      select to_regproc('tenantry_outbox.' || id), tenantry_outbox.family(relation::regclass)
+      from tenantry_outbox.sources()))
   || array({{template "drops"}}
   where p.prorettype = 'trigger'::regtype
-    and p.proname not in (select 'note_' || id from tenantry_outbox.sources()))
+    and p.proname not in (select id from tenantry_outbox.sources()))
   || array({{template "drops"}}
   where o.type = 'table' and o.name in ('outbox', 'counter', 'rounds', 'grants')
     and not exists (select from pg_catalog.pg_attribute where attrelid = objid and attname = 'xid'));
@@ -108,7 +116,9 @@ if to_regclass('tenantry_outbox.grants') is not null then
     begin
       execute step;
     exception when undefined_column or undefined_function or undefined_object or invalid_schema_name then
-      raise notice 'skipped, because a name is gone: %', step;
+      raise warning 'skipped, because a name is gone: %', step;
+    when insufficient_privilege then
+      raise warning '% may not take back this right; let its owner run: %', current_user, step;
     end;
   end loop;
 end if;
@@ -137,7 +147,7 @@ select format('drop %s if exists %s cascade', o.type, o.identity)
 declare
   own_timeout text := current_setting('lock_timeout');
   own_messages text := current_setting('client_min_messages');
-  patience int := least(100, ceil(250 * extract(epoch from current_setting('deadlock_timeout')::interval)));
+  patience int; -- milliseconds
   steps text[]; -- statements that lock tables
   step text;
   busy text[] := '{}'; -- the steps that have failed, the last one first
@@ -148,16 +158,19 @@ begin
 
 {{define "attempt" -}}
 -- Writers queue behind a waiting lock. So an attempt waits only for a moment, and then gives up all
--- of its locks.
-for attempt in 1..60 loop
+-- of its locks. Later ones wait longer, for a table that always has a writer, but end before
+-- PostgreSQL looks for a deadlock.
+for attempt in 1..35 loop
 begin
+patience := least(100 + 50 * greatest(0, attempt - 10), 750,
+  ceil(750 * extract(epoch from current_setting('deadlock_timeout')::interval)));
 perform set_config('lock_timeout', patience::text, true),
   set_config('client_min_messages', 'warning', true);
 {{- end}}
 
 {{define "lock" -}}
 -- A busy table comes first in the next attempt, so that no other table is locked during its wait.
-deadline := clock_timestamp() + (200 + 10 * attempt) * interval '1 ms';
+deadline := clock_timestamp() + (patience + 150) * interval '1 ms';
 for step in
   select s from unnest(steps) with ordinality as t(s, n)
   where s is not null order by array_position(busy, s), n

@@ -51,13 +51,14 @@ end $$;
 
 -- Returns the items of some rows. If it cannot name an item, it names more: the kind of a tenant,
 -- the kind, or everything. So no row can stop the relay. Row security is an error, except for the
--- kinds whose policies the node has found open.
-create function tenantry_outbox.items(taken tenantry_outbox.note[], max_keys int, open_kinds text[],
+-- kinds in the setting tenantry.open_kinds, whose policies the node has checked.
+create function tenantry_outbox.items(taken tenantry_outbox.note[], max_keys int,
   out changes jsonb, out problem text)
 language plpgsql set enable_seqscan = off set jit = off set row_security = off as $$
 declare
   -- The text of another encoding may have no form in UTF-8, and would fail the whole result.
   unsafe text := case when getdatabaseencoding() <> 'UTF8' then '[^ -~]' end;
+  open_kinds text[] := string_to_array(concat(current_setting('tenantry.open_kinds', true)), ' ');
   s record;
   changed jsonb;
   named jsonb;
@@ -114,9 +115,9 @@ begin
 end $$;
 
 -- Takes rows out of the outbox as the next round, if one with an ID up to up_to waits.
-create function tenantry_outbox.take(up_to bigint, max_rows int, max_keys int,
-  open_kinds text[] default '{}') returns json
-language plpgsql set enable_seqscan = off set enable_tidscan = on set jit = off as $$
+create function tenantry_outbox.take(up_to bigint, max_rows int, max_keys int) returns json
+language plpgsql set enable_seqscan = off set enable_tidscan = on set jit = off
+set plan_cache_mode = force_generic_plan as $$
 declare
   taken tenantry_outbox.note[];
   ended int8multirange;
@@ -133,7 +134,7 @@ begin
   if taken is null then
     return tenantry_outbox.progress();
   end if;
-  items := tenantry_outbox.items(taken, max_keys, open_kinds);
+  items := tenantry_outbox.items(taken, max_keys);
 
   last_row := taken[max_rows]; -- null unless more rows may wait
   insert into tenantry_outbox.counter (round, life, prepared, done, partial, since, tenants, kinds)

@@ -33,7 +33,10 @@ begin
         'column_number', nullif(column_number, 0));
     end case;
     granted := jsonb_build_array(granted || jsonb_build_object('reader', reader));
-    execute statement;
+    begin
+      execute statement;
+    exception when insufficient_privilege then null;
+    end;
   end loop;
   raise warning '% may not pass on this right; let its owner run: %', current_user, statement;
   return '[]';
@@ -83,8 +86,21 @@ begin
   exception when sqlstate 'TN000' then null;
   end;
   for need in
-    select * from jsonb_to_recordset(needs) as n(class oid, id oid, column_number int)
-    order by class desc -- a schema comes before its objects
+    -- A function calls others with the rights of its caller. Only its text may show which.
+    with recursive needed as (
+      select * from jsonb_to_recordset(needs) as n(class oid, id oid, column_number int)
+      union
+      select f.tableoid, called.oid, 0 from needed
+      join pg_catalog.pg_proc as f on class = f.tableoid and f.oid = id and not prosecdef,
+      lateral (
+        select refobjid from pg_catalog.pg_depend
+        where classid = f.tableoid and objid = f.oid and refclassid = classid
+        union all
+        select p.oid from regexp_matches(f.prosrc, '([[:alnum:]_]+)"*[[:space:]]*[(]', 'g') as m
+        join pg_catalog.pg_proc as p on p.proname in (m[1]::name, lower(m[1])::name)
+        where p.oid >= 16384 and (pg_function_is_visible(p.oid)
+          or position(p.pronamespace::regnamespace::text in f.prosrc) > 0)) as called(oid))
+    select * from needed order by class desc -- a schema comes before its objects
   loop
     granted := granted || tenantry_outbox.allow(reader, need.class, need.id, need.column_number);
   end loop;

@@ -32,7 +32,7 @@ returns boolean language plpgsql stable as $$
 begin
   return exists (
     select from pg_catalog.pg_trigger
-    where tgrelid = member and tgfoid = to_regprocedure('tenantry_outbox.note_' || source || '()')
+    where tgrelid = member and tgfoid = to_regprocedure('tenantry_outbox.' || source || '()')
       and (tgenabled = 'A' or (tgenabled = 'O' and unowned))
       and tgtype = 29 and tgqual is null and tgattr = '' and not tgdeferrable);
 end $$;
@@ -54,15 +54,16 @@ begin
     from tenantry_outbox.sources() as s, tenantry_outbox.locate(s.relation) as root);
 end $$;
 
--- Returns the statements that give a table the trigger of a source, or null if it has that. The
+-- Returns the statements that give a table the trigger of a source, unless it has that. The
 -- trigger also fires in sessions that replicate or restore, unless the table is unowned.
-create function tenantry_outbox.attach(root regclass, source text) returns text
+create function tenantry_outbox.attach(root regclass, source text) returns text[]
 language plpgsql stable as $$
 declare
-  name text := 'tenantry_outbox_log_' || source;
+  name text := 'tenantry_outbox_' || replace(source, 'note', 'log'); -- as in format 1
   unowned boolean := (select bool_or(s.unowned) from tenantry_outbox.sources() as s where id = source);
   creates text;
   enables text;
+  locks text[]; -- one for each partition, so that the waits do not add up
   is_own boolean;
 begin
   if exists (
@@ -73,21 +74,22 @@ begin
   end if;
   select
     string_agg(format('create or replace trigger %I after insert or update or delete on %s '
-      'for each row execute function tenantry_outbox.%I();', name, m, 'note_' || source), '')
+      'for each row execute function tenantry_outbox.%I();', name, m, source), '')
       filter (where m = root or not relispartition),
     string_agg(format('alter table %s enable always trigger %I;', m, name), ''),
+    array_agg(format('lock table only %s in share row exclusive mode', m) order by relispartition),
     bool_and(pg_has_role(relowner, 'usage'))
-  into creates, enables, is_own
+  into creates, enables, locks, is_own
   from tenantry_outbox.family(root) as m join pg_catalog.pg_class on oid = m
   where not tenantry_outbox.is_logged(m, source, unowned);
   if not is_own and not unowned then
     raise '% does not own %; run this as its owner, or give it unowned: true in postgres.tables',
       current_user, root;
   end if;
-  return nullif(concat(creates, case when is_own then enables end), '');
+  return case when is_own then locks || concat(creates, enables) else array[creates] end;
 end $$;
 {{range .Triggers}}
-create or replace function tenantry_outbox.note_{{.ID}}() returns trigger language plpgsql
+create or replace function tenantry_outbox.{{.ID}}() returns trigger language plpgsql
 security definer set search_path = pg_catalog, pg_temp set datestyle = iso
 as {{body (include "note" .)}};
 {{end}}

@@ -1,0 +1,117 @@
+package outbox
+
+import (
+	_ "embed"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"golang.org/x/sync/errgroup"
+)
+
+// migrationOfFormat1 is the migration that release 0.3.0 prints for appKinds.
+//
+//go:embed testdata/format1.sql
+var migrationOfFormat1 string
+
+// newRigOfFormat1 also returns the schema from before any migration.
+func newRigOfFormat1(t *testing.T) (r *rig, plain string) {
+	t.Helper()
+	r = newRig(t)
+	r.exec(Down(Options{Schema: DefaultSchema}))
+	plain = r.dump()
+	r.psql(migrationOfFormat1)
+	return r, plain
+}
+
+func TestFormat1(t *testing.T) {
+	r, plain := newRigOfFormat1(t)
+	n := r.node()
+	r.exec("delete from grants")
+	n.expect("a/member/1")
+	r.exec("update members set status = 'x' where id = 2")
+	if taken, err := n.pollOnce(t.Context(), n.relay.outbox.Load()); taken != 1 {
+		t.Errorf("a poll takes %d rows: %v", taken, err)
+	}
+	n.Doubt()
+	n.expect("b/member")
+	r.exec("truncate prices")
+	n.expect("*/price")
+	if got := r.check(); got != harmOfFormat1 || !slices.Contains(n.Degraded(), harmOfFormat1) {
+		t.Errorf("the check finds %q, and /readyz says %q", got, n.Degraded())
+	}
+	r.psql(Down(Options{Schema: DefaultSchema}))
+	if diff := cmp.Diff(plain, r.dump()); diff != "" {
+		t.Errorf("the schema after --down (-before +after):\n%s", diff)
+	}
+}
+
+func TestUpgradeUnderLoad(t *testing.T) {
+	r, plain := newRigOfFormat1(t)
+	n := r.node()
+	var writers errgroup.Group
+	migrated := make(chan struct{})
+	for id, app := range []session{r.connect("app"), r.connect("app")} {
+		sql := fmt.Sprintf("insert into prices values (gen_random_uuid()); "+
+			"update members set status = 'x' where id = %d", id+1)
+		app.exec(sql)
+		writers.Go(func() error {
+			for {
+				select {
+				case <-migrated:
+					_, err := app.try(sql)
+					return err
+				default:
+					if _, err := app.try(sql); err != nil {
+						return err
+					}
+				}
+			}
+		})
+	}
+	r.psql(r.migration())
+	close(migrated)
+	if err := writers.Wait(); err != nil {
+		t.Errorf("a write fails: %v", err)
+	}
+	if err := n.try(); err != nil || !slices.Contains(n.take(), "*/*") {
+		t.Errorf("after the migration: %v, or no doubt", err)
+	}
+	if problems := r.check(); problems != "" {
+		t.Error(problems)
+	}
+	r.psql(Down(Options{Schema: DefaultSchema}))
+	if diff := cmp.Diff(plain, r.dump()); diff != "" {
+		t.Errorf("the schema after --down (-before +after):\n%s", diff)
+	}
+}
+
+// TestOldMigrationOverFormat2 runs it as the manual says, and then without a stop at errors.
+func TestOldMigrationOverFormat2(t *testing.T) {
+	r := newRig(t)
+	n, before := r.node(), r.dump()
+	run := func(stop string) error {
+		c := exec.CommandContext(t.Context(), r.server.Program("psql"), "-X", "-v",
+			"ON_ERROR_STOP="+stop, r.server.URL("app", r.database))
+		c.Stdin = strings.NewReader(migrationOfFormat1)
+		return c.Run()
+	}
+	if err := run("1"); err == nil || r.dump() != before {
+		t.Errorf("the migration ends with %v, or has changed the schema", err)
+	}
+	if err := run("0"); err != nil {
+		t.Fatal(err)
+	}
+	r.exec("update members set status = 'x' where id = 1")
+	n.expect("*/*", "a/member/1")
+	if format := r.exec("select tenantry_outbox.status() ->> 'format'"); format != "2" {
+		t.Errorf("a node of 0.3.0 sees format %s", format)
+	}
+	r.migrate()
+	if problems := r.check(); problems != "" {
+		t.Error(problems)
+	}
+}
