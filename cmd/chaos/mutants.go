@@ -40,10 +40,16 @@ func swap(file, expression, other string) edit {
 	return edit{file, expression, "mutant(BROKEN, " + other + ", OLD)"}
 }
 
+// requires changes nothing, but fails if a file no longer has a text.
+func requires(file, text string) edit { return edit{file, text, "OLD"} }
+
 // switchFile is the file that each edited package gets.
 const switchFile = `package %s
 
-import "os"
+import (
+	"os"
+	"strings"
+)
 
 var selectedMutation = os.Getenv(%q)
 
@@ -52,6 +58,10 @@ func mutant[T any](broken bool, wrong, right T) T {
 		return wrong
 	}
 	return right
+}
+
+func mutantText(broken bool, text, old, other string) string {
+	return mutant(broken, strings.Replace(text, old, other, 1), text)
 }
 `
 
@@ -84,11 +94,14 @@ func load(files map[string]string, path string) error {
 	if err != nil {
 		return err
 	}
+	files[path] = string(data)
+	if filepath.Ext(path) != ".go" {
+		return nil
+	}
 	f, err := parser.ParseFile(token.NewFileSet(), path, data, parser.PackageClauseOnly)
 	if err != nil {
 		return err
 	}
-	files[path] = string(data)
 	files[filepath.Join(filepath.Dir(path), "selected_mutation.go")] =
 		fmt.Sprintf(switchFile, f.Name, mutationVariable)
 	return nil

@@ -1,13 +1,40 @@
 package main
 
-const (
-	outboxPackage = "cmd/tenantry/internal/outbox"
-	outboxProof   = outboxPackage + "/proof.go"
+import (
+	"fmt"
+	"slices"
 )
+
+const (
+	outboxPackage   = "cmd/tenantry/internal/outbox"
+	outboxProof     = outboxPackage + "/proof.go"
+	postgresPackage = "cmd/tenantry/internal/postgres"
+	footprintFile   = postgresPackage + "/footprint.go"
+	transactionFile = postgresPackage + "/transaction.go"
+)
+
+// inMigration edits a file of the migration's SQL.
+func inMigration(file, old, other string) []edit {
+	change := fmt.Sprintf("mutantText(BROKEN, OLD, %q, %q)", old, other)
+	return []edit{
+		requires(outboxPackage+"/sql/"+file, old),
+		{outboxPackage + "/migration.go", "string(text)", change},
+	}
+}
+
+// inFootprint edits inspect.sql or version.sql, before the first use of its variable.
+func inFootprint(name, old, other string) []edit {
+	change := fmt.Sprintf("OLD; func init() { %[1]sSQL = mutantText(BROKEN, %[1]sSQL, %q, %q) }",
+		name, old, other)
+	return []edit{
+		requires(postgresPackage+"/"+name+".sql", old),
+		{footprintFile, "var " + name + "SQL string", change},
+	}
+}
 
 // postgresMutations break the proof up to the COMMIT. Most of their tests need PostgreSQL.
 func postgresMutations() []mutation {
-	return append(roundMutations(), catalogMutations()...)
+	return slices.Concat(roundMutations(), positionMutations(), catalogMutations(), readMutations())
 }
 
 func roundMutations() []mutation {
@@ -45,8 +72,13 @@ func roundMutations() []mutation {
 		},
 		{
 			"missing-round", "C14: each round must end on the node's own bus",
-			[]edit{never(outboxProof, "!p.ended.await(ctx, next)")},
+			[]edit{never(outboxProof, "!hasEnded"), never(outboxProof, "spelling != p.spelling()")},
 			unitTest{outboxPackage, "TestSecondCluster"},
+		},
+		{
+			"round-spelling", "C14: a round counts only in the node's own spelling of tenants",
+			[]edit{never(outboxProof, "spelling != p.spelling()")},
+			unitTest{outboxPackage, "TestRoundWithAnotherSpelling"},
 		},
 		{
 			"round-fence", "C14: a fence follows the end of the rounds",
@@ -80,7 +112,7 @@ func catalogMutations() []mutation {
 		},
 		{
 			"altered-table", "C14: a new version of a table or a trigger is a doubt",
-			[]edit{never(outboxProof, "version != p.versions[r]")},
+			[]edit{always(outboxProof, "known[kind].Version == f.Version")},
 			unitTest{outboxPackage, "TestTriggerOffForAMoment"},
 		},
 		{
@@ -92,6 +124,126 @@ func catalogMutations() []mutation {
 			"new-epoch", "C14: a restart, a promotion, or a restore is a doubt",
 			[]edit{swap(outboxProof, "s.Epoch != p.handled.Epoch", `p.handled.Epoch == ""`)},
 			unitTest{outboxPackage, "TestNewEpoch"},
+		},
+		{
+			"replaced-view", "C14: a replaced view is a doubt",
+			inFootprint("version", "where ev_class = any(ids)", "where false"),
+			unitTest{outboxPackage, "TestCatalogChangeIsADoubt"},
+		},
+		{
+			"function-body", "C14: a query depends on the functions that its functions call",
+			inFootprint("inspect", "and f.prolang > 13 order by 1", "and false"),
+			unitTest{outboxPackage, "TestCatalogChangeIsADoubt"},
+		},
+		{
+			"renamed-enum", "C14: a renamed value of an enum is a doubt",
+			inFootprint("version", "where enumtypid = any(ids)", "where false"),
+			unitTest{outboxPackage, "TestCatalogChangeIsADoubt"},
+		},
+		{
+			"detached-partition", "C14: a new state of a partition is a doubt",
+			inFootprint("version", "where inhparent = any(ids)", "where false"),
+			unitTest{outboxPackage, "TestCatalogChangeIsADoubt"},
+		},
+		{
+			"changed-policy", "C14: a changed policy is a doubt",
+			inFootprint("version", "where polrelid = any(ids)", "where false"),
+			unitTest{outboxPackage, "TestCatalogChangeIsADoubt"},
+		},
+		{
+			"hidden-table", "C14: a table without a trigger behind a view gives no proof",
+			[]edit{never(outboxPackage+"/catalog.go", `table != ""`)},
+			unitTest{outboxPackage, "TestNewTableBehindAView"},
+		},
+		{
+			"mute-trigger", "C14: a trigger that may not write gives no proof",
+			[]edit{never(outboxPackage+"/catalog.go", "s.Mute")},
+			unitTest{outboxPackage, "TestOutboxWithAnotherOwner"},
+		},
+		{
+			"hidden-look-up", "C14: a round fails if a policy of its look-ups has changed",
+			[]edit{swap(outboxPackage+"/database.go", "open.outdated()", `"select where false"`)},
+			unitTest{outboxPackage, "TestLookUpUnderRowSecurity"},
+		},
+	}
+}
+
+func positionMutations() []mutation {
+	return []mutation{
+		{
+			"open-transaction", "C14: an open transaction is not done",
+			inMigration("position.sql", "pg_snapshot_xip(s) as x)", "pg_snapshot_xip(s) as x where false)"),
+			unitTest{outboxPackage, "TestLateCommit"},
+		},
+		{
+			"partial-transaction", "C14: a large transaction waits until its last row is taken",
+			inMigration("position.sql", "where partial > 0", "where false"),
+			unitTest{outboxPackage, "TestProofWaitsForAllRounds"},
+		},
+		{
+			"restored-position", "C14: a restored position does not count",
+			inMigration("tables.sql", "where writer::", "where true or writer::"),
+			unitTest{outboxPackage, "TestRestoredRows"},
+		},
+		{
+			"forgotten-round", "C14: a forgotten round is a doubt of everything",
+			inMigration("tables.sql", "outbox.latest;", "outbox.latest where false;"),
+			unitTest{outboxPackage, "TestForgottenRounds"},
+		},
+		{
+			"shed-row", "C14: no proof passes the row that replaces others",
+			inMigration("position.sql", "select 1 from gone", "select txid_current() from gone"),
+			unitTest{outboxPackage, "TestOutboxWithoutRelayIsBounded"},
+		},
+		{
+			"prepared-transaction", "C14: a prepared transaction from before a crash ends in a doubt",
+			inMigration("relay.sql", "x.transaction = any(latest.prepared)", "false"),
+			unitTest{outboxPackage, "TestPreparedTransaction"},
+		},
+		{
+			"invalid-key", "C14: no key can stop the relay",
+			inMigration("relay.sql", "$4 is null or", "true or $4 is null or"),
+			unitTest{outboxPackage, "TestNoRowStopsTheRelay"},
+		},
+	}
+}
+
+func readMutations() []mutation {
+	return []mutation{
+		{
+			"read-isolation", "a read sets its own isolation level",
+			[]edit{swap(transactionFile, `"begin isolation level read committed, read only"`, `"begin"`)},
+			unitTest{postgresPackage, "TestReadsBesideMigrations"},
+		},
+		{
+			"read-deadlock", "a read gives way to a migration",
+			[]edit{{transactionFile, "+ lockWait +", `+ mutant(BROKEN, "'0'", lockWait) +`}},
+			unitTest{postgresPackage, "TestReadsBesideMigrations"},
+		},
+		{
+			"rewritten-table", "a read through a function fails if a table was rewritten meanwhile",
+			[]edit{before(footprintFile, "return f.HasOpenPolicies ||", "return f.HasOpenPolicies")},
+			unitTest{postgresPackage, "TestReadsBesideMigrations"},
+		},
+		{
+			"narrowed-policy", "a read under row security fails if a policy has changed",
+			[]edit{before(footprintFile, "return f.HasOpenPolicies ||", "return f.IsIndirect")},
+			unitTest{postgresPackage, "TestRowSecurity"},
+		},
+		{
+			"restrictive-policy", "a restrictive policy is an error",
+			inFootprint("inspect", "bool_and(polpermissive) and", ""),
+			unitTest{postgresPackage, "TestRowSecurity"},
+		},
+		{
+			"read-only-server", "target_session_attrs counts for open connections",
+			[]edit{before(transactionFile, "return unfit(row)\n\t\t}\n\t\thasRows", "return nil")},
+			unitTest{postgresPackage, "TestServerTurnsReadOnly"},
+		},
+		{
+			"locale", "an item's read does not rely on the locale beyond ASCII",
+			[]edit{never(postgresPackage+"/spelling.go", "!isASCII")},
+			unitTest{postgresPackage, "TestItemIsWhereTheListHasIt"},
 		},
 	}
 }

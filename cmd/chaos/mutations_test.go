@@ -20,7 +20,9 @@ func TestMutationsApply(t *testing.T) {
 	args := []string{"build", "-overlay", source.overlay}
 	for _, m := range mutations() {
 		for _, e := range m.edits {
-			args = append(args, "./"+path.Dir(e.file))
+			if path.Ext(e.file) == ".go" {
+				args = append(args, "./"+path.Dir(e.file))
+			}
 		}
 	}
 	if _, err := goCommand(t.Context(), source.module, args...); err != nil {

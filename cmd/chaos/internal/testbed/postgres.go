@@ -144,7 +144,7 @@ func (d *Database) migration(ctx context.Context, flags ...string) (string, erro
 	return string(sql), nil
 }
 
-// psql runs SQL as the owner of the database and its tables, who is no superuser.
+// psql runs SQL as the owner of the database and its tables, without superuser rights.
 func (d *Database) psql(ctx context.Context, sql string) error {
 	cmd := exec.CommandContext(ctx, d.server.Program("psql"), //nolint:gosec // a flag
 		"--no-psqlrc", "--quiet", "--set", "ON_ERROR_STOP=1", d.server.URL("app", database))
