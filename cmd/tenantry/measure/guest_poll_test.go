@@ -88,12 +88,21 @@ func TestGuestIdles(t *testing.T) {
 	before := a.value("postgres", nextID)
 
 	// Most answers belong to polls. These last 3 s or more, and so they include proofs.
-	sizes := proxy.next(t, 150)
+	answers, began := 1500, time.Now()
+	if testing.Short() {
+		answers /= 10
+	}
+	sizes := proxy.next(t, answers)
+	var total float64
+	for _, size := range sizes {
+		total += float64(size)
+	}
 	slices.Sort(sizes)
-	if size := sizes[len(sizes)/2]; size > maxBytes {
-		t.Errorf("the node receives %d bytes for a poll, want at most %d", size, maxBytes)
-	} else {
-		t.Logf("the node receives %d bytes for a poll", size)
+	size := sizes[len(sizes)/2]
+	t.Logf("the node receives %d bytes for a poll, and %.0f a second in all", size,
+		total/time.Since(began).Seconds())
+	if size > maxBytes {
+		t.Errorf("a poll has over %d bytes", maxBytes)
 	}
 	if after := a.value("postgres", nextID); after != before {
 		t.Errorf("an idle node took the transaction IDs from %s to %s", before, after)

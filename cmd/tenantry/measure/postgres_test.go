@@ -206,7 +206,7 @@ func BenchmarkMillionRows(b *testing.B) {
 		committed := time.Now()
 		allShow(credits)
 		b.ReportMetric(time.Since(committed).Seconds(), "visible-s")
-		d.awaitEmptyOutbox()
+		d.awaitRelayed(n, credits*orgs*members)
 		b.ReportMetric(time.Since(committed).Seconds(), "relayed-s")
 		b.ReportMetric(committed.Sub(began).Seconds(), "update-s")
 	}
@@ -216,14 +216,14 @@ func BenchmarkMillionRows(b *testing.B) {
 	b.ReportMetric(n.peak()-before, "more-MiB")
 }
 
-// awaitEmptyOutbox waits for as long as the relay makes progress.
-func (d *guideDatabase) awaitEmptyOutbox() {
-	const sql = "select coalesce(min(id), 0) from tenantry_outbox.outbox"
-	for first := -1; first != 0; {
-		before := first
+// awaitRelayed waits until a node has relayed some rows, for as long as it makes progress.
+func (d *guideDatabase) awaitRelayed(n *process, rows int) {
+	for relayed := 0.0; relayed < float64(rows); {
+		before := relayed
 		until(d.b, "the relay takes rows", func() bool {
 			<-time.After(100 * time.Millisecond)
-			return d.QueryRow(d.b.Context(), sql).Scan(&first) == nil && first != before
+			relayed = n.metric("tenantry_outbox_rows_total")
+			return relayed != before
 		})
 	}
 }
