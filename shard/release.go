@@ -259,7 +259,7 @@ func (h *handoff) TakeOver(from string, offers []Activity) []State {
 	states := make([]State, len(offers))
 	for i, offer := range offers {
 		if h.tenants.isMisspelled(offer.Tenant) {
-			states[i] = Live // otherwise the holder waits in vain
+			states[i] = Live // otherwise the holder keeps waiting
 		} else if t := h.tenants.lookup(offer.Tenant); t != nil {
 			var todo *task
 			if states[i], todo = t.offered(&offer, holder, v.ringGeneration); todo != nil {

@@ -35,7 +35,8 @@ func postgresMigrationCommand() *cobra.Command {
 role of the nodes read the columns that the kinds use. The role must exist.
 
 Run the SQL as the owner of the tables, and again after each change of the
-kinds. It can run twice. The command itself contacts nobody.`,
+kinds. It needs PostgreSQL 14 or later. It is one statement, which works as a
+whole or changes nothing, and can run twice. The command itself contacts nobody.`,
 		Example: `  tenantry postgres migration --config tenantry.yaml | psql -v ON_ERROR_STOP=1 app
 
   # Remove everything

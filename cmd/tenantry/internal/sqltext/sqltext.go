@@ -194,4 +194,3 @@ func Table(text string) (schema, name string, err error) {
 	return "", "", errors.New(`is not the name of a table; write it as in SQL, such as members, ` +
 		`app.members, or '"Members"'`)
 }
-
