@@ -197,7 +197,7 @@ func TestSlowExpressionNamesTheKind(t *testing.T) {
 	if _, err := n.takeRound(t.Context(), 1<<62); err == nil {
 		t.Fatal("the round ends in time")
 	}
-	n.relayAll()
+	_, _ = n.takeRound(t.Context(), 1<<62) // the round counts even if its answer is late
 	n.expect("*/price")
 	r.expectEmptyOutbox()
 }

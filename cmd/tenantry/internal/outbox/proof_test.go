@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -221,6 +222,7 @@ func TestNoCommitIsMissed(t *testing.T) {
 	for _, n := range nodes {
 		n.cfg.ProofTTL /= 20 // the wait for a lost round
 	}
+	proofs := 0
 	for id := 10; id < 300; id++ {
 		w, i := random.IntN(len(writers)), random.IntN(len(nodes))
 		switch n := nodes[i]; random.IntN(8) {
@@ -245,9 +247,14 @@ func TestNoCommitIsMissed(t *testing.T) {
 			}
 			r.bus.dropRows, r.bus.dropEnds = false, false
 		default:
-			if err := n.try(); err != nil {
+			err := n.try()
+			if errors.Is(err, errBehind) { // no proof, so nothing is due yet
+				continue
+			}
+			if err != nil {
 				t.Fatal(err)
 			}
+			proofs++
 			heard := n.take()
 			for _, item := range due[i] {
 				kind := item[:strings.LastIndex(item, "/")]
@@ -257,6 +264,9 @@ func TestNoCommitIsMissed(t *testing.T) {
 			}
 			due[i] = nil
 		}
+	}
+	if proofs == 0 {
+		t.Error("no node has had a proof")
 	}
 }
 

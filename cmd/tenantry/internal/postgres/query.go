@@ -208,7 +208,7 @@ func isDataError(err error) bool {
 func cannotHold(ctx context.Context, conn *pgconn.PgConn, s statement) bool {
 	// The description locks the tables, so it needs the rules of a transaction.
 	pipeline := conn.StartPipeline(ctx)
-	pipeline.SendQueryParams(rules(ctx, conn, nil), nil, nil, nil, nil)
+	pipeline.SendQueryParams(rules(conn, serverLimit(ctx, 95), nil), nil, nil, nil, nil)
 	pipeline.SendPrepare("", s.sql, nil)
 	var described *pgconn.StatementDescription
 	for err := pipeline.Sync(); err == nil && described == nil; {

@@ -51,15 +51,10 @@ const lockWait = `least(250, ceil(250 * extract(epoch from
 // rules returns the first query of a transaction. It overrides each default of the database that a
 // node relies on, and returns the row for unfit. Settings have the form name=value.
 //
-// The server gives up just before the node does, so that the connection survives. It also ends a
-// connection that takes no rows, because a frozen node would keep its locks. Compiling a query
-// would take longer than running it.
-func rules(ctx context.Context, conn *pgconn.PgConn, settings []string) string {
-	left := time.Minute
-	if deadline, ok := ctx.Deadline(); ok {
-		left = time.Until(deadline)
-	}
-	timeout := max(1, (left - left/20).Milliseconds())
+// The server ends a connection that takes no rows, because a frozen node would keep its locks.
+// Compiling a query would take longer than running it.
+func rules(conn *pgconn.PgConn, limit time.Duration, settings []string) string {
+	timeout := max(1, limit.Milliseconds())
 	calls := []string{"set_config('lock_timeout', " + lockWait + ", true)"}
 	for _, setting := range append([]string{
 		fmt.Sprint("statement_timeout=", timeout), fmt.Sprint("tcp_user_timeout=", max(timeout, 1000)),
@@ -69,6 +64,16 @@ func rules(ctx context.Context, conn *pgconn.PgConn, settings []string) string {
 		calls = append(calls, fmt.Sprintf("set_config('%s', '%s', true)", name, value))
 	}
 	return "select " + fitness(conn) + " where concat(" + strings.Join(calls, ", ") + ") <> ''"
+}
+
+// serverLimit returns a part of the time that is left. The server gives up before the node does, so
+// that the connection survives.
+func serverLimit(ctx context.Context, percent int) time.Duration {
+	left := time.Minute
+	if deadline, ok := ctx.Deadline(); ok {
+		left = time.Until(deadline)
+	}
+	return left / 100 * time.Duration(percent)
 }
 
 // useIndexes is a setting for our own queries. The planner underrates the cost of scanning a
@@ -114,7 +119,7 @@ func readOnce(ctx context.Context, conn *pgconn.PgConn, settings []string,
 	}
 	var batch pgconn.Batch
 	batch.ExecParams("begin isolation level read committed, read only", nil, nil, nil, nil)
-	batch.ExecParams(rules(ctx, conn, settings), nil, nil, nil, nil)
+	batch.ExecParams(rules(conn, serverLimit(ctx, 95), settings), nil, nil, nil, nil)
 	for _, s := range all {
 		batch.ExecParams(s.sql, s.parameters, nil, nil, nil)
 	}
@@ -138,8 +143,9 @@ func readOnce(ctx context.Context, conn *pgconn.PgConn, settings []string,
 // Write runs statements as one transaction that need not outlast a crash, and passes on their rows.
 // The server gets all of it in one message, so a node that freezes holds no lock.
 func Write(ctx context.Context, conn *pgconn.PgConn, sql string, each func([][]byte) error) error {
+	limit := serverLimit(ctx, 80) // a statement may catch its timeout, and go on
 	sql = "set transaction isolation level read committed, read write; " +
-		rules(ctx, conn, []string{"synchronous_commit=off", useIndexes}) + "; " + sql
+		rules(conn, limit, []string{"synchronous_commit=off", useIndexes}) + "; " + sql
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	err := eachRow(conn.Exec(ctx, sql), cancel, func(result int, row [][]byte) error {
