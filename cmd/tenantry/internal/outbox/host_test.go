@@ -216,7 +216,7 @@ func (r *rig) pagesOfPoll() (pages int) {
 	return pages
 }
 
-// TestPollStaysCheap has rows that a snapshot keeps, uncommitted rows, and those of a rollback.
+// TestPollStaysCheap polls beside a held snapshot, beside an open writer, and after a rollback.
 func TestPollStaysCheap(t *testing.T) {
 	const many = "insert into prices select %d + i from generate_series(1, 20000) i"
 	r := newRig(t)

@@ -103,6 +103,6 @@ func (f *Footprint) settings() []string {
 
 // needsCheck reports whether a read counts only if the footprint is current at its end. A new
 // policy may have hidden rows. And a function locks its tables after the read has taken its
-// snapshot, to which a table that was rewritten meanwhile is empty. A view may have
-// begun to call one.
+// snapshot, to which a table that was rewritten meanwhile is empty. A view may have begun to call
+// such a function.
 func (f *Footprint) needsCheck() bool { return f.HasOpenPolicies || f.IsIndirect }

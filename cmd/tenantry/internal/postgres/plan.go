@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -175,6 +176,7 @@ func Hidden(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (string, er
 	if err != nil {
 		return "", err
 	}
+	planned := sync.OnceValues(func() ([]scannedTable, error) { return q.unwatched(ctx, conn) })
 	for _, behind := range f.Behind {
 		t, err := q.describeScan(ctx, conn, &scan{schema: behind.Schema, table: behind.Table})
 		switch {
@@ -186,7 +188,7 @@ func Hidden(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (string, er
 			return t.name, nil
 		}
 		// The planner leaves out a table of a view if the query needs nothing from it.
-		unwatched, err := q.unwatched(ctx, conn)
+		unwatched, err := planned()
 		if err != nil {
 			return "", err
 		}
