@@ -10,7 +10,9 @@ import (
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 )
 
-func TestHistoryFollowsTheTables(t *testing.T) {
+// newTables fills the tables of a new server. The function runs SQL there as a superuser.
+func newTables(t *testing.T) (*origin.Tables, *history.Log, func(sql string)) {
+	t.Helper()
 	server := postgrestest.New(t)
 	exec := func(sql string) {
 		t.Helper()
@@ -24,7 +26,12 @@ func TestHistoryFollowsTheTables(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer tables.Close()
+	t.Cleanup(tables.Close)
+	return tables, log, exec
+}
+
+func TestHistoryFollowsTheTables(t *testing.T) {
+	tables, log, exec := newTables(t)
 	const cost, role, user = 0, 1, 2 // their first commits are #1, #2, and #3
 	want := func(when string, item int, number uint32, absent bool) {
 		t.Helper()
@@ -53,20 +60,7 @@ func TestHistoryFollowsTheTables(t *testing.T) {
 }
 
 func TestBallastLeavesDeadRows(t *testing.T) {
-	server := postgrestest.New(t)
-	exec := func(sql string) {
-		t.Helper()
-		if err := server.Exec("postgres", sql); err != nil {
-			t.Fatal(err)
-		}
-	}
-	exec(origin.Schema(postgrestest.Password))
-	log := history.NewLog(origin.Kinds(time.Minute, time.Minute, true))
-	tables, err := origin.New(log, 1, 1, 0).NewTables(t.Context(), server.URL("app", "postgres"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer tables.Close()
+	tables, _, exec := newTables(t)
 	exec("set role app;" + origin.Format1())
 	release, err := tables.HoldSnapshot(t.Context())
 	if err != nil {
