@@ -42,11 +42,13 @@ func badDayCommand() *cobra.Command {
 		Use:   "bad-day",
 		Short: "Show that nodes spare a limited origin when something fails",
 		Long: `Runs two nodes with the preset crm-live and their defaults for each row. The origin has 20
-workers of 100 ms, and finishes requests whose caller has left. Those are wasted. 100 decisions a
-second start on schedule. One is lost if it fails, is stale, or takes over 5 s. A second is normal
-if 98 % of its decisions did not wait for the origin. Exit status 1 if an answer broke the promise,
-or if a row missed a goal. The figures need a machine with spare time: "stall s" is the longest
-time in which it did not run this command.
+workers. A request takes one for a log-normal time of 100 ms on average. One busy tenant waits
+about 1 s longer. The origin finishes requests whose caller has left. Those are wasted.
+
+100 decisions a second start on schedule. One is lost if it fails, is stale, or takes over 5 s. A
+second is normal if 98 % of its decisions did not wait for the origin. Exit status 1 if an answer
+broke the promise, or if a row missed a goal. The figures need a machine with spare time: "stall s"
+is the longest time in which it did not run this command.
 
 Rows:` + rows.String(),
 		Example: "  chaos bad-day\n  chaos bad-day --rows drop,import --clients plain --timeline",

@@ -32,11 +32,16 @@ func atLeast(value string, limit float64) goal { return goal{value, limit, true}
 
 // commonGoals apply to every row.
 func commonGoals() []goal {
-	return []goal{atMost("wasted %", 2), atMost("queue s", 0.5), atLeast("all decisions", 1)}
+	return []goal{atMost("wasted %", 2), atMost("queue s", 1), atLeast("all decisions", 1)}
 }
 
-// workers returns an origin whose workers each serve ten requests a second.
-func workers(n int) origin.Limit { return origin.Limit{Workers: n, Work: 100 * time.Millisecond} }
+// workers returns an origin whose workers each serve ten requests a second on average. The third
+// busiest tenant is slow.
+func workers(n int) origin.Limit {
+	return origin.Limit{
+		Workers: n, Work: 100 * time.Millisecond, Sigma: 0.5, SlowTenant: origin.Tenant(2),
+	}
+}
 
 // usualDay has an origin of 200 requests a second, and 100 decisions a second.
 func usualDay(tenants int) (engine.Day, engine.Settings) {
@@ -171,10 +176,11 @@ func limitedPages(d *engine.Day, s *engine.Settings) {
 	d.Traffic, d.Incident = []workload.Traffic{engine.OneTenant(origin.Large, 1)}, nothing
 }
 
-// firstDecisions waits for the reads after origin.max_lag.
+// firstDecisions waits for the reads after origin.max_lag. It has no slow tenant, whose misses
+// would read their items beside its lists.
 func firstDecisions(d *engine.Day, s *engine.Settings) {
 	coldDay(d)
-	s.Tenants, s.Audits, d.Watch = 20, 0, 2*s.MaxLag
+	s.Tenants, s.Audits, d.Watch, d.Limit.SlowTenant = 20, 0, 2*s.MaxLag, ""
 	d.Incident = func(ctx context.Context, s *engine.Stage) error {
 		traffic := engine.InTurn(s.Tenants, 2)
 		traffic.Count = s.Tenants

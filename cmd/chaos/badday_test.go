@@ -13,7 +13,7 @@ func TestBadDayFailsAtEachGoal(t *testing.T) {
 	day := badDay{name: "day", goals: []goal{atMost("normal s", 30), atLeast("most requests/s", 400)}}
 	table := func(name string, value float64, violations map[string]int) (string, error) {
 		row := &engine.Row{Values: map[string]float64{
-			"normal s": 30, "most requests/s": 400, "wasted %": 2, "queue s": 0.5, "all decisions": 1,
+			"normal s": 30, "most requests/s": 400, "wasted %": 2, "queue s": 1, "all decisions": 1,
 		}}
 		row.Set(name, value)
 		var out strings.Builder
@@ -25,7 +25,7 @@ func TestBadDayFailsAtEachGoal(t *testing.T) {
 		t.Errorf("at the limits: %v\n%s", err, out)
 	}
 	for name, value := range map[string]float64{
-		"normal s": math.Inf(1), "most requests/s": 399, "wasted %": 2.1, "queue s": 0.51,
+		"normal s": math.Inf(1), "most requests/s": 399, "wasted %": 2.1, "queue s": 1.01,
 		"all decisions": 0,
 	} {
 		out, err := table(name, value, nil)

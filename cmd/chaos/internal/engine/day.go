@@ -101,7 +101,8 @@ func (d *Day) play(ctx context.Context, r *Run, row *Row) error {
 // warmUp makes a decision for each tenant, and waits until the nodes have read all lists again
 // after origin.max_lag.
 func (d *Day) warmUp(ctx context.Context, s *Stage) error {
-	limit, perSecond := origin.Limit{Work: d.Limit.Work}, 50.0
+	limit, perSecond := d.Limit, 50.0
+	limit.Workers, limit.PerSecond = 0, 0
 	if d.LimitWarmUp {
 		limit, perSecond = d.Limit, 15
 	}

@@ -2,6 +2,8 @@ package origin
 
 import (
 	"context"
+	"math"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -10,12 +12,26 @@ import (
 
 // Limit is the capacity of the origin. The zero value answers any number of requests at once.
 type Limit struct {
-	// Work is the time that a request takes a worker, also if its caller has left.
+	// Work is the mean time that a request takes a worker, also if its caller has left.
 	Work time.Duration
+	// Sigma makes that time log-normal. It is the standard deviation of its logarithm.
+	Sigma float64
+	// SlowTenant is a tenant whose responses come 6 to 14 times Work later, or empty. That delay takes
+	// no worker, so the capacity stays the same.
+	SlowTenant string
 	// Workers is the number of concurrent requests; 0 means any. Others wait in order of arrival.
 	Workers int
 	// PerSecond is the number of requests in each second; 0 means any. Others get the status 429.
 	PerSecond int
+}
+
+// draw returns the time that a request of a tenant takes a worker, and the delay after that.
+func (l *Limit) draw(tenant string) (work, delay time.Duration) {
+	work = time.Duration(float64(l.Work) * math.Exp(l.Sigma*rand.NormFloat64()-l.Sigma*l.Sigma/2))
+	if l.SlowTenant != "" && tenant == l.SlowTenant {
+		delay = 6*l.Work + rand.N(8*l.Work)
+	}
+	return work, delay
 }
 
 // workers schedules requests when they arrive, so that a busy machine does not lower the capacity.
@@ -37,7 +53,7 @@ func (o *Origin) SetLimit(l Limit) {
 }
 
 // admit returns the time at which a worker begins a request, or false if the rate is too high.
-func (w *workers) admit(now history.Time) (begin history.Time, ok bool) {
+func (w *workers) admit(now history.Time, work time.Duration) (begin history.Time, ok bool) {
 	if second := now.Truncate(time.Second); second > w.second {
 		w.second, w.admitted = second, 0
 	}
@@ -50,23 +66,23 @@ func (w *workers) admit(now history.Time) (begin history.Time, ok bool) {
 	}
 	first := slices.Min(w.free)
 	begin = max(now, first)
-	w.free[slices.Index(w.free, first)] = begin + w.Work
+	w.free[slices.Index(w.free, first)] = begin + work
 	return begin, true
 }
 
 // work waits until a worker has finished a request. It returns false if the request is refused.
-func (o *Origin) work(ctx context.Context, number int) bool {
+func (o *Origin) work(ctx context.Context, number int, tenant string) bool {
 	o.mu.Lock()
 	r := &o.requests[number]
-	begin, ok := o.workers.admit(r.at)
+	work, delay := o.workers.draw(tenant)
+	begin, ok := o.workers.admit(r.at, work)
 	r.queued, r.refused = begin-r.at, !ok
-	work := o.workers.Work
 	o.mu.Unlock()
 	if !ok || work == 0 {
 		return ok
 	}
 	select {
-	case <-time.After(begin + work - o.log.Now()):
+	case <-time.After(begin + work + delay - o.log.Now()):
 	case <-ctx.Done(): // the worker stays busy
 		o.mu.Lock()
 		o.requests[number].wasted = true

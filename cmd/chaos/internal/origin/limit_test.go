@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -49,4 +50,30 @@ func TestLimit(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestUnevenWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const work, requests = 100 * time.Millisecond, 1001
+		log := history.NewLog(origin.PresetKinds())
+		o := origin.NewShaped(log, 2, &origin.Shape{Users: 1, Roles: 1, Costs: 1})
+		o.SetLimit(origin.Limit{Work: work, Sigma: 0.5, SlowTenant: "t1"})
+		measure := func(tenant string) (took []time.Duration, mean time.Duration) {
+			for range requests {
+				began, path := time.Now(), "/api/tenants/"+tenant+"/roles/k0"
+				o.ServeHTTP(httptest.NewRecorder(),
+					httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil))
+				took = append(took, time.Since(began))
+				mean += time.Since(began) / requests
+			}
+			slices.Sort(took)
+			return took, mean
+		}
+		if took, mean := measure("t0"); (mean-work).Abs() > work/6 || took[requests-1] < 2*work {
+			t.Errorf("mean %v, longest %v", mean, took[requests-1])
+		}
+		if took, _ := measure("t1"); took[0] < 6*work || took[requests/2] > 12*work {
+			t.Errorf("the slow tenant takes %v to %v", took[0], took[requests-1])
+		}
+	})
 }

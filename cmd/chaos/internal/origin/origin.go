@@ -201,7 +201,8 @@ func (o *Origin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		at: o.log.Now(), list: list, balance: strings.HasSuffix(path, "/credits"),
 	})
 	o.mu.Unlock()
-	if !o.work(r.Context(), number) {
+	tenant, _, _ := strings.Cut(strings.TrimPrefix(path, "/api/tenants/"), "/")
+	if !o.work(r.Context(), number, tenant) {
 		w.Header().Set("Retry-After", "1")
 		w.WriteHeader(http.StatusTooManyRequests)
 		return
