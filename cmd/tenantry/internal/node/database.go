@@ -104,6 +104,7 @@ func (n *Node) probeQueries(ctx context.Context) error {
 	if n.database == nil {
 		return nil
 	}
+	n.warmDatabase(ctx)
 	for {
 		s := n.settings.Load()
 		failures := n.database.Probe(ctx, s.kinds, s.cfg.Origin.Timeout)
@@ -126,6 +127,16 @@ func (n *Node) probeQueries(ctx context.Context) error {
 		case <-time.After(probeInterval):
 		}
 	}
+}
+
+// warmDatabase prepares the connections for the first callers. It delays the readiness by at most
+// one time-out.
+func (n *Node) warmDatabase(ctx context.Context) {
+	s := n.settings.Load()
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Origin.Timeout)
+	defer cancel()
+	n.database.Warm(ctx, s.kinds)
+	n.databaseIsWarm.Store(true)
 }
 
 // queryTrouble returns the texts for /readyz.

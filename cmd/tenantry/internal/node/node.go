@@ -60,8 +60,9 @@ type Node struct {
 	auditor    *shard.Auditor
 	traces     *traces.Provider // nil: this node records no spans
 
-	negations     negations
-	queryFailures atomic.Pointer[[]string]
+	negations      negations
+	queryFailures  atomic.Pointer[[]string]
+	databaseIsWarm atomic.Bool
 
 	name               string
 	started            time.Time
@@ -320,6 +321,9 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 	ready, reasons, degraded = n.member.readiness()
 	if !n.auth.Ready() {
 		ready, reasons = false, append(reasons, "the keys of auth.jwt.jwks are not available yet")
+	}
+	if n.database != nil && !n.databaseIsWarm.Load() {
+		ready, reasons = false, append(reasons, "connecting to the database")
 	}
 	if n.changes != nil {
 		degraded = append(degraded, n.changes.Degraded()...)

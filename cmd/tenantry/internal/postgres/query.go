@@ -45,6 +45,27 @@ func (d *Database) Close() {
 	}
 }
 
+// Warm opens all connections, and plans each query on each. A new connection takes the server far
+// longer than a read, and the first callers would wait for all of them at once. Warm ignores
+// errors, which [Database.Probe] reports.
+func (d *Database) Warm(ctx context.Context, set *kinds.Set) {
+	for range d.Pool.Stat().MaxConns() {
+		conn, err := d.Pool.Acquire(ctx)
+		if err != nil {
+			return
+		}
+		defer conn.Release() // only at the end, so that the next one is new
+		for _, k := range set.Kinds() {
+			if k.Query() == "" {
+				continue
+			}
+			q := &query{d, k}
+			noRows := statement{q.selection() + " limit 0", nil, func([][]byte) error { return nil }}
+			_ = q.read(ctx, conn.Conn().PgConn(), nil, noRows)
+		}
+	}
+}
+
 // Rows returns the reader of a kind with a query.
 func (d *Database) Rows(k *kinds.Kind) origin.Rows { return (&query{d, k}).rows }
 

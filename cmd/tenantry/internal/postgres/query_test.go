@@ -133,6 +133,7 @@ func TestDatabase(t *testing.T) {
 	must(t, server.Exec("postgres", schema))
 	d := &postgres.Database{Pool: open(t, settings(server.URL("node", "postgres"))), MaxBytes: 1024}
 	folding := &postgres.Database{Pool: d.Pool, MaxBytes: d.MaxBytes}
+	t.Run("warm", func(t *testing.T) { testWarm(t, d) })
 	t.Run("reads", func(t *testing.T) { testReads(t, folding) })
 	t.Run("check", func(t *testing.T) { testCheck(t, d) })
 	t.Run("no state", func(t *testing.T) { testNoState(t, d) })
@@ -335,6 +336,16 @@ func testCrowd(t *testing.T, d *postgres.Database) {
 		})
 	}
 	must(t, g.Wait())
+}
+
+// A query that fails neither ends the warm-up nor costs a connection.
+func testWarm(t *testing.T, d *postgres.Database) {
+	for _, query := range []string{"select org as tenant, id as key from private", byID} {
+		d.Warm(t.Context(), parseKind(t, query, "", ""))
+		if s := d.Pool.Stat(); s.IdleConns() != s.MaxConns() || s.NewConnsCount() != 2 {
+			t.Errorf("%s: %d idle connections, %d opened", query, s.IdleConns(), s.NewConnsCount())
+		}
+	}
 }
 
 func testFullPool(t *testing.T, d *postgres.Database) {
