@@ -173,7 +173,9 @@ func (t confirmTask) confirmOne(key string, slot chan struct{}) bool {
 // by one.
 func (t confirmTask) confirmByList(ctx context.Context, keys []string) {
 	s := t.store
-	err := s.tenant.Load(ctx, s.kind)
+	fetch := s.tenant.newFetch(s.kind, demand.Background, noWait)
+	fetch.demand.OverdueIn(s.cfg.Bound)
+	err := fetch.run(ctx)
 	s.tenant.mu.Lock()
 	defer s.tenant.mu.Unlock()
 	for _, key := range keys {

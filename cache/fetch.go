@@ -208,7 +208,7 @@ func (f *listFetch) run(ctx context.Context) error {
 // pace calls wait, unless callers wait for the list or begin to.
 func (f *listFetch) pace(ctx context.Context) error {
 	p, raised := f.demand.Priority()
-	if p > demand.Background {
+	if p >= demand.Item {
 		return nil
 	}
 	waiting, cancel := context.WithCancel(ctx)
@@ -221,7 +221,7 @@ func (f *listFetch) pace(ctx context.Context) error {
 		}
 	}()
 	err := f.wait(waiting)
-	if p, _ = f.demand.Priority(); p > demand.Background {
+	if p, _ = f.demand.Priority(); p >= demand.Item {
 		return nil
 	}
 	return err
@@ -235,6 +235,7 @@ func (f *listFetch) begin(s *store) *listLoad {
 	}
 	f.load, f.sentAt = s.newLoad(), now
 	f.load.demand = f.demand
+	f.demand.OverdueIn(s.timeToRelist(now))
 	s.tenant.requests++
 	return f.load
 }

@@ -117,8 +117,12 @@ func (t *Tenant) startFlight(ctx context.Context, item itemKey, p demand.Priorit
 	f.request.onSend = f.restart
 	if s := t.ensureStore(item.kind); s != nil {
 		f.generation = s.generation()
-		if e := s.entry(item.key); e != nil && s.validator(e) != "" {
+		e := s.entry(item.key)
+		if e != nil && s.validator(e) != "" {
 			f.base = e
+		}
+		if e != nil && p == demand.Background {
+			f.request.demand.OverdueIn(s.timeToReread(e, f.start))
 		}
 		if c := s.claims.byKey[item.key]; c != nil {
 			f.claim = new(c.claim)
@@ -129,6 +133,14 @@ func (t *Tenant) startFlight(ctx context.Context, item itemKey, p demand.Priorit
 	//nolint:gosec // detached on purpose: it serves every read that waits, and has its own timeout
 	go f.run(ctx)
 	return f
+}
+
+// timeToReread returns the time until a background read of an entry is overdue.
+func (s *store) timeToReread(e *entry, now instant) time.Duration {
+	if e.has(unconfirmed) {
+		return s.cfg.Bound
+	}
+	return e.expires.sub(now)
 }
 
 // restart moves the start to the time when the request leaves. The time in the queue does not make

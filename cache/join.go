@@ -180,17 +180,23 @@ func (m *miss) awaitList(ctx context.Context) (refusal error) {
 // patienceFor returns how much longer the miss waits for a list. The time in the queue does not
 // count, because an item would wait there too. The time of an import that holds the list up does:
 // the exporter may have frozen, and the miss may have waited for that node already.
+//
+// A congested origin gets twice the time. Its queue may delay every list beyond the patience, and
+// the items would lengthen that queue.
 func (m *miss) patienceFor(f *listFetch) time.Duration {
 	t := m.tenant
+	isCongested := t.cache.Congested()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.cache.clock.now()
 	if f.queued {
 		return min(patience, t.cfg.OriginTimeout-now.sub(m.arrival))
 	}
-	since := f.sentAt
 	if s := t.store(m.kind); s != nil && s.load != nil && s.load.isImport() {
-		since = min(since, s.load.sentAt)
+		return patience - now.sub(min(f.sentAt, s.load.sentAt))
 	}
-	return patience - now.sub(since)
+	if isCongested {
+		return 2*patience - now.sub(f.sentAt)
+	}
+	return patience - now.sub(f.sentAt)
 }

@@ -141,6 +141,15 @@ func (s *store) listDueAt() instant {
 	return max(due, s.retryAt())
 }
 
+// timeToRelist returns the time until the list is overdue: its second read is one bound late, or
+// its first entries expire. It is negative if that time has passed.
+func (s *store) timeToRelist(now instant) time.Duration {
+	if s.isListUnsettled() {
+		return s.schedule.settleAt.add(s.cfg.Bound).sub(now)
+	}
+	return s.schedule.readAt.add(s.kind.TTL / 10 * 9).sub(now)
+}
+
 // retryAt returns the end of the delay after a failed list, or 0.
 func (s *store) retryAt() instant {
 	if s.schedule.failedIn != s.generation() {

@@ -142,7 +142,7 @@ origin:
   token_file: ""
   # number of retries of a failed read
   retries: 2
-  # maximum number of concurrent reads; below it, a node follows the latency of the origin
+  # maximum number of concurrent reads; a node sends fewer while the origin is full
   concurrency: 64
   # maximum size of one response; a list of several pages may have four times as much
   max_bytes: 8MiB

@@ -246,9 +246,9 @@ type Config struct {
 	// Retries limits how often one read is repeated within Timeout after a transient failure.
 	// Default 2. A negative value disables retries.
 	Retries int
-	// Concurrency is the ceiling of the reads in flight. Below it, the limit follows the origin's
-	// latency and refusals. Each read may hold MaxBytes in memory. As many passthroughs are allowed
-	// in addition, so that they delay no read. Default 64.
+	// Concurrency is the ceiling of the reads in flight. The limit is lower only while the origin is
+	// evidently full. Each read may hold MaxBytes in memory. As many passthroughs are allowed in
+	// addition, so that they delay no read. Default 64.
 	Concurrency int
 	// TenantConcurrency returns a tenant's limit of reads in flight, at least 1. The same limit
 	// applies to the tenant's passthroughs. It is called for each read. The limit should be well below

@@ -343,7 +343,7 @@ func TestMetrics(t *testing.T) {
 	}
 	want := map[string]float64{
 		"tenantry_origin_requests_total role ok": 1, "tenantry_origin_requests_total role mismatch": 1,
-		"tenantry_origin_seconds": 2, "tenantry_origin_limit": 16,
+		"tenantry_origin_seconds": 2, "tenantry_origin_limit": 64,
 		"tenantry_origin_waiting list": 0, "tenantry_origin_waiting item": 0,
 		"tenantry_origin_waiting background": 0, "tenantry_origin_waiting audit": 0,
 	}

@@ -6,6 +6,7 @@ package demand
 import (
 	"context"
 	"sync"
+	"time"
 )
 
 // Priority orders the reads that wait for the origin.
@@ -15,6 +16,7 @@ type Priority uint8
 const (
 	Audit      Priority = iota // compares an answer with the origin
 	Background                 // nobody waits for it
+	Due                        // background work that is nearly overdue
 	Item                       // a caller waits for one item
 	List                       // callers wait for a list, or read its items one by one meanwhile
 )
@@ -27,6 +29,7 @@ type Demand struct {
 	mu       sync.Mutex
 	priority Priority
 	raised   chan struct{}
+	overdue  time.Time
 }
 
 // Observer follows the requests of a read. The guard calls it in the goroutine of the read, and
@@ -43,6 +46,28 @@ func New(p Priority, o Observer) *Demand {
 	return &Demand{observer: o, priority: p, raised: make(chan struct{})}
 }
 
+// OverdueIn limits the time that a background read has left. Shortly before its end, the guard
+// raises the priority to [Due]. A read that is overdue already gains nothing by that, so its time
+// is ignored.
+func (d *Demand) OverdueIn(left time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	end := time.Now().Add(left)
+	if left > 0 && (d.overdue.IsZero() || end.Before(d.overdue)) {
+		d.overdue = end
+	}
+}
+
+// Overdue returns the end of the time of [Demand.OverdueIn], if there is one.
+func (d *Demand) Overdue() (_ time.Time, ok bool) {
+	if d == nil {
+		return time.Time{}, false
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.overdue, !d.overdue.IsZero()
+}
+
 // Priority returns the priority, and a channel that is closed when it rises.
 func (d *Demand) Priority() (p Priority, raised <-chan struct{}) {
 	if d == nil {
@@ -53,7 +78,7 @@ func (d *Demand) Priority() (p Priority, raised <-chan struct{}) {
 	return d.priority, d.raised
 }
 
-// Raise raises the priority, because a caller has joined the read. It never lowers it.
+// Raise raises the priority, as when a caller joins the read. It never lowers it.
 func (d *Demand) Raise(p Priority) {
 	if d == nil {
 		return

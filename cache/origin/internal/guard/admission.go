@@ -15,8 +15,11 @@ type Admission struct {
 	guard    *Guard
 	queue    *queue
 	read     Read
+	ticket   ticket
 	permit   permit
 	admitted time.Time
+	// wasStalled is set if this process did not run at the deadline of the read.
+	wasStalled bool
 }
 
 // admit waits for a slot. It checks the breakers before the wait, to fail at once, and after it,
@@ -26,7 +29,8 @@ func (g *Guard) admit(ctx context.Context, q *queue, read Read) (*Admission, err
 	if d := g.breakers.delay(rt); d > 0 {
 		return nil, g.openFault(kind, d)
 	}
-	if err := q.acquire(ctx, rt.Tenant, read.resumes); err != nil {
+	t, err := q.acquire(ctx, rt.Tenant, read.resumes)
+	if err != nil {
 		g.metrics.notSent(kind)
 		err = queueFault(ctx, err)
 		g.reportNotSent(kind, rt, err)
@@ -34,12 +38,12 @@ func (g *Guard) admit(ctx context.Context, q *queue, read Read) (*Admission, err
 	}
 	p, d := g.breakers.begin(rt)
 	if d > 0 {
-		q.release(rt.Tenant)
+		q.release(rt.Tenant, t, g.breakers.isDown())
 		return nil, g.openFault(kind, d)
 	}
 	demand.From(ctx).Sent()
 	return &Admission{
-		guard: g, queue: q, read: read, permit: p, admitted: time.Now(),
+		guard: g, queue: q, read: read, ticket: t, permit: p, admitted: time.Now(),
 	}, nil
 }
 
@@ -73,6 +77,7 @@ func (a *Admission) run(ctx context.Context, timeout time.Duration,
 	err := a.Retry(ctx, deadline, func() error {
 		sent := time.Now()
 		err := Classify(ctx, attempt(ctx))
+		a.wasStalled = time.Since(deadline) > a.guard.cfg.Timeout/8
 		a.Count(ctx, sent, err)
 		a.observe(sent, a.breakerError(err))
 		return err
@@ -84,6 +89,7 @@ func (a *Admission) run(ctx context.Context, timeout time.Duration,
 // observe tells the queue what an attempt shows about the origin's capacity.
 func (a *Admission) observe(sent time.Time, err error) {
 	trouble, result := troubleOf(err), Outcome(err)
+	s := sample{ticket: a.ticket, tenant: a.read.Route.Tenant, took: time.Since(sent)}
 	switch {
 	case trouble == RateLimited, trouble == Unavailable:
 		// A limit of the whole origin hits routes at random. A tenant's limit hits the same ones again.
@@ -91,10 +97,11 @@ func (a *Admission) observe(sent time.Time, err error) {
 			a.queue.observeRefusal(a.read.Route.Tenant)
 		}
 	case result == ReasonTimeout:
-		a.queue.observe(sample{route: a.read.Route, sent: sent, timedOut: true})
+		s.timedOut = true
+		a.queue.observe(s)
 	case result == ReasonCanceled, isOriginFailure(err): // a quick failure is no latency
 	default:
-		a.queue.observe(sample{route: a.read.Route, sent: sent})
+		a.queue.observe(s)
 	}
 }
 
@@ -107,10 +114,8 @@ func (a *Admission) Count(ctx context.Context, started time.Time, err error) {
 func (a *Admission) End(err error) {
 	g := a.guard
 	wasOpen, isOpen := g.breakers.end(a.permit, a.read.Exchange.Progress(), a.breakerError(err))
-	if isOpen {
-		g.reads.observeOutage()
-	}
-	a.queue.release(a.permit.route.Tenant) // after the breakers, which may refuse the next read
+	// The breakers come first, since they may refuse the read that gets this slot.
+	a.queue.release(a.permit.route.Tenant, a.ticket, isOpen)
 	a.report(err)
 	switch {
 	case !wasOpen && isOpen:
@@ -120,10 +125,12 @@ func (a *Admission) End(err error) {
 	}
 }
 
-// breakerError returns the result for the breakers. A page that had only the last moment of its
-// list does not prove that the origin hangs.
+// breakerError returns the result for the breakers and the queue. Some time-outs do not prove that
+// the origin hangs: a page may have had only the last moment of its list, and a stalled process may
+// have missed the response.
 func (a *Admission) breakerError(err error) error {
-	if Outcome(err) == ReasonTimeout && time.Since(a.admitted) < a.guard.cfg.Timeout/2 {
+	isShort := time.Since(a.admitted) < a.guard.cfg.Timeout/2
+	if Outcome(err) == ReasonTimeout && (isShort || a.wasStalled) {
 		return Fault(ReasonCanceled, "%w", ErrTimeout)
 	}
 	return err

@@ -14,8 +14,8 @@ import (
 const (
 	// A route's breaker opens after routeFailures failures in the last routeReads reads.
 	routeFailures, routeReads = 5, 10
-	// routeDelay is the time between two probes of a route whose breaker is open, ± 20 %. It limits
-	// how long a recovery goes unnoticed.
+	// routeDelay is the time between two probes of a route whose breaker is open. It limits how
+	// long a recovery goes unnoticed.
 	routeDelay = time.Second
 	// routeMemory is how long a failure is remembered.
 	routeMemory = 10 * time.Second
@@ -62,7 +62,7 @@ func newBreakers() *breakers {
 
 func newBreaker(failures, reads uint, delay time.Duration) circuitbreaker.CircuitBreaker[any] {
 	return circuitbreaker.NewBuilder[any]().WithFailureThresholdRatio(failures, reads).
-		WithDelay(delay).WithJitterFactor(0.2).Build()
+		WithDelay(delay).Build()
 }
 
 // startProbe reports whether a read that was admitted probes an open breaker. If so, it starts the
@@ -82,6 +82,8 @@ type permit struct {
 	probe   bool // of the route's breaker
 	trial   bool // see [hostBreaker.allowsTrial]
 	suspect bool // the route has failed recently
+	// responses is the count of the host's breaker when the read left.
+	responses uint64
 }
 
 // delay returns how long reads of the route are rejected; 0 if they are admitted.
@@ -101,6 +103,9 @@ func (b *breakers) delayLocked(rt Route) time.Duration {
 	}
 	return d
 }
+
+// isDown reports whether the breaker of the host is open.
+func (b *breakers) isDown() bool { return b.host.breaker.IsOpen() }
 
 // isCalm reports whether the route is far from opening its breaker.
 func (b *breakers) isCalm(rt Route) bool {
@@ -124,7 +129,7 @@ func (b *breakers) begin(rt Route) (permit, time.Duration) {
 	if d := b.delayLocked(rt); d > 0 {
 		return permit{}, d
 	}
-	p := permit{route: rt, trial: b.host.begin()}
+	p := permit{route: rt, trial: b.host.begin(), responses: b.host.responses}
 	if e := b.routes[rt]; e != nil {
 		p.suspect = true
 		p.probe = startProbe(e.Value.(*routeBreaker).breaker)
@@ -223,7 +228,7 @@ func (b *breakers) forget(now time.Time) {
 const (
 	// hostFailures failures without a response in between open the host's breaker.
 	hostFailures = 5
-	// hostDelay is the time between two probes of a host whose breaker is open, ± 20 %.
+	// hostDelay is the time between two probes of a host whose breaker is open.
 	hostDelay = 500 * time.Millisecond
 	// maxTrials limits the trials in flight while the host's breaker is open.
 	maxTrials = 4
@@ -250,6 +255,7 @@ type hostBreaker struct {
 	// unavailableSince is the time of the first [Unavailable] since the last response, or zero.
 	unavailableSince time.Time
 	trials           int // in flight
+	responses        uint64
 }
 
 func newHostBreaker() hostBreaker {
@@ -295,6 +301,8 @@ func (h *hostBreaker) end(p permit, reached Progress, err error) {
 	case !reached.Connected:
 		h.unreachable = true
 		h.recordFailure()
+	case result == ReasonTimeout && p.responses != h.responses:
+		// The origin has answered others meanwhile. The slowest reads of a burst end like this.
 	case !reached.Answered:
 		h.unreachable = false
 		h.markFailing(p.route.Tenant)
@@ -311,6 +319,7 @@ func (h *hostBreaker) end(p permit, reached Progress, err error) {
 	default:
 		h.unreachable = false
 		h.unavailableSince = time.Time{}
+		h.responses++
 		clear(h.failingTenants)
 		h.breaker.Close()
 		h.breaker.RecordSuccess()

@@ -63,7 +63,7 @@ func TestRouteBreakerOpens(t *testing.T) {
 				for range 50 {
 					b.record(rt, tt.reached, tt.err)
 				}
-				if d := b.delay(rt); d > 0 != tt.opens || d > routeDelay*12/10 {
+				if d := b.delay(rt); d > 0 != tt.opens || d > routeDelay {
 					t.Errorf("delay %v, want open %v", d, tt.opens)
 				}
 				for _, other := range []Route{
@@ -107,12 +107,12 @@ func TestRouteProbes(t *testing.T) {
 		}
 		var probe permit
 		for range 10 {
-			time.Sleep(routeDelay * 12 / 10)
+			time.Sleep(routeDelay)
 			p, d := b.begin(rt)
 			if d != 0 || !p.probe {
 				t.Fatalf("%+v, delay %v, want a probe", p, d)
 			}
-			if d := b.delay(rt); d < routeDelay*8/10 {
+			if d := b.delay(rt); d < routeDelay {
 				t.Fatalf("next probe after %v", d)
 			}
 			b.end(p, answered, errTimeoutFault)
@@ -183,14 +183,14 @@ func TestHostBreakerOpensWithoutConnections(t *testing.T) {
 			}
 		}
 		other := Route{Tenant: "other"}
-		if d := b.delay(other); d == 0 || d > hostDelay*12/10 {
+		if d := b.delay(other); d == 0 || d > hostDelay {
 			t.Errorf("delay %v, want about %v", d, hostDelay)
 		}
-		time.Sleep(hostDelay * 12 / 10)
+		time.Sleep(hostDelay)
 		if !b.record(other, noConnection, errRefusedFault) || b.delay(other) == 0 {
 			t.Error("want exactly one probe")
 		}
-		time.Sleep(hostDelay * 12 / 10)
+		time.Sleep(hostDelay)
 		if !b.record(other, answered, faultOf(NoTrouble)) || b.delay(Route{Tenant: "x"}) != 0 {
 			t.Error("a response did not close the breaker")
 		}
@@ -246,7 +246,7 @@ func TestHostBreakerAdmitsTrials(t *testing.T) {
 		if b.delay(Route{Tenant: "new"}) == 0 {
 			t.Errorf("another trial after %d hanging tenants", maxFailingTenants)
 		}
-		time.Sleep(hostDelay * 12 / 10)
+		time.Sleep(hostDelay)
 		if !b.record(Route{Tenant: "new"}, answered, nil) || b.delay(Route{Tenant: "t9"}) != 0 ||
 			len(b.host.failingTenants) != 0 || b.host.trials != 0 {
 			t.Errorf("a response did not close the breaker: %+v", b.host)

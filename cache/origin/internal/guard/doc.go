@@ -1,14 +1,18 @@
 // Package guard decides when a read of the origin leaves. It knows no protocol: a reader passes a
 // function that makes one attempt, and explains the origin's errors with a [Cause].
 //
-// A read passes the circuit breakers, waits in the queue for a slot, and makes its attempts. The
-// number of slots follows the origin's latency (limit.go), and refusals set a pace (pace.go).
+// A read passes the circuit breakers, waits in the queue for a slot, and makes its attempts.
+// Background work yields to a window that follows the latency (window.go). Callers get all slots,
+// unless there is evidence about the whole origin: a full origin lowers their limit (limit.go), and
+// refusals set a pace (pace.go).
 //
 // Invariants:
 //
-//   - The context's demand sets the order: lists of callers, items of callers, background
-//     work, audits. Tenants take turns within a priority. Background work gets every tenth turn.
-//     Audits leave only while half of the slots are free.
+//   - Latency alone holds back no caller, and no estimate refuses one.
+//   - The context's demand sets the order: callers, whose lists and items alternate, background
+//     work that is nearly overdue, other background work, audits. Tenants take turns within a
+//     priority. Background work gets every tenth turn. Audits leave only while half of the slots
+//     are free.
 //   - A read has its full time-out when it leaves. Before that, the read of a caller waits for at
 //     most one time-out, and other reads until their context ends.
 //   - Later pages of a [List] are never refused.

@@ -31,7 +31,7 @@ type Config struct {
 type Guard struct {
 	cfg   Config
 	reads *queue
-	// streams have their own queue with a fixed limit, because their bodies may be long.
+	// streams have their own queue, which takes no samples, because their bodies may be long.
 	streams  *queue
 	breakers *breakers
 	retries  failsafe.Executor[any]
@@ -63,8 +63,8 @@ func (g *Guard) ForDatabase(cfg Config) *Guard {
 func newGuardOf(source string, cfg Config, logger *slog.Logger) *Guard {
 	return &Guard{
 		cfg: cfg, breakers: newBreakers(), logger: logger, source: source,
-		reads:   newQueue(cfg, newLimit(cfg.Concurrency, cfg.Timeout), func() {}),
-		streams: newQueue(cfg, fixedLimit(cfg.Concurrency), cfg.StreamWaits),
+		reads:   newQueue(cfg, func() {}),
+		streams: newQueue(cfg, cfg.StreamWaits),
 		retries: newRetries(cfg.Retries), budget: newRetryBudget(),
 	}
 }

@@ -41,9 +41,9 @@ func (g *Guard) HasRoom(rt Route) bool {
 func (q *queue) load() Load {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.admitAll() // a quiet time may have changed the limit
+	q.admitAll() // a lower limit may have expired
 	l := Load{
-		Limit: q.limit.now, InFlight: q.inFlight,
+		Limit: q.slots(), InFlight: q.inFlight,
 		Overloaded: !q.overloadedAt.IsZero() && time.Since(q.overloadedAt) < overloadMemory,
 	}
 	for p := range priorities {
@@ -52,9 +52,13 @@ func (q *queue) load() Load {
 	return l
 }
 
+// waiting returns the reads that wait at a priority. Background work includes the work that is due.
 func (q *queue) waiting(p demand.Priority) int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if p == demand.Background {
+		return q.lanes[p].waiting + q.lanes[demand.Due].waiting
+	}
 	return q.lanes[p].waiting
 }
 

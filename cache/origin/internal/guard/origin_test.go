@@ -94,7 +94,8 @@ func (o *simOrigin) change(workers int, latency time.Duration) {
 }
 
 // schedule returns when a request that arrives now ends.
-func (o *simOrigin) schedule(rt Route, deadline time.Time) (time.Time, error) {
+func (o *simOrigin) schedule(rt Route, deadline time.Time,
+	work func(Route) time.Duration) (time.Time, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
@@ -112,7 +113,7 @@ func (o *simOrigin) schedule(rt Route, deadline time.Time) (time.Time, error) {
 	if worker.After(now) {
 		r.started = *worker
 	}
-	r.ended = r.started.Add(o.latency(rt))
+	r.ended = r.started.Add(work(rt))
 	r.wasted = !r.ended.Before(deadline)
 	*worker = r.ended
 	o.log = append(o.log, r)
@@ -123,18 +124,26 @@ func (o *simOrigin) schedule(rt Route, deadline time.Time) (time.Time, error) {
 func (o *simOrigin) request(rt Route) (Read, func(context.Context) error) {
 	x := &fakeExchange{}
 	return Read{Route: rt, Kind: "kind", Exchange: x}, func(ctx context.Context) error {
-		// No two requests arrive at the same instant, so their order does not depend on the scheduler.
-		time.Sleep(time.Duration(crc32.ChecksumIEEE(fmt.Append(nil, rt)) % 500_000))
-		deadline, _ := ctx.Deadline()
-		end, err := o.schedule(rt, deadline)
-		select {
-		case <-time.After(time.Until(end)):
-			x.answered = true
-			return err
-		case <-ctx.Done():
-			x.answered = false
-			return ctx.Err()
-		}
+		transit := time.Duration(crc32.ChecksumIEEE(fmt.Append(nil, rt)) % 500_000)
+		return o.serve(ctx, x, rt, transit, func(rt Route) time.Duration { return o.latency(rt) })
+	}
+}
+
+// serve makes one attempt. With different transit times, no two requests arrive or time out at the
+// same instant, so their order does not depend on the scheduler.
+func (o *simOrigin) serve(ctx context.Context, x *fakeExchange, rt Route, transit time.Duration,
+	work func(Route) time.Duration) error {
+	time.Sleep(transit)
+	deadline, _ := ctx.Deadline()
+	end, err := o.schedule(rt, deadline, work)
+	select {
+	case <-time.After(time.Until(end)):
+		x.answered = true
+		return err
+	case <-ctx.Done():
+		time.Sleep(transit)
+		x.answered = false
+		return ctx.Err()
 	}
 }
 
@@ -164,16 +173,20 @@ func (s simStats) String() string {
 func (o *simOrigin) during(d time.Duration) simStats {
 	from := time.Now()
 	time.Sleep(d)
-	to := time.Now()
+	return o.between(from, time.Now())
+}
+
+// between describes a period that has passed.
+func (o *simOrigin) between(from, to time.Time) simStats {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	var s simStats
 	arrived, wasted := 0, 0
 	for _, r := range o.log {
 		if !r.wasted && r.ended.After(from) && !r.ended.After(to) {
-			s.perSecond += 1 / d.Seconds()
+			s.perSecond += 1 / to.Sub(from).Seconds()
 		}
-		if r.arrived.Before(from) {
+		if r.arrived.Before(from) || r.arrived.After(to) {
 			continue
 		}
 		arrived++

@@ -11,7 +11,7 @@ import (
 
 const (
 	priorities = demand.List + 1
-	// Background reads get one of backgroundTurn turns while reads of callers wait.
+	// Background work gets one of backgroundTurn turns, whatever the window is.
 	backgroundTurn = 10
 )
 
@@ -26,10 +26,13 @@ type queue struct {
 
 	mu           sync.Mutex
 	limit        limit
+	window       window
+	rounds       rounds
+	isDown       bool // the breaker of the host is open
 	pace         pace
 	paceTimer    *time.Timer // set while reads wait for the pace
 	inFlight     int
-	holders      int // tenants with reads in flight
+	background   int // of those, the reads without a caller
 	tenants      map[string]*tenantQueue
 	lanes        [priorities]lane
 	passedOver   int // turns that went to callers since the last background read
@@ -42,6 +45,7 @@ type lane struct {
 	turns   list.List // of *tenantQueue, those that wait here and are below their limit
 	ready   int       // reads of those tenants
 	waiting int       // reads of all tenants
+	last    uint64    // the number of the last read that has left
 }
 
 // tenantQueue holds the reads of one tenant.
@@ -49,7 +53,6 @@ type tenantQueue struct {
 	name     string
 	limit    int
 	inFlight int
-	latency  time.Duration // moving average of its responses
 	lanes    [priorities]tenantLane
 }
 
@@ -68,11 +71,14 @@ type waiter struct {
 	since    time.Time     // when it entered its lane
 	place    *list.Element // in its lane; nil once it has a slot
 	admitted chan struct{} // closed when it has a slot
+	ticket   ticket        // set before admitted is closed
 }
 
-func newQueue(cfg Config, l limit, onWait func()) *queue {
+func newQueue(cfg Config, onWait func()) *queue {
 	return &queue{
-		cfg: cfg, onWait: onWait, limit: l, pace: pace{epoch: time.Now()},
+		cfg: cfg, onWait: onWait, pace: pace{epoch: time.Now()},
+		limit:   limit{most: cfg.Concurrency, timeout: cfg.Timeout},
+		window:  newWindow(cfg.Concurrency, cfg.Timeout),
 		tenants: make(map[string]*tenantQueue),
 	}
 }
@@ -117,11 +123,15 @@ func (q *queue) move(w *waiter, to demand.Priority) {
 	q.dispatch(w.tenant)
 }
 
-// release returns a slot.
-func (q *queue) release(tenant string) {
+// release returns a slot. With isDown, the breaker of the host is open.
+func (q *queue) release(tenant string, t ticket, isDown bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.free(q.tenants[tenant])
+	q.isDown = isDown
+	if isDown {
+		q.pace.stop()
+	}
+	q.free(q.tenants[tenant], t)
 }
 
 // observe records a response or a time-out of a read that holds a slot.
@@ -129,12 +139,23 @@ func (q *queue) observe(s sample) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if !s.timedOut {
-		t := q.tenants[s.route.Tenant]
-		t.latency = average(t.latency, time.Since(s.sent))
 		q.pace.accept()
 		q.silentSince = time.Now()
 	}
-	q.limit.observe(s, q.congested.Load())
+	if q.isDown { // trials and probes say nothing about the capacity
+		return
+	}
+	q.limit.evidence.addSample(s, q.cfg.Timeout)
+	q.window.addSample(s)
+	r, ended := q.rounds.add(s)
+	if !ended {
+		return
+	}
+	futile := q.window.addRound(r)
+	q.limit.addRound(r, q.window.target, q.ready(demand.Background, demand.Due) > 0)
+	if futile {
+		q.limit.refute()
+	}
 }
 
 // observeRefusal records that the origin has refused a read that holds a slot.
@@ -144,18 +165,8 @@ func (q *queue) observeRefusal(tenant string) {
 	wasOn := q.pace.isOn()
 	q.pace.refuse(tenant, q.inFlight)
 	if !wasOn && q.pace.isOn() {
-		q.limit.set(q.limit.now / 2)
+		q.window.cut(q.inFlight, 0.5)
 	}
-}
-
-// observeOutage records that the origin is down. The breaker holds the reads back now. A low limit
-// or a pace would only make them wait for its refusal, and delay the recovery.
-func (q *queue) observeOutage() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.limit.restart(0)
-	q.pace.stop()
-	q.admitAll()
 }
 
 // The callers of the methods below hold mu.
@@ -177,13 +188,13 @@ func (q *queue) remove(w *waiter) {
 	q.lanes[w.priority].waiting--
 }
 
-func (q *queue) free(t *tenantQueue) {
-	q.limit.use(q.inFlight)
+func (q *queue) free(t *tenantQueue, of ticket) {
+	if of.isBackground {
+		q.background--
+	}
+	q.window.use(q.inFlight)
 	q.inFlight--
 	t.inFlight--
-	if t.inFlight == 0 {
-		q.holders--
-	}
 	q.dispatch(t)
 }
 
@@ -195,7 +206,7 @@ func (q *queue) dispatch(t *tenantQueue) {
 
 // admitAll admits waiters as far as the limit and the pace allow it.
 func (q *queue) admitAll() {
-	q.limit.use(q.inFlight)
+	q.window.use(q.inFlight)
 	for t, p := q.next(); t != nil; t, p = q.next() {
 		if d := q.pace.delay(); d > 0 {
 			q.awaitPace(d)
@@ -203,7 +214,7 @@ func (q *queue) admitAll() {
 		}
 		q.admit(t, p)
 	}
-	q.congested.Store(q.callersReady() > 0 || q.lanes[demand.Background].ready > 0)
+	q.congested.Store(q.ready(demand.Background, demand.List) > 0)
 }
 
 func (q *queue) awaitPace(d time.Duration) {
@@ -218,25 +229,38 @@ func (q *queue) awaitPace(d time.Duration) {
 	})
 }
 
-// callersReady returns the reads of callers that wait although their tenant is below its limit.
-func (q *queue) callersReady() int {
-	return q.lanes[demand.List].ready + q.lanes[demand.Item].ready
+// ready returns the reads in some lanes that wait although their tenant is below its limit.
+func (q *queue) ready(low, high demand.Priority) (n int) {
+	for p := low; p <= high; p++ {
+		n += q.lanes[p].ready
+	}
+	return n
+}
+
+// slots returns the limit for all reads. While the origin is down, the breaker holds them back. A
+// lower limit or a pace would only make them wait for its refusal.
+func (q *queue) slots() int {
+	if q.isDown {
+		return q.cfg.Concurrency
+	}
+	return q.limit.current()
 }
 
 // next returns the tenant whose turn it is, and the lane. It returns nil if no read may leave.
 func (q *queue) next() (*tenantQueue, demand.Priority) {
-	if q.inFlight >= q.limit.now {
-		return q.newcomer()
+	if q.inFlight >= q.slots() {
+		return nil, 0
 	}
-	backgroundWaits := q.lanes[demand.Background].ready > 0
 	var p demand.Priority
 	switch {
-	case backgroundWaits && (q.passedOver >= backgroundTurn-1 || q.callersReady() == 0):
+	case q.passedOver >= backgroundTurn-1 && q.ready(demand.Background, demand.Due) > 0:
+		p = q.alternate(demand.Due, demand.Background)
+	case q.ready(demand.Item, demand.List) > 0:
+		p = q.alternate(demand.List, demand.Item)
+	case q.lanes[demand.Due].ready > 0 && q.fitsBackground(max(q.cfg.Concurrency/4, minWindow)):
+		p = demand.Due
+	case q.lanes[demand.Background].ready > 0 && q.fitsBackground(minWindow):
 		p = demand.Background
-	case q.lanes[demand.List].ready > 0:
-		p = demand.List
-	case q.lanes[demand.Item].ready > 0:
-		p = demand.Item
 	case q.lanes[demand.Audit].ready > 0 && q.isHalfFree():
 		p = demand.Audit
 	default:
@@ -245,41 +269,44 @@ func (q *queue) next() (*tenantQueue, demand.Priority) {
 	return q.lanes[p].turns.Front().Value.(*tenantQueue), p
 }
 
-// newcomer returns a tenant without a slot whose caller may exceed the limit. It may if few tenants
-// hold all slots. Perhaps their paths hang, and then only its response can raise the limit.
-func (q *queue) newcomer() (*tenantQueue, demand.Priority) {
-	if 2*q.holders > q.limit.now || q.inFlight >= q.limit.most {
-		return nil, 0
+// alternate returns the lane whose turn it is. At least one of the two has a read that is ready.
+func (q *queue) alternate(first, second demand.Priority) demand.Priority {
+	a, b := &q.lanes[first], &q.lanes[second]
+	if a.ready == 0 || (b.ready > 0 && b.last < a.last) {
+		return second
 	}
-	for p := demand.List; p >= demand.Item; p-- {
-		for e := q.lanes[p].turns.Front(); e != nil; e = e.Next() {
-			if t := e.Value.(*tenantQueue); t.inFlight == 0 {
-				return t, p
-			}
-		}
-	}
-	return nil, 0
+	return first
 }
 
-func (q *queue) isHalfFree() bool { return 2*q.inFlight < q.limit.now }
+// fitsBackground reports whether background work may leave. Some of it may be in flight whatever
+// the window is, so slow reads of callers never stop it.
+func (q *queue) fitsBackground(least int) bool {
+	return q.inFlight < q.window.size || q.background < least
+}
+
+// isHalfFree reports whether optional work may leave.
+func (q *queue) isHalfFree() bool { return 2*q.inFlight < q.slots() && q.inFlight < q.window.size }
 
 // admit gives a slot to the tenant's first waiter in a lane.
 func (q *queue) admit(t *tenantQueue, p demand.Priority) {
-	if p == demand.Background {
+	if p < demand.Item {
 		q.passedOver = 0
-	} else if q.lanes[demand.Background].ready > 0 {
+	} else if q.ready(demand.Background, demand.Due) > 0 {
 		q.passedOver++
 	}
 	w := t.lanes[p].waiters.Front().Value.(*waiter)
 	q.remove(w)
 	q.inFlight++
 	t.inFlight++
-	if t.inFlight == 1 {
-		q.holders++
-	}
 	q.lanes[p].turns.MoveToBack(t.lanes[p].turn)
 	q.update(t)
-	q.limit.use(q.inFlight)
+	q.window.use(q.inFlight)
+	if p < demand.Item {
+		q.background++
+	}
+	q.window.sent++
+	q.lanes[p].last = q.window.sent
+	w.ticket = ticket{number: q.window.sent, inFlight: q.inFlight, isBackground: p < demand.Item}
 	q.pace.send()
 	q.noteWait(w)
 	close(w.admitted)

@@ -20,16 +20,16 @@ func newTestQueue(slots, tenantSlots, maxWaiting, maxTenantWaiting int) *queue {
 	cfg := testConfig()
 	cfg.MaxWaiting, cfg.MaxTenantWaiting = maxWaiting, maxTenantWaiting
 	cfg.TenantConcurrency = func(string) int { return tenantSlots }
-	return newQueue(cfg, fixedLimit(slots), func() {})
+	cfg.Concurrency = slots
+	return newQueue(cfg, func() {})
 }
 
 // check returns the first violated invariant.
 func (q *queue) check() error {
-	inFlight, holders := 0, 0
+	inFlight := 0
 	var waiting, ready, turns [priorities]int
 	for name, t := range q.tenants {
 		inFlight += t.inFlight
-		holders += min(t.inFlight, 1)
 		reads := t.inFlight
 		for p := range priorities {
 			n := t.lanes[p].waiters.Len()
@@ -49,11 +49,12 @@ func (q *queue) check() error {
 		if l.waiting != waiting[p] || l.ready != ready[p] || l.turns.Len() != turns[p] {
 			return fmt.Errorf("lane %d has wrong counts", p)
 		}
-		if ready[p] > 0 && inFlight < q.limit.now && (p != demand.Audit || q.isHalfFree()) {
+		mayLeave := p >= demand.Item || (p > demand.Audit && q.fitsBackground(minWindow))
+		if ready[p] > 0 && inFlight < q.slots() && (mayLeave || q.isHalfFree()) {
 			return fmt.Errorf("a slot is free while lane %d waits", p)
 		}
 	}
-	if inFlight != q.inFlight || holders != q.holders || inFlight > q.limit.most {
+	if inFlight != q.inFlight || inFlight > q.window.most {
 		return fmt.Errorf("%d in flight, counted %d", q.inFlight, inFlight)
 	}
 	return nil
@@ -95,7 +96,7 @@ func TestQueueInvariants(t *testing.T) {
 		for _, w := range reads {
 			q.cancel(w)
 		}
-		if q.inFlight != 0 || len(q.tenants) != 0 {
+		if q.inFlight != 0 || q.background != 0 || len(q.tenants) != 0 {
 			t.Fatalf("at the end %d in flight, %d tenants", q.inFlight, len(q.tenants))
 		}
 	})
@@ -104,18 +105,19 @@ func TestQueueInvariants(t *testing.T) {
 func TestOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newTestQueue(1, 8, 100, 100)
-		if err := q.acquire(t.Context(), "z", false); err != nil {
+		if _, err := q.acquire(t.Context(), "z", false); err != nil {
 			t.Fatal(err)
 		}
 		var got []string
 		enqueue := func(d *demand.Demand, tenant string, n int) {
 			for i := range n {
 				go func() {
-					if err := q.acquire(demand.With(t.Context(), d), tenant, false); err != nil {
+					slot, err := q.acquire(demand.With(t.Context(), d), tenant, false)
+					if err != nil {
 						t.Error(err)
 					}
 					got = append(got, fmt.Sprint(tenant, i))
-					q.release(tenant)
+					q.release(tenant, slot, false)
 				}()
 				synctest.Wait()
 			}
@@ -130,9 +132,9 @@ func TestOrder(t *testing.T) {
 		enqueue(demand.New(demand.List, nil), "list", 1)
 		raised.Raise(demand.List)
 		synctest.Wait()
-		q.release("z")
+		q.release("z", ticket{}, false)
 		synctest.Wait()
-		want := "list0 raised0 a0 b0 c0 a1 b1 a2 a3 background0 a4 a5 background1 audit0"
+		want := "list0 a0 raised0 b0 c0 a1 b1 a2 a3 background0 a4 a5 background1 audit0"
 		if got := strings.Join(got, " "); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -144,13 +146,16 @@ func TestTenantLimitLeavesSlotsForOthers(t *testing.T) {
 		q := newTestQueue(4, 2, 8, 2)
 		results := make(chan error, 5)
 		for range 5 {
-			go func() { results <- q.acquire(t.Context(), "greedy", false) }()
+			go func() {
+				_, err := q.acquire(t.Context(), "greedy", false)
+				results <- err
+			}()
 			synctest.Wait()
 		}
 		if err := errors.Join(<-results, <-results); err != nil {
 			t.Errorf("first two reads: %v", err)
 		}
-		if err := q.acquire(t.Context(), "modest", false); err != nil {
+		if _, err := q.acquire(t.Context(), "modest", false); err != nil {
 			t.Error(err)
 		}
 		for range 3 { // one at once, two after the time-out
@@ -213,30 +218,6 @@ func TestBacklogLeavesRoomForCallers(t *testing.T) {
 		failed, slowest := o.callers(t, g, 20, 20*time.Second, anyTenant)
 		if l := g.Load(); failed > 0 || slowest > time.Second || l.Overloaded || l.Waiting > 100 {
 			t.Errorf("%d reads failed, the slowest took %v; %+v", failed, slowest, l)
-		}
-	})
-}
-
-func TestHopelessReadIsRefusedAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cfg := testConfig()
-		cfg.Concurrency = 10
-		o, g := newOrigin(0, 100*ms), newGuard(t, cfg)
-		o.callers(t, g, 1, time.Second, anyTenant)
-		var all sync.WaitGroup
-		defer all.Wait()
-		refused := make(chan int, 400)
-		for i := range 400 {
-			all.Go(func() {
-				if o.read(t.Context(), g, anyTenant(i)) != nil {
-					refused <- i
-				}
-			})
-			synctest.Wait()
-		}
-		// About 200 can leave in time.
-		if n := len(refused); n < 50 || n > 150 {
-			t.Errorf("%d of 400 reads were refused at once", n)
 		}
 	})
 }

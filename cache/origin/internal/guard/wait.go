@@ -20,32 +20,38 @@ const overloadMemory = 5 * time.Second
 // acquire waits for a slot, at the priority of the context's demand. The read of a caller waits for
 // at most the time-out, unless it resumes a list. Other reads wait until ctx ends. The error is
 // errQueueFull, errTenantFull, or the cause of ctx.
-func (q *queue) acquire(ctx context.Context, tenant string, resumes bool) error {
+func (q *queue) acquire(ctx context.Context, tenant string, resumes bool) (ticket, error) {
 	d := demand.From(ctx)
 	priority, raised := d.Priority()
 	w := &waiter{priority: priority, resumes: resumes, admitted: make(chan struct{})}
 	waits, err := q.enter(w, tenant, max(q.cfg.TenantConcurrency(tenant), 1))
 	if !waits {
-		return err
+		return w.ticket, err
 	}
 	q.onWait()
 	d.Queued()
-	var expired <-chan time.Time
+	var expired, nearlyOverdue <-chan time.Time
+	if overdue, ok := d.Overdue(); ok {
+		nearlyOverdue = time.After(time.Until(overdue) - q.cfg.Timeout)
+	}
 	for {
 		if expired == nil && priority >= demand.Item && !resumes {
 			expired = time.After(q.cfg.Timeout)
 		}
 		select {
 		case <-w.admitted:
-			return nil
+			return w.ticket, nil
+		case <-nearlyOverdue:
+			d.Raise(demand.Due)
 		case <-raised:
 			priority, raised = d.Priority()
 			q.move(w, priority)
 		case <-expired:
-			return q.expire(w)
+			err := q.expire(w)
+			return w.ticket, err
 		case <-ctx.Done():
 			q.cancel(w)
-			return context.Cause(ctx)
+			return ticket{}, context.Cause(ctx)
 		}
 	}
 }
@@ -54,6 +60,7 @@ func (q *queue) acquire(ctx context.Context, tenant string, resumes bool) error 
 func (q *queue) expire(w *waiter) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.admitAll() // a lower limit may have expired
 	if w.place == nil {
 		return nil
 	}
@@ -71,7 +78,7 @@ func (q *queue) cancel(w *waiter) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if w.place == nil {
-		q.free(w.tenant)
+		q.free(w.tenant, w.ticket)
 		return
 	}
 	q.noteWait(w)
@@ -87,14 +94,15 @@ func (q *queue) refusal(w *waiter) error {
 		return nil
 	}
 	hasCaller := w.priority >= demand.Item
-	low, high := demand.Audit, demand.Background
+	low, high := demand.Audit, demand.Due
 	if hasCaller {
 		low, high = demand.Item, demand.List
 	}
-	all := q.lanes[low].waiting + q.lanes[high].waiting
-	own := w.tenant.lanes[low].waiters.Len() + w.tenant.lanes[high].waiters.Len()
-	// A refusal costs an answer, so the estimate must be clearly too long.
-	hopeless := q.cfg.Timeout * 3 / 2
+	all, own := 0, 0
+	for p := low; p <= high; p++ {
+		all += q.lanes[p].waiting
+		own += w.tenant.lanes[p].waiters.Len()
+	}
 	switch {
 	case all > q.cfg.MaxWaiting && hasCaller:
 		return q.overload()
@@ -102,29 +110,8 @@ func (q *queue) refusal(w *waiter) error {
 		return errQueueFull
 	case own > q.cfg.MaxTenantWaiting:
 		return errTenantFull
-	case hasCaller && w.tenant.expectedWait(w.priority) > hopeless:
-		return errTenantFull
-	case hasCaller && q.expectedWait(w) > hopeless:
-		return q.overload()
 	}
 	return nil
-}
-
-// expectedWait estimates how long the last read in a lane waits for the tenant's own slots.
-func (t *tenantQueue) expectedWait(p demand.Priority) time.Duration {
-	return t.latency * time.Duration(t.lanes[p].waiters.Len()-1) / time.Duration(t.limit)
-}
-
-// expectedWait estimates how long the last read of a tenant waits for the reads of all tenants. It
-// errs on the short side. The caller holds mu.
-func (q *queue) expectedWait(w *waiter) time.Duration {
-	l := &q.lanes[w.priority]
-	// Each other tenant has at least one read before this one.
-	ahead := l.turns.Len() - 1
-	if w.priority == demand.Item {
-		ahead += q.lanes[demand.List].ready
-	}
-	return q.limit.latency * time.Duration(ahead) / time.Duration(q.limit.reachable())
 }
 
 // overload records that a caller's read found no room. The caller holds mu.
@@ -135,7 +122,7 @@ func (q *queue) overload() error {
 
 // noteWait records the end of a wait. The caller holds mu.
 func (q *queue) noteWait(w *waiter) {
-	isFull := q.inFlight >= q.limit.now || q.pace.isOn()
+	isFull := q.inFlight >= q.slots() || q.pace.isOn()
 	if w.priority >= demand.Item && isFull && time.Since(w.since) >= q.cfg.Timeout/2 {
 		q.overloadedAt = time.Now()
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/demand"
 )
 
 const ms = time.Millisecond
@@ -37,14 +39,14 @@ func TestNodesShareAnOrigin(t *testing.T) {
 		jitter, queue time.Duration
 	}{
 		{1, 0, 500 * ms}, {2, 0, 500 * ms}, {2, 10 * ms, 500 * ms}, {3, 10 * ms, 500 * ms},
-		{8, 10 * ms, time.Second}, // they send 128 reads before any of them has a response
+		{8, 10 * ms, time.Second},
 	} {
 		simulate(t, fmt.Sprintf("%d nodes, jitter %v", tt.nodes, tt.jitter), func(t *testing.T) {
 			o, guards := newOrigin(20, 0), newGuards(t, tt.nodes)
 			o.latency = uniform(100*ms-tt.jitter, 100*ms+tt.jitter+1)
 			for _, start := range []string{"cold", "after a rest"} {
 				stop := o.backlog(t, guards...)
-				expect(t, start, o.during(2*time.Second), 185, tt.queue)
+				expect(t, start, o.during(2*time.Second), 180, tt.queue)
 				expect(t, "then", o.during(30*time.Second), 194, tt.queue)
 				stop()
 				time.Sleep(10 * time.Second)
@@ -96,7 +98,7 @@ func TestLimitFollowsCapacity(t *testing.T) {
 			o.change(workers, 100*ms)
 			t.Logf("change: %v", o.during(6*time.Second))
 			expect(t, fmt.Sprint(workers, " workers"), o.during(10*time.Second), 9.7*float64(workers),
-				time.Second) // a probe adds 16 reads, which five workers need long for
+				time.Second)
 		}
 	})
 }
@@ -121,29 +123,6 @@ func TestFullOriginsOfOtherShapes(t *testing.T) {
 	}
 }
 
-// An origin that is both slow and full is the hardest case: each probe costs a second of its work.
-// The result depends on chance, and one run in 25 is worse. So the majority of five runs counts.
-func TestSlowAndFullOrigin(t *testing.T) {
-	const majority = 3
-	good, bad := 0, 0
-	for good < majority && bad < majority {
-		synctest.Test(t, func(t *testing.T) {
-			o := newOrigin(20, 500*ms)
-			defer o.backlog(t, newGuards(t, 2)...)()
-			time.Sleep(5 * time.Second)
-			if got := o.during(time.Minute); got.perSecond < 28 || got.wasted > 0.06 {
-				t.Logf("%v of 40/s", got)
-				bad++
-			} else {
-				good++
-			}
-		})
-	}
-	if bad == majority {
-		t.Errorf("%d of %d runs had less than 28 reads a second, or wasted over 6 %%", bad, good+bad)
-	}
-}
-
 func TestSlowOriginKeepsItsThroughput(t *testing.T) {
 	for name, tt := range map[string]struct {
 		latency   func(Route) time.Duration
@@ -160,7 +139,7 @@ func TestSlowOriginKeepsItsThroughput(t *testing.T) {
 			o := newOrigin(0, 0)
 			o.latency = tt.latency
 			defer o.backlog(t, newGuards(t, 1)...)()
-			time.Sleep(3 * time.Second)
+			time.Sleep(10 * time.Second)
 			expect(t, "then", o.during(time.Minute), tt.perSecond, 0)
 		})
 	}
@@ -213,10 +192,8 @@ func TestOriginBecomesSlow(t *testing.T) {
 			time.AfterFunc(10*time.Second, func() { o.change(0, latency) })
 			perSecond := int(30 * time.Second / latency) // 30 in flight
 			failed, slowest := o.callers(t, g, perSecond, 30*time.Second, anyTenant)
-			t.Logf("%d failed, the slowest took %v", failed, slowest)
-			// With half of the time-out for each response, the limit follows too late for some.
-			if failed > 0 && (latency < time.Second || failed > perSecond) {
-				t.Errorf("%d reads failed", failed)
+			if failed > 0 || slowest > latency+ms {
+				t.Errorf("%d reads failed, the slowest took %v", failed, slowest)
 			}
 		})
 	}
@@ -254,25 +231,46 @@ func TestOneTenantDoesNotLowerTheLimit(t *testing.T) {
 	}
 }
 
-func TestColdBurstTakesTwoRoundTrips(t *testing.T) {
-	for _, latency := range []time.Duration{5 * ms, 100 * ms, time.Second} {
-		simulate(t, latency.String(), func(t *testing.T) {
-			o, g := newOrigin(0, latency), newGuard(t, testConfig())
-			began := time.Now()
-			var all sync.WaitGroup
-			for i := range 64 {
-				all.Go(func() {
-					if err := o.read(t.Context(), g, anyTenant(i)); err != nil {
-						t.Error(err)
-					}
-				})
-			}
-			all.Wait()
-			if took := time.Since(began); took > 2*latency+ms {
-				t.Errorf("took %v", took)
-			}
-		})
-	}
+// Callers hold more slots than the window has, and their latency keeps it small.
+func TestBackgroundYieldsUntilNearlyOverdue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, g := newOrigin(0, 1500*ms), newGuard(t, testConfig())
+		defer o.clients(t, g, "a", "b")()
+		time.Sleep(time.Second)
+		var work sync.WaitGroup
+		defer work.Wait()
+		for i := range 40 {
+			work.Go(func() { _ = o.read(at(t.Context(), demand.Background), g, anyTenant(i)) })
+		}
+		synctest.Wait()
+		if l := g.Load(); l.InFlight != 16+minWindow {
+			t.Errorf("background work does not yield: %+v", l)
+		}
+		const left = 2500 * ms
+		for i := range 10 {
+			work.Go(func() {
+				d, began := demand.New(demand.Background, nil), time.Now()
+				d.OverdueIn(left)
+				err := o.read(demand.With(t.Context(), d), g, anyTenant(100+i))
+				if took := time.Since(began); err != nil || took < 2*time.Second || took > left {
+					t.Errorf("took %v, error %v", took, err)
+				}
+			})
+		}
+	})
+}
+
+func TestFewSlowTenantsGetTheirSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, g := newOrigin(0, 400*ms), newGuard(t, testConfig())
+		var work sync.WaitGroup
+		for i := range 2000 {
+			work.Go(func() { _ = o.read(at(t.Context(), demand.Background), g, anyTenant(i%4)) })
+		}
+		time.Sleep(15 * time.Second)
+		expect(t, "four tenants with eight slots", o.during(4*time.Second), 78, 0)
+		work.Wait()
+	})
 }
 
 func TestOriginThatRefuses(t *testing.T) {

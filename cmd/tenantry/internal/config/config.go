@@ -130,7 +130,7 @@ type Origin struct {
 	Token       Secret        `yaml:"token" doc:"bearer token"`
 	TokenFile   File          `yaml:"token_file" doc:"file that contains the token, instead of token"`
 	Retries     int           `yaml:"retries" min:"0" max:"10" doc:"number of retries of a failed read"`
-	Concurrency int           `yaml:"concurrency" min:"1" max:"10000" doc:"maximum number of concurrent reads; below it, a node follows the latency of the origin"`
+	Concurrency int           `yaml:"concurrency" min:"1" max:"10000" doc:"maximum number of concurrent reads; a node sends fewer while the origin is full"`
 	MaxBytes    Size          `yaml:"max_bytes" min:"1KiB" max:"1GiB" doc:"maximum size of one response; a list of several pages may have four times as much"`
 	Headers     kinds.Headers `yaml:"headers" doc:"headers of each request, by name: a text, or {file: PATH} for a secret"`
 	TLS         ClientTLS     `yaml:"tls" doc:"encryption of https connections; all files are PEM"`
