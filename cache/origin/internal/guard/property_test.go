@@ -85,7 +85,7 @@ func drawFullDay(random *rand.Rand) (d *day, capacity, least float64) {
 	return d, usable / mean.Seconds(), usable / highest.Seconds()
 }
 
-// The goals are those of "chaos bad-day". The backlog would take 30 s at the full capacity.
+// The goals come from "chaos bad-day". The backlog would take 30 s at the full capacity.
 func TestBadDayWithQueue(t *testing.T) {
 	forSeeds(t, 40, func(t *testing.T, random *rand.Rand) {
 		d, capacity, least := drawFullDay(random)

@@ -11,7 +11,7 @@ import (
 
 const (
 	priorities = demand.List + 1
-	// Background work gets one of backgroundTurn turns, whatever the window is.
+	// Background work gets one of backgroundTurn turns, also beyond the window.
 	backgroundTurn = 10
 )
 
