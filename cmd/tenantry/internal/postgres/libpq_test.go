@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"net"
 	"net/url"
-	"os"
 	"strconv"
 	"strings"
 	"testing"
@@ -20,14 +19,7 @@ func TestLibpqParametersConnect(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.New(t)
 	authority := tlstest.NewAuthority(t.TempDir())
-	pair := authority.Issue("db.invalid")
-	for name, path := range map[string]string{"server.crt": pair.Cert, "server.key": pair.Key} {
-		data, err := os.ReadFile(path)
-		must(t, err)
-		must(t, server.WriteFile(name, data))
-	}
-	must(t, server.Exec("postgres", "alter system set ssl = on"))
-	must(t, server.Restart())
+	serveTLS(t, server, authority.Issue("db.invalid"))
 	at := func(host, parameters string) postgres.Settings {
 		address := net.JoinHostPort(host, strconv.Itoa(server.Port))
 		return settings("postgres://postgres@" + address + "/postgres?" + parameters)

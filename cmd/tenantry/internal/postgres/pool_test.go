@@ -64,14 +64,7 @@ func TestPool(t *testing.T) {
 	})
 	t.Run("TLS", func(t *testing.T) {
 		authority, stranger := tlstest.NewAuthority(t.TempDir()), tlstest.NewAuthority(t.TempDir())
-		pair := authority.Issue("127.0.0.1")
-		for name, path := range map[string]string{"server.crt": pair.Cert, "server.key": pair.Key} {
-			data, err := os.ReadFile(path)
-			must(t, err)
-			must(t, server.WriteFile(name, data))
-		}
-		must(t, server.Exec("postgres", "alter system set ssl = on"))
-		must(t, server.Restart())
+		serveTLS(t, server, authority.Issue("127.0.0.1"))
 		url := strings.Replace(server.URL("postgres", "postgres"), "disable", "verify-full", 1) +
 			"&sslrootcert="
 		must(t, open(t, settings(url+authority.File)).Ping(t.Context()))
@@ -112,4 +105,16 @@ func TestParseURLHidesPassword(t *testing.T) {
 			t.Errorf("%v shows the password", err)
 		}
 	}
+}
+
+// serveTLS restarts a server with a certificate.
+func serveTLS(t *testing.T, server *postgrestest.Server, pair tlstest.Pair) {
+	t.Helper()
+	for name, path := range map[string]string{"server.crt": pair.Cert, "server.key": pair.Key} {
+		data, err := os.ReadFile(path)
+		must(t, err)
+		must(t, server.WriteFile(name, data))
+	}
+	must(t, server.Exec("postgres", "alter system set ssl = on"))
+	must(t, server.Restart())
 }
