@@ -289,7 +289,9 @@ func (q *queue) isHalfFree() bool { return 2*q.inFlight < q.slots() && q.inFligh
 
 // admit gives a slot to the tenant's first waiter in a lane.
 func (q *queue) admit(t *tenantQueue, p demand.Priority) {
-	if p < demand.Item {
+	isBackground := p < demand.Item
+	if isBackground {
+		q.background++
 		q.passedOver = 0
 	} else if q.ready(demand.Background, demand.Due) > 0 {
 		q.passedOver++
@@ -301,12 +303,9 @@ func (q *queue) admit(t *tenantQueue, p demand.Priority) {
 	q.lanes[p].turns.MoveToBack(t.lanes[p].turn)
 	q.update(t)
 	q.window.use(q.inFlight)
-	if p < demand.Item {
-		q.background++
-	}
 	q.window.sent++
 	q.lanes[p].last = q.window.sent
-	w.ticket = ticket{number: q.window.sent, inFlight: q.inFlight, isBackground: p < demand.Item}
+	w.ticket = ticket{number: q.window.sent, inFlight: q.inFlight, isBackground: isBackground}
 	q.pace.send()
 	q.noteWait(w)
 	close(w.admitted)

@@ -126,7 +126,7 @@ func TestFullOriginsOfOtherShapes(t *testing.T) {
 func TestSlowOriginKeepsItsThroughput(t *testing.T) {
 	for name, tt := range map[string]struct {
 		latency   func(Route) time.Duration
-		perSecond float64 // most of what 64 slots allow
+		perSecond float64 // nearly the throughput of 64 slots
 	}{
 		"1 s":          {constant(time.Second), 62},
 		"50 to 200 ms": {uniform(50*ms, 200*ms), 495},
