@@ -282,6 +282,8 @@ func (t *tenant) offered(offer *Activity, holder *Peer, ringGeneration uint32) (
 	defer t.mu.Unlock()
 	try := t.triesFrom(holder, ringGeneration)
 	canImport := try.count < maxImportTries && !offer.InDoubt
+	// A tenant has no task either between a complete import and the task that makes it live.
+	waitsForOrigin := !t.load.queued && t.load.left > 0
 	switch {
 	case t.state == Live && offer.InDoubt:
 		return Live, nil
@@ -293,7 +295,7 @@ func (t *tenant) offered(offer *Activity, holder *Peer, ringGeneration uint32) (
 		}
 		t.imports.active = true
 		return Loading, &task{tenant: t, from: holder, rank: rankItems}
-	case t.state == Loading && !t.load.queued && canImport: // it waits for the origin
+	case t.state == Loading && waitsForOrigin && canImport:
 		try.count++
 		return t.state, new(t.claim())
 	}

@@ -343,3 +343,17 @@ func TestLeaveExportsOnlyMissingEntries(t *testing.T) {
 		c.checkMoved(withUsers, c.nodes, rest)
 	})
 }
+
+func TestOfferBeginsAnImportOnlyForMissingLists(t *testing.T) {
+	testNode(t, Config{}, func(f *fixture) {
+		f.readLists("t")
+		live := f.node.lookup("t")
+		for left, want := range []bool{false, true} {
+			loading := &tenant{cache: live.cache, conn: live.conn, state: Loading}
+			loading.load.left = uint16(left)
+			if _, todo := loading.offered(&Activity{}, &Peer{}, 0); (todo != nil) != want {
+				f.Errorf("with %d lists left: %+v", left, todo)
+			}
+		}
+	})
+}
