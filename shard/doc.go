@@ -49,7 +49,8 @@
 //	followMembers   the only writer of the view of the ring
 //	runAnnouncer    tells other owners about active tenants
 //	runReleaser     hands over tenants that this node no longer owns
-//	queue.process   2 workers for imports, 32 for lists, 64 that wait for a leader
+//	queue.process   2 workers for imports, 32 for missing lists, 32 for others, 64 that wait
+//	                for a leader
 //	runReconciler   scans all tenants each second, and skips those that rest
 //
 // Calls to several nodes and the lists of a tenant run in goroutines that end with them. The bus

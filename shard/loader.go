@@ -14,13 +14,15 @@ import (
 )
 
 // loader does the work of tenants in the background, by the cheapest way: another node, a list, or
-// single items. It has three queues, each with its own workers:
+// single items. It has four queues, each with its own workers:
 //
 //   - imports: tenants that move here (import.go)
 //   - following: tenants whose lists another owner reads (leader.go)
-//   - leading: all others
+//   - leading: other tenants that lack a list
+//   - renewing: all others. Their entries are about to expire, so they must not wait for workers
+//     that a long recovery holds.
 type loader struct {
-	imports, following, leading queue
+	imports, following, leading, renewing queue
 
 	tenants     *tenantSet
 	placement   *placement
@@ -38,7 +40,7 @@ type loader struct {
 func newLoader(cfg *Config, tenants *tenantSet, kinds *atomic.Pointer[kindSet],
 	m *metrics) *loader {
 	return &loader{
-		imports: newQueue(), following: newQueue(), leading: newQueue(),
+		imports: newQueue(), following: newQueue(), leading: newQueue(), renewing: newQueue(),
 		tenants: tenants, placement: tenants.placement, kinds: kinds,
 		exists: cfg.Exists, pace: newPacer(cfg.ResyncPerSecond),
 		now: cfg.Cache.Now, faults: cfg.Faults, log: cfg.Logger, metrics: m,
@@ -63,7 +65,7 @@ func (l *loader) enqueue(t *tenant, hurry bool) {
 		return
 	}
 	if todo, ok := t.newTask(&w, now, hurry && len(w.lists) > 0 && !w.spare); ok {
-		l.queueOf(t).add(todo)
+		l.queueOf(t, &w).add(todo)
 	}
 }
 
@@ -76,11 +78,14 @@ func (l *loader) enqueueFirst(t *tenant) {
 	}
 }
 
-func (l *loader) queueOf(t *tenant) *queue {
-	if len(l.leaders(t)) > 0 {
+func (l *loader) queueOf(t *tenant, w *work) *queue {
+	switch {
+	case len(l.leaders(t)) > 0:
 		return &l.following
+	case w.left > 0 || w.verify:
+		return &l.leading
 	}
-	return &l.leading
+	return &l.renewing
 }
 
 // handle does the work of a tenant. The reconciler finds what is left.

@@ -213,6 +213,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	for range leadingWorkers {
 		running.Go(func() { n.loader.leading.process(ctx, n.loader.handle) })
+		running.Go(func() { n.loader.renewing.process(ctx, n.loader.handle) })
 	}
 	running.Go(func() { n.runReconciler(ctx) })
 	running.Wait()

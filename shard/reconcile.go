@@ -52,9 +52,9 @@ func (n *Node) reconcile() {
 			}
 			w := n.loader.nextWork(t, now)
 			if left += w.left; !w.isDue() {
-				n.beginRest(t, &w, now)
+				n.awaitWork(t, &w, now)
 			} else if todo, ok := t.newTask(&w, now, false); ok {
-				q := n.loader.queueOf(t)
+				q := n.loader.queueOf(t, &w)
 				tasks[q] = append(tasks[q], todo)
 			}
 		}
@@ -63,6 +63,16 @@ func (n *Node) reconcile() {
 		q.add(all...)
 	}
 	n.listsLeft.Store(int64(left))
+}
+
+// awaitWork sees to a tenant without due work. A list that is due before the next scan starts on
+// time, because a second read has only one bound before its entries expire.
+func (n *Node) awaitWork(t *tenant, w *work, now time.Duration) {
+	if wait := w.next - now; wait > 0 && wait < reconcileInterval {
+		time.AfterFunc(wait, func() { n.loader.enqueue(t, false) })
+		return
+	}
+	n.beginRest(t, w, now)
 }
 
 // queuedLists reports whether the tenant has a task, and how many lists it lacked at the last look.
@@ -85,8 +95,8 @@ func (t *tenant) isResting(now time.Duration) bool {
 		!t.cache.NeedsSettling()
 }
 
-// beginRest lets a tenant rest until its next deadline, if it is live and verified. A read only
-// postpones a deadline, so it need not end the rest.
+// beginRest lets a tenant rest until the last scan before its next deadline, if it is live and
+// verified. A read only postpones a deadline, so it need not end the rest.
 func (n *Node) beginRest(t *tenant, w *work, now time.Duration) {
 	until := now + n.tenantSet.idleTimeout - t.cache.LastRead()
 	if t.pinned { // it is idle only after it has moved, and then the releaser sees to it
@@ -98,7 +108,7 @@ func (n *Node) beginRest(t *tenant, w *work, now time.Duration) {
 	if t.state != Live || l.queued || l.verified != w.generation || l.revalidated != w.generation {
 		return
 	}
-	until = min(until, w.next)
+	until = min(until, w.next-reconcileInterval)
 	if !t.exists && !t.pinned {
 		until = min(until, t.stateSince+emptyTimeout)
 	}

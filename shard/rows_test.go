@@ -76,7 +76,7 @@ func TestRecoveryKeepsSecondReads(t *testing.T) {
 		f.origin.value = "2"
 		f.waitProven(11)
 		f.want("t", "role", "a", "2 fresh memory")
-	}, withRelayedRoles, func(c *cache.Config) { c.MaxLag = 10 * time.Second })
+	}, withRelayedRoles, withLag)
 }
 
 func TestChangedItemIsReadAtOnce(t *testing.T) {

@@ -2,7 +2,9 @@ package shard
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -100,4 +102,47 @@ func TestAbsentListIsLoggedOnce(t *testing.T) {
 	if strings.Count(log.String(), "kinds.overrides.role to {enabled: false}") != 1 {
 		t.Errorf("log:\n%s", &log)
 	}
+}
+
+func withLag(c *cache.Config) { c.MaxLag = 10 * time.Second }
+
+func TestSecondReadDoesNotWaitForAScan(t *testing.T) {
+	for _, phase := range []time.Duration{100 * time.Millisecond, 900 * time.Millisecond} {
+		testNode(t, Config{}, func(f *fixture) {
+			f.readLists("t")
+			f.wait(time.Minute + phase)
+			f.bus.reconnect()
+			doubt := time.Since(f.origin.start)
+			f.wait(5 * time.Second)
+			f.origin.takeLists()
+			f.wait(10 * time.Second)
+			lists := f.origin.takeLists()
+			if len(lists) != 2 || lists[1].at-doubt > 10*time.Second+50*time.Millisecond {
+				f.Errorf("after a doubt at %v: %v", doubt, lists)
+			}
+		}, withLag)
+	}
+}
+
+// The lists of the new tenants hold all their workers for a minute.
+func TestSecondReadDoesNotWaitForOtherTenants(t *testing.T) {
+	var cold []string
+	for i := range 2 * leadingWorkers {
+		cold = append(cold, fmt.Sprint("cold", i))
+	}
+	testNode(t, Config{}, func(f *fixture) {
+		f.readLists("t")
+		f.wait(time.Second)
+		f.origin.mu.Lock()
+		f.origin.delay = time.Minute
+		f.origin.mu.Unlock()
+		for _, tenant := range cold {
+			f.read(tenant, "user", "a")
+		}
+		f.origin.takeLists()
+		f.wait(11 * time.Second)
+		if lists := f.takeListNames(); !slices.Contains(lists, "t/role") {
+			f.Errorf("read only %v", lists)
+		}
+	}, withLag)
 }
