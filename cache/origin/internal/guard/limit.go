@@ -9,10 +9,11 @@ const (
 	// evidenceTime is how long a lower limit lasts after the last late round.
 	evidenceTime = 5 * time.Second
 	minLimit     = 4
-	// A plateau has at least plateauRounds rounds, whose rates are within plateauNoise of their mean.
-	// Meanwhile the latency and the reads in flight double, and those grow by at least plateauReads.
-	plateauRounds, plateauReads = 4, 12
-	plateauNoise                = 1.3
+	// A move is a change of the latency by the factor moveSize. A plateau takes plateauMoves of
+	// them, such as a steady rise to twice the latency.
+	moveSize, plateauMoves = 1.15, 5
+	// With fewer reads in flight than minMoveReads, their number varies too much by chance.
+	minMoveReads = 8
 )
 
 // limit is the number of reads in flight up to which the reads of callers leave. It is the
@@ -43,7 +44,7 @@ func (l *limit) current() int {
 // counts only while cuts test it, either of this limit, or of the window with its backlog.
 func (l *limit) addRound(r round, usual time.Duration, hasBacklog bool) {
 	l.evidence.addRound(r, l.timeout)
-	factor := r.factorFor(max(l.timeout*7/20, usual))
+	factor := r.factorFor(max(l.timeout*3/10, usual))
 	isTested := r.fastest > usual && (factor < 1 || hasBacklog)
 	lasts := l.isLower() && r.inFlight > minLimit // the lowest limit leaves nothing to cut
 	if isTested && (lasts || l.evidence.isComplete()) {
@@ -60,21 +61,21 @@ func (l *limit) addRound(r round, usual time.Duration, hasBacklog bool) {
 func (l *limit) refute() { l.until, l.evidence = time.Time{}, evidence{} }
 
 // evidence recognizes that the origin as a whole is full. Either reads of several tenants time out
-// while all others are slow, or more reads in flight bring no more responses: the rate has a
-// plateau.
+// while all others are slow, or the rate of responses has a plateau: more reads in flight bring no
+// more of them, and fewer bring no fewer. So in a queue the latency moves up and down with the
+// reads in flight, and the rate moves less.
 //
 // An origin that suddenly becomes slower also has more reads in flight. But its first slow reads
-// left when there were few. So the rate of its samples falls at once, and then rises.
+// left when there were few, so the rate of their samples moves as much as the latency.
 type evidence struct {
 	// timedOut has the tenants with a time-out since timedOutAt. A fast response empties it.
 	timedOut   []string
 	timedOutAt time.Time
 
-	// These describe the last rounds with about the same rate.
-	first, last sample
-	lastAt      time.Time
-	rounds      int
-	rates       float64 // their sum
+	// moves counts the moves with a steadier rate, less the others. The last one ended at mark.
+	moves  int
+	mark   sample
+	lastAt time.Time // of the last round that could show a move
 }
 
 func (e *evidence) addSample(s sample, timeout time.Duration) {
@@ -91,21 +92,32 @@ func (e *evidence) addSample(s sample, timeout time.Duration) {
 }
 
 func (e *evidence) addRound(r round, timeout time.Duration) {
-	mean := e.rates / float64(max(e.rounds, 1))
-	isLevel := r.rate() >= mean/plateauNoise && r.rate() <= mean*plateauNoise
-	isShort := r.took < timeout/8 // such latencies vary too much
-	if !isLevel || isShort || time.Since(e.lastAt) > evidenceTime {
-		e.first, e.rounds, e.rates = r.sample, 0, 0
+	if time.Since(e.lastAt) > evidenceTime {
+		e.moves = 0
 	}
-	e.last, e.lastAt = r.sample, time.Now()
-	e.rounds++
-	e.rates += r.rate()
+	isShort := max(r.took, e.mark.took) < timeout/8 // such latencies vary too much
+	if isShort || e.mark.took == 0 || max(r.inFlight, e.mark.inFlight) < minMoveReads {
+		e.mark = r.sample
+		return
+	}
+	e.lastAt = time.Now()
+	move := apart(r.took.Seconds(), e.mark.took.Seconds())
+	if move < moveSize {
+		return
+	}
+	// With the same number of reads, only rounding would decide.
+	if r.inFlight != e.mark.inFlight && apart(r.rate(), e.mark.rate()) < move {
+		e.moves = min(e.moves+1, plateauMoves)
+	} else {
+		e.moves = max(e.moves-1, 0)
+	}
+	e.mark = r.sample
 }
+
+// apart returns the factor between two positive numbers. It is at least 1.
+func apart(a, b float64) float64 { return max(a/b, b/a) }
 
 // isComplete reports whether callers must wait.
 func (e *evidence) isComplete() bool {
-	added := e.last.inFlight - e.first.inFlight
-	hasDoubled := added >= max(e.first.inFlight, plateauReads) && e.last.took >= 2*e.first.took
-	isPlateau := hasDoubled && e.rounds >= plateauRounds
-	return len(e.timedOut) == severalTenants || isPlateau
+	return len(e.timedOut) == severalTenants || e.moves == plateauMoves
 }

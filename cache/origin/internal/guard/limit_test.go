@@ -152,6 +152,46 @@ func TestPlateauLowersTheLimit(t *testing.T) {
 	})
 }
 
+func TestPlateau(t *testing.T) {
+	type point struct{ inFlight, ms int }
+	for name, tt := range map[string]struct {
+		rounds []point
+		want   bool
+	}{
+		"a growing queue": {[]point{
+			{15, 300}, {18, 360}, {22, 440}, {26, 520}, {31, 620}, {37, 740},
+		}, true},
+		"waves in a queue": {[]point{
+			{20, 400}, {28, 560}, {21, 420}, {30, 600}, {22, 440}, {29, 580},
+		}, true},
+		"waves, and one round of noise": {[]point{
+			{20, 400}, {28, 560}, {21, 420}, {20, 600}, {15, 440}, {22, 580}, {16, 400}, {24, 600},
+		}, true},
+		"steps, which the reads follow later": {[]point{
+			{10, 300}, {10, 450}, {15, 450}, {15, 700}, {23, 700}, {23, 1000}, {33, 1000}, {33, 1500},
+			{50, 1500}, {50, 900}, {30, 900},
+		}, false},
+		"more load": {[]point{
+			{10, 800}, {15, 810}, {22, 790}, {33, 800}, {50, 820}, {64, 800},
+		}, false},
+		"short waves": {[]point{
+			{20, 40}, {28, 56}, {21, 42}, {30, 60}, {22, 44}, {29, 58},
+		}, false},
+		"only few reads": {[]point{
+			{4, 400}, {6, 600}, {4, 400}, {6, 600}, {4, 400}, {6, 600},
+		}, false},
+	} {
+		var e evidence
+		for _, p := range tt.rounds {
+			s := sample{ticket: ticket{inFlight: p.inFlight}, took: time.Duration(p.ms) * ms}
+			e.addRound(round{sample: s}, testConfig().Timeout)
+		}
+		if e.isComplete() != tt.want {
+			t.Errorf("%s: %d moves", name, e.moves)
+		}
+	}
+}
+
 // The capacity falls while all slots are taken, so only the time-outs show the queue.
 func TestTimeoutsLowerTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

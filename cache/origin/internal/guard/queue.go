@@ -257,9 +257,9 @@ func (q *queue) next() (*tenantQueue, demand.Priority) {
 		p = q.alternate(demand.Due, demand.Background)
 	case q.ready(demand.Item, demand.List) > 0:
 		p = q.alternate(demand.List, demand.Item)
-	case q.lanes[demand.Due].ready > 0 && q.fitsBackground(max(q.cfg.Concurrency/4, minWindow)):
+	case q.lanes[demand.Due].ready > 0 && q.fitsDue():
 		p = demand.Due
-	case q.lanes[demand.Background].ready > 0 && q.fitsBackground(minWindow):
+	case q.lanes[demand.Background].ready > 0 && q.fitsBackground():
 		p = demand.Background
 	case q.lanes[demand.Audit].ready > 0 && q.isHalfFree():
 		p = demand.Audit
@@ -280,8 +280,15 @@ func (q *queue) alternate(first, second demand.Priority) demand.Priority {
 
 // fitsBackground reports whether background work may leave. Some of it may be in flight whatever
 // the window is, so slow reads of callers never stop it.
-func (q *queue) fitsBackground(least int) bool {
-	return q.inFlight < q.window.size || q.background < least
+func (q *queue) fitsBackground() bool {
+	return q.inFlight < q.window.size || q.background < minWindow
+}
+
+// fitsDue reports whether work that is nearly overdue may leave. Whatever the window is, it gets a
+// quarter of the slots, unless callers need them: half of all slots stay free for those.
+func (q *queue) fitsDue() bool {
+	all := q.cfg.Concurrency
+	return q.fitsBackground() || (4*q.background < all && 2*q.inFlight < all)
 }
 
 // isHalfFree reports whether optional work may leave.

@@ -49,7 +49,7 @@ func (q *queue) check() error {
 		if l.waiting != waiting[p] || l.ready != ready[p] || l.turns.Len() != turns[p] {
 			return fmt.Errorf("lane %d has wrong counts", p)
 		}
-		mayLeave := p >= demand.Item || (p > demand.Audit && q.fitsBackground(minWindow))
+		mayLeave := p >= demand.Item || (p > demand.Audit && q.fitsBackground())
 		if ready[p] > 0 && inFlight < q.slots() && (mayLeave || q.isHalfFree()) {
 			return fmt.Errorf("a slot is free while lane %d waits", p)
 		}

@@ -260,6 +260,23 @@ func TestBackgroundYieldsUntilNearlyOverdue(t *testing.T) {
 	})
 }
 
+func TestDueWorkLeavesHalfOfTheSlotsToCallers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, g := newOrigin(0, 1500*ms), newGuard(t, testConfig())
+		defer o.clients(t, g, "a", "b", "c")()
+		time.Sleep(time.Second)
+		var work sync.WaitGroup
+		defer work.Wait()
+		for i := range 20 {
+			work.Go(func() { _ = o.read(at(t.Context(), demand.Due), g, anyTenant(i)) })
+		}
+		synctest.Wait()
+		if l := g.Load(); l.InFlight != 32 {
+			t.Errorf("%+v", l)
+		}
+	})
+}
+
 func TestFewSlowTenantsGetTheirSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, g := newOrigin(0, 400*ms), newGuard(t, testConfig())
