@@ -55,7 +55,7 @@ type RefusedError string
 const (
 	ErrMissing       RefusedError = "missing"       // neither a token nor a verified certificate
 	ErrMalformed     RefusedError = "malformed"     // not one bearer token, or not a JWT
-	ErrTooLong       RefusedError = "too_long"      // more than 8 KiB
+	ErrTooLong       RefusedError = "too_long"      // more than 32 KiB
 	ErrUnknown       RefusedError = "unknown"       // not in the list of tokens
 	ErrExpired       RefusedError = "expired"       // by its own date, or by that in the list
 	ErrNotYetValid   RefusedError = "not_yet_valid" // or issued in the future
@@ -67,12 +67,20 @@ const (
 	ErrBadSignature  RefusedError = "signature"     // made with another key, or for another text
 )
 
+// Reasons returns all reasons of this package.
+func Reasons() []RefusedError {
+	return []RefusedError{
+		ErrMissing, ErrMalformed, ErrTooLong, ErrUnknown, ErrExpired, ErrNotYetValid, ErrWrongIssuer,
+		ErrWrongAudience, ErrBadAlgorithm, ErrForeignKey, ErrUnknownKey, ErrBadSignature,
+	}
+}
+
 // Error implements error.
 func (r RefusedError) Error() string { return "token refused: " + string(r) }
 
 // maxTokenBytes bounds a token before anything looks at it. Tokens of identity providers with many
-// groups have up to 4 KiB.
-const maxTokenBytes = 8 << 10
+// groups have 9 KB and more.
+const maxTokenBytes = 32 << 10
 
 // bearer returns the token of a request.
 func bearer(header http.Header) (string, error) {
@@ -83,7 +91,7 @@ func bearer(header http.Header) (string, error) {
 	if len(values) > 1 {
 		return "", ErrMalformed
 	}
-	if len(values[0]) > maxTokenBytes {
+	if len(values[0]) > len("Bearer ")+maxTokenBytes {
 		return "", ErrTooLong
 	}
 	scheme, token, _ := strings.Cut(values[0], " ")

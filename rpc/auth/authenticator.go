@@ -41,10 +41,7 @@ func New(log *slog.Logger, reg prometheus.Registerer) *Authenticator {
 		}, []string{"outcome"}),
 	}
 	// A rate misses the first increase of a series that does not begin at 0.
-	for _, reason := range []RefusedError{
-		ErrMissing, ErrMalformed, ErrTooLong, ErrUnknown, ErrExpired, ErrNotYetValid, ErrWrongIssuer,
-		ErrWrongAudience, ErrBadAlgorithm, ErrForeignKey, ErrUnknownKey, ErrBadSignature,
-	} {
+	for _, reason := range Reasons() {
 		a.refused.WithLabelValues(string(reason))
 	}
 	a.refresh.WithLabelValues("ok")

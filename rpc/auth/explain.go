@@ -32,7 +32,7 @@ func (j *JWT) Explain(token string) (Verdict, error) {
 	}
 	_, err := bearer(http.Header{"Authorization": {"Bearer " + token}})
 	if errors.Is(err, ErrTooLong) {
-		return refuse(ErrTooLong, "it has %d bytes, and its header may have %d; let the issuer leave "+
+		return refuse(ErrTooLong, "it has %d bytes, and may have %d; let the issuer leave "+
 			"out claims such as groups", len(token), maxTokenBytes).verdict(), nil
 	}
 	p, r := j.verify(token, keys)
@@ -45,6 +45,9 @@ func (j *JWT) Explain(token string) (Verdict, error) {
 
 // notes explains the permissions that a caller lacks.
 func (j *JWT) notes(c *Caller, all claims) (notes []string) {
+	if j.cfg.UserClaim != "" {
+		return j.endUserNotes(c, all)
+	}
 	for _, name := range all.names(j.cfg.TenantClaim) {
 		if CheckPattern(name) != nil {
 			notes = append(notes, fmt.Sprintf("%.70q is not a valid name of a tenant", name))
@@ -58,6 +61,17 @@ func (j *JWT) notes(c *Caller, all claims) (notes []string) {
 			all.describe(j.cfg.ScopeClaim)))
 	}
 	return notes
+}
+
+// endUserNotes describes the first claim that does not have exactly one name.
+func (j *JWT) endUserNotes(c *Caller, all claims) []string {
+	if len(all.names(j.cfg.UserClaim)) != 1 {
+		return []string{all.describe(j.cfg.UserClaim)}
+	}
+	if tenant := c.Tenants.Single(); tenant == "" || strings.Contains(tenant, "*") {
+		return []string{all.describe(j.cfg.TenantClaim)}
+	}
+	return nil
 }
 
 // describe shows the names in a claim, or the claims to choose from.

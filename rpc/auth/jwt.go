@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,7 +19,7 @@ import (
 // clockSkew is the tolerated difference between the clocks of the issuer and the node.
 const clockSkew = time.Minute
 
-// JWTConfig configures a [JWT]. All fields but Spelling, AudienceClaim, and UserClaim are required.
+// JWTConfig configures a [JWT]. The fields from Spelling on are optional.
 //
 // The name of a claim may be a path such as realm_access.roles. A member whose own name has the
 // dots comes first. A step "*" stands for all members. The value is a text, a whole number, an
@@ -43,17 +44,36 @@ type JWTConfig struct {
 	// and its tenant the one in TenantClaim. It lacks both otherwise. It has no scope, so ScopeClaim
 	// and AdminScope are not needed.
 	UserClaim string
+	// SeveralTenants gives an end user all names in TenantClaim, however many. They are not patterns.
+	SeveralTenants bool
+}
+
+// section returns the place of these settings in a node's configuration, for explanations.
+func (c *JWTConfig) section() string {
+	if c.UserClaim != "" {
+		return "gateway.jwt"
+	}
+	return "auth.jwt"
 }
 
 // JWT verifies signed tokens (RFC 7519). It remembers the callers of verified tokens.
 type JWT struct {
-	cfg      JWTConfig
-	keys     *Keys
-	verified atomic.Pointer[verifiedTokens]
+	cfg       JWTConfig
+	audiences []string
+	keys      *Keys
+	verified  atomic.Pointer[verifiedTokens]
 }
 
 // NewJWT returns a verifier of tokens that were signed with the keys.
-func NewJWT(cfg JWTConfig, keys *Keys) *JWT { return &JWT{cfg: cfg, keys: keys} }
+func NewJWT(cfg JWTConfig, keys *Keys) *JWT {
+	return &JWT{cfg: cfg, audiences: []string{cfg.Audience}, keys: keys}
+}
+
+// WithAudiences returns a verifier that accepts each of these audiences, in place of
+// [JWTConfig.Audience].
+func (j *JWT) WithAudiences(audiences ...string) *JWT {
+	return &JWT{cfg: j.cfg, audiences: slices.Clone(audiences), keys: j.keys}
+}
 
 // Authenticate is an [Authenticate].
 func (j *JWT) Authenticate(ctx context.Context, header http.Header) (*Caller, error) {
@@ -123,17 +143,17 @@ func (j *JWT) verify(text string, keys *keySet) (*payload, *refusal) {
 func (j *JWT) keyOf(h *jose.Header, keys *keySet) (*publicKey, *refusal) {
 	if h.JSONWebKey != nil || h.ExtraHeaders["x5u"] != nil {
 		return nil, refuse(ErrForeignKey, "its header brings a key in jwk or x5u; nodes trust only "+
-			"auth.jwt.jwks")
+			"%s.jwks", j.cfg.section())
 	}
 	if jku := h.ExtraHeaders["jku"]; jku != nil && (j.keys.url == "" || jku != j.keys.url) {
 		url, _ := jku.(string)
-		return nil, refuse(ErrForeignKey, "its jku %.200q differs from auth.jwt.jwks", url)
+		return nil, refuse(ErrForeignKey, "its jku %.200q differs from %s.jwks", url, j.cfg.section())
 	}
 	if key := keys.find(h.KeyID, h.Algorithm); key != nil {
 		return key, nil
 	}
-	return nil, refuse(ErrUnknownKey, "it needs the key %.70q for %s, but auth.jwt.jwks has %s",
-		h.KeyID, h.Algorithm, keys)
+	return nil, refuse(ErrUnknownKey, "it needs the key %.70q for %s, but %s.jwks has %s",
+		h.KeyID, h.Algorithm, j.cfg.section(), keys)
 }
 
 // anyDirectory stands for the directory in an issuer of Entra ID.
@@ -145,8 +165,8 @@ func (j *JWT) checkIssuer(p *payload, key *publicKey) *refusal {
 		// Everybody can own a directory and fill its other claims, so it gets only its own tenant.
 		id, _ := p.all["tid"].(string)
 		if j.cfg.TenantClaim != "tid" || id == "" || strings.Contains(id, "*") {
-			return refuse(ErrWrongIssuer, "%s in auth.jwt.issuer needs tenant_claim: tid, and a token "+
-				"with a directory in that claim", anyDirectory)
+			return refuse(ErrWrongIssuer, "%s in %s.issuer needs tenant_claim: tid, and a token "+
+				"with a directory in that claim", anyDirectory, j.cfg.section())
 		}
 		want = strings.ReplaceAll(want, anyDirectory, id)
 		if key.issuer != "" && strings.ReplaceAll(key.issuer, anyDirectory, id) != want {
@@ -154,19 +174,25 @@ func (j *JWT) checkIssuer(p *payload, key *publicKey) *refusal {
 		}
 	}
 	if want != "" && p.Issuer != want {
-		return refuse(ErrWrongIssuer, "its claim iss is %.200q, but auth.jwt.issuer is %q", p.Issuer,
-			want)
+		return refuse(ErrWrongIssuer, "its claim iss is %.200q, but %s.issuer is %q", p.Issuer,
+			j.cfg.section(), want)
 	}
 	return nil
 }
 
 func (j *JWT) checkAudience(p *payload) *refusal {
 	claim := cmp.Or(j.cfg.AudienceClaim, "aud")
-	if slices.Contains(p.all.names(claim), j.cfg.Audience) {
-		return nil
+	for _, name := range p.all.names(claim) {
+		if slices.Contains(j.audiences, name) {
+			return nil
+		}
 	}
-	return refuse(ErrWrongAudience, "auth.jwt.audience is %q, but %s; auth.jwt.audience_claim "+
-		"selects the claim", j.cfg.Audience, p.all.describe(claim))
+	var quoted []string
+	for _, audience := range j.audiences {
+		quoted = append(quoted, strconv.Quote(audience))
+	}
+	return refuse(ErrWrongAudience, "%s.audience is %s, but %s; %[1]s.audience_claim selects "+
+		"the claim", j.cfg.section(), strings.Join(quoted, " or "), p.all.describe(claim))
 }
 
 func checkTimes(p *payload) *refusal {
@@ -191,10 +217,12 @@ func checkTimes(p *payload) *refusal {
 // endUser returns the caller for [JWTConfig.UserClaim].
 func (j *JWT) endUser(token *payload) *Caller {
 	users, names := token.all.names(j.cfg.UserClaim), token.all.names(j.cfg.TenantClaim)
-	if len(users) != 1 || len(names) != 1 || strings.Contains(names[0], "*") {
+	hasOneTenant := len(names) == 1 && !strings.Contains(names[0], "*")
+	if len(users) != 1 || (!hasOneTenant && !j.cfg.SeveralTenants) {
 		return new(Caller)
 	}
-	// The caller checks the name of the tenant, and folds it.
+	// The caller checks the names of the tenants, and folds them.
+	slices.Sort(names)
 	return &Caller{Name: users[0], Tenants: Tenants{exact: names}}
 }
 

@@ -218,7 +218,7 @@ func TestJWTRefusals(t *testing.T) {
 			withToken(parts[0] + "." + otherClaims + "." + parts[2]), ErrBadSignature,
 		},
 		"not a token": {withToken("secret"), ErrMalformed},
-		"16 KiB":      {withToken(strings.Repeat("x", 16<<10)), ErrTooLong},
+		"33 KiB":      {withToken(strings.Repeat("x", 33<<10)), ErrTooLong},
 		"two headers": {
 			http.Header{"Authorization": {"Bearer " + valid, "Bearer " + valid}}, ErrMalformed,
 		},

@@ -84,6 +84,10 @@ func TestProviders(t *testing.T) {
 			cognito, "admin 123"},
 		{"Cognito without the claim", c{}, cognito, "token refused: audience"},
 		{"Cognito's ID token", c{AudienceClaim: "client_id"}, ``, "token refused: audience"},
+		{"Clerk", c{AudienceClaim: "azp", TenantClaim: "o.id"},
+			`"aud":null,"azp":"tenantry","o":{"id":"org_2a","slg":"acme"}`, "org_2a"},
+		{"WorkOS", c{Issuer: "tenantry", AudienceClaim: "iss", TenantClaim: "org_id"},
+			`"aud":null,"iss":"tenantry","org_id":"org_01H"`, "org_01H"},
 		{"Kubernetes", c{TenantClaim: "kubernetes.io.namespace", ScopeClaim: "sub",
 			AdminScope: "system:serviceaccount:acme:crm"}, account, "admin acme"},
 		{"Kubernetes by name", c{TenantClaim: "kubernetes.io.serviceaccount.name"}, account, "crm"},
@@ -222,7 +226,7 @@ func TestExplain(t *testing.T) {
 		`"tenants":null,"app":{"tenant":1}`: `the claims are ["app.tenant" `,
 		`"tenants":["a","\u001b/b"]`:        `"\x1b/b" is not a valid name`,
 		`"scope":"openid"`:                  `"tenantry:admin", but the claim scope has ["openid"]`,
-		`"groups":"` + strings.Repeat("g", maxTokenBytes) + `"`: "may have 8192",
+		`"groups":"` + strings.Repeat("g", maxTokenBytes) + `"`: "may have 32768",
 	} {
 		header := i.signMembers(t, members)
 		got, err := v.Explain(strings.TrimPrefix(header.Get("Authorization"), "Bearer "))
