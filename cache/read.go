@@ -88,6 +88,8 @@ type ReadOptions struct {
 	// BothSides lets a Decision go on in a dispute. The caller must say yes only if it would also say
 	// so with [Answer.Origin].
 	BothSides bool
+	// NoActivation tells a node to leave an inactive tenant as it is, and to use [Cache.ReadThrough].
+	NoActivation bool
 }
 
 // tooOld reports whether the origin's answer may precede MinVersion. An absence has no version. It

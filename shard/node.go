@@ -230,7 +230,7 @@ func (n *Node) Read(ctx context.Context, tenant, kind, key string,
 	if err != nil {
 		return cache.Answer{}, err
 	}
-	if t := n.tenantForRead(tenant); t != nil {
+	if t := n.tenantWithOptions(tenant, &o); t != nil {
 		a, err = t.cache.Read(ctx, k, key, o)
 		if (a.Absent || a.Source == cache.SourceOrigin) && k.Class != cache.OnDemand {
 			n.spellings.checkKey(t, k, key)
@@ -255,7 +255,7 @@ func (n *Node) ReadCached(tenant, kind, key string,
 	if err != nil {
 		return a, false, err
 	}
-	t := n.tenantForRead(tenant)
+	t := n.tenantWithOptions(tenant, &o)
 	if t == nil {
 		return a, false, nil
 	}
@@ -287,6 +287,14 @@ func (n *Node) Keys(tenant, kind string, cursor uint64, count int) (keys []strin
 	}
 	keys, err = t.cache.Existing(k, keys)
 	return keys, next, err == nil, err
+}
+
+// tenantWithOptions is tenantForRead for a read that may forbid the activation.
+func (n *Node) tenantWithOptions(name string, o *cache.ReadOptions) *tenant {
+	if o.NoActivation {
+		return n.lookup(name)
+	}
+	return n.tenantForRead(name)
 }
 
 // tenantForRead returns a tenant and activates it if necessary. It returns nil if this

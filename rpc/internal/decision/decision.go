@@ -98,12 +98,18 @@ func IsAboutCredits(reason string) bool {
 
 // Verdict answers a question.
 type Verdict struct {
-	// Reasons has every reason for a no.
+	// Reasons has every reason for a no. One about the user's status comes first.
 	Reasons []string
 	// Cost and Available are decimal numbers with the digits that the origin sent. Each is empty if
 	// the question does not read it, or if the item does not exist. With a quantity, Cost is the
 	// total.
 	Cost, Available string
+}
+
+// ForUnknownUser returns the verdict whose only reason is that a user has no status.
+func ForUnknownUser(user string) (v Verdict) {
+	v.denyNaming(UserUnknown, "the origin has no user-status", user)
+	return v
 }
 
 // Allowed reports whether the answer is yes.
@@ -168,7 +174,7 @@ type check struct {
 // the former.
 func (c *check) permission(status Document, exists bool, read ReadFunc) (err error) {
 	if !exists {
-		c.denyNaming(UserUnknown, "the origin has no user-status", c.User)
+		c.Verdict = ForUnknownUser(c.User)
 		return c.plan(read)
 	}
 	if c.status, err = status.user(c.User); err != nil {

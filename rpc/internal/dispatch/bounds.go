@@ -24,6 +24,7 @@ type Bounds struct {
 	decision   bool
 	bothSides  bool
 	library    bool
+	passive    bool
 	minVersion uint64
 	after      token
 }
@@ -80,6 +81,13 @@ func (b *Bounds) ForLibrary() Bounds {
 	return strict
 }
 
+// WithoutActivation returns the bounds for a read that activates no tenant on this node.
+func (b *Bounds) WithoutActivation() Bounds {
+	passive := *b
+	passive.passive = true
+	return passive
+}
+
 // HasToken reports whether the request had a token.
 func (b *Bounds) HasToken() bool { return len(b.after.states) > 0 }
 
@@ -87,6 +95,7 @@ func (b *Bounds) HasToken() bool { return len(b.after.states) > 0 }
 func (d *Dispatcher) readOptions(k request.Key, b Bounds) (opts cache.ReadOptions, err error) {
 	opts.MaxAge, opts.HasMaxAge, opts.MinVersion = b.maxAge, b.hasMaxAge, b.minVersion
 	opts.Decision, opts.BothSides = b.decision, b.bothSides
+	opts.NoActivation = b.passive
 	if s := b.after.lookup(k); s != nil {
 		err = s.applyTo(d.processID, d.node.Now(), &opts)
 	}

@@ -16,6 +16,9 @@ func (d *Dispatcher) HasTenant(tenant string) bool {
 	return d.IsLocal(tenant) || d.node.Holds(tenant)
 }
 
+// IsActive reports whether a tenant is active on this node.
+func (d *Dispatcher) IsActive(tenant string) bool { return d.node.Holds(tenant) }
+
 // WithMinRules returns a dispatcher that takes inputs of decisions only from nodes whose rules have
 // at least the given version. An older node may leave members out, such as a role's exceptions.
 func (d *Dispatcher) WithMinRules(version func() uint32) *Dispatcher {

@@ -22,13 +22,16 @@ type Question struct {
 	Bounds    dispatch.Bounds
 	// SkipsToken saves the token of the answer, for a protocol that has no place for it.
 	SkipsToken bool
+
+	statusFirst bool // see [Service.EnforceMembership]
 }
 
 func (q *Question) key(kind, key string) request.Key {
 	return request.Key{Tenant: q.Tenant, Kind: kind, Key: key}
 }
 
-func (q *Question) validate() error {
+// Validate checks the names.
+func (q *Question) Validate() error {
 	if err := request.ValidateTenant("tenant", q.Tenant); err != nil {
 		return err
 	}
@@ -85,7 +88,7 @@ func (s *Service) answer(ctx context.Context, q *Question,
 
 // Admit checks a question, the caller's permission, and the rate of the tenant.
 func (s *Service) Admit(ctx context.Context, q *Question) error {
-	if err := q.validate(); err != nil {
+	if err := q.Validate(); err != nil {
 		return err
 	}
 	return s.dispatcher.Admit(ctx, q.Tenant, 1)
@@ -109,7 +112,7 @@ func (s *Service) Add(ctx context.Context, hop *dispatch.Hop, q *Question) dispa
 	}
 	return s.dispatcher.AddQuestion(ctx, hop, q.Tenant, &tenantryv1.PeerQuestion{
 		Type: tenantryv1.PeerQuestion_Type(q.Type) + 1, Operation: q.Operation, UserId: q.User,
-		Quantity: q.Quantity.String(),
+		Quantity: q.Quantity.String(), StatusFirst: q.statusFirst,
 	}, q.Bounds)
 }
 
@@ -184,7 +187,8 @@ func (s *Service) DecideForPeer(ctx context.Context, read *tenantryv1.PeerRead,
 		Type: decision.Type(m.GetType() - 1), Tenant: read.GetTenant(), Operation: m.GetOperation(),
 		User: m.GetUserId(),
 	}}
-	if err := q.validate(); err != nil {
+	q.statusFirst = m.GetStatusFirst()
+	if err := q.Validate(); err != nil {
 		return d, err
 	}
 	if m.GetQuantity() != "" {

@@ -25,6 +25,9 @@ type readInput func(request.Key) (dispatch.Result, error)
 
 // decideFromMemory decides without waiting, or returns [ErrNotInMemory]. It activates the tenant.
 func (s *Service) decideFromMemory(q *Question) (Decision, error) {
+	if s.mayBeInvented(q) {
+		return Decision{}, ErrNotInMemory
+	}
 	bounds, settings := q.Bounds.ForDecision(), s.settings()
 	read := func(k request.Key) (dispatch.Result, error) {
 		res, ok, err := s.dispatcher.ReadCached(k, bounds)
@@ -32,6 +35,9 @@ func (s *Service) decideFromMemory(q *Question) (Decision, error) {
 			err = ErrNotInMemory
 		}
 		return res, err
+	}
+	if d, ok, err := s.refuseStranger(q, read); ok || err != nil {
+		return d, err
 	}
 	inputs := make([]dispatch.Input, 0, usualInputs)
 	direct := q.AppendInputs(make([]decision.Input, 0, usualInputs), settings.Options)
@@ -47,8 +53,16 @@ func (s *Service) decideFromMemory(q *Question) (Decision, error) {
 // decideFromReads reads each input from wherever it is. It asks the owners only with mayForward.
 func (s *Service) decideFromReads(ctx context.Context, q *Question,
 	mayForward bool) (d Decision, err error) {
+	if s.mayBeInvented(q) {
+		if d, ok, err := s.refuseStranger(q, s.passiveReader(ctx, q)); ok || err != nil {
+			return d, err
+		}
+	}
 	settings := s.settings()
 	decide := func(read readInput) (Decision, error) {
+		if d, ok, err := s.refuseStranger(q, read); ok || err != nil {
+			return d, err
+		}
 		var inputs []dispatch.Input
 		if q.Type.ChecksRoles() { // a credits check reads no balance for an unknown operation
 			direct := q.AppendInputs(make([]decision.Input, 0, usualInputs), settings.Options)

@@ -63,7 +63,7 @@ func (s *Service) admitMany(ctx context.Context, q Question, operations []string
 		return request.InvalidField("operations", problem)
 	}
 	q.Operation = operations[0]
-	if err := q.validate(); err != nil {
+	if err := q.Validate(); err != nil {
 		return err
 	}
 	return s.dispatcher.Admit(ctx, q.Tenant, len(operations))

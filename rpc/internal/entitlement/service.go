@@ -19,11 +19,12 @@ type Service struct {
 	dispatcher *dispatch.Dispatcher
 	names      request.Names
 	settings   func() decision.Settings
+	strangers  *strangers
 }
 
 // New returns the service of a node. It calls settings for each decision.
 func New(d *dispatch.Dispatcher, names request.Names, settings func() decision.Settings) *Service {
-	return &Service{dispatcher: d, names: names, settings: settings}
+	return &Service{dispatcher: d, names: names, settings: settings, strangers: newStrangers()}
 }
 
 // newQuestion adds the options of a request to its question.

@@ -367,7 +367,10 @@ type PeerQuestion struct {
 	Operation string                 `protobuf:"bytes,2,opt,name=operation,proto3" json:"operation,omitempty"`
 	UserId    string                 `protobuf:"bytes,3,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
 	// Empty if the question has none.
-	Quantity      string `protobuf:"bytes,4,opt,name=quantity,proto3" json:"quantity,omitempty"`
+	Quantity string `protobuf:"bytes,4,opt,name=quantity,proto3" json:"quantity,omitempty"`
+	// The user has chosen the tenant. If the user has no status there, the owner
+	// reads nothing else, and does not activate the tenant.
+	StatusFirst   bool `protobuf:"varint,5,opt,name=status_first,json=statusFirst,proto3" json:"status_first,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -428,6 +431,13 @@ func (x *PeerQuestion) GetQuantity() string {
 		return x.Quantity
 	}
 	return ""
+}
+
+func (x *PeerQuestion) GetStatusFirst() bool {
+	if x != nil {
+		return x.StatusFirst
+	}
+	return false
 }
 
 // PeerVerdict answers a PeerQuestion. The fields are as in AuthorizeResponse.
@@ -2332,12 +2342,13 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\vtraceparent\x18\r \x01(\tR\vtraceparent\x12\x1e\n" +
 	"\n" +
 	"tracestate\x18\x0e \x01(\tR\n" +
-	"tracestate\"\xf9\x01\n" +
+	"tracestate\"\x9c\x02\n" +
 	"\fPeerQuestion\x122\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1e.tenantry.v1.PeerQuestion.TypeR\x04type\x12\x1c\n" +
 	"\toperation\x18\x02 \x01(\tR\toperation\x12\x17\n" +
 	"\auser_id\x18\x03 \x01(\tR\x06userId\x12\x1a\n" +
-	"\bquantity\x18\x04 \x01(\tR\bquantity\"b\n" +
+	"\bquantity\x18\x04 \x01(\tR\bquantity\x12!\n" +
+	"\fstatus_first\x18\x05 \x01(\bR\vstatusFirst\"b\n" +
 	"\x04Type\x12\x14\n" +
 	"\x10TYPE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTYPE_AUTHORIZE\x10\x01\x12\x0f\n" +

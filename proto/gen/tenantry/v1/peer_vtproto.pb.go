@@ -249,6 +249,16 @@ func (m *PeerQuestion) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.StatusFirst {
+		i--
+		if m.StatusFirst {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x28
+	}
 	if len(m.Quantity) > 0 {
 		i -= len(m.Quantity)
 		copy(dAtA[i:], m.Quantity)
@@ -645,6 +655,9 @@ func (m *PeerQuestion) SizeVT() (n int) {
 	l = len(m.Quantity)
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.StatusFirst {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1438,6 +1451,26 @@ func (m *PeerQuestion) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Quantity = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 5:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field StatusFirst", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.StatusFirst = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
