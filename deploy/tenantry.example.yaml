@@ -237,8 +237,18 @@ decisions:
 
 # the guard of applications behind a reverse proxy
 gateway:
-  # the proxy that calls /v1/gateway: nginx, traefik, caddy, or envoy; default: that path is off
+  # the proxy that calls /v1/gateway: nginx, traefik, caddy, envoy, or ingress-nginx; default: that path is off
   proxy: ""
+  # where a request names its tenant; set one key; default: the tenant is the user's only one, whatever the request names
+  tenant_from:
+    # wildcard with the tenant in each guarded route, such as tenant for /orgs/{tenant}/leads
+    wildcard: ""
+    # header in which the client names the tenant, such as X-Tenant-Id
+    header: ""
+    # host with the tenant, such as {tenant}.example.com
+    host: ""
+  # token: the identity must name the tenant of the request; data: the user's status in that tenant decides, so IDs of users must be unique across tenants
+  membership: token
   # header in which the proxy names the tenant; it must replace the client's own
   tenant_header: ""
   # header in which the proxy names the user; it must replace the client's own
@@ -247,16 +257,18 @@ gateway:
   jwt:
     # issuer of the tokens, their claim iss
     issuer: ""
-    # name of the application in the tokens
+    # name of the application in the tokens; of a list, a token needs one
     audience: ""
     # claim with the audience; client_id for Cognito
     audience_claim: aud
     # URL or file with the issuer's public keys
     jwks: ""
-    # claim that names exactly one tenant; each claim may be a path such as app_metadata.tenant
+    # claim with the user's tenant, or with several if tenant_from is set; each claim may be a path such as app_metadata.tenant
     tenant_claim: tenants
     # claim with the user's ID
     user_claim: sub
+  # cookie with the end user's token, if Authorization has none; the application must stop cross-site requests
+  token_cookie: ""
   # what the requests of the application need, such as [{route: POST /leads, operation: crm.leads.create}]; a request without a route is refused; AuthZEN uses them too
   routes: []
 
@@ -306,7 +318,7 @@ auth:
   jwt:
     # issuer of the tokens, their claim iss
     issuer: ""
-    # name of this service in the tokens
+    # name of this service in the tokens; of a list, a token needs one
     audience: ""
     # claim with the audience; client_id for Cognito
     audience_claim: aud

@@ -11,6 +11,25 @@ import (
 	"github.com/tenantry/tenantry/rpc"
 )
 
+// item is the answer to an item of a batch.
+type item struct {
+	Decision bool
+	Context  struct {
+		Error *struct {
+			Status  int
+			Message string
+		}
+	}
+}
+
+func (i item) String() string {
+	if e := i.Context.Error; e != nil {
+		field, _, _ := strings.Cut(e.Message, ":")
+		return fmt.Sprintf("{%t %d %s}", i.Decision, e.Status, field)
+	}
+	return fmt.Sprintf("{%t}", i.Decision)
+}
+
 // evaluate returns the status of a call of AuthZEN, and its decisions or its error.
 func (h *harness) evaluate(t *testing.T, endpoint, body string) string {
 	t.Helper()
@@ -27,7 +46,7 @@ func (h *harness) evaluate(t *testing.T, endpoint, body string) string {
 	defer res.Body.Close()
 	var answer struct {
 		Decision    *bool
-		Evaluations []struct{ Decision bool }
+		Evaluations []item
 		Error       string
 	}
 	text, _ := io.ReadAll(res.Body)
@@ -118,9 +137,13 @@ func TestAuthZENEvaluations(t *testing.T) {
 		batch("deny_on_first_deny", unavailable, no):      noAnswer,
 		batch("", yes, unavailable):                       noAnswer,
 		batch("first", yes):                               "400 options.evaluations_semantic",
-		batch("", yes, "7"):                               "400 evaluations[1]",
-		batch("", `{"subject":{"id":"bob"}}`):             "400 evaluations[0].subject.type",
 		batch("", strings.Repeat("{},", 200)+"{}"):        "400 evaluations",
+
+		batch("", yes, "7", yes):              "200 [{true} {false 400 evaluations[1]} {true}]",
+		batch("", `{"subject":{"id":"bob"}}`): "200 [{false 400 evaluations[0].subject.type}]",
+		batch("", objectOf(subject("")), yes): "200 [{false 400 subject.id} {true}]",
+		batch("deny_on_first_deny", "7", yes): "200 [{false 400 evaluations[0]}]",
+		batch("", "7", unavailable):           noAnswer,
 	} {
 		if got := h.evaluate(t, "t/access/v1/evaluations", body); got != want {
 			t.Errorf("%.300s: got %s, want %s", body, got, want)
@@ -144,5 +167,16 @@ func TestAuthZENMetadata(t *testing.T) {
 	}
 	if res, _ := h.get(t, "/v1/tenants/t/access/v1/evaluation"); res.Header.Get("Allow") != "POST" {
 		t.Errorf("GET of an evaluation: %s", res.Status)
+	}
+}
+
+func TestAuthZENComparesTheTenantOfAPath(t *testing.T) {
+	h := serveGateway(t, rpc.Gateway{TenantFrom: rpc.TenantSource{Wildcard: "org"}})
+	for org, want := range map[string]bool{"T": true, "{org}": true, "{orgId}": true, "t2": false} {
+		body := objectOf(subject("ann"), action("POST"),
+			`"resource":{"type":"route","id":"/orgs/`+org+`/leads"}`)
+		if got := h.evaluate(t, "t/access/v1/evaluation", body); got != fmt.Sprint(200, want) {
+			t.Errorf("%s: got %s, want %t", org, got, want)
+		}
 	}
 }

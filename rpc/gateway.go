@@ -12,6 +12,10 @@ type (
 	Routes = gateway.Routes
 	// RouteError is a mistake in a list of routes.
 	RouteError = gateway.RouteError
+	// TenantSource says where a request names its tenant.
+	TenantSource = gateway.TenantSource
+	// GatewayExplanation tells an operator how the gateway reads a request.
+	GatewayExplanation = gateway.Explanation
 )
 
 // NewRoutes checks routes. The error joins a [*RouteError] for each invalid one.

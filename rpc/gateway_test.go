@@ -16,13 +16,14 @@ import (
 
 // serveGateway returns a node whose only token, "proxy", covers the tenant t. The user sam is
 // stale, and the origin fails for lou.
-func serveGateway(t *testing.T, g rpc.Gateway) *harness {
+func serveGateway(t *testing.T, g rpc.Gateway, changes ...func(*rpc.Config)) *harness {
 	t.Helper()
 	var err error
 	g.Routes, err = rpc.NewRoutes([]rpc.Route{
 		{Pattern: "POST /leads", Operation: "crm.leads.create"},
 		{Pattern: "GET /leads/{id}", Operation: "crm.leads.read", SkipCredits: true},
 		{Pattern: "POST /deals", Operation: "crm.deals.close"},
+		{Pattern: "POST /orgs/{org}/leads", Operation: "crm.leads.create"},
 		{Pattern: "GET /public/{rest...}", Public: true},
 	})
 	if err != nil {
@@ -32,6 +33,9 @@ func serveGateway(t *testing.T, g rpc.Gateway) *harness {
 		c.Gateway, c.FoldTenant = func() *rpc.Gateway { return &g }, strings.ToLower
 		c.Authenticate, c.Secrets = callers(t, map[string][]string{"proxy": {"t"}}), []string{"peer"}
 		c.CORSOrigins = []string{"https://app.example.com"}
+		for _, change := range changes {
+			change(c)
+		}
 	})
 	seedAuthorize(h.node)
 	stale := fresh(`{"status":"active","roles":["rep"]}`)
@@ -64,6 +68,8 @@ func (h *harness) guard(t *testing.T, proxy, line string, headers ...string) str
 	switch proxy {
 	case "nginx":
 		headers = append(headers, "X-Original-Method", method, "X-Original-URI", target)
+	case "ingress-nginx":
+		headers = append(headers, "X-Original-Method", method, "X-Original-URL", "https://app"+target)
 	case "envoy":
 		verb, path = method, "/v1/gateway"+target
 	default:
@@ -109,6 +115,8 @@ func TestGateway(t *testing.T) {
 			{"GET /leads/7", as("other", "ann"), "403 Reasons=permission_denied"},
 			{"GET /leads/7", as("t", "ann", "X-User", "ann"), "403 Reasons=request_refused"},
 			{"GET /leads/7", as("t", "ann", "X-Org", "t"), "403 Reasons=request_refused"},
+			{"GET /leads/7", as("t", "ann", "X_Org", "u"), "403 Reasons=request_refused"},
+			{"GET /leads/7", as("t", "ann", "x.user", "root"), "403 Reasons=request_refused"},
 			{"GET /public/a", as("t", "ann", "Tenantry_User", "root"), "403 Reasons=request_refused"},
 			{"POST /leads", as("t", "ann", "X-HTTP-Method-Override", "PUT"), "403 Reasons=method_refused"},
 			{"POST /leads", as("t", "ann", "X_Method_Override", "PUT"), "403 Reasons=method_refused"},
@@ -134,6 +142,7 @@ func TestGateway(t *testing.T) {
 func TestGatewayReadsOnlyTheHeadersOfItsProxy(t *testing.T) {
 	for proxy, other := range map[string]string{
 		"nginx": "caddy", "caddy": "nginx", "traefik": "nginx", "envoy": "nginx",
+		"ingress-nginx": "nginx",
 	} {
 		h := serveGateway(t, rpc.Gateway{Proxy: proxy, TenantHeader: "X-Org", UserHeader: "X-User"})
 		if got := h.guard(t, other, "GET /public/a", "Tenantry-Token", "proxy"); got[:3] != "403" {

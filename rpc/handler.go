@@ -222,7 +222,7 @@ func NewHandler(cfg Config) *Handler {
 		d, forLibraries = d.WithAudit(cfg.Auditor.CountAnswer), d.WithAudit(cfg.Auditor.CountInput)
 	}
 	entitlements := entitlement.New(d, m.Names, cfg.settings)
-	guard := gateway.New(m, d, entitlements, cfg.Gateway)
+	guard := gateway.New(m, d, entitlements, cfg.Gateway, cfg.Registerer)
 	h := &handler{
 		middleware: m, services: make(map[string]http.Handler),
 		rest: guard.WithAuthZEN(rest.New(m, d, entitlements, cfg.Proxy, cfg.Name)),

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/tokens"
 	"github.com/tenantry/tenantry/rpc/auth"
 )
 
@@ -49,6 +50,9 @@ With auth.mode jwt, get the keys and judge a token as a node does. Show its
 tenants and its scope, or why it is refused. The token comes from --token-file,
 else from TENANTRY_TOKEN, else from standard input.
 
+With gateway.jwt, also judge the token of an end user as the gateway does. Beside
+auth.mode tokens, pass it with --token-file or in TENANTRY_TOKEN.
+
 The exit status is 1 if the token is refused or has no tenant, and 3 if the keys
 are not available.`,
 		Example: `  tenantry token check tokens.yaml
@@ -73,13 +77,34 @@ func (t *tokenCheck) run(c *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	switch cfg.Auth.Mode {
-	case "tokens":
-		return t.checkFile(c, string(cfg.Auth.TokensFile))
-	case "jwt":
-		return t.checkJWT(c, cfg)
+	mode, tokensFile, hasEndUsers := cfg.Auth.Mode, string(cfg.Auth.TokensFile), cfg.Gateway.UsesJWT()
+	hasToken := t.tokenFile != "" || jwtForm.MatchString(os.Getenv("TENANTRY_TOKEN"))
+	switch {
+	case mode == "none" && !hasEndUsers:
+		return errors.New("auth.mode is none; pass a tokens file, or a configuration with tokens or jwt")
+	case mode == "tokens" && !hasEndUsers:
+		return t.checkFile(c, tokensFile)
+	case mode == "tokens" && !hasToken:
+		fmt.Fprintln(c.ErrOrStderr(), "note: no token was read; for one of gateway.jwt on standard "+
+			"input, add --token-file -")
+		return t.checkFile(c, tokensFile)
 	}
-	return errors.New("auth.mode is none; pass a tokens file, or a configuration with tokens or jwt")
+	token, err := t.token(c)
+	switch {
+	case err != nil:
+		return err
+	case mode == "jwt":
+		return checkJWT(c, cfg, token)
+	case mode == "tokens":
+		f, err := loadTokens(tokensFile)
+		if err != nil {
+			return err
+		}
+		if f.Find(token) != nil || !jwtForm.MatchString(token) {
+			return checkEntry(c, f, token)
+		}
+	}
+	return checkEndUser(c, &cfg.Gateway, token)
 }
 
 // token reads the token. People often copy it together with its scheme.
@@ -116,6 +141,10 @@ func (t *tokenCheck) checkFile(c *cobra.Command, file string) error {
 	if err != nil {
 		return err
 	}
+	return checkEntry(c, f, token)
+}
+
+func checkEntry(c *cobra.Command, f *tokens.File, token string) error {
 	entry := f.Find(token)
 	if entry == nil {
 		return &exitError{exitNegative, errors.New("the file has no entry for this token")}
@@ -128,17 +157,52 @@ func (t *tokenCheck) checkFile(c *cobra.Command, file string) error {
 	return nil
 }
 
-func (t *tokenCheck) checkJWT(c *cobra.Command, cfg *config.Config) error {
-	token, err := t.token(c)
-	if err != nil {
-		return err
-	}
-	v, err := cfg.ExplainJWT(c.Context(), token)
+// refusalOf returns the error for a token that was not verified, or nil.
+func refusalOf(v *auth.Verdict, err error) *exitError {
 	if err != nil {
 		return &exitError{exitUnreachable, err}
 	}
 	if v.Caller == nil {
 		return &exitError{exitNegative, fmt.Errorf("%w: %s", v.Refused, strings.Join(v.Notes, "; "))}
+	}
+	return nil
+}
+
+func checkEndUser(c *cobra.Command, g *config.Gateway, token string) error {
+	v, err := g.JWT.Explain(c.Context(), token)
+	if refusal := refusalOf(&v, err); refusal != nil {
+		return refusal
+	}
+	settings, err := g.Settings()
+	if err != nil {
+		return err
+	}
+	tenants, err := settings.ExplainUser(v.Caller)
+	if err != nil {
+		return &exitError{exitNegative, fmt.Errorf("%w; %s", err, strings.Join(v.Notes, "; "))}
+	}
+	page := newTable(c.OutOrStdout())
+	page.row("valid for", "gateway.jwt")
+	page.row("user", printableCell(v.Caller.Name))
+	page.row("tenants", printableCell(cmp.Or(strings.Join(tenants, ", "),
+		"each one where the user has a status")))
+	page.row("expires", v.Expires.UTC().Format(time.RFC3339))
+	return page.Flush()
+}
+
+// checkJWT judges a token by auth.jwt. If that refuses it, it may be the token of an end user.
+func checkJWT(c *cobra.Command, cfg *config.Config, token string) error {
+	v, err := cfg.ExplainJWT(c.Context(), token)
+	if refusal := refusalOf(&v, err); refusal != nil {
+		if !cfg.Gateway.UsesJWT() {
+			return refusal
+		}
+		err := checkEndUser(c, &cfg.Gateway, token)
+		if second, ok := errors.AsType[*exitError](err); ok {
+			both := fmt.Errorf("auth.jwt: %w\ngateway.jwt: %w", refusal, second)
+			return &exitError{max(refusal.status, second.status), both}
+		}
+		return err
 	}
 	tenants, scope := strings.Join(v.Caller.Tenants.Patterns(), ", "), "read"
 	if v.Caller.Scope&auth.ScopeAdmin != 0 {

@@ -1,193 +1,101 @@
 package measure
 
 import (
-	"bufio"
 	"cmp"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"golang.org/x/net/websocket"
+
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/tokens"
 )
-
-// guardedApp is an application behind a proxy and a node, both configured as in docs/gateway.md.
-type guardedApp struct {
-	testing.TB
-
-	node       *process
-	app        string // URL; it repeats the headers that the gateway sets
-	proxyToken string
-	sign       func(claims map[string]any) string
-}
-
-// pageBlock returns the first block of code after a heading of the page.
-func pageBlock(tb testing.TB, heading string) string {
-	tb.Helper()
-	page, err := os.ReadFile("../../../docs/gateway.md")
-	m := regexp.MustCompile("(?is)# " + heading + "\n.*?```\\w+\n(.*?)```").FindSubmatch(page)
-	if m == nil {
-		tb.Fatalf("the page has no block for %s: %v", heading, err)
-	}
-	return string(m[1])
-}
-
-func startGuardedApp(tb testing.TB, proxy string) *guardedApp {
-	tb.Helper()
-	keysFile, sign := newIssuer(tb)
-	keys := startOrigin(tb, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		http.ServeFile(w, r, keysFile)
-	}))
-	token, hash := tokens.Generate()
-	file := writeFile(tb, "tokens.yaml", `tokens: [{name: proxy, tenants: ["*"], sha256: `+hash+"}]")
-	config := strings.NewReplacer("proxy: nginx", "proxy: "+proxy,
-		"https://login.example.com/.well-known/jwks.json", keys).
-		Replace(pageBlock(tb, "Configure the nodes"))
-	config += fmt.Sprintf("kinds: {preset: crm-live}\nauth: {mode: tokens, tokens_file: %q}", file)
-	origin := startOrigin(tb, samplewrapper.New(samplewrapper.Config{Tenants: 1}))
-	app := startOrigin(tb, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		for _, name := range []string{"Tenant", "User", "Cost", "Freshness", "Token"} {
-			fmt.Fprint(w, strings.Join(r.Header.Values("Tenantry-"+name), "+"), "|")
-		}
-	}))
-	node := rig{origin: origin, config: config}.start(tb)
-	until(tb, "the node has the keys", func() bool {
-		return !strings.Contains(node.get("/readyz"), "gateway.jwt.jwks")
-	})
-	return &guardedApp{tb, node, app, token, sign}
-}
-
-// login returns the header of a user of the sample service.
-func (g *guardedApp) login(org any, user string) string {
-	return "Authorization: Bearer " + g.sign(map[string]any{
-		"iss": "https://login.example.com/", "aud": "crm", "org": org, "sub": user,
-	})
-}
-
-// startProxy starts a proxy that asks the server at a URL. It returns the proxy's address.
-func (g *guardedApp) startProxy(name, gateway string) string {
-	g.Helper()
-	address, folder := freeAddress(g), g.TempDir()
-	block := strings.NewReplacer("127.0.0.1:7070", strings.TrimPrefix(gateway, "http://"),
-		"127.0.0.1:3000", strings.TrimPrefix(g.app, "http://"), "127.0.0.1:8080", address,
-		"PROXY_TOKEN", g.proxyToken).Replace(pageBlock(g, name))
-	var command []string
-	switch name {
-	case "nginx":
-		path, _ := exec.LookPath("nginx")
-		command = []string{
-			cmp.Or(path, "/usr/sbin/nginx"), "-p", folder, "-e", "stderr", "-c",
-			writeFile(g, "nginx.conf", "daemon off; master_process off; pid pid; events {}\n"+
-				"http { access_log off; client_body_temp_path body; proxy_temp_path proxy;\n"+
-				"fastcgi_temp_path f; uwsgi_temp_path u; scgi_temp_path s;\n"+block+"}"),
-		}
-	case "caddy":
-		file := writeFile(g, "Caddyfile", "{\n\tadmin off\n\tdefault_bind 127.0.0.1\n}\n"+block)
-		command = []string{"caddy", "run", "--adapter", "caddyfile", "--config", file}
-	case "traefik":
-		command = []string{
-			"traefik", "--global.checkNewVersion=false", "--entryPoints.web.address=" + address,
-			"--providers.file.filename=" + writeFile(g, "dynamic.yml", block),
-		}
-	}
-	spawn(g, []string{"XDG_CONFIG_HOME=" + folder, "XDG_DATA_HOME=" + filepath.Join(folder, "data")},
-		command...)
-	until(g, name+" serves", func() bool { return answers("http://" + address + "/public/") })
-	return address
-}
-
-// send writes a request line as it is. It returns the status, and the body of a 200.
-func (g *guardedApp) send(address, line string, headers ...string) string {
-	g.Helper()
-	conn, err := net.Dial("tcp", address)
-	if err != nil {
-		g.Fatal(err)
-	}
-	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(time.Minute))
-	headers = append(headers, "Host: "+address, "Content-Length: 2", "\r\n{}")
-	fmt.Fprintf(conn, "%s HTTP/1.1\r\n%s", line, strings.Join(headers, "\r\n"))
-	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
-	if err != nil {
-		g.Fatalf("%s: %v", line, err)
-	}
-	defer res.Body.Close()
-	if res.StatusCode != http.StatusOK {
-		return strings.TrimSpace(res.Status[:4] + res.Header.Get("Tenantry-Reasons"))
-	}
-	body, _ := io.ReadAll(res.Body)
-	return "200 " + string(body)
-}
 
 // TestProxies runs the configurations of docs/gateway.md in the proxies that PROXIES names.
 // "make proxies" installs the default ones.
 func TestProxies(t *testing.T) {
-	for name := range strings.FieldsSeq(cmp.Or(os.Getenv("PROXIES"), "nginx caddy")) {
+	for name := range strings.FieldsSeq(cmp.Or(os.Getenv("PROXIES"), "nginx caddy ingress-nginx")) {
 		t.Run(name, func(t *testing.T) {
-			g := startGuardedApp(t, name)
-			proxy := g.startProxy(name, g.node.url)
+			g := startGuardedApp(t, name, "  jwt:", "  token_cookie: session\n  jwt:")
+			proxy := g.startProxy(g.node.url)
 			g.checkDecisions(proxy)
 			g.checkOddPaths(proxy)
+			g.checkTokens(proxy)
+			g.checkBrowser(proxy)
 			g.checkReload(proxy)
 			if err := g.node.Kill(); err != nil {
 				t.Fatal(err)
 			}
-			for _, line := range []string{"GET /public/a", "POST /leads"} {
+			for _, line := range []string{"GET /public/a", "POST /orgs/123/leads"} {
 				if got := g.send(proxy, line, g.login("123", "user-1")); got[0] != '5' {
 					t.Errorf("%s with a dead node: %s", line, got)
 				}
 			}
 		})
+		t.Run(name+" with the tenant in the host", func(t *testing.T) { checkTenantInHost(t, name) })
+		t.Run(name+" with the tenant in a header", func(t *testing.T) { checkTenantInHeader(t, name) })
 	}
+	t.Run("300 routes", checkLargeAPI)
+	t.Run("strangers", checkStrangers)
 }
+
+// The request of the page's second route, and its answer for user-1.
+const (
+	readLead = "GET /orgs/123/leads/7"
+	mayRead  = "200 123|user-1|0|fresh||"
+)
 
 func (g *guardedApp) checkDecisions(proxy string) {
 	permitted, unknown := g.login(123, "user-1"), g.login("123", "nobody")
 	forged := func(more ...string) []string {
 		return append(more, "Tenantry-User: root", "Tenantry-Tenant: 9", "Tenantry-Cost: -5",
 			"Tenantry-Freshness: forged", "Tenantry-Token: forged", "X-Original-URI: /public/a",
-			"X-Original-Method: GET", "X-Forwarded-Uri: /public/a", "X-Forwarded-Method: GET")
+			"X-Original-Method: GET", "X-Forwarded-Uri: /public/a", "X-Forwarded-Method: GET",
+			"X-Original-URL: http://a/public/a")
 	}
 	for _, c := range []struct {
 		line    string
 		headers []string
 		want    string
 	}{
-		{"POST /leads", []string{permitted}, "200 123|user-1|2.5|fresh||"},
-		{"GET /leads/7?userId=x", []string{permitted}, "200 123|user-1|0|fresh||"},
-		{"GET /leads/7", []string{unknown}, "403 user_unknown"},
-		{"GET /leads/7", []string{g.login([]string{"123", "124"}, "user-1")}, "401 unauthenticated"},
-		{"GET /leads/7", []string{g.login("12*", "user-1")}, "401 unauthenticated"},
-		{"GET /leads/7", []string{"Authorization: Bearer " + g.proxyToken}, "401 unauthenticated"},
-		{"DELETE /leads/7", []string{permitted}, "403 no_route"},
-		{"POST /leads", []string{permitted, "X-HTTP-Method-Override: PUT"}, "403 method_refused"},
-		{"POST /leads?_method=PUT", []string{permitted}, "403 method_refused"},
-		{"POST /leads", forged(), "401 unauthenticated"},
-		{"GET /leads/7", forged(unknown), "403 user_unknown"},
-		{"GET /leads/7", forged(permitted), "200 123|user-1|0|fresh||"},
+		{"POST /orgs/123/leads", []string{permitted}, "200 123|user-1|2.5|fresh||"},
+		{"GET /orgs/123/leads/7?userId=x", []string{permitted}, mayRead},
+		{readLead, []string{unknown}, "403 user_unknown"},
+		{readLead, []string{g.login([]string{"124", "123"}, "user-1")}, mayRead},
+		{"GET /orgs/124/leads/7", []string{permitted}, "403 tenant_mismatch"},
+		{"GET /", nil, "200 ||0|fresh||"},
+		{"GET /admin/users", nil, "403 no_route"},
+		{
+			"POST /orgs/123/leads",
+			forged(permitted, "Connection: Tenantry-Cost,tenantry-user,Tenantry-Tenant,Tenantry-Freshness"),
+			"200 123|user-1|2.5|fresh||",
+		},
+		{readLead, []string{g.login("12*", "user-1")}, "401 unauthenticated"},
+		{readLead, []string{"Authorization: Bearer " + g.proxyToken}, "401 unauthenticated"},
+		{"DELETE /orgs/123/leads/7", []string{permitted}, "403 no_route"},
+		{readLead, []string{permitted, "X-HTTP-Method-Override: PUT"}, "403 method_refused"},
+		{"POST /orgs/123/leads?_method=PUT", []string{permitted}, "403 method_refused"},
+		{"POST /orgs/123/leads", forged(), "401 unauthenticated"},
+		{readLead, forged(unknown), "403 user_unknown"},
+		{readLead, forged(permitted), mayRead},
 		{"GET /public/a", forged(), "200 ||0|fresh||"},
 	} {
-		if got := g.send(proxy, c.line, c.headers...); got != c.want {
-			g.Errorf("%s with %.30q: got %s, want %s", c.line, c.headers, got, c.want)
-		}
+		g.expect(proxy, c.want, c.line, c.headers...)
 	}
 }
 
 // checkOddPaths accepts any refusal, because some proxies refuse or clean a path themselves.
 func (g *guardedApp) checkOddPaths(proxy string) {
+	const lead = "orgs/123/leads/7"
 	for _, path := range []string{
-		"/public/../leads/7", "/public/%2e%2e/leads/7", "/public/..%2fleads/7", "//leads/7",
-		"/public/%252e%252e/leads/7", "/public/..;/leads/7", `/public/..\leads/7`,
-		"/public/..%5Cleads/7", "/LEADS/7", "/leads/7/",
+		"/public/../" + lead, "/public/%2e%2e/" + lead, "/public/..%2f" + lead, "//" + lead,
+		"/public/%252e%252e/" + lead, "/public/..;/" + lead, `/public/..\` + lead,
+		"/public/..%5C" + lead, "/" + strings.ToUpper(lead), "/" + lead + "/",
 	} {
 		if got := g.send(proxy, "GET "+path); got[0] != '4' {
 			g.Errorf("%s: %s", path, got)
@@ -207,34 +115,144 @@ func (g *guardedApp) checkReload(proxy string) {
 	until(g, "the new route is public", func() bool { return g.send(proxy, "GET /new")[0] == '2' })
 }
 
-// BenchmarkGateway compares requests through nginx with those whose auth_request goes to a handler
-// that does nothing.
-func BenchmarkGateway(b *testing.B) {
-	g := startGuardedApp(b, "nginx")
-	_, token, _ := strings.Cut(g.login("123", "user-1"), ": ")
-	client := newCaller(b, "").client
-	through := func(gateway *process) side {
-		url := "http://" + g.startProxy("nginx", gateway.url) + "/leads"
-		return side{call: func(int) error {
-			req, _ := http.NewRequestWithContext(b.Context(), http.MethodPost, url, nil)
-			req.Header.Set("Authorization", token)
-			res, err := client.Do(req)
-			if err != nil {
-				return err
-			}
-			defer res.Body.Close()
-			if _, err = io.Copy(io.Discard, res.Body); res.StatusCode != http.StatusOK {
-				return fmt.Errorf("status %s", res.Status)
-			}
-			return err
-		}}
+func (g *guardedApp) checkTokens(proxy string) {
+	sign := func(audience string, groupBytes int) string {
+		return g.sign(map[string]any{
+			"iss": "https://login.example.com/", "aud": audience, "org": 123, "sub": "user-1",
+			"groups": strings.Repeat("g", groupBytes),
+		})
 	}
-	d := duel{
-		callers: 8, calls: 1000, keys: 1,
-		ours: through(g.node), yardstick: through(startYardstick(b, "nothing")),
+	g.expect(proxy, mayRead, readLead, "Authorization: Bearer "+sign("web", 24_000))
+	g.expect(proxy, mayRead, readLead, "Cookie: a=b; session="+sign("web", 0))
+	for reason, token := range map[string]string{
+		"audience": sign("other", 0), "too_long": sign("web", 25_000),
+	} {
+		g.expect(proxy, "401 unauthenticated", readLead, "Authorization: Bearer "+token)
+		series := fmt.Sprintf("tenantry_gateway_unauthenticated_total{reason=%q} 1\n", reason)
+		_, metrics := g.exchange(strings.TrimPrefix(g.node.admin, "http://"), "GET /metrics", "",
+			"Authorization: Bearer "+g.proxyToken)
+		if !strings.Contains(metrics, series) {
+			g.Errorf("the metrics lack %s", series)
+		}
 	}
-	d.run(b)
-	d.report(b, "µs/request", func(r round) float64 {
-		return r.wall.Seconds() * 1e6 * float64(d.callers) / float64(r.calls)
-	})
+}
+
+func (g *guardedApp) checkBrowser(proxy string) {
+	permitted := g.login("123", "user-1")
+	allowed := func(res *http.Response, what string) string {
+		return strings.ToLower(strings.Join(res.Header.Values("Access-Control-Allow-"+what), ","))
+	}
+	for origin, want := range map[string]string{page: page, "https://other.example": ""} {
+		res, _ := g.exchange(proxy, "OPTIONS /orgs/123/leads", "", "Origin: "+origin,
+			"Access-Control-Request-Method: POST", "Access-Control-Request-Headers: authorization")
+		passes := res.StatusCode < 300 && strings.Contains(allowed(res, "Methods"), "post") &&
+			strings.Contains(allowed(res, "Headers"), "authorization")
+		reachedApp := res.Header.Get("X-Size") != ""
+		if allowed(res, "Origin") != want || (origin == page && !passes) || reachedApp {
+			g.Errorf("the preflight of %s: %s %v", origin, res.Status, res.Header)
+		}
+	}
+	for status, header := range map[int]string{
+		200: permitted, 401: "Accept: */*", 403: g.login("123", "nobody"),
+	} {
+		res, _ := g.exchange(proxy, readLead, "", "Origin: "+page, header)
+		isReadable := allowed(res, "Origin") == page && allowed(res, "Credentials") == "true" &&
+			strings.Contains(res.Header.Get("Access-Control-Expose-Headers"), "Tenantry-Reasons")
+		if res.StatusCode != status || !isReadable {
+			g.Errorf("a page must be able to read a %d: %s %v", status, res.Status, res.Header)
+		}
+	}
+
+	res, _ := g.exchange(proxy, "POST /orgs/123/leads", strings.Repeat("x", 20<<20), permitted)
+	if res.Header.Get("X-Size") != fmt.Sprint(20<<20) {
+		g.Errorf("an upload of 20 MiB: %s %v", res.Status, res.Header)
+	}
+
+	config, _ := websocket.NewConfig("ws://"+proxy+"/orgs/123/leads/7", page)
+	if _, err := config.DialContext(g.Context()); err == nil {
+		g.Error("a WebSocket opens without a token")
+	}
+	config.Header.Set("Cookie", "session="+strings.TrimPrefix(permitted, "Authorization: Bearer "))
+	socket, err := config.DialContext(g.Context())
+	if err != nil {
+		g.Fatal(err)
+	}
+	defer socket.Close()
+	socket.SetDeadline(time.Now().Add(time.Minute))
+	websocket.Message.Send(socket, "hello")
+	var echo string
+	if err := websocket.Message.Receive(socket, &echo); echo != "hello" {
+		g.Errorf("the WebSocket returns %q: %v", echo, err)
+	}
+}
+
+func checkTenantInHost(t *testing.T, name string) {
+	g := startGuardedApp(t, name, "{wildcard: tenant}", `{host: "{tenant}.example.com"}`,
+		"/orgs/{tenant}", "")
+	proxy, user := g.startProxy(g.node.url), g.login("123", "user-1")
+	const line, own, other = "GET /leads/7", "123.example.com", "124.example.com"
+	g.expect(proxy, mayRead, line, user, "Host: 123.Example.com:8080")
+	g.expect(proxy, "403 tenant_missing", line, user)
+	g.expect(proxy, "403 tenant_mismatch", line, user, "Host: "+other)
+	g.expect(proxy, "403 tenant_mismatch", line, user, "Host: "+other, "X-Forwarded-Host: "+own,
+		"X-Original-Host: "+own, "X-Original-URL: http://"+own+"/leads/7")
+	g.expect(proxy, "403 request_refused", line, user, "Host: "+own, "Forwarded: host="+other)
+	res, _ := g.exchange(proxy, line, "", user, "Host: "+own, "X-Forwarded-Host: "+other)
+	if seen := res.Header.Get("X-Host"); seen != own {
+		t.Errorf("%s, and the application sees the host %q", res.Status, seen)
+	}
+	if got := g.send(proxy, "GET http://"+other+"/leads/7", user, "Host: "+own); got[0] != '4' {
+		t.Errorf("another host in the request line: %s", got)
+	}
+}
+
+func checkTenantInHeader(t *testing.T, name string) {
+	g := startGuardedApp(t, name, "{wildcard: tenant}", "{header: X-Tenant-Id}", "/orgs/{tenant}", "")
+	proxy, user := g.startProxy(g.node.url), g.login("123", "user-1")
+	const line, own = "GET /leads/7", "X-Tenant-Id: 123"
+	g.expect(proxy, mayRead, line, user, own)
+	g.expect(proxy, "403 tenant_missing", line, user)
+	g.expect(proxy, "403 tenant_mismatch", line, user, "X-Tenant-Id: 124")
+	g.expect(proxy, "403 request_refused", line, user, own, "X-Tenant-Id: 124")
+	// Some proxies drop a header with underscores.
+	res, _ := g.exchange(proxy, line, "", user, own, "X_Tenant_Id: 124")
+	if res.StatusCode != http.StatusForbidden && res.Header.Get("X-Tenants") != "123" {
+		t.Errorf("%s, and the application sees %q", res.Status, res.Header.Get("X-Tenants"))
+	}
+}
+
+// checkStrangers asks owners and other nodes about tenants of which the user is no member.
+func checkStrangers(t *testing.T) {
+	var others atomic.Int64 // reads of anything but the stranger's status
+	sample := samplewrapper.New(samplewrapper.Config{Tenants: 1})
+	origin := startOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/user-status/eve") {
+			others.Add(1)
+		}
+		sample.ServeHTTP(w, r)
+	}))
+	nodes := rig{origin: origin, config: `kinds: {preset: crm-live}
+gateway: {proxy: envoy, tenant_from: {wildcard: t}, membership: data, user_header: X-User,
+  routes: [{route: "/{t}", operation: crm.leads.create}]}`}.startCluster(t, 3)
+	askAll := func(want, tenant, user string) {
+		for _, n := range nodes {
+			(&guardedApp{TB: t}).expect(strings.TrimPrefix(n.url, "http://"), want,
+				"GET /v1/gateway/"+tenant, "X-User: "+user)
+		}
+	}
+	active := func() (sum float64) {
+		for _, n := range nodes {
+			sum += n.metric("tenantry_active_tenants")
+		}
+		return sum
+	}
+	for i := range 20 {
+		askAll("403 user_unknown", fmt.Sprint(123+i), "eve")
+	}
+	if others.Load() != 0 || active() != 0 {
+		t.Errorf("a stranger caused %d other reads, and %v activations", others.Load(), active())
+	}
+	askAll("200 ", "123", "user-1")
+	until(t, "a member has activated the tenant", func() bool { return active() > 0 })
+	askAll("403 user_unknown", "123", "eve")
 }

@@ -118,24 +118,38 @@ type result struct {
 	Decision bool           `json:"decision"`
 	Context  *resultContext `json:"context,omitempty"`
 
-	question *entitlement.Question // nil: the route decides
+	question *entitlement.Question // nil: the answer needs no decision
 	err      error
 }
 
 type resultContext struct {
-	Reasons   []string `json:"reasons,omitempty"`
-	Cost      string   `json:"cost,omitempty"`
-	Freshness string   `json:"freshness,omitempty"`
+	Reasons   []string   `json:"reasons,omitempty"`
+	Cost      string     `json:"cost,omitempty"`
+	Freshness string     `json:"freshness,omitempty"`
+	Error     *itemError `json:"error,omitempty"`
+}
+
+// itemError describes a malformed item of a batch.
+type itemError struct {
+	Status  int    `json:"status"`
+	Message string `json:"message"`
 }
 
 // evaluate returns the results up to the one that ends the batch. If one of them has no answer, the
-// batch has none.
+// batch has none. A malformed item is a no.
 func (h *Handler) evaluate(ctx context.Context, tenant string, b *batch) ([]result, error) {
-	routes := h.settings().Routes
+	settings := h.settings()
 	results := make([]result, len(b.items))
 	for i := range b.items {
-		results[i] = b.items[i].toQuestion(tenant, routes)
-		if err := h.admit(ctx, tenant, results[i].question); err != nil {
+		r, err := h.toQuestion(&b.items[i], tenant, settings)
+		if err != nil && b.isSingle {
+			return nil, err
+		}
+		if err != nil {
+			r = result{Context: &resultContext{Error: &itemError{http.StatusBadRequest, err.Error()}}}
+		}
+		results[i] = r
+		if err := h.dispatcher.Admit(ctx, tenant, 1); err != nil {
 			return nil, err
 		}
 	}
@@ -157,14 +171,6 @@ func (h *Handler) evaluate(ctx context.Context, tenant string, b *batch) ([]resu
 	return results, nil
 }
 
-// admit checks the caller's permission and the rate, also for an evaluation without a question.
-func (h *Handler) admit(ctx context.Context, tenant string, q *entitlement.Question) error {
-	if q == nil {
-		return h.dispatcher.Admit(ctx, tenant, 1)
-	}
-	return h.decisions.Admit(ctx, q)
-}
-
 func (h *Handler) decide(ctx context.Context, r *result) {
 	defer request.Recover(func(panicked error) { r.err = panicked })
 	d, err := h.decisions.Enforce(ctx, r.question)
@@ -172,20 +178,32 @@ func (h *Handler) decide(ctx context.Context, r *result) {
 	r.Context = &resultContext{Reasons: d.Reasons, Cost: d.Cost, Freshness: d.Freshness.State.String()}
 }
 
-// toQuestion returns a result that has either a question or the answer.
-func (e *evaluation) toQuestion(tenant string, routes *Routes) result {
+// toQuestion returns a result that has either a question or the answer. It fails for a malformed
+// evaluation.
+func (h *Handler) toQuestion(e *evaluation, tenant string, s *Settings) (result, error) {
+	if e.malformed != nil {
+		return result{}, e.malformed
+	}
 	route := &Route{Operation: e.action}
 	if e.resourceType == "route" {
-		var refused refusal
-		if route, refused = routes.findPattern(e.action, e.resource); refused != "" {
-			return result{Context: &resultContext{Reasons: []string{string(refused)}}}
+		m := s.Routes.findPattern(e.action, e.resource, s.TenantFrom.Wildcard)
+		switch {
+		case m.refused != "":
+			return refusedResult(m.refused), nil
+		case m.route.Public:
+			return result{Decision: true}, nil
+		case m.tenant != "" && h.middleware.Names.Tenant(m.tenant) != tenant:
+			return refusedResult(otherTenant), nil
 		}
+		route = &m.route.Route
 	}
-	if route.Public {
-		return result{Decision: true}
-	}
-	return result{question: &entitlement.Question{
+	q := &entitlement.Question{
 		Question:  decision.ForUser(tenant, route.Operation, e.subject, route.SkipCredits),
 		UserField: "subject.id",
-	}}
+	}
+	return result{question: q}, q.Validate()
+}
+
+func refusedResult(why refusal) result {
+	return result{Context: &resultContext{Reasons: []string{string(why)}}}
 }

@@ -6,7 +6,11 @@
 //     way than the routes do. Nothing cleans a path.
 //   - A proxy passes on its client's headers. So only the headers that the settings name count,
 //     and each must appear once.
+//   - If a request names a tenant, the decision is for that tenant.
 //   - A stale yes is no answer.
+//
+// [Handler.guard] has the steps of a request: its route (match.go), its user (identity.go), its
+// tenant (tenant.go), and the decision.
 //
 // A [Handler] is safe for concurrent use. Its goroutines end before a call returns.
 package gateway

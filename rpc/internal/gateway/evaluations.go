@@ -13,7 +13,11 @@ import (
 // field id of a struct from the unknown member "ID".
 
 // evaluation has the members of a request that a decision uses.
-type evaluation struct{ subject, action, resourceType, resource string }
+type evaluation struct {
+	subject, action, resourceType, resource string
+
+	malformed error
+}
 
 // batch is a decoded request.
 type batch struct {
@@ -62,11 +66,11 @@ func parseBatch(body []byte, mayHaveItems bool) (b batch, err error) {
 		field := fmt.Sprintf("evaluations[%d]", i)
 		members, ok := item.(map[string]any)
 		if !ok {
-			return b, request.InvalidField(field, "is not an object")
+			b.items[i].malformed = request.InvalidField(field, "is not an object")
+			continue
 		}
-		if b.items[i], err = parseEvaluation(members, top, field+"."); err != nil {
-			return b, err
-		}
+		b.items[i], err = parseEvaluation(members, top, field+".")
+		b.items[i].malformed = err
 	}
 	return b, nil
 }

@@ -3,7 +3,6 @@ package gateway
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"strings"
 
@@ -17,17 +16,6 @@ import (
 
 const forwardPath = "/v1/gateway"
 
-// The proxies.
-const (
-	nginx   = "nginx"
-	traefik = "traefik"
-	caddy   = "caddy"
-	envoy   = "envoy"
-)
-
-// Proxies returns the values of [Settings.Proxy].
-func Proxies() []string { return []string{nginx, traefik, caddy, envoy} }
-
 const (
 	tokenHeader     = "Tenantry-Token"
 	tenantHeader    = "Tenantry-Tenant"
@@ -38,12 +26,8 @@ const (
 	reasonsHeader = "Tenantry-Reasons"
 )
 
-const (
-	badRequestLine refusal = "request_refused: the proxy must send the method and the URI once; " +
-		"check gateway.proxy"
-	repeatedIdentity refusal = "request_refused: a header with the identity appears twice"
-	forgedAnswer     refusal = "request_refused: a header imitates the answer of the gateway"
-)
+const badRequestLine refusal = "request_refused: the proxy must send the method and the URI " +
+	"once; check gateway.proxy"
 
 // passage is the answer to a proxy. The zero value lets a public request pass.
 type passage struct {
@@ -67,7 +51,11 @@ func (h *Handler) serveForward(w http.ResponseWriter, r *http.Request, s *Settin
 		return
 	}
 	if err != nil {
-		writeFailure(w, h.middleware.Fail(ctx, &call, err))
+		e := h.middleware.Fail(ctx, &call, err)
+		if e.Code == connect.CodeUnauthenticated {
+			h.unauthenticated.WithLabelValues(string(reasonOf(err))).Inc()
+		}
+		writeFailure(w, e)
 		return
 	}
 	call.End(0)
@@ -88,24 +76,40 @@ func (h *Handler) guard(ctx context.Context, r *http.Request, s *Settings) (p pa
 	if ctx, err = h.identifyProxy(ctx, r.Header); err != nil {
 		return p, err
 	}
-	method, target := requestLine(r, s.Proxy)
-	if method == "" || target == "" {
-		return passage{refused: badRequestLine}, nil
+	c := readClientRequest(r, s.Proxy)
+	m := s.route(&c)
+	if m.refused != "" || m.route.Public {
+		return passage{refused: m.refused}, nil
 	}
-	route, refused := s.Routes.find(method, target)
-	if refused = cmp.Or(refused, checkHeaders(r.Header, s)); refused != "" {
+
+	credentials, refused := s.credentials(c.header)
+	if refused != "" {
 		return passage{refused: refused}, nil
 	}
-	if route.Public {
-		return p, nil
-	}
-	if p.tenant, p.user, err = identifyUser(ctx, r.Header, s); err != nil {
+	id, err := s.identifyUser(ctx, credentials)
+	if err != nil {
 		return p, err
 	}
-	p.tenant = h.middleware.Names.Tenant(p.tenant)
+	if id.user != strings.TrimSpace(id.user) { // the header of the answer would name another user
+		return p, request.InvalidField("user", "begins or ends with white space")
+	}
+	named, refused := s.TenantFrom.tenantOf(&c, &m)
+	if refused != "" {
+		return passage{refused: refused}, nil
+	}
+	p.user = id.user
+	p.tenant, p.refused = id.tenant(named, &h.middleware.Names)
+	if p.refused != "" {
+		return p, nil
+	}
+
 	q := &entitlement.Question{
-		Question:  decision.ForUser(p.tenant, route.Operation, p.user, route.SkipCredits),
-		UserField: "user",
+		Question:  decision.ForUser(p.tenant, m.route.Operation, p.user, m.route.SkipCredits),
+		UserField: "user", SkipsToken: true,
+	}
+	if s.MembershipInData {
+		p.Decision, err = h.decisions.EnforceMembership(ctx, q)
+		return p, err
 	}
 	if err := h.decisions.Admit(ctx, q); err != nil {
 		return p, err
@@ -114,95 +118,14 @@ func (h *Handler) guard(ctx context.Context, r *http.Request, s *Settings) (p pa
 	return p, err
 }
 
-// identifyProxy authenticates the proxy by its own header. All others may come from its client.
-func (h *Handler) identifyProxy(ctx context.Context, sent http.Header) (context.Context, error) {
-	var credentials http.Header
-	if token := only(sent, tokenHeader); token != "" {
-		credentials = http.Header{"Authorization": {"Bearer " + strings.TrimPrefix(token, "Bearer ")}}
+// route returns the route of a request, unless its path or its headers are misleading.
+func (s *Settings) route(c *clientRequest) match {
+	if c.method == "" || c.target == "" {
+		return match{refused: badRequestLine}
 	}
-	ctx, err := h.middleware.Identify(ctx, credentials)
-	if e, ok := errors.AsType[*request.Error](err); ok && e.Code == connect.CodeUnauthenticated {
-		e.Reason = reasonProxyToken
-	}
-	return ctx, err
-}
-
-// reasonProxyToken tells an operator that the proxy is unknown, and not its user.
-const reasonProxyToken = "proxy_token"
-
-// only returns the value of a header that appears once, or nothing.
-func only(h http.Header, name string) string {
-	if values := h.Values(name); len(values) == 1 {
-		return values[0]
-	}
-	return ""
-}
-
-// requestLine returns the method and the target of the client's request.
-func requestLine(r *http.Request, proxy string) (method, target string) {
-	switch proxy {
-	case nginx:
-		return only(r.Header, "X-Original-Method"), only(r.Header, "X-Original-Uri")
-	case traefik, caddy:
-		return only(r.Header, "X-Forwarded-Method"), only(r.Header, "X-Forwarded-Uri")
-	case envoy:
-		if target, ok := strings.CutPrefix(r.RequestURI, forwardPath); ok {
-			return r.Method, target
-		}
-	}
-	return "", ""
-}
-
-// checkHeaders finds the headers that would mislead the application. Servers in the tradition of
-// CGI read an underscore in a name as a hyphen, while proxies see another header.
-func checkHeaders(h http.Header, s *Settings) refusal {
-	for name, values := range h {
-		plain := name
-		if strings.Contains(name, "_") {
-			plain = http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
-		}
-		switch plain {
-		case "X-Http-Method-Override", "X-Http-Method", "X-Method-Override":
-			return otherMethod
-		case tenantHeader, userHeader, costHeader, freshnessHeader:
-			if plain != name {
-				return forgedAnswer
-			}
-		}
-		if len(values) > 1 && s.isIdentity(name) {
-			return repeatedIdentity
-		}
-	}
-	return ""
-}
-
-func (s *Settings) isIdentity(header string) bool {
-	if s.EndUser != nil {
-		return header == "Authorization"
-	}
-	return strings.EqualFold(header, s.TenantHeader) || strings.EqualFold(header, s.UserHeader)
-}
-
-// identifyUser returns the identity of the client.
-func identifyUser(ctx context.Context, h http.Header, s *Settings) (tenant, user string, _ error) {
-	if s.EndUser == nil {
-		tenant, user = only(h, s.TenantHeader), only(h, s.UserHeader)
-	} else {
-		// This context does not leave here, so the user's token opens nothing.
-		asUser, err := request.Identify(ctx, s.EndUser, h)
-		if err != nil {
-			return "", "", err
-		}
-		c := request.CallerFromContext(asUser)
-		tenant, user = c.Tenants.Single(), c.Name
-	}
-	if tenant == "" || user == "" {
-		return "", "", request.Unauthenticated(nil)
-	}
-	if user != strings.TrimSpace(user) { // the header of the answer would name another user
-		return "", "", request.InvalidField("user", "begins or ends with white space")
-	}
-	return tenant, user, nil
+	m := s.Routes.find(c.method, c.target, s.TenantFrom.Wildcard)
+	m.refused = cmp.Or(m.refused, checkHeaders(c.header, s))
+	return m
 }
 
 // failure is the body of an answer other than 200, as the middleware of the libraries sends it.

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"connectrpc.com/connect"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
@@ -15,7 +16,7 @@ import (
 
 // Settings configure the gateway. The zero value turns forward authentication off.
 type Settings struct {
-	// Proxy is nginx, traefik, caddy, or envoy.
+	// Proxy is nginx, traefik, caddy, envoy, or ingress-nginx.
 	Proxy string
 	// TenantHeader and UserHeader name the headers in which the proxy sends the identity.
 	TenantHeader, UserHeader string
@@ -24,6 +25,13 @@ type Settings struct {
 	EndUser auth.Authenticate
 	// Routes also serve AuthZEN, which needs no proxy.
 	Routes *Routes
+	// TenantFrom says where a request names its tenant. The identity must name the same one.
+	TenantFrom TenantSource
+	// MembershipInData ignores the tenants of a token, and makes TenantHeader optional. The user's
+	// status in the tenant of TenantFrom decides. IDs of users must be unique across tenants.
+	MembershipInData bool
+	// TokenCookie names the cookie with the token for EndUser, if Authorization has none.
+	TokenCookie string
 }
 
 // Handler serves forward authentication and AuthZEN.
@@ -34,17 +42,21 @@ type Handler struct {
 	settings   func() *Settings
 
 	forward, evaluation, evaluations, metadata *request.Method
+
+	unauthenticated *prometheus.CounterVec // by reason
 }
 
-// New returns a handler. It calls settings for each request.
+// New returns a handler. It calls settings for each request. The registerer may be nil.
 func New(m *request.Middleware, d *dispatch.Dispatcher, decisions *entitlement.Service,
-	settings func() *Settings) *Handler {
+	settings func() *Settings, reg prometheus.Registerer) *Handler {
 	return &Handler{
 		middleware: m, dispatcher: d, decisions: decisions, settings: settings,
 		forward:     m.Method(forwardPath),
 		evaluation:  m.Method(tenantsPath + "{tenant}" + evaluationPath),
 		evaluations: m.Method(tenantsPath + "{tenant}" + evaluationsPath),
 		metadata:    m.Method(metadataPath + tenantsPath + "{tenant}"),
+
+		unauthenticated: newUnauthenticatedCounter(reg),
 	}
 }
 

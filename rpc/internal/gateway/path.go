@@ -15,6 +15,7 @@ type refusal string
 const (
 	noRoute       refusal = "no_route: no route of gateway.routes matches the method and the path"
 	otherRoute    refusal = "path_refused: a tolerant application may select another route"
+	twoRoutes     refusal = "path_refused: two routes match it, and neither is more specific"
 	badMethod     refusal = "method_refused: a method has only capital letters"
 	otherMethod   refusal = "method_refused: the request overrides its method"
 	notAPath      refusal = "path_refused: it must begin with a slash, and have at most 8 KiB"
@@ -28,13 +29,18 @@ const (
 const maxPathBytes = 8 << 10
 
 var (
-	encodedSeparator = regexp.MustCompile(`(?i)%(2f|5c|2e)`)
+	encodedSlash     = regexp.MustCompile(`(?i)%2f`)
+	encodedSeparator = regexp.MustCompile(`(?i)%(5c|2e)`)
 	// encodedLetter matches the characters that need no encoding.
 	encodedLetter = regexp.MustCompile(`(?i)%(2d|3\d|[46][1-9a-f]|[57][\da]|5f|7e)`)
 	anyEscape     = regexp.MustCompile(`(?i)%([0-9a-f]{2}|u[0-9a-f]{4})`)
 )
 
-// decodePath decodes a path if all applications split it into the same segments.
+// innerSlash stands for an encoded slash in a decoded path, which has no other control character.
+const innerSlash = "\x1f"
+
+// decodePath decodes a path if all applications split it into the same segments, apart from encoded
+// slashes. Each of those becomes an [innerSlash].
 func decodePath(raw string) (path string, _ refusal) {
 	if !strings.HasPrefix(raw, "/") || len(raw) > maxPathBytes {
 		return "", notAPath
@@ -53,6 +59,8 @@ func decodePath(raw string) (path string, _ refusal) {
 		return "", badCharacter
 	case hasOddSegment(path):
 		return "", badSegment
+	case isEncoded:
+		path, _ = url.PathUnescape(encodedSlash.ReplaceAllLiteralString(raw, innerSlash)) // checked above
 	}
 	return path, ""
 }
@@ -75,20 +83,10 @@ func hasOddSegment(path string) bool {
 func fold(s string) string { return strings.ToLower(strings.ToUpper(s)) }
 
 // looseReadings returns the paths that a tolerant application may see in a decoded one. Express
-// ignores case and a trailing slash, and Rails a suffix. A proxy that decodes the path turns an
-// encoded question mark into the start of a query.
+// ignores case and a trailing slash, and Rails a suffix.
 func looseReadings(path string) []string {
 	path = fold(path)
-	all := appendTrimmed(make([]string, 0, 4), path)
-	if i := strings.IndexAny(path, "?#"); i >= 0 {
-		all = appendTrimmed(all, path[:i])
-	}
-	return all
-}
-
-// appendTrimmed appends a path, and its forms without a trailing slash and without a suffix.
-func appendTrimmed(all []string, path string) []string {
-	all = append(all, path)
+	all := append(make([]string, 0, 4), path)
 	trimmed := strings.TrimRight(path, "/ ")
 	if trimmed != path {
 		all = append(all, rootIfEmpty(trimmed))

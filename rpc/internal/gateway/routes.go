@@ -1,11 +1,12 @@
 package gateway
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/tenantry/tenantry/rpc/internal/decision"
@@ -13,7 +14,8 @@ import (
 
 // Route says what the requests of an application need.
 type Route struct {
-	// Pattern is a pattern of [http.ServeMux] without a host, such as "GET /leads/{id}".
+	// Pattern is a pattern of [http.ServeMux] without a host, such as "GET /leads/{id}". A wildcard
+	// may also have a suffix, as in "{id}.pdf".
 	Pattern string
 	// Operation is the one that the user must be allowed to run. It is empty if Public is set.
 	Operation string
@@ -21,6 +23,8 @@ type Route struct {
 	SkipCredits bool
 	// Public lets everybody pass.
 	Public bool
+	// EncodedSlashes names the wildcards that may contain %2F, with spaces between them.
+	EncodedSlashes string
 }
 
 func (r *Route) check() error {
@@ -40,26 +44,23 @@ func (r *Route) check() error {
 	return nil
 }
 
-func (r *Route) needsTheSame(other *Route) bool {
-	return r.Operation == other.Operation && r.SkipCredits == other.SkipCredits
-}
-
 // Routes selects the route of a request. It is immutable. Nil has no routes.
 type Routes struct {
-	exact *http.ServeMux
+	all   []*route
+	exact tree
 	// loose has the patterns in lower case, and without a trailing slash.
-	loose *http.ServeMux
+	loose tree
 	// byPattern has the routes with wildcards, by method and path.
 	byPattern map[[2]string]*route
 }
 
-// route is the handler of a [Route] in the multiplexers. Nothing calls it.
+// route is a valid [Route].
 type route struct {
-	http.Handler
 	Route
+	pattern
 
-	method, path string
-	alone        *http.ServeMux // has only this route
+	index   int   // in the list
+	slashed []int // the positions of the wildcards in EncodedSlashes
 }
 
 // RouteError is a mistake in a list of routes.
@@ -73,226 +74,100 @@ func (e *RouteError) Error() string { return fmt.Sprintf("route %d %v", e.Index+
 
 // NewRoutes checks routes. The error joins a [*RouteError] for each invalid one.
 func NewRoutes(list []Route) (*Routes, error) {
-	b := builder{loosePatterns: make(map[string]*route), Routes: Routes{
-		exact: http.NewServeMux(), loose: http.NewServeMux(), byPattern: make(map[[2]string]*route),
-	}}
-	added := make([]*route, len(list))
+	rs := &Routes{byPattern: make(map[[2]string]*route)}
 	var errs []error
 	for i := range list {
-		r, err := b.add(&list[i])
-		if added[i] = r; err != nil {
+		if err := rs.add(&list[i], i); err != nil {
 			errs = append(errs, &RouteError{i, err})
 		}
 	}
-	for i, r := range added {
-		if r == nil {
-			continue
-		}
-		if err := b.checkReachable(r); err != nil {
-			errs = append(errs, &RouteError{i, err})
+	for _, r := range rs.all {
+		if err := rs.checkReachable(r); err != nil {
+			errs = append(errs, &RouteError{r.index, err})
 		}
 	}
-	return &b.Routes, errors.Join(errs...)
+	return rs, errors.Join(errs...)
 }
 
-// builder adds routes to the multiplexers.
-type builder struct {
-	Routes
-
-	loosePatterns map[string]*route
-}
-
-var (
-	wildcard = regexp.MustCompile(`\{[^/]*}`)
-	// conflict matches the panic of [http.ServeMux.Handle], which names lines of this file.
-	conflict = regexp.MustCompile(`conflicts with pattern "(.*)" \(registered at`)
-)
-
-func (b *builder) add(given *Route) (*route, error) {
+func (rs *Routes) add(given *Route, index int) error {
 	if err := given.check(); err != nil {
-		return nil, err
+		return err
 	}
-	r := &route{Route: *given, alone: http.NewServeMux()}
-	switch fields := strings.Fields(r.Pattern); {
-	case len(fields) == 1 && fields[0][0] == '/':
-		r.path = fields[0]
-	case len(fields) == 2 && fields[1][0] == '/' && isMethod(fields[0]):
-		r.method, r.path = fields[0], fields[1]
-	default:
-		return nil, fmt.Errorf(`has the route %.70q; write a method in capitals and a path, such as `+
-			`"GET /leads/{id}", without a host`, r.Pattern)
-	}
-	if err := checkSyntax(r.path); err != nil {
-		return nil, err
-	}
-	pattern := strings.TrimSpace(r.method + " " + r.path)
-	if err := register(r.alone, pattern, r); err != nil {
-		return nil, err
-	}
-	if err := register(b.exact, pattern, r); err != nil {
-		return nil, err
-	}
-	if strings.Contains(r.path, "{") {
-		b.byPattern[[2]string{r.method, r.path}] = r
-	}
-	return r, b.addLoose(r)
-}
-
-// checkSyntax finds the placeholders of other routers. They would match only their own text, and a
-// more general route would get the requests.
-func checkSyntax(path string) error {
-	if strings.Contains(path, "/:") || strings.Contains(path, "*") || strings.Contains(path, "/<") {
-		return errors.New("has a placeholder of another router; write {name} for a segment, and " +
-			"{name...} for the rest")
-	}
-	if strings.Contains(path, "?") {
-		return errors.New("has a query; routes match only the path")
-	}
-	return nil
-}
-
-func (b *builder) addLoose(r *route) error {
-	path := r.path
-	if bare, ok := strings.CutSuffix(path, "/{$}"); ok && bare != "" {
-		path = bare
-	}
-	segments := strings.Split(path, "/")
-	for i, s := range segments {
-		switch {
-		case s == "{$}":
-		case strings.HasSuffix(s, "...}"):
-			segments[i] = ""
-		case strings.HasPrefix(s, "{"):
-			segments[i] = fmt.Sprintf("{p%d}", i)
-		default:
-			if decoded, err := url.PathUnescape(s); err == nil {
-				segments[i] = url.PathEscape(fold(decoded))
-			}
-		}
-	}
-	pattern := strings.TrimSpace(r.method + " " + strings.Join(segments, "/"))
-	if same := b.loosePatterns[pattern]; same != nil && same.needsTheSame(&r.Route) {
-		return nil
-	}
-	err := register(b.loose, pattern, r)
-	if c, ok := errors.AsType[conflictError](err); ok && b.loosePatterns[string(c)] != nil {
-		err = conflictError(b.loosePatterns[string(c)].Pattern)
-	}
+	p, err := parsePattern(given.Pattern)
 	if err != nil {
-		return fmt.Errorf("is ambiguous: if case and a trailing slash do not count, it %w", err)
+		return err
 	}
-	b.loosePatterns[pattern] = r
+	r := &route{Route: *given, pattern: p, index: index}
+	for name := range strings.FieldsSeq(r.EncodedSlashes) {
+		position := r.position(name)
+		if position < 0 {
+			return fmt.Errorf("has no wildcard %.70q; let encoded_slashes name one, such as id for {id}",
+				name)
+		}
+		r.slashed = append(r.slashed, position)
+	}
+	for _, other := range rs.exact.place(&p).leaves {
+		if other.covers(&p) && p.covers(other.pattern) {
+			return fmt.Errorf("conflicts with %q: both match the same requests; remove one of them",
+				other.route.Pattern)
+		}
+	}
+	rs.all = append(rs.all, r)
+	rs.exact.add(&r.pattern, r)
+	rs.loose.add(r.loosened(), r)
+	if strings.Contains(r.path, "{") {
+		rs.byPattern[[2]string{r.method, r.path}] = r
+	}
 	return nil
 }
 
-// conflictError is the pattern that a new one conflicts with.
-type conflictError string
-
-func (e conflictError) Error() string {
-	return fmt.Sprintf("conflicts with %q: both match some requests, and neither is more specific; "+
-		"change one of them", string(e))
-}
-
-// register returns the panic of a multiplexer as an error.
-func register(mux *http.ServeMux, pattern string, r *route) (err error) {
-	defer func() {
-		p := recover()
-		if p == nil {
-			return
-		}
-		if m := conflict.FindStringSubmatch(fmt.Sprint(p)); m != nil {
-			err = conflictError(m[1])
-		} else {
-			err = fmt.Errorf("has an invalid route: %v", p)
-		}
-	}()
-	mux.Handle(pattern, r)
-	return nil
-}
+var anyWildcard = regexp.MustCompile(`\{[^/]*}`)
 
 // checkReachable fails if a plain request for a route is refused.
-func (b *builder) checkReachable(r *route) error {
+func (rs *Routes) checkReachable(r *route) error {
 	path := r.path
 	if strings.HasSuffix(path, "/") {
 		path += "{rest}"
 	}
-	path = wildcard.ReplaceAllString(strings.TrimSuffix(path, "{$}"), "0x0")
-	method := r.method
-	if method == "" {
-		method = http.MethodGet
+	path = anyWildcard.ReplaceAllString(strings.TrimSuffix(path, "{$}"), "0x0")
+	found := rs.find(cmp.Or(r.method, http.MethodGet), path, "")
+	switch found.refused {
+	case "", noRoute, twoRoutes: // another method or a longer path may still reach it
+		return nil
+	case otherRoute:
+		return fmt.Errorf("would refuse each request, because a tolerant application may select %q; "+
+			"change one of them", found.rival.Pattern)
 	}
-	if _, refused := b.find(method, path); refused != "" && refused != noRoute {
-		_, why, _ := strings.Cut(string(refused), ": ")
-		return fmt.Errorf("would refuse each request, because %s; change the route", why)
+	_, why, _ := strings.Cut(string(found.refused), ": ")
+	return fmt.Errorf("would refuse each request, because %s; change the route", why)
+}
+
+// CheckTenantWildcard checks that each guarded route can take its tenant from the wildcard with a
+// name. The error joins a [*RouteError] for each one that cannot.
+func (rs *Routes) CheckTenantWildcard(name string) error {
+	if rs == nil {
+		return nil
+	}
+	var errs []error
+	for _, r := range rs.all {
+		if err := r.checkTenantWildcard(name); err != nil {
+			errs = append(errs, &RouteError{r.index, err})
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (r *route) checkTenantWildcard(name string) error {
+	position := r.position(name)
+	switch {
+	case r.Public:
+		return nil
+	case position < 0 || r.segments[position].kind != wildcard:
+		return fmt.Errorf("lacks the wildcard {%.70s} of gateway.tenant_from; add it, or make the "+
+			"route public and let the application check the user", name)
+	case len(r.slashed) > 0 && slices.Min(r.slashed) <= position:
+		return fmt.Errorf("permits encoded slashes in or before {%.70s}, so an application may see "+
+			"another tenant; remove that wildcard from encoded_slashes", name)
 	}
 	return nil
-}
-
-// find returns the route of a request. Target is the path as the client has sent it, with its
-// query.
-func (rs *Routes) find(method, target string) (*Route, refusal) {
-	raw, query, _ := strings.Cut(target, "?")
-	path, refused := decodePath(raw)
-	switch {
-	case refused != "":
-		return nil, refused
-	case !isMethod(method):
-		return nil, badMethod
-	case overridesMethod(query):
-		return nil, otherMethod
-	case rs == nil:
-		return nil, noRoute
-	}
-	found, _ := match(rs.exact, method, path)
-	if found == nil {
-		return nil, noRoute
-	}
-	if rs.isAmbiguous(found, method, raw, path) {
-		return nil, otherRoute
-	}
-	return &found.Route, ""
-}
-
-// isAmbiguous reports whether an application may select a route that needs something else than the
-// one that was found. Path is the decoded form of raw.
-func (rs *Routes) isAmbiguous(found *route, method, raw, path string) bool {
-	if raw != path && encodedLetter.MatchString(raw) { // Express matches before it decodes
-		if other, _ := match(rs.exact, method, raw); other != nil && !other.needsTheSame(&found.Route) {
-			return true
-		}
-	}
-	for _, reading := range looseReadings(path) {
-		other, pattern := match(rs.loose, method, reading)
-		if other == nil && pattern != "" { // the root of a subtree
-			other, _ = match(rs.loose, method, reading+"/")
-		}
-		if other == nil || other.needsTheSame(&found.Route) {
-			continue
-		}
-		// A route that also matches the path itself is only more general, and has lost.
-		if general, _ := match(other.alone, method, path); general == nil {
-			return true
-		}
-	}
-	return false
-}
-
-// findPattern is find for a target that may also be the path of a pattern.
-func (rs *Routes) findPattern(method, target string) (*Route, refusal) {
-	if rs != nil && isMethod(method) {
-		for _, m := range []string{method, ""} {
-			if r := rs.byPattern[[2]string{m, target}]; r != nil {
-				return &r.Route, ""
-			}
-		}
-	}
-	return rs.find(method, target)
-}
-
-// match returns the route of a decoded path, or nil. If the multiplexer would redirect to the path
-// with a slash, there is only a pattern.
-func match(mux *http.ServeMux, method, path string) (_ *route, pattern string) {
-	h, pattern := mux.Handler(&http.Request{Method: method, URL: &url.URL{Path: path}})
-	r, _ := h.(*route)
-	return r, pattern
 }

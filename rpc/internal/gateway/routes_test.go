@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -17,10 +18,10 @@ func application() []Route {
 		{Pattern: "GET /leads/{$}", Operation: "list"},
 		{Pattern: "GET /leads/{id}", Operation: "read"},
 		{Pattern: "GET /leads/exportAll", Operation: "export"},
-		{Pattern: "GET /files/{rest...}", Public: true},
 		{Pattern: "GET /files/secret", Operation: "secret"},
 		{Pattern: "GET /files/keys/{$}", Operation: "keys"},
 		{Pattern: "GET /files/admin/", Operation: "admin"},
+		{Pattern: "GET /files/{rest...}", Public: true},
 		{Pattern: "/", Operation: "other"},
 	}
 }
@@ -36,7 +37,7 @@ func mustRoutes(tb testing.TB, list []Route) *Routes {
 
 func TestFind(t *testing.T) {
 	routes := mustRoutes(t, append(application(), Route{Pattern: "GET /robots.txt", Public: true}))
-	for line, want := range map[string]any{
+	expectRoutes(t, routes, map[string]any{
 		"POST /leads": "create", "GET /leads": "list", "GET /leads/": "list", "HEAD /leads/7": "read",
 		"GET /leads/7.json": "read", "GET /leads/7?next=../%2f": "read", "GET /leads/a%20b": "read",
 		"GET /leads/100%25": "read", "GET /leads/%C3%A4": "read", "GET /leads/%37": "read",
@@ -70,13 +71,18 @@ func TestFind(t *testing.T) {
 		"get /files/a": badMethod, "POST /leads?_method=DELETE": otherMethod,
 		"POST /leads?a=1;%5FMETHOD=PUT": otherMethod, "POST /leads?.method=PUT": otherMethod,
 		"POST /leads?_method[]=PUT": otherMethod,
-	} {
+	})
+}
+
+// expectRoutes compares the refusal of each request, or its operation and its tenant.
+func expectRoutes(t *testing.T, routes *Routes, cases map[string]any) {
+	t.Helper()
+	for line, want := range cases {
 		method, target, _ := strings.Cut(line, " ")
-		var got any
-		if route, refused := routes.find(method, target); refused != "" {
-			got = refused
-		} else {
-			got = route.Operation
+		m := routes.find(method, target, "tenant")
+		var got any = m.refused
+		if m.refused == "" {
+			got = strings.TrimSpace(m.route.Operation + " " + m.tenant)
 		}
 		if got != want {
 			t.Errorf("%.60s: got %q, want %q", line, got, want)
@@ -93,20 +99,25 @@ func TestInvalidRoutes(t *testing.T) {
 		{Pattern: "/a", Operation: "\n"}: "invalid operation",
 		{Pattern: "/a", Public: true, Operation: "a"}:    "is public",
 		{Pattern: "/a", Public: true, SkipCredits: true}: "is public",
-		with("get /a"):                   "a method in capitals",
-		with("GET example.com/a"):        "without a host",
-		with(" "):                        "a method in capitals",
-		with("GET /leads/:id"):           "another router",
-		with("GET /leads/*"):             "another router",
-		with("GET /leads?all=1"):         "has a query",
-		with("GET /leads/{id"):           "invalid route",
-		with("GET /a/../b"):              "invalid route",
-		with("GET /a;b"):                 "would refuse each request",
-		with("GET /leads/{x}/notes"):     `conflicts with "GET /leads/{id}/notes"`,
-		with("GET /leads/7/{x}"):         `conflicts with "GET /leads/{id}/notes"`,
-		with("GET /Leads/{x}/notes"):     `do not count, it conflicts with "GET /leads/{id}/notes"`,
-		with("GET /leads/{x}/notes/{$}"): `do not count, it conflicts with "GET /leads/{id}/notes"`,
-		with("GET /leads/{x}/notes.csv"): "would refuse each request",
+		with("get /a"):               "a method in capitals",
+		with("GET example.com/a"):    "without a host",
+		with(" "):                    "a method in capitals",
+		with("GET /leads/:id"):       "another router",
+		with("GET /leads/*"):         "another router",
+		with("GET /leads?all=1"):     "has a query",
+		with("GET /leads/{id"):       "invalid route",
+		with("GET /a/../b"):          "invalid route",
+		with("GET /a;b"):             "would refuse each request",
+		with("GET /leads/{x}/notes"): `conflicts with "GET /leads/{id}/notes"`,
+		with("GET /{a}/{a}"):         "two wildcards have the name",
+		with("GET /{a}.{b}"):         "is not a wildcard",
+		with("GET /v{a}"):            "is not a wildcard",
+		with("GET /{$}/a"):           "is not a wildcard",
+		with("GET /{a...}.pdf"):      "remove all that follows",
+		with("GET /{a...}/b"):        "remove all that follows",
+		with("GET /{a}%"):            "invalid encoding",
+		with("GET /{a}%2Fb"):         "would refuse each request",
+		{Pattern: "/{a}", Public: true, EncodedSlashes: "b"}: `has no wildcard "b"`,
 	} {
 		_, err := NewRoutes([]Route{first, route})
 		e, ok := errors.AsType[*RouteError](err)
@@ -117,18 +128,41 @@ func TestInvalidRoutes(t *testing.T) {
 	}
 }
 
-// router returns the route that an application with exact matching selects for a path, or nil.
+// router returns the route that an application selects for a path, or nil. It takes the first one
+// that matches, and shares no code with the gateway.
 func router(list []Route) func(path string) *Route {
-	mux := http.NewServeMux()
-	for i := range list {
-		mux.Handle(list[i].Pattern, &route{Route: list[i]})
+	toRegexp := strings.NewReplacer("{$}", "", "{rest...}", ".*", "{id}", "[^/]+", ".", `\.`)
+	expressions := make([]*regexp.Regexp, len(list))
+	for i, r := range list {
+		pattern := strings.TrimPrefix(r.Pattern, "GET ")
+		if strings.HasSuffix(pattern, "/") {
+			pattern += "{rest...}"
+		}
+		expressions[i] = regexp.MustCompile("^" + toRegexp.Replace(pattern) + "$")
 	}
 	return func(path string) *Route {
-		if r, _ := match(mux, http.MethodGet, path); r != nil {
-			return &r.Route
+		if path == "/files" { // the application redirects to its public files
+			return nil
+		}
+		for i, e := range expressions {
+			if e.MatchString(path) {
+				return &list[i]
+			}
 		}
 		return nil
 	}
+}
+
+// withNewerPatterns adds suffixes, an overlap, and encoded slashes. Of two routes that overlap, the
+// guarded one comes first.
+func withNewerPatterns() []Route {
+	return append([]Route{
+		{Pattern: "GET /files/{id}.pdf", Operation: "report"},
+		{Pattern: "GET /files/{id}:run", Operation: "run"},
+		{Pattern: "GET /files/{id}/keys", Operation: "keys"},
+		{Pattern: "GET /files/a/{id}/secret", Operation: "secret"},
+		{Pattern: "GET /files/a/{id}", Public: true, EncodedSlashes: "id"},
+	}, application()...)
 }
 
 // otherForms returns the paths that servers and frameworks make of a target.
@@ -160,8 +194,8 @@ func otherForms(target string) []string {
 // reports whether the target is public.
 func checkPublic(t *testing.T, routes *Routes, selects func(string) *Route, target string) bool {
 	t.Helper()
-	found, refused := routes.find(http.MethodGet, target)
-	if refused != "" || !found.Public {
+	m := routes.find(http.MethodGet, target, "")
+	if m.refused != "" || !m.route.Public {
 		return false
 	}
 	for _, form := range otherForms(target) {
@@ -175,20 +209,22 @@ func checkPublic(t *testing.T, routes *Routes, selects func(string) *Route, targ
 func FuzzPublicPath(f *testing.F) {
 	for _, seed := range []string{
 		"/files/a.css", "/files/../leads", "/files/%2e%2e/leads", "/files/secret.json", "/files/SECRET/",
-		"/files/a;/../secret", `/files\..\leads`, "/files/%2573ecret",
+		"/files/a;/../secret", `/files\..\leads`, "/files/%2573ecret", "/files/7.PDF", "/files/7%3Arun",
+		"/files/a/keys", "/files/a/b%2Fc", "/files/a/b%2Fsecret", "/files/a/..%2Fsecret",
 	} {
 		f.Add(seed)
 	}
-	routes, selects := mustRoutes(f, application()), router(application())
+	routes, selects := mustRoutes(f, withNewerPatterns()), router(withNewerPatterns())
 	f.Fuzz(func(t *testing.T, target string) { checkPublic(t, routes, selects, target) })
 }
 
 func TestRandomPathsStayPublic(t *testing.T) {
-	routes, selects := mustRoutes(t, application()), router(application())
+	routes, selects := mustRoutes(t, withNewerPatterns()), router(withNewerPatterns())
 	random := rand.New(rand.NewPCG(1, 2))
 	parts := []string{
 		"/", "/", "/", "a", "secret", "SECRET", "%73ecret", "admin", "keys", "leads", ".", "..", ".json",
-		"%2e", "%2f", "%25", "2e", `\`, ";", "#", "?", "%3F", "%20",
+		"%2e", "%2f", "%25", "2e", `\`, ";", "#", "?", "%3F", "%20", "a/", "a/b%2F", ".pdf", ".PDF",
+		":run", "%3Arun",
 	}
 	public := 0
 	for range 3000 {
@@ -208,14 +244,15 @@ func TestRandomPathsStayPublic(t *testing.T) {
 
 func FuzzRoutes(f *testing.F) {
 	f.Add("GET /a/{id}", "/A/{rest...}")
+	f.Add("/{id}.pdf/a", "/b.pdf/{id}:run")
 	f.Add("/a%2fb/{$}", "POST\t/")
 	f.Fuzz(func(t *testing.T, a, b string) {
 		routes, err := NewRoutes([]Route{{Pattern: a, Operation: "a"}, {Pattern: b, Public: true}})
 		if err != nil {
 			return
 		}
-		if route, refused := routes.findPattern(http.MethodGet, b); (route == nil) == (refused == "") {
-			t.Errorf("got %v and %q", route, refused)
+		if m := routes.findPattern(http.MethodGet, b, "id"); m.route == nil && m.refused == "" {
+			t.Error("neither a route nor a refusal")
 		}
 	})
 }

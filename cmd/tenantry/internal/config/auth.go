@@ -97,22 +97,31 @@ func (f FileOrURL) Keys() (*auth.Keys, error) {
 // Verifier returns the verifier of mode jwt. Spelling is tenants.case.
 func (j *JWT) Verifier(keys *auth.Keys, spelling kinds.Case) *auth.JWT {
 	return auth.NewJWT(auth.JWTConfig{
-		Issuer: j.Issuer, Audience: j.Audience, AudienceClaim: j.AudienceClaim,
+		Issuer: j.Issuer, AudienceClaim: j.AudienceClaim,
 		TenantClaim: j.TenantClaim, ScopeClaim: j.ScopeClaim, AdminScope: j.AdminScope,
 		Spelling: spelling,
-	}, keys)
+	}, keys).WithAudiences(j.Audience...)
 }
 
 // ExplainJWT gets the keys of mode jwt, and judges a token as a node does.
 func (c *Config) ExplainJWT(ctx context.Context, token string) (auth.Verdict, error) {
-	keys, err := c.Auth.JWT.JWKS.Keys()
+	keys, err := c.Auth.JWT.JWKS.fetch(ctx, "auth.jwt.jwks")
+	if err != nil {
+		return auth.Verdict{}, err
+	}
+	return c.Auth.JWT.Verifier(keys, c.Tenants.Case).Explain(token)
+}
+
+// fetch gets the public keys from a source, which has this key in the configuration.
+func (f FileOrURL) fetch(ctx context.Context, key string) (*auth.Keys, error) {
+	keys, err := f.Keys()
 	if err == nil && keys.URL() != "" {
 		err = keys.Refresh(ctx)
 	}
 	if err != nil {
-		return auth.Verdict{}, fmt.Errorf("cannot get the keys of auth.jwt.jwks: %w", err)
+		return nil, fmt.Errorf("cannot get the keys of %s: %w", key, err)
 	}
-	return c.Auth.JWT.Verifier(keys, c.Tenants.Case).Explain(token)
+	return keys, nil
 }
 
 // warnings returns the risks of a source of public keys, which has this key in the configuration.

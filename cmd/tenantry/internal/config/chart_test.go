@@ -166,6 +166,9 @@ func leaf(t reflect.Type, tag reflect.StructTag) map[string]any {
 	case config.Size, *config.Size, time.Duration:
 		s["type"] = []string{"string", "integer"}
 		return s
+	case strictyaml.Texts:
+		s["type"], s["items"] = []string{"string", "array"}, map[string]any{"type": "string"}
+		return s
 	case kinds.Headers:
 		s["type"] = "object"
 		return s

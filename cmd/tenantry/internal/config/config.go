@@ -5,6 +5,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/outbox"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 )
 
 // Config is the configuration of a node. Each doc tag is the reference of its key: it appears in
@@ -215,13 +216,13 @@ type Auth struct {
 
 // JWT configures the verification of signed tokens.
 type JWT struct {
-	Issuer        string    `yaml:"issuer" doc:"issuer of the tokens, their claim iss"`
-	Audience      string    `yaml:"audience" doc:"name of this service in the tokens"`
-	AudienceClaim string    `yaml:"audience_claim" doc:"claim with the audience; client_id for Cognito"`
-	JWKS          FileOrURL `yaml:"jwks" doc:"URL or file with the issuer's public keys"`
-	TenantClaim   string    `yaml:"tenant_claim" doc:"claim with the caller's tenants: a name, a number, a prefix with *, *, or a list of them; each claim may be a path such as app_metadata.tenant"`
-	ScopeClaim    string    `yaml:"scope_claim" doc:"claim with the caller's scopes: a list, or a text with spaces between them"`
-	AdminScope    string    `yaml:"admin_scope" doc:"scope that permits to list, invalidate, drop, and drain; reading needs none"`
+	Issuer        string           `yaml:"issuer" doc:"issuer of the tokens, their claim iss"`
+	Audience      strictyaml.Texts `yaml:"audience" doc:"name of this service in the tokens; of a list, a token needs one"`
+	AudienceClaim string           `yaml:"audience_claim" doc:"claim with the audience; client_id for Cognito"`
+	JWKS          FileOrURL        `yaml:"jwks" doc:"URL or file with the issuer's public keys"`
+	TenantClaim   string           `yaml:"tenant_claim" doc:"claim with the caller's tenants: a name, a number, a prefix with *, *, or a list of them; each claim may be a path such as app_metadata.tenant"`
+	ScopeClaim    string           `yaml:"scope_claim" doc:"claim with the caller's scopes: a list, or a text with spaces between them"`
+	AdminScope    string           `yaml:"admin_scope" doc:"scope that permits to list, invalidate, drop, and drain; reading needs none"`
 }
 
 // CORS configures the access from browsers.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 )
 
 // Reference writes a Markdown table for each section, with a row for each key: its type, bounds,
@@ -85,6 +86,8 @@ func typeText(t reflect.Type) string {
 		return "duration"
 	case kinds.Overrides:
 		return "mapping of kinds"
+	case strictyaml.Texts:
+		return "text or list"
 	case Route:
 		return "route"
 	case kinds.Headers:

@@ -114,7 +114,8 @@ func TestReloadReplacesTokens(t *testing.T) {
 		c := cfg
 		c.Auth = config.Default().Auth
 		c.Auth.Mode = "jwt"
-		c.Auth.JWT.Issuer, c.Auth.JWT.Audience, c.Auth.JWT.JWKS = "i", "a", config.FileOrURL(url)
+		c.Auth.JWT.Issuer, c.Auth.JWT.Audience = "i", []string{"a"}
+		c.Auth.JWT.JWKS = config.FileOrURL(url)
 		return &c
 	}
 	if err := os.WriteFile(file, []byte("tokens:\n"+next+"- {name: half"), 0o600); err != nil {
@@ -143,7 +144,7 @@ func TestReloadReplacesTokens(t *testing.T) {
 func TestNodeStartsWithoutKeys(t *testing.T) {
 	s := newStack(t, redistest.Start(t), func(c *config.Config) {
 		c.Auth.Mode = "jwt"
-		c.Auth.JWT.Issuer, c.Auth.JWT.Audience = "i", "a"
+		c.Auth.JWT.Issuer, c.Auth.JWT.Audience = "i", []string{"a"}
 		c.Auth.JWT.JWKS = "http://127.0.0.1:1/keys" // nobody listens there
 	})
 	a := s.status("token")

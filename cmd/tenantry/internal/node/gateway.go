@@ -11,8 +11,7 @@ const endUserKeys = "gateway.jwt.jwks"
 
 // loadGateway compiles the routes, and reads the keys of end users' tokens. The keys may be nil.
 func (n *Node) loadGateway(c *config.Gateway) (g *rpc.Gateway, keys *auth.Keys, err error) {
-	g = &rpc.Gateway{Proxy: c.Proxy, TenantHeader: c.TenantHeader, UserHeader: c.UserHeader}
-	if g.Routes, err = c.CompiledRoutes(); err != nil || !c.UsesJWT() {
+	if g, err = c.Settings(); err != nil || !c.UsesJWT() {
 		return g, nil, err
 	}
 	if keys, err = loadKeys(endUserKeys, c.JWT.JWKS, n.endUsers.Keys()); err != nil {

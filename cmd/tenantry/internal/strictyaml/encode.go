@@ -171,7 +171,7 @@ func (r *Report) Override(key Key, variable, text string) {
 		if n := sub.parse([]byte(text)); n != nil {
 			sub.walk(n, key.Value, key.Path, key.Tag)
 		}
-	case shape == list:
+	case shape == list && key.Value.Type() != reflect.TypeFor[Texts]():
 		sub.walk(commaList(text), key.Value, key.Path, key.Tag)
 	default:
 		sub.walk(plainText(text), key.Value, key.Path, key.Tag)

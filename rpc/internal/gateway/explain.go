@@ -1,0 +1,92 @@
+package gateway
+
+import (
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"github.com/tenantry/tenantry/rpc/auth"
+)
+
+// Explanation tells an operator how the gateway reads a request.
+type Explanation struct {
+	// Route is the zero value if none was found.
+	Route Route
+	// Tenant is the one that the request names, before its letter case is folded. It is empty for a
+	// public route, and without [Settings.TenantFrom].
+	Tenant string
+	// Refusal is the reason of the 403 that each user gets, or empty.
+	Refusal string
+	// Rival is the pattern of the second route that makes the request ambiguous, or empty.
+	Rival string
+}
+
+// Explain reads a request as the gateway does. It neither identifies a user nor decides. Target is
+// a path with its query, or a whole URL.
+func (s *Settings) Explain(method, target string, header http.Header) Explanation {
+	c := clientRequest{method: method, host: header.Get("Host"), target: target, header: header}
+	if host, path := splitURL(target); path != "" {
+		c.host, c.target = host, path
+	}
+	m := s.route(&c)
+	var e Explanation
+	if m.refused == "" && !m.route.Public {
+		e.Tenant, m.refused = s.TenantFrom.tenantOf(&c, &m)
+	}
+	e.Refusal = string(m.refused)
+	if m.route != nil {
+		e.Route = m.route.Route
+	}
+	if m.rival != nil {
+		e.Rival = m.rival.Pattern
+	}
+	return e
+}
+
+// ExplainUser returns the tenants that the caller of a valid token may act in. There are none with
+// [Settings.MembershipInData]. The error is the [auth.RefusedError] of a 401, with advice.
+func (s *Settings) ExplainUser(c *auth.Caller) (tenants []string, _ error) {
+	id, err := s.identityOf(c)
+	if err == nil {
+		return id.tenants, nil
+	}
+	reason := reasonOf(err)
+	return nil, fmt.Errorf("%w: %s", reason, map[auth.RefusedError]string{
+		errNoUser: "gateway.jwt.user_claim must name one user",
+		errNoTenant: "gateway.jwt.tenant_claim must name a tenant without a star; or set " +
+			"gateway.tenant_from and gateway.membership: data",
+		errSeveralTenants: "set gateway.tenant_from, so that each request names one of them",
+	}[reason])
+}
+
+// suggestsTenant matches the usual names of wildcards for a tenant, such as org_id or teamSlug.
+var suggestsTenant = regexp.MustCompile(
+	`Org|Team|(?i)(^|[_-])(org|team)|tenant|workspace|account|company|customer|realm`)
+
+// Warnings describes the routes that probably permit more than their author means.
+func (s *Settings) Warnings() (all []string) {
+	if s.Routes == nil {
+		return nil
+	}
+	warned := make(map[string]bool) // by the name of a wildcard, which most routes repeat
+	for _, r := range s.Routes.all {
+		if strings.HasSuffix(r.path, "/") {
+			all = append(all, fmt.Sprintf("gateway.routes[%d]: %q ends with a slash, so it matches every "+
+				"path below it; append {$} for this path alone, or {rest...} for all", r.index, r.Pattern))
+		}
+		if r.Public || s.TenantFrom.isSet() {
+			continue
+		}
+		for _, part := range r.segments {
+			if warned[part.name] || !suggestsTenant.MatchString(part.name) {
+				continue
+			}
+			warned[part.name] = true
+			all = append(all, fmt.Sprintf("gateway.routes[%d]: nothing compares {%s} in %q with the "+
+				"user's tenant; if it is a tenant, set gateway.tenant_from: {wildcard: %[2]s}, or else "+
+				"rename it", r.index, part.name, r.Pattern))
+		}
+	}
+	return all
+}

@@ -1,0 +1,56 @@
+package gateway
+
+import (
+	"net/http"
+	"strings"
+)
+
+const (
+	repeatedIdentity refusal = "request_refused: a header with the identity appears twice"
+	forgedAnswer     refusal = "request_refused: a header imitates the answer of the gateway"
+)
+
+// checkHeaders finds the headers that would mislead the application.
+func checkHeaders(h http.Header, s *Settings) refusal {
+	for name := range h {
+		switch plain := plainName(name); plain {
+		case "X-Http-Method-Override", "X-Http-Method", "X-Method-Override":
+			return otherMethod
+		case tenantHeader, userHeader, costHeader, freshnessHeader:
+			if plain != name {
+				return forgedAnswer
+			}
+		}
+	}
+	if s.EndUser != nil && len(h["Authorization"]) > 1 {
+		return repeatedIdentity
+	}
+	for _, name := range []string{s.TenantHeader, s.UserHeader, s.TenantFrom.Header} {
+		if name != "" && len(inAnySpelling(h, name)) > 1 {
+			return repeatedIdentity
+		}
+	}
+	return ""
+}
+
+// plainName returns a header's name as an application may read it. Servers in the tradition of CGI
+// take an underscore for a hyphen, and PHP a dot too, while proxies see another header.
+func plainName(name string) string {
+	if !strings.ContainsAny(name, "_.") {
+		return name
+	}
+	name = strings.ReplaceAll(name, "_", "-")
+	name = strings.ReplaceAll(name, ".", "-")
+	return http.CanonicalHeaderKey(name)
+}
+
+// inAnySpelling returns the values that an application may find under the name of a header.
+func inAnySpelling(h http.Header, name string) (all []string) {
+	name = plainName(name)
+	for sent, values := range h {
+		if strings.EqualFold(plainName(sent), name) {
+			all = append(all, values...)
+		}
+	}
+	return all
+}
