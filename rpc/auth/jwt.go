@@ -59,20 +59,20 @@ func (c *JWTConfig) section() string {
 // JWT verifies signed tokens (RFC 7519). It remembers the callers of verified tokens.
 type JWT struct {
 	cfg       JWTConfig
-	audiences []string
+	audiences *[]string // a pointer keeps the type comparable
 	keys      *Keys
 	verified  atomic.Pointer[verifiedTokens]
 }
 
 // NewJWT returns a verifier of tokens that were signed with the keys.
 func NewJWT(cfg JWTConfig, keys *Keys) *JWT {
-	return &JWT{cfg: cfg, audiences: []string{cfg.Audience}, keys: keys}
+	return &JWT{cfg: cfg, audiences: &[]string{cfg.Audience}, keys: keys}
 }
 
 // WithAudiences returns a verifier that accepts each of these audiences, in place of
 // [JWTConfig.Audience].
 func (j *JWT) WithAudiences(audiences ...string) *JWT {
-	return &JWT{cfg: j.cfg, audiences: slices.Clone(audiences), keys: j.keys}
+	return &JWT{cfg: j.cfg, audiences: new(slices.Clone(audiences)), keys: j.keys}
 }
 
 // Authenticate is an [Authenticate].
@@ -183,12 +183,12 @@ func (j *JWT) checkIssuer(p *payload, key *publicKey) *refusal {
 func (j *JWT) checkAudience(p *payload) *refusal {
 	claim := cmp.Or(j.cfg.AudienceClaim, "aud")
 	for _, name := range p.all.names(claim) {
-		if slices.Contains(j.audiences, name) {
+		if slices.Contains(*j.audiences, name) {
 			return nil
 		}
 	}
 	var quoted []string
-	for _, audience := range j.audiences {
+	for _, audience := range *j.audiences {
 		quoted = append(quoted, strconv.Quote(audience))
 	}
 	return refuse(ErrWrongAudience, "%s.audience is %s, but %s; %[1]s.audience_claim selects "+
