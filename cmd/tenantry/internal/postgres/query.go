@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"sync"
 	"time"
 
@@ -27,6 +26,8 @@ type Database struct {
 	MaxBytes int64
 
 	footprints sync.Map // of *inspection, by query
+	// refusers has the types of the parameters, as []uint32, of each statement that refused a name.
+	refusers sync.Map
 }
 
 // inspection is a footprint that reads share.
@@ -115,8 +116,11 @@ func (q *query) rowsOn(ctx context.Context, conn *pgconn.PgConn, tenant, key str
 		}
 		return row(rowKey, values[2])
 	}
+	if q.wouldRefuse(ctx, conn, s) {
+		return nil
+	}
 	err = q.read(ctx, conn, nil, s)
-	if isDataError(err) && cannotHold(ctx, conn, s) {
+	if isDataError(err) && q.cannotHold(ctx, conn, s) {
 		return nil
 	}
 	return err
@@ -216,35 +220,4 @@ func (d *Database) withConnection(ctx context.Context, use func(*pgconn.PgConn) 
 		return fmt.Errorf("the connection broke: %w: %w", io.ErrUnexpectedEOF, err)
 	}
 	return Explain(err)
-}
-
-// isDataError reports whether the server could not convert or compute a value.
-func isDataError(err error) bool {
-	server, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && strings.HasPrefix(server.Code, "22")
-}
-
-// cannotHold reports whether the types of a statement's parameters refuse the names. The error of
-// the statement does not tell: its own casts fail in the same way, and that is no absence.
-func cannotHold(ctx context.Context, conn *pgconn.PgConn, s statement) bool {
-	// The description locks the tables, so it needs the rules of a transaction.
-	pipeline := conn.StartPipeline(ctx)
-	pipeline.SendQueryParams(rules(conn, serverLimit(ctx, 95), nil), nil, nil, nil, nil)
-	pipeline.SendPrepare("", s.sql, nil)
-	var described *pgconn.StatementDescription
-	for err := pipeline.Sync(); err == nil && described == nil; {
-		var result any
-		if result, err = pipeline.GetResults(); result == nil {
-			break
-		}
-		if rows, ok := result.(*pgconn.ResultReader); ok {
-			_, err = rows.Close()
-		}
-		described, _ = result.(*pgconn.StatementDescription)
-	}
-	if pipeline.Close() != nil || described == nil {
-		return false
-	}
-	refusal := conn.ExecParams(ctx, "select", s.parameters, described.ParamOIDs, nil, nil).Read().Err
-	return isDataError(refusal)
 }

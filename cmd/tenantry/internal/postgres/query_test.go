@@ -135,12 +135,35 @@ func TestDatabase(t *testing.T) {
 	folding := &postgres.Database{Pool: d.Pool, MaxBytes: d.MaxBytes}
 	t.Run("warm", func(t *testing.T) { testWarm(t, d) })
 	t.Run("reads", func(t *testing.T) { testReads(t, folding) })
+	t.Run("invented names", func(t *testing.T) { testInventedNames(t, d, server) })
 	t.Run("check", func(t *testing.T) { testCheck(t, d) })
 	t.Run("no state", func(t *testing.T) { testNoState(t, d) })
 	t.Run("lock", func(t *testing.T) { testLock(t, d, server) })
 	t.Run("more reads than connections", func(t *testing.T) { testCrowd(t, d) })
 	t.Run("full pool", func(t *testing.T) { testFullPool(t, d) })
 	t.Run("restart", func(t *testing.T) { testRestart(t, d, server) })
+}
+
+func testInventedNames(t *testing.T, d *postgres.Database, server *postgrestest.Server) {
+	must(t, server.Exec("postgres", "create table typed (org int, id uuid)"))
+	r := newReader(t, d, parseKind(t, "select org as tenant, id as key from typed", "", ""),
+		time.Minute)
+	expect := func(tenant, key, want string) {
+		if got := r.read(t.Context(), tenant, key); got != want {
+			t.Errorf("%s of %s: got %s, want %s", key, tenant, got, want)
+		}
+	}
+	expect("first", uuid, "absent")
+	before := len(server.Log())
+	expect("acme", uuid, "absent")
+	expect("2147483648", uuid, "absent")
+	expect("1", "ann", "absent")
+	if logged := server.Log()[before:]; strings.Contains(logged, "ERROR") {
+		t.Errorf("the server has logged:\n%s", logged)
+	}
+	must(t, server.Exec("postgres", "alter table typed alter org type text; "+
+		"insert into typed values ('acme', '"+uuid+"')"))
+	expect("acme", uuid, "{}")
 }
 
 func testReads(t *testing.T, d *postgres.Database) {

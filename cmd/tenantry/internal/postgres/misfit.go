@@ -1,0 +1,92 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+// An item is absent if its name does not fit the type of its column.
+
+// isDataError reports whether the server could not convert or compute a value.
+func isDataError(err error) bool {
+	server, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && strings.HasPrefix(server.Code, "22")
+}
+
+// cannotHold reports whether the types of a statement's parameters refuse the names. The error of
+// the statement does not tell: its own casts fail in the same way, and that is no absence.
+func (d *Database) cannotHold(ctx context.Context, conn *pgconn.PgConn, s statement) bool {
+	types := parameterTypes(ctx, conn, s)
+	if types == nil {
+		return false
+	}
+	d.refusers.Store(s.sql, types)
+	return isDataError(conn.ExecParams(ctx, "select", s.parameters, types, nil, nil).Read().Err)
+}
+
+// wouldRefuse foresees cannotHold for the usual types. The server logs each error, so invented
+// names would fill its log. The remembered types are only a hint, because a column may change.
+func (d *Database) wouldRefuse(ctx context.Context, conn *pgconn.PgConn, s statement) bool {
+	stored, _ := d.refusers.Load(s.sql)
+	types, _ := stored.([]uint32)
+	if !hasMisfit(types, s.parameters) {
+		return false
+	}
+	types = parameterTypes(ctx, conn, s)
+	d.refusers.Store(s.sql, types)
+	return hasMisfit(types, s.parameters)
+}
+
+var uuidForm = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
+
+// hasMisfit reports whether a name cannot be the text of an integer or a UUID, as its type demands.
+func hasMisfit(types []uint32, names [][]byte) bool {
+	for i := range min(len(types), len(names)) {
+		var err error
+		switch name := string(names[i]); types[i] {
+		case pgtype.Int2OID:
+			_, err = strconv.ParseInt(name, 10, 16)
+		case pgtype.Int4OID:
+			_, err = strconv.ParseInt(name, 10, 32)
+		case pgtype.Int8OID:
+			_, err = strconv.ParseInt(name, 10, 64)
+		case pgtype.UUIDOID:
+			if !uuidForm.MatchString(name) {
+				return true
+			}
+		}
+		if err != nil {
+			return true
+		}
+	}
+	return false
+}
+
+// parameterTypes returns the types of a statement's parameters, or nil after an error.
+func parameterTypes(ctx context.Context, conn *pgconn.PgConn, s statement) []uint32 {
+	// The description locks the tables, so it needs the rules of a transaction.
+	pipeline := conn.StartPipeline(ctx)
+	pipeline.SendQueryParams(rules(conn, serverLimit(ctx, 95), nil), nil, nil, nil, nil)
+	pipeline.SendPrepare("", s.sql, nil)
+	var described *pgconn.StatementDescription
+	for err := pipeline.Sync(); err == nil && described == nil; {
+		var result any
+		if result, err = pipeline.GetResults(); result == nil {
+			break
+		}
+		if rows, ok := result.(*pgconn.ResultReader); ok {
+			_, err = rows.Close()
+		}
+		described, _ = result.(*pgconn.StatementDescription)
+	}
+	if pipeline.Close() != nil || described == nil {
+		return nil
+	}
+	return described.ParamOIDs
+}
