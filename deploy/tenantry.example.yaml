@@ -239,7 +239,7 @@ decisions:
 gateway:
   # the proxy that calls /v1/gateway: nginx, traefik, caddy, envoy, or ingress-nginx; default: that path is off
   proxy: ""
-  # where a request names its tenant; set one key; default: the tenant is the user's only one, whatever the request names
+  # where a request names its tenant; set one key; default: the gateway decides for the user's only tenant
   tenant_from:
     # wildcard with the tenant in each guarded route, such as tenant for /orgs/{tenant}/leads
     wildcard: ""
@@ -267,7 +267,7 @@ gateway:
     tenant_claim: tenants
     # claim with the user's ID
     user_claim: sub
-  # cookie with the end user's token, if Authorization has none; the application must stop cross-site requests
+  # cookie with the end user's token, for requests without a bearer token; the application must stop cross-site requests
   token_cookie: ""
   # what the requests of the application need, such as [{route: POST /leads, operation: crm.leads.create}]; a request without a route is refused; AuthZEN uses them too
   routes: []

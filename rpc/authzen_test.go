@@ -172,7 +172,9 @@ func TestAuthZENMetadata(t *testing.T) {
 
 func TestAuthZENComparesTheTenantOfAPath(t *testing.T) {
 	h := serveGateway(t, rpc.Gateway{TenantFrom: rpc.TenantSource{Wildcard: "org"}})
-	for org, want := range map[string]bool{"T": true, "{org}": true, "{orgId}": true, "t2": false} {
+	for org, want := range map[string]bool{
+		"T": true, "{org}": true, "{orgId}": true, "t2": false, "{x}t2": false, "%7Bx%7D": false,
+	} {
 		body := objectOf(subject("ann"), action("POST"),
 			`"resource":{"type":"route","id":"/orgs/`+org+`/leads"}`)
 		if got := h.evaluate(t, "t/access/v1/evaluation", body); got != fmt.Sprint(200, want) {

@@ -126,7 +126,7 @@ func (r *triedRequest) print(w io.Writer) error {
 		operation = "none: the route is public"
 	}
 	if r.Operation != "" && tenant == "" {
-		tenant = "the user's own, whatever the request names: gateway.tenant_from is not set"
+		tenant = "the user's own, because gateway.tenant_from is not set"
 	}
 	page := newTable(w)
 	for _, row := range [][2]string{

@@ -18,6 +18,7 @@ func TestGatewayTry(t *testing.T) {
 		{inPath, []string{"GET " + alerts}, 0, "alerts\noperation  alerts.read\ntenant     t\n", ""},
 		{inPath, []string{"GET", "/orgs/t/sizes/xl", "-o", "json"}, 0, `"skipCredits"`, ""},
 		{inPath, []string{"GET / HTTP/1.1"}, 0, "the route is public", ""},
+		{inHost, []string{"GET https://u.example"}, 0, "the route is public", ""},
 		{inPath, []string{"GET /admin"}, 1, "no_route", ""},
 		{inPath, []string{"GET /orgs/t/sizes/alerts"}, 1, "other route  GET /orgs/{tenant}/{id}/", ""},
 		{inPath, []string{"GET /", "-H", "X-HTTP-Method: PUT"}, 1, "method_refused", ""},

@@ -168,6 +168,9 @@ func (g *guardedApp) checkBrowser(proxy string) {
 		g.Errorf("an upload of 20 MiB: %s %v", res.Status, res.Header)
 	}
 
+	if g.proxyName != "traefik" { // the application would answer an upgrade with 400
+		g.expect(proxy, mayRead, readLead, permitted, "Connection: Upgrade", "Upgrade: h2c")
+	}
 	config, _ := websocket.NewConfig("ws://"+proxy+"/orgs/123/leads/7", page)
 	if _, err := config.DialContext(g.Context()); err == nil {
 		g.Error("a WebSocket opens without a token")
@@ -201,8 +204,9 @@ func checkTenantInHost(t *testing.T, name string) {
 	if seen := res.Header.Get("X-Host"); seen != own {
 		t.Errorf("%s, and the application sees the host %q", res.Status, seen)
 	}
-	if got := g.send(proxy, "GET http://"+other+"/leads/7", user, "Host: "+own); got[0] != '4' {
-		t.Errorf("another host in the request line: %s", got)
+	res, _ = g.exchange(proxy, "GET http://"+other+"/leads/7", "", user, "Host: "+own)
+	if seen := res.Header.Get("X-Host"); res.StatusCode != http.StatusForbidden && seen != own {
+		t.Errorf("another host in the request line: %s, and the application sees %q", res.Status, seen)
 	}
 }
 

@@ -3,7 +3,6 @@ package gateway
 import (
 	"fmt"
 	"net/http"
-	"regexp"
 	"strings"
 
 	"github.com/tenantry/tenantry/rpc/auth"
@@ -26,6 +25,9 @@ type Explanation struct {
 // a path with its query, or a whole URL.
 func (s *Settings) Explain(method, target string, header http.Header) Explanation {
 	c := clientRequest{method: method, host: header.Get("Host"), target: target, header: header}
+	if !strings.HasPrefix(target, "/") && strings.Count(target, "/") == 2 { // a URL without a path
+		target += "/"
+	}
 	if host, path := splitURL(target); path != "" {
 		c.host, c.target = host, path
 	}
@@ -58,35 +60,4 @@ func (s *Settings) ExplainUser(c *auth.Caller) (tenants []string, _ error) {
 			"gateway.tenant_from and gateway.membership: data",
 		errSeveralTenants: "set gateway.tenant_from, so that each request names one of them",
 	}[reason])
-}
-
-// suggestsTenant matches the usual names of wildcards for a tenant, such as org_id or teamSlug.
-var suggestsTenant = regexp.MustCompile(
-	`Org|Team|(?i)(^|[_-])(org|team)|tenant|workspace|account|company|customer|realm`)
-
-// Warnings describes the routes that probably permit more than their author means.
-func (s *Settings) Warnings() (all []string) {
-	if s.Routes == nil {
-		return nil
-	}
-	warned := make(map[string]bool) // by the name of a wildcard, which most routes repeat
-	for _, r := range s.Routes.all {
-		if strings.HasSuffix(r.path, "/") {
-			all = append(all, fmt.Sprintf("gateway.routes[%d]: %q ends with a slash, so it matches every "+
-				"path below it; append {$} for this path alone, or {rest...} for all", r.index, r.Pattern))
-		}
-		if r.Public || s.TenantFrom.isSet() {
-			continue
-		}
-		for _, part := range r.segments {
-			if warned[part.name] || !suggestsTenant.MatchString(part.name) {
-				continue
-			}
-			warned[part.name] = true
-			all = append(all, fmt.Sprintf("gateway.routes[%d]: nothing compares {%s} in %q with the "+
-				"user's tenant; if it is a tenant, set gateway.tenant_from: {wildcard: %[2]s}, or else "+
-				"rename it", r.index, part.name, r.Pattern))
-		}
-	}
-	return all
 }

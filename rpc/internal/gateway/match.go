@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// match is the route of a request, or the reason why it has none.
+// match is the route of a request, or the reason for its refusal.
 type match struct {
 	route   *route
 	refused refusal
@@ -59,7 +59,8 @@ func (rs *Routes) findPattern(method, target, tenantWildcard string) match {
 		}
 	}
 	m := rs.find(method, target, tenantWildcard)
-	if wildcardForm.MatchString(m.tenant) { // the caller has other names for the wildcards
+	// The caller may have other names for the wildcards.
+	if anyWildcard.FindString(m.tenant) == m.tenant && !strings.Contains(target, "%") {
 		m.tenant = ""
 	}
 	return m
@@ -164,8 +165,8 @@ func (c *choice) isRival(l leaf) bool {
 // hasLost reports whether a rival matches the path itself. Then it is only more general.
 func (c *choice) hasLost(rival *route) bool { return rival.matches(c.method, split(c.path)) }
 
-// isToldApart reports whether the route's own text leads to a rival, whatever the client puts into
-// the wildcards. An application with both /leads and /leads.csv does not confuse the two.
+// isToldApart reports whether the route's own text leads to a rival, with any text in its
+// wildcards. An application with both /leads and /leads.csv does not confuse the two.
 func (c *choice) isToldApart(rival *route) bool {
 	return !c.found.hasRemainder() && slices.Contains(c.looseRivals(c.found.plainPath()), rival)
 }

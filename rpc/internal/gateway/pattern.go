@@ -90,7 +90,7 @@ func parseSegment(part string, isLast bool) (s segment, _ error) {
 		m := wildcardForm.FindStringSubmatch(part)
 		if m == nil {
 			return s, errors.New("is not a wildcard; write one {name} at the start of the segment, " +
-				"as in {id} or {id}.pdf, or end the route with {name...} or {$}")
+				"as in {id}, or a route for each suffix, as in {id}.pdf; {name...} and {$} end a route")
 		}
 		s.kind, s.name, part = wildcard, m[1], m[3]
 		if m[2] != "" {

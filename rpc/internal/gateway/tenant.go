@@ -19,7 +19,7 @@ type TenantSource struct {
 }
 
 const (
-	noTenant    refusal = "tenant_missing: the request names no tenant where gateway.tenant_from says"
+	noTenant    refusal = "tenant_missing: the host or header of gateway.tenant_from has no tenant"
 	otherHost   refusal = "request_refused: X-Forwarded-Host or Forwarded names another host"
 	otherTenant refusal = "tenant_mismatch: the request names another tenant than the identity"
 )

@@ -18,7 +18,7 @@ func FuzzOriginalURL(f *testing.F) {
 		Routes:     mustRoutes(f, []Route{{Pattern: "/", Operation: "a"}}),
 		TenantFrom: TenantSource{Host: "{tenant}.example.com"},
 	}
-	plain := regexp.MustCompile(`^https?://([\w-]+)\.example\.com\.?(:\d*)?/`)
+	plain := regexp.MustCompile(`^https?://([\w-]+)\.example\.com\.?(:\d*)?(/|$)`)
 	f.Fuzz(func(t *testing.T, url string) {
 		e := s.Explain(http.MethodGet, url, nil)
 		m := plain.FindStringSubmatch(strings.ToLower(url))

@@ -18,12 +18,12 @@ import (
 // Gateway configures the guard of applications behind a reverse proxy.
 type Gateway struct {
 	Proxy        string     `yaml:"proxy" doc:"the proxy that calls /v1/gateway: nginx, traefik, caddy, envoy, or ingress-nginx; default: that path is off"`
-	TenantFrom   TenantFrom `yaml:"tenant_from" doc:"where a request names its tenant; set one key; default: the tenant is the user's only one, whatever the request names"`
+	TenantFrom   TenantFrom `yaml:"tenant_from" doc:"where a request names its tenant; set one key; default: the gateway decides for the user's only tenant"`
 	Membership   string     `yaml:"membership" doc:"token: the identity must name the tenant of the request; data: the user's status in that tenant decides, so IDs of users must be unique across tenants" oneof:"token|data"`
 	TenantHeader string     `yaml:"tenant_header" doc:"header in which the proxy names the tenant; it must replace the client's own"`
 	UserHeader   string     `yaml:"user_header" doc:"header in which the proxy names the user; it must replace the client's own"`
 	JWT          EndUserJWT `yaml:"jwt" doc:"verification of the end user's token, instead of the two headers"`
-	TokenCookie  string     `yaml:"token_cookie" doc:"cookie with the end user's token, if Authorization has none; the application must stop cross-site requests"`
+	TokenCookie  string     `yaml:"token_cookie" doc:"cookie with the end user's token, for requests without a bearer token; the application must stop cross-site requests"`
 	Routes       []Route    `yaml:"routes" doc:"what the requests of the application need, such as [{route: POST /leads, operation: crm.leads.create}]; a request without a route is refused; AuthZEN uses them too"`
 }
 
@@ -228,6 +228,11 @@ func (k checker) endUserJWT(g *Gateway, a *Auth) {
 	if g.TokenCookie != "" && !httpguts.ValidHeaderFieldName(g.TokenCookie) { // the same alphabet
 		k.add("gateway.token_cookie", "%.70q is not the name of a cookie; write one such as session",
 			g.TokenCookie)
+	}
+	isForgeable := g.JWT.UserClaim != "sub" && g.JWT.UserClaim != "oid"
+	if g.membershipInData() && strings.Contains(g.JWT.Issuer, "{tenantid}") && isForgeable {
+		k.add("gateway.jwt.user_claim", "can be set by every directory of the issuer, so with "+
+			"gateway.membership data anybody could pose as a member; write sub or oid")
 	}
 	if a.Mode != "jwt" || a.JWT.Issuer != g.JWT.Issuer {
 		return

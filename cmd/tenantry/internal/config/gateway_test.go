@@ -52,6 +52,11 @@ func TestGateway(t *testing.T) {
 		{caddy(jwt, routes, "tenant_from: {host: 'api.{tenant}-eu.example.com'}"), ""},
 		{caddy(jwt, routes, "tenant_from: {host: '*.example.com'}"), "not a host with {tenant}"},
 		{caddy(jwt, routes, "tenant_from: {host: '{tenant}.localhost:80'}"), "or a port"},
+		{
+			caddy(strings.Replace(jwt, " i,", " '{tenantid}', tenant_claim: tid, user_claim: email,", 1),
+				routes, "membership: data, tenant_from: {wildcard: id}"),
+			"write sub or oid",
+		},
 		{caddy(jwt, routes, "membership: data"), "set gateway.tenant_from"},
 		{caddy("user_header: U, tenant_from: {header: T}, membership: Data", routes), ""},
 		{caddy("user_header: U, tenant_from: {header: T}", routes), "gateway.membership: data"},
@@ -119,5 +124,18 @@ func TestGatewayWarnings(t *testing.T) {
 		if (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", route, got, want)
 		}
+	}
+}
+
+func TestGatewayWarnsBesideTenantFrom(t *testing.T) {
+	g := config.Gateway{TenantFrom: config.TenantFrom{Header: "T"}, Routes: []config.Route{
+		{Route: "/admin", Operation: "a"}, {Route: "/admin/{$}", Public: true},
+		{Route: "/orgs/{org}/{team}", Operation: "a"}, {Route: "/orgs/{org}", Operation: "a"},
+		{Route: "/{rest...}", Operation: "a"}, {Route: "/robots.txt", Public: true},
+	}}
+	got := g.Warnings()
+	if len(got) != 2 || !strings.Contains(got[0], `is public, and differs from "/admin"`) ||
+		!strings.Contains(got[1], "does not compare {org}") {
+		t.Errorf("got %q", got)
 	}
 }
