@@ -136,7 +136,7 @@ type itemError struct {
 }
 
 // evaluate returns the results up to the one that ends the batch. If one of them has no answer, the
-// batch has none. A malformed item is a no.
+// whole batch fails. A malformed item is a no.
 func (h *Handler) evaluate(ctx context.Context, tenant string, b *batch) ([]result, error) {
 	settings := h.settings()
 	results := make([]result, len(b.items))

@@ -46,7 +46,7 @@ func (s *Settings) Explain(method, target string, header http.Header) Explanatio
 	return e
 }
 
-// ExplainUser returns the tenants that the caller of a valid token may act in. There are none with
+// ExplainUser returns the tenants that the caller of a valid token may act in. It returns nil with
 // [Settings.MembershipInData]. The error is the [auth.RefusedError] of a 401, with advice.
 func (s *Settings) ExplainUser(c *auth.Caller) (tenants []string, _ error) {
 	id, err := s.identityOf(c)

@@ -30,7 +30,7 @@ type Settings struct {
 	// MembershipInData ignores the tenants of a token, and makes TenantHeader optional. The user's
 	// status in the tenant of TenantFrom decides. IDs of users must be unique across tenants.
 	MembershipInData bool
-	// TokenCookie names the cookie with the token for EndUser, if Authorization has none.
+	// TokenCookie names the cookie that EndUser verifies if Authorization lacks a bearer token.
 	TokenCookie string
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
-// The reasons for a 401, besides those of package auth.
+// The gateway adds these reasons for a 401 to [auth.Reasons].
 const (
 	errProxyToken     auth.RefusedError = "proxy_token" // the proxy is unknown, and not its user
 	errNoUser         auth.RefusedError = "no_user"

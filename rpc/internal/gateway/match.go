@@ -118,10 +118,8 @@ func (c *choice) rival(raw string) *route {
 	// Flask decodes before it matches, so an encoded slash ends a segment.
 	decoded := strings.ReplaceAll(c.path, innerSlash, "/")
 	if decoded != c.path {
-		for _, other := range c.looseRivals(decoded) {
-			if !c.hasLost(other) {
-				return other
-			}
+		if other := c.unbeatenRival(decoded); other != nil {
+			return other
 		}
 	}
 
@@ -132,6 +130,16 @@ func (c *choice) rival(raw string) *route {
 			if !c.hasLost(other) || c.found.hasSuffix() {
 				return other
 			}
+		}
+	}
+	return nil
+}
+
+// unbeatenRival returns the first of a path's loose rivals that has not lost, or nil.
+func (c *choice) unbeatenRival(path string) *route {
+	for _, other := range c.looseRivals(path) {
+		if !c.hasLost(other) {
+			return other
 		}
 	}
 	return nil

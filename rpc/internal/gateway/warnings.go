@@ -44,12 +44,7 @@ func (s *Settings) Warnings() (all []string) {
 // twinOf returns a rival that only the application's own routes keep apart from a route, or nil.
 func (rs *Routes) twinOf(r *route) *route {
 	c := choice{routes: rs, found: r, method: cmp.Or(r.method, http.MethodGet), path: r.plainPath()}
-	for _, other := range c.looseRivals(c.path) {
-		if !c.hasLost(other) {
-			return other
-		}
-	}
-	return nil
+	return c.unbeatenRival(c.path)
 }
 
 // The names of wildcards for a tenant, such as org_id or teamSlug.
