@@ -25,6 +25,7 @@ import (
 // harness is a server on loopback with a fake node.
 type harness struct {
 	node     *rpctest.Node
+	listener net.Listener
 	address  string
 	pipes    *pipes // replaces address in a bubble
 	registry *prometheus.Registry
@@ -46,7 +47,7 @@ func serve(t testing.TB, change func(*rpc.Config)) *harness {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.address = l.Addr().String()
+	h.listener, h.address = l, l.Addr().String()
 	h.stop = run(t, resp.New(l, rpc.NewHandler(cfg).Redis(), nil))
 	return h
 }

@@ -267,8 +267,9 @@ func TestStop(t *testing.T) {
 	busy.wantEnd()
 	_, _ = idle.Close(), busy.Close()
 	<-stopped
-	if _, err := net.Dial("tcp", h.address); err == nil {
-		t.Error("the port is open")
+	// Ask the listener. A dial could reach any process that has taken the freed port.
+	if err := h.listener.Close(); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("the listener was still open: Close returned %v", err)
 	}
 }
 

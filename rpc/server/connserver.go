@@ -40,12 +40,15 @@ const acceptPause = 50 * time.Millisecond
 // and closes them. It returns an error only if the listener failed.
 func (s *ConnServer) Run(ctx context.Context) error {
 	serving, stop := context.WithCancel(ctx)
-	defer context.AfterFunc(serving, func() { _ = s.listener.Close() })()
-	var conns sync.WaitGroup
-	err := s.accept(serving, &conns)
+	var running sync.WaitGroup
+	running.Go(func() {
+		<-serving.Done()
+		_ = s.listener.Close() // wakes accept before it frees the port, so Run waits for it
+	})
+	err := s.accept(serving, &running)
 	stop()
 	defer time.AfterFunc(stopTimeout, s.closeAll).Stop()
-	conns.Wait()
+	running.Wait()
 	if ctx.Err() != nil {
 		return nil
 	}
