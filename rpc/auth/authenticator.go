@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
 // Authenticator authenticates callers with a method that can change.
@@ -29,13 +30,14 @@ type method struct {
 // New returns an authenticator that refuses everybody until [Authenticator.Replace]. The
 // registerer may be nil.
 func New(log *slog.Logger, reg prometheus.Registerer) *Authenticator {
+	metrics := promauto.With(reg)
 	a := &Authenticator{
 		replaced: make(chan struct{}, 1), setting: "auth.jwt.jwks", log: log,
-		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
+		refused: metrics.NewCounterVec(prometheus.CounterOpts{
 			Name: "tenantry_auth_refused_total",
 			Help: "Calls without valid credentials, by reason.",
 		}, []string{"reason"}),
-		refresh: prometheus.NewCounterVec(prometheus.CounterOpts{
+		refresh: metrics.NewCounterVec(prometheus.CounterOpts{
 			Name: "tenantry_auth_key_refreshes_total",
 			Help: "Requests for the keys of auth.jwt.jwks, by outcome: ok or failed.",
 		}, []string{"outcome"}),
@@ -46,9 +48,6 @@ func New(log *slog.Logger, reg prometheus.Registerer) *Authenticator {
 	}
 	a.refresh.WithLabelValues("ok")
 	a.refresh.WithLabelValues("failed")
-	if reg != nil {
-		reg.MustRegister(a.refused, a.refresh)
-	}
 	a.method.Store(&method{authenticate: func(context.Context, http.Header) (*Caller, error) {
 		return nil, ErrMissing
 	}})

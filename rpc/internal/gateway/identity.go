@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -133,7 +134,7 @@ func reasonOf(err error) auth.RefusedError {
 }
 
 func newUnauthenticatedCounter(reg prometheus.Registerer) *prometheus.CounterVec {
-	counter := prometheus.NewCounterVec(prometheus.CounterOpts{
+	counter := promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
 		Name: "tenantry_gateway_unauthenticated_total",
 		Help: "Requests that the gateway answered with 401, by reason.",
 	}, []string{"reason"})
@@ -141,9 +142,6 @@ func newUnauthenticatedCounter(reg prometheus.Registerer) *prometheus.CounterVec
 	for _, reason := range append(auth.Reasons(), errProxyToken, errNoUser, errNoTenant,
 		errSeveralTenants) {
 		counter.WithLabelValues(string(reason))
-	}
-	if reg != nil {
-		reg.MustRegister(counter)
 	}
 	return counter
 }
