@@ -81,7 +81,8 @@ func (t *tokenCheck) run(c *cobra.Command, _ []string) error {
 	hasToken := t.tokenFile != "" || jwtForm.MatchString(os.Getenv("TENANTRY_TOKEN"))
 	switch {
 	case mode == "none" && !hasEndUsers:
-		return errors.New("auth.mode is none; pass a tokens file, or a configuration with tokens or jwt")
+		return errors.New("this configuration checks no tokens (auth.mode: none); pass a tokens " +
+			"file, or a configuration that sets auth.mode or gateway.jwt")
 	case mode == "tokens" && !hasEndUsers:
 		return t.checkFile(c, tokensFile)
 	case mode == "tokens" && !hasToken:
