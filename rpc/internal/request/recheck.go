@@ -16,6 +16,8 @@ const recheckInterval = 5 * time.Second
 // ctx ends, it identifies the caller of ctx again every few seconds, with the header of the call.
 // It calls ended once if the caller is no longer known or has other permissions. Then the client
 // should connect again. Recheck returns at once, and needs no goroutine between the checks.
+//
+// A check that has begun can outlast ctx, so nobody may change the header again.
 func (m *Middleware) Recheck(ctx context.Context, header http.Header, ended func()) {
 	// The context frees its timer when ctx ends, and with it the connection.
 	due, cancel := context.WithTimeout(ctx, recheckInterval)

@@ -51,6 +51,7 @@ func (s Stream[M]) begin(ctx context.Context, m *Middleware,
 	header http.Header) (context.Context, context.CancelCauseFunc) {
 	running, end := context.WithCancelCause(ctx)
 	stop := server.AfterStopping(ctx, func() { end(errStreamEnds) })
+	header = header.Clone() // a check may still run when the interceptor sets fromTable
 	m.Recheck(running, header, func() {
 		end(cmp.Or(s.authorize(running, m, header), errStreamEnds))
 	})
