@@ -82,7 +82,9 @@ func TestWatch(t *testing.T) {
 		f.bus.call(func() { f.node.Event(invalidate) })
 		f.wantUpdates(all, "changed u", "nothing")
 		f.wantUpdates(users, "changed u", "nothing")
-		f.bus.reconnect()
+		f.bus.call(func() { f.node.Doubt(0, subscriber.CauseConnection) })
+		f.wantUpdates(all, "reset 2", "nothing")
+		f.bus.call(func() { f.node.Confirmed(0, "t") }) // events were lost until now
 		f.wantUpdates(all, "reset 2", "nothing")
 		f.node.Drop("t")
 		f.wantUpdates(all, ErrNotHeld.Error())
