@@ -43,6 +43,9 @@ type result struct {
 // tenantry runs a command line to its end.
 func tenantry(in string, args ...string) result {
 	var out, errs lockedBuffer
+	if args == nil {
+		args = []string{} // for nil, cobra takes the arguments of the test binary
+	}
 	status := run(args, strings.NewReader(in), &out, &errs)
 	return result{status, out.String(), errs.String()}
 }
