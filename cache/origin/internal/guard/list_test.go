@@ -73,6 +73,7 @@ func TestFaultBetweenPages(t *testing.T) {
 	} {
 		simulate(t, name, func(t *testing.T) {
 			o, requests, began := newOrigin(0, 10*ms), 0, time.Now()
+			o.noTransit = true
 			o.refuse = func(Route) error {
 				if requests++; requests >= tt.from && requests <= tt.to {
 					return tt.err

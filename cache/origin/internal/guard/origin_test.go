@@ -58,6 +58,8 @@ func (*fakeExchange) Details() Details { return Details{} }
 // simOrigin is a service with a number of workers and an unbounded queue. It finishes requests
 // whose callers have left.
 type simOrigin struct {
+	noTransit bool // no attempt outlasts its deadline; only for tests with one reader
+
 	mu       sync.Mutex
 	workers  []time.Time // when each is free again; none: no limit
 	latency  func(Route) time.Duration
@@ -125,6 +127,9 @@ func (o *simOrigin) request(rt Route) (Read, func(context.Context) error) {
 	x := &fakeExchange{}
 	return Read{Route: rt, Kind: "kind", Exchange: x}, func(ctx context.Context) error {
 		transit := time.Duration(crc32.ChecksumIEEE(fmt.Append(nil, rt)) % 500_000)
+		if o.noTransit {
+			transit = 0
+		}
 		return o.serve(ctx, x, rt, transit, func(rt Route) time.Duration { return o.latency(rt) })
 	}
 }
