@@ -187,7 +187,7 @@ func (h *handoff) flushOutbox(ctx context.Context, to Peer) {
 			h.log.Debug("cannot announce tenants, retrying", "node", to.Name, "tenants", len(batch),
 				"error", err)
 			for _, t := range batch {
-				t.setAnnounced(0)
+				t.announceAgain()
 			}
 			return
 		}
@@ -237,12 +237,11 @@ func (t *tenant) startAnnouncement(now, minAge time.Duration, ringGeneration uin
 	return true
 }
 
-// setAnnounced records the ring whose owners know the tenant. With 0, the next scan
-// announces it again.
-func (t *tenant) setAnnounced(ringGeneration uint32) {
+// announceAgain makes the next scan announce the tenant.
+func (t *tenant) announceAgain() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.announced.ringGeneration = ringGeneration
+	t.announced.ringGeneration = 0
 }
 
 // ReceiveActivity receives an announcement of another owner. It activates the tenants that
@@ -270,11 +269,12 @@ func (h *handoff) ReceiveActivity(list []Activity) {
 func (h *handoff) applyActivity(a Activity) {
 	t := h.tenants.lookup(a.Tenant)
 	if t == nil {
-		if t = h.tenants.activateIf(a.Tenant, a.Idle, h.arrivals.Allow); t == nil {
+		// One owner has announced the tenant to all the others.
+		known := announced{ringGeneration: h.placement.view.Load().ringGeneration}
+		t = h.tenants.activateIf(a.Tenant, a.Idle, known, h.arrivals.Allow)
+		if t == nil {
 			return
 		}
-		// One owner has announced the tenant to all the others.
-		t.setAnnounced(h.placement.view.Load().ringGeneration)
 	}
 	t.cache.NoteRemoteRead(a.Idle)
 	if a.Watches > 0 {
@@ -288,7 +288,7 @@ func (h *handoff) applyActivity(a Activity) {
 func (h *handoff) replayPending() {
 	v := h.placement.view.Load()
 	for _, a := range h.pending.take(v.shouldHold, h.now()) {
-		if t := h.tenants.activateIf(a.Tenant, a.Idle, h.arrivals.Allow); t != nil {
+		if t := h.tenants.activateIf(a.Tenant, a.Idle, announced{}, h.arrivals.Allow); t != nil {
 			t.cache.NoteRemoteRead(a.Idle)
 		}
 	}

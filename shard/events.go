@@ -119,7 +119,7 @@ func (n *Node) Denied(_ int, name string) {
 	if t := n.awaitActivation(name); t != nil && t.currentState() != Subscribing {
 		idle := t.cache.LastRead()
 		n.deactivate(t)
-		n.activateIf(name, idle, func() bool { return true })
+		n.activateIf(name, idle, announced{}, func() bool { return true })
 	}
 	if t := n.lookup(name); t != nil {
 		t.setDenied(true)

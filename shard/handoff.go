@@ -197,7 +197,7 @@ func (h *handoff) activateIncoming(ctx context.Context, all []Activity) (incomin
 			return incoming
 		}
 		allowed := func() bool { return true }
-		if t := h.tenants.activateIf(a.Tenant, a.Idle, allowed); t != nil {
+		if t := h.tenants.activateIf(a.Tenant, a.Idle, announced{}, allowed); t != nil {
 			incoming = append(incoming, t)
 		}
 	}

@@ -85,13 +85,16 @@ func (s *tenantSet) byReads(match func(*tenant) bool) (tenants []*tenant) {
 
 // activate activates a tenant for a read; see [tenantSet.activateIf].
 func (s *tenantSet) activate(name string) *tenant {
-	return s.activateIf(name, 0, s.activations.Allow)
+	return s.activateIf(name, 0, announced{}, s.activations.Allow)
 }
 
 // activateIf activates a tenant that was last read idle ago, and follows its channels. It
 // returns an active tenant as it is. It returns nil if another node owns the tenant, the
 // origin does not know it, or a limit is reached, such as allow.
-func (s *tenantSet) activateIf(name string, idle time.Duration, allow func() bool) *tenant {
+//
+// known says which owners already know a new tenant. The announcer may see the tenant at once.
+func (s *tenantSet) activateIf(name string, idle time.Duration, known announced,
+	allow func() bool) *tenant {
 	name = strings.Clone(name) // it may be a part of a whole request
 	refused := false
 	t, _ := s.byName.Compute(name, func(old *tenant, active bool) (*tenant, xsync.ComputeOp) {
@@ -104,7 +107,7 @@ func (s *tenantSet) activateIf(name string, idle time.Duration, allow func() boo
 		conn := s.conns[s.bus.Conn(name)]
 		t := &tenant{
 			name: name, cache: s.cache.NewTenant(name, conn.BusState), conn: conn,
-			pinned: s.preload[name], state: Subscribing, stateSince: s.cache.Now(),
+			pinned: s.preload[name], state: Subscribing, stateSince: s.cache.Now(), announced: known,
 		}
 		t.cache.SetLastRead(idle)
 		t.cache.ScheduleLists()

@@ -164,7 +164,7 @@ func (n *Node) newWatcher(tenant string, o WatchOptions) (*watcher, error) {
 		return nil, ErrWatchLimit
 	}
 	if watches == 1 { // the other owners keep the changes, too
-		w.tenant.setAnnounced(0)
+		w.tenant.announceAgain()
 		n.announce(w.tenant)
 	}
 	if n.auditor != nil {
