@@ -105,7 +105,7 @@ func (h *Handler) guard(ctx context.Context, r *http.Request, s *Settings) (p pa
 
 	q := &entitlement.Question{
 		Question:  decision.ForUser(p.tenant, m.route.Operation, p.user, m.route.SkipCredits),
-		UserField: "user", SkipsToken: true,
+		UserField: "user",
 	}
 	if s.MembershipInData {
 		p.Decision, err = h.decisions.EnforceMembership(ctx, q)
