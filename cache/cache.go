@@ -52,6 +52,9 @@ type Config struct {
 	NodeBytes int64
 	// Faults gets the entries for which the origin returned to an older version. Default: a new log.
 	Faults *faults.Log
+	// Random decides the jitter of TTLs and of the pace, and the evictions. It must be safe for
+	// concurrent use. Default: the global source of math/rand/v2.
+	Random rand.Source
 	// Logger defaults to none.
 	Logger *slog.Logger
 	// Registerer registers the metrics. Default: no metrics.
@@ -79,11 +82,18 @@ func (c Config) withDefaults() Config {
 	if c.Faults == nil {
 		c.Faults = faults.New()
 	}
+	if c.Random == nil {
+		c.Random = globalSource{}
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	return c
 }
+
+type globalSource struct{}
+
+func (globalSource) Uint64() uint64 { return rand.Uint64() }
 
 // Cache holds the state that the tenants of a node share.
 type Cache struct {

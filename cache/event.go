@@ -245,7 +245,7 @@ func (s *store) newFromEvent(old *entry, c *Change) *entry {
 	now := t.cache.clock.now()
 	e := &entry{
 		version: c.Version, floor: max(old.highestVersion(), c.Version), generation: s.generation(),
-		verified: now, expires: now.add(jitter(s.ttl())), hash: t.cache.hash(c.Key),
+		verified: now, expires: now.add(s.jitter(s.ttl())), hash: t.cache.hash(c.Key),
 		flags: fromEvent | c.flagsAfter(old),
 	}
 	if old != nil {

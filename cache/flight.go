@@ -417,7 +417,7 @@ func (s *store) newEntry(r *originResult, floor uint64) *entry {
 	case r.versioned:
 		e.flags = versioned
 	}
-	e.expires = r.start.add(jitter(ttl))
+	e.expires = r.start.add(s.jitter(ttl))
 	return e.withPayload(r.payload)
 }
 

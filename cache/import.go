@@ -292,7 +292,7 @@ func (i *importTarget) addStub(old *entry, x *ExportedEntry) {
 	switch {
 	case old == nil:
 		e := &entry{
-			floor: x.Floor, verified: i.start, expires: i.start.add(jitter(s.ttl())),
+			floor: x.Floor, verified: i.start, expires: i.start.add(s.jitter(s.ttl())),
 			hash: s.tenant.cache.hash(x.Key), flags: stub | x.unshownAfter(nil),
 		}
 		i.incomplete = !s.put(e.withPayload(payload{key: x.Key})) || i.incomplete
@@ -343,7 +343,7 @@ func (i *importTarget) newEntry(old *entry, x *ExportedEntry) *entry {
 		ttl = s.kind.NegativeTTL
 	}
 	e.floor = max(old.highestVersion(), x.Floor, e.version)
-	e.expires = min(i.start.add(x.ExpiresIn), e.verified.add(jitter(ttl)))
+	e.expires = min(i.start.add(x.ExpiresIn), e.verified.add(s.jitter(ttl)))
 	e.lag = lagSince(i.start.add(-x.Lag), c.clock.now())
 	e = e.withPayload(payload{key: x.Key, value: x.Value, etag: x.ETag})
 	if old != nil && old.verified > e.verified && !old.has(invalidated|provisional|fromEvent) &&

@@ -214,7 +214,7 @@ func (r *originResult) provesLatest(e *entry) bool {
 func (s *store) confirmEvent(old *entry, r *originResult) *entry {
 	s.observeProvisional(old)
 	e := old.with(0, provisional)
-	e.expires = min(old.expires, r.start.add(jitter(s.ttl())))
+	e.expires = min(old.expires, r.start.add(s.jitter(s.ttl())))
 	s.limitEarly(e, r.start)
 	s.put(e)
 	return e
@@ -389,7 +389,7 @@ func (l *listLoad) complete(verified instant) {
 	s := l.store
 	c := &completeness{
 		generation: l.generation, verified: verified, readBy: s.tenant.cache.clock.now(),
-		expires: verified.add(jitter(s.kind.TTL)), gap: l.gap,
+		expires: verified.add(s.jitter(s.kind.TTL)), gap: l.gap,
 	}
 	s.schedule.served = true // also if another node has read it
 	if due := s.schedule.settleAt; due != 0 {
@@ -475,7 +475,7 @@ func (l *listLoad) verifyEntries() {
 			continue
 		}
 		n := e.with(0, unsettled)
-		n.verified, n.generation, n.expires = l.start, l.generation, l.start.add(jitter(s.ttl()))
+		n.verified, n.generation, n.expires = l.start, l.generation, l.start.add(s.jitter(s.ttl()))
 		n.lag = lagSince(l.start, s.tenant.cache.clock.now())
 		s.limitEarly(n, l.start)
 		s.verifyAt(table, at, n)

@@ -249,6 +249,6 @@ func (s *store) adaptTTL() {
 
 // jitter changes a TTL by up to ± 10 %, so that entries that were loaded together do not expire
 // together (C10).
-func jitter(ttl time.Duration) time.Duration {
-	return ttl + time.Duration((rand.Float64()-0.5)*0.2*float64(ttl))
+func (s *store) jitter(ttl time.Duration) time.Duration {
+	return ttl + time.Duration((rand.New(s.cfg.Random).Float64()-0.5)*0.2*float64(ttl))
 }

@@ -99,9 +99,11 @@ func TestAdaptiveTTLIgnoresAbsencesAndCriticalKinds(t *testing.T) {
 }
 
 func TestJitterCoversTenPercent(t *testing.T) {
+	f := newFixture(t, nil)
+	s := f.tenant.ensureStore(f.cost)
 	low, high := time.Hour, time.Duration(0)
 	for range 10_000 {
-		d := jitter(time.Hour)
+		d := s.jitter(time.Hour)
 		low, high = min(low, d), max(high, d)
 	}
 	if low < 54*time.Minute || low > 55*time.Minute ||
