@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"slices"
@@ -74,6 +75,10 @@ type Config struct {
 	Transport memberlist.Transport
 	// Resolve looks up a host name until ctx ends. Default: the resolver of package net.
 	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
+	// Random decides when the node tries to join, and through which addresses. It must be safe for
+	// concurrent use. The node's ID and memberlist do not use it. Default: the global source of
+	// math/rand/v2.
+	Random rand.Source
 	// Logger receives changes of members and rejected peers. Default: no logs.
 	Logger *slog.Logger
 	// Registerer registers the metrics. Default: nil, no metrics are registered.
@@ -94,6 +99,9 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
+	if c.Random == nil {
+		c.Random = globalSource{}
+	}
 	if c.Resolve == nil {
 		c.Resolve = func(ctx context.Context, host string) ([]netip.Addr, error) {
 			return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
@@ -105,6 +113,10 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	return c, c.check()
 }
+
+type globalSource struct{}
+
+func (globalSource) Uint64() uint64 { return rand.Uint64() }
 
 func (c Config) meta() Meta {
 	return Meta{

@@ -23,6 +23,7 @@ type joiner struct {
 	schedule  *joinSchedule
 	name      *nameClaim
 	join      joinFunc
+	random    *rand.Rand
 	tried     chan struct{}  // closed after the first round
 	attempts  sync.WaitGroup // may outlast run; they end when the transport is shut down
 
@@ -36,6 +37,7 @@ func newJoiner(c *Cluster, join joinFunc) *joiner {
 	return &joiner{
 		cfg: &c.cfg, log: c.cfg.Logger, metrics: c.metrics, members: c.members, transport: c.transport,
 		schedule: c.schedule, name: c.name, join: join, tried: make(chan struct{}),
+		random: rand.New(c.cfg.Random),
 	}
 }
 
@@ -82,7 +84,7 @@ func (j *joiner) round(ctx context.Context) (wait time.Duration) {
 	j.logRound(reached, errors.Join(unresolved, err))
 	j.name.endRound(reached > 0)
 	failed := unresolved != nil || reached < len(targets)
-	return j.schedule.endRound(reached > 0, failed, j.cfg.RejoinInterval)
+	return j.schedule.endRound(reached > 0, failed, j.cfg.RejoinInterval, j.random)
 }
 
 // logRound logs the first success and the first failure before it, not each round.
@@ -173,12 +175,12 @@ func (j *joiner) targets(ctx context.Context, recheck bool,
 		}
 	}
 	// Nodes that start together begin with different seeds.
-	add(ownShare(sample(seeds, len(seeds)), len(live)), isLive)
-	add(ownShare(sample(dead, maxDeadPerRound), len(live)), isLive)
+	add(j.ownShare(j.sample(seeds, len(seeds)), len(live)), isLive)
+	add(j.ownShare(j.sample(dead, maxDeadPerRound), len(live)), isLive)
 	add(extra, nil)
-	if some := sample(live, maxDeadPerRound); recheck && len(some) > 0 {
+	if some := j.sample(live, maxDeadPerRound); recheck && len(some) > 0 {
 		add(some[:1], nil)
-		add(ownShare(some[1:], len(live)), nil)
+		add(j.ownShare(some[1:], len(live)), nil)
 	}
 	return targets, err
 }
@@ -206,13 +208,15 @@ func (j *joiner) resolveSeeds(ctx context.Context) (all []netip.AddrPort, failed
 // ownShare returns a random part of addresses that all live members want to contact, so that about
 // maxCallers of them contact each. Otherwise a node that was only slow would get a full exchange
 // from every member, and that work would make further nodes look dead.
-func ownShare(all []netip.AddrPort, live int) []netip.AddrPort {
-	return slices.DeleteFunc(all, func(netip.AddrPort) bool { return rand.IntN(live+1) >= maxCallers })
+func (j *joiner) ownShare(all []netip.AddrPort, live int) []netip.AddrPort {
+	return slices.DeleteFunc(all, func(netip.AddrPort) bool {
+		return j.random.IntN(live+1) >= maxCallers
+	})
 }
 
 // sample returns up to n random addresses. It changes the order of all.
-func sample(all []netip.AddrPort, n int) []netip.AddrPort {
-	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+func (j *joiner) sample(all []netip.AddrPort, n int) []netip.AddrPort {
+	j.random.Shuffle(len(all), func(a, b int) { all[a], all[b] = all[b], all[a] })
 	return all[:min(n, len(all))]
 }
 
@@ -309,7 +313,8 @@ func (s *joinSchedule) beginRound() (recheck bool, extra []netip.AddrPort) {
 }
 
 // endRound returns the wait until the next round, of which half is random.
-func (s *joinSchedule) endRound(reached, failed bool, longest time.Duration) time.Duration {
+func (s *joinSchedule) endRound(reached, failed bool, longest time.Duration,
+	random *rand.Rand) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if reached && s.reachedNobody {
@@ -333,7 +338,7 @@ func (s *joinSchedule) endRound(reached, failed bool, longest time.Duration) tim
 		s.backoff = min(2*s.backoff, longest)
 	}
 	wait = min(wait, longest)
-	return wait/2 + rand.N(wait/2+1)
+	return wait/2 + time.Duration(random.Int64N(int64(wait/2+1)))
 }
 
 const (

@@ -337,7 +337,8 @@ func TestFewMembersContactALostOne(t *testing.T) {
 		const rounds = 100
 		calls := 0
 		for range rounds * size {
-			calls += len(ownShare([]netip.AddrPort{addrPort(1)}, size-1))
+			j := joiner{random: rand.New(globalSource{})}
+			calls += len(j.ownShare([]netip.AddrPort{addrPort(1)}, size-1))
 		}
 		if want := rounds * min(size, maxCallers); calls < want*3/4 || calls > want*5/4 {
 			t.Errorf("%d members made %d calls, want about %d", size, calls, want)

@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -87,6 +89,12 @@ type Config struct {
 	Sharded bool
 	// Topics are the topics for [Listen] on a sharded bus, which has no patterns.
 	Topics []string
+
+	// Dial opens a connection. Its context ends after ProofTTL. Default: a [net.Dialer].
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Random decides the delay before another attempt. It must be safe for concurrent use. Default:
+	// the global source of math/rand/v2.
+	Random rand.Source
 }
 
 const (
@@ -211,4 +219,22 @@ func (c Config) credentials(context.Context) (username, password string, err err
 		return "", "", fmt.Errorf("read the password of the bus: %w", err)
 	}
 	return c.Username, strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff")), nil
+}
+
+func (c Config) dial(ctx context.Context, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.ProofTTL)
+	defer cancel()
+	if c.Dial == nil {
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	}
+	return c.Dial(ctx, "tcp", address)
+}
+
+// jitter makes half of a delay random, so that processes do not retry in step.
+func (c Config) jitter(delay time.Duration) time.Duration {
+	half := delay / 2
+	if c.Random == nil {
+		return half + rand.N(half)
+	}
+	return half + time.Duration(rand.New(c.Random).Int64N(int64(half)))
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"strings"
@@ -70,8 +69,7 @@ func (c *conn) run(ctx context.Context) {
 			c.log.Warn("bus connection lost", "conn", c.id, "error", err)
 			logged = append(logged[max(0, len(logged)-maxReasons):], reason)
 		}
-		// Half of the delay is random, so that nodes do not reconnect in step.
-		if !sleep(ctx, backoff/2+rand.N(backoff/2)) {
+		if !sleep(ctx, c.cfg.jitter(backoff)) {
 			return
 		}
 		backoff = min(2*backoff, maxBackoff)

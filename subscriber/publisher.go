@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -271,8 +270,8 @@ func (p *Publisher) flush() {
 		case len(held) > 0:
 		case len(failures) == 0:
 			backoff = minBackoff
-		default: // random, so that publishers do not retry in step
-			retryAt = time.Now().Add(backoff/2 + rand.N(backoff/2))
+		default:
+			retryAt = time.Now().Add(p.cfg.jitter(backoff))
 			backoff = min(2*backoff, maxBackoff)
 		}
 		for slot := range failures {

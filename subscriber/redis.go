@@ -64,7 +64,7 @@ func splitAddress(addr string) (hostPort, name string) {
 func dialConn(ctx context.Context, c Config, addr, target string,
 	onConnect func(context.Context, *redis.Conn) error) (*redisConn, error) {
 	target, _ = splitAddress(target)
-	socket, err := (&net.Dialer{Timeout: c.ProofTTL}).DialContext(ctx, "tcp", target)
+	socket, err := c.dial(ctx, target)
 	if err != nil {
 		return nil, err
 	}

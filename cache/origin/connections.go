@@ -1,11 +1,14 @@
 package origin
 
 import (
+	"context"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/origin/internal/guard"
 )
 
 const (
@@ -22,6 +25,7 @@ type connections struct {
 	// template is cloned for each pool, and sends nothing itself.
 	template *http.Transport
 	timeout  time.Duration // of a read
+	random   rand.Source
 
 	mu      sync.Mutex
 	current *pool // nil: the next request starts one
@@ -38,10 +42,17 @@ type pool struct {
 func newConnections(cfg Config) *connections {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
-	dialer := &net.Dialer{Timeout: cfg.Timeout, KeepAlive: 15 * time.Second}
-	return &connections{timeout: cfg.Timeout, template: &http.Transport{
+	if cfg.Dial == nil {
+		cfg.Dial = (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext
+	}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
+		defer cancel()
+		return cfg.Dial(ctx, network, address)
+	}
+	return &connections{timeout: cfg.Timeout, random: cfg.Random, template: &http.Transport{
 		Protocols:              protocols,
-		DialContext:            dialer.DialContext,
+		DialContext:            dial,
 		TLSClientConfig:        cfg.TLS,
 		TLSHandshakeTimeout:    cfg.Timeout,
 		DisableCompression:     true,
@@ -80,7 +91,7 @@ func (c *connections) pool(now time.Time) *pool {
 		c.mu.Unlock()
 		return old
 	}
-	age := maxPoolAge - rand.N(maxPoolAge/5)
+	age := maxPoolAge - guard.Jitter(c.random, maxPoolAge/5)
 	p := &pool{Transport: c.template.Clone(), start: now, end: now.Add(age)}
 	c.current = p
 	c.mu.Unlock()

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -85,7 +87,7 @@ func (r *Reader) createGuards(logger *slog.Logger, reg prometheus.Registerer) (e
 		Timeout: cfg.Timeout, Retries: cfg.Retries, Concurrency: cfg.Concurrency,
 		TenantConcurrency: cfg.TenantConcurrency, MaxWaiting: cfg.MaxWaiting,
 		MaxTenantWaiting: cfg.MaxTenantWaiting, TenantRefused: cfg.TenantRefused,
-		StreamWaits: r.backlog.wake, Exemplar: cfg.Exemplar, Faults: cfg.Faults,
+		StreamWaits: r.backlog.wake, Exemplar: cfg.Exemplar, Faults: cfg.Faults, Random: cfg.Random,
 	}
 	database := service
 	database.Concurrency = cfg.Connections
@@ -270,6 +272,11 @@ type Config struct {
 	TenantRefused func(tenant string)
 	// Faults gets the failed reads. Default: a new log.
 	Faults *faults.Log
+	// Dial opens a connection. Its context ends after Timeout. Default: a [net.Dialer].
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Random decides when connections retire, and the pause before a page is read again. It must be
+	// safe for concurrent use. Default: the global source of math/rand/v2.
+	Random rand.Source
 }
 
 func (c Config) withDefaults() Config {

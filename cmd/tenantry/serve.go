@@ -91,7 +91,7 @@ func serve(ctx context.Context, file string, insecure bool, errs io.Writer) erro
 	log, lines := startLog(&cfg.Telemetry, r.Level(), errs)
 	defer lines.Close()
 	node.LogNotices(log, cfg)
-	n, err := node.New(cfg, thisBuild().version, log, nil)
+	n, err := node.New(cfg, thisBuild().version, log, node.Environment{})
 	if err != nil {
 		return &exitError{exitUsage, err}
 	}

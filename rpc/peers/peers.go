@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
+	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -29,6 +30,8 @@ type Config struct {
 	TLS *tls.Config
 	// Transport carries the calls. The default uses pooled HTTP/1.1 connections.
 	Transport http.RoundTripper
+	// Dial opens the connections of the default transport. The default is a [net.Dialer].
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// MaxConcurrentCalls limits the concurrent calls to one node for reads from memory. A
 	// further call starts only while the latest one is slow. The default is 4.
 	MaxConcurrentCalls int
@@ -75,9 +78,9 @@ func New(cfg Config) *Peers {
 		p.streams = p.client
 		return p
 	}
-	p.cachedTransport = newTransport(cfg.TLS)
+	p.cachedTransport = newTransport(cfg)
 	p.client = newClient(p.cachedTransport)
-	p.streams = newClient(newStreamTransport(cfg.TLS))
+	p.streams = newClient(newStreamTransport(cfg))
 	return p
 }
 

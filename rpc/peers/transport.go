@@ -3,7 +3,6 @@ package peers
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -33,27 +32,29 @@ const (
 )
 
 // newTransport returns the default transport for calls.
-func newTransport(encryption *tls.Config) *http.Transport {
+func newTransport(cfg Config) *http.Transport {
+	if cfg.Dial == nil {
+		cfg.Dial = (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext
+	}
 	return &http.Transport{
-		TLSClientConfig: encryption, TLSHandshakeTimeout: handshakeTimeout,
+		TLSClientConfig: cfg.TLS, TLSHandshakeTimeout: handshakeTimeout,
 		DisableCompression: true, MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: connIdleTimeout,
-		DialContext: newDialer(),
+		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+			defer cancel()
+			return cfg.Dial(ctx, network, address)
+		},
 	}
 }
 
 // newStreamTransport returns the default transport for long streams. With HTTP/2, about 100 of them
 // share a connection.
-func newStreamTransport(encryption *tls.Config) *http.Transport {
-	t := newTransport(encryption)
+func newStreamTransport(cfg Config) *http.Transport {
+	t := newTransport(cfg)
 	t.Protocols = new(http.Protocols)
 	t.Protocols.SetHTTP2(true)
 	t.Protocols.SetUnencryptedHTTP2(true)
 	return t
-}
-
-func newDialer() func(context.Context, string, string) (net.Conn, error) {
-	d := net.Dialer{Timeout: dialTimeout, KeepAlive: 15 * time.Second}
-	return d.DialContext
 }
 
 // newClient returns a client that follows no redirects, because they would receive the peer

@@ -40,9 +40,7 @@ func servePipes(t *testing.T, h http.Handler) (*http.Transport, *pipes) {
 	}}
 	go func() { _ = server.Serve(p) }()
 	t.Cleanup(func() { _ = server.Close() })
-	transport := newTransport(nil)
-	transport.DialContext = p.dial
-	return transport, p
+	return newTransport(Config{Dial: p.dial}), p
 }
 
 // connKey finds the connection in the context of a request.

@@ -93,7 +93,7 @@ func startQuietNode(b *testing.B, r *redistest.Server) *node.Node {
 	cfg.Redis.Addresses = []config.RedisAddress{config.RedisAddress(r.Addr())}
 	cfg.Origin.URL = config.URL(origin)
 	cfg.Limits.ActivationsPerSecond = heapTenants
-	n, err := node.New(cfg, "test", slog.New(slog.DiscardHandler), nil)
+	n, err := node.New(cfg, "test", slog.New(slog.DiscardHandler), node.Environment{})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package guard
 import (
 	"context"
 	"log/slog"
+	"math/rand/v2"
 	"time"
 
 	"github.com/failsafe-go/failsafe-go"
@@ -25,6 +26,7 @@ type Config struct {
 	StreamWaits func()
 	Exemplar    func(context.Context) prometheus.Labels
 	Faults      *faults.Log
+	Random      rand.Source
 }
 
 // Guard decides when the reads of one origin leave.

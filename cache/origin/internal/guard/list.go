@@ -52,7 +52,7 @@ func (l *List) Do(ctx context.Context, read Read, attempt func(context.Context) 
 		}
 		// The jitter keeps the lists of a tenant from always returning in the same order.
 		pause := max(l.guard.breakers.delay(read.Route), backoff)
-		pause += rand.N(minPagePause)
+		pause += Jitter(l.guard.cfg.Random, minPagePause)
 		backoff = min(2*backoff, maxPagePause)
 		outOfTime := pause >= l.left()
 		isStuck := began-l.left()+pause > l.limit/2 // this page alone is too slow
@@ -101,4 +101,12 @@ func (l *List) try(ctx context.Context, read Read, attempt func(context.Context)
 		return err
 	}
 	return a.run(ctx, min(g.cfg.Timeout, left), attempt)
+}
+
+// Jitter returns a random time below limit. A nil source stands for the global one.
+func Jitter(source rand.Source, limit time.Duration) time.Duration {
+	if source == nil {
+		return rand.N(limit)
+	}
+	return time.Duration(rand.New(source).Int64N(int64(limit)))
 }

@@ -119,7 +119,7 @@ func (c *Cluster) createNodes() error {
 		return err
 	}
 	for i := range c.cfg.Nodes {
-		n, err := node.New(c.config(i), c.cfg.Version, c.cfg.Logger, rings)
+		n, err := node.New(c.config(i), c.cfg.Version, c.cfg.Logger, node.Environment{Rings: rings})
 		if err != nil {
 			return err
 		}

@@ -85,6 +85,9 @@ func (b *LogBuffer) Write(text []byte) (int, error) {
 	return b.buf.Write(text)
 }
 
+// Logger returns a logger that writes to b.
+func (b *LogBuffer) Logger() *slog.Logger { return slog.New(slog.NewTextHandler(b, nil)) }
+
 func (b *LogBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -59,7 +58,7 @@ func newStack(t *testing.T, redis *redistest.Server, configure func(*config.Conf
 	if configure != nil {
 		configure(cfg)
 	}
-	s.node, err = node.New(cfg, "test", slog.New(slog.NewTextHandler(s.logs, nil)), nil)
+	s.node, err = node.New(cfg, "test", s.logs.Logger(), node.Environment{})
 	if err != nil {
 		t.Fatal(err)
 	}

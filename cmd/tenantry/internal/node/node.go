@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"runtime"
@@ -15,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.opentelemetry.io/otel/trace"
@@ -40,6 +42,7 @@ import (
 
 // Node is a node of a cluster.
 type Node struct {
+	env        Environment
 	log        *slog.Logger
 	faults     *faults.Log
 	limits     tenantLimits
@@ -77,15 +80,32 @@ type Node struct {
 	drained chan struct{} // closed when a client asks the node to leave
 }
 
+// Environment is what a node gets from the process around it. The zero value is the real machine.
+type Environment struct {
+	// Listen binds the ports of listen.rpc, listen.admin, and listen.resp.
+	Listen func(network, address string) (net.Listener, error)
+	// Gossip replaces the sockets of listen.gossip.
+	Gossip memberlist.Transport
+	// Dial connects to other nodes, to Redis, and to an HTTP origin. The clients of PostgreSQL, of an
+	// issuer's keys, and of a collector have their own dialers.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Random decides jitter and evictions, but no secret or ID. It must be safe for concurrent use.
+	Random rand.Source
+	// Rings lets the nodes of one process build each ring only once.
+	Rings *ring.Shared
+}
+
 // New creates a node and binds its ports, so that it fails at once if a port is in use. Run
-// releases the ports. Members of the cluster show the version of the binary. Several nodes of one
-// process may share their rings. Nil: the node builds its own.
-func New(cfg *config.Config, version string, log *slog.Logger, rings *ring.Shared) (*Node, error) {
+// releases the ports. Members of the cluster show the version of the binary.
+func New(cfg *config.Config, version string, log *slog.Logger, env Environment) (*Node, error) {
+	if env.Listen == nil {
+		env.Listen = net.Listen
+	}
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	n := &Node{
-		log: log, registry: reg, faults: faults.New(), auth: auth.New(log, reg),
+		env: env, log: log, registry: reg, faults: faults.New(), auth: auth.New(log, reg),
 		refusals: newRefusals(log, reg), drained: make(chan struct{}), started: time.Now(),
 		negations: negations{log: log}, tenantCase: cfg.Tenants.Case,
 	}
@@ -100,11 +120,12 @@ func New(cfg *config.Config, version string, log *slog.Logger, rings *ring.Share
 	if n.database, err = openDatabase(cfg); err != nil {
 		return nil, err
 	}
-	if n.origin, err = newOrigin(cfg, set, n.database, &n.limits, &n.tls, n.refusals, n.faults, log,
-		reg); err != nil {
+	n.origin, err = newOrigin(cfg, env, set, n.database, &n.limits, &n.tls, n.refusals, n.faults, log,
+		reg)
+	if err != nil {
 		return nil, err
 	}
-	n.cache = newCache(cfg, set, &n.limits, n.origin, n.faults, log, reg)
+	n.cache = n.newCache(cfg, set)
 	shard := n.newShard(cfg, set)
 	n.memory = newMemoryGuard(&n.limits, log, reg)
 	n.memory.cache, n.memory.shard = n.cache, shard
@@ -112,6 +133,7 @@ func New(cfg *config.Config, version string, log *slog.Logger, rings *ring.Share
 		return nil, err
 	}
 	shard.SetBus(n.bus)
+	rings := env.Rings
 	if rings == nil {
 		if rings, err = ring.NewShared(RingSettings(cfg)); err != nil {
 			return nil, fmt.Errorf("ring: %w", err)
@@ -144,11 +166,11 @@ func (n *Node) listen(cfg *config.Config, version string, rings *ring.Shared,
 		return fmt.Errorf("node.name %w", err)
 	}
 	n.name = name
-	rpcListener, err := bind("listen.rpc", cfg.Listen.RPC)
+	rpcListener, err := n.bind("listen.rpc", cfg.Listen.RPC)
 	if err != nil {
 		return err
 	}
-	adminListener, err := bind("listen.admin", cfg.Listen.Admin)
+	adminListener, err := n.bind("listen.admin", cfg.Listen.Admin)
 	if err != nil {
 		return errors.Join(err, rpcListener.Close())
 	}
@@ -160,10 +182,11 @@ func (n *Node) listen(cfg *config.Config, version string, rings *ring.Shared,
 	peerSecret := cfg.Cluster.PeerSecret.Reveal()
 	gossip := clusterConfig(cfg, name, version, n.rpcAddr)
 	gossip.Logger, gossip.Registerer = n.log, reg
+	gossip.Transport, gossip.Random = n.env.Gossip, n.env.Random
 	gossip.Greet, n.member.greetings = n.bus.SendNote, n.bus.Notes()
 	err = n.member.join(gossip, peers.Config{
 		Secret: peerSecret, TLS: n.tls.call("cluster.tls", config.NodeName), Logger: n.log,
-		Spelling: n.spelling, Registerer: reg,
+		Spelling: n.spelling, Dial: n.env.Dial, Registerer: reg,
 	}, rings)
 	if err != nil {
 		if respListener != nil {
@@ -252,7 +275,7 @@ func (n *Node) bindRESP(cfg *config.Config) (net.Listener, error) {
 	if cfg.Listen.RESP == "" {
 		return nil, nil
 	}
-	l, err := bind("listen.resp", cfg.Listen.RESP)
+	l, err := n.bind("listen.resp", cfg.Listen.RESP)
 	if err == nil {
 		n.respAddr = l.Addr()
 	}
@@ -288,8 +311,8 @@ func (n *Node) registerMetrics(version string) {
 	}))
 }
 
-func bind(key string, address config.Address) (net.Listener, error) {
-	l, err := net.Listen("tcp", string(address))
+func (n *Node) bind(key string, address config.Address) (net.Listener, error) {
+	l, err := n.env.Listen("tcp", string(address))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w; free the port or configure another", key, err)
 	}

@@ -322,7 +322,7 @@ func TestPortInUse(t *testing.T) {
 	cfg.Listen = config.Listen{
 		RPC: config.Address(s.node.RPC()), Admin: "127.0.0.1:0", Gossip: "127.0.0.1:0",
 	}
-	_, err := node.New(cfg, "test", slog.New(slog.DiscardHandler), nil)
+	_, err := node.New(cfg, "test", slog.New(slog.DiscardHandler), node.Environment{})
 	if err == nil || !strings.Contains(err.Error(), "listen.rpc") {
 		s.Errorf("%v", err)
 	}

@@ -17,11 +17,8 @@ type changes struct {
 	close func()
 }
 
-func (n *Node) newChanges(cfg *config.Config, tenants *shard.Node) (*changes, error) {
-	bus, err := busConfig(cfg, &n.tls)
-	if err != nil {
-		return nil, err
-	}
+func (n *Node) newChanges(cfg *config.Config, bus subscriber.Config,
+	tenants *shard.Node) (*changes, error) {
 	publisher, err := subscriber.NewRoundPublisher(bus)
 	if err != nil {
 		return nil, err
@@ -41,16 +38,23 @@ func (n *Node) newChanges(cfg *config.Config, tenants *shard.Node) (*changes, er
 }
 
 // connectBus creates the bus, and the follower of the outbox if there is a database.
-func (n *Node) connectBus(cfg *config.Config, set *kinds.Set, tenants *shard.Node) (err error) {
-	if !cfg.Origin.Postgres.Enabled() {
-		n.bus, err = newBus(cfg, set, tenants, &n.tls, n.log, n.registry)
+func (n *Node) connectBus(cfg *config.Config, set *kinds.Set, tenants *shard.Node) error {
+	bus, err := busConfig(cfg, &n.tls)
+	if err != nil {
 		return err
 	}
-	if n.changes, err = n.newChanges(cfg, tenants); err != nil {
+	bus.Dial, bus.Random = n.env.Dial, n.env.Random
+	if !cfg.Origin.Postgres.Enabled() {
+		n.bus, err = subscriber.New(bus, busKinds{set}, tenants, n.log, n.registry)
+		return err
+	}
+	n.changes, err = n.newChanges(cfg, bus, tenants)
+	if err != nil {
 		return err
 	}
 	handler := rowsHandler{tenants, n.changes.Follower}
-	if n.bus, err = newBus(cfg, set, handler, &n.tls, n.log, n.registry); err != nil {
+	n.bus, err = subscriber.New(bus, busKinds{set}, handler, n.log, n.registry)
+	if err != nil {
 		return err
 	}
 	n.changes.SetBus(n.bus)

@@ -2,7 +2,6 @@ package node_test
 
 import (
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -83,7 +82,7 @@ func newDatabaseStack(t *testing.T, bus, query string) *databaseStack {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.node, err = node.New(cfg, "test", slog.New(slog.NewTextHandler(s.logs, nil)), nil)
+	s.node, err = node.New(cfg, "test", s.logs.Logger(), node.Environment{})
 	if err != nil {
 		t.Fatal(err)
 	}

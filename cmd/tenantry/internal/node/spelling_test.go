@@ -2,7 +2,6 @@ package node_test
 
 import (
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -110,7 +109,7 @@ func startSpelled(t *testing.T, database *postgrestest.Server, replicas int,
 			createSpelled(t, database, cfg)
 		}
 		s := &stack{T: t, logs: &node.LogBuffer{}, client: &http.Client{Transport: &http.Transport{}}}
-		s.node, err = node.New(cfg, "test", slog.New(slog.NewTextHandler(s.logs, nil)), nil)
+		s.node, err = node.New(cfg, "test", s.logs.Logger(), node.Environment{})
 		if err != nil {
 			t.Fatal(err)
 		}

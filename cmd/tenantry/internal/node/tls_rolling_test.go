@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -107,7 +106,7 @@ func newRollingCluster(t *testing.T) *rollingCluster {
 // start starts a node, and sends it requests when it is ready and knows all others.
 func (c *rollingCluster) start(i int) {
 	c.Helper()
-	n, err := node.New(c.configs[i], "test", slog.New(slog.NewTextHandler(c.logs, nil)), nil)
+	n, err := node.New(c.configs[i], "test", c.logs.Logger(), node.Environment{})
 	if err != nil {
 		c.Fatal(err)
 	}

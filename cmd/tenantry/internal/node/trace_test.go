@@ -285,7 +285,7 @@ func newTracedPair(t *testing.T, redis *redistest.Server, telemetry config.Telem
 		}
 		seed = cfg.Listen.Gossip
 		var err error
-		s.node, err = node.New(cfg, "test", slog.New(slog.NewTextHandler(s.logs, nil)), nil)
+		s.node, err = node.New(cfg, "test", s.logs.Logger(), node.Environment{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -47,7 +47,7 @@ func TestValidConfigurationsStart(t *testing.T) {
 			if _, err := netip.ParseAddr(cfg.Advertise.Gossip.Host()); err != nil {
 				cfg.Advertise.Gossip = "" // nobody knows the name
 			}
-			n, err := node.New(cfg, "test", slog.New(slog.DiscardHandler), nil)
+			n, err := node.New(cfg, "test", slog.New(slog.DiscardHandler), node.Environment{})
 			if err != nil {
 				t.Errorf("%s: %.100q: %v", key.Path, value, err)
 				continue

@@ -31,8 +31,8 @@ type originKinds interface {
 	Origin() []origin.Kind
 }
 
-func newOrigin(cfg *config.Config, set originKinds, database *postgres.Database, l *tenantLimits,
-	e *encryption, r *refusals, f *faults.Log, log *slog.Logger,
+func newOrigin(cfg *config.Config, env Environment, set originKinds, database *postgres.Database,
+	l *tenantLimits, e *encryption, r *refusals, f *faults.Log, log *slog.Logger,
 	reg prometheus.Registerer) (*origin.Reader, error) {
 	o := &cfg.Origin
 	header, err := newHeaderSource(o, o.Headers, log)
@@ -54,6 +54,7 @@ func newOrigin(cfg *config.Config, set originKinds, database *postgres.Database,
 		AheadBytes: l.aheadBytes, Connections: connections, Faults: f,
 		CutOff: r.tenant(limitSlowReceivers), TenantRefused: r.tenant(limitTenantReads),
 		TenantPath: cfg.Tenants.Exists, Wrap: traces.ToOrigin, Exemplar: traces.Exemplar,
+		Dial: env.Dial, Random: env.Random,
 	}, all, log, reg)
 }
 
@@ -101,14 +102,14 @@ func adaptiveTTL(a *config.AdaptiveTTL) cache.AdaptiveTTL {
 	return cache.AdaptiveTTL{Min: a.Min, Max: a.Max}
 }
 
-func newCache(cfg *config.Config, set *kinds.Set, l *tenantLimits, source cache.Origin,
-	f *faults.Log, log *slog.Logger, reg prometheus.Registerer) *cache.Cache {
+func (n *Node) newCache(cfg *config.Config, set *kinds.Set) *cache.Cache {
 	return cache.New(cache.Config{
-		Kinds: set.Cache(), Origin: source, Bound: cfg.Coherence.Bound, ProofTTL: cfg.Coherence.ProofTTL,
+		Kinds: set.Cache(), Origin: n.origin, Random: n.env.Random,
+		Bound: cfg.Coherence.Bound, ProofTTL: cfg.Coherence.ProofTTL,
 		MaxLag: cfg.Origin.MaxLag, MaxOutage: cfg.Origin.MaxOutage, DecisionTimeout: cfg.Origin.Timeout,
 		SoftTimeout:   cfg.Origin.SoftTimeout,
-		OriginTimeout: cfg.Origin.Timeout + cfg.Origin.Timeout/4, TenantBytes: l.bytes,
-		NodeBytes: int64(cfg.Limits.Budget()), Faults: f, Logger: log, Registerer: reg,
+		OriginTimeout: cfg.Origin.Timeout + cfg.Origin.Timeout/4, TenantBytes: n.limits.bytes,
+		NodeBytes: int64(cfg.Limits.Budget()), Faults: n.faults, Logger: n.log, Registerer: n.registry,
 	})
 }
 
@@ -159,15 +160,6 @@ func (n *Node) spelling() peers.Spelling {
 	spelling := peers.NewSpelling(tenants, keys)
 	n.spelled.Store(&spelledKinds{s.kinds, spelling})
 	return spelling
-}
-
-func newBus(cfg *config.Config, set *kinds.Set, h subscriber.Handler, e *encryption,
-	log *slog.Logger, reg prometheus.Registerer) (*subscriber.Subscriber, error) {
-	bus, err := busConfig(cfg, e)
-	if err != nil {
-		return nil, err
-	}
-	return subscriber.New(bus, busKinds{set}, h, log, reg)
 }
 
 // Bus returns the settings of the connection to Redis.
