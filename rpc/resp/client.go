@@ -12,8 +12,8 @@ import (
 	"github.com/tenantry/tenantry/rpc/server"
 )
 
-// session answers the commands with which a client introduces and describes itself.
-type session struct {
+// handshake answers the commands with which a client introduces and describes itself.
+type handshake struct {
 	w      *writer
 	caller *caller
 	near   *nearCache
@@ -28,23 +28,23 @@ type session struct {
 const version = "7.4.0"
 
 // auth takes a token as the password, and ignores the name of the user.
-func (s *session) auth(args [][]byte) error {
+func (h *handshake) auth(args [][]byte) error {
 	if len(args) > 3 {
 		return errSyntax
 	}
-	before := s.caller.ctx
-	err := s.caller.identify(string(args[len(args)-1]))
+	before := h.caller.ctx
+	err := h.caller.identify(string(args[len(args)-1]))
 	if err == nil {
-		s.near.changeCaller(before)
-	} else if s.caller.requests.ToError(err).Code == connect.CodeUnauthenticated {
+		h.near.changeCaller(before)
+	} else if h.caller.requests.ToError(err).Code == connect.CodeUnauthenticated {
 		return redisError("WRONGPASS invalid username-password pair or user is disabled.")
 	}
 	return err
 }
 
 // hello chooses the version of the protocol: HELLO [VERSION [AUTH USER TOKEN] [SETNAME NAME]].
-func (s *session) hello(args [][]byte) error {
-	protocol := s.w.protocol()
+func (h *handshake) hello(args [][]byte) error {
+	protocol := h.w.protocol()
 	if args = args[1:]; len(args) > 0 {
 		var ok bool
 		if protocol, ok = parseInt(args[0]); !ok {
@@ -54,27 +54,27 @@ func (s *session) hello(args [][]byte) error {
 			return redisError("NOPROTO unsupported protocol version")
 		}
 	}
-	if err := s.introduce(args); err != nil {
+	if err := h.introduce(args); err != nil {
 		return err
 	}
-	if s.w.resp3 = protocol == 3; !s.w.resp3 { // RESP2 has no pushes
-		s.near.end()
+	if h.w.resp3 = protocol == 3; !h.w.resp3 { // RESP2 has no pushes
+		h.near.end()
 	}
-	s.w.mapping(7)
-	s.w.pair("server", "redis")
-	s.w.pair("version", version)
-	s.w.count("proto", protocol)
-	s.w.count("id", s.id)
-	s.w.pair("mode", "standalone")
-	s.w.pair("role", "master")
-	s.w.text("modules")
-	s.w.array(0)
+	h.w.mapping(7)
+	h.w.pair("server", "redis")
+	h.w.pair("version", version)
+	h.w.count("proto", protocol)
+	h.w.count("id", h.id)
+	h.w.pair("mode", "standalone")
+	h.w.pair("role", "master")
+	h.w.text("modules")
+	h.w.array(0)
 	return nil
 }
 
 // introduce applies all options of HELLO, or none.
-func (s *session) introduce(options [][]byte) error {
-	name, credentials := s.name, [][]byte(nil)
+func (h *handshake) introduce(options [][]byte) error {
+	name, credentials := h.name, [][]byte(nil)
 	for len(options) > 0 {
 		switch {
 		case is(options[0], "AUTH") && len(options) > 2:
@@ -86,32 +86,32 @@ func (s *session) introduce(options [][]byte) error {
 		}
 	}
 	if credentials != nil {
-		if err := s.auth(credentials); err != nil {
+		if err := h.auth(credentials); err != nil {
 			return err
 		}
 	}
-	if !s.caller.isKnown() {
+	if !h.caller.isKnown() {
 		return redisError("NOAUTH HELLO must be called with the client already authenticated, " +
 			"otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and " +
 			"select the RESP protocol version at the same time")
 	}
-	s.name = name
+	h.name = name
 	return nil
 }
 
-func (s *session) ping(args [][]byte) error {
+func (h *handshake) ping(args [][]byte) error {
 	switch len(args) {
 	case 1:
-		s.w.simple("PONG")
+		h.w.simple("PONG")
 	case 2:
-		s.w.bytes(args[1])
+		h.w.bytes(args[1])
 	default:
 		return redisError("ERR wrong number of arguments for 'ping' command")
 	}
 	return nil
 }
 
-func (s *session) selectDB(args [][]byte) error {
+func (h *handshake) selectDB(args [][]byte) error {
 	switch n, ok := parseInt(args[1]); {
 	case !ok:
 		return redisError("ERR value is not an integer or out of range")
@@ -123,49 +123,49 @@ func (s *session) selectDB(args [][]byte) error {
 
 // dbSize replies with 0. The items are at the origin, and the number of cached entries would
 // reveal the size of other tenants.
-func (s *session) dbSize([][]byte) error {
-	s.w.integer(0)
+func (h *handshake) dbSize([][]byte) error {
+	h.w.integer(0)
 	return nil
 }
 
-func (s *session) getID([][]byte) error {
-	s.w.integer(s.id)
+func (h *handshake) getID([][]byte) error {
+	h.w.integer(h.id)
 	return nil
 }
 
 // info replies to CLIENT INFO and CLIENT LIST [TYPE TYPE | ID ID...]. A client sees only itself.
-func (s *session) info(args [][]byte) error {
+func (h *handshake) info(args [][]byte) error {
 	own := "normal"
 	if len(args) > 3 && is(args[2], "ID") {
-		own = strconv.FormatInt(s.id, 10)
+		own = strconv.FormatInt(h.id, 10)
 	} else if len(args) > 2 && (len(args) != 4 || !is(args[2], "TYPE")) {
 		return errSyntax
 	}
 	text := ""
 	if len(args) == 2 || slices.ContainsFunc(args[3:], func(a []byte) bool { return is(a, own) }) {
 		text = fmt.Sprintf("id=%d addr=%s laddr=%s name=%s age=%d idle=0 flags=N db=0 multi=-1 "+
-			"user=default redir=-1 resp=%d lib-name=%s lib-ver=%s\n", s.id, s.socket.RemoteAddr(),
-			s.socket.LocalAddr(), s.name, int(time.Since(s.connected).Seconds()), s.w.protocol(),
-			s.library, s.libVersion)
+			"user=default redir=-1 resp=%d lib-name=%s lib-ver=%s\n", h.id, h.socket.RemoteAddr(),
+			h.socket.LocalAddr(), h.name, int(time.Since(h.connected).Seconds()), h.w.protocol(),
+			h.library, h.libVersion)
 	}
-	s.w.document(text)
+	h.w.document(text)
 	return nil
 }
 
-func (s *session) getName([][]byte) error {
-	if s.name == "" {
-		s.w.null()
+func (h *handshake) getName([][]byte) error {
+	if h.name == "" {
+		h.w.null()
 	} else {
-		s.w.text(s.name)
+		h.w.text(h.name)
 	}
 	return nil
 }
 
-func (s *session) setName(args [][]byte) error {
+func (h *handshake) setName(args [][]byte) error {
 	if !isName(args[2]) {
 		return redisError("ERR Client names cannot contain spaces, newlines or special characters.")
 	}
-	s.name = string(args[2])
+	h.name = string(args[2])
 	return nil
 }
 
@@ -175,14 +175,14 @@ func isName(name []byte) bool {
 	return len(name) <= 256 && !bytes.ContainsFunc(name, isSpecial)
 }
 
-func (s *session) setInfo(args [][]byte) error {
+func (h *handshake) setInfo(args [][]byte) error {
 	switch {
 	case !isName(args[3]):
 		return errorf("ERR %.64s cannot contain spaces, newlines or special characters.", args[2])
 	case is(args[2], "LIB-NAME"):
-		s.library = string(args[3])
+		h.library = string(args[3])
 	case is(args[2], "LIB-VER"):
-		s.libVersion = string(args[3])
+		h.libVersion = string(args[3])
 	default:
 		return errorf("ERR Unrecognized option '%.64s'", args[2])
 	}
@@ -190,7 +190,7 @@ func (s *session) setInfo(args [][]byte) error {
 }
 
 // toggle accepts ON and OFF for options that have no meaning here.
-func (s *session) toggle(args [][]byte) error {
+func (h *handshake) toggle(args [][]byte) error {
 	if !is(args[2], "ON") && !is(args[2], "OFF") {
 		return errSyntax
 	}

@@ -22,16 +22,16 @@ const (
 // conn receives the commands of a client, and passes each to the part that answers it. Only its
 // goroutine uses the parts, except for output.push, input.end, and the tracked entries.
 type conn struct {
-	server  *Server
-	socket  *server.Conn
-	in      input
-	w       writer
-	caller  caller
-	session session
-	reads   reader
-	near    nearCache
-	tx      transaction
-	streak  streak
+	server    *Server
+	socket    *server.Conn
+	in        input
+	w         writer
+	caller    caller
+	handshake handshake
+	reads     reader
+	near      nearCache
+	tx        transaction
+	streak    streak
 
 	busy bool          // answers commands; they have replies that are not sent
 	lap  time.Duration // the end of the last command, since the start of the server
@@ -45,7 +45,7 @@ func newConn(s *Server, socket *server.Conn) *conn {
 		_ = socket.Close()
 	}}
 	c.caller = caller{requests: s.Requests, revoked: c.in.end, base: context.Background()}
-	c.session = session{
+	c.handshake = handshake{
 		w: w, caller: who, near: near, socket: socket, id: s.lastID.Add(1), connected: time.Now(),
 	}
 	c.reads = reader{server: s, caller: who, w: w, near: near, following: c.following}
@@ -260,7 +260,7 @@ func (c *conn) forget() {
 	c.reads.forget()
 	c.near.end()
 	c.tx.end()
-	c.session.name, c.session.library, c.session.libVersion = "", "", ""
+	c.handshake.name, c.handshake.library, c.handshake.libVersion = "", "", ""
 	c.w.resp3, c.w.off, c.w.muted = false, false, c.w.muted && !c.w.off
 }
 
