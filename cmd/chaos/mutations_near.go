@@ -24,6 +24,11 @@ func nearMutations() []mutation {
 			unitTest{"rpc/resp", "TestPushesNeverOvertakeReplies"},
 		},
 		{
+			"brief-copy", "Near caches: an invalidation precedes an answer that is not fresh",
+			[]edit{skip("rpc/resp/tracking.go", "n.w.pushAhead(invalidation(string(name)))")},
+			unitTest{"rpc/resp", "TestInvalidationsAroundAnswerThatIsNotFresh"},
+		},
+		{
 			"lying-proof", "Near caches: a proof is as old as the newest heartbeat",
 			[]edit{swap("cache/changes.go", "t.cache.clock.now().sub(proof)", "0")},
 			trial{"bus-cut", func(s *engine.Settings) {

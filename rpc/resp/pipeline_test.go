@@ -67,8 +67,8 @@ func TestNoPushOutlivesItsCaller(t *testing.T) {
 	updates := feed(node)
 	for _, change := range []string{"RESET", "HELLO 2", "AUTH two"} {
 		c := h.dialTracking(t, "")
-		if got := c.pipeline("GET 123:role:stale; "+change) + c.pipeline("PING"); strings.Contains(got,
-			"123") {
+		c.want("GET 123:role:stale\r\n"+change, invalidate("123:role:stale")) // ahead of both replies
+		if got := c.reply() + c.reply() + c.pipeline("PING"); strings.Contains(got, "123") {
 			t.Errorf("%s: %s", change, got)
 		}
 	}

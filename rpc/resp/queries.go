@@ -143,12 +143,16 @@ func replyType(w *replies, r *read) {
 
 // replyTTL replies with the time until a near cache must ask again, and -2 for an absent item. A
 // near cache must not keep a value that is not fresh.
+//
+// rueidis asks in the transaction that fills a copy, and takes -2 for no limit. So it gets 0 for an
+// absence that is not fresh, too.
 func replyTTL(unit time.Duration) func(*replies, *read) {
 	return func(w *replies, r *read) {
+		isFresh := r.entry.State == cache.Fresh
 		switch {
-		case r.entry.Absent:
+		case r.entry.Absent && (isFresh || !r.forCopy):
 			w.integer(-2)
-		case r.entry.State != cache.Fresh:
+		case !isFresh:
 			w.integer(0)
 		default:
 			w.integer(int64(r.entry.TTL / unit))

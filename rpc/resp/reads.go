@@ -45,6 +45,7 @@ type read struct {
 	err      error
 	dropped  int  // size of a value that had no room before its turn
 	paid     bool // it was admitted for a command that has not run yet
+	forCopy  bool // a near cache asks in a transaction; see [replyTTL]
 }
 
 // admit checks the permission of the caller, and the rate of the tenant.
@@ -108,6 +109,7 @@ func (rd *reader) answer(cmd *command, args [][]byte) error {
 	if rd.near.on && !r.decides {
 		rd.near.track(args[1], r.key, &r.entry, r.start)
 	}
+	r.forCopy = rd.w.nested && rd.near.tracks()
 	cmd.reply(&rd.w.replies, r)
 	return nil
 }

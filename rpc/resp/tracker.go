@@ -180,12 +180,14 @@ func (t *tracker) invalidate(e *trackedEntry) {
 	t.push(e.near, e.name)
 }
 
-func (t *tracker) push(c *nearCache, names ...string) {
+func (t *tracker) push(c *nearCache, names ...string) { c.w.out.push(invalidation(names...)) }
+
+func invalidation(names ...string) []byte {
 	var r replies
 	r.number('>', 2)
 	r.text("invalidate")
 	r.texts(names)
-	c.w.out.push(r.buffer)
+	return r.buffer
 }
 
 // pushAll tells a client to drop everything that it has.

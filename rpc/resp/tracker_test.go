@@ -121,29 +121,83 @@ func testTracking(t *testing.T, h *harness, owner *rpctest.Node) {
 func TestTrackingOnlyFreshValues(t *testing.T) {
 	h, node := serveFollowed(t, nil)
 	feed(node)
-	for name, change := range map[string]func(*cache.Answer){
-		"stale":       func(a *cache.Answer) { a.State = cache.Stale },
-		"provisional": func(a *cache.Answer) { a.State = cache.Provisional },
-		"unproven":    func(a *cache.Answer) { a.TTL = 0 },
-	} {
-		a := fresh("1")
-		change(&a)
-		node.Set("123", "role", name, a)
-	}
 	c := h.dialTracking(t, "")
-	for _, name := range []string{"stale", "provisional", "unproven"} {
-		c.want("GET 123:role:"+name, "1")
-		if got := c.reply(); got != invalidate("123:role:"+name) {
-			t.Errorf("%s: got %s", name, got)
-		}
-	}
 	a := fresh("1")
+	a.TTL = 0
+	node.Set("123", "role", "unproven", a)
+	c.want("GET 123:role:unproven", "1")
+	c.wantPush(invalidate("123:role:unproven"))
 	a.TTL = 300 * time.Millisecond
 	node.Set("123", "role", "short", a)
 	c.want("GET 123:role:short", "1")
 	if got := c.reply(); got != invalidate("123:role:short") {
 		t.Errorf("expired: got %s", got)
 	}
+}
+
+// An answer that is not fresh stands between two invalidations, if the client may keep it.
+func TestInvalidationsAroundAnswerThatIsNotFresh(t *testing.T) {
+	const name = "123:role:x"
+	push := invalidate(name)
+	for _, mode := range []struct{ options, caching, push string }{
+		{"", "", push},
+		{" OPTIN", "YES", push},
+		{" OPTIN", "", ""},
+		{" OPTOUT", "", push},
+		{" OPTOUT", "NO", ""},
+		{" BCAST", "", push},
+		{" BCAST PREFIX 123:role:", "", push},
+		{" BCAST PREFIX 123:user:", "", ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := serveInBubble(t, nil)
+			fill(h.node)
+			feed(h.node)
+			c := h.dialTracking(t, mode.options)
+			want := func(commands string, replies ...string) {
+				t.Helper()
+				if mode.caching != "" {
+					c.want("CLIENT CACHING "+mode.caching, "+OK")
+				}
+				c.send(commands + "\r\n")
+				for _, reply := range replies {
+					if reply != "" {
+						c.wantPush(reply)
+					}
+				}
+				c.want("PING", "+PONG")
+			}
+			for _, state := range []cache.State{cache.Provisional, cache.Stale} {
+				for value, ttl := range map[string]string{"1": ":0", "_": ":-2"} {
+					a := fresh(value)
+					a.State, a.Absent = state, value == "_"
+					h.node.Set("123", "role", "x", a)
+					want("GET "+name, mode.push, value, mode.push)
+					want("PTTL "+name, mode.push, ttl, mode.push)
+					want("MGET 123:role:b "+name, mode.push, "*[2 "+value+"]", mode.push)
+					want("MULTI\r\nPING\r\nGET "+name+"\r\nEXEC",
+						"+OK", "+QUEUED", "+QUEUED", mode.push, "*[+PONG "+value+"]", mode.push)
+				}
+			}
+		})
+	}
+}
+
+// Once a part of a large reply has left, only the invalidation behind it is possible.
+func TestNoInvalidationInsideOfLargeTransaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serveInBubble(t, nil)
+		fill(h.node)
+		feed(h.node)
+		large := strings.Repeat("x", 40_000)
+		h.node.Set("123", "role", "x", fresh(large))
+		c := h.dialTracking(t, "")
+		c.want("MULTI", "+OK")
+		c.want("GET 123:role:x", "+QUEUED")
+		c.want("GET 123:role:stale", "+QUEUED")
+		c.want("EXEC", "*["+large+" 4]")
+		c.wantPush(invalidate("123:role:stale"))
+	})
 }
 
 // Without proofs, the client drops its copies, and keeps no new ones.
@@ -243,6 +297,7 @@ func TestInvalidationDuringTransaction(t *testing.T) {
 	node.Wait = func(context.Context, rpctest.Entry) { <-goOn }
 	c := h.dialTracking(t, "")
 	c.send("GET 123:role:stale\r\nMULTI\r\nTYPE 123:role:b\r\nGET 123:role:slow\r\nEXEC\r\n")
+	c.wantPush(invalidate("123:role:stale"))
 	for _, want := range []string{"4", "+OK", "+QUEUED", "+QUEUED", invalidate("123:role:stale")} {
 		if got := c.reply(); got != want {
 			t.Errorf("got %s, want %s", got, want)
@@ -315,6 +370,7 @@ func TestInvalidationDuringPipeline(t *testing.T) {
 	c.want("GET 123:role:b", "2")
 	const pings = 8000
 	c.send("GET 123:role:stale\r\n" + strings.Repeat("PING\r\n", pings))
+	c.wantPush(invalidate("123:role:stale")) // ahead of the reply
 	for range pings / 2 {
 		if c.reply() == invalidate("123:role:stale") {
 			return

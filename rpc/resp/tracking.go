@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/feed"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -158,11 +159,26 @@ func (n *nearCache) follow(tenants []string) {
 	}
 }
 
-// track tracks an entry that the client gets now.
+// track tracks an entry that the client gets now. Call it before the reply begins.
+//
+// An answer that is not fresh may be older than the bound, so no copy of it may answer even once.
+// An invalidation behind the reply is too late for that:
+//
+//  1. go-redis reserves a place for the copy, and sends GET.
+//  2. It reads the reply, and fills the place. The invalidation stays in its buffer.
+//  3. The application reads again, and gets the copy.
+//  4. A timer of go-redis finds the invalidation.
+//
+// So one more invalidation precedes the reply, and cancels the reservation. Other libraries ignore
+// that one, and need the second; see also [replyTTL].
 func (n *nearCache) track(name []byte, k request.Key, res *dispatch.Result, start time.Time) {
-	if n.tracks() && n.covers(name) {
-		n.tracker.add(n, k, string(name), res, start)
+	if !n.tracks() || !n.covers(name) {
+		return
 	}
+	if res.State != cache.Fresh {
+		n.w.pushAhead(invalidation(string(name)))
+	}
+	n.tracker.add(n, k, string(name), res, start)
 }
 
 // abandon invalidates the keys of a read that has failed. Otherwise redis-py keeps their

@@ -3,6 +3,7 @@ package resp
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/tenantry/tenantry/rpc/internal/limit"
@@ -42,6 +43,18 @@ func (w *writer) release() {
 		room.Release()
 	}
 	w.rooms = nil
+}
+
+// pushAhead puts a push before the reply that comes next, or before the reply of EXEC. It does
+// nothing if a part of that reply has been sent.
+func (w *writer) pushAhead(push []byte) {
+	switch {
+	case !w.nested:
+		w.buffer = append(w.buffer, push...)
+	case w.replyAt >= 0:
+		w.buffer = slices.Insert(w.buffer, w.replyAt, push...)
+		w.replyAt += len(push)
+	}
 }
 
 // flush sends the replies so far, and the pushes that follow them. Call it between two commands.

@@ -23,6 +23,10 @@
 // must keep the same promise, with a TTL that is longer by max_outage. Without PostgreSQL, that
 // ends within the bound.
 //
+// Each copy in a near cache counts as FRESH. A copy of go-redis counts at once. A copy of rueidis
+// counts from the next reply on its connection, which follows the invalidation of an answer that
+// was not FRESH.
+//
 // A value identifies its commit, an absence does not. The checker accepts an absence if any
 // deletion of the item justifies it.
 package checker

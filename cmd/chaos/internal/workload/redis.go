@@ -35,7 +35,6 @@ func (r *copyReader) readOf(entry int32, value string, absent bool) (q history.R
 type goRedis struct {
 	*copyReader
 	client *redis.Client
-	hits   uint64
 }
 
 func newGoRedis(r *copyReader) *goRedis {
@@ -46,16 +45,22 @@ func newGoRedis(r *copyReader) *goRedis {
 	})}
 }
 
+// read reads again at once after a miss. A copy of a value that was not fresh would last only until
+// go-redis looks for invalidations.
 func (c *goRedis) read(ctx context.Context, tenant string,
 	entry int32) (q history.Read, copied bool) {
-	value, err := c.client.Get(ctx, c.nameOf(tenant, entry)).Result()
-	hits := c.client.CSCStats().Hits
-	copied, c.hits = hits > c.hits, hits
-	absent := errors.Is(err, redis.Nil)
-	if err != nil && !absent {
-		return q, false
+	for range 2 {
+		hits := c.client.CSCStats().Hits
+		value, err := c.client.Get(ctx, c.nameOf(tenant, entry)).Result()
+		absent := errors.Is(err, redis.Nil)
+		if err != nil && !absent {
+			break
+		}
+		if c.client.CSCStats().Hits > hits {
+			return c.readOf(entry, value, absent), true
+		}
 	}
-	return c.readOf(entry, value, absent), copied
+	return q, false
 }
 
 func (c *goRedis) follow(context.Context, string) (stop func()) { return func() {} }
@@ -71,7 +76,7 @@ func (c *rueidisCache) connect() (err error) {
 	o := rueidis.ClientOption{
 		InitAddress: []string{c.home.RESP}, ForceSingleClient: true, DisableRetry: true,
 		ConnWriteTimeout: history.RueidisTimeout, ReadBufferEachConn: 1 << 14,
-		WriteBufferEachConn: 1 << 14,
+		WriteBufferEachConn: 1 << 14, PipelineMultiplex: -1, // one connection, also for PING
 	}
 	o.Dialer.Timeout, o.Dialer.KeepAlive = redisConnectTimeout, history.RueidisInterval
 	c.client, err = rueidis.NewClient(o)
@@ -84,7 +89,7 @@ func (c *rueidisCache) read(ctx context.Context, tenant string,
 		return q, false
 	}
 	const ttl = time.Hour        // the node knows a shorter one
-	braces := "{" + tenant + "}" // so that one connection has all entries of the tenant
+	braces := "{" + tenant + "}" // so that MGET has one slot
 	command := c.client.B().Get().Key(c.nameOf(braces, entry)).Cache()
 	res := c.client.DoCache(ctx, command, ttl)
 	if !res.IsCacheHit() { // read what else is missing, too
@@ -93,6 +98,8 @@ func (c *rueidisCache) read(ctx context.Context, tenant string,
 			names = append(names, c.nameOf(braces, other))
 		}
 		c.client.DoCache(ctx, c.client.B().Mget().Key(names...).Cache(), ttl)
+		// An entry may stop being fresh between PTTL and GET. Its copy must go before the next reply.
+		c.client.Do(ctx, c.client.B().Ping().Build())
 	}
 	value, err := res.ToString()
 	absent := rueidis.IsRedisNil(err)

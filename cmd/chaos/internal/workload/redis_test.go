@@ -1,0 +1,127 @@
+package workload_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/resp"
+	"github.com/tenantry/tenantry/rpc/rpctest"
+	"github.com/tenantry/tenantry/shard"
+)
+
+// The checker takes each copy for FRESH. These tests show that the real libraries keep no others.
+
+// serveNotFresh serves the fresh entry 123:role:b, and the named ones that are not fresh.
+func serveNotFresh(t *testing.T) (address string, names []string) {
+	node := &rpctest.Node{Clock: time.Hour}
+	proven := make(chan struct{})
+	node.OnWatch = func(ctx context.Context, _ []string, _ *shard.WatchPosition,
+		send func(*shard.Update) error) error {
+		_ = send(&shard.Update{Proven: true})
+		close(proven)
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	node.Set("123", "role", "b", cache.Answer{Value: []byte("2"), TTL: time.Hour})
+	for key, a := range map[string]cache.Answer{
+		"provisional":         {State: cache.Provisional, Value: []byte("1")},
+		"stale":               {State: cache.Stale, Value: []byte("1")},
+		"provisional-absence": {State: cache.Provisional, Absent: true},
+		"stale-absence":       {State: cache.Stale, Absent: true},
+	} {
+		node.Set("123", "role", key, a)
+		names = append(names, "123:role:"+key)
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	handler := rpc.NewHandler(rpc.Config{
+		Node: node, Authenticate: auth.Anonymous, Name: "n1",
+		ProofTTL: time.Hour, // a busy machine loses no proof
+	})
+	var running sync.WaitGroup
+	running.Go(func() { _ = resp.New(l, handler.Redis(), nil).Run(t.Context()) })
+	t.Cleanup(running.Wait)
+
+	// Clients may keep values once the node follows the tenant.
+	c := redis.NewClient(&redis.Options{Addr: l.Addr().String(), ReadTimeout: time.Minute})
+	t.Cleanup(func() { _ = c.Close() })
+	err = c.Do(t.Context(), "CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "123:").Err()
+	if err != nil {
+		t.Fatal(err)
+	}
+	<-proven
+	return l.Addr().String(), names
+}
+
+func TestGoRedisKeepsOnlyFreshAnswers(t *testing.T) {
+	address, names := serveNotFresh(t)
+	c := redis.NewClient(&redis.Options{
+		Addr: address, ReadTimeout: time.Minute,
+		// As on a busy machine, go-redis is late to look for invalidations.
+		ClientSideCacheConfig: &redis.ClientSideCacheConfig{DrainInterval: time.Hour},
+	})
+	defer c.Close()
+	for command, read := range map[string]func(name string) error{
+		"GET":    func(name string) error { return c.Get(t.Context(), name).Err() },
+		"MGET":   func(name string) error { return c.MGet(t.Context(), "123:role:b", name).Err() },
+		"EXISTS": func(name string) error { return c.Exists(t.Context(), name).Err() },
+		"STRLEN": func(name string) error { return c.StrLen(t.Context(), name).Err() },
+	} {
+		keeps := func(name string) bool {
+			hits := c.CSCStats().Hits
+			for range 2 {
+				if err := read(name); err != nil && !errors.Is(err, redis.Nil) {
+					t.Fatal(err)
+				}
+			}
+			return c.CSCStats().Hits > hits
+		}
+		if !keeps("123:role:b") {
+			t.Errorf("%s: no copy of a fresh value", command)
+		}
+		for _, name := range names {
+			if keeps(name) {
+				t.Errorf("%s %s: a copy answered", command, name)
+			}
+		}
+	}
+}
+
+// rueidis ignores an invalidation ahead of the reply. Its copy must have expired on arrival.
+func TestRueidisKeepsOnlyFreshAnswers(t *testing.T) {
+	address, names := serveNotFresh(t)
+	c, err := rueidis.NewClient(rueidis.ClientOption{
+		InitAddress: []string{address}, ForceSingleClient: true,
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	keeps := func(name string) bool {
+		res := c.DoCache(t.Context(), c.B().Get().Key(name).Cache(), time.Hour)
+		if err := res.Error(); err != nil && !rueidis.IsRedisNil(err) {
+			t.Fatal(err)
+		}
+		return res.CachePTTL() > 0
+	}
+	if !keeps("123:role:b") {
+		t.Error("no copy of a fresh value")
+	}
+	for _, name := range names {
+		if keeps(name) {
+			t.Errorf("%s: the copy has time to live", name)
+		}
+	}
+}
