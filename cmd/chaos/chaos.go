@@ -23,7 +23,7 @@ Exit status 1 if an answer broke the promise, or if too few answers were fresh. 
 also if a running node did not answer a read while the origin worked. The output has the seed
 and the shortest history of a violation. Exit status 2 if the run itself failed.
 
-With --for 0, each fault occurs once.
+With --for 0, each fault occurs once. kinds-restart and kinds-reload occur only if you name them.
 
 With --only-promise, timeouts and the share of hits do not count, so the machine may have other
 load. Exit status 1 only for a violation, a failed write, or too few answers to judge.
@@ -36,10 +36,11 @@ node does not answer from memory again within --settle of the quiet time after a
 		example: `  chaos --for 10m --seed 7
   chaos --for 1m --faults bus-freeze,node-stop -o json
   chaos --nodes 3 --for 2m --faults node-kill,gossip-cut,split
+  chaos --nodes 3 --saas --overlap --more-faults kinds-restart,kinds-reload
   chaos --nodes 3 --for 5m --redis sharded --redis-server valkey-server
   chaos --nodes 3 --origin postgres --pgbouncer /usr/sbin/pgbouncer`,
 		flags: "for hold quiet hot faults fresh overlap resyncs redis decisions libraries saas " +
-			"origin postgres-bin pgbouncer settle only-promise",
+			"origin postgres-bin pgbouncer settle only-promise more-faults",
 		nodes: []int{1}, tenants: []int{1000},
 		settings: func(s *engine.Settings) {
 			s.Calm, s.For, s.Hold, s.Quiet = false, 10*time.Minute, 6*time.Second, 14*time.Second

@@ -164,6 +164,7 @@ func addSpecialFlags(f *pflag.FlagSet, s *engine.Settings) {
 	f.IntVar(&s.Hot, "hot", s.Hot, "number of tenants that get most of the changes (default all)")
 	f.IntVar(&s.Items, "items", s.Items, "items of each of five families per tenant")
 	f.StringSliceVar(&s.Faults, "faults", s.Faults, "names of the faults (default all)")
+	f.StringSliceVar(&s.MoreFaults, "more-faults", nil, "names of faults besides the default ones")
 	f.BoolVar(&s.Overlap, "overlap", false, "inject faults into nodes, Redis, and origin at once")
 	f.Float64Var(&s.Fresh, "fresh", s.Fresh,
 		"smallest percentage of critical reads that are FRESH from memory; 0 means any")
@@ -229,6 +230,10 @@ func (c *command) validate(s *engine.Settings, o options) error {
 	if s.Secure && s.Redis != testbed.Standalone {
 		return errors.New("--tls needs --redis standalone")
 	}
+	changesKinds := slices.ContainsFunc(slices.Concat(s.Faults, s.MoreFaults), nemesis.ChangesKinds)
+	if changesKinds && !s.LiveBalances {
+		return errors.New("a change of kinds needs --live-balances")
+	}
 	return validateOrigin(s)
 }
 
@@ -257,7 +262,7 @@ func (c *command) variants(s engine.Settings, o options) (all []engine.Settings,
 		if len(known) == 0 {
 			known = nemesis.Names(&s.Config)
 		}
-		if err := nemesis.Check(s.Faults, known); err != nil {
+		if err := nemesis.Check(slices.Concat(s.Faults, s.MoreFaults), known); err != nil {
 			return nil, err
 		}
 		for _, s.Tenants = range o.tenants {

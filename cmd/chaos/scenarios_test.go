@@ -148,7 +148,9 @@ func TestWrongArguments(t *testing.T) {
 		"--origin postgres --saas":      "without --saas", "--faults truncate": "origin-500",
 		"--origin postgres --faults origin-500": "truncate",
 
-		"upgrade --previous old --origin postgres --preset": "without --preset",
+		"--more-faults kinds-reload":                            "unknown fault",
+		"--nodes 2 --faults kinds-reload --live-balances=false": "needs --live-balances",
+		"upgrade --previous old --origin postgres --preset":     "without --preset",
 	} {
 		var out, errs strings.Builder
 		status := run(strings.Fields(args), &out, &errs)

@@ -33,6 +33,10 @@ const (
 	RuleDecision    Rule = "decision"    // a decision that does not follow from its inputs
 	RuleBothSides   Rule = "both-sides"  // a yes that only an event supports, and the origin does not
 	RuleRollback    Rule = "rollback"    // a FRESH role or user that the origin has not shown in time
+
+	RuleOtherDefinition  Rule = "other-definition"  // not as the asked node defines the kind
+	RuleOldDefinition    Rule = "old-definition"    // a copy, though no node defines its kind so
+	RuleMixedDefinitions Rule = "mixed-definitions" // a decision with inputs of two definitions
 )
 
 // Violation is an answer that breaks a rule.
@@ -76,6 +80,9 @@ func (c *Checker) Check(r *history.Read) *Violation {
 	tenant := c.log.ItemOf(r).Tenant
 	if _, ok := c.activated[tenant]; !ok && r.Answered() {
 		c.activated[tenant] = r.Done
+	}
+	if rule := c.checkDefinition(r); rule != "" {
+		return &Violation{Rule: rule, Read: *r, Commit: -1}
 	}
 	if r.Decision != 0 && r.Answered() {
 		return c.checkDecision(r)

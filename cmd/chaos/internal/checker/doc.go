@@ -27,6 +27,9 @@
 // counts from the next reply on its connection, which follows the invalidation of an answer that
 // was not FRESH.
 //
+// While a change of kinds rolls over the nodes, each node answers with its own definition, and a
+// decision uses only one. Copies with the old one end within the bound after the last node.
+//
 // A value identifies its commit, an absence does not. The checker accepts an absence if any
 // deletion of the item justifies it.
 package checker

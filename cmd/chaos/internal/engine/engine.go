@@ -49,8 +49,9 @@ type Settings struct {
 	// For is the duration of a run, Hold the duration of a fault, and Quiet the time without faults.
 	// With a For of 0, the step [Faults] injects each fault once.
 	For, Hold, Quiet time.Duration
-	// Faults are the names of the faults to inject; empty means the default ones.
-	Faults []string
+	// Faults are the names of the faults to inject; empty means the default ones. MoreFaults
+	// occur in addition.
+	Faults, MoreFaults []string
 	// Overlap injects faults into several parts of the cluster at the same time.
 	Overlap bool
 	// Calm injects no faults, and publishes every change.

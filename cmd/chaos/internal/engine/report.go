@@ -447,6 +447,8 @@ func (r *summary) describe(q *history.Read) string {
 	add(q.Version != 0, " version %d", q.Version)
 	add(r.Nodes > 1 && q.By != 0 && (q.By != q.Node+1 || q.Protocol.IsLibrary()), " by n%d", q.By)
 	add(q.Answered(), ", %s, age %v", describeAnswer(q), q.Age.Round(time.Millisecond))
+	hasRolled := r.Log.DefinitionsOf(history.WholeCluster, 0, q.Done) == history.Mixed
+	add(hasRolled && q.Definitions != 0, ", %s amounts", q.Definitions)
 	if q.Decision != 0 {
 		d := r.Log.DecisionOf(q)
 		add(true, ", in a decision")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -307,6 +308,7 @@ func Faults() Step {
 		if len(n.Faults) == 0 {
 			n.Faults = nemesis.Defaults(&r.Config)
 		}
+		n.Faults = slices.Concat(n.Faults, r.MoreFaults)
 		if r.OriginType == testbed.Postgres {
 			n.AwaitRecovery = func(ctx context.Context) { r.awaitProofs(ctx, len(r.Cluster.Running())) }
 		}

@@ -46,6 +46,8 @@ type Log struct {
 	reads     [][]Read // in blocks of readsPerBlock
 	decisions []*Decision
 	errors    []string // different ones of the reads
+
+	redefinitions []redefinition
 }
 
 // outage is a time without service of a node, of Redis, or of PostgreSQL.

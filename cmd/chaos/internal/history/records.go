@@ -252,6 +252,8 @@ type Read struct {
 	Copies uint32
 	// Decision is the number of a decision, see [Log.DecisionOf]; 0 for the read of one entry.
 	Decision uint32
+	// Definitions has the definition of each cost and balance in the answer.
+	Definitions Definitions
 }
 
 // Answered reports whether the answer is a value or an absence.

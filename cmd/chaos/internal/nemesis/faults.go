@@ -42,7 +42,24 @@ func faults(c *testbed.Config) []fault {
 	if c.Redis == testbed.Standalone {
 		all = append(all, fault{"node-join-late", partNodes, false, true, joinLate})
 	}
-	return append(all, clusterFaults()...)
+	all = append(all, clusterFaults()...)
+	if c.Redis == testbed.Standalone && !isPostgres {
+		all = append(all,
+			fault{"kinds-restart", partNodes, false, true, rollKinds((*testbed.Node).RestartWithKinds)},
+			fault{"kinds-reload", partNodes, false, true, rollKinds((*testbed.Node).ReloadKinds)})
+	}
+	return all
+}
+
+// ChangesKinds reports whether a fault changes the kinds. It needs live balances, and occurs only
+// in a run that names it.
+func ChangesKinds(name string) bool { return strings.HasPrefix(name, "kinds-") }
+
+// rollKinds returns a fault that changes the kinds of one node after the other. The change stays.
+func rollKinds(change func(*testbed.Node, context.Context) error) inject {
+	return func(ctx context.Context, i *injection) (func() error, error) {
+		return nil, i.Cluster.RollKinds(ctx, change, i.hold/2)
+	}
 }
 
 func disconnect(*injection) proxy.Fault { return proxy.Fault{Disconnect: true} }

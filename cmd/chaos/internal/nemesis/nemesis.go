@@ -76,7 +76,8 @@ type injection struct {
 func Names(c *testbed.Config) []string { return namesOf(faults(c)) }
 
 // Defaults returns the faults of a run that names none. A bus of several servers gets only its own
-// faults, and a single server gets all. PostgreSQL gets its own, with a few of its links.
+// faults, and a single server gets all that keep the kinds. PostgreSQL gets its own, with a few of
+// its links.
 func Defaults(c *testbed.Config) (names []string) {
 	isPostgres := c.OriginType == testbed.Postgres
 	switch {
@@ -85,7 +86,7 @@ func Defaults(c *testbed.Config) (names []string) {
 	case isPostgres:
 		names = []string{"redis-restart", "bus-deaf", "origin-freeze"}
 	default:
-		names = Names(c)
+		names = slices.DeleteFunc(Names(c), ChangesKinds)
 	}
 	if isPostgres {
 		names = append(namesOf(postgresFaults()), names...)

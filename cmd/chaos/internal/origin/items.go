@@ -134,6 +134,32 @@ func KindsFile(kinds []history.Kind) string {
 	return withTimes(kindsFile+balance, kinds)
 }
 
+// Overrides returns the key kinds.overrides, with the times of the run and a definition.
+func Overrides(kinds []history.Kind, d history.Definitions) string {
+	var all []string
+	for _, k := range kinds {
+		keys := fmt.Sprintf("ttl: %v, negative_ttl: %v, max_stale: %v", k.TTL, k.NegativeTTL, k.MaxStale)
+		if member, event, document := amountOf(&k); member != "" && d == history.Scaled {
+			const scaled = `, %s: {value: {%s: "int(%s) * %d"}}`
+			keys += fmt.Sprintf(scaled, "event", member, event, history.Scale)
+			keys += fmt.Sprintf(scaled, "document", member, document, history.Scale)
+		}
+		all = append(all, k.Name+": {"+keys+"}")
+	}
+	return "overrides: {" + strings.Join(all, ", ") + "}"
+}
+
+// amountOf returns where the values, events, and documents of a kind have an amount, if at all.
+func amountOf(k *history.Kind) (member, event, document string) {
+	switch k.Name {
+	case "credit-config":
+		return "cost", "event.data.newValue", "doc.creditCost"
+	case "credit-balance":
+		return "availableCredits", "event.data.availableCredits", "doc.availableCredits"
+	}
+	return "", "", ""
+}
+
 // withTimes fills in the times of a kinds file.
 func withTimes(file string, kinds []history.Kind) string {
 	pairs := []string{"NEGATIVE_TTL", kinds[0].NegativeTTL.String()}
@@ -151,19 +177,19 @@ func (v *view) render(i *item, c history.Commit) string {
 	return meaning(fmt.Sprintf(v.document, i.key, c.Number, version), i, c)
 }
 
-// Number returns the number of the commit in a node's answer; 0 if the answer is not a value of
-// the kind.
-func (o *Origin) Number(kind int, value []byte) uint32 {
-	_, rest, ok := strings.Cut(string(value), o.views[kind].marker)
-	if !ok {
-		return 0
-	}
+// SetValue records the value that a read has returned for its entry.
+func (o *Origin) SetValue(q *history.Read, value []byte) {
+	_, rest, _ := strings.Cut(string(value), o.views[o.log.Entries[q.Entry].Kind].marker)
 	end := strings.IndexFunc(rest, func(r rune) bool { return r < '0' || r > '9' })
-	n, err := strconv.ParseUint(rest[:max(end, 0)], 10, 32)
-	if err != nil {
-		return 0
+	n, err := strconv.ParseUint(rest[:max(end, 0)], 10, 64)
+	if err != nil || n == 0 {
+		q.Result = history.Malformed
+		return
 	}
-	return uint32(n)
+	q.Result, q.Number = history.Value, uint32(n)
+	if member, _, _ := amountOf(o.log.KindOf(q)); member != "" {
+		q.Number = q.Unscale(n)
+	}
 }
 
 // Announcement is the content of an event about a commit.

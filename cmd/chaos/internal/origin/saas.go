@@ -1,7 +1,6 @@
 package origin
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,17 +26,6 @@ func SaaSKinds(ttl, maxStale time.Duration) []history.Kind {
 // IsSaaS reports whether the kinds come from [SaaSKinds].
 func IsSaaS(kinds []history.Kind) bool {
 	return slices.ContainsFunc(kinds, func(k history.Kind) bool { return k.Name == KindPlan })
-}
-
-// SaaSSection returns the keys of a node's section "kinds": the preset saas with the times of the
-// run.
-func SaaSSection(kinds []history.Kind) string {
-	var overrides []string
-	for _, k := range kinds {
-		overrides = append(overrides, fmt.Sprintf("%s: {ttl: %v, negative_ttl: %v, max_stale: %v}",
-			k.Name, k.TTL, k.NegativeTTL, k.MaxStale))
-	}
-	return "preset: saas, overrides: {" + strings.Join(overrides, ", ") + "}"
 }
 
 // saasFamilies returns the families in the order of [SaaSKinds]. ACCOUNT and UNLIMITED are the

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
 )
@@ -111,8 +112,11 @@ func (n *Node) configure() error {
 	if n.cluster.cfg.Crowded {
 		n.SetEnvironment("GOMAXPROCS=1")
 	}
-	return n.cluster.write(n.Name+".yaml", n.config())
+	n.cluster.log.Redefine(n.Number, n.cluster.definition)()
+	return n.writeConfig()
 }
+
+func (n *Node) writeConfig() error { return n.cluster.write(n.Name+".yaml", n.config()) }
 
 // Use sets the binary for the next start.
 func (n *Node) Use(binary string) { n.process.path = binary }
@@ -182,11 +186,14 @@ cluster: {label: "%s", join: ["%s"], expect: %d, rejoin_interval: 5s, peer_secre
 
 // kindsSection returns the configuration of the kinds, and of the rules that depend on them.
 func (c *Cluster) kindsSection() string {
+	overrides := origin.Overrides(c.log.Kinds, c.definition)
 	switch {
 	case c.cfg.Preset != "":
 		return "kinds: {preset: " + c.cfg.Preset + "}"
 	case origin.IsSaaS(c.log.Kinds):
-		return "kinds: {" + origin.SaaSSection(c.log.Kinds) + "}\ndecisions: {plan: true}"
+		return "kinds: {preset: saas, " + overrides + "}\ndecisions: {plan: true}"
+	case c.definition == history.Scaled:
+		return `kinds: {preset: "", file: kinds.yaml, ` + overrides + "}"
 	}
 	return `kinds: {preset: "", file: kinds.yaml}`
 }

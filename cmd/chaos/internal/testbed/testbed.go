@@ -99,6 +99,7 @@ type Cluster struct {
 
 	cfg         Config
 	log         *history.Log
+	definition  history.Definitions // for the next configuration of a node
 	ports       ports
 	label       string // keeps clusters apart that reuse each other's ports
 	nodes       atomic.Pointer[[]*Node]
@@ -119,6 +120,7 @@ type Cluster struct {
 // New starts a cluster. Call [Cluster.Close] even after an error.
 func New(ctx context.Context, cfg Config, log *history.Log, o *origin.Origin) (*Cluster, error) {
 	c := &Cluster{cfg: cfg, log: log, label: fmt.Sprintf("chaos-%x", rand.Uint64())}
+	c.definition = history.Plain
 	c.nodes.Store(&[]*Node{})
 	if cfg.Secure {
 		if err := c.createSecrets(); err != nil {

@@ -161,7 +161,7 @@ func (r *copyReader) burst(ctx context.Context, n int) {
 		r.note(history.Read{
 			Sent: asked, Done: r.Log.Now(), MaxAge: history.NoMaxAge, Entry: entry, Number: q.Number,
 			Result: q.Result, State: history.Fresh, Protocol: r.protocol, Node: uint8(r.home.Number),
-			By: q.By, Copies: 1,
+			By: q.By, Copies: 1, Definitions: q.Definitions,
 		})
 	}
 }
@@ -172,7 +172,7 @@ func (r *copyReader) note(q history.Read) {
 	last, ok := r.last[q.Entry]
 	switch {
 	case !ok:
-	case last.Number == q.Number && last.Result == q.Result:
+	case last.Number == q.Number && last.Result == q.Result && last.Definitions == q.Definitions:
 		q.Copies += last.Copies
 	default:
 		r.reads = append(r.reads, last)

@@ -82,8 +82,13 @@ func (r *decider) decide(ctx context.Context, node *testbed.Node, tenant string)
 		q.MaxAge, m.MaxAge = 0, durationpb.New(0)
 	}
 	ask := r.authorize
-	if r.protocol == history.GoRedis {
+	now := r.Log.Now()
+	kindsRoll := r.Log.DefinitionsOf(history.WholeCluster, now, now) == history.Mixed
+	switch {
+	case r.protocol == history.GoRedis:
 		ask = r.authorizeOverRedis
+	case r.protocol == history.Connect && kindsRoll:
+		ask = r.authorizeMany
 	}
 	res := ask(ctx, node, m, &q)
 	r.setDecision(&q, d, res)
@@ -96,8 +101,8 @@ func (r *reader) setDecision(q *history.Read, d *history.Decision,
 	q.Done = r.Log.Now()
 	setFreshness(q, res.GetFreshness())
 	d.Allowed = res.GetAllowed()
-	d.CostNumber = unitCost(res.GetCreditCost(), d.Quantity)
-	d.BalanceNumber = amount(res.GetAvailableCredits())
+	d.CostNumber = unitCost(q, res.GetCreditCost(), d.Quantity)
+	d.BalanceNumber = amount(q, res.GetAvailableCredits())
 	for _, reason := range res.GetReasons() {
 		code, _, _ := strings.Cut(reason, ":")
 		d.Reasons = append(d.Reasons, code)
@@ -106,15 +111,15 @@ func (r *reader) setDecision(q *history.Read, d *history.Decision,
 }
 
 // amount returns 0 for a text that is no number. The checker then expects a reason for it.
-func amount(text string) uint32 {
-	n, _ := strconv.ParseUint(text, 10, 32)
-	return uint32(n)
+func amount(q *history.Read, text string) uint32 {
+	n, _ := strconv.ParseUint(text, 10, 64)
+	return q.Unscale(n)
 }
 
 // unitCost divides a total by its quantity, which may be 0 for none. If there is a remainder, the
 // result is the number of no commit.
-func unitCost(total string, quantity uint32) uint32 {
-	n, quantity := amount(total), max(quantity, 1)
+func unitCost(q *history.Read, total string, quantity uint32) uint32 {
+	n, quantity := amount(q, total), max(quantity, 1)
 	if n%quantity != 0 {
 		return math.MaxUint32
 	}
@@ -130,6 +135,25 @@ func (r *reader) authorize(ctx context.Context, node *testbed.Node, m *tenantryv
 		r.setError(q, err)
 	}
 	return res
+}
+
+// authorizeMany is authorize over AuthorizeMany, for which a node fetches the inputs from an owner.
+func (r *reader) authorizeMany(ctx context.Context, node *testbed.Node,
+	m *tenantryv1.AuthorizeRequest, q *history.Read) *tenantryv1.AuthorizeResponse {
+	client := tenantryv1connect.NewDecisionServiceClient(r.http, node.URL, r.options...)
+	res, err := client.AuthorizeMany(ctx, &tenantryv1.AuthorizeManyRequest{
+		Tenant: m.GetTenant(), UserId: m.GetUserId(), Operations: []string{m.GetOperation()},
+		SkipCredits: m.GetSkipCredits(), Quantity: m.Quantity, MaxAge: m.GetMaxAge(),
+	})
+	if err != nil {
+		r.setError(q, err)
+		return nil
+	}
+	one := res.GetResults()[0]
+	return &tenantryv1.AuthorizeResponse{
+		Allowed: one.GetAllowed(), Reasons: one.GetReasons(), CreditCost: one.GetCreditCost(),
+		AvailableCredits: one.GetAvailableCredits(), Freshness: res.GetFreshness(),
+	}
 }
 
 func (r *decider) authorizeOverRedis(ctx context.Context, node *testbed.Node,

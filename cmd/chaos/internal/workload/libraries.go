@@ -186,7 +186,7 @@ func (r *reader) record(c *libraryCall, answer *library.Answer) {
 	}
 	if d := c.decision; d != nil {
 		d.Allowed = answer.Allowed
-		d.CostNumber, d.BalanceNumber = unitCost(answer.Cost, d.Quantity), amount(answer.Available)
+		d.CostNumber, d.BalanceNumber = unitCost(q, answer.Cost, d.Quantity), amount(q, answer.Available)
 		for _, reason := range answer.Reasons {
 			d.Reasons = append(d.Reasons, reason.Code)
 		}

@@ -297,11 +297,7 @@ func (r *reader) setResult(q *history.Read, res *tenantryv1.BatchGetResult) {
 }
 
 func (r *reader) setValue(q *history.Read, value []byte, f *tenantryv1.Freshness) {
-	q.Number = r.Origin.Number(r.Log.Entries[q.Entry].Kind, value)
-	q.Result = history.Value
-	if q.Number == 0 {
-		q.Result = history.Malformed
-	}
+	r.Origin.SetValue(q, value)
 	if f != nil {
 		setFreshness(q, f)
 	}

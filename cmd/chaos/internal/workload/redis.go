@@ -24,10 +24,9 @@ func (r *copyReader) nameOf(tenant string, entry int32) string {
 }
 
 func (r *copyReader) readOf(entry int32, value string, absent bool) (q history.Read) {
-	if absent {
-		q.Result = history.Absent
-	} else if q.Number = r.Origin.Number(r.Log.Entries[entry].Kind, []byte(value)); q.Number == 0 {
-		q.Result = history.Malformed
+	q.Entry, q.Result = entry, history.Absent
+	if !absent {
+		r.Origin.SetValue(&q, []byte(value))
 	}
 	return q
 }
