@@ -2,33 +2,30 @@ package node
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/shard"
 )
 
-// auditedCluster runs a test with three nodes that take samples. With old set, the first has no
-// auditor.
-func auditedCluster(t *testing.T, old bool, test func(c *testCluster, nodes []*testNode)) {
-	inBubble(t, 1, func(c *testCluster) {
-		c.auditRate = 10
-		c.start(2)
-		c.start(3)
-		if !old {
-			c.start(4)
-			c.awaitRing(10 * time.Second)
-			c.leave(c.nodes[0])
+func (n *testNode) hideAuditService(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if n.lacksAuditService.Load() && strings.HasPrefix(r.URL.Path, "/tenantry.v1.AuditService/") {
+			http.NotFound(w, r)
+			return
 		}
-		c.awaitRing(10 * time.Second)
-		test(c, c.serving())
+		next.ServeHTTP(w, r)
 	})
 }
 
@@ -58,17 +55,18 @@ func (c *testCluster) cost(n *testNode, tenant string) string {
 func TestAuditHealsEveryOwner(t *testing.T) {
 	for _, name := range []string{"same version", "without AuditService", "frozen for a while"} {
 		t.Run(name, func(t *testing.T) {
-			auditedCluster(t, name == "without AuditService", func(c *testCluster, nodes []*testNode) {
-				second, primary, front := nodes[0], nodes[1], nodes[2]
+			inBubble(t, 3, func(c *testCluster) {
+				second, primary, front := c.nodes[0], c.nodes[1], c.nodes[2]
+				second.lacksAuditService.Store(name == "without AuditService")
 				tenant := c.ownedBy(primary, second)
 				c.origin.change(tenant)
 				if name == "frozen for a while" {
-					second.host.Freeze()
+					c.network.Stall(second.RPC())
 				}
-				c.await(30*time.Second, "a healed entry", func() bool { return c.cost(front, tenant) == "1" })
+				c.await(30*time.Second, "a healed entry", func() bool { return c.cost(front, tenant) == "2" })
 				time.Sleep(5 * time.Second)
-				second.host.Work(0)
-				if time.Sleep(3 * time.Second); c.cost(second, tenant) != "1" {
+				c.network.Resume(second.RPC())
+				if time.Sleep(3 * time.Second); c.cost(second, tenant) != "2" {
 					c.Error("the second owner has the old value")
 				}
 				r, err := front.client.Audit(c.Context(), "")
@@ -79,7 +77,7 @@ func TestAuditHealsEveryOwner(t *testing.T) {
 
 				c.origin.change(tenant)
 				names, err := front.client.InvalidateKind(c.Context(), tenant, "cost")
-				if got := c.cost(second, tenant) + c.cost(primary, tenant); len(names) != 2 || got != "22" {
+				if got := c.cost(second, tenant) + c.cost(primary, tenant); len(names) != 2 || got != "33" {
 					c.Errorf("read %s after an invalidation on %v: %v", got, names, err)
 				}
 			})
@@ -95,14 +93,14 @@ func TestAuditsFollowTheTraffic(t *testing.T) {
 	}
 	for i, name := range []string{"primary", "second owner", "no owner"} {
 		t.Run(name, func(t *testing.T) {
-			auditedCluster(t, false, func(c *testCluster, nodes []*testNode) {
-				tenant := c.ownedBy(nodes[0], nodes[1])
+			inBubble(t, 3, func(c *testCluster) {
+				tenant := c.ownedBy(c.nodes[0], c.nodes[1])
 				time.Sleep(time.Minute)
 				for range reads {
-					c.cost(nodes[i], tenant)
+					c.cost(c.nodes[i], tenant)
 					time.Sleep(2 * time.Second)
 				}
-				r, err := nodes[i].client.Audit(c.Context(), "")
+				r, err := c.nodes[i].client.Audit(c.Context(), "")
 				if n := r.GetTotal().GetAgreed(); err != nil || n < reads/12-1 || n > reads/12 {
 					c.Errorf("%d samples for %d reads, want a twelfth: %v", n, reads, err)
 				}
@@ -112,13 +110,13 @@ func TestAuditsFollowTheTraffic(t *testing.T) {
 }
 
 func TestAuditHealsWatches(t *testing.T) {
-	auditedCluster(t, false, func(c *testCluster, nodes []*testNode) {
-		tenant := c.ownedBy(nodes[0], nodes[1])
+	inBubble(t, 3, func(c *testCluster) {
+		tenant := c.ownedBy(c.nodes[0], c.nodes[1])
 		time.Sleep(time.Minute)
 		c.origin.change(tenant)
 		ctx, cancel := context.WithTimeout(c.Context(), 30*time.Second)
 		defer cancel()
-		for m, err := range nodes[2].client.Watch(ctx, tenant) {
+		for m, err := range c.nodes[2].client.Watch(ctx, tenant) {
 			if err != nil {
 				c.Fatal(err)
 			}
@@ -129,19 +127,31 @@ func TestAuditHealsWatches(t *testing.T) {
 	})
 }
 
-// tenantAdmin authenticates a token as the admin of the tenant with that name.
-func tenantAdmin(ctx context.Context, h http.Header) (*auth.Caller, error) {
-	token := h.Get("Authorization")
-	if token == "" {
-		return auth.Anonymous(ctx, h)
+// withAdminTokens makes each name or pattern the token of the admin of those tenants.
+func withAdminTokens(t *testing.T, tenants ...string) Option {
+	text := []byte("tokens:\n")
+	for i, tenant := range tenants {
+		text = fmt.Appendf(text, "- {name: admin%d, sha256: %x, tenants: [%q], scope: admin}\n",
+			i, sha256.Sum256([]byte(tenant)), tenant)
 	}
-	tenants, err := auth.ParseTenants([]string{token[len("Bearer "):]})
-	return &auth.Caller{Tenants: tenants, Scope: auth.ScopeRead | auth.ScopeAdmin}, err
+	file := writeFile(t, text)
+	return func(cfg *config.Config) { cfg.Auth.Mode, cfg.Auth.TokensFile = "tokens", file }
+}
+
+func writeFile(t *testing.T, text []byte) config.File {
+	file := filepath.Join(t.TempDir(), "file.yaml")
+	if err := os.WriteFile(file, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return config.File(file)
 }
 
 func TestFullAuditAndTokens(t *testing.T) {
-	auditedCluster(t, false, func(c *testCluster, nodes []*testNode) {
-		front, tenant := nodes[2], c.ownedBy(nodes[0], nodes[1])
+	inBubble(t, 3, func(c *testCluster) {
+		for _, n := range c.nodes {
+			n.client = c.newClient(n, "*")
+		}
+		front, tenant := c.nodes[2], c.ownedBy(c.nodes[0], c.nodes[1])
 		time.Sleep(time.Minute)
 		c.origin.change(tenant)
 		var waiting uint64
@@ -151,10 +161,7 @@ func TestFullAuditAndTokens(t *testing.T) {
 			c.Errorf("got %v, %v, with %d waiting", r, err, waiting)
 		}
 		for token, want := range map[string]int{tenant: 2, "t*": 2, "other": 0} {
-			admin, _ := client.New(client.Config{
-				Nodes: []string{"http://" + front.rpcAddr}, Transport: c.links.From("client"),
-				Token: client.StaticToken(token),
-			})
+			admin := c.newClient(front, token)
 			r, err := admin.Audit(c.Context(), "")
 			if err != nil || len(r.Disagreements) != want || int(r.Total.Disagreed) != want {
 				c.Errorf("%s sees %v, %v", token, r, err)
@@ -164,13 +171,13 @@ func TestFullAuditAndTokens(t *testing.T) {
 			}
 		}
 
-		nodes[0].host.Freeze()
-		defer nodes[0].host.Work(0)
+		c.network.Stall(c.nodes[0].RPC())
+		defer c.network.Resume(c.nodes[0].RPC())
 		c.origin.setDown(true)
 		r, err = front.client.AuditTenant(c.Context(), tenant, nil)
 		if err != nil || r.Nodes[0].Error != "no answer" ||
-			r.Nodes[1].Error != "origin reads failed: connect" {
+			r.Nodes[1].Error != "origin reads failed: status" {
 			c.Errorf("got %v, %v", r, err)
 		}
-	})
+	}, withAdminTokens(t, append(tenantNames(100), "*", "t*", "other")...))
 }

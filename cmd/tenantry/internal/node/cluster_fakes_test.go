@@ -1,29 +1,24 @@
 package node
 
 import (
-	"context"
-	"errors"
+	"bufio"
 	"fmt"
-	"maps"
+	"io"
+	"net"
+	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
-
-	"github.com/tenantry/tenantry/cache"
-	"github.com/tenantry/tenantry/shard"
-	"github.com/tenantry/tenantry/subscriber"
 )
-
-// bound is the default of coherence.bound.
-const bound = 4 * time.Second
 
 // fakeOrigin has one item, "a", for each kind and tenant. Its value is its version. The origin
 // remembers when it replaced each version.
 type fakeOrigin struct {
 	mu        sync.Mutex
 	down      bool
-	replaced  map[string][]time.Time // by tenant; the index is the version
+	replaced  map[string][]time.Time // by tenant; from version 1 on
 	reads     int
 	bigTenant string // has bigItems further items in each list
 }
@@ -38,56 +33,42 @@ func bigKey(i int) string { return fmt.Sprintf("k%05d", i) }
 
 func bigValue(i int) []byte { return fmt.Appendf(nil, `"%0*d"`, bigItemBytes, i) }
 
-func (o *fakeOrigin) Get(ctx context.Context, tenant string, _ *cache.Kind, key,
-	_ string) (cache.Document, error) {
-	d, err := o.read(ctx, tenant)
-	if err == nil && key != "a" {
-		return cache.Document{}, cache.ErrAbsent
-	}
-	return d, err
-}
+// slowKey starts the keys of further items, whose reads take 100 ms. Their value is {}.
+const slowKey = "slow-"
 
-func (o *fakeOrigin) List(ctx context.Context, tenant string, _ *cache.Kind, _ string,
-	page func([]cache.Document) error) (string, error) {
-	d, err := o.read(ctx, tenant)
-	if err != nil {
-		return "", err
-	}
-	all := []cache.Document{d}
-	if tenant == o.bigTenant {
-		for i := range bigItems {
-			all = append(all, cache.Document{
-				Key: bigKey(i), Value: bigValue(i), Version: 1, Versioned: true,
-			})
-		}
-	}
-	return "", page(all)
-}
-
-// read takes 20 ms. The document is from the middle of this time.
-func (o *fakeOrigin) read(ctx context.Context, tenant string) (cache.Document, error) {
-	if err := ctx.Err(); err != nil {
-		return cache.Document{}, err
-	}
+// ServeHTTP serves /{tenant}/{kind} and /{tenant}/{kind}/{key}. A read takes 20 ms. The document is
+// from the middle of this time.
+func (o *fakeOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	tenant, rest, _ := strings.Cut(r.URL.Path[1:], "/")
+	_, key, _ := strings.Cut(rest, "/")
 	<-time.After(10 * time.Millisecond)
-	d, err := o.document(tenant)
-	<-time.After(10 * time.Millisecond)
-	return d, err
-}
-
-var errOriginDown = &cache.FaultError{Reason: "connect", Err: errors.New("refused")}
-
-func (o *fakeOrigin) document(tenant string) (cache.Document, error) {
 	o.mu.Lock()
-	defer o.mu.Unlock()
 	o.reads++
-	if o.down {
-		return cache.Document{}, errOriginDown
+	version, down, isBig := len(o.replaced[tenant])+1, o.down, tenant == o.bigTenant
+	o.mu.Unlock()
+	<-time.After(10 * time.Millisecond)
+
+	const document = `{"key":%q,"version":%d,"value":%s}`
+	a := fmt.Sprintf(document, "a", version, strconv.Itoa(version))
+	w.Header().Set("Content-Type", "application/json")
+	switch {
+	case down:
+		w.WriteHeader(http.StatusServiceUnavailable)
+	case key == "a":
+		fmt.Fprint(w, a)
+	case key == "":
+		fmt.Fprint(w, "[", a)
+		for i := 0; isBig && i < bigItems; i++ {
+			fmt.Fprintf(w, ","+document, bigKey(i), 1, bigValue(i))
+		}
+		fmt.Fprint(w, "]")
+	case strings.HasPrefix(key, slowKey):
+		<-time.After(80 * time.Millisecond)
+		fmt.Fprintf(w, document, key, 1, "{}")
+	default:
+		w.WriteHeader(http.StatusNotFound)
+		fmt.Fprint(w, "{}")
 	}
-	v := uint64(len(o.replaced[tenant]))
-	return cache.Document{
-		Key: "a", Value: strconv.AppendUint(nil, v, 10), Version: v, Versioned: true,
-	}, nil
 }
 
 func (o *fakeOrigin) setDown(down bool) {
@@ -101,7 +82,7 @@ func (o *fakeOrigin) change(tenant string) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.replaced[tenant] = append(o.replaced[tenant], time.Now())
-	return uint64(len(o.replaced[tenant]))
+	return uint64(len(o.replaced[tenant])) + 1
 }
 
 // replacedAt returns when a version was replaced, or false for the current one.
@@ -109,10 +90,10 @@ func (o *fakeOrigin) replacedAt(tenant string, version uint64) (at time.Time, ok
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	all := o.replaced[tenant]
-	if version >= uint64(len(all)) {
+	if version > uint64(len(all)) {
 		return at, false
 	}
-	return all[version], true
+	return all[version-1], true
 }
 
 func (o *fakeOrigin) readCount() int {
@@ -121,183 +102,194 @@ func (o *fakeOrigin) readCount() int {
 	return o.reads
 }
 
-// fakeBus connects the nodes of a cluster.
+// fakeBus is a Redis master with the commands of pub/sub.
 type fakeBus struct {
-	mu    sync.Mutex
-	conns map[*fakeConn]bool
+	mu      sync.Mutex
+	conns   map[*busConn]bool
+	refused map[string]bool // by IP address
 }
 
-func (b *fakeBus) add(c *fakeConn) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.conns[c] = true
+// busConn is a connection of a node. The mutex of the bus guards it.
+type busConn struct {
+	net.Conn
+
+	ip       string
+	channels map[string]bool
+	unsent   []byte
+	poke     chan struct{}
 }
 
-func (b *fakeBus) remove(c *fakeConn) {
+func (b *fakeBus) serve(l net.Listener) {
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			return
+		}
+		c := &busConn{Conn: conn, channels: make(map[string]bool), poke: make(chan struct{}, 1)}
+		c.ip, _, _ = net.SplitHostPort(conn.RemoteAddr().String())
+		b.mu.Lock()
+		b.conns[c] = true
+		if b.refused[c.ip] {
+			c.Close()
+		}
+		b.mu.Unlock()
+		go b.read(c)
+		go b.write(c)
+	}
+}
+
+func (b *fakeBus) read(c *busConn) {
+	for r := bufio.NewReader(c); ; {
+		command, err := readCommand(r)
+		if err != nil {
+			break
+		}
+		b.execute(c, strings.ToLower(command[0]), command[1:])
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.conns, c)
+	close(c.poke)
 }
 
-// followers returns the names of the nodes that follow each tenant, sorted.
+// write delays each batch of replies and messages by 2 ms.
+func (b *fakeBus) write(c *busConn) {
+	defer c.Close()
+	for range c.poke {
+		<-time.After(2 * time.Millisecond)
+		b.mu.Lock()
+		batch := c.unsent
+		c.unsent = nil
+		b.mu.Unlock()
+		c.Write(batch)
+	}
+}
+
+func readCommand(r *bufio.Reader) ([]string, error) {
+	readLength := func() (int, error) {
+		line, err := r.ReadString('\n')
+		if err != nil {
+			return 0, err
+		}
+		return strconv.Atoi(strings.TrimSpace(line[1:]))
+	}
+	words, err := readLength()
+	if err != nil {
+		return nil, err
+	}
+	command := make([]string, words)
+	for i := range command {
+		size, err := readLength()
+		if err != nil {
+			return nil, err
+		}
+		word := make([]byte, size+len("\r\n"))
+		if _, err := io.ReadFull(r, word); err != nil {
+			return nil, err
+		}
+		command[i] = string(word[:size])
+	}
+	return command, nil
+}
+
+func (b *fakeBus) execute(c *busConn, name string, args []string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch name {
+	case "hello":
+		c.send([]any{"mode", "standalone", "role", "master"})
+	case "ping":
+		c.send([]any{"pong", args[0]})
+	case "publish":
+		c.send(b.deliver(args[0], args[1]))
+	case "subscribe":
+		for _, channel := range args {
+			c.channels[channel] = true
+			c.send([]any{name, channel, len(c.channels)})
+		}
+	case "unsubscribe":
+		for _, channel := range args {
+			delete(c.channels, channel)
+			c.send([]any{name, channel, len(c.channels)})
+		}
+	default:
+		panic("the fake bus lacks the command " + name)
+	}
+}
+
+func (c *busConn) send(reply any) {
+	if len(c.unsent) == 0 {
+		c.poke <- struct{}{}
+	}
+	switch r := reply.(type) {
+	case int:
+		c.unsent = fmt.Appendf(c.unsent, ":%d\r\n", r)
+	case string:
+		c.unsent = fmt.Appendf(c.unsent, "$%d\r\n%s\r\n", len(r), r)
+	case []any:
+		c.unsent = fmt.Appendf(c.unsent, "*%d\r\n", len(r))
+		for _, element := range r {
+			c.send(element)
+		}
+	}
+}
+
+// deliver sends a message to its subscribers. The caller holds mu.
+func (b *fakeBus) deliver(channel, message string) (receivers int) {
+	for c := range b.conns {
+		if c.channels[channel] {
+			c.send([]any{"message", channel, message})
+			receivers++
+		}
+	}
+	return receivers
+}
+
+func (b *fakeBus) publish(tenant, topic, event string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.deliver("crm:"+tenant+":"+topic, event)
+}
+
+// announce publishes a version of a tenant's items. The event sets the cost, and invalidates the
+// user.
+func (b *fakeBus) announce(tenant string, version uint64) {
+	const event = `{"version":%d,"data":{"key":"a","value":%[1]d}}`
+	b.publish(tenant, "changes", fmt.Sprintf(event, version))
+}
+
+// refuse closes the connections of a node, and its new ones until admit.
+func (b *fakeBus) refuse(n *testNode) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.refused[n.host.ip] = true
+	for c := range b.conns {
+		if c.ip == n.host.ip {
+			c.Close()
+		}
+	}
+}
+
+func (b *fakeBus) admit(n *testNode) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.refused, n.host.ip)
+}
+
+// followers returns the IP addresses of the nodes that follow each tenant, sorted.
 func (b *fakeBus) followers() map[string][]string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	followers := make(map[string][]string)
 	for c := range b.conns {
-		for _, tenant := range c.tenants() {
-			followers[tenant] = append(followers[tenant], c.name)
+		for channel := range c.channels {
+			if tenant, ok := strings.CutSuffix(strings.TrimPrefix(channel, "crm:"), ":changes"); ok {
+				followers[tenant] = append(followers[tenant], c.ip)
+			}
 		}
 	}
-	for _, names := range followers {
-		slices.Sort(names)
+	for _, ips := range followers {
+		slices.Sort(ips)
 	}
 	return followers
-}
-
-func (b *fakeBus) publish(e *subscriber.Event) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for c := range b.conns {
-		c.deliver(e)
-	}
-}
-
-// fakeConn is the connection of one node to the bus. A single goroutine calls the handler.
-type fakeConn struct {
-	name    string
-	handler *shard.Node
-	poke    chan struct{}
-
-	mu       sync.Mutex
-	followed map[string]bool
-	status   subscriber.ConnStatus
-	calls    []func() // pending calls of the handler
-}
-
-func newFakeConn(name string) *fakeConn {
-	return &fakeConn{name: name, poke: make(chan struct{}, 1), followed: make(map[string]bool)}
-}
-
-func (c *fakeConn) Follow(tenants ...string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, tenant := range tenants {
-		if c.followed[tenant] {
-			panic(tenant + " is followed twice")
-		}
-		c.followed[tenant] = true
-		if c.status.Live {
-			c.enqueue(func() { c.handler.Confirmed(0, tenant) })
-		}
-	}
-}
-
-func (c *fakeConn) Unfollow(tenants ...string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, tenant := range tenants {
-		delete(c.followed, tenant)
-	}
-}
-
-func (c *fakeConn) Conn(string) int { return 0 }
-
-// Fence returns after all calls of the handler that are pending now.
-func (c *fakeConn) Fence(ctx context.Context, _ int) error {
-	done := make(chan struct{})
-	c.mu.Lock()
-	if !c.status.Live {
-		c.mu.Unlock()
-		return subscriber.ErrNotLive
-	}
-	c.enqueue(func() { close(done) })
-	c.mu.Unlock()
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (c *fakeConn) Status() []subscriber.ConnStatus {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return []subscriber.ConnStatus{c.status}
-}
-
-func (c *fakeConn) Channels(tenant string) []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.followed[tenant] {
-		return nil
-	}
-	return []string{"crm:" + tenant + ":costs"}
-}
-
-func (c *fakeConn) tenants() []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Collect(maps.Keys(c.followed))
-}
-
-// enqueue schedules a call of the handler. The caller holds mu.
-func (c *fakeConn) enqueue(call func()) {
-	c.calls = append(c.calls, call)
-	select {
-	case c.poke <- struct{}{}:
-	default:
-	}
-}
-
-func (c *fakeConn) deliver(e *subscriber.Event) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.followed[e.Tenant] && c.status.Live {
-		c.enqueue(func() { c.handler.Event(e) })
-	}
-}
-
-// setLive connects or disconnects the node.
-func (c *fakeConn) setLive(live bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.status.Live, c.status.Since = live, time.Now()
-	if !live {
-		c.enqueue(func() { c.handler.Doubt(0, subscriber.CauseConnection) })
-		return
-	}
-	for tenant := range c.followed {
-		c.enqueue(func() { c.handler.Confirmed(0, tenant) })
-	}
-}
-
-// run connects after 30 ms. It delays each batch of calls by 2 ms, and sends a proof every second.
-func (c *fakeConn) run(ctx context.Context) error {
-	connect := time.AfterFunc(30*time.Millisecond, func() { c.setLive(true) })
-	defer connect.Stop()
-	heartbeat := time.NewTicker(time.Second)
-	defer heartbeat.Stop()
-	for {
-		select {
-		case <-c.poke:
-			<-time.After(2 * time.Millisecond)
-		case <-heartbeat.C:
-			c.mu.Lock()
-			if now := time.Now(); c.status.Live {
-				c.enqueue(func() { c.handler.Proof(0, now) })
-			}
-			c.mu.Unlock()
-		case <-ctx.Done():
-			return nil
-		}
-		c.mu.Lock()
-		calls := c.calls
-		c.calls = nil
-		c.mu.Unlock()
-		for _, call := range calls {
-			call()
-		}
-	}
 }

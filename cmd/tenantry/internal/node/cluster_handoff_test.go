@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/shard"
-	"github.com/tenantry/tenantry/subscriber"
 )
 
 // TestMovesNeedNoOriginReads adds, drains, and restarts nodes. The tenants move between the nodes
@@ -18,7 +18,7 @@ func TestMovesNeedNoOriginReads(t *testing.T) {
 	inBubble(t, 3, func(c *testCluster) {
 		tenants := tenantNames(60)
 		c.warm(tenants)
-		before := c.awaitIdleOrigin()
+		before := c.awaitSecondReads()
 		done := make(chan struct{})
 		c.cleanups = append(c.cleanups, c.watchLive(tenants, done))
 		move := func(name string, change func()) {
@@ -43,7 +43,7 @@ func TestMovesNeedNoOriginReads(t *testing.T) {
 			})
 		}
 		close(done)
-	})
+	}, WithoutAudits)
 }
 
 // watchLive checks every 20 ms until done that each tenant is live on some node.
@@ -79,13 +79,14 @@ func TestDisturbedHandoff(t *testing.T) {
 	for name, disturb := range map[string]func(c *testCluster, giver, taker *testNode){
 		"giver crashes":      func(c *testCluster, giver, _ *testNode) { c.crash(giver) },
 		"taker crashes":      func(c *testCluster, _, taker *testNode) { c.crash(taker) },
-		"giver loses bus":    func(_ *testCluster, giver, _ *testNode) { giver.bus.setLive(false) },
-		"taker loses bus":    func(_ *testCluster, _, taker *testNode) { taker.bus.setLive(false) },
+		"giver loses bus":    func(c *testCluster, giver, _ *testNode) { c.bus.refuse(giver) },
+		"taker loses bus":    func(c *testCluster, _, taker *testNode) { c.bus.refuse(taker) },
 		"another node joins": func(c *testCluster, _, _ *testNode) { c.start(9) },
 		"taker leaves":       func(c *testCluster, _, taker *testNode) { c.leave(taker) },
 		"nothing happens":    func(*testCluster, *testNode, *testNode) {},
 		"calls to taker fail": func(c *testCluster, giver, taker *testNode) {
-			c.links.Cut([]string{giver.rpcAddr}, []string{taker.rpcAddr})
+			c.network.Partition(addresses(giver), []string{taker.RPC()})
+			c.network.Partition(addresses(taker), []string{giver.RPC()})
 		},
 		"giver pauses": func(c *testCluster, giver, _ *testNode) { c.pause(giver, 10*time.Second) },
 	} {
@@ -95,19 +96,14 @@ func TestDisturbedHandoff(t *testing.T) {
 				c.awaitOwners()
 				time.Sleep(time.Second)
 				giver, taker := c.nodes[1], c.nodes[3]
-				left := make(chan struct{})
-				go func() {
-					defer close(left)
-					giver.leave(c.Context())
-				}()
+				giver.stop()
 				time.Sleep(150 * time.Millisecond)
 				giver.setServing(false)
 				disturb(c, giver, taker)
-				<-left
-				giver.kill()
+				<-giver.ended
 				time.Sleep(5 * time.Second)
-				c.links.Heal()
-				taker.bus.setLive(true)
+				c.network.Heal()
+				c.bus.admit(taker)
 				c.awaitRing(30 * time.Second)
 				c.awaitOwners()
 				stop()
@@ -125,9 +121,7 @@ func TestMovesWithoutOrigin(t *testing.T) {
 		c.awaitIdleOrigin()
 		c.origin.setDown(true)
 		for _, tenant := range tenants[:30] {
-			c.bus.publish(&subscriber.Event{Tenant: tenant, Topic: "costs", Changes: []subscriber.Change{
-				{Kind: "user", Key: "a", Effect: subscriber.Invalidate},
-			}})
+			c.bus.publish(tenant, "users", `{"data":{"key":"a"}}`)
 		}
 		time.Sleep(10 * time.Second)
 		readAll := func(when string) {
@@ -146,13 +140,15 @@ func TestMovesWithoutOrigin(t *testing.T) {
 	})
 }
 
+func withBigLists(cfg *config.Config) { cfg.Origin.MaxBytes = 16 << 20 }
+
 // TestBigTenantMoves drains an owner of a tenant of nearly the maximum size. The handoff ends in
 // time and needs no read of the origin.
 func TestBigTenantMoves(t *testing.T) {
 	inBubble(t, 3, func(c *testCluster) {
 		c.origin.bigTenant = "t0"
 		c.warm(tenantNames(3))
-		before := c.awaitIdleOrigin()
+		before := c.awaitSecondReads()
 		owner := c.nodes[0].shard.OtherOwners("t0")[0].Name
 		began := time.Now()
 		c.leave(c.nodes[slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.name == owner })])
@@ -170,7 +166,7 @@ func TestBigTenantMoves(t *testing.T) {
 		if after := c.awaitIdleOrigin(); after != before {
 			c.Errorf("%d reads of the origin", after-before)
 		}
-	})
+	}, WithoutAudits, withBigLists)
 }
 
 // TestAllNodesRestartAtOnce drains all nodes together. None of them waits for another, and the new
@@ -180,19 +176,14 @@ func TestAllNodesRestartAtOnce(t *testing.T) {
 		tenants := tenantNames(40)
 		c.warm(tenants)
 		began := time.Now()
-		left := make(chan struct{})
 		for _, n := range c.nodes {
-			go func() { n.leave(c.Context()); left <- struct{}{} }()
+			n.stop()
 		}
-		for range c.nodes {
-			<-left
+		for _, n := range c.nodes {
+			<-n.ended
 		}
 		if took := time.Since(began); took > 5*time.Second {
 			c.Errorf("leaving took %v", took)
-		}
-		for _, n := range c.nodes {
-			n.setServing(false)
-			n.kill()
 		}
 		for i := range 4 {
 			c.start(i + 1)

@@ -2,71 +2,82 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
+	"flag"
 	"fmt"
+	"hash/fnv"
 	"log/slog"
+	"math/rand/v2"
+	"net/http"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/tenantry/tenantry/cache"
-	"github.com/tenantry/tenantry/cluster"
 	"github.com/tenantry/tenantry/cluster/clustertest"
-	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
-	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/rpc/client"
-	"github.com/tenantry/tenantry/rpc/peers"
-	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/shard"
 	"github.com/tenantry/tenantry/shard/ring"
 )
 
-// testCluster is a cluster in a synctest bubble. Gossip, rings, forwarding, and caches are real.
-// The network, the bus, and the origin are in memory.
+// The addresses in a simulated network. Node number i is at 10.0.0.i.
+const (
+	outsideIP  = "10.0.1.1"
+	busAddr    = outsideIP + ":6379"
+	originAddr = outsideIP + ":9000"
+)
+
+const simulatedKinds = "testdata/simulated-kinds.yaml"
+
+var defaults = config.Default()
+
+// testCluster is a cluster of whole nodes in a synctest bubble. They have the default settings,
+// except for their addresses and kinds. The network, the bus, and the origin are in memory.
 type testCluster struct {
 	*testing.T
 
-	gossip   *clustertest.Network
-	hosts    *rpctest.Network
-	links    *rpctest.Links
-	bus      *fakeBus
-	origin   *fakeOrigin
-	rings    *ring.Shared
-	cleanups []func()
-	// auditRate applies to the nodes that start next. With 0, they have no auditor.
-	auditRate int
-	// users serves the kind user to the nodes that start next. Nil: origin does.
-	users cache.Origin
-	// configureCache applies to the nodes that start next. It may be nil.
-	configureCache func(*cache.Config)
-	hasPaused      atomic.Bool
+	seed      uint64
+	options   []Option
+	network   *network
+	outside   *host           // has the bus, the origin, and the clients
+	transport *http.Transport // of the clients
+	bus       *fakeBus
+	origin    *fakeOrigin
+	rings     *ring.Shared
+	cleanups  []func()
+	hasPaused atomic.Bool
 
 	mu    sync.Mutex
 	nodes []*testNode // in the order of their start, including stopped ones
 }
 
-// testNode is a node without listeners of its own: the cluster's network serves its handler.
+// Option changes a default setting for a test. The external tests use options too.
+type Option = func(*config.Config)
+
+// WithoutAudits is for tests that count the reads of the origin, or change it without an event.
+func WithoutAudits(cfg *config.Config) { cfg.Telemetry.AuditPerSecond = 0 }
+
+// testNode is a node of a testCluster.
 type testNode struct {
-	*member
+	*Node
 
-	name, gossipAddr, rpcAddr string
-
-	cache     *cache.Cache
-	auditor   *shard.Auditor
-	bus       *fakeConn
-	transport *clustertest.Transport
-	handler   *rpc.Handler
-	host      *rpctest.Host
-	client    *client.Client
-	logs      *LogBuffer
-	stop      context.CancelFunc
-	ended     chan struct{}
+	shard  *shard.Node
+	host   *host
+	client *client.Client
+	logs   *LogBuffer
+	stop   context.CancelFunc // acts as SIGTERM
+	ended  chan struct{}
+	// lacksAuditService makes the node answer as an older release does.
+	lacksAuditService atomic.Bool
+	mustHandOver      atomic.Bool
 
 	mu       sync.Mutex
 	serving  bool
@@ -94,8 +105,42 @@ func (b *LogBuffer) String() string {
 	return b.buf.String()
 }
 
-// testRing is small, so that building it is fast.
-var testRing = ring.Settings{Partitions: 271, VirtualNodes: 20, Load: 1.25, Replicas: 2}
+var seedFlag = flag.Uint64("seed", 0, "seed of the simulated clusters; 0: a new one for each")
+
+// newSeed returns the seed of a simulation, and prints it if the test fails.
+func newSeed(t *testing.T) uint64 {
+	seed := cmp.Or(*seedFlag, rand.Uint64())
+	t.Cleanup(func() {
+		if !t.Failed() {
+			return
+		}
+		flags := fmt.Sprintf("-run '^%s$' -seed %d", strings.ReplaceAll(t.Name(), "/", "$/^"), seed)
+		if small() {
+			flags += " -short"
+		}
+		t.Logf("seed %d does not fix the order of goroutines, maps, and gossip, so repeat the test:\n"+
+			"go test ./cmd/tenantry/internal/node -count 20 %s", seed, flags)
+	})
+	return seed
+}
+
+// random returns the random numbers of one node or client. The others do not affect them.
+func (c *testCluster) random(name string) *rand.Rand {
+	hash := fnv.New64()
+	hash.Write([]byte(name))
+	return rand.New(&lockedSource{source: rand.NewPCG(c.seed, hash.Sum64())})
+}
+
+type lockedSource struct {
+	mu     sync.Mutex
+	source rand.Source
+}
+
+func (s *lockedSource) Uint64() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.source.Uint64()
+}
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // saves a fifth of the CPU time
@@ -107,20 +152,31 @@ func small() bool { return testing.Short() || raceEnabled }
 
 // inBubble runs a test with a cluster of size nodes, in parallel with other tests. It begins when
 // all nodes are in the ring.
-func inBubble(t *testing.T, size int, test func(c *testCluster)) {
+func inBubble(t *testing.T, size int, test func(c *testCluster), options ...Option) {
 	t.Helper()
 	t.Parallel()
+	simulate(t, newSeed(t), size, test, options...)
+}
+
+func simulate(t *testing.T, seed uint64, size int, test func(c *testCluster), options ...Option) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := &testCluster{
-			T: t, gossip: clustertest.NewNetwork(), hosts: &rpctest.Network{},
-			bus:    &fakeBus{conns: make(map[*fakeConn]bool)},
+			T: t, seed: seed, options: options, network: &network{Network: clustertest.NewNetwork()},
+			bus:    &fakeBus{conns: make(map[*busConn]bool), refused: make(map[string]bool)},
 			origin: &fakeOrigin{replaced: make(map[string][]time.Time)},
 		}
-		c.links = &rpctest.Links{Network: c.hosts}
 		var err error
-		if c.rings, err = ring.NewShared(testRing); err != nil {
+		c.rings, err = ring.NewShared(RingSettings(c.config("", "")))
+		if err != nil {
 			t.Fatal(err)
 		}
+		c.outside = c.network.newHost(outsideIP)
+		c.transport = &http.Transport{
+			DialContext: c.outside.dial, MaxIdleConnsPerHost: 16, DisableCompression: true,
+		}
+		go c.bus.serve(c.outside.listen(busAddr))
+		go http.Serve(c.outside.listen(originAddr), c.origin)
 		defer c.stopAll()
 		for i := range size {
 			c.start(i + 1)
@@ -152,12 +208,16 @@ func (c *testCluster) stopAll() {
 		cleanup()
 	}
 	for _, n := range c.nodes {
-		n.stop()
+		c.crash(n)
+	}
+	c.outside.crash()
+	for _, n := range c.nodes {
 		<-n.ended
 		if c.Failed() && len(c.nodes) < 6 {
 			c.Logf("log of %s:\n%s", n.name, n.logs)
 		}
 	}
+	time.Sleep(time.Second) // the bus and the origin finish their replies
 }
 
 // start starts the node with this number. The first and the third node are seeds.
@@ -165,59 +225,43 @@ func (c *testCluster) start(number int) *testNode {
 	return c.startNamed(fmt.Sprint("n", number), number)
 }
 
+func (c *testCluster) config(name, ip string) *config.Config {
+	cfg := config.Default()
+	cfg.Node.Name = name
+	at := config.Address(ip)
+	cfg.Listen = config.Listen{RPC: at + ":7070", Admin: at + ":7071", Gossip: at + ":7946"}
+	cfg.Cluster.Join = []config.Address{"10.0.0.1:7946", "10.0.0.3:7946"}
+	cfg.Redis.Addresses = []config.RedisAddress{busAddr}
+	cfg.Origin.URL = "http://" + originAddr
+	cfg.Kinds.File = simulatedKinds
+	for _, option := range c.options {
+		option(cfg)
+	}
+	return cfg
+}
+
 // startNamed starts a node with the addresses of a number and any name.
 func (c *testCluster) startNamed(name string, number int) *testNode {
 	n := &testNode{
-		name: name, gossipAddr: fmt.Sprintf("10.0.0.%d:7946", number),
-		rpcAddr: fmt.Sprintf("10.0.0.%d:7070", number), bus: newFakeConn(name), logs: new(LogBuffer),
+		host: c.network.newHost(fmt.Sprint("10.0.0.", number)), logs: new(LogBuffer),
 		ended: make(chan struct{}), serving: true,
 	}
-	log := slog.New(slog.NewTextHandler(n.logs, nil))
-	kinds := testKinds()
-	var source cache.Origin = c.origin
-	if c.users != nil {
-		source = withUsers{c.origin, c.users}
-	}
-	cfg := cache.Config{Kinds: kinds, Origin: source, Bound: bound}
-	if c.configureCache != nil {
-		c.configureCache(&cfg)
-	}
-	n.cache = cache.New(cfg)
-	n.member = &member{
-		shard: shard.New(shard.Config{
-			Kinds: kinds, Cache: n.cache, IdleTimeout: 5 * time.Minute, Logger: log,
-		}),
-		timeouts: timeouts{warm: 10 * time.Second, drain: 20 * time.Second}, log: log,
-	}
-	n.shard.SetBus(n.bus)
-	n.bus.handler = n.shard
-	n.transport = c.gossip.NewTransport(n.gossipAddr)
-	if err := n.join(cluster.Config{
-		Name: name, Address: n.rpcAddr, Algorithm: testRing.Algorithm(), Transport: n.transport,
-		Join: []string{"10.0.0.1:7946", "10.0.0.3:7946"}, Logger: log,
-	}, peers.Config{Transport: c.links.From(n.rpcAddr), Logger: log}, c.rings); err != nil {
-		c.Fatal(err)
-	}
-	if c.auditRate > 0 {
-		n.auditor = shard.NewAuditor(n.shard, shard.AuditConfig{
-			PerSecond: c.auditRate, MaxLag: 10 * time.Second, Invalidate: n.peers.Invalidate,
-			HasRoom: func(string, *cache.Kind) bool { return true },
-		})
-	}
-	n.handler = rpc.NewHandler(rpc.Config{
-		Node: n.shard, Readiness: n.shard, Authenticate: tenantAdmin, Name: name,
-		Epoch: n.shard.Epoch, Peers: n.peers, Secrets: []string{n.token()}, Members: n.list,
-		Logger: log, Auditor: n.auditor, TenantOriginConcurrency: func(string) int { return 8 },
-	})
-	n.host = c.hosts.Serve(n.rpcAddr, n.handler)
+	env := n.host.environment()
+	env.Rings = c.rings
+	env.Random = c.random(fmt.Sprint("node ", len(c.started())))
 	var err error
-	n.client, err = client.New(client.Config{
-		Nodes: []string{"http://" + n.rpcAddr}, Transport: c.links.From("client"),
-	})
+	n.Node, err = New(c.config(name, n.host.ip), "test", n.logs.Logger(), env)
 	if err != nil {
 		c.Fatal(err)
 	}
-	c.bus.add(n.bus)
+	n.shard = n.member.shard
+	n.client = c.newClient(n, "")
+	n.rpc.Wrap(n.hideAuditService)
+	n.host.onClose = func(address string) {
+		if address == n.RPC() {
+			c.exit(n)
+		}
+	}
 	c.run(n)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -225,97 +269,85 @@ func (c *testCluster) startNamed(name string, number int) *testNode {
 	return n
 }
 
-// withUsers is an origin that reads users from another one.
-type withUsers struct {
-	cache.Origin
-
-	users cache.Origin
-}
-
-func (o withUsers) Get(ctx context.Context, tenant string, kind *cache.Kind, key,
-	etag string) (cache.Document, error) {
-	if kind.Name == "user" {
-		return o.users.Get(ctx, tenant, kind, key, etag)
+// newClient returns a client of one node. The token may be empty.
+func (c *testCluster) newClient(n *testNode, token string) *client.Client {
+	cfg := client.Config{Nodes: []string{"http://" + n.RPC()}, Transport: c.transport}
+	if token != "" {
+		cfg.Token = client.StaticToken(token)
 	}
-	return o.Origin.Get(ctx, tenant, kind, key, etag)
-}
-
-func testKinds() []*cache.Kind {
-	kind := func(id int, name string, class cache.Class) *cache.Kind {
-		return &cache.Kind{
-			ID: id, Name: name, Class: class, TTL: time.Hour, NegativeTTL: time.Minute,
-			MaxStale: time.Minute, ConfirmAfter: 200 * time.Millisecond, Listed: class == cache.Critical,
-		}
+	to, err := client.New(cfg)
+	if err != nil {
+		c.Fatal(err)
 	}
-	return []*cache.Kind{kind(0, "cost", cache.Critical), kind(1, "user", cache.Reference)}
+	return to
 }
 
-// run runs a node until it is stopped. In the end, the node must have unfollowed all tenants.
+// run runs a node until it stops or crashes. In the end, it must have freed all tenants.
 func (c *testCluster) run(n *testNode) {
 	ctx, stop := context.WithCancel(c.Context())
 	n.stop = stop
-	g, ctx := errgroup.WithContext(ctx)
-	for _, run := range append(n.tasks(), n.bus.run, n.cache.Run) {
-		g.Go(func() error { return run(ctx) })
-	}
-	if n.auditor != nil {
-		g.Go(func() error { return n.auditor.Run(ctx) })
-	}
 	go func() {
 		defer close(n.ended)
-		if err := g.Wait(); err != nil {
+		defer n.host.crash() // the process ends
+		if err := n.Run(ctx); err != nil && !errors.Is(err, syscall.ENETDOWN) {
 			c.Errorf("%s: %v", n.name, err)
 		}
-		if left := n.bus.tenants(); len(left) > 0 || n.shard.Active() > 0 {
-			c.Errorf("%s still follows %v at the end, with %d active tenants", n.name, left,
-				n.shard.Active())
+		if active := n.shard.Active(); active > 0 {
+			c.Errorf("%s ends with %d active tenants", n.name, active)
 		}
-		c.bus.remove(n.bus)
 	}()
 }
 
-// leave stops a node as SIGTERM does. Once it has left, no other node may call it.
-func (c *testCluster) leave(n *testNode) {
-	c.Helper()
-	n.leave(c.Context())
+// exit is called before a node closes its rpc port.
+func (c *testCluster) exit(n *testNode) {
+	n.setServing(false)
+	if !n.mustHandOver.Load() {
+		return
+	}
 	if !n.shard.Drained() {
 		c.Errorf("%s has left with %d tenants", n.name, n.shard.Active())
 	}
-	n.setServing(false)
-	time.Sleep(100 * time.Millisecond) // finish the calls in flight
-	n.host.Requests()
-	time.Sleep(300 * time.Millisecond)
-	for _, path := range n.host.Requests() {
-		if path == tenantryv1connect.PeerServiceGetProcedure {
-			c.Errorf("%s has left and still gets reads", n.name)
+	for _, other := range c.ready() {
+		if r, _, _ := other.shard.Ring(); r != nil && slices.Contains(memberNames(r), n.name) {
+			c.Errorf("%s has left, and is still in the ring of %s", n.name, other.name)
 		}
 	}
-	n.kill()
+}
+
+// leave stops a node as SIGTERM does. When its port closes, it must have no tenants, and no other
+// node may forward reads to it.
+func (c *testCluster) leave(n *testNode) {
+	n.mustHandOver.Store(true)
+	n.stop()
+	<-n.ended
 }
 
 // crash stops a node without any message to the others.
 func (c *testCluster) crash(n *testNode) {
 	n.setServing(false)
-	n.transport.Crash()
-	c.bus.remove(n.bus)
-	n.kill()
+	n.host.crash()
 }
 
-// kill closes the connections of a node and stops it.
-func (n *testNode) kill() {
-	n.host.Kill()
-	n.stop()
-	<-n.ended
-}
-
-// pause freezes the process of a node for some time.
+// pause makes a node look frozen to the others for some time. A bubble cannot stop its timers, so
+// its own calls go on. Otherwise it would count their timeouts as failures of the origin.
 func (c *testCluster) pause(n *testNode, d time.Duration) {
 	c.hasPaused.Store(true)
-	c.gossip.Stall(n.gossipAddr)
-	n.host.Freeze()
+	gossip := n.member.self().GossipAddress.String()
+	c.network.Stall(gossip)
+	c.network.Stall(n.RPC())
 	time.Sleep(d)
-	c.gossip.Resume(n.gossipAddr)
-	n.host.Work(0)
+	c.network.Resume(gossip)
+	c.network.Resume(n.RPC())
+}
+
+// addresses returns all addresses of the nodes.
+func addresses(nodes ...*testNode) (all []string) {
+	for _, n := range nodes {
+		for _, port := range n.host.ports {
+			all = append(all, port.Addr())
+		}
+	}
+	return all
 }
 
 // setServing decides whether clients send requests to the node.
@@ -383,8 +415,8 @@ func (c *testCluster) await(timeout time.Duration, condition string, ok func() b
 	for synctest.Wait(); !ok(); synctest.Wait() {
 		if time.Since(began) > timeout {
 			for _, n := range c.serving() {
-				c.Logf("%s sees %v, ring %x of %d", n.name, n.cluster.Members(), n.shard.Epoch(),
-					n.ringSize())
+				c.Logf("%s sees %v, ring %x of %d", n.name, n.member.cluster.Members(), n.shard.Epoch(),
+					n.RingMembers())
 			}
 			c.Fatalf("not within %v: %s", timeout, condition)
 		}

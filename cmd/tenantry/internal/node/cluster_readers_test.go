@@ -5,14 +5,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/shard"
-	"github.com/tenantry/tenantry/subscriber"
 )
 
 // tenantNames returns t0, t1, and so on.
@@ -27,7 +25,7 @@ func tenantNames(n int) []string {
 // startReaders reads the tenants in turn through all serving nodes and changes them, until stop.
 // Each read must succeed in time, and a FRESH answer must keep the coherence promise.
 func (c *testCluster) startReaders(tenants []string) (stop func()) {
-	readers, pause := 6, 50*time.Millisecond
+	readers, pause := 4, 100*time.Millisecond
 	if small() {
 		readers, pause = 3, 2*pause
 	}
@@ -35,18 +33,20 @@ func (c *testCluster) startReaders(tenants []string) (stop func()) {
 	var running sync.WaitGroup
 	var turn atomic.Int64
 	stats := &readStats{}
-	for range readers {
+	for i := range readers {
+		random := c.random(fmt.Sprint("reader ", i))
 		running.Go(func() {
 			for ctx.Err() == nil {
-				c.read(stats, tenants[int(turn.Add(1))%len(tenants)])
-				time.Sleep(rand.N(pause))
+				c.read(random, stats, tenants[int(turn.Add(1))%len(tenants)])
+				time.Sleep(time.Duration(random.Int64N(int64(pause))))
 			}
 		})
 	}
 	running.Go(func() {
+		random := c.random("writer")
 		for ctx.Err() == nil {
-			c.change(tenants[rand.IntN(len(tenants))])
-			time.Sleep(rand.N(pause))
+			c.change(tenants[random.IntN(len(tenants))])
+			time.Sleep(time.Duration(random.Int64N(int64(pause))))
 		}
 	})
 	stop = sync.OnceFunc(func() {
@@ -56,19 +56,15 @@ func (c *testCluster) startReaders(tenants []string) (stop func()) {
 			stats.fresh, stats.longest)
 	})
 	c.cleanups = append(c.cleanups, stop)
+	c.await(10*time.Second, "all tenants are active", func() bool {
+		return len(c.bus.followers()) == len(tenants)
+	})
 	return stop
 }
 
 // change changes a tenant at the origin and publishes the event.
 func (c *testCluster) change(tenant string) {
-	version := c.origin.change(tenant)
-	c.bus.publish(&subscriber.Event{
-		Tenant: tenant, Topic: "costs", Version: version, Versioned: true,
-		Changes: []subscriber.Change{
-			{Kind: "cost", Key: "a", Effect: subscriber.Set, Value: strconv.AppendUint(nil, version, 10)},
-			{Kind: "user", Key: "a", Effect: subscriber.Invalidate},
-		},
-	})
+	c.bus.announce(tenant, c.origin.change(tenant))
 }
 
 type readStats struct {
@@ -79,10 +75,10 @@ type readStats struct {
 
 // read reads a tenant through a random node. It ignores the answer if clients were told to leave
 // that node in the meantime.
-func (c *testCluster) read(stats *readStats, tenant string) {
+func (c *testCluster) read(random *rand.Rand, stats *readStats, tenant string) {
 	serving := c.serving()
-	n := serving[rand.IntN(len(serving))]
-	kind := []string{"cost", "cost", "user"}[rand.IntN(3)]
+	n := serving[random.IntN(len(serving))]
+	kind := []string{"cost", "cost", "user"}[random.IntN(3)]
 	ctx, cancel := context.WithTimeout(c.Context(), 5*time.Second)
 	defer cancel()
 	isServing, switches := n.isServing()
@@ -111,7 +107,8 @@ func (c *testCluster) read(stats *readStats, tenant string) {
 	}
 	stats.fresh++
 	v := e.Freshness.GetVersion()
-	if replaced, ok := c.origin.replacedAt(tenant, v); ok && began.Sub(replaced) > bound {
+	replaced, ok := c.origin.replacedAt(tenant, v)
+	if ok && began.Sub(replaced) > defaults.Coherence.Bound {
 		c.Errorf("%s %s through %s, answered by %s: version %d was replaced %v before the request",
 			tenant, kind, n.name, e.Freshness.GetNode(), v, began.Sub(replaced))
 	}
@@ -145,12 +142,19 @@ func (c *testCluster) readAll(when string, nodes []*testNode, tenants []string, 
 // awaitOwners waits until exactly the owners of each active tenant follow it.
 func (c *testCluster) awaitOwners() {
 	c.Helper()
-	want := min(testRing.Replicas, len(c.serving()))
+	want := min(defaults.Ring.Replicas, len(c.serving()))
 	condition := fmt.Sprint("each tenant is followed by exactly its ", want, " owners")
+	ips := make(map[string]string)
+	for _, n := range c.serving() {
+		ips[n.name] = n.host.ip
+	}
 	took := c.await(15*time.Second, condition, func() bool {
 		r, _, _ := c.serving()[0].shard.Ring()
 		for tenant, followers := range c.bus.followers() {
 			owners := r.Names(r.Lookup(tenant))
+			for i, name := range owners {
+				owners[i] = ips[name]
+			}
 			slices.Sort(owners)
 			if len(owners) != want || !slices.Equal(owners, followers) {
 				return false
@@ -178,6 +182,14 @@ func (c *testCluster) liveNodes(tenant string) (n int) {
 		}
 	}
 	return n
+}
+
+// awaitSecondReads waits for the second reads of new tenants, which origin.max_lag causes. It
+// returns the number of reads so far.
+func (c *testCluster) awaitSecondReads() int {
+	c.Helper()
+	time.Sleep(defaults.Origin.MaxLag + defaults.Coherence.Bound)
+	return c.awaitIdleOrigin()
 }
 
 // awaitIdleOrigin waits until no more reads arrive at the origin, and returns their number so far.

@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"regexp"
 	"runtime"
@@ -26,8 +25,10 @@ type keeper struct {
 }
 
 func (c *testCluster) keepAt(n *testNode, tenants []string) *keeper {
-	stream, err := tenantryv1connect.NewSessionServiceClient(&http.Client{Transport: c.hosts},
-		"http://"+n.rpcAddr).Session(c.Context())
+	h2c := &http.Transport{DialContext: c.outside.dial, Protocols: new(http.Protocols)}
+	h2c.Protocols.SetUnencryptedHTTP2(true)
+	stream, err := tenantryv1connect.NewSessionServiceClient(&http.Client{Transport: h2c},
+		"http://"+n.RPC()).Session(c.Context())
 	if err != nil {
 		c.Fatal(err)
 	}
@@ -72,7 +73,6 @@ func (k *keeper) update() bool {
 	return len(k.copies) == len(k.tenants)
 }
 
-// Copies follow random changes, at owners and elsewhere, while nodes come and go.
 // goroutinesInBubble leaves out the goroutines of tests that run in parallel.
 func goroutinesInBubble(t *testing.T) int {
 	stacks := make([]byte, 32<<20)
@@ -84,6 +84,7 @@ func goroutinesInBubble(t *testing.T) int {
 	return len(regexp.MustCompile(string(bubble)+`\b`).FindAllIndex(stacks, -1))
 }
 
+// Copies follow random changes, at owners and elsewhere, while nodes come and go.
 func TestSessionInCluster(t *testing.T) {
 	inBubble(t, 4, func(c *testCluster) {
 		var tenants []string
@@ -98,18 +99,18 @@ func TestSessionInCluster(t *testing.T) {
 		if n := goroutinesInBubble(c.T) - before; n >= len(tenants) {
 			c.Errorf("%d goroutines for %d feeds", n, len(tenants))
 		}
-		random, versions := rand.New(rand.NewPCG(1, 1)), make(map[string]int)
+		random, changes := c.random("writer"), make(map[string]int)
 		check := func(after string, wait time.Duration) {
 			for range 40 {
 				tenant := tenants[random.IntN(len(tenants))]
 				c.change(tenant)
-				versions[tenant]++
+				changes[tenant]++
 			}
 			time.Sleep(wait)
 			k.update()
 			for tenant, got := range k.copies {
-				if got != fmt.Sprint(versions[tenant]) {
-					c.Errorf("after %s, %s has %s, want %d", after, tenant, got, versions[tenant])
+				if want := 1 + changes[tenant]; got != fmt.Sprint(want) {
+					c.Errorf("after %s, %s has %s, want %d", after, tenant, got, want)
 				}
 			}
 			c.await(time.Minute, "all copies after "+after, k.update)
@@ -119,23 +120,23 @@ func TestSessionInCluster(t *testing.T) {
 			c.Errorf("%d reads in spite of replacements", k.reads)
 		}
 		c.start(5)
-		check("a join", bound)
+		check("a join", defaults.Coherence.Bound)
 		c.crash(c.nodes[1])
-		check("a crash", bound)
-		c.nodes[2].host.Freeze()
-		check("a freeze", bound)
-		c.nodes[2].host.Work(0)
-		c.nodes[0].bus.setLive(false)
-		time.AfterFunc(time.Second, func() { c.nodes[0].bus.setLive(true) })
-		check("lost events", bound)
+		check("a crash", defaults.Coherence.Bound)
+		c.network.Stall(c.nodes[2].RPC())
+		check("a freeze", defaults.Coherence.Bound)
+		c.network.Resume(c.nodes[2].RPC())
+		c.bus.refuse(c.nodes[0])
+		time.AfterFunc(time.Second, func() { c.bus.admit(c.nodes[0]) })
+		check("lost events", defaults.Coherence.Bound)
 	})
 }
 
 // Nobody reads at the node, but the auditor still finds a change without an event.
 func TestSessionCountsAsRead(t *testing.T) {
-	auditedCluster(t, false, func(c *testCluster, nodes []*testNode) {
-		tenants := []string{c.ownedBy(nodes[0], nodes[1]), c.ownedBy(nodes[1], nodes[2])}
-		k := c.keepAt(nodes[0], tenants)
+	inBubble(t, 3, func(c *testCluster) {
+		tenants := []string{c.ownedBy(c.nodes[0], c.nodes[1]), c.ownedBy(c.nodes[1], c.nodes[2])}
+		k := c.keepAt(c.nodes[0], tenants)
 		for range 3 { // the reads have had their samples
 			time.Sleep(20 * time.Second)
 			k.update()
@@ -145,7 +146,7 @@ func TestSessionCountsAsRead(t *testing.T) {
 		}
 		c.await(time.Minute, "healed copies", func() bool {
 			time.Sleep(time.Second)
-			return k.update() && k.copies[tenants[0]]+k.copies[tenants[1]] == "11"
+			return k.update() && k.copies[tenants[0]]+k.copies[tenants[1]] == "22"
 		})
 	})
 }

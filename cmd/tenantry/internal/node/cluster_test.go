@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 )
@@ -44,38 +43,22 @@ func TestClusterSurvivesPartition(t *testing.T) {
 		stop := c.startReaders(tenantNames(60))
 		c.awaitOwners()
 		a, b := c.nodes[:(size+1)/2], c.nodes[(size+1)/2:]
-		c.gossip.Partition(gossipAddrs(a), gossipAddrs(b))
-		c.links.Cut(rpcAddrs(a), rpcAddrs(b))
+		c.network.Partition(addresses(a...), addresses(b...))
 		c.awaitRing(30*time.Second, a...)
 		c.awaitRing(30*time.Second, b...)
 		time.Sleep(10 * time.Second)
 		for _, side := range [][]*testNode{a, b} {
 			for _, n := range side {
-				if n.ringSize() != len(side) {
-					c.Errorf("%s has a ring of %d", n.name, n.ringSize())
+				if n.RingMembers() != len(side) {
+					c.Errorf("%s has a ring of %d", n.name, n.RingMembers())
 				}
 			}
 		}
-		c.gossip.Heal()
-		c.links.Heal()
+		c.network.Heal()
 		c.awaitRing(30 * time.Second)
 		c.awaitOwners()
 		stop()
 	})
-}
-
-func gossipAddrs(nodes []*testNode) (all []string) {
-	for _, n := range nodes {
-		all = append(all, n.gossipAddr)
-	}
-	return all
-}
-
-func rpcAddrs(nodes []*testNode) (all []string) {
-	for _, n := range nodes {
-		all = append(all, n.rpcAddr)
-	}
-	return all
 }
 
 // TestRollingRestart restarts every node, half of them without waiting for the ring.
@@ -127,11 +110,9 @@ func TestClusterSurvivesCrashOfMostNodes(t *testing.T) {
 			inBubble(t, 9, func(c *testCluster) {
 				stop := c.startReaders(tenantNames(60))
 				c.awaitOwners()
-				var crashing sync.WaitGroup
 				for _, n := range c.nodes[remaining:] {
-					crashing.Go(func() { c.crash(n) })
+					c.crash(n)
 				}
-				crashing.Wait()
 				c.awaitRing(30 * time.Second)
 				c.awaitOwners()
 				stop()
@@ -165,13 +146,13 @@ func TestPausedNodeReturns(t *testing.T) {
 func TestReadsWithoutOrigin(t *testing.T) {
 	forEachSize(t, func(c *testCluster, size int) {
 		tenants := tenantNames(60)
-		stats := &readStats{}
+		stats, random := &readStats{}, c.random("reader")
 		for _, tenant := range tenants {
-			c.read(stats, tenant)
+			c.read(random, stats, tenant)
 		}
 		time.Sleep(5 * time.Second)
 		c.origin.setDown(true)
-		time.Sleep(2 * bound)
+		time.Sleep(2 * defaults.Coherence.Bound)
 		c.readAll("before the join", c.ready(), tenants, "cost")
 		c.start(size + 1)
 		for range 10 {
@@ -188,7 +169,7 @@ func TestReadsWithoutOrigin(t *testing.T) {
 // ready returns the serving nodes that are ready.
 func (c *testCluster) ready() (all []*testNode) {
 	for _, n := range c.serving() {
-		if ready, _, _ := n.readiness(); ready {
+		if ready, _, _ := n.Readiness(); ready {
 			all = append(all, n)
 		}
 	}
@@ -205,24 +186,24 @@ func TestLostBusKeepsRing(t *testing.T) {
 		expectReady := func(want ...bool) {
 			c.Helper()
 			for i, n := range c.nodes {
-				if got, reasons, _ := n.readiness(); got != want[i] {
+				if got, reasons, _ := n.Readiness(); got != want[i] {
 					c.Errorf("%s: ready is %v, reasons %v", n.name, got, reasons)
 				}
 			}
 		}
-		c.nodes[0].bus.setLive(false)
+		c.bus.refuse(c.nodes[0])
 		time.Sleep(4 * time.Second)
 		expectReady(true, true, true)
 		time.Sleep(3 * time.Second)
 		expectReady(false, true, true)
-		c.nodes[1].bus.setLive(false)
-		c.nodes[2].bus.setLive(false)
+		c.bus.refuse(c.nodes[1])
+		c.bus.refuse(c.nodes[2])
 		time.Sleep(3 * time.Second)
 		expectReady(true, true, true)
 		time.Sleep(20 * time.Second) // several times the grace period of a lost bus
 		expectReady(true, true, true)
 		for _, n := range c.nodes {
-			n.bus.setLive(true)
+			c.bus.admit(n)
 			time.Sleep(2 * time.Second)
 			expectReady(true, true, true)
 		}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/base64"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -25,12 +27,14 @@ func TestValidConfigurationsStart(t *testing.T) {
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
 	started := 0
 	for key := range strictyaml.Keys(config.Default()) {
 		if strings.HasPrefix(key.Path, "listen.") {
-			continue // the port may be in use
+			continue // no configuration can tell whether a port is free
 		}
-		values := valuesOf(key, text)
+		values := valuesOf(key, text, server.Listener.Addr().String())
 		if testing.Short() {
 			values = values[:min(len(values), 2)]
 		}
@@ -43,11 +47,10 @@ func TestValidConfigurationsStart(t *testing.T) {
 			if err != nil {
 				continue
 			}
-			cfg.Listen = config.Listen{RPC: "127.0.0.1:0", Admin: "127.0.0.1:0", Gossip: "127.0.0.1:0"}
 			if _, err := netip.ParseAddr(cfg.Advertise.Gossip.Host()); err != nil {
 				cfg.Advertise.Gossip = "" // nobody knows the name
 			}
-			n, err := node.New(cfg, "test", slog.New(slog.DiscardHandler), node.Environment{})
+			n, err := node.New(cfg, "test", slog.New(slog.DiscardHandler), node.Isolated())
 			if err != nil {
 				t.Errorf("%s: %.100q: %v", key.Path, value, err)
 				continue
@@ -62,7 +65,7 @@ func TestValidConfigurationsStart(t *testing.T) {
 }
 
 // valuesOf returns values of a key, valid ones and others. They are few, because each costs 10 ms.
-func valuesOf(key strictyaml.Key, file string) []string {
+func valuesOf(key strictyaml.Key, file, address string) []string {
 	if low := key.Tag.Get("min"); low != "" {
 		return []string{low, key.Tag.Get("max")}
 	}
@@ -71,7 +74,7 @@ func valuesOf(key strictyaml.Key, file string) []string {
 	}
 	long := strings.Repeat("x", 60)
 	return []string{
-		"a b", "é", long, long + long + long, "http://a/b", "10.0.0.1:1",
+		"a b", "é", long, long + long + long, "http://" + address + "/b", address,
 		long + "." + long + "." + long + ":1", base64.StdEncoding.EncodeToString(make([]byte, 32)),
 	}
 }
