@@ -163,7 +163,8 @@ func (cfg *Config) setDefaults() {
 	}
 	cfg.ProofTTL, cfg.Bound = cmp.Or(cfg.ProofTTL, 3*time.Second), cmp.Or(cfg.Bound, 4*time.Second)
 	if cfg.ActiveStatuses == nil {
-		cfg.ActiveStatuses = func() []string { return []string{"active"} }
+		active := []string{"active"}
+		cfg.ActiveStatuses = func() []string { return active }
 	}
 	if cfg.Decisions == nil {
 		cfg.Decisions = func() DecisionOptions { return DecisionOptions{} }
@@ -214,9 +215,11 @@ func NewHandler(cfg Config) *Handler {
 	if cfg.TenantRate != nil {
 		rates = limit.NewRates(cfg.TenantRate, cfg.TenantRefused)
 	}
-	d := dispatch.New(cfg.Node, cfg.Peers, cfg.Name, cfg.Epoch, rates, cfg.Registerer)
-	d = d.WithBatches(cfg.TenantOriginConcurrency)
-	d = d.WithMinRules(func() uint32 { return cfg.Decisions().MinRules() })
+	d := dispatch.New(dispatch.Config{
+		Node: cfg.Node, Peers: cfg.Peers, Name: cfg.Name, Epoch: cfg.Epoch, Settings: cfg.settings,
+		Bound: cfg.Bound, Rates: rates, OriginConcurrency: cfg.TenantOriginConcurrency,
+		Registerer: cfg.Registerer,
+	})
 	forLibraries := d
 	if cfg.Auditor != nil {
 		d, forLibraries = d.WithAudit(cfg.Auditor.CountAnswer), d.WithAudit(cfg.Auditor.CountInput)

@@ -12,6 +12,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -66,6 +67,7 @@ func (s *peerService) Get(ctx context.Context,
 	b := &peerBatch{
 		results: newResults(s.dispatcher, s.toError, n), request: req, tracer: s.tracer,
 		peerResults: make([]tenantryv1.PeerResult, n), decisions: s.decisions,
+		definitions: s.dispatcher.Definitions(),
 	}
 	if req.GetNoWait() {
 		for i := range n {
@@ -89,14 +91,30 @@ type peerBatch struct {
 	request     *tenantryv1.PeerServiceGetRequest
 	tracer      trace.Tracer
 	decisions   *entitlement.Service
+	definitions definition.Set // before the reads
 	peerResults []tenantryv1.PeerResult
+}
+
+// admitDefinition gives a result the hash of this node. On a conflict, it empties the result and
+// returns false.
+func admitDefinition(own definition.Set, read *tenantryv1.PeerRead, p *tenantryv1.PeerResult) bool {
+	hash := own.Read(read)
+	conflicts := hash.Conflicts(definition.Hash(read.GetDefinitionHash()))
+	if conflicts {
+		p.Reset()
+	}
+	p.DefinitionHash = uint64(hash)
+	return !conflicts
 }
 
 // read fills result i.
 func (b *peerBatch) read(ctx context.Context, i int) {
 	p := &b.peerResults[i]
-	p.Result = &b.items[i]
 	read := b.request.GetReads()[i]
+	if !admitDefinition(b.definitions, read, p) {
+		return
+	}
+	p.Result = &b.items[i]
 	p.ForDecision = read.GetForDecision()
 	if read.GetTraceparent() != "" {
 		var span trace.Span
@@ -168,8 +186,13 @@ func (b *peerBatch) readEntry(ctx context.Context, k request.Key,
 func (b *peerBatch) finish() []*tenantryv1.PeerResult {
 	results := make([]*tenantryv1.PeerResult, len(b.peerResults))
 	bytes := 0
+	definitions := b.dispatcher.Definitions()
+	hasReloaded := !definitions.Equal(b.definitions)
 	for i := range b.peerResults {
 		results[i] = &b.peerResults[i]
+		if hasReloaded && results[i].Result != nil { // the read may have used the new definition
+			admitDefinition(definitions, b.request.GetReads()[i], results[i])
+		}
 		n := len(b.items[i].Value) + results[i].GetVerdict().SizeVT() +
 			results[i].GetOriginSide().SizeVT()
 		if bytes += n; bytes <= maxPeerBytes || bytes == n {
@@ -194,8 +217,18 @@ func (s *peerService) Keys(ctx context.Context,
 	if err := k.Validate("key"); err != nil {
 		return nil, err
 	}
+	conflicts := func() bool {
+		own := s.dispatcher.Definitions().Kind(k.Kind)
+		return own.Conflicts(definition.Hash(req.GetDefinitionHash()))
+	}
+	if conflicts() {
+		return nil, shard.ErrNotHeld
+	}
 	keys, next, err := s.dispatcher.Keys(ctx, k.Tenant, k.Kind, req.GetCursor(),
 		int(min(max(req.GetCount(), 1), dispatch.MaxKeys)))
+	if conflicts() { // a reload came between
+		return nil, shard.ErrNotHeld
+	}
 	return &tenantryv1.KeysResponse{Keys: keys, Cursor: next}, err
 }
 

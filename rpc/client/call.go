@@ -22,12 +22,11 @@ type call struct {
 	client   *Client
 	tenant   string
 	token    string
-	pool     *session.Pool // nil: only unary calls
-	now      near.Instant  // at which copies must be fresh
-	deadline time.Time     // zero until the call first waits
-	asked    *url.URL      // the node of the last session, or nil
-	lease    *near.Lease   // of the last session, or nil
-	rules    uint32        // that the node of a session must have; 0: any
+	pool     *session.Pool    // nil: only unary calls
+	now      near.Instant     // at which copies must be fresh
+	deadline time.Time        // zero until the call first waits
+	asked    *url.URL         // the node of the last session, or nil
+	only     *session.Session // that may answer reads; nil: any
 }
 
 // begin finds the token and its sessions.
@@ -121,10 +120,10 @@ func (c *call) read(ctx context.Context, reads []session.Read) bool {
 	defer span.End()
 	last, complete := c.pool.Read(ctx, session.Request{
 		Tenant: c.tenant, Reads: reads, Keep: c.client.sessions.kept.has(c.tenant),
-		Traceparent: traceparent(ctx), Rules: c.rules,
+		Traceparent: traceparent(ctx), Only: c.only,
 	})
 	if last != nil {
-		c.asked, c.lease = last.Address.URL, last.Lease()
+		c.asked = last.Address.URL
 	}
 	if !complete {
 		span.SetStatus(codes.Error, "")

@@ -17,7 +17,6 @@ import (
 
 // ask begins a call for a question, and adds the quantity of the client to it.
 func (c *call) ask(ctx context.Context, q *decision.Question) (err error) {
-	c.rules = decision.Rules
 	if text := c.client.quantity; text != nil {
 		if q.Quantity, err = decision.ParseQuantity(*text); err != nil {
 			return nodeError(connect.CodeInvalidArgument, "invalid_argument",
@@ -191,15 +190,18 @@ func (in *inputs) document(name decision.Input) (_ decision.Document, exists boo
 }
 
 // fetch reads the missing inputs side by side, and reports whether they are fresh. It takes a
-// second round if the roles or the account of the user were not known.
+// second step if the roles or the account of the user were not known. All inputs and the settings
+// come from one session, because nodes may define their kinds differently.
 func (c *call) fetch(ctx context.Context, in *inputs, q *decision.Question,
 	operations []string) bool {
 	ctx, cancel := c.withPatience(ctx)
 	defer cancel()
 	s := c.pick(ctx, nil)
-	if s == nil {
+	if s == nil || s.Lease().GetRules() != decision.Rules {
 		return false
 	}
+	c.only = s
+	in.view = c.pool.CopiesAt(s, c.tenant, c.now)
 	options := s.Lease().Settings().Options
 	in.fetched = make(map[decision.Input]*tenantryv1.BatchGetResult)
 	for range 2 {
@@ -218,7 +220,7 @@ func (c *call) fetch(ctx context.Context, in *inputs, q *decision.Question,
 			}
 		}
 		c.now = c.client.sessions.store.Now()
-		in.now, in.view, in.lease = c.now, usable(c.pool.Copies(c.tenant, c.now)), c.lease
+		in.now, in.view, in.lease = c.now, c.pool.CopiesAt(s, c.tenant, c.now), s.Lease()
 	}
 	in.age, in.missing = 0, false
 	return true

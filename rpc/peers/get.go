@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,10 +36,16 @@ type Answer struct {
 	ForDecision bool
 	// Rules is the version of the node's rules for decisions. It is 0 before version 2.
 	Rules uint32
+	// Definition is the node's definition_hash for the read. It is 0 before release 0.4.0.
+	Definition uint64
 }
 
 // ErrNoOwner means that no owner has an answer. The caller should read the origin itself.
 var ErrNoOwner = errors.New("no owner of the tenant answers")
+
+// ErrOtherDefinition is [ErrNoOwner] because an owner has another definition_hash than the read.
+// Unlike the failure of a node, it lasts until an operator has changed all nodes.
+var ErrOtherDefinition = fmt.Errorf("%w with the definitions of this node", ErrNoOwner)
 
 // ErrOlderOwner means that an owner cannot answer questions by the rules of this node. The caller
 // should read the entries.
@@ -147,6 +154,7 @@ type Read struct {
 	originCtx   context.Context    //nolint:containedctx // of the calls that need the origin
 	cancelWaits context.CancelFunc // cancels originCtx
 	fallback    *Answer            // the first retryable error
+	conflicts   bool               // an owner has another definition
 }
 
 func (r *Read) isQuestion() bool { return r.request.GetQuestion() != nil }
@@ -232,6 +240,9 @@ func (r *Read) run(ctx context.Context) (Answer, error) {
 	if r.fallback != nil {
 		return *r.fallback, nil
 	}
+	if r.conflicts {
+		return Answer{}, ErrOtherDefinition
+	}
 	return Answer{}, ErrNoOwner
 }
 
@@ -272,6 +283,7 @@ func (r *Read) accept(ctx context.Context, o *readOutcome) bool {
 		return false
 	case o.err != nil:
 		r.peers.metrics.countFault(o.err)
+		r.conflicts = r.conflicts || errors.Is(o.err, ErrOtherDefinition)
 	case !isRetryable(o.answer.Result.GetError()),
 		r.request.GetForDecision() && o.answer.Result.GetError().GetReason() == "too_old": // see hedge
 		return true

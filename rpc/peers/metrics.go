@@ -44,7 +44,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	// Prometheus sees the first increase of a counter only if it has seen the 0 before.
 	for counters, values := range map[*prometheus.CounterVec][]string{
 		m.forwards: {"answered", "hedged", "error", "no_owner", "gone"},
-		m.faults:   {"failed", "timeout", "overload", "answer", "connect", "refused"},
+		m.faults:   {"failed", "timeout", "overload", "answer", "connect", "refused", "definition"},
 		m.peeks:    {"answered", "not_held"},
 	} {
 		for _, value := range values {
@@ -77,6 +77,8 @@ func (m *metrics) countFault(err error) {
 	case errors.Is(err, errDown), errors.Is(err, context.DeadlineExceeded),
 		connect.CodeOf(err) == connect.CodeDeadlineExceeded:
 		reason = "timeout"
+	case errors.Is(err, ErrOtherDefinition):
+		reason = "definition"
 	case errors.Is(err, errQueueFull):
 		reason = "overload"
 	case errors.Is(err, errInvalidResponse):

@@ -13,6 +13,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -186,6 +187,8 @@ func (p *peer) toOutcome(read *tenantryv1.PeerRead, res *tenantryv1.PeerServiceG
 		p.older.Store(res.GetRules() < decision.Rules)
 	}
 	switch {
+	case definition.Hash(r.GetDefinitionHash()).Conflicts(definition.Hash(read.GetDefinitionHash())):
+		return readOutcome{err: ErrOtherDefinition}
 	case r.GetDeferred():
 		return readOutcome{deferred: true}
 	case !isValidResult(r.GetResult()),
@@ -197,7 +200,7 @@ func (p *peer) toOutcome(read *tenantryv1.PeerRead, res *tenantryv1.PeerServiceG
 	return readOutcome{answer: Answer{
 		Result: r.GetResult(), Node: res.GetNode(), Epoch: res.GetEpoch(), Took: took,
 		TTL: max(0, left-took), Verdict: r.GetVerdict(), ForDecision: r.GetForDecision(),
-		Rules: res.GetRules(), OriginSide: r.GetOriginSide(),
+		Rules: res.GetRules(), OriginSide: r.GetOriginSide(), Definition: r.GetDefinitionHash(),
 	}}
 }
 

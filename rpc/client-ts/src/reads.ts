@@ -15,24 +15,22 @@ import { toItem } from "./wire.js";
 const MAX_ATTEMPTS = 3;
 const WAIT_STEPS = 8;
 
-/**
- * "bounded" keeps its result like "near", but takes no copy and no result of another read. "input"
- * is "near" at a node with the rules of this package.
- */
-export type Mode = "plain" | "near" | "bounded" | "input";
+/** "bounded" keeps its result like "near", but takes no copy and no result of another read. */
+export type Mode = "plain" | "near" | "bounded";
 
-/** Reads an entry. It returns undefined if no session answers. */
+/** Reads an entry. It returns undefined if no session answers, or not the `only` one. */
 export async function readInSession(
   router: Router,
   call: Call,
   tenant: string,
   item: BatchGetItem,
   mode: Mode,
+  only?: Session,
 ): Promise<Outcome> {
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     const routed = router.route(call, tenant);
     const session = routed instanceof Promise ? await routed : routed;
-    if (!session || (mode === "input" && !session.terms)) break;
+    if (!session || (only && session !== only)) break;
     call.waitsFor = session.endpoint.url;
     const copies = mode === "plain" ? undefined : router.copiesAt(session, tenant);
     const read = new Read(call, tenant, item, copies);
@@ -75,7 +73,7 @@ async function share(router: Router, copies: TenantCopies, read: Read): Promise<
 
 /**
  * Reads the missing inputs side by side, and decides for each operation. It returns undefined if a
- * node must.
+ * node must. All inputs come from one session, because nodes may define their kinds differently.
  */
 export async function decideFromReads(
   router: Router,
@@ -91,13 +89,13 @@ export async function decideFromReads(
   const fetched = new Map<string, Entry>();
   const copyOf = (kind: string, key: string) => {
     const copies = router.tenants.get(q.tenant);
-    return copies?.session.terms && copies.read(kind, key);
+    return copies?.session === session ? copies.read(kind, key) : undefined;
   };
 
   const load = async ([kind, key]: Name) => {
     const copy = copyOf(kind, key);
     if (copy) return copy;
-    const entry = await readInSession(router, call, q.tenant, toItem(kind, key), "input");
+    const entry = await readInSession(router, call, q.tenant, toItem(kind, key), "near", session);
     if (entry instanceof TenantryError || entry?.freshness.state !== "fresh") return undefined;
     if (entry.freshness.source === "origin") freshness.source = "origin";
     fetched.set(`${kind}/${key}`, entry);

@@ -1,12 +1,14 @@
 package dispatch
 
 import (
+	"errors"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/peers"
 )
 
 // BoundedRequest is a request for one entry that limits how old the answer may be.
@@ -25,6 +27,7 @@ type Bounds struct {
 	bothSides  bool
 	library    bool
 	passive    bool
+	shared     bool // see [sharedReads]
 	minVersion uint64
 	after      token
 }
@@ -87,6 +90,17 @@ func (b *Bounds) WithoutActivation() Bounds {
 	passive.passive = true
 	return passive
 }
+
+// AfterOwners returns the bounds for the reads that replace the answer of an owner. Err says why
+// there is none.
+func (b *Bounds) AfterOwners(err error) Bounds {
+	after := *b
+	after.shared = errors.Is(err, peers.ErrOtherDefinition)
+	return after
+}
+
+// limitsAge reports whether the client asks for more than a FRESH answer.
+func (b *Bounds) limitsAge() bool { return b.hasMaxAge || b.minVersion > 0 || b.HasToken() }
 
 // HasToken reports whether the request had a token.
 func (b *Bounds) HasToken() bool { return len(b.after.states) > 0 }

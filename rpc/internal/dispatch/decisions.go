@@ -6,7 +6,6 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
@@ -18,19 +17,6 @@ func (d *Dispatcher) HasTenant(tenant string) bool {
 
 // IsActive reports whether a tenant is active on this node.
 func (d *Dispatcher) IsActive(tenant string) bool { return d.node.Holds(tenant) }
-
-// WithMinRules returns a dispatcher that takes inputs of decisions only from nodes whose rules have
-// at least the given version. An older node may leave members out, such as a role's exceptions.
-func (d *Dispatcher) WithMinRules(version func() uint32) *Dispatcher {
-	strict := *d
-	strict.minRules = version
-	return &strict
-}
-
-// isOutdated reports whether a node with these rules must not provide a kind for decisions.
-func (d *Dispatcher) isOutdated(rules uint32, kind string) bool {
-	return d.minRules != nil && decision.IsInput(kind) && rules < d.minRules()
-}
 
 // Input is an entry that a decision depends on, or the error of its read.
 type Input struct {

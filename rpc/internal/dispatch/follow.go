@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -13,6 +12,7 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/shard"
@@ -64,13 +64,13 @@ func (d *Dispatcher) Follow(ctx context.Context, at shard.Peer, requests Request
 }
 
 // withoutOutdatedValues keeps the values of an older node from becoming inputs of decisions in a
-// library; see [Dispatcher.WithMinRules].
+// library; see [definition.Source.Outdates].
 func (d *Dispatcher) withoutOutdatedValues(
 	send func(*tenantryv1.FollowResponse) error) func(*tenantryv1.FollowResponse) error {
 	return func(res *tenantryv1.FollowResponse) error {
 		for _, u := range res.GetUpdates() {
 			c := u.GetMessage().GetChange()
-			if c != nil && d.isOutdated(res.GetRules(), c.GetKind()) {
+			if c != nil && d.definitions.Outdates(res.GetRules(), c.GetKind()) {
 				u.TtlMs = 0
 			}
 		}
@@ -87,19 +87,21 @@ type follow struct {
 	begin    time.Time
 	offset   atomic.Int64 // the caller's clock at begin, or less
 
-	sending chan struct{} // a lock
+	sending chan struct{}   // a lock
+	told    definition.Hash // of the kinds that the caller knows
 	send    func(*tenantryv1.FollowResponse) error
 }
 
 func (f *follow) handle(ctx context.Context, req *tenantryv1.FollowRequest) error {
 	f.offset.Store(req.GetClock() - int64(time.Since(f.begin)))
 	commands := make([]shard.WatchCommand, len(req.GetCommands()))
+	kinds := f.definitions.Current().Kinds()
 	for i, c := range req.GetCommands() {
 		if err := request.ValidateTenant("tenant", c.GetTenant()); err != nil && c.GetTenant() != "" {
 			return err
 		}
 		commands[i] = shard.WatchCommand{
-			ID: c.GetId(), Tenant: c.GetTenant(), From: decodePosition(c.GetPosition()),
+			ID: c.GetId(), Tenant: c.GetTenant(), From: decodePosition(c.GetPosition(), kinds),
 		}
 	}
 	select {
@@ -113,12 +115,24 @@ func (f *follow) handle(ctx context.Context, req *tenantryv1.FollowRequest) erro
 // respond sends a response whose ages count from the given time.
 func (f *follow) respond(at time.Time, res *tenantryv1.FollowResponse) error {
 	res.Clock = f.offset.Load() + int64(at.Sub(f.begin))
-	if f.at.ID == "" {
-		res.Rules = decision.Rules
-	}
 	f.sending <- struct{}{}
 	defer func() { <-f.sending }()
+	if f.at.ID == "" {
+		res.Rules = decision.Rules
+		f.tellDefinitions(res)
+	}
 	return f.send(res)
+}
+
+// tellDefinitions adds the definitions to a response, unless the caller has them. It runs after the
+// values were read, so a new value never travels under an old definition.
+func (f *follow) tellDefinitions(res *tenantryv1.FollowResponse) {
+	own := f.definitions.Current()
+	isSignOfLife := len(res.GetUpdates()) == 0 && len(res.GetProvenIds()) == 0
+	if own.Kinds() != f.told && !isSignOfLife {
+		res.Definitions = own.ToKinds()
+		f.told = own.Kinds()
+	}
 }
 
 // sendUpdates sends updates of this node.
@@ -152,13 +166,6 @@ func (f *follow) update(u *shard.WatchUpdate) *tenantryv1.FollowUpdate {
 	}
 	m.Message = f.watchMessage(u.Tenant, &u.Update, m.TtlMs == 0)
 	return m
-}
-
-// SetMark replaces the mark in a position.
-func SetMark(position []byte, mark uint64) {
-	if len(position) == positionSize {
-		binary.BigEndian.PutUint64(position[positionSize-8:], mark)
-	}
 }
 
 // watchEach gives each watch a goroutine, for a node that has only Watch.
@@ -215,7 +222,7 @@ func (f *follow) watchOne(ctx context.Context, c shard.WatchCommand) (err error)
 		request: &tenantryv1.WatchRequest{Tenant: c.Tenant, KeysOnly: true, Evictions: true},
 	}
 	if c.From != nil {
-		w.position = encodePosition(c.From)
+		w.position = encodePosition(c.From, definition.Untold)
 	}
 	w.send = func(m *tenantryv1.WatchResponse) error {
 		return f.respond(w.begin.Add(m.GetProof().GetElapsed().AsDuration()),

@@ -77,6 +77,7 @@ func (d *Dispatcher) AddQuestion(ctx context.Context, hop *Hop, tenant string,
 // add gives a read its bounds, except for the token, and addresses it to the other owners.
 func (d *Dispatcher) add(ctx context.Context, hop *Hop, read *tenantryv1.PeerRead, b Bounds) Sent {
 	read.MinVersion, read.ForDecision, read.BothSides = b.minVersion, b.decision, b.bothSides
+	read.DefinitionHash = uint64(d.definitions.Current().Read(read))
 	if b.hasMaxAge {
 		read.MaxAge = durationpb.New(b.maxAge)
 	}

@@ -40,6 +40,7 @@ func (d *Dispatcher) Keys(ctx context.Context, tenant, kind string, cursor uint6
 	if !forwarded && d.peers != nil {
 		res, err := d.peers.Keys(ctx, d.node.OtherOwners(tenant), &tenantryv1.KeysRequest{
 			Tenant: tenant, Kind: kind, Cursor: cursor, Count: uint32(count),
+			DefinitionHash: uint64(d.Definitions().Kind(kind)),
 		})
 		final := []connect.Code{connect.CodeFailedPrecondition, connect.CodeInvalidArgument}
 		isFinal := slices.Contains(final, connect.CodeOf(err)) && !request.IsNotHeld(err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/shard"
@@ -31,10 +32,11 @@ type peerReader interface {
 
 // PeerAnswer describes an answer of another node.
 type PeerAnswer struct {
-	Node      string
-	Epoch     uint64
-	freshness *tenantryv1.Freshness
-	state     keyState // from its token
+	Node       string
+	Epoch      uint64
+	Definition definition.Hash // of the kind at that node
+	freshness  *tenantryv1.Freshness
+	state      keyState // from its token
 }
 
 // readFromOwners asks the other owners of a tenant.
@@ -57,8 +59,8 @@ func (d *Dispatcher) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 	if err != nil {
 		return Result{}, err
 	}
-	if (b.decision || b.library) && d.isOutdated(a.Rules, k.Kind) {
-		return Result{}, peers.ErrNoOwner
+	if d.showsOtherDefinition(&a, k.Kind, b) {
+		return Result{}, peers.ErrOtherDefinition
 	}
 	res, err := resultFromPeer(&a, b)
 	switch {
@@ -70,6 +72,14 @@ func (d *Dispatcher) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 	// An older node serves an entry that an event declared old, unless it must read the origin.
 	b.maxAge, b.hasMaxAge = 0, true
 	return d.readFromOwners(ctx, k, b)
+}
+
+// showsOtherDefinition reports whether the answer of a node that tells no hash reveals a conflict.
+func (d *Dispatcher) showsOtherDefinition(a *peers.Answer, kind string, b Bounds) bool {
+	if a.Result.GetError().GetReason() == request.ReasonUnknownKind {
+		return d.definitions.Current().Has(kind)
+	}
+	return (b.decision || b.library) && d.definitions.Outdates(a.Rules, kind)
 }
 
 // insistOnOwners is readFromOwners for a read that has no other source. If no owner answers, it
@@ -99,7 +109,9 @@ func resultFromPeer(a *peers.Answer, b Bounds) (res Result, err error) {
 	if side := a.OriginSide; side != nil {
 		res.Origin = &cache.Side{Value: side.GetValue(), Absent: side.GetAbsent()}
 	}
-	res.Remote = &PeerAnswer{Node: a.Node, Epoch: a.Epoch, freshness: fresh}
+	res.Remote = &PeerAnswer{
+		Node: a.Node, Epoch: a.Epoch, Definition: definition.Hash(a.Definition), freshness: fresh,
+	}
 	if t, err := decodeToken(fresh.GetToken()); err == nil && len(t.states) == 1 {
 		res.Remote.state = t.states[0]
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/limit"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/peers"
@@ -62,32 +64,73 @@ type tenantLocator interface {
 	PreviousHolders(tenant string) []shard.Peer
 }
 
-// Dispatcher finds the answer to a read: on this node, on another, or at the origin.
-type Dispatcher struct {
-	node      Node
-	peers     peerReader // nil: this node is alone
-	name      string
-	epoch     func() uint64
-	processID uint64
-	rates     *limit.Rates
-	batches   *limit.Batches // nil: no bound
-	minRules  func() uint32  // nil: any
-	answers   answerCounters
+// Config configures a [Dispatcher]. Only Node is required.
+type Config struct {
+	Node Node
+	// Peers calls the other nodes. Default: this node is alone.
+	Peers *peers.Peers
+	// Name is the name of the node, and Epoch returns the epoch of its ring. Default: 0.
+	Name  string
+	Epoch func() uint64
+	// Settings returns the settings of decisions. Default: the zero value.
+	Settings func() decision.Settings
+	// Bound is coherence.bound. Default: callers share no origin reads outside of the cache.
+	Bound time.Duration
+	// Rates limits the requests of tenants. Default: no limits.
+	Rates *limit.Rates
+	// OriginConcurrency bounds the batches of a tenant; see [limit.NewBatches]. Default: no bound.
+	OriginConcurrency func(tenant string) int
+	Registerer        prometheus.Registerer
 }
 
-// New returns the dispatcher of a node. Others calls the other nodes, and is nil if there are
-// none. Epoch returns the epoch of the node's ring. Rates and the registerer may be nil.
-func New(node Node, others *peers.Peers, name string, epoch func() uint64, rates *limit.Rates,
-	reg prometheus.Registerer) *Dispatcher {
-	d := &Dispatcher{
-		node: node, name: name, epoch: epoch, processID: newProcessID(), rates: rates,
-		answers: newAnswerCounters(reg),
+// Dispatcher finds the answer to a read: on this node, on another, or at the origin.
+type Dispatcher struct {
+	node        Node
+	peers       peerReader // nil: this node is alone
+	name        string
+	epoch       func() uint64
+	processID   uint64
+	rates       *limit.Rates
+	batches     *limit.Batches // nil: no bound
+	definitions *definition.Source
+	shared      *sharedReads
+	answers     answerCounters
+}
+
+// definer is a [Node] that tells its definitions.
+type definer interface{ Definitions() shard.Definitions }
+
+var _ definer = (*shard.Node)(nil)
+
+// New returns the dispatcher of a node.
+func New(cfg Config) *Dispatcher {
+	if cfg.Epoch == nil {
+		cfg.Epoch = func() uint64 { return 0 }
 	}
-	if others != nil {
-		d.peers = others
+	if cfg.Settings == nil {
+		cfg.Settings = func() decision.Settings { return decision.Settings{} }
+	}
+	kinds := func() shard.Definitions { return shard.Definitions{} }
+	if n, ok := cfg.Node.(definer); ok {
+		kinds = n.Definitions
+	}
+	d := &Dispatcher{
+		node: cfg.Node, name: cfg.Name, epoch: cfg.Epoch, processID: newProcessID(), rates: cfg.Rates,
+		definitions: definition.NewSource(kinds, cfg.Settings),
+		shared:      &sharedReads{period: cfg.Bound / 4},
+		answers:     newAnswerCounters(cfg.Registerer),
+	}
+	if cfg.Peers != nil {
+		d.peers = cfg.Peers
+	}
+	if cfg.OriginConcurrency != nil {
+		d.batches = limit.NewBatches(cfg.OriginConcurrency)
 	}
 	return d
 }
+
+// Definitions returns the definitions of this node.
+func (d *Dispatcher) Definitions() definition.Set { return d.definitions.Current() }
 
 // IsLocal reports whether this node reads a tenant itself.
 func (d *Dispatcher) IsLocal(tenant string) bool { return d.peers == nil || d.node.Owns(tenant) }
@@ -215,7 +258,7 @@ func (d *Dispatcher) read(ctx context.Context, k request.Key, b Bounds,
 
 	// ReadCached activates the tenant, and a node that forwards must not do that. It answers
 	// only from a tenant that it still holds because the new owners are not live yet. It
-	// ignores its own errors: the owners may know a kind that it does not.
+	// ignores its own errors: an older owner may know a kind that it does not.
 	forward := mayForward && !d.node.Owns(k.Tenant)
 	if !forward || d.node.Holds(k.Tenant) {
 		a, ok, err := d.node.ReadCached(k.Tenant, k.Kind, k.Key, opts)
@@ -226,8 +269,21 @@ func (d *Dispatcher) read(ctx context.Context, k request.Key, b Bounds,
 	if forward {
 		return d.forward(ctx, d.sendAlone(ctx, k, b), k, b)
 	}
-
+	if b.shared && !b.limitsAge() && !d.HasTenant(k.Tenant) {
+		return d.readShared(ctx, k, opts)
+	}
 	return d.readMiss(ctx, k, b, opts, mayForward)
+}
+
+// readShared reads the origin together with other callers; see [sharedReads].
+func (d *Dispatcher) readShared(ctx context.Context, k request.Key,
+	opts cache.ReadOptions) (Result, error) {
+	key := sharedKey{k, d.definitions.Current().Kind(k.Kind), opts}
+	fromOrigin := func(ctx context.Context) (Result, error) { return d.readOrigin(ctx, k, opts) }
+	if _, isCached := d.node.Definition(k.Kind); !isCached {
+		return fromOrigin(ctx)
+	}
+	return d.shared.read(ctx, key, fromOrigin)
 }
 
 // readOrigin reads an entry from the origin, or from memory if another read has just filled it.
@@ -249,6 +305,7 @@ func (d *Dispatcher) forward(ctx context.Context, sent Sent, k request.Key,
 	if err == nil || !request.IsUnavailable(err) || b.decision && !request.IsOriginUnavailable(err) {
 		return res, err
 	}
+	b = b.AfterOwners(err)
 	own, ownErr := d.read(ctx, k, b, false)
 	if ownErr != nil && !noOwner {
 		return Result{}, err // the owner knows more about the tenant than this node

@@ -8,17 +8,6 @@ import (
 	"github.com/tenantry/tenantry/rpc/peers"
 )
 
-// WithBatches returns a dispatcher whose batches share a bound; see [limit.NewBatches]. If
-// concurrency is nil, they do not.
-func (d *Dispatcher) WithBatches(concurrency func(tenant string) int) *Dispatcher {
-	if concurrency == nil {
-		return d
-	}
-	bounded := *d
-	bounded.batches = limit.NewBatches(concurrency)
-	return &bounded
-}
-
 // BeginBatch begins a batch for [Dispatcher.ReadInBatch]. It returns nil if there is no bound.
 func (d *Dispatcher) BeginBatch() *limit.Batch {
 	if d.batches == nil {

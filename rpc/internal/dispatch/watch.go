@@ -3,7 +3,6 @@ package dispatch
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/shard"
@@ -52,6 +52,7 @@ func (d *Dispatcher) Watch(ctx context.Context, req *tenantryv1.WatchRequest,
 	send func(*tenantryv1.WatchResponse) error) error {
 	w := d.newWatch(ctx, req, send)
 	if w.forwarded { // this node answers itself, owner or not (C8)
+		w.agreed = definition.Hash(req.GetDefinitionHash())
 		return w.followHere(ctx)
 	}
 	for {
@@ -129,6 +130,10 @@ type watch struct {
 	begin     time.Time
 	tries     int
 	owners    int // that have not refused the position; 0: none has
+
+	// agreed is the hash of the watched kinds while two nodes run the watch. Own is that hash at this
+	// node, as of the definitions whose hash is ownAsOf.
+	agreed, own, ownAsOf definition.Hash
 }
 
 // Holders returns the nodes that may have a tenant, in the order in which reads ask them. The zero
@@ -154,10 +159,23 @@ func (w *watch) nextNode() *shard.Peer {
 	return &nodes[(w.tries-1)%len(nodes)]
 }
 
+// ownDefinition returns the hash of the watched kinds at this node.
+func (w *watch) ownDefinition() definition.Hash {
+	if current := w.definitions.Current(); current.Kinds() != w.ownAsOf {
+		w.own = current.Kinds(w.request.GetKinds()...)
+		w.ownAsOf = current.Kinds()
+	}
+	return w.own
+}
+
 // followHere sends the changes from this node until it no longer has the tenant.
 func (w *watch) followHere(ctx context.Context) error {
+	if w.agreed.Conflicts(w.ownDefinition()) {
+		return shard.ErrNotHeld
+	}
 	return w.node.Watch(ctx, w.request.GetTenant(), shard.WatchOptions{
-		Kinds: w.request.GetKinds(), From: decodePosition(w.position),
+		Kinds:     w.request.GetKinds(),
+		From:      decodePosition(w.position, w.definitions.Current().Kinds()),
 		Evictions: w.request.GetEvictions(),
 	}, w.sendUpdate)
 }
@@ -165,11 +183,13 @@ func (w *watch) followHere(ctx context.Context) error {
 // followThere sends the changes from another node. An error that every node would return ends the
 // watch.
 func (w *watch) followThere(ctx context.Context, at *shard.Peer) error {
-	w.request.Position = w.position
+	w.agreed = w.ownDefinition()
+	w.request.Position, w.request.DefinitionHash = w.position, uint64(w.agreed)
 	begin := time.Now()
 	err := w.peers.Watch(ctx, *at, w.request, func(m *tenantryv1.WatchResponse) error {
 		return w.forward(m, begin.Add(m.GetProof().GetElapsed().AsDuration()))
 	})
+	w.agreed = definition.Untold
 	switch connect.CodeOf(err) {
 	case connect.CodeInvalidArgument, connect.CodeNotFound, connect.CodeResourceExhausted:
 		return err
@@ -187,6 +207,9 @@ func (w *watch) followThere(ctx context.Context, at *shard.Peer) error {
 // forward passes on a message. The age of a proof counts from at, so that a pause of this node does
 // not make it look newer. If a node does not understand the position, another owner may do so.
 func (w *watch) forward(m *tenantryv1.WatchResponse, at time.Time) error {
+	if w.agreed.Conflicts(w.ownDefinition()) { // this node has reloaded its kinds
+		return shard.ErrNotHeld
+	}
 	if r := m.GetReset_(); r != nil && !w.forwarded &&
 		r.GetCause() == tenantryv1.WatchResponse_Reset_CAUSE_POSITION {
 		if w.owners--; w.owners > 0 {
@@ -212,7 +235,8 @@ func (w *watch) sendUpdate(u *shard.Update) error {
 
 func (d *Dispatcher) watchMessage(tenant string, u *shard.Update,
 	keysOnly bool) *tenantryv1.WatchResponse {
-	m := &tenantryv1.WatchResponse{Position: encodePosition(&u.Position), Node: d.name}
+	position := encodePosition(&u.Position, d.definitions.Current().Kinds())
+	m := &tenantryv1.WatchResponse{Position: position, Node: d.name}
 	switch {
 	case u.Change != nil:
 		m.What = &tenantryv1.WatchResponse_Change_{Change: d.change(tenant, u, keysOnly)}
@@ -260,33 +284,4 @@ func (d *Dispatcher) change(tenant string, u *shard.Update,
 	}
 	c.Freshness = d.Freshness(k, &res)
 	return c
-}
-
-// A position has the layout, with big-endian numbers:
-//
-//	format (1) | history (8) | change (8) | mark (8)
-const (
-	positionFormat = 1
-	positionSize   = 1 + 3*8
-)
-
-func encodePosition(p *shard.WatchPosition) []byte {
-	b := append(make([]byte, 0, positionSize), positionFormat)
-	b = binary.BigEndian.AppendUint64(b, p.History)
-	b = binary.BigEndian.AppendUint64(b, p.Change)
-	return binary.BigEndian.AppendUint64(b, p.Mark)
-}
-
-// decodePosition returns nil for no position. One that nobody understands is as good as one that is
-// too old.
-func decodePosition(b []byte) *shard.WatchPosition {
-	if len(b) == 0 {
-		return nil
-	}
-	p := new(shard.WatchPosition)
-	if len(b) == positionSize && b[0] == positionFormat {
-		p.History, p.Change = binary.BigEndian.Uint64(b[1:]), binary.BigEndian.Uint64(b[9:])
-		p.Mark = binary.BigEndian.Uint64(b[17:])
-	}
-	return p
 }

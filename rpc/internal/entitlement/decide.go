@@ -165,7 +165,9 @@ func (s *Service) awaitOwners(ctx context.Context, q *Question,
 			Reasons: v.GetReasons(), Cost: v.GetCreditCost(), Available: v.GetAvailableCredits(),
 		}, freshness}, nil
 	case errors.Is(err, peers.ErrOlderOwner), errors.Is(err, peers.ErrNoOwner):
-		return s.decideFromReads(ctx, q, true)
+		own := *q
+		own.Bounds = q.Bounds.AfterOwners(err)
+		return s.decideFromReads(ctx, &own, true)
 	case request.IsOriginUnavailable(err):
 		if d, err := s.decideFromReads(ctx, q, false); err == nil {
 			return d, nil

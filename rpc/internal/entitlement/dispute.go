@@ -39,8 +39,8 @@ func (r *round) weigh(source readInput, decide decideFunc) (Decision, error) {
 // again if the tenant has moved. The rounds set the freshness.
 func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 	freshness *dispatch.CombinedFreshness, run func(*round) error) error {
-	first := round{source: s.reader(ctx, q.Bounds.WithBothSides(), mayForward)}
-	err := run(&first)
+	source := s.reader(ctx, q.Bounds.WithBothSides(), mayForward)
+	first, err := s.betweenReloads(source, run)
 	if len(first.decisive) == 0 {
 		return err
 	}
@@ -55,7 +55,7 @@ func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 		return err
 	}
 	if agreed.Load() {
-		err = run(&round{source: first.source})
+		_, err = s.betweenReloads(source, run)
 	} else {
 		freshness.Age += time.Since(began)
 	}
@@ -63,6 +63,19 @@ func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 		freshness.Source = cache.SourceOrigin
 	}
 	return err
+}
+
+// betweenReloads repeats a round that a reload has interrupted. Its settings and inputs may come
+// from two configurations, and lead to a verdict that neither would give.
+func (s *Service) betweenReloads(source readInput, run func(*round) error) (*round, error) {
+	for {
+		before := s.dispatcher.Definitions().Decisions()
+		r := &round{source: source}
+		err := run(r)
+		if s.dispatcher.Definitions().Decisions() == before {
+			return r, err
+		}
+	}
 }
 
 // sides decides one question several times, and reads each input only once.

@@ -2,7 +2,8 @@
 // decision has the rules. This one reads their inputs and says how fresh the answer is.
 //
 // An owner of the tenant decides. Another node forwards the whole question in one hop. It reads
-// the inputs one by one only if the owner has older rules or no answer, and for many operations.
+// the inputs one by one only if the owner has older rules, other definitions, or no answer, and for
+// many operations.
 //
 // A [Service] is safe for concurrent use. Its goroutines end before a call returns.
 package entitlement

@@ -58,8 +58,8 @@ func (s *Service) decideFromReads(ctx context.Context, q *Question,
 			return d, err
 		}
 	}
-	settings := s.settings()
 	decide := func(read readInput) (Decision, error) {
+		settings := s.settings()
 		if d, ok, err := s.refuseStranger(q, read); ok || err != nil {
 			return d, err
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 )
 
@@ -57,6 +58,8 @@ type Feed struct {
 	// to the time proven.
 	node          string
 	since, proven time.Time
+	// definitions are those of that node.
+	definitions definition.Set
 	// changes are the times of recent changes.
 	changes map[Entry]time.Time
 }
@@ -101,8 +104,32 @@ func (f *Feed) Covers(e Entry, res *dispatch.Result, start, now time.Time) bool 
 	if f.astray = node != f.node; f.astray {
 		start = start.Add(-f.hub.cfg.Bound)
 	}
-	return res.State == cache.Fresh && res.TTL > 0 && f.isLive(now) && !f.since.After(start) &&
-		f.changes[e].Before(start)
+	// The feed notices only a new definition at its own node. An older node may have any.
+	isUntold := res.Remote != nil && res.Remote.Definition == definition.Untold
+	if isUntold && f.definitions.Kind(e.Kind) != definition.Untold {
+		return false
+	}
+	return f.carries(e.Kind) && res.State == cache.Fresh && res.TTL > 0 && f.isLive(now) &&
+		!f.since.After(start) && f.changes[e].Before(start)
+}
+
+// carries reports whether the changes of a kind mean the same at this node. With another
+// definition, they may have other values, other keys, or other events.
+func (f *Feed) carries(kind string) bool {
+	return !f.definitions.Kind(kind).Conflicts(f.hub.cfg.Dispatcher.Definitions().Kind(kind))
+}
+
+// define takes the definitions of the node that sends the next message. Copies outlast no change of
+// them. That includes the step from an older node, which tells none:
+//
+//  1. This node restarts with "except" in its roles.
+//  2. A client keeps a role from an older owner, without "except".
+//  3. The owner restarts too, and the feed moves. No event names the role.
+func (f *Feed) define(definitions definition.Set, now time.Time) {
+	if f.position != nil && !f.definitions.Equal(definitions) {
+		f.reset(now)
+	}
+	f.definitions = definitions
 }
 
 // ChangedSince reports whether the feed remembers a change of an entry after the given time.
@@ -144,7 +171,7 @@ func (f *Feed) change(m *tenantryv1.WatchResponse_Change, ttl time.Duration, at,
 		c.Evicted = true
 	default:
 		f.remember(c.Entry, now)
-		if ttl > 0 && f.isLive(now) {
+		if ttl > 0 && f.isLive(now) && f.carries(c.Kind) {
 			c.Fresh, c.TTL, c.At = m, ttl, at
 		}
 	}

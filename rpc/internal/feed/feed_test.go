@@ -35,7 +35,7 @@ func withFeed(t *testing.T, test func(f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		hub := NewHub(Config{
 			Requests:   new(request.Middleware),
-			Dispatcher: dispatch.New(rpctest.Alone{}, nil, "n1", func() uint64 { return 0 }, nil, nil),
+			Dispatcher: dispatch.New(dispatch.Config{Node: rpctest.Alone{}, Name: "n1"}),
 			ProofTTL:   proofTTL, Bound: bound,
 		})
 		f := &fixture{t: t, Feed: &Feed{

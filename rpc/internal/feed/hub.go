@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/peers"
@@ -46,8 +47,9 @@ type Hub struct {
 	feeds   map[string]*Feed // by tenant
 	links   map[string]*link // by the ID of their peer
 	checked time.Time
-	// spelling is the spelling of this node at the last check.
+	// spelling and kinds describe this node at the last check.
 	spelling peers.Spelling
+	kinds    definition.Hash
 }
 
 // NewHub returns a hub without feeds.
@@ -75,6 +77,7 @@ func (h *Hub) Use() (done func()) {
 		ctx, stop := context.WithCancel(context.Background())
 		h.running, h.stop, h.checked = new(sync.WaitGroup), stop, time.Now()
 		h.spelling = h.cfg.Requests.Names.OwnSpelling()
+		h.kinds = h.cfg.Dispatcher.Definitions().Kinds()
 		h.feeds, h.links = make(map[string]*Feed), make(map[string]*link)
 		h.running.Go(func() { h.run(ctx) })
 	}
@@ -140,8 +143,9 @@ func (h *Hub) check() {
 	h.Lock()
 	defer h.Unlock()
 	now := time.Now()
-	if spelling := h.cfg.Requests.Names.OwnSpelling(); spelling != h.spelling {
-		h.spelling = spelling
+	spelling, kinds := h.cfg.Requests.Names.OwnSpelling(), h.cfg.Dispatcher.Definitions().Kinds()
+	if spelling != h.spelling || kinds != h.kinds {
+		h.spelling, h.kinds = spelling, kinds
 		h.restart(now)
 	}
 	forgotten := now.Add(-h.cfg.Bound - ReadTimeout)
@@ -167,8 +171,8 @@ func (h *Hub) check() {
 	h.checked = now
 }
 
-// restart resets all feeds and closes their links. After a change of key_case, changes no longer
-// name the keys of the copies.
+// restart resets all feeds and closes their links. After a reload, copies may have values or keys
+// that this node would no longer give.
 func (h *Hub) restart(now time.Time) {
 	for _, f := range h.feeds {
 		f.detach()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/shard"
 )
@@ -56,7 +57,8 @@ func (f *Feed) detach() {
 	}
 }
 
-// ended handles the end of the watch. If the tenant has only moved, its copies stay.
+// ended handles the end of the watch. If the tenant has only moved, its copies stay, unless
+// the next node has other definitions.
 func (f *Feed) ended(moved bool, now time.Time) {
 	delete(f.link.feeds, f.id)
 	if f.link = nil; moved {
@@ -92,9 +94,10 @@ type link struct {
 	poke  chan struct{}
 
 	// The hub's lock guards the rest.
-	feeds    map[uint64]*Feed // nil: the link is closed
-	lastID   uint64
-	commands []*tenantryv1.FollowCommand
+	feeds       map[uint64]*Feed // nil: the link is closed
+	definitions definition.Set   // of the peer
+	lastID      uint64
+	commands    []*tenantryv1.FollowCommand
 }
 
 func (h *Hub) linkTo(at shard.Peer) *link {
@@ -185,17 +188,22 @@ func (l *link) receive(res *tenantryv1.FollowResponse) error {
 	defer l.hub.Unlock()
 	now := time.Now()
 	at := l.begin.Add(min(time.Duration(res.GetClock()), now.Sub(l.begin)))
+	if kinds := res.GetDefinitions(); len(kinds) > 0 {
+		l.definitions = definition.FromKinds(kinds)
+	}
 	for _, u := range res.GetUpdates() {
 		switch f := l.feeds[u.GetId()]; {
 		case f == nil: // it has left
 		case u.GetMessage() == nil:
 			f.ended(u.GetMoved(), now)
 		default:
+			f.define(l.definitions, now)
 			f.receive(u, at, now)
 		}
 	}
 	for i, id := range ids {
 		if f := l.feeds[id]; f != nil {
+			f.define(l.definitions, now)
 			f.prove(at.Add(-time.Duration(ages[i]) * time.Millisecond))
 			dispatch.SetMark(f.position, marks[i])
 		}

@@ -47,7 +47,7 @@ func ReceiveAll[M any](ctx context.Context, receive func() (M, error),
 			silence.Reset(silenceTimeout)
 			err = handle(m)
 		} else if errors.Is(err, io.EOF) {
-			err = errStreamEnds
+			err = ErrStreamEnds
 		}
 	}
 	return cmp.Or(context.Cause(ctx), err)

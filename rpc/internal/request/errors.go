@@ -162,7 +162,7 @@ func asError(err error) *Error {
 		if e.Kind == decision.KindCreditConfig || e.Kind == decision.KindCreditBalance {
 			message += "; to decide without credits, skip them or use permits"
 		}
-		return &Error{Code: connect.CodeFailedPrecondition, Reason: "unknown_kind", Message: message}
+		return &Error{Code: connect.CodeFailedPrecondition, Reason: ReasonUnknownKind, Message: message}
 	}
 	if e := asUnavailable(err); e != nil {
 		return e
@@ -214,6 +214,9 @@ const ReasonTenantRate = "tenant_rate"
 
 // ReasonWatchLimit is the reason of [shard.ErrWatchLimit].
 const ReasonWatchLimit = "watch_limit"
+
+// ReasonUnknownKind is the reason of a [shard.UnknownKindError].
+const ReasonUnknownKind = "unknown_kind"
 
 // reasonNotHeld is the reason of [shard.ErrNotHeld].
 const reasonNotHeld = "not_held"

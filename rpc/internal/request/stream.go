@@ -10,8 +10,8 @@ import (
 	"github.com/tenantry/tenantry/rpc/server"
 )
 
-// errStreamEnds ends a stream without an error. The client goes on with a new one.
-var errStreamEnds = errors.New("the server stops, or the permissions of the client have changed")
+// ErrStreamEnds ends a stream without an error. The client goes on with a new one.
+var ErrStreamEnds = errors.New("the server stops, or the terms of the stream have changed")
 
 // Stream is a stream of messages to a client that has been admitted. Each stream that can outlive
 // a token runs through [Stream.Run], in all protocols.
@@ -40,7 +40,7 @@ func (s Stream[M]) Run(ctx context.Context, m *Middleware, header http.Header,
 		}
 		return running.Err()
 	})
-	if err = cmp.Or(context.Cause(running), err); errors.Is(err, errStreamEnds) {
+	if err = cmp.Or(context.Cause(running), err); errors.Is(err, ErrStreamEnds) {
 		return nil
 	}
 	return err
@@ -50,10 +50,10 @@ func (s Stream[M]) Run(ctx context.Context, m *Middleware, header http.Header,
 func (s Stream[M]) begin(ctx context.Context, m *Middleware,
 	header http.Header) (context.Context, context.CancelCauseFunc) {
 	running, end := context.WithCancelCause(ctx)
-	stop := server.AfterStopping(ctx, func() { end(errStreamEnds) })
+	stop := server.AfterStopping(ctx, func() { end(ErrStreamEnds) })
 	header = header.Clone() // a check may still run when the interceptor sets fromTable
 	m.Recheck(running, header, func() {
-		end(cmp.Or(s.authorize(running, m, header), errStreamEnds))
+		end(cmp.Or(s.authorize(running, m, header), ErrStreamEnds))
 	})
 	return running, func(cause error) { stop(); end(cause) }
 }

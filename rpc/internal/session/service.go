@@ -14,6 +14,7 @@ import (
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/feed"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -95,7 +96,8 @@ func (s *Service) Session(ctx context.Context,
 		Produce: func(ctx context.Context, send func(*tenantryv1.SessionResponse) error) error {
 			one := &session{
 				Service: s, out: newOutbox(&s.unsent), tenants: make(map[string]*follower),
-				waiters: waiters{all: &s.waiting, byTenant: make(map[string]int)},
+				waiters:     waiters{all: &s.waiting, byTenant: make(map[string]int)},
+				definitions: s.cfg.Dispatcher.Definitions(),
 			}
 			return one.run(ctx, stream.Receive, send)
 		},
@@ -109,6 +111,8 @@ type session struct {
 	out     *outbox
 	waiters waiters
 	running sync.WaitGroup
+	// definitions hold for all values and settings of the session.
+	definitions definition.Set
 
 	// The hub's lock guards the rest.
 	tenants map[string]*follower
@@ -128,7 +132,13 @@ func (s *session) run(ctx context.Context, receive func() (*tenantryv1.SessionRe
 		s.releaseAll()
 		s.out.close()
 	})
-	end(s.out.run(ctx, send))
+	end(s.out.run(ctx, func(res *tenantryv1.SessionResponse) error {
+		// After a reload, a library would decide from new values with old settings, or the reverse.
+		if !s.definitions.Equal(s.cfg.Dispatcher.Definitions()) {
+			return request.ErrStreamEnds
+		}
+		return send(res)
+	}))
 	return context.Cause(ctx)
 }
 

@@ -93,7 +93,7 @@ type WatchResponse_Reset_Cause int32
 
 const (
 	WatchResponse_Reset_CAUSE_UNSPECIFIED WatchResponse_Reset_Cause = 0
-	// The position is from another node, or too old.
+	// The position is from another node or other kinds, or too old.
 	WatchResponse_Reset_CAUSE_POSITION WatchResponse_Reset_Cause = 1
 	// The node lost its connection to the bus for a while.
 	WatchResponse_Reset_CAUSE_DOUBT WatchResponse_Reset_Cause = 2
@@ -650,9 +650,12 @@ type WatchRequest struct {
 	KeysOnly bool `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	// Also report evicted entries. Only nodes may set it, for the near caches of
 	// their clients.
-	Evictions     bool `protobuf:"varint,5,opt,name=evictions,proto3" json:"evictions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Evictions bool `protobuf:"varint,5,opt,name=evictions,proto3" json:"evictions,omitempty"`
+	// Only for nodes: a hash of the definitions of the watched kinds. The watch
+	// runs only while both nodes have the same one.
+	DefinitionHash uint64 `protobuf:"fixed64,6,opt,name=definition_hash,json=definitionHash,proto3" json:"definition_hash,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *WatchRequest) Reset() {
@@ -718,6 +721,13 @@ func (x *WatchRequest) GetEvictions() bool {
 		return x.Evictions
 	}
 	return false
+}
+
+func (x *WatchRequest) GetDefinitionHash() uint64 {
+	if x != nil {
+		return x.DefinitionHash
+	}
+	return 0
 }
 
 type WatchResponse struct {
@@ -1072,13 +1082,14 @@ const file_tenantry_v1_cache_proto_rawDesc = "" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12:\n" +
 	"\vretry_delay\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"retryDelay\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xdd\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x86\x02\n" +
 	"\fWatchRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x128\n" +
 	"\x05kinds\x18\x02 \x03(\tB\"\xbaH\x1f\x92\x01\x1c\"\x1ar\x182\x16^[A-Za-z0-9._-]{1,64}$R\x05kinds\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\fR\bposition\x12\x1b\n" +
 	"\tkeys_only\x18\x04 \x01(\bR\bkeysOnly\x12\x1c\n" +
-	"\tevictions\x18\x05 \x01(\bR\tevictions\"\xdd\x06\n" +
+	"\tevictions\x18\x05 \x01(\bR\tevictions\x12'\n" +
+	"\x0fdefinition_hash\x18\x06 \x01(\x06R\x0edefinitionHash\"\xdd\x06\n" +
 	"\rWatchResponse\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\fR\bposition\x12;\n" +
 	"\x06change\x18\x02 \x01(\v2!.tenantry.v1.WatchResponse.ChangeH\x00R\x06change\x128\n" +

@@ -152,7 +152,11 @@ type FollowResponse struct {
 	ProvenAgesMs []uint32 `protobuf:"varint,4,rep,packed,name=proven_ages_ms,json=provenAgesMs,proto3" json:"proven_ages_ms,omitempty"`
 	ProvenMarks  []uint64 `protobuf:"fixed64,5,rep,packed,name=proven_marks,json=provenMarks,proto3" json:"proven_marks,omitempty"`
 	// As in PeerServiceGetResponse.
-	Rules         uint32 `protobuf:"varint,6,opt,name=rules,proto3" json:"rules,omitempty"`
+	Rules uint32 `protobuf:"varint,6,opt,name=rules,proto3" json:"rules,omitempty"`
+	// The definition_hash of each kind of the node, for this response and all later
+	// ones. It comes with the first update, and after each change. Releases before
+	// 0.4.0 send none.
+	Definitions   map[string]uint64 `protobuf:"bytes,7,rep,name=definitions,proto3" json:"definitions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -227,6 +231,13 @@ func (x *FollowResponse) GetRules() uint32 {
 		return x.Rules
 	}
 	return 0
+}
+
+func (x *FollowResponse) GetDefinitions() map[string]uint64 {
+	if x != nil {
+		return x.Definitions
+	}
+	return nil
 }
 
 type FollowUpdate struct {
@@ -311,7 +322,7 @@ const file_tenantry_v1_feed_proto_rawDesc = "" +
 	"\rFollowCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x1a\n" +
-	"\bposition\x18\x03 \x01(\fR\bposition\"\xd9\x01\n" +
+	"\bposition\x18\x03 \x01(\fR\bposition\"\xe9\x02\n" +
 	"\x0eFollowResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x03R\x05clock\x123\n" +
 	"\aupdates\x18\x02 \x03(\v2\x19.tenantry.v1.FollowUpdateR\aupdates\x12\x1d\n" +
@@ -319,7 +330,11 @@ const file_tenantry_v1_feed_proto_rawDesc = "" +
 	"proven_ids\x18\x03 \x03(\x04R\tprovenIds\x12$\n" +
 	"\x0eproven_ages_ms\x18\x04 \x03(\rR\fprovenAgesMs\x12!\n" +
 	"\fproven_marks\x18\x05 \x03(\x06R\vprovenMarks\x12\x14\n" +
-	"\x05rules\x18\x06 \x01(\rR\x05rules\"\x81\x01\n" +
+	"\x05rules\x18\x06 \x01(\rR\x05rules\x12N\n" +
+	"\vdefinitions\x18\a \x03(\v2,.tenantry.v1.FollowResponse.DefinitionsEntryR\vdefinitions\x1a>\n" +
+	"\x10DefinitionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"\x81\x01\n" +
 	"\fFollowUpdate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x124\n" +
 	"\amessage\x18\x02 \x01(\v2\x1a.tenantry.v1.WatchResponseR\amessage\x12\x15\n" +
@@ -340,25 +355,27 @@ func file_tenantry_v1_feed_proto_rawDescGZIP() []byte {
 	return file_tenantry_v1_feed_proto_rawDescData
 }
 
-var file_tenantry_v1_feed_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_tenantry_v1_feed_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_tenantry_v1_feed_proto_goTypes = []any{
 	(*FollowRequest)(nil),  // 0: tenantry.v1.FollowRequest
 	(*FollowCommand)(nil),  // 1: tenantry.v1.FollowCommand
 	(*FollowResponse)(nil), // 2: tenantry.v1.FollowResponse
 	(*FollowUpdate)(nil),   // 3: tenantry.v1.FollowUpdate
-	(*WatchResponse)(nil),  // 4: tenantry.v1.WatchResponse
+	nil,                    // 4: tenantry.v1.FollowResponse.DefinitionsEntry
+	(*WatchResponse)(nil),  // 5: tenantry.v1.WatchResponse
 }
 var file_tenantry_v1_feed_proto_depIdxs = []int32{
 	1, // 0: tenantry.v1.FollowRequest.commands:type_name -> tenantry.v1.FollowCommand
 	3, // 1: tenantry.v1.FollowResponse.updates:type_name -> tenantry.v1.FollowUpdate
-	4, // 2: tenantry.v1.FollowUpdate.message:type_name -> tenantry.v1.WatchResponse
-	0, // 3: tenantry.v1.FeedPeerService.Follow:input_type -> tenantry.v1.FollowRequest
-	2, // 4: tenantry.v1.FeedPeerService.Follow:output_type -> tenantry.v1.FollowResponse
-	4, // [4:5] is the sub-list for method output_type
-	3, // [3:4] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	4, // 2: tenantry.v1.FollowResponse.definitions:type_name -> tenantry.v1.FollowResponse.DefinitionsEntry
+	5, // 3: tenantry.v1.FollowUpdate.message:type_name -> tenantry.v1.WatchResponse
+	0, // 4: tenantry.v1.FeedPeerService.Follow:input_type -> tenantry.v1.FollowRequest
+	2, // 5: tenantry.v1.FeedPeerService.Follow:output_type -> tenantry.v1.FollowResponse
+	5, // [5:6] is the sub-list for method output_type
+	4, // [4:5] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_feed_proto_init() }
@@ -373,7 +390,7 @@ func file_tenantry_v1_feed_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tenantry_v1_feed_proto_rawDesc), len(file_tenantry_v1_feed_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -239,6 +239,10 @@ type PeerRead struct {
 	// In a dispute, the read takes the event's value with origin_side. Without this
 	// field, and at an older node, it waits for the two to agree.
 	BothSides bool `protobuf:"varint,6,opt,name=both_sides,json=bothSides,proto3" json:"both_sides,omitempty"`
+	// Hash of the kind's definition on the calling node, or 1 if it lacks the kind.
+	// For a question, it covers the settings of decisions and the kinds that they
+	// read. Releases before 0.4.0 send 0, which matches any hash.
+	DefinitionHash uint64 `protobuf:"fixed64,7,opt,name=definition_hash,json=definitionHash,proto3" json:"definition_hash,omitempty"`
 	// As in GetRequest.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
 	// As in GetRequest.
@@ -323,6 +327,13 @@ func (x *PeerRead) GetBothSides() bool {
 		return x.BothSides
 	}
 	return false
+}
+
+func (x *PeerRead) GetDefinitionHash() uint64 {
+	if x != nil {
+		return x.DefinitionHash
+	}
+	return 0
 }
 
 func (x *PeerRead) GetMaxAge() *durationpb.Duration {
@@ -591,9 +602,12 @@ type PeerResult struct {
 	// The answer to a question. result has its freshness, or an error instead.
 	Verdict *PeerVerdict `protobuf:"bytes,6,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	// What the origin shows while it contradicts result. Only for both_sides.
-	OriginSide    *PeerSide `protobuf:"bytes,7,opt,name=origin_side,json=originSide,proto3" json:"origin_side,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OriginSide *PeerSide `protobuf:"bytes,7,opt,name=origin_side,json=originSide,proto3" json:"origin_side,omitempty"`
+	// The node's own hash for the read. If it conflicts with definition_hash of the
+	// read, no other field is set. Releases before 0.4.0 send 0.
+	DefinitionHash uint64 `protobuf:"fixed64,8,opt,name=definition_hash,json=definitionHash,proto3" json:"definition_hash,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PeerResult) Reset() {
@@ -673,6 +687,13 @@ func (x *PeerResult) GetOriginSide() *PeerSide {
 		return x.OriginSide
 	}
 	return nil
+}
+
+func (x *PeerResult) GetDefinitionHash() uint64 {
+	if x != nil {
+		return x.DefinitionHash
+	}
+	return 0
 }
 
 // PeerSide is the origin's side of a dispute.
@@ -1860,9 +1881,11 @@ type KeysRequest struct {
 	// The cursor of the previous page. 0 for the first page.
 	Cursor uint64 `protobuf:"varint,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// Keys in the page, at most 1,000. There may be a few more.
-	Count         uint32 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Count uint32 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
+	// As in PeerRead. On a conflict, the error is failed_precondition.
+	DefinitionHash uint64 `protobuf:"fixed64,6,opt,name=definition_hash,json=definitionHash,proto3" json:"definition_hash,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *KeysRequest) Reset() {
@@ -1926,6 +1949,13 @@ func (x *KeysRequest) GetCursor() uint64 {
 func (x *KeysRequest) GetCount() uint32 {
 	if x != nil {
 		return x.Count
+	}
+	return 0
+}
+
+func (x *KeysRequest) GetDefinitionHash() uint64 {
+	if x != nil {
+		return x.DefinitionHash
 	}
 	return 0
 }
@@ -2325,7 +2355,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x06R\x05epoch\x12+\n" +
 	"\x05reads\x18\x03 \x03(\v2\x15.tenantry.v1.PeerReadR\x05reads\x12\x17\n" +
 	"\ano_wait\x18\x04 \x01(\bR\x06noWait\x12\x18\n" +
-	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\xee\x02\n" +
+	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\x97\x03\n" +
 	"\bPeerRead\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
@@ -2333,7 +2363,8 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\ffor_decision\x18\x04 \x01(\bR\vforDecision\x125\n" +
 	"\bquestion\x18\x05 \x01(\v2\x19.tenantry.v1.PeerQuestionR\bquestion\x12\x1d\n" +
 	"\n" +
-	"both_sides\x18\x06 \x01(\bR\tbothSides\x122\n" +
+	"both_sides\x18\x06 \x01(\bR\tbothSides\x12'\n" +
+	"\x0fdefinition_hash\x18\a \x01(\x06R\x0edefinitionHash\x122\n" +
 	"\amax_age\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\x12\x1f\n" +
 	"\vmin_version\x18\v \x01(\x04R\n" +
@@ -2365,7 +2396,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2\x17.tenantry.v1.PeerResultR\aresults\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x06R\x05epoch\x12\x14\n" +
-	"\x05rules\x18\x04 \x01(\rR\x05rules\"\x9b\x02\n" +
+	"\x05rules\x18\x04 \x01(\rR\x05rules\"\xc4\x02\n" +
 	"\n" +
 	"PeerResult\x123\n" +
 	"\x06result\x18\x01 \x01(\v2\x1b.tenantry.v1.BatchGetResultR\x06result\x12\x1a\n" +
@@ -2375,7 +2406,8 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\ffor_decision\x18\x05 \x01(\bR\vforDecision\x122\n" +
 	"\averdict\x18\x06 \x01(\v2\x18.tenantry.v1.PeerVerdictR\averdict\x126\n" +
 	"\vorigin_side\x18\a \x01(\v2\x15.tenantry.v1.PeerSideR\n" +
-	"originSide\"8\n" +
+	"originSide\x12'\n" +
+	"\x0fdefinition_hash\x18\b \x01(\x06R\x0edefinitionHash\"8\n" +
 	"\bPeerSide\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
 	"\x06absent\x18\x02 \x01(\bR\x06absent\"f\n" +
@@ -2484,13 +2516,14 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x0eTenantsRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"H\n" +
 	"\x0fTenantsResponse\x125\n" +
-	"\atenants\x18\x01 \x03(\v2\x1b.tenantry.v1.TenantActivityR\atenants\"{\n" +
+	"\atenants\x18\x01 \x03(\v2\x1b.tenantry.v1.TenantActivityR\atenants\"\xa4\x01\n" +
 	"\vKeysRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x16\n" +
 	"\x06cursor\x18\x04 \x01(\x04R\x06cursor\x12\x14\n" +
-	"\x05count\x18\x05 \x01(\rR\x05count\":\n" +
+	"\x05count\x18\x05 \x01(\rR\x05count\x12'\n" +
+	"\x0fdefinition_hash\x18\x06 \x01(\x06R\x0edefinitionHash\":\n" +
 	"\fKeysResponse\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\tR\x04keys\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\x04R\x06cursor2\xea\x04\n" +

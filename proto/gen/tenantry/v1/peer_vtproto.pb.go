@@ -165,6 +165,12 @@ func (m *PeerRead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x52
 	}
+	if m.DefinitionHash != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.DefinitionHash))
+		i--
+		dAtA[i] = 0x39
+	}
 	if m.BothSides {
 		i--
 		if m.BothSides {
@@ -437,6 +443,12 @@ func (m *PeerResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.DefinitionHash != 0 {
+		i -= 8
+		binary.LittleEndian.PutUint64(dAtA[i:], uint64(m.DefinitionHash))
+		i--
+		dAtA[i] = 0x41
+	}
 	if m.OriginSide != nil {
 		size, err := m.OriginSide.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -612,6 +624,9 @@ func (m *PeerRead) SizeVT() (n int) {
 	if m.BothSides {
 		n += 2
 	}
+	if m.DefinitionHash != 0 {
+		n += 9
+	}
 	if m.MaxAge != nil {
 		l = (*durationpb.Duration)(m.MaxAge).SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
@@ -742,6 +757,9 @@ func (m *PeerResult) SizeVT() (n int) {
 	if m.OriginSide != nil {
 		l = m.OriginSide.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.DefinitionHash != 0 {
+		n += 9
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1132,6 +1150,16 @@ func (m *PeerRead) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.BothSides = bool(v != 0)
+		case 7:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DefinitionHash", wireType)
+			}
+			m.DefinitionHash = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.DefinitionHash = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		case 10:
 			if wireType != 2 {
 				return fmt.Errorf("proto: wrong wireType = %d for field MaxAge", wireType)
@@ -2002,6 +2030,16 @@ func (m *PeerResult) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 8:
+			if wireType != 1 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DefinitionHash", wireType)
+			}
+			m.DefinitionHash = 0
+			if (iNdEx + 8) > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.DefinitionHash = uint64(binary.LittleEndian.Uint64(dAtA[iNdEx:]))
+			iNdEx += 8
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -16,6 +16,14 @@ type View struct {
 	now    Instant
 }
 
+// On returns the view if its copies are on a shelf, and otherwise an empty one.
+func (v View) On(s *Shelf) View {
+	if v.tenant == nil || v.tenant.shelf != s {
+		return View{}
+	}
+	return v
+}
+
 // CountCall tells eviction that the tenant has a call. Each call counts once, or the tenants that
 // miss would look busier than those that hit.
 func (v View) CountCall() {

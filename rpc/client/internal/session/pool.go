@@ -49,12 +49,17 @@ func (p *Pool) Copies(tenant string, now near.Instant) near.View {
 	return p.config.Store.View(p.scope, tenant, now)
 }
 
+// CopiesAt is [Pool.Copies] if they come from the given session.
+func (p *Pool) CopiesAt(s *Session, tenant string, now near.Instant) near.View {
+	return p.Copies(tenant, now).On(s.shelf)
+}
+
 // Request asks for entries of one tenant.
 type Request struct {
 	Tenant, Traceparent string
 	Keep                bool
-	// Rules is the version of the rules that the node must have. 0: any.
-	Rules uint32
+	// Only is the one session that may answer. Nil: any.
+	Only  *Session
 	Reads []Read
 }
 
@@ -68,7 +73,7 @@ func (p *Pool) Read(ctx context.Context, req Request) (last *Session, complete b
 	}
 	for tried := []*Session(nil); ; tried = append(tried, last) {
 		s := p.Pick(ctx, req.Tenant, tried)
-		if s == nil || (req.Rules != 0 && s.Lease().GetRules() != req.Rules) {
+		if s == nil || (req.Only != nil && s != req.Only) {
 			return last, false
 		}
 		if last, complete = s, s.read(ctx, req); complete || ctx.Err() != nil {

@@ -46,8 +46,10 @@ type SessionServiceClient interface {
 	//   - Its session is open. Copies never pass to another session or token.
 	//
 	// The stream ends without an error if the client closes its side, the node stops,
-	// or the token's permissions change. Open reads then get no result: send them
-	// again in another session. The errors of the stream are:
+	// or the token's permissions, the kinds, or the settings of decisions change. Open
+	// reads then get no result: send them again in another session. Nodes may differ
+	// in their kinds, so take all inputs of a decision from one session. The errors of
+	// the stream are:
 	//   - `unauthenticated`, `permission_denied`: also within 10 s after the token has
 	//     expired or was revoked.
 	//   - `resource_exhausted`: a request has more than 1 MiB, 1,000 reads, or 1,000
@@ -99,8 +101,10 @@ type SessionServiceHandler interface {
 	//   - Its session is open. Copies never pass to another session or token.
 	//
 	// The stream ends without an error if the client closes its side, the node stops,
-	// or the token's permissions change. Open reads then get no result: send them
-	// again in another session. The errors of the stream are:
+	// or the token's permissions, the kinds, or the settings of decisions change. Open
+	// reads then get no result: send them again in another session. Nodes may differ
+	// in their kinds, so take all inputs of a decision from one session. The errors of
+	// the stream are:
 	//   - `unauthenticated`, `permission_denied`: also within 10 s after the token has
 	//     expired or was revoked.
 	//   - `resource_exhausted`: a request has more than 1 MiB, 1,000 reads, or 1,000
