@@ -85,6 +85,12 @@ linters:
             - &no-ring {pkg: github.com/buraksezer/consistent, desc: "only shard knows the ring"}
             - &no-memberlist {pkg: github.com/hashicorp/memberlist, desc: "only cluster knows memberlist"}
             - &no-otel {pkg: go.opentelemetry.io, desc: "contexts carry spans; only rpc and cmd record them"}
+        # Below cache, the compiler rules out cycles. The rule and the queue also know no entries.
+        cache-pure:
+          files: ["${base-path}/cache/internal/late/*.go", "${base-path}/cache/internal/due/*.go"]
+          deny:
+            - {pkg: github.com/tenantry/tenantry/cache/internal/table, desc: "dependencies point down: see cache/doc.go"}
+            - {pkg: github.com/tenantry/tenantry/cache/internal/lists, desc: "dependencies point down: see cache/doc.go"}
         subscriber:
           files: ["${base-path}/subscriber/**"]
           deny:
@@ -290,6 +296,13 @@ linters:
       - path: _test\.go$
         linters: [staticcheck]
         text: SA1004
+      # Deprecated names keep their tests.
+      - path: _test\.go$
+        linters: [staticcheck]
+        text: 'SA1019: .*tenantry/cache\.Tenant\)\.Load '
+      # The table of states repeats their names.
+      - path: ^cache/doc\.go$
+        linters: [dupword]
       # Packages such as redistest are test code.
       - path: test/[^/]*\.go$
         linters: [errcheck, forcetypeassert, funlen, gosec, noctx]

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"math"
@@ -11,6 +12,7 @@ import (
 	"unsafe"
 
 	"github.com/tenantry/tenantry/cache/internal/demand"
+	"github.com/tenantry/tenantry/cache/internal/late"
 )
 
 // Observer learns which answers are worth an audit (C11). Its methods may run with the tenant
@@ -29,7 +31,7 @@ type Sample struct {
 	// Generation is the tenant's generation at the time of the answer.
 	Generation uint64
 	// Unsettled is set if the value is from just after a doubt or a handover, when the origin may have
-	// lagged behind a missed event. [Tenant.Settle] will verify it again.
+	// lagged behind a missed event. It gets a second read.
 	Unsettled bool
 }
 
@@ -72,14 +74,14 @@ func (o *observation) report(s *store, key string, bit uint64) {
 }
 
 // reportReplaced tells the observer if a result is about to replace a FRESH answer with another.
-func (s *store) reportReplaced(old *entry, r *originResult) {
+func (s *store) reportReplaced(old *entry, r *result) {
 	o := s.tenant.cache.observation.observer
-	if o == nil || old == nil && (r.absent || s.complete.Load() == nil) ||
-		old != nil && old.has(negative) == r.absent && old.sameValue(r.payload.value) {
+	old = cmp.Or(old, s.table.Rest())
+	if o == nil || old == nil || old.Has(r.value, r.absent) {
 		return
 	}
-	if served, ok := s.sample(r.payload.key); ok {
-		o.Replaced(s.tenant, s.kind, strings.Clone(r.payload.key), served, r.answer())
+	if served, ok := s.sample(r.key); ok {
+		o.Replaced(s.tenant, s.kind, strings.Clone(r.key), served, r.answer())
 	}
 }
 
@@ -87,7 +89,7 @@ func (s *store) reportReplaced(old *entry, r *originResult) {
 func (t *Tenant) Sample(kind *Kind, key string) (_ Sample, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s := t.store(kind); s != nil {
+	if s := t.stores.get(kind); s != nil {
 		return s.sample(key)
 	}
 	return Sample{}, false
@@ -95,31 +97,26 @@ func (t *Tenant) Sample(kind *Kind, key string) (_ Sample, ok bool) {
 
 // sample implements [Tenant.Sample]. Callers hold the tenant's mutex.
 func (s *store) sample(key string) (_ Sample, ok bool) {
-	t := s.tenant
-	doubts := t.Generation()
-	var g generation
-	var early bool
-	if e, c := s.find(t.cache.hash(key), key); e != nil {
-		g, early = e.generation, e.has(unsettled)
-	} else if c != nil {
-		g, early = c.generation, s.isListUnsettled()
+	doubts, e := s.tenant.Generation(), s.lookup(key)
+	a, ok := s.peek(key, &ReadOptions{})
+	if !ok {
+		return Sample{Generation: doubts}, false
 	}
 	// An activation alone is no sign of a missed event.
-	early = early && (s.hadDoubt() || s.importedAt.Load() != 0)
-	a, ok := t.Peek(s.kind, key)
-	isCurrent := g.started() && g == s.generation()
-	return Sample{a, doubts, early}, ok && a.State == Fresh && isCurrent
+	early := s.isEarly(e) && (s.hadDoubt() || s.importedAt.Load() != 0)
+	isCurrent := e.Generation.Started() && e.Generation == s.generation()
+	return Sample{a, doubts, early}, a.State == Fresh && isCurrent
 }
 
 // Keeps reports whether the tenant is active and has entries of a kind, or had them.
-func (t *Tenant) Keeps(kind *Kind) bool { return t.store(kind) != nil }
+func (t *Tenant) Keeps(kind *Kind) bool { return t.stores.get(kind) != nil }
 
 // Items yields the kind and key of each entry. It takes no lock, and may miss concurrent changes.
 func (t *Tenant) Items() iter.Seq2[*Kind, string] {
 	return func(yield func(*Kind, string) bool) {
-		for s := range t.usedStores {
-			for _, e := range s.table.Load().all {
-				if !yield(s.kind, e.key()) {
+		for s := range t.stores.all {
+			for e := range s.table.All {
+				if !yield(s.kind, strings.Clone(e.Key())) {
 					return
 				}
 			}
@@ -130,12 +127,12 @@ func (t *Tenant) Items() iter.Seq2[*Kind, string] {
 // Fetch reads an item from the origin. It keeps nothing and counts as no read. It sends no ETag,
 // because a change without an event often leaves the version, and with it the ETag, as it was.
 func (t *Tenant) Fetch(ctx context.Context, kind *Kind, key string) (Answer, error) {
-	t.countRequest()
+	t.requests.Add(1)
 	request := t.cache.newItemRequest(demand.Audit)
 	doc, err := request.get(ctx, t.name, itemKey{kind, key}, "")
-	r, err := newOriginResult(key, &doc, err, request.sentAt)
-	if s := t.store(kind); err == nil && s != nil && s.entry(key).hasTagOfAnother(&r) {
-		t.distrustValidators(kind, key)
+	r, err := newResult(key, &doc, err, request.sentAt)
+	if s := t.stores.get(kind); err == nil && s != nil && r.reusesTagOf(s.table.Get(key)) {
+		t.cache.distrustValidators(t.name, kind, key)
 	}
 	return r.answer(), err
 }
@@ -145,60 +142,48 @@ func (t *Tenant) Fetch(ctx context.Context, kind *Kind, key string) (Answer, err
 func (t *Tenant) Dispute(kind *Kind, key string, origin *Answer) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.store(kind)
+	s := t.stores.get(kind)
 	if s == nil {
 		return false
 	}
-	r := originResult{
-		payload: payload{key: key, value: origin.Value}, start: instant(origin.AsOf),
+	r := result{
+		key: key, value: origin.Value, start: instant(origin.AsOf),
 		version: origin.Version, versioned: origin.Versioned, absent: origin.Absent,
 	}
-	s.judge(&r)
-	e := s.entry(key)
-	if e == nil || r.verdict.finding != contradicts || !r.verdict.overdue {
+	s.claims.judge(&r)
+	e := s.table.Get(key)
+	if e == nil || r.verdict.Finding != late.Contradicts || !r.verdict.PastMaxLag {
 		return false
 	}
-	s.markForRecheck(e)
-	s.scheduleConfirm(key, 0)
+	s.recheck(e, dueBy(e, s.now()))
 	return true
 }
 
 // FetchList is [Tenant.Fetch] for all items of a list. It calls wait after each page.
 func (t *Tenant) FetchList(ctx context.Context, kind *Kind, wait func(context.Context) error,
 	item func(key string, a Answer)) error {
-	start := t.cache.clock.now()
+	start := t.cache.clock.Now()
 	var content uint8
 	page := func(docs []Document, age time.Duration) error {
-		t.countRequest()
+		t.requests.Add(1)
 		content = contentOf(docs)
 		for i := range docs {
 			if docs[i].Err != nil {
 				continue
 			}
-			r, _ := newOriginResult(docs[i].Key, &docs[i], nil, start.add(-age))
+			r, _ := newResult(docs[i].Key, &docs[i], nil, start.Add(-age))
 			item(docs[i].Key, r.answer())
 		}
 		return wait(ctx)
 	}
 	ctx = demand.With(ctx, demand.New(demand.Background, nil)) // an operator has asked for it
-	result, err := listPages(ctx, t.cfg.Origin, t.name, kind, "", page)
-	if err == nil && t.lastList(kind).hasTagOfAnother(result.ETag, content) {
-		t.distrustValidators(kind, "the list")
+	end, err := t.cache.origin.listPages(ctx, t.name, kind, "", page)
+	t.mu.Lock()
+	s := t.stores.get(kind)
+	isWeak := err == nil && s != nil && s.list.tag.IsReusedBy(end.ETag, content)
+	t.mu.Unlock()
+	if isWeak {
+		t.cache.distrustValidators(t.name, kind, "the list")
 	}
 	return err
-}
-
-func (t *Tenant) lastList(kind *Kind) listTag {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if s := t.store(kind); s != nil {
-		return s.list
-	}
-	return listTag{}
-}
-
-func (t *Tenant) countRequest() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.requests++
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
 // tenantBudget configures a small budget for each tenant.
@@ -81,7 +83,7 @@ func TestNodeBudgetEvictsFromLargeTenants(t *testing.T) {
 				f.Fatal(err)
 			}
 		}
-		if n := small.store(f.user).table.Load().entries; n != 10 {
+		if n := small.stores.get(f.user).table.Len(); n != 10 {
 			f.Errorf("the small tenant has %d entries, want all 10", n)
 		}
 		if n := f.cache.Bytes(); n > 64<<10 {
@@ -98,7 +100,7 @@ func TestReducedBudgets(t *testing.T) {
 	inBubble(t, configure, func(f *fixture) {
 		large, small := f.cache.NewTenant("large", f.bus), f.cache.NewTenant("small", f.bus)
 		tenants := []*Tenant{f.tenant, large, small}
-		entries := func(t *Tenant) int { return t.store(f.user).table.Load().entries }
+		entries := func(t *Tenant) int { return t.stores.get(f.user).table.Len() }
 		for i := range 400 {
 			key := fmt.Sprint("u", i)
 			f.origin.put("user", key, doc(strings.Repeat("x", 500), 0))
@@ -139,8 +141,8 @@ func TestSweepRemovesExpiredEntries(t *testing.T) {
 		if n := f.cache.Entries(Reference); n != 0 {
 			f.Errorf("%d entries are left", n)
 		}
-		if n := len(f.tenant.store(f.user).table.Load().slots); n > minSlots {
-			f.Errorf("the table still has %d slots", n)
+		if n := f.tenant.stores.get(f.user).table.Charged(); n > table.EmptyBytes() {
+			f.Errorf("the table still has %d bytes", n)
 		}
 	})
 }
@@ -202,8 +204,12 @@ func TestChargesAreExact(t *testing.T) {
 					r.Fatal(err)
 				}
 			},
-			"sweep":  func(r *rapid.T) { tenant(r).sweep() },
-			"trim":   func(r *rapid.T) { tenant(r).trim(rapid.Int64Range(0, budget).Draw(r, "limit")) },
+			"sweep": func(r *rapid.T) { tenant(r).sweep() },
+			"trim": func(r *rapid.T) {
+				f.cache.budget.SetLimit(rapid.Int64Range(0, budget).Draw(r, "limit"))
+				f.cache.budget.Trim()
+				f.cache.budget.SetLimit(2 * budget)
+			},
 			"delete": func(r *rapid.T) { f.origin.delete("cost", key.Draw(r, "key")) },
 			"": func(r *rapid.T) {
 				for _, t := range tenants {

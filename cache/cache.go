@@ -6,16 +6,17 @@ import (
 	"hash/maphash"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/semaphore"
 
 	"github.com/tenantry/tenantry/cache/faults"
+	"github.com/tenantry/tenantry/cache/internal/clock"
+	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/late"
+	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
 // Config configures a [Cache]. Fields without a default are required.
@@ -68,6 +69,7 @@ const (
 	defaultOriginTimeout = 3 * time.Second
 	defaultTenantBytes   = 16 << 20
 	defaultNodeBytes     = 1 << 30
+	defaultPace          = 500
 )
 
 func (c Config) withDefaults() Config {
@@ -98,74 +100,131 @@ func (globalSource) Uint64() uint64 { return rand.Uint64() }
 // Cache holds the state that the tenants of a node share.
 type Cache struct {
 	cfg     Config
-	clock   clock
-	seed    maphash.Seed
+	clock   clock.Clock
+	random  *rand.Rand
+	origin  fullOrigin
+	leader  Leader
+	loader  Loader
 	metrics *metrics
-	tenants tenantSet
-	budget  nodeBudget
-	lag     lagRule
+	budget  *table.Budget
+	reduced chan struct{} // capacity 1: a budget may be smaller than before
+	queue   *due.Queue
+	lag     late.Rule
 	events  *eventTimes
-	commits *BusState // of the relayed kinds; see relayed.go
-	// emptyTable is the table of each store until its first entry. It never changes.
-	emptyTable *table
+	commits *BusState // of the relayed kinds
 
 	kinds       atomic.Pointer[kindSet]
 	adaptiveTTL atomic.Pointer[AdaptiveTTL]
 
-	confirms     *confirmQueue
-	refreshSlots chan struct{}       // one for each refresh in flight
-	inFlight     *semaphore.Weighted // one for each flight, so that Run can wait for all of them
 	// running ends with Run. It cancels the lists, and the requests that still wait for their turn.
 	running context.Context //nolint:containedctx // of detached reads
 	stop    context.CancelFunc
 
 	observation observation
-	vanishing   vanishing
-	leader      Leader   // nil: this node reads for itself
+	routes      routeCheck
 	weakTags    sync.Map // by ID, the kinds whose validators miss changes
+	reads       readGroup
 }
-
-// maxInFlight exceeds any possible number of flights.
-const maxInFlight = 1 << 40
 
 // New returns a cache. Call [Cache.Run] to start its background work.
 func New(cfg Config) *Cache {
+	cfg = cfg.withDefaults()
 	c := &Cache{
-		cfg: cfg.withDefaults(), clock: newClock(), seed: maphash.MakeSeed(),
-		emptyTable:   newTable(minSlots),
-		refreshSlots: make(chan struct{}, maxRefreshes),
-		inFlight:     semaphore.NewWeighted(maxInFlight),
+		cfg: cfg, clock: clock.New(), random: rand.New(cfg.Random), origin: adapt(cfg.Origin),
+		leader: alone{}, loader: alone{}, reduced: make(chan struct{}, 1),
+		lag: late.NewRule(cfg.MaxLag, cfg.Bound), events: &eventTimes{seed: maphash.MakeSeed()},
 	}
 	c.running, c.stop = context.WithCancel(context.Background())
-	c.budget.limit.Store(c.cfg.NodeBytes)
-	c.budget.reduced = make(chan struct{}, 1)
-	c.vanishing.probes = make(map[*Tenant]*probe)
-	c.lag, c.events = newLagRule(&c.cfg), new(eventTimes)
-	c.confirms, c.commits = newConfirmQueue(c.clock), c.NewBusState()
+	c.budget = table.NewBudget(cfg.NodeBytes, cfg.TenantBytes, c.random)
+	c.queue, c.commits = due.New(c.clock, c.random), c.NewBusState()
+	c.routes.cache, c.routes.inquiries = c, make(map[*Tenant]*inquiry)
 	c.kinds.Store(&kindSet{
 		byID: cfg.Kinds, inUse: cfg.Kinds, criticalStale: criticalStale(cfg.Kinds),
 		reads: growReads(nil, len(cfg.Kinds)), anyRelayed: anyRelayed(cfg.Kinds),
 	})
 	c.SetAdaptiveTTL(cfg.AdaptiveTTL)
+	c.SetPace(defaultPace)
 	c.metrics = newMetrics(cfg.Registerer, c)
 	return c
 }
 
-// Run confirms entries and removes expired ones until ctx ends. It then waits for the origin reads
-// in flight, at most for OriginTimeout.
+// Run starts the reads that are due and removes expired entries until ctx ends. It returns when the
+// origin reads that have begun by then have ended, which takes at most OriginTimeout.
 func (c *Cache) Run(ctx context.Context) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return c.confirms.run(ctx) })
-	g.Go(func() error { return c.runSweeps(ctx) })
-	err := g.Wait()
+	var running sync.WaitGroup
+	running.Go(func() { c.queue.Run(ctx) })
+	running.Go(func() { c.runSweeps(ctx) })
+	running.Wait()
 	c.stop()
-	_ = c.inFlight.Acquire(context.Background(), maxInFlight)
-	defer c.inFlight.Release(maxInFlight)
-	return err
+	c.reads.wait()
+	return nil
 }
 
+// readGroup runs the origin reads that outlive their callers.
+type readGroup struct {
+	mu      sync.Mutex
+	stopped bool
+	running sync.WaitGroup
+}
+
+// start counts a read before its goroutine exists, so that wait cannot miss it.
+func (g *readGroup) start(read func()) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.stopped {
+		go read() // only its caller waits for it
+		return
+	}
+	g.running.Go(read)
+}
+
+func (g *readGroup) wait() {
+	g.mu.Lock()
+	g.stopped = true
+	g.mu.Unlock()
+	g.running.Wait()
+}
+
+// sweepInterval is the time between two sweeps. Reads ignore expired entries anyway, so a sweep
+// only frees memory.
+const sweepInterval = time.Minute
+
+// runSweeps removes expired entries until ctx ends, and those that exceed a reduced budget.
+func (c *Cache) runSweeps(ctx context.Context) {
+	for sweeps := time.Tick(sweepInterval); ; {
+		select {
+		case <-c.reduced:
+			c.budget.Trim()
+		case <-sweeps:
+			for _, a := range c.budget.Accounts() {
+				t, now := tenantOf(a), c.clock.Now()
+				t.mu.Lock()
+				t.watchers.expire(now)
+				a.Sweep(now)
+				t.mu.Unlock()
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// SetNodeBytes replaces [Config.NodeBytes]. Call it also after Config.TenantBytes has changed. If a
+// budget is smaller than before, Run evicts what exceeds it.
+func (c *Cache) SetNodeBytes(n int64) {
+	c.budget.SetLimit(n)
+	select {
+	case c.reduced <- struct{}{}:
+	default:
+	}
+}
+
+// PromisedLag returns the time after an event by which the origin must show its change for FRESH
+// answers to keep the promise.
+func (c *Cache) PromisedLag() time.Duration { return time.Duration(c.lag.CaughtUp(0)) }
+
 // Now returns the current time on the clock of [Answer.AsOf].
-func (c *Cache) Now() time.Duration { return time.Duration(c.clock.now()) }
+func (c *Cache) Now() time.Duration { return time.Duration(c.clock.Now()) }
 
 // Bound returns [Config.Bound].
 func (c *Cache) Bound() time.Duration { return c.cfg.Bound }
@@ -174,13 +233,18 @@ func (c *Cache) Bound() time.Duration { return c.cfg.Bound }
 func (c *Cache) ProofTTL() time.Duration { return c.cfg.ProofTTL }
 
 // Bytes returns the bytes charged to all tenants.
-func (c *Cache) Bytes() int64 { return c.budget.bytes.Load() }
+func (c *Cache) Bytes() int64 { return c.budget.Bytes() }
 
 // Budget returns the most bytes that all tenants may be charged with; see [Cache.SetNodeBytes].
-func (c *Cache) Budget() int64 { return c.budget.limit.Load() }
+func (c *Cache) Budget() int64 { return c.budget.Limit() }
 
 // Entries returns the number of entries of a class, including absences and stubs.
-func (c *Cache) Entries(class Class) int64 { return c.budget.entries[class].Load() }
+func (c *Cache) Entries(class Class) int64 {
+	if class == Critical {
+		return c.budget.Entries(table.Bulk) + c.budget.Entries(table.Critical)
+	}
+	return c.budget.Entries(table.Reference)
+}
 
 // CountPassthrough counts a read of an on-demand kind that bypassed this cache, and its error.
 func (c *Cache) CountPassthrough(k *Kind, err error) {
@@ -191,130 +255,14 @@ func (c *Cache) CountPassthrough(k *Kind, err error) {
 	c.readTotals(k)[resultPassthrough].Add(1)
 }
 
-// hash returns the hash of a key. Each cache has its own seed, so that clients cannot choose keys
-// that collide.
-func (c *Cache) hash(key string) uint32 { return uint32(maphash.String(c.seed, key)) }
-
-// tenantSet holds the active tenants of a node.
-type tenantSet struct {
-	mu      sync.Mutex
-	tenants []*Tenant // unordered
-}
-
-func (s *tenantSet) add(t *Tenant) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	t.index = len(s.tenants)
-	s.tenants = append(s.tenants, t)
-}
-
-// remove removes a tenant. It does nothing if the tenant was removed before.
-func (s *tenantSet) remove(t *Tenant) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	last := len(s.tenants) - 1
-	if t.index > last || s.tenants[t.index] != t {
-		return
+// report records a fault for operators. It returns the logger for the fault's line, which discards
+// a repetition. Callers hold no lock.
+func (c *Cache) report(tenant string, kind *Kind, reason, text string) *slog.Logger {
+	fault := faults.Fault{Tenant: tenant, Kind: kind.Name, Reason: reason, Text: text}
+	known, isNew := c.cfg.Faults.Failed(fault)
+	if !isNew {
+		return slog.New(slog.DiscardHandler)
 	}
-	s.tenants[t.index] = s.tenants[last]
-	s.tenants[t.index].index = t.index
-	s.tenants[last] = nil
-	s.tenants = s.tenants[:last]
-}
-
-func (s *tenantSet) all() []*Tenant {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Clone(s.tenants)
-}
-
-// sampledTenants is the number of tenants among which largest searches. Tenants are stored in the
-// order of activation, which does not depend on their size: the largest of a few is large.
-const sampledTenants = 8
-
-// largest returns the tenant with the most bytes among t and a random sample.
-func (s *tenantSet) largest(t *Tenant) *Tenant {
-	largest := t
-	for o := range s.sample {
-		if o.Bytes() > largest.Bytes() {
-			largest = o
-		}
-	}
-	return largest
-}
-
-// sample yields a few tenants from a random place. It holds the lock of the set meanwhile.
-func (s *tenantSet) sample(yield func(*Tenant) bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	first := rand.IntN(len(s.tenants) + 1)
-	for i := range min(sampledTenants, len(s.tenants)) {
-		if !yield(s.tenants[(first+i)%len(s.tenants)]) {
-			return
-		}
-	}
-}
-
-// Class decides how an entry is kept and how its reads fail.
-type Class uint8
-
-const (
-	// Critical entries are set by events, loaded as lists, and evicted last. A critical entry is
-	// never served after an event has announced a change of its value.
-	Critical Class = iota
-	// Reference entries are read on demand and invalidated by events.
-	Reference
-	// OnDemand values pass through and are never kept.
-	OnDemand
-)
-
-// String returns the class as configuration and metrics spell it.
-func (c Class) String() string {
-	return [...]string{"critical", "reference", "on-demand"}[c]
-}
-
-// Kind describes a kind of data. Kinds are compared by pointer. A [Cache] gets all of its kinds in
-// [Config.Kinds].
-type Kind struct {
-	// ID is the index of the kind in [Config.Kinds], or what [Cache.ReplaceKinds] has set.
-	ID int
-	// Name is the configured name, such as "credit-config".
-	Name  string
-	Class Class
-	// TTL limits the time since an entry was last verified, with a jitter of ± 10 % (C10).
-	TTL time.Duration
-	// NegativeTTL is the TTL of an item that does not exist at the origin.
-	NegativeTTL time.Duration
-	// MaxStale is how long an entry may be served STALE after it was last known to be current, while
-	// the origin is unreachable or too slow (C9).
-	MaxStale time.Duration
-	// ConfirmAfter is the delay from the first unversioned event for an entry to the origin read
-	// that confirms it (C4). Zero means that the publisher guarantees the order of its events:
-	// unversioned values are then never PROVISIONAL.
-	ConfirmAfter time.Duration
-	// Listed reports whether the origin has a list of a tenant's entries of this kind.
-	Listed bool
-	// ListOnly marks a kind without a route for single items. [Origin.Get] searches its list.
-	ListOnly bool
-	// Snapshot reports whether the pages of a list show one consistent state. Only then does a list
-	// of several pages make the kind complete (C10).
-	Snapshot bool
-	// Bulk marks a critical kind that grows with the tenant, such as one with an entry for each user.
-	// Its entries are evicted before those of other critical kinds, and never evict them.
-	Bulk bool
-	// NoEvents marks a kind whose changes nobody publishes. The bus proves nothing about it, so
-	// [Config.MaxOutage] does not apply.
-	NoEvents bool
-	// NoLag marks a kind whose origin shows each change before its event, as the primary of a database
-	// does. [Config.MaxLag] does not apply.
-	NoLag bool
-	// CheckEvents gives an event with a value and a version one origin read in the background, because
-	// its transaction may have been rolled back. It needs [Config.MaxLag].
-	CheckEvents bool
-	// Relayed marks a kind whose changes come from the outbox of a database. [Cache.ProveCommits]
-	// gives its proofs, and a doubt of a bus connection does not concern it.
-	Relayed bool
-	// Definition is a hash of the topics, expressions, and origin of the kind. Nodes exchange
-	// entries only if their definitions are equal.
-	Definition uint64
+	return c.cfg.Logger.With("tenant", tenant, "kind", kind.Name, "reason", reason, "error", text,
+		"left_out", known.LeftOut)
 }

@@ -6,7 +6,16 @@ import (
 	"strings"
 	"time"
 	"unsafe"
+
+	"github.com/tenantry/tenantry/cache/internal/table"
 )
+
+// watchers tells those who watch a tenant what has changed. The tenant's mutex guards it.
+type watchers struct {
+	tenant  *Tenant
+	history *history   // nil: nobody watches
+	evicted *Evictions // a list with one element for each reader
+}
 
 // history has the changed keys of a tenant, for those who watch it. Each key is in it once, at the
 // place of its last change, so a reader who falls behind gets one change of each key. If the origin
@@ -95,8 +104,8 @@ func (t *Tenant) Changes(after Position, limit int) (changes []KeyChange, next P
 	if t.closed {
 		return nil, next, LossClosed, nil
 	}
-	now := t.cache.clock.now()
-	h := t.keepHistory(now.add(historyTime))
+	now := t.cache.clock.Now()
+	h := t.watchers.keep(now.Add(historyTime))
 	next = Position{h.id, h.last}
 	switch {
 	case after.History != h.id, after.Change > h.last:
@@ -128,7 +137,7 @@ func (h *history) after(p Position, limit int, now instant) (changes []KeyChange
 			continue
 		}
 		changes = append(changes, KeyChange{
-			Kind: c.kind, Key: c.key, After: after, Confirmed: c.confirmed, Age: now.sub(c.at),
+			Kind: c.kind, Key: c.key, After: after, Confirmed: c.confirmed, Age: now.Sub(c.at),
 		})
 	}
 	return changes
@@ -147,7 +156,7 @@ func (h *history) number(item itemKey) uint64 {
 func (t *Tenant) PositionBefore(ago time.Duration) (p Position, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	h, since := t.history, t.cache.clock.now().add(-ago)
+	h, since := t.watchers.history, t.cache.clock.Now().Add(-ago)
 	if h == nil || h.generation != t.Generation() || h.begin > since {
 		return p, false
 	}
@@ -166,8 +175,8 @@ func (t *Tenant) ProofAge() (age time.Duration, ok bool) {
 	if t.cache.kinds.Load().anyRelayed {
 		proof = min(proof, t.cache.commits.lastProof())
 	}
-	age = t.cache.clock.now().sub(proof)
-	return age, age <= t.cfg.ProofTTL && t.hasBegun()
+	age = t.cache.clock.Now().Sub(proof)
+	return age, age <= t.cache.cfg.ProofTTL && t.hasBegun()
 }
 
 // KeepChanges makes the tenant keep its history for some time, also if nobody reads it.
@@ -175,20 +184,21 @@ func (t *Tenant) KeepChanges(keep time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.closed {
-		t.keepHistory(t.cache.clock.now().add(keep))
+		t.watchers.keep(t.cache.clock.Now().Add(keep))
 	}
 }
 
-// keepHistory returns the history of the current generation.
-func (t *Tenant) keepHistory(until instant) *history {
-	if t.history == nil {
-		t.history = new(history)
+// keep returns the history of the current generation.
+func (w *watchers) keep(until instant) *history {
+	if w.history == nil {
+		w.history = new(history)
+		w.tenant.account.Headroom = changeSize // for the note that an entry has changed
 	}
-	h := t.history
-	if g := t.Generation(); h.id == 0 || h.generation != g {
-		t.charge(-h.bytes)
+	h := w.history
+	if g := w.tenant.Generation(); h.id == 0 || h.generation != g {
+		w.tenant.account.Charge(-h.bytes)
 		*h = history{
-			id: rand.Uint64() | 1, generation: g, begin: t.cache.clock.now(),
+			id: rand.Uint64() | 1, generation: g, begin: w.tenant.cache.clock.Now(),
 			elements: make(map[noted]*list.Element), keepUntil: h.keepUntil, changed: h.changed,
 		}
 		h.wake()
@@ -197,94 +207,102 @@ func (t *Tenant) keepHistory(until instant) *history {
 	return h
 }
 
-// noteChange records a change of a key, or only the confirmation of its value, if anybody watches
-// the tenant. Callers hold mu.
-func (t *Tenant) noteChange(k *Kind, key string, onlyConfirmed bool) {
-	if t.history == nil {
+// note records a change of a key, or only the confirmation of its value, if anybody watches
+// the tenant.
+func (w *watchers) note(k *Kind, key string, onlyConfirmed bool) {
+	if w.history == nil {
 		return
 	}
-	now := t.cache.clock.now()
-	if now >= t.history.keepUntil {
-		t.endHistory()
+	now := w.tenant.cache.clock.Now()
+	if now >= w.history.keepUntil {
+		w.end()
 		return
 	}
 	key = strings.Clone(key) // it may share its memory with a value
-	h, id := t.keepHistory(0), noted{itemKey{k, key}, onlyConfirmed}
-	t.forget(h.elements[id])
+	h, id := w.keep(0), noted{itemKey{k, key}, onlyConfirmed}
+	w.forget(h.elements[id])
 	if !onlyConfirmed {
-		t.forget(h.elements[noted{id.itemKey, true}])
+		w.forget(h.elements[noted{id.itemKey, true}])
 	}
 	h.last++
 	h.elements[id] = h.order.PushBack(&change{id, h.last, now})
-	t.chargeHistory(changeSize + int64(len(key)))
-	room := t.cfg.TenantBytes(t.name) / historyShare
+	w.charge(changeSize + int64(len(key)))
+	room := w.tenant.account.Limit() / historyShare
 	for h.order.Len() > maxHistory || h.bytes > room {
-		t.forgetOldest()
+		w.forgetOldest()
 	}
 	h.wake()
-	t.notify()
+	w.notify()
 }
 
-// fitHistory brings the tenant back into its budget after the history has grown. It evicts entries,
-// so callers must be done with the tables. Callers hold mu.
-func (t *Tenant) fitHistory() {
-	if t.history == nil {
+// fit brings the tenant back into its budget after the history has grown. It evicts entries,
+// so callers must be done with the tables.
+func (w *watchers) fit() {
+	if w.history == nil {
 		return
 	}
-	for limit := t.cfg.TenantBytes(t.name); t.bytes.Load() > limit; {
+	account := &w.tenant.account
+	for limit := account.Limit(); account.Bytes() > limit; {
 		switch {
-		case t.evict(priorityBulk):
-		case t.history.bytes > limit/leastHistoryShare:
-			t.forgetOldest()
-		case !t.evict(priorityCritical):
+		case account.Evict(table.Bulk):
+		case w.history.bytes > limit/leastHistoryShare:
+			w.forgetOldest()
+		case !account.Evict(table.Critical):
 			return
 		}
 	}
 }
 
-func (t *Tenant) forgetOldest() {
-	h := t.history
+func (w *watchers) forgetOldest() {
+	h := w.history
 	c := h.order.Front().Value.(*change)
-	h.forgotten, h.begin = c.number, c.at.add(1)
-	t.forget(h.order.Front())
+	h.forgotten, h.begin = c.number, c.at.Add(1)
+	w.forget(h.order.Front())
 }
 
 // forget removes a change from the history. It accepts nil.
-func (t *Tenant) forget(e *list.Element) {
+func (w *watchers) forget(e *list.Element) {
 	if e == nil {
 		return
 	}
-	c := t.history.order.Remove(e).(*change)
-	delete(t.history.elements, c.noted)
-	t.chargeHistory(-changeSize - int64(len(c.key)))
+	c := w.history.order.Remove(e).(*change)
+	delete(w.history.elements, c.noted)
+	w.charge(-changeSize - int64(len(c.key)))
 }
 
-// endHistory frees the history. Callers hold mu.
-func (t *Tenant) endHistory() {
-	if h := t.history; h != nil {
-		t.charge(-h.bytes)
-		t.history = nil
+// expire frees a history that nobody reads.
+func (w *watchers) expire(now instant) {
+	if w.history != nil && now >= w.history.keepUntil {
+		w.end()
+	}
+}
+
+// end frees the history.
+func (w *watchers) end() {
+	if h := w.history; h != nil {
+		w.tenant.account.Charge(-h.bytes)
+		w.history, w.tenant.account.Headroom = nil, 0
 		h.wake()
 	}
-	t.notify()
+	w.notify()
 }
 
-func (t *Tenant) chargeHistory(n int64) {
-	t.history.bytes += n
-	t.charge(n)
+func (w *watchers) charge(n int64) {
+	w.history.bytes += n
+	w.tenant.account.Charge(n)
 }
 
-// renewHistory begins a new history after a doubt, unless nobody watches. Callers hold mu.
-func (t *Tenant) renewHistory() {
-	if t.history != nil {
-		t.keepHistory(0)
+// renew begins a new history after a doubt, unless nobody watches.
+func (w *watchers) renew() {
+	if w.history != nil {
+		w.keep(0)
 	}
-	t.notify()
+	w.notify()
 }
 
-// notify calls the functions of [Tenant.Notify]. Callers hold mu.
-func (t *Tenant) notify() {
-	for v := t.evicted; v != nil; v = v.next {
+// notify calls the functions of [Tenant.Notify].
+func (w *watchers) notify() {
+	for v := w.evicted; v != nil; v = v.next {
 		if v.wake != nil {
 			v.wake()
 		}
@@ -300,14 +318,13 @@ func (h *history) wake() {
 }
 
 // noteReplaced records that an entry differs from the one that it replaces, or confirms it.
-func (s *store) noteReplaced(old, e *entry) {
-	if s.tenant.history == nil || old.has(invalidated|stub) || e.has(invalidated|stub) {
+func (w *watchers) noteReplaced(k *Kind, old *entry, d *table.Draft) {
+	if w.history == nil || !old.IsValid() || !d.State.IsValid() {
 		return
 	}
-	confirms := old.has(provisional) && !e.has(provisional) &&
-		(e.flags^old.flags)&negative == 0 && e.sameValue(old.value())
-	if confirms || !e.sameAs(old) {
-		s.tenant.noteChange(s.kind, e.key(), confirms)
+	confirms := old.IsUnconfirmed() && d.State == table.Trusted && old.Has(d.Value, d.Absent)
+	if confirms || !old.Matches(d) {
+		w.note(k, d.Key, confirms)
 	}
 }
 
@@ -331,8 +348,8 @@ const maxEvictions = 1024
 func (t *Tenant) WatchEvictions() *Evictions {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.evicted = &Evictions{More: make(chan struct{}, 1), tenant: t, next: t.evicted}
-	return t.evicted
+	t.watchers.evicted = &Evictions{More: make(chan struct{}, 1), tenant: t, next: t.watchers.evicted}
+	return t.watchers.evicted
 }
 
 // Notify is WatchEvictions for a reader without a goroutine. It calls wake after each eviction, and
@@ -341,8 +358,8 @@ func (t *Tenant) WatchEvictions() *Evictions {
 func (t *Tenant) Notify(wake func()) *Evictions {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.evicted = &Evictions{wake: wake, tenant: t, next: t.evicted}
-	return t.evicted
+	t.watchers.evicted = &Evictions{wake: wake, tenant: t, next: t.watchers.evicted}
+	return t.watchers.evicted
 }
 
 // Take returns the evictions since the last call. They have no position.
@@ -357,23 +374,23 @@ func (v *Evictions) Take() (keys []KeyChange) {
 func (v *Evictions) Close() {
 	v.tenant.mu.Lock()
 	defer v.tenant.mu.Unlock()
-	link := &v.tenant.evicted
+	link := &v.tenant.watchers.evicted
 	for *link != v {
 		link = &(*link).next
 	}
 	*link = v.next
 }
 
-// noteEvicted records an eviction if anybody watches them. Callers hold the tenant's mutex.
-func (s *store) noteEvicted(e *entry) {
-	for v := s.tenant.evicted; v != nil; v = v.next {
+// dropCopies tells near caches that an item has left the memory.
+func (w *watchers) dropCopies(k *Kind, key string) {
+	for v := w.evicted; v != nil; v = v.next {
 		if len(v.keys) < maxEvictions {
-			v.keys = append(v.keys, KeyChange{Kind: s.kind, Key: strings.Clone(e.key()), Evicted: true})
+			v.keys = append(v.keys, KeyChange{Kind: k, Key: strings.Clone(key), Evicted: true})
 		}
 		select {
 		case v.More <- struct{}{}:
 		default:
 		}
 	}
-	s.tenant.notify()
+	w.notify()
 }

@@ -64,7 +64,7 @@ func (f *fixture) noteChanges(n int, onlyConfirmed bool) {
 	f.tenant.mu.Lock()
 	defer f.tenant.mu.Unlock()
 	for i := range n {
-		f.tenant.noteChange(f.user, fmt.Sprint(i), onlyConfirmed)
+		f.tenant.watchers.note(f.user, fmt.Sprint(i), onlyConfirmed)
 	}
 }
 

@@ -104,12 +104,6 @@ func TestShortFaultDelaysConfirmationsOnlyBriefly(t *testing.T) {
 	})
 }
 
-func (q *confirmQueue) len() int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return len(q.tasks)
-}
-
 func TestConfirmQueueStaysShort(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		for i := range 2000 {
@@ -119,7 +113,7 @@ func TestConfirmQueueStaysShort(t *testing.T) {
 				f.bus.Prove(time.Now())
 			}
 		}
-		if n := f.cache.confirms.len(); n > 20 {
+		if n := f.cache.queue.Len(); n > 20 {
 			f.Errorf("the queue has %d tasks for 4 pending keys", n)
 		}
 	})
@@ -139,7 +133,7 @@ func TestConfirmationsOfABrokenOriginAreLimited(t *testing.T) {
 		if n := f.origin.total(); n > 6000 {
 			f.Errorf("%d origin reads in a minute, want at most 6000", n)
 		}
-		if n := f.cache.confirms.len(); n > 2*600 {
+		if n := f.cache.queue.Len(); n > 2*600 {
 			f.Errorf("the queue has %d tasks for 600 keys", n)
 		}
 		f.origin.fail(nil)
@@ -153,15 +147,11 @@ func (f *fixture) wantNothingPending(k *Kind) {
 	f.Helper()
 	f.tenant.mu.Lock()
 	defer f.tenant.mu.Unlock()
-	s := f.tenant.store(k)
-	for _, e := range s.table.Load().all {
-		if e.has(provisional | recheck) {
-			f.Errorf("%s is not confirmed", e.key())
+	s := f.tenant.stores.get(k)
+	for e := range s.table.All {
+		if e.AwaitsCheck() {
+			f.Errorf("%s is not confirmed", e.Key())
 		}
-	}
-	if s.confirms != nil {
-		f.Errorf("%d keys are due, %d to be read one by one, want none",
-			len(s.confirms.due), len(s.confirms.oneByOne))
 	}
 }
 
@@ -177,7 +167,7 @@ func TestOneConfirmationBelowTheFloorAtATime(t *testing.T) {
 			go func() { _, _ = f.read(f.cost, "a", ReadOptions{HasMaxAge: true}) }()
 			time.Sleep(150 * time.Millisecond)
 			f.tenant.mu.Lock()
-			f.tenant.store(f.cost).followUp("a", false) // as at the end of a read
+			rereader{f.tenant.stores.get(f.cost)}.followUp(&result{key: "a"}, nil) // as at the end of a read
 			f.tenant.mu.Unlock()
 		}
 		if n := f.origin.count("cost", "a"); n > 1+1+flightsPerItem {

@@ -5,25 +5,23 @@ package cache
 func (t *Tenant) Discard(kind *Kind, key string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.ensureStore(kind)
+	s := t.stores.ensure(kind)
 	if s == nil {
 		return
 	}
 	t.flights.revoke(itemKey{kind, key})
-	if s.load != nil {
-		s.load.noteChange(key, false)
-	}
+	s.list.load.NoteChange(key, false)
 	s.discard(key)
-	t.noteChange(kind, key, false)
-	t.fitHistory()
+	s.noteChange(key)
+	t.watchers.fit()
 }
 
-// DiscardKind is [Tenant.Discard] for all keys of a kind. Watches get a reset, and [Tenant.Settle]
-// reads the list again.
+// DiscardKind is [Tenant.Discard] for all keys of a kind. Watches get a reset, and the list is due
+// again.
 func (t *Tenant) DiscardKind(kind *Kind) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.ensureStore(kind)
+	s := t.stores.ensure(kind)
 	if s == nil {
 		return
 	}
@@ -32,46 +30,46 @@ func (t *Tenant) DiscardKind(kind *Kind) {
 			t.flights.revoke(item)
 		}
 	}
-	if s.load != nil {
-		s.load.overflow = true // it starts again
+	if s.list.load != nil {
+		s.list.load.Overflow = true // it starts again
 	}
-	s.voidCompleteness()
-	s.edits++                          // the ETag of the list is void, even if it is empty
+	s.table.NoteLoss()
+	s.table.NoteEdit()                 // the ETag of the list is void, even if it is empty
 	for _, c := range s.claims.byKey { // also of evicted entries
-		c.expires = 0
+		c.GiveUp()
 	}
-	for _, e := range s.table.Load().all {
-		s.discard(e.key())
+	for e := range s.table.All {
+		s.discard(e.Key())
 	}
-	if t.history != nil { // near caches also have absences and evicted entries
-		t.history.id = 0
-		t.renewHistory()
+	if h := t.watchers.history; h != nil { // near caches also have absences and evicted entries
+		h.id = 0
+		t.watchers.renew()
 	}
 	if kind.Listed && kind.Class == Critical {
-		s.growth.possible.Store(true)
-		s.needCompleteness()
+		s.list.Growth.Reset(true)
+		s.list.needCompleteness()
 	}
 }
 
 // discard invalidates an entry. Only the version of a recent event stays as the floor, and no
 // dispute about it outlasts MaxLag.
 func (s *store) discard(key string) {
-	c := s.claims.byKey[key]
-	isRecent := c != nil && s.lag().mayLag(c.last(), s.tenant.cache.clock.now())
+	c := s.claims.get(key)
+	isRecent := c != nil && s.lag().MayLag(c.Last(), s.now())
 	if c != nil {
-		c.expires = 0
+		c.GiveUp()
 	}
-	old := s.entry(key)
+	old := s.table.Get(key)
 	if old == nil {
 		if s.needsStub() {
-			s.putStub(key, 0)
+			s.putStub(key, 0, false)
 		}
 		return
 	}
-	e := old.withPayload(payload{key: key, value: old.value()})
-	e.flags, e.generation = e.flags&^(unconfirmed|unshown)|invalidated, 0
+	d := s.outdated(old)
+	d.ETag, d.FloorFromEvent = "", false
 	if !isRecent {
-		e.flags, e.version, e.floor = e.flags&^versioned, 0, 0
+		d.Versioned, d.Version, d.Floor = false, 0, 0
 	}
-	s.put(e)
+	s.put(&d)
 }

@@ -2,193 +2,214 @@ package cache
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"time"
+	"unsafe"
 
-	"github.com/tenantry/tenantry/cache/faults"
+	"github.com/tenantry/tenantry/cache/internal/late"
+	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
-// This file applies the verdicts of lag.go to entries. Callers of the methods of a store hold the
-// tenant's mutex.
+// This file answers the reads of an item in dispute (C3). A plain read gets the event's value as
+// PROVISIONAL, or else the origin's as STALE. A decision gets both sides, or waits for agreement.
 
-// statement returns the state of the item, which is unknown for nil and after an invalidation.
-func (e *entry) statement() statement {
-	if !e.isValid() {
-		return statement{}
-	}
-	return statement{digestOf(e.value(), e.has(negative)), e.version, e.has(versioned)}
+// Side is the origin's value while the origin contradicts an event.
+type Side struct {
+	// Value is the canonical JSON value. The cache shares the slice: do not modify it.
+	Value []byte
+	// Absent is set if the item does not exist. Value is then empty.
+	Absent bool
 }
 
-// isValid reports whether there is an entry with a value or absence that no event has declared old.
-func (e *entry) isValid() bool { return e != nil && !e.has(invalidated|stub) }
-
-func (r *originResult) statement() statement {
-	return statement{digestOf(r.payload.value, r.absent), r.version, r.versioned}
+// size returns the bytes of a side, which may be nil.
+func (s *Side) size() int64 {
+	if s == nil {
+		return 0
+	}
+	return int64(unsafe.Sizeof(*s)) + int64(len(s.Value))
 }
 
-// judge sets the verdict of a result. A cached response from before a generation does not count for
-// it, because the node may have missed events in between.
-func (s *store) judge(r *originResult) {
-	if r.cached && r.start < s.generationStart() {
-		r.generation = 0
+// ErrBehind means that the origin still shows a value that an event has replaced, so that no
+// decision is possible. Retry later. It matches [ErrTooOld].
+var ErrBehind error = behindError{}
+
+type behindError struct{}
+
+func (behindError) Error() string {
+	return "the origin still shows a value that an event has replaced"
+}
+
+func (behindError) Is(target error) bool { return target == ErrTooOld }
+
+// addSide completes the answer from a valid entry, and reports whether the read may have it.
+func (m *miss) addSide(a *Answer, isDisputed bool, origin *Side) bool {
+	if !isDisputed || !m.options.Decision {
+		return true
 	}
-	if c := cmp.Or(s.reopenClaim(r), s.claimAt(r)); c != nil {
-		r.verdict = s.lag().judge(c, r)
-		if o, ok := s.tenant.cfg.Origin.(MovingOrigin); ok && c.isMissedBy(r) {
-			o.Contradicted()
+	a.Origin = origin
+	return m.options.BothSides && origin != nil
+}
+
+// rememberSides answers a decision about an item in dispute from memory. Callers hold the tenant's
+// mutex.
+func (m *miss) rememberSides(s *store) (a Answer, ok bool) {
+	e := s.table.Get(m.key)
+	if !m.options.BothSides || !e.InDispute() {
+		return a, false
+	}
+	plain := m.options
+	plain.Decision = false
+	a, ok = s.peek(m.key, &plain)
+	a.TTL = 0
+	return a, ok && m.addSide(&a, true, s.claims.side(m.key))
+}
+
+// While the origin is behind, readers ask it again after a quarter of the time since the event,
+// within these limits. A decision polls more often while it waits.
+const (
+	minDisputePause = 20 * time.Millisecond
+	maxDisputePause = time.Second
+	decisionPause   = 100 * time.Millisecond
+)
+
+// mayAskAgain reports whether the origin's last contradiction is old enough for another read.
+func (m *miss) mayAskAgain(c *openClaim, now instant) bool {
+	pause := min(max(now.Sub(c.Last())/4, minDisputePause), maxDisputePause)
+	hasBothSides := m.options.BothSides && c.other != nil
+	if m.options.Decision && !hasBothSides && !c.pastMaxLag {
+		pause = min(pause, decisionPause)
+	}
+	return now.Sub(c.contradictedAt) >= pause
+}
+
+// recall returns the last result of an origin that is behind, as a flight that has landed. It
+// returns nil if it is time to ask again. Callers hold the tenant's mutex.
+func (m *miss) recall() *flight {
+	t, s := m.tenant, m.tenant.stores.get(m.kind)
+	if s == nil {
+		return nil
+	}
+	c, e, now := s.claims.get(m.key), s.table.Get(m.key), t.cache.clock.Now()
+	if c == nil || !e.InDispute() || !m.options.acceptEntry(e, now) ||
+		m.mayAskAgain(c, now) {
+		return nil
+	}
+	f := &flight{done: make(chan struct{}), start: e.Verified}
+	close(f.done)
+	if e.IsValid() {
+		if !m.options.Decision || m.options.BothSides {
+			return nil
 		}
+		f.verdict = late.Verdict{Finding: late.Contradicts, KnownOld: true, PastMaxLag: c.pastMaxLag}
+		return f
 	}
+	r := resultOf(e)
+	r.cached = r.start < c.Last()
+	f.answer, f.cached, f.outdated = r.answer(), r.cached, true
+	f.answer.Source, f.verdict = SourceMemory, s.lag().Judge(&c.Claim, new(r.seen()))
+	f.noteSides(s, e, &r)
+	return f
 }
 
-// isMissedBy reports whether a judged result lacks the change of the latest event. After an event
-// without a value, the only sign is a result that has not changed.
-func (c *claim) isMissedBy(r *originResult) bool {
-	if r.verdict.finding == undecided && r.verdict.recheckAt != 0 {
-		return r.statement().value == c.replaced.value
-	}
-	return r.verdict.finding == contradicts
+// sides holds both values of a dispute for the readers of a flight.
+type sides struct {
+	event    *entry // with the event's value, or nil
+	expected bool   // only decisions may use that value
+	disputed bool
+	origin   *Side // nil if it is unknown
 }
 
-// isBlind reports whether a result may lack a change without showing it.
-func (s *store) isBlind(r *originResult) bool {
-	c := s.claimAt(r)
-	return r.cached || c != nil && s.lag().mayLag(c.blindAt, r.start)
-}
-
-// dispute handles a result that is behind. The event's value becomes PROVISIONAL. Without one, the
-// result is kept as out of date.
-func (s *store) dispute(old *entry, r *originResult) {
-	key, now := r.payload.key, s.tenant.cache.clock.now()
-	c := s.claims.byKey[key]
-	if r.verdict.overdue {
-		s.tenant.cache.metrics.missingVersions.Inc()
-	}
-	if c != nil {
-		c.contradictedAt, c.overdue = now, r.verdict.overdue
-	}
-	if old == nil && c != nil && c.says.value == absence { // evicted
-		s.applyRemove(nil, &Change{Key: key, Version: c.says.version, Versioned: c.says.versioned})
-		old = s.entry(key)
-	}
-	var e *entry
+// noteSides records the event that a result is behind. The entry may be nil.
+func (f *flight) noteSides(s *store, e *entry, r *result) {
+	c := s.claims.get(r.key)
 	switch {
-	case !old.isValid(), r.verdict.knownOld && old.statement() == r.statement():
-		e = s.newEntry(r, max(old.highestVersion(), r.version))
-		e.flags, e.generation = e.flags|invalidated|disputed, 0
-		if old != nil {
-			e.flags |= old.flags & unshown
+	case !f.verdict.IsBehind():
+	case e.IsUnconfirmed(), e.IsValid() && e.Source == table.FromEvent:
+		f.sides = sides{event: e, disputed: e.InDispute(), origin: s.claims.side(r.key)}
+		if f.verdict.Finding == late.Contradicts {
+			f.sides.disputed, f.sides.origin = true, r.side()
 		}
-		if old.isValid() {
-			s.keepSide(c, nil)
-		}
-	case r.verdict.finding == predates: // the node knows which one is behind
-		return
-	default:
-		e = old.with(provisional|disputed, 0)
-		e.generation = r.generation
-		// The claim asks again, so readers need not, even if a lower event has ended the entry early.
-		e.expires = max(e.expires, r.start.add(s.tenant.cfg.Bound))
-		s.keepSide(c, r.side())
-	}
-	if old.isValid() && !old.has(provisional) {
-		s.tenant.noteChange(s.kind, key, false) // near caches hold it as FRESH
-	}
-	s.put(e)
-}
-
-// accept limits the new entry of a result that has won. An entry of a reference kind simply ends
-// early, unless a near cache must learn of a change, or readers would wait because of a late event.
-//
-// An entry that a list brings back after an invalidation ends early too. One more list renews all
-// of them, where a second read of each would multiply the load of an import.
-func (s *store) accept(old, e *entry, r *originResult) {
-	c, v := s.claims.byKey[r.payload.key], &r.verdict
-	s.limitEarly(e, r.start)
-	if v.finding == agrees {
-		e.flags |= agreed
-	}
-	if c != nil {
-		c.accept(r.statement(), v.finding)
-		c.contradictedAt, c.recheckAt, c.askAt, c.asksLeader = 0, v.recheckAt, 0, false
-		c.lapses = r.listed && s.isScheduled() && (c.lapses || !old.isValid())
-	}
-	if v.recheckAt == 0 {
-		return
-	}
-	e.expires = min(e.expires, v.freshUntil)
-	switch {
-	case c != nil && c.lapses:
-		e.flags, e.expires = e.flags|recheck, min(e.expires, v.recheckAt)
-		s.renewAfter(c.last())
-	case c != nil && (s.kind.Class == Critical || s.tenant.history != nil || c.lower.versioned):
-		e.flags |= recheck
-	default:
-		e.expires = min(e.expires, v.recheckAt)
-		e.dropETag()
+	case c != nil && c.Says.Value == late.Unknown && c.other != nil:
+		d := table.Draft{Value: c.other.Value, Head: table.Head{
+			State: table.Provisional, Source: table.FromEvent,
+			Version: c.Says.Version, Versioned: true, Verified: c.At,
+		}}
+		f.sides = sides{event: d.Entry(), expected: true, disputed: true, origin: r.side()}
 	}
 }
 
-// postpone leaves the next origin read of an entry to its claim, and reports whether it did.
-func (s *store) postpone(key string, e *entry) bool {
-	c, now := s.claims.byKey[key], s.tenant.cache.clock.now()
-	var at instant
-	switch {
-	case c == nil:
-	case c.contradictedAt != 0:
-		at = s.lag().nextTry(&c.claim, now, c.overdue)
-		at = min(at, cmp.Or(c.askAt, at))
-	case e.flags&unconfirmed == recheck:
-		at = c.recheckAt
+// announced returns the event's value in place of a result that is behind.
+func (m *miss) announced(f *flight) (a Answer, ok bool) {
+	e, now := f.sides.event, m.tenant.cache.clock.Now()
+	if e == nil || (f.sides.expected && !m.options.Decision) {
+		return a, false
 	}
-	if at <= now {
+	a.fill(e, now)
+	a.State = Provisional
+	if !m.addSide(&a, f.sides.disputed, f.sides.origin) {
+		return a, false
+	}
+	if m.options.acceptEntry(e, now) {
+		return a, true
+	}
+	// A higher version that the origin has yet to show is at least as recent as the result. An origin
+	// that has shown it may have been restored since.
+	ahead := a.Source == SourceEvent && a.Versioned && f.answer.Versioned &&
+		a.Version > f.answer.Version
+	a.Age = now.Sub(f.start)
+	return a, ahead && !f.cached && m.options.AsOf == 0 && a.Version >= m.options.MinVersion
+}
+
+// mustWait reports whether a decision cannot use a result. It waits only for the version that it
+// first found, because a late origin never catches up with an item that changes all the time.
+func (m *miss) mustWait(f *flight) bool {
+	if !m.options.Decision || !f.verdict.KnownOld {
 		return false
 	}
-	c.askAt = at
-	s.scheduleReview(at)
-	return true
-}
-
-// recheck requests a postponed origin read. If the entry is evicted or has ended, near caches drop
-// their copies.
-func (s *store) recheck(key string, c *openClaim) {
-	if e := s.entry(key); e == nil || c.lapses && e.flags&unconfirmed == recheck {
-		s.tenant.noteChange(s.kind, key, false)
-	} else if e.has(unconfirmed) {
-		s.scheduleConfirm(key, 0)
-		if c.asksLeader {
-			s.confirms.oneByOne[key] = struct{}{}
-		}
+	if _, ok := m.announced(f); ok {
+		return false
 	}
-}
-
-// warn tells operators that the origin hides a change of a kind. Callers hold no lock.
-func (t *Tenant) warn(kind *Kind, reason, text string) {
-	cfg := t.cfg
-	fault := faults.Fault{Tenant: t.name, Kind: kind.Name, Reason: reason, Text: text}
-	if known, log := cfg.Faults.Failed(fault); log {
-		cfg.Logger.Warn("origin may be behind its events", "tenant", t.name, "kind", kind.Name,
-			"reason", reason, "error", text, "left_out", known.LeftOut)
+	if f.floor > f.answer.Version {
+		m.awaited = cmp.Or(m.awaited, f.floor)
 	}
+	return m.awaited == 0 || f.answer.Version < m.awaited
 }
 
-// reportLag tells operators about an origin that is later than the configuration allows.
-func (f *flight) reportLag() {
-	t, kind, key := f.tenant, f.item.kind, f.item.key
-	switch {
-	case f.cached && (f.verdict.isBehind() || f.start.sub(instant(f.answer.AsOf)) > t.cfg.Bound):
-		text := fmt.Sprintf("an HTTP cache sent an old response for %.100s; "+
-			"let requests with the User-Agent tenantry pass it", key)
-		t.warn(kind, reasonCached, text)
-	case f.verdict.isBehind() && f.verdict.overdue:
-		t.reportMissingVersion(kind, key)
-	case f.overruled:
-		text := fmt.Sprintf("the origin contradicted an event of %.100s for %v and has won; "+
-			"raise origin.max_lag if the event was right", key, t.cfg.MaxLag)
-		t.warn(kind, "event_overruled", text)
+// pause lets a decision wait before it asks the origin again. It does not wait for an origin that
+// is behind by more than MaxLag.
+func (m *miss) pause(ctx context.Context, f *flight) error {
+	if f.verdict.IsBehind() && f.verdict.PastMaxLag {
+		return m.giveUp(ctx)
 	}
+	m.waited = true
+	if m.deadline == nil {
+		waited := m.tenant.cache.clock.Now().Sub(m.arrival)
+		m.deadline = time.After(m.tenant.cache.cfg.DecisionTimeout - waited)
+	}
+	select {
+	case <-time.After(decisionPause):
+		return nil
+	case <-m.deadline:
+	case <-ctx.Done():
+	}
+	return m.giveUp(ctx)
 }
 
-func (t *Tenant) reportMissingVersion(kind *Kind, key string) {
-	text := fmt.Sprintf("the origin has not shown the version of the last event of %.100s; "+
-		"repair the replica, or invalidate the item if the event was wrong", key)
-	t.warn(kind, "version_missing", text)
+// giveUp returns the error of a read whose context or deadline has ended.
+func (m *miss) giveUp(ctx context.Context) error {
+	m.count(resultFailed)
+	return cmp.Or[error](ctx.Err(), &UnavailableError{RetryAfter: defaultRetryAfter, Err: ErrBehind})
+}
+
+// checkAge fails if an answer from an HTTP cache is too old for the read.
+func (c *Cache) checkAge(k *Kind, a *Answer, o *ReadOptions, cached bool) error {
+	tooStale := a.State == Stale && k.Class != OnDemand && a.Age > c.staleLimits(k, o).maxStale
+	if !cached || (!tooStale && o.accept(instant(a.AsOf), instant(a.ReadBy))) {
+		return nil
+	}
+	return &FaultError{
+		Reason: reasonCached,
+		Err:    fmt.Errorf("an HTTP cache sent a response that is %v old", a.Age.Round(time.Second)),
+	}
 }

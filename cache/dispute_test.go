@@ -12,6 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"pgregory.net/rapid"
+
+	"github.com/tenantry/tenantry/cache/internal/late"
 )
 
 var onBothSides = ReadOptions{Decision: true, BothSides: true}
@@ -266,7 +268,7 @@ func TestVersionsOfAnotherScaleEndTheirDispute(t *testing.T) {
 	withOld(t, lagging, func(f *fixture) {
 		f.invalidate(f.cost, "k", 1_700_000_000)
 		f.want(f.cost, "k", "old stale origin")
-		f.pass(testMaxLag + reviewInterval)
+		f.pass(testMaxLag + time.Duration(recheckStep))
 		f.wantPeek(f.cost, "k", "old fresh memory")
 	})
 }
@@ -376,7 +378,7 @@ func TestRolledBackEventIsFound(t *testing.T) {
 		f.pass(time.Minute)
 		f.catchUp("granted") // the second try of the transaction
 		f.set("k", "granted", 6)
-		f.pass(recheckAfter)
+		f.pass(late.MinRetry)
 		f.wantSides(f.cost, "granted fresh memory")
 	})
 }
@@ -460,7 +462,7 @@ func TestCopyEndsWhenTheSecondReadIsDue(t *testing.T) {
 				f.Errorf("%s %s after an import: %v", item.kind.Name, item.key, imported.TTL)
 			}
 		}
-		f.pass(7 * time.Second)
+		f.pass(8 * time.Second)
 		if a, _ := f.read(f.cost, "k", ReadOptions{}); a.TTL < time.Minute {
 			f.Errorf("after the second read: %v", a.TTL)
 		}

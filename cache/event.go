@@ -1,5 +1,11 @@
 package cache
 
+import (
+	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/late"
+	"github.com/tenantry/tenantry/cache/internal/table"
+)
+
 // Effect is the kind of change that an event makes.
 type Effect uint8
 
@@ -46,210 +52,240 @@ func (t *Tenant) Apply(c Change) Outcome {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.ensureStore(c.Kind)
+	s := t.stores.ensure(c.Kind)
 	if s == nil || c.Kind.Class == OnDemand {
 		return OutcomeIgnoredOld
 	}
-	a := s.arrival(&c)
-	news := s.hear(c.Key, &a)
-	if s.load != nil {
-		s.load.noteChange(c.Key, c.Versioned)
-	}
+	ev := event{Change: &c, store: s, at: s.now()}
+	heard := ev.describe()
+	news := s.claims.hear(c.Key, &heard)
+	s.list.load.NoteChange(c.Key, c.Versioned)
+	ev.old = s.table.Get(c.Key) // the claim may have evicted it
 	outcome := OutcomeIgnoredOld
-	if !a.isLower() {
-		outcome = s.apply(&c)
+	if !heard.IsLower() {
+		outcome = ev.apply()
 	} else if news {
-		s.applyLower(c.Key, &a)
+		ev.applyLower(&heard)
 	}
-	if c.Reread {
-		s.reread(c.Key)
+	if c.Reread && c.Kind.Class == Critical {
+		if e := s.table.Get(c.Key); e != nil && !e.IsValid() {
+			s.recheck(e, ev.at)
+		}
 	}
-	if !a.repeatsValue() {
-		s.edits++ // the next list has no validator, even if the item has no entry
+	if !heard.RepeatsValue() {
+		s.table.NoteEdit() // the next list has no validator, even if the item has no entry
 	}
 	if news || outcome != OutcomeIgnoredOld { // even an old event may be newer than a read in flight
 		t.flights.revoke(itemKey{c.Kind, c.Key})
 	}
-	// Also an old event: a copy somewhere else may be older than the entry here.
-	t.noteChange(c.Kind, c.Key, false)
-	t.fitHistory()
+	s.noteChange(c.Key) // also an old event: a copy somewhere else may be older than the entry here
+	t.watchers.fit()
 	return outcome
 }
 
-func (s *store) apply(c *Change) Outcome {
-	old := s.entry(c.Key)
-	if c.repeats(old) {
-		if old.has(disputed) { // its transaction may have been tried again
-			s.scheduleConfirm(c.Key, recheckAfter)
+// event is a change on its way into a store.
+type event struct {
+	*Change
+	store *store
+	old   *entry // may be nil
+	at    instant
+}
+
+// describe returns the event, and the state of its item before.
+func (ev *event) describe() late.Event {
+	s := ev.store
+	old := s.table.Get(ev.Key)
+	e := late.Event{
+		Says: late.Statement{Version: ev.Version, Versioned: ev.Versioned},
+		Held: statementOf(old), Floor: old.HighestVersion(),
+		At: ev.at, Published: max(s.bus.lastProof(), ev.at.Add(-s.bus.cfg.ProofTTL)),
+	}
+	if ev.Effect != Invalidate {
+		e.Says.Value = late.DigestOf(ev.Value, ev.Effect == Remove)
+	}
+	if ev.Effect == Remove && ev.Value != nil {
+		e.Row = late.DigestOf(ev.Value, false)
+	}
+	if old == nil && s.table.Rest() != nil {
+		e.Held.Value = late.Absence
+	}
+	if c := s.claims.get(ev.Key); c != nil {
+		e.Floor = max(e.Floor, s.lag().FloorAt(&c.Claim, ev.at))
+	}
+	return e
+}
+
+func (ev *event) apply() Outcome {
+	s := ev.store
+	if ev.repeatsEntry() {
+		if ev.old.InDispute() { // its transaction may have been tried again
+			s.recheck(ev.old, dueBy(ev.old, ev.at.Add(late.MinRetry)))
 		}
 		return OutcomeIgnoredOld
 	}
-	s.renewSide(old, c)
-	switch c.Effect {
+	// A new value stays in dispute with the origin's side, until the origin agrees.
+	switch {
+	case ev.Effect == Invalidate && ev.Value != nil:
+		s.claims.keepSide(ev.Key, &Side{Value: ev.Value})
+	case ev.Effect == Invalidate, !ev.old.Is(table.Disputed):
+		s.claims.keepSide(ev.Key, nil)
+	}
+	switch ev.Effect {
 	case Set:
-		s.applySet(old, c)
+		ev.set()
 		return OutcomeSet
 	case Remove:
-		s.applyRemove(old, c)
+		ev.remove()
 		return OutcomeRemoved
 	default:
-		s.applyInvalidate(old, c)
+		ev.invalidate()
 		return OutcomeInvalidated
 	}
 }
 
-// repeats reports whether the change has the version and the value of the entry. The same version
-// without that value is no repetition, because not every change raises a version.
-func (c *Change) repeats(e *entry) bool {
-	if !c.Versioned || !e.isValid() || c.Version != e.highestVersion() {
+// repeatsEntry reports whether the event has the version and the value of the entry. The same
+// version without that value is no repetition, because not every change raises a version.
+func (ev *event) repeatsEntry() bool {
+	old := ev.old
+	if !ev.Versioned || !old.IsValid() || ev.Version != old.HighestVersion() {
 		return false
 	}
-	if e.has(negative) {
-		return c.Effect == Remove
+	if old.Absent {
+		return ev.Effect == Remove
 	}
-	return c.Effect == Set && e.sameValue(c.Value)
+	return ev.Effect == Set && old.Has(ev.Value, false)
 }
 
-// renewSide updates the other side of the item's claim. A new value stays in dispute with the
-// origin's side, until the origin agrees.
-func (s *store) renewSide(old *entry, c *Change) {
-	open := s.claims.byKey[c.Key]
-	switch {
-	case c.Effect == Invalidate && c.Value != nil:
-		s.keepSide(open, &Side{Value: c.Value})
-	case c.Effect == Invalidate, !old.isValid(), !old.has(disputed):
-		s.keepSide(open, nil)
+// dueBy returns the earlier of a time and that of an entry's check, so that further events do not
+// put the check off. The entry may be nil.
+func dueBy(e *entry, at instant) instant {
+	if e.AwaitsCheck() && e.Next != due.Expiry {
+		return min(at, e.Due())
 	}
+	return at
 }
 
-// applySet stores the value of an event. It is FRESH if it succeeds a version that is known to be
-// current. Otherwise it is PROVISIONAL until the origin confirms it (C4).
-func (s *store) applySet(old *entry, c *Change) {
-	e := s.newFromEvent(old, c).withPayload(payload{key: c.Key, value: c.Value})
-	contradicts := old.isValid() && c.Version == old.highestVersion()
-	if c.Versioned && !contradicts {
-		e.flags |= versioned
-	}
-	switch {
-	case old != nil && old.has(disputed):
-		e.flags |= provisional | disputed
-	case e.succeeds(old):
-		e.expires = min(e.expires, old.expires)
-		e.flags |= old.flags & (recheck | unsettled)
-	case s.kind.ConfirmAfter > 0:
-		e.flags |= provisional
-	}
-	switch {
-	case e.has(provisional):
-		if s.put(e) {
-			s.scheduleConfirm(c.Key, s.kind.ConfirmAfter)
-		}
-	case c.Versioned && s.kind.CheckEvents && s.lag().maxLag > 0:
-		s.putUnchecked(c.Key, e)
-	default:
-		s.put(e)
+// floorFromEvent reports whether the origin has yet to show the version of an event.
+func floorFromEvent(old *entry, version uint64) bool {
+	return old == nil || old.FloorFromEvent || version > old.HighestVersion()
+}
+
+// draft returns the event as a Provisional entry without a value.
+func (ev *event) draft() table.Draft {
+	s := ev.store
+	return table.Draft{
+		Key: ev.Key, Due: dueBy(ev.old, ev.at.Add(s.kind.ConfirmAfter)),
+		Head: table.Head{
+			State: table.Provisional, Next: due.Confirm, Source: table.FromEvent,
+			Version: ev.Version, Versioned: ev.Versioned, Floor: max(ev.old.HighestVersion(), ev.Version),
+			FloorFromEvent: ev.Versioned && floorFromEvent(ev.old, ev.Version),
+			Generation:     s.generation(), Verified: ev.at, Expires: s.expiry(ev.at, false),
+		},
 	}
 }
 
-// succeeds reports whether an event's version is the latest. This is so if a lower version was
-// verified in the current generation, because no event has been lost since. The version number
-// alone proves nothing: the event may be late, and a later one may be lost.
+// set stores the value of an event. It is Trusted if it succeeds a version that is known to be
+// current. Otherwise it waits for the origin to confirm it (C4).
+func (ev *event) set() {
+	s, old := ev.store, ev.old
+	d := ev.draft()
+	d.Value = ev.Value
+	if old.IsValid() && ev.Version == old.HighestVersion() { // two values have this version
+		d.Versioned = false
+	}
+	switch {
+	case old.InDispute():
+		d.State = table.Disputed
+	case succeeds(&d, old):
+		d.State, d.Next, d.Due = table.Trusted, old.Next, old.Due()
+		d.Expires = min(d.Expires, old.Expires) // the TTL counts from the last origin read (C10)
+	case s.kind.ConfirmAfter == 0: // the publisher guarantees the order
+		d.State, d.Next = table.Trusted, due.None
+	}
+	if d.State == table.Trusted && ev.Versioned {
+		s.checkCommit(&d)
+	}
+	s.put(&d)
+}
+
+// succeeds reports whether an event's version is the latest. That takes a lower version that was
+// verified in the current generation. The number alone proves nothing:
 //
-// An event does not extend the TTL, which counts from the last origin read (C10).
-func (e *entry) succeeds(old *entry) bool {
-	if old == nil || !e.has(versioned) || !old.has(versioned) || old.has(provisional|stub) {
+//  1. Versions 6 and 7 are committed. The event of 7 is lost, which causes a doubt.
+//  2. The event of 6 arrives late, and is higher than the entry's 5.
+func succeeds(d *table.Draft, old *entry) bool {
+	if !old.Is(table.Trusted, table.Outdated) || !d.Versioned || !old.Versioned {
 		return false
 	}
-	return e.version > old.highestVersion() && e.verified < old.expires &&
-		old.generation == e.generation && e.generation.started()
+	return d.Version > old.HighestVersion() && d.Verified < old.Expires &&
+		old.Generation == d.Generation && d.Generation.Started()
 }
 
-// applyRemove makes the item absent until the origin confirms it. With a new version and a value,
-// the event may have removed only a part of the item, so a decision asks the origin first.
-func (s *store) applyRemove(old *entry, c *Change) {
-	e := s.newFromEvent(old, c).withPayload(payload{key: c.Key})
-	e.flags |= negative | provisional
-	if c.Versioned {
-		e.flags |= versioned
+// remove makes the item absent until the origin confirms it. With a new version and a value, the
+// event may have removed only a part of the item, so a decision asks the origin first.
+func (ev *event) remove() *entry {
+	s, old := ev.store, ev.old
+	d := ev.draft()
+	d.Absent = true
+	mayExist := ev.Value != nil && old != nil && old.Versioned && ev.Version > old.HighestVersion()
+	if s.claims.get(ev.Key) != nil && (mayExist || old.InDispute()) {
+		d.State = table.Disputed
 	}
-	mayExist := c.Value != nil && old != nil && old.has(versioned) && c.Version > old.highestVersion()
-	if s.claims.byKey[c.Key] != nil && (mayExist || old != nil && old.has(disputed)) {
-		e.flags |= disputed
+	return s.put(&d)
+}
+
+// invalidate makes the entry Outdated. For a missing key it may leave a stub, which keeps the floor
+// and stops completeness from making the key absent.
+func (ev *event) invalidate() {
+	s, old := ev.store, ev.old
+	if old == nil {
+		if ev.Versioned || s.needsStub() {
+			s.putStub(ev.Key, ev.Version, ev.Versioned)
+			s.list.noteInvalidated()
+		}
+		return
 	}
-	if s.put(e) {
-		s.scheduleConfirm(c.Key, s.kind.ConfirmAfter)
+	d := s.outdated(old)
+	d.Floor = max(old.HighestVersion(), ev.Version)
+	d.FloorFromEvent = ev.Versioned && floorFromEvent(old, ev.Version)
+	// Without a new version, the event may announce any, so no later event can succeed the entry.
+	if ev.Version > old.HighestVersion() && !old.IsUnconfirmed() {
+		d.Generation = old.Generation
+	}
+	s.put(&d)
+	if old.IsValid() {
+		s.list.noteInvalidated()
 	}
 }
 
-// applyInvalidate marks the entry as out of date. For a missing key it may leave a stub, which
-// keeps the floor and stops completeness from making the key absent. Without a new version, the
-// invalidation may announce any, so no later event can succeed the entry.
-func (s *store) applyInvalidate(old *entry, c *Change) {
-	switch {
-	case old != nil:
-		e := old.with(invalidated|c.flagsAfter(old), unconfirmed|unshown)
-		e.floor = max(old.highestVersion(), c.Version)
-		if c.Version <= old.highestVersion() || old.has(provisional) {
-			e.generation = 0
-		}
-		s.put(e)
-		if old.isValid() {
-			s.noteInvalidated()
-		}
-	case c.Versioned || s.needsStub():
-		e := s.newFromEvent(nil, c).withPayload(payload{key: c.Key})
-		e.flags |= stub
-		s.put(e)
-		s.noteInvalidated()
+// outdated returns the draft of an entry whose value is known to be old. It needs no check.
+func (s *store) outdated(old *entry) table.Draft {
+	d := old.Draft()
+	d.Generation, d.Next = 0, due.None
+	if d.State != table.Stub {
+		d.State = table.Outdated
 	}
+	if s.isEarly(old) { // for an event that succeeds it
+		d.Next = due.Second
+	}
+	return d
 }
 
 // applyLower handles an event with a lower version than the entry's. Usually the event is late, so
 // the entry stays FRESH while the node asks the origin, but no longer than the bound.
-func (s *store) applyLower(key string, a *arrival) {
-	old := s.entry(key)
-	switch {
-	case old == nil:
+func (ev *event) applyLower(heard *late.Event) {
+	s, old := ev.store, ev.old
+	if old == nil {
 		if s.needsStub() {
-			s.putStub(key, a.floor)
+			s.putStub(ev.Key, heard.Floor, false)
 		}
-	case old.isValid() && !a.repeatsValue():
-		e := old.with(recheck, unshown)
-		e.expires = min(e.expires, a.published.add(s.tenant.cfg.Bound))
-		if s.put(e) {
-			s.scheduleConfirm(key, recheckAfter)
-		}
-	case old.has(unshown): // the origin may have gone back
-		s.put(old.with(0, unshown))
+		return
 	}
-}
-
-// flagsAfter returns the flag unshown if the origin has yet to show the version of the change.
-func (c *Change) flagsAfter(old *entry) flags {
-	if c.Versioned && (old == nil || old.has(unshown) || c.Version > old.highestVersion()) {
-		return unshown
+	d := old.Draft()
+	d.FloorFromEvent = false // the origin may have gone back
+	if old.IsValid() && !heard.RepeatsValue() {
+		d.Next, d.Due = due.Recheck, dueBy(old, ev.at.Add(late.MinRetry))
+		d.Expires = min(d.Expires, heard.Published.Add(s.bound()))
 	}
-	return 0
-}
-
-// putStub records that an item without an entry may exist.
-func (s *store) putStub(key string, floor uint64) {
-	e := s.newFromEvent(nil, &Change{Key: key, Version: floor}).withPayload(payload{key: key})
-	e.flags |= stub
-	s.put(e)
-}
-
-// newFromEvent returns the entry that an event creates, without its payload.
-func (s *store) newFromEvent(old *entry, c *Change) *entry {
-	t := s.tenant
-	now := t.cache.clock.now()
-	e := &entry{
-		version: c.Version, floor: max(old.highestVersion(), c.Version), generation: s.generation(),
-		verified: now, expires: now.add(s.jitter(s.ttl())), hash: t.cache.hash(c.Key),
-		flags: fromEvent | c.flagsAfter(old),
-	}
-	if old != nil {
-		e.refBits.Store(old.refBits.Load() &^ refreshBits)
-	}
-	return e
+	s.put(&d)
 }

@@ -10,6 +10,8 @@ import (
 // HTTP cache may keep a response for much longer than a claim lasts, and the audit looks back too.
 // A full bucket forgets its oldest event. With 1,000 changed items per second, that takes a minute.
 type eventTimes struct {
+	seed maphash.Seed
+
 	mu      sync.Mutex
 	buckets [1 << 13][8]eventTime
 }
@@ -19,11 +21,7 @@ type eventTime struct {
 	at   instant
 }
 
-func (s *store) itemHash(key string) uint64 { return s.tenant.itemHash(s.kind, key) }
-
-func (t *Tenant) itemHash(kind *Kind, key string) uint64 {
-	return maphash.Comparable(t.cache.seed, [...]string{t.name, kind.Name, key})
-}
+type itemID struct{ tenant, kind, key string }
 
 // slot returns the slot of an item, or else the oldest one in its bucket. Callers hold mu.
 func (e *eventTimes) slot(item uint64) *eventTime {
@@ -40,7 +38,8 @@ func (e *eventTimes) slot(item uint64) *eventTime {
 	return oldest
 }
 
-func (e *eventTimes) note(item uint64, at instant) {
+func (e *eventTimes) note(id itemID, at instant) {
+	item := maphash.Comparable(e.seed, id)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	slot := e.slot(item)
@@ -49,7 +48,8 @@ func (e *eventTimes) note(item uint64, at instant) {
 
 // last returns the arrival of the last event of an item. If the item has no slot, exact is false,
 // and the item has had no event after the result.
-func (e *eventTimes) last(item uint64) (at instant, exact bool) {
+func (e *eventTimes) last(id itemID) (at instant, exact bool) {
+	item := maphash.Comparable(e.seed, id)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	slot := e.slot(item)
@@ -58,6 +58,6 @@ func (e *eventTimes) last(item uint64) (at instant, exact bool) {
 
 // LastEvent returns an instant after which an item has had no event, on the clock of [Cache.Now].
 func (t *Tenant) LastEvent(kind *Kind, key string) time.Duration {
-	at, _ := t.cache.events.last(t.itemHash(kind, key))
+	at, _ := t.cache.events.last(itemID{t.name, kind.Name, key})
 	return time.Duration(at)
 }

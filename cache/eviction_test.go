@@ -64,23 +64,6 @@ func TestFavoritesChange(t *testing.T) {
 	}
 }
 
-func TestReadsCountBeforeFirstEviction(t *testing.T) {
-	f := newEvictionFixture(t)
-	f.hitRatio(f.user, []int{0, 1, 0, 2, 0})
-	s := f.tenant.store(f.user)
-	if got := frequency(s.entry("k0").refBits.Load(), s.epoch.Load()); got != 2 {
-		t.Errorf("the frequency is %d, want 2", got)
-	}
-}
-
-func TestNewEntryGoesLast(t *testing.T) {
-	for _, byRecency := range []bool{false, true} {
-		if evictionRank(0, 0, byRecency) >= evictionRank(maxFrequency, 1, byRecency) {
-			t.Errorf("a new entry goes before an older one (by recency: %t)", byRecency)
-		}
-	}
-}
-
 // All reference kinds of a tenant lose entries, not only the first.
 func TestKindsShareEvictions(t *testing.T) {
 	other := &Kind{ID: 2, Name: "other", Class: Reference, TTL: 1 << 50}
@@ -95,7 +78,7 @@ func TestKindsShareEvictions(t *testing.T) {
 			f.hitRatio(k, []int{i})
 		}
 	}
-	a, b := f.tenant.store(f.user).table.Load().entries, f.tenant.store(other).table.Load().entries
+	a, b := f.tenant.stores.get(f.user).table.Len(), f.tenant.stores.get(other).table.Len()
 	if min(a, b)*2 < max(a, b) {
 		t.Errorf("the kinds have %d and %d entries", a, b)
 	}

@@ -1,6 +1,10 @@
 package cache
 
-import "time"
+import (
+	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/table"
+)
 
 // This file answers a miss without the origin (C9). An entry whose only fault is its TTL outlasts
 // an outage as PROVISIONAL. Others are STALE for a while.
@@ -40,33 +44,26 @@ func (m *miss) lastResort(outage bool) (a Answer, ok bool) {
 	t := m.tenant
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.store(m.kind)
+	s := t.stores.get(m.kind)
 	if s == nil {
 		return a, false
 	}
 	if a, ok = s.peek(m.key, &m.options); ok {
 		return a, true
 	}
-	proof := s.bus.lastProof()
-	e, c := s.find(t.cache.hash(m.key), m.key)
-	now := t.cache.clock.now()
-	limits := t.cache.staleLimits(m.kind, &m.options)
-	var outlasts bool
-	switch {
-	case e != nil && e.satisfies(&m.options, now):
-		e.fillAnswer(&a, now)
-		outlasts = s.outlasts(e, now) && s.isProven(e.generation, proof, now)
-		ok = s.canServeStale(limits, e, now) && m.addSide(&a, e.has(disputed), s.originSide(m.key))
-	case c != nil && c.satisfies(&m.options, now):
-		a = c.answer(now)
-		outlasts = s.absenceOutlasts(c, now) && s.isProven(c.generation, proof, now)
-		ok = s.canServeStaleAbsence(limits, c, now)
+	proof, e, now := s.bus.lastProof(), s.lookup(m.key), s.now()
+	if e == nil || !m.options.acceptEntry(e, now) {
+		return a, false
 	}
-	a.State, a.TTL = Stale, 0
-	if !outage || !outlasts {
-		return a, ok
+	a.fill(e, now)
+	outlasts := outage && s.outlasts(e, now) && s.isProven(e.Generation, proof, now)
+	if !outlasts {
+		a.State = Stale
+		ok = s.canServeStale(t.cache.staleLimits(m.kind, &m.options), e, now)
+		return a, ok && m.addSide(&a, e.InDispute(), s.claims.side(m.key))
 	}
-	if a.State = Provisional; m.waited {
+	a.State = Provisional
+	if m.waited {
 		a.Source = SourceOrigin
 	}
 	return a, true
@@ -77,29 +74,16 @@ func (s *store) maxOutage() time.Duration {
 	if s.kind.Class != Critical || s.kind.NoEvents {
 		return 0
 	}
-	return s.cfg.MaxOutage
+	return s.bus.cfg.MaxOutage
 }
 
 // outlasts reports whether an entry has no fault but its TTL, which ended not too long ago.
 func (s *store) outlasts(e *entry, now instant) bool {
-	if e.has(invalidated|stub|disputed|recheck) || e.has(unsettled) && s.hadDoubt() {
+	if !e.Is(table.Trusted, table.Provisional) || e.AwaitsRecheck() || now >= s.overdueAt(e) {
 		return false
 	}
-	return s.maxOutage() > 0 && now < e.expires.add(s.maxOutage())
-}
-
-// absenceOutlasts is outlasts for a key that is missing in a complete store. Callers hold the
-// tenant's mutex.
-func (s *store) absenceOutlasts(c *completeness, now instant) bool {
-	if s.isListUnsettled() && s.hadDoubt() {
-		return false
-	}
-	return s.maxOutage() > 0 && now < c.expires.add(s.maxOutage())
-}
-
-// keptUntil returns when an entry can no longer answer anything.
-func (s *store) keptUntil(e *entry) instant {
-	return e.expires.add(max(s.kind.MaxStale, s.maxOutage()))
+	mayLackEvent := s.isEarly(e) && s.hadDoubt()
+	return !mayLackEvent && s.maxOutage() > 0 && now < e.Expires.Add(s.maxOutage())
 }
 
 // timeoutMemory is how long a timeout makes the misses of its tenant impatient.
@@ -111,21 +95,21 @@ const timeoutMemory = time.Second
 func (m *miss) softTimeout() <-chan time.Time {
 	t := m.tenant
 	if m.kind.Class == Reference && !m.options.Decision {
-		if t.cfg.SoftTimeout <= 0 {
+		if t.cache.cfg.SoftTimeout <= 0 {
 			return nil
 		}
-		return time.After(t.cfg.SoftTimeout)
+		return time.After(t.cache.cfg.SoftTimeout)
 	}
-	now := t.cache.clock.now()
-	if now.sub(instant(t.timedOutAt.Load())) > timeoutMemory {
+	now := t.cache.clock.Now()
+	if now.Sub(instant(t.timedOutAt.Load())) > timeoutMemory {
 		return nil
 	}
-	return time.After(patience - now.sub(m.arrival))
+	return time.After(patience - now.Sub(m.arrival))
 }
 
 // noteFault remembers a read of the tenant that has timed out.
 func (t *Tenant) noteFault(err error) {
 	if hasReason(err, reasonTimeout) {
-		t.timedOutAt.Store(int64(t.cache.clock.now()))
+		t.timedOutAt.Store(int64(t.cache.clock.Now()))
 	}
 }

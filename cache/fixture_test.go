@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
 // fixture is a cache with one tenant.
@@ -161,19 +163,19 @@ func (f *fixture) invalidate(k *Kind, key string, version uint64) Outcome {
 }
 
 // entry returns the entry of a key in memory.
-func (f *fixture) entry(k *Kind, key string) *entry { return f.tenant.store(k).entry(key) }
+func (f *fixture) entry(k *Kind, key string) *entry { return f.tenant.stores.get(k).table.Get(key) }
 
 func (f *fixture) evictOne() {
 	f.tenant.mu.Lock()
 	defer f.tenant.mu.Unlock()
-	f.tenant.evict(priorityCritical)
+	f.tenant.account.Evict(table.Critical)
 }
 
 func (f *fixture) evictAll() {
 	f.tenant.mu.Lock()
 	defer f.tenant.mu.Unlock()
 	for more := true; more; {
-		more = f.tenant.evict(priorityCritical)
+		more = f.tenant.account.Evict(table.Critical)
 	}
 }
 
@@ -181,7 +183,8 @@ func (f *fixture) evictAll() {
 func (f *fixture) checkCharges() {
 	f.Helper()
 	var node int64
-	for _, t := range f.cache.tenants.all() {
+	for _, a := range f.cache.budget.Accounts() {
+		t := tenantOf(a)
 		node += t.recount()
 		if got, want := t.Bytes(), t.recount(); got != want {
 			f.Errorf("tenant %s is charged %d bytes but holds %d", t.name, got, want)
@@ -192,25 +195,25 @@ func (f *fixture) checkCharges() {
 	}
 }
 
+func (t *Tenant) sweep() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.account.Sweep(t.cache.clock.Now())
+}
+
 // recount returns the bytes that the tenant holds in memory.
 func (t *Tenant) recount() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := tenantSize(t.name)
-	if t.history != nil {
-		n += t.history.bytes
+	if t.watchers.history != nil {
+		n += t.watchers.history.bytes
 	}
-	n += int64(len(*t.stores.Load())) * slotSize
-	for s := range t.usedStores {
-		n += storeSize + s.table.Load().charge() + int64(len(s.list.etag))
+	n += int64(len(*t.stores.byID.Load())) * slotSize
+	for s := range t.stores.all {
+		n += storeSize + s.table.Charged() + int64(len(s.list.tag.ETag))
 		for key, c := range s.claims.byKey {
 			n += claimSize + int64(len(key)) + c.other.size()
-		}
-		if v := s.evictor.Load(); v != nil {
-			n += evictorSize + ghostSize*int64(len(v.ghosts))
-		}
-		for _, e := range s.table.Load().all {
-			n += e.charge()
 		}
 	}
 	return n

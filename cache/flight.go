@@ -1,15 +1,14 @@
 package cache
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
-	"github.com/tenantry/tenantry/cache/faults"
 	"github.com/tenantry/tenantry/cache/internal/demand"
+	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/late"
 )
 
 // itemKey identifies an item of a tenant.
@@ -18,23 +17,26 @@ type itemKey struct {
 	key  string
 }
 
-// flight is one origin read of one item. It holds a lease: the right to fill the entry, which an
-// event for the entry revokes (C2). It runs independently of the reads that wait for it and has its
-// own timeout.
+// flight is one origin read of one item. It runs independently of the reads that wait for it, and
+// has its own timeout. It holds a lease: the right to fill the entry (C2).
+//
+//  1. The origin writes its response, with the old value.
+//  2. A change is committed. Its event arrives, and revokes the lease.
+//  3. The response arrives. The waiting reads get it, because they began before the event. The node
+//     does not keep it.
 type flight struct {
 	tenant  *Tenant
 	item    itemKey
 	request *itemRequest
-	base    *entry        // the entry whose ETag the request carries, or nil
-	claim   *claim        // a copy from the start; it applies after a revocation
-	slot    chan struct{} // receives at the end, to free the slot of a background read
+	base    *entry      // the entry whose ETag the request carries, or nil
+	claim   *late.Claim // a copy from the start; it applies after a revocation
+	turn    due.Turn    // in the queue of due reads; released when the request leaves
 	done    chan struct{}
 
 	// Guarded by the tenant's mutex.
 	start      instant    // before the request left
 	generation generation // at the start
 	revoked    bool
-	isRecheck  bool // the origin wins, even below the floor (C3)
 
 	landing // written before done is closed
 }
@@ -45,7 +47,7 @@ type landing struct {
 	err         error
 	kept        *entry // with the result, or nil
 	outdated    bool   // an event has announced a newer state
-	verdict     verdict
+	verdict     late.Verdict
 	sides       sides
 	floor       uint64 // the highest version known at the end
 	cached      bool   // the response comes from an HTTP cache
@@ -106,41 +108,34 @@ func (fs *flights) revoke(item itemKey) {
 	}
 }
 
-// startFlight starts an origin read of an item. The context must have no deadline; its values carry
-// the trace. A background read passes the slot that it holds, if any. Callers hold mu.
-func (t *Tenant) startFlight(ctx context.Context, item itemKey, p demand.Priority,
-	slot chan struct{}) *flight {
+func (s *store) isInFlight(key string) bool {
+	return len(s.tenant.flights[itemKey{s.kind, key}]) > 0
+}
+
+// newFlight returns an origin read of an item. Callers hold the tenant's mutex until its launch.
+func newFlight(t *Tenant, item itemKey, p demand.Priority) *flight {
 	f := &flight{
-		tenant: t, item: item, start: t.cache.clock.now(),
-		slot: slot, done: make(chan struct{}), request: t.cache.newItemRequest(p),
+		tenant: t, item: item, start: t.cache.clock.Now(), turn: due.Turn{Release: func() {}},
+		done: make(chan struct{}), request: t.cache.newItemRequest(p),
 	}
 	f.request.onSend = f.restart
-	if s := t.ensureStore(item.kind); s != nil {
+	if s := t.stores.ensure(item.kind); s != nil {
 		f.generation = s.generation()
-		e := s.entry(item.key)
-		if e != nil && s.validator(e) != "" {
+		if e := s.table.Get(item.key); s.validator(e) != "" {
 			f.base = e
 		}
-		if e != nil && p == demand.Background {
-			f.request.demand.OverdueIn(s.timeToReread(e, f.start))
-		}
-		if c := s.claims.byKey[item.key]; c != nil {
-			f.claim = new(c.claim)
+		if c := s.claims.get(item.key); c != nil {
+			f.claim = new(c.Claim)
 		}
 	}
-	t.flights.add(f)
-	t.requests++
-	//nolint:gosec // detached on purpose: it serves every read that waits, and has its own timeout
-	go f.run(ctx)
 	return f
 }
 
-// timeToReread returns the time until a background read of an entry is overdue.
-func (s *store) timeToReread(e *entry, now instant) time.Duration {
-	if e.has(unconfirmed) {
-		return s.cfg.Bound
-	}
-	return e.expires.sub(now)
+// launch starts the flight. The context must have no deadline; its values carry the trace.
+func (f *flight) launch(ctx context.Context) {
+	f.tenant.flights.add(f)
+	f.tenant.requests.Add(1)
+	f.tenant.cache.reads.start(func() { f.run(ctx) })
 }
 
 // restart moves the start to the time when the request leaves. The time in the queue does not make
@@ -149,8 +144,9 @@ func (f *flight) restart() {
 	t := f.tenant
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	f.start = t.cache.clock.now()
-	if s := t.store(f.item.kind); s != nil {
+	f.turn.Release()
+	f.start = t.cache.clock.Now()
+	if s := t.stores.get(f.item.kind); s != nil {
 		f.generation = s.generation()
 	}
 }
@@ -173,258 +169,133 @@ func (f *flight) askedOrigin() bool {
 
 // run reads the origin and fills the entry.
 func (f *flight) run(ctx context.Context) {
-	c := f.tenant.cache
-	_ = c.inFlight.Acquire(context.Background(), 1)
-	defer c.inFlight.Release(1)
+	defer f.turn.Release()
 	var etag string
 	if f.base != nil {
-		etag = f.base.etag()
+		etag = f.base.ETag()
 	}
 	doc, err := f.request.get(ctx, f.tenant.name, f.item, etag)
 	doc, err = f.weigh(ctx, doc, err)
 	f.tenant.noteFault(err)
 	f.land(&doc, err)
 	close(f.done)
-	if f.regressedFrom > 0 {
-		f.reportRegression()
-	}
-	f.reportLag()
-	if f.weakTag {
-		f.tenant.distrustValidators(f.item.kind, f.item.key)
-	}
-	if f.slot != nil {
-		<-f.slot
-	}
+	f.report()
 }
 
-// land fills the entry if the lease is still valid, and schedules another confirmation if the entry
-// needs one.
+// land judges the result, fills the entry if the lease is still valid, and plans its next check.
 func (f *flight) land(doc *Document, err error) {
 	t := f.tenant
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.flights.remove(f)
-	s := t.ensureStore(f.item.kind)
 	r, err := f.result(doc, err)
-	if f.err = err; err == nil {
+	f.err = err
+	if err == nil {
 		f.answer, f.cached = r.answer(), r.cached
 	}
+	s := t.stores.ensure(f.item.kind)
 	if s == nil {
 		return
 	}
 	if err == nil {
-		f.weakTag = s.entry(f.item.key).hasTagOfAnother(&r)
+		f.weakTag = r.reusesTagOf(s.table.Get(r.key))
 		f.judge(s, &r)
 		if !f.revoked {
-			f.fill(s, r)
+			f.fill(s, &r)
 		}
 		f.compare(s, &r)
 	}
-	s.followUp(f.item.key, err != nil || r.cached || r.verdict.isBehind() && r.verdict.overdue)
-}
-
-// judge sets the verdict. Events that arrived during the flight do not count, because all of its
-// readers have asked before them.
-func (f *flight) judge(s *store, r *originResult) {
-	switch {
-	case !f.revoked || r.cached:
-		s.judge(r)
-	case f.claim != nil:
-		r.verdict = s.lag().judge(f.claim, r)
-	}
-	f.verdict = r.verdict
-}
-
-// fill stores the result, and notes whether the origin has returned to an older version.
-func (f *flight) fill(s *store, r originResult) {
-	old := s.entry(f.item.key)
-	kept, outdated := s.fill(r)
-	if f.outdated = outdated; !kept {
-		return
-	}
-	f.kept = s.entry(f.item.key)
-	if r.isOutdated(old) {
-		f.regressedFrom = old.highestVersion()
-	} else if old != nil && old.has(disputed) && r.verdict.finding == undecided {
-		f.overruled = r.verdict.overdue && r.statement().differs(old.statement())
-	}
-}
-
-// compare notes whether the result is older than the entry that is in memory after it.
-func (f *flight) compare(s *store, r *originResult) {
-	e := s.entry(f.item.key)
-	if f.outdated && !f.verdict.isBehind() { // below the floor of an earlier event
-		f.verdict.knownOld = true
-	}
-	f.floor = e.highestVersion()
-	f.outdated = f.outdated || f.verdict.isBehind() || r.isOutdated(e)
-	f.noteSides(s, e, r)
-}
-
-// reportRegression logs that the origin insists on an older version, for example because it was
-// restored from a backup (C3).
-func (f *flight) reportRegression() {
-	c, tenant, kind, key := f.tenant.cache, f.tenant.name, f.item.kind.Name, f.item.key
-	known, log := c.cfg.Faults.Failed(faults.Fault{
-		Tenant: tenant, Kind: kind, Reason: "version_regression",
-		Text: fmt.Sprintf("the origin returned to version %d of %.100s after version %d",
-			f.answer.Version, key, f.regressedFrom),
-	})
-	if log {
-		c.cfg.Logger.Warn("origin returned to an older version", "tenant", tenant, "kind", kind,
-			"key", key, "reason", known.Reason, "version", f.answer.Version, "previous", f.regressedFrom,
-			"left_out", known.LeftOut, "now", "serving the older version")
+	rereader{s}.followUp(&r, err)
+	if err != nil && f.turn.Reason == due.Doubt {
+		rereader{s}.pause(f.turn.Read)
 	}
 }
 
 // result returns the result of the flight for the statuses 200, 304, and 404.
-func (f *flight) result(doc *Document, err error) (originResult, error) {
-	if errors.Is(err, ErrNotModified) {
-		if f.base == nil {
-			return originResult{}, &FaultError{Reason: "malformed", Err: err}
-		}
+func (f *flight) result(doc *Document, err error) (result, error) {
+	switch base := f.base; {
+	case !errors.Is(err, ErrNotModified):
+	case base == nil:
+		err = &FaultError{Reason: reasonMalformed, Err: err}
+	default:
 		f.revalidated, err = true, nil
-		doc = &Document{
-			Age:   doc.Age,
-			Value: f.base.value(), ETag: f.base.etag(),
-			Version: f.base.version, Versioned: f.base.has(versioned),
-		}
+		doc.Value, doc.ETag = base.Value(), base.ETag()
+		doc.Version, doc.Versioned = base.Version, base.Versioned
 	}
-	r, err := newOriginResult(f.item.key, doc, err, f.start)
-	r.generation, r.isRecheck = f.generation, f.isRecheck
+	r, err := newResult(f.item.key, doc, err, f.start)
+	r.generation, r.revoked = f.generation, f.revoked
 	return r, err
 }
 
-// originResult is the result of an origin read for one item.
-type originResult struct {
-	payload    payload
-	version    uint64
-	versioned  bool
-	absent     bool
-	start      instant // of the request, minus the age of the response
-	cached     bool    // the response has an age
-	verdict    verdict
-	generation generation
-	isRecheck  bool // is kept even below the floor
-	listed     bool // is part of a list
-}
-
-// newOriginResult converts the result of [Origin.Get]. [ErrAbsent] is a result, not an error.
-func newOriginResult(key string, d *Document, err error, start instant) (originResult, error) {
-	r := originResult{payload: payload{key: key}, start: start.add(-d.Age), cached: d.Age > 0}
+// judge sets the verdict. Events that arrived during the flight do not count, because all of its
+// readers have asked before them.
+func (f *flight) judge(s *store, r *result) {
 	switch {
-	case errors.Is(err, ErrAbsent):
-		r.absent = true
-		return r, nil
-	case err != nil:
-		return r, err
+	case !f.revoked || r.cached:
+		s.claims.judge(r)
+	case f.claim != nil:
+		r.verdict = s.lag().Judge(f.claim, new(r.seen()))
 	}
-	r.payload.value, r.payload.etag = d.Value, d.ETag
-	if d.Versioned {
-		r.version, r.versioned = d.Version, true
-	}
-	return r, nil
+	f.verdict = r.verdict
 }
 
-// result returns the origin read that the entry came from.
-func (e *entry) result() originResult {
-	return originResult{
-		payload: payload{e.key(), e.value(), e.etag()}, start: e.verified,
-		version: e.version, versioned: e.has(versioned), absent: e.has(negative),
-	}
-}
-
-// answer returns the result as an answer. The caller sets its age.
-func (r *originResult) answer() Answer {
-	return Answer{
-		Value: r.payload.value, Source: SourceOrigin, Version: r.version, Versioned: r.versioned,
-		AsOf: time.Duration(r.start), Absent: r.absent,
-	}
-}
-
-// isOutdated reports whether an event or an earlier document had a higher version.
-func (r *originResult) isOutdated(e *entry) bool {
-	return r.versioned && r.version < e.highestVersion()
-}
-
-// isNewer reports whether the result has a higher version than any known one.
-func (r *originResult) isNewer(e *entry) bool {
-	return r.versioned && e.has(versioned) && r.version > e.highestVersion()
-}
-
-// fill stores the result of an origin read, unless the current entry was verified later or the
-// result is behind. Callers hold the tenant's mutex, have checked the lease, and judged the result.
-func (s *store) fill(r originResult) (kept, outdated bool) {
-	old := s.entry(r.payload.key)
-	if old != nil && old.verified > r.start && !r.isNewer(old) && r.verdict.finding != predates {
-		return false, r.isOutdated(old)
-	}
-	if r.verdict.isBehind() {
-		s.dispute(old, &r)
-		return false, true
-	}
-	floor := max(old.highestVersion(), r.version)
-	if r.isOutdated(old) {
-		if !r.isRecheck && !old.has(disputed) && r.verdict.finding != restored {
-			s.markForRecheck(old)
-			return false, true
-		}
-		s.tenant.cache.metrics.regressions.Inc()
-		floor = r.version
-	}
-	s.observeProvisional(old)
-	s.reportReplaced(old, &r)
-	if c := s.complete.Load(); old == nil && !r.absent && c != nil && c.generation == r.generation {
-		s.tenant.noteChange(s.kind, r.payload.key, false) // near caches hold its absence
-	}
-	e := s.newEntry(&r, floor)
-	s.accept(old, e, &r)
-	s.noteHealed(old)
-	return s.replace(old, e), false
-}
-
-// markForRecheck records that the origin returned a document below the floor, although no recent
-// event explains it. The item is read again after ConfirmAfter. If the document is still below the
-// floor, the origin wins (C3).
-func (s *store) markForRecheck(e *entry) {
-	if !e.has(recheck) {
-		s.put(e.with(recheck, 0))
-	}
-}
-
-// replace stores an entry from the origin. If its value and version are unchanged, this is not an
-// edit, and the store still matches its last list.
-func (s *store) replace(old, e *entry) (kept bool) {
-	etag, edits := s.listETag(), s.edits
-	kept = s.put(e)
-	if etag != "" && kept && s.edits == edits+1 && e.sameAs(old) {
-		s.list.edits = s.edits
-	}
-	return kept
-}
-
-func (s *store) newEntry(r *originResult, floor uint64) *entry {
-	c := s.tenant.cache
-	e := &entry{
-		version: r.version, floor: floor, generation: r.generation, verified: r.start,
-		hash: c.hash(r.payload.key), lag: lagSince(r.start, c.clock.now()),
-	}
-	s.adaptTTL()
-	ttl := s.ttl()
+// fill stores the result, and notes whether the origin has gone back or outlasted an event.
+func (f *flight) fill(s *store, r *result) {
+	old := s.table.Get(r.key)
+	f.kept, f.outdated = r.fill(s)
 	switch {
-	case r.absent:
-		e.flags, ttl = negative, s.kind.NegativeTTL
-	case r.versioned:
-		e.flags = versioned
+	case f.kept == nil:
+	case r.isBelow(old):
+		f.regressedFrom = old.HighestVersion()
+	case old.InDispute() && r.verdict.Finding == late.Undecided:
+		f.overruled = r.verdict.PastMaxLag && r.statement().Differs(statementOf(old))
 	}
-	e.expires = r.start.add(s.jitter(ttl))
-	return e.withPayload(r.payload)
 }
 
-// sameAs reports whether an entry has the same value and version as the old one.
-func (e *entry) sameAs(old *entry) bool {
-	return old != nil && e.version == old.version &&
-		(e.flags^old.flags)&(versioned|negative|stub) == 0 && e.sameValue(old.value())
+// compare notes whether the result is older than the entry that is in memory after it.
+func (f *flight) compare(s *store, r *result) {
+	e := s.table.Get(r.key)
+	if f.outdated && !f.verdict.IsBehind() { // below the floor of an earlier event
+		f.verdict.KnownOld = true
+	}
+	f.floor = e.HighestVersion()
+	f.outdated = f.outdated || f.verdict.IsBehind() || r.isBelow(e)
+	f.noteSides(s, e, r)
 }
 
-func (e *entry) sameValue(value []byte) bool { return bytes.Equal(e.value(), value) }
+// report tells operators about an origin that has gone back, or that hides changes.
+func (f *flight) report() {
+	c, tenant, kind, key := f.tenant.cache, f.tenant.name, f.item.kind, f.item.key
+	if f.regressedFrom > 0 {
+		text := fmt.Sprintf("the origin returned to version %d of %.100s after version %d",
+			f.answer.Version, key, f.regressedFrom)
+		c.report(tenant, kind, "version_regression", text).Warn("origin returned to an older version",
+			"key", key, "version", f.answer.Version, "previous", f.regressedFrom,
+			"now", "serving the older version")
+	}
+	switch {
+	case f.cached && (f.verdict.IsBehind() || f.start.Sub(instant(f.answer.AsOf)) > c.cfg.Bound):
+		text := fmt.Sprintf("an HTTP cache sent an old response for %.100s; "+
+			"let requests with the User-Agent tenantry pass it", key)
+		c.reportLag(tenant, kind, reasonCached, text)
+	case f.verdict.IsBehind() && f.verdict.PastMaxLag:
+		c.reportMissingVersion(tenant, kind, key)
+	case f.overruled:
+		text := fmt.Sprintf("the origin contradicted an event of %.100s for %v and has won; "+
+			"raise origin.max_lag if the event was right", key, c.cfg.MaxLag)
+		c.reportLag(tenant, kind, "event_overruled", text)
+	}
+	if f.weakTag {
+		c.distrustValidators(tenant, kind, key)
+	}
+}
+
+func (c *Cache) reportLag(tenant string, kind *Kind, reason, text string) {
+	c.report(tenant, kind, reason, text).Warn("origin may be behind its events")
+}
+
+func (c *Cache) reportMissingVersion(tenant string, kind *Kind, key string) {
+	text := fmt.Sprintf("the origin has not shown the version of the last event of %.100s; "+
+		"repair the replica, or invalidate the item if the event was wrong", key)
+	c.reportLag(tenant, kind, "version_missing", text)
+}

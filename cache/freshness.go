@@ -1,34 +1,14 @@
 package cache
 
 import (
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/clock"
+	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/table"
 )
-
-// instant is a time on the monotonic clock of this process, in nanoseconds. It never leaves the
-// process (C12). Zero means "never" and is older than any bound.
-type instant int64
-
-func (i instant) sub(j instant) time.Duration { return time.Duration(i - j) }
-
-func (i instant) add(d time.Duration) instant { return i + instant(d) }
-
-// clock converts times to instants. The monotonic clock keeps running while the process is stopped,
-// so a node that was frozen can tell for how long.
-type clock struct{ zero time.Time }
-
-// beforeStart is the age of the instant 0 when a clock is created. It is much longer than any
-// configurable bound and much shorter than the range of an instant.
-const beforeStart = 10 * 365 * 24 * time.Hour
-
-func newClock() clock { return clock{zero: time.Now().Add(-beforeStart)} }
-
-func (c clock) now() instant { return instant(time.Since(c.zero)) }
-
-// at converts a result of time.Now from this process.
-func (c clock) at(t time.Time) instant { return instant(t.Sub(c.zero)) }
 
 // There are two questions about doubts, and each has its own counter:
 //
@@ -37,16 +17,8 @@ func (c clock) at(t time.Time) instant { return instant(t.Sub(c.zero)) }
 //   - Was there no doubt at all since then? Compare [Tenant.Generation]. Fences, histories, and
 //     audits ask this.
 
-// generation is the generation of a store. The upper half belongs to the bus connection, the lower
-// half to the store. Both halves only rise, so equal generations mean that no doubt concerned the
-// kind in between. If the lower half is 0, no generation has begun (C1), and nothing is verified.
-type generation uint64
-
-func (g generation) started() bool { return uint32(g) != 0 }
-
 // freshness decides how far the entries of a store can be trusted (C0, C9).
 type freshness struct {
-	cfg    *Config
 	bus    *BusState
 	doubts atomic.Uint32 // the store's half of the generation
 
@@ -56,6 +28,10 @@ type freshness struct {
 	doubtedAt   atomic.Int64 // when doubts last rose, as an instant
 }
 
+func (f *freshness) now() instant { return f.bus.clock.Now() }
+
+func (f *freshness) bound() time.Duration { return f.bus.cfg.Bound }
+
 // generation returns the store's current generation.
 func (f *freshness) generation() generation {
 	return generation(f.bus.generation.Load())<<32 | generation(f.doubts.Load())
@@ -64,7 +40,7 @@ func (f *freshness) generation() generation {
 // nextGeneration begins a generation of the store. Callers hold the tenant's mutex.
 func (f *freshness) nextGeneration() {
 	f.provenUntil = f.bus.lastProof()
-	f.doubtedAt.Store(int64(f.bus.clock.now()))
+	f.doubtedAt.Store(int64(f.bus.clock.Now()))
 	f.doubts.Add(1)
 }
 
@@ -73,37 +49,52 @@ func (f *freshness) generationStart() instant {
 	return instant(max(f.doubtedAt.Load(), f.bus.doubtedAt.Load()))
 }
 
+// hadDoubt reports whether the generation began with a doubt, and not with the activation.
+// After an overflow, only the connection has a new generation.
+func (f *freshness) hadDoubt() bool {
+	return f.doubts.Load() > 1 || f.bus.doubtedAt.Load() > f.doubtedAt.Load()
+}
+
+// isFollowed reports whether events would keep a value current that is read now.
+func (f *freshness) isFollowed() bool {
+	return f.isProven(f.generation(), f.bus.lastProof(), f.now())
+}
+
 // isProven reports whether the bus proves that a value verified in generation g is current (C0 a).
-// The caller must load the proof before it reads the value: a later proof may have arrived after
-// the event that replaced the value.
+// The caller must load the proof before the value, and read the clock after it. Otherwise:
+//
+//  1. The reader loads a value, while the bus is stalled.
+//  2. The bus goes on. An event replaces the value, and a new proof arrives.
+//  3. The reader loads that proof, and calls the old value FRESH.
 func (f *freshness) isProven(g generation, proof, now instant) bool {
-	return g.started() && g == f.generation() && now.sub(proof) <= f.cfg.ProofTTL
+	return g.Started() && g == f.generation() && now.Sub(proof) <= f.bus.cfg.ProofTTL
 }
 
-// isKnownCurrent reports whether an entry is FRESH or PROVISIONAL and satisfies the options.
+// isKnownCurrent reports whether an entry is FRESH or PROVISIONAL and satisfies the options. The
+// entry may be nil.
 func (f *freshness) isKnownCurrent(e *entry, o *ReadOptions, proof, now instant) bool {
-	if e.has(invalidated|stub) || now >= e.expires || !e.satisfies(o, now) {
+	if !e.IsValid() || !o.acceptEntry(e, now) || now >= f.overdueAt(e) {
 		return false
 	}
-	if e.has(disputed) && o.Decision { // it needs the other side too
+	if e.State == table.Disputed && o.Decision { // it needs the other side too
 		return false
 	}
-	return f.isProven(e.generation, proof, now) ||
-		!e.has(fromEvent) && now.sub(e.verified) <= f.cfg.Bound
+	return f.isVerified(e, proof, now)
 }
 
-// isKnownAbsent reports whether the completeness of a store is FRESH and satisfies the options.
-func (f *freshness) isKnownAbsent(c *completeness, o *ReadOptions, proof, now instant) bool {
-	if now >= c.expires || !c.satisfies(o, now) {
-		return false
-	}
-	return f.isProven(c.generation, proof, now) || now.sub(c.verified) <= f.cfg.Bound
+// isVerified reports whether the bus (C0 a) or a recent origin read (C0 b) stands behind an entry.
+func (f *freshness) isVerified(e *entry, proof, now instant) bool {
+	isRecent := e.Source != table.FromEvent && now.Sub(e.Verified) <= f.bound()
+	return now < e.Expires && (isRecent || f.isProven(e.Generation, proof, now))
 }
 
-// isInDoubt reports whether only a doubt prevents an entry from being served.
-func (f *freshness) isInDoubt(e *entry) bool {
-	return !e.has(negative|stub|invalidated|provisional) && e.generation != f.generation() &&
-		f.bus.clock.now() < e.expires
+// overdueAt returns when the check of an entry is one bound late, which ends the trust in it (C15).
+// For all other reads, the entry simply expires.
+func (f *freshness) overdueAt(e *entry) instant {
+	if !e.Next.IsCheck() || e.Next == due.Expiry {
+		return clock.End
+	}
+	return e.Due().Add(f.bound())
 }
 
 // staleLimits say which STALE values a read accepts (C9).
@@ -122,36 +113,25 @@ func (c *Cache) staleLimits(k *Kind, o *ReadOptions) staleLimits {
 // canServeStale reports whether an entry may be served as STALE. Callers hold the tenant's mutex.
 func (f *freshness) canServeStale(l staleLimits, e *entry, now instant) bool {
 	switch {
-	case e.has(stub):
+	case e.State == table.Stub:
 		return false
-	case e.has(invalidated): // later proofs do not apply to this value
-		return l.knownOld && now.sub(e.verified) <= l.maxStale
+	case !e.IsValid(), now >= f.overdueAt(e): // later proofs do not apply to this value
+		return l.knownOld && now.Sub(e.Verified) <= l.maxStale
 	}
-	return now.sub(f.knownCurrentAt(e.verified, e.expires, e.generation)) <= l.maxStale
-}
-
-// canServeStaleAbsence is canServeStale for a key that is missing in a complete store.
-func (f *freshness) canServeStaleAbsence(l staleLimits, c *completeness, now instant) bool {
-	return now.sub(f.knownCurrentAt(c.verified, c.expires, c.generation)) <= l.maxStale
-}
-
-// knownCurrentAt returns the last instant at which a value was known to be current. The value was
-// verified at the given instant in generation g. The result is never later than its TTL, because
-// the TTL covers changes without an event. Callers hold the tenant's mutex.
-func (f *freshness) knownCurrentAt(verified, expires instant, g generation) instant {
-	until := f.bus.lastProof()
-	if now := f.generation(); now != g {
-		until = f.lastProofIn(g, now)
+	proof := f.bus.lastProof()
+	if current := f.generation(); current != e.Generation {
+		proof = f.lastProofIn(e.Generation, current)
 	}
-	return max(verified, min(until, expires))
+	// The TTL covers changes without an event, so no proof counts beyond it.
+	return now.Sub(max(e.Verified, min(proof, e.Expires))) <= l.maxStale
 }
 
 // lastProofIn returns the last proof in a past generation g, or 0 if it is forgotten.
 func (f *freshness) lastProofIn(g, now generation) instant {
-	if !g.started() {
+	if !g.Started() {
 		return 0
 	}
-	const unknown = instant(math.MaxInt64)
+	const unknown = clock.End
 	end := unknown
 	if bus := uint32(g >> 32); bus != uint32(now>>32) {
 		end = f.bus.lastProofOf(bus)
@@ -171,7 +151,8 @@ func (f *freshness) lastProofIn(g, now generation) instant {
 // BusState is the state of one bus connection: a generation, which every doubt raises, and the
 // newest proof. All tenants of the connection share it, so one increment puts all of them in doubt.
 type BusState struct {
-	clock      clock
+	cfg        *Config
+	clock      clock.Clock
 	generation atomic.Uint32
 	proof      atomic.Int64 // an instant; 0 without a proof
 	doubtedAt  atomic.Int64 // an instant
@@ -193,7 +174,7 @@ type pastGeneration struct {
 
 // NewBusState returns the state of a new connection, in its first generation and without a proof.
 func (c *Cache) NewBusState() *BusState {
-	b := &BusState{clock: c.clock, doubted: make(chan struct{})}
+	b := &BusState{cfg: &c.cfg, clock: c.clock, doubted: make(chan struct{})}
 	b.generation.Store(1)
 	return b
 }
@@ -205,7 +186,7 @@ func (b *BusState) Doubt() {
 	defer b.mu.Unlock()
 	g := b.generation.Load()
 	b.pastGenerations[g%maxPastGenerations] = pastGeneration{generation: g, until: b.lastProof()}
-	b.doubtedAt.Store(int64(b.clock.now()))
+	b.doubtedAt.Store(int64(b.clock.Now()))
 	b.generation.Store(g + 1)
 	b.proof.Store(0)
 	close(b.doubted)
@@ -224,7 +205,7 @@ func (b *BusState) Doubted() <-chan struct{} {
 func (b *BusState) Prove(sent time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if p := int64(b.clock.at(sent)); p > b.proof.Load() {
+	if p := int64(b.clock.At(sent)); p > b.proof.Load() {
 		b.proof.Store(p)
 	}
 }
@@ -241,3 +222,10 @@ func (b *BusState) lastProofOf(generation uint32) instant {
 	}
 	return 0
 }
+
+// ProveCommits records that every change of a relayed kind that was committed before the given time
+// has been applied, or has caused a doubt of its kind.
+//
+// Those kinds share one [BusState], whose generation never rises (C14). After a lost connection,
+// the caller uses [Tenant.DoubtKinds] on the tenants that have changed, before the next proof.
+func (c *Cache) ProveCommits(before time.Time) { c.commits.Prove(before) }

@@ -48,7 +48,7 @@ func TestProofMustPrecedeTheValue(t *testing.T) {
 		proof, e := f.bus.lastProof(), f.entry(f.cost, "a")
 		f.set("a", "2", 2)
 		f.bus.Prove(time.Now())
-		if f.tenant.store(f.cost).isKnownCurrent(e, &ReadOptions{}, proof, f.cache.clock.now()) {
+		if f.tenant.stores.get(f.cost).isKnownCurrent(e, &ReadOptions{}, proof, f.cache.clock.Now()) {
 			f.Error("the replaced value counts as current")
 		}
 	})

@@ -1,9 +1,10 @@
 package cache
 
 import (
+	"cmp"
 	"fmt"
 
-	"github.com/tenantry/tenantry/cache/faults"
+	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
 // An absence needs good evidence (C10). This file has the rule for lists: one with a gap verifies
@@ -56,11 +57,27 @@ func (g Gap) Fault() *FaultError {
 // exists, and that list may lack items.
 const ReasonListIncomplete = "list_incomplete"
 
+// withGap returns the entry for all keys that a list lacks. With a gap, it is a stub that holds it.
+func withGap(rest table.Draft, gap Gap) *entry {
+	if gap != NoGap {
+		rest.State, rest.Value = table.Stub, []byte{byte(gap)}
+	}
+	return rest.Entry()
+}
+
+// gapOf returns the gap of such an entry, which may be nil.
+func gapOf(rest *entry) Gap {
+	if !rest.Is(table.Stub) {
+		return NoGap
+	}
+	return Gap(rest.Value()[0])
+}
+
 // isCut reports whether a list that has ended is known to lack items. A list that once lacked one
 // stays cut while it has the same length.
 func (l *listLoad) isCut() bool {
-	last := &l.store.list
-	stillLacks := last.lacks && len(l.keys) == int(last.size)
+	last := &l.store.list.tag
+	stillLacks := last.Lacks && len(l.Keys) == int(last.Size)
 	return l.gap == GapLargerTotal || l.gap == GapMovedRows || (l.gap != NoGap && stillLacks)
 }
 
@@ -68,116 +85,105 @@ func (l *listLoad) isCut() bool {
 // needs it, because the origin may have counted its items at another moment.
 func (l *listLoad) endCut() {
 	s := l.store
-	isFirst := s.list.gap != l.gap
+	isFirst := Gap(s.list.tag.Gap) != l.gap
 	l.outgrow()
 	l.note()
-	s.list.gap = l.gap
-	s.edits++ // the ETag of an earlier list is void
-	s.growth.reset(isFirst)
-}
-
-// weakenCompleteness ends the proof of absences before a list with a gap removes entries.
-func (l *listLoad) weakenCompleteness() {
-	if c := l.store.complete.Load(); c != nil && l.gap != NoGap {
-		weak := *c
-		weak.gap = l.gap
-		l.store.complete.Store(&weak)
-	}
+	s.list.tag.Gap = uint8(l.gap)
+	s.table.NoteEdit() // the ETag of an earlier list is void
+	s.list.Growth.Reset(isFirst)
 }
 
 // addUnusable records that the item of an unusable document exists. An entry with a value stays as
 // it is, without a verification.
 func (l *listLoad) addUnusable(d *Document) {
 	s := l.store
-	if l.unusable++; l.firstUnusable == nil {
-		l.firstUnusable = d.Err
-	}
+	l.unusable++
+	l.firstUnusable = cmp.Or(l.firstUnusable, d.Err)
 	if d.Key == "" {
 		return
 	}
-	l.keys[d.Key], l.inexact = struct{}{}, true
-	old := s.entry(d.Key)
+	l.Keys[d.Key], l.inexact = true, true
+	old := s.table.Get(d.Key)
 	switch {
-	case old == nil, old.has(stub):
-	case !old.has(negative), old.verified > l.pageStart, s.claims.byKey[d.Key] != nil:
+	case old == nil, old.Is(table.Stub):
+	case !old.Absent, old.Verified > l.Page.At, s.claims.get(d.Key) != nil:
 		return
 	}
-	if old == nil || !old.has(stub) {
-		s.tenant.noteChange(s.kind, d.Key, false) // near caches may hold its absence
+	if !old.Is(table.Stub) {
+		s.noteChange(d.Key) // near caches may hold its absence
 	}
-	s.putStub(d.Key, old.highestVersion())
+	s.putStub(d.Key, old.HighestVersion(), false)
 }
 
-// reportGaps logs the items that a list is known to lack. The load has ended.
-func (l *listLoad) reportGaps() {
+// report tells operators what a list has shown about the origin. Callers hold no lock.
+func (l *listLoad) report() {
+	s := l.store
+	c, tenant := s.tenant.cache, s.tenant.name
+	if l.leftOut > 0 {
+		text := fmt.Sprintf("%d of %d items of %s do not fit; raise tenant_bytes in limits.overrides",
+			l.leftOut, len(l.Keys), s.kind.Name)
+		log := c.report(tenant, s.kind, "list_too_large", text)
+		log.Warn("list is too large", "now", "reading the other items one by one")
+	}
 	if l.unusable > 0 {
-		l.store.reportIncomplete(reasonMalformed,
+		s.list.reportIncomplete(reasonMalformed,
 			fmt.Sprintf("unusable documents: %d; the first one: %.300s", l.unusable, l.firstUnusable))
 	}
-	if l.gap == GapLargerTotal || (l.gap == GapMovedRows && l.store.kind.Snapshot) {
-		l.store.reportIncomplete(ReasonListIncomplete,
-			fmt.Sprintf("the list has only %d items: %s", len(l.keys), l.gap))
+	if l.gap == GapLargerTotal || (l.gap == GapMovedRows && s.kind.Snapshot) {
+		s.list.reportIncomplete(ReasonListIncomplete,
+			fmt.Sprintf("the list has only %d items: %s", len(l.Keys), l.gap))
+	}
+	if l.weakTag {
+		c.distrustValidators(tenant, s.kind, "the list")
+	}
+	if l.lacksVersion != "" {
+		c.reportMissingVersion(tenant, s.kind, l.lacksVersion)
 	}
 }
 
-func (s *store) reportIncomplete(reason, text string) {
-	tenant, kind := s.tenant.name, s.kind.Name
-	f, log := s.cfg.Faults.Failed(faults.Fault{Tenant: tenant, Kind: kind, Reason: reason, Text: text})
-	if log {
-		s.cfg.Logger.Warn("list lacks items", "tenant", tenant, "kind", kind, "reason", reason,
-			"error", text, "left_out", f.LeftOut, "now", "asking the origin for each missing key")
-	}
+func (l *listState) reportIncomplete(reason, text string) {
+	t := l.store.tenant
+	log := t.cache.report(t.name, l.store.kind, reason, text)
+	log.Warn("list lacks items", "now", "asking the origin for each missing key")
 }
 
-// gapFor returns the gap of a current list that lacks a key, or else NoGap. Callers hold the
-// tenant's mutex.
-func (s *store) gapFor(key string, o *ReadOptions) Gap {
-	c := s.complete.Load()
-	if c == nil || s.entry(key) != nil ||
-		!s.isKnownAbsent(c, o, s.bus.lastProof(), s.tenant.cache.clock.now()) {
+// gapFor returns the gap of a current list that lacks a key, or else NoGap. It needs no lock.
+func (l *listState) gapFor(key string, o *ReadOptions) Gap {
+	s := l.store
+	proof := s.bus.lastProof()
+	rest, isOwn := s.table.Lookup(s.tenant.cache.budget.Hash(key), key)
+	now := s.now()
+	if isOwn || rest == nil || !o.acceptEntry(rest, now) || !s.isVerified(rest, proof, now) {
 		return NoGap
 	}
-	return c.gap
+	return gapOf(rest)
 }
 
 // checkListed fails for a key of a kind with only a list, if that list was just read and leaves the
 // key open. To read it again would not help.
 func (m *miss) checkListed() error {
-	if !m.kind.ListOnly {
-		return nil
-	}
-	t := m.tenant
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if s := t.store(m.kind); s != nil {
-		if gap := s.gapFor(m.key, &m.options); gap != NoGap {
+	if s := m.tenant.stores.get(m.kind); s != nil && m.kind.ListOnly {
+		if gap := s.list.gapFor(m.key, &m.options); gap != NoGap {
 			return gap.Fault()
 		}
 	}
 	return nil
 }
 
-// noteFound handles an item that the origin has. If its list lacks it, the list is cut.
-func (t *Tenant) noteFound(item itemKey) {
-	s := t.store(item.kind)
-	if s == nil || item.kind.ListOnly {
+// noteFound handles an item that the origin has. If its list lacks it, the list is cut. Callers
+// hold no lock.
+func (l *listState) noteFound(key string) {
+	s, gap := l.store, l.gapFor(key, &ReadOptions{})
+	if gap == NoGap || s.kind.ListOnly {
 		return
 	}
-	if c := s.complete.Load(); c == nil || c.gap == NoGap {
-		return
-	}
-	t.mu.Lock()
-	gap := s.gapFor(item.key, &ReadOptions{})
-	if gap != NoGap {
-		// The item may only be new. The next list tells, because its length then differs.
-		s.complete.Store(nil)
-		s.list.lacks = true
-		s.edits++ // a 304 would not tell
-		s.growth.reset(true)
-	}
-	t.mu.Unlock()
-	if gap != NoGap {
-		s.reportIncomplete(ReasonListIncomplete,
-			fmt.Sprintf("the origin has %.100s, but its list does not: %s", item.key, gap))
-	}
+	s.tenant.mu.Lock()
+	// The item may only be new. The next list tells, because its length then differs.
+	s.table.SetRest(nil)
+	l.tag.Lacks = true
+	s.table.NoteEdit() // a 304 would not tell
+	l.Growth.Reset(true)
+	s.tenant.mu.Unlock()
+	l.reportIncomplete(ReasonListIncomplete,
+		fmt.Sprintf("the origin has %.100s, but its list does not: %s", key, gap))
 }

@@ -6,6 +6,9 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
 // EntryForm is the form of an exported entry.
@@ -95,47 +98,28 @@ var ErrClosed = errors.New("the tenant is no longer active, or a kind has change
 // Errors: [ErrClosed], or the error of page, which ends the export.
 func (t *Tenant) Export(kinds []*Kind, fenced uint64, pageBytes int,
 	page func(*Kind, []ExportedEntry) error) (ExportResult, error) {
-	e := &exportJob{Tenant: t, pageBytes: pageBytes, page: page}
-	var result ExportResult
+	var end ExportResult
 	for _, k := range kinds {
 		if k.Class == OnDemand {
 			continue
 		}
-		list, listed := t.exportList(k) // before the entries, which are then at least as new
-		complete, ok, err := e.exportKind(k)
-		if err != nil {
-			return ExportResult{}, err
-		}
-		result.Kinds = append(result.Kinds, k)
-		if listed {
-			result.Lists = append(result.Lists, list)
-		}
-		if ok {
-			complete.Unsettled = complete.Unsettled || list.Unsettled
-			result.Complete = append(result.Complete, complete)
+		end.Kinds = append(end.Kinds, k)
+		if s := t.stores.get(k); s != nil {
+			if err := exportStore(s, &end, pageBytes, page); err != nil {
+				return ExportResult{}, err
+			}
 		}
 	}
-	if t.isClosed() {
-		return ExportResult{}, ErrClosed
-	}
-	if result.Consistent = t.Generation() == fenced; !result.Consistent {
-		result.Complete, result.Lists = nil, nil
-	}
-	return result, nil
-}
-
-func (t *Tenant) exportList(k *Kind) (_ ExportedList, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s, now := t.store(k), t.cache.clock.now()
-	if s == nil || !s.isListCurrent() {
-		return ExportedList{}, false
+	if t.closed {
+		return ExportResult{}, ErrClosed
 	}
-	list := ExportedList{Kind: k, Age: now.sub(s.schedule.readAt), Unsettled: s.isListUnsettled()}
-	if list.Unsettled {
-		list.SettlesIn = s.schedule.settleAt.sub(now)
+	end.Consistent = t.Generation() == fenced
+	if !end.Consistent {
+		end.Complete, end.Lists = nil, nil
 	}
-	return list, true
+	return end, nil
 }
 
 // HasEntries reports whether any of the given kinds has an entry.
@@ -143,8 +127,8 @@ func (t *Tenant) HasEntries(kinds []*Kind) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.ContainsFunc(kinds, func(k *Kind) bool {
-		s := t.store(k)
-		return s != nil && s.table.Load().entries > 0
+		s := t.stores.get(k)
+		return s != nil && s.table.Len() > 0
 	})
 }
 
@@ -172,9 +156,9 @@ func (t *Tenant) HasItem(ctx context.Context, kinds []*Kind) bool {
 // HoldsItem is [Tenant.HasItem] for the current state of the memory.
 func (t *Tenant) HoldsItem(kinds []*Kind) bool {
 	for _, k := range kinds {
-		if s := t.store(k); s != nil {
-			for _, e := range s.table.Load().all {
-				if !e.has(negative | stub) {
+		if s := t.stores.get(k); s != nil {
+			for e := range s.table.All {
+				if e.HasItem() {
 					return true
 				}
 			}
@@ -183,95 +167,87 @@ func (t *Tenant) HoldsItem(kinds []*Kind) bool {
 	return false
 }
 
-// exportJob is an export in progress.
-type exportJob struct {
-	*Tenant
-	pageBytes int
-	page      func(*Kind, []ExportedEntry) error
-}
-
 // entryOverhead is the approximate size of an exported entry without key, value, and ETag.
 const entryOverhead = 64
 
-// exportKind exports one kind and reports whether it is complete. It reads the table without a lock
-// and may miss keys that are added in the meantime. Completeness is still correct for the receiver:
-// the event for such a key was published after the fence began, so the receiver gets it too. If an
-// entry is removed without confirmation by the origin, the store's completeness changes.
-func (e *exportJob) exportKind(k *Kind) (_ CompleteKind, complete bool, err error) {
-	s := e.store(k)
-	if s == nil {
-		return CompleteKind{}, false, nil
+// exportStore exports one kind, and adds its schedule and completeness to end. It reads the table
+// without a lock, so it may miss a new key. The receiver's completeness is still right:
+//
+//  1. The receiver subscribes, and then asks for the export.
+//  2. The fence applies all earlier events here.
+//  3. So the event of a key that is added later reaches the receiver too.
+func exportStore(s *store, end *ExportResult, pageBytes int,
+	page func(*Kind, []ExportedEntry) error) error {
+	t := s.tenant
+	t.mu.Lock() // the schedule comes before the entries, which are then at least as new
+	now := s.now()
+	list := ExportedList{Kind: s.kind, Age: now.Sub(s.list.ReadAt), Unsettled: s.list.needsSecond()}
+	if list.Unsettled {
+		list.SettlesIn = s.list.SecondAt.Sub(now)
 	}
-	before := s.complete.Load()
-	now := e.cache.clock.now()
+	if s.list.isCurrent() {
+		end.Lists = append(end.Lists, list)
+	}
+	rest := s.table.Rest()
+	t.mu.Unlock()
+
 	var entries []ExportedEntry
 	size := 0
-	for _, one := range s.table.Load().all {
-		n := int(one.size) + entryOverhead
-		if size > 0 && size+n > e.pageBytes {
-			if err := e.page(k, entries); err != nil {
-				return CompleteKind{}, false, err
+	for e := range s.table.All {
+		n := len(e.Key()) + len(e.Value()) + len(e.ETag()) + entryOverhead
+		if size > 0 && size+n > pageBytes {
+			if err := page(s.kind, entries); err != nil {
+				return err
 			}
-			entries, size, now = nil, 0, e.cache.clock.now()
+			entries, size, now = nil, 0, s.now()
 		}
 		size += n
-		entries = append(entries, s.exportEntry(one, now))
+		entries = append(entries, exportEntry(s, e, now))
 	}
 	if len(entries) > 0 {
-		if err := e.page(k, entries); err != nil {
-			return CompleteKind{}, false, err
+		if err := page(s.kind, entries); err != nil {
+			return err
 		}
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if before == nil || before != s.complete.Load() || before.generation != s.generation() {
-		return CompleteKind{}, false, nil
+	if rest != nil && rest == s.table.Rest() && isCurrentForExport(s, rest, now) {
+		end.Complete = append(end.Complete, CompleteKind{
+			Kind: s.kind, Age: s.now().Sub(rest.Verified), Unsettled: list.Unsettled, Gap: gapOf(rest),
+		})
 	}
-	if now >= before.expires && !s.absenceOutlasts(before, now) {
-		return CompleteKind{}, false, nil
-	}
-	return CompleteKind{
-		Kind: k, Age: e.cache.clock.now().sub(before.verified), Unsettled: s.isListUnsettled(),
-		Gap: before.gap,
-	}, true, nil
+	return nil
+}
+
+func isCurrentForExport(s *store, e *entry, now instant) bool {
+	return e.Generation == s.generation() && (now < e.Expires || s.outlasts(e, now))
 }
 
 // exportEntry converts an entry. An entry that may not even be served STALE becomes a stub.
-func (s *store) exportEntry(one *entry, now instant) ExportedEntry {
-	k, early := s.kind, one.has(unsettled|recheck)
-	if !one.isValid() {
-		early = one.has(unshown) || s.tenant.HasRecentEvent(k, one.key())
+func exportEntry(s *store, e *entry, now instant) ExportedEntry {
+	mayLag := e.Next == due.Second || (e.AwaitsRecheck() && !e.InDispute())
+	if !e.IsValid() {
+		mayLag = e.FloorFromEvent || s.tenant.HasRecentEvent(s.kind, e.Key())
 	}
-	counts := one.generation == s.generation() && one.isValid()
-	current := counts && (now < one.expires || s.outlasts(one, now))
-	if !current && !one.isExportable(k, now) {
+	current := e.IsValid() && isCurrentForExport(s, e, now)
+	isUsable := current || (e.IsValid() && now < e.Expires)
+	mayBeStale := e.HasItem() && (e.IsValid() || s.kind.Class != Critical) &&
+		now.Sub(e.Verified) <= s.kind.MaxStale
+	if !isUsable && !mayBeStale {
 		return ExportedEntry{
-			Key: one.key(), Form: FormStub, Floor: one.highestVersion(), Current: true,
-			Unsettled: early && !one.isValid(),
+			Key: e.Key(), Form: FormStub, Floor: e.HighestVersion(), Current: true,
+			Unsettled: mayLag && !e.IsValid(),
 		}
 	}
 	x := ExportedEntry{
-		Key: one.key(), ETag: s.validator(one), Age: max(0, now.sub(one.verified)),
-		Lag: time.Duration(one.lag) * time.Millisecond, ExpiresIn: max(0, one.expires.sub(now)),
-		Version: one.version, Versioned: one.has(versioned), Floor: one.floor,
-		Provisional: one.has(provisional), FromEvent: one.has(fromEvent),
-		Invalidated: one.has(invalidated), Unsettled: early, Current: current,
+		Key: e.Key(), ETag: s.validator(e), Age: max(0, now.Sub(e.Verified)),
+		Lag: time.Duration(e.Lag) * time.Millisecond, ExpiresIn: max(0, e.Expires.Sub(now)),
+		Version: e.Version, Versioned: e.Versioned, Floor: e.Floor,
+		Provisional: e.IsUnconfirmed(), FromEvent: e.Source == table.FromEvent,
+		Invalidated: !e.IsValid(), Unsettled: mayLag, Current: current,
 	}
-	if one.has(negative) {
+	if e.Absent {
 		x.Form = FormAbsent
 	} else {
-		x.Value = one.value()
+		x.Value = e.Value()
 	}
 	return x
-}
-
-// isExportable reports whether an entry may be served, at least as STALE.
-func (e *entry) isExportable(k *Kind, now instant) bool {
-	switch {
-	case e.has(stub), e.has(invalidated) && (k.Class == Critical || e.has(negative)):
-		return false
-	case e.has(invalidated), now >= e.expires:
-		return !e.has(negative) && now.sub(e.verified) <= k.MaxStale
-	}
-	return true
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/lists"
 )
 
 // inPairBubble runs a test with the caches of two nodes for the same tenant. Each has its own
@@ -238,7 +240,7 @@ func TestImportThatOverflowsFails(t *testing.T) {
 		from.origin.put("cost", "a", doc("2", 2))
 		from.load()
 		_, _, err := to.tryImport(from, func(int) {
-			for i := range maxChangedKeys + 1 {
+			for i := range lists.MaxChanged + 1 {
 				to.set(fmt.Sprint("k", i), "1", 1)
 			}
 		})
@@ -414,8 +416,8 @@ func TestConcurrentHandoffs(t *testing.T) {
 	for _, f := range []*fixture{a, b} {
 		_ = f.cache.Run(stopped) // waits for the origin reads in flight
 		f.checkCharges()
-		for s := range f.tenant.usedStores {
-			if s.load != nil {
+		for s := range f.tenant.stores.all {
+			if s.list.load != nil {
 				t.Errorf("a load of %s is still in flight", s.kind.Name)
 			}
 		}

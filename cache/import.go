@@ -1,17 +1,23 @@
 package cache
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"slices"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/clock"
+	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/late"
+	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
 // importJob is an import in progress. Like a list read, it holds a lease of every key of its kinds
 // (C2). It stores the entries as they arrive. They are known to be current only after the import
 // has ended without a doubt.
 type importJob struct {
-	*Tenant
+	tenant  *Tenant
 	targets map[*Kind]*importTarget
 }
 
@@ -25,8 +31,8 @@ type importTarget struct {
 	renewals []renewal
 	// oldest is the highest age of the exporter's current entries.
 	oldest time.Duration
-	// unsettled is set if one of them needs a second read.
-	unsettled bool
+	// isEarly is set if one of them needs a second read.
+	isEarly bool
 	// keepsOwn is set if the exporter's list is no better than the last one of this node.
 	keepsOwn bool
 }
@@ -45,25 +51,22 @@ type renewal struct{ old, next *entry }
 func (t *Tenant) Import(ctx context.Context, kinds []*Kind,
 	pull func(keep func(*Kind, []ExportedEntry) error) (ExportResult, error),
 ) (imported []*Kind, oldest time.Duration, err error) {
-	i := &importJob{Tenant: t, targets: make(map[*Kind]*importTarget)}
+	i := &importJob{tenant: t, targets: make(map[*Kind]*importTarget)}
 	if err := i.begin(ctx, kinds); err != nil {
 		return i.end(ExportResult{}, err)
 	}
-	result, err := pull(i.addPage)
-	return i.end(result, err)
+	end, err := pull(i.addPage)
+	return i.end(end, err)
 }
 
 // begin begins a load of each kind. All imports use the same order, so they cannot deadlock.
 func (i *importJob) begin(ctx context.Context, kinds []*Kind) error {
 	byID := func(a, b *Kind) int { return cmp.Compare(a.ID, b.ID) }
 	for _, k := range slices.SortedFunc(slices.Values(kinds), byID) {
-		if k.Class == OnDemand {
+		if k.Class == OnDemand || i.tenant.ListState(k).Fetching {
 			continue
 		}
-		if i.ListState(k).Fetching {
-			continue
-		}
-		l, err := i.beginLoad(ctx, k, (*store).newLoad)
+		l, err := beginLoad(ctx, i.tenant, k, newListLoad)
 		if err != nil {
 			return err
 		}
@@ -77,16 +80,14 @@ func (i *importJob) begin(ctx context.Context, kinds []*Kind) error {
 
 // addPage stores one page.
 func (i *importJob) addPage(k *Kind, entries []ExportedEntry) error {
-	i.mu.Lock()
-	defer i.mu.Unlock()
+	i.tenant.mu.Lock()
+	defer i.tenant.mu.Unlock()
 	target := i.targets[k]
-	switch {
-	case target == nil: // not requested
+	if target == nil { // not requested
 		return nil
-	case target.store.isClosed():
-		return ErrClosed
-	case target.overflow:
-		return ErrOverflow
+	}
+	if err := target.check(); err != nil {
+		return err
 	}
 	for n := range entries {
 		target.addEntry(&entries[n])
@@ -96,11 +97,11 @@ func (i *importJob) addPage(k *Kind, entries []ExportedEntry) error {
 
 // addEntry stores one entry unless this node has a better one.
 func (i *importTarget) addEntry(x *ExportedEntry) {
-	i.keys[x.Key] = struct{}{}
-	old := i.store.entry(x.Key)
+	i.Keys[x.Key] = true
+	old := i.store.table.Get(x.Key)
 	acceptable := i.checkClaim(old, x)
 	if x.Current {
-		i.oldest, i.unsettled = max(i.oldest, x.Age), i.unsettled || x.Unsettled
+		i.oldest, i.isEarly = max(i.oldest, x.Age), i.isEarly || x.Unsettled
 	}
 	switch {
 	case !acceptable:
@@ -121,9 +122,9 @@ func (i *importTarget) addEntry(x *ExportedEntry) {
 // isValid reports whether the entry has a value or absence that no event has declared old.
 func (x *ExportedEntry) isValid() bool { return x.Form != FormStub && !x.Invalidated }
 
-func (i *importTarget) result(x *ExportedEntry) *originResult {
-	return &originResult{
-		payload: payload{key: x.Key, value: x.Value}, absent: x.Form == FormAbsent,
+func (i *importTarget) result(x *ExportedEntry) *result {
+	return &result{
+		key: x.Key, value: x.Value, absent: x.Form == FormAbsent,
 		version: x.Version, versioned: x.Versioned, start: i.agedStart(x.Age),
 	}
 }
@@ -133,102 +134,102 @@ func (i *importTarget) result(x *ExportedEntry) *originResult {
 // that has not seen it.
 func (i *importTarget) checkClaim(old *entry, x *ExportedEntry) bool {
 	s, r := i.store, i.result(x)
-	lag, open := s.lag(), s.claims.byKey[x.Key]
-	inDispute := old != nil && old.has(disputed) || open != nil && open.contradictedAt != 0
+	lag, open := s.lag(), s.claims.get(x.Key)
+	inDispute := old.InDispute() || (open != nil && open.contradictedAt != 0)
 	switch {
 	case !x.isValid():
-		return !old.isValid() || !open.needsValue(x.Floor)
+		return !old.IsValid() || !open.needsValue(x.Floor)
 	case inDispute && (x.FromEvent || x.Provisional):
 		return false
 	case open != nil:
-		v := lag.judge(&open.claim, r)
-		return !v.isBehind() && v.recheckAt == 0
-	case old == nil || old.isValid():
+		v := lag.Judge(&open.Claim, new(r.seen()))
+		return !v.IsBehind() && v.RecheckAt == 0
+	case old == nil || old.IsValid():
 		return true
 	}
-	c := s.claimAt(r) // the claim of the invalidation may not have fit
+	c := s.claims.concerning(r) // the claim of the invalidation may not have fit
 	if c == nil {
 		return true
 	}
-	v := lag.judge(c, r)
-	return v.recheckAt == 0 || i.start.add(x.ExpiresIn) <= v.freshUntil
+	v := lag.Judge(c, new(r.seen()))
+	return v.RecheckAt == 0 || i.Start.Add(x.ExpiresIn) <= v.FreshUntil
 }
 
 // needsValue reports whether an origin at the given version may contradict the value of the event.
 // Decisions then need that value as a side. The claim may be nil.
 func (c *openClaim) needsValue(floor uint64) bool {
-	return c != nil && c.says.value != unknown && (!c.says.versioned || floor <= c.says.version)
+	return c != nil && c.Says.Value != late.Unknown && (!c.Says.Versioned || floor <= c.Says.Version)
 }
 
 // adoptClaim records a recent event that only the exporter has received.
 func (i *importTarget) adoptClaim(x *ExportedEntry) {
 	s, r := i.store, i.result(x)
 	switch {
-	case s.claims.byKey[x.Key] != nil, !x.isValid() && !x.Unsettled:
+	case s.claims.get(x.Key) != nil, !x.isValid() && !x.Unsettled:
 	case !x.isValid():
-		says := statement{version: x.Floor, versioned: x.Floor > 0}
-		s.hear(x.Key, &arrival{says: says, at: i.start, published: i.start})
-	case x.Provisional, x.FromEvent && s.lag().mayLag(r.start, i.start):
-		s.hear(x.Key, &arrival{says: r.statement(), at: r.start, published: r.start})
+		says := late.Statement{Version: x.Floor, Versioned: x.Floor > 0}
+		s.claims.hear(x.Key, &late.Event{Says: says, At: i.Start, Published: i.Start})
+	case x.Provisional, x.FromEvent && s.lag().MayLag(r.start, i.Start):
+		s.claims.hear(x.Key, &late.Event{Says: r.statement(), At: r.start, Published: r.start})
 	}
 }
 
 // missedEvent reports whether the exporter knows of a change that one of the first reads of this
 // node lacks.
 func (i *importTarget) missedEvent(old *entry, x *ExportedEntry) bool {
-	return old.has(unsettled) && old.isValid() && i.store.claims.byKey[x.Key] == nil &&
-		!x.isOutdated(old) && !old.sameValue(x.Value) &&
-		(x.Provisional || (old.has(versioned) || x.FromEvent) && x.Floor > old.highestVersion())
+	isFirstRead := old.IsValid() && i.store.isEarly(old) && i.store.claims.get(x.Key) == nil
+	isHigher := (old.Versioned || x.FromEvent) && x.Floor > old.HighestVersion()
+	differs := !x.isOutdated(old) && !bytes.Equal(old.Value(), x.Value)
+	return isFirstRead && differs && (x.Provisional || isHigher)
 }
 
 // hasBetter reports whether this node's entry, or an event since the import began, is newer than
 // the exported entry or may be.
 func (i *importTarget) hasBetter(old *entry, x *ExportedEntry) bool {
-	newer := x.Versioned && x.Version > old.highestVersion()
-	if unversioned, changed := i.changedKeys[x.Key]; changed && (unversioned || !newer) {
+	newer := x.Versioned && x.Version > old.HighestVersion()
+	if !i.MayStore(x.Key, newer) {
 		return true
 	}
 	if old == nil || i.missedEvent(old, x) {
 		return false
 	}
-	verifiedLater := old.verified >= i.start.add(-x.Age)
+	verifiedLater := old.Verified >= i.Start.Add(-x.Age)
 	switch {
 	case i.isCurrentHere(old), x.isOutdated(old):
 		return true
 	case x.Current, x.Form == FormStub:
 		return verifiedLater && !newer && x.contradicts(old)
 	default: // the exporter may have missed the event that invalidated the entry here
-		return old.has(invalidated) || verifiedLater
+		return old.Is(table.Outdated, table.Behind) || verifiedLater
 	}
 }
 
 // mayRenew reports whether both nodes know their entry to be current, and the exporter's is not
 // older. It may have read the origin for both.
 func (i *importTarget) mayRenew(old *entry, x *ExportedEntry) bool {
-	if old == nil || !i.isCurrentHere(old) || old.has(unconfirmed) || i.missedEvent(old, x) {
+	if old == nil || !i.isCurrentHere(old) || old.AwaitsCheck() || i.missedEvent(old, x) {
 		return false
 	}
 	if !x.Current || !x.isValid() || x.Provisional || x.isOutdated(old) {
 		return false
 	}
-	return x.sameAs(old) || !x.FromEvent && i.agedStart(x.Age) > old.verified
+	return x.sameAs(old) || (!x.FromEvent && i.agedStart(x.Age) > old.Verified)
 }
 
 // addRenewal keeps an exported entry for the end of the import, if it is any better than the old.
 func (i *importTarget) addRenewal(old *entry, x *ExportedEntry) {
-	next := i.newEntry(old, x)
-	settles := old.has(unsettled) && !next.has(unsettled)
-	if settles || next.expires > old.expires || !x.sameAs(old) {
-		i.renewals = append(i.renewals, renewal{old, next})
+	next := i.draft(old, x)
+	isSecond := old.Next == due.Second && !x.Unsettled
+	if isSecond || next.Expires > old.Expires || !x.sameAs(old) {
+		i.renewals = append(i.renewals, renewal{old, next.Entry()})
 	}
 }
 
 // renew replaces the entries that no event and no read has touched during the import.
 func (i *importTarget) renew() {
 	for _, r := range i.renewals {
-		if key := r.old.key(); i.store.entry(key) == r.old && !i.hasChanged(key) {
-			r.next.generation = i.generation
-			i.store.replace(r.old, r.next)
+		if key := r.old.Key(); i.store.table.Get(key) == r.old && !i.HasChanged(key) {
+			i.verify(r.next)
 		}
 	}
 }
@@ -237,69 +238,45 @@ func (i *importTarget) renew() {
 // newer value, and an imported entry would not be known to be current yet.
 func (i *importTarget) isCurrentHere(e *entry) bool {
 	s := i.store
-	return e.generation == s.generation() && e.generation.started() &&
-		!e.has(invalidated|stub|provisional) && s.tenant.cache.clock.now() < e.expires
+	return e.Generation == s.generation() && e.Generation.Started() &&
+		e.State == table.Trusted && s.now() < e.Expires
 }
 
 // contradicts reports whether this node has read another value from the origin. If it did so later,
 // its value is newer, even if the exporter has not received the event yet.
 func (x *ExportedEntry) contradicts(e *entry) bool {
-	return x.Form != FormStub && !e.has(invalidated|stub|provisional|fromEvent) && !x.sameAs(e)
+	return x.Form != FormStub && isFromOrigin(e) && !x.sameAs(e)
 }
 
 // sameAs reports whether both entries have the same value and version.
 func (x *ExportedEntry) sameAs(e *entry) bool {
-	return e.flags&(versioned|negative|stub) == x.flags()&(versioned|negative) &&
-		(!x.Versioned || x.Version == e.version) && e.sameValue(x.Value)
+	isSameVersion := x.Versioned == e.Versioned && (!x.Versioned || x.Version == e.Version)
+	return isSameVersion && e.Has(x.Value, x.Form == FormAbsent)
 }
+
+func isFromOrigin(e *entry) bool { return e.Is(table.Trusted) && e.Source != table.FromEvent }
 
 // isOutdated reports whether this node has seen a higher version in an event or a document.
 func (x *ExportedEntry) isOutdated(e *entry) bool {
-	return x.Versioned && x.Form == FormValue && x.Version < e.highestVersion()
+	return x.Versioned && x.Form == FormValue && x.Version < e.HighestVersion()
 }
 
-// flags returns the flags of the imported entry.
-func (x *ExportedEntry) flags() (f flags) {
-	if x.Versioned {
-		f |= versioned
-	}
-	if x.Form == FormAbsent {
-		f |= negative
-	}
-	if x.Provisional {
-		f |= provisional
-	}
-	if x.FromEvent {
-		f |= fromEvent
-	}
-	if x.Invalidated {
-		f |= invalidated
-	}
-	return f
-}
-
-// unshownAfter returns the flag unshown if the exporter has a higher version only from an event.
-// The old entry may be nil.
-func (x *ExportedEntry) unshownAfter(old *entry) flags {
-	announced := x.FromEvent && x.Versioned || !x.isValid() && x.Unsettled && x.Floor > 0
-	c := Change{Version: max(x.Version, x.Floor), Versioned: announced}
-	return c.flagsAfter(old)
+// floorFromEvent reports whether the exporter has a higher version only from an event. The old
+// entry may be nil.
+func (x *ExportedEntry) floorFromEvent(old *entry) bool {
+	isAnnounced := (x.FromEvent && x.Versioned) || (!x.isValid() && x.Unsettled && x.Floor > 0)
+	return isAnnounced && floorFromEvent(old, max(x.Version, x.Floor))
 }
 
 // addStub records that an item may exist whose value is unknown.
 func (i *importTarget) addStub(old *entry, x *ExportedEntry) {
-	s := i.store
-	switch {
+	switch s := i.store; {
 	case old == nil:
-		e := &entry{
-			floor: x.Floor, verified: i.start, expires: i.start.add(s.jitter(s.ttl())),
-			hash: s.tenant.cache.hash(x.Key), flags: stub | x.unshownAfter(nil),
-		}
-		i.incomplete = !s.put(e.withPayload(payload{key: x.Key})) || i.incomplete
-	case old.highestVersion() < x.Floor:
-		e := old.with(invalidated|x.unshownAfter(old), unconfirmed)
-		e.floor, e.generation = x.Floor, 0
-		s.put(e)
+		s.putStub(x.Key, x.Floor, x.floorFromEvent(nil))
+	case old.HighestVersion() < x.Floor:
+		d := s.outdated(old)
+		d.Floor, d.FloorFromEvent = x.Floor, old.FloorFromEvent || x.floorFromEvent(old)
+		s.put(&d)
 	}
 }
 
@@ -307,95 +284,88 @@ func (i *importTarget) addStub(old *entry, x *ExportedEntry) {
 // current.
 func (i *importTarget) addValue(old *entry, x *ExportedEntry) {
 	s := i.store
-	e := i.newEntry(old, x)
-	switch {
-	case !e.has(provisional):
+	d := i.draft(old, x)
+	if !x.Provisional {
 		s.observeProvisional(old)
-	case x.Age > s.kind.ConfirmAfter && s.lag().maxLag > 0: // the origin may have contradicted it
-		e.flags |= disputed
-		s.keepSide(s.claims.byKey[x.Key], nil)
 	}
-	if !s.put(e) {
-		i.incomplete = true
-		return
+	if d.State == table.Disputed {
+		s.claims.keepSide(x.Key, nil)
 	}
-	if x.Current {
+	e := s.put(&d)
+	if e != nil && x.Current {
 		i.current = append(i.current, e)
-	}
-	if e.has(provisional) {
-		s.scheduleConfirm(x.Key, cmp.Or(s.kind.ConfirmAfter, recheckAfter))
-	} else {
-		s.confirmed(x.Key)
 	}
 }
 
-// newEntry converts an exported entry. Its age counts from the start of the import, which is before
-// the export, so it is never too low. It does not expire later than at the exporter.
-func (i *importTarget) newEntry(old *entry, x *ExportedEntry) *entry {
-	s, c := i.store, i.store.tenant.cache
-	e := &entry{verified: i.agedStart(x.Age), hash: c.hash(x.Key), flags: x.flags()}
-	e.flags |= x.unshownAfter(old)
+// draft converts an exported entry. Its age counts from the start of the import, which is before
+// the export, so it is never too low. The import puts off neither its end nor its check.
+func (i *importTarget) draft(old *entry, x *ExportedEntry) table.Draft {
+	s := i.store
+	d := table.Draft{Key: x.Key, Value: x.Value, ETag: x.ETag, Head: table.Head{
+		Absent: x.Form == FormAbsent, Versioned: x.Versioned, FloorFromEvent: x.floorFromEvent(old),
+		Verified: i.agedStart(x.Age), Lag: table.LagSince(i.Start.Add(-x.Lag), s.now()),
+	}}
 	if x.Versioned {
-		e.version = x.Version
+		d.Version = x.Version
 	}
-	ttl := s.ttl()
-	if x.Form == FormAbsent {
-		ttl = s.kind.NegativeTTL
+	if x.FromEvent {
+		d.Source = table.FromEvent
 	}
-	e.floor = max(old.highestVersion(), x.Floor, e.version)
-	e.expires = min(i.start.add(x.ExpiresIn), e.verified.add(s.jitter(ttl)))
-	e.lag = lagSince(i.start.add(-x.Lag), c.clock.now())
-	e = e.withPayload(payload{key: x.Key, value: x.Value, etag: x.ETag})
-	if old != nil && old.verified > e.verified && !old.has(invalidated|provisional|fromEvent) &&
-		!e.has(provisional|fromEvent) && x.sameAs(old) {
-		e.verified, e.lag = old.verified, old.lag // verified later here
+	d.Floor = max(old.HighestVersion(), x.Floor, d.Version)
+	d.Expires = min(i.Start.Add(x.ExpiresIn), s.expiry(d.Verified, d.Absent))
+	switch {
+	case x.Invalidated:
+		d.State = table.Outdated
+	case x.Provisional:
+		d.State, d.Next, d.Due = table.Provisional, due.Confirm, d.Verified.Add(s.kind.checkDelay())
+		if x.Age > s.kind.ConfirmAfter && s.lag().MaxLag > 0 { // the origin may have contradicted it
+			d.State = table.Disputed
+		}
+	case x.FromEvent && x.Unsettled:
+		s.checkCommit(&d)
+	case !x.FromEvent && isFromOrigin(old) && old.Verified > d.Verified && x.sameAs(old):
+		d.Verified, d.Lag = old.Verified, old.Lag // verified later here
 		// An entry in doubt may have missed the event for which the exporter's ends early.
-		if !old.has(unsettled) && old.generation == i.generation {
-			e.expires = old.expires
+		if !s.isEarly(old) && old.Generation == i.Sent.Generation {
+			d.Expires = old.Expires
 		}
 	}
 	if x.Unsettled {
-		s.importedAt.Store(int64(i.start))
-		s.limitEarly(e, i.start)
+		s.importedAt.Store(int64(i.Start))
+		s.limitEarly(&d, i.Start)
 	}
-	return e
+	return d
 }
 
 // agedStart returns the instant that was the given age before the import began.
 func (i *importTarget) agedStart(age time.Duration) instant {
-	return i.start.add(-min(age, beforeStart/2))
+	return i.Start.Add(-min(age, clock.Past/2))
 }
 
 // end ends the loads. If the export was consistent, its current entries are now known to be current
 // here, too.
-func (i *importJob) end(result ExportResult,
+func (i *importJob) end(end ExportResult,
 	err error) (imported []*Kind, oldest time.Duration, _ error) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
+	i.tenant.mu.Lock()
+	defer i.tenant.mu.Unlock()
 	for _, target := range i.targets {
 		defer target.release()
-		switch {
-		case err != nil:
-		case target.store.isClosed():
-			err = ErrClosed
-		case target.overflow:
-			err = ErrOverflow
-		}
+		err = cmp.Or(err, target.check())
 	}
-	if err != nil || !result.Consistent {
+	if err != nil || !end.Consistent {
 		return nil, 0, err
 	}
 	for _, target := range i.targets {
 		target.verifyCurrent()
 		target.renew()
 	}
-	for _, k := range result.Kinds {
+	for _, k := range end.Kinds {
 		if target := i.targets[k]; target != nil {
 			imported = append(imported, k)
-			target.adoptSchedule(&result)
+			target.adoptSchedule(&end)
 		}
 	}
-	for _, k := range result.Complete {
+	for _, k := range end.Complete {
 		if target := i.targets[k.Kind]; target != nil {
 			target.finishComplete(k)
 		}
@@ -411,37 +381,37 @@ const sameList = 100 * time.Millisecond
 
 // adoptSchedule takes over the time of the exporter's list and of its second read. So this node
 // reads the list in time if the exporter dies.
-func (i *importTarget) adoptSchedule(result *ExportResult) {
+func (i *importTarget) adoptSchedule(end *ExportResult) {
 	s := i.store
 	if !s.kind.Listed {
 		return
 	}
-	list := i.exportedList(result)
-	var settleAt instant
-	if list.Unsettled && s.lag().maxLag > 0 {
-		settleAt = s.tenant.cache.clock.now().add(min(list.SettlesIn, s.lag().maxLag))
+	list := i.exportedList(end)
+	var secondAt instant
+	if list.Unsettled && s.lag().MaxLag > 0 {
+		secondAt = s.now().Add(min(list.SettlesIn, s.lag().MaxLag))
 	}
 	start := i.agedStart(list.Age)
-	settles := s.schedule.settleAt != 0 && settleAt == 0
-	if s.isListCurrent() && !settles && start.sub(s.schedule.readAt) < sameList {
+	isSecond := s.list.SecondAt != 0 && secondAt == 0
+	if s.list.isCurrent() && !isSecond && start.Sub(s.list.ReadAt) < sameList {
 		i.keepsOwn = true
 		return
 	}
-	s.noteListed(i.generation, start, settleAt, nil)
+	s.list.NoteListed(i.Sent.Generation, start, secondAt, nil)
 	// The exporter may only have had a 304.
-	s.growth.possible.Store(!s.kind.Bulk && !i.incomplete)
+	s.list.Growth.Reset(!s.kind.Bulk && i.isWhole())
 }
 
 // exportedList returns the schedule of the kind. For an older exporter it follows from the entries.
-func (i *importTarget) exportedList(result *ExportResult) ExportedList {
+func (i *importTarget) exportedList(end *ExportResult) ExportedList {
 	k := i.store.kind
-	for _, list := range result.Lists {
+	for _, list := range end.Lists {
 		if list.Kind == k {
 			return list
 		}
 	}
-	list := ExportedList{Age: i.oldest, Unsettled: i.unsettled, SettlesIn: i.store.lag().maxLag}
-	for _, complete := range result.Complete {
+	list := ExportedList{Age: i.oldest, Unsettled: i.isEarly, SettlesIn: i.store.lag().MaxLag}
+	for _, complete := range end.Complete {
 		if complete.Kind == k {
 			list.Age, list.Unsettled = complete.Age, complete.Unsettled
 		}
@@ -449,21 +419,22 @@ func (i *importTarget) exportedList(result *ExportResult) ExportedList {
 	return list
 }
 
-// verifyCurrent moves the entries that the exporter knows to be current into the generation in
-// which the import began. It skips entries that have been replaced since, unless only by a
-// lower event.
+// verifyCurrent verifies the entries that the exporter knows to be current. It skips those that
+// have been replaced since, unless only their check has changed.
 func (i *importTarget) verifyCurrent() {
-	table := i.store.table.Load()
 	for _, e := range i.current {
-		at, found := table.slot(e.hash, e.key())
-		n := table.slots[at].Load()
-		if !found || n != e && (n.flags|unshown != e.flags|unshown|recheck || n.verified != e.verified) {
-			continue
+		now := i.store.table.Get(e.Key())
+		if now == e || (now.AwaitsCheck() && now.State == e.State && now.Verified == e.Verified) {
+			i.verify(now)
 		}
-		n = n.with(0, 0)
-		n.generation = i.generation
-		i.store.verifyAt(table, at, n)
 	}
+}
+
+// verify stores an entry with the generation in which the import began.
+func (i *importTarget) verify(e *entry) {
+	d := e.Draft()
+	d.Generation = i.Sent.Generation
+	i.store.put(&d)
 }
 
 // finishComplete makes the store complete, unless an entry did not fit. It removes entries that the
@@ -472,22 +443,19 @@ func (i *importTarget) verifyCurrent() {
 func (i *importTarget) finishComplete(k CompleteKind) {
 	s, verified := i.store, i.agedStart(k.Age)
 	i.oldest = k.Age
-	own := s.complete.Load()
-	hasOwn := own != nil && own.generation == i.generation
-	// An unsettled list needs a second read, and may lack an item whose claim did not fit here.
-	unusable := k.Unsettled && s.lag().maxLag > 0 &&
-		(!s.isListUnsettled() || s.mayLack(i.forgotten, verified, false))
+	own := s.table.Rest()
+	hasOwn := own != nil && own.Generation == i.Sent.Generation
+	// An early list needs a second read, and may lack an item whose claim did not fit here.
+	unusable := k.Unsettled && s.lag().MaxLag > 0 &&
+		(!s.list.needsSecond() || s.lag().MayLack(i.Sent.Forgotten, verified, false))
 	if (i.keepsOwn && hasOwn) || unusable {
 		return
 	}
 	if k.Unsettled {
-		s.importedAt.Store(int64(i.start))
+		s.importedAt.Store(int64(i.Start))
 	}
-	s.growth.reset(false)
+	s.list.Growth.Reset(false)
 	i.gap = k.Gap
 	i.removeMissing(verified)
-	if !s.anyInDoubt() {
-		s.listGeneration.Store(uint64(i.generation))
-	}
 	i.complete(verified)
 }

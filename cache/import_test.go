@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/lists"
 )
 
 // This node has read the value later than the exporter. The exporter knows its own value to be
@@ -203,9 +205,9 @@ func TestHandoffOfUnservableEntries(t *testing.T) {
 func (f *fixture) expire(key string, in time.Duration) {
 	f.tenant.mu.Lock()
 	defer f.tenant.mu.Unlock()
-	e := f.entry(f.cost, key).with(0, 0)
-	e.expires = f.cache.clock.now().add(in)
-	f.tenant.store(f.cost).put(e)
+	e := f.entry(f.cost, key).Draft()
+	e.Expires = f.cache.clock.Now().Add(in)
+	f.tenant.stores.get(f.cost).put(&e)
 }
 
 // ReadBy is never too early, even if the lag of a slow import does not fit into the entry.
@@ -287,7 +289,7 @@ func TestOverflownImportKeepsNothing(t *testing.T) {
 			if page != 0 {
 				return
 			}
-			to.changeKeys(maxChangedKeys)
+			to.changeKeys(lists.MaxChanged)
 			for _, key := range keys {
 				to.invalidate(to.cost, key, 0)
 			}

@@ -5,111 +5,88 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache/internal/demand"
+	"github.com/tenantry/tenantry/cache/internal/lists"
 )
 
 // A miss takes the cheapest way to its item. If many entries of its kind are cold, in doubt, or
 // invalidated, one small list heals them all, and the miss joins that list. A large kind keeps
 // reading items while its list loads.
 
-const (
-	// smallList is the most entries of a list that a miss waits for. It must also have one page.
-	smallList = 4 * listedPerRead
-	// patience limits the wait for a request that may hang. The miss then reads its item in place of a
-	// list, or takes a value from memory.
-	patience = 500 * time.Millisecond
-)
+// patience limits the wait for a request that may hang. The miss then reads its item in place of a
+// list, or takes a value from memory.
+const patience = 500 * time.Millisecond
 
 // PrefersList reports whether a miss would start a list. Another owner may have that list already,
 // or read it for both. The call counts as interest in the kind.
 func (t *Tenant) PrefersList(kind *Kind, key string, o ReadOptions) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.storeForMiss(kind, &o)
-	if s == nil || s.schedule.fetch != nil || s.growth.isWanted() {
-		return false
-	}
-	return s.isSmall() && s.prefersListFor(key, t.cache.clock.now())
+	l := listForMiss(t, kind, &o)
+	return l != nil && l.fetch == nil && !l.Growth.IsWanted() && l.isSmall() && l.answers(key)
 }
 
-// storeForMiss returns the store of a kind if its list can answer a read. Callers hold mu.
-func (t *Tenant) storeForMiss(kind *Kind, o *ReadOptions) *store {
-	if !t.scheduled || kind.Class != Critical || !kind.Listed {
+// listForMiss returns the list of a kind if it can answer a read. Callers hold the tenant's mutex.
+func listForMiss(t *Tenant, kind *Kind, o *ReadOptions) *listState {
+	if !kind.Listed {
 		return nil
 	}
-	s := t.ensureStore(kind)
-	if s == nil {
+	s := t.stores.ensure(kind)
+	if s == nil || !s.list.isScheduled() {
 		return nil
 	}
-	s.want()
+	s.list.want()
 	if o.HasMaxAge || o.MinVersion > 0 || o.AsOf > 0 || o.ReadBy > 0 {
 		return nil
 	}
-	return s
+	return &s.list
 }
 
 // isSmall reports whether the list is small, or may be.
-func (s *store) isSmall() bool {
-	f := s.schedule.fetch
-	return s.schedule.pages <= 1 && s.table.Load().entries <= smallList && (f == nil || !f.isPaged)
+func (l *listState) isSmall() bool {
+	return l.IsSmall(l.store.table.Len()) && (l.fetch == nil || !l.fetch.IsPaged)
 }
 
-// prefersListFor reports whether a small list is the best way to an item.
-func (s *store) prefersListFor(key string, now instant) bool {
-	r := &s.schedule
-	if e := s.entry(key); e != nil && e.has(disputed) {
+// answers reports whether a caller should wait for a small list in place of an item.
+func (l *listState) answers(key string) bool {
+	s := l.store
+	if s.table.Get(key).InDispute() || (l.load != nil && l.load.HasChanged(key)) {
 		return false
 	}
-	if s.load != nil && s.load.hasChanged(key) {
-		return false
+	proof, now := s.bus.lastProof(), s.now()
+	isUnusable := func(e *entry) bool {
+		return !e.Absent && !e.InDispute() && !s.isKnownCurrent(e, &ReadOptions{}, proof, now)
 	}
-	switch {
-	case isRefusal(r.err): // an item would have no better chance
-		return true
-	case r.err != nil && !isTransient(r.err), s.retryAt() > now:
-		return false
-	case s.listDueAt() <= now:
-		return true
-	}
-	// A second list right after the first would leave the same entries unusable.
-	return now.sub(r.readAt) >= s.cfg.Bound/4 && s.isMany(s.countUnusable(now))
-}
-
-// countUnusable counts the items whose next read needs the origin.
-func (s *store) countUnusable(now instant) (n int) {
-	proof := s.bus.lastProof()
-	for _, e := range s.table.Load().all {
-		if !e.has(negative|disputed) && !s.isKnownCurrent(e, &ReadOptions{}, proof, now) {
-			n++
-		}
-	}
-	return n
+	return l.isPreferred(&lists.Need{
+		Items: s.table.Count(isUnusable), Since: now.Add(-s.bound() / 4), At: now,
+		OnDemand: true, HasCaller: true, IsDue: l.dueAt() <= now,
+	})
 }
 
 // joinList returns the list that the miss should wait for, or nil.
-func (m *miss) joinList(ctx context.Context) *listFetch {
+func (m *miss) joinList(ctx context.Context) *lists.Fetch {
 	t := m.tenant
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s, now := t.storeForMiss(m.kind, &m.options), t.cache.clock.now()
-	if s == nil {
+	l := listForMiss(t, m.kind, &m.options)
+	if l == nil {
 		return nil
 	}
-	if _, ok := s.peek(m.key, &m.options); ok {
+	if _, ok := l.store.peek(m.key, &m.options); ok {
 		return nil
 	}
-	if !s.isSmall() {
-		if s.listDueAt() <= now {
-			s.schedule.awaited = true
-			s.raiseList(demand.List)
+	if !l.isSmall() {
+		if l.dueAt() <= l.store.now() {
+			l.Awaited = true
+			l.raise(demand.List)
 		}
 		return nil
 	}
-	if !s.prefersListFor(m.key, now) {
+	if !l.answers(m.key) {
 		return nil
 	}
-	f := s.shareFetch(context.WithoutCancel(ctx), demand.List, noWait)
-	if s.schedule.readAt == 0 {
-		t.fetchFirstLists(now)
+	f := l.shareFetch(context.WithoutCancel(ctx), demand.List, noWait)
+	if l.ReadAt == 0 {
+		fetchFirstLists(t)
 	}
 	if t.joiners == nil {
 		t.joiners = make(map[chan struct{}]struct{})
@@ -128,25 +105,26 @@ func (m *miss) leaveList() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	close(m.ended)
-	if delete(t.joiners, m.ended); len(t.joiners) == 0 {
+	delete(t.joiners, m.ended)
+	if len(t.joiners) == 0 {
 		t.joiners = nil
 	}
 }
 
 // fetchFirstLists starts the other lists of a new tenant, so that a decision finds its roles when
 // it knows their names. Without a bus they would last only for the bound. Callers hold mu.
-func (t *Tenant) fetchFirstLists(now instant) {
-	isProven := t.hasBegun() && now.sub(t.bus.lastProof()) <= t.cfg.ProofTTL
-	if !isProven && !t.isSubscribing(now) {
+func fetchFirstLists(t *Tenant) {
+	isProven := t.hasBegun() && t.cache.clock.Now().Sub(t.bus.lastProof()) <= t.cache.cfg.ProofTTL
+	if !isProven && subscribingFor(t) <= 0 {
 		return
 	}
 	for _, k := range t.cache.kinds.Load().inUse {
 		if k.Class != Critical || !k.Listed {
 			continue
 		}
-		s := t.ensureStore(k)
-		if s != nil && s.schedule.readAt == 0 && s.schedule.err == nil {
-			s.shareFetch(context.Background(), demand.Background, noWait)
+		s := t.stores.ensure(k)
+		if s != nil && s.list.ReadAt == 0 && s.list.Err == nil {
+			s.list.shareFetch(context.Background(), demand.Background, noWait)
 		}
 	}
 }
@@ -158,21 +136,14 @@ func (m *miss) awaitList(ctx context.Context) (refusal error) {
 	if f == nil {
 		return nil
 	}
-	m.list, m.waited = f.done, true
-	for left := m.patienceFor(f); left > 0; left = m.patienceFor(f) {
-		select {
-		case <-f.done:
-			m.list, m.waited = nil, !hasReason(f.err, reasonOpen)
-			if isRefusal(f.err) {
-				return f.err
-			}
-			return nil
-		case <-f.paged:
-			return nil
-		case <-ctx.Done():
-			return nil
-		case <-time.After(left):
-		}
+	ended := f.Await(ctx, func() time.Duration { return m.patienceFor(f) })
+	if !ended {
+		m.list, m.waited = f.Done, true
+		return nil
+	}
+	m.waited = !hasReason(f.Err, reasonOpen)
+	if isRefusal(f.Err) {
+		return f.Err
 	}
 	return nil
 }
@@ -183,20 +154,20 @@ func (m *miss) awaitList(ctx context.Context) (refusal error) {
 //
 // A congested origin gets twice the time. Its queue may delay every list beyond the patience, and
 // the items would lengthen that queue.
-func (m *miss) patienceFor(f *listFetch) time.Duration {
+func (m *miss) patienceFor(f *lists.Fetch) time.Duration {
 	t := m.tenant
 	isCongested := t.cache.Congested()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now := t.cache.clock.now()
-	if f.queued {
-		return min(patience, t.cfg.OriginTimeout-now.sub(m.arrival))
+	now := t.cache.clock.Now()
+	if f.IsQueued {
+		return min(patience, t.cache.cfg.OriginTimeout-now.Sub(m.arrival))
 	}
-	if s := t.store(m.kind); s != nil && s.load != nil && s.load.isImport() {
-		return patience - now.sub(min(f.sentAt, s.load.sentAt))
+	if s := t.stores.get(m.kind); s != nil && s.list.load != nil && s.list.load.Fetch == nil {
+		return patience - now.Sub(min(f.SentAt, s.list.load.Sent.At))
 	}
 	if isCongested {
-		return 2*patience - now.sub(f.sentAt)
+		return 2*patience - now.Sub(f.SentAt)
 	}
-	return patience - now.sub(f.sentAt)
+	return patience - now.Sub(f.SentAt)
 }

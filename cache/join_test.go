@@ -92,7 +92,7 @@ func TestWithoutABusOneListLastsForTheBound(t *testing.T) {
 }
 
 func TestLargeKindKeepsReadingItems(t *testing.T) {
-	withCosts(t, 2*smallList, nil, func(f *fixture) {
+	withCosts(t, 400, nil, func(f *fixture) {
 		f.load()
 		f.prove(5 * time.Second)
 		f.tenant.Doubt()
@@ -138,6 +138,7 @@ func TestInvalidationsCostListsOnly(t *testing.T) {
 func TestEntryWhoseSecondReadIsLateStopsBeingFresh(t *testing.T) {
 	withCosts(t, 3, lagging, func(f *fixture) {
 		f.load()
+		f.origin.delay(time.Minute)
 		f.prove(testMaxLag + promisedBound - time.Millisecond)
 		f.wantPeek(f.cost, "0", "1 fresh memory")
 		f.wantPeek(f.cost, "none", "absent fresh memory")

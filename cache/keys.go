@@ -6,11 +6,13 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tenantry/tenantry/cache/internal/demand"
+	"github.com/tenantry/tenantry/cache/internal/lists"
 )
 
 // Keys returns a page with about n keys of a kind, and the cursor of the next page, or 0 if there
@@ -21,29 +23,28 @@ import (
 // The pages follow a hash of the keys that is the same in each process, so that any node can
 // continue a listing.
 func (t *Tenant) Keys(kind *Kind, cursor uint64, n int) (page []string, next uint64, ok bool) {
-	s := t.store(kind)
+	s := t.stores.get(kind)
 	if s == nil {
 		return nil, 0, false
 	}
-	s.want()
-	s.growth.matters.Store(true)
-	s.needCompleteness()
-	proof, c := s.bus.lastProof(), s.complete.Load()
+	t.Want(kind)
+	s.list.needCompleteness()
+	proof, rest := s.bus.lastProof(), s.table.Rest()
 	p := keyPage{size: n, last: math.MaxUint64}
-	for _, e := range s.table.Load().all {
-		mayExist := !e.has(negative) || !e.isValid()
-		if at := e.position(); at > cursor && at <= p.last && mayExist {
+	for e := range s.table.All {
+		mayExist := !e.Absent || !e.IsValid()
+		if at := position(e); at > cursor && at <= p.last && mayExist {
 			p.add(listedKey{at, e})
 		}
 	}
-	now := t.cache.clock.now()
+	now := t.cache.clock.Now()
 	t.touch(now)
-	if c == nil || c != s.complete.Load() || !s.isKnownAbsent(c, &ReadOptions{}, proof, now) {
+	if rest == nil || rest != s.table.Rest() || !s.isVerified(rest, proof, now) {
 		return nil, 0, false
 	}
 	p.cut()
 	for _, k := range p.keys {
-		page = append(page, k.entry.key())
+		page = append(page, strings.Clone(k.entry.Key()))
 	}
 	if p.more {
 		next = p.last
@@ -57,13 +58,13 @@ const existenceReads = 8
 // Existing returns the keys of a page whose items exist. It asks the origin where an event has left
 // that open, for at most [Config.OriginTimeout]. The error is an [*UnavailableError].
 func (t *Tenant) Existing(kind *Kind, page []string) ([]string, error) {
-	s := t.store(kind)
+	s := t.stores.get(kind)
 	if s == nil || s.countOpen(page) == 0 {
 		return page, nil
 	}
-	ctx, cancel := context.WithTimeout(t.cache.running, t.cfg.OriginTimeout)
+	ctx, cancel := context.WithTimeout(t.cache.running, t.cache.cfg.OriginTimeout)
 	defer cancel()
-	s.listIfCheaper(ctx, page)
+	s.list.awaitIfCheaper(ctx, s.countOpen(page))
 	exists := make([]bool, len(page))
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(existenceReads)
@@ -89,39 +90,42 @@ func (t *Tenant) Existing(kind *Kind, page []string) ([]string, error) {
 // countOpen counts the keys that are not known to exist.
 func (s *store) countOpen(keys []string) (n int) {
 	for _, key := range keys {
-		if e := s.entry(key); !e.isValid() || e.has(negative) {
+		if e := s.table.Get(key); !e.IsValid() || e.Absent {
 			n++
 		}
 	}
 	return n
 }
 
-// listIfCheaper reads the list if many keys are open. It does not repeat a recent list, which
-// would leave the same keys open.
-func (s *store) listIfCheaper(ctx context.Context, keys []string) {
-	t := s.tenant
+// awaitIfCheaper reads the list if many keys are open. Callers hold no lock.
+func (l *listState) awaitIfCheaper(ctx context.Context, open int) {
+	s, t := l.store, l.store.tenant
+	need := lists.Need{Items: open, Since: s.now().Add(-s.bound()), At: s.now()}
 	t.mu.Lock()
-	isRecent := t.cache.clock.now().sub(s.schedule.readAt) < s.cfg.Bound
-	if isRecent || s.isClosed() || !s.prefersList(s.countOpen(keys)) {
+	if s.isClosed() || !l.isPreferred(&need) {
 		t.mu.Unlock()
 		return
 	}
-	f := s.shareFetch(context.WithoutCancel(ctx), demand.List, noWait)
+	f := l.shareFetch(context.WithoutCancel(ctx), demand.List, noWait)
 	t.mu.Unlock()
 	select {
-	case <-f.done:
+	case <-f.Done:
 	case <-ctx.Done():
 	}
 }
 
 // exists reports whether an item exists. One with an unusable document does, and so does one whose
-// document has been behind an event for longer than MaxLag.
+// document has been behind an event for longer than MaxLag. Callers hold no lock.
 func (s *store) exists(ctx context.Context, key string) (bool, error) {
-	if e := s.entry(key); e.isValid() {
-		return !e.has(negative), nil
+	if e := s.table.Get(key); e.IsValid() {
+		return !e.Absent, nil
 	}
 	a, err := s.tenant.Read(ctx, s.kind, key, ReadOptions{Decision: true})
-	if hasReason(err, reasonMalformed) || errors.Is(err, ErrBehind) && s.isOverdue(key) {
+	s.tenant.mu.Lock()
+	defer s.tenant.mu.Unlock()
+	c := s.claims.get(key)
+	staysBehind := errors.Is(err, ErrBehind) && c != nil && c.contradictedAt != 0 && c.pastMaxLag
+	if staysBehind || hasReason(err, reasonMalformed) {
 		return true, nil
 	}
 	return !a.Absent, err
@@ -135,8 +139,8 @@ type listedKey struct {
 
 // position returns the position of the key among all keys. It has at most 53 bits, because
 // JavaScript has no larger integers, and is never 0.
-func (e *entry) position() uint64 {
-	return max(1, xxhash.Sum64(e.bytes()[:e.keyLen])>>11)
+func position(e *entry) uint64 {
+	return max(1, xxhash.Sum64String(e.Key())>>11)
 }
 
 // keyPage collects the entries with the lowest positions.
@@ -148,7 +152,8 @@ type keyPage struct {
 }
 
 func (p *keyPage) add(k listedKey) {
-	if p.keys = append(p.keys, k); len(p.keys) >= 2*p.size {
+	p.keys = append(p.keys, k)
+	if len(p.keys) >= 2*p.size {
 		p.cut()
 	}
 }

@@ -1,9 +1,90 @@
 package cache
 
 import (
+	"cmp"
 	"slices"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/late"
+	"github.com/tenantry/tenantry/cache/internal/table"
 )
+
+// Class decides how an entry is kept and how its reads fail.
+type Class uint8
+
+const (
+	// Critical entries are set by events, loaded as lists, and evicted last. A critical entry is
+	// never served after an event has announced a change of its value.
+	Critical Class = iota
+	// Reference entries are read on demand and invalidated by events.
+	Reference
+	// OnDemand values pass through and are never kept.
+	OnDemand
+)
+
+// String returns the class as configuration and metrics spell it.
+func (c Class) String() string {
+	return [...]string{"critical", "reference", "on-demand"}[c]
+}
+
+// Kind describes a kind of data. Kinds are compared by pointer. A [Cache] gets all of its kinds in
+// [Config.Kinds].
+type Kind struct {
+	// ID is the index of the kind in [Config.Kinds], or what [Cache.ReplaceKinds] has set.
+	ID int
+	// Name is the configured name, such as "credit-config".
+	Name  string
+	Class Class
+	// TTL limits the time since an entry was last verified, with a jitter of ± 10 % (C10).
+	TTL time.Duration
+	// NegativeTTL is the TTL of an item that does not exist at the origin.
+	NegativeTTL time.Duration
+	// MaxStale is how long an entry may be served STALE after it was last known to be current, while
+	// the origin is unreachable or too slow (C9).
+	MaxStale time.Duration
+	// ConfirmAfter is the delay from the first unversioned event for an entry to the origin read
+	// that confirms it (C4). Zero means that the publisher guarantees the order of its events:
+	// unversioned values are then never PROVISIONAL.
+	ConfirmAfter time.Duration
+	// Listed reports whether the origin has a list of a tenant's entries of this kind.
+	Listed bool
+	// ListOnly marks a kind without a route for single items. [Origin.Get] searches its list.
+	ListOnly bool
+	// Snapshot reports whether the pages of a list show one consistent state. Only then does a list
+	// of several pages make the kind complete (C10).
+	Snapshot bool
+	// Bulk marks a critical kind that grows with the tenant, such as one with an entry for each user.
+	// Its entries are evicted before those of other critical kinds, and never evict them.
+	Bulk bool
+	// NoEvents marks a kind whose changes nobody publishes. The bus proves nothing about it, so
+	// [Config.MaxOutage] does not apply.
+	NoEvents bool
+	// NoLag marks a kind whose origin shows each change before its event, as the primary of a database
+	// does. [Config.MaxLag] does not apply.
+	NoLag bool
+	// CheckEvents gives an event with a value and a version one origin read in the background, because
+	// its transaction may have been rolled back. It needs [Config.MaxLag].
+	CheckEvents bool
+	// Relayed marks a kind whose changes come from the outbox of a database. [Cache.ProveCommits]
+	// gives its proofs, and a doubt of a bus connection does not concern it.
+	Relayed bool
+	// Definition is a hash of the topics, expressions, and origin of the kind. Nodes exchange
+	// entries only if their definitions are equal.
+	Definition uint64
+}
+
+func (k *Kind) priority() table.Priority {
+	switch {
+	case k.Class != Critical:
+		return table.Reference
+	case k.Bulk:
+		return table.Bulk
+	}
+	return table.Critical
+}
+
+// checkDelay returns the time between two checks of an item.
+func (k *Kind) checkDelay() time.Duration { return cmp.Or(k.ConfirmAfter, late.MinRetry) }
 
 // kindSet is the kinds of a cache. It is immutable.
 //
@@ -34,6 +115,10 @@ func criticalStale(kinds []*Kind) time.Duration {
 		return defaultCriticalStale
 	}
 	return slices.Min(limits)
+}
+
+func anyRelayed(kinds []*Kind) bool {
+	return slices.ContainsFunc(kinds, func(k *Kind) bool { return k.Relayed })
 }
 
 // has reports whether a kind is in use.
@@ -76,33 +161,16 @@ func (s *kindSet) replaced(next []*Kind) (*kindSet, []*Kind) {
 func (c *Cache) ReplaceKinds(next []*Kind) []*Kind {
 	kinds, inUse := c.kinds.Load().replaced(next)
 	c.kinds.Store(kinds)
-	for _, t := range c.tenants.all() {
-		t.retireStores(kinds)
+	for _, a := range c.budget.Accounts() {
+		t := tenantOf(a)
+		t.mu.Lock()
+		for s := range t.stores.all {
+			if !kinds.has(s.kind) {
+				t.retiredReads += s.reads.sum()
+				t.stores.remove(s)
+			}
+		}
+		t.mu.Unlock()
 	}
 	return inUse
-}
-
-// retireStores removes the stores of the kinds that are no longer in use. Reads that have found one
-// earlier may still use it.
-func (t *Tenant) retireStores(kinds *kindSet) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for s := range t.usedStores {
-		if kinds.has(s.kind) {
-			continue
-		}
-		var reads readCounts
-		s.reads.addTo(&reads)
-		t.retiredReads += reads.hits() + reads.misses()
-		t.charge(-s.charge())
-		t.closeStore(s)
-	}
-}
-
-// closeStore ends the use of a store, except for its charge. Loads and confirmations in flight keep
-// nothing. Callers hold mu.
-func (t *Tenant) closeStore(s *store) {
-	t.slot(s.kind.ID).Store(nil)
-	s.voidCompleteness()
-	t.cache.budget.entries[s.kind.Class].Add(-int64(s.table.Load().entries))
 }

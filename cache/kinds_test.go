@@ -99,7 +99,7 @@ func TestOldKindKeepsNothing(t *testing.T) {
 		if f.tenant.HasEntries(slices.Concat(inUse, []*Kind{f.cost, f.user})) {
 			f.Error("something was kept")
 		}
-		if n := f.cache.confirms.len(); n > 0 {
+		if n := f.cache.queue.Len(); n > 0 {
 			f.Errorf("%d confirmations are left", n)
 		}
 		f.checkCharges()
@@ -175,7 +175,7 @@ func TestAdaptiveTTLChanges(t *testing.T) {
 	inBubble(t, withAdaptiveTTL, func(f *fixture) {
 		f.origin.put("user", "a", doc("{}", 0))
 		f.want(f.user, "a", "{} fresh origin")
-		s := f.tenant.store(f.user)
+		s := f.tenant.stores.get(f.user)
 		s.adaptive.factor = 4
 		for _, test := range []struct {
 			limits AdaptiveTTL

@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -13,16 +12,9 @@ const testMaxLag = 10 * time.Second
 
 func lagging(c *Config) { c.MaxLag, c.DecisionTimeout = testMaxLag, 2*time.Second }
 
-func (f *fixture) settleIfDue() {
-	if f.tenant.NeedsSettling() {
-		f.tenant.Settle(context.Background(), func(context.Context) error { return nil })
-	}
-}
-
 // pass lets time pass and the background work end.
 func (f *fixture) pass(d time.Duration) {
 	f.prove(d)
-	f.settleIfDue()
 	synctest.Wait()
 }
 
@@ -85,7 +77,7 @@ func TestLateOrigin(t *testing.T) {
 						f.want(f.cost, "k", e.during)
 					}
 					f.catchUp(e.then)
-					f.pass(time.Second + reviewInterval)
+					f.pass(time.Second + time.Duration(recheckStep))
 					f.wantPeek(f.cost, "k", e.then+" fresh memory")
 					if n := f.origin.count("cost", "k"); n > 8 {
 						f.Errorf("%d origin reads", n)
@@ -125,7 +117,7 @@ func TestAgreeingOriginGetsNoExtraReads(t *testing.T) {
 				f.pass(time.Second)
 			}
 			f.wantReads(f.cost, "k", e.reads)
-			if claims := f.tenant.store(f.cost).claims; claims.byKey != nil || claims.bytes != 0 {
+			if claims := f.tenant.stores.get(f.cost).claims; claims.byKey != nil || claims.bytes != 0 {
 				f.Errorf("%s: claims are left: %v", e.name, claims)
 			}
 		})
@@ -137,7 +129,7 @@ func TestOriginWinsAfterMaxLag(t *testing.T) {
 		withOld(t, lagging, func(f *fixture) {
 			e.send(f)
 			f.read(f.cost, "k", ReadOptions{})
-			f.pass(testMaxLag + reviewInterval)
+			f.pass(testMaxLag + time.Duration(recheckStep))
 			if e.name == "deletion" || e.name == "both" || e.name == "version" {
 				f.want(f.cost, "k", e.during) // the origin has never shown version 6
 				f.pass(f.cost.TTL)
@@ -462,13 +454,14 @@ func TestImportsDuringLag(t *testing.T) {
 }
 
 func TestImporterVerifiesOnlyUnsettledData(t *testing.T) {
-	for age, lists := range map[time.Duration]int{time.Second: 1, testMaxLag: 0} {
+	for age, lists := range map[time.Duration]int{0: 1, testMaxLag: 0} {
 		inBubble(t, lagging, func(f *fixture) {
 			f.origin.put("cost", "k", doc("old", 5))
 			f.load()
 			f.pass(age)
 			before, joined := f.origin.total(), f.join()
 			joined.takeOver(f)
+			f.tenant.Close()
 			joined.pass(time.Minute)
 			if got := f.origin.total() - before; got != lists {
 				f.Errorf("%d origin reads after an import at %v, want %d", got, age, lists)
@@ -499,7 +492,7 @@ func TestCachedResponseAfterClaimHasEnded(t *testing.T) {
 			f.invalidate(f.user, "k", 0)
 			if flood {
 				for i := range uint64(300_000) {
-					f.cache.events.note(mix(i, 0), f.cache.clock.now()+instant(i))
+					f.cache.events.note(itemID{key: fmt.Sprint(i)}, f.cache.clock.Now()+instant(i))
 				}
 			} else {
 				f.want(f.user, "k", "old fresh origin")
@@ -521,11 +514,11 @@ func TestDecisionThatWaitedSaysOrigin(t *testing.T) {
 func TestFirstReadsAreVerifiedWithoutList(t *testing.T) {
 	inBubble(t, lagging, func(f *fixture) {
 		f.origin.listFault = errDown
-		for i := range 2 * listThreshold {
+		for i := range 40 {
 			f.want(f.cost, fmt.Sprint(i), "absent fresh origin")
 		}
 		f.origin.put("cost", "0", doc("missed", 1))
-		f.pass(testMaxLag)
+		f.pass(testMaxLag + time.Second)
 		f.wantPeek(f.cost, "0", "missed fresh memory")
 		f.pass(testMaxLag)
 		f.wantReads(f.cost, "", 1)
@@ -534,11 +527,11 @@ func TestFirstReadsAreVerifiedWithoutList(t *testing.T) {
 
 func TestFewEventsDoNotReadLongList(t *testing.T) {
 	withOld(t, lagging, func(f *fixture) {
-		for i := range 3 * listThreshold * listedPerRead {
+		for i := range 3000 {
 			f.origin.put("cost", fmt.Sprint(i), doc("1", 0))
 		}
 		f.load()
-		for i := range 2 * listThreshold {
+		for i := range 40 {
 			f.set(fmt.Sprint(i), "1", 0)
 		}
 		f.pass(time.Second)

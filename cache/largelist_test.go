@@ -68,13 +68,13 @@ func TestLargeListKeepsEntriesInUse(t *testing.T) {
 		f.load()
 		f.want(f.cost, "k1000", "1 fresh origin")
 		f.origin.put("cost", "k1000", doc("2", 2))
-		before := f.tenant.evictions
+		before := f.tenant.account.Evictions
 		f.load()
 		f.want(f.cost, "k1000", "2 fresh memory")
 		// An update needs room beside its old entry, so a few random entries go. Without the rule, each
 		// of the 1,700 items that do not fit would evict one.
-		kept := f.tenant.store(f.cost).table.Load().entries
-		if n := f.tenant.evictions - before; int(n) > kept/10 {
+		kept := f.tenant.stores.get(f.cost).table.Len()
+		if n := f.tenant.account.Evictions - before; int(n) > kept/10 {
 			f.Errorf("the refresh evicted %d of %d entries", n, kept)
 		}
 		if all := f.cache.cfg.Faults.Of("acme"); len(all) != 1 || all[0].Reason != "list_too_large" {

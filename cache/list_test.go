@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/lists"
 )
 
 func TestListMakesTheStoreComplete(t *testing.T) {
@@ -181,7 +183,7 @@ func TestListThatDoesNotFitIsIncomplete(t *testing.T) {
 	})
 }
 
-// changeKeys applies n events for different keys. A load records at most maxChangedKeys of them.
+// changeKeys applies n events for different keys. A load records at most lists.MaxChanged of them.
 func (f *fixture) changeKeys(n int) {
 	for i := range n {
 		f.invalidate(f.cost, fmt.Sprint("k", i), 0)
@@ -195,7 +197,7 @@ func TestOverflowRestartsTheList(t *testing.T) {
 		var loading sync.WaitGroup
 		loading.Go(f.load)
 		time.Sleep(500 * time.Millisecond)
-		f.changeKeys(maxChangedKeys + 1)
+		f.changeKeys(lists.MaxChanged + 1)
 		loading.Wait()
 		if n := f.origin.count("cost", ""); n != 2 {
 			f.Errorf("%d lists, want 2", n)
@@ -218,7 +220,7 @@ func TestOverflownListKeepsNothing(t *testing.T) {
 		var loading sync.WaitGroup
 		loading.Go(func() { _ = f.tenant.Load(f.Context(), f.cost) })
 		time.Sleep(500 * time.Millisecond)
-		f.changeKeys(maxChangedKeys)
+		f.changeKeys(lists.MaxChanged)
 		for _, key := range keys {
 			f.origin.put("cost", key, doc("2", 0))
 			f.invalidate(f.cost, key, 0)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"math"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/demand"
 )
 
 // Document is one item as the origin returned it, converted to the kind's canonical value.
@@ -56,7 +58,7 @@ type MovingOrigin interface {
 	Contradicted()
 }
 
-// CongestedOrigin is an [Origin] that lets reads wait.
+// CongestedOrigin is an [Origin] that lets reads wait. It decides how many are in flight.
 type CongestedOrigin interface {
 	// Congested reports whether reads wait right now.
 	Congested() bool
@@ -75,12 +77,58 @@ type ListResult struct {
 	Gap Gap
 }
 
-// listPages reads a list of any origin.
-func listPages(ctx context.Context, o Origin, tenant string, kind *Kind, etag string,
-	page func([]Document, time.Duration) error) (ListResult, error) {
+// fullOrigin is an [Origin] with the methods of all optional interfaces.
+type fullOrigin struct {
+	get       func(ctx context.Context, tenant string, kind *Kind, key, etag string) (Document, error)
+	listPages func(ctx context.Context, tenant string, kind *Kind, etag string,
+		page func([]Document, time.Duration) error) (ListResult, error)
+	contradicted func()
+	congested    func() bool
+}
+
+// adapt supplies the methods that an origin lacks.
+func adapt(o Origin) fullOrigin {
+	plain := plainOrigin{o, make(chan struct{}, maxPlainReads)}
+	full := fullOrigin{plain.get, plain.listPages, func() {}, func() bool { return false }}
 	if paged, ok := o.(PagedOrigin); ok {
-		return paged.ListPages(ctx, tenant, kind, etag, page)
+		full.listPages = paged.ListPages
 	}
+	if moving, ok := o.(MovingOrigin); ok {
+		full.contradicted = moving.Contradicted
+	}
+	if congested, ok := o.(CongestedOrigin); ok {
+		full.get, full.congested = o.Get, congested.Congested
+	}
+	return full
+}
+
+// plainOrigin is an origin without a guard, and without details about its pages.
+type plainOrigin struct {
+	Origin
+	slots chan struct{} // one for each item read in the background
+}
+
+const maxPlainReads = 16
+
+func (o plainOrigin) get(ctx context.Context, tenant string, kind *Kind,
+	key, etag string) (Document, error) {
+	d := demand.From(ctx)
+	if p, raised := d.Priority(); p == demand.Background {
+		d.Queued()
+		select {
+		case o.slots <- struct{}{}:
+			defer func() { <-o.slots }()
+		case <-raised:
+		case <-ctx.Done():
+			return Document{}, &FaultError{Reason: "canceled", Err: ctx.Err(), NotSent: true}
+		}
+		d.Sent()
+	}
+	return o.Get(ctx, tenant, kind, key, etag)
+}
+
+func (o plainOrigin) listPages(ctx context.Context, tenant string, kind *Kind, etag string,
+	page func([]Document, time.Duration) error) (ListResult, error) {
 	etag, err := o.List(ctx, tenant, kind, etag, func(docs []Document) error { return page(docs, 0) })
 	return ListResult{ETag: etag, PageSize: math.MaxInt}, err
 }
@@ -135,11 +183,15 @@ func isOutage(err error) bool {
 	return ok && f.Outage
 }
 
-// isRefusal reports whether a request was not sent because too many others wait for the origin.
-func isRefusal(err error) bool {
+// foundNoRoom reports whether a request has not left because of other requests, and not because of
+// failures of the origin.
+func foundNoRoom(err error) bool {
 	f, ok := errors.AsType[*FaultError](err)
-	return ok && f.NotSent && f.Outage && f.Reason != reasonOpen
+	return ok && f.NotSent && f.Reason != reasonOpen
 }
+
+// isRefusal reports whether the guard has refused a request for that reason.
+func isRefusal(err error) bool { return foundNoRoom(err) && isOutage(err) }
 
 // defaultRetryAfter is the retry delay for clients if the origin did not ask for one.
 const defaultRetryAfter = time.Second

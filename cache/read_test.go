@@ -242,13 +242,13 @@ func TestProvisionalAnswerIsRepeated(t *testing.T) {
 // If two origin reads overlap, the one that began later may return the older value.
 func TestOverlappingReadsDoNotGoBackInTime(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
-		now := f.cache.clock.now()
-		first := originResult{
-			payload: payload{key: "u", value: []byte("new")}, start: now,
+		now := f.cache.clock.Now()
+		first := result{
+			key: "u", value: []byte("new"), start: now,
 			generation: generation(f.tenant.Generation()),
 		}
 		second := first
-		second.payload.value, second.start = []byte("old"), now.add(100*time.Millisecond)
+		second.value, second.start = []byte("old"), now.Add(100*time.Millisecond)
 		time.Sleep(300 * time.Millisecond)
 		f.fill(f.user, first)
 		seen := f.wantAnswer(f.user, "u", "new fresh memory")
@@ -259,10 +259,10 @@ func TestOverlappingReadsDoNotGoBackInTime(t *testing.T) {
 	})
 }
 
-func (f *fixture) fill(k *Kind, r originResult) {
+func (f *fixture) fill(k *Kind, r result) {
 	f.tenant.mu.Lock()
 	defer f.tenant.mu.Unlock()
-	f.tenant.ensureStore(k).fill(r)
+	r.fill(f.tenant.stores.ensure(k))
 }
 
 func withSoftTimeout(c *Config) { c.SoftTimeout = 200 * time.Millisecond }
@@ -388,7 +388,7 @@ func TestSoftTimeoutSharesOneFlight(t *testing.T) {
 		if n := f.origin.count("user", "u"); n != 2 {
 			f.Errorf("%d origin reads, want the first and the hanging one", n)
 		}
-		if n := f.tenant.store(f.user).reads.n[resultStale].Load(); n != 10 {
+		if n := f.tenant.stores.get(f.user).reads.n[resultStale].Load(); n != 10 {
 			f.Errorf("%d stale answers counted, want 10", n)
 		}
 	})
@@ -442,8 +442,8 @@ func TestPeekHasNoSideEffects(t *testing.T) {
 		if got := f.tenant.LastRead(); got != lastRead+2*time.Second {
 			f.Errorf("last read %v ago, want %v", got, lastRead+2*time.Second)
 		}
-		if b := f.entry(f.cost, "a").refBits.Load(); b != 0 {
-			f.Errorf("refBits are %b, want 0", b)
+		if f.tenant.stores.get(f.cost).table.WasReadLately(f.entry(f.cost, "a")) {
+			f.Error("the entry counts as read")
 		}
 		if n := f.origin.total() - originReads; n != 0 {
 			f.Errorf("%d origin reads, want 0", n)

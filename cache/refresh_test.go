@@ -104,35 +104,24 @@ func TestReferenceEntriesAreNotRefreshed(t *testing.T) {
 	})
 }
 
-// A refresh without a free slot is left to the next read of the entry.
+// An origin without a guard gets few background reads at once, and each of them once.
 func TestConcurrentRefreshesAreLimited(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.cost.Listed = false
-		const n = 3 * maxRefreshes
-		readAll := func() {
-			for i := range n {
-				f.want(f.cost, fmt.Sprint(i), "1 fresh memory")
-			}
-		}
+		const n = 3 * maxPlainReads
 		for i := range n {
 			f.origin.put("cost", fmt.Sprint(i), doc("1", 1))
 			f.want(f.cost, fmt.Sprint(i), "1 fresh origin")
 		}
 		f.prove(53 * time.Minute) // into the last fifth of every TTL
 		f.origin.delay(time.Second)
-		for i := range 3 {
-			readAll()
-			readAll()
-			time.Sleep(time.Millisecond)
-			if got := f.origin.total() - n; got != (i+1)*maxRefreshes {
-				f.Errorf("%d refreshes after %d rounds, want %d each", got, i+1, maxRefreshes)
+		for second := range 4 {
+			for i := range n {
+				f.want(f.cost, fmt.Sprint(i), "1 fresh memory")
 			}
-			f.prove(time.Second)
-		}
-		readAll()
-		time.Sleep(time.Millisecond)
-		if got := f.origin.total() - n; got != n {
-			f.Errorf("%d refreshes of %d entries", got, n)
+			f.prove(500 * time.Millisecond)
+			f.wantRequests(n + min(n, (second+1)*maxPlainReads))
+			f.prove(500 * time.Millisecond)
 		}
 	})
 }

@@ -39,8 +39,8 @@ func (r *itemRequest) get(ctx context.Context, tenant string, item itemKey,
 	r.timeout = time.AfterFunc(c.cfg.OriginTimeout, func() { r.cancel(context.DeadlineExceeded) })
 	defer r.timeout.Stop()
 	defer r.leaveQueue()
-	r.sentAt = c.clock.now()
-	return c.cfg.Origin.Get(ctx, tenant, item.kind, item.key, etag)
+	r.sentAt = c.clock.Now()
+	return c.origin.get(ctx, tenant, item.kind, item.key, etag)
 }
 
 // Queued implements [demand.Observer]. A request that has not left does not delay [Cache.Run].
@@ -54,7 +54,7 @@ func (r *itemRequest) Queued() {
 func (r *itemRequest) Sent() {
 	r.leaveQueue()
 	r.timeout.Reset(r.cache.cfg.OriginTimeout)
-	r.sentAt = r.cache.clock.now()
+	r.sentAt = r.cache.clock.Now()
 	if r.onSend != nil {
 		r.onSend()
 	}
@@ -69,7 +69,4 @@ func (r *itemRequest) leaveQueue() {
 
 // Congested reports whether reads wait for the origin right now. A second request for the same
 // answer would then only add to its load.
-func (c *Cache) Congested() bool {
-	o, ok := c.cfg.Origin.(CongestedOrigin)
-	return ok && o.Congested()
-}
+func (c *Cache) Congested() bool { return c.origin.congested() }

@@ -2,38 +2,22 @@ package cache
 
 import (
 	"errors"
-	"fmt"
-	"sync/atomic"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
+	"github.com/tenantry/tenantry/cache/internal/clock"
+	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/late"
+	"github.com/tenantry/tenantry/cache/internal/lists"
 )
 
-// This file decides when the list of a kind is due. fetch.go reads it, and join.go decides whether
-// a miss waits for it.
-
-// listRecord is the schedule of one list. Lists from the origin and imports both update it. The
-// tenant's mutex guards it.
-type listRecord struct {
-	// The last list that needs no retry began in this generation, at this time. 0: never.
-	generation generation
-	readAt     instant
-	// settleAt is when that list must be read once more, because the origin may have lagged. 0: never.
-	settleAt instant
-	// quietAt is when the origin has caught up with many invalidations. 0: there were only a few.
-	quietAt instant
-
-	err      error      // of the last list
-	failedIn generation // a later generation does not wait for retryAt
-	retryAt  instant
-
-	fetch    *listFetch  // in flight, or nil
-	asked    atomic.Bool // somebody needs the kind, though perhaps no read has counted yet
-	awaited  bool        // callers read single items until the next list has arrived
-	served   bool        // the origin has served the list, and has not said since that it is gone
-	outdated int32       // entries that events have invalidated
-	failures uint16      // in a row
-	pages    uint16      // of the last list from the origin; 0: unknown
+// listState connects package lists with a store. fetch.go reads the list, list.go stores it, and
+// join.go lets a miss wait for it.
+type listState struct {
+	lists.Schedule
+	store *store
+	tag   lists.Tag
+	fetch *lists.Fetch // in flight and open to others, or nil
+	load  *lists.Load  // the list read or import in flight, or nil
 }
 
 // Interest says who reads a kind.
@@ -72,214 +56,143 @@ type ListState struct {
 func (t *Tenant) ListState(kind *Kind) ListState {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.store(kind)
+	s := t.stores.get(kind)
 	if s == nil {
 		return ListState{}
 	}
-	r := &s.schedule
+	l := &s.list
 	return ListState{
-		ReadAt: time.Duration(r.readAt), Current: s.isListCurrent(), Interest: s.interest(),
-		DueAt: time.Duration(s.listDueAt()), Direct: s.growth.isWanted(), Fetching: r.fetch != nil,
-		Err: r.err, Failures: int(r.failures), RetryAt: time.Duration(s.retryAt()),
+		ReadAt: time.Duration(l.ReadAt), Current: l.isCurrent(), Interest: l.interest(),
+		DueAt: time.Duration(l.dueAt()), Direct: l.Growth.IsWanted(), Fetching: l.fetch != nil,
+		Err: l.Err, Failures: int(l.Failures), RetryAt: time.Duration(l.RetryAt(s.generation())),
 	}
+}
+
+// ScheduleLists keeps the lists of the critical kinds loaded. The caller must run [Tenant.Refresh]
+// for each one that is due and not current; see [Loader]. A miss may then wait for a list in place
+// of its item. Call it before the first read.
+func (t *Tenant) ScheduleLists() { t.scheduled = true }
+
+func (l *listState) isScheduled() bool {
+	return l.store.tenant.scheduled && l.store.kind.Class == Critical && l.store.kind.Listed
 }
 
 // Want records that somebody needs a kind of the tenant, as a read does.
 func (t *Tenant) Want(kind *Kind) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s := t.ensureStore(kind); s != nil {
-		s.want()
+	if s := t.stores.ensure(kind); s != nil {
+		s.list.want()
 	}
 }
 
-func (s *store) want() {
-	if r := &s.schedule; !r.asked.Load() {
-		r.asked.Store(true)
-		s.tenant.settling.request(s.tenant.cache.clock.now())
+func (l *listState) want() {
+	if !l.Asked {
+		l.Asked = true
+		l.reviewBy(l.store.now())
 	}
 }
 
-func (s *store) interest() Interest {
-	var own readCounts
-	s.reads.addTo(&own)
-	if s.schedule.asked.Load() || own != (readCounts{}) {
+// needCompleteness records that a reader asks for more than the entries. It needs no lock.
+func (l *listState) needCompleteness() {
+	isDue := l.Growth.Want()
+	if isDue {
+		l.reviewBy(l.store.now())
+	}
+}
+
+func (l *listState) interest() Interest {
+	switch s := l.store; {
+	case l.Asked || s.reads.sum() > 0:
 		return TenantInterest
-	}
-	if s.tenant.cache.kinds.Load().reads[s.kind.ID].sum() != (readCounts{}) {
+	case s.tenant.cache.kinds.Load().reads[s.kind.ID].sum() != (readCounts{}):
 		return NodeInterest
 	}
 	return NoInterest
 }
 
-func (s *store) isListCurrent() bool {
-	return s.schedule.readAt != 0 && s.schedule.generation == s.generation()
+func (l *listState) isCurrent() bool { return l.IsCurrent(l.store.generation()) }
+
+func (l *listState) needsSecond() bool { return l.NeedsSecond(l.store.generation()) }
+
+func (l *listState) dueAt() instant {
+	s := l.store
+	refreshAge := lists.RefreshAge(s.tenant.name, s.kind.TTL)
+	return l.DueAt(s.generation(), refreshAge, l.interest() != NoInterest)
 }
 
-// quietMargin lets another owner, whose events arrived a little later, accept the list too.
-const quietMargin = time.Second
-
-// listDueAt returns when the list must be read. 0 means at once.
-func (s *store) listDueAt() instant {
-	r := &s.schedule
-	due := r.readAt.add(refreshAge(s.tenant.name, s.kind.TTL))
-	switch {
-	case r.readAt == 0, s.growth.isWanted():
-		due = 0
-	case !s.isListCurrent():
-		if s.interest() != NoInterest {
-			due = 0
-		}
-	default:
-		if r.settleAt != 0 {
-			due = min(due, r.settleAt)
-		}
-		if r.quietAt != 0 && s.interest() != NoInterest {
-			due = min(due, r.quietAt.add(quietMargin))
-		}
+// plannedAt is dueAt for a list that somebody will read then, and else [clock.End].
+func (l *listState) plannedAt() instant {
+	if l.isScheduled() || l.needsSecond() || l.Growth.IsWanted() {
+		return l.dueAt()
 	}
-	return max(due, s.retryAt())
+	return clock.End
 }
 
-// timeToRelist returns the time until the list is overdue: its second read is one bound late, or
-// its first entries expire. It is negative if that time has passed.
-func (s *store) timeToRelist(now instant) time.Duration {
-	if s.isListUnsettled() {
-		return s.schedule.settleAt.add(s.cfg.Bound).sub(now)
+func (l *listState) reviewBy(at instant) { renewer{l.store.tenant}.plan(due.Review, at) }
+
+// planNext plans what a load has left. A short pause keeps a list that stays due from looping.
+func (l *listState) planNext() {
+	if s := l.store; !s.isClosed() {
+		l.reviewBy(max(l.plannedAt(), s.now().Add(late.MinRetry)))
 	}
-	return s.schedule.readAt.add(s.kind.TTL / 10 * 9).sub(now)
 }
-
-// retryAt returns the end of the delay after a failed list, or 0.
-func (s *store) retryAt() instant {
-	if s.schedule.failedIn != s.generation() {
-		return 0
-	}
-	return s.schedule.retryAt
-}
-
-// Lists are refreshed after 6/10 to 8/10 of their TTL. The TTL has a jitter of a tenth, so no read
-// ever waits for an expired list. If 100,000 tenants with four lists and a TTL of one hour are
-// activated together, they ask the origin for 555 lists per second, over 12 minutes.
-const minRefreshTenths, maxRefreshTenths = 6, 8
 
 // MeanRefreshAge returns the average age at which a list with the given TTL is read again.
 func MeanRefreshAge(ttl time.Duration) time.Duration {
-	return ttl / 20 * (minRefreshTenths + maxRefreshTenths)
+	return ttl / 20 * (lists.MinRefreshTenths + lists.MaxRefreshTenths)
 }
 
-// refreshAge returns the age at which a list is refreshed. It differs between tenants, so that
-// those activated together drift apart. All owners of a tenant compute the same age.
-func refreshAge(tenant string, ttl time.Duration) time.Duration {
-	const steps = 1 << 16
-	least, most := ttl/10*minRefreshTenths, ttl/10*maxRefreshTenths
-	step := xxhash.Sum64String(tenant) >> 48
-	return least + (most-least)/steps*time.Duration(step)
+// isPreferred reports whether the list is a better way to some items than single reads.
+func (l *listState) isPreferred(n *lists.Need) bool {
+	s := l.store
+	return s.kind.Listed && l.PrefersList(n, s.table.Len(), s.generation())
 }
 
-// noteListed records a list or an import that needs no retry.
-func (s *store) noteListed(g generation, start, settleAt instant, err error) {
-	r := &s.schedule
-	r.generation, r.readAt, r.settleAt = g, start, settleAt
-	r.err, r.failures, r.retryAt = err, 0, 0
-	r.awaited, r.outdated = false, 0
-	if start >= r.quietAt || err != nil {
-		r.quietAt = 0
+// willVerify reports whether a list that is due anyway will verify some entries. If it fails, only
+// many entries wait for its next try.
+func (l *listState) willVerify(needs func(*entry) bool) bool {
+	isComing := l.needsSecond() || (l.isScheduled() && !l.isCurrent())
+	if !isComing || l.Failures == 0 {
+		return isComing
 	}
-	if settleAt != 0 {
-		s.tenant.settling.request(settleAt)
+	n := lists.Need{Items: l.store.table.Count(needs), Since: clock.End, At: clock.End}
+	return l.isPreferred(&n)
+}
+
+// noteInvalidated counts an invalidated entry. Many make the list due as soon as the origin has
+// caught up with the last one.
+func (l *listState) noteInvalidated() {
+	l.Outdated++
+	n := lists.Need{Items: int(l.Outdated), OnDemand: true, Since: clock.End, At: clock.End}
+	if l.isPreferred(&n) {
+		l.renewAfter(l.store.now())
 	}
 }
 
-// The delay before a failed list is retried doubles within these bounds.
-const (
-	minRetryDelay = 500 * time.Millisecond
-	maxRetryDelay = 30 * time.Second
-)
-
-// noteFailure records a list that must be retried.
-func (s *store) noteFailure(g generation, err error) {
-	r, t := &s.schedule, s.tenant
-	delay := min(minRetryDelay<<min(r.failures, 10), maxRetryDelay)
-	if r.readAt != 0 { // several tries must fit in before the entries expire
-		delay = min(delay, max(s.kind.TTL/30, minRetryDelay))
+// renewAfter makes the list due when the origin has caught up with an event.
+func (l *listState) renewAfter(event instant) {
+	if l.isScheduled() && l.Err == nil {
+		l.reviewBy(l.RenewAfter(event.Add(l.store.lag().MaxLag)))
 	}
-	r.err, r.failedIn, r.retryAt = err, g, t.cache.clock.now().add(delay)
-	r.failures = min(r.failures+1, 1<<15)
-	t.noteFault(err)
-	t.settling.request(r.retryAt)
 }
 
 // maxBulkTimeouts is the number of failures after which a bulk list may count as too large.
 const maxBulkTimeouts = 3
 
-// explain marks the error of a bulk list that cannot succeed. Such a list changes too fast, or the
+// isTooLarge reports whether a bulk list cannot succeed. Such a list changes too fast, or the
 // origin serves all other lists and has never finished this one in time.
-func (s *store) explain(err error) error {
-	if !s.kind.Bulk {
-		return err
+func (l *listState) isTooLarge(err error) bool {
+	if !hasReason(err, reasonTimeout) {
+		return errors.Is(err, ErrOverflow)
 	}
-	r := &s.schedule
-	neverRead := r.readAt == 0 || errors.Is(r.err, ErrListTooLong)
-	tooSlow := hasReason(err, reasonTimeout) && neverRead && s.tenant.hasSmallLists() &&
-		(r.failures >= maxBulkTimeouts || r.readAt != 0)
-	if tooSlow || errors.Is(err, ErrOverflow) {
-		return fmt.Errorf("%w: %w", ErrListTooLong, err)
-	}
-	return err
-}
-
-// hasSmallLists reports whether no list of a kind without Bulk fails. Callers hold mu.
-func (t *Tenant) hasSmallLists() bool {
-	for s := range t.usedStores {
-		if !s.kind.Bulk && s.schedule.failures > 0 {
+	for other := range l.store.tenant.stores.all {
+		if !other.kind.Bulk && other.list.Failures > 0 {
 			return false
 		}
 	}
-	return true
-}
-
-// isTransient reports whether a list has failed, and another try may do better.
-func isTransient(err error) bool {
-	tooLarge := hasReason(err, reasonOversized) || errors.Is(err, ErrListTooLong)
-	return err != nil && !errors.Is(err, ErrAbsent) && !tooLarge
-}
-
-// isMany reports whether one list is the cheaper way to n entries, of which callers may need only
-// some.
-func (s *store) isMany(n int) bool {
-	return n >= 2*max(int(s.schedule.pages), 1) && 4*n >= s.table.Load().entries
-}
-
-// noteInvalidated counts an invalidated entry. Many make the list due as soon as the origin has
-// caught up with the last one.
-func (s *store) noteInvalidated() {
-	if s.schedule.outdated++; s.isMany(int(s.schedule.outdated)) {
-		s.renewAfter(s.tenant.cache.clock.now())
+	if l.ReadAt == 0 {
+		return l.Failures >= maxBulkTimeouts
 	}
+	return errors.Is(l.Err, ErrListTooLong)
 }
-
-// noteHealed takes back noteInvalidated for an entry that an origin read replaces. It may be nil.
-func (s *store) noteHealed(old *entry) {
-	if old != nil && !old.isValid() {
-		s.schedule.outdated = max(0, s.schedule.outdated-1)
-	}
-}
-
-// renewAfter makes the list due when the origin has caught up with an event.
-func (s *store) renewAfter(event instant) {
-	if r := &s.schedule; s.isScheduled() && r.err == nil {
-		r.quietAt = max(r.quietAt, event.add(s.lag().maxLag))
-		s.tenant.settling.request(r.quietAt.add(quietMargin))
-	}
-}
-
-// isScheduled reports whether somebody reads the list of the kind when it is due.
-func (s *store) isScheduled() bool {
-	return s.tenant.scheduled && s.kind.Class == Critical && s.kind.Listed
-}
-
-// ScheduleLists promises that the caller runs [Tenant.Refresh] for each list of a critical kind
-// when it is due. A miss may then wait for a list in place of its item. Call it before the first
-// read.
-func (t *Tenant) ScheduleLists() { t.scheduled = true }

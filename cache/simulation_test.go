@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/tenantry/tenantry/cache/internal/due"
 )
 
 // simNode is a node in a random history. It reads items, receives their events, and has faults.
@@ -146,11 +148,6 @@ func (n *simNode) run(actions []func()) {
 func (n *simNode) startIn(ctx, reading context.Context, running *sync.WaitGroup) {
 	running.Go(func() { _ = n.cache.Run(ctx) })
 	running.Go(func() { n.receive(ctx) })
-	running.Go(func() {
-		for ; ctx.Err() == nil; time.Sleep(time.Second) {
-			n.settleIfDue()
-		}
-	})
 	pause := rapid.SampledFrom([]time.Duration{
 		0, 20 * time.Millisecond, 300 * time.Millisecond,
 	}).Draw(n.r, "pause between reads")
@@ -174,18 +171,18 @@ func (n *simNode) settle() {
 	n.tenant.mu.Lock()
 	defer n.tenant.mu.Unlock()
 	for _, h := range n.items {
-		s := n.tenant.store(n.inUse(h.kind))
+		s := n.tenant.stores.get(n.inUse(h.kind))
 		if s == nil {
 			continue
 		}
-		if e := s.entry(h.key); e != nil && e.has(unconfirmed) || s.confirms != nil {
+		if e := s.table.Get(h.key); e.AwaitsCheck() && e.Next != due.Expiry {
 			n.r.Fatalf("%s %s is not confirmed", h.kind.Name, h.key)
 		}
 	}
 	if flights := len(n.tenant.flights); flights > 0 {
 		n.r.Fatalf("%d flights are left", flights)
 	}
-	if tasks := n.cache.confirms.len(); tasks > 0 {
+	if tasks := n.cache.queue.Len(); tasks > 1 {
 		n.r.Fatalf("%d confirmations are left", tasks)
 	}
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/tenantry/tenantry/cache/internal/clock"
 )
 
 // Results of a read. Hits and negatives come from memory.
@@ -73,17 +75,17 @@ type readCounters struct {
 const sampleEvery = 64
 
 // begin returns the start time of a read whose duration is measured, or 0 for other reads.
-func (r *readCounters) begin(c *clock) instant {
-	if (r.n[resultHit].Load()+r.n[resultNegative].Load())%sampleEvery != 0 {
+func (r *readCounters) begin(c *clock.Clock) instant {
+	if r.hits()%sampleEvery != 0 {
 		return 0
 	}
-	return c.now()
+	return c.Now()
 }
 
 // countHit counts a read from memory. Start is the result of begin.
 func (r *readCounters) countHit(absent bool, start, now instant) {
 	if start != 0 {
-		r.hitTime.Add(int64(now.sub(start)))
+		r.hitTime.Add(int64(now.Sub(start)))
 		r.hitSamples.Add(1)
 	}
 	result := resultHit
@@ -104,32 +106,26 @@ func (r *readCounters) totalTime(hits uint64) time.Duration {
 	return time.Duration(r.missTime.Load() + meanHit*int64(hits))
 }
 
-func (r *readCounters) addTo(n *readCounts) {
+func (r *readCounters) sum() (n uint64) {
 	for i := range r.n {
-		n[i] += r.n[i].Load()
+		n += r.n[i].Load()
 	}
+	return n
 }
 
 // readCounts are numbers of reads by result.
 type readCounts [numResults]uint64
 
 // hits returns the number of reads from memory.
-func (n *readCounts) hits() uint64 { return n[resultHit] + n[resultNegative] }
-
-// misses returns the number of reads that needed the origin.
-func (n *readCounts) misses() uint64 {
-	return n[resultMiss] + n[resultRevalidated] + n[resultStale] + n[resultFailed]
-}
+func (r *readCounters) hits() uint64 { return r.n[resultHit].Load() + r.n[resultNegative].Load() }
 
 // Reads returns the number of reads since the activation.
 func (t *Tenant) Reads() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n := t.retiredReads
-	for s := range t.usedStores {
-		var counts readCounts
-		s.reads.addTo(&counts)
-		n += counts.hits() + counts.misses()
+	for s := range t.stores.all {
+		n += s.reads.sum()
 	}
 	return n
 }
@@ -169,10 +165,10 @@ func (t *Tenant) Stats() Stats {
 	kinds := t.cache.kinds.Load().byID
 	stats := Stats{Kinds: make([]KindStats, len(kinds))}
 	t.mu.Lock()
-	stats.Evictions, stats.OriginRequests = t.evictions, t.requests
+	stats.Evictions, stats.OriginRequests = t.account.Evictions, t.requests.Load()
 	for i, k := range kinds {
 		stats.Kinds[i].TTL = k.TTL
-		if s := t.store(k); s != nil {
+		if s := t.stores.get(k); s != nil {
 			stats.Kinds[i].TTL = s.ttl()
 		}
 	}
@@ -180,7 +176,7 @@ func (t *Tenant) Stats() Stats {
 	var total time.Duration
 	var reads uint64
 	for i := range kinds {
-		s, k := t.store(kinds[i]), &stats.Kinds[i]
+		s, k := t.stores.get(kinds[i]), &stats.Kinds[i]
 		if s == nil {
 			continue
 		}
@@ -194,23 +190,15 @@ func (t *Tenant) Stats() Stats {
 
 // addStats sets all statistics of the kind except TTL.
 func (s *store) addStats(k *KindStats) {
-	var n readCounts
-	s.reads.addTo(&n)
-	k.Hits, k.Misses = n.hits(), n.misses()
-	c := s.complete.Load()
-	k.Complete = c != nil && c.generation == s.generation() &&
-		s.tenant.cache.clock.now() < c.expires
-	table := s.table.Load()
-	k.Bytes = table.charge()
-	for _, e := range table.all {
-		k.Bytes += e.charge()
-		if !e.has(stub) {
-			k.Entries++
-		}
-		if e.has(negative) {
-			k.Negative++
-		}
+	k.Hits = s.reads.hits()
+	for result := resultMiss; result < resultPassthrough; result++ {
+		k.Misses += s.reads.n[result].Load()
 	}
+	rest := s.table.Rest()
+	k.Complete = rest != nil && rest.Generation == s.generation() && s.now() < rest.Expires
+	k.Bytes = s.table.Bytes()
+	k.Negative = s.table.Count(func(e *entry) bool { return e.Absent })
+	k.Entries = k.Negative + s.table.Count((*entry).HasItem)
 }
 
 // metrics are the metrics that the cache updates itself. The others are computed when they are
@@ -260,9 +248,9 @@ func newMetrics(reg prometheus.Registerer, c *Cache) *metrics {
 // observeProvisional records how long an entry was provisional before the origin confirmed or
 // replaced it. The entry may be nil.
 func (s *store) observeProvisional(old *entry) {
-	if old != nil && old.has(provisional) {
+	if old.IsUnconfirmed() {
 		c := s.tenant.cache
-		c.metrics.provisional.Observe(c.clock.now().sub(old.verified).Seconds())
+		c.metrics.provisional.Observe(c.clock.Now().Sub(old.Verified).Seconds())
 	}
 }
 

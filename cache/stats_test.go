@@ -72,7 +72,7 @@ func TestAbsencesAreSampled(t *testing.T) {
 		for range 10 * sampleEvery {
 			f.want(f.cost, "missing", "absent fresh memory")
 		}
-		if n := f.tenant.store(f.cost).reads.hitSamples.Load(); n != 10 {
+		if n := f.tenant.stores.get(f.cost).reads.hitSamples.Load(); n != 10 {
 			f.Errorf("%d of %d reads were measured, want 10", n, 10*sampleEvery)
 		}
 	})

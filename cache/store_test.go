@@ -6,52 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"unsafe"
-
-	"pgregory.net/rapid"
 )
-
-// A table behaves like a map, even if all hashes collide.
-func TestTableBehavesLikeAMap(t *testing.T) {
-	rapid.Check(t, func(r *rapid.T) {
-		table, model := newTable(minSlots), map[string]*entry{}
-		hashes := rapid.Uint32Range(1, 40).Draw(r, "hashes")
-		hash := func(key string) uint32 { return uint32(len(key)*7+int(key[len(key)-1])) % hashes }
-		keys := rapid.StringMatching(`[a-z]{1,2}`)
-		r.Repeat(map[string]func(*rapid.T){
-			"put": func(r *rapid.T) {
-				key := keys.Draw(r, "key")
-				e := (&entry{hash: hash(key)}).withPayload(payload{key: key, value: []byte(key)})
-				if table.full() {
-					table = table.rebuilt(table.nextSize())
-				}
-				at, found := table.slot(e.hash, key)
-				if _, has := model[key]; has != found {
-					r.Fatalf("slot(%s) found %v, want %v", key, found, has)
-				}
-				table.put(at, e)
-				model[key] = e
-			},
-			"remove": func(r *rapid.T) {
-				key := keys.Draw(r, "key")
-				if at, found := table.slot(hash(key), key); found {
-					table.remove(at)
-				}
-				delete(model, key)
-			},
-			"": func(r *rapid.T) {
-				if table.entries != len(model) {
-					r.Fatalf("%d entries, want %d", table.entries, len(model))
-				}
-				for a := 'a'; a <= 'z'; a++ {
-					key := string(a)
-					if got := table.find(hash(key), key); got != model[key] {
-						r.Fatalf("find(%s) is %v, want %v", key, got, model[key])
-					}
-				}
-			},
-		})
-	})
-}
 
 // A concurrent reader never misses a key that is present and never sees parts of two values.
 func TestConcurrentReadersSeeConsistentEntries(t *testing.T) {
@@ -83,7 +38,7 @@ func TestConcurrentReadersSeeConsistentEntries(t *testing.T) {
 	for i := range 200_000 {
 		key := fmt.Sprint("k", i%keys)
 		e := f.entry(f.cost, key)
-		if e == nil || string(e.value()) != fmt.Sprintf("%d-%d", e.version, e.version) {
+		if e == nil || string(e.Value()) != fmt.Sprintf("%d-%d", e.Version, e.Version) {
 			t.Fatalf("the entry of %s is %v", key, e)
 		}
 	}

@@ -1,45 +1,44 @@
 package cache
 
 import (
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 	"unsafe"
+
+	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
 // Tenant is one activation of a tenant on this node. It holds the entries, the origin reads in
 // flight, and the generation, and it ends with [Tenant.Close]. The next activation is a new Tenant,
 // so that late origin reads of the old one cannot fill it.
 type Tenant struct {
-	cache    *Cache
-	cfg      *Config
-	bus      *BusState
-	doubts   atomic.Uint32 // of any kind; 0 before C1
-	lastRead atomic.Int64  // an instant, accurate to a second
-	// stores has the stores by the ID of their kind. A longer slice replaces it.
-	stores     atomic.Pointer[[]atomic.Pointer[store]]
+	cache      *Cache
+	stores     storeSet
+	lastRead   atomic.Int64 // an instant, accurate to a second
+	bus        *BusState
 	name       string
-	settling   settling
-	timedOutAt atomic.Int64 // an instant: the end of the last origin read that timed out
-	scheduled  bool         // see [Tenant.ScheduleLists]
+	doubts     atomic.Uint32 // of any kind; 0 before C1
+	scheduled  bool          // see [Tenant.ScheduleLists]
+	timedOutAt atomic.Int64  // an instant: the end of the last origin read that timed out
+	requests   atomic.Uint64 // to the origin
 
 	mu        sync.Mutex
+	account   table.Account
 	doubtedAt instant       // when the last generation of all kinds began, or else the activation
 	begun     chan struct{} // closed when the first generation begins; nil: nobody waits
 	flights   flights
 	// joiners has a channel for each miss that has joined a list. It is closed when the miss ends.
-	joiners   map[chan struct{}]struct{}
-	bytes     atomic.Int64 // charged to the tenant; written under mu
-	sweepAt   instant      // before it, a sweep would free nothing
-	evictions uint64
-	requests  uint64 // to the origin
-	// retiredReads is the number of reads of kinds that have been replaced.
-	retiredReads uint64
-	index        int // in tenantSet.tenants; guarded by tenantSet.mu
+	joiners      map[chan struct{}]struct{}
+	watchers     watchers
+	retiredReads uint64 // of kinds that have been replaced
 	closed       bool
-	history      *history   // nil: nobody watches
-	evicted      *Evictions // a list with one element for each reader
+}
+
+func tenantOf(a *table.Account) *Tenant {
+	t, _ := a.Owner.(*Tenant)
+	return t
 }
 
 // tenantSize returns the bytes that a new tenant is charged with.
@@ -51,25 +50,21 @@ func EmptyTenantBytes(kinds []*Kind) int64 {
 	n := tenantSize("") + int64(len(kinds))*slotSize
 	for _, k := range kinds {
 		if k.Listed {
-			n += storeSize + tableSize(minSlots)
+			n += storeSize + table.EmptyBytes()
 		}
 	}
 	return n
 }
 
-// slotSize is the number of bytes of an element of Tenant.stores.
-const slotSize = int64(unsafe.Sizeof(atomic.Pointer[store]{}))
-
 // NewTenant activates a tenant whose events arrive on the given bus connection. Until
 // [Tenant.BeginGeneration], values are FRESH only for [Config.Bound].
 func (c *Cache) NewTenant(name string, bus *BusState) *Tenant {
-	t := &Tenant{cache: c, name: name}
-	t.cfg, t.bus, t.sweepAt = &c.cfg, bus, math.MaxInt64
-	t.doubtedAt = c.clock.now()
+	t := &Tenant{cache: c, name: name, bus: bus, doubtedAt: c.clock.Now()}
 	t.lastRead.Store(int64(t.doubtedAt))
-	t.stores.Store(new([]atomic.Pointer[store]))
-	t.charge(tenantSize(name))
-	c.tenants.add(t)
+	t.stores.tenant, t.watchers.tenant = t, t
+	t.stores.byID.Store(new([]atomic.Pointer[store]))
+	c.budget.Open(&t.account, t, &t.mu)
+	t.account.Charge(tenantSize(name))
 	return t
 }
 
@@ -77,16 +72,16 @@ func (c *Cache) NewTenant(name string, bus *BusState) *Tenant {
 func (t *Tenant) Name() string { return t.name }
 
 // Bytes returns the bytes charged to the tenant.
-func (t *Tenant) Bytes() int64 { return t.bytes.Load() }
+func (t *Tenant) Bytes() int64 { return t.account.Bytes() }
 
 // LastRead returns the time since the tenant was last read, accurate to a second.
 func (t *Tenant) LastRead() time.Duration {
-	return t.cache.clock.now().sub(instant(t.lastRead.Load()))
+	return t.cache.clock.Now().Sub(instant(t.lastRead.Load()))
 }
 
 // NoteRemoteRead records that another node read the tenant that long ago.
 func (t *Tenant) NoteRemoteRead(ago time.Duration) {
-	at := int64(t.cache.clock.now().add(-ago))
+	at := int64(t.cache.clock.Now().Add(-ago))
 	for last := t.lastRead.Load(); last < at && !t.lastRead.CompareAndSwap(last, at); {
 		last = t.lastRead.Load()
 	}
@@ -95,7 +90,7 @@ func (t *Tenant) NoteRemoteRead(ago time.Duration) {
 // SetLastRead sets the time since the last read of a tenant that moves here from another node. Call
 // it before the first read.
 func (t *Tenant) SetLastRead(ago time.Duration) {
-	t.lastRead.Store(int64(t.cache.clock.now().add(-ago)))
+	t.lastRead.Store(int64(t.cache.clock.Now().Add(-ago)))
 }
 
 // touch records a read. It writes at most once per second, so that reads of a hot tenant do not
@@ -139,23 +134,23 @@ func (t *Tenant) DoubtKinds(kinds []*Kind) {
 	}
 	t.doubts.Add(1)
 	for _, k := range kinds {
-		if s := t.ensureStore(k); s != nil {
+		if s := t.stores.ensure(k); s != nil {
 			s.nextGeneration()
 		}
 	}
-	t.renewHistory()
+	t.watchers.renew()
 }
 
 // nextGeneration begins a generation of all kinds. Callers hold mu.
 func (t *Tenant) nextGeneration(exceptRelayed bool) {
-	t.doubtedAt = t.cache.clock.now()
+	t.doubtedAt = t.cache.clock.Now()
 	t.doubts.Add(1)
-	for s := range t.usedStores {
+	for s := range t.stores.all {
 		if !exceptRelayed || !s.kind.Relayed {
 			s.nextGeneration()
 		}
 	}
-	t.renewHistory()
+	t.watchers.renew()
 }
 
 // hasBegun reports whether the first generation has begun.
@@ -167,77 +162,22 @@ func (t *Tenant) Generation() uint64 {
 	return uint64(t.bus.generation.Load())<<32 | uint64(t.doubts.Load())
 }
 
-// store returns the store of a kind, or nil if it does not exist yet or no longer.
-func (t *Tenant) store(k *Kind) *store {
-	stores := *t.stores.Load()
-	if k.ID >= len(stores) {
-		return nil
-	}
-	if s := stores[k.ID].Load(); s != nil && s.kind == k {
-		return s
-	}
-	return nil
-}
-
-// slot returns the place of the store of a kind. It makes room if needed. Callers hold mu.
-func (t *Tenant) slot(id int) *atomic.Pointer[store] {
-	old := *t.stores.Load()
-	if id < len(old) {
-		return &old[id]
-	}
-	stores := make([]atomic.Pointer[store], len(t.cache.kinds.Load().byID))
-	for i := range old {
-		stores[i].Store(old[i].Load())
-	}
-	t.charge(int64(len(stores)-len(old)) * slotSize)
-	t.stores.Store(&stores)
-	return &stores[id]
-}
-
-// ensureStore returns the store of a kind and creates it if needed. It returns nil if the tenant is
-// closed or the kind no longer in use. Callers hold mu.
-func (t *Tenant) ensureStore(k *Kind) *store {
-	if s := t.store(k); s != nil || t.closed || !t.cache.kinds.Load().has(k) {
-		return s
-	}
-	s := newStore(t, k)
-	t.charge(s.charge())
-	t.slot(k.ID).Store(s)
-	return s
-}
-
-// usedStores yields the stores that exist.
-func (t *Tenant) usedStores(yield func(*store) bool) {
-	stores := *t.stores.Load()
-	for i := range stores {
-		if s := stores[i].Load(); s != nil && !yield(s) {
-			return
-		}
-	}
-}
-
 // Close ends the activation. It frees the entries and revokes the leases of the reads in flight.
 // Later reads go to the origin, and their results are not kept.
 func (t *Tenant) Close() {
-	t.cache.tenants.remove(t)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
 		return
 	}
 	t.closed = true
-	t.endHistory()
+	t.watchers.end()
 	for item := range t.flights {
 		t.flights.revoke(item)
 	}
-	for s := range t.usedStores {
-		t.closeStore(s)
+	for s := range t.stores.all {
+		t.stores.remove(s)
 	}
-	t.charge(-t.bytes.Load())
-}
-
-func (t *Tenant) isClosed() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.closed
+	t.cache.queue.Cancel(due.Read{Reader: renewer{t}, Reason: due.Review})
+	t.cache.budget.Close(&t.account)
 }

@@ -58,7 +58,7 @@ func TestAdaptiveTTLAppliesToNewValues(t *testing.T) {
 		f.origin.put("user", "before", doc("{}", 0))
 		f.origin.put("user", "after", doc("{}", 0))
 		f.want(f.user, "before", "{} fresh origin")
-		f.tenant.store(f.user).adaptive.factor = 4
+		f.tenant.stores.get(f.user).adaptive.factor = 4
 		f.want(f.user, "after", "{} fresh origin")
 		f.want(f.user, "missing", "absent fresh origin")
 		f.tenant.Apply(Change{
@@ -78,7 +78,7 @@ func TestAdaptiveTTLAppliesToNewValues(t *testing.T) {
 // ttl returns the TTL of an entry, including its jitter.
 func (f *fixture) ttl(k *Kind, key string) time.Duration {
 	e := f.entry(k, key)
-	return e.expires.sub(e.verified)
+	return e.Expires.Sub(e.Verified)
 }
 
 func TestAdaptiveTTLIgnoresAbsencesAndCriticalKinds(t *testing.T) {
@@ -100,10 +100,10 @@ func TestAdaptiveTTLIgnoresAbsencesAndCriticalKinds(t *testing.T) {
 
 func TestJitterCoversTenPercent(t *testing.T) {
 	f := newFixture(t, nil)
-	s := f.tenant.ensureStore(f.cost)
+	s := f.tenant.stores.ensure(f.cost)
 	low, high := time.Hour, time.Duration(0)
 	for range 10_000 {
-		d := s.jitter(time.Hour)
+		d := s.expiry(0, false).Sub(0)
 		low, high = min(low, d), max(high, d)
 	}
 	if low < 54*time.Minute || low > 55*time.Minute ||
@@ -120,8 +120,8 @@ func TestListedEntriesExpireAtDifferentTimes(t *testing.T) {
 		}
 		f.load()
 		var counts [buckets]int
-		for _, e := range f.tenant.store(f.cost).table.Load().all {
-			share := float64(e.expires.sub(e.verified))/float64(f.cost.TTL) - 0.9
+		for e := range f.tenant.stores.get(f.cost).table.All {
+			share := float64(e.Expires.Sub(e.Verified))/float64(f.cost.TTL) - 0.9
 			counts[min(max(int(share/0.2*buckets), 0), buckets-1)]++
 		}
 		for i, got := range counts {

@@ -3,44 +3,45 @@ package cache
 import (
 	"fmt"
 
-	"github.com/cespare/xxhash/v2"
+	"github.com/tenantry/tenantry/cache/internal/late"
+	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
 // A validator is an ETag or a date that makes a read conditional. Some origins derive it from one
 // row, and miss changes in other tables. So no read has a validator while an event may be missing
 // from its entry or list. Once the same validator has come with two values, the kind sends none.
 
-// validator returns the ETag for the next read of an entry, or "".
+// validator returns the ETag for the next read of an entry, or "". The entry may be nil.
 func (s *store) validator(e *entry) string {
-	if e.has(fromEvent|negative|stub|invalidated|unconfirmed) || s.tenant.cache.hasWeakTags(s.kind) {
+	mayLackEvent := !e.Is(table.Trusted) || e.AwaitsCheck()
+	if e == nil || mayLackEvent || s.tenant.cache.hasWeakTags(s.kind) {
 		return ""
 	}
-	return e.etag()
+	return e.ETag()
 }
 
-// dropETag removes the ETag of an entry that is not stored yet.
-func (e *entry) dropETag() { e.size, e.etagLen = e.size-uint32(e.etagLen), 0 }
+// validator returns the ETag of the last list if the entries still match it, or "".
+func (l *listState) validator() string {
+	s := l.store
+	if l.tag.Edits != s.table.Edits() || s.tenant.cache.hasWeakTags(s.kind) {
+		return ""
+	}
+	return l.tag.ETag
+}
 
-// hasTagOfAnother reports whether a result has the ETag of an entry, but another value. The entry
-// may be nil.
-func (e *entry) hasTagOfAnother(r *originResult) bool {
-	if e == nil || e.etagLen == 0 || e.etag() != r.payload.etag || e.sameValue(r.payload.value) {
+// reusesTagOf reports whether a result has the ETag of an entry, but another value. The entry may
+// be nil.
+func (r *result) reusesTagOf(e *entry) bool {
+	if e == nil || r.etag == "" || e.ETag() != r.etag || e.Has(r.value, false) {
 		return false
 	}
-	return !digestOf(e.value(), false).resembles(digestOf(r.payload.value, false))
+	return !late.DigestOf(e.Value(), false).Resembles(late.DigestOf(r.value, false))
 }
 
-// hasTagOfAnother reports whether a list has the ETag of the last one, but other documents.
-func (l listTag) hasTagOfAnother(etag string, content uint8) bool {
-	return etag != "" && etag == l.etag && content != l.content
-}
-
-// contentOf returns a hash of the keys and values of a page, in any order. It is short to keep the
-// store small: a collision only leaves the discovery to the next change.
+// contentOf returns a hash of the keys and values of a page, in any order.
 func contentOf(docs []Document) (sum uint8) {
 	for i := range docs {
-		value := digestOf(docs[i].Value, false) &^ orderBits
-		sum += uint8(mix(xxhash.Sum64String(docs[i].Key), uint64(value)))
+		sum += uint8(late.DigestOf(docs[i].Value, false).WithKey(docs[i].Key))
 	}
 	return sum
 }
@@ -52,9 +53,10 @@ func (c *Cache) hasWeakTags(k *Kind) bool {
 
 // distrustValidators ends the conditional reads of a kind for all tenants, until the kind is
 // replaced. Callers hold no lock.
-func (t *Tenant) distrustValidators(k *Kind, changed string) {
-	if before, _ := t.cache.weakTags.Swap(k.ID, k); before != k {
-		t.warn(k, "validator_weak", fmt.Sprintf(
+func (c *Cache) distrustValidators(tenant string, k *Kind, changed string) {
+	before, _ := c.weakTags.Swap(k.ID, k)
+	if before != k {
+		c.reportLag(tenant, k, "validator_weak", fmt.Sprintf(
 			"%.100s has changed, and its ETag or Last-Modified has not; this node no longer sends them",
 			changed))
 	}

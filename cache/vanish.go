@@ -24,34 +24,33 @@ import (
 // For a short time after that, all other 404 responses get the same check.
 
 const (
-	// vanishMemory is how long a tenant with vanished items counts as a witness.
+	// vanishMemory is how long the vanished items of a tenant count as evidence.
 	vanishMemory = 10 * time.Second
-	// probeMemory is how long the answer for the lists of a tenant counts.
-	probeMemory = time.Second
-	// probedLists is the number of a tenant's lists that must vanish. One route may have been removed.
-	probedLists = 2
+	// inquiryMemory is how long the answer for the lists of a tenant counts.
+	inquiryMemory = time.Second
+	// askedLists is the number of a tenant's lists that must vanish. One route may have been removed.
+	askedLists = 2
 )
 
 // errVanished is no outage: a script may have deleted the tenants, and no yes may outlast that.
 var errVanished = errors.New("status 404 for known items and lists of several tenants, " +
 	"without events; check the routes of the gateway before the origin")
 
-// vanishing is the evidence of a node that the origin's routes are lost.
-type vanishing struct {
+// routeCheck holds the evidence of a node that the origin's routes are lost.
+type routeCheck struct {
+	cache *Cache
+
 	mu        sync.Mutex
-	probes    map[*Tenant]*probe // in flight, or younger than probeMemory
-	witnesses [2]witness         // two different tenants, the latest first
-	faultAt   instant            // when known items last vanished by a fault
+	inquiries map[*Tenant]*inquiry // in flight, or younger than inquiryMemory
+	// The tenant whose known items and lists have vanished last, when they did, and when those of any
+	// other tenant did.
+	tenant            string
+	tenantAt, otherAt instant
+	faultAt           instant // when known items last vanished by a fault
 }
 
-// witness is a tenant whose known items and lists have vanished.
-type witness struct {
-	tenant string
-	at     instant
-}
-
-// probe asks whether the origin still serves the lists of a tenant.
-type probe struct {
+// inquiry asks whether the origin still serves the lists of a tenant.
+type inquiry struct {
 	done   chan struct{}
 	result listsAre // written before done is closed
 }
@@ -67,19 +66,19 @@ const (
 // weigh returns the result of an item read, or a fault in place of an absence without evidence.
 func (f *flight) weigh(ctx context.Context, doc Document, err error) (Document, error) {
 	t := f.tenant
-	if err == nil && doc.Age == 0 {
-		t.noteFound(f.item)
+	if s := t.stores.get(f.item.kind); s != nil && err == nil && doc.Age == 0 {
+		s.list.noteFound(f.item.key)
 	}
 	if !errors.Is(err, ErrAbsent) {
 		return doc, err
 	}
-	known, wasFaulty := f.knownEntry(), t.cache.hasLostRoutes()
-	if fault := t.checkAbsence(f.item.kind, known != nil); fault != nil {
+	known, wasFaulty := f.knownEntry(), t.cache.routes.areLost()
+	if fault := t.cache.routes.checkAbsence(t, f.item.kind, known != nil); fault != nil {
 		f.distrust(known)
 		return Document{}, fault
 	}
 	if wasFaulty { // the routes may have returned just after the 404
-		t.countRequest()
+		t.requests.Add(1)
 		return f.request.get(ctx, t.name, f.item, "")
 	}
 	return doc, err
@@ -90,16 +89,16 @@ func (f *flight) knownEntry() *entry {
 	t := f.tenant
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.store(f.item.kind)
+	s := t.stores.get(f.item.kind)
 	if s == nil || f.revoked {
 		return nil
 	}
-	e := s.entry(f.item.key)
-	if e == nil || e.has(negative|stub|provisional) {
+	e := s.table.Get(f.item.key)
+	if !e.HasItem() || e.IsUnconfirmed() {
 		return nil
 	}
-	eventAt, hadEvent := t.cache.events.last(s.itemHash(f.item.key))
-	if e.has(invalidated) && hadEvent && eventAt >= e.verified {
+	eventAt, hadEvent := s.claims.lastEvent(f.item.key)
+	if !e.IsValid() && hadEvent && eventAt >= e.Verified {
 		return nil
 	}
 	return e
@@ -110,15 +109,16 @@ func (f *flight) distrust(e *entry) {
 	t := f.tenant
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.store(f.item.kind)
-	if e == nil || s == nil || s.entry(f.item.key) != e {
+	s := t.stores.get(f.item.kind)
+	if e == nil || s == nil || s.table.Get(f.item.key) != e {
 		return
 	}
-	n := e.with(0, 0)
-	n.generation, n.expires = 0, min(e.expires, t.cache.clock.now())
-	s.put(n)
-	t.noteChange(s.kind, f.item.key, false)
-	t.fitHistory()
+	d := e.Draft()
+	d.Generation, d.Expires = 0, min(e.Expires, t.cache.clock.Now())
+	s.put(&d)
+	s.table.NoteEdit()
+	s.noteChange(f.item.key)
+	t.watchers.fit()
 }
 
 // weigh returns the error of a list, or a fault in place of an absence without evidence.
@@ -128,68 +128,63 @@ func (l *listLoad) weigh(err error) error {
 	}
 	s, t := l.store, l.store.tenant
 	t.mu.Lock()
-	wasServed := s.schedule.served
+	wasServed := s.list.Served
 	t.mu.Unlock()
 	isKnown := wasServed && t.HoldsItem([]*Kind{s.kind})
-	return cmp.Or(t.checkAbsence(s.kind, isKnown), err)
+	return cmp.Or(t.cache.routes.checkAbsence(t, s.kind, isKnown), err)
 }
 
 // checkAbsence returns a fault unless a 404 for the tenant counts. With isKnown, the 404 concerns
 // items that existed and had no event.
-func (t *Tenant) checkAbsence(kind *Kind, isKnown bool) error {
-	c := t.cache
-	if !isKnown && !c.hasLostRoutes() {
+func (r *routeCheck) checkAbsence(t *Tenant, kind *Kind, isKnown bool) error {
+	if !isKnown && !r.areLost() {
 		return nil
 	}
-	own := c.probeLists(t)
+	own := r.ask(t)
 	switch {
 	case own == listsServed:
 		return nil
 	case own == listsUnknown || !isKnown:
-		return c.checkStranger(t.name, kind)
+		return r.checkStranger(t.name, kind)
 	}
-	hasWitness := c.vanishing.add(t.name, c.clock.now())
-	if !hasWitness && c.probeAnother(t.name) != listsGone {
+	hasOther := r.noteVanished(t.name)
+	if !hasOther && r.askAnother(t.name) != listsGone {
 		return nil
 	}
-	c.vanishing.noteFault(c.clock.now())
-	return c.reportVanished(t.name, kind)
+	r.mu.Lock()
+	r.faultAt = r.cache.clock.Now()
+	r.mu.Unlock()
+	return r.report(t.name, kind)
 }
 
 // checkStranger is checkAbsence for a tenant without evidence of its own.
-func (c *Cache) checkStranger(tenant string, kind *Kind) error {
-	if !c.hasLostRoutes() || c.probeAnother(tenant) != listsGone {
+func (r *routeCheck) checkStranger(tenant string, kind *Kind) error {
+	if !r.areLost() || r.askAnother(tenant) != listsGone {
 		return nil
 	}
-	return c.reportVanished(tenant, kind)
+	return r.report(tenant, kind)
 }
 
-// hasLostRoutes reports whether known items have lately vanished by a fault.
-func (c *Cache) hasLostRoutes() bool {
-	v := &c.vanishing
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return c.clock.now().sub(v.faultAt) < vanishMemory
+// areLost reports whether known items have lately vanished by a fault.
+func (r *routeCheck) areLost() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.cache.clock.Now().Sub(r.faultAt) < vanishMemory
 }
 
-func (v *vanishing) noteFault(now instant) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.faultAt = now
-}
-
-// add records a witness, and reports whether a second recent one exists.
-func (v *vanishing) add(tenant string, now instant) (hasOther bool) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.witnesses[0].tenant != tenant {
-		v.witnesses[1] = v.witnesses[0]
+// noteVanished records a tenant, and reports whether another one has vanished lately.
+func (r *routeCheck) noteVanished(tenant string) (hasOther bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.tenant != tenant {
+		r.otherAt = r.tenantAt
 	}
-	v.witnesses[0] = witness{tenant, now}
-	return now.sub(v.witnesses[1].at) < vanishMemory
+	r.tenant, r.tenantAt = tenant, r.cache.clock.Now()
+	return r.tenantAt.Sub(r.otherAt) < vanishMemory
 }
 
-func (c *Cache) reportVanished(tenant string, kind *Kind) error {
+func (r *routeCheck) report(tenant string, kind *Kind) error {
+	c := r.cache
 	fault := &FaultError{Reason: "status", Err: errVanished}
 	f, log := c.cfg.Faults.Failed(faults.Fault{
 		Reason: fault.Reason, Text: fmt.Sprintf("%s of tenant %s: %v", kind.Name, tenant, errVanished),
@@ -202,51 +197,48 @@ func (c *Cache) reportVanished(tenant string, kind *Kind) error {
 	return fault
 }
 
-// probeAnother probes a tenant other than the named one.
-func (c *Cache) probeAnother(tenant string) listsAre {
-	for _, other := range slices.Collect(c.tenants.sample) {
-		if other.name != tenant && len(other.servedLists()) > 0 {
-			return c.probeLists(other)
+// askAnother asks for the lists of a tenant other than the named one.
+func (r *routeCheck) askAnother(tenant string) listsAre {
+	for _, a := range slices.Collect(r.cache.budget.Sample) {
+		if other := tenantOf(a); other.name != tenant && len(servedLists(other)) > 0 {
+			return r.ask(other)
 		}
 	}
 	return listsUnknown
 }
 
-// probeLists asks for the lists of a tenant. Callers share the requests and their result.
-func (c *Cache) probeLists(t *Tenant) listsAre {
-	v := &c.vanishing
-	v.mu.Lock()
-	p, found := v.probes[t]
-	if !found {
-		p = &probe{done: make(chan struct{})}
-		v.probes[t] = p
+// ask asks for the lists of a tenant. Callers share the requests and their result.
+func (r *routeCheck) ask(t *Tenant) listsAre {
+	r.mu.Lock()
+	if q := r.inquiries[t]; q != nil {
+		r.mu.Unlock()
+		<-q.done // it has a timeout
+		return q.result
 	}
-	v.mu.Unlock()
-	if found {
-		<-p.done // it has a timeout
-		return p.result
-	}
-	p.result = t.askForLists()
-	close(p.done)
-	time.AfterFunc(probeMemory, func() {
-		v.mu.Lock()
-		defer v.mu.Unlock()
-		delete(v.probes, t)
+	q := &inquiry{done: make(chan struct{})}
+	r.inquiries[t] = q
+	r.mu.Unlock()
+	q.result = askForLists(t)
+	close(q.done)
+	time.AfterFunc(inquiryMemory, func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.inquiries, t)
 	})
-	return p.result
+	return q.result
 }
 
 // errEnough ends a list after its first page.
 var errEnough = errors.New("one page is enough")
 
 // askForLists reads the first page of lists until the origin serves one. It keeps nothing.
-func (t *Tenant) askForLists() (result listsAre) {
-	ctx, cancel := context.WithTimeout(t.cache.running, t.cfg.OriginTimeout)
+func askForLists(t *Tenant) (result listsAre) {
+	ctx, cancel := context.WithTimeout(t.cache.running, t.cache.cfg.OriginTimeout)
 	defer cancel()
 	ctx = demand.With(ctx, demand.New(demand.List, nil))
-	for _, list := range t.servedLists() {
-		t.countRequest()
-		_, err := listPages(ctx, t.cfg.Origin, t.name, list.kind, list.etag,
+	for _, list := range servedLists(t) {
+		t.requests.Add(1)
+		_, err := t.cache.origin.listPages(ctx, t.name, list.kind, list.etag,
 			func([]Document, time.Duration) error { return errEnough })
 		switch {
 		case errors.Is(err, ErrAbsent):
@@ -267,15 +259,15 @@ type servedList struct {
 	entries int
 }
 
-// servedLists returns the smallest lists that the origin has served, at most probedLists.
-func (t *Tenant) servedLists() (lists []servedList) {
+// servedLists returns the smallest lists that the origin has served, at most askedLists.
+func servedLists(t *Tenant) (served []servedList) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for s := range t.usedStores {
-		if s.schedule.served {
-			lists = append(lists, servedList{s.kind, s.list.etag, s.table.Load().entries})
+	for s := range t.stores.all {
+		if s.list.Served {
+			served = append(served, servedList{s.kind, s.list.tag.ETag, s.table.Len()})
 		}
 	}
-	slices.SortStableFunc(lists, func(a, b servedList) int { return a.entries - b.entries })
-	return lists[:min(len(lists), probedLists)]
+	slices.SortStableFunc(served, func(a, b servedList) int { return a.entries - b.entries })
+	return served[:min(len(served), askedLists)]
 }

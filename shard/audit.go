@@ -118,7 +118,7 @@ func (a *Auditor) CompareTenant(ctx context.Context, tenant string,
 	default:
 		return AuditReport{}, ErrAuditLimit
 	}
-	return a.audit.CompareTenant(ctx, t.cache, n.kinds.Load().listed, n.loader.pace.wait, progress)
+	return a.audit.CompareTenant(ctx, t.cache, n.kinds.Load().listed, n.loader.pace, progress)
 }
 
 // Invalidate discards entries of a kind on this node; see [cache.Tenant.Discard]. Without keys, it

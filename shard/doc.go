@@ -22,7 +22,7 @@
 //	a read activates a tenant                   Node.tenantForRead → tenantSet.activate
 //	the bus confirms its channels               Node.Confirmed → loader.enqueueFirst
 //	it loads from another node, or the origin   loader.importTenant, loader.loadLists
-//	after a doubt, or before the TTL ends       loader.nextWork → loader.handle
+//	after a doubt, or behind a leader           loader.nextWork → loader.handle
 //	it is idle                                  Node.reconcile → tenantSet.deactivate
 //
 // Doubt is not a state. It is a higher generation. The first owner that is able reads the lists,
@@ -49,8 +49,7 @@
 //	followMembers   the only writer of the view of the ring
 //	runAnnouncer    tells other owners about active tenants
 //	runReleaser     hands over tenants that this node no longer owns
-//	queue.process   2 workers for imports, 32 for missing lists, 32 for others, 64 that wait
-//	                for a leader
+//	queue.process   2 workers for imports, 32 for missing lists, 64 that wait for a leader
 //	runReconciler   scans all tenants each second, and skips those that rest
 //
 // Calls to several nodes and the lists of a tenant run in goroutines that end with them. The bus

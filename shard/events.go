@@ -250,7 +250,7 @@ func (n *Node) Doubt(conn int, cause subscriber.Cause) {
 	n.metrics.doubt(cause)
 	n.conns[conn].doubt(n.Now())
 	if cause != subscriber.CauseOverflow {
-		n.conns[conn].marks.endSession()
+		n.conns[conn].marks.noteReconnect()
 	}
 	if cause != subscriber.CauseKinds { // the log already has the reload
 		n.doubts.latest.Store(&cause)

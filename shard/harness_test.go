@@ -261,7 +261,7 @@ func (b *fakeBus) reconnect() {
 func (b *fakeBus) mark() {
 	for _, ago := range []int64{1, 0} {
 		mark := uint64(time.Now().Unix()-ago) + b.server.Load()<<32
-		if found, _ := b.node.conns[0].marks.inSession(mark); !found {
+		if found, _ := b.node.conns[0].marks.sinceReconnect(mark); !found {
 			b.node.Mark(0, mark)
 		}
 	}

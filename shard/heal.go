@@ -23,7 +23,7 @@ type Invalidation struct {
 const MaxInvalidatedKeys = 1000
 
 const (
-	// healInterval is the time between two rounds of calls. Disagreements in between share a call.
+	// healInterval is the time between two passes of calls. Disagreements in between share a call.
 	healInterval = 250 * time.Millisecond
 	// healTimeout is how long a node is called again. After that, only its own auditor heals it.
 	healTimeout = time.Minute
@@ -109,7 +109,7 @@ func (h *healer) run(ctx context.Context) {
 	}
 }
 
-// send calls one node. After a failure, the rest waits for the next round. The failed call then
+// send calls one node. After a failure, the rest waits for the next pass. The failed call then
 // comes last, so that it cannot block the others.
 func (h *healer) send(ctx context.Context, heals []*heal) {
 	for i, next := range heals {

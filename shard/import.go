@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// maxImportRounds limits how often all possible holders of a tenant are asked, while one
+	// maxImportPasses limits how often all possible holders of a tenant are asked, while one
 	// of them cannot answer. It may be busy.
-	maxImportRounds = 2
-	// importRetryDelay is the time between two rounds. No client waits for it: reads peek at
+	maxImportPasses = 2
+	// importRetryDelay is the time between two passes. No client waits for it: reads peek at
 	// another node or go to the origin.
 	importRetryDelay = 300 * time.Millisecond
 	// maxOverflowTries limits how often an import starts again because too many events
@@ -49,8 +49,8 @@ func (l *loader) importTenant(ctx context.Context, todo task) {
 		return
 	}
 	err := l.importFromAny(ctx, t)
-	if isTemporary(err) && todo.importRound+1 < maxImportRounds {
-		todo.importRound++
+	if isTemporary(err) && todo.importPass+1 < maxImportPasses {
+		todo.importPass++
 		time.AfterFunc(importRetryDelay, func() { l.imports.add(todo) })
 		return
 	}

@@ -37,6 +37,13 @@ type ListClient interface {
 	AwaitLists(ctx context.Context, at Peer, tenant Activity, needs []ListNeed) (ListReply, error)
 }
 
+// noLeader stands in for peers that are no ListClient.
+type noLeader struct{}
+
+func (noLeader) AwaitLists(context.Context, Peer, Activity, []ListNeed) (ListReply, error) {
+	return ListReply{}, errors.ErrUnsupported
+}
+
 // LeaderPeeker asks a leader whether the origin has confirmed an event. If the [Cluster.Peers] lack
 // it, each owner asks the origin.
 type LeaderPeeker interface {
@@ -132,12 +139,8 @@ func (l *loader) takeFromOthers(ctx context.Context, t *tenant, w *work) outcome
 // askLeaders waits for the first leader that answers, and imports the lists that it has.
 func (l *loader) askLeaders(ctx context.Context, t *tenant,
 	needs []ListNeed) (_ outcome, answered bool) {
-	client, ok := l.peers.(ListClient)
-	if !ok {
-		return ownTurn, false
-	}
 	for _, leader := range l.leaders(t) {
-		reply, err := client.AwaitLists(ctx, leader, toActivities([]*tenant{t})[0], needs)
+		reply, err := l.lists.AwaitLists(ctx, leader, toActivities([]*tenant{t})[0], needs)
 		if err != nil {
 			l.log.Debug("an owner does not read for this node", "tenant", t.name, "node", leader.Name,
 				"error", err)

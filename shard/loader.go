@@ -13,23 +13,23 @@ import (
 	"github.com/tenantry/tenantry/cache/faults"
 )
 
-// loader does the work of tenants in the background, by the cheapest way: another node, a list, or
-// single items. It has four queues, each with its own workers:
+// loader brings tenants the lists that they lack, from another node or from the origin. The cache
+// makes all other background reads; see [cache.Loader]. There are three queues, each with its own
+// workers:
 //
 //   - imports: tenants that move here (import.go)
 //   - following: tenants whose lists another owner reads (leader.go)
-//   - leading: other tenants that lack a list
-//   - renewing: all others. Their entries are about to expire, so they must not wait for workers
-//     that a long recovery holds.
+//   - leading: all others
 type loader struct {
-	imports, following, leading, renewing queue
+	imports, following, leading queue
 
 	tenants     *tenantSet
 	placement   *placement
 	peers       peerClient // nil without a cluster
+	lists       ListClient
 	kinds       *atomic.Pointer[kindSet]
 	exists      func(ctx context.Context, tenant string) (bool, error) // see [Config.Exists]
-	pace        *pacer                                                 // of refreshes
+	pace        func(context.Context) error
 	now         func() time.Duration
 	faults      *faults.Log
 	log         *slog.Logger
@@ -40,9 +40,9 @@ type loader struct {
 func newLoader(cfg *Config, tenants *tenantSet, kinds *atomic.Pointer[kindSet],
 	m *metrics) *loader {
 	return &loader{
-		imports: newQueue(), following: newQueue(), leading: newQueue(), renewing: newQueue(),
+		imports: newQueue(), following: newQueue(), leading: newQueue(), lists: noLeader{},
 		tenants: tenants, placement: tenants.placement, kinds: kinds,
-		exists: cfg.Exists, pace: newPacer(cfg.ResyncPerSecond),
+		exists: cfg.Exists, pace: cfg.Cache.Pace,
 		now: cfg.Cache.Now, faults: cfg.Faults, log: cfg.Logger, metrics: m,
 	}
 }
@@ -65,7 +65,7 @@ func (l *loader) enqueue(t *tenant, hurry bool) {
 		return
 	}
 	if todo, ok := t.newTask(&w, now, hurry && len(w.lists) > 0 && !w.spare); ok {
-		l.queueOf(t, &w).add(todo)
+		l.queueOf(t).add(todo)
 	}
 }
 
@@ -78,40 +78,55 @@ func (l *loader) enqueueFirst(t *tenant) {
 	}
 }
 
-func (l *loader) queueOf(t *tenant, w *work) *queue {
-	switch {
-	case len(l.leaders(t)) > 0:
+func (l *loader) queueOf(t *tenant) *queue {
+	if len(l.leaders(t)) > 0 {
 		return &l.following
-	case w.left > 0 || w.verify:
-		return &l.leading
 	}
-	return &l.renewing
+	return &l.leading
 }
 
-// handle does the work of a tenant. The reconciler finds what is left.
+// Follows implements [cache.Loader].
+func (l *loader) Follows(tenant string) bool {
+	t := l.tenants.lookup(tenant)
+	return t != nil && len(l.leaders(t)) > 0
+}
+
+// ListsDue implements [cache.Loader].
+func (l *loader) ListsDue(tenant string) {
+	if t := l.tenants.lookup(tenant); t != nil {
+		t.rest.until.Store(0)
+		l.enqueue(t, false)
+	}
+}
+
+// Renewed implements [cache.Loader].
+func (l *loader) Renewed(ctx context.Context, tenant string, k *cache.Kind, err error) {
+	t := l.tenants.lookup(tenant)
+	if t == nil {
+		return
+	}
+	l.reportList(ctx, t, k, err)
+	if errors.Is(err, cache.ErrAbsent) && !l.checkLists(ctx, t, false) {
+		l.tenants.rejectUnknown(t)
+	}
+}
+
+// handle brings the due lists of a tenant from another node, and the rest from the origin. The
+// reconciler finds what is left.
 func (l *loader) handle(ctx context.Context, todo task) {
 	t := todo.tenant
 	if !t.beginTask(todo) {
 		return
 	}
-	again := l.loadLists(ctx, t) && l.loadItems(ctx, t)
-	t.endTask()
-	if again {
-		l.enqueue(t, false)
-	}
-}
-
-// loadLists brings the lists that are due from another node, and the rest from the origin. It
-// returns false if the tenant's other work has to wait.
-func (l *loader) loadLists(ctx context.Context, t *tenant) (done bool) {
+	defer t.endTask()
 	w := l.nextWork(t, l.now())
 	if l.takeFromOthers(ctx, t, &w) == leaderLoads {
-		return false
+		return
 	}
 	// A list that has become due since waits for the next task, which asks the leader for it.
 	isLater := func(k *cache.Kind) bool { return !slices.Contains(w.lists, k) }
 	due := slices.DeleteFunc(l.nextWork(t, l.now()).lists, isLater)
-	wait := l.pace.wait
+	wait := l.pace
 	isNew := t.currentState() == Loading
 	if isNew {
 		wait = context.Context.Err
@@ -125,10 +140,12 @@ func (l *loader) loadLists(ctx context.Context, t *tenant) (done bool) {
 	w = l.nextWork(t, l.now())
 	if (isNew || len(due) > 0) && !l.checkLists(ctx, t, isNew && w.loaded) {
 		l.tenants.rejectUnknown(t)
-		return false
+		return
 	}
 	t.conclude(&w, l.now())
-	return true
+	if w.verify && !isNew { // reads revalidate the few entries from before a first load
+		t.cache.PlanRevalidation()
+	}
 }
 
 // checkLists reports the lists that are absent. It returns false if the origin has neither a list
@@ -147,30 +164,4 @@ func (l *loader) checkLists(ctx context.Context, t *tenant, becomesLive bool) (k
 		return false
 	}
 	return !becomesLive || l.isKnown(ctx, t, kinds.cached)
-}
-
-// revalidateBatchSize is the number of entries that one task revalidates. Then it is the
-// turn of another tenant.
-const revalidateBatchSize = 64
-
-// loadItems asks the origin for entries that are in no list. It reports whether there are more.
-func (l *loader) loadItems(ctx context.Context, t *tenant) (more bool) {
-	if !t.conn.isProven() {
-		return false
-	}
-	if t.cache.NeedsSettling() {
-		t.cache.SettleItems(ctx, l.pace.wait)
-	}
-	generation := t.cache.Generation()
-	if !t.needsRevalidation(generation) {
-		return false
-	}
-	more, err := t.cache.Revalidate(ctx, revalidateBatchSize, l.pace.wait)
-	switch {
-	case err != nil && ctx.Err() == nil:
-		l.log.Debug("cannot revalidate entries, retrying", "tenant", t.name, "error", err)
-	case err == nil && !more:
-		t.setRevalidated(generation)
-	}
-	return more
 }

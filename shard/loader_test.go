@@ -368,25 +368,6 @@ func TestNothingIsRefreshedWhileBusIsLost(t *testing.T) {
 	})
 }
 
-func TestPacer(t *testing.T) {
-	p, now := newPacer(100), time.Now()
-	first := p.reserve(now)
-	last := first
-	for range 1000 {
-		at := p.reserve(now)
-		if gap := at.Sub(last); gap < 10*time.Millisecond || gap > 12*time.Millisecond {
-			t.Fatalf("a gap of %v", gap)
-		}
-		last = at
-	}
-	if late := last.Add(time.Hour); p.reserve(late) != late {
-		t.Error("a late caller has to wait")
-	}
-	if first != now {
-		t.Errorf("the first caller has to wait for %v", first.Sub(now))
-	}
-}
-
 func TestQueueOrder(t *testing.T) {
 	q := newQueue()
 	add := func(name string, todo task) {

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"container/heap"
 	"context"
-	"math/rand/v2"
 	"sync"
-	"time"
 )
 
 // task asks a worker to do what is due for a tenant.
@@ -15,12 +13,12 @@ type task struct {
 	// from is the node from which a live tenant imports unlisted entries; nil: any other
 	// task.
 	from *Peer
-	// importRound counts the rounds in which every possible holder was asked.
-	importRound int
-	ticket      uint16 // see [loadState]
-	rank        rank
-	reads       uint64 // recent reads of the tenant
-	seq         uint64 // order of arrival
+	// importPass counts how often every possible holder was asked.
+	importPass int
+	ticket     uint16 // see [loadState]
+	rank       rank
+	reads      uint64 // recent reads of the tenant
+	seq        uint64 // order of arrival
 }
 
 // rank orders the tasks of a queue, the lowest first.
@@ -30,7 +28,7 @@ const (
 	rankWaited rank = iota // the tenant is not live yet, or its callers miss
 	rankLists
 	rankSpare // lists that only other tenants have read
-	rankItems // entries that are in no list
+	rankItems // an import of entries that are in no list
 )
 
 // queue holds tasks for its workers, ordered by [tasks]. A tenant has one valid task, and
@@ -116,47 +114,4 @@ func (t *tasks) Pop() any {
 	(*t)[last] = task{}
 	*t = (*t)[:last]
 	return popped
-}
-
-// pacer spaces calls evenly, at a maximum rate. The jitter keeps nodes that started
-// together from staying in step.
-type pacer struct {
-	mu       sync.Mutex
-	interval time.Duration
-	next     time.Time
-}
-
-func newPacer(perSecond int) *pacer {
-	p := new(pacer)
-	p.setRate(perSecond)
-	return p
-}
-
-func (p *pacer) setRate(perSecond int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.interval = time.Second / time.Duration(perSecond)
-}
-
-// wait waits for the caller's turn. It fails only if ctx ends.
-func (p *pacer) wait(ctx context.Context) error {
-	timer := time.NewTimer(time.Until(p.reserve(time.Now())))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// reserve returns the time of the caller's turn. The next turn is 1 to 1.2 intervals later.
-func (p *pacer) reserve(now time.Time) (at time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if at = p.next; at.Before(now) {
-		at = now
-	}
-	p.next = at.Add(p.interval + rand.N(p.interval/5+1))
-	return at
 }

@@ -11,8 +11,8 @@ type marks struct {
 	mu     sync.Mutex
 	ring   [maxMarks]markArrival
 	number int
-	// session is the number of the first mark since the last reconnect.
-	session int
+	// first is the number of the first mark since the last reconnect.
+	first int
 }
 
 // maxMarks is the number of marks to remember. A node gets one or two each second.
@@ -49,34 +49,34 @@ func (m *marks) age(mark uint64, now time.Duration) (age time.Duration, ok bool)
 	return age, ok
 }
 
-// endSession records that later marks may come from another server.
-func (m *marks) endSession() {
+// noteReconnect records that later marks may come from another server.
+func (m *marks) noteReconnect() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.session = m.number
+	m.first = m.number
 }
 
-// inSession reports whether a mark has arrived since the last reconnect, and whether none has.
-func (m *marks) inSession(mark uint64) (found, empty bool) {
+// sinceReconnect reports whether a mark has arrived since the last reconnect, and whether none has.
+func (m *marks) sinceReconnect(mark uint64) (found, empty bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for n := m.number - 1; n >= max(m.session, m.number-maxMarks) && !found; n-- {
+	for n := m.number - 1; n >= max(m.first, m.number-maxMarks) && !found; n-- {
 		found = m.ring[n%maxMarks].mark == mark
 	}
-	return found, m.session == m.number
+	return found, m.first == m.number
 }
 
 // sharesBus reports whether another node, whose last mark is given, follows the same servers. One
 // address may lead two nodes to different masters for a while. A fence at the old one says nothing
 // about the events at the new one (C7). If either node gets no marks, the result is true.
 func (c *busConn) sharesBus(ctx context.Context, mark uint64) bool {
-	if found, _ := c.marks.inSession(mark); found || mark == 0 {
+	if found, _ := c.marks.sinceReconnect(mark); found || mark == 0 {
 		return true
 	}
 	if c.fence(ctx) != nil { // the mark may be on its way
 		return false
 	}
-	found, empty := c.marks.inSession(mark)
+	found, empty := c.marks.sinceReconnect(mark)
 	return found || empty
 }
 

@@ -142,6 +142,8 @@ func New(cfg Config) *Node {
 	n.kinds.Store(newKindSet(cfg.Kinds))
 	m.createSeries(cfg.Kinds)
 	n.loader = newLoader(&cfg, tenants, &n.kinds, m)
+	cfg.Cache.SetLoader(n.loader)
+	cfg.Cache.SetPace(cfg.ResyncPerSecond)
 	n.handoff = newHandoff(&cfg, n.loader)
 	registerGauges(cfg.Registerer, n)
 	return n
@@ -164,7 +166,7 @@ func (n *Node) SetLimits(activeTenants, activationsPerSecond, resyncPerSecond in
 		limiter.SetBurst(activationsPerSecond)
 		limiter.SetLimit(rate.Limit(activationsPerSecond))
 	}
-	n.loader.pace.setRate(resyncPerSecond)
+	n.cache.SetPace(resyncPerSecond)
 }
 
 // SetWatchLimit replaces TenantWatches of the [Config].
@@ -190,6 +192,9 @@ func (n *Node) JoinCluster(c Cluster) {
 	n.self, n.members, n.rings = c.Self, c.Members, c.Rings
 	n.phase.Store(int32(phaseDiscovering))
 	n.loader.peers, n.peers = c.Peers, c.Peers
+	if peers, ok := c.Peers.(ListClient); ok {
+		n.loader.lists = peers
+	}
 	if peers, ok := c.Peers.(LeaderPeeker); ok {
 		n.cache.Follow(firstOwner{n.placement, peers})
 	}
@@ -213,7 +218,6 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	for range leadingWorkers {
 		running.Go(func() { n.loader.leading.process(ctx, n.loader.handle) })
-		running.Go(func() { n.loader.renewing.process(ctx, n.loader.handle) })
 	}
 	running.Go(func() { n.runReconciler(ctx) })
 	running.Wait()

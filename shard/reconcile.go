@@ -52,9 +52,9 @@ func (n *Node) reconcile() {
 			}
 			w := n.loader.nextWork(t, now)
 			if left += w.left; !w.isDue() {
-				n.awaitWork(t, &w, now)
+				n.beginRest(t, &w, now)
 			} else if todo, ok := t.newTask(&w, now, false); ok {
-				q := n.loader.queueOf(t, &w)
+				q := n.loader.queueOf(t)
 				tasks[q] = append(tasks[q], todo)
 			}
 		}
@@ -63,16 +63,6 @@ func (n *Node) reconcile() {
 		q.add(all...)
 	}
 	n.listsLeft.Store(int64(left))
-}
-
-// awaitWork sees to a tenant without due work. A list that is due before the next scan starts on
-// time, because a second read has only one bound before its entries expire.
-func (n *Node) awaitWork(t *tenant, w *work, now time.Duration) {
-	if wait := w.next - now; wait > 0 && wait < reconcileInterval {
-		time.AfterFunc(wait, func() { n.loader.enqueue(t, false) })
-		return
-	}
-	n.beginRest(t, w, now)
 }
 
 // queuedLists reports whether the tenant has a task, and how many lists it lacked at the last look.
@@ -84,19 +74,18 @@ func (t *tenant) queuedLists() (lists int, queued bool) {
 
 // rest is a time in which no deactivation and no load of a tenant can be due. Most tenants rest,
 // and a scan passes them without a lock. A new generation ends a rest, and so do the end of a task
-// and new work in the cache.
+// and a list that becomes due.
 type rest struct {
 	until      atomic.Int64 // by [Node.Now]
 	generation atomic.Uint64
 }
 
 func (t *tenant) isResting(now time.Duration) bool {
-	return int64(now) < t.rest.until.Load() && t.rest.generation.Load() == t.cache.Generation() &&
-		!t.cache.NeedsSettling()
+	return int64(now) < t.rest.until.Load() && t.rest.generation.Load() == t.cache.Generation()
 }
 
-// beginRest lets a tenant rest until the last scan before its next deadline, if it is live and
-// verified. A read only postpones a deadline, so it need not end the rest.
+// beginRest lets a tenant rest until it may be idle, if it is live and verified.
+// A read only postpones that, so it need not end the rest.
 func (n *Node) beginRest(t *tenant, w *work, now time.Duration) {
 	until := now + n.tenantSet.idleTimeout - t.cache.LastRead()
 	if t.pinned { // it is idle only after it has moved, and then the releaser sees to it
@@ -105,10 +94,9 @@ func (n *Node) beginRest(t *tenant, w *work, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := &t.load
-	if t.state != Live || l.queued || l.verified != w.generation || l.revalidated != w.generation {
+	if t.state != Live || l.queued || l.verified != w.generation || !w.loaded {
 		return
 	}
-	until = min(until, w.next-reconcileInterval)
 	if !t.exists && !t.pinned {
 		until = min(until, t.stateSince+emptyTimeout)
 	}

@@ -14,11 +14,11 @@ import (
 // message from them, so that no lost message leaks a subscription. The question is also an
 // offer: it makes an owner take over the tenant.
 const (
-	// releaseInterval is the time between two rounds of questions.
+	// releaseInterval is the time between two passes of questions.
 	releaseInterval = 100 * time.Millisecond
-	// releaseBatchSize is the number of lost tenants in a round, the most read first.
+	// releaseBatchSize is the number of lost tenants in a pass, the most read first.
 	releaseBatchSize = 200
-	// A lost tenant stays in the first half of the rounds for loadTimeout while an owner
+	// A lost tenant stays in the first half of the passes for loadTimeout while an owner
 	// loads it, and for subscribeTimeout while an owner subscribes. Then it is the turn of
 	// others.
 	loadTimeout      = 5 * time.Second
@@ -101,7 +101,7 @@ func (r *releaser) findLost() {
 }
 
 // askNext asks the owners of the next lost tenants, and releases those that have been taken
-// over. Tenants in progress take up to half of the next round. The others wait for their
+// over. Tenants in progress take up to half of the next pass. The others wait for their
 // next turn.
 func (r *releaser) askNext(ctx context.Context) {
 	v, now := r.placement.view.Load(), r.now()
@@ -149,7 +149,7 @@ func (r *releaser) tryRelease(t *lostTenant, owners int, s ownerStates, now time
 // ownerStates counts the owners of a tenant by their state.
 type ownerStates struct{ live, loading, subscribing int }
 
-// timeout returns how long a tenant may stay in the first half of the rounds.
+// timeout returns how long a tenant may stay in the first half of the passes.
 func (s ownerStates) timeout() time.Duration {
 	switch {
 	case s.loading > 0:

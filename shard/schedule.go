@@ -18,9 +18,9 @@ type loadState struct {
 	ticket                   uint16
 	left                     uint16 // the lists of a recovery at the last look; see [work]
 
-	// The generations in which the bus last confirmed the channels, all lists that somebody reads were
-	// current, and the entries outside of lists were revalidated. 0: none.
-	confirmed, verified, revalidated uint64
+	// The generations in which the bus last confirmed the channels, and all lists that somebody reads
+	// were current. 0: none.
+	confirmed, verified uint64
 
 	oldReads uint64 // the reads that no longer count as recent
 	agedAt   time.Duration
@@ -40,13 +40,9 @@ type work struct {
 	loaded bool
 	// verify is set if no list is left, but the tenant does not count as verified yet.
 	verify bool
-	// items is set if entries outside of lists are due.
-	items bool
-	// next is when the next list is due.
-	next time.Duration
 }
 
-func (w *work) isDue() bool { return len(w.lists) > 0 || w.verify || w.items }
+func (w *work) isDue() bool { return len(w.lists) > 0 || w.verify }
 
 // isInDoubt reports whether a list was read before the last doubt of its kind.
 func isInDoubt(s *cache.ListState) bool { return !s.Current && s.ReadAt != 0 }
@@ -56,7 +52,7 @@ func isSpare(s *cache.ListState) bool { return isInDoubt(s) && s.Interest < cach
 
 // listWork returns the part of a tenant's work that concerns its lists.
 func (l *loader) listWork(t *tenant, now time.Duration) work {
-	w := work{generation: t.cache.Generation(), loaded: true, next: math.MaxInt64}
+	w := work{generation: t.cache.Generation(), loaded: true}
 	var spare []*cache.Kind
 	for _, k := range l.kinds.Load().listed { // after the generation, which began later than the kinds
 		s := t.cache.ListState(k)
@@ -69,7 +65,7 @@ func (l *loader) listWork(t *tenant, now time.Duration) work {
 		}
 		switch {
 		case s.DueAt > now:
-			w.next = min(w.next, s.DueAt)
+		case s.Current && len(l.leaders(t)) == 0: // the cache renews it
 		case isSpare(&s):
 			spare = append(spare, k)
 		default:
@@ -82,11 +78,11 @@ func (l *loader) listWork(t *tenant, now time.Duration) work {
 	return w
 }
 
-// nextWork returns what is due for a tenant, and its next deadline. After a doubt, a live tenant
-// waits for a proof or a confirmation, because the reconnect begins another generation.
+// nextWork returns what is due for a tenant. After a doubt, a live tenant waits for a proof or
+// a confirmation, because the reconnect begins another generation.
 func (l *loader) nextWork(t *tenant, now time.Duration) work {
 	w := l.listWork(t, now)
-	proven, settling := t.conn.isProven(), t.cache.NeedsSettling()
+	proven := t.conn.isProven()
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -96,9 +92,7 @@ func (l *loader) nextWork(t *tenant, now time.Duration) work {
 	if !isFollowed || t.state == Subscribing || t.state == Draining {
 		return work{generation: w.generation, left: w.left}
 	}
-	verified := state.verified == w.generation
-	w.verify = w.left == 0 && !verified
-	w.items = proven && (settling || verified && state.revalidated != w.generation)
+	w.verify = w.left == 0 && state.verified != w.generation
 	return w
 }
 
@@ -109,10 +103,8 @@ func (w *work) rank(state State) rank {
 		return rankWaited
 	case w.spare:
 		return rankSpare
-	case len(w.lists) > 0, w.verify:
-		return rankLists
 	}
-	return rankItems
+	return rankLists
 }
 
 // newTask returns the task for some work, unless the tenant has one. With hurry, it replaces a task
@@ -182,7 +174,6 @@ func (t *tenant) conclude(w *work, now time.Duration) {
 	}
 	if t.state == Loading && w.loaded {
 		t.setState(Live, now)
-		t.load.revalidated = t.load.verified // reads revalidate the few entries from before the load
 	}
 	t.recount()
 }

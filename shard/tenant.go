@@ -137,20 +137,6 @@ func (t *tenant) doubt(kinds []*cache.Kind) {
 	t.recount()
 }
 
-// needsRevalidation reports whether entries outside of lists may be of an older generation. The
-// lists come first.
-func (t *tenant) needsRevalidation(generation uint64) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.load.verified == generation && t.load.revalidated != generation
-}
-
-func (t *tenant) setRevalidated(generation uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.load.revalidated = generation
-}
-
 // recordEvent adds an event to the history. An event with several changes is recorded for
 // each, and counted for the first.
 func (t *tenant) recordEvent(e *storedEvent, first bool) {

@@ -246,7 +246,7 @@ func TestListThatOnlySeemsCut(t *testing.T) {
 		c.change(func() { c.documents["new"] = `{"id":"new"}` }) // its event is late
 		c.want(acme, c.role, "new", "yes fresh")
 		c.keys(acme)
-		acme.Settle(c.Context(), context.Context.Err)
+		time.Sleep(time.Second)
 		if n := len(c.keys(acme)); n != 21 {
 			c.Errorf("%d keys after the next list", n)
 		}

@@ -93,8 +93,8 @@ func TestListGainsPageWhileEventIsLost(t *testing.T) {
 		if a, err := tenant.Read(t.Context(), k, "c", cache.ReadOptions{}); err != nil || a.Absent {
 			t.Errorf("Link in 304 %v: got %+v, %v", linkIn304, a, err)
 		}
-		if tenant.NeedsSettling() {
-			tenant.Settle(t.Context(), func(context.Context) error { return nil })
+		if err := tenant.Refresh(t.Context(), k, context.Context.Err); err != nil {
+			t.Fatal(err)
 		}
 		if keys, _, _ := tenant.Keys(k, 0, 10); len(keys) != 3 {
 			t.Errorf("Link in 304 %v: the complete list is %v", linkIn304, keys)

@@ -8,17 +8,17 @@ import (
 
 // cacheMutations break the rules for entries, events, and reads of the origin.
 func cacheMutations() []mutation {
-	marks := []edit{skip("cache/event.go", "s.load.noteChange(c.Key, c.Versioned)")}
+	marks := []edit{skip("cache/event.go", "s.list.load.NoteChange(c.Key, c.Versioned)")}
 	return []mutation{
 		{
 			"proof", "C0: FRESH needs a recent proof",
-			[]edit{always("cache/freshness.go", "now.sub(proof) <= f.cfg.ProofTTL")},
+			[]edit{always("cache/freshness.go", "now.Sub(proof) <= f.bus.cfg.ProofTTL")},
 			unitTest{"cache", "TestFreshByProofOrBound"},
 		},
 		{
 			"subscribe", "C1: no generation before the channels are confirmed",
 			[]edit{
-				always("cache/freshness.go", "uint32(g) != 0"),
+				always("cache/internal/table/entry.go", "uint32(g) != 0"),
 				{"cache/tenant.go", ") BeginGeneration() {", "OLD if BROKEN { return };"},
 			},
 			trial{"bus-cut bus-silent", func(s *engine.Settings) {
@@ -36,30 +36,26 @@ func cacheMutations() []mutation {
 		},
 		{
 			"floor", "C3: an invalidation leaves its version as a floor",
-			[]edit{skip("cache/event.go", "e.floor = max(old.highestVersion(), c.Version)")},
+			[]edit{skip("cache/event.go", "d.Floor = max(old.HighestVersion(), ev.Version)")},
 			unitTest{"cache", "TestHandoffKeepsTheFloor"},
 		},
 		{
 			"confirm", "C4: an unversioned value is provisional until confirmed",
-			[]edit{never("cache/event.go", "s.kind.ConfirmAfter > 0")},
+			[]edit{always("cache/event.go", "s.kind.ConfirmAfter == 0")},
 			trial{"flood", fewTenants},
 		},
 		{
 			"etag", "C4: an event's value drops the ETag",
 			[]edit{
-				never("cache/validators.go", "e.has(fromEvent|negative|stub|invalidated|unconfirmed)"),
-				{"cache/event.go", "payload{key: c.Key, value: c.Value}",
-					`payload{key: c.Key, value: c.Value, etag: func() string {
-						if !BROKEN || old == nil { return "" }
-						return old.etag()
-					}()}`},
+				never("cache/validators.go", "!e.Is(table.Trusted) || e.AwaitsCheck()"),
+				before("cache/event.go", "d.Value = ev.Value", "if old != nil { d.ETag = old.ETag() }"),
 			},
 			unitTest{"cache", "TestUnversionedValueIsConfirmed"},
 		},
 		{
 			"generation", "C6: a read counts for the generation in which it began",
 			[]edit{before("cache/flight.go", "t.flights.remove(f)",
-				"f.generation = t.store(f.item.kind).generation()")},
+				"f.generation = t.stores.get(f.item.kind).generation()")},
 			unitTest{"cache", "TestReadDoesNotClearALaterDoubt"},
 		},
 		{
@@ -68,17 +64,17 @@ func cacheMutations() []mutation {
 		},
 		{
 			"completeness", "C10: an event for an absent key leaves a stub",
-			[]edit{never("cache/event.go", "c.Versioned || s.needsStub()")},
+			[]edit{never("cache/event.go", "ev.Versioned || s.needsStub()")},
 			unitTest{"cache", "TestCompletenessIsVoided"},
 		},
 		{
 			"second-read", "C6: an entry whose second read is late stops being FRESH",
-			[]edit{skip("cache/settle.go", "e.expires = min(e.expires, due.add(s.cfg.Bound))")},
+			[]edit{skip("cache/reread.go", "d.Expires = min(d.Expires, at.Add(s.bound()))")},
 			unitTest{"cache", "TestEntryWhoseSecondReadIsLateStopsBeingFresh"},
 		},
 		{
 			"outage", "C9: an entry outlasts the origin only while the bus is proven",
-			[]edit{always("cache/fallback.go", "s.isProven(e.generation, proof, now)")},
+			[]edit{always("cache/fallback.go", "s.isProven(e.Generation, proof, now)")},
 			unitTest{"cache", "TestEntriesOutlastTheOrigin"},
 		},
 		{
@@ -88,7 +84,7 @@ func cacheMutations() []mutation {
 		},
 		{
 			"renewal", "C2: an import renews no entry that an event has touched",
-			[]edit{always("cache/import.go", "i.store.entry(key) == r.old && !i.hasChanged(key)")},
+			[]edit{always("cache/import.go", "i.store.table.Get(key) == r.old && !i.HasChanged(key)")},
 			unitTest{"cache", "TestImportRenewsCurrentEntries"},
 		},
 	}

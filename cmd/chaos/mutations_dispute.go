@@ -10,17 +10,17 @@ func disputeMutations() []mutation {
 		},
 		{
 			"missing-version", "C3: a version that the origin never showed stays in dispute",
-			[]edit{never("cache/lag.go", "at < c.expires")},
+			[]edit{never(lateRule, "at < c.expires")},
 			unitTest{"cache", "TestVersionThatTheOriginNeverShowed"},
 		},
 		{
 			"rollback", "C4: an event that grants access gets one read",
-			[]edit{never("cache/event.go", "s.kind.CheckEvents")},
+			[]edit{always("cache/rollback.go", "!s.kind.CheckEvents")},
 			unitTest{"cache", "TestRolledBackEventIsFound"},
 		},
 		{
 			"leader-check", "C4: only an origin read of the leader replaces that read",
-			[]edit{always("cache/check.go", "a.Source != SourceEvent")},
+			[]edit{always("cache/rollback.go", "a.Source != SourceEvent")},
 			unitTest{"cache", "TestOnlyAReadOfTheLeaderReplacesTheCheck"},
 		},
 		{
@@ -30,7 +30,7 @@ func disputeMutations() []mutation {
 		},
 		{
 			"last-version", "C3: a deletion with the last version of its row is a dispute",
-			[]edit{always("cache/lag.go", "c.says.version > c.replaced.version")},
+			[]edit{always(lateRule, "c.Says.Version > c.replaced.Version")},
 			unitTest{"cache", "TestDeletionOfAPart"},
 		},
 	}
@@ -41,12 +41,12 @@ func shortcutMutations() []mutation {
 	return []mutation{
 		{
 			"validator", "C13: the reads after an event have no validator",
-			[]edit{never("cache/validators.go", "e.has(fromEvent|negative|stub|invalidated|unconfirmed)")},
+			[]edit{never("cache/validators.go", "!e.Is(table.Trusted) || e.AwaitsCheck()")},
 			unitTest{"cache", "TestNoValidatorAfterAnEvent"},
 		},
 		{
 			"list-validator", "C13: the lists after an event have no validator",
-			[]edit{never("cache/list.go", "r.verdict.recheckAt != 0")},
+			[]edit{never("cache/list.go", "r.verdict.RecheckAt != 0")},
 			unitTest{"cache", "TestNoValidatorForTheListAfterAnEvent"},
 		},
 		{
@@ -56,12 +56,12 @@ func shortcutMutations() []mutation {
 		},
 		{
 			"equal-version", "C13: only an event that repeats the known value is free",
-			[]edit{always("cache/event.go", "c.Effect == Set && e.sameValue(c.Value)")},
+			[]edit{always("cache/event.go", "ev.Effect == Set && old.Has(ev.Value, false)")},
 			unitTest{"cache", "TestEqualVersionWithoutValueAsksTheOrigin"},
 		},
 		{
 			"copy-settles", "C13: a copy ends when the second read of its entry is due",
-			[]edit{skip("cache/read.go", "end = min(end, s.settledFrom())")},
+			[]edit{skip("cache/read.go", "end = min(end, s.overdueAt(e), s.secondReadsAt())")},
 			unitTest{"cache", "TestCopyEndsWhenTheSecondReadIsDue"},
 		},
 	}

@@ -6,36 +6,38 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/engine"
 )
 
+const lateRule = "cache/internal/late/rule.go"
+
 // lagMutations break the rules for origins that are late, cached, or restored.
 func lagMutations() []mutation {
 	return []mutation{
 		{
 			"late-version", "C3: a version below the event's is not FRESH",
 			[]edit{
-				never("cache/lag.go", "got.version < c.floor"),
-				never("cache/lag.go", "c.awaitsVersion(at) && c.isBelow(got)"),
+				never(lateRule, "got.Version < l.FloorAt(c, at)"),
+				never(lateRule, "c.AwaitsVersion(at) && c.isBelow(got)"),
 			},
 			trial{"origin-lag", lateOrigin},
 		},
 		{
 			"late-value", "C3: another value does not confirm an event",
-			[]edit{{"cache/lag.go", "case got.value == c.says.value:",
-				"case mutant(BROKEN, c.says.value != unknown, got.value == c.says.value):"}},
+			[]edit{{lateRule, "case got.Value == c.Says.Value:",
+				"case mutant(BROKEN, c.Says.Value != Unknown, got.Value == c.Says.Value):"}},
 			trial{"early-events", lateOrigin},
 		},
 		{
 			"blind", "C3: a read after an event without value and version is verified again soon",
-			[]edit{never("cache/lag.go", "r.start < l.caughtUp(blindAt)")},
+			[]edit{never(lateRule, "r.At < l.CaughtUp(vagueAt)")},
 			trial{"origin-lag", lateOrigin},
 		},
 		{
 			"blind-long", "C3: that read is verified again at max_lag",
-			[]edit{before("cache/lag.go", "earliest := max(", "return v")},
+			[]edit{before(lateRule, "earliest := max(", "return v")},
 			trial{"origin-lag-long", lateOrigin},
 		},
 		{
 			"first-reads", "C3: the first reads of a generation are verified once more",
-			[]edit{never("cache/settle.go", "due != 0 && due <= t.cache.clock.now()")},
+			[]edit{never("cache/reread.go", "s.lag().MaxLag > 0 && start < at")},
 			unitTest{"cache", "TestFirstReadsAreVerifiedOnce"},
 		},
 		{
@@ -45,13 +47,13 @@ func lagMutations() []mutation {
 		},
 		{
 			"lower", "C3: an event with a lower version makes the node ask the origin",
-			[]edit{skip("cache/event.go", "s.applyLower(c.Key, &a)")},
+			[]edit{skip("cache/event.go", "ev.applyLower(&heard)")},
 			trial{"origin-restore", lateOrigin},
 		},
 		{
 			"second-page", "C10: a 304 for a full page does not prove the list",
 			[]edit{
-				never("cache/list.go", "int(s.list.size) >= max(pageSize, 1)"),
+				never("cache/list.go", "int(tag.Size) >= max(pageSize, 1)"),
 				{"cache/origin/list.go", "&& hasNextPage(p.header)", "&& !BROKEN OLD"},
 			},
 			trial{"bus-cut", func(s *engine.Settings) {

@@ -11,7 +11,7 @@ func nearMutations() []mutation {
 	return []mutation{
 		{
 			"lost-invalidation", "Near caches: an event is a change, whatever it does to the entry",
-			[]edit{skip("cache/event.go", "t.noteChange(c.Kind, c.Key, false)")},
+			[]edit{skip("cache/event.go", "s.noteChange(c.Key)")},
 			trial{"", func(s *engine.Settings) {
 				nearCaches(s)
 				s.Calm = true
@@ -30,7 +30,7 @@ func nearMutations() []mutation {
 		},
 		{
 			"lying-proof", "Near caches: a proof is as old as the newest heartbeat",
-			[]edit{swap("cache/changes.go", "t.cache.clock.now().sub(proof)", "0")},
+			[]edit{swap("cache/changes.go", "t.cache.clock.Now().Sub(proof)", "0")},
 			trial{"bus-cut", func(s *engine.Settings) {
 				nearCaches(s)
 				s.Hold = 5 * time.Second

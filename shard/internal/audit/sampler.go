@@ -181,13 +181,13 @@ func (f *followed) absences(t *cache.Tenant) ([]item, bool) {
 	return nil, false
 }
 
-// tour yields the items of all followed tenants again and again. The zero item ends each round.
+// tour yields the items of all followed tenants again and again. The zero item ends each pass.
 func (f *followed) tour(yield func(item) bool) {
 	for yield(item{}) {
 		f.mu.Lock()
 		tenants := slices.Collect(maps.Keys(f.tenants))
 		f.mu.Unlock()
-		// A stable order keeps the time between two samples of an item at one round.
+		// A stable order keeps the time between two samples of an item at one pass.
 		slices.SortFunc(tenants, func(a, b *cache.Tenant) int { return cmp.Compare(a.Name(), b.Name()) })
 		for _, t := range tenants {
 			if !f.visit(t, yield) {

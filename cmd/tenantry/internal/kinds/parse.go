@@ -151,7 +151,8 @@ func cacheKind(id int, spec *kindSpec) *cache.Kind {
 		ConfirmAfter: spec.ConfirmAfter, NoEvents: len(spec.Topics)+len(spec.Postgres.Tables) == 0,
 		Listed: spec.Origin.List != "", Snapshot: spec.Origin.Snapshot, Bulk: spec.Bulk,
 		ListOnly: spec.Origin.One == "", Relayed: len(spec.Postgres.Tables) > 0,
-		CheckEvents: spec.Name == "role" || spec.Name == "user-status", // they grant access
+		// These grant access.
+		CheckEvents: spec.Name == "role" || spec.Name == "user-status" || spec.Name == "plan",
 	}
 	if spec.Postgres.Query != "" {
 		k.Listed = k.Class == cache.Critical && !spec.PerTenant

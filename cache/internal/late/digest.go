@@ -1,4 +1,4 @@
-package cache
+package late
 
 import (
 	"bytes"
@@ -8,32 +8,39 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// digest identifies a JSON value, in any spelling: a publisher may write 3.0 and the origin 3,
+// Digest identifies a JSON value, in any spelling: a publisher may write 3.0 and the origin 3,
 // and a database may reorder members. Only its lowest bits depend on the order in arrays.
-type digest uint64
+type Digest uint64
 
+// The digests that no value has.
 const (
-	unknown digest = iota
-	absence
+	Unknown Digest = iota
+	Absence
 )
 
 const (
-	orderBits digest = 1<<20 - 1
+	orderBits Digest = 1<<20 - 1
 	// maxDigestDepth is above the nesting of any valid value. Deeper text counts byte for byte.
 	maxDigestDepth = 128
 )
 
-func digestOf(value []byte, absent bool) digest {
+// DigestOf returns the digest of a value, or of an absence.
+func DigestOf(value []byte, absent bool) Digest {
 	if absent {
-		return absence
+		return Absence
 	}
 	d := digester{value}
 	content, order := d.value(0)
-	return 1<<63 | digest(content)&^orderBits | digest(order)&orderBits
+	return 1<<63 | Digest(content)&^orderBits | Digest(order)&orderBits
 }
 
-// resembles reports whether two values differ at most in the order of their arrays.
-func (d digest) resembles(o digest) bool { return d > absence && d&^orderBits == o&^orderBits }
+// Resembles reports whether two values differ at most in the order of their arrays.
+func (d Digest) Resembles(o Digest) bool { return d > Absence && d&^orderBits == o&^orderBits }
+
+// WithKey hashes a key and its value, whatever the order of its arrays is.
+func (d Digest) WithKey(key string) uint64 {
+	return mix(xxhash.Sum64String(key), uint64(d&^orderBits))
+}
 
 // digester hashes JSON in one pass, because it runs for each event. It ends on any input.
 type digester struct{ rest []byte }

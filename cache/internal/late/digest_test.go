@@ -1,4 +1,4 @@
-package cache
+package late
 
 import (
 	"bytes"
@@ -16,10 +16,10 @@ var spellings = [][]string{
 }
 
 func TestDigest(t *testing.T) {
-	rows := map[digest]int{}
+	rows := map[Digest]int{}
 	for i, row := range spellings {
 		for _, text := range row {
-			if rows[digestOf([]byte(text), false)] = i; len(rows) != i+1 {
+			if rows[DigestOf([]byte(text), false)] = i; len(rows) != i+1 {
 				t.Fatalf("%d digests for %d values after %s", len(rows), i+1, text)
 			}
 		}
@@ -31,14 +31,14 @@ func FuzzDigest(f *testing.F) {
 		f.Add([]byte(row[len(row)-1]))
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
-		want := digestOf(text, false)
+		want := DigestOf(text, false)
 		var indented, escaped bytes.Buffer
 		if len(text) > maxDigestDepth || !utf8.Valid(text) ||
 			json.Indent(&indented, text, "", " ") != nil {
 			return
 		}
 		json.HTMLEscape(&escaped, indented.Bytes())
-		if digestOf(escaped.Bytes(), false) != want {
+		if DigestOf(escaped.Bytes(), false) != want {
 			t.Errorf("%s differs from %s", text, &escaped)
 		}
 	})

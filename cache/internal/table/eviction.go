@@ -1,4 +1,4 @@
-package cache
+package table
 
 import (
 	"math/rand/v2"
@@ -6,7 +6,7 @@ import (
 	"unsafe"
 )
 
-// evictor chooses the entries that a store evicts. A store has one since its first eviction, so
+// evictor chooses the entries that a table evicts. A table has one since its first eviction, so
 // that small tenants need no memory for it.
 //
 // Each eviction compares a few entries, either by recency or by frequency; see [evictionRank].
@@ -33,7 +33,7 @@ const (
 const (
 	// comparedEntries is the number of entries that an eviction compares.
 	comparedEntries = 64
-	// turnEpochs is the number of epochs in which a store adds as many entries as it holds.
+	// turnEpochs is the number of epochs in which a table adds as many entries as it holds.
 	turnEpochs = 64
 	// halfLife is the number of epochs after which a frequency counts half.
 	halfLife = 2048
@@ -42,15 +42,19 @@ const (
 	// earlyMiss is the number of signals for a miss that recency would have avoided. A late read is
 	// one signal against recency.
 	earlyMiss = 3
-	// forgetting lowers recency with each new entry, in signals. Without it, a store that evicts
+	// forgetting lowers recency with each new entry, in signals. Without it, a table that evicts
 	// only by recency would see few signs against it.
 	forgetting = 0.1
 	// doublingReads is the frequency at which recency keeps an entry twice as long.
 	doublingReads = 5
 )
 
-// The history of an entry is a part of entry.refBits, so that a read changes only one word.
+// The parts of Entry.use, so that a read changes only one word. Its history is a frequency and an
+// epoch.
 const (
+	usedBit        = 1 // read since it is in memory
+	refreshUnit    = 2 // multiplied by the number of refresh attempts
+	refreshBits    = ghostTag &^ usedBit
 	ghostTag       = 1<<frequencyShift - 1 // in a ghost: bits of the hash
 	frequencyShift = 13
 	maxFrequency   = 1<<(epochShift-frequencyShift) - 1
@@ -73,58 +77,75 @@ func frequency(history, epoch uint32) uint32 {
 	return history >> frequencyShift & maxFrequency >> halvings
 }
 
-// markRead records a read. It writes only once in an epoch, so that the cache line of a hot entry
-// stays shared.
-func (s *store) markRead(e *entry) {
-	if b := e.refBits.Load(); b&usedBit == 0 || b>>epochShift != s.epoch.Load() {
-		s.markFirstRead(e, b)
+// MarkRead records a read. It writes only once in an epoch, so that the cache line of a hot entry
+// stays shared. It needs no lock.
+func (t *Table) MarkRead(e *Entry) {
+	if b := e.use.Load(); b&usedBit == 0 || b>>epochShift != t.epoch.Load() {
+		t.markFirstRead(e, b)
 	}
 }
 
-// markFirstRead is markRead for the first read in an epoch. If another one overtakes it, that one
+// markFirstRead is MarkRead for the first read in an epoch. If another one overtakes it, that one
 // counts.
-func (s *store) markFirstRead(e *entry, b uint32) {
-	epoch, next := s.epoch.Load(), b|usedBit
+func (t *Table) markFirstRead(e *Entry, b uint32) {
+	epoch, next := t.epoch.Load(), b|usedBit
 	since := age(b, epoch)
 	if since > 0 {
 		next = next&^historyBits | newHistory(frequency(b, epoch)+1, epoch)
 	}
-	if !e.refBits.CompareAndSwap(b, next) {
+	if !e.use.CompareAndSwap(b, next) {
 		return
 	}
-	if v := s.evictor.Load(); v != nil && since > v.horizon.Load() {
+	if v := t.evictor.Load(); v != nil && since > v.horizon.Load() {
 		v.lateReads.Add(1)
 	}
 }
 
-// wasReadLately reports whether an entry was read in about the last turn of the store. Before the
-// first eviction, every read counts.
-func (s *store) wasReadLately(e *entry) bool {
-	b := e.refBits.Load()
-	return b&usedBit != 0 && (s.evictor.Load() == nil || age(b, s.epoch.Load()) <= turnEpochs)
+// WasReadLately reports whether an entry was read in about the last turn of the table. Before the
+// first eviction, every read counts. It needs no lock.
+func (t *Table) WasReadLately(e *Entry) bool {
+	b := e.use.Load()
+	return b&usedBit != 0 && (t.evictor.Load() == nil || age(b, t.epoch.Load()) <= turnEpochs)
 }
 
-// noteNew gives a new entry the history that it had before its eviction. Callers hold the tenant's
-// mutex.
-func (s *store) noteNew(e *entry, entries int) {
-	v, epoch, reads := s.evictor.Load(), s.epoch.Load(), uint32(0)
-	if v.countNew(entries) {
+// ClaimRefresh reports whether the caller is the first to make an attempt, of at most 64.
+func (e *Entry) ClaimRefresh(attempt uint32) bool {
+	b := e.use.Load()
+	return b&refreshBits/refreshUnit < attempt &&
+		e.use.CompareAndSwap(b, b&^refreshBits|attempt*refreshUnit)
+}
+
+// inherit gives an entry the history of the one that it replaces. The result of an origin read
+// counts as unread, so that no background read is the reason for the next one.
+func (e *Entry) inherit(old *Entry) {
+	kept := historyBits
+	if e.Source == FromEvent || e.Verified == old.Verified {
+		kept |= usedBit
+	}
+	e.use.Store(old.use.Load() & kept)
+}
+
+// noteNew gives a new entry the history that it had before its eviction.
+func (t *Table) noteNew(e *Entry) {
+	v, epoch, reads := t.evictor.Load(), t.epoch.Load(), uint32(0)
+	if v.countNew(t.Len(), t.account.budget.random) {
 		epoch = (epoch + 1) & maxEpoch
-		s.epoch.Store(epoch)
+		t.epoch.Store(epoch)
 	}
 	if v != nil {
-		reads = v.learn(e.hash, epoch, entries)
+		reads = v.learn(e.hash, epoch, t.Len())
 	}
-	e.refBits.Store(e.refBits.Load()&^historyBits | newHistory(reads, epoch))
+	e.use.Store(newHistory(reads, epoch))
 }
 
 // countNew counts a new entry and reports whether it ends the epoch. A nil evictor has no counter
 // and ends epochs at random, so that the first evictions can already tell the entries apart.
-func (v *evictor) countNew(entries int) bool {
+func (v *evictor) countNew(entries int, random *rand.Rand) bool {
 	if v == nil {
-		return entries > 0 && rand.IntN(entries) < turnEpochs
+		return entries > 0 && random.IntN(entries) < turnEpochs
 	}
-	if v.added++; v.added*turnEpochs >= entries {
+	v.added++
+	if v.added*turnEpochs >= entries {
 		v.added = 0
 	}
 	return v.added == 0
@@ -166,39 +187,37 @@ func evictionRank(reads, since uint32, byRecency bool) uint32 {
 	}
 }
 
-// victim returns the slot of the next entry to evict.
-func (s *store) victim(t *table) (at int, found bool) {
-	v, epoch := s.ensureEvictor(t), s.epoch.Load()
-	byRecency := rand.Float64() < v.recency
-	var worst uint32
-	recent, compared := 0, min(comparedEntries, t.entries)
+// victim returns the next entry to evict from a table that has some.
+func (t *Table) victim() (worst *Entry) {
+	all := t.slots.Load()
+	v, epoch := t.ensureEvictor(len(all.at)), t.epoch.Load()
+	byRecency := t.account.budget.random.Float64() < v.recency
+	var worstRank uint32
+	recent, compared := 0, min(comparedEntries, all.entries)
 	for n := 0; n < compared; {
-		t.hand = (t.hand + 1) % len(t.slots)
-		e := t.slots[t.hand].Load()
-		if e == nil || e == tombstone {
+		var e *Entry
+		e, all.hand = all.next(all.hand)
+		if e == nil { // the hand starts again
 			continue
 		}
 		n++
-		h := e.refBits.Load()
+		h := e.use.Load()
 		reads, since := frequency(h, epoch), age(h, epoch)
 		if since < v.horizon.Load() {
-			recent += t.entries
+			recent += all.entries
 		}
-		if rank := evictionRank(reads, since, byRecency); !found || rank > worst {
-			at, worst, found = t.hand, rank, true
+		if rank := evictionRank(reads, since, byRecency); worst == nil || rank > worstRank {
+			worst, worstRank = e, rank
 		}
 	}
-	if found {
-		v.adjustHorizon(t, recent, compared, epoch)
-		e := t.slots[at].Load()
-		*v.ghost(e.hash) = e.refBits.Load()&historyBits | e.hash>>(32-frequencyShift)
-	}
-	return at, found
+	v.adjustHorizon(all, recent, compared, epoch)
+	*v.ghost(worst.hash) = worst.use.Load()&historyBits | worst.hash>>(32-frequencyShift)
+	return worst
 }
 
-// adjustHorizon moves the horizon to the age at which as many items were read since as the store
+// adjustHorizon moves the horizon to the age at which as many items were read since as the table
 // has entries. Recent is the sum over the compared entries.
-func (v *evictor) adjustHorizon(t *table, recent, compared int, epoch uint32) {
+func (v *evictor) adjustHorizon(t *slots, recent, compared int, epoch uint32) {
 	for i := range compared {
 		g := v.ghosts[(t.hand+i)%len(v.ghosts)]
 		if g != 0 && age(g, epoch) < v.horizon.Load() {
@@ -214,20 +233,20 @@ func (v *evictor) adjustHorizon(t *table, recent, compared int, epoch uint32) {
 }
 
 // ensureEvictor returns the evictor, with as many ghosts as the table has slots.
-func (s *store) ensureEvictor(t *table) *evictor {
-	v := s.evictor.Load()
-	if v != nil && len(v.ghosts) == len(t.slots) {
+func (t *Table) ensureEvictor(size int) *evictor {
+	v := t.evictor.Load()
+	if v != nil && len(v.ghosts) == size {
 		return v
 	}
 	if v == nil {
 		v = &evictor{recency: 0.5}
 		v.horizon.Store(turnEpochs)
-		s.evictor.Store(v)
-		s.tenant.charge(evictorSize)
+		t.evictor.Store(v)
+		t.account.Charge(evictorSize)
 	}
 	old := v.ghosts
-	v.ghosts = make([]uint32, len(t.slots))
-	s.tenant.charge(ghostSize * int64(len(v.ghosts)-len(old)))
+	v.ghosts = make([]uint32, size)
+	t.account.Charge(ghostSize * int64(len(v.ghosts)-len(old)))
 	for i := range v.ghosts {
 		if len(old) > 0 {
 			v.ghosts[i] = old[i%len(old)]

@@ -1,0 +1,217 @@
+package table
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"github.com/tenantry/tenantry/cache/internal/clock"
+	"github.com/tenantry/tenantry/cache/internal/due"
+)
+
+// State says what an entry holds. The documentation of package cache shows what changes it.
+type State uint8
+
+// The states.
+const (
+	Trusted     State = iota // the origin's value, or that of the event with the next version
+	Provisional              // an event's value that the origin has not confirmed (C4)
+	Disputed                 // an event's value that the origin contradicts, or may (C3)
+	Outdated                 // a value that an event has declared old
+	Behind                   // the origin's value, which lacks the change of an event (C3)
+	Stub                     // no value: the item may exist, and may have a floor
+)
+
+// IsValid reports whether there is a value or an absence that no event has declared old.
+func (s State) IsValid() bool { return s <= Disputed }
+
+// Source says who has shown the value of an entry.
+type Source uint8
+
+// The sources.
+const (
+	FromOrigin Source = iota
+	FromEvent
+	FromBoth // the origin, in agreement with the last event
+)
+
+// Generation tells whether there was a doubt since a value was verified. The upper half belongs to
+// the bus connection, the lower half to the kind. Both only rise.
+type Generation uint64
+
+// Started reports whether the bus had confirmed the channels (C1). If not, nothing is verified.
+func (g Generation) Started() bool { return uint32(g) != 0 }
+
+// Head is the part of an entry that has a fixed size.
+type Head struct {
+	Version    uint64        // valid if Versioned
+	Floor      uint64        // the highest version of an event or a document
+	Generation Generation    // in which the value was verified
+	Verified   clock.Instant // start of the verifying origin read, or arrival of the event
+	Expires    clock.Instant
+	Lag        uint16 // from Verified until the value had been read; see [LagSince]
+	State      State
+	Next       due.Reason // of the read that the entry waits for
+	Source     Source
+
+	Versioned      bool
+	Absent         bool // the item does not exist
+	FloorFromEvent bool // no origin read has had the version Floor
+}
+
+// Draft is an entry that can still be changed.
+type Draft struct {
+	Head
+	Key   string
+	Value []byte
+	ETag  string
+	Due   clock.Instant // of the next read; see [Entry.Due]
+}
+
+// Entry is an item in memory. It is immutable except for use. It has no pointers, and begins a
+// block that goes on with the key, the value, and a tail: the due time if there is one, the ETag,
+// and zeros. That is one allocation, which the garbage collector does not scan.
+type Entry struct {
+	Head
+	hash     uint32 // of the key
+	valueLen uint32
+	keyLen   uint16
+	tailLen  uint16
+	use      atomic.Uint32 // see eviction.go
+}
+
+const (
+	entrySize = int(unsafe.Sizeof(Entry{}))
+	// MaxETag is the length of the longest ETag that is kept.
+	MaxETag = 256
+)
+
+// dueLen returns the size of the due time. All second reads of a table have the same one, so the
+// entries of a first list need no room for it.
+func (h *Head) dueLen() int {
+	if h.Next == due.None || h.Next == due.Second {
+		return 0
+	}
+	return int(unsafe.Sizeof(clock.Instant(0)))
+}
+
+// Entry returns a copy of the draft.
+func (d *Draft) Entry() *Entry {
+	etag := d.ETag
+	if len(etag) > MaxETag || strings.IndexByte(etag, 0) >= 0 {
+		etag = ""
+	}
+	tailAt := entrySize + len(d.Key) + len(d.Value)
+	block := slices.Grow([]uint64(nil), (tailAt+d.dueLen()+len(etag)+7)/8)
+	e := (*Entry)(unsafe.Pointer(unsafe.SliceData(block)))
+	e.Head, e.keyLen, e.valueLen = d.Head, uint16(len(d.Key)), uint32(len(d.Value))
+	e.tailLen = uint16(8*cap(block) - tailAt) // to the end of the allocation, so charges are exact
+	copy(e.block()[entrySize:], d.Key)
+	copy(e.Value(), d.Value)
+	if d.dueLen() > 0 {
+		binary.NativeEndian.PutUint64(e.tail(), uint64(d.Due))
+	}
+	copy(e.tail()[d.dueLen():], etag)
+	return e
+}
+
+// Draft returns a draft of the next entry of the item.
+func (e *Entry) Draft() Draft {
+	return Draft{Head: e.Head, Key: e.Key(), Value: e.Value(), ETag: e.ETag(), Due: e.Due()}
+}
+
+// Bytes returns the size of the entry's allocation.
+func (e *Entry) Bytes() int64 {
+	return int64(entrySize) + int64(e.keyLen) + int64(e.valueLen) + int64(e.tailLen)
+}
+
+func (e *Entry) block() []byte { return unsafe.Slice((*byte)(unsafe.Pointer(e)), e.Bytes()) }
+
+func (e *Entry) tail() []byte { return e.block()[e.Bytes()-int64(e.tailLen):] }
+
+// Key returns the key. It shares the memory of the entry, so clone it to keep it.
+func (e *Entry) Key() string {
+	return unsafe.String((*byte)(unsafe.Pointer(e)), entrySize+int(e.keyLen))[entrySize:]
+}
+
+// Value returns the canonical value. Its capacity is its length, so that append copies it.
+func (e *Entry) Value() []byte {
+	begin := entrySize + int(e.keyLen)
+	return unsafe.Slice((*byte)(unsafe.Pointer(e)), begin+int(e.valueLen))[begin:]
+}
+
+// ETag returns the validator of the value, or "".
+func (e *Entry) ETag() string {
+	etag, _, _ := bytes.Cut(e.tail()[e.dueLen():], []byte{0})
+	return string(etag)
+}
+
+// Due returns the time of the next read. It is 0 without one, and for [due.Second].
+func (e *Entry) Due() clock.Instant {
+	if e.dueLen() == 0 {
+		return 0
+	}
+	return clock.Instant(binary.NativeEndian.Uint64(e.tail()))
+}
+
+// ReadBy returns the instant by which the value had been read or announced.
+func (e *Entry) ReadBy() clock.Instant {
+	if e.Lag == math.MaxUint16 { // it did not fit
+		return clock.End
+	}
+	return e.Verified.Add(time.Duration(e.Lag) * time.Millisecond)
+}
+
+// LagSince returns the lag of a read in milliseconds, rounded up.
+func LagSince(start, now clock.Instant) uint16 {
+	return uint16(min((now.Sub(start)+time.Millisecond-1)/time.Millisecond, math.MaxUint16))
+}
+
+// The entry may be nil for the methods below.
+
+// Is reports whether there is an entry in one of the states.
+func (e *Entry) Is(states ...State) bool { return e != nil && slices.Contains(states, e.State) }
+
+// IsValid reports whether there is an entry in a valid state.
+func (e *Entry) IsValid() bool { return e != nil && e.State.IsValid() }
+
+// IsUnconfirmed reports whether the entry is Provisional or Disputed.
+func (e *Entry) IsUnconfirmed() bool { return e.IsValid() && e.State != Trusted }
+
+// InDispute reports whether the entry is Disputed or Behind.
+func (e *Entry) InDispute() bool { return e.Is(Disputed, Behind) }
+
+// HasItem reports whether the entry has the value of an item, however old.
+func (e *Entry) HasItem() bool { return e != nil && e.State != Stub && !e.Absent }
+
+// AwaitsCheck reports whether the entry waits for a read that follows an event.
+func (e *Entry) AwaitsCheck() bool { return e != nil && e.Next.IsCheck() }
+
+// AwaitsRecheck reports whether the entry waits for a check other than a confirmation.
+func (e *Entry) AwaitsRecheck() bool { return e.AwaitsCheck() && e.Next != due.Confirm }
+
+// HighestVersion returns the highest version known for the item.
+func (e *Entry) HighestVersion() uint64 {
+	switch {
+	case e == nil:
+		return 0
+	case e.Versioned:
+		return max(e.Version, e.Floor)
+	}
+	return e.Floor
+}
+
+// Has reports whether the entry has a value, or an absence.
+func (e *Entry) Has(value []byte, absent bool) bool {
+	return e != nil && e.State != Stub && e.Absent == absent && bytes.Equal(e.Value(), value)
+}
+
+// Matches reports whether the entry has the value and the version of a draft.
+func (e *Entry) Matches(d *Draft) bool {
+	return e.Has(d.Value, d.Absent) && e.Versioned == d.Versioned && e.Version == d.Version
+}

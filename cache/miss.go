@@ -1,0 +1,230 @@
+package cache
+
+import (
+	"context"
+	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/demand"
+)
+
+// miss is a read that memory could not answer.
+type miss struct {
+	tenant  *Tenant
+	kind    *Kind
+	key     string
+	options ReadOptions
+	arrival instant
+	waited  bool            // for the origin
+	list    <-chan struct{} // closed at the end of a slow list that may answer the read, or nil
+	ended   chan struct{}   // closed at the end of a miss that has joined a list, or nil
+
+	// A decision sets these when it begins to wait for an origin that is behind.
+	deadline <-chan time.Time
+	awaited  uint64 // a version, or 0
+}
+
+// read answers a miss from the origin. If the origin fails or is too slow, it answers with a STALE
+// value, if one may be served.
+func (m *miss) read(ctx context.Context) (Answer, error) {
+	m.tenant.touch(m.arrival)
+	m.noteExpiry()
+	a, err := m.resolve(ctx)
+	switch {
+	case err != nil || !m.waited || a.Source != SourceMemory:
+	case a.State == Provisional: // the origin contradicts it
+		a.Source = SourceEvent
+	default:
+		a.Source = SourceOrigin
+	}
+	return a, err
+}
+
+// resolve waits for a list or for flights until one of them, or memory, has an answer.
+func (m *miss) resolve(ctx context.Context) (Answer, error) {
+	defer m.leaveList()
+	if refusal := m.awaitList(ctx); refusal != nil {
+		return m.fallBack(refusal)
+	}
+	if fault := m.checkListed(); fault != nil {
+		return m.fallBack(fault)
+	}
+	if m.waited && ctx.Err() != nil {
+		return Answer{}, m.giveUp(ctx)
+	}
+	return m.awaitFlights(ctx)
+}
+
+// awaitFlights reads the item, until a flight or memory has an answer.
+func (m *miss) awaitFlights(ctx context.Context) (Answer, error) {
+	softTimeout := m.softTimeout()
+	for {
+		f, joined, a := m.join(ctx)
+		if f == nil {
+			return a, nil
+		}
+		select {
+		case <-f.done:
+			m.waited = m.waited || f.askedOrigin()
+		case <-m.list:
+			m.list, softTimeout = nil, m.softTimeout()
+			continue
+		case <-softTimeout:
+			m.waited, softTimeout = true, nil
+			if a, ok := m.substitute(true); ok {
+				return a, nil
+			}
+			if !f.wait(ctx) {
+				return Answer{}, m.giveUp(ctx)
+			}
+		case <-m.deadline:
+			return Answer{}, m.giveUp(ctx)
+		case <-ctx.Done():
+			return Answer{}, m.giveUp(ctx)
+		}
+		switch {
+		case !joined: // it only waited for the flight to end
+		case f.err != nil:
+			return m.fallBack(f.err)
+		case m.mustWait(f):
+			if err := m.pause(ctx, f); err != nil {
+				return Answer{}, err
+			}
+		default:
+			return m.answer(f)
+		}
+	}
+}
+
+// noteExpiry counts the miss for the adaptive TTL if its cause is an expired entry. Absent items do
+// not count, because their TTL does not adapt.
+func (m *miss) noteExpiry() {
+	t, s := m.tenant, m.tenant.stores.get(m.kind)
+	if s == nil || m.kind.Class != Reference || t.cache.adaptiveTTL.Load().Max == 0 {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := s.table.Get(m.key)
+	if s.adaptive != nil && e.IsValid() && !e.Absent && m.arrival >= e.Expires {
+		s.adaptive.misses++
+	}
+}
+
+// join returns a flight that will answer the read, and starts one if needed. If too many are in
+// flight, it returns one only to wait for its end, and joined is false. It returns no flight, but
+// an answer, if another flight has filled the entry in the meantime.
+func (m *miss) join(ctx context.Context) (f *flight, joined bool, a Answer) {
+	t := m.tenant
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if a, ok := m.remember(); ok {
+		return nil, false, a
+	}
+	if f := m.recall(); f != nil {
+		return f, true, a
+	}
+	item, earliest := itemKey{m.kind, m.key}, m.earliestStart()
+	f, joined = t.flights.find(item, func(f *flight) bool { return !f.revoked && f.start >= earliest })
+	if f == nil {
+		f, joined = newFlight(t, item, demand.Item), true
+		f.launch(context.WithoutCancel(ctx))
+	}
+	f.request.demand.Raise(demand.Item)
+	return f, joined, Answer{}
+}
+
+// remember returns an answer that has arrived in memory since the miss, and counts it. Callers hold
+// the tenant's mutex.
+func (m *miss) remember() (a Answer, ok bool) {
+	s := m.tenant.stores.get(m.kind)
+	if s == nil {
+		return a, false
+	}
+	if !m.waited {
+		ok = s.read(m.key, &m.options, &a)
+	} else if a, ok = s.peek(m.key, &m.options); ok {
+		m.count(resultMiss)
+	}
+	if ok {
+		return a, ok
+	}
+	if a, ok = m.rememberSides(s); ok {
+		m.count(resultHit)
+	}
+	return a, ok
+}
+
+// earliestStart returns the earliest start of a flight that may answer the read. With a MinVersion
+// or after an event, this is the arrival of the read, because the origin may just have caught up. A
+// client cannot name an answer that is later than the arrival.
+func (m *miss) earliestStart() instant {
+	o, maxAge := &m.options, m.tenant.cache.cfg.Bound
+	if o.HasMaxAge {
+		maxAge = min(maxAge, o.MaxAge)
+	}
+	if o.MinVersion > 0 || o.followsEvent() {
+		maxAge = 0
+	}
+	return max(m.arrival.Add(-maxAge), min(instant(o.ReadBy), m.arrival))
+}
+
+// answer returns the result of a flight, or a newer value from memory.
+func (m *miss) answer(f *flight) (Answer, error) {
+	if a, ok := m.announced(f); ok {
+		m.count(resultMiss)
+		return a, nil
+	}
+	a := m.grade(f)
+	if f.cached && a.State == Stale {
+		if newer, ok := m.lastResort(false); ok && newer.AsOf > a.AsOf {
+			m.countSubstitute(newer.State)
+			return newer, nil
+		}
+	}
+	if m.options.tooOld(&a, f.cached) {
+		m.count(resultFailed)
+		return Answer{}, ErrTooOld
+	}
+	if err := m.tenant.cache.checkAge(m.kind, &a, &m.options, f.cached); err != nil {
+		return m.fallBack(err)
+	}
+	if f.revalidated {
+		m.count(resultRevalidated)
+	} else {
+		m.count(resultMiss)
+	}
+	return a, nil
+}
+
+// grade returns the result of a flight with its age and state.
+func (m *miss) grade(f *flight) Answer {
+	a, t := f.answer, m.tenant
+	now := t.cache.clock.Now()
+	a.Age, a.ReadBy = now.Sub(instant(a.AsOf)), time.Duration(now)
+	s := t.stores.get(m.kind)
+	var proof instant
+	if s != nil {
+		proof = s.bus.lastProof()
+	}
+	isProven := s != nil && f.kept != nil && now < f.kept.Expires &&
+		s.isProven(f.kept.Generation, proof, now)
+	if isProven {
+		a.TTL = s.copyTTL(f.kept, proof, now)
+	}
+	mayLag := f.verdict.FreshUntil != 0 && m.arrival >= f.verdict.FreshUntil
+	if f.outdated || mayLag || a.Age > t.cache.cfg.Bound && !isProven {
+		a.State = Stale
+	}
+	return a
+}
+
+// count counts the read and its duration.
+func (m *miss) count(result int) {
+	s := m.tenant.stores.get(m.kind)
+	if s == nil { // the tenant is closed
+		m.tenant.cache.readTotals(m.kind)[result].Add(1)
+		return
+	}
+	s.reads.missTime.Add(int64(m.tenant.cache.clock.Now().Sub(m.arrival)))
+	s.reads.count(result)
+}

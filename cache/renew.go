@@ -1,0 +1,112 @@
+package cache
+
+import (
+	"context"
+	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/clock"
+	"github.com/tenantry/tenantry/cache/internal/due"
+)
+
+// Loader is the node that runs a cache. The cache renews a current list by itself. It leaves the
+// other lists of [Tenant.ScheduleLists] to the loader, because another node may have them.
+type Loader interface {
+	// Follows reports whether another node reads the lists of a tenant, so that the loader also sees
+	// to the current ones. It must not wait.
+	Follows(tenant string) bool
+	// ListsDue says that the time of a list has come, and that the loader must see to it. A first
+	// list and a doubt need not cause a call. It must not wait.
+	ListsDue(tenant string)
+	// Renewed gets the result of a list that the cache has renewed, as from [Tenant.Refresh].
+	Renewed(ctx context.Context, tenant string, kind *Kind, err error)
+}
+
+// SetLoader sets the loader. Call it before the first tenant.
+func (c *Cache) SetLoader(l Loader) { c.loader = l }
+
+// alone is the [Loader] and the [Leader] of a cache without a node.
+type alone struct{}
+
+func (alone) Follows(string) bool                           { return false }
+func (alone) ListsDue(string)                               {}
+func (alone) Renewed(context.Context, string, *Kind, error) {}
+func (alone) Exists(string) bool                            { return false }
+
+func (alone) Peek(context.Context, string, *Kind, string) (a Answer, ok bool) { return a, false }
+
+// SetPace limits the background requests in a second that no event has caused. Default 500.
+func (c *Cache) SetPace(perSecond int) { c.queue.SetPace(perSecond) }
+
+// Pace waits for the turn of a loader's request; see [Tenant.Refresh]. It needs [Cache.Run], and
+// fails only if ctx ends.
+func (c *Cache) Pace(ctx context.Context) error { return c.queue.Wait(ctx, due.Load) }
+
+// paceOfPages returns the pace of a list whose first request has had its turn.
+func (c *Cache) paceOfPages() func(context.Context) error {
+	requests := 0
+	return func(ctx context.Context) error {
+		requests++
+		if requests == 1 {
+			return nil
+		}
+		return c.queue.Wait(ctx, due.Page)
+	}
+}
+
+// renewer starts the due lists of a tenant. They share one [due.Review] in the queue, at the time
+// of the earliest, and then one turn as a [due.List].
+type renewer struct{ tenant *Tenant }
+
+// lookAgain is the time between two reviews of a due list that must wait for the bus or a leader.
+const lookAgain = time.Second
+
+// plan plans a turn by the given time. It needs no lock.
+func (r renewer) plan(why due.Reason, at instant) {
+	if at != clock.End {
+		r.tenant.cache.queue.PlanBy(due.Read{Reader: r, Reason: why, At: at})
+	}
+}
+
+// Start implements [due.Reader].
+func (r renewer) Start(turn due.Turn) (requests int) {
+	t, loader := r.tenant, r.tenant.cache.loader
+	follows, needsLoader := loader.Follows(t.name), false
+	t.mu.Lock()
+	now := t.cache.clock.Now()
+	for s := range t.stores.all {
+		l := &s.list
+		switch at := l.plannedAt(); {
+		case l.fetch != nil: // its end plans the next review
+		case at > now:
+			r.plan(due.Review, at)
+		case l.isScheduled() && !l.isCurrent():
+			needsLoader = needsLoader || l.ReadAt != 0 || l.Failures > 0
+		case !s.isFollowed():
+			r.plan(due.Review, now.Add(lookAgain))
+		case l.isScheduled() && follows:
+			needsLoader = true
+			r.plan(due.Review, now.Add(lookAgain))
+		case turn.Reason == due.Review:
+			r.plan(due.List, now)
+		default:
+			r.renew(l, turn.Release)
+			requests++
+		}
+	}
+	t.mu.Unlock()
+	if needsLoader {
+		loader.ListsDue(t.name)
+	}
+	return requests
+}
+
+func (r renewer) renew(l *listState, release func()) {
+	c := r.tenant.cache
+	l.startFetch(context.Background(), l.priority(), c.paceOfPages(), func(err error) {
+		release()
+		if l.isScheduled() {
+			c.loader.Renewed(c.running, r.tenant.name, l.store.kind, err)
+		}
+	})
+	l.fetch.OnSent = release
+}

@@ -1,0 +1,100 @@
+package cache
+
+import (
+	"context"
+	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/late"
+	"github.com/tenantry/tenantry/cache/internal/table"
+)
+
+// An event with a value and a version needs no read to be FRESH. But its transaction may have been
+// rolled back. So with [Kind.CheckEvents], the last event of a burst gets one recheck when the
+// origin has caught up. The leader of the tenant reads the origin, and other owners ask the leader.
+
+// Leader is the first owner of a tenant, which reads the origin for the others.
+type Leader interface {
+	// Exists reports whether another node leads a tenant. It runs with the tenant locked, and must
+	// not wait.
+	Exists(tenant string) bool
+	// Peek returns that node's answer from memory. It must not wait for the origin.
+	Peek(ctx context.Context, tenant string, kind *Kind, key string) (a Answer, ok bool)
+}
+
+// Follow sets the leader. Call it before the first event.
+func (c *Cache) Follow(l Leader) { c.leader = l }
+
+// checkCommit gives the trusted draft of an event its recheck, in place of that of an earlier
+// event. Any other recheck is never put off, and never left to the leader.
+func (s *store) checkCommit(d *table.Draft) {
+	lag := s.lag()
+	if !s.kind.CheckEvents || lag.MaxLag <= 0 {
+		return
+	}
+	at := lag.CaughtUp(d.Verified)
+	switch {
+	case d.Next == due.Recheck, d.Next == due.Expiry:
+		d.Next, d.Due = due.Recheck, min(d.Due, at)
+	case s.asksLeader(d.Key):
+		d.Next, d.Due = due.Rollback, at.Add(lag.Promised/2) // after the leader's own read
+	default:
+		d.Next, d.Due = due.Rollback, at
+	}
+}
+
+func (s *store) asksLeader(key string) bool {
+	return s.claims.get(key) != nil && s.tenant.cache.leader.Exists(s.tenant.name)
+}
+
+// tryLeader asks the leader in place of the origin. A check that is late has no time for that.
+func (r rereader) tryLeader(turn *due.Turn, e *entry) (started bool) {
+	s := r.store
+	if e.Next != due.Rollback || s.now().Sub(e.Due()) > s.bound()/4 || !s.asksLeader(turn.Key) {
+		return false
+	}
+	release := turn.Release
+	s.tenant.cache.reads.start(func() {
+		defer release()
+		r.askLeader(e)
+	})
+	return true
+}
+
+// askLeader ends the check of an entry if the leader has found the same at the origin. Otherwise
+// this node reads the origin. Callers hold no lock.
+func (r rereader) askLeader(e *entry) {
+	s, t, key := r.store, r.store.tenant, e.Key()
+	ctx, cancel := context.WithTimeout(t.cache.running, s.bound()/4)
+	defer cancel()
+	sent := s.now()
+	a, ok := t.cache.leader.Peek(ctx, t.name, s.kind, key)
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	d := e.Draft()
+	switch c := s.claims.get(key); {
+	case s.isClosed():
+	case s.table.Get(key) != e:
+		r.followUp(&result{key: key}, nil)
+	case ok && c != nil && confirms(&a, e, sent, s.lag().Promised):
+		c.Accept(statementOf(e), late.Agrees)
+		d.Next, d.FloorFromEvent = due.None, false
+		if s.isEarly(e) {
+			d.Next = due.Second
+		}
+		s.put(&d)
+	default:
+		d.Next = due.Recheck
+		s.put(&d)
+	}
+}
+
+// confirms reports whether another node has read the value of an event from the origin. An older
+// node names no source, so the answer must also be younger than the event.
+func confirms(a *Answer, e *entry, sent instant, promised time.Duration) bool {
+	wasRead := a.Source != SourceEvent && sent.Add(-a.Age) > e.Verified.Add(promised/2)
+	isSame := a.Versioned && a.Version == e.Version && !a.Absent &&
+		late.DigestOf(a.Value, false).Resembles(statementOf(e).Value)
+	return a.State == Fresh && wasRead && isSame
+}
