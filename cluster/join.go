@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// joiner contacts seeds and lost members, in one round after another.
+// joiner contacts seeds and lost members, in one sweep after another.
 type joiner struct {
 	cfg       *Config
 	log       *slog.Logger
@@ -24,7 +24,7 @@ type joiner struct {
 	name      *nameClaim
 	join      joinFunc
 	random    *rand.Rand
-	tried     chan struct{}  // closed after the first round
+	tried     chan struct{}  // closed after the first sweep
 	attempts  sync.WaitGroup // may outlast run; they end when the transport is shut down
 
 	hasJoined, hasWarned bool // for the log
@@ -44,7 +44,7 @@ func newJoiner(c *Cluster, join joinFunc) *joiner {
 func (j *joiner) run(ctx context.Context) {
 	defer time.AfterFunc(ownsNameAfter, j.name.claim).Stop()
 	for isFirst := true; ; isFirst = false {
-		wait := j.round(ctx)
+		wait := j.sweep(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -70,10 +70,10 @@ func (j *joiner) run(ctx context.Context) {
 	}
 }
 
-// round contacts all current targets. It returns the wait until the next round.
-func (j *joiner) round(ctx context.Context) (wait time.Duration) {
-	recheck, extra := j.schedule.beginRound()
-	if owner, taken := j.name.beginRound(); taken {
+// sweep contacts all current targets. It returns the wait until the next sweep.
+func (j *joiner) sweep(ctx context.Context) (wait time.Duration) {
+	recheck, extra := j.schedule.beginSweep()
+	if owner, taken := j.name.beginSweep(); taken {
 		recheck, extra = true, append(extra, owner)
 	}
 	targets, unresolved := j.targets(ctx, recheck, extra)
@@ -81,14 +81,14 @@ func (j *joiner) round(ctx context.Context) (wait time.Duration) {
 	if ctx.Err() != nil {
 		return 0
 	}
-	j.logRound(reached, errors.Join(unresolved, err))
-	j.name.endRound(reached > 0)
+	j.logSweep(reached, errors.Join(unresolved, err))
+	j.name.endSweep(reached > 0)
 	failed := unresolved != nil || reached < len(targets)
-	return j.schedule.endRound(reached > 0, failed, j.cfg.RejoinInterval, j.random)
+	return j.schedule.endSweep(reached > 0, failed, j.cfg.RejoinInterval, j.random)
 }
 
-// logRound logs the first success and the first failure before it, not each round.
-func (j *joiner) logRound(reached int, err error) {
+// logSweep logs the first success and the first failure before it, not each sweep.
+func (j *joiner) logSweep(reached int, err error) {
 	switch {
 	case len(j.cfg.Join) == 0 || j.hasJoined:
 	case reached > 0:
@@ -176,9 +176,9 @@ func (j *joiner) targets(ctx context.Context, recheck bool,
 	}
 	// Nodes that start together begin with different seeds.
 	add(j.ownShare(j.sample(seeds, len(seeds)), len(live)), isLive)
-	add(j.ownShare(j.sample(dead, maxDeadPerRound), len(live)), isLive)
+	add(j.ownShare(j.sample(dead, maxDeadPerSweep), len(live)), isLive)
 	add(extra, nil)
-	if some := j.sample(live, maxDeadPerRound); recheck && len(some) > 0 {
+	if some := j.sample(live, maxDeadPerSweep); recheck && len(some) > 0 {
 		add(some[:1], nil)
 		add(j.ownShare(some[1:], len(live)), nil)
 	}
@@ -221,40 +221,40 @@ func (j *joiner) sample(all []netip.AddrPort, n int) []netip.AddrPort {
 }
 
 const (
-	// minBackoff is the wait after the first failed round. It doubles with each further failure.
+	// minBackoff is the wait after the first failed sweep. It doubles with each further failure.
 	minBackoff = 500 * time.Millisecond
 	// maxFirstJoinWait is the longest wait of a node that has not reached anyone yet.
 	maxFirstJoinWait = 5 * time.Second
 	// For recentLoss after a death, the longest wait is a third of RejoinInterval.
 	recentLoss = 10 * time.Minute
-	// conflictRounds is the number of recheck rounds after a name conflict. If the first of the two
+	// conflictSweeps is the number of recheck sweeps after a name conflict. If the first of the two
 	// nodes is dead, they last until it is declared dead. They are granted once per conflictInterval.
-	conflictRounds   = 12
+	conflictSweeps   = 12
 	conflictInterval = 5 * time.Minute
-	// healRounds is the number of recheck rounds after two parts of a cluster have met. Gossip loses
+	// healSweeps is the number of recheck sweeps after two parts of a cluster have met. Gossip loses
 	// single members now and then, and would correct that only after pushPullInterval.
-	healRounds = 2
-	// contactRounds is the number of rounds that contact an address of contactSoon. The first answer
+	healSweeps = 2
+	// contactSweeps is the number of sweeps that contact an address of contactSoon. The first answer
 	// contains the state from before the member received this node's view, which may be the very
 	// suspicion that the member must refute.
-	contactRounds = 2
-	// maxDeadPerRound limits the dead members that a round contacts, and also the live ones.
-	maxDeadPerRound    = 8
+	contactSweeps = 2
+	// maxDeadPerSweep limits the dead members that a sweep contacts, and also the live ones.
+	maxDeadPerSweep    = 8
 	maxConcurrentJoins = 16
 	maxCallers         = 10 // see ownShare
 )
 
-// joinSchedule decides when the next round starts, and whether it rechecks live members. The
+// joinSchedule decides when the next sweep starts, and whether it rechecks live members. The
 // delegate updates it while memberlist's lock is held.
 type joinSchedule struct {
-	wake chan struct{} // signals that the next round should start soon
+	wake chan struct{} // signals that the next sweep should start soon
 
 	mu            sync.Mutex
-	backoff       time.Duration // the wait after the next failed round
-	rechecksLeft  int           // the next rounds follow quickly and contact live members, too
-	recheckedAt   time.Time     // when recheck last granted rounds
+	backoff       time.Duration // the wait after the next failed sweep
+	rechecksLeft  int           // the next sweeps follow quickly and contact live members, too
+	recheckedAt   time.Time     // when recheck last granted sweeps
 	lastLoss      time.Time
-	extra         map[netip.AddrPort]int // addresses to contact, and in how many rounds
+	extra         map[netip.AddrPort]int // addresses to contact, and in how many sweeps
 	everReached   bool
 	reachedNobody bool // since the start or the last loss
 }
@@ -266,7 +266,7 @@ func newJoinSchedule() *joinSchedule {
 	}
 }
 
-// memberLost starts quick rounds: a member died, or this node is cut off.
+// memberLost starts quick sweeps: a member died, or this node is cut off.
 func (s *joinSchedule) memberLost() {
 	s.mu.Lock()
 	s.lastLoss, s.backoff, s.reachedNobody = time.Now(), minBackoff, true
@@ -274,12 +274,12 @@ func (s *joinSchedule) memberLost() {
 	signal(s.wake)
 }
 
-// recheck starts recheck rounds, unless it did so recently.
+// recheck starts recheck sweeps, unless it did so recently.
 func (s *joinSchedule) recheck() {
 	s.mu.Lock()
 	granted := time.Since(s.recheckedAt) > conflictInterval
 	if granted {
-		s.recheckedAt, s.rechecksLeft = time.Now(), conflictRounds
+		s.recheckedAt, s.rechecksLeft = time.Now(), conflictSweeps
 	}
 	s.mu.Unlock()
 	if granted {
@@ -287,23 +287,23 @@ func (s *joinSchedule) recheck() {
 	}
 }
 
-// contactSoon adds an address to the next rounds.
+// contactSoon adds an address to the next sweeps.
 func (s *joinSchedule) contactSoon(at netip.AddrPort) {
 	s.mu.Lock()
 	if len(s.extra) < maxConcurrentJoins {
-		s.extra[at] = contactRounds
+		s.extra[at] = contactSweeps
 	}
 	s.mu.Unlock()
 	signal(s.wake)
 }
 
-// beginRound returns whether the round rechecks live members, and the addresses of contactSoon.
-func (s *joinSchedule) beginRound() (recheck bool, extra []netip.AddrPort) {
+// beginSweep returns whether the sweep rechecks live members, and the addresses of contactSoon.
+func (s *joinSchedule) beginSweep() (recheck bool, extra []netip.AddrPort) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for at, rounds := range s.extra {
+	for at, sweeps := range s.extra {
 		extra = append(extra, at)
-		if s.extra[at] = rounds - 1; rounds == 1 {
+		if s.extra[at] = sweeps - 1; sweeps == 1 {
 			delete(s.extra, at)
 		}
 	}
@@ -312,13 +312,13 @@ func (s *joinSchedule) beginRound() (recheck bool, extra []netip.AddrPort) {
 	return recheck, extra
 }
 
-// endRound returns the wait until the next round, of which half is random.
-func (s *joinSchedule) endRound(reached, failed bool, longest time.Duration,
+// endSweep returns the wait until the next sweep, of which half is random.
+func (s *joinSchedule) endSweep(reached, failed bool, longest time.Duration,
 	random *rand.Rand) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if reached && s.reachedNobody {
-		s.reachedNobody, s.rechecksLeft = false, max(s.rechecksLeft, healRounds)
+		s.reachedNobody, s.rechecksLeft = false, max(s.rechecksLeft, healSweeps)
 	}
 	if time.Since(s.lastLoss) < recentLoss {
 		longest /= 3
@@ -345,9 +345,9 @@ const (
 	// After ownsNameAfter without a conflict, a node owns its name: any other node with the same name
 	// came later.
 	ownsNameAfter = 10 * time.Second
-	// After quietRounds rounds without a conflict, the previous owner of a name has lost it, even if
+	// After quietSweeps sweeps without a conflict, the previous owner of a name has lost it, even if
 	// nobody was reached.
-	quietRounds = 3
+	quietSweeps = 3
 )
 
 // nameClaim tracks whether this node owns its name, or another live node had it first. The delegate
@@ -357,8 +357,8 @@ type nameClaim struct {
 	owned      bool
 	taken      bool
 	owner      netip.AddrPort // if taken
-	conflicted bool           // in the current round
-	quiet      int            // rounds since the last conflict
+	conflicted bool           // in the current sweep
+	quiet      int            // sweeps since the last conflict
 }
 
 // recordConflict records another node with this node's name.
@@ -377,23 +377,23 @@ func (n *nameClaim) conflict() (owner netip.AddrPort, taken bool) {
 	return n.owner, n.taken
 }
 
-func (n *nameClaim) beginRound() (owner netip.AddrPort, taken bool) {
+func (n *nameClaim) beginSweep() (owner netip.AddrPort, taken bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.conflicted = false
 	return n.owner, n.taken
 }
 
-// endRound gives the name to this node after a round without a conflict that reached someone, or
-// after quietRounds rounds without a conflict.
-func (n *nameClaim) endRound(reached bool) {
+// endSweep gives the name to this node after a sweep without a conflict that reached someone, or
+// after quietSweeps sweeps without a conflict.
+func (n *nameClaim) endSweep(reached bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.conflicted {
 		n.quiet = 0
 		return
 	}
-	if n.quiet++; reached || n.quiet >= quietRounds {
+	if n.quiet++; reached || n.quiet >= quietSweeps {
 		n.owned, n.taken = true, false
 	}
 }

@@ -334,13 +334,13 @@ func TestJoinNeedsFewOfManySeeds(t *testing.T) {
 
 func TestFewMembersContactALostOne(t *testing.T) {
 	for _, size := range []int{1, maxCallers, 50, 1000} {
-		const rounds = 100
+		const sweeps = 100
 		calls := 0
-		for range rounds * size {
+		for range sweeps * size {
 			j := joiner{random: rand.New(globalSource{})}
 			calls += len(j.ownShare([]netip.AddrPort{addrPort(1)}, size-1))
 		}
-		if want := rounds * min(size, maxCallers); calls < want*3/4 || calls > want*5/4 {
+		if want := sweeps * min(size, maxCallers); calls < want*3/4 || calls > want*5/4 {
 			t.Errorf("%d members made %d calls, want about %d", size, calls, want)
 		}
 	}
