@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// cluster is the [locator] of a Redis Cluster. It decides where a session subscribes, and which
+// cluster is the [locator] of a Redis Cluster. It decides where an attachment subscribes, and which
 // servers its proofs must cover.
 type cluster struct{ surveyor }
 
@@ -70,7 +70,7 @@ func (c *cluster) dial(ctx context.Context, conn int) (link, error) {
 	return c.connect(ctx, conn, p)
 }
 
-// plan has the servers of a session. If the plan changes, the session ends.
+// plan has the servers of an attachment. If the plan changes, the attachment ends.
 type plan struct {
 	groups []group
 	// outside is set if the proofs leave out servers. It has the reason.
@@ -79,7 +79,7 @@ type plan struct {
 	warning error
 }
 
-// group is a server at which a session subscribes, with all servers that accept events for it.
+// group is a server at which an attachment subscribes, with all servers that accept events for it.
 type group struct {
 	receiver *member
 	senders  []*member   // with the receiver

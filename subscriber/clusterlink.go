@@ -14,7 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// clusterLink is the [link] to a Redis Cluster. To its session it looks like one server.
+// clusterLink is the [link] to a Redis Cluster. To its attachment it looks like one server.
 //
 // A server sends events to each peer over one TCP connection, and never repeats what that has lost.
 // So a beat sends a copy through each sender, and then asks whether its connection to the receiver
@@ -156,7 +156,8 @@ func (s *sender) readCreated(reply *redis.Cmd) (int64, error) {
 			return field[int64](link, "create-time"), nil
 		}
 	}
-	return 0, &sessionError{CauseLink, fmt.Errorf("%s has no cluster link to %s", s.addr, s.to.addr)}
+	return 0, &attachmentError{CauseLink,
+		fmt.Errorf("%s has no cluster link to %s", s.addr, s.to.addr)}
 }
 
 // Beat implements [link].
@@ -210,7 +211,7 @@ func (l *clusterLink) sendCopy(ctx context.Context, s *sender, b beat,
 	case err != nil:
 		return state, err
 	case created != s.created:
-		return state, &sessionError{CauseLink,
+		return state, &attachmentError{CauseLink,
 			fmt.Errorf("the cluster link from %s to %s is new, so events may be lost", s.addr, s.to.addr)}
 	}
 	return state, nil

@@ -103,7 +103,7 @@ const (
 	// maxCommandChannels limits the channels of a command. Redis serves nobody else in the meantime:
 	// 100,000 channels take it 0.3 s.
 	maxCommandChannels = 1000
-	// replyWindow limits the subscription replies that a session waits for.
+	// replyWindow limits the subscription replies that an attachment waits for.
 	replyWindow = 10 * maxCommandChannels
 	// queueSlack is the room that QueueBytes needs beyond the largest event, for its channel name and
 	// its item in the queue.

@@ -14,17 +14,17 @@ import (
 	"unicode"
 )
 
-// conn is one of the subscriber's connections: its tenants, and one session after another.
+// conn is one of the subscriber's connections: its tenants, and one attachment after another.
 type conn struct {
 	*Subscriber
 	id            int
 	subscriptions *subscriptions
-	// These have room for one poke each. They make the session send subscription commands, send
-	// probes, and look for work in its dispatcher.
-	commandsDue, probeDue, wake chan struct{}
+	// These have room for one poke each. They make the attachment send subscription commands, send
+	// echoes, and look for work in its dispatcher.
+	commandsDue, echoDue, wake chan struct{}
 
-	// current is the running session, or nil.
-	current atomic.Pointer[session]
+	// current is the running attachment, or nil.
+	current atomic.Pointer[attachment]
 	// channels is the number of subscribed channels.
 	channels atomic.Int64
 	// published is whether the server acknowledged the last beat.
@@ -39,7 +39,7 @@ type conn struct {
 func newConn(s *Subscriber, id int) *conn {
 	c := &conn{
 		Subscriber: s, id: id,
-		commandsDue: make(chan struct{}, 1), probeDue: make(chan struct{}, 1),
+		commandsDue: make(chan struct{}, 1), echoDue: make(chan struct{}, 1),
 		wake: make(chan struct{}, 1),
 	}
 	c.subscriptions = newSubscriptions(len(s.kinds.Load().topics), c.commandsDue, c.wake)
@@ -47,18 +47,18 @@ func newConn(s *Subscriber, id int) *conn {
 }
 
 // The delay between two attempts doubles from minBackoff to maxBackoff. It starts again at
-// minBackoff after a session that was live.
+// minBackoff after an attachment that was live.
 const (
 	minBackoff = 50 * time.Millisecond
 	maxBackoff = 2 * time.Second
 )
 
-// run runs one session after another until ctx ends. It logs the first failure after a live
-// session, and later ones only if their reason is new.
+// run runs one attachment after another until ctx ends. It logs the first failure after a live
+// attachment, and later ones only if their reason is new.
 func (c *conn) run(ctx context.Context) {
 	backoff, logged := minBackoff, []string(nil)
 	for {
-		wasLive, err := c.runSession(ctx)
+		wasLive, err := c.runAttachment(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -98,26 +98,26 @@ func wordsOf(err error) string {
 	return strings.Join(strings.FieldsFunc(err.Error(), unicode.IsDigit), "")
 }
 
-// runSession runs one session. It returns whether the session was live, and why it ended.
-func (c *conn) runSession(ctx context.Context) (wasLive bool, err error) {
+// runAttachment runs one attachment. It returns whether the attachment was live, and why it ended.
+func (c *conn) runAttachment(ctx context.Context) (wasLive bool, err error) {
 	dialing, cancel := context.WithTimeout(ctx, c.cfg.ProofTTL)
 	to, err := c.locator.dial(dialing, c.id)
 	cancel()
 	if err != nil {
 		return c.setLive(false, err), err
 	}
-	if err := c.sessions.Acquire(ctx, 1); err != nil {
+	if err := c.attachments.Acquire(ctx, 1); err != nil {
 		_ = to.Close()
 		return false, err
 	}
-	defer c.sessions.Release(1)
-	s := newSession(c, to)
-	err = s.run(ctx)
+	defer c.attachments.Release(1)
+	a := newAttachment(c, to)
+	err = a.run(ctx)
 	c.channels.Store(0)
 	wasLive = c.setLive(false, err)
 	// If the server never answered, no event can be lost.
-	lost, ok := errors.AsType[*sessionError](err)
-	if ok && s.dispatcher.answered && ctx.Err() == nil {
+	lost, ok := errors.AsType[*attachmentError](err)
+	if ok && a.dispatcher.answered && ctx.Err() == nil {
 		c.handler.Doubt(c.id, lost.cause)
 	}
 	return wasLive, err

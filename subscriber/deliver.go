@@ -2,19 +2,18 @@ package subscriber
 
 import "time"
 
-// deliverer decodes the messages of a session, passes them to the [Handler], and follows their
+// deliverer decodes the messages of an attachment, passes them to the [Handler], and follows their
 // sequence numbers. Only the dispatcher uses it.
 type deliverer struct {
 	names     naming
 	kinds     Kinds
 	follows   func(tenant string) bool
-	handler   Handler
+	handler   fullHandler
 	metrics   *metrics
 	sequences sequences
 }
 
-// onMessage decodes an event and delivers it. Its sequence number never holds it back, and may only
-// raise a doubt afterward.
+// onMessage delivers the rows or the event of a followed tenant.
 func (d *deliverer) onMessage(item *queued) {
 	d.metrics.messages.Inc()
 	d.metrics.lastTime.SetToCurrentTime()
@@ -22,11 +21,17 @@ func (d *deliverer) onMessage(item *queued) {
 	if !ok || !d.follows(tenant) {
 		return
 	}
-	if h, ok := d.handler.(RowsHandler); ok && topic == RowsTopic {
-		h.Rows(tenant, item.payload)
+	if topic == RowsTopic {
+		d.handler.Rows(tenant, item.payload)
 		return
 	}
-	e, err := decode(tenant, topic, item.payload, d.kinds)
+	d.onEvent(tenant, topic, item.payload)
+}
+
+// onEvent decodes an event and delivers it. Its sequence number never holds it back, and may only
+// raise a doubt afterward.
+func (d *deliverer) onEvent(tenant, topic, message string) {
+	e, err := decode(tenant, topic, message, d.kinds)
 	if err != nil {
 		d.refuse(tenant, topic, err)
 		return

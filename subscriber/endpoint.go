@@ -88,11 +88,11 @@ func (l *endpointLink) Beat(ctx context.Context, b beat) (serverState, error) {
 	return state, err
 }
 
-// addressCheck is a beat of a session that takes a new connection.
+// addressCheck is a beat of an attachment that takes a new connection.
 type addressCheck struct {
-	session *session
-	link    *endpointLink
-	token   string
+	attachment *attachment
+	link       *endpointLink
+	token      string
 }
 
 // watchAddress checks the address once in each DialInterval, until ctx ends.
@@ -115,12 +115,13 @@ func (s *Subscriber) watchAddress(ctx context.Context) {
 	}
 }
 
-// checkAddress publishes a beat for each session as a new publisher would: it resolves the address
-// again, and connects. If the address leads to another master now, the beats do not return.
+// checkAddress publishes a beat for each attachment as a new publisher would: it resolves the
+// address again, and connects. If the address leads to another master now, the beats do not return.
 //
-// A failure says nothing about the sessions. They could not connect again either, so they go on
+// A failure says nothing about the attachments. They could not connect again either, so they go on
 // with weak proofs. But a timeout may only mean that this machine or the network has stalled. It
-// counts if the session's own connection was quick meanwhile, and checkAddress then returns true.
+// counts if the attachment's own connection was quick meanwhile, and checkAddress then returns
+// true.
 func (s *Subscriber) checkAddress(ctx context.Context, timeout time.Duration) (timedOut bool) {
 	began := time.Now()
 	checks := s.beginChecks(began)
@@ -134,18 +135,18 @@ func (s *Subscriber) checkAddress(ctx context.Context, timeout time.Duration) (t
 	wokeLate := took > timeout+s.cfg.patience()/2
 	for _, c := range checks {
 		if errors.Is(err, ErrWrongServer) {
-			c.session.fail(CauseRole, err)
+			c.attachment.fail(CauseRole, err)
 			continue
 		}
 		c.link.setFailure(err)
 		switch {
 		case published:
-			c.session.expectBeat(c.token, began)
+			c.attachment.expectBeat(c.token, began)
 		case took >= timeout && (wokeLate || !c.link.wasQuickSince(began)):
 		default:
 			timedOut = took >= timeout
 			c.link.checked.Store(&began)
-			poke(c.session.probeDue) // its own beat gives the proof
+			poke(c.attachment.echoDue) // its own beat gives the proof
 		}
 	}
 	return timedOut
@@ -158,21 +159,22 @@ func (l *endpointLink) wasQuickSince(t time.Time) bool {
 	return isRecent && l.slow.Load().Before(t)
 }
 
-// beginChecks returns a check for each session that has an [endpointLink] and gets its beats.
+// beginChecks returns a check for each attachment that has an [endpointLink] and gets its beats.
 func (s *Subscriber) beginChecks(now time.Time) (checks []addressCheck) {
 	for _, c := range s.conns {
-		session := c.current.Load()
-		if session == nil {
+		attachment := c.current.Load()
+		if attachment == nil {
 			continue
 		}
-		link, ok := session.link.(*endpointLink)
+		link, ok := attachment.link.(*endpointLink)
 		switch {
 		case !ok:
-		case session.pingProof.Load() != nil: // the server does not permit beats, but may do so later
+		case attachment.pingProof.Load() != nil: // the server does not permit beats, but may do so later
 			link.checked.Store(&now)
-		case session.beatState.Load() == beatSubscribed:
-			check := addressCheck{session, link, token()}
-			session.beats.add(check.token, probe{sent: now, onReturn: func() { link.checked.Store(&now) }})
+		case attachment.beatState.Load() == beatSubscribed:
+			check := addressCheck{attachment, link, token()}
+			returned := func() { link.checked.Store(&now) }
+			attachment.beats.add(check.token, echo{sent: now, onReturn: returned})
 			checks = append(checks, check)
 		}
 	}
@@ -186,10 +188,10 @@ func publishChecks(ctx context.Context, cfg Config, checks []addressCheck) (bool
 		return false, err
 	}
 	defer conn.Close()
-	conn.answered = true // the sessions show that the settings of TLS are right
+	conn.answered = true // the attachments show that the settings of TLS are right
 	commands := []args{hello()}
 	for _, c := range checks {
-		commands = append(commands, args{"PUBLISH", c.session.beatChannel, c.token})
+		commands = append(commands, args{"PUBLISH", c.attachment.beatChannel, c.token})
 	}
 	replies, err := conn.ask(ctx, commands...)
 	if err != nil {

@@ -376,16 +376,16 @@ func newBenchmarkSubscriber(b *testing.B, cfg Config) *Subscriber {
 // BenchmarkDispatch measures an event's way from the queue to the handler.
 func BenchmarkDispatch(b *testing.B) {
 	s := newBenchmarkSubscriber(b, Config{Connections: 1})
-	session := newSession(s.conns[0], nil)
+	attachment := newAttachment(s.conns[0], nil)
 	for i := range 10_000 {
 		s.Follow(strconv.Itoa(i))
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		session.queue.push(queued{channel: "crm:123:credit-configs", payload: benchmarkEvent})
-		batch, _ := session.queue.take()
+		attachment.queue.push(queued{channel: "crm:123:credit-configs", payload: benchmarkEvent})
+		batch, _ := attachment.queue.take()
 		for i := range batch {
-			session.dispatcher.dispatch(b.Context(), &batch[i])
+			attachment.dispatcher.dispatch(b.Context(), &batch[i])
 		}
 	}
 }

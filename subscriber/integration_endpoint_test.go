@@ -55,7 +55,7 @@ func TestRedisEndpointSwitches(t *testing.T) {
 	cfg := config("redis://bus:secret@" + e.addr + "/0")
 	cfg.ProofTTL = 2 * time.Second
 	f := follow(t, cfg)
-	// On a busy machine, a late PONG may end the session first. Then the address switches back.
+	// On a busy machine, a late PONG may end the attachment first. Then the address switches back.
 	waitFor(t, "doubt of a beat", func() bool {
 		f.works()
 		e.target.Store(next)

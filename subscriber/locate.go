@@ -9,7 +9,7 @@ import (
 type locator interface {
 	// locate returns the servers for publishers and listeners.
 	locate(ctx context.Context) (route, error)
-	// dial connects a session of the subscriber's connection with this number.
+	// dial connects an attachment of the subscriber's connection with this number.
 	dial(ctx context.Context, conn int) (link, error)
 	// close ends the locator's own connections and goroutines, after all calls have returned.
 	close()
@@ -30,9 +30,9 @@ func newLocator(cfg Config) locator {
 	return &endpoint{cfg: cfg, cluster: newCluster(cfg)}
 }
 
-// link connects a session to the bus. After an error it is closed and never used again. Close may
-// be called at any time, from any goroutine. Together with the end of their contexts, it ends all
-// other calls.
+// link connects an attachment to the bus. After an error it is closed and never used again. Close
+// may be called at any time, from any goroutine. Together with the end of their contexts, it ends
+// all other calls.
 type link interface {
 	// Subscribe and Unsubscribe write one command: for the channels of one tenant, for the beats, or
 	// for the marks. Receive returns a reply for each channel.
@@ -48,7 +48,7 @@ type link interface {
 	Close() error
 }
 
-// beat is a message that a session publishes to itself.
+// beat is a message that an attachment publishes to itself.
 type beat struct {
 	channel, token string
 	// mark goes to markChannel, unless it is empty.
@@ -65,5 +65,5 @@ func (b beat) commands() []args {
 
 // topologyError reports that the servers of the bus have changed, or are not certain.
 func topologyError(format string, values ...any) error {
-	return &sessionError{CauseTopology, fmt.Errorf(format, values...)}
+	return &attachmentError{CauseTopology, fmt.Errorf(format, values...)}
 }

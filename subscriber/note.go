@@ -18,7 +18,7 @@ const (
 func (s *Subscriber) SendNote(note string) {
 	select {
 	case s.unsentNotes <- note:
-		poke(s.conns[0].probeDue)
+		poke(s.conns[0].echoDue)
 	default:
 	}
 }
@@ -26,16 +26,16 @@ func (s *Subscriber) SendNote(note string) {
 // Notes returns the channel of the notes that arrive. It is never closed.
 func (s *Subscriber) Notes() <-chan string { return s.unreadNotes }
 
-// nextNote returns the end of the session's next mark, or "". Notes wait for the subscription, so
-// that the session gets the answers.
-func (s *session) nextNote() string {
-	if s.id != 0 || s.beatState.Load() != beatSubscribed {
+// nextNote returns the end of the attachment's next mark, or "". Notes wait for the subscription,
+// so that the attachment gets the answers.
+func (a *attachment) nextNote() string {
+	if a.id != 0 || a.beatState.Load() != beatSubscribed {
 		return ""
 	}
 	select {
-	case note := <-s.unsentNotes:
-		if len(s.unsentNotes) > 0 {
-			poke(s.probeDue)
+	case note := <-a.unsentNotes:
+		if len(a.unsentNotes) > 0 {
+			poke(a.echoDue)
 		}
 		return noteStart + note
 	default:
@@ -44,10 +44,10 @@ func (s *session) nextNote() string {
 }
 
 // passNote passes on the note of a mark, if it has one.
-func (s *session) passNote(mark string) {
-	if _, note, ok := strings.Cut(mark, noteStart); ok && s.id == 0 {
+func (a *attachment) passNote(mark string) {
+	if _, note, ok := strings.Cut(mark, noteStart); ok && a.id == 0 {
 		select {
-		case s.unreadNotes <- note:
+		case a.unreadNotes <- note:
 		default:
 		}
 	}

@@ -40,7 +40,7 @@ const controlReserve = 2 * replyWindow
 // takeBatch is the maximum number of items per take. Their room is free again at the next take.
 const takeBatch = 256
 
-// queue carries the items of a session in order. Neither push nor take ever waits for the other
+// queue carries the items of an attachment in order. Neither push nor take ever waits for the other
 // side.
 type queue struct {
 	maxItems, maxBytes int             // of messages

@@ -3,42 +3,41 @@ package subscriber
 import (
 	"context"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 )
 
-// This file follows a message from the socket to the [Handler]: the session's reader puts it into
-// the queue, and the dispatcher takes it out. It leaves events to the [deliverer].
+// This file follows a message from the socket to the [Handler]: the attachment's reader puts it
+// into the queue, and the dispatcher takes it out. It leaves events to the [deliverer].
 
-// read queues everything that the server sends, until the session ends. It never waits for the
+// read queues everything that the server sends, until the attachment ends. It never waits for the
 // dispatcher.
-func (s *session) read(ctx context.Context) {
-	defer s.queue.close()
+func (a *attachment) read(ctx context.Context) {
+	defer a.queue.close()
 	for {
-		item, err := s.link.Receive(ctx)
+		item, err := a.link.Receive(ctx)
 		if err != nil {
-			s.fail(CauseConnection, err)
+			a.fail(CauseConnection, err)
 			return
 		}
-		if !s.enqueue(s.classify(item)) {
-			s.fail(CauseOverflow, errOverflow)
+		if !a.enqueue(a.classify(item)) {
+			a.fail(CauseOverflow, errOverflow)
 			return
 		}
 	}
 }
 
 // classify tells the beats, the marks, and oversized messages from the other messages.
-func (s *session) classify(item queued) queued {
+func (a *attachment) classify(item queued) queued {
 	switch {
 	case item.kind != itemMessage:
-	case item.channel == s.beatChannel:
+	case item.channel == a.beatChannel:
 		return queued{kind: itemBeat, payload: tokenOf(item.payload)}
-	case item.channel == s.markChannel:
-		s.lastMark.Store(time.Now().UnixNano())
+	case item.channel == a.markChannel:
+		a.lastMark.Store(time.Now().UnixNano())
 		return queued{kind: itemMark, payload: tokenOf(item.payload)}
-	case len(item.payload) > s.cfg.MaxEventBytes:
+	case len(item.payload) > a.cfg.MaxEventBytes:
 		return queued{kind: itemOversized, channel: item.channel, size: len(item.payload)}
 	}
 	return item
@@ -55,28 +54,28 @@ func tokenOf(payload string) string {
 
 // enqueue queues an item, or drops a message or beat if the queue is full. It returns false if
 // there is no room for a reply, which means that the server sent more replies than it got commands.
-func (s *session) enqueue(item queued) bool {
+func (a *attachment) enqueue(item queued) bool {
 	switch {
-	case s.queue.push(item):
+	case a.queue.push(item):
 	case item.bounded():
-		s.metrics.dropped.Inc()
+		a.metrics.dropped.Inc()
 	case item.kind == itemBeat, item.kind == itemMark:
-		s.metrics.ignored.Inc()
+		a.metrics.ignored.Inc()
 	default:
 		return false
 	}
 	return true
 }
 
-// dispatcher handles the items of a session's queue and calls the [Handler]. Only the goroutine of
-// run uses it.
+// dispatcher handles the items of an attachment's queue and calls the [Handler]. Only the goroutine
+// of run uses it.
 type dispatcher struct {
-	*session
+	*attachment
 	// answered is set when the server has sent anything.
 	answered bool
 	// replies counts the subscription replies.
 	replies int64
-	// lastProof is the time of the newest proof. It is zero until the session is live.
+	// lastProof is the time of the newest proof. It is zero until the attachment is live.
 	lastProof time.Time
 	events    *deliverer
 	// heldUntil is set while a fence that has its proof waits for missing sequence numbers. It is
@@ -84,7 +83,8 @@ type dispatcher struct {
 	heldUntil time.Time
 }
 
-// run handles the queue until the session has ended and the queue is empty, or until parent ends.
+// run handles the queue until the attachment has ended and the queue is empty, or until parent
+// ends.
 func (d *dispatcher) run(parent, ctx context.Context) {
 	for {
 		batch, open := d.queue.take()
@@ -124,8 +124,8 @@ func (d *dispatcher) wait() {
 	}
 }
 
-// dispatch handles one item. After the session has failed, only events and their doubts count: they
-// are still valid, and the doubt about the session comes after them.
+// dispatch handles one item. After the attachment has failed, only events and their doubts count:
+// they are still valid, and the doubt about the attachment comes after them.
 func (d *dispatcher) dispatch(ctx context.Context, item *queued) {
 	d.answered = true
 	switch item.kind {
@@ -193,7 +193,7 @@ func (d *dispatcher) onControlReply(item *queued) {
 		d.fail(CauseConnection, fmt.Errorf("subscribe to heartbeats: %s", item.payload))
 	case d.beatState.CompareAndSwap(beatSubscribing, beatSubscribed):
 		d.channels.Add(1)
-		poke(d.probeDue) // from now on, beats return
+		poke(d.echoDue) // from now on, beats return
 	default:
 		d.fail(CauseReconnect, errUnexpectedReply)
 	}
@@ -201,9 +201,7 @@ func (d *dispatcher) onControlReply(item *queued) {
 
 // deny reports a tenant whose channels the server does not permit.
 func (d *dispatcher) deny(tenant, reason string, again bool) {
-	if h, ok := d.handler.(DenialHandler); ok {
-		h.Denied(d.id, tenant)
-	}
+	d.handler.Denied(d.id, tenant)
 	if again {
 		return
 	}
@@ -212,17 +210,6 @@ func (d *dispatcher) deny(tenant, reason string, again bool) {
 			"grant", "&"+d.names.start(tenant)+"*", "error", reason)
 	})
 	d.requestFirstProof()
-}
-
-// doubtDenied keeps the next proof from counting for denied tenants, if the handler cannot.
-func (d *dispatcher) doubtDenied() {
-	if _, ok := d.handler.(DenialHandler); ok {
-		return
-	}
-	tenants, _ := d.subscriptions.deniedTenants(math.MaxInt)
-	for _, tenant := range tenants {
-		d.handler.Gap(tenant, d.kinds.topics[0])
-	}
 }
 
 // repeatConfirmations confirms the tenants that were followed again while they were confirmed.
@@ -246,50 +233,50 @@ func (d *dispatcher) confirm(tenant string) {
 	d.requestFirstProof()
 }
 
-// requestFirstProof requests a probe when no tenant blocks the first proof anymore.
+// requestFirstProof requests an echo when no tenant blocks the first proof anymore.
 func (d *dispatcher) requestFirstProof() {
 	if d.lastProof.IsZero() && d.subscriptions.allConfirmed() {
-		poke(d.probeDue)
+		poke(d.echoDue)
 	}
 }
 
 // onPong handles the reply to a PING. The server replies in order, so the replies to all earlier
 // commands must have arrived. It is a proof only if the server does not permit beats.
-func (d *dispatcher) onPong(p probe, ok bool) {
+func (d *dispatcher) onPong(e echo, ok bool) {
 	if !ok {
 		return
 	}
-	if d.replies < p.replies {
+	if d.replies < e.replies {
 		d.fail(CauseReconnect, errMissingReply)
 		return
 	}
 	if limit := d.pingProof.Load(); limit != nil {
-		if p.proves = p.sent; limit.Before(p.sent) {
-			p.proves = *limit
+		if e.proves = e.sent; limit.Before(e.sent) {
+			e.proves = *limit
 		}
-		d.prove(p)
+		d.prove(e)
 	}
 }
 
 // onBeat handles a message on the beat channel. Anyone may publish there, so it ignores unknown
 // tokens. A beat proves nothing before the server has said that it is the bus.
 func (d *dispatcher) onBeat(token string) {
-	p, ok := d.beats.arrive(token)
+	e, ok := d.beats.arrive(token)
 	if !ok {
 		d.metrics.ignored.Inc()
 	}
-	if !p.expected {
+	if !e.expected {
 		return
 	}
-	if p.onReturn != nil {
-		p.onReturn()
+	if e.onReturn != nil {
+		e.onReturn()
 	}
-	d.prove(p)
+	d.prove(e)
 }
 
 // prove reports a proof, unless a newer one was reported. The first proof makes the connection
 // live.
-func (d *dispatcher) prove(p probe) {
+func (d *dispatcher) prove(e echo) {
 	if !d.subscriptions.allConfirmed() {
 		return
 	}
@@ -297,12 +284,11 @@ func (d *dispatcher) prove(p probe) {
 		d.setLive(true, nil)
 		d.log.Info("bus connection live", "conn", d.id)
 	}
-	if !p.proves.Before(d.lastProof) {
-		d.lastProof = p.proves
-		d.doubtDenied()
-		d.handler.Proof(d.id, p.proves)
+	if !e.proves.Before(d.lastProof) {
+		d.lastProof = e.proves
+		d.handler.Proof(d.id, e.proves)
 	}
-	if d.heldUntil.IsZero() && d.fences.reached(p.sent) {
+	if d.heldUntil.IsZero() && d.fences.reached(e.sent) {
 		d.heldUntil = time.Now().Add(reorderTime)
 		d.releaseFence()
 	}

@@ -67,7 +67,7 @@ func TestReplaceReconnectsWithNewTopics(t *testing.T) {
 	})
 }
 
-func TestReplaceWithoutSession(t *testing.T) {
+func TestReplaceWithoutAttachment(t *testing.T) {
 	kinds := namedKinds{topics: []string{"sites"}}
 	replace := func(t *testing.T, s *Subscriber) {
 		t.Helper()

@@ -17,7 +17,8 @@ const (
 	// maxSources limits the sources of a channel. A new one replaces the least recently used one,
 	// whose sequence starts again if it returns.
 	maxSources = 16
-	// maxStreams limits the streams of a session, to about 40 MB. Beyond it, any channel is forgotten.
+	// maxStreams limits the streams of an attachment, to about 40 MB. Beyond it, any channel is
+	// forgotten.
 	maxStreams = 1 << 17
 )
 
@@ -115,8 +116,8 @@ type gap struct {
 	deadline    time.Time
 }
 
-// sequences finds lost events by the sequence numbers of a session. The zero value is ready to use.
-// Only the dispatcher uses it.
+// sequences finds lost events by the sequence numbers of an attachment. The zero value is ready to
+// use. Only the dispatcher uses it.
 type sequences struct {
 	streams map[streamKey][]*stream // the most recently used first
 	count   int                     // of all streams

@@ -37,7 +37,8 @@ func (s *serverState) weaken(reason error) {
 	}
 }
 
-// setPublished takes the result of publishing a beat. It returns an error if the session must end.
+// setPublished takes the result of publishing a beat. It returns an error if the attachment must
+// end.
 func (s *serverState) setPublished(err error) error {
 	switch {
 	case redis.IsPermissionError(err):
@@ -77,8 +78,8 @@ type redisLink struct {
 	history string
 }
 
-// dialServer connects a session. The second connection goes to the address that the first one has
-// reached, not to another one that the host name may have.
+// dialServer connects an attachment. The second connection goes to the address that the first one
+// has reached, not to another one that the host name may have.
 func dialServer(ctx context.Context, c Config, addr string) (*redisLink, error) {
 	l := new(redisLink)
 	findRole := func(ctx context.Context, conn *redis.Conn) (err error) {

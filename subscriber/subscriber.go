@@ -21,13 +21,13 @@ type Subscriber struct {
 	kinds   atomic.Pointer[kindSet]
 	names   naming
 	created time.Time // heartbeats count from here
-	handler Handler
+	handler fullHandler
 	log     *slog.Logger
 	metrics *metrics
 	conns   []*conn
-	// sessions has a unit for each session, so that Replace can wait for the end of all.
-	sessions *semaphore.Weighted
-	locator  locator
+	// attachments has a unit for each attachment, so that Replace can wait for the end of all.
+	attachments *semaphore.Weighted
+	locator     locator
 	// deniedLines limits the log lines about denied tenants, whose names come from clients.
 	deniedLines rate.Sometimes
 
@@ -46,11 +46,12 @@ func New(cfg Config, kinds Kinds, h Handler, logger *slog.Logger,
 		return nil, fmt.Errorf("bus: %w", err)
 	}
 	s := &Subscriber{
-		cfg: cfg, names: cfg.naming(), created: time.Now(), handler: h, log: logger,
-		sessions: semaphore.NewWeighted(maxConnections), locator: newLocator(cfg),
+		cfg: cfg, names: cfg.naming(), created: time.Now(), log: logger,
+		attachments: semaphore.NewWeighted(maxConnections), locator: newLocator(cfg),
 		deniedLines: rate.Sometimes{First: 10, Interval: time.Second},
 		unsentNotes: make(chan string, maxUnsentNotes), unreadNotes: make(chan string, maxUnreadNotes),
 	}
+	s.handler = s.adapt(h)
 	set := newKindSet(kinds)
 	s.kinds.Store(set)
 	if err := CheckTopics(set.topics); err != nil {
@@ -90,7 +91,7 @@ func (s *Subscriber) Run(ctx context.Context) error {
 	return nil
 }
 
-// kindSet is the kinds that all sessions use until [Subscriber.Replace].
+// kindSet is the kinds that all attachments use until [Subscriber.Replace].
 type kindSet struct {
 	Kinds
 	topics []string // sorted, without duplicates
@@ -105,17 +106,17 @@ func newKindSet(kinds Kinds) *kindSet {
 	return s
 }
 
-// Replace replaces the kinds, whose topics must pass [CheckTopics]. It ends all sessions, waits
-// until the handler has learned of their doubts, and calls apply. Then the sessions begin again and
-// subscribe to the new topics. So the handler gets no event during apply, none of the old kinds
+// Replace replaces the kinds, whose topics must pass [CheckTopics]. It ends all attachments, waits
+// until the handler has learned of their doubts, and calls apply. Then the attachments begin again
+// and subscribe to the new topics. So the handler gets no event during apply, none of the old kinds
 // after it, and none of the new ones before.
 //
 // Replace may be called before, during, and after Run, but not by the handler. Calls must not
 // overlap.
 func (s *Subscriber) Replace(kinds Kinds, apply func()) {
 	s.kinds.Load().replace()
-	_ = s.sessions.Acquire(context.Background(), maxConnections)
-	defer s.sessions.Release(maxConnections)
+	_ = s.attachments.Acquire(context.Background(), maxConnections)
+	defer s.attachments.Release(maxConnections)
 	s.kinds.Store(newKindSet(kinds))
 	apply()
 }
@@ -153,11 +154,11 @@ func (s *Subscriber) Connections() int { return len(s.conns) }
 // confirmed (C1), otherwise nil.
 func (s *Subscriber) Channels(tenant string) []string {
 	c := s.conns[s.Conn(tenant)]
-	session := c.current.Load()
-	if session == nil || !c.subscriptions.isConfirmed(tenant) {
+	attachment := c.current.Load()
+	if attachment == nil || !c.subscriptions.isConfirmed(tenant) {
 		return nil
 	}
-	return s.names.channels(tenant, session.kinds.topics)
+	return s.names.channels(tenant, attachment.kinds.topics)
 }
 
 // ConnStatus is the state of a connection.

@@ -171,7 +171,7 @@ func TestDialsUntilServerIsThere(t *testing.T) {
 	})
 }
 
-func TestUnexpectedReplyEndsSession(t *testing.T) {
+func TestUnexpectedReplyEndsAttachment(t *testing.T) {
 	for name, reply := range map[string]queued{
 		"second reply":   {kind: itemSubscribed, channel: "crm:a:roles"},
 		"unsubscribed":   {kind: itemUnsubscribed, channel: "crm:a:roles"},

@@ -6,8 +6,8 @@ import (
 )
 
 // subscriptions compares the tenants that a connection should follow with the commands that it has
-// sent. Follow and Unfollow change what is wanted, the session's writer takes the commands that are
-// due, and its dispatcher counts the replies. It outlives the sessions.
+// sent. Follow and Unfollow change what is wanted, the attachment's writer takes the commands that
+// are due, and its dispatcher counts the replies. It outlives the attachments.
 //
 // A tenant costs its name and a map entry, but no channel names.
 type subscriptions struct {
@@ -44,7 +44,7 @@ const (
 	subscribeSent                   // its last command was SUBSCRIBE
 	inDirty                         // it is in dirty
 	inToConfirm                     // it is in toConfirm
-	// blocksProofs: it was followed at the start of the session and is not confirmed yet.
+	// blocksProofs: it was followed at the start of the attachment and is not confirmed yet.
 	blocksProofs
 	denied // the server has refused its last SUBSCRIBE
 )
@@ -118,7 +118,7 @@ func (r *subscriptions) put(tenant string, s subscription) {
 	r.tenants[tenant] = s
 }
 
-// reset starts a session, in which each tenant has the given number of channels. Nothing is
+// reset starts an attachment, in which each tenant has the given number of channels. Nothing is
 // subscribed, and every followed tenant needs a command and blocks proofs.
 func (r *subscriptions) reset(channels int) {
 	r.mu.Lock()

@@ -168,7 +168,7 @@ type topology struct {
 	returned time.Time
 }
 
-// surveyor asks the servers of a cluster for their views. The sessions of a subscriber share it.
+// surveyor asks the servers of a cluster for their views. The attachments of a subscriber share it.
 type surveyor struct {
 	cfg  Config
 	pool *pool

@@ -12,7 +12,7 @@ func busMutations() []mutation {
 		{
 			"beats", "C5: a beat that does not come back is a doubt, and a PONG is no proof",
 			[]edit{
-				never("subscriber/session.go", "s.beats.overdue(now)"),
+				never("subscriber/attachment.go", "a.beats.overdue(now)"),
 				swap("subscriber/receive.go", "d.pingProof.Load()", "new(time.Now())"),
 			},
 			trial{"bus-deaf", fewTenants},
@@ -41,7 +41,7 @@ func busMutations() []mutation {
 		{
 			"fence", "C7: an export has every event published before it",
 			[]edit{
-				before("subscriber/probe.go", "if session == nil || !c.status().Live {",
+				before("subscriber/echo.go", "if attachment == nil || !c.status().Live {",
 					"if c.status().Live { return nil }"),
 				always("shard/marks.go", "found || mark == 0"), // marks also reveal a late exporter
 			},

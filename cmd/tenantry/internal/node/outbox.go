@@ -73,7 +73,9 @@ type rowsHandler struct {
 	follower *outbox.Follower
 }
 
+// A node without a database does not follow the topic of rows, so its handler needs no Rows.
 var (
+	_ subscriber.DenialHandler = (*shard.Node)(nil)
 	_ subscriber.RowsHandler   = rowsHandler{}
 	_ subscriber.DenialHandler = rowsHandler{}
 )

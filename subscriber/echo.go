@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-// probe is a PING or a beat that was sent and has not returned.
-type probe struct {
-	// sent is a time before the probe was written.
+// echo is a PING or a beat that was sent and has not returned.
+type echo struct {
+	// sent is a time before the echo was written.
 	sent time.Time
-	// proves is the time up to which the probe proves that no event is missing.
+	// proves is the time up to which the echo proves that no event is missing.
 	proves time.Time
 	// replies is the number of subscription replies that must arrive before a PING.
 	replies int64
-	// expected is true if the server has the probe, so that it must return.
+	// expected is true if the server has the echo, so that it must return.
 	expected bool
 	// returned is true if a beat has returned before the reply to its PUBLISH.
 	returned bool
@@ -24,71 +24,71 @@ type probe struct {
 	onReturn func()
 }
 
-// pendingProbes holds the probes of a session that have not returned, by their random tokens. A
+// pendingEchoes holds the echoes of an attachment that have not returned, by their random tokens. A
 // token that is not here is a forgery, a repetition, or too old.
-type pendingProbes struct {
+type pendingEchoes struct {
 	ttl time.Duration
 
 	mu     sync.Mutex
-	probes map[string]probe
+	echoes map[string]echo
 }
 
-func newPendingProbes(ttl time.Duration) *pendingProbes {
-	return &pendingProbes{ttl: ttl, probes: make(map[string]probe)}
+func newPendingEchoes(ttl time.Duration) *pendingEchoes {
+	return &pendingEchoes{ttl: ttl, echoes: make(map[string]echo)}
 }
 
-// add adds a probe. It removes old probes that need not return, so that the map never holds more
-// than the probes of one TTL.
-func (l *pendingProbes) add(token string, p probe) {
+// add adds an echo. It removes old echoes that need not return, so that the map never holds more
+// than the echoes of one TTL.
+func (l *pendingEchoes) add(token string, e echo) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for old, o := range l.probes {
-		if !o.expected && p.sent.Sub(o.sent) > l.ttl {
-			delete(l.probes, old)
+	for old, o := range l.echoes {
+		if !o.expected && e.sent.Sub(o.sent) > l.ttl {
+			delete(l.echoes, old)
 		}
 	}
-	l.probes[token] = p
+	l.echoes[token] = e
 }
 
 // expect records that the server has a beat, and what the beat proves. It reports whether the beat
 // has already returned.
-func (l *pendingProbes) expect(token string, proves time.Time) (returned bool) {
+func (l *pendingEchoes) expect(token string, proves time.Time) (returned bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	p := l.probes[token]
-	p.expected, p.proves = true, proves
-	l.probes[token] = p
-	return p.returned
+	e := l.echoes[token]
+	e.expected, e.proves = true, proves
+	l.echoes[token] = e
+	return e.returned
 }
 
 // arrive is take for a beat. A beat whose PUBLISH has no reply yet remains: its expected is false.
-func (l *pendingProbes) arrive(token string) (p probe, ok bool) {
+func (l *pendingEchoes) arrive(token string) (e echo, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p, ok = l.probes[token]; p.expected {
-		delete(l.probes, token)
+	if e, ok = l.echoes[token]; e.expected {
+		delete(l.echoes, token)
 	} else if ok {
-		p.returned = true
-		l.probes[token] = p
+		e.returned = true
+		l.echoes[token] = e
 	}
-	return p, ok
+	return e, ok
 }
 
-// take removes and returns a probe that has returned.
-func (l *pendingProbes) take(token string) (probe, bool) {
+// take removes and returns an echo that has returned.
+func (l *pendingEchoes) take(token string) (echo, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	p, ok := l.probes[token]
-	delete(l.probes, token)
-	return p, ok
+	e, ok := l.echoes[token]
+	delete(l.echoes, token)
+	return e, ok
 }
 
-// overdue reports whether an expected probe has not returned within the TTL.
-func (l *pendingProbes) overdue(now time.Time) bool {
+// overdue reports whether an expected echo has not returned within the TTL.
+func (l *pendingEchoes) overdue(now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, p := range l.probes {
-		if p.expected && now.Sub(p.sent) > l.ttl {
+	for _, e := range l.echoes {
+		if e.expected && now.Sub(e.sent) > l.ttl {
 			return true
 		}
 	}
@@ -98,23 +98,23 @@ func (l *pendingProbes) overdue(now time.Time) bool {
 // token returns a random text of 26 characters that cannot be guessed.
 func token() string { return rand.Text() }
 
-// sendProbes sends a beat and a PING at each heartbeat, for the first proof, and for each fence.
-// The sessions of a subscriber beat at the same time, so that they can share the survey of a
+// sendEchoes sends a beat and a PING at each heartbeat, for the first proof, and for each fence.
+// The attachments of a subscriber beat at the same time, so that they can share the survey of a
 // cluster.
-func (s *session) sendProbes(ctx context.Context) {
-	every := s.cfg.Heartbeat
-	untilNext := func() time.Duration { return every - time.Since(s.created)%every }
+func (a *attachment) sendEchoes(ctx context.Context) {
+	every := a.cfg.Heartbeat
+	untilNext := func() time.Duration { return every - time.Since(a.created)%every }
 	tick := time.NewTimer(untilNext())
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
 			tick.Reset(untilNext())
-		case <-s.probeDue:
+		case <-a.echoDue:
 		case <-ctx.Done():
 			return
 		}
-		if !s.sendBeat(ctx) || !s.sendPing(ctx) {
+		if !a.sendBeat(ctx) || !a.sendPing(ctx) {
 			return
 		}
 	}
@@ -125,66 +125,66 @@ func (s *session) sendProbes(ctx context.Context) {
 //
 // The beat is a proof when it has returned and the server has replied, in any order. It is also a
 // mark, if no node has sent one lately or a note waits.
-func (s *session) sendBeat(ctx context.Context) bool {
+func (a *attachment) sendBeat(ctx context.Context) bool {
 	id, sent := token(), time.Now()
-	subscribed := s.beatState.Load() == beatSubscribed
+	subscribed := a.beatState.Load() == beatSubscribed
 	if subscribed {
-		s.beats.add(id, probe{sent: sent})
+		a.beats.add(id, echo{sent: sent})
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.ProofTTL)
+	ctx, cancel := context.WithTimeout(ctx, a.cfg.ProofTTL)
 	defer cancel()
-	b := beat{channel: s.beatChannel, token: id}
-	if note := s.nextNote(); !s.marksDenied.Load() && (note != "" || s.markDue(sent)) {
-		b.markChannel, b.mark = s.markChannel, id+note
+	b := beat{channel: a.beatChannel, token: id}
+	if note := a.nextNote(); !a.marksDenied.Load() && (note != "" || a.markDue(sent)) {
+		b.markChannel, b.mark = a.markChannel, id+note
 	}
-	state, err := s.link.Beat(ctx, b)
+	state, err := a.link.Beat(ctx, b)
 	if err != nil {
-		s.fail(beatCause(err), err)
+		a.fail(beatCause(err), err)
 		return false
 	}
-	s.setServer(&state)
+	a.setServer(&state)
 	proves := sent.Add(-state.silence)
 	if !state.published {
-		s.pingProof.Store(&proves)
+		a.pingProof.Store(&proves)
 		return true
 	}
-	s.pingProof.Store(nil)
+	a.pingProof.Store(nil)
 	if limit := state.provesUntil; !limit.IsZero() && limit.Before(proves) {
 		proves = limit
 	}
 	if subscribed {
-		s.expectBeat(id, proves)
+		a.expectBeat(id, proves)
 	}
-	return s.subscribeToBeats(ctx)
+	return a.subscribeToBeats(ctx)
 }
 
 // expectBeat records that the server has a beat. One that has already returned is handled again.
-func (s *session) expectBeat(id string, proves time.Time) {
-	if s.beats.expect(id, proves) {
-		s.queue.push(queued{kind: itemBeat, payload: id})
+func (a *attachment) expectBeat(id string, proves time.Time) {
+	if a.beats.expect(id, proves) {
+		a.queue.push(queued{kind: itemBeat, payload: id})
 	}
 }
 
 // markDue reports whether no mark has arrived for a heartbeat. The nodes beat at different times,
 // so mostly only one sends the next mark.
-func (s *session) markDue(now time.Time) bool {
-	return now.UnixNano()-s.lastMark.Load() >= int64(s.cfg.Heartbeat)
+func (a *attachment) markDue(now time.Time) bool {
+	return now.UnixNano()-a.lastMark.Load() >= int64(a.cfg.Heartbeat)
 }
 
 // subscribeToBeats subscribes to the beat channel and to the marks, unless that has happened. A
 // server that does not permit beats may do so later.
-func (s *session) subscribeToBeats(ctx context.Context) bool {
-	return !s.beatState.CompareAndSwap(beatNotSubscribed, beatSubscribing) ||
-		s.command(ctx, s.link.Subscribe, s.markChannel) &&
-			s.command(ctx, s.link.Subscribe, s.beatChannel)
+func (a *attachment) subscribeToBeats(ctx context.Context) bool {
+	return !a.beatState.CompareAndSwap(beatNotSubscribed, beatSubscribing) ||
+		a.command(ctx, a.link.Subscribe, a.markChannel) &&
+			a.command(ctx, a.link.Subscribe, a.beatChannel)
 }
 
 // sendPing sends a PING. It returns false if that fails.
-func (s *session) sendPing(ctx context.Context) bool {
+func (a *attachment) sendPing(ctx context.Context) bool {
 	id := token()
-	s.pings.add(id, probe{sent: time.Now(), replies: s.repliesDue.Load(), expected: true})
-	if err := s.link.Ping(ctx, id); err != nil {
-		s.fail(CauseConnection, err)
+	a.pings.add(id, echo{sent: time.Now(), replies: a.repliesDue.Load(), expected: true})
+	if err := a.link.Ping(ctx, id); err != nil {
+		a.fail(CauseConnection, err)
 		return false
 	}
 	return true
@@ -202,30 +202,30 @@ var ErrNotLive = errors.New("the bus connection is not live")
 // Calls that arrive while a fence is waiting share the next one.
 func (s *Subscriber) Fence(ctx context.Context, conn int) error {
 	c := s.conns[conn]
-	session := c.current.Load()
-	if session == nil || !c.status().Live {
+	attachment := c.current.Load()
+	if attachment == nil || !c.status().Live {
 		return ErrNotLive
 	}
 	select {
-	case <-session.fences.request():
+	case <-attachment.fences.request():
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-session.ended:
+	case <-attachment.ended:
 		return ErrNotLive
 	}
 }
 
-// fences holds the fences of a session: one that waits for a proof, and the next one.
+// fences holds the fences of an attachment: one that waits for a proof, and the next one.
 type fences struct {
-	// due pokes the goroutine that sends probes.
+	// due pokes the goroutine that sends echoes.
 	due chan<- struct{}
 
 	mu            sync.Mutex
 	waiting, next fence
 }
 
-// fence waits for a probe that was sent after since. The zero value has no callers.
+// fence waits for an echo that was sent after since. The zero value has no callers.
 type fence struct {
 	since time.Time
 	done  chan struct{} // closed when the fence holds
@@ -246,7 +246,7 @@ func (f *fences) request() <-chan struct{} {
 	return f.next.done
 }
 
-// reached reports whether a fence waits for a probe that was sent at the given time.
+// reached reports whether a fence waits for an echo that was sent at the given time.
 func (f *fences) reached(sent time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

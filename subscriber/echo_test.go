@@ -165,7 +165,7 @@ func TestUnknownTokensProveNothing(t *testing.T) {
 	})
 }
 
-func TestReplicatedIsDetectedPerSession(t *testing.T) {
+func TestReplicatedIsDetectedPerAttachment(t *testing.T) {
 	bubble(t, Config{}, func(t *testing.T, b *fakeBus, s *Subscriber, _ *recorder) {
 		for _, want := range []bool{false, true, false} {
 			b.set(func() { b.server.replicated = want })
@@ -272,7 +272,7 @@ func TestFenceNeedsLiveConnection(t *testing.T) {
 func TestFenceNeedsProof(t *testing.T) {
 	bubble(t, Config{}, func(t *testing.T, b *fakeBus, s *Subscriber, r *recorder) {
 		b.stop()
-		synctest.Wait() // the first session has ended
+		synctest.Wait() // the first attachment has ended
 		b.set(func() { b.refuseDials, b.dropPongs, b.dropBeats = false, true, true })
 		for s.conns[0].current.Load() == nil {
 			time.Sleep(time.Millisecond)
@@ -358,11 +358,11 @@ func TestFenceNeedsLaterBeat(t *testing.T) {
 func TestAbandonedFencesLeaveNothingBehind(t *testing.T) {
 	bubble(t, Config{}, func(t *testing.T, b *fakeBus, s *Subscriber, r *recorder) {
 		synctest.Wait()
-		session := s.conns[0].current.Load()
+		attachment := s.conns[0].current.Load()
 		pending := func() int {
-			session.beats.mu.Lock()
-			defer session.beats.mu.Unlock()
-			return len(session.beats.probes)
+			attachment.beats.mu.Lock()
+			defer attachment.beats.mu.Unlock()
+			return len(attachment.beats.echoes)
 		}
 		b.holdReplies()
 		for range 900 { // less than a heartbeat
@@ -377,7 +377,7 @@ func TestAbandonedFencesLeaveNothingBehind(t *testing.T) {
 		}
 		b.releaseReplies()
 		synctest.Wait()
-		f := &session.fences
+		f := &attachment.fences
 		if n := pending(); n != 0 || f.waiting.done != nil || f.next.done != nil {
 			t.Errorf("%d beats and %+v are left", n, f)
 		}

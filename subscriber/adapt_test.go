@@ -1,0 +1,17 @@
+package subscriber
+
+import (
+	"testing"
+	"time"
+)
+
+func TestRowsAreEventsForAPlainHandler(t *testing.T) {
+	bubble(t, Config{Connections: 2}, func(t *testing.T, b *fakeBus, s *Subscriber, r *recorder) {
+		s.Replace(namedKinds{topics: []string{RowsTopic}}, func() {})
+		s.Follow("a")
+		time.Sleep(time.Second)
+		r.take()
+		b.send("crm:a:"+RowsTopic, "rows")
+		r.expect(t, "refused a ~rows malformed")
+	})
+}
