@@ -69,7 +69,7 @@ func anyTenant(w http.ResponseWriter, r *http.Request) {
 // the others become idle. No subscription, goroutine, or byte may remain.
 func TestDeactivationReleasesEverything(t *testing.T) {
 	const tenants = 100
-	s := newStack(t, redistest.Start(t), func(c *config.Config) {
+	s := newStack(t, redistest.Start(t), patient, func(c *config.Config) {
 		c.Tenants.IdleTimeout = time.Second
 	})
 	s.origin.replace(anyTenant)
@@ -127,7 +127,7 @@ func TestDeactivationReleasesEverything(t *testing.T) {
 
 // TestMetricNames checks the metrics of a single node that clients and dashboards depend on.
 func TestMetricNames(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient)
 	s.activate("123")
 	s.get(creditPath, "123")
 	s.publishEvent("crm:123:roles", `{"eventType":"role-changed","data":{"roleId":"admin"},`+

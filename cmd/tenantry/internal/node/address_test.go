@@ -18,11 +18,11 @@ func TestAdvertisedAddresses(t *testing.T) {
 	redis, stranger := redistest.Start(t), httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(stranger.Close)
 	seed := config.Address("127.0.0.1:" + redistest.FreePort(t))
-	right := newStack(t, redis, func(cfg *config.Config) {
+	right := newStack(t, redis, patient, func(cfg *config.Config) {
 		cfg.Node.Name, cfg.Listen.RPC, cfg.Listen.Gossip = "right", ":0", seed
 		cfg.Cluster.DrainTimeout = 0
 	})
-	wrong := newStack(t, redis, func(cfg *config.Config) {
+	wrong := newStack(t, redis, patient, func(cfg *config.Config) {
 		cfg.Node.Name, cfg.Advertise.RPC = "wrong", config.Address(stranger.Listener.Addr().String())
 		cfg.Cluster.Join, cfg.Cluster.DrainTimeout = []config.Address{seed}, 0
 	})

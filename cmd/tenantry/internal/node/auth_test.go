@@ -98,7 +98,7 @@ func TestReloadReplacesTokens(t *testing.T) {
 	folder := writeFiles(t, map[string]string{"tokens.yaml": "tokens:\n" + entry})
 	file := filepath.Join(folder, "tokens.yaml")
 	var cfg config.Config
-	s := newStack(t, redistest.Start(t), func(c *config.Config) {
+	s := newStack(t, redistest.Start(t), patient, func(c *config.Config) {
 		c.Auth.Mode, c.Auth.TokensFile = "tokens", config.File(file)
 		cfg = *c
 	})
@@ -142,10 +142,10 @@ func TestReloadReplacesTokens(t *testing.T) {
 }
 
 func TestNodeStartsWithoutKeys(t *testing.T) {
-	s := newStack(t, redistest.Start(t), func(c *config.Config) {
+	s := newStack(t, redistest.Start(t), patient, func(c *config.Config) {
 		c.Auth.Mode = "jwt"
 		c.Auth.JWT.Issuer, c.Auth.JWT.Audience = "i", []string{"a"}
-		c.Auth.JWT.JWKS = "http://127.0.0.1:1/keys" // nobody listens there
+		c.Auth.JWT.JWKS = config.FileOrURL("http://127.0.0.1:" + redistest.FreePort(t) + "/keys")
 	})
 	a := s.status("token")
 	if a.status != http.StatusServiceUnavailable || a.header.Get("Retry-After") == "" ||

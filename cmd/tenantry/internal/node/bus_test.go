@@ -74,7 +74,7 @@ func TestDemotedMaster(t *testing.T) {
 	if err := other.Client().ConfigSet(t.Context(), "requirepass", "secret").Err(); err != nil {
 		t.Fatal(err)
 	}
-	s := newStack(t, redistest.Start(t), shortTimes)
+	s := newStack(t, redistest.Start(t), patient, withoutRereads, shortTimes)
 	s.publishAt(subscriber.Config{Addresses: []string{other.Addr()}, Password: "secret"})
 	s.activate("123")
 	replicate := func(host, port string) {
@@ -102,7 +102,7 @@ func TestWrongServers(t *testing.T) {
 		"is a replica":  redistest.Start(t, "--replicaof", "127.0.0.1", gone),
 	} {
 		t.Run(reason, func(t *testing.T) {
-			s := newStack(t, server, shortTimes)
+			s := newStack(t, server, patient, shortTimes)
 			s.publishAt(subscriber.Config{Addresses: []string{master.Addr()}})
 			s.changeCost(1300 * time.Millisecond)
 			s.reports(reason)
@@ -122,7 +122,7 @@ func TestForbiddenTenant(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := newStack(t, r, func(c *config.Config) {
+	s := newStack(t, r, patient, func(c *config.Config) {
 		shortTimes(c)
 		c.Redis.Addresses = []config.RedisAddress{config.RedisAddress("redis://node:hunter2@" + r.Addr())}
 		c.Redis.Connections = 1
@@ -153,7 +153,7 @@ func TestEncryptedCluster(t *testing.T) {
 	cluster := redistest.StartCluster(t, redistest.Options{Masters: 2, TLS: true})
 	url := "rediss://" + strings.Replace(cluster.Addrs()[0], "127.0.0.1", "localhost", 1)
 	start := func(serverName string) *stack {
-		return newStack(t, cluster.Servers[0], func(c *config.Config) {
+		return newStack(t, cluster.Servers[0], patient, func(c *config.Config) {
 			c.Redis.Mode, c.Redis.Sharded = "cluster", true
 			c.Redis.Addresses = []config.RedisAddress{config.RedisAddress(url)}
 			c.Redis.TLS.CA, c.Redis.TLS.ServerName = config.File(cluster.CAFile), serverName

@@ -33,11 +33,10 @@ auth: {mode: tokens, tokens_file: `+tokens+`}`), nil)
 	if err != nil || file.Limits.Overrides["tenant-*"].TenantBytes == nil {
 		t.Fatal(file, err)
 	}
-	s := newStack(t, redistest.Start(t), func(cfg *config.Config) {
+	s := newStack(t, redistest.Start(t), patient, withoutRereads, func(cfg *config.Config) {
 		withRESP(cfg)
 		cfg.Tenants, cfg.Kinds, cfg.Auth = file.Tenants, file.Kinds, file.Auth
 		// The sample origin does not ignore letter case, so nothing may read single roles.
-		cfg.Telemetry.AuditPerSecond = 0
 	})
 	s.until("the tenant is live",
 		func() bool { return s.ready() && s.node.TenantState("tenant-0001") == "live" })
@@ -107,7 +106,7 @@ func TestSpellingsAreNamed(t *testing.T) {
 		"A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11/entries/role/r": "tenants.case",
 		"tenant-0001/entries/role/Sales-Manager":              "key_case",
 	} {
-		s := newStack(t, redis, nil)
+		s := newStack(t, redis, patient)
 		s.activate("tenant-0001")
 		before := s.logs.String()
 		s.get("/v1/tenants/"+path, "")

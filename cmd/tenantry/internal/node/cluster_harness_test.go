@@ -62,7 +62,7 @@ type testCluster struct {
 // Option changes a default setting for a test. The external tests use options too.
 type Option = func(*config.Config)
 
-// WithoutAudits is for tests that count the reads of the origin, or change it without an event.
+// WithoutAudits is for tests that count the reads of the origin, or that an audit would pass.
 func WithoutAudits(cfg *config.Config) { cfg.Telemetry.AuditPerSecond = 0 }
 
 // testNode is a node of a testCluster.

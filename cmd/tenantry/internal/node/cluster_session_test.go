@@ -92,7 +92,7 @@ func TestSessionInCluster(t *testing.T) {
 			tenants = append(tenants, fmt.Sprint("t", i))
 			c.cost(c.nodes[0], tenants[i])
 		}
-		time.Sleep(5 * time.Second)
+		c.awaitSecondReads() // an event brings no replacement while one of them is due
 		before := goroutinesInBubble(c.T)
 		k := c.keepAt(c.nodes[0], tenants)
 		time.Sleep(5 * time.Second)

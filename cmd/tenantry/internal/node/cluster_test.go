@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 )
 
 // TestClusterChangesMembers starts, drains, crashes, and restarts nodes under load.
@@ -79,6 +82,18 @@ func TestRollingRestart(t *testing.T) {
 	})
 }
 
+// Even without cluster.drain_linger, a node serves until the other nodes have a ring without it.
+func TestLeaveWithoutLinger(t *testing.T) {
+	withoutLinger := func(cfg *config.Config) { cfg.Cluster.DrainLinger = 0 }
+	inBubble(t, 4, func(c *testCluster) {
+		c.leave(c.nodes[3]) // without tenants, whose handoff would take the time
+		stop := c.startReaders(tenantNames(20))
+		c.awaitOwners()
+		c.leave(c.nodes[1])
+		stop()
+	}, withoutLinger)
+}
+
 // TestRestartAfterUnnoticedCrash restarts a crashed node before the others notice the crash. The
 // node has lost its tenants, and gets them back although no client asks for them.
 func TestRestartAfterUnnoticedCrash(t *testing.T) {
@@ -142,7 +157,8 @@ func TestPausedNodeReturns(t *testing.T) {
 }
 
 // TestReadsWithoutOrigin stops the origin. Every ready node answers for all tenants, also while
-// another node joins and takes over some of them.
+// another node joins and takes over some of them. The outage prevents the second reads of the new
+// tenants, so their entries become STALE meanwhile.
 func TestReadsWithoutOrigin(t *testing.T) {
 	forEachSize(t, func(c *testCluster, size int) {
 		tenants := tenantNames(60)
@@ -231,4 +247,22 @@ func TestDuplicateNameStaysOutOfRing(t *testing.T) {
 		c.awaitOwners()
 		stop()
 	})
+}
+
+func TestSeedDecidesTheJitter(t *testing.T) {
+	t.Parallel()
+	ttlWith := func(seed uint64) (ttl time.Duration) {
+		simulate(t, seed, 1, func(c *testCluster) {
+			c.cost(c.nodes[0], "t0")
+			time.Sleep(time.Minute) // until nothing else draws numbers
+			c.readAll("warming", c.nodes, []string{"t0"}, "user")
+			a, _, _ := c.nodes[0].shard.ReadCached("t0", "user", "a", cache.ReadOptions{})
+			ttl = a.TTL
+		}, WithoutAudits)
+		return ttl
+	}
+	first, again, other := ttlWith(1), ttlWith(1), ttlWith(2)
+	if first != again || first == other {
+		t.Errorf("TTLs of %v and %v with one seed, and %v with another", first, again, other)
+	}
 }

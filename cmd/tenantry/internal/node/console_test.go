@@ -27,7 +27,7 @@ func TestConsoleOpensNothing(t *testing.T) {
 		}
 		return s.do(req)
 	}
-	local := newStack(t, redistest.New(t), nil)
+	local := newStack(t, redistest.New(t), patient)
 	for host, want := range map[string]int{
 		"": 200, "localhost:7071": 200, "localhost": 200, "[::1]:80": 200, "127.0.0.1": 200,
 		"attacker.example": 403, "attacker.example:7071": 403, "10.0.0.1:7071": 403,
@@ -36,11 +36,13 @@ func TestConsoleOpensNothing(t *testing.T) {
 			t.Errorf("for the host %q: %d %s", host, a.status, a.body)
 		}
 	}
-	public := newStack(t, redistest.New(t), func(cfg *config.Config) { cfg.Listen.Admin = ":0" })
+	public := newStack(t, redistest.New(t), patient, func(cfg *config.Config) {
+		cfg.Listen.Admin = ":0"
+	})
 	if a := call(public, ""); a.status != 403 || !strings.Contains(a.body, "set auth.mode") {
 		t.Errorf("beyond loopback: %d %s", a.status, a.body)
 	}
-	container := newStack(t, redistest.New(t), func(cfg *config.Config) {
+	container := newStack(t, redistest.New(t), patient, func(cfg *config.Config) {
 		cfg.Listen.Admin, cfg.Auth.OpenConsole = ":0", true
 	})
 	for host, want := range map[string]int{"localhost:7081": 200, "other.example:7081": 403} {

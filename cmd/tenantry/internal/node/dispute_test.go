@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/subscriber/redistest"
@@ -24,7 +25,8 @@ type lateStack struct {
 }
 
 func newLateStack(t *testing.T) *lateStack {
-	s := &lateStack{stack: newStack(t, redistest.Start(t), func(c *config.Config) {
+	redis := redistest.Start(t)
+	s := &lateStack{stack: newStack(t, redis, patient, node.WithoutAudits, func(c *config.Config) {
 		c.Origin.MaxLag, c.Origin.Timeout = time.Minute, time.Second
 	})}
 	s.docs.Store("user-status/u", `{"userId":"u","status":"active","roles":["a","b"],"version":5}`)

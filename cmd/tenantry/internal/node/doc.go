@@ -1,6 +1,9 @@
 // Package node assembles a node from its configuration and runs it: origin reader, cache, shard,
 // bus, cluster membership, and servers.
 //
+// An [Environment] gives a node its ports, its connections, and its random numbers. So whole
+// clusters also run in a testing/synctest bubble.
+//
 // [Node.Run] holds the order of the shutdown. The node stops being ready and leaves the ring, hands
 // its tenants over, and finishes the requests in flight. Only then does it stop everything else.
 //

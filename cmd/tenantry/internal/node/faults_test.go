@@ -12,7 +12,7 @@ import (
 // TestFaultsAreVisible follows a fault of the origin through the log, the answer of a client,
 // /readyz, and the description of the tenant.
 func TestFaultsAreVisible(t *testing.T) {
-	s := newStack(t, redistest.Start(t), func(c *config.Config) { c.Origin.Retries = 0 })
+	s := newStack(t, redistest.Start(t), patient, func(c *config.Config) { c.Origin.Retries = 0 })
 	s.activate("123")
 	s.until("no fault is left from the start", func() bool {
 		return !strings.Contains(s.readyz(), `"faults"`)
@@ -59,7 +59,7 @@ func (s *stack) readyz() string {
 
 // TestRefusedEventsAreVisible publishes an event that no kind can use, and then a valid one.
 func TestRefusedEventsAreVisible(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient)
 	s.activate("123")
 	s.publishEvent("crm:123:roles", `{"data":`)
 	s.until("the log has the refused event", func() bool {

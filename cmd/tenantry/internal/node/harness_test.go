@@ -32,8 +32,8 @@ type stack struct {
 	client    *http.Client
 }
 
-// newStack starts a stack. Redis need not run yet. Configure may be nil.
-func newStack(t *testing.T, redis *redistest.Server, configure func(*config.Config)) *stack {
+// newStack starts a stack. Redis need not run yet.
+func newStack(t *testing.T, redis *redistest.Server, options ...node.Option) *stack {
 	t.Helper()
 	s := &stack{
 		T: t, redis: redis, origin: &recorder{}, logs: &node.LogBuffer{},
@@ -51,13 +51,7 @@ func newStack(t *testing.T, redis *redistest.Server, configure func(*config.Conf
 	server := httptest.NewServer(s.origin)
 	t.Cleanup(server.Close)
 
-	cfg := localConfig("test-node", redis.Addr(), server.URL)
-	// A busy machine can delay heartbeats for long. That must not raise doubts.
-	cfg.Coherence.ProofTTL, cfg.Coherence.Bound = time.Minute, 2*time.Minute
-	cfg.Telemetry.AuditPerSecond, cfg.Origin.MaxLag = 0, 0 // tests count the requests to the origin
-	if configure != nil {
-		configure(cfg)
-	}
+	cfg := localConfig("test-node", redis.Addr(), server.URL, options...)
 	s.node, err = node.New(cfg, "test", s.logs.Logger(), node.Environment{})
 	if err != nil {
 		t.Fatal(err)
@@ -66,15 +60,32 @@ func newStack(t *testing.T, redis *redistest.Server, configure func(*config.Conf
 	return s
 }
 
-// localConfig returns the configuration of a node on free ports of the loopback interface.
-func localConfig(name, redis, origin string) *config.Config {
+// localConfig returns the default configuration of a node on free ports of the loopback interface.
+func localConfig(name, redis, origin string, options ...node.Option) *config.Config {
 	cfg := config.Default()
 	cfg.Node.Name = name
 	cfg.Listen = config.Listen{RPC: "127.0.0.1:0", Admin: "127.0.0.1:0", Gossip: "127.0.0.1:0"}
 	cfg.Redis.Addresses = []config.RedisAddress{config.RedisAddress(redis)}
 	cfg.Origin.URL = config.URL(origin)
-	cfg.Origin.Timeout = time.Minute // a busy machine must not fail a read
+	for _, option := range options {
+		option(cfg)
+	}
 	return cfg
+}
+
+// patient keeps a busy machine from failing a read, and its late heartbeats from raising doubts.
+func patient(cfg *config.Config) {
+	patientReads(cfg)
+	cfg.Coherence.ProofTTL, cfg.Coherence.Bound = time.Minute, 2*time.Minute
+}
+
+func patientReads(cfg *config.Config) { cfg.Origin.Timeout = time.Minute }
+
+// withoutRereads is for tests that count the requests to the origin, or publish an event that the
+// origin never shows.
+func withoutRereads(cfg *config.Config) {
+	node.WithoutAudits(cfg)
+	cfg.Origin.MaxLag = 0
 }
 
 func (s *stack) run() {

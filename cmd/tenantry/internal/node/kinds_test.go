@@ -63,7 +63,7 @@ func TestKindsReload(t *testing.T) {
 	t.Parallel()
 	file := newKindsFile(t)
 	var cfg *config.Config
-	s := newStack(t, redistest.Start(t), func(c *config.Config) {
+	s := newStack(t, redistest.Start(t), patient, withoutRereads, func(c *config.Config) {
 		c.Kinds.File = config.File(file.path)
 		cfg = c
 	})

@@ -27,7 +27,7 @@ func TestOperatorsSeeAnOverloadedOrigin(t *testing.T) {
 		}
 	}))
 	t.Cleanup(origin.Close)
-	s := newStack(t, redistest.Start(t), func(cfg *config.Config) {
+	s := newStack(t, redistest.Start(t), patient, func(cfg *config.Config) {
 		cfg.Origin.URL, cfg.Origin.Concurrency = config.URL(origin.URL), 1
 	})
 	s.until("the node is ready", s.ready)

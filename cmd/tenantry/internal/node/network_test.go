@@ -11,9 +11,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -62,13 +62,12 @@ func TestBlueGreenOrigin(t *testing.T) {
 			t.Cleanup(green.Close)
 
 			var target atomic.Value
-			s := newStack(t, redistest.Start(t), func(c *config.Config) {
+			s := newStack(t, redistest.Start(t), patient, node.WithoutAudits, func(c *config.Config) {
 				target.Store(strings.TrimPrefix(string(c.Origin.URL), "http://"))
 				c.Origin.URL = config.URL("http://" + startProxy(t, func() string {
 					addr, _ := target.Load().(string)
 					return addr
 				}))
-				c.Origin.MaxLag = 10 * time.Second
 			})
 			s.activate("123")
 			s.expectCost("2.5", "fresh")
@@ -90,7 +89,7 @@ func TestNodesBehindDifferentProxies(t *testing.T) {
 	ours, theirs := redistest.Start(t), redistest.Start(t)
 	seed := config.Address("127.0.0.1:" + redistest.FreePort(t))
 	start := func(name string, redis *redistest.Server) *stack {
-		return newStack(t, redis, func(c *config.Config) {
+		return newStack(t, redis, patient, func(c *config.Config) {
 			c.Node.Name, c.Cluster.Join, c.Cluster.DrainTimeout = name, []config.Address{seed}, 0
 			c.Redis.Addresses = []config.RedisAddress{config.RedisAddress(startProxy(t, redis.Addr))}
 			if name == "first" {

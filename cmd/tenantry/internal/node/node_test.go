@@ -27,7 +27,7 @@ const creditURI = "/api/tenants/123/credit-configs/crm.leads.create"
 func TestSpecificationEvent(t *testing.T) {
 	for _, channel := range []string{"crm:123:credit-config-changed", "crm:123:credit-configs"} {
 		t.Run(channel, func(t *testing.T) {
-			s := newStack(t, redistest.Start(t), nil)
+			s := newStack(t, redistest.Start(t), patient, withoutRereads)
 			s.activate("123")
 			s.expectCost("2.5", "fresh")
 			gate := s.origin.block(creditURI)
@@ -57,7 +57,7 @@ func TestSpecificationEvent(t *testing.T) {
 // TestVersionedEventNeedsNoConfirmation publishes an event with a version, and one without. Only
 // the second value is confirmed at the origin.
 func TestVersionedEventNeedsNoConfirmation(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient, withoutRereads)
 	s.activate("123")
 	before := s.origin.count(creditURI)
 	s.publishEvent("crm:123:credit-configs", strings.Replace(specEvent, "{", `{"version":9,`, 1))
@@ -73,7 +73,7 @@ func TestVersionedEventNeedsNoConfirmation(t *testing.T) {
 }
 
 func TestDecimalTextIsKept(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient, withoutRereads)
 	s.activate("123")
 	for i, text := range []string{"3.10", "3", "0.000", "12345678901234567890.10", "1e2", "-0.5"} {
 		s.publishEvent("crm:123:credit-configs", fmt.Sprintf(
@@ -88,7 +88,7 @@ func TestDecimalTextIsKept(t *testing.T) {
 // the value of the origin.
 func TestBadEventsAreRefused(t *testing.T) {
 	t.Parallel()
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient)
 	s.activate("123")
 	s.activate("tenant-0001")
 	deep := strings.Repeat(`{"a":`, 3000) + "1" + strings.Repeat("}", 3000)
@@ -136,7 +136,7 @@ func TestBadEventsAreRefused(t *testing.T) {
 }
 
 func TestEventWithoutUsableValueInvalidates(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient, withoutRereads)
 	s.activate("123")
 	for _, value := range []string{`"nine"`, `null`, `{}`, `[9]`, `true`} {
 		before := s.origin.count(creditURI)
@@ -153,7 +153,7 @@ func TestEventWithoutUsableValueInvalidates(t *testing.T) {
 
 // TestKeysStayOnePathSegment reads keys that could lead to another path of the origin.
 func TestKeysStayOnePathSegment(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient, withoutRereads)
 	for _, key := range []string{
 		"..%2Fx", "a%2Fb", "%252e%252e", "..%2F..%2Ftenant-0001%2Froles%2Fadmin", "a%3Fb", "a%23b",
 		"a%5Cb",
@@ -185,7 +185,7 @@ func TestKeysStayOnePathSegment(t *testing.T) {
 
 func TestRedisStartsAfterNode(t *testing.T) {
 	redis := redistest.New(t)
-	s := newStack(t, redis, nil)
+	s := newStack(t, redis, patient)
 	s.expectCost("2.5", "fresh")
 	s.until("the node reports the reason", func() bool {
 		ready, reasons, _ := s.node.Readiness()
@@ -196,7 +196,7 @@ func TestRedisStartsAfterNode(t *testing.T) {
 }
 
 func TestRedisRestarts(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient)
 	s.activate("123")
 	s.redis.Stop()
 	s.until("the node notices the lost bus", func() bool {
@@ -228,7 +228,7 @@ func (s *stack) untilEventSetsCost() {
 }
 
 func TestConcurrentReadsShareOneOriginRequest(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient, withoutRereads)
 	s.activate("123")
 	const uri = "/api/tenants/123/users/user-1"
 	gate := s.origin.block(uri)
@@ -253,7 +253,7 @@ func TestConcurrentReadsShareOneOriginRequest(t *testing.T) {
 // TestChangeAtOriginReachesNode changes items at the sample origin. Its events have versions, so
 // the new values are fresh at once.
 func TestChangeAtOriginReachesNode(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient)
 	s.activate("123")
 	s.get("/api/users/user-1", "123")
 	for path, body := range map[string]string{
@@ -274,7 +274,7 @@ func TestChangeAtOriginReachesNode(t *testing.T) {
 }
 
 func TestOnDemandKindsPassThrough(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient)
 	const path = "/api/history/users/user-1/a%20b?page=2"
 	for range 2 { // the second read must reach the origin too
 		a := s.get(path, "123")
@@ -298,7 +298,7 @@ func TestOnDemandKindsPassThrough(t *testing.T) {
 // reads of another tenant have succeeded.
 func TestHangingTenantDelaysNoOther(t *testing.T) {
 	t.Parallel()
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient)
 	s.activate("123")
 	gate := s.origin.block("/api/tenants/tenant-0001/")
 	var hanging sync.WaitGroup
@@ -317,7 +317,7 @@ func TestHangingTenantDelaysNoOther(t *testing.T) {
 }
 
 func TestPortInUse(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient)
 	cfg := config.Default()
 	cfg.Listen = config.Listen{
 		RPC: config.Address(s.node.RPC()), Admin: "127.0.0.1:0", Gossip: "127.0.0.1:0",
@@ -330,7 +330,9 @@ func TestPortInUse(t *testing.T) {
 
 // While the origin may lag, its old value does not replace the value of an event.
 func TestEventOutlastsLateOrigin(t *testing.T) {
-	s := newStack(t, redistest.Start(t), func(cfg *config.Config) { cfg.Origin.MaxLag = time.Minute })
+	s := newStack(t, redistest.Start(t), patient, node.WithoutAudits, func(cfg *config.Config) {
+		cfg.Origin.MaxLag = time.Minute
+	})
 	s.activate("123")
 	before := s.origin.count(creditURI)
 	s.publishEvent("crm:123:credit-configs", specEvent)

@@ -401,7 +401,7 @@ func TestOrigins(t *testing.T) {
 	if err := os.WriteFile(kindsFile, []byte(file), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := newStack(t, redistest.Start(t), func(c *config.Config) {
+	s := newStack(t, redistest.Start(t), patient, withoutRereads, func(c *config.Config) {
 		c.Kinds.File = config.File(kindsFile)
 	})
 	s.origin.replace(func(w http.ResponseWriter, r *http.Request) {

@@ -64,7 +64,7 @@ func (b *countedPublisher) Publish(ctx context.Context, tenant, topic string,
 // receives each changed one. It counts the bytes of JSON that both transfer and hold. For the node,
 // it counts the complete memory of its entries.
 func TestBytesComparedToFullReplication(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient, withoutRereads)
 	bus := &countedPublisher{publisher: publisher{s.publisher}}
 	origin := &byteCounter{handler: samplewrapper.New(samplewrapper.Config{
 		Tenants: allTenants, Publisher: bus,

@@ -37,7 +37,7 @@ func (s *stack) goRedis(change func(*redis.Options)) *redis.Client {
 
 // An event with only a key does not say whether its item still exists.
 func TestListingsLeaveOutADeletedUser(t *testing.T) {
-	s := newStack(t, redistest.Start(t), withRESP)
+	s := newStack(t, redistest.Start(t), patient, withRESP)
 	s.activate("123")
 	r, c := s.goRedis(nil), newClient(t, "http://"+s.node.RPC())
 	scan := func() []string {
@@ -67,7 +67,7 @@ func TestListingsLeaveOutADeletedUser(t *testing.T) {
 }
 
 func TestGoRedis(t *testing.T) {
-	s := newStack(t, redistest.Start(t), withRESP)
+	s := newStack(t, redistest.Start(t), patient, withRESP)
 	s.activate("123")
 	role := s.get("/v1/tenants/123/entries/role/sales-manager", "").body
 	for _, protocol := range []int{2, 3} {
@@ -120,7 +120,7 @@ func TestGoRedis(t *testing.T) {
 }
 
 func TestRueidis(t *testing.T) {
-	s := newStack(t, redistest.Start(t), withRESP)
+	s := newStack(t, redistest.Start(t), patient, withRESP)
 	c, err := rueidis.NewClient(rueidis.ClientOption{
 		InitAddress: []string{s.node.RESP()}, DisableCache: true, ClientName: "test",
 	})
@@ -188,7 +188,7 @@ func TestRESPWithTLSAndTokens(t *testing.T) {
 // A near cache drops an entry that the node evicts.
 func TestEvictionInvalidates(t *testing.T) {
 	var cfg config.Config
-	s := newStack(t, redistest.Start(t), func(c *config.Config) {
+	s := newStack(t, redistest.Start(t), patient, func(c *config.Config) {
 		withRESP(c)
 		cfg = *c
 	})

@@ -20,7 +20,7 @@ func TestSaaS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newStack(t, redistest.Start(t), func(cfg *config.Config) {
+	s := newStack(t, redistest.Start(t), patient, func(cfg *config.Config) {
 		cfg.Kinds, cfg.Decisions, cfg.Tenants = file.Kinds, file.Decisions, file.Tenants
 	})
 	sample := samplewrapper.New(samplewrapper.Config{
@@ -85,7 +85,7 @@ func TestSaaS(t *testing.T) {
 }
 
 func TestSignOfNegationIsLoggedOnce(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient)
 	s.origin.replace(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "/roles/") {
 			fmt.Fprint(w, `{"permissions":["crm.*","-crm.leads.delete"]}`)

@@ -193,7 +193,7 @@ func TestStacks(t *testing.T) {
 		},
 	} {
 		t.Run(test.file, func(t *testing.T) {
-			s := newStack(t, redistest.Start(t), func(c *config.Config) {
+			s := newStack(t, redistest.Start(t), patient, withoutRereads, func(c *config.Config) {
 				c.Kinds.File = config.File("../../../../deploy/kinds/" + test.file + ".yaml")
 			})
 			s.origin.replace(test.origin.ServeHTTP)
@@ -237,7 +237,7 @@ func TestRowIsDeletedBetweenTwoPages(t *testing.T) {
 		{"django-rest", "feature", "3", djangoREST()},
 		{"grpc-gateway", "plan", "2", grpcGateway()},
 	} {
-		s := newStack(t, redistest.Start(t), func(c *config.Config) {
+		s := newStack(t, redistest.Start(t), patient, func(c *config.Config) {
 			c.Kinds.File = config.File("../../../../deploy/kinds/" + test.file + ".yaml")
 		})
 		s.origin.replace(func(w http.ResponseWriter, r *http.Request) {
@@ -293,7 +293,7 @@ func TestOriginCredentials(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newStack(t, redistest.Start(t), func(c *config.Config) {
+	s := newStack(t, redistest.Start(t), patient, func(c *config.Config) {
 		c.Origin.URL, c.Origin.Headers = parsed.Origin.URL, parsed.Origin.Headers
 		c.Origin.TLS = parsed.Origin.TLS
 	})

@@ -87,7 +87,7 @@ func newRollingCluster(t *testing.T) *rollingCluster {
 		return config.Address(net.JoinHostPort("127.0.0.1", redistest.FreePort(t)))
 	}
 	for i := range c.configs {
-		cfg := localConfig(fmt.Sprint("n", i+1), redis.Addr(), origin.URL)
+		cfg := localConfig(fmt.Sprint("n", i+1), redis.Addr(), origin.URL, patientReads)
 		cfg.Listen.RPC, cfg.Listen.Gossip, cfg.Cluster.DrainLinger = address(), address(), rollingLinger
 		cfg.Cluster.PeerSecret = secret
 		c.configs[i] = cfg

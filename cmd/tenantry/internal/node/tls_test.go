@@ -26,7 +26,7 @@ type encryptedStack struct {
 func newEncryptedStack(t *testing.T, configure func(*encryptedStack)) *encryptedStack {
 	dir := t.TempDir()
 	s := &encryptedStack{clients: tlstest.NewAuthority(dir), cluster: tlstest.NewAuthority(dir)}
-	s.stack = newStack(t, redistest.New(t), func(cfg *config.Config) {
+	s.stack = newStack(t, redistest.New(t), patient, func(cfg *config.Config) {
 		s.cfg = cfg
 		configure(s)
 	})
@@ -292,7 +292,7 @@ func TestEncryptedRedis(t *testing.T) {
 	redis := redistest.Start(t, "--tls-port", port, "--tls-cert-file", pair.Cert, "--tls-key-file",
 		pair.Key, "--tls-ca-cert-file", first.File)
 	var cfg *config.Config
-	s := newStack(t, redis, func(c *config.Config) {
+	s := newStack(t, redis, patient, func(c *config.Config) {
 		cfg = c
 		cfg.Redis.Addresses = []config.RedisAddress{config.RedisAddress("127.0.0.1:" + port)}
 		own := first.Issue("node")

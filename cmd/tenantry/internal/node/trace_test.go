@@ -34,7 +34,7 @@ import (
 // TestOriginReadsKeepTrace sends requests with a traceparent over several protocols to a node that
 // records no spans. The origin must receive it.
 func TestOriginReadsKeepTrace(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient)
 	parents := s.origin.recordParents()
 	const get = "/tenantry.v1.CacheService/Get"
 	for i, req := range []*http.Request{
@@ -276,7 +276,7 @@ func newTracedPair(t *testing.T, redis *redistest.Server, telemetry config.Telem
 	t.Cleanup(origin.Close)
 	var seed config.Address
 	for _, name := range []string{"n2", "n1"} {
-		cfg := localConfig(name, redis.Addr(), origin.URL)
+		cfg := localConfig(name, redis.Addr(), origin.URL, patientReads)
 		cfg.Listen.Gossip = config.Address(net.JoinHostPort("127.0.0.1", redistest.FreePort(t)))
 		cfg.Cluster.Expect, cfg.Cluster.DrainLinger, cfg.Ring.Replicas = 2, 0, 1
 		cfg.Telemetry = telemetry
@@ -348,7 +348,7 @@ func TestFrozenCollector(t *testing.T) {
 	redis := redistest.Start(t)
 	var stopping time.Time
 	t.Run("node", func(t *testing.T) {
-		s := newStack(t, redis, func(cfg *config.Config) {
+		s := newStack(t, redis, patient, func(cfg *config.Config) {
 			cfg.Telemetry.OTLPEndpoint = config.URL("http://" + l.Addr().String())
 			cfg.Telemetry.TraceSampleRatio = 1
 		})
@@ -369,7 +369,7 @@ func TestFrozenCollector(t *testing.T) {
 
 // TestExemplars reads the metrics in the format of OpenMetrics.
 func TestExemplars(t *testing.T) {
-	s := newStack(t, redistest.Start(t), nil)
+	s := newStack(t, redistest.Start(t), patient)
 	id := strings.Repeat("c", 32)
 	for flags, kind := range map[string]string{"00": "users", "01": "hierarchy"} {
 		req := request(t, http.MethodGet, s.node.RPC()+"/api/"+kind+"/x-1", "")
