@@ -78,7 +78,7 @@ func (s *cacheService) BatchGet(ctx context.Context,
 
 func (s *cacheService) Watch(ctx context.Context, req *tenantryv1.WatchRequest,
 	stream *connect.ServerStream[tenantryv1.WatchResponse]) error {
-	watch, err := s.dispatcher.AdmitWatch(ctx, req)
+	watch, err := s.dispatcher.Watches().Admit(ctx, req)
 	if err != nil {
 		return err
 	}

@@ -215,8 +215,9 @@ func NewHandler(cfg Config) *Handler {
 	if cfg.TenantRate != nil {
 		rates = limit.NewRates(cfg.TenantRate, cfg.TenantRefused)
 	}
+	node := dispatch.Adapt(cfg.Node)
 	d := dispatch.New(dispatch.Config{
-		Node: cfg.Node, Peers: cfg.Peers, Name: cfg.Name, Epoch: cfg.Epoch, Settings: cfg.settings,
+		Node: node, Peers: cfg.Peers, Name: cfg.Name, Epoch: cfg.Epoch, Settings: cfg.settings,
 		Bound: cfg.Bound, Rates: rates, OriginConcurrency: cfg.TenantOriginConcurrency,
 		Registerer: cfg.Registerer,
 	})
@@ -259,7 +260,7 @@ func NewHandler(cfg Config) *Handler {
 	h.mount(tenantryv1connect.NewAuditServiceHandler(audit, options))
 	path, peerHandler := tenantryv1connect.NewPeerServiceHandler(peer, options)
 	h.mount(path, bufferExports(peerHandler))
-	h.mount(tenantryv1connect.NewListPeerServiceHandler(listPeerService{cfg.Node}, options))
+	h.mount(tenantryv1connect.NewListPeerServiceHandler(listPeerService{node}, options))
 	feeds := h.mountSessions(&cfg, forLibraries, options)
 	h.mountStandard(cfg.Readiness, options)
 	return &Handler{guard.WithForwardAuth(withCORS(h, cfg.CORSOrigins)), resp.Services{
@@ -333,7 +334,7 @@ func (h *handler) mountSessions(cfg *Config, d *dispatch.Dispatcher,
 	h.mount(request.Duplex(tenantryv1connect.NewSessionServiceHandler(sessions, options,
 		connect.WithReadMaxBytes(session.MaxRequestBytes), connect.WithCompression("gzip", nil, nil))))
 	h.mount(request.Duplex(tenantryv1connect.NewFeedPeerServiceHandler(
-		feed.Service{Requests: h.middleware, Dispatcher: d}, options)))
+		feed.Service{Requests: h.middleware, Watches: d.Watches()}, options)))
 	return feeds
 }
 
@@ -355,6 +356,10 @@ func (h *handler) mountStandard(readiness Readiness, options connect.HandlerOpti
 }
 
 // Node is the node that serves the requests. Each service declares what it calls.
+//
+// The handler also uses these methods of [shard.Node] if the node has them: Definitions,
+// HasRecentEvent, DefersToLeader with Congested, WatchMany, and AwaitLists. A type that wraps a
+// shard.Node should embed it, so that it keeps them.
 type Node interface {
 	dispatch.Node
 	clusterservice.Node

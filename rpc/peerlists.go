@@ -4,20 +4,13 @@ import (
 	"context"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/shard"
 )
 
-// listLeader is a [Node] that reads lists for other owners.
-type listLeader interface {
-	AwaitLists(ctx context.Context, tenant shard.Activity,
-		needs []shard.ListNeed) (shard.ListReply, error)
-}
-
-var _ listLeader = (*shard.Node)(nil)
-
 // listPeerService implements ListPeerService.
-type listPeerService struct{ node Node }
+type listPeerService struct{ leader dispatch.ListLeader }
 
 // AwaitLists reads lists for another owner.
 func (s listPeerService) AwaitLists(ctx context.Context,
@@ -25,10 +18,6 @@ func (s listPeerService) AwaitLists(ctx context.Context,
 	t := req.GetTenant()
 	if err := request.ValidateTenant("tenant.tenant", t.GetTenant()); err != nil {
 		return nil, err
-	}
-	leader, ok := s.node.(listLeader)
-	if !ok {
-		return &tenantryv1.AwaitListsResponse{}, nil // the caller reads the origin
 	}
 	needs := make([]shard.ListNeed, len(req.GetNeeds()))
 	for i, n := range req.GetNeeds() {
@@ -39,7 +28,7 @@ func (s listPeerService) AwaitLists(ctx context.Context,
 			Read: n.GetRead(), Renewal: n.GetRenewal(),
 		}
 	}
-	reply, err := leader.AwaitLists(ctx, shard.Activity{
+	reply, err := s.leader.AwaitLists(ctx, shard.Activity{
 		Tenant: t.GetTenant(), Idle: max(0, t.GetIdle().AsDuration()), Watches: int(t.GetWatches()),
 	}, needs)
 	if err != nil {

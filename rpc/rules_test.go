@@ -55,7 +55,7 @@ func TestValidationMatchesProtoRules(t *testing.T) {
 	}
 	epoch := func() uint64 { return 0 }
 	m := request.NewMiddleware(nil, nil, nil, slog.New(slog.DiscardHandler))
-	d := dispatch.New(dispatch.Config{Node: rpctest.Alone{}})
+	d := dispatch.New(dispatch.Config{Node: dispatch.Adapt(rpctest.Alone{})})
 	c := &cacheService{dispatcher: d, toError: m.ToError}
 	e := entitlement.New(d, m.Names, func() decision.Settings { return decision.Settings{} })
 	o := clusterservice.New(clusterservice.Config{Node: rpctest.Alone{}, Epoch: epoch})

@@ -374,15 +374,15 @@ func TestDropsReachEverySpelling(t *testing.T) {
 	}, func(c *cluster) {
 		lib := c.client(client.Config{Route: true, NearCache: everyTenant})
 		_, _ = lib.Get(c.Context(), "Other", "role", "rep") // shows the spelling
-		for round, allowed := range []bool{true, true, false} {
+		for pass, allowed := range []bool{true, true, false} {
 			if !allowed {
 				c.publish("user-status", "ann", fresh(`{"status":"suspended","roles":[]}`))
 			}
 			for tenant, user := range map[string]string{"acme": "ANN", "ACME": "ann", "Acme": "Ann"} {
 				a, err := lib.Permits(c.Context(), tenant, "leads.view", user)
-				if err != nil || a.Allowed != allowed || isNear(a.Freshness) != (round > 0) ||
+				if err != nil || a.Allowed != allowed || isNear(a.Freshness) != (pass > 0) ||
 					a.Freshness.GetNode() != c.owners("acme")[0] {
-					c.Errorf("round %d, %s: %v, %v", round, tenant, a, err)
+					c.Errorf("pass %d, %s: %v, %v", pass, tenant, a, err)
 				}
 			}
 		}

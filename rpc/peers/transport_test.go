@@ -127,13 +127,13 @@ func TestRealConnections(t *testing.T) {
 	refusing, silent := listen(), listen()
 	_ = refusing.Close()
 	defer silent.Close() // the kernel accepts connections, but nothing answers
-	// A stall makes the good owner miss its deadline too. Each round has new IDs, so that its reads
+	// A stall makes the good owner miss its deadline too. Each pass has new IDs, so that its reads
 	// know nothing about the health of either owner.
 	var owners []shard.Peer
 	expectFailover := func(first net.Listener, reads int, within time.Duration) {
-		for round, end := 0, time.Now().Add(time.Minute); ; round++ {
+		for pass, end := 0, time.Now().Add(time.Minute); ; pass++ {
 			url := "http://" + first.Addr().String()
-			id := fmt.Sprint(url, "/", round)
+			id := fmt.Sprint(url, "/", pass)
 			owners = []shard.Peer{{ID: id, URL: url}, {ID: "good " + id, URL: server.URL}}
 			start := time.Now()
 			got := readAtOnce(c, owners, reads)

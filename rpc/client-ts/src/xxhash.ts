@@ -6,7 +6,7 @@ const P5 = 0x27d4eb2f165667c5n;
 
 const wrap = (n: bigint) => BigInt.asUintN(64, n);
 const rotate = (n: bigint, bits: bigint) => wrap(n << bits) | (wrap(n) >> (64n - bits));
-const round = (sum: bigint, lane: bigint) => wrap(rotate(sum + lane * P2, 31n) * P1);
+const mix = (sum: bigint, lane: bigint) => wrap(rotate(sum + lane * P2, 31n) * P1);
 
 /** Returns XXH64 with the seed 0, which maps a tenant to its partition. */
 export function xxhash64(text: string): bigint {
@@ -16,17 +16,17 @@ export function xxhash64(text: string): bigint {
   if (bytes.length >= 32) {
     let [a, b, c, d] = [P1 + P2, P2, 0n, -P1];
     for (; at + 32 <= bytes.length; at += 32) {
-      a = round(a, bytes.readBigUInt64LE(at));
-      b = round(b, bytes.readBigUInt64LE(at + 8));
-      c = round(c, bytes.readBigUInt64LE(at + 16));
-      d = round(d, bytes.readBigUInt64LE(at + 24));
+      a = mix(a, bytes.readBigUInt64LE(at));
+      b = mix(b, bytes.readBigUInt64LE(at + 8));
+      c = mix(c, bytes.readBigUInt64LE(at + 16));
+      d = mix(d, bytes.readBigUInt64LE(at + 24));
     }
     h = rotate(a, 1n) + rotate(b, 7n) + rotate(c, 12n) + rotate(d, 18n);
-    for (const sum of [a, b, c, d]) h = wrap((h ^ round(0n, sum)) * P1 + P4);
+    for (const sum of [a, b, c, d]) h = wrap((h ^ mix(0n, sum)) * P1 + P4);
   }
   h += BigInt(bytes.length);
   for (; at + 8 <= bytes.length; at += 8) {
-    h = rotate(h ^ round(0n, bytes.readBigUInt64LE(at)), 27n) * P1 + P4;
+    h = rotate(h ^ mix(0n, bytes.readBigUInt64LE(at)), 27n) * P1 + P4;
   }
   for (; at + 4 <= bytes.length; at += 4) {
     h = rotate(h ^ (BigInt(bytes.readUInt32LE(at)) * P1), 23n) * P2 + P3;

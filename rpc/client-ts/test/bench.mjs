@@ -4,7 +4,7 @@ import { setTimeout as sleep, setImmediate as turn } from "node:timers/promises"
 import redis from "redis";
 import { connect, near, startNode, startOrigin } from "./servers.mjs";
 
-const [name, rounds] = [process.argv[2], Number.parseInt(process.argv[3], 10)];
+const [name, passes] = [process.argv[2], Number.parseInt(process.argv[3], 10)];
 const forever = { after() {} };
 const names = (n) => Array.from({ length: n }, (_, i) => `tenant-${`${i + 1}`.padStart(4, "0")}`);
 const origin = await startOrigin("--tenants=1000");
@@ -25,11 +25,11 @@ async function cpu(callers, calls, call) {
   return (user + system) / calls;
 }
 
-/** Measures in turns. The first round warms up. */
+/** Measures in turns. The first pass warms up. */
 async function compare(row, ours, theirs) {
-  for (let round = 0; round <= rounds; round++) {
+  for (let pass = 0; pass <= passes; pass++) {
     const line = `${row} 1 ${await ours()} ours-cpu-µs ${await theirs()} yardstick-cpu-µs`;
-    if (round > 0) console.log(line);
+    if (pass > 0) console.log(line);
   }
 }
 
@@ -53,7 +53,7 @@ const benchmarks = {
     const client = connect(forever, node.url, { timeoutMs: 100 });
     const permits = () => client.permits(123, "crm.leads.create", "user-1");
     let worst = 0;
-    for (let round = 0; round < rounds; round++) {
+    for (let pass = 0; pass < passes; pass++) {
       await near(permits);
       await sleep(300 + 250 * Math.random());
       node.process.kill("SIGSTOP");

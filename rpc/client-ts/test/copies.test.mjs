@@ -110,7 +110,7 @@ test("a large tenant keeps its hot copies, and a scan asks for no room", () => {
 });
 
 test("no copy outlives its drop, and all bytes come back", () => {
-  for (let round = 0; round < 200; round++) {
+  for (let pass = 0; pass < 200; pass++) {
     const limit = 1 + random(12_000);
     const { stats, tenants, budget, open } = nearCache(limit);
     const versions = new Map();

@@ -146,11 +146,11 @@ func (s *Service) InvalidateEntry(ctx context.Context,
 // between two calls, a node may import the tenant from one that was not asked yet.
 func (s *Service) invalidate(ctx context.Context, tenant string, here func() (bool, error),
 	there func(context.Context, shard.Peer) ([]string, error)) (nodes []string, _ error) {
-	rounds := 1
+	passes := 1
 	if len(s.others(ctx, s.node.Peers)) > 0 {
-		rounds = 2
+		passes = 2
 	}
-	for range rounds {
+	for range passes {
 		active, err := here()
 		if err != nil {
 			return nil, err

@@ -4,7 +4,7 @@ import "testing"
 
 func TestDecisionCountsOnceForTheAudit(t *testing.T) {
 	counted := 0
-	d := New(Config{}).WithAudit(func() { counted++ })
+	d := New(Config{Node: Adapt(nil)}).WithAudit(func() { counted++ })
 	inputs := make([]Input, 4)
 	for i := range inputs {
 		inputs[i].AsOf = 1

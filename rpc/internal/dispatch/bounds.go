@@ -106,12 +106,12 @@ func (b *Bounds) limitsAge() bool { return b.hasMaxAge || b.minVersion > 0 || b.
 func (b *Bounds) HasToken() bool { return len(b.after.states) > 0 }
 
 // readOptions returns the bounds of a read as the cache of this node takes them.
-func (d *Dispatcher) readOptions(k request.Key, b Bounds) (opts cache.ReadOptions, err error) {
+func (f *finder) readOptions(k request.Key, b Bounds) (opts cache.ReadOptions, err error) {
 	opts.MaxAge, opts.HasMaxAge, opts.MinVersion = b.maxAge, b.hasMaxAge, b.minVersion
 	opts.Decision, opts.BothSides = b.decision, b.bothSides
 	opts.NoActivation = b.passive
 	if s := b.after.lookup(k); s != nil {
-		err = s.applyTo(d.processID, d.node.Now(), &opts)
+		err = s.applyTo(f.processID, f.node.Now(), &opts)
 	}
 	return opts, err
 }

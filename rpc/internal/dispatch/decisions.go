@@ -11,9 +11,7 @@ import (
 
 // HasTenant reports whether this node may read a tenant from its memory: it is an owner, or it
 // still holds the tenant.
-func (d *Dispatcher) HasTenant(tenant string) bool {
-	return d.IsLocal(tenant) || d.node.Holds(tenant)
-}
+func (d *Dispatcher) HasTenant(tenant string) bool { return d.finder.hasTenant(tenant) }
 
 // IsActive reports whether a tenant is active on this node.
 func (d *Dispatcher) IsActive(tenant string) bool { return d.node.Holds(tenant) }
@@ -30,7 +28,7 @@ type Input struct {
 // into no response, so it reserves no memory.
 func (d *Dispatcher) ReadInput(ctx context.Context, k request.Key, b Bounds,
 	mayForward bool) (Result, error) {
-	return d.read(ctx, k, b.ForDecision(), mayForward)
+	return d.finder.read(ctx, k, b.ForDecision(), mayForward)
 }
 
 // AwaitVerdict finishes a question that was sent to the owners. The error is the owner's, or one of
@@ -94,7 +92,7 @@ func (d *Dispatcher) tokenOf(inputs []Input) []byte {
 		case in.Remote != nil:
 			token = extendToken(token, &in.Remote.state)
 		default:
-			token = extendToken(token, new(keyStateOf(d.processID, in.Key, &in.Answer)))
+			token = extendToken(token, new(keyStateOf(d.finder.processID, in.Key, &in.Answer)))
 		}
 	}
 	return token

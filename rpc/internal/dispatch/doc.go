@@ -1,9 +1,13 @@
 // Package dispatch finds the answer to a read: in the memory of this node, on another node, or
-// at the origin. [Dispatcher.Read] shows the order.
+// at the origin.
+//
+//   - [Dispatcher] admits reads, and counts and describes their answers.
+//   - Its finder chooses the source of each entry. finder.read shows the order.
+//   - [Watches] follows the changes of a tenant from owner to owner.
 //
 // A forwarded call is never forwarded again (C8). A node that forwards does not activate the
 // tenant.
 //
-// A [Dispatcher] is safe for concurrent use. Its goroutines end before the call that started
+// All three are safe for concurrent use. Their goroutines end before the call that started
 // them returns, except for a read that lost against another: that one ends with its context.
 package dispatch

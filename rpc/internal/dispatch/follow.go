@@ -28,29 +28,18 @@ const (
 // Requests passes the requests of a Follow to handle, until ctx ends or handle fails.
 type Requests = func(ctx context.Context, handle func(*tenantryv1.FollowRequest) error) error
 
-// manyWatcher is a [Node] whose watches need no goroutine; see [shard.Node.WatchMany].
-type manyWatcher interface {
-	WatchMany(ctx context.Context, commands <-chan []shard.WatchCommand,
-		send func([]shard.WatchUpdate) error) error
-}
-
-var _ manyWatcher = (*shard.Node)(nil)
-
 // Follow runs many watches at one node, as FeedPeerService describes. The zero peer is this node.
-func (d *Dispatcher) Follow(ctx context.Context, at shard.Peer, requests Requests,
+func (ws *Watches) Follow(ctx context.Context, at shard.Peer, requests Requests,
 	send func(*tenantryv1.FollowResponse) error) error {
-	send = d.withoutOutdatedValues(send)
+	send = ws.withoutOutdatedValues(send)
 	f := &follow{
-		Dispatcher: d, at: at, send: send, begin: time.Now(),
+		Watches: ws, at: at, send: send, begin: time.Now(),
 		commands: make(chan []shard.WatchCommand), sending: make(chan struct{}, 1),
 	}
-	run := f.watchEach
 	if at.ID != "" {
-		if err := d.peers.Follow(ctx, at, requests, send); !errors.Is(err, peers.ErrOlderOwner) {
+		if err := ws.peers.Follow(ctx, at, requests, send); !errors.Is(err, peers.ErrOlderOwner) {
 			return err
 		}
-	} else if n, ok := d.node.(manyWatcher); ok {
-		run = func(ctx context.Context) error { return n.WatchMany(ctx, f.commands, f.sendUpdates) }
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
@@ -58,19 +47,22 @@ func (d *Dispatcher) Follow(ctx context.Context, at shard.Peer, requests Request
 	})
 	g.Go(func() (err error) {
 		defer request.Recover(func(panicked error) { err = panicked })
-		return run(ctx)
+		if at.ID != "" {
+			return watchEach(ctx, f.commands, f.sendUpdates, f.watchThere)
+		}
+		return ws.node.WatchMany(ctx, f.commands, f.sendUpdates)
 	})
 	return g.Wait()
 }
 
 // withoutOutdatedValues keeps the values of an older node from becoming inputs of decisions in a
 // library; see [definition.Source.Outdates].
-func (d *Dispatcher) withoutOutdatedValues(
+func (ws *Watches) withoutOutdatedValues(
 	send func(*tenantryv1.FollowResponse) error) func(*tenantryv1.FollowResponse) error {
 	return func(res *tenantryv1.FollowResponse) error {
 		for _, u := range res.GetUpdates() {
 			c := u.GetMessage().GetChange()
-			if c != nil && d.definitions.Outdates(res.GetRules(), c.GetKind()) {
+			if c != nil && ws.definitions.Outdates(res.GetRules(), c.GetKind()) {
 				u.TtlMs = 0
 			}
 		}
@@ -80,7 +72,7 @@ func (d *Dispatcher) withoutOutdatedValues(
 
 // follow is a Follow in progress.
 type follow struct {
-	*Dispatcher
+	*Watches
 
 	at       shard.Peer
 	commands chan []shard.WatchCommand
@@ -169,7 +161,9 @@ func (f *follow) update(u *shard.WatchUpdate) *tenantryv1.FollowUpdate {
 }
 
 // watchEach gives each watch a goroutine, for a node that has only Watch.
-func (f *follow) watchEach(ctx context.Context) error {
+func watchEach(ctx context.Context, commands <-chan []shard.WatchCommand,
+	send func([]shard.WatchUpdate) error,
+	watchOne func(context.Context, shard.WatchCommand) error) error {
 	var running errgroup.Group
 	running.SetLimit(maxSingleWatches)
 	defer func() { _ = running.Wait() }() // they fail only with send
@@ -182,19 +176,23 @@ func (f *follow) watchEach(ctx context.Context) error {
 		end := func(err error) error {
 			stop()
 			stops.Delete(c.ID)
-			return f.sendUpdates([]shard.WatchUpdate{{ID: c.ID, Err: errors.Join(err, context.Canceled)}})
+			return send([]shard.WatchUpdate{{ID: c.ID, Err: errors.Join(err, context.Canceled)}})
 		}
-		if !running.TryGo(func() error { return end(f.watchOne(watching, c)) }) {
+		run := func() (err error) {
+			defer request.Recover(func(panicked error) { err = panicked })
+			return watchOne(watching, c)
+		}
+		if !running.TryGo(func() error { return end(run()) }) {
 			_ = end(shard.ErrWatchLimit) // if send fails, the next sign of life does too
 		}
 	}
 	for {
-		if err := f.sendUpdates(nil); err != nil { // each request gets a sign of life
+		if err := send(nil); err != nil { // each request gets a sign of life
 			return err
 		}
 		select {
-		case commands := <-f.commands:
-			for _, c := range commands {
+		case some := <-commands:
+			for _, c := range some {
 				v, _ := stops.Load(c.ID)
 				if stop, ok := v.(context.CancelFunc); ok {
 					stop()
@@ -208,17 +206,10 @@ func (f *follow) watchEach(ctx context.Context) error {
 	}
 }
 
-func (f *follow) watchOne(ctx context.Context, c shard.WatchCommand) (err error) {
-	defer request.Recover(func(panicked error) { err = panicked })
-	if f.at.ID == "" {
-		options := shard.WatchOptions{From: c.From, Evictions: true}
-		return f.node.Watch(ctx, c.Tenant, options, func(u *shard.Update) error {
-			// First asks for the long form of a proof, which is always right.
-			return f.sendUpdates([]shard.WatchUpdate{{Update: *u, ID: c.ID, Tenant: c.Tenant, First: true}})
-		})
-	}
+// watchThere runs one watch at a node without FeedPeerService.
+func (f *follow) watchThere(ctx context.Context, c shard.WatchCommand) error {
 	w := &watch{
-		Dispatcher: f.Dispatcher, begin: time.Now(), forwarded: true,
+		Watches: f.Watches, begin: time.Now(), forwarded: true,
 		request: &tenantryv1.WatchRequest{Tenant: c.Tenant, KeysOnly: true, Evictions: true},
 	}
 	if c.From != nil {

@@ -46,7 +46,7 @@ func (d *Dispatcher) ItemFreshness(buf *FreshnessBuffer, k request.Key, res *Res
 		buf.version = res.Version
 		m.Version = &buf.version
 	}
-	m.Token = appendToken(buf.token[:0], keyStateOf(d.processID, k, &res.Answer))
+	m.Token = appendToken(buf.token[:0], keyStateOf(d.finder.processID, k, &res.Answer))
 	return m
 }
 

@@ -45,10 +45,10 @@ func (s Sent) abandon() {
 // AddRead adds a read to a hop if it goes straight to an owner. [Dispatcher.ReadInBatch] finishes
 // it in both cases.
 func (d *Dispatcher) AddRead(ctx context.Context, hop *Hop, k request.Key, b Bounds) Sent {
-	if _, err := d.readOptions(k, b); err != nil || !d.Forwards(ctx, k.Tenant) {
+	if _, err := d.finder.readOptions(k, b); err != nil || !d.Forwards(ctx, k.Tenant) {
 		return Sent{}
 	}
-	return d.addEntry(ctx, hop, k, b)
+	return d.finder.addEntry(ctx, hop, k, b)
 }
 
 // Forwards reports whether only the owners of a tenant can answer a call from memory.
@@ -56,12 +56,12 @@ func (d *Dispatcher) Forwards(ctx context.Context, tenant string) bool {
 	return !d.HasTenant(tenant) && !request.IsForwarded(ctx)
 }
 
-func (d *Dispatcher) addEntry(ctx context.Context, hop *Hop, k request.Key, b Bounds) Sent {
+func (f *finder) addEntry(ctx context.Context, hop *Hop, k request.Key, b Bounds) Sent {
 	read := &tenantryv1.PeerRead{Tenant: k.Tenant, Kind: k.Kind, Key: k.Key}
 	if s := b.after.lookup(k); s != nil {
 		read.After = appendToken(nil, *s)
 	}
-	return d.add(ctx, hop, read, b)
+	return f.add(ctx, hop, read, b)
 }
 
 // AddQuestion adds a question to a hop. [AwaitVerdict] finishes it.
@@ -71,16 +71,16 @@ func (d *Dispatcher) AddQuestion(ctx context.Context, hop *Hop, tenant string,
 	if b.HasToken() {
 		read.After = appendToken(nil, b.after.states...)
 	}
-	return d.add(ctx, hop, read, b.ForDecision())
+	return d.finder.add(ctx, hop, read, b.ForDecision())
 }
 
 // add gives a read its bounds, except for the token, and addresses it to the other owners.
-func (d *Dispatcher) add(ctx context.Context, hop *Hop, read *tenantryv1.PeerRead, b Bounds) Sent {
+func (f *finder) add(ctx context.Context, hop *Hop, read *tenantryv1.PeerRead, b Bounds) Sent {
 	read.MinVersion, read.ForDecision, read.BothSides = b.minVersion, b.decision, b.bothSides
-	read.DefinitionHash = uint64(d.definitions.Current().Read(read))
+	read.DefinitionHash = uint64(f.definitions.Current().Read(read))
 	if b.hasMaxAge {
 		read.MaxAge = durationpb.New(b.maxAge)
 	}
 	span := request.StartForward(ctx, read)
-	return Sent{d.peers.Add(hop, d.node.OtherOwners(read.GetTenant()), read), span}
+	return Sent{f.peers.Add(hop, f.node.OtherOwners(read.GetTenant()), read), span}
 }

@@ -21,33 +21,38 @@ const MaxKeys = 1000
 // authorized the request. Keys waits briefly for a list that is being loaded.
 func (d *Dispatcher) Keys(ctx context.Context, tenant, kind string, cursor uint64,
 	count int) (keys []string, next uint64, err error) {
+	return d.finder.keys(ctx, tenant, kind, cursor, count)
+}
+
+func (f *finder) keys(ctx context.Context, tenant, kind string, cursor uint64,
+	count int) (keys []string, next uint64, err error) {
 	forwarded := request.IsForwarded(ctx)
 	later := false // somebody may have the list soon
-	if forwarded || d.IsLocal(tenant) {
+	if forwarded || f.isLocal(tenant) {
 		var ok bool
 		try := func() bool {
-			keys, next, ok, err = d.node.Keys(tenant, kind, cursor, count)
+			keys, next, ok, err = f.node.Keys(tenant, kind, cursor, count)
 			return ok || err != nil
 		}
 		if try() {
 			return keys, next, err
 		}
 		// The load may have ended just before expectsList.
-		if later = d.expectsList(tenant, kind); try() || later && poll(ctx, try) {
+		if later = f.expectsList(tenant, kind); try() || later && poll(ctx, try) {
 			return keys, next, err
 		}
 	}
-	if !forwarded && d.peers != nil {
-		res, err := d.peers.Keys(ctx, d.node.OtherOwners(tenant), &tenantryv1.KeysRequest{
+	if !forwarded && f.peers != nil {
+		res, err := f.peers.Keys(ctx, f.node.OtherOwners(tenant), &tenantryv1.KeysRequest{
 			Tenant: tenant, Kind: kind, Cursor: cursor, Count: uint32(count),
-			DefinitionHash: uint64(d.Definitions().Kind(kind)),
+			DefinitionHash: uint64(f.definitions.Current().Kind(kind)),
 		})
 		final := []connect.Code{connect.CodeFailedPrecondition, connect.CodeInvalidArgument}
 		isFinal := slices.Contains(final, connect.CodeOf(err)) && !request.IsNotHeld(err)
 		if err == nil || (isFinal && !later) {
 			return res.GetKeys(), res.GetCursor(), err // the owner says more about the kind
 		}
-		later = later || !d.IsLocal(tenant)
+		later = later || !f.isLocal(tenant)
 	}
 	return nil, 0, noList(kind, later)
 }
@@ -68,8 +73,8 @@ func poll(ctx context.Context, try func() bool) bool {
 }
 
 // expectsList reports whether this node is about to load or verify the list of a kind.
-func (d *Dispatcher) expectsList(tenant, kind string) bool {
-	t := d.node.Describe(tenant)
+func (f *finder) expectsList(tenant, kind string) bool {
+	t := f.node.Describe(tenant)
 	if len(t.Kinds) == 0 { // it waits for its activation, unless the origin does not know it
 		return !t.Load.RetryScheduled
 	}

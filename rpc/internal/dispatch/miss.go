@@ -8,46 +8,22 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/request"
-	"github.com/tenantry/tenantry/shard"
 )
-
-// eventKnower is a [Node] that knows its recent events; see [shard.Node.HasRecentEvent].
-type eventKnower interface {
-	HasRecentEvent(tenant, kind, key string) bool
-}
-
-// missAdvisor is a [Node] that knows the cheapest way to an entry; see [shard.Node.DefersToLeader].
-type missAdvisor interface {
-	DefersToLeader(tenant, kind, key string, o cache.ReadOptions) bool
-	Congested() bool
-}
-
-var (
-	_ eventKnower = (*shard.Node)(nil)
-	_ missAdvisor = (*shard.Node)(nil)
-)
-
-// noAdvice stands in for a [Node] that is no missAdvisor.
-type noAdvice struct{}
-
-func (noAdvice) DefersToLeader(_, _, _ string, _ cache.ReadOptions) bool { return false }
-func (noAdvice) Congested() bool                                         { return false }
 
 // readMiss reads an entry that is not in memory. Other nodes may have missed a recent event, and
 // trust an origin that lags behind it. So after one, this node does not peek or defer to another
 // owner, and a decision or a library asks another owner only if the origin fails.
-func (d *Dispatcher) readMiss(ctx context.Context, k request.Key, b Bounds, opts cache.ReadOptions,
+func (f *finder) readMiss(ctx context.Context, k request.Key, b Bounds, opts cache.ReadOptions,
 	mayForward bool) (Result, error) {
-	events, ok := d.node.(eventKnower)
-	if ok && events.HasRecentEvent(k.Tenant, k.Kind, k.Key) {
-		return d.readUnpeeked(ctx, k, b, opts, mayForward, true)
+	if f.node.HasRecentEvent(k.Tenant, k.Kind, k.Key) {
+		return f.readUnpeeked(ctx, k, b, opts, mayForward, true)
 	}
-	peeked, ok := d.peek(ctx, k, opts)
+	peeked, ok := f.peek(ctx, k, opts)
 	mayBeDisputed := opts.Decision && peeked.State == cache.Provisional
 	if ok && !mayBeDisputed {
 		return Result{Answer: peeked}, nil
 	}
-	res, err := d.readUnpeeked(ctx, k, b, opts, mayForward, false)
+	res, err := f.readUnpeeked(ctx, k, b, opts, mayForward, false)
 	if !ok || err != nil || res.Origin != nil {
 		return res, err
 	}
@@ -71,23 +47,19 @@ func joinSides(event *cache.Answer, origin *Result, opts cache.ReadOptions) (Res
 }
 
 // readUnpeeked reads an entry from the origin or from another owner.
-func (d *Dispatcher) readUnpeeked(ctx context.Context, k request.Key, b Bounds,
+func (f *finder) readUnpeeked(ctx context.Context, k request.Key, b Bounds,
 	opts cache.ReadOptions, mayForward, recent bool) (Result, error) {
-	advisor, ok := d.node.(missAdvisor)
-	if !ok {
-		advisor = noAdvice{}
-	}
-	fromOrigin := func(ctx context.Context) (Result, error) { return d.readOrigin(ctx, k, opts) }
-	fromOwners := func(ctx context.Context) (Result, error) { return d.insistOnOwners(ctx, k, b) }
+	fromOrigin := func(ctx context.Context) (Result, error) { return f.readOrigin(ctx, k, opts) }
+	fromOwners := func(ctx context.Context) (Result, error) { return f.insistOnOwners(ctx, k, b) }
 	switch {
-	case !mayForward || len(d.node.OtherOwners(k.Tenant)) == 0:
+	case !mayForward || len(f.node.OtherOwners(k.Tenant)) == 0:
 		return fromOrigin(ctx)
 	case recent && (opts.Decision || b.library):
-		return failOver(ctx, fromOrigin, fromOwners, advisor.Congested)
-	case !recent && advisor.DefersToLeader(k.Tenant, k.Kind, k.Key, opts):
-		return d.readFromLeader(ctx, k, b, fromOrigin, advisor.Congested)
+		return failOver(ctx, fromOrigin, fromOwners, f.node.Congested)
+	case !recent && f.node.DefersToLeader(k.Tenant, k.Kind, k.Key, opts):
+		return f.readFromLeader(ctx, k, b, fromOrigin)
 	}
-	return hedge(ctx, fromOrigin, fromOwners, advisor.Congested)
+	return hedge(ctx, fromOrigin, fromOwners, f.node.Congested)
 }
 
 // failOver runs first, and second only if first gets no answer from an origin that has room.
@@ -105,11 +77,11 @@ var errStaleLeader = errors.New("the leader has only a stale value")
 
 // readFromLeader asks the owner that reads the tenant's lists. This node reads the origin too if
 // that owner is slow or cannot reach the origin.
-func (d *Dispatcher) readFromLeader(ctx context.Context, k request.Key, b Bounds,
-	fromOrigin readFunc, congested func() bool) (Result, error) {
+func (f *finder) readFromLeader(ctx context.Context, k request.Key, b Bounds,
+	fromOrigin readFunc) (Result, error) {
 	stale := make(chan Result, 1)
 	fromLeader := func(ctx context.Context) (Result, error) {
-		res, err := d.readFromOwners(ctx, k, b)
+		res, err := f.readFromOwners(ctx, k, b)
 		// The feed of this node may have passed a change that the leader has yet to apply.
 		res.TTL = 0
 		if err == nil && res.State == cache.Stale {
@@ -118,7 +90,7 @@ func (d *Dispatcher) readFromLeader(ctx context.Context, k request.Key, b Bounds
 		}
 		return res, err
 	}
-	res, err := hedge(ctx, fromLeader, fromOrigin, congested)
+	res, err := hedge(ctx, fromLeader, fromOrigin, f.node.Congested)
 	if err != nil && len(stale) > 0 {
 		return <-stale, nil
 	}
@@ -127,18 +99,18 @@ func (d *Dispatcher) readFromLeader(ctx context.Context, k request.Key, b Bounds
 
 // peek asks the previous holders of a tenant that is not current here. They answer from
 // memory or not at all.
-func (d *Dispatcher) peek(ctx context.Context, k request.Key,
+func (f *finder) peek(ctx context.Context, k request.Key,
 	opts cache.ReadOptions) (a cache.Answer, ok bool) {
-	holders := d.node.PreviousHolders(k.Tenant)
-	definition, known := d.node.Definition(k.Kind)
+	holders := f.node.PreviousHolders(k.Tenant)
+	definition, known := f.node.Definition(k.Kind)
 	if len(holders) == 0 || !known || opts.HasMaxAge && opts.MaxAge == 0 {
 		return a, false
 	}
-	sent := d.node.Now()
-	if a, ok = d.peers.Peek(ctx, holders, k.Tenant, definition, k.Key); !ok {
+	sent := f.node.Now()
+	if a, ok = f.peers.Peek(ctx, holders, k.Tenant, definition, k.Key); !ok {
 		return a, false
 	}
-	a.AsOf, a.ReadBy = max(1, sent-a.Age), d.node.Now()
+	a.AsOf, a.ReadBy = max(1, sent-a.Age), f.node.Now()
 	return a, satisfies(&a, &opts)
 }
 

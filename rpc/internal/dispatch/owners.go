@@ -22,10 +22,6 @@ type peerReader interface {
 	AwaitOwner(ctx context.Context, owners []shard.Peer) bool
 	Peek(ctx context.Context, from []shard.Peer, tenant string, d shard.KindVersion,
 		key string) (a cache.Answer, ok bool)
-	Watch(ctx context.Context, at shard.Peer, req *tenantryv1.WatchRequest,
-		receive func(*tenantryv1.WatchResponse) error) error
-	Follow(ctx context.Context, at shard.Peer, requests Requests,
-		receive func(*tenantryv1.FollowResponse) error) error
 	Keys(ctx context.Context, owners []shard.Peer,
 		req *tenantryv1.KeysRequest) (*tenantryv1.KeysResponse, error)
 }
@@ -40,26 +36,26 @@ type PeerAnswer struct {
 }
 
 // readFromOwners asks the other owners of a tenant.
-func (d *Dispatcher) readFromOwners(ctx context.Context, k request.Key, b Bounds) (Result, error) {
-	return d.awaitEntry(ctx, d.sendAlone(ctx, k, b), k, b)
+func (f *finder) readFromOwners(ctx context.Context, k request.Key, b Bounds) (Result, error) {
+	return f.awaitEntry(ctx, f.sendAlone(ctx, k, b), k, b)
 }
 
 // sendAlone sends a read in a hop of its own.
-func (d *Dispatcher) sendAlone(ctx context.Context, k request.Key, b Bounds) Sent {
+func (f *finder) sendAlone(ctx context.Context, k request.Key, b Bounds) Sent {
 	var hop Hop
-	sent := d.addEntry(ctx, &hop, k, b)
+	sent := f.addEntry(ctx, &hop, k, b)
 	hop.Send(ctx)
 	return sent
 }
 
 // awaitEntry finishes a read that was sent to the owners.
-func (d *Dispatcher) awaitEntry(ctx context.Context, sent Sent, k request.Key,
+func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 	b Bounds) (Result, error) {
 	a, err := sent.await(ctx)
 	if err != nil {
 		return Result{}, err
 	}
-	if d.showsOtherDefinition(&a, k.Kind, b) {
+	if f.showsOtherDefinition(&a, k.Kind, b) {
 		return Result{}, peers.ErrOtherDefinition
 	}
 	res, err := resultFromPeer(&a, b)
@@ -71,23 +67,23 @@ func (d *Dispatcher) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 	}
 	// An older node serves an entry that an event declared old, unless it must read the origin.
 	b.maxAge, b.hasMaxAge = 0, true
-	return d.readFromOwners(ctx, k, b)
+	return f.readFromOwners(ctx, k, b)
 }
 
 // showsOtherDefinition reports whether the answer of a node that tells no hash reveals a conflict.
-func (d *Dispatcher) showsOtherDefinition(a *peers.Answer, kind string, b Bounds) bool {
+func (f *finder) showsOtherDefinition(a *peers.Answer, kind string, b Bounds) bool {
 	if a.Result.GetError().GetReason() == request.ReasonUnknownKind {
-		return d.definitions.Current().Has(kind)
+		return f.definitions.Current().Has(kind)
 	}
-	return (b.decision || b.library) && d.definitions.Outdates(a.Rules, kind)
+	return (b.decision || b.library) && f.definitions.Outdates(a.Rules, kind)
 }
 
 // insistOnOwners is readFromOwners for a read that has no other source. If no owner answers, it
 // tries once more.
-func (d *Dispatcher) insistOnOwners(ctx context.Context, k request.Key, b Bounds) (Result, error) {
-	res, err := d.readFromOwners(ctx, k, b)
-	if errors.Is(err, peers.ErrNoOwner) && d.peers.AwaitOwner(ctx, d.node.OtherOwners(k.Tenant)) {
-		return d.readFromOwners(ctx, k, b)
+func (f *finder) insistOnOwners(ctx context.Context, k request.Key, b Bounds) (Result, error) {
+	res, err := f.readFromOwners(ctx, k, b)
+	if errors.Is(err, peers.ErrNoOwner) && f.peers.AwaitOwner(ctx, f.node.OtherOwners(k.Tenant)) {
+		return f.readFromOwners(ctx, k, b)
 	}
 	return res, err
 }

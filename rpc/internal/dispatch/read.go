@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -14,59 +13,11 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/limit"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/peers"
-	"github.com/tenantry/tenantry/shard"
 )
-
-// Node is this node: its cache, and its view of the nodes that have a tenant.
-type Node interface {
-	cacheReader
-	tenantLocator
-	// Describe describes a tenant without activating it.
-	Describe(tenant string) shard.Description
-}
-
-type cacheReader interface {
-	// Read returns an entry from memory or from the origin. An absent item is an answer.
-	//
-	// Errors: *shard.UnknownKindError, shard.ErrTenantLimit, cache.ErrTooOld,
-	// *cache.UnavailableError, and the errors of ctx.
-	Read(ctx context.Context, tenant, kind, key string, o cache.ReadOptions) (cache.Answer, error)
-	// ReadCached returns an entry from memory. It returns ok false without one, and activates
-	// the tenant.
-	//
-	// Errors: *shard.UnknownKindError.
-	ReadCached(tenant, kind, key string, o cache.ReadOptions) (a cache.Answer, ok bool, err error)
-	// Now is the clock of [cache.Answer.AsOf].
-	Now() time.Duration
-	// Definition returns how this node defines a kind. It returns ok false for an unknown
-	// or on-demand kind.
-	Definition(kind string) (d shard.KindVersion, ok bool)
-	// Watch sends the changes of a tenant; see [shard.Node.Watch].
-	Watch(ctx context.Context, tenant string, o shard.WatchOptions,
-		send func(*shard.Update) error) error
-	// Keys returns a page of the items of a kind, and the cursor of the next page or 0. It returns ok
-	// false if this node does not have all of them in memory.
-	//
-	// Errors: *shard.UnknownKindError, shard.ErrNotCached.
-	Keys(tenant, kind string, cursor uint64, count int) (keys []string, next uint64, ok bool,
-		err error)
-}
-
-type tenantLocator interface {
-	// Owns reports whether this node is an owner of a tenant.
-	Owns(tenant string) bool
-	// OtherOwners returns the other owners of a tenant, the primary first.
-	OtherOwners(tenant string) []shard.Peer
-	// Holds reports whether a tenant is active on this node, owned or not.
-	Holds(tenant string) bool
-	// PreviousHolders returns the nodes that may still hold a tenant that this node is
-	// loading. It returns none once the tenant is current here.
-	PreviousHolders(tenant string) []shard.Peer
-}
 
 // Config configures a [Dispatcher]. Only Node is required.
 type Config struct {
-	Node Node
+	Node FullNode
 	// Peers calls the other nodes. Default: this node is alone.
 	Peers *peers.Peers
 	// Name is the name of the node, and Epoch returns the epoch of its ring. Default: 0.
@@ -83,24 +34,18 @@ type Config struct {
 	Registerer        prometheus.Registerer
 }
 
-// Dispatcher finds the answer to a read: on this node, on another, or at the origin.
+// Dispatcher serves the reads of callers. It admits them, bounds their memory, counts their
+// answers, and describes their freshness.
 type Dispatcher struct {
-	node        Node
-	peers       peerReader // nil: this node is alone
-	name        string
-	epoch       func() uint64
-	processID   uint64
-	rates       *limit.Rates
-	batches     *limit.Batches // nil: no bound
-	definitions *definition.Source
-	shared      *sharedReads
-	answers     answerCounters
+	node    FullNode
+	finder  *finder
+	watches *Watches
+	name    string
+	epoch   func() uint64
+	rates   *limit.Rates
+	batches *limit.Batches // nil: no bound
+	answers answerCounters
 }
-
-// definer is a [Node] that tells its definitions.
-type definer interface{ Definitions() shard.Definitions }
-
-var _ definer = (*shard.Node)(nil)
 
 // New returns the dispatcher of a node.
 func New(cfg Config) *Dispatcher {
@@ -110,18 +55,18 @@ func New(cfg Config) *Dispatcher {
 	if cfg.Settings == nil {
 		cfg.Settings = func() decision.Settings { return decision.Settings{} }
 	}
-	kinds := func() shard.Definitions { return shard.Definitions{} }
-	if n, ok := cfg.Node.(definer); ok {
-		kinds = n.Definitions
-	}
+	definitions := definition.NewSource(cfg.Node.Definitions, cfg.Settings)
 	d := &Dispatcher{
-		node: cfg.Node, name: cfg.Name, epoch: cfg.Epoch, processID: newProcessID(), rates: cfg.Rates,
-		definitions: definition.NewSource(kinds, cfg.Settings),
-		shared:      &sharedReads{period: cfg.Bound / 4},
-		answers:     newAnswerCounters(cfg.Registerer),
+		node: cfg.Node, name: cfg.Name, epoch: cfg.Epoch, rates: cfg.Rates,
+		answers: newAnswerCounters(cfg.Registerer),
 	}
+	d.finder = &finder{
+		node: cfg.Node, definitions: definitions, processID: newProcessID(),
+		shared: sharedReads{period: cfg.Bound / 4},
+	}
+	d.watches = &Watches{node: cfg.Node, definitions: definitions, reads: d}
 	if cfg.Peers != nil {
-		d.peers = cfg.Peers
+		d.finder.peers, d.watches.peers = cfg.Peers, cfg.Peers
 	}
 	if cfg.OriginConcurrency != nil {
 		d.batches = limit.NewBatches(cfg.OriginConcurrency)
@@ -129,11 +74,14 @@ func New(cfg Config) *Dispatcher {
 	return d
 }
 
+// Watches returns the watches of the same node.
+func (d *Dispatcher) Watches() *Watches { return d.watches }
+
 // Definitions returns the definitions of this node.
-func (d *Dispatcher) Definitions() definition.Set { return d.definitions.Current() }
+func (d *Dispatcher) Definitions() definition.Set { return d.finder.definitions.Current() }
 
 // IsLocal reports whether this node reads a tenant itself.
-func (d *Dispatcher) IsLocal(tenant string) bool { return d.peers == nil || d.node.Owns(tenant) }
+func (d *Dispatcher) IsLocal(tenant string) bool { return d.finder.isLocal(tenant) }
 
 // Admit checks that the caller may read a tenant, and that n more requests are within the limit of
 // the tenant. Another node has already counted the requests that it forwards.
@@ -193,7 +141,7 @@ func (d *Dispatcher) ReadExisting(ctx context.Context, k request.Key, b Bounds) 
 // wait for room; see [limit.Responses].
 func (d *Dispatcher) Read(ctx context.Context, k request.Key, b Bounds) (Result, error) {
 	forwarded := request.IsForwarded(ctx)
-	res, err := d.read(ctx, k, b, !forwarded)
+	res, err := d.finder.read(ctx, k, b, !forwarded)
 	if err == nil && len(res.Value) > limit.SmallValue && !forwarded {
 		err = limit.CallFromContext(ctx).Reserve(ctx, k.Tenant, len(res.Value), res.IsCached())
 	}
@@ -231,89 +179,10 @@ func (d *Dispatcher) ReadSmall(k *request.Key, b *Bounds, res *Result) (ok bool)
 // ReadCached returns an entry from the memory of this node. It returns ok false without one, and
 // never waits.
 func (d *Dispatcher) ReadCached(k request.Key, b Bounds) (res Result, ok bool, err error) {
-	opts, err := d.readOptions(k, b)
+	opts, err := d.finder.readOptions(k, b)
 	if err != nil {
 		return Result{}, false, err
 	}
 	res.Answer, ok, err = d.node.ReadCached(k.Tenant, k.Kind, k.Key, opts)
 	return res, ok, err
-}
-
-// read tries the sources from the cheapest to the most expensive:
-//
-//  1. the memory of this node
-//  2. an owner, if this node is not one and may forward
-//  3. a previous holder, while this node still loads the tenant
-//  4. the owner that reads the tenant's lists, if a list is the way to the entry
-//  5. the origin, and another owner if the origin is slow or unavailable
-func (d *Dispatcher) read(ctx context.Context, k request.Key, b Bounds,
-	mayForward bool) (Result, error) {
-	opts, err := d.readOptions(k, b)
-	if err != nil {
-		return Result{}, err
-	}
-	if d.peers == nil { // alone: Read also answers from memory
-		return d.readOrigin(ctx, k, opts)
-	}
-
-	// ReadCached activates the tenant, and a node that forwards must not do that. It answers
-	// only from a tenant that it still holds because the new owners are not live yet. It
-	// ignores its own errors: an older owner may know a kind that it does not.
-	forward := mayForward && !d.node.Owns(k.Tenant)
-	if !forward || d.node.Holds(k.Tenant) {
-		a, ok, err := d.node.ReadCached(k.Tenant, k.Kind, k.Key, opts)
-		if ok || err != nil && !forward {
-			return Result{Answer: a}, err
-		}
-	}
-	if forward {
-		return d.forward(ctx, d.sendAlone(ctx, k, b), k, b)
-	}
-	if b.shared && !b.limitsAge() && !d.HasTenant(k.Tenant) {
-		return d.readShared(ctx, k, opts)
-	}
-	return d.readMiss(ctx, k, b, opts, mayForward)
-}
-
-// readShared reads the origin together with other callers; see [sharedReads].
-func (d *Dispatcher) readShared(ctx context.Context, k request.Key,
-	opts cache.ReadOptions) (Result, error) {
-	key := sharedKey{k, d.definitions.Current().Kind(k.Kind), opts}
-	fromOrigin := func(ctx context.Context) (Result, error) { return d.readOrigin(ctx, k, opts) }
-	if _, isCached := d.node.Definition(k.Kind); !isCached {
-		return fromOrigin(ctx)
-	}
-	return d.shared.read(ctx, key, fromOrigin)
-}
-
-// readOrigin reads an entry from the origin, or from memory if another read has just filled it.
-func (d *Dispatcher) readOrigin(ctx context.Context, k request.Key,
-	opts cache.ReadOptions) (Result, error) {
-	// An origin read outlives its caller. A canceled batch would start one for each remaining item.
-	if err := ctx.Err(); err != nil {
-		return Result{}, err
-	}
-	a, err := d.node.Read(ctx, k.Tenant, k.Kind, k.Key, opts)
-	return Result{Answer: a}, err
-}
-
-// forward waits for the owners. If none of them can answer, this node reads the entry itself.
-func (d *Dispatcher) forward(ctx context.Context, sent Sent, k request.Key,
-	b Bounds) (Result, error) {
-	res, err := d.awaitEntry(ctx, sent, k, b)
-	noOwner := errors.Is(err, peers.ErrNoOwner)
-	if err == nil || !request.IsUnavailable(err) || b.decision && !request.IsOriginUnavailable(err) {
-		return res, err
-	}
-	b = b.AfterOwners(err)
-	own, ownErr := d.read(ctx, k, b, false)
-	if ownErr != nil && !noOwner {
-		return Result{}, err // the owner knows more about the tenant than this node
-	}
-	if ownErr != nil && request.IsUnavailable(ownErr) {
-		if res, err := d.insistOnOwners(ctx, k, b); err == nil {
-			return res, nil
-		}
-	}
-	return own, ownErr
 }

@@ -34,14 +34,14 @@ func (d *Dispatcher) readInTurn(ctx context.Context, batch *limit.Batch, sent Se
 		if batch != nil && !sent.IsAnswered() {
 			ctx = peers.ShareWaits(ctx, batch)
 		}
-		return d.forward(ctx, sent, k, b)
+		return d.finder.forward(ctx, sent, k, b)
 	}
 	mayForward := !request.IsForwarded(ctx)
 	if batch == nil {
-		return d.read(ctx, k, b, mayForward)
+		return d.finder.read(ctx, k, b, mayForward)
 	}
 	if !d.IsLocal(k.Tenant) {
-		return d.read(peers.ShareWaits(ctx, batch), k, b, mayForward)
+		return d.finder.read(peers.ShareWaits(ctx, batch), k, b, mayForward)
 	}
 	if res, ok, err := d.ReadCached(k, b); ok || err != nil {
 		return res, err
@@ -51,5 +51,5 @@ func (d *Dispatcher) readInTurn(ctx context.Context, batch *limit.Batch, sent Se
 		return Result{}, err
 	}
 	defer leave()
-	return d.read(ctx, k, b, mayForward)
+	return d.finder.read(ctx, k, b, mayForward)
 }

@@ -27,8 +27,24 @@ const (
 	firstWatchTimeout = 2 * time.Second
 )
 
-// AdmitWatch checks and admits the watch of a client, and returns its stream.
-func (d *Dispatcher) AdmitWatch(ctx context.Context,
+// Watches finds the changes of tenants, on this node or at an owner.
+type Watches struct {
+	node        FullNode
+	peers       peerWatcher // nil: this node is alone
+	definitions *definition.Source
+	reads       *Dispatcher // admits a watch, and describes its values, like those of a read
+}
+
+// peerWatcher watches other nodes; see [peers.Peers].
+type peerWatcher interface {
+	Watch(ctx context.Context, at shard.Peer, req *tenantryv1.WatchRequest,
+		receive func(*tenantryv1.WatchResponse) error) error
+	Follow(ctx context.Context, at shard.Peer, requests Requests,
+		receive func(*tenantryv1.FollowResponse) error) error
+}
+
+// Admit checks and admits the watch of a client, and returns its stream.
+func (ws *Watches) Admit(ctx context.Context,
 	req *tenantryv1.WatchRequest) (s request.Stream[*tenantryv1.WatchResponse], err error) {
 	if err := request.ValidateTenant("tenant", req.GetTenant()); err != nil {
 		return s, err
@@ -38,9 +54,9 @@ func (d *Dispatcher) AdmitWatch(ctx context.Context,
 	}
 	s.Tenant = req.GetTenant()
 	s.Produce = func(ctx context.Context, send func(*tenantryv1.WatchResponse) error) error {
-		return d.Watch(ctx, req, send)
+		return ws.Watch(ctx, req, send)
 	}
-	return s, d.Admit(ctx, s.Tenant, 1)
+	return s, ws.reads.Admit(ctx, s.Tenant, 1)
 }
 
 // Watch sends the changes of a tenant until ctx ends or send fails. The caller has checked and
@@ -48,9 +64,9 @@ func (d *Dispatcher) AdmitWatch(ctx context.Context,
 // there is a message, which may be empty.
 //
 // Keep the frames of a waiting watch small. Above 3.2 KiB in all, its stack stays at 16 KiB.
-func (d *Dispatcher) Watch(ctx context.Context, req *tenantryv1.WatchRequest,
+func (ws *Watches) Watch(ctx context.Context, req *tenantryv1.WatchRequest,
 	send func(*tenantryv1.WatchResponse) error) error {
-	w := d.newWatch(ctx, req, send)
+	w := ws.newWatch(ctx, req, send)
 	if w.forwarded { // this node answers itself, owner or not (C8)
 		w.agreed = definition.Hash(req.GetDefinitionHash())
 		return w.followHere(ctx)
@@ -68,10 +84,10 @@ func (d *Dispatcher) Watch(ctx context.Context, req *tenantryv1.WatchRequest,
 	}
 }
 
-func (d *Dispatcher) newWatch(ctx context.Context, req *tenantryv1.WatchRequest,
+func (ws *Watches) newWatch(ctx context.Context, req *tenantryv1.WatchRequest,
 	send func(*tenantryv1.WatchResponse) error) *watch {
 	return &watch{
-		Dispatcher: d, send: send, position: req.GetPosition(), forwarded: request.IsForwarded(ctx),
+		Watches: ws, send: send, position: req.GetPosition(), forwarded: request.IsForwarded(ctx),
 		begin: time.Now(),
 		request: &tenantryv1.WatchRequest{
 			Tenant: req.GetTenant(), Kinds: req.GetKinds(), KeysOnly: req.GetKeysOnly(),
@@ -119,7 +135,7 @@ var (
 
 // watch is a Watch in progress.
 type watch struct {
-	*Dispatcher
+	*Watches
 
 	request   *tenantryv1.WatchRequest
 	send      func(*tenantryv1.WatchResponse) error
@@ -138,9 +154,9 @@ type watch struct {
 
 // Holders returns the nodes that may have a tenant, in the order in which reads ask them. The zero
 // peer is this node.
-func (d *Dispatcher) Holders(tenant string) []shard.Peer {
-	nodes := d.node.OtherOwners(tenant)
-	if d.HasTenant(tenant) {
+func (ws *Watches) Holders(tenant string) []shard.Peer {
+	nodes := ws.node.OtherOwners(tenant)
+	if ws.reads.HasTenant(tenant) {
 		nodes = append([]shard.Peer{{}}, nodes...)
 	}
 	return nodes
@@ -233,13 +249,13 @@ func (w *watch) sendUpdate(u *shard.Update) error {
 	return w.forward(m, cmp.Or(u.At, time.Now()))
 }
 
-func (d *Dispatcher) watchMessage(tenant string, u *shard.Update,
+func (ws *Watches) watchMessage(tenant string, u *shard.Update,
 	keysOnly bool) *tenantryv1.WatchResponse {
-	position := encodePosition(&u.Position, d.definitions.Current().Kinds())
-	m := &tenantryv1.WatchResponse{Position: position, Node: d.name}
+	position := encodePosition(&u.Position, ws.definitions.Current().Kinds())
+	m := &tenantryv1.WatchResponse{Position: position, Node: ws.reads.name}
 	switch {
 	case u.Change != nil:
-		m.What = &tenantryv1.WatchResponse_Change_{Change: d.change(tenant, u, keysOnly)}
+		m.What = &tenantryv1.WatchResponse_Change_{Change: ws.change(tenant, u, keysOnly)}
 	case u.Reset != shard.ResetNone:
 		m.What = &tenantryv1.WatchResponse_Reset_{Reset_: &tenantryv1.WatchResponse_Reset{
 			Cause: tenantryv1.WatchResponse_Reset_Cause(u.Reset),
@@ -254,7 +270,7 @@ func (d *Dispatcher) watchMessage(tenant string, u *shard.Update,
 
 // change returns the message for a change. Without a value, its freshness still has a token, so
 // that the client can read a value that is not older.
-func (d *Dispatcher) change(tenant string, u *shard.Update,
+func (ws *Watches) change(tenant string, u *shard.Update,
 	keysOnly bool) *tenantryv1.WatchResponse_Change {
 	k := request.Key{Tenant: tenant, Kind: u.Change.Kind.Name, Key: u.Change.Key}
 	c := &tenantryv1.WatchResponse_Change{
@@ -264,7 +280,7 @@ func (d *Dispatcher) change(tenant string, u *shard.Update,
 		c.Effect = tenantryv1.WatchResponse_Change_EFFECT_EVICTED
 		return c
 	}
-	now := d.node.Now()
+	now := ws.node.Now()
 	res := Result{Answer: cache.Answer{
 		State: cache.Stale, Age: u.Change.Age, AsOf: now - u.Change.Age, ReadBy: now,
 	}}
@@ -282,6 +298,6 @@ func (d *Dispatcher) change(tenant string, u *shard.Update,
 			c.Value = u.Value.Value
 		}
 	}
-	c.Freshness = d.Freshness(k, &res)
+	c.Freshness = ws.reads.Freshness(k, &res)
 	return c
 }

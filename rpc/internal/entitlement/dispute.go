@@ -22,23 +22,23 @@ const maxVerdicts = 64
 // decideFunc decides with the inputs that it gets from read.
 type decideFunc func(read readInput) (Decision, error)
 
-// round is one attempt at the decisions of a request.
-type round struct {
+// attempt is one run of the decisions of a request.
+type attempt struct {
 	source   readInput     // returns both sides of an input in dispute
 	decisive []request.Key // inputs whose sides lead to different verdicts
 }
 
 // weigh runs decide once, or for each side of the inputs in dispute.
-func (r *round) weigh(source readInput, decide decideFunc) (Decision, error) {
-	both := sides{round: r, source: source, decide: decide}
+func (a *attempt) weigh(source readInput, decide decideFunc) (Decision, error) {
+	both := sides{attempt: a, source: source, decide: decide}
 	return both.weigh(0)
 }
 
-// untilAgreed runs a round. If a verdict depends on a side, it waits briefly for agreement, and
-// then runs a second one. Without any agreement the first round stands, because another would wait
-// again if the tenant has moved. The rounds set the freshness.
+// untilAgreed runs an attempt. If a verdict depends on a side, it waits briefly for agreement, and
+// then runs a second one. Without any agreement the first one stands, because another would wait
+// again if the tenant has moved. The attempts set the freshness.
 func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
-	freshness *dispatch.CombinedFreshness, run func(*round) error) error {
+	freshness *dispatch.CombinedFreshness, run func(*attempt) error) error {
 	source := s.reader(ctx, q.Bounds.WithBothSides(), mayForward)
 	first, err := s.betweenReloads(source, run)
 	if len(first.decisive) == 0 {
@@ -65,22 +65,22 @@ func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 	return err
 }
 
-// betweenReloads repeats a round that a reload has interrupted. Its settings and inputs may come
-// from two configurations, and lead to a verdict that neither would give.
-func (s *Service) betweenReloads(source readInput, run func(*round) error) (*round, error) {
+// betweenReloads repeats an attempt that a reload has interrupted. Its settings and inputs may
+// come from two configurations, and lead to a verdict that neither would give.
+func (s *Service) betweenReloads(source readInput, run func(*attempt) error) (*attempt, error) {
 	for {
 		before := s.dispatcher.Definitions().Decisions()
-		r := &round{source: source}
-		err := run(r)
+		a := &attempt{source: source}
+		err := run(a)
 		if s.dispatcher.Definitions().Decisions() == before {
-			return r, err
+			return a, err
 		}
 	}
 }
 
 // sides decides one question several times, and reads each input only once.
 type sides struct {
-	round    *round
+	attempt  *attempt
 	source   readInput
 	decide   decideFunc
 	verdicts int // so far
@@ -142,8 +142,8 @@ func (s *sides) weigh(from int) (Decision, error) {
 		s.inputs[i].onOriginSide = false
 
 		isYes, k := otherErr == nil && other.Allowed(), s.inputs[i].Key
-		if isYes != wasYes && !slices.Contains(s.round.decisive, k) {
-			s.round.decisive = append(s.round.decisive, k)
+		if isYes != wasYes && !slices.Contains(s.attempt.decisive, k) {
+			s.attempt.decisive = append(s.attempt.decisive, k)
 		}
 		d, err = stricter(d, err, other, otherErr)
 	}

@@ -60,7 +60,7 @@ func BenchmarkAuthorize(b *testing.B) {
 		decision.KindCreditBalance: {Value: []byte(`{"userId":"u","availableCredits":12}`)},
 	}}
 	active := func() decision.Settings { return decision.Settings{Active: []string{"active"}} }
-	s := New(dispatch.New(dispatch.Config{Node: node}),
+	s := New(dispatch.New(dispatch.Config{Node: dispatch.Adapt(node)}),
 		request.Names{}, active)
 	caller, _ := auth.Anonymous(b.Context(), nil)
 	ctx := request.WithCaller(b.Context(), caller)

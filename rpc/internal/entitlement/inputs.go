@@ -73,8 +73,8 @@ func (s *Service) decideFromReads(ctx context.Context, q *Question,
 		}
 		return s.decide(q, settings, inputs, read)
 	}
-	err = s.untilAgreed(ctx, q, mayForward, &d.Freshness, func(r *round) (err error) {
-		d, err = r.weigh(r.source, decide)
+	err = s.untilAgreed(ctx, q, mayForward, &d.Freshness, func(a *attempt) (err error) {
+		d, err = a.weigh(a.source, decide)
 		return err
 	})
 	return d, err

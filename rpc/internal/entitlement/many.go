@@ -25,8 +25,8 @@ func (s *Service) AskMany(ctx context.Context, q Question,
 		return all, err
 	}
 	mayForward := !request.IsForwarded(ctx)
-	err = s.untilAgreed(ctx, &q, mayForward, &all.Freshness, func(r *round) (err error) {
-		all, err = s.decideMany(ctx, q, operations, r)
+	err = s.untilAgreed(ctx, &q, mayForward, &all.Freshness, func(a *attempt) (err error) {
+		all, err = s.decideMany(ctx, q, operations, a)
 		return err
 	})
 	if err != nil {
@@ -36,9 +36,9 @@ func (s *Service) AskMany(ctx context.Context, q Question,
 }
 
 func (s *Service) decideMany(ctx context.Context, q Question, operations []string,
-	r *round) (all Decisions, err error) {
+	a *attempt) (all Decisions, err error) {
 	settings := s.settings()
-	known := s.readAhead(ctx, q, settings.Options, operations, r.source)
+	known := s.readAhead(ctx, q, settings.Options, operations, a.source)
 	if err := ctx.Err(); err != nil {
 		return all, err
 	}
@@ -48,7 +48,7 @@ func (s *Service) decideMany(ctx context.Context, q Question, operations []strin
 	all.Verdicts = make([]decision.Verdict, len(operations))
 	for i, operation := range operations {
 		q.Operation = operation
-		d, err := r.weigh(known, decide)
+		d, err := a.weigh(known, decide)
 		if err != nil {
 			return Decisions{}, err
 		}

@@ -35,7 +35,7 @@ func withFeed(t *testing.T, test func(f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		hub := NewHub(Config{
 			Requests:   new(request.Middleware),
-			Dispatcher: dispatch.New(dispatch.Config{Node: rpctest.Alone{}, Name: "n1"}),
+			Dispatcher: dispatch.New(dispatch.Config{Node: dispatch.Adapt(rpctest.Alone{}), Name: "n1"}),
 			ProofTTL:   proofTTL, Bound: bound,
 		})
 		f := &fixture{t: t, Feed: &Feed{

@@ -37,7 +37,7 @@ type placement struct {
 // attach starts a watch at the next node that may have the tenant. After the last one, the feed
 // waits for the next check.
 func (f *Feed) attach(now time.Time) {
-	for _, at := range f.hub.cfg.Dispatcher.Holders(f.tenant) {
+	for _, at := range f.hub.cfg.Dispatcher.Watches().Holders(f.tenant) {
 		if !slices.Contains(f.tried, at.ID) {
 			f.tried, f.settled = append(f.tried, at.ID), now.Add(settleTime)
 			f.link = f.hub.linkTo(at)
@@ -76,7 +76,8 @@ func (f *Feed) checkPlacement(now time.Time) {
 		return
 	}
 	if f.astray && f.link != nil {
-		if all := f.hub.cfg.Dispatcher.Holders(f.tenant); len(all) > 0 && all[0].ID != f.link.peer.ID {
+		all := f.hub.cfg.Dispatcher.Watches().Holders(f.tenant)
+		if len(all) > 0 && all[0].ID != f.link.peer.ID {
 			f.detach()
 		}
 	}
@@ -116,7 +117,7 @@ func (h *Hub) linkTo(at shard.Peer) *link {
 
 // run runs the link until it is closed or fails. Then its feeds try the next node.
 func (l *link) run(ctx context.Context) {
-	err := l.hub.cfg.Dispatcher.Follow(ctx, l.peer, l.requests, l.receive)
+	err := l.hub.cfg.Dispatcher.Watches().Follow(ctx, l.peer, l.requests, l.receive)
 	if l.peer.ID == "" && ctx.Err() == nil {
 		_ = l.hub.cfg.Requests.ToError(err) // logs it
 	}

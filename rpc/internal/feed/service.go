@@ -13,8 +13,8 @@ import (
 
 // Service implements FeedPeerService. It is the far end of the links of other nodes.
 type Service struct {
-	Requests   *request.Middleware
-	Dispatcher *dispatch.Dispatcher
+	Requests *request.Middleware
+	Watches  *dispatch.Watches
 }
 
 // Follow runs the watches of another node.
@@ -25,7 +25,7 @@ func (s Service) Follow(ctx context.Context,
 	}
 	return request.Stream[*tenantryv1.FollowResponse]{
 		Produce: func(ctx context.Context, send func(*tenantryv1.FollowResponse) error) error {
-			return s.Dispatcher.Follow(ctx, shard.Peer{}, requests, send)
+			return s.Watches.Follow(ctx, shard.Peer{}, requests, send)
 		},
 	}.Run(ctx, s.Requests, stream.RequestHeader(), stream.Send)
 }

@@ -49,7 +49,7 @@ func (h *Handler) watch(ctx context.Context, r *http.Request, args []string) (re
 	if req.Position, err = base64.RawURLEncoding.DecodeString(position); err != nil {
 		return nil, request.InvalidField("position", "is not base64url")
 	}
-	stream, err := h.dispatcher.AdmitWatch(ctx, req)
+	stream, err := h.dispatcher.Watches().Admit(ctx, req)
 	return &watch{Handler: h, ctx: ctx, stream: stream}, err
 }
 

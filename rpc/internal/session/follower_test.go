@@ -27,7 +27,7 @@ type fixture struct {
 func withFollower(t *testing.T, test func(f fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		requests, all := request.NewMiddleware(nil, nil, nil, nil), func(n int64) int64 { return n }
-		d := dispatch.New(dispatch.Config{Node: &rpctest.Node{Live: true}, Name: "n1"})
+		d := dispatch.New(dispatch.Config{Node: dispatch.Adapt(&rpctest.Node{Live: true}), Name: "n1"})
 		hub := feed.NewHub(feed.Config{
 			Requests: requests, Dispatcher: d, ProofTTL: 3 * time.Second, Bound: 4 * time.Second, Scale: all,
 		})

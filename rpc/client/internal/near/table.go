@@ -48,7 +48,7 @@ func (t *table) hash(e entry) uint32 {
 	return (uint32(maphash.String(t.seed, e.key)) + uint32(len(e.kind))*scatter) &^ maxHits
 }
 
-// home returns the first slot to probe for a hash or a mark.
+// home returns the first slot to try for a hash or a mark.
 func (t *table) home(mark uint32) int {
 	return int(uint64(mark&^maxHits) * uint64(len(t.slots)) >> 32)
 }
@@ -126,7 +126,7 @@ func (t *table) place(r record, mark uint32) {
 func (t *table) remove(hole int) {
 	t.count--
 	t.headBytes -= t.head(hole).size()
-	// A probe ends at a free slot. So each later copy that has passed the hole moves into it.
+	// A lookup ends at a free slot. So each later copy that has passed the hole moves into it.
 	distance := func(from, to int) int { return (to - from + len(t.slots)) % len(t.slots) }
 	for i := t.next(hole); !t.isFree(i); i = t.next(i) {
 		if distance(t.home(t.slots[i].mark), i) >= distance(hole, i) {

@@ -1,0 +1,104 @@
+package dispatch
+
+import (
+	"context"
+	"errors"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
+	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/peers"
+)
+
+// finder finds an entry: on this node, on another, or at the origin. It knows no callers, limits,
+// or counters.
+type finder struct {
+	node        FullNode
+	peers       peerReader // nil: this node is alone
+	definitions *definition.Source
+	processID   uint64 // in the tokens of this node
+	shared      sharedReads
+}
+
+func (f *finder) isLocal(tenant string) bool { return f.peers == nil || f.node.Owns(tenant) }
+
+func (f *finder) hasTenant(tenant string) bool { return f.isLocal(tenant) || f.node.Holds(tenant) }
+
+// read tries the sources from the cheapest to the most expensive:
+//
+//  1. the memory of this node
+//  2. an owner, if this node is not one and may forward
+//  3. a previous holder, while this node still loads the tenant
+//  4. the owner that reads the tenant's lists, if a list is the way to the entry
+//  5. the origin, and another owner if the origin is slow or unavailable
+func (f *finder) read(ctx context.Context, k request.Key, b Bounds,
+	mayForward bool) (Result, error) {
+	opts, err := f.readOptions(k, b)
+	if err != nil {
+		return Result{}, err
+	}
+	if f.peers == nil { // alone: Read also answers from memory
+		return f.readOrigin(ctx, k, opts)
+	}
+
+	// ReadCached activates the tenant, and a node that forwards must not do that. It answers
+	// only from a tenant that it still holds because the new owners are not live yet. It
+	// ignores its own errors: an older owner may know a kind that it does not.
+	forward := mayForward && !f.node.Owns(k.Tenant)
+	if !forward || f.node.Holds(k.Tenant) {
+		a, ok, err := f.node.ReadCached(k.Tenant, k.Kind, k.Key, opts)
+		if ok || err != nil && !forward {
+			return Result{Answer: a}, err
+		}
+	}
+	if forward {
+		return f.forward(ctx, f.sendAlone(ctx, k, b), k, b)
+	}
+	if b.shared && !b.limitsAge() && !f.hasTenant(k.Tenant) {
+		return f.readShared(ctx, k, opts)
+	}
+	return f.readMiss(ctx, k, b, opts, mayForward)
+}
+
+// readShared reads the origin together with other callers; see [sharedReads].
+func (f *finder) readShared(ctx context.Context, k request.Key,
+	opts cache.ReadOptions) (Result, error) {
+	key := sharedKey{k, f.definitions.Current().Kind(k.Kind), opts}
+	fromOrigin := func(ctx context.Context) (Result, error) { return f.readOrigin(ctx, k, opts) }
+	if _, isCached := f.node.Definition(k.Kind); !isCached {
+		return fromOrigin(ctx)
+	}
+	return f.shared.read(ctx, key, fromOrigin)
+}
+
+// readOrigin reads an entry from the origin, or from memory if another read has just filled it.
+func (f *finder) readOrigin(ctx context.Context, k request.Key,
+	opts cache.ReadOptions) (Result, error) {
+	// An origin read outlives its caller. A canceled batch would start one for each remaining item.
+	if err := ctx.Err(); err != nil {
+		return Result{}, err
+	}
+	a, err := f.node.Read(ctx, k.Tenant, k.Kind, k.Key, opts)
+	return Result{Answer: a}, err
+}
+
+// forward waits for the owners. If none of them can answer, this node reads the entry itself.
+func (f *finder) forward(ctx context.Context, sent Sent, k request.Key,
+	b Bounds) (Result, error) {
+	res, err := f.awaitEntry(ctx, sent, k, b)
+	noOwner := errors.Is(err, peers.ErrNoOwner)
+	if err == nil || !request.IsUnavailable(err) || b.decision && !request.IsOriginUnavailable(err) {
+		return res, err
+	}
+	b = b.AfterOwners(err)
+	own, ownErr := f.read(ctx, k, b, false)
+	if ownErr != nil && !noOwner {
+		return Result{}, err // the owner knows more about the tenant than this node
+	}
+	if ownErr != nil && request.IsUnavailable(ownErr) {
+		if res, err := f.insistOnOwners(ctx, k, b); err == nil {
+			return res, nil
+		}
+	}
+	return own, ownErr
+}
