@@ -1,7 +1,7 @@
 <script>
   import { untrack } from "svelte";
   import { cluster } from "./lib/cluster.svelte.js";
-  import { session } from "./lib/session.svelte.js";
+  import { visit } from "./lib/visit.svelte.js";
   import icon from "./icon.svg";
   import Lost from "./parts/Lost.svelte";
   import SignIn from "./parts/SignIn.svelte";
@@ -31,7 +31,7 @@
   }
 
   function changeCost() {
-    session.wantsChange = true;
+    visit.wantsChange = true;
     location.hash = "#/tenants/123";
   }
 
@@ -44,9 +44,9 @@
 
   // A new token sees other things. Without a valid one, the page asks nothing.
   $effect(() => {
-    void session.token;
+    void visit.token;
     void view;
-    if (session.asks) return;
+    if (visit.asks) return;
     untrack(() => cluster.start(view));
     return () => cluster.stop();
   });
@@ -65,19 +65,19 @@
   <span class="self">
     {#if cluster.node}<span class="muted">Served by</span>
       <a href="#/nodes/{encodeURIComponent(cluster.node)}">{cluster.node}</a>{/if}
-    {#if cluster.node && session.demo && !route.view}
+    {#if cluster.node && visit.demo && !route.view}
       <button class="wide" onclick={changeCost}>Change a cost</button>
     {/if}
-    {#if session.token}<button class="quiet" onclick={() => session.use("")}>
+    {#if visit.token}<button class="quiet" onclick={() => visit.use("")}>
         Sign out
       </button>{/if}
   </span>
 </header>
 
-{#if session.lostSince}<Lost {hash} />{/if}
+{#if visit.lostSince}<Lost {hash} />{/if}
 
 <main id="main" tabindex="-1">
-  {#if session.asks}
+  {#if visit.asks}
     <SignIn />
   {:else if cluster.error && !cluster.members}
     <section class="empty">

@@ -1,6 +1,6 @@
 // Calls the services of this node with Connect's JSON. All addresses are relative to the page.
 
-import { session } from "./session.svelte.js";
+import { visit } from "./visit.svelte.js";
 
 const callTimeout = 8000; // ms
 
@@ -16,7 +16,7 @@ const codes = { 401: "unauthenticated", 403: "permission_denied", 404: "not_foun
 
 async function post(method, contentType, body, signal) {
   const headers = { "Content-Type": contentType, "Connect-Protocol-Version": "1" };
-  const { token } = session;
+  const { token } = visit;
   if (token) headers.Authorization = `Bearer ${token}`;
   let res;
   try {
@@ -27,19 +27,19 @@ async function post(method, contentType, body, signal) {
   }
   const answer = res.ok ? {} : await res.json().catch(() => ({}));
   if (res.status >= 502 && !answer.code) throw unreachable(); // a proxy answered for the node
-  session.answered(res);
+  visit.answered(res);
   if (res.ok) return res;
-  if (token !== session.token) throw new CallError("canceled", "The token changed.");
+  if (token !== visit.token) throw new CallError("canceled", "The token changed.");
   throw fail(answer.code ?? codes[res.status] ?? "unavailable", answer);
 }
 
 function unreachable() {
-  session.lost();
+  visit.lost();
   return new CallError("unreachable", "This node does not answer.");
 }
 
 function fail(code, { message, error }) {
-  if (code === "unauthenticated") session.refused();
+  if (code === "unauthenticated") visit.refused();
   return new CallError(code, message ?? error ?? "This node sent an error without a text.");
 }
 

@@ -2,7 +2,7 @@
   // This node does not answer. The page may only talk to its own node, so it links to the others.
   import { cluster, isSilent } from "../lib/cluster.svelte.js";
   import { span } from "../lib/format.js";
-  import { session } from "../lib/session.svelte.js";
+  import { visit } from "../lib/visit.svelte.js";
 
   let { hash } = $props();
   let now = $state(Date.now());
@@ -28,7 +28,7 @@
 <div class="banner" role="alert">
   <strong>{cluster.node || "This node"} does not answer</strong>
   <span>
-    for {span(Math.max(1, Math.floor((now - session.lostSince) / 1000)))}. The page shows what it
+    for {span(Math.max(1, Math.floor((now - visit.lostSince) / 1000)))}. The page shows what it
     knew last, and tries again.
   </span>
   {#if others.length}

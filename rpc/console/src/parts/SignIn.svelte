@@ -1,17 +1,17 @@
 <script>
-  import { session } from "../lib/session.svelte.js";
+  import { visit } from "../lib/visit.svelte.js";
 
   let token = $state("");
 
   function submit(event) {
     event.preventDefault();
-    if (token.trim()) session.use(token.trim());
+    if (token.trim()) visit.use(token.trim());
   }
 </script>
 
 <section class="empty">
   <h1>
-    {session.asks === "refused"
+    {visit.asks === "refused"
       ? "This token is not valid any more"
       : "This cluster asks for a token"}
   </h1>

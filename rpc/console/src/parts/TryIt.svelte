@@ -5,7 +5,7 @@
   import { call, text } from "../lib/api.js";
   import { why } from "../lib/explain.js";
   import { span } from "../lib/format.js";
-  import { session } from "../lib/session.svelte.js";
+  import { visit } from "../lib/visit.svelte.js";
   import Confirm from "./Confirm.svelte";
   import KeyField from "./KeyField.svelte";
   import State from "./State.svelte";
@@ -120,8 +120,8 @@
   }
 
   onMount(() => {
-    if (session.wantsChange) change();
-    session.wantsChange = false;
+    if (visit.wantsChange) change();
+    visit.wantsChange = false;
   });
 
   const tones = { FRESH: "good", PROVISIONAL: "busy", STALE: "bad" };
@@ -165,7 +165,7 @@
       <KeyField label="User" {tenant} from={listOf("user")} bind:value={user} />
     {/if}
     <button class="primary" aria-disabled={busy}>Read</button>
-    {#if session.demo}<button type="button" onclick={change}>Change a cost</button>{/if}
+    {#if visit.demo}<button type="button" onclick={change}>Change a cost</button>{/if}
   </form>
 
   <div class="answer" aria-live="polite">

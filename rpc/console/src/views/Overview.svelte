@@ -2,7 +2,7 @@
   import Audit from "../audit/Audit.svelte";
   import { cluster, isSilent, shares } from "../lib/cluster.svelte.js";
   import { count, percent, span, seconds } from "../lib/format.js";
-  import { session } from "../lib/session.svelte.js";
+  import { visit } from "../lib/visit.svelte.js";
   import { verdict } from "../lib/verdict.js";
   import Charts from "../parts/Charts.svelte";
   import Incidents from "../parts/Incidents.svelte";
@@ -14,7 +14,7 @@
   let selected = $state("");
   let all = $state(false);
 
-  const says = $derived(cluster.settled && cluster.members && verdict(cluster, session.lostSince));
+  const says = $derived(cluster.settled && cluster.members && verdict(cluster, visit.lostSince));
   const digits = $derived(cluster.members?.length > 50 ? 1 : 0);
   const part = $derived(shares(cluster.ring));
   const trouble = (m) =>
@@ -29,7 +29,7 @@
 
   function mark(m) {
     if (m.state === "dead" || m.state === "suspect") return ["bad", m.state];
-    if (isSilent(m) || (session.lostSince && m.name === cluster.node)) return ["bad", "no answer"];
+    if (isSilent(m) || (visit.lostSince && m.name === cluster.node)) return ["bad", "no answer"];
     if (m.state === "ready" && !m.busLive) return ["warn", "no bus"];
     if (m.state === "ready" && m.load?.originOverloaded) return ["warn", "origin busy"];
     return [{ ready: "good", joining: "busy", draining: "busy" }[m.state] ?? "muted", m.state];

@@ -2,7 +2,7 @@
 
 const key = "tenantry-token";
 
-class Session {
+class Visit {
   token = $state(sessionStorage.getItem(key) ?? "");
   /** "missing" or "refused": the page asks for a token. */
   asks = $state("");
@@ -35,4 +35,4 @@ class Session {
   }
 }
 
-export const session = new Session();
+export const visit = new Visit();
