@@ -2,6 +2,7 @@ package rpc_test
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -79,7 +80,7 @@ func refusedCalls(ctx context.Context, caller *peers.Peers, network http.RoundTr
 	owners := []shard.Peer{owner}
 	for _, kind := range []string{"role", "user"} {
 		_, err := caller.Get(ctx, owners, &tenantryv1.PeerRead{Tenant: "t", Kind: kind, Key: "a"})
-		note(kind, err != nil)
+		note(kind, errors.Is(err, peers.ErrOtherDefinition))
 	}
 	_, err := caller.Get(ctx, owners,
 		&tenantryv1.PeerRead{Tenant: "t", Question: new(tenantryv1.PeerQuestion)})

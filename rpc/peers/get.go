@@ -43,7 +43,7 @@ type Answer struct {
 // ErrNoOwner means that no owner has an answer. The caller should read the origin itself.
 var ErrNoOwner = errors.New("no owner of the tenant answers")
 
-// ErrOtherDefinition is [ErrNoOwner] because an owner has another definition_hash than the read.
+// ErrOtherDefinition is [ErrNoOwner] because an owner has another definition or [Spelling].
 // Unlike the failure of a node, it lasts until an operator has changed all nodes.
 var ErrOtherDefinition = fmt.Errorf("%w with the definitions of this node", ErrNoOwner)
 
@@ -283,7 +283,7 @@ func (r *Read) accept(ctx context.Context, o *readOutcome) bool {
 		return false
 	case o.err != nil:
 		r.peers.metrics.countFault(o.err)
-		r.conflicts = r.conflicts || errors.Is(o.err, ErrOtherDefinition)
+		r.conflicts = r.conflicts || isConflict(o.err)
 	case !isRetryable(o.answer.Result.GetError()),
 		r.request.GetForDecision() && o.answer.Result.GetError().GetReason() == "too_old": // see hedge
 		return true
@@ -303,6 +303,12 @@ func (r *Read) awaitOrigin(ctx context.Context, owner int) {
 	to.getFromOrigin(r.originCtx, pendingRead{r, owner})
 	r.pending++
 	r.hedgeTimer.Reset(to.health.originHedgeDelay())
+}
+
+// isConflict reports whether an owner has refused a read for its definition, or a whole call for
+// its [Spelling].
+func isConflict(err error) bool {
+	return errors.Is(err, ErrOtherDefinition) || connect.CodeOf(err) == connect.CodeFailedPrecondition
 }
 
 // isRetryable reports whether another owner may have an answer despite this error.

@@ -77,7 +77,7 @@ func (m *metrics) countFault(err error) {
 	case errors.Is(err, errDown), errors.Is(err, context.DeadlineExceeded),
 		connect.CodeOf(err) == connect.CodeDeadlineExceeded:
 		reason = "timeout"
-	case errors.Is(err, ErrOtherDefinition):
+	case isConflict(err):
 		reason = "definition"
 	case errors.Is(err, errQueueFull):
 		reason = "overload"

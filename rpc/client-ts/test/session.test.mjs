@@ -286,3 +286,18 @@ test("a token function that fails or hangs gives an error", async (t) => {
     });
   }
 });
+
+test("a decision takes no inputs from a second session", async (t) => {
+  const nodes = [await scriptedNode(t), await scriptedNode(t)];
+  const client = connect(t, nodes[0].url, { nodes: nodes.map(({ url }) => url) });
+  await client.get("t", "user", "k");
+  await until(() => client.stats().sessions === 2);
+  for (const node of nodes) node.held = [];
+  const answer = client.permits("t", "crm.leads.create", "u");
+  const first = await until(() => nodes.find(({ held }) => held.length > 0));
+  nodes.find((node) => node !== first).held = undefined;
+  first.answer(first.held.shift(), { status: "active", roles: ["sales"] });
+  await until(() => first.held.length > 0);
+  first.events.end();
+  await assert.rejects(answer, { code: "unavailable" }); // these nodes cannot decide
+});

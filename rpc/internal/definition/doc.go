@@ -13,6 +13,7 @@
 //	feed                    [Set.Kind]       no copies of that kind
 //
 // Exports, peeks, and the lists of a leader carry the same hash of a kind, in a shard.KindVersion.
+// A call with another peers.Spelling does not get this far, because its names mean other items.
 //
 // A reload separates a node from its own past in the same way. Its feeds reset, its sessions end,
 // and a decision in progress begins again.

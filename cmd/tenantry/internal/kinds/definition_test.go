@@ -182,6 +182,10 @@ func TestDefinitionIsStable(t *testing.T) {
 			"user-status": 0xcdfcfa5ce30a1ea3, "config": 0xdfb040b79f6d1178,
 			"user": 0xbb9f9966bda3e88d, "hierarchy": 0x9204b57b121d7313,
 		}},
+		{"saas", "{}", map[string]uint64{ // as in 0.3.0
+			"role": 0x14a1f802f2aea221, "user-status": 0x3a77ceee05c497ae,
+			"credit-balance": 0xb22d3d933b1904e0, "plan": 0xafa0ba0c84e82284,
+		}},
 		{"crm-live", "{}", map[string]uint64{
 			"user-status": 0xcdfcfa5ce30a1ea3, "credit-balance": 0x8402f2eb4f57a802,
 		}},
