@@ -199,7 +199,7 @@ func TestReadsSkipOwnersWithAnotherDefinition(t *testing.T) {
 		r.nodes[2].load(plainKinds)
 		r.wantRole(withExcept, "n1")
 		if reads := append(r.nodes[1].CachedReads(), r.nodes[1].Reads()...); len(reads) > 0 {
-			r.Errorf("the owner has read %v in vain", reads)
+			r.Errorf("the owner has read %v, want no read", reads)
 		}
 
 		r.nodes[0].Reads()

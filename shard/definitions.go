@@ -9,7 +9,7 @@ type Definitions struct{ kinds *kindSet }
 // NewDefinitions returns the definitions of some kinds.
 func NewDefinitions(kinds []*cache.Kind) Definitions { return Definitions{newKindSet(kinds)} }
 
-// Definitions returns the definitions in force, including those of on-demand kinds.
+// Definitions returns the definitions in force, also for on-demand kinds.
 func (n *Node) Definitions() Definitions { return Definitions{n.kinds.Load()} }
 
 // Hashes returns a new map with the [cache.Kind.Definition] of each kind, by name.

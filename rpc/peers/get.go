@@ -43,7 +43,7 @@ type Answer struct {
 // ErrNoOwner means that no owner has an answer. The caller should read the origin itself.
 var ErrNoOwner = errors.New("no owner of the tenant answers")
 
-// ErrOtherDefinition is [ErrNoOwner] because an owner has another definition or [Spelling].
+// ErrOtherDefinition is [ErrNoOwner] because the owners differ in a definition or [Spelling].
 // Unlike the failure of a node, it lasts until an operator has changed all nodes.
 var ErrOtherDefinition = fmt.Errorf("%w with the definitions of this node", ErrNoOwner)
 
@@ -154,7 +154,7 @@ type Read struct {
 	originCtx   context.Context    //nolint:containedctx // of the calls that need the origin
 	cancelWaits context.CancelFunc // cancels originCtx
 	fallback    *Answer            // the first retryable error
-	conflicts   bool               // an owner has another definition
+	conflicts   bool               // see isConflict
 }
 
 func (r *Read) isQuestion() bool { return r.request.GetQuestion() != nil }

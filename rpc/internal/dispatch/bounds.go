@@ -91,8 +91,8 @@ func (b *Bounds) WithoutActivation() Bounds {
 	return passive
 }
 
-// AfterOwners returns the bounds for the reads that replace the answer of an owner. Err says why
-// there is none.
+// AfterOwners returns the bounds for the reads that replace the answer of an owner. Err is the
+// error of the owners.
 func (b *Bounds) AfterOwners(err error) Bounds {
 	after := *b
 	after.shared = errors.Is(err, peers.ErrOtherDefinition)

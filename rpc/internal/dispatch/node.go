@@ -126,7 +126,8 @@ func ownOr[T any](n Node, fallback T) T {
 // defaults has the methods that an earlier node may lack.
 type defaults struct{ node Node }
 
-func (defaults) Definitions() shard.Definitions                          { return shard.Definitions{} }
+func (defaults) Definitions() shard.Definitions { return shard.Definitions{} }
+
 func (defaults) HasRecentEvent(_, _, _ string) bool                      { return false }
 func (defaults) DefersToLeader(_, _, _ string, _ cache.ReadOptions) bool { return false }
 func (defaults) Congested() bool                                         { return false }

@@ -46,7 +46,7 @@ type sharedRead struct {
 	ended time.Time
 }
 
-// read returns the outcome of a recent read of the key, or else that of fromOrigin.
+// read returns the outcome of a recent read of the key, or else calls fromOrigin.
 func (s *sharedReads) read(ctx context.Context, k sharedKey, fromOrigin readFunc) (Result, error) {
 	for {
 		arrived := time.Now()

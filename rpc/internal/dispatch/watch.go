@@ -32,7 +32,7 @@ type Watches struct {
 	node        FullNode
 	peers       peerWatcher // nil: this node is alone
 	definitions *definition.Source
-	reads       *Dispatcher // admits a watch, and describes its values, like those of a read
+	reads       *Dispatcher // admits a watch, and describes the freshness of its values
 }
 
 // peerWatcher watches other nodes; see [peers.Peers].

@@ -58,7 +58,7 @@ type Feed struct {
 	// to the time proven.
 	node          string
 	since, proven time.Time
-	// definitions are those of that node.
+	// definitions come from that node.
 	definitions definition.Set
 	// changes are the times of recent changes.
 	changes map[Entry]time.Time
