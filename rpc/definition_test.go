@@ -473,7 +473,7 @@ func TestWatchFollowsAnOwnerWithTheSameDefinitions(t *testing.T) {
 	})
 }
 
-// The owner of the tenant dies between the status and the role. The next node has other kinds.
+// A node dies while it reads the balance of a user. The next one has only balances of accounts.
 func TestLibraryTakesAllInputsFromOneSession(t *testing.T) {
 	inRoll(t, []preset{plainKinds, plainKinds, plainKinds}, func(r *roll) {
 		c, err := client.New(client.Config{
@@ -494,7 +494,7 @@ func TestLibraryTakesAllInputsFromOneSession(t *testing.T) {
 		}
 		r.nodes[3-first].load(withAccounts)
 		time.Sleep(10 * time.Second)
-		r.nodes[first].Set("t", "role", "rep", cache.Answer{Source: cache.SourceOrigin})
+		r.nodes[first].Set("t", "credit-balance", "ann", cache.Answer{Source: cache.SourceOrigin})
 		r.nodes[first].Wait = func(ctx context.Context, _ rpctest.Entry) {
 			r.all[first].Kill()
 			<-ctx.Done()
