@@ -9,6 +9,8 @@ import (
 
 func TestUnversionedValueIsConfirmed(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("2.5", 0))
 		f.want(f.cost, "a", "2.5 fresh origin")
 		f.set("a", "3.0", 0)
@@ -29,6 +31,8 @@ func TestUnversionedValueIsConfirmed(t *testing.T) {
 
 func TestRemovalIsConfirmed(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.want(f.cost, "a", "2.5 fresh origin")
 		f.tenant.Apply(Change{Kind: f.cost, Key: "a", Effect: Remove, Version: 2, Versioned: true})
@@ -75,6 +79,7 @@ func (f *fixture) wantConfirmed(n int) {
 
 func TestManyKeysAreConfirmedByOneList(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.setMany(25)
 		f.prove(time.Second)
 		f.wantConfirmed(25)
@@ -86,6 +91,7 @@ func TestManyKeysAreConfirmedByOneList(t *testing.T) {
 
 func TestKeysAreConfirmedOneByOneIfTheListFails(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.listFault = errDown
 		f.setMany(25)
 		f.prove(2 * time.Second)
@@ -95,6 +101,7 @@ func TestKeysAreConfirmedOneByOneIfTheListFails(t *testing.T) {
 
 func TestShortFaultDelaysConfirmationsOnlyBriefly(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.fail(errDown)
 		f.setMany(20)
 		f.prove(300 * time.Millisecond)
@@ -106,6 +113,7 @@ func TestShortFaultDelaysConfirmationsOnlyBriefly(t *testing.T) {
 
 func TestConfirmQueueStaysShort(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		for i := range 2000 {
 			f.set(fmt.Sprint("k", i%50), fmt.Sprint(i), 0)
 			time.Sleep(50 * time.Millisecond)

@@ -9,6 +9,7 @@ var deciding = ReadOptions{Decision: true}
 
 func TestDecisionWaitsForSlowOrigin(t *testing.T) {
 	inBubble(t, func(c *Config) { c.SoftTimeout = 200 * time.Millisecond }, func(f *fixture) {
+		f.withoutLag()
 		f.origin.put("user", "u", doc("100", 0))
 		f.want(f.user, "u", "100 fresh origin")
 		f.origin.put("user", "u", doc("0", 0))
@@ -21,6 +22,7 @@ func TestDecisionWaitsForSlowOrigin(t *testing.T) {
 
 func TestDecisionWhileOriginIsDown(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		for _, key := range []string{"spent", "idle"} {
 			f.origin.put("user", key, doc("100", 0))
 			f.want(f.user, key, "100 fresh origin")

@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"context"
 	"testing"
 	"time"
 )
@@ -16,14 +15,15 @@ func TestDiscardKind(t *testing.T) {
 		f.origin.put("cost", "a", doc("2", 3))
 		f.origin.put("cost", "b", doc("3", 1))
 
+		f.origin.delay(time.Second)
 		f.tenant.DiscardKind(f.cost)
 		f.wantPeek(f.cost, "a", "nothing")
 		f.wantPeek(f.cost, "b", "nothing")
 		f.wantPeek(f.user, "u", "1 fresh memory")
-		if _, _, loss, _ := f.tenant.Changes(at, 10); loss == LossNone || !f.tenant.NeedsSettling() {
-			f.Error("watches get no reset, or no list is due")
+		if _, _, loss, _ := f.tenant.Changes(at, 10); loss == LossNone {
+			f.Error("watches get no reset")
 		}
-		f.tenant.Settle(f.Context(), context.Context.Err)
+		f.pass(2 * time.Second)
 		f.want(f.cost, "a", "2 fresh memory")
 		f.want(f.cost, "b", "3 fresh memory")
 		f.want(f.cost, "c", "absent fresh memory")

@@ -21,7 +21,6 @@ var onBothSides = ReadOptions{Decision: true, BothSides: true}
 // logTo makes a cache with a late origin log to a buffer.
 func logTo(log *logBuffer) func(*Config) {
 	return func(c *Config) {
-		lagging(c)
 		c.Logger = slog.New(slog.NewTextHandler(log, nil))
 	}
 }
@@ -45,7 +44,7 @@ func (f *fixture) wantSides(k *Kind, want string) {
 
 func TestEqualVersionWithoutValueAsksTheOrigin(t *testing.T) {
 	for _, lag := range []time.Duration{0, 2 * time.Second, 9 * time.Second} {
-		withOld(t, lagging, func(f *fixture) {
+		withOld(t, nil, func(f *fixture) {
 			f.load()
 			for _, value := range []string{"second", "third"} {
 				if got := f.invalidate(f.cost, "k", 5); got != OutcomeInvalidated {
@@ -64,7 +63,7 @@ func TestEqualVersionWithoutValueAsksTheOrigin(t *testing.T) {
 
 // The late event of an earlier change with the same version must not pass for the newest.
 func TestEqualVersionSucceedsNothing(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.load()
 		f.origin.put("cost", "k", doc("second", 6))
 		f.invalidate(f.cost, "k", 6)
@@ -76,7 +75,7 @@ func TestEqualVersionSucceedsNothing(t *testing.T) {
 }
 
 func TestEqualVersionWithAnotherValueIsADispute(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.load()
 		f.set("k", "new", 5)
 		f.pass(time.Second)
@@ -88,7 +87,7 @@ func TestEqualVersionWithAnotherValueIsADispute(t *testing.T) {
 }
 
 func TestReplayedEventIsADispute(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.load()
 		f.set("k", "replayed", 0)
 		f.pass(f.cost.ConfirmAfter)
@@ -115,7 +114,7 @@ func TestReplayedEventIsADispute(t *testing.T) {
 }
 
 func TestWaitingDecisionsShareTheirReads(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.set("k", "new", 0)
 		f.pass(f.cost.ConfirmAfter)
 		time.AfterFunc(time.Second, func() { f.catchUp("new") })
@@ -136,7 +135,7 @@ func TestWaitingDecisionsShareTheirReads(t *testing.T) {
 }
 
 func TestInvalidationWithExpectedValue(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.want(f.user, "k", "old fresh origin")
 		f.tenant.Apply(Change{
 			Kind: f.user, Key: "k", Effect: Invalidate, Value: []byte("90"), Version: 6, Versioned: true,
@@ -213,7 +212,7 @@ func TestReplicaThatStandsStillNeverWins(t *testing.T) {
 		e := lastingEvents[rapid.SampledFrom([]string{"value", "deletion", "key"}).Draw(r, "event")]
 		steps := rapid.SliceOfN(rapid.IntRange(0, 17), 1, 40).Draw(r, "steps")
 		inRapidBubble(t, func(t *testing.T) {
-			f := newFixture(t, lagging)
+			f := newFixture(t, nil)
 			defer f.start()()
 			f.origin.put("cost", "k", doc("old", 5))
 			nodes := []*fixture{f, f.join()}
@@ -242,7 +241,7 @@ func TestReplicaThatStandsStillNeverWins(t *testing.T) {
 }
 
 func TestDisputeSurvivesEviction(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.set("k", "new", 6)
 		f.pass(time.Second)
 		for range 3 {
@@ -254,7 +253,7 @@ func TestDisputeSurvivesEviction(t *testing.T) {
 }
 
 func TestLastingDisputeFailsNoListing(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.load()
 		f.invalidate(f.cost, "k", 6)
 		f.pass(time.Minute)
@@ -265,7 +264,7 @@ func TestLastingDisputeFailsNoListing(t *testing.T) {
 }
 
 func TestVersionsOfAnotherScaleEndTheirDispute(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.invalidate(f.cost, "k", 1_700_000_000)
 		f.want(f.cost, "k", "old stale origin")
 		f.pass(testMaxLag + time.Duration(recheckStep))
@@ -275,7 +274,7 @@ func TestVersionsOfAnotherScaleEndTheirDispute(t *testing.T) {
 
 // The other node has not seen the dispute, or only the other node has.
 func TestImportEndsNoDispute(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		trusting := f.join()
 		f.pass(time.Minute)
 		for _, n := range []*fixture{f, trusting} {
@@ -305,7 +304,7 @@ func TestImportKeepsTheValueOfAnEvent(t *testing.T) {
 	}{{0, 0, both}, {0, 6, both}, {6, 0, both}, {6, 6, both}, {6, 7, "newer fresh origin"}} {
 		for id := range 2 { // a critical kind is exported as a stub, a reference kind as invalid
 			t.Run(fmt.Sprint("kind ", id, " versions ", test.here, test.there), func(t *testing.T) {
-				withOld(t, lagging, func(f *fixture) {
+				withOld(t, nil, func(f *fixture) {
 					k, other := []*Kind{f.cost, f.user}[id], f.join()
 					f.pass(time.Minute)
 					f.want(k, "k", "old fresh origin")
@@ -341,7 +340,7 @@ func TestDeletionOfAPart(t *testing.T) {
 		{"a late replica", 6, "rest", "absent provisional event / rest", 5},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			withOld(t, lagging, func(f *fixture) {
+			withOld(t, nil, func(f *fixture) {
 				f.load()
 				f.origin.put("cost", "k", doc(test.shown, test.version))
 				f.tenant.Apply(Change{
@@ -362,7 +361,6 @@ func TestDeletionOfAPart(t *testing.T) {
 }
 
 func checkingEvents(c *Config) {
-	lagging(c)
 	c.Kinds[0].CheckEvents = true
 }
 
@@ -445,7 +443,7 @@ func TestOnlyAReadOfTheLeaderReplacesTheCheck(t *testing.T) {
 
 // The node that gave out a copy may die before its second read.
 func TestCopyEndsWhenTheSecondReadIsDue(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.tenant.Doubt()
 		f.pass(3 * time.Second)
 		f.load()
@@ -471,7 +469,7 @@ func TestCopyEndsWhenTheSecondReadIsDue(t *testing.T) {
 
 // The exporter's entry ends early because of an event that the importer has missed.
 func TestImportKeepsTheEarlyEndOfAnEntry(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		deaf := f.join()
 		f.pass(time.Minute)
 		f.invalidate(f.user, "k", 0)
@@ -488,7 +486,7 @@ func TestImportKeepsTheEarlyEndOfAnEntry(t *testing.T) {
 
 // The exporter has missed the event, and the importer had no room for its claim.
 func TestImportAfterAnEventWithoutClaim(t *testing.T) {
-	withOld(t, func(c *Config) { lagging(c); tenantBudget(64 << 10)(c) }, func(f *fixture) {
+	withOld(t, tenantBudget(64<<10), func(f *fixture) {
 		f.load()
 		for i := range 100 {
 			f.invalidate(f.cost, fmt.Sprint(i), 0)
@@ -505,7 +503,7 @@ func TestImportAfterAnEventWithoutClaim(t *testing.T) {
 
 // An overflow of the queue raises only the generation of the connection.
 func TestNothingUnsettledOutlastsAfterAnOverflow(t *testing.T) {
-	withOld(t, func(c *Config) { lagging(c); c.MaxOutage = time.Hour }, func(f *fixture) {
+	withOld(t, func(c *Config) { c.MaxOutage = time.Hour }, func(f *fixture) {
 		f.bus.Doubt()
 		f.pass(time.Second)
 		f.load()

@@ -55,6 +55,7 @@ func TestEventBeatsFillWithoutABody(t *testing.T) {
 // that began before the change.
 func TestOldEventBeatsFill(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutSchedule()
 		f.origin.delay(100 * time.Millisecond)
 		var running sync.WaitGroup
 		running.Go(func() { f.want(f.cost, "a", "absent fresh origin") })
@@ -101,6 +102,7 @@ func TestNewerVersionWins(t *testing.T) {
 
 func TestDocumentBelowTheFloorIsReadAgain(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.put("cost", "a", doc("2.5", 5))
 		f.invalidate(f.cost, "a", 7)
 		f.want(f.cost, "a", "2.5 stale origin") // not kept
@@ -165,6 +167,7 @@ func TestLateEventIsProvisional(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, nil, func(f *fixture) {
+				f.withoutSchedule()
 				before(f)
 				f.origin.put("cost", "a", doc("9", 9))
 				f.set("a", "5", 5)
@@ -178,6 +181,8 @@ func TestLateEventIsProvisional(t *testing.T) {
 
 func TestNextVersionIsFresh(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("1", 1))
 		f.want(f.cost, "a", "1 fresh origin")
 		f.invalidate(f.cost, "a", 2)
@@ -192,6 +197,7 @@ func TestNextVersionIsFresh(t *testing.T) {
 
 func TestVersionIsIgnoredUnlessVersioned(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.tenant.Apply(Change{Kind: f.cost, Key: "a", Effect: Set, Value: []byte("1"), Version: 99})
 		f.origin.put("cost", "a", Document{Value: []byte("2"), Version: 98})
 		f.prove(time.Second)

@@ -28,6 +28,7 @@ func TestEntriesOutlastTheOrigin(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withCosts(t, 1, func(c *Config) { c.MaxOutage = time.Hour }, func(f *fixture) {
+				f.withoutLag()
 				f.load()
 				f.origin.fail(outage)
 				f.prove(80 * time.Minute)
@@ -41,6 +42,7 @@ func TestEntriesOutlastTheOrigin(t *testing.T) {
 
 func TestDecisionWaitsForOneTimeoutOnly(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutSchedule()
 		for _, key := range []string{"status", "role"} {
 			f.origin.put("cost", key, doc("1", 0))
 		}

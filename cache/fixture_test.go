@@ -12,10 +12,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tenantry/tenantry/cache/internal/late"
 	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
-// fixture is a cache with one tenant.
+// fixture is a cache with one tenant, and with the settings of a node that has no configuration.
 type fixture struct {
 	*testing.T
 	origin *fakeOrigin
@@ -52,15 +53,25 @@ func newFixture(t *testing.T, configure func(*Config)) *fixture {
 			ConfirmAfter: 200 * time.Millisecond,
 		},
 	}
-	cfg := Config{Kinds: []*Kind{f.cost, f.user}, Origin: f.origin}
+	cfg := Config{
+		Kinds: []*Kind{f.cost, f.user}, Origin: f.origin,
+		MaxLag: testMaxLag, DecisionTimeout: 2 * time.Second, SoftTimeout: 200 * time.Millisecond,
+	}
 	if configure != nil {
 		configure(&cfg)
 	}
 	f.cache = New(cfg)
 	f.bus = f.cache.NewBusState()
 	f.tenant = f.cache.NewTenant("acme", f.bus)
+	f.tenant.ScheduleLists()
 	return f
 }
+
+// withoutLag turns second reads and disputes off, as "origin.max_lag: 0s" does. Call it first.
+func (f *fixture) withoutLag() { f.cache.lag = late.NewRule(0, promisedBound) }
+
+// withoutSchedule makes each miss read its item, and leaves the lists to the test. Call it first.
+func (f *fixture) withoutSchedule() { f.tenant.scheduled = false }
 
 // start runs the cache and subscribes the tenant. The result stops the cache and checks the
 // charges.

@@ -10,6 +10,8 @@ var errDown = &FaultError{Reason: "connect", Err: errors.New("refused")}
 
 func TestFreshByProofOrBound(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.want(f.cost, "a", "2.5 fresh origin")
 		f.prove(30 * time.Minute)
@@ -42,6 +44,7 @@ func TestEventValueNeedsAProof(t *testing.T) {
 // the event that replaced the value.
 func TestProofMustPrecedeTheValue(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.put("cost", "a", doc("1", 1))
 		f.want(f.cost, "a", "1 fresh origin")
 		time.Sleep(10 * time.Second) // the events of the bus are delayed
@@ -97,6 +100,7 @@ func TestDoubtCausesRevalidation(t *testing.T) {
 // FRESH only for the bound.
 func TestReadDoesNotClearALaterDoubt(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutSchedule()
 		f.origin.delay(time.Second)
 		f.origin.put("cost", "a", doc("2.5", 1))
 		go func() {
@@ -111,6 +115,7 @@ func TestReadDoesNotClearALaterDoubt(t *testing.T) {
 
 func TestOriginDown(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.origin.put("user", "u", doc("{}", 0))
 		f.want(f.cost, "a", "2.5 fresh origin")
@@ -153,6 +158,7 @@ func TestMaxStaleCountsFromTheDoubt(t *testing.T) {
 // After its TTL a value is no longer known to be current, even if the bus has proofs.
 func TestMaxStaleCountsFromTheTTL(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.user.TTL, f.user.MaxStale = time.Minute, time.Minute
 		f.cost.TTL, f.cost.MaxStale = time.Minute, time.Minute
 		f.origin.put("user", "u", doc("1", 0))
@@ -185,6 +191,8 @@ func TestMaxStaleOfAnInvalidatedValue(t *testing.T) {
 
 func TestNegativeTTL(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.withoutSchedule()
 		f.want(f.cost, "a", "absent fresh origin")
 		f.want(f.cost, "a", "absent fresh memory")
 		f.origin.put("cost", "a", doc("2.5", 1))
@@ -219,6 +227,7 @@ func TestDoubtOfOneKindLeavesTheOthersCurrent(t *testing.T) {
 // A read that began before the doubt may lack the change of the refused event.
 func TestDoubtOfOneKindConcernsReadsInFlight(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("1", 1))
 		f.origin.delay(time.Second)
 		time.AfterFunc(time.Second/2, func() { f.tenant.DoubtKinds([]*Kind{f.cost}) })

@@ -76,6 +76,8 @@ func (f *fixture) importWith(from *fixture, hook onPage) {
 // does not read the origin.
 func TestHandoff(t *testing.T) {
 	inPairBubble(t, nil, func(from, to *fixture) {
+		from.withoutLag()
+		to.withoutLag()
 		from.origin.put("cost", "a", doc("1", 1))
 		from.origin.put("cost", "b", doc("2", 0))
 		from.origin.put("user", "u", doc("{}", 0))
@@ -133,6 +135,8 @@ func TestEventsDuringAnImport(t *testing.T) {
 		} {
 			t.Run(name+" "+when, func(t *testing.T) {
 				inPairBubble(t, nil, func(from, to *fixture) {
+					from.withoutLag()
+					to.withoutLag()
 					from.origin.put("cost", "a", doc("2", 2))
 					from.origin.put("cost", "b", doc("7", 7))
 					from.load()
@@ -254,6 +258,8 @@ func TestImportThatOverflowsFails(t *testing.T) {
 
 func TestHandoffsDoNotExtendTheTTL(t *testing.T) {
 	inPairBubble(t, nil, func(a, b *fixture) {
+		a.withoutSchedule()
+		b.withoutSchedule()
 		a.origin.put("cost", "a", doc("2", 2))
 		b.origin.put("cost", "a", doc("3", 3))
 		a.load()
@@ -281,6 +287,8 @@ func TestHandoffsDoNotExtendTheTTL(t *testing.T) {
 // STALE.
 func TestHandoffOfInvalidatedValues(t *testing.T) {
 	inPairBubble(t, nil, func(from, to *fixture) {
+		from.withoutLag()
+		to.withoutLag()
 		from.origin.put("cost", "a", doc("2", 2))
 		from.origin.put("cost", "b", doc("3", 3))
 		from.origin.put("user", "u", doc("{}", 1))
@@ -320,6 +328,8 @@ func TestImportedProvisionalValueIsConfirmed(t *testing.T) {
 // again.
 func TestImportOverExistingEntries(t *testing.T) {
 	inPairBubble(t, nil, func(from, to *fixture) {
+		from.withoutLag()
+		to.withoutLag()
 		for _, f := range []*fixture{from, to} {
 			f.origin.put("cost", "a", doc("2", 2))
 			f.origin.put("user", "u", doc("{}", 1))

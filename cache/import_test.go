@@ -20,6 +20,8 @@ func TestLaterReadBeatsAnImport(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inPairBubble(t, nil, func(from, to *fixture) {
+				from.withoutLag()
+				to.withoutLag()
 				from.origin.put("cost", "a", test.there)
 				to.origin.put("cost", "a", test.here)
 				from.load()
@@ -46,6 +48,10 @@ func TestLaterReadBeatsAnImport(t *testing.T) {
 // read.
 func TestLaterReadBeatsCompleteness(t *testing.T) {
 	inPairBubble(t, nil, func(from, to *fixture) {
+		from.withoutLag()
+		from.withoutSchedule()
+		to.withoutLag()
+		to.withoutSchedule()
 		to.origin.put("cost", "old", doc("1", 1))
 		to.want(to.cost, "old", "1 fresh origin")
 		time.Sleep(time.Second)
@@ -96,6 +102,8 @@ func TestFillsDuringAnImport(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inPairBubble(t, nil, func(from, to *fixture) {
+				from.withoutLag()
+				to.withoutLag()
 				for _, key := range []string{"a", "b"} {
 					from.origin.put("cost", key, doc("1", 1))
 				}
@@ -126,6 +134,8 @@ func TestFillsDuringAnImport(t *testing.T) {
 
 func TestImportDoesNotLowerAVersion(t *testing.T) {
 	inPairBubble(t, nil, func(from, to *fixture) {
+		from.withoutLag()
+		to.withoutLag()
 		to.origin.put("cost", "a", doc("3", 3))
 		to.origin.put("cost", "b", doc("3", 3))
 		to.load()
@@ -147,6 +157,7 @@ func TestImportDoesNotLowerAVersion(t *testing.T) {
 // A floor is valid even if the export was not consistent.
 func TestImportOfAFloorInDoubt(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.put("cost", "a", doc("3", 3))
 		f.load()
 		f.tenant.Doubt()
@@ -213,6 +224,8 @@ func (f *fixture) expire(key string, in time.Duration) {
 // ReadBy is never too early, even if the lag of a slow import does not fit into the entry.
 func TestReadByAfterASlowImport(t *testing.T) {
 	inPairBubble(t, nil, func(from, to *fixture) {
+		from.withoutLag()
+		to.withoutLag()
 		from.origin.put("cost", "a", doc("1", 1))
 		from.load()
 		from.prove(0)
@@ -329,6 +342,8 @@ func TestExportThatLosesEntries(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inPairBubble(t, nil, func(from, to *fixture) {
+				from.withoutLag()
+				to.withoutLag()
 				for _, key := range []string{"a", "b", "c"} {
 					from.origin.put("cost", key, doc("1", 1))
 				}
@@ -354,6 +369,10 @@ func TestImportThatLosesEntries(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inPairBubble(t, nil, func(from, to *fixture) {
+				from.withoutLag()
+				to.withoutLag()
+				from.withoutSchedule()
+				to.withoutSchedule()
 				to.want(to.cost, "mine", "absent fresh origin")
 				from.origin.put("cost", "a", doc("1", 1))
 				from.origin.put("cost", "b", doc("1", 1))

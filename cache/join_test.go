@@ -7,11 +7,10 @@ import (
 	"time"
 )
 
-// withCosts runs a test with a tenant whose misses may join lists. The origin has n costs.
+// withCosts runs a test whose origin has n costs.
 func withCosts(t *testing.T, n int, configure func(*Config), test func(f *fixture)) {
 	t.Helper()
 	inBubble(t, configure, func(f *fixture) {
-		f.tenant.ScheduleLists()
 		for i := range n {
 			f.origin.put("cost", fmt.Sprint(i), doc("1", 0))
 		}
@@ -29,6 +28,7 @@ func (f *fixture) wantRequests(want int) {
 
 func TestMissesJoinOneList(t *testing.T) {
 	withCosts(t, 10, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.delay(100 * time.Millisecond)
 		readAll := func() {
 			for i := range 11 {
@@ -114,7 +114,7 @@ func TestMissReadsItsItemIfTheListFails(t *testing.T) {
 // An import of the application invalidates everything. The lists that misses read meanwhile must
 // not cause a second read of each item.
 func TestInvalidationsCostListsOnly(t *testing.T) {
-	withCosts(t, 20, lagging, func(f *fixture) {
+	withCosts(t, 20, nil, func(f *fixture) {
 		f.prove(time.Minute)
 		f.load()
 		f.prove(time.Minute)
@@ -136,7 +136,7 @@ func TestInvalidationsCostListsOnly(t *testing.T) {
 }
 
 func TestEntryWhoseSecondReadIsLateStopsBeingFresh(t *testing.T) {
-	withCosts(t, 3, lagging, func(f *fixture) {
+	withCosts(t, 3, nil, func(f *fixture) {
 		f.load()
 		f.origin.delay(time.Minute)
 		f.prove(testMaxLag + promisedBound - time.Millisecond)
@@ -151,6 +151,7 @@ func TestEntryWhoseSecondReadIsLateStopsBeingFresh(t *testing.T) {
 func TestImportRenewsCurrentEntries(t *testing.T) {
 	for _, withEvent := range []bool{false, true} {
 		withCosts(t, 2, nil, func(f *fixture) {
+			f.withoutSchedule()
 			joined := f.join()
 			f.load()
 			joined.takeOver(f)

@@ -11,6 +11,7 @@ import (
 // the others.
 func TestKeys(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		if _, _, ok := f.tenant.Keys(f.cost, 0, 10); ok {
 			f.Error("an empty store is complete")
 		}
@@ -47,6 +48,7 @@ func TestKeys(t *testing.T) {
 
 func TestAnswersHaveTheRemainingTTL(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.put("user", "u", doc("{}", 1))
 		first, err := f.read(f.user, "u", ReadOptions{})
 		if want := f.ttl(f.user, "u"); err != nil || first.TTL != want {

@@ -30,6 +30,7 @@ func (f *fixture) replaceKinds(next ...*Kind) []*Kind {
 
 func TestChangedKindIsEmptyAndOthersStay(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("1", 1))
 		f.origin.put("user", "a", doc("ann", 1))
 		f.load()

@@ -10,8 +10,6 @@ import (
 
 const testMaxLag = 10 * time.Second
 
-func lagging(c *Config) { c.MaxLag, c.DecisionTimeout = testMaxLag, 2*time.Second }
-
 // pass lets time pass and the background work end.
 func (f *fixture) pass(d time.Duration) {
 	f.prove(d)
@@ -66,7 +64,7 @@ func TestLateOrigin(t *testing.T) {
 	for _, e := range lagEvents {
 		for _, inMemory := range []bool{true, false} {
 			t.Run(fmt.Sprint(e.name, " ", inMemory), func(t *testing.T) {
-				withOld(t, lagging, func(f *fixture) {
+				withOld(t, nil, func(f *fixture) {
 					if inMemory {
 						f.load()
 					}
@@ -90,7 +88,7 @@ func TestLateOrigin(t *testing.T) {
 
 func TestLateOriginAfterEviction(t *testing.T) {
 	for _, e := range lagEvents {
-		withOld(t, lagging, func(f *fixture) {
+		withOld(t, nil, func(f *fixture) {
 			f.load()
 			e.send(f)
 			f.evictAll()
@@ -106,7 +104,7 @@ func TestLateOriginAfterEviction(t *testing.T) {
 
 func TestAgreeingOriginGetsNoExtraReads(t *testing.T) {
 	for _, e := range lagEvents {
-		withOld(t, lagging, func(f *fixture) {
+		withOld(t, nil, func(f *fixture) {
 			f.load()
 			f.catchUp(e.then)
 			if e.send(f); e.name != "version" { // without a value, the second one may be another change
@@ -126,7 +124,7 @@ func TestAgreeingOriginGetsNoExtraReads(t *testing.T) {
 
 func TestOriginWinsAfterMaxLag(t *testing.T) {
 	for _, e := range lagEvents {
-		withOld(t, lagging, func(f *fixture) {
+		withOld(t, nil, func(f *fixture) {
 			e.send(f)
 			f.read(f.cost, "k", ReadOptions{})
 			f.pass(testMaxLag + time.Duration(recheckStep))
@@ -140,7 +138,8 @@ func TestOriginWinsAfterMaxLag(t *testing.T) {
 }
 
 func TestLateListLacksNewItem(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
+		f.withoutSchedule()
 		f.set("value", "new", 1)
 		f.invalidate(f.cost, "version", 1)
 		f.invalidate(f.cost, "bare", 0)
@@ -155,7 +154,7 @@ func TestLateListLacksNewItem(t *testing.T) {
 }
 
 func TestDecisionWaitsForLateOrigin(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.want(f.user, "k", "old fresh origin")
 		f.invalidate(f.user, "k", 6)
 		start := time.Now()
@@ -173,7 +172,7 @@ func TestDecisionWaitsForLateOrigin(t *testing.T) {
 }
 
 func TestDecisionWithVersionsOfAnotherScale(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.load()
 		f.catchUp("new")
 		f.invalidate(f.cost, "k", 1_700_000_000)
@@ -183,7 +182,8 @@ func TestDecisionWithVersionsOfAnotherScale(t *testing.T) {
 
 func TestBlindEvent(t *testing.T) {
 	for _, lag := range []time.Duration{2 * time.Second, 9900 * time.Millisecond} {
-		withOld(t, lagging, func(f *fixture) {
+		withOld(t, nil, func(f *fixture) {
+			f.withoutSchedule()
 			for _, k := range []*Kind{f.cost, f.user} {
 				f.invalidate(k, "k", 0)
 				f.want(k, "k", "old fresh origin")
@@ -203,7 +203,7 @@ func TestBlindEvent(t *testing.T) {
 }
 
 func TestWatchLearnsOfLateChanges(t *testing.T) {
-	inBubble(t, lagging, func(f *fixture) {
+	inBubble(t, nil, func(f *fixture) {
 		f.tenant.KeepChanges(time.Hour)
 		f.load()
 		f.invalidate(f.user, "blind", 0)
@@ -220,7 +220,7 @@ func TestWatchLearnsOfLateChanges(t *testing.T) {
 }
 
 func TestKindWithoutLagIsReadOnce(t *testing.T) {
-	withOld(t, func(c *Config) { lagging(c); c.Kinds[0].NoLag = true }, func(f *fixture) {
+	withOld(t, func(c *Config) { c.Kinds[0].NoLag = true }, func(f *fixture) {
 		f.bus.Doubt()
 		f.subscribe()
 		f.load()
@@ -289,6 +289,7 @@ func TestCachedResponseNeverWins(t *testing.T) {
 func TestCachedResponseCountsAtItsAge(t *testing.T) {
 	for _, key := range []string{"k", "missing"} {
 		withOld(t, behindCache(time.Hour), func(f *fixture) {
+			f.withoutSchedule()
 			f.read(f.cost, key, ReadOptions{})
 			f.load()
 			f.evictAll()
@@ -300,7 +301,7 @@ func TestCachedResponseCountsAtItsAge(t *testing.T) {
 			f.tenant.Doubt()
 			f.load()
 			a, _ := f.read(f.cost, key, ReadOptions{})
-			b, _ := f.cache.ReadThrough(f.Context(), "other", f.cost, key, ReadOptions{})
+			b, _ := f.cache.ReadThrough(f.Context(), "acme", f.cost, key, ReadOptions{})
 			if a.State != Stale || b.State != Stale || b.Age < 20*time.Second {
 				f.Errorf("after a doubt: %+v; without a subscription: %+v", a, b)
 			}
@@ -317,7 +318,7 @@ func TestCachedAbsenceMeetsNoMinimumVersion(t *testing.T) {
 		f.wantWith(f.cost, "missing", o, "absent fresh origin")
 		f.pass(2 * time.Second)
 		_, held := f.read(f.cost, "missing", o)
-		_, passed := f.cache.ReadThrough(f.Context(), "other", f.cost, "missing", o)
+		_, passed := f.cache.ReadThrough(f.Context(), "acme", f.cost, "missing", o)
 		if !errors.Is(held, ErrTooOld) || !errors.Is(passed, ErrTooOld) {
 			f.Errorf("got %v; without a subscription: %v", held, passed)
 		}
@@ -346,7 +347,7 @@ func TestVersionsStartAgain(t *testing.T) {
 }
 
 func TestLateEventDelaysNoReader(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.load()
 		f.set("k", "old", 5)
 		f.pass(time.Minute)
@@ -368,7 +369,7 @@ func TestLateEventDelaysNoReader(t *testing.T) {
 }
 
 func TestReadersDoNotWaitForLateOriginAfterEventsOutOfOrder(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.load()
 		f.set("k", "newest", 7)
 		f.set("k", "new", 6)
@@ -385,7 +386,7 @@ func TestReadersDoNotWaitForLateOriginAfterEventsOutOfOrder(t *testing.T) {
 
 func TestClaimsAreBounded(t *testing.T) {
 	const budget = 64 << 10
-	withOld(t, func(c *Config) { lagging(c); tenantBudget(budget)(c) }, func(f *fixture) {
+	withOld(t, tenantBudget(budget), func(f *fixture) {
 		for i := range 10_000 {
 			f.invalidate(f.user, fmt.Sprint(i), 0)
 		}
@@ -401,7 +402,7 @@ func TestClaimsAreBounded(t *testing.T) {
 }
 
 func TestAgreeingValueWithVersionOfAnotherScale(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.catchUp("new")
 		f.set("k", "new", 1_700_000_000)
 		f.pass(time.Second)
@@ -415,6 +416,7 @@ func TestAgreeingValueWithVersionOfAnotherScale(t *testing.T) {
 func (f *fixture) join() *fixture {
 	joined := *f
 	joined.tenant = f.cache.NewTenant("acme", f.bus)
+	joined.tenant.scheduled = f.tenant.scheduled
 	joined.subscribe()
 	return &joined
 }
@@ -432,7 +434,7 @@ func (f *fixture) takeOver(from *fixture) {
 
 func TestImportsDuringLag(t *testing.T) {
 	for _, e := range lagEvents {
-		withOld(t, lagging, func(f *fixture) {
+		withOld(t, nil, func(f *fixture) {
 			f.load()
 			e.send(f)
 			f.pass(time.Millisecond)
@@ -455,7 +457,7 @@ func TestImportsDuringLag(t *testing.T) {
 
 func TestImporterVerifiesOnlyUnsettledData(t *testing.T) {
 	for age, lists := range map[time.Duration]int{0: 1, testMaxLag: 0} {
-		inBubble(t, lagging, func(f *fixture) {
+		inBubble(t, nil, func(f *fixture) {
 			f.origin.put("cost", "k", doc("old", 5))
 			f.load()
 			f.pass(age)
@@ -472,7 +474,7 @@ func TestImporterVerifiesOnlyUnsettledData(t *testing.T) {
 
 func TestOriginSpellsValueDifferently(t *testing.T) {
 	for shown, reads := range map[string]int{`{"b":[1,2],"a":3}`: 1, `{"a":3.0,"b":[2,1]}`: 3} {
-		withOld(t, lagging, func(f *fixture) {
+		withOld(t, nil, func(f *fixture) {
 			f.catchUp(shown)
 			f.set("k", `{"a":3.0,"b":[1,2]}`, 0)
 			f.pass(f.cost.ConfirmAfter)
@@ -504,7 +506,7 @@ func TestCachedResponseAfterClaimHasEnded(t *testing.T) {
 }
 
 func TestDecisionThatWaitedSaysOrigin(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.invalidate(f.cost, "k", 6)
 		time.AfterFunc(250*time.Millisecond, func() { f.catchUp("new"); f.load() })
 		f.wantWith(f.cost, "k", deciding, "new fresh origin")
@@ -512,7 +514,8 @@ func TestDecisionThatWaitedSaysOrigin(t *testing.T) {
 }
 
 func TestFirstReadsAreVerifiedWithoutList(t *testing.T) {
-	inBubble(t, lagging, func(f *fixture) {
+	inBubble(t, nil, func(f *fixture) {
+		f.withoutSchedule()
 		f.origin.listFault = errDown
 		for i := range 40 {
 			f.want(f.cost, fmt.Sprint(i), "absent fresh origin")
@@ -526,7 +529,7 @@ func TestFirstReadsAreVerifiedWithoutList(t *testing.T) {
 }
 
 func TestFewEventsDoNotReadLongList(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		for i := range 3000 {
 			f.origin.put("cost", fmt.Sprint(i), doc("1", 0))
 		}
@@ -541,7 +544,7 @@ func TestFewEventsDoNotReadLongList(t *testing.T) {
 }
 
 func TestOriginMovesOnAfterItHasAgreed(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		f.catchUp("new")
 		f.set("k", "new", 0)
 		f.pass(time.Second)
@@ -553,7 +556,7 @@ func TestOriginMovesOnAfterItHasAgreed(t *testing.T) {
 }
 
 func TestOriginGoesBackAfterItHasAgreed(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
 		now := ReadOptions{HasMaxAge: true}
 		f.set("k", "new", 9)
 		f.wantWith(f.cost, "k", now, "new provisional event")
@@ -571,7 +574,8 @@ func TestOriginGoesBackAfterItHasAgreed(t *testing.T) {
 }
 
 func TestLaterBlindEventDoesNotPutOffHealing(t *testing.T) {
-	withOld(t, lagging, func(f *fixture) {
+	withOld(t, nil, func(f *fixture) {
+		f.withoutSchedule()
 		f.invalidate(f.cost, "k", 0)
 		f.pass(6 * time.Second)
 		f.invalidate(f.cost, "k", 0)

@@ -14,6 +14,7 @@ import (
 
 func TestListMakesTheStoreComplete(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.load()
 		f.prove(30 * time.Minute)
@@ -45,6 +46,7 @@ func TestCompletenessIsVoided(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, nil, func(f *fixture) {
+				f.withoutSchedule()
 				f.origin.put("cost", "a", doc("2.5", 1))
 				f.load()
 				f.origin.put("cost", "b", doc("1", 3))
@@ -57,6 +59,8 @@ func TestCompletenessIsVoided(t *testing.T) {
 
 func TestListRemovesMissingEntries(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.origin.put("cost", "b", doc("1", 1))
 		f.load()
@@ -210,6 +214,7 @@ func TestOverflowRestartsTheList(t *testing.T) {
 // After an overflow, any document of the list may be older than an event.
 func TestOverflownListKeepsNothing(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutSchedule()
 		f.origin.pageSize = 1
 		keys := []string{"a", "b"}
 		for _, key := range keys {
@@ -335,6 +340,7 @@ func TestUnchangedListVerifiesItsEntries(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, nil, func(f *fixture) {
+				f.withoutLag()
 				f.origin.put("cost", "a", doc("1", 1))
 				f.load()
 				test.edit(f)
@@ -352,6 +358,8 @@ func TestUnchangedListVerifiesItsEntries(t *testing.T) {
 
 func TestUnchangedListExtendsTheTTL(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("1", 1))
 		for range 4 {
 			f.load()
@@ -365,6 +373,7 @@ func TestUnchangedListExtendsTheTTL(t *testing.T) {
 // A 304 says nothing about a change that an event has announced since the request.
 func TestEventBeatsUnchangedList(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.put("cost", "a", doc("1", 1))
 		f.load()
 		f.bus.Doubt()
@@ -383,6 +392,7 @@ func TestEventBeatsUnchangedList(t *testing.T) {
 
 func TestUnchangedListDoesNotClearALaterDoubt(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.put("cost", "a", doc("1", 1))
 		f.load()
 		f.prove(10 * time.Second)

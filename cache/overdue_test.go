@@ -55,7 +55,7 @@ func TestBackgroundReadsSayWhenTheyAreOverdue(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := new(queueingOrigin)
-			inBubble(t, func(c *Config) { lagging(c); o.wrap(c) }, func(f *fixture) {
+			inBubble(t, o.wrap, func(f *fixture) {
 				tt.do(f)
 				if got := time.Duration(o.left.Load()); got != tt.want || f.origin.total() == 0 {
 					f.Errorf("overdue in %v after %d reads, want %v", got, f.origin.total(), tt.want)

@@ -28,9 +28,11 @@ type item struct {
 	key     string
 	commits []commit
 
-	slack    time.Duration // added to the bound where the node only has to heal
-	setback  uint64        // subtracted from the next version
-	restored int           // the first commit after the last restore
+	slack    time.Duration   // added to the bound where the node only has to heal
+	setback  uint64          // subtracted from the next version
+	cameLate map[string]bool // the values whose event has arrived after the next commit
+	eventAt  time.Time       // the last arrival of any event, at any node
+	restored int             // the first commit after the last restore
 }
 
 const (
@@ -42,7 +44,8 @@ const (
 
 // violation reports whether a FRESH answer breaks the promise to a client that sent its request at
 // the given time. If several commits have the same value, the last one counts.
-func (h *item) violation(value string, asked time.Time) (reason string, broken bool) {
+func (h *item) violation(value string, asked time.Time,
+	outage time.Duration) (reason string, broken bool) {
 	last := -1
 	for i, c := range h.commits {
 		if c.value == value && !c.at.After(time.Now()) {
@@ -60,7 +63,7 @@ func (h *item) violation(value string, asked time.Time) (reason string, broken b
 	if h.kind.Class == Reference {
 		ttl *= maxTTLFactor
 	}
-	until := next.at.Add(ttl*11/10 + promisedBound)
+	until := next.at.Add(ttl*11/10 + outage + promisedBound)
 	for _, later := range h.commits[last+1:] {
 		if later.acked.IsZero() {
 			continue
@@ -82,7 +85,7 @@ func (h *item) violationFor(k *Kind, value []byte, asked time.Time) (reason stri
 	if string(valueFor(k, []byte(plain))) != string(value) {
 		return fmt.Sprintf("%q belongs to another definition than %d", value, k.Definition), true
 	}
-	return h.violation(plain, asked)
+	return h.violation(plain, asked, 0)
 }
 
 // inRapidBubble runs a test in a bubble. Rapid uses panics to stop a test, so the function passes
@@ -98,8 +101,8 @@ func inRapidBubble(t *testing.T, test func(t *testing.T)) {
 	}
 }
 
-// No FRESH answer breaks the promise, despite random faults of events, connections, the origin, and
-// the node.
+// No FRESH answer and no decision breaks the promise, despite random faults of events, connections,
+// the origin, and the node, and despite the bulk changes of another tenant.
 func TestPromise(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {
@@ -109,7 +112,7 @@ func TestPromise(t *testing.T) {
 				n.commit, n.commit, n.commitDuringReads, n.commitDuringReads,
 				n.readOne, n.readOne, n.readAll, n.wait, n.wait, n.wait, n.wait,
 				n.loadList, n.disconnect, n.overflowQueue, n.evictOne, n.stall, n.stopOrigin,
-				n.changeKind,
+				n.changeKind, n.flood, n.jam,
 			})
 		})
 	})
@@ -135,7 +138,7 @@ func TestPromiseWithHandoffs(t *testing.T) {
 				onEither((*simNode).peekAll), onEither((*simNode).loadList),
 				onEither((*simNode).disconnect), onEither((*simNode).overflowQueue),
 				onEither((*simNode).evictOne), onEither((*simNode).stall),
-				onEither((*simNode).stopOrigin),
+				onEither((*simNode).stopOrigin), onEither((*simNode).flood), n.jam,
 			})
 		})
 	})
@@ -161,6 +164,9 @@ func TestPromiseBehindOrigins(t *testing.T) {
 		inRapidBubble(t, func(t *testing.T) {
 			budget := rapid.SampledFrom([]int64{1 << 20, 1 << 20, 4 << 10}).Draw(r, "budget")
 			n := newSimNode(t, r, behindCache(tc.cached), tenantBudget(budget))
+			n.distant.isCached = tc.cached > 0
+			// A missed round is a missed event.
+			n.other.Relayed = n.other.Relayed && (tc.misses || tc.restores)
 			n.lag = tc.lag / time.Duration(rapid.IntRange(1, 3).Draw(r, "part of the lag"))
 			for _, h := range n.items {
 				h.slack, h.kind.TTL, h.kind.NegativeTTL = tc.slack, time.Hour, time.Hour
@@ -180,6 +186,7 @@ func (n *simNode) lagActions(restores, misses bool) []func() {
 	}
 	for _, action := range []func(*simNode){
 		(*simNode).readOne, (*simNode).readAll, (*simNode).loadList, (*simNode).evictOne,
+		(*simNode).flood, (*simNode).jam,
 		fault, func(to *simNode) { to.importFrom(n.otherThan(to)) },
 	} {
 		actions = append(actions, func() { action(n.either()) })

@@ -14,6 +14,8 @@ import (
 
 func TestMaxAge(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.want(f.cost, "a", "2.5 fresh origin")
 		f.prove(10 * time.Second)
@@ -104,6 +106,7 @@ func TestForgedAnswersShareReads(t *testing.T) {
 
 func TestConcurrentReadsShareOneOriginRead(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutSchedule()
 		f.origin.delay(50 * time.Millisecond)
 		f.origin.put("cost", "a", doc("2.5", 1))
 		var reads sync.WaitGroup
@@ -152,6 +155,7 @@ func TestReadThroughHonorsItsContext(t *testing.T) {
 
 func TestHangingOriginReadTimesOut(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutSchedule()
 		f.origin.delay(time.Hour)
 		took := f.duration(func() { f.want(f.cost, "a", "*cache.UnavailableError") })
 		if took != defaultOriginTimeout {
@@ -186,6 +190,7 @@ func (f *fixture) wantAfter(k *Kind, key string, earlier Answer, want string) {
 // one afterwards.
 func TestLateEventDoesNotGoBackInTime(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.put("cost", "a", doc("2", 0))
 		two := f.wantAnswer(f.cost, "a", "2 fresh origin")
 		f.prove(time.Second)
@@ -208,7 +213,7 @@ func TestLateOriginDoesNotGoBackInTime(t *testing.T) {
 	for name, version := range map[string]uint64{"in dispute": 7, "without a sign of the lag": 0} {
 		for _, latency := range []time.Duration{0, 50 * time.Millisecond} {
 			t.Run(fmt.Sprint(name, ", ", latency), func(t *testing.T) {
-				withOld(t, lagging, func(f *fixture) {
+				withOld(t, nil, func(f *fixture) {
 					f.load()
 					f.set("k", "new", 0)
 					seen := f.wantAnswer(f.cost, "k", "new provisional event")
@@ -265,10 +270,8 @@ func (f *fixture) fill(k *Kind, r result) {
 	r.fill(f.tenant.stores.ensure(k))
 }
 
-func withSoftTimeout(c *Config) { c.SoftTimeout = 200 * time.Millisecond }
-
 func TestSoftTimeout(t *testing.T) {
-	inBubble(t, withSoftTimeout, func(f *fixture) {
+	inBubble(t, nil, func(f *fixture) {
 		f.origin.put("user", "u", doc("old", 0))
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.want(f.user, "u", "old fresh origin")
@@ -325,7 +328,7 @@ func TestSoftTimeoutServesOnlyAcceptableValues(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, withSoftTimeout, func(f *fixture) {
+			inBubble(t, nil, func(f *fixture) {
 				f.origin.put("user", "u", doc("old", 1))
 				f.want(f.user, "u", "old fresh origin")
 				f.origin.put("user", "u", doc("new", 2))
@@ -342,7 +345,7 @@ func TestSoftTimeoutServesOnlyAcceptableValues(t *testing.T) {
 
 // The flight and the soft timeout end at the same time, so either may wake the read.
 func TestSoftTimeoutCallsNoCurrentEntryStale(t *testing.T) {
-	inBubble(t, withSoftTimeout, func(f *fixture) {
+	inBubble(t, nil, func(f *fixture) {
 		f.origin.put("user", "u", doc("{}", 0))
 		f.want(f.user, "u", "{} fresh origin")
 		late := &miss{tenant: f.tenant, kind: f.user, key: "u", waited: true}
@@ -361,7 +364,7 @@ func TestSoftTimeoutCallsNoCurrentEntryStale(t *testing.T) {
 
 // After the soft timeout a read keeps waiting for its flight, even if an event has arrived since.
 func TestSoftTimeoutKeepsItsFlight(t *testing.T) {
-	inBubble(t, withSoftTimeout, func(f *fixture) {
+	inBubble(t, nil, func(f *fixture) {
 		f.origin.put("user", "u", doc("{}", 0))
 		f.origin.delay(time.Second)
 		go func() {
@@ -377,7 +380,7 @@ func TestSoftTimeoutKeepsItsFlight(t *testing.T) {
 
 // If the origin hangs, all reads share one flight and get a STALE value after the soft timeout.
 func TestSoftTimeoutSharesOneFlight(t *testing.T) {
-	inBubble(t, withSoftTimeout, func(f *fixture) {
+	inBubble(t, nil, func(f *fixture) {
 		f.origin.put("user", "u", doc("{}", 0))
 		f.want(f.user, "u", "{} fresh origin")
 		f.invalidate(f.user, "u", 0)

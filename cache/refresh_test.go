@@ -9,6 +9,7 @@ import (
 
 func TestRefreshKeepsHotEntriesInMemory(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.cost.Listed = false
 		f.origin.put("cost", "hot", doc("1", 1))
 		f.origin.put("cost", "cold", doc("1", 1))
@@ -72,6 +73,8 @@ func TestFailedRefreshIsRetriedBeforeTheTTLEnds(t *testing.T) {
 // shortly before they expire.
 func TestListedEntriesAreRefreshedLater(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.withoutSchedule()
 		f.origin.put("cost", "hot", doc("1", 1))
 		f.want(f.cost, "hot", "1 fresh origin")
 		ttl := f.ttl(f.cost, "hot")
@@ -92,6 +95,7 @@ func TestListedEntriesAreRefreshedLater(t *testing.T) {
 
 func TestReferenceEntriesAreNotRefreshed(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.put("user", "u", doc("{}", 0))
 		f.want(f.user, "u", "{} fresh origin")
 		for range 265 {
@@ -107,6 +111,7 @@ func TestReferenceEntriesAreNotRefreshed(t *testing.T) {
 // An origin without a guard gets few background reads at once, and each of them once.
 func TestConcurrentRefreshesAreLimited(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.cost.Listed = false
 		const n = 3 * maxPlainReads
 		for i := range n {
@@ -164,6 +169,8 @@ func TestRefreshDoesNotLowerTheVersion(t *testing.T) {
 
 func TestRevalidateSkipsListedKinds(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.withoutSchedule()
 		for i := range 5 {
 			f.origin.put("cost", fmt.Sprint(i), doc("1", 1))
 		}

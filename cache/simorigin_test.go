@@ -9,13 +9,19 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/demand"
 )
 
-// distantOrigin adds a random latency before and after each read.
-type distantOrigin struct {
+// simOrigin adds a random latency before and after each read.
+type simOrigin struct {
 	*fakeOrigin
-	mu  sync.Mutex
-	rnd *rand.Rand
+	isCached bool
+
+	mu          sync.Mutex
+	rnd         *rand.Rand
+	jammedUntil time.Time
+	failedAt    time.Time
 }
 
 var latencies = []time.Duration{
@@ -23,24 +29,73 @@ var latencies = []time.Duration{
 	2 * time.Second,
 }
 
-func (o *distantOrigin) sleep() {
+func (o *simOrigin) sleep() {
+	if o.rnd == nil {
+		return
+	}
 	o.mu.Lock()
 	d := latencies[o.rnd.IntN(len(latencies))]
 	o.mu.Unlock()
 	time.Sleep(d)
 }
 
-func (o *distantOrigin) Get(ctx context.Context, tenant string, k *Kind,
+// admit lets a background read wait during a jam, as a guard with a long queue does.
+func (o *simOrigin) admit(ctx context.Context) error {
+	o.mu.Lock()
+	left := time.Until(o.jammedUntil)
+	o.mu.Unlock()
+	d := demand.From(ctx)
+	p, raised := d.Priority()
+	if left <= 0 || p >= demand.Item {
+		return nil
+	}
+	d.Queued()
+	select {
+	case <-time.After(left):
+	case <-raised:
+	case <-ctx.Done():
+		return &FaultError{Reason: "canceled", Err: ctx.Err(), NotSent: true}
+	}
+	d.Sent()
+	return nil
+}
+
+func (o *simOrigin) jam(d time.Duration) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.jammedUntil = time.Now().Add(d)
+}
+
+func (o *simOrigin) Get(ctx context.Context, tenant string, k *Kind,
 	key, etag string) (Document, error) {
+	if err := o.admit(ctx); err != nil {
+		return Document{}, err
+	}
+	if tenant == neighborName {
+		time.Sleep(time.Second)
+		return doc("1", 0), nil
+	}
 	o.sleep()
 	defer o.sleep()
 	d, err := o.fakeOrigin.Get(ctx, tenant, k, key, etag)
+	if isOutage(err) {
+		o.mu.Lock()
+		o.failedAt = time.Now()
+		o.mu.Unlock()
+	}
 	d.Value = valueFor(k, d.Value)
 	return d, err
 }
 
-func (o *distantOrigin) List(ctx context.Context, tenant string, k *Kind, etag string,
+func (o *simOrigin) List(ctx context.Context, tenant string, k *Kind, etag string,
 	page func([]Document) error) (string, error) {
+	if err := o.admit(ctx); err != nil {
+		return "", err
+	}
+	if tenant == neighborName {
+		time.Sleep(3 * time.Second)
+		return "", errOutage
+	}
 	o.sleep()
 	return o.fakeOrigin.List(ctx, tenant, k, etag, func(docs []Document) error {
 		o.sleep()
@@ -120,7 +175,7 @@ func (o *cachedOrigin) respond(name itemName, etag string,
 
 func (o *cachedOrigin) Get(ctx context.Context, tenant string, k *Kind,
 	key, etag string) (Document, error) {
-	r, age := o.respond(itemName{k.Name, key}, etag, func(r *cachedResponse) {
+	r, age := o.respond(itemName{tenant + k.Name, key}, etag, func(r *cachedResponse) {
 		d, err := o.Origin.Get(ctx, tenant, k, key, "")
 		r.docs, r.etag, r.err = []Document{d}, d.ETag, err
 	})
@@ -131,7 +186,7 @@ func (o *cachedOrigin) Get(ctx context.Context, tenant string, k *Kind,
 
 func (o *cachedOrigin) ListPages(ctx context.Context, tenant string, k *Kind, etag string,
 	page func([]Document, time.Duration) error) (ListResult, error) {
-	r, age := o.respond(itemName{kind: k.Name}, etag, func(r *cachedResponse) {
+	r, age := o.respond(itemName{kind: tenant + k.Name}, etag, func(r *cachedResponse) {
 		r.etag, r.err = o.List(ctx, tenant, k, "", func(docs []Document) error {
 			r.docs = docs
 			return nil

@@ -1,9 +1,7 @@
 package cache
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -21,36 +19,50 @@ import (
 // simNode is a node in a random history. It reads items, receives their events, and has faults.
 type simNode struct {
 	*fixture
-	r     *rapid.T
-	items []*item
-	other *Kind         // critical; its documents have no versions
-	last  int           // the value of the last commit; each commit has a new one
-	peer  *simNode      // another node with the same tenant, or nil
-	lag   time.Duration // of the origin behind the commits
+	r        *rapid.T
+	items    []*item
+	other    *Kind         // critical; its documents have no versions
+	last     int           // the value of the last commit; each commit has a new one
+	peer     *simNode      // another node with the same tenant, or nil
+	lag      time.Duration // of the origin behind the commits
+	distant  *simOrigin
+	neighbor *Tenant // another tenant of the node
 
 	mu        *sync.Mutex // shared with the peer
 	inbox     []message   // in the order of arrival
 	connected bool
-	stalls    int // no message is handled while this is above 0
+	stalls    int  // no message is handled while this is above 0
+	unrelayed bool // the relayed kind has a commit that the node has not handled
 	running   sync.WaitGroup
 	broken    []string // violations of the promise
 
+	reads atomic.Uint64           // each third one is a decision
 	kinds atomic.Pointer[[]*Kind] // in use now; nil before the first change
 }
 
 // message is an event on its way to a node, or a fence.
 type message struct {
 	due    time.Time
+	item   *item
 	change Change
 	fence  chan struct{} // closed instead of applying a change
 }
 
-func (m *message) handle(t *Tenant) {
+func (m *message) handle(n *simNode) {
 	if m.fence != nil {
 		close(m.fence)
 		return
 	}
-	t.Apply(m.change)
+	h := m.item
+	h.eventAt = time.Now()
+	value := strings.TrimRight(string(m.change.Value), "'")
+	if value != h.commits[len(h.commits)-1].value {
+		h.cameLate[value] = true
+	}
+	if m.change.Kind.Relayed && m.change.Version == h.commits[len(h.commits)-1].version {
+		n.unrelayed = false
+	}
+	n.tenant.Apply(m.change)
 }
 
 func newSimNode(t *testing.T, r *rapid.T, configure ...func(*Config)) *simNode {
@@ -58,11 +70,12 @@ func newSimNode(t *testing.T, r *rapid.T, configure ...func(*Config)) *simNode {
 	n.other = &Kind{
 		ID: 2, Name: "other", Class: Critical, Listed: rapid.Bool().Draw(r, "other is listed"),
 		TTL: 20 * time.Second, NegativeTTL: 5 * time.Second, MaxStale: time.Minute,
-		ConfirmAfter: 200 * time.Millisecond,
+		ConfirmAfter: 200 * time.Millisecond, Relayed: rapid.Bool().Draw(r, "other is relayed"),
 	}
 	n.fixture = newFixture(t, func(c *Config) {
 		c.Kinds = append(c.Kinds, n.other)
 		tenantBudget(6 << 10)(c)
+		c.MaxOutage = rapid.SampledFrom([]time.Duration{0, time.Minute}).Draw(r, "max outage")
 		c.SoftTimeout = rapid.SampledFrom([]time.Duration{
 			0, 50 * time.Millisecond, 200 * time.Millisecond,
 		}).Draw(r, "soft timeout")
@@ -70,19 +83,28 @@ func newSimNode(t *testing.T, r *rapid.T, configure ...func(*Config)) *simNode {
 			c.AdaptiveTTL = AdaptiveTTL{Min: 0.25, Max: maxTTLFactor}
 		}
 		seed := rapid.Uint64().Draw(r, "seed")
-		c.Origin = &distantOrigin{
+		n.distant = &simOrigin{
 			fakeOrigin: c.Origin.(*fakeOrigin), rnd: rand.New(rand.NewPCG(seed, 0)),
 		}
-		c.MaxLag = rapid.SampledFrom([]time.Duration{0, testMaxLag}).Draw(r, "max lag")
+		c.Origin = n.distant
+		c.MaxLag = rapid.SampledFrom([]time.Duration{testMaxLag, testMaxLag, 0}).Draw(r, "max lag")
 		for _, change := range configure {
 			change(c)
+		}
+		own := c.TenantBytes("acme")
+		c.TenantBytes = func(tenant string) int64 {
+			if tenant == neighborName {
+				return defaultTenantBytes
+			}
+			return own
 		}
 	})
 	n.cost.TTL, n.user.TTL = time.Minute, 30*time.Second
 	n.cost.Listed = rapid.Bool().Draw(r, "cost is listed")
+	n.cost.CheckEvents = rapid.Bool().Draw(r, "cost grants access")
 	for i, k := range []*Kind{n.cost, n.cost, n.user, n.other} {
 		n.items = append(n.items, &item{
-			kind: k, key: fmt.Sprint("k", i),
+			kind: k, key: fmt.Sprint("k", i), cameLate: map[string]bool{},
 			commits: []commit{{at: time.Now(), acked: time.Now(), version: 1_000_000}},
 		})
 	}
@@ -94,6 +116,8 @@ func (n *simNode) addPeer(t *testing.T) {
 	p := &simNode{r: n.r, connected: true, mu: n.mu, items: n.items, other: n.other}
 	p.fixture = newFixture(t, func(c *Config) { *c = n.cache.cfg })
 	p.origin, p.cost, p.user = n.origin, n.cost, n.user
+	p.distant = n.distant
+	p.cache.Follow(simLeader{n.tenant})
 	n.peer = p
 }
 
@@ -147,7 +171,11 @@ func (n *simNode) run(actions []func()) {
 // startIn starts a node and, in some histories, a client that reads until the context reading ends.
 func (n *simNode) startIn(ctx, reading context.Context, running *sync.WaitGroup) {
 	running.Go(func() { _ = n.cache.Run(ctx) })
+	n.neighbor = n.cache.NewTenant(neighborName, n.bus)
+	n.neighbor.BeginGeneration()
 	running.Go(func() { n.receive(ctx) })
+	running.Go(func() { n.loadLists(ctx) })
+	running.Go(func() { n.relay(ctx) })
 	pause := rapid.SampledFrom([]time.Duration{
 		0, 20 * time.Millisecond, 300 * time.Millisecond,
 	}).Draw(n.r, "pause between reads")
@@ -181,9 +209,6 @@ func (n *simNode) settle() {
 	}
 	if flights := len(n.tenant.flights); flights > 0 {
 		n.r.Fatalf("%d flights are left", flights)
-	}
-	if tasks := n.cache.queue.Len(); tasks > 1 {
-		n.r.Fatalf("%d confirmations are left", tasks)
 	}
 }
 
@@ -251,11 +276,14 @@ func (n *simNode) read(h *item, o ReadOptions) {
 	asked, k := time.Now(), n.inUse(h.kind)
 	n.running.Go(func() {
 		a, err := n.tenant.Read(context.Background(), k, h.key, o)
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if err == nil && o.Decision && a.State == Provisional {
+			n.checkDecision(h, &a, asked)
+		}
 		if err != nil || a.State != Fresh {
 			return
 		}
-		n.mu.Lock()
-		defer n.mu.Unlock()
 		if reason, broken := h.violationFor(k, a.Value, asked); broken {
 			n.broken = append(n.broken, fmt.Sprintf("read %s %s: %s (source %d, age %v)",
 				h.kind.Name, h.key, reason, a.Source, a.Age))
@@ -274,7 +302,7 @@ func (n *simNode) readOne() {
 
 func (n *simNode) readAll() {
 	for _, h := range n.items {
-		n.read(h, ReadOptions{})
+		n.read(h, []ReadOptions{{}, onBothSides, {}}[n.reads.Add(1)%3])
 	}
 }
 
@@ -338,6 +366,12 @@ func (n *simNode) commitTo(h *item) {
 	i := len(h.commits)
 	c.version = h.commits[i-1].version + 1 - h.setback
 	h.setback = 0
+	if h.kind.Relayed { // the bound counts from the commit
+		c.acked = c.at
+		for _, node := range n.nodes() {
+			node.unrelayed = true
+		}
+	}
 	h.commits = append(h.commits, c)
 	n.mu.Unlock()
 	n.replicate(h, &c)
@@ -374,6 +408,9 @@ func (n *simNode) putDocument(h *item, c *commit) {
 // newChange returns a random event that fits a commit.
 func (n *simNode) newChange(h *item, c *commit) Change {
 	change := Change{Kind: h.kind, Key: h.key, Value: []byte(c.value), Effect: Set}
+	if h.kind.Relayed { // a round has only keys; the number tells the test which commit it is
+		return Change{Kind: h.kind, Key: h.key, Effect: Invalidate, Reread: true, Version: c.version}
+	}
 	if c.version > 0 && rapid.IntRange(0, 3).Draw(n.r, "versioned") > 0 {
 		change.Version, change.Versioned = c.version, true
 	}
@@ -401,7 +438,7 @@ func (n *simNode) publish(h *item, commit int, c Change, latencies []time.Durati
 			due, change := time.Now().Add(latencies[i]), c
 			change.Kind = node.inUse(c.Kind)
 			change.Value = valueFor(change.Kind, c.Value)
-			node.inbox = append(node.inbox, message{due: due, change: change})
+			node.inbox = append(node.inbox, message{item: h, due: due, change: change})
 		}
 	}
 }
@@ -418,7 +455,7 @@ func (n *simNode) receive(ctx context.Context) {
 			continue
 		}
 		if len(n.inbox) > 0 && !n.inbox[0].due.After(time.Now()) {
-			n.inbox[0].handle(n.tenant)
+			n.inbox[0].handle(n)
 			n.inbox = n.inbox[1:]
 		}
 		if len(n.inbox) == 0 && time.Since(sent) >= 500*time.Millisecond {
@@ -449,7 +486,7 @@ func (n *simNode) disconnect() {
 	n.mu.Lock()
 	if n.connected {
 		for _, m := range n.inbox[:min(handled, len(n.inbox))] {
-			m.handle(n.tenant)
+			m.handle(n)
 		}
 		n.connected, n.inbox = false, nil
 		n.bus.Doubt()
@@ -488,88 +525,6 @@ func (n *simNode) stall() {
 
 // stopOrigin makes the origin fail for a while.
 func (n *simNode) stopOrigin() {
-	n.origin.fail(errDown)
+	n.origin.fail(errOutage)
 	n.later(func() { n.origin.fail(nil) })
-}
-
-// fence waits until all messages that were published before have been applied. It returns the
-// generation before the wait, and false if there was a doubt.
-func (n *simNode) fence() (generation uint64, ok bool) {
-	passed := make(chan struct{})
-	n.mu.Lock()
-	generation, ok = n.tenant.Generation(), n.connected
-	if ok {
-		n.inbox = append(n.inbox, message{due: time.Now(), fence: passed})
-	}
-	n.mu.Unlock()
-	if !ok {
-		return 0, false
-	}
-	select {
-	case <-passed:
-		return generation, n.tenant.Generation() == generation
-	case <-time.After(3 * time.Second):
-		return 0, false
-	}
-}
-
-var errInterrupted = errors.New("the export was interrupted")
-
-// simHandoff is a random handoff between two nodes.
-type simHandoff struct {
-	kinds                       []*Kind
-	requestTime, pageTime, rest time.Duration // latencies of the request, each page, and the end
-	lastPage                    int           // fails at this page; 0 means that no page fails
-	inconsistent                bool          // the exporter cannot rule out a doubt
-}
-
-func (n *simNode) randomHandoff() (h simHandoff) {
-	for _, k := range n.cache.cfg.Kinds {
-		if rapid.IntRange(0, 3).Draw(n.r, k.Name) > 0 {
-			h.kinds = append(h.kinds, k)
-		}
-	}
-	latency := rapid.SampledFrom(latencies)
-	h.requestTime = latency.Draw(n.r, "request time")
-	h.pageTime = latency.Draw(n.r, "page time")
-	h.rest = latency.Draw(n.r, "time of the end")
-	h.lastPage = max(0, rapid.IntRange(-9, 4).Draw(n.r, "last page"))
-	h.inconsistent = rapid.IntRange(0, 9).Draw(n.r, "inconsistent") == 0
-	return h
-}
-
-// importFrom starts a random import from another node.
-func (n *simNode) importFrom(from *simNode) {
-	h := n.randomHandoff()
-	pull := func(keep func(*Kind, []ExportedEntry) error) (ExportResult, error) {
-		return h.export(from, keep)
-	}
-	n.running.Go(func() { _, _, _ = n.tenant.Import(context.Background(), h.kinds, pull) })
-}
-
-func (h *simHandoff) export(from *simNode,
-	keep func(*Kind, []ExportedEntry) error) (ExportResult, error) {
-	time.Sleep(h.requestTime)
-	generation, ok := from.fence()
-	if !ok {
-		return ExportResult{}, errInterrupted
-	}
-	pages := 0
-	sendPage := func(k *Kind, page []ExportedEntry) error {
-		if pages++; pages == h.lastPage {
-			return errInterrupted
-		}
-		sent := slices.Clone(page)
-		for i := range sent {
-			sent[i].Value = bytes.Clone(sent[i].Value)
-		}
-		time.Sleep(h.pageTime)
-		return keep(k, sent)
-	}
-	result, err := from.tenant.Export(h.kinds, generation, 1, sendPage)
-	time.Sleep(h.rest)
-	if h.inconsistent {
-		result.Consistent = false
-	}
-	return result, err
 }

@@ -149,6 +149,7 @@ func (f *fixture) provisionalTimes() (count uint64, seconds float64) {
 
 func TestProvisionalTimeEndsWithTheConfirmation(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.want(f.cost, "a", "2.5 fresh origin")
 		f.set("a", "3", 0)

@@ -55,6 +55,7 @@ func TestAdaptiveTTLIgnoresOtherMisses(t *testing.T) {
 // existing entries and to absences.
 func TestAdaptiveTTLAppliesToNewValues(t *testing.T) {
 	inBubble(t, withAdaptiveTTL, func(f *fixture) {
+		f.withoutLag()
 		f.origin.put("user", "before", doc("{}", 0))
 		f.origin.put("user", "after", doc("{}", 0))
 		f.want(f.user, "before", "{} fresh origin")
@@ -83,6 +84,8 @@ func (f *fixture) ttl(k *Kind, key string) time.Duration {
 
 func TestAdaptiveTTLIgnoresAbsencesAndCriticalKinds(t *testing.T) {
 	inBubble(t, withAdaptiveTTL, func(f *fixture) {
+		f.withoutLag()
+		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("1", 1))
 		for range 3 * adaptWindow {
 			f.want(f.user, "missing", "absent fresh origin")
@@ -114,6 +117,7 @@ func TestJitterCoversTenPercent(t *testing.T) {
 
 func TestListedEntriesExpireAtDifferentTimes(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		const n, buckets = 10_000, 20
 		for i := range n {
 			f.origin.put("cost", fmt.Sprint(i), doc("1", 1))

@@ -31,7 +31,7 @@ func TestEventsChangeEntries(t *testing.T) {
 		f.bus.call(func() { f.node.Event(e) })
 		f.wait(time.Minute)
 		f.want("acme", "cost", "a", "3 fresh event")
-	})
+	}, withoutLag)
 }
 
 func TestDeletedTenantIsDeactivated(t *testing.T) {
@@ -77,7 +77,7 @@ func TestRefusedEventRaisesGenerationOfTenant(t *testing.T) {
 		f.want("acme", "cost", "a", "1 fresh memory")
 		f.want("acme", "role", "a", "1 fresh origin")
 		f.want("other", "cost", "a", "1 fresh memory")
-	})
+	}, withoutLag)
 }
 
 func TestRefusedEventConcernsTheKindsOfItsTopic(t *testing.T) {
@@ -161,5 +161,5 @@ func TestDoubtRaisesGenerationOfConnection(t *testing.T) {
 		f.wait(10 * time.Second)
 		f.want("acme", "cost", "a", "1 fresh memory")
 		f.want("acme", "cost", "none", "absent fresh memory")
-	})
+	}, withoutLag)
 }

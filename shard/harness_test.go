@@ -41,7 +41,10 @@ func newFixture(t *testing.T, cfg Config, configure ...func(*cache.Config)) *fix
 		kind(0, "cost", cache.Critical), kind(1, "role", cache.Critical),
 		kind(2, "user", cache.Reference),
 	}, cfg.Kinds...)
-	c := cache.Config{Kinds: cfg.Kinds, Origin: f.origin}
+	c := cache.Config{
+		Kinds: cfg.Kinds, Origin: f.origin, MaxLag: 10 * time.Second,
+		SoftTimeout: 200 * time.Millisecond,
+	}
 	for _, change := range configure {
 		change(&c)
 	}
@@ -51,6 +54,9 @@ func newFixture(t *testing.T, cfg Config, configure ...func(*cache.Config)) *fix
 	f.node.SetBus(f.bus)
 	return f
 }
+
+// withoutLag turns second reads and disputes off, as "origin.max_lag: 0s" does.
+func withoutLag(c *cache.Config) { c.MaxLag = 0 }
 
 // testNode runs a test with a running node in a bubble. At the end, it checks that the node
 // holds nothing.

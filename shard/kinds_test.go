@@ -71,7 +71,7 @@ func TestReplacedKindsAreLoaded(t *testing.T) {
 		if lists := f.origin.takeLists(); len(lists) == 0 {
 			f.Error("the lists were not refreshed")
 		}
-	})
+	}, withoutLag)
 }
 
 // TestKindsAreReplacedDuringLoad replaces the kinds while the first lists are being read, or

@@ -16,7 +16,7 @@ func runOwners(t *testing.T, test func(c *testCluster, tenant string, leader, ot
 		c.wait(time.Second)
 		tenant, leader, other := c.sharedTenant()
 		test(c, tenant, leader, other)
-	}, withMaxLag)
+	})
 }
 
 func (n *clusterNode) wantLists(want map[string]int) {

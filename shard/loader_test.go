@@ -44,7 +44,7 @@ func TestOnlyFailedListsAreRetried(t *testing.T) {
 		if lists := f.origin.takeLists(); len(lists) != 1 {
 			f.Errorf("lists %v", lists)
 		}
-	})
+	}, withoutLag)
 }
 
 func TestReconnectEndsRetryDelay(t *testing.T) {
@@ -61,7 +61,7 @@ func TestReconnectEndsRetryDelay(t *testing.T) {
 		if lists := f.origin.takeLists(); len(lists) != 2 {
 			f.Errorf("lists %v, want one for each kind", lists)
 		}
-	})
+	}, withoutLag)
 }
 
 // A confirmation during a load starts another load. The first one may contain data from
@@ -78,7 +78,7 @@ func TestConfirmationDuringLoad(t *testing.T) {
 			f.Errorf("lists %v, want two for each kind", lists)
 		}
 		f.want("acme", "cost", "none", "absent fresh memory")
-	})
+	}, withoutLag)
 }
 
 // A doubt between two attempts of a load invalidates the lists of the first one.
@@ -202,7 +202,7 @@ func TestRefreshesAreSpread(t *testing.T) {
 		if len(perMinute) < 12 || highest > 5*tenants/12 {
 			f.Errorf("%v", perMinute)
 		}
-	})
+	}, withoutLag)
 }
 
 func TestFloodOfRefusedEventsCostsOneLoadPerSecond(t *testing.T) {
@@ -247,7 +247,7 @@ func TestResyncPerSecond(t *testing.T) {
 		if n := len(f.origin.takeLists()); n != 2*tenants {
 			f.Errorf("%d lists in 2 s with a higher limit, want %d", n, 2*tenants)
 		}
-	})
+	}, withoutLag)
 }
 
 // After a doubt, the node loads the most read tenants first. No second has more lists than
@@ -338,7 +338,7 @@ func TestRevalidationPausesWhileOriginFails(t *testing.T) {
 		f.origin.fail(nil, "")
 		f.wait(10 * time.Second)
 		f.want("acme", "user", "99", "1 fresh memory")
-	})
+	}, withoutLag)
 }
 
 // While the bus is lost, the node refreshes nothing. The reconnect would make it doubtful
@@ -365,7 +365,7 @@ func TestNothingIsRefreshedWhileBusIsLost(t *testing.T) {
 			items != 1 {
 			f.Errorf("after the reconnect, the node read %d lists and %d items", lists, items)
 		}
-	})
+	}, withoutLag)
 }
 
 func TestQueueOrder(t *testing.T) {

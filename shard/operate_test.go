@@ -57,7 +57,7 @@ func TestDescribe(t *testing.T) {
 		if d.Entries != 3 || d.Stats.OriginRequests != 3 {
 			f.Errorf("%d entries, %d origin requests", d.Entries, d.Stats.OriginRequests)
 		}
-	})
+	}, withoutLag)
 }
 
 func TestDescribeFailedLoad(t *testing.T) {

@@ -52,7 +52,7 @@ func TestLongLeaveGivesUpNothing(t *testing.T) {
 		if _, lists := c.originReads(); lists > 0 {
 			t.Errorf("the nodes read %d lists from the origin", lists)
 		}
-	})
+	}, withoutLag)
 }
 
 func TestAllNodesLeaveAtOnce(t *testing.T) {
@@ -115,7 +115,7 @@ func TestFlappingNode(t *testing.T) {
 		c.wait(5 * time.Second)
 		c.checkHeldByOwners(tenants, c.nodes...)
 		c.checkNoOriginReads(items)
-	})
+	}, withoutLag)
 }
 
 func TestLostTenantsAreReleased(t *testing.T) {

@@ -42,7 +42,7 @@ func TestRelayedKindNeedsProofOfCommits(t *testing.T) {
 		}
 		f.want("t", "role", "a", "2 fresh origin")
 		f.want("t", "cost", "a", "1 fresh memory")
-	}, withRelayedRoles)
+	}, withRelayedRoles, withoutLag)
 }
 
 func TestReconnectReadsOnlyChangedTenants(t *testing.T) {
@@ -76,7 +76,7 @@ func TestRecoveryKeepsSecondReads(t *testing.T) {
 		f.origin.value = "2"
 		f.waitProven(11)
 		f.want("t", "role", "a", "2 fresh memory")
-	}, withRelayedRoles, withLag)
+	}, withRelayedRoles)
 }
 
 func TestChangedItemIsReadAtOnce(t *testing.T) {
@@ -98,7 +98,7 @@ func TestChangedItemIsReadAtOnce(t *testing.T) {
 		f.want("u", "role", "a", "1 fresh memory")
 		f.node.ChangedEverywhere("role", []string{"a"})
 		f.want("u", "role", "a", "2 fresh origin")
-	}, withRelayedRoles)
+	}, withRelayedRoles, withoutLag)
 }
 
 // exportedKinds is an [ExportWriter] that keeps only the names of the kinds.

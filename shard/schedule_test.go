@@ -42,7 +42,7 @@ func TestShortListsAreRefreshedAlone(t *testing.T) {
 		if n["cost"] != 2 || n["balance"] < 16 || n["balance"] > 23 || f.origin.countItems() > 0 {
 			f.Errorf("lists in 65 minutes: %v, and %d items", n, f.origin.countItems())
 		}
-	})
+	}, withoutLag)
 }
 
 func TestShortListsOutliveFailures(t *testing.T) {
@@ -104,8 +104,6 @@ func TestAbsentListIsLoggedOnce(t *testing.T) {
 	}
 }
 
-func withLag(c *cache.Config) { c.MaxLag = 10 * time.Second }
-
 func TestSecondReadDoesNotWaitForAScan(t *testing.T) {
 	for _, phase := range []time.Duration{100 * time.Millisecond, 900 * time.Millisecond} {
 		testNode(t, Config{}, func(f *fixture) {
@@ -120,7 +118,7 @@ func TestSecondReadDoesNotWaitForAScan(t *testing.T) {
 			if len(lists) != 2 || lists[1].at-doubt > 10*time.Second+50*time.Millisecond {
 				f.Errorf("after a doubt at %v: %v", doubt, lists)
 			}
-		}, withLag)
+		})
 	}
 }
 
@@ -144,5 +142,5 @@ func TestSecondReadDoesNotWaitForOtherTenants(t *testing.T) {
 		if lists := f.takeListNames(); !slices.Contains(lists, "t/role") {
 			f.Errorf("read only %v", lists)
 		}
-	}, withLag)
+	})
 }

@@ -5,11 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/subscriber"
 )
-
-func withMaxLag(c *cache.Config) { c.MaxLag = 10 * time.Second }
 
 func TestFirstListsAreReadOnceMoreAtResyncRate(t *testing.T) {
 	const tenants, lists, rate = 10, 20, 4
@@ -31,7 +28,7 @@ func TestFirstListsAreReadOnceMoreAtResyncRate(t *testing.T) {
 				f.Errorf("read %d lists, then %d and %d", first, soon, rest)
 			}
 		}
-	}, withMaxLag)
+	})
 }
 
 func TestDeletedTenantDoesNotReturnFromLateOrigin(t *testing.T) {
@@ -43,5 +40,5 @@ func TestDeletedTenantDoesNotReturnFromLateOrigin(t *testing.T) {
 		f.want("acme", "cost", "a", "1 fresh origin")
 		f.wait(2 * time.Second)
 		f.wantState("acme", Cold)
-	}, withMaxLag)
+	})
 }

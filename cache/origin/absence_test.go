@@ -113,6 +113,7 @@ func withCache(t *testing.T, s *service, test func(c *cached)) {
 		}
 		c.cache = cache.New(cache.Config{
 			Kinds: []*cache.Kind{c.role, c.credits}, Origin: r, MaxOutage: time.Hour,
+			MaxLag:   10 * time.Second,
 			ProofTTL: 24 * time.Hour, Logger: slog.New(slog.NewTextHandler(s, nil)),
 		})
 		c.bus = c.cache.NewBusState()
@@ -131,6 +132,7 @@ func (c *cached) warm(name string) *cache.Tenant {
 	c.Helper()
 	t := c.cache.NewTenant(name, c.bus)
 	t.BeginGeneration()
+	time.Sleep(10 * time.Second) // the list needs no second read
 	c.load(t)
 	return t
 }

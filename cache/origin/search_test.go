@@ -43,7 +43,8 @@ func TestKindWithOnlyAList(t *testing.T) {
 		c.wantRequests("acme/roles", "acme/roles", "acme/roles", "acme/roles")
 
 		time.Sleep(time.Minute)
-		c.load(acme) // it has ten items now
+		c.change(func() { c.requests = nil }) // the rechecks of those events
+		c.load(acme)                          // it has ten items now
 		c.want(acme, c.role, "b", "yes fresh")
 		c.want(acme, c.role, "other", cache.ReasonListIncomplete)
 		c.wantRequests("acme/roles")

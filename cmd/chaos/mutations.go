@@ -41,7 +41,7 @@ type verdict struct {
 func mutations() []mutation {
 	return slices.Concat(modeMutations(), lagMutations(), busMutations(), nearMutations(),
 		disputeMutations(), decisionMutations(), cacheMutations(), shortcutMutations(),
-		spellingMutations(), postgresMutations())
+		queueMutations(), spellingMutations(), postgresMutations())
 }
 
 // errUncontrolled means that a check is wrong, so that its mutation proves nothing.

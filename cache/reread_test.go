@@ -1,0 +1,221 @@
+package cache
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/late"
+)
+
+// withJam is withOld for a kind that grants access. The test can hold up the background reads.
+func withJam(t *testing.T, test func(f *fixture, o *simOrigin)) {
+	o := new(simOrigin)
+	withOld(t, func(c *Config) {
+		checkingEvents(c)
+		o.fakeOrigin, c.Origin, c.MaxOutage = c.Origin.(*fakeOrigin), o, time.Hour
+	}, func(f *fixture) {
+		f.load()
+		test(f, o)
+	})
+}
+
+// wrongEvents grant what the origin does not have.
+var wrongEvents = map[string]struct {
+	version uint64
+	due     time.Duration
+	answer  string
+}{
+	"replayed":    {0, 200 * time.Millisecond, "granted provisional event"},
+	"rolled back": {6, 2100 * time.Millisecond, "granted fresh event"},
+}
+
+const inDispute = "granted provisional event / old"
+
+func TestOverdueCheckEndsTheTrust(t *testing.T) {
+	for _, e := range wrongEvents {
+		withJam(t, func(f *fixture, o *simOrigin) {
+			o.jam(time.Minute)
+			f.set("k", "granted", e.version)
+			if a, _ := f.tenant.Peek(f.cost, "k"); a.TTL != e.due+promisedBound {
+				f.Errorf("a copy lasts for %v", a.TTL)
+			}
+			f.pass(e.due + promisedBound - time.Millisecond)
+			f.set("k", "granted", e.version) // puts nothing off
+			f.wantSides(f.cost, e.answer)
+			f.pass(time.Millisecond)
+			f.wantPeek(f.cost, "k", "nothing")
+			f.wantSides(f.cost, inDispute)
+		})
+	}
+}
+
+func TestImportPutsOffNoCheck(t *testing.T) {
+	for _, e := range wrongEvents {
+		withJam(t, func(f *fixture, o *simOrigin) {
+			o.jam(time.Minute)
+			f.set("k", "granted", e.version)
+			f.pass(e.due)
+			joined := f.join()
+			joined.takeOver(f)
+			joined.wantPeek(f.cost, "k", e.answer)
+			f.pass(promisedBound)
+			joined.wantPeek(f.cost, "k", "nothing")
+			joined.wantSides(f.cost, inDispute)
+		})
+	}
+}
+
+// A full queue is no outage.
+func TestOnlyAFailingOriginExcusesACheck(t *testing.T) {
+	for _, e := range wrongEvents {
+		for fault, want := range map[*FaultError]string{
+			errOutage: e.answer,
+			{Reason: reasonOpen, Err: errDown, Outage: true, NotSent: true}:  e.answer,
+			{Reason: "throttled", Err: errDown, Outage: true, NotSent: true}: "*cache.UnavailableError",
+		} {
+			withJam(t, func(f *fixture, _ *simOrigin) {
+				f.origin.fail(fault)
+				f.set("k", "granted", e.version)
+				for range 10 {
+					f.pass(7 * time.Second)
+					f.wantSides(f.cost, want)
+				}
+				f.origin.fail(nil)
+				f.pass(late.MaxRetry)
+				if got := f.peek(f.cost, "k"); got == e.answer || got == "nothing" {
+					f.Errorf("after %v: %s", fault, got)
+				}
+			})
+		}
+	}
+}
+
+func TestRevokedCheckBringsNoTrustBack(t *testing.T) {
+	withJam(t, func(f *fixture, o *simOrigin) {
+		o.jam(8 * time.Second)
+		f.origin.delay(time.Second)
+		f.set("k", "granted", 0)
+		f.pass(time.Second)
+		f.set("k", "granted", 0)
+		f.pass(8500 * time.Millisecond)
+		f.wantReads(f.cost, "k", 2)
+		f.wantPeek(f.cost, "k", "nothing")
+	})
+}
+
+func TestItemThatChangesAllTheTimeStaysInMemory(t *testing.T) {
+	withJam(t, func(f *fixture, _ *simOrigin) {
+		f.origin.delay(150 * time.Millisecond)
+		for i := range 1000 {
+			value := fmt.Sprint(i)
+			f.origin.put("cost", "k", doc(value, 0))
+			f.set("k", value, 0)
+			f.pass(30 * time.Millisecond)
+			f.wantSides(f.cost, value+" provisional event")
+		}
+		if n := f.origin.count("cost", "k"); n > 100 {
+			f.Errorf("%d reads in 30 s", n)
+		}
+	})
+}
+
+func TestTenantsTakeTurns(t *testing.T) {
+	for _, e := range wrongEvents {
+		withJam(t, func(f *fixture, _ *simOrigin) {
+			big := f.cache.NewTenant(neighborName, f.bus)
+			big.BeginGeneration()
+			for i := range 4000 {
+				big.Apply(Change{Kind: f.cost, Key: fmt.Sprint(i), Value: []byte("1")})
+			}
+			f.pass(5 * time.Second) // its list has failed, and each item takes a second
+			f.set("k", "granted", e.version)
+			f.pass(e.due + time.Second)
+			f.wantReads(f.cost, "", 1)
+			if !f.entry(f.cost, "k").InDispute() {
+				f.Errorf("no check yet: %s", f.peek(f.cost, "k"))
+			}
+		})
+	}
+}
+
+func TestBulkChangeCostsFewLists(t *testing.T) {
+	withCosts(t, 4000, nil, func(f *fixture) {
+		f.pass(time.Minute)
+		f.load()
+		f.origin.delay(2500 * time.Millisecond)
+		for i := range 4000 {
+			f.origin.put("cost", fmt.Sprint(i), doc("2", 0))
+			f.set(fmt.Sprint(i), "2", 0)
+			f.prove(time.Millisecond)
+		}
+		f.pass(5 * time.Second)
+		f.wantNothingPending(f.cost)
+		if n := f.origin.total(); n > 10 {
+			f.Errorf("%d requests for 4,000 events", n)
+		}
+	})
+}
+
+func TestEventsInReverseOrderLookLikeALateOrigin(t *testing.T) {
+	withJam(t, func(f *fixture, _ *simOrigin) {
+		f.origin.put("cost", "k", doc("second", 7))
+		f.set("k", "second", 0)
+		f.set("k", "first", 0)
+		f.pass(testMaxLag - time.Millisecond)
+		f.wantSides(f.cost, "first provisional event / second")
+		f.pass(time.Millisecond)
+		f.wantSides(f.cost, "second fresh memory")
+	})
+}
+
+func TestRunWaitsForReadsThatHaveJustBegun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, nil)
+		f.origin.delay(time.Second)
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		for i := range 100 {
+			f.tenant.Read(ended, f.user, fmt.Sprint(i), ReadOptions{})
+		}
+		f.cache.Run(ended)
+		if n := f.cache.Entries(Reference); n != 100 {
+			t.Errorf("%d of 100 reads have ended", n)
+		}
+	})
+}
+
+func TestClosedTenantLeavesTheQueue(t *testing.T) {
+	withJam(t, func(f *fixture, _ *simOrigin) {
+		f.want(f.user, "k", "old fresh origin")
+		f.set("k", "granted", 6)
+		f.tenant.Doubt()
+		f.tenant.PlanRevalidation()
+		f.tenant.Close()
+		f.pass(late.MaxRetry)
+		if n := f.cache.queue.Len(); n > 0 {
+			f.Errorf("%d reads are left", n)
+		}
+	})
+}
+
+// A program that calls Settle need not call Run.
+func TestSettle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, nil)
+		f.subscribe()
+		f.load()
+		f.want(f.user, "k", "absent fresh origin")
+		for _, want := range []bool{false, true, false} {
+			f.prove(testMaxLag / 2)
+			if f.tenant.NeedsSettling() != want {
+				t.Fatalf("NeedsSettling is %v", !want)
+			}
+			f.tenant.Settle(t.Context(), noWait)
+		}
+		f.wantReads(f.cost, "", 2)
+		f.wantReads(f.user, "k", 2)
+	})
+}
