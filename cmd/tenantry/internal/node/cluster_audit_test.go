@@ -95,7 +95,7 @@ func TestAuditsFollowTheTraffic(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 3, func(c *testCluster) {
 				tenant := c.ownedBy(c.nodes[0], c.nodes[1])
-				time.Sleep(time.Minute)
+				c.awaitSecondReads()
 				for range reads {
 					c.cost(c.nodes[i], tenant)
 					time.Sleep(2 * time.Second)

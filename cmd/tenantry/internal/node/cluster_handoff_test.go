@@ -16,7 +16,7 @@ import (
 // without a read of the origin, and each is live on some node at any time.
 func TestMovesNeedNoOriginReads(t *testing.T) {
 	inBubble(t, 3, func(c *testCluster) {
-		tenants := tenantNames(60)
+		tenants := manyTenants()
 		c.warm(tenants)
 		before := c.awaitSecondReads()
 		done := make(chan struct{})
@@ -92,7 +92,7 @@ func TestDisturbedHandoff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 5, func(c *testCluster) {
-				stop := c.startReaders(tenantNames(60))
+				stop := c.startReaders(manyTenants())
 				c.awaitOwners()
 				time.Sleep(time.Second)
 				giver, taker := c.nodes[1], c.nodes[3]
@@ -116,11 +116,11 @@ func TestDisturbedHandoff(t *testing.T) {
 // entries of both classes. Entries that an event has invalidated are served as STALE.
 func TestMovesWithoutOrigin(t *testing.T) {
 	inBubble(t, 4, func(c *testCluster) {
-		tenants := tenantNames(60)
+		tenants := manyTenants()
 		c.warm(tenants)
 		c.awaitIdleOrigin()
 		c.origin.setDown(true)
-		for _, tenant := range tenants[:30] {
+		for _, tenant := range tenants[:len(tenants)/2] {
 			c.bus.publish(tenant, "users", `{"data":{"key":"a"}}`)
 		}
 		time.Sleep(10 * time.Second)
@@ -173,7 +173,7 @@ func TestBigTenantMoves(t *testing.T) {
 // ones read the tenants from the origin.
 func TestAllNodesRestartAtOnce(t *testing.T) {
 	inBubble(t, 4, func(c *testCluster) {
-		tenants := tenantNames(40)
+		tenants := manyTenants()
 		c.warm(tenants)
 		began := time.Now()
 		for _, n := range c.nodes {

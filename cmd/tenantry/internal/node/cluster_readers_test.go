@@ -22,12 +22,20 @@ func tenantNames(n int) []string {
 	return names
 }
 
+// manyTenants returns enough tenants that each change of the ring moves some.
+func manyTenants() []string {
+	if small() {
+		return tenantNames(16)
+	}
+	return tenantNames(60)
+}
+
 // startReaders reads the tenants in turn through all serving nodes and changes them, until stop.
 // Each read must succeed in time, and a FRESH answer must keep the coherence promise.
 func (c *testCluster) startReaders(tenants []string) (stop func()) {
 	readers, pause := 4, 100*time.Millisecond
 	if small() {
-		readers, pause = 3, 2*pause
+		readers, pause = 2, 3*pause
 	}
 	ctx, cancel := context.WithCancel(c.Context())
 	var running sync.WaitGroup

@@ -12,7 +12,7 @@ import (
 // TestClusterChangesMembers starts, drains, crashes, and restarts nodes under load.
 func TestClusterChangesMembers(t *testing.T) {
 	forEachSize(t, func(c *testCluster, size int) {
-		tenants := tenantNames(60)
+		tenants := manyTenants()
 		stop := c.startReaders(tenants)
 		c.awaitOwners()
 
@@ -43,7 +43,7 @@ func TestClusterChangesMembers(t *testing.T) {
 // answers all reads. They form one ring again when the network heals.
 func TestClusterSurvivesPartition(t *testing.T) {
 	forEachSize(t, func(c *testCluster, size int) {
-		stop := c.startReaders(tenantNames(60))
+		stop := c.startReaders(manyTenants())
 		c.awaitOwners()
 		a, b := c.nodes[:(size+1)/2], c.nodes[(size+1)/2:]
 		c.network.Partition(addresses(a...), addresses(b...))
@@ -67,7 +67,7 @@ func TestClusterSurvivesPartition(t *testing.T) {
 // TestRollingRestart restarts every node, half of them without waiting for the ring.
 func TestRollingRestart(t *testing.T) {
 	forEachSize(t, func(c *testCluster, size int) {
-		stop := c.startReaders(tenantNames(60))
+		stop := c.startReaders(manyTenants())
 		c.awaitOwners()
 		for i := range size {
 			c.leave(c.nodes[i])
@@ -87,7 +87,7 @@ func TestLeaveWithoutLinger(t *testing.T) {
 	withoutLinger := func(cfg *config.Config) { cfg.Cluster.DrainLinger = 0 }
 	inBubble(t, 4, func(c *testCluster) {
 		c.leave(c.nodes[3]) // without tenants, whose handoff would take the time
-		stop := c.startReaders(tenantNames(20))
+		stop := c.startReaders(manyTenants())
 		c.awaitOwners()
 		c.leave(c.nodes[1])
 		stop()
@@ -98,7 +98,7 @@ func TestLeaveWithoutLinger(t *testing.T) {
 // node has lost its tenants, and gets them back although no client asks for them.
 func TestRestartAfterUnnoticedCrash(t *testing.T) {
 	forEachSize(t, func(c *testCluster, size int) {
-		stop := c.startReaders(tenantNames(60))
+		stop := c.startReaders(manyTenants())
 		c.awaitOwners()
 		c.crash(c.nodes[size-1])
 		restarted := c.start(size)
@@ -123,7 +123,7 @@ func TestClusterSurvivesCrashOfMostNodes(t *testing.T) {
 	for _, remaining := range all {
 		t.Run(fmt.Sprint(remaining, " of 9 remain"), func(t *testing.T) {
 			inBubble(t, 9, func(c *testCluster) {
-				stop := c.startReaders(tenantNames(60))
+				stop := c.startReaders(manyTenants())
 				c.awaitOwners()
 				for _, n := range c.nodes[remaining:] {
 					c.crash(n)
@@ -143,7 +143,7 @@ func TestPausedNodeReturns(t *testing.T) {
 	for _, pause := range []time.Duration{2 * time.Second, 20 * time.Second} {
 		t.Run(fmt.Sprint(pause), func(t *testing.T) {
 			inBubble(t, 5, func(c *testCluster) {
-				stop := c.startReaders(tenantNames(60))
+				stop := c.startReaders(manyTenants())
 				c.awaitOwners()
 				c.nodes[2].setServing(false)
 				c.pause(c.nodes[2], pause)
@@ -161,7 +161,7 @@ func TestPausedNodeReturns(t *testing.T) {
 // tenants, so their entries become STALE meanwhile.
 func TestReadsWithoutOrigin(t *testing.T) {
 	forEachSize(t, func(c *testCluster, size int) {
-		tenants := tenantNames(60)
+		tenants := manyTenants()
 		stats, random := &readStats{}, c.random("reader")
 		for _, tenant := range tenants {
 			c.read(random, stats, tenant)
@@ -196,7 +196,7 @@ func (c *testCluster) ready() (all []*testNode) {
 // becomes unready after a while. If all are, they stay ready. The ring never changes.
 func TestLostBusKeepsRing(t *testing.T) {
 	inBubble(t, 3, func(c *testCluster) {
-		stop := c.startReaders(tenantNames(60))
+		stop := c.startReaders(manyTenants())
 		c.awaitOwners()
 		epoch := c.nodes[0].shard.Epoch()
 		expectReady := func(want ...bool) {
@@ -235,7 +235,7 @@ func TestLostBusKeepsRing(t *testing.T) {
 // the ring or disturb the cluster.
 func TestDuplicateNameStaysOutOfRing(t *testing.T) {
 	inBubble(t, 3, func(c *testCluster) {
-		stop := c.startReaders(tenantNames(60))
+		stop := c.startReaders(manyTenants())
 		c.awaitOwners()
 		second := c.startNamed("n2", 7)
 		second.setServing(false)
