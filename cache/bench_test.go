@@ -16,6 +16,7 @@ func newBenchmarkTenant(b *testing.B, keys int) (*Cache, *Tenant, *Kind) {
 	}
 	c := New(Config{
 		Kinds: []*Kind{k}, Origin: newFakeOrigin(), ProofTTL: time.Hour, NodeBytes: 8 << 30,
+		MaxLag: testMaxLag,
 	})
 	bus := c.NewBusState()
 	bus.Prove(time.Now())
@@ -24,6 +25,7 @@ func newBenchmarkTenant(b *testing.B, keys int) (*Cache, *Tenant, *Kind) {
 	for i := range keys {
 		t.Apply(benchmarkChange(k, fmt.Sprint("k", i)))
 	}
+	k.ConfirmAfter = 200 * time.Millisecond
 	return c, t, k
 }
 
@@ -69,12 +71,13 @@ func BenchmarkReadParallel(b *testing.B) {
 	}
 }
 
-// BenchmarkApply applies events for 10,000 keys in random order.
+// BenchmarkApply applies events for 5,000 keys in random order.
 func BenchmarkApply(b *testing.B) {
-	const n = 10_000
-	for name, versioned := range map[string]bool{"versioned": true, "unversioned": false} {
+	const n = 5000
+	for _, name := range []string{"versioned", "checked", "unversioned"} {
 		b.Run(name, func(b *testing.B) {
 			_, t, k := newBenchmarkTenant(b, n)
+			k.CheckEvents = name == "checked"
 			keys := make([]string, n)
 			for i, at := range rand.Perm(n) {
 				keys[i] = fmt.Sprint("k", at)
@@ -84,7 +87,7 @@ func BenchmarkApply(b *testing.B) {
 			for i := 0; b.Loop(); i++ {
 				t.Apply(Change{
 					Kind: k, Key: keys[i%n], Value: value,
-					Version: uint64(i) + 2, Versioned: versioned,
+					Version: uint64(i) + 2, Versioned: name != "unversioned",
 				})
 			}
 		})

@@ -82,8 +82,15 @@ func (s *store) outlasts(e *entry, now instant) bool {
 	if !e.Is(table.Trusted, table.Provisional) || e.AwaitsRecheck() || now >= s.overdueAt(e) {
 		return false
 	}
-	mayLackEvent := s.isEarly(e) && s.hadDoubt()
-	return !mayLackEvent && s.maxOutage() > 0 && now < e.Expires.Add(s.maxOutage())
+	if s.isEarly(e) {
+		// An import turns the recheck that follows an event into a second read.
+		at, hadEvent := s.claims.lastEvent(e.Key())
+		followsEvent := hadEvent && e.Source == table.FromOrigin && s.lag().MayLag(at, e.Verified)
+		if followsEvent || s.hadDoubt() {
+			return false
+		}
+	}
+	return s.maxOutage() > 0 && now < e.Expires.Add(s.maxOutage())
 }
 
 // timeoutMemory is how long a timeout makes the misses of its tenant impatient.

@@ -58,3 +58,17 @@ func TestDecisionWaitsForOneTimeoutOnly(t *testing.T) {
 		}
 	})
 }
+
+// The importer has no claim, so only the exporter knows of the recheck.
+func TestImportedRecheckOutlastsNoOutage(t *testing.T) {
+	withOld(t, func(c *Config) { c.MaxOutage = time.Hour }, func(f *fixture) {
+		f.withoutSchedule()
+		f.invalidate(f.cost, "k", 0)
+		f.want(f.cost, "k", "old fresh origin")
+		joined := f.join()
+		joined.takeOver(f)
+		f.origin.fail(errOutage)
+		f.pass(time.Minute)
+		joined.want(f.cost, "k", "old stale origin")
+	})
+}

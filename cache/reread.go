@@ -36,6 +36,8 @@ func (r rereader) track(old, e *entry) {
 		r.cancel(e.Key(), old.Next)
 	case !e.AwaitsCheck():
 	case e.Next == due.Expiry && r.store.claims.get(e.Key()) == nil: // too many to tell the watches
+	case old != nil && old.Next == due.Rollback && e.Due() > old.Due() && e.Next == old.Next:
+		// Each event of a burst puts it off. The planned read finds that out, which is cheaper.
 	case old == nil || old.Next != e.Next || old.Due() != e.Due():
 		r.planCheck(e, e.Due())
 	}
@@ -135,7 +137,10 @@ func (r rereader) check(turn *due.Turn) (started bool) {
 	switch {
 	case e == nil && turn.Reason == due.Confirm:
 		return false
-	case e != nil && (e.Next != turn.Reason || e.Due() > s.now()): // it has changed since
+	case e != nil && e.Next != turn.Reason: // it has changed since
+		return false
+	case e != nil && e.Due() > s.now():
+		r.planCheck(e, e.Due())
 		return false
 	case e == nil, e.Next == due.Expiry: // evicted or ended, so watches must read it themselves
 		s.noteChange(turn.Key)

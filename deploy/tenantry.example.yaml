@@ -121,7 +121,7 @@ coherence:
   bound: 4s
   # how long a heartbeat proves that no event is missing; at least twice redis.heartbeat
   proof_ttl: 3s
-  # maximum number of background reads of the origin per second: after a doubt, and for lists before their TTL ends
+  # maximum number of background reads of the origin per second: after an activation or a doubt, and before a TTL ends
   resync_per_second: 500
 
 # the authoritative service

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"strconv"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -74,7 +75,9 @@ const jsonSeparators = " \t\r\n,:"
 
 // more skips separators, and reports whether a value follows.
 func (d *digester) more() bool {
-	d.rest = bytes.TrimLeft(d.rest, jsonSeparators)
+	for len(d.rest) > 0 && strings.IndexByte(jsonSeparators, d.rest[0]) >= 0 {
+		d.rest = d.rest[1:]
+	}
 	return len(d.rest) > 0 && d.rest[0] != ']' && d.rest[0] != '}'
 }
 

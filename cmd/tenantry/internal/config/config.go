@@ -118,7 +118,7 @@ type RedisTLS struct {
 type Coherence struct {
 	Bound           time.Duration `yaml:"bound" min:"1s" max:"1h" doc:"maximum time that a FRESH answer may lag behind a change; at least proof_ttl + 1s"`
 	ProofTTL        time.Duration `yaml:"proof_ttl" min:"200ms" max:"1h" doc:"how long a heartbeat proves that no event is missing; at least twice redis.heartbeat"`
-	ResyncPerSecond int           `yaml:"resync_per_second" min:"1" max:"1000000" doc:"maximum number of background reads of the origin per second: after a doubt, and for lists before their TTL ends"`
+	ResyncPerSecond int           `yaml:"resync_per_second" min:"1" max:"1000000" doc:"maximum number of background reads of the origin per second: after an activation or a doubt, and before a TTL ends"`
 }
 
 // Origin configures the authoritative service.
