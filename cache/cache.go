@@ -36,7 +36,7 @@ type Config struct {
 	// SoftTimeout is how long a read of a reference kind waits for the origin before it accepts a
 	// STALE value. The origin read continues. Default: no soft timeout.
 	SoftTimeout time.Duration
-	// MaxLag is how long the origin may show a value that is older than its event. Default: never.
+	// MaxLag is how long the origin may show a value that is older than its event. Default: no time.
 	MaxLag time.Duration
 	// MaxOutage is how long a critical entry stays PROVISIONAL after its TTL, while the origin fails
 	// and the bus proves that no event is missing. Default: not at all.

@@ -10,64 +10,83 @@
 //	due     the queue of all reads in the background
 //	lists   when a list is due, whether it beats single reads, and its requests
 //
+// An answer is FRESH, PROVISIONAL, or STALE; see [State]. A decision is a read on which a yes
+// depends. The times below are a node's defaults: [Config.Bound] 4 s, [Config.MaxLag] 10 s,
+// [Kind.ConfirmAfter] 0.2 s, and [Cache.PromisedLag] 2.1 s.
+//
 // # The states of an entry
 //
-// Events (event.go) and results of the origin (result.go) move an entry. An item without an entry
-// moves like a Stub. A dot keeps the state.
+// Events (event.go) and results of the origin (result.go) move an entry. Package late says whether
+// a result lacks the change of a recent event. An item without an entry moves like a Stub.
 //
-//	                                            an event that               a result that
-//	state        holds           a read gets    sets          invalidates   wins      is behind
-//	Trusted      a value         FRESH          Provisional¹  Outdated      ·         Disputed²
-//	Provisional  event's value   PROVISIONAL    ·             Outdated      Trusted   Disputed²
-//	Disputed     event's value   PROVISIONAL³   ·             Outdated      Trusted   ·
-//	Outdated     an old value    a miss         Provisional¹  ·             Trusted   Behind
-//	Behind       origin's value  a miss: STALE  Disputed      Outdated      Trusted   ·
-//	Stub         no value        a miss         Provisional   ·             Trusted   Behind
+//	                                             an event that              a result that
+//	state        holds           a read gets     sets          invalidates  lacks none  lacks one
+//	Trusted      a value         FRESH           Provisional¹  Outdated     stays       Disputed²
+//	Provisional  event's value   PROVISIONAL     stays         Outdated     Trusted     Disputed²
+//	Disputed     event's value   PROVISIONAL³    stays         Outdated     Trusted     stays
+//	Outdated     an old value    a miss          Provisional¹  stays        Trusted     Behind
+//	Behind       origin's value  a miss, STALE³  Disputed      Outdated     Trusted     stays
+//	Stub         no value        a miss          Provisional   stays        Trusted     Behind
 //
-//	¹ Trusted if the event has a higher version, and there was no doubt since the entry was verified.
-//	² Behind if the entry itself has the result's old value. A cached response changes nothing.
-//	³ A decision needs the origin's side too (dispute.go).
+//	¹ Trusted if its version is above one that is known to be current; see succeeds.
+//	² Behind if the entry has the result's own value. Else no move if a cached result is the older.
+//	³ A decision needs both the event's and the origin's value, or waits for them to agree.
 //
-// A deletion sets an absence, which always needs the origin to confirm it. An event with a lower
-// version keeps the state, and asks for a recheck. An import brings the exporter's state along.
+// Beyond the table:
 //
-// FRESH and PROVISIONAL also take a proof or a recent read, a TTL that has not ended, and no
-// overdue check. That is computed at each read, and never stored (freshness.go).
+//   - A deletion sets an absence, which is never Trusted at once. Without ConfirmAfter, a value is.
+//   - An event or a result with an unexplained lower version moves nothing, and asks for a recheck.
+//     A result that began before the entry was verified moves nothing either.
+//   - An import brings the state along. An unconfirmed value older than ConfirmAfter is Disputed.
+//   - FRESH and PROVISIONAL also take a proof or a recent read, a TTL that has not ended, and no
+//     overdue check. That is computed at each read, and never stored (freshness.go).
 //
 // # The next read of an entry
 //
-// An entry names the one read that it waits for. store.put plans it, and reread.go starts it.
+// An entry names the one read that it waits for. store.put plans it, and reread.go starts it. The
+// first three are checks: one bound after its time, a check is overdue, and reads miss (C15).
 //
-//	reason     in the states           is due                              the entry ends
-//	Confirm    Provisional, Disputed   ConfirmAfter after the first event  one bound later⁴
-//	Rollback   Trusted                 the promised lag after the last     one bound later⁴
-//	Recheck    any                     when package late says so           one bound later⁴
-//	Expiry     Trusted                 the same, but only a caller reads   at once
-//	Second     Trusted, Outdated       MaxLag after the generation began   one bound later
-//	None       Trusted, Outdated, Stub –                                   with its TTL
+//	reason    in the states          is due
+//	Confirm   Provisional, Disputed  0.2 s after the first event
+//	Rollback  Trusted                2.1 s after the last event, or 3.1 s behind a leader, for kinds
+//	                                 with CheckEvents
+//	Recheck   any                    in a dispute at growing intervals, after a vague claim at 2.1 s
+//	                                 and 10 s, and 0.2 s after a lower version
+//	Expiry    Trusted                like a Recheck, but the entry expires in place of the read
+//	Second    Trusted                10 s after the generation began, or after an import; the entry
+//	                                 expires one bound later
 //
-//	⁴ It is overdue then (C15). A check that the origin fails gets a new due time instead.
+// A vague claim and a lower event also shorten the TTL, so that the promise holds. A doubt,
+// or a read near the end of the TTL, plans a read without a mark in the entry.
+//
+// If the origin fails a check, the check gets a new time, even if it was overdue. So while the
+// origin is down, the value of an event counts until its TTL ends, and then as fallback.go says.
 //
 // # A miss
 //
 //  1. store.read finds no entry that it may use (read.go).
 //  2. The miss waits for the list if that is the cheaper way (join.go). If not, or after that, it
 //     joins or starts a flight: one origin read for all callers (miss.go).
-//  3. flight.land lets the claim of the item judge the result (claims.go). Unless an event has
-//     revoked the lease, result.fill moves the entry, and followUp plans its next check.
+//  3. flight.land lets the claim of the item judge the result (claims.go), and result.fill moves
+//     the entry. After an event with only a key, the claim is vague: any result is Trusted, even an
+//     unchanged one, and gets its rechecks.
 //  4. The miss grades the result. If the origin has failed, memory may stand in (fallback.go).
+//
+// An event during the flight revokes its lease. The callers get the result, but it fills nothing.
 //
 // # A late event
 //
 // A user is suspended, and an old "active" event without a version arrives again.
 //
 //  1. [Tenant.Apply] adds it to the claim, and revokes the leases. The entry becomes Provisional.
-//  2. After ConfirmAfter, rereader.check starts a flight, or one list for many entries.
+//  2. After 0.2 s, rereader.check starts a flight, or one list for many entries. If that is
+//     overdue, the next caller misses, and reads the item.
 //  3. The origin says "suspended", which contradicts the claim. The entry becomes Disputed, and the
-//     claim keeps the origin's side. Decisions say no from now on.
-//  4. Rechecks follow at growing intervals. After MaxLag the origin wins, and the entry is Trusted.
+//     claim keeps the origin's side. Decisions say no from now on (dispute.go).
+//  4. Rechecks follow. After 10 s the origin wins, and the entry is Trusted.
 //
-// If step 2 is one bound late, the entry is overdue. The next caller misses, and takes step 3.
+// A rolled-back event with a higher version is Trusted until its check. Its dispute lasts until the
+// origin shows that version, another event comes, or the TTL ends.
 //
 // # Invariants
 //

@@ -17,7 +17,7 @@ type State uint8
 const (
 	// Fresh answers are known to be current.
 	Fresh State = iota
-	// Provisional answers come from an unversioned event that the origin has not confirmed yet, or
+	// Provisional answers come from an event that the origin has not confirmed or contradicts, or
 	// have outlived their TTL while the origin fails; see [Config.MaxOutage].
 	Provisional
 	// Stale answers may be out of date.

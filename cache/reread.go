@@ -58,8 +58,8 @@ func (r rereader) planCheck(e *entry, at instant) {
 
 // followUp plans the next check if an entry still needs one after an origin read.
 //
-// A check that has reached the origin was not late, even if the origin has failed. So the entry
-// gets a new due time, and stays in use. A check that found no room in this node gets none.
+// After a failure of the origin, which includes an open circuit breaker, the entry gets a new due
+// time, and stays in use. After a check that found no room in this node, it gets none.
 func (r rereader) followUp(res *result, err error) {
 	s := r.store
 	e := s.table.Get(res.key)

@@ -57,7 +57,8 @@ func (h *handshake) hello(args [][]byte) error {
 	if err := h.introduce(args); err != nil {
 		return err
 	}
-	if h.w.resp3 = protocol == 3; !h.w.resp3 { // RESP2 has no pushes
+	h.w.resp3 = protocol == 3
+	if !h.w.resp3 { // RESP2 has no pushes
 		h.near.end()
 	}
 	h.w.mapping(7)

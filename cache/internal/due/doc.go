@@ -5,7 +5,7 @@
 //
 // A reader has one line for each class of reasons, and the lines of a class take turns. A line is
 // held from Start until its request has left. So a reader with 4,000 due reads has only one waiting
-// at the guard of the origin, and the next reader does not wait behind the others.
+// at the guard, which sends the requests to the origin. No other reader waits behind the rest.
 //
 // The queue does not limit the reads in flight: the guard does. Reads that no event has caused also
 // keep to a pace.

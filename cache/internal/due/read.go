@@ -5,7 +5,7 @@ import "github.com/tenantry/tenantry/cache/internal/clock"
 // Reason says why a read is due.
 type Reason uint8
 
-// The reasons. The first four are the checks that follow events.
+// The reasons. Those from Confirm to Expiry follow events.
 const (
 	None     Reason = iota
 	Confirm         // an event has set a value; any read that begins later confirms it (C4)

@@ -10,7 +10,7 @@ import (
 // Rule holds the times of the rule.
 type Rule struct {
 	MaxLag   time.Duration // 0: the origin never lags
-	Promised time.Duration // the lag up to which FRESH answers keep the promise
+	Promised time.Duration // the lag up to which FRESH answers are at most one bound behind
 	bound    time.Duration
 }
 

@@ -19,7 +19,7 @@ type State uint8
 
 // The states.
 const (
-	Trusted     State = iota // the origin's value, or that of the event with the next version
+	Trusted     State = iota // the origin's value, or that of an event with a higher version
 	Provisional              // an event's value that the origin has not confirmed (C4)
 	Disputed                 // an event's value that the origin contradicts, or may (C3)
 	Outdated                 // a value that an event has declared old
