@@ -156,7 +156,7 @@ func (ev *event) repeatsEntry() bool {
 	return ev.Effect == Set && old.Has(ev.Value, false)
 }
 
-// dueBy returns the earlier of a time and that of an entry's check, so that further events do not
+// dueBy returns at, or the time of the entry's check if that is earlier. So further events do not
 // put the check off. The entry may be nil.
 func dueBy(e *entry, at instant) instant {
 	if e.AwaitsCheck() && e.Next != due.Expiry {

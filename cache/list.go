@@ -24,7 +24,7 @@ type listLoad struct {
 	listFlaws
 }
 
-// listFlaws is what operators must learn about a list.
+// listFlaws are the faults of a list that the log reports.
 type listFlaws struct {
 	leftOut, unusable int // documents
 	firstUnusable     error

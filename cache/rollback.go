@@ -25,8 +25,8 @@ type Leader interface {
 // Follow sets the leader. Call it before the first event.
 func (c *Cache) Follow(l Leader) { c.leader = l }
 
-// checkCommit gives the trusted draft of an event its recheck, in place of that of an earlier
-// event. Any other recheck is never put off, and never left to the leader.
+// checkCommit gives the trusted draft of an event its recheck, which replaces the one for an
+// earlier event. Any other recheck is never put off, and never left to the leader.
 func (s *store) checkCommit(d *table.Draft) {
 	lag := s.lag()
 	if !s.kind.CheckEvents || lag.MaxLag <= 0 {

@@ -42,11 +42,10 @@ type routeCheck struct {
 
 	mu        sync.Mutex
 	inquiries map[*Tenant]*inquiry // in flight, or younger than inquiryMemory
-	// The tenant whose known items and lists have vanished last, when they did, and when those of any
-	// other tenant did.
-	tenant            string
-	tenantAt, otherAt instant
-	faultAt           instant // when known items last vanished by a fault
+	tenant    string               // whose known items and lists have vanished last
+	tenantAt  instant
+	otherAt   instant // the same for any other tenant
+	faultAt   instant // when known items last vanished by a fault
 }
 
 // inquiry asks whether the origin still serves the lists of a tenant.
