@@ -328,11 +328,11 @@ func TestNoExistingItemIsAbsent(t *testing.T) {
 		headers := []func(http.Header, int, int){nil, unknownTotal, knownTotal}
 		s.header = headers[rapid.IntRange(0, 2).Draw(rt, "header")]
 		forms := rapid.SampledFrom([]string{"", `{"id":"KEY"}`, `{"id":"KEY","version":"x"}`, `{"v":1}`})
-		rounds := rapid.SliceOfN(rapid.MapOf(rapid.IntRange(1, 32), forms), 1, 4).Draw(rt, "changes")
+		batches := rapid.SliceOfN(rapid.MapOf(rapid.IntRange(1, 32), forms), 1, 4).Draw(rt, "changes")
 		var wrong []string
 		withCache(t, s, func(c *cached) {
 			acme := c.warm("acme")
-			for _, changes := range rounds {
+			for _, changes := range batches {
 				c.change(func() {
 					for i, form := range changes {
 						s.documents[roleKey(i)] = strings.Replace(form, "KEY", roleKey(i), 1)

@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// evidenceTime is how long a lower limit lasts after the last late round.
+	// evidenceTime is how long a lower limit lasts after the last late [sampleSet].
 	evidenceTime = 5 * time.Second
 	minLimit     = 4
 	// A move is a change of the latency by the factor moveSize. A plateau takes plateauMoves of
@@ -38,20 +38,20 @@ func (l *limit) current() int {
 	return l.most
 }
 
-// addRound adjusts the limit. A latency up to usual has no queue in it.
+// addSet adjusts the limit. A latency up to usual has no queue in it.
 //
 // The evidence may be wrong: an origin that slows down gradually looks like a growing queue. So it
 // counts only while cuts test it, either of this limit, or of the window with its backlog.
-func (l *limit) addRound(r round, usual time.Duration, hasBacklog bool) {
-	l.evidence.addRound(r, l.timeout)
-	factor := r.factorFor(max(l.timeout*3/10, usual))
-	isTested := r.fastest > usual && (factor < 1 || hasBacklog)
-	lasts := l.isLower() && r.inFlight > minLimit // the lowest limit leaves nothing to cut
+func (l *limit) addSet(set sampleSet, usual time.Duration, hasBacklog bool) {
+	l.evidence.addSet(set, l.timeout)
+	factor := set.factorFor(max(l.timeout*3/10, usual))
+	isTested := set.fastest > usual && (factor < 1 || hasBacklog)
+	lasts := l.isLower() && set.inFlight > minLimit // the lowest limit leaves nothing to cut
 	if isTested && (lasts || l.evidence.isComplete()) {
 		l.until = time.Now().Add(evidenceTime)
 	}
-	fits := int(min(factor*float64(r.inFlight), float64(l.most))) + 1
-	if r.took <= usual { // the origin could have done more
+	fits := int(min(factor*float64(set.inFlight), float64(l.most))) + 1
+	if set.took <= usual { // the origin could have done more
 		fits = max(fits, l.lower)
 	}
 	l.lower = min(max(fits, minLimit), l.most)
@@ -75,7 +75,7 @@ type evidence struct {
 	// moves counts the moves with a steadier rate, less the others. The last one ended at mark.
 	moves  int
 	mark   sample
-	lastAt time.Time // of the last round that could show a move
+	lastAt time.Time // of the last sample set that could show a move
 }
 
 func (e *evidence) addSample(s sample, timeout time.Duration) {
@@ -91,27 +91,27 @@ func (e *evidence) addSample(s sample, timeout time.Duration) {
 	e.timedOut = append(e.timedOut, s.tenant)
 }
 
-func (e *evidence) addRound(r round, timeout time.Duration) {
+func (e *evidence) addSet(set sampleSet, timeout time.Duration) {
 	if time.Since(e.lastAt) > evidenceTime {
 		e.moves = 0
 	}
-	isShort := max(r.took, e.mark.took) < timeout/8 // such latencies vary too much
-	if isShort || e.mark.took == 0 || max(r.inFlight, e.mark.inFlight) < minMoveReads {
-		e.mark = r.sample
+	isShort := max(set.took, e.mark.took) < timeout/8 // such latencies vary too much
+	if isShort || e.mark.took == 0 || max(set.inFlight, e.mark.inFlight) < minMoveReads {
+		e.mark = set.sample
 		return
 	}
 	e.lastAt = time.Now()
-	move := apart(r.took.Seconds(), e.mark.took.Seconds())
+	move := apart(set.took.Seconds(), e.mark.took.Seconds())
 	if move < moveSize {
 		return
 	}
 	// With the same number of reads, only rounding would decide.
-	if r.inFlight != e.mark.inFlight && apart(r.rate(), e.mark.rate()) < move {
+	if set.inFlight != e.mark.inFlight && apart(set.rate(), e.mark.rate()) < move {
 		e.moves = min(e.moves+1, plateauMoves)
 	} else {
 		e.moves = max(e.moves-1, 0)
 	}
-	e.mark = r.sample
+	e.mark = set.sample
 }
 
 // apart returns the factor between two positive numbers. It is at least 1.

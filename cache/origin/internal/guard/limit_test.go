@@ -155,8 +155,8 @@ func TestPlateauLowersTheLimit(t *testing.T) {
 func TestPlateau(t *testing.T) {
 	type point struct{ inFlight, ms int }
 	for name, tt := range map[string]struct {
-		rounds []point
-		want   bool
+		sets []point
+		want bool
 	}{
 		"a growing queue": {[]point{
 			{15, 300}, {18, 360}, {22, 440}, {26, 520}, {31, 620}, {37, 740},
@@ -164,7 +164,7 @@ func TestPlateau(t *testing.T) {
 		"waves in a queue": {[]point{
 			{20, 400}, {28, 560}, {21, 420}, {30, 600}, {22, 440}, {29, 580},
 		}, true},
-		"waves, and one round of noise": {[]point{
+		"waves, and one set of noise": {[]point{
 			{20, 400}, {28, 560}, {21, 420}, {20, 600}, {15, 440}, {22, 580}, {16, 400}, {24, 600},
 		}, true},
 		"steps, which the reads follow later": {[]point{
@@ -182,9 +182,9 @@ func TestPlateau(t *testing.T) {
 		}, false},
 	} {
 		var e evidence
-		for _, p := range tt.rounds {
+		for _, p := range tt.sets {
 			s := sample{ticket: ticket{inFlight: p.inFlight}, took: time.Duration(p.ms) * ms}
-			e.addRound(round{sample: s}, testConfig().Timeout)
+			e.addSet(sampleSet{sample: s}, testConfig().Timeout)
 		}
 		if e.isComplete() != tt.want {
 			t.Errorf("%s: %d moves", name, e.moves)

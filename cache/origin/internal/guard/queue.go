@@ -27,7 +27,7 @@ type queue struct {
 	mu           sync.Mutex
 	limit        limit
 	window       window
-	rounds       rounds
+	sampler      sampler
 	isDown       bool // the breaker of the host is open
 	pace         pace
 	paceTimer    *time.Timer // set while reads wait for the pace
@@ -147,12 +147,12 @@ func (q *queue) observe(s sample) {
 	}
 	q.limit.evidence.addSample(s, q.cfg.Timeout)
 	q.window.addSample(s)
-	r, ended := q.rounds.add(s)
-	if !ended {
+	set, complete := q.sampler.add(s)
+	if !complete {
 		return
 	}
-	futile := q.window.addRound(r)
-	q.limit.addRound(r, q.window.target, q.ready(demand.Background, demand.Due) > 0)
+	futile := q.window.addSet(set)
+	q.limit.addSet(set, q.window.target, q.ready(demand.Background, demand.Due) > 0)
 	if futile {
 		q.limit.refute()
 	}

@@ -42,35 +42,35 @@ func (s sample) factorFor(target time.Duration) float64 {
 	return factor
 }
 
-// round describes one read each of several tenants.
-type round struct {
+// sampleSet describes one read each of several tenants.
+type sampleSet struct {
 	sample // with the median latency
 
 	fastest time.Duration
 }
 
-// rounds finds the latency that all reads have in common, as they do in a queue. It skips a read
+// sampler finds the latency that all reads have in common, as they do in a queue. It skips a read
 // that a later one has overtaken, since that was slow for a reason of its own.
-type rounds struct {
+type sampler struct {
 	newest  uint64 // the highest number of a read with a response
 	samples []sample
 }
 
-// add adds a read, which may end a round.
-func (r *rounds) add(s sample) (_ round, ended bool) {
-	if s.number < r.newest {
-		return round{}, false
+// add adds a read, which may complete a set.
+func (sp *sampler) add(s sample) (_ sampleSet, complete bool) {
+	if s.number < sp.newest {
+		return sampleSet{}, false
 	}
 	if !s.timedOut {
-		r.newest = s.number
+		sp.newest = s.number
 	}
-	r.samples = slices.DeleteFunc(r.samples, func(o sample) bool { return o.tenant == s.tenant })
-	r.samples = append(r.samples, s)
-	if len(r.samples) < severalTenants {
-		return round{}, false
+	sp.samples = slices.DeleteFunc(sp.samples, func(o sample) bool { return o.tenant == s.tenant })
+	sp.samples = append(sp.samples, s)
+	if len(sp.samples) < severalTenants {
+		return sampleSet{}, false
 	}
-	all := r.samples
-	r.samples = r.samples[:0]
+	all := sp.samples
+	sp.samples = sp.samples[:0]
 	slices.SortFunc(all, func(a, b sample) int { return cmp.Compare(a.took, b.took) })
-	return round{sample: all[len(all)/2], fastest: all[0].took}, true
+	return sampleSet{sample: all[len(all)/2], fastest: all[0].took}, true
 }

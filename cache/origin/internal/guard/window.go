@@ -25,7 +25,7 @@ const (
 // latency, and so yields on the suspicion of a queue.
 //
 // A response within the target shows how many reads would fit, and the window grows to that. A late
-// [round] cuts it. All nodes see the same queue and cut at about the same time, so they need no
+// [sampleSet] cuts it. All nodes see the same queue and cut at about the same time, so they need no
 // coordination. If cuts leave the latency as it is, it has no queue in it, and becomes the base of
 // the target.
 //
@@ -44,11 +44,11 @@ type window struct {
 	tripAfter uint64
 	// cutAfter is the last read before a cut. Reads up to it say nothing about the current size.
 	cutAfter uint64
-	// beforeCuts is the first of the last late rounds with the same latency.
+	// beforeCuts is the first of the last late sample sets with the same latency.
 	beforeCuts sample
-	// mayGrow is false while the last round is above the target. A fast response is luck then.
-	mayGrow bool
-	roundAt time.Time
+	// mayGrow is false while the last sample set is above the target. A fast response is luck then.
+	mayGrow   bool
+	lastSetAt time.Time
 }
 
 func newWindow(most int, timeout time.Duration) window {
@@ -70,11 +70,11 @@ func (w *window) use(inFlight int) {
 }
 
 // addSample raises the window after a response within the target. One more read than fits helps
-// nodes with small windows to their share. The reads of a few tenants end no round, and their
+// nodes with small windows to their share. The reads of a few tenants complete no set, and their
 // latency says nothing about the whole origin. So they add that read too.
 func (w *window) addSample(s sample) {
 	isLate := s.took > w.target
-	if s.timedOut || s.number <= w.cutAfter || (isLate && time.Since(w.roundAt) < quietTime) {
+	if s.timedOut || s.number <= w.cutAfter || (isLate && time.Since(w.lastSetAt) < quietTime) {
 		return
 	}
 	fits := s.inFlight + 1
@@ -84,26 +84,26 @@ func (w *window) addSample(s sample) {
 	w.size, w.beforeCuts = min(max(w.size, fits), w.most), sample{}
 }
 
-// addRound cuts the window after a late round. It reports whether cuts have proven futile instead.
-func (w *window) addRound(r round) (futile bool) {
-	if !r.timedOut && r.number > w.tripAfter {
-		w.addTrip(r.took)
+// addSet cuts the window after a late set. It reports whether cuts have proven futile instead.
+func (w *window) addSet(set sampleSet) (futile bool) {
+	if !set.timedOut && set.number > w.tripAfter {
+		w.addTrip(set.took)
 	}
-	w.roundAt, w.mayGrow = time.Now(), r.took <= w.target
-	if r.fastest <= w.target || r.number <= w.cutAfter {
+	w.lastSetAt, w.mayGrow = time.Now(), set.took <= w.target
+	if set.fastest <= w.target || set.number <= w.cutAfter {
 		return false
 	}
 	before := w.beforeCuts
-	isSame := !r.timedOut && !before.timedOut && (r.took-before.took).Abs() <= before.took/5
-	if isSame && float64(r.inFlight) <= futileShare*float64(before.inFlight) {
+	isSame := !set.timedOut && !before.timedOut && (set.took-before.took).Abs() <= before.took/5
+	if isSame && float64(set.inFlight) <= futileShare*float64(before.inFlight) {
 		w.size, w.trips, w.beforeCuts = before.inFlight, nil, sample{}
-		w.addTrip(r.took)
+		w.addTrip(set.took)
 		return true
 	}
 	if !isSame {
-		w.beforeCuts = r.sample
+		w.beforeCuts = set.sample
 	}
-	w.cut(r.inFlight, r.factorFor(w.target))
+	w.cut(set.inFlight, set.factorFor(w.target))
 	return false
 }
 
