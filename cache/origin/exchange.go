@@ -13,17 +13,28 @@ import (
 
 // exchange is a request and the response to its last attempt. It implements [guard.Exchange].
 type exchange struct {
-	request
+	reader *Reader
+	kind   *kind
+	route  guard.Route
+	key    string // of the item; empty for a list
+	to     target
+	// At most one of etag and modified is set. The origin may then answer 304.
+	etag, modified string
+	accept         string               // application/json if empty
+	maxBytes       int64                // of the body
+	maxDepth       int                  // of the body's nesting
+	isLaterPage    bool                 // of a list, so it must exist
+	parse          func(response) error // nil for a passthrough
 
-	reader   *Reader
-	parse    func(response) error // nil for a passthrough
+	// The attempts set these.
 	progress guard.Progress
 	response *observedResponse // nil: none
+	header   http.Header       // of the last final response, also of a 304 or 404
 }
 
 // guarded describes the exchange to the guard.
-func (x *exchange) guarded(rt guard.Route) guard.Read {
-	return guard.Read{Route: rt, Kind: x.kind.Name, Key: x.key, Exchange: x}
+func (x *exchange) guarded() guard.Read {
+	return guard.Read{Route: x.route, Kind: x.kind.Name, Key: x.key, Exchange: x}
 }
 
 // Progress implements [guard.Exchange].

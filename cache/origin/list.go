@@ -44,16 +44,22 @@ func isUnusable(d cache.Document) bool { return d.Err != nil }
 func (r *Reader) ListPages(ctx context.Context, tenant string, ck *cache.Kind, etag string,
 	page func([]cache.Document, time.Duration) error) (result cache.ListResult, err error) {
 	k := r.kinds.Load().find(ck)
-	if k.Rows != nil {
-		return r.listRows(ctx, tenant, k, ck.ID, page)
+	if k.Rows == nil && k.ListPath == "" {
+		return result, fault(reasonMalformed, "%w", ErrNotServed)
 	}
-	to, err := r.listTarget(k, tenant)
+	if err := checkTenant(tenant); err != nil {
+		return result, fault(reasonMalformed, "%w", err)
+	}
+	rt := guard.Route{Tenant: tenant, Kind: ck.ID, List: true}
+	if k.Rows != nil {
+		return r.listRows(ctx, rt, k, page)
+	}
+	to, err := k.list.expand(r.base, tenant)
 	if err != nil {
 		return result, fault(reasonMalformed, "%w", err)
 	}
 	l := &listRead{
-		reader: r, kind: k.about(tenant, ""),
-		route: guard.Route{Tenant: tenant, Kind: ck.ID, List: true},
+		reader: r, kind: k.about(tenant, ""), route: rt,
 		guard: r.guard.BeginList(r.cfg.ListTimeout), bytesLeft: r.cfg.MaxListBytes,
 		keys: make(map[string]struct{}), visited: make(map[string]struct{}),
 	}
@@ -65,7 +71,7 @@ func (r *Reader) ListPages(ctx context.Context, tenant string, ck *cache.Kind, e
 			return result, err
 		}
 		if n == 0 && p.next == nil { // an ETag covers only its own page
-			result.ETag = p.etag
+			result.ETag = entityTag(p.header.Get("ETag"))
 		}
 		if p.next == nil {
 			result.Gap = l.extent.gap(k, ck.Snapshot)
@@ -88,16 +94,6 @@ func (k *kind) notePage(docs int) int {
 	}
 }
 
-func (r *Reader) listTarget(k *kind, tenant string) (target, error) {
-	if k.ListPath == "" {
-		return target{}, ErrNotServed
-	}
-	if err := checkTenant(tenant); err != nil {
-		return target{}, err
-	}
-	return k.list.expand(r.base, tenant)
-}
-
 // listRead is the state of one List call.
 type listRead struct {
 	reader    *Reader
@@ -114,23 +110,19 @@ type listRead struct {
 type listPage struct {
 	docs   []cache.Document
 	next   *url.URL // nil after the last page
-	etag   string
 	header http.Header
 }
 
 // read reads one page. The ETag belongs to an earlier list and is sent only with the first page.
 func (l *listRead) read(ctx context.Context, to target, etag string) (p listPage, err error) {
-	req := request{
-		kind: l.kind.kind, tenant: l.route.Tenant, to: to, etag: etag,
+	x := &exchange{
+		reader: l.reader, kind: l.kind.kind, route: l.route, to: to, etag: etag,
 		maxBytes: min(l.bytesLeft, l.reader.cfg.MaxBytes), maxDepth: maxDepth + 1,
-		isList: true, isLaterPage: len(l.visited) > 0,
+		isLaterPage: len(l.visited) > 0,
 	}
 	l.visited[to.url.RequestURI()] = struct{}{}
-	req.onHeader = func(h http.Header) { p.header = h }
-	x := &exchange{request: req, reader: l.reader}
 	x.parse = func(resp response) error {
 		l.bytesLeft -= int64(len(resp.body))
-		p.etag = resp.etag
 		if p.docs, err = l.parse(resp.body); err != nil {
 			return err
 		}
@@ -138,7 +130,8 @@ func (l *listRead) read(ctx context.Context, to target, etag string) (p listPage
 		p.next, err = l.next(resp)
 		return err
 	}
-	err = l.guard.Do(ctx, x.guarded(l.route), x.attempt)
+	err = l.guard.Do(ctx, x.guarded(), x.attempt)
+	p.header = x.header
 	if errors.Is(err, cache.ErrNotModified) && hasNextPage(p.header) {
 		clear(l.visited)
 		return l.read(ctx, to, "")

@@ -60,12 +60,11 @@ func (r *Reader) Passthrough(ctx context.Context, tenant string, ck *cache.Kind,
 	if err != nil {
 		return nil, fault(reasonMalformed, "%w", err)
 	}
-	req := request{
-		kind: k, tenant: tenant, key: strings.Join(segments, "/"), to: to,
-		accept: "application/json, */*;q=0.5",
+	x := &exchange{
+		reader: r, kind: k, route: guard.Route{Tenant: tenant, Kind: ck.ID},
+		key: strings.Join(segments, "/"), to: to, accept: "application/json, */*;q=0.5",
 	}
-	x := &exchange{request: req, reader: r}
-	a, err := r.guard.AdmitStream(ctx, x.guarded(guard.Route{Tenant: tenant, Kind: ck.ID}))
+	a, err := r.guard.AdmitStream(ctx, x.guarded())
 	if err != nil {
 		return nil, err
 	}

@@ -137,33 +137,37 @@ func (r *Reader) Get(ctx context.Context, tenant string, ck *cache.Kind, key,
 	if k.PerTenant && key != tenant {
 		return cache.Document{}, cache.ErrAbsent
 	}
-	if k.Rows != nil {
-		return r.getRow(ctx, tenant, k, ck.ID, key)
+	if k.Rows == nil && k.ItemPath == "" && k.ListPath == "" {
+		return cache.Document{}, fault(reasonMalformed, "%w", ErrNotServed)
 	}
-	if k.ItemPath == "" && k.ListPath != "" {
+	if err := errors.Join(checkTenant(tenant), checkKey(key)); err != nil {
+		return cache.Document{}, fault(reasonMalformed, "%w", err)
+	}
+	rt := guard.Route{Tenant: tenant, Kind: ck.ID}
+	if k.Rows != nil {
+		return r.getRow(ctx, rt, k, key)
+	}
+	if k.ItemPath == "" {
 		return r.search(ctx, listName{tenant, ck}, key)
 	}
-	to, err := r.itemTarget(k, tenant, key)
+	to, err := k.item.expand(r.base, tenant, key)
 	if err != nil {
 		return cache.Document{}, fault(reasonMalformed, "%w", err)
 	}
-	req := request{
-		kind: k, tenant: tenant, key: key, to: to, etag: entityTag(etag),
+	x := &exchange{
+		reader: r, kind: k, route: rt, key: key, to: to, etag: entityTag(etag),
 		maxBytes: r.cfg.MaxBytes, maxDepth: maxDepth,
 	}
-	if req.etag == "" {
-		req.modified = httpDate(etag)
+	if x.etag == "" {
+		x.modified = httpDate(etag)
 	}
-	rt := guard.Route{Tenant: tenant, Kind: ck.ID}
 	var doc cache.Document
-	var age time.Duration
-	req.onHeader = func(h http.Header) { age = responseAge(h) }
-	err = r.read(ctx, rt, req, func(resp response) error {
-		var err error
+	x.parse = func(resp response) (err error) {
 		doc, err = k.about(tenant, key).parseItem(resp, key, ck.Class == cache.OnDemand)
 		return err
-	})
-	doc.Age = age
+	}
+	err = r.guard.Do(ctx, x.guarded(), x.attempt)
+	doc.Age = responseAge(x.header)
 	return doc, err
 }
 
@@ -177,9 +181,11 @@ func (r *Reader) TenantExists(ctx context.Context, tenant string) (bool, error) 
 	if err != nil {
 		return false, fault(reasonMalformed, "%w", err)
 	}
-	req := request{kind: k, tenant: tenant, to: to, maxBytes: r.cfg.MaxBytes, maxDepth: maxDepth}
-	err = r.read(ctx, guard.Route{Tenant: tenant, Kind: tenantRoute}, req,
-		func(response) error { return nil })
+	x := &exchange{
+		reader: r, kind: k, route: guard.Route{Tenant: tenant, Kind: tenantRoute}, to: to,
+		maxBytes: r.cfg.MaxBytes, maxDepth: maxDepth, parse: func(response) error { return nil },
+	}
+	err = r.guard.Do(ctx, x.guarded(), x.attempt)
 	if errors.Is(err, cache.ErrAbsent) {
 		return false, nil
 	}
@@ -188,24 +194,6 @@ func (r *Reader) TenantExists(ctx context.Context, tenant string) (bool, error) 
 
 // tenantRoute is the kind of the route to TenantPath. Kinds have IDs from 0.
 const tenantRoute = -1
-
-func (r *Reader) itemTarget(k *kind, tenant, key string) (target, error) {
-	if k.ItemPath == "" {
-		return target{}, ErrNotServed
-	}
-	if err := errors.Join(checkTenant(tenant), checkKey(key)); err != nil {
-		return target{}, err
-	}
-	return k.item.expand(r.base, tenant, key)
-}
-
-// read sends the request when the guard allows it, and passes the response to parse. The error is
-// nil, ErrAbsent, ErrNotModified, or a fault.
-func (r *Reader) read(ctx context.Context, rt guard.Route, req request,
-	parse func(response) error) error {
-	x := &exchange{request: req, reader: r, parse: parse}
-	return r.guard.Do(ctx, x.guarded(rt), x.attempt)
-}
 
 // Config says where the origin is and limits the load on it. Zero values select the defaults.
 type Config struct {
@@ -522,7 +510,7 @@ func (k parser) parseItem(resp response, key string, onDemand bool) (cache.Docum
 		return cache.Document{}, fault(reasonMismatch,
 			"requested key %.80q, received a document with key %.80q%s", key, doc.Key, hint)
 	}
-	doc.ETag = cmp.Or(resp.etag, resp.modified)
+	doc.ETag = cmp.Or(entityTag(resp.header.Get("ETag")), lastModified(resp.header))
 	return doc, nil
 }
 

@@ -25,33 +25,14 @@ import (
 
 const maxRedirects = 3
 
-// request describes one read.
-type request struct {
-	kind   *kind
-	tenant string
-	key    string // of the item; empty for a list
-	to     target
-	// At most one of etag and modified is set. The origin may then answer 304.
-	etag, modified string
-	accept         string // application/json if empty
-	maxBytes       int64  // of the body
-	maxDepth       int    // of the body's nesting
-	isList         bool
-	isLaterPage    bool // of a list, so it must exist
-	// onHeader gets the header of each final response, also of a 304 or 404. It may be nil.
-	onHeader func(http.Header)
-}
-
 // attempt sends the request, and reads and parses the response.
 func (x *exchange) attempt(ctx context.Context) error {
 	resp, at, err := x.follow(ctx)
 	if err != nil {
 		return err
 	}
-	if x.onHeader != nil {
-		x.onHeader(resp.Header)
-	}
-	received, err := receive(resp, x.request, at)
+	x.header = resp.Header
+	received, err := x.receive(resp, at)
 	if err != nil {
 		return err
 	}
@@ -81,20 +62,19 @@ func responseAge(h http.Header) time.Duration {
 // follow sends the request and follows redirects. It returns the response with its body unread, and
 // the URL it came from.
 func (x *exchange) follow(ctx context.Context) (*http.Response, *url.URL, error) {
-	r, req := x.reader, x.request
 	x.progress, x.response = guard.Progress{}, nil
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(httptrace.GotConnInfo) { x.progress.Connected = true },
 	})
-	at := req.to.url
+	at := x.to.url
 	for range maxRedirects + 1 {
-		resp, err := r.sender.RoundTrip(r.httpRequest(ctx, req, at))
+		resp, err := x.reader.sender.RoundTrip(x.httpRequest(ctx, at))
 		if err != nil {
 			return nil, nil, err
 		}
 		// A transport of [Config.Wrap] may answer without a connection.
 		x.progress, x.response = guard.Progress{Connected: true, Answered: true}, observe(resp)
-		next, err := req.to.redirect(at, resp)
+		next, err := x.to.redirect(at, resp)
 		if err == nil && next == nil {
 			return resp, at, nil
 		}
@@ -109,27 +89,27 @@ func (x *exchange) follow(ctx context.Context) (*http.Response, *url.URL, error)
 
 // httpRequest requires intermediate caches to revalidate: a read that starts after a commit must
 // see that commit. With no-cache instead of max-age=0, Express would never answer 304.
-func (r *Reader) httpRequest(ctx context.Context, req request, at *url.URL) *http.Request {
+func (x *exchange) httpRequest(ctx context.Context, at *url.URL) *http.Request {
 	h := http.Header{
-		"Accept":          {cmp.Or(req.accept, "application/json")},
+		"Accept":          {cmp.Or(x.accept, "application/json")},
 		"Accept-Encoding": {"identity"},
 		"Cache-Control":   {"max-age=0"},
 		"User-Agent":      {"tenantry"},
-		"X-Tenant-Id":     {req.tenant},
+		"X-Tenant-Id":     {x.route.Tenant},
 	}
-	for _, more := range []func() http.Header{r.cfg.Header, req.kind.Header} {
+	for _, more := range []func() http.Header{x.reader.cfg.Header, x.kind.Header} {
 		if more != nil {
-			copyHeader(h, more(), req.tenant)
+			copyHeader(h, more(), x.route.Tenant)
 		}
 	}
-	if req.etag != "" {
-		h.Set("If-None-Match", req.etag)
+	if x.etag != "" {
+		h.Set("If-None-Match", x.etag)
 	}
-	if req.modified != "" {
-		h.Set("If-Modified-Since", req.modified)
+	if x.modified != "" {
+		h.Set("If-Modified-Since", x.modified)
 	}
 	out := &http.Request{Method: http.MethodGet, URL: at, Host: at.Host, Header: h}
-	return out.WithContext(context.WithValue(ctx, requestKind{}, req.kind.Name))
+	return out.WithContext(context.WithValue(ctx, requestKind{}, x.kind.Name))
 }
 
 // copyHeader copies headers, and fills in the tenant. Its characters are safe in any header.
@@ -243,13 +223,12 @@ func (a Absence) check(resp *http.Response) error {
 	return cache.ErrAbsent
 }
 
-const absenceAdvice = "; if this means that the item does not exist, set origin.absent: {%s}"
-
 // adviceFor says how to accept a status.
 func (a Absence) adviceFor(status int) string {
 	all := append(slices.Clone(a.Status), status)
 	slices.Sort(all)
-	return fmt.Sprintf(absenceAdvice, "status: "+strings.ReplaceAll(fmt.Sprint(all), " ", ", "))
+	return fmt.Sprintf("; if this means that the item does not exist, set origin.absent: {status: %s}",
+		strings.ReplaceAll(fmt.Sprint(all), " ", ", "))
 }
 
 // isAnswer reports whether the JSON body of an error comes from the origin itself. Many programs
@@ -261,29 +240,24 @@ func isAnswer(contentType string, body []byte) bool {
 
 // response is a successful response whose body is empty, or complete and valid JSON.
 type response struct {
-	body     []byte
-	etag     string
-	modified string // the Last-Modified date if it identifies the state of the item
-	header   http.Header
-	url      *url.URL // after redirects
+	body   []byte
+	header http.Header
+	url    *url.URL // after redirects
 }
 
 // receive reads the response and closes its body.
-func receive(resp *http.Response, req request, at *url.URL) (response, error) {
+func (x *exchange) receive(resp *http.Response, at *url.URL) (response, error) {
 	defer discard(resp)
 	switch {
 	case resp.StatusCode == http.StatusOK, resp.StatusCode == http.StatusNonAuthoritativeInfo:
-		body, err := readJSON(resp, req.maxBytes, req.maxDepth)
-		return response{
-			body: body, etag: entityTag(resp.Header.Get("ETag")), modified: lastModified(resp.Header),
-			header: resp.Header, url: at,
-		}, err
-	case resp.StatusCode == http.StatusNotModified && (req.etag != "" || req.modified != ""):
+		body, err := readJSON(resp, x.maxBytes, x.maxDepth)
+		return response{body: body, header: resp.Header, url: at}, err
+	case resp.StatusCode == http.StatusNotModified && (x.etag != "" || x.modified != ""):
 		return response{}, cache.ErrNotModified
 	}
-	err := req.kind.Absent.check(resp)
-	if req.isList {
-		err = req.listError(resp.StatusCode, err)
+	err := x.kind.Absent.check(resp)
+	if x.route.List {
+		err = x.listError(resp.StatusCode, err)
 	}
 	return response{}, err
 }

@@ -14,18 +14,18 @@ const routeAdvice = "check the path in origin.one, or set it to null if the orig
 
 // listError adapts the error of a response to a list. It never advises origin.absent for a route
 // that may be missing: all items behind it would then count as absent, and be FRESH.
-func (req *request) listError(status int, err error) error {
-	route := fmt.Sprintf("GET %.120s", req.to.url.EscapedPath())
+func (x *exchange) listError(status int, err error) error {
+	route := fmt.Sprintf("GET %.120s", x.to.url.EscapedPath())
 	absent := errors.Is(err, cache.ErrAbsent)
 	switch {
-	case req.isLaterPage && (absent || mayLackRoute(status)):
+	case x.isLaterPage && (absent || mayLackRoute(status)):
 		return fault(reasonStatus, "%w for a later page of the list", statusError(status))
 	case absent:
 		return fmt.Errorf("%s: %w", route, err)
 	case mayLackRoute(status):
 		return fault(reasonStatus, "%w; check the path in origin.list; if the origin has no %s, set "+
 			"kinds.overrides.%s to {enabled: false}, or to {origin: {list: null}} to read single items",
-			statusError(status), route, req.kind.Name)
+			statusError(status), route, x.kind.Name)
 	}
 	return err
 }

@@ -24,13 +24,10 @@ type Rows func(ctx context.Context, tenant, key string,
 var ErrNoConnection = errors.New("no connection to the database")
 
 // getRow is [Reader.Get] for a kind in a database.
-func (r *Reader) getRow(ctx context.Context, tenant string, k *kind, id int,
+func (r *Reader) getRow(ctx context.Context, rt guard.Route, k *kind,
 	key string) (cache.Document, error) {
-	if err := errors.Join(checkTenant(tenant), checkKey(key)); err != nil {
-		return cache.Document{}, fault(reasonMalformed, "%w", err)
-	}
-	q := &query{reader: r, kind: k, tenant: tenant, key: key}
-	err := q.run(ctx, guard.Route{Tenant: tenant, Kind: id})
+	q := &query{reader: r, kind: k, route: rt, key: key}
+	err := q.run(ctx)
 	if err != nil {
 		return cache.Document{}, err
 	}
@@ -39,13 +36,10 @@ func (r *Reader) getRow(ctx context.Context, tenant string, k *kind, id int,
 
 // listRows is [Reader.ListPages] for a kind in a database. The list is always one page: the cache
 // would take a later page for a later read, and a later row may show that a key is ambiguous.
-func (r *Reader) listRows(ctx context.Context, tenant string, k *kind, id int,
+func (r *Reader) listRows(ctx context.Context, rt guard.Route, k *kind,
 	page func([]cache.Document, time.Duration) error) (cache.ListResult, error) {
-	if err := checkTenant(tenant); err != nil {
-		return cache.ListResult{}, fault(reasonMalformed, "%w", err)
-	}
-	q := &query{reader: r, kind: k, tenant: tenant}
-	err := q.run(ctx, guard.Route{Tenant: tenant, Kind: id, List: true})
+	q := &query{reader: r, kind: k, route: rt}
+	err := q.run(ctx)
 	if err != nil {
 		return cache.ListResult{}, err
 	}
@@ -56,7 +50,7 @@ func (r *Reader) listRows(ctx context.Context, tenant string, k *kind, id int,
 type query struct {
 	reader *Reader
 	kind   *kind
-	tenant string
+	route  guard.Route
 	key    string // empty for a list
 
 	// Each attempt begins these again.
@@ -66,8 +60,8 @@ type query struct {
 	bytes    int64
 }
 
-func (q *query) run(ctx context.Context, rt guard.Route) error {
-	read := guard.Read{Route: rt, Kind: q.kind.Name, Key: q.key, Exchange: q}
+func (q *query) run(ctx context.Context) error {
+	read := guard.Read{Route: q.route, Kind: q.kind.Name, Key: q.key, Exchange: q}
 	return q.reader.database.Do(ctx, read, q.attempt)
 }
 
@@ -80,7 +74,7 @@ func (q *query) Details() guard.Details { return guard.Details{Request: "query o
 func (q *query) attempt(ctx context.Context) error {
 	q.progress = guard.Progress{Connected: true}
 	q.docs, q.index, q.bytes = nil, make(map[string]int), 0
-	if err := q.kind.Rows(ctx, q.tenant, q.key, q.add); err != nil {
+	if err := q.kind.Rows(ctx, q.route.Tenant, q.key, q.add); err != nil {
 		return q.classify(err)
 	}
 	q.progress.Answered = true
@@ -126,7 +120,7 @@ func (q *query) parse(key string, text []byte) cache.Document {
 	var doc cache.Document
 	err := checkJSON(text, maxDepth)
 	if err == nil {
-		doc, err = q.kind.about(q.tenant, key).parse(text)
+		doc, err = q.kind.about(q.route.Tenant, key).parse(text)
 	}
 	if err != nil {
 		doc.Err = fault(reasonMalformed, "%w (key %.80q)", err, key)

@@ -40,9 +40,6 @@ type search struct {
 
 // search is [Reader.Get] for a kind without a path for items.
 func (r *Reader) search(ctx context.Context, list listName, key string) (cache.Document, error) {
-	if err := errors.Join(checkTenant(list.tenant), checkKey(key)); err != nil {
-		return cache.Document{}, fault(reasonMalformed, "%w", err)
-	}
 	s, isFirst := r.searches.join(ctx, list, key)
 	defer r.searches.leave(list, s)
 	if isFirst {
