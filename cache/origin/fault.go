@@ -3,6 +3,7 @@ package origin
 import (
 	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -73,7 +74,8 @@ func retryAfter(h http.Header) time.Duration {
 		return 0
 	}
 	if strings.Trim(value, "0123456789") == "" {
-		return parseSeconds(value)
+		seconds, _ := strconv.ParseUint(value, 10, 32) // saturates
+		return min(time.Duration(seconds)*time.Second, maxRetryAfter)
 	}
 	until, err := http.ParseTime(value)
 	now, errNow := http.ParseTime(h.Get("Date"))
@@ -81,15 +83,4 @@ func retryAfter(h http.Header) time.Duration {
 		return 0
 	}
 	return min(max(until.Sub(now), 0), maxRetryAfter)
-}
-
-// parseSeconds accepts any number of digits without overflow.
-func parseSeconds(digits string) time.Duration {
-	var d time.Duration
-	for _, c := range digits {
-		if d = d*10 + time.Duration(c-'0')*time.Second; d >= maxRetryAfter {
-			return maxRetryAfter
-		}
-	}
-	return d
 }

@@ -40,6 +40,12 @@ func (r *Reader) List(ctx context.Context, tenant string, ck *cache.Kind, etag s
 
 func isUnusable(d cache.Document) bool { return d.Err != nil }
 
+// allUnusable reports whether there are documents, and none of them is usable.
+func allUnusable(docs []cache.Document) bool {
+	isUsable := func(d cache.Document) bool { return d.Err == nil }
+	return len(docs) > 0 && !slices.ContainsFunc(docs, isUsable)
+}
+
 // ListPages implements [cache.PagedOrigin].
 func (r *Reader) ListPages(ctx context.Context, tenant string, ck *cache.Kind, etag string,
 	page func([]cache.Document, time.Duration) error) (result cache.ListResult, err error) {
@@ -160,7 +166,7 @@ func (l *listRead) parse(body []byte) ([]cache.Document, error) {
 			advice("origin.items", body, isArray))
 	}
 	docs, isFirst := []cache.Document{}, l.extent.count == 0
-	for _, text := range elements(body) {
+	for text := range elements(body) {
 		index := l.extent.count
 		doc, err := l.parseDocument(text)
 		if err != nil {
@@ -177,8 +183,7 @@ func (l *listRead) parse(body []byte) ([]cache.Document, error) {
 		l.extent.count++
 		docs = append(docs, doc)
 	}
-	isUsable := func(d cache.Document) bool { return d.Err == nil }
-	if isFirst && len(docs) > 0 && !slices.ContainsFunc(docs, isUsable) {
+	if isFirst && allUnusable(docs) {
 		return nil, docs[0].Err
 	}
 	return docs, nil
@@ -462,11 +467,10 @@ func startsWith(text []byte, bracket byte) bool {
 	return len(text) > 0 && text[0] == bracket
 }
 
-// elements returns the index and text of each element of a valid JSON array. The texts are slices
-// of array.
-func elements(array []byte) iter.Seq2[int, []byte] {
-	return func(yield func(int, []byte) bool) {
-		depth, start, n := 0, 0, 0
+// elements returns the text of each element of a valid JSON array. The texts are slices of array.
+func elements(array []byte) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		depth, start := 0, 0
 		for i := 0; i < len(array); i++ {
 			c := array[i]
 			switch c {
@@ -479,12 +483,12 @@ func elements(array []byte) iter.Seq2[int, []byte] {
 			case ']', '}':
 				depth--
 			}
-			if depth == 0 && c == ']' || depth == 1 && c == ',' {
+			if (depth == 0 && c == ']') || (depth == 1 && c == ',') {
 				text := bytes.TrimSpace(array[start:i])
-				if start = i + 1; len(text) > 0 && !yield(n, text) {
+				if len(text) > 0 && !yield(text) {
 					return
 				}
-				n++
+				start = i + 1
 			}
 		}
 	}

@@ -353,8 +353,8 @@ func FuzzElements(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		got := []string{}
-		for i, element := range elements(text) {
-			if got = append(got, string(element)); len(got) > len(text) || i >= len(text) {
+		for element := range elements(text) {
+			if got = append(got, string(element)); len(got) > len(text) {
 				t.Fatal("more elements than bytes")
 			}
 		}

@@ -20,15 +20,6 @@ const (
 	maxPassthroughQuery = 8 << 10
 )
 
-// forwardedHeaders returns the headers that describe a body and how long it may be cached. All
-// others, above all cookies, are meant for this node only.
-func forwardedHeaders() []string {
-	return []string{
-		"Content-Type", "Content-Length", "Content-Encoding", "ETag", "Last-Modified",
-		"Cache-Control", "Link", "Retry-After",
-	}
-}
-
 // Response is a response of the origin that is passed on to a client.
 type Response struct {
 	// Status is 2xx or 4xx. It is never 401, 403, or 429, which concern this node and not the client.
@@ -126,9 +117,14 @@ func isForwardable(status int) bool {
 	return status >= 200 && status < 300 || status >= 400 && status < 500
 }
 
+// forwardHeader returns the headers that describe a body and how long it may be cached. All others,
+// above all cookies, are meant for this node only.
 func forwardHeader(resp *http.Response) http.Header {
 	h := make(http.Header)
-	for _, name := range forwardedHeaders() {
+	for _, name := range []string{
+		"Content-Type", "Content-Length", "Content-Encoding", "ETag", "Last-Modified",
+		"Cache-Control", "Link", "Retry-After",
+	} {
 		name = http.CanonicalHeaderKey(name)
 		if values := resp.Header[name]; len(values) > 0 {
 			h[name] = values

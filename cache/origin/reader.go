@@ -268,18 +268,18 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	setDefault(&c.Timeout, 2*time.Second)
-	setDefault(&c.ListTimeout, 60*time.Second)
-	setDefault(&c.MaxBytes, 8<<20)
-	setDefault(&c.MaxListBytes, 4*c.MaxBytes)
-	setDefault(&c.MaxPages, 1000)
-	setDefault(&c.Retries, 2)
-	setDefault(&c.Concurrency, 64)
+	c.Timeout = cmp.Or(c.Timeout, 2*time.Second)
+	c.ListTimeout = cmp.Or(c.ListTimeout, 60*time.Second)
+	c.MaxBytes = cmp.Or(c.MaxBytes, 8<<20)
+	c.MaxListBytes = cmp.Or(c.MaxListBytes, 4*c.MaxBytes)
+	c.MaxPages = cmp.Or(c.MaxPages, 1000)
+	c.Retries = cmp.Or(c.Retries, 2)
+	c.Concurrency = cmp.Or(c.Concurrency, 64)
 	if c.TenantConcurrency == nil {
 		c.TenantConcurrency = func(string) int { return 8 }
 	}
-	setDefault(&c.MaxWaiting, 64*c.Concurrency)
-	setDefault(&c.MaxTenantWaiting, max(c.MaxWaiting/2, 1))
+	c.MaxWaiting = cmp.Or(c.MaxWaiting, 64*c.Concurrency)
+	c.MaxTenantWaiting = cmp.Or(c.MaxTenantWaiting, max(c.MaxWaiting/2, 1))
 	if c.AheadBytes == nil {
 		c.AheadBytes = func() int64 { return 64 << 20 }
 	}
@@ -296,13 +296,6 @@ func (c Config) withDefaults() Config {
 		Status: []int{http.StatusNotFound, http.StatusGone}, Body: BodyJSON,
 	})
 	return c
-}
-
-func setDefault[T comparable](field *T, value T) {
-	var zero T
-	if *field == zero {
-		*field = value
-	}
 }
 
 // check returns all mistakes at once.

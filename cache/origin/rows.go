@@ -78,11 +78,10 @@ func (q *query) attempt(ctx context.Context) error {
 		return q.classify(err)
 	}
 	q.progress.Answered = true
-	isUsable := func(d cache.Document) bool { return d.Err == nil }
 	switch {
 	case len(q.docs) == 0 && q.key != "":
 		return cache.ErrAbsent
-	case len(q.docs) > 0 && !slices.ContainsFunc(q.docs, isUsable):
+	case allUnusable(q.docs):
 		return q.docs[0].Err
 	}
 	return nil

@@ -37,7 +37,7 @@ type Guard struct {
 	streams  *queue
 	breakers *breakers
 	retries  failsafe.Executor[any]
-	budget   *retryBudget
+	budget   retryBudget
 	logger   *slog.Logger
 	metrics  *metrics
 	source   string // of the fault if the whole origin is down
@@ -67,7 +67,7 @@ func newGuardOf(source string, cfg Config, logger *slog.Logger) *Guard {
 		cfg: cfg, breakers: newBreakers(), logger: logger, source: source,
 		reads:   newQueue(cfg, func() {}),
 		streams: newQueue(cfg, cfg.StreamWaits),
-		retries: newRetries(cfg.Retries), budget: newRetryBudget(),
+		retries: newRetries(cfg.Retries), budget: retryBudget{retries: retryBurst},
 	}
 }
 

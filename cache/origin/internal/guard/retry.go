@@ -84,8 +84,6 @@ type retryBudget struct {
 	retries float64
 }
 
-func newRetryBudget() *retryBudget { return &retryBudget{retries: retryBurst} }
-
 func (b *retryBudget) earn() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
