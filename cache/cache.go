@@ -104,6 +104,7 @@ type Cache struct {
 	random  *rand.Rand
 	origin  fullOrigin
 	leader  Leader
+	peeks   chan struct{} // one for each question to a leader
 	loader  Loader
 	metrics *metrics
 	budget  *table.Budget
@@ -132,7 +133,8 @@ func New(cfg Config) *Cache {
 	c := &Cache{
 		cfg: cfg, clock: clock.New(), random: rand.New(cfg.Random), origin: adapt(cfg.Origin),
 		leader: alone{}, loader: alone{}, reduced: make(chan struct{}, 1),
-		lag: late.NewRule(cfg.MaxLag, cfg.Bound), events: &eventTimes{seed: maphash.MakeSeed()},
+		peeks: make(chan struct{}, maxPeeks),
+		lag:   late.NewRule(cfg.MaxLag, cfg.Bound), events: &eventTimes{seed: maphash.MakeSeed()},
 	}
 	c.running, c.stop = context.WithCancel(context.Background())
 	c.budget = table.NewBudget(cfg.NodeBytes, cfg.TenantBytes, c.random)

@@ -12,7 +12,8 @@ import (
 //
 // Deprecated: [Cache.Run] makes these reads, or tells the [Loader].
 func (t *Tenant) NeedsSettling() bool {
-	return len(dueLists(t)) > 0 || len(dueItems(t, due.Second)) > 0
+	isResting := t.cache.clock.Now().Sub(instant(t.settledAt.Load())) < t.cache.cfg.Bound/2
+	return len(dueLists(t)) > 0 || (!isResting && len(dueItems(t, due.Second)) > 0)
 }
 
 // Settle reads the lists that are due, and then calls [Tenant.SettleItems].
@@ -29,7 +30,13 @@ func (t *Tenant) Settle(ctx context.Context, wait func(context.Context) error) {
 //
 // Deprecated: [Cache.Run] makes these reads.
 func (t *Tenant) SettleItems(ctx context.Context, wait func(context.Context) error) {
-	_ = readItems(ctx, t, dueItems(t, due.Second), wait) // they stay due
+	for _, item := range dueItems(t, due.Second) {
+		if wait(ctx) != nil {
+			return
+		}
+		_ = readItem(ctx, t, item) // it stays due
+		t.settledAt.Store(int64(t.cache.clock.Now()))
+	}
 }
 
 // Revalidate makes at most n reads of [Tenant.PlanRevalidation], and reports whether there are
@@ -39,8 +46,15 @@ func (t *Tenant) SettleItems(ctx context.Context, wait func(context.Context) err
 func (t *Tenant) Revalidate(ctx context.Context, n int,
 	wait func(context.Context) error) (more bool, err error) {
 	items := dueItems(t, due.Doubt)
-	err = readItems(ctx, t, items[:min(n, len(items))], wait)
-	return err == nil && len(items) > n, err
+	for _, item := range items[:min(n, len(items))] {
+		if err := wait(ctx); err != nil {
+			return false, err
+		}
+		if err := readItem(ctx, t, item); err != nil {
+			return false, err
+		}
+	}
+	return len(items) > n, nil
 }
 
 // Load reads the list of a kind, even if it is not due. Its errors are those of [Tenant.Refresh].
@@ -77,7 +91,8 @@ func dueItems(t *Tenant, why due.Reason) []itemKey {
 	byUse := make(map[bool][]itemKey)
 	for s := range t.stores.all {
 		needs, since := rereader{s}.needsRead(why)
-		if s.now() < since || s.list.willVerify(needs) {
+		haveExpired := why == due.Second && s.now().Sub(since) > s.bound()
+		if s.now() < since || haveExpired || s.list.willVerify(needs) {
 			continue
 		}
 		for e := range s.table.All {
@@ -89,25 +104,16 @@ func dueItems(t *Tenant, why due.Reason) []itemKey {
 	return append(byUse[true], byUse[false]...)
 }
 
-func readItems(ctx context.Context, t *Tenant, items []itemKey,
-	wait func(context.Context) error) error {
-	for _, item := range items {
-		if err := wait(ctx); err != nil {
-			return err
-		}
-		t.mu.Lock()
-		f, _ := t.flights.find(item, func(*flight) bool { return true })
-		if f == nil {
-			f = newFlight(t, item, demand.Background)
-			f.launch(context.Background())
-		}
-		t.mu.Unlock()
-		if !f.wait(ctx) {
-			return ctx.Err()
-		}
-		if f.err != nil {
-			return f.err
-		}
+func readItem(ctx context.Context, t *Tenant, item itemKey) error {
+	t.mu.Lock()
+	f, _ := t.flights.find(item, func(*flight) bool { return true })
+	if f == nil {
+		f = newFlight(t, item, demand.Background)
+		f.launch(context.Background())
 	}
-	return nil
+	t.mu.Unlock()
+	if !f.wait(ctx) {
+		return ctx.Err()
+	}
+	return f.err
 }

@@ -57,10 +57,10 @@
 //	                                 expires one bound later
 //
 // A vague claim and a lower event also shorten the TTL, so that the promise holds. A doubt,
-// or a read near the end of the TTL, plans a read without a mark in the entry.
+// or a read near the end of the TTL, plans a read without a mark in the entry (walk.go, ttl.go).
 //
-// If the origin fails a check, the check gets a new time, even if it was overdue. So while the
-// origin is down, the value of an event counts until its TTL ends, and then as fallback.go says.
+// A check that finds the origin down gets a new time. So during an outage, the value of an event
+// counts until its TTL ends, and then as fallback.go says.
 //
 // # A miss
 //

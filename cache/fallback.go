@@ -11,6 +11,7 @@ import (
 
 // fallBack answers from memory after an origin fault.
 func (m *miss) fallBack(fault error) (Answer, error) {
+	m.isDown = isDown(fault)
 	if a, ok := m.substitute(isOutage(fault)); ok {
 		return a, nil
 	}
@@ -59,7 +60,9 @@ func (m *miss) lastResort(outage bool) (a Answer, ok bool) {
 	outlasts := outage && s.outlasts(e, now) && s.isProven(e.Generation, proof, now)
 	if !outlasts {
 		a.State = Stale
-		ok = s.canServeStale(t.cache.staleLimits(m.kind, &m.options), e, now)
+		limits := t.cache.staleLimits(m.kind, &m.options)
+		lacksCheck := now >= s.overdueAt(e) && !m.isDown && !limits.knownOld
+		ok = !lacksCheck && s.canServeStale(limits, e, now)
 		return a, ok && m.addSide(&a, e.InDispute(), s.claims.side(m.key))
 	}
 	a.State = Provisional

@@ -48,6 +48,9 @@ func (l *listState) priority() demand.Priority {
 	return demand.Background
 }
 
+// isBusy reports whether another list would have to wait.
+func (l *listState) isBusy() bool { return l.load != nil || l.fetch != nil }
+
 // raise raises the priority of the lists in flight. The shared fetch may wait for another load.
 func (l *listState) raise(p demand.Priority) {
 	if l.fetch != nil {
@@ -63,14 +66,14 @@ func (l *listState) shareFetch(ctx context.Context, p demand.Priority,
 	pace func(context.Context) error) *lists.Fetch {
 	l.raise(p)
 	if l.fetch == nil {
-		l.startFetch(ctx, p, pace, func(error) {})
+		l.startFetch(ctx, p, pace, func(*lists.Fetch) {})
 	}
 	return l.fetch
 }
 
 // startFetch starts the fetch that others can join. It calls ended without a lock.
 func (l *listState) startFetch(ctx context.Context, p demand.Priority,
-	pace func(context.Context) error, ended func(error)) {
+	pace func(context.Context) error, ended func(*lists.Fetch)) *lists.Fetch {
 	s, t := l.store, l.store.tenant
 	f, readAt := lists.NewFetch(&t.mu, s.now(), p, pace), l.ReadAt
 	l.fetch = f
@@ -87,8 +90,9 @@ func (l *listState) startFetch(ctx context.Context, p demand.Priority,
 		l.planNext()
 		t.mu.Unlock()
 		close(f.Done)
-		ended(f.Err)
+		ended(f)
 	})
+	return f
 }
 
 // subscribeTimeout is how long the first lists of a tenant wait for its subscription. A list that

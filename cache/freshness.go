@@ -115,7 +115,7 @@ func (f *freshness) canServeStale(l staleLimits, e *entry, now instant) bool {
 	switch {
 	case e.State == table.Stub:
 		return false
-	case !e.IsValid(), now >= f.overdueAt(e): // later proofs do not apply to this value
+	case !e.IsValid(): // later proofs do not apply to this value
 		return l.knownOld && now.Sub(e.Verified) <= l.maxStale
 	}
 	proof := f.bus.lastProof()

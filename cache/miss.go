@@ -15,6 +15,7 @@ type miss struct {
 	options ReadOptions
 	arrival instant
 	waited  bool            // for the origin
+	isDown  bool            // the origin has failed its read
 	list    <-chan struct{} // closed at the end of a slow list that may answer the read, or nil
 	ended   chan struct{}   // closed at the end of a miss that has joined a list, or nil
 

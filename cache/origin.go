@@ -58,7 +58,7 @@ type MovingOrigin interface {
 	Contradicted()
 }
 
-// CongestedOrigin is an [Origin] that lets reads wait. It decides how many are in flight.
+// CongestedOrigin is an [Origin] that lets reads wait.
 type CongestedOrigin interface {
 	// Congested reports whether reads wait right now.
 	Congested() bool
@@ -97,7 +97,10 @@ func adapt(o Origin) fullOrigin {
 		full.contradicted = moving.Contradicted
 	}
 	if congested, ok := o.(CongestedOrigin); ok {
-		full.get, full.congested = o.Get, congested.Congested
+		full.congested = congested.Congested
+	}
+	if _, ok := o.(demand.Guarded); ok {
+		full.get = o.Get
 	}
 	return full
 }
@@ -183,15 +186,17 @@ func isOutage(err error) bool {
 	return ok && f.Outage
 }
 
-// foundNoRoom reports whether a request has not left because of other requests, and not because of
-// failures of the origin.
-func foundNoRoom(err error) bool {
+// isRefusal reports whether a request was not sent because too many others wait for the origin.
+func isRefusal(err error) bool {
 	f, ok := errors.AsType[*FaultError](err)
-	return ok && f.NotSent && f.Reason != reasonOpen
+	return ok && f.NotSent && f.Outage && f.Reason != reasonOpen
 }
 
-// isRefusal reports whether the guard has refused a request for that reason.
-func isRefusal(err error) bool { return foundNoRoom(err) && isOutage(err) }
+// isDown reports whether the origin itself fails. Not each [Origin] sets [FaultError.Outage].
+func isDown(err error) bool {
+	isSilent := hasReason(err, "connect") || hasReason(err, reasonTimeout)
+	return (isSilent || isOutage(err)) && !isRefusal(err)
+}
 
 // defaultRetryAfter is the retry delay for clients if the origin did not ask for one.
 const defaultRetryAfter = time.Second

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache/internal/clock"
 	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/lists"
 )
 
 // Loader is the node that runs a cache. The cache renews a current list by itself. It leaves the
@@ -102,10 +103,10 @@ func (r renewer) Start(turn due.Turn) (requests int) {
 
 func (r renewer) renew(l *listState, release func()) {
 	c := r.tenant.cache
-	l.startFetch(context.Background(), l.priority(), c.paceOfPages(), func(err error) {
+	l.startFetch(context.Background(), l.priority(), c.paceOfPages(), func(f *lists.Fetch) {
 		release()
 		if l.isScheduled() {
-			c.loader.Renewed(c.running, r.tenant.name, l.store.kind, err)
+			c.loader.Renewed(c.running, r.tenant.name, l.store.kind, f.Err)
 		}
 	})
 	l.fetch.OnSent = release

@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"github.com/tenantry/tenantry/cache/internal/due"
 	"github.com/tenantry/tenantry/cache/internal/late"
 	"github.com/tenantry/tenantry/cache/internal/lists"
-	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
 // rereader plans and starts the background reads of a store's items.
@@ -58,16 +56,20 @@ func (r rereader) planCheck(e *entry, at instant) {
 
 // followUp plans the next check if an entry still needs one after an origin read.
 //
-// After a failure of the origin, which includes an open circuit breaker, the entry gets a new due
-// time, and stays in use. After a check that found no room in this node, it gets none.
+// If the origin is down, the entry gets a new due time, and stays in use. Any other failure leaves
+// that time as it is. One timeout may come from a long queue, so only an open circuit breaker
+// brings an overdue entry back.
 func (r rereader) followUp(res *result, err error) {
 	s := r.store
 	e := s.table.Get(res.key)
+	if !e.AwaitsCheck() || e.Next == due.Expiry {
+		return
+	}
+	isExcused := hasReason(err, reasonOpen) || (isDown(err) && s.now() < s.overdueAt(e))
 	switch {
-	case !e.AwaitsCheck() || e.Next == due.Expiry:
 	case res.sent < e.Due(): // this was not the check
 		r.planCheck(e, e.Due())
-	case foundNoRoom(err):
+	case err != nil && !isExcused:
 		r.planCheck(e, r.nextTry(e, res, err))
 	default:
 		d := e.Draft()
@@ -125,10 +127,7 @@ func (r rereader) refresh(turn *due.Turn) (started bool) {
 	if e == nil || !s.isAging(e, s.now()) || s.isInFlight(turn.Key) {
 		return false
 	}
-	if !r.tryList(turn, turn.Waiting, turn.At, e.Expires) {
-		r.readItem(turn, e, e.Expires)
-	}
-	return true
+	return r.readEither(turn, e, e.Expires)
 }
 
 func (r rereader) check(turn *due.Turn) (started bool) {
@@ -155,92 +154,53 @@ func (r rereader) check(turn *due.Turn) (started bool) {
 	if r.tryLeader(turn, e) {
 		return true
 	}
-	if !r.tryList(turn, turn.Waiting, turn.At, s.overdueAt(e)) {
-		r.readItem(turn, e, s.overdueAt(e))
+	return r.readEither(turn, e, s.overdueAt(e))
+}
+
+// readEither reads an item, or the list if many others are due too. During such a list, the read
+// waits for it or for the next one, unless it is one of a few that came later.
+func (r rereader) readEither(turn *due.Turn, e *entry, overdue instant) (started bool) {
+	l := &r.store.list
+	isMany := l.isPreferred(&lists.Need{Items: turn.Waiting, Since: turn.At, At: r.store.now()})
+	cameLater := l.load != nil && l.load.HasChanged(turn.Key)
+	if l.load != nil && e.AwaitsRecheck() {
+		cameLater = cameLater || e.Due() > l.load.Sent.At
+	}
+	switch f := l.fetch; {
+	case f != nil && len(f.Replaces) > 0 && (isMany || !cameLater):
+		f.Replaces = append(f.Replaces, turn.Read)
+		return false
+	case isMany && !l.isBusy():
+		r.readList(turn, overdue)
+	default:
+		r.readItem(turn, e, overdue)
 	}
 	return true
 }
 
-// needsRead returns the test for the entries that need a read for [due.Second] or [due.Doubt], and
-// since when they do. It leaves out those that only a caller should bring back.
-func (r rereader) needsRead(why due.Reason) (needs func(*entry) bool, since instant) {
-	s := r.store
-	now, current := s.now(), s.generation()
-	if why == due.Second {
-		return func(e *entry) bool {
-			return e.Next == due.Second && e.IsValid() && e.Generation == current && now < e.Expires
-		}, s.secondReadsAt()
-	}
-	return func(e *entry) bool {
-		isInDoubt := e.State == table.Trusted && e.Generation != current && now < e.Expires
-		return isInDoubt && !e.Absent && (s.kind.Class == Critical || s.table.WasReadLately(e))
-	}, s.generationStart()
-}
-
-// planWalk plans a walk, if any entry needs one.
-func (r rereader) planWalk(why due.Reason) {
-	s := r.store
-	needs, since := r.needsRead(why)
-	if s.list.willVerify(needs) {
-		return
-	}
-	if e, _ := s.table.Search(0, needs); e != nil {
-		r.queue().PlanBy(r.read("", why, max(since, s.now())))
-	}
-}
-
-// walk reads the next entry that needs it. A second read or a doubt may concern all entries, so the
-// queue holds only a cursor. Passes follow at growing intervals, until one finds nothing.
-func (r rereader) walk(turn *due.Turn) (started bool) {
-	s, now := r.store, r.store.now()
-	needs, since := r.needsRead(turn.Reason)
-	e, cursor := s.table.Search(turn.Cursor, needs)
-	beginsPass := turn.Cursor == 0
-	switch {
-	case beginsPass && (e == nil || s.list.willVerify(needs)):
-		return false
-	case now < since:
-		r.queue().Plan(r.read("", turn.Reason, since))
-		return false
-	case e == nil || !s.isFollowed():
-		r.queue().Plan(r.read("", turn.Reason, now.Add(max(s.bound()/2, now.Sub(since)))))
-		return false
-	}
-	mayList := beginsPass && s.kind.Class == Critical
-	if mayList && r.tryList(turn, s.table.Count(needs), since, e.Expires) {
-		return true
-	}
-	turn.Cursor = cursor
-	r.queue().Plan(turn.Read)
-	if s.isInFlight(e.Key()) {
-		return false
-	}
-	r.readItem(turn, e, e.Expires)
-	return true
-}
-
-// pause spares a failing origin the rest of a walk for a while.
-func (r rereader) pause(walk due.Read) {
-	walk.At = r.store.now().Add(r.store.bound() / 2)
-	r.queue().Plan(walk)
-}
-
-// tryList starts the list if that is the better way to some items. Their reads stay in the queue,
-// and their line waits for the list. Those that it leaves open then go one by one.
-func (r rereader) tryList(turn *due.Turn, items int, since, overdue instant) (started bool) {
-	s, l := r.store, &r.store.list
-	isBusy := l.load != nil || l.fetch != nil // that list may take long, and began too early
-	if isBusy || !l.isPreferred(&lists.Need{Items: items, Since: since, At: s.now()}) {
-		return false
-	}
-	r.queue().Plan(turn.Read)
-	pace, release := noWait, turn.Release
+// readList reads the list in place of some items. Those that it leaves open return to the queue.
+func (r rereader) readList(turn *due.Turn, overdue instant) {
+	s, pace := r.store, noWait
 	if !turn.Reason.IsCheck() {
 		pace = s.tenant.cache.paceOfPages()
 	}
-	l.startFetch(context.Background(), demand.Background, pace, func(error) { release() })
-	l.fetch.Demand.OverdueIn(overdue.Sub(s.now()))
-	return true
+	f := s.list.startFetch(context.Background(), demand.Background, pace, r.endList)
+	f.Replaces, f.OnSent = []due.Read{turn.Read}, turn.Release
+	f.Demand.OverdueIn(overdue.Sub(s.now()))
+}
+
+func (r rereader) endList(f *lists.Fetch) {
+	defer f.OnSent() // if it never was
+	r.store.tenant.mu.Lock()
+	defer r.store.tenant.mu.Unlock()
+	for _, read := range f.Replaces {
+		switch e := r.store.table.Get(read.Key); {
+		case e == nil || !read.Reason.IsCheck():
+			r.queue().PlanBy(read)
+		case e.AwaitsCheck():
+			r.planCheck(e, e.Due())
+		}
+	}
 }
 
 func (r rereader) readItem(turn *due.Turn, e *entry, overdue instant) {
@@ -251,41 +211,5 @@ func (r rereader) readItem(turn *due.Turn, e *entry, overdue instant) {
 	f.launch(context.Background())
 	if s.kind.ListOnly { // the reads that wait together share one search of the list
 		turn.Release()
-	}
-}
-
-// A node may have missed an event just before a generation began, and the origin may lag behind
-// that event. So what the node reads within MaxLag needs a second read (C6).
-
-// secondReadsAt returns when the origin shows all changes whose events the node may have missed.
-func (s *store) secondReadsAt() instant {
-	return max(s.generationStart(), instant(s.importedAt.Load())).Add(s.lag().MaxLag)
-}
-
-// limitEarly gives the draft of an early response its second read. The entry ends one bound later,
-// however long the queue is.
-func (s *store) limitEarly(d *table.Draft, start instant) {
-	at := s.secondReadsAt()
-	if s.lag().MaxLag > 0 && start < at {
-		d.Next = cmp.Or(d.Next, due.Second)
-		d.Expires = min(d.Expires, at.Add(s.bound()))
-	}
-}
-
-// isEarly reports whether an entry needs a second read, perhaps after a recheck.
-func (s *store) isEarly(e *entry) bool {
-	if e.AwaitsRecheck() {
-		return s.lag().MaxLag > 0 && e.Expires <= s.secondReadsAt().Add(s.bound())
-	}
-	return e.Next == due.Second || e.Next == due.List
-}
-
-// PlanRevalidation reads the entries that are still in doubt in the background (C6). Call it when
-// the lists are current again. Of the reference entries, it reads only those in use.
-func (t *Tenant) PlanRevalidation() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for s := range t.stores.all {
-		rereader{s}.planWalk(due.Doubt)
 	}
 }

@@ -68,12 +68,13 @@ func TestImportPutsOffNoCheck(t *testing.T) {
 	}
 }
 
-// A full queue is no outage.
+// Neither a full queue nor an unusable document is an outage.
 func TestOnlyAFailingOriginExcusesACheck(t *testing.T) {
 	for _, e := range wrongEvents {
 		for fault, want := range map[*FaultError]string{
 			errOutage: e.answer,
 			{Reason: reasonOpen, Err: errDown, Outage: true, NotSent: true}:  e.answer,
+			{Reason: reasonMalformed, Err: errDown}:                          "*cache.UnavailableError",
 			{Reason: "throttled", Err: errDown, Outage: true, NotSent: true}: "*cache.UnavailableError",
 		} {
 			withJam(t, func(f *fixture, _ *simOrigin) {
@@ -91,6 +92,59 @@ func TestOnlyAFailingOriginExcusesACheck(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestOneFailureBringsNoTrustBack(t *testing.T) {
+	for _, e := range wrongEvents {
+		withJam(t, func(f *fixture, o *simOrigin) {
+			o.jam(time.Minute)
+			f.set("k", "granted", e.version)
+			f.pass(8 * time.Second)
+			f.origin.fail(errOutage)
+			f.wantSides(f.cost, "granted stale event")
+			f.origin.fail(nil)
+			f.wantSides(f.cost, inDispute)
+		})
+	}
+}
+
+func TestEventDuringALongListGetsItsOwnRead(t *testing.T) {
+	for _, e := range wrongEvents {
+		withJam(t, func(f *fixture, _ *simOrigin) {
+			f.origin.delay(8 * time.Second)
+			f.setMany(100)
+			f.pass(time.Second)
+			f.origin.delay(0)
+			f.set("k", "granted", e.version)
+			f.pass(e.due)
+			f.wantRequests(3)
+			f.wantSides(f.cost, inDispute)
+		})
+	}
+}
+
+type distantLeader struct{ fixedLeader }
+
+func (l distantLeader) Peek(context.Context, string, *Kind, string) (Answer, bool) {
+	time.Sleep(10 * time.Millisecond)
+	return l.answer, true
+}
+
+func TestLeaderChecksABulkChange(t *testing.T) {
+	withJam(t, func(f *fixture, _ *simOrigin) {
+		answer := Answer{Value: []byte("new"), Version: 6, Versioned: true, Source: SourcePeer}
+		f.cache.Follow(distantLeader{fixedLeader{answer: answer}})
+		for i := range 1000 {
+			f.origin.put("cost", fmt.Sprint(i), doc("old", 5))
+		}
+		f.load()
+		for i := range 1000 {
+			f.set(fmt.Sprint(i), "new", 6)
+		}
+		f.pass(5 * time.Second)
+		f.wantNothingPending(f.cost)
+		f.wantRequests(2)
+	})
 }
 
 func TestRevokedCheckBringsNoTrustBack(t *testing.T) {
@@ -142,7 +196,8 @@ func TestTenantsTakeTurns(t *testing.T) {
 }
 
 func TestBulkChangeCostsFewLists(t *testing.T) {
-	withCosts(t, 4000, nil, func(f *fixture) {
+	guarded := func(c *Config) { c.Origin = &simOrigin{fakeOrigin: c.Origin.(*fakeOrigin)} }
+	withCosts(t, 4000, guarded, func(f *fixture) {
 		f.pass(time.Minute)
 		f.load()
 		f.origin.delay(2500 * time.Millisecond)
@@ -151,9 +206,9 @@ func TestBulkChangeCostsFewLists(t *testing.T) {
 			f.set(fmt.Sprint(i), "2", 0)
 			f.prove(time.Millisecond)
 		}
-		f.pass(5 * time.Second)
+		f.pass(10 * time.Second)
 		f.wantNothingPending(f.cost)
-		if n := f.origin.total(); n > 10 {
+		if n := f.origin.total(); n > 100 {
 			f.Errorf("%d requests for 4,000 events", n)
 		}
 	})

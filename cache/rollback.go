@@ -47,15 +47,20 @@ func (s *store) asksLeader(key string) bool {
 	return s.claims.get(key) != nil && s.tenant.cache.leader.Exists(s.tenant.name)
 }
 
+// maxPeeks limits the questions to leaders, which pass no guard.
+const maxPeeks = 16
+
 // tryLeader asks the leader in place of the origin. A check that is late has no time for that.
 func (r rereader) tryLeader(turn *due.Turn, e *entry) (started bool) {
 	s := r.store
 	if e.Next != due.Rollback || s.now().Sub(e.Due()) > s.bound()/4 || !s.asksLeader(turn.Key) {
 		return false
 	}
-	release := turn.Release
-	s.tenant.cache.reads.start(func() {
-		defer release()
+	c, release := s.tenant.cache, turn.Release
+	c.reads.start(func() {
+		c.peeks <- struct{}{} // each question has a timeout
+		defer func() { <-c.peeks }()
+		release()
 		r.askLeader(e)
 	})
 	return true

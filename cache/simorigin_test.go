@@ -47,6 +47,7 @@ func (o *simOrigin) admit(ctx context.Context) error {
 	d := demand.From(ctx)
 	p, raised := d.Priority()
 	if left <= 0 || p >= demand.Item {
+		d.Sent()
 		return nil
 	}
 	d.Queued()

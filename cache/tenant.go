@@ -21,7 +21,9 @@ type Tenant struct {
 	name       string
 	doubts     atomic.Uint32 // of any kind; 0 before C1
 	scheduled  bool          // see [Tenant.ScheduleLists]
+	closed     bool          // guarded by mu
 	timedOutAt atomic.Int64  // an instant: the end of the last origin read that timed out
+	settledAt  atomic.Int64  // an instant: the last read of [Tenant.SettleItems]
 	requests   atomic.Uint64 // to the origin
 
 	mu        sync.Mutex
@@ -33,7 +35,6 @@ type Tenant struct {
 	joiners      map[chan struct{}]struct{}
 	watchers     watchers
 	retiredReads uint64 // of kinds that have been replaced
-	closed       bool
 }
 
 func tenantOf(a *table.Account) *Tenant {

@@ -20,13 +20,15 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/faults"
+	"github.com/tenantry/tenantry/cache/internal/demand"
 	"github.com/tenantry/tenantry/cache/origin/internal/guard"
 )
 
 // Reader reads the origin. It implements [cache.Origin].
 type Reader struct {
-	cfg  Config
-	base *url.URL
+	guarded //nolint:unused // the cache asks for its method
+	cfg     Config
+	base    *url.URL
 	// tenantPath is [Config.TenantPath].
 	tenantPath template
 	kinds      atomic.Pointer[kindSet]
@@ -42,7 +44,10 @@ var (
 	_ cache.PagedOrigin     = (*Reader)(nil)
 	_ cache.MovingOrigin    = (*Reader)(nil)
 	_ cache.CongestedOrigin = (*Reader)(nil)
+	_ demand.Guarded        = (*Reader)(nil)
 )
+
+type guarded = demand.Mark //nolint:unused // keeps the field private
 
 // ErrNotServed means that the kind has no path for this type of read.
 var ErrNotServed = errors.New("the kind has no path at the origin for this read")

@@ -69,7 +69,7 @@ func cacheMutations() []mutation {
 		},
 		{
 			"second-read", "C6: an entry whose second read is late stops being FRESH",
-			[]edit{skip("cache/reread.go", "d.Expires = min(d.Expires, at.Add(s.bound()))")},
+			[]edit{skip("cache/walk.go", "d.Expires = min(d.Expires, at.Add(s.bound()))")},
 			unitTest{"cache", "TestEntryWhoseSecondReadIsLateStopsBeingFresh"},
 		},
 		{
@@ -110,7 +110,7 @@ func queueMutations() []mutation {
 		},
 		{
 			"overdue-full", "C15: a full queue is no outage",
-			[]edit{never("cache/reread.go", "foundNoRoom(err)")},
+			[]edit{never("cache/reread.go", "err != nil && !isExcused")},
 			unitTest{"cache", "TestOnlyAFailingOriginExcusesACheck"},
 		},
 		{

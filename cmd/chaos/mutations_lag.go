@@ -37,7 +37,7 @@ func lagMutations() []mutation {
 		},
 		{
 			"first-reads", "C3: the first reads of a generation are verified once more",
-			[]edit{never("cache/reread.go", "s.lag().MaxLag > 0 && start < at")},
+			[]edit{never("cache/walk.go", "s.lag().MaxLag > 0 && start < at")},
 			unitTest{"cache", "TestFirstReadsAreVerifiedOnce"},
 		},
 		{

@@ -89,7 +89,7 @@ func (t *tracker) run(stopped <-chan struct{}) {
 	for {
 		select {
 		case <-ticker.C:
-			t.expire(time.Now())
+			t.expire(time.Now().Add(expiryCheck)) // the next look would be too late
 		case <-stopped:
 			return
 		}

@@ -41,6 +41,14 @@ type Observer interface {
 	Sent()
 }
 
+// Guarded is an origin that limits its reads by itself, and calls their observers.
+type Guarded interface{ isGuarded() }
+
+// Mark makes the origin that embeds it Guarded.
+type Mark struct{}
+
+func (Mark) isGuarded() {}
+
 // New returns a demand. The observer may be nil.
 func New(p Priority, o Observer) *Demand {
 	return &Demand{observer: o, priority: p, raised: make(chan struct{})}

@@ -7,14 +7,16 @@ import (
 
 	"github.com/tenantry/tenantry/cache/internal/clock"
 	"github.com/tenantry/tenantry/cache/internal/demand"
+	"github.com/tenantry/tenantry/cache/internal/due"
 )
 
 // Fetch reads one list from the origin.
 type Fetch struct {
-	Demand *demand.Demand
-	Done   chan struct{}
-	Err    error  // written before Done is closed
-	OnSent func() // called when a request leaves; may be nil
+	Demand   *demand.Demand
+	Done     chan struct{}
+	Err      error      // written before Done is closed
+	OnSent   func()     // called when a request leaves; may be nil
+	Replaces []due.Read // the due reads of items that wait for it
 
 	pace  func(context.Context) error
 	paged chan struct{} // closed when the list turns out to have a second page
