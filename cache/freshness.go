@@ -73,7 +73,10 @@ func (f *freshness) isProven(g generation, proof, now instant) bool {
 // isKnownCurrent reports whether an entry is FRESH or PROVISIONAL and satisfies the options. The
 // entry may be nil.
 func (f *freshness) isKnownCurrent(e *entry, o *ReadOptions, proof, now instant) bool {
-	if !e.IsValid() || !o.acceptEntry(e, now) || now >= f.overdueAt(e) {
+	if !e.IsValid() || !o.acceptEntry(e, now) {
+		return false
+	}
+	if e.Next != due.None && now >= f.overdueAt(e) { // most entries need no call
 		return false
 	}
 	if e.State == table.Disputed && o.Decision { // it needs the other side too

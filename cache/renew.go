@@ -2,6 +2,7 @@ package cache
 
 import (
 	"context"
+	"math/bits"
 	"time"
 
 	"github.com/tenantry/tenantry/cache/internal/clock"
@@ -61,17 +62,26 @@ type renewer struct{ tenant *Tenant }
 // lookAgain is the time between two reviews of a due list that must wait for the bus or a leader.
 const lookAgain = time.Second
 
-// plan plans a turn by the given time. It needs no lock.
-func (r renewer) plan(why due.Reason, at instant) {
+// reviewBy plans a review by the given time. It needs no lock.
+func (r renewer) reviewBy(at instant) {
 	if at != clock.End {
-		r.tenant.cache.queue.PlanBy(due.Read{Reader: r, Reason: why, At: at})
+		r.tenant.cache.queue.PlanBy(due.Read{Reader: r, Reason: due.Review, At: at})
 	}
+}
+
+// awaitTurn puts the tenant in line. A late list makes its readers wait, so in a backlog each
+// doubling of the tenant's reads counts as a second of waiting.
+func (r renewer) awaitTurn() {
+	c := r.tenant.cache
+	lead := time.Duration(bits.Len64(r.tenant.Reads())) * time.Second
+	c.queue.PlanBy(due.Read{Reader: r, Reason: due.List, At: c.clock.Now(), Lead: lead})
 }
 
 // Start implements [due.Reader].
 func (r renewer) Start(turn due.Turn) (requests int) {
 	t, loader := r.tenant, r.tenant.cache.loader
-	follows, needsLoader := loader.Follows(t.name), false
+	follows := loader.Follows(t.name)
+	var needsLoader, needsTurn bool
 	t.mu.Lock()
 	now := t.cache.clock.Now()
 	for s := range t.stores.all {
@@ -79,22 +89,25 @@ func (r renewer) Start(turn due.Turn) (requests int) {
 		switch at := l.plannedAt(); {
 		case l.fetch != nil: // its end plans the next review
 		case at > now:
-			r.plan(due.Review, at)
+			r.reviewBy(at)
 		case l.isScheduled() && !l.isCurrent():
 			needsLoader = needsLoader || l.ReadAt != 0 || l.Failures > 0
 		case !s.isFollowed():
-			r.plan(due.Review, now.Add(lookAgain))
+			r.reviewBy(now.Add(lookAgain))
 		case l.isScheduled() && follows:
 			needsLoader = true
-			r.plan(due.Review, now.Add(lookAgain))
+			r.reviewBy(now.Add(lookAgain))
 		case turn.Reason == due.Review:
-			r.plan(due.List, now)
+			needsTurn = true
 		default:
 			r.renew(l, turn.Release)
 			requests++
 		}
 	}
 	t.mu.Unlock()
+	if needsTurn {
+		r.awaitTurn()
+	}
 	if needsLoader {
 		loader.ListsDue(t.name)
 	}

@@ -195,6 +195,23 @@ func TestTenantsTakeTurns(t *testing.T) {
 	}
 }
 
+func TestBusyTenantGetsItsSecondReadInTime(t *testing.T) {
+	withCosts(t, 1, nil, func(f *fixture) {
+		f.cache.SetPace(10)
+		for range 100 {
+			f.join().load()
+		}
+		f.pass(time.Second)
+		busy := f.join()
+		busy.load()
+		for range 30 {
+			busy.want(f.cost, "0", "1 fresh memory")
+			f.pass(time.Second)
+		}
+		f.wantRequests(2 * 101)
+	})
+}
+
 func TestBulkChangeCostsFewLists(t *testing.T) {
 	guarded := func(c *Config) { c.Origin = &simOrigin{fakeOrigin: c.Origin.(*fakeOrigin)} }
 	withCosts(t, 4000, guarded, func(f *fixture) {

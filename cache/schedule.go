@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache/internal/clock"
-	"github.com/tenantry/tenantry/cache/internal/due"
 	"github.com/tenantry/tenantry/cache/internal/late"
 	"github.com/tenantry/tenantry/cache/internal/lists"
 )
@@ -129,7 +128,7 @@ func (l *listState) plannedAt() instant {
 	return clock.End
 }
 
-func (l *listState) reviewBy(at instant) { renewer{l.store.tenant}.plan(due.Review, at) }
+func (l *listState) reviewBy(at instant) { renewer{l.store.tenant}.reviewBy(at) }
 
 // planNext plans what a load has left. A short pause keeps a list that stays due from looping.
 func (l *listState) planNext() {

@@ -21,10 +21,12 @@ type (
 // reads without a lock. The tenant's mutex guards all writes and the other fields. Unless they say
 // otherwise, the methods of a store and of its parts expect that callers hold it.
 type store struct {
-	table table.Table
+	// A read needs the first cache line before it can search for its entry.
+	kind   *Kind
+	tenant *Tenant
 	freshness
-	kind     *Kind
-	tenant   *Tenant
+	table table.Table
+
 	list     listState
 	claims   claimSet
 	adaptive *ttlState // nil until the TTL adapts

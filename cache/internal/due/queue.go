@@ -20,7 +20,8 @@ type Queue struct {
 	reads    map[readID]*planned
 	future   byTime // the reads that are not due yet
 	lines    map[lineID]*line
-	turns    [classes][]*line
+	turns    [classes]byTime
+	lastTurn clock.Instant // rises with each line that joins the turns
 	held     [classes]int
 	interval time.Duration // of the pace
 	paceAt   clock.Instant // the next paced turn
@@ -128,9 +129,8 @@ func (q *Queue) next() (_ Turn, wait time.Duration) {
 			if c.isPaced() && now < q.paceAt {
 				return Turn{}, min(wakeAt, q.paceAt).Sub(now)
 			}
-			l := q.turns[c][0]
-			q.turns[c][0] = nil
-			q.turns[c] = q.turns[c][1:]
+			l := q.turns[c][0].line
+			heap.Pop(&q.turns[c])
 			if len(l.due) > 0 {
 				return q.take(l), 0
 			}
@@ -248,7 +248,9 @@ func (q *Queue) update(l *line) {
 	case l.isBusy:
 	case len(l.due) > 0:
 		l.isBusy = true
-		q.turns[l.class] = append(q.turns[l.class], l)
+		q.lastTurn = max(q.lastTurn+1, q.clock.Now())
+		place := Read{At: q.lastTurn.Add(-l.due[0].Lead)}
+		heap.Push(&q.turns[l.class], &planned{Read: place, line: l})
 	case l.waiting == 0:
 		delete(q.lines, l.lineID)
 	}

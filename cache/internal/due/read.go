@@ -1,6 +1,10 @@
 package due
 
-import "github.com/tenantry/tenantry/cache/internal/clock"
+import (
+	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/clock"
+)
 
 // Reason says why a read is due.
 type Reason uint8
@@ -62,6 +66,8 @@ type Read struct {
 	Key    string // empty unless the read concerns one item
 	Reason Reason
 	At     clock.Instant
+	// Lead lets its line go before those that have waited for less than that.
+	Lead   time.Duration
 	Cursor int // for a reader that walks through its entries
 }
 
@@ -93,7 +99,7 @@ type readID struct {
 
 func (r *Read) id() readID { return readID{lineID{r.Reader, r.Reason.class()}, r.Key} }
 
-// planned is a read in the queue.
+// planned is a read in the queue, or the place of a line in the turns.
 type planned struct {
 	Read
 	line  *line // that counts it, or nil
