@@ -108,6 +108,7 @@ func (m *miss) recall() *flight {
 	r.cached = r.start < c.Last()
 	f.answer, f.cached, f.outdated = r.answer(), r.cached, true
 	f.answer.Source, f.verdict = SourceMemory, s.lag().Judge(&c.Claim, new(r.seen()))
+	f.floor = e.HighestVersion()
 	f.noteSides(s, e, &r)
 	return f
 }

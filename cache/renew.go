@@ -43,12 +43,11 @@ func (c *Cache) SetPace(perSecond int) { c.queue.SetPace(perSecond) }
 // fails only if ctx ends.
 func (c *Cache) Pace(ctx context.Context) error { return c.queue.Wait(ctx, due.Load) }
 
-// paceOfPages returns the pace of a list whose first request has had its turn.
-func (c *Cache) paceOfPages() func(context.Context) error {
-	requests := 0
+// paceAfterTurn returns the pace of a list. A turn covers only the first request of its first list.
+func (c *Cache) paceAfterTurn(isFirst bool) func(context.Context) error {
 	return func(ctx context.Context) error {
-		requests++
-		if requests == 1 {
+		if isFirst {
+			isFirst = false
 			return nil
 		}
 		return c.queue.Wait(ctx, due.Page)
@@ -78,7 +77,7 @@ func (r renewer) awaitTurn() {
 }
 
 // Start implements [due.Reader].
-func (r renewer) Start(turn due.Turn) (requests int) {
+func (r renewer) Start(turn due.Turn) (started bool) {
 	t, loader := r.tenant, r.tenant.cache.loader
 	follows := loader.Follows(t.name)
 	var needsLoader, needsTurn bool
@@ -100,8 +99,8 @@ func (r renewer) Start(turn due.Turn) (requests int) {
 		case turn.Reason == due.Review:
 			needsTurn = true
 		default:
-			r.renew(l, turn.Release)
-			requests++
+			r.renew(l, !started, turn.Release)
+			started = true
 		}
 	}
 	t.mu.Unlock()
@@ -111,12 +110,13 @@ func (r renewer) Start(turn due.Turn) (requests int) {
 	if needsLoader {
 		loader.ListsDue(t.name)
 	}
-	return requests
+	return started
 }
 
-func (r renewer) renew(l *listState, release func()) {
+func (r renewer) renew(l *listState, isFirst bool, release func()) {
 	c := r.tenant.cache
-	l.startFetch(context.Background(), l.priority(), c.paceOfPages(), func(f *lists.Fetch) {
+	pace := c.paceAfterTurn(isFirst)
+	l.startFetch(context.Background(), l.priority(), pace, func(f *lists.Fetch) {
 		release()
 		if l.isScheduled() {
 			c.loader.Renewed(c.running, r.tenant.name, l.store.kind, f.Err)

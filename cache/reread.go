@@ -99,11 +99,10 @@ func (r rereader) nextTry(e *entry, res *result, err error) instant {
 }
 
 // Start implements [due.Reader].
-func (r rereader) Start(turn due.Turn) (requests int) {
+func (r rereader) Start(turn due.Turn) (started bool) {
 	s := r.store
 	s.tenant.mu.Lock()
 	defer s.tenant.mu.Unlock()
-	var started bool
 	switch {
 	case s.isClosed():
 	case turn.Reason == due.Review:
@@ -115,10 +114,7 @@ func (r rereader) Start(turn due.Turn) (requests int) {
 	default:
 		started = r.walk(&turn)
 	}
-	if started {
-		return 1
-	}
-	return 0
+	return started
 }
 
 func (r rereader) refresh(turn *due.Turn) (started bool) {
@@ -182,7 +178,7 @@ func (r rereader) readEither(turn *due.Turn, e *entry, overdue instant) (started
 func (r rereader) readList(turn *due.Turn, overdue instant) {
 	s, pace := r.store, noWait
 	if !turn.Reason.IsCheck() {
-		pace = s.tenant.cache.paceOfPages()
+		pace = s.tenant.cache.paceAfterTurn(true)
 	}
 	f := s.list.startFetch(context.Background(), demand.Background, pace, r.endList)
 	f.Replaces, f.OnSent = []due.Read{turn.Read}, turn.Release

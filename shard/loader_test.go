@@ -264,7 +264,7 @@ func TestMostReadTenantsAreRefreshedFirst(t *testing.T) {
 		f.wait(5 * time.Second)
 		f.origin.takeLists()
 		f.node.Doubt(0, subscriber.CausePong)
-		f.wait(10 * time.Second)
+		f.wait(9 * time.Second) // the second reads follow
 		lists := f.origin.takeLists()
 		if len(lists) != 2*tenants {
 			f.Fatalf("%d lists, want two for each of %d tenants", len(lists), tenants)

@@ -92,10 +92,10 @@ func (q *Queue) Wait(ctx context.Context, why Reason) error {
 
 type waiter chan struct{}
 
-func (w waiter) Start(t Turn) int {
+func (w waiter) Start(t Turn) bool {
 	close(w)
 	t.Release()
-	return 1
+	return true
 }
 
 // Run starts the reads until ctx ends.
@@ -144,11 +144,11 @@ func (q *Queue) next() (_ Turn, wait time.Duration) {
 // timerSlack is how much lost time the pace makes up for, because timers fire late.
 const timerSlack = 5 * time.Millisecond
 
-// start starts a read, and moves the pace on by 1 to 1.2 intervals for each request. The jitter
-// keeps nodes that started together from staying in step.
+// start starts a read, and moves the pace on by 1 to 1.2 intervals. The jitter keeps nodes that
+// started together from staying in step.
 func (q *Queue) start(t *Turn) {
-	requests := t.Reader.Start(*t)
-	if requests == 0 {
+	started := t.Reader.Start(*t)
+	if !started {
 		t.Release()
 		return
 	}
@@ -160,7 +160,7 @@ func (q *Queue) start(t *Turn) {
 	defer q.mu.Unlock()
 	step := q.interval + time.Duration(q.random.Int64N(int64(q.interval/5)+1))
 	from := max(q.paceAt, t.At, q.clock.Now().Add(-timerSlack))
-	q.paceAt = from.Add(time.Duration(requests) * step)
+	q.paceAt = from.Add(step)
 	q.loadNext = c != loads
 }
 

@@ -37,12 +37,12 @@ type reader struct {
 	holds time.Duration
 }
 
-func (r reader) Start(t Turn) int {
+func (r reader) Start(t Turn) bool {
 	r.f.mu.Lock()
 	defer r.f.mu.Unlock()
 	r.f.turns = append(r.f.turns, taken{t, r.f.clock.Now().Sub(r.f.began)})
 	time.AfterFunc(r.holds, t.Release)
-	return 1
+	return true
 }
 
 // run lets a queue with a pace of 100 work on what plan has added.

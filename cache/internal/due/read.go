@@ -21,7 +21,7 @@ const (
 	Doubt           // an event may be lost (C6)
 	List            // a list needs its second read, or its refresh
 	Load            // a list is missing, or in doubt
-	Page            // a List has another page
+	Page            // a further request of a List that has had its turn
 	Review          // no read: the reader looks at its state again
 )
 
@@ -73,9 +73,9 @@ type Read struct {
 
 // Reader starts reads. It must be comparable.
 type Reader interface {
-	// Start starts the read if it is still needed, and returns the number of its requests. If there
-	// are any, it must see to a call of Release. It must not wait.
-	Start(t Turn) (requests int)
+	// Start starts the read if it is still needed, and then sees to a call of Release. It must
+	// not wait.
+	Start(t Turn) (started bool)
 }
 
 // Turn is a read that has left the queue.

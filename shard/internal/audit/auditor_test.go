@@ -247,9 +247,7 @@ func TestOriginLagsBehindAnEventLostInADoubt(t *testing.T) {
 		f.tenant.Doubt()
 		f.load()
 		f.put("k1", `{"a":2}`, 6)
-		time.Sleep(maxLag)
-		f.tenant.Settle(f.ctx, context.Context.Err)
-		time.Sleep(time.Minute)
+		time.Sleep(maxLag + time.Minute)
 		f.wantDisagreed(0)
 	})
 }
