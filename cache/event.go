@@ -56,7 +56,7 @@ func (t *Tenant) Apply(c Change) Outcome {
 	if s == nil || c.Kind.Class == OnDemand {
 		return OutcomeIgnoredOld
 	}
-	ev := event{Change: &c, store: s, at: s.now()}
+	ev := event{Change: c, store: s, at: s.now()}
 	heard := ev.describe()
 	news := s.claims.hear(c.Key, &heard)
 	s.list.load.NoteChange(c.Key, c.Versioned)
@@ -85,7 +85,7 @@ func (t *Tenant) Apply(c Change) Outcome {
 
 // event is a change on its way into a store.
 type event struct {
-	*Change
+	Change
 	store *store
 	old   *entry // may be nil
 	at    instant

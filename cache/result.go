@@ -144,7 +144,7 @@ func (r *result) dispute(s *store, old *entry) {
 		c.contradictedAt, c.pastMaxLag = s.now(), r.verdict.PastMaxLag
 		if old == nil && c.Says.Value == late.Absence { // evicted
 			deletion := Change{Key: r.key, Version: c.Says.Version, Versioned: c.Says.Versioned}
-			old = (&event{Change: &deletion, store: s, at: s.now()}).remove()
+			old = (&event{Change: deletion, store: s, at: s.now()}).remove()
 		}
 	}
 	var d table.Draft

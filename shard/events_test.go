@@ -98,7 +98,7 @@ func TestRefusedEventConcernsTheKindsOfItsTopic(t *testing.T) {
 			}
 			f.want("acme", "cost", "a", "1 fresh memory")
 			f.want("acme", "role", "a", "1 fresh memory")
-		})
+		}, withoutLag)
 	}
 }
 

@@ -49,7 +49,7 @@ func TestReconnectReadsOnlyChangedTenants(t *testing.T) {
 	testNode(t, Config{}, func(f *fixture) {
 		f.readLists("changed")
 		f.readLists("same")
-		f.waitProven(10)
+		f.waitProven(20) // beyond the second reads
 		f.origin.takeLists()
 		f.bus.reconnect()
 		f.node.KindChanged("changed", "role")
