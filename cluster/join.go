@@ -303,7 +303,8 @@ func (s *joinSchedule) beginSweep() (recheck bool, extra []netip.AddrPort) {
 	defer s.mu.Unlock()
 	for at, sweeps := range s.extra {
 		extra = append(extra, at)
-		if s.extra[at] = sweeps - 1; sweeps == 1 {
+		s.extra[at] = sweeps - 1
+		if sweeps == 1 {
 			delete(s.extra, at)
 		}
 	}
@@ -393,7 +394,8 @@ func (n *nameClaim) endSweep(reached bool) {
 		n.quiet = 0
 		return
 	}
-	if n.quiet++; reached || n.quiet >= quietSweeps {
+	n.quiet++
+	if reached || n.quiet >= quietSweeps {
 		n.owned, n.taken = true, false
 	}
 }

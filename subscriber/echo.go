@@ -240,7 +240,8 @@ func (f *fences) request() <-chan struct{} {
 		poke(f.due)
 		return f.waiting.done
 	}
-	if f.next.since = time.Now(); f.next.done == nil {
+	f.next.since = time.Now()
+	if f.next.done == nil {
 		f.next.done = make(chan struct{})
 	}
 	return f.next.done

@@ -251,7 +251,8 @@ func (d *dispatcher) onPong(e echo, ok bool) {
 		return
 	}
 	if limit := d.pingProof.Load(); limit != nil {
-		if e.proves = e.sent; limit.Before(e.sent) {
+		e.proves = e.sent
+		if limit.Before(e.sent) {
 			e.proves = *limit
 		}
 		d.prove(e)
