@@ -152,7 +152,7 @@ func (r *roll) wantVerdict(c *client.Client, allowed bool) {
 // wantNearVerdict expects that a library soon decides from its copies.
 func (r *roll) wantNearVerdict(c *client.Client, allowed bool) {
 	r.Helper()
-	time.Sleep(10 * time.Second)
+	time.Sleep(10*time.Second + 110*time.Millisecond) // not at an instant at which feeds move
 	r.wantVerdict(c, allowed)
 	before := c.Stats().LocalDecisions
 	r.wantVerdict(c, allowed)
