@@ -366,6 +366,7 @@ func checkingEvents(c *Config) {
 
 func TestRolledBackEventIsFound(t *testing.T) {
 	withOld(t, checkingEvents, func(f *fixture) {
+		f.cache.Follow(nil)
 		f.load()
 		f.set("k", "granted", 6)
 		f.wantSides(f.cost, "granted fresh event")

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -22,8 +23,8 @@ type Leader interface {
 	Peek(ctx context.Context, tenant string, kind *Kind, key string) (a Answer, ok bool)
 }
 
-// Follow sets the leader. Call it before the first event.
-func (c *Cache) Follow(l Leader) { c.leader = l }
+// Follow sets the leader, or none with nil. Call it before the first event.
+func (c *Cache) Follow(l Leader) { c.leader = cmp.Or[Leader](l, alone{}) }
 
 // checkCommit gives the trusted draft of an event its recheck, which replaces the one for an
 // earlier event. Any other recheck is never put off, and never left to the leader.
