@@ -57,7 +57,7 @@ func (t *Tenant) Revalidate(ctx context.Context, n int,
 	return len(items) > n, nil
 }
 
-// Load reads the list of a kind, even if it is not due. Its errors are those of [Tenant.Refresh].
+// Load reads the list of a kind, even if it is not due. It fails like [Tenant.Refresh].
 //
 // Deprecated: Use [Tenant.Refresh], which shares its list with others.
 func (t *Tenant) Load(ctx context.Context, kind *Kind) error {

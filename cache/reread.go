@@ -44,7 +44,7 @@ func (r rereader) track(old, e *entry) {
 	}
 }
 
-// recheckStep rounds up the times of rechecks, so that those of a burst can share a list.
+// recheckStep rounds up the times of rechecks, so that a burst can share a list.
 const recheckStep = instant(50 * time.Millisecond)
 
 func (r rereader) planCheck(e *entry, at instant) {

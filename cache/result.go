@@ -9,7 +9,7 @@ import (
 	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
-// result is what the origin says about one item, in a response of its own or in a list.
+// result is the origin's answer for one item, from an item read or a list.
 type result struct {
 	key, etag  string
 	value      []byte

@@ -59,7 +59,7 @@ func (q *Queue) PlanBy(r Read) {
 	}
 }
 
-// Cancel removes a read, whatever its time is.
+// Cancel removes a read. It ignores r.At.
 func (q *Queue) Cancel(r Read) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -38,7 +38,7 @@ func DigestOf(value []byte, absent bool) Digest {
 // Resembles reports whether two values differ at most in the order of their arrays.
 func (d Digest) Resembles(o Digest) bool { return d > Absence && d&^orderBits == o&^orderBits }
 
-// WithKey hashes a key and its value, whatever the order of its arrays is.
+// WithKey hashes a key and its value. It ignores the order in arrays.
 func (d Digest) WithKey(key string) uint64 {
 	return mix(xxhash.Sum64String(key), uint64(d&^orderBits))
 }

@@ -63,7 +63,7 @@ func (a *Account) Bytes() int64 { return a.bytes.Load() }
 // Limit returns the budget of the tenant. It needs no lock.
 func (a *Account) Limit() int64 { return a.budget.limitOf(a.Owner.Name()) }
 
-// Charge adds n bytes to the charges of the tenant and the node, whatever their budgets are.
+// Charge adds n bytes to the charges of the tenant and the node. It checks no budget.
 func (a *Account) Charge(n int64) {
 	a.bytes.Add(n)
 	a.budget.bytes.Add(n)

@@ -21,7 +21,7 @@ type Table struct {
 
 // User is the user of a table.
 type User interface {
-	// KeptFor returns how long an expired entry can still be of use.
+	// KeptFor returns how long the table keeps an expired entry.
 	KeptFor() time.Duration
 	// Evicted reports an eviction.
 	Evicted(key string)
