@@ -78,6 +78,9 @@ type Config struct {
 	// Decisions returns the options of the rules. It is called for each decision. Default: the zero
 	// value, by which users pay for themselves and each operation needs a cost.
 	Decisions func() DecisionOptions
+	// ConfirmNo reports whether each no is decided again as current. It is called for each decision.
+	// Default: false.
+	ConfirmNo func() bool
 	// FoldTenant and FoldKey return the one spelling of a name in a request. Authenticate must spell
 	// tenants in the same way. Default: names stay as they are.
 	FoldTenant func(tenant string) string
@@ -169,10 +172,15 @@ func (cfg *Config) setDefaults() {
 	if cfg.Decisions == nil {
 		cfg.Decisions = func() DecisionOptions { return DecisionOptions{} }
 	}
+	if cfg.ConfirmNo == nil {
+		cfg.ConfirmNo = func() bool { return false }
+	}
 }
 
 func (cfg *Config) settings() decision.Settings {
-	return decision.Settings{Active: cfg.ActiveStatuses(), Options: cfg.Decisions()}
+	return decision.Settings{
+		Active: cfg.ActiveStatuses(), ConfirmNo: cfg.ConfirmNo(), Options: cfg.Decisions(),
+	}
 }
 
 // scale returns the part of a limit that applies now.

@@ -166,6 +166,7 @@ func (s *session) pong(ping uint64) {
 	settings := s.cfg.Settings()
 	m := &tenantryv1.SessionPong{
 		Ping: ping, Rules: decision.Rules, ActiveStatuses: settings.Active, Draining: s.cfg.Draining(),
+		ConfirmNo: settings.ConfirmNo,
 	}
 	if o := settings.Options; o != (decision.Options{}) {
 		m.Options = &tenantryv1.DecisionOptions{

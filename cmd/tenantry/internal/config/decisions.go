@@ -14,6 +14,7 @@ type Decisions struct {
 	Unpriced  string `yaml:"unpriced" oneof:"deny|free" doc:"an operation without a cost: deny or free; with the preset saas, the default is free"`
 	Plan      bool   `yaml:"plan" doc:"the tenant's plan must cover the operation too"`
 	Unlimited bool   `yaml:"unlimited" doc:"a balance whose member unlimited is true covers any cost; with the preset saas or a payer other than user, the default is true"`
+	ConfirmNo bool   `yaml:"confirm_no" doc:"decide each no again as current, so that payments and invitations work at once"`
 }
 
 // The kinds and values that the section decisions depends on.
@@ -62,7 +63,7 @@ func (c *Config) DecisionOptions(set *kinds.Set) rpc.DecisionOptions {
 		o.Payer = rpc.PayerTenant
 	}
 	if role := set.Kind(kindRole); role != nil {
-		isNew := c.Kinds.isSaaS() || *d != defaultDecisions()
+		isNew := c.Kinds.isSaaS() || o != (rpc.DecisionOptions{})
 		o.Exceptions = role.NamesMember("except") || (isNew && role.MayHaveMember("except"))
 	}
 	return o

@@ -222,6 +222,7 @@ func (n *Node) newHandler(cfg *config.Config, version, peerSecret, address strin
 		AcceptPeer:     n.member.acceptPeer,
 		Proxy:          &passthrough{origin: n.origin, cache: n.cache, shard: n.member.shard},
 		ActiveStatuses: n.activeStatuses, Decisions: n.decisionOptions, Gateway: n.gateway,
+		ConfirmNo:  n.confirmsNo,
 		FoldTenant: cfg.Tenants.Case.Fold, FoldKey: n.foldKey, Spelling: n.spelling,
 		ResponseBytes: n.limits.responseBytes, ResponseRefused: n.refusals.tenant(limitResponses),
 		TenantRate: n.limits.requests, TenantRefused: n.refusals.tenant(limitTenantRate),

@@ -107,6 +107,8 @@ func (n *Node) activeStatuses() []string { return n.settings.Load().cfg.Kinds.Ac
 
 func (n *Node) decisionOptions() rpc.DecisionOptions { return n.settings.Load().decisions }
 
+func (n *Node) confirmsNo() bool { return n.settings.Load().cfg.Decisions.ConfirmNo }
+
 // kindsOfTopic is [kinds.Set.KindsOfTopic] for the kinds in force.
 func (n *Node) kindsOfTopic(topic string) []string {
 	return n.settings.Load().kinds.KindsOfTopic(topic)

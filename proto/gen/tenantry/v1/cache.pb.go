@@ -167,7 +167,11 @@ type GetRequest struct {
 	// Token of an earlier answer for the same entry. The new answer never has an
 	// older value. Empty means no bound. A token of another entry, or a
 	// malformed one, is an invalid_argument.
-	After         []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	// The answer shows every event that the bus acknowledged before the request, and
+	// every earlier COMMIT to a kind with tables. It is never STALE. A node before
+	// 0.4.0 ignores this field, so check `current` in the freshness.
+	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -244,6 +248,13 @@ func (x *GetRequest) GetAfter() []byte {
 	return nil
 }
 
+func (x *GetRequest) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
+}
+
 type GetResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The canonical JSON value, byte for byte. Never empty.
@@ -303,7 +314,9 @@ type BatchGetRequest struct {
 	// In any mix of kinds. Items may repeat. An invalid item fails alone.
 	Items []*BatchGetItem `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
 	// Default max_age of the items.
-	MaxAge        *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	// As in GetRequest, for all items.
+	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -359,6 +372,13 @@ func (x *BatchGetRequest) GetMaxAge() *durationpb.Duration {
 	return nil
 }
 
+func (x *BatchGetRequest) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
+}
+
 type BatchGetItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -368,7 +388,9 @@ type BatchGetItem struct {
 	// As in GetRequest.
 	MinVersion uint64 `protobuf:"varint,11,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
 	// As in GetRequest.
-	After         []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	// As in GetRequest.
+	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -436,6 +458,13 @@ func (x *BatchGetItem) GetAfter() []byte {
 		return x.After
 	}
 	return nil
+}
+
+func (x *BatchGetItem) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
 }
 
 type BatchGetResponse struct {
@@ -1042,7 +1071,7 @@ var File_tenantry_v1_cache_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_cache_proto_rawDesc = "" +
 	"\n" +
-	"\x17tenantry/v1/cache.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1btenantry/v1/freshness.proto\"\xb3\x02\n" +
+	"\x17tenantry/v1/cache.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1btenantry/v1/freshness.proto\"\xcd\x02\n" +
 	"\n" +
 	"GetRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x121\n" +
@@ -1052,15 +1081,17 @@ const file_tenantry_v1_cache_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x1f\n" +
 	"\vmin_version\x18\v \x01(\x04R\n" +
 	"minVersion\x12\x14\n" +
-	"\x05after\x18\f \x01(\fR\x05after\"Y\n" +
+	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
+	"\acurrent\x18\r \x01(\bR\acurrent\"Y\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x124\n" +
-	"\tfreshness\x18\x02 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\xce\x01\n" +
+	"\tfreshness\x18\x02 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\xe8\x01\n" +
 	"\x0fBatchGetRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12?\n" +
 	"\x05items\x18\x02 \x03(\v2\x19.tenantry.v1.BatchGetItemB\x0e\xbaH\v\x92\x01\b\x10\xe8\a\"\x03\xd8\x01\x03R\x05items\x12<\n" +
 	"\amax_age\x18\n" +
-	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\"\xf7\x01\n" +
+	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x18\n" +
+	"\acurrent\x18\r \x01(\bR\acurrent\"\x91\x02\n" +
 	"\fBatchGetItem\x121\n" +
 	"\x04kind\x18\x01 \x01(\tB\x1d\xbaH\x1ar\x182\x16^[A-Za-z0-9._-]{1,64}$R\x04kind\x12?\n" +
 	"\x03key\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x03key\x12<\n" +
@@ -1068,7 +1099,8 @@ const file_tenantry_v1_cache_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x1f\n" +
 	"\vmin_version\x18\v \x01(\x04R\n" +
 	"minVersion\x12\x14\n" +
-	"\x05after\x18\f \x01(\fR\x05after\"s\n" +
+	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
+	"\acurrent\x18\r \x01(\bR\acurrent\"s\n" +
 	"\x10BatchGetResponse\x125\n" +
 	"\aresults\x18\x01 \x03(\v2\x1b.tenantry.v1.BatchGetResultR\aresults\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +

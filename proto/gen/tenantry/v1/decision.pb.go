@@ -34,7 +34,9 @@ type AuthorizeManyRequest struct {
 	// As in CheckCreditsRequest. It applies to each operation.
 	Quantity *string `protobuf:"bytes,5,opt,name=quantity,proto3,oneof" json:"quantity,omitempty"`
 	// As in GetRequest.
-	MaxAge        *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	// As in GetRequest.
+	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -109,6 +111,13 @@ func (x *AuthorizeManyRequest) GetMaxAge() *durationpb.Duration {
 		return x.MaxAge
 	}
 	return nil
+}
+
+func (x *AuthorizeManyRequest) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
 }
 
 type AuthorizeManyResponse struct {
@@ -247,7 +256,7 @@ var File_tenantry_v1_decision_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_decision_proto_rawDesc = "" +
 	"\n" +
-	"\x1atenantry/v1/decision.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1btenantry/v1/freshness.proto\"\x84\x03\n" +
+	"\x1atenantry/v1/decision.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1btenantry/v1/freshness.proto\"\x9e\x03\n" +
 	"\x14AuthorizeManyRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12F\n" +
 	"\auser_id\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x06userId\x12W\n" +
@@ -257,7 +266,8 @@ const file_tenantry_v1_decision_proto_rawDesc = "" +
 	"\fskip_credits\x18\x04 \x01(\bR\vskipCredits\x12\x1f\n" +
 	"\bquantity\x18\x05 \x01(\tH\x00R\bquantity\x88\x01\x01\x12<\n" +
 	"\amax_age\x18\n" +
-	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAgeB\v\n" +
+	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x18\n" +
+	"\acurrent\x18\r \x01(\bR\acurrentB\v\n" +
 	"\t_quantity\"\x89\x01\n" +
 	"\x15AuthorizeManyResponse\x12:\n" +
 	"\aresults\x18\x01 \x03(\v2 .tenantry.v1.AuthorizeManyResultR\aresults\x124\n" +

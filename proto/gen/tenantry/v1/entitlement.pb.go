@@ -36,7 +36,9 @@ type CheckCreditsRequest struct {
 	// As in GetRequest.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
 	// As in GetRequest.
-	After         []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	// As in GetRequest.
+	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,6 +113,13 @@ func (x *CheckCreditsRequest) GetAfter() []byte {
 		return x.After
 	}
 	return nil
+}
+
+func (x *CheckCreditsRequest) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
 }
 
 type CheckCreditsResponse struct {
@@ -217,7 +226,9 @@ type AuthorizeRequest struct {
 	// As in GetRequest.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
 	// As in GetRequest.
-	After         []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	// As in GetRequest.
+	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -299,6 +310,13 @@ func (x *AuthorizeRequest) GetAfter() []byte {
 		return x.After
 	}
 	return nil
+}
+
+func (x *AuthorizeRequest) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
 }
 
 type AuthorizeResponse struct {
@@ -403,7 +421,9 @@ type GetRolePermissionsRequest struct {
 	// As in GetRequest.
 	MinVersion uint64 `protobuf:"varint,11,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
 	// As in GetRequest.
-	After         []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	// As in GetRequest.
+	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -471,6 +491,13 @@ func (x *GetRolePermissionsRequest) GetAfter() []byte {
 		return x.After
 	}
 	return nil
+}
+
+func (x *GetRolePermissionsRequest) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
 }
 
 type GetRolePermissionsResponse struct {
@@ -543,7 +570,9 @@ type GetUserStatusRequest struct {
 	// As in GetRequest.
 	MinVersion uint64 `protobuf:"varint,11,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
 	// As in GetRequest.
-	After         []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	// As in GetRequest.
+	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -611,6 +640,13 @@ func (x *GetUserStatusRequest) GetAfter() []byte {
 		return x.After
 	}
 	return nil
+}
+
+func (x *GetUserStatusRequest) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
 }
 
 type GetUserStatusResponse struct {
@@ -692,7 +728,9 @@ type GetUserProfileRequest struct {
 	// As in GetRequest.
 	MinVersion uint64 `protobuf:"varint,11,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
 	// As in GetRequest.
-	After         []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	// As in GetRequest.
+	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -762,6 +800,13 @@ func (x *GetUserProfileRequest) GetAfter() []byte {
 	return nil
 }
 
+func (x *GetUserProfileRequest) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
+}
+
 type GetUserProfileResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The origin's JSON document, byte for byte.
@@ -824,7 +869,9 @@ type GetHierarchyRequest struct {
 	// As in GetRequest.
 	MinVersion uint64 `protobuf:"varint,11,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
 	// As in GetRequest.
-	After         []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	// As in GetRequest.
+	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -894,6 +941,13 @@ func (x *GetHierarchyRequest) GetAfter() []byte {
 	return nil
 }
 
+func (x *GetHierarchyRequest) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
+}
+
 type GetHierarchyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The origin's JSON document, byte for byte.
@@ -956,7 +1010,9 @@ type GetConfigRequest struct {
 	// As in GetRequest.
 	MinVersion uint64 `protobuf:"varint,11,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
 	// As in GetRequest.
-	After         []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
+	// As in GetRequest.
+	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1026,6 +1082,13 @@ func (x *GetConfigRequest) GetAfter() []byte {
 	return nil
 }
 
+func (x *GetConfigRequest) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
+}
+
 type GetConfigResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1091,7 +1154,7 @@ var File_tenantry_v1_entitlement_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	"\n" +
-	"\x1dtenantry/v1/entitlement.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1btenantry/v1/freshness.proto\"\xed\x02\n" +
+	"\x1dtenantry/v1/entitlement.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1btenantry/v1/freshness.proto\"\x87\x03\n" +
 	"\x13CheckCreditsRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12K\n" +
 	"\toperation\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\toperation\x12I\n" +
@@ -1099,7 +1162,8 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	"\bquantity\x18\x04 \x01(\tH\x00R\bquantity\x88\x01\x01\x12<\n" +
 	"\amax_age\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x14\n" +
-	"\x05after\x18\f \x01(\fR\x05afterB\v\n" +
+	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
+	"\acurrent\x18\r \x01(\bR\acurrentB\v\n" +
 	"\t_quantity\"\xed\x01\n" +
 	"\x14CheckCreditsResponse\x12\x1c\n" +
 	"\toperation\x18\x01 \x01(\tR\toperation\x12\x1f\n" +
@@ -1109,7 +1173,7 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	"can_afford\x18\x03 \x01(\bR\tcanAfford\x12+\n" +
 	"\x11available_credits\x18\x04 \x01(\tR\x10availableCredits\x124\n" +
 	"\tfreshness\x18\x05 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\x12\x14\n" +
-	"\x05rules\x18\x06 \x01(\rR\x05rules\"\x8a\x03\n" +
+	"\x05rules\x18\x06 \x01(\rR\x05rules\"\xa4\x03\n" +
 	"\x10AuthorizeRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12F\n" +
 	"\auser_id\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x06userId\x12K\n" +
@@ -1118,7 +1182,8 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	"\bquantity\x18\x05 \x01(\tH\x00R\bquantity\x88\x01\x01\x12<\n" +
 	"\amax_age\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x14\n" +
-	"\x05after\x18\f \x01(\fR\x05afterB\v\n" +
+	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
+	"\acurrent\x18\r \x01(\bR\acurrentB\v\n" +
 	"\t_quantity\"\xe1\x01\n" +
 	"\x11AuthorizeResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x18\n" +
@@ -1127,7 +1192,7 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	"creditCost\x12+\n" +
 	"\x11available_credits\x18\x04 \x01(\tR\x10availableCredits\x124\n" +
 	"\tfreshness\x18\x05 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\x12\x14\n" +
-	"\x05rules\x18\x06 \x01(\rR\x05rules\"\x96\x02\n" +
+	"\x05rules\x18\x06 \x01(\rR\x05rules\"\xb0\x02\n" +
 	"\x19GetRolePermissionsRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12F\n" +
 	"\arole_id\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x06roleId\x12<\n" +
@@ -1135,11 +1200,12 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x1f\n" +
 	"\vmin_version\x18\v \x01(\x04R\n" +
 	"minVersion\x12\x14\n" +
-	"\x05after\x18\f \x01(\fR\x05after\"\x8d\x01\n" +
+	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
+	"\acurrent\x18\r \x01(\bR\acurrent\"\x8d\x01\n" +
 	"\x1aGetRolePermissionsResponse\x12\x17\n" +
 	"\arole_id\x18\x01 \x01(\tR\x06roleId\x12 \n" +
 	"\vpermissions\x18\x02 \x03(\tR\vpermissions\x124\n" +
-	"\tfreshness\x18\x03 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\x91\x02\n" +
+	"\tfreshness\x18\x03 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\xab\x02\n" +
 	"\x14GetUserStatusRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12F\n" +
 	"\auser_id\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x06userId\x12<\n" +
@@ -1147,12 +1213,13 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x1f\n" +
 	"\vmin_version\x18\v \x01(\x04R\n" +
 	"minVersion\x12\x14\n" +
-	"\x05after\x18\f \x01(\fR\x05after\"\x94\x01\n" +
+	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
+	"\acurrent\x18\r \x01(\bR\acurrent\"\x94\x01\n" +
 	"\x15GetUserStatusResponse\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\x12\x16\n" +
 	"\x06status\x18\x02 \x01(\tR\x06status\x12\x14\n" +
 	"\x05roles\x18\x03 \x03(\tR\x05roles\x124\n" +
-	"\tfreshness\x18\x04 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\x92\x02\n" +
+	"\tfreshness\x18\x04 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\xac\x02\n" +
 	"\x15GetUserProfileRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12F\n" +
 	"\auser_id\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x06userId\x12<\n" +
@@ -1160,10 +1227,11 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x1f\n" +
 	"\vmin_version\x18\v \x01(\x04R\n" +
 	"minVersion\x12\x14\n" +
-	"\x05after\x18\f \x01(\fR\x05after\"d\n" +
+	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
+	"\acurrent\x18\r \x01(\bR\acurrent\"d\n" +
 	"\x16GetUserProfileResponse\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x124\n" +
-	"\tfreshness\x18\x02 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\x94\x02\n" +
+	"\tfreshness\x18\x02 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\xae\x02\n" +
 	"\x13GetHierarchyRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12J\n" +
 	"\tentity_id\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\bentityId\x12<\n" +
@@ -1171,10 +1239,11 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x1f\n" +
 	"\vmin_version\x18\v \x01(\x04R\n" +
 	"minVersion\x12\x14\n" +
-	"\x05after\x18\f \x01(\fR\x05after\"b\n" +
+	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
+	"\acurrent\x18\r \x01(\bR\acurrent\"b\n" +
 	"\x14GetHierarchyResponse\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x124\n" +
-	"\tfreshness\x18\x02 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\x88\x02\n" +
+	"\tfreshness\x18\x02 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\xa2\x02\n" +
 	"\x10GetConfigRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12A\n" +
 	"\x04name\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x04name\x12<\n" +
@@ -1182,7 +1251,8 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x1f\n" +
 	"\vmin_version\x18\v \x01(\x04R\n" +
 	"minVersion\x12\x14\n" +
-	"\x05after\x18\f \x01(\fR\x05after\"s\n" +
+	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
+	"\acurrent\x18\r \x01(\bR\acurrent\"s\n" +
 	"\x11GetConfigResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x124\n" +

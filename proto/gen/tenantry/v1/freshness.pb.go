@@ -178,7 +178,10 @@ type Freshness struct {
 	// Epoch of the ring of the node that answered. Nodes with the same epoch have
 	// the same ring. 0 if the node had no ring yet, and in the results of a batch,
 	// because the batch response has it.
-	Epoch         uint64 `protobuf:"fixed64,8,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Epoch uint64 `protobuf:"fixed64,8,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The answer is current, as in GetRequest. If a request for such an answer gets
+	// false, the node is older: ask again with a max_age of 0 s.
+	Current       bool `protobuf:"varint,9,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,11 +272,18 @@ func (x *Freshness) GetEpoch() uint64 {
 	return 0
 }
 
+func (x *Freshness) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
+}
+
 var File_tenantry_v1_freshness_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_freshness_proto_rawDesc = "" +
 	"\n" +
-	"\x1btenantry/v1/freshness.proto\x12\vtenantry.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xdf\x03\n" +
+	"\x1btenantry/v1/freshness.proto\x12\vtenantry.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf9\x03\n" +
 	"\tFreshness\x122\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1c.tenantry.v1.Freshness.StateR\x05state\x125\n" +
 	"\x06source\x18\x02 \x01(\x0e2\x1d.tenantry.v1.Freshness.SourceR\x06source\x12+\n" +
@@ -282,7 +292,8 @@ const file_tenantry_v1_freshness_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04H\x00R\aversion\x88\x01\x01\x12\x14\n" +
 	"\x05token\x18\x06 \x01(\fR\x05token\x12\x12\n" +
 	"\x04node\x18\a \x01(\tR\x04node\x12\x14\n" +
-	"\x05epoch\x18\b \x01(\x06R\x05epoch\"E\n" +
+	"\x05epoch\x18\b \x01(\x06R\x05epoch\x12\x18\n" +
+	"\acurrent\x18\t \x01(\bR\acurrent\"E\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\t\n" +
 	"\x05FRESH\x10\x01\x12\x0f\n" +

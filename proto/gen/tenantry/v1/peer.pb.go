@@ -78,7 +78,7 @@ func (x PeerQuestion_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PeerQuestion_Type.Descriptor instead.
 func (PeerQuestion_Type) EnumDescriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{2, 0}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{3, 0}
 }
 
 type Entry_Form int32
@@ -134,7 +134,7 @@ func (x Entry_Form) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Entry_Form.Descriptor instead.
 func (Entry_Form) EnumDescriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{11, 0}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{12, 0}
 }
 
 type PeerServiceGetRequest struct {
@@ -251,8 +251,11 @@ type PeerRead struct {
 	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
 	// W3C trace context of the read. Empty if it has none. The reads of a call
 	// may belong to different traces.
-	Traceparent   string `protobuf:"bytes,13,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
-	Tracestate    string `protobuf:"bytes,14,opt,name=tracestate,proto3" json:"tracestate,omitempty"`
+	Traceparent string `protobuf:"bytes,13,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Tracestate  string `protobuf:"bytes,14,opt,name=tracestate,proto3" json:"tracestate,omitempty"`
+	// Asks for a current answer. max_age is then 0 s, for a node that does not know
+	// this field. Other nodes ignore it.
+	Current       *PeerCurrent `protobuf:"bytes,15,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -371,6 +374,59 @@ func (x *PeerRead) GetTracestate() string {
 	return ""
 }
 
+func (x *PeerRead) GetCurrent() *PeerCurrent {
+	if x != nil {
+		return x.Current
+	}
+	return nil
+}
+
+// PeerCurrent marks a read whose client asked for a current answer.
+type PeerCurrent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The max_age that the client set, if any.
+	MaxAge        *durationpb.Duration `protobuf:"bytes,1,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerCurrent) Reset() {
+	*x = PeerCurrent{}
+	mi := &file_tenantry_v1_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerCurrent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerCurrent) ProtoMessage() {}
+
+func (x *PeerCurrent) ProtoReflect() protoreflect.Message {
+	mi := &file_tenantry_v1_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerCurrent.ProtoReflect.Descriptor instead.
+func (*PeerCurrent) Descriptor() ([]byte, []int) {
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PeerCurrent) GetMaxAge() *durationpb.Duration {
+	if x != nil {
+		return x.MaxAge
+	}
+	return nil
+}
+
 // PeerQuestion is a question of EntitlementService.
 type PeerQuestion struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -388,7 +444,7 @@ type PeerQuestion struct {
 
 func (x *PeerQuestion) Reset() {
 	*x = PeerQuestion{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[2]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -400,7 +456,7 @@ func (x *PeerQuestion) String() string {
 func (*PeerQuestion) ProtoMessage() {}
 
 func (x *PeerQuestion) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[2]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -413,7 +469,7 @@ func (x *PeerQuestion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerQuestion.ProtoReflect.Descriptor instead.
 func (*PeerQuestion) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{2}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PeerQuestion) GetType() PeerQuestion_Type {
@@ -464,7 +520,7 @@ type PeerVerdict struct {
 
 func (x *PeerVerdict) Reset() {
 	*x = PeerVerdict{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[3]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -476,7 +532,7 @@ func (x *PeerVerdict) String() string {
 func (*PeerVerdict) ProtoMessage() {}
 
 func (x *PeerVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[3]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -489,7 +545,7 @@ func (x *PeerVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerVerdict.ProtoReflect.Descriptor instead.
 func (*PeerVerdict) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{3}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PeerVerdict) GetReasons() []string {
@@ -530,7 +586,7 @@ type PeerServiceGetResponse struct {
 
 func (x *PeerServiceGetResponse) Reset() {
 	*x = PeerServiceGetResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[4]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +598,7 @@ func (x *PeerServiceGetResponse) String() string {
 func (*PeerServiceGetResponse) ProtoMessage() {}
 
 func (x *PeerServiceGetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[4]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +611,7 @@ func (x *PeerServiceGetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerServiceGetResponse.ProtoReflect.Descriptor instead.
 func (*PeerServiceGetResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{4}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *PeerServiceGetResponse) GetResults() []*PeerResult {
@@ -612,7 +668,7 @@ type PeerResult struct {
 
 func (x *PeerResult) Reset() {
 	*x = PeerResult{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[5]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -624,7 +680,7 @@ func (x *PeerResult) String() string {
 func (*PeerResult) ProtoMessage() {}
 
 func (x *PeerResult) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[5]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -637,7 +693,7 @@ func (x *PeerResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerResult.ProtoReflect.Descriptor instead.
 func (*PeerResult) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{5}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PeerResult) GetResult() *BatchGetResult {
@@ -708,7 +764,7 @@ type PeerSide struct {
 
 func (x *PeerSide) Reset() {
 	*x = PeerSide{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[6]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -720,7 +776,7 @@ func (x *PeerSide) String() string {
 func (*PeerSide) ProtoMessage() {}
 
 func (x *PeerSide) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[6]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -733,7 +789,7 @@ func (x *PeerSide) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSide.ProtoReflect.Descriptor instead.
 func (*PeerSide) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PeerSide) GetValue() []byte {
@@ -763,7 +819,7 @@ type PeekRequest struct {
 
 func (x *PeekRequest) Reset() {
 	*x = PeekRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[7]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -775,7 +831,7 @@ func (x *PeekRequest) String() string {
 func (*PeekRequest) ProtoMessage() {}
 
 func (x *PeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[7]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -788,7 +844,7 @@ func (x *PeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekRequest.ProtoReflect.Descriptor instead.
 func (*PeekRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PeekRequest) GetNode() string {
@@ -825,7 +881,7 @@ type PeekItem struct {
 
 func (x *PeekItem) Reset() {
 	*x = PeekItem{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[8]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -837,7 +893,7 @@ func (x *PeekItem) String() string {
 func (*PeekItem) ProtoMessage() {}
 
 func (x *PeekItem) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[8]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -850,7 +906,7 @@ func (x *PeekItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekItem.ProtoReflect.Descriptor instead.
 func (*PeekItem) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PeekItem) GetKind() string {
@@ -884,7 +940,7 @@ type PeekResponse struct {
 
 func (x *PeekResponse) Reset() {
 	*x = PeekResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[9]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -896,7 +952,7 @@ func (x *PeekResponse) String() string {
 func (*PeekResponse) ProtoMessage() {}
 
 func (x *PeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[9]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -909,7 +965,7 @@ func (x *PeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekResponse.ProtoReflect.Descriptor instead.
 func (*PeekResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PeekResponse) GetResults() []*PeekResult {
@@ -931,7 +987,7 @@ type PeekResult struct {
 
 func (x *PeekResult) Reset() {
 	*x = PeekResult{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[10]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -943,7 +999,7 @@ func (x *PeekResult) String() string {
 func (*PeekResult) ProtoMessage() {}
 
 func (x *PeekResult) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[10]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -956,7 +1012,7 @@ func (x *PeekResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekResult.ProtoReflect.Descriptor instead.
 func (*PeekResult) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PeekResult) GetEntry() *Entry {
@@ -1013,7 +1069,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[11]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1025,7 +1081,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[11]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1038,7 +1094,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Entry) GetKey() string {
@@ -1153,7 +1209,7 @@ type KindDefinition struct {
 
 func (x *KindDefinition) Reset() {
 	*x = KindDefinition{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[12]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1221,7 @@ func (x *KindDefinition) String() string {
 func (*KindDefinition) ProtoMessage() {}
 
 func (x *KindDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[12]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1234,7 @@ func (x *KindDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindDefinition.ProtoReflect.Descriptor instead.
 func (*KindDefinition) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *KindDefinition) GetName() string {
@@ -1210,7 +1266,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[13]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1222,7 +1278,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[13]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1235,7 +1291,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ExportRequest) GetNode() string {
@@ -1283,7 +1339,7 @@ type ExportResponse struct {
 
 func (x *ExportResponse) Reset() {
 	*x = ExportResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[14]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1351,7 @@ func (x *ExportResponse) String() string {
 func (*ExportResponse) ProtoMessage() {}
 
 func (x *ExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[14]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1364,7 @@ func (x *ExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse.ProtoReflect.Descriptor instead.
 func (*ExportResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ExportResponse) GetPart() isExportResponse_Part {
@@ -1379,7 +1435,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[15]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1391,7 +1447,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[15]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1404,7 +1460,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FenceRequest) GetNode() string {
@@ -1431,7 +1487,7 @@ type FenceResponse struct {
 
 func (x *FenceResponse) Reset() {
 	*x = FenceResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1499,7 @@ func (x *FenceResponse) String() string {
 func (*FenceResponse) ProtoMessage() {}
 
 func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1512,7 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
 func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FenceResponse) GetTenants() []string {
@@ -1478,7 +1534,7 @@ type ActivityRequest struct {
 
 func (x *ActivityRequest) Reset() {
 	*x = ActivityRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1546,7 @@ func (x *ActivityRequest) String() string {
 func (*ActivityRequest) ProtoMessage() {}
 
 func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1559,7 @@ func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityRequest.ProtoReflect.Descriptor instead.
 func (*ActivityRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ActivityRequest) GetNode() string {
@@ -1535,7 +1591,7 @@ type TenantActivity struct {
 
 func (x *TenantActivity) Reset() {
 	*x = TenantActivity{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1603,7 @@ func (x *TenantActivity) String() string {
 func (*TenantActivity) ProtoMessage() {}
 
 func (x *TenantActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1616,7 @@ func (x *TenantActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantActivity.ProtoReflect.Descriptor instead.
 func (*TenantActivity) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TenantActivity) GetTenant() string {
@@ -1592,7 +1648,7 @@ type ActivityResponse struct {
 
 func (x *ActivityResponse) Reset() {
 	*x = ActivityResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1604,7 +1660,7 @@ func (x *ActivityResponse) String() string {
 func (*ActivityResponse) ProtoMessage() {}
 
 func (x *ActivityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1617,7 +1673,7 @@ func (x *ActivityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityResponse.ProtoReflect.Descriptor instead.
 func (*ActivityResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 type TenantStatesRequest struct {
@@ -1650,7 +1706,7 @@ type TenantStatesRequest struct {
 
 func (x *TenantStatesRequest) Reset() {
 	*x = TenantStatesRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1662,7 +1718,7 @@ func (x *TenantStatesRequest) String() string {
 func (*TenantStatesRequest) ProtoMessage() {}
 
 func (x *TenantStatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1675,7 +1731,7 @@ func (x *TenantStatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantStatesRequest.ProtoReflect.Descriptor instead.
 func (*TenantStatesRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TenantStatesRequest) GetNode() string {
@@ -1740,7 +1796,7 @@ type TenantStatesResponse struct {
 
 func (x *TenantStatesResponse) Reset() {
 	*x = TenantStatesResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1752,7 +1808,7 @@ func (x *TenantStatesResponse) String() string {
 func (*TenantStatesResponse) ProtoMessage() {}
 
 func (x *TenantStatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1765,7 +1821,7 @@ func (x *TenantStatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantStatesResponse.ProtoReflect.Descriptor instead.
 func (*TenantStatesResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TenantStatesResponse) GetStates() []TenantState {
@@ -1792,7 +1848,7 @@ type TenantsRequest struct {
 
 func (x *TenantsRequest) Reset() {
 	*x = TenantsRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +1860,7 @@ func (x *TenantsRequest) String() string {
 func (*TenantsRequest) ProtoMessage() {}
 
 func (x *TenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +1873,7 @@ func (x *TenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantsRequest.ProtoReflect.Descriptor instead.
 func (*TenantsRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TenantsRequest) GetNode() string {
@@ -1837,7 +1893,7 @@ type TenantsResponse struct {
 
 func (x *TenantsResponse) Reset() {
 	*x = TenantsResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +1905,7 @@ func (x *TenantsResponse) String() string {
 func (*TenantsResponse) ProtoMessage() {}
 
 func (x *TenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +1918,7 @@ func (x *TenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantsResponse.ProtoReflect.Descriptor instead.
 func (*TenantsResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TenantsResponse) GetTenants() []*TenantActivity {
@@ -1890,7 +1946,7 @@ type KeysRequest struct {
 
 func (x *KeysRequest) Reset() {
 	*x = KeysRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1902,7 +1958,7 @@ func (x *KeysRequest) String() string {
 func (*KeysRequest) ProtoMessage() {}
 
 func (x *KeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1915,7 +1971,7 @@ func (x *KeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysRequest.ProtoReflect.Descriptor instead.
 func (*KeysRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *KeysRequest) GetNode() string {
@@ -1972,7 +2028,7 @@ type KeysResponse struct {
 
 func (x *KeysResponse) Reset() {
 	*x = KeysResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1984,7 +2040,7 @@ func (x *KeysResponse) String() string {
 func (*KeysResponse) ProtoMessage() {}
 
 func (x *KeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1997,7 +2053,7 @@ func (x *KeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysResponse.ProtoReflect.Descriptor instead.
 func (*KeysResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *KeysResponse) GetKeys() []string {
@@ -2030,7 +2086,7 @@ type ExportResponse_Start struct {
 
 func (x *ExportResponse_Start) Reset() {
 	*x = ExportResponse_Start{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2042,7 +2098,7 @@ func (x *ExportResponse_Start) String() string {
 func (*ExportResponse_Start) ProtoMessage() {}
 
 func (x *ExportResponse_Start) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2055,7 +2111,7 @@ func (x *ExportResponse_Start) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_Start.ProtoReflect.Descriptor instead.
 func (*ExportResponse_Start) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{14, 0}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15, 0}
 }
 
 func (x *ExportResponse_Start) GetNode() string {
@@ -2090,7 +2146,7 @@ type ExportResponse_Page struct {
 
 func (x *ExportResponse_Page) Reset() {
 	*x = ExportResponse_Page{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2102,7 +2158,7 @@ func (x *ExportResponse_Page) String() string {
 func (*ExportResponse_Page) ProtoMessage() {}
 
 func (x *ExportResponse_Page) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2115,7 +2171,7 @@ func (x *ExportResponse_Page) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_Page.ProtoReflect.Descriptor instead.
 func (*ExportResponse_Page) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{14, 1}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15, 1}
 }
 
 func (x *ExportResponse_Page) GetKind() string {
@@ -2153,7 +2209,7 @@ type ExportResponse_End struct {
 
 func (x *ExportResponse_End) Reset() {
 	*x = ExportResponse_End{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2165,7 +2221,7 @@ func (x *ExportResponse_End) String() string {
 func (*ExportResponse_End) ProtoMessage() {}
 
 func (x *ExportResponse_End) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2178,7 +2234,7 @@ func (x *ExportResponse_End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_End.ProtoReflect.Descriptor instead.
 func (*ExportResponse_End) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{14, 2}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15, 2}
 }
 
 func (x *ExportResponse_End) GetComplete() []*ExportResponse_Completeness {
@@ -2224,7 +2280,7 @@ type ExportResponse_List struct {
 
 func (x *ExportResponse_List) Reset() {
 	*x = ExportResponse_List{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[29]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2292,7 @@ func (x *ExportResponse_List) String() string {
 func (*ExportResponse_List) ProtoMessage() {}
 
 func (x *ExportResponse_List) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[29]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2305,7 @@ func (x *ExportResponse_List) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_List.ProtoReflect.Descriptor instead.
 func (*ExportResponse_List) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{14, 3}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15, 3}
 }
 
 func (x *ExportResponse_List) GetKind() string {
@@ -2289,7 +2345,7 @@ type ExportResponse_Completeness struct {
 
 func (x *ExportResponse_Completeness) Reset() {
 	*x = ExportResponse_Completeness{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[30]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2301,7 +2357,7 @@ func (x *ExportResponse_Completeness) String() string {
 func (*ExportResponse_Completeness) ProtoMessage() {}
 
 func (x *ExportResponse_Completeness) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[30]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2314,7 +2370,7 @@ func (x *ExportResponse_Completeness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_Completeness.ProtoReflect.Descriptor instead.
 func (*ExportResponse_Completeness) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{14, 4}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15, 4}
 }
 
 func (x *ExportResponse_Completeness) GetKind() string {
@@ -2355,7 +2411,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x06R\x05epoch\x12+\n" +
 	"\x05reads\x18\x03 \x03(\v2\x15.tenantry.v1.PeerReadR\x05reads\x12\x17\n" +
 	"\ano_wait\x18\x04 \x01(\bR\x06noWait\x12\x18\n" +
-	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\x97\x03\n" +
+	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\xcb\x03\n" +
 	"\bPeerRead\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
@@ -2373,7 +2429,10 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\vtraceparent\x18\r \x01(\tR\vtraceparent\x12\x1e\n" +
 	"\n" +
 	"tracestate\x18\x0e \x01(\tR\n" +
-	"tracestate\"\x9c\x02\n" +
+	"tracestate\x122\n" +
+	"\acurrent\x18\x0f \x01(\v2\x18.tenantry.v1.PeerCurrentR\acurrent\"A\n" +
+	"\vPeerCurrent\x122\n" +
+	"\amax_age\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\"\x9c\x02\n" +
 	"\fPeerQuestion\x122\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1e.tenantry.v1.PeerQuestion.TypeR\x04type\x12\x1c\n" +
 	"\toperation\x18\x02 \x01(\tR\toperation\x12\x17\n" +
@@ -2550,100 +2609,103 @@ func file_tenantry_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_tenantry_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_tenantry_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_tenantry_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_tenantry_v1_peer_proto_goTypes = []any{
 	(PeerQuestion_Type)(0),              // 0: tenantry.v1.PeerQuestion.Type
 	(Entry_Form)(0),                     // 1: tenantry.v1.Entry.Form
 	(*PeerServiceGetRequest)(nil),       // 2: tenantry.v1.PeerServiceGetRequest
 	(*PeerRead)(nil),                    // 3: tenantry.v1.PeerRead
-	(*PeerQuestion)(nil),                // 4: tenantry.v1.PeerQuestion
-	(*PeerVerdict)(nil),                 // 5: tenantry.v1.PeerVerdict
-	(*PeerServiceGetResponse)(nil),      // 6: tenantry.v1.PeerServiceGetResponse
-	(*PeerResult)(nil),                  // 7: tenantry.v1.PeerResult
-	(*PeerSide)(nil),                    // 8: tenantry.v1.PeerSide
-	(*PeekRequest)(nil),                 // 9: tenantry.v1.PeekRequest
-	(*PeekItem)(nil),                    // 10: tenantry.v1.PeekItem
-	(*PeekResponse)(nil),                // 11: tenantry.v1.PeekResponse
-	(*PeekResult)(nil),                  // 12: tenantry.v1.PeekResult
-	(*Entry)(nil),                       // 13: tenantry.v1.Entry
-	(*KindDefinition)(nil),              // 14: tenantry.v1.KindDefinition
-	(*ExportRequest)(nil),               // 15: tenantry.v1.ExportRequest
-	(*ExportResponse)(nil),              // 16: tenantry.v1.ExportResponse
-	(*FenceRequest)(nil),                // 17: tenantry.v1.FenceRequest
-	(*FenceResponse)(nil),               // 18: tenantry.v1.FenceResponse
-	(*ActivityRequest)(nil),             // 19: tenantry.v1.ActivityRequest
-	(*TenantActivity)(nil),              // 20: tenantry.v1.TenantActivity
-	(*ActivityResponse)(nil),            // 21: tenantry.v1.ActivityResponse
-	(*TenantStatesRequest)(nil),         // 22: tenantry.v1.TenantStatesRequest
-	(*TenantStatesResponse)(nil),        // 23: tenantry.v1.TenantStatesResponse
-	(*TenantsRequest)(nil),              // 24: tenantry.v1.TenantsRequest
-	(*TenantsResponse)(nil),             // 25: tenantry.v1.TenantsResponse
-	(*KeysRequest)(nil),                 // 26: tenantry.v1.KeysRequest
-	(*KeysResponse)(nil),                // 27: tenantry.v1.KeysResponse
-	(*ExportResponse_Start)(nil),        // 28: tenantry.v1.ExportResponse.Start
-	(*ExportResponse_Page)(nil),         // 29: tenantry.v1.ExportResponse.Page
-	(*ExportResponse_End)(nil),          // 30: tenantry.v1.ExportResponse.End
-	(*ExportResponse_List)(nil),         // 31: tenantry.v1.ExportResponse.List
-	(*ExportResponse_Completeness)(nil), // 32: tenantry.v1.ExportResponse.Completeness
-	(*durationpb.Duration)(nil),         // 33: google.protobuf.Duration
-	(*BatchGetResult)(nil),              // 34: tenantry.v1.BatchGetResult
-	(Freshness_State)(0),                // 35: tenantry.v1.Freshness.State
-	(TenantState)(0),                    // 36: tenantry.v1.TenantState
+	(*PeerCurrent)(nil),                 // 4: tenantry.v1.PeerCurrent
+	(*PeerQuestion)(nil),                // 5: tenantry.v1.PeerQuestion
+	(*PeerVerdict)(nil),                 // 6: tenantry.v1.PeerVerdict
+	(*PeerServiceGetResponse)(nil),      // 7: tenantry.v1.PeerServiceGetResponse
+	(*PeerResult)(nil),                  // 8: tenantry.v1.PeerResult
+	(*PeerSide)(nil),                    // 9: tenantry.v1.PeerSide
+	(*PeekRequest)(nil),                 // 10: tenantry.v1.PeekRequest
+	(*PeekItem)(nil),                    // 11: tenantry.v1.PeekItem
+	(*PeekResponse)(nil),                // 12: tenantry.v1.PeekResponse
+	(*PeekResult)(nil),                  // 13: tenantry.v1.PeekResult
+	(*Entry)(nil),                       // 14: tenantry.v1.Entry
+	(*KindDefinition)(nil),              // 15: tenantry.v1.KindDefinition
+	(*ExportRequest)(nil),               // 16: tenantry.v1.ExportRequest
+	(*ExportResponse)(nil),              // 17: tenantry.v1.ExportResponse
+	(*FenceRequest)(nil),                // 18: tenantry.v1.FenceRequest
+	(*FenceResponse)(nil),               // 19: tenantry.v1.FenceResponse
+	(*ActivityRequest)(nil),             // 20: tenantry.v1.ActivityRequest
+	(*TenantActivity)(nil),              // 21: tenantry.v1.TenantActivity
+	(*ActivityResponse)(nil),            // 22: tenantry.v1.ActivityResponse
+	(*TenantStatesRequest)(nil),         // 23: tenantry.v1.TenantStatesRequest
+	(*TenantStatesResponse)(nil),        // 24: tenantry.v1.TenantStatesResponse
+	(*TenantsRequest)(nil),              // 25: tenantry.v1.TenantsRequest
+	(*TenantsResponse)(nil),             // 26: tenantry.v1.TenantsResponse
+	(*KeysRequest)(nil),                 // 27: tenantry.v1.KeysRequest
+	(*KeysResponse)(nil),                // 28: tenantry.v1.KeysResponse
+	(*ExportResponse_Start)(nil),        // 29: tenantry.v1.ExportResponse.Start
+	(*ExportResponse_Page)(nil),         // 30: tenantry.v1.ExportResponse.Page
+	(*ExportResponse_End)(nil),          // 31: tenantry.v1.ExportResponse.End
+	(*ExportResponse_List)(nil),         // 32: tenantry.v1.ExportResponse.List
+	(*ExportResponse_Completeness)(nil), // 33: tenantry.v1.ExportResponse.Completeness
+	(*durationpb.Duration)(nil),         // 34: google.protobuf.Duration
+	(*BatchGetResult)(nil),              // 35: tenantry.v1.BatchGetResult
+	(Freshness_State)(0),                // 36: tenantry.v1.Freshness.State
+	(TenantState)(0),                    // 37: tenantry.v1.TenantState
 }
 var file_tenantry_v1_peer_proto_depIdxs = []int32{
 	3,  // 0: tenantry.v1.PeerServiceGetRequest.reads:type_name -> tenantry.v1.PeerRead
-	4,  // 1: tenantry.v1.PeerRead.question:type_name -> tenantry.v1.PeerQuestion
-	33, // 2: tenantry.v1.PeerRead.max_age:type_name -> google.protobuf.Duration
-	0,  // 3: tenantry.v1.PeerQuestion.type:type_name -> tenantry.v1.PeerQuestion.Type
-	7,  // 4: tenantry.v1.PeerServiceGetResponse.results:type_name -> tenantry.v1.PeerResult
-	34, // 5: tenantry.v1.PeerResult.result:type_name -> tenantry.v1.BatchGetResult
-	5,  // 6: tenantry.v1.PeerResult.verdict:type_name -> tenantry.v1.PeerVerdict
-	8,  // 7: tenantry.v1.PeerResult.origin_side:type_name -> tenantry.v1.PeerSide
-	10, // 8: tenantry.v1.PeekRequest.items:type_name -> tenantry.v1.PeekItem
-	12, // 9: tenantry.v1.PeekResponse.results:type_name -> tenantry.v1.PeekResult
-	13, // 10: tenantry.v1.PeekResult.entry:type_name -> tenantry.v1.Entry
-	35, // 11: tenantry.v1.PeekResult.state:type_name -> tenantry.v1.Freshness.State
-	1,  // 12: tenantry.v1.Entry.form:type_name -> tenantry.v1.Entry.Form
-	33, // 13: tenantry.v1.Entry.age:type_name -> google.protobuf.Duration
-	33, // 14: tenantry.v1.Entry.lag:type_name -> google.protobuf.Duration
-	33, // 15: tenantry.v1.Entry.left:type_name -> google.protobuf.Duration
-	14, // 16: tenantry.v1.ExportRequest.kinds:type_name -> tenantry.v1.KindDefinition
-	28, // 17: tenantry.v1.ExportResponse.start:type_name -> tenantry.v1.ExportResponse.Start
-	29, // 18: tenantry.v1.ExportResponse.page:type_name -> tenantry.v1.ExportResponse.Page
-	30, // 19: tenantry.v1.ExportResponse.end:type_name -> tenantry.v1.ExportResponse.End
-	20, // 20: tenantry.v1.ActivityRequest.tenants:type_name -> tenantry.v1.TenantActivity
-	33, // 21: tenantry.v1.TenantActivity.idle:type_name -> google.protobuf.Duration
-	33, // 22: tenantry.v1.TenantStatesRequest.idle:type_name -> google.protobuf.Duration
-	36, // 23: tenantry.v1.TenantStatesResponse.states:type_name -> tenantry.v1.TenantState
-	20, // 24: tenantry.v1.TenantsResponse.tenants:type_name -> tenantry.v1.TenantActivity
-	14, // 25: tenantry.v1.ExportResponse.Start.kinds:type_name -> tenantry.v1.KindDefinition
-	13, // 26: tenantry.v1.ExportResponse.Page.entries:type_name -> tenantry.v1.Entry
-	32, // 27: tenantry.v1.ExportResponse.End.complete:type_name -> tenantry.v1.ExportResponse.Completeness
-	31, // 28: tenantry.v1.ExportResponse.End.lists:type_name -> tenantry.v1.ExportResponse.List
-	33, // 29: tenantry.v1.ExportResponse.List.age:type_name -> google.protobuf.Duration
-	33, // 30: tenantry.v1.ExportResponse.List.settles_in:type_name -> google.protobuf.Duration
-	33, // 31: tenantry.v1.ExportResponse.Completeness.age:type_name -> google.protobuf.Duration
-	2,  // 32: tenantry.v1.PeerService.Get:input_type -> tenantry.v1.PeerServiceGetRequest
-	9,  // 33: tenantry.v1.PeerService.Peek:input_type -> tenantry.v1.PeekRequest
-	15, // 34: tenantry.v1.PeerService.Export:input_type -> tenantry.v1.ExportRequest
-	17, // 35: tenantry.v1.PeerService.Fence:input_type -> tenantry.v1.FenceRequest
-	19, // 36: tenantry.v1.PeerService.Activity:input_type -> tenantry.v1.ActivityRequest
-	22, // 37: tenantry.v1.PeerService.TenantStates:input_type -> tenantry.v1.TenantStatesRequest
-	24, // 38: tenantry.v1.PeerService.Tenants:input_type -> tenantry.v1.TenantsRequest
-	26, // 39: tenantry.v1.PeerService.Keys:input_type -> tenantry.v1.KeysRequest
-	6,  // 40: tenantry.v1.PeerService.Get:output_type -> tenantry.v1.PeerServiceGetResponse
-	11, // 41: tenantry.v1.PeerService.Peek:output_type -> tenantry.v1.PeekResponse
-	16, // 42: tenantry.v1.PeerService.Export:output_type -> tenantry.v1.ExportResponse
-	18, // 43: tenantry.v1.PeerService.Fence:output_type -> tenantry.v1.FenceResponse
-	21, // 44: tenantry.v1.PeerService.Activity:output_type -> tenantry.v1.ActivityResponse
-	23, // 45: tenantry.v1.PeerService.TenantStates:output_type -> tenantry.v1.TenantStatesResponse
-	25, // 46: tenantry.v1.PeerService.Tenants:output_type -> tenantry.v1.TenantsResponse
-	27, // 47: tenantry.v1.PeerService.Keys:output_type -> tenantry.v1.KeysResponse
-	40, // [40:48] is the sub-list for method output_type
-	32, // [32:40] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	5,  // 1: tenantry.v1.PeerRead.question:type_name -> tenantry.v1.PeerQuestion
+	34, // 2: tenantry.v1.PeerRead.max_age:type_name -> google.protobuf.Duration
+	4,  // 3: tenantry.v1.PeerRead.current:type_name -> tenantry.v1.PeerCurrent
+	34, // 4: tenantry.v1.PeerCurrent.max_age:type_name -> google.protobuf.Duration
+	0,  // 5: tenantry.v1.PeerQuestion.type:type_name -> tenantry.v1.PeerQuestion.Type
+	8,  // 6: tenantry.v1.PeerServiceGetResponse.results:type_name -> tenantry.v1.PeerResult
+	35, // 7: tenantry.v1.PeerResult.result:type_name -> tenantry.v1.BatchGetResult
+	6,  // 8: tenantry.v1.PeerResult.verdict:type_name -> tenantry.v1.PeerVerdict
+	9,  // 9: tenantry.v1.PeerResult.origin_side:type_name -> tenantry.v1.PeerSide
+	11, // 10: tenantry.v1.PeekRequest.items:type_name -> tenantry.v1.PeekItem
+	13, // 11: tenantry.v1.PeekResponse.results:type_name -> tenantry.v1.PeekResult
+	14, // 12: tenantry.v1.PeekResult.entry:type_name -> tenantry.v1.Entry
+	36, // 13: tenantry.v1.PeekResult.state:type_name -> tenantry.v1.Freshness.State
+	1,  // 14: tenantry.v1.Entry.form:type_name -> tenantry.v1.Entry.Form
+	34, // 15: tenantry.v1.Entry.age:type_name -> google.protobuf.Duration
+	34, // 16: tenantry.v1.Entry.lag:type_name -> google.protobuf.Duration
+	34, // 17: tenantry.v1.Entry.left:type_name -> google.protobuf.Duration
+	15, // 18: tenantry.v1.ExportRequest.kinds:type_name -> tenantry.v1.KindDefinition
+	29, // 19: tenantry.v1.ExportResponse.start:type_name -> tenantry.v1.ExportResponse.Start
+	30, // 20: tenantry.v1.ExportResponse.page:type_name -> tenantry.v1.ExportResponse.Page
+	31, // 21: tenantry.v1.ExportResponse.end:type_name -> tenantry.v1.ExportResponse.End
+	21, // 22: tenantry.v1.ActivityRequest.tenants:type_name -> tenantry.v1.TenantActivity
+	34, // 23: tenantry.v1.TenantActivity.idle:type_name -> google.protobuf.Duration
+	34, // 24: tenantry.v1.TenantStatesRequest.idle:type_name -> google.protobuf.Duration
+	37, // 25: tenantry.v1.TenantStatesResponse.states:type_name -> tenantry.v1.TenantState
+	21, // 26: tenantry.v1.TenantsResponse.tenants:type_name -> tenantry.v1.TenantActivity
+	15, // 27: tenantry.v1.ExportResponse.Start.kinds:type_name -> tenantry.v1.KindDefinition
+	14, // 28: tenantry.v1.ExportResponse.Page.entries:type_name -> tenantry.v1.Entry
+	33, // 29: tenantry.v1.ExportResponse.End.complete:type_name -> tenantry.v1.ExportResponse.Completeness
+	32, // 30: tenantry.v1.ExportResponse.End.lists:type_name -> tenantry.v1.ExportResponse.List
+	34, // 31: tenantry.v1.ExportResponse.List.age:type_name -> google.protobuf.Duration
+	34, // 32: tenantry.v1.ExportResponse.List.settles_in:type_name -> google.protobuf.Duration
+	34, // 33: tenantry.v1.ExportResponse.Completeness.age:type_name -> google.protobuf.Duration
+	2,  // 34: tenantry.v1.PeerService.Get:input_type -> tenantry.v1.PeerServiceGetRequest
+	10, // 35: tenantry.v1.PeerService.Peek:input_type -> tenantry.v1.PeekRequest
+	16, // 36: tenantry.v1.PeerService.Export:input_type -> tenantry.v1.ExportRequest
+	18, // 37: tenantry.v1.PeerService.Fence:input_type -> tenantry.v1.FenceRequest
+	20, // 38: tenantry.v1.PeerService.Activity:input_type -> tenantry.v1.ActivityRequest
+	23, // 39: tenantry.v1.PeerService.TenantStates:input_type -> tenantry.v1.TenantStatesRequest
+	25, // 40: tenantry.v1.PeerService.Tenants:input_type -> tenantry.v1.TenantsRequest
+	27, // 41: tenantry.v1.PeerService.Keys:input_type -> tenantry.v1.KeysRequest
+	7,  // 42: tenantry.v1.PeerService.Get:output_type -> tenantry.v1.PeerServiceGetResponse
+	12, // 43: tenantry.v1.PeerService.Peek:output_type -> tenantry.v1.PeekResponse
+	17, // 44: tenantry.v1.PeerService.Export:output_type -> tenantry.v1.ExportResponse
+	19, // 45: tenantry.v1.PeerService.Fence:output_type -> tenantry.v1.FenceResponse
+	22, // 46: tenantry.v1.PeerService.Activity:output_type -> tenantry.v1.ActivityResponse
+	24, // 47: tenantry.v1.PeerService.TenantStates:output_type -> tenantry.v1.TenantStatesResponse
+	26, // 48: tenantry.v1.PeerService.Tenants:output_type -> tenantry.v1.TenantsResponse
+	28, // 49: tenantry.v1.PeerService.Keys:output_type -> tenantry.v1.KeysResponse
+	42, // [42:50] is the sub-list for method output_type
+	34, // [34:42] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_peer_proto_init() }
@@ -2654,8 +2716,8 @@ func file_tenantry_v1_peer_proto_init() {
 	file_tenantry_v1_cache_proto_init()
 	file_tenantry_v1_cluster_proto_init()
 	file_tenantry_v1_freshness_proto_init()
-	file_tenantry_v1_peer_proto_msgTypes[11].OneofWrappers = []any{}
-	file_tenantry_v1_peer_proto_msgTypes[14].OneofWrappers = []any{
+	file_tenantry_v1_peer_proto_msgTypes[12].OneofWrappers = []any{}
+	file_tenantry_v1_peer_proto_msgTypes[15].OneofWrappers = []any{
 		(*ExportResponse_Start_)(nil),
 		(*ExportResponse_Page_)(nil),
 		(*ExportResponse_End_)(nil),
@@ -2666,7 +2728,7 @@ func file_tenantry_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tenantry_v1_peer_proto_rawDesc), len(file_tenantry_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -147,7 +147,8 @@ type SessionRead struct {
 	// The result repeats it.
 	Id     uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Tenant string `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// A read with max_age, min_version, or after must not be answered from a copy.
+	// A read with max_age, min_version, after, or current must not be answered from a
+	// copy.
 	Item *BatchGetItem `protobuf:"bytes,3,opt,name=item,proto3" json:"item,omitempty"`
 	// The client wants to keep a copy, and to get the drops of the tenant.
 	Keep bool `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`
@@ -557,7 +558,10 @@ type SessionPong struct {
 	Node string `protobuf:"bytes,7,opt,name=node,proto3" json:"node,omitempty"`
 	// Absent if all have their default. Otherwise, a client takes no decision from a
 	// node whose rules are older than version 2.
-	Options       *DecisionOptions `protobuf:"bytes,8,opt,name=options,proto3" json:"options,omitempty"`
+	Options *DecisionOptions `protobuf:"bytes,8,opt,name=options,proto3" json:"options,omitempty"`
+	// `decisions.confirm_no`. The client sends each no of its own to
+	// EntitlementService, except those of AuthorizeMany.
+	ConfirmNo     bool `protobuf:"varint,9,opt,name=confirm_no,json=confirmNo,proto3" json:"confirm_no,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -646,6 +650,13 @@ func (x *SessionPong) GetOptions() *DecisionOptions {
 		return x.Options
 	}
 	return nil
+}
+
+func (x *SessionPong) GetConfirmNo() bool {
+	if x != nil {
+		return x.ConfirmNo
+	}
+	return false
 }
 
 // DecisionOptions has the section `decisions` of the configuration.
@@ -761,7 +772,7 @@ const file_tenantry_v1_session_proto_rawDesc = "" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12<\n" +
-	"\vreplacement\x18\x04 \x01(\v2\x1a.tenantry.v1.SessionResultR\vreplacement\"\xf9\x01\n" +
+	"\vreplacement\x18\x04 \x01(\v2\x1a.tenantry.v1.SessionResultR\vreplacement\"\x98\x02\n" +
 	"\vSessionPong\x12\x12\n" +
 	"\x04ping\x18\x01 \x01(\x04R\x04ping\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12\x14\n" +
@@ -770,7 +781,9 @@ const file_tenantry_v1_session_proto_rawDesc = "" +
 	"\x0factive_statuses\x18\x05 \x03(\tR\x0eactiveStatuses\x12\x1a\n" +
 	"\bdraining\x18\x06 \x01(\bR\bdraining\x12\x12\n" +
 	"\x04node\x18\a \x01(\tR\x04node\x126\n" +
-	"\aoptions\x18\b \x01(\v2\x1c.tenantry.v1.DecisionOptionsR\aoptions\"\x87\x02\n" +
+	"\aoptions\x18\b \x01(\v2\x1c.tenantry.v1.DecisionOptionsR\aoptions\x12\x1d\n" +
+	"\n" +
+	"confirm_no\x18\t \x01(\bR\tconfirmNo\"\x87\x02\n" +
 	"\x0fDecisionOptions\x128\n" +
 	"\x05payer\x18\x01 \x01(\x0e2\".tenantry.v1.DecisionOptions.PayerR\x05payer\x12#\n" +
 	"\rfree_unpriced\x18\x02 \x01(\bR\ffreeUnpriced\x12\x12\n" +
