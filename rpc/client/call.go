@@ -86,12 +86,12 @@ func (t *tokenContext) stop() {
 
 // usesCopies reports whether copies of the tenant may answer the call.
 func (c *call) usesCopies() bool {
-	return c.pool != nil && c.client.maxAge == nil && c.client.sessions.kept.has(c.tenant)
+	return c.pool != nil && !c.client.isBounded() && c.client.sessions.kept.has(c.tenant)
 }
 
 // copies returns the copies that may answer the call, and counts the call.
 func (c *call) copies() near.View {
-	if c.pool == nil || c.client.maxAge != nil {
+	if c.pool == nil || c.client.isBounded() {
 		return near.View{}
 	}
 	view := c.pool.Copies(c.tenant, c.now)
@@ -136,7 +136,7 @@ func (c *call) read(ctx context.Context, reads []session.Read) bool {
 func unary[Req, Res any](ctx context.Context, c *call,
 	method func(context.Context, *Req) (*Res, error), req *Req) (res *Res, err error) {
 	if c.client.sessions == nil {
-		res, err = method(ctx, req)
+		res, err = send(ctx, method, req)
 		return res, wrapError(err)
 	}
 	ctx, cancel := c.withDeadline(ctx)
@@ -152,7 +152,7 @@ func unary[Req, Res any](ctx context.Context, c *call,
 		}
 		t := &trip{planned: true, token: c.token}
 		attempt, stop := t.plan(ctx, s)
-		res, err = method(attempt, req)
+		res, err = send(attempt, method, req)
 		stop()
 		if left == 0 || ctx.Err() != nil || !isNodeFailure(err) {
 			return res, wrapError(err)

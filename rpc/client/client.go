@@ -84,7 +84,11 @@ type Client struct {
 
 	maxAge   *durationpb.Duration // nil: no limit
 	quantity *string              // nil: none
+	current  bool
 }
+
+// isBounded reports whether calls ask for more than a copy can give.
+func (c *Client) isBounded() bool { return c.maxAge != nil || c.current }
 
 // shared is the part of a client that [Client.WithMaxAge] does not copy.
 type shared struct {
@@ -151,6 +155,20 @@ func New(config Config) (*Client, error) {
 func (c *Client) WithMaxAge(d time.Duration) *Client {
 	bounded := *c
 	bounded.maxAge = durationpb.New(d)
+	return &bounded
+}
+
+// WithCurrent returns a client whose reads, decisions, and middleware show every change before the
+// call: each event that the bus has acknowledged, and each COMMIT to a kind with tables. A node
+// answers, usually without reading the origin. The answer is never stale: in its place, a call
+// returns an [*UnavailableError]. The client is cheap, and shares the connections of c:
+//
+//	mayDelete := c.WithCurrent().Require("account.delete", identify)
+//
+// A node before 0.4.0 reads the origin for each such call.
+func (c *Client) WithCurrent() *Client {
+	bounded := *c
+	bounded.current = true
 	return &bounded
 }
 

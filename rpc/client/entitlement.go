@@ -42,7 +42,8 @@ func (c *Client) CheckCredits(ctx context.Context, tenant, operation,
 		return Credits{v.Cost, v.Available, v.Allowed(), f}, nil
 	}
 	res, err := askNode(ctx, &call, &q, c.entitlement.CheckCredits, &tenantryv1.CheckCreditsRequest{
-		Tenant: tenant, Operation: operation, UserId: user, Quantity: c.quantity, MaxAge: c.maxAge,
+		Tenant: tenant, Operation: operation, UserId: user, Quantity: c.quantity,
+		MaxAge: c.maxAge, Current: c.current,
 	})
 	if err != nil {
 		return Credits{}, err
@@ -131,7 +132,7 @@ func (c *Client) authorize(ctx context.Context, tenant, operation, user string,
 	}
 	res, err := askNode(ctx, &call, &q, c.entitlement.Authorize, &tenantryv1.AuthorizeRequest{
 		Tenant: tenant, Operation: operation, UserId: user, SkipCredits: skipCredits,
-		Quantity: c.quantity, MaxAge: c.maxAge,
+		Quantity: c.quantity, MaxAge: c.maxAge, Current: c.current,
 	})
 	if err != nil {
 		return Authorization{}, err
@@ -170,7 +171,7 @@ func (c *Client) authorizeMany(ctx context.Context, q decision.Question,
 	}
 	res, err := unary(ctx, &call, c.askMany, &tenantryv1.AuthorizeManyRequest{
 		Tenant: q.Tenant, Operations: operations, UserId: q.User,
-		SkipCredits: q.Type == decision.Permit, Quantity: c.quantity, MaxAge: c.maxAge,
+		SkipCredits: q.Type == decision.Permit, Quantity: c.quantity, MaxAge: c.maxAge, Current: c.current,
 	})
 	for _, r := range res.GetResults() {
 		all = append(all, Authorization{

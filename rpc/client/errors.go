@@ -117,29 +117,28 @@ func labeled(label string, err error) string {
 
 // Reason returns the stable reason of an error of this package, such as "timeout", or "" if no node
 // has answered. The documentation of faults lists all reasons.
-func Reason(err error) string {
+func Reason(err error) string { return detailOf[*errdetails.ErrorInfo](err).GetReason() }
+
+// detailOf returns the first detail of a type in an error, or nil.
+func detailOf[T proto.Message](err error) (none T) {
 	e, ok := errors.AsType[*connect.Error](err)
 	if !ok {
-		return ""
+		return none
 	}
 	for _, d := range e.Details() {
 		if m, err := d.Value(); err == nil {
-			if info, ok := m.(*errdetails.ErrorInfo); ok {
-				return info.GetReason()
+			if detail, ok := m.(T); ok {
+				return detail
 			}
 		}
 	}
-	return ""
+	return none
 }
 
 // retryDelay returns the delay from the details or the headers of an error.
 func retryDelay(e *connect.Error) time.Duration {
-	for _, d := range e.Details() {
-		if m, err := d.Value(); err == nil {
-			if info, ok := m.(*errdetails.RetryInfo); ok {
-				return info.GetRetryDelay().AsDuration()
-			}
-		}
+	if info := detailOf[*errdetails.RetryInfo](e); info != nil {
+		return info.GetRetryDelay().AsDuration()
 	}
 	if s, err := strconv.Atoi(e.Meta().Get("Retry-After")); err == nil && s > 0 && s < 1<<20 {
 		return time.Duration(s) * time.Second
@@ -148,7 +147,10 @@ func retryDelay(e *connect.Error) time.Duration {
 }
 
 // resultError returns the error of an item as [Client.Get] would, or nil.
-func resultError(r *tenantryv1.BatchGetResult) error {
+func resultError(r *tenantryv1.BatchGetResult) error { return wrapError(connectError(r)) }
+
+// connectError returns the error of an item as a node sends it for a single read, or nil.
+func connectError(r *tenantryv1.BatchGetResult) error {
 	e := r.GetError()
 	if e == nil {
 		return nil
@@ -170,7 +172,7 @@ func resultError(r *tenantryv1.BatchGetResult) error {
 			err.AddDetail(d)
 		}
 	}
-	return wrapError(err)
+	return err
 }
 
 // nodeError returns an error that a node would return in place of this client.

@@ -29,7 +29,7 @@ func (c *Client) UserStatus(ctx context.Context, tenant, user string) (Status, e
 		return Status{string(status), nilIfEmpty(roles), entry.Freshness}, nil
 	}
 	res, err := unary(ctx, &call, c.entitlement.GetUserStatus, &tenantryv1.GetUserStatusRequest{
-		Tenant: tenant, UserId: user, MaxAge: c.maxAge,
+		Tenant: tenant, UserId: user, MaxAge: c.maxAge, Current: c.current,
 	})
 	if err != nil {
 		return Status{}, err
@@ -50,7 +50,9 @@ func (c *Client) RolePermissions(ctx context.Context, tenant,
 		return nilIfEmpty(permissions), entry.Freshness, nil
 	}
 	res, err := unary(ctx, &call, c.entitlement.GetRolePermissions,
-		&tenantryv1.GetRolePermissionsRequest{Tenant: tenant, RoleId: role, MaxAge: c.maxAge})
+		&tenantryv1.GetRolePermissionsRequest{
+			Tenant: tenant, RoleId: role, MaxAge: c.maxAge, Current: c.current,
+		})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -68,7 +70,7 @@ func (c *Client) Config(ctx context.Context, tenant, name string) (Entry, error)
 		return entry, nil
 	}
 	res, err := unary(ctx, &call, c.entitlement.GetConfig,
-		&tenantryv1.GetConfigRequest{Tenant: tenant, Name: name, MaxAge: c.maxAge})
+		&tenantryv1.GetConfigRequest{Tenant: tenant, Name: name, MaxAge: c.maxAge, Current: c.current})
 	if err != nil {
 		return Entry{}, err
 	}
@@ -76,7 +78,7 @@ func (c *Client) Config(ctx context.Context, tenant, name string) (Entry, error)
 }
 
 func (c *Client) getRequest(kind, key string) *tenantryv1.GetRequest {
-	return &tenantryv1.GetRequest{Kind: kind, Key: key, MaxAge: c.maxAge}
+	return &tenantryv1.GetRequest{Kind: kind, Key: key, MaxAge: c.maxAge, Current: c.current}
 }
 
 // nilIfEmpty returns a list as a response has it.

@@ -28,7 +28,8 @@ type Entry struct {
 // [*UnavailableError], and the error of ctx.
 func (c *Client) Get(ctx context.Context, tenant, kind, key string,
 	options ...Option) (Entry, error) {
-	req := &tenantryv1.GetRequest{Tenant: tenant, Kind: kind, Key: key, MaxAge: c.maxAge}
+	req := c.getRequest(kind, key)
+	req.Tenant = tenant
 	for _, o := range options {
 		o(req)
 	}
@@ -46,7 +47,7 @@ func (c *call) get(ctx context.Context, req *tenantryv1.GetRequest) (Entry, erro
 	if err := c.begin(ctx); err != nil {
 		return Entry{}, err
 	}
-	if req.MaxAge == nil && req.MinVersion == 0 && len(req.After) == 0 {
+	if req.MaxAge == nil && req.MinVersion == 0 && len(req.After) == 0 && !req.Current {
 		if found := c.copies().Read(req.Kind, req.Key); found != nil {
 			c.client.counts.hits.Add(1)
 			return entryOf(found)
@@ -57,11 +58,15 @@ func (c *call) get(ctx context.Context, req *tenantryv1.GetRequest) (Entry, erro
 	}
 	reads := []session.Read{{Item: tenantryv1.BatchGetItem{
 		Kind: req.Kind, Key: req.Key, MaxAge: req.MaxAge, MinVersion: req.MinVersion, After: req.After,
+		Current: req.Current,
 	}}}
 	ctx, cancel := c.withDeadline(ctx)
 	defer cancel()
 	if !c.read(ctx, reads) && ctx.Err() != nil {
 		return Entry{}, wrapError(contextError(ctx, c.asked))
+	}
+	if req.Current && itemIgnoresCurrent(reads[0].Result) {
+		return Entry{}, nil
 	}
 	entry, err := entryOf(reads[0].Result)
 	if err != nil && connect.CodeOf(err) == connect.CodeInvalidArgument {
@@ -185,7 +190,8 @@ func (c *call) batchFromCopies(ctx context.Context, items []Item) *tenantryv1.Ba
 func (c *Client) batchRequest(tenant string, items []Item) *tenantryv1.BatchGetRequest {
 	all := make([]tenantryv1.BatchGetItem, len(items)) // one allocation
 	req := &tenantryv1.BatchGetRequest{
-		Tenant: tenant, Items: make([]*tenantryv1.BatchGetItem, len(items)), MaxAge: c.maxAge,
+		Tenant: tenant, Items: make([]*tenantryv1.BatchGetItem, len(items)),
+		MaxAge: c.maxAge, Current: c.current,
 	}
 	for i, item := range items {
 		all[i].Kind, all[i].Key = item.Kind, item.Key

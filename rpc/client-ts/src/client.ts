@@ -27,7 +27,7 @@ import type {
 } from "./types.js";
 
 const CALL = ["timeoutMs", "signal", "traceparent"];
-const AGE = ["maxAgeMs", ...CALL];
+const AGE = ["maxAgeMs", "current", ...CALL];
 const READ = [...AGE, "minVersion", "after"];
 const COST = ["quantity", ...AGE];
 const CREDITS = ["userId", ...COST];

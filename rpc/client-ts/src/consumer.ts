@@ -1,12 +1,14 @@
 import { performance } from "node:perf_hooks";
 import { type Client, createClient } from "./client.js";
+import { isCurrent } from "./current.js";
 import { hasCode, type TenantryError } from "./errors.js";
 import { checkName, idText } from "./names.js";
 import { isAllowed } from "./rules.js";
-import type { ClientOptions, Freshness, Id, StaleOptions } from "./types.js";
+import type { ClientOptions, CurrentOptions, Freshness, Id, StaleOptions } from "./types.js";
 
 /** The tenant, and either the options of a new client or a client to share. */
 export type ConsumerOptions = { tenantId: Id } & StaleOptions &
+  CurrentOptions &
   (ClientOptions | { client: Client });
 
 /**
@@ -27,14 +29,16 @@ export class SmartCRMConsumer {
   /** True from a successful {@link initialize} until {@link close}. */
   isConnected = false;
   readonly #stale: StaleOptions;
+  readonly #current: boolean;
   readonly #ownsClient: boolean;
   #calls = 0;
 
   constructor(options: ConsumerOptions) {
     this.tenantId = idText("tenantId", options?.tenantId);
     checkName("tenantId", this.tenantId);
-    const { tenantId, acceptStaleMs, client, ...rest } = { client: undefined, ...options };
+    const { tenantId, acceptStaleMs, current, client, ...rest } = { client: undefined, ...options };
     this.#stale = { acceptStaleMs };
+    this.#current = isCurrent({ current });
     this.#ownsClient = !client;
     this.client =
       client ?? createClient({ nearCache: { tenants: [tenantId] }, ...(rest as ClientOptions) });
@@ -47,31 +51,38 @@ export class SmartCRMConsumer {
   }
 
   /** Returns false also for an unknown operation or user. It rejects for a stale yes. */
-  async checkCredits(operationCode: Id, userId: Id): Promise<boolean> {
-    const asked = this.client.checkCredits(this.tenantId, operationCode, { userId });
+  async checkCredits(operationCode: Id, userId: Id, options?: CurrentOptions): Promise<boolean> {
+    const { current } = this.#bounds(options);
+    const asked = this.client.checkCredits(this.tenantId, operationCode, { userId, current });
     const decision = await this.#count("critical", asked);
     return decision !== undefined && isAllowed(decision, this.#stale);
   }
 
   /** Returns the cost for display. The client's method of this name has the exact digits. */
-  async getCreditCost(operationCode: Id): Promise<number | undefined> {
-    const asked = this.client.getCreditCost(this.tenantId, operationCode);
+  async getCreditCost(operationCode: Id, options?: CurrentOptions): Promise<number | undefined> {
+    const asked = this.client.getCreditCost(this.tenantId, operationCode, this.#bounds(options));
     const cost = await this.#count("critical", asked);
     return cost && Number(cost.value);
   }
 
-  async getRolePermissions(roleId: Id): Promise<string[] | null> {
-    const asked = this.client.getRolePermissions(this.tenantId, roleId);
+  async getRolePermissions(roleId: Id, options?: CurrentOptions): Promise<string[] | null> {
+    const asked = this.client.getRolePermissions(this.tenantId, roleId, this.#bounds(options));
     return (await this.#count("critical", asked))?.value ?? null;
   }
 
-  async getUserProfile<T = Record<string, unknown>>(userId: Id): Promise<T | null> {
-    const asked = this.client.getUserProfile<T>(this.tenantId, userId);
+  async getUserProfile<T = Record<string, unknown>>(
+    userId: Id,
+    options?: CurrentOptions,
+  ): Promise<T | null> {
+    const asked = this.client.getUserProfile<T>(this.tenantId, userId, this.#bounds(options));
     return (await this.#count("reference", asked))?.value ?? null;
   }
 
-  async getHierarchy<T = Record<string, unknown>>(entityId: Id): Promise<T | null> {
-    const asked = this.client.getHierarchy<T>(this.tenantId, entityId);
+  async getHierarchy<T = Record<string, unknown>>(
+    entityId: Id,
+    options?: CurrentOptions,
+  ): Promise<T | null> {
+    const asked = this.client.getHierarchy<T>(this.tenantId, entityId, this.#bounds(options));
     return (await this.#count("reference", asked))?.value ?? null;
   }
 
@@ -79,6 +90,10 @@ export class SmartCRMConsumer {
   async close(): Promise<void> {
     this.isConnected = false;
     if (this.#ownsClient) await this.client.close();
+  }
+
+  #bounds(options: CurrentOptions | undefined): CurrentOptions {
+    return { current: isCurrent(options) || this.#current };
   }
 
   /** Counts a call. As in a map, an impossible key is only an unknown one. */

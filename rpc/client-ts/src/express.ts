@@ -3,6 +3,7 @@
 import { performance } from "node:perf_hooks";
 import type { NextFunction, Request, Response } from "express";
 import type { Client } from "./client.js";
+import { isCurrent } from "./current.js";
 import { invalid, TenantryError } from "./errors.js";
 import { checkKey, idText, quantityOf } from "./names.js";
 import { readQuery } from "./query.js";
@@ -21,6 +22,7 @@ import type {
 import { maxAge } from "./wire.js";
 
 const LOG_PAUSE_MS = 10_000;
+const LIMITS = ["maxAgeMs", "current", "timeoutMs"];
 const UNIT_MS: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
 
 /** It is generic, so that the handlers after it keep the types of their parameters. */
@@ -64,7 +66,7 @@ export function requireOperation(
   checkKey("operation", idText("operation", operation));
   if (typeof identify !== "function") throw invalid("identify", "must be a function");
   // A wrong option stops the start. Later, it would blame each request with a 400.
-  checkOptions(options, ["skipCredits", "quantity", "acceptStaleMs", "maxAgeMs", "timeoutMs"]);
+  checkOptions(options, ["skipCredits", "quantity", "acceptStaleMs", ...LIMITS]);
   if (options.timeoutMs !== undefined) checkTimeout(options.timeoutMs);
   maxAge(options);
   const { quantity } = options;
@@ -73,7 +75,11 @@ export function requireOperation(
     throw invalid("quantity", "has no effect with skipCredits; remove one of them");
   }
   const method = options.skipCredits === true ? "permits" : "authorize";
-  const limits = { maxAgeMs: options.maxAgeMs, timeoutMs: options.timeoutMs };
+  const limits = {
+    maxAgeMs: options.maxAgeMs,
+    current: isCurrent(options),
+    timeoutMs: options.timeoutMs,
+  };
   return middleware(client, async (req, res) => {
     const { tenant, userId } = (await identify(req, res)) ?? {};
     if ((tenant ?? "") === "" || (userId ?? "") === "") {

@@ -1,6 +1,7 @@
 import { setMaxListeners } from "node:events";
 import type { Backend, Key, OnDemandKind, PassOptions } from "./backend.js";
 import { type Call, Calls } from "./calls.js";
+import { askCurrent, isCurrent } from "./current.js";
 import type { Entry } from "./entry.js";
 import { TenantryError } from "./errors.js";
 import { type Send, unary } from "./failover.js";
@@ -29,7 +30,22 @@ type Target = Key & { tenant: string };
 type Pending = Router | Promise<Router>;
 
 function isBounded(options: ReadOptions | undefined): boolean {
+  if (isCurrent(options)) return true;
   return options?.maxAgeMs !== undefined || options?.minVersion !== undefined || !!options?.after;
+}
+
+function orThrow<T>(result: T | TenantryError): T {
+  if (result instanceof TenantryError) throw result;
+  return result;
+}
+
+/** Works like {@link askCurrent} for a single answer. */
+async function askOne<T extends Entry | Decision>(
+  options: AgeOptions | undefined,
+  ask: (options: AgeOptions | undefined) => Promise<T | TenantryError>,
+): Promise<T> {
+  const [result] = await askCurrent(options, async (bounds) => [await ask(bounds)]);
+  return orThrow(result) as T;
 }
 
 /** Answers from a cluster by the fastest way that works: a copy, a session, or a unary call. */
@@ -73,17 +89,23 @@ export class Remote implements Backend {
       const inputs = !isBounded(options) && router.tenants.get(q.tenant)?.inputs();
       const near = inputs && decideAll(q, operations, inputs);
       this.#stats[near ? "localDecisions" : "remoteDecisions"] += operations.length;
-      return (
-        near ||
-        (await this.#decideFromReads(router, call, q, operations, options)) ||
-        unary(router, call, q.tenant, requests.askMany(q, operations, options))
+      const own = near || (await this.#decideFromReads(router, call, q, operations, options));
+      if (own) return own;
+      const results = await askCurrent(options, (bounds) =>
+        unary(router, call, q.tenant, requests.askMany(q, operations, bounds)),
       );
+      return results.map(orThrow);
     });
   }
 
   readMany(tenant: string, keys: Key[], options?: AgeOptions) {
-    const items = keys.map(({ kind, key }) => toItem(kind, key, options));
-    return this.#unary(tenant, options, requests.readMany(tenant, items));
+    checkName("tenant", tenant);
+    return this.#calls.run(options, (call) =>
+      askCurrent(options, async (bounds) => {
+        const items = keys.map(({ kind, key }) => toItem(kind, key, bounds));
+        return unary(await this.#routers.current(), call, tenant, requests.readMany(tenant, items));
+      }),
+    );
   }
 
   pass(tenant: string, kind: OnDemandKind, path: string, options?: PassOptions) {
@@ -118,14 +140,13 @@ export class Remote implements Backend {
     if (copy) return copy;
     const { tenant, kind, key } = target;
     checkName("tenant", tenant);
-    const item = toItem(kind, key, options);
     const mode = this.#keeps(tenant) ? (isBounded(options) ? "bounded" : "near") : "plain";
     this.#stats.misses++;
-    const entry =
-      (await readInSession(router, call, tenant, item, mode)) ??
-      (await unary(router, call, tenant, requests.readOne(tenant, item)));
-    if (entry instanceof TenantryError) throw entry;
-    return entry;
+    return askOne<Entry>(options, async (bounds) => {
+      const item = toItem(kind, key, bounds);
+      const entry = await readInSession(router, call, tenant, item, mode);
+      return entry ?? unary(router, call, tenant, requests.readOne(tenant, item));
+    });
   }
 
   #decideFromCopies(router: Router, q: Question, options?: AgeOptions) {
@@ -144,7 +165,10 @@ export class Remote implements Backend {
     if (q.type !== "price") checkKey("userId", q.user);
     this.#stats.remoteDecisions++;
     const [local] = (await this.#decideFromReads(router, call, q, [q.operation], options)) ?? [];
-    return local ?? unary(router, call, q.tenant, requests.ask(q, options, router.shared.cluster));
+    if (local) return local;
+    return askOne(options, (bounds) =>
+      unary(router, call, q.tenant, requests.ask(q, bounds, router.shared.cluster)),
+    );
   }
 
   #decideFromReads(router: Router, call: Call, q: Question, operations: string[], o?: AgeOptions) {

@@ -3,6 +3,7 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import type { OnDemandKind, PassOptions } from "./backend.js";
 import type { Cluster } from "./cluster.js";
+import { isCurrent } from "./current.js";
 import { advise, diagnose } from "./diagnosis.js";
 import { MAX_RESPONSE_BYTES } from "./endpoint.js";
 import type { Entry } from "./entry.js";
@@ -49,6 +50,7 @@ export function ask(q: Question, bounds: AgeOptions | undefined, cluster: Cluste
     userId: q.user,
     quantity: q.quantity?.text,
     maxAge: maxAge(bounds),
+    current: isCurrent(bounds),
   };
   if (checksRoles(q)) {
     return async ({ entitlement, url }, options) => {
@@ -94,6 +96,7 @@ export function askMany(
     skipCredits: q.type === "permit",
     quantity: q.quantity?.text,
     maxAge: maxAge(bounds),
+    current: isCurrent(bounds),
   };
   return async ({ decisions, url }, options) => {
     const m = await decisions.authorizeMany(request, options).catch((cause) => {
@@ -108,12 +111,13 @@ export function askMany(
 function toDecision(
   allowed: boolean,
   reasons: Reason[],
-  { state, source, ageMs, node }: Freshness,
+  { state, source, ageMs, node, current }: Freshness,
   amounts: { creditCost?: string; availableCredits?: string },
 ): Decision {
   const cost = amounts.creditCost || undefined;
   const available = amounts.availableCredits || undefined;
-  return { allowed, reasons, cost, available, freshness: { state, source, ageMs, node } };
+  const freshness = { state, source, ageMs, node, ...(current && { current }) };
+  return { allowed, reasons, cost, available, freshness };
 }
 
 function toReason(line: string): Reason {

@@ -3,11 +3,21 @@
 import { EventEmitter, on } from "node:events";
 import { type Backend, type Key, newStats } from "./backend.js";
 import { Client } from "./client.js";
+import { isCurrent, notCurrent } from "./current.js";
 import type { Entry } from "./entry.js";
 import { closed, TenantryError, unavailable } from "./errors.js";
 import { checkKey, checkName, idText } from "./names.js";
 import { ActiveStatuses, absent, decideAll, type Question, type Terms } from "./rules.js";
-import type { Decision, Freshness, Id, Payer, Stats, WatchEvent, WatchOptions } from "./types.js";
+import type {
+  AgeOptions,
+  Decision,
+  Freshness,
+  Id,
+  Payer,
+  Stats,
+  WatchEvent,
+  WatchOptions,
+} from "./types.js";
 
 /** A client whose data the test sets. Only the status "active" may run operations. */
 export class FakeClient extends Client {
@@ -67,7 +77,10 @@ export class FakeClient extends Client {
     return this.set(tenant, "credit-config", operation, { cost });
   }
 
-  /** Sets the freshness of all answers. With "unavailable", all calls fail. */
+  /**
+   * Sets the freshness of all answers. With "unavailable", all calls fail. With "stale", current
+   * ones do.
+   */
   setState(state: Freshness["state"] | "unavailable", ageMs = 0): this {
     this.#memory.state = state;
     this.#memory.ageMs = ageMs;
@@ -102,15 +115,16 @@ class Memory implements Backend {
     );
   }
 
-  read(tenant: string, kind: string, key: string): Entry {
-    const freshness = this.#freshness();
+  read(tenant: string, kind: string, key: string, options?: AgeOptions): Entry {
+    const freshness = this.#freshness(options);
     this.#stats.hits++;
     return { json: this.#values.get(nameOf(tenant, kind, key)), freshness };
   }
 
-  async readMany(tenant: string, keys: Key[]): Promise<Entry[]> {
+  async readMany(tenant: string, keys: Key[], options?: AgeOptions) {
     this.#freshness();
-    return keys.map(({ kind, key }) => this.read(tenant, kind, key));
+    if (isCurrent(options) && this.state === "stale") return keys.map(notCurrent);
+    return keys.map(({ kind, key }) => this.read(tenant, kind, key, options));
   }
 
   async pass(tenant: string, kind: string, path: string): Promise<string> {
@@ -119,17 +133,17 @@ class Memory implements Backend {
     return json;
   }
 
-  async decide(q: Question): Promise<Decision> {
+  async decide(q: Question, options?: AgeOptions): Promise<Decision> {
     checkKey("operation", q.operation);
-    const [decision] = await this.decideMany(q, [q.operation]);
+    const [decision] = await this.decideMany(q, [q.operation], options);
     return decision as Decision;
   }
 
-  async decideMany(q: Question, operations: string[]): Promise<Decision[]> {
+  async decideMany(q: Question, operations: string[], options?: AgeOptions): Promise<Decision[]> {
     const decisions = decideAll(q, operations, {
       terms: this.terms,
       final: true,
-      freshness: this.#freshness(),
+      freshness: this.#freshness(options),
       get: (kind, key) => ({ json: this.#values.get(nameOf(q.tenant, kind, key)) }),
     });
     if (!decisions) throw unavailable("invalid_value", "an input does not fit the preset");
@@ -159,10 +173,13 @@ class Memory implements Backend {
   }
 
   /** Throws if there are no answers. */
-  #freshness(): Freshness {
+  #freshness(options?: AgeOptions): Freshness {
     if (this.state === "closed") throw closed();
     if (this.state === "unavailable") throw unavailable("unreachable", "the fake is unavailable");
-    return { state: this.state, source: "near", ageMs: this.ageMs, node: "fake" };
+    const freshness = { state: this.state, ageMs: this.ageMs, node: "fake" };
+    if (!isCurrent(options)) return { ...freshness, source: "near" };
+    if (this.state === "stale") throw notCurrent();
+    return { ...freshness, source: "memory", current: true };
   }
 }
 

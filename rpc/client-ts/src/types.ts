@@ -57,7 +57,16 @@ export interface CallOptions {
   traceparent?: string;
 }
 
-export interface AgeOptions extends CallOptions {
+export interface CurrentOptions {
+  /**
+   * Shows every change before the call: each event that the bus has acknowledged, and each COMMIT
+   * to a kind with tables. A node answers, usually without reading the origin. The answer is never
+   * stale: in its place, the call rejects.
+   */
+  current?: boolean;
+}
+
+export interface AgeOptions extends CallOptions, CurrentOptions {
   /** Limits the time since each entry was verified, and uses no copy. 0 reads the origin. */
   maxAgeMs?: number;
 }
@@ -104,6 +113,8 @@ export interface Freshness {
   version?: string;
   /** Identifies the state of an entry for {@link ReadOptions.after}. */
   token?: string;
+  /** The node says that the answer is current. A node before 0.4.0 reads the origin instead. */
+  current?: true;
 }
 
 export interface Answer<T> {

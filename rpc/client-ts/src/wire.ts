@@ -1,6 +1,7 @@
 // Conversions between the messages of the protocol and the types of this package.
 
 import { type Duration, durationFromMs } from "@bufbuild/protobuf/wkt";
+import { isCurrent } from "./current.js";
 import type { Entry } from "./entry.js";
 import { errorCode, invalid, TenantryError } from "./errors.js";
 import type { BatchGetItem, BatchGetResult } from "./gen/tenantry/v1/cache_pb.js";
@@ -47,6 +48,7 @@ export function toFreshness(m: FreshnessMessage | undefined, node = ""): Freshne
     node: m?.node || node,
     version: m?.version?.toString(),
     token: m && toText(m.token, "base64url"),
+    ...(m?.current && { current: true }),
   };
 }
 
@@ -75,6 +77,7 @@ export function toItem(kind: string, key: string, options?: ReadOptions): BatchG
     maxAge: maxAge(options),
     minVersion: 0n,
     after: NO_TOKEN,
+    current: isCurrent(options),
   };
   if (options?.minVersion !== undefined) {
     const version = idText("minVersion", options.minVersion);

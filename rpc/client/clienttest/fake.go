@@ -136,7 +136,8 @@ func (f *Fake) SetBalance(tenant, user, credits string) {
 		map[string]any{"availableCredits": json.Number(credits)})
 }
 
-// SetStale makes all answers STALE with an age. 0 makes them FRESH again.
+// SetStale makes all answers STALE with an age, and current ones unavailable. 0 makes them FRESH
+// again.
 func (f *Fake) SetStale(age time.Duration) { f.stale.Store(int64(age)) }
 
 // SetUnavailable sets whether all reads and decisions return a [*client.UnavailableError].

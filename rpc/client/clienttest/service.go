@@ -27,6 +27,7 @@ type service struct {
 type request interface {
 	GetTenant() string
 	GetMaxAge() *durationpb.Duration
+	GetCurrent() bool
 }
 
 func failure(code connect.Code, reason, message string) error {
@@ -40,11 +41,11 @@ func absent(kind, key string) error {
 	return failure(connect.CodeNotFound, "absent", fmt.Sprintf("the origin has no %s %q", kind, key))
 }
 
-func (s service) freshness() *tenantryv1.Freshness {
+func (s service) freshness(req request) *tenantryv1.Freshness {
 	age := time.Duration(s.fake.stale.Load())
 	f := &tenantryv1.Freshness{
 		State: tenantryv1.Freshness_FRESH, Source: tenantryv1.Freshness_MEMORY,
-		Age: durationpb.New(age), Node: "fake",
+		Age: durationpb.New(age), Node: "fake", Current: req.GetCurrent(),
 	}
 	if age > 0 {
 		f.State = tenantryv1.Freshness_STALE
@@ -54,10 +55,12 @@ func (s service) freshness() *tenantryv1.Freshness {
 
 func (s service) read(req request, kind, key string) ([]byte, error) {
 	value, exists := s.fake.entries.Load(entry{req.GetTenant(), kind, key})
-	switch problem, limit := decision.KeyProblem(key), req.GetMaxAge(); {
+	age, limit := time.Duration(s.fake.stale.Load()), req.GetMaxAge()
+	isTooOld := (limit != nil && limit.AsDuration() < age) || (req.GetCurrent() && age > 0)
+	switch problem := decision.KeyProblem(key); {
 	case problem != "":
 		return nil, failure(connect.CodeInvalidArgument, "invalid_argument", "key: "+problem)
-	case s.fake.unavailable.Load(), limit != nil && int64(limit.AsDuration()) < s.fake.stale.Load():
+	case s.fake.unavailable.Load(), isTooOld:
 		return nil, failure(connect.CodeUnavailable, "timeout", "the origin is unavailable")
 	case !exists:
 		return nil, absent(kind, key)
@@ -68,7 +71,7 @@ func (s service) read(req request, kind, key string) ([]byte, error) {
 func (s service) Get(_ context.Context,
 	req *tenantryv1.GetRequest) (*tenantryv1.GetResponse, error) {
 	value, err := s.read(req, req.GetKind(), req.GetKey())
-	return &tenantryv1.GetResponse{Value: value, Freshness: s.freshness()}, err
+	return &tenantryv1.GetResponse{Value: value, Freshness: s.freshness(req)}, err
 }
 
 func (s service) BatchGet(_ context.Context,
@@ -76,7 +79,7 @@ func (s service) BatchGet(_ context.Context,
 	res := new(tenantryv1.BatchGetResponse)
 	for _, item := range req.GetItems() {
 		value, err := s.read(req, item.GetKind(), item.GetKey())
-		r := &tenantryv1.BatchGetResult{Value: value, Freshness: s.freshness()}
+		r := &tenantryv1.BatchGetResult{Value: value, Freshness: s.freshness(req)}
 		if e, ok := errors.AsType[*connect.Error](err); ok {
 			r.Error = &tenantryv1.BatchGetError{
 				Code: e.Code().String(), Message: e.Message(), Reason: client.Reason(e),
@@ -93,7 +96,7 @@ func (s service) GetUserStatus(_ context.Context,
 	status, _ := decision.Text(decision.Field(value, "status"))
 	roles, _ := decision.Roles(decision.Field(value, "roles"))
 	return &tenantryv1.GetUserStatusResponse{
-		Status: string(status), Roles: roles, Freshness: s.freshness(),
+		Status: string(status), Roles: roles, Freshness: s.freshness(req),
 	}, err
 }
 
@@ -101,14 +104,14 @@ func (s service) GetRolePermissions(_ context.Context,
 	req *tenantryv1.GetRolePermissionsRequest) (*tenantryv1.GetRolePermissionsResponse, error) {
 	value, err := s.read(req, decision.KindRole, req.GetRoleId())
 	all, _ := decision.Texts(decision.Field(value, "permissions"))
-	return &tenantryv1.GetRolePermissionsResponse{Permissions: all, Freshness: s.freshness()}, err
+	return &tenantryv1.GetRolePermissionsResponse{Permissions: all, Freshness: s.freshness(req)}, err
 }
 
 func (s service) GetConfig(_ context.Context,
 	req *tenantryv1.GetConfigRequest) (*tenantryv1.GetConfigResponse, error) {
 	value, err := s.read(req, "config", req.GetName())
 	return &tenantryv1.GetConfigResponse{
-		Value: decision.Field(value, "value"), Freshness: s.freshness(),
+		Value: decision.Field(value, "value"), Freshness: s.freshness(req),
 	}, err
 }
 
@@ -136,7 +139,7 @@ func (s service) Authorize(_ context.Context,
 	v, err := s.decide(req, q, req.GetQuantity())
 	return &tenantryv1.AuthorizeResponse{
 		Allowed: v.Allowed(), Reasons: v.Reasons, CreditCost: v.Cost, AvailableCredits: v.Available,
-		Freshness: s.freshness(), Rules: decision.Rules,
+		Freshness: s.freshness(req), Rules: decision.Rules,
 	}, err
 }
 
@@ -145,7 +148,7 @@ func (s service) AuthorizeMany(_ context.Context,
 	if problem := decision.OperationsProblem(req.GetOperations()); problem != "" {
 		return nil, failure(connect.CodeInvalidArgument, "invalid_argument", "operations: "+problem)
 	}
-	res := &tenantryv1.AuthorizeManyResponse{Freshness: s.freshness()}
+	res := &tenantryv1.AuthorizeManyResponse{Freshness: s.freshness(req)}
 	for _, operation := range req.GetOperations() {
 		q := decision.ForUser(req.GetTenant(), operation, req.GetUserId(), req.GetSkipCredits())
 		v, err := s.decide(req, q, req.GetQuantity())
@@ -174,6 +177,6 @@ func (s service) CheckCredits(_ context.Context,
 	}
 	return &tenantryv1.CheckCreditsResponse{
 		CanAfford: v.Allowed(), CreditCost: v.Cost, AvailableCredits: v.Available,
-		Freshness: s.freshness(), Rules: decision.Rules,
+		Freshness: s.freshness(req), Rules: decision.Rules,
 	}, nil
 }

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tenantry/v1/entitlement.proto.
  */
 export const file_tenantry_v1_entitlement: GenFile = /*@__PURE__*/
-  fileDesc("Ch10ZW5hbnRyeS92MS9lbnRpdGxlbWVudC5wcm90bxILdGVuYW50cnkudjEiqAEKE0NoZWNrQ3JlZGl0c1JlcXVlc3QSDgoGdGVuYW50GAEgASgJEhEKCW9wZXJhdGlvbhgCIAEoCRIPCgd1c2VyX2lkGAMgASgJEhUKCHF1YW50aXR5GAQgASgJSACIAQESKgoHbWF4X2FnZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhINCgVhZnRlchgMIAEoDEILCglfcXVhbnRpdHkipwEKFENoZWNrQ3JlZGl0c1Jlc3BvbnNlEhEKCW9wZXJhdGlvbhgBIAEoCRITCgtjcmVkaXRfY29zdBgCIAEoCRISCgpjYW5fYWZmb3JkGAMgASgIEhkKEWF2YWlsYWJsZV9jcmVkaXRzGAQgASgJEikKCWZyZXNobmVzcxgFIAEoCzIWLnRlbmFudHJ5LnYxLkZyZXNobmVzcxINCgVydWxlcxgGIAEoDSK7AQoQQXV0aG9yaXplUmVxdWVzdBIOCgZ0ZW5hbnQYASABKAkSDwoHdXNlcl9pZBgCIAEoCRIRCglvcGVyYXRpb24YAyABKAkSFAoMc2tpcF9jcmVkaXRzGAQgASgIEhUKCHF1YW50aXR5GAUgASgJSACIAQESKgoHbWF4X2FnZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhINCgVhZnRlchgMIAEoDEILCglfcXVhbnRpdHkinwEKEUF1dGhvcml6ZVJlc3BvbnNlEg8KB2FsbG93ZWQYASABKAgSDwoHcmVhc29ucxgCIAMoCRITCgtjcmVkaXRfY29zdBgDIAEoCRIZChFhdmFpbGFibGVfY3JlZGl0cxgEIAEoCRIpCglmcmVzaG5lc3MYBSABKAsyFi50ZW5hbnRyeS52MS5GcmVzaG5lc3MSDQoFcnVsZXMYBiABKA0yvwEKEkVudGl0bGVtZW50U2VydmljZRJYCgxDaGVja0NyZWRpdHMSIC50ZW5hbnRyeS52MS5DaGVja0NyZWRpdHNSZXF1ZXN0GiEudGVuYW50cnkudjEuQ2hlY2tDcmVkaXRzUmVzcG9uc2UiA5ACARJPCglBdXRob3JpemUSHS50ZW5hbnRyeS52MS5BdXRob3JpemVSZXF1ZXN0Gh4udGVuYW50cnkudjEuQXV0aG9yaXplUmVzcG9uc2UiA5ACAUI/Wj1naXRodWIuY29tL3RlbmFudHJ5L3RlbmFudHJ5L3Byb3RvL2dlbi90ZW5hbnRyeS92MTt0ZW5hbnRyeXYxYgZwcm90bzM", [file_google_protobuf_duration, file_tenantry_v1_freshness]);
+  fileDesc("Ch10ZW5hbnRyeS92MS9lbnRpdGxlbWVudC5wcm90bxILdGVuYW50cnkudjEiuQEKE0NoZWNrQ3JlZGl0c1JlcXVlc3QSDgoGdGVuYW50GAEgASgJEhEKCW9wZXJhdGlvbhgCIAEoCRIPCgd1c2VyX2lkGAMgASgJEhUKCHF1YW50aXR5GAQgASgJSACIAQESKgoHbWF4X2FnZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhINCgVhZnRlchgMIAEoDBIPCgdjdXJyZW50GA0gASgIQgsKCV9xdWFudGl0eSKnAQoUQ2hlY2tDcmVkaXRzUmVzcG9uc2USEQoJb3BlcmF0aW9uGAEgASgJEhMKC2NyZWRpdF9jb3N0GAIgASgJEhIKCmNhbl9hZmZvcmQYAyABKAgSGQoRYXZhaWxhYmxlX2NyZWRpdHMYBCABKAkSKQoJZnJlc2huZXNzGAUgASgLMhYudGVuYW50cnkudjEuRnJlc2huZXNzEg0KBXJ1bGVzGAYgASgNIswBChBBdXRob3JpemVSZXF1ZXN0Eg4KBnRlbmFudBgBIAEoCRIPCgd1c2VyX2lkGAIgASgJEhEKCW9wZXJhdGlvbhgDIAEoCRIUCgxza2lwX2NyZWRpdHMYBCABKAgSFQoIcXVhbnRpdHkYBSABKAlIAIgBARIqCgdtYXhfYWdlGAogASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEg0KBWFmdGVyGAwgASgMEg8KB2N1cnJlbnQYDSABKAhCCwoJX3F1YW50aXR5Ip8BChFBdXRob3JpemVSZXNwb25zZRIPCgdhbGxvd2VkGAEgASgIEg8KB3JlYXNvbnMYAiADKAkSEwoLY3JlZGl0X2Nvc3QYAyABKAkSGQoRYXZhaWxhYmxlX2NyZWRpdHMYBCABKAkSKQoJZnJlc2huZXNzGAUgASgLMhYudGVuYW50cnkudjEuRnJlc2huZXNzEg0KBXJ1bGVzGAYgASgNMr8BChJFbnRpdGxlbWVudFNlcnZpY2USWAoMQ2hlY2tDcmVkaXRzEiAudGVuYW50cnkudjEuQ2hlY2tDcmVkaXRzUmVxdWVzdBohLnRlbmFudHJ5LnYxLkNoZWNrQ3JlZGl0c1Jlc3BvbnNlIgOQAgESTwoJQXV0aG9yaXplEh0udGVuYW50cnkudjEuQXV0aG9yaXplUmVxdWVzdBoeLnRlbmFudHJ5LnYxLkF1dGhvcml6ZVJlc3BvbnNlIgOQAgFCP1o9Z2l0aHViLmNvbS90ZW5hbnRyeS90ZW5hbnRyeS9wcm90by9nZW4vdGVuYW50cnkvdjE7dGVuYW50cnl2MWIGcHJvdG8z", [file_google_protobuf_duration, file_tenantry_v1_freshness]);
 
 /**
  * @generated from message tenantry.v1.CheckCreditsRequest
@@ -60,6 +60,13 @@ export type CheckCreditsRequest = Message<"tenantry.v1.CheckCreditsRequest"> & {
    * @generated from field: bytes after = 12;
    */
   after: Uint8Array;
+
+  /**
+   * As in GetRequest.
+   *
+   * @generated from field: bool current = 13;
+   */
+  current: boolean;
 };
 
 /**
@@ -170,6 +177,13 @@ export type AuthorizeRequest = Message<"tenantry.v1.AuthorizeRequest"> & {
    * @generated from field: bytes after = 12;
    */
   after: Uint8Array;
+
+  /**
+   * As in GetRequest.
+   *
+   * @generated from field: bool current = 13;
+   */
+  current: boolean;
 };
 
 /**
@@ -240,9 +254,9 @@ export const AuthorizeResponseSchema: GenMessage<AuthorizeResponse> = /*@__PURE_
  * failed_precondition if a kind that a method reads is not configured.
  * CacheService lists the other errors.
  *
- * max_age, min_version, and after work as in GetRequest, and apply to each entry
- * that the answer combines. Costs and credits are decimal strings, exactly as the
- * origin or an event wrote them: "3.10" stays "3.10". They may have an exponent.
+ * max_age, min_version, after, and current work as in GetRequest, and apply to each
+ * entry that the answer combines. Costs and credits are decimal strings, exactly as
+ * the origin or an event wrote them: "3.10" stays "3.10". They may have an exponent.
  *
  * CheckCredits and Authorize never use an entry that an event declared old. They
  * reserve nothing: the origin still debits the credits, and may refuse.

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tenantry/v1/freshness.proto.
  */
 export const file_tenantry_v1_freshness: GenFile = /*@__PURE__*/
-  fileDesc("Cht0ZW5hbnRyeS92MS9mcmVzaG5lc3MucHJvdG8SC3RlbmFudHJ5LnYxIqgDCglGcmVzaG5lc3MSKwoFc3RhdGUYASABKA4yHC50ZW5hbnRyeS52MS5GcmVzaG5lc3MuU3RhdGUSLQoGc291cmNlGAIgASgOMh0udGVuYW50cnkudjEuRnJlc2huZXNzLlNvdXJjZRImCgNhZ2UYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SKQoFYXNfb2YYBCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKB3ZlcnNpb24YBSABKARIAIgBARINCgV0b2tlbhgGIAEoDBIMCgRub2RlGAcgASgJEg0KBWVwb2NoGAggASgGIkUKBVN0YXRlEhUKEVNUQVRFX1VOU1BFQ0lGSUVEEAASCQoFRlJFU0gQARIPCgtQUk9WSVNJT05BTBACEgkKBVNUQUxFEAMiVwoGU291cmNlEhYKElNPVVJDRV9VTlNQRUNJRklFRBAAEgoKBk1FTU9SWRABEgkKBUVWRU5UEAISCAoEUEVFUhADEgoKBk9SSUdJThAEEggKBE5FQVIQBUIKCghfdmVyc2lvbkI/Wj1naXRodWIuY29tL3RlbmFudHJ5L3RlbmFudHJ5L3Byb3RvL2dlbi90ZW5hbnRyeS92MTt0ZW5hbnRyeXYxYgZwcm90bzM", [file_google_protobuf_duration, file_google_protobuf_timestamp]);
+  fileDesc("Cht0ZW5hbnRyeS92MS9mcmVzaG5lc3MucHJvdG8SC3RlbmFudHJ5LnYxIrkDCglGcmVzaG5lc3MSKwoFc3RhdGUYASABKA4yHC50ZW5hbnRyeS52MS5GcmVzaG5lc3MuU3RhdGUSLQoGc291cmNlGAIgASgOMh0udGVuYW50cnkudjEuRnJlc2huZXNzLlNvdXJjZRImCgNhZ2UYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SKQoFYXNfb2YYBCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKB3ZlcnNpb24YBSABKARIAIgBARINCgV0b2tlbhgGIAEoDBIMCgRub2RlGAcgASgJEg0KBWVwb2NoGAggASgGEg8KB2N1cnJlbnQYCSABKAgiRQoFU3RhdGUSFQoRU1RBVEVfVU5TUEVDSUZJRUQQABIJCgVGUkVTSBABEg8KC1BST1ZJU0lPTkFMEAISCQoFU1RBTEUQAyJXCgZTb3VyY2USFgoSU09VUkNFX1VOU1BFQ0lGSUVEEAASCgoGTUVNT1JZEAESCQoFRVZFTlQQAhIICgRQRUVSEAMSCgoGT1JJR0lOEAQSCAoETkVBUhAFQgoKCF92ZXJzaW9uQj9aPWdpdGh1Yi5jb20vdGVuYW50cnkvdGVuYW50cnkvcHJvdG8vZ2VuL3RlbmFudHJ5L3YxO3RlbmFudHJ5djFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp]);
 
 /**
  * Freshness describes how current an answer is and where it comes from. The node
@@ -87,6 +87,14 @@ export type Freshness = Message<"tenantry.v1.Freshness"> & {
    * @generated from field: fixed64 epoch = 8;
    */
   epoch: bigint;
+
+  /**
+   * The answer is current, as in GetRequest. If a request for such an answer gets
+   * false, the node is older: ask again with a max_age of 0 s.
+   *
+   * @generated from field: bool current = 9;
+   */
+  current: boolean;
 };
 
 /**

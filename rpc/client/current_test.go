@@ -1,0 +1,121 @@
+package client_test
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/client"
+	"github.com/tenantry/tenantry/rpc/client/clienttest"
+)
+
+// withoutCurrent makes a node ignore the field current of unary requests, as 0.3.0 does.
+func withoutCurrent(node http.Handler) http.Handler {
+	unset := protowire.AppendVarint(protowire.AppendTag(nil, 13, protowire.VarintType), 0)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Body = io.NopCloser(io.MultiReader(r.Body, bytes.NewReader(unset))) // the last value wins
+		r.ContentLength += int64(len(unset))
+		node.ServeHTTP(w, r)
+	})
+}
+
+func TestCurrentAtAnOlderNode(t *testing.T) {
+	const document = `{"status":"active","roles":["good"],"permissions":["*"],"value":1,"cost":1,` +
+		`"availableCredits":2}`
+	inCluster(t, 1, nil, func(c *cluster) {
+		node, config := liveNode("old")
+		c.network.Serve("old", withoutCurrent(rpc.NewHandler(config)))
+		lib := c.client(client.Config{Nodes: []string{"http://old"}}).WithCurrent()
+		for _, a := range []cache.Answer{fresh(document), fresh("")} {
+			for _, a.State = range []cache.State{cache.Fresh, cache.Stale} {
+				for kind := range strings.FieldsSeq("user-status role config credit-config credit-balance") {
+					node.Set("acme", kind, "good", a)
+				}
+				for name, call := range boundedCalls(c.T, lib) {
+					err := call()
+					isRefused := client.Reason(err) == "stale" && isUnavailable(err)
+					if isRefused != (a.State == cache.Stale) {
+						c.Errorf("%s, %v, absent %v: got %v", name, a.State, a.Absent, err)
+					}
+					readsOrigin := false
+					for _, r := range append(node.Reads(), node.CachedReads()...) {
+						readsOrigin = readsOrigin || (r.Options.HasMaxAge && r.Options.MaxAge == 0)
+					}
+					if !readsOrigin {
+						c.Errorf("%s, absent %v: no read has a maximum age of 0", name, a.Absent)
+					}
+				}
+			}
+		}
+	})
+}
+
+// boundedCalls returns a call for each type of request that has the field current.
+func boundedCalls(t *testing.T, c *client.Client) map[string]func() error {
+	t.Helper()
+	ctx, errorOf := t.Context(), func(_ any, err error) error { return err }
+	return map[string]func() error{
+		"Get":          func() error { return errorOf(c.Get(ctx, "acme", "role", "good")) },
+		"UserStatus":   func() error { return errorOf(c.UserStatus(ctx, "acme", "good")) },
+		"Config":       func() error { return errorOf(c.Config(ctx, "acme", "good")) },
+		"CheckCredits": func() error { return errorOf(c.CheckCredits(ctx, "acme", "good", "good")) },
+		"Allowed": func() error {
+			return errorOf(c.Allowed(ctx, "acme", "good", "good", client.AcceptStale(time.Hour)))
+		},
+		"AuthorizeMany": func() error {
+			return errorOf(c.AuthorizeMany(ctx, "acme", []string{"good"}, "good"))
+		},
+		"RolePermissions": func() error {
+			_, _, err := c.RolePermissions(ctx, "acme", "good")
+			return err
+		},
+		"BatchGet": func() error {
+			results, err := c.BatchGet(ctx, "acme", client.Item{Kind: "role", Key: "good"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return results[0].Err
+		},
+	}
+}
+
+func TestCurrentUsesNoCopy(t *testing.T) {
+	inCluster(t, 1, nil, func(c *cluster) {
+		lib := c.client(client.Config{NearCache: everyTenant})
+		for kind := range strings.FieldsSeq("user-status role config credit-config credit-balance") {
+			c.publish(kind, "good", fresh(""))
+			if _, err := lib.Get(c.Context(), "acme", kind, "good"); !errors.Is(err, client.ErrNotFound) {
+				c.Fatal(err)
+			}
+			c.nodes["n0"].Fail("acme", kind, "good", &cache.FaultError{Reason: "timeout"})
+		}
+		expectOnlyCurrentFails(c.T, lib)
+	})
+}
+
+func TestStaleFakeHasNoCurrentAnswer(t *testing.T) {
+	var fake clienttest.Fake
+	fake.SetStale(time.Second)
+	expectOnlyCurrentFails(t, fake.Client())
+}
+
+func expectOnlyCurrentFails(t *testing.T, c *client.Client) {
+	t.Helper()
+	current := boundedCalls(t, c.WithCurrent())
+	for name, call := range boundedCalls(t, c) {
+		if err := call(); isUnavailable(err) {
+			t.Errorf("%s: %v", name, err)
+		}
+		if err := current[name](); !isUnavailable(err) {
+			t.Errorf("%s, current: got %v", name, err)
+		}
+	}
+}
