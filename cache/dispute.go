@@ -87,7 +87,7 @@ func (m *miss) mayAskAgain(c *openClaim, now instant) bool {
 // returns nil if it is time to ask again. Callers hold the tenant's mutex.
 func (m *miss) recall() *flight {
 	t, s := m.tenant, m.tenant.stores.get(m.kind)
-	if s == nil {
+	if s == nil || m.options.wantsCurrent() {
 		return nil
 	}
 	c, e, now := s.claims.get(m.key), s.table.Get(m.key), t.cache.clock.Now()
@@ -151,7 +151,7 @@ func (m *miss) announced(f *flight) (a Answer, ok bool) {
 	if !m.addSide(&a, f.sides.disputed, f.sides.origin) {
 		return a, false
 	}
-	if m.options.acceptEntry(e, now) {
+	if m.options.acceptEntry(e, now) && !m.mayLackLaterEvent(e) {
 		return a, true
 	}
 	// A higher version that the origin has yet to show is at least as recent as the result. An origin
@@ -162,10 +162,12 @@ func (m *miss) announced(f *flight) (a Answer, ok bool) {
 	return a, ahead && !f.cached && m.options.AsOf == 0 && a.Version >= m.options.MinVersion
 }
 
-// mustWait reports whether a decision cannot use a result. It waits only for the version that it
-// first found, because a late origin never catches up with an item that changes all the time.
+// mustWait reports whether a decision or a current read cannot use a result. It waits only for the
+// version that it first found, because a late origin never catches up with an item that changes all
+// the time.
 func (m *miss) mustWait(f *flight) bool {
-	if !m.options.Decision || !f.verdict.KnownOld {
+	isStrict := m.options.Decision || m.options.wantsCurrent()
+	if !isStrict || !f.verdict.KnownOld {
 		return false
 	}
 	if _, ok := m.announced(f); ok {
@@ -206,7 +208,8 @@ func (m *miss) giveUp(ctx context.Context) error {
 // checkAge fails if an answer from an HTTP cache is too old for the read.
 func (c *Cache) checkAge(k *Kind, a *Answer, o *ReadOptions, cached bool) error {
 	tooStale := a.State == Stale && k.Class != OnDemand && a.Age > c.staleLimits(k, o).maxStale
-	if !cached || (!tooStale && o.accept(instant(a.AsOf), instant(a.ReadBy))) {
+	isAccepted := o.accept(instant(a.AsOf), instant(a.ReadBy)) && c.isRecentEnough(instant(a.AsOf), o)
+	if !cached || (!tooStale && isAccepted) {
 		return nil
 	}
 	return &FaultError{

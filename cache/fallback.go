@@ -40,7 +40,7 @@ func (m *miss) countSubstitute(state State) {
 
 // lastResort returns the value in memory, which may have become current since the miss. In an
 // outage, an expired one is PROVISIONAL if the bus proves that no event is missing. Any other is
-// STALE, if it may be served.
+// STALE, if it may be served. A current read takes neither.
 func (m *miss) lastResort(outage bool) (a Answer, ok bool) {
 	t := m.tenant
 	t.mu.Lock()
@@ -53,7 +53,7 @@ func (m *miss) lastResort(outage bool) (a Answer, ok bool) {
 		return a, true
 	}
 	proof, e, now := s.bus.lastProof(), s.lookup(m.key), s.now()
-	if e == nil || !m.options.acceptEntry(e, now) {
+	if e == nil || m.options.wantsCurrent() || !m.options.acceptEntry(e, now) {
 		return a, false
 	}
 	a.fill(e, now)

@@ -82,11 +82,14 @@ func (f *freshness) isKnownCurrent(e *entry, o *ReadOptions, proof, now instant)
 	if e.State == table.Disputed && o.Decision { // it needs the other side too
 		return false
 	}
-	return f.isVerified(e, proof, now)
+	return f.isVerified(e, o, proof, now)
 }
 
 // isVerified reports whether the bus (C0 a) or a recent origin read (C0 b) stands behind an entry.
-func (f *freshness) isVerified(e *entry, proof, now instant) bool {
+func (f *freshness) isVerified(e *entry, o *ReadOptions, proof, now instant) bool {
+	if o.wantsCurrent() && !f.isCurrentFor(e, o) {
+		return false
+	}
 	isRecent := e.Source != table.FromEvent && now.Sub(e.Verified) <= f.bound()
 	return now < e.Expires && (isRecent || f.isProven(e.Generation, proof, now))
 }

@@ -153,7 +153,7 @@ func (l *listState) gapFor(key string, o *ReadOptions) Gap {
 	proof := s.bus.lastProof()
 	rest, isOwn := s.table.Lookup(s.tenant.cache.budget.Hash(key), key)
 	now := s.now()
-	if isOwn || rest == nil || !o.acceptEntry(rest, now) || !s.isVerified(rest, proof, now) {
+	if isOwn || rest == nil || !o.acceptEntry(rest, now) || !s.isVerified(rest, o, proof, now) {
 		return NoGap
 	}
 	return gapOf(rest)

@@ -39,7 +39,7 @@ func (t *Tenant) Keys(kind *Kind, cursor uint64, n int) (page []string, next uin
 	}
 	now := t.cache.clock.Now()
 	t.touch(now)
-	if rest == nil || rest != s.table.Rest() || !s.isVerified(rest, proof, now) {
+	if rest == nil || rest != s.table.Rest() || !s.isVerified(rest, &ReadOptions{}, proof, now) {
 		return nil, 0, false
 	}
 	p.cut()

@@ -125,7 +125,9 @@ func (m *miss) join(ctx context.Context) (f *flight, joined bool, a Answer) {
 		return f, true, a
 	}
 	item, earliest := itemKey{m.kind, m.key}, m.earliestStart()
-	f, joined = t.flights.find(item, func(f *flight) bool { return !f.revoked && f.start >= earliest })
+	f, joined = t.flights.find(item, func(f *flight) bool {
+		return !f.revoked && f.start >= earliest && t.cache.isRecentEnough(f.start, &m.options)
+	})
 	if f == nil {
 		f, joined = newFlight(t, item, demand.Item), true
 		f.launch(context.WithoutCancel(ctx))
@@ -189,6 +191,9 @@ func (m *miss) answer(f *flight) (Answer, error) {
 	if err := m.tenant.cache.checkAge(m.kind, &a, &m.options, f.cached); err != nil {
 		return m.fallBack(err)
 	}
+	if a.State == Stale && m.options.wantsCurrent() {
+		return m.fallBack(ErrBehind)
+	}
 	if f.revalidated {
 		m.count(resultRevalidated)
 	} else {
@@ -213,7 +218,11 @@ func (m *miss) grade(f *flight) Answer {
 		a.TTL = s.copyTTL(f.kept, proof, now)
 	}
 	mayLag := f.verdict.FreshUntil != 0 && m.arrival >= f.verdict.FreshUntil
-	if f.outdated || mayLag || a.Age > t.cache.cfg.Bound && !isProven {
+	isOld := f.outdated || (a.Age > t.cache.cfg.Bound && !isProven)
+	if m.options.wantsCurrent() { // neither a long flight nor a later event matters
+		isOld = f.verdict.IsBehind() || f.verdict.KnownOld
+	}
+	if isOld || mayLag {
 		a.State = Stale
 	}
 	return a

@@ -92,6 +92,14 @@ type ReadOptions struct {
 	BothSides bool
 	// NoActivation tells a node to leave an inactive tenant as it is, and to use [Cache.ReadThrough].
 	NoActivation bool
+	// Current asks for an answer that shows every change announced before this result of time.Now.
+	// Such an answer is never STALE, and outlasts no outage. The zero time asks for none.
+	Current time.Time
+	// Fenced says that each of those changes has been applied, or has caused a doubt. A node sets it.
+	// Otherwise only a later origin read counts.
+	Fenced bool
+	// NeedsProof tells a node to fail a Current read that it cannot fence.
+	NeedsProof bool
 }
 
 // tooOld reports whether the origin's answer may precede MinVersion. An absence has no version. It
@@ -159,16 +167,20 @@ func (t *Tenant) Read(ctx context.Context, kind *Kind, key string,
 	if kind.Class == OnDemand {
 		return t.cache.ReadThrough(ctx, t.name, kind, key, o)
 	}
-	if s := t.stores.get(kind); s != nil && s.read(key, &o, &a) {
-		return a, nil
+	if s := t.stores.get(kind); s != nil {
+		o.Fenced = o.Fenced && !s.ignoresEvent(key)
+		if s.read(key, &o, &a) {
+			return a, nil
+		}
 	}
 	m := &miss{tenant: t, kind: kind, key: key, options: o, arrival: t.cache.clock.Now()}
 	return m.read(ctx)
 }
 
-// ReadCached is [Tenant.Read] without the origin. It reports whether memory has an answer.
+// ReadCached is [Tenant.Read] without the origin. It reports whether memory has an answer. It has
+// none for a current read, which must wait for its fence.
 func (t *Tenant) ReadCached(kind *Kind, key string, o ReadOptions) (a Answer, ok bool) {
-	if s := t.stores.get(kind); s != nil && kind.Class != OnDemand {
+	if s := t.stores.get(kind); s != nil && kind.Class != OnDemand && !o.wantsCurrent() {
 		ok = s.read(key, &o, &a)
 	}
 	return a, ok
@@ -296,7 +308,7 @@ func (c *Cache) readUncached(ctx context.Context, tenant string, kind *Kind, key
 	}
 	now := c.clock.Now()
 	a.Age, a.ReadBy = now.Sub(r.start), time.Duration(now)
-	if a.Age > c.cfg.Bound {
+	if a.Age > c.cfg.Bound && !o.wantsCurrent() {
 		a.State = Stale
 	}
 	if err := c.checkAge(kind, &a, o, r.cached); err != nil {

@@ -234,6 +234,8 @@ decisions:
   plan: false
   # a balance whose member unlimited is true covers any cost; with the preset saas or a payer other than user, the default is true
   unlimited: false
+  # decide each no again as current, so that payments and invitations work at once
+  confirm_no: false
 
 # the guard of applications behind a reverse proxy
 gateway:

@@ -58,7 +58,9 @@ func (s *cacheService) BatchGet(ctx context.Context,
 		Bounds: func(i int, k request.Key) (dispatch.Bounds, error) {
 			item := req.Items[i]
 			age := cmp.Or(item.GetMaxAge(), req.GetMaxAge())
-			return dispatch.ParseBounds(age, item.GetMinVersion(), item.GetAfter(), k)
+			b, err := dispatch.ParseBounds(age, item.GetMinVersion(), item.GetAfter(), k)
+			b.SetCurrent(item.GetCurrent() || req.GetCurrent())
+			return b, err
 		},
 	})
 	if err != nil {

@@ -233,7 +233,7 @@ func NewHandler(cfg Config) *Handler {
 	if cfg.Auditor != nil {
 		d, forLibraries = d.WithAudit(cfg.Auditor.CountAnswer), d.WithAudit(cfg.Auditor.CountInput)
 	}
-	entitlements := entitlement.New(d, m.Names, cfg.settings)
+	entitlements := entitlement.New(d, m.Names, cfg.settings, cfg.Registerer)
 	guard := gateway.New(m, d, entitlements, cfg.Gateway, cfg.Registerer)
 	h := &handler{
 		middleware: m, services: make(map[string]http.Handler),

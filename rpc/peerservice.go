@@ -165,15 +165,9 @@ func (b *peerBatch) readEntry(ctx context.Context, k request.Key,
 	if err := k.Validate("key"); err != nil {
 		return dispatch.Result{}, false, err
 	}
-	bounds, err := dispatch.ParseBounds(read.GetMaxAge(), read.GetMinVersion(), read.GetAfter(), k)
+	bounds, err := dispatch.ParsePeerBounds(read, k)
 	if err != nil {
 		return dispatch.Result{}, false, err
-	}
-	if read.GetForDecision() {
-		bounds = bounds.ForDecision()
-	}
-	if read.GetBothSides() {
-		bounds = bounds.WithBothSides()
 	}
 	if b.request.GetNoWait() {
 		return b.dispatcher.ReadCached(k, bounds)

@@ -214,8 +214,8 @@ func TestRESTRefusesParameters(t *testing.T) {
 	const (
 		credits, authorize = "/api/credits/check/op", "/api/authorize/op"
 		entry              = "/v1/tenants/t/entries/user/u"
-		onlyUser           = "; this path has only userId, quantity, maxAge"
-		none               = "; this path has only maxAge"
+		onlyUser           = "; this path has only userId, quantity, maxAge, current"
+		none               = "; this path has only maxAge, current"
 	)
 	for _, test := range []struct{ target, problem string }{
 		{credits + "?userID=u1", `query: unknown parameter "userID"` + onlyUser},

@@ -57,7 +57,7 @@ func TestValidationMatchesProtoRules(t *testing.T) {
 	m := request.NewMiddleware(nil, nil, nil, slog.New(slog.DiscardHandler))
 	d := dispatch.New(dispatch.Config{Node: dispatch.Adapt(rpctest.Alone{})})
 	c := &cacheService{dispatcher: d, toError: m.ToError}
-	e := entitlement.New(d, m.Names, func() decision.Settings { return decision.Settings{} })
+	e := entitlement.New(d, m.Names, func() decision.Settings { return decision.Settings{} }, nil)
 	o := clusterservice.New(clusterservice.Config{Node: rpctest.Alone{}, Epoch: epoch})
 	caller, _ := auth.Anonymous(t.Context(), nil)
 	ctx := request.WithCaller(t.Context(), caller)

@@ -37,6 +37,7 @@ type busConn struct {
 
 	bus    bus
 	number int
+	fences *sharedFences
 	marks  marks
 	census census
 	proof  atomic.Int64 // when the newest proof was sent, by [Node.Now]; 0: none since a doubt

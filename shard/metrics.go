@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,6 +21,11 @@ type metrics struct {
 	handoffs    *prometheus.CounterVec
 	entries     *prometheus.CounterVec
 	bytes       *prometheus.CounterVec
+	current     *prometheus.CounterVec
+}
+
+func (m *metrics) countCurrent(isProven bool) {
+	m.current.WithLabelValues(strconv.FormatBool(isProven)).Inc()
 }
 
 // The outcomes of handoffs.
@@ -66,8 +72,13 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			"Entries handed from node to node, by direction: in or out.", "direction"),
 		bytes: counters("tenantry_handoff_bytes_total",
 			"Bytes of keys and values handed from node to node, by direction: in or out.", "direction"),
+		current: counters("tenantry_current_reads_total",
+			"Entries read as current, by whether a proof came in time. The others need the origin.",
+			"proven"),
 	}
 	// Prometheus sees the first increase of a counter only if it has seen the 0 before.
+	m.current.WithLabelValues("true")
+	m.current.WithLabelValues("false")
 	for _, c := range subscriber.Causes() {
 		m.doubts.WithLabelValues(string(c))
 	}

@@ -62,7 +62,8 @@ type Config struct {
 	// puts only those in doubt. Default, and without a result: all kinds.
 	KindsOfTopic func(topic string) []string
 	// FenceCommits waits until the node has handled each change of a relayed kind that was committed
-	// before the call. Default, and after an error: an export leaves out these kinds.
+	// before the call. Default, and after an error: an export leaves out these kinds, and current
+	// reads go to the origin.
 	FenceCommits func(ctx context.Context) error
 	// Faults gets what goes wrong with events. Default: a new log.
 	Faults *faults.Log
@@ -122,6 +123,7 @@ type Node struct {
 	log          *slog.Logger
 	metrics      *metrics
 	doubts       doubts
+	commits      lastFence
 	room         room
 	auditor      *audit.Auditor // nil: none
 }
@@ -154,7 +156,9 @@ func New(cfg Config) *Node {
 func (n *Node) SetBus(b bus) {
 	n.bus = b
 	for i := range b.Status() {
-		n.conns = append(n.conns, &busConn{BusState: n.cache.NewBusState(), bus: b, number: i})
+		n.conns = append(n.conns, &busConn{
+			BusState: n.cache.NewBusState(), bus: b, number: i, fences: newSharedFences(),
+		})
 	}
 }
 
@@ -234,7 +238,13 @@ func (n *Node) Read(ctx context.Context, tenant, kind, key string,
 	if err != nil {
 		return cache.Answer{}, err
 	}
-	if t := n.tenantWithOptions(tenant, &o); t != nil {
+	t := n.tenantWithOptions(tenant, &o)
+	if !o.Current.IsZero() {
+		if err := n.prepareCurrent(ctx, t, k, &o); err != nil {
+			return cache.Answer{}, err
+		}
+	}
+	if t != nil {
 		a, err = t.cache.Read(ctx, k, key, o)
 		if (a.Absent || a.Source == cache.SourceOrigin) && k.Class != cache.OnDemand {
 			n.spellings.checkKey(t, k, key)

@@ -19,7 +19,7 @@ func decisionMutations() []mutation {
 		},
 		{
 			"replaced-version", "Decisions: no version that an event has replaced",
-			[]edit{always("cache/dispute.go", "!m.options.Decision || !f.verdict.KnownOld")},
+			[]edit{always("cache/dispute.go", "!isStrict || !f.verdict.KnownOld")},
 			trial{"origin-lag-long", func(s *engine.Settings) {
 				lateOrigin(s)
 				decisions(s)

@@ -93,6 +93,7 @@ func (t *gatewayTry) run(c *cobra.Command, args []string) error {
 	tried := triedRequest{Route: e.Route.Pattern, OtherRoute: e.Rival, Refused: e.Refusal}
 	if e.Refusal == "" {
 		tried.Operation, tried.SkipCredits = e.Route.Operation, e.Route.SkipCredits
+		tried.Current = e.Route.Current
 		tried.Public, tried.Tenant = e.Route.Public, cfg.Tenants.Case.Fold(e.Tenant)
 	}
 	if t.output == "json" {
@@ -111,6 +112,7 @@ type triedRequest struct {
 	Route       string `json:"route,omitempty"`
 	Operation   string `json:"operation,omitempty"`
 	SkipCredits bool   `json:"skipCredits,omitempty"`
+	Current     bool   `json:"current,omitempty"`
 	Public      bool   `json:"public,omitempty"`
 	Tenant      string `json:"tenant,omitempty"`
 	Refused     string `json:"refused,omitempty"`
@@ -121,6 +123,9 @@ func (r *triedRequest) print(w io.Writer) error {
 	operation, tenant := r.Operation, r.Tenant
 	if r.SkipCredits {
 		operation += " (skip_credits)"
+	}
+	if r.Current {
+		operation += " (current)"
 	}
 	if r.Public {
 		operation = "none: the route is public"

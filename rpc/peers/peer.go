@@ -154,6 +154,7 @@ func (p *peer) callOrigin(ctx context.Context, read *tenantryv1.PeerRead) readOu
 	switch {
 	case o.deferred:
 		return readOutcome{err: errInvalidResponse}
+	case o.answer.Result.GetFreshness().GetCurrent(): // most have waited only for a proof
 	case o.err == nil && !isRetryable(o.answer.Result.GetError()):
 		p.health.recordOrigin(o.answer.Took)
 	}

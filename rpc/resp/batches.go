@@ -79,7 +79,7 @@ func (rd *reader) readKeys(keys []request.Key) (items []dispatch.Item, err error
 }
 
 const usageOfMany = "write TENANTRY.AUTHORIZEMANY tenant user [SKIPCREDITS] [QUANTITY number] " +
-	"[MAXAGE milliseconds] OPERATIONS operation ..."
+	"[MAXAGE milliseconds] [CURRENT] OPERATIONS operation ..."
 
 // authorizeMany answers TENANTRY.AUTHORIZEMANY TENANT USER, its options, and OPERATIONS with their
 // names.

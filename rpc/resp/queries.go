@@ -2,6 +2,7 @@ package resp
 
 import (
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,7 +25,7 @@ type query struct {
 
 // way is how a query reads.
 type way struct {
-	decides, takesBounds, hasMaxAge bool
+	decides, takesBounds, hasMaxAge, current bool
 
 	maxAge     time.Duration
 	minVersion uint64
@@ -36,6 +37,7 @@ func (w *way) bounds() dispatch.Bounds {
 		age = durationpb.New(w.maxAge)
 	}
 	b, _ := dispatch.ParseBounds(age, w.minVersion, nil) // parseOptions has checked them
+	b.SetCurrent(w.current)
 	return b
 }
 
@@ -61,12 +63,12 @@ func (q *query) parseEntry(args [][]byte) (err error) {
 	return err
 }
 
-// parseGet parses TENANTRY.GET KEY [MAXAGE MILLISECONDS] [MINVERSION VERSION].
+// parseGet parses TENANTRY.GET KEY [MAXAGE MILLISECONDS] [MINVERSION VERSION] [CURRENT].
 func (q *query) parseGet(args [][]byte) error {
 	if err := q.parseEntry(args); err != nil {
 		return err
 	}
-	return q.parseOptions(args[2:], "write MAXAGE and milliseconds, or MINVERSION and a number")
+	return q.parseOptions(args[2:], "write CURRENT, MAXAGE and milliseconds, or MINVERSION and a number")
 }
 
 // parseCheck parses TENANTRY.CHECK TENANT OPERATION [USER] and its options. The number of arguments
@@ -74,12 +76,19 @@ func (q *query) parseGet(args [][]byte) error {
 func (q *query) parseCheck(args [][]byte) error {
 	q.decides, q.key.Tenant = true, string(args[1])
 	q.question = decision.Question{Type: decision.Price, Operation: string(args[2])}
-	if args = args[3:]; len(args)%2 == 1 {
+	args = args[3:]
+	words := len(args)
+	if words > 1 && slices.ContainsFunc(args[1:], isCurrent) { // as the first word, it is a user
+		words--
+	}
+	if words%2 == 1 {
 		q.question.Type, q.question.User, args = decision.Afford, string(args[0]), args[1:]
 	}
-	return q.parseOptions(args,
-		"write TENANTRY.CHECK tenant operation [user] [QUANTITY number] [MAXAGE milliseconds]")
+	return q.parseOptions(args, "write TENANTRY.CHECK tenant operation [user] [QUANTITY number] "+
+		"[MAXAGE milliseconds] [CURRENT]")
 }
+
+func isCurrent(arg []byte) bool { return is(arg, "CURRENT") }
 
 // parseAuthorize parses TENANTRY.AUTHORIZE TENANT OPERATION USER and its options.
 func (q *query) parseAuthorize(args [][]byte) error {
@@ -88,13 +97,17 @@ func (q *query) parseAuthorize(args [][]byte) error {
 		Type: decision.Authorize, Operation: string(args[2]), User: string(args[3]),
 	}
 	return q.parseOptions(args[4:],
-		"write SKIPCREDITS, QUANTITY and a number, or MAXAGE and milliseconds")
+		"write SKIPCREDITS, CURRENT, QUANTITY and a number, or MAXAGE and milliseconds")
 }
 
 func (q *query) parseOptions(args [][]byte, usage string) error {
 	for q.takesBounds = true; len(args) > 0; {
 		if is(args[0], "SKIPCREDITS") && q.decides && q.question.Type == decision.Authorize {
 			q.question.Type, args = decision.Permit, args[1:]
+			continue
+		}
+		if isCurrent(args[0]) && !q.current {
+			q.current, args = true, args[1:]
 			continue
 		}
 		if len(args) == 1 {

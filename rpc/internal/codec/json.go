@@ -92,7 +92,7 @@ func checkUnknown(data []byte, m protoreflect.Message) error {
 // whose absence makes a question easier.
 func meantField(name string, m protoreflect.Message) string {
 	for _, meant := range []protoreflect.Name{
-		"user_id", "quantity", "max_age", "min_version", "after",
+		"user_id", "quantity", "max_age", "min_version", "after", "current",
 	} {
 		field := m.Descriptor().Fields().ByName(meant)
 		if field == nil || m.Has(field) {

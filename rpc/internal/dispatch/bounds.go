@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/cache"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/peers"
 )
@@ -16,6 +17,7 @@ type BoundedRequest interface {
 	GetMaxAge() *durationpb.Duration
 	GetMinVersion() uint64
 	GetAfter() []byte
+	GetCurrent() bool
 }
 
 // Bounds limit how old an answer may be. A token limits only the reads of the entries that
@@ -28,6 +30,8 @@ type Bounds struct {
 	library    bool
 	passive    bool
 	shared     bool // see [sharedReads]
+	needsProof bool
+	current    time.Time // the arrival of a request for a current answer
 	minVersion uint64
 	after      token
 }
@@ -48,6 +52,49 @@ func ParseBounds(maxAge *durationpb.Duration, minVersion uint64, after []byte,
 		return b, err
 	}
 	return b, b.CheckToken(keys...)
+}
+
+// ParsePeerBounds is ParseBounds for a read or a question that another node forwards.
+func ParsePeerBounds(read *tenantryv1.PeerRead, keys ...request.Key) (Bounds, error) {
+	maxAge := read.GetMaxAge()
+	if read.GetCurrent() != nil {
+		maxAge = read.GetCurrent().GetMaxAge()
+	}
+	b, err := ParseBounds(maxAge, read.GetMinVersion(), read.GetAfter(), keys...)
+	b.decision, b.bothSides = read.GetForDecision(), read.GetBothSides()
+	b.SetCurrent(read.GetCurrent() != nil)
+	return b, err
+}
+
+// toPeer gives a forwarded read these bounds, except for the token. It sends no time (C12).
+func (b *Bounds) toPeer(read *tenantryv1.PeerRead) {
+	read.MinVersion, read.ForDecision, read.BothSides = b.minVersion, b.decision, b.bothSides
+	if b.hasMaxAge {
+		read.MaxAge = durationpb.New(b.maxAge)
+	}
+	if b.isCurrent() {
+		read.Current = &tenantryv1.PeerCurrent{MaxAge: read.GetMaxAge()}
+		read.MaxAge = durationpb.New(0) // for a node that does not know Current
+	}
+}
+
+// SetCurrent asks for an answer that shows each change up to now, if the request does.
+func (b *Bounds) SetCurrent(isAsked bool) {
+	if isAsked {
+		b.current = time.Now()
+	}
+}
+
+func (b *Bounds) isCurrent() bool { return !b.current.IsZero() }
+
+// ShowsEverything reports whether no answer from before the request counts without a new proof.
+func (b *Bounds) ShowsEverything() bool { return b.isCurrent() || (b.hasMaxAge && b.maxAge == 0) }
+
+// ForConfirmation returns the bounds for a second try that is current, and fails without a proof.
+func (b *Bounds) ForConfirmation(arrival time.Time) Bounds {
+	second := *b
+	second.current, second.needsProof = arrival, true
+	return second
 }
 
 // CheckToken refuses a token that names none of the keys.
@@ -100,7 +147,9 @@ func (b *Bounds) AfterOwners(err error) Bounds {
 }
 
 // limitsAge reports whether the client asks for more than a FRESH answer.
-func (b *Bounds) limitsAge() bool { return b.hasMaxAge || b.minVersion > 0 || b.HasToken() }
+func (b *Bounds) limitsAge() bool {
+	return b.hasMaxAge || b.minVersion > 0 || b.HasToken() || b.isCurrent()
+}
 
 // HasToken reports whether the request had a token.
 func (b *Bounds) HasToken() bool { return len(b.after.states) > 0 }
@@ -110,6 +159,7 @@ func (f *finder) readOptions(k request.Key, b Bounds) (opts cache.ReadOptions, e
 	opts.MaxAge, opts.HasMaxAge, opts.MinVersion = b.maxAge, b.hasMaxAge, b.minVersion
 	opts.Decision, opts.BothSides = b.decision, b.bothSides
 	opts.NoActivation = b.passive
+	opts.Current, opts.NeedsProof = b.current, b.needsProof
 	if s := b.after.lookup(k); s != nil {
 		err = s.applyTo(f.processID, f.node.Now(), &opts)
 	}

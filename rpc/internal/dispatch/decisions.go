@@ -43,10 +43,13 @@ func AwaitVerdict(ctx context.Context, sent Sent,
 		return nil, c, request.FromBatch(e)
 	}
 	f := a.Result.GetFreshness()
+	if err := markCurrent(f, b); err != nil {
+		return nil, c, err
+	}
 	return a.Verdict, CombinedFreshness{
 		State: cache.State(f.GetState() - 1), Source: cache.Source(f.GetSource() - 1),
 		Age: localAge(f.GetAge().AsDuration(), a.Took, b), Node: a.Node, epoch: a.Epoch,
-		token: f.GetToken(),
+		token: f.GetToken(), isCurrent: f.GetCurrent(),
 	}, nil
 }
 
@@ -60,6 +63,8 @@ type CombinedFreshness struct {
 	Node   string        // another node that answered; empty: this one
 	epoch  uint64        // of Node
 	token  []byte
+
+	isCurrent bool // all entries have the same bounds
 }
 
 // Combine counts the inputs of a decision as answers, and returns their freshness. It ignores
@@ -76,6 +81,7 @@ func (d *Dispatcher) Combine(inputs []Input, withToken bool) (c CombinedFreshnes
 		}
 		d.answers.countEntry(&in.Answer)
 		c.add(in.State, in.Source, in.Age)
+		c.isCurrent = in.isCurrent
 		if in.Remote != nil {
 			c.Node, c.epoch = in.Remote.Node, in.Remote.Epoch
 		}
@@ -109,6 +115,7 @@ func (c *CombinedFreshness) add(state cache.State, source cache.Source, age time
 // Include makes c cover another answer too. It takes no token from it.
 func (c *CombinedFreshness) Include(other *CombinedFreshness) {
 	c.add(other.State, other.Source, other.Age)
+	c.isCurrent = other.isCurrent
 	if other.Node != "" {
 		c.Node, c.epoch = other.Node, other.epoch
 	}
@@ -126,6 +133,6 @@ func (c *CombinedFreshness) ToProto(d *Dispatcher) *tenantryv1.Freshness {
 // ToItem returns the message for one item of a batch, without the node.
 func (c *CombinedFreshness) ToItem(buf *FreshnessBuffer, now time.Time) *tenantryv1.Freshness {
 	m := buf.fill(&cache.Answer{State: c.State, Source: c.Source, Age: c.Age}, now)
-	m.Token = c.token
+	m.Token, m.Current = c.token, c.isCurrent
 	return m
 }

@@ -79,7 +79,7 @@ func (f *finder) readOrigin(ctx context.Context, k request.Key,
 		return Result{}, err
 	}
 	a, err := f.node.Read(ctx, k.Tenant, k.Kind, k.Key, opts)
-	return Result{Answer: a}, err
+	return Result{Answer: a, isCurrent: !opts.Current.IsZero()}, err
 }
 
 // forward waits for the owners. If none of them can answer, this node reads the entry itself.

@@ -42,6 +42,7 @@ func (d *Dispatcher) ItemFreshness(buf *FreshnessBuffer, k request.Key, res *Res
 		return res.Remote.freshness
 	}
 	m := buf.fill(&res.Answer, now)
+	m.Current = res.isCurrent
 	if res.Versioned {
 		buf.version = res.Version
 		m.Version = &buf.version

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"go.opentelemetry.io/otel/trace"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -76,11 +75,8 @@ func (d *Dispatcher) AddQuestion(ctx context.Context, hop *Hop, tenant string,
 
 // add gives a read its bounds, except for the token, and addresses it to the other owners.
 func (f *finder) add(ctx context.Context, hop *Hop, read *tenantryv1.PeerRead, b Bounds) Sent {
-	read.MinVersion, read.ForDecision, read.BothSides = b.minVersion, b.decision, b.bothSides
+	b.toPeer(read)
 	read.DefinitionHash = uint64(f.definitions.Current().Read(read))
-	if b.hasMaxAge {
-		read.MaxAge = durationpb.New(b.maxAge)
-	}
 	span := request.StartForward(ctx, read)
 	return Sent{f.peers.Add(hop, f.node.OtherOwners(read.GetTenant()), read), span}
 }

@@ -18,6 +18,9 @@ func (f *finder) readMiss(ctx context.Context, k request.Key, b Bounds, opts cac
 	if f.node.HasRecentEvent(k.Tenant, k.Kind, k.Key) {
 		return f.readUnpeeked(ctx, k, b, opts, mayForward, true)
 	}
+	if b.ShowsEverything() { // a previous holder has no new proof
+		return f.readUnpeeked(ctx, k, b, opts, mayForward, false)
+	}
 	peeked, ok := f.peek(ctx, k, opts)
 	mayBeDisputed := opts.Decision && peeked.State == cache.Provisional
 	if ok && !mayBeDisputed {
@@ -103,7 +106,7 @@ func (f *finder) peek(ctx context.Context, k request.Key,
 	opts cache.ReadOptions) (a cache.Answer, ok bool) {
 	holders := f.node.PreviousHolders(k.Tenant)
 	definition, known := f.node.Definition(k.Kind)
-	if len(holders) == 0 || !known || opts.HasMaxAge && opts.MaxAge == 0 {
+	if len(holders) == 0 || !known {
 		return a, false
 	}
 	sent := f.node.Now()

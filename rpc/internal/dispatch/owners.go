@@ -95,6 +95,10 @@ func resultFromPeer(a *peers.Answer, b Bounds) (res Result, err error) {
 		return Result{}, request.FromBatch(e)
 	}
 	fresh := result.GetFreshness()
+	if err := markCurrent(fresh, b); err != nil {
+		return Result{}, err
+	}
+	res.isCurrent = fresh.GetCurrent()
 	age := localAge(fresh.GetAge().AsDuration(), a.Took, b)
 	fresh.Age = durationpb.New(age)
 	res.Answer = cache.Answer{
@@ -112,6 +116,18 @@ func resultFromPeer(a *peers.Answer, b Bounds) (res Result, err error) {
 		res.Remote.state = t.states[0]
 	}
 	return res, nil
+}
+
+// markCurrent completes the answer of a node that knows no current reads, and has read the origin.
+func markCurrent(f *tenantryv1.Freshness, b Bounds) error {
+	switch {
+	case !b.isCurrent():
+	case f == nil, f.GetState() == tenantryv1.Freshness_STALE:
+		return cache.ErrBehind
+	default:
+		f.Current = true
+	}
+	return nil
 }
 
 // localAge returns the greatest age that another node's answer can have here. The call took

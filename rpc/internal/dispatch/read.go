@@ -98,7 +98,8 @@ func (d *Dispatcher) Admit(ctx context.Context, tenant string, n int) error {
 // Result is the answer to a read, from this node or from another.
 type Result struct {
 	cache.Answer
-	Remote *PeerAnswer // nil: this node answered
+	Remote    *PeerAnswer // nil: this node answered
+	isCurrent bool
 }
 
 // IsCached reports whether the value shares its memory with the cache of this node.
@@ -124,7 +125,9 @@ func (d *Dispatcher) AdmitRead(ctx context.Context, k request.Key, field string,
 	if err := d.Admit(ctx, k.Tenant, 1); err != nil {
 		return Bounds{}, err
 	}
-	return ParseBounds(req.GetMaxAge(), req.GetMinVersion(), req.GetAfter(), k)
+	b, err := ParseBounds(req.GetMaxAge(), req.GetMinVersion(), req.GetAfter(), k)
+	b.SetCurrent(req.GetCurrent())
+	return b, err
 }
 
 // ReadExisting reads like Read, but an absent item is an error.

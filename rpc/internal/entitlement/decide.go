@@ -58,6 +58,8 @@ type Decision struct {
 	decision.Verdict
 
 	Freshness dispatch.CombinedFreshness
+
+	isDisputed bool // the sides of an input lead to different verdicts
 }
 
 // Ask admits a question and decides it.
@@ -121,7 +123,7 @@ func (s *Service) Add(ctx context.Context, hop *dispatch.Hop, q *Question) dispa
 func (s *Service) Decide(ctx context.Context, q *Question,
 	sent dispatch.Sent) (d Decision, err error) {
 	if sent.IsZero() {
-		d, err = s.decideFromReads(ctx, q, !request.IsForwarded(ctx))
+		d, err = s.decideHere(ctx, q, !request.IsForwarded(ctx))
 	} else {
 		d, err = s.awaitOwners(ctx, q, sent)
 	}
@@ -161,15 +163,15 @@ func (s *Service) awaitOwners(ctx context.Context, q *Question,
 	v, freshness, err := dispatch.AwaitVerdict(ctx, sent, q.Bounds)
 	switch {
 	case err == nil:
-		return Decision{decision.Verdict{
+		return Decision{Verdict: decision.Verdict{
 			Reasons: v.GetReasons(), Cost: v.GetCreditCost(), Available: v.GetAvailableCredits(),
-		}, freshness}, nil
+		}, Freshness: freshness}, nil
 	case errors.Is(err, peers.ErrOlderOwner), errors.Is(err, peers.ErrNoOwner):
 		own := *q
 		own.Bounds = q.Bounds.AfterOwners(err)
-		return s.decideFromReads(ctx, &own, true)
+		return s.decideHere(ctx, &own, true)
 	case request.IsOriginUnavailable(err):
-		if d, err := s.decideFromReads(ctx, q, false); err == nil {
+		if d, err := s.decideHere(ctx, q, false); err == nil {
 			return d, nil
 		}
 	}
@@ -198,11 +200,11 @@ func (s *Service) DecideForPeer(ctx context.Context, read *tenantryv1.PeerRead,
 			return d, err
 		}
 	}
-	if q.Bounds, err = dispatch.ParseBounds(read.GetMaxAge(), 0, read.GetAfter()); err != nil {
+	if q.Bounds, err = dispatch.ParsePeerBounds(read); err != nil {
 		return d, err
 	}
 	if noWait {
 		return s.decideFromMemory(q)
 	}
-	return s.decideFromReads(ctx, q, false)
+	return s.decideHere(ctx, q, false)
 }

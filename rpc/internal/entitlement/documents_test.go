@@ -61,7 +61,7 @@ func BenchmarkAuthorize(b *testing.B) {
 	}}
 	active := func() decision.Settings { return decision.Settings{Active: []string{"active"}} }
 	s := New(dispatch.New(dispatch.Config{Node: dispatch.Adapt(node)}),
-		request.Names{}, active)
+		request.Names{}, active, nil)
 	caller, _ := auth.Anonymous(b.Context(), nil)
 	ctx := request.WithCaller(b.Context(), caller)
 	req := &tenantryv1.AuthorizeRequest{Tenant: "t", UserId: "u", Operation: "crm.leads.create"}

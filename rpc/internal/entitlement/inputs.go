@@ -11,7 +11,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
-// ErrNotInMemory means that a decision needs the origin or another node.
+// ErrNotInMemory means that a decision needs the origin, another node, or a proof.
 var ErrNotInMemory = errors.New("an input of the decision is not in memory")
 
 // errNotNeeded marks a stale input that a verdict can do without.
@@ -25,6 +25,14 @@ type readInput func(request.Key) (dispatch.Result, error)
 
 // decideFromMemory decides without waiting, or returns [ErrNotInMemory]. It activates the tenant.
 func (s *Service) decideFromMemory(q *Question) (Decision, error) {
+	d, err := s.decideFromEntries(q)
+	if err == nil && !d.Allowed() && s.confirmsNo(q) {
+		return Decision{}, ErrNotInMemory
+	}
+	return d, err
+}
+
+func (s *Service) decideFromEntries(q *Question) (Decision, error) {
 	if s.mayBeInvented(q) {
 		return Decision{}, ErrNotInMemory
 	}
@@ -75,6 +83,7 @@ func (s *Service) decideFromReads(ctx context.Context, q *Question,
 	}
 	err = s.untilAgreed(ctx, q, mayForward, &d.Freshness, func(a *attempt) (err error) {
 		d, err = a.weigh(a.source, decide)
+		d.isDisputed = len(a.decisive) > 0
 		return err
 	})
 	return d, err

@@ -93,7 +93,7 @@ func (s *Service) readAhead(ctx context.Context, q Question, o decision.Options,
 func (s *Service) AuthorizeMany(ctx context.Context,
 	req *tenantryv1.AuthorizeManyRequest) (*tenantryv1.AuthorizeManyResponse, error) {
 	asked := decision.ForUser(req.GetTenant(), "", req.GetUserId(), req.GetSkipCredits())
-	q, err := newQuestion(asked, req.Quantity, req.GetMaxAge(), nil)
+	q, err := newQuestion(asked, req.Quantity, req, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -63,18 +63,24 @@ func (s *Service) mayBeInvented(q *Question) bool {
 func (s *Service) passiveReader(ctx context.Context, q *Question) readInput {
 	bounds := q.Bounds.WithBothSides()
 	read := s.reader(ctx, bounds.WithoutActivation(), false)
+	var notBefore time.Time
+	if q.Bounds.ShowsEverything() || s.confirmsNo(q) { // the user may just have been invited
+		notBefore = time.Now()
+	}
 	return func(k request.Key) (dispatch.Result, error) {
 		leave, err := s.strangers.turns.Begin().Enter(ctx, k.Key)
 		if err != nil {
 			return dispatch.Result{}, err
 		}
 		defer leave()
-		if res, ok := s.strangers.recall(k); ok {
+		if res, ok := s.strangers.recall(k, notBefore); ok {
 			return res, nil
 		}
+		began := time.Now()
 		res, err := read(k)
 		if err == nil && res.Absent {
-			s.strangers.remember(k, &res)
+			now := time.Now()
+			s.strangers.remember(k, &res, now.Add(-max(res.Age, now.Sub(began))))
 		}
 		return res, err
 	}
@@ -109,20 +115,20 @@ func newStrangers() *strangers {
 	}
 }
 
-func (s *strangers) recall(k request.Key) (_ dispatch.Result, ok bool) {
+func (s *strangers) recall(k request.Key, notBefore time.Time) (_ dispatch.Result, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a, ok := s.absent[k]
 	a.result.Age = time.Since(a.verified)
-	return a.result, ok && a.result.Age < strangerMemory
+	return a.result, ok && a.result.Age < strangerMemory && a.verified.After(notBefore)
 }
 
-func (s *strangers) remember(k request.Key, res *dispatch.Result) {
+func (s *strangers) remember(k request.Key, res *dispatch.Result, verified time.Time) {
 	k.Tenant, k.Key = strings.Clone(k.Tenant), strings.Clone(k.Key) // parts of a whole request
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.absent) >= maxStrangers {
 		clear(s.absent)
 	}
-	s.absent[k] = absence{*res, time.Now().Add(-res.Age)}
+	s.absent[k] = absence{*res, verified}
 }

@@ -3,6 +3,7 @@ package entitlement
 import (
 	"context"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
@@ -16,25 +17,37 @@ import (
 type Service struct {
 	tenantryv1connect.UnimplementedEntitlementServiceHandler
 
-	dispatcher *dispatch.Dispatcher
-	names      request.Names
-	settings   func() decision.Settings
-	strangers  *strangers
+	dispatcher  *dispatch.Dispatcher
+	names       request.Names
+	settings    func() decision.Settings
+	strangers   *strangers
+	secondTries secondTries
 }
 
 // New returns the service of a node. It calls settings for each decision.
-func New(d *dispatch.Dispatcher, names request.Names, settings func() decision.Settings) *Service {
-	return &Service{dispatcher: d, names: names, settings: settings, strangers: newStrangers()}
+func New(d *dispatch.Dispatcher, names request.Names, settings func() decision.Settings,
+	reg prometheus.Registerer) *Service {
+	return &Service{
+		dispatcher: d, names: names, settings: settings, strangers: newStrangers(),
+		secondTries: newSecondTries(reg),
+	}
+}
+
+// boundedRequest is a request for one or many decisions.
+type boundedRequest interface {
+	GetMaxAge() *durationpb.Duration
+	GetCurrent() bool
 }
 
 // newQuestion adds the options of a request to its question.
-func newQuestion(question decision.Question, quantity *string, maxAge *durationpb.Duration,
+func newQuestion(question decision.Question, quantity *string, req boundedRequest,
 	after []byte) (q Question, err error) {
 	q = Question{Question: question, UserField: "user_id"}
 	if q.Quantity, err = ParseQuantity(quantity); err != nil {
 		return q, err
 	}
-	q.Bounds, err = dispatch.ParseBounds(maxAge, 0, after)
+	q.Bounds, err = dispatch.ParseBounds(req.GetMaxAge(), 0, after)
+	q.Bounds.SetCurrent(req.GetCurrent())
 	return q, err
 }
 
@@ -42,7 +55,7 @@ func newQuestion(question decision.Question, quantity *string, maxAge *durationp
 func (s *Service) CheckCredits(ctx context.Context,
 	req *tenantryv1.CheckCreditsRequest) (*tenantryv1.CheckCreditsResponse, error) {
 	asked := decision.ForCredits(req.GetTenant(), req.GetOperation(), req.GetUserId())
-	q, err := newQuestion(asked, req.Quantity, req.GetMaxAge(), req.GetAfter())
+	q, err := newQuestion(asked, req.Quantity, req, req.GetAfter())
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +75,7 @@ func (s *Service) Authorize(ctx context.Context,
 	req *tenantryv1.AuthorizeRequest) (*tenantryv1.AuthorizeResponse, error) {
 	asked := decision.ForUser(req.GetTenant(), req.GetOperation(), req.GetUserId(),
 		req.GetSkipCredits())
-	q, err := newQuestion(asked, req.Quantity, req.GetMaxAge(), req.GetAfter())
+	q, err := newQuestion(asked, req.Quantity, req, req.GetAfter())
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -197,10 +196,8 @@ func (h *Handler) toQuestion(e *evaluation, tenant string, s *Settings) (result,
 		}
 		route = &m.route.Route
 	}
-	q := &entitlement.Question{
-		Question:  decision.ForUser(tenant, route.Operation, e.subject, route.SkipCredits),
-		UserField: "subject.id",
-	}
+	q := route.question(tenant, e.subject, "subject.id")
+	q.Bounds.SetCurrent(e.current)
 	return result{question: q}, q.Validate()
 }
 

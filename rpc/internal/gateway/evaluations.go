@@ -15,6 +15,7 @@ import (
 // evaluation has the members of a request that a decision uses.
 type evaluation struct {
 	subject, action, resourceType, resource string
+	current                                 bool
 
 	malformed error
 }
@@ -129,7 +130,8 @@ func parseEvaluation(item, defaults object, prefix string) (e evaluation, _ erro
 		}
 		*text.into = value
 	}
-	_, err := asObject(member("context"), prefix+"context")
+	context, err := asObject(member("context"), prefix+"context")
+	e.current, _ = context["current"].(bool) // a context is free-form, so other types are ignored
 	return e, err
 }
 

@@ -8,7 +8,6 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/internal/rest"
@@ -103,10 +102,7 @@ func (h *Handler) guard(ctx context.Context, r *http.Request, s *Settings) (p pa
 		return p, nil
 	}
 
-	q := &entitlement.Question{
-		Question:  decision.ForUser(p.tenant, m.route.Operation, p.user, m.route.SkipCredits),
-		UserField: "user",
-	}
+	q := m.route.question(p.tenant, p.user, "user")
 	if s.MembershipInData {
 		p.Decision, err = h.decisions.EnforceMembership(ctx, q)
 		return p, err

@@ -163,6 +163,9 @@ func (c *choice) isRival(l leaf) bool {
 	if found.Operation != other.Operation || found.SkipCredits != other.SkipCredits {
 		return true
 	}
+	if other.Current && !found.Current {
+		return true
+	}
 	if found.Public {
 		return false
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 )
 
 // Route says what the requests of an application need.
@@ -25,6 +26,17 @@ type Route struct {
 	Public bool
 	// EncodedSlashes names the wildcards that may contain %2F, with spaces between them.
 	EncodedSlashes string
+	// Current makes the decision show every change before the request.
+	Current bool
+}
+
+// question returns the question for a user's request. UserField names the user in errors.
+func (r *Route) question(tenant, user, userField string) *entitlement.Question {
+	q := &entitlement.Question{
+		Question: decision.ForUser(tenant, r.Operation, user, r.SkipCredits), UserField: userField,
+	}
+	q.Bounds.SetCurrent(r.Current)
+	return q
 }
 
 func (r *Route) check() error {
@@ -33,6 +45,8 @@ func (r *Route) check() error {
 		return errors.New(`has no route; write one such as "GET /leads/{id}"`)
 	case r.Public && (r.Operation != "" || r.SkipCredits):
 		return errors.New("is public, so operation and skip_credits have no effect; remove them")
+	case r.Public && r.Current:
+		return errors.New("is public, so current has no effect; remove it")
 	case r.Public:
 		return nil
 	case r.Operation == "":

@@ -10,6 +10,9 @@ import (
 // contain the right name, be its beginning, or have one typing error.
 func Misspells(name, right string) bool {
 	a, b := letters(name), letters(right)
+	if right == "current" { // names such as currentPage have long been ignored
+		return isTypo([]rune(a), []rune(b))
+	}
 	return strings.Contains(a, b) || len(a) >= 4 && strings.HasPrefix(b, a) ||
 		isTypo([]rune(a), []rune(b))
 }

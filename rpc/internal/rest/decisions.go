@@ -10,7 +10,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 )
 
-// question adds the tenant, the quantity, and the maximum age of a request to a question.
+// question adds the tenant, the quantity, and the bounds of a request to a question.
 func (h *Handler) question(ctx context.Context, r *http.Request,
 	asked decision.Question) (q entitlement.Question, err error) {
 	q = entitlement.Question{Question: asked, UserField: paramUser}
@@ -22,11 +22,12 @@ func (h *Handler) question(ctx context.Context, r *http.Request,
 			return q, err
 		}
 	}
-	maxAge, err := parseMaxAge(r.Form)
+	bounds, err := parseBounds(r.Form)
 	if err != nil {
 		return q, err
 	}
-	q.Bounds, err = dispatch.ParseBounds(maxAge, 0, nil)
+	q.Bounds, err = dispatch.ParseBounds(bounds.GetMaxAge(), 0, nil)
+	q.Bounds.SetCurrent(bounds.GetCurrent())
 	return q, err
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/nearmiss"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
@@ -21,6 +22,7 @@ const (
 	paramSkipCredits = "skipCredits"
 	paramQuantity    = "quantity"
 	paramMaxAge      = "maxAge"
+	paramCurrent     = "current"
 )
 
 // parseQuery returns the parameters of a query. It ignores unknown ones, as far as package
@@ -142,6 +144,16 @@ func parseBool(query url.Values, name string) (bool, error) {
 		return false, nil
 	}
 	return false, request.InvalidField(name, "is not true or false")
+}
+
+// parseBounds returns a request with the bounds in a query.
+func parseBounds(query url.Values) (*tenantryv1.GetRequest, error) {
+	maxAge, err := parseMaxAge(query)
+	if err != nil {
+		return nil, err
+	}
+	current, err := parseBool(query, paramCurrent)
+	return &tenantryv1.GetRequest{MaxAge: maxAge, Current: current}, err
 }
 
 // parseMaxAge returns the maximum age in a query, or nil.

@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"strings"
 
-	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -53,9 +52,9 @@ func (h *Handler) handle(pattern string, f routeFunc) {
 type jsonFunc func(ctx context.Context, r *http.Request, args []string) (jsonResponse, error)
 
 // handleJSON adds a route that this node answers itself. Parameters are the names that its query
-// may have besides the maximum age. The request's Form has their values.
+// may have besides the bounds. The request's Form has their values.
 func (h *Handler) handleJSON(pattern string, f jsonFunc, parameters ...string) {
-	parameters = append(parameters, paramMaxAge)
+	parameters = append(parameters, paramMaxAge, paramCurrent)
 	h.handle(pattern, func(ctx context.Context, r *http.Request, args []string) (response, error) {
 		var err error
 		if r.Form, err = parseQuery(r.URL.RawQuery, parameters...); err != nil {
@@ -97,12 +96,12 @@ func (h *Handler) entry(ctx context.Context, r *http.Request,
 // get reads an entry. Field is the name of its key in the path.
 func (h *Handler) get(ctx context.Context, r *http.Request, k request.Key,
 	field string) (dispatch.Result, error) {
-	maxAge, err := parseMaxAge(r.Form)
+	bounds, err := parseBounds(r.Form)
 	if err != nil {
 		return dispatch.Result{}, err
 	}
 	k = h.middleware.Names.Key(k)
-	return h.dispatcher.Get(ctx, k, field, &tenantryv1.GetRequest{MaxAge: maxAge})
+	return h.dispatcher.Get(ctx, k, field, bounds)
 }
 
 func toJSONResponse(res *dispatch.Result) jsonResponse {

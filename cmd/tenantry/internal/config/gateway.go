@@ -49,6 +49,7 @@ type Route struct {
 	Route          string           `yaml:"route" doc:"method and path, such as GET /leads/{id} or GET /reports/{id}.pdf"`
 	Operation      string           `yaml:"operation" doc:"operation that the user must be allowed to run"`
 	SkipCredits    bool             `yaml:"skip_credits" doc:"check neither the cost nor the balance"`
+	Current        bool             `yaml:"current" doc:"the decision shows every event and COMMIT before the request"`
 	Public         bool             `yaml:"public" doc:"let everybody pass, without an identity"`
 	EncodedSlashes strictyaml.Texts `yaml:"encoded_slashes" doc:"wildcards that may contain %2F, such as id"`
 }
@@ -72,7 +73,7 @@ func (g *Gateway) Settings() (*rpc.Gateway, error) {
 	for i, r := range g.Routes {
 		list[i] = rpc.Route{
 			Pattern: r.Route, Operation: r.Operation, SkipCredits: r.SkipCredits, Public: r.Public,
-			EncodedSlashes: strings.Join(r.EncodedSlashes, " "),
+			Current: r.Current, EncodedSlashes: strings.Join(r.EncodedSlashes, " "),
 		}
 	}
 	routes, err := rpc.NewRoutes(list)

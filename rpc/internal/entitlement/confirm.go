@@ -1,0 +1,78 @@
+package entitlement
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/tenantry/tenantry/cache"
+)
+
+// The request after a payment does not know that it follows one. So with decisions.confirm_no, the
+// deciding node decides each no again as current.
+
+// confirmPatience limits the second try.
+const confirmPatience = time.Second
+
+// confirmsNo reports whether a no to a question needs a second try.
+func (s *Service) confirmsNo(q *Question) bool {
+	return s.settings().ConfirmNo && !q.Bounds.ShowsEverything()
+}
+
+// decideHere decides on this node, and confirms a no. It asks the owners for inputs only with
+// mayForward.
+func (s *Service) decideHere(ctx context.Context, q *Question, mayForward bool) (Decision, error) {
+	arrival := time.Now() // the origin reads of the first try count for the second
+	first, err := s.decideFromReads(ctx, q, mayForward)
+	if err != nil || first.Allowed() || !s.confirmsNo(q) {
+		return first, err
+	}
+	if first.isDisputed || first.Freshness.State == cache.Stale || !s.dispatcher.IsActive(q.Tenant) {
+		s.secondTries.failed.Inc()
+		return first, nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, patienceWithin(ctx))
+	defer cancel()
+	again := *q
+	again.Bounds = q.Bounds.ForConfirmation(arrival)
+	second, err := s.decideFromReads(ctx, &again, false)
+	switch {
+	case err != nil:
+		s.secondTries.failed.Inc()
+		return first, nil //nolint:nilerr // the first no stands
+	case second.Allowed():
+		s.secondTries.yes.Inc()
+	default:
+		s.secondTries.no.Inc()
+	}
+	if first.Freshness.Source == cache.SourceOrigin {
+		second.Freshness.Source = cache.SourceOrigin
+	}
+	return second, nil
+}
+
+// patienceWithin leaves a caller with a deadline the time to get the first no.
+func patienceWithin(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(confirmPatience, time.Until(deadline)/2)
+	}
+	return confirmPatience
+}
+
+// secondTries counts the outcomes of confirmations.
+type secondTries struct{ yes, no, failed prometheus.Counter }
+
+func newSecondTries(reg prometheus.Registerer) secondTries {
+	all := promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
+		Name: "tenantry_confirm_no_total",
+		Help: "Noes under decisions.confirm_no, by the outcome of the second try: yes, no, or " +
+			"unconfirmed (the first no stands).",
+	}, []string{"outcome"})
+	return secondTries{
+		yes: all.WithLabelValues("yes"), no: all.WithLabelValues("no"),
+		failed: all.WithLabelValues("unconfirmed"),
+	}
+}
