@@ -10,8 +10,8 @@ import (
 
 // definition hashes the settings that decide a kind's values, independent of their order and
 // spelling in the file. The envelope counts too, because a node with a wrong one misses changes.
-// Times do not, except whether confirm_after is zero, and neither do the values of headers, which
-// may be secrets. So an operator can change them node by node.
+// Durations do not, except whether confirm_after is zero, and neither do the values of headers,
+// which may be secrets. So an operator can change them node by node.
 //
 // The hash covers the JSON of all remaining fields of kindSpec, which is unambiguous and equal in
 // every process. A release that adds a field should leave it out while it is not set. Otherwise,

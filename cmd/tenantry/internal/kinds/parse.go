@@ -141,6 +141,7 @@ func (p *parser) kind(id int, spec *kindSpec) *Kind {
 		k.response.isWhole = spec.Origin.Next.Single == "null"
 	}
 	p.warn(at, spec)
+	p.warnAboutClock(at, k)
 	return k
 }
 

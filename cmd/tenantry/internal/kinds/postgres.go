@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 )
 
 type postgresSpec struct {
@@ -17,7 +18,8 @@ type tableSpec struct {
 	Tenant string `yaml:"tenant" doc:"tenant of a changed row, as SQL over changed; default: all tenants"`
 	Key    string `yaml:"key" doc:"key of its item, as SQL over changed; default: the whole kind"`
 	// The definition of a kind must stay the same in all releases, so JSON omits the default.
-	Unowned bool `yaml:"unowned" json:",omitempty" doc:"the migration may put a trigger on the table, but does not own it; changes by replication or a restore then stay unseen"`
+	Unowned bool     `yaml:"unowned" json:",omitempty" doc:"the migration may put a trigger on the table, but does not own it; changes by replication or a restore then stay unseen"`
+	Times   []string `yaml:"times" json:",omitempty" doc:"columns of the type timestamptz, or timestamp in UTC; a row counts as changed when one of them passes"`
 }
 
 // Table is a table whose changes concern a kind.
@@ -30,6 +32,8 @@ type Table struct {
 	// Unowned allows a trigger that does not fire in sessions that replicate. Only the owner of a
 	// table can create one that does.
 	Unowned bool
+	// Times are columns, sorted and without quotes. A row counts as changed when one of them passes.
+	Times []string
 }
 
 // Identifier returns the name of the table for a statement.
@@ -47,6 +51,11 @@ func (k *Kind) Query() string { return k.spec.Postgres.Query }
 // Tables returns the tables whose changes concern the kind, always in the same order. Callers must
 // not change the slice.
 func (k *Kind) Tables() []Table { return k.tables }
+
+// HasTimes reports whether any table of the kind has times.
+func (k *Kind) HasTimes() bool {
+	return slices.ContainsFunc(k.tables, func(t Table) bool { return len(t.Times) > 0 })
+}
 
 // KeyCase returns the spelling of the kind's keys.
 func (k *Kind) KeyCase() Case { return k.spec.KeyCase }
@@ -111,26 +120,24 @@ func (p *parser) checkQuery(at string, spec *kindSpec) {
 	case !has("key", "*", "table") && !spec.PerTenant:
 		p.r.Add(key, "has no column key; name one so, such as: select id as key")
 	}
-	if word := timeWord(tokens); word != "" {
-		p.note(at, spec, "postgres.query", "the query uses "+word+", so its result changes without a "+
-			"commit; only the ttl bounds the age of such a value")
-	}
 }
 
-// timeWord returns the first word with which a query depends on the time, or "".
-func timeWord(tokens []sqltext.Token) string {
+// warnAboutClock warns about a query whose result changes by itself. Only the database can tell
+// whether the times of a kind cover each use of the clock.
+func (p *parser) warnAboutClock(at string, k *Kind) {
+	tokens, _ := sqltext.Tokens(k.Query())
+	const effect = ", so its result changes without a commit; " +
+		"only the ttl bounds the age of such a value"
 	for i, t := range tokens {
-		switch t.Text {
-		case "current_date", "current_time", "current_timestamp", "localtime", "localtimestamp",
-			"'now'", "'today'", "'tomorrow'", "'yesterday'":
-			return t.Text
-		case "now", "age", "random", "clock_timestamp", "statement_timestamp", "transaction_timestamp":
-			if i+1 < len(tokens) && tokens[i+1].Is("(") {
-				return t.Text + "()"
-			}
+		if t.Text == "random" && i+1 < len(tokens) && tokens[i+1].Is("(") {
+			p.note(at, &k.spec, "postgres.query", "the query uses random()"+effect)
+			return
 		}
 	}
-	return ""
+	if uses := sqltext.ClockUses(k.Query()); len(uses) > 0 && !k.HasTimes() {
+		p.note(at, &k.spec, "postgres.query", "the query uses "+uses[0].Clock+effect+
+			", unless postgres.tables names the compared column in times")
+	}
 }
 
 // fragment returns the checked SQL of a key. It returns "" for a missing or wrong one.
@@ -157,6 +164,7 @@ func (p *parser) tables(at string, spec *kindSpec) (all []Table) {
 			Schema: schema, Name: name, Unowned: given.Unowned,
 			Tenant: p.rowExpression(key+".tenant", given.Tenant),
 			Key:    p.rowExpression(key+".key", given.Key),
+			Times:  p.times(key+".times", given.Times),
 		}
 		if slices.ContainsFunc(all, func(o Table) bool { return o.Identifier() == t.Identifier() }) {
 			p.r.Add(key, "is another spelling of a table that the kind has already; remove one of them")
@@ -164,6 +172,21 @@ func (p *parser) tables(at string, spec *kindSpec) (all []Table) {
 		all = append(all, t)
 	}
 	return all
+}
+
+func (p *parser) times(key string, given []string) (columns []string) {
+	for i, text := range given {
+		column, err := sqltext.Column(text)
+		switch {
+		case err != nil:
+			p.r.Add(strictyaml.Index(key, i), "%v", err)
+		case slices.Contains(columns, column):
+			p.r.Add(strictyaml.Index(key, i), "names the column %s again; remove it", text)
+		}
+		columns = append(columns, column)
+	}
+	slices.Sort(columns)
+	return columns
 }
 
 // rowExpression checks an expression over a changed row. It may be a constant, but a column without

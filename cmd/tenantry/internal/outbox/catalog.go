@@ -105,7 +105,7 @@ func (d database) triggers(ctx context.Context, format int) (all []trigger, err 
 func problemsOf(triggers []trigger, rules []rule) (all []string) {
 	for _, r := range rules {
 		var problem string
-		i := slices.IndexFunc(triggers, func(t trigger) bool { return t.rule == r })
+		i := slices.IndexFunc(triggers, func(t trigger) bool { return t.namesLike(&r) })
 		switch {
 		case i < 0:
 			problem = fmt.Sprintf("the migration in the database has no table %s for kind %s, or has "+
@@ -120,10 +120,17 @@ func problemsOf(triggers []trigger, rules []rule) (all []string) {
 		case triggers[i].Unlogged != "":
 			problem = fmt.Sprintf("the trigger of table %s is missing, disabled, or not ENABLE ALWAYS; %s",
 				triggers[i].Unlogged, migrate)
+		case !containsAll(triggers[i].Times, r.Times): // more do no harm, so a migration can go first
+			problem = fmt.Sprintf("the migration in the database lacks times %v of table %s for kind "+
+				"%s; when no node of 0.3.0 is left, %s", r.Times, r.Relation, r.Kind, migrate)
 		}
 		if problem != "" && !slices.Contains(all, problem) {
 			all = append(all, problem)
 		}
 	}
 	return all
+}
+
+func containsAll(have, want []string) bool {
+	return !slices.ContainsFunc(want, func(s string) bool { return !slices.Contains(have, s) })
 }

@@ -60,6 +60,11 @@ func (d database) problems(ctx context.Context, set *followed, sources []source,
 	if len(c.problems) > 0 {
 		return c.problems
 	}
+	if len(timedKinds(set.Set)) > 0 {
+		if err := d.query(ctx, inSchema(d.schema, tryLookRights), nil); err != nil {
+			return []string{err.Error()}
+		}
+	}
 	open := c.open()
 	for _, source := range sources {
 		isOpen := open[source.Kind] != nil && s.Format != format1
@@ -82,9 +87,18 @@ func tryRights(format int) string {
 		insert into tenantry_outbox.counter select round from tenantry_outbox.rounds where false`
 }
 
-// tryNaming runs the expressions of a source without any row.
+// tryLookRights is the same for a look.
+const tryLookRights = `delete from tenantry_outbox.looks where false;
+	insert into tenantry_outbox.looks select * from tenantry_outbox.looks where false;
+	insert into tenantry_outbox.outbox (source, new_row) select null, null where false`
+
+// tryNaming runs the expressions of a source, and the search for its times, without any row.
 func (d database) tryNaming(ctx context.Context, s source, isOpen bool) error {
-	block := fmt.Sprintf("begin execute %s.naming(%s, 'null'); end", d.schema, s.Naming())
+	block := fmt.Sprintf("begin execute %s.naming(%s, 'null'); ", d.schema, s.Naming())
+	if len(s.Times) > 0 {
+		block += fmt.Sprintf("execute %s.passing(%s); ", d.schema, s.Passing())
+	}
+	block += "end"
 	sql := fmt.Sprintf("set local row_security = %t; do %s", isOpen, sqltext.Body(block))
 	err := d.query(ctx, sql, nil)
 	if server, ok := errors.AsType[*pgconn.PgError](err); ok && server.Code != "42501" {

@@ -91,6 +91,15 @@ func (all footprints) outdated() string {
 	return postgres.Outdated(slices.Collect(maps.Values(all))...)
 }
 
+// declare returns the start of a transaction in which row security applies to these kinds.
+func (all footprints) declare() string {
+	if len(all) == 0 {
+		return ""
+	}
+	names := strings.Join(slices.Collect(maps.Keys(all)), " ")
+	return "set local tenantry.open_kinds = " + sqltext.Literal(names) + "; "
+}
+
 // status also compares the known footprints with the catalog.
 func (d database) status(ctx context.Context, known footprints) (s status, err error) {
 	sql := "select " + d.schema + ".status()"
@@ -131,10 +140,9 @@ func (d database) take(ctx context.Context, upTo int64, limit int,
 	open footprints) (r round, err error) {
 	sql := fmt.Sprintf("select %s.take(%d, %d, %d)", d.schema, upTo, limit, maxKeys)
 	if len(open) > 0 {
-		names := sqltext.Literal(strings.Join(slices.Collect(maps.Keys(open)), " "))
 		check := sqltext.Body("begin if exists (" + open.outdated() + ") then " +
 			"raise 'a table or a policy has changed during the round'; end if; end")
-		sql = "set local tenantry.open_kinds = " + names + "; " + sql + "; do " + check
+		sql = open.declare() + sql + "; do " + check
 	}
 	err = d.query(ctx, sql, func(row [][]byte) error { return decode(row[0], &r, &r.progress) })
 	return r, err

@@ -10,6 +10,7 @@ const (
 	causeRound    = "round"    // a round did not come over the bus
 	causeTable    = "table"    // a kind's footprint has changed
 	causeDatabase = "database" // a restart, a promotion, a restore, or a migration
+	causeTime     = "time"     // a look could not name the rows whose time has passed
 )
 
 type metrics struct {
@@ -35,7 +36,7 @@ func newMetrics(reg prometheus.Registerer, f *Follower) *metrics {
 			Name: "tenantry_outbox_doubts_total", Help: "Doubts of kinds with tables, by cause.",
 		}, []string{"cause"}),
 	}
-	for _, cause := range []string{causeRound, causeTable, causeDatabase} {
+	for _, cause := range []string{causeRound, causeTable, causeDatabase, causeTime} {
 		m.doubts.WithLabelValues(cause)
 	}
 	with.NewGaugeFunc(prometheus.GaugeOpts{

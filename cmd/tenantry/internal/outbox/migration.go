@@ -54,6 +54,7 @@ type migration struct {
 	Sources []source
 	// Triggers has one source of each table.
 	Triggers []source
+	HasTimes bool
 }
 
 // Migration returns the SQL that creates the outbox, the triggers of the kinds, and the rights of
@@ -63,7 +64,7 @@ func Migration(set *kinds.Set, o Options) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	m := migration{Role: o.Role, Sources: sources}
+	m := migration{Role: o.Role, Sources: sources, HasTimes: len(timedKinds(set)) > 0}
 	for _, k := range set.Kinds() {
 		if k.Query() != "" {
 			m.Queries = append(m.Queries, k.Query())
@@ -91,7 +92,7 @@ func render(schema, name string, m *migration) string {
 	}
 	all.Funcs(template.FuncMap{
 		"include": include, "selectsAll": selectsAll,
-		"body": sqltext.Body, "literal": sqltext.Literal, "quote": sqltext.Quote,
+		"body": sqltext.Body, "literal": sqltext.Literal, "quote": sqltext.Quote, "array": sqltext.Array,
 	})
 	files, _ := templates.ReadDir("sql")
 	for _, file := range files {

@@ -33,6 +33,8 @@ type prover struct {
 	since   busState
 	version string // of the outbox
 	catalog catalog
+	// lastLook is nil before the first look, and while no kind has times.
+	lastLook *look
 }
 
 // busState tells whether a bus has delivered everything between two times.
@@ -95,13 +97,14 @@ func (p *prover) log(logged string) (words string) {
 
 func isDigit(c rune) bool { return c >= '0' && c <= '9' }
 
-// prove returns nil if each change that was committed before the call is handled.
+// prove returns nil if each commit and each time before the call is handled.
 func (p *prover) prove(ctx context.Context, set *followed) error {
 	if len(set.rules) == 0 {
 		p.relay.outbox.Store(nil)
 		return errNoProof
 	}
 	before := p.busState()
+	timesErr := p.passTimes(ctx, set) // the status and the catalog explain most failures better
 	s, err := p.db.status(ctx, p.catalog.footprints)
 	if err == nil {
 		err = p.doubtAltered(ctx, set, &s, before)
@@ -127,7 +130,7 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 	if problems := p.catalog.problems; len(problems) > 0 {
 		return errors.New(problems[0])
 	}
-	return nil
+	return timesErr
 }
 
 // doubtAltered doubts the kinds whose data may have changed without a row in the outbox. The first

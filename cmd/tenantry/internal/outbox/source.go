@@ -14,10 +14,16 @@ import (
 
 // rule says how the changed rows of a table name the items of a kind; see [kinds.Table].
 type rule struct {
-	Kind     string `json:"kind"`
-	Relation string `json:"relation"`
-	Tenant   string `json:"tenant"`
-	Key      string `json:"key"`
+	Kind     string   `json:"kind"`
+	Relation string   `json:"relation"`
+	Tenant   string   `json:"tenant"`
+	Key      string   `json:"key"`
+	Times    []string `json:"times"`
+}
+
+// namesLike reports whether two rules are equal, apart from their times.
+func (r *rule) namesLike(o *rule) bool {
+	return r.Kind == o.Kind && r.Relation == o.Relation && r.Tenant == o.Tenant && r.Key == o.Key
 }
 
 // source is a rule with its trigger. All rules of a table share one.
@@ -38,6 +44,13 @@ func (s source) Naming() string {
 	}, ", ")
 }
 
+// Passing returns the arguments of the function passing in sql/times.sql, for an empty span.
+func (s source) Passing() string {
+	return strings.Join([]string{
+		sqltext.Literal(s.Relation), sqltext.Array(s.Columns), sqltext.Array(s.Times), "'null', 'null'",
+	}, ", ")
+}
+
 // Values returns the SQL for the columns of a row as texts. Unlike a cast, format runs no function
 // of the table's owner with the rights of the trigger.
 func (s source) Values(row string) string {
@@ -52,7 +65,7 @@ func (s source) Values(row string) string {
 func rulesOf(set *kinds.Set) (rules []rule) {
 	for _, k := range set.Kinds() {
 		for _, t := range k.Tables() {
-			rules = append(rules, rule{k.Name(), t.Identifier(), t.Tenant, t.Key})
+			rules = append(rules, rule{k.Name(), t.Identifier(), t.Tenant, t.Key, t.Times})
 		}
 	}
 	return rules

@@ -159,7 +159,7 @@ func (q *query) read(ctx context.Context, conn *pgconn.PgConn, settings []string
 		if err != nil {
 			return err
 		}
-		all, isOutdated := []statement{s}, false
+		all, isOutdated := append(q.setZone(), s), false
 		if f.needsCheck() {
 			check := statement{Outdated(f), nil, func([][]byte) error {
 				isOutdated = true

@@ -178,13 +178,24 @@ func Fragment(text string) (string, error) {
 // maxName is the length in bytes beyond which PostgreSQL cuts a name.
 const maxName = 63
 
+func isName(t Token) bool {
+	isNumber := t.Type == Word && t.Text[0] >= '0' && t.Text[0] <= '9'
+	return t.IsName() && !isNumber && t.Text != "" && len(t.Text) <= maxName
+}
+
+// Column parses the name of a column, such as ends_at or "endsAt".
+func Column(text string) (string, error) {
+	tokens, _ := Tokens(text)
+	if len(tokens) != 1 || !isName(tokens[0]) {
+		return "", errors.New(`is not the name of a column; write it as in SQL and without its ` +
+			`table, such as ends_at or '"endsAt"'`)
+	}
+	return tokens[0].Text, nil
+}
+
 // Table parses the name of a table, such as members or app."Members". The schema may be empty.
 func Table(text string) (schema, name string, err error) {
 	tokens, _ := Tokens(text)
-	isName := func(t Token) bool {
-		isNumber := t.Type == Word && t.Text[0] >= '0' && t.Text[0] <= '9'
-		return t.IsName() && !isNumber && t.Text != "" && len(t.Text) <= maxName
-	}
 	switch {
 	case len(tokens) == 1 && isName(tokens[0]):
 		return "", tokens[0].Text, nil

@@ -36,6 +36,7 @@ end loop;
 {{template "triggers.sql" .}}
 {{template "position.sql"}}
 {{template "relay.sql"}}
+{{template "times.sql"}}
 {{template "rights.sql"}}
 -- The rights for the queries and expressions of the kinds.
 rights := rights || tenantry_outbox.allow({{literal .Role}},
@@ -46,6 +47,10 @@ rights := rights || tenantry_outbox.allow({{literal $.Role}}, {{literal .}}, {{s
 {{- range .Sources}}
 rights := rights || tenantry_outbox.allow({{literal $.Role}},
   tenantry_outbox.naming({{.Naming}}, 'null'), {{selectsAll (print .Tenant " " .Key)}});
+{{- if .Times}}
+rights := rights || tenantry_outbox.allow({{literal $.Role}},
+  tenantry_outbox.passing({{.Passing}}), false);
+{{- end}}
 {{- end}}
 
 -- The triggers, without those that no kind needs anymore. The tables of format 1 go while no writer
@@ -85,6 +90,10 @@ execute format($sql$
 grant select, delete on tenantry_outbox.outbox to {{quote .Role}};
 grant select, insert, delete on tenantry_outbox.counter to {{quote .Role}};
 grant select on tenantry_outbox.latest, tenantry_outbox.rounds to {{quote .Role}};
+{{- if .HasTimes}}
+grant insert (source, new_row) on tenantry_outbox.outbox to {{quote .Role}};
+grant select, insert, delete on tenantry_outbox.looks to {{quote .Role}};
+{{- end}}
 -- A new partition needs its trigger's function. The others have only the rights of their caller.
 grant execute on all functions in schema tenantry_outbox to public;
 {{template "end"}}

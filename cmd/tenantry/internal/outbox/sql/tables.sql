@@ -32,6 +32,13 @@ if to_regclass('tenantry_outbox.counter') is null then
   create index counter_in_order on tenantry_outbox.counter (round, xid);
 end if;
 
+-- The spans of time whose rows a node has lately put into the outbox. Other nodes leave them out.
+if to_regclass('tenantry_outbox.looks') is null then
+  create unlogged table tenantry_outbox.looks (source text, since timestamptz, until timestamptz)
+  with (vacuum_truncate = false);
+  create index looks_in_order on tenantry_outbox.looks (until);
+end if;
+
 -- The last round, unless a restore has written it: its IDs may belong to another server.
 create view tenantry_outbox.latest as
 select round, xid, life, prepared, done, partial, since

@@ -1,6 +1,7 @@
 -- How the changed rows of each table name the items of each kind.
 create function tenantry_outbox.sources() returns table (
-  id text, kind text, relation text, columns text[], tenant text, key text, unowned boolean)
+  id text, kind text, relation text, columns text[], tenant text, key text, unowned boolean,
+  times text[])
 language sql immutable as {{body (include "sources" .)}};
 
 -- Finds a table. Unlike to_regclass, it needs no right to the table's schema.
@@ -95,9 +96,9 @@ as {{body (include "note" .)}};
 {{end}}
 
 {{- define "sources" -}}
-select 'id', 'kind', 'relation', array['columns'], 'tenant', 'key', false where false
+select 'id', 'kind', 'relation', array['columns'], 'tenant', 'key', false, array['times'] where false
 {{- range .Sources}}
-union all select '{{.ID}}', {{literal .Kind}}, {{.Naming}}, {{.Unowned}}
+union all select '{{.ID}}', {{literal .Kind}}, {{.Naming}}, {{.Unowned}}, {{array .Times}}
 {{- end}}
 {{- end}}
 

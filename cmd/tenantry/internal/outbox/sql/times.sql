@@ -1,0 +1,95 @@
+-- The query for the rows of a source that have one of some times in a span, whose ends are SQL. A
+-- time that equals the end has not passed yet: "ends_at >= now()" still holds.
+create function tenantry_outbox.passing(relation text, columns text[], times text[], since text,
+  until text) returns text
+language plpgsql stable as $$
+declare
+  root regclass := relation;
+  wrong text := (
+    select min(name) from unnest(times) as name
+    where not exists (
+      select from pg_catalog.pg_attribute join pg_catalog.pg_type as t on t.oid = atttypid
+      where attrelid = root and attname = name::name -- a domain has the output of its base type
+        and typoutput in ('timestamptz_out'::regproc, 'timestamp_out'::regproc)));
+  noted text := (
+    select string_agg(format('case when num_nulls(%1$I) = 0 then format(%2$L, %1$I) end', name, '%s'),
+      ', ' order by n)
+    from unnest(columns) with ordinality as c(name, n));
+begin
+  if wrong is not null then
+    raise 'table % has no column % of the type timestamptz or timestamp; correct times in postgres.tables',
+      root, quote_ident(wrong) using hint = 'A name with capitals needs two pairs of quotes: ''"endsAt"''.';
+  end if;
+  return (
+    select string_agg(format(
+      'select %1$I::timestamptz as at, array[%2$s]::text[] as new_row from %3$s '
+      'where %1$I >= %4$s and %1$I < %5$s', name, noted, root, since, until), ' union all ')
+    from unnest(times) as name);
+end $$;
+
+-- Puts the rows into the outbox whose time has passed since the caller's last look, unless another
+-- node has done so. Without such rows, it writes nothing. It returns the time of this look, and the
+-- kinds that the caller must doubt, because their table has too many such rows or cannot be read.
+--
+-- The clock is read before the tables. So a row that a look cannot see commits after its time, and
+-- its trigger reports it. Row security is as in the function items.
+create function tenantry_outbox.look(last_look timestamptz, max_rows int) returns json
+language plpgsql set timezone = 'UTC' set datestyle = iso set lock_timeout = 50
+set enable_seqscan = off set jit = off set row_security = off as $$
+declare
+  this_look timestamptz := clock_timestamp();
+  open_kinds text[] := string_to_array(concat(current_setting('tenantry.open_kinds', true)), ' ');
+  s record;
+  of_source jsonb;
+  of_all jsonb := '[]';
+  doubted text[];
+  problem text;
+  is_late boolean := false;
+begin
+  -- After the clock has stepped back, these times will pass again.
+  delete from tenantry_outbox.looks where until > (select clock_timestamp());
+  for s in
+    select id, relation, columns, array_agg(distinct kind) as kinds, array_agg(distinct name) as times
+    from tenantry_outbox.sources(), unnest(times) as name
+    where last_look is not null group by id, relation, columns
+  loop
+    of_source := null;
+    begin
+      if not is_late then -- a statement times out only once
+        perform set_config('row_security', (s.kinds && open_kinds)::text, true);
+        execute format($sql$
+          select coalesce(jsonb_agg(r), '[]') from (select $3 as source, * from (%s) as r limit $4) as r$sql$,
+          tenantry_outbox.passing(s.relation, s.columns, s.times, '$1', '$2'))
+        into of_source using last_look, this_look, s.id, max_rows + 1;
+      end if;
+      raise sqlstate 'TN000'; -- gives up the lock on the table
+    exception
+      when sqlstate 'TN000' or lock_not_available then null;
+      when query_canceled or others then
+        is_late := sqlstate = '57014';
+        problem := format('table %s: %s', s.relation, left(sqlerrm, 1000));
+    end;
+    if jsonb_array_length(of_source) <= max_rows then
+      of_all := of_all || of_source;
+    else
+      doubted := doubted || s.kinds;
+    end if;
+  end loop;
+
+  if of_all <> '[]' then
+    perform tenantry_outbox.take_turn();
+    with noted as (
+      insert into tenantry_outbox.outbox (source, new_row)
+      select source, new_row from jsonb_to_recordset(of_all) as r(source text, at timestamptz, new_row text[])
+      where not exists (
+        select from tenantry_outbox.looks as l
+        where l.until > last_look and l.source = r.source and r.at >= l.since and r.at < l.until)
+      returning source),
+    -- The lower end spares the dead rows that a long snapshot keeps.
+    forgotten as (
+      delete from tenantry_outbox.looks where until < this_look - interval '10 s'
+        and until >= (select max(until) - interval '1 min' from tenantry_outbox.looks))
+    insert into tenantry_outbox.looks select distinct source, last_look, this_look from noted;
+  end if;
+  return json_strip_nulls(json_build_object('at', this_look, 'doubted', doubted, 'problem', problem));
+end $$;

@@ -1,0 +1,262 @@
+package outbox
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const addTimes = `; alter table members add ends_at timestamptz, add "startsAt" timestamp;
+	create index on members (ends_at); create index on members ("startsAt")`
+
+var kindsWithTimes = strings.Replace(appKinds, "key: changed.id",
+	`key: changed.id, times: [ends_at, '"startsAt"']`, 1)
+
+func newTimedRig(t *testing.T) *rig { return newRigWith(t, appSchema+addTimes, kindsWithTimes) }
+
+// unnoted writes rows, and removes what their triggers note. A time of now() then passes between
+// two looks, as if the row had been written long ago.
+func (r *rig) unnoted(sql string) {
+	r.Helper()
+	r.exec("set timezone = 'UTC'; " + sql +
+		"; delete from tenantry_outbox.outbox where xid = txid_current()")
+}
+
+const endFirst = "update members set ends_at = now() where id = 1"
+
+func TestTimePasses(t *testing.T) {
+	const partitions = `
+		create domain moment as timestamp; create domain start as moment;
+		drop table members cascade;
+		create table members (id int, org text, status text, ends_at timestamptz, "startsAt" start)
+			partition by range (ends_at);
+		create table others partition of members default;
+		insert into members values (1, 'a'), (2, 'b')`
+	const policy = `; alter table members enable row level security;
+		create policy every_row on members for select to tenantry using (true)`
+	for name, schema := range map[string]string{
+		"table": addTimes, "partitions and domains": ";" + partitions, "policy": addTimes + policy,
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRigWith(t, appSchema+schema, kindsWithTimes)
+			r.exec(fmt.Sprintf(`alter database %[1]s set timezone = 'Asia/Tokyo';
+				alter database %[1]s set datestyle = 'SQL, DMY'`, r.database))
+			n := r.node()
+			r.unnoted(endFirst)
+			n.expect("a/member/1")
+			n.expect()
+			r.unnoted(`update members set "startsAt" = now() where id = 2`)
+			n.expect("b/member/2")
+			for _, never := range []string{"null", "'infinity'", "'-infinity'", "now() + '9 h'"} {
+				r.unnoted(fmt.Sprintf(`update members set ends_at = %s, "startsAt" = %[1]s`, never))
+				n.expect()
+			}
+			if problems := r.check(); problems != "" {
+				t.Error(problems)
+			}
+		})
+	}
+}
+
+// TestTimeOfTheLookItself has a row for which "ends_at >= now()" held during the last look.
+func TestTimeOfTheLookItself(t *testing.T) {
+	r := newTimedRig(t)
+	n := r.node()
+	r.unnoted(fmt.Sprintf("update members set ends_at = '%s' where id = 1",
+		n.lastLook.At.Format(time.RFC3339Nano)))
+	n.expect("a/member/1")
+}
+
+func TestTimePassesBeforeItsCommit(t *testing.T) {
+	r := newTimedRig(t)
+	n, long := r.node(), r.connect("app")
+	long.exec("begin; " + endFirst)
+	n.expect()
+	long.exec("commit")
+	n.expect("a/member/1")
+}
+
+func TestNodesNoteATimeOnce(t *testing.T) {
+	r := newTimedRig(t)
+	nodes := []*testNode{r.node(), r.node(), r.node()}
+	r.unnoted(endFirst)
+	var looks errgroup.Group
+	for _, n := range nodes {
+		looks.Go(func() error { return n.passTimes(t.Context(), n.kinds.Load()) })
+	}
+	if err := looks.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	if rows := r.exec("select count(*) from tenantry_outbox.outbox"); rows != "1" {
+		t.Errorf("the outbox has %s rows, want 1", rows)
+	}
+	for _, n := range nodes {
+		n.expect("a/member/1")
+	}
+	id := r.connect("tenantry").exec(`select tenantry_outbox.look(now(), 1);
+		select pg_current_xact_id_if_assigned()`)
+	if id != "" {
+		t.Error("an idle look writes")
+	}
+}
+
+// TestNewNodeHidesNoTime starts a node while another one pauses.
+func TestNewNodeHidesNoTime(t *testing.T) {
+	r := newTimedRig(t)
+	paused := r.node()
+	r.unnoted(endFirst)
+	started := r.node()
+	r.unnoted("update members set ends_at = now() where id = 2")
+	started.expect("b/member/2")
+	paused.expect("a/member/1", "b/member/2")
+}
+
+func TestOldLooksAreForgotten(t *testing.T) {
+	r := newTimedRig(t)
+	n := r.node()
+	r.exec("insert into tenantry_outbox.looks (until) values (now() - interval '1 day')")
+	r.unnoted(endFirst)
+	n.expect("a/member/1")
+	if rows := r.exec("select count(*) from tenantry_outbox.looks"); rows != "1" {
+		t.Errorf("%s looks are left, want 1", rows)
+	}
+}
+
+func TestManyRowsEndTogether(t *testing.T) {
+	r := newTimedRig(t)
+	n := r.node()
+	r.unnoted(fmt.Sprintf(`insert into members (id, org, ends_at)
+		select 10 + i, 'many', now() from generate_series(0, %d) i`, maxRows))
+	n.expect("*/member")
+	n.expect()
+}
+
+func TestLockedTableWithTimes(t *testing.T) {
+	r := newTimedRig(t)
+	n, app := r.node(), r.connect("app")
+	app.exec("begin; lock table members")
+	r.exec("insert into prices values ('p', 1)")
+	n.expect("*/member", "*/price/p")
+	n.expect("*/member")
+	app.exec("commit")
+	n.expect()
+}
+
+func TestUnreadableTimes(t *testing.T) {
+	for sql, reason := range map[string]string{
+		"alter table members enable row level security":    "row-level security",
+		"revoke select (ends_at) on members from tenantry": "permission denied",
+		"alter table members alter ends_at type date":      "no column ends_at of the type",
+		"alter table members drop ends_at":                 "no column ends_at of the type",
+	} {
+		r := newTimedRig(t)
+		n := r.node()
+		r.exec(sql)
+		n.expect("*/member")
+		n.expect("*/member")
+		for _, got := range []string{r.check(), strings.Join(n.Degraded(), "\n")} {
+			if !strings.Contains(got, reason) {
+				t.Errorf("%s: %q lacks %q", sql, got, reason)
+			}
+		}
+	}
+}
+
+func TestClockStepsBack(t *testing.T) {
+	r := newTimedRig(t)
+	n := r.node()
+	r.unnoted(endFirst)
+	n.expect("a/member/1")
+	n.lastLook.At = n.lastLook.At.Add(time.Hour)
+	r.exec("update tenantry_outbox.looks set until = until + '1 h'")
+	n.expect("*/member")
+	r.unnoted(endFirst)
+	n.expect("a/member/1")
+
+	// The clock has made up for the step before the next look.
+	n.lastLook.received = n.lastLook.received.Add(-time.Minute)
+	n.expect("*/member")
+}
+
+func TestTimesNeedTheirMigration(t *testing.T) {
+	old, _ := newRigOfFormat1(t)
+	for _, r := range []*rig{old, newRig(t)} {
+		r.exec(addTimes)
+		n, without := r.node(), r.node()
+		r.set = parseKinds(t, kindsWithTimes)
+		n.SetKinds(r.set)
+		n.expectNoProof("lacks times [ends_at startsAt]")
+		if problems := r.check(); !strings.Contains(problems, "lacks times") {
+			t.Errorf("the check finds %q", problems)
+		}
+		r.migrate()
+		without.expect("*/*")
+		if err := n.try(); err != nil || !slices.Contains(n.take(), "*/*") {
+			t.Errorf("after the migration: %v, or no doubt", err)
+		}
+		without.SetKinds(r.set)
+		without.expect("*/member")
+		r.unnoted(endFirst)
+		n.expect("a/member/1")
+	}
+}
+
+func TestFailedLookGivesNoProof(t *testing.T) {
+	r := newTimedRig(t)
+	n, other := r.node(), r.connect("app")
+	r.unnoted(endFirst)
+	other.exec("begin; lock table tenantry_outbox.looks")
+	n.expectNoProof("cannot look for times")
+	other.exec("commit")
+	n.expect("a/member/1")
+}
+
+func TestMigrationRefusesOtherTypes(t *testing.T) {
+	r := newRig(t)
+	r.set = parseKinds(t, kindsWithTimes)
+	for _, typ := range []string{"date", "bigint", "text", "timestamptz[]", "time"} {
+		_, err := r.connect("app").try("alter table members add ends_at " + typ + ";" + r.migration())
+		if err == nil || !strings.Contains(err.Error(), "no column ends_at of the type timestamptz") {
+			t.Errorf("%s: %v", typ, err)
+		}
+	}
+}
+
+// TestNoTimeIsMissed has rows that end around their commits. Each node keeps the members that were
+// active when it last heard of them. None of them may have ended before a proof.
+func TestNoTimeIsMissed(t *testing.T) {
+	r := newTimedRig(t)
+	random := rand.New(rand.NewPCG(7, 1))
+	nodes := []*testNode{r.node(), r.node(), r.node()}
+	active := []map[string]bool{{}, {}, {}}
+	writer, reader := r.connect("app"), r.connect("app")
+	members := func(condition string) []string {
+		return strings.Fields(reader.exec(
+			"select string_agg(org || '/member/' || id, ' ') from members where " + condition))
+	}
+	for id := 10; id < 200; id++ {
+		writer.exec(fmt.Sprintf(`begin; insert into members (id, org, ends_at)
+			values (%d, 't%[1]d', clock_timestamp() + '%d ms')`, id, random.IntN(200)-20))
+		if random.IntN(2) == 0 {
+			writer.exec("commit")
+		}
+		i, ended := random.IntN(len(nodes)), members("ends_at < now()")
+		if err := nodes[i].try(); err != nil {
+			t.Fatal(err)
+		}
+		running := members("ends_at >= now()")
+		for _, item := range nodes[i].take() {
+			active[i][item] = slices.Contains(running, item)
+		}
+		for _, item := range ended {
+			if isActive, isKnown := active[i][item]; isActive || !isKnown {
+				t.Fatalf("node %d has a proof without the end of %s", i, item)
+			}
+		}
+	}
+}
