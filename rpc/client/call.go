@@ -27,6 +27,7 @@ type call struct {
 	deadline time.Time        // zero until the call first waits
 	asked    *url.URL         // the node of the last session, or nil
 	only     *session.Session // that may answer reads; nil: any
+	confirms bool             // this process has said no, and a node must decide again
 }
 
 // begin finds the token and its sessions.

@@ -27,7 +27,7 @@ func (c *call) ask(ctx context.Context, q *decision.Question) (err error) {
 }
 
 // decide decides in this process if all inputs are fresh and usable. Without a freshness, a node
-// must decide: only it knows which stale inputs are acceptable.
+// must decide: only it knows which stale inputs are acceptable. It also sets c.confirms.
 func (c *call) decide(ctx context.Context,
 	q *decision.Question) (v decision.Verdict, f *tenantryv1.Freshness) {
 	// The rules may not read both names, so no node would refuse an invalid one.
@@ -37,17 +37,21 @@ func (c *call) decide(ctx context.Context,
 		return v, nil
 	}
 	in := inputs{now: c.now, view: usable(c.copies())}
-	if v, ok := in.decide(q); ok {
-		c.client.counts.local.Add(1)
-		return v, in.freshness()
-	}
-	c.client.counts.remote.Add(1)
+	v, isNear := in.decide(q)
+	isDecided := isNear
 	if in.missing && c.usesCopies() && c.fetch(ctx, &in, q, []string{q.Operation}) {
-		if v, ok := in.decide(q); ok {
-			return v, in.freshness()
-		}
+		v, isDecided = in.decide(q)
 	}
-	return v, nil
+	c.confirms = isDecided && !v.Allowed() && in.terms().GetConfirmNo()
+	if isNear && !c.confirms {
+		c.client.counts.local.Add(1)
+	} else {
+		c.client.counts.remote.Add(1)
+	}
+	if !isDecided {
+		return v, nil
+	}
+	return v, in.freshness()
 }
 
 // decideMany is decide for each operation. It decides all of them or none.
@@ -87,13 +91,19 @@ func errOldNode() error {
 	return err
 }
 
-// askNode lets a node decide. It takes no answer from rules that are too old, because they ignore
-// what they do not know.
-func askNode[Req, Res any, P interface {
+// verdict is the response of a node that has decided.
+type verdict[Res any] interface {
 	*Res
 	GetRules() uint32
-}](ctx context.Context, c *call, q *decision.Question,
+}
+
+// askNode lets a node decide. It takes no answer from rules that are too old, because they ignore
+// what they do not know.
+func askNode[Req, Res any, P verdict[Res]](ctx context.Context, c *call, q *decision.Question,
 	method func(context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
+	if c.confirms {
+		return confirm[Req, Res, P](ctx, c, method, req)
+	}
 	return unary(ctx, c, func(ctx context.Context, req *Req) (*Res, error) {
 		res, err := method(ctx, req)
 		minRules := q.MinRules()

@@ -31,20 +31,17 @@ func (c *Client) CheckCredits(ctx context.Context, tenant, operation,
 	if err := call.ask(ctx, &q); err != nil {
 		return Credits{}, err
 	}
-	switch v, f := call.decide(ctx, &q); {
-	case f == nil:
-	case v.Cost == "":
-		return Credits{},
-			nodeError(connect.CodeNotFound, decision.NotConfigured, "Operation not configured", f)
-	case v.Text(decision.NoBalance) != "":
-		return Credits{}, nodeError(connect.CodeNotFound, "absent", v.Text(decision.NoBalance), f)
-	default:
-		return Credits{v.Cost, v.Available, v.Allowed(), f}, nil
+	v, f := call.decide(ctx, &q)
+	if f != nil && !call.confirms {
+		return creditsOf(&v, f)
 	}
 	res, err := askNode(ctx, &call, &q, c.entitlement.CheckCredits, &tenantryv1.CheckCreditsRequest{
 		Tenant: tenant, Operation: operation, UserId: user, Quantity: c.quantity,
 		MaxAge: c.maxAge, Current: c.current,
 	})
+	if errors.Is(err, errNoStands) {
+		return creditsOf(&v, f)
+	}
 	if err != nil {
 		return Credits{}, err
 	}
@@ -52,6 +49,18 @@ func (c *Client) CheckCredits(ctx context.Context, tenant, operation,
 		Cost: res.GetCreditCost(), Available: res.GetAvailableCredits(),
 		CanAfford: res.GetCanAfford(), Freshness: res.GetFreshness(),
 	}, nil
+}
+
+// creditsOf returns a verdict of this process as a node would.
+func creditsOf(v *decision.Verdict, f *tenantryv1.Freshness) (Credits, error) {
+	switch {
+	case v.Cost == "":
+		return Credits{},
+			nodeError(connect.CodeNotFound, decision.NotConfigured, "Operation not configured", f)
+	case v.Text(decision.NoBalance) != "":
+		return Credits{}, nodeError(connect.CodeNotFound, "absent", v.Text(decision.NoBalance), f)
+	}
+	return Credits{v.Cost, v.Available, v.Allowed(), f}, nil
 }
 
 // Authorization is the result of [Client.Authorize] and [Client.Permits].
@@ -127,13 +136,18 @@ func (c *Client) authorize(ctx context.Context, tenant, operation, user string,
 	if err := call.ask(ctx, &q); err != nil {
 		return Authorization{}, err
 	}
-	if v, f := call.decide(ctx, &q); f != nil {
-		return Authorization{v.Allowed(), v.Reasons, v.Cost, v.Available, f}, nil
+	v, f := call.decide(ctx, &q)
+	own := Authorization{v.Allowed(), v.Reasons, v.Cost, v.Available, f}
+	if f != nil && !call.confirms {
+		return own, nil
 	}
 	res, err := askNode(ctx, &call, &q, c.entitlement.Authorize, &tenantryv1.AuthorizeRequest{
 		Tenant: tenant, Operation: operation, UserId: user, SkipCredits: skipCredits,
 		Quantity: c.quantity, MaxAge: c.maxAge, Current: c.current,
 	})
+	if errors.Is(err, errNoStands) {
+		return own, nil
+	}
 	if err != nil {
 		return Authorization{}, err
 	}

@@ -157,7 +157,7 @@ func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Resp
 		return nil, err
 	}
 	var res *http.Response
-	if pool, ok := transport.(*http.Transport); ok && t.onlyReads {
+	if pool, ok := transport.(*http.Transport); ok && t.onlyReads && !t.once {
 		res, err = n.repeater.roundTrip(pool, out)
 	} else {
 		res, err = transport.RoundTrip(out)

@@ -23,6 +23,7 @@ const adminHeader = "Tenantry-Rpc-Address"
 type trip struct {
 	planned   bool // by a [call], which has set the token, the deadline, and perhaps the node
 	onlyReads bool // so it may be sent twice
+	once      bool // it is not worth a repeat
 	token     string
 	to        *node
 	response  *http.Response // nil without one

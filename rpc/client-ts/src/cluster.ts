@@ -52,8 +52,9 @@ export class Cluster {
     this.#optionsUntil = performance.now() + OPTIONS_MS;
   }
 
-  get hasOptions(): boolean {
-    return performance.now() < this.#optionsUntil;
+  /** The oldest version of the rules that knows the settings of the cluster. */
+  get minRules(): number {
+    return performance.now() < this.#optionsUntil ? 2 : 0;
   }
 
   get awaitsFirstRing(): boolean {

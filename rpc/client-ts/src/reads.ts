@@ -7,7 +7,14 @@ import { isNodeFault, TenantryError } from "./errors.js";
 import type { BatchGetItem } from "./gen/tenantry/v1/cache_pb.js";
 import { type Outcome, Read } from "./outbox.js";
 import type { Router } from "./router.js";
-import { decideAll, dependentsOf, inputsOf, type Name, type Question } from "./rules.js";
+import {
+  decideAll,
+  dependentsOf,
+  inputsOf,
+  type Name,
+  type Question,
+  type Terms,
+} from "./rules.js";
 import type { Session } from "./session.js";
 import type { Decision, Freshness } from "./types.js";
 import { toItem } from "./wire.js";
@@ -80,7 +87,7 @@ export async function decideFromReads(
   call: Call,
   q: Question,
   operations: string[],
-): Promise<Decision[] | undefined> {
+): Promise<{ decisions: Decision[]; terms: Terms } | undefined> {
   const session = await router.route(call, q.tenant);
   const terms = session?.terms;
   if (!session || !terms) return undefined;
@@ -116,7 +123,9 @@ export async function decideFromReads(
     return entry;
   };
   const latest = session.terms;
-  return latest && decideAll(q, operations, { terms: latest, final: true, freshness, get });
+  if (!latest) return undefined;
+  const decisions = decideAll(q, operations, { terms: latest, final: true, freshness, get });
+  return decisions && { decisions, terms: latest };
 }
 
 /**

@@ -1,6 +1,8 @@
 import { setMaxListeners } from "node:events";
+import { performance } from "node:perf_hooks";
 import type { Backend, Key, OnDemandKind, PassOptions } from "./backend.js";
 import { type Call, Calls } from "./calls.js";
+import { Unconfirmed } from "./confirm.js";
 import { askCurrent, isCurrent } from "./current.js";
 import type { Entry } from "./entry.js";
 import { TenantryError } from "./errors.js";
@@ -78,7 +80,10 @@ export class Remote implements Backend {
     if (q.type === "afford") checkKey("userId", q.user);
     const router = this.#routers.current();
     const decision = router instanceof Router && this.#decideFromCopies(router, q, options);
-    return decision || this.#calls.run(options, (call) => this.#decide(router, call, q, options));
+    if (decision) return this.#confirm(decision, q, options);
+    return this.#calls
+      .run(options, (call) => this.#decide(router, call, q, options))
+      .then((first) => this.#confirm(first, q, options));
   }
 
   decideMany(q: Question, operations: string[], options?: AgeOptions): Promise<Decision[]> {
@@ -89,8 +94,9 @@ export class Remote implements Backend {
       const inputs = !isBounded(options) && router.tenants.get(q.tenant)?.inputs();
       const near = inputs && decideAll(q, operations, inputs);
       this.#stats[near ? "localDecisions" : "remoteDecisions"] += operations.length;
-      const own = near || (await this.#decideFromReads(router, call, q, operations, options));
-      if (own) return own;
+      if (near) return near;
+      const own = await this.#decideFromReads(router, call, q, operations, options);
+      if (own) return own.decisions;
       const results = await askCurrent(options, (bounds) =>
         unary(router, call, q.tenant, requests.askMany(q, operations, bounds)),
       );
@@ -149,26 +155,42 @@ export class Remote implements Backend {
     });
   }
 
-  #decideFromCopies(router: Router, q: Question, options?: AgeOptions) {
+  #decideFromCopies(router: Router, q: Question, options?: AgeOptions, call?: Call) {
     const inputs = !isBounded(options) && router.tenants.get(q.tenant)?.inputs();
     const decision = inputs && decide(q, inputs);
-    if (decision) this.#stats.localDecisions++;
-    return decision;
+    if (!decision) return undefined;
+    if (decision.allowed || !inputs.terms.confirmNo) {
+      this.#stats.localDecisions++;
+      return decision;
+    }
+    this.#stats.remoteDecisions++;
+    const timeoutMs = options?.timeoutMs ?? this.settings.timeoutMs;
+    return new Unconfirmed(decision, router, call?.deadline ?? performance.now() + timeoutMs);
   }
 
   async #decide(pending: Pending, call: Call, q: Question, options?: AgeOptions) {
     const router = pending instanceof Router ? pending : await pending;
-    const near = router !== pending && this.#decideFromCopies(router, q, options);
+    const near = router !== pending && this.#decideFromCopies(router, q, options, call);
     if (near) return near;
     checkName("tenant", q.tenant);
     checkKey("operation", q.operation);
     if (q.type !== "price") checkKey("userId", q.user);
     this.#stats.remoteDecisions++;
-    const [local] = (await this.#decideFromReads(router, call, q, [q.operation], options)) ?? [];
-    if (local) return local;
+    const own = await this.#decideFromReads(router, call, q, [q.operation], options);
+    if (own) {
+      const decision = own.decisions[0] as Decision;
+      const isFinal = decision.allowed || !own.terms.confirmNo;
+      return isFinal ? decision : new Unconfirmed(decision, router, call.deadline);
+    }
+    const minRules = () => router.shared.cluster.minRules;
     return askOne(options, (bounds) =>
-      unary(router, call, q.tenant, requests.ask(q, bounds, router.shared.cluster)),
+      unary(router, call, q.tenant, requests.ask(q, bounds, minRules)),
     );
+  }
+
+  /** Runs after the call that found the no, so that its end cannot turn the no into an error. */
+  #confirm(first: Decision | Unconfirmed, q: Question, options?: AgeOptions) {
+    return first instanceof Unconfirmed ? first.confirm(this.#calls, q, options) : first;
   }
 
   #decideFromReads(router: Router, call: Call, q: Question, operations: string[], o?: AgeOptions) {

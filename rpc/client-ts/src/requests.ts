@@ -2,7 +2,6 @@
 
 import { Code, ConnectError } from "@connectrpc/connect";
 import type { OnDemandKind, PassOptions } from "./backend.js";
-import type { Cluster } from "./cluster.js";
 import { isCurrent } from "./current.js";
 import { advise, diagnose } from "./diagnosis.js";
 import { MAX_RESPONSE_BYTES } from "./endpoint.js";
@@ -38,11 +37,16 @@ function oldNode(url: string): TenantryError {
   return unavailable("old_node", `${url} ${problem}; upgrade it`);
 }
 
-export function ask(q: Question, bounds: AgeOptions | undefined, cluster: Cluster): Send<Decision> {
+/** Lets a node decide. It takes no answer from rules before `minRules`. */
+export function ask(
+  q: Question,
+  bounds: AgeOptions | undefined,
+  minRules: () => number,
+): Send<Decision> {
   // Version 1 of the rules ignores what it does not know, and does not name itself.
   const checkRules = (url: string, rules: number) => {
     const hasQuantity = q.quantity && q.type !== "permit";
-    if (rules < 2 && (hasQuantity || cluster.hasOptions)) throw oldNode(url);
+    if (rules < minRules() || (hasQuantity && rules < 2)) throw oldNode(url);
   };
   const request = {
     tenant: q.tenant,

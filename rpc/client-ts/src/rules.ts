@@ -35,6 +35,8 @@ export interface Terms {
   readonly exceptions: boolean;
   /** Balances have the member `unlimited`. */
   readonly unlimited: boolean;
+  /** A node decides each no again. This changes no rule. */
+  readonly confirmNo?: boolean;
 }
 
 export const checksRoles = (q: Question) => q.type === "authorize" || q.type === "permit";

@@ -99,7 +99,8 @@ export function toItem(kind: string, key: string, options?: ReadOptions): BatchG
 const PAYERS = ["user", "account", "tenant"] as const;
 
 /** Returns the settings in a pong, or undefined if the node has other rules than this package. */
-export function toTerms({ rules, activeStatuses, options }: SessionPong): Terms | undefined {
+export function toTerms(pong: SessionPong): Terms | undefined {
+  const { rules, activeStatuses, options, confirmNo } = pong;
   const payer = PAYERS[options?.payer ?? 0];
   if (rules !== RULES || !payer) return undefined;
   return {
@@ -109,5 +110,6 @@ export function toTerms({ rules, activeStatuses, options }: SessionPong): Terms 
     plan: options?.plan ?? false,
     exceptions: options?.exceptions ?? false,
     unlimited: options?.unlimited ?? false,
+    confirmNo,
   };
 }
