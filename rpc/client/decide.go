@@ -119,7 +119,7 @@ func askNode[Req, Res any, P verdict[Res]](ctx context.Context, c *call, q *deci
 
 // usable returns copies if their node has the rules of this client.
 func usable(view near.View) near.View {
-	if view.Lease != nil && view.Lease.Rules == decision.Rules {
+	if view.Lease != nil && view.Lease.Rules == decision.SessionRules {
 		return view
 	}
 	return near.View{}
@@ -207,7 +207,7 @@ func (c *call) fetch(ctx context.Context, in *inputs, q *decision.Question,
 	ctx, cancel := c.withPatience(ctx)
 	defer cancel()
 	s := c.pick(ctx, nil)
-	if s == nil || s.Lease().GetRules() != decision.Rules {
+	if s == nil || s.Lease().GetRules() != decision.SessionRules {
 		return false
 	}
 	c.only = s

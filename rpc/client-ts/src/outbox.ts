@@ -5,6 +5,7 @@ import type { TenantryError } from "./errors.js";
 import type { BatchGetItem } from "./gen/tenantry/v1/cache_pb.js";
 import type { SessionRead, SessionRequest } from "./gen/tenantry/v1/session_pb.js";
 import type { Keeper } from "./keeper.js";
+import { RULES } from "./rules.js";
 
 // Both stay within the limits of a node.
 const MAX_PER_REQUEST = 500;
@@ -95,7 +96,7 @@ export class Outbox {
         traceparent: read.call.traceparent,
       });
     }
-    return { $typeName: "tenantry.v1.SessionRequest", reads, release, ping };
+    return { $typeName: "tenantry.v1.SessionRequest", reads, release, ping, rules: RULES };
   }
 
   /** Removes and returns the read of a result. */

@@ -7,8 +7,10 @@ import { unavailable } from "./errors.js";
 import { covers, isKey } from "./names.js";
 import type { Decision, Freshness, Payer, Reason, StaleOptions, UserStatus } from "./types.js";
 
-/** The version of these rules. A node with another version decides by itself. */
-export const RULES = 2;
+/** The version of these rules. */
+export const RULES = 3;
+/** A node with another version in its pongs decides by itself. */
+export const SESSION_RULES = 2;
 
 const MAX_ROLES = 200;
 export const MAX_OPERATIONS = 200;
@@ -185,7 +187,28 @@ function permits(input: Input | undefined, operation: string, hasExceptions: boo
   const grant = parsed(input, parseGrant);
   if (!grant) return grant;
   if (!hasExceptions) return covers(grant.permissions, operation);
-  return grant.except && covers(grant.permissions, operation) && !covers(grant.except, operation);
+  if (!grant.except) return undefined;
+  return covers(grant.permissions, operation) && !grant.except.some((e) => excepts(e, operation));
+}
+
+/**
+ * Reports whether an exception covers an operation. Each "*" stands for any text. The first match
+ * of each part leaves the most room for the rest, so one pass is enough.
+ */
+function excepts(exception: string, operation: string): boolean {
+  let star = exception.indexOf("*");
+  if (star < 0) return exception === operation;
+  if (!operation.startsWith(exception.slice(0, star))) return false;
+  let rest = operation.slice(star);
+  for (;;) {
+    const start = star + 1;
+    star = exception.indexOf("*", start);
+    if (star < 0) return rest.endsWith(exception.slice(start));
+    const part = exception.slice(start, star);
+    const found = rest.indexOf(part);
+    if (found < 0) return false;
+    rest = rest.slice(found + part.length);
+  }
 }
 
 function checkPlan(q: Question, inputs: Inputs, reasons: Reason[]): boolean {

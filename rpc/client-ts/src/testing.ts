@@ -69,8 +69,8 @@ export class FakeClient extends Client {
   }
 
   /** Sets the plan of a tenant. It counts after `setDecisions({ plan: true })`. */
-  setPlan(tenant: Id, permissions: string[]): this {
-    return this.set(tenant, "plan", tenant, { permissions });
+  setPlan(tenant: Id, permissions: string[], except?: string[]): this {
+    return this.set(tenant, "plan", tenant, { permissions, except });
   }
 
   setCost(tenant: Id, operation: Id, cost: number | string): this {

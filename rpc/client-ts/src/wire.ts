@@ -12,7 +12,7 @@ import {
 } from "./gen/tenantry/v1/freshness_pb.js";
 import type { SessionPong } from "./gen/tenantry/v1/session_pb.js";
 import { checkKey, checkName, idText } from "./names.js";
-import { ActiveStatuses, RULES, type Terms } from "./rules.js";
+import { ActiveStatuses, SESSION_RULES, type Terms } from "./rules.js";
 import { checkNumber } from "./settings.js";
 import type { AgeOptions, Freshness, ReadOptions } from "./types.js";
 
@@ -102,7 +102,7 @@ const PAYERS = ["user", "account", "tenant"] as const;
 export function toTerms(pong: SessionPong): Terms | undefined {
   const { rules, activeStatuses, options, confirmNo } = pong;
   const payer = PAYERS[options?.payer ?? 0];
-  if (rules !== RULES || !payer) return undefined;
+  if (rules !== SESSION_RULES || !payer) return undefined;
   return {
     active: new ActiveStatuses(activeStatuses),
     payer,

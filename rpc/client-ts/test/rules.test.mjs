@@ -35,6 +35,19 @@ test("the decision cases of the node", () => {
   }
 });
 
+test("each star in an exception stands for any text", () => {
+  const terms = { active: new ActiveStatuses(["active"]), exceptions: true };
+  const text = () => some(6, () => pick(["a", "😀", "*"])).join("");
+  for (let i = 0; i < 20_000; i++) {
+    const [exception, operation] = [text(), text()];
+    const document = { status: "active", roles: ["r"], permissions: ["*"], except: [exception] };
+    const get = () => ({ json: JSON.stringify(document) });
+    const { allowed } = decide({ type: "permit", operation }, { terms, get });
+    const pattern = new RegExp(`^${exception.replaceAll("*", ".*")}$`, "u");
+    assert.equal(allowed, !pattern.test(operation), `${exception} and ${operation}`);
+  }
+});
+
 test("amounts compare and multiply like integers of any size", () => {
   const amount = () => {
     const whole = pick(["", "-"]) + pick(["0", "1", "10", "9007199254740992", "9007199254740993"]);

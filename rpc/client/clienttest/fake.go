@@ -101,6 +101,11 @@ func (f *Fake) SetPlan(tenant string, permissions ...string) {
 		map[string]any{"permissions": append([]string{}, permissions...)})
 }
 
+// SetPlanExceptions sets a plan's exceptions. Call it after [Fake.SetPlan], which removes them.
+func (f *Fake) SetPlanExceptions(tenant string, except ...string) {
+	f.setMember(entry{tenant, decision.KindPlan, tenant}, "except", except)
+}
+
 // SetUnlimited gives a payer a balance that covers any cost, until [Fake.SetBalance].
 func (f *Fake) SetUnlimited(tenant, payer string) {
 	f.Set(tenant, decision.KindCreditBalance, payer,

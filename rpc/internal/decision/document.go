@@ -107,7 +107,7 @@ func grantFields(document []byte) (permissions, except []byte) {
 func (d Document) permits(in Input, operation string, hasExceptions bool) (bool, error) {
 	if d.Fields != "" {
 		permissions, except := d.Fields.grant()
-		isExcepted := hasExceptions && listCovers(except, operation)
+		isExcepted := hasExceptions && listExcepts(except, operation)
 		return !isExcepted && listCovers(permissions, operation), nil
 	}
 	permissions, except := grantFields(d.JSON)
@@ -118,7 +118,10 @@ func (d Document) permits(in Input, operation string, hasExceptions bool) (bool,
 	if !hasExceptions || isNull(except) {
 		return isCovered, nil
 	}
-	isExcepted, ok := anyCovers(except, operation)
+	isExcepted := false
+	ok = eachText(except, func(exception []byte) {
+		isExcepted = isExcepted || excepts(string(exception), operation)
+	})
 	if !ok {
 		return false, &UnusableError{in.Kind, in.Key, "except"}
 	}

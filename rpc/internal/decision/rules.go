@@ -5,9 +5,14 @@ import (
 	"strings"
 )
 
-// Rules is the version of the rules. Nodes announce it, and a client decides by itself only if it
-// has the same. Raise it whenever the same documents may lead to another verdict.
-const Rules = 2
+const (
+	// Rules is the version of the rules. A node takes no verdict from an owner with older ones. Raise
+	// it whenever the same documents may lead to another verdict.
+	Rules = 3
+	// SessionRules is the version in a pong. A client decides by itself only if it has the same. Raise
+	// it with Rules, unless [Options.Misleads] finds each document on which the versions differ.
+	SessionRules = 2
+)
 
 // Payer says whose balance pays for an operation. The values are those of the protocol.
 type Payer uint8

@@ -138,7 +138,7 @@ func (f *follower) drop(m *tenantryv1.SessionDrop) {
 // replacement returns the new state of an entry, unless the client may have a newer one. Only reads
 // extend the life of a follower: nobody may want the tenant any more.
 func (f *follower) replacement(c *feed.Change) *tenantryv1.SessionResult {
-	if c.Fresh == nil || f.kept.After(c.At) {
+	if c.Fresh == nil || f.kept.After(c.At) || f.session.misleads(c.Kind, c.Fresh.GetValue()) {
 		return nil
 	}
 	passed := time.Since(c.At)

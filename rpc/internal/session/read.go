@@ -126,6 +126,11 @@ func (s *session) answer(r *read, res *dispatch.Result, err error, sent func()) 
 		if res.Remote != nil {
 			f.Node, f.Epoch = s.cfg.Dispatcher.AnsweredBy(res.Remote)
 		}
+		if r.GetKeep() && s.misleads(r.key.Kind, res.Value) {
+			// A library also decides from a FRESH value that it may not keep.
+			f.State = max(f.State, tenantryv1.Freshness_PROVISIONAL)
+			mayKeep = false
+		}
 		if m.item.Value, m.item.Freshness = res.Value, f; res.Absent {
 			err = request.Absent(r.key, nil)
 		}

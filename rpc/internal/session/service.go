@@ -97,7 +97,7 @@ func (s *Service) Session(ctx context.Context,
 			one := &session{
 				Service: s, out: newOutbox(&s.unsent), tenants: make(map[string]*follower),
 				waiters:     waiters{all: &s.waiting, byTenant: make(map[string]int)},
-				definitions: s.cfg.Dispatcher.Definitions(),
+				definitions: s.cfg.Dispatcher.Definitions(), options: s.cfg.Settings().Options,
 			}
 			return one.run(ctx, stream.Receive, send)
 		},
@@ -113,6 +113,8 @@ type session struct {
 	running sync.WaitGroup
 	// definitions hold for all values and settings of the session.
 	definitions definition.Set
+	options     decision.Options
+	rules       atomic.Uint32 // of the client
 
 	// The hub's lock guards the rest.
 	tenants map[string]*follower
@@ -146,6 +148,7 @@ func (s *session) handle(ctx context.Context, req *tenantryv1.SessionRequest) er
 	if len(req.GetReads()) > maxItems || len(req.GetRelease()) > maxItems {
 		return request.LimitExceeded("1000 reads or releases in a request; split it")
 	}
+	s.rules.Store(req.GetRules())
 	for _, tenant := range req.GetRelease() {
 		s.release(s.cfg.Requests.Names.Tenant(tenant))
 	}
@@ -162,11 +165,16 @@ func (s *session) handle(ctx context.Context, req *tenantryv1.SessionRequest) er
 	return s.out.awaitRoom(ctx)
 }
 
+// misleads reports whether the client must not decide from a value, because its rules are older.
+func (s *session) misleads(kind string, value []byte) bool {
+	return s.options.Misleads(s.rules.Load(), kind, value)
+}
+
 func (s *session) pong(ping uint64) {
 	settings := s.cfg.Settings()
 	m := &tenantryv1.SessionPong{
-		Ping: ping, Rules: decision.Rules, ActiveStatuses: settings.Active, Draining: s.cfg.Draining(),
-		ConfirmNo: settings.ConfirmNo,
+		Ping: ping, Rules: decision.SessionRules, ActiveStatuses: settings.Active,
+		Draining: s.cfg.Draining(), ConfirmNo: settings.ConfirmNo,
 	}
 	if o := settings.Options; o != (decision.Options{}) {
 		m.Options = &tenantryv1.DecisionOptions{

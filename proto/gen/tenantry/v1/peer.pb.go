@@ -577,8 +577,8 @@ type PeerServiceGetResponse struct {
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	// Epoch of its ring.
 	Epoch uint64 `protobuf:"fixed64,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Version of its rules, as in SessionPong. It is 0 before version 2. A node takes
-	// no verdict from older rules.
+	// Version of its rules, as in SessionRequest. It is 0 before version 2. A node
+	// takes no verdict from older rules.
 	Rules         uint32 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

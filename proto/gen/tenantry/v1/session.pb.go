@@ -86,7 +86,12 @@ type SessionRequest struct {
 	Release []string `protobuf:"bytes,2,rep,name=release,proto3" json:"release,omitempty"`
 	// Asks for a pong, unless it is 0. Count up from 1. Send one every 250 ms to keep
 	// the lease, and at least one every 10 s to keep the session.
-	Ping          uint64 `protobuf:"varint,3,opt,name=ping,proto3" json:"ping,omitempty"`
+	Ping uint64 `protobuf:"varint,3,opt,name=ping,proto3" json:"ping,omitempty"`
+	// Version of the client's rules, the same in each request. In version 3, each star
+	// in `except` stands for any text. Older rules would misread a role or plan with a
+	// star before the end of an exception. So below 3, a read with `keep` gets such a
+	// document as PROVISIONAL at best, and no drop brings it.
+	Rules         uint32 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -138,6 +143,13 @@ func (x *SessionRequest) GetRelease() []string {
 func (x *SessionRequest) GetPing() uint64 {
 	if x != nil {
 		return x.Ping
+	}
+	return 0
+}
+
+func (x *SessionRequest) GetRules() uint32 {
+	if x != nil {
+		return x.Rules
 	}
 	return 0
 }
@@ -547,7 +559,8 @@ type SessionPong struct {
 	// `availableCredits` of `credit-balance`. Version 2 adds quantities and `options`,
 	// and a cost of 0 needs no balance. A client may decide by itself if it knows the
 	// version, and each input is FRESH and either usable or not_found. Otherwise it
-	// calls EntitlementService.
+	// calls EntitlementService. A node with version 3 says 2 here, because clients of
+	// both versions may decide; see `rules` in SessionRequest.
 	Rules uint32 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
 	// Statuses of users who may run operations, in any letter case. Each pong has all.
 	ActiveStatuses []string `protobuf:"bytes,5,rep,name=active_statuses,json=activeStatuses,proto3" json:"active_statuses,omitempty"`
@@ -744,11 +757,12 @@ var File_tenantry_v1_session_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x19tenantry/v1/session.proto\x12\vtenantry.v1\x1a\x17tenantry/v1/cache.proto\"n\n" +
+	"\x19tenantry/v1/session.proto\x12\vtenantry.v1\x1a\x17tenantry/v1/cache.proto\"\x84\x01\n" +
 	"\x0eSessionRequest\x12.\n" +
 	"\x05reads\x18\x01 \x03(\v2\x18.tenantry.v1.SessionReadR\x05reads\x12\x18\n" +
 	"\arelease\x18\x02 \x03(\tR\arelease\x12\x12\n" +
-	"\x04ping\x18\x03 \x01(\x04R\x04ping\"\x9a\x01\n" +
+	"\x04ping\x18\x03 \x01(\x04R\x04ping\x12\x14\n" +
+	"\x05rules\x18\x04 \x01(\rR\x05rules\"\x9a\x01\n" +
 	"\vSessionRead\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12-\n" +

@@ -16,6 +16,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc/client/internal/near"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 )
 
 // A session counts ticks rather than time, so that it does not blame a node for a pause of this
@@ -237,7 +238,8 @@ func (s *Session) enqueue(a *attempt) bool {
 
 // send sends everything that waits, without a timer. The receiver learns the cause of an error.
 func (s *Session) send(ctx context.Context, stream *stream) {
-	for req := new(tenantryv1.SessionRequest); ; {
+	req := &tenantryv1.SessionRequest{Rules: decision.Rules}
+	for {
 		if s.fill(req) {
 			if stream.Send(req) != nil {
 				return

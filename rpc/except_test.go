@@ -1,0 +1,41 @@
+package rpc_test
+
+import (
+	"testing"
+	"time"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc"
+)
+
+func TestOlderLibraryDecidesFromNoInnerStar(t *testing.T) {
+	inSession(t, func(c *rpc.Config) {
+		c.Decisions = func() rpc.DecisionOptions { return rpc.DecisionOptions{Exceptions: true} }
+	}, func(s *rawSession) {
+		expect := func(req *tenantryv1.SessionRequest, want tenantryv1.Freshness_State, isKept bool) {
+			s.Helper()
+			s.stream.Send(req)
+			res, err := s.stream.Receive()
+			if err != nil {
+				s.Fatal(err)
+			}
+			m := res.GetEvents()[0].GetResult()
+			if m.Result.Value == nil || m.Result.Freshness.State != want || (m.KeepMs > 0) != isKept {
+				s.Errorf("got %v, want %v, kept %v", m, want, isKept)
+			}
+		}
+		req := readsOf("t", "a")
+		s.node.Set("t", "role", "a", lasting(`{"except":["crm.*"]}`))
+		expect(req, tenantryv1.Freshness_FRESH, true)
+
+		time.Sleep(time.Second)
+		s.node.Publish("t", "role", "a", lasting(`{"except":["crm.*.delete"]}`))
+		s.want("drop t a")
+		time.Sleep(time.Second)
+		expect(req, tenantryv1.Freshness_PROVISIONAL, false)
+		req.Reads[0].Keep = false
+		expect(req, tenantryv1.Freshness_FRESH, false)
+		req.Reads[0].Keep, req.Rules = true, 3
+		expect(req, tenantryv1.Freshness_FRESH, true)
+	})
+}
