@@ -15,8 +15,8 @@
 // All other expressions are evaluated. CEL sees a JSON number as an int if it is whole and fits 64
 // bits, else as a double. A number beyond the range of a double is an error. Values that an
 // expression returns unchanged keep their text, also numbers: has(doc.a) ? doc.a : doc.b returns
-// 3.10. Comparisons use the nearest double. Arithmetic refuses a number with more digits than a
-// double has. So no digit of a key, version, or value is lost unnoticed.
+// 3.10. Comparisons and arithmetic are exact for any mix of numbers. Only division rounds: it drops
+// the fraction for two ints, and gives a double if the digits of the quotient never end.
 //
 // decimal(x) accepts a number, or a string that contains a JSON number and nothing else. It returns
 // the number with the same digits. string(x) returns the digits of a whole number, also of 7.0 and

@@ -118,7 +118,8 @@ func (c *compiler) check(text string) (*cel.Env, *cel.Ast, error) {
 
 // plan turns a checked expression into a program.
 func (c *compiler) plan(env *cel.Env, tree *cel.Ast) (*expression, error) {
-	optimizer, err := cel.NewStaticOptimizer(operands{}, operandLimits{})
+	source := []rune(tree.Source().Content())
+	optimizer, err := cel.NewStaticOptimizer(exactOperators{source}, operandLimits{})
 	if err != nil {
 		return nil, err
 	}
@@ -273,8 +274,8 @@ func textOf(raw []byte) (string, error) {
 		}
 		return s, nil
 	}
-	if s := string(raw); isNumber(s) {
-		if whole, ok := wholeNumber(s); ok {
+	if text := string(raw); checkNumber(text) == nil {
+		if whole, ok := wholeNumber(text); ok {
 			return whole, nil
 		}
 	}

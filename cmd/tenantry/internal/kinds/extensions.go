@@ -2,6 +2,7 @@ package kinds
 
 import (
 	"bytes"
+	"slices"
 
 	"cel.dev/cel-go/cel"
 	"cel.dev/cel-go/common/ast"
@@ -24,7 +25,12 @@ const (
 const (
 	textFunction     = "@text"
 	argumentFunction = "@argument"
-	sortedFunction   = "@sorted"
+)
+
+// The functions of the extensions that sort.
+const (
+	sortFunction   = "sort"
+	sortByFunction = "@sortByAssociatedKeys" // the macro sortBy calls it
 )
 
 // extensions returns CEL's extensions for lists, strings, and comprehensions. The versions are
@@ -38,7 +44,8 @@ func extensions() []cel.EnvOption {
 		cel.Function("distinct",
 			cel.MemberOverload("list_distinct", []*cel.Type{list}, list, cel.UnaryBinding(distinct))),
 		unary(textFunction, limitString(maxText)), unary(argumentFunction, limitString(maxArgument)),
-		unary(sortedFunction, limitSorted),
+		unary(exactPrefix+sortFunction, func(v ref.Val) ref.Val { return sortBy(v, v) }),
+		replaceBinary(sortByFunction, sortBy),
 	}
 }
 
@@ -51,19 +58,37 @@ func limitString(limit int) func(ref.Val) ref.Val {
 	}
 }
 
-func limitSorted(v ref.Val) ref.Val {
-	list, ok := v.(traits.Lister)
-	if !ok {
-		return v
+// sortBy replaces the function of the extension, which cannot compare all numbers. It gets a list,
+// and a list with the key of each element.
+func sortBy(v, by ref.Val) ref.Val {
+	list, isList := v.(traits.Lister)
+	keys, hasKeys := by.(traits.Lister)
+	if !isList || !hasKeys {
+		return types.NoSuchOverloadErr()
 	}
-	if n, _ := list.Size().(types.Int); n > maxSorted {
+	n, _ := list.Size().(types.Int)
+	if n > maxSorted {
 		return types.NewErr("a list of %d elements is too long to sort; the maximum is %d", n, maxSorted)
 	}
-	return v
+	sorted := make([]ref.Val, n) // first the indexes, then their elements
+	for i := range n {
+		if types.IsError(compare(keys.Get(types.IntZero), keys.Get(i))) {
+			return types.NewErr("cannot sort by element %d; use only numbers, or only strings", i)
+		}
+		sorted[i] = i
+	}
+	slices.SortFunc(sorted, func(i, j ref.Val) int {
+		order, _ := compare(keys.Get(i), keys.Get(j)).(types.Int)
+		return int(order)
+	})
+	for i, index := range sorted {
+		sorted[i] = list.Get(index)
+	}
+	return types.NewRefValList(types.DefaultTypeAdapter, sorted)
 }
 
 // distinct replaces the function of the extension, which compares each element with all others.
-// Elements are the same if their JSON is.
+// Numbers are the same if they are equal, and other elements if their JSON is.
 func distinct(v ref.Val) ref.Val {
 	list, ok := v.(traits.Lister)
 	if !ok {
@@ -74,7 +99,9 @@ func distinct(v ref.Val) ref.Val {
 	seen := make(map[string]bool)
 	for it := list.Iterator(); it.HasNext() == types.True; text.Reset() {
 		element := it.Next()
-		if err := encodeValue(&text, element); err != nil {
+		if s, ok := scientificOf(element); ok {
+			text.WriteString(s.String())
+		} else if err := encodeValue(&text, element); err != nil {
 			return types.WrapErr(err)
 		}
 		if !seen[text.String()] {
@@ -85,7 +112,7 @@ func distinct(v ref.Val) ref.Val {
 	return types.NewRefValList(types.DefaultTypeAdapter, unique)
 }
 
-// operandLimits wraps the operands of the functions that sort, or work on strings.
+// operandLimits replaces the functions that sort, and wraps the operands of those for strings.
 type operandLimits struct{}
 
 // Optimize implements [cel.ASTOptimizer].
@@ -95,8 +122,9 @@ func (operandLimits) Optimize(ctx *cel.OptimizerContext, tree *ast.AST) *ast.AST
 			return
 		}
 		switch call := e.AsCall(); call.FunctionName() {
-		case "sort", "@sortByAssociatedKeys": // the macro sortBy calls the latter
-			wrap(ctx, sortedFunction, call.Target())
+		case sortFunction, sortByFunction:
+			args := append([]ast.Expr{call.Target()}, call.Args()...)
+			ctx.UpdateExpr(e, ctx.NewCall(exactPrefix+call.FunctionName(), args...))
 		case "charAt", "format", "indexOf", "join", "lastIndexOf", "lowerAscii", "replace", "reverse",
 			"split", "substring", "upperAscii":
 			wrap(ctx, textFunction, call.Target())
@@ -106,6 +134,11 @@ func (operandLimits) Optimize(ctx *cel.OptimizerContext, tree *ast.AST) *ast.AST
 		}
 	}))
 	return tree
+}
+
+// wrap replaces an expression with a call of a function on it.
+func wrap(ctx *cel.OptimizerContext, function string, e ast.Expr) {
+	ctx.UpdateExpr(e, ctx.NewCall(function, ctx.CopyASTAndMetadata(ctx.NewAST(e))))
 }
 
 // idsFunction cleans a list of IDs, such as the roles of a user.

@@ -1,31 +1,31 @@
 package kinds
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 
-	"cel.dev/cel-go/cel"
-	"cel.dev/cel-go/common/ast"
-	"cel.dev/cel-go/common/operators"
 	"cel.dev/cel-go/common/types"
 	"cel.dev/cel-go/common/types/ref"
-	"cel.dev/cel-go/common/types/traits"
 )
 
 // number is a JSON number that is no int of CEL, such as 2.50 or 18446744073709551615. It keeps its
-// text. CEL sees a double.
-//
-// The operators of CEL do not know this type. So the compiler wraps their operands: comparisons get
-// the nearest number of CEL, and arithmetic gets an exact one or fails.
+// text. CEL sees a double. Its operators do not know this type, so [exactOperators] replaces them.
 type number struct {
 	types.Double
 
-	text string
+	text  string
+	exact scientific
 }
+
+var (
+	errNotNumber = errors.New("neither a number nor a string with a number such as 2.50")
+	// errRange rejects a number that many clients cannot read.
+	errRange = errors.New("a number beyond the range of a double; the maximum is about 1.8e308")
+)
 
 // numberOf returns an int for a whole number of 64 bits, and a number for others.
 func numberOf(text string) ref.Val {
@@ -33,79 +33,127 @@ func numberOf(text string) ref.Val {
 		return types.Int(i)
 	}
 	f, err := strconv.ParseFloat(text, 64)
-	if err != nil || math.IsInf(f, 0) || math.IsNaN(f) {
-		return types.NewErr("a number beyond the range of a double")
+	if err != nil || !isFinite(f) {
+		return types.WrapErr(errRange)
 	}
-	return number{types.Double(f), text}
+	return number{types.Double(f), text, parseScientific(text)}
 }
 
-// ConvertToType implements [ref.Val]. A whole number converts without a loss, and no other number
-// becomes a uint.
+func isFinite(f float64) bool { return !math.IsInf(f, 0) && !math.IsNaN(f) }
+
+// ConvertToType implements [ref.Val]. A string has all digits.
 func (n number) ConvertToType(t ref.Type) ref.Val {
-	whole, ok := wholeNumber(n.text)
-	switch {
-	case ok && (t == types.StringType || t == types.IntType || t == types.UintType):
-		return types.String(whole).ConvertToType(t)
-	case t == types.StringType:
-		return types.String(n.text)
-	case t == types.UintType:
-		return types.NewErr("%s is not a whole number", n.text)
+	if t != types.StringType {
+		return n.Double.ConvertToType(t)
 	}
-	return n.Double.ConvertToType(t)
-}
-
-// nearest returns the number of CEL that is nearest to n.
-func (n number) nearest() ref.Val {
-	if u, err := strconv.ParseUint(n.text, 10, 64); err == nil {
-		return types.Uint(u)
+	if whole, ok := wholeNumber(n.text); ok {
+		return types.String(whole)
 	}
-	return n.Double
+	return types.String(n.text)
 }
 
-// isExact reports whether nearest has all digits of n.
-func (n number) isExact() bool {
-	v, ok := n.nearest().(types.Double)
-	return !ok || significantDigits(n.text) ==
-		significantDigits(strconv.FormatFloat(float64(v), 'e', -1, 64))
+// native returns the nearest value that the functions of CEL know.
+func native(v ref.Val) ref.Val {
+	switch v := v.(type) {
+	case rounded:
+		return v.Double
+	case number:
+		if u, err := strconv.ParseUint(v.text, 10, 64); err == nil && u > math.MaxInt64 {
+			return types.Uint(u)
+		}
+		return v.Double
+	}
+	return v
 }
 
-func significantDigits(text string) string {
-	mantissa, _, _ := strings.Cut(strings.ToLower(text), "e")
-	return strings.Trim(strings.NewReplacer("-", "", ".", "").Replace(mantissa), "0")
+// scientific is the number sign × 0.digits × 10^exponent. The digits neither begin nor end with a
+// zero, so equal numbers are equal structs. The zero value is 0.
+type scientific struct {
+	sign     int
+	digits   string
+	exponent int64
 }
 
-// wholeNumber returns the digits of a JSON number without a point or an exponent: some programs
-// write 7 as 7.0 or 7e0. It fails if the number is not whole or has more digits than a key may.
+// parseScientific parses a valid number. Its cost does not depend on the exponent.
+func parseScientific(text string) scientific {
+	s := scientific{sign: 1}
+	text, isNegative := strings.CutPrefix(text, "-")
+	if isNegative {
+		s.sign = -1
+	}
+	if i := strings.IndexAny(text, "eE"); i >= 0 {
+		s.exponent, _ = strconv.ParseInt(text[i+1:], 10, 60) // out of range: the nearest limit
+		text = text[:i]
+	}
+	whole, fraction, _ := strings.Cut(text, ".")
+	significant := strings.TrimLeft(whole+fraction, "0")
+	if significant == "" {
+		return scientific{}
+	}
+	s.exponent += int64(len(significant) - len(fraction))
+	s.digits = strings.TrimRight(significant, "0")
+	return s
+}
+
+// scientificOf returns false for all but finite numbers. A double stands for its shortest text, so
+// 0.1 is one tenth.
+func scientificOf(v ref.Val) (scientific, bool) {
+	switch v := v.(type) {
+	case number:
+		return v.exact, true
+	case rounded:
+		return scientificOf(v.Double)
+	case types.Int:
+		return parseScientific(strconv.FormatInt(int64(v), 10)), true
+	case types.Uint:
+		return parseScientific(strconv.FormatUint(uint64(v), 10)), true
+	case types.Double:
+		if isFinite(float64(v)) {
+			return parseScientific(strconv.FormatFloat(float64(v), 'e', -1, 64)), true
+		}
+	}
+	return scientific{}, false
+}
+
+func (s scientific) compare(other scientific) int {
+	magnitude := cmp.Or(cmp.Compare(s.exponent, other.exponent), cmp.Compare(s.digits, other.digits))
+	return cmp.Or(cmp.Compare(s.sign, other.sign), s.sign*magnitude)
+}
+
+// places returns the number of digits after the point.
+func (s scientific) places() int64 { return max(int64(len(s.digits))-s.exponent, 0) }
+
+// wholePart returns the text before the point. The number must be in the range of a double.
+func (s scientific) wholePart() string {
+	if s.exponent <= 0 {
+		return "0"
+	}
+	length := int(s.exponent)
+	digits := s.digits[:min(length, len(s.digits))]
+	return s.signText() + digits + strings.Repeat("0", length-len(digits))
+}
+
+// String returns a JSON number with an exponent.
+func (s scientific) String() string {
+	return s.signText() + "0." + cmp.Or(s.digits, "0") + "e" + strconv.FormatInt(s.exponent, 10)
+}
+
+func (s scientific) signText() string {
+	if s.sign < 0 {
+		return "-"
+	}
+	return ""
+}
+
+// wholeNumber returns the digits of a valid number without a point or an exponent: some programs
+// write 7 as 7.0 or 7e0. It fails if the number is not whole.
 func wholeNumber(text string) (string, bool) {
-	digits, negative := strings.CutPrefix(text, "-")
-	if i := strings.IndexAny(digits, ".eE"); i >= 0 {
-		mantissa, exponent := digits, 0
-		if i = strings.IndexAny(digits, "eE"); i >= 0 {
-			var err error
-			if exponent, err = strconv.Atoi(digits[i+1:]); err != nil {
-				return "", false
-			}
-			mantissa = digits[:i]
-		}
-		before, after, _ := strings.Cut(mantissa, ".")
-		digits = strings.TrimRight(before+after, "0")
-		zeros := len(before) + exponent - len(digits)
-		if digits != "" && (zeros < 0 || zeros > maxKey) {
-			return "", false
-		}
-		digits = strings.TrimLeft(digits+strings.Repeat("0", max(zeros, 0)), "0")
+	s := parseScientific(text)
+	if s.places() > 0 {
+		return "", false
 	}
-	switch {
-	case digits == "" || digits == "0":
-		return "0", true
-	case negative:
-		return "-" + digits, true
-	}
-	return digits, true
+	return s.wholePart(), true
 }
-
-// errNotNumber rejects a value that decimal does not accept.
-var errNotNumber = errors.New("neither a number nor a string with a number such as 2.50")
 
 // numberText returns the text of a JSON number, or of a string that contains nothing else.
 func numberText(raw []byte) (string, error) {
@@ -113,157 +161,54 @@ func numberText(raw []byte) (string, error) {
 	if strings.HasPrefix(text, `"`) {
 		text, _ = unquote(raw)
 	}
-	if !isNumber(text) {
-		return "", errNotNumber
-	}
-	return text, nil
+	return text, checkNumber(text)
 }
 
-// isNumber reports whether the text is a JSON number without space around it. It refuses
-// numbers beyond the range of a double, because many clients cannot read them.
-func isNumber(text string) bool {
+// checkNumber accepts a JSON number in the range of a double, without space around it.
+func checkNumber(text string) error {
 	isDigit := func(c byte) bool { return c >= '0' && c <= '9' }
-	if text == "" || !isDigit(text[0]) && text[0] != '-' || !isDigit(text[len(text)-1]) ||
+	if text == "" || (!isDigit(text[0]) && text[0] != '-') || !isDigit(text[len(text)-1]) ||
 		!json.Valid([]byte(text)) {
-		return false
+		return errNotNumber
 	}
-	_, err := strconv.ParseFloat(text, 64)
-	return err == nil
-}
-
-// Functions of expressions. Users cannot write the names with an @.
-const (
-	decimalFunction = "decimal"
-	nearestFunction = "@nearest"
-	exactFunction   = "@exact"
-)
-
-func unary(name string, f func(ref.Val) ref.Val) cel.EnvOption {
-	return cel.Function(name, cel.Overload(name, []*cel.Type{cel.DynType}, cel.DynType,
-		cel.UnaryBinding(f)))
-}
-
-func functions() []cel.EnvOption {
-	return []cel.EnvOption{
-		unary(decimalFunction, decimal), unary(nearestFunction, nearest), unary(exactFunction, exact),
-		unary(idsFunction, ids),
+	if _, err := strconv.ParseFloat(text, 64); err != nil {
+		return errRange
 	}
+	return nil
 }
+
+const decimalFunction = "decimal"
 
 // decimal returns a number, or the number in a string, with the same digits.
 func decimal(v ref.Val) ref.Val {
-	switch v := v.(type) {
-	case number, types.Int, types.Uint, types.Double:
+	if isNumeric(v) {
 		return v
-	case types.String:
-		if isNumber(string(v)) {
-			return numberOf(string(v))
+	}
+	text, _ := v.(types.String)
+	if err := checkNumber(string(text)); err != nil {
+		return types.WrapErr(err)
+	}
+	return numberOf(string(text))
+}
+
+func isNumeric(v ref.Val) bool {
+	t := v.Type()
+	return t == types.IntType || t == types.UintType || t == types.DoubleType
+}
+
+// truncate returns the conversion to int or uint. It drops the fraction of each number that decimal
+// accepts, and leaves other values to CEL.
+func truncate(t *types.Type) func(ref.Val) ref.Val {
+	return func(v ref.Val) ref.Val {
+		s, ok := scientificOf(decimal(v))
+		if !ok {
+			return v.ConvertToType(t)
 		}
-	}
-	return types.WrapErr(errNotNumber)
-}
-
-// nearest replaces the numbers in an operand of a comparison.
-func nearest(v ref.Val) ref.Val {
-	switch v := v.(type) {
-	case number:
-		return v.nearest()
-	case array:
-		if v.plain {
-			return v
+		whole := types.String(s.wholePart()).ConvertToType(t)
+		if types.IsError(whole) || (t == types.UintType && s.sign < 0) {
+			return types.NewErr("%.80s is beyond the range of %s; use decimal instead",
+				v.ConvertToType(types.StringType), t)
 		}
-	case *object:
-		return nearestMap(v)
+		return whole
 	}
-	if l, ok := v.(traits.Lister); ok {
-		return nearestList(l)
-	}
-	if m, ok := v.(traits.Mapper); ok {
-		return nearestMap(m)
-	}
-	return v
-}
-
-func nearestList(l traits.Lister) ref.Val {
-	var all []ref.Val
-	for it := l.Iterator(); it.HasNext() == types.True; {
-		all = append(all, nearest(it.Next()))
-	}
-	return types.NewRefValList(types.DefaultTypeAdapter, all)
-}
-
-func nearestMap(m traits.Mapper) ref.Val {
-	all := map[ref.Val]ref.Val{}
-	for it := m.Iterator(); it.HasNext() == types.True; {
-		name := it.Next()
-		all[name] = nearest(m.Get(name))
-	}
-	return types.NewRefValMap(types.DefaultTypeAdapter, all)
-}
-
-// exact replaces a number in arithmetic. The elements of lists keep their text.
-func exact(v ref.Val) ref.Val {
-	n, ok := v.(number)
-	switch {
-	case !ok:
-		return v
-	case !n.isExact():
-		return types.NewErr("%.80s has more digits than a double; name the member alone", n.text)
-	}
-	return n.nearest()
-}
-
-// operands wraps the operands of operators, as number requires.
-type operands struct{}
-
-// Optimize implements [cel.ASTOptimizer].
-func (operands) Optimize(ctx *cel.OptimizerContext, tree *ast.AST) *ast.AST {
-	ast.PostOrderVisit(tree.Expr(), ast.NewExprVisitor(func(e ast.Expr) {
-		if e.Kind() != ast.CallKind {
-			return
-		}
-		function := operandFunction(e.AsCall().FunctionName())
-		for _, arg := range e.AsCall().Args() {
-			if function != "" && mayHoldNumber(tree, arg, function == nearestFunction) {
-				wrap(ctx, function, arg)
-			}
-		}
-	}))
-	return tree
-}
-
-// wrap replaces an expression with a call of a function on it.
-func wrap(ctx *cel.OptimizerContext, function string, e ast.Expr) {
-	ctx.UpdateExpr(e, ctx.NewCall(function, ctx.CopyASTAndMetadata(ctx.NewAST(e))))
-}
-
-func operandFunction(operator string) string {
-	switch operator {
-	case operators.Equals, operators.NotEquals, operators.Less, operators.LessEquals,
-		operators.Greater, operators.GreaterEquals, operators.In:
-		return nearestFunction
-	case operators.Add, operators.Subtract, operators.Multiply, operators.Divide, operators.Modulo,
-		operators.Negate:
-		return exactFunction
-	}
-	return ""
-}
-
-// mayHoldNumber reports whether an operand may be a number, or contain one if elements count.
-func mayHoldNumber(tree *ast.AST, e ast.Expr, elements bool) bool {
-	if e.Kind() != ast.ListKind {
-		return isDynamic(tree.GetType(e.ID()), elements)
-	}
-	return elements && slices.ContainsFunc(e.AsList().Elements(), func(e ast.Expr) bool {
-		return mayHoldNumber(tree, e, true)
-	})
-}
-
-func isDynamic(t *types.Type, elements bool) bool {
-	if t.Kind() == types.ListKind || t.Kind() == types.MapKind {
-		return elements && slices.ContainsFunc(t.Parameters(), func(t *types.Type) bool {
-			return isDynamic(t, true)
-		})
-	}
-	return t.Kind() == types.DynKind
 }

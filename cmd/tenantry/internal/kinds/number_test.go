@@ -166,9 +166,6 @@ func TestNumbersInOperators(t *testing.T) {
 		"doc.big - 1u":  "18446744073709551614",
 		"int(doc.a)":    "2",
 		"double(doc.i)": "3",
-		"doc.long * 2.0": "error: the document's value: " +
-			"0.1000000000000000000001 has more digits than a double; name the member alone",
-		"uint(doc.a)": "error: the document's value: 2.50 is not a whole number",
 	} {
 		if got := strings.TrimPrefix(mapDocument(t, "'k'", "doc.none", e, doc), "k "); got != want {
 			t.Errorf("%s: got %s, want %s", e, got, want)

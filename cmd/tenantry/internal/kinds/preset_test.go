@@ -254,7 +254,8 @@ func TestPresetDocuments(t *testing.T) {
 		{"credit-config", `{"operationCode":"op","creditCost":null}`, notNumber},
 		{"credit-config", `{"operationCode":"op","creditCost":[1]}`, notNumber},
 		{"credit-config", `{"operationCode":"op","creditCost":true}`, notNumber},
-		{"credit-config", `{"operationCode":"op","creditCost":1e999}`, notNumber},
+		{"credit-config", `{"operationCode":"op","creditCost":1e999}`, `error: the document's value: ` +
+			`"cost": a number beyond the range of a double; the maximum is about 1.8e308`},
 		{"role", `{"roleId":"r","permissions":"x"}`, notValid},
 		{"role", `{"roleId":"r","permissions":{"x":"x"}}`, notValid},
 		{"role", `{"roleId":"r","permissions":["x",1]}`, notValid},

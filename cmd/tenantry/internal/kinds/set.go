@@ -462,7 +462,7 @@ func (d *documentMapping) versionText(m *input) string {
 	if strings.HasPrefix(text, `"`) {
 		text, _ = unquote(b.Bytes())
 	}
-	if strings.Trim(text, "0123456789") != "" && isNumber(text) { // such as 7.0
+	if strings.Trim(text, "0123456789") != "" && checkNumber(text) == nil { // such as 7.0
 		text, _ = wholeNumber(text)
 	}
 	return text

@@ -190,26 +190,19 @@ func (o *object) Value() any { return o.full().Value() }
 type array struct {
 	traits.Lister
 
-	raw   []byte
-	plain bool // without any number, also inside of its elements
+	raw []byte
 }
 
 func listOf(raw []byte) ref.Val {
 	var all []ref.Val
-	plain := true
 	for element := range elements(raw) {
 		v := valueOf(element)
-		switch v := v.(type) {
-		case *types.Err:
+		if types.IsError(v) {
 			return v
-		case number, *object:
-			plain = false
-		case array:
-			plain = plain && v.plain
 		}
 		all = append(all, v)
 	}
-	return array{types.NewRefValList(types.DefaultTypeAdapter, all), raw, plain}
+	return array{types.NewRefValList(types.DefaultTypeAdapter, all), raw}
 }
 
 // encodeValue appends a CEL value as JSON. The output is deterministic: members are sorted by name,
@@ -226,8 +219,8 @@ func encodeValue(dst *bytes.Buffer, v ref.Val) error {
 		dst.WriteString("null")
 	case types.Bool, types.Int, types.Uint:
 		fmt.Fprint(dst, v.Value())
-	case types.Double:
-		return encodeScalar(dst, float64(v))
+	case types.Double, rounded:
+		return encodeScalar(dst, v.Value())
 	case types.String:
 		return encodeScalar(dst, string(v))
 	case traits.Lister:
