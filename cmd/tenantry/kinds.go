@@ -152,7 +152,8 @@ func (t *kindsTry) run(c *cobra.Command, file string) error {
 		}
 		trial.Apply(t.topic, inputName(t.event), data)
 	}
-	steps, decision := trial.Steps(), trial.Decide(c.Context(), t.user, t.operation)
+	decision := trial.Decide(c.Context(), t.user, t.operation)
+	steps := trial.Steps() // the reads of the decision may add warnings
 	if err := t.print(c.OutOrStdout(), steps, decision); err != nil {
 		return err
 	}

@@ -34,6 +34,6 @@
 // Nodes exchange the entries of a kind only if its Definition is equal. This hash covers everything
 // in the file that affects values, but no times.
 //
-// After [Set.OnNegation], a [Set] is immutable and safe for concurrent use. The package starts no
+// After [Set.OnWarning], a [Set] is immutable and safe for concurrent use. The package starts no
 // goroutines.
 package kinds

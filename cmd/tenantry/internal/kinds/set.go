@@ -212,7 +212,7 @@ type Kind struct {
 	response responseEnvelope
 	tables   []Table
 
-	onNegation func(Negation) // may be nil
+	onWarning func(Warning) // may be nil
 }
 
 type eventMapping struct {
@@ -308,7 +308,7 @@ func (k *Kind) change(m *input, e *subscriber.Event) (subscriber.Change, error) 
 	case e.NamesRemoval():
 	case hasValue:
 		c.Effect, c.Value = subscriber.Set, v
-		k.reportNegation(e.Tenant, key, v)
+		k.reportWarnings(e.Tenant, key, v)
 	default:
 		c.Value = k.expectedBalance(e)
 	}
@@ -412,7 +412,7 @@ func (k reading) Map(doc []byte) (key string, value []byte, version uint64, vers
 	if version, versioned, err = k.document.versionOf(m); err != nil {
 		return key, nil, 0, false, fmt.Errorf("the document's version: %w", err)
 	}
-	k.reportNegation(k.about.tenant, m.key, value)
+	k.reportWarnings(k.about.tenant, m.key, value)
 	return key, value, version, versioned, nil
 }
 

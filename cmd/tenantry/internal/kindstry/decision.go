@@ -125,10 +125,13 @@ func (t *Trial) operations() []string {
 	all := t.keys(kindCost)
 	for _, role := range t.keys(kindRole) {
 		for _, permission := range t.listsOf(kindRole, role).Permissions {
+			if kinds.MistakeOf(permission) != kinds.NoMistake {
+				continue
+			}
 			if prefix, isWildcard := strings.CutSuffix(permission, "*"); isWildcard {
 				permission = prefix + "example"
 			}
-			if permission != "" && !kinds.IsNegated(permission) {
+			if permission != "" {
 				all = append(all, permission)
 			}
 		}
@@ -163,11 +166,9 @@ func (t *Trial) listsOf(kind, key string) (l lists) {
 	return l
 }
 
-// checkInputs adds a step for the values of a kind that no decision can use, and one for the first
-// permission that only seems to deny something.
+// checkInputs adds a step for the values of a kind that no decision can use.
 func (t *Trial) checkInputs(k *kinds.Kind) {
 	var unusable []Step
-	var negated *Step
 	for _, key := range t.keys(k.Name()) {
 		value := t.values[k.Name()][key]
 		if value == nil {
@@ -180,17 +181,11 @@ func (t *Trial) checkInputs(k *kinds.Kind) {
 				Problem: fmt.Sprintf("no decision can use it: %v; %s", err, wantedValue(k.Name())),
 			})
 		}
-		if negated == nil && (k.Name() == kindRole || k.Name() == kindPlan) {
-			negated = t.negation(k, key)
-		}
 	}
 	if n := len(unusable); n > 1 {
 		unusable[0].Note = fmt.Sprintf("%d items of this kind are unusable", n)
 	}
 	t.steps = append(t.steps, unusable[:min(len(unusable), 1)]...)
-	if negated != nil {
-		t.steps = append(t.steps, *negated)
-	}
 }
 
 func wantedValue(kind string) string {
@@ -206,16 +201,16 @@ func wantedValue(kind string) string {
 	return advice + `{"permissions":["crm.leads.read"]}, with a flat list`
 }
 
-// negation returns a step if a role or a plan has a permission with a sign of negation.
-func (t *Trial) negation(k *kinds.Kind, key string) *Step {
-	permissions := t.listsOf(k.Name(), key).Permissions
-	i := slices.IndexFunc(permissions, kinds.IsNegated)
-	if i < 0 {
-		return nil
+// warn adds a step for each of the first different permissions with a mistake.
+func (t *Trial) warn(w kinds.Warning) {
+	const maxSteps = 10 // for each mistake
+	subject, earlier := w.Kind+" "+w.Permission, t.warned[w.Mistake]
+	if len(earlier) == maxSteps || slices.Contains(earlier, subject) {
+		return
 	}
-	return &Step{Kind: k.Name(), Step: "item " + key, Note: fmt.Sprintf(
-		"%s: the permission %.80q denies nothing; put the operation into the member except",
-		k.Place("document.value"), permissions[i])}
+	t.warned[w.Mistake] = append(earlier, subject)
+	note := t.set.Kind(w.Kind).Place("document.value") + ": the permission " + w.Advice()
+	t.steps = append(t.steps, Step{Kind: w.Kind, Step: "item " + w.Key, Note: note})
 }
 
 // isUnusedPlan reports whether a kind is the plan, and its route may be missing.

@@ -57,6 +57,7 @@ type Trial struct {
 	listed   map[string]string    // expression of an event's key → a key from a list
 	// values has the items that the origin has sent, by kind and key. An unusable one is nil.
 	values map[string]map[string][]byte
+	warned map[kinds.Mistake][]string // kinds and permissions
 	steps  []Step
 }
 
@@ -65,11 +66,12 @@ func New(cfg *config.Config, tenant string) (t *Trial, err error) {
 	t = &Trial{
 		tenant: cfg.Tenants.Case.Fold(tenant), cfg: cfg, faults: faults.New(),
 		named: make(map[string]string), listed: make(map[string]string),
-		values: make(map[string]map[string][]byte),
+		values: make(map[string]map[string][]byte), warned: make(map[kinds.Mistake][]string),
 	}
 	if t.set, err = cfg.Kinds.Set(); err != nil {
 		return nil, err
 	}
+	t.set.OnWarning(t.warn)
 	t.rules = rpc.Rules{ActiveStatuses: cfg.Kinds.ActiveStatuses, Options: cfg.DecisionOptions(t.set)}
 	if t.reader, err = node.NewOrigin(cfg, t, t.faults, slog.New(slog.DiscardHandler)); err != nil {
 		return nil, err

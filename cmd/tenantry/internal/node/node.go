@@ -63,7 +63,7 @@ type Node struct {
 	auditor    *shard.Auditor
 	traces     *traces.Provider // nil: this node records no spans
 
-	negations      negations
+	warnings       warnings
 	queryFailures  atomic.Pointer[[]string]
 	databaseIsWarm atomic.Bool
 
@@ -107,7 +107,7 @@ func New(cfg *config.Config, version string, log *slog.Logger, env Environment) 
 	n := &Node{
 		env: env, log: log, registry: reg, faults: faults.New(), auth: auth.New(log, reg),
 		refusals: newRefusals(log, reg), drained: make(chan struct{}), started: time.Now(),
-		negations: negations{log: log}, tenantCase: cfg.Tenants.Case,
+		warnings: warnings{log: log}, tenantCase: cfg.Tenants.Case,
 	}
 	n.endUsers = n.auth.Sibling(endUserKeys)
 	n.drain = sync.OnceFunc(func() { close(n.drained) })

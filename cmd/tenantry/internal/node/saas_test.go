@@ -84,11 +84,11 @@ func TestSaaS(t *testing.T) {
 	}
 }
 
-func TestSignOfNegationIsLoggedOnce(t *testing.T) {
+func TestEachMistakeInPermissionsIsLoggedOnce(t *testing.T) {
 	s := newStack(t, redistest.Start(t), patient)
 	s.origin.replace(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "/roles/") {
-			fmt.Fprint(w, `{"permissions":["crm.*","-crm.leads.delete"]}`)
+			fmt.Fprint(w, `{"permissions":["crm.*","-crm.leads.delete","*:*"]}`)
 			return
 		}
 		w.WriteHeader(http.StatusInternalServerError)
@@ -100,8 +100,12 @@ func TestSignOfNegationIsLoggedOnce(t *testing.T) {
 		})
 	}
 	log := s.logs.String()
-	if strings.Count(log, "denies nothing") != 1 ||
-		!strings.Contains(log, `denies nothing" tenant=123 kind=role key=a error="\"-crm.leads.delete`) {
-		t.Errorf("the log is:\n%s", log)
+	for message, permission := range map[string]string{
+		"negation denies nothing": "-crm.leads.delete", "is not a wildcard": "*:*",
+	} {
+		line := message + `" tenant=123 kind=role key=a error="\"` + permission
+		if strings.Count(log, message) != 1 || !strings.Contains(log, line) {
+			t.Errorf("want one line with %s, and the log is:\n%s", line, log)
+		}
 	}
 }

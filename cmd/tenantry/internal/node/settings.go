@@ -27,7 +27,7 @@ func (n *Node) load(cfg *config.Config) (s *settings, err error) {
 	if s.kinds, err = cfg.Kinds.Set(); err != nil {
 		return nil, err
 	}
-	s.kinds.OnNegation(n.negations.report)
+	s.kinds.OnWarning(n.warnings.report)
 	s.decisions = cfg.DecisionOptions(s.kinds)
 	s.authenticate, s.keys, err = loadAuth(&cfg.Auth, cfg.Tenants.Case, n.auth.Keys())
 	if err != nil {
