@@ -23,6 +23,9 @@ Exit status 1 if an answer broke the promise, or if too few answers were fresh. 
 also if a running node did not answer a read while the origin worked. The output has the seed
 and the shortest history of a violation. Exit status 2 if the run itself failed.
 
+Clients ask for current answers right after some changes. These answers have a bound of 0. Exit
+status 1 also if a protocol had none.
+
 With --for 0, each fault occurs once. kinds-restart and kinds-reload occur only if you name them.
 
 With --only-promise, timeouts and the share of hits do not count, so the machine may have other
@@ -40,14 +43,14 @@ node does not answer from memory again within --settle of the quiet time after a
   chaos --nodes 3 --for 5m --redis sharded --redis-server valkey-server
   chaos --nodes 3 --origin postgres --pgbouncer /usr/sbin/pgbouncer`,
 		flags: "for hold quiet hot faults fresh overlap resyncs redis decisions libraries saas " +
-			"origin postgres-bin pgbouncer settle only-promise more-faults",
+			"origin postgres-bin pgbouncer settle only-promise more-faults current confirm-no ends",
 		nodes: []int{1}, tenants: []int{1000},
 		settings: func(s *engine.Settings) {
 			s.Calm, s.For, s.Hold, s.Quiet = false, 10*time.Minute, 6*time.Second, 14*time.Second
 			s.Hot, s.Writes, s.Reads, s.Readers, s.SlowOrigin = 250, 4, 1500, 48, 10
 			s.Copies, s.Decisions, s.Libraries, s.LiveBalances = 8000, 150, 6000, true
 			s.TTL, s.MaxStale, s.Resyncs, s.Fresh = time.Minute, 5*time.Second, 1500, 99.9
-			s.Settle = 20 * time.Second
+			s.Settle, s.Current = 20*time.Second, 30
 		},
 		variant: func(s *engine.Settings) {
 			if s.OnlyPromise {

@@ -331,9 +331,11 @@ move", except that reads may be slower. With --preset, also if the nodes read ma
 
 With --origin postgres, the outbox keeps the previous format, and no write may fail.`,
 		example: "  chaos upgrade --previous bin/tenantry-previous --nodes 5 --tenants 2000 -o json",
-		flags:   "previous preset decisions libraries origin postgres-bin pgbouncer",
+		flags:   "previous preset decisions libraries origin postgres-bin pgbouncer current",
 		nodes:   []int{3}, tenants: []int{300},
-		settings: func(s *engine.Settings) { s.Decisions, s.LiveBalances, s.Older = 50, true, true },
+		settings: func(s *engine.Settings) {
+			s.Decisions, s.Current, s.LiveBalances, s.Older = 50, 10, true, true
+		},
 	}, func(r *engine.Run) []engine.Step {
 		return []engine.Step{engine.Restart("upgrade", r.Binary), engine.Restart("go back", r.Previous)}
 	})

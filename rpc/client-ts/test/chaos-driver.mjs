@@ -17,8 +17,8 @@ function send(message) {
 }
 
 async function answer(line) {
-  const { id, method, args, quantity } = JSON.parse(line);
-  if (quantity) args.push({ quantity });
+  const { id, method, args, ...options } = JSON.parse(line);
+  if (Object.keys(options).length > 0) args.push(options);
   try {
     const { json, allowed, reasons, cost, available, freshness } = await client[method](...args);
     send({ id, json, allowed, reasons, cost, available, freshness });

@@ -13,6 +13,7 @@ type Rule string
 // The rules. Each comment describes the answer that breaks it.
 const (
 	RuleFresh       Rule = "fresh"       // FRESH, but replaced too long ago
+	RuleCurrent     Rule = "current"     // current, but replaced before the request, STALE, or a copy
 	RuleStale       Rule = "stale"       // STALE beyond max_stale
 	RuleKnownOld    Rule = "known-old"   // a critical value, though an event replaced it
 	RuleMaxAge      Rule = "max-age"     // verified longer ago than max_age
@@ -83,6 +84,9 @@ func (c *Checker) Check(r *history.Read) *Violation {
 	}
 	if rule := c.checkDefinition(r); rule != "" {
 		return &Violation{Rule: rule, Read: *r, Commit: -1}
+	}
+	if r.IsCurrent() && (r.State == history.Stale || r.Source == history.SourceNear) {
+		return &Violation{Rule: RuleCurrent, Read: *r, Commit: -1}
 	}
 	if r.Decision != 0 && r.Answered() {
 		return c.checkDecision(r)
@@ -158,7 +162,7 @@ func (c *Checker) checkRead(a *answer) *Violation {
 func (a *answer) violation() *Violation {
 	for _, check := range []func(*answer) (Rule, time.Duration){
 		identity, freshness, outage, staleness, knownOld, confirmation, age, maxAge, minVersion,
-		after, rollback,
+		after, rollback, current,
 	} {
 		if rule, late := check(a); rule != "" {
 			return &Violation{Rule: rule, Read: *a.Read, Commit: a.index, Late: late}

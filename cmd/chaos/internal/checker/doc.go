@@ -16,6 +16,10 @@
 // With PostgreSQL, r and a are both the time when it answered COMMIT, and no excuse of the origin
 // applies. A failover that loses commits is a commit of the earlier state.
 //
+// A current answer has a bound of 0. It is never STALE or a copy, and outlasts no outage. It may
+// miss an event only if a late origin showed the old value afterward, or as the PROVISIONAL value
+// of an event that came later. A row that ends at a time is a commit at that time.
+//
 // In a dispute, a yes needs a state of the origin that allows it too. A no may follow from either
 // side. The event of a role or a user is FRESH without the origin only for max_lag and the bound.
 //

@@ -1,6 +1,7 @@
 package checker
 
 import (
+	"slices"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
@@ -17,6 +18,7 @@ const (
 	LateAndMissed    Excuse = "the origin lagged, and the node may have missed the event"
 	LateAndFailing   Excuse = "the origin was late, cached, or restored, and also failed"
 	CachedOrRestored Excuse = "the origin was cached or restored, and the node may have missed it"
+	LateAndCurrent   Excuse = "a late origin hid a change from a current read"
 	FrozenClient     Excuse = "a Redis client had not noticed its dead connection"
 )
 
@@ -41,6 +43,9 @@ func (e Excuses) Add(other Excuses) {
 // excuse returns why an answer that breaks no rule may be FRESH although it was replaced more than
 // the bound ago, and its age. It returns "" for any other answer.
 func (a *answer) excuse() (Excuse, time.Duration) {
+	if a.State == history.Fresh && a.IsCurrent() && slices.ContainsFunc(a.events, a.misses) {
+		return LateAndCurrent, a.Sent - a.announced
+	}
 	if a.State != history.Fresh || a.Sent <= a.replaced+a.Bound {
 		return "", 0
 	}

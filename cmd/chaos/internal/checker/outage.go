@@ -35,11 +35,15 @@ func (a *answer) mayHaveActivated(from, to history.Time) bool {
 	return from <= a.activated[a.log.ItemOf(a.Read).Tenant] || !a.log.Undisturbed(from, to)
 }
 
+// outlastsOutage reports whether the answer is PROVISIONAL without an event to explain it.
+func (a *answer) outlastsOutage() bool {
+	return a.State == history.Provisional && (a.Source == history.SourceOrigin || !a.setByEvent())
+}
+
 // outage checks a PROVISIONAL answer that only origin.max_outage explains. The TTL must be its only
 // fault. So it follows events as a FRESH answer does, and it ends after max_outage.
 func outage(a *answer) (Rule, time.Duration) {
-	byEvent := a.setByEvent() && a.Source != history.SourceOrigin
-	if a.State != history.Provisional || byEvent {
+	if !a.outlastsOutage() {
 		return "", 0
 	}
 	if a.log.PostgresWasDown(a.Sent-a.Bound-a.Protocol.Slack(), a.Done) { // no proof lasts that long

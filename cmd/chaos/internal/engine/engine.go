@@ -82,6 +82,8 @@ type Load struct {
 	Decisions float64
 	// Libraries is the number of reads and decisions per second through the client libraries.
 	Libraries float64
+	// Current is the percentage of changes that requests for current answers follow at once.
+	Current int
 	// LiveBalances makes balances critical, as the preset crm-live does.
 	LiveBalances bool
 	// SaaS uses the preset saas with plans, and gives some decisions a quantity.
@@ -189,7 +191,8 @@ func (r *Run) start(ctx context.Context) (err error) {
 		return err
 	}
 	cfg := r.Config
-	cfg.RESP = r.Copies > 0 || r.Decisions > 0
+	cfg.Gateway = r.Current > 0 && !r.Older
+	cfg.RESP = r.Copies > 0 || r.Decisions > 0 || r.Current > 0
 	cfg.Binary = cmp.Or(r.Previous, r.Binary)
 	r.Cluster, err = testbed.New(ctx, cfg, r.Log, r.Origin)
 	return err
@@ -239,7 +242,7 @@ func (r *Run) execute(ctx context.Context) (err error) {
 		}
 	}
 	readers := r.readers(r.Reads)
-	readers.Copies, readers.Decisions, readers.PlainDecisions = r.Copies, r.Decisions, r.Older
+	readers.Copies, readers.Decisions, readers.Older = r.Copies, r.Decisions, r.Older
 	var libraries workload.Libraries
 	defer func() { err = errors.Join(err, libraries.Close()) }()
 	if r.Libraries > 0 {
@@ -252,6 +255,7 @@ func (r *Run) execute(ctx context.Context) (err error) {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { readers.Run(ctx, r.Seed); return nil })
 	g.Go(func() error { libraries.Run(ctx, r.Libraries); return nil })
+	g.Go(func() error { readers.AskCurrent(ctx, r.Seed, r.Current, libraries); return nil })
 	g.Go(func() error { r.writer().Run(ctx, r.Seed, time.Second); return nil })
 	g.Go(func() error { r.stalls.watch(ctx, r.Log.Clock); return nil })
 	g.Go(func() error {
@@ -297,6 +301,7 @@ func (r *Run) writer() *workload.Writer {
 	return &workload.Writer{
 		Log: r.Log, Origin: r.Origin, Publish: r.Cluster.Publish, PerSecond: r.Writes, MaxDelay: r.Bound,
 		Silent: !r.Calm && (r.For == 0 || r.TTL < r.For), Churn: r.Churn, Database: r.Cluster.Database,
+		Ends: r.Ends,
 		Choose: func(random *rand.Rand) int {
 			if r.Copies+r.Libraries > 0 && random.IntN(100) < copiedShare {
 				return random.IntN(all / r.Tenants * min(copiedTenants, r.Tenants))

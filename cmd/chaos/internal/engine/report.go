@@ -25,6 +25,10 @@ type Report struct {
 	Commits int            `json:"commits"`
 	Events  int            `json:"events"`
 	Rows    []*Row         `json:"rows"`
+	// Current and Confirmed count the answers with a bound of 0 by the protocol: those that a client
+	// asked for, and the second tries of decisions.confirm_no.
+	Current   map[string]int `json:"current_checked,omitempty"`
+	Confirmed map[string]int `json:"confirmed_checked,omitempty"`
 	// Totals has the numbers of decisions (decisions, allowed, forwarded) and of the auditors' samples
 	// (audited, lagging, disagreed). A node that a fault restarts forgets its samples. The client
 	// libraries have their own: library answers, library decisions, library failed.
@@ -82,7 +86,7 @@ func newReport(runs []*Run) *Report {
 		Seed: first.Seed, Failures: make(map[string]int), Violations: make(map[string]int),
 		OldestFresh: -first.Bound.Seconds(), Copies: make(map[string]int),
 		OldestCopies: make(map[string]float64), Totals: make(map[string]int),
-		Excused: make(checker.Excuses),
+		Excused: make(checker.Excuses), Current: make(map[string]int), Confirmed: make(map[string]int),
 	}
 	for _, r := range runs {
 		(&summary{r}).addTo(res)
@@ -112,6 +116,7 @@ func newReport(runs []*Run) *Report {
 			}
 		}
 	}
+	res.Missed = append(res.Missed, first.missedCurrent(res)...)
 	return res
 }
 
@@ -125,6 +130,7 @@ type summary struct{ *Run }
 func (r *summary) addTo(res *Report) {
 	r.faults = r.Log.Faults()
 	for q := range r.Log.Reads(0) {
+		r.countCurrent(&q, res)
 		if q.Protocol.IsLibrary() {
 			r.addLibraryCall(&q, res)
 			continue
@@ -235,15 +241,11 @@ func (r *Report) Add(other *Report) {
 		r.Copies[name] += n
 		r.OldestCopies[name] = max(r.OldestCopies[name], other.OldestCopies[name])
 	}
-	for name, n := range other.Totals {
-		r.Totals[name] += n
-	}
-	for name, n := range other.Failures {
-		r.Failures[name] += n
-	}
-	for name, n := range other.Violations {
-		r.Violations[name] += n
-	}
+	addCounts(r.Current, other.Current)
+	addCounts(r.Confirmed, other.Confirmed)
+	addCounts(r.Totals, other.Totals)
+	addCounts(r.Failures, other.Failures)
+	addCounts(r.Violations, other.Violations)
 	r.Excused.Add(other.Excused)
 	r.OldestFresh = max(r.OldestFresh, other.OldestFresh)
 	r.OldestUnannounced = max(r.OldestUnannounced, other.OldestUnannounced)
@@ -251,6 +253,12 @@ func (r *Report) Add(other *Report) {
 	r.Missed = append(r.Missed, other.Missed...)
 	r.Unanswered = append(r.Unanswered, other.Unanswered...)
 	r.Histories = append(r.Histories, other.Histories...)
+}
+
+func addCounts(to, from map[string]int) {
+	for name, n := range from {
+		to[name] += n
+	}
 }
 
 // Print writes the report for people.
@@ -308,6 +316,12 @@ func (r *Report) printFindings(out io.Writer) {
 	for _, name := range slices.Sorted(maps.Keys(r.Copies)) {
 		fmt.Fprintf(out, "copies in %s: %d reads checked, the oldest %.3f s after its successor was "+
 			"announced\n", name, r.Copies[name], r.OldestCopies[name])
+	}
+	if len(r.Current) > 0 {
+		fmt.Fprintln(out, "current answers checked:", r.Current)
+	}
+	if len(r.Confirmed) > 0 {
+		fmt.Fprintln(out, "confirmed noes checked:", r.Confirmed)
 	}
 	for _, missed := range r.Missed {
 		fmt.Fprintln(out, "MISSED ", missed)
@@ -439,6 +453,7 @@ func (r *summary) describe(q *history.Read) string {
 	add(r.Nodes > 1 && !q.Protocol.IsLibrary(), " by n%d", q.Node+1)
 	add(true, ", sent at %.3f s", q.Sent.Seconds())
 	add(q.MaxAge != history.NoMaxAge, ", max_age %v", q.MaxAge)
+	add(q.IsCurrent(), ", current")
 	add(q.MinVersion != 0, ", min_version %d", q.MinVersion)
 	add(q.After != 0, ", after #%d", q.After)
 	add(true, ": %s", q.Result)

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"context"
 	"iter"
 	"slices"
 	"sync"
@@ -39,6 +40,8 @@ type Log struct {
 	Items   []*Item
 	Entries []Entry
 
+	changes chan int // see Changes
+
 	mu        sync.Mutex
 	owners    []int32 // items of the commits, by number - 1
 	faults    []Fault
@@ -61,7 +64,33 @@ type outage struct {
 const redisOutage, postgresOutage = -1, -2
 
 // NewLog returns the empty history of a run that begins now.
-func NewLog(kinds []Kind) *Log { return &Log{Clock: Clock{time.Now()}, Kinds: kinds} }
+func NewLog(kinds []Kind) *Log {
+	return &Log{Clock: Clock{time.Now()}, Kinds: kinds, changes: make(chan int, 16)}
+}
+
+// Changes returns items as their events are acknowledged or their transactions commit, until ctx
+// ends. It is for one caller, who misses items while it is slow.
+func (l *Log) Changes(ctx context.Context) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case item := <-l.changes:
+				if !yield(item) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (l *Log) noteChange(item int) {
+	select {
+	case l.changes <- item:
+	default:
+	}
+}
 
 // Add adds an item and its views. Call it before the run.
 func (l *Log) Add(i *Item, views ...Entry) (item int) {
@@ -151,13 +180,15 @@ func (l *Log) PublishStarted(item int, e Event) {
 	i := l.Items[item]
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	e.Acked = Never
+	e.Acked, e.Returned = Never, Never
 	i.events = append(i.events, e)
 }
 
 // PublishAcked records the acknowledgment of an event. If Redis was down at the first attempt,
 // that attempt counts as the acknowledgment.
 func (l *Log) PublishAcked(item int, e Event) {
+	defer l.noteChange(item)
+	e.Returned = e.Acked
 	if l.redisDownAt(e.First) {
 		e.Acked = e.First
 	}
@@ -168,7 +199,7 @@ func (l *Log) PublishAcked(item int, e Event) {
 	c.Acked = min(c.Acked, e.Acked)
 	for k := range i.events {
 		if old := &i.events[k]; old.Commit == e.Commit && old.First == e.First {
-			old.Acked = e.Acked
+			old.Acked, old.Returned = e.Acked, e.Returned
 		}
 	}
 }

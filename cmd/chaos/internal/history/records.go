@@ -74,6 +74,8 @@ func ShortLag(bound time.Duration) time.Duration { return min(2*time.Second, bou
 type Event struct {
 	Commit       int // index of the announced commit
 	First, Acked Time
+	// Returned is the time of the acknowledgment, even if Redis was down at first.
+	Returned Time
 	// Sets means that the event carries the whole value or announces a deletion.
 	Sets bool
 	// Versioned means that the event carries the version, if the item has one.
@@ -181,6 +183,9 @@ const (
 	Events // server-sent events, and REST
 	Watch  // Watch and Get over Connect
 
+	// Gateway is forward authentication, as a reverse proxy uses it.
+	Gateway
+
 	// GoLibrary and TypeScript are the client libraries. They choose the node themselves.
 	GoLibrary
 	TypeScript
@@ -198,7 +203,8 @@ func NearCaches() []Protocol { return []Protocol{GoRedis, Rueidis, Events, Watch
 // String returns the name for tables.
 func (p Protocol) String() string {
 	return [...]string{
-		"rest", "connect", "grpc", "batch", "go-redis", "rueidis", "events", "watch", "go", "typescript",
+		"rest", "connect", "grpc", "batch", "go-redis", "rueidis", "events", "watch", "gateway",
+		"go", "typescript",
 	}[p]
 }
 
@@ -254,7 +260,12 @@ type Read struct {
 	Decision uint32
 	// Definitions has the definition of each cost and balance in the answer.
 	Definitions Definitions
+	// Current is part of the request. SaysCurrent is part of the answer, also of a confirmed no.
+	Current, SaysCurrent bool
 }
+
+// IsCurrent reports whether the answer must be current.
+func (r *Read) IsCurrent() bool { return r.Current || r.SaysCurrent }
 
 // Answered reports whether the answer is a value or an absence.
 func (r *Read) Answered() bool { return r.Result == Value || r.Result == Absent }
@@ -271,7 +282,7 @@ func (r *Read) IndexIn(commits []Commit) int {
 	return index
 }
 
-// Unconstrained reports whether the request had neither max_age nor min_version nor after.
+// Unconstrained reports whether the request had no max_age, min_version, after, or current.
 func (r *Read) Unconstrained() bool {
-	return r.MaxAge == NoMaxAge && r.MinVersion == 0 && r.After == 0
+	return r.MaxAge == NoMaxAge && r.MinVersion == 0 && r.After == 0 && !r.Current
 }

@@ -17,6 +17,7 @@ func (l *Log) Committing(drafts map[int]Commit) (committed func()) {
 			l.Items[item].update(func(commits []Commit) []Commit {
 				return append(commits[:len(commits)-1], c.between(begun, at))
 			})
+			l.noteChange(item)
 		}
 	}
 }

@@ -34,6 +34,7 @@ type Call struct {
 	Args [3]string `json:"args"`
 	// Quantity is empty, or multiplies the cost of authorize.
 	Quantity string `json:"quantity,omitempty"`
+	Current  bool   `json:"current,omitempty"`
 }
 
 // Answer is the result of a call, as the TypeScript library spells it.
@@ -48,6 +49,7 @@ type Answer struct {
 	Cost, Available string
 	Freshness       struct {
 		State, Source, Node string
+		Current             bool
 		AgeMs               float64
 		Version             uint64 `json:",string"`
 	}
@@ -73,6 +75,9 @@ func (g goClient) Close() error {
 }
 
 func (g goClient) Do(ctx context.Context, c Call) (a Answer) {
+	if c.Current {
+		g.client = g.client.WithCurrent()
+	}
 	if c.Method == "get" { //nolint:usestdlibvars // a method of the library
 		entry, err := g.client.Get(ctx, c.Args[0], c.Args[1], c.Args[2])
 		a.JSON = string(entry.Value)
@@ -105,7 +110,7 @@ func (a *Answer) finish(f *tenantryv1.Freshness, err error) {
 	to := &a.Freshness
 	to.State = strings.ToLower(f.GetState().String())
 	to.Source = strings.ToLower(f.GetSource().String())
-	to.Node, to.Version = f.GetNode(), f.GetVersion()
+	to.Node, to.Version, to.Current = f.GetNode(), f.GetVersion(), f.GetCurrent()
 	to.AgeMs = 1e3 * f.GetAge().AsDuration().Seconds()
 }
 

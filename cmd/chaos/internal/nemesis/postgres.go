@@ -18,6 +18,7 @@ func postgresFaults() []fault {
 		{"relay-freeze", partNodes, true, true, atRelay(stopNode)},
 		{"long-transactions", partTables, false, false, holdTransactions},
 		{"rollbacks", partTables, false, false, rollBack},
+		{"many-keys", partTables, false, false, changeManyKeys},
 		{"truncate", partTables, false, false, truncate},
 		{"trigger-off", partTables, false, true, disableTriggers},
 		{"trigger-blink", partTables, false, true, bypassTriggers},
@@ -104,6 +105,22 @@ func rollBack(ctx context.Context, i *injection) (func() error, error) {
 		i.Cluster.Database.Write(ctx, origin.Transaction{
 			Items: i.someItems(), Deletes: i.rand.IntN(4) == 0, Hold: i.upTo(i.hold / 8), Rollback: true,
 		})
+		return nil
+	})
+}
+
+// changeManyKeys changes all items of a tenant among many other keys, again and again. So each
+// doubt meets entries that were read within the bound.
+func changeManyKeys(ctx context.Context, i *injection) (func() error, error) {
+	tenant := i.Log.Items[i.someItems()[0]].Tenant
+	w := origin.Transaction{Before: origin.ManyKeys(tenant)}
+	for index, item := range i.Log.Items {
+		if item.Tenant == tenant {
+			w.Items = append(w.Items, index)
+		}
+	}
+	return nil, i.repeat(ctx, i.Config.Bound/2, func() error {
+		i.Cluster.Database.Write(ctx, w)
 		return nil
 	})
 }
@@ -211,7 +228,10 @@ func upgradeFormat(ctx context.Context, i *injection) (func() error, error) {
 	if err != nil {
 		return nil, err
 	}
-	i.rest(ctx, max(i.hold, history.OriginGrace))
+	testbed.Sleep(ctx, max(i.hold, history.OriginGrace))
+	if !i.Config.Ends { // format 1 proves nothing about times
+		i.rest(ctx, 0)
+	}
 
 	// Steady changes make sure that some commit just before and after the migration.
 	feeding, stop := context.WithCancel(ctx)

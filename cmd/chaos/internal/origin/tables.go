@@ -36,7 +36,15 @@ func Schema(password string) string { return strings.ReplaceAll(schema, "PASSWOR
 func Format1() string { return format1 }
 
 // TableKindsFile is like [KindsFile] for nodes that read the tables. Balances must be live.
-func TableKindsFile(kinds []history.Kind) string { return withTimes(tableKinds, kinds) }
+// Without ends, the kinds ignore the times of rows, as older nodes and format 1 require.
+func TableKindsFile(kinds []history.Kind, ends bool) string {
+	file := withTimes(tableKinds, kinds)
+	if ends {
+		return file
+	}
+	file = strings.ReplaceAll(file, "        where ends_at is null or ends_at > now()\n", "")
+	return strings.ReplaceAll(file, ", times: [ends_at]", "")
+}
 
 // TableNames returns the main table of each family.
 func TableNames() []string { return []string{"costs", "roles", "members", "configs", "balances"} }
@@ -73,7 +81,7 @@ func (o *Origin) NewTables(ctx context.Context, url string) (*Tables, error) {
 	for index, item := range o.log.Items {
 		commits[index] = item.Current()
 	}
-	batch := t.statements(commits)
+	batch := t.statements(commits, time.Time{})
 	batch.Queue("analyze costs, roles, configs, balances, members, grants")
 	return t, pool.SendBatch(ctx, batch).Close()
 }
@@ -94,6 +102,8 @@ type Transaction struct {
 	Items []int
 	// Deletes deletes them.
 	Deletes bool
+	// EndsIn keeps the deleted rows, and lets them end after this time. Write waits for it.
+	EndsIn time.Duration
 	// Before and After are statements around the changes.
 	Before, After string
 	// Hold is the time between the changes and the end of the transaction.
@@ -129,6 +139,18 @@ func Ballast(changes int) string {
 		delete from costs where org = 'ballast'`, changes/2)
 }
 
+// ManyKeys is like [Ballast] for a tenant that clients read. It changes so many keys of each kind
+// that nodes doubt the kind.
+func ManyKeys(tenant string) string {
+	var b strings.Builder
+	for _, table := range TableNames() {
+		fmt.Fprintf(&b, `insert into %[1]s (id, org, name)
+			select -i, '%[2]s', i from generate_series(1, 110) as i;
+			delete from %[1]s where org = '%[2]s' and id < 0;`, table, tenant)
+	}
+	return b.String()
+}
+
 // HoldSnapshot takes a snapshot and keeps it until release is called, as a backup does.
 func (t *Tables) HoldSnapshot(ctx context.Context) (release func(), err error) {
 	t.writing.RLock()
@@ -162,7 +184,7 @@ func (t *Tables) Truncate(ctx context.Context, table string) (items []int) {
 	t.writing.Lock()
 	defer t.writing.Unlock()
 	w := Transaction{Items: items, Deletes: true, Before: "truncate " + table + " cascade"}
-	t.perform(ctx, w, func(map[int]history.Commit) *pgx.Batch { return new(pgx.Batch) })
+	t.perform(ctx, w, func(map[int]history.Commit, time.Time) *pgx.Batch { return new(pgx.Batch) })
 	return items
 }
 
@@ -189,7 +211,7 @@ func (t *Tables) release(items []int) {
 
 // perform performs a transaction whose items no other one changes. The end of ctx does not end it.
 func (t *Tables) perform(ctx context.Context, w Transaction,
-	statements func(map[int]history.Commit) *pgx.Batch) {
+	statements func(map[int]history.Commit, time.Time) *pgx.Batch) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	timeout := time.AfterFunc(writeTimeout+w.Hold, cancel)
@@ -202,12 +224,16 @@ func (t *Tables) perform(ctx context.Context, w Transaction,
 		}
 		commits[item] = log.Draft(item, version, w.Deletes)
 	}
+	var end time.Time
+	if w.EndsIn > 0 {
+		end = time.Now().Add(w.EndsIn).UTC()
+	}
 	begin, committed := log.Now(), func() {}
 	err := pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, w.Before); err != nil {
 			return err
 		}
-		if err := tx.SendBatch(ctx, statements(commits)).Close(); err != nil {
+		if err := tx.SendBatch(ctx, statements(commits, end)).Close(); err != nil {
 			return err
 		}
 		if _, err := tx.Exec(ctx, w.After); err != nil {
@@ -230,6 +256,8 @@ func (t *Tables) perform(ctx context.Context, w Transaction,
 		return nil
 	})
 	if err == nil {
+		// The server has the clock of this machine.
+		time.Sleep(time.Until(end)) //nolint:forbidigo // an earlier end would falsify the history
 		committed()
 	} else if !errors.Is(err, errRollback) {
 		t.mu.Lock()
@@ -258,18 +286,22 @@ type row struct {
 	Absent  bool   `json:"absent"`
 }
 
-// statements returns the statements that give items their states.
-func (t *Tables) statements(commits map[int]history.Commit) *pgx.Batch {
+// statements returns the statements that give items their states. With an end, absent items keep
+// their rows.
+func (t *Tables) statements(commits map[int]history.Commit, end time.Time) *pgx.Batch {
 	const (
 		with = `with c as (select id, org, name, n, version, word, has_role, absent
 			from json_to_recordset($1) as c(id int, org text, name text, n bigint, version bigint,
 			word text, has_role bool, absent bool)) `
 		remove = `delete from TABLE t using c where absent and (t.org, t.name) = (c.org, c.name)`
+		expire = `update TABLE t set ends_at = $2 from c
+			where ends_at is null and (t.org, t.name) = (c.org, c.name)`
 		upsert = `insert into TABLE select id, org, name, n, version, word from c where not absent
 			on conflict (org, name) do update
-			set n = excluded.n, version = excluded.version, word = excluded.word`
+			set n = excluded.n, version = excluded.version, word = excluded.word, ends_at = null`
 		member = `insert into members select id, org, name, word from c where not absent
-			on conflict (id) do update set word = excluded.word where members.word <> excluded.word`
+			on conflict (id) do update set word = excluded.word, ends_at = null
+			where members.word <> excluded.word or members.ends_at is not null`
 		revoke = `delete from grants using c where member = id`
 		grant  = `insert into grants select id, concat('r', n), n, version from c where not absent
 			union all select id, name, null, null from c where has_role and not absent`
@@ -294,8 +326,12 @@ func (t *Tables) statements(commits map[int]history.Commit) *pgx.Batch {
 			statements = []string{remove, member, revoke, grant}
 		}
 		rows, _ := json.Marshal(byTable[table]) //nolint:errchkjson // plain values
+		args := []any{string(rows)}
+		if !end.IsZero() {
+			statements, args = []string{expire}, append(args, end)
+		}
 		for _, s := range statements {
-			batch.Queue(with+strings.ReplaceAll(s, "TABLE", table), string(rows))
+			batch.Queue(with+strings.ReplaceAll(s, "TABLE", table), args...)
 		}
 	}
 	return batch
@@ -312,9 +348,11 @@ func (t *Tables) Interrupt(ctx context.Context, replace func() error) error {
 		return err
 	}
 	t.pool.Reset()
-	rows, _ := t.pool.Query(ctx, `select id, n from costs union all select id, n from roles
-		union all select id, n from configs union all select id, n from balances
-		union all select member, n from grants where n is not null`)
+	rows, _ := t.pool.Query(ctx, `select id, n
+		from (table costs union all table roles union all table configs union all table balances) as t
+		where ends_at is null
+		union all select id, n from members join grants on member = id
+		where ends_at is null and n is not null`)
 	numbers := make([]uint32, len(log.Items)) // 0: absent
 	var item int
 	var number uint32

@@ -1,13 +1,16 @@
 create role app login password 'PASSWORD';
 create role tenantry login password 'PASSWORD';
+alter role tenantry set timezone = -8; -- a timestamp without a zone must still count as UTC
 alter database postgres owner to app;
 grant create on schema public to app;
 set role app;
 
 -- id is the index of an item. n is the number of its commit, and word is a status or a permission.
 create table costs (
-  id int, org text, name text, n bigint, version bigint, word text, primary key (org, name)
+  id int, org text, name text, n bigint, version bigint, word text, ends_at timestamptz,
+  primary key (org, name)
 );
+create index on costs (ends_at);
 create table roles (like costs including all);
 create table configs (like costs including all);
 create table balances (like costs including all) partition by hash (org);
@@ -15,7 +18,10 @@ create table balances_0 partition of balances for values with (modulus 2, remain
 create table balances_1 partition of balances for values with (modulus 2, remainder 1);
 
 -- Most changes of a user touch only the join table, which has no tenant.
-create table members (id int primary key, org text, name text, word text, unique (org, name));
+create table members (
+  id int primary key, org text, name text, word text, ends_at timestamp, unique (org, name)
+);
+create index on members (ends_at);
 create table grants (
   member int references members on delete cascade, role text, n bigint, version bigint,
   primary key (member, role)

@@ -3,9 +3,11 @@ kinds:
   - name: credit-config
     class: critical
     postgres:
-      query: select org as tenant, name as key, n, version from costs
+      query: >-
+        select org as tenant, name as key, n, version from costs
+        where ends_at is null or ends_at > now()
       tables:
-        costs: {tenant: changed.org, key: changed.name}
+        costs: {tenant: changed.org, key: changed.name, times: [ends_at]}
     document: {version: doc.version, value: {cost: doc.n}}
     ttl: TTL_credit-config
     negative_ttl: NEGATIVE_TTL
@@ -16,8 +18,9 @@ kinds:
     postgres:
       query: >-
         select org as tenant, name as key, array['p' || n, word] as permissions, version from roles
+        where ends_at is null or ends_at > now()
       tables:
-        roles: {tenant: changed.org, key: changed.name}
+        roles: {tenant: changed.org, key: changed.name, times: [ends_at]}
     document: {version: doc.version, value: {permissions: doc.permissions}}
     ttl: TTL_role
     negative_ttl: NEGATIVE_TTL
@@ -31,8 +34,9 @@ kinds:
                array(select role from grants where member = m.id order by role desc) as roles,
                (select max(version) from grants where member = m.id) as version
         from members m
+        where ends_at is null or ends_at > now()
       tables:
-        members: {tenant: changed.org, key: changed.name}
+        members: {tenant: changed.org, key: changed.name, times: [ends_at]}
         grants:
           tenant: (select org from members where id = changed.member)
           key: (select name from members where id = changed.member)
@@ -45,9 +49,11 @@ kinds:
   - name: config
     class: critical
     postgres:
-      query: select org as tenant, name as key, n, version from configs
+      query: >-
+        select org as tenant, name as key, n, version from configs
+        where ends_at is null or ends_at > now()
       tables:
-        configs: {tenant: changed.org}
+        configs: {tenant: changed.org, times: [ends_at]}
     document: {version: doc.version, value: {n: doc.n}}
     ttl: TTL_config
     negative_ttl: NEGATIVE_TTL
@@ -59,8 +65,9 @@ kinds:
       query: >-
         select org as tenant, name as key, n, version
         from members join grants on member = id and n is not null
+        where ends_at is null or ends_at > now()
       tables:
-        members: {tenant: changed.org, key: changed.name}
+        members: {tenant: changed.org, key: changed.name, times: [ends_at]}
         grants:
           tenant: (select org from members where id = changed.member)
           key: (select name from members where id = changed.member)
@@ -72,9 +79,11 @@ kinds:
   - name: credit-balance
     class: critical
     postgres:
-      query: select org as tenant, name as key, n, version from balances
+      query: >-
+        select org as tenant, name as key, n, version from balances
+        where ends_at is null or ends_at > now()
       tables:
-        balances: {tenant: changed.org, key: changed.name}
+        balances: {tenant: changed.org, key: changed.name, times: [ends_at]}
     document: {version: doc.version, value: {availableCredits: doc.n}}
     ttl: TTL_credit-balance
     negative_ttl: NEGATIVE_TTL

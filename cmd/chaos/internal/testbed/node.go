@@ -162,6 +162,13 @@ origin: {%s%s%s%s}
 	if cfg.Concurrency > 0 {
 		text += fmt.Sprintf("limits: {tenant_origin_concurrency: %d}\n", cfg.Concurrency)
 	}
+	rules := option("plan", origin.IsSaaS(n.cluster.log.Kinds)) + option("confirm_no", cfg.ConfirmNo)
+	if rules != "" {
+		text += "decisions: {" + strings.TrimPrefix(rules, ", ") + "}\n"
+	}
+	if cfg.Gateway {
+		text += gatewaySection
+	}
 	text += cfg.Options
 	if cfg.Secure {
 		text += securePorts
@@ -184,14 +191,22 @@ cluster: {label: "%s", join: ["%s"], expect: %d, rejoin_interval: 5s, peer_secre
 		option("drain_linger", cfg.Linger), n.cluster.Secrets.clusterOptions())
 }
 
-// kindsSection returns the configuration of the kinds, and of the rules that depend on them.
+// gatewaySection needs only one operation, because roles and plans permit all or none.
+const gatewaySection = `gateway:
+  proxy: nginx
+  tenant_header: X-Tenant-Id
+  user_header: X-User
+  routes: [{route: GET /current, operation: k0, skip_credits: true, current: true}]
+`
+
+// kindsSection returns the configuration of the kinds.
 func (c *Cluster) kindsSection() string {
 	overrides := origin.Overrides(c.log.Kinds, c.definition)
 	switch {
 	case c.cfg.Preset != "":
 		return "kinds: {preset: " + c.cfg.Preset + "}"
 	case origin.IsSaaS(c.log.Kinds):
-		return "kinds: {preset: saas, " + overrides + "}\ndecisions: {plan: true}"
+		return "kinds: {preset: saas, " + overrides + "}"
 	case c.definition == history.Scaled:
 		return `kinds: {preset: "", file: kinds.yaml, ` + overrides + "}"
 	}

@@ -79,6 +79,10 @@ type Config struct {
 	Files int
 	// RESP opens a port for the Redis protocol on each node. It does not work with Secure.
 	RESP bool
+	// Gateway gives each node the route /current. ConfirmNo is decisions.confirm_no.
+	Gateway, ConfirmNo bool
+	// Ends gives the tables of [Postgres] a time at which a row ends.
+	Ends bool
 	// Secure encrypts all connections except those to the origin, and clients need a token. Calls
 	// between nodes begin in plaintext; see [Secrets]. Their proxies do not distinguish callers.
 	Secure bool
@@ -159,7 +163,7 @@ func (c *Cluster) startOrigin(ctx context.Context, o *origin.Origin) error {
 func (c *Cluster) startNodes(ctx context.Context) error {
 	kinds := origin.KindsFile(c.log.Kinds)
 	if c.Database != nil {
-		kinds = origin.TableKindsFile(c.log.Kinds)
+		kinds = origin.TableKindsFile(c.log.Kinds, c.cfg.Ends)
 	}
 	if err := c.write("kinds.yaml", kinds); err != nil {
 		return err

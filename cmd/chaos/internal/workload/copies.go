@@ -76,7 +76,7 @@ func (r *Readers) newCopyReader(protocol history.Protocol, home *testbed.Node, r
 		others = history.Connect
 	}
 	one := &copyReader{
-		reader: r.newReader(int(others), random, entries), protocol: protocol, home: home,
+		reader: r.newReader(others, random, entries), protocol: protocol, home: home,
 		last: make(map[int32]history.Read), missed: make(map[int32]history.Time),
 		missPause: 100 * time.Millisecond,
 	}

@@ -2,14 +2,17 @@ package workload
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -24,7 +27,7 @@ import (
 // deciders is the number of concurrent decisions.
 const deciders = 18
 
-// decider asks for decisions over Connect, gRPC, or the Redis protocol.
+// decider asks for decisions over one protocol.
 type decider struct {
 	*reader
 	redis map[string]*redis.Client // by address
@@ -33,17 +36,30 @@ type decider struct {
 func (r *Readers) runDecider(ctx context.Context, n int, random *rand.Rand,
 	entries map[string][]int32) {
 	protocol := []history.Protocol{history.Connect, history.GRPC, history.GoRedis}[n%3]
-	d := decider{r.newReader(int(protocol), random, entries), make(map[string]*redis.Client)}
-	d.protocol = protocol
+	d := r.newDecider(protocol, random, entries)
+	defer d.close()
+	d.run(ctx, r.Decisions/deciders, func(ctx context.Context, node *testbed.Node, tenant string) {
+		d.decide(ctx, node, tenant, "")
+	})
+}
+
+func (r *Readers) newDecider(protocol history.Protocol, random *rand.Rand,
+	entries map[string][]int32) *decider {
+	d := &decider{r.newReader(protocol, random, entries), make(map[string]*redis.Client)}
 	d.timeout *= 2 // the roles follow the status, and the origin may be slow for both
-	d.run(ctx, r.Decisions/deciders, d.decide)
-	for _, c := range d.redis {
+	return d
+}
+
+func (r *decider) close() {
+	r.http.CloseIdleConnections()
+	for _, c := range r.redis {
 		_ = c.Close()
 	}
 }
 
-// newDecision chooses a user and an operation. It returns the records and the request.
-func (r *reader) newDecision(tenant string) (history.Read, *history.Decision,
+// newDecision returns the records and the request of a decision. Its user and its operation have
+// the given key, or random ones.
+func (r *reader) newDecision(tenant, about string) (history.Read, *history.Decision,
 	*tenantryv1.AuthorizeRequest) {
 	entries := r.entries[tenant]
 	randomKey := func() (key string) {
@@ -58,13 +74,20 @@ func (r *reader) newDecision(tenant string) (history.Read, *history.Decision,
 		})]
 	}
 	user, operation := randomKey(), randomKey()
+	if about != "" && about != tenant {
+		user, operation = about, about
+	}
 	q := r.newRead(entry("user-status", user), false)
 	d := &history.Decision{
 		Role: entry("role", user), Cost: entry("credit-config", operation),
-		Balance: entry("credit-balance", user), SkipCredits: !r.PlainDecisions && r.rand.IntN(5) == 0,
+		Balance: entry("credit-balance", user), SkipCredits: !r.Older && r.rand.IntN(5) == 0,
+	}
+	if r.protocol == history.Gateway { // its answers have no balance
+		d.SkipCredits = true
 	}
 	m := &tenantryv1.AuthorizeRequest{
 		Tenant: tenant, UserId: user, Operation: operation, SkipCredits: d.SkipCredits,
+		Current: q.Current,
 	}
 	if d.SaaS = origin.IsSaaS(r.Log.Kinds); d.SaaS {
 		d.Plan, d.Balance = entry(origin.KindPlan, tenant), entry("credit-balance", origin.Account(user))
@@ -75,10 +98,10 @@ func (r *reader) newDecision(tenant string) (history.Read, *history.Decision,
 	return q, d, m
 }
 
-// decide asks whether a random user may perform a random operation.
-func (r *decider) decide(ctx context.Context, node *testbed.Node, tenant string) {
-	q, d, m := r.newDecision(tenant)
-	if !r.PlainDecisions && r.rand.IntN(50) == 0 {
+// decide asks whether a user may perform an operation. See [reader.newDecision] for the key.
+func (r *decider) decide(ctx context.Context, node *testbed.Node, tenant, key string) {
+	q, d, m := r.newDecision(tenant, key)
+	if !r.Older && !q.Current && r.rand.IntN(50) == 0 {
 		q.MaxAge, m.MaxAge = 0, durationpb.New(0)
 	}
 	ask := r.authorize
@@ -87,7 +110,9 @@ func (r *decider) decide(ctx context.Context, node *testbed.Node, tenant string)
 	switch {
 	case r.protocol == history.GoRedis:
 		ask = r.authorizeOverRedis
-	case r.protocol == history.Connect && kindsRoll:
+	case r.protocol == history.REST, r.protocol == history.Gateway:
+		ask = r.authorizeOverHTTP
+	case r.protocol == history.Connect && kindsRoll, r.protocol == history.Batch && !r.Older:
 		ask = r.authorizeMany
 	}
 	res := ask(ctx, node, m, &q)
@@ -99,7 +124,9 @@ func (r *decider) decide(ctx context.Context, node *testbed.Node, tenant string)
 func (r *reader) setDecision(q *history.Read, d *history.Decision,
 	res *tenantryv1.AuthorizeResponse) {
 	q.Done = r.Log.Now()
-	setFreshness(q, res.GetFreshness())
+	if f := res.GetFreshness(); f != nil {
+		setFreshness(q, f)
+	}
 	d.Allowed = res.GetAllowed()
 	d.CostNumber = unitCost(q, res.GetCreditCost(), d.Quantity)
 	d.BalanceNumber = amount(q, res.GetAvailableCredits())
@@ -144,6 +171,7 @@ func (r *reader) authorizeMany(ctx context.Context, node *testbed.Node,
 	res, err := client.AuthorizeMany(ctx, &tenantryv1.AuthorizeManyRequest{
 		Tenant: m.GetTenant(), UserId: m.GetUserId(), Operations: []string{m.GetOperation()},
 		SkipCredits: m.GetSkipCredits(), Quantity: m.Quantity, MaxAge: m.GetMaxAge(),
+		Current: m.GetCurrent(),
 	})
 	if err != nil {
 		r.setError(q, err)
@@ -156,14 +184,47 @@ func (r *reader) authorizeMany(ctx context.Context, node *testbed.Node,
 	}
 }
 
+// authorizeOverHTTP asks for a current decision over REST, or at the gateway.
+func (r *reader) authorizeOverHTTP(ctx context.Context, node *testbed.Node,
+	m *tenantryv1.AuthorizeRequest, q *history.Read) *tenantryv1.AuthorizeResponse {
+	path := fmt.Sprintf("/api/authorize/%s?current=true&userId=%s&skipCredits=%t", m.GetOperation(),
+		m.GetUserId(), m.GetSkipCredits())
+	if m.GetQuantity() != "" {
+		path += "&quantity=" + m.GetQuantity()
+	}
+	header := http.Header{"X-Tenant-Id": {m.GetTenant()}}
+	if r.protocol == history.Gateway {
+		path = "/v1/gateway"
+		header.Set("X-User", m.GetUserId())
+		header.Set("X-Original-Method", http.MethodGet)
+		header.Set("X-Original-Uri", "/current")
+	}
+	status, body := r.exchange(ctx, q, node.URL+path, header)
+	if !q.Answered() {
+		return nil
+	}
+	if r.protocol == history.Gateway && status == http.StatusOK {
+		return &tenantryv1.AuthorizeResponse{Allowed: true}
+	}
+	if status == http.StatusForbidden { // it names no state, so it has the worst permitted one
+		q.State = history.Provisional
+	}
+	var d struct {
+		Allowed                      bool
+		Reasons                      []string
+		CreditCost, AvailableCredits json.Number
+	}
+	if json.Unmarshal(body, &d) != nil {
+		q.Result = history.Malformed
+	}
+	return &tenantryv1.AuthorizeResponse{
+		Allowed: d.Allowed, Reasons: d.Reasons, CreditCost: string(d.CreditCost),
+		AvailableCredits: string(d.AvailableCredits),
+	}
+}
+
 func (r *decider) authorizeOverRedis(ctx context.Context, node *testbed.Node,
 	m *tenantryv1.AuthorizeRequest, q *history.Read) *tenantryv1.AuthorizeResponse {
-	if r.redis[node.RESP] == nil {
-		r.redis[node.RESP] = redis.NewClient(&redis.Options{
-			Addr: node.RESP, MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true,
-			ReadTimeout: -1,
-		})
-	}
 	args := []any{"TENANTRY.AUTHORIZE", m.GetTenant(), m.GetOperation(), m.GetUserId()}
 	if m.GetSkipCredits() {
 		args = append(args, "SKIPCREDITS")
@@ -174,6 +235,38 @@ func (r *decider) authorizeOverRedis(ctx context.Context, node *testbed.Node,
 	if m.GetMaxAge() != nil {
 		args = append(args, "MAXAGE", 0)
 	}
+	return responseOf(r.command(ctx, node, q, args...))
+}
+
+// getOverRedis reads an entry with its freshness.
+func (r *decider) getOverRedis(ctx context.Context, node *testbed.Node, tenant string,
+	entry int32) {
+	q := r.newRead(entry, false)
+	fields := r.command(ctx, node, &q, "TENANTRY.GET", r.nameOf(tenant, entry))
+	q.Done = r.Log.Now()
+	setFreshness(&q, responseOf(fields).GetFreshness())
+	age, _ := fields["age_ms"].(int64)
+	q.Age = time.Duration(age+1) * time.Millisecond
+	if value, ok := fields["value"].(string); ok {
+		r.setValue(&q, []byte(value), nil)
+	} else if q.Answered() {
+		q.Result = history.Absent
+	}
+	r.reads = append(r.reads, q)
+}
+
+// command returns the reply to a command of the Redis protocol, or records an error.
+func (r *decider) command(ctx context.Context, node *testbed.Node, q *history.Read,
+	args ...any) map[any]any {
+	if r.redis[node.RESP] == nil {
+		r.redis[node.RESP] = redis.NewClient(&redis.Options{
+			Addr: node.RESP, MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true,
+			ReadTimeout: -1,
+		})
+	}
+	if q.Current {
+		args = append(args, "CURRENT")
+	}
 	reply, err := r.redis[node.RESP].Do(ctx, args...).Result()
 	if err != nil {
 		q.Result, q.Error = resultOfRedis(err), r.Log.AddError(err.Error())
@@ -183,7 +276,7 @@ func (r *decider) authorizeOverRedis(ctx context.Context, node *testbed.Node,
 		return nil
 	}
 	fields, _ := reply.(map[any]any)
-	return responseOf(fields)
+	return fields
 }
 
 func resultOfRedis(err error) history.Result {

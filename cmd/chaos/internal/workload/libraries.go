@@ -136,15 +136,23 @@ func (a *application) choose(cold bool) *libraryCall {
 	if cold {
 		tenant = a.Tenant(a.rand)
 	}
-	c := new(libraryCall)
 	if entries := a.entries[tenant]; a.rand.IntN(2) == 0 {
-		c.read = a.newRead(entries[a.rand.IntN(len(entries))], false)
-		item := a.item(&c.read)
-		c.Method, c.Args = "get", [3]string{tenant, item.GetKind(), item.GetKey()}
-		return c
+		return a.readCall(tenant, entries[a.rand.IntN(len(entries))])
 	}
+	return a.decisionCall(tenant, "")
+}
+
+func (r *reader) readCall(tenant string, entry int32) *libraryCall {
+	c := &libraryCall{read: r.newRead(entry, false)}
+	item := r.item(&c.read)
+	c.Method, c.Args = "get", [3]string{tenant, item.GetKind(), item.GetKey()}
+	return c
+}
+
+func (r *reader) decisionCall(tenant, key string) *libraryCall {
+	c := new(libraryCall)
 	var m *tenantryv1.AuthorizeRequest
-	c.read, c.decision, m = a.newDecision(tenant)
+	c.read, c.decision, m = r.newDecision(tenant, key)
 	c.Method, c.Args = "authorize", [3]string{tenant, m.GetOperation(), m.GetUserId()}
 	c.Quantity = m.GetQuantity()
 	if m.GetSkipCredits() {
@@ -154,24 +162,25 @@ func (a *application) choose(cold bool) *libraryCall {
 }
 
 func (a *application) do(ctx context.Context, c *libraryCall) {
-	q := &c.read
 	a.mu.Lock()
 	a.open++
 	a.mu.Unlock()
-	q.Sent = a.Log.Now()
-	answer := a.client.Do(ctx, c.Call)
-	q.Done = a.Log.Now()
-	a.record(c, &answer)
+	c.read.Sent = a.Log.Now()
+	q := a.perform(ctx, a.client, c)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.open--
-	if a.reads = append(a.reads, *q); q.Source != history.SourceNear {
+	if a.reads = append(a.reads, q); q.Source != history.SourceNear {
 		a.misses++
 	}
 }
 
-func (r *reader) record(c *libraryCall, answer *library.Answer) {
+// perform makes a call, and returns its record.
+func (r *reader) perform(ctx context.Context, client library.Client, c *libraryCall) history.Read {
+	c.Current = c.read.Current
+	answer := client.Do(ctx, c.Call)
 	q, f := &c.read, &answer.Freshness
+	q.Done, q.SaysCurrent = r.Log.Now(), f.Current
 	q.State = history.State(tenantryv1.Freshness_State_value[strings.ToUpper(f.State)])
 	q.Source = history.Source(tenantryv1.Freshness_Source_value[strings.ToUpper(f.Source)])
 	q.Age = time.Duration((f.AgeMs + 1) * float64(time.Millisecond)) // it may be rounded
@@ -192,4 +201,5 @@ func (r *reader) record(c *libraryCall, answer *library.Answer) {
 		}
 		q.Decision = r.Log.AddDecision(d)
 	}
+	return *q
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -42,10 +43,10 @@ type Readers struct {
 	// none. CopiedTenant returns a tenant for them.
 	Copies       float64
 	CopiedTenant func(*rand.Rand) string
-	// Decisions is the number of calls of Authorize per second, in addition. PlainDecisions leaves
-	// out the options that older nodes do not know.
-	Decisions      float64
-	PlainDecisions bool
+	// Decisions is the number of calls of Authorize per second, in addition.
+	Decisions float64
+	// Older leaves out the options that older nodes do not know.
+	Older bool
 	// ProofTTL, Bound, and MaxLag are the settings of the nodes.
 	ProofTTL, Bound, MaxLag time.Duration
 }
@@ -61,7 +62,7 @@ func (r *Readers) Run(ctx context.Context, seed uint64) {
 	entries := r.Origin.Entries()
 	var wg sync.WaitGroup
 	for n := range r.Count {
-		one := r.newReader(n, rand.New(rand.NewPCG(seed, uint64(n)+100)), entries)
+		one := r.newReader(history.Protocol(n%4), rand.New(rand.NewPCG(seed, uint64(n)+100)), entries)
 		wg.Go(func() { one.run(ctx, r.PerSecond/float64(r.Count), one.readEntries) })
 	}
 	if r.Decisions > 0 {
@@ -79,6 +80,7 @@ func (r *Readers) Run(ctx context.Context, seed uint64) {
 type reader struct {
 	*Readers
 	protocol history.Protocol
+	current  bool // all requests ask for current answers
 	timeout  time.Duration
 	rand     *rand.Rand
 	entries  map[string][]int32 // by tenant
@@ -100,10 +102,11 @@ type pastAnswer struct {
 // maxAnswers is the number of past answers that a reader keeps.
 const maxAnswers = 64
 
-func (r *Readers) newReader(n int, random *rand.Rand, entries map[string][]int32) *reader {
+func (r *Readers) newReader(protocol history.Protocol, random *rand.Rand,
+	entries map[string][]int32) *reader {
 	transport := &http.Transport{DisableCompression: true}
 	one := &reader{
-		Readers: r, protocol: history.Protocol(n % 4), rand: random, entries: entries,
+		Readers: r, protocol: protocol, rand: random, entries: entries,
 		timeout: cmp.Or(r.Timeout, readTimeout),
 		http:    r.Cluster.NewClient(transport),
 		options: []connect.ClientOption{connect.WithAcceptCompression("gzip", nil, nil)},
@@ -162,7 +165,11 @@ func (r *reader) readEntries(ctx context.Context, node *testbed.Node, tenant str
 	case history.REST:
 		r.get(ctx, node, tenant, entries[r.rand.IntN(len(entries))])
 	case history.Batch:
-		r.callBatch(ctx, node, tenant, entries)
+		reads := make([]history.Read, batchSize)
+		for i := range reads {
+			reads[i] = r.newRead(entries[r.rand.IntN(len(entries))], r.rand.IntN(4) == 0)
+		}
+		r.callBatch(ctx, node, tenant, reads)
 	default:
 		r.call(ctx, node, entries)
 	}
@@ -191,7 +198,7 @@ func (r *reader) client(n *testbed.Node) tenantryv1connect.CacheServiceClient {
 
 // newRead returns the record of a request. Some have a max_age or a min_version.
 func (r *reader) newRead(entry int32, constrained bool) history.Read {
-	q := history.Read{Entry: entry, Protocol: r.protocol, MaxAge: history.NoMaxAge}
+	q := history.Read{Entry: entry, Protocol: r.protocol, MaxAge: history.NoMaxAge, Current: r.current}
 	if !constrained {
 		return q
 	}
@@ -234,7 +241,7 @@ func (r *reader) callFor(ctx context.Context, node *testbed.Node, q history.Read
 	item := r.item(&q)
 	m := &tenantryv1.GetRequest{
 		Tenant: r.Log.ItemOf(&q).Tenant, Kind: item.GetKind(), Key: item.GetKey(),
-		MinVersion: item.GetMinVersion(), MaxAge: item.GetMaxAge(), After: token,
+		MinVersion: item.GetMinVersion(), MaxAge: item.GetMaxAge(), After: token, Current: q.Current,
 	}
 	res, err := r.client(node).Get(ctx, m)
 	q.Done = r.Log.Now()
@@ -250,12 +257,11 @@ func (r *reader) callFor(ctx context.Context, node *testbed.Node, q history.Read
 	r.reads = append(r.reads, q)
 }
 
-// callBatch calls BatchGet for many entries of a tenant.
+// callBatch calls BatchGet for entries of a tenant.
 func (r *reader) callBatch(ctx context.Context, node *testbed.Node, tenant string,
-	entries []int32) {
-	m, first := &tenantryv1.BatchGetRequest{Tenant: tenant}, len(r.reads)
-	for range batchSize {
-		q := r.newRead(entries[r.rand.IntN(len(entries))], r.rand.IntN(4) == 0)
+	reads []history.Read) {
+	m, first := &tenantryv1.BatchGetRequest{Tenant: tenant, Current: r.current}, len(r.reads)
+	for _, q := range reads {
 		m.Items, r.reads = append(m.Items, r.item(&q)), append(r.reads, q)
 	}
 	res, err := r.client(node).BatchGet(ctx, m)
@@ -306,7 +312,7 @@ func (r *reader) setValue(q *history.Read, value []byte, f *tenantryv1.Freshness
 func setFreshness(q *history.Read, f *tenantryv1.Freshness) {
 	q.State, q.Source = history.State(f.GetState()), history.Source(f.GetSource())
 	q.Age, q.Version = f.GetAge().AsDuration(), uint32(f.GetVersion())
-	q.By = testbed.Number(f.GetNode())
+	q.By, q.SaysCurrent = testbed.Number(f.GetNode()), f.GetCurrent()
 }
 
 // setError records a failed call. NotFound is an answer, with its freshness in the details.
@@ -345,7 +351,20 @@ func (r *reader) get(ctx context.Context, node *testbed.Node, tenant string, ent
 	q := r.newRead(entry, false)
 	url := node.URL + "/v1/tenants/" + tenant + "/entries/" + r.Log.KindOf(&q).Name + "/" +
 		r.Log.Entries[entry].Key
-	status, header, body, err := r.fetch(ctx, url)
+	if q.Current {
+		url += "?current=true"
+	}
+	_, body := r.exchange(ctx, &q, url, nil)
+	if q.Result == history.Value {
+		r.setValue(&q, body, nil)
+	}
+	r.reads = append(r.reads, q)
+}
+
+// exchange sends a GET request, and records its result and its freshness.
+func (r *reader) exchange(ctx context.Context, q *history.Read, url string,
+	with http.Header) (status int, body []byte) {
+	status, header, body, err := r.fetch(ctx, url, with)
 	q.Done = r.Log.Now()
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
@@ -353,17 +372,18 @@ func (r *reader) get(ctx context.Context, node *testbed.Node, tenant string, ent
 	case err != nil:
 		q.Result, q.Error = history.Unreachable, r.Log.AddError(err.Error())
 	default:
-		r.setResponse(&q, status, header, body)
+		r.setResponse(q, status, header, body)
 	}
-	r.reads = append(r.reads, q)
+	return status, body
 }
 
-func (r *reader) fetch(ctx context.Context, url string) (status int, header http.Header,
-	body []byte, err error) {
+func (r *reader) fetch(ctx context.Context, url string, with http.Header) (status int,
+	header http.Header, body []byte, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return 0, nil, nil, err
 	}
+	maps.Copy(req.Header, with)
 	res, err := r.http.Do(req)
 	if err != nil {
 		return 0, nil, nil, err
@@ -379,9 +399,8 @@ const statusCanceled = 499
 
 // setResponse records a REST response. Its Age is in whole seconds.
 func (r *reader) setResponse(q *history.Read, status int, header http.Header, body []byte) {
-	if status == http.StatusOK {
-		r.setValue(q, body, nil)
-	} else {
+	isNo := q.Protocol == history.Gateway && status == http.StatusForbidden
+	if status != http.StatusOK && !isNo {
 		results := map[int]history.Result{
 			http.StatusNotFound: history.Absent, http.StatusServiceUnavailable: history.Unavailable,
 			http.StatusGatewayTimeout: history.Timeout, http.StatusTooManyRequests: history.Limited,

@@ -18,7 +18,7 @@ import (
 const redisConnectTimeout = 500 * time.Millisecond
 
 // nameOf returns the key of an entry in the Redis protocol.
-func (r *copyReader) nameOf(tenant string, entry int32) string {
+func (r *reader) nameOf(tenant string, entry int32) string {
 	e := &r.Log.Entries[entry]
 	return tenant + ":" + r.Log.Kinds[e.Kind].Name + ":" + e.Key
 }

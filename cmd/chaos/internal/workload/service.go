@@ -102,10 +102,7 @@ func (s *Service) decide(ctx context.Context, node *testbed.Node, status int32,
 	}
 	c := &libraryCall{read: q, decision: d}
 	c.Method, c.Args = "authorize", [3]string{tenant, operation, user}
-	answer := s.library.Do(ctx, c.Call)
-	c.read.Done = r.Log.Now()
-	r.record(c, &answer)
-	r.Log.Append([]history.Read{c.read})
+	r.Log.Append([]history.Read{r.perform(ctx, s.library, c)})
 }
 
 // ReadBatch reads entries of one tenant with one call of BatchGet.

@@ -29,6 +29,8 @@ type Writer struct {
 	Silent bool
 	// Churn deletes and invalidates items far more often.
 	Churn bool
+	// Ends lets some rows of Database end at a time.
+	Ends bool
 
 	rand       *rand.Rand
 	publishing sync.WaitGroup
@@ -70,6 +72,9 @@ func (w *Writer) transact(ctx context.Context) {
 	}
 	if w.percent(10) {
 		t.Hold = w.upTo(100 * time.Millisecond)
+	}
+	if w.Ends && w.percent(20) {
+		t.Deletes, t.EndsIn = true, w.upTo(1500*time.Millisecond)
 	}
 	w.slots <- struct{}{}
 	w.publishing.Go(func() {

@@ -1,0 +1,38 @@
+package engine
+
+import (
+	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/workload"
+)
+
+// countCurrent counts an answer that the checker has judged with a bound of 0.
+func (r *summary) countCurrent(q *history.Read, res *Report) {
+	switch name := q.Protocol.String(); {
+	case !q.Answered():
+	case q.Current:
+		res.Current[name]++
+	case q.SaysCurrent:
+		res.Confirmed[name]++
+	}
+}
+
+// missedCurrent names the protocols without a current answer, or without a confirmed no.
+func (r *Run) missedCurrent(res *Report) (missed []string) {
+	require := func(what string, counts map[string]int, protocols ...history.Protocol) {
+		if r.Libraries > 0 {
+			protocols = append(protocols, history.Libraries()...)
+		}
+		for _, p := range protocols {
+			if counts[p.String()] == 0 {
+				missed = append(missed, p.String()+": no "+what+" was checked")
+			}
+		}
+	}
+	if r.Current > 0 {
+		require("current answer", res.Current, workload.CurrentProtocols(r.Older)...)
+	}
+	if r.ConfirmNo {
+		require("confirmed no", res.Confirmed, history.Connect, history.GRPC)
+	}
+	return missed
+}
