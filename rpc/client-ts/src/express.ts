@@ -13,6 +13,7 @@ import type {
   AgeOptions,
   AllowedOptions,
   CostOptions,
+  CurrentOptions,
   Decision,
   Freshness,
   Id,
@@ -44,7 +45,7 @@ export interface RequireOptions
   quantity?: Quantity | FromRequest<Quantity | undefined>;
 }
 
-export interface EndpointOptions extends StaleOptions {
+export interface EndpointOptions extends StaleOptions, CurrentOptions {
   client: Client;
   /** Returns the tenant of a request. Take it from your login. */
   tenant: FromRequest<Name>;
@@ -101,12 +102,13 @@ export function requireOperation(
 
 /**
  * Serves `GET /api/credits/check/:operation` and `GET /api/users/:userId` as a node does, also with
- * `maxAge` and `quantity`, and passes other requests on. It checks no permission, so mount it behind
- * your login.
+ * `maxAge`, `current`, and `quantity`, and passes other requests on. It checks no permission, so
+ * mount it behind your login.
  */
 export function tenantry(options: EndpointOptions): Middleware {
-  checkOptions(options, ["client", "tenant", "userId", "acceptStaleMs"]);
+  checkOptions(options, ["client", "tenant", "userId", "acceptStaleMs", "current"]);
   const { client } = options;
+  const isAlwaysCurrent = isCurrent(options);
   if (typeof options.tenant !== "function") throw invalid("tenant", "must be a function");
   return middleware(client, async (req, res) => {
     const [, users, segment] =
@@ -117,8 +119,10 @@ export function tenantry(options: EndpointOptions): Middleware {
     // With its own function for the user, an application may give any name a meaning.
     const known = users || options.userId ? ["maxAge"] : ["userId", "maxAge"];
     if (!users) known.push("quantity");
+    known.push("current");
     const query = readQuery(req.url, known, req.query);
     const age = parseMaxAge(query.get("maxAge"));
+    if (parseCurrent(query.get("current")) || isAlwaysCurrent) age.current = true;
     if (users) {
       const { json, freshness } = await client.getUserProfile(tenant, key, age);
       return { status: 200, body: json, freshness };
@@ -129,6 +133,11 @@ export function tenantry(options: EndpointOptions): Middleware {
     else if (query.has("userId")) asked.userId = query.get("userId") as Id;
     return creditsReply(key, await client.checkCredits(tenant, key, asked), options);
   });
+}
+
+function parseCurrent(text: unknown = "false"): boolean {
+  if (text !== "true" && text !== "false") throw invalid("current", "must be true or false");
+  return text === "true";
 }
 
 function parseMaxAge(text: unknown): AgeOptions {

@@ -85,6 +85,8 @@ function wordsOf(name: string): string {
  */
 function misspells(name: string, right: string): boolean {
   const [a, b] = [letters(name), letters(right)];
+  // Names such as currentPage have long been ignored.
+  if (right === "current") return isTypo([...a], [...b]);
   return a.includes(b) || (a.length >= 4 && b.startsWith(a)) || isTypo([...a], [...b]);
 }
 

@@ -24,6 +24,12 @@ async function setUp(t) {
     .set("env", "test")
     .use(tenantry({ client, tenant: (req) => req.query.tenant ?? 1 }))
     .use("/own", tenantry({ client, tenant: () => 1, userId: (req) => req.query.user }))
+    .use("/now", tenantry({ client, tenant: () => 1, current: true }))
+    .get(
+      "/now",
+      requireOperation(client, "leads.create", identify, { current: true, acceptStaleMs: 9000 }),
+      done,
+    )
     .get("/create", requireOperation(client, "leads.create", identify), done)
     .get(
       "/view",
@@ -118,6 +124,28 @@ for (const parser of ["simple", "extended", false]) {
     }
   });
 }
+
+test("middleware and the consumer have no stale current answer", async (t) => {
+  const { client, expect } = await setUp(t);
+  const paths = [
+    "/now?user=0",
+    "/now/api/users/a%2Fb?current=false",
+    "/api/users/a%2Fb?current=true",
+    "/api/credits/check/leads.create?userId=poor&current=true",
+  ];
+  for (const path of paths) await expect(path, 200);
+  client.setState("stale");
+  for (const path of paths) await expect(path, 503);
+  await expect("/api/users/a%2Fb?current=false&currentPage=2&currency=EUR", 200);
+  for (const query of ["current", "current=yes", "curent=true"]) {
+    await expect(`/api/users/a%2Fb?${query}`, 400);
+  }
+  const consumer = (current) => new SmartCRMConsumer({ client, tenantId: 1, current });
+  const stale = { reason: "stale" };
+  await assert.rejects(consumer(true).getRolePermissions("sales"), stale);
+  await assert.rejects(consumer().checkCredits("leads.create", "poor", { current: true }), stale);
+  assert.throws(() => consumer("true"), { code: "invalid_argument" });
+});
 
 test("earlier middleware may set the user of the query", async (t) => {
   const login = (req, _, next) => {

@@ -78,3 +78,23 @@ test("the fake has accounts and plans, and middleware takes a quantity", async (
   fake.setBalance(1, 7, "unlimited");
   assert.equal(await status("n=4"), 200);
 });
+
+for (const binary of ["bin/tenantry", "bin/tenantry-oldest"]) {
+  test(`a current call at ${binary} shows the change before it`, async (t) => {
+    const origin = await startOrigin();
+    const client = connect(t, (await startNode(origin, {}, inRepository(binary))).url);
+    const options = { current: true };
+    const items = [{ kind: "credit-config", key: create }];
+    let cost = 0;
+    for (const ask of [
+      async () => (await client.authorize(123, create, "user-1", options)).cost,
+      async () => (await client.checkCredits(123, create, options)).cost,
+      async () => (await client.getCreditCost(123, create, options)).value,
+      async () => (await client.batchGet(123, items, options))[0].value.cost,
+    ]) {
+      await client.authorize(123, create, "user-1");
+      await origin.put(`123/credit-configs/${create}`, `{"creditCost":${++cost}}`);
+      assert.equal(Number(await ask()), cost);
+    }
+  });
+}

@@ -1,6 +1,7 @@
 import http2 from "node:http2";
 import { PassThrough } from "node:stream";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
+import { EntitlementService } from "../dist/gen/tenantry/v1/entitlement_pb.js";
 import { SessionService } from "../dist/gen/tenantry/v1/session_pb.js";
 import { listen } from "./servers.mjs";
 
@@ -21,7 +22,7 @@ export function fresh(value, more) {
 }
 
 /** Serves sessions whose events the test orders. With `held`, reads wait there for `answer`. */
-export async function scriptedNode(t) {
+export async function scriptedNode(t, tls) {
   const node = {
     pong: { node: "scripted", leaseMs: 60_000, rules: 2, activeStatuses: ["active"] },
     held: undefined,
@@ -29,6 +30,7 @@ export async function scriptedNode(t) {
     tokens: [],
     connections: 0,
     events: undefined,
+    authorize: undefined,
     send: (name, value, to = node.events) =>
       to.writable && to.write({ what: { case: name, value } }),
     answer: ({ id }, value, more) => node.send("result", fresh(value, { id, ...more })),
@@ -57,11 +59,17 @@ export async function scriptedNode(t) {
       yield { events };
     }
   }
-  const routes = (router) => router.service(SessionService, { session });
-  const server = http2.createServer(connectNodeAdapter({ routes }));
+  const routes = (router) =>
+    router
+      .service(SessionService, { session })
+      .service(EntitlementService, { authorize: (request) => node.authorize(request) });
+  // Unary calls reach it only with TLS, because they use HTTP/1.1 otherwise.
+  const handler = connectNodeAdapter({ routes });
+  const server = tls ? http2.createSecureServer(tls, handler) : http2.createServer(handler);
   node.url = await listen(
     t,
     server.on("connection", () => node.connections++),
   );
+  if (tls) node.url = node.url.replace("http:", "https:");
   return node;
 }

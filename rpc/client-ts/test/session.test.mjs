@@ -1,12 +1,13 @@
 // Orders of events that a real node shows only by chance.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import v8 from "node:v8";
 import vm from "node:vm";
 import { fresh, scriptedNode } from "./scripted.mjs";
-import { block, connect, near, until } from "./servers.mjs";
+import { block, connect, folder, near, newCertificate, until } from "./servers.mjs";
 
 async function setUp(t, options) {
   const node = await scriptedNode(t);
@@ -300,4 +301,60 @@ test("a decision takes no inputs from a second session", async (t) => {
   await until(() => first.held.length > 0);
   first.events.end();
   await assert.rejects(answer, { code: "unavailable" }); // these nodes cannot decide
+});
+
+test("a current read takes no copy, joins no read, and asks an older node again", async (t) => {
+  const { node, client, get, nextRead } = await setUp(t);
+  const current = (key) => client.get("t", "user", key, { current: true });
+  const result = (freshness) => ({ result: { value: Buffer.from("2"), freshness } });
+  await near(get);
+  node.held = [];
+  const earlier = get("open");
+  const open = await nextRead();
+  for (const key of ["k", "open"]) {
+    const asked = current(key);
+    node.answer(await nextRead(), 0, result({ state: 1, current: true }));
+    assert.equal((await asked).value, 2);
+  }
+  node.answer(open, 1);
+  await earlier;
+
+  const refused = assert.rejects(current("k"), { code: "unavailable", reason: "stale" });
+  node.answer(await nextRead(), 0, {
+    result: { error: { code: "not_found" }, freshness: { state: 1 } },
+  });
+  const again = await nextRead();
+  assert.equal(again.item.maxAge.seconds, 0n);
+  node.answer(again, 0, result({ state: 3 }));
+  await refused;
+});
+
+test("with confirm_no, only a usable answer of a node replaces a no", async (t) => {
+  const cert = newCertificate();
+  const node = await scriptedNode(t, { cert, key: readFileSync(`${folder}/tenantry.key`) });
+  const client = connect(t, node.url, { tls: { ca: cert, servername: "localhost" } });
+  const ask = (options) => client.authorize("t", "other", "ann", options);
+  await near(ask);
+  assert.equal(client.stats().unaryCalls, 0);
+  const yes = { allowed: true, rules: 3, freshness: { state: 1 } };
+  node.authorize = () => yes;
+  node.pong.confirmNo = true;
+  await until(async () => (await ask()).allowed);
+
+  const before = client.stats().unaryCalls;
+  assert.ok(await client.allowed("t", "crm.leads.create", "ann"));
+  assert.equal((await client.authorizeMany("t", ["other"], "ann"))[0].allowed, false);
+  const faults = [
+    () => ({ ...yes, freshness: { state: 3 } }),
+    () => ({ ...yes, rules: 2 }),
+    () => Promise.reject(new Error("refused")),
+    () => new Promise(() => {}),
+  ];
+  for (const [i, fault] of faults.entries()) {
+    node.authorize = fault;
+    assert.equal(await client.allowed("t", "other", `without-a-copy-${i}`), false);
+  }
+  assert.equal(client.stats().unaryCalls, before + faults.length);
+  assert.equal((await ask({ timeoutMs: 1 })).allowed, false);
+  assert.equal((await ask({ signal: AbortSignal.timeout(10) })).allowed, false);
 });
