@@ -185,7 +185,8 @@ func (c *Client) authorizeMany(ctx context.Context, q decision.Question,
 	}
 	res, err := unary(ctx, &call, c.askMany, &tenantryv1.AuthorizeManyRequest{
 		Tenant: q.Tenant, Operations: operations, UserId: q.User,
-		SkipCredits: q.Type == decision.Permit, Quantity: c.quantity, MaxAge: c.maxAge, Current: c.current,
+		SkipCredits: q.Type == decision.Permit, Quantity: c.quantity,
+		MaxAge: c.maxAge, Current: c.current,
 	})
 	for _, r := range res.GetResults() {
 		all = append(all, Authorization{

@@ -22,7 +22,7 @@ export class Unconfirmed {
   /** Asks one node, once. It never rejects: without a better answer in time, the no stands. */
   async confirm(calls: Calls, q: Question, options: CallOptions | undefined): Promise<Decision> {
     const { no, router } = this;
-    const timeoutMs = Math.min(PATIENCE_MS, (this.deadline - performance.now()) / 3);
+    const timeoutMs = Math.min(PATIENCE_MS, (this.deadline - performance.now()) / 2);
     const asked = calls.run({ ...options, timeoutMs }, async (call) => {
       const session = await router.route(call, q.tenant);
       if (!session) return no;
