@@ -17,6 +17,13 @@ import (
 	"github.com/tenantry/tenantry/rpc/client/clienttest"
 )
 
+const (
+	presetKinds = "user-status role config credit-config credit-balance"
+	// anyDocument is usable for all of them.
+	anyDocument = `{"status":"active","roles":["good"],"permissions":["*"],"value":1,"cost":1,` +
+		`"availableCredits":2}`
+)
+
 // withoutCurrent makes a node ignore the field current of unary requests, as 0.3.0 does.
 func withoutCurrent(node http.Handler) http.Handler {
 	unset := protowire.AppendVarint(protowire.AppendTag(nil, 13, protowire.VarintType), 0)
@@ -28,15 +35,13 @@ func withoutCurrent(node http.Handler) http.Handler {
 }
 
 func TestCurrentAtAnOlderNode(t *testing.T) {
-	const document = `{"status":"active","roles":["good"],"permissions":["*"],"value":1,"cost":1,` +
-		`"availableCredits":2}`
 	inCluster(t, 1, nil, func(c *cluster) {
 		node, config := liveNode("old")
 		c.network.Serve("old", withoutCurrent(rpc.NewHandler(config)))
 		lib := c.client(client.Config{Nodes: []string{"http://old"}}).WithCurrent()
-		for _, a := range []cache.Answer{fresh(document), fresh("")} {
+		for _, a := range []cache.Answer{fresh(anyDocument), fresh("")} {
 			for _, a.State = range []cache.State{cache.Fresh, cache.Stale} {
-				for kind := range strings.FieldsSeq("user-status role config credit-config credit-balance") {
+				for kind := range strings.FieldsSeq(presetKinds) {
 					node.Set("acme", kind, "good", a)
 				}
 				for name, call := range boundedCalls(c.T, lib) {
@@ -87,10 +92,32 @@ func boundedCalls(t *testing.T, c *client.Client) map[string]func() error {
 	}
 }
 
+func TestCurrentTakesOneRequest(t *testing.T) {
+	inCluster(t, 1, nil, func(c *cluster) {
+		for _, config := range []client.Config{{}, {NearCache: everyTenant}} {
+			lib := c.client(config).WithCurrent()
+			requests := func() uint64 { return lib.Stats().UnaryCalls + lib.Stats().SessionReads }
+			for _, document := range []string{anyDocument, ""} {
+				for kind := range strings.FieldsSeq(presetKinds) {
+					a := fresh(document)
+					a.Source = cache.SourceOrigin // a real node has no current answer without a wait
+					c.publish(kind, "good", a)
+				}
+				for name, call := range boundedCalls(c.T, lib) {
+					before := requests()
+					if err := call(); isUnavailable(err) || requests() != before+1 {
+						c.Errorf("%s, %.10q: %v after %d requests", name, document, err, requests()-before)
+					}
+				}
+			}
+		}
+	})
+}
+
 func TestCurrentUsesNoCopy(t *testing.T) {
 	inCluster(t, 1, nil, func(c *cluster) {
 		lib := c.client(client.Config{NearCache: everyTenant})
-		for kind := range strings.FieldsSeq("user-status role config credit-config credit-balance") {
+		for kind := range strings.FieldsSeq(presetKinds) {
 			c.publish(kind, "good", fresh(""))
 			if _, err := lib.Get(c.Context(), "acme", kind, "good"); !errors.Is(err, client.ErrNotFound) {
 				c.Fatal(err)
