@@ -2,6 +2,7 @@ package cache
 
 import (
 	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/late"
 	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
@@ -19,27 +20,46 @@ func (c *Cache) isRecentEnough(start instant, o *ReadOptions) bool {
 }
 
 // isCurrentFor reports whether an entry satisfies [ReadOptions.Current]: the fence covers it, or
-// its origin read began later.
+// its origin read began later. In a dispute, both sides may be old.
 func (f *freshness) isCurrentFor(e *entry, o *ReadOptions) bool {
 	isCovered := o.Fenced && e.Generation.Started() && e.Generation == f.generation()
 	wasReadLater := e.Source != table.FromEvent && e.Verified >= f.bus.clock.At(o.Current)
-	return isCovered || wasReadLater
+	return (isCovered || wasReadLater) && !e.InDispute()
 }
 
-// mayLackLaterEvent reports whether a current read must distrust the event's side of a dispute. The
-// origin may contradict it because the node has missed the next event.
-func (m *miss) mayLackLaterEvent(e *entry) bool {
-	s := m.tenant.stores.get(m.kind)
-	return m.options.wantsCurrent() && (s == nil || !s.isCurrentFor(e, &m.options))
-}
-
-// ignoresEvent reports whether an entry has stayed FRESH after an event with a lower version. The
-// row may have been recreated, so no fence covers the entry until its recheck.
-func (s *store) ignoresEvent(key string) bool {
-	e := s.table.Get(key)
-	if !e.Is(table.Trusted) || e.Next != due.Recheck {
+// isCurrentDispute reports whether a current read may have the event's side of a dispute. The
+// origin may contradict it only because the node has missed the next event. That cannot lead to a
+// wrong yes, which needs the side that the flight has just read.
+func (m *miss) isCurrentDispute(f *flight) bool {
+	if f.verdict.Finding != late.Contradicts || f.cached {
 		return false
 	}
-	at, _ := s.claims.lastEvent(key)
-	return at >= e.Verified
+	if m.options.BothSides {
+		return true
+	}
+	s, e := m.tenant.stores.get(m.kind), f.sides.event
+	missedNone := m.options.Fenced && s != nil && e.Verified > s.generationStart()
+	isLast := f.claim != nil && !f.claim.HasLower()
+	return e.Source == table.FromEvent && missedNone && isLast
+}
+
+// mayLackEvent reports whether an event has left an entry as it was, until a recheck. No fence
+// covers such an entry. An event with a lower version may announce a recreated row. After any
+// other, the node may have read a replica just too early. Callers hold no lock.
+func (s *store) mayLackEvent(key string) bool {
+	e := s.table.Get(key)
+	if !e.AwaitsRecheck() || e.Next == due.Rollback || !e.Is(table.Trusted, table.Provisional) {
+		return false
+	}
+	s.tenant.mu.Lock()
+	defer s.tenant.mu.Unlock()
+	if at, _ := s.claims.lastEvent(key); at >= e.Verified {
+		return true
+	}
+	c, r := s.claims.get(key), resultOf(e)
+	if c == nil || e.Verified >= s.lag().CaughtUp(c.At) {
+		return false
+	}
+	verdict := s.lag().Judge(&c.Claim, new(r.seen()))
+	return c.IsMissedBy(r.statement(), &verdict)
 }

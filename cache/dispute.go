@@ -146,12 +146,15 @@ func (m *miss) announced(f *flight) (a Answer, ok bool) {
 	if e == nil || (f.sides.expected && !m.options.Decision) {
 		return a, false
 	}
+	if m.options.wantsCurrent() && !m.isCurrentDispute(f) {
+		return a, false
+	}
 	a.fill(e, now)
 	a.State = Provisional
 	if !m.addSide(&a, f.sides.disputed, f.sides.origin) {
 		return a, false
 	}
-	if m.options.acceptEntry(e, now) && !m.mayLackLaterEvent(e) {
+	if m.options.acceptEntry(e, now) {
 		return a, true
 	}
 	// A higher version that the origin has yet to show is at least as recent as the result. An origin

@@ -73,6 +73,7 @@
 //  4. The miss grades the result. If the origin has failed, memory may stand in (fallback.go).
 //
 // An event during the flight revokes its lease. The callers get the result, but it fills nothing.
+// A current read takes no list, no earlier flight, and no stand-in (current.go).
 //
 // # A late event
 //

@@ -112,7 +112,7 @@ func TestPromise(t *testing.T) {
 				n.commit, n.commit, n.commitDuringReads, n.commitDuringReads,
 				n.readOne, n.readOne, n.readAll, n.wait, n.wait, n.wait, n.wait,
 				n.loadList, n.disconnect, n.overflowQueue, n.evictOne, n.stall, n.stopOrigin,
-				n.changeKind, n.flood, n.jam,
+				n.changeKind, n.flood, n.jam, n.readCurrent, n.commitAndReadCurrent,
 			})
 		})
 	})
@@ -139,6 +139,7 @@ func TestPromiseWithHandoffs(t *testing.T) {
 				onEither((*simNode).disconnect), onEither((*simNode).overflowQueue),
 				onEither((*simNode).evictOne), onEither((*simNode).stall),
 				onEither((*simNode).stopOrigin), onEither((*simNode).flood), n.jam,
+				onEither((*simNode).readCurrent), n.commitAndReadCurrent,
 			})
 		})
 	})
@@ -195,7 +196,7 @@ func (n *simNode) lagActions(restores, misses bool) []func() {
 		actions = append(actions, n.stall)
 	}
 	if restores {
-		actions = append(actions, n.restore, n.restore)
+		actions = append(actions, n.restore, n.restore, n.commitAndReadCurrent)
 	}
 	return actions
 }
@@ -207,4 +208,6 @@ func (n *simNode) restore() {
 	h.setback, h.restored = 1000, len(h.commits)
 	n.mu.Unlock()
 	n.commitTo(h)
+	time.Sleep(time.Millisecond)
+	n.readCurrent()
 }

@@ -168,7 +168,7 @@ func (t *Tenant) Read(ctx context.Context, kind *Kind, key string,
 		return t.cache.ReadThrough(ctx, t.name, kind, key, o)
 	}
 	if s := t.stores.get(kind); s != nil {
-		o.Fenced = o.Fenced && !s.ignoresEvent(key)
+		o.Fenced = o.Fenced && !s.mayLackEvent(key)
 		if s.read(key, &o, &a) {
 			return a, nil
 		}
@@ -177,10 +177,10 @@ func (t *Tenant) Read(ctx context.Context, kind *Kind, key string,
 	return m.read(ctx)
 }
 
-// ReadCached is [Tenant.Read] without the origin. It reports whether memory has an answer. It has
-// none for a current read, which must wait for its fence.
+// ReadCached is [Tenant.Read] without the origin. It reports whether memory has an answer.
 func (t *Tenant) ReadCached(kind *Kind, key string, o ReadOptions) (a Answer, ok bool) {
-	if s := t.stores.get(kind); s != nil && kind.Class != OnDemand && !o.wantsCurrent() {
+	o.Fenced = false // mayLackEvent would take a lock
+	if s := t.stores.get(kind); s != nil && kind.Class != OnDemand {
 		ok = s.read(key, &o, &a)
 	}
 	return a, ok

@@ -22,6 +22,7 @@ func serveGateway(t *testing.T, g rpc.Gateway, changes ...func(*rpc.Config)) *ha
 	g.Routes, err = rpc.NewRoutes([]rpc.Route{
 		{Pattern: "POST /leads", Operation: "crm.leads.create"},
 		{Pattern: "GET /leads/{id}", Operation: "crm.leads.read", SkipCredits: true},
+		{Pattern: "PUT /leads", Operation: "crm.leads.create", Current: true},
 		{Pattern: "POST /deals", Operation: "crm.deals.close"},
 		{Pattern: "POST /orgs/{org}/leads", Operation: "crm.leads.create"},
 		{Pattern: "GET /public/{rest...}", Public: true},

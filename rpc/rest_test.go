@@ -234,7 +234,7 @@ func TestRESTRefusesParameters(t *testing.T) {
 			`query: has a ";"; write "&" between parameters, and "%3B" in a value`},
 		{authorize + "?userId=u1&skip_credits=true",
 			`query: unknown parameter "skip_credits"; this path has only userId, skipCredits, ` +
-				"quantity, maxAge"},
+				"quantity, maxAge, current"},
 		{authorize + "?userId=u1&skipCredits=yes", "skipCredits: is not true or false"},
 		{authorize + "?userId=&skipCredits=true", "userId: empty"},
 		{authorize + "?skipCredits=true", "userId: missing"},

@@ -17,11 +17,15 @@ import (
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
-// maxAgeFlag adds --max-age to a command. The result applies the flag to a client.
-func maxAgeFlag(c *cobra.Command) func(*client.Client) *client.Client {
+// boundFlags adds --max-age and --current to a command. The result applies them to a client.
+func boundFlags(c *cobra.Command) func(*client.Client) *client.Client {
 	maxAge := c.Flags().Duration("max-age", 0,
 		"maximum time since a value was verified; 0s reads the origin (default: no limit)")
+	current := c.Flags().Bool("current", false, "show every event and COMMIT before the request")
 	return func(n *client.Client) *client.Client {
+		if *current {
+			n = n.WithCurrent()
+		}
 		if !c.Flags().Changed("max-age") {
 			return n
 		}
@@ -29,9 +33,9 @@ func maxAgeFlag(c *cobra.Command) func(*client.Client) *client.Client {
 	}
 }
 
-// decisionFlags adds --max-age and --quantity to a command. The result applies them to a client.
+// decisionFlags adds boundFlags and --quantity to a command. The result applies them to a client.
 func decisionFlags(c *cobra.Command) func(*client.Client) *client.Client {
-	bounded := maxAgeFlag(c)
+	bounded := boundFlags(c)
 	quantity := c.Flags().String("quantity", "", "`NUMBER` by which to multiply the cost")
 	return func(n *client.Client) *client.Client {
 		if !c.Flags().Changed("quantity") {
@@ -57,7 +61,7 @@ The value goes to standard output, its freshness to standard error.`,
 		Args: cobra.ExactArgs(3),
 	}
 	f.register(c)
-	bounded := maxAgeFlag(c)
+	bounded := boundFlags(c)
 	c.Flags().Uint64Var(&minVersion, "min-version", 0, "lowest acceptable version of the value")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		entry, err := query(c, &f, func(ctx context.Context, n *client.Client) (client.Entry, error) {

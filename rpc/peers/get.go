@@ -159,6 +159,10 @@ type Read struct {
 
 func (r *Read) isQuestion() bool { return r.request.GetQuestion() != nil }
 
+func (r *Read) isStrict() bool {
+	return r.request.GetForDecision() || r.request.GetCurrent() != nil
+}
+
 // deliver passes an outcome on. It never blocks, because the channel has enough capacity.
 func (r *Read) deliver(o *readOutcome) {
 	r.mu.Lock()
@@ -260,11 +264,11 @@ func (r *Read) askNext() {
 // it tries again later, but only for a read that needs the origin: that owner may be the
 // only one without access to the origin.
 //
-// A decision stays with an owner that reads the origin. That owner may be waiting because the
-// origin lags behind an event, which the next owner may have missed.
+// A decision or a current read stays with an owner that reads the origin. That owner may be waiting
+// because the origin lags behind an event, which the next owner may have missed.
 func (r *Read) hedge() {
 	switch {
-	case r.next == len(r.owners), r.originCtx != nil && r.request.GetForDecision():
+	case r.next == len(r.owners), r.originCtx != nil && r.isStrict():
 	case r.peers.budget.tryWithdraw():
 		r.hedged = true
 		r.askNext()
@@ -285,7 +289,7 @@ func (r *Read) accept(ctx context.Context, o *readOutcome) bool {
 		r.peers.metrics.countFault(o.err)
 		r.conflicts = r.conflicts || isConflict(o.err)
 	case !isRetryable(o.answer.Result.GetError()),
-		r.request.GetForDecision() && o.answer.Result.GetError().GetReason() == "too_old": // see hedge
+		r.isStrict() && o.answer.Result.GetError().GetReason() == "too_old": // see hedge
 		return true
 	case r.fallback == nil:
 		r.fallback = new(o.answer)

@@ -31,6 +31,8 @@ func (f *finder) hasTenant(tenant string) bool { return f.isLocal(tenant) || f.n
 //  3. a previous holder, while this node still loads the tenant
 //  4. the owner that reads the tenant's lists, if a list is the way to the entry
 //  5. the origin, and another owner if the origin is slow or unavailable
+//
+// A current read skips 1, 3, and 4. In step 5, the node waits for a proof, and then tries memory.
 func (f *finder) read(ctx context.Context, k request.Key, b Bounds,
 	mayForward bool) (Result, error) {
 	opts, err := f.readOptions(k, b)
@@ -45,7 +47,7 @@ func (f *finder) read(ctx context.Context, k request.Key, b Bounds,
 	// only from a tenant that it still holds because the new owners are not live yet. It
 	// ignores its own errors: an older owner may know a kind that it does not.
 	forward := mayForward && !f.node.Owns(k.Tenant)
-	if !forward || f.node.Holds(k.Tenant) {
+	if !b.isCurrent() && (!forward || f.node.Holds(k.Tenant)) {
 		a, ok, err := f.node.ReadCached(k.Tenant, k.Kind, k.Key, opts)
 		if ok || err != nil && !forward {
 			return Result{Answer: a}, err
@@ -87,7 +89,8 @@ func (f *finder) forward(ctx context.Context, sent Sent, k request.Key,
 	b Bounds) (Result, error) {
 	res, err := f.awaitEntry(ctx, sent, k, b)
 	noOwner := errors.Is(err, peers.ErrNoOwner)
-	if err == nil || !request.IsUnavailable(err) || b.decision && !request.IsOriginUnavailable(err) {
+	isStrict := b.decision || b.isCurrent() // the owner may know an event that the origin lacks
+	if err == nil || !request.IsUnavailable(err) || (isStrict && !request.IsOriginUnavailable(err)) {
 		return res, err
 	}
 	b = b.AfterOwners(err)

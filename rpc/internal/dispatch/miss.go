@@ -12,14 +12,12 @@ import (
 
 // readMiss reads an entry that is not in memory. Other nodes may have missed a recent event, and
 // trust an origin that lags behind it. So after one, this node does not peek or defer to another
-// owner, and a decision or a library asks another owner only if the origin fails.
+// owner, and a decision or a library asks another owner only if the origin fails. The same holds
+// for each current read, whose event may still be on its way.
 func (f *finder) readMiss(ctx context.Context, k request.Key, b Bounds, opts cache.ReadOptions,
 	mayForward bool) (Result, error) {
-	if f.node.HasRecentEvent(k.Tenant, k.Kind, k.Key) {
+	if b.isCurrent() || f.node.HasRecentEvent(k.Tenant, k.Kind, k.Key) {
 		return f.readUnpeeked(ctx, k, b, opts, mayForward, true)
-	}
-	if b.ShowsEverything() { // a previous holder has no new proof
-		return f.readUnpeeked(ctx, k, b, opts, mayForward, false)
 	}
 	peeked, ok := f.peek(ctx, k, opts)
 	mayBeDisputed := opts.Decision && peeked.State == cache.Provisional
@@ -57,7 +55,7 @@ func (f *finder) readUnpeeked(ctx context.Context, k request.Key, b Bounds,
 	switch {
 	case !mayForward || len(f.node.OtherOwners(k.Tenant)) == 0:
 		return fromOrigin(ctx)
-	case recent && (opts.Decision || b.library):
+	case recent && (opts.Decision || b.library || b.isCurrent()):
 		return failOver(ctx, fromOrigin, fromOwners, f.node.Congested)
 	case !recent && f.node.DefersToLeader(k.Tenant, k.Kind, k.Key, opts):
 		return f.readFromLeader(ctx, k, b, fromOrigin)
@@ -106,7 +104,7 @@ func (f *finder) peek(ctx context.Context, k request.Key,
 	opts cache.ReadOptions) (a cache.Answer, ok bool) {
 	holders := f.node.PreviousHolders(k.Tenant)
 	definition, known := f.node.Definition(k.Kind)
-	if len(holders) == 0 || !known {
+	if len(holders) == 0 || !known || opts.HasMaxAge && opts.MaxAge == 0 {
 		return a, false
 	}
 	sent := f.node.Now()

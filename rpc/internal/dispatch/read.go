@@ -180,10 +180,10 @@ func (d *Dispatcher) ReadSmall(k *request.Key, b *Bounds, res *Result) (ok bool)
 }
 
 // ReadCached returns an entry from the memory of this node. It returns ok false without one, and
-// never waits.
+// never waits. So it has no current answer.
 func (d *Dispatcher) ReadCached(k request.Key, b Bounds) (res Result, ok bool, err error) {
 	opts, err := d.finder.readOptions(k, b)
-	if err != nil {
+	if err != nil || b.isCurrent() {
 		return Result{}, false, err
 	}
 	res.Answer, ok, err = d.node.ReadCached(k.Tenant, k.Kind, k.Key, opts)

@@ -59,7 +59,7 @@ type Decision struct {
 
 	Freshness dispatch.CombinedFreshness
 
-	isDisputed bool // the sides of an input lead to different verdicts
+	isDisputed bool // an event and the origin disagree about an input
 }
 
 // Ask admits a question and decides it.

@@ -24,8 +24,9 @@ type decideFunc func(read readInput) (Decision, error)
 
 // attempt is one run of the decisions of a request.
 type attempt struct {
-	source   readInput     // returns both sides of an input in dispute
-	decisive []request.Key // inputs whose sides lead to different verdicts
+	source     readInput     // returns both sides of an input in dispute
+	decisive   []request.Key // inputs whose sides lead to different verdicts
+	isDisputed bool          // an input has two sides
 }
 
 // weigh runs decide once, or for each side of the inputs in dispute.
@@ -137,6 +138,7 @@ func (s *sides) weigh(from int) (Decision, error) {
 		if s.inputs[i].Err != nil || s.inputs[i].Origin == nil {
 			continue
 		}
+		s.attempt.isDisputed = true
 		s.inputs[i].onOriginSide = true
 		other, otherErr := s.weigh(i + 1)
 		s.inputs[i].onOriginSide = false

@@ -99,6 +99,7 @@ func TestInvalidRoutes(t *testing.T) {
 		{Pattern: "/a", Operation: "\n"}: "invalid operation",
 		{Pattern: "/a", Public: true, Operation: "a"}:    "is public",
 		{Pattern: "/a", Public: true, SkipCredits: true}: "is public",
+		{Pattern: "/a", Public: true, Current: true}:     "is public",
 		with("get /a"):               "a method in capitals",
 		with("GET example.com/a"):    "without a host",
 		with(" "):                    "a method in capitals",
@@ -267,4 +268,20 @@ func FuzzParseBatch(f *testing.F) {
 			t.Errorf("%d items", len(b.items))
 		}
 	})
+}
+
+func TestNoSpellingEvadesACurrentRoute(t *testing.T) {
+	routes, err := NewRoutes([]Route{
+		{Pattern: "/a/{rest...}", Operation: "a"}, {Pattern: "/a/close", Operation: "a", Current: true},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]refusal{
+		"/a/close": "", "/a/open": "", "/a/CLOSE": otherRoute, "/a/close/": otherRoute,
+	} {
+		if got := routes.find("POST", path, "").refused; got != want {
+			t.Errorf("%s: got %q, want %q", path, got, want)
+		}
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -104,6 +105,9 @@ func (o *fakeOrigin) readCount() int {
 
 // fakeBus is a Redis master with the commands of pub/sub.
 type fakeBus struct {
+	delay atomic.Int64 // added to the usual one
+	pings atomic.Int64
+
 	mu      sync.Mutex
 	conns   map[*busConn]bool
 	refused map[string]bool // by IP address
@@ -156,7 +160,7 @@ func (b *fakeBus) read(c *busConn) {
 func (b *fakeBus) write(c *busConn) {
 	defer c.Close()
 	for range c.poke {
-		<-time.After(2 * time.Millisecond)
+		<-time.After(2*time.Millisecond + time.Duration(b.delay.Load()))
 		b.mu.Lock()
 		batch := c.unsent
 		c.unsent = nil
@@ -199,6 +203,7 @@ func (b *fakeBus) execute(c *busConn, name string, args []string) {
 	case "hello":
 		c.send([]any{"mode", "standalone", "role", "master"})
 	case "ping":
+		b.pings.Add(1)
 		c.send([]any{"pong", args[0]})
 	case "publish":
 		c.send(b.deliver(args[0], args[1]))

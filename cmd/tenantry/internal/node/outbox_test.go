@@ -169,6 +169,26 @@ func TestChangesFromTriggers(t *testing.T) {
 	s.untilStatus("a", "unseen")
 }
 
+// More than 100 keys of a tenant come as a doubt, after which a recent read is still fresh.
+func TestCurrentShowsTheLastCommit(t *testing.T) {
+	t.Parallel()
+	redis := redistest.Start(t)
+	s := newDatabaseStack(t, fmt.Sprintf("addresses: [%q]", redis.Addr()), outboxQuery)
+	s.followChanges()
+	s.exec("insert into members select 'a', i, 'new' from generate_series(1, 200) i")
+	for i := range 30 {
+		if i == 20 {
+			redis.Stop()
+		}
+		status := fmt.Sprint("status ", i)
+		s.exec(fmt.Sprintf("update members set status = '%s' where id = 'U1' or %t", status, i%2 == 0))
+		a := s.get("/v1/tenants/a/entries/member/u1?current=true", "")
+		if a.freshness != "fresh" || !strings.Contains(a.body, `"`+status+`"`) {
+			t.Errorf("got %+v, want %s", a, status)
+		}
+	}
+}
+
 func TestChangesOnShardedBus(t *testing.T) {
 	t.Parallel()
 	cluster := redistest.StartCluster(t, redistest.Options{})

@@ -1,0 +1,165 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/rpc/client"
+)
+
+func withCredits(cfg *config.Config) { cfg.Kinds.File = "testdata/credits-kinds.yaml" }
+
+func confirmingNoes(cfg *config.Config) { cfg.Decisions.ConfirmNo = true }
+
+// withPayer runs a test once all owners have the tenant "t", and the origin is idle.
+func withPayer(t *testing.T, size int, test func(c *testCluster), options ...Option) {
+	t.Helper()
+	inBubble(t, size, func(c *testCluster) {
+		c.readAll("warming", c.serving(), []string{"t"}, "credit-config", "credit-balance")
+		c.awaitSecondReads()
+		c.bus.delay.Store(int64(30 * time.Millisecond)) // so that a request overtakes an event
+		time.Sleep(10 * time.Millisecond)
+		test(c)
+		c.bus.delay.Store(0)
+	}, append(options, withCredits, WithoutAudits)...)
+}
+
+// pay adds a credit, publishes that, and returns the balance.
+func (c *testCluster) pay() uint64 {
+	balance := c.origin.change("t")
+	c.bus.announce("t", balance)
+	return balance
+}
+
+// wantCredits asks whether the user can afford some credits, and returns how long that took.
+func (c *testCluster) wantCredits(from *client.Client, credits uint64, want bool) time.Duration {
+	c.Helper()
+	began := time.Now()
+	a, err := from.WithQuantity(fmt.Sprint(credits)).CheckCredits(c.Context(), "t", "a", "a")
+	if err != nil || a.CanAfford != want {
+		c.Errorf("%d credits: got %+v, %v, want %t", credits, a, err, want)
+	}
+	return time.Since(began)
+}
+
+// wantNoReads runs a part of a test that must not read the origin.
+func (c *testCluster) wantNoReads(part func()) {
+	c.Helper()
+	before := c.origin.readCount()
+	part()
+	if reads := c.origin.readCount() - before; reads > 0 {
+		c.Errorf("%d reads of the origin, want none", reads)
+	}
+}
+
+func TestCurrentShowsTheLastEvent(t *testing.T) {
+	withPayer(t, 3, func(c *testCluster) {
+		c.wantNoReads(func() {
+			for _, n := range c.serving() {
+				c.wantCredits(n.client, c.pay(), false)
+				c.wantCredits(n.client.WithCurrent(), c.pay(), true)
+			}
+		})
+	})
+}
+
+func TestCurrentWithoutAProof(t *testing.T) {
+	withPayer(t, 3, func(c *testCluster) {
+		for _, n := range c.serving() { // the kind has no events
+			want := c.pay()
+			e, err := n.client.WithCurrent().Get(c.Context(), "t", "silent", "a")
+			if err != nil || e.Freshness.GetVersion() != want {
+				c.Errorf("got %+v, %v, want version %d", e, err, want)
+			}
+		}
+		time.Sleep(time.Second)
+		c.bus.delay.Store(int64(900 * time.Millisecond))
+		time.Sleep(100 * time.Millisecond)
+		for _, n := range c.serving() {
+			c.wantCredits(n.client.WithCurrent(), c.pay(), true)
+		}
+		for _, n := range c.serving() { // the other owner may still hold an older value
+			c.bus.refuse(n)
+			c.wantCredits(n.client.WithCurrent(), c.pay(), true)
+		}
+	})
+}
+
+func TestCurrentReadsShareProofs(t *testing.T) {
+	withPayer(t, 1, func(c *testCluster) {
+		c.bus.delay.Store(0)
+		before, end := c.bus.pings.Load(), time.Now().Add(2*time.Second)
+		c.wantNoReads(func() {
+			var callers sync.WaitGroup
+			for range 8 {
+				callers.Go(func() {
+					for time.Now().Before(end) {
+						c.wantCredits(c.serving()[0].client.WithCurrent(), c.pay(), true)
+					}
+				})
+			}
+			callers.Wait()
+		})
+		if proofs := c.bus.pings.Load() - before; proofs > 2*50+10+5 {
+			c.Errorf("%d proofs in 2 s, want 50 a second, a burst of 10, and the heartbeats", proofs)
+		}
+	})
+}
+
+func TestPaymentWorksAtOnce(t *testing.T) {
+	withPayer(t, 3, func(c *testCluster) {
+		c.wantNoReads(func() {
+			for _, n := range c.serving() {
+				c.wantCredits(n.client, c.pay(), true)
+				c.wantCredits(n.client, 1000, false)
+				if took := c.wantCredits(n.client, 1, true); took > 20*time.Millisecond {
+					c.Errorf("a yes took %v", took)
+				}
+			}
+		})
+	}, confirmingNoes)
+}
+
+func TestFirstNoStandsWithoutAProof(t *testing.T) {
+	withPayer(t, 1, func(c *testCluster) {
+		from := c.serving()[0].client
+		c.bus.delay.Store(int64(900 * time.Millisecond))
+		time.Sleep(100 * time.Millisecond)
+		c.wantNoReads(func() {
+			c.wantCredits(from, 1000, false)
+			ctx, cancel := context.WithTimeout(c.Context(), 50*time.Millisecond)
+			defer cancel()
+			if a, err := from.WithQuantity("1000").CheckCredits(ctx, "t", "a", "a"); err != nil {
+				c.Errorf("with a short deadline: got %+v, %v", a, err)
+			}
+		})
+
+		c.bus.refuse(c.serving()[0])
+		time.Sleep(5 * time.Second)
+		c.wantCredits(from, 1000, false)
+		time.Sleep(time.Second)
+		c.wantNoReads(func() { c.wantCredits(from, 1000, false) })
+	}, confirmingNoes)
+}
+
+func TestFirstNoStandsWithoutTheOrigin(t *testing.T) {
+	withPayer(t, 1, func(c *testCluster) {
+		c.origin.setDown(true)
+		c.bus.publish("t", "prices", `{"data":{"key":"a"}}`)
+		c.wantCredits(c.serving()[0].client, 1000, false)
+	}, confirmingNoes)
+}
+
+func TestNoFromADisputeIsNotTriedAgain(t *testing.T) {
+	withPayer(t, 1, func(c *testCluster) {
+		c.bus.publish("t", "changes", `{"data":{"key":"a","value":7}}`)
+		time.Sleep(time.Second)
+		if took := c.wantCredits(c.serving()[0].client, 1000, false); took > 10*time.Millisecond {
+			c.Errorf("the no took %v", took)
+		}
+	}, confirmingNoes)
+}

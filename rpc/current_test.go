@@ -1,0 +1,156 @@
+package rpc_test
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/tenantry/tenantry/cache"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
+	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/rpctest"
+)
+
+// wantCurrentReads checks that all reads of a node since the last check were current, or none.
+func wantCurrentReads(t *testing.T, n *rpctest.Node, call string, want bool) {
+	t.Helper()
+	reads := append(n.Reads(), n.CachedReads()...)
+	if len(reads) == 0 {
+		t.Errorf("%s read nothing", call)
+	}
+	for _, r := range reads {
+		if r.Options.Current.IsZero() == want || r.Options.HasMaxAge {
+			t.Errorf("%s: got %+v", call, r)
+		}
+	}
+}
+
+func TestCurrentInREST(t *testing.T) {
+	everyWay(t, func(t *testing.T, m *member, owner *rpctest.Node) {
+		for _, path := range []string{
+			"/api/authorize/vast?userId=ann&", "/api/credits/check/vast?userId=ann&", "/api/users/u?",
+			"/api/users/u/status?", "/api/hierarchy/e?", "/api/roles/r/permissions?", "/api/configs/c?",
+			"/v1/tenants/t/entries/user/u?",
+		} {
+			for _, query := range []string{"current=true", "current=false", "currentPage=2&curr=EUR"} {
+				m.rest(t, path+query, "X-Tenant-Id", "t")
+				wantCurrentReads(t, owner, path+query, query == "current=true")
+			}
+			for _, query := range []string{"current", "current=yes", "Current=true", "curent=true"} {
+				if res, body := m.rest(t, path+query); res.StatusCode != http.StatusBadRequest {
+					t.Errorf("%s%s: got %s", path, query, body)
+				}
+			}
+		}
+	})
+}
+
+func TestCurrentInConnect(t *testing.T) {
+	const question = `"userId":"ann","operation":"vast"`
+	everyWay(t, func(t *testing.T, m *member, owner *rpctest.Node) {
+		h := harness{url: m.url}
+		for method, members := range map[string]string{
+			"CacheService/Get":                 `"kind":"role","key":"rep"`,
+			"CacheService/BatchGet":            `"items":[{"kind":"role","key":"none"}]`,
+			"EntitlementService/Authorize":     question,
+			"EntitlementService/CheckCredits":  question,
+			"EntitlementService/GetUserStatus": `"userId":"ann"`,
+			"DecisionService/AuthorizeMany":    `"userId":"ann","operations":["vast"]`,
+		} {
+			_, body := h.sendBody(t, m.http, http.MethodPost, "/tenantry.v1."+method,
+				`{"tenant":"t","current":true,`+members+"}", "Content-Type", "application/json")
+			if !strings.Contains(strings.ReplaceAll(body, " ", ""), `"current":true`) {
+				t.Errorf("%s: got %s", method, body)
+			}
+			wantCurrentReads(t, owner, method, true)
+		}
+		m.get(t, &tenantryv1.GetRequest{
+			Tenant: "t", Kind: "role", Key: "rep", Current: true, MaxAge: durationpb.New(time.Minute),
+		})
+		if o := owner.Reads()[0].Options; o.Current.IsZero() || o.MaxAge != time.Minute {
+			t.Errorf("with both bounds: got %+v", o)
+		}
+	})
+}
+
+func TestCurrentAtTheGateway(t *testing.T) {
+	h := serveGateway(t, rpc.Gateway{Proxy: "caddy", TenantHeader: "X-Org", UserHeader: "X-User"})
+	evaluate := func(method, context string) {
+		h.evaluate(t, "t/access/v1/evaluation", `{"subject":{"type":"user","id":"ann"},"context":`+
+			context+`,"action":{"name":"`+method+`"},"resource":{"type":"route","id":"/leads"}}`)
+	}
+	for method, want := range map[string]bool{"POST": false, "PUT": true} {
+		h.guard(t, "caddy", method+" /leads", "Tenantry-Token", "proxy", "X-Org", "t", "X-User", "ann")
+		wantCurrentReads(t, h.node, method, want)
+		evaluate(method, `{"current":false}`)
+		wantCurrentReads(t, h.node, "AuthZEN "+method, want)
+		evaluate(method, `{"current":true}`)
+		wantCurrentReads(t, h.node, "AuthZEN with a context", true)
+	}
+}
+
+// Nothing follows the events of an inactive tenant, so no earlier absence counts.
+func TestInvitedStranger(t *testing.T) {
+	for method, confirmsNo := range map[string]bool{"POST": true, "PUT": false} {
+		h := serveGateway(t, rpc.Gateway{
+			Proxy: "caddy", TenantFrom: rpc.TenantSource{Header: "X-Org"}, MembershipInData: true,
+			UserHeader: "X-User",
+		}, func(c *rpc.Config) { c.ConfirmNo = func() bool { return confirmsNo } })
+		for _, want := range []string{"403", "200"} {
+			got := h.guard(t, "caddy", method+" /leads",
+				"Tenantry-Token", "proxy", "X-Org", "t", "X-User", "eve")
+			if got[:3] != want {
+				t.Errorf("%s: got %s, want %s", method, got, want)
+			}
+			h.node.Set("t", "user-status", "eve", fresh(`{"status":"active","roles":["rep"]}`))
+			h.node.Set("t", "credit-balance", "eve", fresh(`{"availableCredits":9}`))
+		}
+	}
+}
+
+// unawareOwner answers as release 0.3.0, which knows no current reads. Its key "behind" is STALE.
+type unawareOwner struct {
+	tenantryv1connect.UnimplementedPeerServiceHandler
+}
+
+func (unawareOwner) Get(_ context.Context,
+	req *tenantryv1.PeerServiceGetRequest) (*tenantryv1.PeerServiceGetResponse, error) {
+	res := new(tenantryv1.PeerServiceGetResponse)
+	for _, read := range req.GetReads() {
+		r := &tenantryv1.BatchGetResult{
+			Value: []byte("old"), Freshness: &tenantryv1.Freshness{
+				State: tenantryv1.Freshness_FRESH, Source: tenantryv1.Freshness_ORIGIN,
+			},
+		}
+		if read.GetMaxAge() != nil && read.GetMaxAge().AsDuration() == 0 {
+			r.Value = []byte("new")
+		}
+		if read.GetKey() == "behind" {
+			r.Freshness.State = tenantryv1.Freshness_STALE
+		}
+		res.Results = append(res.Results, &tenantryv1.PeerResult{Result: r})
+	}
+	return res, nil
+}
+
+func TestCurrentAtAnOlderOwner(t *testing.T) {
+	bubble(t, 2, func(t *testing.T, ms *members) {
+		_, older := tenantryv1connect.NewPeerServiceHandler(unawareOwner{})
+		ms.network.Serve("n2", older)
+		m, req := ms.all[0], &tenantryv1.GetRequest{Kind: "user", Key: "u", Current: true}
+		if res := m.get(t, req); string(res.GetValue()) != "new" || !res.GetFreshness().GetCurrent() {
+			t.Errorf("got %v", res)
+		}
+		req.Key = "behind"
+		m.node.Set("acme", "user", "behind", cache.Answer{Value: []byte("late")})
+		if res, err := m.cache().Get(t.Context(), req); connect.CodeOf(err) != connect.CodeUnavailable {
+			t.Errorf("got %v, %v", res, err)
+		}
+	})
+}
