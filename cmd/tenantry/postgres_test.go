@@ -91,3 +91,56 @@ func TestPostgresCommands(t *testing.T) {
 	check().expect(t, exitUnreachable, "", "and its password")
 	tenantry("", "postgres", "migration").expect(t, exitUsage, "", "no kind has postgres.query")
 }
+
+const timedConfig = `
+listen: {rpc: %q, admin: %q, gossip: "127.0.0.1:0"}
+redis: {addresses: [%q]}
+origin: {timeout: 1m, postgres: {url: %q}}
+kinds:
+  preset: crm-live
+  overrides:
+    user-status:
+      postgres:
+        query: >-
+          select org as tenant, id as key,
+            case when "endsAt" > now() then 'active' else 'ended' end as status from members
+        tables: {members: {tenant: changed.org, key: changed.id, times: ['"endsAt"']}}
+`
+
+func TestPostgresTimes(t *testing.T) {
+	server := postgrestest.New(t, "timezone=America/Denver")
+	run := func(sql string) {
+		t.Helper()
+		if err := server.Exec("postgres", sql); err != nil {
+			t.Fatal(err)
+		}
+	}
+	run(`create role node login password '` + postgrestest.Password + `';
+		create table members (org int, id int, "endsAt" timestamp(3), primary key (org, id));
+		insert into members values (1, 7, 'infinity')`)
+	rpc, admin := freeAddress(t), freeAddress(t)
+	text := fmt.Sprintf(timedConfig, rpc, admin, redistest.Start(t).Addr(),
+		server.URL("node", "postgres"))
+	check := func(text string) result {
+		return tenantry("", "postgres", "check", file(t, "checked.yaml", text))
+	}
+	config := file(t, "tenantry.yaml", text)
+	run(tenantry("", "postgres", "migration", config).out)
+	check(text).expect(t, 1, `create index on members ("endsAt")`, "")
+	run(`create index on members ("endsAt")`)
+	check(text).expect(t, 0, "the database fits the kinds", "")
+	shifted := strings.Replace(text, "now()", "now() - interval '14 days'", 1)
+	check(shifted).expect(t, 1, "only a bare column", "")
+	check(shifted+"      ttl: 1m").expect(t, 0, "only a bare column", "")
+
+	start(t, "serve", "--config", config)
+	until(t, "the node is ready", func() bool { return answers(t, "http://"+admin+"/readyz") })
+	get := func() result {
+		return tenantry("", "get", "--server", "http://"+rpc, "--current", "1", "user-status", "7")
+	}
+	get().expect(t, 0, `"active"`, "")
+	run(`update members set "endsAt" = now() at time zone 'UTC' + interval '1 s'`)
+	get() // keeps the value from before the end
+	run("select pg_sleep(1.001)")
+	get().expect(t, 0, `"ended"`, "")
+}

@@ -67,6 +67,12 @@ func TestPostgresSettings(t *testing.T) {
 			database + role("query: select tenant from key -- only those where active"),
 			"all after -- is a comment",
 		},
+		{database + role(query+", tables: {roles: {times: [changed.a]}}"), "not the name of a column"},
+		{database + role(query+", tables: {roles: {times: [a, A]}}"), "names the column A again"},
+		{
+			database + role("query: select tenant from key where a > now(), tables: {key: {times: [a]}}"),
+			"warnings []",
+		},
 		{database + role(query+", tables: {'a; b': {}}"), "is not the name of a table"},
 		{database + role(query+", tables: {roles: {}, Roles: {}}"), "another spelling"},
 		{database + role(query+", tables: {roles: {key: id}}"), "write changed.id"},

@@ -57,6 +57,9 @@ func (k *Kind) HasTimes() bool {
 	return slices.ContainsFunc(k.tables, func(t Table) bool { return len(t.Times) > 0 })
 }
 
+// HasOwnTTL reports whether the operator has chosen the kind's ttl, and not a preset.
+func (k *Kind) HasOwnTTL() bool { return !strings.Contains(k.Place("ttl"), builtIn) }
+
 // KeyCase returns the spelling of the kind's keys.
 func (k *Kind) KeyCase() Case { return k.spec.KeyCase }
 

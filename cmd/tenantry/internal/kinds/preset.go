@@ -20,6 +20,9 @@ var saas []byte
 // SaaS is the name of the preset with shared wallets and plans.
 const SaaS = "saas"
 
+// builtIn follows the name of a preset's file in messages.
+const builtIn = " (built in)"
+
 // Presets returns the names of the built-in sets.
 func Presets() []string { return []string{"crm", "crm-live", SaaS} }
 
@@ -29,7 +32,7 @@ func Preset(name string, o Options, layers ...Overrides) (*Set, error) {
 	var text []byte
 	switch name {
 	case "crm":
-		return Parse("crm.yaml (built in)", crm, o, layers...)
+		return Parse("crm.yaml"+builtIn, crm, o, layers...)
 	case "crm-live":
 		base, text = "crm", crmLive
 	case SaaS:
@@ -40,7 +43,7 @@ func Preset(name string, o Options, layers ...Overrides) (*Set, error) {
 	var own struct {
 		Overrides Overrides `yaml:"overrides"`
 	}
-	if err := strictyaml.Decode(name+".yaml (built in)", text, &own).Err(); err != nil {
+	if err := strictyaml.Decode(name+".yaml"+builtIn, text, &own).Err(); err != nil {
 		return nil, err
 	}
 	return Preset(base, o, append([]Overrides{own.Overrides}, layers...)...)

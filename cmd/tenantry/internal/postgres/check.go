@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -71,13 +72,15 @@ const (
 // database is unreachable.
 func (d *Database) Check(ctx context.Context, set *kinds.Set) (all []Finding, err error) {
 	for _, k := range set.Kinds() {
-		if k.Query() == "" {
-			continue
-		}
 		c := &check{query: query{d, k}}
-		for _, step := range []func(context.Context, *pgconn.PgConn) error{
-			c.describe, c.indexes, c.tables, c.sample, c.items, c.duplicates,
-		} {
+		var steps []func(context.Context, *pgconn.PgConn) error
+		if k.HasTimes() {
+			steps = append(steps, c.times)
+		}
+		if k.Query() != "" {
+			steps = append(steps, c.describe, c.indexes, c.tables, c.clock, c.sample, c.items, c.duplicates)
+		}
+		for _, step := range steps {
 			err := c.step(ctx, checkTimeout, step)
 			if errors.Is(err, origin.ErrNoConnection) {
 				return nil, err
@@ -97,19 +100,26 @@ type check struct {
 	query
 	columns columns
 	// some are the tenants and keys of a few rows.
-	some  [][2]string
+	some [][2]string
+	// timed has the columns of times, also those of partitions.
+	timed []tableColumn
 	found []Finding
 }
 
 func (c *check) add(key, format string, args ...any) {
-	c.found = append(c.found, Finding{
-		Kind: c.kind.Name(), Place: c.kind.Place(key), Text: fmt.Sprintf(format, args...),
-	})
+	c.report(key, Finding{Text: fmt.Sprintf(format, args...)})
 }
 
 func (c *check) note(format string, args ...any) {
-	c.add("postgres.query", format, args...)
-	c.found[len(c.found)-1].IsNote = true
+	c.report("postgres.query", Finding{Text: fmt.Sprintf(format, args...), IsNote: true})
+}
+
+// report keeps a finding once, however many partitions have it.
+func (c *check) report(key string, f Finding) {
+	f.Kind, f.Place = c.kind.Name(), c.kind.Place(key)
+	if !slices.Contains(c.found, f) {
+		c.found = append(c.found, f)
+	}
 }
 
 func (c *check) describe(ctx context.Context, conn *pgconn.PgConn) (err error) {

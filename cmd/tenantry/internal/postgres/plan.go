@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
+	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -27,6 +30,63 @@ type planNode struct {
 	HashCond     string     `json:"Hash Cond"`
 	MergeCond    string     `json:"Merge Cond"`
 	Plans        []planNode `json:"Plans"`
+	Type         string     `json:"Node Type"`
+	Subplan      string     `json:"Subplan Name"`
+	CTE          string     `json:"CTE Name"`
+	Output       []string   `json:"Output"`
+
+	texts []string // all expressions of the node, under any key
+}
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (n *planNode) UnmarshalJSON(data []byte) error {
+	type fields planNode
+	var all map[string]any
+	if err := errors.Join(json.Unmarshal(data, (*fields)(n)), json.Unmarshal(data, &all)); err != nil {
+		return err
+	}
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		if !expressionKey.MatchString(key) {
+			continue
+		}
+		values, _ := all[key].([]any)
+		for _, value := range append(values, all[key]) {
+			if text, ok := value.(string); ok {
+				n.texts = append(n.texts, text)
+			}
+		}
+	}
+	return nil
+}
+
+var expressionKey = regexp.MustCompile(`Output|Filter|Cond|Key|Call|Order By|Parameters|Seed`)
+
+// inputs returns the nodes whose rows a node takes, without the subqueries of its expressions.
+func (n *planNode) inputs() (all []*planNode) {
+	for i := range n.Plans {
+		if n.Plans[i].Subplan == "" {
+			all = append(all, &n.Plans[i])
+		}
+	}
+	return all
+}
+
+// isUnion reports whether a node joins the branches of a UNION, or the partitions of a table.
+func (n *planNode) isUnion() bool {
+	return n.Type == "Append" || n.Type == "Merge Append" || n.Type == "Recursive Union"
+}
+
+// outputs returns the expressions of a node's rows. A union has those of its first branch.
+func (n *planNode) outputs() []string {
+	if inputs := n.inputs(); n.isUnion() && len(inputs) > 0 {
+		return inputs[0].outputs()
+	}
+	return n.Output
+}
+
+func (n *planNode) hasAlias(alias string) bool {
+	return n.Alias == alias ||
+		slices.ContainsFunc(n.Plans, func(below planNode) bool { return below.hasAlias(alias) })
 }
 
 // scan is the read of one table in a plan.
@@ -86,15 +146,19 @@ func (q *query) explain(ctx context.Context, conn *pgconn.PgConn, sql string) ([
 	settings := []string{
 		"enable_seqscan=off", "enable_hashjoin=off", "enable_mergejoin=off", "enable_material=off",
 	}
-	var plans []struct {
+	root, err := q.plan(ctx, conn, settings, sql)
+	return root.scans(""), err
+}
+
+// plan returns the root of a statement's plan, which is empty after an error.
+func (q *query) plan(ctx context.Context, conn *pgconn.PgConn, settings []string,
+	sql string) (*planNode, error) {
+	var plans [1]struct {
 		Plan planNode `json:"Plan"`
 	}
 	decode := func(row [][]byte) error { return json.Unmarshal(row[0], &plans) }
 	err := q.read(ctx, conn, settings, statement{"explain (verbose, format json) " + sql, nil, decode})
-	if err != nil || len(plans) == 0 {
-		return nil, err
-	}
-	return plans[0].Plan.scans(""), nil
+	return &plans[0].Plan, err
 }
 
 // indexes reports the tables that a read scans without an index.

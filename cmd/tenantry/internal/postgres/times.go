@@ -1,9 +1,15 @@
 package postgres
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 )
@@ -35,4 +41,107 @@ func (q *query) setZone() []statement {
 		and (select typoutput from pg_type where oid = atttypid) = 'timestamp_out'::regproc
 		having count(set_config('timezone', 'UTC', true)) < 0` // returns no row
 	return []statement{{sql: sql}}
+}
+
+// times reports the columns of times that are missing, have another type, or lack an index.
+func (c *check) times(ctx context.Context, conn *pgconn.PgConn) error {
+	for _, t := range c.kind.Tables() {
+		for _, name := range t.Times {
+			if err := c.timeColumn(ctx, conn, t, name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c *check) timeColumn(ctx context.Context, conn *pgconn.PgConn, t kinds.Table,
+	name string) error {
+	sql := `
+		with recursive family(oid) as (
+			select ` + oidOf(t) + `
+			union select inhrelid from pg_inherits join family on inhparent = family.oid
+		)
+		select nspname, relname, coalesce(pg_partition_root(c.oid), c.oid::regclass),
+			quote_ident($1::name), format_type(atttypid, null),
+			typoutput in ('timestamptz_out'::regproc, 'timestamp_out'::regproc),
+			relkind <> 'r' or exists (select from pg_index
+				join pg_class i on i.oid = indexrelid
+				join pg_am on pg_am.oid = i.relam and amname = 'btree'
+				where indrelid = c.oid and indkey[0] = attnum and indisvalid and (indpred is null
+					or pg_get_expr(indpred, indrelid) = format('(%I IS NOT NULL)', attname)))
+		from family join pg_class c using (oid) join pg_namespace n on n.oid = relnamespace
+		left join pg_attribute on attrelid = c.oid and attname = $1
+		left join pg_type t on t.oid = atttypid`
+	return read(ctx, conn, nil, statement{sql, [][]byte{[]byte(name)}, func(row [][]byte) error {
+		c.timed = append(c.timed, tableColumn{string(row[0]), string(row[1]), name})
+		table, column, typ := row[2], row[3], row[4]
+		isTime, hasIndex := string(row[5]) == "t", string(row[6]) == "t"
+		switch {
+		case typ == nil:
+			c.add("postgres.tables", "table %s has no column %s; correct times, where a name with "+
+				`capitals needs two pairs of quotes: '"endsAt"'`, table, column)
+		case !isTime:
+			c.add("postgres.tables", "column %s of %s has the type %s; in times, name a column of the "+
+				"type timestamptz, or timestamp in UTC", column, table, typ)
+		case !hasIndex:
+			c.add("postgres.tables", "each proof scans all of %[1]s, because no index begins with %[2]s "+
+				"of times; run: create index on %[1]s (%[2]s)", table, column)
+		}
+		return nil
+	}})
+}
+
+// clock reports the uses of the clock that the times do not cover.
+func (c *check) clock(ctx context.Context, conn *pgconn.PgConn) error {
+	if c.kind.Cache().Class == cache.OnDemand { // nothing is kept
+		return nil
+	}
+	uses, err := c.clockUses(ctx, conn)
+	if err != nil {
+		return err
+	}
+	var isUTC bool
+	const ifUTC = "select where current_setting('timezone') ~* '^(etc/)?(utc|gmt)$'"
+	err = c.read(ctx, conn, nil, statement{ifUTC, nil, func([][]byte) error {
+		isUTC = true
+		return nil
+	}})
+	if err != nil {
+		return err
+	}
+	reported := make(map[string]bool) // a plan repeats an expression in other words
+	for _, use := range uses {
+		subject := cmp.Or(use.inside, "the query") + " uses " + use.Clock
+		if len(use.columns) == 0 && !reported[subject] {
+			reported[subject] = true
+			c.uncovered(fmt.Sprintf("%s near `%.200s`", subject, use.Excerpt),
+				"compare only a bare column of times with now(), as in ends_at > now()")
+		}
+		for _, column := range use.columns {
+			t, err := c.describeScan(ctx, conn, &scan{schema: column.schema, table: column.table})
+			if err != nil {
+				return err
+			}
+			comparison := fmt.Sprintf("%s on %s.%s", subject, t.name, column.name)
+			switch {
+			case !slices.Contains(c.timed, column):
+				c.uncovered(comparison, "add that column to times of its table in postgres.tables")
+			case use.NeedsUTC && !isUTC:
+				c.uncovered(comparison+" in a local zone", "compare the column with a plain now()")
+			}
+		}
+	}
+	return nil
+}
+
+// uncovered reports a use of the clock. An operator who sets the ttl has chosen that delay.
+func (c *check) uncovered(use, remedy string) {
+	const format = "%s, so a value can be out of date until the ttl of %v ends; %s"
+	ttl := c.kind.Cache().TTL
+	if c.kind.HasOwnTTL() {
+		c.note(format, use, ttl, remedy)
+	} else {
+		c.add("postgres.query", format+", or give the kind its own ttl", use, ttl, remedy)
+	}
 }

@@ -1,8 +1,12 @@
 package postgres_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 )
 
 func TestZoneOfReads(t *testing.T) {
@@ -18,5 +22,134 @@ func TestZoneOfReads(t *testing.T) {
 	} {
 		r := newReader(t, h.d, parseKind(t, query, tt[0], ""), time.Minute)
 		h.expect(r, "1", "3", `{"zone":"`+tt[1]+`"}`)
+	}
+}
+
+const timedSchema = `
+	alter role node set timezone = 'Asia/Tokyo';
+	create domain moment as timestamptz;
+	create table seats (org int, id int, ends timestamptz, "Starts" moment, made timestamptz,
+		plain timestamp(3), day date, label text);
+	create index on seats (ends) where ends is not null;
+	create index on seats ("Starts", id);
+	create index on seats (plain);
+	create index on seats (org, made);
+	create index on seats (made) where org = 1;
+	create table trials (id int, ends timestamptz);
+	create table terms (id int, ends timestamptz, made timestamptz) partition by range (ends);
+	create table terms_1 partition of terms for values from (minvalue) to ('2000-01-01');
+	create table terms_2 partition of terms default;
+	create index on terms (ends);
+	alter table seats enable row level security;
+	create policy recent on seats using (made > now() - interval '1 day');
+	create policy zz on seats to node using (true);
+	create view running as select id, ends as until, age(made) from seats where ends > now();
+	create view young as select id from seats where made > now() - interval '14 days';
+	create view shifted as select id, made + interval '14 days' as ends from seats offset 0;
+	create function is_ahead(t timestamptz) returns bool language sql stable as 'select t > now()';
+	create function has_seat(int) returns bool language sql stable security definer
+		as 'select exists (select from seats s where id = $1 and s.ends > now())';
+	create function has_trial(int) returns bool language sql stable
+		return exists (select from trials where id = $1 and now() between ends and ends);
+	create function is_young(int) returns bool language plpgsql stable
+		as 'begin return exists (select from young where id = $1); end';
+	create function is_open(ends timestamptz) returns bool language plpgsql stable
+		as 'begin perform from seats; return ends > now(); end';
+	create operator @! (function = is_open, rightarg = timestamptz)`
+
+// aboutTimes returns the findings of a check that concern times.
+func (h *host) aboutTimes(set *kinds.Set) string {
+	h.Helper()
+	found, err := h.d.Check(h.Context(), set)
+	must(h.T, err)
+	var texts []string
+	for _, f := range found {
+		if strings.Contains(f.Text, "fails") {
+			h.Error(f.Text)
+		}
+		if strings.Contains(f.Text, " times") || strings.Contains(f.Text, "out of date") {
+			texts = append(texts, f.Text)
+		}
+	}
+	return strings.Join(texts, "\n")
+}
+
+func TestCheckOfTheClock(t *testing.T) {
+	h := newHost(t, timedSchema)
+	const tables = `seats: {times: [ends, '"Starts"']}, terms: {times: [ends]}, trials: {}`
+	const union = "exists (select from (select id, ends from seats union all %s) u " +
+		"where u.id = s.id or u.ends > now())"
+	const cte = "exists (with c %s select from c where c.ends > now())"
+	for want, conditions := range map[string][]string{
+		"": {
+			"ends is null or ends > now()", "current_timestamp <= ends", "not ends < clock_timestamp()",
+			"ends >= statement_timestamp() and ends > transaction_timestamp()", "ends > 'now'",
+			`now() between "Starts" and ends`, "ends > (select now())", "coalesce(ends > now(), true)",
+			"case when ends > now() then id = 1 else id = 2 end", "age(ends, made) > '1 day'",
+			"label in ('today', 'now()') or label = 'now'", "is_ahead(ends)", "has_seat(id)",
+			"id in (select id from running where until > now())",
+			"ends > now() and id not in (select id from trials)",
+			"(select count(*) filter (where t.ends > now()) from terms t) > id",
+			"exists (select from terms t where t.ends > now() and t.id = s.id)",
+			"exists (select from trials t where t.id = 1 or s.ends > now())",
+			"exists (select from (values (ends > now()), (false)) v(is_on) where is_on)",
+			"exists (select from (select * from terms order by id limit 1) l where l.ends > now())",
+			fmt.Sprintf(union, "select id, ends from terms"),
+			fmt.Sprintf(cte, "as materialized (select * from seats)"),
+		},
+		"on seats.made": {"ends > now() and made < now()", "is_ahead(made)", "made > 'now'"},
+		"on terms.made": {"exists (select from terms t where t.made > now())"},
+		"on trials.ends": {
+			"id in (select id from trials seats where seats.ends > now())", "has_trial(id)",
+			fmt.Sprintf(union, "select id, ends from trials"),
+			fmt.Sprintf(cte, "as materialized (select ends from seats union select ends from trials)"),
+		},
+		"in a local zone": {"ends > localtimestamp", "ends > now() at time zone 'utc'"},
+		"only a bare column": {
+			"ends > now() - interval '14 days'", "ends + interval '1 day' > now()", "ends > current_date",
+			"ends::date > now()", "ends > now()::date", "ends > date_trunc('day', now())",
+			"ends > current_timestamp(0)", "age(ends) > '1 day'", "localtime > '09:00'",
+			"ends > 'today'", "ends > 'now'::text::date", "ends > timeofday()::timestamptz",
+			"now() < '2100-01-01'", "coalesce(ends, made) > now()", "tstzrange(made, ends) @> now()",
+			"ends > now() at time zone 'Europe/Berlin'", "ends > (select now() - interval '1 h')",
+			"id in (select id from young)", "is_young(id)", "is_open(made)", "@! made",
+			"is_ahead(ends + '1 day')", "now() < all (select ends from trials)",
+			"id in (select id from shifted where ends > now())",
+			"id in (select id from trials limit extract(hour from now()))",
+			"exists (select from (values (now()), (made)) v(t) where t > ends)",
+			"exists (select from generate_series(made, now(), '1 day'))",
+			fmt.Sprintf(union, "select id, ends + '1 day' from terms"),
+			fmt.Sprintf(cte, "(old, ends) as materialized (select ends, made from seats)"),
+			fmt.Sprintf(cte, "as materialized (select ends old, made ends from seats)"),
+		},
+	} {
+		for _, condition := range conditions {
+			for _, form := range []string{" from seats s where %s", ", (%s) as is_on from seats s"} {
+				query := "select org as tenant, id as key" + fmt.Sprintf(form, condition)
+				got := h.aboutTimes(parseKind(t, query, tables, ""))
+				if !strings.Contains(got, want) || (want == "" && got != "") {
+					t.Errorf("%s\n got %s\nwant %q", query, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestCheckOfTimes(t *testing.T) {
+	h := newHost(t, timedSchema)
+	const query = "select org as tenant, id as key from seats where plain > now() " +
+		"and plain > localtimestamp and plain > now() at time zone 'UTC' " +
+		"and plain > timezone('utc', now())"
+	for more, want := range map[string]string{
+		"]":                         "",
+		", day]":                    "column day of seats has the type date; …",
+		", Starts]":                 "table seats has no column starts; …",
+		", made]":                   "…create index on seats (made)",
+		"]}, terms: {times: [made]": "…create index on terms (made)",
+	} {
+		got := h.aboutTimes(parseKind(t, query, "seats: {times: [plain"+more+"}", ""))
+		if !matches(got, want) || strings.Contains(got, "\n") {
+			t.Errorf("%s: got %s, want %s", more, got, want)
+		}
 	}
 }

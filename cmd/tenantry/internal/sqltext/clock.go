@@ -19,6 +19,18 @@ type ClockUse struct {
 	NeedsUTC bool
 }
 
+// IsConstant reports whether the clock is a constant such as 'now'.
+func (u *ClockUse) IsConstant() bool { return movingConstant.MatchString(u.Clock) }
+
+// BareColumn returns the qualifier and the name of an expression that is only a column, or "".
+func BareColumn(text string) (table, column string) {
+	c := parse(text)
+	if o := c.columnAt(0); o.end == len(c) && !o.dropsZone {
+		return o.table, o.column
+	}
+	return "", ""
+}
+
 // ClockUses returns the uses of the clock in a query, an expression of a plan, or the body of a
 // function. It knows only the plain forms of a comparison. Any other use has no column.
 func ClockUses(text string) (uses []ClockUse) {
@@ -104,6 +116,11 @@ var movingConstant = regexp.MustCompile(
 func (c code) clockAt(i int) (name string, isMoment bool) {
 	t, isCall := c[i], c.has(i+1, "(")
 	if t.Type == String && movingConstant.MatchString(t.Text) {
+		isConverted := c.has(i+4, ": :") || c.has(i+4, ") : :")
+		isTime := c.isAny(i+3, "date time timetz timestamp timestamptz")
+		if c.has(i+1, ": :") && !isTime && !isConverted {
+			return "", false
+		}
 		return t.Text, c.has(i, "'now'")
 	}
 	if c.isAny(i, "current_date current_time current_timestamp localtime localtimestamp") {
@@ -264,12 +281,13 @@ func Defines(text, name string) bool {
 		if !t.IsName() || t.Text != name {
 			continue
 		}
-		isLabel := c.isAny(i-1, "as ) end") || (i > 0 && c[i-1].Type == String)
+		isLabel := i > 0 && (c[i-1].Type != Symbol || c[i-1].Is(")")) &&
+			!c.isAny(i-1, openers+" between distinct from case")
 		open, end := c.seek(i, -1, ""), c.seek(i, 1, "")
 		namesColumns := c.has(end, ") as (") || c.has(end, ") as materialized") ||
 			(c.isAny(open-2, "as )") && c.isName(open-1) && !c.isAny(open-1, openers+" materialized"))
 		isInList := c.isAny(i-1, "( ,") && c.isAny(i+1, ") ,")
-		if isLabel || c.isAny(i-1, "declare ; into") || (isInList && namesColumns) {
+		if isLabel || c.isAny(i-1, ";") || (isInList && namesColumns) {
 			return true
 		}
 	}

@@ -1,0 +1,61 @@
+package sqltext_test
+
+import (
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
+)
+
+// TestOnlyBareSidesAreCompared wraps both sides of a comparison. It names its column unless a
+// wrapping computes something.
+func TestOnlyBareSidesAreCompared(t *testing.T) {
+	harmless := []string{"(#)", "#::timestamptz", "(#)::timestamp with time zone", "# /* now() */"}
+	computing := []string{
+		"# - interval '1 day'", "grace + #", "f(#)", "least(#, x)", "least(x, #)", "#::date",
+		"#::timestamp(0)", "# at time zone 'CET'", "case when a then # end", "(#).lower",
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		one := func(of ...string) string { return rapid.SampledFrom(of).Draw(t, "part") }
+		want := "Ends"
+		sides := []string{one(`"Ends"`, `m."Ends"`), one("NOW()", "current_timestamp")}
+		for range rapid.IntRange(0, 4).Draw(t, "wrappings") {
+			i, wrapping := rapid.IntRange(0, 1).Draw(t, "side"), one(harmless...)
+			if rapid.IntRange(0, 3).Draw(t, "computes") == 0 {
+				wrapping, want = one(computing...), ""
+			}
+			sides[i] = strings.Replace(wrapping, "#", sides[i], 1)
+		}
+		comparison := strings.Join(rapid.Permutation(sides).Draw(t, "order"), one("<", " >= ", ">"))
+		around := one("#", "a or # and b", "f(#, 1)", "select from m where # order by 1", "return #;")
+		text := strings.Replace(around, "#", comparison, 1)
+		if uses := sqltext.ClockUses(text); len(uses) != 1 || uses[0].Column != want {
+			t.Fatalf("%s: got %+v, want the column %q", text, uses, want)
+		}
+	})
+}
+
+func FuzzClockUses(f *testing.F) {
+	f.Add("select now() between a and (m.b)::timestamp, age(a) in (select 1) limit 'now'::date")
+	f.Add("with c(a) as (values (timezone('utc', now()) < a)) select (select now())) rows 1 preceding")
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, use := range sqltext.ClockUses(text) {
+			hasOperator := strings.ContainsAny(text, "<>") ||
+				strings.Contains(strings.ToLower(text), "between")
+			if use.Column != "" && !hasOperator {
+				t.Errorf("%+v compares nothing", use)
+			}
+		}
+		for _, part := range sqltext.Unplanned(text) {
+			if _, err := sqltext.Tokens(part); err != nil {
+				t.Errorf("the part %q %v", part, err)
+			}
+		}
+		_, column := sqltext.BareColumn(text)
+		if sqltext.Defines(text, "a") && column == "a" {
+			t.Error("a bare column defines its name")
+		}
+	})
+}
