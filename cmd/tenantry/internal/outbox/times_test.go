@@ -147,6 +147,17 @@ func TestLockedTableWithTimes(t *testing.T) {
 	n.expect()
 }
 
+func TestLockedLookUpOfATime(t *testing.T) {
+	r := newRigWith(t, appSchema+"; alter table grants add ends_at timestamptz",
+		strings.Replace(appKinds, "key: changed.member", "key: changed.member, times: [ends_at]", 1))
+	n := r.node()
+	r.unnoted("update grants set ends_at = now()")
+	n.expect("a/member/1")
+	r.unnoted("update grants set ends_at = now()")
+	r.connect("app").exec("begin; lock table members")
+	n.expect("*/member")
+}
+
 func TestUnreadableTimes(t *testing.T) {
 	for sql, reason := range map[string]string{
 		"alter table members enable row level security":    "row-level security",

@@ -62,10 +62,19 @@ begin
           tenantry_outbox.passing(s.relation, s.columns, s.times, '$1', '$2'))
         into of_source using last_look, this_look, s.id, max_rows + 1;
       end if;
-      raise sqlstate 'TN000'; -- gives up the lock on the table
+      -- A locked table of a look-up would hold up the round of these rows, and so all kinds.
+      if of_source <> '[]' then
+        perform set_config('row_security', 'on', true); -- no row is read
+        execute (
+          select string_agg(tenantry_outbox.naming(relation, columns, tenant, key, 'null'), ';')
+          from tenantry_outbox.sources() where id = s.id);
+      end if;
+      raise sqlstate 'TN000'; -- gives up the locks on the tables of the application
     exception
-      when sqlstate 'TN000' or lock_not_available then null;
+      when sqlstate 'TN000' then null;
+      when lock_not_available then of_source := null;
       when query_canceled or others then
+        of_source := null;
         is_late := sqlstate = '57014';
         problem := format('table %s: %s', s.relation, left(sqlerrm, 1000));
     end;
