@@ -61,7 +61,7 @@ func roundMutations() []mutation {
 		},
 		{
 			"earlier-proof", "C14: no earlier proof ends a fence",
-			[]edit{before(outboxPackage+"/follower.go", "select {\n\tcase <-f.proofs.request():",
+			[]edit{before(outboxPackage+"/fence.go", "select {\n\tcase <-f.proofs.request():",
 				"return nil")},
 			unitTest{outboxPackage, "TestRunAndFence"},
 		},

@@ -28,6 +28,19 @@
 //     the tenants and kinds of these rounds, and doubts only those.
 //  4. If all triggers were in order, and no view hides a table without one, t is proven.
 //
+// A fence asks for the next proof early. All fences of a node share at most 25 proofs a second.
+//
+// # Times
+//
+// If a kind has times, step 1 begins with a look. It reads the database's clock, and puts the rows
+// into the outbox whose time lies between the node's last look and this one. The outbox remembers
+// such a span for a while, so the other nodes leave its rows out. Each node has its own last look,
+// so an idle one writes nothing, and a new one has no backlog. If a look cannot name the rows, or
+// does not continue the last one, the node doubts the kinds with times.
+//
+// A read that such a row causes begins after the look, so its now() is past the time. The row
+// revokes each earlier read (C2).
+//
 // # IDs
 //
 // The ID of a row is its transaction's. IDs commit out of order, so the outbox remembers the set of

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -91,7 +90,7 @@ func New(cfg Config) *Follower {
 	f.kinds.Store(new(followed))
 	f.ended.arrived = make(chan struct{}, 1)
 	f.shared.due = make(chan struct{}, 1)
-	f.proofs.wanted, f.proofs.next = make(chan struct{}, 1), make(chan struct{})
+	f.proofs.next = newAttempt()
 	f.relay.limit.Store(maxRows)
 	f.metrics = newMetrics(cfg.Registerer, f)
 	return f
@@ -221,26 +220,6 @@ func (f *Follower) Degraded() (faults []string) {
 		faults = append(faults, n.text)
 	}
 	return faults
-}
-
-var errNoProof = errors.New("the node has no proof of the database's changes")
-
-// Fence waits until the node has handled each change that was committed before the call. It fails
-// at once without a valid proof. Calls share the next proof.
-func (f *Follower) Fence(ctx context.Context) error {
-	start := time.Now()
-	if f.proofs.failure(f.cfg.ProofTTL) != nil {
-		return errNoProof
-	}
-	select {
-	case <-f.proofs.request():
-	case <-time.After(f.cfg.ProofTTL / 3):
-	case <-ctx.Done():
-	}
-	if f.proofs.newest().Before(start) {
-		return errNoProof
-	}
-	return nil
 }
 
 // sharedChanges are the changes of all tenants that are not applied yet. Applying one visits each

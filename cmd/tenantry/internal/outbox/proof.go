@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,9 +21,6 @@ import (
 // without the bus comes before the last one ends.
 func (f *Follower) interval() time.Duration { return f.cfg.ProofTTL / 6 }
 
-// minProofPause bounds the load of proofs that fences ask for.
-const minProofPause = 10 * time.Millisecond
-
 // prover has the state of the steps in the package's documentation. One goroutine uses it.
 type prover struct {
 	*Follower
@@ -35,6 +33,9 @@ type prover struct {
 	catalog catalog
 	// lastLook is nil before the first look, and while no kind has times.
 	lastLook *look
+	pace     pace
+	// busWait is the part of the last attempt that put no load on the database.
+	busWait time.Duration
 }
 
 // busState tells whether a bus has delivered everything between two times.
@@ -53,28 +54,38 @@ func (f *Follower) busState() busState {
 func (p *prover) run(ctx context.Context) {
 	var logged string
 	for {
-		done, start := p.proofs.begin(), time.Now()
+		start := p.proofs.begin()
 		set := p.kinds.Load()
 		err := p.prove(ctx, set)
-		if ctx.Err() != nil {
-			return
-		}
 		if err == nil {
 			p.cfg.Prove(start)
 		}
-		p.proofs.end(start, err)
-		close(done)
+		p.proofs.end(cmp.Or(err, ctx.Err()))
+		if ctx.Err() != nil {
+			return
+		}
 		if len(set.rules) > 0 {
 			logged = p.log(logged)
 		}
+		p.rest(ctx, start)
+	}
+}
 
-		sleep(ctx, minProofPause)
-		select {
-		case <-time.After(p.interval() - time.Since(start)):
-		case <-p.proofs.wanted:
-		case <-ctx.Done():
-			return
-		}
+// rest waits until the proof after the one from start is due, or until a fence may have it.
+func (p *prover) rest(ctx context.Context, start time.Time) {
+	earliest := p.pace.after(start, time.Since(start)-p.busWait)
+	p.busWait = 0
+	interval := p.interval()
+	if !p.proofs.isLikely() { // no fence asks
+		interval = min(interval, setback)
+	}
+	ctx, cancel := context.WithDeadline(ctx, start.Add(interval))
+	defer cancel()
+	_, wanted := p.proofs.wanted()
+	select {
+	case <-wanted:
+		sleep(ctx, time.Until(earliest))
+	case <-ctx.Done():
 	}
 }
 
@@ -202,7 +213,9 @@ func (p *prover) cameOverBus(ctx context.Context, last position) bool {
 	if !isIntact() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.interval())
+	start := time.Now()
+	defer func() { p.busWait = time.Since(start) }()
+	ctx, cancel := p.withBusLimit(ctx)
 	defer cancel()
 	for next := p.handled; next.Round < last.Round; {
 		next.Round++
@@ -222,13 +235,29 @@ func (p *prover) cameOverBus(ctx context.Context, last position) bool {
 
 // fence waits until each connection has handled what the bus has acknowledged.
 func (p *prover) fence(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, p.interval())
+	ctx, cancel := p.withBusLimit(ctx)
 	defer cancel()
 	var g errgroup.Group
 	for conn := range p.bus.Status() {
 		g.Go(func() error { return p.bus.Fence(ctx, conn) })
 	}
 	return g.Wait()
+}
+
+// withBusLimit limits a wait for the bus to the interval, or to busPatience once a fence waits.
+func (p *prover) withBusLimit(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, p.interval())
+	present, next := p.proofs.wanted()
+	go func() {
+		defer cancel()
+		sleep(ctx, busPatience)
+		select {
+		case <-present:
+		case <-next:
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
 }
 
 // recover doubts what the rounds after the handled one have changed. It trusts nothing in Redis.
@@ -252,62 +281,6 @@ func (p *prover) recover(ctx context.Context) error {
 
 // manyChanges is the number of changed tenants that may explain a timeout.
 const manyChanges = 10_000
-
-// proofs has the outcome of the proofs, for those who wait for one or report on them.
-type proofs struct {
-	wanted chan struct{} // capacity 1
-
-	mu     sync.Mutex
-	next   chan struct{} // closed at the end of the next attempt that begins
-	proven time.Time
-	err    error // of the last attempt
-}
-
-// request asks for an attempt, and returns a channel that is closed at its end.
-func (p *proofs) request() <-chan struct{} {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	poke(p.wanted)
-	return p.next
-}
-
-// begin returns the channel of an attempt that begins now.
-func (p *proofs) begin() chan<- struct{} {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	done := p.next
-	p.next = make(chan struct{})
-	return done
-}
-
-func (p *proofs) end(start time.Time, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.err = err; err == nil {
-		p.proven = start
-	}
-}
-
-func (p *proofs) newest() time.Time {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.proven
-}
-
-var errSlow = errors.New("the database has not answered in time, or the relay is behind")
-
-// failure returns why there is no valid proof, or nil.
-func (p *proofs) failure(ttl time.Duration) error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	switch {
-	case time.Since(p.proven) <= ttl:
-		return nil
-	case p.err != nil:
-		return p.err
-	}
-	return errSlow
-}
 
 // endedRounds are the rounds whose end has come over the bus, and that no proof covers yet. Relays
 // may overtake each other.

@@ -7,6 +7,7 @@
 //   - A read is one read-only transaction that sets its own isolation and timeouts, and gives way
 //     to the locks of the application. A connection keeps no state, so a pooler may give each
 //     transaction another one.
+//   - A read is in UTC if a column of its kind's times has no zone.
 //   - Row security is an error, unless the query's [Footprint] shows that it hides no row.
 //   - Tenant and key are parameters with the types of their columns. A row counts only if its own
 //     text spells the name that was asked, because no change would reach another spelling.

@@ -1,0 +1,140 @@
+package outbox
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+var errNoProof = errors.New("the node has no proof of the database's changes")
+
+// Fence waits until the node has handled each commit and each time before the call. Calls share the
+// next proof, and [pace] bounds the proofs. It fails at once if the last attempt has failed, or the
+// present one is stuck.
+func (f *Follower) Fence(ctx context.Context) error {
+	start := time.Now()
+	if !f.proofs.isLikely() {
+		return errNoProof
+	}
+	select {
+	case <-f.proofs.request():
+	case <-time.After(f.cfg.ProofTTL / 3):
+	case <-ctx.Done():
+	}
+	if f.proofs.newest().Before(start) {
+		return errNoProof
+	}
+	return nil
+}
+
+const (
+	// proofSpacing allows 25 proofs a second.
+	proofSpacing = 40 * time.Millisecond
+	// proofCredit lets a lone fence follow another proof at once.
+	proofCredit = 2 * proofSpacing
+	// busPatience limits each wait for the bus while a fence waits. The database knows the rounds too.
+	busPatience = 100 * time.Millisecond
+	// setback is the time after which an attempt counts as stuck, and a failed one is repeated.
+	setback = 500 * time.Millisecond
+)
+
+// pace is a token bucket for the proofs that fences ask for. A proof costs twice its duration, so
+// that a slow database spends at most half of its time on them, and at least proofSpacing.
+type pace struct{ due time.Time }
+
+// after returns the earliest start of the next proof. A regular proof that has not waited for it
+// clears the debt.
+func (p *pace) after(start time.Time, took time.Duration) time.Time {
+	credit := min(max(start.Sub(p.due), 0), proofCredit)
+	p.due = start.Add(max(2*took, proofSpacing) - credit)
+	return p.due
+}
+
+// attempt is one try of a proof.
+type attempt struct {
+	wanted chan struct{} // closed by the first fence that waits for it
+	done   chan struct{} // closed at its end
+}
+
+func newAttempt() attempt { return attempt{make(chan struct{}), make(chan struct{})} }
+
+// proofs has the outcome of the proofs, for those who wait for one or report on them.
+type proofs struct {
+	mu            sync.Mutex
+	present, next attempt
+	began         time.Time // of the present attempt; zero between two
+	proven        time.Time
+	err           error // of the last attempt
+}
+
+// isLikely reports whether a fence can expect a proof soon.
+func (p *proofs) isLikely() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	isStuck := !p.began.IsZero() && time.Since(p.began) > setback
+	return !p.proven.IsZero() && p.err == nil && !isStuck
+}
+
+// request asks for an attempt, and returns a channel that is closed at its end.
+func (p *proofs) request() <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	select {
+	case <-p.next.wanted:
+	default:
+		close(p.next.wanted)
+	}
+	return p.next.done
+}
+
+// wanted returns channels that are closed once a fence waits for these attempts.
+func (p *proofs) wanted() (present, next <-chan struct{}) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.present.wanted, p.next.wanted
+}
+
+// begin begins the next attempt, and returns the time that it may prove.
+func (p *proofs) begin() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.present, p.next = p.next, newAttempt()
+	p.began = time.Now()
+	return p.began
+}
+
+// end ends the present attempt. After a failure, the fences of the next one give up too.
+func (p *proofs) end(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err == nil {
+		p.proven = p.began
+	} else {
+		close(p.next.done)
+		p.next = newAttempt()
+	}
+	p.began, p.err = time.Time{}, err
+	close(p.present.done)
+}
+
+func (p *proofs) newest() time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.proven
+}
+
+var errSlow = errors.New("the database has not answered in time, or the relay is behind")
+
+// failure returns why there is no valid proof, or nil.
+func (p *proofs) failure(ttl time.Duration) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case time.Since(p.proven) <= ttl:
+		return nil
+	case p.err != nil:
+		return p.err
+	}
+	return errSlow
+}

@@ -1,0 +1,126 @@
+package outbox
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// newPacedProver returns a prover without a database, whose attempts call try.
+func newPacedProver(t *testing.T, try func(*prover) error) *prover {
+	p := &prover{Follower: New(Config{ProofTTL: 3 * time.Second})}
+	p.SetBus(new(fakeBus))
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() {
+		for t.Context().Err() == nil {
+			start := p.proofs.begin()
+			p.proofs.end(try(p))
+			p.rest(t.Context(), start)
+		}
+	})
+	return p
+}
+
+// flood calls Fence from many goroutines for a while, and returns how often it failed.
+func flood(ctx context.Context, f *Follower, callers int, d time.Duration) int32 {
+	var running sync.WaitGroup
+	var failed atomic.Int32
+	end := time.Now().Add(d)
+	for range callers {
+		running.Go(func() {
+			for time.Now().Before(end) {
+				if f.Fence(ctx) != nil {
+					failed.Add(1)
+					time.Sleep(time.Millisecond)
+				}
+			}
+		})
+	}
+	running.Wait()
+	return failed.Load()
+}
+
+func expectFence(t *testing.T, p *prover, want error, wait time.Duration) {
+	t.Helper()
+	start := time.Now()
+	if err := p.Fence(t.Context()); !errors.Is(err, want) || time.Since(start) != wait {
+		t.Errorf("the fence returns %v after %v, want %v after %v", err, time.Since(start), want, wait)
+	}
+}
+
+func TestPaceOfProofs(t *testing.T) {
+	for took, want := range map[time.Duration]int32{time.Millisecond: 250, time.Second / 10: 50} {
+		synctest.Test(t, func(t *testing.T) {
+			var proofs atomic.Int32
+			p := newPacedProver(t, func(*prover) error {
+				time.Sleep(took)
+				proofs.Add(1)
+				return nil
+			})
+			time.Sleep(time.Minute + 3*took) // just after a regular proof
+			expectFence(t, p, nil, took)
+			proofs.Store(0)
+			failed := flood(t.Context(), p.Follower, 200, 10*time.Second)
+			if got := proofs.Load(); got < want || got > want+3 || failed > 0 {
+				t.Errorf("%d proofs of %v in 10 s, want %d; %d fences fail", got, took, want, failed)
+			}
+		})
+	}
+}
+
+func TestFenceFailsFast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		results := make(chan error)
+		defer close(results)
+		p := newPacedProver(t, func(*prover) error { return <-results })
+		expectFence(t, p, errNoProof, 0)
+		results <- nil
+		time.Sleep(p.interval() + setback + 1) // the next attempt hangs
+		expectFence(t, p, errNoProof, 0)
+		results <- nil
+		time.Sleep(time.Millisecond)
+		time.AfterFunc(time.Millisecond, func() { results <- errBehind })
+		expectFence(t, p, errNoProof, time.Millisecond)
+		expectFence(t, p, errNoProof, 0)
+	})
+}
+
+func TestFenceCutsTheWaitForALostRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isLost atomic.Bool
+		p := newPacedProver(t, func(p *prover) error {
+			p.since = p.busState()
+			if isLost.Swap(false) && p.cameOverBus(t.Context(), position{Round: 1}) {
+				t.Error("the round has come")
+			}
+			return nil
+		})
+		time.Sleep(time.Millisecond)
+		isLost.Store(true)
+		expectFence(t, p, nil, busPatience)
+		isLost.Store(true)
+		time.Sleep(p.interval() + 2*busPatience) // a regular proof waits for the round
+		expectFence(t, p, nil, 0)
+	})
+}
+
+// TestFloodOfFences has a real database, whose speed can only lower the number of proofs.
+func TestFloodOfFences(t *testing.T) {
+	n := newTimedRig(t).node()
+	var proofs atomic.Int32
+	n.cfg.Prove = func(time.Time) { proofs.Add(1) }
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	start := time.Now()
+	running.Go(func() { _ = n.Run(t.Context()) })
+	flood(t.Context(), n.Follower, 1000, time.Second)
+	got := proofs.Load()
+	if limit := 3 + 25*time.Since(start).Seconds(); float64(got) > limit {
+		t.Errorf("%d proofs, want at most %.0f", got, limit)
+	}
+}
