@@ -89,7 +89,7 @@ func tryRights(format int) string {
 
 // tryLookRights is the same for a look.
 const tryLookRights = `delete from tenantry_outbox.looks where false;
-	insert into tenantry_outbox.looks select * from tenantry_outbox.looks where false;
+	insert into tenantry_outbox.looks select source from tenantry_outbox.looks where false;
 	insert into tenantry_outbox.outbox (source, new_row) select null, null where false`
 
 // tryNaming runs the expressions of a source, and the search for its times, without any row.

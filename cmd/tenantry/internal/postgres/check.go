@@ -101,7 +101,7 @@ type check struct {
 	columns columns
 	// some are the tenants and keys of a few rows.
 	some [][2]string
-	// timed has the columns of times, also those of partitions.
+	// timed has the columns of times, also in each partition.
 	timed []tableColumn
 	found []Finding
 }

@@ -76,7 +76,7 @@ func (n *planNode) isUnion() bool {
 	return n.Type == "Append" || n.Type == "Merge Append" || n.Type == "Recursive Union"
 }
 
-// outputs returns the expressions of a node's rows. A union has those of its first branch.
+// outputs returns the expressions of a node's rows. For a union, its first branch counts.
 func (n *planNode) outputs() []string {
 	if inputs := n.inputs(); n.isUnion() && len(inputs) > 0 {
 		return inputs[0].outputs()

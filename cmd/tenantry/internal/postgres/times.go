@@ -43,7 +43,7 @@ func (q *query) setZone() []statement {
 	return []statement{{sql: sql}}
 }
 
-// times reports the columns of times that are missing, have another type, or lack an index.
+// times reports the columns of times that are missing, have a wrong type, or lack an index.
 func (c *check) times(ctx context.Context, conn *pgconn.PgConn) error {
 	for _, t := range c.kind.Tables() {
 		for _, name := range t.Times {

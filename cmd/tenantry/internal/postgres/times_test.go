@@ -95,7 +95,7 @@ func TestCheckOfTheClock(t *testing.T) {
 			"exists (select from (values (ends > now()), (false)) v(is_on) where is_on)",
 			"exists (select from (select * from terms order by id limit 1) l where l.ends > now())",
 			fmt.Sprintf(union, "select id, ends from terms"),
-			fmt.Sprintf(cte, "as materialized (select * from seats)"),
+			fmt.Sprintf(cte, "as materialized (table seats)"),
 		},
 		"on seats.made": {"ends > now() and made < now()", "is_ahead(made)", "made > 'now'"},
 		"on terms.made": {"exists (select from terms t where t.made > now())"},
