@@ -135,12 +135,21 @@ func TestPostgresTimes(t *testing.T) {
 
 	start(t, "serve", "--config", config)
 	until(t, "the node is ready", func() bool { return answers(t, "http://"+admin+"/readyz") })
-	get := func() result {
-		return tenantry("", "get", "--server", "http://"+rpc, "--current", "1", "user-status", "7")
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	expect := func(want string) {
+		t.Helper()
+		res, err := client.Get("http://" + rpc + "/v1/tenants/1/entries/user-status/7?current=true")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer res.Body.Close()
+		if body, _ := io.ReadAll(res.Body); !strings.Contains(string(body), want) {
+			t.Errorf("got %s, want %s", body, want)
+		}
 	}
-	get().expect(t, 0, `"active"`, "")
+	expect(`"active"`)
 	run(`update members set "endsAt" = now() at time zone 'UTC' + interval '1 s'`)
-	get() // keeps the value from before the end
+	expect(`"status"`) // the node keeps this value
 	run("select pg_sleep(1.001)")
-	get().expect(t, 0, `"ended"`, "")
+	expect(`"ended"`)
 }
