@@ -20,12 +20,12 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 
-// guideFile returns a file of docs/postgres.md, by its first line.
-func guideFile(b *testing.B, first string) string {
-	page, err := os.ReadFile("../../../docs/postgres.md")
+// manualBlock returns the rest of a code block in the manual, by its first line.
+func manualBlock(tb testing.TB, file, first string) string {
+	page, err := os.ReadFile("../../../docs/" + file)
 	_, rest, found := strings.Cut(string(page), "\n"+first+"\n")
 	if err != nil || !found {
-		b.Fatalf("the guide has no %s: %v", first, err)
+		tb.Fatalf("%s has no %s: %v", file, first, err)
 	}
 	text, _, _ := strings.Cut(rest, "```")
 	return text
@@ -35,23 +35,24 @@ func guideFile(b *testing.B, first string) string {
 type guideDatabase struct {
 	*pgxpool.Pool
 
-	b       *testing.B
+	b       testing.TB
 	server  *postgrestest.Server
 	config  string
 	members int // of each organization
 }
 
 // newGuideDatabase fills the tables. Each member is active, and may run both operations.
-func newGuideDatabase(b *testing.B, orgs, members int) *guideDatabase {
+func newGuideDatabase(b testing.TB, orgs, members int, settings ...string) *guideDatabase {
 	d := &guideDatabase{
-		b: b, server: postgrestest.New(b), config: guideFile(b, "# tenantry.yaml"), members: members,
+		b: b, server: postgrestest.New(b, settings...), members: members,
+		config: manualBlock(b, "postgres.md", "# tenantry.yaml"),
 	}
 	var err error
 	if d.Pool, err = pgxpool.New(b.Context(), d.server.URL("postgres", "postgres")); err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(d.Close)
-	d.exec(guideFile(b, "-- schema.sql"))
+	d.exec(manualBlock(b, "postgres.md", "-- schema.sql"))
 	d.exec(fmt.Sprintf(`
 		create role tenantry login password '%s';
 		truncate orgs cascade;
