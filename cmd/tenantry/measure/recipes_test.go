@@ -1,0 +1,149 @@
+package measure
+
+import (
+	"maps"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"go.yaml.in/yaml/v3"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+)
+
+// recipe is a node with a recipe of the manual. Organization 1 has one member, whose ID is 1.
+type recipe struct {
+	*guideDatabase
+
+	t    *testing.T
+	node decider
+}
+
+// startRecipe adds a recipe's SQL, its kind, and more settings to the guide.
+func startRecipe(t *testing.T, sql, kind, settings string) recipe {
+	d := newGuideDatabase(t, 1, 1)
+	d.exec(manualBlock(t, "recipes.md", "-- "+sql))
+	decode := func(text string) (m map[string]any) {
+		if err := yaml.Unmarshal([]byte(text), &m); err != nil {
+			t.Fatal(err)
+		}
+		return m
+	}
+	config := decode(d.config + settings)
+	kinds, _ := config["kinds"].(map[string]any)
+	overrides, _ := kinds["overrides"].(map[string]any)
+	maps.Copy(overrides, decode(kind+":\n"+manualBlock(t, "recipes.md", "    "+kind+":")))
+	text, err := yaml.Marshal(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.config = string(text)
+	n := d.startNodes(1)[0]
+	out, err := exec.Command(tenantry(t), "postgres", "check", n.configFile).CombinedOutput()
+	if err != nil || string(out) != n.configFile+": the database fits the kinds\n" {
+		t.Errorf("postgres check: %v\n%s", err, out)
+	}
+	return recipe{d, t, newDecider(t, n)}
+}
+
+func (r recipe) ask(operation string) *tenantryv1.AuthorizeResponse {
+	r.t.Helper()
+	res, err := r.node.Authorize(r.t.Context(), &tenantryv1.AuthorizeRequest{
+		Tenant: "1", UserId: "1", Operation: operation, Current: true,
+		SkipCredits: operation == "members.invite",
+	})
+	if err != nil {
+		r.t.Error(err)
+	}
+	return res
+}
+
+// endAll lets the rows of a table end without a write. Until then, it keeps an operation's inputs
+// in the node's memory.
+func (r recipe) endAll(table, operation string) {
+	r.exec("update " + table + " set ends_at = now() + interval '1 second'")
+	until(r.t, "the rows have ended", func() (hasEnded bool) {
+		r.ask(operation)
+		row := r.QueryRow(r.t.Context(), "select max(ends_at) < now() from "+table)
+		return row.Scan(&hasEnded) == nil && hasEnded
+	})
+}
+
+func TestRecipeHolds(t *testing.T) {
+	const operation = "crm.leads.create"
+	r := startRecipe(t, "holds.sql", "credit-balance", "")
+	expect := func(isAllowed bool, credits string) {
+		t.Helper()
+		got := r.ask(operation)
+		if got.GetAllowed() != isAllowed || got.GetAvailableCredits() != credits {
+			t.Errorf("got %v, want %t with %s credits", got, isAllowed, credits)
+		}
+	}
+	r.exec("update members set credits = 500; update prices set cost = 75")
+
+	holds := make([]int64, 20)
+	var checked, reserved sync.WaitGroup
+	checked.Add(len(holds))
+	for i := range holds {
+		reserved.Go(func() {
+			conn, err := pgx.Connect(t.Context(), r.server.URL("postgres", "postgres"))
+			expect(true, "500")
+			checked.Done()
+			checked.Wait()
+			if err == nil {
+				defer conn.Close(t.Context())
+				// The sleep delays the commit, so that the transactions overlap.
+				const reserve = "select coalesce(reserve(1, 75, '5 minutes'), 0), pg_sleep(0.02)"
+				err = conn.QueryRow(t.Context(), reserve).Scan(&holds[i], nil)
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	reserved.Wait()
+	holds = slices.DeleteFunc(holds, func(id int64) bool { return id == 0 })
+	if len(holds) != 6 {
+		t.Fatalf("%d requests passed, want 6", len(holds))
+	}
+	expect(false, "50")
+	r.exec("select settle($1), settle($1)", holds[0])
+	expect(false, "50")
+
+	r.endAll("holds", operation)
+	expect(true, "425")
+	r.exec("select settle($1)", holds[1])
+	r.exec("select reserve(1, 425, '5 minutes')")
+	expect(false, "0")
+}
+
+func TestRecipeSeats(t *testing.T) {
+	const operation = "members.invite"
+	r := startRecipe(t, "seats.sql", "plan", "decisions: {plan: true}")
+	for _, step := range []struct{ sql, reason string }{
+		{"insert into permissions values (1, 'members.invite')", ""},
+		{"insert into members values (2, 1, 'active', 0)", ""},
+		{"insert into invitations values (1, 'ann', now() + interval '7 days')", "not_in_plan"},
+		{"update orgs set seats = 4", ""},
+		{"insert into members values (3, 1, 'active', 0)", "not_in_plan"},
+		{"update members set status = 'suspended' where id = 3", ""},
+		{"update orgs set seats = 3", "not_in_plan"},
+	} {
+		r.exec(step.sql)
+		got := r.ask(operation)
+		reason, _, _ := strings.Cut(strings.Join(got.GetReasons(), ""), ":")
+		if reason != step.reason {
+			t.Errorf("after %s: got %v, want the reason %q", step.sql, got, step.reason)
+		}
+	}
+	if got := r.ask("crm.leads.read"); !got.GetAllowed() {
+		t.Errorf("another operation: %v", got)
+	}
+	r.endAll("invitations", operation)
+	if got := r.ask(operation); !got.GetAllowed() {
+		t.Errorf("after the end of the invitation: %v", got)
+	}
+}
