@@ -200,7 +200,8 @@ func (s *Service) DecideForPeer(ctx context.Context, read *tenantryv1.PeerRead,
 			return d, err
 		}
 	}
-	if q.Bounds, err = dispatch.ParsePeerBounds(read); err != nil {
+	q.Bounds, err = dispatch.ParsePeerBounds(read)
+	if err != nil {
 		return d, err
 	}
 	if noWait {

@@ -184,7 +184,8 @@ func TestDefinitionIsStable(t *testing.T) {
 		}},
 		{"saas", "{}", map[string]uint64{ // as in 0.3.0
 			"role": 0x14a1f802f2aea221, "user-status": 0x3a77ceee05c497ae,
-			"credit-balance": 0xb22d3d933b1904e0, "plan": 0xafa0ba0c84e82284,
+			"credit-balance": 0xb22d3d933b1904e0,
+			"plan":           0xcd6f57c6b083caad, // the plans of 0.3.0 lack except
 		}},
 		{"crm-live", "{}", map[string]uint64{
 			"user-status": 0xcdfcfa5ce30a1ea3, "credit-balance": 0x8402f2eb4f57a802,

@@ -50,10 +50,16 @@ overrides:
       sets: >-
         type(event.data.permissions) == list
         && event.data.permissions.all(p, type(p) == string)
-      value: {permissions: event.data.permissions}
+      value:
+        permissions: event.data.permissions
+        except: >-
+          has(event.data) && has(event.data.except) && event.data.except != null
+          ? event.data.except : []
     document:
       version: doc.version
       valid: type(doc.permissions) == list && doc.permissions.all(p, type(p) == string)
-      value: {permissions: doc.permissions}
+      value:
+        permissions: doc.permissions
+        except: "has(doc.except) && doc.except != null ? doc.except : []"
     origin: {one: "/api/tenants/{tenant}/plan"}
     ttl: 1h
