@@ -35,7 +35,13 @@ func (n *Node) prepareCurrent(ctx context.Context, t *tenant, k *cache.Kind,
 	o.Current = o.Current.Add(time.Nanosecond)
 	time.Sleep(min(time.Until(o.Current), time.Nanosecond))
 
-	o.Fenced = t != nil && n.awaitProof(ctx, t, k, o.Current) == nil
+	patience := proofPatience
+	if o.NeedsProof { // the origin is no way out
+		patience *= 2
+	}
+	waiting, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	o.Fenced = t != nil && n.awaitProof(waiting, t, k, o.Current) == nil
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -48,8 +54,6 @@ func (n *Node) prepareCurrent(ctx context.Context, t *tenant, k *cache.Kind,
 
 // awaitProof waits until the node has handled each change of a kind that precedes a time.
 func (n *Node) awaitProof(ctx context.Context, t *tenant, k *cache.Kind, before time.Time) error {
-	ctx, cancel := context.WithTimeout(ctx, proofPatience)
-	defer cancel()
 	switch {
 	case k.NoEvents, k.Class == cache.OnDemand:
 		return errNoProof
