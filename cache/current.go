@@ -43,21 +43,30 @@ func (m *miss) isCurrentDispute(f *flight) bool {
 	return e.Source == table.FromEvent && missedNone && isLast
 }
 
-// mayLackEvent reports whether an event has left an entry as it was, until a recheck. No fence
-// covers such an entry. An event with a lower version may announce a recreated row. After any
-// other, the node may have read a replica just too early. Callers hold no lock.
+// mayLackEvent reports whether an event has left an entry as it was. No fence covers such an entry
+// until its recheck. Callers hold no lock.
 func (s *store) mayLackEvent(key string) bool {
 	e := s.table.Get(key)
-	if !e.AwaitsRecheck() || e.Next == due.Rollback || !e.Is(table.Trusted, table.Provisional) {
+	return e.AwaitsRecheck() && (s.ignoresEvent(e) || s.wasReadTooEarly(e))
+}
+
+// ignoresEvent reports whether an entry has had an event with a lower version, which may announce a
+// recreated row.
+func (s *store) ignoresEvent(e *entry) bool {
+	if e.Next != due.Recheck || !e.Is(table.Trusted, table.Provisional) {
 		return false
 	}
+	at, _ := s.claims.lastEvent(e.Key())
+	return at >= e.Verified
+}
+
+// wasReadTooEarly reports whether a read just after an event has found no change. A replica may
+// have it by now.
+func (s *store) wasReadTooEarly(e *entry) bool {
 	s.tenant.mu.Lock()
 	defer s.tenant.mu.Unlock()
-	if at, _ := s.claims.lastEvent(key); at >= e.Verified {
-		return true
-	}
-	c, r := s.claims.get(key), resultOf(e)
-	if c == nil || e.Verified >= s.lag().CaughtUp(c.At) {
+	c, r := s.claims.get(e.Key()), resultOf(e)
+	if c == nil || !isFromOrigin(e) || e.Verified >= s.lag().CaughtUp(c.At) {
 		return false
 	}
 	verdict := s.lag().Judge(&c.Claim, new(r.seen()))

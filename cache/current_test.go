@@ -55,6 +55,19 @@ func TestCurrentShowsARecreatedRow(t *testing.T) {
 	})
 }
 
+func TestCurrentShowsARecreatedRowAfterAnImport(t *testing.T) {
+	inPairBubble(t, nil, func(from, to *fixture) {
+		from.origin.put("cost", "a", doc("old", 5))
+		from.load()
+		to.origin.put("cost", "a", doc("new", 1))
+		from.set("a", "new", 1)
+		to.importFrom(from)
+		if a, err := to.read(to.cost, "a", current(true)); string(a.Value) != "new" {
+			to.Errorf("got %s", describe(a, err))
+		}
+	})
+}
+
 func TestCurrentIsNoLaterThanAReplica(t *testing.T) {
 	withCost(t, nil, func(f *fixture) {
 		f.invalidate(f.cost, "a", 0)

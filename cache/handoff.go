@@ -242,7 +242,7 @@ func exportEntry(s *store, e *entry, now instant) ExportedEntry {
 		Lag: time.Duration(e.Lag) * time.Millisecond, ExpiresIn: max(0, e.Expires.Sub(now)),
 		Version: e.Version, Versioned: e.Versioned, Floor: e.Floor,
 		Provisional: e.IsUnconfirmed(), FromEvent: e.Source == table.FromEvent,
-		Invalidated: !e.IsValid(), Unsettled: mayLag, Current: current,
+		Invalidated: !e.IsValid(), Unsettled: mayLag, Current: current && !s.ignoresEvent(e),
 	}
 	if e.Absent {
 		x.Form = FormAbsent

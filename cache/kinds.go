@@ -68,6 +68,8 @@ type Kind struct {
 	// Relayed marks a kind whose changes come from the outbox of a database. [Cache.ProveCommits]
 	// gives its proofs, and a doubt of a bus connection does not concern it.
 	Relayed bool
+	// HasTopics marks a kind with events on the bus. It matters only for a Relayed one.
+	HasTopics bool
 	// Definition is a hash of the topics, expressions, and origin of the kind. Nodes exchange
 	// entries only if their definitions are equal.
 	Definition uint64

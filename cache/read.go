@@ -98,7 +98,8 @@ type ReadOptions struct {
 	// Fenced says that each of those changes has been applied, or has caused a doubt. A node sets it.
 	// Otherwise only a later origin read counts.
 	Fenced bool
-	// NeedsProof tells a node to fail a Current read that it cannot fence.
+	// NeedsProof tells a node to fail a Current read that it cannot fence. It waits as long as
+	// the context lasts, and reads a kind without events as usual.
 	NeedsProof bool
 }
 

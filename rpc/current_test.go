@@ -154,3 +154,26 @@ func TestCurrentAtAnOlderOwner(t *testing.T) {
 		}
 	})
 }
+
+// holdingNode has activated every tenant.
+type holdingNode struct{ rpc.Node }
+
+func (holdingNode) Holds(string) bool { return true }
+
+func TestConfirmedNoReadsAnOnDemandKindOnce(t *testing.T) {
+	h := serve(t, func(c *rpc.Config) {
+		c.Node = holdingNode{c.Node}
+		c.ConfirmNo = func() bool { return true }
+	})
+	seedAuthorize(h.node)
+	h.node.Set("t", "credit-balance", "ann",
+		cache.Answer{Value: []byte(`{"availableCredits":0}`), Source: cache.SourceOrigin})
+	h.get(t, "/api/credits/check/crm.leads.create?userId=ann", "X-Tenant-Id", "t")
+	reads := make(map[string]int)
+	for _, r := range h.node.Reads() {
+		reads[r.Kind]++
+	}
+	if reads["credit-config"] != 2 || reads["credit-balance"] != 1 {
+		t.Errorf("got the reads %v", reads)
+	}
+}

@@ -13,12 +13,9 @@ import (
 
 // This file gets the proofs for current reads (C16).
 
-const (
-	// proofPatience is how long a current read waits for its proof. Most origins answer sooner.
-	proofPatience = 250 * time.Millisecond
-	// Current reads cause at most fencesPerSecond on a connection of the bus, after a burst.
-	fencesPerSecond, fenceBurst = 50, 10
-)
+// proofPatience is how long a request waits for its proofs. A missing sequence number can hold up
+// two fences in a row for 200 ms each.
+const proofPatience = 500 * time.Millisecond
 
 // errNoProof is the error for [cache.ReadOptions.NeedsProof].
 var errNoProof = errors.New("no proof covers the kind")
@@ -35,13 +32,7 @@ func (n *Node) prepareCurrent(ctx context.Context, t *tenant, k *cache.Kind,
 	o.Current = o.Current.Add(time.Nanosecond)
 	time.Sleep(min(time.Until(o.Current), time.Nanosecond))
 
-	patience := proofPatience
-	if o.NeedsProof { // the origin is no way out
-		patience *= 2
-	}
-	waiting, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	o.Fenced = t != nil && n.awaitProof(waiting, t, k, o.Current) == nil
+	o.Fenced = t != nil && n.awaitProof(ctx, t, k, o) == nil
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -52,15 +43,31 @@ func (n *Node) prepareCurrent(ctx context.Context, t *tenant, k *cache.Kind,
 	return nil
 }
 
-// awaitProof waits until the node has handled each change of a kind that precedes a time.
-func (n *Node) awaitProof(ctx context.Context, t *tenant, k *cache.Kind, before time.Time) error {
-	switch {
-	case k.NoEvents, k.Class == cache.OnDemand:
+// awaitProof waits until the node has handled each change of a kind before a current read.
+func (n *Node) awaitProof(ctx context.Context, t *tenant, k *cache.Kind,
+	o *cache.ReadOptions) error {
+	if k.NoEvents || k.Class == cache.OnDemand {
 		return errNoProof
-	case k.Relayed: // the outbox shares and paces its proofs
-		return n.commits.ensure(ctx, before, n.fenceCommits)
 	}
-	return t.conn.fences.await(ctx, t.conn, before)
+	// Anybody can cause a no, so its second try opens no connection. It has its own deadline.
+	events := t.conn.fences
+	if !o.NeedsProof {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, o.Current.Add(proofPatience))
+		defer cancel()
+		events = t.conn.proofs
+	}
+	if !k.Relayed {
+		return events.await(ctx, o.Current)
+	}
+
+	// The outbox replaces the heartbeat (C14), so a bus that is down does not matter.
+	if k.HasTopics && !o.NeedsProof && t.conn.canFence() {
+		if err := t.conn.fences.await(ctx, o.Current); err != nil {
+			return err
+		}
+	}
+	return n.commits.ensure(ctx, o.Current, n.fenceCommits) // the outbox shares and paces them
 }
 
 // lastFence is the start of the newest fence that has passed.
@@ -85,55 +92,79 @@ func (l *lastFence) ensure(ctx context.Context, t time.Time,
 	if err := fence(ctx); err != nil {
 		return err
 	}
+	l.note(start)
+	return nil
+}
+
+func (l *lastFence) note(start time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if start.After(l.start) {
 		l.start = start
 	}
+}
+
+// A [sharedFences] runs at most fencesPerSecond, after a burst.
+const fencesPerSecond, fenceBurst = 50, 10
+
+// sharedFences runs the fences of a connection for all current reads. It has its own goroutine, so
+// that a slow fence still counts after its first caller has left.
+type sharedFences struct {
+	conn   *busConn
+	fence  func(ctx context.Context, conn int) error
+	last   lastFence
+	wanted chan struct{} // capacity 1
+
+	mu   sync.Mutex
+	next chan struct{} // closed at the end of the next fence; nil if nobody waits for it
+}
+
+func newSharedFences(c *busConn, fence func(context.Context, int) error) *sharedFences {
+	return &sharedFences{conn: c, fence: fence, wanted: make(chan struct{}, 1)}
+}
+
+// await waits for a fence that begins after a time.
+func (f *sharedFences) await(ctx context.Context, t time.Time) error {
+	if !f.last.covers(t) && f.conn.canFence() {
+		select {
+		case <-f.request():
+		case <-ctx.Done():
+		}
+	}
+	if !f.last.covers(t) {
+		return errNoProof
+	}
 	return nil
 }
 
-// sharedFences lets the current reads of a connection take turns at its fence. One fence covers
-// all that wait at its start.
-type sharedFences struct {
-	last lastFence
-	turn chan struct{} // capacity 1
-	pace *rate.Limiter
+func (f *sharedFences) request() <-chan struct{} {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.next == nil {
+		f.next = make(chan struct{})
+		f.wanted <- struct{}{} // run has emptied it before it took the last channel
+	}
+	return f.next
 }
 
-func newSharedFences() *sharedFences {
-	return &sharedFences{
-		turn: make(chan struct{}, 1), pace: rate.NewLimiter(fencesPerSecond, fenceBurst),
-	}
-}
+func (f *sharedFences) run(ctx context.Context) {
+	pace := rate.NewLimiter(fencesPerSecond, fenceBurst)
+	for pace.Wait(ctx) == nil {
+		select {
+		case <-f.wanted:
+		case <-ctx.Done():
+			return
+		}
+		f.mu.Lock()
+		done := f.next
+		f.next = nil
+		f.mu.Unlock()
 
-func (f *sharedFences) await(ctx context.Context, c *busConn, before time.Time) error {
-	if f.last.covers(before) {
-		return nil
+		start := time.Now()
+		err := f.fence(ctx, f.conn.number)
+		if err == nil && f.conn.canFence() { // its own heartbeat may have found a replica
+			f.last.note(start)
+		}
+		close(done)
 	}
-	if status := c.status(); !status.Live || status.Replicated {
-		return errNoProof
-	}
-	select {
-	case f.turn <- struct{}{}:
-		defer func() { <-f.turn }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	if f.last.covers(before) {
-		return nil
-	}
-	if err := f.pace.Wait(ctx); err != nil {
-		return err
-	}
-	return f.last.ensure(ctx, before, c.fenceStrictly)
-}
-
-// fenceStrictly is a fence that fails if its own heartbeat has found a replica.
-func (c *busConn) fenceStrictly(ctx context.Context) error {
-	err := c.fence(ctx)
-	if err == nil && c.isReplicated() {
-		return errNoProof
-	}
-	return err
 }

@@ -51,6 +51,7 @@
 //	runReleaser     hands over tenants that this node no longer owns
 //	queue.process   2 workers for imports, 32 for missing lists, 64 that wait for a leader
 //	runReconciler   scans all tenants each second, and skips those that rest
+//	sharedFences    two for each connection of the bus; they rest without current reads
 //
 // Calls to several nodes and the lists of a tenant run in goroutines that end with them. The bus
 // calls the methods of [subscriber.Handler]. They never wait.

@@ -31,16 +31,25 @@ type bus interface {
 	Fence(ctx context.Context, conn int) error
 }
 
+// prover is a bus with a stronger fence; see [subscriber.Subscriber.Prove].
+type prover interface {
+	Prove(ctx context.Context, conn int) error
+}
+
+var _ prover = (*subscriber.Subscriber)(nil)
+
 // busConn is one connection of the bus, with the generation that its tenants share.
 type busConn struct {
 	*cache.BusState
 
 	bus    bus
 	number int
-	fences *sharedFences
 	marks  marks
 	census census
-	proof  atomic.Int64 // when the newest proof was sent, by [Node.Now]; 0: none since a doubt
+	// Current reads share these. Only proofs notice a switched address.
+	fences, proofs *sharedFences
+
+	proof atomic.Int64 // when the newest proof was sent, by [Node.Now]; 0: none since a doubt
 	// progressAt is when the last proof became void, or the last tenant was confirmed since.
 	progressAt atomic.Int64
 }
@@ -72,6 +81,12 @@ func (c *busConn) fence(ctx context.Context) error { return c.bus.Fence(ctx, c.n
 // isReplicated reports whether events may arrive through another server than the one that
 // answers a fence, as at a replica. A fence then proves too little.
 func (c *busConn) isReplicated() bool { return c.status().Replicated }
+
+// canFence reports whether a fence would cover all that the bus has acknowledged.
+func (c *busConn) canFence() bool {
+	status := c.status()
+	return status.Live && !status.Replicated
+}
 
 func (c *busConn) status() subscriber.ConnStatus { return c.bus.Status()[c.number] }
 

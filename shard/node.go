@@ -155,10 +155,14 @@ func New(cfg Config) *Node {
 // the first read.
 func (n *Node) SetBus(b bus) {
 	n.bus = b
+	prove := b.Fence
+	if p, ok := b.(prover); ok {
+		prove = p.Prove
+	}
 	for i := range b.Status() {
-		n.conns = append(n.conns, &busConn{
-			BusState: n.cache.NewBusState(), bus: b, number: i, fences: newSharedFences(),
-		})
+		c := &busConn{BusState: n.cache.NewBusState(), bus: b, number: i}
+		c.fences, c.proofs = newSharedFences(c, b.Fence), newSharedFences(c, prove)
+		n.conns = append(n.conns, c)
 	}
 }
 
@@ -212,6 +216,10 @@ func (n *Node) Run(ctx context.Context) error {
 		running.Go(func() { n.followMembers(ctx, n.viewChanged) })
 		running.Go(func() { n.runAnnouncer(ctx) })
 		running.Go(func() { n.runReleaser(ctx) })
+	}
+	for _, c := range n.conns {
+		running.Go(func() { c.fences.run(ctx) })
+		running.Go(func() { c.proofs.run(ctx) })
 	}
 	n.activatePreloaded()
 	for range importWorkers {

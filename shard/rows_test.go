@@ -45,6 +45,24 @@ func TestRelayedKindNeedsProofOfCommits(t *testing.T) {
 	}, withRelayedRoles, withoutLag)
 }
 
+// An event may announce what no table holds.
+func TestCurrentReadOfARelayedKindWaitsForItsEvents(t *testing.T) {
+	cfg := Config{FenceCommits: func(context.Context) error { return nil }}
+	testNode(t, cfg, func(f *fixture) {
+		f.readLists("t")
+		f.waitProven(10)
+		f.origin.value = "2"
+		f.bus.call(func() {
+			time.Sleep(30 * time.Millisecond)
+			f.node.ItemsChanged("t", "role", []string{"a"})
+		})
+		a, err := f.node.Read(f.Context(), "t", "role", "a", cache.ReadOptions{Current: time.Now()})
+		if err != nil || string(a.Value) != "2" {
+			f.Errorf("got %s, %v", a.Value, err)
+		}
+	}, withRelayedRoles, func(c *cache.Config) { c.Kinds[1].HasTopics = true })
+}
+
 func TestReconnectReadsOnlyChangedTenants(t *testing.T) {
 	testNode(t, Config{}, func(f *fixture) {
 		f.readLists("changed")

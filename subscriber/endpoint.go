@@ -79,13 +79,32 @@ func (l *endpointLink) Beat(ctx context.Context, b beat) (serverState, error) {
 		l.slow.Store(&ended)
 	}
 	if state.published {
-		state.provesUntil = l.checked.Load().Add(l.cfg.DialInterval - l.cfg.Heartbeat)
+		state.provesUntil = l.provesUntil()
 	}
 	if failure := l.failure.Load(); failure != nil {
 		state.weaken(fmt.Errorf("cannot open a new connection, so a switched address stays unnoticed; "+
 			"check the password, maxclients, and redis.dial_interval: %w", *failure))
 	}
 	return state, err
+}
+
+func (l *endpointLink) provesUntil() time.Time {
+	return l.checked.Load().Add(l.cfg.DialInterval - l.cfg.Heartbeat)
+}
+
+// noteCheck records the start of a check. Checks may overtake each other.
+func (l *endpointLink) noteCheck(began time.Time) {
+	for {
+		last := l.checked.Load()
+		if last.After(began) || l.checked.CompareAndSwap(last, &began) {
+			return
+		}
+	}
+}
+
+// firstCheckTimeout ends a check just before the last proof ends.
+func (c *Config) firstCheckTimeout() time.Duration {
+	return c.ProofTTL - c.Heartbeat - c.patience()/2
 }
 
 // addressCheck is a beat of an attachment that takes a new connection.
@@ -103,9 +122,8 @@ func (s *Subscriber) watchAddress(ctx context.Context) {
 	for {
 		select {
 		case <-tick.C:
-			// The first timeout comes just before the last proof ends. Further ones must keep pace.
-			timeout := s.cfg.ProofTTL - s.cfg.Heartbeat - s.cfg.patience()/2
-			if timedOut {
+			timeout := s.cfg.firstCheckTimeout()
+			if timedOut { // further ones must keep pace with the proofs
 				timeout = (s.cfg.ProofTTL - s.cfg.Heartbeat) / 2
 			}
 			timedOut = s.checkAddress(ctx, timeout)
@@ -145,7 +163,7 @@ func (s *Subscriber) checkAddress(ctx context.Context, timeout time.Duration) (t
 		case took >= timeout && (wokeLate || !c.link.wasQuickSince(began)):
 		default:
 			timedOut = took >= timeout
-			c.link.checked.Store(&began)
+			c.link.noteCheck(began)
 			poke(c.attachment.echoDue) // its own beat gives the proof
 		}
 	}
@@ -170,10 +188,10 @@ func (s *Subscriber) beginChecks(now time.Time) (checks []addressCheck) {
 		switch {
 		case !ok:
 		case attachment.pingProof.Load() != nil: // the server does not permit beats, but may do so later
-			link.checked.Store(&now)
+			link.noteCheck(now)
 		case attachment.beatState.Load() == beatSubscribed:
 			check := addressCheck{attachment, link, token()}
-			returned := func() { link.checked.Store(&now) }
+			returned := func() { link.noteCheck(now) }
 			attachment.beats.add(check.token, echo{sent: now, onReturn: returned})
 			checks = append(checks, check)
 		}

@@ -88,6 +88,25 @@ func TestRedisFencesOpenNoConnections(t *testing.T) {
 	}
 }
 
+func TestRedisProveNoticesASwitch(t *testing.T) {
+	t.Parallel()
+	for interval, wantsProof := range map[time.Duration]bool{0: false, 2 * time.Hour: true} {
+		e := startEndpoint(t, redistest.Start(t))
+		cfg := config(e.addr)
+		cfg.Heartbeat, cfg.ProofTTL, cfg.DialInterval = time.Hour, 2*time.Hour, interval
+		h := newHandler()
+		s := startSubscriber(t, cfg, h)
+		h.awaitLine(t, "proof")
+		for range 15 {
+			must(t, s.Prove(t.Context(), 0))
+		}
+		e.target.Store(redistest.Start(t))
+		if err := s.Prove(t.Context(), 0); (err == nil) != wantsProof {
+			t.Errorf("dial interval %v: got %v after the switch", interval, err)
+		}
+	}
+}
+
 func TestRedisDialsOnceForAllConnections(t *testing.T) {
 	t.Parallel()
 	for _, interval := range []time.Duration{0, time.Second} {

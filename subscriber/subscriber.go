@@ -28,6 +28,7 @@ type Subscriber struct {
 	// attachments has a unit for each attachment, so that Replace can wait for the end of all.
 	attachments *semaphore.Weighted
 	locator     locator
+	extraChecks extraChecks
 	// deniedLines limits the log lines about denied tenants, whose names come from clients.
 	deniedLines rate.Sometimes
 
@@ -48,7 +49,7 @@ func New(cfg Config, kinds Kinds, h Handler, logger *slog.Logger,
 	s := &Subscriber{
 		cfg: cfg, names: cfg.naming(), created: time.Now(), log: logger,
 		attachments: semaphore.NewWeighted(maxConnections), locator: newLocator(cfg),
-		deniedLines: rate.Sometimes{First: 10, Interval: time.Second},
+		deniedLines: rate.Sometimes{First: 10, Interval: time.Second}, extraChecks: newExtraChecks(),
 		unsentNotes: make(chan string, maxUnsentNotes), unreadNotes: make(chan string, maxUnreadNotes),
 	}
 	s.handler = s.adapt(h)

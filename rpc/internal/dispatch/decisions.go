@@ -16,6 +16,12 @@ func (d *Dispatcher) HasTenant(tenant string) bool { return d.finder.hasTenant(t
 // IsActive reports whether a tenant is active on this node.
 func (d *Dispatcher) IsActive(tenant string) bool { return d.node.Holds(tenant) }
 
+// Caches reports whether nodes keep the entries of a kind.
+func (d *Dispatcher) Caches(kind string) bool {
+	_, ok := d.node.Definition(kind)
+	return ok
+}
+
 // Input is an entry that a decision depends on, or the error of its read.
 type Input struct {
 	Result
@@ -81,7 +87,7 @@ func (d *Dispatcher) Combine(inputs []Input, withToken bool) (c CombinedFreshnes
 		}
 		d.answers.countEntry(&in.Answer)
 		c.add(in.State, in.Source, in.Age)
-		c.isCurrent = in.isCurrent
+		c.isCurrent = c.isCurrent || in.isCurrent
 		if in.Remote != nil {
 			c.Node, c.epoch = in.Remote.Node, in.Remote.Epoch
 		}

@@ -2,12 +2,15 @@ package entitlement
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/rpc/internal/dispatch"
+	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
 // The request after a payment does not know that it follows one. So with decisions.confirm_no, the
@@ -23,10 +26,16 @@ func (s *Service) confirmsNo(q *Question) bool {
 
 // decideHere decides on this node, and confirms a no. It asks the owners for inputs only with
 // mayForward.
-func (s *Service) decideHere(ctx context.Context, q *Question, mayForward bool) (Decision, error) {
-	arrival := time.Now() // the origin reads of the first try count for the second
-	first, err := s.decideFromReads(ctx, q, mayForward)
-	if err != nil || first.Allowed() || !s.confirmsNo(q) {
+func (s *Service) decideHere(ctx context.Context, asked *Question,
+	mayForward bool) (Decision, error) {
+	if !s.confirmsNo(asked) {
+		return s.decideFromReads(ctx, asked, mayForward)
+	}
+	// The origin reads of the first try count for the second.
+	q, arrival := *asked, time.Now()
+	q.onDemand = new(sync.Map)
+	first, err := s.decideFromReads(ctx, &q, mayForward)
+	if err != nil || first.Allowed() {
 		return first, err
 	}
 	if first.isDisputed || first.Freshness.State == cache.Stale || !s.dispatcher.IsActive(q.Tenant) {
@@ -36,11 +45,10 @@ func (s *Service) decideHere(ctx context.Context, q *Question, mayForward bool) 
 
 	ctx, cancel := context.WithTimeout(ctx, patienceWithin(ctx))
 	defer cancel()
-	again := *q
-	again.Bounds = q.Bounds.ForConfirmation(arrival)
-	second, err := s.decideFromReads(ctx, &again, false)
+	q.Bounds = q.Bounds.ForConfirmation(arrival)
+	second, err := s.decideFromReads(ctx, &q, false)
 	switch {
-	case err != nil:
+	case err != nil, second.Freshness.State == cache.Stale: // a kind without events can be
 		s.secondTries.failed.Inc()
 		return first, nil //nolint:nilerr // the first no stands
 	case second.Allowed():
@@ -52,6 +60,21 @@ func (s *Service) decideHere(ctx context.Context, q *Question, mayForward bool) 
 		second.Freshness.Source = cache.SourceOrigin
 	}
 	return second, nil
+}
+
+// readOnce keeps the inputs of on-demand kinds by key, because no cache does.
+func (s *Service) readOnce(kept *sync.Map, read readInput) readInput {
+	return func(k request.Key) (dispatch.Result, error) {
+		earlier, _ := kept.Load(k)
+		if res, ok := earlier.(dispatch.Result); ok {
+			return res, nil
+		}
+		res, err := read(k)
+		if err == nil && res.Source == cache.SourceOrigin && !s.dispatcher.Caches(k.Kind) {
+			kept.Store(k, res)
+		}
+		return res, err
+	}
 }
 
 // patienceWithin leaves a caller with a deadline the time to get the first no.

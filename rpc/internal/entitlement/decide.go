@@ -3,6 +3,7 @@ package entitlement
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -23,7 +24,8 @@ type Question struct {
 	// SkipsToken saves the token of the answer, for a protocol that has no place for it.
 	SkipsToken bool
 
-	statusFirst bool // see [Service.EnforceMembership]
+	statusFirst bool      // see [Service.EnforceMembership]
+	onDemand    *sync.Map // see [Service.readOnce]; nil without a second try
 }
 
 func (q *Question) key(kind, key string) request.Key {
@@ -59,7 +61,7 @@ type Decision struct {
 
 	Freshness dispatch.CombinedFreshness
 
-	isDisputed bool // an event and the origin disagree about an input
+	isDisputed bool // the sides of an input lead to different verdicts
 }
 
 // Ask admits a question and decides it.

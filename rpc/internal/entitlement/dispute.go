@@ -24,9 +24,8 @@ type decideFunc func(read readInput) (Decision, error)
 
 // attempt is one run of the decisions of a request.
 type attempt struct {
-	source     readInput     // returns both sides of an input in dispute
-	decisive   []request.Key // inputs whose sides lead to different verdicts
-	isDisputed bool          // an input has two sides
+	source   readInput     // returns both sides of an input in dispute
+	decisive []request.Key // inputs whose sides lead to different verdicts
 }
 
 // weigh runs decide once, or for each side of the inputs in dispute.
@@ -41,6 +40,9 @@ func (a *attempt) weigh(source readInput, decide decideFunc) (Decision, error) {
 func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 	freshness *dispatch.CombinedFreshness, run func(*attempt) error) error {
 	source := s.reader(ctx, q.Bounds.WithBothSides(), mayForward)
+	if q.onDemand != nil {
+		source = s.readOnce(q.onDemand, source)
+	}
 	first, err := s.betweenReloads(source, run)
 	if len(first.decisive) == 0 {
 		return err
@@ -138,7 +140,6 @@ func (s *sides) weigh(from int) (Decision, error) {
 		if s.inputs[i].Err != nil || s.inputs[i].Origin == nil {
 			continue
 		}
-		s.attempt.isDisputed = true
 		s.inputs[i].onOriginSide = true
 		other, otherErr := s.weigh(i + 1)
 		s.inputs[i].onOriginSide = false

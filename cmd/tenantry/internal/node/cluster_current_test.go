@@ -104,10 +104,37 @@ func TestCurrentReadsShareProofs(t *testing.T) {
 			}
 			callers.Wait()
 		})
-		if proofs := c.bus.pings.Load() - before; proofs > 2*50+10+5 {
-			c.Errorf("%d proofs in 2 s, want 50 a second, a burst of 10, and the heartbeats", proofs)
+		if proofs := c.bus.pings.Load() - before; proofs > 2*25+10+5 {
+			c.Errorf("%d proofs in 2 s, want 25 a second, a burst of 10, and the heartbeats", proofs)
 		}
 	})
+}
+
+// A request waits once, however many entries it reads.
+func TestCurrentBatchWaitsOnce(t *testing.T) {
+	withPayer(t, 1, func(c *testCluster) {
+		c.bus.delay.Store(int64(600 * time.Millisecond))
+		items, began := make([]client.Item, 200), time.Now()
+		for i := range items {
+			items[i] = client.Item{Kind: "credit-balance", Key: fmt.Sprint(i)}
+		}
+		_, err := c.serving()[0].client.WithCurrent().BatchGet(c.Context(), "t", items...)
+		if took := time.Since(began); err != nil || took > 1200*time.Millisecond {
+			c.Errorf("took %v: %v", took, err)
+		}
+	})
+}
+
+func TestPaymentsWorkBehindSlowFences(t *testing.T) {
+	withPayer(t, 1, func(c *testCluster) {
+		c.bus.delay.Store(int64(150 * time.Millisecond))
+		var callers sync.WaitGroup
+		for range 100 {
+			time.Sleep(20 * time.Millisecond)
+			callers.Go(func() { c.wantCredits(c.serving()[0].client, c.pay(), true) })
+		}
+		callers.Wait()
+	}, confirmingNoes)
 }
 
 func TestPaymentWorksAtOnce(t *testing.T) {
@@ -157,8 +184,9 @@ func TestFirstNoStandsWithoutTheOrigin(t *testing.T) {
 func TestNoFromADisputeIsNotTriedAgain(t *testing.T) {
 	withPayer(t, 1, func(c *testCluster) {
 		c.bus.publish("t", "changes", `{"data":{"key":"a","value":7}}`)
+		limit := defaults.Origin.Timeout + 100*time.Millisecond // one wait for agreement
 		time.Sleep(time.Second)
-		if took := c.wantCredits(c.serving()[0].client, 1000, false); took > 10*time.Millisecond {
+		if took := c.wantCredits(c.serving()[0].client, 5, false); took > limit {
 			c.Errorf("the no took %v", took)
 		}
 	}, confirmingNoes)
