@@ -61,7 +61,7 @@ func modeMutations() []mutation {
 				never("subscriber/receive.go", "!o.expected"),
 				never("subscriber/clusterlink.go", "!slices.EqualFunc(p.groups, l.groups, group.equal)"),
 			},
-			trial{"slot-move", onBus("sharded")},
+			unitTest{"subscriber", "TestMovedSlotNeedsNoHeartbeat"},
 		},
 	}
 }

@@ -197,7 +197,8 @@ func TestOutboxWithoutRelayIsBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.exec("insert into members select i, 'a' from generate_series(10, 60000) i")
+	// More rows than a round takes must stay ahead of the first row that replaces others.
+	r.exec("insert into members select i, 'a' from generate_series(10, 30000) i")
 	if r.exec("select count(*) between 19000 and 22000 from tenantry_outbox.outbox") != "t" {
 		t.Errorf("the outbox has %s rows", r.exec("select count(*) from tenantry_outbox.outbox"))
 	}
