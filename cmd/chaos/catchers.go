@@ -48,7 +48,7 @@ func (t unitTest) run(ctx context.Context, m *mutants, mutation string) string {
 // trial catches a mutation with the checker, under a fault and with settings that reveal it within
 // seconds.
 type trial struct {
-	// fault is empty if the settings are calm.
+	// fault is empty for a calm run.
 	fault    string
 	settings func(*engine.Settings)
 }
@@ -62,6 +62,7 @@ func (t trial) catch(ctx context.Context, m *mutants, o *mutationOptions,
 	s := defaults(brief, t.settings)
 	s.Binary, s.Environment = m.binary(""), []string{mutationVariable + "=" + name}
 	s.Faults, s.Until = strings.Fields(t.fault), catching()
+	s.Calm = s.Calm || t.fault == ""
 	caught, slowest := 0, 0.0
 	for seed := range o.seeds {
 		s.Seed = uint64(seed + 1)
@@ -93,6 +94,7 @@ func (t trial) catch(ctx context.Context, m *mutants, o *mutationOptions,
 func catching() []checker.Rule {
 	return []checker.Rule{
 		checker.RuleFresh, checker.RuleAge, checker.RuleKnownOld, checker.RuleDecision,
+		checker.RuleCurrent,
 	}
 }
 

@@ -40,8 +40,9 @@ type verdict struct {
 // survive a rewrite of the code around them: TestMutationsApply fails when one no longer occurs.
 func mutations() []mutation {
 	return slices.Concat(modeMutations(), lagMutations(), busMutations(), nearMutations(),
-		disputeMutations(), decisionMutations(), cacheMutations(), shortcutMutations(),
-		queueMutations(), spellingMutations(), postgresMutations())
+		disputeMutations(), decisionMutations(), currentMutations(), timeMutations(), cacheMutations(),
+		shortcutMutations(), confirmMutations(), queueMutations(), spellingMutations(),
+		postgresMutations())
 }
 
 // errUncontrolled means that a check is wrong, so that its mutation proves nothing.

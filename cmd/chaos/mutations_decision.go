@@ -35,6 +35,22 @@ func decisionMutations() []mutation {
 				s.Nodes, s.Hold, s.Quiet = 3, 4*time.Second, 2*time.Second
 			}},
 		},
+		{
+			"inner-star", "Decisions: each star in an exception stands for any text",
+			[]edit{before("rpc/internal/decision/except.go", "if !hasStar {\n\t\treturn part == operation",
+				`if exception != "" { return false }`)},
+			unitTest{"rpc/internal/decision", "TestStarsInExceptionsOnlyNarrowAccess"},
+		},
+		{
+			"inner-star-copy", "Libraries: an older one decides from no exception with an inner star",
+			[]edit{always("rpc/internal/decision/except.go", "rules >= 3")},
+			unitTest{"rpc", "TestOlderLibraryDecidesFromNoInnerStar"},
+		},
+		{
+			"inexact-decimals", "Kinds: sums, differences, and products of decimals are exact",
+			[]edit{always("cmd/tenantry/internal/kinds/arithmetic.go", "!ends")},
+			unitTest{"cmd/tenantry/internal/kinds", "TestExactNumbers"},
+		},
 	}
 }
 

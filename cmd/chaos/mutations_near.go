@@ -12,10 +12,7 @@ func nearMutations() []mutation {
 		{
 			"lost-invalidation", "Near caches: an event is a change, whatever it does to the entry",
 			[]edit{skip("cache/event.go", "s.noteChange(c.Key)")},
-			trial{"", func(s *engine.Settings) {
-				nearCaches(s)
-				s.Calm = true
-			}},
+			trial{"", nearCaches},
 		},
 		{
 			"overtaking", "Near caches: an invalidation follows the replies that may be older",
@@ -49,10 +46,7 @@ func nearMutations() []mutation {
 			"lost-drop", "Libraries: a session gets a drop for each change",
 			[]edit{before("rpc/internal/session/follower.go", "if f.muted || f.session.out.isFull() {",
 				"if time.Now().UnixMilli()%4 == 0 { return }")},
-			trial{"", func(s *engine.Settings) {
-				libraries(s)
-				s.Calm = true
-			}},
+			trial{"", libraries},
 		},
 		{
 			"long-lease", "Libraries: a lease ends before the proofs behind it are as old as the bound",

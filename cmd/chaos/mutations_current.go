@@ -1,0 +1,147 @@
+package main
+
+import (
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/chaos/internal/engine"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
+)
+
+const (
+	boundsFile  = "rpc/internal/dispatch/bounds.go"
+	confirmFile = "rpc/internal/entitlement/confirm.go"
+	nodePackage = "cmd/tenantry/internal/node"
+)
+
+// currentMutations break the rules for current answers. Other answers stay right.
+func currentMutations() []mutation {
+	return []mutation{
+		{
+			"current-proof", "C16: the proof begins after the request",
+			[]edit{swap("shard/current.go", "!l.start.Before(t)", "t.Sub(l.start) < time.Second")},
+			trial{"", onTables},
+		},
+		{
+			"current-doubt", "C16: after a doubt, a read within the bound does not count",
+			[]edit{always("cache/current.go", "e.Generation == f.generation()")},
+			trial{"many-keys", onTables},
+		},
+		{
+			"current-stale", "C16: a current answer is never STALE",
+			[]edit{before("cache/fallback.go", "if e == nil || m.options.wantsCurrent()",
+				"m.options.Current = ReadOptions{}.Current")},
+			trial{"origin-500", currentAnswers},
+		},
+		{
+			"current-outage", "C16: a current answer outlasts no outage",
+			[]edit{{"cache/fallback.go", "m.options.wantsCurrent()", "(OLD && !(BROKEN && outage))"}},
+			unitTest{"cache", "TestCurrentOutlastsNoOutage"},
+		},
+		{
+			"current-flight", "C16: a current read joins no earlier flight",
+			[]edit{always("cache/miss.go", "t.cache.isRecentEnough(f.start, &m.options)")},
+			trial{"bus-cut", func(s *engine.Settings) {
+				currentAnswers(s)
+				s.Tenants, s.Hot, s.SlowOrigin, s.Hold = 1, 1, 1000, 4*time.Second
+			}},
+		},
+		{
+			"current-peek", "C16: a current read takes nothing from a previous owner",
+			[]edit{swap("rpc/internal/dispatch/miss.go", "b.ShowsEverything()",
+				"b.hasMaxAge && b.maxAge == 0")},
+			trial{"node-join-late", func(s *engine.Settings) {
+				onTables(s)
+				s.Nodes = 2
+			}},
+		},
+		{
+			"current-forwarded", "C16: an owner gets the flag",
+			[]edit{skip(boundsFile, "b.SetCurrent(read.GetCurrent() != nil)")},
+			trial{"bus-delay", func(s *engine.Settings) {
+				currentAnswers(s)
+				s.Nodes = 3
+			}},
+		},
+		{
+			"current-older-owner", "C16: an older owner gets a maximum age of 0",
+			[]edit{skip(boundsFile, "read.MaxAge = durationpb.New(0)")},
+			unitTest{"rpc", "TestCurrentAtAnOlderOwner"},
+		},
+		{
+			"current-older-node", "Libraries: an older node gets a maximum age of 0",
+			[]edit{always("rpc/client/current.go", "!ignoresCurrent(res, err)")},
+			unitTest{"rpc/client", "TestCurrentAtAnOlderNode"},
+		},
+		{
+			"current-copy", "Libraries: no copy answers a current call",
+			[]edit{swap("rpc/client/client.go", "c.maxAge != nil || c.current", "c.maxAge != nil")},
+			unitTest{"rpc/client", "TestCurrentUsesNoCopy"},
+		},
+	}
+}
+
+// confirmMutations break the rules of decisions.confirm_no. An unconfirmed no keeps the promise, so
+// no trial can catch them.
+func confirmMutations() []mutation {
+	return []mutation{
+		{
+			"unconfirmed-no", "Decisions: a node decides each no again",
+			[]edit{never(confirmFile, "s.settings().ConfirmNo")},
+			unitTest{nodePackage, "TestPaymentWorksAtOnce"},
+		},
+		{
+			"disputed-no", "Decisions: a no from a dispute is not tried again",
+			[]edit{never(confirmFile, "first.isDisputed")},
+			unitTest{nodePackage, "TestNoFromADisputeIsNotTriedAgain"},
+		},
+		{
+			"unproven-no", "Decisions: a no is not tried again without a proof",
+			[]edit{never("shard/current.go", "o.NeedsProof && !o.Fenced")},
+			unitTest{nodePackage, "TestFirstNoStandsWithoutAProof"},
+		},
+		{
+			"library-no", "Libraries: a node confirms each no",
+			[]edit{never("rpc/client/decide.go", "in.terms().GetConfirmNo()")},
+			unitTest{"rpc/client", "TestNodeConfirmsEachNo"},
+		},
+	}
+}
+
+// timeMutations break the rules for rows that end at a time.
+func timeMutations() []mutation {
+	return []mutation{
+		{
+			"times-ignored", "C14: a row whose time passes has changed",
+			[]edit{always(outboxPackage+"/times.go", "len(timed) == 0")},
+			trial{"", onTables},
+		},
+		{
+			"times-read-zone", "C14: a read takes a timestamp without a zone as UTC",
+			[]edit{always(postgresPackage+"/times.go", "len(columns) == 0")},
+			trial{"", onTables},
+		},
+		{
+			"times-look-zone", "C14: a proof takes a timestamp without a zone as UTC",
+			inMigration("times.sql", "set timezone = 'UTC' set datestyle", "set datestyle"),
+			unitTest{outboxPackage, "TestTimePasses"},
+		},
+		{
+			"times-left-out", "C14: rows that a look leaves out are a doubt",
+			[]edit{never(outboxPackage+"/times.go", "slices.Contains(l.Doubted, kind)")},
+			unitTest{outboxPackage, "TestManyRowsEndTogether"},
+		},
+	}
+}
+
+// currentAnswers asks for current answers after each change.
+func currentAnswers(s *engine.Settings) {
+	fewTenants(s)
+	s.Current, s.LiveBalances, s.Writes, s.Reads = 100, true, 20, 50
+}
+
+// onTables is like currentAnswers with PostgreSQL, whose proofs need more time.
+func onTables(s *engine.Settings) {
+	currentAnswers(s)
+	s.OriginType, s.Ends, s.Writes = testbed.Postgres, true, 10
+	s.ProofTTL, s.Bound = 3*time.Second, 4*time.Second
+}
