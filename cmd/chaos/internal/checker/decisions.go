@@ -158,13 +158,17 @@ func (d *decision) checkInput(entry int32, explains func(history.Commit) bool) (
 	return newest
 }
 
-// Undecidable reports whether a decision with a max_age may fail although the origin works. It
-// cannot use the value of a recent event. An origin with a newer value looks like a late one.
+// Undecidable reports whether a current request, or a decision with a max_age, may fail although
+// the origin works. It may be unable to use the value of a recent event, and takes nothing STALE.
+// An origin with a newer value looks like a late one.
 func (c *Checker) Undecidable(r *history.Read) (disputed bool) {
-	if r.Decision == 0 || r.Unconstrained() {
-		return false
+	var items []*history.Item
+	if r.Decision != 0 && !r.Unconstrained() {
+		items = c.log.InputsOf(r)
+	} else if r.Current {
+		items = append(items, c.log.ItemOf(r))
 	}
-	for _, item := range c.log.InputsOf(r) {
+	for _, item := range items {
 		item.View(func(commits []history.Commit, all []history.Event) {
 			disputed = disputed || slices.ContainsFunc(all, func(e history.Event) bool {
 				recent := e.First <= r.Done && r.Sent <= e.Acked+c.MaxLag+c.Bound

@@ -25,7 +25,8 @@ func (r *summary) addLibraryCall(q *history.Read, res *Report) {
 	if !q.Answered() {
 		v["library failed"]++
 		res.Totals["library failed"]++
-		if !r.allWereDown(*q) && !r.originFailed(q) && !r.stalls.excuse(q) {
+		hadNoData := r.allWereDown(*q) || r.originFailed(q) || r.checker.Undecidable(q)
+		if !hadNoData && !r.stalls.excuse(q) {
 			if v["errors"]++; len(res.Unanswered) < maxUnanswered {
 				res.Unanswered = append(res.Unanswered, r.describeFailure(q)+r.describeInputs(q))
 			}

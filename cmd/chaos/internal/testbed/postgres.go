@@ -124,7 +124,11 @@ func (d *Database) Downgrade(ctx context.Context, waiting func()) error {
 			return fmt.Errorf("--down: %w", err)
 		}
 		waiting()
-		if err := d.psql(ctx, origin.Format1()); err != nil {
+		sql := origin.Format1()
+		if d.cfg.Ends { // format 1 grants only the columns of its own queries
+			sql += "grant select (ends_at) on " + strings.Join(origin.TableNames(), ", ") + " to tenantry;"
+		}
+		if err := d.psql(ctx, sql); err != nil {
 			return fmt.Errorf("format 1: %w", err)
 		}
 		return nil
