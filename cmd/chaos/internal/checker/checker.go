@@ -99,6 +99,13 @@ func (c *Checker) Check(r *history.Read) *Violation {
 	case history.Value:
 		return c.checkValue(r)
 	case history.Absent:
+		if r.Current && r.Protocol == history.GoRedis { // a null does not say that it is PROVISIONAL
+			unconfirmed := *r
+			unconfirmed.State = history.Provisional
+			if c.checkAbsence(&unconfirmed) == nil {
+				return nil
+			}
+		}
 		return c.checkAbsence(r)
 	default:
 		return nil

@@ -250,7 +250,7 @@ func (r *decider) getOverRedis(ctx context.Context, node *testbed.Node, tenant s
 	if value, ok := fields["value"].(string); ok {
 		r.setValue(&q, []byte(value), nil)
 	} else if q.Answered() {
-		q.Result = history.Absent
+		q.Result, q.State = history.Absent, history.Fresh
 	}
 	r.reads = append(r.reads, q)
 }
@@ -268,7 +268,7 @@ func (r *decider) command(ctx context.Context, node *testbed.Node, q *history.Re
 		args = append(args, "CURRENT")
 	}
 	reply, err := r.redis[node.RESP].Do(ctx, args...).Result()
-	if err != nil {
+	if err != nil && !errors.Is(err, redis.Nil) {
 		q.Result, q.Error = resultOfRedis(err), r.Log.AddError(err.Error())
 		// After failed dials, a client does not dial for a second.
 		_ = r.redis[node.RESP].Close()
