@@ -47,8 +47,7 @@ func currentMutations() []mutation {
 		},
 		{
 			"current-peek", "C16: a current read takes nothing from a previous owner",
-			[]edit{swap("rpc/internal/dispatch/miss.go", "b.ShowsEverything()",
-				"b.hasMaxAge && b.maxAge == 0")},
+			[]edit{{"rpc/internal/dispatch/miss.go", "b.isCurrent() || f.node", "!BROKEN && OLD"}},
 			trial{"node-join-late", func(s *engine.Settings) {
 				onTables(s)
 				s.Nodes = 2
