@@ -61,7 +61,7 @@ func (s *store) ignoresEvent(e *entry) bool {
 }
 
 // wasReadTooEarly reports whether a read just after an event has found no change. A replica may
-// have it by now.
+// have caught up.
 func (s *store) wasReadTooEarly(e *entry) bool {
 	s.tenant.mu.Lock()
 	defer s.tenant.mu.Unlock()

@@ -42,7 +42,7 @@ func TestCurrentInREST(t *testing.T) {
 				m.rest(t, path+query, "X-Tenant-Id", "t")
 				wantCurrentReads(t, owner, path+query, query == "current=true")
 			}
-			for _, query := range []string{"current", "current=yes", "Current=true", "curent=true"} {
+			for _, query := range []string{"current", "current=yes", "Current=true", "curremt=true"} {
 				if res, body := m.rest(t, path+query); res.StatusCode != http.StatusBadRequest {
 					t.Errorf("%s%s: got %s", path, query, body)
 				}

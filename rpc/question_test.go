@@ -68,7 +68,7 @@ func TestUnknownFieldsOfJSON(t *testing.T) {
 		{credits, `"operation":"op","quantity":"3","qty":"3"`, ""},
 		{get, `"kind":"user","key":"u","maxage":"0s"`, "maxAge"},
 		{get, `"kind":"user","key":"u","afterToken":"AAAA"`, "after"},
-		{get, `"kind":"user","key":"u","curent":true`, "current"},
+		{get, `"kind":"user","key":"u","curremt":true`, "current"},
 		{get, `"kind":"user","key":"u","currentPage":2,"currency":"EUR"`, ""},
 		{get, `"kind":"user","key":"u","id":"u"`, ""},
 		{batch, `"items":[{"kind":"user","key":"u"},{"kind":"user","key":"v","minVersoin":5}]`,

@@ -30,7 +30,9 @@ func (n *Node) prepareCurrent(ctx context.Context, t *tenant, k *cache.Kind,
 	}
 	// A coarse clock gives an earlier proof or read the time of the request. Only a later tick counts.
 	o.Current = o.Current.Add(time.Nanosecond)
-	time.Sleep(min(time.Until(o.Current), time.Nanosecond))
+	if time.Until(o.Current) > 0 {
+		<-time.After(time.Nanosecond)
+	}
 
 	o.Fenced = t != nil && n.awaitProof(ctx, t, k, o) == nil
 	if err := ctx.Err(); err != nil {

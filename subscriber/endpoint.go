@@ -103,7 +103,7 @@ func (l *endpointLink) noteCheck(began time.Time) {
 }
 
 // firstCheckTimeout ends a check just before the last proof ends.
-func (c *Config) firstCheckTimeout() time.Duration {
+func (c Config) firstCheckTimeout() time.Duration {
 	return c.ProofTTL - c.Heartbeat - c.patience()/2
 }
 

@@ -68,7 +68,8 @@ func (q *query) parseGet(args [][]byte) error {
 	if err := q.parseEntry(args); err != nil {
 		return err
 	}
-	return q.parseOptions(args[2:], "write CURRENT, MAXAGE and milliseconds, or MINVERSION and a number")
+	return q.parseOptions(args[2:],
+		"write CURRENT, MAXAGE and milliseconds, or MINVERSION and a number")
 }
 
 // parseCheck parses TENANTRY.CHECK TENANT OPERATION [USER] and its options. The number of arguments

@@ -48,9 +48,9 @@ func (s *Service) decideHere(ctx context.Context, asked *Question,
 	q.Bounds = q.Bounds.ForConfirmation(arrival)
 	second, err := s.decideFromReads(ctx, &q, false)
 	switch {
-	case err != nil, second.Freshness.State == cache.Stale: // a kind without events can be
+	case err != nil, second.Freshness.State == cache.Stale: // from a kind without events
 		s.secondTries.failed.Inc()
-		return first, nil //nolint:nilerr // the first no stands
+		return first, nil // the first no stands
 	case second.Allowed():
 		s.secondTries.yes.Inc()
 	default:

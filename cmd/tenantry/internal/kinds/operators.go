@@ -68,7 +68,7 @@ func mixNumbers(operator string) cel.EnvOption {
 	return cel.Function(operator, mixed...)
 }
 
-// exactOperators replaces the operators that may get numbers, because those of CEL round to doubles
+// exactOperators replaces the operators that may get numbers, because CEL's own round to doubles
 // and refuse an int beside a double.
 type exactOperators struct{ source []rune }
 

@@ -573,7 +573,7 @@ type SessionPong struct {
 	// node whose rules are older than version 2.
 	Options *DecisionOptions `protobuf:"bytes,8,opt,name=options,proto3" json:"options,omitempty"`
 	// `decisions.confirm_no`. The client sends each no of its own to
-	// EntitlementService, except those of AuthorizeMany.
+	// EntitlementService, except in AuthorizeMany.
 	ConfirmNo     bool `protobuf:"varint,9,opt,name=confirm_no,json=confirmNo,proto3" json:"confirm_no,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -333,7 +333,7 @@ export type SessionPong = Message<"tenantry.v1.SessionPong"> & {
 
   /**
    * `decisions.confirm_no`. The client sends each no of its own to
-   * EntitlementService, except those of AuthorizeMany.
+   * EntitlementService, except in AuthorizeMany.
    *
    * @generated from field: bool confirm_no = 9;
    */
