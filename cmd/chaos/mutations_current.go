@@ -27,6 +27,24 @@ func currentMutations() []mutation {
 			trial{"many-keys", onTables},
 		},
 		{
+			"current-switch", "C16: the proof notices a switched address",
+			[]edit{skip("shard/current.go", "events = t.conn.proofs")},
+			trial{"failover", func(s *engine.Settings) {
+				onBus("endpoint")(s)
+				currentAnswers(s)
+			}},
+		},
+		{
+			"current-recreated", "C16: no proof covers an entry after an event with a lower version",
+			[]edit{never("cache/current.go", "at >= e.Verified")},
+			unitTest{"cache", "TestCurrentShowsARecreatedRow"},
+		},
+		{
+			"current-flood", "C16: the proofs a second have a bound",
+			[]edit{swap(outboxPackage+"/fence.go", "max(2*took, proofSpacing)", "0")},
+			unitTest{outboxPackage, "TestPaceOfProofs"},
+		},
+		{
 			"current-stale", "C16: a current answer is never STALE",
 			[]edit{before("cache/fallback.go", "if e == nil || m.options.wantsCurrent()",
 				"m.options.Current = ReadOptions{}.Current")},
