@@ -193,7 +193,7 @@ func (s *clockSearch) traceBelow(path []*planNode, alias, name string) ([]tableC
 func unnumbered(alias string) string { return strings.TrimRight(alias, "_0123456789") }
 
 // traceSubquery traces a column of the subquery or the CTE that a node scans. A plan does not show
-// their names for columns, so the name must have no other meaning.
+// their names for columns, so each column counts that the name may mean.
 func (s *clockSearch) traceSubquery(path []*planNode, name string) (all []tableColumn) {
 	n := path[len(path)-1]
 	inputs := n.inputs()
@@ -204,14 +204,12 @@ func (s *clockSearch) traceSubquery(path []*planNode, name string) (all []tableC
 			}
 		}
 	}
-	isLabel := slices.ContainsFunc(s.objects, func(o object) bool {
-		return sqltext.Defines(o.SQL, name)
-	})
-	if isLabel || len(inputs) != 1 || slices.Contains(path, inputs[0]) {
+	names := s.meanings(name)
+	if len(inputs) != 1 || slices.Contains(path, inputs[0]) {
 		return nil
 	}
 	for position, output := range inputs[0].outputs() {
-		if _, column := sqltext.BareColumn(output); column != name {
+		if _, column := sqltext.BareColumn(output); !slices.Contains(names, column) {
 			continue
 		}
 		columns := s.traceOutput(append(slices.Clip(path), inputs[0]), position)
@@ -221,6 +219,25 @@ func (s *clockSearch) traceSubquery(path []*planNode, name string) (all []tableC
 		all = append(all, columns...)
 	}
 	return all
+}
+
+// meanings returns a name and the columns that are renamed to it, or none if it may be computed.
+func (s *clockSearch) meanings(name string) []string {
+	names := []string{name}
+	for i := 0; i < len(names); i++ {
+		for _, o := range s.objects {
+			columns, isComputed := sqltext.Renamed(o.SQL, names[i])
+			if isComputed {
+				return nil
+			}
+			for _, column := range columns {
+				if !slices.Contains(names, column) {
+					names = append(names, column)
+				}
+			}
+		}
+	}
+	return names
 }
 
 // traceOutput traces one of the outputs of a node.
@@ -234,6 +251,9 @@ func (s *clockSearch) traceOutput(path []*planNode, position int) (all []tableCo
 		return all
 	}
 	for _, branch := range n.inputs() {
+		if position < len(branch.Output) && strings.HasPrefix(branch.Output[position], "NULL::") {
+			continue
+		}
 		columns := s.traceOutput(append(slices.Clip(path), branch), position)
 		if columns == nil {
 			return nil
@@ -286,7 +306,7 @@ func (s *clockSearch) byName(o *object, use sqltext.ClockUse) (all []tableColumn
 	}
 	for reached, i := []*object{o}, 0; i < len(reached); i++ {
 		from := reached[i]
-		if sqltext.Defines(from.SQL, use.Column) {
+		if others, isComputed := sqltext.Renamed(from.SQL, use.Column); isComputed || others != nil {
 			return nil
 		}
 		if from.Type == "table" && slices.Contains(from.Members, use.Column) {

@@ -46,6 +46,8 @@ const timedSchema = `
 	create view running as select id, ends as until, age(made) from seats where ends > now();
 	create view young as select id from seats where made > now() - interval '14 days';
 	create view shifted as select id, made + interval '14 days' as ends from seats offset 0;
+	create view latest as select distinct on (id) ends as until, made as since from seats;
+	create view periods as select until as closes, since as opens from latest;
 	create function is_ahead(t timestamptz) returns bool language sql stable as 'select t > now()';
 	create function has_seat(int) returns bool language sql stable security definer
 		as 'select exists (select from seats s where id = $1 and s.ends > now())';
@@ -96,15 +98,26 @@ func TestCheckOfTheClock(t *testing.T) {
 			"exists (select from (select * from terms order by id limit 1) l where l.ends > now())",
 			fmt.Sprintf(union, "select id, ends from terms"),
 			fmt.Sprintf(cte, "as materialized (table seats)"),
+			fmt.Sprintf(cte, "as (select distinct on (id) ends from seats)"),
+			fmt.Sprintf(cte, "as materialized (select t.ends as ends from seats t)"),
+			fmt.Sprintf(union, "select id, null from trials"),
+			"exists (select from periods where closes > now())", "ends > current_timestamp(3)",
+			`exists (select from (values (now() not between "Starts" and ends), (false)) v(b) where b)`,
 		},
-		"on seats.made": {"ends > now() and made < now()", "is_ahead(made)", "made > 'now'"},
+		"on seats.made": {
+			"ends > now() and made < now()", "is_ahead(made)", "made > 'now'",
+			"exists (select from periods where opens > now())",
+			fmt.Sprintf(cte, "as materialized (select ends old, made ends from seats)"),
+		},
 		"on terms.made": {"exists (select from terms t where t.made > now())"},
 		"on trials.ends": {
 			"id in (select id from trials seats where seats.ends > now())", "has_trial(id)",
 			fmt.Sprintf(union, "select id, ends from trials"),
 			fmt.Sprintf(cte, "as materialized (select ends from seats union select ends from trials)"),
 		},
-		"in a local zone": {"ends > localtimestamp", "ends > now() at time zone 'utc'"},
+		"in a local zone": {
+			"ends > localtimestamp", "ends > now() at time zone 'utc'", "ends at time zone 'utc' > now()",
+		},
 		"only a bare column": {
 			"ends > now() - interval '14 days'", "ends + interval '1 day' > now()", "ends > current_date",
 			"ends::date > now()", "ends > now()::date", "ends > date_trunc('day', now())",
@@ -120,7 +133,9 @@ func TestCheckOfTheClock(t *testing.T) {
 			"exists (select from generate_series(made, now(), '1 day'))",
 			fmt.Sprintf(union, "select id, ends + '1 day' from terms"),
 			fmt.Sprintf(cte, "(old, ends) as materialized (select ends, made from seats)"),
-			fmt.Sprintf(cte, "as materialized (select ends old, made ends from seats)"),
+			fmt.Sprintf(cte, "(old, ends, id) as materialized (select ends, made, id from seats)"),
+			fmt.Sprintf(cte, "as materialized (select ends old, x ends from "+
+				"(select ends, made + '1 day' as x from seats) t)"),
 		},
 	} {
 		for _, condition := range conditions {
@@ -139,7 +154,7 @@ func TestCheckOfTimes(t *testing.T) {
 	h := newHost(t, timedSchema)
 	const query = "select org as tenant, id as key from seats where plain > now() " +
 		"and plain > localtimestamp and plain > now() at time zone 'UTC' " +
-		"and plain > timezone('utc', now())"
+		"and plain > timezone('utc', now()) and plain at time zone 'UTC' > now()"
 	for more, want := range map[string]string{
 		"]":                         "",
 		", day]":                    "column day of seats has the type date; …",

@@ -124,7 +124,9 @@ func (c code) clockAt(i int) (name string, isMoment bool) {
 		return t.Text, c.has(i, "'now'")
 	}
 	if c.isAny(i, "current_date current_time current_timestamp localtime localtimestamp") {
-		return t.Text, strings.HasSuffix(t.Text, "timestamp") && !isCall // a precision rounds it
+		// Rounding to a millisecond moves the clock by less than the statements of a proof take.
+		isPrecise := !isCall || c.isAny(i+2, "3 4 5 6")
+		return t.Text, strings.HasSuffix(t.Text, "timestamp") && isPrecise
 	}
 	if !isCall {
 		return "", false
@@ -168,7 +170,7 @@ func (c code) widen(o operand) operand {
 			o.end = zoned
 		case zoneless > o.end:
 			o.end, o.dropsZone = zoneless, true
-		case isClock && inUTC > o.end:
+		case inUTC > o.end:
 			o.end, o.dropsZone = inUTC, true
 		case isClock && isLast && c.has(o.start-4, "timezone ( 'utc' ,"):
 			o.start, o.end, o.dropsZone = o.start-4, o.end+1, true
@@ -207,13 +209,17 @@ func (c code) columnAt(i int) operand {
 
 // comparedWith returns the columns that the clock at i is compared with, or one empty operand.
 func (c code) comparedWith(i int) []operand {
-	clock := operand{start: i, end: c.skip(i+1, "( )"), dropsZone: c.has(i, "localtimestamp")}
+	clock := operand{start: i, end: i + 1, dropsZone: c.has(i, "localtimestamp")}
+	if c.has(i+1, "(") {
+		clock.end = c.seek(i+2, 1, "") + 1
+	}
 	if c.has(i-2, "pg_catalog .") {
 		clock.start -= 2
 	}
 	clock = c.widen(clock)
 	start := c.seek(clock.start-1, -1, openers) + 1
 	skipOperator := func(i int) int { return c.skip(i, "< =", "> =", "<", ">") }
+	afterBetween := c.skip(clock.end, "between", "not between")
 
 	var columns []operand
 	end := -1
@@ -226,8 +232,8 @@ func (c code) comparedWith(i int) []operand {
 	case skipOperator(clock.end) > clock.end:
 		right := c.columnAt(skipOperator(clock.end))
 		columns, end = []operand{right}, right.end
-	case c.has(clock.end, "between"):
-		low := c.columnAt(clock.end + 1)
+	case afterBetween > clock.end:
+		low := c.columnAt(afterBetween)
 		if c.has(low.end, "and") {
 			high := c.columnAt(low.end + 1)
 			columns, end = []operand{low, high}, high.end
@@ -273,12 +279,18 @@ func (c code) leftSide(i int) int {
 	return start + 1
 }
 
-// Defines reports whether a text may give a name to something else than the column of that name:
-// to the result of an expression, or to a variable.
-func Defines(text, name string) bool {
+// Renamed returns the other columns to which a text gives a name. It also reports whether the text
+// may give the name to anything else, such as the result of an expression, or a variable.
+func Renamed(text, name string) (columns []string, isComputed bool) {
 	c := parse(text)
 	for i, t := range c {
 		if !t.IsName() || t.Text != name {
+			continue
+		}
+		if column := c.selectedAs(i); column != "" {
+			if column != name {
+				columns = append(columns, column)
+			}
 			continue
 		}
 		isLabel := i > 0 && (c[i-1].Type != Symbol || c[i-1].Is(")")) &&
@@ -288,8 +300,27 @@ func Defines(text, name string) bool {
 			(c.isAny(open-2, "as )") && c.isName(open-1) && !c.isAny(open-1, openers+" materialized"))
 		isInList := c.isAny(i-1, "( ,") && c.isAny(i+1, ") ,")
 		if isLabel || c.isAny(i-1, ";") || (isInList && namesColumns) {
-			return true
+			return nil, true
 		}
 	}
-	return false
+	return columns, false
+}
+
+// selectedAs returns the bare column of a select list whose entry ends with the name at i, or "".
+func (c code) selectedAs(i int) string {
+	if !c.isAny(i+1, ", from") {
+		return ""
+	}
+	start := c.seek(i, -1, ", select") + 1
+	if c.has(start, "distinct on (") {
+		start = c.seek(start+3, 1, "") + 1
+	} else if !c.isAny(start-1, ", select") {
+		return ""
+	}
+	o := c.columnAt(c.skip(start, "distinct"))
+	isLabeled := c.skip(o.end, "as") == i && !o.dropsZone
+	if isLabeled || (o.end == i+1 && !c.has(start-1, ",")) { // a comma may be in a list of labels
+		return o.column
+	}
+	return ""
 }

@@ -54,7 +54,7 @@ func FuzzClockUses(f *testing.F) {
 			}
 		}
 		_, column := sqltext.BareColumn(text)
-		if sqltext.Defines(text, "a") && column == "a" {
+		if _, isComputed := sqltext.Renamed(text, "a"); isComputed && column == "a" {
 			t.Error("a bare column defines its name")
 		}
 	})
