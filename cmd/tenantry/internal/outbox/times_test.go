@@ -147,6 +147,24 @@ func TestLockedTableWithTimes(t *testing.T) {
 	n.expect()
 }
 
+// TestManyLockedTables has so many tables that a wait for each would make the look time out.
+func TestManyLockedTables(t *testing.T) {
+	var schema, tables, locks strings.Builder
+	for i := range 64 {
+		fmt.Fprintf(&schema, "; create table t%d (ends_at timestamptz)", i)
+		fmt.Fprintf(&tables, "\n        t%d: {times: [ends_at]}", i)
+		fmt.Fprintf(&locks, "; lock table t%d", i)
+	}
+	r := newRigWith(t, appSchema+schema.String(),
+		strings.Replace(appKinds, "tables:", "tables:"+tables.String(), 1))
+	n := r.node()
+	r.connect("app").exec("begin" + locks.String())
+	n.expect("*/member")
+	if problem := n.lastLook.Problem; problem != "" {
+		t.Error(problem)
+	}
+}
+
 func TestLockedLookUpOfATime(t *testing.T) {
 	r := newRigWith(t, appSchema+"; alter table grants add ends_at timestamptz",
 		strings.Replace(appKinds, "key: changed.member", "key: changed.member, times: [ends_at]", 1))

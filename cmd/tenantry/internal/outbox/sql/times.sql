@@ -55,6 +55,9 @@ begin
   loop
     of_source := null;
     begin
+      if doubted is not null then -- a migration may hold many tables, and all kinds wait
+        set local lock_timeout = 1;
+      end if;
       if not is_late then -- a statement times out only once
         perform set_config('row_security', (s.kinds && open_kinds)::text, true);
         execute format($sql$
