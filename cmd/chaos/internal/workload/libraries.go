@@ -170,7 +170,8 @@ func (a *application) do(ctx context.Context, c *libraryCall) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.open--
-	if a.reads = append(a.reads, q); q.Source != history.SourceNear {
+	a.reads = append(a.reads, q)
+	if q.Source != history.SourceNear {
 		a.misses++
 	}
 }
