@@ -28,19 +28,15 @@ func (f *freshness) isCurrentFor(e *entry, o *ReadOptions) bool {
 }
 
 // isCurrentDispute reports whether a current read may have the event's side of a dispute. The
-// origin may contradict it only because the node has missed the next event. That cannot lead to a
-// wrong yes, which needs the side that the flight has just read.
+// origin may contradict it only because the node has missed the next event.
 func (m *miss) isCurrentDispute(f *flight) bool {
 	if f.verdict.Finding != late.Contradicts || f.cached {
 		return false
 	}
-	if m.options.BothSides {
-		return true
-	}
 	s, e := m.tenant.stores.get(m.kind), f.sides.event
 	missedNone := m.options.Fenced && s != nil && e.Verified > s.generationStart()
 	isLast := f.claim != nil && !f.claim.HasLower()
-	return e.Source == table.FromEvent && missedNone && isLast
+	return e.Source == table.FromEvent && missedNone && (isLast || m.options.BothSides)
 }
 
 // mayLackEvent reports whether an event has left an entry as it was. No fence covers such an entry

@@ -145,15 +145,14 @@ func TestCurrentInADispute(t *testing.T) {
 		f.wantWith(f.cost, "a", current(true), "second provisional event")
 
 		f.origin.put("cost", "a", doc("third", 7)) // its event is lost
-		f.tenant.DoubtKinds([]*Kind{f.cost})
-		f.wantWith(f.cost, "a", current(true), "*cache.UnavailableError")
-		f.prove(0)
-		f.origin.put("cost", "a", doc("fourth", 8))
 		o := current(true)
 		o.Decision, o.BothSides = true, true
-		if a, err := f.read(f.cost, "a", o); a.Origin == nil || string(a.Origin.Value) != "fourth" {
+		if a, err := f.read(f.cost, "a", o); a.Origin == nil || string(a.Origin.Value) != "third" {
 			f.Errorf("got %s with the side %v", describe(a, err), a.Origin)
 		}
+		f.tenant.DoubtKinds([]*Kind{f.cost})
+		f.wantWith(f.cost, "a", current(true), "*cache.UnavailableError")
+		f.wantWith(f.cost, "a", o, "*cache.UnavailableError")
 	})
 }
 
