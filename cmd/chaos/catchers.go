@@ -37,7 +37,7 @@ func (t unitTest) run(ctx context.Context, m *mutants, mutation string) string {
 	c := exec.CommandContext(ctx, m.binary(t.pkg), //nolint:gosec // this process has built it
 		"-test.v", "-test.timeout=5m", "-test.run=^"+t.name+"$")
 	c.Dir = filepath.Join(m.module, t.pkg)
-	c.Env = append(os.Environ(), mutationVariable+"="+mutation)
+	c.Env = append(os.Environ(), mutationVariable+"="+mutation, "RAPID_NOFAILFILE=true")
 	output, err := c.CombinedOutput()
 	if err != nil {
 		return fmt.Sprintln(string(output), err)
