@@ -36,7 +36,7 @@ func flood(ctx context.Context, f *Follower, callers int, d time.Duration) int32
 			for time.Now().Before(end) {
 				if f.Fence(ctx) != nil {
 					failed.Add(1)
-					time.Sleep(time.Millisecond)
+					time.Sleep(time.Millisecond) // sleep: a caller pauses after a failure
 				}
 			}
 		})
