@@ -28,8 +28,11 @@ func withPayer(t *testing.T, size int, test func(c *testCluster), options ...Opt
 	}, append(options, withCredits, WithoutAudits)...)
 }
 
-// pay adds a credit, publishes that, and returns the balance.
+// pay adds a credit, publishes that, and returns the balance. Payments take turns, because an event
+// that comes out of order causes reads of the origin.
 func (c *testCluster) pay() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	balance := c.origin.change("t")
 	c.bus.announce("t", balance)
 	return balance
