@@ -1,8 +1,10 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"regexp"
 	"strconv"
 	"strings"
@@ -70,12 +72,23 @@ func hasMisfit(types []uint32, names [][]byte) bool {
 
 // parameterTypes returns the types of a statement's parameters, or nil after an error.
 func parameterTypes(ctx context.Context, conn *pgconn.PgConn, s statement) []uint32 {
-	// The description locks the tables, so it needs the rules of a transaction.
+	described, err := describe(ctx, conn, s.sql)
+	if err != nil {
+		return nil
+	}
+	return described.ParamOIDs
+}
+
+// describe lets the server parse a statement. That needs no right to its tables. It locks them, so
+// it follows the rules of a transaction.
+func describe(ctx context.Context, conn *pgconn.PgConn,
+	sql string) (*pgconn.StatementDescription, error) {
 	pipeline := conn.StartPipeline(ctx)
 	pipeline.SendQueryParams(rules(conn, serverLimit(ctx, 95), nil), nil, nil, nil, nil)
-	pipeline.SendPrepare("", s.sql, nil)
+	pipeline.SendPrepare("", sql, nil)
 	var described *pgconn.StatementDescription
-	for err := pipeline.Sync(); err == nil && described == nil; {
+	err := pipeline.Sync()
+	for err == nil && described == nil {
 		var result any
 		if result, err = pipeline.GetResults(); result == nil {
 			break
@@ -85,8 +98,9 @@ func parameterTypes(ctx context.Context, conn *pgconn.PgConn, s statement) []uin
 		}
 		described, _ = result.(*pgconn.StatementDescription)
 	}
-	if pipeline.Close() != nil || described == nil {
-		return nil
+	err = cmp.Or(err, pipeline.Close())
+	if err == nil && described == nil {
+		err = io.ErrUnexpectedEOF
 	}
-	return described.ParamOIDs
+	return described, err
 }

@@ -14,6 +14,9 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 )
 
+// tableColumn is a column of a table or a partition.
+type tableColumn struct{ schema, table, name string }
+
 // oidOf returns SQL for the ID of a table. It needs no right to the table's schema.
 func oidOf(t kinds.Table) string {
 	if t.Schema == "" {
@@ -97,7 +100,11 @@ func (c *check) clock(ctx context.Context, conn *pgconn.PgConn) error {
 	if c.kind.Cache().Class == cache.OnDemand { // nothing is kept
 		return nil
 	}
-	uses, err := c.clockUses(ctx, conn)
+	a, err := c.analyze(ctx, conn)
+	if err != nil {
+		return err
+	}
+	uses, err := a.clocks(ctx)
 	if err != nil {
 		return err
 	}
@@ -110,22 +117,16 @@ func (c *check) clock(ctx context.Context, conn *pgconn.PgConn) error {
 	if err != nil {
 		return err
 	}
-	reported := make(map[string]bool) // a plan repeats an expression in other words
 	for _, use := range uses {
-		subject := cmp.Or(use.inside, "the query") + " uses " + use.Clock
-		if len(use.columns) == 0 && !reported[subject] {
-			reported[subject] = true
+		subject := cmp.Or(use.Inside, "the query") + " uses " + use.Clock
+		if len(use.Sources) == 0 {
 			c.uncovered(fmt.Sprintf("%s near `%.200s`", subject, use.Excerpt),
 				"compare only a bare column of times with now(), as in ends_at > now()")
 		}
-		for _, column := range use.columns {
-			t, err := c.describeScan(ctx, conn, &scan{schema: column.schema, table: column.table})
-			if err != nil {
-				return err
-			}
-			comparison := fmt.Sprintf("%s on %s.%s", subject, t.name, column.name)
+		for _, s := range use.Sources {
+			comparison := fmt.Sprintf("%s on %s.%s", subject, s.SQL, s.Column)
 			switch {
-			case !slices.Contains(c.timed, column):
+			case !slices.Contains(c.timed, tableColumn{s.Schema, s.Name, s.Column}):
 				c.uncovered(comparison, "add that column to times of its table in postgres.tables")
 			case use.NeedsUTC && !isUTC:
 				c.uncovered(comparison+" in a local zone", "compare the column with a plain now()")

@@ -10,6 +10,8 @@ import (
 type ClockUse struct {
 	// Clock is the function or the constant, such as now().
 	Clock string
+	// Start is its offset in the text.
+	Start int
 	// Excerpt is the text around it.
 	Excerpt string
 	// Column is set if the use only compares the present moment with a bare column. Table is its
@@ -22,17 +24,8 @@ type ClockUse struct {
 // IsConstant reports whether the clock is a constant such as 'now'.
 func (u *ClockUse) IsConstant() bool { return movingConstant.MatchString(u.Clock) }
 
-// BareColumn returns the qualifier and the name of an expression that is only a column, or "".
-func BareColumn(text string) (table, column string) {
-	c := parse(text)
-	if o := c.columnAt(0); o.end == len(c) && !o.dropsZone {
-		return o.table, o.column
-	}
-	return "", ""
-}
-
-// ClockUses returns the uses of the clock in a query, an expression of a plan, or the body of a
-// function. It knows only the plain forms of a comparison. Any other use has no column.
+// ClockUses returns the uses of the clock in a query, or in the body of a function. It knows only
+// the plain forms of a comparison. Any other use has no column.
 func ClockUses(text string) (uses []ClockUse) {
 	c := parse(text)
 	for i := range c {
@@ -42,7 +35,7 @@ func ClockUses(text string) (uses []ClockUse) {
 		}
 		const reach = 12 // tokens
 		around := text[c[max(i-reach, 0)].Start:c[min(i+reach, len(c)-1)].End]
-		use := ClockUse{Clock: name, Excerpt: strings.Join(strings.Fields(around), " ")}
+		use := ClockUse{Clock: name, Start: c[i].Start, Excerpt: strings.Join(strings.Fields(around), " ")}
 		compared := []operand{{}}
 		if isMoment {
 			compared = c.comparedWith(i)
@@ -153,7 +146,7 @@ type operand struct {
 const (
 	openers = "[ , and or not where on when then else having select return if elsif by"
 	closers = ") ] , ; and or is as then when else end from into where join left right inner full " +
-		"cross group order having limit offset union except intersect asc desc"
+		"cross group order having limit offset union except intersect asc desc window fetch natural"
 )
 
 // widen adds the brackets and conversions that keep the value of an operand in UTC.
@@ -178,6 +171,8 @@ func (c code) widen(o operand) operand {
 			o.start, o.end, o.dropsZone = o.start-7, o.end+1, true
 		case isClock && isLast && c.has(o.start-2, "( select"):
 			o.start--
+		case isClock && c.has(o.end, "as") && c.has(o.end+2, ")") && c.has(o.start-2, "( select"):
+			o.start, o.end = o.start-1, o.end+2
 		case isLast && c.has(o.start-1, "(") && !isArgument:
 			o.start, o.end = o.start-1, o.end+1
 		default:
@@ -192,7 +187,7 @@ func (c code) columnAt(i int) operand {
 	for c.has(o.start, "(") {
 		o.start++
 	}
-	for n := o.start; c.isName(n); n += 2 {
+	for n := o.start; c.isName(n) || (n < len(c) && c[n].Type == Parameter); n += 2 {
 		o.table, o.column, o.end = o.column, c[n].Text, n+1
 		if !c.has(o.end, ".") {
 			break
@@ -239,7 +234,8 @@ func (c code) comparedWith(i int) []operand {
 			columns, end = []operand{low, high}, high.end
 		}
 	}
-	if end != len(c) && !c.isAny(end, closers) {
+	isLabeled := c.isName(end) && c.isAny(end+1, ", from")
+	if end != len(c) && !c.isAny(end, closers) && !isLabeled {
 		return []operand{{}}
 	}
 	for n := range columns {
@@ -248,49 +244,12 @@ func (c code) comparedWith(i int) []operand {
 	return columns
 }
 
-// Unplanned returns the parts of a query whose expressions EXPLAIN may leave out: lists of values,
-// limits, the frames of windows, and the left sides of comparisons with a subquery.
-func Unplanned(text string) (parts []string) {
-	c := parse(text)
-	for i := range c {
-		start, end := i, i
-		switch {
-		case c.isAny(i, "values limit offset fetch"):
-			end = c.seek(i, 1, "union except intersect from")
-		case c.isAny(i, "preceding following"):
-			start = c.seek(i, -1, "rows range groups") + 1
-		case c.isAny(i, "in any some all") && c.has(i+1, "(") && !c.has(i-1, "union") &&
-			c.isAny(i+2, "select with values table ("):
-			start = c.leftSide(i)
-		}
-		if start < end {
-			parts = append(parts, text[c[start].Start:c[end-1].End])
-		}
-	}
-	return parts
-}
-
-// leftSide returns the start of the expression that ends before i. It errs toward too much.
-func (c code) leftSide(i int) int {
-	start := c.seek(i-1, -1, ", and or where on having select end")
-	if c.has(start, "end") { // the conditions of a CASE have no brackets
-		start = c.seek(start, -1, "where select")
-	}
-	return start + 1
-}
-
-// Renamed returns the other columns to which a text gives a name. It also reports whether the text
-// may give the name to anything else, such as the result of an expression, or a variable.
-func Renamed(text, name string) (columns []string, isComputed bool) {
+// MayDefine reports whether a text may give a name to anything but the column of that name, such as
+// another column, the result of an expression, or a variable.
+func MayDefine(text, name string) bool {
 	c := parse(text)
 	for i, t := range c {
 		if !t.IsName() || t.Text != name {
-			continue
-		}
-		if column := c.selectedAs(i); column != "" {
-			if column != name {
-				columns = append(columns, column)
-			}
 			continue
 		}
 		isLabel := i > 0 && (c[i-1].Type != Symbol || c[i-1].Is(")")) &&
@@ -300,27 +259,8 @@ func Renamed(text, name string) (columns []string, isComputed bool) {
 			(c.isAny(open-2, "as )") && c.isName(open-1) && !c.isAny(open-1, openers+" materialized"))
 		isInList := c.isAny(i-1, "( ,") && c.isAny(i+1, ") ,")
 		if isLabel || c.isAny(i-1, ";") || (isInList && namesColumns) {
-			return nil, true
+			return true
 		}
 	}
-	return columns, false
-}
-
-// selectedAs returns the bare column of a select list whose entry ends with the name at i, or "".
-func (c code) selectedAs(i int) string {
-	if !c.isAny(i+1, ", from") {
-		return ""
-	}
-	start := c.seek(i, -1, ", select") + 1
-	if c.has(start, "distinct on (") {
-		start = c.seek(start+3, 1, "") + 1
-	} else if !c.isAny(start-1, ", select") {
-		return ""
-	}
-	o := c.columnAt(c.skip(start, "distinct"))
-	isLabeled := c.skip(o.end, "as") == i && !o.dropsZone
-	if isLabeled || (o.end == i+1 && !c.has(start-1, ",")) { // a comma may be in a list of labels
-		return o.column
-	}
-	return ""
+	return false
 }

@@ -48,14 +48,8 @@ func FuzzClockUses(f *testing.F) {
 				t.Errorf("%+v compares nothing", use)
 			}
 		}
-		for _, part := range sqltext.Unplanned(text) {
-			if _, err := sqltext.Tokens(part); err != nil {
-				t.Errorf("the part %q %v", part, err)
-			}
-		}
-		_, column := sqltext.BareColumn(text)
-		if _, isComputed := sqltext.Renamed(text, "a"); isComputed && column == "a" {
-			t.Error("a bare column defines its name")
+		if sqltext.MayDefine(text, "a") && !strings.ContainsAny(text, "aA") {
+			t.Error("the text defines a name that it lacks")
 		}
 	})
 }

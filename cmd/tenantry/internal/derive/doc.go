@@ -1,0 +1,27 @@
+// Package derive finds out which items of a query a changed row concerns, and which columns the
+// query compares with the clock.
+//
+// It reads the text of the query and its views. A plan would need rights that the role of the nodes
+// gets only from the migration, and would vary with the statistics. The package knows the clauses
+// of SELECT, but of an expression only its subqueries, names, and plain equalities. PostgreSQL
+// judges whether the text is valid.
+//
+// A link from column A to column B means that a row can be left out, without changing the result,
+// unless its B is among the values of A. Reading one item fixes the columns tenant and key. Links
+// carry these values to the tables, and from there to further tables:
+//
+//	select org as tenant, array(select role from grants where member = m.id) from members m
+//
+//	tenant → members.org         members: changed.org
+//	members.id → grants.member   grants: (select org from members where id = changed.member)
+//
+// Invariants:
+//
+//   - Whatever the package does not understand gives no link. A table without one names all tenants
+//     or the whole kind, so the result errs toward too much.
+//   - Look-ups have no cycle, counting those of tenant and key together. They run after the commit,
+//     when the rows on their way may have changed too. But among the tables in which an item's rows
+//     have changed, one then looks up only unchanged rows, and names the item.
+//
+// The package keeps no state.
+package derive

@@ -1,0 +1,262 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/derive"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
+)
+
+// Derivation has the tables that follow from a query.
+type Derivation struct {
+	Entries []Entry
+	// Notes are sentences about changes that no entry covers.
+	Notes []string
+}
+
+// Entry is an entry of a kind's tables.
+type Entry struct {
+	kinds.Table
+	// Notes are sentences about its cost.
+	Notes []string
+
+	relation    *relation
+	tenant, key derive.Naming
+	// function names a function that may read the table.
+	function string
+}
+
+// Derive returns the tables and times of a kind's query. It reads only the catalog, so it works
+// before the migration has granted any right.
+func (d *Database) Derive(ctx context.Context, k *kinds.Kind) (result *Derivation, err error) {
+	q := &query{d, k}
+	err = q.step(ctx, checkTimeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+		// The migration also grants the use of other schemas.
+		_, err := describe(ctx, conn, q.selection())
+		if err != nil && !hasState(err, insufficientPrivilege) {
+			return err
+		}
+		a, err := q.analyze(ctx, conn)
+		if err != nil {
+			return err
+		}
+		if a.unclear != nil {
+			return fmt.Errorf("%w; rewrite that part, or write postgres.tables yourself", a.unclear)
+		}
+		result, err = a.derive(ctx, k.PerTenant())
+		return err
+	})
+	if err == nil && len(result.Entries) == 0 {
+		const advice = "the query shows no table that can have a trigger; write postgres.tables " +
+			"yourself, or use items for fixed documents"
+		return nil, errors.New(strings.TrimSuffix(advice+". "+strings.Join(result.Notes, " "), ". "))
+	}
+	return result, err
+}
+
+func (a *analysis) derive(ctx context.Context, isPerTenant bool) (*Derivation, error) {
+	d := new(Derivation)
+	for _, t := range a.Tables {
+		e := d.entry(a.known(t.Relation))
+		e.tenant, e.key = t.Tenant, t.Key
+		for _, column := range t.Unindexed {
+			e.note("Each change scans a table, until you run: create index on %s", column)
+		}
+	}
+	if err := a.addFunctions(ctx, d); err != nil {
+		return nil, err
+	}
+	if err := a.addTimes(ctx, d); err != nil {
+		return nil, err
+	}
+	for i := range d.Entries {
+		e := &d.Entries[i]
+		if isPerTenant {
+			e.key = nil
+		}
+		e.Tenant, e.Key = e.tenant.String(), e.key.String()
+		e.noteCost(isPerTenant)
+	}
+	d.markUnowned()
+	return d, nil
+}
+
+// entry returns the entry of a relation, and adds it if need be. The entry of a relation that cannot
+// have a trigger is not kept.
+func (d *Derivation) entry(r *relation) *Entry {
+	if e := d.find(r); e != nil {
+		return e
+	}
+	e := Entry{Table: kinds.Table{Schema: r.Schema, Name: r.Name}, relation: r}
+	if r.IsVisible {
+		e.Schema = ""
+	}
+	if !r.IsTable {
+		d.note("%s can have no trigger, so its changes stay unseen until the ttl ends.", r.SQL)
+		return &e
+	}
+	d.Entries = append(d.Entries, e)
+	return &d.Entries[len(d.Entries)-1]
+}
+
+func (d *Derivation) find(r *relation) *Entry {
+	if i := slices.IndexFunc(d.Entries, func(e Entry) bool { return e.relation == r }); i >= 0 {
+		return &d.Entries[i]
+	}
+	return nil
+}
+
+// runsText matches the compiled functions that are known to run a query from a text.
+var runsText = regexp.MustCompile(`^(dblink|crosstab\d?|connectby|ts_stat|\w+_to_xml\w*)$`)
+
+// addFunctions adds each table that the body of a function names.
+func (a *analysis) addFunctions(ctx context.Context, d *Derivation) error {
+	const unseen = "Cannot see which tables the function %s reads. Add any that are missing here."
+	for _, call := range a.Calls {
+		if runsText.MatchString(call.Name) {
+			d.note(unseen, call.Name)
+		}
+	}
+	for _, f := range a.objects {
+		if f.Type != typeFunction {
+			continue
+		}
+		if !f.IsImmutable {
+			d.note(unseen, f.Name)
+		}
+		for _, o := range f.reach(a.objects) {
+			if o.Type != typeTable {
+				continue
+			}
+			r, err := a.find(ctx, o.Schema, o.Name)
+			if err != nil {
+				return err
+			}
+			e := d.entry(r)
+			e.tenant, e.key, e.function, e.Notes = nil, nil, f.Name, nil
+		}
+	}
+	return nil
+}
+
+func (a *analysis) addTimes(ctx context.Context, d *Derivation) error {
+	clocks, err := a.clocks(ctx)
+	for _, c := range clocks {
+		isCovered := len(c.Sources) > 0
+		for _, s := range c.Sources {
+			r := a.known(s.Relation)
+			if !slices.Contains(r.Times, s.Column) {
+				isCovered = false
+				continue
+			}
+			e := d.entry(r)
+			e.Times = slices.Compact(slices.Sorted(slices.Values(append(e.Times, s.Column))))
+			if column := r.Column(s.Column); !column.IsIndexed {
+				e.note("Its times need an index: create index on %s (%s)", r.SQL, column.SQL)
+			}
+		}
+		if !isCovered {
+			d.note("No times cover %s in %s, near `%.200s`. Compare only a bare timestamp column with "+
+				"now(), or give the kind its own ttl.", c.Clock, cmp.Or(c.Inside, "the query"), c.Excerpt)
+		}
+	}
+	return err
+}
+
+// markUnowned assumes that the owner of the table with the tenant runs the migration.
+func (d *Derivation) markUnowned() {
+	main := slices.IndexFunc(d.Entries, func(e Entry) bool {
+		return e.relation.IsVisible && strings.HasPrefix(e.Tenant, "changed.")
+	})
+	for i := range d.Entries {
+		e := &d.Entries[i]
+		if !slices.Contains(e.relation.Owners, d.Entries[max(main, 0)].relation.Owner) {
+			e.Unowned = true
+			e.note("It belongs to %s, so only the ttl covers changes by replication or a restore.",
+				e.relation.Owner)
+		}
+	}
+}
+
+func (e *Entry) noteCost(isPerTenant bool) {
+	switch {
+	case e.function != "":
+		e.note("The function %s may read any row, so each change makes all tenants read the whole "+
+			"kind again.", e.function)
+	case e.Tenant == "" && e.Key == "":
+		e.note("No path to a tenant: each change makes all tenants read the whole kind again.")
+	case e.Tenant == "":
+		e.note("No path to a tenant: each change makes all tenants read its key again.")
+	case e.Key == "" && !isPerTenant:
+		e.note("No path to a key: each change makes its tenant read the whole kind again.")
+	}
+}
+
+func (d *Derivation) note(format string, args ...any) { d.Notes = noted(d.Notes, format, args...) }
+
+func (e *Entry) note(format string, args ...any) { e.Notes = noted(e.Notes, format, args...) }
+
+func noted(notes []string, format string, args ...any) []string {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(notes, text) {
+		return append(notes, text)
+	}
+	return notes
+}
+
+// String returns the entry as one line of YAML.
+func (e Entry) String() string {
+	var members, times []string
+	if e.Tenant != "" {
+		members = append(members, "tenant: "+scalar(e.Tenant))
+	}
+	if e.Key != "" {
+		members = append(members, "key: "+scalar(e.Key))
+	}
+	for _, name := range e.Times {
+		times = append(times, scalar(quoted(name)))
+	}
+	if times != nil {
+		members = append(members, "times: ["+strings.Join(times, ", ")+"]")
+	}
+	if e.Unowned {
+		members = append(members, "unowned: true")
+	}
+	name := quoted(e.Name)
+	if e.Schema != "" {
+		name = quoted(e.Schema) + "." + name
+	}
+	return scalar(name) + ": {" + strings.Join(members, ", ") + "}"
+}
+
+var (
+	plainName   = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
+	plainScalar = regexp.MustCompile(`^[a-z_(]([\w ().="]|::\w)*$`)
+)
+
+func quoted(name string) string {
+	if plainName.MatchString(name) {
+		return name
+	}
+	return sqltext.Quote(name)
+}
+
+// scalar returns a text for a mapping in braces.
+func scalar(text string) string {
+	switch {
+	case plainScalar.MatchString(text) && !slices.Contains([]string{"null", "true", "false"}, text):
+		return text
+	case strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }):
+		return strconv.Quote(text)
+	}
+	return "'" + strings.ReplaceAll(text, "'", "''") + "'"
+}

@@ -1,0 +1,154 @@
+package postgres_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// appSchema is closed to the node's role, as before the first migration.
+const appSchema = `
+	create role app; create role other;
+	create extension citext;
+	grant create on schema public to app;
+	create schema auth;
+	create table auth.users (id int primary key, email citext unique, banned timestamptz);
+	alter table auth.users owner to other;
+	set role app;
+	create type rank as enum ('owner', 'guest');
+	create table teams (id int primary key, slug varchar(20) unique, parent int, plan text);
+	create table seats (id int primary key, team int, user_id bigint, rank rank, boss int,
+		ends timestamp, day date, meta jsonb, unique (team, user_id));
+	create index on seats (user_id);
+	create index on seats (ends);
+	create table links (seat int, role int, team int, primary key (seat, role));
+	create table roles (id int primary key, team int, name text);
+	create table rights (role int, pattern text);
+	create table invites (email citext, code text);
+	create table "User" (id int primary key, "teamId" int, "endsAt" timestamptz, "order" int);
+	create view active as select team, user_id as person, id from seats where ends > (select now());
+	create materialized view frozen as table seats;
+	create function role_names(int) returns text[] language sql stable
+		as 'select array(select name from links, roles where seat = $1 and role = id)';
+	reset role`
+
+const (
+	ofSeats    = "select s.team as tenant, s.user_id as key"
+	seatsEntry = "seats: {tenant: changed.team, key: changed.user_id}"
+	linksEntry = "links: {tenant: (select team from seats where id = changed.seat), " +
+		"key: (select user_id from seats where id = changed.seat)}"
+	withLinks = ofSeats + ", array(select role from links where seat = s.id order by 1) as roles " +
+		"from seats s"
+)
+
+func TestDerivedEntries(t *testing.T) {
+	h := newHost(t, appSchema)
+	const bySlug = "(select slug from teams where id = changed.team)"
+	for query, want := range map[string][]string{
+		ofSeats + " from public.seats s": {seatsEntry},
+		withLinks:                        {seatsEntry, linksEntry},
+		ofSeats + ", count(role) n from seats s left join links on seat = id group by id": {
+			seatsEntry, linksEntry,
+		},
+		ofSeats + " from seats s where not exists (select from links where seat = id)": {
+			seatsEntry, linksEntry,
+		},
+		ofSeats + " from seats s where boss = 1 or id in (select seat from links)": {
+			seatsEntry, linksEntry,
+		},
+		"with l(id) as (select seat, count(*) from links group by 1) " + ofSeats +
+			" from seats s join l using (id)": {seatsEntry, linksEntry},
+		ofSeats + " from seats s, lateral (select from links where seat = s.id limit 1) l": {
+			seatsEntry, linksEntry,
+		},
+		ofSeats + " from seats s where id not in (select seat from links)": {seatsEntry, "links: {}"},
+		ofSeats + " from seats s join links on seat = id or role = 1":      {seatsEntry, "links: {}"},
+		ofSeats + " from seats s join links on id > 0 and seat >= id":      {seatsEntry, "links: {}"},
+		ofSeats + " from seats s limit 5":                                  {"seats: {}"},
+		ofSeats + ", count(*) over () n from seats s":                      {"seats: {}"},
+		ofSeats + ", rank() over (partition by team order by id) from seats s": {
+			"seats: {tenant: changed.team}",
+		},
+		ofSeats + ", role_names(id) from seats s": {seatsEntry, "links: {}", "roles: {}"},
+		ofSeats + " from seats s join seats b on b.team = s.team and b.id = s.boss": {
+			"seats: {tenant: changed.team}",
+		},
+		"select team tenant, person as key from active": {
+			"seats: {tenant: changed.team, key: changed.user_id, times: [ends]}",
+		},
+		`select "teamId" as tenant, "order"::text as key from "User" where now() < "endsAt"`: {
+			`'"User"': {tenant: changed."teamId", key: changed."order", times: ['"endsAt"']}`,
+		},
+		"select 't-' || team as tenant, lower(meta->>'name') as key from seats": {
+			`seats: {tenant: '''t-'' || changed.team', key: 'lower(changed.meta ->> ''name'')'}`,
+		},
+		"select slug as tenant, user_id as key from teams t, seats where team = t.id": {
+			"teams: {tenant: changed.slug}", "seats: {tenant: " + bySlug + ", key: changed.user_id}",
+		},
+		// A look-up of the key in users would close a cycle. And citext may be equal in another case.
+		"select team as tenant, email as key from seats join auth.users u on u.id = user_id " +
+			"join invites using (email)": {
+			"seats: {tenant: changed.team}",
+			"auth.users: {tenant: (select team from seats where user_id = changed.id), " +
+				"key: changed.email, unowned: true}",
+			"invites: {tenant: (select team from seats where user_id in (select id from auth.users " +
+				"where email = changed.email)), key: (select email from auth.users where email = " +
+				"changed.email)}",
+		},
+		"select id as tenant, b.name as key from teams, (values ('owner')) b(name) " +
+			"union select team, id::text from roles": {
+			"teams: {tenant: changed.id}", "roles: {tenant: changed.team, key: changed.id}",
+		},
+		"select id as tenant, 1 as key from teams union all select parent, id from teams": {
+			"teams: {tenant: (select changed.id::text union select changed.parent::text)}",
+		},
+		"with recursive t as (select id, id as root from teams union all select teams.id, root " +
+			"from teams join t on parent = t.id) select root as tenant, id as key from t": {"teams: {}"},
+	} {
+		d, err := h.d.Derive(t.Context(), parseKind(t, query, "", "").Kinds()[0])
+		if err != nil {
+			t.Errorf("%s: %v", query, err)
+			continue
+		}
+		var got []string
+		for _, e := range d.Entries {
+			got = append(got, e.String())
+			if again := parseKind(t, query, e.String(), "").Kinds()[0].Tables(); !cmp.Equal(again[0], e.Table) {
+				t.Errorf("%s reads as %+v", e, again[0])
+			}
+		}
+		if !cmp.Equal(got, want) {
+			t.Errorf("%s\n got %q\nwant %q", query, got, want)
+		}
+	}
+}
+
+func TestDerivationSaysWhatItLacks(t *testing.T) {
+	h := newHost(t, appSchema)
+	for rest, want := range map[string]string{
+		", role_names(id) from seats s":                "Cannot see which tables the function role_names",
+		" from seats s, roles":                         "all tenants read the whole kind",
+		" from seats s join roles using (team)":        "its tenant read the whole kind",
+		" from seats s, frozen":                        "frozen can have no trigger",
+		" from frozen s":                               "no table that can have a trigger",
+		" from seats s, roles where boss = roles.id":   "create index on seats (boss)",
+		" from seats s where day > now()":              "No times cover now()",
+		` from seats s, "User" where "endsAt" > now()`: `create index on "User" ("endsAt")`,
+		" from seats s tablesample system (1)":         "cannot follow the query near `tablesample",
+		" from seets s":                                `"seets" does not exist`,
+	} {
+		var texts []string
+		if d, err := h.d.Derive(t.Context(), parseKind(t, ofSeats+rest, "", "").Kinds()[0]); err != nil {
+			texts = []string{err.Error()}
+		} else {
+			texts = d.Notes
+			for _, e := range d.Entries {
+				texts = append(texts, e.Notes...)
+			}
+		}
+		if !strings.Contains(strings.Join(texts, "\n"), want) {
+			t.Errorf("%s\n got %q\nwant %q", rest, texts, want)
+		}
+	}
+}

@@ -1,0 +1,34 @@
+-- The relation with the ID in the last line, as JSON. It needs no right to it. A domain has the output
+-- function of its base type.
+select json_build_object(
+  'Schema', nspname, 'Name', relname, 'SQL', c.oid::regclass::text,
+  'View', case relkind when 'v' then pg_get_viewdef(c.oid) end,
+  'IsTable', relkind in ('r', 'p') and c.oid >= 16384, 'IsVisible', pg_table_is_visible(c.oid),
+  'Owner', pg_get_userbyid(relowner), 'Pages', relpages,
+  'Owners', array(select rolname from pg_roles where pg_has_role(oid, relowner, 'usage')),
+  'Columns', columns, 'Readable', readable, 'Times', times)
+from pg_class as c join pg_namespace as n on n.oid = relnamespace, lateral (
+  select
+    json_agg(json_build_object(
+      'Name', attname, 'SQL', case when attgenerated <> 'v' then quote_ident(attname) end,
+      'Family', case
+        when not collisdeterministic then null
+        when proname in ('int2out', 'int4out', 'int8out') then 'int'
+        when proname in ('textout', 'varcharout', 'nameout') then 'text'
+        when proname in ('uuid_out', 'bpcharout', 'citextout') then regexp_replace(proname, '_?out$', '')
+        else format_type(atttypid, atttypmod) end,
+      'IsExact', collisdeterministic is not false and (
+        proname ~ '^(int[248]|text|varchar|name|bpchar|uuid_|enum_)out$'
+        or (proname = 'numeric_out' and atttypmod >= 0)),
+      'HasCollation', collname <> 'default',
+      'IsIndexed', is_unique is not null, 'IsUnique', is_unique) order by attnum),
+    array_agg(quote_ident(attname) order by attnum)
+      filter (where has_column_privilege(c.oid, attnum, 'select')),
+    array_agg(attname) filter (where proname in ('timestamptz_out', 'timestamp_out'))
+  from pg_attribute join pg_type as t on t.oid = atttypid join pg_proc as p on p.oid = typoutput
+  left join pg_collation as l on l.oid = attcollation, lateral (
+    select bool_or(indisunique and indnkeyatts = 1) from pg_index
+    where indrelid = c.oid and indkey[0] = attnum and indisvalid and (indpred is null
+      or pg_get_expr(indpred, indrelid) = format('(%I IS NOT NULL)', attname))) as i(is_unique)
+  where attrelid = c.oid and attnum > 0 and not attisdropped) as a(columns, readable, times)
+where c.oid =
