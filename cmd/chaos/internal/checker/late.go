@@ -76,8 +76,12 @@ func (a *answer) replacedByVersion() bool {
 }
 
 // originMaySeemBehind reports whether the origin may contradict the event of the answer. For
-// max_lag after that event, no node can tell a restored database from a late replica.
+// max_lag after that event, no node can tell a restored database from a late replica. If only the
+// event has shown the node its version, that lasts until the TTL ends.
 func (a *answer) originMaySeemBehind() bool {
+	if a.restored && a.Source == history.SourceEvent && a.Version != 0 {
+		return true
+	}
 	return a.Sent <= a.commit.Settled || a.restored && slices.ContainsFunc(a.events,
 		func(e history.Event) bool { return e.Commit == a.index && a.Sent-a.MaxLag-a.Bound <= e.Acked })
 }
