@@ -76,7 +76,7 @@ func migration(cfg *config.Config, o outbox.Options, role string) (string, error
 		return "", err
 	}
 	o.Role = cmp.Or(role, conn.User)
-	return outbox.Migration(set, o)
+	return outbox.Migration(set, o), nil
 }
 
 // postgresKinds returns the kinds of a configuration that uses a database.

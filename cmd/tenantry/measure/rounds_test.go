@@ -49,11 +49,8 @@ func BenchmarkRecoveryByRounds(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	migration, err := outbox.Migration(set,
+	migration := outbox.Migration(set,
 		outbox.Options{Schema: outbox.DefaultSchema, Role: "postgres"})
-	if err != nil {
-		b.Fatal(err)
-	}
 	database, bus := postgrestest.New(b), redistest.Start(b)
 	exec := func(sql string) {
 		if err := database.Exec("postgres", sql); err != nil {

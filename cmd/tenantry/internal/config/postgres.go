@@ -100,12 +100,8 @@ func (c *Config) dropDefaultURL(r *strictyaml.Report) {
 	}
 }
 
-// sources requires the origins that the kinds use, and tables that triggers can serve.
+// sources requires the origins that the kinds use.
 func (k checker) sources(c *Config, set *kinds.Set) {
-	if set.UsesPostgres() {
-		_, err := outbox.Migration(set, outbox.Options{Schema: outbox.DefaultSchema})
-		k.valid("kinds", err)
-	}
 	switch o := &c.Origin; {
 	case !o.Postgres.Enabled():
 		if set.UsesPostgres() {

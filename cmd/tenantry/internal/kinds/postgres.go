@@ -34,6 +34,10 @@ type Table struct {
 	Unowned bool
 	// Times are columns, sorted and without quotes. A row counts as changed when one of them passes.
 	Times []string
+	// Columns are those of "changed" that Tenant and Key read.
+	Columns []string
+	// Place is the line of the entry in its file.
+	Place string
 }
 
 // Identifier returns the name of the table for a statement.
@@ -164,10 +168,13 @@ func (p *parser) tables(at string, spec *kindSpec) (all []Table) {
 			continue
 		}
 		t := Table{
-			Schema: schema, Name: name, Unowned: given.Unowned,
+			Schema: schema, Name: name, Unowned: given.Unowned, Place: p.r.Place(key),
 			Tenant: p.rowExpression(key+".tenant", given.Tenant),
 			Key:    p.rowExpression(key+".key", given.Key),
 			Times:  p.times(key+".times", given.Times),
+		}
+		if t.Columns, err = sqltext.Changed(t.Tenant + " " + t.Key); err != nil {
+			p.r.Add(key, "%v", err)
 		}
 		if slices.ContainsFunc(all, func(o Table) bool { return o.Identifier() == t.Identifier() }) {
 			p.r.Add(key, "is another spelling of a table that the kind has already; remove one of them")

@@ -77,11 +77,8 @@ func newDatabaseStack(t *testing.T, bus, query string) *databaseStack {
 		t.Fatal(err)
 	}
 	set, _ := cfg.Kinds.Set()
-	s.migration, err = outbox.Migration(set,
+	s.migration = outbox.Migration(set,
 		outbox.Options{Schema: outbox.DefaultSchema, Role: "tenantry"})
-	if err != nil {
-		t.Fatal(err)
-	}
 	s.node, err = node.New(cfg, "test", s.logs.Logger(), node.Environment{})
 	if err != nil {
 		t.Fatal(err)

@@ -129,11 +129,8 @@ func startSpelled(t *testing.T, database *postgrestest.Server, replicas int,
 func createSpelled(t *testing.T, database *postgrestest.Server, cfg *config.Config) {
 	t.Helper()
 	set, _ := cfg.Kinds.Set()
-	migration, err := outbox.Migration(set,
+	migration := outbox.Migration(set,
 		outbox.Options{Schema: outbox.DefaultSchema, Role: "tenantry"})
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, sql := range []string{fmt.Sprintf(spelledSchema, spelledTenants), migration} {
 		if err := database.Exec("postgres", sql); err != nil {
 			t.Fatal(err)

@@ -17,7 +17,7 @@ type catalog struct {
 	kinds      *followed
 	footprints footprints
 	// problems say why changes that concern the kinds may not reach the outbox.
-	problems []string
+	problems []postgres.Finding
 	// isPartial is set if a query could not be planned, which may pass by itself.
 	isPartial bool
 }
@@ -25,7 +25,7 @@ type catalog struct {
 // inspect reads the footprints before the rest. So a change meanwhile causes another inspection.
 func (d database) inspect(ctx context.Context, set *followed, s *status) (catalog, error) {
 	c := catalog{kinds: set, footprints: make(footprints)}
-	var hidden []string
+	var hidden []postgres.Finding
 	for _, k := range set.Kinds() {
 		if len(k.Tables()) == 0 {
 			continue
@@ -39,16 +39,20 @@ func (d database) inspect(ctx context.Context, set *followed, s *status) (catalo
 			if !f.IsIndirect {
 				return nil
 			}
+			found := postgres.Finding{Kind: k.Name(), Place: k.Place("postgres.tables")}
 			switch table, err := postgres.Hidden(ctx, conn, k); {
 			case err != nil:
 				c.isPartial = true
-				hidden = append(hidden, fmt.Sprintf("cannot find the tables of kind %s: %v", k.Name(),
-					postgres.Explain(err)))
+				found.Text = fmt.Sprintf("cannot find the tables of kind %s: %v", k.Name(),
+					postgres.Explain(err))
 			case table != "":
-				hidden = append(hidden, fmt.Sprintf("kind %s reads table %s through a view or a function, "+
+				found.Text = fmt.Sprintf("kind %s reads table %s through a view or a function, "+
 					"but no trigger reports its changes; add it to postgres.tables, and %s", k.Name(), table,
-					migrate))
+					migrate)
+			default:
+				return nil
 			}
+			hidden = append(hidden, found)
 			return nil
 		})
 		if err != nil {
@@ -60,8 +64,8 @@ func (d database) inspect(ctx context.Context, set *followed, s *status) (catalo
 		return catalog{}, err
 	}
 	if s.Mute {
-		c.problems = []string{fmt.Sprintf("the owner of the functions in %s may not write to its "+
-			"tables; give all objects of that schema the same owner", d.schema)}
+		c.problems = []postgres.Finding{{Text: fmt.Sprintf("the owner of the functions in %s may not "+
+			"write to its tables; give all objects of that schema the same owner", d.schema)}}
 	}
 	c.problems = slices.Concat(c.problems, problemsOf(triggers, set.rules), hidden)
 	return c, nil
@@ -102,7 +106,7 @@ func (d database) triggers(ctx context.Context, format int) (all []trigger, err 
 }
 
 // problemsOf returns what the triggers lack for the rules.
-func problemsOf(triggers []trigger, rules []rule) (all []string) {
+func problemsOf(triggers []trigger, rules []rule) (all []postgres.Finding) {
 	for _, r := range rules {
 		var problem string
 		i := slices.IndexFunc(triggers, func(t trigger) bool { return t.namesLike(&r) })
@@ -124,8 +128,8 @@ func problemsOf(triggers []trigger, rules []rule) (all []string) {
 			problem = fmt.Sprintf("the migration in the database lacks times %v of table %s for kind "+
 				"%s; when no node of 0.3.0 is left, %s", r.Times, r.Relation, r.Kind, migrate)
 		}
-		if problem != "" && !slices.Contains(all, problem) {
-			all = append(all, problem)
+		if problem != "" {
+			all = append(all, r.finding(problem))
 		}
 	}
 	return all

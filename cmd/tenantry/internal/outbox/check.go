@@ -14,14 +14,11 @@ import (
 )
 
 // Check compares the database with the tables of the kinds. It returns each missing trigger,
-// column, or right, and each expression that fails, with its remedy. It takes no rows out of the
-// outbox. The error says that the server cannot be asked.
+// column, or right, and each expression that fails, with its remedy. It writes nothing.
+// The error says that the server cannot be asked.
 func Check(ctx context.Context, pool *pgxpool.Pool, set *kinds.Set,
 	schema string) (found []postgres.Finding, err error) {
-	sources, err := sourcesOf(set)
-	if err != nil {
-		return []postgres.Finding{{Text: err.Error()}}, nil //nolint:nilerr // it is a finding
-	}
+	sources := sourcesOf(set)
 	if len(sources) == 0 {
 		return nil, nil
 	}
@@ -35,12 +32,16 @@ func Check(ctx context.Context, pool *pgxpool.Pool, set *kinds.Set,
 			"and this is %d; upgrade the server", version)}}, nil
 	}
 	d := database{pool, schema}
-	s, err := d.status(ctx, nil)
-	if err != nil {
-		return []postgres.Finding{{Text: err.Error()}}, ctx.Err()
-	}
-	for _, text := range d.problems(ctx, &followed{set, rulesOf(set)}, sources, &s) {
-		found = append(found, postgres.Finding{Text: text})
+	var s status
+	err = d.query(ctx, "set transaction read only; select "+schema+".status()",
+		func(row [][]byte) error { return decode(row[0], &s, &s.progress) })
+	switch server, _ := errors.AsType[*pgconn.PgError](err); {
+	case server != nil && server.Code == "25006": // format 1 writes at its first use
+		s.Format = format1
+	case err != nil:
+		return failure(err), ctx.Err()
+	default:
+		found = d.problems(ctx, &followed{set, rulesOf(set)}, sources, &s)
 	}
 	if s.Format == format1 {
 		found = append(found, postgres.Finding{Text: harmOfFormat1, IsNote: true})
@@ -48,28 +49,30 @@ func Check(ctx context.Context, pool *pgxpool.Pool, set *kinds.Set,
 	return found, ctx.Err()
 }
 
+func failure(err error) []postgres.Finding { return []postgres.Finding{{Text: err.Error()}} }
+
 func (d database) problems(ctx context.Context, set *followed, sources []source,
-	s *status) (all []string) {
+	s *status) (all []postgres.Finding) {
 	if err := d.query(ctx, inSchema(d.schema, tryRights(s.Format)), nil); err != nil {
-		return []string{err.Error()}
+		return failure(err)
 	}
 	c, err := d.inspect(ctx, set, s)
 	if err != nil {
-		return []string{err.Error()}
+		return failure(err)
 	}
 	if len(c.problems) > 0 {
 		return c.problems
 	}
 	if len(timedKinds(set.Set)) > 0 {
 		if err := d.query(ctx, inSchema(d.schema, tryLookRights), nil); err != nil {
-			return []string{err.Error()}
+			return failure(err)
 		}
 	}
 	open := c.open()
 	for _, source := range sources {
 		isOpen := open[source.Kind] != nil && s.Format != format1
-		if err := d.tryNaming(ctx, source, isOpen); err != nil {
-			all = append(all, fmt.Sprintf("kind %s, table %s: %v", source.Kind, source.Relation, err))
+		if err := d.tryNaming(ctx, source, s.Format, isOpen); err != nil {
+			all = append(all, source.finding(fmt.Sprintf("table %s: %v", source.Relation, err)))
 		}
 	}
 	return all
@@ -93,8 +96,12 @@ const tryLookRights = `delete from tenantry_outbox.looks where false;
 	insert into tenantry_outbox.outbox (source, new_row) select null, null where false`
 
 // tryNaming runs the expressions of a source, and the search for its times, without any row.
-func (d database) tryNaming(ctx context.Context, s source, isOpen bool) error {
-	block := fmt.Sprintf("begin execute %s.naming(%s, 'null'); ", d.schema, s.Naming())
+func (d database) tryNaming(ctx context.Context, s source, format int, isOpen bool) error {
+	arguments := s.Naming()
+	if format == format1 {
+		arguments = s.naming(s.Tenant, s.Key)
+	}
+	block := fmt.Sprintf("begin execute %s.naming(%s, 'null'); ", d.schema, arguments)
 	if len(s.Times) > 0 {
 		block += fmt.Sprintf("execute %s.passing(%s); ", d.schema, s.Passing())
 	}

@@ -3,12 +3,14 @@ package outbox
 import (
 	"embed"
 	"errors"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"text/template"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 )
 
@@ -50,7 +52,7 @@ var templates embed.FS
 // migration has the values for the templates.
 type migration struct {
 	Role    string
-	Queries []string
+	Queries []*kinds.Kind
 	Sources []source
 	// Triggers has one source of each table.
 	Triggers []source
@@ -58,16 +60,13 @@ type migration struct {
 }
 
 // Migration returns the SQL that creates the outbox, the triggers of the kinds, and the rights of
-// the nodes, or brings them up to date. It fails for an expression that a trigger cannot serve.
-func Migration(set *kinds.Set, o Options) (string, error) {
-	sources, err := sourcesOf(set)
-	if err != nil {
-		return "", err
-	}
+// the nodes, or brings them up to date.
+func Migration(set *kinds.Set, o Options) string {
+	sources := sourcesOf(set)
 	m := migration{Role: o.Role, Sources: sources, HasTimes: len(timedKinds(set)) > 0}
 	for _, k := range set.Kinds() {
 		if k.Query() != "" {
-			m.Queries = append(m.Queries, k.Query())
+			m.Queries = append(m.Queries, k)
 		}
 	}
 	for _, s := range sources {
@@ -75,7 +74,7 @@ func Migration(set *kinds.Set, o Options) (string, error) {
 			m.Triggers = append(m.Triggers, s)
 		}
 	}
-	return render(o.Schema, "up", &m), nil
+	return render(o.Schema, "up", &m)
 }
 
 // Down returns the SQL that removes an outbox, its triggers, and the rights that its migrations
@@ -91,8 +90,10 @@ func render(schema, name string, m *migration) string {
 		return b.String(), err
 	}
 	all.Funcs(template.FuncMap{
-		"include": include, "selectsAll": selectsAll,
-		"body": sqltext.Body, "literal": sqltext.Literal, "quote": sqltext.Quote, "array": sqltext.Array,
+		"include": include, "selectsAll": selectsAll, "base": filepath.Base,
+		"tableAdvice":  func() string { return postgres.TableAdvice },
+		"columnAdvice": func() string { return postgres.ColumnAdvice },
+		"body":         sqltext.Body, "literal": sqltext.Literal, "quote": sqltext.Quote, "array": sqltext.Array,
 	})
 	files, _ := templates.ReadDir("sql")
 	for _, file := range files {

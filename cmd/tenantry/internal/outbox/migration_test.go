@@ -1,12 +1,13 @@
 package outbox
 
 import (
-	"errors"
+	"fmt"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 )
 
@@ -54,7 +55,7 @@ func TestMigrationAndDown(t *testing.T) {
 func TestTwoOutboxes(t *testing.T) {
 	r := newRig(t)
 	other := Options{"tenantry_staging", "tenantry"}
-	sql, _ := Migration(r.set, other)
+	sql := Migration(r.set, other)
 	r.exec(sql)
 	n := r.node()
 	r.exec("delete from members where id = 2")
@@ -214,8 +215,9 @@ func TestOutboxWithoutRelayIsBounded(t *testing.T) {
 
 func TestWholeRowIsRefused(t *testing.T) {
 	for _, key := range []string{"to_jsonb(changed) ->> 'id'", "(changed.*)::text", "(changed).id"} {
-		set := parseKinds(t, strings.Replace(appKinds, "changed.code", `"`+key+`"`, 1))
-		if _, err := Migration(set, Options{DefaultSchema, "tenantry"}); !errors.Is(err, errWholeRow) {
+		text := strings.Replace(appKinds, "changed.code", `"`+key+`"`, 1)
+		_, err := kinds.Parse("kinds.yaml", []byte(text), kinds.Options{})
+		if !strings.Contains(fmt.Sprint(err), "only single columns") {
 			t.Errorf("%s: %v", key, err)
 		}
 	}
@@ -227,7 +229,12 @@ func FuzzQuotes(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		_, _ = columnsOf(text)
+		_, _ = sqltext.Changed(text)
+		if fragment, err := sqltext.Fragment(text); err == nil {
+			if _, err := sqltext.Fragment(sqltext.Rows(fragment)); err != nil {
+				t.Errorf("the rows of %s: %v", fragment, err)
+			}
+		}
 		if text == "" || strings.Contains(text, "\x00") {
 			return
 		}

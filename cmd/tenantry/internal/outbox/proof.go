@@ -139,7 +139,7 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 	p.handled, p.since = last, before
 	p.ended.forget(last)
 	if problems := p.catalog.problems; len(problems) > 0 {
-		return errors.New(problems[0])
+		return errors.New(problems[0].Text)
 	}
 	return timesErr
 }

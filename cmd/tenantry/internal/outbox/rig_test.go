@@ -124,10 +124,7 @@ func parseKinds(t testing.TB, text string) *kinds.Set {
 
 func (r *rig) migration() string {
 	r.Helper()
-	sql, err := Migration(r.set, Options{DefaultSchema, "tenantry"})
-	if err != nil {
-		r.Fatal(err)
-	}
+	sql := Migration(r.set, Options{DefaultSchema, "tenantry"})
 	return sql
 }
 

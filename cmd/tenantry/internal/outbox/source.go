@@ -1,7 +1,6 @@
 package outbox
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +8,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 )
 
@@ -19,6 +19,12 @@ type rule struct {
 	Tenant   string   `json:"tenant"`
 	Key      string   `json:"key"`
 	Times    []string `json:"times"`
+	// Entry is empty in a rule from the database.
+	Entry kinds.Table `json:"-"`
+}
+
+func (r *rule) finding(text string) postgres.Finding {
+	return postgres.Finding{Kind: r.Kind, Place: r.Entry.Place, Text: text}
 }
 
 // namesLike reports whether two rules are equal, apart from their times.
@@ -37,10 +43,12 @@ type source struct {
 }
 
 // Naming returns the first arguments of the function naming in sql/relay.sql.
-func (s source) Naming() string {
+func (s source) Naming() string { return s.naming(sqltext.Rows(s.Tenant), sqltext.Rows(s.Key)) }
+
+func (s source) naming(tenant, key string) string {
 	return strings.Join([]string{
-		sqltext.Literal(s.Relation), sqltext.Array(s.Columns), sqltext.Literal(s.Tenant),
-		sqltext.Literal(s.Key),
+		sqltext.Literal(s.Relation), sqltext.Array(s.Columns), sqltext.Literal(tenant),
+		sqltext.Literal(key),
 	}, ", ")
 }
 
@@ -65,52 +73,26 @@ func (s source) Values(row string) string {
 func rulesOf(set *kinds.Set) (rules []rule) {
 	for _, k := range set.Kinds() {
 		for _, t := range k.Tables() {
-			rules = append(rules, rule{k.Name(), t.Identifier(), t.Tenant, t.Key, t.Times})
+			rules = append(rules, rule{k.Name(), t.Identifier(), t.Tenant, t.Key, t.Times, t})
 		}
 	}
 	return rules
 }
 
-func sourcesOf(set *kinds.Set) (sources []source, err error) {
-	rules, byTable := rulesOf(set), make(map[string][]string)
+func sourcesOf(set *kinds.Set) (sources []source) {
+	rules := rulesOf(set)
 	for _, r := range rules {
-		columns, err := columnsOf(r.Tenant + " " + r.Key)
-		if err != nil {
-			return nil, fmt.Errorf("kind %s, table %s: %w", r.Kind, r.Relation, err)
+		s := source{rule: r}
+		for _, other := range rules {
+			if other.Relation == r.Relation {
+				s.Columns = append(s.Columns, other.Entry.Columns...)
+				s.Unowned = s.Unowned || other.Entry.Unowned
+			}
 		}
-		byTable[r.Relation] = append(byTable[r.Relation], columns...)
+		s.Columns = slices.Compact(slices.Sorted(slices.Values(s.Columns)))
+		hash := xxhash.Sum64String(r.Relation + "\x00" + strings.Join(s.Columns, "\x00"))
+		s.ID = fmt.Sprintf("note_%016x", hash)
+		sources = append(sources, s)
 	}
-	unowned := make(map[string]bool)
-	for _, k := range set.Kinds() {
-		for _, t := range k.Tables() {
-			unowned[t.Identifier()] = unowned[t.Identifier()] || t.Unowned
-		}
-	}
-	for _, r := range rules {
-		columns := slices.Compact(slices.Sorted(slices.Values(byTable[r.Relation])))
-		hash := xxhash.Sum64String(r.Relation + "\x00" + strings.Join(columns, "\x00"))
-		id := fmt.Sprintf("note_%016x", hash)
-		sources = append(sources, source{r, id, columns, unowned[r.Relation]})
-	}
-	return sources, nil
-}
-
-var errWholeRow = errors.New("a trigger keeps only single columns of a row; write changed.COLUMN")
-
-// columnsOf returns the columns of the row "changed" that SQL reads.
-func columnsOf(sql string) (columns []string, err error) {
-	tokens, err := sqltext.Tokens(sql)
-	if err != nil {
-		return nil, err
-	}
-	for i, t := range tokens {
-		if isColumn := i > 0 && tokens[i-1].Is("."); !t.IsName() || t.Text != "changed" || isColumn {
-			continue
-		}
-		if i+2 >= len(tokens) || !tokens[i+1].Is(".") || !tokens[i+2].IsName() {
-			return nil, errWholeRow
-		}
-		columns = append(columns, tokens[i+2].Text)
-	}
-	return columns, nil
+	return sources
 }

@@ -15,6 +15,12 @@ const (
 	queryCanceled         = "57014" // a statement has timed out
 )
 
+// The advice for a table or a column of an entry that does not exist.
+const (
+	TableAdvice  = `correct its name or the search_path; capitals need two pairs of quotes: '"User"'`
+	ColumnAdvice = `correct its name; capitals need quotes: changed."userId"`
+)
+
 func hasState(err error, state string) bool {
 	server, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && server.Code == state
@@ -71,7 +77,7 @@ func adviceFor(err *pgconn.PgError) string {
 	case queryCanceled, lockNotAvailable:
 		return "look for locks and missing indexes, or raise origin.timeout"
 	case "42703", "42P01": // no such column or table
-		return "correct the SQL of the kind, or the node's search_path"
+		return `correct the SQL of the kind, or the node's search_path; capitals need quotes: "userId"`
 	case "25006":
 		return "a query must not write or lock rows"
 	}

@@ -196,7 +196,7 @@ func (c code) columnAt(i int) operand {
 	if o.column != "" {
 		o = c.widen(o)
 	}
-	if o.column == "" || o.start != i {
+	if o.column == "" || o.start != i || c.has(i, "case") {
 		return operand{end: -1}
 	}
 	return o

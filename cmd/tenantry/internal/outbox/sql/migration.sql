@@ -42,9 +42,15 @@ end loop;
 rights := rights || tenantry_outbox.allow({{literal .Role}},
   'pg_catalog.pg_namespace', to_regnamespace('tenantry_outbox'), 0);
 {{- range .Queries}}
-rights := rights || tenantry_outbox.allow({{literal $.Role}}, {{literal .}}, {{selectsAll .}});
+subject := {{literal (printf "%s: kind %s: the query fails: " (base (.Place "postgres.query")) .Name)}};
+rights := rights || tenantry_outbox.allow({{literal $.Role}}, {{literal .Query}}, {{selectsAll .Query}});
 {{- end}}
 {{- range .Sources}}
+subject := {{template "subject" .}};
+perform tenantry_outbox.verify({{literal .Relation}}, {{array .Entry.Columns}}, '{{.ID}}');
+{{- end}}
+{{- range .Sources}}
+subject := {{template "subject" .}};
 rights := rights || tenantry_outbox.allow({{literal $.Role}},
   tenantry_outbox.naming({{.Naming}}, 'null'), {{selectsAll (print .Tenant " " .Key)}});
 {{- if .Times}}
@@ -52,6 +58,7 @@ rights := rights || tenantry_outbox.allow({{literal $.Role}},
   tenantry_outbox.passing({{.Passing}}), false);
 {{- end}}
 {{- end}}
+subject := null;
 
 -- The triggers, without those that no kind needs anymore. The tables of format 1 go while no writer
 -- is in a trigger. Their rows are not needed, because nodes doubt everything after a migration.
@@ -144,6 +151,10 @@ end if;
 {{template "end"}}
 {{- end}}
 
+{{define "subject" -}}
+{{literal (printf "%s: kind %s, table %s: " (base .Entry.Place) .Kind .Relation)}}
+{{- end}}
+
 {{define "drops" -}}
 select format('drop %s if exists %s cascade', o.type, o.identity)
   from pg_catalog.pg_depend cross join pg_identify_object(classid, objid, 0) as o
@@ -162,6 +173,8 @@ declare
   busy text[] := '{}'; -- the steps that have failed, the last one first
   deadline timestamptz;
   rights jsonb;
+  subject text; -- the part of the file that an error concerns
+  advice text;
 begin
 {{- end}}
 
@@ -200,6 +213,11 @@ exception when lock_not_available or deadlock_detected then
     raise notice 'a table is busy, trying again for up to 30 s';
   end if;
   perform pg_sleep(0.4);
+when others then -- a new error has none of the generated SQL
+  get stacked diagnostics advice = pg_exception_hint;
+  raise using errcode = sqlstate, message = concat(subject, sqlerrm), hint = concat_ws(' ',
+    nullif(advice, ''), 'Nothing has changed.',
+    case when subject is not null then 'Correct the file, and print the migration again.' end);
 end;
 end loop;
 raise 'a long transaction, a backup, or a vacuum holds a lock; run this again later'

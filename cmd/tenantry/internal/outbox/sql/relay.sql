@@ -6,10 +6,13 @@ declare
   schema regnamespace := 'tenantry_outbox';
   outbox regclass := 'tenantry_outbox.outbox';
   backlog bigint;
+  is_check boolean := current_setting('transaction_read_only');
 begin
-  perform tenantry_outbox.tidy();
+  if not is_check then
+    perform tenantry_outbox.tidy();
+  end if;
   backlog := (select count(*) from tenantry_outbox.waiting(1000, 1000));
-  return tenantry_outbox.progress()::jsonb || (
+  return coalesce(tenantry_outbox.progress()::jsonb, case when is_check then jsonb '{"format": 2}' end) || (
     select jsonb_build_object(
       'backlog', case when backlog < 1000 then backlog else greatest(backlog, tenantry_outbox.size()) end,
       'mute', bool_or(is_mute),
@@ -28,8 +31,10 @@ begin
     where refclassid = 'pg_catalog.pg_namespace'::regclass and refobjid = schema);
 end $$;
 
--- The query for the items of changed rows. The input is SQL for a JSON array of rows.
-create function tenantry_outbox.naming(relation text, columns text[], tenant text, key text,
+-- The query for the items of changed rows. The input is SQL for a JSON array of rows. Tenants and
+-- keys are queries, whose rows may be many. So it stops at 100 keys of a row, and names the whole
+-- kind. After 10,000 names in all, it names all tenants.
+create function tenantry_outbox.naming(relation text, columns text[], tenants text, keys text,
   input text) returns text
 language plpgsql stable as $$
 declare
@@ -39,14 +44,20 @@ declare
     join pg_catalog.pg_attribute on attrelid = tenantry_outbox.locate(relation) and attname = name);
 begin
   return format($sql$
-    select distinct "#tenant" as tenant, "#key" as key
-    from jsonb_array_elements(%s) as "#rows"("#row"),
-      lateral (select %s) as changed,
-      lateral (select (%s)::text collate "C") as "#tenants"("#tenant"),
-      lateral (select (%s)::text collate "C") as "#keys"("#key")
-    where "#tenant" ~ %L and octet_length("#tenant") <= 64$sql$,
-    input, typed, coalesce(tenant, $sql$''$sql$), coalesce(key, 'null'),
-    case when tenant is null then '' else '^[A-Za-z0-9._-]+$' end);
+    with "#names" as materialized (
+      select "#tenant" collate "C" as tenant, "#key" collate "C" as key
+      from jsonb_array_elements(%s) as "#rows"("#row"),
+        lateral (select %s) as changed,
+        lateral (select array(%s limit 101) offset 0) as "#found"("#keys"),
+        lateral (%s) as "#tenants"("#tenant"),
+        unnest(case when cardinality("#keys") between 1 and 100 then "#keys" else '{null}' end) as "#key"
+      limit 10001),
+    "#all"(is_whole) as (select count(*) <= 10000 from "#names")
+    select distinct tenant, key from "#names", "#all"
+    where is_whole and tenant ~ %L and octet_length(tenant) <= 64
+    union all select '', null from "#all" where not is_whole$sql$,
+    input, typed, coalesce(keys, 'select null::text'), coalesce(tenants, $sql$select ''::text$sql$),
+    case when tenants is null then '' else '^[A-Za-z0-9._-]+$' end);
 end $$;
 
 -- Returns the items of some rows. If it cannot name an item, it names more: the kind of a tenant,
@@ -94,7 +105,7 @@ begin
             and bool_and((octet_length(key) <= 1024 and ($4 is null or key !~ $4)) is true)
             then array_agg(left(key, 1024)) end as keys
           from (%s) as items group by tenant) as tenants$sql$,
-        tenantry_outbox.naming(s.relation, s.columns, s.tenant, s.key, '$1'))
+        tenantry_outbox.naming(s.relation, s.columns, s.tenants, s.keys, '$1'))
       into named using changed, s.kind, max_keys, unsafe;
       raise sqlstate 'TN000'; -- gives up the locks on the tables of the application
     exception

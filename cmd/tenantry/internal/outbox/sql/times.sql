@@ -69,7 +69,7 @@ begin
       if of_source <> '[]' then
         perform set_config('row_security', 'on', true); -- no row is read
         execute (
-          select string_agg(tenantry_outbox.naming(relation, columns, tenant, key, 'null'), ';')
+          select string_agg(tenantry_outbox.naming(relation, columns, tenants, keys, 'null'), ';')
           from tenantry_outbox.sources() where id = s.id);
       end if;
       raise sqlstate 'TN000'; -- gives up the locks on the tables of the application

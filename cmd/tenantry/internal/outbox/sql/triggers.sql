@@ -1,7 +1,7 @@
 -- How the changed rows of each table name the items of each kind.
 create function tenantry_outbox.sources() returns table (
-  id text, kind text, relation text, columns text[], tenant text, key text, unowned boolean,
-  times text[])
+  id text, kind text, relation text, columns text[], tenants text, keys text, tenant text, key text,
+  unowned boolean, times text[])
 language sql immutable as {{body (include "sources" .)}};
 
 -- Finds a table. Unlike to_regclass, it needs no right to the table's schema.
@@ -89,6 +89,26 @@ begin
   end if;
   return case when is_own then locks || concat(creates, enables) else array[creates] end;
 end $$;
+
+-- Fails unless a table can have the trigger for some columns.
+create function tenantry_outbox.verify(relation text, columns text[], source text) returns void
+language plpgsql stable as $$
+declare
+  root regclass := tenantry_outbox.locate(relation);
+  lacks text := (
+    select min(name) from unnest(columns) as name
+    where not exists (
+      select from pg_catalog.pg_attribute
+      where attrelid = root and attname = name::name and attgenerated <> 'v'));
+begin
+  if root is null then
+    raise 'it does not exist; %', {{literal tableAdvice}};
+  end if;
+  perform tenantry_outbox.attach(root, source);
+  if lacks is not null then
+    raise 'it has no stored column "%"; %', lacks, {{literal columnAdvice}};
+  end if;
+end $$;
 {{range .Triggers}}
 create or replace function tenantry_outbox.{{.ID}}() returns trigger language plpgsql
 security definer set search_path = pg_catalog, pg_temp set datestyle = iso
@@ -96,9 +116,11 @@ as {{body (include "note" .)}};
 {{end}}
 
 {{- define "sources" -}}
-select 'id', 'kind', 'relation', array['columns'], 'tenant', 'key', false, array['times'] where false
+select 'id', 'kind', 'relation', array['columns'], 'tenants', 'keys', 'tenant', 'key', false,
+  array['times'] where false
 {{- range .Sources}}
-union all select '{{.ID}}', {{literal .Kind}}, {{.Naming}}, {{.Unowned}}, {{array .Times}}
+union all select '{{.ID}}', {{literal .Kind}}, {{.Naming}},
+  {{literal .Tenant}}, {{literal .Key}}, {{.Unowned}}, {{array .Times}}
 {{- end}}
 {{- end}}
 
