@@ -1,6 +1,7 @@
 package derive
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,6 +23,7 @@ type Relation struct {
 	// IsTable is set if it can have triggers.
 	IsTable bool
 	Columns []Column
+	Indexes []Index
 }
 
 // Column returns the column with a name, or an empty one.
@@ -65,6 +67,10 @@ type Result struct {
 	// Clocks and Calls leave out the columns of views and subqueries that nothing uses.
 	Clocks []Clock
 	Calls  []Call
+
+	fields fields
+	scans  []*rows
+	links  []link
 }
 
 // Table says how a changed row of a relation names items.
@@ -73,6 +79,8 @@ type Table struct {
 	Tenant, Key Naming
 	// Unindexed has the columns that the look-ups search without an index, as "table (column)".
 	Unindexed []string
+	// IsRepeated is set if the query reads the relation more than once.
+	IsRepeated bool
 }
 
 // Clock is a use of the clock.
@@ -99,10 +107,11 @@ var ErrUnclear = errors.New("cannot follow the query")
 func Query(catalog Catalog, sql string) (*Result, error) {
 	r := &reader{catalog: catalog}
 	items := r.query(r.parse(sql), new(scope), nil)
-	if r.err != nil {
-		return nil, r.err
+	if r.hasFailed() {
+		return nil, cmp.Or(r.err, fmt.Errorf("%w: with its views, it has over %d subqueries or %d "+
+			"columns", ErrUnclear, maxQueries, maxLinks/2))
 	}
-	result := new(Result)
+	result := &Result{fields: items.fields, scans: r.scans, links: r.links}
 	items.whole().collect(result, make(map[*usage]bool))
 
 	tenants := r.search(items.fields.find("tenant"), nil)
@@ -111,11 +120,12 @@ func Query(catalog Catalog, sql string) (*Result, error) {
 		tenant, key := tenants.naming(s), keys.naming(s)
 		i := slices.IndexFunc(result.Tables, func(t *Table) bool { return t.Relation == s.relation })
 		if i < 0 {
-			result.Tables = append(result.Tables, &Table{s.relation, tenant, key, tenants.unindexed(s)})
+			t := &Table{Relation: s.relation, Tenant: tenant, Key: key, Unindexed: tenants.unindexed(s)}
+			result.Tables = append(result.Tables, t)
 			continue
 		}
 		t := result.Tables[i]
-		t.Tenant, t.Key = t.Tenant.or(tenant), t.Key.or(key)
+		t.Tenant, t.Key, t.IsRepeated = t.Tenant.or(tenant), t.Key.or(key), true
 		t.Unindexed = merged(t.Unindexed, tenants.unindexed(s))
 	}
 	return result, nil
@@ -130,12 +140,15 @@ func Normalize(catalog Catalog, table *Relation, expression string) Naming {
 	in := &scope{from: from{fields: row.fields, named: []*rows{row}}}
 	s := r.parse("(" + expression + ")").unwrapped()
 	start := termOf(s, in).column
+	for len(s) == 1 && len(s[0].inner) == 1 && s[0].inner.isSubquery(0) {
+		s = s[0].inner
+	}
 	if s.isSubquery(0) && (len(s) == 1 || (len(s) == 4 && s.has(1, ": : text"))) {
 		if found := r.query(s[0].inner, in, in.named); len(found.fields) == 1 {
 			start = found.fields[0].column
 		}
 	}
-	if r.err != nil {
+	if r.hasFailed() {
 		return nil
 	}
 	return r.search(start, nil).naming(row)
@@ -169,6 +182,11 @@ func (r *reader) fail(err error) {
 	if r.err == nil {
 		r.err = err
 	}
+}
+
+// hasFailed reports whether there is an error, or the query has grown too large.
+func (r *reader) hasFailed() bool {
+	return r.err != nil || r.queries > maxQueries || len(r.links) > maxLinks
 }
 
 // stumble fails at syntax that the reader does not know.

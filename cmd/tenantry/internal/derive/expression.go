@@ -102,7 +102,7 @@ func (r *reader) condition(s span, in *scope, u *usage, needy []*rows) {
 	var rights []term
 	if isMembership && right.isSubquery(last) {
 		r.expression(left, in, u)
-		if !slices.ContainsFunc(lefts, func(t term) bool { return t.column != nil }) { // NOT IN
+		if !slices.ContainsFunc(lefts, term.hasColumn) { // NOT IN
 			needy = nil
 		}
 		members := r.query(right[last].inner, in, needy)
@@ -115,6 +115,13 @@ func (r *reader) condition(s span, in *scope, u *usage, needy []*rows) {
 		r.expression(s, in, u)
 		if right.has(0, "=") {
 			rights = termsOf(right[1:], in)
+		}
+	}
+	if !slices.ContainsFunc(rights, term.hasColumn) {
+		left.take("not")
+		subject, _ := left.cut("is < > !")
+		if c := termOf(subject, in).column; c != nil {
+			c.isFiltered = true
 		}
 	}
 	if len(lefts) == len(rights) {
@@ -130,8 +137,8 @@ func (r *reader) equate(a, b term, needy []*rows) {
 		return
 	}
 	for _, pair := range [][2]*column{{a.column, b.column}, {b.column, a.column}} {
-		if slices.Contains(needy, pair[1].rows) {
-			r.links = append(r.links, link{from: pair[:1], to: pair[1], isLoose: !a.IsExact})
+		if to := pair[1]; slices.Contains(needy, to.rows) {
+			r.links = append(r.links, link{pair[:1], to, !a.IsExact, to.Type != a.Type})
 		}
 	}
 }
@@ -142,6 +149,8 @@ type term struct {
 	column *column
 	Type
 }
+
+func (t term) hasColumn() bool { return t.column != nil }
 
 func textType() Type { return Type{Family: "text", IsExact: true} }
 

@@ -11,11 +11,7 @@ import (
 // query reads a whole query. The rows in needy count only if it has a result, as with EXISTS.
 func (r *reader) query(s span, in *scope, needy []*rows) *rows {
 	r.queries++
-	if r.queries > maxQueries || len(r.links) > maxLinks {
-		r.fail(fmt.Errorf("%w: with its views, it has over %d subqueries or %d columns", ErrUnclear,
-			maxQueries, maxLinks/2))
-	}
-	if r.err != nil {
+	if r.hasFailed() {
 		return new(rows)
 	}
 	if s.take("with") {
@@ -211,6 +207,9 @@ func (r *reader) selection(s, tail span, outer *scope, needy []*rows) *rows {
 
 	var inputs []*column // of each field, or nil
 	for _, target := range list.split(",") {
+		if r.hasFailed() {
+			break
+		}
 		inputs = append(inputs, r.target(target, in, result)...)
 	}
 	others := slices.Concat(distinctOn, grouping, tail)

@@ -40,7 +40,9 @@ type column struct {
 	sources []Source
 	// isMany is set if it stands for an unknown number of columns, such as those of a function.
 	isMany bool
-	usage  usage
+	// isFiltered is set if a condition compares it with something other than a column.
+	isFiltered bool
+	usage      usage
 }
 
 // field is a column under a name, which is empty if it is unknown.

@@ -13,10 +13,12 @@ type link struct {
 	to   *column
 	// isLoose is set if the values are equal, but their texts may differ.
 	isLoose bool
+	// isCast is set if the query converts the column, which a plain index cannot serve.
+	isCast bool
 }
 
 func (r *reader) link(from, to *column) {
-	r.links = append(r.links, link{from: []*column{from}, to: to})
+	r.links = append(r.links, link{from: []*column{from}, to: to, isCast: from.Type != to.Type})
 }
 
 // step is a look-up in one table: it finds rows by one column, and returns another.

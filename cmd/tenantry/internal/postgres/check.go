@@ -62,6 +62,8 @@ type Finding struct {
 const (
 	// checkTimeout limits each step of a check.
 	checkTimeout = 20 * time.Second
+	// allTenants limits a step that may read the rows of all tenants.
+	allTenants = "statement_timeout=2s"
 	// sampleRows is the number of rows of a query that a check turns into values.
 	sampleRows = 1000
 	// sampleItems is the number of those rows that it reads again as items.
@@ -73,17 +75,21 @@ const (
 func (d *Database) Check(ctx context.Context, set *kinds.Set) (all []Finding, err error) {
 	for _, k := range set.Kinds() {
 		c := &check{query: query{d, k}}
-		var steps []func(context.Context, *pgconn.PgConn) error
+		steps := []func(context.Context, *pgconn.PgConn) error{c.spellings}
 		if k.HasTimes() {
 			steps = append(steps, c.times)
 		}
 		if k.Query() != "" {
-			steps = append(steps, c.describe, c.indexes, c.tables, c.clock, c.sample, c.items, c.duplicates)
+			steps = append(steps, c.describe, c.indexes, c.clock, c.sample, c.items, c.entries,
+				c.duplicates)
 		}
 		for _, step := range steps {
 			err := c.step(ctx, checkTimeout, step)
 			if errors.Is(err, origin.ErrNoConnection) {
 				return nil, err
+			}
+			if errors.Is(err, errReported) {
+				break
 			}
 			if err != nil {
 				c.add("postgres.query", "the query fails: %v", err)
@@ -107,16 +113,20 @@ type check struct {
 }
 
 func (c *check) add(key, format string, args ...any) {
-	c.report(key, Finding{Text: fmt.Sprintf(format, args...)})
+	c.report(c.kind.Place(key), Finding{Text: fmt.Sprintf(format, args...)})
+}
+
+func (c *check) addAt(t kinds.Table, format string, args ...any) {
+	c.report(t.Place, Finding{Text: fmt.Sprintf(format, args...)})
 }
 
 func (c *check) note(format string, args ...any) {
-	c.report("postgres.query", Finding{Text: fmt.Sprintf(format, args...), IsNote: true})
+	c.report(c.kind.Place("postgres.query"), Finding{Text: fmt.Sprintf(format, args...), IsNote: true})
 }
 
 // report keeps a finding once, however many partitions have it.
-func (c *check) report(key string, f Finding) {
-	f.Kind, f.Place = c.kind.Name(), c.kind.Place(key)
+func (c *check) report(place string, f Finding) {
+	f.Kind, f.Place = c.kind.Name(), place
 	if !slices.Contains(c.found, f) {
 		c.found = append(c.found, f)
 	}
@@ -132,7 +142,7 @@ func (c *check) sample(ctx context.Context, conn *pgconn.PgConn) error {
 	var rows int
 	var unusable, unreachable bool
 	sql := fmt.Sprintf("%s limit %d", c.selection(), sampleRows)
-	err := c.read(ctx, conn, nil, statement{sql, nil, func(row [][]byte) error {
+	err := c.read(ctx, conn, []string{allTenants}, statement{sql, nil, func(row [][]byte) error {
 		if row[0] == nil || row[1] == nil {
 			return nil
 		}
@@ -190,7 +200,7 @@ func (c *check) duplicates(ctx context.Context, conn *pgconn.PgConn) error {
 	sql := "select " + name(tenant) + ", " + name(key) + ", count(*)" + c.from() +
 		" where item.tenant is not null and " + key.sql + " is not null " +
 		"group by 1, 2 having count(*) > 1 limit 1"
-	err := c.read(ctx, conn, nil, statement{sql, nil, func(row [][]byte) error {
+	err := c.read(ctx, conn, []string{allTenants}, statement{sql, nil, func(row [][]byte) error {
 		c.add("postgres.query", "the query has %s rows for the key %.80q of tenant %.80q; make it "+
 			"return one, for example with array(select ...) instead of a join", row[2], row[1], row[0])
 		return nil
@@ -203,6 +213,6 @@ func (c *check) excuseTimeout(err error, doing string) error {
 	if !hasState(err, queryCanceled) {
 		return err
 	}
-	c.note("the rows of all tenants take over %v; gave up %s", checkTimeout, doing)
+	c.note("the rows of all tenants take too long; gave up %s", doing)
 	return nil
 }

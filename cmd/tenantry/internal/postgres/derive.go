@@ -32,6 +32,7 @@ type Entry struct {
 
 	relation    *relation
 	tenant, key derive.Naming
+	isRepeated  bool
 	// function names a function that may read the table.
 	function string
 }
@@ -68,7 +69,7 @@ func (a *analysis) derive(ctx context.Context, isPerTenant bool) (*Derivation, e
 	d := new(Derivation)
 	for _, t := range a.Tables {
 		e := d.entry(a.known(t.Relation))
-		e.tenant, e.key = t.Tenant, t.Key
+		e.tenant, e.key, e.isRepeated = t.Tenant, t.Key, t.IsRepeated
 		for _, column := range t.Unindexed {
 			e.note("Each change scans a table, until you run: create index on %s", column)
 		}

@@ -4,9 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
-	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -30,69 +27,12 @@ type planNode struct {
 	HashCond     string     `json:"Hash Cond"`
 	MergeCond    string     `json:"Merge Cond"`
 	Plans        []planNode `json:"Plans"`
-	Type         string     `json:"Node Type"`
-	Subplan      string     `json:"Subplan Name"`
-	CTE          string     `json:"CTE Name"`
-	Output       []string   `json:"Output"`
-
-	texts []string // all expressions of the node, under any key
-}
-
-// UnmarshalJSON implements [json.Unmarshaler].
-func (n *planNode) UnmarshalJSON(data []byte) error {
-	type fields planNode
-	var all map[string]any
-	if err := errors.Join(json.Unmarshal(data, (*fields)(n)), json.Unmarshal(data, &all)); err != nil {
-		return err
-	}
-	for _, key := range slices.Sorted(maps.Keys(all)) {
-		if !expressionKey.MatchString(key) {
-			continue
-		}
-		values, _ := all[key].([]any)
-		for _, value := range append(values, all[key]) {
-			if text, ok := value.(string); ok {
-				n.texts = append(n.texts, text)
-			}
-		}
-	}
-	return nil
-}
-
-var expressionKey = regexp.MustCompile(`Output|Filter|Cond|Key|Call|Order By|Parameters|Seed`)
-
-// inputs returns the nodes whose rows a node takes, without the subqueries of its expressions.
-func (n *planNode) inputs() (all []*planNode) {
-	for i := range n.Plans {
-		if n.Plans[i].Subplan == "" {
-			all = append(all, &n.Plans[i])
-		}
-	}
-	return all
-}
-
-// isUnion reports whether a node joins the branches of a UNION, or the partitions of a table.
-func (n *planNode) isUnion() bool {
-	return n.Type == "Append" || n.Type == "Merge Append" || n.Type == "Recursive Union"
-}
-
-// outputs returns the expressions of a node's rows. For a union, its first branch counts.
-func (n *planNode) outputs() []string {
-	if inputs := n.inputs(); n.isUnion() && len(inputs) > 0 {
-		return inputs[0].outputs()
-	}
-	return n.Output
-}
-
-func (n *planNode) hasAlias(alias string) bool {
-	return n.Alias == alias ||
-		slices.ContainsFunc(n.Plans, func(below planNode) bool { return below.hasAlias(alias) })
 }
 
 // scan is the read of one table in a plan.
 type scan struct {
-	schema, table    string
-	index, indexCond string
+	schema, table, alias string
+	index, indexCond     string
 	// filter is a condition that drops rows after the scan, and differs from read to read.
 	filter string
 }
@@ -108,7 +48,7 @@ func (n *planNode) scans(filter string) (all []scan) {
 	}
 	if n.Table != "" {
 		index := n.indexScan()
-		all = append(all, scan{n.Schema, n.Table, index.Index, index.IndexCond, filter})
+		all = append(all, scan{n.Schema, n.Table, n.Alias, index.Index, index.IndexCond, filter})
 	}
 	for i := range n.Plans {
 		all = append(all, n.Plans[i].scans(filter)...)
@@ -146,66 +86,12 @@ func (q *query) explain(ctx context.Context, conn *pgconn.PgConn, sql string) ([
 	settings := []string{
 		"enable_seqscan=off", "enable_hashjoin=off", "enable_mergejoin=off", "enable_material=off",
 	}
-	root, err := q.plan(ctx, conn, settings, sql)
-	return root.scans(""), err
-}
-
-// plan returns the root of a statement's plan, which is empty after an error.
-func (q *query) plan(ctx context.Context, conn *pgconn.PgConn, settings []string,
-	sql string) (*planNode, error) {
 	var plans [1]struct {
 		Plan planNode `json:"Plan"`
 	}
 	decode := func(row [][]byte) error { return json.Unmarshal(row[0], &plans) }
 	err := q.read(ctx, conn, settings, statement{"explain (verbose, format json) " + sql, nil, decode})
-	return &plans[0].Plan, err
-}
-
-// indexes reports the tables that a read scans without an index.
-func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
-	// The planner does not know the result of a subquery, so it plans for any name.
-	anyName := func(c column) string {
-		condition, _ := c.matches("(select null::"+c.typ+")", "")
-		return condition
-	}
-	list := c.selection() + " where " + anyName(c.columns.tenant)
-	statements := []string{list + " and " + anyName(c.columns.key)}
-	if c.kind.Cache().Listed {
-		statements = append(statements, list)
-	}
-	var slow []string
-	for _, sql := range statements {
-		scans, err := c.explain(ctx, conn, sql)
-		if err != nil {
-			return err
-		}
-		for _, s := range scans {
-			t, err := c.describeScan(ctx, conn, &s)
-			if err != nil {
-				return err
-			}
-			if condition := s.unindexed(t.firstColumn); condition != "" && !slices.Contains(slow, t.name) {
-				slow = append(slow, t.name)
-				c.add("postgres.query", "a read scans all of %s, because no index fits %.200s; create one",
-					t.name, condition)
-			}
-		}
-	}
-	return nil
-}
-
-// tables reports the tables that no trigger watches.
-func (c *check) tables(ctx context.Context, conn *pgconn.PgConn) error {
-	unwatched, err := c.unwatched(ctx, conn)
-	for _, t := range unwatched {
-		if t.canHaveTriggers {
-			c.add("postgres.tables", "the query reads %s, so its changes stay unseen until the ttl "+
-				"ends; add it to postgres.tables", t.name)
-		} else {
-			c.note("%s is no ordinary table, so its changes stay unseen until the ttl ends", t.name)
-		}
-	}
-	return err
+	return plans[0].Plan.scans(""), err
 }
 
 // unwatched returns the tables that the query reads, and that the kind's tables lack.

@@ -6,6 +6,16 @@ select json_build_object(
   'IsTable', relkind in ('r', 'p') and c.oid >= 16384, 'IsVisible', pg_table_is_visible(c.oid),
   'Owner', pg_get_userbyid(relowner), 'Pages', relpages,
   'Owners', array(select rolname from pg_roles where pg_has_role(oid, relowner, 'usage')),
+  'Indexes', array(
+    select json_build_object(
+      'Columns', array(
+        select coalesce(attname, '') from unnest(indkey) with ordinality as k(number, position)
+        left join pg_attribute on attrelid = c.oid and attnum = number
+        where position <= indnkeyatts order by position),
+      'Partial', array(
+        select attname from pg_attribute
+        where attrelid = c.oid and indpred::text like concat('%:varattno ', attnum, ' %')))
+    from pg_index where indrelid = c.oid and indisvalid),
   'Columns', columns, 'Readable', readable, 'Times', times)
 from pg_class as c join pg_namespace as n on n.oid = relnamespace, lateral (
   select

@@ -82,13 +82,13 @@ func (c *check) timeColumn(ctx context.Context, conn *pgconn.PgConn, t kinds.Tab
 		isTime, hasIndex := string(row[5]) == "t", string(row[6]) == "t"
 		switch {
 		case typ == nil:
-			c.add("postgres.tables", "table %s has no column %s; correct times, where a name with "+
+			c.addAt(t, "table %s has no column %s; correct times, where a name with "+
 				`capitals needs two pairs of quotes: '"endsAt"'`, table, column)
 		case !isTime:
-			c.add("postgres.tables", "column %s of %s has the type %s; in times, name a column of the "+
+			c.addAt(t, "column %s of %s has the type %s; in times, name a column of the "+
 				"type timestamptz, or timestamp in UTC", column, table, typ)
 		case !hasIndex:
-			c.add("postgres.tables", "each proof scans all of %[1]s, because no index begins with %[2]s "+
+			c.addAt(t, "each proof scans all of %[1]s, because no index begins with %[2]s "+
 				"of times; run: create index on %[1]s (%[2]s)", table, column)
 		}
 		return nil

@@ -1,0 +1,88 @@
+package postgres
+
+import (
+	"context"
+	"regexp"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/derive"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
+)
+
+// indexes reports the tables that a read scans without an index.
+//
+// A plan knows every type of index and condition. But for a small table, or without statistics, it
+// may ignore an index that fits. So the plan only raises a suspicion, and the equalities of the
+// query decide wherever they lead to the table.
+func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
+	given := make(map[string]bool)
+	// The planner does not know the result of a subquery, so it plans for any name.
+	anyName := func(name string, c column) string {
+		given[name] = c.spelling.Folds() && (c.caseless == "" || c.isTurkish)
+		condition, _ := c.matches("(select null::"+c.typ+")", "")
+		return condition
+	}
+	sql := c.selection() + " where " + anyName("tenant", c.columns.tenant)
+	if !c.kind.Cache().Listed { // or else an item costs no more than its list
+		sql += " and " + anyName("key", c.columns.key)
+	}
+	scans, err := c.explain(ctx, conn, sql)
+	if err != nil {
+		return err
+	}
+	a, err := c.analyze(ctx, conn)
+	if err != nil {
+		return err
+	}
+	access := a.Access(given)
+	var reported []string
+	for _, s := range scans {
+		t, err := c.describeScan(ctx, conn, &s)
+		if err != nil {
+			return err
+		}
+		condition := s.unindexed(t.firstColumn)
+		if condition == "" || slices.Contains(reported, t.name) {
+			continue
+		}
+		isJudged := false
+		for _, known := range a.Tables {
+			found := access[known.Relation]
+			if found.Lacks != "" {
+				c.add("postgres.query", "a read scans all of %[1]s, because no index begins with %[2]s; "+
+					"run: create index on %[1]s (%[2]s)", known.SQL, found.Lacks)
+			}
+			if known.SQL == t.name {
+				isJudged = !found.IsUnknown || hasIndexes(known.Relation, s.alias, condition)
+			}
+		}
+		if !isJudged {
+			reported = append(reported, t.name)
+			c.add("postgres.query", "a read scans all of %s, because no index fits %.200s; create one, "+
+				"or remove a cast", t.name, condition)
+		}
+	}
+	return nil
+}
+
+// hasIndexes reports whether a condition of a plan compares only indexed columns of a table. A plan
+// puts brackets around a column that it converts, which harms no index of a text.
+func hasIndexes(table *derive.Relation, alias, condition string) bool {
+	tokens, _ := sqltext.Tokens("((" + condition + ")")
+	for i := 2; i+3 < len(tokens); i++ {
+		if tokens[i].Text != alias || !tokens[i+1].Is(".") {
+			continue
+		}
+		column := table.Column(tokens[i+2].Text)
+		isConverted := tokens[i-1].Is("(") && tokens[i+3].Is(")") && column.Family != "text"
+		if !column.IsIndexed || isConverted {
+			return false
+		}
+	}
+	return !computes.MatchString(condition)
+}
+
+// computes matches the call of a function, and any operator but =.
+var computes = regexp.MustCompile(`\w\(|[-+*/<>~@&|]`)
