@@ -30,11 +30,10 @@ func (t *Tenant) Keys(kind *Kind, cursor uint64, n int) (page []string, next uin
 	t.Want(kind)
 	s.list.needCompleteness()
 	proof, rest := s.bus.lastProof(), s.table.Rest()
-	p := keyPage{size: n, last: math.MaxUint64}
+	p := keyPage{size: n, first: cursor, last: math.MaxUint64}
 	for e := range s.table.All {
-		mayExist := !e.Absent || !e.IsValid()
-		if at := position(e); at > cursor && at <= p.last && mayExist {
-			p.add(listedKey{at, e})
+		if mayExist := !e.Absent || !e.IsValid(); mayExist {
+			p.add(e.Key())
 		}
 	}
 	now := t.cache.clock.Now()
@@ -42,13 +41,7 @@ func (t *Tenant) Keys(kind *Kind, cursor uint64, n int) (page []string, next uin
 	if rest == nil || rest != s.table.Rest() || !s.isVerified(rest, &ReadOptions{}, proof, now) {
 		return nil, 0, false
 	}
-	p.cut()
-	for _, k := range p.keys {
-		page = append(page, strings.Clone(k.entry.Key()))
-	}
-	if p.more {
-		next = p.last
-	}
+	page, next = p.result()
 	return page, next, true
 }
 
@@ -131,28 +124,31 @@ func (s *store) exists(ctx context.Context, key string) (bool, error) {
 	return !a.Absent, err
 }
 
-// listedKey is an entry and its position in a listing.
+// listedKey is a key and its position in a listing.
 type listedKey struct {
 	position uint64
-	entry    *entry
+	key      string
 }
 
 // position returns the position of the key among all keys. It has at most 53 bits, because
 // JavaScript has no larger integers, and is never 0.
-func position(e *entry) uint64 {
-	return max(1, xxhash.Sum64String(e.Key())>>11)
+func position(key string) uint64 {
+	return max(1, xxhash.Sum64String(key)>>11)
 }
 
 // keyPage collects the entries with the lowest positions.
 type keyPage struct {
-	size int
-	keys []listedKey
-	last uint64 // the highest position that can be in the page
-	more bool   // some entries are not in the page
+	size  int
+	keys  []listedKey
+	first uint64 // the page begins after this position
+	last  uint64 // the highest position that can be in the page
+	more  bool   // some entries are not in the page
 }
 
-func (p *keyPage) add(k listedKey) {
-	p.keys = append(p.keys, k)
+func (p *keyPage) add(key string) {
+	if at := position(key); at > p.first && at <= p.last {
+		p.keys = append(p.keys, listedKey{at, key})
+	}
 	if len(p.keys) >= 2*p.size {
 		p.cut()
 	}
@@ -168,4 +164,15 @@ func (p *keyPage) cut() {
 	if end < len(p.keys) {
 		p.keys, p.last, p.more = p.keys[:end], p.keys[end-1].position, true
 	}
+}
+
+func (p *keyPage) result() (page []string, next uint64) {
+	p.cut()
+	for _, k := range p.keys {
+		page = append(page, strings.Clone(k.key))
+	}
+	if p.more {
+		next = p.last
+	}
+	return page, next
 }

@@ -70,6 +70,8 @@ type Kind struct {
 	Relayed bool
 	// HasTopics marks a kind with events on the bus. It matters only for a Relayed one.
 	HasTopics bool
+	// Items replaces the origin, unless it is nil. Such a kind is not Listed, and has NoEvents.
+	Items *Items
 	// Definition is a hash of the topics, expressions, and origin of the kind. Nodes exchange
 	// entries only if their definitions are equal.
 	Definition uint64

@@ -165,6 +165,9 @@ func (e *UnavailableError) Unwrap() error { return e.Err }
 // the error of ctx.
 func (t *Tenant) Read(ctx context.Context, kind *Kind, key string,
 	o ReadOptions) (a Answer, err error) {
+	if kind.Items != nil {
+		return t.readItem(kind, key, &o)
+	}
 	if kind.Class == OnDemand {
 		return t.cache.ReadThrough(ctx, t.name, kind, key, o)
 	}
@@ -180,6 +183,10 @@ func (t *Tenant) Read(ctx context.Context, kind *Kind, key string,
 
 // ReadCached is [Tenant.Read] without the origin. It reports whether memory has an answer.
 func (t *Tenant) ReadCached(kind *Kind, key string, o ReadOptions) (a Answer, ok bool) {
+	if kind.Items != nil {
+		a, err := t.readItem(kind, key, &o)
+		return a, err == nil
+	}
 	o.Fenced = false // mayLackEvent would take a lock
 	if s := t.stores.get(kind); s != nil && kind.Class != OnDemand {
 		ok = s.read(key, &o, &a)
@@ -284,6 +291,9 @@ func (a *Answer) fill(e *entry, now instant) {
 // not active on this node. It returns the same errors as [Tenant.Read].
 func (c *Cache) ReadThrough(ctx context.Context, tenant string, kind *Kind, key string,
 	o ReadOptions) (Answer, error) {
+	if kind.Items != nil {
+		return c.readItem(tenant, kind, key, &o)
+	}
 	a, err := c.readUncached(ctx, tenant, kind, key, &o)
 	c.CountPassthrough(kind, err)
 	return a, err

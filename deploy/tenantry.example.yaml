@@ -183,7 +183,7 @@ origin:
 
 # the kinds of data
 kinds:
-  # built-in set: crm; crm-live for an origin that lists and publishes balances; saas for one that also has shared wallets and plans
+  # built-in set: crm; crm-live for an origin that lists and publishes balances; saas for one that also has shared wallets and plans; postgres for kinds that you describe with queries and items
   preset: crm
   # kinds file, instead of the preset
   file: ""
@@ -226,15 +226,15 @@ kinds:
 
 # the rules of decisions; must be the same on every node
 decisions:
-  # key of the balance that pays: user, account (that member of the user's status), or tenant (its name); with the preset saas, the default is account
+  # key of the balance that pays: user, account (that member of the user's status), or tenant (its name); with the preset saas, the default is account, and with postgres, tenant
   payer: user
-  # an operation without a cost: deny or free; with the preset saas, the default is free
+  # an operation without a cost: deny or free; with the presets saas and postgres, the default is free
   unpriced: deny
-  # the tenant's plan must cover the operation too
+  # the tenant's plan must cover the operation too; with the preset postgres, the default is true if the kind plan is described
   plan: false
-  # a balance whose member unlimited is true covers any cost; with the preset saas or a payer other than user, the default is true
+  # a balance whose member unlimited is true covers any cost; with the presets saas and postgres, or a payer other than user, the default is true
   unlimited: false
-  # decide each no again as current, so that payments and invitations work at once
+  # decide each no again as current, so that payments and invitations work at once; with the preset postgres, the default is true
   confirm_no: false
 
 # the guard of applications behind a reverse proxy

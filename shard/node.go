@@ -247,7 +247,7 @@ func (n *Node) Read(ctx context.Context, tenant, kind, key string,
 		return cache.Answer{}, err
 	}
 	t := n.tenantWithOptions(tenant, &o)
-	if !o.Current.IsZero() {
+	if !o.Current.IsZero() && k.Items == nil {
 		if err := n.prepareCurrent(ctx, t, k, &o); err != nil {
 			return cache.Answer{}, err
 		}
@@ -263,7 +263,7 @@ func (n *Node) Read(ctx context.Context, tenant, kind, key string,
 		return a, err
 	}
 	a, err = n.cache.ReadThrough(ctx, tenant, k, key, o)
-	if err == nil && !a.Absent && k.Class != cache.OnDemand {
+	if err == nil && !a.Absent && k.Class != cache.OnDemand && k.Items == nil {
 		n.unknown.remove(tenant) // the next read may activate it
 	}
 	return a, err
@@ -299,6 +299,10 @@ func (n *Node) Keys(tenant, kind string, cursor uint64, count int) (keys []strin
 	}
 	if err != nil {
 		return nil, 0, false, err
+	}
+	if k.Items != nil {
+		keys, next = k.Items.Keys(tenant, cursor, count)
+		return keys, next, true, nil
 	}
 	t := n.tenantForRead(tenant)
 	if t == nil {

@@ -67,7 +67,7 @@ func (k checker) jwks(key string, source FileOrURL) {
 
 // Tokens reads the file of mode tokens; see [tokens.Parse].
 func (a *Auth) Tokens() (*tokens.File, error) {
-	data, err := read(a.TokensFile)
+	data, err := Read(a.TokensFile)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func (f FileOrURL) Keys() (*auth.Keys, error) {
 	if f.IsURL() {
 		return auth.KeysFrom(string(f)), nil
 	}
-	data, err := read(File(f))
+	data, err := Read(File(f))
 	if err != nil {
 		return nil, err
 	}

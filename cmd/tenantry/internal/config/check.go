@@ -33,7 +33,9 @@ func (c *Config) check(r *strictyaml.Report) {
 	k.limits(&c.Limits)
 	if set := k.kinds(&c.Kinds); set != nil {
 		k.decisions(&c.Decisions, set)
+		k.costs(c, set)
 		k.sources(c, set)
+		k.items(c, set)
 	}
 	k.tenants(&c.Tenants)
 	k.corsOrigins(c.CORS.Origins)
@@ -283,12 +285,12 @@ func (k checker) addAll(key string, err error) {
 func (c *Kinds) Set() (*kinds.Set, error) {
 	o := kinds.Options{
 		Aliases: c.Aliases, Envelope: c.Envelope, TenantCase: c.TenantCase,
-		TenantInHeader: c.TenantInHeader,
+		TenantInHeader: c.TenantInHeader, IsDraft: c.IsDraft,
 	}
 	if c.File == "" {
 		return kinds.Preset(c.Preset, o, c.Overrides)
 	}
-	data, err := read(c.File)
+	data, err := Read(c.File)
 	if err != nil {
 		return nil, err
 	}

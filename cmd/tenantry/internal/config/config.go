@@ -152,7 +152,7 @@ type ClientTLS struct {
 
 // Kinds selects the kinds of data.
 type Kinds struct {
-	Preset         string          `yaml:"preset" doc:"built-in set: crm; crm-live for an origin that lists and publishes balances; saas for one that also has shared wallets and plans"`
+	Preset         string          `yaml:"preset" doc:"built-in set: crm; crm-live for an origin that lists and publishes balances; saas for one that also has shared wallets and plans; postgres for kinds that you describe with queries and items"`
 	File           File            `yaml:"file" doc:"kinds file, instead of the preset"`
 	Overrides      kinds.Overrides `yaml:"overrides" doc:"keys of single kinds, laid over the preset or file, such as {role: {ttl: 10m}, config: {enabled: false}}"`
 	Aliases        bool            `yaml:"aliases" doc:"also follow the aliases of topics"`
@@ -164,6 +164,8 @@ type Kinds struct {
 	TenantCase kinds.Case
 	// TenantInHeader says that origin.headers has {tenant}.
 	TenantInHeader bool
+	// IsDraft accepts queries that still lack their tables.
+	IsDraft bool
 }
 
 // AdaptiveTTL bounds the TTL that a node chooses for each tenant and reference kind.

@@ -10,11 +10,11 @@ import (
 
 // Decisions adapts the rules of decisions to a business.
 type Decisions struct {
-	Payer     string `yaml:"payer" oneof:"user|account|tenant" doc:"key of the balance that pays: user, account (that member of the user's status), or tenant (its name); with the preset saas, the default is account"`
-	Unpriced  string `yaml:"unpriced" oneof:"deny|free" doc:"an operation without a cost: deny or free; with the preset saas, the default is free"`
-	Plan      bool   `yaml:"plan" doc:"the tenant's plan must cover the operation too"`
-	Unlimited bool   `yaml:"unlimited" doc:"a balance whose member unlimited is true covers any cost; with the preset saas or a payer other than user, the default is true"`
-	ConfirmNo bool   `yaml:"confirm_no" doc:"decide each no again as current, so that payments and invitations work at once"`
+	Payer     string `yaml:"payer" oneof:"user|account|tenant" doc:"key of the balance that pays: user, account (that member of the user's status), or tenant (its name); with the preset saas, the default is account, and with postgres, tenant"`
+	Unpriced  string `yaml:"unpriced" oneof:"deny|free" doc:"an operation without a cost: deny or free; with the presets saas and postgres, the default is free"`
+	Plan      bool   `yaml:"plan" doc:"the tenant's plan must cover the operation too; with the preset postgres, the default is true if the kind plan is described"`
+	Unlimited bool   `yaml:"unlimited" doc:"a balance whose member unlimited is true covers any cost; with the presets saas and postgres, or a payer other than user, the default is true"`
+	ConfirmNo bool   `yaml:"confirm_no" doc:"decide each no again as current, so that payments and invitations work at once; with the preset postgres, the default is true"`
 }
 
 // The kinds and values that the section decisions depends on.
@@ -22,19 +22,26 @@ const (
 	kindStatus, kindRole     = "user-status", "role"
 	kindBalance, kindPlan    = "credit-balance", "plan"
 	payerUser, payerAccount  = "user", "account"
+	kindCost                 = "credit-config"
 	payerTenant              = "tenant"
 	unpricedDeny, unpricedOK = "deny", "free"
 )
 
 func defaultDecisions() Decisions { return Decisions{Payer: payerUser, Unpriced: unpricedDeny} }
 
-func (c *Kinds) isSaaS() bool { return c.File == "" && c.Preset == kinds.SaaS }
+func (c *Kinds) isPostgres() bool { return c.File == "" && c.Preset == kinds.Postgres }
+
+// isSaaS includes the preset that builds on saas.
+func (c *Kinds) isSaaS() bool { return c.isPostgres() || (c.File == "" && c.Preset == kinds.SaaS) }
 
 // deriveDefaults sets the defaults that depend on the preset and the payer.
 func (c *Config) deriveDefaults(r *strictyaml.Report) {
 	isSaaS := c.Kinds.isSaaS()
 	if isSaaS && !r.Given("decisions.payer") {
 		c.Decisions.Payer = payerAccount
+	}
+	if c.Kinds.isPostgres() {
+		c.derivePostgresDefaults(r)
 	}
 	if isSaaS && !r.Given("decisions.unpriced") {
 		c.Decisions.Unpriced = unpricedOK
@@ -44,6 +51,18 @@ func (c *Config) deriveDefaults(r *strictyaml.Report) {
 	}
 	if !r.Given("decisions.unlimited") {
 		c.Decisions.Unlimited = isSaaS || c.Decisions.Payer != payerUser
+	}
+}
+
+func (c *Config) derivePostgresDefaults(r *strictyaml.Report) {
+	if !r.Given("decisions.payer") {
+		c.Decisions.Payer = payerTenant
+	}
+	if !r.Given("decisions.confirm_no") {
+		c.Decisions.ConfirmNo = true
+	}
+	if !r.Given("decisions.plan") {
+		c.Decisions.Plan = c.Kinds.Overrides.Enables(kindPlan)
 	}
 }
 
@@ -82,9 +101,13 @@ func (c *Config) FoldKey(set *kinds.Set, kind, key string) string {
 	return set.FoldKey(kind, key)
 }
 
-// DecisionWarnings names the members of kinds that decisions do not read.
+// DecisionWarnings names the data that decisions do not read, or lack.
 func (c *Config) DecisionWarnings(set *kinds.Set) []string {
 	balance := set.Kind(kindBalance)
+	if c.Kinds.isPostgres() && balance == nil && set.Kind(kindCost) != nil {
+		return []string{"credit-config has costs, but no credit-balance pays them, so each operation " +
+			"with a cost gets a no; describe credit-balance"}
+	}
 	if c.Decisions.Unlimited || balance == nil || !balance.NamesMember("unlimited") {
 		return nil
 	}
@@ -103,5 +126,13 @@ func (k checker) decisions(c *Decisions, set *kinds.Set) {
 	if c.Plan && (plan == nil || !plan.MayHaveMember("permissions")) {
 		k.add("decisions.plan", "is true, but there is no kind plan with the member permissions; "+
 			"use the preset saas, or add that kind")
+	}
+}
+
+// costs rejects a configuration that would deny every operation.
+func (k checker) costs(c *Config, set *kinds.Set) {
+	if c.Kinds.isPostgres() && c.Decisions.Unpriced == unpricedDeny && set.Kind(kindCost) == nil {
+		k.add("decisions.unpriced", "is deny, but no operation has a cost; describe credit-config, or "+
+			"remove this")
 	}
 }

@@ -42,7 +42,7 @@ func (c *Config) Files() []string {
 func peek(file File) strictyaml.Document {
 	var data []byte
 	if isRegular(file) {
-		data, _ = read(file)
+		data, _ = Read(file)
 	}
 	return strictyaml.Parse(string(file), data)
 }
@@ -67,7 +67,7 @@ func LoadWithKinds(file, source string, environ []string) (*Config, error) {
 	if file == "" && !isPreset && Resembles(source) {
 		return Load(source, environ)
 	}
-	if preset == kinds.SaaS { // it changes the defaults of other keys
+	if preset == kinds.SaaS || preset == kinds.Postgres { // they change the defaults of other keys
 		environ = append(slices.Clip(environ), Variable("kinds.preset")+"="+preset)
 	}
 	c, err := Load(file, environ)

@@ -34,7 +34,7 @@ func Load(file string, environ []string) (*Config, error) {
 	var data []byte
 	if file != "" {
 		var err error
-		if data, err = read(File(file)); err != nil {
+		if data, err = Read(File(file)); err != nil {
 			return nil, err
 		}
 	}
@@ -48,7 +48,17 @@ func Load(file string, environ []string) (*Config, error) {
 // Parse is [Load] for the text of a file. It also checks that the files named in the configuration
 // are readable.
 func Parse(file string, data []byte, environ []string) (*Config, error) {
+	return Default().parse(file, data, environ)
+}
+
+// ParseDraft is [Parse] for a file whose queries may still lack their tables.
+func ParseDraft(file string, data []byte, environ []string) (*Config, error) {
 	c := Default()
+	c.Kinds.IsDraft = true
+	return c.parse(file, data, environ)
+}
+
+func (c *Config) parse(file string, data []byte, environ []string) (*Config, error) {
 	document := strictyaml.Parse(file, data)
 	c.Slips = document.Slips()
 	r := document.Decode(c)
@@ -155,8 +165,8 @@ func (c *Config) dropAlternative(key string) {
 	}
 }
 
-// read reads a small file.
-func read(file File) ([]byte, error) {
+// Read reads a small file.
+func Read(file File) ([]byte, error) {
 	const limit = 1<<20 + 1 // one more than strictyaml accepts, so that it reports a larger file
 	f, err := os.Open(string(file))
 	if err != nil {
@@ -181,7 +191,7 @@ func BearerToken(token Secret, file File) (string, error) {
 // secret returns s, or the secret in the file.
 func secret(s Secret, file File) (string, error) {
 	if file != "" {
-		data, err := read(file)
+		data, err := Read(file)
 		if err != nil {
 			return "", err
 		}

@@ -37,6 +37,12 @@ func (all Overrides) Equal(other Overrides) bool {
 	return maps.EqualFunc(all, other, func(a, b Override) bool { return a.patch.Equal(b.patch) })
 }
 
+// Enables reports whether a kind has an override that does not turn it off.
+func (all Overrides) Enables(kind string) bool {
+	patch := all[kind].patch.Node
+	return patch != nil && strictyaml.Member(patch, "enabled").Value != "false"
+}
+
 // DecodeNode implements [strictyaml.NodeDecoder].
 func (o *Override) DecodeNode(r *strictyaml.Report, n *yaml.Node, key string) {
 	o.patch = r.Patch(n, key)
@@ -64,7 +70,7 @@ type overlay struct {
 	slips []string              // of the file, without those of the overrides
 }
 
-func newOverlay(file string, data []byte, layers []Overrides) *overlay {
+func newOverlay(file string, data []byte, layers []Overrides, isOptIn bool) *overlay {
 	o := &overlay{Document: strictyaml.Parse(file, data), keys: map[*yaml.Node]string{}}
 	o.slips = o.Slips()
 	if o.kinds = strictyaml.Member(o.Root, "kinds"); o.kinds.Kind != yaml.SequenceNode {
@@ -73,14 +79,39 @@ func newOverlay(file string, data []byte, layers []Overrides) *overlay {
 	for i, kind := range o.kinds.Content {
 		o.keys[kind] = strictyaml.Index("kinds", i)
 	}
-	for _, layer := range layers {
+	for i, layer := range layers {
+		describes := isOptIn && i == len(layers)-1
+		if describes {
+			o.dropSources(layer)
+		}
 		for _, name := range slices.Sorted(maps.Keys(layer)) {
 			if patch := layer[name].patch; patch.Node != nil {
 				o.apply(name, o.Adopt(patch))
 			}
 		}
+		if describes {
+			o.kinds.Content = slices.DeleteFunc(o.kinds.Content, func(kind *yaml.Node) bool {
+				return !layer.Enables(nameOf(kind))
+			})
+		}
 	}
 	return o
+}
+
+// dropSources removes the topics and routes of all kinds. A kind that gets its own from a layer
+// keeps the expressions for them.
+func (o *overlay) dropSources(layer Overrides) {
+	for _, kind := range o.kinds.Content {
+		strictyaml.Remove(kind, "topics")
+		strictyaml.Remove(kind, "origin")
+		patch := layer[nameOf(kind)].patch.Node
+		if len(strictyaml.Member(patch, "topics").Content) == 0 {
+			strictyaml.Remove(kind, "event")
+		}
+		if len(strictyaml.Member(patch, "origin").Content) == 0 {
+			strictyaml.Remove(kind, "document", "key")
+		}
+	}
 }
 
 func (o *overlay) apply(name string, patch *yaml.Node) {
@@ -97,9 +128,10 @@ func (o *overlay) apply(name string, patch *yaml.Node) {
 		hasPath := !strictyaml.Member(patch, "origin", "one").IsZero() ||
 			!strictyaml.Member(patch, "origin", "list").IsZero() ||
 			!strictyaml.Member(patch, "postgres", "query").IsZero()
-		if strictyaml.Member(patch, "class").IsZero() || !hasPath {
+		hasItems := !strictyaml.Member(patch, "items").IsZero()
+		if !hasItems && (strictyaml.Member(patch, "class").IsZero() || !hasPath) {
 			o.Reject(patch, key, "is not a kind; the kinds are %s, and a new one needs class and "+
-				"origin.one, origin.list, or postgres.query", strings.Join(names, ", "))
+				"origin.one, origin.list, or postgres.query; or items", strings.Join(names, ", "))
 			return
 		}
 		patch.Content = []*yaml.Node{textNode("name"), textNode(name)}
@@ -117,6 +149,7 @@ func (o *overlay) apply(name string, patch *yaml.Node) {
 			strictyaml.Remove(kind, strings.Split(kept, ".")...)
 		}
 	}
+	mergeItems(kind, &members)
 	strictyaml.Merge(kind, &members, Shape())
 	o.keepAliases(before)
 	o.keys[kind] = key

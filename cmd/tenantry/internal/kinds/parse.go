@@ -31,6 +31,11 @@ type Options struct {
 	TenantCase Case
 	// TenantInHeader says that the headers of all requests have {tenant}.
 	TenantInHeader bool
+	// IsDraft accepts queries that still lack their tables.
+	IsDraft bool
+
+	// isOptIn is set for the preset postgres. The last layer of overrides describes its kinds.
+	isOptIn bool
 }
 
 // Parse compiles a kinds file with layers of overrides. The name of the file appears in messages.
@@ -38,8 +43,8 @@ type Options struct {
 // key.
 func Parse(file string, data []byte, o Options, layers ...Overrides) (*Set, error) {
 	var spec fileSpec
-	doc := newOverlay(file, data, layers)
-	p, err := newParser(file, doc.Decode(&spec), o.TenantInHeader)
+	doc := newOverlay(file, data, layers, o.isOptIn)
+	p, err := newParser(file, doc.Decode(&spec), o)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +70,7 @@ type parser struct {
 	r                *strictyaml.Report
 	file             string
 	event, doc, body compilers
-	tenantInHeader   bool
+	options          Options
 	names            map[string]string // name of a kind → its key in the file
 	topics           map[string]*topic
 	warnings         []string
@@ -87,19 +92,21 @@ func newCompilers(variable string, t *cel.Type, more ...string) (all compilers, 
 	return all, err
 }
 
-func newParser(file string, r *strictyaml.Report, tenantInHeader bool) (*parser, error) {
+func newParser(file string, r *strictyaml.Report, o Options) (*parser, error) {
 	event, eventErr := newCompilers(eventVariable, objectType())
 	doc, docErr := newCompilers(documentVariable, objectType())
 	body, bodyErr := newCompilers(bodyVariable, cel.DynType, pageVariable, countVariable)
 	return &parser{
 		r: r, file: file, event: event, doc: doc, body: body, names: map[string]string{},
-		topics: map[string]*topic{}, tenantInHeader: tenantInHeader,
+		topics: map[string]*topic{}, options: o,
 	}, errors.Join(eventErr, docErr, bodyErr)
 }
 
 func (p *parser) set(specs []kindSpec) *Set {
 	s := &Set{}
 	switch {
+	case len(specs) == 0 && p.r.Err() == nil && p.options.isOptIn:
+		p.r.Variable("", "", "describes no kind; give one, such as user-status, a postgres.query")
 	case len(specs) == 0 && p.r.Err() == nil:
 		p.r.Add("kinds", "is empty; write at least one kind")
 	case len(specs) > maxKinds:
@@ -140,7 +147,14 @@ func (p *parser) kind(id int, spec *kindSpec) *Kind {
 		k.response.next = p.value(at+".origin.next", p.body.plain, spec.Origin.Next)
 		k.response.isWhole = spec.Origin.Next.Single == "null"
 	}
+	if k.HasItems() {
+		if p.r.Err() == nil { // its expressions have compiled
+			k.cache.Items = p.items(at, k)
+		}
+		return k
+	}
 	p.warn(at, spec)
+	p.requireTables(at, k)
 	p.warnAboutClock(at, k)
 	return k
 }
@@ -151,7 +165,7 @@ func cacheKind(id int, spec *kindSpec) *cache.Kind {
 		TTL: spec.TTL, NegativeTTL: spec.NegativeTTL, MaxStale: spec.MaxStale,
 		ConfirmAfter: spec.ConfirmAfter, NoEvents: len(spec.Topics)+len(spec.Postgres.Tables) == 0,
 		Listed: spec.Origin.List != "", Snapshot: spec.Origin.Snapshot, Bulk: spec.Bulk,
-		ListOnly: spec.Origin.One == "", Relayed: len(spec.Postgres.Tables) > 0,
+		ListOnly: spec.Origin.One == "" && spec.Items == nil, Relayed: len(spec.Postgres.Tables) > 0,
 		HasTopics: len(spec.Topics) > 0,
 		// These grant access.
 		CheckEvents: spec.Name == "role" || spec.Name == "user-status" || spec.Name == "plan",
@@ -249,6 +263,7 @@ type kindSpec struct {
 	Document     documentSpec  `yaml:"document" doc:"how to read a document of the origin"`
 	Origin       originSpec    `yaml:"origin" doc:"paths of the kind at the origin"`
 	Postgres     postgresSpec  `yaml:"postgres" doc:"the kind in the database of origin.postgres" json:",omitzero"`
+	Items        itemsSpec     `yaml:"items" doc:"documents by key, the same for each tenant, instead of an origin" json:",omitzero"`
 	Absent       Absent        `yaml:"absent" doc:"another place for origin.absent" json:",omitzero"`
 	TTL          time.Duration `yaml:"ttl" min:"1ms" max:"8760h" doc:"how long an entry is kept after it was verified, ± 10 %"`
 	NegativeTTL  time.Duration `yaml:"negative_ttl" min:"1ms" max:"8760h" doc:"how long the absence of an item is kept"`
@@ -348,7 +363,7 @@ func (p *parser) warnAboutOrigin(spec *kindSpec, note func(key, text string)) {
 	if o.One == "" {
 		key, path = "origin.list", o.List
 	}
-	if !strings.Contains(path, tenantPlaceholder) && !p.tenantInHeader && !o.Headers.NameTenant() {
+	if !strings.Contains(path, tenantPlaceholder) && !p.options.TenantInHeader && !o.Headers.NameTenant() {
 		note(key, "the path has no {tenant}: the origin must distinguish tenants by X-Tenant-Id")
 	}
 	for _, text := range o.Headers.Warnings() {
@@ -363,9 +378,16 @@ func (p *parser) warnAboutOrigin(spec *kindSpec, note func(key, text string)) {
 // check reports missing, invalid, and contradictory settings.
 func (p *parser) check(at string, spec *kindSpec) {
 	p.checkName(at, spec.Name)
-	if p.hasQuery(at) {
+	switch {
+	case spec.Items != nil:
+		p.checkItems(at, spec)
+		return
+	case p.hasQuery(at):
 		p.checkQuery(at, spec)
-	} else {
+	case p.options.isOptIn && !p.r.Given(at+".origin"):
+		p.r.Add(at, "has no postgres.query and no items; add one of them, or remove the kind")
+		return
+	default:
 		p.checkRoutes(at, spec)
 	}
 	if !p.r.Given(at + ".class") {
@@ -474,10 +496,7 @@ func (p *parser) checkEvent(at string, spec *kindSpec) {
 	case p.r.Given(at + ".event"):
 		p.r.Add(at+".event",
 			"has no effect, because the kind has no topics; add topics, or remove it")
-	case len(spec.Postgres.Tables) > 0:
-	case spec.Class == cache.Critical.String() && p.hasQuery(at):
-		p.r.Add(at+".postgres.tables",
-			"is missing; critical kinds need tables or topics (or choose class reference)")
+	case len(spec.Postgres.Tables) > 0, p.hasQuery(at): // see requireTables
 	case spec.Class == cache.Critical.String() && !p.r.HasProblem(at+".topics"):
 		p.r.Add(at+".topics",
 			"is missing; critical kinds need events (or choose class reference)")

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 )
@@ -76,10 +77,10 @@ func (k *Kind) CheckDocument(tenant, key string, doc []byte) error {
 	return err
 }
 
-// OverHTTP returns the names of the kinds without a query.
+// OverHTTP returns the names of the kinds without a query or items.
 func (s *Set) OverHTTP() (names []string) {
 	for _, k := range s.kinds {
-		if k.Query() == "" {
+		if k.Query() == "" && !k.HasItems() {
 			names = append(names, k.Name())
 		}
 	}
@@ -126,6 +127,15 @@ func (p *parser) checkQuery(at string, spec *kindSpec) {
 		p.r.Add(key, "has no column tenant; name one so, such as: select org as tenant")
 	case !has("key", "*", "table") && !spec.PerTenant:
 		p.r.Add(key, "has no column key; name one so, such as: select id as key")
+	}
+}
+
+// requireTables rejects a query whose changes nothing would announce, unless that is intended.
+func (p *parser) requireTables(at string, k *Kind) {
+	needsEvents := k.cache.Class == cache.Critical || (p.options.isOptIn && !k.HasOwnTTL())
+	if p.hasQuery(at) && k.cache.NoEvents && needsEvents && !p.options.IsDraft {
+		p.r.AddAt(at+".postgres.query", at+".postgres.tables", `is missing; run "tenantry postgres `+
+			`tables --config FILE --write" to derive it from the query, or choose class reference and a ttl`)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 )
 
@@ -20,11 +21,15 @@ var saas []byte
 // SaaS is the name of the preset with shared wallets and plans.
 const SaaS = "saas"
 
+// Postgres is the name of the preset with the kinds of [SaaS], each of which is off until an override
+// describes it.
+const Postgres = "postgres"
+
 // builtIn follows the name of a preset's file in messages.
 const builtIn = " (built in)"
 
 // Presets returns the names of the built-in sets.
-func Presets() []string { return []string{"crm", "crm-live", SaaS} }
+func Presets() []string { return []string{"crm", "crm-live", SaaS, Postgres} }
 
 // Preset is [Parse] for a built-in set.
 func Preset(name string, o Options, layers ...Overrides) (*Set, error) {
@@ -37,6 +42,13 @@ func Preset(name string, o Options, layers ...Overrides) (*Set, error) {
 		base, text = "crm", crmLive
 	case SaaS:
 		base, text = "crm-live", saas
+	case Postgres:
+		o.isOptIn = true
+		set, err := Preset(SaaS, o, append([]Overrides{nil}, layers...)...)
+		if err == nil {
+			set.addBlanks("credit-config", "credit-balance")
+		}
+		return set, err
 	default:
 		return nil, fmt.Errorf("unknown preset %.70q; use %s", name, strings.Join(Presets(), " or "))
 	}
@@ -47,4 +59,20 @@ func Preset(name string, o Options, layers ...Overrides) (*Set, error) {
 		return nil, err
 	}
 	return Preset(base, o, append([]Overrides{own.Overrides}, layers...)...)
+}
+
+// addBlanks gives the cache a kind without any item for each name that is off. So decisions find no
+// cost and no balance by their usual rules, also in the libraries of earlier releases.
+func (s *Set) addBlanks(names ...string) {
+	for _, name := range names {
+		if s.Kind(name) != nil {
+			continue
+		}
+		spec := &kindSpec{
+			Name: name, Class: cache.Reference.String(), TTL: itemsTTL, Items: make(itemsSpec),
+		}
+		k := cacheKind(len(s.kinds)+len(s.blanks), spec)
+		k.Items, k.Definition = new(cache.Items), definition(spec, nil, &s.options)
+		s.blanks = append(s.blanks, k)
+	}
 }

@@ -24,6 +24,7 @@ import (
 // Set is the kinds of a node, in the order of the file. It implements [subscriber.Kinds].
 type Set struct {
 	kinds    []*Kind
+	blanks   []*cache.Kind       // see addBlanks
 	byTopic  map[string][]*Kind  // aliases included
 	topics   []string            // sorted
 	envelope subscriber.Envelope // nil: the default
@@ -53,7 +54,7 @@ func (s *Set) Cache() []*cache.Kind {
 	for i, k := range s.kinds {
 		all[i] = k.cache
 	}
-	return all
+	return append(all, s.blanks...)
 }
 
 // Origin returns the kinds for the origin reader, including on-demand ones.
@@ -87,10 +88,10 @@ func (s *Set) Warnings() []string { return s.warnings }
 func (s *Set) Topics() []string { return s.topics }
 
 // BusTopics returns the topics that a node follows: [Set.Topics], and one for changed rows if a
-// kind has tables. Kinds with only a query get it too, because a tenant needs a channel.
+// kind has tables. Kinds with only a query or items get it too, because a tenant needs a channel.
 func (s *Set) BusTopics() []string {
 	hasTables := slices.ContainsFunc(s.kinds, func(k *Kind) bool { return len(k.tables) > 0 })
-	if hasTables || (len(s.topics) == 0 && s.UsesPostgres()) {
+	if hasTables || (len(s.topics) == 0 && len(s.OverHTTP()) < len(s.kinds)) {
 		return append(slices.Clone(s.topics), subscriber.RowsTopic)
 	}
 	return s.topics
@@ -238,10 +239,10 @@ func (k *Kind) Cache() *cache.Kind { return k.cache }
 // PerTenant reports whether each tenant has one item, whose key is the name of the tenant.
 func (k *Kind) PerTenant() bool { return k.spec.PerTenant }
 
-// NamesMember reports whether document.value lists a member.
+// NamesMember reports whether document.value or a whole item has a member.
 func (k *Kind) NamesMember(name string) bool {
 	isIt := func(m memberSpec) bool { return m.Name == name }
-	return slices.ContainsFunc(k.spec.Document.Value.Members, isIt)
+	return slices.ContainsFunc(k.spec.Document.Value.Members, isIt) || k.keepsItemMember(name)
 }
 
 // MayHaveMember reports whether document.value lists a member, or leaves the members to the origin.

@@ -54,17 +54,22 @@ func (w Warning) Advice() string {
 // use of the set. Calls of report may overlap, and must return at once.
 func (s *Set) OnWarning(report func(Warning)) {
 	for _, k := range s.kinds {
-		if k.spec.Name == "role" || k.spec.Name == "plan" {
+		if k.grantsPermissions() {
 			k.onWarning = report
 		}
 	}
 }
 
-// reportWarnings reports the first permission with each mistake in a canonical value.
+func (k *Kind) grantsPermissions() bool { return k.spec.Name == "role" || k.spec.Name == "plan" }
+
 func (k *Kind) reportWarnings(tenant, key string, value []byte) {
-	if k.onWarning == nil {
-		return
+	if k.onWarning != nil {
+		k.eachWarning(tenant, key, value, k.onWarning)
 	}
+}
+
+// eachWarning reports the first permission with each mistake in a canonical value.
+func (k *Kind) eachWarning(tenant, key string, value []byte, report func(Warning)) {
 	permissions, _ := lookup(value, []string{"permissions"})
 	if !bytes.HasPrefix(permissions, []byte("[")) {
 		return // a decision reports a value of another shape
@@ -77,7 +82,7 @@ func (k *Kind) reportWarnings(tenant, key string, value []byte) {
 		permission, _ := unquote(raw)
 		if mistake := MistakeOf(permission); !seen[mistake] {
 			seen[mistake] = true
-			k.onWarning(Warning{tenant, k.spec.Name, key, permission, mistake})
+			report(Warning{tenant, k.spec.Name, key, permission, mistake})
 		}
 	}
 }

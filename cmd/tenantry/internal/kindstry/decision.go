@@ -75,6 +75,9 @@ func (t *Trial) Decide(ctx context.Context, user, operation string) *Decision {
 // readInput reads an input of a decision from the origin.
 func (t *Trial) readInput(ctx context.Context, kind, key string) ([]byte, error) {
 	key = t.cfg.FoldKey(t.set, kind, key)
+	if t.set.Kind(kind).HasItems() {
+		return t.recall(kind, key)
+	}
 	doc, err := t.reader.Get(ctx, t.tenant, t.set.Kind(kind).Cache(), key, "")
 	if err != nil {
 		return nil, fmt.Errorf("%s %q: %w", kind, key, err)

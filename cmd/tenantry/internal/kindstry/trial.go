@@ -25,7 +25,7 @@ import (
 // Step is a row of the report.
 type Step struct {
 	Kind string `json:"kind"`
-	// Step is "headers", "list", "item KEY", or "event TOPIC".
+	// Step is "headers", "list", "items", "item KEY", or "event TOPIC".
 	Step string `json:"step"`
 	Came string `json:"came"`
 	Kept string `json:"kept"`
@@ -154,6 +154,12 @@ func (t *Trial) checkHeaders(kind string, headers kinds.Headers) {
 // tryKind reads the list of a kind and one item. It returns an error only if the origin is
 // unreachable.
 func (t *Trial) tryKind(ctx context.Context, k *kinds.Kind) error {
+	if items := k.Cache().Items; items != nil {
+		t.values[k.Name()] = items.Values
+		count := documents(len(items.Values))
+		t.steps = append(t.steps, Step{Kind: k.Name(), Step: "items", Came: count, Kept: count})
+		return nil
+	}
 	var l list
 	if k.Cache().Listed {
 		if err := t.tryList(ctx, k, &l); err != nil {

@@ -1,0 +1,53 @@
+package cache
+
+import (
+	"math"
+	"time"
+)
+
+// Items are the fixed values of a kind. They belong to its definition, so they are always current.
+// No tenant has entries for them, and no read reaches the origin. They must not change.
+type Items struct {
+	// Values has the canonical JSON values by key.
+	Values map[string][]byte
+	// PerTenant hides each item from all tenants but the one whose name is its key.
+	PerTenant bool
+}
+
+// Value returns the value of an item, or nil.
+func (i *Items) Value(tenant, key string) []byte {
+	if i.PerTenant && key != tenant {
+		return nil
+	}
+	return i.Values[key]
+}
+
+func (c *Cache) readItem(tenant string, k *Kind, key string, o *ReadOptions) (Answer, error) {
+	value, now := k.Items.Value(tenant, key), time.Duration(c.clock.Now())
+	a := Answer{Value: value, Absent: value == nil, AsOf: now, ReadBy: now}
+	if o.tooOld(&a, false) {
+		return Answer{}, ErrTooOld
+	}
+	return a, nil
+}
+
+// readItem allows copies, which go when the kinds are replaced.
+func (t *Tenant) readItem(k *Kind, key string, o *ReadOptions) (Answer, error) {
+	t.touch(t.cache.clock.Now())
+	a, err := t.cache.readItem(t.name, k, key, o)
+	if t.cache.kinds.Load().has(k) {
+		a.TTL = k.TTL
+	}
+	return a, err
+}
+
+// Keys is [Tenant.Keys] for any tenant.
+func (i *Items) Keys(tenant string, cursor uint64, n int) (page []string, next uint64) {
+	p := keyPage{size: n, first: cursor, last: math.MaxUint64}
+	for key := range i.Values {
+		if i.Value(tenant, key) != nil {
+			p.add(key)
+		}
+	}
+	return p.result()
+}

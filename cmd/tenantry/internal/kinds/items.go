@@ -1,0 +1,189 @@
+package kinds
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
+)
+
+// itemsTTL is the default time for which a client keeps its copy of an item.
+const itemsTTL = time.Hour
+
+// itemsSpec has documents by key. It is nil for a kind with an origin.
+type itemsSpec map[string]map[string]any
+
+var _ strictyaml.NodeDecoder = (*itemsSpec)(nil)
+
+// DecodeNode implements [strictyaml.NodeDecoder].
+func (s *itemsSpec) DecodeNode(r *strictyaml.Report, n *yaml.Node, at string) {
+	*s = make(itemsSpec)
+	for key, node := range r.Members(n, at) {
+		doc, ok := r.JSON(node, at+"."+key).(map[string]any)
+		if ok {
+			(*s)[key] = doc
+		} else if !r.HasProblem(at + "." + key) {
+			r.Add(at+"."+key, "is not a document; write its members, such as {permissions: [docs.read]}")
+		}
+	}
+}
+
+// keysOfOrigin returns the keys that a kind with items does not have.
+func keysOfOrigin() []string {
+	return []string{
+		"postgres", "origin", "absent", "topics", "event", "document.key", "document.version",
+		"negative_ttl", "max_stale", "confirm_after", "bulk",
+	}
+}
+
+// mergeItems moves the items of an override into a kind. An item is replaced whole, because null and
+// "" are values in a document.
+func mergeItems(kind, patch *yaml.Node) {
+	items := strictyaml.Member(patch, "items")
+	if items.Kind != yaml.MappingNode {
+		return
+	}
+	for _, key := range keysOfOrigin() {
+		strictyaml.Remove(kind, strings.Split(key, ".")...)
+	}
+	if strictyaml.Member(kind, "items").Kind != yaml.MappingNode {
+		strictyaml.Remove(kind, "items")
+		kind.Content = append(kind.Content, textNode("items"), &yaml.Node{Kind: yaml.MappingNode})
+	}
+	all := strictyaml.Member(kind, "items")
+	for pair := range slices.Chunk(items.Content, 2) {
+		strictyaml.Remove(all, pair[0].Value)
+		if isRemoval := pair[1].Kind == yaml.ScalarNode && !hasText(pair[1]); !isRemoval {
+			all.Content = append(all.Content, pair...)
+		}
+	}
+	items.Content = nil
+}
+
+func (p *parser) checkItems(at string, spec *kindSpec) {
+	for _, key := range keysOfOrigin() {
+		if p.r.Given(at + "." + key) {
+			p.r.Add(at+".items", "cannot stand beside %s at %s, because a kind with items has no query, "+
+				"routes, or events; remove one of them", key, p.r.Place(at+"."+key))
+		}
+	}
+	if spec.Class == cache.OnDemand.String() {
+		p.r.Add(at+".items", "contradicts class on-demand; write class: critical")
+	}
+	p.checkPerTenant(at, spec)
+	spec.Class, spec.TTL = cmp.Or(spec.Class, cache.Critical.String()), cmp.Or(spec.TTL, itemsTTL)
+}
+
+// items turns the documents of a kind into values.
+func (p *parser) items(at string, k *Kind) *cache.Items {
+	all := &cache.Items{Values: make(map[string][]byte), PerTenant: k.spec.PerTenant}
+	spelling := k.spec.KeyCase
+	if k.spec.PerTenant {
+		spelling = p.options.TenantCase
+	}
+	for _, name := range slices.Sorted(maps.Keys(k.spec.Items)) {
+		place, key := at+".items."+name, spelling.Fold(name)
+		value, err := k.itemValue(key, k.spec.Items[name])
+		switch {
+		case err != nil:
+			p.r.Add(place, "%v; %s", err, k.itemAdvice())
+			continue
+		case all.Values[key] != nil:
+			p.r.Add(place, "is another spelling of the key %.80q; remove one of them", key)
+		}
+		all.Values[key] = value
+		p.checkMembers(at, k, name)
+		if k.grantsPermissions() {
+			k.eachWarning("", key, value, func(w Warning) {
+				p.note(at, &k.spec, "items."+name, "the permission "+w.Advice())
+			})
+		}
+	}
+	return all
+}
+
+func (k *Kind) itemValue(key string, doc map[string]any) ([]byte, error) {
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	if err := errors.Join(checkKey(key), encoder.Encode(doc)); err != nil {
+		return nil, err
+	}
+	_, value, _, _, err := reading{k, subject{"", key}}.Map(text.Bytes()) //nolint:dogsled // only a value
+	return value, err
+}
+
+// itemAdvice names the members that the kind reads.
+func (k *Kind) itemAdvice() string {
+	read, _ := k.spec.Document.members()
+	example := map[string]string{
+		"permissions": "{permissions: [docs.read]}", "creditCost": "{creditCost: 2.5}",
+		"status": "{status: active, roles: [member]}", "availableCredits": "{availableCredits: 100}",
+	}
+	for _, name := range read {
+		if example[name] != "" {
+			return "write a document such as " + example[name]
+		}
+	}
+	return "correct it"
+}
+
+// checkMembers reports the members of an item that the kind drops. In a role, a list that is dropped
+// may have been meant to narrow access.
+func (p *parser) checkMembers(at string, k *Kind, key string) {
+	read, isAll := k.spec.Document.members()
+	doc := k.spec.Items[key]
+	for _, name := range slices.Sorted(maps.Keys(doc)) {
+		if isAll || slices.Contains(read, name) {
+			continue
+		}
+		text := fmt.Sprintf("has no effect, because the kind reads only %s; correct or remove it, or "+
+			"add it to document.value", strings.Join(read, ", "))
+		_, isList := doc[name].([]any)
+		if place := "items." + key + "." + name; k.grantsPermissions() && (isList || name == "except") {
+			p.r.Add(at+"."+place, "%s", text)
+		} else {
+			p.note(at, &k.spec, place, fmt.Sprintf("the member %.80q %s", name, text))
+		}
+	}
+}
+
+var documentMember = regexp.MustCompile(`\bdoc\b(?:\.\??(\w+)|\[\??["']([^"']+)["']\])?`)
+
+// members returns the members of a document that the kind reads, and whether it may read any.
+func (d *documentSpec) members() (names []string, isAll bool) {
+	texts := []string{d.Valid, d.Value.Single}
+	for _, m := range d.Value.Members {
+		texts = append(texts, m.Expression)
+	}
+	for _, found := range documentMember.FindAllStringSubmatch(strings.Join(texts, "\n"), -1) {
+		if name := found[1] + found[2]; !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names, !d.Value.given() || slices.Contains(names, "")
+}
+
+// HasItems reports whether the file has the documents of the kind.
+func (k *Kind) HasItems() bool { return k.spec.Items != nil }
+
+// keepsItemMember reports whether the values are whole items, and one of them has a member.
+func (k *Kind) keepsItemMember(name string) bool {
+	for _, doc := range k.spec.Items {
+		if doc[name] != nil && len(k.spec.Document.Value.Members) == 0 {
+			return true
+		}
+	}
+	return false
+}
