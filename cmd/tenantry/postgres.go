@@ -23,7 +23,7 @@ func postgresCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(postgresMigrationCommand(), postgresCheckCommand())
+	c.AddCommand(postgresTablesCommand(), postgresMigrationCommand(), postgresCheckCommand())
 	return c
 }
 
@@ -98,8 +98,11 @@ and rights, row security, scans without an index, tables that no trigger
 watches, keys with several rows, and rows that no node can use. A note is
 something to look at that may be intended.
 
-The command changes nothing. It reads the rows of all tenants once, for at most
-20 s for each kind.
+Try each entry of tables: hide a few real rows from the query, and see whether
+the entry names the items that differ. Where that shows nothing, compare it with
+the entry that "postgres tables" derives.
+
+The command changes nothing. It reads rows for a few seconds for each kind.
 
 The exit status is 1 if something is wrong, and 3 if the database is unreachable.`,
 		Example: "  tenantry postgres check --config tenantry.yaml",

@@ -17,9 +17,9 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 )
 
-// openDatabase returns the database of a configuration, or nil without one. It does not connect.
+// OpenDatabase returns the database of a configuration, or nil without one. It does not connect.
 // The caller closes it.
-func openDatabase(cfg *config.Config) (*postgres.Database, error) {
+func OpenDatabase(cfg *config.Config) (*postgres.Database, error) {
 	if !cfg.Origin.Postgres.Enabled() {
 		return nil, nil
 	}
@@ -36,7 +36,7 @@ func openDatabase(cfg *config.Config) (*postgres.Database, error) {
 // fails only if the database is unreachable.
 func CheckDatabase(ctx context.Context, cfg *config.Config,
 	set *kinds.Set) ([]postgres.Finding, error) {
-	database, err := openDatabase(cfg)
+	database, err := OpenDatabase(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func NewOrigin(cfg *config.Config, set originKinds, f *faults.Log,
 	if err != nil {
 		return nil, err
 	}
-	database, err := openDatabase(cfg)
+	database, err := OpenDatabase(cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -117,7 +117,7 @@ func New(cfg *config.Config, version string, log *slog.Logger, env Environment) 
 	}
 	n.registerMetrics(version)
 	set := s.kinds
-	if n.database, err = openDatabase(cfg); err != nil {
+	if n.database, err = OpenDatabase(cfg); err != nil {
 		return nil, err
 	}
 	n.origin, err = newOrigin(cfg, env, set, n.database, &n.limits, &n.tls, n.refusals, n.faults, log,
