@@ -178,12 +178,12 @@ guides: ## Install with "go install", run the demo, and follow the guides in emp
 	@AS_ROOT='$(AS_ROOT)' bash .ci/guides/run
 
 .PHONY: postgres-guide
-postgres-guide: build ## Follow docs/postgres.md up to a suspension that a library sees, and the recipes
+postgres-guide: build ## Follow docs/postgres.md from a schema to a guarded request, and the recipes
 	@bash .ci/prepare-tests ip:iproute2 $(POSTGRES)
 	@bash .ci/libraries/build
 	@AS_ROOT='$(AS_ROOT)' bash .ci/guides/postgres
 	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
-	  $(GO_TEST) -count 1 -run '^TestRecipe' ./cmd/tenantry/measure
+	  $(GO_TEST) -count 1 -run '^Test(Recipe|Schema)' ./cmd/tenantry/measure
 
 .PHONY: guest
 guest: build ## Compare an application's database with and without Tenantry (SIZE= for the full size)

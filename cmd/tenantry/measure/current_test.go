@@ -92,8 +92,8 @@ func startCurrentOverHTTP(b *testing.B) *currentRig {
 	}
 }
 
-func startCurrentOverPostgres(b *testing.B) (*currentRig, *guideDatabase) {
-	d := newGuideDatabase(b, currentTenants, dayUsers, "shared_preload_libraries=pg_stat_statements")
+func startCurrentOverPostgres(b *testing.B) (*currentRig, *appDatabase) {
+	d := newCRMDatabase(b, currentTenants, dayUsers, "shared_preload_libraries=pg_stat_statements")
 	d.exec("create extension pg_stat_statements")
 	return &currentRig{
 		nodes: d.startNodes(3),
@@ -107,7 +107,7 @@ func startCurrentOverPostgres(b *testing.B) (*currentRig, *guideDatabase) {
 }
 
 // statements counts all that the nodes have sent to the database: reads, polls, and proofs.
-func (d *guideDatabase) statements() (calls float64) {
+func (d *appDatabase) statements() (calls float64) {
 	const sum = "select sum(calls) from pg_stat_statements where userid = 'tenantry'::regrole"
 	if err := d.QueryRow(d.b.Context(), sum).Scan(&calls); err != nil {
 		d.b.Fatal(err)

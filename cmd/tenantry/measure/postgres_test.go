@@ -1,6 +1,7 @@
 package measure
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -31,52 +32,64 @@ func manualBlock(tb testing.TB, file, first string) string {
 	return text
 }
 
-// guideDatabase has the schema of the guide. Its server does not wait for the disk.
-type guideDatabase struct {
+// appDatabase is the database of an application. Its server does not wait for the disk.
+type appDatabase struct {
 	*pgxpool.Pool
 
 	b       testing.TB
 	server  *postgrestest.Server
 	config  string
-	members int // of each organization
+	owner   string // runs the migration; default: a superuser
+	members int    // of each organization
 }
 
-// newGuideDatabase fills the tables. Each member is active, and may run both operations.
-func newGuideDatabase(b testing.TB, orgs, members int, settings ...string) *guideDatabase {
-	d := &guideDatabase{
-		b: b, server: postgrestest.New(b, settings...), members: members,
-		config: manualBlock(b, "postgres.md", "# tenantry.yaml"),
-	}
+// newDatabase starts a server with a schema, and the role of the nodes.
+func newDatabase(b testing.TB, schema, config string, settings ...string) *appDatabase {
+	d := &appDatabase{b: b, server: postgrestest.New(b, settings...), config: config}
 	var err error
 	if d.Pool, err = pgxpool.New(b.Context(), d.server.URL("postgres", "postgres")); err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(d.Close)
-	d.exec(manualBlock(b, "postgres.md", "-- schema.sql"))
+	d.exec("create role tenantry login password '" + postgrestest.Password + "';" + schema)
+	b.Setenv("TENANTRY_ORIGIN_POSTGRES_URL", d.server.URL("tenantry", "postgres"))
+	b.Setenv("TENANTRY_ORIGIN_POSTGRES_PASSWORD", postgrestest.Password)
+	return d
+}
+
+func readTestdata(tb testing.TB, name string) string {
+	text, err := os.ReadFile("testdata/" + name)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return string(text)
+}
+
+// newCRMDatabase fills the tables. Each member is active, and may run both operations.
+func newCRMDatabase(b testing.TB, orgs, members int, settings ...string) *appDatabase {
+	d := newDatabase(b, readTestdata(b, "crm.sql"), readTestdata(b, "crm.yaml"), settings...)
+	d.members = members
 	d.exec(fmt.Sprintf(`
-		create role tenantry login password '%s';
 		truncate orgs cascade;
 		insert into orgs select generate_series(1, %d);
 		insert into roles select id, id from orgs;
 		insert into permissions select id, 'crm.*' from roles;
 		insert into prices values ('crm.leads.read', 0.5);
 		insert into members
-			select orgs.id * %[3]d + n, orgs.id, 'active', 1e6 from orgs, generate_series(0, %[3]d - 1) n;
+			select orgs.id * %[2]d + n, orgs.id, 'active', 1e6 from orgs, generate_series(0, %[2]d - 1) n;
 		insert into grants select id, org from members where org <= 1000;
-		analyze`, postgrestest.Password, orgs, members))
-	b.Setenv("TENANTRY_ORIGIN_POSTGRES_URL", d.server.URL("tenantry", "postgres"))
-	b.Setenv("TENANTRY_ORIGIN_POSTGRES_PASSWORD", postgrestest.Password)
+		analyze`, orgs, members))
 	return d
 }
 
-func (d *guideDatabase) exec(sql string, args ...any) {
+func (d *appDatabase) exec(sql string, args ...any) {
 	d.b.Helper()
 	if _, err := d.Exec(d.b.Context(), sql, args...); err != nil {
 		d.b.Fatal(err)
 	}
 }
 
-func (d *guideDatabase) migrate() {
+func (d *appDatabase) migrate() {
 	file := writeFile(d.b, "tenantry.yaml", d.config)
 	sql, err := exec.Command(tenantry(d.b), "postgres", "migration", file).Output()
 	if err != nil {
@@ -84,14 +97,14 @@ func (d *guideDatabase) migrate() {
 	}
 	psql := exec.Command(d.server.Program("psql"), "-X", "-v", "ON_ERROR_STOP=1",
 		d.server.URL("postgres", "postgres"))
-	psql.Stdin = strings.NewReader(string(sql))
+	psql.Stdin = strings.NewReader("set role " + cmp.Or(d.owner, "postgres") + ";\n" + string(sql))
 	if out, err := psql.CombinedOutput(); err != nil {
 		d.b.Fatalf("%v\n%s", err, out)
 	}
 }
 
 // startNodes migrates, and starts nodes that have a proof.
-func (d *guideDatabase) startNodes(size int) cluster {
+func (d *appDatabase) startNodes(size int) cluster {
 	d.migrate()
 	nodes := rig{config: d.config}.startCluster(d.b, size)
 	for _, n := range nodes {
@@ -102,11 +115,29 @@ func (d *guideDatabase) startNodes(size int) cluster {
 	return nodes
 }
 
+// startDerived derives the tables, starts nodes, and expects a check without any finding.
+func (d *appDatabase) startDerived(size int) cluster {
+	file := writeFile(d.b, "tenantry.yaml", d.config)
+	out, err := exec.Command(tenantry(d.b), "postgres", "tables", file).CombinedOutput()
+	if err != nil {
+		d.b.Fatalf("postgres tables: %v\n%s", err, out)
+	}
+	d.config = string(out)
+	d.b.Log(d.config)
+	nodes := d.startNodes(size)
+	file = nodes[0].configFile
+	out, err = exec.Command(tenantry(d.b), "postgres", "check", file).CombinedOutput()
+	if err != nil || string(out) != file+": the database fits the kinds\n" {
+		d.b.Errorf("postgres check: %v\n%s", err, out)
+	}
+	return nodes
+}
+
 // member returns the ID of an organization's nth member.
-func (d *guideDatabase) member(org, n int) int { return org*d.members + n }
+func (d *appDatabase) member(org, n int) int { return org*d.members + n }
 
 // shows reports whether a node gives a member's credits this value.
-func (d *guideDatabase) shows(n *process, member, credits int) bool {
+func (d *appDatabase) shows(n *process, member, credits int) bool {
 	entry, err := n.client.Get(d.b.Context(), strconv.Itoa(member/d.members), "credit-balance",
 		strconv.Itoa(member))
 	return err == nil && string(entry.Value) == fmt.Sprintf(`{"availableCredits":%d}`, credits)
@@ -116,7 +147,7 @@ func (d *guideDatabase) shows(n *process, member, credits int) bool {
 // three nodes returns its value. The old value is in memory before.
 func BenchmarkCommitVisible(b *testing.B) {
 	const orgs = 10
-	d := newGuideDatabase(b, orgs, dayUsers)
+	d := newCRMDatabase(b, orgs, dayUsers)
 	nodes := d.startNodes(3)
 	var took []time.Duration
 	for credits := 1; b.Loop(); credits++ {
@@ -146,7 +177,7 @@ func BenchmarkCommitVisible(b *testing.B) {
 // migration: for a transaction with one row, and for each row of a large statement.
 func BenchmarkTriggerCost(b *testing.B) {
 	const orgs, members, single = 100, 100, 1000
-	sides := [2]*guideDatabase{newGuideDatabase(b, orgs, members), newGuideDatabase(b, orgs, members)}
+	sides := [2]*appDatabase{newCRMDatabase(b, orgs, members), newCRMDatabase(b, orgs, members)}
 	sides[0].migrate()
 	var commit, row [2][]float64
 	for b.Loop() {
@@ -166,7 +197,7 @@ func BenchmarkTriggerCost(b *testing.B) {
 }
 
 // backendMicros runs a statement for the first members, and returns the CPU time of the server.
-func (d *guideDatabase) backendMicros(members int, sql string) float64 {
+func (d *appDatabase) backendMicros(members int, sql string) float64 {
 	conn, err := d.Acquire(d.b.Context())
 	if err != nil {
 		d.b.Fatal(err)
@@ -191,7 +222,7 @@ func BenchmarkMillionRows(b *testing.B) {
 	if testing.Short() {
 		orgs /= 10
 	}
-	d := newGuideDatabase(b, orgs, members)
+	d := newCRMDatabase(b, orgs, members)
 	n := d.startNodes(1)[0]
 	allShow := func(credits int) {
 		for org := 1; org <= active; org++ {
@@ -218,7 +249,7 @@ func BenchmarkMillionRows(b *testing.B) {
 }
 
 // awaitRelayed waits until a node has relayed some rows, for as long as it makes progress.
-func (d *guideDatabase) awaitRelayed(n *process, rows int) {
+func (d *appDatabase) awaitRelayed(n *process, rows int) {
 	for relayed := 0.0; relayed < float64(rows); {
 		before := relayed
 		until(d.b, "the relay takes rows", func() bool {
@@ -235,7 +266,7 @@ func BenchmarkPostgresDay(b *testing.B) {
 	if testing.Short() {
 		orgs /= 10
 	}
-	database := newGuideDatabase(b, orgs, dayUsers)
+	database := newCRMDatabase(b, orgs, dayUsers)
 	d := &workingDay{tenants: make([]load.Tenant, orgs), rate: orgs * dayUsers / dayPause}
 	d.processes = database.startNodes(3)
 	ask := func(ctx context.Context, q load.Question) (load.Answer, error) {

@@ -2,7 +2,6 @@ package measure
 
 import (
 	"maps"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -14,17 +13,18 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 
-// recipe is a node with a recipe of the manual. Organization 1 has one member, whose ID is 1.
+// recipe is a node with a recipe of the manual. Organization 1 has two members.
 type recipe struct {
-	*guideDatabase
+	*appDatabase
 
 	t    *testing.T
 	node decider
 }
 
-// startRecipe adds a recipe's SQL, its kind, and more settings to the guide.
-func startRecipe(t *testing.T, sql, kind, settings string) recipe {
-	d := newGuideDatabase(t, 1, 1)
+// startRecipe adds a recipe's SQL and its kind to the guide.
+func startRecipe(t *testing.T, sql, kind string) recipe {
+	guide := func(first string) string { return manualBlock(t, "postgres.md", first) }
+	d := newDatabase(t, guide("-- schema.sql")+guide("-- more.sql"), guide("# tenantry.yaml"))
 	d.exec(manualBlock(t, "recipes.md", "-- "+sql))
 	decode := func(text string) (m map[string]any) {
 		if err := yaml.Unmarshal([]byte(text), &m); err != nil {
@@ -32,28 +32,23 @@ func startRecipe(t *testing.T, sql, kind, settings string) recipe {
 		}
 		return m
 	}
-	config := decode(d.config + settings)
+	config := decode(d.config)
 	kinds, _ := config["kinds"].(map[string]any)
 	overrides, _ := kinds["overrides"].(map[string]any)
+	maps.Copy(overrides, decode(strings.Replace(guide("# more.yaml"), "2.5", "75", 1)))
 	maps.Copy(overrides, decode(kind+":\n"+manualBlock(t, "recipes.md", "    "+kind+":")))
 	text, err := yaml.Marshal(config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	d.config = string(text)
-	n := d.startNodes(1)[0]
-	out, err := exec.Command(tenantry(t), "postgres", "check", n.configFile).CombinedOutput()
-	if err != nil || string(out) != n.configFile+": the database fits the kinds\n" {
-		t.Errorf("postgres check: %v\n%s", err, out)
-	}
-	return recipe{d, t, newDecider(t, n)}
+	return recipe{d, t, newDecider(t, d.startDerived(1)[0])}
 }
 
 func (r recipe) ask(operation string) *tenantryv1.AuthorizeResponse {
 	r.t.Helper()
 	res, err := r.node.Authorize(r.t.Context(), &tenantryv1.AuthorizeRequest{
-		Tenant: "1", UserId: "1", Operation: operation, Current: true,
-		SkipCredits: operation == "members.invite",
+		Tenant: "1", UserId: "ann", Operation: operation, Current: true,
 	})
 	if err != nil {
 		r.t.Error(err)
@@ -73,8 +68,8 @@ func (r recipe) endAll(table, operation string) {
 }
 
 func TestRecipeHolds(t *testing.T) {
-	const operation = "crm.leads.create"
-	r := startRecipe(t, "holds.sql", "credit-balance", "")
+	const operation = "docs.write"
+	r := startRecipe(t, "holds.sql", "credit-balance")
 	expect := func(isAllowed bool, credits string) {
 		t.Helper()
 		got := r.ask(operation)
@@ -82,7 +77,7 @@ func TestRecipeHolds(t *testing.T) {
 			t.Errorf("got %v, want %t with %s credits", got, isAllowed, credits)
 		}
 	}
-	r.exec("update members set credits = 500; update prices set cost = 75")
+	r.exec("update orgs set credits = 500")
 
 	holds := make([]int64, 20)
 	var checked, reserved sync.WaitGroup
@@ -122,14 +117,13 @@ func TestRecipeHolds(t *testing.T) {
 
 func TestRecipeSeats(t *testing.T) {
 	const operation = "members.invite"
-	r := startRecipe(t, "seats.sql", "plan", "decisions: {plan: true}")
+	r := startRecipe(t, "seats.sql", "plan")
 	for _, step := range []struct{ sql, reason string }{
-		{"insert into permissions values (1, 'members.invite')", ""},
-		{"insert into members values (2, 1, 'active', 0)", ""},
+		{"select", ""},
 		{"insert into invitations values (1, 'ann', now() + interval '7 days')", "not_in_plan"},
 		{"update orgs set seats = 4", ""},
-		{"insert into members values (3, 1, 'active', 0)", "not_in_plan"},
-		{"update members set status = 'suspended' where id = 3", ""},
+		{"insert into members values (3, 1, 'eve', 'member')", "not_in_plan"},
+		{"delete from members where id = 3", ""},
 		{"update orgs set seats = 3", "not_in_plan"},
 	} {
 		r.exec(step.sql)
@@ -139,7 +133,7 @@ func TestRecipeSeats(t *testing.T) {
 			t.Errorf("after %s: got %v, want the reason %q", step.sql, got, step.reason)
 		}
 	}
-	if got := r.ask("crm.leads.read"); !got.GetAllowed() {
+	if got := r.ask("docs.read"); !got.GetAllowed() {
 		t.Errorf("another operation: %v", got)
 	}
 	r.endAll("invitations", operation)

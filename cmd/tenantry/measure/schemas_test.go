@@ -1,0 +1,86 @@
+package measure
+
+import (
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/client"
+)
+
+// newSchemaDatabase has a schema in the shape of a framework. Its owner is no superuser.
+func newSchemaDatabase(t *testing.T, name string) *appDatabase {
+	const owner = "create role app; alter database postgres owner to app;"
+	d := newDatabase(t, owner+readTestdata(t, "schemas/"+name+".sql"),
+		readTestdata(t, "schemas/"+name+".yaml"))
+	d.owner = "app"
+	return d
+}
+
+// nearClient returns a library that lets a user read documents from its copies.
+func nearClient(t *testing.T, n *process, tenant, user string) *client.Client {
+	c := newClient(t, client.Config{
+		Nodes: []string{n.url}, NearCache: client.NearCache{Tenants: []string{"*"}},
+	})
+	until(t, "the library says yes from its copies", func() bool {
+		a, err := c.Authorize(t.Context(), tenant, "docs.read", user)
+		return err == nil && a.Allowed && a.Freshness.GetSource() == tenantryv1.Freshness_NEAR
+	})
+	return c
+}
+
+func untilDenied(t *testing.T, c *client.Client, tenant, operation, user string) {
+	until(t, "the library denies "+operation, func() bool {
+		isAllowed, err := c.Allowed(t.Context(), tenant, operation, user)
+		return err == nil && !isAllowed
+	})
+}
+
+func TestSchemas(t *testing.T) {
+	for _, s := range []struct{ name, tenant, user, removal string }{
+		{"prisma", "acme", "u1", `delete from "User" where id = 'u1'`},
+		{"rails", "1", "7", "delete from account_users"},
+		{"supabase", "acme", "00000000-0000-4000-8000-000000000007", "update auth.users set deleted_at = now()"},
+		{"django", "1", "7", "delete from orgs_membership_groups"},
+	} {
+		t.Run(s.name, func(t *testing.T) {
+			t.Setenv("TENANTRY_TELEMETRY_AUDIT_PER_SECOND", "0") // it would mend a wrong entry
+			d := newSchemaDatabase(t, s.name)
+			queries := strings.Count(d.config, "query:") + strings.Count(d.config, "\n          ")
+			if lines := strings.Count(d.config, "\n") - queries; lines > 15 {
+				t.Errorf("%d lines besides the queries", lines)
+			}
+			c := nearClient(t, d.startDerived(1)[0], s.tenant, s.user)
+			untilDenied(t, c, s.tenant, "docs.write", s.user)
+			d.exec(s.removal)
+			untilDenied(t, c, s.tenant, "docs.read", s.user)
+		})
+	}
+}
+
+// One of the three nodes does not own the tenant.
+func TestSchemaWithItemsReloads(t *testing.T) {
+	d := newSchemaDatabase(t, "rails")
+	nodes := d.startDerived(3)
+	var clients []*client.Client
+	for _, n := range nodes {
+		clients = append(clients, nearClient(t, n, "1", "7"))
+	}
+	for _, n := range nodes {
+		text := strings.Replace(d.config, "[docs.read]", "[docs.write]", 1)
+		if err := os.WriteFile(n.configFile, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.Signal(syscall.SIGHUP); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, c := range clients {
+		untilDenied(t, c, "1", "docs.read", "7")
+		if ok, err := c.WithCurrent().Allowed(t.Context(), "1", "docs.write", "7"); !ok {
+			t.Errorf("the new permission does not count: %v", err)
+		}
+	}
+}
