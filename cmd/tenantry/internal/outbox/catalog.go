@@ -113,7 +113,7 @@ func problemsOf(triggers []trigger, rules []rule) (all []postgres.Finding) {
 		switch {
 		case i < 0:
 			problem = fmt.Sprintf("the migration in the database has no table %s for kind %s, or has "+
-				"other expressions; %s, and give each cluster its own origin.postgres.outbox",
+				"other expressions; %s again (a second cluster needs its own origin.postgres.outbox)",
 				r.Relation, r.Kind, migrate)
 		case !triggers[i].Exists:
 			problem = fmt.Sprintf("table %s does not exist; correct postgres.tables, or the search_path "+

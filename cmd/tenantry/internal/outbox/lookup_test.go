@@ -11,12 +11,14 @@ import (
 
 const (
 	seatSchema = `
-		create table "User" (id int primary key, "signIns" int default 0);
+		create table "User" (id int primary key, "logCount" int default 0);
 		create table seats (id serial, org text, person int);
 		create index on seats (person);
 		create view people as table "User";
-		insert into "User" select generate_series(1, 4);
 		insert into seats (org, person) values ('a', 1), ('b', 1), (null, 1);
+		insert into "User" select generate_series(1, 200);
+		insert into seats (org, person)
+			select 'd', n from generate_series(10, 200) n, generate_series(1, 75);
 		insert into seats (org, person) select 'c', 3 from generate_series(1, 500);
 		insert into seats (org, person) select n, 4 from generate_series(1, 30000) n`
 	seatKinds = `
@@ -40,7 +42,7 @@ func TestLookUpWithSeveralRows(t *testing.T) {
 		entry := `'"User"': {key: changed.id, tenant: "` + fmt.Sprintf(form, orgsOfUser) + `"}`
 		r := newRigWith(t, strings.Replace(seatSchema, "30000", "1", 1), fmt.Sprintf(seatKinds, entry))
 		n := r.node()
-		r.exec(`update "User" set "signIns" = 1 where id = 1`)
+		r.exec(`update "User" set "logCount" = 1 where id = 1`)
 		n.expect("a/seat/1", "b/seat/1")
 	}
 }
@@ -52,9 +54,11 @@ func TestLargeLookUpsNameMore(t *testing.T) {
 	for id, want := range map[int][]string{
 		1: {"a/seat/1", "a/seat/2", "b/seat/1", "b/seat/2"}, 2: nil, 3: {"c/seat"}, 4: {"*/seat"},
 	} {
-		r.exec(fmt.Sprint(`update "User" set "signIns" = 1 where id = `, id))
+		r.exec(fmt.Sprint(`update "User" set "logCount" = 1 where id = `, id))
 		n.expect(want...)
 	}
+	r.exec(`delete from "User" where id >= 10`)
+	n.expect("d/seat")
 	if faults := n.Degraded(); strings.Contains(strings.Join(faults, ""), "names no item") {
 		t.Error(faults)
 	}
@@ -63,12 +67,12 @@ func TestLargeLookUpsNameMore(t *testing.T) {
 func TestErrorsOfTheMigration(t *testing.T) {
 	r := newRigWith(t, seatSchema, fmt.Sprintf(seatKinds, ""))
 	for entry, want := range map[string]string{
-		`"User": {}`:                       `"user": it does not exist; correct`,
-		`people: {}`:                       `"people": people is not a table`,
-		`'"User"': {key: changed.signIns}`: `"User": it has no stored column "signins"`,
-		`'"User"': {times: [id]}`:          `"User": table "User" has no column id of the type`,
-		`'"User"': {key: (select from)}`:   `"User": syntax error`,
-		`'"User"': {key: "(select 1, 2)"}`: `"User": subquery must return only one column`,
+		`"User": {}`:                        `"user": it does not exist; correct`,
+		`people: {}`:                        `"people": people is not a table`,
+		`'"User"': {key: changed.logCount}`: `"User": it has no stored column "logcount"`,
+		`'"User"': {times: [id]}`:           `"User": table "User" has no column id of the type`,
+		`'"User"': {key: (select from)}`:    `"User": syntax error`,
+		`'"User"': {key: "(select 1, 2)"}`:  `"User": subquery must return only one column`,
 		`'"User"': {key: (select 1 from seats where org = changed.id)}`: `"User": operator does not`,
 	} {
 		r.set = parseKinds(t, fmt.Sprintf(seatKinds, entry))

@@ -93,7 +93,8 @@ func render(schema, name string, m *migration) string {
 		"include": include, "selectsAll": selectsAll, "base": filepath.Base,
 		"tableAdvice":  func() string { return postgres.TableAdvice },
 		"columnAdvice": func() string { return postgres.ColumnAdvice },
-		"body":         sqltext.Body, "literal": sqltext.Literal, "quote": sqltext.Quote, "array": sqltext.Array,
+		"body":         sqltext.Body, "literal": sqltext.Literal, "quote": sqltext.Quote,
+		"array": sqltext.Array,
 	})
 	files, _ := templates.ReadDir("sql")
 	for _, file := range files {

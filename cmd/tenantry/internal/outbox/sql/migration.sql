@@ -217,7 +217,8 @@ when others then -- a new error has none of the generated SQL
   get stacked diagnostics advice = pg_exception_hint;
   raise using errcode = sqlstate, message = concat(subject, sqlerrm), hint = concat_ws(' ',
     nullif(advice, ''), 'Nothing has changed.',
-    case when subject is not null then 'Correct the file, and print the migration again.' end);
+    case when sqlstate = '42501' then 'Run this as the owner of the tables.'
+    when subject is not null then 'Correct the file, and print the migration again.' end);
 end;
 end loop;
 raise 'a long transaction, a backup, or a vacuum holds a lock; run this again later'

@@ -32,8 +32,7 @@ begin
 end $$;
 
 -- The query for the items of changed rows. The input is SQL for a JSON array of rows. Tenants and
--- keys are queries, whose rows may be many. So it stops at 100 keys of a row, and names the whole
--- kind. After 10,000 names in all, it names all tenants.
+-- keys are queries, whose rows may be many. Beyond its bounds, it names whole kinds, or all tenants.
 create function tenantry_outbox.naming(relation text, columns text[], tenants text, keys text,
   input text) returns text
 language plpgsql stable as $$
@@ -45,17 +44,19 @@ declare
 begin
   return format($sql$
     with "#names" as materialized (
-      select "#tenant" collate "C" as tenant, "#key" collate "C" as key
+      select "#tenant" as tenant, case when cardinality("#keys") between 1 and 100 then "#keys" end as keys,
+        cardinality("#tenants") > 100000 as is_cut
       from jsonb_array_elements(%s) as "#rows"("#row"),
         lateral (select %s) as changed,
-        lateral (select array(%s limit 101) offset 0) as "#found"("#keys"),
-        lateral (%s) as "#tenants"("#tenant"),
-        unnest(case when cardinality("#keys") between 1 and 100 then "#keys" else '{null}' end) as "#key"
+        lateral (select array(%s limit 101), array(%s limit 100001) offset 0) as "#found"("#keys", "#tenants"),
+        lateral (select distinct unnest("#tenants") collate "C") as "#each"("#tenant")
       limit 10001),
-    "#all"(is_whole) as (select count(*) <= 10000 from "#names")
-    select distinct tenant, key from "#names", "#all"
-    where is_whole and tenant ~ %L and octet_length(tenant) <= 64
-    union all select '', null from "#all" where not is_whole$sql$,
+    "#all"(has_tenants, has_keys) as (
+      select count(*) <= 10000 and not bool_or(is_cut), sum(cardinality(keys)) <= 10000 from "#names")
+    select distinct tenant, key collate "C" as key
+    from "#names", "#all", unnest(coalesce(case when has_keys then keys end, '{null}')) as key
+    where has_tenants and tenant ~ %L and octet_length(tenant) <= 64
+    union all select '', null from "#all" where not has_tenants$sql$,
     input, typed, coalesce(keys, 'select null::text'), coalesce(tenants, $sql$select ''::text$sql$),
     case when tenants is null then '' else '^[A-Za-z0-9._-]+$' end);
 end $$;
