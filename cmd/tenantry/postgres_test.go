@@ -153,3 +153,33 @@ func TestPostgresTimes(t *testing.T) {
 	run("select pg_sleep(1.001)")
 	expect(`"ended"`)
 }
+
+func TestPostgresTables(t *testing.T) {
+	server := postgrestest.New(t)
+	if err := server.Exec("postgres", "create table members (org int, id int)"); err != nil {
+		t.Fatal(err)
+	}
+	const (
+		query = "      postgres:\n        query: select org as tenant, id as key from members"
+		added = "\n        tables:\n          members: {tenant: changed.org, key: changed.id}"
+	)
+	head := fmt.Sprintf("origin: {postgres: {url: %q}}  # ours\n", server.URL("postgres", "postgres"))
+	text := head + "kinds:\n  preset: postgres\n  overrides:\n    user:\n" + query
+	tables := func(args ...string) result {
+		return tenantry("", append([]string{"postgres", "tables"}, args...)...)
+	}
+	config := file(t, "t.yaml", text+"\n# end\n")
+	tenantry("", "postgres", "check", config).expect(t, exitUsage, "", "tenantry postgres tables")
+	tables(config, "--write").expect(t, 0, "", "")
+	tables(config).expect(t, 0, text+added+"\n# end\n", "kind user keeps its tables")
+
+	own := "kinds:\n    - name: a\n      class: critical\n      ttl: 1h\n" + query
+	config = file(t, "t.yaml", fmt.Sprintf("%skinds: {file: %q}", head, file(t, "k.yaml", own)))
+	tables(config).expect(t, 0, own+added, "k.yaml")
+
+	tables(file(t, "t.yaml", text+" tablesample system (1)")).
+		expect(t, 1, "", "t.yaml:7: kind user: cannot follow the query")
+	tables(file(t, "t.yaml", "")).expect(t, exitUsage, "", "--write")
+	server.Stop()
+	tables(config).expect(t, exitUnreachable, "", "no connection")
+}

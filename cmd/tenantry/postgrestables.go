@@ -154,7 +154,7 @@ func comments(notes []string) (lines []string) {
 	const width = 90
 	for _, note := range notes {
 		line := "#"
-		for _, word := range strings.Fields(printable(note)) {
+		for word := range strings.FieldsSeq(printable(note)) {
 			if len(line)+len(word) >= width && line != "#" {
 				lines, line = append(lines, line), "#"
 			}

@@ -42,7 +42,10 @@ func TestSchemas(t *testing.T) {
 	for _, s := range []struct{ name, tenant, user, removal string }{
 		{"prisma", "acme", "u1", `delete from "User" where id = 'u1'`},
 		{"rails", "1", "7", "delete from account_users"},
-		{"supabase", "acme", "00000000-0000-4000-8000-000000000007", "update auth.users set deleted_at = now()"},
+		{
+			"supabase", "acme", "00000000-0000-4000-8000-000000000007",
+			"update auth.users set deleted_at = now()",
+		},
 		{"django", "1", "7", "delete from orgs_membership_groups"},
 	} {
 		t.Run(s.name, func(t *testing.T) {

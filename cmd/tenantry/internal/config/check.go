@@ -244,6 +244,9 @@ func (k checker) kinds(c *Kinds) *kinds.Set {
 	if c.File != "" && !k.readable("kinds.file", c.File) {
 		return nil
 	}
+	if c.isPostgres() && k.r.HasProblemBelow("kinds.overrides") { // a kind would seem undescribed
+		return nil
+	}
 	set, err := c.Set()
 	switch {
 	case err == nil:

@@ -103,6 +103,9 @@ func (c *Config) FoldKey(set *kinds.Set, kind, key string) string {
 
 // DecisionWarnings names the data that decisions do not read, or lack.
 func (c *Config) DecisionWarnings(set *kinds.Set) []string {
+	if c.Kinds.isPostgres() && set.Kind(kindStatus) != nil && set.Kind(kindRole) == nil {
+		return []string{"no kind role says what users may do; give it items or a query"}
+	}
 	balance := set.Kind(kindBalance)
 	if c.Kinds.isPostgres() && balance == nil && set.Kind(kindCost) != nil {
 		return []string{"credit-config has costs, but no credit-balance pays them, so each operation " +

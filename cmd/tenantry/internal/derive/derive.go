@@ -148,10 +148,12 @@ func Normalize(catalog Catalog, table *Relation, expression string) Naming {
 			start = found.fields[0].column
 		}
 	}
-	if r.hasFailed() {
+	ways := r.search(start, nil)
+	hasOtherTables := len(r.scans) > 1+len(slices.Concat(ways.of(row).paths...))
+	if r.hasFailed() || r.hasFilter || hasOtherTables {
 		return nil
 	}
-	return r.search(start, nil).naming(row)
+	return ways.naming(row)
 }
 
 // reader reads a query, and collects its scans and links. It goes on after an error, but no longer
@@ -161,7 +163,9 @@ type reader struct {
 	scans   []*rows
 	links   []link
 	queries int
-	err     error
+	// hasFilter is set after a condition that joins no columns.
+	hasFilter bool
+	err       error
 }
 
 // A view or a CTE counts once for each use, so a short text can be a large query.

@@ -28,6 +28,7 @@ func anyTable() derive.Catalog {
 	}
 }
 
+//nolint:unqueryvet // stars multiply the columns
 func TestHugeQueriesAreUnclear(t *testing.T) {
 	var uses, columns strings.Builder
 	for i := range 50 {
@@ -45,11 +46,14 @@ func TestHugeQueriesAreUnclear(t *testing.T) {
 	}
 }
 
+//nolint:unqueryvet // a seed has each clause
 func FuzzQuery(f *testing.F) {
 	f.Add("select distinct on (1) a.*, rank() over (partition by key) from a left join b using (id) " +
-		"where (a.id, 1) in (values (1, 2)) or exists (table c) union all (select * from f() x(y)) limit 1")
+		"where (a.id, 1) in (values (1, 2)) or exists (table c) union all " +
+		"(select * from f() x(y)) limit 1")
 	f.Add("with recursive r(a) as not materialized (select 1 union table r) cycle a set b using c " +
-		"select 'a' || lower(x.id::text) tenant, cast(y.id as int) as key, case when now() < y.id then 1 end " +
+		"select 'a' || lower(x.id::text) tenant, cast(y.id as int) as key, " +
+		"case when now() < y.id then 1 end " +
 		"from (x natural join z), lateral (select 1) l join y on y.id = x.id and a between 1 and 2")
 	f.Fuzz(func(t *testing.T, sql string) {
 		catalog := anyTable()

@@ -12,8 +12,11 @@ func (r *reader) expression(s span, in *scope, u *usage) {
 	for i, n := range s {
 		for _, use := range n.clocks {
 			clock := Clock{ClockUse: use, Inside: in.view}
-			name := slices.DeleteFunc([]string{use.Table, use.Column}, func(s string) bool { return s == "" })
-			if c, _ := in.column(name); c != nil {
+			name := []string{use.Table, use.Column}
+			if use.Table == "" {
+				name = name[1:]
+			}
+			if c, _ := in.column(name); c != nil && use.Column != "" {
 				clock.Sources = c.sources
 			}
 			u.clocks = append(u.clocks, clock)
@@ -82,7 +85,7 @@ func (r *reader) condition(s span, in *scope, u *usage, needy []*rows) {
 	s = s.unwrapped()
 	parts := s.conjuncts()
 	if alternatives := s.split("or"); len(alternatives) > 1 {
-		parts, needy = alternatives, nil
+		parts, needy, r.hasFilter = alternatives, nil, true
 	}
 	if len(parts) > 1 {
 		for _, part := range parts {
@@ -118,6 +121,7 @@ func (r *reader) condition(s span, in *scope, u *usage, needy []*rows) {
 		}
 	}
 	if !slices.ContainsFunc(rights, term.hasColumn) {
+		r.hasFilter = true
 		left.take("not")
 		subject, _ := left.cut("is < > !")
 		if c := termOf(subject, in).column; c != nil {

@@ -135,8 +135,8 @@ func (r *reader) branch(s span, in *scope) *rows {
 	return result
 }
 
-// combine returns rows that come from some branches. Separates tells whether the rows with one value
-// in a column of that type depend only on the branches' rows with that value.
+// combine returns rows that come from some branches. Separates tells whether the rows with one
+// value in a column of that type depend only on the branches' rows with that value.
 func (r *reader) combine(branches []*rows, separates func(Type) bool) *rows {
 	result, counted := new(rows), len(branches[0].fields)
 	for _, b := range branches {
@@ -281,7 +281,9 @@ func labeled(s span) (expression span, name string) {
 		}
 	}
 	rest := s
-	if parts := rest.takeName(); parts != nil && (len(rest) == 0 || (len(rest) == 3 && rest.has(0, ": :"))) {
+	parts := rest.takeName()
+	isCast := len(rest) == 3 && rest.has(0, ": :")
+	if parts != nil && (len(rest) == 0 || isCast) {
 		name = parts[len(parts)-1]
 	}
 	return s, name

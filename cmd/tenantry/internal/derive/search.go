@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// link says that a row counts only if the text of its column is among those of other columns. A link
-// from several columns belongs to a union.
+// link says that a row counts only if the text of its column is among those of other columns. A
+// link from several columns belongs to a union.
 type link struct {
 	from []*column
 	to   *column
@@ -145,8 +145,12 @@ func (s *search) of(scan *rows) way { return s.ways[s.entries[scan]] }
 
 func (s *search) unindexed(scan *rows) (all []string) {
 	for _, step := range slices.Concat(s.of(scan).paths...) {
-		if isFormula := step.by.Name == ""; !step.by.IsIndexed && !isFormula {
-			all = merged(all, []string{step.by.rows.relation.SQL + " (" + step.by.SQL + ")"})
+		sql, isIndexed := step.by.SQL, step.by.IsIndexed
+		if isFormula := step.by.Name == ""; isFormula {
+			sql, isIndexed = "("+sql+")", step.by.hasIndex(true)
+		}
+		if !isIndexed {
+			all = merged(all, []string{step.by.rows.relation.SQL + " (" + sql + ")"})
 		}
 	}
 	return all
@@ -162,6 +166,8 @@ type Expression struct {
 	Input string
 	// Result is the column of a look-up, and Rest has its clauses from FROM on.
 	Result, Rest string
+	// MayBeMany is set unless it has at most one row.
+	MayBeMany bool
 }
 
 func (s *search) naming(scan *rows) (all Naming) {
@@ -180,7 +186,7 @@ func (s *search) naming(scan *rows) (all Naming) {
 			if i > 0 {
 				condition = " in (select " + found + e.Rest + ")"
 			}
-			value = step.result
+			value, e.MayBeMany = step.result, e.MayBeMany || !step.by.IsUnique
 			e.Result, e.Rest = value.SQL, " from "+value.rows.relation.SQL+" where "+by+condition
 		}
 		all = merged(all, Naming{e})

@@ -19,7 +19,7 @@ type node struct {
 }
 
 // span is a part of a text. Its methods accept any index, and do not look into brackets.
-type span []node
+type span []node //nolint:recvcheck // only the methods that take nodes change it
 
 // maxDepth bounds the nesting of brackets.
 const maxDepth = 200
@@ -39,12 +39,12 @@ func parse(text string) (span, error) {
 			continue
 		}
 		top := len(open) - 1
-		s := append(open[top], node{Token: t, raw: text[t.Start:t.End], clocks: clocks[t.Start]})
+		open[top] = append(open[top], node{Token: t, raw: text[t.Start:t.End], clocks: clocks[t.Start]})
+		s := open[top]
 		last := len(s) - 1
 		if t.Type == sqltext.Word && s.isLabel(last) {
 			s[last].Type = sqltext.Quoted
 		}
-		open[top] = s
 		switch {
 		case len(open) > maxDepth:
 			return nil, errors.New("its brackets are nested too deeply")
@@ -187,7 +187,9 @@ func (s span) names() (all []string) {
 
 // mentions reports whether a word occurs at any depth.
 func (s span) mentions(word string) bool {
-	return slices.ContainsFunc(s, func(n node) bool { return n.Text == word || n.inner.mentions(word) })
+	return slices.ContainsFunc(s, func(n node) bool {
+		return n.Text == word || n.inner.mentions(word)
+	})
 }
 
 // unwrapped removes the brackets around an expression, but not those of a subquery.

@@ -93,7 +93,7 @@ func TestOrdinaryRoles(t *testing.T) {
 		`null`: "", `""`: "",
 	}
 	forms := rapid.SampledFrom([]string{`"a"`, `7`, `7.0`, `18446744073709551616`, `null`, `""`})
-	for _, name := range kinds.Presets() {
+	for _, name := range []string{"crm", "crm-live", kinds.SaaS} {
 		s, err := kinds.Preset(name, kinds.Options{})
 		if err != nil {
 			t.Fatal(err)

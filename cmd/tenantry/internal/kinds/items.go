@@ -4,10 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -47,8 +45,8 @@ func keysOfOrigin() []string {
 	}
 }
 
-// mergeItems moves the items of an override into a kind. An item is replaced whole, because null and
-// "" are values in a document.
+// mergeItems moves the items of an override into a kind. An item is replaced whole, because null
+// and "" are values in a document.
 func mergeItems(kind, patch *yaml.Node) {
 	items := strictyaml.Member(patch, "items")
 	if items.Kind != yaml.MappingNode {
@@ -91,14 +89,17 @@ func (p *parser) items(at string, k *Kind) *cache.Items {
 	spelling := k.spec.KeyCase
 	if k.spec.PerTenant {
 		spelling = p.options.TenantCase
+		p.note(at, &k.spec, "items", "each item counts only for the tenant whose name is its key")
 	}
 	for _, name := range slices.Sorted(maps.Keys(k.spec.Items)) {
 		place, key := at+".items."+name, spelling.Fold(name)
 		value, err := k.itemValue(key, k.spec.Items[name])
 		switch {
 		case err != nil:
-			p.r.Add(place, "%v; %s", err, k.itemAdvice())
+			p.r.Add(place, "%v", err)
 			continue
+		case k.spec.Name == "credit-config" && strings.Contains(key, "*"):
+			p.r.Add(place, "has a star, but a cost belongs to one operation; list each of them")
 		case all.Values[key] != nil:
 			p.r.Add(place, "is another spelling of the key %.80q; remove one of them", key)
 		}
@@ -117,62 +118,28 @@ func (k *Kind) itemValue(key string, doc map[string]any) ([]byte, error) {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)
-	if err := errors.Join(checkKey(key), encoder.Encode(doc)); err != nil {
+	if err := encoder.Encode(doc); err != nil {
 		return nil, err
 	}
-	_, value, _, _, err := reading{k, subject{"", key}}.Map(text.Bytes()) //nolint:dogsled // only a value
-	return value, err
+	return k.Value("", key, text.Bytes())
 }
 
-// itemAdvice names the members that the kind reads.
-func (k *Kind) itemAdvice() string {
-	read, _ := k.spec.Document.members()
-	example := map[string]string{
-		"permissions": "{permissions: [docs.read]}", "creditCost": "{creditCost: 2.5}",
-		"status": "{status: active, roles: [member]}", "availableCredits": "{availableCredits: 100}",
-	}
-	for _, name := range read {
-		if example[name] != "" {
-			return "write a document such as " + example[name]
-		}
-	}
-	return "correct it"
-}
-
-// checkMembers reports the members of an item that the kind drops. In a role, a list that is dropped
-// may have been meant to narrow access.
+// checkMembers reports the members of an item that do not have the intended effect.
 func (p *parser) checkMembers(at string, k *Kind, key string) {
-	read, isAll := k.spec.Document.members()
 	doc := k.spec.Items[key]
 	for _, name := range slices.Sorted(maps.Keys(doc)) {
-		if isAll || slices.Contains(read, name) {
-			continue
-		}
-		text := fmt.Sprintf("has no effect, because the kind reads only %s; correct or remove it, or "+
-			"add it to document.value", strings.Join(read, ", "))
-		_, isList := doc[name].([]any)
-		if place := "items." + key + "." + name; k.grantsPermissions() && (isList || name == "except") {
+		place := "items." + key + "." + name
+		switch text, widens := k.Unread(name); {
+		case widens:
 			p.r.Add(at+"."+place, "%s", text)
-		} else {
+		case text != "":
 			p.note(at, &k.spec, place, fmt.Sprintf("the member %.80q %s", name, text))
+		case name == "permissions" || name == "except":
+			if strings.Contains(fmt.Sprint(doc[name]), ",") {
+				p.note(at, &k.spec, place, name+" has a comma within quotes; quote each one by itself")
+			}
 		}
 	}
-}
-
-var documentMember = regexp.MustCompile(`\bdoc\b(?:\.\??(\w+)|\[\??["']([^"']+)["']\])?`)
-
-// members returns the members of a document that the kind reads, and whether it may read any.
-func (d *documentSpec) members() (names []string, isAll bool) {
-	texts := []string{d.Valid, d.Value.Single}
-	for _, m := range d.Value.Members {
-		texts = append(texts, m.Expression)
-	}
-	for _, found := range documentMember.FindAllStringSubmatch(strings.Join(texts, "\n"), -1) {
-		if name := found[1] + found[2]; !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
-	return names, !d.Value.given() || slices.Contains(names, "")
 }
 
 // HasItems reports whether the file has the documents of the kind.

@@ -90,12 +90,26 @@ func newOverlay(file string, data []byte, layers []Overrides, isOptIn bool) *ove
 			}
 		}
 		if describes {
-			o.kinds.Content = slices.DeleteFunc(o.kinds.Content, func(kind *yaml.Node) bool {
-				return !layer.Enables(nameOf(kind))
-			})
+			o.dropUndescribed(layer)
 		}
 	}
 	return o
+}
+
+// dropUndescribed removes the kinds that have no source. It reports those that a layer names.
+func (o *overlay) dropUndescribed(layer Overrides) {
+	var described []*yaml.Node
+	for _, kind := range o.kinds.Content {
+		has := func(path ...string) bool { return !strictyaml.Member(kind, path...).IsZero() }
+		switch name := nameOf(kind); {
+		case has("postgres", "query"), has("items"), has("origin"):
+			described = append(described, kind)
+		case layer.Enables(name):
+			o.Reject(o.Adopt(layer[name].patch), overridesKey+"."+name,
+				"has no postgres.query and no items; check the spelling and indentation, or remove the kind")
+		}
+	}
+	o.kinds.Content = described
 }
 
 // dropSources removes the topics and routes of all kinds. A kind that gets its own from a layer
@@ -128,10 +142,13 @@ func (o *overlay) apply(name string, patch *yaml.Node) {
 		hasPath := !strictyaml.Member(patch, "origin", "one").IsZero() ||
 			!strictyaml.Member(patch, "origin", "list").IsZero() ||
 			!strictyaml.Member(patch, "postgres", "query").IsZero()
+		isMisspelled := slices.ContainsFunc(names, func(n string) bool { return stem(n) == stem(name) })
 		hasItems := !strictyaml.Member(patch, "items").IsZero()
-		if !hasItems && (strictyaml.Member(patch, "class").IsZero() || !hasPath) {
+		hasClass := !strictyaml.Member(patch, "class").IsZero()
+		isNew := (hasClass && (hasPath || hasItems)) || (hasItems && !isMisspelled)
+		if !isNew {
 			o.Reject(patch, key, "is not a kind; the kinds are %s, and a new one needs class and "+
-				"origin.one, origin.list, or postgres.query; or items", strings.Join(names, ", "))
+				"origin.one, origin.list, postgres.query, or items", strings.Join(names, ", "))
 			return
 		}
 		patch.Content = []*yaml.Node{textNode("name"), textNode(name)}
@@ -187,6 +204,12 @@ func (o *overlay) err() error {
 		}
 	}
 	return problems
+}
+
+// stem removes the signs by which misspellings of a kind, such as plans or creditConfig, differ.
+func stem(name string) string {
+	name = strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name))
+	return strings.TrimRight(name, "es")
 }
 
 func nameOf(n *yaml.Node) string { return strictyaml.Member(n, "name").Value }

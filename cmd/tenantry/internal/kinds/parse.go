@@ -363,7 +363,8 @@ func (p *parser) warnAboutOrigin(spec *kindSpec, note func(key, text string)) {
 	if o.One == "" {
 		key, path = "origin.list", o.List
 	}
-	if !strings.Contains(path, tenantPlaceholder) && !p.options.TenantInHeader && !o.Headers.NameTenant() {
+	isInHeader := p.options.TenantInHeader || o.Headers.NameTenant()
+	if !strings.Contains(path, tenantPlaceholder) && !isInHeader {
 		note(key, "the path has no {tenant}: the origin must distinguish tenants by X-Tenant-Id")
 	}
 	for _, text := range o.Headers.Warnings() {
@@ -384,9 +385,6 @@ func (p *parser) check(at string, spec *kindSpec) {
 		return
 	case p.hasQuery(at):
 		p.checkQuery(at, spec)
-	case p.options.isOptIn && !p.r.Given(at+".origin"):
-		p.r.Add(at, "has no postgres.query and no items; add one of them, or remove the kind")
-		return
 	default:
 		p.checkRoutes(at, spec)
 	}

@@ -68,15 +68,6 @@ func (k *Kind) HasOwnTTL() bool { return !strings.Contains(k.Place("ttl"), built
 // KeyCase returns the spelling of the kind's keys.
 func (k *Kind) KeyCase() Case { return k.spec.KeyCase }
 
-// CheckDocument returns the reason why a node could not use the document of an item, or nil.
-func (k *Kind) CheckDocument(tenant, key string, doc []byte) error {
-	if err := checkKey(key); err != nil {
-		return err
-	}
-	_, _, _, _, err := reading{k, subject{tenant, key}}.Map(doc) //nolint:dogsled // only the verdict
-	return err
-}
-
 // OverHTTP returns the names of the kinds without a query or items.
 func (s *Set) OverHTTP() (names []string) {
 	for _, k := range s.kinds {
@@ -217,6 +208,11 @@ func (p *parser) rowExpression(key, text string) string {
 	isColumn := len(tokens) == 1 && tokens[0].IsName() && strings.Trim(expression, "0123456789") != ""
 	if isColumn {
 		p.r.Add(key, "names no row; write changed.%.70s", expression)
+	}
+	isQualified := len(tokens) > 1 && tokens[1].Is(".")
+	if isQualified && (tokens[0].Text == "new" || tokens[0].Text == "old") {
+		p.r.Add(key, "names the row %s; write changed, which is both the old and the new row",
+			tokens[0].Text)
 	}
 	return expression
 }

@@ -21,8 +21,8 @@ var saas []byte
 // SaaS is the name of the preset with shared wallets and plans.
 const SaaS = "saas"
 
-// Postgres is the name of the preset with the kinds of [SaaS], each of which is off until an override
-// describes it.
+// Postgres is the name of the preset with the kinds of [SaaS], each of which is off until an
+// override describes it.
 const Postgres = "postgres"
 
 // builtIn follows the name of a preset's file in messages.

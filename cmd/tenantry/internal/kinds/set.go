@@ -54,7 +54,7 @@ func (s *Set) Cache() []*cache.Kind {
 	for i, k := range s.kinds {
 		all[i] = k.cache
 	}
-	return append(all, s.blanks...)
+	return slices.Concat(all, s.blanks)
 }
 
 // Origin returns the kinds for the origin reader, including on-demand ones.

@@ -51,7 +51,7 @@ func (t *Trial) Decide(ctx context.Context, user, operation string) *Decision {
 		d.Problem = "a decision needs the kinds user-status and role; add them, or use a preset"
 		return d
 	}
-	d.SkipCredits = t.set.Kind(kindCost) == nil || t.set.Kind(kindBalance) == nil
+	d.SkipCredits = !t.serves(kindCost) || !t.serves(kindBalance)
 	t.choose(d)
 	if d.User == "" || d.Operation == "" {
 		d.Note = "not tried; add --user and --operation"
@@ -72,10 +72,15 @@ func (t *Trial) Decide(ctx context.Context, user, operation string) *Decision {
 	return d
 }
 
+// serves reports whether a node answers for a kind. The preset postgres has empty ones for credits.
+func (t *Trial) serves(kind string) bool {
+	return slices.ContainsFunc(t.set.Cache(), func(k *cache.Kind) bool { return k.Name == kind })
+}
+
 // readInput reads an input of a decision from the origin.
 func (t *Trial) readInput(ctx context.Context, kind, key string) ([]byte, error) {
 	key = t.cfg.FoldKey(t.set, kind, key)
-	if t.set.Kind(kind).HasItems() {
+	if k := t.set.Kind(kind); k == nil || k.HasItems() {
 		return t.recall(kind, key)
 	}
 	doc, err := t.reader.Get(ctx, t.tenant, t.set.Kind(kind).Cache(), key, "")

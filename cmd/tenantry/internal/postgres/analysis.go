@@ -31,7 +31,8 @@ type relation struct {
 	Times []string
 }
 
-// analysis is what the text of a query and the catalog say about it. It needs no right to any table.
+// analysis is what the text of a query and the catalog say about it. It needs no right to any
+// table.
 type analysis struct {
 	// Result is empty if the query is unclear.
 	derive.Result

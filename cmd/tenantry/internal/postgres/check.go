@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,26 +63,31 @@ type Finding struct {
 const (
 	// checkTimeout limits each step of a check.
 	checkTimeout = 20 * time.Second
-	// allTenants limits a step that may read the rows of all tenants.
-	allTenants = "statement_timeout=2s"
 	// sampleRows is the number of rows of a query that a check turns into values.
 	sampleRows = 1000
 	// sampleItems is the number of those rows that it reads again as items.
 	sampleItems = 20
 )
 
+func (d *Database) sampleTime() time.Duration { return cmp.Or(d.SampleTime, 1500*time.Millisecond) }
+
+// endAfter returns the settings that end a statement after some time.
+func endAfter(after time.Duration) []string {
+	return []string{fmt.Sprint("statement_timeout=", max(after.Milliseconds(), 50))}
+}
+
 // Check runs the queries as a node would, and inspects their plans and rows. It fails only if the
 // database is unreachable.
 func (d *Database) Check(ctx context.Context, set *kinds.Set) (all []Finding, err error) {
 	for _, k := range set.Kinds() {
-		c := &check{query: query{d, k}}
+		c := &check{query: query{d, k}, set: set}
 		steps := []func(context.Context, *pgconn.PgConn) error{c.spellings}
 		if k.HasTimes() {
 			steps = append(steps, c.times)
 		}
 		if k.Query() != "" {
 			steps = append(steps, c.describe, c.indexes, c.clock, c.sample, c.items, c.entries,
-				c.duplicates)
+				c.duplicates, c.unread, c.roles)
 		}
 		for _, step := range steps {
 			err := c.step(ctx, checkTimeout, step)
@@ -104,6 +110,8 @@ func (d *Database) Check(ctx context.Context, set *kinds.Set) (all []Finding, er
 // check is the check of one kind.
 type check struct {
 	query
+	set     *kinds.Set
+	held    []heldRole
 	columns columns
 	// some are the tenants and keys of a few rows.
 	some [][2]string
@@ -142,7 +150,11 @@ func (c *check) sample(ctx context.Context, conn *pgconn.PgConn) error {
 	var rows int
 	var unusable, unreachable bool
 	sql := fmt.Sprintf("%s limit %d", c.selection(), sampleRows)
-	err := c.read(ctx, conn, []string{allTenants}, statement{sql, nil, func(row [][]byte) error {
+	err := c.read(ctx, conn, endAfter(c.sampleTime()), statement{sql, nil, func(row [][]byte) error {
+		if row[0] == nil && row[1] != nil {
+			c.note("the query has rows without a tenant, which count for nobody; filter them out, or " +
+				"join them to each tenant")
+		}
 		if row[0] == nil || row[1] == nil {
 			return nil
 		}
@@ -156,7 +168,9 @@ func (c *check) sample(ctx context.Context, conn *pgconn.PgConn) error {
 			c.note("no client can ask for the tenant %.80q; a name has 1 to 64 "+
 				"letters, digits, '.', '_', and '-'", tenant)
 		}
-		if err := c.kind.CheckDocument(tenant, key, row[2]); err != nil && !unusable {
+		value, err := c.kind.Value(tenant, key, row[2])
+		c.noteRoles(tenant, key, value)
+		if err != nil && !unusable {
 			unusable = true
 			c.add("postgres.query", "%v; the key %.80q of tenant %.80q has the columns %.200s", err, key,
 				tenant, row[2])
@@ -172,11 +186,7 @@ func (c *check) sample(ctx context.Context, conn *pgconn.PgConn) error {
 // items reports a row that the read of its item does not find.
 func (c *check) items(ctx context.Context, conn *pgconn.PgConn) error {
 	for _, item := range c.some {
-		isFound := false
-		err := c.rowsOn(ctx, conn, item[0], item[1], func(string, []byte) error {
-			isFound = true
-			return nil
-		})
+		isFound, err := c.exists(ctx, conn, item[0], item[1])
 		if err != nil {
 			return c.excuseTimeout(err, "reading single items")
 		}
@@ -200,9 +210,10 @@ func (c *check) duplicates(ctx context.Context, conn *pgconn.PgConn) error {
 	sql := "select " + name(tenant) + ", " + name(key) + ", count(*)" + c.from() +
 		" where item.tenant is not null and " + key.sql + " is not null " +
 		"group by 1, 2 having count(*) > 1 limit 1"
-	err := c.read(ctx, conn, []string{allTenants}, statement{sql, nil, func(row [][]byte) error {
-		c.add("postgres.query", "the query has %s rows for the key %.80q of tenant %.80q; make it "+
-			"return one, for example with array(select ...) instead of a join", row[2], row[1], row[0])
+	err := c.read(ctx, conn, endAfter(c.sampleTime()), statement{sql, nil, func(row [][]byte) error {
+		c.add("postgres.query", "the query has %s rows for the key %.80q of tenant %.80q; filter "+
+			"out old rows, choose one with distinct on, or replace a join with array(select ...)",
+			row[2], row[1], row[0])
 		return nil
 	}})
 	return c.excuseTimeout(err, "looking for keys with several rows")

@@ -30,7 +30,8 @@ type Entry struct {
 	// Notes are sentences about its cost.
 	Notes []string
 
-	relation    *relation
+	relation *relation
+	// tenant and key leave out what functions read.
 	tenant, key derive.Naming
 	isRepeated  bool
 	// function names a function that may read the table.
@@ -85,15 +86,17 @@ func (a *analysis) derive(ctx context.Context, isPerTenant bool) (*Derivation, e
 		if isPerTenant {
 			e.key = nil
 		}
-		e.Tenant, e.Key = e.tenant.String(), e.key.String()
+		if e.function == "" {
+			e.Tenant, e.Key = e.tenant.String(), e.key.String()
+		}
 		e.noteCost(isPerTenant)
 	}
 	d.markUnowned()
 	return d, nil
 }
 
-// entry returns the entry of a relation, and adds it if need be. The entry of a relation that cannot
-// have a trigger is not kept.
+// entry returns the entry of a relation, and adds it if need be. The entry of a relation that
+// cannot have a trigger is not kept.
 func (d *Derivation) entry(r *relation) *Entry {
 	if e := d.find(r); e != nil {
 		return e
@@ -144,7 +147,7 @@ func (a *analysis) addFunctions(ctx context.Context, d *Derivation) error {
 				return err
 			}
 			e := d.entry(r)
-			e.tenant, e.key, e.function, e.Notes = nil, nil, f.Name, nil
+			e.function, e.Notes = f.Name, nil
 		}
 	}
 	return nil
@@ -215,7 +218,7 @@ func noted(notes []string, format string, args ...any) []string {
 }
 
 // String returns the entry as one line of YAML.
-func (e Entry) String() string {
+func (e *Entry) String() string {
 	var members, times []string
 	if e.Tenant != "" {
 		members = append(members, "tenant: "+scalar(e.Tenant))

@@ -117,7 +117,7 @@ func TestDerivedEntries(t *testing.T) {
 			again := parseKind(t, query, e.String(), "").Kinds()[0].Tables()
 			e.Place, e.Columns = again[0].Place, again[0].Columns
 			if !cmp.Equal(again[0], e.Table) {
-				t.Errorf("%s reads as %+v", e, again[0])
+				t.Errorf("%s reads as %+v", &e, again[0])
 			}
 		}
 		if !cmp.Equal(got, want) {

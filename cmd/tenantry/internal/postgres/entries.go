@@ -4,26 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/derive"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
-)
-
-// likeness is the result of comparing an expression of the file with the derived one.
-type likeness int
-
-// From the best to the worst.
-const (
-	covers    likeness = iota // it names at least as much
-	uncertain                 // only rows can tell
-	differs                   // it is wrong, unless rows show otherwise
-	partial                   // the same, for a table that the query reads in several ways
-	mistaken                  // it takes one column for another, which rows match only by chance
 )
 
 // errReported ends the check of a kind after a finding that would cause others.
@@ -110,25 +95,17 @@ func (c *check) entry(ctx context.Context, a *analysis, derived *Derivation,
 	if err != nil || (given.Tenant == "" && given.Key == "") {
 		return err
 	}
-	right := Entry{relation: table}
+	right := &Entry{relation: table}
 	switch e := derived.find(table); {
 	case e != nil:
-		right = *e
+		*right = *e
 	case a.unclear == nil: // the query does not name the table
 		return nil
 	}
-	right.Table = given // with its spelling and times
-	right.Tenant, right.Key = right.tenant.String(), right.key.String()
+	right.Schema, right.Name = given.Schema, given.Name
+	right.Times, right.Unowned = given.Times, given.Unowned
 
-	like := uncertain
-	if right.function == "" {
-		tenants, keys := derived.namings()
-		normal := func(sql string) derive.Naming {
-			return derive.Normalize(a.catalog(ctx), &table.Relation, sql)
-		}
-		like = max(right.compare(given.Tenant, normal(given.Tenant), right.tenant, tenants),
-			right.compare(given.Key, normal(given.Key), right.key, keys))
-	}
+	like := (&comparison{a, derived, right, c.kind.Tables()}).judge(ctx, given)
 	t := &trial{check: c, analysis: a, given: given, right: right}
 	missed, isTried, err := t.run(ctx, like == covers)
 	if err != nil {
@@ -139,54 +116,12 @@ func (c *check) entry(ctx context.Context, a *analysis, derived *Derivation,
 	case missed != "":
 		c.addAt(given, "a row of table %s changes %s, but its entry does not name that item; write %s",
 			table.SQL, missed, right)
-	case like == mistaken, like >= differs && !isTried:
+	case like == mistaken, like == differs && !isTried:
 		c.addAt(given, "the entry of table %s does not follow from the query, so changes may stay "+
 			"unseen; write %s", table.SQL, right)
-	case like == partial, like == uncertain && !isTried:
+	case like > copied, like == copied && !isTried:
 		c.report(given.Place, Finding{IsNote: true, Text: fmt.Sprintf("cannot confirm that the entry "+
 			"of table %s names each changed item; this one does: %s", table.SQL, right)})
 	}
 	return nil
-}
-
-// namings returns the expressions of all entries.
-func (d *Derivation) namings() (tenants, keys derive.Naming) {
-	for _, e := range d.Entries {
-		tenants, keys = append(tenants, e.tenant...), append(keys, e.key...)
-	}
-	return tenants, keys
-}
-
-// compare judges the SQL for a tenant or a key, whose normal form is given. All has the derived
-// expressions of all tables of the kind.
-func (e *Entry) compare(sql string, given, derived, all derive.Naming) likeness {
-	switch {
-	case sql == "" || sql == derived.String():
-		return covers
-	case len(given) != 1:
-		return uncertain
-	case slices.Equal(given, derived):
-		return covers
-	case slices.Contains(derived, given[0]), len(derived) == 0 && e.isRepeated:
-		return partial
-	case len(all) == 0:
-		return uncertain
-	}
-	isPlain := func(e derive.Expression) bool {
-		return e.Result == "" && !strings.ContainsAny(e.Input, "(|>")
-	}
-	if !isPlain(given[0]) {
-		if len(derived) == 0 {
-			return uncertain
-		}
-		return differs
-	}
-	if len(derived) == 1 && (isPlain(derived[0]) || derived[0].Input == given[0].Input) {
-		return mistaken
-	}
-	// Many schemas repeat a column such as org_id in each table.
-	if slices.Contains(all, given[0]) && given[0].Input != "changed.id" {
-		return uncertain
-	}
-	return differs
 }

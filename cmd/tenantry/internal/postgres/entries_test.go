@@ -10,8 +10,9 @@ const appRows = `
 	insert into auth.users select n, n || '@example.com' from generate_series(1, 300) n;
 	insert into seats select 1000 + n, 1, n, 'guest', null, 'infinity' from generate_series(1, 300) n;
 	insert into seats values (2000, 2, 250, 'owner', null, 'infinity');
-	insert into roles values (5, 1, 'a'), (6, 2, 'b'), (7, null, 'owner');
-	insert into roles select n, 1, n from generate_series(10, 300) n;
+	insert into roles values (5, 1, 'a'), (6, 2, 'b');
+	insert into roles select n, 1, n from generate_series(10, 3000) n;
+	insert into roles values (7, null, 'owner');
 	insert into links values (1001, 5, 1), (2000, 6, 2);
 	insert into "User" values (1, 1, null, 1)`
 
@@ -31,18 +32,49 @@ func TestCheckOfEntries(t *testing.T) {
 		{plain, byID, seatsEntry, differs, misses},
 		{plain, "seats: {tenant: changed.boss}", seatsEntry, differs, misses},
 		{plain, "seats: {tenant: \"'1'\"}", seatsEntry, unsure, misses},
-		{plain, "seats: {tenant: (select team from seats where id = changed.id)}", seatsEntry, differs, misses},
+		{
+			plain, "seats: {tenant: (select team from seats where id = changed.id)}",
+			seatsEntry, differs, misses,
+		},
 		{ofSeats + ", random() from seats s", seatsEntry, "", "", ""},
 		{plain + " group by id", byID, seatsEntry, differs, differs},
 		{"select team as tenant, person as key from active", byID, seatsEntry, differs, differs},
 		{withLinks, linksEntry, "", "", ""},
-		{withLinks, "links: {tenant: (select x.team from seats x where changed.seat = x.id)}", "", "", ""},
+		{
+			withLinks, "links: {tenant: (select x.team from seats x where changed.seat = x.id)}",
+			"", "", "",
+		},
 		{withLinks, "links: {tenant: changed.team}", linksEntry, unsure, ""},
-		{withLinks, "links: {tenant: (select team from roles where id = changed.role)}", linksEntry, differs, ""},
+		{
+			withLinks, "links: {tenant: (select team from roles where id = changed.role)}, roles: {}",
+			linksEntry, differs, unsure,
+		},
 		{withLinks, "links: {tenant: changed.team, key: changed.seat}", linksEntry, differs, misses},
 		{withLinks, "links: {key: changed.role}", linksEntry, differs, misses},
 		{withUsers, usersEntry, "", "", ""},
-		{withUsers, "auth.users: {tenant: " + usersTeams + " limit 1)}", usersEntry, unsure, misses},
+		{withUsers, "auth.users: {tenant: " + usersTeams + " limit 1)}", usersEntry, differs, misses},
+		{
+			withUsers, "auth.users: {tenant: " + usersTeams + " and rank = 'guest')}", usersEntry,
+			differs, misses,
+		},
+		{
+			withLinks, "links: {tenant: (select team from seats where id = changed.seat limit 1)}",
+			"", "", "",
+		},
+		{
+			plain, "seats: {tenant: (select id from teams where id = changed.team)}", seatsEntry,
+			differs, differs,
+		},
+		{
+			"select team as tenant, email as key from seats join auth.users u on u.id = user_id",
+			"seats: {key: (select email from auth.users where id = changed.user_id)}, " +
+				"auth.users: {tenant: " + usersTeams + ")}",
+			"seats: {tenant: changed.team}", differs, differs,
+		},
+		{
+			plain + " where id not in (select seat from links)", "links: {tenant: changed.team}",
+			"links: {}", unsure, unsure,
+		},
 		{
 			ofSeats + ", (select count(*) from seats where team = s.team) from seats s", seatsEntry,
 			"seats: {tenant: changed.team}", differs, misses,
@@ -50,7 +82,8 @@ func TestCheckOfEntries(t *testing.T) {
 		{
 			"select team as tenant, name as key from roles where team is not null union " +
 				"select t.id, name from teams t, roles where team is null",
-			"roles: {tenant: changed.team, key: changed.name}", "roles: {key: changed.name}", differs, misses,
+			"roles: {tenant: changed.team, key: changed.name}", "roles: {key: changed.name}",
+			differs, misses,
 		},
 		{
 			`select "teamId" as tenant, "order" as key from "User"`, `'"User"': {key: changed.id}`,
@@ -78,8 +111,10 @@ func TestCheckOfEntries(t *testing.T) {
 					}
 				}
 			}
-			if got != want && (want == "" || !strings.Contains(got, want) || !strings.HasSuffix(got, c.right)) {
-				t.Errorf("%s, %s, rows %t\n got %s\nwant %s %s", c.query, c.entry, isFilled, got, want, c.right)
+			isRight := strings.Contains(got, want) && (want == "" || strings.HasSuffix(got, c.right))
+			if !isRight || (want == "" && got != "") {
+				t.Errorf("%s, %s, rows %t\n got %s\nwant %s %s",
+					c.query, c.entry, isFilled, got, want, c.right)
 			}
 		}
 	}

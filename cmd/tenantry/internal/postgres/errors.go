@@ -73,7 +73,7 @@ func adviceFor(err *pgconn.PgError) string {
 			return "row security would hide items, so create a policy FOR SELECT TO the node's role " +
 				"USING (true), beside no restrictive one, or give the role BYPASSRLS"
 		}
-		return "grant the right to the node's role"
+		return "grant the right to the node's role; the migration does that, except within functions"
 	case queryCanceled, lockNotAvailable:
 		return "look for locks and missing indexes, or raise origin.timeout"
 	case "42703", "42P01": // no such column or table

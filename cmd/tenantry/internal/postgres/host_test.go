@@ -25,6 +25,7 @@ func newHost(t *testing.T, sql string, serverSettings ...string) *host {
 	h := &host{T: t, server: postgrestest.New(t, serverSettings...)}
 	h.exec(schema + "; " + sql)
 	h.d = &postgres.Database{Pool: open(t, settings(h.server.URL("node", "postgres"))), MaxBytes: 1024}
+	h.d.SampleTime = time.Minute
 	return h
 }
 

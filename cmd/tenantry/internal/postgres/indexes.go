@@ -61,7 +61,7 @@ func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 		if !isJudged {
 			reported = append(reported, t.name)
 			c.add("postgres.query", "a read scans all of %s, because no index fits %.200s; create one, "+
-				"or remove a cast", t.name, condition)
+				"or rewrite that condition", t.name, condition)
 		}
 	}
 	return nil

@@ -83,8 +83,9 @@ func parameterTypes(ctx context.Context, conn *pgconn.PgConn, s statement) []uin
 // it follows the rules of a transaction.
 func describe(ctx context.Context, conn *pgconn.PgConn,
 	sql string) (*pgconn.StatementDescription, error) {
+	settings := []string{"row_security=on"} // it reads no row
 	pipeline := conn.StartPipeline(ctx)
-	pipeline.SendQueryParams(rules(conn, serverLimit(ctx, 95), nil), nil, nil, nil, nil)
+	pipeline.SendQueryParams(rules(conn, serverLimit(ctx, 95), settings), nil, nil, nil, nil)
 	pipeline.SendPrepare("", sql, nil)
 	var described *pgconn.StatementDescription
 	err := pipeline.Sync()

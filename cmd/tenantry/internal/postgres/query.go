@@ -24,6 +24,8 @@ type Database struct {
 	TenantCase kinds.Case
 	// MaxBytes is the size of the largest document. The server cuts larger ones just above it.
 	MaxBytes int64
+	// SampleTime limits each part of a check that reads rows of any tenant. Default: 1.5 s.
+	SampleTime time.Duration
 
 	footprints sync.Map // of *inspection, by query
 	// refusers has the types of the parameters, as []uint32, of each statement that refused a name.

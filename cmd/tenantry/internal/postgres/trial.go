@@ -22,13 +22,12 @@ type trial struct {
 	*check
 	*analysis
 	given    kinds.Table
-	right    Entry
+	right    *Entry
 	deadline time.Time
 }
 
 // The bounds of a trial.
 const (
-	trialTime  = 1500 * time.Millisecond
 	trialPages = 30   // from all over the table
 	searchRows = 2000 // of these pages, among which it seeks suspects
 	trialRows  = 10
@@ -41,9 +40,9 @@ func (t *trial) run(ctx context.Context, isBrief bool) (missed string, isTried b
 	if len(t.right.relation.Readable) == 0 || t.hasNamesake() {
 		return "", false, nil
 	}
-	limit, searched := trialTime, searchRows
+	limit, searched := t.sampleTime(), searchRows
 	if isBrief {
-		limit, searched = trialTime/10, trialRows
+		limit, searched = limit/10, trialRows
 	}
 	t.deadline = time.Now().Add(limit / 2)
 	rows, err := t.pick(ctx, searched)
@@ -70,8 +69,8 @@ func (t *trial) run(ctx context.Context, isBrief bool) (missed string, isTried b
 }
 
 func (t *trial) read(ctx context.Context, s statement) error {
-	timeout := fmt.Sprint("statement_timeout=", max(time.Until(t.deadline).Milliseconds(), 50))
-	return t.check.read(ctx, t.conn, []string{timeout, "max_parallel_workers_per_gather=0"}, s)
+	settings := append(endAfter(time.Until(t.deadline)), "max_parallel_workers_per_gather=0")
+	return t.check.read(ctx, t.conn, settings, s)
 }
 
 // table returns the readable columns of the table, and a name that no CTE can take.
@@ -84,15 +83,21 @@ func (t *trial) table() (columns, name string) {
 func (t *trial) sampled(rows int) string {
 	columns, name := t.table()
 	percent := 100 * trialPages / float64(max(t.right.relation.Pages, trialPages))
-	return fmt.Sprintf("(select %s from %s tablesample system (%g) repeatable (1) limit %d) changed",
-		columns, name, percent, rows)
+	sql := fmt.Sprintf("(select %s from %s tablesample system (%g) repeatable (1) limit %d)", columns,
+		name, percent, rows)
+	if t.right.Tenant == "" && strings.HasPrefix(t.given.Tenant, "changed.") && rows == searchRows {
+		// Rows for all tenants, such as built-in roles, are rare.
+		sql += fmt.Sprintf(" union all (select %s from %s changed where (%s) is null limit 3)", columns,
+			name, t.given.Tenant)
+	}
+	return "(" + sql + ") changed"
 }
 
 // picked is a row, with arrays of the tenants and keys at which to look. The keys may be nil.
 type picked struct{ text, tenants, keys []byte }
 
-// pick returns a few rows. Suspects come first: for them, the derived entry names something that the
-// given one does not, or the given one names no tenant.
+// pick returns a few rows. Suspects come first: for them, the derived entry names something that
+// the given one does not, or the given one names no tenant.
 func (t *trial) pick(ctx context.Context, searched int) (all []picked, err error) {
 	var some []string
 	for _, item := range t.some[:min(len(t.some), trialNames)] {

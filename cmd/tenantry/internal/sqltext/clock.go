@@ -35,7 +35,8 @@ func ClockUses(text string) (uses []ClockUse) {
 		}
 		const reach = 12 // tokens
 		around := text[c[max(i-reach, 0)].Start:c[min(i+reach, len(c)-1)].End]
-		use := ClockUse{Clock: name, Start: c[i].Start, Excerpt: strings.Join(strings.Fields(around), " ")}
+		around = strings.Join(strings.Fields(around), " ")
+		use := ClockUse{Clock: name, Start: c[i].Start, Excerpt: around}
 		compared := []operand{{}}
 		if isMoment {
 			compared = c.comparedWith(i)

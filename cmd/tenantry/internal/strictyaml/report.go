@@ -91,6 +91,12 @@ func (r *Report) HasProblem(key string) bool {
 	return slices.ContainsFunc(r.problems, func(m Problem) bool { return m.Key == key })
 }
 
+// HasProblemBelow reports whether a key within a section has a problem.
+func (r *Report) HasProblemBelow(section string) bool {
+	isBelow := func(m Problem) bool { return strings.HasPrefix(m.Key, section+".") }
+	return slices.ContainsFunc(r.problems, isBelow)
+}
+
 // Add adds a problem at the place of the key, or of the nearest key above it that is set.
 func (r *Report) Add(key, format string, args ...any) {
 	r.add(r.at(key), key, fmt.Sprintf(format, args...))

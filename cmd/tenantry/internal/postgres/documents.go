@@ -1,0 +1,84 @@
+package postgres
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// This file finds documents that are valid, and yet do not mean what their author thinks.
+
+// unread reports the columns that the kind drops.
+func (c *check) unread(ctx context.Context, conn *pgconn.PgConn) error {
+	described, err := describe(ctx, conn, c.kind.Query())
+	if err != nil {
+		return err
+	}
+	for _, f := range described.Fields {
+		switch text, widens := c.kind.Unread(f.Name); {
+		case text == "" || f.Name == "tenant" || f.Name == "key":
+		case widens:
+			c.add("postgres.query", "the column %q %s", f.Name, text)
+		default:
+			c.note("the column %q %s", f.Name, text)
+		}
+	}
+	return nil
+}
+
+// heldRole is a role of a user in the sample.
+type heldRole struct{ tenant, user, role string }
+
+// noteRoles keeps the first holder of a few roles.
+func (c *check) noteRoles(tenant, user string, value []byte) {
+	var status struct {
+		Roles []json.RawMessage `json:"roles"` // strings or numbers
+	}
+	if c.kind.Name() != "user-status" || json.Unmarshal(value, &status) != nil {
+		return
+	}
+	for _, raw := range status.Roles {
+		role := string(raw)
+		_ = json.Unmarshal(raw, &role) // a number stays as it is
+		isKnown := slices.ContainsFunc(c.held, func(h heldRole) bool { return h.role == role })
+		if !isKnown && role != "" && len(c.held) < sampleItems {
+			c.held = append(c.held, heldRole{tenant, user, role})
+		}
+	}
+}
+
+// roles reports the first role of a user that the kind role lacks.
+func (c *check) roles(ctx context.Context, conn *pgconn.PgConn) error {
+	k := c.set.Kind("role")
+	if k == nil || (k.Query() == "" && !k.HasItems()) {
+		return nil
+	}
+	for _, h := range c.held {
+		var exists bool
+		var err error
+		if key := k.KeyCase().Fold(h.role); k.HasItems() {
+			exists = k.Cache().Items.Value(h.tenant, key) != nil
+		} else {
+			exists, err = (&query{c.Database, k}).exists(ctx, conn, h.tenant, key)
+		}
+		if err == nil && !exists {
+			c.note("the user %.80q has the role %.80q, but the kind role has no such key for tenant %.80q",
+				h.user, h.role, h.tenant)
+		}
+		if !exists { // the check of that kind reports an error
+			break
+		}
+	}
+	return nil
+}
+
+func (q *query) exists(ctx context.Context, conn *pgconn.PgConn,
+	tenant, key string) (isFound bool, err error) {
+	err = q.rowsOn(ctx, conn, tenant, key, func(string, []byte) error {
+		isFound = true
+		return nil
+	})
+	return isFound, err
+}

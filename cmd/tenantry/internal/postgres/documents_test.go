@@ -1,0 +1,35 @@
+package postgres_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+)
+
+func TestCheckOfDocuments(t *testing.T) {
+	const file = `kinds:
+- {name: user-status, class: reference, ttl: 1h, postgres: {query: "%s"}}
+- {name: role, class: reference, ttl: 1h, document: {value: {permissions: doc.permissions}}, %s}`
+	query := func(columns string) string {
+		return `postgres: {query: "select array['*'] as permissions, role as key, ` + columns +
+			` from unnest(array['admin', 'sales']) role"}`
+	}
+	h := newHost(t, "select")
+	for role, want := range map[string]string{
+		query("1 as tenant"):                "[]",
+		query("2 as tenant"):                `role "admin", but the kind role has no such key`,
+		query("null as tenant"):             "rows without a tenant",
+		query("1 as tenant, 1 as name"):     "document.value true",
+		query("1 as tenant, 1 as excepts"):  "document.value false",
+		"items: {admin: {permissions: []}}": `the user "3" has the role "sales"`,
+	} {
+		set, err := kinds.Parse("k.yaml", fmt.Appendf(nil, file, withRoles, role), kinds.Options{})
+		must(t, err)
+		found, err := h.d.Check(t.Context(), set)
+		if must(t, err); !strings.Contains(fmt.Sprint(found), want) {
+			t.Errorf("%s: got %v, want %s", role, found, want)
+		}
+	}
+}
