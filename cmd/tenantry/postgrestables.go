@@ -92,7 +92,8 @@ func (d *draft) complete(ctx context.Context, cfg *config.Config) error {
 	if len(lacking) > 0 && !slices.ContainsFunc(lacking, d.hasQuery) && cfg.Kinds.File != "" {
 		d.file = string(cfg.Kinds.File)
 		fmt.Fprintln(d.log, "the queries are in", printable(d.file))
-		if d.data, err = config.Read(cfg.Kinds.File); err != nil {
+		d.data, err = config.Read(cfg.Kinds.File)
+		if err != nil {
 			return err
 		}
 	}

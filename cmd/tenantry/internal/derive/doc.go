@@ -19,7 +19,7 @@
 //
 //   - Whatever the package does not understand gives no link. A table without one names all tenants
 //     or the whole kind, so the result errs toward too much.
-//   - Look-ups have no cycle, counting those of tenant and key together. They run after the commit,
+//   - The look-ups of tenants and keys together form no cycle. They run after the commit,
 //     when the rows on their way may have changed too. But among the tables in which an item's rows
 //     have changed, one then looks up only unchanged rows, and names the item.
 //

@@ -48,7 +48,7 @@ func (r fromReader) join(s *span, before, left from) from {
 		right = r.joins(s, before.beside(left))
 	}
 
-	// An outer join keeps the rows of one side or both, whatever its condition says.
+	// An outer join keeps the rows of one side or both, even if its condition is false.
 	var needy []*rows
 	if !words.mentions("left") && !words.mentions("full") {
 		needy = left.parts

@@ -38,7 +38,7 @@ type column struct {
 	changed string
 	// sources has all of its values, unless it is nil. It is empty for NULL.
 	sources []Source
-	// isMany is set if it stands for an unknown number of columns, such as those of a function.
+	// isMany is set if it stands for an unknown number of columns, as in the result of a function.
 	isMany bool
 	// isFiltered is set if a condition compares it with something other than a column.
 	isFiltered bool

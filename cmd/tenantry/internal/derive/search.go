@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// link says that a row counts only if the text of its column is among those of other columns. A
+// link says that a row counts only if the text of its column occurs in other columns. A
 // link from several columns belongs to a union.
 type link struct {
 	from []*column

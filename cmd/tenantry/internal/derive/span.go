@@ -192,7 +192,7 @@ func (s span) mentions(word string) bool {
 	})
 }
 
-// unwrapped removes the brackets around an expression, but not those of a subquery.
+// unwrapped removes the brackets around an expression. A subquery keeps them.
 func (s span) unwrapped() span {
 	for len(s) == 1 && s.has(0, "(") && !s.isSubquery(0) {
 		s = s[0].inner

@@ -101,7 +101,7 @@ func (p *parser) items(at string, k *Kind) *cache.Items {
 		case k.spec.Name == "credit-config" && strings.Contains(key, "*"):
 			p.r.Add(place, "has a star, but a cost belongs to one operation; list each of them")
 		case all.Values[key] != nil:
-			p.r.Add(place, "is another spelling of the key %.80q; remove one of them", key)
+			p.r.Add(place, "repeats the key %.80q in another spelling; remove one of them", key)
 		}
 		all.Values[key] = value
 		p.checkMembers(at, k, name)

@@ -106,7 +106,8 @@ func (p *parser) set(specs []kindSpec) *Set {
 	s := &Set{}
 	switch {
 	case len(specs) == 0 && p.r.Err() == nil && p.options.isOptIn:
-		p.r.Variable("", "", "describes no kind; give one, such as user-status, a postgres.query")
+		p.r.Variable("", "", "the file describes no kind of the preset postgres; under "+
+			"kinds.overrides, give user-status a postgres.query")
 	case len(specs) == 0 && p.r.Err() == nil:
 		p.r.Add("kinds", "is empty; write at least one kind")
 	case len(specs) > maxKinds:

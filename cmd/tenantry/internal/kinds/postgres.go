@@ -35,7 +35,7 @@ type Table struct {
 	Unowned bool
 	// Times are columns, sorted and without quotes. A row counts as changed when one of them passes.
 	Times []string
-	// Columns are those of "changed" that Tenant and Key read.
+	// Columns are the columns of "changed" that Tenant and Key read.
 	Columns []string
 	// Place is the line of the entry in its file.
 	Place string
@@ -174,7 +174,8 @@ func (p *parser) tables(at string, spec *kindSpec) (all []Table) {
 			Key:    p.rowExpression(key+".key", given.Key),
 			Times:  p.times(key+".times", given.Times),
 		}
-		if t.Columns, err = sqltext.Changed(t.Tenant + " " + t.Key); err != nil {
+		t.Columns, err = sqltext.Changed(t.Tenant + " " + t.Key)
+		if err != nil {
 			p.r.Add(key, "%v", err)
 		}
 		if slices.ContainsFunc(all, func(o Table) bool { return o.Identifier() == t.Identifier() }) {

@@ -117,7 +117,8 @@ func New(cfg *config.Config, version string, log *slog.Logger, env Environment) 
 	}
 	n.registerMetrics(version)
 	set := s.kinds
-	if n.database, err = OpenDatabase(cfg); err != nil {
+	n.database, err = OpenDatabase(cfg)
+	if err != nil {
 		return nil, err
 	}
 	n.origin, err = newOrigin(cfg, env, set, n.database, &n.limits, &n.tls, n.refusals, n.faults, log,

@@ -70,7 +70,8 @@ func (d *drawer) from(depth int, outer []string) (sql string, own []string) {
 		case join == "full":
 			sql += " on " + d.column(alias) + " = " + d.column(own)
 		default:
-			sql += " on " + d.condition(depth-1, alias, own)
+			sql += " on " + d.condition(depth-1, alias, slices.Concat(own, outer))
+			sql += d.one("", "", " and "+d.column(own)+" = "+d.column(slices.Concat(alias, own, outer)))
 		}
 		own = append(own, alias...)
 	}

@@ -31,8 +31,7 @@ type relation struct {
 	Times []string
 }
 
-// analysis is what the text of a query and the catalog say about it. It needs no right to any
-// table.
+// analysis describes a query from its text and the catalog. It needs no right to any table.
 type analysis struct {
 	// Result is empty if the query is unclear.
 	derive.Result

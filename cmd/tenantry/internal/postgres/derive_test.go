@@ -74,6 +74,15 @@ func TestDerivedEntries(t *testing.T) {
 		ofSeats + " from seats s join seats b on b.team = s.team and b.id = s.boss": {
 			"seats: {tenant: changed.team}",
 		},
+		ofSeats + ", (select count(*) from links left join roles on seat = s.id) from seats s": {
+			seatsEntry, "links: {}", "roles: {}",
+		},
+		ofSeats + " from seats s, links where exists (select count(*) where seat = s.id)": {
+			seatsEntry, "links: {}",
+		},
+		ofSeats + " from seats s, links where exists (select where seat = s.id)": {
+			seatsEntry, linksEntry,
+		},
 		"select team tenant, person as key from active": {
 			"seats: {tenant: changed.team, key: changed.user_id, times: [ends]}",
 		},

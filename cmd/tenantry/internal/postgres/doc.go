@@ -1,5 +1,5 @@
-// Package postgres reads kinds from PostgreSQL, and checks their queries. Package origin decides
-// when a read leaves, and turns the rows into documents.
+// Package postgres reads kinds from PostgreSQL, checks their queries, and derives their tables.
+// Package origin decides when a read leaves, and turns the rows into documents.
 //
 // Invariants:
 //
