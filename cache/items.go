@@ -22,9 +22,9 @@ func (i *Items) Value(tenant, key string) []byte {
 	return i.Values[key]
 }
 
-func (c *Cache) readItem(tenant string, k *Kind, key string, o *ReadOptions) (Answer, error) {
-	value, now := k.Items.Value(tenant, key), time.Duration(c.clock.Now())
-	a := Answer{Value: value, Absent: value == nil, AsOf: now, ReadBy: now}
+func (i *Items) read(tenant, key string, o *ReadOptions, now instant) (Answer, error) {
+	value, at := i.Value(tenant, key), time.Duration(now)
+	a := Answer{Value: value, Absent: value == nil, AsOf: at, ReadBy: at}
 	if o.tooOld(&a, false) {
 		return Answer{}, ErrTooOld
 	}
@@ -33,8 +33,9 @@ func (c *Cache) readItem(tenant string, k *Kind, key string, o *ReadOptions) (An
 
 // readItem allows copies, which go when the kinds are replaced.
 func (t *Tenant) readItem(k *Kind, key string, o *ReadOptions) (Answer, error) {
-	t.touch(t.cache.clock.Now())
-	a, err := t.cache.readItem(t.name, k, key, o)
+	now := t.cache.clock.Now()
+	t.touch(now)
+	a, err := k.Items.read(t.name, key, o, now)
 	if t.cache.kinds.Load().has(k) {
 		a.TTL = k.TTL
 	}

@@ -59,11 +59,11 @@ type Kind struct {
 	// NoEvents marks a kind whose changes nobody publishes. The bus proves nothing about it, so
 	// [Config.MaxOutage] does not apply.
 	NoEvents bool
-	// NoLag marks a kind whose origin shows each change before its event, as the primary of a
-	// database does. [Config.MaxLag] does not apply.
+	// NoLag marks a kind whose origin shows each change before its event, as the primary of a database
+	// does. [Config.MaxLag] does not apply.
 	NoLag bool
-	// CheckEvents gives an event with a value and a version one origin read in the background,
-	// because its transaction may have been rolled back. It needs [Config.MaxLag].
+	// CheckEvents gives an event with a value and a version one origin read in the background, because
+	// its transaction may have been rolled back. It needs [Config.MaxLag].
 	CheckEvents bool
 	// Relayed marks a kind whose changes come from the outbox of a database. [Cache.ProveCommits]
 	// gives its proofs, and a doubt of a bus connection does not concern it.

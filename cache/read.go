@@ -83,9 +83,9 @@ type ReadOptions struct {
 	// overlapped, or one from an event of unknown order.
 	AsOf, ReadBy time.Duration
 	// Decision marks a read on which a yes or no depends. It treats every kind as critical: it never
-	// gets a value that an event declared old, it has no soft timeout, and it accepts a STALE value
-	// no longer than any critical kind does. While the origin contradicts an event, it waits for them
-	// to agree, and then fails with [ErrBehind].
+	// gets a value that an event declared old, it has no soft timeout, and it accepts a STALE value no
+	// longer than any critical kind does. While the origin contradicts an event, it waits for them to
+	// agree, and then fails with [ErrBehind].
 	Decision bool
 	// BothSides lets a Decision go on in a dispute. The caller must say yes only if it would also say
 	// so with [Answer.Origin].
@@ -292,7 +292,7 @@ func (a *Answer) fill(e *entry, now instant) {
 func (c *Cache) ReadThrough(ctx context.Context, tenant string, kind *Kind, key string,
 	o ReadOptions) (Answer, error) {
 	if kind.Items != nil {
-		return c.readItem(tenant, kind, key, &o)
+		return kind.Items.read(tenant, key, &o, c.clock.Now())
 	}
 	a, err := c.readUncached(ctx, tenant, kind, key, &o)
 	c.CountPassthrough(kind, err)

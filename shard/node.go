@@ -58,8 +58,8 @@ type Config struct {
 	// TenantBytes returns the memory budget of a tenant, for [Node.Describe] only. The
 	// cache enforces it. Default: 16 MiB for each tenant.
 	TenantBytes func(tenant string) int64
-	// KindsOfTopic returns the names of the kinds that an event on a topic can change. A refused
-	// event puts only those in doubt. Default, and without a result: all kinds.
+	// KindsOfTopic returns the names of the kinds that an event on a topic can change. A refused event
+	// puts only those in doubt. Default, and without a result: all kinds.
 	KindsOfTopic func(topic string) []string
 	// FenceCommits waits until the node has handled each change of a relayed kind that was committed
 	// before the call. Default, and after an error: an export leaves out these kinds, and current

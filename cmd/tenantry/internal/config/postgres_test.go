@@ -41,9 +41,7 @@ func TestPostgresSettings(t *testing.T) {
 	for _, tt := range []struct{ text, want string }{
 		{database + role(query), `url ""; warnings []`},
 		{database + role(query) + "tenants: {exists: '/{tenant}'}", `url "http://127.0.0.1:9000"`},
-		{
-			database + mixed, "no postgres.query, so a node reads them from http://127.0.0.1:9000: credit-",
-		},
+		{database + mixed, "no postgres.query, so a node reads them from http://127.0.0.1:9000: credit-"},
 		{database, "origin.postgres has no effect"},
 		{
 			"origin: {postgres: {url: 'postgres://a@db/app'}}\n" + role(query), "does not verify the server",

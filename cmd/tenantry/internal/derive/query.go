@@ -37,9 +37,8 @@ func (r *reader) query(s span, in *scope, needy []*rows) *rows {
 // with reads the queries of WITH, and returns the scope that has them.
 func (r *reader) with(s *span, in *scope) *scope {
 	isRecursive := s.take("recursive")
-	shared := in.with(from{})
-	shared.ctes = make(map[string]*cte)
-	in = shared
+	in = in.with(from{})
+	in.ctes = make(map[string]*cte)
 	for hasMore := true; hasMore; hasMore = s.take(",") {
 		start, name := *s, s.takeName()
 		c := &cte{columns: s.takeBrackets().names(), scope: in}

@@ -49,14 +49,6 @@ var documentMember = regexp.MustCompile(`\bdoc\b(?:\.\??(\w+)|\[\??["']([^"']+)[
 
 // members returns the members of a document that the kind reads, and whether it may read any.
 func (d *documentSpec) members() (names []string, isAll bool) {
-	texts := []string{d.Valid, d.Value.Single, d.Version}
-	for _, m := range d.Value.Members {
-		texts = append(texts, m.Expression)
-	}
-	for _, found := range documentMember.FindAllStringSubmatch(strings.Join(texts, "\n"), -1) {
-		if name := found[1] + found[2]; !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
+	names = membersRead(documentMember, d.Value, d.Valid, d.Value.Single, d.Version)
 	return names, !d.Value.given() || slices.Contains(names, "")
 }

@@ -260,12 +260,17 @@ func (k *Kind) EventKey() string { return k.spec.Event.Key }
 // EventMembers returns the names of the members of event.data that the kind reads.
 func (k *Kind) EventMembers() []string { return k.event.members }
 
-func (e *eventSpec) members() (names []string) {
-	texts := []string{e.Key, e.Sets, e.Value.Single}
-	for _, m := range e.Value.Members {
+func (e *eventSpec) members() []string {
+	member := regexp.MustCompile(`\bevent\.data(?:\.(\w+)|\[["']([^"']+)["']\])`)
+	return membersRead(member, e.Value, e.Key, e.Sets, e.Value.Single)
+}
+
+// membersRead returns the names that a pattern captures in some texts, and in the expressions for
+// the members of a value.
+func membersRead(member *regexp.Regexp, value valueSpec, texts ...string) (names []string) {
+	for _, m := range value.Members {
 		texts = append(texts, m.Expression)
 	}
-	member := regexp.MustCompile(`\bevent\.data(?:\.(\w+)|\[["']([^"']+)["']\])`)
 	for _, found := range member.FindAllStringSubmatch(strings.Join(texts, "\n"), -1) {
 		if name := found[1] + found[2]; !slices.Contains(names, name) {
 			names = append(names, name)

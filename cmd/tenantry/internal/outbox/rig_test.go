@@ -124,8 +124,7 @@ func parseKinds(t testing.TB, text string) *kinds.Set {
 
 func (r *rig) migration() string {
 	r.Helper()
-	sql := Migration(r.set, Options{DefaultSchema, "tenantry"})
-	return sql
+	return Migration(r.set, Options{DefaultSchema, "tenantry"})
 }
 
 func (r *rig) migrate() { r.Helper(); r.exec(r.migration()) }

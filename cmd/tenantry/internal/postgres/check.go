@@ -113,6 +113,8 @@ type check struct {
 	set     *kinds.Set
 	held    []heldRole
 	columns columns
+	// analyzed is nil until a step needs it.
+	analyzed *analysis
 	// some are the tenants and keys of a few rows.
 	some [][2]string
 	// timed has the columns of times, also in each partition.
@@ -138,6 +140,16 @@ func (c *check) report(place string, f Finding) {
 	if !slices.Contains(c.found, f) {
 		c.found = append(c.found, f)
 	}
+}
+
+// analysisOn returns the analysis that all steps share, on the connection of this step.
+func (c *check) analysisOn(ctx context.Context, conn *pgconn.PgConn) (_ *analysis, err error) {
+	if c.analyzed == nil {
+		c.analyzed, err = c.analyze(ctx, conn)
+		return c.analyzed, err
+	}
+	c.analyzed.conn = conn
+	return c.analyzed, nil
 }
 
 func (c *check) describe(ctx context.Context, conn *pgconn.PgConn) (err error) {

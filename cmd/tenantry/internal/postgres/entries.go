@@ -47,7 +47,7 @@ func (c *check) entries(ctx context.Context, conn *pgconn.PgConn) error {
 	if len(c.kind.Tables()) == 0 {
 		return nil
 	}
-	a, err := c.analyze(ctx, conn)
+	a, err := c.analysisOn(ctx, conn)
 	if err != nil {
 		return err
 	}

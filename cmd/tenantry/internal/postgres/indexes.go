@@ -32,7 +32,7 @@ func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 	if err != nil {
 		return err
 	}
-	a, err := c.analyze(ctx, conn)
+	a, err := c.analysisOn(ctx, conn)
 	if err != nil {
 		return err
 	}

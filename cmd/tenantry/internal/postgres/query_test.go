@@ -175,9 +175,7 @@ func testReads(t *testing.T, d *postgres.Database) {
 	}{
 		{"digits stay", byID, "", "", "1", "3", `{"credits":12345678901234567890.10}`},
 		{"join table", withRoles, "", "", "1", "3", `{"roles":["admin","sales"]}`},
-		{
-			"list", withRoles, "", "", "1", "", `map[3:{"roles":["admin","sales"]} 4:{"roles":["sales"]}]`,
-		},
+		{"list", withRoles, "", "", "1", "", `map[3:{"roles":["admin","sales"]} 4:{"roles":["sales"]}]`},
 		{"expressions", byID, "document: {value: {of: key}}", "", "2", "", `map[5:{"of":"5"}…`},
 		{"another tenant", byID, "", "", "2", "3", "absent"},
 		{"leading zero", byID, "", "", "1", "03", "absent"},
@@ -231,9 +229,7 @@ func testReads(t *testing.T, d *postgres.Database) {
 			"…gone…correct the SQL…",
 		},
 		{"no tenant", "select * from members", "", "", "1", "3", "…item.tenant…"},
-		{
-			"row security", "select org as tenant, id as key from guarded", "", "", "1", "1", "…BYPASSRLS",
-		},
+		{"row security", "select org as tenant, id as key from guarded", "", "", "1", "1", "…BYPASSRLS"},
 		{
 			"no right", "select org as tenant, id as key from private", "", "", "1", "1",
 			"…grant the right…",
@@ -287,9 +283,7 @@ func testCheck(t *testing.T, d *postgres.Database) {
 			"select 'a b' as tenant, 1 as key", "", "",
 			[]string{`note: no client can ask for the tenant "a b"…`},
 		},
-		{
-			"select org as tenant, id as key from guarded", "", "", []string{"the query fails: …BYPASSRLS"},
-		},
+		{"select org as tenant, id as key from guarded", "", "", []string{"the query fails: …BYPASSRLS"}},
 		{
 			"select org as tenant, id as key from private", "", "",
 			[]string{"the query fails: …grant the right…"},

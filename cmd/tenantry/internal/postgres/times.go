@@ -100,7 +100,7 @@ func (c *check) clock(ctx context.Context, conn *pgconn.PgConn) error {
 	if c.kind.Cache().Class == cache.OnDemand { // nothing is kept
 		return nil
 	}
-	a, err := c.analyze(ctx, conn)
+	a, err := c.analysisOn(ctx, conn)
 	if err != nil {
 		return err
 	}

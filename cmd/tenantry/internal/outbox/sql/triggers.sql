@@ -38,6 +38,17 @@ begin
       and tgtype = 29 and tgqual is null and tgattr = '' and not tgdeferrable);
 end $$;
 
+-- One of some columns that a table does not store, or null.
+create function tenantry_outbox.lacks(root regclass, columns text[]) returns text
+language plpgsql stable as $$
+begin
+  return (
+    select min(name) from unnest(columns) as name
+    where not exists (
+      select from pg_catalog.pg_attribute
+      where attrelid = root and attname = name::name and attgenerated <> 'v'));
+end $$;
+
 -- The sources, each with what its trigger lacks.
 create function tenantry_outbox.triggers() returns json language plpgsql stable as $$
 begin
@@ -47,11 +58,7 @@ begin
       'unlogged', (
         select min(m::text) from tenantry_outbox.family(root) as m
         where not tenantry_outbox.is_logged(m, s.id, s.unowned)),
-      'lacks', (
-        select min(name) from unnest(s.columns) as name
-        where not exists (
-          select from pg_catalog.pg_attribute
-          where attrelid = root and attname = name::name and attgenerated <> 'v'))))
+      'lacks', tenantry_outbox.lacks(root, s.columns)))
     from tenantry_outbox.sources() as s, tenantry_outbox.locate(s.relation) as root);
 end $$;
 
@@ -95,11 +102,7 @@ create function tenantry_outbox.verify(relation text, columns text[], source tex
 language plpgsql stable as $$
 declare
   root regclass := tenantry_outbox.locate(relation);
-  lacks text := (
-    select min(name) from unnest(columns) as name
-    where not exists (
-      select from pg_catalog.pg_attribute
-      where attrelid = root and attname = name::name and attgenerated <> 'v'));
+  lacks text := tenantry_outbox.lacks(root, columns);
 begin
   if root is null then
     raise 'it does not exist; %', {{literal tableAdvice}};
