@@ -17,7 +17,7 @@ func TestEntriesOutlastTheOrigin(t *testing.T) {
 		"too long":     {func(f *fixture) { f.prove(time.Hour) }, unavailable, unavailable},
 		"no proof":     {func(*fixture) { time.Sleep(4 * time.Second) }, unavailable, unavailable},
 		"in doubt":     {func(f *fixture) { f.tenant.Doubt() }, unavailable, unavailable},
-		"no events":    {func(f *fixture) { f.cost.NoEvents = true }, unavailable, unavailable},
+		"no events":    {func(*fixture) {}, unavailable, unavailable},
 		"declared old": {
 			func(f *fixture) { f.invalidate(f.cost, "0", 0) }, unavailable, "absent provisional origin",
 		},
@@ -27,7 +27,11 @@ func TestEntriesOutlastTheOrigin(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withCosts(t, 1, func(c *Config) { c.MaxOutage = time.Hour }, func(f *fixture) {
+			configure := func(c *Config) {
+				c.MaxOutage = time.Hour
+				c.Kinds[0].NoEvents = name == "no events"
+			}
+			withCosts(t, 1, configure, func(f *fixture) {
 				f.withoutLag()
 				f.load()
 				f.origin.fail(outage)

@@ -274,6 +274,7 @@ func TestHandoffsDoNotExtendTheTTL(t *testing.T) {
 		}
 		b.prove(0)
 		for _, f := range []*fixture{a, b} {
+			f.origin.fail(errDown) // the first miss asks for the list
 			for _, key := range []string{"a", "missing"} {
 				if _, ok := f.tenant.ReadCached(f.cost, key, ReadOptions{}); ok {
 					t.Errorf("%s is in memory after %v", key, time.Since(start))
