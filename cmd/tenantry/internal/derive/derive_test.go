@@ -71,3 +71,14 @@ func FuzzQuery(f *testing.F) {
 		}
 	})
 }
+
+func TestLookUpWithAFilterIsNotPlain(t *testing.T) {
+	catalog := anyTable()
+	changed, _ := catalog("", "t")
+	for _, filter := range []string{"", "and u.key = '1'", "and '1' = u.key", "and u.id + 1 = u.key"} {
+		lookUp := "select u.tenant from u where u.id = changed.id " + filter
+		if got := derive.Normalize(catalog, changed, lookUp); (len(got) > 0) != (filter == "") {
+			t.Errorf("%s: got %q", lookUp, got)
+		}
+	}
+}

@@ -128,6 +128,9 @@ func (r *reader) condition(s span, in *scope, u *usage, needy []*rows) {
 			c.isFiltered = true
 		}
 	}
+	if !slices.ContainsFunc(lefts, term.hasColumn) {
+		r.hasFilter = true
+	}
 	if len(lefts) == len(rights) {
 		for i := range lefts {
 			r.equate(lefts[i], rights[i], needy)
