@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -14,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/atomicfile"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
@@ -59,7 +59,7 @@ database is unreachable.`,
 			return err
 		}
 		if *write {
-			return replaceFile(d.file, d.data)
+			return atomicfile.Edit(d.file, func([]byte) ([]byte, error) { return d.data, nil })
 		}
 		_, err = c.OutOrStdout().Write(d.data)
 		return err
@@ -164,29 +164,4 @@ func comments(notes []string) (lines []string) {
 		lines = append(lines, line)
 	}
 	return lines
-}
-
-// replaceFile keeps the mode of a file, and the links to it. A node never reads half of it.
-func replaceFile(file string, data []byte) error {
-	file, err := filepath.EvalSymlinks(file)
-	if err != nil {
-		return err
-	}
-	info, err := os.Stat(file)
-	if err != nil {
-		return err
-	}
-	if !info.Mode().IsRegular() {
-		return fmt.Errorf("%s is not a regular file; leave out --write", file)
-	}
-	next, err := os.CreateTemp(filepath.Dir(file), ".tenantry-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(next.Name())
-	_, err = next.Write(data)
-	if err := errors.Join(err, next.Chmod(info.Mode()), next.Sync(), next.Close()); err != nil {
-		return err
-	}
-	return os.Rename(next.Name(), file)
 }
