@@ -336,8 +336,14 @@ func TestRevalidationPausesWhileOriginFails(t *testing.T) {
 			f.Errorf("%d reads of a failing origin in 10 s", n)
 		}
 		f.origin.fail(nil, "")
-		f.wait(10 * time.Second)
-		f.want("acme", "user", "99", "1 fresh memory")
+		f.wait(5 * time.Second)
+		if n := f.origin.countItems() - items; n != 100 {
+			f.Errorf("the first pass has %d reads, want one for each entry", n)
+		}
+		f.wait(15 * time.Second) // the failed reads follow when the doubt is twice as old
+		for i := range 100 {
+			f.want("acme", "user", fmt.Sprint(i), "1 fresh memory")
+		}
 	}, withoutLag)
 }
 
