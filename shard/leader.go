@@ -217,8 +217,9 @@ func (h *handoff) AwaitLists(ctx context.Context, tenant Activity,
 
 // mayLead reports whether the bus follows the tenant, or probably will in a moment.
 func (t *tenant) mayLead(now time.Duration) bool {
+	isProven := t.conn.isProven() // first, because a doubt sets progressAt before it ends the proof
 	isReconnecting := now-time.Duration(t.conn.progressAt.Load()) < busPatience
-	if t.conn.isReplicated() || (!t.conn.isProven() && !isReconnecting) {
+	if t.conn.isReplicated() || (!isProven && !isReconnecting) {
 		return false
 	}
 	t.mu.Lock()
