@@ -229,6 +229,25 @@ func TestRedisSentinelsDisagree(t *testing.T) {
 	f.works()
 }
 
+// The old master works on, and no sentinel lists it, so it does not count as a second master.
+func TestRedisSentinelsNameAnotherMaster(t *testing.T) {
+	t.Parallel()
+	sentinel, next := redistest.StartSentinel(t, redistest.Start(t)), redistest.Start(t)
+	cfg := config(sentinel.Addr())
+	cfg.Mode, cfg.MasterName = subscriber.ModeSentinel, redistest.MasterName
+	follow(t, cfg).works()
+
+	host, port, _ := net.SplitHostPort(next.Addr())
+	both := sentinel.Client().Pipeline() // so that no heartbeat finds the sentinel without a master
+	both.Do(t.Context(), "SENTINEL", "REMOVE", cfg.MasterName)
+	both.Do(t.Context(), "SENTINEL", "MONITOR", cfg.MasterName, host, port, 1)
+	_, err := both.Exec(t.Context())
+	must(t, err)
+	waitFor(t, "subscription at the new master", func() bool {
+		return next.Client().PubSubNumSub(t.Context(), "crm:a:roles").Val()["crm:a:roles"] == 1
+	})
+}
+
 func TestRedisCluster(t *testing.T) {
 	t.Parallel()
 	c := redistest.StartCluster(t, redistest.Options{

@@ -16,11 +16,8 @@ func modeMutations() []mutation {
 		},
 		{
 			"sentinel-named", "C0: only the master that the sentinels name gives proofs",
-			[]edit{
-				never("subscriber/sentinel.go", "!v.isMaster(l.addr)"),
-				{"subscriber/sentinel.go", "role == roleMaster", "OLD && !(BROKEN && a.addr == l.addr)"},
-			},
-			trial{"master-split", onBus("sentinel")},
+			[]edit{never("subscriber/sentinel.go", "!v.isMaster(l.addr)")},
+			unitTest{"subscriber", "TestRedisSentinelsNameAnotherMaster"},
 		},
 		{
 			"sentinel-masters", "C0: two masters give no proof",
