@@ -32,18 +32,18 @@ func TestRefreshKeepsHotEntriesInMemory(t *testing.T) {
 // A failed refresh is not repeated by every read.
 func TestRefreshesOfABrokenOriginAreLimited(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag() // the second read is no refresh
 		f.cost.Listed = false
 		f.origin.put("cost", "hot", doc("1", 1))
 		f.want(f.cost, "hot", "1 fresh origin")
 		f.prove(52 * time.Minute)
-		before := f.origin.count("cost", "hot")
 		f.origin.fail(errDown)
 		for range 100 {
 			f.want(f.cost, "hot", "1 fresh memory")
 			f.prove(10 * time.Millisecond)
 		}
-		if n := f.origin.count("cost", "hot") - before; n > 2 { // the next attempt may just come due
-			f.Errorf("%d refreshes, want at most 2", n)
+		if n := f.origin.count("cost", "hot"); n > 3 {
+			f.Errorf("%d origin reads, want at most 3", n)
 		}
 	})
 }
