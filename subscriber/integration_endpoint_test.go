@@ -59,9 +59,7 @@ func TestRedisEndpointSwitches(t *testing.T) {
 	waitFor(t, "doubt of a beat", func() bool {
 		f.works()
 		e.target.Store(next)
-		waitFor(t, "subscription at the new master", func() bool {
-			return next.Client().PubSubNumSub(t.Context(), "crm:a:roles").Val()["crm:a:roles"] == 1
-		})
+		awaitSubscription(t, next)
 		old, next = next, old
 		return f.has("doubt beat")
 	})

@@ -223,9 +223,7 @@ func TestRedisSentinelsDisagree(t *testing.T) {
 	cfg.Addresses = []string{right.Addr(), wrong.Addr()}
 	f := follow(t, cfg)
 	f.stops("the sentinels disagree")
-	host, port, _ := net.SplitHostPort(master.Addr())
-	do(t, wrong, "SENTINEL", "REMOVE", cfg.MasterName)
-	do(t, wrong, "SENTINEL", "MONITOR", cfg.MasterName, host, port, 1)
+	nameMaster(t, wrong, master)
 	f.works()
 }
 
@@ -236,13 +234,22 @@ func TestRedisSentinelsNameAnotherMaster(t *testing.T) {
 	cfg := config(sentinel.Addr())
 	cfg.Mode, cfg.MasterName = subscriber.ModeSentinel, redistest.MasterName
 	follow(t, cfg).works()
+	nameMaster(t, sentinel, next)
+	awaitSubscription(t, next)
+}
 
-	host, port, _ := net.SplitHostPort(next.Addr())
+func nameMaster(t *testing.T, sentinel, master *redistest.Server) {
+	t.Helper()
+	host, port, _ := net.SplitHostPort(master.Addr())
 	both := sentinel.Client().Pipeline() // so that no heartbeat finds the sentinel without a master
-	both.Do(t.Context(), "SENTINEL", "REMOVE", cfg.MasterName)
-	both.Do(t.Context(), "SENTINEL", "MONITOR", cfg.MasterName, host, port, 1)
+	both.Do(t.Context(), "SENTINEL", "REMOVE", redistest.MasterName)
+	both.Do(t.Context(), "SENTINEL", "MONITOR", redistest.MasterName, host, port, 1)
 	_, err := both.Exec(t.Context())
 	must(t, err)
+}
+
+func awaitSubscription(t *testing.T, next *redistest.Server) {
+	t.Helper()
 	waitFor(t, "subscription at the new master", func() bool {
 		return next.Client().PubSubNumSub(t.Context(), "crm:a:roles").Val()["crm:a:roles"] == 1
 	})
