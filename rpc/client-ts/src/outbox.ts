@@ -93,10 +93,11 @@ export class Outbox {
         tenant: read.tenant,
         item: read.item,
         keep: read.copies?.closed === false,
+        allInputs: false,
         traceparent: read.call.traceparent,
       });
     }
-    return { $typeName: "tenantry.v1.SessionRequest", reads, release, ping, rules: RULES };
+    return { $typeName: "tenantry.v1.SessionRequest", reads, release, ping, rules: RULES, renewals: false };
   }
 
   /** Removes and returns the read of a result. */

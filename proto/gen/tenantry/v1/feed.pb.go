@@ -83,7 +83,12 @@ type FollowCommand struct {
 	// Empty stops the watch.
 	Tenant string `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// As in WatchRequest.
-	Position      []byte `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
+	Position []byte `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
+	// The new watch also gets renewals.
+	Renewals bool `protobuf:"varint,4,opt,name=renewals,proto3" json:"renewals,omitempty"`
+	// Asks the watch with this ID for the inputs of decisions, once their lists are
+	// loaded. The other fields are empty, so releases before 0.4.0 do nothing.
+	InputsOf      uint64 `protobuf:"varint,5,opt,name=inputs_of,json=inputsOf,proto3" json:"inputs_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,6 +142,20 @@ func (x *FollowCommand) GetPosition() []byte {
 		return x.Position
 	}
 	return nil
+}
+
+func (x *FollowCommand) GetRenewals() bool {
+	if x != nil {
+		return x.Renewals
+	}
+	return false
+}
+
+func (x *FollowCommand) GetInputsOf() uint64 {
+	if x != nil {
+		return x.InputsOf
+	}
+	return 0
 }
 
 type FollowResponse struct {
@@ -243,12 +262,16 @@ func (x *FollowResponse) GetDefinitions() map[string]uint64 {
 type FollowUpdate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Absent if the watch has ended. A change has a value only with ttl_ms.
+	// A change has a value only with ttl_ms. An update without a message, inputs, or a
+	// renewal ends the watch.
 	Message *WatchResponse `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// Set if a copy of the changed entry may be kept that long.
 	TtlMs uint64 `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// The watch has ended, and another owner may go on from its position.
-	Moved         bool `protobuf:"varint,4,opt,name=moved,proto3" json:"moved,omitempty"`
+	Moved bool `protobuf:"varint,4,opt,name=moved,proto3" json:"moved,omitempty"`
+	// Has no copies if the tenant is too large.
+	Inputs        *SessionInputs  `protobuf:"bytes,5,opt,name=inputs,proto3" json:"inputs,omitempty"`
+	Renewal       *SessionRenewal `protobuf:"bytes,6,opt,name=renewal,proto3" json:"renewal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -311,18 +334,34 @@ func (x *FollowUpdate) GetMoved() bool {
 	return false
 }
 
+func (x *FollowUpdate) GetInputs() *SessionInputs {
+	if x != nil {
+		return x.Inputs
+	}
+	return nil
+}
+
+func (x *FollowUpdate) GetRenewal() *SessionRenewal {
+	if x != nil {
+		return x.Renewal
+	}
+	return nil
+}
+
 var File_tenantry_v1_feed_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_feed_proto_rawDesc = "" +
 	"\n" +
-	"\x16tenantry/v1/feed.proto\x12\vtenantry.v1\x1a\x17tenantry/v1/cache.proto\"]\n" +
+	"\x16tenantry/v1/feed.proto\x12\vtenantry.v1\x1a\x17tenantry/v1/cache.proto\x1a\x19tenantry/v1/session.proto\"]\n" +
 	"\rFollowRequest\x126\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1a.tenantry.v1.FollowCommandR\bcommands\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x03R\x05clock\"S\n" +
+	"\x05clock\x18\x02 \x01(\x03R\x05clock\"\x8c\x01\n" +
 	"\rFollowCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x1a\n" +
-	"\bposition\x18\x03 \x01(\fR\bposition\"\xe9\x02\n" +
+	"\bposition\x18\x03 \x01(\fR\bposition\x12\x1a\n" +
+	"\brenewals\x18\x04 \x01(\bR\brenewals\x12\x1b\n" +
+	"\tinputs_of\x18\x05 \x01(\x04R\binputsOf\"\xe9\x02\n" +
 	"\x0eFollowResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x03R\x05clock\x123\n" +
 	"\aupdates\x18\x02 \x03(\v2\x19.tenantry.v1.FollowUpdateR\aupdates\x12\x1d\n" +
@@ -334,12 +373,14 @@ const file_tenantry_v1_feed_proto_rawDesc = "" +
 	"\vdefinitions\x18\a \x03(\v2,.tenantry.v1.FollowResponse.DefinitionsEntryR\vdefinitions\x1a>\n" +
 	"\x10DefinitionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"\x81\x01\n" +
+	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"\xec\x01\n" +
 	"\fFollowUpdate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x124\n" +
 	"\amessage\x18\x02 \x01(\v2\x1a.tenantry.v1.WatchResponseR\amessage\x12\x15\n" +
 	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\x12\x14\n" +
-	"\x05moved\x18\x04 \x01(\bR\x05moved2X\n" +
+	"\x05moved\x18\x04 \x01(\bR\x05moved\x122\n" +
+	"\x06inputs\x18\x05 \x01(\v2\x1a.tenantry.v1.SessionInputsR\x06inputs\x125\n" +
+	"\arenewal\x18\x06 \x01(\v2\x1b.tenantry.v1.SessionRenewalR\arenewal2X\n" +
 	"\x0fFeedPeerService\x12E\n" +
 	"\x06Follow\x12\x1a.tenantry.v1.FollowRequest\x1a\x1b.tenantry.v1.FollowResponse(\x010\x01B?Z=github.com/tenantry/tenantry/proto/gen/tenantry/v1;tenantryv1b\x06proto3"
 
@@ -363,19 +404,23 @@ var file_tenantry_v1_feed_proto_goTypes = []any{
 	(*FollowUpdate)(nil),   // 3: tenantry.v1.FollowUpdate
 	nil,                    // 4: tenantry.v1.FollowResponse.DefinitionsEntry
 	(*WatchResponse)(nil),  // 5: tenantry.v1.WatchResponse
+	(*SessionInputs)(nil),  // 6: tenantry.v1.SessionInputs
+	(*SessionRenewal)(nil), // 7: tenantry.v1.SessionRenewal
 }
 var file_tenantry_v1_feed_proto_depIdxs = []int32{
 	1, // 0: tenantry.v1.FollowRequest.commands:type_name -> tenantry.v1.FollowCommand
 	3, // 1: tenantry.v1.FollowResponse.updates:type_name -> tenantry.v1.FollowUpdate
 	4, // 2: tenantry.v1.FollowResponse.definitions:type_name -> tenantry.v1.FollowResponse.DefinitionsEntry
 	5, // 3: tenantry.v1.FollowUpdate.message:type_name -> tenantry.v1.WatchResponse
-	0, // 4: tenantry.v1.FeedPeerService.Follow:input_type -> tenantry.v1.FollowRequest
-	2, // 5: tenantry.v1.FeedPeerService.Follow:output_type -> tenantry.v1.FollowResponse
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	6, // 4: tenantry.v1.FollowUpdate.inputs:type_name -> tenantry.v1.SessionInputs
+	7, // 5: tenantry.v1.FollowUpdate.renewal:type_name -> tenantry.v1.SessionRenewal
+	0, // 6: tenantry.v1.FeedPeerService.Follow:input_type -> tenantry.v1.FollowRequest
+	2, // 7: tenantry.v1.FeedPeerService.Follow:output_type -> tenantry.v1.FollowResponse
+	7, // [7:8] is the sub-list for method output_type
+	6, // [6:7] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_feed_proto_init() }
@@ -384,6 +429,7 @@ func file_tenantry_v1_feed_proto_init() {
 		return
 	}
 	file_tenantry_v1_cache_proto_init()
+	file_tenantry_v1_session_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -71,7 +71,7 @@ func (x DecisionOptions_Payer) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DecisionOptions_Payer.Descriptor instead.
 func (DecisionOptions_Payer) EnumDescriptor() ([]byte, []int) {
-	return file_tenantry_v1_session_proto_rawDescGZIP(), []int{7, 0}
+	return file_tenantry_v1_session_proto_rawDescGZIP(), []int{10, 0}
 }
 
 type SessionRequest struct {
@@ -91,7 +91,10 @@ type SessionRequest struct {
 	// in `except` stands for any text. Older rules would misread a role or plan with a
 	// star before the end of an exception. So below 3, a read with `keep` gets such a
 	// document as PROVISIONAL at best, and no drop brings it.
-	Rules         uint32 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
+	Rules uint32 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
+	// Asks for renewals, the same in each request. They keep a tenant active, so the
+	// client must release the tenants that it no longer uses.
+	Renewals      bool `protobuf:"varint,5,opt,name=renewals,proto3" json:"renewals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -154,6 +157,13 @@ func (x *SessionRequest) GetRules() uint32 {
 	return 0
 }
 
+func (x *SessionRequest) GetRenewals() bool {
+	if x != nil {
+		return x.Renewals
+	}
+	return false
+}
+
 type SessionRead struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The result repeats it.
@@ -165,7 +175,11 @@ type SessionRead struct {
 	// The client wants to keep a copy, and to get the drops of the tenant.
 	Keep bool `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`
 	// Optional. The W3C trace context of the caller.
-	Traceparent   string `protobuf:"bytes,5,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Traceparent string `protobuf:"bytes,5,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	// With `keep` and version 3 of the rules: the read is for a decision, and the client
+	// has room for all inputs of the tenant. Set it in each such read. The node chooses
+	// when to send SessionInputs, which count as part of this read.
+	AllInputs     bool `protobuf:"varint,6,opt,name=all_inputs,json=allInputs,proto3" json:"all_inputs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -235,6 +249,13 @@ func (x *SessionRead) GetTraceparent() string {
 	return ""
 }
 
+func (x *SessionRead) GetAllInputs() bool {
+	if x != nil {
+		return x.AllInputs
+	}
+	return false
+}
+
 type SessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A response has at most 1 MiB, plus its last event.
@@ -289,6 +310,8 @@ type SessionEvent struct {
 	//	*SessionEvent_Result
 	//	*SessionEvent_Drop
 	//	*SessionEvent_Pong
+	//	*SessionEvent_Inputs
+	//	*SessionEvent_Renewal
 	What          isSessionEvent_What `protobuf_oneof:"what"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -358,6 +381,24 @@ func (x *SessionEvent) GetPong() *SessionPong {
 	return nil
 }
 
+func (x *SessionEvent) GetInputs() *SessionInputs {
+	if x != nil {
+		if x, ok := x.What.(*SessionEvent_Inputs); ok {
+			return x.Inputs
+		}
+	}
+	return nil
+}
+
+func (x *SessionEvent) GetRenewal() *SessionRenewal {
+	if x != nil {
+		if x, ok := x.What.(*SessionEvent_Renewal); ok {
+			return x.Renewal
+		}
+	}
+	return nil
+}
+
 type isSessionEvent_What interface {
 	isSessionEvent_What()
 }
@@ -374,11 +415,23 @@ type SessionEvent_Pong struct {
 	Pong *SessionPong `protobuf:"bytes,3,opt,name=pong,proto3,oneof"`
 }
 
+type SessionEvent_Inputs struct {
+	Inputs *SessionInputs `protobuf:"bytes,4,opt,name=inputs,proto3,oneof"`
+}
+
+type SessionEvent_Renewal struct {
+	Renewal *SessionRenewal `protobuf:"bytes,5,opt,name=renewal,proto3,oneof"`
+}
+
 func (*SessionEvent_Result) isSessionEvent_What() {}
 
 func (*SessionEvent_Drop) isSessionEvent_What() {}
 
 func (*SessionEvent_Pong) isSessionEvent_What() {}
+
+func (*SessionEvent_Inputs) isSessionEvent_What() {}
+
+func (*SessionEvent_Renewal) isSessionEvent_What() {}
 
 // SessionResult answers a read. A result with a freshness supersedes the client's
 // copy of the entry: it replaces the copy, or deletes it if keep_ms is 0.
@@ -398,7 +451,9 @@ type SessionResult struct {
 	// The node's spelling of the key, if `key_case` changed that of the read. Drops use
 	// it. With keep_ms, it holds until the whole tenant is dropped or released. Clients
 	// fold no names.
-	Key           string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
+	Key string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
+	// Names the copy in renewals. It is 0 without keep_ms, and before release 0.4.0.
+	Digest        uint64 `protobuf:"fixed64,6,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -468,9 +523,263 @@ func (x *SessionResult) GetKey() string {
 	return ""
 }
 
+func (x *SessionResult) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
+	}
+	return 0
+}
+
+// SessionInputs has the inputs of a small tenant's decisions that are FRESH in the
+// memory of an owner. The client adds those of which it has no valid copy. Ages and
+// keep_ms count as in a replacement.
+type SessionInputs struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the node's spelling, like the keys.
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// The read that asked. Its result follows, unless the inputs took longer. The client
+	// takes them only if it may keep that result, or has kept another one since it last
+	// released the tenant.
+	ReadId uint64 `protobuf:"varint,2,opt,name=read_id,json=readId,proto3" json:"read_id,omitempty"`
+	// At most 256 entries, with 128 KiB of keys and values, and the rosters.
+	Copies        []*SessionCopy `protobuf:"bytes,3,rep,name=copies,proto3" json:"copies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionInputs) Reset() {
+	*x = SessionInputs{}
+	mi := &file_tenantry_v1_session_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionInputs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionInputs) ProtoMessage() {}
+
+func (x *SessionInputs) ProtoReflect() protoreflect.Message {
+	mi := &file_tenantry_v1_session_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionInputs.ProtoReflect.Descriptor instead.
+func (*SessionInputs) Descriptor() ([]byte, []int) {
+	return file_tenantry_v1_session_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *SessionInputs) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *SessionInputs) GetReadId() uint64 {
+	if x != nil {
+		return x.ReadId
+	}
+	return 0
+}
+
+func (x *SessionInputs) GetCopies() []*SessionCopy {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+// SessionCopy is an entry whose item exists, or the roster of a kind.
+type SessionCopy struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// Empty for a roster. Its value has keys, with a line feed before the first and
+	// after each. No other key of the kind has an item, in any spelling. A drop of such
+	// a key deletes the roster, and so does a result other than a FRESH absence.
+	Key   string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Value []byte `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	// As in Freshness.
+	Version       *uint64 `protobuf:"varint,4,opt,name=version,proto3,oneof" json:"version,omitempty"`
+	Token         []byte  `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
+	AgeMs         uint32  `protobuf:"varint,6,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	KeepMs        uint32  `protobuf:"varint,7,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
+	Digest        uint64  `protobuf:"fixed64,8,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionCopy) Reset() {
+	*x = SessionCopy{}
+	mi := &file_tenantry_v1_session_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionCopy) ProtoMessage() {}
+
+func (x *SessionCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_tenantry_v1_session_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionCopy.ProtoReflect.Descriptor instead.
+func (*SessionCopy) Descriptor() ([]byte, []int) {
+	return file_tenantry_v1_session_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SessionCopy) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *SessionCopy) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *SessionCopy) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *SessionCopy) GetVersion() uint64 {
+	if x != nil && x.Version != nil {
+		return *x.Version
+	}
+	return 0
+}
+
+func (x *SessionCopy) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *SessionCopy) GetAgeMs() uint32 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *SessionCopy) GetKeepMs() uint32 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
+}
+
+func (x *SessionCopy) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
+	}
+	return 0
+}
+
+// SessionRenewal names entries that an owner has verified again. A copy of the tenant
+// with one of the digests has the same kind, key, value, and version. It takes the new
+// age and keep_ms, which count as in a replacement, even if it has expired. The three
+// lists have the same length.
+type SessionRenewal struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// In ascending order, and never 0.
+	Digests       []uint64 `protobuf:"fixed64,2,rep,packed,name=digests,proto3" json:"digests,omitempty"`
+	AgesMs        []uint32 `protobuf:"varint,3,rep,packed,name=ages_ms,json=agesMs,proto3" json:"ages_ms,omitempty"`
+	KeepMs        []uint32 `protobuf:"varint,4,rep,packed,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SessionRenewal) Reset() {
+	*x = SessionRenewal{}
+	mi := &file_tenantry_v1_session_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SessionRenewal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SessionRenewal) ProtoMessage() {}
+
+func (x *SessionRenewal) ProtoReflect() protoreflect.Message {
+	mi := &file_tenantry_v1_session_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SessionRenewal.ProtoReflect.Descriptor instead.
+func (*SessionRenewal) Descriptor() ([]byte, []int) {
+	return file_tenantry_v1_session_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *SessionRenewal) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *SessionRenewal) GetDigests() []uint64 {
+	if x != nil {
+		return x.Digests
+	}
+	return nil
+}
+
+func (x *SessionRenewal) GetAgesMs() []uint32 {
+	if x != nil {
+		return x.AgesMs
+	}
+	return nil
+}
+
+func (x *SessionRenewal) GetKeepMs() []uint32 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return nil
+}
+
 // SessionDrop deletes copies that came from this session. The node remembers tenants
 // rather than copies, so it also names entries that the client does not have. Open
-// reads are not affected: their keep_ms accounts for all earlier drops.
+// reads are not affected: their keep_ms accounts for all earlier drops. The drop of a
+// `credit-balance` waits up to 50 ms for other events. No event overtakes it.
 type SessionDrop struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -488,7 +797,7 @@ type SessionDrop struct {
 
 func (x *SessionDrop) Reset() {
 	*x = SessionDrop{}
-	mi := &file_tenantry_v1_session_proto_msgTypes[5]
+	mi := &file_tenantry_v1_session_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -500,7 +809,7 @@ func (x *SessionDrop) String() string {
 func (*SessionDrop) ProtoMessage() {}
 
 func (x *SessionDrop) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_session_proto_msgTypes[5]
+	mi := &file_tenantry_v1_session_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -513,7 +822,7 @@ func (x *SessionDrop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionDrop.ProtoReflect.Descriptor instead.
 func (*SessionDrop) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_session_proto_rawDescGZIP(), []int{5}
+	return file_tenantry_v1_session_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SessionDrop) GetTenant() string {
@@ -581,7 +890,7 @@ type SessionPong struct {
 
 func (x *SessionPong) Reset() {
 	*x = SessionPong{}
-	mi := &file_tenantry_v1_session_proto_msgTypes[6]
+	mi := &file_tenantry_v1_session_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -593,7 +902,7 @@ func (x *SessionPong) String() string {
 func (*SessionPong) ProtoMessage() {}
 
 func (x *SessionPong) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_session_proto_msgTypes[6]
+	mi := &file_tenantry_v1_session_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -606,7 +915,7 @@ func (x *SessionPong) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionPong.ProtoReflect.Descriptor instead.
 func (*SessionPong) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_session_proto_rawDescGZIP(), []int{6}
+	return file_tenantry_v1_session_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SessionPong) GetPing() uint64 {
@@ -690,7 +999,7 @@ type DecisionOptions struct {
 
 func (x *DecisionOptions) Reset() {
 	*x = DecisionOptions{}
-	mi := &file_tenantry_v1_session_proto_msgTypes[7]
+	mi := &file_tenantry_v1_session_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -702,7 +1011,7 @@ func (x *DecisionOptions) String() string {
 func (*DecisionOptions) ProtoMessage() {}
 
 func (x *DecisionOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_session_proto_msgTypes[7]
+	mi := &file_tenantry_v1_session_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -715,7 +1024,7 @@ func (x *DecisionOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecisionOptions.ProtoReflect.Descriptor instead.
 func (*DecisionOptions) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_session_proto_rawDescGZIP(), []int{7}
+	return file_tenantry_v1_session_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DecisionOptions) GetPayer() DecisionOptions_Payer {
@@ -757,31 +1066,57 @@ var File_tenantry_v1_session_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x19tenantry/v1/session.proto\x12\vtenantry.v1\x1a\x17tenantry/v1/cache.proto\"\x84\x01\n" +
+	"\x19tenantry/v1/session.proto\x12\vtenantry.v1\x1a\x17tenantry/v1/cache.proto\"\xa0\x01\n" +
 	"\x0eSessionRequest\x12.\n" +
 	"\x05reads\x18\x01 \x03(\v2\x18.tenantry.v1.SessionReadR\x05reads\x12\x18\n" +
 	"\arelease\x18\x02 \x03(\tR\arelease\x12\x12\n" +
 	"\x04ping\x18\x03 \x01(\x04R\x04ping\x12\x14\n" +
-	"\x05rules\x18\x04 \x01(\rR\x05rules\"\x9a\x01\n" +
+	"\x05rules\x18\x04 \x01(\rR\x05rules\x12\x1a\n" +
+	"\brenewals\x18\x05 \x01(\bR\brenewals\"\xb9\x01\n" +
 	"\vSessionRead\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12-\n" +
 	"\x04item\x18\x03 \x01(\v2\x19.tenantry.v1.BatchGetItemR\x04item\x12\x12\n" +
 	"\x04keep\x18\x04 \x01(\bR\x04keep\x12 \n" +
-	"\vtraceparent\x18\x05 \x01(\tR\vtraceparent\"D\n" +
+	"\vtraceparent\x18\x05 \x01(\tR\vtraceparent\x12\x1d\n" +
+	"\n" +
+	"all_inputs\x18\x06 \x01(\bR\tallInputs\"D\n" +
 	"\x0fSessionResponse\x121\n" +
-	"\x06events\x18\x01 \x03(\v2\x19.tenantry.v1.SessionEventR\x06events\"\xac\x01\n" +
+	"\x06events\x18\x01 \x03(\v2\x19.tenantry.v1.SessionEventR\x06events\"\x9b\x02\n" +
 	"\fSessionEvent\x124\n" +
 	"\x06result\x18\x01 \x01(\v2\x1a.tenantry.v1.SessionResultH\x00R\x06result\x12.\n" +
 	"\x04drop\x18\x02 \x01(\v2\x18.tenantry.v1.SessionDropH\x00R\x04drop\x12.\n" +
-	"\x04pong\x18\x03 \x01(\v2\x18.tenantry.v1.SessionPongH\x00R\x04pongB\x06\n" +
-	"\x04what\"\x97\x01\n" +
+	"\x04pong\x18\x03 \x01(\v2\x18.tenantry.v1.SessionPongH\x00R\x04pong\x124\n" +
+	"\x06inputs\x18\x04 \x01(\v2\x1a.tenantry.v1.SessionInputsH\x00R\x06inputs\x127\n" +
+	"\arenewal\x18\x05 \x01(\v2\x1b.tenantry.v1.SessionRenewalH\x00R\arenewalB\x06\n" +
+	"\x04what\"\xaf\x01\n" +
 	"\rSessionResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x123\n" +
 	"\x06result\x18\x02 \x01(\v2\x1b.tenantry.v1.BatchGetResultR\x06result\x12\x17\n" +
 	"\akeep_ms\x18\x03 \x01(\x04R\x06keepMs\x12\x16\n" +
 	"\x06tenant\x18\x04 \x01(\tR\x06tenant\x12\x10\n" +
-	"\x03key\x18\x05 \x01(\tR\x03key\"\x89\x01\n" +
+	"\x03key\x18\x05 \x01(\tR\x03key\x12\x16\n" +
+	"\x06digest\x18\x06 \x01(\x06R\x06digest\"r\n" +
+	"\rSessionInputs\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x17\n" +
+	"\aread_id\x18\x02 \x01(\x04R\x06readId\x120\n" +
+	"\x06copies\x18\x03 \x03(\v2\x18.tenantry.v1.SessionCopyR\x06copies\"\xd2\x01\n" +
+	"\vSessionCopy\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\x12\x1d\n" +
+	"\aversion\x18\x04 \x01(\x04H\x00R\aversion\x88\x01\x01\x12\x14\n" +
+	"\x05token\x18\x05 \x01(\fR\x05token\x12\x15\n" +
+	"\x06age_ms\x18\x06 \x01(\rR\x05ageMs\x12\x17\n" +
+	"\akeep_ms\x18\a \x01(\rR\x06keepMs\x12\x16\n" +
+	"\x06digest\x18\b \x01(\x06R\x06digestB\n" +
+	"\n" +
+	"\b_version\"t\n" +
+	"\x0eSessionRenewal\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x18\n" +
+	"\adigests\x18\x02 \x03(\x06R\adigests\x12\x17\n" +
+	"\aages_ms\x18\x03 \x03(\rR\x06agesMs\x12\x17\n" +
+	"\akeep_ms\x18\x04 \x03(\rR\x06keepMs\"\x89\x01\n" +
 	"\vSessionDrop\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
@@ -826,7 +1161,7 @@ func file_tenantry_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_tenantry_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_tenantry_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_tenantry_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_tenantry_v1_session_proto_goTypes = []any{
 	(DecisionOptions_Payer)(0), // 0: tenantry.v1.DecisionOptions.Payer
 	(*SessionRequest)(nil),     // 1: tenantry.v1.SessionRequest
@@ -834,30 +1169,36 @@ var file_tenantry_v1_session_proto_goTypes = []any{
 	(*SessionResponse)(nil),    // 3: tenantry.v1.SessionResponse
 	(*SessionEvent)(nil),       // 4: tenantry.v1.SessionEvent
 	(*SessionResult)(nil),      // 5: tenantry.v1.SessionResult
-	(*SessionDrop)(nil),        // 6: tenantry.v1.SessionDrop
-	(*SessionPong)(nil),        // 7: tenantry.v1.SessionPong
-	(*DecisionOptions)(nil),    // 8: tenantry.v1.DecisionOptions
-	(*BatchGetItem)(nil),       // 9: tenantry.v1.BatchGetItem
-	(*BatchGetResult)(nil),     // 10: tenantry.v1.BatchGetResult
+	(*SessionInputs)(nil),      // 6: tenantry.v1.SessionInputs
+	(*SessionCopy)(nil),        // 7: tenantry.v1.SessionCopy
+	(*SessionRenewal)(nil),     // 8: tenantry.v1.SessionRenewal
+	(*SessionDrop)(nil),        // 9: tenantry.v1.SessionDrop
+	(*SessionPong)(nil),        // 10: tenantry.v1.SessionPong
+	(*DecisionOptions)(nil),    // 11: tenantry.v1.DecisionOptions
+	(*BatchGetItem)(nil),       // 12: tenantry.v1.BatchGetItem
+	(*BatchGetResult)(nil),     // 13: tenantry.v1.BatchGetResult
 }
 var file_tenantry_v1_session_proto_depIdxs = []int32{
 	2,  // 0: tenantry.v1.SessionRequest.reads:type_name -> tenantry.v1.SessionRead
-	9,  // 1: tenantry.v1.SessionRead.item:type_name -> tenantry.v1.BatchGetItem
+	12, // 1: tenantry.v1.SessionRead.item:type_name -> tenantry.v1.BatchGetItem
 	4,  // 2: tenantry.v1.SessionResponse.events:type_name -> tenantry.v1.SessionEvent
 	5,  // 3: tenantry.v1.SessionEvent.result:type_name -> tenantry.v1.SessionResult
-	6,  // 4: tenantry.v1.SessionEvent.drop:type_name -> tenantry.v1.SessionDrop
-	7,  // 5: tenantry.v1.SessionEvent.pong:type_name -> tenantry.v1.SessionPong
-	10, // 6: tenantry.v1.SessionResult.result:type_name -> tenantry.v1.BatchGetResult
-	5,  // 7: tenantry.v1.SessionDrop.replacement:type_name -> tenantry.v1.SessionResult
-	8,  // 8: tenantry.v1.SessionPong.options:type_name -> tenantry.v1.DecisionOptions
-	0,  // 9: tenantry.v1.DecisionOptions.payer:type_name -> tenantry.v1.DecisionOptions.Payer
-	1,  // 10: tenantry.v1.SessionService.Session:input_type -> tenantry.v1.SessionRequest
-	3,  // 11: tenantry.v1.SessionService.Session:output_type -> tenantry.v1.SessionResponse
-	11, // [11:12] is the sub-list for method output_type
-	10, // [10:11] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	9,  // 4: tenantry.v1.SessionEvent.drop:type_name -> tenantry.v1.SessionDrop
+	10, // 5: tenantry.v1.SessionEvent.pong:type_name -> tenantry.v1.SessionPong
+	6,  // 6: tenantry.v1.SessionEvent.inputs:type_name -> tenantry.v1.SessionInputs
+	8,  // 7: tenantry.v1.SessionEvent.renewal:type_name -> tenantry.v1.SessionRenewal
+	13, // 8: tenantry.v1.SessionResult.result:type_name -> tenantry.v1.BatchGetResult
+	7,  // 9: tenantry.v1.SessionInputs.copies:type_name -> tenantry.v1.SessionCopy
+	5,  // 10: tenantry.v1.SessionDrop.replacement:type_name -> tenantry.v1.SessionResult
+	11, // 11: tenantry.v1.SessionPong.options:type_name -> tenantry.v1.DecisionOptions
+	0,  // 12: tenantry.v1.DecisionOptions.payer:type_name -> tenantry.v1.DecisionOptions.Payer
+	1,  // 13: tenantry.v1.SessionService.Session:input_type -> tenantry.v1.SessionRequest
+	3,  // 14: tenantry.v1.SessionService.Session:output_type -> tenantry.v1.SessionResponse
+	14, // [14:15] is the sub-list for method output_type
+	13, // [13:14] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_session_proto_init() }
@@ -870,14 +1211,17 @@ func file_tenantry_v1_session_proto_init() {
 		(*SessionEvent_Result)(nil),
 		(*SessionEvent_Drop)(nil),
 		(*SessionEvent_Pong)(nil),
+		(*SessionEvent_Inputs)(nil),
+		(*SessionEvent_Renewal)(nil),
 	}
+	file_tenantry_v1_session_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tenantry_v1_session_proto_rawDesc), len(file_tenantry_v1_session_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   8,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

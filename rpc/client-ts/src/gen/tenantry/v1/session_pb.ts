@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tenantry/v1/session.proto.
  */
 export const file_tenantry_v1_session: GenFile = /*@__PURE__*/
-  fileDesc("Chl0ZW5hbnRyeS92MS9zZXNzaW9uLnByb3RvEgt0ZW5hbnRyeS52MSJnCg5TZXNzaW9uUmVxdWVzdBInCgVyZWFkcxgBIAMoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25SZWFkEg8KB3JlbGVhc2UYAiADKAkSDAoEcGluZxgDIAEoBBINCgVydWxlcxgEIAEoDSJ1CgtTZXNzaW9uUmVhZBIKCgJpZBgBIAEoBBIOCgZ0ZW5hbnQYAiABKAkSJwoEaXRlbRgDIAEoCzIZLnRlbmFudHJ5LnYxLkJhdGNoR2V0SXRlbRIMCgRrZWVwGAQgASgIEhMKC3RyYWNlcGFyZW50GAUgASgJIjwKD1Nlc3Npb25SZXNwb25zZRIpCgZldmVudHMYASADKAsyGS50ZW5hbnRyeS52MS5TZXNzaW9uRXZlbnQimAEKDFNlc3Npb25FdmVudBIsCgZyZXN1bHQYASABKAsyGi50ZW5hbnRyeS52MS5TZXNzaW9uUmVzdWx0SAASKAoEZHJvcBgCIAEoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25Ecm9wSAASKAoEcG9uZxgDIAEoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25Qb25nSABCBgoEd2hhdCJ2Cg1TZXNzaW9uUmVzdWx0EgoKAmlkGAEgASgEEisKBnJlc3VsdBgCIAEoCzIbLnRlbmFudHJ5LnYxLkJhdGNoR2V0UmVzdWx0Eg8KB2tlZXBfbXMYAyABKAQSDgoGdGVuYW50GAQgASgJEgsKA2tleRgFIAEoCSJpCgtTZXNzaW9uRHJvcBIOCgZ0ZW5hbnQYASABKAkSDAoEa2luZBgCIAEoCRILCgNrZXkYAyABKAkSLwoLcmVwbGFjZW1lbnQYBCABKAsyGi50ZW5hbnRyeS52MS5TZXNzaW9uUmVzdWx0IscBCgtTZXNzaW9uUG9uZxIMCgRwaW5nGAEgASgEEhAKCGxlYXNlX21zGAIgASgNEg0KBWVwb2NoGAMgASgGEg0KBXJ1bGVzGAQgASgNEhcKD2FjdGl2ZV9zdGF0dXNlcxgFIAMoCRIQCghkcmFpbmluZxgGIAEoCBIMCgRub2RlGAcgASgJEi0KB29wdGlvbnMYCCABKAsyHC50ZW5hbnRyeS52MS5EZWNpc2lvbk9wdGlvbnMSEgoKY29uZmlybV9ubxgJIAEoCCLVAQoPRGVjaXNpb25PcHRpb25zEjEKBXBheWVyGAEgASgOMiIudGVuYW50cnkudjEuRGVjaXNpb25PcHRpb25zLlBheWVyEhUKDWZyZWVfdW5wcmljZWQYAiABKAgSDAoEcGxhbhgDIAEoCBISCgpleGNlcHRpb25zGAQgASgIEhEKCXVubGltaXRlZBgFIAEoCCJDCgVQYXllchIVChFQQVlFUl9VTlNQRUNJRklFRBAAEhEKDVBBWUVSX0FDQ09VTlQQARIQCgxQQVlFUl9URU5BTlQQAjJaCg5TZXNzaW9uU2VydmljZRJICgdTZXNzaW9uEhsudGVuYW50cnkudjEuU2Vzc2lvblJlcXVlc3QaHC50ZW5hbnRyeS52MS5TZXNzaW9uUmVzcG9uc2UoATABQj9aPWdpdGh1Yi5jb20vdGVuYW50cnkvdGVuYW50cnkvcHJvdG8vZ2VuL3RlbmFudHJ5L3YxO3RlbmFudHJ5djFiBnByb3RvMw", [file_tenantry_v1_cache]);
+  fileDesc("Chl0ZW5hbnRyeS92MS9zZXNzaW9uLnByb3RvEgt0ZW5hbnRyeS52MSJ5Cg5TZXNzaW9uUmVxdWVzdBInCgVyZWFkcxgBIAMoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25SZWFkEg8KB3JlbGVhc2UYAiADKAkSDAoEcGluZxgDIAEoBBINCgVydWxlcxgEIAEoDRIQCghyZW5ld2FscxgFIAEoCCKJAQoLU2Vzc2lvblJlYWQSCgoCaWQYASABKAQSDgoGdGVuYW50GAIgASgJEicKBGl0ZW0YAyABKAsyGS50ZW5hbnRyeS52MS5CYXRjaEdldEl0ZW0SDAoEa2VlcBgEIAEoCBITCgt0cmFjZXBhcmVudBgFIAEoCRISCgphbGxfaW5wdXRzGAYgASgIIjwKD1Nlc3Npb25SZXNwb25zZRIpCgZldmVudHMYASADKAsyGS50ZW5hbnRyeS52MS5TZXNzaW9uRXZlbnQi9gEKDFNlc3Npb25FdmVudBIsCgZyZXN1bHQYASABKAsyGi50ZW5hbnRyeS52MS5TZXNzaW9uUmVzdWx0SAASKAoEZHJvcBgCIAEoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25Ecm9wSAASKAoEcG9uZxgDIAEoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25Qb25nSAASLAoGaW5wdXRzGAQgASgLMhoudGVuYW50cnkudjEuU2Vzc2lvbklucHV0c0gAEi4KB3JlbmV3YWwYBSABKAsyGy50ZW5hbnRyeS52MS5TZXNzaW9uUmVuZXdhbEgAQgYKBHdoYXQihgEKDVNlc3Npb25SZXN1bHQSCgoCaWQYASABKAQSKwoGcmVzdWx0GAIgASgLMhsudGVuYW50cnkudjEuQmF0Y2hHZXRSZXN1bHQSDwoHa2VlcF9tcxgDIAEoBBIOCgZ0ZW5hbnQYBCABKAkSCwoDa2V5GAUgASgJEg4KBmRpZ2VzdBgGIAEoBiJaCg1TZXNzaW9uSW5wdXRzEg4KBnRlbmFudBgBIAEoCRIPCgdyZWFkX2lkGAIgASgEEigKBmNvcGllcxgDIAMoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25Db3B5IpkBCgtTZXNzaW9uQ29weRIMCgRraW5kGAEgASgJEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDBIUCgd2ZXJzaW9uGAQgASgESACIAQESDQoFdG9rZW4YBSABKAwSDgoGYWdlX21zGAYgASgNEg8KB2tlZXBfbXMYByABKA0SDgoGZGlnZXN0GAggASgGQgoKCF92ZXJzaW9uIlMKDlNlc3Npb25SZW5ld2FsEg4KBnRlbmFudBgBIAEoCRIPCgdkaWdlc3RzGAIgAygGEg8KB2FnZXNfbXMYAyADKA0SDwoHa2VlcF9tcxgEIAMoDSJpCgtTZXNzaW9uRHJvcBIOCgZ0ZW5hbnQYASABKAkSDAoEa2luZBgCIAEoCRILCgNrZXkYAyABKAkSLwoLcmVwbGFjZW1lbnQYBCABKAsyGi50ZW5hbnRyeS52MS5TZXNzaW9uUmVzdWx0IscBCgtTZXNzaW9uUG9uZxIMCgRwaW5nGAEgASgEEhAKCGxlYXNlX21zGAIgASgNEg0KBWVwb2NoGAMgASgGEg0KBXJ1bGVzGAQgASgNEhcKD2FjdGl2ZV9zdGF0dXNlcxgFIAMoCRIQCghkcmFpbmluZxgGIAEoCBIMCgRub2RlGAcgASgJEi0KB29wdGlvbnMYCCABKAsyHC50ZW5hbnRyeS52MS5EZWNpc2lvbk9wdGlvbnMSEgoKY29uZmlybV9ubxgJIAEoCCLVAQoPRGVjaXNpb25PcHRpb25zEjEKBXBheWVyGAEgASgOMiIudGVuYW50cnkudjEuRGVjaXNpb25PcHRpb25zLlBheWVyEhUKDWZyZWVfdW5wcmljZWQYAiABKAgSDAoEcGxhbhgDIAEoCBISCgpleGNlcHRpb25zGAQgASgIEhEKCXVubGltaXRlZBgFIAEoCCJDCgVQYXllchIVChFQQVlFUl9VTlNQRUNJRklFRBAAEhEKDVBBWUVSX0FDQ09VTlQQARIQCgxQQVlFUl9URU5BTlQQAjJaCg5TZXNzaW9uU2VydmljZRJICgdTZXNzaW9uEhsudGVuYW50cnkudjEuU2Vzc2lvblJlcXVlc3QaHC50ZW5hbnRyeS52MS5TZXNzaW9uUmVzcG9uc2UoATABQj9aPWdpdGh1Yi5jb20vdGVuYW50cnkvdGVuYW50cnkvcHJvdG8vZ2VuL3RlbmFudHJ5L3YxO3RlbmFudHJ5djFiBnByb3RvMw", [file_tenantry_v1_cache]);
 
 /**
  * @generated from message tenantry.v1.SessionRequest
@@ -53,6 +53,14 @@ export type SessionRequest = Message<"tenantry.v1.SessionRequest"> & {
    * @generated from field: uint32 rules = 4;
    */
   rules: number;
+
+  /**
+   * Asks for renewals, the same in each request. They keep a tenant active, so the
+   * client must release the tenants that it no longer uses.
+   *
+   * @generated from field: bool renewals = 5;
+   */
+  renewals: boolean;
 };
 
 /**
@@ -99,6 +107,15 @@ export type SessionRead = Message<"tenantry.v1.SessionRead"> & {
    * @generated from field: string traceparent = 5;
    */
   traceparent: string;
+
+  /**
+   * With `keep` and version 3 of the rules: the read is for a decision, and the client
+   * has room for all inputs of the tenant. Set it in each such read. The node chooses
+   * when to send SessionInputs, which count as part of this read.
+   *
+   * @generated from field: bool all_inputs = 6;
+   */
+  allInputs: boolean;
 };
 
 /**
@@ -154,6 +171,18 @@ export type SessionEvent = Message<"tenantry.v1.SessionEvent"> & {
      */
     value: SessionPong;
     case: "pong";
+  } | {
+    /**
+     * @generated from field: tenantry.v1.SessionInputs inputs = 4;
+     */
+    value: SessionInputs;
+    case: "inputs";
+  } | {
+    /**
+     * @generated from field: tenantry.v1.SessionRenewal renewal = 5;
+     */
+    value: SessionRenewal;
+    case: "renewal";
   } | { case: undefined; value?: undefined };
 };
 
@@ -209,6 +238,13 @@ export type SessionResult = Message<"tenantry.v1.SessionResult"> & {
    * @generated from field: string key = 5;
    */
   key: string;
+
+  /**
+   * Names the copy in renewals. It is 0 without keep_ms, and before release 0.4.0.
+   *
+   * @generated from field: fixed64 digest = 6;
+   */
+  digest: bigint;
 };
 
 /**
@@ -219,9 +255,148 @@ export const SessionResultSchema: GenMessage<SessionResult> = /*@__PURE__*/
   messageDesc(file_tenantry_v1_session, 4);
 
 /**
+ * SessionInputs has the inputs of a small tenant's decisions that are FRESH in the
+ * memory of an owner. The client adds those of which it has no valid copy. Ages and
+ * keep_ms count as in a replacement.
+ *
+ * @generated from message tenantry.v1.SessionInputs
+ */
+export type SessionInputs = Message<"tenantry.v1.SessionInputs"> & {
+  /**
+   * In the node's spelling, like the keys.
+   *
+   * @generated from field: string tenant = 1;
+   */
+  tenant: string;
+
+  /**
+   * The read that asked. Its result follows, unless the inputs took longer. The client
+   * takes them only if it may keep that result, or has kept another one since it last
+   * released the tenant.
+   *
+   * @generated from field: uint64 read_id = 2;
+   */
+  readId: bigint;
+
+  /**
+   * At most 256 entries, with 128 KiB of keys and values, and the rosters.
+   *
+   * @generated from field: repeated tenantry.v1.SessionCopy copies = 3;
+   */
+  copies: SessionCopy[];
+};
+
+/**
+ * Describes the message tenantry.v1.SessionInputs.
+ * Use `create(SessionInputsSchema)` to create a new message.
+ */
+export const SessionInputsSchema: GenMessage<SessionInputs> = /*@__PURE__*/
+  messageDesc(file_tenantry_v1_session, 5);
+
+/**
+ * SessionCopy is an entry whose item exists, or the roster of a kind.
+ *
+ * @generated from message tenantry.v1.SessionCopy
+ */
+export type SessionCopy = Message<"tenantry.v1.SessionCopy"> & {
+  /**
+   * @generated from field: string kind = 1;
+   */
+  kind: string;
+
+  /**
+   * Empty for a roster. Its value has keys, with a line feed before the first and
+   * after each. No other key of the kind has an item, in any spelling. A drop of such
+   * a key deletes the roster, and so does a result other than a FRESH absence.
+   *
+   * @generated from field: string key = 2;
+   */
+  key: string;
+
+  /**
+   * @generated from field: bytes value = 3;
+   */
+  value: Uint8Array;
+
+  /**
+   * As in Freshness.
+   *
+   * @generated from field: optional uint64 version = 4;
+   */
+  version?: bigint | undefined;
+
+  /**
+   * @generated from field: bytes token = 5;
+   */
+  token: Uint8Array;
+
+  /**
+   * @generated from field: uint32 age_ms = 6;
+   */
+  ageMs: number;
+
+  /**
+   * @generated from field: uint32 keep_ms = 7;
+   */
+  keepMs: number;
+
+  /**
+   * @generated from field: fixed64 digest = 8;
+   */
+  digest: bigint;
+};
+
+/**
+ * Describes the message tenantry.v1.SessionCopy.
+ * Use `create(SessionCopySchema)` to create a new message.
+ */
+export const SessionCopySchema: GenMessage<SessionCopy> = /*@__PURE__*/
+  messageDesc(file_tenantry_v1_session, 6);
+
+/**
+ * SessionRenewal names entries that an owner has verified again. A copy of the tenant
+ * with one of the digests has the same kind, key, value, and version. It takes the new
+ * age and keep_ms, which count as in a replacement, even if it has expired. The three
+ * lists have the same length.
+ *
+ * @generated from message tenantry.v1.SessionRenewal
+ */
+export type SessionRenewal = Message<"tenantry.v1.SessionRenewal"> & {
+  /**
+   * @generated from field: string tenant = 1;
+   */
+  tenant: string;
+
+  /**
+   * In ascending order, and never 0.
+   *
+   * @generated from field: repeated fixed64 digests = 2;
+   */
+  digests: bigint[];
+
+  /**
+   * @generated from field: repeated uint32 ages_ms = 3;
+   */
+  agesMs: number[];
+
+  /**
+   * @generated from field: repeated uint32 keep_ms = 4;
+   */
+  keepMs: number[];
+};
+
+/**
+ * Describes the message tenantry.v1.SessionRenewal.
+ * Use `create(SessionRenewalSchema)` to create a new message.
+ */
+export const SessionRenewalSchema: GenMessage<SessionRenewal> = /*@__PURE__*/
+  messageDesc(file_tenantry_v1_session, 7);
+
+/**
  * SessionDrop deletes copies that came from this session. The node remembers tenants
  * rather than copies, so it also names entries that the client does not have. Open
- * reads are not affected: their keep_ms accounts for all earlier drops.
+ * reads are not affected: their keep_ms accounts for all earlier drops. The drop of a
+ * `credit-balance` waits up to 50 ms for other events. No event overtakes it.
  *
  * @generated from message tenantry.v1.SessionDrop
  */
@@ -259,7 +434,7 @@ export type SessionDrop = Message<"tenantry.v1.SessionDrop"> & {
  * Use `create(SessionDropSchema)` to create a new message.
  */
 export const SessionDropSchema: GenMessage<SessionDrop> = /*@__PURE__*/
-  messageDesc(file_tenantry_v1_session, 5);
+  messageDesc(file_tenantry_v1_session, 8);
 
 /**
  * SessionPong answers a ping. It follows all drops that its lease depends on.
@@ -345,7 +520,7 @@ export type SessionPong = Message<"tenantry.v1.SessionPong"> & {
  * Use `create(SessionPongSchema)` to create a new message.
  */
 export const SessionPongSchema: GenMessage<SessionPong> = /*@__PURE__*/
-  messageDesc(file_tenantry_v1_session, 6);
+  messageDesc(file_tenantry_v1_session, 9);
 
 /**
  * DecisionOptions has the section `decisions` of the configuration.
@@ -392,7 +567,7 @@ export type DecisionOptions = Message<"tenantry.v1.DecisionOptions"> & {
  * Use `create(DecisionOptionsSchema)` to create a new message.
  */
 export const DecisionOptionsSchema: GenMessage<DecisionOptions> = /*@__PURE__*/
-  messageDesc(file_tenantry_v1_session, 7);
+  messageDesc(file_tenantry_v1_session, 10);
 
 /**
  * Payer selects the key of the `credit-balance`.
@@ -426,7 +601,7 @@ export enum DecisionOptions_Payer {
  * Describes the enum tenantry.v1.DecisionOptions.Payer.
  */
 export const DecisionOptions_PayerSchema: GenEnum<DecisionOptions_Payer> = /*@__PURE__*/
-  enumDesc(file_tenantry_v1_session, 7, 0);
+  enumDesc(file_tenantry_v1_session, 10, 0);
 
 /**
  * SessionService is for client libraries. One stream to a node carries reads of any
