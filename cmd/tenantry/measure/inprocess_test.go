@@ -36,29 +36,35 @@ func BenchmarkLibraries(b *testing.B) {
 		all := duel{callers: 32, calls: len(questions)}
 		all.round(b, &side{call: func(i int) error { return ask(library, &questions[i]) }})
 	}
-	inGo := func(b *testing.B, count int, yardstick side) {
-		fill(b)
-		ours := inLoop(questions[:count], func(q *crowdQuestion) error { return ask(library, q) })
-		compareLoops(b, count, ours, yardstick)
-	}
+	count, loops := len(questions), duel{callers: 1, calls: 1}
 
-	b.Run("map", func(b *testing.B) {
-		inGo(b, len(questions), inLoop(questions, func(q *crowdQuestion) error {
-			return q.check(tenants.allows(q))
-		}))
+	b.Run("go", func(b *testing.B) {
+		ctx := b.Context()
+		allowed := func(q *crowdQuestion) error {
+			isAllowed, err := library.Allowed(ctx, q.tenant, q.operation, q.user)
+			if err != nil {
+				return err
+			}
+			return q.check(isAllowed)
+		}
+		authorize := func(q *crowdQuestion) error { return ask(library, q) }
+		byHand := func(q *crowdQuestion) error { return q.check(tenants.allows(q)) }
+		cached, plain := startCasbin(b, file), startCasbin(b, file)
+		fill(b)
+		// Authorize stands between other processes, so that no other side pays for its garbage.
+		loops.compare(b, []entrant{
+			{"map", inLoop(questions, byHand), count},
+			{"allowed", inLoop(questions, allowed), count},
+			{"cached-casbin", cached.side("cached", count), count},
+			{"authorize", inLoop(questions, authorize), count},
+			{"casbin", plain.side("plain", count/4), count / 4},
+		})
 		b.ReportMetric(float64(library.Stats().Bytes)/(1<<20), "MiB")
-	})
-	b.Run("cached-casbin", func(b *testing.B) {
-		inGo(b, len(questions), startCasbin(b, file).side("cached", len(questions)))
-	})
-	b.Run("casbin", func(b *testing.B) {
-		const count = 50_000
-		inGo(b, count, startCasbin(b, file).side("plain", count))
 	})
 	b.Run("half", func(b *testing.B) {
 		fill(b)
 		half, next := crowdClient(b, node, library.Stats().Bytes/2), skewed
-		reportLocal(b, len(questions), func(count int) float64 {
+		reportLocal(b, count, func(count int) float64 {
 			before := half.Stats().LocalDecisions
 			some := duel{callers: 8, calls: count}
 			some.round(b, &side{call: func(i int) error { return ask(half, &questions[next[i]]) }})
@@ -68,9 +74,11 @@ func BenchmarkLibraries(b *testing.B) {
 	})
 	b.Run("nodejs", func(b *testing.B) {
 		js := startContestant(b, "node", "../../../rpc/client-ts/test/bench-crowd.mjs", file, node.url)
-		count := len(questions)
 		size := js.run("fill", count)
-		compareLoops(b, count, js.side("library", count), js.side("map", count))
+		loops.compare(b, []entrant{
+			{"map", js.side("map", count), count},
+			{"allowed", js.side("library", count), count},
+		})
 		b.ReportMetric(size/(1<<20), "MiB")
 		reportLocal(b, count, func(count int) float64 { return js.run("half", count) })
 	})
@@ -94,13 +102,6 @@ func inLoop(questions []crowdQuestion, ask func(*crowdQuestion) error) side {
 		}
 		return nil
 	}}
-}
-
-// compareLoops compares sides whose calls ask count questions.
-func compareLoops(b *testing.B, count int, ours, yardstick side) {
-	d := duel{callers: 1, calls: 1, keys: count, ours: ours, yardstick: yardstick}
-	d.run(b)
-	d.report(b, "cpu-µs", func(r round) float64 { return cpuPerCall(r) / float64(count) })
 }
 
 // reportLocal reports the share of decisions that wait for no request, after as many to warm up.

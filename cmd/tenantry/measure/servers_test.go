@@ -2,11 +2,14 @@ package measure
 
 import (
 	"bytes"
+	"context"
+	"debug/buildinfo"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -15,7 +18,8 @@ import (
 )
 
 // BenchmarkServers compares a node with other servers that decide for the crowd, by the CPU time
-// and the resident memory of the server. It checks each answer. OPA takes part if it is in PATH.
+// and the resident memory of the server. It checks each answer. OPA and Cerbos take part if they
+// are in PATH.
 func BenchmarkServers(b *testing.B) {
 	node, questions := startCrowd(b), crowdQuestions()
 	b.Run("lua", func(b *testing.B) {
@@ -29,24 +33,26 @@ func BenchmarkServers(b *testing.B) {
 		<-time.After(restTime)
 		reportResident(b, "resting-MiB", node, lua)
 	})
-	overHTTP := func(b *testing.B, other *process, request func(*crowdQuestion) *http.Request) {
-		d := duel{callers: 16, calls: 10_000, keys: 1}
-		d.ours = askedOverHTTP(b, node, questions, restRequest(b, node))
-		d.yardstick = askedOverHTTP(b, other, questions, request)
-		d.run(b)
-		d.report(b, "cpu-µs", cpuPerCall)
-		reportResident(b, "busy-MiB", node, other)
-	}
 	b.Run("http", func(b *testing.B) {
-		bare := startYardstick(b, "decide")
-		overHTTP(b, bare, restRequest(b, bare))
+		var entrants []entrant
+		servers := make(map[string]*process)
+		enter := func(name string, server *process, api httpAPI) {
+			servers[name] = server
+			entrants = append(entrants, entrant{name, askedOverHTTP(b, server, questions, api), 1})
+		}
+		enter("bare", startYardstick(b, "decide"), restAPI)
+		enter("ours", node, restAPI)
+		if _, err := exec.LookPath("opa"); err == nil {
+			enter("opa", startOPA(b), opaAPI)
+		}
+		if program, err := exec.LookPath("cerbos"); err == nil {
+			enter("cerbos", startCerbos(b, program), cerbosAPI)
+		}
+		(&duel{callers: 16, calls: 10_000}).compare(b, entrants)
+		for name, server := range servers {
+			b.ReportMetric(server.status("VmRSS:"), name+"-busy-MiB")
+		}
 	})
-	if _, err := exec.LookPath("opa"); err == nil {
-		b.Run("opa", func(b *testing.B) {
-			opa := startOPA(b)
-			overHTTP(b, opa, opaRequest(b, opa))
-		})
-	}
 }
 
 const (
@@ -132,12 +138,23 @@ func startLua(b *testing.B, node *process) (server *process, script string) {
 	return server, script
 }
 
+// httpAPI describes how a server takes questions over HTTP.
+type httpAPI struct {
+	request func(ctx context.Context, url string, q *crowdQuestion) *http.Request
+	yes, no string // in the body of the response
+}
+
+var (
+	restAPI   = httpAPI{restRequest, `"allowed":true`, `"allowed":false`}
+	opaAPI    = httpAPI{opaRequest, `"allowed":true`, `"allowed":false`}
+	cerbosAPI = httpAPI{cerbosRequest, "EFFECT_ALLOW", "EFFECT_DENY"}
+)
+
 // askedOverHTTP returns a side whose call is one question, over HTTP/1.1.
-func askedOverHTTP(b *testing.B, server *process, questions []crowdQuestion,
-	request func(*crowdQuestion) *http.Request) side {
+func askedOverHTTP(b *testing.B, server *process, questions []crowdQuestion, api httpAPI) side {
 	c := newCaller(b, server.url).client
 	return side{cpu: server.cpu, call: func(i int) error {
-		res, err := c.Do(request(&questions[i]))
+		res, err := c.Do(api.request(b.Context(), server.url, &questions[i]))
 		if err != nil {
 			return err
 		}
@@ -146,21 +163,19 @@ func askedOverHTTP(b *testing.B, server *process, questions []crowdQuestion,
 		if err != nil {
 			return err
 		}
-		allowed := bytes.Contains(body, []byte(`"allowed":true`))
-		if !allowed && !bytes.Contains(body, []byte(`"allowed":false`)) {
+		allowed := bytes.Contains(body, []byte(api.yes))
+		if !allowed && !bytes.Contains(body, []byte(api.no)) {
 			return fmt.Errorf("%s: %s", res.Status, body)
 		}
 		return questions[i].check(allowed)
 	}}
 }
 
-func restRequest(b *testing.B, server *process) func(*crowdQuestion) *http.Request {
-	return func(q *crowdQuestion) *http.Request {
-		url := server.url + "/api/authorize/" + q.operation + "?userId=" + q.user
-		r, _ := http.NewRequestWithContext(b.Context(), http.MethodGet, url, nil)
-		r.Header.Set("X-Tenant-Id", q.tenant)
-		return r
-	}
+func restRequest(ctx context.Context, url string, q *crowdQuestion) *http.Request {
+	url += "/api/authorize/" + q.operation + "?userId=" + q.user
+	r, _ := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	r.Header.Set("X-Tenant-Id", q.tenant)
+	return r
 }
 
 // bareDecisions answers [restRequest] from a map.
@@ -227,12 +242,62 @@ func startOPA(b *testing.B) *process {
 	return p
 }
 
-func opaRequest(b *testing.B, server *process) func(*crowdQuestion) *http.Request {
-	return func(q *crowdQuestion) *http.Request {
-		body := fmt.Sprintf(`{"input":{"tenant":%q,"operation":%q,"user":%q}}`,
-			q.tenant, q.operation, q.user)
-		r, _ := http.NewRequestWithContext(b.Context(), http.MethodPost,
-			server.url+"/v1/data/crm/decision", strings.NewReader(body))
-		return r
+func opaRequest(ctx context.Context, url string, q *crowdQuestion) *http.Request {
+	return post(ctx, url+"/v1/data/crm/decision",
+		fmt.Sprintf(`{"input":{"tenant":%q,"operation":%q,"user":%q}}`, q.tenant, q.operation, q.user))
+}
+
+func post(ctx context.Context, url, body string) *http.Request {
+	r, _ := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(body))
+	return r
+}
+
+const (
+	cerbosConfig = `
+server: {httpListenAddr: %q, grpcListenAddr: %q}
+storage: {driver: disk, disk: {directory: %q, watchForChanges: false}}
+telemetry: {disabled: true}`
+	cerbosPolicy = `
+apiVersion: api.cerbos.dev/v1
+resourcePolicy:
+  resource: crm
+  version: default
+  rules:`
+	cerbosRule = `
+    - roles: [%q]
+      actions: %s
+      effect: EFFECT_ALLOW
+      condition:
+        match:
+          expr: P.attr.status == "active" && P.attr.credits >= R.attr.cost`
+)
+
+// startCerbos starts Cerbos with one policy for all tenants. It has less to do than the other
+// servers, because it keeps no data. Each request brings the user and the cost.
+func startCerbos(b *testing.B, program string) *process {
+	if _, err := buildinfo.ReadFile(program); err != nil {
+		b.Fatalf("a wrapper hides the CPU time of Cerbos, so put the binary itself in PATH, "+
+			"such as the one in the npm package @cerbos/cerbos-linux-x64: %v", err)
 	}
+	policy := []byte(cerbosPolicy)
+	for role, permissions := range crowdRoles {
+		policy = fmt.Appendf(policy, cerbosRule, role, jsonList(permissions))
+	}
+	address, policies := freeAddress(b), filepath.Dir(writeFile(b, "crm.yaml", string(policy)))
+	config := fmt.Sprintf(cerbosConfig, address, freeAddress(b), policies)
+	p := spawn(b, []string{"GOGC=400", "CERBOS_NO_TELEMETRY=1"}, program, "server",
+		"--log-level", "error", "--config", writeFile(b, "cerbos.yaml", config))
+	p.url = "http://" + address
+	until(b, "Cerbos serves", func() bool { return answers(p.url + "/_cerbos/health") })
+	return p
+}
+
+func cerbosRequest(ctx context.Context, url string, q *crowdQuestion) *http.Request {
+	var tenant, user int
+	_, _ = fmt.Sscanf(q.tenant+" "+q.user, "tenant-%d user-%d", &tenant, &user)
+	m := crowdMember(tenant, user)
+	return post(ctx, url+"/api/check/resources", fmt.Sprintf(
+		`{"principal":{"id":%q,"roles":%s,"attr":{"status":%q,"credits":%v}},`+
+			`"resources":[{"actions":[%q],"resource":{"kind":"crm","id":%q,"attr":{"cost":%v}}}]}`,
+		m.id, jsonList(m.roles), m.status, m.credits, q.operation, q.tenant, crowdCosts[q.operation]))
 }

@@ -122,18 +122,19 @@ type duel struct {
 	ours, yardstick      side
 }
 
-func (d *duel) run(b *testing.B) {
-	for _, s := range []*side{&d.ours, &d.yardstick} {
+func (d *duel) run(b *testing.B) { d.interleave(b, &d.ours, &d.yardstick) }
+
+// interleave measures a round of each side in each iteration, forward and backward in turn.
+func (d *duel) interleave(b *testing.B, sides ...*side) {
+	for _, s := range sides {
 		d.round(b, s) // warm up
 		s.rounds = nil
 	}
-	for n := 0; b.Loop(); n++ {
-		pair := []*side{&d.ours, &d.yardstick}
-		if n%2 == 1 {
-			slices.Reverse(pair)
+	for b.Loop() {
+		for _, s := range sides {
+			d.round(b, s)
 		}
-		d.round(b, pair[0])
-		d.round(b, pair[1])
+		slices.Reverse(sides)
 	}
 	b.ReportMetric(0, "ns/op")
 }
@@ -172,6 +173,29 @@ func (d *duel) report(b *testing.B, unit string, metric func(round) float64) {
 		ours, yardstick, ratio = append(ours, o), append(yardstick, y), append(ratio, o/y)
 	}
 	reportPair(b, unit, median(ours), median(yardstick), median(ratio))
+}
+
+// entrant is a side of a comparison with more than two.
+type entrant struct {
+	name      string
+	side      side
+	questions int // in a call
+}
+
+// compare reports the median CPU time of each entrant for a question, as NAME-cpu-µs.
+func (d *duel) compare(b *testing.B, entrants []entrant) {
+	var sides []*side
+	for i := range entrants {
+		sides = append(sides, &entrants[i].side)
+	}
+	d.interleave(b, sides...)
+	for _, e := range entrants {
+		var times []float64
+		for _, r := range e.side.rounds {
+			times = append(times, cpuPerCall(r)/float64(e.questions))
+		}
+		b.ReportMetric(median(times), e.name+"-cpu-µs")
+	}
 }
 
 func median(all []float64) float64 {
