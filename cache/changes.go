@@ -12,9 +12,10 @@ import (
 
 // watchers tells those who watch a tenant what has changed. The tenant's mutex guards it.
 type watchers struct {
-	tenant  *Tenant
-	history *history   // nil: nobody watches
-	evicted *Evictions // a list with one element for each reader
+	tenant   *Tenant
+	history  *history   // nil: nobody watches
+	evicted  *Evictions // a list with one element for each reader
+	renewals []*Renewals
 }
 
 // history has the changed keys of a tenant, for those who watch it. Each key is in it once, at the

@@ -159,6 +159,7 @@ func (l *listLoad) release() {
 	s := l.store
 	s.list.load = nil
 	close(l.Done)
+	s.tenant.watchers.noteList(s)
 	s.list.planNext()
 	rereader{s}.planWalk(due.Second)
 }

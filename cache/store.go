@@ -73,6 +73,7 @@ func (s *store) lag() late.Rule {
 func (s *store) put(d *table.Draft) *entry {
 	old, e := s.table.Put(d)
 	s.tenant.watchers.noteReplaced(s.kind, old, d)
+	s.tenant.watchers.noteVerified(s, old, d)
 	if e != nil {
 		rereader{s}.track(old, e)
 	}

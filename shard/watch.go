@@ -126,6 +126,8 @@ type watcher struct {
 	at        WatchPosition
 	pending   []cache.KeyChange
 	evictions *cache.Evictions // nil: not wanted
+	renewals  *cache.Renewals  // nil: not wanted
+	requested *CopyRequest     // nil: none waits
 	started   time.Duration
 	proofDue  time.Duration // time of the next proof or sign of life
 
@@ -184,6 +186,9 @@ func (w *watcher) close() {
 	}
 	if w.evictions != nil {
 		w.evictions.Close()
+	}
+	if w.renewals != nil {
+		w.renewals.Close()
 	}
 }
 

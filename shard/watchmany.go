@@ -13,6 +13,10 @@ type WatchCommand struct {
 	Tenant string
 	// From is as in [WatchOptions].
 	From *WatchPosition
+	// Renewals adds updates with the entries that the node verifies again.
+	Renewals bool
+	// Request takes the place of all other fields.
+	Request *CopyRequest
 }
 
 // WatchUpdate is an update of one of many watches.
@@ -25,6 +29,8 @@ type WatchUpdate struct {
 	First bool
 	// Err has ended the watch; see [Node.Watch].
 	Err error
+	// Copies takes the place of all fields of Update but At.
+	Copies *Copies
 }
 
 // maxUpdates is about the largest number of updates in one call of send.
@@ -102,6 +108,10 @@ type watchSet struct {
 
 func (s *watchSet) apply(commands []WatchCommand) {
 	for _, c := range commands {
+		if c.Request != nil {
+			s.request(c.Request)
+			continue
+		}
 		id := c.ID
 		if s.remove(id); c.Tenant == "" {
 			continue
@@ -111,7 +121,11 @@ func (s *watchSet) apply(commands []WatchCommand) {
 			s.updates = append(s.updates, WatchUpdate{ID: id, Err: err})
 			continue
 		}
-		w.evictions = w.tenant.cache.Notify(func() { s.wake(id) })
+		wake := func() { s.wake(id) }
+		w.evictions = w.tenant.cache.Notify(wake)
+		if c.Renewals {
+			w.renewals = w.tenant.cache.WatchRenewals(wake)
+		}
 		s.watchers[id] = w
 		s.poll(id, w)
 	}
@@ -173,11 +187,15 @@ func (s *watchSet) poll(id uint64, w *watcher) {
 			s.remove(id)
 			u = new(Update)
 		} else if u == nil {
+			s.pollCopies(id, w, false)
 			return
 		}
-		s.updates = append(s.updates, WatchUpdate{*u, id, w.tenant.name, first, err})
+		s.updates = append(s.updates, WatchUpdate{*u, id, w.tenant.name, first, err, nil})
 		if len(s.updates) >= maxUpdates {
 			s.flush()
+		}
+		if u.Proven {
+			s.pollCopies(id, w, true)
 		}
 		if err != nil || u.Proven && !first && !w.takeEvictions() { // no changes wait behind a proof
 			return

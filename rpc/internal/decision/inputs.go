@@ -1,16 +1,21 @@
 package decision
 
+import "slices"
+
 // Input names a document that the rules may read.
 type Input struct{ Kind, Key string }
 
-// IsInput reports whether the rules may read a kind.
-func IsInput(kind string) bool {
-	switch kind {
-	case KindUserStatus, KindRole, KindPlan, KindCreditConfig, KindCreditBalance:
-		return true
-	}
-	return false
+// InputKinds returns the kinds that the rules may read.
+func InputKinds() []string {
+	return []string{KindUserStatus, KindRole, KindPlan, KindCreditConfig, KindCreditBalance}
 }
+
+// IsInput reports whether the rules may read a kind.
+func IsInput(kind string) bool { return slices.Contains(InputKinds(), kind) }
+
+// MayBeAbsent reports whether an ordinary yes reads absent items of a kind: a free operation needs
+// neither a cost nor a balance.
+func MayBeAbsent(kind string) bool { return kind == KindCreditConfig || kind == KindCreditBalance }
 
 // AppendInputs appends the inputs that follow from the question and the options.
 // [Question.Dependents] finds the rest. A caller uses both to read the documents side by side

@@ -94,6 +94,10 @@ func (f *follow) handle(ctx context.Context, req *tenantryv1.FollowRequest) erro
 		}
 		commands[i] = shard.WatchCommand{
 			ID: c.GetId(), Tenant: c.GetTenant(), From: decodePosition(c.GetPosition(), kinds),
+			Renewals: c.GetRenewals(),
+		}
+		if id := c.GetInputsOf(); id != 0 {
+			commands[i].Request = &shard.CopyRequest{Watch: id, Kinds: decision.InputKinds()}
 		}
 	}
 	select {
@@ -139,6 +143,8 @@ func (f *follow) sendUpdates(updates []shard.WatchUpdate) error {
 		case u.Err != nil:
 			moved := errors.Is(u.Err, shard.ErrNotHeld) || errors.Is(u.Err, errMoved)
 			res.Updates = append(res.Updates, &tenantryv1.FollowUpdate{Id: u.ID, Moved: moved})
+		case u.Copies != nil:
+			res.Updates = append(res.Updates, f.copies(u))
 		case u.Proven && !u.First:
 			res.ProvenIds = append(res.ProvenIds, u.ID)
 			res.ProvenAgesMs = append(res.ProvenAgesMs, uint32(u.Age.Milliseconds()+1))

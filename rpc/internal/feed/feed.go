@@ -31,9 +31,10 @@ type Change struct {
 	Evicted bool
 	// Fresh is nil, or the new state of the entry, which may be kept for TTL. The TTL and the age
 	// count from At.
-	Fresh *tenantryv1.WatchResponse_Change
-	TTL   time.Duration
-	At    time.Time
+	Fresh  *tenantryv1.WatchResponse_Change
+	TTL    time.Duration
+	At     time.Time
+	Digest uint64 // of Fresh
 }
 
 // Follower gets the changes of a feed. The hub is locked during each call, so it must not wait.
@@ -173,6 +174,7 @@ func (f *Feed) change(m *tenantryv1.WatchResponse_Change, ttl time.Duration, at,
 		f.remember(c.Entry, now)
 		if ttl > 0 && f.isLive(now) && f.carries(c.Kind) {
 			c.Fresh, c.TTL, c.At = m, ttl, at
+			c.Digest = dispatch.Digest(c.Kind, c.Key, m.GetValue(), m.GetFreshness().GetVersion())
 		}
 	}
 	for to := range f.followers {

@@ -143,7 +143,7 @@ func (l *link) add(f *Feed) (id uint64) {
 	l.lastID++
 	l.feeds[l.lastID] = f
 	l.command(&tenantryv1.FollowCommand{
-		Id: l.lastID, Tenant: f.tenant, Position: slices.Clone(f.position),
+		Id: l.lastID, Tenant: f.tenant, Position: slices.Clone(f.position), Renewals: true,
 	})
 	return l.lastID
 }
@@ -195,6 +195,13 @@ func (l *link) receive(res *tenantryv1.FollowResponse) error {
 	for _, u := range res.GetUpdates() {
 		switch f := l.feeds[u.GetId()]; {
 		case f == nil: // it has left
+		case u.GetInputs() != nil:
+			f.define(l.definitions, now)
+			f.receiveInputs(u.GetInputs(), at, now)
+		case u.GetRenewal() != nil:
+			if err := f.receiveRenewal(u.GetRenewal(), at, now); err != nil {
+				return err
+			}
 		case u.GetMessage() == nil:
 			f.ended(u.GetMoved(), now)
 		default:

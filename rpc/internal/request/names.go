@@ -85,6 +85,9 @@ func (n *Names) Item(kind, key string) string {
 	return n.FoldKey(kind, key)
 }
 
+// FoldsKeys reports whether a key of a kind has several spellings.
+func (n *Names) FoldsKeys(kind string) bool { return n.Item(kind, "a") == n.Item(kind, "A") }
+
 // foldMessage folds the tenants of a request, and the keys that stand beside their kind.
 func (n *Names) foldMessage(message any) {
 	switch m := message.(type) {

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/feed"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -28,6 +29,7 @@ type follower struct {
 	kept     time.Time // when the client got its latest copy
 	muted    bool      // the client is behind, and will drop all copies
 	released bool
+	refill   refill
 }
 
 // follow returns the follower of a tenant, or nil if there are too many. It also reports whether a
@@ -122,6 +124,7 @@ func (f *follower) Change(c *feed.Change) {
 
 // Reset implements [feed.Follower].
 func (f *follower) Reset() {
+	f.refill.last = time.Time{}
 	if !f.muted {
 		f.muted = f.session.out.isFull()
 		f.drop(new(tenantryv1.SessionDrop))
@@ -132,11 +135,15 @@ func (f *follower) Reset() {
 func (f *follower) drop(m *tenantryv1.SessionDrop) {
 	m.Tenant = f.tenant
 	f.session.out.add(&tenantryv1.SessionEvent{What: &tenantryv1.SessionEvent_Drop{Drop: m}}, nil)
-	f.session.out.flush()
+	if m.Kind == decision.KindCreditBalance { // each debit goes to every process of an application
+		f.session.out.flushSoon()
+	} else {
+		f.session.out.flush()
+	}
 }
 
-// replacement returns the new state of an entry, unless the client may have a newer one. Only reads
-// extend the life of a follower: nobody may want the tenant any more.
+// replacement returns the new state of an entry, unless the client may have a newer one. It does
+// not extend the life of the follower: nobody may want the tenant any more.
 func (f *follower) replacement(c *feed.Change) *tenantryv1.SessionResult {
 	if c.Fresh == nil || f.kept.After(c.At) || f.session.misleads(c.Kind, c.Fresh.GetValue()) {
 		return nil
@@ -154,5 +161,5 @@ func (f *follower) replacement(c *feed.Change) *tenantryv1.SessionResult {
 	if c.Fresh.GetEffect() == tenantryv1.WatchResponse_Change_EFFECT_REMOVED {
 		item.Value, item.Error = nil, request.Absent(request.Key{Kind: c.Kind, Key: c.Key}, nil).ToBatch()
 	}
-	return &tenantryv1.SessionResult{Result: item, KeepMs: uint64(keep)}
+	return &tenantryv1.SessionResult{Result: item, KeepMs: uint64(keep), Digest: c.Digest}
 }

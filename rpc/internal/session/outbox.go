@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"sync"
+	"time"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
@@ -15,6 +16,9 @@ const (
 	eventBytes = 512
 	// responseBytes is the size at which a response takes no more events.
 	responseBytes = 256 << 10
+	// gatherTime is how long an event may wait for company. A response costs both sides far more than
+	// one more event in it.
+	gatherTime = 50 * time.Millisecond
 )
 
 // outbox has the events that a client has not read yet. It is safe for concurrent use.
@@ -26,6 +30,7 @@ type outbox struct {
 	queue  []*parcel
 	bytes  int // of the queue, and of the parcel on its way
 	closed bool
+	timer  *time.Timer // flushes the queue; nil: not set
 }
 
 // parcel is a response that collects events until it is sent.
@@ -71,10 +76,33 @@ func (o *outbox) add(e *tenantryv1.SessionEvent, sent func()) {
 // flush makes the sender take all that waits.
 func (o *outbox) flush() { notify(o.poke) }
 
+// flushSoon flushes within gatherTime. It does so at once before waiting events fill the outbox.
+func (o *outbox) flushSoon() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	switch {
+	case o.bytes >= responseBytes || o.exceeds(2*o.bytes):
+		o.flush()
+	case o.timer == nil:
+		o.timer = time.AfterFunc(gatherTime, o.flush)
+	}
+}
+
 func (o *outbox) isFull() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.bytes >= maxUnsent || o.bytes >= minUnsent && !o.all.allows(o.bytes)
+	return o.exceeds(o.bytes)
+}
+
+// hasRoomToSpare reports whether an event would leave half of the room free.
+func (o *outbox) hasRoomToSpare(size int) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return !o.exceeds(2 * (o.bytes + size))
+}
+
+func (o *outbox) exceeds(bytes int) bool {
+	return bytes >= maxUnsent || (bytes >= minUnsent && !o.all.allows(bytes))
 }
 
 // awaitRoom waits while the outbox is full. Only one goroutine may call it.
@@ -113,6 +141,10 @@ func (o *outbox) run(ctx context.Context, send func(*tenantryv1.SessionResponse)
 func (o *outbox) take() (p *parcel) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if o.timer != nil { // the sender goes on until the queue is empty
+		o.timer.Stop()
+		o.timer = nil
+	}
 	if len(o.queue) > 0 {
 		p, o.queue[0] = o.queue[0], nil
 		o.queue = o.queue[1:]

@@ -30,11 +30,12 @@ var errWaiting = &request.Error{
 type read struct {
 	*tenantryv1.SessionRead
 
-	key      request.Key // in the node's spelling
-	call     request.Call
-	follower *follower // nil: the client may not keep the value
-	start    time.Time // before the value was read
-	asOf     time.Time // the age of the value counts up to it
+	key        request.Key // in the node's spelling
+	call       request.Call
+	follower   *follower // nil: the client may not keep the value
+	start      time.Time // before the value was read
+	asOf       time.Time // the age of the value counts up to it
+	asksInputs bool
 }
 
 // read answers a read from memory, or starts a goroutine for it.
@@ -56,7 +57,8 @@ func (s *session) read(ctx context.Context, m *tenantryv1.SessionRead) {
 	if r.start = time.Now(); m.GetKeep() {
 		r.follower, isNew = s.follow(r.key.Tenant, r.start)
 	}
-	if !isNew && s.cfg.Dispatcher.HasTenant(r.key.Tenant) {
+	r.asksInputs = s.claimInputs(&r)
+	if !isNew && !r.asksInputs && s.cfg.Dispatcher.HasTenant(r.key.Tenant) {
 		var res dispatch.Result
 		if s.cfg.Dispatcher.ReadSmall(&r.key, &bounds, &res) {
 			r.asOf = r.start
@@ -79,9 +81,11 @@ func (s *session) readLater(ctx context.Context, r read, bounds dispatch.Bounds,
 			r.follower.feed.Await(ctx)
 			r.start = time.Now()
 		}
+		awaitInputs := r.askInputs()
 		ctx, room := limit.Fork(ctx)
 		res, err := s.readAnywhere(ctx, r.key, bounds)
 		r.asOf = time.Now()
+		awaitInputs(ctx)
 		s.answer(&r, &res, err, func() { room.Release(); s.waiters.leave(tenant) })
 		s.out.flush()
 	})
@@ -146,6 +150,7 @@ func (s *session) answer(r *read, res *dispatch.Result, err error, sent func()) 
 	}
 	r.call.End(code)
 	if mayKeep {
+		m.result.Digest = dispatch.Digest(r.key.Kind, r.key.Key, res.Value, res.Version)
 		s.cfg.Feeds.Lock()
 		defer s.cfg.Feeds.Unlock()
 		m.result.KeepMs = uint64(r.follower.keep(r, res).Milliseconds())

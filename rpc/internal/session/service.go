@@ -48,6 +48,7 @@ type Service struct {
 	reads                                 *request.Method
 	open                                  prometheus.Gauge
 	entryDrops, replacements, tenantDrops prometheus.Counter
+	inputs, renewals                      prometheus.Counter
 }
 
 // budget counts how much of a resource all sessions use.
@@ -69,6 +70,10 @@ func New(cfg Config) *Service {
 		Name: "tenantry_session_drops_total",
 		Help: "Drops for the near caches of client libraries, by type: entry, replacement, or tenant.",
 	}, []string{"type"})
+	offers := metrics.NewCounterVec(prometheus.CounterOpts{
+		Name: "tenantry_session_offers_total",
+		Help: "Messages that save client libraries reads, by type: inputs of a small tenant, or renewal.",
+	}, []string{"type"})
 	return &Service{
 		cfg:      cfg,
 		unsent:   budget{limit: maxAllUnsent, scale: cfg.Scale},
@@ -80,6 +85,7 @@ func New(cfg Config) *Service {
 		}),
 		entryDrops: drops.WithLabelValues("entry"), tenantDrops: drops.WithLabelValues("tenant"),
 		replacements: drops.WithLabelValues("replacement"),
+		inputs:       offers.WithLabelValues("inputs"), renewals: offers.WithLabelValues("renewal"),
 	}
 }
 
@@ -112,13 +118,15 @@ type session struct {
 	waiters waiters
 	running sync.WaitGroup
 	// definitions hold for all values and settings of the session.
-	definitions definition.Set
-	options     decision.Options
-	rules       atomic.Uint32 // of the client
+	definitions   definition.Set
+	options       decision.Options
+	rules         atomic.Uint32 // of the client
+	takesRenewals atomic.Bool
 
 	// The hub's lock guards the rest.
 	tenants map[string]*follower
 	swept   time.Time
+	ponged  time.Time // the client counts inputs and renewals from the ping before it
 }
 
 // run sends events until the session ends. The receiver cleans up, because a send may hang.
@@ -149,6 +157,7 @@ func (s *session) handle(ctx context.Context, req *tenantryv1.SessionRequest) er
 		return request.LimitExceeded("1000 reads or releases in a request; split it")
 	}
 	s.rules.Store(req.GetRules())
+	s.takesRenewals.Store(req.GetRenewals())
 	for _, tenant := range req.GetRelease() {
 		s.release(s.cfg.Requests.Names.Tenant(tenant))
 	}
@@ -186,6 +195,7 @@ func (s *session) pong(ping uint64) {
 	s.cfg.Feeds.Lock()
 	defer s.cfg.Feeds.Unlock()
 	s.releaseExpired()
+	s.ponged = time.Now()
 	m.LeaseMs = uint32(min(s.cfg.Feeds.Lease(), maxLease).Milliseconds())
 	s.out.add(&tenantryv1.SessionEvent{What: &tenantryv1.SessionEvent_Pong{Pong: m}}, nil)
 }

@@ -240,7 +240,7 @@ export type SessionResult = Message<"tenantry.v1.SessionResult"> & {
   key: string;
 
   /**
-   * Names the copy in renewals. It is 0 without keep_ms, and before release 0.4.0.
+   * Names the copy in renewals. Releases before 0.4.0 send 0.
    *
    * @generated from field: fixed64 digest = 6;
    */

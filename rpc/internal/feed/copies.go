@@ -1,0 +1,65 @@
+package feed
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
+)
+
+// Keeper is a [Follower] whose client takes copies without a read. They arrive in order with the
+// changes, so the feed covers them. Their times count from at. Keepers share the arguments.
+type Keeper interface {
+	Follower
+	// Inputs answers [Feed.AskInputs] of any keeper. A large tenant has none.
+	Inputs(copies []*tenantryv1.SessionCopy, at time.Time)
+	Renew(m *tenantryv1.SessionRenewal, at time.Time)
+}
+
+// AskInputs asks for all inputs of the tenant's decisions. It reports false if the node that the
+// feed follows cannot answer. A feed that moves loses the question.
+func (f *Feed) AskInputs(now time.Time) bool {
+	isOlder := f.definitions.Kinds() == definition.Untold
+	if f.link == nil || isOlder || !f.isLive(now) {
+		return false
+	}
+	f.link.command(&tenantryv1.FollowCommand{InputsOf: f.id})
+	return true
+}
+
+// receiveInputs handles inputs whose times count from at.
+func (f *Feed) receiveInputs(m *tenantryv1.SessionInputs, at, now time.Time) {
+	copies := slices.DeleteFunc(m.GetCopies(), func(c *tenantryv1.SessionCopy) bool {
+		return !f.isLive(now) || !f.carries(c.GetKind()) || f.isAmbiguous(c)
+	})
+	for to := range f.followers {
+		if keeper, ok := to.(Keeper); ok {
+			keeper.Inputs(copies, at)
+		}
+	}
+}
+
+// isAmbiguous reports whether a copy is a roster whose keys have other spellings. A client would
+// take those for absent.
+func (f *Feed) isAmbiguous(c *tenantryv1.SessionCopy) bool {
+	hasKeys := c.GetKey() == "" && len(c.GetValue()) > len("\n")
+	return hasKeys && f.hub.cfg.Requests.Names.FoldsKeys(c.GetKind())
+}
+
+// receiveRenewal handles a renewal whose times count from at.
+func (f *Feed) receiveRenewal(m *tenantryv1.SessionRenewal, at, now time.Time) error {
+	if len(m.AgesMs) != len(m.Digests) || len(m.KeepMs) != len(m.Digests) {
+		return errors.New("the lists of a renewal differ in length")
+	}
+	if !f.isLive(now) || len(m.Digests) == 0 {
+		return nil
+	}
+	for to := range f.followers {
+		if keeper, ok := to.(Keeper); ok {
+			keeper.Renew(m, at)
+		}
+	}
+	return nil
+}

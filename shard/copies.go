@@ -1,0 +1,66 @@
+package shard
+
+import (
+	"time"
+
+	"github.com/tenantry/tenantry/cache"
+)
+
+// CopyRequest asks a watch of [Node.WatchMany] for [cache.Tenant.Copies]. The answer comes when the
+// lists are loaded. Requests that wait for it share one answer.
+type CopyRequest struct {
+	Watch uint64
+	// Kinds may have names that the node does not know.
+	Kinds []string
+}
+
+// Copies are entries for near caches. The watch goes on with each later change of them.
+type Copies struct {
+	Entries []cache.Copy
+	// Renewed is set if the node has verified them again. Otherwise they answer a [CopyRequest].
+	Renewed bool
+}
+
+// request handles a request for copies.
+func (s *watchSet) request(r *CopyRequest) {
+	if w := s.watchers[r.Watch]; w != nil {
+		w.requested = r
+		s.poll(r.Watch, w)
+	}
+}
+
+// pollCopies sends the copies that a watch owes. Single entries wait for the next proof, because
+// clients can have an entry verified at any rate.
+func (s *watchSet) pollCopies(id uint64, w *watcher, afterProof bool) {
+	if !w.begun {
+		return
+	}
+	at := time.Now()
+	send := func(c *Copies) {
+		s.updates = append(s.updates,
+			WatchUpdate{Update: Update{At: at}, ID: id, Tenant: w.tenant.name, Copies: c})
+		s.flush() // it may be large
+	}
+	if w.renewals != nil {
+		renewed := w.renewals.TakeLists()
+		if afterProof {
+			renewed = append(renewed, w.renewals.TakeEntries()...)
+		}
+		if len(renewed) > 0 {
+			send(&Copies{Entries: renewed, Renewed: true})
+		}
+	}
+	if w.requested == nil {
+		return
+	}
+	var kinds []*cache.Kind
+	for _, name := range w.requested.Kinds {
+		if k, err := s.node.kinds.Load().find(name); err == nil {
+			kinds = append(kinds, k)
+		}
+	}
+	if all, isLoaded := w.tenant.cache.Copies(kinds); isLoaded {
+		w.requested = nil
+		send(&Copies{Entries: all})
+	}
+}
