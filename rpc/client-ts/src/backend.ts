@@ -18,6 +18,8 @@ export interface Backend {
   /** Returns the body for an on-demand kind. */
   pass(tenant: string, kind: OnDemandKind, path: string, options?: PassOptions): Promise<string>;
   decide(question: Question, options?: AgeOptions): Decision | Promise<Decision>;
+  /** Works like `decide`, but may reduce a fresh decision to a boolean. */
+  allows?(question: Question, options?: AgeOptions): boolean | Decision | Promise<Decision>;
   decideMany(question: Question, operations: string[], options?: AgeOptions): Promise<Decision[]>;
   watch(tenant: string, options: WatchOptions): AsyncIterable<WatchEvent>;
   stats(): Stats;

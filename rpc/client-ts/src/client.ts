@@ -71,7 +71,8 @@ export class Client {
     checkOptions(options, ALLOWED);
     const type = options?.skipCredits === true ? "permit" : "authorize";
     const q = question(type, tenant, operation, userId, options);
-    return isAllowed(await this.#backend.decide(q, options), options);
+    const answer = this.#backend.allows?.(q, options) ?? this.#backend.decide(q, options);
+    return typeof answer === "boolean" ? answer : isAllowed(await answer, options);
   }
 
   /**

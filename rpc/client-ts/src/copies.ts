@@ -242,20 +242,27 @@ export class TenantCopies implements Keeper, Resident {
 
 class NearInputs implements Inputs {
   readonly final = false;
-  readonly freshness: Freshness;
+  #freshness: Freshness | undefined;
 
   constructor(
     private readonly copies: TenantCopies,
     readonly terms: Terms,
     private readonly now: number,
-  ) {
-    this.freshness = { state: "fresh", source: "near", ageMs: 0, node: copies.session.node };
+  ) {}
+
+  /** A boolean needs none, so it begins with its first use. */
+  get freshness(): Freshness {
+    const { node } = this.copies.session;
+    this.#freshness ??= { state: "fresh", source: "near", ageMs: 0, node };
+    return this.#freshness;
   }
 
   get(kind: string, key: string): Input | undefined {
     const copy = this.copies.find(kind, key, this.now);
-    const ageMs = copy ? Math.ceil(this.now - copy.verified) : 0;
-    if (ageMs > this.freshness.ageMs) this.freshness.ageMs = ageMs;
+    const freshness = this.#freshness;
+    if (copy && freshness) {
+      freshness.ageMs = Math.max(freshness.ageMs, Math.ceil(this.now - copy.verified));
+    }
     return copy;
   }
 }

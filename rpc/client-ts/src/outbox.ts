@@ -97,7 +97,14 @@ export class Outbox {
         traceparent: read.call.traceparent,
       });
     }
-    return { $typeName: "tenantry.v1.SessionRequest", reads, release, ping, rules: RULES, renewals: false };
+    return {
+      $typeName: "tenantry.v1.SessionRequest",
+      reads,
+      release,
+      ping,
+      rules: RULES,
+      renewals: false,
+    };
   }
 
   /** Removes and returns the read of a result. */

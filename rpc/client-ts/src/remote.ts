@@ -12,7 +12,7 @@ import { decideFromReads, readInSession } from "./reads.js";
 import * as requests from "./requests.js";
 import { Router } from "./router.js";
 import { Routers } from "./routers.js";
-import { decide, decideAll, type Question } from "./rules.js";
+import { allows, decide, decideAll, type Inputs, type Question, type Terms } from "./rules.js";
 import type { Settings } from "./settings.js";
 import type {
   AgeOptions,
@@ -34,6 +34,17 @@ type Pending = Router | Promise<Router>;
 function isBounded(options: ReadOptions | undefined): boolean {
   if (isCurrent(options)) return true;
   return options?.maxAgeMs !== undefined || options?.minVersion !== undefined || !!options?.after;
+}
+
+/** Returns the copies that may answer a question now. */
+function nearInputs(router: Pending, q: Question, options?: AgeOptions): Inputs | undefined {
+  if (!(router instanceof Router) || isBounded(options)) return undefined;
+  return router.tenants.get(q.tenant)?.inputs();
+}
+
+/** Reports whether an answer of this process stands without a node. */
+function isFinal(allowed: boolean, terms: Terms): boolean {
+  return allowed || !terms.confirmNo;
 }
 
 function orThrow<T>(result: T | TenantryError): T {
@@ -74,16 +85,19 @@ export class Remote implements Backend {
   }
 
   decide(q: Question, options?: AgeOptions): Decision | Promise<Decision> {
-    options?.signal?.throwIfAborted();
-    // A copy proves that its names are valid, but these two may need no copy.
-    if (q.type === "permit") checkKey("operation", q.operation);
-    if (q.type === "afford") checkKey("userId", q.user);
-    const router = this.#routers.current();
-    const decision = router instanceof Router && this.#decideFromCopies(router, q, options);
-    if (decision) return this.#confirm(decision, q, options);
-    return this.#calls
-      .run(options, (call) => this.#decide(router, call, q, options))
-      .then((first) => this.#confirm(first, q, options));
+    const router = this.#admit(q, options);
+    return this.#decideInFull(router, nearInputs(router, q, options), q, options);
+  }
+
+  allows(q: Question, options?: AgeOptions): boolean | Decision | Promise<Decision> {
+    const router = this.#admit(q, options);
+    const inputs = nearInputs(router, q, options);
+    const allowed = inputs && allows(q, inputs);
+    if (inputs && allowed !== undefined && isFinal(allowed, inputs.terms)) {
+      this.#stats.localDecisions++;
+      return allowed;
+    }
+    return this.#decideInFull(router, inputs, q, options);
   }
 
   decideMany(q: Question, operations: string[], options?: AgeOptions): Promise<Decision[]> {
@@ -91,7 +105,7 @@ export class Remote implements Backend {
     checkKey("userId", q.user);
     return this.#calls.run(options, async (call) => {
       const router = await this.#routers.current();
-      const inputs = !isBounded(options) && router.tenants.get(q.tenant)?.inputs();
+      const inputs = nearInputs(router, q, options);
       const near = inputs && decideAll(q, operations, inputs);
       this.#stats[near ? "localDecisions" : "remoteDecisions"] += operations.length;
       if (near) return near;
@@ -155,11 +169,34 @@ export class Remote implements Backend {
     });
   }
 
-  #decideFromCopies(router: Router, q: Question, options?: AgeOptions, call?: Call) {
-    const inputs = !isBounded(options) && router.tenants.get(q.tenant)?.inputs();
-    const decision = inputs && decide(q, inputs);
+  /** Checks a question as far as copies need it, and returns the router for the caller's token. */
+  #admit(q: Question, options?: AgeOptions): Pending {
+    options?.signal?.throwIfAborted();
+    // A copy proves that its names are valid, but these two may need no copy.
+    if (q.type === "permit") checkKey("operation", q.operation);
+    if (q.type === "afford") checkKey("userId", q.user);
+    return this.#routers.current();
+  }
+
+  #decideInFull(router: Pending, inputs: Inputs | undefined, q: Question, options?: AgeOptions) {
+    const near =
+      router instanceof Router && inputs && this.#decideFromCopies(router, inputs, q, options);
+    if (near) return this.#confirm(near, q, options);
+    return this.#calls
+      .run(options, (call) => this.#decide(router, call, q, options))
+      .then((first) => this.#confirm(first, q, options));
+  }
+
+  #decideFromCopies(
+    router: Router,
+    inputs: Inputs,
+    q: Question,
+    options?: AgeOptions,
+    call?: Call,
+  ) {
+    const decision = decide(q, inputs);
     if (!decision) return undefined;
-    if (decision.allowed || !inputs.terms.confirmNo) {
+    if (isFinal(decision.allowed, inputs.terms)) {
       this.#stats.localDecisions++;
       return decision;
     }
@@ -170,7 +207,8 @@ export class Remote implements Backend {
 
   async #decide(pending: Pending, call: Call, q: Question, options?: AgeOptions) {
     const router = pending instanceof Router ? pending : await pending;
-    const near = router !== pending && this.#decideFromCopies(router, q, options, call);
+    const inputs = router !== pending && nearInputs(router, q, options);
+    const near = inputs && this.#decideFromCopies(router, inputs, q, options, call);
     if (near) return near;
     checkName("tenant", q.tenant);
     checkKey("operation", q.operation);
@@ -179,8 +217,8 @@ export class Remote implements Backend {
     const own = await this.#decideFromReads(router, call, q, [q.operation], options);
     if (own) {
       const decision = own.decisions[0] as Decision;
-      const isFinal = decision.allowed || !own.terms.confirmNo;
-      return isFinal ? decision : new Unconfirmed(decision, router, call.deadline);
+      if (isFinal(decision.allowed, own.terms)) return decision;
+      return new Unconfirmed(decision, router, call.deadline);
     }
     const minRules = () => router.shared.cluster.minRules;
     return askOne(options, (bounds) =>

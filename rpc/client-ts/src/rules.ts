@@ -49,7 +49,7 @@ export interface Inputs {
   readonly terms: Terms;
   /** Further reads would not help. A free operation then goes without the unknown balance. */
   readonly final: boolean;
-  /** Becomes the freshness of the decision. */
+  /** Becomes the freshness of the decision. The rules take it before they get an input. */
   readonly freshness: Freshness;
   /** Returns undefined if the entry is not known. */
   get(kind: string, key: string): Input | undefined;
@@ -80,12 +80,27 @@ export function decide(q: Question, inputs: Inputs): Decision | undefined {
     available: undefined,
     freshness: inputs.freshness,
   };
-  if (checksRoles(q) && !(checkUser(q, inputs, d.reasons) && checkPlan(q, inputs, d.reasons))) {
-    return undefined;
-  }
-  if (checksCost(q) && !checkCredits(q, inputs, d)) return undefined;
-  d.allowed = d.reasons.length === 0;
+  const allowed = allows(q, inputs, d);
+  if (allowed === undefined) return undefined;
+  d.allowed = allowed;
   return d;
+}
+
+/** The result of a check. It is undefined if a needed input is not known or not usable. */
+type Verdict = boolean | undefined;
+
+/**
+ * Applies the rules. With `d`, it also notes the reasons and the amounts there. A no skips no
+ * check, so a question needs the same inputs with and without `d`.
+ */
+export function allows(q: Question, inputs: Inputs, d?: Decision): Verdict {
+  const user = !checksRoles(q) || checkUser(q, inputs, d);
+  if (user === undefined) return undefined;
+  const plan = !checksRoles(q) || checkPlan(q, inputs, d);
+  if (plan === undefined) return undefined;
+  const credits = !checksCost(q) || checkCredits(q, inputs, d);
+  if (credits === undefined) return undefined;
+  return user && plan && credits;
 }
 
 /** Answers a question for each operation, or for none. The decisions share their freshness. */
@@ -153,33 +168,36 @@ function parseUser(json: string): User | undefined {
   return { status: user.status, roles, account: !account || isKey(account) ? account : undefined };
 }
 
-function checkUser(q: Question, inputs: Inputs, reasons: Reason[]): boolean {
+function checkUser(q: Question, inputs: Inputs, d?: Decision): Verdict {
   const user = parsed(inputs.get("user-status", q.user), parseUser);
-  if (user === undefined) return false;
+  if (user === undefined) return undefined;
   if (user === null) {
-    reasons.push({ code: "user_unknown", text: absent("user-status", q.user) });
-    return true;
+    d?.reasons.push({ code: "user_unknown", text: absent("user-status", q.user) });
+    return false;
   }
-  if (!inputs.terms.active.has(user.status)) {
+  const isActive = inputs.terms.active.has(user.status);
+  if (d && !isActive) {
     const text = `the user's status is ${JSON.stringify(user.status.slice(0, 80))}`;
-    reasons.push({ code: "user_inactive", text });
+    d.reasons.push({ code: "user_inactive", text });
   }
-  return checkRoles(q.operation, user.roles, inputs, reasons);
+  return checkRoles(q.operation, user.roles, inputs, d) && isActive;
 }
 
 /** If one role permits the operation, the others and their exceptions do not matter. */
-function checkRoles(operation: string, roles: string[], inputs: Inputs, reasons: Reason[]) {
-  const unknown: Reason[] = [];
+function checkRoles(operation: string, roles: string[], inputs: Inputs, d?: Decision): Verdict {
+  const unknown: Reason[] | undefined = d && [];
   let complete = true;
   for (const role of roles) {
     const permitted = permits(inputs.get("role", role), operation, inputs.terms.exceptions);
     if (permitted) return true;
     if (permitted === undefined) complete = false;
-    if (permitted === null) unknown.push({ code: "role_unknown", text: absent("role", role) });
+    if (permitted === null) unknown?.push({ code: "role_unknown", text: absent("role", role) });
   }
-  const text = `none of the user's roles permits ${JSON.stringify(operation)}`;
-  reasons.push({ code: "operation_not_permitted", text }, ...unknown);
-  return complete;
+  if (d && unknown) {
+    const text = `none of the user's roles permits ${JSON.stringify(operation)}`;
+    d.reasons.push({ code: "operation_not_permitted", text }, ...unknown);
+  }
+  return complete ? false : undefined;
 }
 
 /** Reports whether a role or a plan covers an operation. Null and undefined are as in `parsed`. */
@@ -211,36 +229,44 @@ function excepts(exception: string, operation: string): boolean {
   }
 }
 
-function checkPlan(q: Question, inputs: Inputs, reasons: Reason[]): boolean {
+function checkPlan(q: Question, inputs: Inputs, d?: Decision): Verdict {
   if (!inputs.terms.plan) return true;
   const covered = permits(inputs.get("plan", q.tenant), q.operation, true);
-  if (covered === null) reasons.push({ code: "not_in_plan", text: "the tenant has no plan" });
-  if (covered === false) {
-    const text = `the tenant's plan does not cover ${JSON.stringify(q.operation)}`;
-    reasons.push({ code: "not_in_plan", text });
+  if (covered === null) {
+    d?.reasons.push({ code: "not_in_plan", text: "the tenant has no plan" });
+    return false;
   }
-  return covered !== undefined;
+  if (d && covered === false) {
+    const text = `the tenant's plan does not cover ${JSON.stringify(q.operation)}`;
+    d.reasons.push({ code: "not_in_plan", text });
+  }
+  return covered;
 }
 
-function checkCredits(q: Question, inputs: Inputs, d: Decision): boolean {
+function checkCredits(q: Question, inputs: Inputs, d?: Decision): Verdict {
   const cost = totalCost(q, inputs);
-  if (cost === undefined) return false;
-  d.cost = cost?.text;
-  if (!cost) d.reasons.push(notConfigured(q));
-  if (q.type === "price" || (q.type === "afford" && !cost)) return true;
+  if (cost === undefined) return undefined;
+  const isPriced = cost !== null;
+  if (d) d.cost = cost?.text;
+  if (!isPriced) d?.reasons.push(notConfigured(q));
+  if (q.type === "price" || (q.type === "afford" && !isPriced)) return isPriced;
 
-  const wallet = walletOf(q, inputs);
+  const payer = payerOf(q, inputs);
+  const wallet =
+    typeof payer === "string" ? parsed(inputs.get("credit-balance", payer), parseWallet) : payer;
   const isFree = cost?.sign === 0;
-  if (wallet === undefined) return isFree && inputs.final;
-  if (typeof wallet === "string") {
-    if (!isFree) d.reasons.push({ code: "balance_unknown", text: wallet });
-    return true;
+  if (wallet === undefined) return isFree && inputs.final ? true : undefined;
+  if (wallet === null) {
+    if (!isFree) d?.reasons.push(noBalance(q, payer));
+    return isFree;
   }
-  d.available = wallet.text || undefined;
-  if (isFree || (wallet.unlimited && inputs.terms.unlimited)) return true;
-  if (!wallet.text) return false;
-  if (cost && !affords(wallet, cost)) d.reasons.push(tooFewCredits(cost.text, wallet.text));
-  return true;
+  if (d) d.available = wallet.text || undefined;
+  if (isFree || (wallet.unlimited && inputs.terms.unlimited)) return isPriced;
+  if (!wallet.text) return undefined;
+  if (!isPriced) return false;
+  if (affords(wallet, cost)) return true;
+  d?.reasons.push(tooFewCredits(cost.text, wallet.text));
+  return false;
 }
 
 /** Returns the cost of the whole quantity. Null and undefined are as in `parsed`. */
@@ -250,19 +276,19 @@ function totalCost(q: Question, inputs: Inputs): Amount | null | undefined {
   return cost && q.quantity ? times(cost, q.quantity) : cost;
 }
 
-/** Returns the balance of the payer, or a text that says why there is none. */
-function walletOf(q: Question, inputs: Inputs) {
-  let key = inputs.terms.payer === "tenant" ? q.tenant : q.user;
-  if (inputs.terms.payer === "account") {
-    const user = parsed(inputs.get("user-status", q.user), parseUser);
-    if (user === null || user?.account === "") {
-      return `the user ${JSON.stringify(q.user)} has no account`;
-    }
-    if (!user?.account) return undefined;
-    key = user.account;
-  }
-  const wallet = parsed(inputs.get("credit-balance", key), parseWallet);
-  return wallet === null ? absent("credit-balance", key) : wallet;
+/** Returns the key of the balance. Null and undefined are as in `parsed`. */
+function payerOf(q: Question, inputs: Inputs): string | null | undefined {
+  const { payer } = inputs.terms;
+  if (payer !== "account") return payer === "tenant" ? q.tenant : q.user;
+  const user = parsed(inputs.get("user-status", q.user), parseUser);
+  return user === null || user?.account === "" ? null : user?.account;
+}
+
+function noBalance(q: Question, payer: string | null | undefined): Reason {
+  const text = payer
+    ? absent("credit-balance", payer)
+    : `the user ${JSON.stringify(q.user)} has no account`;
+  return { code: "balance_unknown", text };
 }
 
 export function absent(kind: string, key: string): string {

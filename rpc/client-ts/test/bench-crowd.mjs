@@ -19,7 +19,10 @@ const covers = (permission, operation) =>
   permission === operation ||
   (permission.endsWith("*") && operation.startsWith(permission.slice(0, -1)));
 
-/** The yardstick is what an application would write by hand. */
+/**
+ * The yardstick is what an application would write by hand. It is synchronous, so only the library
+ * pays for a promise and an await in each decision.
+ */
 function mapAllows({ tenant, operation, user }) {
   const { users, roles, costs, balances } = tenants.get(tenant);
   const known = users.get(user);
@@ -40,7 +43,7 @@ async function ask(client, questions, count, callers = 1) {
   const caller = async () => {
     while (next < count) {
       const q = questions[next++];
-      const { allowed } = await client.authorize(q.tenant, q.operation, q.user);
+      const allowed = await client.allowed(q.tenant, q.operation, q.user);
       if (allowed !== q.allowed) assert.fail(JSON.stringify(q));
       if (next % 4096 === 0) await turn(); // for pongs
     }
@@ -61,9 +64,18 @@ const ways = {
     await ask(client, crowd.questions, count, 64);
     return client.stats().bytes;
   },
-  /** Prints the CPU time so far in microseconds, like the next. */
+  /** Prints the CPU time so far in microseconds, like the next two. */
   async library(count) {
     await ask(client, crowd.questions, count);
+    return cpu();
+  },
+  async authorize(count) {
+    for (let i = 0; i < count; i++) {
+      const q = crowd.questions[i];
+      const { allowed } = await client.authorize(q.tenant, q.operation, q.user);
+      if (allowed !== q.allowed) assert.fail(JSON.stringify(q));
+      if (i % 4096 === 0) await turn(); // for pongs
+    }
     return cpu();
   },
   map(count) {

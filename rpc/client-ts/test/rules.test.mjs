@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { affords, parseAmount, parseQuantity, times } from "../dist/amount.js";
 import { parseCost } from "../dist/documents.js";
-import { ActiveStatuses, decide } from "../dist/rules.js";
+import { ActiveStatuses, allows, decide } from "../dist/rules.js";
 import { inRepository } from "./servers.mjs";
 
 let seed = 1;
@@ -26,7 +26,10 @@ test("the decision cases of the node", () => {
         : { json: documents[`${kind}/${key}`] ?? undefined };
     const terms = { active: new ActiveStatuses(active), payer: "user", ...c.options };
     const quantity = c.quantity && parseQuantity(c.quantity);
-    const d = decide({ type, tenant, operation, user, quantity }, { terms, final: true, get });
+    const q = { type, tenant, operation, user, quantity };
+    const d = decide(q, { terms, final: true, get });
+    const allowed = allows(q, { terms, final: true, get });
+    assert.equal(allowed, want.error ? undefined : want.reasons.length === 0, c.name);
     assert.deepEqual(
       d && [d.allowed, d.reasons.map((reason) => reason.code), d.cost, d.available],
       want.error ? undefined : [want.reasons.length === 0, want.reasons, want.cost, want.available],
