@@ -27,6 +27,8 @@ const MIN_BYTES = 8192;
 const CANDIDATES = 128;
 /** A victim loses this share of the limit at most. A larger tenant keeps its hot copies. */
 const STEP = 1 / 64;
+/** Copies that no call has asked for may fill the cache up to this share. */
+const ROOM_SHARE = 3 / 4;
 const HISTORY_BYTES = 80;
 const HISTORY_SHARE = 1 / 16;
 /** The counts of calls halve after this many evictions for each copy, and after AGING_MS. */
@@ -84,10 +86,20 @@ export class Budget {
     }
   }
 
+  /** Reports whether there is room for copies that no call has asked for. */
+  hasRoom(): boolean {
+    return this.stats.bytes < this.limit * ROOM_SHARE;
+  }
+
+  /** Reports whether further bytes need no eviction. */
+  fits(bytes: number): boolean {
+    return this.stats.bytes + bytes + this.#history.size * HISTORY_BYTES <= this.limit;
+  }
+
   /** Evicts until the limit holds. It spares a resident if it can: a decision waits for it. */
   makeRoom(spared: Resident): void {
     const { stats } = this;
-    while (stats.bytes + this.#history.size * HISTORY_BYTES > this.limit) {
+    while (!this.fits(0)) {
       this.#victim(spared).evict(this.limit * STEP);
       if (stats.evictions - this.#agedEvictions > AGING_EVICTIONS * stats.copies)
         this.#halveCalls();

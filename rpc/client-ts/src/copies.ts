@@ -1,7 +1,9 @@
 import { performance } from "node:perf_hooks";
 import type { Budget, Resident } from "./budget.js";
+import { Copy, HIT, HIT_SINCE_EVICTION, HIT_SINCE_RENEWAL } from "./copy.js";
 import type { Entry, Input } from "./entry.js";
-import type { Keeper, Offer } from "./keeper.js";
+import type { Keeper, Offer, Renewal } from "./keeper.js";
+import { isKey } from "./names.js";
 import type { Read } from "./outbox.js";
 import type { Inputs, Terms } from "./rules.js";
 import type { Session } from "./session.js";
@@ -10,51 +12,18 @@ import { stringBytes } from "./values.js";
 
 // Estimates of the heap. A test compares them with V8's figures.
 const TENANT_BYTES = 1600;
-const COPY_BYTES = 72;
+const COPY_BYTES = 104;
 const KEY_BYTES = 48;
 const ALIASES_BYTES = 320;
 
 /** A tenant without copies stays this long after its last read, so that its feed stays too. */
 const LINGER_MS = 60_000;
+/** An expired copy stays this long, because its renewal may be late. */
+const GRACE_MS = 10_000;
+/** The key of a kind's roster. No entry has it. */
+const ROSTER = "";
 const MAX_SPELLINGS = 4;
 const USUAL_KINDS = 6;
-
-/** It has few members, because a process may have millions. */
-class Copy implements Input {
-  readonly parsed: unknown;
-  readonly expires: number;
-  readonly verified: number;
-  /** A hit sets it. */
-  used = false;
-  readonly json: string | undefined;
-  /** The version, the token's bytes, and the node if the read took a hop, in one flat string. */
-  readonly stamp: string;
-
-  constructor({ json, parsed }: Input, { entry, since, keepMs }: Offer, sessionNode: string) {
-    const { ageMs, version = "", token = "", node } = entry.freshness;
-    this.json = json;
-    this.parsed = parsed;
-    this.expires = Math.floor(since + keepMs);
-    this.verified = Math.floor(since - ageMs);
-    const hop = node === sessionNode ? "" : node;
-    this.stamp = [version, hop, Buffer.from(token, "base64url").toString("latin1")].join("\n");
-  }
-
-  toEntry(now: number, sessionNode: string): Entry {
-    const { stamp } = this;
-    const first = stamp.indexOf("\n");
-    const second = stamp.indexOf("\n", first + 1);
-    const freshness: Freshness = {
-      state: "fresh",
-      source: "near",
-      ageMs: Math.ceil(now - this.verified),
-      node: stamp.slice(first + 1, second) || sessionNode,
-      version: stamp.slice(0, first) || undefined,
-      token: Buffer.from(stamp.slice(second + 1), "latin1").toString("base64url"),
-    };
-    return { json: this.json, freshness };
-  }
-}
 
 /** Returns the memory of a copy without its value. */
 function bytesOf(copy: Copy, keys: string[]): number {
@@ -63,11 +32,36 @@ function bytesOf(copy: Copy, keys: string[]): number {
   return bytes;
 }
 
+/** Returns the kind of a copy's value. A roster is plain text, and no document of its kind. */
+function valueKind(kind: string, key: string): string {
+  return key === ROSTER ? "" : kind;
+}
+
+function lists(roster: Copy, key: string): boolean {
+  return roster.json?.includes(`\n${key}\n`) === true;
+}
+
+/** Returns the index of a digest in an ascending list, or -1. */
+function search(digests: readonly bigint[], digest: bigint): number {
+  let low = 0;
+  let high = digests.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((digests[middle] as bigint) < digest) low = middle + 1;
+    else high = middle;
+  }
+  return digests[low] === digest ? low : -1;
+}
+
+/** An input with the time at which the origin last confirmed it. */
+type DatedInput = Input & { readonly verified: number };
+
 type Place = [kind: string, key: string, copy: Copy];
 
 /** The copies of one tenant, in one spelling, from one session. */
 export class TenantCopies implements Keeper, Resident {
   calls = 0;
+  #lastCall = Math.floor(performance.now());
   /** The copies by key, in the order of the budget's kinds. A map of kinds costs more cache lines. */
   readonly #copies = new Array<Map<string, Copy> | undefined>(USUAL_KINDS);
   /** All keys of the copies that have several. The first has the node's spelling. */
@@ -78,6 +72,8 @@ export class TenantCopies implements Keeper, Resident {
   /** Where the last eviction has stopped. */
   #hand: Iterator<Place> | undefined;
   #expires = Math.floor(performance.now() + LINGER_MS);
+  /** The longest time from verification to end that a copy has had. */
+  #longestLife = 0;
   place = 0;
   closed = false;
   spelling = "";
@@ -91,40 +87,70 @@ export class TenantCopies implements Keeper, Resident {
     private readonly onClose: () => void,
   ) {}
 
+  get hasRoom(): boolean {
+    return this.budget.hasRoom();
+  }
+
   /** Is {@link read} for a new call. */
   answer(kind: string, key: string): Entry | undefined {
-    this.calls++;
-    return this.read(kind, key);
+    const now = performance.now();
+    this.#countCall(now);
+    return this.read(kind, key, now);
   }
 
   /** Returns an entry if its copy counts now. */
-  read(kind: string, key: string): Entry | undefined {
-    const now = performance.now();
+  read(kind: string, key: string, now = performance.now()): Entry | undefined {
     const { lease, node } = this.session;
-    return lease.holds(now) ? this.find(kind, key, now)?.toEntry(now, node) : undefined;
+    if (key === ROSTER || !lease.holds(now)) return undefined;
+    return this.#hit(kind, key, now)?.toEntry(now, node);
   }
 
   /** Returns the copies that count now, for one decision. */
   inputs(): Inputs | undefined {
-    this.calls++;
     const now = performance.now();
+    this.#countCall(now);
     const { terms } = this.session;
     return terms && this.session.lease.holds(now) ? new NearInputs(this, terms, now) : undefined;
   }
 
-  /** Returns a copy that has not expired. The caller checks the lease. */
-  find(kind: string, key: string, now: number): Copy | undefined {
-    const copy = this.#ofKind(kind)?.get(key);
-    if (!copy || now >= copy.expires) return undefined;
-    copy.used ||= true; // most hits write nothing
+  /** Returns a copy for a decision, or an absence from a roster. The caller checks the lease. */
+  input(kind: string, key: string, now: number): DatedInput | undefined {
+    if (key === ROSTER) return undefined;
+    const copy = this.#hit(kind, key, now);
+    if (!copy) return this.#absence(kind, key, now);
+    copy.parsed ??= this.budget.values.parse(kind, copy.json);
     return copy;
   }
 
   put(kind: string, key: string, asked: string, offer: Offer): void {
+    const { json, freshness } = offer.entry;
+    const isFreshAbsence = json === undefined && freshness.state === "fresh";
+    if (!isFreshAbsence) this.#refuteRoster(kind, key);
     const known = this.#take(kind, key) ?? [];
     this.#take(kind, asked);
     this.#expires = Math.floor(offer.since + LINGER_MS);
+    // A read with a bound is a call too, but it has asked for no copy.
+    this.#lastCall = Math.max(this.#lastCall, Math.floor(offer.since));
     this.#keep(kind, [...new Set([key, asked, ...known])].slice(0, MAX_SPELLINGS), offer);
+  }
+
+  add(kind: string, key: string, offer: Offer, now: number): void {
+    if (!this.hasRoom || this.#valid(kind, key, now)) return;
+    const keys = this.#take(kind, key) ?? [key];
+    this.#keep(kind, keys, offer, false);
+  }
+
+  renew({ digests, agesMs, keepMs }: Renewal, since: number, now: number): void {
+    const isWhole = agesMs.length === digests.length && keepMs.length === digests.length;
+    if (!isWhole || this.#isIdle(now)) return;
+    const { hasRoom } = this;
+    for (const copies of this.#copies) {
+      for (const copy of copies?.values() ?? []) {
+        const isWanted = hasRoom || (copy.marks & HIT_SINCE_RENEWAL) !== 0;
+        const i = isWanted && copy.digest !== 0n ? search(digests, copy.digest) : -1;
+        if (i >= 0) this.#prolong(copy, since, agesMs[i] as number, keepMs[i] as number);
+      }
+    }
   }
 
   drop(kind: string, key: string, replacement?: Offer): void {
@@ -133,6 +159,7 @@ export class TenantCopies implements Keeper, Resident {
       this.#clear();
       return;
     }
+    this.#refuteRoster(kind, key);
     const keys = this.#take(kind, key);
     if (!keys) return;
     this.budget.stats.drops++;
@@ -151,8 +178,8 @@ export class TenantCopies implements Keeper, Resident {
         continue;
       }
       const [kind, key, copy] = next.value;
-      if (copy.used) {
-        copy.used = false;
+      if (copy.marks & HIT_SINCE_EVICTION) {
+        copy.marks &= ~HIT_SINCE_EVICTION;
         continue;
       }
       const before = stats.bytes;
@@ -165,8 +192,11 @@ export class TenantCopies implements Keeper, Resident {
   sweep(now: number): number {
     const size = this.#size;
     this.#hand = undefined; // it holds on to the old tables of a map
-    for (const [kind, key, copy] of this.#all()) if (copy.expires <= now) this.#take(kind, key);
-    if (this.#size === 0 && this.#expires <= now) this.close();
+    for (const [kind, key, copy] of this.#all()) {
+      if (copy.expires + GRACE_MS <= now) this.#take(kind, key);
+    }
+    const hasLingered = this.#size === 0 && this.#expires <= now;
+    if (hasLingered || this.#isIdle(now)) this.close();
     return size;
   }
 
@@ -178,6 +208,51 @@ export class TenantCopies implements Keeper, Resident {
     this.budget.remove(this);
     this.session.release(this);
     this.onClose();
+  }
+
+  #countCall(now: number): void {
+    this.calls++;
+    this.#lastCall = Math.floor(now);
+  }
+
+  /** Renewals would keep the copies of an unused tenant for ever, and the tenant on its nodes. */
+  #isIdle(now: number): boolean {
+    return this.#longestLife > 0 && now - this.#lastCall >= this.#longestLife;
+  }
+
+  #valid(kind: string, key: string, now: number): Copy | undefined {
+    const copy = this.#ofKind(kind)?.get(key);
+    return copy && now < copy.expires ? copy : undefined;
+  }
+
+  #hit(kind: string, key: string, now: number): Copy | undefined {
+    const copy = this.#valid(kind, key, now);
+    if (copy && copy.marks !== HIT) copy.marks = HIT; // most hits write nothing
+    return copy;
+  }
+
+  /** Unlike a copy, a roster does not prove that a key is valid. An invalid one must miss. */
+  #absence(kind: string, key: string, now: number): DatedInput | undefined {
+    const roster = this.#valid(kind, ROSTER, now);
+    if (!roster || lists(roster, key) || !isKey(key)) return undefined;
+    roster.marks = HIT;
+    return { json: undefined, parsed: null, verified: roster.verified };
+  }
+
+  /** Deletes the roster unless it lists a key that may have an item now. */
+  #refuteRoster(kind: string, key: string): void {
+    const roster = this.#ofKind(kind)?.get(ROSTER);
+    if (roster && !lists(roster, key)) this.#take(kind, ROSTER);
+  }
+
+  /** Gives a copy a new age and end, if that end is later. */
+  #prolong(copy: Copy, since: number, ageMs: number, keepMs: number): void {
+    const expires = Math.floor(since + keepMs);
+    if (expires <= copy.expires) return;
+    copy.expires = expires;
+    copy.verified = Math.floor(since - ageMs);
+    copy.marks &= ~HIT_SINCE_RENEWAL;
+    this.#longestLife = Math.max(this.#longestLife, ageMs + keepMs);
   }
 
   #ofKind(kind: string): Map<string, Copy> | undefined {
@@ -192,29 +267,34 @@ export class TenantCopies implements Keeper, Resident {
   }
 
   /** The first key has the node's spelling. The others come from callers. */
-  #keep(kind: string, keys: string[], offer: Offer): void {
+  #keep(kind: string, keys: string[], offer: Offer, mayEvict = true): void {
     const { json, freshness } = offer.entry;
     if (this.closed || offer.keepMs === 0 || freshness.state !== "fresh") return;
     const { limit, kinds, stats, values, shortage } = this.budget;
-    const valueBytes = values.bytesOf(kind, json);
+    const key = keys[0] as string;
+    const copy = new Copy(offer, this.session.node);
+    const ownBytes = bytesOf(copy, keys);
+    const valueBytes = values.bytesOf(valueKind(kind, key), json);
     if (2 * valueBytes > limit) {
-      shortage.evicted(this.name, kind, keys[0] ?? "", 2 * valueBytes);
+      if (mayEvict) shortage.evicted(this.name, kind, key, 2 * valueBytes);
       return; // it would push out most others
     }
+    if (!mayEvict && !this.budget.fits(ownBytes + valueBytes)) return;
     let copies = this.#ofKind(kind);
     if (!copies) {
       copies = new Map();
       if (!kinds.includes(kind)) kinds.push(kind);
       this.#copies[kinds.indexOf(kind)] = copies;
     }
-    const copy = new Copy(values.hold(kind, json), offer, this.session.node);
-    for (const key of keys) copies.set(key, copy);
+    copy.json = values.hold(valueKind(kind, key), json);
+    this.#prolong(copy, offer.since, freshness.ageMs, offer.keepMs);
+    for (const spelling of keys) copies.set(spelling, copy);
     if (keys.length > 1) this.#aliases = (this.#aliases ?? new Map()).set(copy, keys);
     this.#size++;
     stats.copies++;
-    stats.bytes += bytesOf(copy, keys);
-    this.bytes += bytesOf(copy, keys) + valueBytes;
-    shortage.kept(this.name, kind, keys[0] ?? "");
+    stats.bytes += ownBytes;
+    this.bytes += ownBytes + valueBytes;
+    shortage.kept(this.name, kind, key);
     this.budget.makeRoom(this);
   }
 
@@ -227,11 +307,11 @@ export class TenantCopies implements Keeper, Resident {
     for (const spelling of keys) copies.delete(spelling);
     this.#aliases?.delete(copy);
     const { stats, values } = this.budget;
-    values.release(kind, copy.json);
+    values.release(valueKind(kind, key), copy.json);
     this.#size--;
     stats.copies--;
     stats.bytes -= bytesOf(copy, keys);
-    this.bytes -= bytesOf(copy, keys) + values.bytesOf(kind, copy.json);
+    this.bytes -= bytesOf(copy, keys) + values.bytesOf(valueKind(kind, key), copy.json);
     return keys;
   }
 
@@ -258,7 +338,7 @@ class NearInputs implements Inputs {
   }
 
   get(kind: string, key: string): Input | undefined {
-    const copy = this.copies.find(kind, key, this.now);
+    const copy = this.copies.input(kind, key, this.now);
     const freshness = this.#freshness;
     if (copy && freshness) {
       freshness.ageMs = Math.max(freshness.ageMs, Math.ceil(this.now - copy.verified));

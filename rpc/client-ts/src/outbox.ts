@@ -30,6 +30,7 @@ export class Read {
     readonly tenant: string,
     readonly item: BatchGetItem,
     readonly copies: Keeper | undefined,
+    readonly forDecision: boolean,
   ) {}
 }
 
@@ -87,13 +88,14 @@ export class Outbox {
       }
       read.sent = now;
       this.#open.set(++this.#lastId, read);
+      const keep = read.copies?.closed === false;
       reads.push({
         $typeName: "tenantry.v1.SessionRead",
         id: BigInt(this.#lastId),
         tenant: read.tenant,
         item: read.item,
-        keep: read.copies?.closed === false,
-        allInputs: false,
+        keep,
+        allInputs: keep && read.forDecision && read.copies.hasRoom,
         traceparent: read.call.traceparent,
       });
     }
@@ -103,8 +105,13 @@ export class Outbox {
       release,
       ping,
       rules: RULES,
-      renewals: false,
+      renewals: true,
     };
+  }
+
+  /** Returns a read that waits for its result. */
+  peek(id: number): Read | undefined {
+    return this.#open.get(id);
   }
 
   /** Removes and returns the read of a result. */

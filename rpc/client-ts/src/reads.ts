@@ -1,5 +1,6 @@
 // Reads through sessions, and decisions from such reads.
 
+import { performance } from "node:perf_hooks";
 import type { Call } from "./calls.js";
 import type { TenantCopies } from "./copies.js";
 import type { Entry } from "./entry.js";
@@ -22,8 +23,11 @@ import { toItem } from "./wire.js";
 const MAX_ATTEMPTS = 3;
 const WAIT_STEPS = 8;
 
-/** "bounded" keeps its result like "near", but takes no copy and no result of another read. */
-export type Mode = "plain" | "near" | "bounded";
+/**
+ * "input" is "near" for a decision, so it may bring all inputs of the tenant. "bounded" keeps its
+ * result like "near", but takes no copy and no result of another read.
+ */
+export type Mode = "plain" | "near" | "input" | "bounded";
 
 /** Reads an entry. It returns undefined if no session answers, or not the `only` one. */
 export async function readInSession(
@@ -40,7 +44,7 @@ export async function readInSession(
     if (!session || (only && session !== only)) break;
     call.waitsFor = session.endpoint.url;
     const copies = mode === "plain" ? undefined : router.copiesAt(session, tenant);
-    const read = new Read(call, tenant, item, copies);
+    const read = new Read(call, tenant, item, copies, mode === "input");
     const outcome = await (copies && mode !== "bounded"
       ? share(router, copies, read)
       : send(router, session, read));
@@ -94,15 +98,16 @@ export async function decideFromReads(
   router.copiesAt(session, q.tenant); // a tenant that moves needs all its inputs again
   const freshness: Freshness = { state: "fresh", source: "memory", ageMs: 0, node: session.node };
   const fetched = new Map<string, Entry>();
-  const copyOf = (kind: string, key: string) => {
+  const copyOf = (kind: string, key: string, now: number) => {
     const copies = router.tenants.get(q.tenant);
-    return copies?.session === session ? copies.read(kind, key) : undefined;
+    if (copies?.session !== session || !session.lease.holds(now)) return undefined;
+    return copies.input(kind, key, now);
   };
 
   const load = async ([kind, key]: Name) => {
-    const copy = copyOf(kind, key);
+    const copy = copyOf(kind, key, performance.now());
     if (copy) return copy;
-    const entry = await readInSession(router, call, q.tenant, toItem(kind, key), "near", session);
+    const entry = await readInSession(router, call, q.tenant, toItem(kind, key), "input", session);
     if (entry instanceof TenantryError || entry?.freshness.state !== "fresh") return undefined;
     if (entry.freshness.source === "origin") freshness.source = "origin";
     fetched.set(`${kind}/${key}`, entry);
@@ -118,9 +123,12 @@ export async function decideFromReads(
 
   // A copy may have ended during the wait.
   const get = (kind: string, key: string) => {
-    const entry = copyOf(kind, key) ?? fetched.get(`${kind}/${key}`);
-    freshness.ageMs = Math.max(freshness.ageMs, entry?.freshness.ageMs ?? 0);
-    return entry;
+    const now = performance.now();
+    const copy = copyOf(kind, key, now);
+    const entry = fetched.get(`${kind}/${key}`);
+    const ageMs = copy ? Math.ceil(now - copy.verified) : entry?.freshness.ageMs;
+    freshness.ageMs = Math.max(freshness.ageMs, ageMs ?? 0);
+    return copy ?? entry;
   };
   const latest = session.terms;
   if (!latest) return undefined;

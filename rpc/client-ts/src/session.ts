@@ -4,7 +4,9 @@ import { type Connection, type Endpoint, headersOf } from "./endpoint.js";
 import { TenantryError } from "./errors.js";
 import {
   type SessionDrop,
+  type SessionInputs,
   type SessionPong,
+  type SessionRenewal,
   type SessionRequest,
   type SessionResult,
   SessionService,
@@ -13,7 +15,7 @@ import type { Keeper } from "./keeper.js";
 import { Lease } from "./lease.js";
 import { Outbox, type Read } from "./outbox.js";
 import type { Terms } from "./rules.js";
-import { toEntry, toTerms } from "./wire.js";
+import { toEntry, toOffer, toTerms } from "./wire.js";
 
 /** Silence counts in ticks and not in time, so that a blocked event loop blames no node. */
 export const TICK_MS = 250;
@@ -158,6 +160,8 @@ export class Session {
         if (what.case === "result") this.#result(what.value);
         else if (what.case === "drop") this.#drop(what.value);
         else if (what.case === "pong") this.#pong(what.value);
+        else if (what.case === "inputs") this.#inputs(what.value);
+        else if (what.case === "renewal") this.#renewal(what.value);
       }
       if (this.#outbox.hasWork) this.#flush();
     }
@@ -173,22 +177,49 @@ export class Session {
     if (entry instanceof TenantryError) return;
     if (m.tenant) this.listener.spelled(read.tenant, m.tenant);
 
-    const { copies, item } = read;
-    const tenant = m.tenant || read.tenant;
-    if (!copies || copies.closed || this.#outbox.isReleased(tenant, id)) return;
+    const { kind, key } = read.item;
+    const copies = this.#register(id, m.tenant || read.tenant, read.copies);
+    const offer = { entry, since: read.sent, keepMs: Number(m.keepMs), digest: m.digest };
+    copies?.put(kind, m.key || key, key, offer);
+  }
+
+  /** Lets the copies of a read get the tenant's events. It returns them if they may keep answers. */
+  #register(id: number, tenant: string, copies: Keeper | undefined): Keeper | undefined {
+    if (!copies || copies.closed || this.#outbox.isReleased(tenant, id)) return undefined;
     if (!copies.spelling) {
       copies.spelling = tenant;
       this.#tenants.set(tenant, [copies].concat(this.#tenants.get(tenant) ?? []));
     }
-    const offer = { entry, since: read.sent, keepMs: Number(m.keepMs) };
-    copies.put(item.kind, m.key || item.key, item.key, offer);
+    return copies;
+  }
+
+  #inputs(m: SessionInputs): void {
+    const id = Number(m.readId);
+    this.#register(id, m.tenant, this.#outbox.peek(id)?.copies);
+    const now = performance.now();
+    for (const copies of this.#tenants.get(m.tenant) ?? []) {
+      for (const copy of m.copies) {
+        copies.add(copy.kind, copy.key, toOffer(copy, this.node, this.lease.renewed), now);
+      }
+    }
+  }
+
+  #renewal(m: SessionRenewal): void {
+    const now = performance.now();
+    for (const copies of this.#tenants.get(m.tenant) ?? [])
+      copies.renew(m, this.lease.renewed, now);
   }
 
   #drop({ tenant, kind, key, replacement }: SessionDrop): void {
     const entry = replacement && toEntry(replacement.result, this.node);
     const offer =
       entry && !(entry instanceof TenantryError)
-        ? { entry, since: this.lease.renewed, keepMs: Number(replacement.keepMs) }
+        ? {
+            entry,
+            since: this.lease.renewed,
+            keepMs: Number(replacement.keepMs),
+            digest: replacement.digest,
+          }
         : undefined;
     for (const copies of this.#tenants.get(tenant) ?? []) copies.drop(kind, key, offer);
   }

@@ -15,6 +15,7 @@ export function stringBytes(text: string): number {
 
 interface Shared extends Input {
   readonly json: string;
+  readonly bytes: number;
   holders: number;
 }
 
@@ -30,18 +31,27 @@ export class Values {
 
   constructor(private readonly stats: Stats) {}
 
-  /** Returns the value for a new copy. */
-  hold(kind: string, json: string | undefined): Input {
-    if (json === undefined) return { json, parsed: null };
+  /** Returns the text for a new copy. */
+  hold(kind: string, json: string | undefined): string | undefined {
+    if (json === undefined) return undefined;
     const all = this.#shared.get(kind);
     let value = all?.get(json);
     if (!value) {
-      value = { json, parsed: parseInput(kind, json), holders: 0 };
+      value = { json, parsed: undefined, bytes: this.bytesOf(kind, json), holders: 0 };
       all?.set(json, value);
-      this.stats.bytes += this.bytesOf(kind, json);
+      this.stats.bytes += value.bytes;
     }
     value.holders++;
-    return value;
+    return value.json;
+  }
+
+  /** Parses a value for its first decision. Many copies end without one. */
+  parse(kind: string, json: string | undefined): unknown {
+    if (json === undefined) return null;
+    const value = this.#shared.get(kind)?.get(json);
+    if (!value) return parseInput(kind, json);
+    value.parsed ??= parseInput(kind, json);
+    return value.parsed;
   }
 
   /** Notes the end of a copy. */
@@ -57,6 +67,8 @@ export class Values {
   /** Returns the memory of a value that only one copy holds. */
   bytesOf(kind: string, json: string | undefined): number {
     if (json === undefined) return 0;
+    const known = this.#shared.get(kind)?.get(json);
+    if (known) return known.bytes;
     const text = stringBytes(json);
     if (kind === "credit-balance") return text + WALLET_BYTES;
     if (!this.#shared.has(kind)) return text;

@@ -10,7 +10,8 @@ import {
   Freshness_State,
   type Freshness as FreshnessMessage,
 } from "./gen/tenantry/v1/freshness_pb.js";
-import type { SessionPong } from "./gen/tenantry/v1/session_pb.js";
+import type { SessionCopy, SessionPong } from "./gen/tenantry/v1/session_pb.js";
+import type { Offer } from "./keeper.js";
 import { checkKey, checkName, idText } from "./names.js";
 import { ActiveStatuses, SESSION_RULES, type Terms } from "./rules.js";
 import { checkNumber } from "./settings.js";
@@ -59,6 +60,18 @@ export function toEntry(m: BatchGetResult | undefined, node: string): Entry | Te
   }
   const { code = "", message = `${node} sent no result`, reason, retryDelay } = m?.error ?? {};
   return new TenantryError(errorCode(code), message, { reason, retryAfterMs: toMs(retryDelay) });
+}
+
+export function toOffer(m: SessionCopy, node: string, since: number): Offer {
+  const freshness: Freshness = {
+    state: "fresh",
+    source: "memory",
+    ageMs: m.ageMs,
+    node,
+    version: m.version?.toString(),
+    token: toText(m.token, "base64url"),
+  };
+  return { entry: { json: toText(m.value), freshness }, since, keepMs: m.keepMs, digest: m.digest };
 }
 
 export function maxAge(options: AgeOptions | undefined): Duration | undefined {

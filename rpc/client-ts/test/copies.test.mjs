@@ -73,9 +73,9 @@ function zipf(tenants) {
   return () => all[random(all.length)];
 }
 
-test("53,000 inputs take at most 16 MiB", () => {
+test("53,000 inputs take at most 20 MiB", () => {
   const size = 10 * fullSize(100);
-  assert.ok(size <= 16 << 20, `${size} bytes`);
+  assert.ok(size <= 20 << 20, `${size} bytes`);
 });
 
 // With half of 200 tenants, the best choice answers 88.2 %.
@@ -123,7 +123,7 @@ test("no copy outlives its drop, and all bytes come back", () => {
       if (choice === 0) tenants.get(tenant)?.drop("", "");
       else if (choice === 1) tenants.get(tenant)?.drop("credit-config", key);
       else if (choice === 2) tenants.get(tenant)?.drop("credit-config", key, next);
-      else if (choice === 3) budget.sweep(3_600_000);
+      else if (choice === 3) budget.sweep(3_610_000);
       else open(tenant).put("credit-config", key, asked, next);
       assert.ok(stats.bytes <= limit);
       for (const [name, copies] of tenants) {
@@ -133,7 +133,116 @@ test("no copy outlives its drop, and all bytes come back", () => {
         }
       }
     }
-    budget.sweep(7_200_000);
+    budget.sweep(7_210_000);
     assert.deepEqual([stats.bytes, stats.copies, tenants.size], [0, 0, 0]);
   }
+});
+
+/** Stops the clock. The test sets `now`. */
+function stopClock(t) {
+  const clock = { now: 0 };
+  performance.now = () => clock.now;
+  t.after(() => delete performance.now);
+  return clock;
+}
+
+const renewal = (digests, keepMs) => ({
+  digests,
+  agesMs: digests.map(() => 0),
+  keepMs: digests.map(() => keepMs),
+});
+
+test("a renewal revives a copy for 10 s, and shortens none", (t) => {
+  const clock = stopClock(t);
+  for (const late of [9999, 10_000]) {
+    const copies = nearCache(1 << 20).open("t");
+    copies.put("user", "k", "k", { ...offer(1, 1000), digest: 7n });
+    clock.now = 1000 + late;
+    assert.equal(copies.answer("user", "k"), undefined);
+    copies.sweep(clock.now);
+    for (const ms of [1000, 1]) copies.renew(renewal([7n], ms), clock.now, clock.now);
+    clock.now += 999;
+    assert.equal(copies.answer("user", "k")?.freshness.ageMs, late < 10_000 ? 999 : undefined);
+  }
+});
+
+test("an idle tenant takes no renewal, and the sweep closes it", (t) => {
+  stopClock(t);
+  const copies = nearCache(1 << 20).open("t");
+  copies.put("user", "k", "k", { ...offer(1, 1000), digest: 7n });
+  copies.sweep(999);
+  for (const now of [999, 1000]) copies.renew(renewal([7n], 1000), now, now);
+  assert.ok(copies.read("user", "k", 1998));
+  assert.equal(copies.read("user", "k", 1999), undefined);
+  copies.sweep(1000);
+  assert.ok(copies.closed);
+});
+
+test("without room, only a copy with a hit since its last renewal is renewed", (t) => {
+  stopClock(t);
+  const copies = nearCache(10_000).open("t");
+  for (const [i, key] of ["never", "once", "twice"].entries()) {
+    copies.put("user", key, key, { ...offer("x".repeat(2000), 1000), digest: BigInt(i + 1) });
+  }
+  for (const key of ["once", "twice"]) copies.answer("user", key);
+  copies.renew(renewal([1n, 2n, 3n], 1000), 100, 100);
+  copies.answer("user", "twice");
+  copies.renew(renewal([1n, 2n, 3n], 1000), 200, 200);
+  const age = (key) => copies.read("user", key, 200).freshness.ageMs;
+  assert.deepEqual(["never", "once", "twice"].map(age), [200, 100, 0]);
+});
+
+test("with inputs, rosters, and renewals, a decision sees only granted, current values", (t) => {
+  const clock = stopClock(t);
+  const kind = "credit-config";
+  const keys = ["a", "ab", "b", "c"];
+  let hits = 0;
+  for (let pass = 0; pass < 300; pass++) {
+    const limit = 2000 + random(4000);
+    const { stats, budget, open } = nearCache(limit);
+    const [values, digests, ends] = [new Map(), new Map(), new Map()];
+    /** Returns the node's offer for a key, or for the roster. */
+    const grant = (key) => {
+      const json = key
+        ? values.get(key)
+        : ["", ...keys.filter((k) => values.get(k)), ""].join("\n");
+      if (!digests.has(key + json)) digests.set(key + json, BigInt(digests.size + 1));
+      const keepMs = 1 + random(20_000);
+      ends.set(key, Math.max(ends.get(key) ?? 0, clock.now + keepMs));
+      return {
+        entry: { json, freshness },
+        since: clock.now,
+        keepMs,
+        digest: digests.get(key + json),
+      };
+    };
+    for (let step = 0; step < 100; step++) {
+      clock.now += random(2000);
+      const [copies, key, choice] = [open("t"), keys[random(4)], random(6)];
+      const some = ["", ...keys].filter(() => random(2));
+      if (choice < 3) values.set(key, [undefined, '{"cost":1}', '{"cost":2}'][random(3)]);
+      if (choice === 0) copies.drop(kind, key);
+      if (choice === 1) copies.drop(kind, key, grant(key));
+      if (choice === 2) copies.put(kind, key, key, grant(key));
+      const { evictions } = stats;
+      if (choice === 3) for (const k of some) copies.add(kind, k, grant(k), clock.now);
+      if (choice === 4) {
+        const offers = some.map(grant).sort((a, b) => Number(a.digest - b.digest));
+        const keepMs = offers.map((o) => o.keepMs);
+        copies.renew({ ...renewal(offers.map((o) => o.digest)), keepMs }, clock.now, clock.now);
+      }
+      if (choice === 5) budget.sweep(clock.now);
+      assert.ok(stats.bytes <= limit && stats.evictions === evictions);
+      for (const asked of keys) {
+        const input = copies.inputs().get(kind, asked);
+        if (!input) continue;
+        hits++;
+        assert.equal(input.json, values.get(asked));
+        assert.ok(clock.now < ends.get(asked) || (!input.json && clock.now < ends.get("")));
+      }
+    }
+    budget.sweep(clock.now + 60_000);
+    assert.deepEqual([stats.bytes, stats.copies], [0, 0]);
+  }
+  assert.ok(hits > 20_000, `${hits} hits`);
 });

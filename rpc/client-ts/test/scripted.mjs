@@ -27,6 +27,7 @@ export async function scriptedNode(t, tls) {
     pong: { node: "scripted", leaseMs: 60_000, rules: 2, activeStatuses: ["active"] },
     held: undefined,
     released: [],
+    renewals: false,
     tokens: [],
     connections: 0,
     events: undefined,
@@ -36,7 +37,8 @@ export async function scriptedNode(t, tls) {
     answer: ({ id }, value, more) => node.send("result", fresh(value, { id, ...more })),
   };
   const receive = async (requests, events) => {
-    for await (const { reads, release, ping } of requests) {
+    for await (const { reads, release, ping, renewals } of requests) {
+      node.renewals = renewals;
       node.released.push(...release);
       if (ping && node.pong) node.send("pong", { ping, ...node.pong }, events);
       for (const { id, item } of node.held ? [] : reads) {
