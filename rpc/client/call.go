@@ -19,15 +19,17 @@ import (
 // call is one read or decision. It tries copies, then sessions, then unary calls, all with one
 // token and one deadline.
 type call struct {
-	client   *Client
-	tenant   string
-	token    string
-	pool     *session.Pool    // nil: only unary calls
-	now      near.Instant     // at which copies must be fresh
-	deadline time.Time        // zero until the call first waits
-	asked    *url.URL         // the node of the last session, or nil
-	only     *session.Session // that may answer reads; nil: any
-	confirms bool             // this process has said no, and a node must decide again
+	client    *Client
+	tenant    string
+	token     string
+	pool      *session.Pool    // nil: only unary calls
+	now       near.Instant     // at which copies must be fresh
+	view      near.View        // the copies for a decision at its start
+	deadline  time.Time        // zero until the call first waits
+	asked     *url.URL         // the node of the last session, or nil
+	only      *session.Session // that may answer reads; nil: any
+	confirms  bool             // this process has said no, and a node must decide again
+	allInputs bool             // its reads ask for all inputs of the tenant
 }
 
 // begin finds the token and its sessions.
@@ -41,7 +43,9 @@ func (c *call) begin(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return wrapError(contextError(ctx, nil))
 	}
-	if get := c.client.nodes.token; get != nil {
+	if get := c.client.nodes.token; s.hasStaticToken {
+		c.token, _ = get(ctx)
+	} else if get != nil {
 		bounded := &tokenContext{Context: ctx, client: c.client.shared}
 		defer bounded.stop()
 		var err error
@@ -121,7 +125,7 @@ func (c *call) read(ctx context.Context, reads []session.Read) bool {
 	defer span.End()
 	last, complete := c.pool.Read(ctx, session.Request{
 		Tenant: c.tenant, Reads: reads, Keep: c.client.sessions.kept.has(c.tenant),
-		Traceparent: traceparent(ctx), Only: c.only,
+		Traceparent: traceparent(ctx), Only: c.only, AllInputs: c.allInputs,
 	})
 	if last != nil {
 		c.asked = last.Address.URL

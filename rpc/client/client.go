@@ -7,7 +7,9 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"reflect"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -75,7 +77,17 @@ type NearCache struct {
 
 // StaticToken returns a [Config.Token] that never changes.
 func StaticToken(token string) func(context.Context) (string, error) {
-	return func(context.Context) (string, error) { return token, nil }
+	return staticToken(token).get
+}
+
+type staticToken string
+
+func (t staticToken) get(context.Context) (string, error) { return string(t), nil }
+
+// isStatic reports whether a function comes from [StaticToken]. Any other may wait, so each call
+// allocates a context for it.
+func isStatic(token func(context.Context) (string, error)) bool {
+	return reflect.ValueOf(token).Pointer() == reflect.ValueOf(StaticToken("")).Pointer()
 }
 
 // Client calls the nodes of a cluster. Create it with [New].
@@ -105,6 +117,7 @@ type shared struct {
 	log         *slog.Logger
 	closed      func()         // for the count of open clients; may be nil
 	noAnswer    rate.Sometimes // limits the log lines of middleware
+	policies    sync.Pool      // of *policy
 	counts      struct{ hits, misses, local, remote, unary, failovers atomic.Uint64 }
 }
 

@@ -23,20 +23,40 @@ func (c *call) ask(ctx context.Context, q *decision.Question) (err error) {
 				"quantity: "+err.Error(), nil)
 		}
 	}
-	return c.begin(ctx)
+	err = c.begin(ctx)
+	c.view = usable(c.copies())
+	return err
+}
+
+// hasValidNames reports whether this process may decide. The rules may not read both names, so no
+// node would refuse an invalid one.
+func hasValidNames(q *decision.Question) bool {
+	return decision.KeyProblem(q.Operation) == "" &&
+		(q.Type == decision.Price || decision.KeyProblem(q.User) == "")
+}
+
+// allows says yes or no from copies alone, if that is the last word.
+func (c *call) allows(q *decision.Question) (allowed, isDecided bool) {
+	if !hasValidNames(q) {
+		return false, false
+	}
+	allowed, isDecided = c.view.Allows(q)
+	if !isDecided || (!allowed && c.view.Lease.GetConfirmNo()) {
+		return false, false
+	}
+	c.client.counts.local.Add(1)
+	return allowed, true
 }
 
 // decide decides in this process if all inputs are fresh and usable. Without a freshness, a node
 // must decide: only it knows which stale inputs are acceptable. It also sets c.confirms.
 func (c *call) decide(ctx context.Context,
 	q *decision.Question) (v decision.Verdict, f *tenantryv1.Freshness) {
-	// The rules may not read both names, so no node would refuse an invalid one.
-	if decision.KeyProblem(q.Operation) != "" ||
-		q.Type != decision.Price && decision.KeyProblem(q.User) != "" {
+	if !hasValidNames(q) {
 		c.client.counts.remote.Add(1)
 		return v, nil
 	}
-	in := inputs{now: c.now, view: usable(c.copies())}
+	in := inputs{now: c.now, view: c.view}
 	v, isNear := in.decide(q)
 	isDecided := isNear
 	if in.missing && c.usesCopies() && c.fetch(ctx, &in, q, []string{q.Operation}) {
@@ -63,7 +83,7 @@ func (c *call) decideMany(ctx context.Context, q *decision.Question,
 		c.client.counts.remote.Add(n)
 		return nil, nil
 	}
-	in := inputs{now: c.now, view: usable(c.copies())}
+	in := inputs{now: c.now, view: c.view}
 	if all := in.decideAll(*q, operations); all != nil {
 		c.client.counts.local.Add(n)
 		return all, in.freshness()
@@ -210,7 +230,7 @@ func (c *call) fetch(ctx context.Context, in *inputs, q *decision.Question,
 	if s == nil || s.Lease().GetRules() != decision.SessionRules {
 		return false
 	}
-	c.only = s
+	c.only, c.allInputs = s, c.client.sessions.store.HasRoom()
 	in.view = c.pool.CopiesAt(s, c.tenant, c.now)
 	options := s.Lease().Settings().Options
 	in.fetched = make(map[decision.Input]*tenantryv1.BatchGetResult)

@@ -121,13 +121,7 @@ func (c *Client) Authorize(ctx context.Context, tenant, operation,
 // plan. The operation needs no cost, and the user no balance.
 func (c *Client) Permits(ctx context.Context, tenant, operation,
 	user string) (Authorization, error) {
-	a, err := c.authorize(ctx, tenant, operation, user, true)
-	if slices.ContainsFunc(a.Reasons, decision.IsAboutCredits) { // an older node checks them anyway
-		a.Reasons = slices.DeleteFunc(a.Reasons, decision.IsAboutCredits)
-		a.Allowed = len(a.Reasons) == 0
-	}
-	a.Cost, a.Available = "", ""
-	return a, err
+	return c.authorize(ctx, tenant, operation, user, true)
 }
 
 func (c *Client) authorize(ctx context.Context, tenant, operation, user string,
@@ -136,14 +130,20 @@ func (c *Client) authorize(ctx context.Context, tenant, operation, user string,
 	if err := call.ask(ctx, &q); err != nil {
 		return Authorization{}, err
 	}
-	v, f := call.decide(ctx, &q)
+	return call.authorize(ctx, &q)
+}
+
+// authorize answers a question about a user, in this process or at a node.
+func (c *call) authorize(ctx context.Context, q *decision.Question) (Authorization, error) {
+	v, f := c.decide(ctx, q)
 	own := Authorization{v.Allowed(), v.Reasons, v.Cost, v.Available, f}
-	if f != nil && !call.confirms {
+	if f != nil && !c.confirms {
 		return own, nil
 	}
-	res, err := askNode(ctx, &call, &q, c.entitlement.Authorize, &tenantryv1.AuthorizeRequest{
-		Tenant: tenant, Operation: operation, UserId: user, SkipCredits: skipCredits,
-		Quantity: c.quantity, MaxAge: c.maxAge, Current: c.current,
+	client, skipCredits := c.client, q.Type == decision.Permit
+	res, err := askNode(ctx, c, q, client.entitlement.Authorize, &tenantryv1.AuthorizeRequest{
+		Tenant: q.Tenant, Operation: q.Operation, UserId: q.User, SkipCredits: skipCredits,
+		Quantity: client.quantity, MaxAge: client.maxAge, Current: client.current,
 	})
 	if errors.Is(err, errNoStands) {
 		return own, nil
@@ -151,10 +151,17 @@ func (c *Client) authorize(ctx context.Context, tenant, operation, user string,
 	if err != nil {
 		return Authorization{}, err
 	}
-	return Authorization{
-		Allowed: res.GetAllowed(), Reasons: res.GetReasons(), Cost: res.GetCreditCost(),
-		Available: res.GetAvailableCredits(), Freshness: res.GetFreshness(),
-	}, nil
+	a := Authorization{
+		Allowed: res.GetAllowed(), Reasons: res.GetReasons(), Freshness: res.GetFreshness(),
+	}
+	switch {
+	case !skipCredits:
+		a.Cost, a.Available = res.GetCreditCost(), res.GetAvailableCredits()
+	case slices.ContainsFunc(a.Reasons, decision.IsAboutCredits): // an older node checks them anyway
+		a.Reasons = slices.DeleteFunc(a.Reasons, decision.IsAboutCredits)
+		a.Allowed = len(a.Reasons) == 0
+	}
+	return a, nil
 }
 
 // AuthorizeMany is [Client.Authorize] for 1 to 200 operations, such as the buttons of a page. The

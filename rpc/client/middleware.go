@@ -22,6 +22,7 @@ type DecisionOption func(*policy)
 
 type policy struct {
 	skipCredits bool
+	onlyBoolean bool // the caller reads nothing but Allowed
 	maxStale    time.Duration
 }
 
@@ -47,26 +48,47 @@ func (p *policy) accepts(f *tenantryv1.Freshness) bool {
 // most 5 s.
 func (c *Client) Allowed(ctx context.Context, tenant, operation, user string,
 	options ...DecisionOption) (bool, error) {
-	a, err := c.enforce(ctx, tenant, operation, user, options)
+	p := c.policyOf(options)
+	p.onlyBoolean = true
+	a, err := c.enforce(ctx, tenant, operation, user, p)
 	return a.Allowed, err
 }
 
-func (c *Client) enforce(ctx context.Context, tenant, operation, user string,
-	options []DecisionOption) (Authorization, error) {
-	var p policy
+// policyOf applies options. They take a pointer, which would cost each call an allocation.
+func (c *Client) policyOf(options []DecisionOption) policy {
+	if len(options) == 0 {
+		return policy{}
+	}
+	p, ok := c.policies.Get().(*policy)
+	if !ok {
+		p = new(policy)
+	}
+	defer c.policies.Put(p)
+	*p = policy{}
 	for _, o := range options {
-		o(&p)
+		o(p)
+	}
+	return *p
+}
+
+func (c *Client) enforce(ctx context.Context, tenant, operation, user string,
+	p policy) (Authorization, error) {
+	call := call{client: c, tenant: tenant}
+	q := decision.ForUser(tenant, operation, user, p.skipCredits)
+	if err := call.ask(ctx, &q); err != nil {
+		return Authorization{}, err
+	}
+	if p.onlyBoolean {
+		if allowed, isDecided := call.allows(&q); isDecided {
+			return Authorization{Allowed: allowed}, nil
+		}
 	}
 	if c.timeout == 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, defaultTimeout, errTimeout)
 		defer cancel()
 	}
-	decide := c.Authorize
-	if p.skipCredits {
-		decide = c.Permits
-	}
-	a, err := decide(ctx, tenant, operation, user)
+	a, err := call.authorize(ctx, &q)
 	if a.Allowed && !p.accepts(a.Freshness) {
 		return Authorization{}, &UnavailableError{RetryAfter: defaultRetry, Err: ErrStale}
 	}
@@ -94,6 +116,7 @@ func (c *Client) Require(operation string, identify func(*http.Request) (tenant,
 	if identify == nil {
 		panic("tenantry: Require: identify is nil")
 	}
+	p := c.policyOf(options)
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			tenant, user := identify(r)
@@ -101,7 +124,7 @@ func (c *Client) Require(operation string, identify func(*http.Request) (tenant,
 				refusal{Error: "unauthenticated"}.write(w, http.StatusUnauthorized)
 				return
 			}
-			switch a, err := c.enforce(r.Context(), tenant, operation, user, options); {
+			switch a, err := c.enforce(r.Context(), tenant, operation, user, p); {
 			case a.Allowed:
 				next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), authorizationKey{}, a)))
 			case err == nil:

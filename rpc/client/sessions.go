@@ -19,9 +19,10 @@ const defaultNearBytes = 64 << 20
 
 // sessions holds the sessions and the copies of a client.
 type sessions struct {
-	pools *session.Pools
-	store *near.Store
-	kept  tenantSet
+	pools          *session.Pools
+	store          *near.Store
+	kept           tenantSet
+	hasStaticToken bool
 	// warned is set after the log has named the size that the copies need.
 	warned atomic.Bool
 	life   context.Context //nolint:containedctx // it ends with the client, not with a call
@@ -43,6 +44,7 @@ func newSessions(config *Config, n *nodes, log *slog.Logger) (*sessions, error) 
 			"it counts bytes, so write 64 << 20 for 64 MiB", "bytes", size)
 	}
 	s := &sessions{kept: kept, store: near.NewStore(cmp.Or(config.NearCache.Bytes, defaultNearBytes))}
+	s.hasStaticToken = isStatic(config.Token)
 	s.life, s.end = context.WithCancel(context.Background())
 	pools := session.Config{Dial: n.dial, Store: s.store, Logger: log}
 	for _, to := range n.all {

@@ -37,19 +37,19 @@ func TestCases(t *testing.T) {
 		}
 		for _, parsed := range []bool{false, true} {
 			var read []decision.Input
-			got := outcomeOf(decision.Decide(q, func() decision.Settings { return c.Settings },
-				func(in decision.Input, _ bool) (d decision.Document, exists bool, err error) {
-					if read = append(read, in); slices.Contains(c.Unavailable, in) {
-						return d, false, errors.New("unavailable")
-					}
-					if d.JSON = []byte(c.Documents[in]); parsed {
-						d.Fields = decision.Parse(in.Kind, d.JSON)
-					}
-					if d.Fields != "" {
-						d.JSON = nil
-					}
-					return d, c.Documents[in] != "", nil
-				}))
+			find := func(in decision.Input, _ bool) (d decision.Document, exists bool, err error) {
+				if read = append(read, in); slices.Contains(c.Unavailable, in) {
+					return d, false, errors.New("unavailable")
+				}
+				if d.JSON = []byte(c.Documents[in]); parsed {
+					d.Fields = decision.Parse(in.Kind, d.JSON)
+				}
+				if d.Fields != "" {
+					d.JSON = nil
+				}
+				return d, c.Documents[in] != "", nil
+			}
+			got := outcomeOf(decision.Decide(q, func() decision.Settings { return c.Settings }, find))
 			if diff := cmp.Diff(c.Want, got); diff != "" {
 				t.Errorf("%s, parsed %v: %s", c.Name, parsed, diff)
 			}
@@ -59,6 +59,10 @@ func TestCases(t *testing.T) {
 			isYes := got.Error == "" && len(got.Reasons) == 0
 			if isYes && !isSubset(listed, read) {
 				t.Errorf("%s: the inputs are %v, but a yes needs only %v", c.Name, listed, read)
+			}
+			allowed, err := decision.Allows(&q, c.Settings, find)
+			if allowed != isYes || outcomeOf(decision.Verdict{}, err).Error != c.Want.Error {
+				t.Errorf("%s, parsed %v: Allows returns %v, %v", c.Name, parsed, allowed, err)
 			}
 		}
 	}

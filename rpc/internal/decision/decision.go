@@ -108,9 +108,11 @@ type Verdict struct {
 
 // ForUnknownUser returns the verdict whose only reason is that a user has no status.
 func ForUnknownUser(user string) (v Verdict) {
-	v.denyNaming(UserUnknown, "the origin has no user-status", user)
+	v.denyNaming(UserUnknown, noStatus, user)
 	return v
 }
+
+const noStatus = "the origin has no user-status"
 
 // Allowed reports whether the answer is yes.
 func (v *Verdict) Allowed() bool { return len(v.Reasons) == 0 }
@@ -139,49 +141,71 @@ type ReadFunc func(in Input, optional bool) (document Document, exists bool, err
 // Decide answers a question. It calls settings once, after its first read, so that a client can
 // take them from the source of that document. The error is an [*UnusableError], or comes from read.
 func Decide(q Question, settings func() Settings, read ReadFunc) (v Verdict, err error) {
-	first := Input{KindCreditConfig, q.Operation}
-	if q.Type.ChecksRoles() {
-		first = Input{KindUserStatus, q.User}
-	}
-	document, exists, err := read(first, false)
+	document, exists, err := read(q.firstInput(), false)
 	if err != nil {
 		return v, err
 	}
-	c := check{Question: q, Settings: settings()}
+	c := check{Question: q, Settings: settings(), explains: true}
+	err = c.run(document, exists, read)
+	return c.verdict, err
+}
+
+// Allows is [Decide] without reasons. With [Fields] and no quantity, it allocates nothing.
+func Allows(q *Question, settings Settings, read ReadFunc) (bool, error) {
+	document, exists, err := read(q.firstInput(), false)
+	if err != nil {
+		return false, err
+	}
+	c := check{Question: *q, Settings: settings}
+	err = c.run(document, exists, read)
+	return err == nil && !c.isDenied, err
+}
+
+func (q *Question) firstInput() Input {
 	if q.Type.ChecksRoles() {
-		err = c.permission(document, exists, read)
-		if err != nil || !q.Type.ChecksCost() {
-			return c.Verdict, err
-		}
-		document, exists, err = read(Input{KindCreditConfig, q.Operation}, false)
+		return Input{KindUserStatus, q.User}
 	}
-	if err == nil {
-		err = c.credits(document, exists, read)
-	}
-	return c.Verdict, err
+	return Input{KindCreditConfig, q.Operation}
 }
 
 // check is a decision in progress.
 type check struct {
 	Question
 	Settings
-	Verdict
 
-	status user // zero if the user is unknown, or if the question checks no roles
+	verdict  Verdict
+	explains bool // the verdict gets its reasons
+	isDenied bool
+	status   user // zero if the user is unknown, or if the question checks no roles
+}
+
+// run applies the rules, from the document of the first input on.
+func (c *check) run(document Document, exists bool, read ReadFunc) error {
+	if c.Type.ChecksRoles() {
+		err := c.permission(document, exists, read)
+		if err != nil || !c.Type.ChecksCost() {
+			return err
+		}
+		document, exists, err = read(Input{KindCreditConfig, c.Operation}, false)
+		if err != nil {
+			return err
+		}
+	}
+	return c.credits(document, exists, read)
 }
 
 // permission adds the reasons that concern the user and the plan. An unknown user has only one of
 // the former.
 func (c *check) permission(status Document, exists bool, read ReadFunc) (err error) {
 	if !exists {
-		c.Verdict = ForUnknownUser(c.User)
+		c.refuseNaming(UserUnknown, noStatus, c.User)
 		return c.plan(read)
 	}
 	if c.status, err = status.user(c.User); err != nil {
 		return err
 	}
 	if !c.isActive(c.status.status) {
-		c.deny(UserInactive, fmt.Sprintf("the user's status is %.80q", c.status.status))
+		c.refuse(UserInactive, "the user's status is %.80q", c.status.status)
 	}
 	if err := c.roles(read); err != nil {
 		return err
@@ -201,7 +225,7 @@ func (c *check) roles(read ReadFunc) (failed error) {
 		case permitted || err != nil:
 		case exists:
 			permitted, err = document.permits(in, c.Operation, c.Exceptions)
-		default:
+		case c.explains:
 			unknown = append(unknown, role)
 		}
 		failed = cmp.Or(failed, err)
@@ -209,9 +233,9 @@ func (c *check) roles(read ReadFunc) (failed error) {
 	if permitted {
 		return nil
 	}
-	c.denyNaming(NotPermitted, "none of the user's roles permits", c.Operation)
+	c.refuseNaming(NotPermitted, "none of the user's roles permits", c.Operation)
 	for _, role := range unknown {
-		c.denyNaming(RoleUnknown, "the origin has no role", role)
+		c.refuseNaming(RoleUnknown, "the origin has no role", role)
 	}
 	return failed
 }
@@ -227,12 +251,12 @@ func (c *check) plan(read ReadFunc) error {
 		return err
 	}
 	if !exists {
-		c.deny(NotInPlan, "the tenant has no plan")
+		c.refuse(NotInPlan, "the tenant has no plan")
 		return nil
 	}
 	covered, err := document.permits(in, c.Operation, true)
 	if !covered {
-		c.denyNaming(NotInPlan, "the tenant's plan does not cover", c.Operation)
+		c.refuseNaming(NotInPlan, "the tenant's plan does not cover", c.Operation)
 	}
 	return err
 }
@@ -243,23 +267,25 @@ func (c *check) credits(config Document, exists bool, read ReadFunc) error {
 	if err != nil {
 		return err
 	}
-	if c.Cost = cost.text; c.Cost == "" {
-		c.denyNaming(NotConfigured, "the origin has no credit-config", c.Operation)
+	c.verdict.Cost = cost.text
+	hasCost := cost.text != ""
+	if !hasCost {
+		c.refuseNaming(NotConfigured, "the origin has no credit-config", c.Operation)
 	}
-	if c.Type == Price || (c.Type == Afford && c.Cost == "") {
+	if c.Type == Price || (c.Type == Afford && !hasCost) {
 		return nil
 	}
-	isFree := c.Cost != "" && cost.sign() == 0
+	isFree := hasCost && cost.sign() == 0
 	w, err := c.wallet(read, isFree)
-	c.Available = w.text
+	c.verdict.Available = w.text
 	switch {
 	case isFree:
 	case err != nil:
 		return err
 	case w.missing != "":
-		c.deny(NoBalance, w.missing)
-	case c.Cost != "" && !w.unlimited && w.compare(cost.decimal) < 0:
-		c.deny(TooFewCredits, fmt.Sprintf("%.40s credits needed, %.40s available", c.Cost, c.Available))
+		c.refuse(NoBalance, w.missing, w.name)
+	case hasCost && !w.unlimited && w.compare(cost.decimal) < 0:
+		c.refuse(TooFewCredits, "%.40s credits needed, %.40s available", cost.text, w.text)
 	}
 	return nil
 }
@@ -287,7 +313,7 @@ func (c *check) total(config Document, exists bool) (amount, error) {
 type wallet struct {
 	balance
 
-	missing string
+	missing, name string // a format and its argument
 }
 
 func (c *check) wallet(read ReadFunc, optional bool) (w wallet, err error) {
@@ -297,7 +323,7 @@ func (c *check) wallet(read ReadFunc, optional bool) (w wallet, err error) {
 			return w, err
 		}
 		if key == "" {
-			return wallet{missing: fmt.Sprintf("the user %q has no account", c.User)}, nil
+			return wallet{missing: "the user %q has no account", name: c.User}, nil
 		}
 	}
 	document, exists, err := read(Input{KindCreditBalance, key}, optional)
@@ -305,7 +331,7 @@ func (c *check) wallet(read ReadFunc, optional bool) (w wallet, err error) {
 		return w, err
 	}
 	if !exists {
-		return wallet{missing: fmt.Sprintf("the origin has no credit-balance %q", key)}, nil
+		return wallet{missing: "the origin has no credit-balance %q", name: key}, nil
 	}
 	w.balance, err = document.balance(key, c.Unlimited)
 	return w, err
@@ -327,6 +353,27 @@ func (c *check) account(read ReadFunc, optional bool) (string, error) {
 		return "", &UnusableError{KindUserStatus, c.User, "account"}
 	}
 	return status.account, nil
+}
+
+// refuse says no. The text of the reason is a format for package fmt.
+func (c *check) refuse(code, format string, texts ...string) {
+	c.isDenied = true
+	if !c.explains {
+		return
+	}
+	args := make([]any, 0, 2)
+	for _, text := range texts {
+		args = append(args, text)
+	}
+	c.verdict.deny(code, fmt.Sprintf(format, args...))
+}
+
+// refuseNaming is refuse for a reason that ends with a quoted name.
+func (c *check) refuseNaming(code, text, name string) {
+	c.isDenied = true
+	if c.explains {
+		c.verdict.denyNaming(code, text, name)
+	}
 }
 
 func (v *Verdict) deny(code, text string) { v.Reasons = append(v.Reasons, code+": "+text) }

@@ -17,6 +17,8 @@ const (
 	maxAllFollowed = 2_000_000
 	// sweepInterval is the time between two looks for tenants whose copies have all expired.
 	sweepInterval = 10 * time.Second
+	// quietTime is the time without a debit after which the next one goes at once.
+	quietTime = time.Second
 )
 
 // follower stands for the copies of a tenant that the client of a session may have. The hub's lock
@@ -135,11 +137,23 @@ func (f *follower) Reset() {
 func (f *follower) drop(m *tenantryv1.SessionDrop) {
 	m.Tenant = f.tenant
 	f.session.out.add(&tenantryv1.SessionEvent{What: &tenantryv1.SessionEvent_Drop{Drop: m}}, nil)
-	if m.Kind == decision.KindCreditBalance { // each debit goes to every process of an application
-		f.session.out.flushSoon()
+	if m.Kind == decision.KindCreditBalance {
+		f.session.flushDebit()
 	} else {
 		f.session.out.flush()
 	}
+}
+
+// flushDebit lets the change of a balance wait for the next ones, because each goes to every
+// process of an application. After a quiet time, it would probably wait in vain.
+func (s *session) flushDebit() {
+	now := time.Now()
+	if now.Sub(s.debited) < quietTime {
+		s.out.flushSoon()
+	} else {
+		s.out.flush()
+	}
+	s.debited = now
 }
 
 // replacement returns the new state of an entry, unless the client may have a newer one. It does

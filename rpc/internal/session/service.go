@@ -126,6 +126,7 @@ type session struct {
 	// The hub's lock guards the rest.
 	tenants map[string]*follower
 	swept   time.Time
+	debited time.Time
 	ponged  time.Time // the client counts inputs and renewals from the ping before it
 }
 

@@ -8,6 +8,9 @@
 // Each hit compares the clock with the copy's lifetime and the session's lease. No timer has to
 // fire for a copy to stop counting. Copies never change, and callers get clones.
 //
+// While there is room, the store also takes the inputs that a node offers, and renews copies
+// without a hit. Otherwise it keeps only what callers read.
+//
 // All exported types are safe for concurrent use. A lookup waits only for a change of its own
 // tenant, or of the set of tenants. The package starts no goroutines.
 package near

@@ -14,8 +14,13 @@ import (
 // changes.
 type record struct {
 	head
+	tail
+}
 
-	body packed.List // the parts below
+// tail has the parts of a copy that decisions rarely read.
+type tail struct {
+	body   packed.List // the parts below
+	digest uint64      // names it in renewals
 }
 
 // The parts of a body.
@@ -27,12 +32,9 @@ const (
 	spellingPart        // the node's spelling of the key if it differs, or empty
 )
 
-// head has all that most decisions read of a copy. It begins with three durations: the two clocks
-// at the last verification, and the age at which the copy ends. A [packed.List] of the kind and the
-// caller's spelling of the key follows. The rest is a [decision.Fields], or [Absent].
+// head has all that most decisions read of a copy. It begins with a [term]. A [packed.List] of the
+// kind and the caller's spelling of the key follows. The rest is a [decision.Fields], or [Absent].
 type head string
-
-const timesBytes = 3 * 8
 
 // Absent takes the place of the fields of an item that does not exist. No document has them.
 const Absent decision.Fields = "\xff"
@@ -52,40 +54,46 @@ func newRecord(e entry, nodeKey string, m *tenantryv1.SessionResult,
 	if err != nil || m.GetKeepMs() == 0 || !IsFresh(r) {
 		return record{}, false
 	}
-	var version []byte
-	if f.Version != nil {
-		version = binary.AppendUvarint(nil, *f.Version)
-	}
 	if nodeKey == e.key {
 		nodeKey = ""
 	}
-	body := packed.Append(make([]byte, 0, 512), absence)
-	body = packed.Append(body, r.GetValue())
-	body = packed.Append(body, version)
-	body = packed.Append(body, f.GetToken())
-	body = packed.Append(body, nodeKey)
-
 	const longest = math.MaxUint32 // milliseconds; no sum overflows
 	age := min(max(0, f.GetAge().AsDuration()), longest*time.Millisecond)
 	keep := time.Duration(min(m.GetKeepMs(), longest)) * time.Millisecond
-	h := make([]byte, 0, 256)
-	for _, d := range []time.Duration{since.monotonic - age, since.wall - age, age + keep} {
-		h = binary.LittleEndian.AppendUint64(h, uint64(d))
+	c := &tenantryv1.SessionCopy{
+		Value: r.GetValue(), Version: f.Version, Token: f.GetToken(), Digest: m.GetDigest(),
 	}
+	return pack(e, c, absence, nodeKey, termOf(since, age, keep)), true
+}
+
+// pack returns the record with the value, the version, the token, and the digest of a copy.
+func pack(e entry, c *tenantryv1.SessionCopy, absence []byte, nodeKey string, t term) record {
+	version := make([]byte, 0, binary.MaxVarintLen64)
+	if c.Version != nil {
+		version = binary.AppendUvarint(version, *c.Version)
+	}
+	body := packed.Append(make([]byte, 0, 512), absence)
+	body = packed.Append(body, c.GetValue())
+	body = packed.Append(body, version)
+	body = packed.Append(body, c.GetToken())
+	body = packed.Append(body, nodeKey)
+
+	h := make([]byte, termBytes, 256)
+	t.put(h)
 	h = packed.Append(packed.Append(h, e.kind), e.key)
-	if r.GetError() == nil {
-		h = append(h, decision.Parse(e.kind, r.GetValue())...)
-	} else {
+	if len(absence) > 0 || e.key == rosterKey {
 		h = append(h, Absent...)
+	} else {
+		h = append(h, decision.Parse(e.kind, c.GetValue())...)
 	}
-	return record{head(h), packed.List(body)}, true
+	return record{head(h), tail{packed.List(body), c.GetDigest()}}
 }
 
 // size returns the bytes that the head takes in a table, at most.
 func (h head) size() int { return len(h) + 1 + len(h)/128 }
 
 func (h head) split() (entry, decision.Fields) {
-	kind, rest := packed.List(h[timesBytes:]).Cut()
+	kind, rest := packed.List(h[termBytes:]).Cut()
 	key, rest := rest.Cut()
 	return entry{kind, key}, decision.Fields(rest)
 }
@@ -93,15 +101,6 @@ func (h head) split() (entry, decision.Fields) {
 func (h head) entry() entry {
 	e, _ := h.split()
 	return e
-}
-
-// age returns the time since the value was last verified, and whether the copy has not expired.
-func (h head) age(now Instant) (_ time.Duration, counts bool) {
-	nth := func(n int) time.Duration {
-		return time.Duration(binary.LittleEndian.Uint64([]byte(h[8*n : 8*n+8])))
-	}
-	age := max(0, now.Sub(Instant{nth(0), nth(1)}))
-	return age, age < nth(2)
 }
 
 func (r record) part(index int) string {

@@ -47,9 +47,13 @@ func (s *Shelf) Keep(k Key, m *tenantryv1.SessionResult, sent Instant) {
 	defer s.store.mu.Unlock()
 	f := s.feed(cmp.Or(m.GetTenant(), k.Tenant))
 	f.read = true
+	isAbsent := IsFresh(m.GetResult()) && m.GetResult().GetError() != nil
 
 	// The result supersedes the copies in other spellings, unless they are the same.
 	for _, t := range f.tenants {
+		if !isAbsent {
+			s.store.doubtAbsence(t, node)
+		}
 		for n, key := range t.spellings(node) {
 			e := entry{k.Kind, key}
 			i := t.table.index(e)
@@ -66,15 +70,30 @@ func (s *Shelf) Keep(k Key, m *tenantryv1.SessionResult, sent Instant) {
 	if !mayKeep {
 		if t := s.store.find(caller); t != nil { // it may be on another shelf
 			s.store.remove(t, asked)
+			s.store.doubtAbsence(t, asked)
 		}
 		return
 	}
-	t := s.store.open(caller, s, f)
+	t := s.open(caller, f)
 	s.store.put(t, c)
+	s.store.makeRoom(t)
+}
+
+// open returns the tenant of a feed in the spelling of a caller.
+func (s *Shelf) open(caller name, f *feed) *tenant {
+	t := s.store.open(caller, s, f)
 	if len(f.tenants) > maxSpellings {
 		s.store.close(f.tenants[0])
 	}
-	s.store.makeRoom(t)
+	return t
+}
+
+// tenants returns a tenant in all spellings of the callers.
+func (s *Shelf) tenants(nodeSpelling string) []*tenant {
+	if f := s.feeds[nodeSpelling]; f != nil {
+		return f.tenants
+	}
+	return nil
 }
 
 func (s *Shelf) feed(tenant string) *feed {
@@ -90,16 +109,13 @@ func (s *Shelf) feed(tenant string) *feed {
 func (s *Shelf) Drop(m *tenantryv1.SessionDrop) {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
-	f := s.feeds[m.GetTenant()]
-	if f == nil {
-		return
-	}
-	for _, t := range f.tenants {
+	for _, t := range s.tenants(m.GetTenant()) {
 		if m.GetKind() == "" {
 			s.store.stats.Drops += uint64(t.table.count)
 			s.store.clear(t)
 			continue
 		}
+		s.store.doubtAbsence(t, entry{m.GetKind(), m.GetKey()})
 		for _, key := range t.spellings(entry{m.GetKind(), m.GetKey()}) {
 			e := entry{m.GetKind(), key}
 			if t.table.index(e) < 0 {
@@ -116,7 +132,7 @@ func (s *Shelf) Drop(m *tenantryv1.SessionDrop) {
 	s.store.makeRoom(nil)
 }
 
-// Sweep deletes expired copies. It forgets the tenants that have moved or are idle without
+// Sweep deletes expired copies. It forgets the tenants that have moved, are idle, or have no
 // copies, and returns their names.
 func (s *Shelf) Sweep(moved func(tenant string) bool) (released []string) {
 	now := s.store.Now()
@@ -126,8 +142,8 @@ func (s *Shelf) Sweep(moved func(tenant string) bool) (released []string) {
 	for name, f := range s.feeds {
 		isIdle := !f.read
 		for _, t := range f.tenants {
-			s.store.removeExpired(t, now)
-			isIdle = isIdle && t.table.count == 0
+			s.store.removeExpired(t, now, renewalGrace)
+			isIdle = isIdle && (t.table.count == 0 || t.isIdle(now))
 		}
 		f.read = false
 		if isIdle || moved(name) {

@@ -96,6 +96,7 @@ func (s *Store) open(n name, shelf *Shelf, f *feed) *tenant {
 	n.tenant = strings.Clone(n.tenant)
 	t := &tenant{name: n, shelf: shelf, feed: f, table: table{seed: s.seed}}
 	t.calls.Store(s.recall(n) + 1)
+	t.called.Store(int64(s.Now().monotonic))
 	t.place, s.list = len(s.list), append(s.list, t)
 	f.tenants = append(f.tenants, t)
 	s.stats.Bytes += t.size()
@@ -161,14 +162,14 @@ func (s *Store) put(t *tenant, c record) {
 	})
 }
 
-// removeExpired deletes the copies of a tenant that no longer count.
-func (s *Store) removeExpired(t *tenant, now Instant) {
+// removeExpired deletes the copies of a tenant that have not counted for some time.
+func (s *Store) removeExpired(t *tenant, now Instant, grace time.Duration) {
 	var expired []entry
 	for i := range t.table.slots {
 		if t.table.isFree(i) {
 			continue
 		}
-		if _, counts := t.table.head(i).age(now); !counts {
+		if t.table.head(i).term().left(now) <= -grace {
 			expired = append(expired, t.table.head(i).entry())
 		}
 	}

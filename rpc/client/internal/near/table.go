@@ -21,7 +21,7 @@ type table struct {
 	// heads is a [packed.List] after one unused byte. Removed heads stay until the next rebuild.
 	heads strings.Builder
 
-	bodies    []packed.List // by slot
+	tails     []tail // by slot
 	count     int
 	headBytes int // of the copies in the table
 }
@@ -36,8 +36,8 @@ const (
 	maxHits = 3
 	// maxHeadBytes keeps each offset within its type.
 	maxHeadBytes = 1 << 30
-	// slotBytes is the memory of a slot, with its place in bodies.
-	slotBytes = 24
+	// slotBytes is the memory of a slot, with its place in tails.
+	slotBytes = 32
 )
 
 func (t *table) size() int { return slotBytes*len(t.slots) + t.heads.Cap() }
@@ -67,7 +67,7 @@ func (t *table) head(i int) head {
 	return head(text)
 }
 
-func (t *table) at(i int) record { return record{t.head(i), t.bodies[i]} }
+func (t *table) at(i int) record { return record{t.head(i), t.tails[i]} }
 
 // index returns the slot of an entry, or -1.
 func (t *table) index(e entry) int {
@@ -105,12 +105,17 @@ func (t *table) hits(i int) uint32 { return atomic.LoadUint32(&t.slots[i].mark) 
 
 // add adds the first copy of an entry.
 func (t *table) add(r record, hits uint32) {
+	t.reserve(1, r.head.size())
 	t.count++
 	t.headBytes += r.head.size()
-	if 4*t.count > 3*len(t.slots) || t.heads.Len()+r.head.size() > t.heads.Cap() {
-		t.rebuild()
-	}
 	t.place(r, t.hash(r.entry())|hits)
+}
+
+// reserve makes room for more copies.
+func (t *table) reserve(count, headBytes int) {
+	if 4*(t.count+count) > 3*len(t.slots) || t.heads.Len()+headBytes > t.heads.Cap() {
+		t.rebuild(t.count+count, t.headBytes+headBytes)
+	}
 }
 
 func (t *table) place(r record, mark uint32) {
@@ -118,7 +123,7 @@ func (t *table) place(r record, mark uint32) {
 	for !t.isFree(i) {
 		i = t.next(i)
 	}
-	t.slots[i], t.bodies[i] = slot{uint32(t.heads.Len()), mark}, r.body
+	t.slots[i], t.tails[i] = slot{uint32(t.heads.Len()), mark}, r.tail
 	t.heads.Write(packed.Append(make([]byte, 0, 256), r.head))
 }
 
@@ -130,25 +135,25 @@ func (t *table) remove(hole int) {
 	distance := func(from, to int) int { return (to - from + len(t.slots)) % len(t.slots) }
 	for i := t.next(hole); !t.isFree(i); i = t.next(i) {
 		if distance(t.home(t.slots[i].mark), i) >= distance(hole, i) {
-			t.slots[hole], t.bodies[hole], hole = t.slots[i], t.bodies[i], i
+			t.slots[hole], t.tails[hole], hole = t.slots[i], t.tails[i], i
 		}
 	}
-	t.slots[hole], t.bodies[hole] = slot{}, ""
+	t.slots[hole], t.tails[hole] = slot{}, tail{}
 	if 3*t.count < len(t.slots) || 2*t.headBytes < t.heads.Cap() {
-		t.rebuild()
+		t.rebuild(t.count, t.headBytes)
 	}
 }
 
-// rebuild moves the copies to new memory with some room to grow.
-func (t *table) rebuild() {
+// rebuild moves the copies to new memory for count copies, with some room to grow.
+func (t *table) rebuild(count, headBytes int) {
 	old := *t
-	t.slots, t.bodies, t.heads = nil, nil, strings.Builder{}
-	if t.count == 0 {
+	t.slots, t.tails, t.heads = nil, nil, strings.Builder{}
+	if count == 0 {
 		return
 	}
-	length := 8*t.count/5 + 1
-	t.slots, t.bodies = make([]slot, length), make([]packed.List, length)
-	t.heads.Grow(1 + t.headBytes + t.headBytes/8)
+	length := 8*count/5 + 1
+	t.slots, t.tails = make([]slot, length), make([]tail, length)
+	t.heads.Grow(1 + headBytes + headBytes/8)
 	t.heads.WriteByte(0)
 	for i, s := range old.slots {
 		if !old.isFree(i) {

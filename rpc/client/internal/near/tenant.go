@@ -5,11 +5,12 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Estimates of the heap. A test compares them with the runtime's figures.
 const (
-	tenantBytes   = 384 // with its places in the store and on the shelf
+	tenantBytes   = 416 // with its places in the store and on the shelf
 	aliasBytes    = 192
 	aliasMapBytes = 448
 )
@@ -26,16 +27,18 @@ type name struct {
 // tenant holds the copies of one tenant, in one spelling, from one session. Only the holder of the
 // store's lock changes it, and takes mu for a change of the table.
 type tenant struct {
-	name  name
-	shelf *Shelf
-	calls atomic.Uint64 // recent ones, with or without a hit
+	name   name
+	shelf  *Shelf
+	calls  atomic.Uint64 // recent ones, with or without a hit
+	called atomic.Int64  // the monotonic clock at the last one
 
 	mu    sync.RWMutex
 	table table
 
-	feed  *feed
-	place int   // in the store's list
-	data  int64 // the memory of its copies outside of the table
+	feed    *feed
+	place   int           // in the store's list
+	data    int64         // the memory of its copies outside of the table
+	longest time.Duration // life of any copy so far
 	// aliases has the keys that callers spell differently, by the node's spelling. It is mostly nil.
 	aliases map[entry][]string
 }
@@ -67,6 +70,7 @@ func (t *tenant) spellings(e entry) []string { return append([]string{e.key}, t.
 func (t *tenant) add(c record, hits uint32) {
 	t.table.add(c, hits)
 	t.data += c.ownBytes()
+	t.longest = max(t.longest, c.term().life)
 	e, spelling := c.entry(), c.part(spellingPart)
 	if spelling == "" {
 		return

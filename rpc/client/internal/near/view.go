@@ -1,6 +1,7 @@
 package near
 
 import (
+	"errors"
 	"time"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
@@ -29,6 +30,7 @@ func (v View) On(s *Shelf) View {
 func (v View) CountCall() {
 	if v.tenant != nil {
 		v.tenant.calls.Add(1)
+		v.tenant.called.Store(int64(v.now.monotonic))
 	}
 }
 
@@ -40,31 +42,58 @@ func (v View) Fields(kind, key string) (decision.Fields, time.Duration) {
 		return "", 0
 	}
 	v.tenant.mu.RLock()
-	i, h, fields := v.tenant.table.find(entry{kind, key})
-	if i >= 0 {
-		v.tenant.table.hit(i)
-	}
-	v.tenant.mu.RUnlock()
+	defer v.tenant.mu.RUnlock()
+	return v.tenant.table.fields(entry{kind, key}, v.now)
+}
+
+func (t *table) fields(e entry, now Instant) (decision.Fields, time.Duration) {
+	i, h, fields := t.find(e)
 	if i < 0 {
-		return "", 0
+		if i = t.rosterWithout(e); i < 0 {
+			return "", 0
+		}
+		h, fields = t.head(i), Absent
 	}
-	age, counts := h.age(v.now)
+	t.hit(i)
+	age, counts := h.term().age(now)
 	if !counts {
 		return "", 0
 	}
 	return fields, age
 }
 
+var errNoFields = errors.New("an input has no fields")
+
+// Allows answers a question with yes or no, if each input has [View.Fields].
+func (v View) Allows(q *decision.Question) (allowed, isDecided bool) {
+	if v.tenant == nil {
+		return false, false
+	}
+	v.tenant.mu.RLock()
+	defer v.tenant.mu.RUnlock()
+	hasAll := true // the rules ignore some errors
+	allowed, err := decision.Allows(q, v.Lease.Settings(),
+		func(in decision.Input, _ bool) (decision.Document, bool, error) {
+			fields, _ := v.tenant.table.fields(entry{in.Kind, in.Key}, v.now)
+			if fields == "" {
+				hasAll = false
+				return decision.Document{}, false, errNoFields
+			}
+			return decision.Document{Fields: fields}, fields != Absent, nil
+		})
+	return allowed, hasAll && err == nil
+}
+
 // Read returns the answer to a read from a fresh copy, or nil. The caller owns all of it.
 func (v View) Read(kind, key string) *tenantryv1.BatchGetResult {
-	if v.tenant == nil {
+	if v.tenant == nil || key == rosterKey {
 		return nil
 	}
 	r, ok := v.tenant.get(entry{kind, key})
 	if !ok {
 		return nil
 	}
-	age, counts := r.age(v.now)
+	age, counts := r.term().age(v.now)
 	if !counts {
 		return nil
 	}

@@ -58,6 +58,8 @@ func (p *Pool) CopiesAt(s *Session, tenant string, now near.Instant) near.View {
 type Request struct {
 	Tenant, Traceparent string
 	Keep                bool
+	// AllInputs offers room for all inputs of the tenant's decisions.
+	AllInputs bool
 	// Only is the one session that may answer. Nil: any.
 	Only  *Session
 	Reads []Read

@@ -210,6 +210,7 @@ func (s *Session) read(ctx context.Context, req Request) (complete bool) {
 		if a, r := &attempts[i], &req.Reads[i]; r.Result == nil {
 			m := &a.message
 			m.Tenant, m.Item, m.Keep, m.Traceparent = req.Tenant, &r.Item, req.Keep, req.Traceparent
+			m.AllInputs = req.AllInputs
 			if a.done = make(chan struct{}); !s.enqueue(a) {
 				return false
 			}
@@ -238,7 +239,7 @@ func (s *Session) enqueue(a *attempt) bool {
 
 // send sends everything that waits, without a timer. The receiver learns the cause of an error.
 func (s *Session) send(ctx context.Context, stream *stream) {
-	req := &tenantryv1.SessionRequest{Rules: decision.Rules}
+	req := &tenantryv1.SessionRequest{Rules: decision.Rules, Renewals: true}
 	for {
 		if s.fill(req) {
 			if stream.Send(req) != nil {
@@ -294,6 +295,10 @@ func (s *Session) receive(stream *stream, opened func()) error {
 				s.finish(e.Result)
 			case *tenantryv1.SessionEvent_Drop:
 				s.shelf.Drop(e.Drop)
+			case *tenantryv1.SessionEvent_Inputs:
+				s.addInputs(e.Inputs)
+			case *tenantryv1.SessionEvent_Renewal:
+				s.shelf.Prolong(e.Renewal)
 			case *tenantryv1.SessionEvent_Pong:
 				if want := s.Address.Member; want != "" && e.Pong.GetNode() != want {
 					return fmt.Errorf("node %q answers at the address of %q", e.Pong.GetNode(), want)
@@ -324,6 +329,16 @@ func (s *Session) renew(pong *tenantryv1.SessionPong, opened func()) {
 	case old.Epoch != pong.GetEpoch():
 		poke(s.pool.changed)
 	}
+}
+
+func (s *Session) addInputs(m *tenantryv1.SessionInputs) {
+	s.mu.Lock() // so that no release comes between
+	defer s.mu.Unlock()
+	var asker *near.Key
+	if a := s.sent[m.GetReadId()]; a != nil && !a.released {
+		asker = new(s.pool.key(a.message.Tenant, "", ""))
+	}
+	s.shelf.AddInputs(m, asker)
 }
 
 // finish keeps a result, and hands it to its caller.
