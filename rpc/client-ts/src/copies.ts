@@ -1,8 +1,9 @@
 import { performance } from "node:perf_hooks";
+import { Backlog } from "./backlog.js";
 import type { Budget, Resident } from "./budget.js";
 import { Copy, HIT, HIT_SINCE_EVICTION, HIT_SINCE_RENEWAL } from "./copy.js";
 import type { Entry, Input } from "./entry.js";
-import type { Keeper, Offer, Renewal } from "./keeper.js";
+import type { Extra, Keeper, Offer, Renewal } from "./keeper.js";
 import { isKey } from "./names.js";
 import type { Read } from "./outbox.js";
 import type { Inputs, Terms } from "./rules.js";
@@ -11,7 +12,7 @@ import type { Freshness } from "./types.js";
 import { stringBytes } from "./values.js";
 
 // Estimates of the heap. A test compares them with V8's figures.
-const TENANT_BYTES = 1600;
+const TENANT_BYTES = 1800;
 const COPY_BYTES = 104;
 const KEY_BYTES = 48;
 const ALIASES_BYTES = 320;
@@ -66,6 +67,7 @@ export class TenantCopies implements Keeper, Resident {
   readonly #copies = new Array<Map<string, Copy> | undefined>(USUAL_KINDS);
   /** All keys of the copies that have several. The first has the node's spelling. */
   #aliases: Map<Copy, string[]> | undefined;
+  readonly #backlog = new Backlog((extra) => this.#addExtra(extra));
   #size = 0;
   /** Counts shared values in full. */
   bytes = TENANT_BYTES;
@@ -126,6 +128,7 @@ export class TenantCopies implements Keeper, Resident {
     const { json, freshness } = offer.entry;
     const isFreshAbsence = json === undefined && freshness.state === "fresh";
     if (!isFreshAbsence) this.#refuteRoster(kind, key);
+    this.#backlog.flush(kind, key);
     const known = this.#take(kind, key) ?? [];
     this.#take(kind, asked);
     this.#expires = Math.floor(offer.since + LINGER_MS);
@@ -134,15 +137,14 @@ export class TenantCopies implements Keeper, Resident {
     this.#keep(kind, [...new Set([key, asked, ...known])].slice(0, MAX_SPELLINGS), offer);
   }
 
-  add(kind: string, key: string, offer: Offer, now: number): void {
-    if (!this.hasRoom || this.#valid(kind, key, now)) return;
-    const keys = this.#take(kind, key) ?? [key];
-    this.#keep(kind, keys, offer, false);
+  add(extras: readonly Extra[]): void {
+    this.#backlog.push(extras);
   }
 
   renew({ digests, agesMs, keepMs }: Renewal, since: number, now: number): void {
     const isWhole = agesMs.length === digests.length && keepMs.length === digests.length;
     if (!isWhole || this.#isIdle(now)) return;
+    this.#backlog.flushAll();
     const { hasRoom } = this;
     for (const copies of this.#copies) {
       for (const copy of copies?.values() ?? []) {
@@ -155,11 +157,13 @@ export class TenantCopies implements Keeper, Resident {
 
   drop(kind: string, key: string, replacement?: Offer): void {
     if (!kind) {
+      this.#backlog.flushAll();
       this.budget.stats.drops += this.#size;
       this.#clear();
       return;
     }
     this.#refuteRoster(kind, key);
+    this.#backlog.flush(kind, key);
     const keys = this.#take(kind, key);
     if (!keys) return;
     this.budget.stats.drops++;
@@ -225,15 +229,23 @@ export class TenantCopies implements Keeper, Resident {
     return copy && now < copy.expires ? copy : undefined;
   }
 
-  #hit(kind: string, key: string, now: number): Copy | undefined {
+  /** Returns a valid copy, which may still be in the backlog. */
+  #find(kind: string, key: string, now: number): Copy | undefined {
     const copy = this.#valid(kind, key, now);
+    if (copy) return copy;
+    this.#backlog.flush(kind, key);
+    return this.#valid(kind, key, now);
+  }
+
+  #hit(kind: string, key: string, now: number): Copy | undefined {
+    const copy = this.#find(kind, key, now);
     if (copy && copy.marks !== HIT) copy.marks = HIT; // most hits write nothing
     return copy;
   }
 
   /** Unlike a copy, a roster does not prove that a key is valid. An invalid one must miss. */
   #absence(kind: string, key: string, now: number): DatedInput | undefined {
-    const roster = this.#valid(kind, ROSTER, now);
+    const roster = this.#find(kind, ROSTER, now);
     if (!roster || lists(roster, key) || !isKey(key)) return undefined;
     roster.marks = HIT;
     return { json: undefined, parsed: null, verified: roster.verified };
@@ -241,6 +253,7 @@ export class TenantCopies implements Keeper, Resident {
 
   /** Deletes the roster unless it lists a key that may have an item now. */
   #refuteRoster(kind: string, key: string): void {
+    this.#backlog.flush(kind, ROSTER);
     const roster = this.#ofKind(kind)?.get(ROSTER);
     if (roster && !lists(roster, key)) this.#take(kind, ROSTER);
   }
@@ -264,6 +277,13 @@ export class TenantCopies implements Keeper, Resident {
     for (const kind of this.budget.kinds) {
       for (const [key, copy] of this.#ofKind(kind) ?? []) yield [kind, key, copy];
     }
+  }
+
+  #addExtra(extra: Extra): void {
+    const { kind, key } = extra;
+    if (!this.hasRoom || this.#valid(kind, key, performance.now())) return;
+    const keys = this.#take(kind, key) ?? [key];
+    this.#keep(kind, keys, extra.toOffer(), false);
   }
 
   /** The first key has the node's spelling. The others come from callers. */

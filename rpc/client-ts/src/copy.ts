@@ -1,6 +1,7 @@
 import type { Entry, Input } from "./entry.js";
 import type { Offer } from "./keeper.js";
 import type { Freshness } from "./types.js";
+import { toText } from "./wire.js";
 
 // A hit sets both marks. An eviction clears the first, and a renewal the second.
 export const HIT_SINCE_EVICTION = 1;
@@ -18,11 +19,11 @@ export class Copy implements Input {
   readonly stamp: string;
   readonly digest: bigint;
 
-  constructor({ entry, digest }: Offer, sessionNode: string) {
-    const { version = "", token = "", node } = entry.freshness;
+  constructor({ entry, token, digest }: Offer, sessionNode: string) {
+    const { version = "", node } = entry.freshness;
     this.digest = digest;
     const hop = node === sessionNode ? "" : node;
-    this.stamp = [version, hop, Buffer.from(token, "base64url").toString("latin1")].join("\n");
+    this.stamp = [version, hop, token && toText(token, "latin1")].join("\n");
   }
 
   toEntry(now: number, sessionNode: string): Entry {

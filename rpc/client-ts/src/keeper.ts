@@ -5,8 +5,17 @@ export interface Offer {
   entry: Entry;
   since: number;
   keepMs: number;
+  /** The bytes of the entry's token. */
+  token: Uint8Array | undefined;
   /** Names the copy in renewals, unless it is 0. */
   digest: bigint;
+}
+
+/** An entry or a roster that no call has asked for. */
+export interface Extra {
+  kind: string;
+  key: string;
+  toOffer(): Offer;
 }
 
 /** New times for the copies with some digests, which are in ascending order. */
@@ -25,8 +34,8 @@ export interface Keeper {
   spelling: string;
   /** Takes the result of a read for `asked`, which the node spells `key`. */
   put(kind: string, key: string, asked: string, offer: Offer): void;
-  /** Takes an entry or a roster that no call has asked for, if it has room and no valid copy. */
-  add(kind: string, key: string, offer: Offer, now: number): void;
+  /** Takes the extras without a valid copy, while it has room. */
+  add(extras: readonly Extra[]): void;
   /** Lets copies last longer. Their new times count from `since`. */
   renew(renewal: Renewal, since: number, now: number): void;
   /** Deletes or replaces a copy. Without a kind, it deletes all. */

@@ -15,7 +15,7 @@ import type { Keeper } from "./keeper.js";
 import { Lease } from "./lease.js";
 import { Outbox, type Read } from "./outbox.js";
 import type { Terms } from "./rules.js";
-import { toEntry, toOffer, toTerms } from "./wire.js";
+import { toEntry, toExtra, toOffer, toTerms } from "./wire.js";
 
 /** Silence counts in ticks and not in time, so that a blocked event loop blames no node. */
 export const TICK_MS = 250;
@@ -179,8 +179,7 @@ export class Session {
 
     const { kind, key } = read.item;
     const copies = this.#register(id, m.tenant || read.tenant, read.copies);
-    const offer = { entry, since: read.sent, keepMs: Number(m.keepMs), digest: m.digest };
-    copies?.put(kind, m.key || key, key, offer);
+    copies?.put(kind, m.key || key, key, toOffer(m, entry, read.sent));
   }
 
   /** Lets the copies of a read get the tenant's events. It returns them if they may keep answers. */
@@ -196,12 +195,8 @@ export class Session {
   #inputs(m: SessionInputs): void {
     const id = Number(m.readId);
     this.#register(id, m.tenant, this.#outbox.peek(id)?.copies);
-    const now = performance.now();
-    for (const copies of this.#tenants.get(m.tenant) ?? []) {
-      for (const copy of m.copies) {
-        copies.add(copy.kind, copy.key, toOffer(copy, this.node, this.lease.renewed), now);
-      }
-    }
+    const extras = m.copies.map((copy) => toExtra(copy, this.node, this.lease.renewed));
+    for (const copies of this.#tenants.get(m.tenant) ?? []) copies.add(extras);
   }
 
   #renewal(m: SessionRenewal): void {
@@ -214,12 +209,7 @@ export class Session {
     const entry = replacement && toEntry(replacement.result, this.node);
     const offer =
       entry && !(entry instanceof TenantryError)
-        ? {
-            entry,
-            since: this.lease.renewed,
-            keepMs: Number(replacement.keepMs),
-            digest: replacement.digest,
-          }
+        ? toOffer(replacement, entry, this.lease.renewed)
         : undefined;
     for (const copies of this.#tenants.get(tenant) ?? []) copies.drop(kind, key, offer);
   }

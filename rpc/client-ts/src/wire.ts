@@ -10,8 +10,8 @@ import {
   Freshness_State,
   type Freshness as FreshnessMessage,
 } from "./gen/tenantry/v1/freshness_pb.js";
-import type { SessionCopy, SessionPong } from "./gen/tenantry/v1/session_pb.js";
-import type { Offer } from "./keeper.js";
+import type { SessionCopy, SessionPong, SessionResult } from "./gen/tenantry/v1/session_pb.js";
+import type { Extra, Offer } from "./keeper.js";
 import { checkKey, checkName, idText } from "./names.js";
 import { ActiveStatuses, SESSION_RULES, type Terms } from "./rules.js";
 import { checkNumber } from "./settings.js";
@@ -32,7 +32,7 @@ const sources: Record<number, Freshness["source"]> = {
   [Freshness_Source.ORIGIN]: "origin",
 };
 
-export function toText(bytes: Uint8Array, encoding?: "base64url"): string {
+export function toText(bytes: Uint8Array, encoding?: "base64url" | "latin1"): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString(encoding);
 }
 
@@ -62,16 +62,22 @@ export function toEntry(m: BatchGetResult | undefined, node: string): Entry | Te
   return new TenantryError(errorCode(code), message, { reason, retryAfterMs: toMs(retryDelay) });
 }
 
-export function toOffer(m: SessionCopy, node: string, since: number): Offer {
-  const freshness: Freshness = {
-    state: "fresh",
-    source: "memory",
-    ageMs: m.ageMs,
-    node,
-    version: m.version?.toString(),
-    token: toText(m.token, "base64url"),
+export function toOffer(m: SessionResult, entry: Entry, since: number): Offer {
+  const token = m.result?.freshness?.token;
+  return { entry, since, keepMs: Number(m.keepMs), token, digest: m.digest };
+}
+
+export function toExtra(m: SessionCopy, node: string, since: number): Extra {
+  return {
+    kind: m.kind,
+    key: m.key,
+    toOffer() {
+      const { ageMs, keepMs, token, digest } = m;
+      const version = m.version?.toString();
+      const freshness: Freshness = { state: "fresh", source: "memory", ageMs, node, version };
+      return { entry: { json: toText(m.value), freshness }, since, keepMs, token, digest };
+    },
   };
-  return { entry: { json: toText(m.value), freshness }, since, keepMs: m.keepMs, digest: m.digest };
 }
 
 export function maxAge(options: AgeOptions | undefined): Duration | undefined {

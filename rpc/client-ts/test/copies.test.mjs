@@ -12,9 +12,11 @@ function random(n) {
   return seed % n;
 }
 
-const freshness = { state: "fresh", ageMs: 0, node: "n", version: "12", token: "A".repeat(52) };
+const freshness = { state: "fresh", ageMs: 0, node: "n", version: "12" };
+const token = Buffer.alloc(39);
 const offer = (value, keepMs = 3_600_000) => ({
   entry: { json: JSON.stringify(value), freshness },
+  token,
   since: 0,
   keepMs,
 });
@@ -146,6 +148,8 @@ function stopClock(t) {
   return clock;
 }
 
+const extra = (kind, key, offer) => ({ kind, key, toOffer: () => offer });
+
 const renewal = (digests, keepMs) => ({
   digests,
   agesMs: digests.map(() => 0),
@@ -197,7 +201,7 @@ test("with inputs, rosters, and renewals, a decision sees only granted, current 
   const kind = "credit-config";
   const keys = ["a", "ab", "b", "c"];
   let hits = 0;
-  for (let pass = 0; pass < 300; pass++) {
+  for (let pass = 0; pass < 900; pass++) {
     const limit = 2000 + random(4000);
     const { stats, budget, open } = nearCache(limit);
     const [values, digests, ends] = [new Map(), new Map(), new Map()];
@@ -225,7 +229,7 @@ test("with inputs, rosters, and renewals, a decision sees only granted, current 
       if (choice === 1) copies.drop(kind, key, grant(key));
       if (choice === 2) copies.put(kind, key, key, grant(key));
       const { evictions } = stats;
-      if (choice === 3) for (const k of some) copies.add(kind, k, grant(k), clock.now);
+      if (choice === 3) copies.add(some.map((k) => extra(kind, k, grant(k))));
       if (choice === 4) {
         const offers = some.map(grant).sort((a, b) => Number(a.digest - b.digest));
         const keepMs = offers.map((o) => o.keepMs);
@@ -233,7 +237,8 @@ test("with inputs, rosters, and renewals, a decision sees only granted, current 
       }
       if (choice === 5) budget.sweep(clock.now);
       assert.ok(stats.bytes <= limit && stats.evictions === evictions);
-      for (const asked of keys) {
+      // Only some keys, so that other events meet inputs in the backlog.
+      for (const asked of keys.filter(() => random(3) === 0)) {
         const input = copies.inputs().get(kind, asked);
         if (!input) continue;
         hits++;
