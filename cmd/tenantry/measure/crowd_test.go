@@ -36,6 +36,7 @@ type member struct {
 	id, status string
 	roles      []string
 	credits    float64
+	debits     int // each raises the version of the balance
 }
 
 func crowdTenant(i int) string { return fmt.Sprintf("tenant-%04d", i) }
@@ -92,20 +93,25 @@ func (q *crowdQuestion) check(allowed bool) error {
 	return nil
 }
 
-// serveCrowd is the origin.
-func serveCrowd(w http.ResponseWriter, r *http.Request) {
+// crowdOrigin serves the crowd, with the users that the function returns.
+type crowdOrigin func(tenant, i int) member
+
+func (o crowdOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var tenant int
 	var path string
-	_, _ = fmt.Sscanf(r.URL.Path, "/api/tenants/tenant-%4d/%s", &tenant, &path)
+	_, _ = fmt.Sscanf(r.URL.Path, "/api/tenants/tenant-%d/%s", &tenant, &path)
 	list, key, _ := strings.Cut(strings.TrimSuffix(path, "/credits"), "/")
 	var items []string
 	switch list {
 	case "user-status", "credit-balances", "users":
 		for i := range crowdUsers {
-			m := crowdMember(tenant, i)
+			m, version := o(tenant, i), 1
+			if list != "user-status" {
+				version += m.debits
+			}
 			items = append(items, fmt.Sprintf(
-				`{"userId":%q,"status":%q,"roles":%s,"availableCredits":%v,"version":1}`,
-				m.id, m.status, jsonList(m.roles), m.credits))
+				`{"userId":%q,"status":%q,"roles":%s,"availableCredits":%v,"version":%d}`,
+				m.id, m.status, jsonList(m.roles), m.credits, version))
 		}
 	case "roles":
 		for role, permissions := range crowdRoles {
@@ -137,16 +143,22 @@ func writeItems(w http.ResponseWriter, items []string, key string) {
 // startCrowd starts a node that has all documents of the crowd in memory.
 func startCrowd(b *testing.B) *process {
 	b.Helper()
-	n := rig{origin: startOrigin(b, http.HandlerFunc(serveCrowd)), config: crowdConfig}.start(b)
+	n := rig{origin: startOrigin(b, crowdOrigin(crowdMember)), config: crowdConfig}.start(b)
+	loadCrowd(b, n, crowdTenants)
+	return n
+}
+
+// loadCrowd waits until a node has the first tenants of the crowd in memory.
+func loadCrowd(b *testing.B, n *process, tenants int) {
+	b.Helper()
 	isLoaded := func(tenant int) bool {
 		a, err := n.client.Authorize(b.Context(), crowdTenant(tenant), "crm.leads.read", "user-00")
 		return err == nil && freshFromMemory(a.Freshness)
 	}
-	for tenant := range crowdTenants {
+	for tenant := range tenants {
 		isLoaded(tenant) // so that they load side by side
 	}
-	for tenant := range crowdTenants {
+	for tenant := range tenants {
 		until(b, "a tenant is in memory", func() bool { return isLoaded(tenant) })
 	}
-	return n
 }

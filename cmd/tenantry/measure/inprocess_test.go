@@ -3,11 +3,11 @@ package measure
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -49,7 +49,8 @@ func BenchmarkLibraries(b *testing.B) {
 		}
 		authorize := func(q *crowdQuestion) error { return ask(library, q) }
 		byHand := func(q *crowdQuestion) error { return q.check(tenants.allows(q)) }
-		cached, plain := startCasbin(b, file), startCasbin(b, file)
+		casbin := buildIn(b, thisTree, ".ci/casbin")
+		cached, plain := startContestant(b, casbin, file), startContestant(b, casbin, file)
 		fill(b)
 		// Authorize stands between other processes, so that no other side pays for its garbage.
 		loops.compare(b, []entrant{
@@ -190,9 +191,12 @@ func handWritten(b *testing.B, questions []crowdQuestion, skewed []int) (*locked
 	return m, writeFile(b, "crowd.json", string(text))
 }
 
-// contestant is a process that answers questions on command, and prints a number each time.
+// contestant is a process that answers questions on command.
 type contestant struct {
-	run func(way string, count int) float64
+	*process
+	command string
+	in      io.Writer
+	out     io.Reader
 }
 
 func startContestant(b *testing.B, command ...string) contestant {
@@ -204,13 +208,16 @@ func startContestant(b *testing.B, command ...string) contestant {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = c.Wait() })
-	return contestant{func(way string, count int) (number float64) {
-		fmt.Fprintln(in, way, count)
-		if _, err := fmt.Fscanln(out, &number); err != nil && !b.Failed() {
-			b.Errorf("%s: %s: %v", command[0], way, err)
-		}
-		return number
-	}}
+	return contestant{&process{Process: c.Process, tb: b}, c.String(), in, out}
+}
+
+// run sends a command, and returns the number that the process prints.
+func (c contestant) run(way string, count int) (number float64) {
+	fmt.Fprintln(c.in, way, count)
+	if _, err := fmt.Fscanln(c.out, &number); err != nil && !c.tb.Failed() {
+		c.tb.Errorf("%s: %s: %v", c.command, way, err)
+	}
+	return number
 }
 
 // side returns a side for a way that prints the CPU time so far in microseconds.
@@ -219,12 +226,4 @@ func (c contestant) side(way string, count int) side {
 		cpu:  func() time.Duration { return time.Duration(c.run(way, 0)) * time.Microsecond },
 		call: func(int) error { c.run(way, count); return nil },
 	}
-}
-
-func startCasbin(b *testing.B, file string) contestant {
-	program := filepath.Join(b.TempDir(), "casbin")
-	if _, err := runGo("build", "-C", "../../../.ci/casbin", "-o", program); err != nil {
-		b.Fatal(err)
-	}
-	return startContestant(b, program, file)
 }

@@ -113,6 +113,7 @@ func spawn(tb testing.TB, env []string, command ...string) *process {
 
 // rig describes nodes. It sets their names, addresses, and seeds by environment variables.
 type rig struct {
+	binary string            // default: the command of this tree
 	redis  *redistest.Server // default: a new one
 	origin string            // URL
 	config string            // YAML with the other keys
@@ -130,6 +131,9 @@ func (r rig) startCluster(tb testing.TB, size int) (all cluster) {
 	tb.Helper()
 	if r.redis == nil {
 		r.redis = redistest.Start(tb)
+	}
+	if r.binary == "" {
+		r.binary = tenantry(tb)
 	}
 	seed := freeAddress(tb)
 	all = cluster{r.serve(tb, "node-0", size, "TENANTRY_LISTEN_GOSSIP="+seed)}
@@ -154,7 +158,7 @@ func (r rig) serve(tb testing.TB, name string, size int, env ...string) *process
 	tb.Helper()
 	rpc, admin, resp := freeAddress(tb), freeAddress(tb), freeAddress(tb)
 	configFile := writeFile(tb, "tenantry.yaml", r.config)
-	command := []string{tenantry(tb), "serve", "--config", configFile}
+	command := []string{r.binary, "serve", "--config", configFile}
 	if r.files > 0 {
 		limit := fmt.Sprintf(`ulimit -n %d && exec "$@"`, r.files)
 		command = append([]string{"sh", "-c", limit, "sh"}, command...)
