@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fresh, scriptedNode } from "./scripted.mjs";
-import { connect, until } from "./servers.mjs";
+import { atOnce, connect, until } from "./servers.mjs";
 
 const MINUTE = 60_000;
 const copy = (kind, key, value, more) => ({
@@ -51,14 +51,6 @@ async function setUp(t, bytes) {
     skipped += ms;
   };
   return { node, client, nextRead, serve, send, skip };
-}
-
-/** Returns the answer of a call if it needs no request. */
-function atOnce(call) {
-  const abort = new AbortController();
-  const answer = call({ signal: abort.signal });
-  abort.abort("waits");
-  return answer.catch((error) => assert.equal(error, "waits"));
 }
 
 test("inputs before the result spare the second wave, and later decisions all reads", async (t) => {

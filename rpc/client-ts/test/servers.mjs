@@ -39,6 +39,14 @@ export async function until(check, ms = 30_000) {
 /** Repeats a call until a copy answers it. */
 export const near = (call) => until(() => call().then((a) => a.freshness.source === "near" && a));
 
+/** Returns the answer of a call if copies have it. Otherwise it aborts the call. */
+export function atOnce(call) {
+  const abort = new AbortController();
+  const answer = call({ signal: abort.signal });
+  abort.abort("waits");
+  return answer.catch((error) => (error === "waits" ? undefined : Promise.reject(error)));
+}
+
 /** Stops the event loop. */
 export const block = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 
