@@ -57,6 +57,26 @@ func nearMutations() []mutation {
 				s.Hold, s.Quiet = 2*time.Second, 3*time.Second
 			}},
 		},
+		{
+			"blind-renewal", "Libraries: a renewal holds only for the same value",
+			[]edit{swap("rpc/internal/dispatch/copies.go", "append(text, value...)", "text")},
+			unitTest{"rpc/internal/dispatch", "TestDigestsDiffer"},
+		},
+		{
+			"long-renewal", "C13: a renewal ends when a check is overdue",
+			[]edit{swap("cache/copies.go", "s.copyTTL(e, proof, now)", "e.Expires.Sub(now)")},
+			unitTest{"cache", "TestCopiesAreThoseOfReads"},
+		},
+		{
+			"overtaken-debit", "Libraries: no event overtakes a gathered change",
+			[]edit{before("rpc/internal/session/follower.go", "m.Tenant = f.tenant",
+				`if m.Kind == decision.KindCreditBalance && m.Tenant == "" {
+					m.Tenant = f.tenant
+					time.AfterFunc(gatherTime/2, func() { f.drop(m); f.session.out.flush() })
+					return
+				}`)},
+			unitTest{"rpc/internal/session", "TestNothingOvertakesADebit"},
+		},
 	}
 }
 

@@ -37,6 +37,9 @@ func TestNodeConfirmsEachNo(t *testing.T) {
 			if menu := ask(c.Context(), lib, q, true); len(menu.Reasons) == 0 {
 				c.Errorf("%v: AuthorizeMany has asked the node: %+v", item, menu)
 			}
+			if allowed, err := lib.Allowed(c.Context(), q.Tenant, q.Operation, q.User); !allowed {
+				c.Errorf("%v: Allowed has not asked the node: %v", item, err)
+			}
 			for q.Type = range decision.Price + 1 {
 				if got := ask(c.Context(), lib, q, false); got.Error != "" || got.Reasons != nil {
 					c.Errorf("%v, type %d: got %+v", item, q.Type, got)

@@ -63,6 +63,26 @@ func runCase(c *cluster, test *decisiontest.Case) {
 		if want.Error == "" && test.Unavailable == nil && near.Stats().LocalDecisions != 2 {
 			c.Errorf("%s, many %v: not decided from copies", test.Name, many)
 		}
+		if q.Type.ChecksRoles() {
+			checkAllowed(c, near, test)
+		}
+	}
+}
+
+// checkAllowed asks a client that has the copies of a case for a boolean.
+func checkAllowed(c *cluster, lib *client.Client, test *decisiontest.Case) {
+	q, want := test.Question, test.Want
+	if q.Quantity.String() != "" {
+		lib = lib.WithQuantity(q.Quantity.String())
+	}
+	var options []client.DecisionOption
+	if q.Type == decision.Permit {
+		options = append(options, client.SkipCredits())
+	}
+	allowed, err := lib.Allowed(c.Context(), q.Tenant, q.Operation, q.User, options...)
+	isYes := want.Error == "" && len(want.Reasons) == 0
+	if allowed != isYes || (err == nil) != (want.Error == "") {
+		c.Errorf("%s: Allowed returns %v, %v", test.Name, allowed, err)
 	}
 }
 

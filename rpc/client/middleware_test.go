@@ -64,3 +64,27 @@ func TestMiddlewareFailsClosed(t *testing.T) {
 		})
 	}
 }
+
+func TestAllowedAllocatesNothing(t *testing.T) {
+	inCluster(t, 1, nil, func(c *cluster) {
+		lib := c.client(client.Config{NearCache: everyTenant, Token: client.StaticToken("any")})
+		c.publish("user-status", "bob", fresh(`{"status":"suspended","roles":["gone"]}`))
+		c.publish("role", "gone", fresh(""))
+		c.publish("credit-balance", "bob", fresh(`{"availableCredits":1}`))
+		c.publish("user-status", "eve", fresh(""))
+		c.publish("credit-balance", "eve", fresh(""))
+		for _, user := range []string{"ann", "bob", "eve"} {
+			for _, options := range [][]client.DecisionOption{nil, {client.SkipCredits()}} {
+				allocations := testing.AllocsPerRun(1000, func() {
+					allowed, err := lib.Allowed(c.Context(), "acme", "leads.create", user, options...)
+					if err != nil || allowed != (user == "ann") {
+						c.Fatalf("%s: got %v, %v", user, allowed, err)
+					}
+				})
+				if allocations > 0 {
+					c.Errorf("%s, %d options: %v allocations", user, len(options), allocations)
+				}
+			}
+		}
+	})
+}

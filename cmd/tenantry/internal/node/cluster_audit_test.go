@@ -31,13 +31,18 @@ func (n *testNode) hideAuditService(next http.Handler) http.Handler {
 
 // ownedBy returns an active tenant with these owners, the primary first.
 func (c *testCluster) ownedBy(primary, second *testNode) string {
+	tenant := tenantOf(primary, second)
+	c.cost(primary, tenant)
+	c.await(time.Minute, "two owners", func() bool { return second.shard.State(tenant) == shard.Live })
+	return tenant
+}
+
+// tenantOf returns the name of a tenant with these owners.
+func tenantOf(primary, second *testNode) string {
 	for i := 0; ; i++ {
 		tenant := fmt.Sprint("t", i)
 		r, _, _ := primary.shard.Ring()
 		if slices.Equal(r.Names(r.Owners(r.Partition(tenant))), []string{primary.name, second.name}) {
-			c.cost(primary, tenant)
-			c.await(time.Minute, "two owners",
-				func() bool { return second.shard.State(tenant) == shard.Live })
 			return tenant
 		}
 	}

@@ -47,19 +47,19 @@ func (v View) Fields(kind, key string) (decision.Fields, time.Duration) {
 }
 
 func (t *table) fields(e entry, now Instant) (decision.Fields, time.Duration) {
-	i, h, fields := t.find(e)
-	if i < 0 {
-		if i = t.rosterWithout(e); i < 0 {
-			return "", 0
+	if i, h, fields := t.find(e); i >= 0 {
+		if age, counts := h.term().age(now); counts {
+			t.hit(i)
+			return fields, age
 		}
-		h, fields = t.head(i), Absent
 	}
-	t.hit(i)
-	age, counts := h.term().age(now)
-	if !counts {
-		return "", 0
+	if i := t.rosterWithout(e); i >= 0 {
+		if age, counts := t.head(i).term().age(now); counts {
+			t.hit(i)
+			return Absent, age
+		}
 	}
-	return fields, age
+	return "", 0
 }
 
 var errNoFields = errors.New("an input has no fields")
