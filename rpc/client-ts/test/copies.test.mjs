@@ -251,3 +251,17 @@ test("with inputs, rosters, and renewals, a decision sees only granted, current 
   }
   assert.ok(hits > 20_000, `${hits} hits`);
 });
+
+test("a call, a renewal, and a reset each see the inputs that came just before", (t) => {
+  stopClock(t);
+  const copies = nearCache(1 << 20).open("t");
+  const add = (key) => copies.add([extra("role", key, { ...offer(1, 1000), digest: 7n })]);
+  add("called");
+  assert.ok(copies.answer("role", "called"));
+  add("renewed");
+  copies.renew(renewal([7n], 2000), 0, 0);
+  assert.ok(copies.read("role", "renewed", 1999));
+  add("reset");
+  copies.drop("", "");
+  assert.equal(copies.answer("role", "reset"), undefined);
+});
