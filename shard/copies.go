@@ -6,8 +6,8 @@ import (
 	"github.com/tenantry/tenantry/cache"
 )
 
-// CopyRequest asks a watch of [Node.WatchMany] for [cache.Tenant.Copies]. The answer comes when the
-// lists are loaded. Requests that wait for it share one answer.
+// CopyRequest asks a watch of [Node.WatchMany] for [cache.Tenant.Copies]. It answers at once. If
+// lists are missing, that answer is empty, and one more follows when they are loaded.
 type CopyRequest struct {
 	Watch uint64
 	// Kinds may have names that the node does not know.
@@ -23,9 +23,14 @@ type Copies struct {
 
 // request handles a request for copies.
 func (s *watchSet) request(r *CopyRequest) {
-	if w := s.watchers[r.Watch]; w != nil {
-		w.requested = r
-		s.poll(r.Watch, w)
+	w := s.watchers[r.Watch]
+	if w == nil {
+		return
+	}
+	w.requested = r
+	s.poll(r.Watch, w)
+	if w.requested != nil {
+		s.updates = append(s.updates, WatchUpdate{ID: r.Watch, Tenant: w.tenant.name, Copies: &Copies{}})
 	}
 }
 

@@ -199,6 +199,7 @@ func (l *link) receive(res *tenantryv1.FollowResponse) error {
 			f.define(l.definitions, now)
 			f.receiveInputs(u.GetInputs(), at, now)
 		case u.GetRenewal() != nil:
+			f.define(l.definitions, now)
 			if err := f.receiveRenewal(u.GetRenewal(), at, now); err != nil {
 				return err
 			}

@@ -13,13 +13,11 @@ func Append[T ~string | ~[]byte](list []byte, text T) []byte {
 // Cut returns the first text and the others. They share the memory of the list, which must not be
 // empty.
 func (l List) Cut() (first string, rest List) {
-	n, i := 0, 0
-	for ; l[i] >= 0x80; i++ {
+	n, i := int(l[0]&0x7f), 1
+	for ; l[i-1] >= 0x80; i++ {
 		n |= int(l[i]&0x7f) << (7 * i)
 	}
-	n |= int(l[i]) << (7 * i)
-	l = l[i+1:]
-	return string(l[:n]), l[n:]
+	return string(l[i : i+n]), l[i+n:]
 }
 
 // All yields the texts in order.

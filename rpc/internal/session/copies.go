@@ -17,6 +17,8 @@ const (
 	// A client that keeps missing may have lost its inputs. It gets them again after this many reads
 	// and this time, so they cost less than the reads.
 	refillReads, refillTime = 16, time.Minute
+	// digestsPerCopy limits a renewal by the copies that it may prolong. Beyond it, reads are cheaper.
+	digestsPerCopy = 2048
 )
 
 var _ feed.Keeper = (*follower)(nil)
@@ -25,9 +27,9 @@ var _ feed.Keeper = (*follower)(nil)
 type refill struct {
 	last  time.Time // zero: at the next read
 	reads int       // since then
-	// arrived is nil unless the read with readID has asked, and has no answer yet.
-	arrived chan struct{}
-	readID  uint64
+	// answered is nil unless the read with readID has asked, and the inputs may still come.
+	answered chan struct{}
+	readID   uint64
 }
 
 // claimInputs counts a read, and reports whether it must ask for the inputs.
@@ -60,11 +62,11 @@ func (r *read) askInputs() (await func(context.Context)) {
 		f.refill.last = time.Time{}
 		return func(context.Context) {}
 	}
-	arrived := make(chan struct{})
-	f.refill.arrived, f.refill.readID = arrived, r.GetId()
+	answered := make(chan struct{}, 1)
+	f.refill.answered, f.refill.readID = answered, r.GetId()
 	return func(ctx context.Context) {
 		select {
-		case <-arrived:
+		case <-answered:
 		case <-time.After(inputsPatience - time.Since(asked)):
 		case <-ctx.Done():
 		}
@@ -73,11 +75,14 @@ func (r *read) askInputs() (await func(context.Context)) {
 
 // Inputs implements [feed.Keeper].
 func (f *follower) Inputs(copies []*tenantryv1.SessionCopy, at time.Time) {
-	if f.refill.arrived == nil {
+	if f.refill.answered == nil {
 		return
 	}
-	close(f.refill.arrived)
-	f.refill.arrived = nil
+	notify(f.refill.answered)
+	if len(copies) == 0 {
+		return
+	}
+	f.refill.answered = nil
 	m := &tenantryv1.SessionInputs{Tenant: f.tenant, ReadId: f.refill.readID}
 	var longest uint32
 	for _, c := range copies {
@@ -89,13 +94,14 @@ func (f *follower) Inputs(copies []*tenantryv1.SessionCopy, at time.Time) {
 		})
 	}
 	if f.offer(&tenantryv1.SessionEvent{What: &tenantryv1.SessionEvent_Inputs{Inputs: m}}, longest) {
+		f.copies += len(copies)
 		f.session.inputs.Inc()
 	}
 }
 
 // Renew implements [feed.Keeper].
 func (f *follower) Renew(shared *tenantryv1.SessionRenewal, at time.Time) {
-	if !f.session.takesRenewals.Load() {
+	if !f.session.takesRenewals.Load() || len(shared.Digests) > f.copies*digestsPerCopy {
 		return
 	}
 	m := &tenantryv1.SessionRenewal{

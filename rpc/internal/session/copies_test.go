@@ -24,7 +24,7 @@ func (f fixture) renew(way time.Duration) (got *tenantryv1.SessionRenewal) {
 
 func TestRenewalCountsFromThePing(t *testing.T) {
 	withFollower(t, func(f fixture) {
-		f.session.ponged = time.Now().Add(-200 * time.Millisecond)
+		f.session.ponged, f.copies = time.Now().Add(-200*time.Millisecond), 1
 		if m := f.renew(0); m != nil {
 			t.Errorf("the client has not asked for %v", m)
 		}
@@ -42,9 +42,24 @@ func TestRenewalCountsFromThePing(t *testing.T) {
 	})
 }
 
-func TestRenewalLeavesRoomForDrops(t *testing.T) {
+// If all reads of a tenant have failed, renewals must not keep it active.
+func TestRenewalNeedsCopies(t *testing.T) {
 	withFollower(t, func(f fixture) {
 		f.session.ponged = time.Now()
+		f.session.takesRenewals.Store(true)
+		if m := f.renew(0); m != nil {
+			t.Errorf("a client without copies gets %v", m)
+		}
+		f.wantKept(time.Minute)
+		if f.renew(0) == nil {
+			t.Error("a client with a copy gets no renewal")
+		}
+	})
+}
+
+func TestRenewalLeavesRoomForDrops(t *testing.T) {
+	withFollower(t, func(f fixture) {
+		f.session.ponged, f.copies = time.Now(), 1
 		f.session.takesRenewals.Store(true)
 		half := &tenantryv1.SessionResult{
 			Result: &tenantryv1.BatchGetResult{Value: make([]byte, maxUnsent/2)},

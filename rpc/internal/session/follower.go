@@ -29,6 +29,7 @@ type follower struct {
 	feed     *feed.Feed
 	until    time.Time // no copy lasts longer
 	kept     time.Time // when the client got its latest copy
+	copies   int       // that it has read, or got as inputs
 	muted    bool      // the client is behind, and will drop all copies
 	released bool
 	refill   refill
@@ -106,6 +107,7 @@ func (f *follower) keep(r *read, res *dispatch.Result) time.Duration {
 		return 0
 	}
 	f.kept, f.muted = now, false
+	f.copies++
 	f.extend(now.Add(res.TTL))
 	return res.TTL
 }

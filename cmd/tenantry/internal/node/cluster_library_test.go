@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -41,6 +42,7 @@ type shop struct {
 	mu       sync.Mutex
 	lists    map[string]map[string]string
 	requests int
+	slowList string // takes a second
 }
 
 // inShop runs a test with a library whose node owns the tenant, and again with one whose node
@@ -91,6 +93,12 @@ func (s *shop) put(list, key, fields string) {
 
 func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	<-time.After(20 * time.Millisecond)
+	s.mu.Lock()
+	isSlow := path.Base(r.URL.Path) == s.slowList
+	s.mu.Unlock()
+	if isSlow {
+		<-time.After(time.Second)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests++
@@ -194,6 +202,27 @@ func TestColdTenantComesWhenItIsLoaded(t *testing.T) {
 		s.want("buy", "u1", "true, near")
 		s.keepDeciding(defaults.Origin.MaxLag+defaults.Coherence.Bound, "true")
 		s.want("buy", "u2", "true, near") // the second read has renewed it
+	})
+}
+
+func TestFirstDecisionWaitsForNoOtherList(t *testing.T) {
+	inShop(t, 21, usualShop, func(s *shop) {
+		s.mu.Lock()
+		s.slowList = "credit-balances"
+		s.mu.Unlock()
+		permits := func() time.Duration {
+			began := time.Now()
+			if a, err := s.library.Permits(s.Context(), s.tenant, "buy", "u0"); !a.Allowed {
+				s.Fatal(a, err)
+			}
+			return time.Since(began)
+		}
+		permits()
+		time.Sleep(200 * time.Millisecond)
+		s.connect(0)
+		if took := permits(); took > 0 {
+			s.Errorf("a decision from memory takes %v", took)
+		}
 	})
 }
 

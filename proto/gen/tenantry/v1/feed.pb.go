@@ -269,7 +269,7 @@ type FollowUpdate struct {
 	TtlMs uint64 `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// The watch has ended, and another owner may go on from its position.
 	Moved bool `protobuf:"varint,4,opt,name=moved,proto3" json:"moved,omitempty"`
-	// Has no copies if the tenant is too large.
+	// Has no copies if the tenant is too large, or still loads.
 	Inputs        *SessionInputs  `protobuf:"bytes,5,opt,name=inputs,proto3" json:"inputs,omitempty"`
 	Renewal       *SessionRenewal `protobuf:"bytes,6,opt,name=renewal,proto3" json:"renewal,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -93,7 +93,7 @@ type SessionRequest struct {
 	// document as PROVISIONAL at best, and no drop brings it.
 	Rules uint32 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
 	// Asks for renewals, the same in each request. They keep a tenant active, so the
-	// client must release the tenants that it no longer uses.
+	// client must release the tenants that it does not use, or does not know.
 	Renewals      bool `protobuf:"varint,5,opt,name=renewals,proto3" json:"renewals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

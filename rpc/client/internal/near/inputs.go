@@ -54,20 +54,20 @@ func (s *Shelf) AddInputs(m *tenantryv1.SessionInputs, asker *Key) {
 
 // addMissing adds the copies of the entries that have none. The caller holds mu.
 func (t *tenant) addMissing(copies []record) {
-	missing, headBytes := make([]record, 0, len(copies)), 0
-	for _, c := range copies {
-		if t.table.index(c.entry()) < 0 {
-			missing = append(missing, c)
-			headBytes += c.head.size()
-		}
-	}
 	if t.table.headBytes > maxHeadBytes {
 		return
 	}
-	t.table.reserve(len(missing), headBytes)
-	for _, c := range missing {
-		t.add(c, 0)
+	headBytes := 0
+	for _, c := range copies {
+		headBytes += c.head.size()
 	}
+	t.table.reserve(len(copies), headBytes)
+	for _, c := range copies {
+		if t.table.index(c.entry()) < 0 {
+			t.add(c, 0)
+		}
+	}
+	t.table.rebuild(t.table.count, t.table.headBytes) // puts the heads in the order of their slots
 }
 
 // rosterWithout returns the slot of a roster by which an item does not exist, or -1.

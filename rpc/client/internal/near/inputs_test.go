@@ -121,6 +121,15 @@ func TestReleasedTenantTakesNoInputs(t *testing.T) {
 	}
 }
 
+func TestUnknownTenantWithRenewalsIsReleased(t *testing.T) {
+	s := NewStore(1 << 20)
+	shelf := leased(s, s.Now())
+	shelf.Prolong(priceList{}.renewal())
+	if got := shelf.Sweep(func(string) bool { return false }); !slices.Equal(got, []string{"t"}) {
+		t.Errorf("released %q", got)
+	}
+}
+
 func TestRosterYieldsToAResult(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := NewStore(1 << 20)

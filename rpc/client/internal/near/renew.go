@@ -23,7 +23,8 @@ func (s *Shelf) Prolong(m *tenantryv1.SessionRenewal) {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
 	needsHit := !s.store.hasRoomFor(0)
-	for _, t := range s.tenants(m.GetTenant()) {
+	// The feed is new if the session has given up the tenant's reads. The next sweep releases it.
+	for _, t := range s.feed(m.GetTenant()).tenants {
 		var renewed []renewal
 		for i := range t.table.slots {
 			if t.table.isFree(i) || (needsHit && t.table.hits(i) == 0) {

@@ -42,10 +42,10 @@ const (
 
 func (t *table) size() int { return slotBytes*len(t.slots) + t.heads.Cap() }
 
-// hash takes only the length of the kind, because a key has few kinds.
+// hash takes only the length of the kind, because a key has few kinds. The kind hardly changes the
+// home, so the status and the balance of a user share their cache lines.
 func (t *table) hash(e entry) uint32 {
-	const scatter = 0x9e3779b9
-	return (uint32(maphash.String(t.seed, e.key)) + uint32(len(e.kind))*scatter) &^ maxHits
+	return (uint32(maphash.String(t.seed, e.key)) + uint32(len(e.kind))*(maxHits+1)) &^ maxHits
 }
 
 // home returns the first slot to try for a hash or a mark.

@@ -56,7 +56,7 @@ export type SessionRequest = Message<"tenantry.v1.SessionRequest"> & {
 
   /**
    * Asks for renewals, the same in each request. They keep a tenant active, so the
-   * client must release the tenants that it no longer uses.
+   * client must release the tenants that it does not use, or does not know.
    *
    * @generated from field: bool renewals = 5;
    */
