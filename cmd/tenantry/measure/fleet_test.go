@@ -45,19 +45,19 @@ const (
 // An iteration is a minute of visits, and five more warm up. SPEED divides the times of visits and
 // of [compressedConfig]. Pings, leases, heartbeats, the bound, the gathering of debits, and the
 // timers of libraries keep their real times. So at a higher rate, more decisions share a ping, and
-// more debits share a message. TENANTS sets the size of the crowd. The defaults fit two cores.
+// more debits share a message. TENANTS sets the size of the crowd. The defaults suit two cores.
 func BenchmarkFleet(b *testing.B) {
 	const program, script = ".ci/fleet", "rpc/client-ts/test/bench-fleet.mjs"
 	release := b.TempDir()
 	runIn(b, thisTree, "bash", ".ci/unpack", fleetRelease, release)
 	runIn(b, thisTree, "cp", "-r", "--parents", program, script, release)
 	b.Run("go", func(b *testing.B) {
-		newFleetRun(b, crowdTenants, 3).measure(release, func(tree string) []string {
+		newFleetRun(b, crowdTenants, 2).measure(release, func(tree string) []string {
 			return []string{buildIn(b, tree, program)}
 		})
 	})
 	b.Run("nodejs", func(b *testing.B) {
-		newFleetRun(b, crowdTenants/5, 3).measure(release, func(tree string) []string {
+		newFleetRun(b, crowdTenants/10, 5).measure(release, func(tree string) []string {
 			runIn(b, tree, "bash", ".ci/libraries/build")
 			return []string{"node", filepath.Join(tree, script)}
 		})

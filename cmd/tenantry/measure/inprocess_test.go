@@ -79,6 +79,7 @@ func BenchmarkLibraries(b *testing.B) {
 		loops.compare(b, []entrant{
 			{"map", js.side("map", count), count},
 			{"allowed", js.side("library", count), count},
+			{"authorize", js.side("authorize", count), count},
 		})
 		b.ReportMetric(size/(1<<20), "MiB")
 		reportLocal(b, count, func(count int) float64 { return js.run("half", count) })
