@@ -143,14 +143,19 @@ export class TenantCopies implements Keeper, Resident {
 
   renew({ digests, agesMs, keepMs }: Renewal, since: number, now: number): void {
     const isWhole = agesMs.length === digests.length && keepMs.length === digests.length;
-    if (!isWhole || this.#isIdle(now)) return;
+    if (!isWhole) return;
     this.#backlog.flushAll();
     const { hasRoom } = this;
     for (const copies of this.#copies) {
       for (const copy of copies?.values() ?? []) {
         const isWanted = hasRoom || (copy.marks & HIT_SINCE_RENEWAL) !== 0;
         const i = isWanted && copy.digest !== 0n ? search(digests, copy.digest) : -1;
-        if (i >= 0) this.#prolong(copy, since, agesMs[i] as number, keepMs[i] as number);
+        if (i < 0) continue;
+        const age = agesMs[i] as number;
+        const keep = keepMs[i] as number;
+        // The first copies of a cold tenant are brief, so the new life counts too.
+        this.#longestLife = Math.max(this.#longestLife, age + keep);
+        if (!this.#isIdle(now)) this.#prolong(copy, since, age, keep);
       }
     }
   }
@@ -200,7 +205,7 @@ export class TenantCopies implements Keeper, Resident {
       if (copy.expires + GRACE_MS <= now) this.#take(kind, key);
     }
     const hasLingered = this.#size === 0 && this.#expires <= now;
-    if (hasLingered || this.#isIdle(now)) this.close();
+    if (hasLingered || this.#isIdle(now - GRACE_MS)) this.close();
     return size;
   }
 
@@ -265,7 +270,6 @@ export class TenantCopies implements Keeper, Resident {
     copy.expires = expires;
     copy.verified = Math.floor(since - ageMs);
     copy.marks &= ~HIT_SINCE_RENEWAL;
-    this.#longestLife = Math.max(this.#longestLife, ageMs + keepMs);
   }
 
   #ofKind(kind: string): Map<string, Copy> | undefined {
@@ -308,6 +312,7 @@ export class TenantCopies implements Keeper, Resident {
     }
     copy.json = values.hold(valueKind(kind, key), json);
     this.#prolong(copy, offer.since, freshness.ageMs, offer.keepMs);
+    this.#longestLife = Math.max(this.#longestLife, freshness.ageMs + offer.keepMs);
     for (const spelling of keys) copies.set(spelling, copy);
     if (keys.length > 1) this.#aliases = (this.#aliases ?? new Map()).set(copy, keys);
     this.#size++;

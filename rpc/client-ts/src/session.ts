@@ -201,8 +201,10 @@ export class Session {
 
   #renewal(m: SessionRenewal): void {
     const now = performance.now();
-    for (const copies of this.#tenants.get(m.tenant) ?? [])
-      copies.renew(m, this.lease.renewed, now);
+    const all = this.#tenants.get(m.tenant);
+    // The session has given up the tenant's reads, and renewals would keep it active.
+    if (!all) this.#outbox.release(m.tenant);
+    for (const copies of all ?? []) copies.renew(m, this.lease.renewed, now);
   }
 
   #drop({ tenant, kind, key, replacement }: SessionDrop): void {

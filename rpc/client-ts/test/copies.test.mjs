@@ -125,7 +125,7 @@ test("no copy outlives its drop, and all bytes come back", () => {
       if (choice === 0) tenants.get(tenant)?.drop("", "");
       else if (choice === 1) tenants.get(tenant)?.drop("credit-config", key);
       else if (choice === 2) tenants.get(tenant)?.drop("credit-config", key, next);
-      else if (choice === 3) budget.sweep(3_610_000);
+      else if (choice === 3) budget.sweep(3_600_000);
       else open(tenant).put("credit-config", key, asked, next);
       assert.ok(stats.bytes <= limit);
       for (const [name, copies] of tenants) {
@@ -135,7 +135,7 @@ test("no copy outlives its drop, and all bytes come back", () => {
         }
       }
     }
-    budget.sweep(7_210_000);
+    budget.sweep(7_200_000);
     assert.deepEqual([stats.bytes, stats.copies, tenants.size], [0, 0, 0]);
   }
 });
@@ -178,8 +178,17 @@ test("an idle tenant takes no renewal, and the sweep closes it", (t) => {
   for (const now of [999, 1000]) copies.renew(renewal([7n], 1000), now, now);
   assert.ok(copies.read("user", "k", 1998));
   assert.equal(copies.read("user", "k", 1999), undefined);
-  copies.sweep(1000);
+  copies.sweep(11_000);
   assert.ok(copies.closed);
+});
+
+test("a cold tenant with one call outlasts its second read", (t) => {
+  stopClock(t);
+  const copies = nearCache(1 << 20).open("t");
+  copies.put("user", "k", "k", { ...offer(1, 10_000), digest: 7n });
+  copies.sweep(11_000);
+  copies.renew(renewal([7n], 300_000), 12_000, 12_000);
+  assert.ok(copies.read("user", "k", 60_000));
 });
 
 test("without room, only a copy with a hit since its last renewal is renewed", (t) => {

@@ -177,3 +177,11 @@ test("renewals prolong results, replacements, and inputs, until the tenant is id
   await until(() => node.released.includes("t"));
   assert.equal(client.stats().bytes, 0);
 });
+
+test("a renewal of an unknown tenant releases it", async (t) => {
+  const { node, serve, send } = await setUp(t);
+  await serve("t", "role", "a");
+  await send("renewal", { tenant: "other", digests: [1n], agesMs: [0], keepMs: [MINUTE] });
+  await until(() => node.released.length > 0);
+  assert.deepEqual(node.released, ["other"]);
+});

@@ -40,7 +40,7 @@ func (s *Shelf) Prolong(m *tenantryv1.SessionRenewal) {
 				t.longest = max(t.longest, next.life)
 			}
 		}
-		if len(renewed) > 0 && !t.isIdle(now) {
+		if len(renewed) > 0 && !t.isIdle(now, 0) {
 			s.store.change(t, func() { t.table.renew(renewed) })
 		}
 	}
@@ -48,8 +48,8 @@ func (s *Shelf) Prolong(m *tenantryv1.SessionRenewal) {
 
 // isIdle reports whether all copies of the tenant's last call would have expired without renewals.
 // Such a tenant must not stay active on the nodes.
-func (t *tenant) isIdle(now Instant) bool {
-	return now.monotonic-time.Duration(t.called.Load()) > t.longest
+func (t *tenant) isIdle(now Instant, grace time.Duration) bool {
+	return now.monotonic-time.Duration(t.called.Load()) > t.longest+grace
 }
 
 // renewal is the new term of the copy in a slot.

@@ -143,7 +143,7 @@ func (s *Shelf) Sweep(moved func(tenant string) bool) (released []string) {
 		isIdle := !f.read
 		for _, t := range f.tenants {
 			s.store.removeExpired(t, now, renewalGrace)
-			isIdle = isIdle && (t.table.count == 0 || t.isIdle(now))
+			isIdle = isIdle && (t.table.count == 0 || t.isIdle(now, renewalGrace))
 		}
 		f.read = false
 		if isIdle || moved(name) {
