@@ -9,7 +9,7 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"log"
+	"fmt"
 	"os"
 	"time"
 
@@ -28,29 +28,39 @@ type report struct {
 }
 
 func main() {
-	url, way := os.Args[1], os.Args[2]
+	if err := run(os.Args[1], os.Args[2]); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func run(url, way string) error {
 	config := client.Config{Nodes: []string{url}, Route: way != "nothing", Timeout: time.Minute}
 	if way == "copies" {
 		config.NearCache.Tenants = []string{"*"}
 	}
 	c, err := client.New(config)
 	if err != nil {
-		log.Fatal(err)
+		return err
 	}
+	defer c.Close()
 	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
 	var questions []question
 	for in.Decode(&questions) == nil {
 		if err := out.Encode(ask(c, way, questions)); err != nil {
-			log.Fatal(err)
+			return err
 		}
 	}
+	return nil
 }
 
 func ask(c *client.Client, way string, questions []question) report {
 	n, before := len(questions), c.Stats().LocalDecisions
 	r := report{Allowed: make([]*bool, n), Began: make([]int64, n), Took: make([]int64, n)}
 	for i, q := range questions {
-		time.Sleep(time.Until(time.UnixMicro(q.At)))
+		if wait := time.Until(time.UnixMicro(q.At)); wait > 0 {
+			<-time.After(wait)
+		}
 		began := time.Now()
 		if way != "nothing" {
 			allowed, err := c.Allowed(context.Background(), q.Tenant, q.Operation, q.User)

@@ -157,7 +157,8 @@ func (f *fleetRun) startSide(name, node string, command []string, way string) *f
 		s.originReads.Add(1)
 		crowdOrigin(f.ledger.member).ServeHTTP(w, r)
 	}))
-	s.node = rig{binary: node, redis: redis, origin: origin, config: compressedConfig(f.speed)}.start(b)
+	config := compressedConfig(f.speed)
+	s.node = rig{binary: node, redis: redis, origin: origin, config: config}.start(b)
 	for range fleetSize {
 		s.applications = append(s.applications, f.startApp(command, s.node.url, way))
 	}
