@@ -202,7 +202,8 @@ export class TenantCopies implements Keeper, Resident {
     const size = this.#size;
     this.#hand = undefined; // it holds on to the old tables of a map
     for (const [kind, key, copy] of this.#all()) {
-      if (copy.expires + GRACE_MS <= now) this.#take(kind, key);
+      const grace = copy.digest ? GRACE_MS : 0; // an older node renews nothing
+      if (copy.expires + grace <= now) this.#take(kind, key);
     }
     const hasLingered = this.#size === 0 && this.#expires <= now;
     if (hasLingered || this.#isIdle(now - GRACE_MS)) this.close();
