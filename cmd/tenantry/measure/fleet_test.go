@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
@@ -190,7 +191,9 @@ func (f *fleetRun) playMinute() {
 		play(a, place, 0)
 	}
 	for i := 0; i < len(actions); i += decisionsPerDebit {
-		<-time.After(time.Until(begin.Add(step * time.Duration(i))))
+		// Debits at even intervals would always meet the decisions of the same side.
+		at := begin.Add(step*time.Duration(i) + rand.N(step*decisionsPerDebit))
+		<-time.After(time.Until(at))
 		tenant, event := crowdTenant(actions[i].tenant), f.ledger.spend(actions[i])
 		for _, s := range f.sides {
 			g.Go(func() error {

@@ -38,10 +38,12 @@ func TestCases(t *testing.T) {
 		for _, parsed := range []bool{false, true} {
 			var read []decision.Input
 			find := func(in decision.Input, _ bool) (d decision.Document, exists bool, err error) {
-				if read = append(read, in); slices.Contains(c.Unavailable, in) {
+				read = append(read, in)
+				if slices.Contains(c.Unavailable, in) {
 					return d, false, errors.New("unavailable")
 				}
-				if d.JSON = []byte(c.Documents[in]); parsed {
+				d.JSON = []byte(c.Documents[in])
+				if parsed {
 					d.Fields = decision.Parse(in.Kind, d.JSON)
 				}
 				if d.Fields != "" {
