@@ -17,6 +17,7 @@ func KeyProblem(key string) string {
 		return "longer than " + strconv.Itoa(maxKeyBytes) + " bytes"
 	case key == "." || key == "..":
 		return `"." and ".." cannot be one segment of a path`
+	case isPrintableASCII(key):
 	case hasControl(key):
 		return "has a control character"
 	case !utf8.ValidString(key):
@@ -36,6 +37,15 @@ func OperationsProblem(operations []string) string {
 		}
 	}
 	return ""
+}
+
+func isPrintableASCII(s string) bool {
+	for i := range len(s) {
+		if s[i] < ' ' || s[i] > '~' {
+			return false
+		}
+	}
+	return true
 }
 
 // hasControl looks for U+0000 to U+001F, U+007F, and U+0080 to U+009F. UTF-8 encodes the

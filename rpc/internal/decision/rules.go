@@ -54,6 +54,7 @@ func (o Options) MinRules() uint32 {
 	return 2
 }
 
-func (s Settings) isActive(status string) bool {
-	return slices.ContainsFunc(s.Active, func(a string) bool { return strings.EqualFold(a, status) })
+func (s *Settings) isActive(status string) bool {
+	return slices.Contains(s.Active, status) ||
+		slices.ContainsFunc(s.Active, func(a string) bool { return strings.EqualFold(a, status) })
 }

@@ -3,6 +3,7 @@ package near
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 	"time"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
@@ -32,9 +33,12 @@ const (
 	spellingPart        // the node's spelling of the key if it differs, or empty
 )
 
-// head has all that most decisions read of a copy. It begins with a [term]. A [packed.List] of the
-// kind and the caller's spelling of the key follows. The rest is a [decision.Fields], or [Absent].
+// head has all that most decisions read of a copy. It begins with a [term]. The kind and the
+// caller's spelling of the key follow. The rest is a [decision.Fields], or [Absent].
 type head string
+
+// shortKinds take one byte of a head. The byte 0 precedes the name of any other kind.
+var shortKinds = append([]string{""}, decision.InputKinds()...)
 
 // Absent takes the place of the fields of an item that does not exist. No document has them.
 const Absent decision.Fields = "\xff"
@@ -80,7 +84,12 @@ func pack(e entry, c *tenantryv1.SessionCopy, absence []byte, nodeKey string, t 
 
 	h := make([]byte, termBytes, 256)
 	t.put(h)
-	h = packed.Append(packed.Append(h, e.kind), e.key)
+	if i := slices.Index(shortKinds, e.kind); i > 0 {
+		h = append(h, byte(i))
+	} else {
+		h = packed.Append(append(h, 0), e.kind)
+	}
+	h = packed.Append(h, e.key)
 	if len(absence) > 0 || e.key == rosterKey {
 		h = append(h, Absent...)
 	} else {
@@ -93,7 +102,10 @@ func pack(e entry, c *tenantryv1.SessionCopy, absence []byte, nodeKey string, t 
 func (h head) size() int { return len(h) + 1 + len(h)/128 }
 
 func (h head) split() (entry, decision.Fields) {
-	kind, rest := packed.List(h[termBytes:]).Cut()
+	kind, rest := shortKinds[h[termBytes]], packed.List(h[termBytes+1:])
+	if kind == "" {
+		kind, rest = rest.Cut()
+	}
 	key, rest := rest.Cut()
 	return entry{kind, key}, decision.Fields(rest)
 }
