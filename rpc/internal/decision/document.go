@@ -50,7 +50,7 @@ func eachRole(value []byte, visit func(role string)) bool {
 }
 
 // user returns a user-status. The error is an [*UnusableError].
-func (d Document) user(key string) (user, error) {
+func (d *Document) user(key string) (user, error) {
 	if d.Fields != "" {
 		return d.Fields.user(), nil
 	}
@@ -104,7 +104,7 @@ func grantFields(document []byte) (permissions, except []byte) {
 
 // permits reports whether a permission of a role or a plan covers an operation, and none of its
 // exceptions does.
-func (d Document) permits(in Input, operation string, hasExceptions bool) (bool, error) {
+func (d *Document) permits(in Input, operation string, hasExceptions bool) (bool, error) {
 	if d.Fields != "" {
 		permissions, except := d.Fields.grant()
 		isExcepted := hasExceptions && listExcepts(except, operation)
@@ -165,9 +165,11 @@ func Amount(kind, key string, document []byte) (string, error) {
 	return cost.text, err
 }
 
-func (d Document) cost(operation string) (amount, error) {
+func (d *Document) cost(operation string) (amount, error) {
 	if d.Fields != "" {
-		return d.Fields.balance().amount, nil
+		var b balance
+		b.unpack(d.Fields)
+		return b.amount, nil
 	}
 	cost, ok := parseAmount(Field(d.JSON, "cost"))
 	if !ok {
@@ -176,9 +178,9 @@ func (d Document) cost(operation string) (amount, error) {
 	return cost, nil
 }
 
-func (d Document) balance(key string, mayBeUnlimited bool) (balance, error) {
+func (d *Document) balance(key string, mayBeUnlimited bool) (b balance, _ error) {
 	if d.Fields != "" {
-		b := d.Fields.balance()
+		b.unpack(d.Fields)
 		b.unlimited = b.unlimited && mayBeUnlimited
 		if b.text == "" && !b.unlimited {
 			return balance{}, &UnusableError{KindCreditBalance, key, "availableCredits"}

@@ -73,13 +73,13 @@ func (b *balance) pack() Fields {
 	return Fields(binary.AppendVarint(list, b.exponent))
 }
 
-func (f Fields) balance() (b balance) {
+// unpack fills b in place, because copies of it would take longer than the rest.
+func (b *balance) unpack(f Fields) {
 	b.unlimited, b.negative = f[0] != 0, f[1] != 0
 	rest := packed.List(f[2:])
 	b.text, rest = rest.Cut()
 	b.digits, rest = rest.Cut()
 	b.exponent, _ = binary.Varint([]byte(rest))
-	return b
 }
 
 func flag(isSet bool) byte {
