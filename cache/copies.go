@@ -134,7 +134,7 @@ func roster(keys []string) []byte {
 	return value
 }
 
-// copyOf returns the copy of an entry, which may be nil. It lasts as long as that of a read (C13).
+// copyOf returns the copy of an entry, which may be nil. A read would get the same TTL (C13).
 func (s *store) copyOf(e *entry, proof, now instant) (c Copy, ok bool) {
 	if !e.Is(table.Trusted) || !s.isKnownCurrent(e, &ReadOptions{}, proof, now) {
 		return c, false

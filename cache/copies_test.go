@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// Whatever happens to an entry, an unasked copy of it lasts no longer than one that was read.
+// In each state of an entry, an unasked copy equals the answer to a read.
 func TestCopiesAreThoseOfReads(t *testing.T) {
 	inBubble(t, func(c *Config) { c.Kinds[0].CheckEvents = true }, func(f *fixture) {
 		renewals := f.tenant.WatchRenewals(func() {})

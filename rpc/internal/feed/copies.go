@@ -13,8 +13,8 @@ import (
 // changes, so the feed covers them. Their times count from at. Keepers share the arguments.
 type Keeper interface {
 	Follower
-	// Inputs answers [Feed.AskInputs] of any keeper. A large tenant has none. A tenant that loads
-	// has none at first, and answers again.
+	// Inputs answers [Feed.AskInputs] of any keeper. The answer is empty for a large tenant. For a
+	// tenant that loads, an empty answer precedes the full one.
 	Inputs(copies []*tenantryv1.SessionCopy, at time.Time)
 	Renew(m *tenantryv1.SessionRenewal, at time.Time)
 }

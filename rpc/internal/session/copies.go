@@ -49,7 +49,7 @@ func (s *session) claimInputs(r *read) bool {
 	return true
 }
 
-// askInputs asks the feed for the inputs, if the read must. Await waits a little for them.
+// askInputs asks the feed for the inputs, if the read must. Await waits briefly for them.
 func (r *read) askInputs() (await func(context.Context)) {
 	if !r.asksInputs {
 		return func(context.Context) {}

@@ -147,7 +147,7 @@ func (f *follower) drop(m *tenantryv1.SessionDrop) {
 }
 
 // flushDebit lets the change of a balance wait for the next ones, because each goes to every
-// process of an application. After a quiet time, it would probably wait in vain.
+// process of an application. After a quiet time, no other is likely to come.
 func (s *session) flushDebit() {
 	now := time.Now()
 	if now.Sub(s.debited) < quietTime {

@@ -531,7 +531,7 @@ func (x *SessionResult) GetDigest() uint64 {
 }
 
 // SessionInputs has the inputs of a small tenant's decisions that are FRESH in the
-// memory of an owner. The client adds those of which it has no valid copy. Ages and
+// memory of an owner. The client adds each input without a valid copy. Ages and
 // keep_ms count as in a replacement.
 type SessionInputs struct {
 	state protoimpl.MessageState `protogen:"open.v1"`

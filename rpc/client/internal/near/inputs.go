@@ -52,7 +52,7 @@ func (s *Shelf) AddInputs(m *tenantryv1.SessionInputs, asker *Key) {
 	s.store.makeRoom(nil) // the sizes were estimates
 }
 
-// addMissing adds the copies of the entries that have none. The caller holds mu.
+// addMissing adds each copy whose entry is not in the table. The caller holds mu.
 func (t *tenant) addMissing(copies []record) {
 	if t.table.headBytes > maxHeadBytes {
 		return

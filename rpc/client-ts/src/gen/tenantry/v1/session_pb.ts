@@ -256,7 +256,7 @@ export const SessionResultSchema: GenMessage<SessionResult> = /*@__PURE__*/
 
 /**
  * SessionInputs has the inputs of a small tenant's decisions that are FRESH in the
- * memory of an owner. The client adds those of which it has no valid copy. Ages and
+ * memory of an owner. The client adds each input without a valid copy. Ages and
  * keep_ms count as in a replacement.
  *
  * @generated from message tenantry.v1.SessionInputs
