@@ -50,7 +50,7 @@ func eachRole(value []byte, visit func(role string)) bool {
 }
 
 // user returns a user-status. The error is an [*UnusableError].
-func (d *Document) user(key string) (user, error) {
+func (d Document) user(key string) (user, error) {
 	if d.Fields != "" {
 		return d.Fields.user(), nil
 	}
@@ -104,7 +104,7 @@ func grantFields(document []byte) (permissions, except []byte) {
 
 // permits reports whether a permission of a role or a plan covers an operation, and none of its
 // exceptions does.
-func (d *Document) permits(in Input, operation string, hasExceptions bool) (bool, error) {
+func (d Document) permits(in Input, operation string, hasExceptions bool) (bool, error) {
 	if d.Fields != "" {
 		permissions, except := d.Fields.grant()
 		isExcepted := hasExceptions && listExcepts(except, operation)
@@ -165,7 +165,7 @@ func Amount(kind, key string, document []byte) (string, error) {
 	return cost.text, err
 }
 
-func (d *Document) cost(operation string) (amount, error) {
+func (d Document) cost(operation string) (amount, error) {
 	if d.Fields != "" {
 		var b balance
 		b.unpack(d.Fields)
@@ -178,7 +178,7 @@ func (d *Document) cost(operation string) (amount, error) {
 	return cost, nil
 }
 
-func (d *Document) balance(key string, mayBeUnlimited bool) (b balance, _ error) {
+func (d Document) balance(key string, mayBeUnlimited bool) (b balance, _ error) {
 	if d.Fields != "" {
 		b.unpack(d.Fields)
 		b.unlimited = b.unlimited && mayBeUnlimited

@@ -38,6 +38,8 @@ const (
 type head string
 
 // shortKinds take one byte of a head. The byte 0 precedes the name of any other kind.
+//
+//nolint:gochecknoglobals // constant, and each lookup reads it
 var shortKinds = append([]string{""}, decision.InputKinds()...)
 
 // Absent takes the place of the fields of an item that does not exist. No document has them.
