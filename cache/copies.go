@@ -67,7 +67,7 @@ func (t *Tenant) Copies(kinds []*Kind) (copies []Copy, isLoaded bool) {
 // awaitsList reports whether the first list of a generation is due, and has not failed. Callers
 // hold the tenant's mutex.
 func (t *Tenant) awaitsList(k *Kind) bool {
-	if !t.scheduled || k.Class != Critical || !k.Listed {
+	if !t.schedules(k) {
 		return false
 	}
 	s := t.stores.get(k)

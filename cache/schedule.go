@@ -72,9 +72,9 @@ func (t *Tenant) ListState(kind *Kind) ListState {
 // of its item. Call it before the first read.
 func (t *Tenant) ScheduleLists() { t.scheduled = true }
 
-func (l *listState) isScheduled() bool {
-	return l.store.tenant.scheduled && l.store.kind.Class == Critical && l.store.kind.Listed
-}
+func (t *Tenant) schedules(k *Kind) bool { return t.scheduled && k.Class == Critical && k.Listed }
+
+func (l *listState) isScheduled() bool { return l.store.tenant.schedules(l.store.kind) }
 
 // Want records that somebody needs a kind of the tenant, as a read does.
 func (t *Tenant) Want(kind *Kind) {
