@@ -34,7 +34,8 @@ type openClaim struct {
 const (
 	// claimSize is about the size of a claim in its map, without the text of its key.
 	claimSize = int64(unsafe.Sizeof(openClaim{})) + 48
-	// claimShare divides the budget of a tenant. The claims of a kind may use one part.
+	// claimShare divides the budget of a tenant. The claims of a kind may use one part. Beyond it,
+	// an event counts as one without a value and a version.
 	claimShare = 8
 	// pruneInterval is the time between two searches for claims that have ended.
 	pruneInterval = time.Second

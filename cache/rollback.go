@@ -48,7 +48,7 @@ func (s *store) asksLeader(key string) bool {
 	return s.claims.get(key) != nil && s.tenant.cache.leader.Exists(s.tenant.name)
 }
 
-// maxPeeks limits the questions to leaders, which pass no guard.
+// maxPeeks limits the questions to leaders, which pass no guard. Further checks wait.
 const maxPeeks = 16
 
 // tryLeader asks the leader in place of the origin. A check that is late has no time for that.

@@ -19,7 +19,8 @@ import (
 
 const (
 	// maxStreams limits the streams that others have open to this node. Each costs a goroutine for up
-	// to streamTimeout. memberlist has the same limit for concurrent exchanges.
+	// to streamTimeout. memberlist has the same limit for concurrent exchanges. Further streams are
+	// closed.
 	maxStreams = 128
 	// maxHostStreams limits the streams from one IP address, so that no host can block all others.
 	maxHostStreams = maxStreams / 2

@@ -55,7 +55,7 @@ type peerClient interface {
 		keep func(*cache.Kind, []cache.ExportedEntry) error) (cache.ExportResult, error)
 }
 
-// MaxTenantsPerCall limits the tenants in one call to another node.
+// MaxTenantsPerCall limits the tenants in one call to another node. The next call has the rest.
 const MaxTenantsPerCall = 10_000
 
 // peerCallTimeout limits the calls that carry at most MaxTenantsPerCall tenants.

@@ -15,7 +15,8 @@ type marks struct {
 	first int
 }
 
-// maxMarks is the number of marks to remember. A node gets one or two each second.
+// maxMarks is the number of marks to remember. A node gets one or two each second. A watch that
+// continues at an older mark gets a reset.
 const maxMarks = 128
 
 type markArrival struct {

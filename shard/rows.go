@@ -36,7 +36,7 @@ func (n *Node) KindChanged(tenant, kind string) {
 
 // ChangedEverywhere invalidates items in all tenants. Without keys, it puts the kind in doubt, and
 // the empty kind stands for all relayed kinds. It visits each tenant, so the handler of the bus
-// must not call it.
+// must not call it. Unlike [Node.ItemsChanged], it starts no reads.
 func (n *Node) ChangedEverywhere(kind string, keys []string) {
 	kinds := n.relayed(kind)
 	if len(kinds) == 0 {

@@ -101,7 +101,8 @@ func errorFromBody(body []byte) error {
 }
 
 const (
-	// maxBatch is the maximum number of items in a call, as the protocol defines it.
+	// maxBatch is the maximum number of items in a call, as the protocol defines it. Further items
+	// wait for the next call.
 	maxBatch = 1000
 	// slowCall is the time after which a call is slow, so that another one may start. In a
 	// typical network, calls take a fraction of it.

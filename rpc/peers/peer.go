@@ -22,7 +22,8 @@ const (
 	// down or frozen.
 	cachedTimeout = 300 * time.Millisecond
 	// maxQueuedReads limits the reads that wait for a node. A node answers hundreds of
-	// thousands of reads per second, so a longer queue means that it has stopped.
+	// thousands of reads per second, so a longer queue means that it has stopped. Further reads
+	// go to the next owner.
 	maxQueuedReads = 20_000
 )
 

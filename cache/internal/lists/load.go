@@ -60,7 +60,8 @@ func (l *Load) Backdate(age time.Duration) {
 	l.Start, l.Cached = min(l.Start, l.Page.At), l.Cached || age > 0
 }
 
-// MaxChanged limits the changed keys of a load, unless it has listed more keys than that.
+// MaxChanged limits the changed keys of a load, unless it has listed more keys than that. Beyond
+// it, the load overflows and starts again.
 const MaxChanged = 4096
 
 // NoteChange records that an event has named a key. The load may be nil.

@@ -21,7 +21,8 @@ import (
 const (
 	// maxFollowedValue is the size of the largest value that travels with its change.
 	maxFollowedValue = 1 << 10
-	// maxSingleWatches limits the watches of a Follow at a node that needs a stream for each.
+	// maxSingleWatches limits the watches of a Follow at a node that needs a stream for each. Clients
+	// keep no copies of further tenants.
 	maxSingleWatches = 10_000
 )
 

@@ -91,7 +91,8 @@ const (
 	strangerSlots = 5
 	// strangerMemory is the lowest coherence.bound, so a remembered absence keeps its state (C0).
 	strangerMemory = time.Second
-	maxStrangers   = 10_000
+	// maxStrangers limits the remembered absences. Beyond it, all are forgotten and read again.
+	maxStrangers = 10_000
 )
 
 // strangers bounds the origin reads for inactive tenants. The limits of a tenant cannot, because

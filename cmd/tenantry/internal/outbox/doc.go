@@ -2,6 +2,15 @@
 // missing (C14). [Migration] creates the triggers and the outbox, [Check] verifies them, and a
 // [Follower] runs in each node.
 //
+// # Why triggers
+//
+// Logical replication sends a commit before it is visible, knows no tenant of a deleted row, and
+// needs server settings. A trigger reads no other table and waits for no lock, so it cannot fail a
+// write. The outbox has no sequence, key, or log, because each would disturb the application.
+//
+// No row trigger sees a TRUNCATE or a replaced view. The footprint of a kind reveals those: it is
+// the part of PostgreSQL's catalog that the kind depends on.
+//
 // # Rounds
 //
 // A trigger writes the naming columns of each changed row into the outbox. One statement takes a
@@ -17,7 +26,7 @@
 //
 // # The proof
 //
-// Each node repeats these steps, and compares no clocks:
+// Each node repeats these steps twice a second by default, and compares no clocks:
 //
 //  1. At its time t, it reads the highest ID in the outbox, and compares the footprint of each kind
 //     with the catalog. A new version or a new epoch is a doubt that no round heals.
@@ -39,14 +48,15 @@
 // does not continue the last one, the node doubts the kinds with times.
 //
 // A read that such a row causes begins after the look, so its now() is past the time. The row
-// revokes each earlier read (C2).
+// revokes each earlier read (C2). So the cache, handoffs, and libraries know nothing about times.
 //
 // # IDs
 //
 // The ID of a row is its transaction's. IDs commit out of order, so the outbox remembers the set of
 // transactions that it has relayed. The rows that wait belong to the other ended transactions. A
 // poll thus passes neither the dead rows that a backup keeps, nor the rows of an open transaction.
-// In format 1, a sequence gives each row its ID.
+// This is format 2. In format 1, a sequence gives each row its ID. Nodes work with both, and give
+// no proof for a later format.
 //
 // # Goroutines
 //

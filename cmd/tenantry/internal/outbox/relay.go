@@ -13,7 +13,8 @@ import (
 const (
 	// DefaultPoll is the usual value of [Config.Poll].
 	DefaultPoll = 20 * time.Millisecond
-	// maxRows limits the rows of a round, and so the memory of the relay.
+	// maxRows limits the rows of a round, and so the memory of the relay. The next round takes the
+	// rest.
 	maxRows = 2000
 )
 
