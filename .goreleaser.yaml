@@ -21,7 +21,6 @@ nfpms:
   - formats: [deb, rpm]
     maintainer: The Tenantry authors <tenantry@users.noreply.github.com>
     description: A multi-tenant cache cluster that reports how fresh each answer is.
-    homepage: https://github.com/tenantry/tenantry
     license: Apache-2.0
     mtime: "{{.CommitDate}}"
     scripts:
@@ -38,6 +37,7 @@ nfpms:
         file_info: {group: tenantry, mode: 0640} # it may contain secrets
       - {src: deploy/systemd/tenantry.service, dst: /usr/lib/systemd/system/tenantry.service}
       - {src: deploy/tenantry.example.yaml, dst: /usr/share/doc/tenantry/}
+      - {src: docs/*.md, dst: /usr/share/doc/tenantry/docs/}
       - {src: bin/LICENSES, dst: /usr/share/doc/tenantry/copyright}
       - {src: bin/completions/tenantry.bash, dst: /usr/share/bash-completion/completions/tenantry}
       - {src: bin/completions/_tenantry, dst: /usr/share/zsh/vendor-completions/_tenantry}

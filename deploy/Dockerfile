@@ -18,7 +18,6 @@ LABEL org.opencontainers.image.title="Tenantry" \
   org.opencontainers.image.description="A multi-tenant cache cluster" \
   org.opencontainers.image.version="$VERSION" \
   org.opencontainers.image.revision="$COMMIT" \
-  org.opencontainers.image.source="https://github.com/tenantry/tenantry" \
   org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /src/bin/LICENSES /usr/share/doc/tenantry/copyright

@@ -1,4 +1,4 @@
-// Package clustertest provides an in-memory network for [cluster.Config.Transport]. Whole clusters
+// Package clustertest provides an in-memory network for cluster.Config.Transport. Whole clusters
 // run in one testing/synctest bubble. Tests can cut links, stall nodes, and crash them.
 //
 //	net := clustertest.NewNetwork() // inside the bubble
@@ -15,6 +15,4 @@
 //   - A crashed node sends nothing. Its address can be used again; cut links stay cut.
 //
 // The package starts no goroutines. All methods are safe for concurrent use.
-//
-// [cluster.Config.Transport]: https://pkg.go.dev/github.com/tenantry/tenantry/cluster#Config
 package clustertest

@@ -86,15 +86,16 @@ func TestAlerts(t *testing.T) {
 	if err := yaml.Unmarshal(text, &rules); err != nil {
 		t.Fatal(err)
 	}
-	known, sections := metricLabels(t), []string{"runbook", "an-answer-was-wrong"}
+	known := metricLabels(t)
+	sections := []string{"runbook", "an-answer-was-wrong", "after-a-restore"}
 	for _, rule := range rules.Groups[0].Rules {
 		checkNames(t, rule.Alert, rule.Expr, known)
 		section := strings.ToLower(rule.Alert)
 		sections = append(sections, section)
 		a := rule.Annotations
 		if !slices.Contains([]string{"page", "ticket"}, rule.Labels["severity"]) || a["summary"] == "" ||
-			!strings.Contains(a["description"], "$labels.") || a["runbook_url"] !=
-			"https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#"+section {
+			!strings.Contains(a["description"], "$labels.") ||
+			a["runbook_url"] != "docs/runbook.md#"+section {
 			t.Errorf("%s: wrong severity, summary, description, or runbook_url", rule.Alert)
 		}
 	}
@@ -104,6 +105,22 @@ func TestAlerts(t *testing.T) {
 	}
 	if diff := cmp.Diff(sections, headings(string(runbook))); diff != "" {
 		t.Errorf("sections of the runbook (-want +got):\n%s", diff)
+	}
+}
+
+// TestRunbookMessages checks that the code has each log message that the runbook names.
+func TestRunbookMessages(t *testing.T) {
+	var source strings.Builder
+	for _, path := range files(t, ".go") {
+		if !strings.HasSuffix(path, "_test.go") {
+			source.WriteString(readFile(t, nameInRepository(path)))
+		}
+	}
+	message := regexp.MustCompile("\\blog\\s`([^`]+)`")
+	for line, m := range matches(message, readFile(t, "docs/runbook.md")) {
+		if !strings.Contains(source.String(), `("`+m[1]) {
+			t.Errorf("docs/runbook.md:%d: no code logs %q", line, m[1])
+		}
 	}
 }
 

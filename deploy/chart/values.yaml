@@ -57,6 +57,7 @@ insecure: false
 # config.kinds.file: [{configMap: {name: my-kinds}}]
 files: []
 
+# No image is published. Build one as in docs/install.md#image, and name your own registry here.
 image:
   repository: ghcr.io/tenantry/tenantry
   tag: "" # default: the appVersion of the chart

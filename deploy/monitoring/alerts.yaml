@@ -1,4 +1,5 @@
-# Alerts for Prometheus. docs/runbook.md has a section for each.
+# Alerts for Prometheus. docs/runbook.md has a section for each. A runbook_url is a path in the
+# repository. docs/operations.md#metrics shows how to put your own address before it.
 #
 # "page" wakes somebody: applications notice the fault now, or will soon. "ticket" waits until the
 # morning: Tenantry copes with the fault, but does not repair the cause.
@@ -19,7 +20,7 @@ groups:
     annotations:
       summary: No node of Tenantry is ready
       description: 'No node of {{ or $labels.job "Tenantry" }} is ready. Applications get no answers.'
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantrydown
+      runbook_url: docs/runbook.md#tenantrydown
 
   - alert: TenantryRequestsFail
     expr: |
@@ -33,7 +34,7 @@ groups:
     annotations:
       summary: Requests of applications fail
       description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantryrequestsfail
+      runbook_url: docs/runbook.md#tenantryrequestsfail
 
   - alert: TenantryAnswersStale
     expr: |
@@ -44,7 +45,7 @@ groups:
     annotations:
       summary: Applications get old values, or none
       description: "{{ $value | humanizePercentage }} of the reads in {{ $labels.job }} are stale or fail."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantryanswersstale
+      runbook_url: docs/runbook.md#tenantryanswersstale
 
   - alert: TenantryRequestsSlow
     expr: |
@@ -55,7 +56,7 @@ groups:
     annotations:
       summary: Applications wait for Tenantry
       description: "One request in 100 to {{ $labels.job }} takes {{ $value | humanizeDuration }} or longer."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantryrequestsslow
+      runbook_url: docs/runbook.md#tenantryrequestsslow
 
   - alert: TenantryAnswersWrong
     expr: sum by (namespace, service, job, kind) (increase(tenantry_audit_stale_total[15m])) > 0
@@ -64,7 +65,7 @@ groups:
     annotations:
       summary: Fresh answers disagreed with the origin
       description: "Items of {{ $labels.kind }} changed without an event. Run tenantry audit on {{ $labels.job }}."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantryanswerswrong
+      runbook_url: docs/runbook.md#tenantryanswerswrong
 
   # Causes
   - alert: TenantryBusDown
@@ -74,7 +75,7 @@ groups:
     annotations:
       summary: No node receives events from Redis
       description: "No node of {{ $labels.job }} has its bus. The origin gets almost every read."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantrybusdown
+      runbook_url: docs/runbook.md#tenantrybusdown
 
   - alert: TenantryChangesUnproven
     expr: tenantry_outbox_proven == 0
@@ -83,7 +84,7 @@ groups:
     annotations:
       summary: A node cannot follow the changes in PostgreSQL
       description: "{{ $labels.instance }} has no proof of the outbox. The origin gets almost every read of kinds with tables."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantrychangesunproven
+      runbook_url: docs/runbook.md#tenantrychangesunproven
 
   - alert: TenantryNodeNotReady
     expr: (tenantry_ready or 0 * up{job=~".*tenantry.*"}) == 0
@@ -92,7 +93,7 @@ groups:
     annotations:
       summary: A node is down or not ready
       description: "{{ $labels.instance }} gets no requests. The other nodes do its work."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantrynodenotready
+      runbook_url: docs/runbook.md#tenantrynodenotready
 
   - alert: TenantryMembersMissing
     expr: |
@@ -103,7 +104,7 @@ groups:
     annotations:
       summary: Nodes do not see each other
       description: "{{ $labels.instance }} sees {{ $value }} ready members, but more nodes are ready."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantrymembersmissing
+      runbook_url: docs/runbook.md#tenantrymembersmissing
 
   - alert: TenantryOriginFails
     expr: |
@@ -115,7 +116,7 @@ groups:
     annotations:
       summary: The origin does not answer, or answers with errors
       description: "{{ $value | humanizePercentage }} of the origin reads of {{ $labels.instance }} fail."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantryoriginfails
+      runbook_url: docs/runbook.md#tenantryoriginfails
 
   - alert: TenantryOriginQueue
     # The origin is overloaded for a quarter of the time, or reads of some tenants get no turn. A
@@ -129,7 +130,7 @@ groups:
     annotations:
       summary: The origin is overloaded, and reads wait too long for their turn
       description: "{{ $labels.instance }} needs more reads of the origin than it gets."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantryoriginqueue
+      runbook_url: docs/runbook.md#tenantryoriginqueue
 
   - alert: TenantryTenantsInDoubt
     expr: tenantry_doubtful_tenants > 0
@@ -138,7 +139,7 @@ groups:
     annotations:
       summary: A node cannot verify the data of some tenants
       description: "{{ $labels.instance }} has {{ $value }} tenants in doubt. Their reads go to the origin."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantrytenantsindoubt
+      runbook_url: docs/runbook.md#tenantrytenantsindoubt
 
   - alert: TenantryEventsRefused
     expr: |
@@ -149,7 +150,7 @@ groups:
     annotations:
       summary: A publisher sends events that nodes cannot use
       description: '{{ $labels.instance }} refused {{ printf "%.0f" $value }} events in 5 minutes: {{ $labels.reason }}.'
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantryeventsrefused
+      runbook_url: docs/runbook.md#tenantryeventsrefused
 
   - alert: TenantryVersionRegressions
     expr: increase(tenantry_version_regressions_total[1h]) > 0
@@ -157,7 +158,7 @@ groups:
     annotations:
       summary: The origin returned to older versions
       description: '{{ $labels.instance }} got older versions in the last hour: {{ printf "%.0f" $value }}.'
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantryversionregressions
+      runbook_url: docs/runbook.md#tenantryversionregressions
 
   - alert: TenantryOriginBehind
     expr: increase(tenantry_missing_versions_total[5m]) > 0
@@ -165,7 +166,7 @@ groups:
     annotations:
       summary: The origin does not show the versions of events
       description: '{{ $labels.instance }} waits for versions that are later than origin.max_lag.'
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantryoriginbehind
+      runbook_url: docs/runbook.md#tenantryoriginbehind
 
   - alert: TenantryTenantsRefused
     expr: rate(tenantry_activations_refused_total[5m]) > 0
@@ -174,7 +175,7 @@ groups:
     annotations:
       summary: A node has no room for more tenants
       description: "{{ $labels.instance }} keeps no data of some tenants. Their reads go to the origin."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantrytenantsrefused
+      runbook_url: docs/runbook.md#tenantrytenantsrefused
 
   - alert: TenantryMemoryHigh
     # A node stays below limits.memory. Without it, only the garbage collector has a limit.
@@ -186,7 +187,7 @@ groups:
     annotations:
       summary: A node needs more memory than planned
       description: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantrymemoryhigh
+      runbook_url: docs/runbook.md#tenantrymemoryhigh
 
   - alert: TenantryConfigInvalid
     expr: tenantry_config_last_reload_successful == 0
@@ -195,7 +196,7 @@ groups:
     annotations:
       summary: A changed configuration is invalid
       description: "{{ $labels.instance }} keeps its old configuration, but would not start again."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantryconfiginvalid
+      runbook_url: docs/runbook.md#tenantryconfiginvalid
 
   - alert: TenantryCertificateExpires
     expr: tenantry_certificate_expiry_seconds < 14 * 86400
@@ -204,4 +205,4 @@ groups:
     annotations:
       summary: A certificate expires soon
       description: "{{ $labels.key }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-      runbook_url: https://github.com/tenantry/tenantry/blob/main/docs/runbook.md#tenantrycertificateexpires
+      runbook_url: docs/runbook.md#tenantrycertificateexpires

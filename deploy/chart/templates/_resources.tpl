@@ -62,7 +62,12 @@ needs the other half. Empty: the configured one fits. */}}
 neither an upgrade nor a rollback changes it.
 
 If the previous manifest had the field, its removal would reset the number to 1. So the manifest
-repeats the current number, until Helm applies on the server and the autoscaler owns the field. */}}
+repeats the current number, until Helm applies on the server and the autoscaler owns the field.
+
+So a revision may have a number ("helm get manifest --revision N") if the release began without
+autoscaling, or with the chart 0.1.0. Helm 3 carries the field into later upgrades. A rollback to
+such a revision restores its number, for which Helm 4 may need --force-conflicts. A
+rollback from it to a revision without a number leaves one node until the autoscaler acts. */}}
 {{- define "tenantry.replicas" -}}
 {{- $name := include "tenantry.name" . }}
 {{- if not .Values.autoscaling.enabled }}

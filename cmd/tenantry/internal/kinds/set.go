@@ -364,11 +364,9 @@ func (e *eventMapping) set(m *input) ([]byte, bool) {
 // wrong type.
 var errInvalid = errors.New("the document is not valid: document.valid of the kind is not true")
 
-// Map implements [origin.Mapping]. The document must be a JSON object that meets document.valid.
+// Map implements origin.Mapping. The document must be a JSON object that meets document.valid.
 // On-demand kinds accept any JSON and return it unchanged. A version that is neither a whole number
 // nor a string with one counts as missing. One with more than 64 bits is an error.
-//
-// [origin.Mapping]: https://pkg.go.dev/github.com/tenantry/tenantry/cache/origin#Mapping
 func (k *Kind) Map(doc []byte) (key string, value []byte, version uint64, versioned bool,
 	err error) {
 	return reading{Kind: k}.Map(doc)
