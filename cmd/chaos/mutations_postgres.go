@@ -18,7 +18,7 @@ func inMigration(file, old, other string) []edit {
 	change := fmt.Sprintf("mutantText(BROKEN, OLD, %q, %q)", old, other)
 	return []edit{
 		requires(outboxPackage+"/sql/"+file, old),
-		{outboxPackage + "/migration.go", "string(text)", change},
+		{outboxPackage + "/fill.go", "string(text)", change},
 	}
 }
 

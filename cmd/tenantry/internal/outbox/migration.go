@@ -1,13 +1,11 @@
 package outbox
 
 import (
-	"embed"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
-	"text/template"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
@@ -40,72 +38,120 @@ type Options struct {
 // inSchema moves SQL of this package to the schema of an outbox.
 func inSchema(schema, sql string) string { return strings.ReplaceAll(sql, DefaultSchema, schema) }
 
-// templates has the SQL. It starts at sql/migration.sql.
+const (
+	upHead = `-- Tenantry: the outbox tenantry_outbox, format 2, for PostgreSQL 14 or later.
+-- Run this as the owner of the tables. It is one statement, which works as a whole or changes
+-- nothing. It can run twice, and replaces format 1. It locks the tables last, for a moment.
+`
+	downHead = `-- Tenantry: removes the outbox tenantry_outbox in any format, its triggers, and its rights.
+-- It can run twice.
+`
+)
+
+// Migration returns the SQL that creates the outbox, the triggers of the kinds, and the rights of
+// the nodes, or brings them up to date.
 //
 // The migration of format 1 must not break the triggers, even in a psql that goes on after errors.
 // Its first change fails because rounds is a view. It cannot replace attach, sources, status, or
 // take, which have other types, and it does not know the names of the triggers' functions.
-//
-//go:embed sql
-var templates embed.FS
-
-// migration has the values for the templates.
-type migration struct {
-	Role    string
-	Queries []*kinds.Kind
-	Sources []source
-	// Triggers has one source of each table.
-	Triggers []source
-	HasTimes bool
-}
-
-// Migration returns the SQL that creates the outbox, the triggers of the kinds, and the rights of
-// the nodes, or brings them up to date.
 func Migration(set *kinds.Set, o Options) string {
 	sources := sourcesOf(set)
-	m := migration{Role: o.Role, Sources: sources, HasTimes: len(timedKinds(set)) > 0}
-	for _, k := range set.Kinds() {
-		if k.Query() != "" {
-			m.Queries = append(m.Queries, k)
-		}
-	}
-	for _, s := range sources {
-		if !slices.ContainsFunc(m.Triggers, func(o source) bool { return o.ID == s.ID }) {
-			m.Triggers = append(m.Triggers, s)
-		}
-	}
-	return render(o.Schema, "up", &m)
+	body := fillFile(o.Schema, "migration.sql", values{
+		"role":              sqltext.Literal(o.Role),
+		"grantee":           sqltext.Quote(o.Role),
+		"table advice":      sqltext.Literal(postgres.TableAdvice),
+		"column advice":     sqltext.Literal(postgres.ColumnAdvice),
+		"sources":           sqltext.Body(sourceRows(sources)),
+		"trigger functions": o.triggerFunctions(sources),
+		"checks":            o.checks(set, sources),
+		"grants for times":  o.grantsForTimes(set),
+	})
+	return inSchema(o.Schema, upHead) + "do " + sqltext.Body(body) + ";\n"
 }
 
 // Down returns the SQL that removes an outbox, its triggers, and the rights that its migrations
 // have granted.
-func Down(o Options) string { return render(o.Schema, "down", nil) }
+func Down(o Options) string {
+	body := fillFile(o.Schema, "down.sql", nil)
+	return inSchema(o.Schema, downHead) + "do " + sqltext.Body(body) + ";\n"
+}
 
-// render executes a template. It panics at a mistake in the templates, which no value can cause.
-func render(schema, name string, m *migration) string {
-	all := template.New("")
-	include := func(name string, data any) (string, error) {
-		var b strings.Builder
-		err := all.ExecuteTemplate(&b, name, data)
-		return b.String(), err
+// sourceRows returns the query of the function sources. Its first part only gives the types.
+func sourceRows(sources []source) string {
+	var b strings.Builder
+	b.WriteString("select 'id', 'kind', 'relation', array['columns'], 'tenants', 'keys', " +
+		"'tenant', 'key', false,\n  array['times'] where false")
+	for _, s := range sources {
+		fmt.Fprintf(&b, "\nunion all select '%s', %s, %s,\n  %s, %s, %t, %s",
+			s.ID, sqltext.Literal(s.Kind), s.Naming(),
+			sqltext.Literal(s.Tenant), sqltext.Literal(s.Key), s.Unowned, sqltext.Array(s.Times))
 	}
-	all.Funcs(template.FuncMap{
-		"include": include, "selectsAll": selectsAll, "base": filepath.Base,
-		"tableAdvice":  func() string { return postgres.TableAdvice },
-		"columnAdvice": func() string { return postgres.ColumnAdvice },
-		"body":         sqltext.Body, "literal": sqltext.Literal, "quote": sqltext.Quote,
-		"array": sqltext.Array,
-	})
-	files, _ := templates.ReadDir("sql")
-	for _, file := range files {
-		text, _ := templates.ReadFile("sql/" + file.Name())
-		template.Must(all.New(file.Name()).Parse(inSchema(schema, string(text))))
+	return b.String()
+}
+
+// triggerFunctions returns the statements that create one function for each table.
+func (o Options) triggerFunctions(sources []source) string {
+	const create = `
+create or replace function %s.%s() returns trigger language plpgsql
+security definer set search_path = pg_catalog, pg_temp set datestyle = iso
+as %s;
+`
+	var b strings.Builder
+	created := make(map[string]bool)
+	for _, s := range sources {
+		if created[s.ID] {
+			continue
+		}
+		created[s.ID] = true
+		body := fillFile(o.Schema, "note.sql", values{
+			"id": s.ID, "old values": s.Values("old"), "new values": s.Values("new"),
+		})
+		fmt.Fprintf(&b, create, o.Schema, s.ID, sqltext.Body(body))
 	}
-	sql, err := include(name, m)
-	if err != nil {
-		panic(err)
+	return b.String()
+}
+
+// checks returns the statements that try the queries, tables, and expressions of the kinds, and
+// collect the rights for them. The variable subject names the place in the file for an error.
+func (o Options) checks(set *kinds.Set, sources []source) string {
+	var lines []string
+	add := func(format string, args ...any) {
+		lines = append(lines, fmt.Sprintf(inSchema(o.Schema, format), args...))
 	}
-	return sql
+	const allow = "rights := rights || tenantry_outbox.allow(%s,"
+	role := sqltext.Literal(o.Role)
+	for _, k := range set.Kinds() {
+		if k.Query() == "" {
+			continue
+		}
+		place := filepath.Base(k.Place("postgres.query"))
+		add("subject := %s;", sqltext.Literal(place+": kind "+k.Name()+": the query fails: "))
+		add(allow+" %s, %t);", role, sqltext.Literal(k.Query()), selectsAll(k.Query()))
+	}
+	for _, s := range sources {
+		add("subject := %s;", s.subject())
+		add("perform tenantry_outbox.verify(%s, %s, '%s');",
+			sqltext.Literal(s.Relation), sqltext.Array(s.Entry.Columns), s.ID)
+	}
+	for _, s := range sources {
+		add("subject := %s;", s.subject())
+		add(allow+"\n  tenantry_outbox.naming(%s, 'null'), %t);",
+			role, s.Naming(), selectsAll(s.Tenant+" "+s.Key))
+		if len(s.Times) > 0 {
+			add(allow+"\n  tenantry_outbox.passing(%s), false);", role, s.Passing())
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// grantsForTimes returns the statements that let nodes note the rows whose time has passed.
+func (o Options) grantsForTimes(set *kinds.Set) string {
+	if len(timedKinds(set)) == 0 {
+		return ""
+	}
+	const grants = `grant insert (source, new_row) on %[1]s.outbox to %[2]s;
+grant select, insert, delete on %[1]s.looks to %[2]s;`
+	return fmt.Sprintf(grants, o.Schema, sqltext.Quote(o.Role))
 }
 
 // selectsAll reports whether SQL selects all columns of a table. Rights for single columns would

@@ -84,14 +84,14 @@ kinds:
       tables:
         '"My App"."x''; drop table y; --$$\%s"':
           tenant: '"changed"."Org""$$"'
-          key: CHANGED."%I" || '$$\%s$body0$tenantry_outbox'
+          key: CHANGED."%I" || '$$\%s$body0$tenantry_outbox{{role}}'
         outbox: {tenant: "unnest(array['a', 'b'])"}
 `)
 	r.psql(r.migration())
 	n := r.node()
 	const id = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
 	r.exec(`insert into "My App"."x'; drop table y; --$$\%s" values ('a', upper('` + id + `')::uuid)`)
-	n.expect("a/odd/" + id + `$$\%s$body0$tenantry_outbox`)
+	n.expect("a/odd/" + id + `$$\%s$body0$tenantry_outbox{{role}}`)
 	r.exec("insert into outbox default values; alter table outbox add more int")
 	n.expect("*/odd", "a/odd", "b/odd")
 	r.connect("tenantry").exec(r.set.Kind("odd").Query())

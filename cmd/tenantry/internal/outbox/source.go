@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -40,6 +41,12 @@ type source struct {
 	ID      string
 	Columns []string
 	Unowned bool
+}
+
+// subject returns the beginning of an error that concerns the source, as a literal.
+func (s source) subject() string {
+	place := filepath.Base(s.Entry.Place)
+	return sqltext.Literal(fmt.Sprintf("%s: kind %s, table %s: ", place, s.Kind, s.Relation))
 }
 
 // Naming returns the first arguments of the function naming in sql/relay.sql.

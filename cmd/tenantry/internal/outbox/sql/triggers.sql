@@ -2,7 +2,7 @@
 create function tenantry_outbox.sources() returns table (
   id text, kind text, relation text, columns text[], tenants text, keys text, tenant text, key text,
   unowned boolean, times text[])
-language sql immutable as {{body (include "sources" .)}};
+language sql immutable as {{sources}};
 
 -- Finds a table. Unlike to_regclass, it needs no right to the table's schema.
 create function tenantry_outbox.locate(relation text) returns regclass language plpgsql stable as $$
@@ -105,64 +105,10 @@ declare
   lacks text := tenantry_outbox.lacks(root, columns);
 begin
   if root is null then
-    raise 'it does not exist; %', {{literal tableAdvice}};
+    raise 'it does not exist; %', {{table advice}};
   end if;
   perform tenantry_outbox.attach(root, source);
   if lacks is not null then
-    raise 'it has no stored column "%"; %', lacks, {{literal columnAdvice}};
+    raise 'it has no stored column "%"; %', lacks, {{column advice}};
   end if;
 end $$;
-{{range .Triggers}}
-create or replace function tenantry_outbox.{{.ID}}() returns trigger language plpgsql
-security definer set search_path = pg_catalog, pg_temp set datestyle = iso
-as {{body (include "note" .)}};
-{{end}}
-
-{{- define "sources" -}}
-select 'id', 'kind', 'relation', array['columns'], 'tenants', 'keys', 'tenant', 'key', false,
-  array['times'] where false
-{{- range .Sources}}
-union all select '{{.ID}}', {{literal .Kind}}, {{.Naming}},
-  {{literal .Tenant}}, {{literal .Key}}, {{.Unowned}}, {{array .Times}}
-{{- end}}
-{{- end}}
-
-{{- define "note" -}}
-declare
-  old_values text[];
-  new_values text[];
-  place tid;
-begin
-  -- A write must not fail here. Nodes notice an outbox that is gone or closed. The insert is outside
-  -- of the block that catches errors, where each row would cost a transaction ID.
-  begin
-    if not has_table_privilege('tenantry_outbox.outbox'::regclass, 'insert')
-      or not has_table_privilege('tenantry_outbox.outbox'::regclass, 'select')
-      or row_security_active('tenantry_outbox.outbox'::regclass)
-    then
-      return null;
-    end if;
-    if tg_op <> 'INSERT' then
-      old_values := {{.Values "old"}};
-    end if;
-    if tg_op <> 'DELETE' then
-      new_values := {{.Values "new"}};
-    end if;
-  exception
-    when undefined_table or insufficient_privilege then
-      return null;
-    when others then -- a column is gone, or has another type
-      old_values := null;
-      new_values := null;
-  end;
-  insert into tenantry_outbox.outbox (source, old_row, new_row)
-  values ('{{.ID}}', old_values, nullif(new_values, old_values)) returning ctid into place;
-  if place >= '(8192,0)' and hashtid(place) % 4096 = 0 then
-    begin
-      perform tenantry_outbox.shed();
-    exception when others then null;
-    end;
-  end if;
-  return null;
-end
-{{- end}}

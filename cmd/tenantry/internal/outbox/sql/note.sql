@@ -1,0 +1,37 @@
+declare
+  old_values text[];
+  new_values text[];
+  place tid;
+begin
+  -- A write must not fail here. Nodes notice an outbox that is gone or closed. The insert is outside
+  -- of the block that catches errors, where each row would cost a transaction ID.
+  begin
+    if not has_table_privilege('tenantry_outbox.outbox'::regclass, 'insert')
+      or not has_table_privilege('tenantry_outbox.outbox'::regclass, 'select')
+      or row_security_active('tenantry_outbox.outbox'::regclass)
+    then
+      return null;
+    end if;
+    if tg_op <> 'INSERT' then
+      old_values := {{old values}};
+    end if;
+    if tg_op <> 'DELETE' then
+      new_values := {{new values}};
+    end if;
+  exception
+    when undefined_table or insufficient_privilege then
+      return null;
+    when others then -- a column is gone, or has another type
+      old_values := null;
+      new_values := null;
+  end;
+  insert into tenantry_outbox.outbox (source, old_row, new_row)
+  values ('{{id}}', old_values, nullif(new_values, old_values)) returning ctid into place;
+  if place >= '(8192,0)' and hashtid(place) % 4096 = 0 then
+    begin
+      perform tenantry_outbox.shed();
+    exception when others then null;
+    end;
+  end if;
+  return null;
+end
