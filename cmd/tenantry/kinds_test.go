@@ -260,10 +260,11 @@ func consoleSteps(page string) (steps []step) {
 	return steps
 }
 
-// TestKindsWalkthrough runs the commands of docs/kinds.md as they are written, but with free ports.
-func TestKindsWalkthrough(t *testing.T) {
+// TestKindsShop follows kinds outside the presets from "kinds try" to a changed answer of a node.
+// It runs the commands of testdata/shop.md as they are written, but with free ports.
+func TestKindsShop(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(repository + "/docs/kinds.md")
+	page, err := os.ReadFile("testdata/shop.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -321,21 +322,32 @@ const (
 	shapesEnd = "<!-- end of shapes -->\n"
 )
 
-// writeShapes lists shapes below their effects.
+// onlyType matches a shape that adds nothing but the name of a type.
+var onlyType = regexp.MustCompile(`^"eventType":"([^"]+)"$`)
+
+// writeShapes lists shapes below their effects. The names of types share one line.
 func writeShapes(b *strings.Builder, heading string, shapes []shape) {
 	var effects []string
-	examples := make(map[string][]string)
+	examples, types := make(map[string][]string), make(map[string][]string)
 	for _, c := range shapes {
 		effect, _, _ := strings.Cut(c.want, ", version") // the example shows the number
 		effect, _, _ = strings.Cut(effect, ", sequence")
-		if examples[effect] == nil {
+		if !slices.Contains(effects, effect) {
 			effects = append(effects, effect)
+		}
+		if m := onlyType.FindStringSubmatch(c.message); m != nil {
+			types[effect] = append(types[effect], code(m[1]))
+			continue
 		}
 		examples[effect] = append(examples[effect], c.name+": "+code(c.message))
 	}
 	fmt.Fprintf(b, "\n### %s\n", heading)
 	for _, effect := range effects {
-		fmt.Fprintf(b, "\n**%s**\n\n- %s\n", effect, strings.Join(examples[effect], "\n- "))
+		lines := examples[effect]
+		if names := types[effect]; names != nil {
+			lines = slices.Insert(lines, 0, "`eventType`: "+strings.Join(names, ", "))
+		}
+		fmt.Fprintf(b, "\n**%s**\n\n- %s\n", effect, strings.Join(lines, "\n- "))
 	}
 }
 
