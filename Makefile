@@ -1,4 +1,4 @@
-# This needs Go, make, and git. CONTRIBUTING.md explains the targets.
+# This needs Go, make, and git. "make help" lists the targets.
 SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
@@ -23,7 +23,8 @@ OLDEST ?= e996968
 CHECKS ?=
 # The target at which one of them continues.
 FROM ?=
-# A regular expression that selects benchmarks.
+# A regular expression that selects benchmarks. SERVERS='valkey=valkey-server' adds servers to
+# BENCH=PipelinedGet.
 BENCH ?= .
 # A folder with public cache traces for "make eviction". Default: only generated loads.
 TRACES ?=
@@ -82,7 +83,7 @@ build: ## Build bin/tenantry, the same bytes for the same commit
 	  -ldflags "-X main.version=$(VERSION) -X main.commit=$(COMMIT)" -o bin/tenantry ./cmd/tenantry
 
 .PHONY: demo
-demo: build ## Run everything in one process, with requests to copy (ARGS='--help')
+demo: build ## Run a whole cluster in one process, with requests to copy (ARGS='--help')
 	bin/tenantry demo $(ARGS)
 
 .PHONY: test
@@ -121,23 +122,23 @@ ci: ## Run the gate, as CI does (CHECKS='lint race' selects targets)
 ##@ More checks
 
 .PHONY: release-check
-release-check: ## Run all that the gate leaves out, for hours on an idle machine (FROM=TARGET continues)
+release-check: ## Run the other checks, for hours on an idle machine (FROM=TARGET continues)
 	@bash .ci/prepare-tests openssl $(POSTGRES)
 	@REQUIRE_POSTGRES=1 FROM='$(FROM)' bash .ci/checks/run .ci/checks/release-check bin/release-check \
 	  $(CHECKS)
 
 .PHONY: full-size
-full-size: ## Run all tests with their full sizes, and fill a node up to its memory limit
+full-size: ## Run all tests with full sizes, also for chaos, and take a node to its limits
 	@$(MAKE) test SIZE= PACKAGES='$(PACKAGES) ./...'
 	$(GO_TEST) -run '^TestMemory$$' ./cmd/tenantry/measure
 
 .PHONY: race
-race: ## Run the tests under the race detector, with their small sizes
+race: ## Run the short tests under the race detector, also for chaos (needs a C compiler)
 	@bash .ci/prepare-tests $(C_COMPILER)
 	@bash .ci/race $(TEST_TIMEOUT) $(PACKAGES) ./cmd/chaos/... ./cmd/internal/...
 
 .PHONY: servers
-servers: ## Run the tests of the bus on Redis 8.8 and Valkey 9.1
+servers: ## Run the tests of the bus on Redis 8.8 and Valkey 9.1 (needs micromamba)
 	@bash .ci/servers $(GO_TEST) -count 1 ./subscriber/...
 
 .PHONY: fuzz
@@ -159,7 +160,7 @@ macos: ## Build the binary for macOS, without running it
 ##@ Clients, guides, and the console
 
 .PHONY: clients
-clients: build ## Run the examples of docs/clients.md, and call nodes from other clients
+clients: build ## Run docs/clients.md and other clients (UPDATE=1 writes the table in docs/redis.md)
 	@bash .ci/clients/run
 
 .PHONY: libraries
@@ -173,12 +174,12 @@ generate-ts: ## Generate rpc/client-ts/src/gen from the protos
 	@bash .ci/libraries/build generate
 
 .PHONY: guides
-guides: ## Install with "go install", run the demo, and follow the guides in empty folders
+guides: ## Install the last commit, run its demo, and follow the guides (needs root or sudo)
 	@bash .ci/prepare-tests ip:iproute2 node:nodejs npm $(NGINX)
 	@AS_ROOT='$(AS_ROOT)' bash .ci/guides/run
 
 .PHONY: postgres-guide
-postgres-guide: build ## Follow docs/postgres.md from a schema to a guarded request, and the recipes
+postgres-guide: build ## Follow the README's set-up, docs/postgres.md, and the recipes (needs root or sudo)
 	@bash .ci/prepare-tests ip:iproute2 $(POSTGRES)
 	@bash .ci/libraries/build
 	@AS_ROOT='$(AS_ROOT)' bash .ci/guides/postgres
@@ -194,7 +195,7 @@ guest: build ## Compare an application's database with and without Tenantry (SIZ
 	  $(GO_TEST) $(SIZE) -count 1 -run '^TestGuest' ./cmd/tenantry/measure
 
 .PHONY: proxies
-proxies: build ## Guard an application with the proxies of docs/gateway.md (PROXIES=traefik)
+proxies: build ## Run docs/gateway.md in nginx and Caddy (PROXIES=traefik, if you have installed it)
 	@bash .ci/prepare-tests caddy $(NGINX)
 	NODE_BINARY=$(CURDIR)/bin/tenantry PROXIES='$(PROXIES)' \
 	  $(GO_TEST) -count 1 -run '^TestProxies$$' ./cmd/tenantry/measure
@@ -248,7 +249,7 @@ chart: build ## Check the Helm chart, and run nodes as its pods would
 	@bash .ci/check-chart
 
 .PHONY: chart-lifecycle
-chart-lifecycle: build ## Install, upgrade, and roll back the chart at a Kubernetes API server on loopback
+chart-lifecycle: build ## Install, upgrade, and roll back the chart on loopback (needs micromamba)
 	@bash .ci/chart-lifecycle $(PREVIOUS)
 
 .PHONY: monitoring
@@ -274,7 +275,7 @@ promise-http: build ## Check the promise briefly with an HTTP origin, also on a 
 	  --faults origin-late,replayed-events,peer-cut $(ARGS)
 
 .PHONY: promise-postgres
-promise-postgres: build ## The same with PostgreSQL as the origin
+promise-postgres: build ## Check the promise briefly with PostgreSQL, also on a busy machine
 	@bash .ci/prepare-tests $(POSTGRES)
 	@bash .ci/libraries/build
 	$(PROMISE) --nodes 2 --origin postgres --faults relay-kill,relay-freeze,truncate \

@@ -142,8 +142,9 @@ func TestCompose(t *testing.T) {
 		}
 	}
 
+	_, tryIt, _ := strings.Cut(readFile(t, "README.md"), "\n## Try it\n")
 	requests := regexp.MustCompile(`(?s)\$ curl ([^\n]+)\n.*?(\{[^\n]+\n)`).FindAllStringSubmatch(
-		readFile(t, "README.md"), -1)
+		tryIt, -1)
 	if len(requests) != 3 {
 		t.Errorf("%d requests in the README, want 3", len(requests))
 	}
