@@ -99,6 +99,7 @@ lint: ## Check style, prose, import directions, formatting, go.mod, and the rele
 	$(GOLANGCI_LINT) run --allow-parallel-runners $(LINTED)
 	$(GO_TEST) $(CI_PROGRAMS)
 	@bash .ci/check-sleeps
+	@bash .ci/check-linker
 	go run ./.ci/headers $(PREVIOUS)
 	go run ./.ci/prose
 	bash .ci/check-api $(PREVIOUS) $(OLDEST)
