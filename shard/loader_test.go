@@ -250,6 +250,25 @@ func TestResyncPerSecond(t *testing.T) {
 	}, withoutLag)
 }
 
+// Lists that wait at a low limit must not hold turns far ahead, which would delay a higher one.
+func TestHigherResyncLimitAppliesToWaitingLists(t *testing.T) {
+	const tenants = 4 * leadingWorkers
+	testNode(t, Config{ResyncPerSecond: 1}, func(f *fixture) {
+		for i := range tenants {
+			f.readLists(fmt.Sprint("t", i))
+		}
+		f.wait(time.Second)
+		f.origin.takeLists()
+		f.bus.reconnect()
+		f.wait(5 * time.Second)
+		f.node.SetLimits(tenants, tenants, 500)
+		f.wait(2 * time.Second)
+		if n := len(f.origin.takeLists()); n != 2*tenants {
+			f.Errorf("%d lists, want %d", n, 2*tenants)
+		}
+	}, withoutLag)
+}
+
 // After a doubt, the node loads the most read tenants first. No second has more lists than
 // the limit.
 func TestMostReadTenantsAreRefreshedFirst(t *testing.T) {

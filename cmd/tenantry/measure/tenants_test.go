@@ -80,7 +80,7 @@ func crowd(b *testing.B, label string, r rig, tenants int) *crowdedNode {
 
 const originRequests = "tenantry_origin_requests_total"
 
-// resumeRefreshes sets the default rate, and waits for the turns that were given out before.
+// resumeRefreshes sets the default rate, and waits until it is in force.
 func (n *crowdedNode) resumeRefreshes() {
 	config := fmt.Appendf(nil, crowdedConfig, n.tenants, 500)
 	if err := os.WriteFile(n.configFile, config, 0o600); err != nil {
