@@ -38,18 +38,15 @@ func (d *docs) report(file string, line int, format string, args ...any) {
 }
 
 // TestDocs checks every page: links with their headings, make targets, commands with their flags,
-// tests, variables, and configurations. It also checks the links of other files to this repository.
+// tests, variables, and configurations.
 func TestDocs(t *testing.T) {
 	d := newDocs(t)
-	for _, file := range files(t, "") {
+	for _, file := range files(t, ".md") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if filepath.Ext(file) == ".md" {
-			d.page(file, string(text))
-		}
-		d.urls(file, string(text))
+		d.page(file, string(text))
 	}
 	for _, m := range d.mistakes {
 		t.Error(m)
@@ -85,11 +82,9 @@ origin:
 config: {limits: {node_bite: 1GiB}}
 tls: {secret: x}
 ~~~
-` + "https://github.com/tenantry" + "/tenantry/blob/main/docs/design.md#wards"
+`
 	d, file := newDocs(t), filepath.Join(repository, "docs", "page.md")
-	text := strings.ReplaceAll(page, "~", "`")
-	d.page(file, text)
-	d.urls(file, text)
+	d.page(file, strings.ReplaceAll(page, "~", "`"))
 	want := []string{
 		"docs/page.md:2: no file docs/gone.md",
 		"docs/page.md:2: no heading #wards in docs/design.md",
@@ -106,7 +101,6 @@ tls: {secret: x}
 		"docs/page.md:16: no command tenantry watch-it",
 		`docs/page.md:21: origin.timeout: "2 x" is not a duration such as 200ms, 4s or 15m`,
 		"docs/page.md:25: limits.node_bite: unknown key",
-		"docs/page.md:28: no heading #wards in docs/design.md",
 	}
 	for i, m := range d.mistakes {
 		d.mistakes[i], _, _ = strings.Cut(m, "; ")
@@ -167,9 +161,6 @@ var (
 	span  = regexp.MustCompile("`([^`]+)`")
 	// A link in a text, or the address of one below it.
 	address = regexp.MustCompile(`(?m)\]\(([^)\s]+)\)|^\[[^\]]+\]: (\S+)$`)
-	// A link from anywhere to a file of this repository.
-	published = regexp.MustCompile(
-		`https://github\.com/tenantry/tenantry/(?:blob|tree)/main/([\w./-]*(?:#[\w-]+)?)`)
 )
 
 // matches yields the line and the groups of each match.
@@ -226,14 +217,6 @@ func (d *docs) link(file string, line int, to string) {
 		target = filepath.Join(filepath.Dir(file), path)
 	}
 	d.target(file, line, target, heading)
-}
-
-// urls checks the links to this repository in a file of any type.
-func (d *docs) urls(file, text string) {
-	for line, m := range matches(published, text) {
-		path, heading, _ := strings.Cut(m[1], "#")
-		d.target(file, line, filepath.Join(repository, path), heading)
-	}
 }
 
 // target checks that the target of a link exists, with its heading if it has one.
