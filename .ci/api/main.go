@@ -3,6 +3,7 @@
 //
 // The comments of the protos are the text of the page. A method has the section Service/Method with
 // the fields of its messages. Other messages and enums follow in the order of their first use.
+// Of a field's comment, the page has only the first paragraph.
 package main
 
 import (
@@ -11,6 +12,7 @@ import (
 	"io"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"buf.build/gen/go/bufbuild/protovalidate/protocolbuffers/go/buf/validate"
@@ -23,6 +25,8 @@ import (
 const (
 	pkg    = "tenantry.v1."
 	marker = "<!-- The protos generate the rest: edit their comments, then run make generate. -->\n"
+	// onlyForNodes begins the comment of a field or a value that the page omits.
+	onlyForNodes = "Only for nodes"
 )
 
 // services are in the order of the page. PeerService is missing, because only nodes call it.
@@ -182,39 +186,58 @@ func (r *reference) message(title string, m protoreflect.MessageDescriptor) {
 	}
 }
 
+// member is a field of a message, or a value of an enum.
+type member struct{ name, typ, text string }
+
 // members lists the fields of a message, or the values of an enum. Neighbors with the same comment
-// share an item.
+// share an item, and name a common type once.
 func (r *reference) members(d protoreflect.Descriptor) {
-	type item struct{ names, text string }
-	var items []item
-	add := func(name string, member protoreflect.Descriptor) {
-		text := r.linked(member)
-		if last := len(items) - 1; last >= 0 && items[last].text == text {
-			items[last].names += ", " + name
-			return
+	r.WriteString("\n")
+	all := slices.DeleteFunc(r.membersOf(d), func(m member) bool {
+		return strings.HasPrefix(m.text, onlyForNodes)
+	})
+	var names []string
+	for i, m := range all {
+		isLast := i == len(all)-1 || all[i+1].text != m.text
+		name := "`" + m.name + "`"
+		if m.typ != "" && (isLast || all[i+1].typ != m.typ) {
+			name += " (" + m.typ + ")"
 		}
-		items = append(items, item{name, text})
+		names = append(names, name)
+		if isLast {
+			r.listItem(strings.TrimSuffix(strings.Join(names, ", ")+": "+m.text, ": "))
+			names = nil
+		}
 	}
+}
+
+func (r *reference) membersOf(d protoreflect.Descriptor) []member {
+	var all []member
 	switch d := d.(type) {
 	case protoreflect.EnumDescriptor:
-		for i := 1; i < d.Values().Len(); i++ { // without the zero value, which no node sends
-			v := d.Values().Get(i)
-			add("`"+string(v.Name())+"`", v)
+		for i := range d.Values().Len() {
+			// The zero value has a comment only if it has a meaning.
+			if v := d.Values().Get(i); i > 0 || comment(v) != "" {
+				all = append(all, member{name: string(v.Name()), text: r.summary(v)})
+			}
 		}
 	case protoreflect.MessageDescriptor:
 		for i := range d.Fields().Len() {
 			f := d.Fields().Get(i)
-			add(fmt.Sprintf("`%s` (%s)", f.Name(), r.fieldType(f)), f)
+			text := r.summary(f)
+			if o := f.ContainingOneof(); o != nil && !o.IsSynthetic() {
+				text = strings.TrimSpace(text + " " + r.summary(o))
+			}
+			all = append(all, member{string(f.Name()), r.fieldType(f), text})
 		}
 	}
-	r.WriteString("\n")
-	for _, item := range items {
-		if item.text == "" {
-			r.listItem(item.names)
-		} else {
-			r.listItem(item.names + ": " + item.text)
-		}
-	}
+	return all
+}
+
+// summary returns the first paragraph of the comment of d.
+func (r *reference) summary(d protoreflect.Descriptor) string {
+	text, _, _ := strings.Cut(r.linked(d), "\n\n")
+	return text
 }
 
 // listItem writes an item of a list, in lines of at most 100 characters.
@@ -247,9 +270,6 @@ func (r *reference) fieldType(f protoreflect.FieldDescriptor) string {
 		if n := rules.GetRepeated().GetMaxItems(); n > 0 {
 			name += fmt.Sprintf(", at most %d", n)
 		}
-	}
-	if o := f.ContainingOneof(); o != nil && !o.IsSynthetic() {
-		name += ", one of `" + string(o.Name()) + "`"
 	}
 	return bounded(name, rules)
 }

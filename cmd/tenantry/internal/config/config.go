@@ -12,8 +12,8 @@ import (
 // docs/configuration.md and in the example file.
 type Config struct {
 	Node      Node      `yaml:"node" doc:"this node"`
-	Listen    Listen    `yaml:"listen" doc:"addresses to listen on, as host:port"`
-	Advertise Advertise `yaml:"advertise" doc:"addresses under which other nodes reach this one, if they differ from listen"`
+	Listen    Listen    `yaml:"listen" doc:"addresses to listen on"`
+	Advertise Advertise `yaml:"advertise" doc:"addresses under which other nodes reach this one"`
 	Cluster   Cluster   `yaml:"cluster" doc:"membership and its timeouts"`
 	Ring      Ring      `yaml:"ring" doc:"distribution of tenants; must be the same on every node"`
 	Redis     Redis     `yaml:"redis" doc:"the bus that carries change events"`
@@ -35,8 +35,8 @@ type Config struct {
 
 // Node identifies the node.
 type Node struct {
-	Name string `yaml:"name" doc:"unique name in the cluster; default: the host name"`
-	Zone string `yaml:"zone" doc:"failure zone; the owners of a tenant are in different zones if possible"`
+	Name string `yaml:"name" doc:"unique in the cluster; default: the host name"`
+	Zone string `yaml:"zone" doc:"failure zone; a tenant's owners are in different zones if possible"`
 }
 
 // Listen has the addresses of the node's ports.
@@ -49,57 +49,57 @@ type Listen struct {
 
 // Advertise has the addresses under which other nodes reach this one.
 type Advertise struct {
-	RPC    Address `yaml:"rpc" doc:"default: listen.rpc; if that has no host, the host of the gossip"`
-	Gossip Address `yaml:"gossip" doc:"default: listen.gossip; if that has no host, a private IP address of this machine"`
+	RPC    Address `yaml:"rpc" doc:"default: listen.rpc; if that has no host, the gossip's host"`
+	Gossip Address `yaml:"gossip" doc:"default: listen.gossip; if that has no host, a private IP address"`
 }
 
 // Cluster configures membership.
 type Cluster struct {
 	Label          string        `yaml:"label" doc:"name of the cluster; nodes ignore other clusters"`
-	Join           []Address     `yaml:"join" doc:"gossip addresses of some nodes of the cluster"`
-	Expect         int           `yaml:"expect" min:"1" max:"1000" doc:"number of members that a new cluster waits for before its nodes become ready"`
-	RejoinInterval time.Duration `yaml:"rejoin_interval" min:"1s" max:"1h" doc:"time between attempts to reach the join addresses again, which heals a split cluster"`
-	WarmTimeout    time.Duration `yaml:"warm_timeout" min:"0s" max:"1h" doc:"maximum time that a joining node loads its tenants before it enters the ring"`
-	DrainTimeout   time.Duration `yaml:"drain_timeout" min:"0s" max:"1h" doc:"maximum time that a leaving node hands over its tenants; the grace period in Kubernetes must be some seconds longer"`
-	DrainLinger    time.Duration `yaml:"drain_linger" min:"0s" max:"10m" doc:"minimum time that a leaving node still serves, until load balancers notice that it is not ready"`
-	SecretKeys     []GossipKey   `yaml:"secret_keys" doc:"encryption keys of the gossip, 16, 24, or 32 bytes in base64; the first one encrypts, all decrypt"`
-	PeerSecret     Secret        `yaml:"peer_secret" doc:"shared secret with which nodes authenticate to each other on the rpc port"`
+	Join           []Address     `yaml:"join" doc:"gossip addresses of some members"`
+	Expect         int           `yaml:"expect" min:"1" max:"1000" doc:"members that a new cluster awaits before it becomes ready"`
+	RejoinInterval time.Duration `yaml:"rejoin_interval" min:"1s" max:"1h" doc:"time between attempts to rejoin, which heal a split cluster"`
+	WarmTimeout    time.Duration `yaml:"warm_timeout" min:"0s" max:"1h" doc:"maximum time to load tenants before entering the ring"`
+	DrainTimeout   time.Duration `yaml:"drain_timeout" min:"0s" max:"1h" doc:"maximum time to hand over tenants; Kubernetes' grace period must be some seconds longer"`
+	DrainLinger    time.Duration `yaml:"drain_linger" min:"0s" max:"10m" doc:"minimum time that a leaving node serves, so that load balancers can react"`
+	SecretKeys     []GossipKey   `yaml:"secret_keys" doc:"gossip keys of 16, 24, or 32 bytes in base64; the first encrypts, all decrypt"`
+	PeerSecret     Secret        `yaml:"peer_secret" doc:"authenticates nodes to each other on the rpc port"`
 	TLS            ClusterTLS    `yaml:"tls" doc:"encryption between nodes on the rpc port; all files are PEM"`
 }
 
 // ClusterTLS configures the encryption between nodes.
 type ClusterTLS struct {
-	Cert File `yaml:"cert" doc:"file with the certificate of the node, for the name tenantry-node"`
-	Key  File `yaml:"key" doc:"file with the key of the certificate"`
-	CA   File `yaml:"ca" doc:"file with the authorities that must have signed the certificates of all nodes"`
+	Cert File `yaml:"cert" doc:"certificate between nodes, for the name tenantry-node"`
+	Key  File `yaml:"key" doc:"the certificate's key"`
+	CA   File `yaml:"ca" doc:"authorities that sign the nodes' certificates"`
 }
 
 // Ring configures the consistent hash ring.
 type Ring struct {
 	Partitions   int     `yaml:"partitions" min:"1" max:"65536" doc:"number of partitions; should be prime"`
-	VirtualNodes int     `yaml:"virtual_nodes" min:"1" max:"1000" doc:"number of points of each node on the ring"`
+	VirtualNodes int     `yaml:"virtual_nodes" min:"1" max:"1000" doc:"points of each node on the ring"`
 	Load         float64 `yaml:"load" min:"1.01" max:"10" doc:"maximum load of a node, as a multiple of the average"`
-	Replicas     int     `yaml:"replicas" min:"1" max:"10" doc:"number of owners of each tenant"`
+	Replicas     int     `yaml:"replicas" min:"1" max:"10" doc:"owners of each tenant"`
 }
 
 // Redis configures the bus.
 type Redis struct {
 	Mode                 string         `yaml:"mode" oneof:"standalone|sentinel|cluster" doc:"standalone, sentinel, or cluster"`
-	Addresses            []RedisAddress `yaml:"addresses" doc:"the server, all sentinels, or some servers of the cluster; each is host:port, or a redis:// or rediss:// URL"`
-	MasterName           string         `yaml:"master_name" doc:"name of the master in sentinel mode"`
+	Addresses            []RedisAddress `yaml:"addresses" doc:"the server, all sentinels, or some cluster servers, also as redis:// or rediss:// URLs"`
+	MasterName           string         `yaml:"master_name" doc:"the master in sentinel mode"`
 	Sharded              bool           `yaml:"sharded" doc:"in cluster mode: events come by SPUBLISH, on channels such as crm:{123}:roles"`
 	Username             string         `yaml:"username" doc:"ACL user; default: the default user"`
-	Password             Secret         `yaml:"password" doc:"password of the user"`
-	PasswordFile         File           `yaml:"password_file" doc:"file that contains the password, instead of password"`
+	Password             Secret         `yaml:"password" doc:"the user's password"`
+	PasswordFile         File           `yaml:"password_file" doc:"file with the password"`
 	SentinelUsername     string         `yaml:"sentinel_username" doc:"ACL user at the sentinels; default: the default user"`
 	SentinelPassword     Secret         `yaml:"sentinel_password" doc:"password at the sentinels"`
-	SentinelPasswordFile File           `yaml:"sentinel_password_file" doc:"file that contains that password, instead of sentinel_password"`
+	SentinelPasswordFile File           `yaml:"sentinel_password_file" doc:"file with that password"`
 	TLS                  RedisTLS       `yaml:"tls" doc:"encryption; all files are PEM"`
 	Namespace            string         `yaml:"namespace" doc:"first part of each channel name, such as crm or prod:crm"`
 	Heartbeat            time.Duration  `yaml:"heartbeat" min:"100ms" max:"1m" doc:"time between heartbeats on each connection"`
-	DialInterval         time.Duration  `yaml:"dial_interval" min:"0s" max:"1h" doc:"in standalone mode: time between new connections, which notice that the address leads to another master; 0s: each heartbeat"`
-	Connections          int            `yaml:"connections" min:"1" max:"64" doc:"number of subscriber connections; with sharded, the default is 16, and all nodes need the same"`
-	Replica              string         `yaml:"replica" oneof:"refuse|allow" doc:"whether a server that is not a master can be the bus; refuse or allow"`
+	DialInterval         time.Duration  `yaml:"dial_interval" min:"0s" max:"1h" doc:"in standalone mode: time between new connections, which detect a changed master; 0s: each heartbeat"`
+	Connections          int            `yaml:"connections" min:"1" max:"64" doc:"subscriber connections; with sharded, the default is 16, and all nodes must agree"`
+	Replica              string         `yaml:"replica" oneof:"refuse|allow" doc:"refuse or allow a replica as the bus"`
 
 	// DatabaseVariable names a variable such as REDIS_DB, which has no effect. This is not a key.
 	DatabaseVariable string
@@ -108,31 +108,31 @@ type Redis struct {
 // RedisTLS configures the encryption of the bus.
 type RedisTLS struct {
 	Enabled    bool   `yaml:"enabled" doc:"encrypt the connections; a rediss:// address turns it on"`
-	CA         File   `yaml:"ca" doc:"file with the trusted authorities; default: the system's"`
-	Cert       File   `yaml:"cert" doc:"file with the client certificate"`
-	Key        File   `yaml:"key" doc:"file with the key of the client certificate"`
-	ServerName string `yaml:"server_name" doc:"expected name in the server's certificate; default: the host of each server"`
+	CA         File   `yaml:"ca" doc:"trusted authorities; default: the system's"`
+	Cert       File   `yaml:"cert" doc:"client certificate"`
+	Key        File   `yaml:"key" doc:"the certificate's key"`
+	ServerName string `yaml:"server_name" doc:"name in the server's certificate; default: its host"`
 }
 
 // Coherence configures the promise of FRESH answers.
 type Coherence struct {
-	Bound           time.Duration `yaml:"bound" min:"1s" max:"1h" doc:"maximum time that a FRESH answer may lag behind a change; at least proof_ttl + 1s"`
+	Bound           time.Duration `yaml:"bound" min:"1s" max:"1h" doc:"maximum lag of a FRESH answer; at least proof_ttl + 1s"`
 	ProofTTL        time.Duration `yaml:"proof_ttl" min:"200ms" max:"1h" doc:"how long a heartbeat proves that no event is missing; at least twice redis.heartbeat"`
-	ResyncPerSecond int           `yaml:"resync_per_second" min:"1" max:"1000000" doc:"maximum number of background reads of the origin per second: after an activation or a doubt, and before a TTL ends"`
+	ResyncPerSecond int           `yaml:"resync_per_second" min:"1" max:"1000000" doc:"maximum rate of background origin reads: after activations and doubts, and before TTLs end"`
 }
 
 // Origin configures the authoritative service.
 type Origin struct {
-	URL         URL           `yaml:"url" doc:"http or https URL; its path becomes a prefix of the kinds' paths; not needed if all kinds have postgres.query"`
-	Timeout     time.Duration `yaml:"timeout" min:"1ms" max:"5m" doc:"timeout of one read from the moment it leaves, including the body; a caller's read may wait as long for a slot before"`
-	SoftTimeout time.Duration `yaml:"soft_timeout" min:"0s" max:"5m" doc:"time after which a STALE entry is served instead of waiting for the origin; 0s: never"`
-	MaxLag      time.Duration `yaml:"max_lag" min:"0s" max:"1h" doc:"how long the origin may show a value that is older than its event, as a read replica does; 0s: never"`
-	MaxOutage   time.Duration `yaml:"max_outage" min:"0s" max:"8760h" doc:"how long a critical entry stays PROVISIONAL after its TTL, while the origin fails and the bus proves that no event is missing; 0s: not at all; with the preset saas, the default is 1h"`
+	URL         URL           `yaml:"url" doc:"base of the kinds' paths; not needed if all kinds have postgres.query"`
+	Timeout     time.Duration `yaml:"timeout" min:"1ms" max:"5m" doc:"timeout of one read, including the body; waiting for a slot may take as long again"`
+	SoftTimeout time.Duration `yaml:"soft_timeout" min:"0s" max:"5m" doc:"time until a STALE reference entry is served instead of waiting for the origin; 0s: never"`
+	MaxLag      time.Duration `yaml:"max_lag" min:"0s" max:"1h" doc:"how long the origin may lag behind an event, as a read replica does; 0s: never"`
+	MaxOutage   time.Duration `yaml:"max_outage" min:"0s" max:"8760h" doc:"how long an expired critical entry stays PROVISIONAL while the origin fails and no event is missing; default with the presets saas and postgres: 1h"`
 	Token       Secret        `yaml:"token" doc:"bearer token"`
-	TokenFile   File          `yaml:"token_file" doc:"file that contains the token, instead of token"`
-	Retries     int           `yaml:"retries" min:"0" max:"10" doc:"number of retries of a failed read"`
-	Concurrency int           `yaml:"concurrency" min:"1" max:"10000" doc:"maximum number of concurrent reads; a node sends fewer while the origin is full"`
-	MaxBytes    Size          `yaml:"max_bytes" min:"1KiB" max:"1GiB" doc:"maximum size of one response; a list of several pages may have four times as much"`
+	TokenFile   File          `yaml:"token_file" doc:"file with the token"`
+	Retries     int           `yaml:"retries" min:"0" max:"10" doc:"retries of a failed read"`
+	Concurrency int           `yaml:"concurrency" min:"1" max:"10000" doc:"maximum concurrent reads; fewer while the origin is overloaded"`
+	MaxBytes    Size          `yaml:"max_bytes" min:"1KiB" max:"1GiB" doc:"maximum size of a response; a paged list may have four times as much"`
 	Headers     kinds.Headers `yaml:"headers" doc:"headers of each request, by name: a text, or {file: PATH} for a secret"`
 	TLS         ClientTLS     `yaml:"tls" doc:"encryption of https connections; all files are PEM"`
 	Absent      kinds.Absent  `yaml:"absent" doc:"responses that mean that an item does not exist"`
@@ -144,19 +144,19 @@ type Origin struct {
 
 // ClientTLS configures encrypted connections to a server.
 type ClientTLS struct {
-	CA         File   `yaml:"ca" doc:"file with the trusted authorities; default: the system's"`
-	Cert       File   `yaml:"cert" doc:"file with the client certificate"`
-	Key        File   `yaml:"key" doc:"file with the key of the client certificate"`
-	ServerName string `yaml:"server_name" doc:"expected name in the server's certificate; default: the host of the address"`
+	CA         File   `yaml:"ca" doc:"trusted authorities; default: the system's"`
+	Cert       File   `yaml:"cert" doc:"client certificate"`
+	Key        File   `yaml:"key" doc:"the certificate's key"`
+	ServerName string `yaml:"server_name" doc:"name in the server's certificate; default: its host"`
 }
 
 // Kinds selects the kinds of data.
 type Kinds struct {
-	Preset         string          `yaml:"preset" doc:"built-in set: crm; crm-live for an origin that lists and publishes balances; saas for one that also has shared wallets and plans; postgres for kinds that you describe with queries and items"`
+	Preset         string          `yaml:"preset" doc:"built-in kinds: crm, crm-live (adds published balances), saas (also shared wallets and plans), or postgres (your queries and items)"`
 	File           File            `yaml:"file" doc:"kinds file, instead of the preset"`
-	Overrides      kinds.Overrides `yaml:"overrides" doc:"keys of single kinds, laid over the preset or file, such as {role: {ttl: 10m}, config: {enabled: false}}"`
+	Overrides      kinds.Overrides `yaml:"overrides" doc:"changes to single kinds, such as {role: {ttl: 10m}, config: {enabled: false}}"`
 	Aliases        bool            `yaml:"aliases" doc:"also follow the aliases of topics"`
-	ActiveStatuses []string        `yaml:"active_statuses" doc:"statuses of users who may run operations, in upper or lower case"`
+	ActiveStatuses []string        `yaml:"active_statuses" doc:"statuses of users who may run operations, in any letter case"`
 	Envelope       kinds.Envelope  `yaml:"envelope" doc:"fields of the publishers' events, as CEL expressions over event; \"\": no event has the field"`
 	AdaptiveTTL    AdaptiveTTL     `yaml:"adaptive_ttl" doc:"adapt the TTL of reference kinds to the reads of each tenant"`
 
@@ -170,41 +170,41 @@ type Kinds struct {
 
 // AdaptiveTTL bounds the TTL that a node chooses for each tenant and reference kind.
 type AdaptiveTTL struct {
-	Enabled bool    `yaml:"enabled" doc:"use a longer TTL if expired entries cause more than two misses per hit, and a shorter one above three hits per miss"`
+	Enabled bool    `yaml:"enabled" doc:"lengthen a reference kind's TTL above two misses per hit, and shorten it above three hits per miss"`
 	Min     float64 `yaml:"min" min:"0.01" max:"1" doc:"shortest TTL, as a multiple of the kind's ttl"`
-	Max     float64 `yaml:"max" min:"1" max:"100" doc:"longest TTL, as a multiple of the kind's ttl; the coherence promise uses this one"`
+	Max     float64 `yaml:"max" min:"1" max:"100" doc:"longest TTL, as such a multiple; the coherence promise uses it"`
 }
 
 // Tenants configures when tenants are active.
 type Tenants struct {
-	Case        kinds.Case    `yaml:"case" oneof:"exact|lower|upper" doc:"spelling of tenants in the names of channels; lower and upper fold the tenants of requests, tokens, and settings"`
+	Case        kinds.Case    `yaml:"case" oneof:"exact|lower|upper" doc:"spelling of tenants in channels; lower and upper convert those in requests, tokens, and settings"`
 	Preload     []string      `yaml:"preload" doc:"tenants that are active from the start and never idle"`
-	IdleTimeout time.Duration `yaml:"idle_timeout" min:"1s" max:"8760h" doc:"time after the last request until a tenant is deactivated"`
-	Exists      string        `yaml:"exists" doc:"path at the origin that answers 404 for an unknown tenant, such as /api/tenants/{tenant}; a node asks it once about a new tenant without data; default: such a tenant is deactivated after 30 s"`
+	IdleTimeout time.Duration `yaml:"idle_timeout" min:"1s" max:"8760h" doc:"time without requests until a tenant is deactivated"`
+	Exists      string        `yaml:"exists" doc:"origin path that answers 404 for an unknown tenant, such as /api/tenants/{tenant}; without it, a new tenant without data is deactivated after 30 s"`
 }
 
 // Limits bounds the resources of a node and of each tenant.
 type Limits struct {
-	ActiveTenants           int                 `yaml:"active_tenants" min:"1" max:"10000000" doc:"maximum number of active tenants"`
-	ActivationsPerSecond    int                 `yaml:"activations_per_second" min:"1" max:"1000000" doc:"maximum number of tenants to activate per second"`
+	ActiveTenants           int                 `yaml:"active_tenants" min:"1" max:"10000000" doc:"maximum active tenants"`
+	ActivationsPerSecond    int                 `yaml:"activations_per_second" min:"1" max:"1000000" doc:"maximum rate of activations"`
 	TenantBytes             Size                `yaml:"tenant_bytes" min:"64KiB" max:"1TiB" doc:"maximum memory of a tenant"`
-	Memory                  Size                `yaml:"memory" min:"0B" max:"64TiB" doc:"maximum memory of the process, at least 64MiB; 0B: the limit of the container less a tenth, or none"`
-	NodeBytes               Size                `yaml:"node_bytes" min:"0B" max:"16TiB" doc:"maximum memory of all tenants together, at least 1MiB; 0B: slightly less than half of limits.memory, or 1GiB without a limit"`
-	ResponseBytes           Size                `yaml:"response_bytes" min:"0B" max:"1TiB" doc:"maximum size of the values in all responses that clients have not read yet, of which a tenant may use half; messages in JSON count four times; 0B: an eighth of limits.memory, or 256MiB without a limit"`
-	TenantRequestsPerSecond int                 `yaml:"tenant_requests_per_second" min:"0" max:"10000000" doc:"maximum number of requests of a tenant per second at each node; a batch counts its items; 0: no limit"`
-	TenantRequestBurst      int                 `yaml:"tenant_request_burst" min:"0" max:"10000000" doc:"maximum number of requests of a tenant at once; 0: as many as in one second"`
-	TenantOriginConcurrency int                 `yaml:"tenant_origin_concurrency" min:"1" max:"10000" doc:"maximum number of concurrent origin reads of a tenant"`
-	TenantWatches           int                 `yaml:"tenant_watches" min:"1" max:"10000000" doc:"maximum number of open watches of a tenant at each node"`
-	Overrides               map[string]Override `yaml:"overrides" doc:"limits of single tenants, or of all whose names have a prefix, such as {acme: {tenant_bytes: 64MiB}, test-*: {tenant_requests_per_second: 100}}"`
+	Memory                  Size                `yaml:"memory" min:"0B" max:"64TiB" doc:"maximum memory of the process, at least 64MiB; 0B: nine tenths of the container's limit, if any"`
+	NodeBytes               Size                `yaml:"node_bytes" min:"0B" max:"16TiB" doc:"maximum memory of all tenants, at least 1MiB; 0B: nearly half of limits.memory, or 1GiB without it"`
+	ResponseBytes           Size                `yaml:"response_bytes" min:"0B" max:"1TiB" doc:"maximum size of the values in unread responses, where JSON counts four times; 0B: an eighth of limits.memory, or 256MiB without it"`
+	TenantRequestsPerSecond int                 `yaml:"tenant_requests_per_second" min:"0" max:"10000000" doc:"a tenant's maximum rate at each node; 0: no limit"`
+	TenantRequestBurst      int                 `yaml:"tenant_request_burst" min:"0" max:"10000000" doc:"a tenant's maximum burst; 0: the requests of one second"`
+	TenantOriginConcurrency int                 `yaml:"tenant_origin_concurrency" min:"1" max:"10000" doc:"a tenant's maximum concurrent origin reads"`
+	TenantWatches           int                 `yaml:"tenant_watches" min:"1" max:"10000000" doc:"a tenant's maximum watches at each node"`
+	Overrides               map[string]Override `yaml:"overrides" doc:"limits by name or prefix, such as {test-*: {tenant_bytes: 64MiB}}"`
 }
 
 // Override replaces limits of one tenant, or of those with a prefix. A nil field keeps the limit of
 // the next shorter prefix, or the general one.
 type Override struct {
 	TenantBytes             *Size `yaml:"tenant_bytes" min:"64KiB" max:"1TiB" doc:"maximum memory"`
-	TenantRequestsPerSecond *int  `yaml:"tenant_requests_per_second" min:"0" max:"10000000" doc:"maximum number of requests per second; 0: no limit"`
-	TenantRequestBurst      *int  `yaml:"tenant_request_burst" min:"0" max:"10000000" doc:"maximum number of requests at once; 0: as many as in one second"`
-	TenantOriginConcurrency *int  `yaml:"tenant_origin_concurrency" min:"1" max:"10000" doc:"maximum number of concurrent origin reads"`
+	TenantRequestsPerSecond *int  `yaml:"tenant_requests_per_second" min:"0" max:"10000000" doc:"maximum rate; 0: no limit"`
+	TenantRequestBurst      *int  `yaml:"tenant_request_burst" min:"0" max:"10000000" doc:"maximum burst; 0: the requests of one second"`
+	TenantOriginConcurrency *int  `yaml:"tenant_origin_concurrency" min:"1" max:"10000" doc:"maximum concurrent origin reads"`
 }
 
 // Auth configures the authentication of clients.
@@ -213,18 +213,18 @@ type Auth struct {
 	TokensFile File   `yaml:"tokens_file" doc:"file with the tokens of mode tokens"`
 	JWT        JWT    `yaml:"jwt" doc:"verification of tokens in mode jwt"`
 
-	OpenConsole bool `yaml:"open_console" doc:"in mode none: serve the data of the console although listen.admin is not on loopback, as in a container; everybody who reaches that port can read every tenant and stop the node"`
+	OpenConsole bool `yaml:"open_console" doc:"in mode none: serve the console's data beyond loopback; everybody who reaches listen.admin can then read every tenant and stop the node"`
 }
 
 // JWT configures the verification of signed tokens.
 type JWT struct {
-	Issuer        string           `yaml:"issuer" doc:"issuer of the tokens, their claim iss"`
-	Audience      strictyaml.Texts `yaml:"audience" doc:"name of this service in the tokens; of a list, a token needs one"`
+	Issuer        string           `yaml:"issuer" doc:"the tokens' claim iss"`
+	Audience      strictyaml.Texts `yaml:"audience" doc:"names of this service; a token needs one"`
 	AudienceClaim string           `yaml:"audience_claim" doc:"claim with the audience; client_id for Cognito"`
 	JWKS          FileOrURL        `yaml:"jwks" doc:"URL or file with the issuer's public keys"`
-	TenantClaim   string           `yaml:"tenant_claim" doc:"claim with the caller's tenants: a name, a number, a prefix with *, *, or a list of them; each claim may be a path such as app_metadata.tenant"`
-	ScopeClaim    string           `yaml:"scope_claim" doc:"claim with the caller's scopes: a list, or a text with spaces between them"`
-	AdminScope    string           `yaml:"admin_scope" doc:"scope that permits to list, invalidate, drop, and drain; reading needs none"`
+	TenantClaim   string           `yaml:"tenant_claim" doc:"claim or path with the caller's tenants: names, numbers, prefixes such as acme-*, or *"`
+	ScopeClaim    string           `yaml:"scope_claim" doc:"claim with the scopes, as a list or separated by spaces"`
+	AdminScope    string           `yaml:"admin_scope" doc:"scope to list, invalidate, drop, audit, and drain; reading needs none"`
 }
 
 // CORS configures the access from browsers.
@@ -234,21 +234,21 @@ type CORS struct {
 
 // TLS configures the encryption of the ports for clients: rpc, admin, and resp.
 type TLS struct {
-	Cert       File   `yaml:"cert" doc:"file with the certificate"`
-	Key        File   `yaml:"key" doc:"file with the key of the certificate"`
-	ClientCA   File   `yaml:"client_ca" doc:"file with the authorities that must have signed client certificates"`
-	ClientAuth string `yaml:"client_auth" doc:"whether clients of the rpc and resp ports show a certificate: none, request (optional), or require; default with client_ca: require if auth.mode is none, else request"`
+	Cert       File   `yaml:"cert" doc:"the node's certificate"`
+	Key        File   `yaml:"key" doc:"the certificate's key"`
+	ClientCA   File   `yaml:"client_ca" doc:"authorities that sign client certificates"`
+	ClientAuth string `yaml:"client_auth" doc:"client certificates on the rpc and resp ports: none, request (optional), or require; default with client_ca: require if auth.mode is none, else request"`
 }
 
 // Telemetry configures logs, traces, and the audit.
 type Telemetry struct {
 	LogLevel         string  `yaml:"log_level" oneof:"debug|info|warn|error" doc:"debug, info, warn, or error"`
 	LogFormat        string  `yaml:"log_format" oneof:"text|json" doc:"text or json"`
-	OTLPEndpoint     URL     `yaml:"otlp_endpoint" doc:"URL of the OpenTelemetry collector that gets traces, such as http://collector:4318; default: no traces"`
+	OTLPEndpoint     URL     `yaml:"otlp_endpoint" doc:"OpenTelemetry collector, such as http://collector:4318; default: no traces"`
 	OTLPProtocol     string  `yaml:"otlp_protocol" doc:"grpc or http/protobuf; default: grpc if otlp_endpoint has port 4317, else http/protobuf"`
-	TraceSampleRatio float64 `yaml:"trace_sample_ratio" min:"0" max:"1" doc:"share of the requests to record; a caller that sends a traceparent decides itself"`
-	AuditPerSecond   int     `yaml:"audit_per_second" min:"0" max:"100000" doc:"maximum number of FRESH answers per second to compare with the origin; below it, a node compares one for every twelve decisions and reads; 0: off"`
-	Pprof            bool    `yaml:"pprof" doc:"serve profiles at /debug/pprof/ of the admin port; they need an admin token for all tenants"`
+	TraceSampleRatio float64 `yaml:"trace_sample_ratio" min:"0" max:"1" doc:"share of requests to trace, unless their traceparent decides"`
+	AuditPerSecond   int     `yaml:"audit_per_second" min:"0" max:"100000" doc:"maximum rate of comparing FRESH answers with the origin; 0: off"`
+	Pprof            bool    `yaml:"pprof" doc:"serve /debug/pprof/ on the admin port, to admins of all tenants"`
 
 	// Warnings name the variables of OpenTelemetry that a node cannot follow. This is not a key.
 	Warnings []string

@@ -10,11 +10,11 @@ import (
 
 // Decisions adapts the rules of decisions to a business.
 type Decisions struct {
-	Payer     string `yaml:"payer" oneof:"user|account|tenant" doc:"key of the balance that pays: user, account (that member of the user's status), or tenant (its name); with the preset saas, the default is account, and with postgres, tenant"`
-	Unpriced  string `yaml:"unpriced" oneof:"deny|free" doc:"an operation without a cost: deny or free; with the presets saas and postgres, the default is free"`
-	Plan      bool   `yaml:"plan" doc:"the tenant's plan must cover the operation too; with the preset postgres, the default is true if the kind plan is described"`
-	Unlimited bool   `yaml:"unlimited" doc:"a balance whose member unlimited is true covers any cost; with the presets saas and postgres, or a payer other than user, the default is true"`
-	ConfirmNo bool   `yaml:"confirm_no" doc:"decide each no again as current, so that payments and invitations work at once; with the preset postgres, the default is true"`
+	Payer     string `yaml:"payer" oneof:"user|account|tenant" doc:"key of the paying balance: user, account (from the user's status), or tenant; default with the preset saas: account, with postgres: tenant"`
+	Unpriced  string `yaml:"unpriced" oneof:"deny|free" doc:"an operation without a cost: deny or free; default with saas and postgres: free"`
+	Plan      bool   `yaml:"plan" doc:"the tenant's plan must cover the operation; default with postgres and a kind plan: true"`
+	Unlimited bool   `yaml:"unlimited" doc:"a balance marked unlimited covers any cost; default with saas, postgres, or a payer other than user: true"`
+	ConfirmNo bool   `yaml:"confirm_no" doc:"decide each no again as current, so that payments work at once; default with postgres: true"`
 }
 
 // The kinds and values that the section decisions depends on.

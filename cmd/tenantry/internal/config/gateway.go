@@ -17,37 +17,37 @@ import (
 
 // Gateway configures the guard of applications behind a reverse proxy.
 type Gateway struct {
-	Proxy        string     `yaml:"proxy" doc:"the proxy that calls /v1/gateway: nginx, traefik, caddy, envoy, or ingress-nginx; default: that path is off"`
+	Proxy        string     `yaml:"proxy" doc:"caller of /v1/gateway: nginx, traefik, caddy, envoy, or ingress-nginx; default: off"`
 	TenantFrom   TenantFrom `yaml:"tenant_from" doc:"where a request names its tenant; set one key; default: the gateway decides for the user's only tenant"`
-	Membership   string     `yaml:"membership" doc:"token: the identity must name the tenant of the request; data: the user's status in that tenant decides, so IDs of users must be unique across tenants" oneof:"token|data"`
-	TenantHeader string     `yaml:"tenant_header" doc:"header in which the proxy names the tenant; it must replace the client's own"`
-	UserHeader   string     `yaml:"user_header" doc:"header in which the proxy names the user; it must replace the client's own"`
+	Membership   string     `yaml:"membership" doc:"token: the identity must name the request's tenant; data: the user's status there decides, so user IDs must be unique across tenants" oneof:"token|data"`
+	TenantHeader string     `yaml:"tenant_header" doc:"the proxy's header with the tenant; it must replace the client's"`
+	UserHeader   string     `yaml:"user_header" doc:"the proxy's header with the user; it must replace the client's"`
 	JWT          EndUserJWT `yaml:"jwt" doc:"verification of the end user's token, instead of the two headers"`
-	TokenCookie  string     `yaml:"token_cookie" doc:"cookie with the end user's token, for requests without a bearer token; the application must stop cross-site requests"`
-	Routes       []Route    `yaml:"routes" doc:"what the requests of the application need, such as [{route: POST /leads, operation: crm.leads.create}]; a request without a route is refused; AuthZEN uses them too"`
+	TokenCookie  string     `yaml:"token_cookie" doc:"cookie that may replace the bearer token; the application must stop cross-site requests"`
+	Routes       []Route    `yaml:"routes" doc:"routes of the gateway and AuthZEN, such as [{route: POST /leads, operation: crm.leads.create}]; other requests are refused"`
 }
 
 // TenantFrom says where a request names its tenant.
 type TenantFrom struct {
-	Wildcard string `yaml:"wildcard" doc:"wildcard with the tenant in each guarded route, such as tenant for /orgs/{tenant}/leads"`
-	Header   string `yaml:"header" doc:"header in which the client names the tenant, such as X-Tenant-Id"`
+	Wildcard string `yaml:"wildcard" doc:"each guarded route's wildcard with the tenant, such as tenant for /orgs/{tenant}/leads"`
+	Header   string `yaml:"header" doc:"the client's header with the tenant, such as X-Tenant-Id"`
 	Host     string `yaml:"host" doc:"host with the tenant, such as {tenant}.example.com"`
 }
 
 // EndUserJWT configures the verification of the tokens of an application's users.
 type EndUserJWT struct {
-	Issuer        string           `yaml:"issuer" doc:"issuer of the tokens, their claim iss"`
-	Audience      strictyaml.Texts `yaml:"audience" doc:"name of the application in the tokens; of a list, a token needs one"`
+	Issuer        string           `yaml:"issuer" doc:"the tokens' claim iss"`
+	Audience      strictyaml.Texts `yaml:"audience" doc:"names of the application; a token needs one"`
 	AudienceClaim string           `yaml:"audience_claim" doc:"claim with the audience; client_id for Cognito"`
 	JWKS          FileOrURL        `yaml:"jwks" doc:"URL or file with the issuer's public keys"`
-	TenantClaim   string           `yaml:"tenant_claim" doc:"claim with the user's tenant, or with several if tenant_from is set; each claim may be a path such as app_metadata.tenant"`
+	TenantClaim   string           `yaml:"tenant_claim" doc:"claim or path with the user's tenant; several need tenant_from"`
 	UserClaim     string           `yaml:"user_claim" doc:"claim with the user's ID"`
 }
 
 // Route says what some requests of an application need.
 type Route struct {
 	Route          string           `yaml:"route" doc:"method and path, such as GET /leads/{id} or GET /reports/{id}.pdf"`
-	Operation      string           `yaml:"operation" doc:"operation that the user must be allowed to run"`
+	Operation      string           `yaml:"operation" doc:"the operation to authorize"`
 	SkipCredits    bool             `yaml:"skip_credits" doc:"check neither the cost nor the balance"`
 	Current        bool             `yaml:"current" doc:"the decision shows every event and COMMIT before the request"`
 	Public         bool             `yaml:"public" doc:"let everybody pass, without an identity"`

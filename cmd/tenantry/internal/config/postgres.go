@@ -16,13 +16,13 @@ import (
 
 // Postgres configures the database of the kinds with a query or tables.
 type Postgres struct {
-	URL          PostgresURL   `yaml:"url" doc:"URL of the primary, such as postgres://tenantry@db/app?sslmode=verify-full&sslrootcert=/etc/db/ca.pem; default: no database"`
-	URLFile      File          `yaml:"url_file" doc:"file that contains the URL, instead of url"`
-	Password     Secret        `yaml:"password" doc:"password of the user, instead of one in the URL"`
-	PasswordFile File          `yaml:"password_file" doc:"file that contains the password, instead of password"`
-	Connections  int           `yaml:"connections" min:"1" max:"1000" doc:"maximum number of connections for reads"`
-	Outbox       string        `yaml:"outbox" doc:"schema of the outbox, which begins with tenantry_; each cluster on a database needs its own"`
-	Poll         time.Duration `yaml:"poll" min:"1ms" max:"1h" doc:"time between two looks at the outbox; a longer one spares the database, and shows a commit later, at most after the next proof"`
+	URL          PostgresURL   `yaml:"url" doc:"the primary, such as postgres://tenantry@db/app?sslmode=verify-full&sslrootcert=/etc/db/ca.pem"`
+	URLFile      File          `yaml:"url_file" doc:"file with the URL"`
+	Password     Secret        `yaml:"password" doc:"password, instead of one in the URL"`
+	PasswordFile File          `yaml:"password_file" doc:"file with the password"`
+	Connections  int           `yaml:"connections" min:"1" max:"1000" doc:"maximum connections for reads"`
+	Outbox       string        `yaml:"outbox" doc:"schema of the outbox, beginning with tenantry_; each cluster needs its own"`
+	Poll         time.Duration `yaml:"poll" min:"1ms" max:"1h" doc:"time between polls of the outbox; a longer one shows commits later, at most after the next proof"`
 }
 
 // PostgresURL is the URL of a database. Every form of printing masks one that may have a password.

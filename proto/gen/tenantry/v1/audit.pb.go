@@ -225,13 +225,13 @@ func (x *AuditTenantRequest) GetTenant() string {
 
 type AuditTenantResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Entries that the owners have compared.
+	// Entries compared.
 	Done uint64 `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
 	// Entries to compare.
 	Total uint64 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
 	// Differences that wait for a late event.
 	Waiting uint64 `protobuf:"varint,3,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// The results of this call. Only the last message has them.
+	// The results of this call, in the last message only.
 	Report        *AuditReport `protobuf:"bytes,4,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -463,7 +463,7 @@ func (x *InvalidateKindRequest) GetKeys() []string {
 
 type InvalidateKindResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names of the nodes on which the tenant is active.
+	// The nodes on which the tenant is active.
 	Nodes         []string `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -506,13 +506,12 @@ func (x *InvalidateKindResponse) GetNodes() []string {
 	return nil
 }
 
-// AuditReport has the results of comparisons.
 type AuditReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Total *AuditCounts           `protobuf:"bytes,1,opt,name=total,proto3" json:"total,omitempty"`
-	// By node, sorted by name.
+	// Sorted by name.
 	Nodes []*AuditCounts `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// By kind, the most disagreements first.
+	// The most disagreements first.
 	Kinds []*AuditCounts `protobuf:"bytes,3,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	// The last 100, the latest first.
 	Disagreements []*Disagreement `protobuf:"bytes,4,rep,name=disagreements,proto3" json:"disagreements,omitempty"`
@@ -578,10 +577,9 @@ func (x *AuditReport) GetDisagreements() []*Disagreement {
 	return nil
 }
 
-// AuditCounts are the results of a node, of a kind, or of all together.
 type AuditCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the node or kind.
+	// The node or the kind. Empty in the total.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The sum of the next three.
 	Samples uint64 `protobuf:"varint,2,opt,name=samples,proto3" json:"samples,omitempty"`
@@ -589,15 +587,15 @@ type AuditCounts struct {
 	// Differences around an event.
 	Lagging   uint64 `protobuf:"varint,4,opt,name=lagging,proto3" json:"lagging,omitempty"`
 	Disagreed uint64 `protobuf:"varint,5,opt,name=disagreed,proto3" json:"disagreed,omitempty"`
-	// Documents that differ at each read. They do not count as samples.
+	// Documents that differ at each read. They are not samples.
 	Volatile uint64 `protobuf:"varint,6,opt,name=volatile,proto3" json:"volatile,omitempty"`
 	// Lower bound of agreed / (agreed + disagreed), with 95 % confidence.
 	Bound95 float64 `protobuf:"fixed64,7,opt,name=bound95,proto3" json:"bound95,omitempty"`
 	// The bound as a number of nines: 0.999 has 3.
 	Nines float64 `protobuf:"fixed64,8,opt,name=nines,proto3" json:"nines,omitempty"`
-	// Why the results of a node are missing or incomplete.
+	// Why a node's results are missing or incomplete.
 	Error string `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`
-	// The node takes no samples, because of its configuration or its version.
+	// The node takes no samples, because of its configuration or version.
 	Off           bool `protobuf:"varint,10,opt,name=off,proto3" json:"off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -824,7 +822,6 @@ func (x *Disagreement) GetAge() *durationpb.Duration {
 	return nil
 }
 
-// Comparison is the result for one entry on one node.
 type Comparison struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Node   string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`

@@ -29,16 +29,14 @@ const (
 	WatchResponse_Change_EFFECT_UNSPECIFIED WatchResponse_Change_Effect = 0
 	// The entry has the given value.
 	WatchResponse_Change_EFFECT_SET WatchResponse_Change_Effect = 1
-	// The entry changed, but the node does not know the value, or it has more than
-	// 64 KiB. Read it.
+	// The new value is unknown, or has more than 64 KiB. Read it.
 	WatchResponse_Change_EFFECT_INVALIDATED WatchResponse_Change_Effect = 2
 	// The item no longer exists.
 	WatchResponse_Change_EFFECT_REMOVED WatchResponse_Change_Effect = 3
-	// The origin confirmed the value of an earlier provisional change. The
-	// message repeats the value.
+	// The origin confirmed an earlier provisional value.
 	WatchResponse_Change_EFFECT_CONFIRMED WatchResponse_Change_Effect = 4
-	// The item has not changed, but the node has evicted its entry. Only sent
-	// with `evictions`.
+	// Only for nodes, with `evictions`: the item has not changed, but the node has
+	// evicted its entry.
 	WatchResponse_Change_EFFECT_EVICTED WatchResponse_Change_Effect = 5
 )
 
@@ -93,13 +91,13 @@ type WatchResponse_Reset_Cause int32
 
 const (
 	WatchResponse_Reset_CAUSE_UNSPECIFIED WatchResponse_Reset_Cause = 0
-	// The position is from another node or other kinds, or too old.
+	// No owner knows the position, or it is too old or for other kinds.
 	WatchResponse_Reset_CAUSE_POSITION WatchResponse_Reset_Cause = 1
-	// The node lost its connection to the bus for a while.
+	// The node may have missed events.
 	WatchResponse_Reset_CAUSE_DOUBT WatchResponse_Reset_Cause = 2
-	// The client read too slowly, and the node dropped changes.
+	// The client read too slowly.
 	WatchResponse_Reset_CAUSE_OVERFLOW WatchResponse_Reset_Cause = 3
-	// The tenant was dropped, or it moved to another node.
+	// The tenant was dropped, or moved to another node.
 	WatchResponse_Reset_CAUSE_MOVED WatchResponse_Reset_Cause = 4
 )
 
@@ -151,26 +149,25 @@ func (WatchResponse_Reset_Cause) EnumDescriptor() ([]byte, []int) {
 type GetRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// A configured kind, such as "credit-config".
+	// Such as "credit-config".
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	// The key of the item at the origin, such as "crm.leads.create".
+	// Such as "crm.leads.create".
 	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// Maximum time since the entry was last verified. The node verifies an older
-	// entry at the origin before it answers. 0 s always reads the origin. If
-	// absent, only the kind's TTL applies. A negative duration is an
-	// invalid_argument.
+	// Maximum time since the entry was verified, never negative. The node verifies an
+	// older entry at the origin first, so 0 s always reads the origin. If absent, only
+	// the kind's TTL applies.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
-	// Minimum version of the value. A value without a version satisfies it only if
-	// the node reads it from the origin for this answer. 0 means no minimum. The
-	// error is unavailable if the origin itself has an older version.
+	// Minimum version of the value. 0 means none. The node reads a value without a
+	// version from the origin. The error is unavailable if the origin has an older
+	// version.
 	MinVersion uint64 `protobuf:"varint,11,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
-	// Token of an earlier answer for the same entry. The new answer never has an
-	// older value. Empty means no bound. A token of another entry, or a
-	// malformed one, is an invalid_argument.
+	// Optional `token` of an earlier answer for the same entry. The new answer is never
+	// older, at any node. A malformed token, or one of another entry, is an
+	// invalid_argument.
 	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
 	// The answer shows every event that the bus acknowledged before the request, and
-	// every earlier COMMIT to a kind with tables. It is never STALE. A node before
-	// 0.4.0 ignores this field, so check `current` in the freshness.
+	// every earlier COMMIT to a kind with tables. It is never STALE. Nodes before 0.4.0
+	// ignore this field, so check `current` in the freshness.
 	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -257,7 +254,7 @@ func (x *GetRequest) GetCurrent() bool {
 
 type GetResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The canonical JSON value, byte for byte. Never empty.
+	// The canonical JSON value. Never empty.
 	Value         []byte     `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
 	Freshness     *Freshness `protobuf:"bytes,2,opt,name=freshness,proto3" json:"freshness,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -311,7 +308,7 @@ func (x *GetResponse) GetFreshness() *Freshness {
 type BatchGetRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// In any mix of kinds. Items may repeat. An invalid item fails alone.
+	// Kinds may differ, and items may repeat.
 	Items []*BatchGetItem `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
 	// Default max_age of the items.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
@@ -469,11 +466,11 @@ func (x *BatchGetItem) GetCurrent() bool {
 
 type BatchGetResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each item, in the same order.
+	// In the order of the items.
 	Results []*BatchGetResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	// Name of the node that answered.
+	// As in Freshness.
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	// Epoch of its ring. 0 if it had no ring yet.
+	// As in Freshness.
 	Epoch         uint64 `protobuf:"fixed64,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -532,11 +529,10 @@ func (x *BatchGetResponse) GetEpoch() uint64 {
 
 type BatchGetResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As in GetResponse. Empty if error is set.
+	// Empty after an error.
 	Value []byte `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
 	// Without node and epoch. Of the errors, only not_found has one.
-	Freshness *Freshness `protobuf:"bytes,2,opt,name=freshness,proto3" json:"freshness,omitempty"`
-	// Absent if the read succeeded.
+	Freshness     *Freshness     `protobuf:"bytes,2,opt,name=freshness,proto3" json:"freshness,omitempty"`
 	Error         *BatchGetError `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -595,12 +591,11 @@ func (x *BatchGetResult) GetError() *BatchGetError {
 
 type BatchGetError struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The Connect code in Connect's spelling, such as "not_found". CacheService
-	// lists the codes.
+	// A code of CacheService, such as "not_found".
 	Code string `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
-	// For people. It names the field, the limit, or the configured kinds.
+	// For people.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
-	// Time until a retry makes sense. Set with the code "unavailable".
+	// When to retry. Set with the code "unavailable".
 	RetryDelay *durationpb.Duration `protobuf:"bytes,3,opt,name=retry_delay,json=retryDelay,proto3" json:"retry_delay,omitempty"`
 	// A stable word for programs, such as "timeout". Errors of whole calls have it in
 	// google.rpc.ErrorInfo, with the domain "tenantry".
@@ -670,15 +665,14 @@ func (x *BatchGetError) GetReason() string {
 type WatchRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Configured kinds to follow. Empty means all of them.
+	// Empty means all kinds.
 	Kinds []string `protobuf:"bytes,2,rep,name=kinds,proto3" json:"kinds,omitempty"`
-	// Position of the last response that the client has handled. If empty, the
-	// stream starts with the next change.
+	// The last position that the client has handled, from any node. If empty, the stream
+	// starts with the next change.
 	Position []byte `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
 	// Omit the values of changes.
 	KeysOnly bool `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
-	// Also report evicted entries. Only nodes may set it, for the near caches of
-	// their clients.
+	// Only for nodes: also report evicted entries, for the near caches of their clients.
 	Evictions bool `protobuf:"varint,5,opt,name=evictions,proto3" json:"evictions,omitempty"`
 	// Only for nodes: a hash of the definitions of the watched kinds. The watch
 	// runs only while both nodes have the same one.
@@ -763,7 +757,7 @@ type WatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Where to resume after this message. Opaque, at most 256 bytes.
 	Position []byte `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`
-	// If none of these is set, the client ignores the message but keeps its
+	// Each message has one of these. Of a message without a known one, keep only the
 	// position.
 	//
 	// Types that are valid to be assigned to What:
@@ -772,7 +766,7 @@ type WatchResponse struct {
 	//	*WatchResponse_Reset_
 	//	*WatchResponse_Proof_
 	What isWatchResponse_What `protobuf_oneof:"what"`
-	// Name of the node that has the tenant and sends its changes.
+	// The node that holds the tenant.
 	Node          string `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -861,18 +855,14 @@ type isWatchResponse_What interface {
 }
 
 type WatchResponse_Change_ struct {
-	// An entry changed.
 	Change *WatchResponse_Change `protobuf:"bytes,2,opt,name=change,proto3,oneof"`
 }
 
 type WatchResponse_Reset_ struct {
-	// The stream may have missed changes.
 	Reset_ *WatchResponse_Reset `protobuf:"bytes,3,opt,name=reset,proto3,oneof"`
 }
 
 type WatchResponse_Proof_ struct {
-	// The stream has missed no change so far. Each stream begins with a proof or
-	// a reset.
 	Proof *WatchResponse_Proof `protobuf:"bytes,4,opt,name=proof,proto3,oneof"`
 }
 
@@ -882,17 +872,14 @@ func (*WatchResponse_Reset_) isWatchResponse_What() {}
 
 func (*WatchResponse_Proof_) isWatchResponse_What() {}
 
-// Change is a change of one entry.
 type WatchResponse_Change struct {
 	state  protoimpl.MessageState      `protogen:"open.v1"`
 	Kind   string                      `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key    string                      `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
 	Effect WatchResponse_Change_Effect `protobuf:"varint,3,opt,name=effect,proto3,enum=tenantry.v1.WatchResponse_Change_Effect" json:"effect,omitempty"`
-	// The canonical JSON value. Set with SET and CONFIRMED, unless keys_only is
-	// set.
+	// Set with SET and CONFIRMED, unless the request has keys_only.
 	Value []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
-	// Freshness when the message was sent. Its token is valid as `after` of a
-	// read.
+	// At the time of sending. Its token works as `after`.
 	Freshness     *Freshness `protobuf:"bytes,5,opt,name=freshness,proto3" json:"freshness,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -963,8 +950,7 @@ func (x *WatchResponse_Change) GetFreshness() *Freshness {
 	return nil
 }
 
-// Reset reports that any entry of the tenant may have changed unnoticed. The
-// client's copies are no longer known to be current.
+// Reset reports that any entry of the tenant may have changed unnoticed.
 type WatchResponse_Reset struct {
 	state         protoimpl.MessageState    `protogen:"open.v1"`
 	Cause         WatchResponse_Reset_Cause `protobuf:"varint,1,opt,name=cause,proto3,enum=tenantry.v1.WatchResponse_Reset_Cause" json:"cause,omitempty"`
@@ -1009,15 +995,13 @@ func (x *WatchResponse_Reset) GetCause() WatchResponse_Reset_Cause {
 	return WatchResponse_Reset_CAUSE_UNSPECIFIED
 }
 
-// Proof reports that the stream contains every change that was published up to
-// `age` ago. While the bus is live, a proof arrives at least once per second,
-// so the client knows that its copies are current.
+// Proof reports that the stream has had every change published up to `age` ago. While
+// the bus is live, one arrives at least every second.
 type WatchResponse_Proof struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Age   *durationpb.Duration   `protobuf:"bytes,1,opt,name=age,proto3" json:"age,omitempty"`
-	// Time from the request for this stream until the node sent the message. A
-	// message can wait on its way. So a client that keeps copies adds the time
-	// since its request to the age, and subtracts this.
+	// Time from the stream's request until the node sent this message. To include
+	// delays in transit, add the time since your request to `age`, and subtract this.
 	Elapsed       *durationpb.Duration `protobuf:"bytes,2,opt,name=elapsed,proto3" json:"elapsed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

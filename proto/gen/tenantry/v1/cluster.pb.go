@@ -23,20 +23,19 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// TenantState is the state of a tenant on one node.
 type TenantState int32
 
 const (
 	TenantState_TENANT_STATE_UNSPECIFIED TenantState = 0
-	// Not active. The node holds nothing of the tenant.
+	// Not active.
 	TenantState_TENANT_STATE_COLD TenantState = 1
 	// The node subscribes to the tenant's channels.
 	TenantState_TENANT_STATE_SUBSCRIBING TenantState = 2
-	// The node loads the critical kinds. Reads go through to the origin.
+	// The node loads the critical kinds. Reads go to the origin.
 	TenantState_TENANT_STATE_LOADING TenantState = 3
 	// The node serves the tenant from memory.
 	TenantState_TENANT_STATE_LIVE TenantState = 4
-	// The tenant was handed over or is idle. The node is about to free it.
+	// Handed over or idle, and about to be freed.
 	TenantState_TENANT_STATE_DRAINING TenantState = 5
 )
 
@@ -97,7 +96,7 @@ const (
 	Member_STATE_READY Member_State = 2
 	// Out of the ring, and handing over its tenants.
 	Member_STATE_DRAINING Member_State = 3
-	// Has not responded lately, and may be dead.
+	// Silent lately, and possibly dead.
 	Member_STATE_SUSPECT Member_State = 4
 	// Stopped without leaving the cluster.
 	Member_STATE_DEAD Member_State = 5
@@ -159,9 +158,9 @@ type ListTenantsRequest_Order int32
 const (
 	// By name.
 	ListTenantsRequest_ORDER_UNSPECIFIED ListTenantsRequest_Order = 0
-	// The tenants with the most reads first. The nodes count for a second.
+	// Most reads first. The nodes count for a second.
 	ListTenantsRequest_ORDER_READS ListTenantsRequest_Order = 1
-	// The tenants that use the most memory first.
+	// Most memory first.
 	ListTenantsRequest_ORDER_BYTES ListTenantsRequest_Order = 2
 	// Only tenants with a fault, a doubt, or an unfinished load, the worst first.
 	ListTenantsRequest_ORDER_TROUBLE ListTenantsRequest_Order = 3
@@ -210,27 +209,26 @@ func (ListTenantsRequest_Order) EnumDescriptor() ([]byte, []int) {
 	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{10, 0}
 }
 
-// Ring is an immutable mapping from partitions to owners.
+// Ring maps partitions to owners.
 type Ring struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Hash of the algorithm, its settings, and the sorted names of the members.
-	// Nodes with the same epoch have the same ring. Never 0.
+	// Hash of the algorithm and the members' names, never 0. Equal epochs mean equal
+	// rings.
 	Epoch uint64 `protobuf:"fixed64,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Identifies the algorithm and everything that determines its result. Nodes
-	// with different algorithms never share a ring.
+	// Identifies the algorithm and its settings. Nodes that differ in it never share a
+	// ring.
 	Algorithm    string `protobuf:"bytes,2,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
 	VirtualNodes uint32 `protobuf:"varint,3,opt,name=virtual_nodes,json=virtualNodes,proto3" json:"virtual_nodes,omitempty"`
 	// A member owns at most load times the mean number of partitions.
 	Load float64 `protobuf:"fixed64,4,opt,name=load,proto3" json:"load,omitempty"`
-	// Number of owners of each partition: min(ring.replicas, members).
+	// Owners of each partition: min(ring.replicas, members).
 	Replicas uint32 `protobuf:"varint,5,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	// Sorted by name.
 	Members []*RingMember `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"`
-	// Number of partitions. The partition of a tenant is
-	// xxhash64(tenant) mod partitions.
+	// The partition of a tenant is xxhash64(tenant) mod partitions.
 	Partitions uint32 `protobuf:"varint,7,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	// Indices into members. The owners of partition p are `owners[p*replicas]` to
-	// `owners[p*replicas+replicas-1]`. The first is the primary.
+	// Indices into members. Partition p has `replicas` owners, beginning with its primary
+	// at `owners[p*replicas]`.
 	Owners        []uint32 `protobuf:"varint,8,rep,packed,name=owners,proto3" json:"owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -325,9 +323,8 @@ func (x *Ring) GetOwners() []uint32 {
 type RingMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// host:port of the RPC port, as other nodes and clients reach it.
-	RpcAddress string `protobuf:"bytes,2,opt,name=rpc_address,json=rpcAddress,proto3" json:"rpc_address,omitempty"`
-	// Empty if the cluster does not use zones.
+	// host:port, as other nodes and clients reach it.
+	RpcAddress    string `protobuf:"bytes,2,opt,name=rpc_address,json=rpcAddress,proto3" json:"rpc_address,omitempty"`
 	Zone          string `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -386,10 +383,9 @@ func (x *RingMember) GetZone() string {
 
 type GetRingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Optional. The response also contains the owners of this tenant.
+	// Optional. Asks for this tenant's partition and owners.
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Epoch of the ring that the client has. The response omits the ring if its
-	// epoch is the same.
+	// The response omits a ring with this epoch.
 	KnownEpoch    uint64 `protobuf:"fixed64,2,opt,name=known_epoch,json=knownEpoch,proto3" json:"known_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -440,13 +436,11 @@ func (x *GetRingRequest) GetKnownEpoch() uint64 {
 }
 
 type GetRingResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Epoch uint64                 `protobuf:"fixed64,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Ring  *Ring                  `protobuf:"bytes,2,opt,name=ring,proto3" json:"ring,omitempty"`
-	// Partition of the requested tenant.
-	Partition uint32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Names of the owners of the requested tenant, the primary first.
-	Owners        []string `protobuf:"bytes,4,rep,name=owners,proto3" json:"owners,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"fixed64,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Ring          *Ring                  `protobuf:"bytes,2,opt,name=ring,proto3" json:"ring,omitempty"`
+	Partition     uint32                 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	Owners        []string               `protobuf:"bytes,4,rep,name=owners,proto3" json:"owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -511,8 +505,7 @@ func (x *GetRingResponse) GetOwners() []string {
 
 type WatchRingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Epoch of the ring that the client has. The node does not send that ring again.
-	// 0 means none.
+	// The stream omits a ring with this epoch.
 	KnownEpoch    uint64 `protobuf:"fixed64,1,opt,name=known_epoch,json=knownEpoch,proto3" json:"known_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -557,7 +550,7 @@ func (x *WatchRingRequest) GetKnownEpoch() uint64 {
 
 type WatchRingResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Absent if nothing changed and the message only keeps the stream alive.
+	// Absent if the message only keeps the stream alive.
 	Ring          *Ring `protobuf:"bytes,1,opt,name=ring,proto3" json:"ring,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -604,32 +597,29 @@ type Member struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Zone  string                 `protobuf:"bytes,2,opt,name=zone,proto3" json:"zone,omitempty"`
-	// host:port, as other nodes and clients reach it.
+	// As in RingMember.
 	RpcAddress    string       `protobuf:"bytes,3,opt,name=rpc_address,json=rpcAddress,proto3" json:"rpc_address,omitempty"`
 	GossipAddress string       `protobuf:"bytes,4,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"`
 	State         Member_State `protobuf:"varint,5,opt,name=state,proto3,enum=tenantry.v1.Member_State" json:"state,omitempty"`
 	// Version of the binary.
 	Version string `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	// Epoch of the member's ring. 0 if unknown.
+	// Of the member's ring. 0 if unknown.
 	Epoch uint64 `protobuf:"fixed64,7,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Identifies the member's ring algorithm and its settings.
+	// As in Ring.
 	Algorithm string `protobuf:"bytes,8,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
-	// Time since the node that answered first saw the member in this state.
+	// Time since the answering node first saw this state.
 	InState *durationpb.Duration `protobuf:"bytes,9,opt,name=in_state,json=inState,proto3" json:"in_state,omitempty"`
-	// The member's bus is live, as far as known.
+	// As far as the answering node knows.
 	BusLive bool `protobuf:"varint,10,opt,name=bus_live,json=busLive,proto3" json:"bus_live,omitempty"`
-	// Number of tenants that are active on the member, as far as known. For a
-	// draining member, the number of tenants that it still has to hand over.
+	// As far as known. While the member drains, these are the tenants still to hand over.
 	ActiveTenants uint64 `protobuf:"varint,11,opt,name=active_tenants,json=activeTenants,proto3" json:"active_tenants,omitempty"`
-	// Number of active tenants that are not live yet, because the member still loads
-	// them or imports them from other nodes.
+	// Active tenants that the member still loads or imports.
 	LoadingTenants uint64 `protobuf:"varint,12,opt,name=loading_tenants,json=loadingTenants,proto3" json:"loading_tenants,omitempty"`
-	// host:port of the admin port, as the member knows it. Empty if unknown.
+	// Empty if unknown.
 	AdminAddress string `protobuf:"bytes,13,opt,name=admin_address,json=adminAddress,proto3" json:"admin_address,omitempty"`
-	// The member did not answer the node that answered, when that asked for the number
-	// of tenants.
+	// The member did not answer for this call.
 	Unreachable bool `protobuf:"varint,14,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
-	// Missing if the member did not answer, or is too old to report it.
+	// Absent if the member is unreachable or too old.
 	Load          *NodeLoad `protobuf:"bytes,15,opt,name=load,proto3" json:"load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -770,21 +760,20 @@ func (x *Member) GetLoad() *NodeLoad {
 	return nil
 }
 
-// NodeLoad is the work of a node at the origin, at one moment.
+// NodeLoad is a node's current work at the origin.
 type NodeLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Limit of concurrent reads. It follows the capacity of the origin, up to
-	// origin.concurrency.
+	// Limit of concurrent reads. It adapts to the origin, up to origin.concurrency.
 	OriginLimit uint32 `protobuf:"varint,1,opt,name=origin_limit,json=originLimit,proto3" json:"origin_limit,omitempty"`
-	// Reads that the origin works on.
+	// Reads in progress.
 	OriginInFlight uint32 `protobuf:"varint,2,opt,name=origin_in_flight,json=originInFlight,proto3" json:"origin_in_flight,omitempty"`
-	// Reads that wait for their turn, including background work.
+	// Waiting reads, including background work.
 	OriginWaiting uint32 `protobuf:"varint,3,opt,name=origin_waiting,json=originWaiting,proto3" json:"origin_waiting,omitempty"`
-	// Reads of clients have lately waited long for their turn, or found no room.
+	// Reads of clients have lately waited long, or found no room.
 	OriginOverloaded bool `protobuf:"varint,4,opt,name=origin_overloaded,json=originOverloaded,proto3" json:"origin_overloaded,omitempty"`
 	// Tenants that are loading or in doubt.
 	RecoveryTenants uint32 `protobuf:"varint,5,opt,name=recovery_tenants,json=recoveryTenants,proto3" json:"recovery_tenants,omitempty"`
-	// Lists that these tenants still need, from the origin or from another owner.
+	// Lists that these tenants still need.
 	RecoveryLists uint32 `protobuf:"varint,6,opt,name=recovery_lists,json=recoveryLists,proto3" json:"recovery_lists,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -901,9 +890,9 @@ func (*ListMembersRequest) Descriptor() ([]byte, []int) {
 type ListMembersResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Members []*Member              `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
-	// Name of the node that answered.
+	// As in Freshness.
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	// Epoch of the ring of the node that answered.
+	// As in Freshness.
 	Epoch         uint64 `protobuf:"fixed64,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -962,19 +951,18 @@ func (x *ListMembersResponse) GetEpoch() uint64 {
 
 type ListTenantsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of a node. Empty means all members.
+	// Empty means all members.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	// 0 means 100.
 	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
-	// next_page_token of the previous page. Empty means the first page. Tenants that
-	// stay active appear exactly once, even if others come or go between pages.
+	// next_page_token of the previous page, if any. Tenants that stay active appear
+	// exactly once.
 	PageToken string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Return only tenants whose names begin with this prefix.
+	// Filters the tenants.
 	Prefix string `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// Any order except the one by name has a single page.
+	// Orders other than by name have a single page, and imply allow_partial.
 	Order ListTenantsRequest_Order `protobuf:"varint,5,opt,name=order,proto3,enum=tenantry.v1.ListTenantsRequest_Order" json:"order,omitempty"`
-	// Leave out nodes that do not answer within 2 s, instead of failing with
-	// unavailable. Any order except the one by name always does.
+	// Leave out nodes that do not answer within 2 s, instead of failing with unavailable.
 	AllowPartial  bool `protobuf:"varint,6,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1057,7 +1045,7 @@ type ListTenantsResponse struct {
 	Tenants []*TenantSummary       `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// Names of the nodes that this page leaves out, because they did not answer.
+	// Nodes that this page leaves out.
 	Unreachable   []string `protobuf:"bytes,3,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1121,23 +1109,22 @@ type TenantSummary struct {
 	Node    string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	State   TenantState            `protobuf:"varint,3,opt,name=state,proto3,enum=tenantry.v1.TenantState" json:"state,omitempty"`
 	Entries uint64                 `protobuf:"varint,4,opt,name=entries,proto3" json:"entries,omitempty"`
-	// Memory that counts toward the tenant's budget.
+	// As in GetTenantResponse.
 	Bytes uint64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// Time since its last request.
+	// As in GetTenantResponse.
 	Idle *durationpb.Duration `protobuf:"bytes,6,opt,name=idle,proto3" json:"idle,omitempty"`
 	// The node is the primary owner.
-	Primary bool `protobuf:"varint,7,opt,name=primary,proto3" json:"primary,omitempty"`
-	// Names of the owners, the primary first.
-	Owners []string `protobuf:"bytes,8,rep,name=owners,proto3" json:"owners,omitempty"`
-	// Reads that the node answered from memory since it activated the tenant.
+	Primary bool     `protobuf:"varint,7,opt,name=primary,proto3" json:"primary,omitempty"`
+	Owners  []string `protobuf:"bytes,8,rep,name=owners,proto3" json:"owners,omitempty"`
+	// Reads from memory since the activation.
 	Hits uint64 `protobuf:"varint,9,opt,name=hits,proto3" json:"hits,omitempty"`
 	// Reads that needed the origin.
 	Misses uint64 `protobuf:"varint,10,opt,name=misses,proto3" json:"misses,omitempty"`
-	// Reads in the last second. Set with ORDER_READS only.
+	// Set only with ORDER_READS.
 	ReadsPerSecond float64 `protobuf:"fixed64,11,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
 	// As in GetTenantResponse.
 	Doubtful bool `protobuf:"varint,12,opt,name=doubtful,proto3" json:"doubtful,omitempty"`
-	// Number of faults of the last ten minutes that are not over.
+	// Faults of the last ten minutes that are not over.
 	Faults        uint32 `protobuf:"varint,13,opt,name=faults,proto3" json:"faults,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1267,8 +1254,7 @@ func (x *TenantSummary) GetFaults() uint32 {
 type GetTenantRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Name of a node. Empty means all owners of the tenant. The error is not_found if
-	// no member has the name.
+	// Empty means all owners. An unknown name is not_found.
 	Node          string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1318,34 +1304,30 @@ func (x *GetTenantRequest) GetNode() string {
 	return ""
 }
 
-// GetTenantResponse describes one tenant on one node, or on several together. Counts
-// and sizes are then sums, so an entry that two nodes hold counts twice. The counters
-// start when a node activates the tenant.
 type GetTenantResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Name of the described node. Of several, this is the first owner on which the tenant
-	// is active, and state, in_state, generation, and load describe that one.
-	Node      string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	Epoch     uint64 `protobuf:"fixed64,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Partition uint32 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Names of the owners, the primary first.
-	Owners []string    `protobuf:"bytes,5,rep,name=owners,proto3" json:"owners,omitempty"`
-	State  TenantState `protobuf:"varint,6,opt,name=state,proto3,enum=tenantry.v1.TenantState" json:"state,omitempty"`
+	// The requested node, or the first owner on which the tenant is active. state,
+	// in_state, generation, and load describe this node.
+	Node      string      `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Epoch     uint64      `protobuf:"fixed64,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Partition uint32      `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"`
+	Owners    []string    `protobuf:"bytes,5,rep,name=owners,proto3" json:"owners,omitempty"`
+	State     TenantState `protobuf:"varint,6,opt,name=state,proto3,enum=tenantry.v1.TenantState" json:"state,omitempty"`
 	// Time in that state.
 	InState *durationpb.Duration `protobuf:"bytes,7,opt,name=in_state,json=inState,proto3" json:"in_state,omitempty"`
 	// Time since the last request.
 	Idle *durationpb.Duration `protobuf:"bytes,8,opt,name=idle,proto3" json:"idle,omitempty"`
 	// Increases with every doubt and every activation.
 	Generation uint64 `protobuf:"varint,9,opt,name=generation,proto3" json:"generation,omitempty"`
-	// Some lists have not been read again since the last doubt, so entries from an
-	// older generation remain. The node revalidates each of them when it is read.
+	// Some lists have not been read since the last doubt. The node verifies their entries
+	// when they are read.
 	Doubtful bool `protobuf:"varint,10,opt,name=doubtful,proto3" json:"doubtful,omitempty"`
-	// Memory that counts toward the tenant's budget.
+	// Memory that counts toward bytes_limit.
 	Bytes uint64 `protobuf:"varint,11,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// The tenant's budget.
 	BytesLimit uint64 `protobuf:"varint,12,opt,name=bytes_limit,json=bytesLimit,proto3" json:"bytes_limit,omitempty"`
-	// Number of open watches.
+	// Open watches.
 	Watches uint32 `protobuf:"varint,13,opt,name=watches,proto3" json:"watches,omitempty"`
 	// Sorted by name.
 	Kinds          []*TenantKind `protobuf:"bytes,14,rep,name=kinds,proto3" json:"kinds,omitempty"`
@@ -1353,27 +1335,24 @@ type GetTenantResponse struct {
 	Events         uint64        `protobuf:"varint,16,opt,name=events,proto3" json:"events,omitempty"`
 	Evictions      uint64        `protobuf:"varint,17,opt,name=evictions,proto3" json:"evictions,omitempty"`
 	OriginRequests uint64        `protobuf:"varint,18,opt,name=origin_requests,json=originRequests,proto3" json:"origin_requests,omitempty"`
-	// Time since the oldest proof of the connections that carry the tenant's
-	// channels. Absent if a connection has no proof yet, or none since its last
-	// doubt.
+	// Age of the oldest proof among the tenant's connections to the bus. Absent if one
+	// has no proof since its start or last doubt.
 	ProofAge   *durationpb.Duration `protobuf:"bytes,19,opt,name=proof_age,json=proofAge,proto3" json:"proof_age,omitempty"`
 	CacheStats *CacheStats          `protobuf:"bytes,20,opt,name=cache_stats,json=cacheStats,proto3" json:"cache_stats,omitempty"`
 	// Channels with a confirmed subscription, sorted.
 	Channels []string `protobuf:"bytes,21,rep,name=channels,proto3" json:"channels,omitempty"`
-	// The last events, at most 8, the newest first. An event that concerns several
-	// kinds appears once for each.
+	// At most 8, the newest first. An event appears once for each kind that it concerns.
 	LastEvents []*TenantEvent `protobuf:"bytes,22,rep,name=last_events,json=lastEvents,proto3" json:"last_events,omitempty"`
 	Load       *TenantLoad    `protobuf:"bytes,23,opt,name=load,proto3" json:"load,omitempty"`
-	// The node holds the tenant from its start. The tenant never becomes idle.
+	// The tenant is in `tenants.preload`.
 	Preloaded bool `protobuf:"varint,24,opt,name=preloaded,proto3" json:"preloaded,omitempty"`
 	// The described nodes if there are several, the primary first.
 	Nodes []*TenantSummary `protobuf:"bytes,25,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// Faults of the last ten minutes, the latest first.
+	// Of the last ten minutes, the latest first.
 	Faults []*Fault `protobuf:"bytes,26,rep,name=faults,proto3" json:"faults,omitempty"`
-	// Names of the owners that did not answer, the primary first. The sums do not include
-	// them.
+	// Owners that did not answer. The sums omit them.
 	MissingOwners []string `protobuf:"bytes,27,rep,name=missing_owners,json=missingOwners,proto3" json:"missing_owners,omitempty"`
-	// Requests per second that each node accepts for the tenant. 0 means no limit.
+	// The tenant's limit at each node. 0 means none.
 	RequestsPerSecondLimit uint32 `protobuf:"varint,28,opt,name=requests_per_second_limit,json=requestsPerSecondLimit,proto3" json:"requests_per_second_limit,omitempty"`
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
@@ -1607,7 +1586,7 @@ func (x *GetTenantResponse) GetRequestsPerSecondLimit() uint32 {
 
 type GetNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of a member. Empty means the node that receives the call.
+	// Empty means the node that receives the call.
 	Node          string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1657,17 +1636,16 @@ type GetNodeResponse struct {
 	Ready bool `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`
 	// Why it is not ready.
 	Reasons []string `protobuf:"bytes,3,rep,name=reasons,proto3" json:"reasons,omitempty"`
-	// What does not work as it should, although the node may be ready.
-	Degraded []string `protobuf:"bytes,4,rep,name=degraded,proto3" json:"degraded,omitempty"`
-	// Time since the start of the node.
-	Uptime *durationpb.Duration `protobuf:"bytes,5,opt,name=uptime,proto3" json:"uptime,omitempty"`
-	// Memory that the process uses, without what it could free at once.
+	// Problems that may leave it ready.
+	Degraded []string             `protobuf:"bytes,4,rep,name=degraded,proto3" json:"degraded,omitempty"`
+	Uptime   *durationpb.Duration `protobuf:"bytes,5,opt,name=uptime,proto3" json:"uptime,omitempty"`
+	// Memory of the process, without the part that it could free at once.
 	Memory uint64 `protobuf:"varint,6,opt,name=memory,proto3" json:"memory,omitempty"`
 	// limits.memory. 0 means no limit.
 	MemoryLimit uint64 `protobuf:"varint,7,opt,name=memory_limit,json=memoryLimit,proto3" json:"memory_limit,omitempty"`
 	// Memory of all tenants.
 	TenantBytes uint64 `protobuf:"varint,8,opt,name=tenant_bytes,json=tenantBytes,proto3" json:"tenant_bytes,omitempty"`
-	// limits.node_bytes, less what limits.memory does not leave.
+	// limits.node_bytes, or less if limits.memory leaves less.
 	TenantBytesLimit uint64 `protobuf:"varint,9,opt,name=tenant_bytes_limit,json=tenantBytesLimit,proto3" json:"tenant_bytes_limit,omitempty"`
 	// Open connections to the RPC port.
 	Connections      uint32 `protobuf:"varint,10,opt,name=connections,proto3" json:"connections,omitempty"`
@@ -1785,11 +1763,11 @@ func (x *GetNodeResponse) GetConnectionsLimit() uint32 {
 
 type GetHistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of a member. Empty means all members together.
+	// Empty means all members together.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Maximum number of samples, the latest. 0 means all of the last hour.
+	// Return only the latest samples. 0 means all.
 	MaxSamples uint32 `protobuf:"varint,2,opt,name=max_samples,json=maxSamples,proto3" json:"max_samples,omitempty"`
-	// Return no samples, only faults and doubts.
+	// Return only faults and doubts.
 	WithoutSamples bool `protobuf:"varint,3,opt,name=without_samples,json=withoutSamples,proto3" json:"without_samples,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1850,23 +1828,22 @@ type GetHistoryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Time that each sample covers.
 	Interval *durationpb.Duration `protobuf:"bytes,1,opt,name=interval,proto3" json:"interval,omitempty"`
-	// The oldest first. The last one ended at most one interval ago.
+	// The oldest first. The last ended at most one interval ago.
 	Samples []*Sample `protobuf:"bytes,2,rep,name=samples,proto3" json:"samples,omitempty"`
-	// Upper bounds of all buckets in Sample.latency except the last, in seconds.
+	// Upper bounds of the buckets in Sample.latency except the last, in seconds.
 	LatencyBounds []float64 `protobuf:"fixed64,3,rep,packed,name=latency_bounds,json=latencyBounds,proto3" json:"latency_bounds,omitempty"`
 	// The latest first.
 	Faults []*Fault `protobuf:"bytes,4,rep,name=faults,proto3" json:"faults,omitempty"`
 	// The latest first.
 	Doubts []*Doubt `protobuf:"bytes,5,rep,name=doubts,proto3" json:"doubts,omitempty"`
-	// Names of the members that did not answer.
+	// Members that did not answer.
 	MissingNodes []string `protobuf:"bytes,6,rep,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"`
-	// Number of members in the sums of the samples. In clusters with more than 64
-	// members, it is 64.
+	// Members in the sums of the samples, at most 64.
 	Nodes uint32 `protobuf:"varint,7,opt,name=nodes,proto3" json:"nodes,omitempty"`
-	// Name of the node that answered.
+	// The node that answered.
 	Node string `protobuf:"bytes,8,opt,name=node,proto3" json:"node,omitempty"`
-	// Number of the last sample since the start of that node. A client that knows an
-	// earlier one needs only the samples after it.
+	// Number of the last sample since that node's start. It tells a client which samples
+	// are new.
 	LastSample    uint32 `protobuf:"varint,9,opt,name=last_sample,json=lastSample,proto3" json:"last_sample,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1965,28 +1942,29 @@ func (x *GetHistoryResponse) GetLastSample() uint32 {
 	return 0
 }
 
-// Sample counts what happened during one interval. Calls between nodes and calls of
-// ClusterService do not count.
+// Sample counts one interval. Calls between nodes and calls of ClusterService do not
+// count.
 type Sample struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Calls of clients.
-	Requests uint32 `protobuf:"varint,1,opt,name=requests,proto3" json:"requests,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Requests uint32                 `protobuf:"varint,1,opt,name=requests,proto3" json:"requests,omitempty"`
 	// Calls that failed through no fault of the client.
 	Failures uint32 `protobuf:"varint,2,opt,name=failures,proto3" json:"failures,omitempty"`
-	// Number of requests by the time that they took; see latency_bounds.
+	// Requests in each bucket of latency_bounds.
 	Latency []uint32 `protobuf:"varint,3,rep,packed,name=latency,proto3" json:"latency,omitempty"`
-	// Entries that clients got, by freshness.
-	Fresh       uint32 `protobuf:"varint,4,opt,name=fresh,proto3" json:"fresh,omitempty"`
+	// Entries that clients got.
+	Fresh uint32 `protobuf:"varint,4,opt,name=fresh,proto3" json:"fresh,omitempty"`
+	// Entries that clients got.
 	Provisional uint32 `protobuf:"varint,5,opt,name=provisional,proto3" json:"provisional,omitempty"`
-	Stale       uint32 `protobuf:"varint,6,opt,name=stale,proto3" json:"stale,omitempty"`
-	// How many of these entries came from memory.
+	// Entries that clients got.
+	Stale uint32 `protobuf:"varint,6,opt,name=stale,proto3" json:"stale,omitempty"`
+	// How many of these came from memory.
 	FromMemory uint32 `protobuf:"varint,7,opt,name=from_memory,json=fromMemory,proto3" json:"from_memory,omitempty"`
-	// Events with a time, and the sum of the times until the node applied them.
-	Events   uint32               `protobuf:"varint,8,opt,name=events,proto3" json:"events,omitempty"`
-	EventLag *durationpb.Duration `protobuf:"bytes,9,opt,name=event_lag,json=eventLag,proto3" json:"event_lag,omitempty"`
-	// Requests to the origin, and how many of them failed.
-	OriginRequests uint32 `protobuf:"varint,10,opt,name=origin_requests,json=originRequests,proto3" json:"origin_requests,omitempty"`
-	OriginFailures uint32 `protobuf:"varint,11,opt,name=origin_failures,json=originFailures,proto3" json:"origin_failures,omitempty"`
+	// Events with a time.
+	Events uint32 `protobuf:"varint,8,opt,name=events,proto3" json:"events,omitempty"`
+	// Sum of their times until the node applied them.
+	EventLag       *durationpb.Duration `protobuf:"bytes,9,opt,name=event_lag,json=eventLag,proto3" json:"event_lag,omitempty"`
+	OriginRequests uint32               `protobuf:"varint,10,opt,name=origin_requests,json=originRequests,proto3" json:"origin_requests,omitempty"`
+	OriginFailures uint32               `protobuf:"varint,11,opt,name=origin_failures,json=originFailures,proto3" json:"origin_failures,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2098,17 +2076,15 @@ func (x *Sample) GetOriginFailures() uint32 {
 	return 0
 }
 
-// Doubt is a sign that a node may have lost events. The node verifies its data again
-// before it counts as fresh.
+// Doubt is a sign that a node may have lost events.
 type Doubt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the node.
-	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// A cause as in tenantry_doubts_total.
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// As in tenantry_doubts_total.
 	Cause string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
-	// Time since the doubt, to about ten seconds.
+	// Accurate to about ten seconds.
 	Age *durationpb.Duration `protobuf:"bytes,3,opt,name=age,proto3" json:"age,omitempty"`
-	// Number of doubts with this cause within ten seconds.
+	// Doubts with this cause within ten seconds.
 	Count         uint32 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2172,23 +2148,21 @@ func (x *Doubt) GetCount() uint32 {
 	return 0
 }
 
-// Fault is something that goes wrong on a node, or went wrong lately.
+// Fault is a current or recent failure on a node.
 type Fault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the node.
-	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	// Empty if the fault concerns all tenants.
 	Tenant string `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Empty if the fault concerns no single kind.
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	// A stable word, such as "timeout".
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The last failure, for operators. Empty for callers without the scope `admin`.
+	// The last failure. Empty without the scope `admin`.
 	Text string `protobuf:"bytes,5,opt,name=text,proto3" json:"text,omitempty"`
 	// Time since the last failure.
-	Age *durationpb.Duration `protobuf:"bytes,6,opt,name=age,proto3" json:"age,omitempty"`
-	// Number of failures.
-	Failures uint32 `protobuf:"varint,7,opt,name=failures,proto3" json:"failures,omitempty"`
+	Age      *durationpb.Duration `protobuf:"bytes,6,opt,name=age,proto3" json:"age,omitempty"`
+	Failures uint32               `protobuf:"varint,7,opt,name=failures,proto3" json:"failures,omitempty"`
 	// The last attempt succeeded.
 	Over          bool `protobuf:"varint,8,opt,name=over,proto3" json:"over,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2281,15 +2255,14 @@ func (x *Fault) GetOver() bool {
 	return false
 }
 
-// CacheStats summarizes the reads of one tenant.
+// CacheStats counts the reads of a tenant by class. A hit is answered from memory, also
+// with an absence. A miss needs the origin.
 type CacheStats struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Reads of critical kinds that were answered from memory, including absences.
-	CriticalHits uint64 `protobuf:"varint,1,opt,name=critical_hits,json=criticalHits,proto3" json:"critical_hits,omitempty"`
-	// Reads of critical kinds that needed the origin.
-	CriticalMisses  uint64 `protobuf:"varint,2,opt,name=critical_misses,json=criticalMisses,proto3" json:"critical_misses,omitempty"`
-	ReferenceHits   uint64 `protobuf:"varint,3,opt,name=reference_hits,json=referenceHits,proto3" json:"reference_hits,omitempty"`
-	ReferenceMisses uint64 `protobuf:"varint,4,opt,name=reference_misses,json=referenceMisses,proto3" json:"reference_misses,omitempty"`
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	CriticalHits    uint64                 `protobuf:"varint,1,opt,name=critical_hits,json=criticalHits,proto3" json:"critical_hits,omitempty"`
+	CriticalMisses  uint64                 `protobuf:"varint,2,opt,name=critical_misses,json=criticalMisses,proto3" json:"critical_misses,omitempty"`
+	ReferenceHits   uint64                 `protobuf:"varint,3,opt,name=reference_hits,json=referenceHits,proto3" json:"reference_hits,omitempty"`
+	ReferenceMisses uint64                 `protobuf:"varint,4,opt,name=reference_misses,json=referenceMisses,proto3" json:"reference_misses,omitempty"`
 	// Mean time of a read inside the node, including waits for the origin.
 	AvgResponseTime *durationpb.Duration `protobuf:"bytes,5,opt,name=avg_response_time,json=avgResponseTime,proto3" json:"avg_response_time,omitempty"`
 	unknownFields   protoimpl.UnknownFields
@@ -2361,21 +2334,20 @@ func (x *CacheStats) GetAvgResponseTime() *durationpb.Duration {
 	return nil
 }
 
-// TenantLoad describes how the node loads the lists of a tenant's critical kinds.
+// TenantLoad describes the loading of a tenant's critical lists.
 type TenantLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Time since the request of the oldest list. Absent if the node has no list yet.
+	// Time since the request of the oldest list. Absent without a list.
 	Age *durationpb.Duration `protobuf:"bytes,1,opt,name=age,proto3" json:"age,omitempty"`
-	// Why the last attempt failed, such as "timeout" or "connect". Empty if it
-	// succeeded. "absent" for a cold tenant means that the origin does not know the
-	// tenant.
+	// Why the last attempt failed, such as "timeout". For a cold tenant, "absent" means
+	// that the origin does not know it.
 	Error string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
-	// Kinds whose lists the node still has to read.
+	// Kinds whose lists are still unread.
 	MissingKinds []string `protobuf:"bytes,3,rep,name=missing_kinds,json=missingKinds,proto3" json:"missing_kinds,omitempty"`
-	// Number of consecutive failures.
+	// Consecutive failures.
 	Failures uint32 `protobuf:"varint,4,opt,name=failures,proto3" json:"failures,omitempty"`
-	// Time until the next attempt. For a tenant that the origin does not know, time
-	// until it can be activated again. Absent if nothing is scheduled.
+	// Time until the next attempt, or until an unknown tenant can be activated again.
+	// Absent if nothing is scheduled.
 	RetryIn       *durationpb.Duration `protobuf:"bytes,5,opt,name=retry_in,json=retryIn,proto3" json:"retry_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2446,8 +2418,8 @@ func (x *TenantLoad) GetRetryIn() *durationpb.Duration {
 	return nil
 }
 
-// TenantEvent is the effect of an event on one entry, or the reason why the node
-// rejected the event. Texts are cut to 64 bytes and then end in "…".
+// TenantEvent is the effect of an event on one entry. Texts are cut to 64 bytes and
+// then end in "…".
 type TenantEvent struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Topic   string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -2455,10 +2427,10 @@ type TenantEvent struct {
 	Type    string                 `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
 	// Time since the node handled the event.
 	Age *durationpb.Duration `protobuf:"bytes,4,opt,name=age,proto3" json:"age,omitempty"`
-	// Absent if the event had no version.
+	// Absent if the event had none.
 	Version *uint64 `protobuf:"varint,5,opt,name=version,proto3,oneof" json:"version,omitempty"`
-	// An effect as in tenantry_events_total: "set", "invalidated", "removed",
-	// "ignored_old", or "refused".
+	// As in tenantry_events_total: "set", "invalidated", "removed", "ignored_old", or
+	// "refused".
 	Effect string `protobuf:"bytes,6,opt,name=effect,proto3" json:"effect,omitempty"`
 	// Empty if the event was refused.
 	Kind string `protobuf:"bytes,7,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -2562,21 +2534,19 @@ func (x *TenantEvent) GetReason() string {
 	return ""
 }
 
-// TenantKind describes one kind of one tenant on one node.
 type TenantKind struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Kind    string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Class   string                 `protobuf:"bytes,2,opt,name=class,proto3" json:"class,omitempty"`
 	Entries uint64                 `protobuf:"varint,3,opt,name=entries,proto3" json:"entries,omitempty"`
-	// Number of entries that record that an item does not exist.
+	// Entries for items that do not exist.
 	NegativeEntries uint64 `protobuf:"varint,4,opt,name=negative_entries,json=negativeEntries,proto3" json:"negative_entries,omitempty"`
 	Bytes           uint64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// All entries are in memory, so a missing key means that the item does not
-	// exist.
+	// All entries are in memory, so a missing key has no item.
 	Complete bool   `protobuf:"varint,6,opt,name=complete,proto3" json:"complete,omitempty"`
 	Hits     uint64 `protobuf:"varint,7,opt,name=hits,proto3" json:"hits,omitempty"`
 	Misses   uint64 `protobuf:"varint,8,opt,name=misses,proto3" json:"misses,omitempty"`
-	// The effective TTL: the kind's own, or the one from adaptive TTLs.
+	// The effective TTL, which may be adaptive.
 	Ttl           *durationpb.Duration `protobuf:"bytes,9,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2737,9 +2707,7 @@ func (x *InvalidateEntryRequest) GetKey() string {
 
 type InvalidateEntryResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names of the owners that invalidated the entry. Owners on which the tenant is
-	// not active are left out. If an owner is unreachable, the call fails with
-	// unavailable.
+	// The owners on which the tenant is active.
 	Nodes         []string `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2828,7 +2796,7 @@ func (x *DropTenantRequest) GetTenant() string {
 
 type DropTenantResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Names of the nodes that held the tenant.
+	// The nodes that held the tenant.
 	Nodes         []string `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2873,7 +2841,7 @@ func (x *DropTenantResponse) GetNodes() []string {
 
 type DrainRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of a member. Empty means the node that receives the call.
+	// Empty means the node that receives the call. An unknown name is not_found.
 	Node          string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2918,9 +2886,8 @@ func (x *DrainRequest) GetNode() string {
 
 type DrainResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the draining node.
-	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Number of tenants that it still has to hand over.
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Tenants still to hand over.
 	RemainingTenants uint64 `protobuf:"varint,2,opt,name=remaining_tenants,json=remainingTenants,proto3" json:"remaining_tenants,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

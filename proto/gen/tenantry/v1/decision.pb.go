@@ -27,11 +27,11 @@ type AuthorizeManyRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	UserId string                 `protobuf:"bytes,2,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
-	// 1 to 200 codes of operations.
+	// At least one.
 	Operations []string `protobuf:"bytes,3,rep,name=operations,proto3" json:"operations,omitempty"`
 	// As in AuthorizeRequest.
 	SkipCredits bool `protobuf:"varint,4,opt,name=skip_credits,json=skipCredits,proto3" json:"skip_credits,omitempty"`
-	// As in CheckCreditsRequest. It applies to each operation.
+	// As in CheckCreditsRequest, for each operation.
 	Quantity *string `protobuf:"bytes,5,opt,name=quantity,proto3,oneof" json:"quantity,omitempty"`
 	// As in GetRequest.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
@@ -122,7 +122,7 @@ func (x *AuthorizeManyRequest) GetCurrent() bool {
 
 type AuthorizeManyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each operation, in the same order.
+	// In the order of the operations.
 	Results []*AuthorizeManyResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	// The worst of all inputs. It has no token.
 	Freshness     *Freshness `protobuf:"bytes,2,opt,name=freshness,proto3" json:"freshness,omitempty"`
@@ -174,8 +174,7 @@ func (x *AuthorizeManyResponse) GetFreshness() *Freshness {
 	return nil
 }
 
-// AuthorizeManyResult is the answer for one operation. The other fields are as in
-// AuthorizeResponse.
+// The fields are as in AuthorizeResponse.
 type AuthorizeManyResult struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Operation        string                 `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`

@@ -24,14 +24,13 @@ const (
 )
 
 type CheckCreditsRequest struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// The operation's code, such as "crm.leads.create".
-	Operation string `protobuf:"bytes,2,opt,name=operation,proto3" json:"operation,omitempty"`
-	// Optional. Without it, the response contains only the cost.
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Tenant    string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Operation string                 `protobuf:"bytes,2,opt,name=operation,proto3" json:"operation,omitempty"`
+	// Optional. Without it, the response has only the cost, and can_afford is true.
 	UserId string `protobuf:"bytes,3,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
-	// Multiplies the cost exactly: a decimal number above 0 with at most 64 digits,
-	// such as "3" or "0.5". An older node ignores it, so check `rules` in the response.
+	// Multiplies the cost exactly. A decimal number above 0 with at most 64 digits, such
+	// as "0.5". Check `rules` in the response.
 	Quantity *string `protobuf:"bytes,4,opt,name=quantity,proto3,oneof" json:"quantity,omitempty"`
 	// As in GetRequest.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
@@ -125,16 +124,14 @@ func (x *CheckCreditsRequest) GetCurrent() bool {
 type CheckCreditsResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Operation string                 `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
-	// Decimal string. With a quantity, it is the total.
+	// The total for the quantity.
 	CreditCost string `protobuf:"bytes,2,opt,name=credit_cost,json=creditCost,proto3" json:"credit_cost,omitempty"`
-	// The user's credits cover the cost. The comparison is exact. True if the request
-	// names no user.
+	// The comparison is exact.
 	CanAfford bool `protobuf:"varint,3,opt,name=can_afford,json=canAfford,proto3" json:"can_afford,omitempty"`
-	// Decimal string. Empty if the request names no user. It may be empty if the
-	// cost is 0 or the balance is unlimited.
+	// May be empty if the cost is 0 or the balance is unlimited.
 	AvailableCredits string     `protobuf:"bytes,4,opt,name=available_credits,json=availableCredits,proto3" json:"available_credits,omitempty"`
 	Freshness        *Freshness `protobuf:"bytes,5,opt,name=freshness,proto3" json:"freshness,omitempty"`
-	// Version of the rules that decided. It is 0 from a node that knows no quantity.
+	// Version of the rules. 0 means that an older node ignored the quantity.
 	Rules         uint32 `protobuf:"varint,6,opt,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -213,13 +210,12 @@ func (x *CheckCreditsResponse) GetRules() uint32 {
 }
 
 type AuthorizeRequest struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	UserId string                 `protobuf:"bytes,2,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
-	// The operation's code, such as "crm.leads.create".
-	Operation string `protobuf:"bytes,3,opt,name=operation,proto3" json:"operation,omitempty"`
-	// Check only the status, the roles, and the plan. The operation needs no cost and
-	// the user no balance, and the response has neither.
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Tenant    string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	UserId    string                 `protobuf:"bytes,2,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	Operation string                 `protobuf:"bytes,3,opt,name=operation,proto3" json:"operation,omitempty"`
+	// Check only the status, the roles, and the plan. The response has no cost and no
+	// credits.
 	SkipCredits bool `protobuf:"varint,4,opt,name=skip_credits,json=skipCredits,proto3" json:"skip_credits,omitempty"`
 	// As in CheckCreditsRequest.
 	Quantity *string `protobuf:"bytes,5,opt,name=quantity,proto3,oneof" json:"quantity,omitempty"`
@@ -322,19 +318,17 @@ func (x *AuthorizeRequest) GetCurrent() bool {
 type AuthorizeResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Allowed bool                   `protobuf:"varint,1,opt,name=allowed,proto3" json:"allowed,omitempty"`
-	// Every reason for the denial, in a fixed order. Empty if allowed. Each has the
-	// form "code: text for people". The codes are user_unknown, user_inactive,
-	// operation_not_permitted, role_unknown, not_in_plan, operation_not_configured,
-	// balance_unknown, and credits_insufficient. role_unknown accompanies
-	// operation_not_permitted, once for each role that the origin does not have.
+	// Every reason for a denial, in a fixed order, as "code: text for people". The codes
+	// are user_unknown, user_inactive, operation_not_permitted, role_unknown,
+	// not_in_plan, operation_not_configured, balance_unknown, and credits_insufficient.
+	// role_unknown accompanies operation_not_permitted, once for each missing role.
 	Reasons []string `protobuf:"bytes,2,rep,name=reasons,proto3" json:"reasons,omitempty"`
-	// Decimal string. With a quantity, it is the total. Empty if the operation is not
-	// configured.
+	// The total for the quantity. Empty if the operation is not configured.
 	CreditCost string `protobuf:"bytes,3,opt,name=credit_cost,json=creditCost,proto3" json:"credit_cost,omitempty"`
-	// Decimal string. Empty if the origin has no balance for the payer.
+	// Empty if the payer has no balance.
 	AvailableCredits string     `protobuf:"bytes,4,opt,name=available_credits,json=availableCredits,proto3" json:"available_credits,omitempty"`
 	Freshness        *Freshness `protobuf:"bytes,5,opt,name=freshness,proto3" json:"freshness,omitempty"`
-	// Version of the rules that decided. It is 0 from a node that knows no quantity.
+	// As in CheckCreditsResponse.
 	Rules         uint32 `protobuf:"varint,6,opt,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -652,9 +646,9 @@ func (x *GetUserStatusRequest) GetCurrent() bool {
 type GetUserStatusResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	UserId string                 `protobuf:"bytes,1,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
-	// The status as the origin writes it, such as "active".
+	// As the origin writes it, such as "active".
 	Status string `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
-	// Identifiers of the user's roles, in the origin's order.
+	// IDs, in the origin's order.
 	Roles         []string   `protobuf:"bytes,3,rep,name=roles,proto3" json:"roles,omitempty"`
 	Freshness     *Freshness `protobuf:"bytes,4,opt,name=freshness,proto3" json:"freshness,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -809,7 +803,7 @@ func (x *GetUserProfileRequest) GetCurrent() bool {
 
 type GetUserProfileResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The origin's JSON document, byte for byte.
+	// The origin's JSON document.
 	Value         []byte     `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
 	Freshness     *Freshness `protobuf:"bytes,2,opt,name=freshness,proto3" json:"freshness,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -950,7 +944,7 @@ func (x *GetHierarchyRequest) GetCurrent() bool {
 
 type GetHierarchyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The origin's JSON document, byte for byte.
+	// The origin's JSON document.
 	Value         []byte     `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
 	Freshness     *Freshness `protobuf:"bytes,2,opt,name=freshness,proto3" json:"freshness,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1092,7 +1086,7 @@ func (x *GetConfigRequest) GetCurrent() bool {
 type GetConfigResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The JSON value of the configuration.
+	// The JSON value.
 	Value         []byte     `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	Freshness     *Freshness `protobuf:"bytes,3,opt,name=freshness,proto3" json:"freshness,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -23,17 +23,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// No node sends the zero value of an enum. A client that sees it is older than
-// the node, and must not treat the answer as fresh.
+// A client that sees the zero value is older than the node, and must not treat the
+// answer as fresh.
 type Freshness_State int32
 
 const (
 	Freshness_STATE_UNSPECIFIED Freshness_State = 0
-	// Known to be current, within the coherence bound of the cluster (4 s by
-	// default).
+	// At most `coherence.bound` behind.
 	Freshness_FRESH Freshness_State = 1
-	// Announced by an event without a version, and not yet confirmed by the
-	// origin.
+	// Announced by an event and not yet confirmed, or kept during `origin.max_outage`.
 	Freshness_PROVISIONAL Freshness_State = 2
 	// Possibly out of date, but within the kind's max_stale.
 	Freshness_STALE Freshness_State = 3
@@ -86,16 +84,15 @@ type Freshness_Source int32
 
 const (
 	Freshness_SOURCE_UNSPECIFIED Freshness_Source = 0
-	// From memory. An earlier read of the origin verified it.
+	// From memory, verified by an earlier origin read.
 	Freshness_MEMORY Freshness_Source = 1
-	// From memory. An event on the bus carried it.
+	// From memory, set by an event.
 	Freshness_EVENT Freshness_Source = 2
 	// From the memory of another node.
 	Freshness_PEER Freshness_Source = 3
-	// Read or revalidated at the origin for this answer. A STALE answer may
-	// have waited for the origin in vain.
+	// The answer waited for the origin. If it is STALE, that read may have failed.
 	Freshness_ORIGIN Freshness_Source = 4
-	// From a copy in the memory of a client library. No node sends it.
+	// From a copy in a library. No node sends it.
 	Freshness_NEAR Freshness_Source = 5
 )
 
@@ -146,41 +143,33 @@ func (Freshness_Source) EnumDescriptor() ([]byte, []int) {
 	return file_tenantry_v1_freshness_proto_rawDescGZIP(), []int{0, 1}
 }
 
-// Freshness describes how current an answer is and where it comes from. The node
-// computes it for each read, after it has read the value, and never stores it.
-//
-// An answer that combines several entries has the worst freshness of its parts:
-// the worst state, the greatest age, and the earliest as_of. Its source is ORIGIN
-// if any part was read there.
+// Freshness says how current an answer is. An answer that combines entries has their
+// worst state and their greatest age. Its source is ORIGIN if any entry was read there.
 type Freshness struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	State  Freshness_State        `protobuf:"varint,1,opt,name=state,proto3,enum=tenantry.v1.Freshness_State" json:"state,omitempty"`
 	Source Freshness_Source       `protobuf:"varint,2,opt,name=source,proto3,enum=tenantry.v1.Freshness_Source" json:"source,omitempty"`
-	// Time since the value was last verified. It counts from the start of the
-	// request that verified the value, or from the arrival of the event that set
-	// it. It is never negative. Each node measures its own share on its monotonic
-	// clock, so no two clocks are compared.
+	// Time since the start of the read that verified the value, or since the arrival of
+	// the event that set it.
+	//
+	// It is never negative. Each node measures its own share on its monotonic clock, so
+	// no two clocks are compared. The node computes it after it has read the value.
 	Age *durationpb.Duration `protobuf:"bytes,3,opt,name=age,proto3" json:"age,omitempty"`
-	// The time at which the age begins, on the wall clock of the node that
-	// answered. It is for people and logs. Programs compare ages.
+	// The start of the age on the node's wall clock, for people and logs. Programs
+	// compare ages.
 	AsOf *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
-	// Version of the item at the origin. Absent if the origin gave none, and in
-	// answers that combine several entries.
+	// The item's version at the origin. Absent if it has none, or if the answer combines
+	// entries.
 	Version *uint64 `protobuf:"varint,5,opt,name=version,proto3,oneof" json:"version,omitempty"`
-	// Identifies this state of the entry, or of the combined entries. A later read
-	// of the same that passes it as `after` never returns an older value, from any
-	// node. The token is opaque, and has at most 256 bytes for a single entry. It
-	// has no effect after the entry's TTL.
+	// Pass it as `after` to a later read of the same entries. It is opaque, has at most
+	// 256 bytes for one entry, and has no effect after the entry's TTL.
 	Token []byte `protobuf:"bytes,6,opt,name=token,proto3" json:"token,omitempty"`
-	// Name of the node that answered. Empty in the results of a batch, because the
-	// batch response has it.
+	// The node that answered.
 	Node string `protobuf:"bytes,7,opt,name=node,proto3" json:"node,omitempty"`
-	// Epoch of the ring of the node that answered. Nodes with the same epoch have
-	// the same ring. 0 if the node had no ring yet, and in the results of a batch,
-	// because the batch response has it.
+	// Epoch of that node's ring, or 0 without a ring.
 	Epoch uint64 `protobuf:"fixed64,8,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The answer is current, as in GetRequest. If a request for such an answer gets
-	// false, the node is older: ask again with a max_age of 0 s.
+	// The answer is current, as in GetRequest. If you asked for that and get false, the
+	// node is older. Ask again with a max_age of 0 s.
 	Current       bool `protobuf:"varint,9,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

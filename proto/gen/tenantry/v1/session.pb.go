@@ -77,23 +77,25 @@ func (DecisionOptions_Payer) EnumDescriptor() ([]byte, []int) {
 type SessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Each gets one result, in any order, and counts as one request of its tenant. At
-	// most 4,096 reads of a tenant wait for the origin or another node, fewer if the node
-	// is full. Further ones fail with resource_exhausted.
+	// most 4,096 reads of a tenant may wait, fewer on a full node. Further ones fail with
+	// resource_exhausted.
 	Reads []*SessionRead `protobuf:"bytes,1,rep,name=reads,proto3" json:"reads,omitempty"`
 	// Tenants that need no more drops. The client first deletes their copies, and keeps
-	// no result of a read that it sent in an earlier request. The node handles releases
-	// before the reads of the same request. They are optional.
+	// no results of its earlier requests for them. The node handles releases before
+	// reads.
 	Release []string `protobuf:"bytes,2,rep,name=release,proto3" json:"release,omitempty"`
-	// Asks for a pong, unless it is 0. Count up from 1. Send one every 250 ms to keep
-	// the lease, and at least one every 10 s to keep the session.
+	// Asks for a pong. Count up from 1. Send one every 250 ms to keep the lease, and at
+	// least every 10 s to keep the session.
 	Ping uint64 `protobuf:"varint,3,opt,name=ping,proto3" json:"ping,omitempty"`
-	// Version of the client's rules, the same in each request. In version 3, each star
-	// in `except` stands for any text. Older rules would misread a role or plan with a
-	// star before the end of an exception. So below 3, a read with `keep` gets such a
-	// document as PROVISIONAL at best, and no drop brings it.
+	// Version of the client's rules, the same in each request. In version 3, each star in
+	// `except` stands for any text.
+	//
+	// Older rules would misread a role or plan with a star before the end of an
+	// exception. So below 3, a read with `keep` gets such a document as PROVISIONAL at
+	// best, and no drop brings it.
 	Rules uint32 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
-	// Asks for renewals, the same in each request. They keep a tenant active, so the
-	// client must release the tenants that it does not use, or does not know.
+	// Asks for renewals, the same in each request. They keep a tenant active, so release
+	// unused and unknown tenants.
 	Renewals      bool `protobuf:"varint,5,opt,name=renewals,proto3" json:"renewals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -169,16 +171,16 @@ type SessionRead struct {
 	// The result repeats it.
 	Id     uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Tenant string `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// A read with max_age, min_version, after, or current must not be answered from a
-	// copy.
+	// Never answer from a copy if it has max_age, min_version, after, or current.
 	Item *BatchGetItem `protobuf:"bytes,3,opt,name=item,proto3" json:"item,omitempty"`
-	// The client wants to keep a copy, and to get the drops of the tenant.
+	// Asks for a copy, and for the drops of the tenant.
 	Keep bool `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`
-	// Optional. The W3C trace context of the caller.
+	// Optional W3C trace context.
 	Traceparent string `protobuf:"bytes,5,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
-	// With `keep` and version 3 of the rules: the read is for a decision, and the client
-	// has room for all inputs of the tenant. Set it in each such read. The node chooses
-	// when to send SessionInputs, which count as part of this read.
+	// Allows the node to send SessionInputs. Set it in each read for a decision, if there
+	// is room for all inputs of the tenant. It needs `keep` and version 3 of the rules.
+	//
+	// The node chooses when to send them. They count as part of this read.
 	AllInputs     bool `protobuf:"varint,6,opt,name=all_inputs,json=allInputs,proto3" json:"all_inputs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -258,7 +260,7 @@ func (x *SessionRead) GetAllInputs() bool {
 
 type SessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A response has at most 1 MiB, plus its last event.
+	// At most 1 MiB, plus the last event.
 	Events        []*SessionEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -303,7 +305,7 @@ func (x *SessionResponse) GetEvents() []*SessionEvent {
 
 type SessionEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// If none of these is set, the client ignores the event.
+	// Each event has one of these. Ignore an event without a known one.
 	//
 	// Types that are valid to be assigned to What:
 	//
@@ -433,26 +435,27 @@ func (*SessionEvent_Inputs) isSessionEvent_What() {}
 
 func (*SessionEvent_Renewal) isSessionEvent_What() {}
 
-// SessionResult answers a read. A result with a freshness supersedes the client's
-// copy of the entry: it replaces the copy, or deletes it if keep_ms is 0.
+// SessionResult answers a read. If it has a freshness, it replaces the client's copy,
+// or deletes it if keep_ms is 0.
 type SessionResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// A read fails alone, with the errors of CacheService. The freshness has a node and
-	// an epoch only if the read took a hop. Otherwise they are those of the pong.
+	// The freshness has a node and an epoch only after a hop. Otherwise the pong has
+	// them.
 	Result *BatchGetResult `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
-	// How long the client may keep the value, or the answer not_found, from the time at
-	// which it sent the read. The copy ages from that time too. With 0, the result is
-	// only for callers that began before the read was sent.
+	// How long the client may keep the value or the absence. This time and the age count
+	// from the sending of the read. With 0, only callers that began earlier may use the
+	// result.
 	KeepMs uint64 `protobuf:"varint,3,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
-	// The node's spelling of the tenant, if `tenants.case` changed that of the read.
-	// Drops and the ring use it. It holds as long as the session.
+	// The node's spelling, if `tenants.case` changed it. Drops and the ring use it for
+	// the whole session.
 	Tenant string `protobuf:"bytes,4,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// The node's spelling of the key, if `key_case` changed that of the read. Drops use
-	// it. With keep_ms, it holds until the whole tenant is dropped or released. Clients
-	// fold no names.
+	// The node's spelling, if `key_case` changed it. Drops use it.
+	//
+	// With keep_ms, it holds until the whole tenant is dropped or released. Clients fold
+	// no names.
 	Key string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
-	// Names the copy in renewals. Releases before 0.4.0 send 0.
+	// Names the copy in renewals. Nodes before 0.4.0 send 0.
 	Digest        uint64 `protobuf:"fixed64,6,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -530,16 +533,17 @@ func (x *SessionResult) GetDigest() uint64 {
 	return 0
 }
 
-// SessionInputs has the inputs of a small tenant's decisions that are FRESH in the
-// memory of an owner. The client adds each input without a valid copy. Ages and
-// keep_ms count as in a replacement.
+// SessionInputs has the inputs of a small tenant's decisions that an owner holds as
+// FRESH. The client adds each input without a valid copy. Times count as in a
+// replacement.
 type SessionInputs struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In the node's spelling, like the keys.
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// The read that asked. Its result follows, unless the inputs took longer. The client
-	// takes them only if it may keep that result, or has kept another one since it last
-	// released the tenant.
+	// The read that asked. Take the inputs only if you may keep its result, or have kept
+	// another one since you last released the tenant.
+	//
+	// The result follows the inputs, unless they took longer.
 	ReadId uint64 `protobuf:"varint,2,opt,name=read_id,json=readId,proto3" json:"read_id,omitempty"`
 	// At most 256 entries, with 128 KiB of keys and values, and the rosters.
 	Copies        []*SessionCopy `protobuf:"bytes,3,rep,name=copies,proto3" json:"copies,omitempty"`
@@ -598,16 +602,15 @@ func (x *SessionInputs) GetCopies() []*SessionCopy {
 	return nil
 }
 
-// SessionCopy is an entry whose item exists, or the roster of a kind.
+// SessionCopy is an entry, or a roster that lists all keys of a kind.
 type SessionCopy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
-	// Empty for a roster. Its value has keys, with a line feed before the first and
-	// after each. No other key of the kind has an item, in any spelling. A drop of such
-	// a key deletes the roster, and so does a result other than a FRESH absence.
-	Key   string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Value []byte `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	// As in Freshness.
+	// Empty for a roster. Its value has a line feed before the first key and after each.
+	// Other keys have no item, in any spelling. Delete the roster if such a key gets a
+	// drop, or a result other than a FRESH absence.
+	Key           string  `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Value         []byte  `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	Version       *uint64 `protobuf:"varint,4,opt,name=version,proto3,oneof" json:"version,omitempty"`
 	Token         []byte  `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
 	AgeMs         uint32  `protobuf:"varint,6,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
@@ -703,14 +706,16 @@ func (x *SessionCopy) GetDigest() uint64 {
 	return 0
 }
 
-// SessionRenewal names entries that an owner has verified again. A copy of the tenant
-// with one of the digests has the same kind, key, value, and version. It takes the new
-// age and keep_ms, which count as in a replacement, even if it has expired. The three
-// lists have the same length.
+// SessionRenewal names entries that an owner has verified again. A copy with one of the
+// digests takes the new age and keep_ms, even if it has expired. Times count as in a
+// replacement. The three lists have the same length.
 type SessionRenewal struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// In ascending order, and never 0.
+	// Ascending, and never 0.
+	//
+	// Copies of a tenant with the same digest have the same kind, key, value, and
+	// version.
 	Digests       []uint64 `protobuf:"fixed64,2,rep,packed,name=digests,proto3" json:"digests,omitempty"`
 	AgesMs        []uint32 `protobuf:"varint,3,rep,packed,name=ages_ms,json=agesMs,proto3" json:"ages_ms,omitempty"`
 	KeepMs        []uint32 `protobuf:"varint,4,rep,packed,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
@@ -776,20 +781,20 @@ func (x *SessionRenewal) GetKeepMs() []uint32 {
 	return nil
 }
 
-// SessionDrop deletes copies that came from this session. The node remembers tenants
-// rather than copies, so it also names entries that the client does not have. Open
-// reads are not affected: their keep_ms accounts for all earlier drops. The drop of a
-// `credit-balance` waits up to 50 ms for other events. No event overtakes it.
+// SessionDrop deletes copies from this session. The node remembers only tenants, so it
+// may name entries that the client does not have. Open reads are not affected, because
+// their keep_ms accounts for earlier drops. The drop of a `credit-balance` waits up to
+// 50 ms, but no event overtakes it.
 type SessionDrop struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Empty means all entries of the tenant. Its drops may then pause until the next
-	// result with keep_ms.
+	// Empty means the whole tenant. Its drops may then pause until the next result with
+	// keep_ms.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key  string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// Optional. The new state of the entry, if it is fresh and has at most 1 KiB. The
-	// client takes it only in place of a copy that this drop deletes. Its keep_ms counts
-	// from the time at which the client sent the ping of the latest pong.
+	// The new entry, if it is fresh and has at most 1 KiB. Take it only in place of a
+	// copy that this drop deletes. Its keep_ms counts from the sending of the latest
+	// answered ping.
 	Replacement   *SessionResult `protobuf:"bytes,4,opt,name=replacement,proto3" json:"replacement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -857,32 +862,32 @@ func (x *SessionDrop) GetReplacement() *SessionResult {
 type SessionPong struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Ping  uint64                 `protobuf:"varint,1,opt,name=ping,proto3" json:"ping,omitempty"`
-	// The lease ends this long after the client sent the ping, on its monotonic clock.
-	// It may be 0, and is at most 1 s with the default bound.
+	// The lease ends this long after the client sent the ping, on its monotonic clock. It
+	// is 0 to 1 s with the default bound.
 	LeaseMs uint32 `protobuf:"varint,2,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
-	// Epoch of the node's ring, or 0 without one. If it is new, call GetRing, and omit
-	// known_epoch: the epoch ignores addresses.
+	// As in Freshness. If it is new, call GetRing without known_epoch, because the epoch
+	// ignores addresses.
 	Epoch uint64 `protobuf:"fixed64,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Version of the rules of EntitlementService. Version 1 reads `status` and `roles`
-	// of `user-status`, `permissions` of `role`, `cost` of `credit-config`, and
-	// `availableCredits` of `credit-balance`. Version 2 adds quantities and `options`,
-	// and a cost of 0 needs no balance. A client may decide by itself if it knows the
-	// version, and each input is FRESH and either usable or not_found. Otherwise it
-	// calls EntitlementService. A node with version 3 says 2 here, because clients of
-	// both versions may decide; see `rules` in SessionRequest.
+	// Version of the node's rules. A client may decide by itself if it knows this
+	// version, and each input is FRESH and either usable or not_found. Otherwise it calls
+	// EntitlementService.
+	//
+	// Version 1 reads `status` and `roles` of `user-status`, `permissions` of `role`,
+	// `cost` of `credit-config`, and `availableCredits` of `credit-balance`. Version 2
+	// adds quantities and `options`, and a cost of 0 needs no balance. A node with
+	// version 3 says 2 here, because clients of both versions may decide. See `rules` in
+	// SessionRequest.
 	Rules uint32 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
-	// Statuses of users who may run operations, in any letter case. Each pong has all.
+	// All of `kinds.active_statuses`. Letter case does not matter.
 	ActiveStatuses []string `protobuf:"bytes,5,rep,name=active_statuses,json=activeStatuses,proto3" json:"active_statuses,omitempty"`
-	// The node is leaving, or not ready. It still answers, and the lease holds. Send
-	// new reads to another node if there is one.
-	Draining bool `protobuf:"varint,6,opt,name=draining,proto3" json:"draining,omitempty"`
-	// Name of the node, as in the ring.
-	Node string `protobuf:"bytes,7,opt,name=node,proto3" json:"node,omitempty"`
-	// Absent if all have their default. Otherwise, a client takes no decision from a
-	// node whose rules are older than version 2.
+	// The node is leaving, or not ready. The lease holds, but prefer another node for new
+	// reads.
+	Draining bool   `protobuf:"varint,6,opt,name=draining,proto3" json:"draining,omitempty"`
+	Node     string `protobuf:"bytes,7,opt,name=node,proto3" json:"node,omitempty"`
+	// Absent if all have their default. Otherwise, take no decision from a node with
+	// rules below version 2.
 	Options *DecisionOptions `protobuf:"bytes,8,opt,name=options,proto3" json:"options,omitempty"`
-	// `decisions.confirm_no`. The client sends each no of its own to
-	// EntitlementService, except in AuthorizeMany.
+	// The client sends each no of its own to EntitlementService, except in AuthorizeMany.
 	ConfirmNo     bool `protobuf:"varint,9,opt,name=confirm_no,json=confirmNo,proto3" json:"confirm_no,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -987,7 +992,7 @@ type DecisionOptions struct {
 	Payer DecisionOptions_Payer  `protobuf:"varint,1,opt,name=payer,proto3,enum=tenantry.v1.DecisionOptions_Payer" json:"payer,omitempty"`
 	// An operation without a `credit-config` costs 0.
 	FreeUnpriced bool `protobuf:"varint,2,opt,name=free_unpriced,json=freeUnpriced,proto3" json:"free_unpriced,omitempty"`
-	// `permissions` of the tenant's `plan` must cover the operation too.
+	// The tenant's `plan` must cover the operation too.
 	Plan bool `protobuf:"varint,3,opt,name=plan,proto3" json:"plan,omitempty"`
 	// A `role` does not permit what its `except` covers.
 	Exceptions bool `protobuf:"varint,4,opt,name=exceptions,proto3" json:"exceptions,omitempty"`

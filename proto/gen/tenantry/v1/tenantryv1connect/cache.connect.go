@@ -47,12 +47,11 @@ type CacheServiceClient interface {
 	//
 	// REST: `GET /v1/tenants/{tenant}/entries/{kind}/{key}` returns the value.
 	Get(context.Context, *v1.GetRequest) (*v1.GetResponse, error)
-	// BatchGet reads up to 1,000 entries of one tenant. If an item fails, the
-	// others still succeed. The call fails only for reasons that concern all items.
+	// BatchGet reads many entries of one tenant. Each item fails alone. The call fails
+	// only for reasons that concern all items.
 	BatchGet(context.Context, *v1.BatchGetRequest) (*v1.BatchGetResponse, error)
-	// Watch streams the changes of a tenant's entries until the client cancels the
-	// call. A position from an earlier stream resumes that stream, also at another
-	// node. If that is not possible, the first message is a reset.
+	// Watch streams the changes of a tenant's entries. The stream begins with a proof or
+	// a reset.
 	//
 	// REST: `GET /v1/tenants/{tenant}/watch` returns server-sent events.
 	Watch(context.Context, *v1.WatchRequest) (*connect.ServerStreamForClient[v1.WatchResponse], error)
@@ -129,12 +128,11 @@ type CacheServiceHandler interface {
 	//
 	// REST: `GET /v1/tenants/{tenant}/entries/{kind}/{key}` returns the value.
 	Get(context.Context, *v1.GetRequest) (*v1.GetResponse, error)
-	// BatchGet reads up to 1,000 entries of one tenant. If an item fails, the
-	// others still succeed. The call fails only for reasons that concern all items.
+	// BatchGet reads many entries of one tenant. Each item fails alone. The call fails
+	// only for reasons that concern all items.
 	BatchGet(context.Context, *v1.BatchGetRequest) (*v1.BatchGetResponse, error)
-	// Watch streams the changes of a tenant's entries until the client cancels the
-	// call. A position from an earlier stream resumes that stream, also at another
-	// node. If that is not possible, the first message is a reset.
+	// Watch streams the changes of a tenant's entries. The stream begins with a proof or
+	// a reset.
 	//
 	// REST: `GET /v1/tenants/{tenant}/watch` returns server-sent events.
 	Watch(context.Context, *v1.WatchRequest, *connect.ServerStream[v1.WatchResponse]) error

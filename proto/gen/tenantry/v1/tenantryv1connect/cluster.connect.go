@@ -66,37 +66,32 @@ const (
 type ClusterServiceClient interface {
 	// GetRing returns the ring of the node that answers.
 	GetRing(context.Context, *v1.GetRingRequest) (*v1.GetRingResponse, error)
-	// WatchRing sends the node's ring at once, and again after each change. Of
-	// several quick changes it sends only the last ring.
+	// WatchRing sends the ring at once, and after each change. It may skip a ring that
+	// changes again quickly.
 	WatchRing(context.Context, *v1.WatchRingRequest) (*connect.ServerStreamForClient[v1.WatchRingResponse], error)
 	// ListMembers returns the members as the node sees them, sorted by name.
 	ListMembers(context.Context, *v1.ListMembersRequest) (*v1.ListMembersResponse, error)
-	// ListTenants returns the active tenants of one node or of all nodes, sorted by
-	// name, in pages.
+	// ListTenants returns the active tenants, in pages.
 	ListTenants(context.Context, *v1.ListTenantsRequest) (*v1.ListTenantsResponse, error)
-	// GetTenant describes one tenant on all of its owners together, or on one node. It
-	// does not activate the tenant: an inactive tenant is COLD. The call visits every
-	// entry of the tenant.
+	// GetTenant describes a tenant without activating it. The call visits every entry of
+	// the tenant. Counts and sizes are sums over the described nodes, since each
+	// activated the tenant.
 	GetTenant(context.Context, *v1.GetTenantRequest) (*v1.GetTenantResponse, error)
-	// GetNode describes the state of one node: why it is not ready, and how near it is to
-	// its limits.
+	// GetNode returns the readiness of a node, and its use of its limits.
 	GetNode(context.Context, *v1.GetNodeRequest) (*v1.GetNodeResponse, error)
-	// GetHistory returns what one node, or all nodes together, did in the last hour, and
-	// what went wrong lately. The caller sees only the faults of its tenants.
+	// GetHistory returns the activity of the last hour, and recent faults of the caller's
+	// tenants.
 	GetHistory(context.Context, *v1.GetHistoryRequest) (*v1.GetHistoryResponse, error)
-	// InvalidateEntry marks an entry as old on every owner, as an event would. The
-	// next read asks the origin. It does nothing if the tenant is not active. The
-	// error is invalid_argument for on-demand kinds, which are never kept.
-	// Idempotent.
+	// InvalidateEntry marks an entry as old on every owner, so the next read asks the
+	// origin. The error is invalid_argument for on-demand kinds, and unavailable if an
+	// owner is unreachable.
 	InvalidateEntry(context.Context, *v1.InvalidateEntryRequest) (*v1.InvalidateEntryResponse, error)
-	// DropTenant deletes everything that the nodes hold of a tenant. Reads in flight
-	// still get their answers. The next request activates the tenant again.
-	// Preloaded tenants are activated again at once. Idempotent.
+	// DropTenant deletes a tenant from all nodes. Reads in flight still get their
+	// answers. The tenant becomes active again with its next request, or at once if it is
+	// preloaded.
 	DropTenant(context.Context, *v1.DropTenantRequest) (*v1.DropTenantResponse, error)
-	// Drain makes a node leave the ring, hand over its tenants, serve its remaining
-	// requests, and exit, as SIGTERM does. It returns when draining has begun.
-	// ListMembers shows the progress. The error is not_found if no member has the
-	// name. Idempotent.
+	// Drain makes a node hand over its tenants and exit, as SIGTERM does. It returns when
+	// draining has begun, and ListMembers shows the progress.
 	Drain(context.Context, *v1.DrainRequest) (*v1.DrainResponse, error)
 }
 
@@ -288,37 +283,32 @@ func (c *clusterServiceClient) Drain(ctx context.Context, req *v1.DrainRequest) 
 type ClusterServiceHandler interface {
 	// GetRing returns the ring of the node that answers.
 	GetRing(context.Context, *v1.GetRingRequest) (*v1.GetRingResponse, error)
-	// WatchRing sends the node's ring at once, and again after each change. Of
-	// several quick changes it sends only the last ring.
+	// WatchRing sends the ring at once, and after each change. It may skip a ring that
+	// changes again quickly.
 	WatchRing(context.Context, *v1.WatchRingRequest, *connect.ServerStream[v1.WatchRingResponse]) error
 	// ListMembers returns the members as the node sees them, sorted by name.
 	ListMembers(context.Context, *v1.ListMembersRequest) (*v1.ListMembersResponse, error)
-	// ListTenants returns the active tenants of one node or of all nodes, sorted by
-	// name, in pages.
+	// ListTenants returns the active tenants, in pages.
 	ListTenants(context.Context, *v1.ListTenantsRequest) (*v1.ListTenantsResponse, error)
-	// GetTenant describes one tenant on all of its owners together, or on one node. It
-	// does not activate the tenant: an inactive tenant is COLD. The call visits every
-	// entry of the tenant.
+	// GetTenant describes a tenant without activating it. The call visits every entry of
+	// the tenant. Counts and sizes are sums over the described nodes, since each
+	// activated the tenant.
 	GetTenant(context.Context, *v1.GetTenantRequest) (*v1.GetTenantResponse, error)
-	// GetNode describes the state of one node: why it is not ready, and how near it is to
-	// its limits.
+	// GetNode returns the readiness of a node, and its use of its limits.
 	GetNode(context.Context, *v1.GetNodeRequest) (*v1.GetNodeResponse, error)
-	// GetHistory returns what one node, or all nodes together, did in the last hour, and
-	// what went wrong lately. The caller sees only the faults of its tenants.
+	// GetHistory returns the activity of the last hour, and recent faults of the caller's
+	// tenants.
 	GetHistory(context.Context, *v1.GetHistoryRequest) (*v1.GetHistoryResponse, error)
-	// InvalidateEntry marks an entry as old on every owner, as an event would. The
-	// next read asks the origin. It does nothing if the tenant is not active. The
-	// error is invalid_argument for on-demand kinds, which are never kept.
-	// Idempotent.
+	// InvalidateEntry marks an entry as old on every owner, so the next read asks the
+	// origin. The error is invalid_argument for on-demand kinds, and unavailable if an
+	// owner is unreachable.
 	InvalidateEntry(context.Context, *v1.InvalidateEntryRequest) (*v1.InvalidateEntryResponse, error)
-	// DropTenant deletes everything that the nodes hold of a tenant. Reads in flight
-	// still get their answers. The next request activates the tenant again.
-	// Preloaded tenants are activated again at once. Idempotent.
+	// DropTenant deletes a tenant from all nodes. Reads in flight still get their
+	// answers. The tenant becomes active again with its next request, or at once if it is
+	// preloaded.
 	DropTenant(context.Context, *v1.DropTenantRequest) (*v1.DropTenantResponse, error)
-	// Drain makes a node leave the ring, hand over its tenants, serve its remaining
-	// requests, and exit, as SIGTERM does. It returns when draining has begun.
-	// ListMembers shows the progress. The error is not_found if no member has the
-	// name. Idempotent.
+	// Drain makes a node hand over its tenants and exit, as SIGTERM does. It returns when
+	// draining has begun, and ListMembers shows the progress.
 	Drain(context.Context, *v1.DrainRequest) (*v1.DrainResponse, error)
 }
 

@@ -40,12 +40,12 @@ const (
 
 // DecisionServiceClient is a client for the tenantry.v1.DecisionService service.
 type DecisionServiceClient interface {
-	// AuthorizeMany is Authorize for each operation, such as the buttons of a page.
-	// Costs do not add up. If one operation has no answer, the call fails. Each
-	// operation counts as one request of the tenant.
+	// AuthorizeMany is Authorize for each operation. Costs do not add up. If one
+	// operation has no answer, the call fails. Each operation counts as one request of
+	// the tenant.
 	//
-	// REST: `POST /api/authorize` with `{"userId":"u1","operations":["a","b"]}`.
-	// Each result has `operation`, `allowed`, and `reasons`.
+	// REST: `POST /api/authorize` with `{"userId":"u1","operations":["a","b"]}`. Each
+	// result has `operation`, `allowed`, and `reasons`.
 	AuthorizeMany(context.Context, *v1.AuthorizeManyRequest) (*v1.AuthorizeManyResponse, error)
 }
 
@@ -86,12 +86,12 @@ func (c *decisionServiceClient) AuthorizeMany(ctx context.Context, req *v1.Autho
 
 // DecisionServiceHandler is an implementation of the tenantry.v1.DecisionService service.
 type DecisionServiceHandler interface {
-	// AuthorizeMany is Authorize for each operation, such as the buttons of a page.
-	// Costs do not add up. If one operation has no answer, the call fails. Each
-	// operation counts as one request of the tenant.
+	// AuthorizeMany is Authorize for each operation. Costs do not add up. If one
+	// operation has no answer, the call fails. Each operation counts as one request of
+	// the tenant.
 	//
-	// REST: `POST /api/authorize` with `{"userId":"u1","operations":["a","b"]}`.
-	// Each result has `operation`, `allowed`, and `reasons`.
+	// REST: `POST /api/authorize` with `{"userId":"u1","operations":["a","b"]}`. Each
+	// result has `operation`, `allowed`, and `reasons`.
 	AuthorizeMany(context.Context, *v1.AuthorizeManyRequest) (*v1.AuthorizeManyResponse, error)
 }
 

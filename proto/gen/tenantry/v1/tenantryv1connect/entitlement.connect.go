@@ -58,24 +58,20 @@ const (
 
 // EntitlementServiceClient is a client for the tenantry.v1.EntitlementService service.
 type EntitlementServiceClient interface {
-	// CheckCredits returns the cost of an operation and whether a user can afford it.
-	// It reads `credit-config`, and the payer's `credit-balance` if the request names a
-	// user. The error is not_found with the reason operation_not_configured if the
-	// operation has no cost, and with the reason absent if it needs a balance that the
-	// origin does not have.
+	// CheckCredits returns the cost of an operation and whether a user can afford it. It
+	// reads `credit-config` and the payer's `credit-balance`. If one is missing, the
+	// error is not_found, with the reason operation_not_configured or absent.
 	//
 	// REST: `GET /api/credits/check/{operation}?userId={userId}&quantity=1`
 	CheckCredits(context.Context, *v1.CheckCreditsRequest) (*v1.CheckCreditsResponse, error)
-	// Authorize returns whether a user may perform an operation now: the user is
-	// active, one of the user's roles permits the operation, and the credits suffice.
-	// It reads `user-status`, `role`, `credit-config`, and `credit-balance`. With
-	// `decisions.plan`, the tenant's `plan` must cover the operation too.
+	// Authorize returns whether a user may perform an operation now. It reads
+	// `user-status`, `role`, `credit-config`, `credit-balance`, and with `decisions.plan`
+	// also `plan`.
 	//
-	// If one of these cannot be read, the call fails with unavailable. It never
-	// returns allowed: false, even if another entry already denies the operation,
-	// because the list of reasons would be incomplete. But an unreadable role does
-	// not matter if another role permits the operation, nor a balance if the cost is 0.
-	// The call also fails with unavailable for a user with more than 200 roles.
+	// If an entry is unreadable, the call fails with unavailable. It does so even if
+	// another entry denies the operation, because the reasons would be incomplete. But an
+	// unreadable role does not matter if another role permits the operation, nor a
+	// balance if the cost is 0. A user with more than 200 roles also gets unavailable.
 	//
 	// REST: `GET /api/authorize/{operation}?userId={userId}&skipCredits=false&quantity=1`
 	Authorize(context.Context, *v1.AuthorizeRequest) (*v1.AuthorizeResponse, error)
@@ -240,24 +236,20 @@ func (c *entitlementServiceClient) GetConfig(ctx context.Context, req *v1.GetCon
 
 // EntitlementServiceHandler is an implementation of the tenantry.v1.EntitlementService service.
 type EntitlementServiceHandler interface {
-	// CheckCredits returns the cost of an operation and whether a user can afford it.
-	// It reads `credit-config`, and the payer's `credit-balance` if the request names a
-	// user. The error is not_found with the reason operation_not_configured if the
-	// operation has no cost, and with the reason absent if it needs a balance that the
-	// origin does not have.
+	// CheckCredits returns the cost of an operation and whether a user can afford it. It
+	// reads `credit-config` and the payer's `credit-balance`. If one is missing, the
+	// error is not_found, with the reason operation_not_configured or absent.
 	//
 	// REST: `GET /api/credits/check/{operation}?userId={userId}&quantity=1`
 	CheckCredits(context.Context, *v1.CheckCreditsRequest) (*v1.CheckCreditsResponse, error)
-	// Authorize returns whether a user may perform an operation now: the user is
-	// active, one of the user's roles permits the operation, and the credits suffice.
-	// It reads `user-status`, `role`, `credit-config`, and `credit-balance`. With
-	// `decisions.plan`, the tenant's `plan` must cover the operation too.
+	// Authorize returns whether a user may perform an operation now. It reads
+	// `user-status`, `role`, `credit-config`, `credit-balance`, and with `decisions.plan`
+	// also `plan`.
 	//
-	// If one of these cannot be read, the call fails with unavailable. It never
-	// returns allowed: false, even if another entry already denies the operation,
-	// because the list of reasons would be incomplete. But an unreadable role does
-	// not matter if another role permits the operation, nor a balance if the cost is 0.
-	// The call also fails with unavailable for a user with more than 200 roles.
+	// If an entry is unreadable, the call fails with unavailable. It does so even if
+	// another entry denies the operation, because the reasons would be incomplete. But an
+	// unreadable role does not matter if another role permits the operation, nor a
+	// balance if the cost is 0. A user with more than 200 roles also gets unavailable.
 	//
 	// REST: `GET /api/authorize/{operation}?userId={userId}&skipCredits=false&quantity=1`
 	Authorize(context.Context, *v1.AuthorizeRequest) (*v1.AuthorizeResponse, error)

@@ -39,26 +39,25 @@ const (
 
 // SessionServiceClient is a client for the tenantry.v1.SessionService service.
 type SessionServiceClient interface {
-	// Session needs HTTP/2 and the scope to read. The client begins with a ping, and
-	// applies all events in order. A copy counts as fresh while all of this holds:
+	// Session needs HTTP/2. The client begins with a ping, and applies all events in
+	// order. A copy is fresh while all of this holds:
 	//   - Its `keep_ms` has not passed, and no drop has named it.
 	//   - The lease of its session runs. A late pong only pauses the copies.
 	//   - Its session is open. Copies never pass to another session or token.
 	//
-	// The stream ends without an error if the client closes its side, the node stops,
-	// or the token's permissions, the kinds, or the settings of decisions change. Open
-	// reads then get no result: send them again in another session. Nodes may differ
-	// in their kinds, so take all inputs of a decision from one session. The errors of
-	// the stream are:
-	//   - `unauthenticated`, `permission_denied`: also within 10 s after the token has
-	//     expired or was revoked.
-	//   - `resource_exhausted`: a request has more than 1 MiB, 1,000 reads, or 1,000
-	//     releases.
-	//   - `deadline_exceeded`: no request came for 30 s. The node also breaks the stream
-	//     of a client that reads no events for that long.
-	//   - `unimplemented`, or the HTTP status 404 or 505: the node is older, or the path
-	//     to it has no HTTP/2. Use CacheService, and keep no copies. Do the same if the
-	//     first pong does not come, as behind a proxy that buffers requests.
+	// Nodes may differ in their kinds, so take all inputs of a decision from one session.
+	//
+	// The stream ends without an error if the node stops, or if the token's permissions,
+	// the kinds, or the settings of decisions change. Send open reads again in another
+	// session. The errors are:
+	//   - `unauthenticated`, `permission_denied`: also within 10 s after the token
+	//     expires or is revoked.
+	//   - `resource_exhausted`: a request exceeds 1 MiB, 1,000 reads, or 1,000 releases.
+	//   - `deadline_exceeded`: no request came for 30 s. Reading no events for that long
+	//     also breaks the stream.
+	//   - `unimplemented`, or HTTP 404 or 505: the node is older, or the path has no
+	//     HTTP/2. Use CacheService without copies. Do the same if the first pong does not
+	//     come, as behind a buffering proxy.
 	Session(context.Context) (*connect.BidiStreamForClientSimple[v1.SessionRequest, v1.SessionResponse], error)
 }
 
@@ -94,26 +93,25 @@ func (c *sessionServiceClient) Session(ctx context.Context) (*connect.BidiStream
 
 // SessionServiceHandler is an implementation of the tenantry.v1.SessionService service.
 type SessionServiceHandler interface {
-	// Session needs HTTP/2 and the scope to read. The client begins with a ping, and
-	// applies all events in order. A copy counts as fresh while all of this holds:
+	// Session needs HTTP/2. The client begins with a ping, and applies all events in
+	// order. A copy is fresh while all of this holds:
 	//   - Its `keep_ms` has not passed, and no drop has named it.
 	//   - The lease of its session runs. A late pong only pauses the copies.
 	//   - Its session is open. Copies never pass to another session or token.
 	//
-	// The stream ends without an error if the client closes its side, the node stops,
-	// or the token's permissions, the kinds, or the settings of decisions change. Open
-	// reads then get no result: send them again in another session. Nodes may differ
-	// in their kinds, so take all inputs of a decision from one session. The errors of
-	// the stream are:
-	//   - `unauthenticated`, `permission_denied`: also within 10 s after the token has
-	//     expired or was revoked.
-	//   - `resource_exhausted`: a request has more than 1 MiB, 1,000 reads, or 1,000
-	//     releases.
-	//   - `deadline_exceeded`: no request came for 30 s. The node also breaks the stream
-	//     of a client that reads no events for that long.
-	//   - `unimplemented`, or the HTTP status 404 or 505: the node is older, or the path
-	//     to it has no HTTP/2. Use CacheService, and keep no copies. Do the same if the
-	//     first pong does not come, as behind a proxy that buffers requests.
+	// Nodes may differ in their kinds, so take all inputs of a decision from one session.
+	//
+	// The stream ends without an error if the node stops, or if the token's permissions,
+	// the kinds, or the settings of decisions change. Send open reads again in another
+	// session. The errors are:
+	//   - `unauthenticated`, `permission_denied`: also within 10 s after the token
+	//     expires or is revoked.
+	//   - `resource_exhausted`: a request exceeds 1 MiB, 1,000 reads, or 1,000 releases.
+	//   - `deadline_exceeded`: no request came for 30 s. Reading no events for that long
+	//     also breaks the stream.
+	//   - `unimplemented`, or HTTP 404 or 505: the node is older, or the path has no
+	//     HTTP/2. Use CacheService without copies. Do the same if the first pong does not
+	//     come, as behind a buffering proxy.
 	Session(context.Context, *connect.BidiStream[v1.SessionRequest, v1.SessionResponse]) error
 }
 

@@ -26,7 +26,7 @@ export type BatchGetRequest = Message<"tenantry.v1.BatchGetRequest"> & {
   tenant: string;
 
   /**
-   * In any mix of kinds. Items may repeat. An invalid item fails alone.
+   * Kinds may differ, and items may repeat.
    *
    * @generated from field: repeated tenantry.v1.BatchGetItem items = 2;
    */
@@ -109,21 +109,21 @@ export const BatchGetItemSchema: GenMessage<BatchGetItem> = /*@__PURE__*/
  */
 export type BatchGetResponse = Message<"tenantry.v1.BatchGetResponse"> & {
   /**
-   * One for each item, in the same order.
+   * In the order of the items.
    *
    * @generated from field: repeated tenantry.v1.BatchGetResult results = 1;
    */
   results: BatchGetResult[];
 
   /**
-   * Name of the node that answered.
+   * As in Freshness.
    *
    * @generated from field: string node = 2;
    */
   node: string;
 
   /**
-   * Epoch of its ring. 0 if it had no ring yet.
+   * As in Freshness.
    *
    * @generated from field: fixed64 epoch = 3;
    */
@@ -142,7 +142,7 @@ export const BatchGetResponseSchema: GenMessage<BatchGetResponse> = /*@__PURE__*
  */
 export type BatchGetResult = Message<"tenantry.v1.BatchGetResult"> & {
   /**
-   * As in GetResponse. Empty if error is set.
+   * Empty after an error.
    *
    * @generated from field: bytes value = 1;
    */
@@ -156,8 +156,6 @@ export type BatchGetResult = Message<"tenantry.v1.BatchGetResult"> & {
   freshness?: Freshness | undefined;
 
   /**
-   * Absent if the read succeeded.
-   *
    * @generated from field: tenantry.v1.BatchGetError error = 3;
    */
   error?: BatchGetError | undefined;
@@ -175,22 +173,21 @@ export const BatchGetResultSchema: GenMessage<BatchGetResult> = /*@__PURE__*/
  */
 export type BatchGetError = Message<"tenantry.v1.BatchGetError"> & {
   /**
-   * The Connect code in Connect's spelling, such as "not_found". CacheService
-   * lists the codes.
+   * A code of CacheService, such as "not_found".
    *
    * @generated from field: string code = 1;
    */
   code: string;
 
   /**
-   * For people. It names the field, the limit, or the configured kinds.
+   * For people.
    *
    * @generated from field: string message = 2;
    */
   message: string;
 
   /**
-   * Time until a retry makes sense. Set with the code "unavailable".
+   * When to retry. Set with the code "unavailable".
    *
    * @generated from field: google.protobuf.Duration retry_delay = 3;
    */
@@ -222,15 +219,15 @@ export type WatchRequest = Message<"tenantry.v1.WatchRequest"> & {
   tenant: string;
 
   /**
-   * Configured kinds to follow. Empty means all of them.
+   * Empty means all kinds.
    *
    * @generated from field: repeated string kinds = 2;
    */
   kinds: string[];
 
   /**
-   * Position of the last response that the client has handled. If empty, the
-   * stream starts with the next change.
+   * The last position that the client has handled, from any node. If empty, the stream
+   * starts with the next change.
    *
    * @generated from field: bytes position = 3;
    */
@@ -244,8 +241,7 @@ export type WatchRequest = Message<"tenantry.v1.WatchRequest"> & {
   keysOnly: boolean;
 
   /**
-   * Also report evicted entries. Only nodes may set it, for the near caches of
-   * their clients.
+   * Only for nodes: also report evicted entries, for the near caches of their clients.
    *
    * @generated from field: bool evictions = 5;
    */
@@ -279,32 +275,25 @@ export type WatchResponse = Message<"tenantry.v1.WatchResponse"> & {
   position: Uint8Array;
 
   /**
-   * If none of these is set, the client ignores the message but keeps its
+   * Each message has one of these. Of a message without a known one, keep only the
    * position.
    *
    * @generated from oneof tenantry.v1.WatchResponse.what
    */
   what: {
     /**
-     * An entry changed.
-     *
      * @generated from field: tenantry.v1.WatchResponse.Change change = 2;
      */
     value: WatchResponse_Change;
     case: "change";
   } | {
     /**
-     * The stream may have missed changes.
-     *
      * @generated from field: tenantry.v1.WatchResponse.Reset reset = 3;
      */
     value: WatchResponse_Reset;
     case: "reset";
   } | {
     /**
-     * The stream has missed no change so far. Each stream begins with a proof or
-     * a reset.
-     *
      * @generated from field: tenantry.v1.WatchResponse.Proof proof = 4;
      */
     value: WatchResponse_Proof;
@@ -312,7 +301,7 @@ export type WatchResponse = Message<"tenantry.v1.WatchResponse"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * Name of the node that has the tenant and sends its changes.
+   * The node that holds the tenant.
    *
    * @generated from field: string node = 5;
    */
@@ -327,8 +316,6 @@ export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
   messageDesc(file_tenantry_v1_cache, 6);
 
 /**
- * Change is a change of one entry.
- *
  * @generated from message tenantry.v1.WatchResponse.Change
  */
 export type WatchResponse_Change = Message<"tenantry.v1.WatchResponse.Change"> & {
@@ -348,16 +335,14 @@ export type WatchResponse_Change = Message<"tenantry.v1.WatchResponse.Change"> &
   effect: WatchResponse_Change_Effect;
 
   /**
-   * The canonical JSON value. Set with SET and CONFIRMED, unless keys_only is
-   * set.
+   * Set with SET and CONFIRMED, unless the request has keys_only.
    *
    * @generated from field: bytes value = 4;
    */
   value: Uint8Array;
 
   /**
-   * Freshness when the message was sent. Its token is valid as `after` of a
-   * read.
+   * At the time of sending. Its token works as `after`.
    *
    * @generated from field: tenantry.v1.Freshness freshness = 5;
    */
@@ -388,8 +373,7 @@ export enum WatchResponse_Change_Effect {
   SET = 1,
 
   /**
-   * The entry changed, but the node does not know the value, or it has more than
-   * 64 KiB. Read it.
+   * The new value is unknown, or has more than 64 KiB. Read it.
    *
    * @generated from enum value: EFFECT_INVALIDATED = 2;
    */
@@ -403,16 +387,15 @@ export enum WatchResponse_Change_Effect {
   REMOVED = 3,
 
   /**
-   * The origin confirmed the value of an earlier provisional change. The
-   * message repeats the value.
+   * The origin confirmed an earlier provisional value.
    *
    * @generated from enum value: EFFECT_CONFIRMED = 4;
    */
   CONFIRMED = 4,
 
   /**
-   * The item has not changed, but the node has evicted its entry. Only sent
-   * with `evictions`.
+   * Only for nodes, with `evictions`: the item has not changed, but the node has
+   * evicted its entry.
    *
    * @generated from enum value: EFFECT_EVICTED = 5;
    */
@@ -426,8 +409,7 @@ export const WatchResponse_Change_EffectSchema: GenEnum<WatchResponse_Change_Eff
   enumDesc(file_tenantry_v1_cache, 6, 0, 0);
 
 /**
- * Reset reports that any entry of the tenant may have changed unnoticed. The
- * client's copies are no longer known to be current.
+ * Reset reports that any entry of the tenant may have changed unnoticed.
  *
  * @generated from message tenantry.v1.WatchResponse.Reset
  */
@@ -455,28 +437,28 @@ export enum WatchResponse_Reset_Cause {
   UNSPECIFIED = 0,
 
   /**
-   * The position is from another node or other kinds, or too old.
+   * No owner knows the position, or it is too old or for other kinds.
    *
    * @generated from enum value: CAUSE_POSITION = 1;
    */
   POSITION = 1,
 
   /**
-   * The node lost its connection to the bus for a while.
+   * The node may have missed events.
    *
    * @generated from enum value: CAUSE_DOUBT = 2;
    */
   DOUBT = 2,
 
   /**
-   * The client read too slowly, and the node dropped changes.
+   * The client read too slowly.
    *
    * @generated from enum value: CAUSE_OVERFLOW = 3;
    */
   OVERFLOW = 3,
 
   /**
-   * The tenant was dropped, or it moved to another node.
+   * The tenant was dropped, or moved to another node.
    *
    * @generated from enum value: CAUSE_MOVED = 4;
    */
@@ -490,9 +472,8 @@ export const WatchResponse_Reset_CauseSchema: GenEnum<WatchResponse_Reset_Cause>
   enumDesc(file_tenantry_v1_cache, 6, 1, 0);
 
 /**
- * Proof reports that the stream contains every change that was published up to
- * `age` ago. While the bus is live, a proof arrives at least once per second,
- * so the client knows that its copies are current.
+ * Proof reports that the stream has had every change published up to `age` ago. While
+ * the bus is live, one arrives at least every second.
  *
  * @generated from message tenantry.v1.WatchResponse.Proof
  */
@@ -503,9 +484,8 @@ export type WatchResponse_Proof = Message<"tenantry.v1.WatchResponse.Proof"> & {
   age?: Duration | undefined;
 
   /**
-   * Time from the request for this stream until the node sent the message. A
-   * message can wait on its way. So a client that keeps copies adds the time
-   * since its request to the age, and subtracts this.
+   * Time from the stream's request until the node sent this message. To include
+   * delays in transit, add the time since your request to `age`, and subtract this.
    *
    * @generated from field: google.protobuf.Duration elapsed = 2;
    */
@@ -520,29 +500,26 @@ export const WatchResponse_ProofSchema: GenMessage<WatchResponse_Proof> = /*@__P
   messageDesc(file_tenantry_v1_cache, 6, 2);
 
 /**
- * CacheService reads entries of any configured kind. Every node answers. A node
- * that does not own the tenant forwards the request, at most once.
+ * CacheService reads entries of any configured kind. A node that does not own the
+ * tenant forwards the request, at most once.
  *
- * All methods return these errors, here with their HTTP statuses:
- *   - `invalid_argument` (400): a field is invalid. The message names it.
- *   - `failed_precondition` (400): the kind is not configured. The message lists the
- *     configured kinds.
+ * All services share these errors, shown with their HTTP statuses:
+ *   - `invalid_argument` (400): the message names the invalid field.
+ *   - `failed_precondition` (400): the kind is not configured.
  *   - `unauthenticated` (401): the token is missing or invalid.
- *   - `permission_denied` (403): the token does not permit the call, or does not
- *     include the tenant.
- *   - `not_found` (404): the origin answered that the item does not exist. The error
- *     details contain a Freshness.
- *   - `resource_exhausted` (429): the request exceeds a limit. The message names it.
+ *   - `permission_denied` (403): the token does not permit the call or the tenant.
+ *   - `not_found` (404): the origin has no such item. The details contain a Freshness.
+ *   - `resource_exhausted` (429): the message names the exceeded limit.
  *   - `unavailable` (503): no value may be served now. A google.rpc.RetryInfo in the
- *     error details says when to retry.
- *   - `deadline_exceeded` (504): the answer took longer than the client's timeout.
+ *     details says when to retry.
+ *   - `deadline_exceeded` (504): the client's timeout has passed.
  *
  * @generated from service tenantry.v1.CacheService
  */
 export const CacheService: GenService<{
   /**
-   * BatchGet reads up to 1,000 entries of one tenant. If an item fails, the
-   * others still succeed. The call fails only for reasons that concern all items.
+   * BatchGet reads many entries of one tenant. Each item fails alone. The call fails
+   * only for reasons that concern all items.
    *
    * @generated from rpc tenantry.v1.CacheService.BatchGet
    */
@@ -552,9 +529,8 @@ export const CacheService: GenService<{
     output: typeof BatchGetResponseSchema;
   },
   /**
-   * Watch streams the changes of a tenant's entries until the client cancels the
-   * call. A position from an earlier stream resumes that stream, also at another
-   * node. If that is not possible, the first message is a reset.
+   * Watch streams the changes of a tenant's entries. The stream begins with a proof or
+   * a reset.
    *
    * REST: `GET /v1/tenants/{tenant}/watch` returns server-sent events.
    *

@@ -13,22 +13,22 @@ export const file_tenantry_v1_cluster: GenFile = /*@__PURE__*/
   fileDesc("Chl0ZW5hbnRyeS92MS9jbHVzdGVyLnByb3RvEgt0ZW5hbnRyeS52MSKtAQoEUmluZxINCgVlcG9jaBgBIAEoBhIRCglhbGdvcml0aG0YAiABKAkSFQoNdmlydHVhbF9ub2RlcxgDIAEoDRIMCgRsb2FkGAQgASgBEhAKCHJlcGxpY2FzGAUgASgNEigKB21lbWJlcnMYBiADKAsyFy50ZW5hbnRyeS52MS5SaW5nTWVtYmVyEhIKCnBhcnRpdGlvbnMYByABKA0SDgoGb3duZXJzGAggAygNIj0KClJpbmdNZW1iZXISDAoEbmFtZRgBIAEoCRITCgtycGNfYWRkcmVzcxgCIAEoCRIMCgR6b25lGAMgASgJIjUKDkdldFJpbmdSZXF1ZXN0Eg4KBnRlbmFudBgBIAEoCRITCgtrbm93bl9lcG9jaBgCIAEoBiJkCg9HZXRSaW5nUmVzcG9uc2USDQoFZXBvY2gYASABKAYSHwoEcmluZxgCIAEoCzIRLnRlbmFudHJ5LnYxLlJpbmcSEQoJcGFydGl0aW9uGAMgASgNEg4KBm93bmVycxgEIAMoCTJbCg5DbHVzdGVyU2VydmljZRJJCgdHZXRSaW5nEhsudGVuYW50cnkudjEuR2V0UmluZ1JlcXVlc3QaHC50ZW5hbnRyeS52MS5HZXRSaW5nUmVzcG9uc2UiA5ACAUI/Wj1naXRodWIuY29tL3RlbmFudHJ5L3RlbmFudHJ5L3Byb3RvL2dlbi90ZW5hbnRyeS92MTt0ZW5hbnRyeXYxYgZwcm90bzM");
 
 /**
- * Ring is an immutable mapping from partitions to owners.
+ * Ring maps partitions to owners.
  *
  * @generated from message tenantry.v1.Ring
  */
 export type Ring = Message<"tenantry.v1.Ring"> & {
   /**
-   * Hash of the algorithm, its settings, and the sorted names of the members.
-   * Nodes with the same epoch have the same ring. Never 0.
+   * Hash of the algorithm and the members' names, never 0. Equal epochs mean equal
+   * rings.
    *
    * @generated from field: fixed64 epoch = 1;
    */
   epoch: bigint;
 
   /**
-   * Identifies the algorithm and everything that determines its result. Nodes
-   * with different algorithms never share a ring.
+   * Identifies the algorithm and its settings. Nodes that differ in it never share a
+   * ring.
    *
    * @generated from field: string algorithm = 2;
    */
@@ -47,7 +47,7 @@ export type Ring = Message<"tenantry.v1.Ring"> & {
   load: number;
 
   /**
-   * Number of owners of each partition: min(ring.replicas, members).
+   * Owners of each partition: min(ring.replicas, members).
    *
    * @generated from field: uint32 replicas = 5;
    */
@@ -61,16 +61,15 @@ export type Ring = Message<"tenantry.v1.Ring"> & {
   members: RingMember[];
 
   /**
-   * Number of partitions. The partition of a tenant is
-   * xxhash64(tenant) mod partitions.
+   * The partition of a tenant is xxhash64(tenant) mod partitions.
    *
    * @generated from field: uint32 partitions = 7;
    */
   partitions: number;
 
   /**
-   * Indices into members. The owners of partition p are `owners[p*replicas]` to
-   * `owners[p*replicas+replicas-1]`. The first is the primary.
+   * Indices into members. Partition p has `replicas` owners, beginning with its primary
+   * at `owners[p*replicas]`.
    *
    * @generated from field: repeated uint32 owners = 8;
    */
@@ -94,15 +93,13 @@ export type RingMember = Message<"tenantry.v1.RingMember"> & {
   name: string;
 
   /**
-   * host:port of the RPC port, as other nodes and clients reach it.
+   * host:port, as other nodes and clients reach it.
    *
    * @generated from field: string rpc_address = 2;
    */
   rpcAddress: string;
 
   /**
-   * Empty if the cluster does not use zones.
-   *
    * @generated from field: string zone = 3;
    */
   zone: string;
@@ -120,15 +117,14 @@ export const RingMemberSchema: GenMessage<RingMember> = /*@__PURE__*/
  */
 export type GetRingRequest = Message<"tenantry.v1.GetRingRequest"> & {
   /**
-   * Optional. The response also contains the owners of this tenant.
+   * Optional. Asks for this tenant's partition and owners.
    *
    * @generated from field: string tenant = 1;
    */
   tenant: string;
 
   /**
-   * Epoch of the ring that the client has. The response omits the ring if its
-   * epoch is the same.
+   * The response omits a ring with this epoch.
    *
    * @generated from field: fixed64 known_epoch = 2;
    */
@@ -157,15 +153,11 @@ export type GetRingResponse = Message<"tenantry.v1.GetRingResponse"> & {
   ring?: Ring | undefined;
 
   /**
-   * Partition of the requested tenant.
-   *
    * @generated from field: uint32 partition = 3;
    */
   partition: number;
 
   /**
-   * Names of the owners of the requested tenant, the primary first.
-   *
    * @generated from field: repeated string owners = 4;
    */
   owners: string[];
@@ -179,10 +171,11 @@ export const GetRingResponseSchema: GenMessage<GetRingResponse> = /*@__PURE__*/
   messageDesc(file_tenantry_v1_cluster, 3);
 
 /**
- * ClusterService shows the ring, the members, and the tenants, and lets operators
- * act on them. Nodes forward calls for one tenant to an owner, like reads.
- * ListTenants and the methods that change something require a token with the scope
- * `admin`. CacheService lists the errors.
+ * ClusterService shows the ring, the members, and the tenants. Lists of owners begin
+ * with the primary, and memory is in bytes.
+ *
+ * InvalidateEntry, DropTenant, and Drain are idempotent. They and ListTenants need the
+ * scope `admin`. Drain also needs the tenants `*`.
  *
  * @generated from service tenantry.v1.ClusterService
  */

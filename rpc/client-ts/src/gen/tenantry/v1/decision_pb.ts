@@ -31,7 +31,7 @@ export type AuthorizeManyRequest = Message<"tenantry.v1.AuthorizeManyRequest"> &
   userId: string;
 
   /**
-   * 1 to 200 codes of operations.
+   * At least one.
    *
    * @generated from field: repeated string operations = 3;
    */
@@ -45,7 +45,7 @@ export type AuthorizeManyRequest = Message<"tenantry.v1.AuthorizeManyRequest"> &
   skipCredits: boolean;
 
   /**
-   * As in CheckCreditsRequest. It applies to each operation.
+   * As in CheckCreditsRequest, for each operation.
    *
    * @generated from field: optional string quantity = 5;
    */
@@ -78,7 +78,7 @@ export const AuthorizeManyRequestSchema: GenMessage<AuthorizeManyRequest> = /*@_
  */
 export type AuthorizeManyResponse = Message<"tenantry.v1.AuthorizeManyResponse"> & {
   /**
-   * One for each operation, in the same order.
+   * In the order of the operations.
    *
    * @generated from field: repeated tenantry.v1.AuthorizeManyResult results = 1;
    */
@@ -100,8 +100,7 @@ export const AuthorizeManyResponseSchema: GenMessage<AuthorizeManyResponse> = /*
   messageDesc(file_tenantry_v1_decision, 1);
 
 /**
- * AuthorizeManyResult is the answer for one operation. The other fields are as in
- * AuthorizeResponse.
+ * The fields are as in AuthorizeResponse.
  *
  * @generated from message tenantry.v1.AuthorizeManyResult
  */
@@ -140,18 +139,18 @@ export const AuthorizeManyResultSchema: GenMessage<AuthorizeManyResult> = /*@__P
   messageDesc(file_tenantry_v1_decision, 2);
 
 /**
- * DecisionService makes many decisions of EntitlementService in one call.
+ * DecisionService makes many decisions in one call.
  *
  * @generated from service tenantry.v1.DecisionService
  */
 export const DecisionService: GenService<{
   /**
-   * AuthorizeMany is Authorize for each operation, such as the buttons of a page.
-   * Costs do not add up. If one operation has no answer, the call fails. Each
-   * operation counts as one request of the tenant.
+   * AuthorizeMany is Authorize for each operation. Costs do not add up. If one
+   * operation has no answer, the call fails. Each operation counts as one request of
+   * the tenant.
    *
-   * REST: `POST /api/authorize` with `{"userId":"u1","operations":["a","b"]}`.
-   * Each result has `operation`, `allowed`, and `reasons`.
+   * REST: `POST /api/authorize` with `{"userId":"u1","operations":["a","b"]}`. Each
+   * result has `operation`, `allowed`, and `reasons`.
    *
    * @generated from rpc tenantry.v1.DecisionService.AuthorizeMany
    */

@@ -26,22 +26,20 @@ export type CheckCreditsRequest = Message<"tenantry.v1.CheckCreditsRequest"> & {
   tenant: string;
 
   /**
-   * The operation's code, such as "crm.leads.create".
-   *
    * @generated from field: string operation = 2;
    */
   operation: string;
 
   /**
-   * Optional. Without it, the response contains only the cost.
+   * Optional. Without it, the response has only the cost, and can_afford is true.
    *
    * @generated from field: string user_id = 3;
    */
   userId: string;
 
   /**
-   * Multiplies the cost exactly: a decimal number above 0 with at most 64 digits,
-   * such as "3" or "0.5". An older node ignores it, so check `rules` in the response.
+   * Multiplies the cost exactly. A decimal number above 0 with at most 64 digits, such
+   * as "0.5". Check `rules` in the response.
    *
    * @generated from field: optional string quantity = 4;
    */
@@ -86,23 +84,21 @@ export type CheckCreditsResponse = Message<"tenantry.v1.CheckCreditsResponse"> &
   operation: string;
 
   /**
-   * Decimal string. With a quantity, it is the total.
+   * The total for the quantity.
    *
    * @generated from field: string credit_cost = 2;
    */
   creditCost: string;
 
   /**
-   * The user's credits cover the cost. The comparison is exact. True if the request
-   * names no user.
+   * The comparison is exact.
    *
    * @generated from field: bool can_afford = 3;
    */
   canAfford: boolean;
 
   /**
-   * Decimal string. Empty if the request names no user. It may be empty if the
-   * cost is 0 or the balance is unlimited.
+   * May be empty if the cost is 0 or the balance is unlimited.
    *
    * @generated from field: string available_credits = 4;
    */
@@ -114,7 +110,7 @@ export type CheckCreditsResponse = Message<"tenantry.v1.CheckCreditsResponse"> &
   freshness?: Freshness | undefined;
 
   /**
-   * Version of the rules that decided. It is 0 from a node that knows no quantity.
+   * Version of the rules. 0 means that an older node ignored the quantity.
    *
    * @generated from field: uint32 rules = 6;
    */
@@ -143,15 +139,13 @@ export type AuthorizeRequest = Message<"tenantry.v1.AuthorizeRequest"> & {
   userId: string;
 
   /**
-   * The operation's code, such as "crm.leads.create".
-   *
    * @generated from field: string operation = 3;
    */
   operation: string;
 
   /**
-   * Check only the status, the roles, and the plan. The operation needs no cost and
-   * the user no balance, and the response has neither.
+   * Check only the status, the roles, and the plan. The response has no cost and no
+   * credits.
    *
    * @generated from field: bool skip_credits = 4;
    */
@@ -203,26 +197,24 @@ export type AuthorizeResponse = Message<"tenantry.v1.AuthorizeResponse"> & {
   allowed: boolean;
 
   /**
-   * Every reason for the denial, in a fixed order. Empty if allowed. Each has the
-   * form "code: text for people". The codes are user_unknown, user_inactive,
-   * operation_not_permitted, role_unknown, not_in_plan, operation_not_configured,
-   * balance_unknown, and credits_insufficient. role_unknown accompanies
-   * operation_not_permitted, once for each role that the origin does not have.
+   * Every reason for a denial, in a fixed order, as "code: text for people". The codes
+   * are user_unknown, user_inactive, operation_not_permitted, role_unknown,
+   * not_in_plan, operation_not_configured, balance_unknown, and credits_insufficient.
+   * role_unknown accompanies operation_not_permitted, once for each missing role.
    *
    * @generated from field: repeated string reasons = 2;
    */
   reasons: string[];
 
   /**
-   * Decimal string. With a quantity, it is the total. Empty if the operation is not
-   * configured.
+   * The total for the quantity. Empty if the operation is not configured.
    *
    * @generated from field: string credit_cost = 3;
    */
   creditCost: string;
 
   /**
-   * Decimal string. Empty if the origin has no balance for the payer.
+   * Empty if the payer has no balance.
    *
    * @generated from field: string available_credits = 4;
    */
@@ -234,7 +226,7 @@ export type AuthorizeResponse = Message<"tenantry.v1.AuthorizeResponse"> & {
   freshness?: Freshness | undefined;
 
   /**
-   * Version of the rules that decided. It is 0 from a node that knows no quantity.
+   * As in CheckCreditsResponse.
    *
    * @generated from field: uint32 rules = 6;
    */
@@ -249,27 +241,20 @@ export const AuthorizeResponseSchema: GenMessage<AuthorizeResponse> = /*@__PURE_
   messageDesc(file_tenantry_v1_entitlement, 3);
 
 /**
- * EntitlementService tells applications whether a user may perform an operation,
- * and what it costs. It reads the kinds of the crm preset. The error is
- * failed_precondition if a kind that a method reads is not configured.
- * CacheService lists the other errors.
+ * EntitlementService makes decisions, and reads the kinds of the presets. Decisions
+ * reserve nothing, and never use an entry that an event declared old. `max_age`,
+ * `after`, and `current` apply to each entry that they read.
  *
- * max_age, min_version, after, and current work as in GetRequest, and apply to each
- * entry that the answer combines. Costs and credits are decimal strings, exactly as
- * the origin or an event wrote them: "3.10" stays "3.10". They may have an exponent.
- *
- * CheckCredits and Authorize never use an entry that an event declared old. They
- * reserve nothing: the origin still debits the credits, and may refuse.
+ * Costs and credits are decimal strings, exactly as the origin or an event wrote them:
+ * "3.10" stays "3.10". They may have an exponent.
  *
  * @generated from service tenantry.v1.EntitlementService
  */
 export const EntitlementService: GenService<{
   /**
-   * CheckCredits returns the cost of an operation and whether a user can afford it.
-   * It reads `credit-config`, and the payer's `credit-balance` if the request names a
-   * user. The error is not_found with the reason operation_not_configured if the
-   * operation has no cost, and with the reason absent if it needs a balance that the
-   * origin does not have.
+   * CheckCredits returns the cost of an operation and whether a user can afford it. It
+   * reads `credit-config` and the payer's `credit-balance`. If one is missing, the
+   * error is not_found, with the reason operation_not_configured or absent.
    *
    * REST: `GET /api/credits/check/{operation}?userId={userId}&quantity=1`
    *
@@ -281,16 +266,14 @@ export const EntitlementService: GenService<{
     output: typeof CheckCreditsResponseSchema;
   },
   /**
-   * Authorize returns whether a user may perform an operation now: the user is
-   * active, one of the user's roles permits the operation, and the credits suffice.
-   * It reads `user-status`, `role`, `credit-config`, and `credit-balance`. With
-   * `decisions.plan`, the tenant's `plan` must cover the operation too.
+   * Authorize returns whether a user may perform an operation now. It reads
+   * `user-status`, `role`, `credit-config`, `credit-balance`, and with `decisions.plan`
+   * also `plan`.
    *
-   * If one of these cannot be read, the call fails with unavailable. It never
-   * returns allowed: false, even if another entry already denies the operation,
-   * because the list of reasons would be incomplete. But an unreadable role does
-   * not matter if another role permits the operation, nor a balance if the cost is 0.
-   * The call also fails with unavailable for a user with more than 200 roles.
+   * If an entry is unreadable, the call fails with unavailable. It does so even if
+   * another entry denies the operation, because the reasons would be incomplete. But an
+   * unreadable role does not matter if another role permits the operation, nor a
+   * balance if the cost is 0. A user with more than 200 roles also gets unavailable.
    *
    * REST: `GET /api/authorize/{operation}?userId={userId}&skipCredits=false&quantity=1`
    *

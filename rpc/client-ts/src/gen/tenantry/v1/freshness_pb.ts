@@ -15,12 +15,8 @@ export const file_tenantry_v1_freshness: GenFile = /*@__PURE__*/
   fileDesc("Cht0ZW5hbnRyeS92MS9mcmVzaG5lc3MucHJvdG8SC3RlbmFudHJ5LnYxIrkDCglGcmVzaG5lc3MSKwoFc3RhdGUYASABKA4yHC50ZW5hbnRyeS52MS5GcmVzaG5lc3MuU3RhdGUSLQoGc291cmNlGAIgASgOMh0udGVuYW50cnkudjEuRnJlc2huZXNzLlNvdXJjZRImCgNhZ2UYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SKQoFYXNfb2YYBCABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEhQKB3ZlcnNpb24YBSABKARIAIgBARINCgV0b2tlbhgGIAEoDBIMCgRub2RlGAcgASgJEg0KBWVwb2NoGAggASgGEg8KB2N1cnJlbnQYCSABKAgiRQoFU3RhdGUSFQoRU1RBVEVfVU5TUEVDSUZJRUQQABIJCgVGUkVTSBABEg8KC1BST1ZJU0lPTkFMEAISCQoFU1RBTEUQAyJXCgZTb3VyY2USFgoSU09VUkNFX1VOU1BFQ0lGSUVEEAASCgoGTUVNT1JZEAESCQoFRVZFTlQQAhIICgRQRUVSEAMSCgoGT1JJR0lOEAQSCAoETkVBUhAFQgoKCF92ZXJzaW9uQj9aPWdpdGh1Yi5jb20vdGVuYW50cnkvdGVuYW50cnkvcHJvdG8vZ2VuL3RlbmFudHJ5L3YxO3RlbmFudHJ5djFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_timestamp]);
 
 /**
- * Freshness describes how current an answer is and where it comes from. The node
- * computes it for each read, after it has read the value, and never stores it.
- *
- * An answer that combines several entries has the worst freshness of its parts:
- * the worst state, the greatest age, and the earliest as_of. Its source is ORIGIN
- * if any part was read there.
+ * Freshness says how current an answer is. An answer that combines entries has their
+ * worst state and their greatest age. Its source is ORIGIN if any entry was read there.
  *
  * @generated from message tenantry.v1.Freshness
  */
@@ -36,61 +32,57 @@ export type Freshness = Message<"tenantry.v1.Freshness"> & {
   source: Freshness_Source;
 
   /**
-   * Time since the value was last verified. It counts from the start of the
-   * request that verified the value, or from the arrival of the event that set
-   * it. It is never negative. Each node measures its own share on its monotonic
-   * clock, so no two clocks are compared.
+   * Time since the start of the read that verified the value, or since the arrival of
+   * the event that set it.
+   *
+   * It is never negative. Each node measures its own share on its monotonic clock, so
+   * no two clocks are compared. The node computes it after it has read the value.
    *
    * @generated from field: google.protobuf.Duration age = 3;
    */
   age?: Duration | undefined;
 
   /**
-   * The time at which the age begins, on the wall clock of the node that
-   * answered. It is for people and logs. Programs compare ages.
+   * The start of the age on the node's wall clock, for people and logs. Programs
+   * compare ages.
    *
    * @generated from field: google.protobuf.Timestamp as_of = 4;
    */
   asOf?: Timestamp | undefined;
 
   /**
-   * Version of the item at the origin. Absent if the origin gave none, and in
-   * answers that combine several entries.
+   * The item's version at the origin. Absent if it has none, or if the answer combines
+   * entries.
    *
    * @generated from field: optional uint64 version = 5;
    */
   version?: bigint | undefined;
 
   /**
-   * Identifies this state of the entry, or of the combined entries. A later read
-   * of the same that passes it as `after` never returns an older value, from any
-   * node. The token is opaque, and has at most 256 bytes for a single entry. It
-   * has no effect after the entry's TTL.
+   * Pass it as `after` to a later read of the same entries. It is opaque, has at most
+   * 256 bytes for one entry, and has no effect after the entry's TTL.
    *
    * @generated from field: bytes token = 6;
    */
   token: Uint8Array;
 
   /**
-   * Name of the node that answered. Empty in the results of a batch, because the
-   * batch response has it.
+   * The node that answered.
    *
    * @generated from field: string node = 7;
    */
   node: string;
 
   /**
-   * Epoch of the ring of the node that answered. Nodes with the same epoch have
-   * the same ring. 0 if the node had no ring yet, and in the results of a batch,
-   * because the batch response has it.
+   * Epoch of that node's ring, or 0 without a ring.
    *
    * @generated from field: fixed64 epoch = 8;
    */
   epoch: bigint;
 
   /**
-   * The answer is current, as in GetRequest. If a request for such an answer gets
-   * false, the node is older: ask again with a max_age of 0 s.
+   * The answer is current, as in GetRequest. If you asked for that and get false, the
+   * node is older. Ask again with a max_age of 0 s.
    *
    * @generated from field: bool current = 9;
    */
@@ -105,8 +97,8 @@ export const FreshnessSchema: GenMessage<Freshness> = /*@__PURE__*/
   messageDesc(file_tenantry_v1_freshness, 0);
 
 /**
- * No node sends the zero value of an enum. A client that sees it is older than
- * the node, and must not treat the answer as fresh.
+ * A client that sees the zero value is older than the node, and must not treat the
+ * answer as fresh.
  *
  * @generated from enum tenantry.v1.Freshness.State
  */
@@ -117,16 +109,14 @@ export enum Freshness_State {
   STATE_UNSPECIFIED = 0,
 
   /**
-   * Known to be current, within the coherence bound of the cluster (4 s by
-   * default).
+   * At most `coherence.bound` behind.
    *
    * @generated from enum value: FRESH = 1;
    */
   FRESH = 1,
 
   /**
-   * Announced by an event without a version, and not yet confirmed by the
-   * origin.
+   * Announced by an event and not yet confirmed, or kept during `origin.max_outage`.
    *
    * @generated from enum value: PROVISIONAL = 2;
    */
@@ -156,14 +146,14 @@ export enum Freshness_Source {
   SOURCE_UNSPECIFIED = 0,
 
   /**
-   * From memory. An earlier read of the origin verified it.
+   * From memory, verified by an earlier origin read.
    *
    * @generated from enum value: MEMORY = 1;
    */
   MEMORY = 1,
 
   /**
-   * From memory. An event on the bus carried it.
+   * From memory, set by an event.
    *
    * @generated from enum value: EVENT = 2;
    */
@@ -177,15 +167,14 @@ export enum Freshness_Source {
   PEER = 3,
 
   /**
-   * Read or revalidated at the origin for this answer. A STALE answer may
-   * have waited for the origin in vain.
+   * The answer waited for the origin. If it is STALE, that read may have failed.
    *
    * @generated from enum value: ORIGIN = 4;
    */
   ORIGIN = 4,
 
   /**
-   * From a copy in the memory of a client library. No node sends it.
+   * From a copy in a library. No node sends it.
    *
    * @generated from enum value: NEAR = 5;
    */

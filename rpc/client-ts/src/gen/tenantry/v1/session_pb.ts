@@ -20,8 +20,8 @@ export const file_tenantry_v1_session: GenFile = /*@__PURE__*/
 export type SessionRequest = Message<"tenantry.v1.SessionRequest"> & {
   /**
    * Each gets one result, in any order, and counts as one request of its tenant. At
-   * most 4,096 reads of a tenant wait for the origin or another node, fewer if the node
-   * is full. Further ones fail with resource_exhausted.
+   * most 4,096 reads of a tenant may wait, fewer on a full node. Further ones fail with
+   * resource_exhausted.
    *
    * @generated from field: repeated tenantry.v1.SessionRead reads = 1;
    */
@@ -29,34 +29,36 @@ export type SessionRequest = Message<"tenantry.v1.SessionRequest"> & {
 
   /**
    * Tenants that need no more drops. The client first deletes their copies, and keeps
-   * no result of a read that it sent in an earlier request. The node handles releases
-   * before the reads of the same request. They are optional.
+   * no results of its earlier requests for them. The node handles releases before
+   * reads.
    *
    * @generated from field: repeated string release = 2;
    */
   release: string[];
 
   /**
-   * Asks for a pong, unless it is 0. Count up from 1. Send one every 250 ms to keep
-   * the lease, and at least one every 10 s to keep the session.
+   * Asks for a pong. Count up from 1. Send one every 250 ms to keep the lease, and at
+   * least every 10 s to keep the session.
    *
    * @generated from field: uint64 ping = 3;
    */
   ping: bigint;
 
   /**
-   * Version of the client's rules, the same in each request. In version 3, each star
-   * in `except` stands for any text. Older rules would misread a role or plan with a
-   * star before the end of an exception. So below 3, a read with `keep` gets such a
-   * document as PROVISIONAL at best, and no drop brings it.
+   * Version of the client's rules, the same in each request. In version 3, each star in
+   * `except` stands for any text.
+   *
+   * Older rules would misread a role or plan with a star before the end of an
+   * exception. So below 3, a read with `keep` gets such a document as PROVISIONAL at
+   * best, and no drop brings it.
    *
    * @generated from field: uint32 rules = 4;
    */
   rules: number;
 
   /**
-   * Asks for renewals, the same in each request. They keep a tenant active, so the
-   * client must release the tenants that it does not use, or does not know.
+   * Asks for renewals, the same in each request. They keep a tenant active, so release
+   * unused and unknown tenants.
    *
    * @generated from field: bool renewals = 5;
    */
@@ -87,31 +89,31 @@ export type SessionRead = Message<"tenantry.v1.SessionRead"> & {
   tenant: string;
 
   /**
-   * A read with max_age, min_version, after, or current must not be answered from a
-   * copy.
+   * Never answer from a copy if it has max_age, min_version, after, or current.
    *
    * @generated from field: tenantry.v1.BatchGetItem item = 3;
    */
   item?: BatchGetItem | undefined;
 
   /**
-   * The client wants to keep a copy, and to get the drops of the tenant.
+   * Asks for a copy, and for the drops of the tenant.
    *
    * @generated from field: bool keep = 4;
    */
   keep: boolean;
 
   /**
-   * Optional. The W3C trace context of the caller.
+   * Optional W3C trace context.
    *
    * @generated from field: string traceparent = 5;
    */
   traceparent: string;
 
   /**
-   * With `keep` and version 3 of the rules: the read is for a decision, and the client
-   * has room for all inputs of the tenant. Set it in each such read. The node chooses
-   * when to send SessionInputs, which count as part of this read.
+   * Allows the node to send SessionInputs. Set it in each read for a decision, if there
+   * is room for all inputs of the tenant. It needs `keep` and version 3 of the rules.
+   *
+   * The node chooses when to send them. They count as part of this read.
    *
    * @generated from field: bool all_inputs = 6;
    */
@@ -130,7 +132,7 @@ export const SessionReadSchema: GenMessage<SessionRead> = /*@__PURE__*/
  */
 export type SessionResponse = Message<"tenantry.v1.SessionResponse"> & {
   /**
-   * A response has at most 1 MiB, plus its last event.
+   * At most 1 MiB, plus the last event.
    *
    * @generated from field: repeated tenantry.v1.SessionEvent events = 1;
    */
@@ -149,7 +151,7 @@ export const SessionResponseSchema: GenMessage<SessionResponse> = /*@__PURE__*/
  */
 export type SessionEvent = Message<"tenantry.v1.SessionEvent"> & {
   /**
-   * If none of these is set, the client ignores the event.
+   * Each event has one of these. Ignore an event without a known one.
    *
    * @generated from oneof tenantry.v1.SessionEvent.what
    */
@@ -194,8 +196,8 @@ export const SessionEventSchema: GenMessage<SessionEvent> = /*@__PURE__*/
   messageDesc(file_tenantry_v1_session, 3);
 
 /**
- * SessionResult answers a read. A result with a freshness supersedes the client's
- * copy of the entry: it replaces the copy, or deletes it if keep_ms is 0.
+ * SessionResult answers a read. If it has a freshness, it replaces the client's copy,
+ * or deletes it if keep_ms is 0.
  *
  * @generated from message tenantry.v1.SessionResult
  */
@@ -206,41 +208,42 @@ export type SessionResult = Message<"tenantry.v1.SessionResult"> & {
   id: bigint;
 
   /**
-   * A read fails alone, with the errors of CacheService. The freshness has a node and
-   * an epoch only if the read took a hop. Otherwise they are those of the pong.
+   * The freshness has a node and an epoch only after a hop. Otherwise the pong has
+   * them.
    *
    * @generated from field: tenantry.v1.BatchGetResult result = 2;
    */
   result?: BatchGetResult | undefined;
 
   /**
-   * How long the client may keep the value, or the answer not_found, from the time at
-   * which it sent the read. The copy ages from that time too. With 0, the result is
-   * only for callers that began before the read was sent.
+   * How long the client may keep the value or the absence. This time and the age count
+   * from the sending of the read. With 0, only callers that began earlier may use the
+   * result.
    *
    * @generated from field: uint64 keep_ms = 3;
    */
   keepMs: bigint;
 
   /**
-   * The node's spelling of the tenant, if `tenants.case` changed that of the read.
-   * Drops and the ring use it. It holds as long as the session.
+   * The node's spelling, if `tenants.case` changed it. Drops and the ring use it for
+   * the whole session.
    *
    * @generated from field: string tenant = 4;
    */
   tenant: string;
 
   /**
-   * The node's spelling of the key, if `key_case` changed that of the read. Drops use
-   * it. With keep_ms, it holds until the whole tenant is dropped or released. Clients
-   * fold no names.
+   * The node's spelling, if `key_case` changed it. Drops use it.
+   *
+   * With keep_ms, it holds until the whole tenant is dropped or released. Clients fold
+   * no names.
    *
    * @generated from field: string key = 5;
    */
   key: string;
 
   /**
-   * Names the copy in renewals. Releases before 0.4.0 send 0.
+   * Names the copy in renewals. Nodes before 0.4.0 send 0.
    *
    * @generated from field: fixed64 digest = 6;
    */
@@ -255,9 +258,9 @@ export const SessionResultSchema: GenMessage<SessionResult> = /*@__PURE__*/
   messageDesc(file_tenantry_v1_session, 4);
 
 /**
- * SessionInputs has the inputs of a small tenant's decisions that are FRESH in the
- * memory of an owner. The client adds each input without a valid copy. Ages and
- * keep_ms count as in a replacement.
+ * SessionInputs has the inputs of a small tenant's decisions that an owner holds as
+ * FRESH. The client adds each input without a valid copy. Times count as in a
+ * replacement.
  *
  * @generated from message tenantry.v1.SessionInputs
  */
@@ -270,9 +273,10 @@ export type SessionInputs = Message<"tenantry.v1.SessionInputs"> & {
   tenant: string;
 
   /**
-   * The read that asked. Its result follows, unless the inputs took longer. The client
-   * takes them only if it may keep that result, or has kept another one since it last
-   * released the tenant.
+   * The read that asked. Take the inputs only if you may keep its result, or have kept
+   * another one since you last released the tenant.
+   *
+   * The result follows the inputs, unless they took longer.
    *
    * @generated from field: uint64 read_id = 2;
    */
@@ -294,7 +298,7 @@ export const SessionInputsSchema: GenMessage<SessionInputs> = /*@__PURE__*/
   messageDesc(file_tenantry_v1_session, 5);
 
 /**
- * SessionCopy is an entry whose item exists, or the roster of a kind.
+ * SessionCopy is an entry, or a roster that lists all keys of a kind.
  *
  * @generated from message tenantry.v1.SessionCopy
  */
@@ -305,9 +309,9 @@ export type SessionCopy = Message<"tenantry.v1.SessionCopy"> & {
   kind: string;
 
   /**
-   * Empty for a roster. Its value has keys, with a line feed before the first and
-   * after each. No other key of the kind has an item, in any spelling. A drop of such
-   * a key deletes the roster, and so does a result other than a FRESH absence.
+   * Empty for a roster. Its value has a line feed before the first key and after each.
+   * Other keys have no item, in any spelling. Delete the roster if such a key gets a
+   * drop, or a result other than a FRESH absence.
    *
    * @generated from field: string key = 2;
    */
@@ -319,8 +323,6 @@ export type SessionCopy = Message<"tenantry.v1.SessionCopy"> & {
   value: Uint8Array;
 
   /**
-   * As in Freshness.
-   *
    * @generated from field: optional uint64 version = 4;
    */
   version?: bigint | undefined;
@@ -354,10 +356,9 @@ export const SessionCopySchema: GenMessage<SessionCopy> = /*@__PURE__*/
   messageDesc(file_tenantry_v1_session, 6);
 
 /**
- * SessionRenewal names entries that an owner has verified again. A copy of the tenant
- * with one of the digests has the same kind, key, value, and version. It takes the new
- * age and keep_ms, which count as in a replacement, even if it has expired. The three
- * lists have the same length.
+ * SessionRenewal names entries that an owner has verified again. A copy with one of the
+ * digests takes the new age and keep_ms, even if it has expired. Times count as in a
+ * replacement. The three lists have the same length.
  *
  * @generated from message tenantry.v1.SessionRenewal
  */
@@ -368,7 +369,10 @@ export type SessionRenewal = Message<"tenantry.v1.SessionRenewal"> & {
   tenant: string;
 
   /**
-   * In ascending order, and never 0.
+   * Ascending, and never 0.
+   *
+   * Copies of a tenant with the same digest have the same kind, key, value, and
+   * version.
    *
    * @generated from field: repeated fixed64 digests = 2;
    */
@@ -393,10 +397,10 @@ export const SessionRenewalSchema: GenMessage<SessionRenewal> = /*@__PURE__*/
   messageDesc(file_tenantry_v1_session, 7);
 
 /**
- * SessionDrop deletes copies that came from this session. The node remembers tenants
- * rather than copies, so it also names entries that the client does not have. Open
- * reads are not affected: their keep_ms accounts for all earlier drops. The drop of a
- * `credit-balance` waits up to 50 ms for other events. No event overtakes it.
+ * SessionDrop deletes copies from this session. The node remembers only tenants, so it
+ * may name entries that the client does not have. Open reads are not affected, because
+ * their keep_ms accounts for earlier drops. The drop of a `credit-balance` waits up to
+ * 50 ms, but no event overtakes it.
  *
  * @generated from message tenantry.v1.SessionDrop
  */
@@ -407,8 +411,8 @@ export type SessionDrop = Message<"tenantry.v1.SessionDrop"> & {
   tenant: string;
 
   /**
-   * Empty means all entries of the tenant. Its drops may then pause until the next
-   * result with keep_ms.
+   * Empty means the whole tenant. Its drops may then pause until the next result with
+   * keep_ms.
    *
    * @generated from field: string kind = 2;
    */
@@ -420,9 +424,9 @@ export type SessionDrop = Message<"tenantry.v1.SessionDrop"> & {
   key: string;
 
   /**
-   * Optional. The new state of the entry, if it is fresh and has at most 1 KiB. The
-   * client takes it only in place of a copy that this drop deletes. Its keep_ms counts
-   * from the time at which the client sent the ping of the latest pong.
+   * The new entry, if it is fresh and has at most 1 KiB. Take it only in place of a
+   * copy that this drop deletes. Its keep_ms counts from the sending of the latest
+   * answered ping.
    *
    * @generated from field: tenantry.v1.SessionResult replacement = 4;
    */
@@ -448,67 +452,66 @@ export type SessionPong = Message<"tenantry.v1.SessionPong"> & {
   ping: bigint;
 
   /**
-   * The lease ends this long after the client sent the ping, on its monotonic clock.
-   * It may be 0, and is at most 1 s with the default bound.
+   * The lease ends this long after the client sent the ping, on its monotonic clock. It
+   * is 0 to 1 s with the default bound.
    *
    * @generated from field: uint32 lease_ms = 2;
    */
   leaseMs: number;
 
   /**
-   * Epoch of the node's ring, or 0 without one. If it is new, call GetRing, and omit
-   * known_epoch: the epoch ignores addresses.
+   * As in Freshness. If it is new, call GetRing without known_epoch, because the epoch
+   * ignores addresses.
    *
    * @generated from field: fixed64 epoch = 3;
    */
   epoch: bigint;
 
   /**
-   * Version of the rules of EntitlementService. Version 1 reads `status` and `roles`
-   * of `user-status`, `permissions` of `role`, `cost` of `credit-config`, and
-   * `availableCredits` of `credit-balance`. Version 2 adds quantities and `options`,
-   * and a cost of 0 needs no balance. A client may decide by itself if it knows the
-   * version, and each input is FRESH and either usable or not_found. Otherwise it
-   * calls EntitlementService. A node with version 3 says 2 here, because clients of
-   * both versions may decide; see `rules` in SessionRequest.
+   * Version of the node's rules. A client may decide by itself if it knows this
+   * version, and each input is FRESH and either usable or not_found. Otherwise it calls
+   * EntitlementService.
+   *
+   * Version 1 reads `status` and `roles` of `user-status`, `permissions` of `role`,
+   * `cost` of `credit-config`, and `availableCredits` of `credit-balance`. Version 2
+   * adds quantities and `options`, and a cost of 0 needs no balance. A node with
+   * version 3 says 2 here, because clients of both versions may decide. See `rules` in
+   * SessionRequest.
    *
    * @generated from field: uint32 rules = 4;
    */
   rules: number;
 
   /**
-   * Statuses of users who may run operations, in any letter case. Each pong has all.
+   * All of `kinds.active_statuses`. Letter case does not matter.
    *
    * @generated from field: repeated string active_statuses = 5;
    */
   activeStatuses: string[];
 
   /**
-   * The node is leaving, or not ready. It still answers, and the lease holds. Send
-   * new reads to another node if there is one.
+   * The node is leaving, or not ready. The lease holds, but prefer another node for new
+   * reads.
    *
    * @generated from field: bool draining = 6;
    */
   draining: boolean;
 
   /**
-   * Name of the node, as in the ring.
-   *
    * @generated from field: string node = 7;
    */
   node: string;
 
   /**
-   * Absent if all have their default. Otherwise, a client takes no decision from a
-   * node whose rules are older than version 2.
+   * Absent if all have their default. Otherwise, take no decision from a node with
+   * rules below version 2.
    *
    * @generated from field: tenantry.v1.DecisionOptions options = 8;
    */
   options?: DecisionOptions | undefined;
 
   /**
-   * `decisions.confirm_no`. The client sends each no of its own to
-   * EntitlementService, except in AuthorizeMany.
+   * The client sends each no of its own to EntitlementService, except in AuthorizeMany.
    *
    * @generated from field: bool confirm_no = 9;
    */
@@ -541,7 +544,7 @@ export type DecisionOptions = Message<"tenantry.v1.DecisionOptions"> & {
   freeUnpriced: boolean;
 
   /**
-   * `permissions` of the tenant's `plan` must cover the operation too.
+   * The tenant's `plan` must cover the operation too.
    *
    * @generated from field: bool plan = 3;
    */
@@ -604,35 +607,33 @@ export const DecisionOptions_PayerSchema: GenEnum<DecisionOptions_Payer> = /*@__
   enumDesc(file_tenantry_v1_session, 10, 0);
 
 /**
- * SessionService is for client libraries. One stream to a node carries reads of any
- * tenants, and lets the client keep copies of entries within the coherence bound.
- * Every node answers, and an owner needs no hop. ClusterService.GetRing names the
- * owners to each token that may read.
+ * SessionService is for authors of client libraries. One stream carries reads of any
+ * tenants, and lets the client keep copies within the coherence bound. Every node
+ * answers. To avoid a hop, ask GetRing for the owners.
  *
  * @generated from service tenantry.v1.SessionService
  */
 export const SessionService: GenService<{
   /**
-   * Session needs HTTP/2 and the scope to read. The client begins with a ping, and
-   * applies all events in order. A copy counts as fresh while all of this holds:
+   * Session needs HTTP/2. The client begins with a ping, and applies all events in
+   * order. A copy is fresh while all of this holds:
    *   - Its `keep_ms` has not passed, and no drop has named it.
    *   - The lease of its session runs. A late pong only pauses the copies.
    *   - Its session is open. Copies never pass to another session or token.
    *
-   * The stream ends without an error if the client closes its side, the node stops,
-   * or the token's permissions, the kinds, or the settings of decisions change. Open
-   * reads then get no result: send them again in another session. Nodes may differ
-   * in their kinds, so take all inputs of a decision from one session. The errors of
-   * the stream are:
-   *   - `unauthenticated`, `permission_denied`: also within 10 s after the token has
-   *     expired or was revoked.
-   *   - `resource_exhausted`: a request has more than 1 MiB, 1,000 reads, or 1,000
-   *     releases.
-   *   - `deadline_exceeded`: no request came for 30 s. The node also breaks the stream
-   *     of a client that reads no events for that long.
-   *   - `unimplemented`, or the HTTP status 404 or 505: the node is older, or the path
-   *     to it has no HTTP/2. Use CacheService, and keep no copies. Do the same if the
-   *     first pong does not come, as behind a proxy that buffers requests.
+   * Nodes may differ in their kinds, so take all inputs of a decision from one session.
+   *
+   * The stream ends without an error if the node stops, or if the token's permissions,
+   * the kinds, or the settings of decisions change. Send open reads again in another
+   * session. The errors are:
+   *   - `unauthenticated`, `permission_denied`: also within 10 s after the token
+   *     expires or is revoked.
+   *   - `resource_exhausted`: a request exceeds 1 MiB, 1,000 reads, or 1,000 releases.
+   *   - `deadline_exceeded`: no request came for 30 s. Reading no events for that long
+   *     also breaks the stream.
+   *   - `unimplemented`, or HTTP 404 or 505: the node is older, or the path has no
+   *     HTTP/2. Use CacheService without copies. Do the same if the first pong does not
+   *     come, as behind a buffering proxy.
    *
    * @generated from rpc tenantry.v1.SessionService.Session
    */
