@@ -272,6 +272,22 @@ func (a *connLimiter) closeMostArriving(total int64) {
 	}
 }
 
+// closeUnused closes the connections on which no request has arrived yet. Pools of clients open
+// such spare ones. A stopping [http.Server] would answer nothing on them, but wait 5 s for them.
+func (a *connLimiter) closeUnused() {
+	var unused []*conn
+	a.mu.Lock()
+	for c := range a.open {
+		if c.unused.Load() {
+			unused = append(unused, c)
+		}
+	}
+	a.mu.Unlock()
+	for _, c := range unused {
+		_ = c.Close()
+	}
+}
+
 type connKey struct{}
 
 // withConn is the server's ConnContext hook.
@@ -302,6 +318,7 @@ type conn struct {
 	header       atomic.Int64 // bytes that have arrived since then, without a call or a body
 	ended        atomic.Int64 // calls
 	resets       atomic.Int64 // calls that the client has canceled, of the last resetWindow
+	unused       atomic.Bool  // net/http waits for its first request
 
 	deadlineSetAt time.Time // only writes use it, and they do not overlap
 	// peeked holds bytes that nobody has read yet, and buffer has room for them. Only reads use both.

@@ -67,6 +67,7 @@ func New(l net.Listener, h http.Handler, logger *slog.Logger) *Server {
 			return context.WithValue(context.Background(), stopKey{}, serving)
 		},
 	}
+	s.http.RegisterOnShutdown(s.listener.closeUnused)
 	return s
 }
 

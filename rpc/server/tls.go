@@ -19,9 +19,14 @@ func (s *Server) AcceptTLS(config *tls.Config) { s.tls = config }
 func (s *Server) FailedHandshakes() uint64 { return s.failed.Load() }
 
 func (s *Server) onStateChange(c net.Conn, state http.ConnState) {
-	if t, ok := c.(*tls.Conn); ok && state == http.StateClosed &&
-		!t.ConnectionState().HandshakeComplete {
-		s.failed.Add(1)
+	if t, ok := c.(*tls.Conn); ok {
+		if state == http.StateClosed && !t.ConnectionState().HandshakeComplete {
+			s.failed.Add(1)
+		}
+		c = t.NetConn()
+	}
+	if admitted, ok := c.(*conn); ok {
+		admitted.unused.Store(state == http.StateNew)
 	}
 }
 

@@ -158,6 +158,64 @@ func TestStopClosesSilentConnections(t *testing.T) {
 	})
 }
 
+// A stopping server finishes its active calls, and waits for no connection without a request.
+func TestStopClosesUnusedConnections(t *testing.T) {
+	const callTime = time.Second
+	slow := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(callTime) })
+	for name, test := range map[string]struct {
+		hasTLS bool
+		url    string
+		use    func(*http.Protocols, bool)
+	}{
+		"h1":                  {false, "http://x", (*http.Protocols).SetHTTP1},
+		"h2c":                 {false, "http://x", (*http.Protocols).SetUnencryptedHTTP2},
+		"h1 at a port of TLS": {true, "http://x", (*http.Protocols).SetHTTP1},
+		"h1 over TLS":         {true, "https://x", (*http.Protocols).SetHTTP1},
+		"h2 over TLS":         {true, "https://x", (*http.Protocols).SetHTTP2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				settings, client := encrypted(t)
+				if !test.hasTLS {
+					settings = nil
+				}
+				p, stop := startInMemory(t, slow, settings)
+				silent := p.dial()
+				defer silent.Close()
+				if test.hasTLS {
+					spare := tls.Client(p.dial(), client)
+					defer spare.Close()
+					go func() { _, _ = io.Copy(io.Discard, spare) }() // makes the handshake
+				}
+				tr := &http.Transport{Protocols: new(http.Protocols), TLSClientConfig: client.Clone()}
+				tr.DialContext = func(context.Context, string, string) (net.Conn, error) {
+					return p.dial(), nil
+				}
+				test.use(tr.Protocols, true)
+				defer tr.CloseIdleConnections()
+				called := make(chan error, 1)
+				go func() {
+					res, err := (&http.Client{Transport: tr}).Get(test.url)
+					if err == nil {
+						err = res.Body.Close()
+					}
+					called <- err
+				}()
+				synctest.Wait()
+
+				start := time.Now()
+				stop()
+				if took := time.Since(start); took < callTime || took > 3*callTime {
+					t.Errorf("the stop took %v", took)
+				}
+				if err := <-called; err != nil {
+					t.Errorf("the active call failed: %v", err)
+				}
+			})
+		})
+	}
+}
+
 func TestSilentConnectionsCountWithinTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPipes()
