@@ -248,7 +248,11 @@ func rolling(c command, steps func(*engine.Run) []engine.Step) command {
 			if r.BuiltIn { // staysWarm must not count the second reads of the first lists
 				start += r.MaxLag + time.Second
 			}
-			return append([]engine.Step{engine.Wait("start", start)}, steps(r)...)
+			var rest time.Duration
+			if r.Slower > 0 { // those reads would also slow down the start, which is the yardstick
+				rest = r.MaxLag + r.Bound
+			}
+			return append([]engine.Step{engine.Wait("", rest), engine.Wait("start", start)}, steps(r)...)
 		},
 		Derive: compareWithStart,
 		Columns: stepColumns + ", times p99, tenants taken, handed over, handed over/s, " +
@@ -308,14 +312,16 @@ func moveCommand() command {
 	return rolling(command{
 		name:  "move",
 		short: "Add, drain, and restart nodes of a cluster under load",
-		long: `Runs five nodes with 2,000 active tenants of about 100 entries while clients read through
-all of them and values change. One node joins, one is drained, and all are restarted one by one.
-Exit status 1 if an answer was wrong, if a read had no answer, if the 99th percentile of a step is
-more than three times that of the start, if a tenant had no subscriber at a time, or if a channel
-has too many or too few subscribers in the end.`,
-		example: "  chaos move\n  chaos move --nodes 3 --tenants 200 --quiet 5s -o json",
-		nodes:   []int{5}, tenants: []int{2000},
-		settings: func(s *engine.Settings) { s.Quiet, s.Slower = 10*time.Second, 3 },
+		long: `Runs nodes while clients read through all of them and values change. One node joins, one is
+drained, and all are restarted one by one. Exit status 1 if an answer was wrong, if a read had no
+answer, if the 99th percentile of a step is more than three times that of the start, if a tenant
+had no subscriber at a time, or if a channel has too many or too few subscribers in the end.
+
+The default size is for two cores. Nodes import as fast as they can, so a larger move slows down
+all processes that share their cores.`,
+		example: "  chaos move\n  chaos move --nodes 5 --tenants 2000 --items 17 -o json",
+		nodes:   []int{3}, tenants: []int{100},
+		settings: func(s *engine.Settings) { s.Quiet, s.Slower, s.Items = 10*time.Second, 3, 3 },
 	}, func(r *engine.Run) []engine.Step {
 		return []engine.Step{engine.Add(), engine.Drain(2), engine.Restart("restart all", r.Binary)}
 	})
