@@ -536,7 +536,7 @@ func neighborCommand() command {
 client, misuses the node in one way after the other. Before each flood, the same flood goes to a
 bare server, so that the processor is as busy. Exit status 1 if a read had a wrong answer or none,
 if their 99th percentile is more than 1.5 times as long as before, or if more than 2 % fewer reads
-are from memory.
+are from memory. The rates leave idle time on two cores.
 
 Floods: ` + strings.Join(flood.Names(), ", ") + `.`,
 		example: "  chaos neighbor\n  chaos neighbor --hold 1s --slower 0 -o json",
@@ -544,8 +544,8 @@ Floods: ` + strings.Join(flood.Names(), ", ") + `.`,
 		nodes:   []int{1}, tenants: []int{20},
 		faults: flood.Names(), together: true,
 		settings: func(s *engine.Settings) {
-			s.Hold, s.Slower, s.Items, s.Hot = 5*time.Second, 1.5, 17, 5
-			s.Writes, s.Reads, s.Readers = 20, 400, 24
+			s.Hold, s.Slower, s.Items, s.Hot = 10*time.Second, 1.5, 17, 5
+			s.Writes, s.Reads, s.Readers = 10, 200, 24
 			s.Direct, s.Options, s.Files = true, flood.Limits, flood.Files
 		},
 		Scenario: engine.Scenario{

@@ -17,7 +17,7 @@ import (
 )
 
 // Limits is the configuration of a node that the floods exceed, as an operator would set it.
-const Limits = "limits: {memory: 512MiB, tenant_bytes: 4MiB, tenant_requests_per_second: 500}\n"
+const Limits = "limits: {memory: 512MiB, tenant_bytes: 4MiB, tenant_requests_per_second: 250}\n"
 
 // Files is the number of files that such a node may open.
 const Files = 1024
@@ -54,21 +54,21 @@ func tenants() []Flood {
 	tenant := origin.Greedy(0)
 	all := []Flood{
 		{"requests", func(ctx context.Context, t Target) {
-			t.send(ctx, 50, 10_000, same(get(tenant, "100-0")))
+			t.send(ctx, 25, 5000, same(get(tenant, "100-0")))
 		}},
 		{"scan", func(ctx context.Context, t Target) {
-			t.send(ctx, 10, 500, numbered(func(n int64) string {
+			t.send(ctx, 10, 250, numbered(func(n int64) string {
 				return get(tenant, fmt.Sprintf("20000-%d", n))
 			}))
 		}},
-		{"events", func(ctx context.Context, t Target) { t.publish(ctx, tenant, 5000) }},
+		{"events", func(ctx context.Context, t Target) { t.publish(ctx, tenant, 2500) }},
 		{"origin-hangs", func(ctx context.Context, t Target) {
-			t.send(ctx, 100, 50, numbered(func(n int64) string {
+			t.send(ctx, 100, 25, numbered(func(n int64) string {
 				return get(tenant, fmt.Sprintf("hang-%d", n))
 			}))
 		}},
 		{"unknown-keys", func(ctx context.Context, t Target) {
-			t.send(ctx, 5, 25, numbered(func(n int64) string { return batch(tenant, n) }))
+			t.send(ctx, 5, 12.5, numbered(func(n int64) string { return batch(tenant, n) }))
 		}},
 		{"unread-responses", func(ctx context.Context, t Target) {
 			t.hold(ctx, 100, func(int) string {
@@ -106,7 +106,7 @@ func clients() []Flood {
 			t.hold(ctx, 3000, func(int) string { return "" })
 		}},
 		{"resets", func(ctx context.Context, t Target) {
-			t.send(ctx, 10, 200, func() func() []byte {
+			t.send(ctx, 10, 100, func() func() []byte {
 				var s streams
 				return func() []byte { return s.open(50, true) }
 			})
