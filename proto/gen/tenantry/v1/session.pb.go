@@ -82,7 +82,7 @@ type SessionRequest struct {
 	Reads []*SessionRead `protobuf:"bytes,1,rep,name=reads,proto3" json:"reads,omitempty"`
 	// Tenants that need no more drops. The client first deletes their copies, and keeps
 	// no results of its earlier requests for them. The node handles releases before
-	// reads.
+	// reads. Releases are optional.
 	Release []string `protobuf:"bytes,2,rep,name=release,proto3" json:"release,omitempty"`
 	// Asks for a pong. Count up from 1. Send one every 250 ms to keep the lease, and at
 	// least every 10 s to keep the session.
@@ -602,7 +602,7 @@ func (x *SessionInputs) GetCopies() []*SessionCopy {
 	return nil
 }
 
-// SessionCopy is an entry, or a roster that lists all keys of a kind.
+// SessionCopy is an entry whose item exists, or a roster that lists all keys of a kind.
 type SessionCopy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
@@ -792,9 +792,9 @@ type SessionDrop struct {
 	// keep_ms.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key  string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// The new entry, if it is fresh and has at most 1 KiB. Take it only in place of a
-	// copy that this drop deletes. Its keep_ms counts from the sending of the latest
-	// answered ping.
+	// Optional. The new entry, if it is fresh and has at most 1 KiB. Take it only in
+	// place of a copy that this drop deletes. Its keep_ms counts from the sending of the
+	// latest answered ping.
 	Replacement   *SessionResult `protobuf:"bytes,4,opt,name=replacement,proto3" json:"replacement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -992,7 +992,7 @@ type DecisionOptions struct {
 	Payer DecisionOptions_Payer  `protobuf:"varint,1,opt,name=payer,proto3,enum=tenantry.v1.DecisionOptions_Payer" json:"payer,omitempty"`
 	// An operation without a `credit-config` costs 0.
 	FreeUnpriced bool `protobuf:"varint,2,opt,name=free_unpriced,json=freeUnpriced,proto3" json:"free_unpriced,omitempty"`
-	// The tenant's `plan` must cover the operation too.
+	// `permissions` of the tenant's `plan` must cover the operation too.
 	Plan bool `protobuf:"varint,3,opt,name=plan,proto3" json:"plan,omitempty"`
 	// A `role` does not permit what its `except` covers.
 	Exceptions bool `protobuf:"varint,4,opt,name=exceptions,proto3" json:"exceptions,omitempty"`

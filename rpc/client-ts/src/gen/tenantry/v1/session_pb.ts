@@ -30,7 +30,7 @@ export type SessionRequest = Message<"tenantry.v1.SessionRequest"> & {
   /**
    * Tenants that need no more drops. The client first deletes their copies, and keeps
    * no results of its earlier requests for them. The node handles releases before
-   * reads.
+   * reads. Releases are optional.
    *
    * @generated from field: repeated string release = 2;
    */
@@ -298,7 +298,7 @@ export const SessionInputsSchema: GenMessage<SessionInputs> = /*@__PURE__*/
   messageDesc(file_tenantry_v1_session, 5);
 
 /**
- * SessionCopy is an entry, or a roster that lists all keys of a kind.
+ * SessionCopy is an entry whose item exists, or a roster that lists all keys of a kind.
  *
  * @generated from message tenantry.v1.SessionCopy
  */
@@ -424,9 +424,9 @@ export type SessionDrop = Message<"tenantry.v1.SessionDrop"> & {
   key: string;
 
   /**
-   * The new entry, if it is fresh and has at most 1 KiB. Take it only in place of a
-   * copy that this drop deletes. Its keep_ms counts from the sending of the latest
-   * answered ping.
+   * Optional. The new entry, if it is fresh and has at most 1 KiB. Take it only in
+   * place of a copy that this drop deletes. Its keep_ms counts from the sending of the
+   * latest answered ping.
    *
    * @generated from field: tenantry.v1.SessionResult replacement = 4;
    */
@@ -544,7 +544,7 @@ export type DecisionOptions = Message<"tenantry.v1.DecisionOptions"> & {
   freeUnpriced: boolean;
 
   /**
-   * The tenant's `plan` must cover the operation too.
+   * `permissions` of the tenant's `plan` must cover the operation too.
    *
    * @generated from field: bool plan = 3;
    */
