@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 )
 
 // migratedApplication has the migration, and no node yet.
@@ -128,16 +130,25 @@ type answerProxy struct {
 
 // serveThroughProxy starts a node, and waits until it follows.
 func (a *application) serveThroughProxy(keys string) *answerProxy {
+	p, url := startAnswerProxy(a.t, a.server, "app")
+	a.serve("app", url, keys)
+	a.act("follows")
+	return p
+}
+
+// startAnswerProxy returns a proxy, and the URL through it for a node.
+func startAnswerProxy(tb testing.TB, s *postgrestest.Server, database string) (*answerProxy,
+	string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		a.t.Fatal(err)
+		tb.Fatal(err)
 	}
 	var running sync.WaitGroup
-	a.t.Cleanup(func() {
+	tb.Cleanup(func() {
 		listener.Close()
 		running.Wait()
 	})
-	p, server := new(answerProxy), fmt.Sprint("127.0.0.1:", a.server.Port)
+	p, server := new(answerProxy), fmt.Sprint("127.0.0.1:", s.Port)
 	running.Go(func() {
 		for {
 			node, err := listener.Accept()
@@ -147,10 +158,17 @@ func (a *application) serveThroughProxy(keys string) *answerProxy {
 			running.Go(func() { p.forward(node, server) })
 		}
 	})
-	url := strings.Replace(a.server.URL("tenantry", "app"), server, listener.Addr().String(), 1)
-	a.serve("app", url, keys)
-	a.act("follows")
-	return p
+	return p, strings.Replace(s.URL("tenantry", database), server, listener.Addr().String(), 1)
+}
+
+// total returns the bytes of all recorded answers.
+func (p *answerProxy) total() (sum int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, size := range p.sizes {
+		sum += size
+	}
+	return sum
 }
 
 func (p *answerProxy) forward(node net.Conn, address string) {

@@ -213,6 +213,45 @@ func (d *appDatabase) backendMicros(members int, sql string) float64 {
 	return (backend.cpu() - before).Seconds() * 1e6
 }
 
+// BenchmarkIdleDatabase measures what a polling node costs a database in which nothing changes. The
+// bytes leave out the headers of TCP and TLS.
+func BenchmarkIdleDatabase(b *testing.B) {
+	const period, month = 10 * time.Second, 30 * 24 * time.Hour
+	for _, poll := range []string{"20ms", "1s"} {
+		b.Run(poll, func(b *testing.B) {
+			d := newCRMDatabase(b, 10, 10)
+			proxy, url := startAnswerProxy(b, d.server, "postgres")
+			b.Setenv("TENANTRY_ORIGIN_POSTGRES_URL", url)
+			b.Setenv("TENANTRY_ORIGIN_POSTGRES_POLL", poll)
+			d.startNodes(1)
+			var cores, gigabytes []float64
+			for b.Loop() {
+				backends := d.nodeBackends()
+				used, received := backends.cpu(), proxy.total()
+				<-time.After(period)
+				cores = append(cores, (backends.cpu()-used).Seconds()/period.Seconds())
+				gigabytes = append(gigabytes, float64(proxy.total()-received)*float64(month/period)/1e9)
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(100*median(cores), "core-%")
+			b.ReportMetric(median(gigabytes), "GB/month")
+		})
+	}
+}
+
+// nodeBackends returns the processes of the server that work for nodes.
+func (d *appDatabase) nodeBackends() (all cluster) {
+	const query = "select array_agg(pid) from pg_stat_activity where usename = 'tenantry'"
+	var pids []int
+	if err := d.QueryRow(d.b.Context(), query).Scan(&pids); err != nil || len(pids) == 0 {
+		d.b.Fatalf("no node is connected: %v", err)
+	}
+	for _, pid := range pids {
+		all = append(all, &process{tb: d.b, Process: &os.Process{Pid: pid}})
+	}
+	return all
+}
+
 // BenchmarkMillionRows changes a million balances of 10,000 tenants in one statement, or a tenth
 // with -short. It measures the peak of resident memory in the node that relays them, and the time
 // from the COMMIT until the outbox is empty and the node's 100 tenants show their new balances.
