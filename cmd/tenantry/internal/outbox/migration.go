@@ -43,8 +43,8 @@ const (
 -- Run this as the owner of the tables. It is one statement, which works as a whole or changes
 -- nothing. It can run twice, and replaces format 1. It locks the tables last, for a moment.
 `
-	downHead = `-- Tenantry: removes the outbox tenantry_outbox in any format, its triggers, and its rights.
--- It can run twice.
+	downHead = `-- Tenantry: removes the outbox tenantry_outbox in any format, its triggers, and
+-- its rights. It can run twice.
 `
 )
 
