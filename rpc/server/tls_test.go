@@ -158,6 +158,12 @@ func TestStopClosesSilentConnections(t *testing.T) {
 	})
 }
 
+// abrupt is a connection that gives up the last message of TLS at once. A pipe has no buffer, so
+// two ends that close together would wait 5 s for each other.
+type abrupt struct{ net.Conn }
+
+func (c abrupt) SetWriteDeadline(time.Time) error { return c.Conn.SetWriteDeadline(time.Now()) }
+
 // A stopping server finishes its active calls, and waits for no connection without a request.
 func TestStopClosesUnusedConnections(t *testing.T) {
 	const callTime = time.Second
@@ -189,7 +195,7 @@ func TestStopClosesUnusedConnections(t *testing.T) {
 				}
 				tr := &http.Transport{Protocols: new(http.Protocols), TLSClientConfig: client.Clone()}
 				tr.DialContext = func(context.Context, string, string) (net.Conn, error) {
-					return p.dial(), nil
+					return abrupt{p.dial()}, nil
 				}
 				test.use(tr.Protocols, true)
 				defer tr.CloseIdleConnections()
