@@ -97,13 +97,13 @@ const tryLookRights = `delete from tenantry_outbox.looks where false;
 
 // tryNaming runs the expressions of a source, and the search for its times, without any row.
 func (d database) tryNaming(ctx context.Context, s source, format int, isOpen bool) error {
-	arguments := s.Naming()
+	arguments := s.naming()
 	if format == format1 {
-		arguments = s.naming(s.Tenant, s.Key)
+		arguments = s.namingWith(s.Tenant, s.Key)
 	}
 	block := fmt.Sprintf("begin execute %s.naming(%s, 'null'); ", d.schema, arguments)
 	if len(s.Times) > 0 {
-		block += fmt.Sprintf("execute %s.passing(%s); ", d.schema, s.Passing())
+		block += fmt.Sprintf("execute %s.passing(%s); ", d.schema, s.passing())
 	}
 	block += "end"
 	sql := fmt.Sprintf("set local row_security = %t; do %s", isOpen, sqltext.Body(block))

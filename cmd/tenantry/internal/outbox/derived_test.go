@@ -205,7 +205,7 @@ func TestDerivedTables(t *testing.T) {
 			s := source{rule: rule{Relation: e.Name, Tenant: e.Tenant, Key: e.Key}}
 			s.Columns = []string{"a", "b", "c"}
 			namings = append(namings, "("+app.exec(fmt.Sprintf("select tenantry_outbox.naming(%s, "+
-				"$$(select jsonb_agg(row) from notes where source = '%s')$$)", s.Naming(), e.Name))+")")
+				"$$(select jsonb_agg(row) from notes where source = '%s')$$)", s.naming(), e.Name))+")")
 		}
 		const ofItems = `prepare %s as select coalesce(json_object_agg(name, value), '{}') from (
 			select concat(tenant, '/', key) as name, array_agg(%s order by %[2]s)::text as value

@@ -83,7 +83,7 @@ func sourceRows(sources []source) string {
 		"'tenant', 'key', false,\n  array['times'] where false")
 	for _, s := range sources {
 		fmt.Fprintf(&b, "\nunion all select '%s', %s, %s,\n  %s, %s, %t, %s",
-			s.ID, sqltext.Literal(s.Kind), s.Naming(),
+			s.ID, sqltext.Literal(s.Kind), s.naming(),
 			sqltext.Literal(s.Tenant), sqltext.Literal(s.Key), s.Unowned, sqltext.Array(s.Times))
 	}
 	return b.String()
@@ -92,7 +92,7 @@ func sourceRows(sources []source) string {
 // triggerFunctions returns the statements that create one function for each table.
 func (o Options) triggerFunctions(sources []source) string {
 	const create = `
-create or replace function %s.%s() returns trigger language plpgsql
+create or replace function tenantry_outbox.%s() returns trigger language plpgsql
 security definer set search_path = pg_catalog, pg_temp set datestyle = iso
 as %s;
 `
@@ -104,9 +104,9 @@ as %s;
 		}
 		created[s.ID] = true
 		body := fillFile(o.Schema, "note.sql", values{
-			"id": s.ID, "old values": s.Values("old"), "new values": s.Values("new"),
+			"id": s.ID, "old values": s.texts("old"), "new values": s.texts("new"),
 		})
-		fmt.Fprintf(&b, create, o.Schema, s.ID, sqltext.Body(body))
+		fmt.Fprintf(&b, inSchema(o.Schema, create), s.ID, sqltext.Body(body))
 	}
 	return b.String()
 }
@@ -136,9 +136,9 @@ func (o Options) checks(set *kinds.Set, sources []source) string {
 	for _, s := range sources {
 		add("subject := %s;", s.subject())
 		add(allow+"\n  tenantry_outbox.naming(%s, 'null'), %t);",
-			role, s.Naming(), selectsAll(s.Tenant+" "+s.Key))
+			role, s.naming(), selectsAll(s.Tenant+" "+s.Key))
 		if len(s.Times) > 0 {
-			add(allow+"\n  tenantry_outbox.passing(%s), false);", role, s.Passing())
+			add(allow+"\n  tenantry_outbox.passing(%s), false);", role, s.passing())
 		}
 	}
 	return strings.Join(lines, "\n")
@@ -149,9 +149,9 @@ func (o Options) grantsForTimes(set *kinds.Set) string {
 	if len(timedKinds(set)) == 0 {
 		return ""
 	}
-	const grants = `grant insert (source, new_row) on %[1]s.outbox to %[2]s;
-grant select, insert, delete on %[1]s.looks to %[2]s;`
-	return fmt.Sprintf(grants, o.Schema, sqltext.Quote(o.Role))
+	const grants = `grant insert (source, new_row) on tenantry_outbox.outbox to %[1]s;
+grant select, insert, delete on tenantry_outbox.looks to %[1]s;`
+	return fmt.Sprintf(inSchema(o.Schema, grants), sqltext.Quote(o.Role))
 }
 
 // selectsAll reports whether SQL selects all columns of a table. Rights for single columns would

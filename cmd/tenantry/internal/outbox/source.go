@@ -49,26 +49,28 @@ func (s source) subject() string {
 	return sqltext.Literal(fmt.Sprintf("%s: kind %s, table %s: ", place, s.Kind, s.Relation))
 }
 
-// Naming returns the first arguments of the function naming in sql/relay.sql.
-func (s source) Naming() string { return s.naming(sqltext.Rows(s.Tenant), sqltext.Rows(s.Key)) }
+// naming returns the first arguments of the function naming in sql/relay.sql.
+func (s source) naming() string {
+	return s.namingWith(sqltext.Rows(s.Tenant), sqltext.Rows(s.Key))
+}
 
-func (s source) naming(tenant, key string) string {
+func (s source) namingWith(tenant, key string) string {
 	return strings.Join([]string{
 		sqltext.Literal(s.Relation), sqltext.Array(s.Columns), sqltext.Literal(tenant),
 		sqltext.Literal(key),
 	}, ", ")
 }
 
-// Passing returns the arguments of the function passing in sql/times.sql, for an empty span.
-func (s source) Passing() string {
+// passing returns the arguments of the function passing in sql/times.sql, for an empty span.
+func (s source) passing() string {
 	return strings.Join([]string{
 		sqltext.Literal(s.Relation), sqltext.Array(s.Columns), sqltext.Array(s.Times), "'null', 'null'",
 	}, ", ")
 }
 
-// Values returns the SQL for the columns of a row as texts. Unlike a cast, format runs no function
+// texts returns the SQL for the columns of a row as texts. Unlike a cast, format runs no function
 // of the table's owner with the rights of the trigger.
-func (s source) Values(row string) string {
+func (s source) texts(row string) string {
 	values := make([]string, len(s.Columns))
 	for i, column := range s.Columns {
 		value := row + "." + sqltext.Quote(column)
