@@ -10,6 +10,7 @@ import (
 	"math"
 	"math/bits"
 	"net"
+	"net/http"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -292,10 +293,25 @@ type connKey struct{}
 
 // withConn is the server's ConnContext hook.
 func withConn(ctx context.Context, c net.Conn) context.Context {
-	if t, ok := c.(*tls.Conn); ok {
-		c = t.NetConn()
+	return context.WithValue(ctx, connKey{}, belowTLS(c))
+}
+
+// onStateChange is the server's ConnState hook.
+func (s *Server) onStateChange(c net.Conn, state http.ConnState) {
+	if admitted, ok := belowTLS(c).(*conn); ok {
+		admitted.unused.Store(state == http.StateNew)
 	}
-	return context.WithValue(ctx, connKey{}, c)
+	if state == http.StateClosed {
+		s.countFailedHandshake(c)
+	}
+}
+
+// belowTLS returns the connection that carries c if c is encrypted, and c otherwise.
+func belowTLS(c net.Conn) net.Conn {
+	if t, ok := c.(*tls.Conn); ok {
+		return t.NetConn()
+	}
+	return c
 }
 
 // Host returns the host that sent a request to a [Server], or the IPv6 network.

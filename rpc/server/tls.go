@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
-	"net/http"
 	"sync"
 	"time"
 )
@@ -18,15 +17,10 @@ func (s *Server) AcceptTLS(config *tls.Config) { s.tls = config }
 // such as those without a valid client certificate.
 func (s *Server) FailedHandshakes() uint64 { return s.failed.Load() }
 
-func (s *Server) onStateChange(c net.Conn, state http.ConnState) {
-	if t, ok := c.(*tls.Conn); ok {
-		if state == http.StateClosed && !t.ConnectionState().HandshakeComplete {
-			s.failed.Add(1)
-		}
-		c = t.NetConn()
-	}
-	if admitted, ok := c.(*conn); ok {
-		admitted.unused.Store(state == http.StateNew)
+// countFailedHandshake counts a TLS connection that has ended without a handshake.
+func (s *Server) countFailedHandshake(c net.Conn) {
+	if t, ok := c.(*tls.Conn); ok && !t.ConnectionState().HandshakeComplete {
+		s.failed.Add(1)
 	}
 }
 
