@@ -244,15 +244,14 @@ func rolling(c command, steps func(*engine.Run) []engine.Step) command {
 	c.Scenario = engine.Scenario{
 		Warm: true, Fill: true,
 		Steps: func(r *engine.Run) []engine.Step {
-			start := r.Quiet
-			if r.BuiltIn { // staysWarm must not count the second reads of the first lists
-				start += r.MaxLag + time.Second
-			}
+			// The start is the yardstick of staysWarm and notSlower. The second reads of the first
+			// lists must be over before it.
 			var rest time.Duration
-			if r.Slower > 0 { // those reads would also slow down the start, which is the yardstick
+			if r.BuiltIn || r.Slower > 0 {
 				rest = r.MaxLag + r.Bound
 			}
-			return append([]engine.Step{engine.Wait("", rest), engine.Wait("start", start)}, steps(r)...)
+			first := []engine.Step{engine.Wait("", rest), engine.Wait("start", r.Quiet)}
+			return append(first, steps(r)...)
 		},
 		Derive: compareWithStart,
 		Columns: stepColumns + ", times p99, tenants taken, handed over, handed over/s, " +
