@@ -348,7 +348,7 @@ tls:
   key: ""
   # authorities that sign client certificates
   client_ca: ""
-  # client certificates on the rpc and resp ports: none, request (optional), or require; default with client_ca: require if auth.mode is none, else request
+  # client certificates on the rpc and resp ports: none, request (optional), or require. With client_ca, the default is request. If auth.mode is also none, it is require
   client_auth: ""
 
 # logs, traces, and the audit

@@ -237,7 +237,7 @@ type TLS struct {
 	Cert       File   `yaml:"cert" doc:"the node's certificate"`
 	Key        File   `yaml:"key" doc:"the certificate's key"`
 	ClientCA   File   `yaml:"client_ca" doc:"authorities that sign client certificates"`
-	ClientAuth string `yaml:"client_auth" doc:"client certificates on the rpc and resp ports: none, request (optional), or require; default with client_ca: require if auth.mode is none, else request"`
+	ClientAuth string `yaml:"client_auth" doc:"client certificates on the rpc and resp ports: none, request (optional), or require. With client_ca, the default is request. If auth.mode is also none, it is require"`
 }
 
 // Telemetry configures logs, traces, and the audit.

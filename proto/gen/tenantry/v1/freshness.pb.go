@@ -158,8 +158,8 @@ type Freshness struct {
 	// The start of the age on the node's wall clock, for people and logs. Programs
 	// compare ages.
 	AsOf *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"`
-	// The item's version at the origin. Absent if it has none, or if the answer combines
-	// entries.
+	// The item's version at the origin. It is absent if the origin gave none, or if the answer
+	// rests on several entries.
 	Version *uint64 `protobuf:"varint,5,opt,name=version,proto3,oneof" json:"version,omitempty"`
 	// Pass it as `after` to a later read of the same entries. It is opaque, has at most
 	// 256 bytes for one entry, and has no effect after the entry's TTL.

@@ -51,8 +51,8 @@ export type Freshness = Message<"tenantry.v1.Freshness"> & {
   asOf?: Timestamp | undefined;
 
   /**
-   * The item's version at the origin. Absent if it has none, or if the answer combines
-   * entries.
+   * The item's version at the origin. It is absent if the origin gave none, or if the answer
+   * rests on several entries.
    *
    * @generated from field: optional uint64 version = 5;
    */
