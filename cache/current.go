@@ -24,18 +24,19 @@ func (c *Cache) isRecentEnough(start instant, o *ReadOptions) bool {
 func (f *freshness) isCurrentFor(e *entry, o *ReadOptions) bool {
 	isCovered := o.Fenced && e.Generation.Started() && e.Generation == f.generation()
 	wasReadLater := e.Source != table.FromEvent && e.Verified >= f.bus.clock.At(o.Current)
-	return (isCovered || wasReadLater) && !e.InDispute()
+	mayBeOvertaken := o.Unordered && e.IsUnconfirmed()
+	return (isCovered || wasReadLater) && !e.InDispute() && !mayBeOvertaken
 }
 
 // isCurrentDispute reports whether a current read may have the event's side of a dispute. The
-// origin may contradict it only because the node has missed the next event.
+// origin may contradict it only because the node has missed the next event, or had it earlier.
 func (m *miss) isCurrentDispute(f *flight) bool {
 	if f.verdict.Finding != late.Contradicts || f.cached {
 		return false
 	}
 	s, e := m.tenant.stores.get(m.kind), f.sides.event
 	missedNone := m.options.Fenced && s != nil && e.Verified > s.generationStart()
-	isLast := f.claim != nil && !f.claim.HasLower()
+	isLast := f.claim != nil && !f.claim.HasLower() && (e.Versioned || !m.options.Unordered)
 	return e.Source == table.FromEvent && missedNone && (isLast || m.options.BothSides)
 }
 

@@ -3,7 +3,9 @@ package cache
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -153,6 +155,55 @@ func TestCurrentInADispute(t *testing.T) {
 		f.tenant.DoubtKinds([]*Kind{f.cost})
 		f.wantWith(f.cost, "a", current(true), "*cache.UnavailableError")
 		f.wantWith(f.cost, "a", o, "*cache.UnavailableError")
+	})
+}
+
+// Each commit has an event of a random form, and they arrive in a random order. A read between them
+// may or may not confirm one.
+func TestCurrentOnAnUnorderedBus(t *testing.T) {
+	answered := 0
+	for seed := range uint64(300) {
+		withCost(t, nil, func(f *fixture) {
+			r := rand.New(rand.NewPCG(seed, 0))
+			f.prove(time.Second)
+			commits := 2 + r.IntN(3)
+			last := strconv.Itoa(5 + commits)
+			f.origin.put("cost", "a", doc(last, uint64(5+commits)))
+			for _, i := range r.Perm(commits) {
+				value, version := strconv.Itoa(6+i), uint64((6+i)*r.IntN(2))
+				if r.IntN(4) == 0 {
+					f.invalidate(f.cost, "a", version)
+				} else {
+					f.set("a", value, version)
+				}
+				if r.IntN(4) == 0 {
+					_, _ = f.read(f.cost, "a", current(false))
+				}
+			}
+			o := current(true)
+			o.Unordered = true
+			a, err := f.read(f.cost, "a", o)
+			if err == nil && string(a.Value) != last {
+				f.Errorf("seed %d: got %s, want %s", seed, describe(a, err), last)
+			} else if err == nil {
+				answered++
+			}
+		})
+	}
+	if answered < 150 {
+		t.Errorf("only %d reads had an answer", answered)
+	}
+}
+
+// A version tells the order, so a late origin does not hold up the answer.
+func TestCurrentOnAnUnorderedBusTrustsAVersion(t *testing.T) {
+	withCost(t, nil, func(f *fixture) {
+		f.prove(time.Second)
+		f.set("a", "first", 0)
+		f.set("a", "second", 7)
+		o := current(true)
+		o.Unordered = true
+		f.wantWith(f.cost, "a", o, "second provisional event")
 	})
 }
 

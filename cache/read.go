@@ -98,6 +98,9 @@ type ReadOptions struct {
 	// Fenced says that each of those changes has been applied, or has caused a doubt. A node sets it.
 	// Otherwise only a later origin read counts.
 	Fenced bool
+	// Unordered says that the bus may have delivered those changes in another order than it
+	// acknowledged them. The value of an unconfirmed event is then not current. A node sets it.
+	Unordered bool
 	// NeedsProof tells a node to fail a Current read that it cannot fence. It waits as long as
 	// the context lasts, and reads a kind without events as usual.
 	NeedsProof bool

@@ -35,6 +35,7 @@ func (n *Node) prepareCurrent(ctx context.Context, t *tenant, k *cache.Kind,
 	}
 
 	o.Fenced = t != nil && n.awaitProof(ctx, t, k, o) == nil
+	o.Unordered = o.Fenced && t.conn.status().Unordered
 	if err := ctx.Err(); err != nil {
 		return err
 	}

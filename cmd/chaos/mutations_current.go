@@ -40,6 +40,11 @@ func currentMutations() []mutation {
 			unitTest{"cache", "TestCurrentShowsARecreatedRow"},
 		},
 		{
+			"current-overtaken", "C16: in a Redis Cluster, no proof covers an unconfirmed event",
+			[]edit{never("cache/current.go", "o.Unordered && e.IsUnconfirmed()")},
+			unitTest{"cache", "TestCurrentOnAnUnorderedBus"},
+		},
+		{
 			"current-flood", "C16: the proofs a second have a bound",
 			[]edit{swap(outboxPackage+"/fence.go", "max(2*took, proofSpacing)", "0")},
 			unitTest{outboxPackage, "TestPaceOfProofs"},
