@@ -162,8 +162,20 @@ func killNode(ctx context.Context, i *injection) (func() error, error) {
 // recoveryGrace is the time after a stop in which the node may still answer old requests.
 const recoveryGrace = time.Second
 
+// loneStops is how often a node without others is stopped in a row. Only the moments after a stop
+// have answers then, and on two cores one of them has too few.
+const loneStops = 3
+
 // stopNode stops the node until its proofs have expired.
-func stopNode(_ context.Context, i *injection) (func() error, error) {
+func stopNode(ctx context.Context, i *injection) (func() error, error) {
+	if len(i.Cluster.Nodes()) == 1 {
+		for range loneStops - 1 {
+			i.nodes[0].Stop()
+			testbed.Sleep(ctx, 2*i.hold)
+			i.nodes[0].Continue()
+			testbed.Sleep(ctx, recoveryGrace)
+		}
+	}
 	i.nodes[0].Stop()
 	i.hold, i.after = i.maybeDead(2*i.hold), recoveryGrace
 	return func() error { i.nodes[0].Continue(); return nil }, nil

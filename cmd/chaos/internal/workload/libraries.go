@@ -22,7 +22,8 @@ const (
 	// An application pauses if more of its calls wait for a node than missShare of its rate, or than
 	// maxMisses in a second. So a fault that ends all copies does not flood the nodes.
 	missShare, maxMisses = 0.1, 100
-	// missBurst is the number of seconds for which it may save up misses.
+	// missBurst is the number of seconds for which it may save up misses, to maxMisses at most. Each
+	// call that waits for a frozen node leaves a connection, which costs that node time when it wakes.
 	missBurst = 4
 	// coldCalls is the number of calls per second that go to any tenant.
 	coldCalls = 1
@@ -109,7 +110,7 @@ func (a *application) run(ctx context.Context, perSecond float64) {
 	for last, due := a.Log.Now(), 0.0; testbed.Sleep(ctx, copyPause); {
 		now := a.Log.Now()
 		passed := min(now-last, 5*copyPause).Seconds()
-		if last = now; a.flush(passed*misses) < missBurst*misses {
+		if last = now; a.flush(passed*misses) < min(missBurst*misses, maxMisses) {
 			due += perSecond * passed
 		}
 		for ; due >= 1; due-- {
