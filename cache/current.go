@@ -34,9 +34,12 @@ func (m *miss) isCurrentDispute(f *flight) bool {
 	if f.verdict.Finding != late.Contradicts || f.cached {
 		return false
 	}
+	if m.options.Unordered && !f.hasHigherEvent() {
+		return false
+	}
 	s, e := m.tenant.stores.get(m.kind), f.sides.event
 	missedNone := m.options.Fenced && s != nil && e.Verified > s.generationStart()
-	isLast := f.claim != nil && !f.claim.HasLower() && (e.Versioned || !m.options.Unordered)
+	isLast := f.claim != nil && !f.claim.HasLower()
 	return e.Source == table.FromEvent && missedNone && (isLast || m.options.BothSides)
 }
 

@@ -168,7 +168,7 @@ func TestCurrentOnAnUnorderedBus(t *testing.T) {
 			f.prove(time.Second)
 			commits := 2 + r.IntN(3)
 			last := strconv.Itoa(5 + commits)
-			f.origin.put("cost", "a", doc(last, uint64(5+commits)))
+			f.origin.put("cost", "a", doc(last, uint64((5+commits)*r.IntN(2))))
 			for _, i := range r.Perm(commits) {
 				value, version := strconv.Itoa(6+i), uint64((6+i)*r.IntN(2))
 				if r.IntN(4) == 0 {
@@ -181,7 +181,7 @@ func TestCurrentOnAnUnorderedBus(t *testing.T) {
 				}
 			}
 			o := current(true)
-			o.Unordered = true
+			o.Unordered, o.Decision, o.BothSides = true, seed%2 == 0, seed%2 == 0
 			a, err := f.read(f.cost, "a", o)
 			if err == nil && string(a.Value) != last {
 				f.Errorf("seed %d: got %s, want %s", seed, describe(a, err), last)

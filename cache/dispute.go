@@ -159,10 +159,16 @@ func (m *miss) announced(f *flight) (a Answer, ok bool) {
 	}
 	// A higher version that the origin has yet to show is at least as recent as the result. An origin
 	// that has shown it may have been restored since.
-	ahead := a.Source == SourceEvent && a.Versioned && f.answer.Versioned &&
-		a.Version > f.answer.Version
+	isAhead := f.hasHigherEvent() && !f.cached
 	a.Age = now.Sub(f.start)
-	return a, ahead && !f.cached && m.options.AsOf == 0 && a.Version >= m.options.MinVersion
+	return a, isAhead && m.options.AsOf == 0 && a.Version >= m.options.MinVersion
+}
+
+// hasHigherEvent reports whether the event's side has a higher version than the result.
+func (f *flight) hasHigherEvent() bool {
+	e := f.sides.event
+	return e.Source == table.FromEvent && e.Versioned && f.answer.Versioned &&
+		e.Version > f.answer.Version
 }
 
 // mustWait reports whether a decision or a current read cannot use a result. It waits only for the
