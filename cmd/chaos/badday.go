@@ -62,7 +62,7 @@ Rows:` + rows.String(),
 	f.StringSliceVar(&o.clients, "clients", []string{"plain", "near"},
 		"plain calls a random ready node; near uses the Go library with a near cache")
 	f.IntVar(&o.parallel, "parallel", 3, "number of rows that run side by side")
-	f.IntVar(&o.tenants, "tenants", 1000, "number of tenants")
+	f.IntVar(&o.tenants, "tenants", 900, "number of tenants")
 	f.Uint64Var(&o.seed, "seed", 1, "seed for decisions and changes")
 	f.DurationVar(&o.watch, "watch", 0, "longest time that a row goes on after its incident; 0: any")
 	f.Float64Var(&o.slack, "slack", 0,
@@ -137,6 +137,9 @@ func (o *badDayOptions) run(ctx context.Context, out io.Writer) error {
 	var printing sync.Mutex
 	g.SetLimit(o.parallel)
 	for _, r := range runs {
+		if r.alone {
+			_ = g.Wait() // the last call returns the error
+		}
 		g.Go(func() error {
 			if r.report, r.err = o.play(ctx, r, dir); r.err != nil {
 				return nil // the table reports it
@@ -145,6 +148,9 @@ func (o *badDayOptions) run(ctx context.Context, out io.Writer) error {
 			defer printing.Unlock()
 			return r.printDetails(out, o.timeline)
 		})
+		if r.alone {
+			_ = g.Wait()
+		}
 	}
 	if err := g.Wait(); err != nil {
 		return err

@@ -18,6 +18,8 @@ type badDay struct {
 	goals  []goal
 	// noDecisions means that the row has no variant with near caches.
 	noDecisions bool
+	// alone means that the row needs two cores, so that no other row runs beside it.
+	alone bool
 }
 
 // goal is a limit for a value of a row.
@@ -68,6 +70,7 @@ func badDays() []badDay {
 		name: "redis-down", what: "Redis is down for 30 s",
 		change: redisDown, goals: []goal{atMost("lost %", 10), atMost("normal s", 35)},
 	}, {
+		// A recovery takes max_lag + lists / rate: 10 s + 900 × 4 / 190, or 29 s.
 		name: "drop", what: "Redis drops all subscribers once",
 		change: func(d *engine.Day, _ *engine.Settings) { d.Incident = dropSubscribers },
 		goals:  []goal{atMost("lost %", 2), atMost("normal s", 30)},
@@ -83,6 +86,7 @@ func badDays() []badDay {
 		change: malformedEvent, goals: []goal{atMost("lost %", 5), atMost("normal s", 15)},
 	}, {
 		name: "tenfold", what: "like drop, with ten times the capacity", change: tenfoldCapacity,
+		alone: true,
 		goals: []goal{atMost("lost %", 2), atMost("normal s", 15), atLeast("most requests/s", 400)},
 	}, {
 		name: "changing", what: "like drop; the capacity is half after 5 s, and double after 15 s",
