@@ -15,7 +15,7 @@ func TestCurrentReadTakesAnUnconfirmedEventOnlyInOrder(t *testing.T) {
 			f.bus.setStatus(subscriber.ConnStatus{Live: true, Since: time.Now(), Unordered: unordered})
 			f.readLists("t")
 			f.waitProven(20)
-			f.origin.value = "2"
+			f.origin.setValue("2")
 			f.event("t", "role", "a", "2")
 			a, err := f.node.Read(f.Context(), "t", "role", "a", cache.ReadOptions{Current: time.Now()})
 			if err != nil || string(a.Value) != "2" || a.State != want {

@@ -321,6 +321,12 @@ type fakeOrigin struct {
 	empty     bool // lists have no items
 }
 
+func (o *fakeOrigin) setValue(value string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.value = value
+}
+
 var errDown = &cache.FaultError{Reason: "connect", Err: errors.New("refused")}
 
 func (o *fakeOrigin) Get(_ context.Context, _ string, k *cache.Kind, key,

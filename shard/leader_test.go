@@ -131,7 +131,7 @@ func TestImporterDoesTheSecondReadIfTheLeaderDies(t *testing.T) {
 		other.want(tenant, "cost", "a", "1 fresh memory")
 		c.network.setDelay(leader.peer.ID, -1)
 		other.origin.mu.Lock()
-		other.origin.value = "2"
+		other.origin.setValue("2")
 		other.origin.mu.Unlock()
 		c.wait(9 * time.Second)
 		other.want(tenant, "cost", "a", "2 fresh memory")

@@ -35,7 +35,7 @@ func TestRelayedKindNeedsProofOfCommits(t *testing.T) {
 		f.readLists("t")
 		f.waitProven(10)
 		f.want("t", "role", "a", "1 fresh memory")
-		f.origin.value = "2"
+		f.origin.setValue("2")
 		f.wait(3 * time.Second) // the bus goes on with its proofs
 		if _, proven := f.node.lookup("t").cache.ProofAge(); proven {
 			f.Error("near caches still get proofs")
@@ -51,7 +51,7 @@ func TestCurrentReadOfARelayedKindWaitsForItsEvents(t *testing.T) {
 	testNode(t, cfg, func(f *fixture) {
 		f.readLists("t")
 		f.waitProven(10)
-		f.origin.value = "2"
+		f.origin.setValue("2")
 		f.bus.call(func() {
 			time.Sleep(30 * time.Millisecond)
 			f.node.ItemsChanged("t", "role", []string{"a"})
@@ -91,7 +91,7 @@ func TestRecoveryKeepsSecondReads(t *testing.T) {
 		f.waitProven(30)
 		f.node.KindChanged("t", "role")
 		f.waitProven(2)
-		f.origin.value = "2"
+		f.origin.setValue("2")
 		f.waitProven(11)
 		f.want("t", "role", "a", "2 fresh memory")
 	}, withRelayedRoles)
@@ -102,7 +102,7 @@ func TestChangedItemIsReadAtOnce(t *testing.T) {
 		f.readLists("t")
 		f.readLists("u")
 		f.waitProven(10)
-		f.origin.value = "2"
+		f.origin.setValue("2")
 		before := f.origin.countItems()
 		f.node.ItemsChanged("t", "role", []string{"a", "gone"})
 		f.node.ItemsChanged("t", "unknown", []string{"a"})
