@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -137,6 +138,19 @@ func TestDemoCommandsWork(t *testing.T) {
 			"to 2 subscribers")
 	})
 	tenantry("", "demo", "--base-port", base).expect(t, 2, "", "choose other ports with --base-port")
+}
+
+func TestDemoStopsItsOriginLast(t *testing.T) {
+	refused := regexp.MustCompile(`msg="origin .*connection refused`)
+	var demo *background
+	t.Cleanup(func() { // after the cleanup of start
+		if log := demo.errs.String(); refused.MatchString(log) {
+			t.Errorf("the nodes lost their origin:\n%s", log)
+		}
+	})
+	demo = start(t, "demo", "--base-port", basePort(t), "--tenants", "50", "--traffic")
+	until(t, "the demo has traffic",
+		func() bool { return strings.Contains(demo.out.String(), " reads, ") })
 }
 
 func TestDemoEndsAfterDuration(t *testing.T) {

@@ -90,12 +90,23 @@ func (c *Cluster) Origin() string { return c.wrapper.Addr().String() }
 // traffic.
 func (c *Cluster) Run(ctx context.Context, ready func()) error {
 	defer c.redis.Close()
+	// The origin ends last. Otherwise, the nodes report it as down while they stop.
+	originCtx, stopOrigin := context.WithCancel(context.WithoutCancel(ctx))
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
-		return ServeOrigin(ctx, c.wrapper, samplewrapper.Config{
+		return ServeOrigin(originCtx, c.wrapper, samplewrapper.Config{
 			Tenants: c.cfg.Tenants, Latency: c.cfg.Latency, Logger: c.cfg.Logger,
 		}, subscriber.Config{Addresses: []string{c.Redis()}})
 	})
+	g.Go(func() error {
+		defer stopOrigin()
+		return c.runNodes(ctx, ready)
+	})
+	return g.Wait()
+}
+
+func (c *Cluster) runNodes(ctx context.Context, ready func()) error {
+	g, ctx := errgroup.WithContext(ctx)
 	for _, n := range c.nodes {
 		g.Go(func() error { return n.Run(ctx) })
 	}
