@@ -328,11 +328,7 @@ func BenchmarkPostgresDay(b *testing.B) {
 			return err == nil
 		})
 	}
-	until(b, "the database is quiet", func() bool {
-		before := queries()
-		<-time.After(2 * time.Second)
-		return queries()-before < 50
-	})
+	awaitQuiet(b, queries)
 
 	d.background(b, d.rate/10, func(ctx context.Context, q load.Question) (load.Answer, error) {
 		_, err := database.Exec(ctx, "update members set credits = credits - 1 where id = $1", q.Key)

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/bench"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/load"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
@@ -31,7 +32,7 @@ import (
 
 const (
 	dayUsers   = 20 // of each tenant
-	dayPause   = 10 // seconds between the questions of an average user
+	dayPause   = 20 // seconds between the questions of an average user
 	dayRound   = 6 * time.Second
 	dayCallers = 512 // calls in flight, at most
 	dayTimeout = 10 * time.Second
@@ -103,8 +104,8 @@ func startDay(b *testing.B, preset string) *workingDay {
 		d.origin.ServeHTTP(w, r)
 	}))
 	// With crm, about 200 reads are at the origin at any time. They should not also wait in a queue.
-	config := "{origin: {concurrency: 256}, kinds: {preset: " + preset + "}}"
-	d.processes = rig{redis: redis, origin: d.originURL, config: config}.startCluster(b, 3)
+	settings := "{origin: {concurrency: 256}, kinds: {preset: " + preset + "}}"
+	d.processes = rig{redis: redis, origin: d.originURL, config: settings}.startCluster(b, 3)
 	for _, n := range d.processes {
 		d.nodes = append(d.nodes, dayNode{n, map[string]bool{}})
 	}
@@ -155,11 +156,17 @@ func (d *workingDay) activate(b *testing.B) {
 	for i := range d.tenants {
 		d.tenants[i].Keys, d.tenants[i].Operations = users, operations
 	}
-	// Nodes verify the lists of a new tenant once more. Afterward only the auditor reads.
+	awaitQuiet(b, func() float64 { return float64(d.originReads.Load()) })
+}
+
+// awaitQuiet waits until only the auditors read. Nodes verify the lists of a new tenant once more,
+// after origin.max_lag. A pause before that proves nothing.
+func awaitQuiet(b *testing.B, reads func() float64) {
+	<-time.After(config.Default().Origin.MaxLag)
 	until(b, "the origin is quiet", func() bool {
-		before := d.originReads.Load()
+		before := reads()
 		<-time.After(time.Second)
-		return d.originReads.Load()-before < 50
+		return reads()-before < 50
 	})
 }
 
