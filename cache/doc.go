@@ -30,6 +30,7 @@
 //
 //	¹ Trusted if its version is above one that is known to be current; see succeeds.
 //	² Behind if the entry has the result's own value. Else no move if a cached result is the older.
+//	  If no event carried the entry's value, a lower version asks for a recheck; others are Behind.
 //	³ A decision needs both the event's and the origin's value, or waits for them to agree.
 //
 // Beyond the table:

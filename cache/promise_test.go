@@ -31,6 +31,7 @@ type item struct {
 	slack    time.Duration   // added to the bound where the node only has to heal
 	setback  uint64          // subtracted from the next version
 	cameLate map[string]bool // the values whose event has arrived after the next commit
+	carried  map[string]bool // the values that an event has brought to any node
 	eventAt  time.Time       // the last arrival of any event, at any node
 	restored int             // the first commit after the last restore
 }

@@ -134,8 +134,9 @@ func (r *result) draft(s *store, old *entry) table.Draft {
 	}}
 }
 
-// dispute handles a result that is behind. An entry with the event's value becomes Disputed. In
-// place of any other, the result is kept as Behind. The caller's followUp plans the next read.
+// dispute handles a result that is behind. An entry with the event's value becomes Disputed, and
+// a later version from the origin stays. In place of any other, the result is kept as Behind. The
+// caller's followUp plans the next read.
 func (r *result) dispute(s *store, old *entry) {
 	if r.lacksVersion() {
 		s.tenant.cache.metrics.missingVersions.Inc()
@@ -150,19 +151,20 @@ func (r *result) dispute(s *store, old *entry) {
 	var d table.Draft
 	switch {
 	case !old.IsValid(), r.verdict.KnownOld && statementOf(old) == r.statement():
-		d = r.draft(s, old)
-		d.State, d.Generation, d.FloorFromEvent = table.Behind, 0, old != nil && old.FloorFromEvent
-		if old.IsValid() {
-			s.claims.keepSide(r.key, nil)
-		}
+		d = r.draftBehind(s, old)
 	case r.verdict.Finding == late.Predates: // the node knows which one is behind
 		return
-	default:
+	case s.hasEventValue(old):
 		d = old.Draft()
 		d.State, d.Generation = table.Disputed, r.generation
 		// The node asks again, so readers need not, even if a lower event has ended the entry early.
 		d.Expires = max(d.Expires, r.start.Add(s.bound()))
 		s.claims.keepSide(r.key, r.side())
+	case r.versioned && old.Versioned && r.version < old.Version: // another replica, or a restore
+		s.recheck(old, r.sent)
+		return
+	default:
+		d = r.draftBehind(s, old)
 	}
 	d.Next, d.Due = due.Recheck, r.sent
 	if old.InDispute() {
@@ -172,6 +174,25 @@ func (r *result) dispute(s *store, old *entry) {
 		s.noteChange(r.key) // near caches hold it as FRESH
 	}
 	s.put(&d)
+}
+
+// draftBehind returns the result as an entry that is Behind. It has no other side.
+func (r *result) draftBehind(s *store, old *entry) table.Draft {
+	d := r.draft(s, old)
+	d.State, d.Generation, d.FloorFromEvent = table.Behind, 0, old != nil && old.FloorFromEvent
+	if old.IsValid() {
+		s.claims.keepSide(r.key, nil)
+	}
+	return d
+}
+
+// hasEventValue reports whether an event carried the value of a valid entry.
+func (s *store) hasEventValue(e *entry) bool {
+	if !isFromOrigin(e) {
+		return true
+	}
+	c, value := s.claims.get(e.Key()), statementOf(e).Value
+	return c != nil && (value == c.Says.Value || value.Resembles(c.Says.Value))
 }
 
 // accept stores a result that has won.

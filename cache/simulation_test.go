@@ -59,6 +59,9 @@ func (m *message) handle(n *simNode) {
 	if value != h.commits[len(h.commits)-1].value {
 		h.cameLate[value] = true
 	}
+	if m.change.Effect != Invalidate {
+		h.carried[value] = true
+	}
 	if m.change.Kind.Relayed && m.change.Version == h.commits[len(h.commits)-1].version {
 		n.unrelayed = false
 	}
@@ -104,7 +107,7 @@ func newSimNode(t *testing.T, r *rapid.T, configure ...func(*Config)) *simNode {
 	n.cost.CheckEvents = rapid.Bool().Draw(r, "cost grants access")
 	for i, k := range []*Kind{n.cost, n.cost, n.user, n.other} {
 		n.items = append(n.items, &item{
-			kind: k, key: fmt.Sprint("k", i), cameLate: map[string]bool{},
+			kind: k, key: fmt.Sprint("k", i), cameLate: map[string]bool{}, carried: map[string]bool{},
 			commits: []commit{{at: time.Now(), acked: time.Now(), version: 1_000_000}},
 		})
 	}
@@ -312,6 +315,10 @@ func (n *simNode) peekAll() {
 	for _, h := range n.items {
 		k := n.inUse(h.kind)
 		a, ok := n.tenant.Peek(k, h.key)
+		if ok && a.State == Provisional && !h.carried[strings.TrimRight(string(a.Value), "'")] {
+			n.broken = append(n.broken, fmt.Sprintf("peek %s %s: no event carried the provisional %q",
+				h.kind.Name, h.key, a.Value))
+		}
 		if !ok || a.State != Fresh {
 			continue
 		}
