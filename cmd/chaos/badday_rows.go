@@ -180,11 +180,12 @@ func limitedPages(d *engine.Day, s *engine.Settings) {
 	d.Traffic, d.Incident = []workload.Traffic{engine.OneTenant(origin.Large, 1)}, nothing
 }
 
-// firstDecisions waits for the reads after origin.max_lag. It has no slow tenant, whose misses
-// would read their items beside its lists.
+// firstDecisions waits for the reads after origin.max_lag. It has no slow tenant and a short tail
+// of latencies, because a slow miss also asks the other owner, and reads its item beside the list.
 func firstDecisions(d *engine.Day, s *engine.Settings) {
 	coldDay(d)
-	s.Tenants, s.Audits, d.Watch, d.Limit.SlowTenant = 20, 0, 2*s.MaxLag, ""
+	s.Tenants, s.Audits, d.Watch = 20, 0, 2*s.MaxLag
+	d.Limit.SlowTenant, d.Limit.Sigma = "", 0.25
 	d.Incident = func(ctx context.Context, s *engine.Stage) error {
 		traffic := engine.InTurn(s.Tenants, 2)
 		traffic.Count = s.Tenants
