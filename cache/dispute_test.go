@@ -240,6 +240,53 @@ func TestReplicaThatStandsStillNeverWins(t *testing.T) {
 	})
 }
 
+// Behind a balancer, one replica shows a change and the next one does not.
+func TestValueThatNoEventCarriedIsNeverProvisional(t *testing.T) {
+	announceVersion := func(f *fixture) { f.invalidate(f.cost, "k", 6) }
+	absent := Document{}
+	for _, c := range []struct {
+		name         string
+		send         func(f *fixture)
+		before, then Document // a late replica shows the first one
+		during, last string
+	}{
+		{"version", announceVersion, doc("old", 5), doc("new", 6), "new fresh memory", "old"},
+		{"creation", announceVersion, absent, doc("new", 6), "absent stale memory", "absent"},
+		{"next version", func(f *fixture) { f.set("k", "between", 6) }, doc("old", 5), doc("new", 7),
+			"new fresh memory", "old"},
+		{"next value", func(f *fixture) { f.set("k", "between", 0) }, doc("old", 0), doc("new", 0),
+			"old stale memory", "old"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			withOld(t, nil, func(f *fixture) {
+				show := func(d Document) {
+					if f.origin.delete("cost", "k"); d.Value != nil {
+						f.origin.put("cost", "k", d)
+					}
+					f.pass(100 * time.Millisecond)
+					_, _ = f.read(f.cost, "k", ReadOptions{HasMaxAge: true})
+				}
+				show(c.before)
+				c.send(f)
+				if c.then.Version != 6 {
+					show(doc("between", max(c.then.Version, 1)-1))
+				}
+				show(c.then)
+				f.wantPeek(f.cost, "k", "new fresh memory")
+
+				show(c.before)
+				f.want(f.cost, "k", c.during)
+				reads := f.origin.count("cost", "k")
+				f.pass(15 * time.Second) // it was restored, so it wins after max_lag
+				f.wantPeek(f.cost, "k", c.last+" fresh memory")
+				if got := f.origin.count("cost", "k") - reads; got > 8 {
+					f.Errorf("%d rechecks, want growing intervals", got)
+				}
+			})
+		})
+	}
+}
+
 func TestDisputeSurvivesEviction(t *testing.T) {
 	withOld(t, nil, func(f *fixture) {
 		f.set("k", "new", 6)
