@@ -328,7 +328,7 @@ func BenchmarkPostgresDay(b *testing.B) {
 			return err == nil
 		})
 	}
-	awaitQuiet(b, queries)
+	awaitQuiet(b, 2*time.Second, queries)
 
 	d.background(b, d.rate/10, func(ctx context.Context, q load.Question) (load.Answer, error) {
 		_, err := database.Exec(ctx, "update members set credits = credits - 1 where id = $1", q.Key)

@@ -156,16 +156,16 @@ func (d *workingDay) activate(b *testing.B) {
 	for i := range d.tenants {
 		d.tenants[i].Keys, d.tenants[i].Operations = users, operations
 	}
-	awaitQuiet(b, func() float64 { return float64(d.originReads.Load()) })
+	awaitQuiet(b, time.Second, func() float64 { return float64(d.originReads.Load()) })
 }
 
 // awaitQuiet waits until only the auditors read. Nodes verify the lists of a new tenant once more,
 // after origin.max_lag. A pause before that proves nothing.
-func awaitQuiet(b *testing.B, reads func() float64) {
+func awaitQuiet(b *testing.B, window time.Duration, reads func() float64) {
 	<-time.After(config.Default().Origin.MaxLag)
 	until(b, "the origin is quiet", func() bool {
 		before := reads()
-		<-time.After(time.Second)
+		<-time.After(window)
 		return reads()-before < 50
 	})
 }
