@@ -419,7 +419,7 @@ memory per node. Exit status 1 if an answer broke the promise.`,
 				return []engine.Step{engine.Wait("", 5*time.Second), engine.Wait("per node", r.For)}
 			},
 			Derive: perNode,
-			Columns: "nodes, events/s, messages/s, share, min(1, replicas/N), channels, active tenants, " +
+			Columns: "nodes, events/s, messages/s, share, expected share, channels, active tenants, " +
 				"CPU, resident MB, reads, failed",
 		},
 	}
@@ -433,7 +433,7 @@ func perNode(r *engine.Run, _, row *engine.Row) {
 		v[name] /= nodes
 	}
 	v["events/s"], v["messages/s"] = v["events"]/v["measured s"], v["messages"]/v["measured s"]
-	v["share"], v["min(1, replicas/N)"] = v["messages"]/v["events"], min(1, replicas/nodes)
+	v["share"], v["expected share"] = v["messages"]/v["events"], min(1, replicas/nodes)
 	v["CPU"] = v["CPU s"] / v["measured s"]
 }
 
