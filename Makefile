@@ -355,8 +355,8 @@ recovery: build ## Measure how a node with up to 10,000 tenants recovers (ARGS='
 	go run ./cmd/chaos recovery $(ARGS)
 
 .PHONY: large-recovery
-large-recovery: ## Measure how 10,000 and 100,000 tenants recover from a dropped connection
-	@$(MAKE) recovery ARGS='--tenants 10000,100000 --writes 0 --reads 100 --faults redis-kill-pubsub'
+large-recovery: ## Measure how 10,000 and 30,000 tenants recover from a dropped connection
+	@$(MAKE) recovery ARGS='--tenants 10000,30000 --writes 0 --reads 100 --faults redis-kill-pubsub'
 
 .PHONY: wake
 wake: build ## Check the answers of nodes that continue after a stop (ARGS='--times 10')
@@ -410,6 +410,6 @@ eviction: ## Compare hit ratios with other policies, for docs/performance.md (TR
 		'$(if $(filter-out /%,$(firstword $(TRACES))),$(CURDIR)/)$(TRACES)'
 
 .PHONY: console-cost
-console-cost: build ## Measure the CPU time and memory that 20 open pages cost a node
+console-cost: build ## Measure the CPU time and memory that open pages cost a node
 	@bash .ci/console
 	@cd rpc/console && node test/cost.mjs

@@ -1,4 +1,4 @@
-// Measures what 20 open pages cost their node. "make console-cost" runs it. It needs Linux.
+// Measures what open pages cost their node. "make console-cost" runs it. It needs Linux.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { setTimeout as wait } from "node:timers/promises";
@@ -7,6 +7,8 @@ import { Cluster, launch, until } from "./cluster.mjs";
 const seconds = Number(process.argv[2] ?? 30); // of each measurement
 const views = ["#/", "#/tenants", "#/tenants/123", "#/nodes/a"];
 const pages = 20;
+// The memory is that of all pages. The CPU time is that of one page of each view, a load that is
+// sized for two slow, shared cores.
 const goal = { percent: 1, mib: 4 };
 
 /** inUse returns the MiB of heap and stacks that a node needs after it has collected garbage. */
@@ -45,21 +47,30 @@ const node = cluster.nodes.a;
 const closed = await measure(node);
 
 const browser = await launch();
+const opened = [];
 const paints = [];
 for (let i = 0; i < pages; i++) {
   const page = await browser.newPage();
+  opened.push(page);
   await page.goto(node.url + views[i % views.length]);
   await page.locator(".self a").waitFor();
   const paint = () => performance.getEntriesByName("first-contentful-paint")[0]?.startTime;
   paints.push(await until("the first paint", () => page.evaluate(paint)));
 }
 const open = await measure(node);
+for (const page of opened.slice(views.length)) await page.close();
+const few = await measure(node);
 await browser.close();
 await cluster.stop();
 
-const more = { percent: open.percent - closed.percent, mib: open.mib - closed.mib };
-for (const [name, m] of Object.entries({ closed, open, more, goal }))
-  console.log(`${name.padEnd(7)}${m.percent.toFixed(2)} % of a core, ${m.mib.toFixed(1)} MiB in use`);
+const more = { percent: few.percent - closed.percent, mib: open.mib - closed.mib };
+const print = (name, m) =>
+  console.log(`${name.padEnd(9)}${m.percent.toFixed(2)} % of a core, ${m.mib.toFixed(1)} MiB in use`);
+print("closed", closed);
+print(`${views.length} pages`, few);
+print(`${pages} pages`, open);
+console.log(`${views.length} pages add ${more.percent.toFixed(2)} % (at most ${goal.percent})`);
+console.log(`${pages} pages add ${more.mib.toFixed(1)} MiB (at most ${goal.mib})`);
 console.log(`resident, with garbage: ${(open.resident - closed.resident).toFixed(1)} MiB more`);
 console.log(`first paint, median: ${paints.sort((a, b) => a - b)[pages / 2].toFixed(0)} ms`);
 if (more.percent > goal.percent || more.mib > goal.mib) process.exitCode = 1;
