@@ -7,7 +7,6 @@ import (
 	"embed"
 	"encoding/hex"
 	"io/fs"
-	"mime"
 	"net/http"
 	"path"
 	"strings"
@@ -39,6 +38,16 @@ func Handler() http.Handler {
 	})
 }
 
+// contentTypes has the types of the files. Package mime would keep the host's whole table in
+// memory, and a wrong entry there would make browsers refuse a file.
+var contentTypes = map[string]string{
+	".css":  "text/css; charset=utf-8",
+	".html": "text/html; charset=utf-8",
+	".js":   "text/javascript; charset=utf-8",
+	".svg":  "image/svg+xml",
+	".txt":  "text/plain; charset=utf-8",
+}
+
 // file is a file of the page.
 type file struct {
 	name                 string
@@ -62,7 +71,7 @@ func load() map[string]file {
 		}
 		sum := sha256.Sum256(plain)
 		f := file{
-			name: name, plain: plain, contentType: mime.TypeByExtension(path.Ext(name)),
+			name: name, plain: plain, contentType: contentTypes[path.Ext(name)],
 			version: hex.EncodeToString(sum[:8]),
 		}
 		var b bytes.Buffer
