@@ -355,8 +355,9 @@ recovery: build ## Measure how a node with up to 10,000 tenants recovers (ARGS='
 	go run ./cmd/chaos recovery $(ARGS)
 
 .PHONY: large-recovery
-large-recovery: ## Measure how 10,000 and 30,000 tenants recover from a dropped connection
-	@$(MAKE) recovery ARGS='--tenants 10000,30000 --writes 0 --reads 100 --faults redis-kill-pubsub'
+large-recovery: ## Count the lists that a dropped connection costs (ARGS='--tenants 100000')
+	@$(MAKE) recovery \
+	  ARGS='--tenants 10000 --writes 0 --reads 100 --faults redis-kill-pubsub $(ARGS)'
 
 .PHONY: wake
 wake: build ## Check the answers of nodes that continue after a stop (ARGS='--times 10')

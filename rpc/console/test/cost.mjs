@@ -64,8 +64,8 @@ await browser.close();
 await cluster.stop();
 
 const more = { percent: few.percent - closed.percent, mib: open.mib - closed.mib };
-const print = (name, m) =>
-  console.log(`${name.padEnd(9)}${m.percent.toFixed(2)} % of a core, ${m.mib.toFixed(1)} MiB in use`);
+const print = (name, { percent, mib }) =>
+  console.log(`${name.padEnd(9)}${percent.toFixed(2)} % of a core, ${mib.toFixed(1)} MiB in use`);
 print("closed", closed);
 print(`${views.length} pages`, few);
 print(`${pages} pages`, open);
