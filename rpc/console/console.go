@@ -38,16 +38,6 @@ func Handler() http.Handler {
 	})
 }
 
-// contentTypes has the types of the files. Package mime would keep the host's whole table in
-// memory, and a wrong entry there would make browsers refuse a file.
-var contentTypes = map[string]string{
-	".css":  "text/css; charset=utf-8",
-	".html": "text/html; charset=utf-8",
-	".js":   "text/javascript; charset=utf-8",
-	".svg":  "image/svg+xml",
-	".txt":  "text/plain; charset=utf-8",
-}
-
 // file is a file of the page.
 type file struct {
 	name                 string
@@ -58,6 +48,15 @@ type file struct {
 // load reads and compresses the files. Browsers ask for each of them again, and get it only if it
 // has changed.
 func load() map[string]file {
+	// Package mime would keep the host's whole table in memory, and a wrong entry there would make
+	// browsers refuse a file.
+	types := map[string]string{
+		".css":  "text/css; charset=utf-8",
+		".html": "text/html; charset=utf-8",
+		".js":   "text/javascript; charset=utf-8",
+		".svg":  "image/svg+xml",
+		".txt":  "text/plain; charset=utf-8",
+	}
 	files := make(map[string]file)
 	root, _ := fs.Sub(dist, "dist") // the name is valid
 	z := gzip.NewWriter(nil)        // one for all files, because it takes about 1 MB
@@ -71,7 +70,7 @@ func load() map[string]file {
 		}
 		sum := sha256.Sum256(plain)
 		f := file{
-			name: name, plain: plain, contentType: contentTypes[path.Ext(name)],
+			name: name, plain: plain, contentType: types[path.Ext(name)],
 			version: hex.EncodeToString(sum[:8]),
 		}
 		var b bytes.Buffer
