@@ -468,3 +468,25 @@ func (f *fixture) disturb() {
 		f.tenant.sweep()
 	}
 }
+
+// The importer has missed no event for MaxLag, so its own list is right whatever it has imported.
+func TestImportOfAnEarlyListCostsOneRead(t *testing.T) {
+	for _, age := range []time.Duration{time.Millisecond, time.Second, testMaxLag / 2} {
+		inBubble(t, nil, func(f *fixture) {
+			f.origin.put("cost", "k", doc("old", 5))
+			f.pass(testMaxLag)
+			joined := f.join()
+			joined.load()
+			f.pass(age)
+			f.takeOver(joined)
+			joined.tenant.Close()
+			f.origin.put("cost", "k", doc("new", 6))
+			before := f.origin.total()
+			f.pass(time.Minute)
+			if got := f.origin.total() - before; got != 1 {
+				f.Errorf("%d origin reads after the import of a list of age %v, want 1", got, age)
+			}
+			f.wantPeek(f.cost, "k", "new fresh memory")
+		})
+	}
+}

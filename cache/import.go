@@ -332,7 +332,7 @@ func (i *importTarget) draft(old *entry, x *ExportedEntry) table.Draft {
 	}
 	if x.Unsettled {
 		s.importedAt.Store(int64(i.Start))
-		s.limitEarly(&d, i.Start)
+		s.limitEarly(&d, i.Start, s.secondReadsAt())
 	}
 	return d
 }

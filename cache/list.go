@@ -112,7 +112,7 @@ func (l *listLoad) add(d *Document, sent instant) {
 		trusted := old.Draft()
 		trusted.State, trusted.Next = table.Trusted, due.None
 		trusted.Expires = min(old.Expires, s.expiry(r.start, false))
-		s.limitEarly(&trusted, r.start)
+		s.limitEarly(&trusted, r.start, s.settledAt())
 		s.put(&trusted)
 	}
 }
@@ -224,8 +224,8 @@ func (l *listLoad) fail(err error) {
 func (l *listLoad) note() {
 	s, maxLag := l.store, l.store.lag().MaxLag
 	var secondAt instant
-	if maxLag > 0 && (l.isTooOld() || l.Start < s.secondReadsAt()) {
-		secondAt = max(s.secondReadsAt(), l.Sent.Forgotten.Add(maxLag))
+	if maxLag > 0 && (l.isTooOld() || l.Start < s.settledAt()) {
+		secondAt = max(s.settledAt(), l.Sent.Forgotten.Add(maxLag))
 		if secondAt <= l.Sent.At { // an HTTP cache has sent an earlier response
 			secondAt = l.Sent.At.Add(maxLag)
 		}

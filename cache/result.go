@@ -221,7 +221,7 @@ func (r *result) accept(s *store, old *entry) *entry {
 	if r.verdict.RecheckAt != 0 {
 		r.limitVague(s, old, &d)
 	}
-	s.limitEarly(&d, r.start)
+	s.limitEarly(&d, r.start, s.settledAt())
 	return s.put(&d)
 }
 

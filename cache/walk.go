@@ -13,15 +13,17 @@ import (
 // A node may have missed an event just before a generation began, and the origin may lag behind
 // that event. So what the node reads within MaxLag needs a second read (C6).
 
-// secondReadsAt returns when the origin shows all changes whose events the node may have missed.
+// settledAt returns when the origin shows all changes whose events the node may have missed.
+func (s *store) settledAt() instant { return s.generationStart().Add(s.lag().MaxLag) }
+
+// secondReadsAt is settledAt for the entries, some of which another node may have read.
 func (s *store) secondReadsAt() instant {
-	return max(s.generationStart(), instant(s.importedAt.Load())).Add(s.lag().MaxLag)
+	return max(s.settledAt(), instant(s.importedAt.Load()).Add(s.lag().MaxLag))
 }
 
-// limitEarly gives the draft of an early response its second read. The entry ends one bound later,
-// however long the queue is.
-func (s *store) limitEarly(d *table.Draft, start instant) {
-	at := s.secondReadsAt()
+// limitEarly gives a draft its second read at a time, if its response began earlier. The entry ends
+// one bound later, however long the queue is.
+func (s *store) limitEarly(d *table.Draft, start, at instant) {
 	if s.lag().MaxLag > 0 && start < at {
 		d.Next = cmp.Or(d.Next, due.Second)
 		d.Expires = min(d.Expires, at.Add(s.bound()))
