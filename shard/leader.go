@@ -127,8 +127,17 @@ func (l *loader) takeFromOthers(ctx context.Context, t *tenant, w *work) outcome
 	if len(needs) == 0 {
 		return ownTurn
 	}
+	wasSubscribing := isLive && !t.conn.isProven() && t.conn.isReconnecting(l.now())
 	if o, answered := l.askLeaders(ctx, t, needs); answered {
 		return o
+	}
+	if wasSubscribing && len(l.leaders(t)) > 0 {
+		// The leader is probably just as busy, and an import may have failed for lack of a fence.
+		// Until the proof, a list from the origin would not be fresh either.
+		waiting, cancel := context.WithTimeout(ctx, awaitTimeout)
+		defer cancel()
+		poll(waiting, t.conn.isProven)
+		return leaderLoads
 	}
 	if mayImport {
 		_ = l.importFromAny(ctx, t)
@@ -218,8 +227,7 @@ func (h *handoff) AwaitLists(ctx context.Context, tenant Activity,
 // mayLead reports whether the bus follows the tenant, or probably will in a moment.
 func (t *tenant) mayLead(now time.Duration) bool {
 	isProven := t.conn.isProven() // first, because a doubt sets progressAt before it ends the proof
-	isReconnecting := now-time.Duration(t.conn.progressAt.Load()) < busPatience
-	if t.conn.isReplicated() || (!isProven && !isReconnecting) {
+	if t.conn.isReplicated() || (!isProven && !t.conn.isReconnecting(now)) {
 		return false
 	}
 	t.mu.Lock()

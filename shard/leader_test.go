@@ -145,3 +145,33 @@ func TestOwnerReadsItselfIfTheLeaderCannot(t *testing.T) {
 		leader.wantState(tenant, Live)
 	})
 }
+
+// Subscribing keeps both owners busy, and the importer has no fence until it ends.
+func TestOwnerThatStillSubscribesAsksTheLeaderAgain(t *testing.T) {
+	for name, lists := range map[string]map[string]int{"returns": nil, "is dead": {"cost": 2}} {
+		t.Run("the leader "+name, func(t *testing.T) {
+			runOwners(t, func(c *testCluster, tenant string, leader, other *clusterNode) {
+				other.read(tenant, "cost", "a")
+				c.wait(time.Minute)
+				other.origin.countLists()
+				other.origin.countItems()
+
+				reconnect := c.network.disconnect(leader.peer.ID)
+				other.bus.setSilent(true)
+				other.bus.call(func() { other.node.Doubt(0, subscriber.CauseConnection) })
+				other.bus.call(func() { other.node.Confirmed(0, tenant) })
+				c.wait(busPatience / 2)
+				other.wantLists(nil)
+
+				if lists == nil {
+					reconnect()
+					c.network.setDelay(leader.peer.ID, 0) // ends the suspicion
+				}
+				other.bus.setSilent(false)
+				c.wait(time.Minute)
+				other.wantLists(lists)
+				other.want(tenant, "cost", "a", "1 fresh memory")
+			})
+		})
+	}
+}
