@@ -175,3 +175,30 @@ func TestOwnerThatStillSubscribesAsksTheLeaderAgain(t *testing.T) {
 		})
 	}
 }
+
+func TestSecondReadThatBecomesDueDuringTheImportIsTheLeaders(t *testing.T) {
+	const maxLag = 10 * time.Second
+	for early := time.Duration(0); early < time.Second; early += 100 * time.Millisecond {
+		runOwners(t, func(c *testCluster, tenant string, leader, other *clusterNode) {
+			leader.read(tenant, "cost", "a")
+			other.read(tenant, "cost", "a")
+			c.wait(time.Minute)
+			other.origin.countLists()
+			other.origin.countItems()
+			leader.origin.mu.Lock()
+			leader.origin.delay = 800 * time.Millisecond
+			leader.origin.mu.Unlock()
+
+			other.bus.setSilent(true)
+			other.bus.call(func() { other.node.Doubt(0, subscriber.CauseConnection) })
+			leader.bus.reconnect()
+			c.wait(maxLag - early)
+			c.network.setDelay(leader.peer.ID, 300*time.Millisecond)
+			other.bus.reconnect()
+			other.bus.setSilent(false)
+			c.wait(time.Minute)
+			other.wantLists(nil)
+			other.want(tenant, "cost", "a", "1 fresh memory")
+		})
+	}
+}

@@ -120,11 +120,19 @@ func (l *loader) handle(ctx context.Context, todo task) {
 	}
 	defer t.endTask()
 	w := l.nextWork(t, l.now())
+	dueAt := make(map[*cache.Kind]time.Duration, len(w.lists))
+	for _, k := range w.lists {
+		dueAt[k] = t.cache.ListState(k).DueAt
+	}
 	if l.takeFromOthers(ctx, t, &w) == leaderLoads {
 		return
 	}
-	// A list that has become due since waits for the next task, which asks the leader for it.
-	isLater := func(k *cache.Kind) bool { return !slices.Contains(w.lists, k) }
+	// A list that has become due since waits for the next task, which asks the leader for it. That
+	// may be the second read of a list that has just been imported.
+	isLater := func(k *cache.Kind) bool {
+		at, wasDue := dueAt[k]
+		return !wasDue || at != t.cache.ListState(k).DueAt
+	}
 	due := slices.DeleteFunc(l.nextWork(t, l.now()).lists, isLater)
 	wait := l.pace
 	isNew := t.currentState() == Loading
