@@ -247,15 +247,16 @@ func TestValueThatNoEventCarriedIsNeverProvisional(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		send         func(f *fixture)
-		before, then Document // a late replica shows the first one
+		before       Document   // what a late replica still shows
+		then         []Document // what the other one shows, in turn
 		during, last string
 	}{
-		{"version", announceVersion, doc("old", 5), doc("new", 6), "new fresh memory", "old"},
-		{"creation", announceVersion, absent, doc("new", 6), "absent stale memory", "absent"},
-		{"next version", func(f *fixture) { f.set("k", "between", 6) }, doc("old", 5), doc("new", 7),
-			"new fresh memory", "old"},
-		{"next value", func(f *fixture) { f.set("k", "between", 0) }, doc("old", 0), doc("new", 0),
-			"old stale memory", "old"},
+		{"version", announceVersion, doc("old", 5), []Document{doc("new", 6)}, "new fresh memory", "old"},
+		{"creation", announceVersion, absent, []Document{doc("new", 6)}, "absent stale memory", "absent"},
+		{"next version", func(f *fixture) { f.set("k", "between", 6) }, doc("old", 5),
+			[]Document{doc("between", 6), doc("new", 7)}, "new fresh memory", "old"},
+		{"next value", func(f *fixture) { f.set("k", "between", 0) }, doc("old", 0),
+			[]Document{doc("between", 0), doc("new", 0)}, "old stale memory", "old"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withOld(t, nil, func(f *fixture) {
@@ -268,10 +269,9 @@ func TestValueThatNoEventCarriedIsNeverProvisional(t *testing.T) {
 				}
 				show(c.before)
 				c.send(f)
-				if c.then.Version != 6 {
-					show(doc("between", max(c.then.Version, 1)-1))
+				for _, d := range c.then {
+					show(d)
 				}
-				show(c.then)
 				f.wantPeek(f.cost, "k", "new fresh memory")
 
 				show(c.before)

@@ -148,8 +148,15 @@ func TestOwnerReadsItselfIfTheLeaderCannot(t *testing.T) {
 
 // Subscribing keeps both owners busy, and the importer has no fence until it ends.
 func TestOwnerThatStillSubscribesAsksTheLeaderAgain(t *testing.T) {
-	for name, lists := range map[string]map[string]int{"returns": nil, "is dead": {"cost": 2}} {
-		t.Run("the leader "+name, func(t *testing.T) {
+	for _, tc := range []struct {
+		name    string
+		returns bool
+		lists   map[string]int // that the other owner reads
+	}{
+		{"the leader returns", true, nil},
+		{"the leader is dead", false, map[string]int{"cost": 2}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
 			runOwners(t, func(c *testCluster, tenant string, leader, other *clusterNode) {
 				other.read(tenant, "cost", "a")
 				c.wait(time.Minute)
@@ -163,13 +170,13 @@ func TestOwnerThatStillSubscribesAsksTheLeaderAgain(t *testing.T) {
 				c.wait(busPatience / 2)
 				other.wantLists(nil)
 
-				if lists == nil {
+				if tc.returns {
 					reconnect()
 					c.network.setDelay(leader.peer.ID, 0) // ends the suspicion
 				}
 				other.bus.setSilent(false)
 				c.wait(time.Minute)
-				other.wantLists(lists)
+				other.wantLists(tc.lists)
 				other.want(tenant, "cost", "a", "1 fresh memory")
 			})
 		})
