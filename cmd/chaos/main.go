@@ -93,7 +93,7 @@ func (c *command) cobra() *cobra.Command {
 		Use: c.name, Short: c.short, Long: c.long, Example: c.example,
 		Args: cobra.NoArgs, SilenceErrors: true, SilenceUsage: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			report, err := c.run(cmd.Context(), s, o)
+			report, err := c.run(cmd.Context(), s, o, cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}
@@ -185,7 +185,8 @@ func addSpecialFlags(f *pflag.FlagSet, s *engine.Settings) {
 }
 
 // run runs the scenario for each combination of nodes, tenants, and faults.
-func (c *command) run(ctx context.Context, s engine.Settings, o options) (*engine.Report, error) {
+func (c *command) run(ctx context.Context, s engine.Settings, o options,
+	progress io.Writer) (*engine.Report, error) {
 	if err := c.validate(&s, o); err != nil {
 		return nil, err
 	}
@@ -201,11 +202,12 @@ func (c *command) run(ctx context.Context, s engine.Settings, o options) (*engin
 		defer func() { _ = os.RemoveAll(dir) }()
 	}
 	var all *engine.Report
-	for _, v := range variants {
+	for i, v := range variants {
 		name := fmt.Sprintf("%d-nodes-%d-tenants", v.Nodes, v.Tenants)
 		if len(c.faults) > 0 && !c.together {
 			name += "-" + v.Faults[0]
 		}
+		fmt.Fprintf(progress, "run %d of %d: %s\n", i+1, len(variants), name)
 		v.Dir = filepath.Join(dir, name)
 		report, err := engine.Execute(ctx, &c.Scenario, v)
 		switch {
