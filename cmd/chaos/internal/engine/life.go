@@ -16,7 +16,8 @@ func LifeOfCluster(r *Run, progress io.Writer) []Step {
 	first := r.Cluster.Nodes()[0]
 	steps := []Step{
 		{Name: "start", Do: started},
-		Wait("at rest", 15*r.Quiet), // several full exchanges of the gossip
+		Wait("last joins", 10*r.Quiet), // by default longer than cluster.rejoin_interval
+		Wait("at rest", 15*r.Quiet),    // several full exchanges of the gossip
 		ringChange("restart all", func(ctx context.Context, row *Row) error {
 			for i, n := range r.Cluster.Nodes() {
 				fmt.Fprintf(progress, "%4.0f s    node %d of %d\n", r.Log.Now().Seconds(), i+1, r.Nodes)
