@@ -247,8 +247,8 @@ func TestValueThatNoEventCarriedIsNeverProvisional(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		send         func(f *fixture)
-		before       Document   // what a late replica still shows
-		then         []Document // what the other one shows, in turn
+		before       Document   // the lagging replica returns this
+		then         []Document // the current replica returns these, in order
 		during, last string
 	}{
 		{"version", announceVersion, doc("old", 5), []Document{doc("new", 6)}, "new fresh memory", "old"},

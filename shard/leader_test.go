@@ -151,7 +151,7 @@ func TestOwnerThatStillSubscribesAsksTheLeaderAgain(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
 		returns bool
-		lists   map[string]int // that the other owner reads
+		lists   map[string]int // the other owner reads these lists from the origin
 	}{
 		{"the leader returns", true, nil},
 		{"the leader is dead", false, map[string]int{"cost": 2}},
