@@ -34,7 +34,8 @@ func inFootprint(name, old, other string) []edit {
 
 // postgresMutations break the proof up to the COMMIT. Most of their tests need PostgreSQL.
 func postgresMutations() []mutation {
-	return slices.Concat(roundMutations(), positionMutations(), catalogMutations(), readMutations())
+	return slices.Concat(roundMutations(), positionMutations(), catalogMutations(), noteMutations(),
+		readMutations())
 }
 
 func roundMutations() []mutation {
@@ -199,51 +200,6 @@ func positionMutations() []mutation {
 			"prepared-transaction", "C14: a prepared transaction from before a crash ends in a doubt",
 			inMigration("relay.sql", "x.transaction = any(latest.prepared)", "false"),
 			unitTest{outboxPackage, "TestPreparedTransaction"},
-		},
-		{
-			"invalid-key", "C14: no key can stop the relay",
-			inMigration("relay.sql", "$4 is null or", "true or $4 is null or"),
-			unitTest{outboxPackage, "TestNoRowStopsTheRelay"},
-		},
-	}
-}
-
-func readMutations() []mutation {
-	return []mutation{
-		{
-			"read-isolation", "a read sets its own isolation level",
-			[]edit{swap(transactionFile, `"begin isolation level read committed, read only"`, `"begin"`)},
-			unitTest{postgresPackage, "TestReadsBesideMigrations"},
-		},
-		{
-			"read-deadlock", "a read gives way to a migration",
-			[]edit{{transactionFile, "+ lockWait +", `+ mutant(BROKEN, "'0'", lockWait) +`}},
-			unitTest{postgresPackage, "TestReadsBesideMigrations"},
-		},
-		{
-			"rewritten-table", "a read through a function fails if a table was rewritten meanwhile",
-			[]edit{before(footprintFile, "return f.HasOpenPolicies ||", "return f.HasOpenPolicies")},
-			unitTest{postgresPackage, "TestReadsBesideMigrations"},
-		},
-		{
-			"narrowed-policy", "a read under row security fails if a policy has changed",
-			[]edit{before(footprintFile, "return f.HasOpenPolicies ||", "return f.IsIndirect")},
-			unitTest{postgresPackage, "TestRowSecurity"},
-		},
-		{
-			"restrictive-policy", "a restrictive policy is an error",
-			inFootprint("inspect", "bool_and(polpermissive) and", ""),
-			unitTest{postgresPackage, "TestRowSecurity"},
-		},
-		{
-			"read-only-server", "target_session_attrs counts for open connections",
-			[]edit{before(transactionFile, "return unfit(row)\n\t\t}\n\t\thasRows", "return nil")},
-			unitTest{postgresPackage, "TestServerTurnsReadOnly"},
-		},
-		{
-			"locale", "an item's read does not rely on the locale beyond ASCII",
-			[]edit{never(postgresPackage+"/spelling.go", "!isASCII")},
-			unitTest{postgresPackage, "TestItemIsWhereTheListHasIt"},
 		},
 	}
 }

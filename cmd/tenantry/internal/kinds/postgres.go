@@ -30,6 +30,8 @@ type Table struct {
 	// Tenant and Key are SQL expressions over the row "changed", which are safe to put in brackets.
 	// Without Tenant, a row concerns all tenants. Without Key, it concerns the whole kind.
 	Tenant, Key string
+	// NullIsAll lets a row whose Tenant is NULL concern all tenants. Otherwise it concerns none.
+	NullIsAll bool
 	// Unowned allows a trigger that does not fire in sessions that replicate. Only the owner of a
 	// table can create one that does.
 	Unowned bool

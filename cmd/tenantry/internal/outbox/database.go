@@ -17,10 +17,11 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 )
 
-// The formats of an outbox. Their functions have the same interface, and the second one adds some.
+// The formats of an outbox. Their functions have the same interface, and later ones add some.
 const (
 	format1 = 1
 	format2 = 2
+	format3 = 3
 )
 
 // migrate is the remedy for most problems.
@@ -154,9 +155,9 @@ func decode(text []byte, result any, p *progress) error {
 		return errNewEpoch
 	}
 	err := json.Unmarshal(text, result)
-	if err == nil && p.Format != format1 && p.Format != format2 {
+	if err == nil && (p.Format < format1 || p.Format > format3) {
 		return fmt.Errorf("the outbox has format %d, and this version knows formats up to %d; upgrade "+
-			"the node", p.Format, format2)
+			"the node", p.Format, format3)
 	}
 	return err
 }

@@ -170,7 +170,7 @@ func (f *Follower) Rows(tenant, text string) {
 	}
 }
 
-// maxKeyBytes is the limit of keys in sql/relay.sql.
+// maxKeyBytes is the limit of keys in sql/items.sql.
 const maxKeyBytes = 1024
 
 // keysOf returns the keys of a change as this node spells them, or none for the whole kind.

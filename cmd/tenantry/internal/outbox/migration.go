@@ -39,9 +39,9 @@ type Options struct {
 func inSchema(schema, sql string) string { return strings.ReplaceAll(sql, DefaultSchema, schema) }
 
 const (
-	upHead = `-- Tenantry: the outbox tenantry_outbox, format 2, for PostgreSQL 14 or later.
+	upHead = `-- Tenantry: the outbox tenantry_outbox, format 3, for PostgreSQL 14 or later.
 -- Run this as the owner of the tables. It is one statement, which works as a whole or changes
--- nothing. It can run twice, and replaces format 1. It locks the tables last, for a moment.
+-- nothing. It can run twice, and replaces older formats. It locks the tables last, for a moment.
 `
 	downHead = `-- Tenantry: removes the outbox tenantry_outbox in any format, its triggers, and
 -- its rights. It can run twice.

@@ -49,7 +49,7 @@ func (s source) subject() string {
 	return sqltext.Literal(fmt.Sprintf("%s: kind %s, table %s: ", place, s.Kind, s.Relation))
 }
 
-// naming returns the first arguments of the function naming in sql/relay.sql.
+// naming returns the first arguments of the function naming in sql/items.sql.
 func (s source) naming() string {
 	return s.namingWith(sqltext.Rows(s.Tenant), sqltext.Rows(s.Key))
 }

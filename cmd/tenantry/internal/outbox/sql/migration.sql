@@ -28,6 +28,7 @@ end loop;
 {{triggers.sql}}
 {{trigger functions}}
 {{position.sql}}
+{{items.sql}}
 {{relay.sql}}
 {{times.sql}}
 {{rights.sql}}

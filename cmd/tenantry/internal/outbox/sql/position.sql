@@ -44,7 +44,7 @@ language plpgsql stable set enable_seqscan = off set jit = off as $$
 begin
   return (
     select json_strip_nulls(json_build_object(
-      'format', 2, 'round', round,
+      'format', 3, 'round', round,
       'epoch', concat_ws('/', life, extract(epoch from pg_postmaster_start_time()),
         (select oid from pg_catalog.pg_database where datname = current_database())),
       'lowest', lowest, 'highest', case when lowest > 0 then upper(tenantry_outbox.ended()) - 1 end))
