@@ -65,6 +65,9 @@ type Config struct {
 	// before the call. Default, and after an error: an export leaves out these kinds, and current
 	// reads go to the origin.
 	FenceCommits func(ctx context.Context) error
+	// AwaitCommits is like FenceCommits for background work. It may wait for the next regular proof,
+	// which costs the database nothing more. Default: FenceCommits.
+	AwaitCommits func(ctx context.Context) error
 	// Faults gets what goes wrong with events. Default: a new log.
 	Faults *faults.Log
 	// Logger defaults to none.
@@ -96,6 +99,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.FenceCommits == nil {
 		c.FenceCommits = func(context.Context) error { return errors.ErrUnsupported }
+	}
+	if c.AwaitCommits == nil {
+		c.AwaitCommits = c.FenceCommits
 	}
 	if c.Faults == nil {
 		c.Faults = faults.New()

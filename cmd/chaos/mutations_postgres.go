@@ -62,7 +62,7 @@ func roundMutations() []mutation {
 		},
 		{
 			"earlier-proof", "C14: no earlier proof ends a fence",
-			[]edit{before(outboxPackage+"/fence.go", "select {\n\tcase <-f.proofs.request():",
+			[]edit{before(outboxPackage+"/fence.go", "select {\n\tcase <-end():",
 				"return nil")},
 			unitTest{outboxPackage, "TestRunAndFence"},
 		},

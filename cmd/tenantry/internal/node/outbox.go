@@ -37,6 +37,12 @@ func (n *Node) newChanges(cfg *config.Config, bus subscriber.Config,
 	return &changes{follower, func() { pool.Close(); publisher.Close() }}, nil
 }
 
+// offerProofs lets the shard ask the follower, which needs the shard and so does not exist yet.
+func (n *Node) offerProofs(cfg *shard.Config) {
+	cfg.FenceCommits = func(ctx context.Context) error { return n.changes.Fence(ctx) }
+	cfg.AwaitCommits = func(ctx context.Context) error { return n.changes.AwaitProof(ctx) }
+}
+
 // connectBus creates the bus, and the follower of the outbox if there is a database.
 func (n *Node) connectBus(cfg *config.Config, set *kinds.Set, tenants *shard.Node) error {
 	bus, err := busConfig(cfg, &n.tls)

@@ -119,20 +119,19 @@ func (n *Node) newShard(cfg *config.Config, set *kinds.Set) *shard.Node {
 	if cfg.Tenants.Exists != "" {
 		exists = n.origin.TenantExists
 	}
-	var fence func(context.Context) error
-	if cfg.Origin.Postgres.Enabled() {
-		// The follower needs the shard, so it does not exist yet.
-		fence = func(ctx context.Context) error { return n.changes.Fence(ctx) }
-	}
-	return shard.New(shard.Config{
+	tenants := shard.Config{
 		Exists: exists, FoldedTenants: cfg.Tenants.Case.Folds(), FoldTenant: cfg.Tenants.Case.Fold,
-		Kinds: set.Cache(), KindsOfTopic: n.kindsOfTopic, Cache: n.cache, FenceCommits: fence,
+		Kinds: set.Cache(), KindsOfTopic: n.kindsOfTopic, Cache: n.cache,
 		Preload: cfg.Tenants.Preload, IdleTimeout: cfg.Tenants.IdleTimeout,
 		ActiveTenants: cfg.Limits.ActiveTenants, ActivationsPerSecond: cfg.Limits.ActivationsPerSecond,
 		ResyncPerSecond: cfg.Coherence.ResyncPerSecond, TenantWatches: cfg.Limits.TenantWatches,
 		ActivationRefused: r.tenant(limitActivations), WatchRefused: r.tenant(limitWatches),
 		TenantBytes: n.limits.bytes, Faults: n.faults, Logger: n.log, Registerer: n.registry,
-	})
+	}
+	if cfg.Origin.Postgres.Enabled() {
+		n.offerProofs(&tenants)
+	}
+	return shard.New(tenants)
 }
 
 // spelledKinds is a set of kinds with its spelling, which each call between nodes needs.

@@ -13,13 +13,23 @@ var errNoProof = errors.New("the node has no proof of the database's changes")
 // next proof, and [pace] bounds the proofs. It fails at once if the last attempt has failed, or the
 // present one is stuck.
 func (f *Follower) Fence(ctx context.Context) error {
+	return f.awaitProof(ctx, f.proofs.request, f.cfg.ProofTTL/3)
+}
+
+// AwaitProof is like [Follower.Fence], but does not ask for an early proof.
+func (f *Follower) AwaitProof(ctx context.Context) error {
+	return f.awaitProof(ctx, f.proofs.nextEnd, f.interval()+f.cfg.ProofTTL/3)
+}
+
+func (f *Follower) awaitProof(ctx context.Context, end func() <-chan struct{},
+	patience time.Duration) error {
 	start := time.Now()
 	if !f.proofs.isLikely() {
 		return errNoProof
 	}
 	select {
-	case <-f.proofs.request():
-	case <-time.After(f.cfg.ProofTTL / 3):
+	case <-end():
+	case <-time.After(patience):
 	case <-ctx.Done():
 	}
 	if f.proofs.newest().Before(start) {
@@ -85,6 +95,13 @@ func (p *proofs) request() <-chan struct{} {
 	default:
 		close(p.next.wanted)
 	}
+	return p.next.done
+}
+
+// nextEnd returns a channel that is closed at the end of the next attempt.
+func (p *proofs) nextEnd() <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	return p.next.done
 }
 

@@ -73,6 +73,17 @@ func TestPaceOfProofs(t *testing.T) {
 	}
 }
 
+func TestAwaitProofCausesNone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacedProver(t, func(*prover) error { return nil })
+		start := time.Now()
+		time.Sleep(time.Millisecond)
+		if err := p.AwaitProof(t.Context()); err != nil || time.Since(start) != p.interval() {
+			t.Errorf("got %v after %v, want the next regular proof", err, time.Since(start))
+		}
+	})
+}
+
 func TestFenceFailsFast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results := make(chan error)
