@@ -21,7 +21,17 @@ type tableSpec struct {
 	// The definition of a kind must stay the same in all releases, so JSON omits the default.
 	Unowned bool     `yaml:"unowned" json:",omitempty" doc:"the migration may put a trigger on the table, but does not own it; changes by replication or a restore then stay unseen"`
 	Times   []string `yaml:"times" json:",omitempty" doc:"columns of the type timestamptz, or timestamp in UTC; a row counts as changed when one of them passes"`
+
+	NullTenant nullTenant `yaml:"null_tenant" json:",omitzero" oneof:"none|all" doc:"tenants that a row concerns if its tenant is NULL; default: none"`
 }
+
+// nullTenant says which tenants a row with a NULL tenant concerns.
+type nullTenant string
+
+const nullIsAll nullTenant = "all"
+
+// IsZero keeps the default out of a kind's definition, even if the file spells it out.
+func (n nullTenant) IsZero() bool { return n != nullIsAll }
 
 // Table is a table whose changes concern a kind.
 type Table struct {
@@ -175,6 +185,11 @@ func (p *parser) tables(at string, spec *kindSpec) (all []Table) {
 			Tenant: p.rowExpression(key+".tenant", given.Tenant),
 			Key:    p.rowExpression(key+".key", given.Key),
 			Times:  p.times(key+".times", given.Times),
+		}
+		t.NullIsAll = given.NullTenant == nullIsAll
+		if given.NullTenant != "" && !p.r.Given(key+".tenant") {
+			p.r.Add(key+".null_tenant", "has no effect without tenant, because each row then concerns "+
+				"all tenants; add tenant: changed.COLUMN, or remove it")
 		}
 		t.Columns, err = sqltext.Changed(t.Tenant + " " + t.Key)
 		if err != nil {
