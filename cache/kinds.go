@@ -68,6 +68,9 @@ type Kind struct {
 	// Relayed marks a kind whose changes come from the outbox of a database. [Cache.ProveCommits]
 	// gives its proofs, and a doubt of a bus connection does not concern it.
 	Relayed bool
+	// Debited marks a kind that changes with most uses, such as a balance. Near caches may hear of a
+	// Relayed change a moment later, together with its value.
+	Debited bool
 	// HasTopics marks a kind with events on the bus. It matters only for a Relayed one.
 	HasTopics bool
 	// Items replaces the origin, unless it is nil. Such a kind is not Listed, and has NoEvents.
