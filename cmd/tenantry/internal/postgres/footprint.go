@@ -81,6 +81,9 @@ func namesIn(sql string) []string {
 	return slices.Compact(names)
 }
 
+// VersionSQL returns the expression for the version of a footprint, over ids and names.
+func VersionSQL() string { return versionSQL }
+
 // Outdated returns a query that has a row for each footprint with a new version. There must be at
 // least one footprint.
 func Outdated(all ...*Footprint) string {
