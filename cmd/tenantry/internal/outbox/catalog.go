@@ -127,6 +127,9 @@ func problemsOf(triggers []trigger, rules []rule) (all []postgres.Finding) {
 		case !containsAll(triggers[i].Times, r.Times): // more do no harm, so a migration can go first
 			problem = fmt.Sprintf("the migration in the database lacks times %v of table %s for kind "+
 				"%s; when no node of 0.3.0 is left, %s", r.Times, r.Relation, r.Kind, migrate)
+		case r.NullIsAll && !triggers[i].NullIsAll:
+			problem = fmt.Sprintf("the migration in the database lacks null_tenant: all of table %s for "+
+				"kind %s; when no node of 0.4.0 is left, %s", r.Relation, r.Kind, migrate)
 		}
 		if problem != "" {
 			all = append(all, r.finding(problem))

@@ -80,11 +80,12 @@ func Down(o Options) string {
 func sourceRows(sources []source) string {
 	var b strings.Builder
 	b.WriteString("select 'id', 'kind', 'relation', array['columns'], 'tenants', 'keys', " +
-		"'tenant', 'key', false,\n  array['times'] where false")
+		"'tenant', 'key', false,\n  array['times'], false, 0 where false")
 	for _, s := range sources {
-		fmt.Fprintf(&b, "\nunion all select '%s', %s, %s,\n  %s, %s, %t, %s",
+		fmt.Fprintf(&b, "\nunion all select '%s', %s, %s,\n  %s, %s, %t, %s, %t, nullif(%d, 0)",
 			s.ID, sqltext.Literal(s.Kind), s.naming(),
-			sqltext.Literal(s.Tenant), sqltext.Literal(s.Key), s.Unowned, sqltext.Array(s.Times))
+			sqltext.Literal(s.Tenant), sqltext.Literal(s.Key), s.Unowned, sqltext.Array(s.Times),
+			s.NullIsAll, s.tenantAt())
 	}
 	return b.String()
 }

@@ -15,11 +15,12 @@ import (
 
 // rule says how the changed rows of a table name the items of a kind; see [kinds.Table].
 type rule struct {
-	Kind     string   `json:"kind"`
-	Relation string   `json:"relation"`
-	Tenant   string   `json:"tenant"`
-	Key      string   `json:"key"`
-	Times    []string `json:"times"`
+	Kind      string   `json:"kind"`
+	Relation  string   `json:"relation"`
+	Tenant    string   `json:"tenant"`
+	Key       string   `json:"key"`
+	Times     []string `json:"times"`
+	NullIsAll bool     `json:"null_is_all"`
 	// Entry is empty in a rule from the database.
 	Entry kinds.Table `json:"-"`
 }
@@ -28,7 +29,7 @@ func (r *rule) finding(text string) postgres.Finding {
 	return postgres.Finding{Kind: r.Kind, Place: r.Entry.Place, Text: text}
 }
 
-// namesLike reports whether two rules are equal, apart from their times.
+// namesLike reports whether two rules are equal, apart from their times and NULL tenants.
 func (r *rule) namesLike(o *rule) bool {
 	return r.Kind == o.Kind && r.Relation == o.Relation && r.Tenant == o.Tenant && r.Key == o.Key
 }
@@ -47,6 +48,16 @@ type source struct {
 func (s source) subject() string {
 	place := filepath.Base(s.Entry.Place)
 	return sqltext.Literal(fmt.Sprintf("%s: kind %s, table %s: ", place, s.Kind, s.Relation))
+}
+
+// tenantAt returns the position of the tenant among the columns, from 1 on. It is 0 unless the
+// tenant is a plain column.
+func (s source) tenantAt() int {
+	tokens, _ := sqltext.Tokens(s.Tenant)
+	if len(tokens) != 3 || tokens[0].Text != "changed" {
+		return 0
+	}
+	return slices.Index(s.Columns, tokens[2].Text) + 1
 }
 
 // naming returns the first arguments of the function naming in sql/items.sql.
@@ -82,7 +93,10 @@ func (s source) texts(row string) string {
 func rulesOf(set *kinds.Set) (rules []rule) {
 	for _, k := range set.Kinds() {
 		for _, t := range k.Tables() {
-			rules = append(rules, rule{k.Name(), t.Identifier(), t.Tenant, t.Key, t.Times, t})
+			rules = append(rules, rule{
+				Kind: k.Name(), Relation: t.Identifier(), Tenant: t.Tenant, Key: t.Key, Times: t.Times,
+				NullIsAll: t.NullIsAll, Entry: t,
+			})
 		}
 	}
 	return rules

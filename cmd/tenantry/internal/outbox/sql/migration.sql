@@ -38,6 +38,8 @@ rights := rights || tenantry_outbox.allow({{role}},
 {{checks}}
 subject := null;
 
+{{plans.sql}}
+
 -- The triggers, without those that no kind needs anymore. The tables of format 1 go while no writer
 -- is in a trigger. Their rows are not needed, because nodes doubt everything after a migration.
 steps := array(

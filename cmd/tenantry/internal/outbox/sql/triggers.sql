@@ -1,7 +1,8 @@
--- How the changed rows of each table name the items of each kind.
+-- How the changed rows of each table name the items of each kind. If the tenant is a plain column,
+-- tenant_at is its position in a row of the outbox.
 create function tenantry_outbox.sources() returns table (
   id text, kind text, relation text, columns text[], tenants text, keys text, tenant text, key text,
-  unowned boolean, times text[])
+  unowned boolean, times text[], null_is_all boolean, tenant_at int)
 language sql immutable as {{sources}};
 
 -- Finds a table. Unlike to_regclass, it needs no right to the table's schema.

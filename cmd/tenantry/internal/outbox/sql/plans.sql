@@ -1,0 +1,11 @@
+-- The function run runs a query of summing, its last argument. Planning would be most of a round, so
+-- the body spells out the present queries, whose plans a session then keeps. A column with a new
+-- type gives another query. A plan would freeze constants such as 'now' or the label of an enum.
+execute format(
+  'create function tenantry_outbox.run(jsonb, text, int, text, text, out jsonb) language plpgsql as %L',
+  concat(E'#variable_conflict use_column\nbegin\n', (
+    select string_agg(distinct format(E'if $5 = %L then\n$6 := (%1$s);\nreturn;\nend if;\n', query), '')
+    from tenantry_outbox.sources(), tenantry_outbox.summing(
+      tenantry_outbox.naming(relation, columns, tenants, keys, '$1', null_is_all)) as query
+    where concat(tenant, key) !~ '[''$]'),
+    E'execute $5 into $6 using $1, $2, $3, $4;\nend'));
