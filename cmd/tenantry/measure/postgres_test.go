@@ -19,6 +19,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/bench"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/load"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
 // manualBlock returns the rest of a code block in the manual, by its first line.
@@ -38,6 +39,7 @@ type appDatabase struct {
 
 	b       testing.TB
 	server  *postgrestest.Server
+	redis   *redistest.Server // of the nodes; default: a new one
 	config  string
 	owner   string // runs the migration; default: a superuser
 	members int    // of each organization
@@ -106,7 +108,7 @@ func (d *appDatabase) migrate() {
 // startNodes migrates, and starts nodes that have a proof.
 func (d *appDatabase) startNodes(size int) cluster {
 	d.migrate()
-	nodes := rig{config: d.config}.startCluster(d.b, size)
+	nodes := rig{redis: d.redis, config: d.config}.startCluster(d.b, size)
 	for _, n := range nodes {
 		until(d.b, "the node has a proof", func() bool {
 			return n.metricOrZero("tenantry_outbox_proven") == 1
@@ -123,7 +125,11 @@ func (d *appDatabase) startDerived(size int) cluster {
 		d.b.Fatalf("postgres tables: %v\n%s", err, out)
 	}
 	d.config = string(out)
-	d.b.Log(d.config)
+	d.b.Cleanup(func() {
+		if d.b.Failed() {
+			d.b.Log(d.config)
+		}
+	})
 	nodes := d.startNodes(size)
 	file = nodes[0].configFile
 	out, err = exec.Command(tenantry(d.b), "postgres", "check", file).CombinedOutput()

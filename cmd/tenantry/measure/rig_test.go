@@ -227,15 +227,19 @@ func (p *process) cpu() (total time.Duration) {
 	p.tb.Helper()
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", p.Pid))
 	for _, path := range threads {
-		var used time.Duration
-		text, _ := os.ReadFile(path)
-		_, _ = fmt.Sscan(string(text), &used)
-		total += used
+		total += threadCPU(path)
 	}
 	if total == 0 {
 		p.tb.Fatalf("/proc has no CPU time of process %d", p.Pid)
 	}
 	return total
+}
+
+// threadCPU returns the CPU time in a schedstat file, or 0 if its thread has ended.
+func threadCPU(path string) (used time.Duration) {
+	text, _ := os.ReadFile(path)
+	_, _ = fmt.Sscan(string(text), &used)
+	return used
 }
 
 // peak returns the largest resident memory in MiB. It fails if the process has died.

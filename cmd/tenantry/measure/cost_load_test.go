@@ -1,0 +1,185 @@
+package measure
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/load"
+	"github.com/tenantry/tenantry/subscriber/redistest"
+)
+
+const (
+	freeOperation   = "docs.read"
+	pricedOperation = "docs.write"
+	decisionsPerNo  = 20
+
+	// costSlot is a time with an exact number and mix of requests. They arrive at random within it.
+	costSlot = 500 * time.Millisecond
+)
+
+// costRows fills the tables of the guide. [costRequest.isAllowed] describes the same data.
+const costRows = `
+	truncate orgs, teams, subscriptions cascade;
+	alter table members add last_seen_at timestamptz;
+	insert into orgs
+		select n, case when n %% 50 = 0 then 0 else 1e8 end from generate_series(1, %d) n;
+	insert into subscriptions select id, '{docs.*,members.*}', now() + interval '14 days' from orgs;
+	insert into teams select id, 'editor' from orgs;
+	insert into members (org, user_id, role)
+		select id, n, case when n = 0 then 'owner' when n %% 4 = 1 then 'editor' else 'member' end::rank
+		from orgs, generate_series(0, %d - 1) n order by id, n;
+	insert into team_members select id, org from members where user_id::int %% 4 = 2`
+
+const memberRoles = `m.role::text ||
+	array(select t.role::text from team_members join teams t on t.id = team where member = m.id)`
+
+// costStatements are all statements of the applications.
+var costStatements = map[string]string{
+	"decide": `select ` + memberRoles + ` as roles, features, credits
+		from members m join orgs o on o.id = m.org join subscriptions s on s.org = m.org
+		where m.org = $1 and user_id = $2 and ends_at > now()`,
+
+	"debit": `update orgs set credits = credits - 2.5 where id = $1 and credits >= 2.5`,
+	"seen":  `update members set last_seen_at = now() where org = $1 and user_id = $2`,
+
+	// These follow a miss in Redis.
+	"roles": `select array_to_string(` + memberRoles + `, ',') as value
+		from members m where org = $1 and user_id = $2`,
+	"features": `select array_to_string(features, ',') as value
+		from subscriptions where org = $1 and ends_at > now()`,
+	"credits": `select credits::text as value from orgs where id = $1`,
+}
+
+// newCostDatabase starts a server with the schema and the kinds of step 5 of the guide.
+func newCostDatabase(b *testing.B, c *costCase) *appDatabase {
+	block := func(first string) string { return manualBlock(b, "postgres.md", first) }
+	_, kinds, _ := strings.Cut(block("# tenantry.yaml"), "\nkinds:")
+	kinds, _, _ = strings.Cut(kinds, "    user-status:")
+	settings := []string{"max_connections=300"}
+	if profileFolder() != "" {
+		settings = append(settings, "shared_preload_libraries=pg_stat_statements",
+			"pg_stat_statements.track=all", "pg_stat_statements.track_planning=on")
+	}
+	d := newDatabase(b, block("-- schema.sql")+block("-- more.sql"),
+		"kinds:"+kinds+block("# more.yaml"), settings...)
+	d.exec(fmt.Sprintf(costRows, c.tenants, c.members))
+	// A backend reports its rows when it ends. A later report would start an autovacuum.
+	d.Reset()
+	d.exec("vacuum analyze")
+	if profileFolder() != "" {
+		d.exec("create extension pg_stat_statements")
+	}
+	return d
+}
+
+// fillCache gives Redis each key that the applications read.
+func (d *appDatabase) fillCache(cache *redistest.Server) {
+	const query = `select array_agg(text) from (
+			select array['roles:' || org || ':' || user_id, array_to_string(` + memberRoles + `, ',')]
+			from members m
+			union all select array['features:' || org, array_to_string(features, ',')] from subscriptions
+			union all select array['credits:' || id, credits::text] from orgs
+		) pairs (text)`
+	var pairs []string
+	if err := d.QueryRow(d.b.Context(), query).Scan(&pairs); err != nil {
+		d.b.Fatal(err)
+	}
+	for some := range slices.Chunk(pairs, 2000) {
+		if err := cache.Client().MSet(d.b.Context(), some).Err(); err != nil {
+			d.b.Fatal(err)
+		}
+	}
+}
+
+// costRequest is a request of .ci/cost.
+type costRequest struct {
+	At        int64  `json:"at"`
+	Tenant    int    `json:"tenant,string"`
+	User      int    `json:"user,string"`
+	Operation string `json:"operation"`
+	Write     string `json:"write,omitempty"`
+}
+
+// isAllowed returns the right answer. The reason of a no is a role, the plan, or an empty wallet.
+func (r costRequest) isAllowed() bool {
+	isOwner := r.User == 0
+	isEditor := r.User%4 == 1
+	isInTeam := r.User%4 == 2
+	switch r.Operation {
+	case freeOperation:
+		return true
+	case pricedOperation:
+		return (isOwner || isEditor || isInTeam) && r.Tenant%50 != 0
+	case "docs.delete":
+		return isOwner
+	}
+	return false
+}
+
+// requests returns the first requests of a seed, in the order of their times.
+func (c *costCase) requests(count int, seed uint64) []costRequest {
+	tenants := make([]load.Tenant, c.tenants)
+	if c.writes == oneWallet {
+		tenants = tenants[:1]
+	}
+	for i := range tenants {
+		tenants[i] = load.Tenant{Name: strconv.Itoa(i + 1), Keys: []string{""}}
+	}
+	next := load.WorkingDay(tenants, load.Zipf, seed)
+	random := rand.New(rand.NewPCG(seed, 1))
+	draw := func(allowed bool, operations ...string) (r costRequest) {
+		for {
+			r.Tenant, _ = strconv.Atoi(next().Tenant)
+			r.User = random.IntN(c.members)
+			r.Operation = operations[random.IntN(len(operations))]
+			if r.isAllowed() == allowed {
+				return r
+			}
+		}
+	}
+	all := make([]costRequest, count)
+	for i := range all {
+		var r costRequest
+		switch {
+		case i%decisionsPerNo == 1:
+			r = draw(false, pricedOperation, "docs.delete", "reports.export")
+		case i%decisionsPerDebit == 0 || c.writes == oneWallet:
+			r = draw(true, pricedOperation)
+			if c.writes == debits || c.writes == oneWallet {
+				r.Write = "debit"
+			}
+		default:
+			r = draw(true, freeOperation)
+		}
+		if c.writes == lastSeen {
+			r.Write = "seen"
+		}
+		slot := (time.Duration(i) * time.Second / time.Duration(c.rate)).Truncate(costSlot)
+		r.At = slot.Microseconds() + random.Int64N(costSlot.Microseconds())
+		all[i] = r
+	}
+	slices.SortFunc(all, func(a, b costRequest) int { return cmp.Compare(a.At, b.At) })
+	return all
+}
+
+// firstRequests make each process copy all data, with the busiest tenants last.
+func (c *costCase) firstRequests() (all []costRequest) {
+	users := 1 // a library copies a small tenant at once
+	if c.members > costMembers {
+		users = c.members
+	}
+	for tenant := c.tenants; tenant > 0; tenant-- {
+		for user := range users {
+			for range c.processes {
+				all = append(all, costRequest{Tenant: tenant, User: user, Operation: freeOperation})
+			}
+		}
+	}
+	return all
+}
