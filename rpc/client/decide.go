@@ -161,8 +161,15 @@ var errMissing = errors.New("an input is missing")
 
 // decide applies the rules without waiting, and reports whether there is a verdict.
 func (in *inputs) decide(q *decision.Question) (decision.Verdict, bool) {
-	v, err := decision.Decide(*q, func() decision.Settings { return in.terms().Settings() },
-		func(name decision.Input, _ bool) (decision.Document, bool, error) { return in.document(name) })
+	read := func(name decision.Input, optional bool) (decision.Document, bool, error) {
+		d, exists, err := in.document(name)
+		isSkipped := optional && q.Type == decision.Authorize // see [decision.Question.SkipsBalance]
+		if err != nil && !isSkipped {
+			in.missing = true
+		}
+		return d, exists, err
+	}
+	v, err := decision.Decide(*q, func() decision.Settings { return in.terms().Settings() }, read)
 	if v.Cost != "" || v.Available != "" { // an answer must not keep a table of copies alive
 		both := v.Cost + " " + v.Available
 		v.Cost, v.Available = both[:len(v.Cost)], both[len(v.Cost)+1:]
@@ -212,7 +219,6 @@ func (in *inputs) document(name decision.Input) (_ decision.Document, exists boo
 		r = in.view.Read(name.Kind, name.Key) // an unusable part may not matter
 	}
 	if r == nil {
-		in.missing = true
 		return decision.Document{}, false, errMissing
 	}
 	in.age = max(in.age, r.GetFreshness().GetAge().AsDuration())
@@ -258,9 +264,11 @@ func (c *call) fetch(ctx context.Context, in *inputs, q *decision.Question,
 
 func (in *inputs) missingReads(q *decision.Question, operations []string,
 	o decision.Options) (reads []session.Read) {
+	skipsBalance := q.SkipsBalance(operations, o, in.document)
 	need := func(input decision.Input) decision.Document {
 		d, _, err := in.document(input)
-		if err != nil {
+		isSkipped := skipsBalance && input.Kind == decision.KindCreditBalance
+		if err != nil && !isSkipped {
 			reads = append(reads,
 				session.Read{Item: tenantryv1.BatchGetItem{Kind: input.Kind, Key: input.Key}})
 		}

@@ -14,6 +14,7 @@ import {
   inputsOf,
   type Name,
   type Question,
+  skipsBalance,
   type Terms,
 } from "./rules.js";
 import type { Session } from "./session.js";
@@ -104,9 +105,11 @@ export async function decideFromReads(
     return copies.input(kind, key, now);
   };
 
+  const known = { terms, get: (kind: string, key: string) => copyOf(kind, key, performance.now()) };
   const load = async ([kind, key]: Name) => {
-    const copy = copyOf(kind, key, performance.now());
+    const copy = known.get(kind, key);
     if (copy) return copy;
+    if (kind === "credit-balance" && skipsBalance(q, operations, known)) return undefined;
     const entry = await readInSession(router, call, q.tenant, toItem(kind, key), "input", session);
     if (entry instanceof TenantryError || entry?.freshness.state !== "fresh") return undefined;
     if (entry.freshness.source === "origin") freshness.source = "origin";

@@ -47,7 +47,7 @@ const checksBalance = (q: Question) => q.type === "authorize" || q.type === "aff
 
 export interface Inputs {
   readonly terms: Terms;
-  /** Further reads would not help. A free operation then goes without the unknown balance. */
+  /** Further reads would not help. A credits check of a free operation then has no balance. */
   readonly final: boolean;
   /** Becomes the freshness of the decision. The rules take it before they get an input. */
   readonly freshness: Freshness;
@@ -136,6 +136,17 @@ export function dependentsOf(q: Question, terms: Terms, status: Input | undefine
   const names = (checksRoles(q) ? (user?.roles ?? []) : []).map((role): Name => ["role", role]);
   if (needsAccount(q, terms) && user?.account) names.push(["credit-balance", user.account]);
   return names;
+}
+
+type Known = Pick<Inputs, "terms" | "get">;
+
+/**
+ * Reports whether nobody should wait for the balance: the question is an authorization, and each
+ * operation is known to be free. A credits check is about the amounts, so it always reads them.
+ */
+export function skipsBalance(q: Question, operations: readonly string[], known: Known): boolean {
+  if (q.type !== "authorize") return false;
+  return operations.every((operation) => totalCost({ ...q, operation }, known)?.sign === 0);
 }
 
 const needsAccount = (q: Question, terms: Terms) => checksBalance(q) && terms.payer === "account";
@@ -255,7 +266,8 @@ function checkCredits(q: Question, inputs: Inputs, d?: Decision): Verdict {
   const wallet =
     typeof payer === "string" ? parsed(inputs.get("credit-balance", payer), parseWallet) : payer;
   const isFree = cost?.sign === 0;
-  if (wallet === undefined) return isFree && inputs.final ? true : undefined;
+  const maySkip = q.type === "authorize" || inputs.final;
+  if (wallet === undefined) return isFree && maySkip ? true : undefined;
   if (wallet === null) {
     if (!isFree) d?.reasons.push(noBalance(q, payer));
     return isFree;
@@ -270,7 +282,7 @@ function checkCredits(q: Question, inputs: Inputs, d?: Decision): Verdict {
 }
 
 /** Returns the cost of the whole quantity. Null and undefined are as in `parsed`. */
-function totalCost(q: Question, inputs: Inputs): Amount | null | undefined {
+function totalCost(q: Question, inputs: Known): Amount | null | undefined {
   const cost = parsed(inputs.get("credit-config", q.operation), parseCost);
   if (cost === null && inputs.terms.freeUnpriced) return ZERO;
   return cost && q.quantity ? times(cost, q.quantity) : cost;

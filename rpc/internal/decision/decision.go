@@ -275,7 +275,7 @@ func (c *check) credits(config Document, exists bool, read ReadFunc) error {
 	if c.Type == Price || (c.Type == Afford && !hasCost) {
 		return nil
 	}
-	isFree := hasCost && cost.sign() == 0
+	isFree := cost.isFree()
 	w, err := c.wallet(read, isFree)
 	c.verdict.Available = w.text
 	switch {
@@ -308,6 +308,9 @@ func (c *check) total(config Document, exists bool) (amount, error) {
 	}
 	return total, nil
 }
+
+// isFree reports whether a cost exists, and is 0.
+func (a amount) isFree() bool { return a.text != "" && a.sign() == 0 }
 
 // wallet is the balance of the payer, or why there is none.
 type wallet struct {

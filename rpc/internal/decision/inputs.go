@@ -74,6 +74,28 @@ func (q *Question) Dependents(in Input, document Document, o Options) (inputs []
 	return inputs
 }
 
+// SkipsBalance reports whether nobody should wait for the balance: the question is an
+// authorization, and each operation is known to be free. Peek must fail rather than wait. A credits
+// check is about the amounts, so it always reads them.
+func (q *Question) SkipsBalance(operations []string, o Options,
+	peek func(Input) (document Document, exists bool, err error)) bool {
+	if q.Type != Authorize {
+		return false
+	}
+	c := check{Question: *q, Settings: Settings{Options: o}}
+	for _, c.Operation = range operations {
+		config, exists, err := peek(Input{KindCreditConfig, c.Operation})
+		if err != nil {
+			return false
+		}
+		cost, err := c.total(config, exists)
+		if err != nil || !cost.isFree() {
+			return false
+		}
+	}
+	return true
+}
+
 func (q *Question) needsAccount(o Options) bool {
 	return q.Type.ChecksBalance() && o.Payer == PayerAccount
 }

@@ -14,8 +14,8 @@ import (
 // ErrNotInMemory means that a decision needs the origin, another node, or a proof.
 var ErrNotInMemory = errors.New("an input of the decision is not in memory")
 
-// errNotNeeded marks a stale input that a verdict can do without.
-var errNotNeeded = errors.New("the input is stale and not needed")
+// errNotNeeded marks a stale or missing input that a verdict can do without.
+var errNotNeeded = errors.New("the input is not at hand, and not needed")
 
 // usualInputs is the number of inputs for a user with three roles and a plan.
 const usualInputs = 7
@@ -74,6 +74,7 @@ func (s *Service) decideFromReads(ctx context.Context, q *Question,
 		var inputs []dispatch.Input
 		if q.Type.ChecksRoles() { // a credits check reads no balance for an unknown operation
 			direct := q.AppendInputs(make([]decision.Input, 0, usualInputs), settings.Options)
+			read = s.skippingBalance(q, []string{q.Operation}, settings.Options, read)
 			inputs = s.readAll(ctx, q, settings.Options, direct, read)
 		}
 		if err := ctx.Err(); err != nil {
@@ -94,6 +95,41 @@ func (s *Service) reader(ctx context.Context, b dispatch.Bounds, mayForward bool
 	return func(k request.Key) (res dispatch.Result, err error) {
 		defer request.Recover(func(panicked error) { err = panicked })
 		return s.dispatcher.ReadInput(ctx, k, b, mayForward)
+	}
+}
+
+// skippingBalance returns a reader that takes balances only from memory, if memory shows that all
+// operations are free. It repeats those costs, so a new price cannot meet a skipped balance.
+func (s *Service) skippingBalance(q *Question, operations []string, o decision.Options,
+	read readInput) readInput {
+	if q.Bounds.ShowsEverything() || q.Bounds.HasToken() || !s.dispatcher.HasTenant(q.Tenant) {
+		return read
+	}
+	bounds := q.Bounds.ForDecision()
+	fromMemory := func(k request.Key) (dispatch.Result, error) {
+		res, ok, err := s.dispatcher.ReadCached(k, bounds)
+		if err != nil || !ok {
+			return dispatch.Result{}, errNotNeeded
+		}
+		return res, nil
+	}
+	costs := make(map[request.Key]dispatch.Result)
+	peek := func(name decision.Input) (decision.Document, bool, error) {
+		in := s.input(q, fromMemory, name)
+		costs[in.Key] = in.Result
+		return decision.Document{JSON: in.Value}, !in.Absent, in.Err
+	}
+	if !q.SkipsBalance(operations, o, peek) {
+		return read
+	}
+	return func(k request.Key) (dispatch.Result, error) {
+		if cost, ok := costs[k]; ok {
+			return cost, nil
+		}
+		if k.Kind == decision.KindCreditBalance {
+			return fromMemory(k)
+		}
+		return read(k)
 	}
 }
 

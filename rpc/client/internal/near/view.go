@@ -64,7 +64,7 @@ func (t *table) fields(e entry, now Instant) (decision.Fields, time.Duration) {
 
 var errNoFields = errors.New("an input has no fields")
 
-// Allows answers a question with yes or no, if each input has [View.Fields].
+// Allows answers a question with yes or no, if each needed input has [View.Fields].
 func (v View) Allows(q *decision.Question) (allowed, isDecided bool) {
 	if v.tenant == nil {
 		return false, false
@@ -73,10 +73,10 @@ func (v View) Allows(q *decision.Question) (allowed, isDecided bool) {
 	defer v.tenant.mu.RUnlock()
 	hasAll := true // the rules ignore some errors
 	allowed, err := decision.Allows(q, v.Lease.Settings(),
-		func(in decision.Input, _ bool) (decision.Document, bool, error) {
+		func(in decision.Input, optional bool) (decision.Document, bool, error) {
 			fields, _ := v.tenant.table.fields(entry{in.Kind, in.Key}, v.now)
 			if fields == "" {
-				hasAll = false
+				hasAll = hasAll && optional
 				return decision.Document{}, false, errNoFields
 			}
 			return decision.Document{Fields: fields}, fields != Absent, nil
