@@ -44,8 +44,18 @@ type noted struct {
 	confirmed bool
 }
 
+// news is what a change says about its key.
+type news uint8
+
+const (
+	newsChanged   news = iota
+	newsConfirmed      // see [KeyChange.Confirmed]
+	newsReread         // see [KeyChange.Reread]
+)
+
 type change struct {
 	noted
+	reread bool
 	number uint64 // in the history
 	at     instant
 }
@@ -87,6 +97,9 @@ type KeyChange struct {
 	After Position
 	// Confirmed is set if the origin has only confirmed a provisional value.
 	Confirmed bool
+	// Reread is set, together with Confirmed, if the origin has only supplied the value after a
+	// relayed change.
+	Reread bool
 	// Evicted is set if the item has not changed, but has left the memory; see [Evictions].
 	Evicted bool
 	// Age is the time since the change.
@@ -138,7 +151,8 @@ func (h *history) after(p Position, limit int, now instant) (changes []KeyChange
 			continue
 		}
 		changes = append(changes, KeyChange{
-			Kind: c.kind, Key: c.key, After: after, Confirmed: c.confirmed, Age: now.Sub(c.at),
+			Kind: c.kind, Key: c.key, After: after, Confirmed: c.confirmed, Reread: c.reread,
+			Age: now.Sub(c.at),
 		})
 	}
 	return changes
@@ -210,7 +224,7 @@ func (w *watchers) keep(until instant) *history {
 
 // note records a change of a key, or only the confirmation of its value, if anybody watches
 // the tenant.
-func (w *watchers) note(k *Kind, key string, onlyConfirmed bool) {
+func (w *watchers) note(k *Kind, key string, n news) {
 	if w.history == nil {
 		return
 	}
@@ -220,13 +234,13 @@ func (w *watchers) note(k *Kind, key string, onlyConfirmed bool) {
 		return
 	}
 	key = strings.Clone(key) // it may share its memory with a value
-	h, id := w.keep(0), noted{itemKey{k, key}, onlyConfirmed}
+	h, id := w.keep(0), noted{itemKey{k, key}, n != newsChanged}
 	w.forget(h.elements[id])
-	if !onlyConfirmed {
+	if n == newsChanged {
 		w.forget(h.elements[noted{id.itemKey, true}])
 	}
 	h.last++
-	h.elements[id] = h.order.PushBack(&change{id, h.last, now})
+	h.elements[id] = h.order.PushBack(&change{id, n == newsReread, h.last, now})
 	w.charge(changeSize + int64(len(key)))
 	room := w.tenant.account.Limit() / historyShare
 	for h.order.Len() > maxHistory || h.bytes > room {
@@ -318,15 +332,35 @@ func (h *history) wake() {
 	}
 }
 
-// noteReplaced records that an entry differs from the one that it replaces, or confirms it.
+// noteReplaced records that an entry differs from the one that it replaces, confirms it, or
+// brings the value that a relayed change lacked.
 func (w *watchers) noteReplaced(k *Kind, old *entry, d *table.Draft) {
-	if w.history == nil || !old.IsValid() || !d.State.IsValid() {
+	if w.history == nil || old == nil || !d.State.IsValid() {
 		return
 	}
-	confirms := old.IsUnconfirmed() && d.State == table.Trusted && old.Has(d.Value, d.Absent)
-	if confirms || !old.Matches(d) {
-		w.note(k, d.Key, confirms)
+	switch {
+	case !old.IsValid():
+		if k.Relayed && d.Source != table.FromEvent {
+			w.note(k, d.Key, newsReread)
+		}
+	case old.IsUnconfirmed() && d.State == table.Trusted && old.Has(d.Value, d.Absent):
+		w.note(k, d.Key, newsConfirmed)
+	case !old.Matches(d):
+		w.note(k, d.Key, newsChanged)
 	}
+}
+
+// AwaitsReread reports whether an item has changed, and the node reads it again by itself; see
+// [Change.Reread].
+func (t *Tenant) AwaitsReread(kind *Kind, key string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.stores.get(kind)
+	if s == nil {
+		return false
+	}
+	e := s.table.Get(key)
+	return e.Is(table.Outdated, table.Stub) && e.AwaitsRecheck()
 }
 
 // Evictions collects the entries that a tenant evicts. They are not in the history, where a scan

@@ -128,6 +128,7 @@ type watcher struct {
 	evictions *cache.Evictions // nil: not wanted
 	renewals  *cache.Renewals  // nil: not wanted
 	requested *CopyRequest     // nil: none waits
+	hold      hold
 	started   time.Duration
 	proofDue  time.Duration // time of the next proof or sign of life
 
@@ -180,6 +181,7 @@ func (n *Node) newWatcher(tenant string, o WatchOptions) (*watcher, error) {
 }
 
 func (w *watcher) close() {
+	w.hold.end()
 	w.tenant.watches.Add(-1)
 	if w.node.auditor != nil {
 		w.node.auditor.Follow(w.tenant.cache, -1)
@@ -226,10 +228,13 @@ func (w *watcher) find() (*Update, error) {
 		case loss != cache.LossNone:
 			w.at = WatchPosition{next, mark}
 			return w.reset(loss), nil
+		case w.holdsBack(changes, now):
+			return nil, nil
 		case len(changes) > 0:
 			w.pending = changes
 			continue
 		}
+		w.hold.end()
 		w.at.Mark = mark
 		if w.delay = w.proofDue - now; w.delay <= 0 {
 			return w.proof(age, proven), nil
@@ -259,6 +264,9 @@ func (w *watcher) nextChange() *Update {
 		c := &w.pending[0]
 		w.pending, w.at.Position = w.pending[1:], c.After
 		if len(w.kinds) > 0 && !slices.Contains(w.kinds, c.Kind.Name) {
+			continue
+		}
+		if c.Reread && w.hold.wake == nil { // other clients read what is invalidated
 			continue
 		}
 		u := &Update{Position: w.at, Change: c}

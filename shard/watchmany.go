@@ -39,6 +39,9 @@ const maxUpdates = 512
 // WatchMany runs any number of watches of all kinds, with evictions, until ctx ends or send fails.
 // None of them has a goroutine or a timer: a change wakes its watch, and one sweep proves all.
 //
+// A relayed change of a Debited kind waits briefly for its value. Other relayed changes leave at
+// once, and their values follow; see [cache.KeyChange.Reread].
+//
 // It calls send at once, and then at least each second, also without updates. Send must not keep
 // the slice.
 func (n *Node) WatchMany(ctx context.Context, commands <-chan []WatchCommand,
@@ -122,6 +125,7 @@ func (s *watchSet) apply(commands []WatchCommand) {
 			continue
 		}
 		wake := func() { s.wake(id) }
+		w.hold.wake = wake
 		w.evictions = w.tenant.cache.Notify(wake)
 		if c.Renewals {
 			w.renewals = w.tenant.cache.WatchRenewals(wake)

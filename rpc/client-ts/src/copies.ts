@@ -24,6 +24,7 @@ const GRACE_MS = 10_000;
 /** The key of a kind's roster. No entry has it. */
 const ROSTER = "";
 const MAX_SPELLINGS = 4;
+const MAX_VACANCIES = 128;
 const USUAL_KINDS = 6;
 
 /** Returns the memory of a copy without its value. */
@@ -67,6 +68,8 @@ export class TenantCopies implements Keeper, Resident {
   readonly #copies = new Array<Map<string, Copy> | undefined>(USUAL_KINDS);
   /** All keys of the copies that have several. The first has the node's spelling. */
   #aliases: Map<Copy, string[]> | undefined;
+  /** The keys of copies that drops have deleted since the last sweep. Their values may follow. */
+  #vacancies: Map<string, string[]> | undefined;
   readonly #backlog = new Backlog((extra) => this.#addExtra(extra));
   #size = 0;
   /** Counts shared values in full. */
@@ -129,6 +132,7 @@ export class TenantCopies implements Keeper, Resident {
     const isFreshAbsence = json === undefined && freshness.state === "fresh";
     if (!isFreshAbsence) this.#refuteRoster(kind, key);
     this.#backlog.flush(kind, key);
+    this.#takeVacancy(kind, key); // the value on its way may be older than this one
     const known = this.#take(kind, key) ?? [];
     this.#take(kind, asked);
     this.#expires = Math.floor(offer.since + LINGER_MS);
@@ -169,10 +173,13 @@ export class TenantCopies implements Keeper, Resident {
     }
     this.#refuteRoster(kind, key);
     this.#backlog.flush(kind, key);
-    const keys = this.#take(kind, key);
+    const held = this.#take(kind, key);
+    if (held) this.budget.stats.drops++;
+    const deleted = this.#takeVacancy(kind, key);
+    const keys = held ?? deleted;
     if (!keys) return;
-    this.budget.stats.drops++;
     if (replacement) this.#keep(kind, keys, replacement);
+    else this.#addVacancy(kind, key, keys);
   }
 
   /** Evicts with the CLOCK algorithm. */
@@ -201,6 +208,7 @@ export class TenantCopies implements Keeper, Resident {
   sweep(now: number): number {
     const size = this.#size;
     this.#hand = undefined; // it holds on to the old tables of a map
+    this.#vacancies = undefined;
     for (const [kind, key, copy] of this.#all()) {
       const grace = copy.digest ? GRACE_MS : 0; // an older node renews nothing
       if (copy.expires + grace <= now) this.#take(kind, key);
@@ -341,7 +349,21 @@ export class TenantCopies implements Keeper, Resident {
     return keys;
   }
 
+  #addVacancy(kind: string, key: string, keys: string[]): void {
+    this.#vacancies ??= new Map();
+    if (this.#vacancies.size >= MAX_VACANCIES) this.#vacancies.clear();
+    this.#vacancies.set(`${kind}/${key}`, keys);
+  }
+
+  /** Ends a vacancy, and returns its keys. */
+  #takeVacancy(kind: string, key: string): string[] | undefined {
+    const keys = this.#vacancies?.get(`${kind}/${key}`);
+    if (keys) this.#vacancies?.delete(`${kind}/${key}`);
+    return keys;
+  }
+
   #clear(): void {
+    this.#vacancies = undefined;
     for (const [kind, key] of this.#all()) this.#take(kind, key);
   }
 }

@@ -29,6 +29,9 @@ type Change struct {
 
 	// Evicted is set if the item has not changed, but the node no longer verifies it.
 	Evicted bool
+	// Follows is set if Fresh only follows a change that had none. No copy must go, so only a [Keeper]
+	// gets it.
+	Follows bool
 	// Fresh is nil, or the new state of the entry, which may be kept for TTL. The TTL and the age
 	// count from At.
 	Fresh  *tenantryv1.WatchResponse_Change
@@ -166,19 +169,21 @@ func (f *Feed) prove(at time.Time) {
 func (f *Feed) change(m *tenantryv1.WatchResponse_Change, ttl time.Duration, at, now time.Time) {
 	c := &Change{Entry: Entry{m.GetKind(), m.GetKey()}}
 	switch m.GetEffect() {
-	case tenantryv1.WatchResponse_Change_EFFECT_CONFIRMED: // nobody keeps a provisional value
-		return
+	case tenantryv1.WatchResponse_Change_EFFECT_CONFIRMED:
+		c.Follows = true
 	case tenantryv1.WatchResponse_Change_EFFECT_EVICTED:
 		c.Evicted = true
 	default:
 		f.remember(c.Entry, now)
-		if ttl > 0 && f.isLive(now) && f.carries(c.Kind) {
-			c.Fresh, c.TTL, c.At = m, ttl, at
-			c.Digest = dispatch.Digest(c.Kind, c.Key, m.GetValue(), m.GetFreshness().GetVersion())
-		}
+	}
+	if ttl > 0 && !c.Evicted && f.isLive(now) && f.carries(c.Kind) {
+		c.Fresh, c.TTL, c.At = m, ttl, at
+		c.Digest = dispatch.Digest(c.Kind, c.Key, m.GetValue(), m.GetFreshness().GetVersion())
 	}
 	for to := range f.followers {
-		to.Change(c)
+		if _, isKeeper := to.(Keeper); isKeeper || !c.Follows {
+			to.Change(c)
+		}
 	}
 }
 

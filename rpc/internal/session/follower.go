@@ -114,6 +114,10 @@ func (f *follower) keep(r *read, res *dispatch.Result) time.Duration {
 
 // Change implements [feed.Follower].
 func (f *follower) Change(c *feed.Change) {
+	if c.Follows {
+		f.supply(c)
+		return
+	}
 	if f.muted || f.session.out.isFull() {
 		f.Reset()
 		return
@@ -123,6 +127,16 @@ func (f *follower) Change(c *feed.Change) {
 		f.session.replacements.Inc()
 	} else {
 		f.session.entryDrops.Inc()
+	}
+}
+
+// supply sends the value that an earlier drop lacked. It only saves a read, so it must not take the
+// room of drops.
+func (f *follower) supply(c *feed.Change) {
+	m := &tenantryv1.SessionDrop{Kind: c.Kind, Key: c.Key, Replacement: f.replacement(c)}
+	if m.Replacement != nil && !f.muted && f.session.out.hasRoomToSpare(m.SizeVT()) {
+		f.drop(m)
+		f.session.replacements.Inc()
 	}
 }
 

@@ -2,6 +2,7 @@ package near
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -19,6 +20,8 @@ type Shelf struct {
 	store *Store
 	lease atomic.Pointer[Lease]
 	feeds map[string]*feed // by the node's spelling of the tenant
+
+	vacancies vacancies // since the last sweep
 }
 
 // feed is a tenant whose drops the node sends.
@@ -28,7 +31,9 @@ type feed struct {
 }
 
 // NewShelf returns an empty shelf without a lease.
-func (s *Store) NewShelf() *Shelf { return &Shelf{store: s, feeds: make(map[string]*feed)} }
+func (s *Store) NewShelf() *Shelf {
+	return &Shelf{store: s, feeds: make(map[string]*feed), vacancies: make(vacancies)}
+}
 
 // Lease returns the latest lease, which may have ended. It is nil before the first pong.
 func (s *Shelf) Lease() *Lease { return s.lease.Load() }
@@ -51,6 +56,7 @@ func (s *Shelf) Keep(k Key, m *tenantryv1.SessionResult, sent Instant) {
 
 	// The result supersedes the copies in other spellings, unless they are the same.
 	for _, t := range f.tenants {
+		delete(s.vacancies, place{t, node}) // the value on its way may be older than this one
 		if !isAbsent {
 			s.store.doubtAbsence(t, node)
 		}
@@ -69,6 +75,7 @@ func (s *Shelf) Keep(k Key, m *tenantryv1.SessionResult, sent Instant) {
 	caller := name{k.Scope, k.Tenant}
 	if !mayKeep {
 		if t := s.store.find(caller); t != nil { // it may be on another shelf
+			delete(t.shelf.vacancies, place{t, node})
 			s.store.remove(t, asked)
 			s.store.doubtAbsence(t, asked)
 		}
@@ -113,23 +120,35 @@ func (s *Shelf) Drop(m *tenantryv1.SessionDrop) {
 		if m.GetKind() == "" {
 			s.store.stats.Drops += uint64(t.table.count)
 			s.store.clear(t)
+			clear(s.vacancies) // their spellings may no longer hold
 			continue
 		}
-		s.store.doubtAbsence(t, entry{m.GetKind(), m.GetKey()})
-		for _, key := range t.spellings(entry{m.GetKind(), m.GetKey()}) {
-			e := entry{m.GetKind(), key}
-			if t.table.index(e) < 0 {
-				continue
-			}
-			s.store.stats.Drops++
-			if c, ok := newRecord(e, m.GetKey(), m.GetReplacement(), s.Lease().Since); ok {
-				s.store.put(t, c)
-			} else {
-				s.store.remove(t, e)
-			}
-		}
+		s.dropEntry(t, m)
 	}
 	s.store.makeRoom(nil)
+}
+
+// dropEntry deletes or replaces the copies of one entry, in all its spellings.
+func (s *Shelf) dropEntry(t *tenant, m *tenantryv1.SessionDrop) {
+	node := entry{m.GetKind(), m.GetKey()}
+	s.store.doubtAbsence(t, node)
+	keys := slices.DeleteFunc(t.spellings(node), func(key string) bool {
+		return t.table.index(entry{node.kind, key}) < 0
+	})
+	s.store.stats.Drops += uint64(len(keys))
+	deleted := s.vacancies.take(place{t, node})
+	if len(keys) == 0 {
+		keys = deleted
+	}
+	for _, key := range keys {
+		e := entry{node.kind, key}
+		if c, ok := newRecord(e, node.key, m.GetReplacement(), s.Lease().Since); ok {
+			s.store.put(t, c)
+		} else {
+			s.store.remove(t, e)
+			s.vacancies.add(place{t, node}, keys)
+		}
+	}
 }
 
 // Sweep deletes expired copies. It forgets the tenants that have moved, are idle, or have no
@@ -139,6 +158,7 @@ func (s *Shelf) Sweep(moved func(tenant string) bool) (released []string) {
 	s.store.mu.Lock()
 	defer s.store.mu.Unlock()
 	s.store.ageWithTime(now)
+	clear(s.vacancies)
 	for name, f := range s.feeds {
 		isIdle := !f.read
 		for _, t := range f.tenants {
