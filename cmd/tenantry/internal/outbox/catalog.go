@@ -68,6 +68,16 @@ func (d database) inspect(ctx context.Context, set *followed, s *status) (catalo
 			"write to its tables; give all objects of that schema the same owner", d.schema)}}
 	}
 	c.problems = slices.Concat(c.problems, problemsOf(triggers, set.rules), hidden)
+	for _, k := range set.Kinds() {
+		if s.Format < format3 || len(k.Tables()) == 0 {
+			continue
+		}
+		found, err := d.uncompared(ctx, k)
+		if err != nil {
+			return catalog{}, err
+		}
+		c.problems = append(c.problems, found...)
+	}
 	return c, nil
 }
 

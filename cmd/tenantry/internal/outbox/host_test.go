@@ -32,7 +32,7 @@ func TestSchemaOfAnAdministrator(t *testing.T) {
 		for range 2 {
 			r.migrate()
 			n := r.node()
-			r.exec("update members set status = 'x' where id = 1")
+			r.exec("update members set status = status || 'x' where id = 1")
 			n.expect("a/member/1")
 			r.exec(down)
 		}
@@ -248,7 +248,7 @@ func TestForgottenRounds(t *testing.T) {
 	r.bus.down = true
 	for rounds, want := range [][]string{nil, {"a/member"}, {"a/member"}, {"*/*", "a/member"}} {
 		for range rounds {
-			r.exec("update members set status = 'x' where id = 1")
+			r.exec("update members set status = status || 'x' where id = 1")
 			n.relayAll()
 		}
 		n.expect(want...)

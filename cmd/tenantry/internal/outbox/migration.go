@@ -63,6 +63,8 @@ func Migration(set *kinds.Set, o Options) string {
 		"column advice":     sqltext.Literal(postgres.ColumnAdvice),
 		"sources":           sqltext.Body(sourceRows(sources)),
 		"trigger functions": o.triggerFunctions(sources),
+		"usages":            usageRows(set),
+		"version":           postgres.VersionSQL(),
 		"checks":            o.checks(set, sources),
 		"grants for times":  o.grantsForTimes(set),
 	})
@@ -92,11 +94,10 @@ func sourceRows(sources []source) string {
 
 // triggerFunctions returns the statements that create one function for each table.
 func (o Options) triggerFunctions(sources []source) string {
-	const create = `
-create or replace function tenantry_outbox.%s() returns trigger language plpgsql
-security definer set search_path = pg_catalog, pg_temp set datestyle = iso
-as %s;
+	const install = `perform tenantry_outbox.install('%[1]s',
+%s || tenantry_outbox.sparing('%[1]s') || %[3]s);
 `
+	const gap = "\x00" // for the comparison, which only the database knows
 	var b strings.Builder
 	created := make(map[string]bool)
 	for _, s := range sources {
@@ -106,8 +107,10 @@ as %s;
 		created[s.ID] = true
 		body := fillFile(o.Schema, "note.sql", values{
 			"id": s.ID, "old values": s.texts("old"), "new values": s.texts("new"),
+			"sparing": gap, "all kinds": sqltext.Literal(" " + strings.Join(s.Kinds, " ")),
 		})
-		fmt.Fprintf(&b, inSchema(o.Schema, create), s.ID, sqltext.Body(body))
+		head, tail, _ := strings.Cut(body, gap)
+		fmt.Fprintf(&b, inSchema(o.Schema, install), s.ID, sqltext.Body(head), sqltext.Body(tail))
 	}
 	return b.String()
 }

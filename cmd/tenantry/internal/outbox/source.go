@@ -38,10 +38,13 @@ func (r *rule) namesLike(o *rule) bool {
 type source struct {
 	rule
 	// ID is the name of the trigger's function. It changes with the columns, so that a row in the
-	// outbox is never read with the wrong columns.
+	// outbox is never read with the wrong columns. It changes with the format, so that the migration
+	// of another format replaces the trigger, and waits for open writers.
 	ID      string
 	Columns []string
 	Unowned bool
+	// Kinds are all kinds that share the trigger, sorted.
+	Kinds []string
 }
 
 // subject returns the beginning of an error that concerns the source, as a literal.
@@ -110,11 +113,13 @@ func sourcesOf(set *kinds.Set) (sources []source) {
 			if other.Relation == r.Relation {
 				s.Columns = append(s.Columns, other.Entry.Columns...)
 				s.Unowned = s.Unowned || other.Entry.Unowned
+				s.Kinds = append(s.Kinds, other.Kind)
 			}
 		}
 		s.Columns = slices.Compact(slices.Sorted(slices.Values(s.Columns)))
+		slices.Sort(s.Kinds)
 		hash := xxhash.Sum64String(r.Relation + "\x00" + strings.Join(s.Columns, "\x00"))
-		s.ID = fmt.Sprintf("note_%016x", hash)
+		s.ID = fmt.Sprintf("note3_%016x", hash)
 		sources = append(sources, s)
 	}
 	return sources

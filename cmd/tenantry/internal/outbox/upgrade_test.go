@@ -17,13 +17,23 @@ import (
 //go:embed testdata/format1.sql
 var migrationOfFormat1 string
 
-// newRigOfFormat1 also returns the schema from before any migration.
+// migrationOfFormat2 is the same from release 0.4.0.
+//
+//go:embed testdata/format2.sql
+var migrationOfFormat2 string
+
 func newRigOfFormat1(t *testing.T) (r *rig, plain string) {
+	t.Helper()
+	return newRigAfter(t, migrationOfFormat1)
+}
+
+// newRigAfter also returns the schema from before any migration.
+func newRigAfter(t *testing.T, migration string) (r *rig, plain string) {
 	t.Helper()
 	r = newRig(t)
 	r.exec(Down(Options{Schema: DefaultSchema}))
 	plain = r.dump()
-	r.psql(migrationOfFormat1)
+	r.psql(migration)
 	return r, plain
 }
 
@@ -49,14 +59,49 @@ func TestFormat1(t *testing.T) {
 	}
 }
 
+func TestFormat2(t *testing.T) {
+	r, _ := newRigAfter(t, migrationOfFormat2)
+	n := r.node()
+	r.exec("delete from grants; update members set secret = 'x' where id = 2")
+	n.expect("a/member/1", "b/member/2")
+	if problems := r.check(); problems != "" {
+		t.Error(problems)
+	}
+
+	// A backup holds these locks.
+	r.connect("app").exec(`begin; lock members, grants, prices, tenantry_outbox.outbox,
+		tenantry_outbox.counter, tenantry_outbox.looks in access share mode`)
+	r.migrate()
+	r.exec("update members set secret = 'y'")
+	n.expect("*/*")
+}
+
+func TestNullTenantNeedsFormat3(t *testing.T) {
+	file := strings.Replace(appKinds, "changed.org", "changed.org, null_tenant: all", 1)
+	for _, migration := range []string{migrationOfFormat1, migrationOfFormat2} {
+		r, _ := newRigAfter(t, migration)
+		n := r.node()
+		n.SetKinds(parseKinds(t, file))
+		n.expectNoProof("lacks null_tenant: all")
+	}
+}
+
 func TestUpgradeUnderLoad(t *testing.T) {
-	r, plain := newRigOfFormat1(t)
+	current := Migration(parseKinds(t, appKinds), Options{DefaultSchema, "tenantry"})
+	t.Run("from format 1", func(t *testing.T) { migrateUnderLoad(t, migrationOfFormat1, current) })
+	t.Run("from format 2", func(t *testing.T) { migrateUnderLoad(t, migrationOfFormat2, current) })
+	t.Run("to format 2", func(t *testing.T) { migrateUnderLoad(t, current, migrationOfFormat2) })
+}
+
+func migrateUnderLoad(t *testing.T, from, to string) {
+	t.Helper()
+	r, plain := newRigAfter(t, from)
 	n := r.node()
 	var writers errgroup.Group
 	migrated := make(chan struct{})
 	for id, app := range []session{r.connect("app"), r.connect("app")} {
 		sql := fmt.Sprintf("insert into prices values (gen_random_uuid()); "+
-			"update members set status = 'x' where id = %d", id+1)
+			"update members set status = md5(status) where id = %d", id+1)
 		app.exec(sql)
 		writers.Go(func() error {
 			for {
@@ -72,7 +117,7 @@ func TestUpgradeUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	r.psql(r.migration())
+	r.psql(to)
 	close(migrated)
 	if err := writers.Wait(); err != nil {
 		t.Errorf("a write fails: %v", err)
@@ -80,6 +125,8 @@ func TestUpgradeUnderLoad(t *testing.T) {
 	if err := n.try(); err != nil || !slices.Contains(n.take(), "*/*") {
 		t.Errorf("after the migration: %v, or no doubt", err)
 	}
+	r.exec("update members set status = 'x' where id = 1")
+	n.expect("a/member/1")
 	if problems := r.check(); problems != "" {
 		t.Error(problems)
 	}

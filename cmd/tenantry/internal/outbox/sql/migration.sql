@@ -16,6 +16,10 @@ if to_regclass('tenantry_outbox.grants') is not null then
     'name', (pg_identify_object('pg_catalog.pg_class'::regclass, relation, 0)).identity)), '[]')
   into rights from tenantry_outbox.grants as g;
 end if;
+comparisons := null;
+if to_regproc('tenantry_outbox.comparisons') is not null then
+  select jsonb_agg(c) into comparisons from tenantry_outbox.comparisons() as c;
+end if;
 
 -- The views, functions, and types of any earlier migration give way.
 foreach step in array array({{parts/drops.sql}}
@@ -26,7 +30,7 @@ loop
 end loop;
 
 {{triggers.sql}}
-{{trigger functions}}
+{{columns.sql}}
 {{position.sql}}
 {{items.sql}}
 {{relay.sql}}
@@ -39,6 +43,9 @@ rights := rights || tenantry_outbox.allow({{role}},
 subject := null;
 
 {{plans.sql}}
+
+{{comparisons.sql}}
+{{trigger functions}}
 
 -- The triggers, without those that no kind needs anymore. The tables of format 1 go while no writer
 -- is in a trigger. Their rows are not needed, because nodes doubt everything after a migration.

@@ -1,8 +1,19 @@
 declare
   old_values text[];
   new_values text[];
+  spared text := '';
   place tid;
 begin
+  -- WHEN or UPDATE OF in the trigger would keep the application from altering these columns.
+  if tg_op = 'UPDATE' then
+    begin
+      spared := {{sparing}};
+    exception when others then null; -- a column is gone, or has another type
+    end;
+    if spared = {{all kinds}} then
+      return null;
+    end if;
+  end if;
   -- A write must not fail here. Nodes notice an outbox that is gone or closed. The insert is outside
   -- of the block that catches errors, where each row would cost a transaction ID.
   begin
@@ -26,7 +37,7 @@ begin
       new_values := null;
   end;
   insert into tenantry_outbox.outbox (source, old_row, new_row)
-  values ('{{id}}', old_values, nullif(new_values, old_values)) returning ctid into place;
+  values ('{{id}}' || spared, old_values, nullif(new_values, old_values)) returning ctid into place;
   if place >= '(8192,0)' and hashtid(place) % 4096 = 0 then
     begin
       perform tenantry_outbox.shed();

@@ -68,7 +68,7 @@ end $$;
 create function tenantry_outbox.attach(root regclass, source text) returns text[]
 language plpgsql stable as $$
 declare
-  name text := 'tenantry_outbox_' || replace(source, 'note', 'log'); -- as in format 1
+  name text := 'tenantry_outbox_log_' || right(source, 16); -- the same in all formats
   unowned boolean := (select bool_or(s.unowned) from tenantry_outbox.sources() as s where id = source);
   creates text;
   enables text;

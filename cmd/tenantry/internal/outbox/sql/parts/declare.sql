@@ -7,6 +7,7 @@ declare
   busy text[] := '{}'; -- the steps that have failed, the last one first
   deadline timestamptz;
   rights jsonb;
+  comparisons jsonb;
   subject text; -- the part of the file that an error concerns
   advice text;
 begin
