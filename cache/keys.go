@@ -18,7 +18,8 @@ import (
 // Keys returns a page with about n keys of a kind, and the cursor of the next page, or 0 if there
 // is none. The cursor of the first page is 0. A key that exists during the whole listing is in one
 // of the pages. Keys returns ok false unless the cache has the whole list of the kind. After events
-// without a value, a page may have keys that do not exist; see [Tenant.Existing].
+// without a value, a page may have keys that do not exist; see [Tenant.Existing]. It waits for
+// a list that has lapsed while nobody used the tenant.
 //
 // The pages follow a hash of the keys that is the same in each process, so that any node can
 // continue a listing.
@@ -29,6 +30,7 @@ func (t *Tenant) Keys(kind *Kind, cursor uint64, n int) (page []string, next uin
 	}
 	t.Want(kind)
 	s.list.needCompleteness()
+	s.list.awaitIfLapsed()
 	proof, rest := s.bus.lastProof(), s.table.Rest()
 	p := keyPage{size: n, first: cursor, last: math.MaxUint64}
 	for e := range s.table.All {
@@ -92,10 +94,16 @@ func (s *store) countOpen(keys []string) (n int) {
 
 // awaitIfCheaper reads the list if many keys are open. Callers hold no lock.
 func (l *listState) awaitIfCheaper(ctx context.Context, open int) {
-	s, t := l.store, l.store.tenant
+	s := l.store
 	need := lists.Need{Items: open, Since: s.now().Add(-s.bound()), At: s.now()}
+	l.awaitIf(ctx, func() bool { return l.isPreferred(&need) })
+}
+
+// awaitIf reads the list if it is needed. It asks that with the tenant locked.
+func (l *listState) awaitIf(ctx context.Context, isNeeded func() bool) {
+	t := l.store.tenant
 	t.mu.Lock()
-	if s.isClosed() || !l.isPreferred(&need) {
+	if l.store.isClosed() || !isNeeded() {
 		t.mu.Unlock()
 		return
 	}

@@ -115,9 +115,7 @@ func (l *listState) isCurrent() bool { return l.IsCurrent(l.store.generation()) 
 func (l *listState) needsSecond() bool { return l.NeedsSecond(l.store.generation()) }
 
 func (l *listState) dueAt() instant {
-	s := l.store
-	refreshAge := lists.RefreshAge(s.tenant.name, s.kind.TTL)
-	return l.DueAt(s.generation(), refreshAge, l.interest() != NoInterest)
+	return l.DueAt(l.store.generation(), l.refreshAge(), l.interest() != NoInterest)
 }
 
 // plannedAt is dueAt for a list that somebody will read then, and else [clock.End].

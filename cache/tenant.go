@@ -21,6 +21,7 @@ type Tenant struct {
 	name       string
 	doubts     atomic.Uint32 // of any kind; 0 before C1
 	scheduled  bool          // see [Tenant.ScheduleLists]
+	keepsLists bool          // see [Tenant.KeepLists]
 	closed     bool          // guarded by mu
 	timedOutAt atomic.Int64  // an instant: the end of the last origin read that timed out
 	settledAt  atomic.Int64  // an instant: the last read of [Tenant.SettleItems]
@@ -81,12 +82,7 @@ func (t *Tenant) LastRead() time.Duration {
 }
 
 // NoteRemoteRead records that another node read the tenant that long ago.
-func (t *Tenant) NoteRemoteRead(ago time.Duration) {
-	at := int64(t.cache.clock.Now().Add(-ago))
-	for last := t.lastRead.Load(); last < at && !t.lastRead.CompareAndSwap(last, at); {
-		last = t.lastRead.Load()
-	}
-}
+func (t *Tenant) NoteRemoteRead(ago time.Duration) { t.noteUse(t.cache.clock.Now().Add(-ago)) }
 
 // SetLastRead sets the time since the last read of a tenant that moves here from another node. Call
 // it before the first read.
@@ -97,8 +93,8 @@ func (t *Tenant) SetLastRead(ago time.Duration) {
 // touch records a read. It writes at most once per second, so that reads of a hot tenant do not
 // compete for the cache line.
 func (t *Tenant) touch(now instant) {
-	if last := t.lastRead.Load(); int64(now)-last > int64(time.Second) {
-		t.lastRead.Store(int64(now))
+	if int64(now)-t.lastRead.Load() > int64(time.Second) {
+		t.noteUse(now)
 	}
 }
 

@@ -111,6 +111,9 @@ func (s *tenantSet) activateIf(name string, idle time.Duration, known announced,
 		}
 		t.cache.SetLastRead(idle)
 		t.cache.ScheduleLists()
+		if t.pinned {
+			t.cache.KeepLists()
+		}
 		t.recount() // nobody else has the tenant yet
 		s.sorted.add(t)
 		s.bus.Follow(name)
