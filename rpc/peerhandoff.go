@@ -38,6 +38,9 @@ func (s *peerService) Export(ctx context.Context, req *tenantryv1.ExportRequest,
 	for i, k := range req.GetKinds() {
 		wanted[i] = shard.KindVersion{Kind: k.GetName(), Hash: k.GetDefinitionHash()}
 	}
+	if req.GetBackground() {
+		ctx = shard.InBackground(ctx)
+	}
 	end, err := s.node.Export(ctx, req.GetTenant(), wanted, size, exportStream{s.name, stream})
 	if err != nil {
 		return err

@@ -214,6 +214,7 @@ func toActivities(tenants []*tenant) []Activity {
 // guards it.
 type announced struct {
 	ringGeneration uint32 // whose owners know the tenant, or will soon; 0: none
+	isStandby      bool   // another owner has announced it, and not because it moves
 	at             time.Duration
 }
 
@@ -232,7 +233,7 @@ func (t *tenant) startAnnouncement(now, minAge time.Duration, ringGeneration uin
 	if !t.needsAnnouncement(now, minAge, ringGeneration) {
 		return false
 	}
-	t.announced = announced{ringGeneration, now}
+	t.announced = announced{ringGeneration: ringGeneration, at: now}
 	t.wasRead.Store(false)
 	return true
 }
@@ -271,6 +272,7 @@ func (h *handoff) applyActivity(a Activity) {
 	if t == nil {
 		// One owner has announced the tenant to all the others.
 		known := announced{ringGeneration: h.placement.view.Load().ringGeneration}
+		known.isStandby = h.now()-time.Duration(h.ringChangedAt.Load()) > announceScanInterval
 		t = h.tenants.activateIf(a.Tenant, a.Idle, known, h.arrivals.Allow)
 		if t == nil {
 			return

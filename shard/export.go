@@ -58,16 +58,16 @@ type ExportWriter interface {
 // Errors: [ErrNotHeld], any error of to, and the error of ctx.
 func (h *handoff) Export(ctx context.Context, tenant string, wanted []KindVersion, pageBytes int,
 	to ExportWriter) (end cache.ExportResult, err error) {
-	kinds := h.fenceRelayed(ctx, h.matchingKinds(wanted)) // many exports share it, so it takes no slot
+	t, kinds := h.tenants.lookup(tenant), h.matchingKinds(wanted)
+	if t == nil || t.refusesExport(t.exportable(kinds)) { // a refusal needs no proof
+		return end, ErrNotHeld
+	}
+	kinds = h.fenceRelayed(ctx, kinds) // many exports share it, so it takes no slot
 	slot, err := h.acquireExportSlot(ctx)
 	if err != nil {
 		return end, err
 	}
 	defer slot.release()
-	t := h.tenants.lookup(tenant)
-	if t == nil {
-		return end, ErrNotHeld
-	}
 	kinds, generation, err := t.fence(ctx, kinds)
 	if err != nil {
 		return end, err
@@ -117,7 +117,7 @@ func (t *tenant) fence(ctx context.Context,
 	for range maxFenceTries {
 		generation = t.cache.Generation()
 		kinds = t.exportable(wanted)
-		if !t.isVerified() && !slices.ContainsFunc(kinds, isListed) {
+		if t.refusesExport(kinds) {
 			return nil, 0, ErrNotHeld
 		}
 		if err := t.conn.fence(ctx); err != nil {
@@ -128,6 +128,11 @@ func (t *tenant) fence(ctx context.Context,
 		}
 	}
 	return nil, 0, ErrNotHeld
+}
+
+// refusesExport reports whether the tenant is new or in doubt, and has no list to offer.
+func (t *tenant) refusesExport(exportable []*cache.Kind) bool {
+	return !t.isVerified() && !slices.ContainsFunc(exportable, isListed)
 }
 
 // exportable leaves out the kinds whose list is not current. A list that the origin does not serve

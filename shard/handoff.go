@@ -33,6 +33,8 @@ type handoff struct {
 	lost          chan struct{} // capacity 1: this node may hold tenants that it no longer owns
 	exportSlots   chan struct{} // one element for each export in progress
 	fenceCommits  func(context.Context) error
+	awaitCommits  func(context.Context) error
+	ringChangedAt atomic.Int64 // by now
 	idleTimeout   time.Duration
 	now           func() time.Duration
 	log           *slog.Logger
@@ -63,8 +65,8 @@ const peerCallTimeout = 2 * time.Second
 
 func newHandoff(cfg *Config, l *loader) *handoff {
 	return &handoff{
-		fenceCommits: cfg.FenceCommits,
-		tenants:      l.tenants, placement: l.placement, loader: l, kinds: l.kinds,
+		fenceCommits: cfg.FenceCommits, awaitCommits: cfg.AwaitCommits,
+		tenants: l.tenants, placement: l.placement, loader: l, kinds: l.kinds,
 		arrivals: newLimiter(cfg.ActivationsPerSecond), lost: make(chan struct{}, 1),
 		exportSlots: make(chan struct{}, maxExports), idleTimeout: cfg.IdleTimeout, now: l.now,
 		log: l.log, metrics: l.metrics,
@@ -75,6 +77,7 @@ func newHandoff(cfg *Config, l *loader) *handoff {
 // away, and the other owners may have changed.
 func (h *handoff) viewChanged(before, after *view) {
 	if before.ringGeneration != after.ringGeneration {
+		h.ringChangedAt.Store(int64(h.now()))
 		h.tenants.activatePreloaded()
 		h.replayPending()
 		h.announcements.scan()

@@ -176,6 +176,13 @@ func (l *loader) importReady(ctx context.Context, t *tenant, from *Peer, names [
 	all := l.kinds.Load()
 	kinds := slices.DeleteFunc(slices.Clone(all.listed),
 		func(k *cache.Kind) bool { return !slices.Contains(names, k.Name) })
+	if t.mayWait(kinds) {
+		waiting := l.background.Add(1)
+		defer l.background.Add(-1)
+		if waiting <= maxBackgroundImports {
+			ctx = InBackground(ctx)
+		}
+	}
 	if t.isVerified() {
 		return l.importKinds(ctx, t, from, kinds)
 	}

@@ -34,7 +34,8 @@ type loader struct {
 	faults      *faults.Log
 	log         *slog.Logger
 	metrics     *metrics
-	absentLists sync.Map // names of the kinds that noteAbsent has logged
+	background  atomic.Int32 // imports; see maxBackgroundImports
+	absentLists sync.Map     // names of the kinds that noteAbsent has logged
 }
 
 func newLoader(cfg *Config, tenants *tenantSet, kinds *atomic.Pointer[kindSet],
@@ -71,7 +72,8 @@ func (l *loader) enqueue(t *tenant, hurry bool) {
 
 // enqueueFirst is enqueue for a tenant that has just been subscribed. It may move here.
 func (l *loader) enqueueFirst(t *tenant) {
-	if t.currentState() == Live || len(l.importSources(t)) == 0 {
+	awaitsLeader := t.mayWait(l.kinds.Load().listed) && len(l.leaders(t)) > 0
+	if t.currentState() == Live || len(l.importSources(t)) == 0 || awaitsLeader {
 		l.enqueue(t, false)
 	} else if todo, ok := t.newTask(new(work), l.now(), false); ok {
 		l.imports.add(todo)

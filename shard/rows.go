@@ -66,8 +66,12 @@ func (n *Node) relayed(name string) (kinds []*cache.Kind) {
 // exported. A fence of the bus is not enough: this node may have missed a round that the receiver
 // has already put behind it.
 func (h *handoff) fenceRelayed(ctx context.Context, kinds []*cache.Kind) []*cache.Kind {
+	fence := h.fenceCommits
+	if IsBackground(ctx) {
+		fence = h.awaitCommits
+	}
 	isRelayed := func(k *cache.Kind) bool { return k.Relayed }
-	if slices.ContainsFunc(kinds, isRelayed) && h.fenceCommits(ctx) != nil {
+	if slices.ContainsFunc(kinds, isRelayed) && fence(ctx) != nil {
 		return slices.DeleteFunc(kinds, isRelayed)
 	}
 	return kinds

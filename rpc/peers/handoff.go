@@ -120,7 +120,9 @@ func (p *Peers) Export(ctx context.Context, from shard.Peer, tenant string, kind
 	}
 	ctx, received, stop := withStreamTimeout(ctx)
 	defer stop()
-	req := &tenantryv1.ExportRequest{Node: p.cfg.Self, Tenant: tenant}
+	req := &tenantryv1.ExportRequest{
+		Node: p.cfg.Self, Tenant: tenant, Background: shard.IsBackground(ctx),
+	}
 	s := &importStream{kinds: make(map[string]*cache.Kind), store: store}
 	for _, k := range kinds {
 		req.Kinds = append(req.Kinds, &tenantryv1.KindDefinition{

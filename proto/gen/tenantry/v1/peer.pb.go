@@ -1259,7 +1259,10 @@ type ExportRequest struct {
 	// The kinds to export.
 	Kinds []*KindDefinition `protobuf:"bytes,3,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	// Target size of a page in bytes. 0 and values above 1 MiB mean 256 KiB.
-	PageBytes     uint32 `protobuf:"varint,4,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
+	PageBytes uint32 `protobuf:"varint,4,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
+	// Nobody waits for the entries, so the fence may wait for the next regular proof of
+	// the database. Releases before 0.5.0 ignore it.
+	Background    bool `protobuf:"varint,5,opt,name=background,proto3" json:"background,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1320,6 +1323,13 @@ func (x *ExportRequest) GetPageBytes() uint32 {
 		return x.PageBytes
 	}
 	return 0
+}
+
+func (x *ExportRequest) GetBackground() bool {
+	if x != nil {
+		return x.Background
+	}
+	return false
 }
 
 type ExportResponse struct {
@@ -2512,13 +2522,16 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x06_floor\"M\n" +
 	"\x0eKindDefinition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
-	"\x0fdefinition_hash\x18\x02 \x01(\x06R\x0edefinitionHash\"\x8d\x01\n" +
+	"\x0fdefinition_hash\x18\x02 \x01(\x06R\x0edefinitionHash\"\xad\x01\n" +
 	"\rExportRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x121\n" +
 	"\x05kinds\x18\x03 \x03(\v2\x1b.tenantry.v1.KindDefinitionR\x05kinds\x12\x1d\n" +
 	"\n" +
-	"page_bytes\x18\x04 \x01(\rR\tpageBytes\"\xb7\x06\n" +
+	"page_bytes\x18\x04 \x01(\rR\tpageBytes\x12\x1e\n" +
+	"\n" +
+	"background\x18\x05 \x01(\bR\n" +
+	"background\"\xb7\x06\n" +
 	"\x0eExportResponse\x129\n" +
 	"\x05start\x18\x01 \x01(\v2!.tenantry.v1.ExportResponse.StartH\x00R\x05start\x126\n" +
 	"\x04page\x18\x02 \x01(\v2 .tenantry.v1.ExportResponse.PageH\x00R\x04page\x123\n" +

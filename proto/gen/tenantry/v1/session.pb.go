@@ -793,8 +793,11 @@ type SessionDrop struct {
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	Key  string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	// Optional. The new entry, if it is fresh and has at most 1 KiB. Take it only in
-	// place of a copy that this drop deletes. Its keep_ms counts from the sending of the
-	// latest answered ping.
+	// place of a copy that a drop has deleted: this one, or an earlier one without a
+	// result for the entry since. Its keep_ms counts from the sending of the latest
+	// answered ping.
+	//
+	// If the node learns the value after the change, a second drop brings it.
 	Replacement   *SessionResult `protobuf:"bytes,4,opt,name=replacement,proto3" json:"replacement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

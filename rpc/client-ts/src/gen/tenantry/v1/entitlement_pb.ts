@@ -214,7 +214,8 @@ export type AuthorizeResponse = Message<"tenantry.v1.AuthorizeResponse"> & {
   creditCost: string;
 
   /**
-   * Empty if the payer has no balance.
+   * Empty if the payer has no balance. A free operation does not wait for its balance,
+   * so it may be empty then too. CheckCredits always reads it.
    *
    * @generated from field: string available_credits = 4;
    */

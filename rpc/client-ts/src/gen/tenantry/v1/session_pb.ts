@@ -425,8 +425,11 @@ export type SessionDrop = Message<"tenantry.v1.SessionDrop"> & {
 
   /**
    * Optional. The new entry, if it is fresh and has at most 1 KiB. Take it only in
-   * place of a copy that this drop deletes. Its keep_ms counts from the sending of the
-   * latest answered ping.
+   * place of a copy that a drop has deleted: this one, or an earlier one without a
+   * result for the entry since. Its keep_ms counts from the sending of the latest
+   * answered ping.
+   *
+   * If the node learns the value after the change, a second drop brings it.
    *
    * @generated from field: tenantry.v1.SessionResult replacement = 4;
    */
