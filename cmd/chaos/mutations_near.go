@@ -8,7 +8,7 @@ import (
 
 // nearMutations break the rules for watches and near caches.
 func nearMutations() []mutation {
-	return []mutation{
+	return append([]mutation{
 		{
 			"lost-invalidation", "Near caches: an event is a change, whatever it does to the entry",
 			[]edit{skip("cache/event.go", "s.noteChange(c.Key)")},
@@ -76,6 +76,58 @@ func nearMutations() []mutation {
 					return
 				}`)},
 			unitTest{"rpc/internal/session", "TestNothingOvertakesADebit"},
+		},
+	}, valueMutations()...)
+}
+
+// valueMutations break the rules that spare libraries and the database their reads.
+func valueMutations() []mutation {
+	order := unitTest{"shard", "TestNothingOvertakesAHeldChange"}
+	return []mutation{
+		{
+			"overtaken-hold", "Libraries: no proof overtakes a change that waits for its value",
+			[]edit{swap("shard/watch.go", "case w.holdsBack(changes, now):",
+				`case w.holdsBack(changes, now):
+					if w.proofDue <= now { return w.proof(age, proven), nil }`)},
+			order,
+		},
+		{
+			"held-revocation", "Libraries: only a debit waits for its value",
+			[]edit{swap("shard/hold.go", "c.Kind.Relayed && c.Kind.Debited", "c.Kind.Relayed")},
+			order,
+		},
+		{
+			"hidden-revocation", "Libraries: no revocation waits behind many debits",
+			[]edit{swap("shard/hold.go", "len(changes) == watchBatch", "false")},
+			order,
+		},
+		{
+			"endless-hold", "Libraries: a debit waits only briefly for its value",
+			[]edit{swap("shard/hold.go", "now < h.until", "true")},
+			order,
+		},
+		{
+			"late-value", "Libraries: the value that follows a drop yields to a later answer",
+			[]edit{
+				skip("rpc/client/internal/near/shelf.go", "delete(s.vacancies, place{t, node})"),
+				skip("rpc/client/internal/near/shelf.go", "delete(t.shelf.vacancies, place{t, node})"),
+			},
+			unitTest{"rpc/client", "TestLateValueYieldsToAnAnswer"},
+		},
+		{
+			"skipped-balance", "Decisions: only free operations go without the balance",
+			[]edit{swap("rpc/internal/decision/inputs.go", "!cost.isFree()", `cost.text == ""`)},
+			unitTest{"rpc/client", "TestFreeOperationWaitsForNoBalance"},
+		},
+		{
+			"lapsed-for-good", "Lists: the next use of a tenant brings back its lapsed lists",
+			[]edit{skip("cache/refresh.go", "renewer{t}.reviewBy(now)")},
+			unitTest{"shard", "TestUnusedListsLapse"},
+		},
+		{
+			"unfenced-background", "C14: an export in the background waits for a proof too",
+			[]edit{swap("shard/rows.go", "fence = h.awaitCommits", "return kinds")},
+			unitTest{"shard", "TestOnlyUrgentImportsAskForAProof"},
 		},
 	}
 }

@@ -358,3 +358,42 @@ test("with confirm_no, only a usable answer of a node replaces a no", async (t) 
   assert.equal((await ask({ timeoutMs: 1 })).allowed, false);
   assert.equal((await ask({ signal: AbortSignal.timeout(10) })).allowed, false);
 });
+
+test("a value follows its drop, unless an answer came between", async (t) => {
+  const { node, client, get, nextRead } = await setUp(t);
+  const drop = (key, replacement) =>
+    node.send("drop", { tenant: "t", kind: "user", key, replacement });
+  await Promise.all([get("a"), get("b")]);
+  for (const key of ["unread", "a", "b"]) drop(key);
+  await until(() => client.stats().copies === 0);
+  node.held = [];
+  const asked = get("a");
+  node.answer(await nextRead(), 3, { keepMs: 0n });
+  await asked;
+  for (const key of ["unread", "a", "b"]) drop(key, fresh(2));
+  await until(() => client.stats().copies > 0);
+  assert.equal((await get("b")).value, 2);
+  assert.equal(client.stats().copies, 1);
+});
+
+test("a free operation waits for no balance", async (t) => {
+  const { node, client } = await setUp(t);
+  const drop = (kind, key, replacement) =>
+    node.send("drop", { tenant: "t", kind, key, replacement });
+  const question = ["t", "crm.leads.list", "u"];
+  await client.authorize(...question);
+  drop("credit-config", "crm.leads.list", fresh({ cost: 0 }));
+  await until(() => client.stats().drops === 1);
+  assert.equal((await client.authorize(...question)).available, "100");
+  drop("credit-balance", "u");
+  drop("role", "sales"); // the next call reads it, and only it
+  await until(() => client.stats().drops === 3);
+  const before = client.stats();
+  const { allowed, available } = await client.authorize(...question);
+  assert.deepEqual([allowed, available], [true, undefined]);
+  assert.equal(await client.allowed(...question), true);
+  await client.authorizeMany("t", ["crm.leads.list"], "u");
+  assert.equal(client.stats().sessionReads, before.sessionReads + 1);
+  assert.equal(client.stats().localDecisions, before.localDecisions + 2);
+  assert.equal((await client.checkCredits(...question)).available, "100");
+});
