@@ -104,6 +104,9 @@ type ReadOptions struct {
 	// NeedsProof tells a node to fail a Current read that it cannot fence. It waits as long as
 	// the context lasts, and reads a kind without events as usual.
 	NeedsProof bool
+	// RowsUnchanged tells a node to take a relayed kind as fenced, because the caller has peeked into
+	// the outbox. The answer may then miss a change of the catalog, or a time that has passed.
+	RowsUnchanged bool
 }
 
 // tooOld reports whether the origin's answer may precede MinVersion. An absence has no version. It

@@ -178,7 +178,7 @@ origin:
     connections: 8
     # schema of the outbox, beginning with tenantry_; each cluster needs its own
     outbox: tenantry_outbox
-    # time between polls of the outbox; a longer one shows commits later, at most after the next proof
+    # time between polls of the outbox; a longer one shows commits later, at most after the next proof; default with postgres: 250ms
     poll: 20ms
 
 # the kinds of data

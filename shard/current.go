@@ -20,6 +20,11 @@ const proofPatience = 500 * time.Millisecond
 // errNoProof is the error for [cache.ReadOptions.NeedsProof].
 var errNoProof = errors.New("no proof covers the kind")
 
+// RowsUnchanged is [Config.RowsUnchanged]. Kinds that are not relayed have no rows.
+func (n *Node) RowsUnchanged(ctx context.Context, tenant string, kinds []string) bool {
+	return n.unchanged(ctx, tenant, kinds)
+}
+
 // prepareCurrent waits for the proof of a current read, and notes the outcome in its options. The
 // tenant is nil if it is not active.
 func (n *Node) prepareCurrent(ctx context.Context, t *tenant, k *cache.Kind,
@@ -62,6 +67,9 @@ func (n *Node) awaitProof(ctx context.Context, t *tenant, k *cache.Kind,
 	}
 	if !k.Relayed {
 		return events.await(ctx, o.Current)
+	}
+	if o.RowsUnchanged {
+		return nil
 	}
 
 	// The outbox replaces the heartbeat (C14), so a bus that is down does not matter.

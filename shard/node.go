@@ -68,6 +68,9 @@ type Config struct {
 	// AwaitCommits is like FenceCommits for background work. It may wait for the next regular proof,
 	// which costs the database nothing more. Default: FenceCommits.
 	AwaitCommits func(ctx context.Context) error
+	// RowsUnchanged reports whether the node has handled each row of a tenant's relayed kinds that
+	// was committed before the call. It is a cheap way to confirm a no. Default: false.
+	RowsUnchanged func(ctx context.Context, tenant string, kinds []string) bool
 	// Faults gets what goes wrong with events. Default: a new log.
 	Faults *faults.Log
 	// Logger defaults to none.
@@ -103,6 +106,9 @@ func (c *Config) setDefaults() {
 	if c.AwaitCommits == nil {
 		c.AwaitCommits = c.FenceCommits
 	}
+	if c.RowsUnchanged == nil {
+		c.RowsUnchanged = func(context.Context, string, []string) bool { return false }
+	}
 	if c.Faults == nil {
 		c.Faults = faults.New()
 	}
@@ -130,6 +136,7 @@ type Node struct {
 	metrics      *metrics
 	doubts       doubts
 	commits      lastFence
+	unchanged    func(ctx context.Context, tenant string, kinds []string) bool
 	room         room
 	auditor      *audit.Auditor // nil: none
 }
@@ -144,6 +151,7 @@ func New(cfg Config) *Node {
 		placement: p, tenantSet: tenants, cache: cfg.Cache, tenantBytes: cfg.TenantBytes,
 		faults: cfg.Faults, log: cfg.Logger, metrics: m, watchRefused: cfg.WatchRefused,
 		kindsOfTopic: cfg.KindsOfTopic,
+		unchanged:    cfg.RowsUnchanged,
 		doubts:       doubts{lines: rate.Sometimes{Interval: doubtLogInterval}},
 		room:         room{lines: rate.Sometimes{Interval: coldLogInterval}},
 	}

@@ -206,6 +206,13 @@ func inRingOrder(r *ring.Ring, ready []Peer) []Peer {
 // Owns reports whether this node is an owner of a tenant.
 func (p *placement) Owns(tenant string) bool { return p.view.Load().owns(tenant) }
 
+// Leads reports whether this node owns a tenant, and no earlier owner has a live bus.
+func (p *placement) Leads(tenant string) bool {
+	v := p.view.Load()
+	isLive := func(owner Peer) bool { return owner.BusLive }
+	return v.owns(tenant) && !slices.ContainsFunc(v.earlierOwners(tenant), isLive)
+}
+
 // OtherOwners returns the other owners of a tenant, the primary first.
 func (p *placement) OtherOwners(tenant string) []Peer { return p.view.Load().otherOwners(tenant) }
 

@@ -28,6 +28,9 @@ func TestRingDecidesOwnership(t *testing.T) {
 				if want := slices.Contains(owners, n.peer.Name); n.node.Owns(tenant) != want {
 					c.Fatalf("%s owns %s: %v, owners are %v", n.peer.Name, tenant, !want, owners)
 				}
+				if want := n.peer.Name == owners[0]; n.node.Leads(tenant) != want {
+					c.Fatalf("%s leads %s: %v, owners are %v", n.peer.Name, tenant, !want, owners)
+				}
 				var others []string
 				for _, p := range n.node.OtherOwners(tenant) {
 					others = append(others, p.Name)

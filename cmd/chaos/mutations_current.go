@@ -46,7 +46,7 @@ func currentMutations() []mutation {
 		},
 		{
 			"current-flood", "C16: the proofs a second have a bound",
-			[]edit{swap(outboxPackage+"/fence.go", "max(2*took, proofSpacing)", "0")},
+			[]edit{swap(outboxPackage+"/fence.go", "max(2*took, spacing)", "0")},
 			unitTest{outboxPackage, "TestPaceOfProofs"},
 		},
 		{
@@ -122,6 +122,31 @@ func confirmMutations() []mutation {
 			unitTest{nodePackage, "TestFirstNoStandsWithoutAProof"},
 		},
 		{
+			"peek-cause", "Decisions: a no needs a proof after a change of its cause",
+			[]edit{never(confirmFile, "decision.IsAboutCredits(reason)")},
+			unitTest{"rpc", "TestNoNeedsAProofOnlyAfterAChangeOfItsCause"},
+		},
+		{
+			"peek-again", "Decisions: a no is decided again after a peek",
+			[]edit{always(confirmFile, "slices.Equal(again.Reasons, no.Reasons)")},
+			unitTest{"rpc", "TestNoIsDecidedAgainAfterAPeek"},
+		},
+		{
+			"peek-rows", "Decisions: a peek sees the rows that wait",
+			inMigration("peek.sql", "cardinality(notes) > 0", "false"),
+			unitTest{outboxPackage, "TestNoPeekMissesACommit"},
+		},
+		{
+			"peek-rounds", "Decisions: a peek sees the rounds since the last proof",
+			inMigration("peek.sql", "last_round > handled", "false"),
+			unitTest{outboxPackage, "TestNoPeekMissesACommit"},
+		},
+		{
+			"peek-failed", "Decisions: a failed peek confirms nothing",
+			[]edit{always(outboxPackage+"/peek.go", "p.err == nil")},
+			unitTest{outboxPackage, "TestFailedPeekShowsNothing"},
+		},
+		{
 			"library-no", "Libraries: a node confirms each no",
 			[]edit{never("rpc/client/decide.go", "in.terms().GetConfirmNo()")},
 			unitTest{"rpc/client", "TestNodeConfirmsEachNo"},
@@ -146,6 +171,11 @@ func timeMutations() []mutation {
 			"times-look-zone", "C14: a proof takes a timestamp without a zone as UTC",
 			inMigration("times.sql", "set timezone = 'UTC' set datestyle", "set datestyle"),
 			unitTest{outboxPackage, "TestTimePasses"},
+		},
+		{
+			"times-other-type", "C14: a look reports a column that no longer holds times",
+			inMigration("times.sql", "or pg_typeof(", "or false and pg_typeof("),
+			unitTest{outboxPackage, "TestUnreadableTimes"},
 		},
 		{
 			"times-left-out", "C14: rows that a look leaves out are a doubt",

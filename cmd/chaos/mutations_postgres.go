@@ -163,7 +163,9 @@ func catalogMutations() []mutation {
 		},
 		{
 			"hidden-look-up", "C14: a round fails if a policy of its look-ups has changed",
-			[]edit{swap(outboxPackage+"/database.go", "open.outdated()", `"select where false"`)},
+			[]edit{
+				swap(outboxPackage+"/database.go", "d.outdated(o.open, o.format)", `"select where false"`),
+			},
 			unitTest{outboxPackage, "TestLookUpUnderRowSecurity"},
 		},
 	}

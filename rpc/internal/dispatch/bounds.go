@@ -31,6 +31,7 @@ type Bounds struct {
 	passive    bool
 	shared     bool // see [sharedReads]
 	needsProof bool
+	hasPeeked  bool
 	current    time.Time // the arrival of a request for a current answer
 	minVersion uint64
 	after      token
@@ -97,6 +98,13 @@ func (b *Bounds) ForConfirmation(arrival time.Time) Bounds {
 	return second
 }
 
+// AfterPeek returns the bounds for a second try after [Dispatcher.RowsUnchanged].
+func (b *Bounds) AfterPeek() Bounds {
+	second := *b
+	second.hasPeeked = true
+	return second
+}
+
 // CheckToken refuses a token that names none of the keys.
 func (b *Bounds) CheckToken(keys ...request.Key) error {
 	if !b.HasToken() {
@@ -160,6 +168,7 @@ func (f *finder) readOptions(k request.Key, b Bounds) (opts cache.ReadOptions, e
 	opts.Decision, opts.BothSides = b.decision, b.bothSides
 	opts.NoActivation = b.passive
 	opts.Current, opts.NeedsProof = b.current, b.needsProof
+	opts.RowsUnchanged = b.hasPeeked
 	if s := b.after.lookup(k); s != nil {
 		err = s.applyTo(f.processID, f.node.Now(), &opts)
 	}

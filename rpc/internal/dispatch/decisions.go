@@ -16,6 +16,11 @@ func (d *Dispatcher) HasTenant(tenant string) bool { return d.finder.hasTenant(t
 // IsActive reports whether a tenant is active on this node.
 func (d *Dispatcher) IsActive(tenant string) bool { return d.node.Holds(tenant) }
 
+// RowsUnchanged reports whether this node has handled each committed row of a tenant's kinds.
+func (d *Dispatcher) RowsUnchanged(ctx context.Context, tenant string, kinds []string) bool {
+	return d.node.RowsUnchanged(ctx, tenant, kinds)
+}
+
 // Caches reports whether nodes keep the entries of a kind.
 func (d *Dispatcher) Caches(kind string) bool {
 	_, ok := d.node.Definition(kind)

@@ -63,6 +63,7 @@ type FullNode interface {
 	eventKnower
 	missAdvisor
 	manyWatcher
+	rowKnower
 	ListLeader
 }
 
@@ -84,6 +85,10 @@ type manyWatcher interface {
 		send func([]shard.WatchUpdate) error) error
 }
 
+type rowKnower interface {
+	RowsUnchanged(ctx context.Context, tenant string, kinds []string) bool
+}
+
 // ListLeader reads lists for other owners.
 type ListLeader interface {
 	AwaitLists(ctx context.Context, tenant shard.Activity,
@@ -103,6 +108,7 @@ func Adapt(n Node) FullNode {
 		eventKnower: ownOr[eventKnower](n, d),
 		missAdvisor: ownOr[missAdvisor](n, d),
 		manyWatcher: ownOr[manyWatcher](n, d),
+		rowKnower:   ownOr[rowKnower](n, d),
 		ListLeader:  ownOr[ListLeader](n, d),
 	}
 }
@@ -113,6 +119,7 @@ type adapted struct {
 	eventKnower
 	missAdvisor
 	manyWatcher
+	rowKnower
 	ListLeader
 }
 
@@ -127,6 +134,8 @@ func ownOr[T any](n Node, fallback T) T {
 type defaults struct{ node Node }
 
 func (defaults) Definitions() shard.Definitions { return shard.Definitions{} }
+
+func (defaults) RowsUnchanged(context.Context, string, []string) bool { return false }
 
 func (defaults) HasRecentEvent(_, _, _ string) bool                      { return false }
 func (defaults) DefersToLeader(_, _, _ string, _ cache.ReadOptions) bool { return false }

@@ -2,6 +2,8 @@ package entitlement
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -9,12 +11,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
 // The request after a payment does not know that it follows one. So with decisions.confirm_no, the
-// deciding node decides each no again as current.
+// deciding node decides each no again as current. A proof costs a database much more than the query
+// that the node replaces, so the node first peeks whether any row could have changed the no.
 
 // confirmPatience limits the second try.
 const confirmPatience = time.Second
@@ -46,6 +50,10 @@ func (s *Service) decideHere(ctx context.Context, asked *Question,
 	ctx, cancel := context.WithTimeout(ctx, patienceWithin(ctx))
 	defer cancel()
 	q.Bounds = q.Bounds.ForConfirmation(arrival)
+	if s.standsWithoutProof(ctx, q, &first) {
+		s.secondTries.no.Inc()
+		return first, nil
+	}
 	second, err := s.decideFromReads(ctx, &q, false)
 	switch {
 	case err != nil, second.Freshness.State == cache.Stale: // from a kind without events
@@ -60,6 +68,34 @@ func (s *Service) decideHere(ctx context.Context, asked *Question,
 		second.Freshness.Source = cache.SourceOrigin
 	}
 	return second, nil
+}
+
+// standsWithoutProof reports whether no changed row concerns the reasons of a no. It decides again,
+// because the first try may have used an entry in doubt, or one that has changed since.
+func (s *Service) standsWithoutProof(ctx context.Context, q Question, no *Decision) bool {
+	if !s.dispatcher.RowsUnchanged(ctx, q.Tenant, kindsBehind(no.Reasons)) {
+		return false
+	}
+	q.Bounds = q.Bounds.AfterPeek()
+	again, err := s.decideFromReads(ctx, &q, false)
+	return err == nil && slices.Equal(again.Reasons, no.Reasons)
+}
+
+// kindsBehind returns the kinds whose changes may remove one of some reasons. The user's status
+// names the roles and the account.
+func kindsBehind(reasons []string) (kinds []string) {
+	for _, reason := range reasons {
+		switch {
+		case decision.IsAboutCredits(reason):
+			kinds = append(kinds,
+				decision.KindUserStatus, decision.KindCreditConfig, decision.KindCreditBalance)
+		case strings.HasPrefix(reason, decision.NotInPlan):
+			kinds = append(kinds, decision.KindPlan)
+		default:
+			kinds = append(kinds, decision.KindUserStatus, decision.KindRole)
+		}
+	}
+	return kinds
 }
 
 // readOnce keeps the inputs of on-demand kinds by key, because no cache does.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/outbox"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 	"github.com/tenantry/tenantry/rpc"
 )
@@ -60,6 +61,9 @@ func (c *Config) derivePostgresDefaults(r *strictyaml.Report) {
 	}
 	if !r.Given("decisions.confirm_no") {
 		c.Decisions.ConfirmNo = true
+	}
+	if !r.Given("origin.postgres.poll") {
+		c.Origin.Postgres.Poll = outbox.RelaxedPoll
 	}
 	if !r.Given("decisions.plan") {
 		c.Decisions.Plan = c.Kinds.Overrides.Enables(kindPlan)

@@ -80,6 +80,22 @@ func TestItemsAreInTheDefinition(t *testing.T) {
 	}
 }
 
+func TestPollOfPresets(t *testing.T) {
+	for _, c := range []struct{ preset, keys, want string }{
+		{"postgres", "", "250ms"}, {"postgres", "poll: 20ms", "20ms"}, {"saas", "", "20ms"},
+	} {
+		text := fmt.Sprintf(withOverride, c.preset, "user-status: "+withTables)
+		text = strings.Replace(text, "/app'}", "/app', "+c.keys+"}, url: 'http://localhost'", 1)
+		cfg, err := config.Parse("t.yaml", []byte(text), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := cfg.Origin.Postgres.Poll; got.String() != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
 func TestPresetPostgres(t *testing.T) {
 	for override, want := range map[string]string{
 		"user-status: " + withTables: "[user-status] topics[] " +

@@ -22,7 +22,7 @@ type Postgres struct {
 	PasswordFile File          `yaml:"password_file" doc:"file with the password"`
 	Connections  int           `yaml:"connections" min:"1" max:"1000" doc:"maximum connections for reads"`
 	Outbox       string        `yaml:"outbox" doc:"schema of the outbox, beginning with tenantry_; each cluster needs its own"`
-	Poll         time.Duration `yaml:"poll" min:"1ms" max:"1h" doc:"time between polls of the outbox; a longer one shows commits later, at most after the next proof"`
+	Poll         time.Duration `yaml:"poll" min:"1ms" max:"1h" doc:"time between polls of the outbox; a longer one shows commits later, at most after the next proof; default with postgres: 250ms"`
 }
 
 // PostgresURL is the URL of a database. Every form of printing masks one that may have a password.

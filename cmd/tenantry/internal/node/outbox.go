@@ -32,15 +32,23 @@ func (n *Node) newChanges(cfg *config.Config, bus subscriber.Config,
 	follower := outbox.New(outbox.Config{
 		Pool: pool, Schema: cfg.Origin.Postgres.Outbox, Tenants: cfg.Tenants.Case,
 		Poll: cfg.Origin.Postgres.Poll, ProofTTL: cfg.Coherence.ProofTTL, Prove: n.cache.ProveCommits,
-		Node: tenants, Publisher: publisher, Logger: n.log, Registerer: n.registry,
+		Node: soleOwner{tenants}, Publisher: publisher, Logger: n.log, Registerer: n.registry,
 	})
 	return &changes{follower, func() { pool.Close(); publisher.Close() }}, nil
 }
+
+// soleOwner gives each name one owner, so that one node polls the outbox.
+type soleOwner struct{ *shard.Node }
+
+func (n soleOwner) Owns(name string) bool { return n.Leads(name) }
 
 // offerProofs lets the shard ask the follower, which needs the shard and so does not exist yet.
 func (n *Node) offerProofs(cfg *shard.Config) {
 	cfg.FenceCommits = func(ctx context.Context) error { return n.changes.Fence(ctx) }
 	cfg.AwaitCommits = func(ctx context.Context) error { return n.changes.AwaitProof(ctx) }
+	cfg.RowsUnchanged = func(ctx context.Context, tenant string, names []string) bool {
+		return n.changes.Unchanged(ctx, tenant, names)
+	}
 }
 
 // connectBus creates the bus, and the follower of the outbox if there is a database.

@@ -87,9 +87,18 @@ type round struct {
 // footprints has the footprints of kinds, by name. Nobody changes it after it is built.
 type footprints map[string]*postgres.Footprint
 
-// outdated returns a query with a row for each one that has a new version. There must be one.
-func (all footprints) outdated() string {
-	return postgres.Outdated(slices.Collect(maps.Values(all))...)
+// outdated returns a query with a row for each footprint that has a new version. There must be one.
+// The format is that of the outbox, or 0 if it is unknown.
+func (d database) outdated(all footprints, format int) string {
+	if format < format3 {
+		return postgres.Outdated(slices.Collect(maps.Values(all))...)
+	}
+	var known []map[string]string
+	for _, f := range all {
+		known = append(known, map[string]string{"ids": f.IDs, "names": f.Names, "version": f.Version})
+	}
+	text, _ := json.Marshal(known)
+	return fmt.Sprintf("select from %s.outdated(%s)", d.schema, sqltext.Literal(string(text)))
 }
 
 // declare returns the start of a transaction in which row security applies to these kinds.
@@ -102,10 +111,10 @@ func (all footprints) declare() string {
 }
 
 // status also compares the known footprints with the catalog.
-func (d database) status(ctx context.Context, known footprints) (s status, err error) {
+func (d database) status(ctx context.Context, known footprints, format int) (s status, err error) {
 	sql := "select " + d.schema + ".status()"
 	if len(known) > 0 {
-		sql += "; " + known.outdated()
+		sql += "; " + d.outdated(known, format)
 	}
 	err = d.query(ctx, sql, func(row [][]byte) error {
 		if len(row) == 0 {
@@ -114,22 +123,32 @@ func (d database) status(ctx context.Context, known footprints) (s status, err e
 		}
 		return decode(row[0], &s, &s.progress)
 	})
+	if err != nil && s.Format != 0 && s.Format < format { // an older migration has run
+		return d.status(ctx, known, s.Format)
+	}
 	if s.Format == format1 && s.Highest != 0 {
 		s.Backlog = s.Highest - s.Lowest + 1
 	}
 	return s, err
 }
 
-// hasRows reports whether rows wait in an outbox of format 2. An idle node asks little else, so the
-// question and its answer are as short as they can be.
+// hasRows reports whether rows wait in an outbox of format 2 or later.
 func (d database) hasRows(ctx context.Context) (bool, error) {
-	sql := "set transaction isolation level read committed; select from " + d.schema + ".waiting()"
-	var results []*pgconn.Result
-	err := d.use(ctx, func(ctx context.Context, conn *pgconn.PgConn) (err error) {
-		results, err = conn.Exec(ctx, sql).ReadAll()
+	rows, err := d.ask(ctx, "select from "+d.schema+".waiting()")
+	return len(rows) > 0, err
+}
+
+// ask returns the rows of a function that reads only the outbox, and sets its own rules. Such
+// questions are frequent, so they and their answers are as short as they can be.
+func (d database) ask(ctx context.Context, sql string) (rows [][][]byte, err error) {
+	err = d.use(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
+		results, err := conn.Exec(ctx, "set transaction isolation level read committed; "+sql).ReadAll()
+		if err == nil {
+			rows = results[len(results)-1].Rows
+		}
 		return err
 	})
-	return err == nil && results[len(results)-1].CommandTag.RowsAffected() > 0, err
+	return rows, err
 }
 
 // maxKeys is the number of keys beyond which a change names the whole kind.
@@ -138,12 +157,12 @@ const maxKeys = 100
 // take takes the next round, with at most limit rows, if a row up to an ID waits. Row security
 // applies to the look-ups of the open kinds. The round fails if their policies have changed.
 func (d database) take(ctx context.Context, upTo int64, limit int,
-	open footprints) (r round, err error) {
+	o usableOutbox) (r round, err error) {
 	sql := fmt.Sprintf("select %s.take(%d, %d, %d)", d.schema, upTo, limit, maxKeys)
-	if len(open) > 0 {
-		check := sqltext.Body("begin if exists (" + open.outdated() + ") then " +
+	if len(o.open) > 0 {
+		check := sqltext.Body("begin if exists (" + d.outdated(o.open, o.format) + ") then " +
 			"raise 'a table or a policy has changed during the round'; end if; end")
-		sql = open.declare() + sql + "; do " + check
+		sql = o.open.declare() + sql + "; do " + check
 	}
 	err = d.query(ctx, sql, func(row [][]byte) error { return decode(row[0], &r, &r.progress) })
 	return r, err

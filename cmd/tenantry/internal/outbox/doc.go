@@ -39,6 +39,13 @@
 //
 // A fence asks for the next proof early. All fences of a node share at most 25 proofs a second.
 //
+// # Peeks
+//
+// A proof reads the catalog, and so costs many plain queries. To confirm a no, a node only peeks:
+// one snapshot shows the rows that wait, and the rounds since the node's last proof. If none of
+// them concerns the tenant's kinds, the no stands. Otherwise the node asks for a proof. A peek takes
+// no round, so debits do not make other noes dear. All callers share at most 100 peeks a second.
+//
 // # Times
 //
 // If a kind has times, step 1 begins with a look. It reads the database's clock, and puts the rows
@@ -60,7 +67,7 @@
 //
 // # Goroutines
 //
-// [Follower.Run] has three: one proves, one polls the outbox if the node owns a reserved name on
-// the ring, and one applies the changes that concern all tenants. All methods are safe for
+// [Follower.Run] has four: one proves, one peeks, one polls the outbox if the node leads a reserved
+// name on the ring, and one applies the changes that concern all tenants. All methods are safe for
 // concurrent use.
 package outbox

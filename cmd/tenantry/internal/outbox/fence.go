@@ -41,23 +41,21 @@ func (f *Follower) awaitProof(ctx context.Context, end func() <-chan struct{},
 const (
 	// proofSpacing allows 25 proofs a second.
 	proofSpacing = 40 * time.Millisecond
-	// proofCredit lets a lone fence follow another proof at once.
-	proofCredit = 2 * proofSpacing
 	// busPatience limits each wait for the bus while a fence waits. The database knows the rounds too.
 	busPatience = 100 * time.Millisecond
 	// setback is the time after which an attempt counts as stuck, and a failed one is repeated.
 	setback = 500 * time.Millisecond
 )
 
-// pace is a token bucket for the proofs that fences ask for. A proof costs twice its duration, so
-// that a slow database spends at most half of its time on them, and at least proofSpacing.
+// pace is a token bucket for the proofs or peeks that callers ask for. Each costs twice its
+// duration, so that a slow database spends at most half of its time on them, and at least a spacing.
 type pace struct{ due time.Time }
 
-// after returns the earliest start of the next proof. A regular proof that has not waited for it
-// clears the debt.
-func (p *pace) after(start time.Time, took time.Duration) time.Time {
-	credit := min(max(start.Sub(p.due), 0), proofCredit)
-	p.due = start.Add(max(2*took, proofSpacing) - credit)
+// after returns the earliest start of the next one. A regular proof that has not waited for it
+// clears the debt. The credit lets a lone caller follow another at once.
+func (p *pace) after(start time.Time, took, spacing time.Duration) time.Time {
+	credit := min(max(start.Sub(p.due), 0), 2*spacing)
+	p.due = start.Add(max(2*took, spacing) - credit)
 	return p.due
 }
 

@@ -75,6 +75,7 @@ type Follower struct {
 	ended  endedRounds
 	shared sharedChanges
 	proofs proofs
+	peeks  peeks
 	relay  relay
 }
 
@@ -91,7 +92,9 @@ func New(cfg Config) *Follower {
 	f.ended.arrived = make(chan struct{}, 1)
 	f.shared.due = make(chan struct{}, 1)
 	f.proofs.next = newAttempt()
+	f.peeks.wanted = make(chan struct{}, 1)
 	f.relay.limit.Store(maxRows)
+	f.relay.emptied.Store(new(time.Time))
 	f.metrics = newMetrics(cfg.Registerer, f)
 	return f
 }
@@ -116,6 +119,7 @@ func (f *Follower) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	running.Go(func() { (&prover{Follower: f}).run(ctx) })
 	running.Go(func() { f.poll(ctx) })
+	running.Go(func() { f.peeks.run(ctx, f.db.peek) })
 	for {
 		select {
 		case <-f.shared.due:
@@ -167,6 +171,7 @@ func (f *Follower) Rows(tenant, text string) {
 	}
 	if tenant == subscriber.RoundsTenant {
 		f.ended.add(m.position, m.Spelling)
+		f.relay.emptied.Store(new(time.Now()))
 	}
 }
 

@@ -194,7 +194,7 @@ func TestOutboxWithoutRelayIsBounded(t *testing.T) {
 		"sample(256)", "sample(8)", "'2 s'", "'0 s'").Replace(r.migration()))
 	n := r.node()
 	r.exec("update members set status = 'x'")
-	before, err := n.db.status(t.Context(), nil)
+	before, err := n.db.status(t.Context(), nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -55,6 +55,7 @@ func (p *prover) run(ctx context.Context) {
 	var logged string
 	for {
 		start := p.proofs.begin()
+		p.relay.emptied.Store(&start)
 		set := p.kinds.Load()
 		err := p.prove(ctx, set)
 		if err == nil {
@@ -73,7 +74,7 @@ func (p *prover) run(ctx context.Context) {
 
 // rest waits until the proof after the one from start is due, or until a fence may have it.
 func (p *prover) rest(ctx context.Context, start time.Time) {
-	earliest := p.pace.after(start, time.Since(start)-p.busWait)
+	earliest := p.pace.after(start, time.Since(start)-p.busWait, proofSpacing)
 	p.busWait = 0
 	interval := p.interval()
 	if !p.proofs.isLikely() { // no fence asks
@@ -116,7 +117,7 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 	}
 	before := p.busState()
 	timesErr := p.passTimes(ctx, set) // the status and the catalog explain most failures better
-	s, err := p.db.status(ctx, p.catalog.footprints)
+	s, err := p.db.status(ctx, p.catalog.footprints, p.relay.usable().format)
 	if err == nil {
 		err = p.doubtAltered(ctx, set, &s, before)
 	}
@@ -137,6 +138,7 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 	}
 	p.shared.apply(p.cfg.Node)
 	p.handled, p.since = last, before
+	p.peeks.setHandled(last)
 	p.ended.forget(last)
 	if problems := p.catalog.problems; len(problems) > 0 {
 		return errors.New(problems[0].Text)

@@ -71,7 +71,7 @@ func TestDeadRelay(t *testing.T) {
 	r.exec("update members set status = 'x' where id = 2")
 	n.expect("b/member/2")
 	r.exec("update members set status = 'x' where id = 1; insert into prices values ('p', 1)")
-	if _, err := n.db.take(t.Context(), 1<<62, maxRows, nil); err != nil {
+	if _, err := n.db.take(t.Context(), 1<<62, maxRows, usableOutbox{}); err != nil {
 		t.Fatal(err)
 	}
 	n.expect("*/price", "a/member")

@@ -11,8 +11,10 @@ import (
 )
 
 const (
-	// DefaultPoll is the usual value of [Config.Poll].
+	// DefaultPoll is a value of [Config.Poll] that shows commits soon.
 	DefaultPoll = 20 * time.Millisecond
+	// RelaxedPoll spares the database. It suits nodes that confirm each no.
+	RelaxedPoll = 250 * time.Millisecond
 	// maxRows limits the rows of a round, and so the memory of the relay. The next round takes the
 	// rest.
 	maxRows = 2000
@@ -25,6 +27,16 @@ type relay struct {
 	// limit is the size of the next round. It shrinks if the expressions are too slow for a large one.
 	limit  atomic.Int32
 	notice atomic.Pointer[notice]
+	// emptied is the start of the last proof, or the end of the last round of any node.
+	emptied atomic.Pointer[time.Time]
+}
+
+// usable returns the outbox, or the zero value.
+func (r *relay) usable() usableOutbox {
+	if o := r.outbox.Load(); o != nil {
+		return *o
+	}
+	return usableOutbox{}
 }
 
 // usableOutbox describes the outbox as of the last proof.
@@ -40,12 +52,17 @@ type notice struct {
 }
 
 // poll relays rows as they come, while this node owns the reserved name. Without it, they wait for
-// the next proof of any node.
+// the next proof of any node. A proof or a round puts off the next poll, unless rows are left.
 func (f *Follower) poll(ctx context.Context) {
 	for pause := f.cfg.Poll; sleep(ctx, pause); {
 		o := f.relay.outbox.Load()
 		if o == nil || !f.cfg.Node.Owns(subscriber.RoundsTenant) || !f.isLive() {
 			pause = f.interval()
+			continue
+		}
+		hasBacklog := pause == 0
+		if left := f.cfg.Poll - time.Since(*f.relay.emptied.Load()); left > 0 && !hasBacklog {
+			pause = left
 			continue
 		}
 		start := time.Now()
@@ -79,12 +96,8 @@ func (f *Follower) isLive() bool { return subscriber.AllLive(f.bus.Status()) }
 // takeRound takes the next round with rows up to an ID, and publishes it. If that fails, the nodes
 // find its changes in the database.
 func (f *Follower) takeRound(ctx context.Context, upTo int64) (round, error) {
-	var open footprints
-	if o := f.relay.outbox.Load(); o != nil {
-		open = o.open
-	}
 	limit, start := f.relay.limit.Load(), time.Now()
-	r, err := f.db.take(ctx, upTo, int(limit), open)
+	r, err := f.db.take(ctx, upTo, int(limit), f.relay.usable())
 	switch {
 	case err != nil: // one row may be the cause, and alone it cannot fail a round
 		f.relay.limit.Store(max(limit/16, 1))

@@ -1,18 +1,22 @@
 -- The progress, and a version that changes with the outbox's own objects. It also changes if the
 -- triggers lose their rights, or a prepared transaction from before a crash ends.
 create function tenantry_outbox.status() returns json
-language plpgsql set enable_seqscan = off set jit = off as $$
+language plpgsql set enable_seqscan = off set jit = off set plan_cache_mode = force_generic_plan as $$
 declare
   schema regnamespace := 'tenantry_outbox';
   outbox regclass := 'tenantry_outbox.outbox';
-  backlog bigint;
+  progress jsonb;
+  backlog bigint := 0;
   is_check boolean := current_setting('transaction_read_only');
 begin
   if not is_check then
     perform tenantry_outbox.tidy();
   end if;
-  backlog := (select count(*) from tenantry_outbox.waiting(1000, 1000));
-  return coalesce(tenantry_outbox.progress()::jsonb, case when is_check then jsonb '{"format": 3}' end) || (
+  progress := tenantry_outbox.progress();
+  if progress -> 'lowest' is not null then
+    backlog := (select count(*) from tenantry_outbox.waiting(1000, 1000));
+  end if;
+  return coalesce(progress, case when is_check then jsonb '{"format": 3}' end) || (
     select jsonb_build_object(
       'backlog', case when backlog < 1000 then backlog else greatest(backlog, tenantry_outbox.size()) end,
       'mute', bool_or(is_mute),
@@ -30,6 +34,17 @@ begin
         and has_table_privilege(proowner, outbox, 'select'))) as rights(is_mute)
     where refclassid = 'pg_catalog.pg_namespace'::regclass and refobjid = schema);
 end $$;
+
+-- Has a row for each footprint with a new version. A function keeps its plan, also behind a pooler.
+create function tenantry_outbox.outdated(known json) returns setof int language plpgsql stable
+set enable_seqscan = off set enable_bitmapscan = on set jit = off
+set plan_cache_mode = force_generic_plan as $$
+begin
+  return query select 1 from json_to_recordset(known) as k(ids oid[], names name[], version numeric)
+  where version <> {{version}};
+end $$;
+
+{{peek.sql}}
 
 -- Takes rows out of the outbox as the next round, if one with an ID up to up_to waits.
 create function tenantry_outbox.take(up_to bigint, max_rows int, max_keys int) returns json

@@ -27,6 +27,24 @@ begin
     from unnest(times) as name);
 end $$;
 
+-- Whether the query of passing may return a row or fail, for a source and a span. Most looks find
+-- nothing, and this function keeps its plans.
+execute format($sql$
+  create function tenantry_outbox.may_pass(text, timestamptz, timestamptz) returns boolean
+  language plpgsql set plan_cache_mode = force_generic_plan as %L$sql$,
+  concat('begin', (
+    select string_agg(distinct format($sql$
+      if $1 = %1$L then
+        if exists (select from %2$s as t where t.%3$I >= $2 and t.%3$I < $3)
+          or pg_typeof(coalesce((select t.%3$I from %2$s as t where false), null))
+            not in ('timestamptz'::regtype, 'timestamp'::regtype)
+        then
+          return true;
+        end if;
+      end if;$sql$, id, relation, name), '')
+    from tenantry_outbox.sources(), unnest(times) as name),
+    ' return false; exception when syntax_error_or_access_rule_violation then return true; end'));
+
 -- Puts the rows into the outbox whose time has passed since the caller's last look, unless another
 -- node has done so. Without such rows, it writes nothing. It returns the time of this look, and the
 -- kinds that the caller must doubt, because their table has too many such rows or cannot be read.
@@ -35,7 +53,8 @@ end $$;
 -- its trigger reports it. Row security is as in the function items.
 create function tenantry_outbox.look(last_look timestamptz, max_rows int) returns json
 language plpgsql set timezone = 'UTC' set datestyle = iso set lock_timeout = 50
-set enable_seqscan = off set jit = off set row_security = off as $$
+set enable_seqscan = off set jit = off set row_security = off
+set plan_cache_mode = force_generic_plan as $$
 declare
   this_look timestamptz := clock_timestamp();
   open_kinds text[] := string_to_array(concat(current_setting('tenantry.open_kinds', true)), ' ');
@@ -60,10 +79,13 @@ begin
       end if;
       if not is_late then -- a statement times out only once
         perform set_config('row_security', (s.kinds && open_kinds)::text, true);
-        execute format($sql$
-          select coalesce(jsonb_agg(r), '[]') from (select $3 as source, * from (%s) as r limit $4) as r$sql$,
-          tenantry_outbox.passing(s.relation, s.columns, s.times, '$1', '$2'))
-        into of_source using last_look, this_look, s.id, max_rows + 1;
+        of_source := '[]';
+        if tenantry_outbox.may_pass(s.id, last_look, this_look) then
+          execute format($sql$
+            select coalesce(jsonb_agg(r), '[]') from (select $3 as source, * from (%s) as r limit $4) as r$sql$,
+            tenantry_outbox.passing(s.relation, s.columns, s.times, '$1', '$2'))
+          into of_source using last_look, this_look, s.id, max_rows + 1;
+        end if;
       end if;
       -- A locked table of a look-up would hold up the round of these rows, and so all kinds.
       if of_source <> '[]' then

@@ -1,0 +1,181 @@
+package outbox
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// peek reports whether a peek finds a change of a tenant's kind.
+func (n *testNode) peek(tenant, kind string) bool {
+	n.t.Helper()
+	n.peeks.join(tenant, []string{kind})
+	p, handled := n.peeks.begin()
+	if p.changed, p.err = n.db.peek(n.t.Context(), p, handled); p.err != nil {
+		n.t.Fatal(p.err)
+	}
+	return p.hasChanged(tenant, []string{kind})
+}
+
+func (n *testNode) expectPeeks(when string, want ...string) {
+	n.t.Helper()
+	var got []string
+	for _, kind := range []string{"member", "price"} {
+		for _, tenant := range []string{"a", "b"} {
+			if n.peek(tenant, kind) {
+				got = append(got, tenant+"/"+kind)
+			}
+		}
+	}
+	if !slices.Equal(got, want) {
+		n.t.Errorf("%s: peeks find %v, want %v", when, got, want)
+	}
+}
+
+func TestPeek(t *testing.T) {
+	var (
+		first   = []string{"a/member"}
+		members = []string{"a/member", "b/member"}
+		prices  = []string{"a/price", "b/price"}
+		all     = slices.Concat(members, prices)
+	)
+	r := newRig(t)
+	n := r.node()
+	for _, c := range []struct {
+		sql              string
+		waiting, relayed []string
+	}{
+		{"insert into members values (3, 'a')", first, first},
+		{"update members set status = 'x' where id = 3", first, first},
+		{"update members set org = 'b' where id = 3", members, members},
+		{"insert into members values (4, 'A')", first, first},
+		{"delete from members where id = 4", first, first},
+		{"insert into members values (5, 'c')", nil, nil},
+		{"insert into grants values (1, 'editor')", members, first},
+		{"insert into prices values ('p', 1)", prices, prices},
+		{"insert into members select generate_series(10, 510), 'c'", all, nil},
+	} {
+		r.exec(c.sql)
+		n.expectPeeks(c.sql, c.waiting...)
+		n.relayAll()
+		n.expectPeeks(c.sql+", in a round", c.relayed...)
+		if err := n.try(); err != nil {
+			t.Fatal(err)
+		}
+		n.expectPeeks(c.sql + ", after a proof")
+	}
+	r.exec("update tenantry_outbox.counter set life = gen_random_uuid(), xid = txid_current()")
+	n.expectPeeks("in another epoch", all...)
+}
+
+// TestNoPeekMissesACommit has commits out of order, and rounds that the bus loses.
+func TestNoPeekMissesACommit(t *testing.T) {
+	r := newRig(t)
+	n, other := r.node(), r.nodeOn(new(fakeBus))
+	r.bus.replicated = true // the node does not wait for lost rounds
+	random := rand.New(rand.NewPCG(3, 9))
+	tenants := []string{"a", "b", "c"}
+	writers := []session{r.connect("app"), r.connect("app"), r.connect("app")}
+	isOpen := make([]bool, len(tenants))
+	isUnproven := make([]bool, len(tenants))
+	for step := range 300 {
+		switch i, action := random.IntN(len(tenants)), random.IntN(5); {
+		case action == 0:
+			other.relayAll()
+		case action == 1:
+			if err := n.try(); err != nil {
+				t.Fatal(err)
+			}
+			clear(isUnproven)
+		case isOpen[i]:
+			writers[i].exec("commit")
+			isOpen[i] = false
+			isUnproven[i] = true
+		default:
+			const insert = "begin; insert into members values (%d, '%s')"
+			writers[i].exec(fmt.Sprintf(insert, 10+step, tenants[i]))
+			isOpen[i] = true
+		}
+		for i, tenant := range tenants {
+			if got := n.peek(tenant, "member"); got != isUnproven[i] {
+				t.Fatalf("step %d: a peek finds a change of %s: %t", step, tenant, got)
+			}
+		}
+	}
+}
+
+// newPeeker returns a follower with proofs and without a database.
+func newPeeker(t *testing.T, ask peekFunc) *Follower {
+	f := newPacedProver(t, func(*prover) error { return nil }).Follower
+	f.relay.outbox.Store(&usableOutbox{format: format3})
+	go f.peeks.run(t.Context(), ask)
+	synctest.Wait()
+	return f
+}
+
+func TestPaceOfPeeks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var count atomic.Int32
+		f := newPeeker(t, func(context.Context, *peek, position) (map[tenantKind]bool, error) {
+			count.Add(1)
+			time.Sleep(time.Millisecond)
+			return map[tenantKind]bool{{"t0", "member"}: true}, nil
+		})
+		var callers sync.WaitGroup
+		end := time.Now().Add(time.Second)
+		for i := range 200 {
+			callers.Go(func() {
+				for time.Now().Before(end) {
+					if f.Unchanged(t.Context(), fmt.Sprint("T", i), []string{"member"}) != (i > 0) {
+						t.Errorf("the answer for tenant %d is wrong", i)
+						return
+					}
+				}
+			})
+		}
+		callers.Wait()
+		if got := count.Load(); got > 105 {
+			t.Errorf("%d peeks in a second, want 100 and a short burst", got)
+		}
+	})
+}
+
+func TestPeekBeginsAfterTheCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isCommitted atomic.Bool
+		f := newPeeker(t, func(context.Context, *peek, position) (map[tenantKind]bool, error) {
+			changed := map[tenantKind]bool{{"a", "member"}: isCommitted.Load()}
+			time.Sleep(time.Millisecond)
+			return changed, nil
+		})
+		go f.Unchanged(t.Context(), "a", []string{"member"})
+		synctest.Wait()
+		isCommitted.Store(true)
+		if f.Unchanged(t.Context(), "a", []string{"member"}) {
+			t.Error("the caller has joined a peek from before its commit")
+		}
+	})
+}
+
+func TestFailedPeekShowsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		results := make(chan error, 2)
+		defer close(results)
+		f := newPeeker(t, func(context.Context, *peek, position) (map[tenantKind]bool, error) {
+			return nil, <-results
+		})
+		results <- nil
+		results <- errSlow
+		for i, want := range []bool{true, false, false} { // the last one hangs
+			if got := f.Unchanged(t.Context(), "a", []string{"member"}); got != want {
+				t.Errorf("call %d: got %t", i, got)
+			}
+		}
+	})
+}
