@@ -67,7 +67,7 @@ func (t *Tenant) Apply(c Change) Outcome {
 	} else if news {
 		ev.applyLower(&heard)
 	}
-	if c.Reread && c.Kind.Class == Critical {
+	if ev.isReread() {
 		if e := s.table.Get(c.Key); e != nil && !e.IsValid() {
 			s.recheck(e, ev.at)
 		}
@@ -241,7 +241,7 @@ func (ev *event) invalidate() {
 	if old == nil {
 		if ev.Versioned || s.needsStub() {
 			s.putStub(ev.Key, ev.Version, ev.Versioned)
-			s.list.noteInvalidated()
+			ev.noteInvalidated()
 		}
 		return
 	}
@@ -254,7 +254,17 @@ func (ev *event) invalidate() {
 	}
 	s.put(&d)
 	if old.IsValid() {
-		s.list.noteInvalidated()
+		ev.noteInvalidated()
+	}
+}
+
+func (ev *event) isReread() bool { return ev.Reread && ev.Kind.Class == Critical }
+
+// noteInvalidated tells the list, unless the item's own read will settle the matter.
+func (ev *event) noteInvalidated() {
+	isSettled := ev.isReread() && ev.Kind.NoLag
+	if !isSettled {
+		ev.store.list.noteInvalidated()
 	}
 }
 

@@ -153,11 +153,18 @@ func (r rereader) check(turn *due.Turn) (started bool) {
 	return r.readEither(turn, e, s.overdueAt(e))
 }
 
+// maxBatchedChecks is the most keys of a tenant in one round. A database reads them in the same
+// statement as those of other tenants, so a list would only add to its work.
+const maxBatchedChecks = 100
+
 // readEither reads an item, or the list if many others are due too. During such a list, the read
 // waits for it or for the next one, unless it is one of a few that came later.
 func (r rereader) readEither(turn *due.Turn, e *entry, overdue instant) (started bool) {
 	l := &r.store.list
 	isMany := l.isPreferred(&lists.Need{Items: turn.Waiting, Since: turn.At, At: r.store.now()})
+	if r.store.kind.NoLag && turn.Reason == due.Recheck && turn.Waiting <= maxBatchedChecks {
+		isMany = false
+	}
 	cameLater := l.load != nil && l.load.HasChanged(turn.Key)
 	if l.load != nil && e.AwaitsRecheck() {
 		cameLater = cameLater || e.Due() > l.load.Sent.At

@@ -1,7 +1,8 @@
 // Package origin reads the origin, the authoritative HTTP service, on behalf of the cache. A
 // [Reader] gets one document by key, lists all documents of a kind page by page, and streams
 // responses that are never cached ([Reader.Passthrough]). A kind with [Rows] comes from a database
-// instead, with its own slots and breakers.
+// instead, with its own slots and breakers. With a [Batch], reads that wait together share one
+// statement and one slot.
 //
 // Invariants:
 //

@@ -205,8 +205,8 @@ type Config struct {
 	// URL is the base URL, such as "http://127.0.0.1:9000" or "https://wrapper.example/base". It has
 	// no user, query, or fragment. It may be empty if there is a database, and nothing has a path.
 	URL string
-	// Connections is the ceiling of the reads in flight of all kinds with [Kind.Rows]. They do not
-	// count for Concurrency, and one tenant gets at most half of them. Default: no database.
+	// Connections is the ceiling of the statements in flight of all kinds with [Kind.Rows]. They do
+	// not count for Concurrency, and one tenant gets at most half of them. Default: no database.
 	Connections int
 	// TenantPath is the path of a tenant for [Reader.TenantExists], such as "/api/tenants/{tenant}".
 	// Default: none.
@@ -358,6 +358,8 @@ type Kind struct {
 	ItemPath, ListPath string
 	// Rows reads the kind from a database, instead of the paths. It needs [Config.Connections].
 	Rows Rows
+	// Batch lets reads of a kind with Rows share a statement. Nil: each has its own.
+	Batch Batch
 	// PerTenant says that the only key is the name of the tenant. ItemPath then has no {key}.
 	PerTenant bool
 	// Definition equals the Definition of the [cache.Kind].
@@ -408,6 +410,8 @@ type kind struct {
 
 	item, list template
 	pageSize   atomic.Int64 // documents in the longest page so far
+
+	items, lists *batcher // nil without Batch
 }
 
 // kindSet is the kinds of a reader. It is immutable.
@@ -434,6 +438,10 @@ func parseKinds(kinds []Kind, cfg *Config) (map[kindKey]*kind, error) {
 		k.Absent = k.Absent.or(cfg.Absent)
 		p := &kind{Kind: k}
 		parsed[kindKey{k.Name, k.Definition}] = p
+		if k.Batch != nil {
+			p.items = newBatcher(maxBatchItems, gatherItems)
+			p.lists = newBatcher(maxBatchLists, gatherLists)
+		}
 		var itemErr, listErr error
 		if k.ItemPath != "" {
 			p.item, itemErr = parseTemplate(k.ItemPath, !k.PerTenant)

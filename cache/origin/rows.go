@@ -57,12 +57,22 @@ type query struct {
 	progress guard.Progress
 	docs     []cache.Document
 	index    map[string]int // in docs, by key
-	bytes    int64
+	bytes    *int64         // of all rows of the statement
 }
 
 func (q *query) run(ctx context.Context) error {
-	read := guard.Read{Route: q.route, Kind: q.kind.Name, Key: q.key, Exchange: q}
-	return q.reader.database.Do(ctx, read, q.attempt)
+	switch {
+	case q.kind.Batch == nil:
+		return q.reader.database.Do(ctx, q.guarded(), q.attempt)
+	case q.key == "":
+		return q.kind.lists.run(ctx, q)
+	}
+	return q.kind.items.run(ctx, q)
+}
+
+// guarded describes the read to the guard.
+func (q *query) guarded() guard.Read {
+	return guard.Read{Route: q.route, Kind: q.kind.Name, Key: q.key, Exchange: q}
 }
 
 // Progress implements [guard.Exchange].
@@ -71,12 +81,23 @@ func (q *query) Progress() guard.Progress { return q.progress }
 // Details implements [guard.Exchange].
 func (q *query) Details() guard.Details { return guard.Details{Request: "query of " + q.kind.Name} }
 
-func (q *query) attempt(ctx context.Context) error {
+func (q *query) begin(bytes *int64) {
 	q.progress = guard.Progress{Connected: true}
-	q.docs, q.index, q.bytes = nil, make(map[string]int), 0
+	q.docs = nil
+	q.index = make(map[string]int)
+	q.bytes = bytes
+}
+
+func (q *query) attempt(ctx context.Context) error {
+	q.begin(new(int64))
 	if err := q.kind.Rows(ctx, q.route.Tenant, q.key, q.add); err != nil {
 		return q.classify(err)
 	}
+	return q.result()
+}
+
+// result returns the error of a read that has all its rows.
+func (q *query) result() error {
 	q.progress.Answered = true
 	switch {
 	case len(q.docs) == 0 && q.key != "":
@@ -91,7 +112,8 @@ func (q *query) attempt(ctx context.Context) error {
 func (q *query) add(key string, text []byte) error {
 	q.progress.Answered = true
 	limit := q.reader.cfg.MaxListBytes
-	if q.bytes += int64(len(key) + len(text) + rowBytes); q.bytes > limit {
+	*q.bytes += int64(len(key) + len(text) + rowBytes)
+	if *q.bytes > limit {
 		return fault(reasonOversized, "rows of over %d bytes", limit)
 	}
 	if i, ok := q.index[key]; ok {

@@ -30,11 +30,18 @@ func (g *Guard) admit(ctx context.Context, q *queue, read Read) (*Admission, err
 		return nil, g.openFault(kind, d)
 	}
 	t, err := q.acquire(ctx, rt.Tenant, read.resumes)
+	if errors.Is(err, ErrWithdrawn) {
+		return nil, err
+	}
 	if err != nil {
 		g.metrics.notSent(kind)
 		err = queueFault(ctx, err)
 		g.reportNotSent(kind, rt, err)
 		return nil, err
+	}
+	if read.isNeeded != nil && !read.isNeeded() {
+		q.release(rt.Tenant, t, g.breakers.isDown())
+		return nil, ErrWithdrawn
 	}
 	p, d := g.breakers.begin(rt)
 	if d > 0 {

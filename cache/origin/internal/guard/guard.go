@@ -2,6 +2,7 @@ package guard
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"time"
@@ -81,7 +82,8 @@ type Read struct {
 	// Exchange belongs to this read alone.
 	Exchange Exchange
 
-	resumes bool // it is a later page of a list
+	resumes  bool        // it is a later page of a list
+	isNeeded func() bool // may be nil
 }
 
 // Exchange tells what happened in the last attempt of a read.
@@ -116,6 +118,31 @@ func (g *Guard) Do(ctx context.Context, read Read, attempt func(context.Context)
 		return err
 	}
 	return a.run(ctx, g.cfg.Timeout, attempt)
+}
+
+// ErrWithdrawn ends the wait of a read that needs no request of its own.
+var ErrWithdrawn = errors.New("another request makes this read")
+
+// DoIf is Do for a read that the request of another may take along. It waits only until the second
+// context ends, and leaves only if isNeeded agrees once it has a slot. If not, or if that context
+// has the cause [ErrWithdrawn], it returns that error and counts nothing.
+func (g *Guard) DoIf(ctx, waiting context.Context, isNeeded func() bool, read Read,
+	attempt func(context.Context) error) error {
+	if errors.Is(context.Cause(waiting), ErrWithdrawn) {
+		return ErrWithdrawn
+	}
+	read.isNeeded = isNeeded
+	a, err := g.admit(waiting, g.reads, read)
+	if err != nil {
+		return err
+	}
+	return a.run(ctx, g.cfg.Timeout, attempt)
+}
+
+// Report tells operators the result of a read that another request has made.
+func (g *Guard) Report(read Read, err error) {
+	a := Admission{guard: g, queue: g.reads, read: read, permit: permit{route: read.Route}}
+	a.report(err)
 }
 
 // AdmitStream waits for the slot of a read whose response outlives the call. The caller limits its

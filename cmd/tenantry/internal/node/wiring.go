@@ -68,6 +68,7 @@ func kindsOfOrigin(set originKinds, database *postgres.Database,
 		}
 		if k.Query() != "" {
 			all[i].Rows = traces.ToDatabase(k.Name(), database.Rows(k))
+			all[i].Batch = traces.ToBatch(k.Name(), database.Batch(k))
 		}
 		if len(k.Headers()) > 0 {
 			if all[i].Header, err = newHeaderSource(nil, k.Headers(), log); err != nil {

@@ -34,8 +34,8 @@ var ErrStandby = errors.New("the server is a standby, which may lag; name the pr
 var errReadOnly = errors.New("the server is read-only, and origin.postgres.url has " +
 	"target_session_attrs=read-write; name the new primary")
 
-// Open returns a pool of connections to the primary. It connects at the first use. Statements have
-// no names, and take their parameters as text, so a connection keeps no state.
+// Open returns a pool of connections to the primary. It connects at the first use. The pool's own
+// statements have no names, and take their parameters as text, so they leave no state.
 func Open(s Settings) (*pgxpool.Pool, error) {
 	conn, err := s.Parse()
 	if err != nil {
@@ -94,14 +94,16 @@ func asksForWritable(conn *pgx.ConnConfig) bool {
 func refuseUnfit(mustBeWritable bool) pgconn.ValidateConnectFunc {
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
 		conn.CustomData()[writableKey] = mustBeWritable
-		result := conn.ExecParams(ctx, "select "+fitness(conn), nil, nil, nil, nil).Read()
+		sql := "select pg_backend_pid(), " + fitness(conn)
+		result := conn.ExecParams(ctx, sql, nil, nil, nil, nil).Read()
 		if result.Err != nil {
 			return result.Err
 		}
 		if len(result.Rows) != 1 {
 			return ErrStandby
 		}
-		return unfit(result.Rows[0])
+		allowPrepared(conn, string(result.Rows[0][0]))
+		return unfit(result.Rows[0][1:])
 	}
 }
 

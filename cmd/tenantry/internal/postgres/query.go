@@ -81,6 +81,11 @@ type query struct {
 // from returns the kind's query as a table.
 func (q *query) from() string { return " from (" + q.kind.Query() + ") item" }
 
+// fromNoRow returns a table with the columns of the kind's query, and one row of nulls.
+func (q *query) fromNoRow() string {
+	return " from (select) one left join (" + q.kind.Query() + ") item on false"
+}
+
 // selection returns the statement for all rows: tenant, key, and document as text.
 func (q *query) selection() string {
 	document := fmt.Sprintf("left((to_jsonb(item.*) - 'tenant' - 'key')::text, %d)", q.MaxBytes+1)
@@ -96,12 +101,10 @@ func (q *query) rows(ctx context.Context, tenant, key string,
 }
 
 func (q *query) rowsOn(ctx context.Context, conn *pgconn.PgConn, tenant, key string,
-	row func(key string, doc []byte) error) (err error) {
-	c := q.nameColumns()
-	if c.tenant.spelling.Folds() || c.key.spelling.Folds() {
-		if c, err = q.describeColumns(ctx, conn); err != nil {
-			return err
-		}
+	row func(key string, doc []byte) error) error {
+	c, err := q.comparedColumns(ctx, conn)
+	if err != nil {
+		return err
 	}
 	condition, value := c.tenant.matches("$1", tenant)
 	s := statement{sql: q.selection() + " where " + condition, parameters: [][]byte{[]byte(value)}}
@@ -110,14 +113,7 @@ func (q *query) rowsOn(ctx context.Context, conn *pgconn.PgConn, tenant, key str
 		s.sql += " and " + condition
 		s.parameters = append(s.parameters, []byte(value))
 	}
-	s.row = func(values [][]byte) error {
-		rowTenant, rowKey := q.names(values)
-		isAsked := rowTenant == tenant && (key == "" || rowKey == key)
-		if !isAsked || values[1] == nil { // an outer join may leave a row without a key
-			return nil
-		}
-		return row(rowKey, values[2])
-	}
+	s.row = func(values [][]byte) error { return q.pass(values, tenant, key, row) }
 	if q.wouldRefuse(ctx, conn, s) {
 		return nil
 	}
@@ -126,6 +122,17 @@ func (q *query) rowsOn(ctx context.Context, conn *pgconn.PgConn, tenant, key str
 		return nil
 	}
 	return err
+}
+
+// pass passes on a row of [query.selection] if it has the names that were asked.
+func (q *query) pass(values [][]byte, tenant, key string,
+	row func(key string, doc []byte) error) error {
+	rowTenant, rowKey := q.names(values)
+	isAsked := rowTenant == tenant && (key == "" || rowKey == key)
+	if !isAsked || values[1] == nil { // an outer join may leave a row without a key
+		return nil
+	}
+	return row(rowKey, values[2])
 }
 
 // names returns the tenant and the key of a row, as nodes spell them.
@@ -163,11 +170,7 @@ func (q *query) read(ctx context.Context, conn *pgconn.PgConn, settings []string
 		}
 		all, isOutdated := append(q.setZone(), s), false
 		if f.needsCheck() {
-			check := statement{Outdated(f), nil, func([][]byte) error {
-				isOutdated = true
-				return nil
-			}}
-			all = append(all, statement{sql: "set local " + useIndexes}, check)
+			all = append(all, checkFootprint(f, &isOutdated)...)
 		}
 		err = read(ctx, conn, append(f.settings(), settings...), all...)
 		if isOutdated {
@@ -181,6 +184,15 @@ func (q *query) read(ctx context.Context, conn *pgconn.PgConn, settings []string
 			return err
 		}
 	}
+}
+
+// checkFootprint returns statements that set isOutdated if a footprint has a new version.
+func checkFootprint(f *Footprint, isOutdated *bool) []statement {
+	check := statement{Outdated(f), nil, func([][]byte) error {
+		*isOutdated = true
+		return nil
+	}}
+	return []statement{{sql: "set local " + useIndexes}, check}
 }
 
 // footprint returns the footprint of the query, and whether it has just been inspected.

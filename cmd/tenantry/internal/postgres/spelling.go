@@ -86,11 +86,19 @@ func (q *query) nameColumns() columns {
 	return columns{tenant, column{sql: "item.key", spelling: q.kind.KeyCase()}}
 }
 
+// comparedColumns returns the columns with as much as [column.matches] needs.
+func (q *query) comparedColumns(ctx context.Context, conn *pgconn.PgConn) (columns, error) {
+	c := q.nameColumns()
+	if c.tenant.spelling.Folds() || c.key.spelling.Folds() {
+		return q.describeColumns(ctx, conn)
+	}
+	return c, nil
+}
+
 // describeColumns returns the columns with their traits. It reads no row.
 func (q *query) describeColumns(ctx context.Context, conn *pgconn.PgConn) (columns, error) {
 	c := q.nameColumns()
-	sql := "select " + c.tenant.traits() + ", " + c.key.traits() +
-		" from (select) one left join (" + q.kind.Query() + ") item on false"
+	sql := "select " + c.tenant.traits() + ", " + c.key.traits() + q.fromNoRow()
 	s := statement{sql, nil, func(row [][]byte) error {
 		c.tenant.learn(row[:3])
 		c.key.learn(row[3:])

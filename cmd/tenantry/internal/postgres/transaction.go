@@ -98,7 +98,8 @@ type statement struct {
 func read(ctx context.Context, conn *pgconn.PgConn, settings []string, all ...statement) error {
 	const pause = 10 * time.Millisecond
 	for {
-		hasRows, err := readOnce(ctx, conn, settings, all)
+		t := transaction{settings: settings, limit: serverLimit(ctx, 95)}
+		hasRows, err := t.run(ctx, conn, all)
 		if hasRows || !hasState(err, lockNotAvailable) {
 			return err
 		}
@@ -110,19 +111,33 @@ func read(ctx context.Context, conn *pgconn.PgConn, settings []string, all ...st
 	}
 }
 
-func readOnce(ctx context.Context, conn *pgconn.PgConn, settings []string,
+// transaction is one try of a read.
+type transaction struct {
+	settings []string
+	limit    time.Duration // of each statement
+	prepared *prepared     // nil: the statements have no names
+}
+
+func (t transaction) run(ctx context.Context, conn *pgconn.PgConn,
 	all []statement) (hasRows bool, err error) {
+	settings := t.settings
 	if conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
 		// The server would fail the read for one row that is not UTF-8. The node refuses only that item.
 		settings = append(slices.Clip(settings), "client_encoding=SQL_ASCII")
 	}
-	var batch pgconn.Batch
-	batch.ExecParams("begin isolation level read committed, read only", nil, nil, nil, nil)
-	batch.ExecParams(rules(conn, serverLimit(ctx, 95), settings), nil, nil, nil, nil)
-	for _, s := range all {
-		batch.ExecParams(s.sql, s.parameters, nil, nil, nil)
+	own := []statement{
+		{sql: "begin isolation level read committed, read only"},
+		{sql: rules(conn, t.limit, settings)},
 	}
-	batch.ExecParams("commit", nil, nil, nil, nil)
+	whole := slices.Concat(own, all, []statement{{sql: "commit"}})
+	var batch pgconn.Batch
+	if t.prepared == nil {
+		for _, s := range whole {
+			batch.ExecParams(s.sql, s.parameters, nil, nil, nil)
+		}
+	} else if err := t.prepared.add(ctx, conn, &batch, whole); err != nil {
+		return false, err
+	}
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

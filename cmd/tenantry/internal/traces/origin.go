@@ -3,6 +3,7 @@ package traces
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.opentelemetry.io/otel/attribute"
@@ -56,21 +57,36 @@ func (t originTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // ToDatabase returns a reader of a kind that records each query if the trace is recorded.
 func ToDatabase(kind string, next origin.Rows) origin.Rows {
 	return func(ctx context.Context, tenant, key string, row func(string, []byte) error) error {
-		caller := trace.SpanFromContext(ctx)
-		if !caller.SpanContext().IsSampled() {
+		return traceSelect(ctx, tenant, kind, func(ctx context.Context) error {
 			return next(ctx, tenant, key, row)
-		}
-		ctx, span := caller.TracerProvider().Tracer(tracerName).Start(ctx, "SELECT "+kind,
-			trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
-				attribute.String("db.system.name", "postgresql"),
-				attribute.String("tenantry.tenant", tenant), attribute.String("tenantry.kind", kind)))
-		defer span.End()
-		err := next(ctx, tenant, key, row)
-		if err != nil {
-			span.SetStatus(codes.Error, "") // the text may quote personal data
-		}
-		return err
+		})
 	}
+}
+
+// ToBatch is [ToDatabase] for a batch. Its span belongs to the trace of its first read.
+func ToBatch(kind string, next origin.Batch) origin.Batch {
+	return func(ctx context.Context, limit time.Duration, reads []origin.BatchRead) error {
+		return traceSelect(ctx, reads[0].Tenant, kind, func(ctx context.Context) error {
+			return next(ctx, limit, reads)
+		})
+	}
+}
+
+func traceSelect(ctx context.Context, tenant, kind string, read func(context.Context) error) error {
+	caller := trace.SpanFromContext(ctx)
+	if !caller.SpanContext().IsSampled() {
+		return read(ctx)
+	}
+	ctx, span := caller.TracerProvider().Tracer(tracerName).Start(ctx, "SELECT "+kind,
+		trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
+			attribute.String("db.system.name", "postgresql"),
+			attribute.String("tenantry.tenant", tenant), attribute.String("tenantry.kind", kind)))
+	defer span.End()
+	err := read(ctx)
+	if err != nil {
+		span.SetStatus(codes.Error, "") // the text may quote personal data
+	}
+	return err
 }
 
 // Exemplar returns the labels of an exemplar, or nil if the trace of ctx is not sampled.

@@ -1,0 +1,286 @@
+package origin
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/demand"
+	"github.com/tenantry/tenantry/cache/origin/internal/guard"
+)
+
+// Batch is [Rows] for several reads in one statement, which the database ends after the given time.
+// The reads ask only for items, or only for lists. Batch may leave any of them to Rows. After an
+// error, no row counts.
+type Batch func(ctx context.Context, limit time.Duration, reads []BatchRead) error
+
+// BatchRead is one read of a [Batch].
+type BatchRead struct {
+	// Tenant, Key, and Row are the arguments of [Rows].
+	Tenant, Key string
+	Row         func(key string, doc []byte) error
+	// Done is set by the batch if it has passed on all rows of the read.
+	Done bool
+}
+
+const (
+	// The most reads of a batch.
+	maxBatchItems, maxBatchLists = 512, 32
+	// Background reads wait this long for others. The items of a round arrive in a burst, and lists
+	// at a pace.
+	gatherItems, gatherLists = 10 * time.Millisecond, 50 * time.Millisecond
+	// gatherCallers is that time for a caller, who waits only while a batch is in flight.
+	gatherCallers = 2 * time.Millisecond
+	// A tenant whose read was slow or has failed reads alone for isolationTime.
+	isolationTime = 30 * time.Second
+	maxIsolated   = 1024
+)
+
+// batcher lets the reads of a kind's items, or of its lists, share statements.
+//
+// Each read waits for a slot of the guard as if it were alone. The first one that gets a slot takes
+// the others along as its passengers. So the guard counts statements, and keeps its order and its
+// bounds. No read joins a statement that has begun (C2, C16).
+//
+// A batch has only an eighth of the time-out. If it fails, each read has a statement of its own.
+// That shows which tenant is the cause, and isolates it from later batches.
+type batcher struct {
+	most   int
+	gather time.Duration
+
+	mu       sync.Mutex
+	size     int       // of a full batch; below most if larger ones took too long
+	waiting  list.List // of *passenger
+	inFlight int
+	isolated map[string]time.Time // until when, by tenant
+}
+
+func newBatcher(most int, gather time.Duration) *batcher {
+	return &batcher{most: most, size: most, gather: gather, isolated: make(map[string]time.Time)}
+}
+
+// passenger is a read that waits for a batch.
+type passenger struct {
+	*query
+	stopWaiting context.CancelCauseFunc
+
+	// The batcher's mutex guards these.
+	place *list.Element // in waiting
+	batch *batch        // that has taken it
+
+	isDone bool // written before the batch ends
+}
+
+// batch is one statement. Its first passenger has the slot, and runs it.
+type batch struct {
+	passengers []*passenger
+	boarding   sync.WaitGroup // the others, until they have noted the start
+	ended      chan struct{}
+	fault      error // of all passengers, if the database has left them no time to read alone
+}
+
+// run makes a read, in a batch if it can.
+func (b *batcher) run(ctx context.Context, q *query) error {
+	g := q.reader.database
+	alone := func(ctx context.Context) error { return b.attemptAlone(ctx, q) }
+	if b.isIsolated(q.route.Tenant) {
+		return g.Do(ctx, q.guarded(), alone)
+	}
+	waiting, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	p := &passenger{query: q, stopWaiting: stop}
+	b.awaitOthers(waiting, p)
+
+	var own *batch // until it has run
+	leads := func() bool {
+		own = b.take(p)
+		return own != nil
+	}
+	err := g.DoIf(ctx, waiting, leads, q.guarded(), func(ctx context.Context) error {
+		if own == nil { // a retry
+			return alone(ctx)
+		}
+		first := own
+		own = nil
+		return b.attempt(ctx, first)
+	})
+	if own != nil { // a breaker has opened
+		b.end(own)
+	}
+	joined := b.leave(p)
+	if joined == nil {
+		return err
+	}
+
+	demand.From(ctx).Sent()
+	joined.boarding.Done()
+	select {
+	case <-joined.ended:
+	case <-ctx.Done():
+		return guard.Classify(ctx, ctx.Err())
+	}
+	switch {
+	case p.isDone:
+		err = q.result()
+	case joined.fault != nil:
+		err = joined.fault
+	default:
+		return g.Do(ctx, q.guarded(), alone)
+	}
+	g.Report(q.guarded(), err)
+	return err
+}
+
+// awaitOthers adds a passenger, and gives further ones a moment to arrive.
+func (b *batcher) awaitOthers(ctx context.Context, p *passenger) {
+	d := demand.From(ctx)
+	priority, raised := d.Priority()
+	b.mu.Lock()
+	p.place = b.waiting.PushBack(p)
+	isFull := b.waiting.Len() >= b.size
+	isBusy := b.inFlight > 0
+	b.mu.Unlock()
+
+	var wait time.Duration
+	switch {
+	case isFull:
+		return
+	case priority == demand.Background:
+		wait = b.gather
+		d.Sent() // the tenant's next due read waits for this; the start is noted again later
+	case isBusy:
+		wait = gatherCallers
+	default:
+		return
+	}
+	select {
+	case <-time.After(min(wait, p.batchLimit())):
+	case <-raised:
+	case <-ctx.Done():
+	}
+}
+
+// take returns the batch of a read that has got a slot, or nil if another batch has taken the read.
+func (b *batcher) take(first *passenger) *batch {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if first.batch != nil {
+		return nil
+	}
+	b.waiting.Remove(first.place)
+	b.inFlight++
+	next := &batch{passengers: []*passenger{first}, ended: make(chan struct{})}
+	for b.waiting.Len() > 0 && len(next.passengers) < b.size {
+		p, _ := b.waiting.Remove(b.waiting.Front()).(*passenger)
+		p.batch = next
+		next.passengers = append(next.passengers, p)
+		next.boarding.Add(1)
+		p.stopWaiting(guard.ErrWithdrawn)
+	}
+	return next
+}
+
+// leave ends the wait of a passenger. It returns the batch of another read that has taken it.
+func (b *batcher) leave(p *passenger) *batch {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.waiting.Remove(p.place)
+	return p.batch
+}
+
+func (b *batcher) end(of *batch) {
+	b.mu.Lock()
+	b.inFlight--
+	b.mu.Unlock()
+	close(of.ended)
+}
+
+// attempt runs a batch, and returns the result of its first passenger.
+func (b *batcher) attempt(ctx context.Context, own *batch) error {
+	first := own.passengers[0]
+	own.boarding.Wait()
+	began := time.Now()
+	err := own.read(ctx)
+	took := time.Since(began)
+	b.resize(len(own.passengers), took, first.batchLimit())
+
+	err = guard.Classify(ctx, first.classify(err))
+	outcome := guard.Outcome(err)
+	if took > first.reader.cfg.Timeout/2 && outcome != reasonCanceled {
+		own.fault = err
+	}
+	b.end(own)
+	switch {
+	case first.isDone:
+		return first.result()
+	case own.fault != nil, outcome == guard.ReasonConnect, outcome == reasonCanceled:
+		return err
+	case outcome == reasonTimeout && len(own.passengers) == 1: // the plan of a batch does not suit it
+		b.isolate(first.route.Tenant)
+	}
+	return b.attemptAlone(ctx, first.query)
+}
+
+// read runs the statement. All its rows together may have the size of one list.
+func (b *batch) read(ctx context.Context) error {
+	bytes := new(int64)
+	reads := make([]BatchRead, len(b.passengers))
+	for i, p := range b.passengers {
+		p.begin(bytes)
+		reads[i] = BatchRead{Tenant: p.route.Tenant, Key: p.key, Row: p.add}
+	}
+	first := b.passengers[0]
+	if err := first.kind.Batch(ctx, first.batchLimit(), reads); err != nil {
+		return err
+	}
+	for i, p := range b.passengers {
+		p.isDone = reads[i].Done
+	}
+	return nil
+}
+
+// batchLimit is the longest time for which one read of a batch can hold the others.
+func (q *query) batchLimit() time.Duration { return q.reader.cfg.Timeout / 8 }
+
+// resize keeps batches within their limit if the query is slow for all tenants.
+func (b *batcher) resize(reads int, took, limit time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch {
+	case took >= limit && reads > 1:
+		b.size = max(reads/2, 2)
+	case took < limit/2:
+		fits := time.Duration(reads) * (limit / 2) / max(took, time.Microsecond)
+		b.size = max(b.size, int(min(fits, time.Duration(b.most))))
+	}
+}
+
+// attemptAlone makes a read with a statement of its own.
+func (b *batcher) attemptAlone(ctx context.Context, q *query) error {
+	isolate := func() { b.isolate(q.route.Tenant) }
+	slow := time.AfterFunc(q.batchLimit()/2, isolate)
+	defer slow.Stop()
+	err := q.attempt(ctx)
+	_, isRefused := errors.AsType[stateError](err)
+	if isRefused || *q.bytes > q.reader.cfg.MaxListBytes {
+		isolate()
+	}
+	return err
+}
+
+func (b *batcher) isolate(tenant string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.isolated) >= maxIsolated {
+		clear(b.isolated)
+	}
+	b.isolated[tenant] = time.Now().Add(isolationTime)
+}
+
+func (b *batcher) isIsolated(tenant string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Now().Before(b.isolated[tenant])
+}

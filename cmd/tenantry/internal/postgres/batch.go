@@ -1,0 +1,143 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+)
+
+// maxBatchRows limits the rows of one read in a batch. A longer list gets a plan of its own.
+const maxBatchRows = 500
+
+// Batch returns the cheap reader of a kind with a query. It leaves all unusual reads to
+// [Database.Rows], and fails once after a change of the schema.
+func (d *Database) Batch(k *kinds.Kind) origin.Batch {
+	b := &batchReader{query: query{d, k}}
+	return func(ctx context.Context, limit time.Duration, reads []origin.BatchRead) error {
+		return d.withConnection(ctx, func(conn *pgconn.PgConn) error {
+			if len(reads) == 1 && preparedOn(conn) == nil { // a plain statement is quicker to plan
+				return nil
+			}
+			err := b.readOn(ctx, conn, limit, reads)
+			if err != nil {
+				b.forget(conn, err)
+			}
+			return err
+		})
+	}
+}
+
+// batchReader reads the batches of one kind.
+type batchReader struct {
+	query
+	shape atomic.Pointer[shape]
+}
+
+// forget drops the knowledge that may have caused an error.
+func (b *batchReader) forget(conn *pgconn.PgConn, err error) {
+	dropPrepared(conn, err)
+	if !hasState(err, queryCanceled) {
+		b.shape.Store(nil)
+	}
+	if errors.Is(err, outdatedError{}) {
+		b.footprints.Delete(b.kind.Query())
+	}
+}
+
+func (b *batchReader) readOn(ctx context.Context, conn *pgconn.PgConn, limit time.Duration,
+	reads []origin.BatchRead) error {
+	f, _, err := b.footprint(ctx, conn)
+	if err != nil || f.Version == "" { // the catalog is closed
+		return err
+	}
+	s := b.shape.Load()
+	if s == nil || s.version != f.Version {
+		if s, err = b.describeShape(ctx, conn, f); err != nil {
+			return err
+		}
+		b.shape.Store(s)
+	}
+
+	hasKeys := reads[0].Key != "" && !b.kind.PerTenant()
+	var asked []*origin.BatchRead
+	var tenants, keys []string
+	for i, r := range reads {
+		if s.tenant.holds(r.Tenant) && (!hasKeys || s.key.holds(r.Key)) {
+			asked = append(asked, &reads[i])
+			tenants = append(tenants, r.Tenant)
+			keys = append(keys, r.Key)
+		}
+	}
+	if len(asked) == 0 {
+		return nil
+	}
+
+	rows := statement{sql: s.byTenant, parameters: [][]byte{s.tenant.array(tenants)}}
+	if hasKeys {
+		rows.sql = s.byKey
+		rows.parameters = append(rows.parameters, s.key.array(keys))
+	}
+	counts := make([]int, len(asked))
+	rows.row = func(values [][]byte) error {
+		number, _ := strconv.Atoi(string(values[3]))
+		if number < 1 || number > len(asked) {
+			return fmt.Errorf("a row belongs to read %d of %d", number, len(asked))
+		}
+		counts[number-1]++
+		r := asked[number-1]
+		return b.pass(values, r.Tenant, r.Key, r.Row)
+	}
+	isOutdated := false
+	signature := statement{s.signatureSQL, nil, func(values [][]byte) error {
+		isOutdated = string(values[0]) != s.signature
+		return nil
+	}}
+	all := append(b.setZone(), rows, signature)
+	if f.needsCheck() {
+		all = append(all, checkFootprint(f, &isOutdated)...)
+	}
+	t := transaction{settings: f.settings(), limit: limit}
+	if !s.needsNewPlans {
+		t.prepared = preparedOn(conn)
+	}
+	if _, err := t.run(ctx, conn, all); err != nil {
+		return err
+	}
+	if isOutdated {
+		return outdatedError{}
+	}
+	for i, r := range asked {
+		r.Done = counts[i] <= maxBatchRows
+	}
+	return nil
+}
+
+// batchSQL returns the statement that looks up the elements of arrays, one array for each column.
+// Its rows are those of [query.selection], and the number of their element.
+//
+// The limit keeps the planner from making a join of it, so each element has the plan of a single
+// read, also within groups and unions. The subqueries hide the lengths of the arrays, or the server
+// would plan each short batch again.
+func (q *query) batchSQL(parameters ...*parameter) string {
+	var arrays, names, conditions []string
+	for i, p := range parameters {
+		name := fmt.Sprint("tenantry_name_", i+1) // the kind's query can see it
+		condition, _ := p.matches(name, "")
+		arrays = append(arrays, fmt.Sprintf("(select $%d::%s[])", i+1, p.typeName))
+		names = append(names, name)
+		conditions = append(conditions, condition)
+	}
+	return fmt.Sprintf(`select found.*, tenantry_number
+		from unnest(%s) with ordinality as tenantry_batch(%s, tenantry_number),
+		lateral (%s where %s limit %d) as found`, strings.Join(arrays, ", "), strings.Join(names, ", "),
+		q.selection(), strings.Join(conditions, " and "), maxBatchRows+1)
+}

@@ -1,0 +1,73 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// preparedKey holds the [*prepared] of a connection.
+const preparedKey = "prepared statements"
+
+// planTTL limits the age of a plan, which knows nothing of a table that has grown since. It also
+// frees the statements of former queries.
+const planTTL = time.Minute
+
+// prepared has the named statements of a connection.
+type prepared struct {
+	names map[string]string // by SQL
+	until time.Time
+}
+
+// allowPrepared lets a connection have named statements if it has its own server process. A pooler
+// that shares processes makes up the ID in its greeting, since requests to cancel must go to it.
+func allowPrepared(conn *pgconn.PgConn, serverPID string) {
+	if serverPID == fmt.Sprint(conn.PID()) {
+		conn.CustomData()[preparedKey] = new(prepared)
+	}
+}
+
+// preparedOn returns nil if a connection must keep no state.
+func preparedOn(conn *pgconn.PgConn) *prepared {
+	p, _ := conn.CustomData()[preparedKey].(*prepared)
+	return p
+}
+
+// add adds statements to a batch by name, and prepares those that are new.
+func (p *prepared) add(ctx context.Context, conn *pgconn.PgConn, batch *pgconn.Batch,
+	all []statement) error {
+	if time.Now().After(p.until) {
+		if err := conn.Exec(ctx, "deallocate all").Close(); err != nil {
+			return err
+		}
+		p.names = make(map[string]string)
+		p.until = time.Now().Add(planTTL)
+	}
+	for _, s := range all {
+		name, ok := p.names[s.sql]
+		if !ok {
+			name = fmt.Sprintf("tenantry_%x", xxhash.Sum64String(s.sql))
+			if _, err := prepare(ctx, conn, name, s.sql); err != nil {
+				return err
+			}
+			p.names[s.sql] = name
+		}
+		batch.ExecPrepared(name, s.parameters, nil, nil)
+	}
+	return nil
+}
+
+// dropPrepared makes a connection start again after an error. If its statements have come or gone
+// by themselves, it leads to a pooler after all.
+func dropPrepared(conn *pgconn.PgConn, err error) {
+	const noSuchStatement, duplicateStatement = "26000", "42P05"
+	if hasState(err, noSuchStatement) || hasState(err, duplicateStatement) {
+		delete(conn.CustomData(), preparedKey)
+	}
+	if p := preparedOn(conn); p != nil {
+		p.until = time.Time{}
+	}
+}
