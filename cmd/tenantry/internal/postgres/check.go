@@ -24,14 +24,7 @@ func (d *Database) Probe(ctx context.Context, set *kinds.Set, timeout time.Durat
 			continue
 		}
 		q := &query{d, k}
-		err := q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
-			if _, err := q.describeColumns(ctx, conn); err != nil {
-				return err
-			}
-			// PostgreSQL checks the rights only for the columns that a statement uses.
-			whole := "select item from (" + k.Query() + ") item limit 0"
-			return q.read(ctx, conn, nil, statement{whole, nil, func([][]byte) error { return nil }})
-		})
+		err := q.step(ctx, timeout, q.probe)
 		if errors.Is(err, origin.ErrNoConnection) {
 			return append(all, err.Error())
 		}
@@ -40,6 +33,20 @@ func (d *Database) Probe(ctx context.Context, set *kinds.Set, timeout time.Durat
 		}
 	}
 	return all
+}
+
+// probe plans the query with all its columns, since PostgreSQL checks only the rights for those in
+// use. It needs no footprint unless row security applies, or has just begun to.
+func (q *query) probe(ctx context.Context, conn *pgconn.PgConn) error {
+	if _, err := q.comparedColumns(ctx, conn); err != nil {
+		return err
+	}
+	if known := q.inspection(); known != nil && !known.HasOpenPolicies {
+		if err := read(ctx, conn, nil, q.noRows()); !IsRowSecurity(err) {
+			return err
+		}
+	}
+	return q.read(ctx, conn, nil, q.noRows())
 }
 
 func (q *query) step(ctx context.Context, timeout time.Duration,

@@ -63,8 +63,7 @@ func (d *Database) Warm(ctx context.Context, set *kinds.Set) {
 				continue
 			}
 			q := &query{d, k}
-			noRows := statement{q.selection() + " limit 0", nil, func([][]byte) error { return nil }}
-			_ = q.read(ctx, conn.Conn().PgConn(), nil, noRows)
+			_ = q.read(ctx, conn.Conn().PgConn(), nil, q.noRows())
 		}
 	}
 }
@@ -90,6 +89,11 @@ func (q *query) fromNoRow() string {
 func (q *query) selection() string {
 	document := fmt.Sprintf("left((to_jsonb(item.*) - 'tenant' - 'key')::text, %d)", q.MaxBytes+1)
 	return "select item.tenant::text, " + q.nameColumns().key.sql + "::text, " + document + q.from()
+}
+
+// noRows returns a statement that only plans the query.
+func (q *query) noRows() statement {
+	return statement{q.selection() + " limit 0", nil, func([][]byte) error { return nil }}
 }
 
 // rows implements [origin.Rows].
@@ -195,10 +199,39 @@ func checkFootprint(f *Footprint, isOutdated *bool) []statement {
 	return []statement{{sql: "set local " + useIndexes}, check}
 }
 
+// inspection returns the last inspection of the query, or nil.
+func (q *query) inspection() *inspection {
+	stored, _ := q.footprints.Load(q.kind.Query())
+	known, _ := stored.(*inspection)
+	return known
+}
+
+// keeps reports whether an inspection still counts. Its version costs far less than a new one, and
+// only one of the reads that find it expired asks for that.
+func (q *query) keeps(ctx context.Context, conn *pgconn.PgConn, known *inspection) bool {
+	switch {
+	case time.Since(known.at) < inspectionTTL, known.needsCheck(): // then each read asks
+		return true
+	case known.Version == "":
+		return false
+	}
+	renewed := &inspection{known.Footprint, time.Now()}
+	isFirst := q.footprints.CompareAndSwap(q.kind.Query(), known, renewed)
+	if !isFirst {
+		return true
+	}
+	isOutdated := false
+	err := read(ctx, conn, nil, checkFootprint(known.Footprint, &isOutdated)...)
+	if err != nil || isOutdated {
+		q.footprints.Delete(q.kind.Query())
+		return false
+	}
+	return true
+}
+
 // footprint returns the footprint of the query, and whether it has just been inspected.
 func (q *query) footprint(ctx context.Context, conn *pgconn.PgConn) (*Footprint, bool, error) {
-	stored, _ := q.footprints.Load(q.kind.Query())
-	if known, ok := stored.(*inspection); ok && time.Since(known.at) < inspectionTTL {
+	if known := q.inspection(); known != nil && q.keeps(ctx, conn, known) {
 		return known.Footprint, false, nil
 	}
 	f, err := inspect(ctx, conn, q.kind.Query())

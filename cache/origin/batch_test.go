@@ -1,0 +1,298 @@
+package origin_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/faults"
+	"github.com/tenantry/tenantry/cache/internal/demand"
+	"github.com/tenantry/tenantry/cache/origin"
+)
+
+// batchedDatabase has each item. Some tenants behave as their names say.
+type batchedDatabase struct {
+	*testing.T
+	reader           *origin.Reader
+	kind             *cache.Kind
+	faults           *faults.Log
+	perRead          time.Duration
+	isFrozen         bool
+	version          atomic.Int64
+	batches, singles atomic.Int64
+}
+
+func withBatches(t *testing.T, test func(*batchedDatabase)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		d := &batchedDatabase{T: t, perRead: 10 * time.Microsecond, faults: faults.New()}
+		d.kind = &cache.Kind{Name: "sql", TTL: time.Hour, NoLag: true, Listed: true, Snapshot: true}
+		kinds := []origin.Kind{{Name: "sql", Rows: d.rows, Batch: d.batch, Document: wholeDocument{}}}
+		cfg := origin.Config{Connections: 4, Faults: d.faults}
+		var err error
+		if d.reader, err = origin.New(cfg, kinds, slog.New(slog.DiscardHandler), nil); err != nil {
+			t.Fatal(err)
+		}
+		test(d)
+	})
+}
+
+func (d *batchedDatabase) rows(ctx context.Context, tenant, key string,
+	row func(string, []byte) error) error {
+	d.singles.Add(1)
+	return d.run(ctx, time.Minute, []origin.BatchRead{{Tenant: tenant, Key: key, Row: row}})
+}
+
+func (d *batchedDatabase) batch(ctx context.Context, limit time.Duration,
+	reads []origin.BatchRead) error {
+	d.batches.Add(1)
+	return d.run(ctx, limit, reads)
+}
+
+func (d *batchedDatabase) run(ctx context.Context, limit time.Duration,
+	reads []origin.BatchRead) error {
+	if d.isFrozen {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	version := d.version.Load()
+	timeout := time.After(limit)
+	for i, r := range reads {
+		takes := d.perRead
+		keys := []string{r.Key}
+		switch {
+		case r.Tenant == "failing":
+			return sqlError("22012")
+		case r.Tenant == "slow":
+			takes = time.Second
+		case r.Tenant == "twice":
+			keys = append(keys, r.Key)
+		case r.Key == "":
+			keys = strings.Fields("0 1 2 3 4 5 6 7 8 9")
+		}
+		select {
+		case <-time.After(takes):
+		case <-timeout:
+			return sqlError("57014")
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		for _, key := range keys {
+			if err := r.Row(key, []byte(rowOf(r.Tenant, key, version))); err != nil {
+				return err
+			}
+		}
+		reads[i].Done = r.Tenant != "unusual"
+	}
+	return nil
+}
+
+func rowOf(tenant, key string, version int64) string {
+	return fmt.Sprintf(`{"%s/%s":%d}`, tenant, key, version)
+}
+
+func (d *batchedDatabase) get(ctx context.Context, p demand.Priority, tenant string) error {
+	want := rowOf(tenant, "k", d.version.Load())
+	doc, err := d.reader.Get(demand.With(ctx, demand.New(p, nil)), tenant, d.kind, "k", "")
+	if err == nil && string(doc.Value) != want {
+		d.Errorf("got %s, want %s", doc.Value, want)
+	}
+	return err
+}
+
+// burst reads an item each of n good tenants in the background, and returns the time that it took.
+func (d *batchedDatabase) burst(n int) time.Duration {
+	began := time.Now()
+	var wg sync.WaitGroup
+	for i := range n {
+		wg.Go(func() {
+			if err := d.get(d.Context(), demand.Background, fmt.Sprint(i)); err != nil {
+				d.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	return time.Since(began)
+}
+
+// expectStatements checks the statements since its last call.
+func (d *batchedDatabase) expectStatements(batches, singles int64) {
+	d.Helper()
+	if b, s := d.batches.Swap(0), d.singles.Swap(0); b != batches || s != singles {
+		d.Errorf("%d batches and %d single statements, want %d and %d", b, s, batches, singles)
+	}
+}
+
+func TestRoundCostsOneStatement(t *testing.T) {
+	withBatches(t, func(d *batchedDatabase) {
+		c := cache.New(cache.Config{Kinds: []*cache.Kind{d.kind}, Origin: d.reader, MaxLag: time.Second})
+		go func() { _ = c.Run(d.Context()) }()
+		bus := c.NewBusState()
+		prove := func(seconds int) {
+			for range seconds {
+				bus.Prove(time.Now())
+				time.Sleep(time.Second)
+			}
+		}
+		prove(1)
+		var tenants []*cache.Tenant
+		for i := range 30 {
+			tenant := c.NewTenant(fmt.Sprint(i), bus)
+			tenant.ScheduleLists()
+			tenant.BeginGeneration()
+			tenant.Want(d.kind)
+			tenants = append(tenants, tenant)
+			go func() { _ = tenant.Refresh(d.Context(), d.kind, context.Context.Err) }()
+		}
+		prove(20)
+		d.expectStatements(1, 0)
+
+		d.version.Store(1)
+		for i, tenant := range tenants {
+			for key := range 1 + i%12 { // some are new
+				tenant.Apply(cache.Change{
+					Kind: d.kind, Key: fmt.Sprint(key), Effect: cache.Invalidate, Reread: true,
+				})
+			}
+			time.Sleep(100 * time.Microsecond)
+		}
+		prove(20)
+		d.expectStatements(1, 0)
+		for i, tenant := range tenants {
+			key := fmt.Sprint(i % 12)
+			if a, _ := tenant.Peek(d.kind, key); string(a.Value) != rowOf(fmt.Sprint(i), key, 1) {
+				d.Errorf("tenant %d has %s for key %s", i, a.Value, key)
+			}
+		}
+	})
+}
+
+func TestLoneCallerDoesNotWait(t *testing.T) {
+	withBatches(t, func(d *batchedDatabase) {
+		began := time.Now()
+		if err := d.get(d.Context(), demand.Item, "a"); err != nil || time.Since(began) != d.perRead {
+			d.Errorf("%v after %v", err, time.Since(began))
+		}
+		d.expectStatements(1, 0)
+	})
+}
+
+// sendTimes notes the last time at which a request was about to leave.
+type sendTimes struct{ last time.Time }
+
+func (*sendTimes) Queued() {}
+func (s *sendTimes) Sent() { s.last = time.Now() }
+
+func TestBatchBeginsAfterItsReads(t *testing.T) {
+	withBatches(t, func(d *batchedDatabase) {
+		d.perRead = 3 * time.Millisecond
+		began := time.Now()
+		var wg sync.WaitGroup
+		for i := range int64(200) {
+			d.version.Store(i) // the milliseconds since the beginning
+			wg.Go(func() {
+				sent := new(sendTimes)
+				ctx := demand.With(d.Context(), demand.New(demand.Priority(1+i%3), sent))
+				doc, err := d.reader.Get(ctx, "a", d.kind, "k", "")
+				var version int64
+				_, _ = fmt.Sscanf(string(doc.Value), `{"a/k":%d}`, &version)
+				start := sent.last.Sub(began).Milliseconds()
+				if err != nil || version < i || start < version || start > version+1 {
+					d.Errorf("asked at %d, and began at %d: got version %d, %v", i, start, version, err)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		for i := range int64(1000) {
+			d.version.Store(200 + i)
+			time.Sleep(time.Millisecond)
+		}
+		wg.Wait()
+	})
+}
+
+func TestOneTenantSpoilsOneBatch(t *testing.T) {
+	for _, tt := range []struct {
+		tenant       string
+		fails        bool
+		first, later int64 // single statements
+	}{
+		{"failing", true, 21, 1}, {"slow", false, 21, 1}, {"unusual", false, 1, 1}, {"twice", true, 0, 0},
+	} {
+		withBatches(t, func(d *batchedDatabase) {
+			round := func(most time.Duration) {
+				result := make(chan error)
+				go func() {
+					time.Sleep(time.Millisecond)
+					result <- d.get(d.Context(), demand.Background, tt.tenant)
+				}()
+				if took := d.burst(20); took > most {
+					d.Errorf("%s holds the others for %v", tt.tenant, took)
+				}
+				if err := <-result; (err != nil) != tt.fails {
+					d.Errorf("%s: %v", tt.tenant, err)
+				}
+			}
+			round(270 * time.Millisecond)
+			d.expectStatements(1, tt.first)
+			d.burst(1) // shows that the query itself is quick
+			round(11 * time.Millisecond)
+			d.expectStatements(2, tt.later)
+			if got := d.faults.Of(tt.tenant); (len(got) > 0) != tt.fails || len(d.faults.Of("0")) > 0 {
+				d.Errorf("%s: the faults are %v", tt.tenant, d.faults.Recent(10))
+			}
+		})
+	}
+}
+
+func TestBatchesShrinkForSlowQuery(t *testing.T) {
+	withBatches(t, func(d *batchedDatabase) {
+		d.perRead = 10 * time.Millisecond
+		d.burst(40)
+		d.expectStatements(1, 40)
+		d.burst(40)
+		if n := d.singles.Load(); n > 0 {
+			d.Errorf("%d reads went alone", n)
+		}
+	})
+}
+
+func TestCanceledReadFailsNoOther(t *testing.T) {
+	withBatches(t, func(d *batchedDatabase) {
+		d.perRead = time.Millisecond
+		ctx, cancel := context.WithTimeout(d.Context(), 12*time.Millisecond)
+		defer cancel()
+		go func() { _ = d.get(ctx, demand.Background, "first") }()
+		time.Sleep(time.Millisecond)
+		d.burst(10)
+		d.expectStatements(1, 10)
+	})
+}
+
+func TestFrozenDatabaseCostsOneTimeout(t *testing.T) {
+	withBatches(t, func(d *batchedDatabase) {
+		d.isFrozen = true
+		var wg sync.WaitGroup
+		for i := range 20 {
+			wg.Go(func() {
+				err := d.get(d.Context(), demand.Background, fmt.Sprint(i))
+				if !strings.HasPrefix(fmt.Sprint(err), "origin timeout") {
+					d.Errorf("got %v, want a timeout", err)
+				}
+			})
+		}
+		time.Sleep(time.Second)
+		if load := d.reader.Load(); load.InFlight != 1 || load.Waiting != 0 {
+			d.Errorf("the guard counts %+v", load)
+		}
+		wg.Wait()
+		d.expectStatements(1, 0)
+	})
+}
