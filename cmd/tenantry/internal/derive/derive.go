@@ -42,8 +42,10 @@ type Column struct {
 	Type
 	// HasCollation is set for a collation other than the database's.
 	HasCollation bool
-	// IsIndexed is set if an index begins with the column. IsUnique is set if it is a key.
+	// IsIndexed is set if an index begins with the column. IsUnique is set if it has a unique one.
 	IsIndexed, IsUnique bool
+	// IsKey is set if it identifies each row: it is unique and not NULL, and no table inherits it.
+	IsKey bool
 }
 
 // Type describes how values compare.
@@ -64,6 +66,9 @@ type Source struct {
 type Result struct {
 	// Tables has each relation that the query and its views name, except for the views.
 	Tables []*Table
+	// Basic has the same relations, with the namings that follow from equal columns alone. They are
+	// right too, and release 0.4.0 wrote them. A mix of both may have a cycle of look-ups.
+	Basic []*Table
 	// Clocks and Calls leave out the columns of views and subqueries that nothing uses.
 	Clocks []Clock
 	Calls  []Call
@@ -77,6 +82,8 @@ type Result struct {
 type Table struct {
 	*Relation
 	Tenant, Key Naming
+	// NullIsAll is set if a NULL among the values of Tenant stands for all tenants.
+	NullIsAll bool
 	// Unindexed has the columns that the look-ups search without an index, as "table (column)".
 	Unindexed []string
 	// IsRepeated is set if the query reads the relation more than once.
@@ -105,8 +112,20 @@ var ErrUnclear = errors.New("cannot follow the query")
 // Query reads a query with the column tenant, and perhaps key. An error matches [ErrUnclear], or
 // comes from the catalog.
 func Query(catalog Catalog, sql string) (*Result, error) {
-	r := &reader{catalog: catalog}
-	items := r.query(r.parse(sql), new(scope), nil)
+	result, err := (&reader{catalog: catalog, isBasic: true}).read(sql)
+	if err != nil {
+		return nil, err
+	}
+	result.Basic = result.Tables
+	// With more links, the query may be too large.
+	if full, err := (&reader{catalog: catalog}).read(sql); err == nil {
+		result.Tables = full.Tables
+	}
+	return result, nil
+}
+
+func (r *reader) read(sql string) (*Result, error) {
+	items := r.query(r.parse(sql), newScope(""), nil)
 	if r.hasFailed() {
 		return nil, cmp.Or(r.err, fmt.Errorf("%w: with its views, it has over %d subqueries or %d "+
 			"columns", ErrUnclear, maxQueries, maxLinks/2))
@@ -121,11 +140,13 @@ func Query(catalog Catalog, sql string) (*Result, error) {
 		i := slices.IndexFunc(result.Tables, func(t *Table) bool { return t.Relation == s.relation })
 		if i < 0 {
 			t := &Table{Relation: s.relation, Tenant: tenant, Key: key, Unindexed: tenants.unindexed(s)}
+			t.NullIsAll = tenants.of(s).reachesAll()
 			result.Tables = append(result.Tables, t)
 			continue
 		}
 		t := result.Tables[i]
 		t.Tenant, t.Key, t.IsRepeated = t.Tenant.or(tenant), t.Key.or(key), true
+		t.NullIsAll = len(t.Tenant) > 0 && (t.NullIsAll || tenants.of(s).reachesAll())
 		t.Unindexed = merged(t.Unindexed, tenants.unindexed(s))
 	}
 	return result, nil
@@ -134,7 +155,7 @@ func Query(catalog Catalog, sql string) (*Result, error) {
 // Normalize returns an expression over a changed row in the words that [Query] would use. The
 // result is empty if the expression is neither a column nor a plain look-up.
 func Normalize(catalog Catalog, table *Relation, expression string) Naming {
-	r := &reader{catalog: catalog}
+	r := &reader{catalog: catalog, isBasic: true}
 	row := r.scan(table)
 	row.name = "changed"
 	in := &scope{from: from{fields: row.fields, named: []*rows{row}}}
@@ -149,7 +170,7 @@ func Normalize(catalog Catalog, table *Relation, expression string) Naming {
 		}
 	}
 	ways := r.search(start, nil)
-	hasOtherTables := len(r.scans) > 1+len(slices.Concat(ways.of(row).paths...))
+	hasOtherTables := len(r.scans) > 1+len(ways.of(row).steps())
 	if r.hasFailed() || r.hasFilter || hasOtherTables {
 		return nil
 	}
@@ -163,6 +184,8 @@ type reader struct {
 	scans   []*rows
 	links   []link
 	queries int
+	// isBasic follows only equal columns: no OR, no value of a subquery or an aggregate, and no key.
+	isBasic bool
 	// hasFilter is set after a condition that joins no columns.
 	hasFilter bool
 	err       error

@@ -20,7 +20,8 @@ func anyTable() derive.Catalog {
 			r := &derive.Relation{Name: name, SQL: sqltext.Quote(name), IsTable: true}
 			for _, c := range []string{"tenant", "key", "id"} {
 				typ := derive.Type{Family: "int", IsExact: true}
-				r.Columns = append(r.Columns, derive.Column{Name: c, SQL: c, Type: typ, IsIndexed: true})
+				column := derive.Column{Name: c, SQL: c, Type: typ, IsIndexed: true, IsKey: c == "id"}
+				r.Columns = append(r.Columns, column)
 			}
 			known[name] = r
 		}
@@ -55,6 +56,9 @@ func FuzzQuery(f *testing.F) {
 		"select 'a' || lower(x.id::text) tenant, cast(y.id as int) as key, " +
 		"case when now() < y.id then 1 end " +
 		"from (x natural join z), lateral (select 1) l join y on y.id = x.id and a between 1 and 2")
+	f.Add("select a.tenant, rank() over w from a, b, c where (b.id = a.key or b.id is null) and " +
+		"coalesce(c.key, b.key) = b.key and a.id in (select max(id) from a group by tenant) and " +
+		"c.id = (select id from c limit 1) window w as (partition by a.id)")
 	f.Fuzz(func(t *testing.T, sql string) {
 		catalog := anyTable()
 		changed, _ := catalog("", "t")

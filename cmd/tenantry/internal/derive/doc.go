@@ -3,8 +3,8 @@
 //
 // It reads the text of the query and its views. A plan would need rights that the role of the nodes
 // gets only from the migration, and would vary with the statistics. The package knows the clauses
-// of SELECT, but of an expression only its subqueries, names, and plain equalities. PostgreSQL
-// judges whether the text is valid.
+// of SELECT, but of an expression only its subqueries, names, equalities, tests for NULL, max, and
+// min. PostgreSQL judges whether the text is valid.
 //
 // A link from column A to column B means that a row can be left out, without changing the result,
 // unless its B is among the values of A. Reading one item fixes the columns tenant and key. Links
@@ -14,6 +14,17 @@
 //
 //	tenant → members.org         members: changed.org
 //	members.id → grants.member   grants: (select org from members where id = changed.member)
+//
+// With "team = t.id or team is null", a row also counts if its B is NULL. NULL then stands for all
+// tenants or keys, also at the end of a look-up. That does not hold behind an outer join or ROLLUP,
+// where a row with a value decides about a row with NULL.
+//
+// Two uses of a table that agree in a key agree in all columns. So in
+//
+//	from subscriptions s where id in (select max(id) from subscriptions group by org)
+//
+// only the group of s.org counts. Groups of another column give no path, and neither does the
+// maximum of a column that is no key.
 //
 // Invariants:
 //

@@ -23,7 +23,11 @@ func (r *reader) expression(s span, in *scope, u *usage) {
 		}
 		switch {
 		case s.isSubquery(i):
-			u.add(r.query(n.inner, in, nil).whole())
+			found := r.query(n.inner, in, nil)
+			u.add(found.whole())
+			if len(found.fields) == 1 && !r.isBasic {
+				in.scalars[n.Start] = found.fields[0].column
+			}
 		case s.has(i-1, "( over"):
 			in.partitions = append(in.partitions, partitionOf(s[i+1:], in))
 		case s.isName(i) && !s.has(i-1, "."):
@@ -68,6 +72,11 @@ func sourcesOf(s span, in *scope) []Source {
 
 // partitionOf returns the columns of PARTITION BY in the window at the start of a span.
 func partitionOf(s span, in *scope) (all []*column) {
+	for _, definition := range in.windows {
+		if s.isName(0) && definition.has(1, "as (") && definition[0].Text == s[0].Text {
+			s = definition[2:]
+		}
+	}
 	window := s.takeBrackets()
 	if !window.take("partition by") {
 		return nil
@@ -83,11 +92,11 @@ func partitionOf(s span, in *scope) (all []*column) {
 // it is true.
 func (r *reader) condition(s span, in *scope, u *usage, needy []*rows) {
 	s = s.unwrapped()
-	parts := s.conjuncts()
-	if alternatives := s.split("or"); len(alternatives) > 1 {
-		parts, needy, r.hasFilter = alternatives, nil, true
+	if parts := s.split("or"); len(parts) > 1 {
+		r.alternatives(parts, in, u, needy)
+		return
 	}
-	if len(parts) > 1 {
+	if parts := s.conjuncts(); len(parts) > 1 {
 		for _, part := range parts {
 			r.condition(part, in, u, needy)
 		}
@@ -116,6 +125,8 @@ func (r *reader) condition(s span, in *scope, u *usage, needy []*rows) {
 		needy = append(slices.Clip(needy), members)
 	} else {
 		r.expression(s, in, u)
+		r.nullTest(s, in, needy)
+		lefts = termsOf(left, in) // now with its subqueries
 		if right.has(0, "=") {
 			rights = termsOf(right[1:], in)
 		}
@@ -140,13 +151,19 @@ func (r *reader) condition(s span, in *scope, u *usage, needy []*rows) {
 
 // equate links two terms that must be equal for the rows in needy to count.
 func (r *reader) equate(a, b term, needy []*rows) {
-	if a.column == nil || b.column == nil || a.Type != b.Type || a.Family == "" {
+	if !a.isLike(b) {
 		return
 	}
 	for _, pair := range [][2]*column{{a.column, b.column}, {b.column, a.column}} {
-		if to := pair[1]; slices.Contains(needy, to.rows) {
-			r.links = append(r.links, link{pair[:1], to, !a.IsExact, to.Type != a.Type})
+		from, to := pair[0], pair[1]
+		if !slices.Contains(needy, to.rows) {
+			continue
 		}
+		r.links = append(r.links, link{
+			from: []*column{from}, to: to, relates: equal, isLoose: !a.IsExact,
+			isCast: to.Type != a.Type, isMutual: a.IsExact && slices.Contains(needy, from.rows),
+		})
+		r.identify(from, to)
 	}
 }
 
@@ -158,6 +175,11 @@ type term struct {
 }
 
 func (t term) hasColumn() bool { return t.column != nil }
+
+// isLike reports whether two terms have columns, and compare without a conversion.
+func (t term) isLike(o term) bool {
+	return t.hasColumn() && o.hasColumn() && t.Type == o.Type && t.Family != ""
+}
 
 func textType() Type { return Type{Family: "text", IsExact: true} }
 
@@ -183,7 +205,12 @@ func termOf(s span, in *scope) term {
 		value, typ := s[1].inner.cut("as")
 		typ.take("as")
 		t, rest = termOf(value, in).cast(typ), s[2:]
-	case s.has(0, "(") && !s.isSubquery(0):
+	case s.isSubquery(0):
+		rest = s[1:]
+		if c := in.scalars[s[0].Start]; c != nil {
+			t = term{c, c.Type}
+		}
+	case s.has(0, "("):
 		t = termOf(rest.takeBrackets(), in)
 	case !s.isAny(0, valueWords):
 		if c, isCertain := in.column(rest.takeName()); isCertain {

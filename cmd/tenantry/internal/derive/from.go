@@ -49,11 +49,13 @@ func (r fromReader) join(s *span, before, left from) from {
 	}
 
 	// An outer join keeps the rows of one side or both, even if its condition is false.
+	keepsLeft := words.mentions("left") || words.mentions("full")
+	keepsRight := words.mentions("right") || words.mentions("full")
 	var needy []*rows
-	if !words.mentions("left") && !words.mentions("full") {
+	if !keepsLeft {
 		needy = left.parts
 	}
-	if !words.mentions("right") && !words.mentions("full") {
+	if !keepsRight {
 		needy = slices.Concat(needy, right.parts)
 	}
 
@@ -96,6 +98,12 @@ func (r fromReader) join(s *span, before, left from) from {
 		case !words.mentions("full"):
 			f.column = a
 		}
+	}
+	if keepsLeft {
+		right.makeOptional()
+	}
+	if keepsRight {
+		left.makeOptional()
 	}
 	isShared := func(f field) bool { return slices.Contains(shared, f.name) }
 	result.fields = slices.Concat(common.fields, slices.DeleteFunc(result.fields, isShared))
@@ -176,7 +184,7 @@ func (r *reader) relation(name []string) *rows {
 	if relation.View == "" {
 		return r.scan(relation)
 	}
-	view := r.query(r.parse(relation.View), &scope{view: "view " + relation.SQL}, nil)
+	view := r.query(r.parse(relation.View), newScope("view "+relation.SQL), nil)
 	var names []string
 	for _, c := range relation.Columns {
 		names = append(names, c.Name)

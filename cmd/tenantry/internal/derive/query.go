@@ -1,6 +1,7 @@
 package derive
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -29,9 +30,19 @@ func (r *reader) query(s span, in *scope, needy []*rows) *rows {
 		}
 	}
 	if tail.index(limits) < len(tail) { // any row may push out another
-		return r.combine([]*rows{result}, func(Type) bool { return false })
+		return r.limited(result)
 	}
 	return result
+}
+
+// limited returns some of the rows. No link leads back to them.
+func (r *reader) limited(all *rows) *rows {
+	some := r.combine([]*rows{all}, func(Type) bool { return false })
+	some.projection = new(projection)
+	for i, f := range some.fields {
+		f.input = all.fields[i].column
+	}
+	return some
 }
 
 // with reads the queries of WITH, and returns the scope that has them.
@@ -171,10 +182,10 @@ func (r *reader) combine(branches []*rows, separates func(Type) bool) *rows {
 			continue
 		}
 		c.Type = types[0]
-		r.links = append(r.links, link{from: inputs, to: c})
+		r.links = append(r.links, link{from: inputs, to: c, relates: repeated})
 		for _, input := range inputs {
 			if separates(c.Type) {
-				r.link(c, input)
+				r.link(c, input, repeated)
 			}
 		}
 	}
@@ -204,42 +215,36 @@ func (r *reader) selection(s, tail span, outer *scope, needy []*rows) *rows {
 	}
 	r.condition(where, in, &result.usage, slices.Concat(in.parts, needy))
 
-	var inputs []*column // of each field, or nil
+	if _, windows := grouping.cut("window"); len(windows) > 0 && !r.isBasic {
+		in.windows = windows[1:].split(",")
+	}
 	for _, target := range list.split(",") {
 		if r.hasFailed() {
 			break
 		}
-		inputs = append(inputs, r.target(target, in, result)...)
+		r.target(target, in, result)
 	}
 	others := slices.Concat(distinctOn, grouping, tail)
 	r.expression(others, in, &result.usage)
 	if distinctOn != nil {
-		in.partitions = append(in.partitions, distinctColumns(distinctOn, in, result.fields, inputs))
+		in.partitions = append(in.partitions, distinctColumns(distinctOn, in, result.fields))
 	}
 
-	comparesRows := isDistinct || len(grouping) > 0 || len(in.partitions) > 0
+	result.projection = r.projection(grouping, in, isDistinct)
 	for i, f := range result.fields {
 		isMentioned := f.name == "" || others.mentions(f.name) || others.mentions(strconv.Itoa(i+1))
 		if isMentioned || (isDistinct && distinctOn == nil) {
 			result.usage.add(&f.usage)
 		}
-		input := inputs[i]
-		if input == nil {
-			continue
-		}
-		r.link(input, f.column)
-		lacksInput := func(columns []*column) bool { return !slices.Contains(columns, input) }
-		separates := !slices.ContainsFunc(in.partitions, lacksInput) && (input.IsExact || !comparesRows)
-		if separates && slices.Contains(in.parts, input.rows) {
-			r.link(f.column, input)
+		if f.input != nil {
+			r.project(result.projection, f.input, f.column)
 		}
 	}
 	return result
 }
 
-// target adds the columns for one entry of a select list. For each, it returns the column whose
-// text it repeats, or nil.
-func (r *reader) target(s span, in *scope, result *rows) (inputs []*column) {
+// target adds the columns for one entry of a select list.
+func (r *reader) target(s span, in *scope, result *rows) {
 	if s.has(len(s)-1, "*") {
 		all, rest := in.fields, s
 		if named := in.rows(rest.takeName()); named != nil {
@@ -252,18 +257,25 @@ func (r *reader) target(s span, in *scope, result *rows) (inputs []*column) {
 			c := result.add(f.name)
 			c.Type, c.sources, c.isMany = f.Type, f.sources, f.isMany
 			c.usage.add(&f.usage)
-			inputs = append(inputs, f.column)
+			c.input = f.column
 		}
-		return inputs
+		return
 	}
 	s, name := labeled(s)
-	c, t := result.add(name), termOf(s, in)
-	c.Type, c.sources = t.Type, sourcesOf(s, in)
+	c := result.add(name)
 	r.expression(s, in, &c.usage)
+	t := termOf(s, in)
+	if extreme := extremeOf(s, in); extreme.hasColumn() && !r.isBasic {
+		t = extreme
+		c.isExtreme = true
+		result.fields[len(result.fields)-1].name = cmp.Or(name, s.unwrapped()[0].Text)
+	}
+	c.input = t.column
+	c.Type = t.Type
+	c.sources = sourcesOf(s, in)
 	if s.mentions("generate_series") || s.mentions("unnest") { // these decide how many rows exist
 		result.usage.add(&c.usage)
 	}
-	return []*column{t.column}
 }
 
 // labeled splits an entry of a select list into its expression and its name, which may be unknown.
@@ -289,7 +301,7 @@ func labeled(s span) (expression span, name string) {
 }
 
 // distinctColumns returns the columns of DISTINCT ON. A number or a name means an output first.
-func distinctColumns(s span, in *scope, outputs fields, inputs []*column) (all []*column) {
+func distinctColumns(s span, in *scope, outputs fields) (all []*column) {
 	for _, part := range s.split(",") {
 		part = part.unwrapped()
 		c := termOf(part, in).column
@@ -299,7 +311,10 @@ func distinctColumns(s span, in *scope, outputs fields, inputs []*column) (all [
 		for i, f := range outputs {
 			isNumbered := i < outputs.counted() && part.has(0, strconv.Itoa(i+1))
 			if len(part) == 1 && (isNumbered || part[0].Text == f.name) {
-				c = inputs[i]
+				c = f.input
+				if f.isExtreme {
+					c = nil
+				}
 			}
 		}
 		all = append(all, c)

@@ -11,6 +11,11 @@ type rows struct {
 	relation *Relation
 	// usage decides which rows exist.
 	usage usage
+	// projection is set if a column has an input.
+	projection *projection
+	// isOptional is set once an outer join puts NULLs in place of missing rows. From then on, leaving
+	// out a row with a value can add a row with NULL.
+	isOptional bool
 }
 
 // whole returns the usage of the rows with all their columns.
@@ -38,6 +43,10 @@ type column struct {
 	changed string
 	// sources has all of its values, unless it is nil. It is empty for NULL.
 	sources []Source
+	// input is the column whose text this column of a subquery repeats, or nil.
+	input *column
+	// isExtreme is set if the text comes from only one row of a group, as with max.
+	isExtreme bool
 	// isMany is set if it stands for an unknown number of columns, as in the result of a function.
 	isMany bool
 	// isFiltered is set if a condition compares it with something other than a column.
@@ -99,6 +108,12 @@ func (f from) beside(other from) from {
 	}
 }
 
+func (f from) makeOptional() {
+	for _, part := range f.parts {
+		part.isOptional = true
+	}
+}
+
 // scope has the names that an expression sees.
 type scope struct {
 	from
@@ -109,6 +124,10 @@ type scope struct {
 	// partitions has the columns of each window and DISTINCT ON. Only a column that is in all of them
 	// separates the rows.
 	partitions [][]*column
+	// windows are the definitions of WINDOW.
+	windows []span
+	// scalars has the only column of each subquery that has been read, by its place in the text.
+	scalars map[int]*column
 }
 
 // cte is a query of WITH.
@@ -120,7 +139,14 @@ type cte struct {
 	isOpen, isRecursive bool
 }
 
-func (s *scope) with(f from) *scope { return &scope{from: f, outer: s, view: s.view} }
+func newScope(view string) *scope { return &scope{view: view, scalars: make(map[int]*column)} }
+
+func (s *scope) with(f from) *scope {
+	inner := newScope(s.view)
+	inner.from = f
+	inner.outer = s
+	return inner
+}
 
 func (s *scope) cte(name string) *cte {
 	for ; s != nil; s = s.outer {

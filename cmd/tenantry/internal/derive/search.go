@@ -7,22 +7,43 @@ import (
 )
 
 // link says that a row counts only if the text of its column occurs in other columns. A
-// link from several columns belongs to a union.
+// link from several columns belongs to a union or an OR.
 type link struct {
-	from []*column
-	to   *column
+	from    []*column
+	to      *column
+	relates relationship
 	// isLoose is set if the values are equal, but their texts may differ.
 	isLoose bool
 	// isCast is set if the query converts the column, which a plain index cannot serve.
 	isCast bool
+	// isMutual is set if both columns have the same text in each joined row.
+	isMutual bool
 }
 
-func (r *reader) link(from, to *column) {
-	r.links = append(r.links, link{from: []*column{from}, to: to, isCast: from.Type != to.Type})
+// relationship says how a link treats NULL.
+type relationship int
+
+const (
+	equal       relationship = iota // a row with NULL does not count
+	equalOrNull                     // a row with NULL always counts
+	repeated                        // a subquery passes the value on, and NULL too
+	padded                          // it leads into a subquery that adds NULLs of its own
+	identical                       // both columns belong to the same row of a table, so NULL matches NULL
+)
+
+func (l link) isCondition() bool { return l.relates == equal || l.relates == equalOrNull }
+
+func (r *reader) link(from, to *column, relates relationship) {
+	l := link{from: []*column{from}, to: to, relates: relates, isCast: from.Type != to.Type}
+	r.links = append(r.links, l)
 }
 
 // step is a look-up in one table: it finds rows by one column, and returns another.
-type step struct{ by, result *column }
+type step struct {
+	by, result *column
+	// nullIsAll is set if a result of NULL stands for all names.
+	nullIsAll bool
+}
 
 // way leads from the value of a column to the names of items.
 type way struct {
@@ -30,7 +51,27 @@ type way struct {
 	paths   [][]step
 	cost    int
 	isLoose bool
+	// nullIsAll is set if a value of NULL stands for all names.
+	nullIsAll bool
+	// missesNull is set if a row with NULL may count, though no path finds its names.
+	missesNull bool
 }
+
+func (w way) steps() []step { return slices.Concat(w.paths...) }
+
+// reachesAll reports whether a NULL anywhere on the way stands for all names.
+func (w way) reachesAll() bool {
+	return w.nullIsAll || slices.ContainsFunc(w.steps(), func(s step) bool { return s.nullIsAll })
+}
+
+// The costs of ways. A column in which NULL stands for all names is worse than a look-up of one
+// row, and better than a look-up that may find many.
+const (
+	uniqueCost  = 4
+	nullCost    = 5
+	indexedCost = 6
+	scanCost    = 20
+)
 
 // maxPaths bounds the length of an expression.
 const maxPaths = 8
@@ -69,13 +110,22 @@ func (r *reader) search(start *column, tenants *search) *search {
 // follow returns the way that a link offers.
 func (s *search) follow(l link) (way, bool) {
 	all := way{isLoose: l.isLoose}
+	if l.relates == equalOrNull {
+		all.nullIsAll = true
+		all.cost = nullCost
+	}
 	for _, from := range l.from {
 		w, ok := s.ways[from]
 		if !ok || w.isLoose || l.isLoose {
 			w, ok = s.lookUp(from)
 		}
-		if !ok {
+		losesNull := (l.relates == padded && w.nullIsAll) || (l.relates == identical && w.missesNull)
+		if !ok || losesNull {
 			return way{}, false
+		}
+		if !l.isCondition() {
+			all.nullIsAll = all.nullIsAll || w.nullIsAll
+			all.missesNull = all.missesNull || w.missesNull
 		}
 		for _, path := range w.paths {
 			if !slices.ContainsFunc(all.paths, func(p []step) bool { return slices.Equal(p, path) }) {
@@ -84,7 +134,7 @@ func (s *search) follow(l link) (way, bool) {
 		}
 		all.cost += w.cost
 	}
-	return all, len(all.paths) <= maxPaths
+	return all, len(all.paths) > 0 && len(all.paths) <= maxPaths
 }
 
 // lookUp returns the way through the table of a column.
@@ -93,19 +143,19 @@ func (s *search) lookUp(by *column) (way, bool) {
 	if result == nil || by.changed == "" {
 		return way{}, false
 	}
-	w := way{cost: s.ways[result].cost}
+	w := way{cost: s.ways[result].cost, missesNull: true}
 	switch {
 	case by.IsUnique:
-		w.cost += 2
+		w.cost += uniqueCost
 	case by.IsIndexed:
-		w.cost += 3
+		w.cost += indexedCost
 	case s.tenants != nil: // reading a tenant's kind is cheaper than scanning a table
 		return way{}, false
 	default:
-		w.cost += 10
+		w.cost += scanCost
 	}
 	for _, path := range s.ways[result].paths {
-		w.paths = append(w.paths, append([]step{{by, result}}, path...))
+		w.paths = append(w.paths, append([]step{{by, result, s.ways[result].nullIsAll}}, path...))
 	}
 	return w, true
 }
@@ -113,7 +163,7 @@ func (s *search) lookUp(by *column) (way, bool) {
 // mayUse reports whether a column may take a way.
 func (s *search) mayUse(w way, c *column) bool {
 	switch {
-	case w.cost == 0:
+	case len(w.steps()) == 0:
 		return true
 	case s.entries[c.rows] != nil:
 		return false
@@ -121,13 +171,13 @@ func (s *search) mayUse(w way, c *column) bool {
 		return true
 	}
 	toTenant, ok := s.tenants.ways[c]
-	isTenant := ok && toTenant.cost == 0 // the look-up would find all keys of the tenant
+	isTenant := ok && len(toTenant.steps()) == 0 // the look-up would find all keys of the tenant
 	return !isTenant && !s.reads(w, c.rows, make(map[*rows]bool))
 }
 
 // reads reports whether a way depends on a scan, through the look-ups of tenants or keys.
 func (s *search) reads(w way, scan *rows, seen map[*rows]bool) bool {
-	for _, step := range slices.Concat(w.paths...) {
+	for _, step := range w.steps() {
 		next := step.by.rows
 		if seen[next] {
 			continue
@@ -144,7 +194,7 @@ func (s *search) reads(w way, scan *rows, seen map[*rows]bool) bool {
 func (s *search) of(scan *rows) way { return s.ways[s.entries[scan]] }
 
 func (s *search) unindexed(scan *rows) (all []string) {
-	for _, step := range slices.Concat(s.of(scan).paths...) {
+	for _, step := range s.of(scan).steps() {
 		sql, isIndexed := step.by.SQL, step.by.IsIndexed
 		if isFormula := step.by.Name == ""; isFormula {
 			sql, isIndexed = "("+sql+")", step.by.hasIndex(true)
@@ -171,10 +221,16 @@ type Expression struct {
 }
 
 func (s *search) naming(scan *rows) (all Naming) {
+	var nulls Naming // a look-up finds nothing for NULL, so these pass it on
 	for _, path := range s.of(scan).paths {
 		value := s.entries[scan]
 		e := Expression{Input: value.changed}
+		nullIsAll := s.of(scan).nullIsAll
 		for i, step := range path {
+			if nullIsAll {
+				nulls = append(nulls, e.onlyNull())
+			}
+			nullIsAll = step.nullIsAll
 			by, found := step.by.SQL, value.SQL
 			if i == 0 {
 				found = value.changed
@@ -191,7 +247,18 @@ func (s *search) naming(scan *rows) (all Naming) {
 		}
 		all = merged(all, Naming{e})
 	}
-	return all
+	return merged(all, nulls)
+}
+
+// onlyNull returns a look-up that finds NULL if the expression does, and nothing else.
+func (e Expression) onlyNull() Expression {
+	if e.Result == "" {
+		e.Rest = " where " + e.Input + " is null"
+	} else {
+		e.Rest += " and " + e.Result + " is null"
+	}
+	e.Result = "null"
+	return e
 }
 
 func (t Type) toText() string {

@@ -36,29 +36,74 @@ func (c *comparison) judge(ctx context.Context, given kinds.Table) likeness {
 	for _, e := range c.derived.Entries {
 		tenants, keys = append(tenants, e.tenant...), append(keys, e.key...)
 	}
-	like := max(c.expression(ctx, given.Tenant, c.right.tenant, tenants),
-		c.expression(ctx, given.Key, c.right.key, keys))
-	switch {
-	case like > copied && c.hasUnsafeLookUp(ctx, given):
+	like := max(c.tenant(ctx, given, tenants), c.expression(ctx, given.Key, c.right.key, keys))
+	isOther := func(t kinds.Table) bool { return !c.isBasic(ctx, t) }
+	if like > copied && c.hasUnsafeLookUp(ctx, given) && slices.ContainsFunc(c.file, isOther) {
 		return mistaken
-	case c.right.function != "":
+	}
+	if c.isBasic(ctx, given) {
+		like = covers
+	}
+	if c.right.function != "" {
 		return max(like, uncertain)
+	}
+	return like
+}
+
+// isBasic reports whether an entry covers the one in [derive.Result.Basic].
+func (c *comparison) isBasic(ctx context.Context, given kinds.Table) bool {
+	table, err := c.find(ctx, given.Schema, given.Name)
+	if err != nil {
+		return false
+	}
+	basic := new(derive.Table)
+	for _, t := range c.Basic {
+		if t.Relation == &table.Relation {
+			basic = t
+		}
+	}
+	_, hasTenant := c.normalize(ctx, table, given.Tenant, basic.Tenant)
+	_, hasKey := c.normalize(ctx, table, given.Key, basic.Key)
+	return hasTenant && hasKey
+}
+
+// tenant judges the tenant of an entry together with its null_tenant.
+func (c *comparison) tenant(ctx context.Context, entry kinds.Table, all derive.Naming) likeness {
+	like := c.expression(ctx, entry.Tenant, c.right.tenant, all)
+	if !c.right.nullIsAll || entry.Tenant == "" || (entry.NullIsAll && like <= copied) {
+		return like
+	}
+	given, _ := c.normalize(ctx, c.right.relation, entry.Tenant, c.right.tenant)
+	switch {
+	case like <= copied, len(given) == 1 && slices.Contains(c.right.tenant, given[0]):
+		return mistaken // it misses the rows with NULL
+	case len(given) == 0:
+		return uncertain // its look-up may list all tenants for them
 	}
 	return like
 }
 
 var limitOne = regexp.MustCompile(`(?i)\s+limit\s+1\s*\)$`)
 
-// expression judges the SQL for a tenant or a key. All has the derived expressions of all tables.
-func (c *comparison) expression(ctx context.Context, sql string,
-	derived, all derive.Naming) likeness {
+// normalize returns the SQL for a tenant or a key in the words of the derivation, if it can. It
+// also reports whether the SQL names at least as much as the derived one.
+func (c *comparison) normalize(ctx context.Context, table *relation, sql string,
+	derived derive.Naming) (given derive.Naming, isCovering bool) {
 	if len(derived) == 1 && !derived[0].MayBeMany {
 		sql = limitOne.ReplaceAllString(sql, ")")
 	}
-	given := derive.Normalize(c.catalog(ctx), &c.right.relation.Relation, sql)
+	given = derive.Normalize(c.catalog(ctx), &table.Relation, sql)
+	isSame := sql == derived.String() || (len(given) > 0 && slices.Equal(given, derived))
+	return given, sql == "" || isSame
+}
+
+// expression judges the SQL for a tenant or a key. All has the derived expressions of all tables.
+func (c *comparison) expression(ctx context.Context, sql string,
+	derived, all derive.Naming) likeness {
+	given, isCovering := c.normalize(ctx, c.right.relation, sql, derived)
 	isLookUp := slices.Contains(namesIn(sql), "select")
 	switch {
-	case sql == "", sql == derived.String(), len(given) > 0 && slices.Equal(given, derived):
+	case isCovering:
 		return covers
 	case isColumn(given):
 		return c.column(given[0], derived, all)

@@ -31,8 +31,9 @@ type Entry struct {
 	Notes []string
 
 	relation *relation
-	// tenant and key leave out what functions read.
+	// tenant, key, and nullIsAll leave out what functions read.
 	tenant, key derive.Naming
+	nullIsAll   bool
 	isRepeated  bool
 	// function names a function that may read the table.
 	function string
@@ -71,6 +72,7 @@ func (a *analysis) derive(ctx context.Context, isPerTenant bool) (*Derivation, e
 	for _, t := range a.Tables {
 		e := d.entry(a.known(t.Relation))
 		e.tenant, e.key, e.isRepeated = t.Tenant, t.Key, t.IsRepeated
+		e.nullIsAll = t.NullIsAll
 		for _, column := range t.Unindexed {
 			e.note("Each change scans a table, until you run: create index on %s", column)
 		}
@@ -88,6 +90,7 @@ func (a *analysis) derive(ctx context.Context, isPerTenant bool) (*Derivation, e
 		}
 		if e.function == "" {
 			e.Tenant, e.Key = e.tenant.String(), e.key.String()
+			e.NullIsAll = e.nullIsAll
 		}
 		e.noteCost(isPerTenant)
 	}
@@ -193,6 +196,10 @@ func (d *Derivation) markUnowned() {
 }
 
 func (e *Entry) noteCost(isPerTenant bool) {
+	if e.NullIsAll {
+		e.note("A row whose tenant is NULL concerns all tenants. null_tenant needs the migration of " +
+			"0.5.0 or later, and nodes of 0.4.0 refuse the key.")
+	}
 	switch {
 	case e.function != "":
 		e.note("The function %s may read any row, so each change makes all tenants read the whole "+
@@ -225,6 +232,9 @@ func (e *Entry) String() string {
 	}
 	if e.Key != "" {
 		members = append(members, "key: "+scalar(e.Key))
+	}
+	if e.NullIsAll {
+		members = append(members, "null_tenant: all")
 	}
 	for _, name := range e.Times {
 		times = append(times, scalar(quoted(name)))

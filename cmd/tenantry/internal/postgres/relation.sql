@@ -31,7 +31,8 @@ from pg_class as c join pg_namespace as n on n.oid = relnamespace, lateral (
         proname ~ '^(int[248]|text|varchar|name|bpchar|uuid_|enum_)out$'
         or (proname = 'numeric_out' and atttypmod >= 0)),
       'HasCollation', collname <> 'default',
-      'IsIndexed', is_unique is not null, 'IsUnique', is_unique) order by attnum),
+      'IsIndexed', is_unique is not null, 'IsUnique', is_unique,
+      'IsKey', is_unique and attnotnull and (relkind = 'p' or not relhassubclass)) order by attnum),
     array_agg(quote_ident(attname) order by attnum)
       filter (where has_column_privilege(c.oid, attnum, 'select')),
     array_agg(attname) filter (where proname in ('timestamptz_out', 'timestamp_out'))

@@ -85,7 +85,8 @@ func (t *trial) sampled(rows int) string {
 	percent := 100 * trialPages / float64(max(t.right.relation.Pages, trialPages))
 	sql := fmt.Sprintf("(select %s from %s tablesample system (%g) repeatable (1) limit %d)", columns,
 		name, percent, rows)
-	if t.right.Tenant == "" && strings.HasPrefix(t.given.Tenant, "changed.") && rows == searchRows {
+	mayConcernAll := t.right.Tenant == "" || t.right.NullIsAll
+	if mayConcernAll && strings.HasPrefix(t.given.Tenant, "changed.") && rows == searchRows {
 		// Rows for all tenants, such as built-in roles, are rare.
 		sql += fmt.Sprintf(" union all (select %s from %s changed where (%s) is null limit 3)", columns,
 			name, t.given.Tenant)
@@ -130,8 +131,12 @@ func (t *trial) namesTenant(name string) string {
 	if t.given.Tenant == "" {
 		return "true"
 	}
+	condition := sameName(t.TenantCase, name)
+	if t.given.NullIsAll {
+		condition += " or name is null"
+	}
 	return fmt.Sprintf(`exists (select from (%s) "#named"(name) where %s)`,
-		sqltext.Rows(t.given.Tenant), sameName(t.TenantCase, name))
+		sqltext.Rows(t.given.Tenant), condition)
 }
 
 // namesKey is the same for a key. NULL, or no row at all, names the whole kind.
