@@ -107,7 +107,7 @@ func (c *costCase) setDefaults(b *testing.B) {
 	c.period = time.Duration(setting(b, "PERIOD", cmp.Or(int(c.period.Seconds()), 5))) * time.Second
 	if c.isNodeJS {
 		runIn(b, thisTree, "bash", ".ci/cost/build")
-		c.command = []string{"node", thisTree + "/.ci/cost/dist/app.js"}
+		c.command = []string{"node", thisTree + "/.ci/cost/app.js"}
 	} else {
 		c.command = []string{buildIn(b, thisTree, ".ci/cost")}
 	}
