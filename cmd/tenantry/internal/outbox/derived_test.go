@@ -5,11 +5,14 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 )
 
 var derivedSeeds = flag.Uint64("derived.seeds", 150, "number of queries in TestDerivedTables")
@@ -171,41 +174,52 @@ func (d *drawer) change() string {
 		statement, table)
 }
 
-// TestDerivedTables changes rows, also several in one commit. The derived entries, as a round
-// evaluates them afterward, must name each item that has changed.
-func TestDerivedTables(t *testing.T) {
-	r := newRig(t)
-	app := r.connect("app")
+func createDrawnTables(app session) {
 	app.exec("set jit = off; create table notes (source text, row json)")
 	for i := range drawnTables {
 		app.exec(fmt.Sprintf("create table t%d (a int, b int, c int); create index on t%[1]d (a); "+
 			"create index on t%[1]d (b)", i))
 	}
+}
+
+// setUp returns the statements that create the views and fill the tables.
+func (d *drawer) setUp() string {
+	all := slices.Clone(d.views)
+	for i := range drawnTables {
+		all = append(all, fmt.Sprint("truncate t", i))
+		for range 6 {
+			all = append(all, d.insert(fmt.Sprint("t", i)))
+		}
+	}
+	return strings.Join(all, ";")
+}
+
+// TestDerivedTables changes rows, also several in one commit. The derived entries, as a round
+// evaluates them afterward, must name each item that has changed.
+func TestDerivedTables(t *testing.T) {
+	r := newRig(t)
+	app := r.connect("app")
+	createDrawnTables(app)
 	database := &postgres.Database{Pool: r.pool()}
 	var changed, precise int
 	for seed := range *derivedSeeds {
 		d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0))}
 		query := "select a as tenant, b as key, c from (" + d.query(1+d.IntN(2), nil) + ") q"
-		setUp := d.views
-		for i := range drawnTables {
-			setUp = append(setUp, fmt.Sprint("truncate t", i))
-			for range 6 {
-				setUp = append(setUp, d.insert(fmt.Sprint("t", i)))
-			}
-		}
-		app.exec(strings.Join(setUp, ";"))
+		app.exec(d.setUp())
 		set := parseKinds(t, fmt.Sprintf("kinds: [{name: k, class: reference, ttl: 1h, "+
 			"postgres: {query: %q}}]", query))
 		derived, err := database.Derive(t.Context(), set.Kinds()[0])
 		if err != nil {
 			t.Fatalf("seed %d: %v\n%s\n%q", seed, err, query, d.views)
 		}
+		expectColumnsOfView(app, derivedKinds(t, query, derived).Kind("k"))
 		var namings []string
 		for _, e := range derived.Entries {
 			s := source{rule: rule{Relation: e.Name, Tenant: e.Tenant, Key: e.Key}}
 			s.Columns = []string{"a", "b", "c"}
 			namings = append(namings, "("+app.exec(fmt.Sprintf("select tenantry_outbox.naming(%s, "+
-				"$$(select jsonb_agg(row) from notes where source = '%s')$$)", s.naming(), e.Name))+")")
+				"$$(select jsonb_agg(row) from notes where source = '%s')$$, %t)", s.naming(), e.Name,
+				e.NullIsAll))+")")
 		}
 		const ofItems = `prepare %s as select coalesce(json_object_agg(name, value), '{}') from (
 			select concat(tenant, '/', key) as name, array_agg(%s order by %[2]s)::text as value
@@ -246,6 +260,141 @@ func TestDerivedTables(t *testing.T) {
 	if precise <= changed/5 {
 		t.Error("the entries name too much to show anything")
 	}
+}
+
+// derivedKinds returns the kind k with a query and its derived entries.
+func derivedKinds(t *testing.T, query string, derived *postgres.Derivation) *kinds.Set {
+	t.Helper()
+	var entries []string
+	for _, e := range derived.Entries {
+		var fields []string
+		if e.Tenant != "" {
+			fields = append(fields, fmt.Sprintf("tenant: %q", e.Tenant))
+		}
+		if e.Key != "" {
+			fields = append(fields, fmt.Sprintf("key: %q", e.Key))
+		}
+		if e.NullIsAll {
+			fields = append(fields, "null_tenant: all")
+		}
+		entries = append(entries, e.Name+": {"+strings.Join(fields, ", ")+"}")
+	}
+	return parseKinds(t, "kinds:"+kindOf("k", query, entries...))
+}
+
+// expectColumnsOfView expects that a kind needs each column that a view of its query depends on.
+func expectColumnsOfView(app session, k *kinds.Kind) {
+	app.Helper()
+	missing := app.exec(fmt.Sprintf(`begin; create view probe as %s;
+		select concat(relation, '.', attname) from tenantry_outbox.needs(%s)
+		join pg_attribute on attrelid = relation::regclass and attname <> all(columns)
+		join pg_depend on (refobjid, refobjsubid) = (attrelid, attnum)
+		join pg_rewrite as r on r.oid = objid and ev_class = 'probe'::regclass`,
+		k.Query(), sqltext.Literal(usageOf(k))))
+	app.exec("rollback")
+	if missing != "" {
+		app.Errorf("the kind does not need %s\n%s", missing, k.Query())
+	}
+}
+
+var drawnColumn = regexp.MustCompile(`\.[abc]\b`)
+
+// edit draws one column of a statement again.
+func (d *drawer) edit(sql string) string {
+	places := drawnColumn.FindAllStringIndex(sql, -1)
+	end := places[d.IntN(len(places))][1]
+	return sql[:end-1] + d.one("a", "b", "c") + sql[end:]
+}
+
+// TestDerivedColumns updates single columns under the real triggers, and edits queries and views.
+// It migrates only if the node has lost its proof. Each proof must follow the name of each item
+// that has changed.
+func TestDerivedColumns(t *testing.T) {
+	r := newRig(t)
+	n, app := r.node(), r.connect("app")
+	createDrawnTables(app)
+	app.exec(`set tenantry.keep_columns = off; grant select on all tables in schema public to tenantry;
+		alter default privileges in schema public grant select on tables to tenantry`)
+	database := &postgres.Database{Pool: r.pool()}
+	var refused, spared int
+	for seed := range *derivedSeeds / 5 {
+		d := &drawer{Rand: rand.New(rand.NewPCG(seed, 1))}
+		inner := d.query(1, nil)
+		app.exec(d.setUp())
+		for range 4 {
+			query := "select a as tenant, b as key, c from (" + inner + ") q"
+			if seed%2 == 0 {
+				app.exec("create or replace view items as " + query)
+				query = "table items"
+			}
+			derived, err := database.Derive(t.Context(), parseKinds(t, "kinds:"+kindOf("k", query)).Kind("k"))
+			if err != nil {
+				t.Fatalf("seed %d: %v\n%s", seed, err, inner)
+			}
+			r.set = derivedKinds(t, query, derived)
+			n.SetKinds(r.set)
+			if err := n.try(); err != nil {
+				refused += strings.Count(err.Error(), "depends on column")
+				app.exec(r.migration())
+				n.take()
+				n.expect("*/*")
+			}
+			n.take()
+			spared += d.updateColumns(app, n, query)
+			if t.Failed() {
+				t.Fatalf("seed %d\n%s\n%q\n%v", seed, inner, d.views, derived.Entries)
+			}
+			edited := d.edit(inner)
+			if _, err := app.try(edited); err == nil {
+				inner = edited
+			}
+		}
+		app.exec("drop view if exists items")
+		for _, view := range slices.Backward(d.views) {
+			app.exec("drop view " + strings.Fields(view)[2])
+		}
+	}
+	t.Logf("%d edits have needed another column, and %d updates have left no row", refused, spared)
+	if refused == 0 || spared == 0 {
+		t.Error("the triggers compare too much to show anything")
+	}
+}
+
+// updateColumns changes each column of each table of a query in some rows. It returns how many of
+// these updates the triggers have spared.
+func (d *drawer) updateColumns(app session, n *testNode, query string) (spared int) {
+	read := func() (items map[string]string) {
+		text := app.exec(`select coalesce(json_object_agg(name, value), '{}') from (
+			select concat(tenant, '/k/', key) as name, array_agg(c order by c)::text as value
+			from (` + query + `) q where tenant + key is not null group by 1) items`)
+		if err := json.Unmarshal([]byte(text), &items); err != nil {
+			app.Fatal(err)
+		}
+		return items
+	}
+	before := read()
+	for _, table := range slices.Compact(slices.Sorted(slices.Values(d.tables))) {
+		for _, column := range []string{"a", "b", "c"} {
+			update := fmt.Sprintf("update %s set %s = nullif(coalesce(%[2]s, 0) + 1, 5) "+
+				"where ctid in (select ctid from %[1]s limit %[3]d)", table, column, 1+d.IntN(3))
+			if app.exec(update+"; select count(*) from tenantry_outbox.outbox") == "0" {
+				spared++
+			}
+			if err := n.try(); err != nil {
+				app.Error(err)
+			}
+			heard, after := n.take(), read()
+			for _, item := range differing(before, after) {
+				tenant, key, _ := strings.Cut(item, "/k/")
+				names := []string{item, tenant + "/k", "*/k/" + key, "*/k"}
+				if !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(heard, name) }) {
+					app.Errorf("%s: %q lacks %s", update, heard, item)
+				}
+			}
+			before = after
+		}
+	}
+	return spared
 }
 
 func differing(before, after map[string]string) (names []string) {
