@@ -20,7 +20,8 @@ func sizeCommand() *cobra.Command {
 		Short: "Compute the nodes, memory, channels, and origin load for a number of tenants",
 		Long: `Compute how many nodes a cluster needs, their memory, the channels in Redis, and
 the load of the origin, also for a recovery after a loss of Redis. Each result
-has its formula.
+has its formula. For kinds with queries and tables, it compares the CPU time of
+PostgreSQL with one plain query for each read.
 
 The cluster keeps working while one node is down. Half of the CPU time stays
 free. The command contacts nobody. Kinds, the ring, and the bus come from --config.
@@ -44,6 +45,7 @@ The last part of the output is for the configuration of each node.`,
 	f.TextVar(&l.Bytes, "bytes", config.Size(256), "`SIZE` of an entry: its key and its JSON value")
 	f.IntVar(&l.Reads, "reads", 1000, "reads per second, of the whole cluster")
 	f.IntVar(&l.Events, "events", 100, "change events per second, of the whole cluster")
+	f.Float64Var(&l.Noes, "noes", 5, "`PERCENT` of the reads that are denied, for PostgreSQL's load")
 	f.IntVar(&l.Cores, "cores", 4, "CPU cores of a node")
 	f.TextVar(&l.Memory, "memory", config.Size(16<<30), "memory of a node, as a `SIZE` such as 16GiB")
 	f.IntVar(&l.Shards, "shards", 0, "masters of a Redis Cluster (default: as many as needed)")

@@ -63,6 +63,8 @@ func TestSizeRefusesAbsurdValues(t *testing.T) {
 		"--recovery 10s":                    "must be more than origin.max_lag, which is 10s",
 		"--recovery -1m":                    "--recovery -1m0s: must be more than",
 		"--used-lists 5":                    "lists of a tenant, which is 4",
+		"--noes 101":                        "--noes 101: must be 0 to 100",
+		"--noes NaN":                        "--noes NaN: must be 0 to 100",
 		"-o yaml":                           "must be text or json",
 		"--config missing.yaml":             "missing.yaml",
 	} {

@@ -56,8 +56,8 @@ var costStatements = map[string]string{
 	"credits": `select credits::text as value from orgs where id = $1`,
 }
 
-// newCostDatabase starts a server with the schema and the kinds of step 5 of the guide.
-func newCostDatabase(b *testing.B, c *costCase) *appDatabase {
+// newGuideDatabase starts a server with the schema and the kinds of step 5 of the guide.
+func newGuideDatabase(b *testing.B, orgs, members int) *appDatabase {
 	block := func(first string) string { return manualBlock(b, "postgres.md", first) }
 	_, kinds, _ := strings.Cut(block("# tenantry.yaml"), "\nkinds:")
 	kinds, _, _ = strings.Cut(kinds, "    user-status:")
@@ -68,7 +68,8 @@ func newCostDatabase(b *testing.B, c *costCase) *appDatabase {
 	}
 	d := newDatabase(b, block("-- schema.sql")+block("-- more.sql"),
 		"kinds:"+kinds+block("# more.yaml"), settings...)
-	d.exec(fmt.Sprintf(costRows, c.tenants, c.members))
+	d.members = members
+	d.exec(fmt.Sprintf(costRows, orgs, members))
 	// A backend reports its rows when it ends. A later report would start an autovacuum.
 	d.Reset()
 	d.exec("vacuum analyze")
@@ -176,8 +177,12 @@ func (c *costCase) firstRequests() (all []costRequest) {
 	}
 	for tenant := c.tenants; tenant > 0; tenant-- {
 		for user := range users {
+			operation := freeOperation
+			if user == 0 {
+				operation = pricedOperation
+			}
 			for range c.processes {
-				all = append(all, costRequest{Tenant: tenant, User: user, Operation: freeOperation})
+				all = append(all, costRequest{Tenant: tenant, User: user, Operation: operation})
 			}
 		}
 	}

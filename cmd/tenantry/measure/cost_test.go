@@ -4,9 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/sizing"
 )
 
 const (
@@ -115,11 +120,11 @@ func (c *costCase) setDefaults(b *testing.B) {
 
 func (c *costCase) measure(b *testing.B) costPoint {
 	c.setDefaults(b)
-	plain := newCostDatabase(b, c)
+	plain := newGuideDatabase(b, c.tenants, c.members)
 	writes := startCostSide(b, "writes", c, plain)
 	query := startCostSide(b, "query", c, plain)
 	redis := startCostSide(b, "redis", c, plain)
-	ours := startCostSide(b, "tenantry", c, newCostDatabase(b, c))
+	ours := startCostSide(b, "tenantry", c, newGuideDatabase(b, c.tenants, c.members))
 	sides := []*costSide{redis, query, writes, ours}
 	for b.Loop() {
 		for round := range c.rounds {
@@ -150,6 +155,7 @@ func (c *costCase) measure(b *testing.B) costPoint {
 	used := ours.report(baseline)
 	reportRatios(b, ours.name, used, yardstick)
 	reportRequests(b, sides)
+	c.reportFormulas(b, ours.database)
 	b.ReportMetric(0, "ns/op")
 	if c.rests {
 		return costPoint{more: used}
@@ -189,6 +195,41 @@ func reportRequests(b *testing.B, sides []*costSide) {
 	}
 	b.ReportMetric(failed, "failed")
 	b.ReportMetric(slices.Min(paces), "pace-%")
+}
+
+// reportFormulas reports what "tenantry size" of this tree expects of PostgreSQL.
+func (c *costCase) reportFormulas(b *testing.B, d *appDatabase) {
+	l := sizing.Load{
+		Tenants: c.tenants, Active: c.tenants, Reads: c.rate, Noes: 100 / decisionsPerNo,
+		Cores: 64, Memory: 64 << 30, // so that two nodes suffice
+	}
+	switch {
+	case c.rests:
+		l.Reads = 1 // the minimum
+	case c.writes == debits:
+		l.Events = c.rate / decisionsPerDebit
+	case c.writes == oneWallet:
+		l.Events = c.rate - c.rate/decisionsPerNo
+	}
+	cfg, err := config.Parse("tenantry.yaml", []byte(d.config), os.Environ())
+	if err != nil {
+		b.Fatal(err)
+	}
+	if err := l.Configure(cfg); err != nil {
+		b.Fatal(err)
+	}
+	plan, err := l.Plan()
+	if err != nil {
+		b.Fatal(err)
+	}
+	for _, r := range plan.Results() {
+		if strings.HasPrefix(r.Key, "postgres") && r.Key != "postgresConnections" {
+			fmt.Printf("progress: tenantry size: %-21s %12s  %s\n", r.Name, r.Text, r.Formula)
+		}
+		if r.Key == "postgresCPU" {
+			b.ReportMetric(r.Value, "formula-database-ms/s")
+		}
+	}
 }
 
 // costPoint says how much more than the plain query Tenantry costs at a rate of decisions.

@@ -150,21 +150,31 @@ func (d *appDatabase) shows(n *process, member, credits int) bool {
 }
 
 // BenchmarkCommitVisible measures the time from the end of a COMMIT until a read through any of
-// three nodes returns its value. The old value is in memory before.
+// three nodes returns its value, under two presets. The old value is in memory before.
 func BenchmarkCommitVisible(b *testing.B) {
 	const orgs = 10
-	d := newCRMDatabase(b, orgs, dayUsers)
-	nodes := d.startNodes(3)
+	b.Run("crm-live", func(b *testing.B) {
+		d := newCRMDatabase(b, orgs, dayUsers)
+		d.measureCommits(b, d.startNodes(3), orgs, "members")
+	})
+	b.Run("postgres", func(b *testing.B) {
+		d := newGuideDatabase(b, orgs, 1) // so that a member's number is the key of its balance
+		d.measureCommits(b, d.startDerived(3), orgs, "orgs")
+	})
+}
+
+// measureCommits takes the table with the credits.
+func (d *appDatabase) measureCommits(b *testing.B, nodes cluster, orgs int, table string) {
 	var took []time.Duration
 	for credits := 1; b.Loop(); credits++ {
 		org := 1 + credits%orgs
-		n, member := nodes[credits%len(nodes)], d.member(org, rand.IntN(dayUsers))
+		n, member := nodes[credits%len(nodes)], d.member(org, rand.IntN(d.members))
 		until(b, "the balance is in memory", func() bool {
 			a, err := n.client.Get(b.Context(), strconv.Itoa(org), "credit-balance", strconv.Itoa(member))
 			return err == nil && a.Freshness.GetSource() != tenantryv1.Freshness_ORIGIN
 		})
-		<-time.After(rand.N(100 * time.Millisecond)) // at any moment between two polls of the outbox
-		d.exec("update members set credits = $1 where id = $2", credits, member)
+		<-time.After(rand.N(500 * time.Millisecond)) // at any moment between two proofs
+		d.exec("update "+table+" set credits = $1 where id = $2", credits, member)
 		committed := time.Now()
 		for !d.shows(n, member, credits) {
 			if <-time.After(time.Millisecond); time.Since(committed) > 10*time.Second {
@@ -223,7 +233,7 @@ func (d *appDatabase) backendMicros(members int, sql string) float64 {
 // bytes leave out the headers of TCP and TLS.
 func BenchmarkIdleDatabase(b *testing.B) {
 	const period, month = 10 * time.Second, 30 * 24 * time.Hour
-	for _, poll := range []string{"20ms", "1s"} {
+	for _, poll := range []string{"20ms", "250ms", "1s"} {
 		b.Run(poll, func(b *testing.B) {
 			d := newCRMDatabase(b, 10, 10)
 			proxy, url := startAnswerProxy(b, d.server, "postgres")

@@ -38,13 +38,16 @@ const (
 	maxNodeTenants = 10_000_000
 	// maxListTTL is the TTL without any list.
 	maxListTTL = 1000 * time.Hour
+	// billion is the maximum of counts and rates.
+	billion = 1_000_000_000
 )
 
 // Load is the load of a cluster, and the machines for its nodes.
 type Load struct {
 	Tenants, Active, Entries int
 	Bytes                    config.Size
-	Reads, Events            int // per second
+	Reads, Events            int     // per second
+	Noes                     float64 // percent of the reads
 	Cores, Shards            int
 	Memory                   config.Size
 	// Lists is the number of lists of each tenant. Configure sets it.
@@ -63,6 +66,7 @@ type Load struct {
 	// almost no reads.
 	relayed   int
 	hasTables bool
+	queries   []*cache.Kind // the kinds with a query and tables
 }
 
 // Check reports all flags with a value that no cluster has.
@@ -73,7 +77,6 @@ func (l *Load) Check(hasActive bool) error {
 			errs = append(errs, fmt.Errorf("--%s %d: must be 1 to %d", flag, value, most))
 		}
 	}
-	const billion = 1_000_000_000
 	within("tenants", l.Tenants, billion)
 	if !hasActive {
 		l.Active = l.Tenants
@@ -85,6 +88,9 @@ func (l *Load) Check(hasActive bool) error {
 	within("reads", l.Reads, billion)
 	within("events", l.Events, billion)
 	within("cores", l.Cores, 1024)
+	if math.IsNaN(l.Noes) || l.Noes < 0 || l.Noes > 100 {
+		errs = append(errs, fmt.Errorf("--noes %g: must be 0 to 100", l.Noes))
+	}
 	if l.Bytes < 1 || l.Bytes > 1<<30 {
 		errs = append(errs, fmt.Errorf("--bytes %s: must be 1 to 1GiB", sizeText(l.Bytes)))
 	}
@@ -113,6 +119,9 @@ func (l *Load) Configure(cfg *config.Config) error {
 	var withoutLag int
 	for _, k := range set.Cache() {
 		l.hasTables = l.hasTables || k.Relayed
+		if k.IsQueried() {
+			l.queries = append(l.queries, k)
+		}
 		if !k.Listed || k.Class != cache.Critical {
 			continue
 		}

@@ -30,6 +30,14 @@ func meanTTL(ttls []time.Duration) time.Duration {
 
 func perSecond(reads float64) string { return fmt.Sprintf("%.0f/s", math.Ceil(reads)) }
 
+// changing returns the number of tenants that become active within tenants.idle_timeout.
+func (l *Load) changing() int { return min(l.Active, l.Tenants-l.Active) }
+
+// audits returns the origin reads a second of all auditors.
+func (l *Load) audits(nodes int, reads float64) float64 {
+	return min(float64(nodes*l.cfg.Telemetry.AuditPerSecond), reads/answersPerAudit)
+}
+
 // originResults returns the load of the origin while nothing fails. One owner reads the lists of a
 // tenant, and the others import them.
 func (p *Plan) originResults() []Result {
@@ -37,14 +45,14 @@ func (p *Plan) originResults() []Result {
 	lists, owners := count(l.Lists, "list"), count(replicas, "owner")
 	age, idle := shard.MeanRefreshAge(l.ttl).Seconds(), l.cfg.Tenants.IdleTimeout.Seconds()
 	refreshes := float64(l.Active*l.Lists) / age
-	changing, loads := min(l.Active, l.Tenants-l.Active), 1
+	changing, loads := l.changing(), 1
 	if l.maxLag > 0 {
 		loads = 2
 	}
 	activations := float64(changing*l.Lists*loads) / idle
 	confirmations := float64(l.Events * replicas)
 	ceiling := l.cfg.Telemetry.AuditPerSecond
-	audits := min(float64(p.all*ceiling), float64(l.Reads)/answersPerAudit)
+	audits := l.audits(p.all, float64(l.Reads))
 	sum := refreshes + activations + confirmations + audits
 	return []Result{
 		{

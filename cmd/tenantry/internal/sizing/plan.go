@@ -29,7 +29,7 @@ type Result struct {
 // Results returns all results in the order of the output.
 func (p *Plan) Results() []Result {
 	return slices.Concat(p.nodeResults(), Mesh(p.all), p.redisResults(), p.originResults(),
-		p.failureResults(), p.databaseResults())
+		p.failureResults(), p.databaseResults(), p.postgresResults())
 }
 
 func (p *Plan) nodeResults() []Result {
