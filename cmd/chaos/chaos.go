@@ -33,7 +33,8 @@ load. Exit status 1 only for a violation, a failed write, or too few answers to 
 
 With --origin postgres, the items are in a real PostgreSQL, and writers use only SQL. A fresh answer
 may be one bound behind the COMMIT. Exit status 1 also if a write failed or was blocked, or if a
-node does not answer from memory again within --settle of the quiet time after a fault.
+node does not answer from memory again within --settle of the quiet time after a fault. With
+--null-tenants, some changes invalidate a key in all tenants, so lower --fresh.
 
 ` + faultsHelp(),
 		example: `  chaos --for 10m --seed 7
@@ -43,7 +44,8 @@ node does not answer from memory again within --settle of the quiet time after a
   chaos --nodes 3 --for 5m --redis sharded --redis-server valkey-server
   chaos --nodes 3 --origin postgres --pgbouncer /usr/sbin/pgbouncer`,
 		flags: "for hold quiet hot faults fresh overlap resyncs redis decisions libraries saas " +
-			"origin postgres-bin pgbouncer settle only-promise more-faults current confirm-no ends",
+			"origin postgres-bin pgbouncer settle only-promise more-faults current confirm-no ends " +
+			"null-tenants poll",
 		nodes: []int{1}, tenants: []int{1000},
 		settings: func(s *engine.Settings) {
 			s.Calm, s.For, s.Hold, s.Quiet = false, 10*time.Minute, 6*time.Second, 14*time.Second
@@ -51,6 +53,7 @@ node does not answer from memory again within --settle of the quiet time after a
 			s.Copies, s.Decisions, s.Libraries, s.LiveBalances = 8000, 150, 6000, true
 			s.TTL, s.MaxStale, s.Resyncs, s.Fresh = time.Minute, 5*time.Second, 1500, 99.9
 			s.Settle, s.Current = 20*time.Second, 30
+			s.Poll = 250 * time.Millisecond // as with the preset postgres
 		},
 		variant: func(s *engine.Settings) {
 			if s.OnlyPromise {

@@ -160,6 +160,8 @@ func addSpecialFlags(f *pflag.FlagSet, s *engine.Settings) {
 	f.IntVar(&s.Current, "current", s.Current, "percentage of changes that current requests follow")
 	f.BoolVar(&s.ConfirmNo, "confirm-no", false, "decisions.confirm_no of the nodes")
 	f.BoolVar(&s.Ends, "ends", false, "let rows of PostgreSQL end at times")
+	f.BoolVar(&s.NullTenants, "null-tenants", false, "let some rows of PostgreSQL concern all tenants")
+	f.DurationVar(&s.Poll, "poll", s.Poll, "origin.postgres.poll of the nodes")
 	f.BoolVar(&s.SaaS, "saas", false, "the preset saas: accounts, plans, exceptions, and quantities")
 	f.DurationVar(&s.For, "for", s.For, "duration of a run")
 	f.DurationVar(&s.Hold, "hold", s.Hold, "duration of a fault")
@@ -246,8 +248,8 @@ func validateOrigin(s *engine.Settings) error {
 	switch isPostgres := s.OriginType == testbed.Postgres; {
 	case !isPostgres && s.OriginType != testbed.HTTP:
 		return errors.New("--origin must be http or postgres")
-	case !isPostgres && (s.Ends || s.PostgresBin+s.PgBouncer != ""):
-		return errors.New("--ends, --postgres-bin, and --pgbouncer need --origin postgres")
+	case !isPostgres && (s.Ends || s.NullTenants || s.PostgresBin+s.PgBouncer != ""):
+		return errors.New("--ends, --null-tenants, --postgres-bin, and --pgbouncer need --origin postgres")
 	case isPostgres && (s.SaaS || !s.LiveBalances):
 		return errors.New("--origin postgres has live balances, and works without --saas")
 	case isPostgres && s.BuiltIn:

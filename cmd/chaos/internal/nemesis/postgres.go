@@ -62,8 +62,9 @@ func atRelay(f inject) inject {
 
 // feedRelays commits changes for several rounds, so that each relay may take one.
 func (i *injection) feedRelays(ctx context.Context) {
-	const rounds, pause = 4, 30 * time.Millisecond
-	for range rounds {
+	const pause = 30 * time.Millisecond
+	commits := max(4, int(2*i.Config.Poll/pause))
+	for range commits {
 		i.Cluster.Database.Write(ctx, origin.Transaction{Items: i.someItems()})
 		testbed.Sleep(ctx, pause)
 	}
@@ -217,19 +218,34 @@ func keepWriterOpen(ctx context.Context, i *injection) (func() error, error) {
 
 const formatUpgrade = "format-upgrade"
 
-// upgradeFormat replaces the outbox with one of format 1, waits until the nodes rely on it, and
+// upgradeFormat upgrades from each older format. A lost change has the time to show after each.
+func upgradeFormat(ctx context.Context, i *injection) (func() error, error) {
+	for _, format := range []int{2, 1} {
+		if err := i.upgradeFrom(ctx, format); err != nil {
+			return nil, err
+		}
+		i.outlastBound()
+		if !testbed.Sleep(ctx, i.hold) {
+			break
+		}
+	}
+	return nil, nil
+}
+
+// upgradeFrom replaces the outbox with an older one, waits until the nodes rely on it, and
 // runs the current migration. The writers never pause. Without an outbox the nodes have no right to
 // read, so only that phase excuses failed reads.
-func upgradeFormat(ctx context.Context, i *injection) (func() error, error) {
+func (i *injection) upgradeFrom(ctx context.Context, format int) error {
 	db, detached := i.Cluster.Database, context.WithoutCancel(ctx)
 	end := i.Log.Begin(history.Fault{Type: formatUpgrade, Origin: true, Nested: true})
-	err := db.Downgrade(detached, func() { testbed.Sleep(ctx, i.upTo(i.hold)) })
+	err := db.Downgrade(detached, format, func() { testbed.Sleep(ctx, i.upTo(i.hold)) })
 	end()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	testbed.Sleep(ctx, max(i.hold, history.OriginGrace))
-	if !i.Config.Ends { // format 1 proves nothing about times
+	lacksProof := i.Config.NullTenants || (i.Config.Ends && format == 1)
+	if !lacksProof {
 		i.rest(ctx, 0)
 	}
 
@@ -244,8 +260,7 @@ func upgradeFormat(ctx context.Context, i *injection) (func() error, error) {
 	err = db.Migrate(detached)
 	stop()
 	wg.Wait()
-	i.outlastBound()
-	return func() error { return nil }, err
+	return err
 }
 
 func crashPostgres(ctx context.Context, i *injection) (func() error, error) {

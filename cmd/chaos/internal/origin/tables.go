@@ -24,6 +24,8 @@ var (
 	tableKinds string
 	//go:embed format1.sql
 	format1 string
+	//go:embed format2.sql
+	format2 string
 )
 
 // RowsTopic is the topic on which nodes relay the changed rows of a tenant.
@@ -34,6 +36,16 @@ func Schema(password string) string { return strings.ReplaceAll(schema, "PASSWOR
 
 // Format1 returns the migration of release 0.3.0 for the kinds of [TableKindsFile].
 func Format1() string { return format1 }
+
+// Format2 is the same for release 0.4.0.
+func Format2() string { return format2 }
+
+// WithNullTenants changes a [TableKindsFile], so that the tenant of every eighth role is NULL in its
+// entry of tables. Only null_tenant then announces the changes of these roles.
+func WithNullTenants(file string) string {
+	return strings.Replace(file, "roles: {tenant: changed.org",
+		"roles: {null_tenant: all, tenant: case when changed.id % 8 <> 1 then changed.org end", 1)
+}
 
 // TableKindsFile is like [KindsFile] for nodes that read the tables. Balances must be live.
 // Without ends, the kinds ignore the times of rows, as older nodes and format 1 require.
@@ -121,6 +133,14 @@ func (t *Tables) Write(ctx context.Context, w Transaction) {
 	w.Items = t.claim(w.Items)
 	defer t.release(w.Items)
 	t.perform(ctx, w, t.statements)
+}
+
+// Visit updates only a column of an item's row that no kind depends on.
+func (t *Tables) Visit(ctx context.Context, item int) {
+	i := &t.o.items[item]
+	t.Write(ctx, Transaction{Before: fmt.Sprintf(`update %s set visits = visits + 1
+		where (org, name) = (select org, name from %[1]s where org = '%s' and name = '%s'
+			for no key update skip locked)`, t.tableOf(item), i.tenant, i.key)})
 }
 
 // WriteAlone is like Write while no other transaction runs, so that Before may lock tables.
@@ -302,9 +322,13 @@ func (t *Tables) statements(commits map[int]history.Commit, end time.Time) *pgx.
 		member = `insert into members select id, org, name, word from c where not absent
 			on conflict (id) do update set word = excluded.word, ends_at = null
 			where members.word <> excluded.word or members.ends_at is not null`
-		revoke = `delete from grants using c where member = id`
-		grant  = `insert into grants select id, concat('r', n), n, version from c where not absent
-			union all select id, name, null, null from c where has_role and not absent`
+		// Half of the commits update the grant with the number, and the others replace it.
+		revoke = `delete from grants g using c where member = id and (g.n is null or c.n % 2 = 0)`
+		modify = `update grants set role = concat('r', c.n), n = c.n, version = c.version
+			from c where member = id`
+		grant = `insert into grants select id, concat('r', n), n, version from c where not absent
+			union all select id, name, null, null from c where has_role and not absent
+			on conflict do nothing`
 	)
 	byTable := make(map[string][]row)
 	for index, c := range commits {
@@ -323,7 +347,7 @@ func (t *Tables) statements(commits map[int]history.Commit, end time.Time) *pgx.
 		}
 		statements := []string{remove, upsert}
 		if table == "members" {
-			statements = []string{remove, member, revoke, grant}
+			statements = []string{remove, member, revoke, modify, grant}
 		}
 		rows, _ := json.Marshal(byTable[table]) //nolint:errchkjson // plain values
 		args := []any{string(rows)}

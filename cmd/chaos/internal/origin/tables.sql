@@ -6,9 +6,10 @@ grant create on schema public to app;
 set role app;
 
 -- id is the index of an item. n is the number of its commit, and word is a status or a permission.
+-- No kind depends on visits.
 create table costs (
   id int, org text, name text, n bigint, version bigint, word text, ends_at timestamptz,
-  primary key (org, name)
+  visits int default 0, primary key (org, name)
 );
 create index on costs (ends_at);
 create table roles (like costs including all);
@@ -19,7 +20,8 @@ create table balances_1 partition of balances for values with (modulus 2, remain
 
 -- Most changes of a user touch only the join table, which has no tenant.
 create table members (
-  id int primary key, org text, name text, word text, ends_at timestamp, unique (org, name)
+  id int primary key, org text, name text, word text, ends_at timestamp, visits int default 0,
+  unique (org, name)
 );
 create index on members (ends_at);
 create table grants (

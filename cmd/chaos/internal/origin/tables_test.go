@@ -59,6 +59,17 @@ func TestHistoryFollowsTheTables(t *testing.T) {
 	}
 }
 
+func TestVisitChangesNoItem(t *testing.T) {
+	tables, log, exec := newTables(t)
+	const user = 2
+	before := log.Items[user].Current().Number
+	tables.Visit(t.Context(), user)
+	exec("do $$ begin assert (select visits from members) = 1; end $$")
+	if after := log.Items[user].Current().Number; after != before {
+		t.Errorf("the history has commit #%d, want #%d", after, before)
+	}
+}
+
 func TestBallastLeavesDeadRows(t *testing.T) {
 	tables, _, exec := newTables(t)
 	exec("set role app;" + origin.Format1())

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
@@ -99,9 +100,9 @@ server_login_retry = 1
 }
 
 // databaseKey returns the key of a node's section "origin" that leads to the server.
-func databaseKey(at string) string {
-	const format = `postgres: {url: "postgres://tenantry:%s@%s/%s?sslmode=disable"}`
-	return fmt.Sprintf(format, postgrestest.Password, at, database)
+func databaseKey(at string, poll time.Duration) string {
+	const format = `postgres: {url: "postgres://tenantry:%s@%s/%s?sslmode=disable"%s}`
+	return fmt.Sprintf(format, postgrestest.Password, at, database, option("poll", poll))
 }
 
 // Migrate prints the migration for the kinds of the nodes, and runs it.
@@ -113,8 +114,8 @@ func (d *Database) Migrate(ctx context.Context) error {
 	return d.Uninterrupted(func() error { return d.psql(ctx, sql) })
 }
 
-// Downgrade removes the outbox, and creates one of format 1 when waiting has returned.
-func (d *Database) Downgrade(ctx context.Context, waiting func()) error {
+// Downgrade removes the outbox, and creates one of format 1 or 2 when waiting has returned.
+func (d *Database) Downgrade(ctx context.Context, format int, waiting func()) error {
 	down, err := d.migration(ctx, "--down")
 	if err != nil {
 		return err
@@ -125,11 +126,13 @@ func (d *Database) Downgrade(ctx context.Context, waiting func()) error {
 		}
 		waiting()
 		sql := origin.Format1()
-		if d.cfg.Ends { // format 1 grants only the columns of its own queries
+		if format == 2 {
+			sql = origin.Format2()
+		} else if d.cfg.Ends { // format 1 grants only the columns of its own queries
 			sql += "grant select (ends_at) on " + strings.Join(origin.TableNames(), ", ") + " to tenantry;"
 		}
 		if err := d.psql(ctx, sql); err != nil {
-			return fmt.Errorf("format 1: %w", err)
+			return fmt.Errorf("format %d: %w", format, err)
 		}
 		return nil
 	})

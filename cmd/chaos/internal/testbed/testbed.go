@@ -83,6 +83,10 @@ type Config struct {
 	Gateway, ConfirmNo bool
 	// Ends gives the tables of [Postgres] a time at which a row ends.
 	Ends bool
+	// NullTenants lets some of their rows concern all tenants.
+	NullTenants bool
+	// Poll is origin.postgres.poll; 0 means the default.
+	Poll time.Duration
 	// Secure encrypts all connections except those to the origin, and clients need a token. Calls
 	// between nodes begin in plaintext; see [Secrets]. Their proxies do not distinguish callers.
 	Secure bool
@@ -164,6 +168,9 @@ func (c *Cluster) startNodes(ctx context.Context) error {
 	kinds := origin.KindsFile(c.log.Kinds)
 	if c.Database != nil {
 		kinds = origin.TableKindsFile(c.log.Kinds, c.cfg.Ends)
+	}
+	if c.cfg.NullTenants {
+		kinds = origin.WithNullTenants(kinds)
 	}
 	if err := c.write("kinds.yaml", kinds); err != nil {
 		return err

@@ -79,6 +79,8 @@ func (w *Writer) transact(ctx context.Context) {
 	w.slots <- struct{}{}
 	w.publishing.Go(func() {
 		defer func() { <-w.slots }()
+		// After the change, a visit that a trigger notes would hide a lost note.
+		w.Database.Visit(ctx, t.Items[0])
 		w.Database.Write(ctx, t)
 	})
 }
