@@ -54,6 +54,7 @@ type batcher struct {
 	size     int       // of a full batch; below most if larger ones took too long
 	waiting  list.List // of *passenger
 	inFlight int
+	lastTook time.Duration        // of the last good batch
 	isolated map[string]time.Time // until when, by tenant
 }
 
@@ -204,10 +205,14 @@ func (b *batcher) attempt(ctx context.Context, own *batch) error {
 	began := time.Now()
 	err := own.read(ctx)
 	took := time.Since(began)
-	b.resize(len(own.passengers), took, first.batchLimit())
-
 	err = guard.Classify(ctx, first.classify(err))
 	outcome := guard.Outcome(err)
+	switch {
+	case err == nil:
+		b.grow(len(own.passengers), took, first.batchLimit())
+	case outcome == reasonTimeout && len(own.passengers) > 1:
+		b.shrink(len(own.passengers))
+	}
 	if took > first.reader.cfg.Timeout/2 && outcome != reasonCanceled {
 		own.fault = err
 	}
@@ -244,23 +249,35 @@ func (b *batch) read(ctx context.Context) error {
 // batchLimit is the longest time for which one read of a batch can hold the others.
 func (q *query) batchLimit() time.Duration { return q.reader.cfg.Timeout / 8 }
 
-// resize keeps batches within their limit if the query is slow for all tenants.
-func (b *batcher) resize(reads int, took, limit time.Duration) {
+// shrink follows a batch that took too long. The query may be slow for all tenants.
+func (b *batcher) shrink(reads int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	switch {
-	case took >= limit && reads > 1:
-		b.size = max(reads/2, 2)
-	case took < limit/2:
-		fits := time.Duration(reads) * (limit / 2) / max(took, time.Microsecond)
-		b.size = max(b.size, int(min(fits, time.Duration(b.most))))
-	}
+	b.size = max(reads/2, 2)
+}
+
+// grow follows a good batch. Its time includes the network and a busy node, so the size rises by at
+// least one.
+func (b *batcher) grow(reads int, took, limit time.Duration) {
+	fits := time.Duration(reads) * (limit / 2) / max(took, time.Microsecond)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.size = min(max(b.size, reads+1, int(fits)), b.most)
+	b.lastTook = took
+}
+
+// slowTime returns the time after which a single read is slow for a reason of its own. If the last
+// batch took long too, all reads wait for something, and need their batches most.
+func (b *batcher) slowTime(limit time.Duration) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return limit/2 + 2*b.lastTook
 }
 
 // attemptAlone makes a read with a statement of its own.
 func (b *batcher) attemptAlone(ctx context.Context, q *query) error {
 	isolate := func() { b.isolate(q.route.Tenant) }
-	slow := time.AfterFunc(q.batchLimit()/2, isolate)
+	slow := time.AfterFunc(b.slowTime(q.batchLimit()), isolate)
 	defer slow.Stop()
 	err := q.attempt(ctx)
 	_, isRefused := errors.AsType[stateError](err)

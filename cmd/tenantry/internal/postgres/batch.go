@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -21,53 +20,41 @@ const maxBatchRows = 500
 // Batch returns the cheap reader of a kind with a query. It leaves all unusual reads to
 // [Database.Rows], and fails once after a change of the schema.
 func (d *Database) Batch(k *kinds.Kind) origin.Batch {
-	b := &batchReader{query: query{d, k}}
+	q := &query{d, k}
 	return func(ctx context.Context, limit time.Duration, reads []origin.BatchRead) error {
 		return d.withConnection(ctx, func(conn *pgconn.PgConn) error {
 			if len(reads) == 1 && preparedOn(conn) == nil { // a plain statement is quicker to plan
 				return nil
 			}
-			err := b.readOn(ctx, conn, limit, reads)
+			err := q.batchOn(ctx, conn, limit, reads)
 			if err != nil {
-				b.forget(conn, err)
+				q.forget(conn, err)
 			}
 			return err
 		})
 	}
 }
 
-// batchReader reads the batches of one kind.
-type batchReader struct {
-	query
-	shape atomic.Pointer[shape]
-}
-
 // forget drops the knowledge that may have caused an error.
-func (b *batchReader) forget(conn *pgconn.PgConn, err error) {
+func (q *query) forget(conn *pgconn.PgConn, err error) {
 	dropPrepared(conn, err)
 	if !hasState(err, queryCanceled) {
-		b.shape.Store(nil)
+		q.shapes.Delete(q.shapeKey())
 	}
 	if errors.Is(err, outdatedError{}) {
-		b.footprints.Delete(b.kind.Query())
+		q.footprints.Delete(q.kind.Query())
 	}
 }
 
-func (b *batchReader) readOn(ctx context.Context, conn *pgconn.PgConn, limit time.Duration,
+func (q *query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Duration,
 	reads []origin.BatchRead) error {
-	f, _, err := b.footprint(ctx, conn)
-	if err != nil || f.Version == "" { // the catalog is closed
+	s, err := q.shape(ctx, conn)
+	if err != nil {
 		return err
 	}
-	s := b.shape.Load()
-	if s == nil || s.version != f.Version {
-		if s, err = b.describeShape(ctx, conn, f); err != nil {
-			return err
-		}
-		b.shape.Store(s)
-	}
+	f := s.footprint
 
-	hasKeys := reads[0].Key != "" && !b.kind.PerTenant()
+	hasKeys := reads[0].Key != "" && !q.kind.PerTenant()
 	var asked []*origin.BatchRead
 	var tenants, keys []string
 	for i, r := range reads {
@@ -94,14 +81,14 @@ func (b *batchReader) readOn(ctx context.Context, conn *pgconn.PgConn, limit tim
 		}
 		counts[number-1]++
 		r := asked[number-1]
-		return b.pass(values, r.Tenant, r.Key, r.Row)
+		return q.pass(values, r.Tenant, r.Key, r.Row)
 	}
 	isOutdated := false
 	signature := statement{s.signatureSQL, nil, func(values [][]byte) error {
 		isOutdated = string(values[0]) != s.signature
 		return nil
 	}}
-	all := append(b.setZone(), rows, signature)
+	all := append(q.setZone(), rows, signature)
 	if f.needsCheck() {
 		all = append(all, checkFootprint(f, &isOutdated)...)
 	}

@@ -213,7 +213,7 @@ func TestBatchAfterSchemaChanges(t *testing.T) {
 		},
 		{byName, "create table node.members as select * from members where id <> 3"},
 	} {
-		b := newBatches(t, h.d, tt.query, "key_case: lower")
+		b := newBatches(t, &postgres.Database{Pool: h.d.Pool, MaxBytes: 1024}, tt.query, "key_case: lower")
 		for range untilGeneric {
 			b.expectDone(2, "1/ann", "2/bob")
 		}

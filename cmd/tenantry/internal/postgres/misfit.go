@@ -83,16 +83,10 @@ func parameterTypes(ctx context.Context, conn *pgconn.PgConn, s statement) []uin
 // it follows the rules of a transaction.
 func describe(ctx context.Context, conn *pgconn.PgConn,
 	sql string) (*pgconn.StatementDescription, error) {
-	return prepare(ctx, conn, "", sql)
-}
-
-// prepare is describe, and keeps the statement unless its name is empty.
-func prepare(ctx context.Context, conn *pgconn.PgConn,
-	name, sql string) (*pgconn.StatementDescription, error) {
 	settings := []string{"row_security=on"} // it reads no row
 	pipeline := conn.StartPipeline(ctx)
 	pipeline.SendQueryParams(rules(conn, serverLimit(ctx, 95), settings), nil, nil, nil, nil)
-	pipeline.SendPrepare(name, sql, nil)
+	pipeline.SendPrepare("", sql, nil)
 	var described *pgconn.StatementDescription
 	err := pipeline.Sync()
 	for err == nil && described == nil {

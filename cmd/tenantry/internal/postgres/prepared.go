@@ -1,8 +1,8 @@
 package postgres
 
 import (
-	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -36,28 +36,33 @@ func preparedOn(conn *pgconn.PgConn) *prepared {
 	return p
 }
 
-// add adds statements to a batch by name, and prepares those that are new.
-func (p *prepared) add(ctx context.Context, conn *pgconn.PgConn, batch *pgconn.Batch,
-	all []statement) error {
-	if time.Now().After(p.until) {
-		if err := conn.Exec(ctx, "deallocate all").Close(); err != nil {
-			return err
-		}
-		p.names = make(map[string]string)
-		p.until = time.Now().Add(planTTL)
+// add adds statements to a batch. Unless p is nil, queries run by name, and the batch prepares the
+// new ones. It returns the statement of each result. After an error, call dropPrepared.
+func (p *prepared) add(batch *pgconn.Batch, all []statement) (results []statement) {
+	unnamed := func(s statement) {
+		batch.ExecParams(s.sql, s.parameters, nil, nil, nil)
+		results = append(results, s)
 	}
 	for _, s := range all {
+		if p == nil || !strings.HasPrefix(s.sql, "select") {
+			unnamed(s)
+			continue
+		}
+		if time.Now().After(p.until) {
+			unnamed(statement{sql: "deallocate all"})
+			p.names = make(map[string]string)
+			p.until = time.Now().Add(planTTL)
+		}
 		name, ok := p.names[s.sql]
 		if !ok {
 			name = fmt.Sprintf("tenantry_%x", xxhash.Sum64String(s.sql))
-			if _, err := prepare(ctx, conn, name, s.sql); err != nil {
-				return err
-			}
+			unnamed(statement{sql: "prepare " + name + " as " + s.sql})
 			p.names[s.sql] = name
 		}
 		batch.ExecPrepared(name, s.parameters, nil, nil)
+		results = append(results, s)
 	}
-	return nil
+	return results
 }
 
 // dropPrepared makes a connection start again after an error. If its statements have come or gone

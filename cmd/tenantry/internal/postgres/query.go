@@ -28,6 +28,7 @@ type Database struct {
 	SampleTime time.Duration
 
 	footprints sync.Map // of *inspection, by query
+	shapes     sync.Map // of *shape, by shapeKey
 	// refusers has the types of the parameters, as []uint32, of each statement that refused a name.
 	refusers sync.Map
 }
@@ -64,6 +65,7 @@ func (d *Database) Warm(ctx context.Context, set *kinds.Set) {
 			}
 			q := &query{d, k}
 			_ = q.read(ctx, conn.Conn().PgConn(), nil, q.noRows())
+			_, _ = q.shape(ctx, conn.Conn().PgConn())
 		}
 	}
 }

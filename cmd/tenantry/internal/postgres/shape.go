@@ -19,12 +19,36 @@ import (
 // shape has the statements for the batches of a kind. They hold only while signatureSQL returns the
 // signature, so each batch ends with that query.
 type shape struct {
-	version                 string // of the footprint
+	footprint               *Footprint
 	tenant, key             parameter
 	byTenant, byKey         string
 	signatureSQL, signature string
 	// needsNewPlans is set if a plan may contain a value that does not last.
 	needsNewPlans bool
+}
+
+type shapeKey struct {
+	query string
+	columns
+}
+
+func (q *query) shapeKey() shapeKey { return shapeKey{q.kind.Query(), q.nameColumns()} }
+
+// shape returns the shape for the current footprint. If the catalog is closed, it holds no name.
+func (q *query) shape(ctx context.Context, conn *pgconn.PgConn) (*shape, error) {
+	f, _, err := q.footprint(ctx, conn)
+	if err != nil || f.Version == "" {
+		return new(shape), err
+	}
+	stored, _ := q.shapes.Load(q.shapeKey())
+	if known, ok := stored.(*shape); ok && known.footprint == f {
+		return known, nil
+	}
+	s, err := q.describeShape(ctx, conn, f)
+	if err == nil {
+		q.shapes.Store(q.shapeKey(), s)
+	}
+	return s, err
 }
 
 // signatureSQL returns a query for the types and collations of the tenant and the key, and for the
@@ -56,13 +80,13 @@ func callsIn(sql string) (names []string) {
 // maxPartitions limits the partitions of a query with batches. A plan for any name locks them all.
 const maxPartitions = 64
 
-// timeLiteral matches a constant whose value depends on the clock or the zone of the parser.
-var timeLiteral = regexp.MustCompile(`(?i)['$]\s*(now|today|tomorrow|yesterday|\d{4}-\d+)\b`)
+// timeLiteral matches a constant whose value depends on the clock of the parser.
+var timeLiteral = regexp.MustCompile(`(?i)['$]\s*(now|today|tomorrow|yesterday)\b`)
 
 // describeShape asks for the signature first, so a change meanwhile fails the first batch.
 func (q *query) describeShape(ctx context.Context, conn *pgconn.PgConn,
 	f *Footprint) (*shape, error) {
-	s := &shape{version: f.Version, signatureSQL: q.signatureSQL(f)}
+	s := &shape{footprint: f, signatureSQL: q.signatureSQL(f)}
 	signature := statement{s.signatureSQL, nil, func(row [][]byte) error {
 		s.signature = string(row[0])
 		return nil
@@ -99,7 +123,7 @@ func (q *query) describeShape(ctx context.Context, conn *pgconn.PgConn,
 	}
 
 	// With another text, each connection prepares the statements again.
-	tag := fmt.Sprintf(" /* %x */", xxhash.Sum64String(s.version+s.signature))
+	tag := fmt.Sprintf(" /* %x */", xxhash.Sum64String(f.Version+s.signature))
 	s.byTenant = q.batchSQL(&s.tenant) + tag
 	s.byKey = q.batchSQL(&s.tenant, &s.key) + tag
 	s.signatureSQL += tag

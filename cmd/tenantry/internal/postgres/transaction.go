@@ -125,28 +125,22 @@ func (t transaction) run(ctx context.Context, conn *pgconn.PgConn,
 		// The server would fail the read for one row that is not UTF-8. The node refuses only that item.
 		settings = append(slices.Clip(settings), "client_encoding=SQL_ASCII")
 	}
-	own := []statement{
+	var batch pgconn.Batch
+	own := t.prepared.add(&batch, []statement{
 		{sql: "begin isolation level read committed, read only"},
 		{sql: rules(conn, t.limit, settings)},
-	}
-	whole := slices.Concat(own, all, []statement{{sql: "commit"}})
-	var batch pgconn.Batch
-	if t.prepared == nil {
-		for _, s := range whole {
-			batch.ExecParams(s.sql, s.parameters, nil, nil, nil)
-		}
-	} else if err := t.prepared.add(ctx, conn, &batch, whole); err != nil {
-		return false, err
-	}
+	})
+	all = t.prepared.add(&batch, all)
+	batch.ExecParams("commit", nil, nil, nil, nil)
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	err = eachRow(conn.ExecBatch(ctx, &batch), cancel, func(result int, row [][]byte) error {
-		if result < ownStatements {
+		if result < len(own) {
 			return unfit(row)
 		}
 		hasRows = true
-		return all[result-ownStatements].row(row)
+		return all[result-len(own)].row(row)
 	})
 	if err != nil && !conn.IsClosed() {
 		_ = conn.Exec(ctx, "rollback").Close() // after an error, the pool drops the connection
