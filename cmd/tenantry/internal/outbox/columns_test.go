@@ -366,6 +366,29 @@ func TestKeptPlanFollowsTypes(t *testing.T) {
 	}
 }
 
+// TestExpressionFollowsTheCatalog changes the meaning of a key in ways that no kept plan notices.
+func TestExpressionFollowsTheCatalog(t *testing.T) {
+	const schema = orgSchema + `create type side as enum ('a', 'b');
+		create function code(bigint) returns int language sql return 1;
+		create view codes as select 1 as n;
+		create schema tenantry; grant usage on schema tenantry to tenantry`
+	for key, sql := range map[string]string{
+		"code(changed.id)": "create function code(int) returns int language sql return 2",
+		"(select n from codes)": `create view tenantry.codes as select 2 as n;
+			grant select on tenantry.codes to tenantry`,
+		"cardinality(enum_range(null, side 'a'))": `alter type side rename value 'a' to 'c';
+			alter type side rename value 'b' to 'a'`,
+	} {
+		entry := fmt.Sprintf("members: {tenant: changed.org, key: %q}", key)
+		r := newRigWith(t, schema, "kinds:"+kindOf("member", memberQuery, entry))
+		n := r.node()
+		r.exec("update members set status = 'x'")
+		n.expect("1/member/1")
+		r.exec(sql + "; update members set status = 'y'")
+		n.expect("*/member", "1/member/2")
+	}
+}
+
 // TestRoundKeepsItsPlans expects that the migration has spelled out the queries of a round.
 func TestRoundKeepsItsPlans(t *testing.T) {
 	r := newRig(t)

@@ -319,7 +319,12 @@ func TestDerivedColumns(t *testing.T) {
 	var refused, spared int
 	for seed := range *derivedSeeds / 5 {
 		d := &drawer{Rand: rand.New(rand.NewPCG(seed, 1))}
-		inner := d.query(1, nil)
+		var inner string
+		if seed%3 == 0 {
+			inner = shaper{d}.shape(0)
+		} else {
+			inner = d.query(1, nil)
+		}
 		app.exec(d.setUp())
 		for range 4 {
 			query := "select a as tenant, b as key, c from (" + inner + ") q"
@@ -327,7 +332,8 @@ func TestDerivedColumns(t *testing.T) {
 				app.exec("create or replace view items as " + query)
 				query = "table items"
 			}
-			derived, err := database.Derive(t.Context(), parseKinds(t, "kinds:"+kindOf("k", query)).Kind("k"))
+			draft := parseKinds(t, "kinds:"+kindOf("k", query))
+			derived, err := database.Derive(t.Context(), draft.Kind("k"))
 			if err != nil {
 				t.Fatalf("seed %d: %v\n%s", seed, err, inner)
 			}
