@@ -44,18 +44,9 @@ type noted struct {
 	confirmed bool
 }
 
-// news is what a change says about its key.
-type news uint8
-
-const (
-	newsChanged   news = iota
-	newsConfirmed      // see [KeyChange.Confirmed]
-	newsReread         // see [KeyChange.Reread]
-)
-
 type change struct {
 	noted
-	reread bool
+	reread bool   // see [KeyChange.Reread]
 	number uint64 // in the history
 	at     instant
 }
@@ -224,7 +215,11 @@ func (w *watchers) keep(until instant) *history {
 
 // note records a change of a key, or only the confirmation of its value, if anybody watches
 // the tenant.
-func (w *watchers) note(k *Kind, key string, n news) {
+func (w *watchers) note(k *Kind, key string, onlyConfirmed bool) {
+	w.record(noted{itemKey{k, key}, onlyConfirmed}, false)
+}
+
+func (w *watchers) record(id noted, reread bool) {
 	if w.history == nil {
 		return
 	}
@@ -233,15 +228,15 @@ func (w *watchers) note(k *Kind, key string, n news) {
 		w.end()
 		return
 	}
-	key = strings.Clone(key) // it may share its memory with a value
-	h, id := w.keep(0), noted{itemKey{k, key}, n != newsChanged}
+	id.key = strings.Clone(id.key) // it may share its memory with a value
+	h := w.keep(0)
 	w.forget(h.elements[id])
-	if n == newsChanged {
+	if !id.confirmed {
 		w.forget(h.elements[noted{id.itemKey, true}])
 	}
 	h.last++
-	h.elements[id] = h.order.PushBack(&change{id, n == newsReread, h.last, now})
-	w.charge(changeSize + int64(len(key)))
+	h.elements[id] = h.order.PushBack(&change{id, reread, h.last, now})
+	w.charge(changeSize + int64(len(id.key)))
 	room := w.tenant.account.Limit() / historyShare
 	for h.order.Len() > maxHistory || h.bytes > room {
 		w.forgetOldest()
@@ -338,15 +333,15 @@ func (w *watchers) noteReplaced(k *Kind, old *entry, d *table.Draft) {
 	if w.history == nil || old == nil || !d.State.IsValid() {
 		return
 	}
-	switch {
-	case !old.IsValid():
+	if !old.IsValid() {
 		if k.Relayed && d.Source != table.FromEvent {
-			w.note(k, d.Key, newsReread)
+			w.record(noted{itemKey: itemKey{k, d.Key}, confirmed: true}, true)
 		}
-	case old.IsUnconfirmed() && d.State == table.Trusted && old.Has(d.Value, d.Absent):
-		w.note(k, d.Key, newsConfirmed)
-	case !old.Matches(d):
-		w.note(k, d.Key, newsChanged)
+		return
+	}
+	confirms := old.IsUnconfirmed() && d.State == table.Trusted && old.Has(d.Value, d.Absent)
+	if confirms || !old.Matches(d) {
+		w.note(k, d.Key, confirms)
 	}
 }
 

@@ -94,7 +94,7 @@ func (s *store) putStub(key string, floor uint64, fromEvent bool) {
 }
 
 // noteChange tells the watches and near caches that an item has changed.
-func (s *store) noteChange(key string) { s.tenant.watchers.note(s.kind, key, newsChanged) }
+func (s *store) noteChange(key string) { s.tenant.watchers.note(s.kind, key, false) }
 
 // KeptFor implements [table.User].
 func (s *store) KeptFor() time.Duration { return max(s.kind.MaxStale, s.maxOutage()) }

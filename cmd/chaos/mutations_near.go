@@ -86,9 +86,8 @@ func valueMutations() []mutation {
 	return []mutation{
 		{
 			"overtaken-hold", "Libraries: no proof overtakes a change that waits for its value",
-			[]edit{swap("shard/watch.go", "case w.holdsBack(changes, now):",
-				`case w.holdsBack(changes, now):
-					if w.proofDue <= now { return w.proof(age, proven), nil }`)},
+			[]edit{before("shard/watch.go", "switch {\n\t\tcase loss == cache.LossClosed:",
+				"if w.holdsBack(changes, now) && w.proofDue <= now { return w.proof(age, proven), nil }")},
 			order,
 		},
 		{
@@ -120,13 +119,18 @@ func valueMutations() []mutation {
 			unitTest{"rpc/client", "TestFreeOperationWaitsForNoBalance"},
 		},
 		{
+			"late-scan", "Libraries: no lease rests on a proof that has ended",
+			[]edit{skip("rpc/internal/feed/feed.go", "f.hub.scanBy(at.Add(f.hub.cfg.ProofTTL))")},
+			unitTest{"rpc/internal/feed", "TestNoCheckPassesAnEndedProof"},
+		},
+		{
 			"lapsed-for-good", "Lists: the next use of a tenant brings back its lapsed lists",
 			[]edit{skip("cache/refresh.go", "renewer{t}.reviewBy(now)")},
 			unitTest{"shard", "TestUnusedListsLapse"},
 		},
 		{
 			"unfenced-background", "C14: an export in the background waits for a proof too",
-			[]edit{swap("shard/rows.go", "fence = h.awaitCommits", "return kinds")},
+			[]edit{before("shard/rows.go", "fence = h.awaitCommits", "return kinds")},
 			unitTest{"shard", "TestOnlyUrgentImportsAskForAProof"},
 		},
 	}
