@@ -60,6 +60,8 @@
 // A vague claim and a lower event also shorten the TTL, so that the promise holds. A doubt,
 // or a read near the end of the TTL, plans a read without a mark in the entry (walk.go, ttl.go).
 //
+// The lists of a database are refreshed only while somebody uses the tenant (refresh.go).
+//
 // A check that finds the origin down gets a new time. So during an outage, the value of an event
 // counts until its TTL ends, and then as fallback.go says.
 //

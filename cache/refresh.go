@@ -50,12 +50,12 @@ func (l *listState) refreshAge() time.Duration {
 }
 
 // noteUse records a read or a watch, and plans the refreshes again after a pause. It needs no lock.
-func (t *Tenant) noteUse(at instant) {
+func (t *Tenant) noteUse(at, now instant) {
 	last := t.lastRead.Load()
 	for last < int64(at) && !t.lastRead.CompareAndSwap(last, int64(at)) {
 		last = t.lastRead.Load()
 	}
-	if now := t.cache.clock.Now(); now.Sub(instant(last)) > minPause {
+	if now.Sub(instant(last)) > minPause {
 		renewer{t}.reviewBy(now)
 	}
 }

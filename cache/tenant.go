@@ -82,7 +82,10 @@ func (t *Tenant) LastRead() time.Duration {
 }
 
 // NoteRemoteRead records that another node read the tenant that long ago.
-func (t *Tenant) NoteRemoteRead(ago time.Duration) { t.noteUse(t.cache.clock.Now().Add(-ago)) }
+func (t *Tenant) NoteRemoteRead(ago time.Duration) {
+	now := t.cache.clock.Now()
+	t.noteUse(now.Add(-ago), now)
+}
 
 // SetLastRead sets the time since the last read of a tenant that moves here from another node. Call
 // it before the first read.
@@ -94,7 +97,7 @@ func (t *Tenant) SetLastRead(ago time.Duration) {
 // compete for the cache line.
 func (t *Tenant) touch(now instant) {
 	if int64(now)-t.lastRead.Load() > int64(time.Second) {
-		t.noteUse(now)
+		t.noteUse(now, now)
 	}
 }
 

@@ -26,7 +26,8 @@
 //	it is idle                                  Node.reconcile → tenantSet.deactivate
 //
 // Doubt is not a state. It is a higher generation. The first owner that is able reads the lists,
-// and the others import them; see leader.go.
+// and the others import them; see leader.go. Routine imports share the regular proofs of a
+// database; see background.go.
 //
 // [Node.ReplaceKinds] replaces the kinds between a doubt and the next confirmation. Each load
 // that begins in the new generation reads the lists of the new kinds.

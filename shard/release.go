@@ -64,12 +64,16 @@ func (h *handoff) runReleaser(ctx context.Context) {
 	defer ask.Stop()
 	r := releaser{handoff: h, unresponsive: make(map[string]time.Duration)}
 	for {
+		var passes <-chan time.Time // a ticker that nobody awaits wakes no thread
+		if len(r.lostTenants) > 0 {
+			passes = ask.C
+		}
 		select {
 		case <-h.lost:
 			r.findLost()
 		case <-scan.C:
 			r.findLost()
-		case <-ask.C:
+		case <-passes:
 			r.askNext(ctx)
 		case <-ctx.Done():
 			return

@@ -25,6 +25,11 @@ export class Lease {
     return this.#wallEnd - this.#end;
   }
 
+  /** The time from the latest answered ping to the end. */
+  get lengthMs(): number {
+    return this.#end - this.renewed;
+  }
+
   get awaitsPong(): boolean {
     return this.#open.length > 0;
   }

@@ -89,7 +89,7 @@ export class Router implements SessionListener {
 
   tick(): void {
     this.idle++;
-    for (const { session } of this.#links.values()) session.tick();
+    for (const { session } of this.#links.values()) session.tick(this.idle);
     if (this.#moved) this.#releaseMoved();
     this.#wake();
   }

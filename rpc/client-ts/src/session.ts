@@ -23,6 +23,10 @@ const SILENT_TICKS = 4;
 const DEAD_TICKS = 12;
 /** A bit less than a tick, so that each tick pings. */
 const PING_MS = 200;
+/** After this many ticks without a call, a session leaves out every other ping. */
+const REST_TICKS = 8;
+/** That needs a lease that outlasts two ticks and a slow pong. */
+const REST_LEASE_MS = 2 * TICK_MS + 200;
 /** A larger jump of the wall clock may be a suspend, which the TTLs of copies did not count. */
 const SUSPEND_MS = 1000;
 /** A longer time between two ticks means that the process was frozen. */
@@ -97,8 +101,8 @@ export class Session {
     else if (this.#tenants.delete(spelling)) this.#outbox.release(spelling);
   }
 
-  /** Must run every TICK_MS. */
-  tick(): void {
+  /** Must run every TICK_MS, with the ticks since the last call. */
+  tick(idle: number): void {
     if (this.state === "closed") return;
     // A writer that waits for a full connection sends no ping, so its wait counts too.
     if (this.state === "opening" || this.lease.awaitsPong || !this.#wake) this.quiet++;
@@ -109,7 +113,7 @@ export class Session {
     if (this.quiet >= limit) this.close(new Error(`no answer in ${limit * TICK_MS} ms`));
     else if (this.quiet >= SILENT_TICKS && this.answers) this.#enter("silent");
     this.#outbox.prune();
-    this.#flush();
+    if (idle < REST_TICKS || !this.#maySkipPing()) this.#flush();
   }
 
   close(cause?: unknown): void {
@@ -118,6 +122,11 @@ export class Session {
     this.#enter("closed");
     this.#connection.close();
     this.#flush();
+  }
+
+  #maySkipPing(): boolean {
+    const wasLastTick = performance.now() - this.lease.renewed < 1.5 * TICK_MS;
+    return wasLastTick && this.lease.lengthMs >= REST_LEASE_MS;
   }
 
   #fail(cause: unknown): void {

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import v8 from "node:v8";
 import vm from "node:vm";
+import { Lease } from "../dist/esm/src/lease.js";
 import { fresh, scriptedNode } from "./scripted.mjs";
 import { block, connect, folder, near, newCertificate, until } from "./servers.mjs";
 
@@ -395,5 +396,30 @@ test("a free operation waits for no balance", async (t) => {
   await client.authorizeMany("t", ["crm.leads.list"], "u");
   assert.equal(client.stats().sessionReads, before.sessionReads + 1);
   assert.equal(client.stats().localDecisions, before.localDecisions + 2);
-  assert.equal((await client.checkCredits(...question)).available, "100");
+  const credits = await client.checkCredits("t", "crm.leads.list", { userId: "u" });
+  assert.equal(credits.available, "100");
+});
+
+test("an idle client leaves out pings, and keeps its copies", { timeout: 60_000 }, async (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  let now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  const { mock: pings } = t.mock.method(Lease.prototype, "ping");
+  const { mock: pongs } = t.mock.method(Lease.prototype, "renew");
+  const { get, isNear } = await setUp(t);
+  const countPings = async (ticks) => {
+    const before = pings.callCount();
+    for (let i = 0; i < ticks; i++) {
+      now += 250;
+      t.mock.timers.tick(250);
+      await new Promise(setImmediate);
+      await until(() => pongs.callCount() === pings.callCount());
+    }
+    return pings.callCount() - before;
+  };
+  await get();
+  assert.equal(await countPings(7), 7);
+  assert.equal(await countPings(10), 5);
+  assert.equal(await isNear(), true);
+  assert.equal(await countPings(4), 4);
 });

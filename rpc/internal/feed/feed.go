@@ -163,6 +163,7 @@ func (f *Feed) receive(u *tenantryv1.FollowUpdate, at, now time.Time) {
 func (f *Feed) prove(at time.Time) {
 	if at.After(f.proven) {
 		f.proven = at
+		f.hub.scanBy(at.Add(f.hub.cfg.ProofTTL))
 	}
 }
 

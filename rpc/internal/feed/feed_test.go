@@ -1,6 +1,7 @@
 package feed
 
 import (
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"testing"
@@ -307,6 +308,23 @@ func TestLeaseEndsWithoutChecks(t *testing.T) {
 				f.t.Errorf("got %v, want %v", got, want)
 			}
 			time.Sleep(600 * time.Millisecond)
+		}
+	})
+}
+
+// Leases count from each check, also from one that visits no feed.
+func TestNoCheckPassesAnEndedProof(t *testing.T) {
+	withFeed(t, func(f *fixture) {
+		random := rand.New(rand.NewPCG(1, 2))
+		for step := range 2000 {
+			if random.IntN(8) == 0 {
+				f.proofFrom("n1", time.Duration(random.Int64N(int64(proofTTL))))
+			}
+			time.Sleep(checkInterval)
+			f.hub.check()
+			if !f.proven.IsZero() && !f.isLive(time.Now()) {
+				f.t.Fatalf("step %d: no reset after %v without a proof", step, time.Since(f.proven))
+			}
 		}
 	})
 }

@@ -20,6 +20,8 @@ const (
 	maxFeeds = 250_000
 	// checkInterval is the time between two looks for feeds without proofs, or without followers.
 	checkInterval = 250 * time.Millisecond
+	// maxScanInterval is the longest time between two checks that visit all feeds.
+	maxScanInterval = time.Second
 	// idleTimeout is how long a feed lasts that nobody needs.
 	idleTimeout = 30 * time.Second
 )
@@ -47,6 +49,7 @@ type Hub struct {
 	feeds   map[string]*Feed // by tenant
 	links   map[string]*link // by the ID of their peer
 	checked time.Time
+	scanAt  time.Time // until then, no proof ends and no feed needs its next try
 	// spelling and kinds describe this node at the last check.
 	spelling peers.Spelling
 	kinds    definition.Hash
@@ -148,6 +151,21 @@ func (h *Hub) check() {
 		h.spelling, h.kinds = spelling, kinds
 		h.restart(now)
 	}
+	if !now.Before(h.scanAt) {
+		h.scan(now)
+	}
+	h.checked = now
+}
+
+// scanBy makes the first check from the given time on visit all feeds.
+func (h *Hub) scanBy(at time.Time) {
+	if at.Before(h.scanAt) {
+		h.scanAt = at
+	}
+}
+
+func (h *Hub) scan(now time.Time) {
+	h.scanAt = now.Add(maxScanInterval)
 	forgotten := now.Add(-h.cfg.Bound - ReadTimeout)
 	for _, f := range h.feeds {
 		if len(f.followers) > 0 {
@@ -157,18 +175,22 @@ func (h *Hub) check() {
 			delete(h.feeds, f.tenant)
 			continue
 		}
-		if !f.isLive(now) {
+		if f.isLive(now) {
+			h.scanBy(f.proven.Add(h.cfg.ProofTTL))
+		} else {
 			f.lose(now)
 		}
 		f.forgetChanges(forgotten)
 		f.checkPlacement(now)
+		if f.link == nil {
+			h.scanBy(f.settled)
+		}
 	}
 	for _, l := range h.links {
 		if len(l.feeds) == 0 {
 			l.close()
 		}
 	}
-	h.checked = now
 }
 
 // restart resets all feeds and closes their links. After a reload, copies may have values or keys
@@ -177,7 +199,7 @@ func (h *Hub) restart(now time.Time) {
 	for _, f := range h.feeds {
 		f.detach()
 		f.position = nil
-		f.settled = now
+		f.retryAt(now)
 		f.lose(now)
 	}
 	for _, l := range h.links {

@@ -45,8 +45,14 @@ func (f *Feed) attach(now time.Time) {
 			return
 		}
 	}
-	f.settled = now
+	f.retryAt(now)
 	f.begin()
+}
+
+// retryAt plans the next try of a feed without a link.
+func (f *Feed) retryAt(at time.Time) {
+	f.settled = at
+	f.hub.scanBy(at)
 }
 
 func (f *Feed) detach() {
@@ -65,7 +71,8 @@ func (f *Feed) ended(moved bool, now time.Time) {
 		f.attach(now)
 		return
 	}
-	f.position, f.settled = nil, now.Add(retryDelay)
+	f.position = nil
+	f.retryAt(now.Add(retryDelay))
 	f.lose(now)
 	f.begin()
 }

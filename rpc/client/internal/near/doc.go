@@ -9,7 +9,8 @@
 // fire for a copy to stop counting. Copies never change, and callers get clones.
 //
 // While there is room, the store also takes the inputs that a node offers, and renews copies
-// without a hit. Otherwise it keeps only what callers read.
+// without a hit. Otherwise it keeps only what callers read. A drop without a value leaves a
+// vacancy, which the value fills when it follows.
 //
 // All exported types are safe for concurrent use. A lookup waits only for a change of its own
 // tenant, or of the set of tenants. The package starts no goroutines.

@@ -26,6 +26,10 @@ const (
 	stallTicks = 4                      // without a message, before reads go to another node
 	deadTicks  = 20                     // without a message, before the session ends
 	sweepTicks = 40
+	// After restAfter without a call, a session leaves out every other ping. That needs a lease that
+	// outlasts two ticks and a slow pong.
+	restAfter = 2 * time.Second
+	restLease = 2*tick + 200*time.Millisecond
 )
 
 // These limits keep a session within the node's.
@@ -135,6 +139,9 @@ func (s *Session) keepTime(ctx context.Context) error {
 			return ctx.Err()
 		case <-ticker.C:
 		}
+		if n%2 == 1 && s.mayRest() {
+			continue
+		}
 		switch silent := s.silent.Add(1); {
 		case silent >= deadTicks:
 			return errSilent
@@ -150,6 +157,15 @@ func (s *Session) keepTime(ctx context.Context) error {
 		s.mu.Unlock()
 		poke(s.wake)
 	}
+}
+
+// mayRest reports whether the application makes no calls, and the lease can do without this ping.
+func (s *Session) mayRest() bool {
+	lease := s.Lease()
+	isLong := lease != nil && time.Duration(lease.LeaseMs)*time.Millisecond >= restLease
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return isLong && lease.Ping == s.out.lastPing && time.Duration(s.pool.idle.Load()) >= restAfter
 }
 
 // sweep releases the tenants that need no more drops. The caller holds mu.
