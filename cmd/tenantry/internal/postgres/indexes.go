@@ -60,8 +60,12 @@ func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 		}
 		if !isJudged {
 			reported = append(reported, t.name)
-			c.add("postgres.query", "a read scans all of %s, because no index fits %.200s; create one, "+
-				"or rewrite that condition", t.name, condition)
+			advice := "create one, or rewrite that condition"
+			if extreme.MatchString(condition) { // PostgreSQL computes the groups of all tenants
+				advice = "compare the tenant too, as in: (org, id) in (select org, max(id) ... group by org)"
+			}
+			c.add("postgres.query", "a read scans all of %s, because no index fits %.200s; %s", t.name,
+				condition, advice)
 		}
 	}
 	return nil
@@ -83,6 +87,9 @@ func hasIndexes(table *derive.Relation, alias, condition string) bool {
 	}
 	return !computes.MatchString(condition)
 }
+
+// extreme matches the call of max or min.
+var extreme = regexp.MustCompile(`\b(max|min)\(`)
 
 // computes matches the call of a function, and any operator but =.
 var computes = regexp.MustCompile(`\w\(|[-+*/<>~@&|]`)

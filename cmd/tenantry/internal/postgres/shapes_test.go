@@ -188,6 +188,25 @@ func TestNewestRowKeepsItsTenant(t *testing.T) {
 	})
 }
 
+func TestCheckOfGroupsOfAllTenants(t *testing.T) {
+	h := newHost(t, shapesSchema+`; create index on subs (team, id);
+		insert into subs select n, n / 2 from generate_series(1, 600) n; analyze subs`)
+	advised := ofSubs + "where (team, id) in (select team, max(id) from subs group by team)"
+	for query, want := range map[string]string{newestSub: "compare the tenant too", advised: ""} {
+		found, err := h.d.Check(t.Context(), parseKind(t, query, subsEntry, ""))
+		must(t, err)
+		got := ""
+		for _, f := range found {
+			if !f.IsNote {
+				got += f.Text
+			}
+		}
+		if !strings.Contains(got, want) || (want == "" && got != "") {
+			t.Errorf("%s\n got %s\nwant %s", query, got, want)
+		}
+	}
+}
+
 func TestCheckOfNullTenants(t *testing.T) {
 	const (
 		teams = "teams: {tenant: changed.id}, "
