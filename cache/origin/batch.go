@@ -207,23 +207,23 @@ func (b *batcher) attempt(ctx context.Context, own *batch) error {
 	took := time.Since(began)
 	err = guard.Classify(ctx, first.classify(err))
 	outcome := guard.Outcome(err)
+	isUnreachable := outcome == guard.ReasonConnect || outcome == reasonTimeout
 	switch {
 	case err == nil:
 		b.grow(len(own.passengers), took, first.batchLimit())
+	case isUnreachable && took > first.reader.cfg.Timeout/2:
+		own.fault = err
 	case outcome == reasonTimeout && len(own.passengers) > 1:
 		b.shrink(len(own.passengers))
-	}
-	if took > first.reader.cfg.Timeout/2 && outcome != reasonCanceled {
-		own.fault = err
+	case outcome == reasonTimeout: // the plan of a batch may not suit the tenant
+		b.isolate(first.route.Tenant)
 	}
 	b.end(own)
-	switch {
-	case first.isDone:
+	if first.isDone {
 		return first.result()
-	case own.fault != nil, outcome == guard.ReasonConnect, outcome == reasonCanceled:
+	}
+	if own.fault != nil || outcome == guard.ReasonConnect || outcome == reasonCanceled {
 		return err
-	case outcome == reasonTimeout && len(own.passengers) == 1: // the plan of a batch does not suit it
-		b.isolate(first.route.Tenant)
 	}
 	return b.attemptAlone(ctx, first.query)
 }
@@ -256,8 +256,8 @@ func (b *batcher) shrink(reads int) {
 	b.size = max(reads/2, 2)
 }
 
-// grow follows a good batch. Its time includes the network and a busy node, so the size rises by at
-// least one.
+// grow follows a good batch. Its time includes the network and a busy node, so a full batch raises
+// the size by at least one.
 func (b *batcher) grow(reads int, took, limit time.Duration) {
 	fits := time.Duration(reads) * (limit / 2) / max(took, time.Microsecond)
 	b.mu.Lock()
