@@ -96,7 +96,12 @@ func batchMutations() []mutation {
 		{
 			"batch-policy", "a batch under row security fails if a policy has changed",
 			[]edit{never(reader, "f.needsCheck()")},
-			unitTest{postgresPackage, "TestRowSecurity"},
+			unitTest{postgresPackage, "TestBatchFailsIfPolicyHidesRows"},
+		},
+		{
+			"kept-inspection", "an old inspection counts only with the same version",
+			[]edit{never(postgresPackage+"/query.go", "err != nil || isOutdated")},
+			unitTest{postgresPackage, "TestOldInspectionStaysUntilItChanges"},
 		},
 	}
 }

@@ -225,6 +225,24 @@ func TestBatchAfterSchemaChanges(t *testing.T) {
 	}
 }
 
+func TestBatchFailsIfPolicyHidesRows(t *testing.T) {
+	t.Parallel()
+	h := newHost(t, "create policy nodes on guarded using (true)")
+	for table, change := range map[string]string{
+		"guarded": "alter policy nodes on guarded using (false)",
+		"members": "alter table members enable row level security",
+	} {
+		b := newBatches(t, h.d, "select org as tenant, id as key from "+table, "")
+		for range untilGeneric {
+			b.expectDone(1, "1")
+		}
+		h.exec(change)
+		if _, _, err := b.compare("1"); err == nil {
+			t.Errorf("%s: the batch has no error", change)
+		}
+	}
+}
+
 func TestBatchKeepsItsPlan(t *testing.T) {
 	t.Parallel()
 	h := newHost(t, "")
