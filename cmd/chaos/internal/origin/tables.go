@@ -40,8 +40,8 @@ func Format1() string { return format1 }
 // Format2 is the same for release 0.4.0.
 func Format2() string { return format2 }
 
-// WithNullTenants changes a [TableKindsFile], so that the tenant of every eighth role is NULL in its
-// entry of tables. Only null_tenant then announces the changes of these roles.
+// WithNullTenants changes a [TableKindsFile], so that the tenant of every eighth role is NULL in
+// its entry of tables. Only null_tenant then announces the changes of these roles.
 func WithNullTenants(file string) string {
 	return strings.Replace(file, "roles: {tenant: changed.org",
 		"roles: {null_tenant: all, tenant: case when changed.id % 8 <> 1 then changed.org end", 1)

@@ -28,7 +28,7 @@ const (
 	equalOrNull                     // a row with NULL always counts
 	repeated                        // a subquery passes the value on, and NULL too
 	padded                          // it leads into a subquery that adds NULLs of its own
-	identical                       // both columns belong to the same row of a table, so NULL matches NULL
+	identical                       // both belong to the same row of a table, so NULL matches NULL
 )
 
 func (l link) isCondition() bool { return l.relates == equal || l.relates == equalOrNull }

@@ -241,7 +241,8 @@ func TestCheckOfNullTenants(t *testing.T) {
 		{newestSub, "subs: {}", "", "", ""},
 		{newestSub, "subs: {tenant: changed.id}", subsEntry, differs, misses},
 	}
-	h := newHost(t, shapesSchema+"; create view items as "+sharedRoles+"; grant select on items to node")
+	h := newHost(t, shapesSchema)
+	h.exec("create view items as " + sharedRoles + "; grant select on items to node")
 	for _, isFilled := range []bool{false, true} {
 		if isFilled {
 			h.exec(`insert into teams values (1, 'one'), (2, 'two');
