@@ -123,8 +123,9 @@ func (q *query) batchSQL(parameters ...*parameter) string {
 		names = append(names, name)
 		conditions = append(conditions, condition)
 	}
-	return fmt.Sprintf(`select found.*, tenantry_number
+	return fmt.Sprintf(`select tenant, key, document, tenantry_number
 		from unnest(%s) with ordinality as tenantry_batch(%s, tenantry_number),
-		lateral (%s where %s limit %d) as found`, strings.Join(arrays, ", "), strings.Join(names, ", "),
+		lateral (%s where %s limit %d) as found(tenant, key, document)`,
+		strings.Join(arrays, ", "), strings.Join(names, ", "),
 		q.selection(), strings.Join(conditions, " and "), maxBatchRows+1)
 }

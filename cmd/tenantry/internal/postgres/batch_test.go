@@ -74,7 +74,8 @@ func (b batches) expectDone(want int, names ...string) {
 const untilGeneric = 7
 
 const typedSchema = `create extension citext;
-	create type label as enum ('1', '2', 'Ann', 'ann'); create domain positive as int check (value > 0);
+	create type label as enum ('1', '2', 'Ann', 'ann');
+	create domain positive as int check (value > 0);
 	create collation turkish (provider = icu, locale = 'tr');
 	create table typed (i int, small smallint, n numeric, d positive, u uuid, e label, day date,
 		t text, v varchar(20), padded char(20), ci citext, tr text collate turkish);
@@ -124,7 +125,8 @@ func TestBatchLeavesOutUnusualReads(t *testing.T) {
 			execute format('create table wide_%s partition of wide for values in (%1$s)', i);
 		end loop; end $$`)
 	for column, want := range map[string]int{
-		"i": 2, "small": 1, "n": 2, "d": 2, "u": 1, "e": 2, "day": 0, "t": 4, "v": 4, "padded": 4, "ci": 4,
+		"i": 2, "small": 1, "n": 2, "d": 2, "u": 1, "e": 2, "day": 0,
+		"t": 4, "v": 4, "padded": 4, "ci": 4,
 	} {
 		b := newBatches(t, h.d, "select i as tenant, "+column+" as key from typed", "")
 		b.expectDone(want, "1/1", "1/70000", "2/Ann", "3/"+uuid, "acme/1")
@@ -179,7 +181,7 @@ func TestBatchUsesIndexes(t *testing.T) {
 			}
 		}
 		if lookups < untilGeneric || strings.Contains(plans, "Seq Scan on big") {
-			_, plan, _ := strings.Cut(plans, "select found.*")
+			_, plan, _ := strings.Cut(plans, "tenantry_number")
 			t.Errorf("%s for %s has the plan:\n%.2000s", tt.query, tt.name, plan)
 		}
 	}
@@ -213,7 +215,8 @@ func TestBatchAfterSchemaChanges(t *testing.T) {
 		},
 		{byName, "create table node.members as select * from members where id <> 3"},
 	} {
-		b := newBatches(t, &postgres.Database{Pool: h.d.Pool, MaxBytes: 1024}, tt.query, "key_case: lower")
+		d := &postgres.Database{Pool: h.d.Pool, MaxBytes: 1024}
+		b := newBatches(t, d, tt.query, "key_case: lower")
 		for range untilGeneric {
 			b.expectDone(2, "1/ann", "2/bob")
 		}

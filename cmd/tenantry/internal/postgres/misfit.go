@@ -47,27 +47,29 @@ func (d *Database) wouldRefuse(ctx context.Context, conn *pgconn.PgConn, s state
 
 var uuidForm = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
 
-// hasMisfit reports whether a name cannot be the text of an integer or a UUID, as its type demands.
 func hasMisfit(types []uint32, names [][]byte) bool {
 	for i := range min(len(types), len(names)) {
-		var err error
-		switch name := string(names[i]); types[i] {
-		case pgtype.Int2OID:
-			_, err = strconv.ParseInt(name, 10, 16)
-		case pgtype.Int4OID:
-			_, err = strconv.ParseInt(name, 10, 32)
-		case pgtype.Int8OID:
-			_, err = strconv.ParseInt(name, 10, 64)
-		case pgtype.UUIDOID:
-			if !uuidForm.MatchString(name) {
-				return true
-			}
-		}
-		if err != nil {
+		if isMisfit(types[i], string(names[i])) {
 			return true
 		}
 	}
 	return false
+}
+
+// isMisfit reports whether a name cannot be the text of an integer or a UUID, as its type demands.
+func isMisfit(typeID uint32, name string) bool {
+	var err error
+	switch typeID {
+	case pgtype.Int2OID:
+		_, err = strconv.ParseInt(name, 10, 16)
+	case pgtype.Int4OID:
+		_, err = strconv.ParseInt(name, 10, 32)
+	case pgtype.Int8OID:
+		_, err = strconv.ParseInt(name, 10, 64)
+	case pgtype.UUIDOID:
+		return !uuidForm.MatchString(name)
+	}
+	return err != nil
 }
 
 // parameterTypes returns the types of a statement's parameters, or nil after an error.

@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -25,7 +26,7 @@ type prepared struct {
 // allowPrepared lets a connection have named statements if it has its own server process. A pooler
 // that shares processes makes up the ID in its greeting, since requests to cancel must go to it.
 func allowPrepared(conn *pgconn.PgConn, serverPID string) {
-	if serverPID == fmt.Sprint(conn.PID()) {
+	if serverPID == strconv.FormatUint(uint64(conn.PID()), 10) {
 		conn.CustomData()[preparedKey] = new(prepared)
 	}
 }

@@ -145,7 +145,8 @@ func (p *parameter) describe(typeID uint32) statement {
 	const sql = `select format('%s.%I', typnamespace::regnamespace, typname),
 		typcategory = 'S' and typtype = 'b', getdatabaseencoding() = 'UTF8',
 		to_json(array(select enumlabel from pg_enum where enumtypid = t.oid))
-		from pg_type as t where oid = $1 and typarray <> 0 and has_schema_privilege(typnamespace, 'usage')`
+		from pg_type as t
+		where oid = $1 and typarray <> 0 and has_schema_privilege(typnamespace, 'usage')`
 	return statement{sql, [][]byte{fmt.Append(nil, typeID)}, func(row [][]byte) error {
 		p.typeID = typeID
 		p.typeName = string(row[0])
@@ -165,21 +166,20 @@ func (p *parameter) holds(name string) bool {
 	}
 	switch p.typeID {
 	case pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID, pgtype.UUIDOID:
-		return !hasMisfit([]uint32{p.typeID}, [][]byte{[]byte(name)})
+		return !isMisfit(p.typeID, name)
 	case pgtype.NumericOID:
 		return numericForm.MatchString(name)
 	}
 	return p.isText || slices.Contains(p.labels, name)
 }
 
-var elementEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
-
 // array returns the value of the parameter for some names.
 func (p *parameter) array(names []string) []byte {
 	elements := make([]string, len(names))
 	for i, name := range names {
 		_, value := p.matches("", name)
-		elements[i] = elementEscaper.Replace(value)
+		value = strings.ReplaceAll(value, `\`, `\\`)
+		elements[i] = strings.ReplaceAll(value, `"`, `\"`)
 	}
 	return []byte(`{"` + strings.Join(elements, `","`) + `"}`)
 }
