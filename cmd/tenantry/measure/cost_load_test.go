@@ -169,12 +169,8 @@ func (c *costCase) requests(count int, seed uint64) []costRequest {
 	return all
 }
 
-// firstRequests make each process copy all data, with the busiest tenants last.
-func (c *costCase) firstRequests() (all []costRequest) {
-	users := 1 // a library copies a small tenant at once
-	if c.members > costMembers {
-		users = c.members
-	}
+// firstRequests make each process ask about some users of each tenant, the busiest tenant last.
+func (c *costCase) firstRequests(users int) (all []costRequest) {
 	for tenant := c.tenants; tenant > 0; tenant-- {
 		for user := range users {
 			operation := freeOperation
@@ -187,4 +183,30 @@ func (c *costCase) firstRequests() (all []costRequest) {
 		}
 	}
 	return all
+}
+
+func TestCostRequests(t *testing.T) {
+	type mix struct{ noes, priced, writes int }
+	for writes, want := range map[costWrites]mix{
+		noWrites: {10, 20, 0}, debits: {10, 20, 20}, lastSeen: {10, 20, 200}, oneWallet: {10, 190, 190},
+	} {
+		c := costCase{rate: 200, writes: writes, tenants: 1000, members: costMembers}
+		var got mix
+		for _, r := range c.requests(600, 1) {
+			if r.At >= time.Second.Microseconds() {
+				break
+			}
+			if !r.isAllowed() {
+				got.noes++
+			} else if r.Operation == pricedOperation {
+				got.priced++
+			}
+			if r.Write != "" {
+				got.writes++
+			}
+		}
+		if got != want {
+			t.Errorf("writes %d: the first second has %+v, want %+v", writes, got, want)
+		}
+	}
 }

@@ -16,6 +16,12 @@ import (
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
+// The most requests that an application serves at a time.
+const (
+	fewCallers  = 8
+	manyCallers = 64
+)
+
 // costSide is one way to decide, with the processes that work for it.
 type costSide struct {
 	b            *testing.B
@@ -87,30 +93,34 @@ func (s *costSide) startRedis() *redistest.Server {
 
 // warmUp fills the caches, opens the connections, and prepares the statements.
 func (s *costSide) warmUp(c *costCase) {
-	rush := func(requests []costRequest) {
+	rush := func(requests []costRequest, callers int) {
 		for i := range requests {
 			requests[i].At = 0
 		}
-		s.begin(requests, 8)
+		s.begin(requests, callers)
 		s.finish(requests)
 	}
 	if s.nodes != nil {
-		rush(c.firstRequests())
+		rush(c.firstRequests(1), fewCallers)
 		for _, n := range s.nodes {
 			until(s.b, "the tenants are live", func() bool {
 				return n.metric("tenantry_loading_tenants") == 0
 			})
 		}
-		rush(c.firstRequests())
+		users := 1 // a library copies a small tenant at once
+		if c.members > costMembers {
+			users = c.members
+		}
+		rush(c.firstRequests(users), manyCallers)
 	}
-	rush(c.requests(c.warmRequests*c.processes, 0))
+	rush(c.requests(c.warmRequests*c.processes, 0), fewCallers)
 	s.costTally = costTally{failed: s.failed}
 }
 
 // turn measures a period. The requests begin one slot earlier, so the period inherits as much
 // unfinished work as it leaves.
 func (s *costSide) turn(requests []costRequest, period time.Duration) {
-	s.begin(requests, 64)
+	s.begin(requests, manyCallers)
 	start := time.Now()
 	<-time.After(costSlot)
 	var profiles sync.WaitGroup

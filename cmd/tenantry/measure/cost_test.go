@@ -56,9 +56,10 @@ type costCase struct {
 // pays only for its own applications, nodes, Redis, and all processes of PostgreSQL.
 //
 // Tenants follow Zipf's law. 5 % of the decisions are noes, and 10 % are yeses with a price. Each
-// answer is checked, but no write changes one. All caches are warm. Nothing uses TLS, and commits
-// do not wait for the disk. Each case has new nodes, and only "whole-ttl" lasts until a refresh: it
-// has one of each balance, and none of the kinds with a TTL of an hour.
+// answer is checked, but no write changes one. Nothing uses TLS, and commits do not wait for the
+// disk. The cold start does not count: Redis and each near cache have met all members before. Each
+// case has new nodes, and only "whole-ttl" lasts until a refresh. It has about one for each balance,
+// and none for the kinds with a TTL of an hour. The formulas of "tenantry size" include them all.
 //
 // RATE, ROUNDS, and PERIOD (seconds) change a case. PROFILES names a folder for the statements and
 // the nodes' CPU profiles of the last round. Collecting them adds to the results.
@@ -130,7 +131,7 @@ func (c *costCase) measure(b *testing.B) costPoint {
 		for round := range c.rounds {
 			for _, s := range sides {
 				period := c.period
-				if s != ours { // it has no periodic work
+				if s != ours { // only nodes have periodic work
 					period = min(period/2, 10*time.Second)
 				}
 				count := int(float64(c.rate) * (costSlot + period).Seconds())
@@ -253,4 +254,17 @@ func breakEven(curve []costPoint, part func(usage) float64) float64 {
 		high = low
 	}
 	return 0
+}
+
+func TestBreakEven(t *testing.T) {
+	for more, want := range map[[3]float64]float64{
+		{10, -30, -300}: 50, {10, 20, -40}: 800, {10, -5, 1}: math.Inf(1),
+	} {
+		curve := []costPoint{
+			{200, usage{nodes: more[1]}}, {2000, usage{nodes: more[2]}}, {0, usage{nodes: more[0]}},
+		}
+		if got := breakEven(curve, usage.system); got != want {
+			t.Errorf("%v: got %v, want %v", more, got, want)
+		}
+	}
 }

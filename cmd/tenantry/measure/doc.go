@@ -2,8 +2,8 @@
 // and the open files of a node. It has only test files.
 //
 // A node is a process of the real binary, which rig_test.go builds and starts. NODE_BINARY names
-// another binary, such as an earlier release. Redis is real, too. Origins and clients run in the
-// process of the test. Only the benchmarks that look inside a node link its code instead.
+// another binary, such as an earlier release. Redis is real, too. Origins and most clients run in
+// the process of the test. Only the benchmarks that look inside a node link its code instead.
 //
 // Most benchmarks compare a node with a yardstick that runs beside it. Each iteration measures one
 // round of both, and the results are medians over all iterations. "make bench" sets the number of
