@@ -249,7 +249,8 @@ func validateOrigin(s *engine.Settings) error {
 	case !isPostgres && s.OriginType != testbed.HTTP:
 		return errors.New("--origin must be http or postgres")
 	case !isPostgres && (s.Ends || s.NullTenants || s.PostgresBin+s.PgBouncer != ""):
-		return errors.New("--ends, --null-tenants, --postgres-bin, and --pgbouncer need --origin postgres")
+		return errors.New("--ends, --null-tenants, --postgres-bin, and --pgbouncer " +
+			"need --origin postgres")
 	case isPostgres && (s.SaaS || !s.LiveBalances):
 		return errors.New("--origin postgres has live balances, and works without --saas")
 	case isPostgres && s.BuiltIn:

@@ -167,7 +167,7 @@ func cacheKind(id int, spec *kindSpec) *cache.Kind {
 		ConfirmAfter: spec.ConfirmAfter, NoEvents: len(spec.Topics)+len(spec.Postgres.Tables) == 0,
 		Listed: spec.Origin.List != "", Snapshot: spec.Origin.Snapshot, Bulk: spec.Bulk,
 		ListOnly: spec.Origin.One == "" && spec.Items == nil, Relayed: len(spec.Postgres.Tables) > 0,
-		Debited: spec.Name == "credit-balance",
+		Debited:   spec.Name == "credit-balance",
 		HasTopics: len(spec.Topics) > 0,
 		// These grant access.
 		CheckEvents: spec.Name == "role" || spec.Name == "user-status" || spec.Name == "plan",
