@@ -25,14 +25,13 @@ const (
 
 // kindOf returns an element of the list of kinds.
 func kindOf(name, query string, entries ...string) string {
-	return fmt.Sprintf("\n- {name: %s, class: reference, ttl: 1h, postgres: {query: %q, tables: {%s}}}",
-		name, query, strings.Join(entries, ", "))
+	const form = "\n- {name: %s, class: reference, ttl: 1h, postgres: {query: %q, tables: {%s}}}"
+	return fmt.Sprintf(form, name, query, strings.Join(entries, ", "))
 }
 
 // memberKinds returns a file with one kind over the table members.
 func memberKinds(query string) string { return "kinds:" + kindOf("member", query, memberEntry) }
 
-//nolint:unqueryvet // stars are among the cases
 func TestNeededColumns(t *testing.T) {
 	r := newRigWith(t, orgSchema+`
 		create extension citext;
@@ -299,7 +298,7 @@ func TestMigrationWaitsForWriters(t *testing.T) {
 			r.migrate() // the same triggers need no lock
 			migration, ctx := errgroup.WithContext(t.Context())
 			migration.Go(func() error { _, err := owner.try(sql); return err })
-			go migration.Wait() //nolint:errcheck // it only ends ctx
+			go migration.Wait() // ends ctx
 			const waits = "select 1 from pg_locks where relation = 'members'::regclass and not granted"
 			for writer.exec(waits) == "" {
 				if !sleep(ctx, 10*time.Millisecond) {

@@ -8,6 +8,8 @@ import (
 )
 
 // The tests of package outbox compare many more queries with PostgreSQL.
+//
+//nolint:unqueryvet // the star is a case
 func TestReads(t *testing.T) {
 	got := Reads(`select lower(m.name), (select o.* from app."Orgs" o where id = org) from members m`)
 	want := Reading{
