@@ -169,9 +169,14 @@ func (c *costCase) requests(count int, seed uint64) []costRequest {
 	return all
 }
 
-// firstRequests make each process ask about some users of each tenant, the busiest tenant last.
-func (c *costCase) firstRequests(users int) (all []costRequest) {
-	for tenant := c.tenants; tenant > 0; tenant-- {
+// firstRequests make each process copy all data that fits. The busiest tenants come first, as in
+// real traffic.
+func (c *costCase) firstRequests() (all []costRequest) {
+	users := 1 // a library copies a small tenant at once
+	if c.members > costMembers {
+		users = c.members
+	}
+	for tenant := 1; tenant <= c.tenants; tenant++ {
 		for user := range users {
 			operation := freeOperation
 			if user == 0 {

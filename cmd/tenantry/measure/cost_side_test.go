@@ -101,20 +101,38 @@ func (s *costSide) warmUp(c *costCase) {
 		s.finish(requests)
 	}
 	if s.nodes != nil {
-		rush(c.firstRequests(1), fewCallers)
-		for _, n := range s.nodes {
-			until(s.b, "the tenants are live", func() bool {
-				return n.metric("tenantry_loading_tenants") == 0
-			})
-		}
-		users := 1 // a library copies a small tenant at once
-		if c.members > costMembers {
-			users = c.members
-		}
-		rush(c.firstRequests(users), manyCallers)
+		s.loadTenants(c.tenants)
+		rush(c.firstRequests(), manyCallers)
 	}
 	rush(c.requests(c.warmRequests*c.processes, 0), fewCallers)
 	s.costTally = costTally{failed: s.failed}
+}
+
+// loadTenants activates the tenants at all nodes, and waits for as long as they make progress.
+func (s *costSide) loadTenants(tenants int) {
+	began := time.Now()
+	pace := time.NewTicker(2 * time.Millisecond) // below limits.activations_per_second
+	defer pace.Stop()
+	reads := duel{callers: 32, calls: tenants}
+	reads.round(s.b, &side{call: func(i int) error {
+		<-pace.C
+		tenant := strconv.Itoa(1 + i)
+		for _, n := range s.nodes {
+			if _, err := n.client.Get(s.b.Context(), tenant, "credit-balance", tenant); err != nil {
+				return err
+			}
+		}
+		return nil
+	}})
+	const metric = "tenantry_loading_tenants"
+	for _, n := range s.nodes {
+		for left := n.metric(metric); left > 0; left = n.metric(metric) {
+			<-time.After(250 * time.Millisecond)
+			until(s.b, "more tenants are live", func() bool { return n.metric(metric) != left })
+		}
+	}
+	fmt.Printf("progress: %s: the nodes loaded the tenants in %.0f s\n", s.b.Name(),
+		time.Since(began).Seconds())
 }
 
 // turn measures a period. The requests begin one slot earlier, so the period inherits as much
