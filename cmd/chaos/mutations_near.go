@@ -106,7 +106,7 @@ func valueMutations() []mutation {
 			order,
 		},
 		{
-			"late-value", "Libraries: the value that follows a drop yields to a later answer",
+			"older-value", "Libraries: the value that follows a drop yields to a later answer",
 			[]edit{
 				skip("rpc/client/internal/near/shelf.go", "delete(s.vacancies, place{t, node})"),
 				skip("rpc/client/internal/near/shelf.go", "delete(t.shelf.vacancies, place{t, node})"),
