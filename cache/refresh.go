@@ -10,8 +10,8 @@ import (
 
 // A database has no cheap "not modified", so its lists are refreshed sparingly:
 //
-//   - The lists of an unused tenant lapse, and its next use makes them due. Reads at any owner count,
-//     and so do watches, because libraries decide without a read.
+//   - The lists of an unused tenant lapse, and its next use makes them due. Reads at any owner
+//     count, and so do watches, because libraries decide without a read.
 //   - The leader's refreshes leave together, so that tenants can share a statement.
 
 const (
