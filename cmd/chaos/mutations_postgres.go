@@ -122,6 +122,11 @@ func catalogMutations() []mutation {
 			unitTest{outboxPackage, "TestTriggerOffForAMoment"},
 		},
 		{
+			"late-migration", "C14: the triggers of a migration prove nothing about the time before it",
+			[]edit{never(outboxProof, "after.Version != s.Version")},
+			unitTest{outboxPackage, "TestMigrationDuringAnInspection"},
+		},
+		{
 			"new-epoch", "C14: a restart, a promotion, or a restore is a doubt",
 			[]edit{swap(outboxProof, "s.Epoch != p.handled.Epoch", `p.handled.Epoch == ""`)},
 			unitTest{outboxPackage, "TestNewEpoch"},

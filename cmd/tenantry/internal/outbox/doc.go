@@ -11,6 +11,13 @@
 // No row trigger sees a TRUNCATE or a replaced view. The footprint of a kind reveals those: it is
 // the part of PostgreSQL's catalog that the kind depends on.
 //
+// # Columns
+//
+// A trigger compares the columns of each kind, and a row names the kinds that its update spares.
+// The function needs in sql/columns.sql finds these columns from the names in the kind's SQL. The
+// migration installs its answer. A node asks it again at each inspection, and has no proof if it
+// needs more.
+//
 // # Rounds
 //
 // A trigger writes the naming columns of each changed row into the outbox. One statement takes a
@@ -43,8 +50,8 @@
 //
 // A proof reads the catalog, and so costs many plain queries. To confirm a no, a node only peeks:
 // one snapshot shows the rows that wait, and the rounds since the node's last proof. If none of
-// them concerns the tenant's kinds, the no stands. Otherwise the node asks for a proof. A peek takes
-// no round, so debits do not make other noes dear. All callers share at most 100 peeks a second.
+// them concerns the tenant's kinds, the no stands. Otherwise the node asks for a proof. A peek
+// takes no round, so debits add little to its cost. All callers share at most 100 peeks a second.
 //
 // # Times
 //
@@ -62,8 +69,11 @@
 // The ID of a row is its transaction's. IDs commit out of order, so the outbox remembers the set of
 // transactions that it has relayed. The rows that wait belong to the other ended transactions. A
 // poll thus passes neither the dead rows that a backup keeps, nor the rows of an open transaction.
-// This is format 2. In format 1, a sequence gives each row its ID. Nodes work with both, and give
-// no proof for a later format.
+//
+// # Formats
+//
+// This is format 3. Format 2 notes each update, and has no peeks. In format 1, a sequence also
+// gives each row its ID. Nodes work with all three, and give no proof for a later format.
 //
 // # Goroutines
 //

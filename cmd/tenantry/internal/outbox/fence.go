@@ -47,8 +47,8 @@ const (
 	setback = 500 * time.Millisecond
 )
 
-// pace is a token bucket for the proofs or peeks that callers ask for. Each costs twice its
-// duration, so that a slow database spends at most half of its time on them, and at least a spacing.
+// pace is a token bucket for the proofs or peeks that callers ask for. Each costs at least a
+// spacing, and twice its duration, so that a slow database spends at most half of its time on them.
 type pace struct{ due time.Time }
 
 // after returns the earliest start of the next one. A regular proof that has not waited for it

@@ -122,7 +122,7 @@ func (all *peeks) run(ctx context.Context, ask peekFunc) {
 func (d database) peek(ctx context.Context, p *peek, since position) (map[tenantKind]bool, error) {
 	tenants := sqltext.Array(slices.Collect(maps.Keys(p.tenants)))
 	kinds := sqltext.Array(slices.Collect(maps.Keys(p.kinds)))
-	rows, err := d.ask(ctx, fmt.Sprintf("select * from %s.peek(%s, %d, %s, %s)", d.schema,
+	rows, err := d.ask(ctx, fmt.Sprintf("select tenant, kind from %s.peek(%s, %d, %s, %s)", d.schema,
 		sqltext.Literal(since.Epoch), since.Round, tenants, kinds))
 	changed := make(map[tenantKind]bool)
 	for _, row := range rows {

@@ -158,6 +158,14 @@ func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
 	if err != nil {
 		return err
 	}
+	// The triggers of a later migration must not vouch for the time before it.
+	after, err := p.db.status(ctx, nil, s.Format)
+	if err != nil {
+		return err
+	}
+	if after.Version != s.Version {
+		return errMigrated
+	}
 	known := p.catalog.footprints
 	p.catalog = now
 	if isOther {
@@ -185,7 +193,10 @@ func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
 	return nil
 }
 
-var errBehind = errors.New("the relay is behind")
+var (
+	errBehind   = errors.New("the relay is behind")
+	errMigrated = errors.New("a migration has run during the proof")
+)
 
 // drain relays the rows that the outbox held at first. It returns a round that covers them all.
 func (p *prover) drain(ctx context.Context, first *status) (position, error) {

@@ -162,6 +162,21 @@ func TestTriggerOffForAMoment(t *testing.T) {
 	n.expect("*/*")
 }
 
+func TestMigrationDuringAnInspection(t *testing.T) {
+	r := newRig(t)
+	n := r.node()
+	n.SetKinds(r.set)
+	s, err := n.db.status(t.Context(), nil, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.migrate()
+	if n.doubtAltered(t.Context(), n.kinds.Load(), &s, n.busState()) == nil {
+		t.Error("the new triggers count for the old status")
+	}
+	n.expect("*/*")
+}
+
 func TestOtherConfiguration(t *testing.T) {
 	r := newRig(t)
 	n := r.node()
