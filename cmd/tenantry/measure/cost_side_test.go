@@ -295,7 +295,7 @@ func (p *process) cpuWithChildren() (total time.Duration) {
 
 func profileFolder() string { return os.Getenv("PROFILES") }
 
-// profile writes the statements that PostgreSQL gets in a period, and the CPU profiles of the nodes.
+// profile writes the statements that PostgreSQL gets in a period, and each node's CPU profile.
 func (s *costSide) profile(period time.Duration) {
 	const statements = `
 		select calls, plans, rows, total_plan_time::numeric(9, 1) as plan_ms,

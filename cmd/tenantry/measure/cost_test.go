@@ -58,7 +58,7 @@ type costCase struct {
 // Tenants follow Zipf's law. 5 % of the decisions are noes, and 10 % are yeses with a price. Each
 // answer is checked, but no write changes one. Nothing uses TLS, and commits do not wait for the
 // disk. The cold start does not count: Redis has all keys, and each near cache all that fit. Each
-// case has new nodes, and only "whole-ttl" lasts until a refresh. It has about one for each balance,
+// case has new nodes, and only "whole-ttl" lasts until a refresh. It has about one per balance,
 // and none for the kinds with a TTL of an hour. The formulas of "tenantry size" include them all.
 //
 // RATE, ROUNDS, and PERIOD (seconds) change a case. PROFILES names a folder for the statements and

@@ -146,7 +146,7 @@ func (d *appDatabase) member(org, n int) int { return org*d.members + n }
 func (d *appDatabase) shows(n *process, member, credits int) bool {
 	entry, err := n.client.Get(d.b.Context(), strconv.Itoa(member/d.members), "credit-balance",
 		strconv.Itoa(member))
-	return err == nil && string(entry.Value) == fmt.Sprintf(`{"availableCredits":%d}`, credits)
+	return err == nil && n.number(string(entry.Value), `"availableCredits":`) == float64(credits)
 }
 
 // BenchmarkCommitVisible measures the time from the end of a COMMIT until a read through any of
