@@ -115,7 +115,12 @@ func valueMutations() []mutation {
 		},
 		{
 			"skipped-balance", "Decisions: only free operations go without the balance",
-			[]edit{swap("rpc/internal/decision/inputs.go", "!cost.isFree()", `cost.text == ""`)},
+			[]edit{always("rpc/internal/decision/inputs.go", "cost.isFree()")},
+			unitTest{"rpc", "TestGatewayReadsOnlyANeededBalance"},
+		},
+		{
+			"returned-balance", "Decisions: a call that returns the balance reads it",
+			[]edit{always("rpc/client/decide.go", "q.HidesBalance")},
 			unitTest{"rpc/client", "TestFreeOperationWaitsForNoBalance"},
 		},
 		{

@@ -163,7 +163,7 @@ var errMissing = errors.New("an input is missing")
 func (in *inputs) decide(q *decision.Question) (decision.Verdict, bool) {
 	read := func(name decision.Input, optional bool) (decision.Document, bool, error) {
 		d, exists, err := in.document(name)
-		isSkipped := optional && q.Type == decision.Authorize // see [decision.Question.SkipsBalance]
+		isSkipped := optional && q.HidesBalance // see [decision.Question.SkipsBalance]
 		if err != nil && !isSkipped {
 			in.missing = true
 		}
@@ -264,7 +264,7 @@ func (c *call) fetch(ctx context.Context, in *inputs, q *decision.Question,
 
 func (in *inputs) missingReads(q *decision.Question, operations []string,
 	o decision.Options) (reads []session.Read) {
-	skipsBalance := q.SkipsBalance(operations, o, in.document)
+	skipsBalance := q.SkipsBalance(o, in.document)
 	need := func(input decision.Input) decision.Document {
 		d, _, err := in.document(input)
 		isSkipped := skipsBalance && input.Kind == decision.KindCreditBalance

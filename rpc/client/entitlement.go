@@ -69,8 +69,7 @@ type Authorization struct {
 	// Reasons lists every reason for a denial, in the form "user_inactive: text for people".
 	Reasons []string
 	// Cost and Available are decimal strings. They are empty if the origin has no value. With a
-	// quantity, Cost is the total. A free operation does not wait for its balance, so Available may
-	// be empty then too. [Client.CheckCredits] always reads it.
+	// quantity, Cost is the total.
 	Cost, Available string
 	Freshness       *tenantryv1.Freshness
 }

@@ -75,6 +75,7 @@ func (c *Client) enforce(ctx context.Context, tenant, operation, user string,
 	p policy) (Authorization, error) {
 	call := call{client: c, tenant: tenant}
 	q := decision.ForUser(tenant, operation, user, p.skipCredits)
+	q.HidesBalance = p.onlyBoolean
 	if err := call.ask(ctx, &q); err != nil {
 		return Authorization{}, err
 	}

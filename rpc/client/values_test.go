@@ -2,8 +2,6 @@ package client_test
 
 import (
 	"context"
-	"net/http"
-	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -59,14 +57,10 @@ func TestLateValueYieldsToAnAnswer(t *testing.T) {
 }
 
 func TestFreeOperationWaitsForNoBalance(t *testing.T) {
-	for name, near := range map[string]client.NearCache{"library": everyTenant, "node": {}} {
-		t.Run(name, func(t *testing.T) {
-			inCluster(t, 1, nil, func(c *cluster) { checkFreeOperation(c, near) })
-		})
-	}
+	inCluster(t, 1, nil, checkFreeOperation)
 }
 
-func checkFreeOperation(c *cluster, near client.NearCache) {
+func checkFreeOperation(c *cluster) {
 	const free = "leads.list"
 	ctx, node := c.Context(), c.nodes["n0"]
 	node.Wait = func(_ context.Context, e rpctest.Entry) {
@@ -75,7 +69,7 @@ func checkFreeOperation(c *cluster, near client.NearCache) {
 		}
 	}
 	node.Set("acme", "credit-config", free, fresh(`{"cost":0}`))
-	lib := c.client(client.Config{NearCache: near})
+	lib := c.client(client.Config{NearCache: everyTenant})
 	for range 2 {
 		if a, err := lib.Authorize(ctx, "acme", free, "ann"); a.Available != "12" {
 			c.Errorf("with a balance at hand: %+v, %v", a, err)
@@ -87,34 +81,15 @@ func checkFreeOperation(c *cluster, near client.NearCache) {
 	c.invalidate("role", "rep") // the first call reads it, and only it
 
 	start := time.Now()
-	if a, err := lib.Authorize(ctx, "acme", free, "ann"); !a.Allowed || a.Available != "" {
-		c.Errorf("Authorize: %+v, %v", a, err)
+	for range 2 {
+		if allowed, err := lib.Allowed(ctx, "acme", free, "ann"); !allowed || time.Since(start) > 0 {
+			c.Errorf("Allowed: %t, %v after %v", allowed, err, time.Since(start))
+		}
 	}
-	if allowed, err := lib.Allowed(ctx, "acme", free, "ann"); !allowed {
-		c.Errorf("Allowed: %v", err)
-	}
-	all, err := lib.AuthorizeMany(ctx, "acme", []string{free}, "ann")
-	if err != nil || !all[0].Allowed {
-		c.Errorf("AuthorizeMany: %+v, %v", all, err)
-	}
-	guard := lib.Require(free, func(*http.Request) (string, string) { return "acme", "ann" })
-	w := httptest.NewRecorder()
-	guard(http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
-	if w.Code != http.StatusNotFound || time.Since(start) > 0 {
-		c.Errorf("status %d after %v", w.Code, time.Since(start))
-	}
-	if s := lib.Stats(); near.Tenants != nil && s.RemoteDecisions != 2 {
+	if s := lib.Stats(); s.RemoteDecisions != 2 {
 		c.Errorf("%+v", s)
 	}
-
-	all, err = lib.AuthorizeMany(ctx, "acme", []string{free, "leads.create"}, "ann")
-	if err != nil || all[0].Available != "2" || all[1].Allowed {
-		c.Errorf("beside a price: %+v, %v", all, err)
-	}
-	if credits, err := lib.CheckCredits(ctx, "acme", free, "ann"); credits.Available != "2" {
-		c.Errorf("CheckCredits: %+v, %v", credits, err)
-	}
-	if a, err := lib.WithCurrent().Authorize(ctx, "acme", free, "ann"); a.Available != "2" {
-		c.Errorf("current: %+v, %v", a, err)
+	if a, err := lib.Authorize(ctx, "acme", free, "ann"); a.Available != "2" {
+		c.Errorf("Authorize returns the balance, so it must read it: %+v, %v", a, err)
 	}
 }

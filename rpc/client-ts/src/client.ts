@@ -71,6 +71,7 @@ export class Client {
     checkOptions(options, ALLOWED);
     const type = options?.skipCredits === true ? "permit" : "authorize";
     const q = question(type, tenant, operation, userId, options);
+    q.hidesBalance = true;
     const answer = this.#backend.allows?.(q, options) ?? this.#backend.decide(q, options);
     return typeof answer === "boolean" ? answer : isAllowed(await answer, options);
   }
@@ -280,6 +281,7 @@ function question(
     user: idText("userId", user),
     // An undefined quantity must not get the yes of a single unit.
     quantity: options && "quantity" in options ? quantityOf(options.quantity) : undefined,
+    hidesBalance: false,
   };
 }
 

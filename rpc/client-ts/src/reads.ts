@@ -109,7 +109,7 @@ export async function decideFromReads(
   const load = async ([kind, key]: Name) => {
     const copy = known.get(kind, key);
     if (copy) return copy;
-    if (kind === "credit-balance" && skipsBalance(q, operations, known)) return undefined;
+    if (kind === "credit-balance" && skipsBalance(q, known)) return undefined;
     const entry = await readInSession(router, call, q.tenant, toItem(kind, key), "input", session);
     if (entry instanceof TenantryError || entry?.freshness.state !== "fresh") return undefined;
     if (entry.freshness.source === "origin") freshness.source = "origin";

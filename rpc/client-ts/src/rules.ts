@@ -24,6 +24,8 @@ export interface Question {
   user: string;
   /** Multiplies the cost. */
   quantity: Amount | undefined;
+  /** The caller does not get the balance, so a free operation need not wait for it. */
+  hidesBalance?: boolean;
 }
 
 /** The settings of a node's rules. */
@@ -47,7 +49,7 @@ const checksBalance = (q: Question) => q.type === "authorize" || q.type === "aff
 
 export interface Inputs {
   readonly terms: Terms;
-  /** Further reads would not help. A credits check of a free operation then has no balance. */
+  /** Further reads would not help. A free operation then goes without the unknown balance. */
   readonly final: boolean;
   /** Becomes the freshness of the decision. The rules take it before they get an input. */
   readonly freshness: Freshness;
@@ -140,13 +142,9 @@ export function dependentsOf(q: Question, terms: Terms, status: Input | undefine
 
 type Known = Pick<Inputs, "terms" | "get">;
 
-/**
- * Reports whether nobody should wait for the balance: the question is an authorization, and each
- * operation is known to be free. A credits check is about the amounts, so it always reads them.
- */
-export function skipsBalance(q: Question, operations: readonly string[], known: Known): boolean {
-  if (q.type !== "authorize") return false;
-  return operations.every((operation) => totalCost({ ...q, operation }, known)?.sign === 0);
+/** Reports whether the caller does not get the balance, and the operation is known to be free. */
+export function skipsBalance(q: Question, known: Known): boolean {
+  return q.hidesBalance === true && totalCost(q, known)?.sign === 0;
 }
 
 const needsAccount = (q: Question, terms: Terms) => checksBalance(q) && terms.payer === "account";
@@ -266,7 +264,7 @@ function checkCredits(q: Question, inputs: Inputs, d?: Decision): Verdict {
   const wallet =
     typeof payer === "string" ? parsed(inputs.get("credit-balance", payer), parseWallet) : payer;
   const isFree = cost?.sign === 0;
-  const maySkip = q.type === "authorize" || inputs.final;
+  const maySkip = q.hidesBalance === true || inputs.final;
   if (wallet === undefined) return isFree && maySkip ? true : undefined;
   if (wallet === null) {
     if (!isFree) d?.reasons.push(noBalance(q, payer));

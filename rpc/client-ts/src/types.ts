@@ -161,10 +161,7 @@ export interface Decision {
   reasons: Reason[];
   /** The cost with the digits of the origin, if the decision read one. With a quantity, the total. */
   cost: string | undefined;
-  /**
-   * The payer's credits with the digits of the origin, if the decision read them. For a free
-   * operation, only `checkCredits` waits for them.
-   */
+  /** The payer's credits with the digits of the origin, if the decision read them. */
   available: string | undefined;
   freshness: Freshness;
 }

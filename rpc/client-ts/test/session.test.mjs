@@ -390,14 +390,11 @@ test("a free operation waits for no balance", async (t) => {
   drop("role", "sales"); // the next call reads it, and only it
   await until(() => client.stats().drops === 3);
   const before = client.stats();
-  const { allowed, available } = await client.authorize(...question);
-  assert.deepEqual([allowed, available], [true, undefined]);
   assert.equal(await client.allowed(...question), true);
-  await client.authorizeMany("t", ["crm.leads.list"], "u");
+  assert.equal(await client.allowed(...question), true);
   assert.equal(client.stats().sessionReads, before.sessionReads + 1);
-  assert.equal(client.stats().localDecisions, before.localDecisions + 2);
-  const credits = await client.checkCredits("t", "crm.leads.list", { userId: "u" });
-  assert.equal(credits.available, "100");
+  assert.equal(client.stats().localDecisions, before.localDecisions + 1);
+  assert.equal((await client.authorize(...question)).available, "100");
 });
 
 test("an idle client leaves out pings, and keeps its copies", { timeout: 60_000 }, async (t) => {

@@ -49,6 +49,8 @@ type Question struct {
 	Type                    Type
 	Tenant, Operation, User string
 	Quantity                Quantity
+	// HidesBalance is set if the caller does not get [Verdict.Available]. It changes no rule.
+	HidesBalance bool
 }
 
 // MinRules returns the oldest version of the rules that understands the question; see

@@ -74,26 +74,20 @@ func (q *Question) Dependents(in Input, document Document, o Options) (inputs []
 	return inputs
 }
 
-// SkipsBalance reports whether nobody should wait for the balance: the question is an
-// authorization, and each operation is known to be free. Peek must fail rather than wait. A credits
-// check is about the amounts, so it always reads them.
-func (q *Question) SkipsBalance(operations []string, o Options,
+// SkipsBalance reports whether nobody should wait for the balance: the caller does not get it, and
+// the operation is known to be free. Peek must fail rather than wait.
+func (q *Question) SkipsBalance(o Options,
 	peek func(Input) (document Document, exists bool, err error)) bool {
-	if q.Type != Authorize {
+	if !q.HidesBalance || !q.Type.ChecksBalance() {
+		return false
+	}
+	config, exists, err := peek(Input{KindCreditConfig, q.Operation})
+	if err != nil {
 		return false
 	}
 	c := check{Question: *q, Settings: Settings{Options: o}}
-	for _, c.Operation = range operations {
-		config, exists, err := peek(Input{KindCreditConfig, c.Operation})
-		if err != nil {
-			return false
-		}
-		cost, err := c.total(config, exists)
-		if err != nil || !cost.isFree() {
-			return false
-		}
-	}
-	return true
+	cost, err := c.total(config, exists)
+	return err == nil && cost.isFree()
 }
 
 func (q *Question) needsAccount(o Options) bool {

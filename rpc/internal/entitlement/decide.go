@@ -116,7 +116,7 @@ func (s *Service) Add(ctx context.Context, hop *dispatch.Hop, q *Question) dispa
 	}
 	return s.dispatcher.AddQuestion(ctx, hop, q.Tenant, &tenantryv1.PeerQuestion{
 		Type: tenantryv1.PeerQuestion_Type(q.Type) + 1, Operation: q.Operation, UserId: q.User,
-		Quantity: q.Quantity.String(), StatusFirst: q.statusFirst,
+		Quantity: q.Quantity.String(), StatusFirst: q.statusFirst, HidesBalance: q.HidesBalance,
 	}, q.Bounds)
 }
 
@@ -191,7 +191,7 @@ func (s *Service) DecideForPeer(ctx context.Context, read *tenantryv1.PeerRead,
 	}
 	q := &Question{UserField: "user_id", Question: decision.Question{
 		Type: decision.Type(m.GetType() - 1), Tenant: read.GetTenant(), Operation: m.GetOperation(),
-		User: m.GetUserId(),
+		User: m.GetUserId(), HidesBalance: m.GetHidesBalance(),
 	}}
 	q.statusFirst = m.GetStatusFirst()
 	if err := q.Validate(); err != nil {

@@ -15,9 +15,10 @@ import (
 const Patience = 5 * time.Second
 
 // Enforce decides an admitted question for a caller that acts on a bare yes or no. Such a caller
-// cannot judge freshness, so a stale yes is an error. It has no use for a token either.
+// cannot judge freshness, so a stale yes is an error. It has no use for a token or the balance.
 func (s *Service) Enforce(ctx context.Context, q *Question) (Decision, error) {
 	q.SkipsToken = true
+	q.HidesBalance = true
 	d, err := s.answer(ctx, q, Patience)
 	switch {
 	case err != nil && errors.Is(err, context.DeadlineExceeded) && !request.IsUnavailable(err):

@@ -74,7 +74,7 @@ func (s *Service) decideFromReads(ctx context.Context, q *Question,
 		var inputs []dispatch.Input
 		if q.Type.ChecksRoles() { // a credits check reads no balance for an unknown operation
 			direct := q.AppendInputs(make([]decision.Input, 0, usualInputs), settings.Options)
-			read = s.skippingBalance(q, []string{q.Operation}, settings.Options, read)
+			read = s.skippingBalance(q, settings.Options, read)
 			inputs = s.readAll(ctx, q, settings.Options, direct, read)
 		}
 		if err := ctx.Err(); err != nil {
@@ -98,11 +98,10 @@ func (s *Service) reader(ctx context.Context, b dispatch.Bounds, mayForward bool
 	}
 }
 
-// skippingBalance returns a reader that takes balances only from memory, if memory shows that all
-// operations are free. It repeats those costs, so a new price cannot meet a skipped balance.
-func (s *Service) skippingBalance(q *Question, operations []string, o decision.Options,
-	read readInput) readInput {
-	if q.Bounds.ShowsEverything() || q.Bounds.HasToken() || !s.dispatcher.HasTenant(q.Tenant) {
+// skippingBalance returns a reader that leaves out the balance, if memory shows that the question
+// can do without it. It repeats that cost, so a new price cannot meet a skipped balance.
+func (s *Service) skippingBalance(q *Question, o decision.Options, read readInput) readInput {
+	if q.Bounds.ShowsEverything() || !s.dispatcher.HasTenant(q.Tenant) {
 		return read
 	}
 	bounds := q.Bounds.ForDecision()
@@ -113,21 +112,20 @@ func (s *Service) skippingBalance(q *Question, operations []string, o decision.O
 		}
 		return res, nil
 	}
-	costs := make(map[request.Key]dispatch.Result)
+	var cost dispatch.Input
 	peek := func(name decision.Input) (decision.Document, bool, error) {
-		in := s.input(q, fromMemory, name)
-		costs[in.Key] = in.Result
-		return decision.Document{JSON: in.Value}, !in.Absent, in.Err
+		cost = s.input(q, fromMemory, name)
+		return decision.Document{JSON: cost.Value}, !cost.Absent, cost.Err
 	}
-	if !q.SkipsBalance(operations, o, peek) {
+	if !q.SkipsBalance(o, peek) {
 		return read
 	}
 	return func(k request.Key) (dispatch.Result, error) {
-		if cost, ok := costs[k]; ok {
-			return cost, nil
-		}
-		if k.Kind == decision.KindCreditBalance {
-			return fromMemory(k)
+		switch {
+		case k == cost.Key:
+			return cost.Result, nil
+		case k.Kind == decision.KindCreditBalance:
+			return dispatch.Result{}, errNotNeeded
 		}
 		return read(k)
 	}

@@ -73,7 +73,6 @@ func (s *Service) admitMany(ctx context.Context, q Question, operations []string
 // not safe for concurrent use.
 func (s *Service) readAhead(ctx context.Context, q Question, o decision.Options,
 	operations []string, read readInput) readInput {
-	read = s.skippingBalance(&q, operations, o, read)
 	inputs := s.readAll(ctx, &q, o, q.InputsOfAll(operations, o), read)
 	known := make(map[request.Key]*dispatch.Input, len(inputs))
 	for i := range inputs {

@@ -325,8 +325,7 @@ type AuthorizeResponse struct {
 	Reasons []string `protobuf:"bytes,2,rep,name=reasons,proto3" json:"reasons,omitempty"`
 	// The total for the quantity. Empty if the operation is not configured.
 	CreditCost string `protobuf:"bytes,3,opt,name=credit_cost,json=creditCost,proto3" json:"credit_cost,omitempty"`
-	// Empty if the payer has no balance. A free operation does not wait for its balance,
-	// so it may be empty then too. CheckCredits always reads it.
+	// Empty if the payer has no balance.
 	AvailableCredits string     `protobuf:"bytes,4,opt,name=available_credits,json=availableCredits,proto3" json:"available_credits,omitempty"`
 	Freshness        *Freshness `protobuf:"bytes,5,opt,name=freshness,proto3" json:"freshness,omitempty"`
 	// As in CheckCreditsResponse.

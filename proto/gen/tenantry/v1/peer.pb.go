@@ -437,7 +437,9 @@ type PeerQuestion struct {
 	Quantity string `protobuf:"bytes,4,opt,name=quantity,proto3" json:"quantity,omitempty"`
 	// The user has chosen the tenant. If the user has no status there, the owner
 	// reads nothing else, and does not activate the tenant.
-	StatusFirst   bool `protobuf:"varint,5,opt,name=status_first,json=statusFirst,proto3" json:"status_first,omitempty"`
+	StatusFirst bool `protobuf:"varint,5,opt,name=status_first,json=statusFirst,proto3" json:"status_first,omitempty"`
+	// The caller does not get the balance, so a free operation need not wait for it.
+	HidesBalance  bool `protobuf:"varint,6,opt,name=hides_balance,json=hidesBalance,proto3" json:"hides_balance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -503,6 +505,13 @@ func (x *PeerQuestion) GetQuantity() string {
 func (x *PeerQuestion) GetStatusFirst() bool {
 	if x != nil {
 		return x.StatusFirst
+	}
+	return false
+}
+
+func (x *PeerQuestion) GetHidesBalance() bool {
+	if x != nil {
+		return x.HidesBalance
 	}
 	return false
 }
@@ -2442,13 +2451,14 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"tracestate\x122\n" +
 	"\acurrent\x18\x0f \x01(\v2\x18.tenantry.v1.PeerCurrentR\acurrent\"A\n" +
 	"\vPeerCurrent\x122\n" +
-	"\amax_age\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\"\x9c\x02\n" +
+	"\amax_age\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\"\xc1\x02\n" +
 	"\fPeerQuestion\x122\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1e.tenantry.v1.PeerQuestion.TypeR\x04type\x12\x1c\n" +
 	"\toperation\x18\x02 \x01(\tR\toperation\x12\x17\n" +
 	"\auser_id\x18\x03 \x01(\tR\x06userId\x12\x1a\n" +
 	"\bquantity\x18\x04 \x01(\tR\bquantity\x12!\n" +
-	"\fstatus_first\x18\x05 \x01(\bR\vstatusFirst\"b\n" +
+	"\fstatus_first\x18\x05 \x01(\bR\vstatusFirst\x12#\n" +
+	"\rhides_balance\x18\x06 \x01(\bR\fhidesBalance\"b\n" +
 	"\x04Type\x12\x14\n" +
 	"\x10TYPE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTYPE_AUTHORIZE\x10\x01\x12\x0f\n" +

@@ -308,6 +308,16 @@ func (m *PeerQuestion) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.HidesBalance {
+		i--
+		if m.HidesBalance {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x30
+	}
 	if m.StatusFirst {
 		i--
 		if m.StatusFirst {
@@ -743,6 +753,9 @@ func (m *PeerQuestion) SizeVT() (n int) {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	if m.StatusFirst {
+		n += 2
+	}
+	if m.HidesBalance {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -1693,6 +1706,26 @@ func (m *PeerQuestion) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.StatusFirst = bool(v != 0)
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field HidesBalance", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.HidesBalance = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -214,8 +214,7 @@ export type AuthorizeResponse = Message<"tenantry.v1.AuthorizeResponse"> & {
   creditCost: string;
 
   /**
-   * Empty if the payer has no balance. A free operation does not wait for its balance,
-   * so it may be empty then too. CheckCredits always reads it.
+   * Empty if the payer has no balance.
    *
    * @generated from field: string available_credits = 4;
    */
