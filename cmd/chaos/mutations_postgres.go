@@ -67,6 +67,11 @@ func roundMutations() []mutation {
 			unitTest{outboxPackage, "TestRunAndFence"},
 		},
 		{
+			"slow-poll", "C14: no proof waits for a slow poll",
+			[]edit{never(outboxProof, "p.cfg.Poll > p.interval()/2")},
+			unitTest{outboxPackage, "TestProofTakesThePlaceOfAPoll"},
+		},
+		{
 			"rows-left", "C14: a proof waits until no earlier row is left in the outbox",
 			[]edit{before(outboxProof, "if now = r.progress;", "return r.position, nil")},
 			unitTest{outboxPackage, "TestProofWaitsForAllRounds"},

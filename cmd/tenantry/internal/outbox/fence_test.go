@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tenantry/tenantry/subscriber"
 )
 
 // newPacedProver returns a prover without a database, whose attempts call try.
@@ -82,6 +84,28 @@ func TestAwaitProofCausesNone(t *testing.T) {
 			t.Errorf("got %v after %v, want the next regular proof", err, time.Since(start))
 		}
 	})
+}
+
+func TestProofTakesThePlaceOfAPoll(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct{ poll, round, fence, want time.Duration }{
+		{RelaxedPoll, 100 * ms, time.Hour, 500 * ms},
+		{RelaxedPoll, 400 * ms, time.Hour, 625 * ms},
+		{RelaxedPoll, 400 * ms, 550 * ms, 550 * ms},
+		{time.Second, 400 * ms, time.Hour, 500 * ms},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := &prover{Follower: New(Config{ProofTTL: 3 * time.Second, Poll: c.poll})}
+			start := p.proofs.begin()
+			p.proofs.end(nil)
+			time.AfterFunc(c.round, func() { p.Rows(subscriber.RoundsTenant, `{"format":1}`) })
+			time.AfterFunc(c.fence, func() { p.proofs.request() })
+			p.rest(t.Context(), start)
+			if got := time.Since(start); got != c.want {
+				t.Errorf("%v: the next proof begins after %v", c, got)
+			}
+		})
+	}
 }
 
 func TestFenceFailsFast(t *testing.T) {

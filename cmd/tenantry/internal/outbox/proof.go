@@ -80,12 +80,28 @@ func (p *prover) rest(ctx context.Context, start time.Time) {
 	if !p.proofs.isLikely() { // no fence asks
 		interval = min(interval, setback)
 	}
-	ctx, cancel := context.WithDeadline(ctx, start.Add(interval))
+	regular, cancel := context.WithDeadline(ctx, start.Add(interval))
 	defer cancel()
 	_, wanted := p.proofs.wanted()
 	select {
 	case <-wanted:
-		sleep(ctx, time.Until(earliest))
+		sleep(regular, time.Until(earliest))
+	case <-regular.Done():
+		p.awaitPoll(ctx, wanted)
+	}
+}
+
+// awaitPoll lets a regular proof that closely follows a round take the place of the next poll.
+// Otherwise each node would add small rounds, and each round costs all owners a statement.
+func (p *prover) awaitPoll(ctx context.Context, wanted <-chan struct{}) {
+	headStart := p.cfg.Poll / 10
+	wait := p.untilPoll() - headStart
+	if wait <= 0 || p.cfg.Poll > p.interval()/2 {
+		return
+	}
+	select {
+	case <-time.After(wait):
+	case <-wanted:
 	case <-ctx.Done():
 	}
 }

@@ -61,7 +61,7 @@ func (f *Follower) poll(ctx context.Context) {
 			continue
 		}
 		hasBacklog := pause == 0
-		if left := f.cfg.Poll - time.Since(*f.relay.emptied.Load()); left > 0 && !hasBacklog {
+		if left := f.untilPoll(); left > 0 && !hasBacklog {
 			pause = left
 			continue
 		}
@@ -78,6 +78,11 @@ func (f *Follower) poll(ctx context.Context) {
 			pause = max(f.cfg.Poll-took, min(4*took, f.interval()))
 		}
 	}
+}
+
+// untilPoll returns the time for which the last proof or round still puts off a poll.
+func (f *Follower) untilPoll() time.Duration {
+	return time.Until(f.relay.emptied.Load().Add(f.cfg.Poll))
 }
 
 // pollOnce takes a round if rows wait, and returns its size.
