@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tenantry/tenantry/cache/internal/demand"
@@ -31,7 +32,7 @@ const (
 	// Background reads wait this long for others. The items of a round arrive in a burst, and lists
 	// at a pace.
 	gatherItems, gatherLists = 10 * time.Millisecond, 50 * time.Millisecond
-	// gatherCallers is that time for a caller, who waits only while a batch is in flight.
+	// gatherCallers is that time for callers. They wait only while a batch is in flight.
 	gatherCallers = 2 * time.Millisecond
 	// A tenant whose read was slow or has failed reads alone for isolationTime.
 	isolationTime = 30 * time.Second
@@ -49,6 +50,8 @@ const (
 type batcher struct {
 	most   int
 	gather time.Duration
+	// leftOver counts the passengers that read alone after their batch.
+	leftOver atomic.Int64
 
 	mu       sync.Mutex
 	size     int       // of a full batch; below most if larger ones took too long
@@ -86,7 +89,10 @@ type batch struct {
 func (b *batcher) run(ctx context.Context, q *query) error {
 	g := q.reader.database
 	alone := func(ctx context.Context) error { return b.attemptAlone(ctx, q) }
-	if b.isIsolated(q.route.Tenant) {
+	// A place in a batch lets the next due read begin, so unanswered ones could fill the guard.
+	priority, _ := demand.From(ctx).Priority()
+	isBacklogged := priority == demand.Background && b.leftOver.Load() >= int64(b.most)
+	if isBacklogged || b.isIsolated(q.route.Tenant) {
 		return g.Do(ctx, q.guarded(), alone)
 	}
 	waiting, stop := context.WithCancelCause(ctx)
@@ -128,6 +134,8 @@ func (b *batcher) run(ctx context.Context, q *query) error {
 	case joined.fault != nil:
 		err = joined.fault
 	default:
+		b.leftOver.Add(1)
+		defer b.leftOver.Add(-1)
 		return g.Do(ctx, q.guarded(), alone)
 	}
 	g.Report(q.guarded(), err)

@@ -37,7 +37,8 @@ func withBatches(t *testing.T, test func(*batchedDatabase)) {
 		kinds := []origin.Kind{{Name: "sql", Rows: d.rows, Batch: d.batch, Document: wholeDocument{}}}
 		cfg := origin.Config{Connections: 4, Faults: d.faults}
 		var err error
-		if d.reader, err = origin.New(cfg, kinds, slog.New(slog.DiscardHandler), nil); err != nil {
+		d.reader, err = origin.New(cfg, kinds, slog.New(slog.DiscardHandler), nil)
+		if err != nil {
 			t.Fatal(err)
 		}
 		test(d)
@@ -89,7 +90,7 @@ func (d *batchedDatabase) run(ctx context.Context, limit time.Duration,
 				return err
 			}
 		}
-		reads[i].Done = r.Tenant != "unusual"
+		reads[i].Done = !strings.HasPrefix(r.Tenant, "unusual")
 	}
 	return nil
 }
@@ -128,6 +129,40 @@ func (d *batchedDatabase) expectStatements(batches, singles int64) {
 	if b, s := d.batches.Swap(0), d.singles.Swap(0); b != batches || s != singles {
 		d.Errorf("%d batches and %d single statements, want %d and %d", b, s, batches, singles)
 	}
+}
+
+// onSent is an observer.
+type onSent func()
+
+func (onSent) Queued() {}
+func (f onSent) Sent() { f() }
+
+// The queue of due reads starts a read when the last one is sent.
+func TestUnansweredReadsHoldBackOthers(t *testing.T) {
+	withBatches(t, func(d *batchedDatabase) {
+		var wg sync.WaitGroup
+		var open atomic.Int64
+		var most int64
+		for i := range 10_000 {
+			sent := make(chan struct{})
+			release := sync.OnceFunc(func() { close(sent) })
+			ctx := demand.With(d.Context(), demand.New(demand.Background, onSent(release)))
+			most = max(most, open.Add(1))
+			wg.Go(func() {
+				defer release()
+				defer open.Add(-1)
+				if _, err := d.reader.Get(ctx, fmt.Sprint("unusual", i/50), d.kind, "k", ""); err != nil {
+					d.Error(err)
+				}
+			})
+			<-sent
+			synctest.Wait()
+		}
+		wg.Wait()
+		if most > 6*512 { // one batch for each connection, one that gathers, and one left over
+			d.Errorf("%d reads were open at once", most)
+		}
+	})
 }
 
 func TestRoundCostsOneStatement(t *testing.T) {

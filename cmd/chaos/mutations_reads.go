@@ -54,6 +54,11 @@ func batchMutations() []mutation {
 			unitTest{"cache/origin", "TestBatchBeginsAfterItsReads"},
 		},
 		{
+			"batch-backlog", "reads that a batch leaves unanswered hold back other due reads",
+			[]edit{never(batcher, "b.leftOver.Load() >= int64(b.most)")},
+			unitTest{"cache/origin", "TestUnansweredReadsHoldBackOthers"},
+		},
+		{
 			"batch-isolation", "a slow or failing tenant stays out of batches",
 			[]edit{never(batcher, "b.isIsolated(q.route.Tenant)")},
 			unitTest{"cache/origin", "TestOneTenantSpoilsOneBatch"},

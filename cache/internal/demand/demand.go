@@ -37,7 +37,7 @@ type Demand struct {
 type Observer interface {
 	// Queued reports that the next request waits, for a slot or for the end of a pause.
 	Queued()
-	// Sent reports that the next request has its slot. It has not left yet.
+	// Sent reports that the next request has its slot, or a place in a batch. It has not left yet.
 	Sent()
 }
 
