@@ -153,8 +153,8 @@ func (r rereader) check(turn *due.Turn) (started bool) {
 	return r.readEither(turn, e, s.overdueAt(e))
 }
 
-// maxBatchedChecks is the most keys of a tenant in one round. A database reads them in the same
-// statement as those of other tenants, so a list would only add to its work.
+// maxBatchedChecks is the most keys of a tenant in one round. A database reads the keys of all
+// tenants in one statement, so a list would only add to its work.
 const maxBatchedChecks = 100
 
 // readEither reads an item, or the list if many others are due too. During such a list, the read

@@ -78,7 +78,7 @@ type Config struct {
 	// Decisions returns the options of the rules. It is called for each decision. Default: the zero
 	// value, by which users pay for themselves and each operation needs a cost.
 	Decisions func() DecisionOptions
-	// ConfirmNo reports whether each no is decided again as current. It is called for each decision.
+	// ConfirmNo reports whether to look for newer data before a no. It is called for each decision.
 	// Default: false.
 	ConfirmNo func() bool
 	// FoldTenant and FoldKey return the one spelling of a name in a request. Authenticate must spell

@@ -34,7 +34,7 @@ type handoff struct {
 	exportSlots   chan struct{} // one element for each export in progress
 	fenceCommits  func(context.Context) error
 	awaitCommits  func(context.Context) error
-	ringChangedAt atomic.Int64 // by now
+	ringChangedAt atomic.Int64 // a result of the field now
 	idleTimeout   time.Duration
 	now           func() time.Duration
 	log           *slog.Logger

@@ -28,7 +28,7 @@ const (
 type Settings struct {
 	// Active has the statuses of users who may run operations, in any letter case.
 	Active []string
-	// ConfirmNo has a node decide each no again as current. It changes no rule.
+	// ConfirmNo has a node look for newer data before each no. It changes no rule.
 	ConfirmNo bool
 	Options
 }

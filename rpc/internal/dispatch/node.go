@@ -57,6 +57,8 @@ type tenantLocator interface {
 }
 
 // FullNode is a [Node] with the methods of later releases. [shard.Node] describes them.
+//
+//nolint:interfacebloat // a node may have any of the parts, so they cannot merge
 type FullNode interface {
 	Node
 	definer

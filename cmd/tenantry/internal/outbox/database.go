@@ -88,7 +88,7 @@ type round struct {
 type footprints map[string]*postgres.Footprint
 
 // outdated returns a query with a row for each footprint that has a new version. There must be one.
-// The format is that of the outbox, or 0 if it is unknown.
+// The outbox's format is 0 if it is unknown.
 func (d database) outdated(all footprints, format int) string {
 	if format < format3 {
 		return postgres.Outdated(slices.Collect(maps.Values(all))...)

@@ -26,7 +26,7 @@ func (f *Follower) Unchanged(ctx context.Context, tenant string, kinds []string)
 	if f.relay.usable().format < format3 || !f.proofs.isLikely() {
 		return false
 	}
-	tenant = strings.ToLower(tenant) // whatever the spelling, this errs toward a change
+	tenant = strings.ToLower(tenant) // with exact names, this errs toward a change
 	p := f.peeks.join(tenant, kinds)
 	select {
 	case <-p.done:

@@ -17,7 +17,8 @@ func (n *testNode) peek(tenant, kind string) bool {
 	n.t.Helper()
 	n.peeks.join(tenant, []string{kind})
 	p, handled := n.peeks.begin()
-	if p.changed, p.err = n.db.peek(n.t.Context(), p, handled); p.err != nil {
+	p.changed, p.err = n.db.peek(n.t.Context(), p, handled)
+	if p.err != nil {
 		n.t.Fatal(p.err)
 	}
 	return p.hasChanged(tenant, []string{kind})

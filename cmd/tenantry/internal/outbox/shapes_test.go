@@ -58,12 +58,12 @@ func (d shaper) shape(depth int) string {
 			d.tables = append(d.tables, table)
 		}
 		join := d.one("", "", "", " left", " left", " right") + " join " + source + " " + x + " on "
-		switch {
+		switch shape := d.IntN(6); {
 		case i == 0:
 			from = source + " " + x
-		case d.IntN(5) == 0:
+		case shape == 0:
 			from += join + d.newest(x, table, own)
-		case d.IntN(5) == 0:
+		case shape == 1:
 			from += join + d.fill("X > Y", x, own...)
 			where += " and " + d.shared(x, own)
 		default:
@@ -95,6 +95,8 @@ func (d shaper) write(table string) string {
 }
 
 // TestDerivedShapes is like TestDerivedTables for the links that rest on NULL or on a key.
+//
+//nolint:unqueryvet // the judge takes the columns of each drawn query
 func TestDerivedShapes(t *testing.T) {
 	r := newRig(t)
 	app := r.connect("app")
@@ -103,7 +105,8 @@ func TestDerivedShapes(t *testing.T) {
 		create table seen (tenant text, key text, c int);
 		create function note() returns trigger language plpgsql as $$ begin
 			insert into notes select tg_table_name, json_build_array(a, b, c)
-			from (select old.* union select new.*) as sides where c is not null;
+			from (select old.a, old.b, old.c union select new.a, new.b, new.c) as sides
+			where c is not null;
 			return null;
 		end $$`)
 	for i := range drawnTables {
