@@ -5,11 +5,28 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
+
+// PoolerConfig returns the file of a PgBouncer in transaction mode, for one user of the database
+// postgres. More settings may follow it.
+func PoolerConfig(user string, serverPort int, port string) string {
+	return fmt.Sprintf(`[databases]
+postgres = host=127.0.0.1 port=%d user=%s password=%s
+[pgbouncer]
+listen_addr = 127.0.0.1
+listen_port = %s
+unix_socket_dir =
+auth_type = any
+pool_mode = transaction
+server_round_robin = 1
+server_login_retry = 1
+`, serverPort, user, Password, port)
+}
 
 // Pooler starts a PgBouncer in transaction mode that ends with the test, and returns its URL for a
 // user of the database postgres. Its clients take turns on two connections. The program comes from
@@ -25,17 +42,8 @@ func (s *Server) Pooler(tb testing.TB, user string) string {
 	if err := pooler.choosePort(); err != nil {
 		tb.Fatal(err)
 	}
-	err = s.WriteFile("pgbouncer.ini", fmt.Appendf(nil, `[databases]
-postgres = host=127.0.0.1 port=%d user=%s password=%s pool_size=2
-[pgbouncer]
-listen_addr = 127.0.0.1
-listen_port = %d
-unix_socket_dir =
-auth_type = any
-pool_mode = transaction
-server_round_robin = 1
-`, s.Port, user, Password, pooler.Port))
-	if err != nil {
+	config := PoolerConfig(user, s.Port, strconv.Itoa(pooler.Port)) + "default_pool_size = 2\n"
+	if err := s.WriteFile("pgbouncer.ini", []byte(config)); err != nil {
 		tb.Fatal(err)
 	}
 	cmd := exec.CommandContext(tb.Context(), program, "pgbouncer.ini")

@@ -69,17 +69,7 @@ func (c *Cluster) startPgBouncer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = c.write("pgbouncer.ini", fmt.Sprintf(`[databases]
-%s = host=127.0.0.1 port=%d user=tenantry password=%s
-[pgbouncer]
-listen_addr = 127.0.0.1
-listen_port = %s
-unix_socket_dir =
-auth_type = any
-pool_mode = transaction
-server_round_robin = 1
-server_login_retry = 1
-`, database, c.Database.port, postgrestest.Password, port))
+	err = c.write("pgbouncer.ini", postgrestest.PoolerConfig("tenantry", c.Database.port, port))
 	if err != nil {
 		return err
 	}
