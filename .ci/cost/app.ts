@@ -11,6 +11,7 @@ interface Setup {
   postgres: string;
   redis?: string;
   nodes?: string[];
+  nearBytes?: number;
   statements: Record<string, string>;
 }
 
@@ -40,7 +41,8 @@ const price = 2.5;
 const setup: Setup = JSON.parse(process.argv[2] ?? "");
 const database = new pg.Pool({ connectionString: setup.postgres, max: 4, idleTimeoutMillis: 0 });
 const cache = setup.redis ? await connectRedis(setup.redis) : undefined;
-const library = setup.nodes && createClient({ nodes: setup.nodes, nearCache: { tenants: ["*"] } });
+const nearCache = { tenants: ["*"], bytes: setup.nearBytes };
+const library = setup.nodes && createClient({ nodes: setup.nodes, nearCache });
 
 function connectRedis(address: string) {
   // A timeout would cost each command a timer.

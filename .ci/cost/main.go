@@ -25,6 +25,7 @@ type setup struct {
 	Postgres   string // URL
 	Redis      string // host:port
 	Nodes      []string
+	NearBytes  int64 // 0: the default
 	Statements map[string]string
 }
 

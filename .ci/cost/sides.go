@@ -45,9 +45,8 @@ func connect(ctx context.Context, s setup) (*application, error) {
 	case "redis":
 		a.cache = redis.NewClient(&redis.Options{Addr: s.Redis, Protocol: 2})
 	case "tenantry":
-		a.library, err = client.New(client.Config{
-			Nodes: s.Nodes, Route: true, NearCache: client.NearCache{Tenants: []string{"*"}},
-		})
+		near := client.NearCache{Tenants: []string{"*"}, Bytes: s.NearBytes}
+		a.library, err = client.New(client.Config{Nodes: s.Nodes, Route: true, NearCache: near})
 	}
 	return a, err
 }

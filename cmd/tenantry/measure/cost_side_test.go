@@ -71,6 +71,9 @@ func startCostSide(b *testing.B, name string, c *costCase, d *appDatabase) *cost
 		d.redis = s.startRedis()
 		s.nodes = d.startDerived(costNodes)
 		setup["nodes"] = []string{s.nodes[0].url}
+		if os.Getenv("NEAR_MIB") != "" {
+			setup["nearBytes"] = setting(b, "NEAR_MIB", 0) << 20
+		}
 	}
 	argument, err := json.Marshal(setup)
 	if err != nil {
@@ -267,8 +270,8 @@ func (d *appDatabase) postmaster() *process {
 	return &process{tb: d.b, Process: &os.Process{Pid: pid}}
 }
 
-// cpuWithChildren adds the CPU time of the children, which must have one thread each. Linux gives
-// that of living children in nanoseconds, and the sum of those that have ended in ticks.
+// cpuWithChildren adds the CPU time of the children, which must have one thread each. Linux counts
+// nanoseconds for a running child, but only clock ticks for the children that have exited.
 func (p *process) cpuWithChildren() (total time.Duration) {
 	const tick = 10 * time.Millisecond
 	read := func(name string) string {

@@ -61,8 +61,9 @@ type costCase struct {
 // case has new nodes, and only "whole-ttl" lasts until a refresh. It has about one per balance,
 // and none for the kinds with a TTL of an hour. The formulas of "tenantry size" include them all.
 //
-// RATE, ROUNDS, and PERIOD (seconds) change a case. PROFILES names a folder for the statements and
-// the nodes' CPU profiles of the last round. Collecting them adds to the results.
+// RATE, ROUNDS, PERIOD (seconds), and NEAR_MIB (the size of a near cache) change a case. PROFILES
+// names a folder for the statements and the nodes' CPU profiles of the last round. Collecting them
+// adds to the results.
 func BenchmarkCost(b *testing.B) {
 	b.Run("table", func(b *testing.B) {
 		var curve []costPoint

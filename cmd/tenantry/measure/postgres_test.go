@@ -173,7 +173,7 @@ func (d *appDatabase) measureCommits(b *testing.B, nodes cluster, orgs int, tabl
 			a, err := n.client.Get(b.Context(), strconv.Itoa(org), "credit-balance", strconv.Itoa(member))
 			return err == nil && a.Freshness.GetSource() != tenantryv1.Freshness_ORIGIN
 		})
-		<-time.After(rand.N(500 * time.Millisecond)) // at any moment between two proofs
+		<-time.After(rand.N(500 * time.Millisecond)) // at any moment between two polls
 		d.exec("update "+table+" set credits = $1 where id = $2", credits, member)
 		committed := time.Now()
 		for !d.shows(n, member, credits) {
