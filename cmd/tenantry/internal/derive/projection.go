@@ -85,7 +85,7 @@ func extremeOf(s span, in *scope) term {
 	if len(s) != 2 || !s.isAny(0, "max min") || !s.has(1, "(") {
 		return term{}
 	}
-	// For other types, the result may have another type than the argument.
+	// Only for these types do max and min surely return a value that equals a stored one.
 	if t := termOf(s[1].inner, in); t.Family == "int" || t.Family == "text" {
 		return t
 	}

@@ -109,7 +109,7 @@ func (q *query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 }
 
 // batchSQL returns the statement that looks up the elements of arrays, one array for each column.
-// Its rows are those of [query.selection], and the number of their element.
+// Each row has the columns of [query.selection], and then its element's position in the arrays.
 //
 // The limit keeps the planner from making a join of it, so each element has the plan of a single
 // read, also within groups and unions. The subqueries hide the lengths of the arrays, or the server

@@ -55,6 +55,7 @@ func (q *query) shape(ctx context.Context, conn *pgconn.PgConn) (*shape, error) 
 // meaning of all names. The server renews a plan if one of its objects changes, but not if a new
 // table, type, or function hides one, nor for a new cast or a renamed label of an enum.
 func (q *query) signatureSQL(f *Footprint) string {
+	calls := sqltext.Reads(q.kind.Query()).Calls
 	return fmt.Sprintf(`select concat_ws(' ',
 		pg_typeof(item.tenant)::oid, pg_collation_for(item.tenant::text),
 		pg_typeof(%[1]s)::oid, pg_collation_for(%[1]s::text),
@@ -63,18 +64,7 @@ func (q *query) signatureSQL(f *Footprint) string {
 		(select sum(oid::int8) from pg_cast where oid >= 16384),
 		(select sum(hashtext(concat(oid, enumlabel))) from pg_enum where enumtypid = any(%[4]s)))`,
 		q.nameColumns().key.sql, sqltext.Array(namesIn(q.kind.Query())),
-		sqltext.Array(callsIn(q.kind.Query())), sqltext.Literal(f.IDs)) + q.fromNoRow()
-}
-
-// callsIn returns the words of SQL that may name a function.
-func callsIn(sql string) (names []string) {
-	tokens, _ := sqltext.Tokens(sql)
-	for i, t := range tokens {
-		if t.IsName() && i+1 < len(tokens) && tokens[i+1].Is("(") {
-			names = append(names, t.Text)
-		}
-	}
-	return names
+		sqltext.Array(calls), sqltext.Literal(f.IDs)) + q.fromNoRow()
 }
 
 // maxPartitions limits the partitions of a query with batches. A plan for any name locks them all.

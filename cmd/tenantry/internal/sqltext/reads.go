@@ -36,7 +36,7 @@ type TableRead struct {
 // scope is one SELECT.
 type scope struct {
 	outer *scope
-	// references include those of its subqueries.
+	// references are the names in this SELECT and in its subqueries.
 	references []reference
 	// isWhole is set by a star, a natural join, or a join with an alias.
 	isWhole bool
