@@ -72,6 +72,11 @@ func roundMutations() []mutation {
 			unitTest{outboxPackage, "TestProofTakesThePlaceOfAPoll"},
 		},
 		{
+			"rare-proofs", "C14: without a reliable bus, proofs keep their pace",
+			[]edit{{outboxProof, "case p.since.reliable", "OLD || BROKEN"}},
+			unitTest{outboxPackage, "TestRegularProofs"},
+		},
+		{
 			"rows-left", "C14: a proof waits until no earlier row is left in the outbox",
 			[]edit{before(outboxProof, "if now = r.progress;", "return r.position, nil")},
 			unitTest{outboxPackage, "TestProofWaitsForAllRounds"},

@@ -33,7 +33,7 @@
 //
 // # The proof
 //
-// Each node repeats these steps twice a second by default, and compares no clocks:
+// Each node repeats these steps at each [ProofInterval], and compares no clocks:
 //
 //  1. At its time t, it reads the highest ID in the outbox, and compares the footprint of each kind
 //     with the catalog. A new version or a new epoch is a doubt that no round heals.

@@ -16,9 +16,12 @@ func (f *Follower) Fence(ctx context.Context) error {
 	return f.awaitProof(ctx, f.proofs.request, f.cfg.ProofTTL/3)
 }
 
-// AwaitProof is like [Follower.Fence], but does not ask for an early proof.
+// AwaitProof is like [Follower.Fence], but asks for a proof only if no other comes soon.
 func (f *Follower) AwaitProof(ctx context.Context) error {
-	return f.awaitProof(ctx, f.proofs.nextEnd, f.interval()+f.cfg.ProofTTL/3)
+	if f.awaitProof(ctx, f.proofs.nextEnd, backgroundPatience) == nil {
+		return nil
+	}
+	return f.Fence(ctx)
 }
 
 func (f *Follower) awaitProof(ctx context.Context, end func() <-chan struct{},
@@ -43,6 +46,8 @@ const (
 	proofSpacing = 40 * time.Millisecond
 	// busPatience limits each wait for the bus while a fence waits. The database knows the rounds too.
 	busPatience = 100 * time.Millisecond
+	// backgroundPatience limits the wait for a regular proof. A peer gives an export up after 2 s.
+	backgroundPatience = time.Second
 	// setback is the time after which an attempt counts as stuck, and a failed one is repeated.
 	setback = 500 * time.Millisecond
 )

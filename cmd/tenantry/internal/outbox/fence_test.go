@@ -86,6 +86,49 @@ func TestAwaitProofCausesNone(t *testing.T) {
 	})
 }
 
+func TestAwaitProofWithALongTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &prover{Follower: New(Config{ProofTTL: time.Minute})}
+		start := p.proofs.begin()
+		p.proofs.end(nil)
+		go func() {
+			p.rest(t.Context(), start)
+			p.proofs.begin()
+			p.proofs.end(nil)
+		}()
+		time.Sleep(time.Second)
+		if err := p.AwaitProof(t.Context()); err != nil || time.Since(start) != 2*time.Second {
+			t.Errorf("got %v after %v, want an early proof", err, time.Since(start))
+		}
+	})
+}
+
+func TestRegularProofs(t *testing.T) {
+	for _, c := range []struct {
+		poll     time.Duration
+		reliable bool
+		last     error
+		want     time.Duration
+	}{
+		{RelaxedPoll, true, nil, time.Second},
+		{RelaxedPoll, false, nil, time.Second / 2},
+		{RelaxedPoll, true, errBehind, time.Second / 2},
+		{DefaultPoll, true, nil, time.Second / 2},
+		{time.Minute, true, nil, time.Second / 2},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := &prover{Follower: New(Config{ProofTTL: 3 * time.Second, Poll: c.poll})}
+			p.since.reliable = c.reliable
+			start := p.proofs.begin()
+			p.proofs.end(c.last)
+			p.rest(t.Context(), start)
+			if got := time.Since(start); got != c.want {
+				t.Errorf("%v: the next proof begins after %v", c, got)
+			}
+		})
+	}
+}
+
 func TestProofTakesThePlaceOfAPoll(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct{ poll, round, fence, want time.Duration }{

@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// peekSpacing allows 100 peeks a second.
-	peekSpacing = 10 * time.Millisecond
+	// MaxPeeksPerSecond limits the peeks of a node.
+	MaxPeeksPerSecond = 100
+	peekSpacing       = time.Second / MaxPeeksPerSecond
 	// peekPatience leaves a caller the time for a fence.
 	peekPatience = 250 * time.Millisecond
 )

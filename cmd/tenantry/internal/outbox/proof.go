@@ -17,9 +17,19 @@ import (
 	"github.com/tenantry/tenantry/subscriber"
 )
 
-// interval is the time between two proofs. It also limits each wait for the bus, so that a proof
-// without the bus comes before the last one ends.
-func (f *Follower) interval() time.Duration { return f.cfg.ProofTTL / 6 }
+// ProofInterval returns the time between two regular proofs of a healthy node. With [RelaxedPoll],
+// proofs are most of the load at rest, so they come only as often as the heartbeats of a bus. With
+// a longer poll, they are what shows a commit.
+func ProofInterval(proofTTL, poll time.Duration) time.Duration {
+	if poll == RelaxedPoll {
+		return proofTTL / 3
+	}
+	return proofTTL / 6
+}
+
+// interval is the time between two proofs without a reliable bus. It also limits each wait for the
+// bus, so that a proof without the bus comes before the last one ends.
+func (f *Follower) interval() time.Duration { return ProofInterval(f.cfg.ProofTTL, DefaultPoll) }
 
 // prover has the state of the steps in the package's documentation. One goroutine uses it.
 type prover struct {
@@ -77,8 +87,11 @@ func (p *prover) rest(ctx context.Context, start time.Time) {
 	earliest := p.pace.after(start, time.Since(start)-p.busWait, proofSpacing)
 	p.busWait = 0
 	interval := p.interval()
-	if !p.proofs.isLikely() { // no fence asks
+	switch {
+	case !p.proofs.isLikely(): // no fence asks
 		interval = min(interval, setback)
+	case p.since.reliable:
+		interval = ProofInterval(p.cfg.ProofTTL, p.cfg.Poll)
 	}
 	regular, cancel := context.WithDeadline(ctx, start.Add(interval))
 	defer cancel()

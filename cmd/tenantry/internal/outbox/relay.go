@@ -82,7 +82,7 @@ func (f *Follower) poll(ctx context.Context) {
 
 // untilPoll returns the time for which the last proof or round still puts off a poll.
 func (f *Follower) untilPoll() time.Duration {
-	return time.Until(f.relay.emptied.Load().Add(f.cfg.Poll))
+	return max(0, time.Until(f.relay.emptied.Load().Add(f.cfg.Poll)))
 }
 
 // pollOnce takes a round if rows wait, and returns its size.

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/outbox"
 )
 
 // CPU time of PostgreSQL in microseconds, for the queries of docs/postgres.md and small tenants.
@@ -19,12 +20,6 @@ const (
 	roundMicros     = 2500 // 200-debits
 	rowMicros       = 250  // 2000-debits: to note, relay, and read a changed row
 	listMicros      = 100  // whole-ttl: a list, which shares its statement with others
-)
-
-// The pace of a node in package outbox.
-const (
-	proofsPerTTL      = 6
-	maxPeeksPerSecond = 100
 )
 
 // postgresResults compares the load of PostgreSQL with one plain query for each read.
@@ -45,13 +40,14 @@ func (p *Plan) postgresResults() []Result {
 // postgresParts returns the load of PostgreSQL for reads and events a second.
 func (l *Load) postgresParts(nodes int, reads, events float64) []Result {
 	owners := min(l.cfg.Ring.Replicas, nodes)
-	proofs := float64(nodes) * proofsPerTTL / l.cfg.Coherence.ProofTTL.Seconds()
-	polls := 1 / l.cfg.Origin.Postgres.Poll.Seconds()
+	poll := l.cfg.Origin.Postgres.Poll
+	proofs := float64(nodes) / outbox.ProofInterval(l.cfg.Coherence.ProofTTL, poll).Seconds()
+	polls := 1 / poll.Seconds()
 	// A proof relays too, and puts off the next poll.
 	rounds := min(events, max(polls, proofs))
 	var peeks float64
 	if l.cfg.Decisions.ConfirmNo {
-		peeks = min(reads*l.Noes/100, float64(nodes)*maxPeeksPerSecond)
+		peeks = min(reads*l.Noes/100, float64(nodes)*outbox.MaxPeeksPerSecond)
 	}
 	audits := l.audits(nodes, reads)
 	var lists float64
@@ -71,11 +67,11 @@ func (l *Load) postgresParts(nodes int, reads, events float64) []Result {
 				count(owners, "owner"), statementMicros, events, rowMicros)),
 		cpuResult("postgresNoes", "  noes", peeks*statementMicros,
 			fmt.Sprintf("%.1f statements × %d µs; a node sends at most %d", peeks, statementMicros,
-				maxPeeksPerSecond)),
+				outbox.MaxPeeksPerSecond)),
 		cpuResult("postgresAudits", "  audits", audits*statementMicros,
 			fmt.Sprintf("%.1f statements × %d µs", audits, statementMicros)),
 		cpuResult("postgresRefreshes", "  refreshes", lists*listMicros,
-			fmt.Sprintf("%.1f lists × %d µs, with those of activations", lists, listMicros)),
+			fmt.Sprintf("%.1f lists × %d µs, including first loads", lists, listMicros)),
 	}
 }
 

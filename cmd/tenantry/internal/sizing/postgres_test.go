@@ -7,6 +7,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/outbox"
 )
 
 const balancesInPostgres = `
@@ -45,13 +46,13 @@ func TestPostgresLoad(t *testing.T) {
 		variable      string
 		micros        float64
 	}{
-		{"postgresRest", 200, 1, "", 4*proofMicros + 4*pollMicros},
+		{"postgresRest", 200, 1, "", 2*proofMicros + 4*pollMicros},
 		{"postgresRest", 200, 1, "TENANTRY_ORIGIN_POSTGRES_POLL=20ms", 4*proofMicros + 50*pollMicros},
 		{"postgresChanges", 200, 1, "", round + rowMicros},
 		{"postgresChanges", 200, 500, "", 4*round + 500*rowMicros},
 		{"postgresChanges", 200, 500, "TENANTRY_ORIGIN_POSTGRES_POLL=1h", 4*round + 500*rowMicros},
 		{"postgresNoes", 200, 1, "", 10 * statementMicros},
-		{"postgresNoes", 1e6, 1, "", 2 * maxPeeksPerSecond * statementMicros},
+		{"postgresNoes", 1e6, 1, "", 2 * outbox.MaxPeeksPerSecond * statementMicros},
 		{"postgresNoes", 200, 1, "TENANTRY_DECISIONS_CONFIRM_NO=false", 0},
 		{"postgresAudits", 1e6, 1, "", 20 * statementMicros},
 		{"postgresRefreshes", 200, 1, "", 10 * listMicros},
