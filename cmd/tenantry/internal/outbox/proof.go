@@ -19,7 +19,7 @@ import (
 
 // ProofInterval returns the time between two regular proofs of a healthy node. With [RelaxedPoll],
 // proofs are most of the load at rest, so they come only as often as the heartbeats of a bus. With
-// a longer poll, they are what shows a commit.
+// a longer poll, proofs relay the commits, so they keep the faster pace.
 func ProofInterval(proofTTL, poll time.Duration) time.Duration {
 	if poll == RelaxedPoll {
 		return proofTTL / 3
