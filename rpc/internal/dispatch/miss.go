@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/shard"
 )
 
 // readMiss reads an entry that is not in memory. Other nodes may have missed a recent event, and
@@ -19,7 +21,7 @@ func (f *finder) readMiss(ctx context.Context, k request.Key, b Bounds, opts cac
 	if b.isCurrent() || f.node.HasRecentEvent(k.Tenant, k.Kind, k.Key) {
 		return f.readUnpeeked(ctx, k, b, opts, mayForward, true)
 	}
-	peeked, ok := f.peek(ctx, k, opts)
+	peeked, ok := f.peek(ctx, f.holdersToPeek(ctx, k, opts, mayForward), k, opts)
 	mayBeDisputed := opts.Decision && peeked.State == cache.Provisional
 	if ok && !mayBeDisputed {
 		return Result{Answer: peeked}, nil
@@ -98,11 +100,26 @@ func (f *finder) readFromLeader(ctx context.Context, k request.Key, b Bounds,
 	return res, err
 }
 
-// peek asks the previous holders of a tenant that is not current here. They answer from
-// memory or not at all.
-func (f *finder) peek(ctx context.Context, k request.Key,
-	opts cache.ReadOptions) (a cache.Answer, ok bool) {
+// holdersToPeek returns the previous holders of a tenant that is not current here. It leaves out an
+// owner that has sent the read, or will get it, since that one looks into its memory anyway.
+func (f *finder) holdersToPeek(ctx context.Context, k request.Key, opts cache.ReadOptions,
+	mayForward bool) []shard.Peer {
 	holders := f.node.PreviousHolders(k.Tenant)
+	if len(holders) == 0 {
+		return nil
+	}
+	defers := mayForward && f.node.DefersToLeader(k.Tenant, k.Kind, k.Key, opts)
+	for i, owner := range f.node.OtherOwners(k.Tenant) {
+		if (defers && i == 0) || request.IsFromNode(ctx, owner.Name) {
+			holders = slices.DeleteFunc(holders, func(p shard.Peer) bool { return p.ID == owner.ID })
+		}
+	}
+	return holders
+}
+
+// peek asks other nodes, which answer from memory or not at all.
+func (f *finder) peek(ctx context.Context, holders []shard.Peer, k request.Key,
+	opts cache.ReadOptions) (a cache.Answer, ok bool) {
 	definition, known := f.node.Definition(k.Kind)
 	if len(holders) == 0 || !known || opts.HasMaxAge && opts.MaxAge == 0 {
 		return a, false

@@ -100,7 +100,7 @@ func (m *Middleware) Identify(ctx context.Context, header http.Header) (context.
 		return nil, Unauthenticated(nil)
 	}
 	return WithCaller(ctx, &auth.Caller{
-		Name: "node " + header.Get(peers.NodeHeader), Tenants: auth.AllTenants(),
+		Name: nodePrefix + header.Get(peers.NodeHeader), Tenants: auth.AllTenants(),
 		Scope: auth.ScopeRead | auth.ScopeAdmin, IsNode: true,
 	}), nil
 }
@@ -110,6 +110,14 @@ func (m *Middleware) Identify(ctx context.Context, header http.Header) (context.
 func IsForwarded(ctx context.Context) bool {
 	c := CallerFromContext(ctx)
 	return c != nil && c.IsNode
+}
+
+// nodePrefix begins the name of a caller that is a node.
+const nodePrefix = "node "
+
+// IsFromNode reports whether the node with a name sent the request.
+func IsFromNode(ctx context.Context, name string) bool {
+	return IsForwarded(ctx) && CallerFromContext(ctx).Name == nodePrefix+name
 }
 
 // RateLimit returns how many requests a tenant may send per second, and how many at once. Without a
