@@ -180,6 +180,8 @@ origin:
     outbox: tenantry_outbox
     # time between polls of the outbox; a longer one shows commits later, at most after the next proof; default with postgres: 250ms
     poll: 20ms
+    # make half as many regular proofs while Redis is healthy; default with postgres, unless poll is set: true
+    relaxed_proofs: false
 
 # the kinds of data
 kinds:

@@ -45,7 +45,7 @@ node does not answer from memory again within --settle of the quiet time after a
   chaos --nodes 3 --origin postgres --pgbouncer /usr/sbin/pgbouncer`,
 		flags: "for hold quiet hot faults fresh overlap resyncs redis decisions libraries saas " +
 			"origin postgres-bin pgbouncer settle only-promise more-faults current confirm-no ends " +
-			"null-tenants poll",
+			"null-tenants poll relaxed-proofs",
 		nodes: []int{1}, tenants: []int{1000},
 		settings: func(s *engine.Settings) {
 			s.Calm, s.For, s.Hold, s.Quiet = false, 10*time.Minute, 6*time.Second, 14*time.Second
@@ -54,6 +54,7 @@ node does not answer from memory again within --settle of the quiet time after a
 			s.TTL, s.MaxStale, s.Resyncs, s.Fresh = time.Minute, 5*time.Second, 1500, 99.9
 			s.Settle, s.Current = 20*time.Second, 30
 			s.Poll = 250 * time.Millisecond // as with the preset postgres
+			s.RelaxedProofs = true
 		},
 		variant: func(s *engine.Settings) {
 			if s.OnlyPromise {

@@ -162,6 +162,8 @@ func addSpecialFlags(f *pflag.FlagSet, s *engine.Settings) {
 	f.BoolVar(&s.Ends, "ends", false, "let rows of PostgreSQL end at times")
 	f.BoolVar(&s.NullTenants, "null-tenants", false, "let some rows of PostgreSQL concern all tenants")
 	f.DurationVar(&s.Poll, "poll", s.Poll, "origin.postgres.poll of the nodes")
+	f.BoolVar(&s.RelaxedProofs, "relaxed-proofs", s.RelaxedProofs,
+		"origin.postgres.relaxed_proofs of the nodes")
 	f.BoolVar(&s.SaaS, "saas", false, "the preset saas: accounts, plans, exceptions, and quantities")
 	f.DurationVar(&s.For, "for", s.For, "duration of a run")
 	f.DurationVar(&s.Hold, "hold", s.Hold, "duration of a fault")

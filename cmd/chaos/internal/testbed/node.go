@@ -143,7 +143,7 @@ func (n *Node) config() string {
 	}
 	source := fmt.Sprintf(`url: "http://%s"`, originAt)
 	if n.cluster.Database != nil {
-		source = databaseKey(originAt, cfg.Poll)
+		source = databaseKey(originAt, cfg)
 	}
 	text := fmt.Sprintf(`node: {name: %s%s}
 listen: {rpc: "%s", admin: "%s", gossip: "%s"%s}

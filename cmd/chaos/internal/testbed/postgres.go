@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
@@ -90,9 +89,10 @@ func (c *Cluster) startPgBouncer(ctx context.Context) error {
 }
 
 // databaseKey returns the key of a node's section "origin" that leads to the server.
-func databaseKey(at string, poll time.Duration) string {
+func databaseKey(at string, cfg *Config) string {
 	const format = `postgres: {url: "postgres://tenantry:%s@%s/%s?sslmode=disable"%s}`
-	return fmt.Sprintf(format, postgrestest.Password, at, database, option("poll", poll))
+	pace := option("poll", cfg.Poll) + option("relaxed_proofs", cfg.RelaxedProofs)
+	return fmt.Sprintf(format, postgrestest.Password, at, database, pace)
 }
 
 // Migrate prints the migration for the kinds of the nodes, and runs it.

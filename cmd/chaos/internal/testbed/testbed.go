@@ -87,6 +87,8 @@ type Config struct {
 	NullTenants bool
 	// Poll is origin.postgres.poll; 0 means the default.
 	Poll time.Duration
+	// RelaxedProofs is origin.postgres.relaxed_proofs.
+	RelaxedProofs bool
 	// Secure encrypts all connections except those to the origin, and clients need a token. Calls
 	// between nodes begin in plaintext; see [Secrets]. Their proxies do not distinguish callers.
 	Secure bool

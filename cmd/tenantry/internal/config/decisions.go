@@ -65,6 +65,9 @@ func (c *Config) derivePostgresDefaults(r *strictyaml.Report) {
 	if !r.Given("origin.postgres.poll") {
 		c.Origin.Postgres.Poll = outbox.RelaxedPoll
 	}
+	if !r.Given("origin.postgres.relaxed_proofs") {
+		c.Origin.Postgres.RelaxedProofs = !r.Given("origin.postgres.poll")
+	}
 	if !r.Given("decisions.plan") {
 		c.Decisions.Plan = c.Kinds.Overrides.Enables(kindPlan)
 	}

@@ -82,7 +82,12 @@ func TestItemsAreInTheDefinition(t *testing.T) {
 
 func TestPollOfPresets(t *testing.T) {
 	for _, c := range []struct{ preset, keys, want string }{
-		{"postgres", "", "250ms"}, {"postgres", "poll: 20ms", "20ms"}, {"saas", "", "20ms"},
+		{"postgres", "", "250ms true"},
+		{"postgres", "poll: 20ms", "20ms false"},
+		{"postgres", "poll: 250ms", "250ms false"},
+		{"postgres", "relaxed_proofs: false", "250ms false"},
+		{"postgres", "poll: 1s, relaxed_proofs: true", "1s true"},
+		{"saas", "", "20ms false"},
 	} {
 		text := fmt.Sprintf(withOverride, c.preset, "user-status: "+withTables)
 		text = strings.Replace(text, "/app'}", "/app', "+c.keys+"}, url: 'http://localhost'", 1)
@@ -90,7 +95,8 @@ func TestPollOfPresets(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := cfg.Origin.Postgres.Poll; got.String() != c.want {
+		pace := cfg.Origin.Postgres
+		if got := fmt.Sprint(pace.Poll, pace.RelaxedProofs); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}

@@ -18,8 +18,9 @@ func (f *Follower) Fence(ctx context.Context) error {
 
 // AwaitProof is like [Follower.Fence], but asks for a proof only if no other comes soon.
 func (f *Follower) AwaitProof(ctx context.Context) error {
-	if f.awaitProof(ctx, f.proofs.nextEnd, backgroundPatience) == nil {
-		return nil
+	err := f.awaitProof(ctx, f.proofs.nextEnd, backgroundPatience)
+	if err == nil || ctx.Err() != nil {
+		return err
 	}
 	return f.Fence(ctx)
 }

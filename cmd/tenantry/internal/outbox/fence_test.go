@@ -103,21 +103,35 @@ func TestAwaitProofWithALongTTL(t *testing.T) {
 	})
 }
 
+func TestAbandonedWaitCausesNoProof(t *testing.T) {
+	f := New(Config{ProofTTL: time.Minute})
+	f.proofs.begin()
+	f.proofs.end(nil)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_ = f.AwaitProof(ctx)
+	_, wanted := f.proofs.wanted()
+	select {
+	case <-wanted:
+		t.Error("it has asked for a proof")
+	default:
+	}
+}
+
 func TestRegularProofs(t *testing.T) {
 	for _, c := range []struct {
-		poll     time.Duration
-		reliable bool
-		last     error
-		want     time.Duration
+		relaxed, reliable bool
+		last              error
+		want              time.Duration
 	}{
-		{RelaxedPoll, true, nil, time.Second},
-		{RelaxedPoll, false, nil, time.Second / 2},
-		{RelaxedPoll, true, errBehind, time.Second / 2},
-		{DefaultPoll, true, nil, time.Second / 2},
-		{time.Minute, true, nil, time.Second / 2},
+		{true, true, nil, time.Second},
+		{true, false, nil, time.Second / 2},
+		{true, true, errBehind, time.Second / 2},
+		{false, true, nil, time.Second / 2},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &prover{Follower: New(Config{ProofTTL: 3 * time.Second, Poll: c.poll})}
+			cfg := Config{ProofTTL: 3 * time.Second, Poll: RelaxedPoll, RelaxedProofs: c.relaxed}
+			p := &prover{Follower: New(cfg)}
 			p.since.reliable = c.reliable
 			start := p.proofs.begin()
 			p.proofs.end(c.last)

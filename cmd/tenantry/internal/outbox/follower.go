@@ -32,6 +32,8 @@ type Config struct {
 	Poll time.Duration
 	// ProofTTL is how long a proof is valid.
 	ProofTTL time.Duration
+	// RelaxedProofs halves the regular proofs while the bus is reliable.
+	RelaxedProofs bool
 	// Prove gets each proof.
 	Prove func(before time.Time)
 

@@ -17,11 +17,10 @@ import (
 	"github.com/tenantry/tenantry/subscriber"
 )
 
-// ProofInterval returns the time between two regular proofs of a healthy node. With [RelaxedPoll],
-// proofs are most of the load at rest, so they come only as often as the heartbeats of a bus. With
-// a longer poll, proofs relay the commits, so they keep the faster pace.
-func ProofInterval(proofTTL, poll time.Duration) time.Duration {
-	if poll == RelaxedPoll {
+// ProofInterval returns the time between two regular proofs of a healthy node. Relaxed ones come as
+// often as the heartbeats of a bus.
+func ProofInterval(proofTTL time.Duration, isRelaxed bool) time.Duration {
+	if isRelaxed {
 		return proofTTL / 3
 	}
 	return proofTTL / 6
@@ -29,7 +28,7 @@ func ProofInterval(proofTTL, poll time.Duration) time.Duration {
 
 // interval is the time between two proofs without a reliable bus. It also limits each wait for the
 // bus, so that a proof without the bus comes before the last one ends.
-func (f *Follower) interval() time.Duration { return ProofInterval(f.cfg.ProofTTL, DefaultPoll) }
+func (f *Follower) interval() time.Duration { return ProofInterval(f.cfg.ProofTTL, false) }
 
 // prover has the state of the steps in the package's documentation. One goroutine uses it.
 type prover struct {
@@ -91,7 +90,7 @@ func (p *prover) rest(ctx context.Context, start time.Time) {
 	case !p.proofs.isLikely(): // no fence asks
 		interval = min(interval, setback)
 	case p.since.reliable:
-		interval = ProofInterval(p.cfg.ProofTTL, p.cfg.Poll)
+		interval = ProofInterval(p.cfg.ProofTTL, p.cfg.RelaxedProofs)
 	}
 	regular, cancel := context.WithDeadline(ctx, start.Add(interval))
 	defer cancel()

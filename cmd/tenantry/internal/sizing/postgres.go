@@ -12,11 +12,14 @@ import (
 // CPU time of PostgreSQL in microseconds, for the queries of docs/postgres.md and small tenants.
 // BenchmarkCost prints the formulas beside its measurements, and its cases give these values.
 const (
-	plainQueryMicros = 250 // a prepared query that decides one request
+	plainQueryMicros = 175 // 2000-debits: a prepared query that decides one request
+	// A query costs more if it wakes an idle server. So many do in a second, at most.
+	wakeUpMicros, maxWakeUps = 150, 200
 
-	proofMicros     = 4000 // rest: with a node's share of the probes of queries
+	proofMicros     = 5000 // rest: with a node's share of the probes of queries
 	pollMicros      = 500  // rest
-	statementMicros = 600  // 200: a statement that reads items, or confirms noes
+	peekMicros      = 1000 // 2000-debits: a statement that confirms noes
+	statementMicros = 500  // 200: a statement that reads items
 	roundMicros     = 2500 // 200-debits
 	rowMicros       = 250  // 2000-debits: to note, relay, and read a changed row
 	listMicros      = 100  // whole-ttl: a list, which shares its statement with others
@@ -32,17 +35,24 @@ func (p *Plan) postgresResults() []Result {
 	all := []Result{cpuResult("postgresCPU", "PostgreSQL CPU", 1000*total(parts),
 		"rest + changes + noes + audits + refreshes")}
 	all = append(all, parts...)
-	plain := cpuResult("postgresPlainCPU", "plain queries instead", float64(l.Reads)*plainQueryMicros,
-		fmt.Sprintf("%d reads × %d µs", l.Reads, plainQueryMicros))
+	plain := cpuResult("postgresPlainCPU", "plain queries instead", plainMicros(l.Reads),
+		fmt.Sprintf("%d reads × %d µs + %d wake-ups × %d µs", l.Reads, plainQueryMicros,
+			min(l.Reads, maxWakeUps), wakeUpMicros))
 	return append(all, plain, p.breakEven())
+}
+
+// plainMicros returns the load of PostgreSQL for plain queries a second.
+func plainMicros(reads int) float64 {
+	return float64(reads)*plainQueryMicros + float64(min(reads, maxWakeUps))*wakeUpMicros
 }
 
 // postgresParts returns the load of PostgreSQL for reads and events a second.
 func (l *Load) postgresParts(nodes int, reads, events float64) []Result {
 	owners := min(l.cfg.Ring.Replicas, nodes)
-	poll := l.cfg.Origin.Postgres.Poll
-	proofs := float64(nodes) / outbox.ProofInterval(l.cfg.Coherence.ProofTTL, poll).Seconds()
-	polls := 1 / poll.Seconds()
+	pace := l.cfg.Origin.Postgres
+	interval := outbox.ProofInterval(l.cfg.Coherence.ProofTTL, pace.RelaxedProofs)
+	proofs := float64(nodes) / interval.Seconds()
+	polls := 1 / pace.Poll.Seconds()
 	// A proof relays too, and puts off the next poll.
 	rounds := min(events, max(polls, proofs))
 	var peeks float64
@@ -65,8 +75,8 @@ func (l *Load) postgresParts(nodes int, reads, events float64) []Result {
 			rounds*float64(roundMicros+owners*statementMicros)+events*rowMicros,
 			fmt.Sprintf("%.4g rounds × (%d + %s × %d) µs + %.0f events × %d µs", rounds, roundMicros,
 				count(owners, "owner"), statementMicros, events, rowMicros)),
-		cpuResult("postgresNoes", "  noes", peeks*statementMicros,
-			fmt.Sprintf("%.1f statements × %d µs; a node sends at most %d", peeks, statementMicros,
+		cpuResult("postgresNoes", "  noes", peeks*peekMicros,
+			fmt.Sprintf("%.1f statements × %d µs; a node sends at most %d", peeks, peekMicros,
 				outbox.MaxPeeksPerSecond)),
 		cpuResult("postgresAudits", "  audits", audits*statementMicros,
 			fmt.Sprintf("%.1f statements × %d µs", audits, statementMicros)),
@@ -75,15 +85,21 @@ func (l *Load) postgresParts(nodes int, reads, events float64) []Result {
 	}
 }
 
-// breakEven returns the rate of reads below which plain queries cost PostgreSQL less. No part grows
-// faster than the reads, so there is at most one such rate.
+// breakEven returns the rate of reads below which plain queries cost PostgreSQL less. Both costs
+// flatten, and may meet twice, so the given load decides on which side the search goes on.
 func (p *Plan) breakEven() Result {
 	l := p.load
 	eventsPerRead := float64(l.Events) / float64(l.Reads)
-	rate := sort.Search(billion, func(n int) bool {
+	saves := func(n int) bool {
 		reads := float64(n)
-		return 1000*total(l.postgresParts(p.all, reads, reads*eventsPerRead)) <= reads*plainQueryMicros
-	})
+		return 1000*total(l.postgresParts(p.all, reads, reads*eventsPerRead)) <= plainMicros(n)
+	}
+	var rate int
+	if saves(l.Reads) {
+		rate = sort.Search(l.Reads, saves)
+	} else {
+		rate = sort.Search(billion, func(n int) bool { return n > l.Reads && saves(n) })
+	}
 	text := strconv.Itoa(rate) + " reads/s"
 	if rate == billion {
 		text = "any rate"

@@ -51,12 +51,13 @@ func TestPostgresLoad(t *testing.T) {
 		{"postgresChanges", 200, 1, "", round + rowMicros},
 		{"postgresChanges", 200, 500, "", 4*round + 500*rowMicros},
 		{"postgresChanges", 200, 500, "TENANTRY_ORIGIN_POSTGRES_POLL=1h", 4*round + 500*rowMicros},
-		{"postgresNoes", 200, 1, "", 10 * statementMicros},
-		{"postgresNoes", 1e6, 1, "", 2 * outbox.MaxPeeksPerSecond * statementMicros},
+		{"postgresNoes", 200, 1, "", 10 * peekMicros},
+		{"postgresNoes", 1e6, 1, "", 2 * outbox.MaxPeeksPerSecond * peekMicros},
 		{"postgresNoes", 200, 1, "TENANTRY_DECISIONS_CONFIRM_NO=false", 0},
 		{"postgresAudits", 1e6, 1, "", 20 * statementMicros},
 		{"postgresRefreshes", 200, 1, "", 10 * listMicros},
-		{"postgresPlainCPU", 200, 1, "", 200 * plainQueryMicros},
+		{"postgresPlainCPU", 200, 1, "", 200 * (plainQueryMicros + wakeUpMicros)},
+		{"postgresPlainCPU", 2000, 1, "", 2000*plainQueryMicros + maxWakeUps*wakeUpMicros},
 	} {
 		got, ok := estimate(t, balancesInPostgres, c.reads, c.events, c.variable)[c.key]
 		if !ok || math.Abs(1000*got-c.micros) > 1 {
