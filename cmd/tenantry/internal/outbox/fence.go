@@ -18,11 +18,9 @@ func (f *Follower) Fence(ctx context.Context) error {
 
 // AwaitProof is like [Follower.Fence], but asks for a proof only if no other comes soon.
 func (f *Follower) AwaitProof(ctx context.Context) error {
-	err := f.awaitProof(ctx, f.proofs.nextEnd, backgroundPatience)
-	if err == nil || ctx.Err() != nil {
-		return err
-	}
-	return f.Fence(ctx)
+	reminder := time.AfterFunc(backgroundPatience, func() { f.proofs.request() })
+	defer reminder.Stop()
+	return f.awaitProof(ctx, f.proofs.nextEnd, backgroundPatience+setback)
 }
 
 func (f *Follower) awaitProof(ctx context.Context, end func() <-chan struct{},
@@ -47,7 +45,8 @@ const (
 	proofSpacing = 40 * time.Millisecond
 	// busPatience limits each wait for the bus while a fence waits. The database knows the rounds too.
 	busPatience = 100 * time.Millisecond
-	// backgroundPatience limits the wait for a regular proof. A peer gives an export up after 2 s.
+	// backgroundPatience limits the wait for a regular proof. With a setback, it must stay below the
+	// 2 s after which a peer takes a silent exporter to be down.
 	backgroundPatience = time.Second
 	// setback is the time after which an attempt counts as stuck, and a failed one is repeated.
 	setback = 500 * time.Millisecond

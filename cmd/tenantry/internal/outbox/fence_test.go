@@ -103,18 +103,24 @@ func TestAwaitProofWithALongTTL(t *testing.T) {
 	})
 }
 
-func TestAbandonedWaitCausesNoProof(t *testing.T) {
-	f := New(Config{ProofTTL: time.Minute})
-	f.proofs.begin()
-	f.proofs.end(nil)
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	_ = f.AwaitProof(ctx)
-	_, wanted := f.proofs.wanted()
-	select {
-	case <-wanted:
-		t.Error("it has asked for a proof")
-	default:
+func TestAwaitSlowProof(t *testing.T) {
+	const ms = time.Millisecond
+	for _, c := range []struct {
+		takes, want time.Duration
+		err         error
+	}{{300 * ms, 1200 * ms, nil}, {time.Minute, 1500 * ms, errNoProof}} {
+		synctest.Test(t, func(t *testing.T) {
+			f := New(Config{ProofTTL: 3 * time.Second})
+			f.proofs.begin()
+			f.proofs.end(nil)
+			time.Sleep(100 * ms)
+			start := time.Now()
+			time.AfterFunc(900*ms, func() { f.proofs.begin() })
+			time.AfterFunc(900*ms+c.takes, func() { f.proofs.end(nil) })
+			if err := f.AwaitProof(t.Context()); !errors.Is(err, c.err) || time.Since(start) != c.want {
+				t.Errorf("%v: got %v after %v", c, err, time.Since(start))
+			}
+		})
 	}
 }
 
