@@ -74,6 +74,8 @@ func BenchmarkCost(b *testing.B) {
 			{name: "200-last-seen", rate: 200, writes: lastSeen},
 			{name: "200-one-wallet", rate: 200, writes: oneWallet},
 			{name: "rest", rate: 200, rests: true},
+			{name: "100-debits", rate: 100, writes: debits}, // these two lie near the break-even
+			{name: "700-debits", rate: 700, writes: debits},
 		} {
 			b.Run(c.name, func(b *testing.B) {
 				point := c.measure(b)
@@ -82,7 +84,7 @@ func BenchmarkCost(b *testing.B) {
 				}
 			})
 		}
-		if len(curve) == 3 {
+		if len(curve) == 5 { // no filter has left one out
 			b.Run("break-even", func(b *testing.B) {
 				b.ReportMetric(0, "ns/op")
 				b.ReportMetric(breakEven(curve, func(u usage) float64 { return u.database }), "database")
