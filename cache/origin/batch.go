@@ -288,8 +288,10 @@ func (b *batcher) attemptAlone(ctx context.Context, q *query) error {
 	slow := time.AfterFunc(b.slowTime(q.batchLimit()), isolate)
 	defer slow.Stop()
 	err := q.attempt(ctx)
-	_, isRefused := errors.AsType[stateError](err)
-	if isRefused || *q.bytes > q.reader.cfg.MaxListBytes {
+	// After trouble of the whole database, all tenants recover at once, and need their batches.
+	refusal, isRefused := errors.AsType[stateError](err)
+	isOwnFault := isRefused && refusal.Trouble() == guard.NoTrouble
+	if isOwnFault || *q.bytes > q.reader.cfg.MaxListBytes {
 		isolate()
 	}
 	return err

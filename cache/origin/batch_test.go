@@ -25,6 +25,7 @@ type batchedDatabase struct {
 	faults           *faults.Log
 	perRead          time.Duration
 	isFrozen         bool
+	trouble          error
 	version          atomic.Int64
 	batches, singles atomic.Int64
 }
@@ -62,6 +63,9 @@ func (d *batchedDatabase) run(ctx context.Context, limit time.Duration,
 	if d.isFrozen {
 		<-ctx.Done()
 		return ctx.Err()
+	}
+	if d.trouble != nil {
+		return d.trouble
 	}
 	version := d.version.Load()
 	timeout := time.After(limit)
@@ -283,6 +287,23 @@ func TestOneTenantSpoilsOneBatch(t *testing.T) {
 			if got := d.faults.Of(tt.tenant); (len(got) > 0) != tt.fails || len(d.faults.Of("0")) > 0 {
 				d.Errorf("%s: the faults are %v", tt.tenant, d.faults.Recent(10))
 			}
+		})
+	}
+}
+
+func TestTroubleOfAllIsolatesNobody(t *testing.T) {
+	for _, state := range []string{"42501", "53300", "57P01"} {
+		withBatches(t, func(d *batchedDatabase) {
+			d.trouble = sqlError(state)
+			if d.get(d.Context(), demand.Item, "0") == nil {
+				d.Fatal("the read has not failed")
+			}
+			d.trouble = nil
+			d.batches.Store(0)
+			d.singles.Store(0)
+			time.Sleep(10 * time.Second)
+			d.burst(20)
+			d.expectStatements(1, 0)
 		})
 	}
 }
