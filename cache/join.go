@@ -164,6 +164,9 @@ func (m *miss) patienceFor(f *lists.Fetch) time.Duration {
 		return min(patience, t.cache.cfg.OriginTimeout-now.Sub(m.arrival))
 	}
 	if s := t.stores.get(m.kind); s != nil && s.list.load != nil && s.list.load.Fetch == nil {
+		if m.kind.IsQueried() { // the exporter may wait for a regular proof
+			return 0
+		}
 		return patience - now.Sub(min(f.SentAt, s.list.load.Sent.At))
 	}
 	if isCongested {

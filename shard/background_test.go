@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/tenantry/tenantry/cache"
 )
 
 func TestUnusedListsLapse(t *testing.T) {
@@ -92,5 +94,34 @@ func TestOnlyUrgentImportsAskForAProof(t *testing.T) {
 		other.node.KindChanged(tenant, "cost")
 		c.wait(100 * time.Millisecond)
 		check("doubt", 1, 0)
+	}, withQueries)
+}
+
+func TestMissOfAQueryWaitsForNoOtherOwner(t *testing.T) {
+	var exporting atomic.Bool
+	cfg := Config{
+		FenceCommits: func(context.Context) error { return nil },
+		AwaitCommits: func(context.Context) error {
+			exporting.Store(true)
+			time.Sleep(time.Second)
+			return nil
+		},
+	}
+	runCluster(t, 2, cfg, func(c *testCluster) {
+		tenant, leader, other := c.sharedTenant()
+		defer leader.proveCommits()()
+		defer other.proveCommits()()
+		c.wait(time.Minute)
+		defer leader.follow(tenant)()
+		c.waitFor(2*time.Second, "the export has begun", exporting.Load)
+		if other.node.DefersToLeader(tenant, "cost", "a", cache.ReadOptions{}) {
+			c.Error("the read leaves the node")
+		}
+		start := time.Now()
+		other.want(tenant, "cost", "a", "1 fresh origin")
+		if took := time.Since(start); took > other.origin.delay {
+			c.Errorf("the read has waited %v for the import", took)
+		}
+		c.wait(5 * time.Second)
 	}, withQueries)
 }

@@ -87,10 +87,14 @@ func (l *loader) leaders(t *tenant) []Peer {
 }
 
 // DefersToLeader reports whether a miss should go to another owner, because that one reads the list
-// which answers it. So the reads of a tenant meet at one node, also without a bus.
+// which answers it. So the reads of a tenant meet at one node, also without a bus. That does not
+// pay for a query with tables: its list costs the database less than the proof for an import.
 func (n *Node) DefersToLeader(tenant, kind, key string, o cache.ReadOptions) bool {
 	k, t := n.kinds.Load().byName[kind], n.lookup(tenant)
-	if k == nil || t == nil || len(n.loader.leaders(t)) == 0 || !t.cache.PrefersList(k, key, o) {
+	if k == nil || t == nil || k.IsQueried() {
+		return false
+	}
+	if len(n.loader.leaders(t)) == 0 || !t.cache.PrefersList(k, key, o) {
 		return false
 	}
 	n.loader.enqueue(t, true)

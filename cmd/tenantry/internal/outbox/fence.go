@@ -20,7 +20,7 @@ func (f *Follower) Fence(ctx context.Context) error {
 func (f *Follower) AwaitProof(ctx context.Context) error {
 	reminder := time.AfterFunc(backgroundPatience, func() { f.proofs.request() })
 	defer reminder.Stop()
-	return f.awaitProof(ctx, f.proofs.nextEnd, backgroundPatience+setback)
+	return f.awaitProof(ctx, f.proofs.nextEnd, backgroundLimit)
 }
 
 func (f *Follower) awaitProof(ctx context.Context, end func() <-chan struct{},
@@ -45,9 +45,11 @@ const (
 	proofSpacing = 40 * time.Millisecond
 	// busPatience limits each wait for the bus while a fence waits. The database knows the rounds too.
 	busPatience = 100 * time.Millisecond
-	// backgroundPatience limits the wait for a regular proof. With a setback, it must stay below the
-	// 2 s after which a peer takes a silent exporter to be down.
+	// backgroundPatience limits the wait for a regular proof.
 	backgroundPatience = time.Second
+	// backgroundLimit leaves an export the time for its other steps. After 2 s of silence, the
+	// importer takes this node to be down.
+	backgroundLimit = 1250 * time.Millisecond
 	// setback is the time after which an attempt counts as stuck, and a failed one is repeated.
 	setback = 500 * time.Millisecond
 )

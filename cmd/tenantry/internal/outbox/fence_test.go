@@ -108,7 +108,7 @@ func TestAwaitSlowProof(t *testing.T) {
 	for _, c := range []struct {
 		takes, want time.Duration
 		err         error
-	}{{300 * ms, 1200 * ms, nil}, {time.Minute, 1500 * ms, errNoProof}} {
+	}{{300 * ms, 1200 * ms, nil}, {time.Minute, 1250 * ms, errNoProof}} {
 		synctest.Test(t, func(t *testing.T) {
 			f := New(Config{ProofTTL: 3 * time.Second})
 			f.proofs.begin()
