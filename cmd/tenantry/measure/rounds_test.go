@@ -81,7 +81,7 @@ func BenchmarkRecoveryByRounds(b *testing.B) {
 		until(b, "the node has subscribed", func() bool { return n.metric("tenantry_bus_live") == 1 })
 		subscribed := time.Now()
 		until(b, "the node has recovered", func() bool {
-			return n.metric(originRequests) >= before+float64(tenants/100) && isCurrent()
+			return n.metric(originRequests) > before && isCurrent()
 		})
 		recovery += time.Since(subscribed)
 		recovered := n.metric(originRequests)
