@@ -13,8 +13,8 @@ import (
 // BenchmarkCost prints the formulas beside its measurements, and its cases give these values.
 const (
 	plainQueryMicros = 175 // 2000-debits: a prepared query that decides one request
-	// A query costs more if it wakes an idle server. So many do in a second, at most.
-	wakeUpMicros, maxWakeUps = 150, 200
+	// 100-debits: a query costs more if it wakes an idle server. Only so many a second do.
+	wakeUpMicros, maxWakeUps = 275, 150
 
 	proofMicros     = 5000 // rest: with a node's share of the probes of queries
 	pollMicros      = 500  // rest

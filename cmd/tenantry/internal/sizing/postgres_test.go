@@ -56,7 +56,7 @@ func TestPostgresLoad(t *testing.T) {
 		{"postgresNoes", 200, 1, "TENANTRY_DECISIONS_CONFIRM_NO=false", 0},
 		{"postgresAudits", 1e6, 1, "", 20 * statementMicros},
 		{"postgresRefreshes", 200, 1, "", 10 * listMicros},
-		{"postgresPlainCPU", 200, 1, "", 200 * (plainQueryMicros + wakeUpMicros)},
+		{"postgresPlainCPU", 100, 1, "", 100 * (plainQueryMicros + wakeUpMicros)},
 		{"postgresPlainCPU", 2000, 1, "", 2000*plainQueryMicros + maxWakeUps*wakeUpMicros},
 	} {
 		got, ok := estimate(t, balancesInPostgres, c.reads, c.events, c.variable)[c.key]
