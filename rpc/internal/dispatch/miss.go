@@ -104,7 +104,7 @@ func (f *finder) readFromLeader(ctx context.Context, k request.Key, b Bounds,
 // owner that has sent the read, or will get it, since that one looks into its memory anyway.
 func (f *finder) holdersToPeek(ctx context.Context, k request.Key, opts cache.ReadOptions,
 	mayForward bool) []shard.Peer {
-	holders := f.node.PreviousHolders(k.Tenant)
+	holders := slices.Clone(f.node.PreviousHolders(k.Tenant))
 	if len(holders) == 0 {
 		return nil
 	}
