@@ -13,7 +13,7 @@ import (
 // BenchmarkCost prints the formulas beside its measurements, and its cases give these values.
 const (
 	plainQueryMicros = 175 // 2000-debits: a prepared query that decides one request
-	// 100-debits: a query costs more if it wakes an idle server. Only so many a second do.
+	// 100-debits: a query costs more if it wakes an idle server, up to maxWakeUps times a second.
 	wakeUpMicros, maxWakeUps = 275, 150
 
 	proofMicros     = 5000 // rest: with a node's share of the probes of queries
