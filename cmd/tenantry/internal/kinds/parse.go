@@ -124,6 +124,7 @@ func (p *parser) set(specs []kindSpec) *Set {
 
 func (p *parser) kind(id int, spec *kindSpec) *Kind {
 	at := strictyaml.Index("kinds", id)
+	p.warnAboutComments(at, spec)
 	p.check(at, spec)
 	p.defaults(at, spec)
 	k := &Kind{spec: *spec, cache: cacheKind(id, spec)}

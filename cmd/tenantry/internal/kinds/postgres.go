@@ -110,14 +110,8 @@ func (p *parser) checkQuery(at string, spec *kindSpec) {
 	if query == "" {
 		return
 	}
-	tokens, _ := sqltext.Tokens(spec.Postgres.Query)
-	isOneLine := !strings.Contains(strings.TrimSpace(spec.Postgres.Query), "\n")
-	if isOneLine && strings.HasPrefix(tokens[len(tokens)-1].Text, "--") {
-		p.note(at, spec, "postgres.query", "the query is one line, so all after -- is a comment; "+
-			"write query: | to keep its lines")
-	}
 	spec.Postgres.Query = query
-	tokens, _ = sqltext.Tokens(query)
+	tokens, _ := sqltext.Tokens(query)
 	has := func(names ...string) bool {
 		return slices.ContainsFunc(tokens, func(t sqltext.Token) bool {
 			return t.Type != sqltext.String && slices.Contains(names, t.Text)
