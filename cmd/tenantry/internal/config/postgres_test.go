@@ -68,7 +68,7 @@ func TestPostgresSettings(t *testing.T) {
 			"all after -- is a comment",
 		},
 		{database + role(query+", tables: {roles: {times: [changed.a]}}"), "not the name of a column"},
-		{database + role(query+", tables: {roles: {times: [a, A]}}"), "names the column A again"},
+		{database + role(query+", tables: {roles: {times: [a, A]}}"), "names the time A again"},
 		{
 			database + role("query: select tenant from key where a > now(), tables: {key: {times: [a]}}"),
 			"warnings []",

@@ -7,7 +7,6 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 )
 
 type postgresSpec struct {
@@ -20,7 +19,7 @@ type tableSpec struct {
 	Key    string `yaml:"key" doc:"key of its item, as SQL over changed; default: the whole kind"`
 	// The definition of a kind must stay the same in all releases, so JSON omits the default.
 	Unowned bool     `yaml:"unowned" json:",omitempty" doc:"the migration may put a trigger on the table, but does not own it; changes by replication or a restore then stay unseen"`
-	Times   []string `yaml:"times" json:",omitempty" doc:"columns of the type timestamptz, or timestamp in UTC; a row counts as changed when one of them passes"`
+	Times   []string `yaml:"times" json:",omitempty" doc:"columns of the type timestamptz, or timestamp in UTC; a row counts as changed when one of them passes; also ends_at + 3 days, made_at = now() - 2 hours, or each month"`
 
 	NullTenant nullTenant `yaml:"null_tenant" json:",omitzero" oneof:"none|all" doc:"tenants that a row concerns if its tenant is NULL; default: none"`
 }
@@ -45,8 +44,8 @@ type Table struct {
 	// Unowned allows a trigger that does not fire in sessions that replicate. Only the owner of a
 	// table can create one that does.
 	Unowned bool
-	// Times are columns, sorted and without quotes. A row counts as changed when one of them passes.
-	Times []string
+	// Times are sorted.
+	Times []Time
 	// Columns are the columns of "changed" that Tenant and Key read.
 	Columns []string
 	// Place is the line of the entry in its file.
@@ -195,21 +194,6 @@ func (p *parser) tables(at string, spec *kindSpec) (all []Table) {
 		all = append(all, t)
 	}
 	return all
-}
-
-func (p *parser) times(key string, given []string) (columns []string) {
-	for i, text := range given {
-		column, err := sqltext.Column(text)
-		switch {
-		case err != nil:
-			p.r.Add(strictyaml.Index(key, i), "%v", err)
-		case slices.Contains(columns, column):
-			p.r.Add(strictyaml.Index(key, i), "names the column %s again; remove it", text)
-		}
-		columns = append(columns, column)
-	}
-	slices.Sort(columns)
-	return columns
 }
 
 // rowExpression checks an expression over a changed row. It may be a constant, but a column without

@@ -37,7 +37,8 @@ type usedPart struct {
 func usageOf(k *kinds.Kind) string {
 	u := usage{Parts: []usedPart{{sqltext.Reads(k.Query()), k.Query(), true}}}
 	for _, t := range k.Tables() {
-		u.Entries = append(u.Entries, usedEntry{t.Identifier(), slices.Concat(t.Columns, t.Times)})
+		columns := slices.Concat(t.Columns, t.TimeColumns())
+		u.Entries = append(u.Entries, usedEntry{t.Identifier(), columns})
 		for _, expression := range []string{t.Tenant, t.Key} {
 			u.Parts = append(u.Parts, usedPart{sqltext.Reads(expression), expression, false})
 		}

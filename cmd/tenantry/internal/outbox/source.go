@@ -97,7 +97,7 @@ func rulesOf(set *kinds.Set) (rules []rule) {
 	for _, k := range set.Kinds() {
 		for _, t := range k.Tables() {
 			rules = append(rules, rule{
-				Kind: k.Name(), Relation: t.Identifier(), Tenant: t.Tenant, Key: t.Key, Times: t.Times,
+				Kind: k.Name(), Relation: t.Identifier(), Tenant: t.Tenant, Key: t.Key, Times: timeNames(t),
 				NullIsAll: t.NullIsAll, Entry: t,
 			})
 		}

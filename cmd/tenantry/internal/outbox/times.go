@@ -91,3 +91,15 @@ func timedKinds(set *kinds.Set) (names []string) {
 	}
 	return names
 }
+
+// timeNames returns the times of a table as an outbox names them. A bare column has no quotes.
+func timeNames(table kinds.Table) (names []string) {
+	for _, t := range table.Times {
+		if t.IsBare() {
+			names = append(names, t.Column)
+		} else {
+			names = append(names, t.String())
+		}
+	}
+	return names
+}

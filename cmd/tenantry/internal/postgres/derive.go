@@ -22,6 +22,8 @@ type Derivation struct {
 	Entries []Entry
 	// Notes are sentences about changes that no entry covers.
 	Notes []string
+	// Uncovered has a phrase for each use of the clock that no times can cover.
+	Uncovered []string
 }
 
 // Entry is an entry of a kind's tables.
@@ -167,12 +169,16 @@ func (a *analysis) addTimes(ctx context.Context, d *Derivation) error {
 				continue
 			}
 			e := d.entry(r)
-			e.Times = slices.Compact(slices.Sorted(slices.Values(append(e.Times, s.Column))))
+			e.Times = append(e.Times, kinds.Time{Column: s.Column})
+			slices.SortFunc(e.Times, kinds.Time.Compare)
+			e.Times = slices.Compact(e.Times)
 			if column := r.Column(s.Column); !column.IsIndexed {
 				e.note("Its times need an index: create index on %s (%s)", r.SQL, column.SQL)
 			}
 		}
 		if !isCovered {
+			d.Uncovered = noted(d.Uncovered, "%s in %s, near `%.200s`", c.Clock,
+				cmp.Or(c.Inside, "the query"), c.Excerpt)
 			d.note("No times cover %s in %s, near `%.200s`. Compare only a bare timestamp column with "+
 				"now(), or give the kind its own ttl.", c.Clock, cmp.Or(c.Inside, "the query"), c.Excerpt)
 		}
@@ -236,8 +242,8 @@ func (e *Entry) String() string {
 	if e.NullIsAll {
 		members = append(members, "null_tenant: all")
 	}
-	for _, name := range e.Times {
-		times = append(times, scalar(quoted(name)))
+	for _, t := range e.Times {
+		times = append(times, scalar(t.String()))
 	}
 	if times != nil {
 		members = append(members, "times: ["+strings.Join(times, ", ")+"]")
@@ -245,24 +251,14 @@ func (e *Entry) String() string {
 	if e.Unowned {
 		members = append(members, "unowned: true")
 	}
-	name := quoted(e.Name)
+	name := sqltext.Name(e.Name)
 	if e.Schema != "" {
-		name = quoted(e.Schema) + "." + name
+		name = sqltext.Name(e.Schema) + "." + name
 	}
 	return scalar(name) + ": {" + strings.Join(members, ", ") + "}"
 }
 
-var (
-	plainName   = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
-	plainScalar = regexp.MustCompile(`^[a-z_(]([\w ().="]|::\w)*$`)
-)
-
-func quoted(name string) string {
-	if plainName.MatchString(name) {
-		return name
-	}
-	return sqltext.Quote(name)
-}
+var plainScalar = regexp.MustCompile(`^[a-z_(]([\w ().="]|::\w| [+-] )*$`)
 
 // scalar returns a text for a mapping in braces.
 func scalar(text string) string {

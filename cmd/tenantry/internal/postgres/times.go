@@ -32,7 +32,7 @@ func oidOf(t kinds.Table) string {
 func (q *query) setZone() []statement {
 	var columns []string
 	for _, t := range q.kind.Tables() {
-		for _, name := range t.Times {
+		for _, name := range t.TimeColumns() {
 			columns = append(columns,
 				fmt.Sprintf("(attrelid = %s and attname = %s)", oidOf(t), sqltext.Literal(name)))
 		}
@@ -49,7 +49,7 @@ func (q *query) setZone() []statement {
 // times reports the columns of times that are missing, have a wrong type, or lack an index.
 func (c *check) times(ctx context.Context, conn *pgconn.PgConn) error {
 	for _, t := range c.kind.Tables() {
-		for _, name := range t.Times {
+		for _, name := range t.TimeColumns() {
 			if err := c.timeColumn(ctx, conn, t, name); err != nil {
 				return err
 			}

@@ -49,6 +49,12 @@ func ClockUses(text string) (uses []ClockUse) {
 	return uses
 }
 
+// IsPeriod reports whether times can follow a unit of date_trunc. With a shorter one, nodes would
+// hardly keep anything.
+func IsPeriod(unit string) bool {
+	return slices.Contains([]string{"hour", "day", "week", "month", "quarter", "year"}, unit)
+}
+
 // code is the tokens of a text, without comments. Its methods accept any index.
 type code []Token
 

@@ -2,11 +2,22 @@ package sqltext
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 )
 
 // Quote returns a name in double quotes.
 func Quote(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+
+var plainName = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
+
+// Name returns a name for a file, where a keyword needs no quotes.
+func Name(name string) string {
+	if plainName.MatchString(name) {
+		return name
+	}
+	return Quote(name)
+}
 
 // Literal returns a constant that means the same with any standard_conforming_strings. The empty
 // text is NULL.

@@ -183,15 +183,8 @@ func isName(t Token) bool {
 	return t.IsName() && !isNumber && t.Text != "" && len(t.Text) <= maxName
 }
 
-// Column parses the name of a column, such as ends_at or "endsAt".
-func Column(text string) (string, error) {
-	tokens, _ := Tokens(text)
-	if len(tokens) != 1 || !isName(tokens[0]) {
-		return "", errors.New(`is not the name of a column; write it as in SQL and without its ` +
-			`table, such as ends_at or '"endsAt"'`)
-	}
-	return tokens[0].Text, nil
-}
+// IsColumn reports whether a token is a valid name of a column, such as ends_at or "endsAt".
+func IsColumn(t Token) bool { return isName(t) }
 
 // Table parses the name of a table, such as members or app."Members". The schema may be empty.
 func Table(text string) (schema, name string, err error) {
