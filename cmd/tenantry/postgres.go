@@ -71,6 +71,9 @@ func migration(cfg *config.Config, o outbox.Options, role string) (string, error
 	if err != nil {
 		return "", err
 	}
+	if err := set.CheckStamps(); err != nil {
+		return "", configError(err)
+	}
 	conn, err := cfg.Origin.Database().Parse()
 	if err != nil {
 		return "", err
@@ -122,6 +125,9 @@ The exit status is 1 if something is wrong, and 3 if the database is unreachable
 		if err != nil {
 			return err
 		}
+		if found := outdatedStamps(set); len(found) > 0 { // other findings would mislead
+			return printFindings(c.OutOrStdout(), file, output, found)
+		}
 		found, err := node.CheckDatabase(c.Context(), cfg, set)
 		if err != nil {
 			return &exitError{exitUnreachable, err}
@@ -132,6 +138,16 @@ The exit status is 1 if something is wrong, and 3 if the database is unreachable
 		return printFindings(c.OutOrStdout(), cmp.Or(file, "configuration"), output, found)
 	}
 	return c
+}
+
+func outdatedStamps(set *kinds.Set) (all []postgres.Finding) {
+	for _, k := range set.Kinds() {
+		if err := k.CheckStamp(); err != nil {
+			place := k.Place("postgres.derived")
+			all = append(all, postgres.Finding{Kind: k.Name(), Place: place, Text: err.Error()})
+		}
+	}
+	return all
 }
 
 func printFindings(w io.Writer, file, output string, found []postgres.Finding) error {

@@ -171,7 +171,7 @@ func TestPostgresTables(t *testing.T) {
 	config := file(t, "t.yaml", text+"\n# end\n")
 	tenantry("", "postgres", "check", config).expect(t, exitUsage, "", "tenantry postgres tables")
 	tables(config, "--write").expect(t, 0, "", "")
-	tables(config).expect(t, 0, text+added+"\n# end\n", "kind user keeps its tables")
+	tables(config).expect(t, 0, text+added+"\n        derived: q", "kind user keeps its tables")
 
 	own := "kinds:\n    - name: a\n      class: critical\n      ttl: 1h\n" + query
 	config = file(t, "t.yaml", fmt.Sprintf("%skinds: {file: %q}", head, file(t, "k.yaml", own)))

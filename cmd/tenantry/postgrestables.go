@@ -1,41 +1,41 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"slices"
-	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/atomicfile"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/typed"
 )
 
 func postgresTablesCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "tables [FILE]",
 		Short: "Print the configuration with the tables and times of each query",
-		Long: `Print the file again, with tables and times for each query that has no tables.
-All other text stays. If those queries are in kinds.file, print that file.
+		Long: `Print the file again, with the tables and times that each query needs. All
+other text stays. If those queries are in kinds.file, print that file.
+
+Run the command after each change of a query or its views. It marks its entries
+with the stamp "derived", and replaces them when they are outdated. It keeps
+entries that you wrote or edited, and says if they name too little.
 
 Where a query shows no path from a table to the tenant or the key, the entry
-names more, and a comment says what that costs. After you change a query,
-remove its tables, and run the command again.
+names more, and a comment says what that costs.
 
 The command reads only the catalog, so it works before the migration.
 
-The exit status is 1 if a query fails or cannot be followed, and 3 if the
-database is unreachable.`,
+The exit status is 1 if a query fails or cannot be followed, or if edited entries
+do not fit a changed query. It is 3 if the database is unreachable.`,
 		Example: "  tenantry postgres tables --config tenantry.yaml --write",
 		Args:    requiredFile("config"),
 	}
@@ -54,48 +54,30 @@ database is unreachable.`,
 		if err != nil {
 			return configError(err)
 		}
-		d := &draft{file: file, data: data, log: c.ErrOrStderr()}
-		if err := d.complete(c.Context(), cfg); err != nil {
+		drafts := []*draft{newDraft(file, data)}
+		if cfg.Kinds.File != "" {
+			data, err := config.Read(cfg.Kinds.File)
+			if err != nil {
+				return err
+			}
+			drafts = append(drafts, newDraft(string(cfg.Kinds.File), data))
+		}
+		if err := updateDrafts(c.Context(), cfg, drafts, c.ErrOrStderr()); err != nil {
 			return err
 		}
 		if *write {
-			return atomicfile.Edit(d.file, func([]byte) ([]byte, error) { return d.data, nil })
+			return writeDrafts(drafts)
 		}
-		_, err = c.OutOrStdout().Write(d.data)
-		return err
+		return printDraft(c, drafts[0], drafts[len(drafts)-1])
 	}
 	return c
 }
 
-// draft is a file while its queries get tables.
-type draft struct {
-	file string
-	data []byte
-	log  io.Writer
-}
-
-func (d *draft) complete(ctx context.Context, cfg *config.Config) error {
+// updateDrafts brings the tables of each query up to date. It logs nothing unless all succeed.
+func updateDrafts(ctx context.Context, cfg *config.Config, drafts []*draft, log io.Writer) error {
 	set, err := postgresKinds(cfg)
 	if err != nil {
 		return err
-	}
-	var lacking []*kinds.Kind
-	for _, k := range set.Kinds() {
-		switch {
-		case k.Query() == "":
-		case len(k.Tables()) == 0:
-			lacking = append(lacking, k)
-		default:
-			fmt.Fprintf(d.log, "kind %s keeps its tables; remove them to derive them again\n", k.Name())
-		}
-	}
-	if len(lacking) > 0 && !slices.ContainsFunc(lacking, d.hasQuery) && cfg.Kinds.File != "" {
-		d.file = string(cfg.Kinds.File)
-		fmt.Fprintln(d.log, "the queries are in", printable(d.file))
-		d.data, err = config.Read(cfg.Kinds.File)
-		if err != nil {
-			return err
-		}
 	}
 	database, err := node.OpenDatabase(cfg)
 	if err != nil {
@@ -103,8 +85,15 @@ func (d *draft) complete(ctx context.Context, cfg *config.Config) error {
 	}
 	defer database.Close()
 	var failures []error
-	for _, k := range lacking {
-		err := d.add(ctx, database, k)
+	for _, k := range set.Kinds() {
+		if k.Query() == "" {
+			continue
+		}
+		d := drafts[0]
+		if !d.has(k.Place("postgres.query")) {
+			d = drafts[len(drafts)-1]
+		}
+		err := d.update(ctx, database, k)
 		if errors.Is(err, origin.ErrNoConnection) {
 			return &exitError{exitUnreachable, err}
 		}
@@ -116,52 +105,53 @@ func (d *draft) complete(ctx context.Context, cfg *config.Config) error {
 	if failures != nil {
 		return &exitError{exitNegative, errors.Join(failures...)}
 	}
+	for _, d := range drafts {
+		for _, text := range d.remarks {
+			fmt.Fprintln(log, printable(text))
+		}
+		if d.hasNewKey {
+			fmt.Fprintf(log, "%s gets the key derived, which nodes of 0.4.0 refuse; upgrade them first, "+
+				"or remove that key\n", printable(d.file))
+		}
+	}
 	return nil
 }
 
-func (d *draft) hasQuery(k *kinds.Kind) bool {
-	return strings.HasPrefix(k.Place("postgres.query"), d.file+":")
-}
-
-func (d *draft) add(ctx context.Context, database *postgres.Database, k *kinds.Kind) error {
-	derived, err := database.Derive(ctx, k)
-	if err != nil {
-		return err
-	}
-	lines := comments(derived.Notes)
-	for _, e := range derived.Entries {
-		lines = slices.Concat(lines, comments(e.Notes), []string{e.String()})
-	}
-	section := func(root *yaml.Node) *yaml.Node {
-		for _, kind := range strictyaml.Member(root, "kinds").Content {
-			if strictyaml.Member(kind, "name").Value == k.Name() {
-				return strictyaml.Member(kind, "postgres")
-			}
+func writeDrafts(drafts []*draft) error {
+	for _, d := range drafts {
+		if !d.hasChanged() {
+			continue
 		}
-		return strictyaml.Member(root, "kinds", "overrides", k.Name(), "postgres")
+		err := atomicfile.Edit(d.file, func(now []byte) ([]byte, error) {
+			if !bytes.Equal(now, d.original) {
+				return nil, fmt.Errorf("%s has changed meanwhile; run the command again", d.file)
+			}
+			return d.data, nil
+		})
+		if err != nil {
+			return err
+		}
 	}
-	data, err := strictyaml.Insert(d.data,
-		strictyaml.Insertion{Parent: section, Sibling: "query", Key: "tables", Lines: lines})
-	if err != nil || !d.hasQuery(k) {
-		return fmt.Errorf("cannot add its tables to %s; put these lines beside the query:\ntables:\n  %s",
-			d.file, strings.Join(lines, "\n  "))
-	}
-	d.data = data
 	return nil
 }
 
-// comments returns sentences as lines of YAML.
-func comments(notes []string) (lines []string) {
-	const width = 90
-	for _, note := range notes {
-		line := "#"
-		for word := range strings.FieldsSeq(printable(note)) {
-			if len(line)+len(word) >= width && line != "#" {
-				lines, line = append(lines, line), "#"
-			}
-			line += " " + word
-		}
-		lines = append(lines, line)
+// printDraft prints the file with new tables, or else the one with new stamps. Without a kinds file,
+// both drafts are the same.
+func printDraft(c *cobra.Command, ofConfig, ofKinds *draft) error {
+	d := ofConfig
+	switch {
+	case ofKinds == ofConfig:
+	case ofKinds.hasNewTables && ofConfig.hasNewTables:
+		return &exitError{exitNegative, fmt.Errorf("both %s and %s need new tables; use --write",
+			ofConfig.file, ofKinds.file)}
+	case ofKinds.hasNewTables, ofKinds.hasChanged() && !ofConfig.hasChanged():
+		d = ofKinds
+		fmt.Fprintln(c.ErrOrStderr(), "the queries are in", printable(d.file))
 	}
-	return lines
+	data := d.data
+	if !utf8.Valid(data) { // no terminal shows UTF-16
+		data = typed.UTF8(data)
+	}
+	_, err := c.OutOrStdout().Write(data)
+	return err
 }

@@ -169,6 +169,13 @@ func configCheck(c *cobra.Command, file string) error {
 	if err != nil {
 		return err
 	}
+	set, err := cfg.Kinds.Set()
+	if err == nil {
+		err = set.CheckStamps()
+	}
+	if err != nil {
+		return configError(err)
+	}
 	for _, text := range node.Notices(cfg) {
 		fmt.Fprintln(c.OutOrStdout(), "note: "+text)
 	}

@@ -67,10 +67,12 @@ func (w way) reachesAll() bool {
 // The costs of ways. A column in which NULL stands for all names is worse than a look-up of one
 // row, and better than a look-up that may find many.
 const (
+	guidedCost  = 1
 	uniqueCost  = 4
 	nullCost    = 5
 	indexedCost = 6
 	scanCost    = 20
+	strayCost   = 1000
 )
 
 // maxPaths bounds the length of an expression.
@@ -83,22 +85,31 @@ type search struct {
 	entries map[*rows]*column
 	// tenants is set in the search for keys.
 	tenants *search
+	// guide has the namings that the search prefers. It may be nil.
+	guide guide
 }
 
 // search follows the links from a column, the cheapest first.
 func (r *reader) search(start *column, tenants *search) *search {
-	s := &search{make(map[*column]way), make(map[*rows]*column), tenants}
+	return searchAlong(nil, r.links, start, tenants)
+}
+
+func searchAlong(g guide, links []link, start *column, tenants *search) *search {
+	s := &search{make(map[*column]way), make(map[*rows]*column), tenants, g}
 	for next, best := start, (way{paths: [][]step{nil}}); next != nil; {
 		s.ways[next] = best
 		if next.changed != "" && s.entries[next.rows] == nil {
 			s.entries[next.rows] = next
 		}
 		next = nil
-		for _, l := range r.links {
+		for _, l := range links {
 			if _, isKnown := s.ways[l.to]; isKnown {
 				continue
 			}
 			w, ok := s.follow(l)
+			if ok && s.strays(w, l.to) {
+				w.cost += strayCost
+			}
 			if ok && (next == nil || w.cost < best.cost) && s.mayUse(w, l.to) {
 				next, best = l.to, w
 			}
@@ -145,6 +156,8 @@ func (s *search) lookUp(by *column) (way, bool) {
 	}
 	w := way{cost: s.ways[result].cost, missesNull: true}
 	switch {
+	case s.guide.searches(by): // a file has this look-up, whatever the indexes are
+		w.cost += guidedCost
 	case by.IsUnique:
 		w.cost += uniqueCost
 	case by.IsIndexed:
@@ -220,12 +233,15 @@ type Expression struct {
 	MayBeMany bool
 }
 
-func (s *search) naming(scan *rows) (all Naming) {
+func (s *search) naming(scan *rows) Naming { return s.of(scan).naming(s.entries[scan]) }
+
+// naming returns the expressions for a way that begins at a column.
+func (w way) naming(from *column) (all Naming) {
 	var nulls Naming // a look-up finds nothing for NULL, so these pass it on
-	for _, path := range s.of(scan).paths {
-		value := s.entries[scan]
+	for _, path := range w.paths {
+		value := from
 		e := Expression{Input: value.changed}
-		nullIsAll := s.of(scan).nullIsAll
+		nullIsAll := w.nullIsAll
 		for i, step := range path {
 			if nullIsAll {
 				nulls = append(nulls, e.onlyNull())
@@ -288,7 +304,12 @@ func (n Naming) String() string {
 	}
 	branches := make([]string, len(n))
 	for i, e := range n {
-		branches[i] = "select " + cmp.Or(e.Result, e.Input) + "::text" + e.Rest
+		branches[i] = e.branch()
 	}
 	return "(" + strings.Join(branches, " union ") + ")"
+}
+
+// branch returns the SQL for a union.
+func (e Expression) branch() string {
+	return "select " + cmp.Or(e.Result, e.Input) + "::text" + e.Rest
 }

@@ -12,6 +12,8 @@ import (
 type postgresSpec struct {
 	Query  string               `yaml:"query" doc:"SQL for all items, instead of the paths: the columns tenant and key name an item, and the others are the members of its document"`
 	Tables map[string]tableSpec `yaml:"tables" doc:"tables whose changes concern the kind, by name"`
+	// The stamp is no part of the kind's definition.
+	Derived string `yaml:"derived" json:"-" doc:"stamp of the query and its tables, from tenantry postgres tables; remove it to keep the tables by hand"`
 }
 
 type tableSpec struct {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -16,15 +17,25 @@ import (
 type catalog struct {
 	kinds      *followed
 	footprints footprints
+	coverage   map[string]coverage // by kind
 	// problems say why changes that concern the kinds may not reach the outbox.
 	problems []postgres.Finding
 	// isPartial is set if a query could not be planned, which may pass by itself.
 	isPartial bool
+	// expires is the time for another inspection, or zero.
+	expires time.Time
+}
+
+// holdsFor reports whether the catalog needs no inspection, unless the database has changed.
+func (c *catalog) holdsFor(set *followed) bool {
+	hasExpired := !c.expires.IsZero() && time.Now().After(c.expires)
+	return c.kinds == set && !c.isPartial && !hasExpired
 }
 
 // inspect reads the footprints before the rest. So a change meanwhile causes another inspection.
-func (d database) inspect(ctx context.Context, set *followed, s *status) (catalog, error) {
-	c := catalog{kinds: set, footprints: make(footprints)}
+func (d database) inspect(ctx context.Context, set *followed, s *status,
+	last *catalog) (catalog, error) {
+	c := catalog{kinds: set, footprints: make(footprints), coverage: make(map[string]coverage)}
 	var hidden []postgres.Finding
 	for _, k := range set.Kinds() {
 		if len(k.Tables()) == 0 {
@@ -58,6 +69,10 @@ func (d database) inspect(ctx context.Context, set *followed, s *status) (catalo
 		if err != nil {
 			return catalog{}, d.explain(err)
 		}
+		d.addCoverage(ctx, &c, last, k)
+	}
+	if len(c.problems) > 0 { // they explain the others, whose remedies would not help
+		return c, nil
 	}
 	triggers, err := d.triggers(ctx, s.Format)
 	if err != nil {

@@ -56,7 +56,7 @@ func (d database) problems(ctx context.Context, set *followed, sources []source,
 	if err := d.query(ctx, inSchema(d.schema, tryRights(s.Format)), nil); err != nil {
 		return failure(err)
 	}
-	c, err := d.inspect(ctx, set, s)
+	c, err := d.inspect(ctx, set, s, new(catalog))
 	if err != nil {
 		return failure(err)
 	}

@@ -179,10 +179,10 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
 	before busState) error {
 	isOther := s.Epoch != p.handled.Epoch || s.Version != p.version || s.Round < p.handled.Round
-	if !isOther && !s.isOutdated && p.catalog.kinds == set && !p.catalog.isPartial {
+	if !isOther && !s.isOutdated && p.catalog.holdsFor(set) {
 		return nil
 	}
-	now, err := p.db.inspect(ctx, set, s)
+	now, err := p.db.inspect(ctx, set, s, &p.catalog)
 	if err != nil {
 		return err
 	}
@@ -195,6 +195,7 @@ func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
 		return errMigrated
 	}
 	known := p.catalog.footprints
+	p.followCoverage(&p.catalog, &now)
 	p.catalog = now
 	if isOther {
 		if p.handled.Epoch != "" {

@@ -132,6 +132,8 @@ func (c *comparison) column(given derive.Expression, derived, all derive.Naming)
 		return mistaken
 	case c.right.isRepeated && !hasNoPath:
 		return differs
+	case slices.Contains(derived, given): // only one branch of a union
+		return uncertain
 	case isCopy && len(derived) > 0:
 		return copied
 	case isCopy, hasNoPath && c.right.function != "", (hasNoPath || len(all) == 0) && !isUnused:

@@ -55,8 +55,16 @@ func (c *check) entries(ctx context.Context, conn *pgconn.PgConn) error {
 	if err != nil {
 		return err
 	}
+	isCovering := false
+	if a.unclear == nil {
+		_, short, err := a.short(ctx, c.kind)
+		if err != nil {
+			return err
+		}
+		isCovering = len(short) == 0
+	}
 	for _, given := range c.kind.Tables() {
-		if err := c.entry(ctx, a, derived, given); err != nil {
+		if err := c.entry(ctx, a, derived, given, isCovering); err != nil {
 			return err
 		}
 	}
@@ -83,8 +91,9 @@ func (c *check) tables(ctx context.Context, conn *pgconn.PgConn, derived *Deriva
 	return err
 }
 
+// entry judges one entry. If isCovering is set, all entries together follow from the query.
 func (c *check) entry(ctx context.Context, a *analysis, derived *Derivation,
-	given kinds.Table) error {
+	given kinds.Table, isCovering bool) error {
 	if c.kind.PerTenant() {
 		given.Key = ""
 	}
@@ -106,6 +115,9 @@ func (c *check) entry(ctx context.Context, a *analysis, derived *Derivation,
 	right.Times, right.Unowned = given.Times, given.Unowned
 
 	like := (&comparison{a, derived, right, c.kind.Tables()}).judge(ctx, given)
+	if isCovering && right.function == "" {
+		like = covers
+	}
 	t := &trial{check: c, analysis: a, given: given, right: right}
 	missed, isTried, err := t.run(ctx, like == covers)
 	if err != nil {
@@ -121,7 +133,8 @@ func (c *check) entry(ctx context.Context, a *analysis, derived *Derivation,
 			"unseen; write %s", table.SQL, right)
 	case like > copied, like == copied && !isTried:
 		c.report(given.Place, Finding{IsNote: true, Text: fmt.Sprintf("cannot confirm that the entry "+
-			"of table %s names each changed item; this one does: %s", table.SQL, right)})
+			"of table %s names each changed item; it may name less than the derived one: %s",
+			table.SQL, right)})
 	}
 	return nil
 }

@@ -28,6 +28,25 @@ func UTF8(data []byte) []byte {
 	return bytes.TrimPrefix(data, []byte("\ufeff"))
 }
 
+// EncodeLike undoes [UTF8]: it gives a text the encoding and the byte order mark of a file.
+func EncodeLike(file []byte, text string) []byte {
+	const mark = "\ufeff"
+	for _, order := range []binary.AppendByteOrder{binary.LittleEndian, binary.BigEndian} {
+		if !bytes.HasPrefix(file, order.AppendUint16(nil, '\ufeff')) {
+			continue
+		}
+		var data []byte
+		for _, unit := range utf16.Encode([]rune(mark + text)) {
+			data = order.AppendUint16(data, unit)
+		}
+		return data
+	}
+	if bytes.HasPrefix(file, []byte(mark)) {
+		return []byte(mark + text)
+	}
+	return []byte(text)
+}
+
 // Lookalike describes a character that people mistake for a plain one, or cannot see. The cause is
 // empty for all others.
 func Lookalike(c rune) (cause, plain string) {

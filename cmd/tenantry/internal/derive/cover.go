@@ -1,0 +1,130 @@
+package derive
+
+import (
+	"slices"
+	"strings"
+)
+
+// Entry is an entry of a file. Tenant and Key are SQL over a changed row, and "" names all.
+type Entry struct {
+	Tenant, Key string
+	NullIsAll   bool
+}
+
+// Short returns the tables of a query that have no entry, or whose entry may miss an item.
+//
+// A query often has several right sets of entries, and the indexes decide which one [Query] returns.
+// So Short also searches along the given entries. One search must confirm them all, because a mix
+// of two results may have a cycle of look-ups. If the joins form a cycle, the search may take
+// another path, and doubt a right entry.
+func Short(catalog Catalog, sql string, entries map[*Relation]Entry) ([]*Relation, error) {
+	tenants := make(guide)
+	keys := make(guide)
+	for table, e := range entries {
+		tenants.add(catalog, table, e.Tenant, e.NullIsAll)
+		keys.add(catalog, table, e.Key, true)
+	}
+	var attempts [][]*Relation
+	for _, isBasic := range []bool{true, false} {
+		result, err := (&reader{catalog: catalog, isBasic: isBasic}).read(sql)
+		if err != nil && isBasic {
+			return nil, err
+		}
+		if err != nil { // too large with more links
+			break
+		}
+		for _, along := range [][2]guide{{}, {tenants, keys}} {
+			toTenant := searchAlong(along[0], result.links, result.fields.find("tenant"), nil)
+			toKey := searchAlong(along[1], result.links, result.fields.find("key"), toTenant)
+			var short []*Relation
+			for _, scan := range result.scans {
+				_, hasEntry := entries[scan.relation]
+				isNamed := hasEntry && tenants.covers(toTenant, scan) && keys.covers(toKey, scan)
+				if scan.relation.IsTable && !isNamed {
+					short = merged(short, []*Relation{scan.relation})
+				}
+			}
+			attempts = append(attempts, short)
+		}
+	}
+	return slices.MinFunc(attempts, func(a, b []*Relation) int { return len(a) - len(b) }), nil
+}
+
+// guide has the tenants or the keys of a file's entries, except for those that name all.
+type guide map[*Relation]given
+
+// given is the tenant or the key of an entry.
+type given struct {
+	// branches has each part of a union as it is written, and in the words of the derivation.
+	branches  []string
+	nullIsAll bool
+}
+
+func (g guide) add(catalog Catalog, table *Relation, sql string, nullIsAll bool) {
+	if sql == "" {
+		return
+	}
+	written := []string{sql}
+	if s, _ := parse(sql); len(s) == 1 && s.isSubquery(0) {
+		for _, branch := range s[0].inner.unionBranches() {
+			last := branch[len(branch)-1]
+			written = append(written, sql[branch[0].Start:last.Start+len(last.raw)])
+		}
+	}
+	all := slices.Clone(written)
+	for _, branch := range written {
+		all = append(all, Normalize(catalog, table, branch).String())
+	}
+	g[table] = given{all, nullIsAll}
+}
+
+// unionBranches returns the parts of a query that returns all their rows.
+func (s span) unionBranches() (branches []span) {
+	if s.has(0, "with") || s.index("except intersect "+limits) < len(s) {
+		return nil
+	}
+	for _, branch := range s.split("union") {
+		branch.take("all")
+		if len(branch) > 0 {
+			branches = append(branches, branch)
+		}
+	}
+	return branches
+}
+
+// covers reports whether the entry of a scan's table names all that a search has found for it.
+func (g guide) covers(s *search, scan *rows) bool {
+	entry, isNarrow := g[scan.relation]
+	return !isNarrow || entry.has(s.of(scan), s.entries[scan])
+}
+
+// has reports whether an entry names all that a way from a column leads to.
+func (g given) has(w way, from *column) bool {
+	if len(w.paths) == 0 || (w.reachesAll() && !g.nullIsAll) {
+		return false
+	}
+	return !slices.ContainsFunc(w.naming(from), func(e Expression) bool {
+		return !slices.Contains(g.branches, Naming{e}.String()) &&
+			!slices.Contains(g.branches, e.branch())
+	})
+}
+
+// searches reports whether an entry may look rows up by a column.
+func (g guide) searches(by *column) bool {
+	lookUp := " from " + by.rows.relation.SQL + " where " + by.SQL
+	hasLookUp := func(branch string) bool { return strings.Contains(branch, lookUp) }
+	for _, entry := range g {
+		if slices.ContainsFunc(entry.branches, hasLookUp) {
+			return true
+		}
+	}
+	return false
+}
+
+// strays reports whether a way would give a scan another naming than the guide has.
+func (s *search) strays(w way, to *column) bool {
+	if s.guide == nil || to.changed == "" || s.entries[to.rows] != nil {
+		return false
+	}
+	return !s.guide[to.rows.relation].has(w, to)
+}

@@ -1,0 +1,144 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/derive"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+)
+
+// Coverage compares a kind's tables with the entries that its query needs now.
+type Coverage struct {
+	// Lacks has a derived entry, as YAML, for each table whose entry is missing or names less.
+	Lacks []string
+	// Obstacle says why no derived entries can name each change, and what to do. It may be empty.
+	Obstacle string
+	// IsExact is set if this release or 0.4.0 would write exactly the kind's entries.
+	IsExact bool
+}
+
+// Cover is [Cover] on a connection of the pool.
+func (d *Database) Cover(ctx context.Context, k *kinds.Kind) (c Coverage, err error) {
+	q := &query{d, k}
+	err = q.step(ctx, checkTimeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+		c, err = Cover(ctx, conn, k)
+		return err
+	})
+	return c, err
+}
+
+// Cover returns the coverage of a kind with a query. It reads no rows, and needs no right to any.
+func Cover(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (Coverage, error) {
+	q := &query{new(Database), k}
+	a, err := q.analyze(ctx, conn)
+	if err != nil {
+		return Coverage{}, err
+	}
+	if a.unclear != nil {
+		return Coverage{Obstacle: fmt.Sprintf("%v; rewrite that part, or remove postgres.derived and "+
+			"keep the tables by hand", a.unclear)}, nil
+	}
+	derived, err := a.derive(ctx, k.PerTenant())
+	if err != nil {
+		return Coverage{}, err
+	}
+	c := Coverage{IsExact: k.HasTables(derived.Tables()) || k.HasTables(a.basicTables(derived, k))}
+	if len(derived.Uncovered) > 0 && !k.HasOwnTTL() && k.Cache().Class != cache.OnDemand {
+		c.Obstacle = fmt.Sprintf(`no times cover %s; run "tenantry postgres check" for the remedy`,
+			derived.Uncovered[0])
+	}
+	if !c.IsExact {
+		c.Lacks, err = q.lacks(ctx, a, derived)
+	}
+	return c, err
+}
+
+// Tables returns the entries as a kind would have them.
+func (d *Derivation) Tables() []kinds.Table {
+	all := make([]kinds.Table, len(d.Entries))
+	for i, e := range d.Entries {
+		all[i] = e.Table
+	}
+	return all
+}
+
+// basicTables returns the entries with the namings of [derive.Result.Basic].
+func (a *analysis) basicTables(d *Derivation, k *kinds.Kind) []kinds.Table {
+	basic := Derivation{Entries: slices.Clone(d.Entries)}
+	for _, t := range a.Basic {
+		e := basic.find(a.known(t.Relation))
+		if e == nil || e.function != "" {
+			continue
+		}
+		e.Tenant = t.Tenant.String()
+		e.NullIsAll = false
+		if !k.PerTenant() {
+			e.Key = t.Key.String()
+		}
+	}
+	return basic.Tables()
+}
+
+func (q *query) lacks(ctx context.Context, a *analysis, derived *Derivation) ([]string, error) {
+	given, short, err := a.short(ctx, q.kind)
+	if err != nil {
+		return nil, err
+	}
+	planned := sync.OnceValues(func() ([]scannedTable, error) { return q.unwatched(ctx, a.conn) })
+	var all []string
+	for _, e := range derived.Entries {
+		entry, hasEntry := given[e.relation]
+		isLacking := slices.Contains(short, &e.relation.Relation)
+		switch {
+		case e.function != "":
+			isLacking = !hasEntry || entry.Tenant != "" || entry.Key != ""
+		case !hasEntry:
+			// The planner leaves out a table of a view if the query needs nothing from it.
+			unwatched, err := planned()
+			if err != nil && !hasState(err, insufficientPrivilege) {
+				return nil, err
+			}
+			isIt := func(t scannedTable) bool { return t.name == e.relation.SQL }
+			isLacking = err != nil || slices.ContainsFunc(unwatched, isIt)
+		case isLacking && !q.kind.HasDerivedTables(): // a person may say the same in other words
+			isLacking = (&comparison{a, derived, &e, q.kind.Tables()}).judge(ctx, entry) > copied
+		}
+		for _, time := range e.Times {
+			isLacking = isLacking || (hasEntry && !slices.Contains(entry.Times, time))
+		}
+		if isLacking {
+			all = append(all, e.String())
+		}
+	}
+	return all, nil
+}
+
+// short returns the entries of a kind whose tables exist, and their result of [derive.Short].
+func (a *analysis) short(ctx context.Context,
+	k *kinds.Kind) (map[*relation]kinds.Table, []*derive.Relation, error) {
+	given := make(map[*relation]kinds.Table)
+	entries := make(map[*derive.Relation]derive.Entry)
+	for _, t := range k.Tables() {
+		table, err := a.find(ctx, t.Schema, t.Name)
+		if errors.Is(err, errNoTable) {
+			continue
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		if k.PerTenant() {
+			t.Key = ""
+		}
+		given[table] = t
+		entries[&table.Relation] = derive.Entry{Tenant: t.Tenant, Key: t.Key, NullIsAll: t.NullIsAll}
+	}
+	short, err := derive.Short(a.catalog(ctx), a.sql, entries)
+	return given, short, err
+}

@@ -1,0 +1,177 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
+)
+
+// draft is a file while its queries get tables and stamps.
+type draft struct {
+	file           string
+	original, data []byte
+	// remarks are sentences for the user.
+	remarks      []string
+	hasNewTables bool
+	// hasNewKey is set if a kind has got its first stamp.
+	hasNewKey bool
+}
+
+func newDraft(file string, data []byte) *draft {
+	return &draft{file: file, original: data, data: data}
+}
+
+func (d *draft) hasChanged() bool { return !bytes.Equal(d.data, d.original) }
+
+// has reports whether a place is in the file.
+func (d *draft) has(place string) bool { return strings.HasPrefix(place, d.file+":") }
+
+// hasAllOf reports whether the file has a kind's query, entries, and stamp. Otherwise an override
+// would merge with the edited text.
+func (d *draft) hasAllOf(k *kinds.Kind) bool {
+	isElsewhere := func(t kinds.Table) bool { return !d.has(t.Place) }
+	return d.has(k.Place("postgres.query")) && !slices.ContainsFunc(k.Tables(), isElsewhere) &&
+		(k.Stamp() == "" || d.has(k.Place("postgres.derived")))
+}
+
+func (d *draft) remark(k *kinds.Kind, format string, args ...any) {
+	d.remarks = append(d.remarks, "kind "+k.Name()+" "+fmt.Sprintf(format, args...))
+}
+
+// update brings the tables of a kind up to date. A person's entries never change, and cause an error
+// only under the stamp of another query.
+func (d *draft) update(ctx context.Context, database *postgres.Database, k *kinds.Kind) error {
+	isByHand := len(k.Tables()) > 0 && !k.HasDerivedTables()
+	hasOtherQuery := k.CheckStamp() != nil
+	var coverage postgres.Coverage
+	derived, err := database.Derive(ctx, k)
+	if err == nil && len(k.Tables()) > 0 {
+		coverage, err = database.Cover(ctx, k)
+	}
+
+	switch {
+	case err != nil && isByHand && !hasOtherQuery:
+		d.remark(k, "keeps its tables, which cannot be compared with its query: %v", err)
+	case err != nil:
+		return err
+	case !isByHand && (hasOtherQuery || !coverage.IsExact):
+		return d.setTables(k, derived)
+	case !isByHand:
+		d.remark(k, "keeps its tables, which are up to date")
+	case coverage.IsExact && coverage.Obstacle == "" && d.hasAllOf(k):
+		d.remark(k, "keeps its tables, which get a stamp")
+		return d.setStamp(k, stampOf(k, k.Tables(), derived))
+	case hasOtherQuery && len(coverage.Lacks) > 0:
+		return fmt.Errorf("the query has changed, and its edited tables name too little; remove tables "+
+			"to derive them again, remove derived to keep them by hand, or write these entries and run "+
+			"the command again:\n  %s", strings.Join(coverage.Lacks, "\n  "))
+	case hasOtherQuery:
+		d.remark(k, "keeps its tables, which are edited, and fit the changed query")
+		return d.setStamp(k, k.Stamp().WithQuery(k.Query()))
+	case len(coverage.Lacks) > 0:
+		d.remark(k, "keeps its tables, which name less than the derived ones, and may miss changes; "+
+			"remove them to derive them again, or write %s", strings.Join(coverage.Lacks, ", "))
+	default:
+		d.remark(k, "keeps its tables; remove them to derive them again")
+	}
+	if coverage.Obstacle != "" {
+		d.remark(k, "may miss changes: %s", coverage.Obstacle)
+	}
+	return nil
+}
+
+func (d *draft) setTables(k *kinds.Kind, derived *postgres.Derivation) error {
+	lines := linesOf(derived)
+	stamp := stampOf(k, derived.Tables(), derived)
+	edit := strictyaml.Edit{
+		Key: "tables", After: "query", Lines: lines, IsOutdated: k.Stamp().HasComment,
+	}
+	if err := d.apply(k, edit); err != nil {
+		return fmt.Errorf("cannot add its tables to %s; put these lines beside the query, and remove "+
+			"its other tables:\ntables:\n  %s\nderived: %s", d.file, strings.Join(lines, "\n  "), stamp)
+	}
+	d.hasNewTables = true
+	if len(k.Tables()) > 0 {
+		d.remark(k, "gets its tables derived again; migrate before nodes get the file")
+	}
+	if strictyaml.IsJSON(d.data) { // it cannot hold the comments
+		for _, note := range derived.Notes {
+			d.remark(k, "has a note: %s", note)
+		}
+		for _, e := range derived.Entries {
+			for _, note := range e.Notes {
+				d.remark(k, "has a note on table %s: %s", e.Name, note)
+			}
+		}
+	}
+	return d.setStamp(k, stamp)
+}
+
+func (d *draft) setStamp(k *kinds.Kind, stamp kinds.Stamp) error {
+	err := d.apply(k, strictyaml.Edit{Key: "derived", After: "tables", Word: string(stamp)})
+	if err != nil {
+		return fmt.Errorf("cannot add its stamp to %s; put this line beside the query:\nderived: %s",
+			d.file, stamp)
+	}
+	d.hasNewKey = d.hasNewKey || k.Stamp() == ""
+	return nil
+}
+
+// apply edits the section postgres of a kind.
+func (d *draft) apply(k *kinds.Kind, edit strictyaml.Edit) error {
+	if !d.hasAllOf(k) {
+		return strictyaml.ErrLayout
+	}
+	edit.Parent = func(root *yaml.Node) *yaml.Node {
+		for _, kind := range strictyaml.Member(root, "kinds").Content {
+			if strictyaml.Member(kind, "name").Value == k.Name() {
+				return strictyaml.Member(kind, "postgres")
+			}
+		}
+		return strictyaml.Member(root, "kinds", "overrides", k.Name(), "postgres")
+	}
+	data, err := edit.Apply(d.data)
+	if err == nil {
+		d.data = data
+	}
+	return err
+}
+
+// stampOf returns the stamp for entries that have the comments of a derivation.
+func stampOf(k *kinds.Kind, tables []kinds.Table, derived *postgres.Derivation) kinds.Stamp {
+	isEntry := func(line string) bool { return !strings.HasPrefix(line, "#") }
+	return kinds.NewStamp(k.Query(), tables, slices.DeleteFunc(linesOf(derived), isEntry))
+}
+
+// linesOf returns the entries and notes of a derivation as lines of YAML.
+func linesOf(derived *postgres.Derivation) []string {
+	lines := comments(derived.Notes)
+	for _, e := range derived.Entries {
+		lines = slices.Concat(lines, comments(e.Notes), []string{e.String()})
+	}
+	return lines
+}
+
+// comments returns sentences as lines of YAML.
+func comments(notes []string) (lines []string) {
+	const width = 90
+	for _, note := range notes {
+		line := "#"
+		for word := range strings.FieldsSeq(printable(note)) {
+			if len(line)+len(word) >= width && line != "#" {
+				lines, line = append(lines, line), "#"
+			}
+			line += " " + word
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
