@@ -65,6 +65,9 @@ func failures() map[string]error {
 		"fault": &cache.FaultError{
 			Reason: "status", RetryAfter: 90 * time.Second, Err: errors.New("10.0.0.1"),
 		},
+		"rows": &cache.FaultError{
+			Reason: "malformed", Err: &cache.AmbiguousError{Kind: "user", Key: "rows"},
+		},
 		"bug": errors.New("10.0.0.1"),
 	}
 }

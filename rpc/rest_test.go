@@ -301,6 +301,8 @@ func TestRESTErrors(t *testing.T) {
 		{&cache.UnavailableError{Err: errors.New("secret")}, 503, "1", "origin", "secret"},
 		{&cache.FaultError{Reason: "throttled", RetryAfter: 9 * time.Second, Err: errors.New("secret")},
 			503, "9", "throttled", "secret"},
+		{&cache.FaultError{Reason: "malformed", Err: &cache.AmbiguousError{Kind: "user", Key: "k"}},
+			503, "1", "kind user has several rows", "origin is unavailable"},
 		{cache.ErrTooOld, 503, "1", "older", ""},
 		{shard.ErrTenantLimit, 429, "1", "limits.active_tenants", ""},
 		{&shard.UnknownKindError{Kind: "user", Known: []string{"flag", "shop"}}, 400, "", "flag, shop",

@@ -111,19 +111,33 @@ func (q *query) result() error {
 // add adds the document of a row. An unusable row costs only its own item.
 func (q *query) add(key string, text []byte) error {
 	q.progress.Answered = true
+	if i, ok := q.index[key]; ok { // it takes no memory, so only the timeout bounds such rows
+		q.docs[i] = q.merge(q.docs[i], q.parse(key, text))
+		return nil
+	}
 	limit := q.reader.cfg.MaxListBytes
 	*q.bytes += int64(len(key) + len(text) + rowBytes)
 	if *q.bytes > limit {
 		return fault(reasonOversized, "rows of over %d bytes", limit)
 	}
-	if i, ok := q.index[key]; ok {
-		q.docs[i] = cache.Document{Key: q.docs[i].Key, Err: fault(reasonMalformed,
-			"the query has several rows for the key %.80q; make it return one", key)}
-		return nil
-	}
 	q.index[key] = len(q.docs)
 	q.docs = append(q.docs, q.parse(key, text))
 	return nil
+}
+
+// merge returns the document of an item with two rows. Equal values count once, with the higher
+// version, because the order of rows may change from read to read.
+func (q *query) merge(a, b cache.Document) cache.Document {
+	switch {
+	case a.Err != nil && b.Err != nil:
+		return a
+	case a.Err != nil, b.Err != nil, !slices.Equal(a.Value, b.Value):
+		cause := &cache.AmbiguousError{Kind: q.kind.Name, Key: a.Key}
+		return cache.Document{Key: a.Key, Err: fault(reasonMalformed, "%w", cause)}
+	case b.Versioned && b.Version >= a.Version:
+		return b
+	}
+	return a
 }
 
 // rowBytes is the memory of a row beyond its text.

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { causes, databaseTrouble, followsDatabase } from "../src/lib/database.ts";
-import { why } from "../src/lib/explain.js";
+import { fault, why } from "../src/lib/explain.js";
 
 const bus = "bus connection 0 is not live: connection refused";
 const proof = "no proof of the database's changes, so reads go to the origin: a reason";
@@ -33,4 +33,10 @@ test("a stale answer was not read from the origin", () => {
   const answer = { source: "ORIGIN", age: "20s", node: "a" };
   assert.match(why({ ...answer, state: "FRESH" }), /^Read from the origin/);
   assert.match(why({ ...answer, state: "STALE" }), /^From memory/);
+});
+
+test("several rows for a key are no problem of JSON", () => {
+  const text = 'kind plan has several rows for the key "1", with different documents';
+  assert.match(fault({ reason: "malformed", text }), /^A query has different rows/);
+  assert.match(fault({ reason: "malformed" }), /JSON, or a query/);
 });

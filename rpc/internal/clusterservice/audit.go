@@ -134,6 +134,9 @@ func (s *Audit) compareHere(ctx context.Context, k request.Key) (*tenantryv1.Com
 
 // problem describes an error of the auditor without the address of the origin.
 func problem(err error) string {
+	if cause, ok := errors.AsType[*cache.AmbiguousError](err); ok {
+		return cause.Error()
+	}
 	if fault, ok := errors.AsType[*cache.FaultError](err); ok {
 		return "origin reads failed: " + fault.Reason
 	}

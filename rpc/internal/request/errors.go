@@ -255,6 +255,9 @@ func asUnavailable(err error) *Error {
 			e.Message = "limit exceeded: concurrent origin reads of the tenant"
 		}
 	}
+	if cause, ok := errors.AsType[*cache.AmbiguousError](err); ok {
+		e.Message = cause.Error()
+	}
 	if isUnavailable {
 		e.Retry = cmp.Or(unavailable.RetryAfter, e.Retry)
 	}

@@ -218,34 +218,6 @@ func (c *check) items(ctx context.Context, conn *pgconn.PgConn) error {
 	return nil
 }
 
-// duplicates looks at all rows, or else at the first ones.
-func (c *check) duplicates(ctx context.Context, conn *pgconn.PgConn) error {
-	err := c.duplicatesAmong(ctx, conn, "all")
-	if hasState(err, queryCanceled) {
-		err = c.duplicatesAmong(ctx, conn, "50000")
-	}
-	return c.excuseTimeout(err, "looking for keys with several rows")
-}
-
-func (c *check) duplicatesAmong(ctx context.Context, conn *pgconn.PgConn, limit string) error {
-	name := func(c column) string {
-		if c.spelling.Folds() {
-			return "lower(" + c.sql + "::text)"
-		}
-		return c.sql + "::text"
-	}
-	tenant, key := c.columns.tenant, c.columns.key
-	sql := fmt.Sprintf(`select tenant, key, count(*) from (select %s, %s %s limit %s) r(tenant, key)
-		where tenant is not null and key is not null group by 1, 2 having count(*) > 1 limit 1`,
-		name(tenant), name(key), c.from(), limit)
-	return c.read(ctx, conn, endAfter(c.sampleTime()), statement{sql, nil, func(row [][]byte) error {
-		c.add("postgres.query", "the query has %s rows for the key %.80q of tenant %.80q; filter "+
-			"out old rows, choose one with distinct on, or replace a join with array(select ...)",
-			row[2], row[1], row[0])
-		return nil
-	}})
-}
-
 // excuseTimeout turns the timeout of a step that reads all tenants into a note. No node does that.
 func (c *check) excuseTimeout(err error, doing string) error {
 	if !hasState(err, queryCanceled) {

@@ -88,9 +88,11 @@ func (q *query) fromNoRow() string {
 }
 
 // selection returns the statement for all rows: tenant, key, and document as text.
-func (q *query) selection() string {
+func (q *query) selection() string { return "select " + q.selectList() + q.from() }
+
+func (q *query) selectList() string {
 	document := fmt.Sprintf("left((to_jsonb(item.*) - 'tenant' - 'key')::text, %d)", q.MaxBytes+1)
-	return "select item.tenant::text, " + q.nameColumns().key.sql + "::text, " + document + q.from()
+	return "item.tenant::text, " + q.nameColumns().key.sql + "::text, " + document
 }
 
 // noRows returns a statement that only plans the query.

@@ -168,7 +168,7 @@ func testInventedNames(t *testing.T, d *postgres.Database, server *postgrestest.
 }
 
 func testReads(t *testing.T, d *postgres.Database) {
-	const twice = "select org as tenant, id as key from members join grants on member = id"
+	const twice = "select org as tenant, id as key, role from members join grants on member = id"
 	for _, tt := range []struct {
 		name, query, more string
 		tenants           kinds.Case
@@ -203,7 +203,7 @@ func testReads(t *testing.T, d *postgres.Database) {
 			`{"seats":7}`,
 		},
 		{"two rows", twice, "", "", "1", "3", `origin malformed: …several rows for the key "3"…`},
-		{"two rows in a list", twice, "", "", "1", "", "map[3:unusable 4:{}]"},
+		{"two rows in a list", twice, "", "", "1", "", `map[3:unusable 4:{"role":"sales"}]`},
 		{
 			"column named item", "select org as tenant, id as key, 1 as item from members", "", "", "1", "3",
 			`{"item":1}`,
@@ -272,7 +272,7 @@ func testCheck(t *testing.T, d *postgres.Database) {
 			[]string{"a read scans all of backwards…"},
 		},
 		{
-			"select org as tenant, id as key from members join grants on member = id", "", "",
+			"select org as tenant, id as key, role from members join grants on member = id", "", "",
 			[]string{`…2 rows for the key "3" of tenant "1"…`},
 		},
 		{

@@ -29,8 +29,12 @@ const faults = {
   absent: "The origin does not know the tenant.",
 };
 
-/** fault explains a fault in one sentence. */
-export const fault = (f) => faults[f.reason] ?? `Fault: ${f.reason.replaceAll("_", " ")}.`;
+/** fault explains a fault in one sentence. Only an administrator gets its text. */
+export function fault(f) {
+  if (f.reason === "malformed" && f.text?.includes("has several rows for the key"))
+    return "A query has different rows for one key, so that item is unavailable.";
+  return faults[f.reason] ?? `Fault: ${f.reason.replaceAll("_", " ")}.`;
+}
 
 /** originIsDown reports whether a fault is more than the problem of one tenant. */
 export const originIsDown = (f) =>
