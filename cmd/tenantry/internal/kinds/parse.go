@@ -124,7 +124,7 @@ func (p *parser) set(specs []kindSpec) *Set {
 
 func (p *parser) kind(id int, spec *kindSpec) *Kind {
 	at := strictyaml.Index("kinds", id)
-	p.warnAboutComments(at, spec)
+	written := *spec // check removes the comments of the query
 	p.check(at, spec)
 	p.defaults(at, spec)
 	k := &Kind{spec: *spec, cache: cacheKind(id, spec)}
@@ -138,6 +138,7 @@ func (p *parser) kind(id int, spec *kindSpec) *Kind {
 	k.event.value = p.value(at+".event.value", event, spec.Event.Value)
 	k.event.members = spec.Event.members()
 	k.tables = p.tables(at, spec)
+	p.warnAboutComments(at, &written)
 	k.document.version = p.expression(at+".document.version", doc, spec.Document.Version,
 		cel.UintType, cel.IntType)
 	k.document.valid = p.expression(at+".document.valid", doc, spec.Document.Valid, cel.BoolType)

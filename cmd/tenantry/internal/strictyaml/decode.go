@@ -48,6 +48,7 @@ func (r *Report) parse(data []byte) *yaml.Node {
 		return nil
 	}
 	r.text = text
+	r.unfoldings[r.source] = &unfolding{text: text}
 	if len(docs) == 0 {
 		return nil
 	}

@@ -16,6 +16,8 @@ type Patch struct {
 	Node *yaml.Node
 	// Source is the name of the file or the variable with the patch.
 	Source string
+
+	text string // of the source
 }
 
 // Patch checks the form of a patch. Its keys and values are checked when the result is decoded.
@@ -29,7 +31,7 @@ func (r *Report) Patch(n *yaml.Node, key string) Patch {
 	if isBlank(n) || len(r.problems)+r.omitted > before {
 		n = &yaml.Node{Kind: yaml.MappingNode, Line: n.Line}
 	}
-	return Patch{n, r.source}
+	return Patch{n, r.source, r.text}
 }
 
 func (r *Report) checkPatch(n *yaml.Node, key string, depth int) {
@@ -90,6 +92,7 @@ func (d Document) Adopt(p Patch) *yaml.Node {
 			adopt(inner)
 		}
 	}
+	d.unfoldings[p.Source] = &unfolding{text: p.text}
 	n := Clone(p.Node)
 	adopt(n)
 	return n

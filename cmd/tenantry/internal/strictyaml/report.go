@@ -54,8 +54,9 @@ func (e *ProblemsError) Error() string {
 
 // place is the position of a key.
 type place struct {
-	name string // of the file or the variable
-	line int    // 0: none
+	name   string // of the file or the variable
+	line   int    // 0: none
+	column int
 }
 
 func (p place) String() string {
@@ -67,17 +68,21 @@ func (p place) String() string {
 
 // Report collects the problems of a file and of the variables that override it.
 type Report struct {
-	source   string
-	text     string                // of the source, if it is YAML
-	sources  map[*yaml.Node]string // of the nodes of patches
-	places   map[string]place
-	problems []Problem
-	omitted  int
+	source     string
+	text       string                // of the source, if it is YAML
+	sources    map[*yaml.Node]string // of the nodes of patches
+	unfoldings map[string]*unfolding // by source
+	places     map[string]place
+	problems   []Problem
+	omitted    int
 }
 
 // NewReport returns an empty report. Source is the place of missing keys, usually the file.
 func NewReport(source string) *Report {
-	return &Report{source: source, sources: map[*yaml.Node]string{}, places: map[string]place{}}
+	return &Report{
+		source: source, sources: map[*yaml.Node]string{}, places: map[string]place{},
+		unfoldings: map[string]*unfolding{},
+	}
 }
 
 // Given reports whether the file or a variable sets the key.
@@ -134,7 +139,7 @@ func (r *Report) node(n *yaml.Node, key, format string, args ...any) {
 }
 
 func (r *Report) placeOf(n *yaml.Node) place {
-	return place{cmp.Or(r.sources[n], r.source), n.Line}
+	return place{cmp.Or(r.sources[n], r.source), n.Line, n.Column}
 }
 
 func (r *Report) at(key string) place {

@@ -84,7 +84,7 @@ func (r *Report) blameSlips(text string, err error) (blamed bool) {
 		_, after := documents(strings.Join(lines, "\n"))
 		named := strings.HasPrefix(err.Error(), fmt.Sprintf("yaml: line %d:", s.line))
 		if after == nil || after.Error() != err.Error() || named || s.cause == typed.NotUTF8 {
-			r.add(place{r.source, s.line}, "", "has "+s.cause)
+			r.add(place{name: r.source, line: s.line}, "", "has "+s.cause)
 			blamed = true
 		}
 		if err = after; err == nil {
@@ -103,7 +103,7 @@ func (r *Report) withSlips() (all []Problem) {
 		places[p.Place] = true
 	}
 	for _, s := range findSlips(strings.Split(r.text, "\n")) {
-		if at := (place{r.source, s.line}).String(); places[at] {
+		if at := (place{name: r.source, line: s.line}).String(); places[at] {
 			all = append(all, Problem{Place: at, Text: "has " + s.cause, order: s.line})
 			slipped[at] = true
 		}
