@@ -60,12 +60,16 @@ func mergeItems(kind, patch *yaml.Node) {
 		kind.Content = append(kind.Content, textNode("items"), &yaml.Node{Kind: yaml.MappingNode})
 	}
 	all := strictyaml.Member(kind, "items")
+	named := make(map[string]bool)
+	var added []*yaml.Node
 	for pair := range slices.Chunk(items.Content, 2) {
-		strictyaml.Remove(all, pair[0].Value)
+		named[pair[0].Value] = true
 		if isRemoval := pair[1].Kind == yaml.ScalarNode && !hasText(pair[1]); !isRemoval {
-			all.Content = append(all.Content, pair...)
+			added = append(added, pair...)
 		}
 	}
+	strictyaml.RemoveAll(all, named)
+	all.Content = append(all.Content, added...)
 	items.Content = nil
 }
 

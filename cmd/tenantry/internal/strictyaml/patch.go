@@ -107,15 +107,20 @@ func (d Document) Reject(n *yaml.Node, key, format string, args ...any) {
 // (RFC 7396): mappings merge, other values replace, and null removes a key. So does "", because
 // Helm drops nulls. An unknown key is never removed, so that the decoder reports it.
 func Merge(target, patch *yaml.Node, into reflect.Type) {
+	positions := make(map[string]int)
+	for i := len(target.Content) - 2; i >= 0; i -= 2 {
+		positions[target.Content[i].Value] = i
+	}
+	removed := make(map[string]bool)
 	for pair := range slices.Chunk(patch.Content, 2) {
 		name, value := pair[0], pair[1]
 		inner, known := memberType(into, name.Value)
 		if known && value.Kind == yaml.ScalarNode && (isNull(value) || value.Value == "") {
-			Remove(target, name.Value)
+			removed[name.Value] = true
 			continue
 		}
-		i := memberIndex(target, name.Value)
-		if i < 0 {
+		i, ok := positions[name.Value]
+		if !ok {
 			i, target.Content = len(target.Content), append(target.Content, name, &yaml.Node{})
 		}
 		if value.Kind == yaml.MappingNode {
@@ -128,6 +133,7 @@ func Merge(target, patch *yaml.Node, into reflect.Type) {
 		}
 		target.Content[i], target.Content[i+1] = name, value
 	}
+	RemoveAll(target, removed)
 }
 
 // memberType returns the type of a member. A type without tagged fields has free keys.
@@ -161,6 +167,17 @@ func Remove(n *yaml.Node, path ...string) {
 	if i := memberIndex(n, path[last]); i >= 0 {
 		n.Content = slices.Delete(n.Content, i, i+2)
 	}
+}
+
+// RemoveAll removes keys of a mapping, in one pass.
+func RemoveAll(n *yaml.Node, names map[string]bool) {
+	var kept []*yaml.Node
+	for pair := range slices.Chunk(n.Content, 2) {
+		if !names[pair[0].Value] {
+			kept = append(kept, pair...)
+		}
+	}
+	n.Content = kept
 }
 
 func memberIndex(n *yaml.Node, name string) int {
