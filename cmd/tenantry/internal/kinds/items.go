@@ -109,11 +109,7 @@ func (p *parser) items(at string, k *Kind) *cache.Items {
 		}
 		all.Values[key] = value
 		p.checkMembers(at, k, name)
-		if k.grantsPermissions() {
-			k.eachWarning("", key, value, func(w Warning) {
-				p.note(at, &k.spec, "items."+name, "the permission "+w.Advice())
-			})
-		}
+		k.EachWarning("", key, value, func(w Warning) { p.note(at, &k.spec, "items."+name, w.String()) })
 	}
 	return all
 }

@@ -1,9 +1,12 @@
 package kinds_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"pgregory.net/rapid"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/subscriber"
@@ -40,4 +43,76 @@ func TestWarningsInDocumentsAndEvents(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
+}
+
+func saasRole(tb testing.TB) *kinds.Kind {
+	tb.Helper()
+	set, err := kinds.Preset(kinds.SaaS, kinds.Options{})
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return set.Kind("role")
+}
+
+func lastMistake(role *kinds.Kind, permission, exception string) (last kinds.Mistake) {
+	value := fmt.Appendf(nil, `{"permissions":["z",%q],"except":["z",%q]}`, permission, exception)
+	role.EachWarning("t", "editor", value, func(w kinds.Warning) { last = w.Mistake })
+	return last
+}
+
+func TestMistakesInExceptions(t *testing.T) {
+	role := saasRole(t)
+	for _, tt := range []struct {
+		permission, exception string
+		want                  kinds.Mistake
+	}{
+		{"docs.*", "docs.delete docs.purge", kinds.SpacedException},
+		{"docs.*", "docs.delete\u00a0", kinds.SpacedException},
+		{"*", "delete\tpurge", kinds.SpacedException},
+		{"docs.* teams.*", "z", kinds.SpacedPermission},
+		{" docs.read", "z", kinds.SpacedPermission},
+		{"edit *", "edit articles", kinds.NoMistake},
+		{"GET /docs/*", "GET /docs/secret", kinds.NoMistake},
+		{"docs.*", "doc.delete", kinds.IdleException},
+		{"docs.*", "docs", kinds.IdleException},
+		{"docs.*", "Docs.*", kinds.IdleException},
+		{"docs.read", "*.delete", kinds.IdleException},
+		{"docs.read", "docs.delete", kinds.IdleException},
+	} {
+		if got := lastMistake(role, tt.permission, tt.exception); got != tt.want {
+			t.Errorf("%+v: got %d", tt, got)
+		}
+	}
+}
+
+func TestExceptionWithEffectIsNoMistake(t *testing.T) {
+	role := saasRole(t)
+	rapid.Check(t, func(t *rapid.T) {
+		exception := rapid.StringMatching(`[ab*]{1,6}`).Draw(t, "exception")
+		permission := rapid.StringMatching(strings.ReplaceAll(exception, "*", "[ab]*")).Draw(t, "name")
+		if end := rapid.IntRange(-1, len(permission)).Draw(t, "end"); end >= 0 {
+			permission = permission[:end] + "*"
+		}
+		if got := lastMistake(role, permission, exception); got != kinds.NoMistake {
+			t.Fatalf("beside %q: got %d", permission, got)
+		}
+	})
+}
+
+func BenchmarkWarnings(b *testing.B) {
+	role := saasRole(b)
+	document := []byte(`{"roleId":"a","permissions":[` + strings.Repeat(`"crm.leads.read",`, 19) +
+		`"docs.*"],"except":["docs.delete","docs.purge"]}`)
+	b.Run("value", func(b *testing.B) {
+		for b.Loop() {
+			if _, err := role.Value("t", "a", document); err != nil {
+				b.Fatal(err)
+			}
+		}
+	})
+	b.Run("warnings", func(b *testing.B) {
+		for b.Loop() {
+			role.EachWarning("t", "a", document, func(w kinds.Warning) { b.Fatal(w) })
+		}
+	})
 }

@@ -217,7 +217,7 @@ func (t *Trial) warn(w kinds.Warning) {
 		return
 	}
 	t.warned[w.Mistake] = append(earlier, subject)
-	note := t.set.Kind(w.Kind).Place("document.value") + ": the permission " + w.Advice()
+	note := t.set.Kind(w.Kind).Place("document.value") + ": " + w.String()
 	t.steps = append(t.steps, Step{Kind: w.Kind, Step: "item " + w.Key, Note: note})
 }
 

@@ -12,26 +12,27 @@ import (
 // again.
 const warningLine = 10 * time.Minute
 
-// warnings logs permissions with a mistake. One mistake does not hide the other.
+// warnings logs permissions with a mistake. One mistake does not hide the others.
 type warnings struct {
-	log                   *slog.Logger
-	negations, innerStars warningPace
+	log   *slog.Logger
+	paces [kinds.Mistakes]warningPace
 }
 
 func (w *warnings) report(found kinds.Warning) {
-	pace := &w.innerStars
-	if found.Mistake == kinds.Negation {
-		pace = &w.negations
-	}
-	leftOut, isDue := pace.count()
+	leftOut, isDue := w.paces[found.Mistake].count()
 	if !isDue {
 		return
 	}
 	log := w.log.With("tenant", found.Tenant, "kind", found.Kind, "key", found.Key,
 		"error", found.Advice(), "left_out", leftOut)
-	if found.Mistake == kinds.Negation {
+	switch found.Mistake {
+	case kinds.Negation:
 		log.Warn("a permission with a sign of negation denies nothing")
-	} else {
+	case kinds.SpacedPermission, kinds.SpacedException:
+		log.Warn("white space does not separate operations")
+	case kinds.IdleException:
+		log.Warn("an exception matches no permission")
+	default:
 		log.Warn("a star inside a permission is not a wildcard")
 	}
 }

@@ -117,9 +117,10 @@ func (d *Database) Check(ctx context.Context, set *kinds.Set) (all []Finding, er
 // check is the check of one kind.
 type check struct {
 	query
-	set     *kinds.Set
-	held    []heldRole
-	columns columns
+	set      *kinds.Set
+	held     []heldRole
+	mistakes [kinds.Mistakes]bool // that have a note
+	columns  columns
 	// analyzed is nil until a step needs it.
 	analyzed *analysis
 	// some are the tenants and keys of a few rows.
@@ -189,6 +190,7 @@ func (c *check) sample(ctx context.Context, conn *pgconn.PgConn) error {
 		}
 		value, err := c.kind.Value(tenant, key, row[2])
 		c.noteRoles(tenant, key, value)
+		c.kind.EachWarning(tenant, key, value, c.noteMistake)
 		if err != nil && !unusable {
 			unusable = true
 			c.add("postgres.query", "%v; the key %.80q of tenant %.80q has the columns %.200s", err, key,

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 )
 
 // This file finds documents that are valid, and yet do not mean what their author thinks.
@@ -26,6 +28,14 @@ func (c *check) unread(ctx context.Context, conn *pgconn.PgConn) error {
 		}
 	}
 	return nil
+}
+
+// noteMistake reports the first permission or exception with each mistake.
+func (c *check) noteMistake(w kinds.Warning) {
+	if !c.mistakes[w.Mistake] {
+		c.mistakes[w.Mistake] = true
+		c.note("in the key %.80q of tenant %.80q, %s", w.Key, w.Tenant, w)
+	}
 }
 
 // heldRole is a role of a user in the sample.

@@ -24,6 +24,8 @@ func TestCheckOfDocuments(t *testing.T) {
 		query("1 as tenant, 1 as name"):     "document.value true",
 		query("1 as tenant, 1 as excepts"):  "document.value false",
 		"items: {admin: {permissions: []}}": `the user "3" has the role "sales"`,
+
+		strings.Replace(query("1 as tenant"), "*", "a.b a.c", 1): `permission "a.b a.c" names one`,
 	} {
 		set, err := kinds.Parse("k.yaml", fmt.Appendf(nil, file, withRoles, role), kinds.Options{})
 		must(t, err)
