@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -287,7 +288,8 @@ func (c *Cluster) logEvents(ctx context.Context) {
 // logChanges logs the differences to the members before. It returns the current members.
 func (c *Cluster) logChanges(before map[string]Member) map[string]Member {
 	after := make(map[string]Member)
-	for _, m := range c.Members() {
+	members := c.Members()
+	for _, m := range members {
 		after[m.Name] = m
 		old, known := before[m.Name]
 		changed := !known || old.ID != m.ID || metricState(&old) != metricState(&m)
@@ -299,6 +301,24 @@ func (c *Cluster) logChanges(before map[string]Member) map[string]Member {
 			c.cfg.Logger.Log(context.Background(), level, "member changed", "node", m.Name,
 				"state", metricState(&m), "address", m.Address, "gossip", m.GossipAddress, "id", m.ID)
 		}
+		if !m.Self && old.ID != m.ID {
+			c.warnOfSharedAddress(&m, members)
+		}
 	}
 	return after
+}
+
+// warnOfSharedAddress warns if calls to a new member may reach another one. A member with the same
+// gossip address is only its predecessor, which has not been declared dead yet.
+func (c *Cluster) warnOfSharedAddress(m *Member, members []Member) {
+	stays := func(m *Member) bool { return !m.Status.Gone() && m.State != Leaving }
+	i := slices.IndexFunc(members, func(other Member) bool {
+		return other.Address == m.Address && other.GossipAddress != m.GossipAddress && stays(&other)
+	})
+	if i < 0 || !stays(m) {
+		return
+	}
+	c.cfg.Logger.Warn("two nodes advertise the same address", "node", m.Name, "address", m.Address,
+		"error", "node "+members[i].Name+" has it too, so calls reach the wrong node; "+
+			"give each its own listen.rpc or advertise.rpc")
 }
