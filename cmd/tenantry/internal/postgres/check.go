@@ -15,40 +15,6 @@ import (
 	"github.com/tenantry/tenantry/subscriber"
 )
 
-// Probe returns a sentence for each query that cannot run, or one if the database is unreachable.
-// It reads no rows. The timeout counts for each query.
-func (d *Database) Probe(ctx context.Context, set *kinds.Set, timeout time.Duration) []string {
-	var all []string
-	for _, k := range set.Kinds() {
-		if k.Query() == "" {
-			continue
-		}
-		q := &query{d, k}
-		err := q.step(ctx, timeout, q.probe)
-		if errors.Is(err, origin.ErrNoConnection) {
-			return append(all, err.Error())
-		}
-		if err != nil {
-			all = append(all, fmt.Sprintf("the query of kind %s fails: %v", k.Name(), err))
-		}
-	}
-	return all
-}
-
-// probe plans the query with all its columns, since PostgreSQL checks only the rights for those in
-// use. It needs no footprint unless row security applies, or has just begun to.
-func (q *query) probe(ctx context.Context, conn *pgconn.PgConn) error {
-	if _, err := q.comparedColumns(ctx, conn); err != nil {
-		return err
-	}
-	if known := q.inspection(); known != nil && !known.HasOpenPolicies {
-		if err := read(ctx, conn, nil, q.noRows()); !IsRowSecurity(err) {
-			return err
-		}
-	}
-	return q.read(ctx, conn, nil, q.noRows())
-}
-
 func (q *query) step(ctx context.Context, timeout time.Duration,
 	use func(context.Context, *pgconn.PgConn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -1,0 +1,166 @@
+package postgres
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+)
+
+// Probe returns a sentence for each query that cannot run, or one if the database is unreachable.
+// It reads no rows. The timeout counts for each query.
+func (d *Database) Probe(ctx context.Context, set *kinds.Set, timeout time.Duration) []string {
+	var all []string
+	for _, k := range set.Kinds() {
+		if k.Query() == "" {
+			continue
+		}
+		q := &query{d, k}
+		err := q.step(ctx, timeout, q.probe)
+		if err != nil {
+			all = append(all, q.failure(err).Error())
+		}
+		if errors.Is(err, origin.ErrNoConnection) {
+			break
+		}
+	}
+	return all
+}
+
+// probe plans the query with all its columns, since PostgreSQL checks only the rights for those in
+// use. It needs no footprint unless row security applies, or has just begun to.
+func (q *query) probe(ctx context.Context, conn *pgconn.PgConn) error {
+	if _, err := q.comparedColumns(ctx, conn); err != nil {
+		return err
+	}
+	if known := q.inspection(); known != nil && !known.HasOpenPolicies {
+		if err := read(ctx, conn, nil, q.noRows()); !IsRowSecurity(err) {
+			return err
+		}
+	}
+	return q.read(ctx, conn, nil, q.noRows())
+}
+
+// failure names the kind in an error, unless that concerns all kinds.
+func (q *query) failure(err error) error {
+	if errors.Is(err, origin.ErrNoConnection) {
+		return err
+	}
+	return fmt.Errorf("%s%w", failurePrefix(q.kind.Name()), err)
+}
+
+func failurePrefix(kind string) string { return "the query of kind " + kind + " fails: " }
+
+// ReportsFailure reports whether some texts have a sentence of [Database.Probe] that concerns a
+// kind. They may come from a node of another release, so these sentences keep their beginnings.
+func ReportsFailure(texts []string, kind string) bool {
+	return slices.ContainsFunc(texts, func(text string) bool {
+		return strings.HasPrefix(text, failurePrefix(kind)) ||
+			strings.HasPrefix(text, origin.ErrNoConnection.Error())
+	})
+}
+
+// ErrNoUsableItem means that the server accepts a query, but its rows give no value.
+var ErrNoUsableItem = errors.New("no item of a sample is usable")
+
+// Try returns why a node could not serve a kind with a query, or nil. Beyond a probe, it reads a
+// few items. One usable item is enough, because a bad row costs only its own. Other is another
+// version of the kind, or nil. The timeout counts for each read.
+func (d *Database) Try(ctx context.Context, k, other *kinds.Kind, timeout time.Duration) error {
+	q := &query{d, k}
+	err := q.step(ctx, timeout, q.probe)
+	if err == nil {
+		err = q.trySample(ctx, other, timeout)
+	}
+	if err == nil {
+		return nil
+	}
+	d.footprints.Delete(k.Query()) // the next try may follow a migration
+	return q.failure(err)
+}
+
+// trySample takes the names of the other query if this one gives none. A single bad row can end
+// a statement over all tenants.
+func (q *query) trySample(ctx context.Context, other *kinds.Kind, timeout time.Duration) error {
+	names, err := q.someNames(ctx, timeout)
+	if len(names) == 0 && err != nil && other != nil && other.Query() != "" {
+		names, _ = (&query{q.Database, other}).someNames(ctx, timeout) // err says more
+	}
+	if len(names) == 0 && hasState(err, queryCanceled) {
+		return nil // no node reads all tenants at once
+	}
+	began := time.Now()
+	stride := 1 + len(names)/sampleItems
+	for i := 0; i < len(names) && time.Since(began) < 2*timeout; i += stride {
+		err = q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+			return q.tryItem(ctx, conn, names[i])
+		})
+		if err == nil {
+			break
+		}
+	}
+	if isAboutRows(err) {
+		return fmt.Errorf("%w: %w", ErrNoUsableItem, err)
+	}
+	return err
+}
+
+// isAboutRows reports whether an error of a read would be the same for each role, at any load.
+func isAboutRows(err error) bool {
+	server, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || server.Code == insufficientPrivilege {
+		return false
+	}
+	// A subquery with several rows, a bad value, a mistake in a function, or its exception.
+	return slices.ContainsFunc([]string{"21", "22", "42", "P0"}, func(class string) bool {
+		return strings.HasPrefix(server.Code, class)
+	})
+}
+
+type itemName struct{ tenant, key string }
+
+// someNames returns the names of the first rows, also those before an error.
+func (q *query) someNames(ctx context.Context, timeout time.Duration) ([]itemName, error) {
+	var names []itemName
+	sql := fmt.Sprintf("select item.tenant::text, %s::text%s limit %d", q.nameColumns().key.sql,
+		q.from(), sampleRows)
+	s := statement{sql, nil, func(row [][]byte) error {
+		if tenant, key := q.names(row); tenant != "" && key != "" {
+			names = append(names, itemName{tenant, key})
+		}
+		return nil
+	}}
+	err := q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+		return q.read(ctx, conn, endAfter(min(q.sampleTime(), timeout/2)), s)
+	})
+	return names, err
+}
+
+// tryItem returns why an item would be unavailable, or nil.
+func (q *query) tryItem(ctx context.Context, conn *pgconn.PgConn, name itemName) error {
+	var last []byte
+	var unusable error
+	err := q.rowsOn(ctx, conn, name.tenant, name.key, func(key string, doc []byte) error {
+		value, err := q.kind.Value(name.tenant, key, doc)
+		switch {
+		case err != nil:
+			unusable = err
+		case last != nil && !bytes.Equal(value, last):
+			unusable = errors.New("a key has several rows that differ; make the query return one")
+		}
+		last = bytes.Clone(value)
+		return nil // an error would close the connection
+	})
+	if err == nil && unusable != nil {
+		return fmt.Errorf("%w: %w", ErrNoUsableItem, unusable)
+	}
+	return err
+}

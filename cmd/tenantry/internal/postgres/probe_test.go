@@ -1,0 +1,84 @@
+package postgres_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+)
+
+func TestTry(t *testing.T) {
+	t.Parallel()
+	server := postgrestest.New(t)
+	must(t, server.Exec("postgres", schema+`;
+		create function peek() returns int language plpgsql
+		as 'begin return (select count(*) from private); end'`))
+	d := &postgres.Database{
+		Pool: open(t, settings(server.URL("node", "postgres"))), MaxBytes: 1024,
+		SampleTime: time.Minute,
+	}
+	previous := parseKind(t, byID, "", "").Kinds()[0]
+	try := func(query string) error {
+		k := parseKind(t, query, "", "document: {valid: 'doc.n > 0'}").Kinds()[0]
+		return d.Try(t.Context(), k, previous, time.Minute)
+	}
+	const head, usable = "select org as tenant, id as key, ", "<nil>"
+	for query, want := range map[string]string{
+		head + "1 as n from members":                         usable,
+		head + "1 as n from members where false":             usable,
+		head + "1 as n from members, generate_series(1, 2)":  usable,
+		head + "n from members, generate_series(1, 2) n":     "several rows",
+		head + "n from members":                              `"n" does not exist`,
+		head + "1 as n from private":                         "permission denied",
+		head + "peek() as n from members":                    "fails: ERROR: permission denied",
+		head + "1 as n from guarded":                         "row security",
+		head + "1 as m from members":                         "no item of a sample",
+		head + "(select id from members) as n from members":  "no item of a sample",
+		"select members.* from members":                      "tenant does not exist",
+		"select to_json(id) as tenant, id as key from parts": "operator does not exist",
+	} {
+		if err := try(query); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %s", query, err, want)
+		}
+	}
+
+	t.Run("one usable row is enough", rapid.MakeCheck(func(t *rapid.T) {
+		good := rapid.SliceOfN(rapid.IntRange(3, 7), 0, 3).Draw(t, "good")
+		isGood := fmt.Sprintf("sign(position(id::text in '%v'))::int", good)
+		form := rapid.SampledFrom([]string{
+			"%s as n from members", "1 / %s as n from members", "1 as n from members where 1 / %s > 0",
+		}).Draw(t, "form")
+		var want error
+		if len(good) == 0 {
+			want = postgres.ErrNoUsableItem
+		}
+		if err := try(head + fmt.Sprintf(form, isGood)); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
+	}))
+
+	d.SampleTime = time.Millisecond
+	if err := try(head + "1 as n from members where org = 2 or pg_sleep(0.1) is null"); err != nil {
+		t.Errorf("a query that is slow only for all tenants together: %v", err)
+	}
+}
+
+// These are the sentences of release 0.4.0.
+func TestReportsFailure(t *testing.T) {
+	for text, want := range map[string]bool{
+		"no connection to the database: failed to connect": true,
+		"the query of kind user fails: ERROR":              true,
+		"the query of kind user-status fails: ERROR":       false,
+		"no proof: no connection to the database":          false,
+	} {
+		if got := postgres.ReportsFailure([]string{text}, "user"); got != want {
+			t.Errorf("%s: got %t", text, got)
+		}
+	}
+}
