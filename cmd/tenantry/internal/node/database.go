@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -111,8 +112,8 @@ func (n *Node) probeQueries(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // the node ends
 		}
-		before := n.queryTrouble()
-		n.queryFailures.Store(&failures)
+		before := n.queryFailures.get()
+		n.queryFailures.set(failures...)
 		for _, text := range failures {
 			if !slices.Contains(before, text) {
 				n.log.Warn("cannot read the database", "error", text)
@@ -139,10 +140,14 @@ func (n *Node) warmDatabase(ctx context.Context) {
 	n.databaseIsWarm.Store(true)
 }
 
-// queryTrouble returns the texts for /readyz.
-func (n *Node) queryTrouble() []string {
-	if failures := n.queryFailures.Load(); failures != nil {
-		return *failures
+// troubles holds texts for /readyz. It is safe for concurrent use.
+type troubles struct{ texts atomic.Pointer[[]string] }
+
+func (t *troubles) set(texts ...string) { t.texts.Store(&texts) }
+
+func (t *troubles) get() []string {
+	if texts := t.texts.Load(); texts != nil {
+		return *texts
 	}
 	return nil
 }

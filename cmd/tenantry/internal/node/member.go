@@ -32,6 +32,8 @@ type member struct {
 	rollout  rollout
 	// greetings delivers the greetings of other nodes from the bus.
 	greetings <-chan string
+	// awaitReadable is [Node.awaitReadable].
+	awaitReadable func(context.Context) bool
 
 	// Set by join.
 	cluster *cluster.Cluster
@@ -138,8 +140,8 @@ func (m *member) state() cluster.State {
 	return cluster.Joining
 }
 
-// warm loads the tenants that this node will own. It first waits until the cluster has formed and
-// the name of this node is unique.
+// warm loads the tenants that this node will own. It first waits until the cluster has formed, the
+// name of this node is unique, and it can read as much as the others.
 func (m *member) warm(ctx context.Context) error {
 	select {
 	case <-m.cluster.Formed():
@@ -147,7 +149,7 @@ func (m *member) warm(ctx context.Context) error {
 		return nil
 	}
 	unique := func() bool { _, taken := m.cluster.NameConflict(); return !taken }
-	if poll(ctx, statusInterval, unique) {
+	if poll(ctx, statusInterval, unique) && m.awaitReadable(ctx) {
 		m.shard.Warm(ctx, m.timeouts.warm)
 	}
 	return nil

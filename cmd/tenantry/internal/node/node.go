@@ -64,8 +64,10 @@ type Node struct {
 	traces     *traces.Provider // nil: this node records no spans
 
 	warnings       warnings
-	queryFailures  atomic.Pointer[[]string]
+	queryFailures  troubles
 	databaseIsWarm atomic.Bool
+	keptKinds      troubles // why a reload waits
+	unreadable     troubles // why the start waits
 
 	name               string
 	started            time.Time
@@ -148,7 +150,7 @@ func New(cfg *config.Config, version string, log *slog.Logger, env Environment) 
 	c := &cfg.Cluster
 	n.member = &member{
 		shard: shard, timeouts: timeouts{c.WarmTimeout, c.DrainTimeout, c.DrainLinger}, log: log,
-		tls: c.TLS.Cert != "",
+		tls: c.TLS.Cert != "", awaitReadable: n.awaitReadable,
 	}
 	n.registerLoadMetrics()
 	n.apply(s)
@@ -350,11 +352,12 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 	if n.database != nil && !n.databaseIsWarm.Load() {
 		ready, reasons = false, append(reasons, "connecting to the database")
 	}
+	reasons = append(reasons, n.unreadable.get()...) // they keep the node out of the ring
 	if n.changes != nil {
 		degraded = append(degraded, n.changes.Degraded()...)
 	}
 	return ready, reasons, slices.Concat(degraded, n.overload(), n.refusals.degraded(),
-		n.gatewayTrouble(), n.queryTrouble())
+		n.gatewayTrouble(), n.queryFailures.get(), n.keptKinds.get())
 }
 
 // RingMembers returns the number of members in the ring.
@@ -365,7 +368,10 @@ func (n *Node) TenantState(tenant string) string { return n.member.shard.State(t
 
 // Run serves until ctx ends or a client drains the node. Then it hands over the tenants and stops.
 // It returns the error of a part that failed, or nil.
-func (n *Node) Run(ctx context.Context) error {
+func (n *Node) Run(ctx context.Context) error { return n.runWith(ctx) }
+
+// runWith is Run with more tasks, which end before the node closes its connections.
+func (n *Node) runWith(ctx context.Context, more ...func(context.Context) error) error {
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	g, inner := errgroup.WithContext(inner)
@@ -377,7 +383,7 @@ func (n *Node) Run(ctx context.Context) error {
 	if n.changes != nil {
 		tasks = append(tasks, n.changes.run)
 	}
-	for _, run := range tasks {
+	for _, run := range append(tasks, more...) {
 		g.Go(func() error { return run(inner) })
 	}
 	serving, stopServing := context.WithCancel(context.WithoutCancel(ctx))

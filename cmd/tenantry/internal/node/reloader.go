@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -34,7 +33,7 @@ const (
 type Reloader struct {
 	file     string
 	insecure bool // the flag --insecure
-	node     interface{ Reload(*config.Config) error }
+	node     reloadable
 	log      *slog.Logger
 	level    slog.LevelVar
 	metrics  *reloadMetrics
@@ -42,9 +41,16 @@ type Reloader struct {
 	running *config.Config // without the changes that need a restart
 	loaded  *snapshot      // the last valid one
 	failure string         // of the last attempt, without times; "": none
+	trial   trial
 
 	seen      map[string]string // checksums at the last poll
 	unsettled int               // polls since the files began to change
+}
+
+// reloadable is a [Node].
+type reloadable interface {
+	Reload(*config.Config) error
+	explainKeptKinds(cause error)
 }
 
 // NewReloader reads a configuration file, or without one the environment. Unless insecure is set,
@@ -70,24 +76,25 @@ func (r *Reloader) Level() *slog.LevelVar { return &r.level }
 func (r *Reloader) Serve(ctx context.Context, n *Node, hups <-chan os.Signal) error {
 	r.node, r.log = n, n.log
 	n.registry.MustRegister(r.metrics.all()...)
-	var running sync.WaitGroup
-	defer running.Wait()
-	reloading, stop := context.WithCancel(context.WithoutCancel(ctx))
-	defer stop()
-	running.Go(func() { r.run(reloading, hups) })
-	return n.Run(ctx)
+	return n.runWith(ctx, func(ctx context.Context) error {
+		r.run(ctx, hups)
+		return nil
+	})
 }
 
 // run reloads until ctx ends.
 func (r *Reloader) run(ctx context.Context, hups <-chan os.Signal) {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
+	defer r.trial.stop()
 	for {
 		select {
 		case <-hups:
-			r.reload(true)
+			r.reload(ctx, true)
 		case <-ticker.C:
-			r.poll()
+			r.poll(ctx)
+		case err := <-r.trial.results:
+			r.tried(err)
 		case <-ctx.Done():
 			return
 		}
@@ -97,7 +104,7 @@ func (r *Reloader) run(ctx context.Context, hups <-chan os.Signal) {
 // poll reloads if the files have changed and were the same for one more poll, so that a certificate
 // and its key are read together. After a failure it tries again each time, because the cause may be
 // elsewhere, such as a missing file.
-func (r *Reloader) poll() {
+func (r *Reloader) poll(ctx context.Context) {
 	sums := checksums(r.loaded.files)
 	settled := maps.Equal(sums, r.seen)
 	r.seen = sums
@@ -108,44 +115,106 @@ func (r *Reloader) poll() {
 		r.unsettled++
 	default:
 		r.unsettled = 0
-		r.reload(false)
+		r.reload(ctx, false)
 	}
 }
 
-// timestamp matches the current time, which errors of package x509 contain.
-var timestamp = regexp.MustCompile(`\d{4}-\d\d-\d\dT\S+`)
+// volatile matches the parts of an error that differ at each attempt: the current time in those of
+// package x509, and the local port of a connection.
+var volatile = regexp.MustCompile(`\d{4}-\d\d-\d\dT\S+|:\d+->`)
 
 // reload applies what can change in a running node. An invalid configuration changes nothing. The
 // same mistakes are logged only once, unless an operator requested the reload.
-func (r *Reloader) reload(requested bool) {
+func (r *Reloader) reload(ctx context.Context, requested bool) {
+	r.trial.stop()
+	if requested {
+		r.failure = ""
+		r.trial.failure = ""
+	}
 	next, err := r.read()
 	var merged *config.Config
-	var keys, restart []string
+	var restart []string
 	if err == nil {
-		merged, keys, restart = config.Reload(r.running, next.Config)
+		merged, _, restart = config.Reload(r.running, next.Config)
 		err = r.apply(merged)
 	}
-	if err != nil {
-		failure := timestamp.ReplaceAllString(err.Error(), "")
-		if requested || failure != r.failure {
-			r.metrics.failed()
+	untried, isUntried := errors.AsType[*untriedError](err)
+	if err != nil && !isUntried {
+		r.endTrial()
+		if r.countFailure(&r.failure, err) {
 			r.log.Error("cannot reload the configuration, keeping the current one", "error", err)
 		}
-		r.failure = failure
 		return
 	}
-	r.metrics.applied()
-	before := r.loaded
-	r.running, r.loaded, r.failure = merged, next, ""
+	files := next.changedFiles(r.loaded)
+	restart = next.changedKeys(r.loaded, restart)
+	r.loaded = next
+	r.failure = ""
 
 	level := merged.Telemetry.Level()
 	r.level.Set(min(r.level.Level(), level)) // log the messages below at the old and the new level
 	defer r.level.Set(level)
-	r.log.Info("configuration reloaded", "keys", keys, "files", next.changedFiles(before))
-	if restart = next.changedKeys(before, restart); len(restart) > 0 {
+	if isUntried {
+		keys := r.setRunning(untried.inForce)
+		r.log.Info("trying the changed queries, the other changes apply", "keys", keys, "files", files)
+		if r.trial.failure == "" {
+			r.node.explainKeptKinds(untried)
+		}
+		r.trial.start(ctx, untried.try, func() {
+			untried.finish()
+			r.reloaded(merged, files)
+		})
+	} else {
+		r.reloaded(merged, files)
+	}
+	if len(restart) > 0 {
 		r.log.Warn("some changes need a restart", "keys", restart)
 	}
 	LogNotices(r.log, merged)
+}
+
+// tried handles a result of the trial.
+func (r *Reloader) tried(err error) {
+	if err == nil {
+		r.trial.passed()
+		return
+	}
+	if r.countFailure(&r.trial.failure, err) {
+		r.log.Error("cannot reload the kinds, keeping the current ones", "error", err)
+	}
+	r.node.explainKeptKinds(err)
+}
+
+// endTrial records that no kinds wait anymore.
+func (r *Reloader) endTrial() {
+	r.trial.stop()
+	r.trial = trial{}
+	r.node.explainKeptKinds(nil)
+}
+
+// reloaded records that a whole configuration is in force.
+func (r *Reloader) reloaded(cfg *config.Config, files []string) {
+	r.endTrial()
+	r.metrics.applied()
+	keys := r.setRunning(cfg)
+	r.log.Info("configuration reloaded", "keys", keys, "files", files)
+}
+
+// setRunning returns the keys that have changed.
+func (r *Reloader) setRunning(cfg *config.Config) (keys []string) {
+	r.running, keys, _ = config.Reload(r.running, cfg)
+	return keys
+}
+
+// countFailure counts and remembers a failure, unless it repeats the last one.
+func (r *Reloader) countFailure(last *string, err error) (isNew bool) {
+	failure := volatile.ReplaceAllString(err.Error(), "")
+	if failure == *last {
+		return false
+	}
+	*last = failure
+	r.metrics.failed()
+	return true
 }
 
 // read reads the configuration again. That is impossible for a pipe, but not for the files that the

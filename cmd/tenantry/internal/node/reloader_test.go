@@ -30,6 +30,7 @@ type reloading struct {
 	logged int // length of the log at the last call of want
 
 	stop    func() // ends run
+	kept    error  // why the node keeps its kinds
 	applied []*config.Config
 	refuse  func() error // by the node; nil: it accepts everything
 }
@@ -41,6 +42,8 @@ func (r *reloading) Reload(cfg *config.Config) error {
 	r.applied = append(r.applied, cfg)
 	return nil
 }
+
+func (r *reloading) explainKeptKinds(cause error) { r.kept = cause }
 
 // inReloader runs a test with a configuration file that names a token file.
 func inReloader(t *testing.T, test func(r *reloading)) {

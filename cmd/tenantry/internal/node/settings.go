@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
@@ -45,6 +46,9 @@ func (n *Node) load(cfg *config.Config) (s *settings, err error) {
 // Reload applies the keys that can change in a running node, and reads their files again: all of
 // them or, if it returns an error, none. [config.ReloadableKeys] lists them. All other keys are
 // ignored. Calls must not overlap.
+//
+// Reload never waits for the database. If a query has changed, it keeps the kinds and the settings
+// that depend on them, applies the rest, and returns an [*untriedError].
 func (n *Node) Reload(cfg *config.Config) error {
 	s, err := n.load(cfg)
 	if err != nil {
@@ -72,6 +76,33 @@ func (n *Node) Reload(cfg *config.Config) error {
 	if err := n.member.cluster.SetKeys(gossipKeys(cfg)); err != nil {
 		return fmt.Errorf("cluster.secret_keys: %w", err)
 	}
+	changed := changedQueries(s.kinds, current.kinds)
+	if len(changed) == 0 {
+		n.replace(s, replaceOrigin)
+		return nil
+	}
+	meanwhile := s.withKindsOf(current)
+	n.apply(meanwhile)
+	return &untriedError{
+		inForce: &meanwhile.cfg,
+		try:     func(ctx context.Context) error { return n.tryQueries(ctx, changed, current) },
+		finish:  func() { n.replace(s, replaceOrigin) },
+	}
+}
+
+// withKindsOf returns a copy with other kinds, and with the settings that give their data a meaning.
+func (s *settings) withKindsOf(other *settings) *settings {
+	mixed := *s
+	mixed.kinds = other.kinds
+	mixed.decisions = other.decisions
+	mixed.cfg.Kinds = other.cfg.Kinds
+	mixed.cfg.Decisions = other.cfg.Decisions
+	mixed.cfg.Decisions.ConfirmNo = s.cfg.Decisions.ConfirmNo
+	return &mixed
+}
+
+// replace applies the settings of a reload. If the kinds are the same, replaceOrigin is nil.
+func (n *Node) replace(s *settings, replaceOrigin func()) {
 	if replaceOrigin != nil {
 		// The bus reconnects, so that no event meets kinds that have not decoded it. Entries of
 		// unchanged kinds stay.
@@ -85,7 +116,6 @@ func (n *Node) Reload(cfg *config.Config) error {
 		})
 	}
 	n.apply(s)
-	return nil
 }
 
 // apply puts settings in force, at the start and at each reload.

@@ -1,0 +1,235 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
+	"github.com/tenantry/tenantry/rpc/client"
+	"github.com/tenantry/tenantry/subscriber/redistest"
+)
+
+const (
+	fleetTenants = 12
+	fleetSchema  = `create role tenantry login password '%s';
+		create table members (org int, user_id text, role text, state text default 'active',
+			primary key (org, user_id));
+		insert into members select org, name, 'member'
+		from generate_series(1, %d) org, unnest(array['ann', 'bob']) name`
+	fleetConfig = `redis: {addresses: [%q]}
+origin: {timeout: 1m, postgres: {url: %q}}
+kinds:
+  preset: postgres
+  overrides:
+    role:
+      items:
+        member: {permissions: [docs.read]}
+    user-status:
+      postgres:
+        query: |
+          select org as tenant, user_id as key, 'active' as status, array[role] as roles
+          from members
+`
+)
+
+// fleet is a cluster of processes with PostgreSQL, and the file that its operator edits.
+type fleet struct {
+	*testing.T
+	database *postgrestest.Server
+	draft    string // path of the file
+	nodes    []*fleetNode
+}
+
+// fleetNode has its own copy of the file.
+type fleetNode struct {
+	config, rpc, admin, gossip string
+	process                    *os.Process
+	log                        lockedBuffer
+	client                     *client.Client
+}
+
+// newFleet migrates a new database, and waits for some nodes.
+func newFleet(t *testing.T, nodes int) *fleet {
+	t.Helper()
+	f := &fleet{T: t, database: postgrestest.New(t)}
+	f.exec(fmt.Sprintf(fleetSchema, postgrestest.Password, fleetTenants))
+	f.draft = file(t, "tenantry.yaml", fmt.Sprintf(fleetConfig, redistest.Start(t).Addr(),
+		f.database.URL("tenantry", "postgres")))
+	f.command("tables", "--write")
+	f.exec(f.command("migration"))
+	for range nodes {
+		f.start()
+	}
+	f.untilClean()
+	return f
+}
+
+func (f *fleet) exec(sql string) {
+	f.Helper()
+	if err := f.database.Exec("postgres", sql); err != nil {
+		f.Fatal(err)
+	}
+}
+
+// command runs a subcommand of "postgres" on the draft, and returns its output.
+func (f *fleet) command(args ...string) string {
+	f.Helper()
+	r := tenantry("", append([]string{"postgres", args[0], "--config", f.draft}, args[1:]...)...)
+	if r.status != 0 {
+		f.Fatalf("%v: %+v\n%s", args, r, f.text())
+	}
+	return r.out
+}
+
+// text returns the draft with some texts replaced. Each old one is followed by the new one.
+func (f *fleet) text(edits ...string) string {
+	f.Helper()
+	data, err := os.ReadFile(f.draft)
+	if err != nil {
+		f.Fatal(err)
+	}
+	text := string(data)
+	for i := 0; i < len(edits); i += 2 {
+		if !strings.Contains(text, edits[i]) {
+			f.Fatalf("no %q in\n%s", edits[i], text)
+		}
+		text = strings.Replace(text, edits[i], edits[i+1], 1)
+	}
+	return text
+}
+
+// edit changes the draft, and derives its tables.
+func (f *fleet) edit(edits ...string) {
+	f.Helper()
+	text, _, _ := strings.Cut(f.text(edits...), "        tables:")
+	rewrite(f.T, f.draft, text)
+	f.command("tables", "--write")
+}
+
+// start starts a node with an edited copy of the draft.
+func (f *fleet) start(edits ...string) *fleetNode {
+	f.Helper()
+	n := &fleetNode{
+		config: file(f.T, "tenantry.yaml", f.text(edits...)),
+		rpc:    freeAddress(f.T), admin: freeAddress(f.T), gossip: freeAddress(f.T),
+	}
+	f.nodes = append(f.nodes, n)
+	name := fmt.Sprint("n", len(f.nodes))
+	cmd := exec.Command(os.Args[0], "serve", "--config", n.config)
+	cmd.Stderr = &n.log
+	cmd.Env = append(os.Environ(), asCommand+"=1", "TENANTRY_NODE_NAME="+name,
+		"TENANTRY_LISTEN_RPC="+n.rpc, "TENANTRY_LISTEN_ADMIN="+n.admin,
+		"TENANTRY_LISTEN_GOSSIP="+n.gossip, "TENANTRY_CLUSTER_JOIN="+f.nodes[0].gossip,
+		fmt.Sprint("TENANTRY_CLUSTER_EXPECT=", len(f.nodes)))
+	err := cmd.Start()
+	if err != nil {
+		f.Fatal(err)
+	}
+	n.process = cmd.Process
+	f.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+		if f.Failed() {
+			f.Logf("log of %s:\n%s", name, &n.log)
+		}
+	})
+	n.client, err = client.New(client.Config{Nodes: []string{"http://" + n.rpc}, Timeout: time.Minute})
+	if err != nil {
+		f.Fatal(err)
+	}
+	f.Cleanup(n.client.Close)
+	f.untilLogged(n, 0, "msg=serving")
+	return n
+}
+
+// deploy hands a text to all nodes at once, and waits until each has logged a line.
+func (f *fleet) deploy(text, line string) {
+	f.Helper()
+	var logged []int
+	for _, n := range f.nodes {
+		logged = append(logged, len(n.log.String()))
+		rewrite(f.T, n.config, text)
+		f.signal(n, syscall.SIGHUP)
+	}
+	for i, n := range f.nodes {
+		f.untilLogged(n, logged[i], line)
+	}
+}
+
+func (f *fleet) signal(n *fleetNode, s syscall.Signal) {
+	f.Helper()
+	if err := n.process.Signal(s); err != nil {
+		f.Fatal(err)
+	}
+}
+
+func (f *fleet) untilLogged(n *fleetNode, from int, text string) {
+	f.Helper()
+	until(f.T, "the log has "+text, func() bool {
+		return strings.Contains(n.log.String()[from:], text)
+	})
+}
+
+func (f *fleet) untilPageHas(n *fleetNode, path, text string) {
+	f.Helper()
+	until(f.T, path+" has "+text, func() bool {
+		return strings.Contains(readPage("http://"+n.admin+path), text)
+	})
+}
+
+func (f *fleet) isReady(n *fleetNode) bool { return answers(f.T, "http://"+n.admin+"/readyz") }
+
+func (f *fleet) untilReady(n *fleetNode) {
+	f.Helper()
+	until(f.T, "the node is ready", func() bool { return f.isReady(n) })
+}
+
+// untilClean waits until all nodes are ready, have their file in force, and have a proof.
+func (f *fleet) untilClean() {
+	f.Helper()
+	for _, n := range f.nodes {
+		f.untilReady(n)
+		f.untilPageHas(n, "/metrics", "\ntenantry_config_last_reload_successful 1")
+		f.untilPageHas(n, "/metrics", "\ntenantry_outbox_proven 1")
+	}
+}
+
+// untilBob waits until each node has this answer for bob.
+func (f *fleet) untilBob(operation string, isAllowed bool) {
+	f.Helper()
+	for _, n := range f.nodes {
+		until(f.T, fmt.Sprint("bob's answer is ", isAllowed), func() bool {
+			d, err := n.client.Authorize(f.Context(), "1", operation, "bob")
+			return err == nil && d.Allowed == isAllowed
+		})
+	}
+}
+
+// keepDeciding asks the nodes about ann until the test ends, and accepts only a yes. Some decisions
+// bypass the memory, which would hide a short failure.
+func (f *fleet) keepDeciding() {
+	var deciding sync.WaitGroup
+	f.Cleanup(deciding.Wait)
+	for _, n := range f.nodes {
+		for _, c := range []*client.Client{n.client, n.client.WithCurrent(), n.client.WithMaxAge(0)} {
+			deciding.Go(func() {
+				for i := 0; f.Context().Err() == nil; i++ {
+					tenant := fmt.Sprint(1 + i%fleetTenants)
+					d, err := c.Authorize(context.Background(), tenant, "docs.read", "ann")
+					if err != nil || !d.Allowed {
+						f.Errorf("decision %d: %+v, %v", i, d, err)
+						return
+					}
+					time.Sleep(5 * time.Millisecond) // sleep: paces the load
+				}
+			})
+		}
+	}
+}

@@ -1,0 +1,115 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/shard"
+)
+
+const (
+	// askTimeout bounds the questions to one member.
+	askTimeout = 2 * time.Second
+	// undefinedKind is the definition_hash of a kind that a member lacks.
+	undefinedKind = 1
+)
+
+// awaitReadable waits while this node cannot read a kind that a ready member can. So a rolling
+// restart with a mistake stops at its first node. It returns false if ctx ends first.
+func (n *Node) awaitReadable(ctx context.Context) bool {
+	if n.database == nil {
+		return true
+	}
+	defer n.unreadable.set()
+	var logged string
+	return poll(ctx, pollInterval, func() bool {
+		err := n.compareWithMembers(ctx)
+		if ctx.Err() != nil {
+			return false
+		}
+		if err == nil {
+			return true
+		}
+		if text := volatile.ReplaceAllString(err.Error(), ""); text != logged {
+			logged = text
+			n.log.Error("not ready until this node can read its kinds", "error", err)
+		}
+		n.unreadable.set(err.Error())
+		return false
+	})
+}
+
+// compareWithMembers returns why this node would serve less than a ready member, or nil.
+func (n *Node) compareWithMembers(ctx context.Context) error {
+	if len(n.member.readyOthers()) == 0 {
+		return nil
+	}
+	poll(ctx, statusInterval, n.databaseIsWarm.Load) // until then, all connections are taken
+	s := n.settings.Load()
+	var failure error
+	for _, k := range s.kinds.Kinds() {
+		if k.Query() == "" {
+			continue
+		}
+		if !errors.Is(failure, origin.ErrNoConnection) { // that one holds for all kinds
+			failure = n.database.Try(ctx, k, nil, s.cfg.Origin.Timeout)
+		}
+		if failure == nil {
+			continue
+		}
+		for _, other := range n.member.readyOthers() {
+			switch can, err := n.canRead(ctx, other, k, failure); {
+			case err != nil: // the gossip soon removes a dead member
+				return fmt.Errorf("this node cannot read kind %s, and node %s may, but has not said so "+
+					"(%w): %w", k.Name(), other.Name, err, failure)
+			case can:
+				return fmt.Errorf("this node cannot read kind %s, but node %s can: %w", k.Name(),
+					other.Name, failure)
+			}
+		}
+	}
+	return nil
+}
+
+// canRead reports whether a member can read a kind that fails on this node. An error means that
+// this is unknown. Nodes of 0.4.0 answer these questions too.
+func (n *Node) canRead(ctx context.Context, other shard.Peer, k *kinds.Kind,
+	failure error) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	// A read without a tenant reads nothing, but its answer has the definition of the kind.
+	answer, err := n.member.peers.Get(ctx, []shard.Peer{other}, &tenantryv1.PeerRead{Kind: k.Name()})
+	isKnown := err == nil
+	if isKnown && answer.Definition == undefinedKind {
+		return false, nil
+	}
+	isAlike := isKnown && answer.Definition == k.Cache().Definition
+	if isAlike && errors.Is(failure, postgres.ErrNoUsableItem) {
+		return false, nil // it has the same rows, which its probes do not read
+	}
+	state, err := n.member.peers.Cluster(other).GetNode(ctx, &tenantryv1.GetNodeRequest{})
+	if err != nil {
+		return false, err
+	}
+	if !postgres.ReportsFailure(state.GetDegraded(), k.Name()) {
+		return true, nil
+	}
+	// Another failure than this node's may have ended since the member's last probe.
+	isShared := slices.Contains(state.GetDegraded(), failure.Error())
+	if !isShared && time.Since(n.started) < probeInterval {
+		return false, errors.New("waiting for its next probe")
+	}
+	return false, nil
+}
+
+// readyOthers returns the ready members. Call it only while this node is none of them.
+func (m *member) readyOthers() []shard.Peer {
+	return slices.DeleteFunc(m.Alive(), func(p shard.Peer) bool { return !p.Ready })
+}

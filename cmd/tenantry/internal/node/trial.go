@@ -1,0 +1,107 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+)
+
+// untriedError means that a reload has kept the kinds, because it changes a query. The next reload
+// voids it.
+type untriedError struct {
+	// inForce is the part of the reload that the node has applied.
+	inForce *config.Config
+	// try returns why a changed query cannot serve, or nil.
+	try func(context.Context) error
+	// finish applies the rest.
+	finish func()
+}
+
+func (*untriedError) Error() string { return "waiting for the database" }
+
+// changedQueries returns the kinds with a query that is not in force.
+func changedQueries(next, current *kinds.Set) (changed []*kinds.Kind) {
+	for _, k := range next.Kinds() {
+		before := current.Kind(k.Name())
+		if k.Query() != "" && (before == nil || before.Query() != k.Query()) {
+			changed = append(changed, k)
+		}
+	}
+	return changed
+}
+
+// tryQueries returns the failure of the first kind that the node could not serve. Unusable items do
+// not count if the current query has no usable one either.
+func (n *Node) tryQueries(ctx context.Context, changed []*kinds.Kind, current *settings) error {
+	timeout := current.cfg.Origin.Timeout
+	for _, k := range changed {
+		before := current.kinds.Kind(k.Name())
+		err := n.database.Try(ctx, k, before, timeout)
+		if errors.Is(err, postgres.ErrNoUsableItem) && before != nil && before.Query() != "" {
+			errBefore := n.database.Try(ctx, before, k, timeout)
+			if errors.Is(errBefore, postgres.ErrNoUsableItem) {
+				continue
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", filepath.Base(k.Place("postgres.query")), err)
+		}
+	}
+	return nil
+}
+
+// explainKeptKinds tells /readyz why a reload has kept the kinds. Nil means that none has.
+func (n *Node) explainKeptKinds(cause error) {
+	if cause == nil {
+		n.keptKinds.set()
+		return
+	}
+	n.keptKinds.set("a reload keeps the old kinds until its queries run: " + cause.Error())
+}
+
+// trial tries the queries of a reload again and again. It has its own goroutine, so that a database
+// that hangs delays no other reload. The zero value is stopped.
+type trial struct {
+	results chan error // nil while it is stopped
+	cancel  context.CancelFunc
+	passed  func() // finishes the reload
+	failure string // of the last try, also before a restart; "": none
+}
+
+// start begins a trial, which only stop ends. So a shutdown does not count as a result.
+func (t *trial) start(ctx context.Context, try func(context.Context) error, passed func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	results := make(chan error)
+	t.results = results
+	t.cancel = cancel
+	t.passed = passed
+	go func() {
+		defer close(results)
+		for {
+			results <- try(ctx)
+			select {
+			case <-time.After(pollInterval):
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+}
+
+// stop discards the results, and waits for the goroutine.
+func (t *trial) stop() {
+	if t.results == nil {
+		return
+	}
+	t.cancel()
+	for range t.results {
+		continue
+	}
+	t.results = nil
+}
