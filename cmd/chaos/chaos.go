@@ -34,7 +34,8 @@ load. Exit status 1 only for a violation, a failed write, or too few answers to 
 With --origin postgres, the items are in a real PostgreSQL, and writers use only SQL. A fresh answer
 may be one bound behind the COMMIT. Exit status 1 also if a write failed or was blocked, or if a
 node does not answer from memory again within --settle of the quiet time after a fault. With
---null-tenants, some changes invalidate a key in all tenants, so lower --fresh.
+--null-tenants, some changes invalidate a key in all tenants, so lower --fresh. During
+broken-reload, even a single node must answer each read and each decision.
 
 ` + faultsHelp(),
 		example: `  chaos --for 10m --seed 7
@@ -71,6 +72,7 @@ node does not answer from memory again within --settle of the quiet time after a
 				engine.FreshFromMemory, engine.EnoughToJudge, engine.ReadCopies, engine.Decided,
 				engine.UsedLibraries, engine.Wrote, unlessOnlyPromise(engine.AnsweredMost),
 				unlessOnlyPromise(answeredByCluster), unlessOnlyPromise(engine.ProvenAgain),
+				unlessOnlyPromise(engine.OutlastedBrokenReload),
 			},
 		},
 	}

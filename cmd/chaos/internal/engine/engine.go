@@ -193,6 +193,7 @@ func (r *Run) start(ctx context.Context) (err error) {
 	cfg := r.Config
 	cfg.Gateway = r.Current > 0 && !r.Older
 	cfg.RESP = r.Copies > 0 || r.Decisions > 0 || r.Current > 0
+	cfg.View = r.replacesView()
 	cfg.Binary = cmp.Or(r.Previous, r.Binary)
 	r.Cluster, err = testbed.New(ctx, cfg, r.Log, r.Origin)
 	return err

@@ -3,8 +3,10 @@ package engine
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/chaos/internal/nemesis"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
@@ -54,6 +56,22 @@ func ProvenAgain(r *Run, row *Row) string {
 		return fmt.Sprintf("a node had too few FRESH answers from memory for %v", r.Settle)
 	}
 	return ""
+}
+
+func (r *Run) replacesView() bool {
+	return !r.Calm && slices.Contains(r.chosenFaults(), nemesis.ReplacedView)
+}
+
+// OutlastedBrokenReload checks that a broken reload fails no read and no decision, even on a single
+// node.
+func OutlastedBrokenReload(r *Run, row *Row) string {
+	if row.Name != nemesis.BrokenReload {
+		return ""
+	}
+	if r.Decisions > 0 && !r.Overlap && row.Values["decisions"] == 0 {
+		return "no decision was answered"
+	}
+	return AtMost("errors", 0)(r, row)
 }
 
 // Wrote checks the whole run: no transaction of the application has failed or was blocked.

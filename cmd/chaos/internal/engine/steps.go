@@ -305,10 +305,7 @@ func Faults() Step {
 			return nil
 		}
 		n := r.nemesis()
-		if len(n.Faults) == 0 {
-			n.Faults = nemesis.Defaults(&r.Config)
-		}
-		n.Faults = slices.Concat(n.Faults, r.MoreFaults)
+		n.Faults = r.chosenFaults()
 		if r.OriginType == testbed.Postgres {
 			n.AwaitRecovery = func(ctx context.Context) { r.awaitProofs(ctx, len(r.Cluster.Running())) }
 		}
@@ -326,6 +323,14 @@ func Faults() Step {
 		}
 		return err
 	}}
+}
+
+// chosenFaults returns the names of the faults that [Faults] injects.
+func (r *Run) chosenFaults() []string {
+	if len(r.Faults) == 0 {
+		return slices.Concat(nemesis.Defaults(&r.Config), r.MoreFaults)
+	}
+	return slices.Concat(r.Faults, r.MoreFaults)
 }
 
 func (r *Run) nemesis() *nemesis.Nemesis {

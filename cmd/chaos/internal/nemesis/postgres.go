@@ -16,6 +16,7 @@ func postgresFaults() []fault {
 	return []fault{
 		{"relay-kill", partNodes, true, true, atRelay(killNode)},
 		{"relay-freeze", partNodes, true, true, atRelay(stopNode)},
+		{BrokenReload, partNodes, false, false, breakReload},
 		{"long-transactions", partTables, false, false, holdTransactions},
 		{"rollbacks", partTables, false, false, rollBack},
 		{"many-keys", partTables, false, false, changeManyKeys},
@@ -25,6 +26,7 @@ func postgresFaults() []fault {
 		{"held-snapshot", partTables, false, true, holdSnapshot},
 		{"open-writer", partTables, false, true, keepWriterOpen},
 		{formatUpgrade, partTables, false, true, upgradeFormat},
+		{ReplacedView, partTables, false, true, replaceView},
 		{"postgres-restart", partOrigin, false, true, crashPostgres},
 		{"postgres-promote", partOrigin, false, true, promote(false)},
 		{"postgres-restore", partOrigin, false, true, promote(true)},
@@ -261,6 +263,33 @@ func (i *injection) upgradeFrom(ctx context.Context, format int) error {
 	stop()
 	wg.Wait()
 	return err
+}
+
+const (
+	// BrokenReload hands the nodes a query that cannot serve. No decision may fail.
+	BrokenReload = "broken-reload"
+	// ReplacedView makes a stamped entry name too little. It needs [testbed.Config.View].
+	ReplacedView = "replaced-view"
+)
+
+// breakReload breaks the query of user-status, which each decision reads.
+func breakReload(ctx context.Context, i *injection) (func() error, error) {
+	mistakes := []string{
+		"wrod as status",
+		"word as status, visits", // no migration has granted it
+		"word::int as status",    // it fails only with rows
+	}
+	return i.Cluster.BreakKinds(ctx, "word as status", mistakes[i.rand.IntN(len(mistakes))])
+}
+
+// replaceView removes costs in a way that no entry announces. Each pause outlasts the bound, so
+// the nodes first read the new view, and then must not trust these values.
+func replaceView(ctx context.Context, i *injection) (func() error, error) {
+	const first = 90
+	i.outlastBound()
+	items := i.Cluster.Database.HideCosts(ctx, first, func() { testbed.Sleep(ctx, i.hold) })
+	i.Cluster.Database.Write(ctx, origin.Transaction{Items: items})
+	return nil, nil
 }
 
 func crashPostgres(ctx context.Context, i *injection) (func() error, error) {

@@ -372,6 +372,9 @@ func (t *Tables) Interrupt(ctx context.Context, replace func() error) error {
 		return err
 	}
 	t.pool.Reset()
+	if _, err := t.pool.Exec(ctx, restoreView); err != nil { // a standby may be from that time
+		return err
+	}
 	rows, _ := t.pool.Query(ctx, `select id, n
 		from (table costs union all table roles union all table configs union all table balances) as t
 		where ends_at is null

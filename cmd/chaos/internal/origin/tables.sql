@@ -12,6 +12,8 @@ create table costs (
   visits int default 0, primary key (org, name)
 );
 create index on costs (ends_at);
+create view shown_costs as select org, name, n, version, ends_at from costs;
+grant select on shown_costs to tenantry; -- the migrations of older formats do not know it
 create table roles (like costs including all);
 create table configs (like costs including all);
 create table balances (like costs including all) partition by hash (org);

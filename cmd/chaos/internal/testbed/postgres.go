@@ -97,7 +97,7 @@ func databaseKey(at string, cfg *Config) string {
 
 // Migrate prints the migration for the kinds of the nodes, and runs it.
 func (d *Database) Migrate(ctx context.Context) error {
-	sql, err := d.migration(ctx)
+	sql, err := d.command(ctx, "migration")
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (d *Database) Migrate(ctx context.Context) error {
 
 // Downgrade removes the outbox, and creates one of format 1 or 2 when waiting has returned.
 func (d *Database) Downgrade(ctx context.Context, format int, waiting func()) error {
-	down, err := d.migration(ctx, "--down")
+	down, err := d.command(ctx, "migration", "--down")
 	if err != nil {
 		return err
 	}
@@ -128,17 +128,18 @@ func (d *Database) Downgrade(ctx context.Context, format int, waiting func()) er
 	})
 }
 
-// migration returns the output of "postgres migration".
-func (d *Database) migration(ctx context.Context, flags ...string) (string, error) {
+// command returns the output of a subcommand of "postgres".
+func (d *Database) command(ctx context.Context, name string, flags ...string) (string, error) {
 	var errs strings.Builder
-	args := append([]string{"postgres", "migration", "--config", "n1.yaml"}, flags...)
+	args := append([]string{"postgres", name, "--config", "n1.yaml"}, flags...)
 	cmd := exec.CommandContext(ctx, d.cfg.Binary, args...) //nolint:gosec // a flag
 	cmd.Dir, cmd.Stderr = d.cfg.Dir, &errs
-	sql, err := cmd.Output()
+	cmd.Env = append(os.Environ(), "TENANTRY_KINDS_FILE=kinds.yaml") // see Cluster.BreakKinds
+	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("postgres migration: %w\n%s", err, &errs)
+		return "", fmt.Errorf("postgres %s: %w\n%s", name, err, &errs)
 	}
-	return string(sql), nil
+	return string(out), nil
 }
 
 // psql runs SQL as the owner of the database and its tables, without superuser rights.

@@ -3,6 +3,9 @@ package testbed
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
@@ -32,6 +35,37 @@ func (c *Cluster) RollKinds(ctx context.Context, change func(*Node, context.Cont
 	}
 	rolled()
 	return nil
+}
+
+// BreakKinds hands all running nodes at once a kinds file in which one text replaces another. Its
+// result returns when they have the usual file again.
+func (c *Cluster) BreakKinds(ctx context.Context, right, wrong string) (func() error, error) {
+	kinds, err := os.ReadFile(filepath.Join(c.cfg.Dir, "kinds.yaml"))
+	if err != nil {
+		return nil, err
+	}
+	if !strings.Contains(string(kinds), right) {
+		return nil, fmt.Errorf("kinds.yaml has no %q", right)
+	}
+	if err := c.write("broken.yaml", strings.Replace(string(kinds), right, wrong, 1)); err != nil {
+		return nil, err
+	}
+	nodes := c.Running()
+	for _, n := range nodes {
+		text := strings.Replace(n.config(), "kinds.yaml", "broken.yaml", 1)
+		if err := c.write(n.Name+".yaml", text); err != nil {
+			return nil, err
+		}
+		n.Reload()
+	}
+	return func() error {
+		for _, n := range nodes {
+			if err := n.ReloadKinds(context.WithoutCancel(ctx)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}, nil
 }
 
 // RestartWithKinds drains the node, and starts it with the kinds of the cluster.

@@ -85,6 +85,8 @@ type Config struct {
 	Ends bool
 	// NullTenants lets some of their rows concern all tenants.
 	NullTenants bool
+	// View lets the nodes read a table through a view, and gives the entries of the kinds a stamp.
+	View bool
 	// Poll is origin.postgres.poll; 0 means the default.
 	Poll time.Duration
 	// RelaxedProofs is origin.postgres.relaxed_proofs.
@@ -174,6 +176,9 @@ func (c *Cluster) startNodes(ctx context.Context) error {
 	if c.cfg.NullTenants {
 		kinds = origin.WithNullTenants(kinds)
 	}
+	if c.cfg.View {
+		kinds = origin.WithView(kinds)
+	}
 	if err := c.write("kinds.yaml", kinds); err != nil {
 		return err
 	}
@@ -185,6 +190,11 @@ func (c *Cluster) startNodes(ctx context.Context) error {
 	g, starting := errgroup.WithContext(ctx)
 	for _, n := range c.Nodes() {
 		if err := n.configure(); err != nil {
+			return err
+		}
+	}
+	if c.cfg.View {
+		if _, err := c.Database.command(ctx, "tables", "--write"); err != nil {
 			return err
 		}
 	}
