@@ -42,7 +42,8 @@
 //  3. If each of these rounds has ended on its own bus, without a doubt and in its own spelling of
 //     tenants, a fence shows that it has handled their changes. Otherwise it asks the database for
 //     the tenants and kinds of these rounds, and doubts only those.
-//  4. If all triggers were in order, and no view hides a table without one, t is proven.
+//  4. If all triggers were in order, no view hides a table without one, and derived entries still
+//     follow from their query and the catalog, t is proven.
 //
 // A fence asks for the next proof early. All fences of a node share at most 25 proofs a second.
 //

@@ -63,6 +63,9 @@ func (c *check) entries(ctx context.Context, conn *pgconn.PgConn) error {
 		}
 		isCovering = len(short) == 0
 	}
+	if c.kind.HasDerivedTables() && !isCovering {
+		return nil // the check of the outbox has the remedy, which is no edit
+	}
 	for _, given := range c.kind.Tables() {
 		if err := c.entry(ctx, a, derived, given, isCovering); err != nil {
 			return err
