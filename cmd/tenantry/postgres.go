@@ -132,7 +132,7 @@ The exit status is 1 if something is wrong, and 3 if the database is unreachable
 		if err != nil {
 			return &exitError{exitUnreachable, err}
 		}
-		for _, text := range cfg.DecisionWarnings(set) {
+		for _, text := range slices.Concat(set.Warnings(), cfg.DecisionWarnings(set)) {
 			found = append(found, postgres.Finding{Text: text, IsNote: true})
 		}
 		return printFindings(c.OutOrStdout(), cmp.Or(file, "configuration"), output, found)
