@@ -1,11 +1,16 @@
 package derive
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // Index is an index of a table.
 type Index struct {
 	// Columns has "" for an expression.
 	Columns []string
+	// Expressions has the SQL of those expressions, with commas between them.
+	Expressions string
 	// Partial has the columns of its condition.
 	Partial []string
 }
@@ -82,8 +87,8 @@ func (w walk) advance(links []link) (blocked *column, isBlockedByWrap bool) {
 	return blocked, isBlockedByWrap
 }
 
-// hasIndex errs toward yes: any expression counts for a wrapped column, and any filter on a column
-// counts for an index that needs one.
+// hasIndex errs toward yes: any expression with its name counts for a wrapped column, and any
+// filter on a column counts for an index that needs one.
 func (c *column) hasIndex(isWrapped bool) bool {
 	name := c.Name
 	if isWrapped {
@@ -94,7 +99,28 @@ func (c *column) hasIndex(isWrapped bool) bool {
 		return other == nil || (other != c && !other.isFiltered)
 	}
 	return slices.ContainsFunc(c.rows.relation.Indexes, func(index Index) bool {
+		if isWrapped && c.Name != "" && !strings.Contains(index.Expressions, c.SQL) {
+			return false
+		}
 		i := slices.Index(index.Columns, name)
 		return i >= 0 && !slices.ContainsFunc(slices.Concat(index.Columns[:i], index.Partial), isFree)
+	})
+}
+
+// JoinsGroupsOf reports whether a condition leads to a subquery that compares the rows of a table
+// with each other, as GROUP BY, DISTINCT, and a window do.
+func (r *Result) JoinsGroupsOf(table *Relation) bool {
+	return slices.ContainsFunc(r.links, func(l link) bool {
+		return l.isCondition() && l.to.rows.groups(table, false)
+	})
+}
+
+func (r *rows) groups(table *Relation, isInGroup bool) bool {
+	p := r.projection
+	if p == nil {
+		return isInGroup && r.relation == table
+	}
+	return slices.ContainsFunc(p.parts, func(part *rows) bool {
+		return part.groups(table, isInGroup || p.comparesRows)
 	})
 }

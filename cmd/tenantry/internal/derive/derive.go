@@ -84,8 +84,8 @@ type Table struct {
 	Tenant, Key Naming
 	// NullIsAll is set if a NULL among the values of Tenant stands for all tenants.
 	NullIsAll bool
-	// Unindexed has the columns that the look-ups search without an index, as "table (column)".
-	Unindexed []string
+	// Unindexed has the columns that the look-ups search without an index.
+	Unindexed []Unindexed
 	// IsRepeated is set if the query reads the relation more than once.
 	IsRepeated bool
 }
@@ -137,9 +137,10 @@ func (r *reader) read(sql string) (*Result, error) {
 	keys := r.search(items.fields.find("key"), tenants)
 	for _, s := range r.scans {
 		tenant, key := tenants.naming(s), keys.naming(s)
+		unindexed := merged(tenants.unindexed(s), keys.unindexed(s))
 		i := slices.IndexFunc(result.Tables, func(t *Table) bool { return t.Relation == s.relation })
 		if i < 0 {
-			t := &Table{Relation: s.relation, Tenant: tenant, Key: key, Unindexed: tenants.unindexed(s)}
+			t := &Table{Relation: s.relation, Tenant: tenant, Key: key, Unindexed: unindexed}
 			t.NullIsAll = tenants.of(s).reachesAll()
 			result.Tables = append(result.Tables, t)
 			continue
@@ -147,7 +148,7 @@ func (r *reader) read(sql string) (*Result, error) {
 		t := result.Tables[i]
 		t.Tenant, t.Key, t.IsRepeated = t.Tenant.or(tenant), t.Key.or(key), true
 		t.NullIsAll = len(t.Tenant) > 0 && (t.NullIsAll || tenants.of(s).reachesAll())
-		t.Unindexed = merged(t.Unindexed, tenants.unindexed(s))
+		t.Unindexed = merged(t.Unindexed, unindexed)
 	}
 	return result, nil
 }

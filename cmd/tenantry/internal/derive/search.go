@@ -206,19 +206,6 @@ func (s *search) reads(w way, scan *rows, seen map[*rows]bool) bool {
 // of returns the way of a scan, which may have no paths.
 func (s *search) of(scan *rows) way { return s.ways[s.entries[scan]] }
 
-func (s *search) unindexed(scan *rows) (all []string) {
-	for _, step := range s.of(scan).steps() {
-		sql, isIndexed := step.by.SQL, step.by.IsIndexed
-		if isFormula := step.by.Name == ""; isFormula {
-			sql, isIndexed = "("+sql+")", step.by.hasIndex(true)
-		}
-		if !isIndexed {
-			all = merged(all, []string{step.by.rows.relation.SQL + " (" + sql + ")"})
-		}
-	}
-	return all
-}
-
 // Naming has the expressions over a changed row whose values together name items. Without any, the
 // row concerns all tenants, or the whole kind.
 type Naming []Expression

@@ -62,6 +62,7 @@ func (d *Database) Check(ctx context.Context, set *kinds.Set) (all []Finding, er
 			steps = append(steps, c.describe, c.indexes, c.clock, c.sample, c.items, c.entries,
 				c.duplicates, c.unread, c.roles)
 		}
+		steps = append(steps, c.lookUps)
 		for _, step := range steps {
 			err := c.step(ctx, checkTimeout, step)
 			if errors.Is(err, origin.ErrNoConnection) {

@@ -76,7 +76,7 @@ func (a *analysis) derive(ctx context.Context, isPerTenant bool) (*Derivation, e
 		e.tenant, e.key, e.isRepeated = t.Tenant, t.Key, t.IsRepeated
 		e.nullIsAll = t.NullIsAll
 		for _, column := range t.Unindexed {
-			e.note("Each change scans a table, until you run: create index on %s", column)
+			e.note("Each change scans a table, until you %s", column.Remedy())
 		}
 	}
 	if err := a.addFunctions(ctx, d); err != nil {

@@ -15,7 +15,7 @@ import (
 //
 // A plan knows every type of index and condition. But for a small table, or without statistics, it
 // may ignore an index that fits. So the plan only raises a suspicion, and the equalities of the
-// query decide wherever they lead to the table.
+// query decide wherever they lead to the table. That does not hold for a [group].
 func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 	given := make(map[string]bool)
 	// The planner does not know the result of a subquery, so it plans for any name.
@@ -28,8 +28,8 @@ func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 	if !c.kind.Cache().Listed { // or else an item costs no more than its list
 		sql += " and " + anyName("key", c.columns.key)
 	}
-	scans, err := c.explain(ctx, conn, sql)
-	if err != nil {
+	var plan planNode
+	if err := c.read(ctx, conn, planSettings(), plan.explain(sql)); err != nil {
 		return err
 	}
 	a, err := c.analysisOn(ctx, conn)
@@ -37,8 +37,11 @@ func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 		return err
 	}
 	access := a.Access(given)
-	var reported []string
-	for _, s := range scans {
+	reported, err := c.groups(ctx, a, &plan)
+	if err != nil {
+		return err
+	}
+	for _, s := range plan.scans("") {
 		t, err := c.describeScan(ctx, conn, &s)
 		if err != nil {
 			return err
@@ -60,12 +63,8 @@ func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 		}
 		if !isJudged {
 			reported = append(reported, t.name)
-			advice := "create one, or rewrite that condition"
-			if extreme.MatchString(condition) { // PostgreSQL computes the groups of all tenants
-				advice = "compare the tenant too, as in: (org, id) in (select org, max(id) ... group by org)"
-			}
-			c.add("postgres.query", "a read scans all of %s, because no index fits %.200s; %s", t.name,
-				condition, advice)
+			c.add("postgres.query", "a read scans all of %s, because no index fits %.200s; create one, "+
+				"or rewrite that condition", t.name, condition)
 		}
 	}
 	return nil
@@ -87,9 +86,6 @@ func hasIndexes(table *derive.Relation, alias, condition string) bool {
 	}
 	return !computes.MatchString(condition)
 }
-
-// extreme matches the call of max or min.
-var extreme = regexp.MustCompile(`\b(max|min)\(`)
 
 // computes matches the call of a function, and any operator but =.
 var computes = regexp.MustCompile(`\w\(|[-+*/<>~@&|]`)

@@ -11,6 +11,7 @@ func TestCheckOfIndexes(t *testing.T) {
 		create type rank as enum ('owner', 'guest');
 		create table teams (id text primary key, slug varchar(30) unique, name text);
 		create table users (id bigint primary key, email text unique);
+		create index on users (lower(email));
 		create table seats (id int primary key, team text, user_id bigint, rank rank, gone timestamp,
 			unique (user_id, team));
 		create index on seats (team) where gone is null;

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,9 @@ import (
 
 // planNode is a node in the output of EXPLAIN.
 type planNode struct {
+	Type         string     `json:"Node Type"`
+	JoinType     string     `json:"Join Type"`
+	Subplan      string     `json:"Subplan Name"`
 	Relationship string     `json:"Parent Relationship"`
 	Schema       string     `json:"Schema"`
 	Table        string     `json:"Relation Name"`
@@ -26,6 +30,8 @@ type planNode struct {
 	JoinFilter   string     `json:"Join Filter"`
 	HashCond     string     `json:"Hash Cond"`
 	MergeCond    string     `json:"Merge Cond"`
+	Call         string     `json:"Function Call"`
+	Output       []string   `json:"Output"`
 	Plans        []planNode `json:"Plans"`
 }
 
@@ -67,11 +73,13 @@ func (n *planNode) indexScan() *planNode {
 }
 
 // varies reports whether a condition has a parameter, or a column of another table.
-func varies(condition, alias string) bool {
+func varies(condition string, aliases ...string) bool {
 	tokens, _ := sqltext.Tokens(condition)
 	for i, t := range tokens {
 		isTable := t.IsName() && i+2 < len(tokens) && tokens[i+1].Is(".") && !isNumber(t.Text)
-		if t.Type == sqltext.Parameter || t.Text == "initplan" || (isTable && t.Text != alias) {
+		isSchema := (i > 0 && tokens[i-1].Is(":")) || (i+3 < len(tokens) && tokens[i+3].Is("("))
+		isOther := isTable && !isSchema && !slices.Contains(aliases, t.Text)
+		if t.Type == sqltext.Parameter || t.Text == "initplan" || isOther {
 			return true
 		}
 	}
@@ -80,18 +88,20 @@ func varies(condition, alias string) bool {
 
 func isNumber(text string) bool { return strings.Trim(text, "0123456789") == "" }
 
-// explain returns the scans of a statement. The settings make the planner use each index that it
-// can, as it would for large tables.
-func (q *query) explain(ctx context.Context, conn *pgconn.PgConn, sql string) ([]scan, error) {
-	settings := []string{
+// planSettings make the planner use each index that it can, as it would for large tables.
+func planSettings() []string {
+	return []string{
 		"enable_seqscan=off", "enable_hashjoin=off", "enable_mergejoin=off", "enable_material=off",
 	}
-	var plans [1]struct {
-		Plan planNode `json:"Plan"`
-	}
+}
+
+// explain returns the statement that fills in the plan of a query.
+func (n *planNode) explain(sql string) statement {
+	plans := [1]struct {
+		Plan *planNode `json:"Plan"`
+	}{{n}}
 	decode := func(row [][]byte) error { return json.Unmarshal(row[0], &plans) }
-	err := q.read(ctx, conn, settings, statement{"explain (verbose, format json) " + sql, nil, decode})
-	return plans[0].Plan.scans(""), err
+	return statement{"explain (verbose, format json) " + sql, nil, decode}
 }
 
 // unwatched returns the tables that the query reads, and that the kind's tables lack.
@@ -99,12 +109,12 @@ func (q *query) unwatched(ctx context.Context, conn *pgconn.PgConn) ([]scannedTa
 	if len(q.kind.Tables()) == 0 {
 		return nil, nil
 	}
-	scans, err := q.explain(ctx, conn, "select item"+q.from())
-	if err != nil {
+	var plan planNode
+	if err := q.read(ctx, conn, planSettings(), plan.explain("select item"+q.from())); err != nil {
 		return nil, err
 	}
 	var all []scannedTable
-	for _, s := range scans {
+	for _, s := range plan.scans("") {
 		t, err := q.describeScan(ctx, conn, &s)
 		if err != nil {
 			return nil, err
@@ -203,4 +213,23 @@ func (q *query) describeScan(ctx context.Context, conn *pgconn.PgConn,
 		return nil
 	}})
 	return t, err
+}
+
+// largeBytes is the size of a few thousand rows.
+const largeBytes = 256 << 10
+
+// isLarge measures the table with all its partitions, or else the partial index of the scan. It
+// needs no statistics.
+func (s *scan) isLarge(ctx context.Context, conn *pgconn.PgConn) (isLarge bool, err error) {
+	sql := fmt.Sprintf(`select %d <= coalesce(
+		(select pg_relation_size(indexrelid) from pg_index where indexrelid = %s and indpred is not null),
+		(select sum(pg_relation_size(relid)) from pg_partition_tree(pg_partition_root(%s))),
+		pg_relation_size(%[3]s))`, largeBytes,
+		oidOf(kinds.Table{Schema: s.schema, Name: s.index}),
+		oidOf(kinds.Table{Schema: s.schema, Name: s.table}))
+	err = read(ctx, conn, nil, statement{sql, nil, func(row [][]byte) error {
+		isLarge = string(row[0]) == "t"
+		return nil
+	}})
+	return isLarge, err
 }

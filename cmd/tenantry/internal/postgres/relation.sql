@@ -12,6 +12,7 @@ select json_build_object(
         select coalesce(attname, '') from unnest(indkey) with ordinality as k(number, position)
         left join pg_attribute on attrelid = c.oid and attnum = number
         where position <= indnkeyatts order by position),
+      'Expressions', pg_get_expr(indexprs, indrelid, true),
       'Partial', array(
         select attname from pg_attribute
         where attrelid = c.oid and indpred::text like concat('%:varattno ', attnum, ' %')))

@@ -1,0 +1,87 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/derive"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
+)
+
+// lookUps reports the look-ups of entries that scan a table. Each changed row runs them, and all
+// tenants share the rounds.
+func (c *check) lookUps(ctx context.Context, conn *pgconn.PgConn) error {
+	a := &analysis{conn: conn, relations: make(map[[2]string]*relation)}
+	if c.analyzed != nil { // the kind has a query
+		a = c.analyzed
+		a.conn = conn
+	}
+	for _, entry := range c.kind.Tables() {
+		for _, sql := range []string{entry.Tenant, entry.Key} {
+			if !slices.Contains(namesIn(sql), "select") {
+				continue
+			}
+			err := c.lookUp(ctx, a, entry, sql)
+			// The check of the outbox reports a look-up that cannot run.
+			if _, isRefused := errors.AsType[*pgconn.PgError](err); err != nil && !isRefused {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c *check) lookUp(ctx context.Context, a *analysis, entry kinds.Table, sql string) error {
+	changed, err := a.find(ctx, entry.Schema, entry.Name)
+	if err != nil {
+		return err
+	}
+	// A function hides the values of the row from the planner, and needs no right to the table.
+	sql = fmt.Sprintf("select array(%s) from unnest(array[null::%s]) changed", sqltext.Rows(sql),
+		changed.SQL)
+	var plan planNode
+	err = read(ctx, a.conn, append(planSettings(), "row_security=on"), plan.explain(sql))
+	if err != nil {
+		return err
+	}
+	derived := a.tableNamed(changed.SQL).Unindexed
+	for _, s := range plan.scans("") {
+		t, err := c.describeScan(ctx, a.conn, &s)
+		if err != nil {
+			return err
+		}
+		scanned, err := a.find(ctx, s.schema, s.table)
+		if err != nil {
+			return err
+		}
+		condition := s.unindexed(t.firstColumn)
+		i := slices.IndexFunc(derived, func(u derive.Unindexed) bool { return u.Table.SQL == t.name })
+		var remedy string
+		switch {
+		case condition == "" && s.indexCond != "":
+			continue
+		case i >= 0:
+			remedy = derived[i].Remedy()
+		case hasIndexes(&scanned.Relation, s.alias, condition):
+			continue
+		default:
+			remedy = fmt.Sprintf("create an index that fits %.200s, or rewrite that condition", condition)
+		}
+		isLarge, err := s.isLarge(ctx, a.conn)
+		if err != nil {
+			return err
+		}
+		// A small table needs no index yet. But a cast gets a note, because it seems to have one.
+		if isLarge || (i >= 0 && derived[i].IsCast) {
+			c.report(entry.Place, Finding{IsNote: !isLarge, Text: fmt.Sprintf("a look-up scans all of %s "+
+				"for each changed row of %s, which can cost all tenants their proof; %s", t.name,
+				changed.SQL, remedy)})
+		}
+	}
+	return nil
+}
