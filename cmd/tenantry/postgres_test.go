@@ -129,9 +129,10 @@ func TestPostgresTimes(t *testing.T) {
 	check(text).expect(t, 1, `create index on members ("endsAt")`, "")
 	run(`create index on members ("endsAt")`)
 	check(text).expect(t, 0, "the database fits the kinds", "")
+	check(text).expect(t, 0, "the server's zone is America/Denver", "")
 	shifted := strings.Replace(text, "now()", "now() - interval '14 days'", 1)
-	check(shifted).expect(t, 1, "only a bare column", "")
-	check(shifted+"      ttl: 1m").expect(t, 0, "only a bare column", "")
+	check(shifted).expect(t, 1, `"endsAt" = now() - 14 days`, "")
+	check(shifted+"      ttl: 1m").expect(t, 0, `"endsAt" = now() - 14 days`, "")
 
 	start(t, "serve", "--config", config)
 	until(t, "the node is ready", func() bool { return answers(t, "http://"+admin+"/readyz") })

@@ -79,9 +79,14 @@ func defaulted(call, other span, in *scope) link {
 		return link{}
 	}
 	b := termOf(other, in)
-	// PostgreSQL adds this cast to a varchar in a view.
-	keepsType := len(cast) == 0 || (len(cast) == 3 && cast.has(0, ": : text") && b.Type == textType())
+	// In a view, PostgreSQL casts a varchar or a domain to its base type.
+	keepsType := !cast.take(": :") || b.cast(cast) == b
 	arguments := termsOf(call[1].inner, in)
+	if len(arguments) == 2 {
+		b = b.comparedWith(arguments[0])
+		arguments[0] = arguments[0].comparedWith(b)
+		arguments[1] = arguments[1].comparedWith(b)
+	}
 	if len(arguments) != 2 || !keepsType || !arguments[0].isLike(b) || !arguments[1].isLike(b) {
 		return link{}
 	}

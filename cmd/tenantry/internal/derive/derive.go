@@ -54,12 +54,16 @@ type Type struct {
 	Family string
 	// IsExact is set if equal values have the same text. That is not so for 1 and 1.0.
 	IsExact bool
+	// IsPlainArray is set for an array whose elements are no rows.
+	IsPlainArray bool
 }
 
 // Source is a column of a relation that is no view.
 type Source struct {
 	*Relation
 	Column string
+	// Conversion leads from the column to a time of the query.
+	sqltext.Conversion
 }
 
 // Result describes a query.
@@ -93,7 +97,7 @@ type Table struct {
 // Clock is a use of the clock.
 type Clock struct {
 	sqltext.ClockUse
-	// Sources are the bare columns that it compares with the clock. Without any, no times cover it.
+	// Sources are the columns that it compares with the clock, if all of them are known.
 	Sources []Source
 	// Inside names a view or a function. It is empty for the query itself.
 	Inside string
@@ -102,7 +106,7 @@ type Clock struct {
 // Call is the call of a function.
 type Call struct {
 	Name string
-	// Arguments has the sources of each argument that is a bare column.
+	// Arguments has the sources of each argument, or nil where they are unknown.
 	Arguments [][]Source
 }
 
@@ -120,12 +124,14 @@ func Query(catalog Catalog, sql string) (*Result, error) {
 	// With more links, the query may be too large.
 	if full, err := (&reader{catalog: catalog}).read(sql); err == nil {
 		result.Tables = full.Tables
+		result.Clocks = full.Clocks
+		result.Calls = full.Calls
 	}
 	return result, nil
 }
 
 func (r *reader) read(sql string) (*Result, error) {
-	items := r.query(r.parse(sql), newScope(""), nil)
+	items := r.query(r.parse(sql), newScope("", r.isBasic), nil)
 	if r.hasFailed() {
 		return nil, cmp.Or(r.err, fmt.Errorf("%w: with its views, it has over %d subqueries or %d "+
 			"columns", ErrUnclear, maxQueries, maxLinks/2))
@@ -159,7 +165,7 @@ func Normalize(catalog Catalog, table *Relation, expression string) Naming {
 	r := &reader{catalog: catalog, isBasic: true}
 	row := r.scan(table)
 	row.name = "changed"
-	in := &scope{from: from{fields: row.fields, named: []*rows{row}}}
+	in := &scope{from: from{fields: row.fields, named: []*rows{row}}, isBasic: true}
 	s := r.parse("(" + expression + ")").unwrapped()
 	start := termOf(s, in).column
 	for len(s) == 1 && len(s[0].inner) == 1 && s[0].inner.isSubquery(0) {
@@ -186,6 +192,7 @@ type reader struct {
 	links   []link
 	queries int
 	// isBasic follows only equal columns: no OR, no value of a subquery or an aggregate, and no key.
+	// It also keeps to the spellings of release 0.4.0.
 	isBasic bool
 	// hasFilter is set after a condition that joins no columns.
 	hasFilter bool

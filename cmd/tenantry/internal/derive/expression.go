@@ -11,14 +11,7 @@ import (
 func (r *reader) expression(s span, in *scope, u *usage) {
 	for i, n := range s {
 		for _, use := range n.clocks {
-			clock := Clock{ClockUse: use, Inside: in.view}
-			name := []string{use.Table, use.Column}
-			if use.Table == "" {
-				name = name[1:]
-			}
-			if c, _ := in.column(name); c != nil && use.Column != "" {
-				clock.Sources = c.sources
-			}
+			clock := Clock{ClockUse: use, Sources: in.sources(use.Operands), Inside: in.view}
 			u.clocks = append(u.clocks, clock)
 		}
 		switch {
@@ -58,18 +51,6 @@ func noteName(s span, in *scope, u *usage) {
 	u.calls = append(u.calls, call)
 }
 
-// sourcesOf returns the sources of an expression that is a bare column or NULL.
-func sourcesOf(s span, in *scope) []Source {
-	s = s.unwrapped()
-	if s.has(0, "null") && (len(s) == 1 || s.has(1, ": :")) {
-		return []Source{}
-	}
-	if c, _ := in.column(s.takeName()); c != nil && len(s) == 0 {
-		return c.sources
-	}
-	return nil
-}
-
 // partitionOf returns the columns of PARTITION BY in the window at the start of a span.
 func partitionOf(s span, in *scope) (all []*column) {
 	for _, definition := range in.windows {
@@ -102,14 +83,27 @@ func (r *reader) condition(s span, in *scope, u *usage, needy []*rows) {
 		}
 		return
 	}
+	switch parts := equalities(s, in); {
+	case r.isBasic:
+	case len(parts) == 1:
+		s = parts[0]
+	case len(parts) > 1:
+		r.alternatives(parts, in, u, needy)
+		return
+	}
 	if len(s) == 2 && s.has(0, "exists") && s.isSubquery(1) {
 		u.add(&r.query(s[1].inner, in, needy).usage)
 		return
 	}
+	r.comparison(s, in, u, needy)
+}
 
+// comparison reads a condition without parts.
+func (r *reader) comparison(s span, in *scope, u *usage, needy []*rows) {
 	left, right := s.cut("= in")
 	last := len(right) - 1
-	isMembership := (last == 1 && right.has(0, "in")) || (last == 2 && right.has(0, "= any"))
+	isAny := right.has(0, "= any") || (right.has(0, "= some") && !r.isBasic)
+	isMembership := (last == 1 && right.has(0, "in")) || (last == 2 && isAny)
 	lefts := termsOf(left, in)
 	var rights []term
 	if isMembership && right.isSubquery(last) {
@@ -151,6 +145,10 @@ func (r *reader) condition(s span, in *scope, u *usage, needy []*rows) {
 
 // equate links two terms that must be equal for the rows in needy to count.
 func (r *reader) equate(a, b term, needy []*rows) {
+	if !r.isBasic {
+		a = a.comparedWith(b)
+		b = b.comparedWith(a)
+	}
 	if !a.isLike(b) {
 		return
 	}
@@ -185,6 +183,9 @@ func textType() Type { return Type{Family: "text", IsExact: true} }
 
 // termsOf returns the members of a row such as (a, b), or else one term.
 func termsOf(s span, in *scope) (all []term) {
+	if len(s) == 2 && s.has(0, "row (") && !in.isBasic {
+		s = s[1:]
+	}
 	for _, part := range s.unwrapped().split(",") {
 		all = append(all, termOf(part, in))
 	}
@@ -255,6 +256,9 @@ type formula struct {
 }
 
 func formulaOf(s span, in *scope) term {
+	if !in.isBasic {
+		s = plainFormula(s, in)
+	}
 	f := &formula{in: in}
 	if !f.read(s) || f.rows == nil || !f.makesText {
 		return term{}

@@ -126,7 +126,7 @@ func (r fromReader) item(s *span, before from) from {
 	case s.has(0, "("):
 		joined := r.whole(s.takeBrackets(), before)
 		alias := &rows{fields: joined.fields}
-		takeAlias(s, alias)
+		r.alias(s, alias)
 		if alias.name == "" {
 			return joined
 		}
@@ -134,17 +134,33 @@ func (r fromReader) item(s *span, before from) from {
 	default:
 		found = r.named(s, before)
 	}
-	takeAlias(s, found)
+	r.alias(s, found)
 	r.usage.add(&found.usage)
 	return from{found.fields, []*rows{found}, []*rows{found}}
 }
 
-func takeAlias(s *span, of *rows) {
-	s.take("as")
-	if s.isName(0) && !s.isAny(0, joinWords+" on using tablesample") {
-		of.name, of.schema, *s = (*s)[0].Text, "", (*s)[1:]
+// alias gives rows the names at the start of a span. Any name may mean a column whose name is
+// unknown, so that counts as used.
+func (r fromReader) alias(s *span, of *rows) {
+	if name := s.takeAlias(); name != "" {
+		of.name = name
+		of.schema = ""
 	}
 	of.fields = of.fields.renamed(s.takeBrackets().names())
+	for _, f := range of.fields {
+		if f.name == "" {
+			r.usage.add(&f.usage)
+		}
+	}
+}
+
+// takeAlias removes the name of rows from the start, and returns it, or "".
+func (s *span) takeAlias() string {
+	s.take("as")
+	if !s.isName(0) || s.isAny(0, joinWords+" on using tablesample") {
+		return ""
+	}
+	return s.takeName()[0]
 }
 
 // named reads a table, a view, a CTE, or the call of a function.
@@ -162,7 +178,12 @@ func (r fromReader) named(s *span, before from) *rows {
 	case s.has(0, "("):
 		found = unknownRows()
 		s.takeBrackets()
-		r.expression(start[:len(start)-len(*s)], r.outer.with(before), r.usage)
+		call := start[:len(start)-len(*s)]
+		in := r.outer.with(before)
+		r.expression(call, in, r.usage)
+		if !r.isBasic {
+			found = functionRows(call, *s, in)
+		}
 		s.take("with ordinality")
 	case c != nil && len(name) == 1:
 		found = r.useCTE(c)
@@ -184,7 +205,7 @@ func (r *reader) relation(name []string) *rows {
 	if relation.View == "" {
 		return r.scan(relation)
 	}
-	view := r.query(r.parse(relation.View), newScope("view "+relation.SQL), nil)
+	view := r.query(r.parse(relation.View), newScope("view "+relation.SQL, r.isBasic), nil)
 	var names []string
 	for _, c := range relation.Columns {
 		names = append(names, c.Name)
@@ -197,7 +218,7 @@ func (r *reader) scan(relation *Relation) *rows {
 	result := &rows{schema: relation.Schema, relation: relation}
 	for _, described := range relation.Columns {
 		c := result.add(described.Name)
-		c.Column, c.sources = described, []Source{{relation, described.Name}}
+		c.Column, c.sources = described, []Source{{Relation: relation, Column: described.Name}}
 		if relation.IsTable && c.SQL != "" {
 			c.changed = "changed." + c.SQL
 		}

@@ -15,7 +15,7 @@ type projection struct {
 }
 
 // projection gets the clauses from GROUP BY on.
-func (r *reader) projection(grouping span, in *scope, isDistinct bool) *projection {
+func (r *reader) projection(grouping span, in *scope, outputs fields, isDistinct bool) *projection {
 	p := &projection{
 		parts: in.parts, partitions: in.partitions,
 		comparesRows: isDistinct || len(grouping) > 0 || len(in.partitions) > 0,
@@ -28,12 +28,24 @@ func (r *reader) projection(grouping span, in *scope, isDistinct bool) *projecti
 		p.partitions[i] = r.determined(columns, in)
 	}
 	if list, _ := grouping.cut("having window"); list.take("group by") {
-		for _, t := range termsOf(list, in) {
-			p.grouped = append(p.grouped, t.column)
+		for _, part := range list.unwrapped().split(",") {
+			p.grouped = append(p.grouped, groupedColumn(part, in, outputs))
 		}
 		p.grouped = r.determined(p.grouped, in)
 	}
 	return p
+}
+
+// groupedColumn returns the column of a part of GROUP BY, or nil. A name means an input first.
+func groupedColumn(s span, in *scope, outputs fields) *column {
+	if len(s) != 1 {
+		return termOf(s, in).column
+	}
+	mayBeInput := s.isName(0) && (in.fields.find(s[0].Text) != nil || in.fields.find("") != nil)
+	if mayBeInput || s.has(0, "(") {
+		return termOf(s, in).column
+	}
+	return distinctColumns(s, in, outputs)[0]
 }
 
 // determined returns the columns in which two joined rows agree if they agree in the given ones.
@@ -114,7 +126,7 @@ func (c *column) key() Source {
 	if !c.IsKey || !c.IsExact {
 		return Source{}
 	}
-	return Source{c.rows.relation, c.Name}
+	return Source{Relation: c.rows.relation, Column: c.Name}
 }
 
 // sibling returns column i of the row whose key c repeats. If a subquery does not select that

@@ -1,12 +1,9 @@
 package derive
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
-
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 )
 
 // query reads a whole query. The rows in needy count only if it has a result, as with EXISTS.
@@ -230,7 +227,7 @@ func (r *reader) selection(s, tail span, outer *scope, needy []*rows) *rows {
 		in.partitions = append(in.partitions, distinctColumns(distinctOn, in, result.fields))
 	}
 
-	result.projection = r.projection(grouping, in, isDistinct)
+	result.projection = r.projection(grouping, in, result.fields, isDistinct)
 	for i, f := range result.fields {
 		isMentioned := f.name == "" || others.mentions(f.name) || others.mentions(strconv.Itoa(i+1))
 		if isMentioned || (isDistinct && distinctOn == nil) {
@@ -261,43 +258,20 @@ func (r *reader) target(s span, in *scope, result *rows) {
 		}
 		return
 	}
-	s, name := labeled(s)
+	s, name := r.labeled(s)
 	c := result.add(name)
 	r.expression(s, in, &c.usage)
 	t := termOf(s, in)
 	if extreme := extremeOf(s, in); extreme.hasColumn() && !r.isBasic {
 		t = extreme
 		c.isExtreme = true
-		result.fields[len(result.fields)-1].name = cmp.Or(name, s.unwrapped()[0].Text)
 	}
 	c.input = t.column
 	c.Type = t.Type
 	c.sources = sourcesOf(s, in)
-	if s.mentions("generate_series") || s.mentions("unnest") { // these decide how many rows exist
+	if s.makesRows() {
 		result.usage.add(&c.usage)
 	}
-}
-
-// labeled splits an entry of a select list into its expression and its name, which may be unknown.
-func labeled(s span) (expression span, name string) {
-	last := len(s) - 1
-	if s.has(last-1, "as") {
-		return s[:last-1], s[last].Text
-	}
-	if last > 0 && s.isName(last) && !s.isAny(last, "isnull notnull varying precision zone") {
-		endsOperand := s[last-1].Type != sqltext.Symbol || s.isAny(last-1, "( [")
-		const operators = "and or not is like ilike to from zone collate escape over"
-		if endsOperand && !s.isAny(last-1, operators) {
-			return s[:last], s[last].Text
-		}
-	}
-	rest := s
-	parts := rest.takeName()
-	isCast := len(rest) == 3 && rest.has(0, ": :")
-	if parts != nil && (len(rest) == 0 || isCast) {
-		name = parts[len(parts)-1]
-	}
-	return s, name
 }
 
 // distinctColumns returns the columns of DISTINCT ON. A number or a name means an output first.

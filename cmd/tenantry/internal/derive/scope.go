@@ -121,6 +121,8 @@ type scope struct {
 	ctes  map[string]*cte
 	// view names the view whose text is being read.
 	view string
+	// isBasic is the same as in the reader.
+	isBasic bool
 	// partitions has the columns of each window and DISTINCT ON. Only a column that is in all of them
 	// separates the rows.
 	partitions [][]*column
@@ -139,10 +141,12 @@ type cte struct {
 	isOpen, isRecursive bool
 }
 
-func newScope(view string) *scope { return &scope{view: view, scalars: make(map[int]*column)} }
+func newScope(view string, isBasic bool) *scope {
+	return &scope{view: view, isBasic: isBasic, scalars: make(map[int]*column)}
+}
 
 func (s *scope) with(f from) *scope {
-	inner := newScope(s.view)
+	inner := newScope(s.view, s.isBasic)
 	inner.from = f
 	inner.outer = s
 	return inner

@@ -217,6 +217,18 @@ func (s span) isSubquery(i int) bool {
 	return (len(inner) == 1 || inner.isAny(1, setOperators+" order "+limits)) && inner.isSubquery(0)
 }
 
+// text returns SQL with the same tokens.
+func (s span) text() string {
+	var b strings.Builder
+	for i, n := range s {
+		if i > 0 && n.Start != s[i-1].End {
+			b.WriteByte('\n')
+		}
+		b.WriteString(n.raw)
+	}
+	return b.String()
+}
+
 // String returns the text on one line.
 func (s span) String() string {
 	var words []string

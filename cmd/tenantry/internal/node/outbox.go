@@ -32,7 +32,7 @@ func (n *Node) newChanges(cfg *config.Config, bus subscriber.Config,
 	follower := outbox.New(outbox.Config{
 		Pool: pool, Schema: cfg.Origin.Postgres.Outbox, Tenants: cfg.Tenants.Case,
 		Poll: cfg.Origin.Postgres.Poll, RelaxedProofs: cfg.Origin.Postgres.RelaxedProofs,
-		ProofTTL: cfg.Coherence.ProofTTL, Prove: n.cache.ProveCommits,
+		ProofTTL: cfg.Coherence.ProofTTL, Prove: n.cache.ProveCommits, SetZone: n.database.SetZone,
 		Node: soleOwner{tenants}, Publisher: publisher, Logger: n.log, Registerer: n.registry,
 	})
 	return &changes{follower, func() { pool.Close(); publisher.Close() }}, nil

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -150,8 +151,9 @@ func problemsOf(triggers []trigger, rules []rule) (all []postgres.Finding) {
 			problem = fmt.Sprintf("the trigger of table %s is missing, disabled, or not ENABLE ALWAYS; %s",
 				triggers[i].Unlogged, migrate)
 		case !containsAll(triggers[i].Times, r.Times): // more do no harm, so a migration can go first
-			problem = fmt.Sprintf("the migration in the database lacks times %v of table %s for kind "+
-				"%s; when no node of 0.3.0 is left, %s", r.Times, r.Relation, r.Kind, migrate)
+			problem = fmt.Sprintf("the migration in the database lacks times [%s] of table %s for kind "+
+				"%s; when no node of 0.4.0 or older is left, %s", strings.Join(r.Times, ", "), r.Relation,
+				r.Kind, migrate)
 		case r.NullIsAll && !triggers[i].NullIsAll:
 			problem = fmt.Sprintf("the migration in the database lacks null_tenant: all of table %s for "+
 				"kind %s; when no node of 0.4.0 is left, %s", r.Relation, r.Kind, migrate)

@@ -102,7 +102,7 @@ func (d database) tryNaming(ctx context.Context, s source, format int, isOpen bo
 		arguments = s.namingWith(s.Tenant, s.Key)
 	}
 	block := fmt.Sprintf("begin execute %s.naming(%s, 'null'); ", d.schema, arguments)
-	if len(s.Times) > 0 {
+	if len(s.Entry.TimeColumns()) > 0 {
 		block += fmt.Sprintf("execute %s.passing(%s); ", d.schema, s.passing())
 	}
 	block += "end"

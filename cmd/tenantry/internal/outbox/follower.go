@@ -36,6 +36,8 @@ type Config struct {
 	RelaxedProofs bool
 	// Prove gets each proof.
 	Prove func(before time.Time)
+	// SetZone gets the time zone that later reads must use, or "".
+	SetZone func(name string)
 
 	Node       node
 	Publisher  publisher

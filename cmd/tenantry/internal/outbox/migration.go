@@ -62,6 +62,7 @@ func Migration(set *kinds.Set, o Options) string {
 		"table advice":      sqltext.Literal(postgres.TableAdvice),
 		"column advice":     sqltext.Literal(postgres.ColumnAdvice),
 		"sources":           sqltext.Body(sourceRows(sources)),
+		"times":             sqltext.Body(timeRows(sources)),
 		"trigger functions": o.triggerFunctions(sources),
 		"usages":            usageRows(set),
 		"version":           postgres.VersionSQL(),
@@ -141,7 +142,7 @@ func (o Options) checks(set *kinds.Set, sources []source) string {
 		add("subject := %s;", s.subject())
 		add(allow+"\n  tenantry_outbox.naming(%s, 'null'), %t);",
 			role, s.naming(), selectsAll(s.Tenant+" "+s.Key))
-		if len(s.Times) > 0 {
+		if len(s.Entry.TimeColumns()) > 0 {
 			add(allow+"\n  tenantry_outbox.passing(%s), false);", role, s.passing())
 		}
 	}

@@ -42,6 +42,7 @@ type prover struct {
 	catalog catalog
 	// lastLook is nil before the first look, and while no kind has times.
 	lastLook *look
+	zone     zone // of the reads
 	pace     pace
 	// busWait is the part of the last attempt that put no load on the database.
 	busWait time.Duration

@@ -218,6 +218,7 @@ func (r *rig) nodeOn(bus *fakeBus) *testNode {
 	n.prover = &prover{Follower: New(Config{
 		Pool: r.pool(), Schema: DefaultSchema, ProofTTL: 3 * time.Second, Prove: func(time.Time) {},
 		Poll: DefaultPoll, Node: n, Publisher: bus, Logger: slog.New(slog.DiscardHandler),
+		SetZone: func(string) {},
 	})}
 	n.SetBus(bus)
 	n.SetKinds(r.set)

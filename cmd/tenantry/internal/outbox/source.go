@@ -78,7 +78,8 @@ func (s source) namingWith(tenant, key string) string {
 // passing returns the arguments of the function passing in sql/times.sql, for an empty span.
 func (s source) passing() string {
 	return strings.Join([]string{
-		sqltext.Literal(s.Relation), sqltext.Array(s.Columns), sqltext.Array(s.Times), "'null', 'null'",
+		sqltext.Literal(s.Relation), sqltext.Array(s.Columns), sqltext.Array(s.Entry.TimeColumns()),
+		"'null', 'null'",
 	}, ", ")
 }
 

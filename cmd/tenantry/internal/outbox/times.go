@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
@@ -19,8 +20,17 @@ type look struct {
 	Doubted []string `json:"doubted"`
 	// Problem is an error that may last.
 	Problem string `json:"problem"`
+	// Zone is empty unless a time needs it.
+	Zone zone `json:"zone"`
 
 	sent, received time.Time // by the node's clock
+}
+
+// zone is the time zone of a session.
+type zone struct {
+	Name string `json:"name"`
+	// Defaults has the zones from ALTER ROLE and ALTER DATABASE, which reach only new sessions.
+	Defaults string `json:"defaults"`
 }
 
 // look puts the rows into the outbox whose time has passed since the last look. Without a last one,
@@ -66,6 +76,12 @@ func (p *prover) passTimes(ctx context.Context, set *followed) error {
 	}
 	hasGap := !l.continues(p.lastLook)
 	p.lastLook = l
+	if l.Zone != p.zone {
+		p.zone = l.Zone
+		p.cfg.SetZone(l.Zone.Name) // before the doubt, which revokes the reads in the old zone
+		p.cfg.Pool.Reset()
+		hasGap = true
+	}
 	if p.handled.Epoch == "" { // the first status doubts everything
 		return nil
 	}
@@ -102,4 +118,21 @@ func timeNames(table kinds.Table) (names []string) {
 		}
 	}
 	return names
+}
+
+// timeRows returns the query of the function times in sql/times.sql. Its first part only gives the
+// types.
+func timeRows(sources []source) string {
+	var b strings.Builder
+	b.WriteString("select 'id', 'kind', 'name', null::interval[], null::interval[], 'period', false " +
+		"where false")
+	for _, s := range sources {
+		for _, t := range s.Entry.Times {
+			fmt.Fprintf(&b, "\nunion all select '%s', %s, %s, '{%s}', '{%s}', %s, %t",
+				s.ID, sqltext.Literal(s.Kind), sqltext.Literal(t.Column),
+				strings.Join(t.ColumnShift.Steps(), ","), strings.Join(t.ClockShift.Steps(), ","),
+				sqltext.Literal(t.Period), t.NeedsZone())
+		}
+	}
+	return b.String()
 }

@@ -219,7 +219,7 @@ func TestTimesNeedTheirMigration(t *testing.T) {
 		n, without := r.node(), r.node()
 		r.set = parseKinds(t, kindsWithTimes)
 		n.SetKinds(r.set)
-		n.expectNoProof("lacks times [ends_at startsAt]")
+		n.expectNoProof("lacks times [ends_at, startsAt]")
 		if problems := r.check(); !strings.Contains(problems, "lacks times") {
 			t.Errorf("the check finds %q", problems)
 		}

@@ -27,8 +27,8 @@ type relation struct {
 	Pages  int
 	// Readable has the SQL of the columns that the node may read.
 	Readable []string
-	// Times has the names of the columns whose type fits times.
-	Times []string
+	// TimeTypes has timestamptz, timestamp, or date for each column of such a type.
+	TimeTypes map[string]string
 }
 
 // analysis describes a query from its text and the catalog. It needs no right to any table.

@@ -92,8 +92,8 @@ type check struct {
 	analyzed *analysis
 	// some are the tenants and keys of a few rows.
 	some [][2]string
-	// timed has the columns of times, also in each partition.
-	timed []tableColumn
+	// timed has the times, also in each partition.
+	timed []tableTime
 	found []Finding
 }
 

@@ -60,13 +60,31 @@ func (a *analysis) isMereText(ctx context.Context, c derive.Clock) bool {
 // byName returns each column that a comparison in an object's SQL may mean.
 func (a *analysis) byName(ctx context.Context, o *object, use sqltext.ClockUse,
 	searched []*object) (all []derive.Source, err error) {
-	if o.Type == typeFunction {
-		if o.SetsZone || use.IsConstant() { // a session may keep the constant
-			return nil, nil
+	if o.Type == typeFunction && (o.SetsZone || use.IsConstant()) { // a session may keep the constant
+		return nil, nil
+	}
+	for _, operand := range use.Operands {
+		sources, err := a.meanings(ctx, o, operand.Name, searched)
+		if len(sources) == 0 {
+			return nil, err
 		}
-		position := slices.Index(o.Members, use.Column) + 1
-		_, _ = fmt.Sscanf(use.Column, "$%d", &position) // unless it has a name
-		if position > 0 && (use.Table == "" || use.Table == o.Name) {
+		for _, s := range sources {
+			s.Conversion = s.Then(operand.Conversion)
+			all = append(all, s)
+		}
+	}
+	return all, nil
+}
+
+// meanings returns each column that a name in an object's SQL may mean. It returns none if the name
+// may mean something else.
+func (a *analysis) meanings(ctx context.Context, o *object, name []string,
+	searched []*object) (all []derive.Source, err error) {
+	column := name[len(name)-1]
+	if o.Type == typeFunction {
+		position := slices.Index(o.Members, column) + 1
+		_, _ = fmt.Sscanf(column, "$%d", &position) // unless it has a name
+		if position > 0 && (len(name) == 1 || name[0] == o.Name) {
 			all = a.arguments(o.Name, position-1)
 			isCaller := func(by *object) bool { return by != o && by.names(o.Name) }
 			if len(all) == 0 || slices.ContainsFunc(searched, isCaller) {
@@ -75,15 +93,16 @@ func (a *analysis) byName(ctx context.Context, o *object, use sqltext.ClockUse,
 		}
 	}
 	for _, from := range o.reach(a.objects) {
-		if sqltext.MayDefine(from.SQL, use.Column) {
+		isResult := from != o && slices.Contains(from.Results, column)
+		if isResult || sqltext.MayDefine(from.SQL, column) {
 			return nil, nil
 		}
-		if from.Type == typeTable && slices.Contains(from.Members, use.Column) {
+		if from.Type == typeTable && slices.Contains(from.Members, column) {
 			relation, err := a.find(ctx, from.Schema, from.Name)
 			if err != nil {
 				return nil, err
 			}
-			all = append(all, derive.Source{Relation: &relation.Relation, Column: use.Column})
+			all = append(all, derive.Source{Relation: &relation.Relation, Column: column})
 		}
 	}
 	return all, nil

@@ -159,31 +159,55 @@ func (a *analysis) addFunctions(ctx context.Context, d *Derivation) error {
 }
 
 func (a *analysis) addTimes(ctx context.Context, d *Derivation) error {
-	clocks, err := a.clocks(ctx)
-	for _, c := range clocks {
-		isCovered := len(c.Sources) > 0
-		for _, s := range c.Sources {
-			r := a.known(s.Relation)
-			if !slices.Contains(r.Times, s.Column) {
-				isCovered = false
+	covers, err := a.covers(ctx)
+	if err != nil {
+		return err
+	}
+	var periods []kinds.Time
+	hasTimestamp := false
+	for _, c := range covers {
+		for _, t := range c.times {
+			if t.Period != "" {
+				periods = append(periods, t.Time)
 				continue
 			}
-			e := d.entry(r)
-			e.Times = append(e.Times, kinds.Time{Column: s.Column})
-			slices.SortFunc(e.Times, kinds.Time.Compare)
-			e.Times = slices.Compact(e.Times)
-			if column := r.Column(s.Column); !column.IsIndexed {
-				e.note("Its times need an index: create index on %s (%s)", r.SQL, column.SQL)
-			}
-		}
-		if !isCovered {
-			d.Uncovered = noted(d.Uncovered, "%s in %s, near `%.200s`", c.Clock,
-				cmp.Or(c.Inside, "the query"), c.Excerpt)
-			d.note("No times cover %s in %s, near `%.200s`. Compare only a bare timestamp column with "+
-				"now(), or give the kind its own ttl.", c.Clock, cmp.Or(c.Inside, "the query"), c.Excerpt)
+			d.entry(t.table).addTime(t.Time)
+			hasTimestamp = hasTimestamp || t.table.TimeTypes[t.Column] == "timestamp"
 		}
 	}
-	return err
+	if len(d.Entries) > 0 {
+		// A period counts in any entry. This one stays the same if a view joins in another order.
+		byName := func(a, b Entry) int { return cmp.Compare(a.relation.SQL, b.relation.SQL) }
+		first := d.find(slices.MinFunc(d.Entries, byName).relation)
+		for _, t := range periods {
+			first.addTime(t)
+		}
+	}
+	readsInUTC := hasTimestamp || isUTC(a.conn.ParameterStatus("TimeZone"))
+	for _, c := range covers {
+		if c.isPartial || (c.NeedsUTC && !readsInUTC) {
+			place := cmp.Or(c.Inside, "the query")
+			use := fmt.Sprintf("%s in %s, near `%.200s`", c.Clock.Clock, place, c.Excerpt)
+			d.Uncovered = noted(d.Uncovered, "%s", use)
+			d.note("No times cover %s. Give the kind its own ttl, or %s.", use, clockAdvice)
+		}
+	}
+	return nil
+}
+
+func (e *Entry) addTime(t kinds.Time) {
+	if i, isKnown := slices.BinarySearchFunc(e.Times, t, kinds.Time.Compare); !isKnown {
+		e.Times = slices.Insert(e.Times, i, t)
+	}
+	if !t.IsBare() {
+		e.note("Its times need the migration of 0.5.0 or later, and nodes of 0.4.0 refuse them.")
+	}
+	switch column := e.relation.Column(t.Column); {
+	case t.Period != "":
+		e.note("At the start of %s, all tenants read the whole kind again.", t)
+	case !column.IsIndexed:
+		e.note("Its times need an index: create index on %s (%s)", e.relation.SQL, column.SQL)
+	}
 }
 
 // markUnowned assumes that the owner of the table with the tenant runs the migration.

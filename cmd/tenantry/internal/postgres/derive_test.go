@@ -144,7 +144,7 @@ func TestDerivationSaysWhatItLacks(t *testing.T) {
 		" from seats s, frozen":                        "frozen can have no trigger",
 		" from frozen s":                               "no table that can have a trigger",
 		" from seats s, roles where boss = roles.id":   "create index on seats (boss)",
-		" from seats s where day > now()":              "No times cover now()",
+		" from seats s where ends = now()":             "No times cover now()",
 		` from seats s, "User" where "endsAt" > now()`: `create index on "User" ("endsAt")`,
 		" from seats s tablesample system (1)":         "cannot follow the query near `tablesample",
 		" from seets s":                                `"seets" does not exist`,

@@ -15,8 +15,11 @@ type object struct {
 	SQL                string
 	// Members are the columns of a table, or the parameters of a function.
 	Members []string
-	// SetsZone is set for a function with its own time zone.
-	SetsZone bool
+	// Results are the columns that a function returns as parameters, or that the row types within a
+	// table or a function's result have.
+	Results []string
+	// SetsZone is set for a function with its own time zone, and SetsUTC if that is UTC instead.
+	SetsZone, SetsUTC bool
 	// IsImmutable is set for a function that promises to read no table.
 	IsImmutable bool
 
@@ -33,17 +36,28 @@ func (q *query) objects(ctx context.Context, conn *pgconn.PgConn) (all []*object
 		select json_build_object('Type', case relkind when 'v' then 'view' else 'table' end,
 			'Schema', nspname, 'Name', relname,
 			'SQL', case relkind when 'v' then pg_get_viewdef(c.oid) end,
-			'Members', array(select attname from pg_attribute where attrelid = c.oid))
+			'Members', array(select attname from pg_attribute where attrelid = c.oid),
+			'Results', array(select f.attname from pg_attribute a join pg_type t on t.oid = a.atttypid
+				join pg_type r on r.oid in (t.oid, t.typelem) join pg_attribute f on f.attrelid = r.typrelid
+				where a.attrelid = c.oid))
 		from pg_class c join pg_namespace n on n.oid = relnamespace
 		where c.oid = any($1::oid[]) and relkind <> 'c'
 		union all
 		select json_build_object('Type', 'function', 'Name', proname, 'Members', proargnames,
 			'SQL', concat('(', pg_get_function_arguments(oid), ') return ',
 				case prosrc when '' then pg_get_functiondef(oid) else prosrc end),
-			'IsImmutable', provolatile = 'i', 'SetsZone', proconfig::text ~* 'timezone=(?!utc)')
+			'Results', array(
+				select name from unnest(proargnames, proargmodes) as p(name, mode) where mode <> 'i'
+				union select attname from pg_class r join pg_attribute on attrelid = r.oid
+				where reltype = prorettype and relkind = 'c'),
+			'SetsUTC', proconfig::text ~* 'timezone=utc[,}]',
+			'IsImmutable', provolatile = 'i', 'SetsZone', proconfig::text ~* 'timezone=(?!utc[,}])')
 		from pg_proc where oid = any($1::oid[]) and prolang > 13`
-	f, _, err := q.footprint(ctx, conn)
-	if err != nil || f.IDs == "" { // the catalog is closed
+	f, err := inspect(ctx, conn, q.kind.Query()) // the footprint of the reads may be outdated
+	if hasState(err, insufficientPrivilege) {    // the catalog is closed
+		return nil, nil
+	}
+	if err != nil {
 		return nil, err
 	}
 	err = read(ctx, conn, nil, statement{sql, [][]byte{[]byte(f.IDs)}, func(row [][]byte) error {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -31,6 +32,7 @@ type Database struct {
 	shapes     sync.Map // of *shape, by shapeKey
 	// refusers has the types of the parameters, as []uint32, of each statement that refused a name.
 	refusers sync.Map
+	zone     atomic.Value // of string
 }
 
 // inspection is a footprint that reads share.

@@ -17,7 +17,7 @@ select json_build_object(
         select attname from pg_attribute
         where attrelid = c.oid and indpred::text like concat('%:varattno ', attnum, ' %')))
     from pg_index where indrelid = c.oid and indisvalid),
-  'Columns', columns, 'Readable', readable, 'Times', times)
+  'Columns', columns, 'Readable', readable, 'TimeTypes', time_types)
 from pg_class as c join pg_namespace as n on n.oid = relnamespace, lateral (
   select
     json_agg(json_build_object(
@@ -31,16 +31,19 @@ from pg_class as c join pg_namespace as n on n.oid = relnamespace, lateral (
       'IsExact', collisdeterministic is not false and (
         proname ~ '^(int[248]|text|varchar|name|bpchar|uuid_|enum_)out$'
         or (proname = 'numeric_out' and atttypmod >= 0)),
+      'IsPlainArray', (select e.typcategory <> 'C' from pg_type as e where e.oid = t.typelem
+        and t.typcategory = 'A'),
       'HasCollation', collname <> 'default',
       'IsIndexed', is_unique is not null, 'IsUnique', is_unique,
       'IsKey', is_unique and attnotnull and (relkind = 'p' or not relhassubclass)) order by attnum),
     array_agg(quote_ident(attname) order by attnum)
       filter (where has_column_privilege(c.oid, attnum, 'select')),
-    array_agg(attname) filter (where proname in ('timestamptz_out', 'timestamp_out'))
+    json_object_agg(attname, replace(proname, '_out', ''))
+      filter (where proname in ('timestamptz_out', 'timestamp_out', 'date_out'))
   from pg_attribute join pg_type as t on t.oid = atttypid join pg_proc as p on p.oid = typoutput
   left join pg_collation as l on l.oid = attcollation, lateral (
     select bool_or(indisunique and indnkeyatts = 1) from pg_index
     where indrelid = c.oid and indkey[0] = attnum and indisvalid and (indpred is null
       or pg_get_expr(indpred, indrelid) = format('(%I IS NOT NULL)', attname))) as i(is_unique)
-  where attrelid = c.oid and attnum > 0 and not attisdropped) as a(columns, readable, times)
+  where attrelid = c.oid and attnum > 0 and not attisdropped) as a(columns, readable, time_types)
 where c.oid =

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -14,8 +15,11 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 )
 
-// tableColumn is a column of a table or a partition.
-type tableColumn struct{ schema, table, name string }
+// tableTime is a time of a table or a partition. A period has no table.
+type tableTime struct {
+	schema, table string
+	kinds.Time
+}
 
 // oidOf returns SQL for the ID of a table. It needs no right to the table's schema.
 func oidOf(t kinds.Table) string {
@@ -26,10 +30,21 @@ func oidOf(t kinds.Table) string {
 		"to_regnamespace(%s))", sqltext.Literal(t.Name), sqltext.Literal(sqltext.Quote(t.Schema)))
 }
 
-// setZone returns the statements that put a read in UTC if a column of times has no zone. Each read
-// asks the catalog, because a migration may change the type. A domain has the output function of
-// its base type.
-func (q *query) setZone() []statement {
+// SetZone sets the time zone for all later reads of the kinds whose times need one. Otherwise the
+// sessions of a pool could differ from each other, and from the proof. "" leaves it to each session.
+func (d *Database) SetZone(name string) { d.zone.Store(name) }
+
+var utcName = regexp.MustCompile(`(?i)^((etc/)?(utc|uct|gmt|universal|zulu)|<\+00>)([+-]?00?)?$`)
+
+func isUTC(zone string) bool { return utcName.MatchString(zone) }
+
+// setZone returns the statements that give a read its zone. That is UTC if a column of times has no
+// zone. Each read asks the catalog, because a migration may change the type. A domain has the
+// output function of its base type.
+func (q *query) setZone() (all []statement) {
+	if zone, _ := q.zone.Load().(string); zone != "" && q.kind.NeedsZone() {
+		all = append(all, statement{sql: "set local timezone = " + sqltext.Literal(zone)})
+	}
 	var columns []string
 	for _, t := range q.kind.Tables() {
 		for _, name := range t.TimeColumns() {
@@ -38,19 +53,21 @@ func (q *query) setZone() []statement {
 		}
 	}
 	if len(columns) == 0 {
-		return nil
+		return all
 	}
 	sql := "select from pg_attribute where (" + strings.Join(columns, " or ") + `)
 		and (select typoutput from pg_type where oid = atttypid) = 'timestamp_out'::regproc
 		having count(set_config('timezone', 'UTC', true)) < 0` // returns no row
-	return []statement{{sql: sql}}
+	return append(all, statement{sql: sql})
 }
 
 // times reports the columns of times that are missing, have a wrong type, or lack an index.
 func (c *check) times(ctx context.Context, conn *pgconn.PgConn) error {
 	for _, t := range c.kind.Tables() {
-		for _, name := range t.TimeColumns() {
-			if err := c.timeColumn(ctx, conn, t, name); err != nil {
+		for _, at := range t.Times {
+			if at.Period != "" {
+				c.timed = append(c.timed, tableTime{Time: at})
+			} else if err := c.timeColumn(ctx, conn, t, at); err != nil {
 				return err
 			}
 		}
@@ -59,7 +76,8 @@ func (c *check) times(ctx context.Context, conn *pgconn.PgConn) error {
 }
 
 func (c *check) timeColumn(ctx context.Context, conn *pgconn.PgConn, t kinds.Table,
-	name string) error {
+	at kinds.Time) error {
+	zone := conn.ParameterStatus("TimeZone")
 	sql := `
 		with recursive family(oid) as (
 			select ` + oidOf(t) + `
@@ -72,12 +90,13 @@ func (c *check) timeColumn(ctx context.Context, conn *pgconn.PgConn, t kinds.Tab
 				join pg_class i on i.oid = indexrelid
 				join pg_am on pg_am.oid = i.relam and amname = 'btree'
 				where indrelid = c.oid and indkey[0] = attnum and indisvalid and (indpred is null
-					or pg_get_expr(indpred, indrelid) = format('(%I IS NOT NULL)', attname)))
+					or pg_get_expr(indpred, indrelid) = format('(%I IS NOT NULL)', attname))),
+			typoutput = 'timestamp_out'::regproc
 		from family join pg_class c using (oid) join pg_namespace n on n.oid = relnamespace
 		left join pg_attribute on attrelid = c.oid and attname = $1
 		left join pg_type t on t.oid = atttypid`
-	return read(ctx, conn, nil, statement{sql, [][]byte{[]byte(name)}, func(row [][]byte) error {
-		c.timed = append(c.timed, tableColumn{string(row[0]), string(row[1]), name})
+	return read(ctx, conn, nil, statement{sql, [][]byte{[]byte(at.Column)}, func(row [][]byte) error {
+		c.timed = append(c.timed, tableTime{string(row[0]), string(row[1]), at})
 		table, column, typ := row[2], row[3], row[4]
 		isTime, hasIndex := string(row[5]) == "t", string(row[6]) == "t"
 		switch {
@@ -90,6 +109,12 @@ func (c *check) timeColumn(ctx context.Context, conn *pgconn.PgConn, t kinds.Tab
 		case !hasIndex:
 			c.addAt(t, "each proof scans all of %[1]s, because no index begins with %[2]s "+
 				"of times; run: create index on %[1]s (%[2]s)", table, column)
+		}
+		if hasNoZone := string(row[7]) == "t"; hasNoZone && !isUTC(zone) {
+			c.report(t.Place, Finding{IsNote: true, Text: fmt.Sprintf("column %s of %s is a timestamp "+
+				"without a zone, so nodes run the query in UTC, but the server's zone is %s; if the "+
+				"application writes local time, as a default of now() does, rows end early or late: "+
+				"change the type to timestamptz", column, table, zone)})
 		}
 		return nil
 	}})
@@ -104,31 +129,37 @@ func (c *check) clock(ctx context.Context, conn *pgconn.PgConn) error {
 	if err != nil {
 		return err
 	}
-	uses, err := a.clocks(ctx)
+	covers, err := a.covers(ctx)
 	if err != nil {
 		return err
 	}
-	var isUTC bool
-	const ifUTC = "select where current_setting('timezone') ~* '^(etc/)?(utc|gmt)$'"
-	err = c.read(ctx, conn, nil, statement{ifUTC, nil, func([][]byte) error {
-		isUTC = true
+	var zone string
+	err = c.read(ctx, conn, nil, statement{"show timezone", nil, func(row [][]byte) error {
+		zone = string(row[0])
 		return nil
 	}})
 	if err != nil {
 		return err
 	}
-	for _, use := range uses {
-		subject := cmp.Or(use.Inside, "the query") + " uses " + use.Clock
-		if len(use.Sources) == 0 {
-			c.uncovered(fmt.Sprintf("%s near `%.200s`", subject, use.Excerpt),
-				"compare only a bare column of times with now(), as in ends_at > now()")
+	for _, use := range covers {
+		subject := cmp.Or(use.Inside, "the query") + " uses " + use.Clock.Clock
+		if use.isPartial {
+			c.uncovered(fmt.Sprintf("%s near `%.200s`", subject, use.Excerpt), clockAdvice)
 		}
-		for _, s := range use.Sources {
-			comparison := fmt.Sprintf("%s on %s.%s", subject, s.SQL, s.Column)
+		for _, t := range use.times {
+			needed := tableTime{Time: t.Time}
+			comparison := subject
+			place := "any table"
+			if t.Period == "" {
+				needed = tableTime{t.table.Schema, t.table.Name, t.Time}
+				comparison += fmt.Sprintf(" on %s.%s", t.table.SQL, t.Column)
+				place = "its table"
+			}
 			switch {
-			case !slices.Contains(c.timed, tableColumn{s.Schema, s.Name, s.Column}):
-				c.uncovered(comparison, "add that column to times of its table in postgres.tables")
-			case use.NeedsUTC && !isUTC:
+			case !slices.Contains(c.timed, needed):
+				c.uncovered(comparison, fmt.Sprintf("add `%s` to times of %s in postgres.tables",
+					scalar(t.String()), place))
+			case use.NeedsUTC && !isUTC(zone):
 				c.uncovered(comparison+" in a local zone", "compare the column with a plain now()")
 			}
 		}

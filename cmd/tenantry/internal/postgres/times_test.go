@@ -13,12 +13,17 @@ func TestZoneOfReads(t *testing.T) {
 	h := newHost(t, `create domain moment as timestamp(3);
 		alter table members add zoned timestamptz, add "Plain" timestamp, add wrapped moment;
 		alter role node set timezone = 'Asia/Tokyo'`)
+	h.d.SetZone("America/Lima")
 	const query = "select org as tenant, id as key, current_setting('timezone') as zone from members"
 	for _, tt := range [][2]string{
 		{`members: {times: [zoned, '"Plain"']}`, "UTC"},
 		{"public.members: {times: [wrapped]}", "UTC"},
 		{"members: {times: [zoned]}", "Asia/Tokyo"},
 		{"members: {}", "Asia/Tokyo"},
+		{"members: {times: [zoned + 24 hours]}", "Asia/Tokyo"},
+		{"members: {times: [zoned + 1 day]}", "America/Lima"},
+		{"members: {times: [each day]}", "America/Lima"},
+		{"members: {times: [each day, wrapped + 1 day]}", "UTC"},
 	} {
 		r := newReader(t, h.d, parseKind(t, query, tt[0], ""), time.Minute)
 		h.expect(r, "1", "3", `{"zone":"`+tt[1]+`"}`)
@@ -69,7 +74,7 @@ func (h *host) aboutTimes(set *kinds.Set) string {
 		if strings.Contains(f.Text, "fails") {
 			h.Error(f.Text)
 		}
-		if strings.Contains(f.Text, " times") || strings.Contains(f.Text, "out of date") {
+		if (strings.Contains(f.Text, " times") && !f.IsNote) || strings.Contains(f.Text, "out of date") {
 			texts = append(texts, f.Text)
 		}
 	}
@@ -106,7 +111,8 @@ func TestCheckOfTheClock(t *testing.T) {
 		},
 		"on seats.made": {
 			"ends > now() and made < now()", "is_ahead(made)", "made > 'now'", "is_open(made)",
-			"exists (select from periods where opens > now())",
+			"exists (select from periods where opens > now())", "coalesce(ends, made) > now()",
+			"id in (select id from shifted where ends > now())",
 			fmt.Sprintf(cte, "as materialized (select ends old, made ends from seats)"),
 			fmt.Sprintf(cte, "(old, ends) as materialized (select ends, made from seats)"),
 			fmt.Sprintf(cte, "(old, ends, id) as materialized (select ends, made, id from seats)"),
@@ -120,22 +126,24 @@ func TestCheckOfTheClock(t *testing.T) {
 		"in a local zone": {
 			"ends > localtimestamp", "ends > now() at time zone 'utc'", "ends at time zone 'utc' > now()",
 		},
-		"only a bare column": {
-			"ends > now() - interval '14 days'", "ends + interval '1 day' > now()", "ends > current_date",
-			"ends::date > now()", "ends > now()::date", "ends > date_trunc('day', now())",
+		"add `each day`": {"ends > current_date", "ends > now()::date", "day > now()"},
+		"add `ends + 1 day`": {
+			"ends + interval '1 day' > now()", "is_ahead(ends + '1 day')",
+			fmt.Sprintf(union, "select id, ends + '1 day' from terms"),
+		},
+		"add `made = now() - 14 days`": {"id in (select id from young)", "is_young(id)"},
+		"use a form such as": {
+			"ends::date > now()",
 			"ends > current_timestamp(0)", "age(ends) > '1 day'", "localtime > '09:00'",
 			"ends > 'today'", "ends > 'now'::text::date", "ends > timeofday()::timestamptz",
-			"now() < '2100-01-01'", "coalesce(ends, made) > now()", "tstzrange(made, ends) @> now()",
-			"ends > now() at time zone 'Europe/Berlin'", "ends > (select now() - interval '1 h')",
-			"id in (select id from young)", "is_young(id)", "@! made",
-			"is_ahead(ends + '1 day')", "now() < all (select ends from trials)",
-			"id in (select id from shifted where ends > now())",
+			"now() < '2100-01-01'", "tstzrange(made, ends) @> now()",
+			"ends > now() at time zone 'Europe/Berlin'", "@! made",
+			"now() < all (select ends from trials)",
 			"id in (select id from trials limit extract(hour from now()))",
 			"exists (select from (values (now()), (made)) v(t) where t > ends)",
 			"exists (select from generate_series(made, now(), '1 day'))",
-			fmt.Sprintf(union, "select id, ends + '1 day' from terms"),
 			fmt.Sprintf(cte, "as materialized (select ends old, x ends from "+
-				"(select ends, made + '1 day' as x from seats) t)"),
+				"(select ends, made + '1 month' as x from seats) t)"),
 		},
 	} {
 		for _, condition := range conditions {

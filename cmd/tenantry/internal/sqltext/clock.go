@@ -14,35 +14,44 @@ type ClockUse struct {
 	Start int
 	// Excerpt is the text around it.
 	Excerpt string
-	// Column is set if the use only compares the present moment with a bare column. Table is its
-	// qualifier, if it has one.
-	Table, Column string
-	// NeedsUTC is set if a side of that comparison drops its zone.
-	NeedsUTC bool
+	// Period is set if only the period of the clock counts, as with current_date; see [IsPeriod].
+	Period string
+	// Operands are set if the use only compares the present moment with them. Conversion belongs to
+	// the clock's side of that comparison.
+	Operands []Operand
+	Conversion
 }
 
 // IsConstant reports whether the clock is a constant such as 'now'.
 func (u *ClockUse) IsConstant() bool { return movingConstant.MatchString(u.Clock) }
 
 // ClockUses returns the uses of the clock in a query, or in the body of a function. It knows only
-// the plain forms of a comparison. Any other use has no column.
+// some forms. Any other use has neither a period nor operands.
 func ClockUses(text string) (uses []ClockUse) {
-	c := parse(text)
+	r := newMomentReader(text)
+	c := r.code
+	var compared map[int][]comparison
 	for i := range c {
-		name, isMoment := c.clockAt(i)
+		name, _ := c.clockAt(i)
 		if name == "" {
 			continue
+		}
+		if compared == nil { // most texts have no clock
+			compared = r.comparisons()
 		}
 		const reach = 12 // tokens
 		around := text[c[max(i-reach, 0)].Start:c[min(i+reach, len(c)-1)].End]
 		around = strings.Join(strings.Fields(around), " ")
-		use := ClockUse{Clock: name, Start: c[i].Start, Excerpt: around}
-		compared := []operand{{}}
-		if isMoment {
-			compared = c.comparedWith(i)
+		use := ClockUse{Clock: name, Start: c[i].Start, Excerpt: around, Period: r.periods[i]}
+		if name == "current_date" {
+			use.Period = "day"
 		}
-		for _, o := range compared {
-			use.Table, use.Column, use.NeedsUTC = o.table, o.column, o.dropsZone
+		if compared[i] == nil {
+			uses = append(uses, use)
+		}
+		for _, pair := range compared[i] {
+			use.Conversion = pair.clock
+			use.Operands = pair.operands
 			uses = append(uses, use)
 		}
 	}
@@ -142,13 +151,6 @@ func (c code) clockAt(i int) (name string, isMoment bool) {
 	return "", false
 }
 
-// operand is the tokens from start up to end: the clock or a column, with brackets and casts.
-type operand struct {
-	start, end    int
-	table, column string
-	dropsZone     bool
-}
-
 // The tokens that may stand before and after a whole comparison.
 const (
 	openers = "[ , and or not where on when then else having select return if elsif by"
@@ -156,106 +158,91 @@ const (
 		"cross group order having limit offset union except intersect asc desc window fetch natural"
 )
 
-// widen adds the brackets and conversions that keep the value of an operand in UTC.
-func (c code) widen(o operand) operand {
-	isClock := o.column == ""
-	for {
-		zoned := c.skip(o.end, ": : timestamptz", ": : timestamp with time zone")
-		zoneless := c.skip(o.end, ": : timestamp without time zone", ": : timestamp")
-		inUTC := c.skip(o.end, "at time zone 'utc' : : text", "at time zone 'utc'")
-		isLast := c.has(o.end, ")")
-		isArgument := c.isName(o.start-2) && !c.isAny(o.start-2, openers+" between")
+// comparison compares the clock. It has no operands if the other side has an unknown form.
+type comparison struct {
+	clock    Conversion
+	operands []Operand
+}
+
+// comparisons reads the whole text. It returns the comparisons of each clock, by its token.
+func (r *momentReader) comparisons() map[int][]comparison {
+	all := make(map[int][]comparison)
+	note := func(m, other *moment) {
+		if m == nil || m.clock == nil {
+			return
+		}
+		c := comparison{clock: m.clock.Conversion}
+		if other != nil {
+			c.operands = other.operands
+		}
+		all[m.clock.token] = append(all[m.clock.token], c)
+	}
+	for i := range r.code {
+		isOpen := i == 0 || r.isAny(i-1, openers+" ( distinct")
+		isArguments := r.has(i, "(") && r.isName(i-1) && !r.isAny(i-1, "between symmetric from")
 		switch {
-		case zoned > o.end:
-			o.end = zoned
-		case zoneless > o.end:
-			o.end, o.dropsZone = zoneless, true
-		case inUTC > o.end:
-			o.end, o.dropsZone = inUTC, true
-		case isClock && isLast && c.has(o.start-4, "timezone ( 'utc' ,"):
-			o.start, o.end, o.dropsZone = o.start-4, o.end+1, true
-		case isClock && isLast && c.has(o.start-7, "timezone ( 'utc' : : text ,"):
-			o.start, o.end, o.dropsZone = o.start-7, o.end+1, true
-		case isClock && isLast && c.has(o.start-2, "( select"):
-			o.start--
-		case isClock && c.has(o.end, "as") && c.has(o.end+2, ")") && c.has(o.start-2, "( select"):
-			o.start, o.end = o.start-1, o.end+2
-		case isLast && c.has(o.start-1, "(") && !isArgument:
-			o.start, o.end = o.start-1, o.end+1
-		default:
-			return o
+		case isOpen:
+			subject := r.sum(i)
+			for _, other := range r.comparedWith(subject) {
+				note(subject, other)
+				note(other, subject)
+			}
+		case !isArguments && !r.has(i-1, "."):
+			r.term(i) // a period counts in any expression
 		}
 	}
+	return all
 }
 
-// columnAt returns the bare column that begins at i. Without one, the operand ends nowhere.
-func (c code) columnAt(i int) operand {
-	o := operand{start: i}
-	for c.has(o.start, "(") {
-		o.start++
+// comparedWith returns the other side of a comparison, or both bounds of BETWEEN. A side of an
+// unknown form is nil.
+func (r *momentReader) comparedWith(subject *moment) []*moment {
+	if subject == nil {
+		return nil
 	}
-	for n := o.start; c.isName(n) || (n < len(c) && c[n].Type == Parameter); n += 2 {
-		o.table, o.column, o.end = o.column, c[n].Text, n+1
-		if !c.has(o.end, ".") {
-			break
-		}
+	if right := r.skip(subject.end, "< =", "> =", "<", ">"); right > subject.end {
+		return []*moment{r.lastSide(right)}
 	}
-	if o.column != "" {
-		o = c.widen(o)
+	start := r.skip(subject.end, "between", "not between")
+	if start == subject.end {
+		return nil
 	}
-	if o.column == "" || o.start != i || c.has(i, "case") {
-		return operand{end: -1}
+	and := r.seek(start, 1, "and case")
+	if !r.has(and, "and") {
+		return nil
 	}
-	return o
+	low := r.sum(r.skip(start, "symmetric", "asymmetric"))
+	if low != nil && low.end != and {
+		low = nil
+	}
+	return []*moment{low, r.lastSide(and + 1)}
 }
 
-// comparedWith returns the columns that the clock at i is compared with, or one empty operand.
-func (c code) comparedWith(i int) []operand {
-	clock := operand{start: i, end: i + 1, dropsZone: c.has(i, "localtimestamp")}
-	if c.has(i+1, "(") {
-		clock.end = c.seek(i+2, 1, "") + 1
+// lastSide reads a moment that ends its comparison.
+func (r *momentReader) lastSide(i int) *moment {
+	m := r.sum(i)
+	if m == nil {
+		return nil
 	}
-	if c.has(i-2, "pg_catalog .") {
-		clock.start -= 2
+	isLabeled := r.isName(m.end) && !r.isAny(m.end, "month year") && r.isAny(m.end+1, ", ) from")
+	if m.end != len(r.code) && !r.isAny(m.end, closers) && !isLabeled {
+		return nil
 	}
-	clock = c.widen(clock)
-	start := c.seek(clock.start-1, -1, openers) + 1
-	skipOperator := func(i int) int { return c.skip(i, "< =", "> =", "<", ">") }
-	afterBetween := c.skip(clock.end, "between", "not between")
-
-	var columns []operand
-	end := -1
-	switch {
-	case start < clock.start:
-		left := c.columnAt(start)
-		if left.end < clock.start && skipOperator(left.end) == clock.start {
-			columns, end = []operand{left}, clock.end
-		}
-	case skipOperator(clock.end) > clock.end:
-		right := c.columnAt(skipOperator(clock.end))
-		columns, end = []operand{right}, right.end
-	case afterBetween > clock.end:
-		low := c.columnAt(afterBetween)
-		if c.has(low.end, "and") {
-			high := c.columnAt(low.end + 1)
-			columns, end = []operand{low, high}, high.end
-		}
-	}
-	isLabeled := c.isName(end) && c.isAny(end+1, ", from")
-	if end != len(c) && !c.isAny(end, closers) && !isLabeled {
-		return []operand{{}}
-	}
-	for n := range columns {
-		columns[n].dropsZone = columns[n].dropsZone || clock.dropsZone
-	}
-	return columns
+	return m
 }
+
+// recordMakers return columns whose names the text need not show as labels.
+const recordMakers = "json_populate_record jsonb_populate_record json_populate_recordset " +
+	"jsonb_populate_recordset json_table xmltable"
 
 // MayDefine reports whether a text may give a name to anything but the column of that name, such as
 // another column, the result of an expression, or a variable.
 func MayDefine(text, name string) bool {
 	c := parse(text)
 	for i, t := range c {
+		if c.isAny(i, recordMakers) {
+			return true
+		}
 		if !t.IsName() || t.Text != name {
 			continue
 		}
@@ -264,8 +251,10 @@ func MayDefine(text, name string) bool {
 		open, end := c.seek(i, -1, ""), c.seek(i, 1, "")
 		namesColumns := c.has(end, ") as (") || c.has(end, ") as materialized") ||
 			(c.isAny(open-2, "as )") && c.isName(open-1) && !c.isAny(open-1, openers+" materialized"))
-		isInList := c.isAny(i-1, "( ,") && c.isAny(i+1, ") ,")
-		if isLabel || c.isAny(i-1, ";") || (isInList && namesColumns) {
+		hasType := c.isName(i+1) && !c.isAny(i+1, closers+" at between not")
+		isInList := c.isAny(i-1, "( ,") && (c.isAny(i+1, ") ,") || hasType)
+		namesCase := c.has(i+1, "end") && (c.has(i-1, "else") || c.has(i-3, "else"))
+		if isLabel || namesCase || c.isAny(i-1, ";") || (isInList && namesColumns) {
 			return true
 		}
 	}

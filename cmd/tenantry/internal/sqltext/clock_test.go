@@ -14,7 +14,7 @@ import (
 func TestOnlyBareSidesAreCompared(t *testing.T) {
 	harmless := []string{"(#)", "#::timestamptz", "(#)::timestamp with time zone", "# /* now() */"}
 	computing := []string{
-		"# - interval '1 day'", "grace + #", "f(#)", "least(#, x)", "least(x, #)", "#::date",
+		"# - grace", "grace + #", "f(#)", "least(#, '2030-01-01')", "least(f(x), #)", "#::time",
 		"#::timestamp(0)", "# at time zone 'CET'", "case when a then # end", "(#).lower",
 	}
 	rapid.Check(t, func(t *rapid.T) {
@@ -31,7 +31,12 @@ func TestOnlyBareSidesAreCompared(t *testing.T) {
 		comparison := strings.Join(rapid.Permutation(sides).Draw(t, "order"), one("<", " >= ", ">"))
 		around := one("#", "a or # and b", "f(#, 1)", "select from m where # order by 1", "return #;")
 		text := strings.Replace(around, "#", comparison, 1)
-		if uses := sqltext.ClockUses(text); len(uses) != 1 || uses[0].Column != want {
+		uses := sqltext.ClockUses(text)
+		var got strings.Builder
+		for _, o := range uses[0].Operands {
+			got.WriteString(o.Name[len(o.Name)-1])
+		}
+		if len(uses) != 1 || got.String() != want {
 			t.Fatalf("%s: got %+v, want the column %q", text, uses, want)
 		}
 	})
@@ -40,12 +45,18 @@ func TestOnlyBareSidesAreCompared(t *testing.T) {
 func FuzzClockUses(f *testing.F) {
 	f.Add("select now() between a and (m.b)::timestamp, age(a) in (select 1) limit 'now'::date")
 	f.Add("with c(a) as (values (timezone('utc', now()) < a)) select (select now())) rows 1 preceding")
+	f.Add("least(a + 3 * interval '1' day, cast(b as date), 'infinity') > now() - ('1 h'::interval)")
+	f.Add("a between symmetric date_trunc('month'::text, now(), 'UTC') and date(localtimestamp(3))")
 	f.Fuzz(func(t *testing.T, text string) {
+		sqltext.Operands(text)
 		for _, use := range sqltext.ClockUses(text) {
 			hasOperator := strings.ContainsAny(text, "<>") ||
 				strings.Contains(strings.ToLower(text), "between")
-			if use.Column != "" && !hasOperator {
+			if len(use.Operands) > 0 && !hasOperator {
 				t.Errorf("%+v compares nothing", use)
+			}
+			if _, err := sqltext.Fragment("0" + use.Steps); err != nil {
+				t.Errorf("the steps %q: %v", use.Steps, err)
 			}
 		}
 		if sqltext.MayDefine(text, "a") && !strings.ContainsAny(text, "aA") {

@@ -33,6 +33,7 @@ if to_regclass('tenantry_outbox.counter') is null then
 end if;
 
 -- The spans of time whose rows a node has lately put into the outbox. Other nodes leave them out.
+-- The source ends with the node's time zone, because other rows may pass in another one.
 if to_regclass('tenantry_outbox.looks') is null then
   create unlogged table tenantry_outbox.looks (source text, since timestamptz, until timestamptz)
   with (vacuum_truncate = false);

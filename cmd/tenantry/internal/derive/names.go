@@ -1,0 +1,105 @@
+package derive
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
+)
+
+// labeled splits an entry of a select list into its expression and its name, which may be unknown.
+func (r *reader) labeled(s span) (expression span, name string) {
+	last := len(s) - 1
+	if s.has(last-1, "as") {
+		return s[:last-1], s[last].Text
+	}
+	const endings = "case isnull notnull varying precision zone year month day hour minute second"
+	if last > 0 && s.isName(last) && !s.isAny(last, endings) {
+		endsOperand := s[last-1].Type != sqltext.Symbol || s.isAny(last-1, "( [")
+		const operators = "and or not is like ilike to from zone collate escape over at"
+		if endsOperand && !s.isAny(last-1, operators) {
+			return s[:last], s[last].Text
+		}
+	}
+	rest := s
+	isPlain := rest.takeName() != nil && (len(rest) == 0 || (len(rest) == 3 && rest.has(0, ": :")))
+	if r.isBasic && !isPlain {
+		return s, ""
+	}
+	return s, defaultName(s)
+}
+
+// defaultName returns the name that PostgreSQL gives to an expression without a label, or "" if
+// that is unknown. A wrong name would hide the column from the outer query.
+func defaultName(s span) string {
+	s = s.unwrapped()
+	last := len(s) - 1
+	switch {
+	case s.has(last-2, ": :"):
+		return defaultName(s[:last-2])
+	case last == 0 && s.has(0, "case"):
+		_, otherwise := s[0].inner.cut("else")
+		otherwise.take("else")
+		return defaultName(otherwise)
+	case s.isAny(0, "null true false not cast treat trim"):
+		return ""
+	}
+	name := s.takeName()
+	s.takeBrackets()
+	for s.take("filter") || s.take("over") {
+		s.takeBrackets()
+	}
+	if name == nil || len(s) > 0 {
+		return ""
+	}
+	return name[len(name)-1]
+}
+
+// setFunctions has the columns of common functions that return rows. A function without any has one
+// column, which takes the name of its rows. So has unnest, unless its elements are rows.
+var setFunctions = map[string]string{
+	"unnest": "", "generate_series": "", "generate_subscripts": "", "string_to_table": "",
+	"regexp_split_to_table": "", "regexp_matches": "", "jsonb_path_query": "",
+	"json_object_keys": "", "jsonb_object_keys": "",
+	"json_array_elements": "value", "json_array_elements_text": "value",
+	"jsonb_array_elements": "value", "jsonb_array_elements_text": "value",
+	"json_each": "key value", "json_each_text": "key value",
+	"jsonb_each": "key value", "jsonb_each_text": "key value",
+}
+
+// makesRows reports whether an entry of a select list may decide how many rows exist.
+func (s span) makesRows() bool {
+	return slices.ContainsFunc(s, func(n node) bool {
+		_, ok := setFunctions[n.Text]
+		return ok || n.inner.makesRows()
+	})
+}
+
+// functionRows returns the columns of a call in FROM. The rest may begin with its alias.
+func functionRows(call, rest span, in *scope) *rows {
+	hasOrdinality := rest.take("with ordinality")
+	alias := rest.takeAlias()
+	definitions := rest.takeBrackets()
+	first, _ := definitions.cut(",")
+	known, isKnown := setFunctions[call[0].Text]
+	var names []string
+	switch {
+	case len(first) > 1: // a list with types is complete
+		names = definitions.names()
+	case !isKnown, call.has(0, "unnest") && !termOf(call[1].inner, in).IsPlainArray:
+		return unknownRows()
+	case known == "":
+		names = []string{cmp.Or(alias, call[0].Text)}
+	default:
+		names = strings.Fields(known)
+	}
+	result := new(rows)
+	for _, name := range names {
+		result.add(name)
+	}
+	if hasOrdinality {
+		result.add("ordinality")
+	}
+	return result
+}
