@@ -61,13 +61,15 @@ execute format($sql$
 -- The clock is read before the tables. So a row that a look cannot see commits after its time, and
 -- its trigger reports it. Row security is as in the function items.
 create function tenantry_outbox.look(last_look timestamptz, max_rows int,
-  zone text default current_setting('timezone')) returns json
+  session_zone text default current_setting('timezone')) returns json
 language plpgsql set timezone = 'UTC' set datestyle = iso set lock_timeout = 50
 set enable_seqscan = off set jit = off set row_security = off
 set plan_cache_mode = force_generic_plan as $$
 declare
   this_look timestamptz := clock_timestamp();
   open_kinds text[] := string_to_array(concat(current_setting('tenantry.open_kinds', true)), ' ');
+  -- PostgreSQL refuses its own name for an offset with seconds.
+  zone text := regexp_replace(session_zone, '^<([+-][0-9]+:..:..)>[-+:0-9]+$', E'interval ''\\1''');
   zones text[] := array(select zone union select 'UTC');
   s record;
   span record;
