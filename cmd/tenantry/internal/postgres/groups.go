@@ -19,12 +19,13 @@ type group struct {
 	mayBeChoice bool
 }
 
-// groups reports the tables that a read passes whole, to compute a group. It returns their names.
-func (c *check) groups(ctx context.Context, a *analysis, plan *planNode) (all []string, _ error) {
+// groups reports one table of each group. It returns the names of all tables in the wrong groups.
+func (c *check) groups(ctx context.Context, a *analysis, plan *planNode) (wrong []string, _ error) {
 	for _, g := range plan.groups("") {
-		scans := g.scans("")
-		isUnfiltered := slices.ContainsFunc(scans, func(s scan) bool { return s.indexCond == "" })
-		for _, s := range scans {
+		var names []string
+		var culprit string
+		worst := harmless
+		for _, s := range g.scans("") {
 			t, err := c.describeScan(ctx, a.conn, &s)
 			if err != nil {
 				return nil, err
@@ -33,26 +34,58 @@ func (c *check) groups(ctx context.Context, a *analysis, plan *planNode) (all []
 			if err != nil {
 				return nil, err
 			}
-			known := a.tableNamed(t.name)
-			// Such a table grows with the tenants. Another may stay small, as the features of plans do.
-			hasOneTenantPerRow := len(known.Tenant) > 0 &&
-				!slices.ContainsFunc(known.Tenant, func(e derive.Expression) bool { return e.MayBeMany })
-			text := fmt.Sprintf("a read scans all of %s, because PostgreSQL computes its subquery for "+
-				"all tenants first; %s", t.name, g.advice(t.name))
-			isCostly := isUnfiltered && isLarge
-			// A read may need all rows of a table that is the same for each tenant.
-			dropsRows := len(known.Tenant) > 0 || plan.filters(s.alias)
-			switch {
-			case g.mayBeChoice && !a.JoinsGroupsOf(known.Relation), slices.Contains(all, t.name):
-			case hasOneTenantPerRow, isCostly && dropsRows:
-				all = append(all, t.name)
-				c.add("postgres.query", "%s", text)
-			case isCostly, len(known.Tenant) > 0:
-				c.note("%s", text)
+			names = append(names, t.name)
+			h := g.harm(a, t.name, isLarge, plan.filters(s.alias))
+			if h > worst && !slices.Contains(wrong, t.name) {
+				worst = h
+				culprit = t.name
 			}
 		}
+		const text = "a read scans all of %s, because PostgreSQL computes a subquery for all tenants " +
+			"first; %s"
+		switch worst {
+		case harmless:
+		case suspect:
+			c.note(text, culprit, g.advice(culprit))
+		case harmful:
+			c.add("postgres.query", text, culprit, g.advice(culprit))
+			wrong = append(wrong, names...)
+		}
 	}
-	return all, nil
+	return wrong, nil
+}
+
+type harm int
+
+const (
+	harmless harm = iota
+	suspect       // the table may stay small, as the features of plans do, or each read needs it all
+	harmful
+)
+
+// harm judges a table of the group. IsFiltered is set if the plan drops some of its rows later.
+func (g group) harm(a *analysis, name string, isLarge, isFiltered bool) harm {
+	t := a.tableNamed(name)
+	hasTenant := len(t.Tenant) > 0
+	isShared := slices.ContainsFunc(t.Tenant, func(e derive.Expression) bool { return e.MayBeMany })
+	isWhole := func(s scan) bool { return s.indexCond == "" }
+	isCostly := isLarge && slices.ContainsFunc(g.scans(""), isWhole)
+	isInQuery := !g.mayBeChoice || a.JoinsGroupsOf(t.Relation) || (isCostly && g.isUnion())
+	switch {
+	case !isInQuery:
+		return harmless
+	case hasTenant && !isShared: // it grows with the tenants, however small it is now
+		return harmful
+	case isCostly && (hasTenant || isFiltered):
+		return harmful
+	case isCostly, hasTenant:
+		return suspect
+	}
+	return harmless
+}
+
+func (n *planNode) isUnion() bool {
+	return strings.HasSuffix(n.Type, "Append") || (len(n.Plans) == 1 && n.Plans[0].isUnion())
 }
 
 // filters reports whether a condition without an index drops rows of a scan.
@@ -80,7 +113,7 @@ func (g group) advice(table string) string {
 	newest := fmt.Sprintf(lateral, "role", table, " order by id desc limit 1")
 	switch {
 	case g.Type == "Unique", g.Type == "WindowAgg":
-		return newest
+		return "add the tenant to its distinct or partition by, and to the join; or " + newest
 	case !g.comparesRows():
 		return "write: with " + strings.TrimPrefix(g.Subplan, "CTE ") + " as not materialized (...)"
 	case slices.ContainsFunc(g.Output, extreme.MatchString):
@@ -97,7 +130,8 @@ func (n *planNode) groups(joinType string) (all []group) {
 	}
 	isStored := strings.HasPrefix(n.Subplan, "CTE ") && n.Type != "Recursive Union"
 	if (isStored || n.comparesRows()) && !n.takesValues() {
-		all = append(all, group{n, joinType == "Inner" && !isStored})
+		dropsRepeats := n.Type == "Unique" || n.Strategy == "Hashed"
+		all = append(all, group{n, dropsRepeats && joinType == "Inner" && !isStored})
 	}
 	return all
 }

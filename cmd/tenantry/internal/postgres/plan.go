@@ -18,6 +18,7 @@ import (
 // planNode is a node in the output of EXPLAIN.
 type planNode struct {
 	Type         string     `json:"Node Type"`
+	Strategy     string     `json:"Strategy"`
 	JoinType     string     `json:"Join Type"`
 	Subplan      string     `json:"Subplan Name"`
 	Relationship string     `json:"Parent Relationship"`

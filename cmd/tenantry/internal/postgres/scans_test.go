@@ -47,7 +47,7 @@ func TestCheckOfJoinedGroups(t *testing.T) {
 			"where member = m.id) g on true"
 		newestRole = "left join lateral (select role from ranks where member = m.id " +
 			"order by id desc limit 1) g on true"
-		scans = "a read scans all of ranks, because PostgreSQL computes its subquery…"
+		scans = "a read scans all of ranks, because PostgreSQL computes a subquery…"
 	)
 	h := newHost(t, `create table ranks (id serial primary key, org int, member int, role text);
 		create index on ranks (member); create index on ranks (org); create index on ranks (role);
@@ -88,6 +88,7 @@ func TestCheckOfJoinedGroups(t *testing.T) {
 
 			{from + allRoles, ""},
 			{from + newestRole, ""},
+			{from + "join (select distinct on (org, member) * from ranks)" + on + " and g.org = m.org", ""},
 			{
 				from + "left join (select org, member, count(*) from ranks group by 1, 2)" + on +
 					" and g.org = m.org", "",
@@ -101,6 +102,14 @@ func TestCheckOfJoinedGroups(t *testing.T) {
 			if got := h.scanFindings(tt.query, ""); !matches(got, tt.want) {
 				t.Errorf("after %.20s: %s\n got %s\nwant %s", step.sql, tt.query, got, tt.want)
 			}
+		}
+	}
+	for _, query := range []string{ // only their size gives these away
+		from + "join (select member from ranks union select id from ranks)" + on,
+		"select distinct on (member) org as tenant, member as key from ranks order by member, id",
+	} {
+		if got := h.scanFindings(query, ""); !matches(got, scans) {
+			t.Errorf("%s: got %s", query, got)
 		}
 	}
 }
