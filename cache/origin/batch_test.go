@@ -79,6 +79,10 @@ func (d *batchedDatabase) run(ctx context.Context, limit time.Duration,
 			takes = time.Second
 		case r.Tenant == "twice":
 			keys = append(keys, r.Key)
+		case r.Tenant == "different":
+			if err := r.Row(r.Key, []byte(`{"other":1}`)); err != nil {
+				return err
+			}
 		case r.Key == "":
 			keys = strings.Fields("0 1 2 3 4 5 6 7 8 9")
 		}
@@ -263,7 +267,8 @@ func TestOneTenantSpoilsOneBatch(t *testing.T) {
 		fails        bool
 		first, later int64 // single statements
 	}{
-		{"failing", true, 21, 1}, {"slow", false, 21, 1}, {"unusual", false, 1, 1}, {"twice", true, 0, 0},
+		{"failing", true, 21, 1}, {"slow", false, 21, 1}, {"unusual", false, 1, 1},
+		{"twice", false, 0, 0}, {"different", true, 0, 0},
 	} {
 		withBatches(t, func(d *batchedDatabase) {
 			round := func(most time.Duration) {
