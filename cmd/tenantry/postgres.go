@@ -98,7 +98,7 @@ func postgresCheckCommand() *cobra.Command {
 		Short: "Compare the kinds with the database",
 		Long: `Connect as a node does, and run the queries of the kinds. Find missing triggers
 and rights, row security, scans without an index, tables that no trigger
-watches, keys with several rows, and rows that no node can use. A note is
+watches, keys with different rows, and rows that no node can use. A note is
 something to look at that may be intended.
 
 Try each entry of tables: hide a few real rows from the query, and see whether

@@ -62,3 +62,15 @@ func TestOnlyLostSQLCountsAsSwallowed(t *testing.T) {
 		}
 	})
 }
+
+func FuzzComments(f *testing.F) {
+	f.Add("query: >\n table t -- a\n where 'b\n c'")
+	f.Add("query: \"table t -- a\\\n b\r c\"")
+	f.Fuzz(func(t *testing.T, lines string) {
+		set, err := kinds.Parse("k.yaml", withPostgres(lines), kinds.Options{})
+		isOneLine := !strings.ContainsAny(lines, "\r\n")
+		if err == nil && isOneLine && strings.Contains(fmt.Sprint(set.Warnings()), "YAML joins") {
+			t.Errorf("one line has the warnings %q", set.Warnings())
+		}
+	})
+}

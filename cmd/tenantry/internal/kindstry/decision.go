@@ -217,7 +217,14 @@ func (t *Trial) warn(w kinds.Warning) {
 		return
 	}
 	t.warned[w.Mistake] = append(earlier, subject)
-	note := t.set.Kind(w.Kind).Place("document.value") + ": " + w.String()
+	k := t.set.Kind(w.Kind)
+	key := "document.value"
+	if k.HasItems() {
+		key = "items." + w.Key
+	} else if k.Query() != "" {
+		key = "postgres.query"
+	}
+	note := k.Place(key) + ": " + w.String()
 	t.steps = append(t.steps, Step{Kind: w.Kind, Step: "item " + w.Key, Note: note})
 }
 

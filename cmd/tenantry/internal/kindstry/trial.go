@@ -158,6 +158,9 @@ func (t *Trial) tryKind(ctx context.Context, k *kinds.Kind) error {
 		t.values[k.Name()] = items.Values
 		count := documents(len(items.Values))
 		t.steps = append(t.steps, Step{Kind: k.Name(), Step: "items", Came: count, Kept: count})
+		for _, key := range t.keys(k.Name()) {
+			k.EachWarning(t.tenant, key, items.Values[key], t.warn)
+		}
 		return nil
 	}
 	var l list

@@ -11,7 +11,7 @@ import (
 // duplicates reports the first key whose rows have different values. It looks at all rows, or else
 // at the first ones.
 func (c *check) duplicates(ctx context.Context, conn *pgconn.PgConn) error {
-	all := "select item.*" + c.from()
+	all := "select item.*" + c.from() //nolint:unqueryvet // the kind chooses the columns
 	err := c.duplicatesAmong(ctx, conn, "not materialized ("+all+")")
 	if hasState(err, queryCanceled) {
 		err = c.duplicatesAmong(ctx, conn, "materialized ("+all+" limit 50000)")
