@@ -52,7 +52,7 @@ func TestSafeOrderFailsNoDecision(t *testing.T) {
 	f.exec("update members set rank = 'guest' where login = 'bob'")
 	f.untilBob("docs.read", false)
 	f.changeQuery("old_members", "members", "[role]", "[rank]", "user_id as", "login as",
-		"m.user_id", "m.login")
+		"= m.user_id", "= m.login")
 	f.exec("drop view old_members")
 	f.exec("update members set rank = 'member'")
 	f.untilBob("docs.read", true)

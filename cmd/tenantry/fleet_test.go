@@ -108,8 +108,7 @@ func (f *fleet) text(edits ...string) string {
 // edit changes the draft, and derives its tables.
 func (f *fleet) edit(edits ...string) {
 	f.Helper()
-	text, _, _ := strings.Cut(f.text(edits...), "        tables:")
-	rewrite(f.T, f.draft, text)
+	rewrite(f.T, f.draft, f.text(edits...))
 	f.command("tables", "--write")
 }
 

@@ -37,7 +37,7 @@ func (n *Node) awaitReadable(ctx context.Context) bool {
 		if err == nil {
 			return true
 		}
-		if text := volatile.ReplaceAllString(err.Error(), ""); text != logged {
+		if text := stableText(err); text != logged {
 			logged = text
 			n.log.Error("not ready until this node can read its kinds", "error", err)
 		}

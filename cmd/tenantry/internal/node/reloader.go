@@ -123,6 +123,15 @@ func (r *Reloader) poll(ctx context.Context) {
 // package x509, and the local port of a connection.
 var volatile = regexp.MustCompile(`\d{4}-\d\d-\d\dT\S+|:\d+->`)
 
+// stableText returns a text that stays the same while an error repeats. A deadline may pass in any
+// step of an attempt.
+func stableText(err error) string {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return context.DeadlineExceeded.Error()
+	}
+	return volatile.ReplaceAllString(err.Error(), "")
+}
+
 // reload applies what can change in a running node. An invalid configuration changes nothing. The
 // same mistakes are logged only once, unless an operator requested the reload.
 func (r *Reloader) reload(ctx context.Context, requested bool) {
@@ -208,7 +217,7 @@ func (r *Reloader) setRunning(cfg *config.Config) (keys []string) {
 
 // countFailure counts and remembers a failure, unless it repeats the last one.
 func (r *Reloader) countFailure(last *string, err error) (isNew bool) {
-	failure := volatile.ReplaceAllString(err.Error(), "")
+	failure := stableText(err)
 	if failure == *last {
 		return false
 	}

@@ -56,6 +56,17 @@ func TestTrialRepeatsUntilItPasses(t *testing.T) {
 	})
 }
 
+func TestTrialLogsTimeoutsOnce(t *testing.T) {
+	inReloader(t, func(r *reloading) {
+		step := 0
+		r.changeQuery(func(context.Context) error {
+			step++
+			return fmt.Errorf("step %d: %w", step, context.DeadlineExceeded)
+		})
+		r.want(time.Minute, trying, keptKinds)
+	})
+}
+
 // The trial hangs, and passes just as the next file arrives.
 func TestLaterFileVoidsTrial(t *testing.T) {
 	for line, refuse := range map[string]func() error{
