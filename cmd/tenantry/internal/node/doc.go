@@ -7,9 +7,8 @@
 // [Node.Run] holds the order of the shutdown. The node stops being ready and leaves the ring, hands
 // its tenants over, and finishes the requests in flight. Only then does it stop everything else.
 //
-// A node never replaces what works with what cannot. A [Reloader] keeps the kinds until each changed
-// query has passed a trial. A starting node stays out of the ring while it cannot read a kind that
-// a ready member can.
+// A [Reloader] keeps the kinds until each changed query has passed a trial. A starting node stays
+// out of the ring while it cannot read a kind that a ready member can.
 //
 // All methods of a [Node] are safe for concurrent use. Run may be called once. It returns when
 // every goroutine of the node has ended.

@@ -90,7 +90,7 @@ func (n *Node) Reload(cfg *config.Config) error {
 	}
 }
 
-// withKindsOf returns a copy with other kinds, and with the settings that give their data a meaning.
+// withKindsOf returns a copy with other kinds, and with the settings that interpret their data.
 func (s *settings) withKindsOf(other *settings) *settings {
 	mixed := *s
 	mixed.kinds = other.kinds
