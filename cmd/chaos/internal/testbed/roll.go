@@ -3,8 +3,6 @@ package testbed
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -40,14 +38,11 @@ func (c *Cluster) RollKinds(ctx context.Context, change func(*Node, context.Cont
 // BreakKinds hands all running nodes at once a kinds file in which one text replaces another. Its
 // result returns when they have the usual file again.
 func (c *Cluster) BreakKinds(ctx context.Context, right, wrong string) (func() error, error) {
-	kinds, err := os.ReadFile(filepath.Join(c.cfg.Dir, "kinds.yaml"))
-	if err != nil {
-		return nil, err
-	}
-	if !strings.Contains(string(kinds), right) {
+	kinds := c.kindsFile()
+	if !strings.Contains(kinds, right) {
 		return nil, fmt.Errorf("kinds.yaml has no %q", right)
 	}
-	if err := c.write("broken.yaml", strings.Replace(string(kinds), right, wrong, 1)); err != nil {
+	if err := c.write("broken.yaml", strings.Replace(kinds, right, wrong, 1)); err != nil {
 		return nil, err
 	}
 	nodes := c.Running()

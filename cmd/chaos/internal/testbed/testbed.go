@@ -167,8 +167,8 @@ func (c *Cluster) startOrigin(ctx context.Context, o *origin.Origin) error {
 	return nil
 }
 
-// startNodes starts all nodes at once, because they wait for each other.
-func (c *Cluster) startNodes(ctx context.Context) error {
+// kindsFile returns the kinds of the nodes, without stamps.
+func (c *Cluster) kindsFile() string {
 	kinds := origin.KindsFile(c.log.Kinds)
 	if c.Database != nil {
 		kinds = origin.TableKindsFile(c.log.Kinds, c.cfg.Ends)
@@ -179,7 +179,12 @@ func (c *Cluster) startNodes(ctx context.Context) error {
 	if c.cfg.View {
 		kinds = origin.WithView(kinds)
 	}
-	if err := c.write("kinds.yaml", kinds); err != nil {
+	return kinds
+}
+
+// startNodes starts all nodes at once, because they wait for each other.
+func (c *Cluster) startNodes(ctx context.Context) error {
+	if err := c.write("kinds.yaml", c.kindsFile()); err != nil {
 		return err
 	}
 	for range c.cfg.Nodes {

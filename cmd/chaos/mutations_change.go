@@ -1,0 +1,31 @@
+package main
+
+import (
+	"github.com/tenantry/tenantry/cmd/chaos/internal/engine"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/nemesis"
+)
+
+// changeMutations break the rules for queries and schemas that change.
+func changeMutations() []mutation {
+	const command, node = "cmd/tenantry", "cmd/tenantry/internal/node"
+	return []mutation{
+		{
+			"stamp-outlived", "C14: derived entries that name too little give no proof",
+			[]edit{never(outboxPackage+"/coverage.go", "len(found.Lacks) > 0")},
+			trial{nemesis.ReplacedView, func(s *engine.Settings) {
+				onTables(s)
+				s.TTL = s.For // no refresh repairs the mistake
+			}},
+		},
+		{
+			"reload-untried", "a reload tries each changed query first",
+			[]edit{always(node+"/settings.go", "len(changed) == 0")},
+			unitTest{command, "TestReloadKeepsKindsThatWork"},
+		},
+		{
+			"start-unreadable", "a node waits while it cannot read a kind that a member can",
+			[]edit{always(node+"/readable.go", "n.database == nil")},
+			unitTest{command, "TestStartWaitsWhileAMemberCanRead"},
+		},
+	}
+}
