@@ -178,6 +178,16 @@ func timeMutations() []mutation {
 			unitTest{outboxPackage, "TestUnreadableTimes"},
 		},
 		{
+			"times-new-zone", "C14: reads take the zone of the proof, and a new zone is a doubt",
+			[]edit{never(outboxPackage+"/times.go", "l.Zone != p.zone")},
+			unitTest{outboxPackage, "TestPeriodBegins"},
+		},
+		{
+			"times-jump", "C14: a look covers the jump of a shifted clock at daylight saving time",
+			inMigration("zones.sql", "since + min(length)", "since + max(length)"),
+			unitTest{outboxPackage, "TestTimesAcrossDaylightSaving"},
+		},
+		{
 			"times-left-out", "C14: rows that a look leaves out are a doubt",
 			[]edit{never(outboxPackage+"/times.go", "slices.Contains(l.Doubted, kind)")},
 			unitTest{outboxPackage, "TestManyRowsEndTogether"},

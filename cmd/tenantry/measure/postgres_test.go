@@ -120,9 +120,11 @@ func (d *appDatabase) startNodes(size int) cluster {
 // startDerived derives the tables, starts nodes, and expects a check without any finding.
 func (d *appDatabase) startDerived(size int) cluster {
 	file := writeFile(d.b, "tenantry.yaml", d.config)
-	out, err := exec.Command(tenantry(d.b), "postgres", "tables", file).CombinedOutput()
+	tables := exec.Command(tenantry(d.b), "postgres", "tables", file)
+	tables.Stderr = new(strings.Builder)
+	out, err := tables.Output()
 	if err != nil {
-		d.b.Fatalf("postgres tables: %v\n%s", err, out)
+		d.b.Fatalf("postgres tables: %v\n%s", err, tables.Stderr)
 	}
 	d.config = string(out)
 	d.b.Cleanup(func() {

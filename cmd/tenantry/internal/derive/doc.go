@@ -4,7 +4,8 @@
 // It reads the text of the query and its views. A plan would need rights that the role of the nodes
 // gets only from the migration, and would vary with the statistics. The package knows the clauses
 // of SELECT, but of an expression only its subqueries, names, equalities, tests for NULL, max, and
-// min. PostgreSQL judges whether the text is valid.
+// min. Package sqltext reads the expressions for times. PostgreSQL judges whether the text is
+// valid.
 //
 // A link from column A to column B means that a row can be left out, without changing the result,
 // unless its B is among the values of A. Reading one item fixes the columns tenant and key. Links

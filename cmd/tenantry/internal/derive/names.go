@@ -17,7 +17,7 @@ func (r *reader) labeled(s span) (expression span, name string) {
 	const endings = "case isnull notnull varying precision zone year month day hour minute second"
 	if last > 0 && s.isName(last) && !s.isAny(last, endings) {
 		endsOperand := s[last-1].Type != sqltext.Symbol || s.isAny(last-1, "( [")
-		const operators = "and or not is like ilike to from zone collate escape over at"
+		const operators = "and or not is like ilike to from zone collate escape over"
 		if endsOperand && !s.isAny(last-1, operators) {
 			return s[:last], s[last].Text
 		}

@@ -65,6 +65,13 @@
 // A read that such a row causes begins after the look, so its now() is past the time. The row
 // revokes each earlier read (C2). So the cache, handoffs, and libraries know nothing about times.
 //
+// A time may add intervals to its column and to the clock. The look then searches the column's
+// index in shifted spans; see sql/zones.sql. If a period such as a month has begun, the node
+// doubts the kind.
+//
+// Days and periods depend on a zone. The node gives the zone of its look to the reads. If that zone
+// or its defaults change, the node doubts the kinds with times, and looks in new sessions.
+//
 // # IDs
 //
 // The ID of a row is its transaction's. IDs commit out of order, so the outbox remembers the set of
