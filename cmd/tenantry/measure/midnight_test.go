@@ -19,12 +19,14 @@ kinds:
       items: {owner: {permissions: ["*"]}}
     user-status:
       postgres:
-        query: select id as tenant, owner as key, 'active' as status, array['owner'] as roles from orgs
+        query: |
+          select id as tenant, owner as key, 'active' as status, array['owner'] as roles from orgs
     plan:
       postgres:
         query: |
           select id as tenant, array['docs.*'] as permissions from orgs
-          where paid_until >= current_date and coalesce(ends_at, 'infinity') + interval '3 days' > now()
+          where paid_until >= current_date
+            and coalesce(ends_at, 'infinity') + interval '3 days' > now()
 `
 
 // midnight is a cluster whose tenants with odd numbers have paid until the end of the day.
@@ -89,7 +91,7 @@ func BenchmarkMidnight(b *testing.B) {
 		org := 1 + int(asked.Add(1))%orgs
 		since := time.Since(m.at)
 		isAllowed, err := m.allows(org, false)
-		if since < 0 {
+		if m.at.IsZero() || since < 0 {
 			return
 		}
 		decided.Add(1)
@@ -101,20 +103,23 @@ func BenchmarkMidnight(b *testing.B) {
 			lastYes.Store(since.Milliseconds())
 		}
 	}
-	for b.Loop() {
-		m.schedule(time.Minute)
+	askWhile := func(goesOn func() bool) {
 		var running sync.WaitGroup
 		for range callers {
 			running.Go(func() {
-				for time.Since(m.at) < 20*time.Second && !b.Failed() {
+				for goesOn() && !b.Failed() {
 					ask()
 				}
 			})
 		}
 		running.Wait()
 	}
-	if asked.Load()-decided.Load() < orgs || decided.Load() < orgs {
-		b.Error("some tenants were not asked both before and after midnight")
+	start := time.Now()
+	askWhile(func() bool { return asked.Load() < orgs })
+	onePass := time.Since(start)
+	for b.Loop() {
+		m.schedule(bound + onePass) // the new zone is a doubt too
+		askWhile(func() bool { return time.Since(m.at) < 2*bound || decided.Load() < 2*orgs })
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(float64(decided.Load()), "decisions")

@@ -56,22 +56,25 @@ func defaultName(s span) string {
 	return name[len(name)-1]
 }
 
-// setFunctions has the columns of common functions that return rows. A function without any has one
+// setFunction returns the columns of a common function that returns rows. Without any, it has one
 // column, which takes the name of its rows. So has unnest, unless its elements are rows.
-var setFunctions = map[string]string{
-	"unnest": "", "generate_series": "", "generate_subscripts": "", "string_to_table": "",
-	"regexp_split_to_table": "", "regexp_matches": "", "jsonb_path_query": "",
-	"json_object_keys": "", "jsonb_object_keys": "",
-	"json_array_elements": "value", "json_array_elements_text": "value",
-	"jsonb_array_elements": "value", "jsonb_array_elements_text": "value",
-	"json_each": "key value", "json_each_text": "key value",
-	"jsonb_each": "key value", "jsonb_each_text": "key value",
+func setFunction(name string) (columns []string, isKnown bool) {
+	switch strings.Replace(name, "jsonb_", "json_", 1) {
+	case "unnest", "generate_series", "generate_subscripts", "string_to_table",
+		"regexp_split_to_table", "regexp_matches", "json_path_query", "json_object_keys":
+		return nil, true
+	case "json_array_elements", "json_array_elements_text":
+		return []string{"value"}, true
+	case "json_each", "json_each_text":
+		return []string{"key", "value"}, true
+	}
+	return nil, false
 }
 
 // makesRows reports whether an entry of a select list may decide how many rows exist.
 func (s span) makesRows() bool {
 	return slices.ContainsFunc(s, func(n node) bool {
-		_, ok := setFunctions[n.Text]
+		_, ok := setFunction(n.Text)
 		return ok || n.inner.makesRows()
 	})
 }
@@ -82,17 +85,14 @@ func functionRows(call, rest span, in *scope) *rows {
 	alias := rest.takeAlias()
 	definitions := rest.takeBrackets()
 	first, _ := definitions.cut(",")
-	known, isKnown := setFunctions[call[0].Text]
-	var names []string
+	names, isKnown := setFunction(call[0].Text)
 	switch {
 	case len(first) > 1: // a list with types is complete
 		names = definitions.names()
 	case !isKnown, call.has(0, "unnest") && !termOf(call[1].inner, in).IsPlainArray:
 		return unknownRows()
-	case known == "":
+	case names == nil:
 		names = []string{cmp.Or(alias, call[0].Text)}
-	default:
-		names = strings.Fields(known)
 	}
 	result := new(rows)
 	for _, name := range names {

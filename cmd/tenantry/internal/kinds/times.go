@@ -60,25 +60,20 @@ const (
 	maxStep     = maxStepDays * 24 * time.Hour
 )
 
-type timeUnit struct {
-	name   string
-	length time.Duration
-}
-
-var timeUnits = []timeUnit{
-	{"hour", time.Hour},
-	{"minute", time.Minute},
-	{"second", time.Second},
-	{"microsecond", time.Microsecond},
+// lengthOf returns the length of a unit below a day.
+func lengthOf(unit string) time.Duration {
+	return map[string]time.Duration{
+		"hour": time.Hour, "minute": time.Minute, "second": time.Second, "microsecond": time.Microsecond,
+	}[unit]
 }
 
 // Add appends an interval as PostgreSQL adds it: the days first. It reports whether the result is
 // within the bounds.
 func (s Shift) Add(days int64, rest time.Duration) (Shift, bool) {
 	s += shiftBy(days, "day")
-	for _, unit := range timeUnits {
-		if rest%unit.length == 0 {
-			s += shiftBy(int64(rest/unit.length), unit.name)
+	for _, unit := range []string{"hour", "minute", "second", "microsecond"} {
+		if rest%lengthOf(unit) == 0 {
+			s += shiftBy(int64(rest/lengthOf(unit)), unit)
 			break
 		}
 	}
@@ -122,12 +117,12 @@ func parseShift(text string) (s Shift, err error) {
 			return "", errNoTime
 		}
 		text = text[len(found[0]):]
-		count, err := strconv.ParseInt(found[1]+found[2], 10, 60)
-		unit := slices.IndexFunc(timeUnits, func(u timeUnit) bool { return u.name == found[3] })
+		count, err := strconv.ParseInt(found[1]+found[2], 10, 63) // so that -count fits too
+		unit := found[3]
 		fits := false
-		if unit < 0 {
+		if unit == "day" {
 			s, fits = s.Add(count, 0)
-		} else if length := timeUnits[unit].length; max(count, -count) <= int64(maxStep/length) {
+		} else if length := lengthOf(unit); max(count, -count) <= int64(maxStep/length) {
 			s, fits = s.Add(0, time.Duration(count)*length)
 		}
 		if err != nil || !fits {
@@ -188,4 +183,10 @@ func (k *Kind) NeedsZone() bool {
 	return slices.ContainsFunc(k.tables, func(t Table) bool {
 		return slices.ContainsFunc(t.Times, Time.NeedsZone)
 	})
+}
+
+// HasPeriod reports whether a time is a period that the kind has. It counts in any table.
+func (k *Kind) HasPeriod(at Time) bool {
+	hasIt := func(t Table) bool { return slices.Contains(t.Times, at) }
+	return at.Period != "" && slices.ContainsFunc(k.tables, hasIt)
 }

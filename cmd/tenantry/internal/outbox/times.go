@@ -124,7 +124,7 @@ func timeNames(table kinds.Table) (names []string) {
 // types.
 func timeRows(sources []source) string {
 	var b strings.Builder
-	b.WriteString("select 'id', 'kind', 'name', null::interval[], null::interval[], 'period', false " +
+	b.WriteString("select 'id', 'kind', 'name', null::interval[], '{}'::interval[], 'period', false " +
 		"where false")
 	for _, s := range sources {
 		for _, t := range s.Entry.Times {

@@ -17,7 +17,7 @@ import (
 // clockAdvice is the remedy for a use of the clock that no times can cover.
 const clockAdvice = "use a form such as s.ends_at > now(), " +
 	"coalesce(s.ends_at, 'infinity') + interval '3 days' > now() without months, current_date, " +
-	"or date_trunc('month', now())"
+	"or date_trunc('month', now()), and qualify its columns"
 
 // cover has the times that a use of the clock needs. NeedsUTC counts for both sides of it.
 type cover struct {

@@ -111,7 +111,8 @@ func (q *query) lacks(ctx context.Context, a *analysis, derived *Derivation) ([]
 			isLacking = (&comparison{a, derived, &e, q.kind.Tables()}).judge(ctx, entry) > copied
 		}
 		for _, time := range e.Times {
-			isLacking = isLacking || (hasEntry && !slices.Contains(entry.Times, time))
+			hasTime := slices.Contains(entry.Times, time) || q.kind.HasPeriod(time)
+			isLacking = isLacking || (hasEntry && !hasTime)
 		}
 		if isLacking {
 			all = append(all, e.String())

@@ -15,7 +15,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
 )
 
-// tableTime is a time of a table or a partition. A period has no table.
+// tableTime is a time of a table or a partition.
 type tableTime struct {
 	schema, table string
 	kinds.Time
@@ -31,7 +31,7 @@ func oidOf(t kinds.Table) string {
 }
 
 // SetZone sets the time zone for all later reads of the kinds whose times need one. Otherwise the
-// sessions of a pool could differ from each other, and from the proof. "" leaves it to each session.
+// sessions of a pool could differ from each other, and from the proof. "" sets none.
 func (d *Database) SetZone(name string) { d.zone.Store(name) }
 
 var utcName = regexp.MustCompile(`(?i)^((etc/)?(utc|uct|gmt|universal|zulu)|<\+00>)([+-]?00?)?$`)
@@ -66,8 +66,9 @@ func (c *check) times(ctx context.Context, conn *pgconn.PgConn) error {
 	for _, t := range c.kind.Tables() {
 		for _, at := range t.Times {
 			if at.Period != "" {
-				c.timed = append(c.timed, tableTime{Time: at})
-			} else if err := c.timeColumn(ctx, conn, t, at); err != nil {
+				continue
+			}
+			if err := c.timeColumn(ctx, conn, t, at); err != nil {
 				return err
 			}
 		}
@@ -147,16 +148,16 @@ func (c *check) clock(ctx context.Context, conn *pgconn.PgConn) error {
 			c.uncovered(fmt.Sprintf("%s near `%.200s`", subject, use.Excerpt), clockAdvice)
 		}
 		for _, t := range use.times {
-			needed := tableTime{Time: t.Time}
+			isGiven := c.kind.HasPeriod(t.Time)
 			comparison := subject
 			place := "any table"
 			if t.Period == "" {
-				needed = tableTime{t.table.Schema, t.table.Name, t.Time}
+				isGiven = slices.Contains(c.timed, tableTime{t.table.Schema, t.table.Name, t.Time})
 				comparison += fmt.Sprintf(" on %s.%s", t.table.SQL, t.Column)
 				place = "its table"
 			}
 			switch {
-			case !slices.Contains(c.timed, needed):
+			case !isGiven:
 				c.uncovered(comparison, fmt.Sprintf("add `%s` to times of %s in postgres.tables",
 					scalar(t.String()), place))
 			case use.NeedsUTC && !isUTC(zone):

@@ -50,9 +50,6 @@ func TestViewOfAnyTypesDerivesTheSame(t *testing.T) {
 			fill := strings.NewReplacer("T", table, "X", term(family, table), "Y", term(family, tables[i]))
 			query += " " + fill.Replace(rapid.SampledFrom(joins).Draw(t, "join"))
 		}
-		if h.server.Exec("postgres", query) != nil {
-			t.Skip("the types do not compare")
-		}
 		var got [2][]string
 		for i, d := range h.deriveTwice(query) {
 			for _, e := range d.Entries {
