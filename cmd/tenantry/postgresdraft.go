@@ -62,19 +62,22 @@ func (d *draft) update(ctx context.Context, database *postgres.Database, k *kind
 		d.remark(k, "keeps its tables, which cannot be compared with its query: %v", err)
 	case err != nil:
 		return err
-	case !isByHand && (hasOtherQuery || !coverage.IsExact):
+	case !isByHand && (hasOtherQuery || !coverage.IsExact || len(coverage.NewNotes) > 0):
 		return d.setTables(k, derived)
 	case !isByHand:
 		d.remark(k, "keeps its tables, which are up to date")
 	case coverage.IsExact && coverage.Obstacle == "" && d.hasAllOf(k):
 		d.remark(k, "keeps its tables, which get a stamp")
-		return d.setStamp(k, stampOf(k, k.Tables(), derived))
+		return d.setStamp(k, derived.Stamp(k.Query(), k.Tables()))
 	case hasOtherQuery && len(coverage.Lacks) > 0:
 		return fmt.Errorf("the query has changed, and its edited tables name too little; remove tables "+
 			"to derive them again, remove derived to keep them by hand, or write these entries and run "+
 			"the command again:\n  %s", strings.Join(coverage.Lacks, "\n  "))
 	case hasOtherQuery:
 		d.remark(k, "keeps its tables, which are edited, and fit the changed query")
+		for _, note := range coverage.NewNotes {
+			d.remark(k, "has a note: %s", note)
+		}
 		return d.setStamp(k, k.Stamp().WithQuery(k.Query()))
 	case len(coverage.Lacks) > 0:
 		d.remark(k, "keeps its tables, which name less than the derived ones, and may miss changes; "+
@@ -89,8 +92,8 @@ func (d *draft) update(ctx context.Context, database *postgres.Database, k *kind
 }
 
 func (d *draft) setTables(k *kinds.Kind, derived *postgres.Derivation) error {
-	lines := linesOf(derived)
-	stamp := stampOf(k, derived.Tables(), derived)
+	lines := derived.Lines()
+	stamp := derived.Stamp(k.Query(), derived.Tables())
 	edit := strictyaml.Edit{
 		Key: "tables", After: "query", Lines: lines, IsOutdated: k.Stamp().HasComment,
 	}
@@ -143,35 +146,4 @@ func (d *draft) apply(k *kinds.Kind, edit strictyaml.Edit) error {
 		d.data = data
 	}
 	return err
-}
-
-// stampOf returns the stamp for entries that have the comments of a derivation.
-func stampOf(k *kinds.Kind, tables []kinds.Table, derived *postgres.Derivation) kinds.Stamp {
-	isEntry := func(line string) bool { return !strings.HasPrefix(line, "#") }
-	return kinds.NewStamp(k.Query(), tables, slices.DeleteFunc(linesOf(derived), isEntry))
-}
-
-// linesOf returns the entries and notes of a derivation as lines of YAML.
-func linesOf(derived *postgres.Derivation) []string {
-	lines := comments(derived.Notes)
-	for _, e := range derived.Entries {
-		lines = slices.Concat(lines, comments(e.Notes), []string{e.String()})
-	}
-	return lines
-}
-
-// comments returns sentences as lines of YAML.
-func comments(notes []string) (lines []string) {
-	const width = 90
-	for _, note := range notes {
-		line := "#"
-		for word := range strings.FieldsSeq(printable(note)) {
-			if len(line)+len(word) >= width && line != "#" {
-				lines, line = append(lines, line), "#"
-			}
-			line += " " + word
-		}
-		lines = append(lines, line)
-	}
-	return lines
 }

@@ -137,6 +137,15 @@ func TestTablesFollowTheirView(t *testing.T) {
 	p.exec("alter table members rename org to team")
 	p.write("derived again")
 	p.expectText("changed.team")
+
+	p.exec(`create function is_allowed(int) returns bool language plpgsql stable
+		as 'begin return true; end';
+		create or replace view people as select team tenant, id key from members where is_allowed(id)`)
+	const note = "Cannot see which tables the function is_allowed reads"
+	p.exec(p.run("postgres migration").out)
+	p.run("postgres check").expect(t, 0, note, "")
+	p.write("derived again")
+	p.expectText("# " + note)
 }
 
 func TestEditedTablesStay(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 type coverage struct {
 	// problem costs the proof. Only tables with a stamp can have one.
 	problem string
-	// lacks has the derived entries that name more than those of a person.
-	lacks []string
+	// warnings are for the log.
+	warnings []string
 	// hasFailed is set if the database has not answered.
 	hasFailed bool
 }
@@ -40,12 +40,18 @@ func (d database) cover(ctx context.Context, k *kinds.Kind) coverage {
 		found, err = postgres.Cover(ctx, conn, k)
 		return err
 	})
-	c := coverage{hasFailed: err != nil}
+	c := coverage{hasFailed: err != nil, warnings: found.NewNotes}
 	switch {
 	case !k.HasDerivedTables():
-		c.lacks = found.Lacks
+		for _, entry := range found.Lacks {
+			c.warnings = append(c.warnings, "it names less than the derived entry "+entry)
+		}
+		if found.Obstacle != "" && !found.IsUnclear {
+			c.warnings = append(c.warnings, found.Obstacle)
+		}
 	case err != nil:
-		c.problem = fmt.Sprintf("cannot derive the tables of kind %s: %v", k.Name(), postgres.Explain(err))
+		c.problem = fmt.Sprintf("cannot derive the tables of kind %s: %v", k.Name(),
+			postgres.Explain(err))
 	case len(found.Lacks) > 0:
 		c.problem = fmt.Sprintf("the derived tables of kind %s name too little, because a view, a "+
 			"function, or a table has changed; %s; the query now needs %s", k.Name(), kinds.DeriveAgain,
@@ -85,9 +91,10 @@ func (p *prover) followCoverage(last, now *catalog) {
 		if before.problem != "" && c.problem == "" {
 			p.cfg.Node.ChangedEverywhere(kind, nil)
 		}
-		if len(c.lacks) > 0 && !slices.Equal(c.lacks, before.lacks) {
-			p.cfg.Logger.Warn("postgres.tables names less than the derived entries, and may miss changes",
-				"kind", kind, "note", "the query needs "+strings.Join(c.lacks, ", "))
+		for _, text := range c.warnings {
+			if !slices.Contains(before.warnings, text) {
+				p.cfg.Logger.Warn("postgres.tables may miss changes", "kind", kind, "note", text)
+			}
 		}
 	}
 }

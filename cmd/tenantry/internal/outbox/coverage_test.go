@@ -157,10 +157,26 @@ func TestTablesByHandOnlyWarn(t *testing.T) {
 		}{{ownSeats, 0}, {parentSeats, 1}, {parentSeats, 1}, {ownSeats + " and ends_at > now()", 2}} {
 			r.exec(seatsView + step.condition)
 			n.expect("*/k")
-			if got := strings.Count(log.String(), "names less"); got != step.warnings {
+			got := strings.Count(log.String(), "names less than the derived entry seats")
+			if got != step.warnings {
 				t.Errorf("%s: want %d warnings, got\n%s", step.condition, step.warnings, &log)
 			}
 		}
+	}
+}
+
+func TestNewBlindSpotWarns(t *testing.T) {
+	r, derive := newSeatsRig(t)
+	r.migrateTo(derive("table seated"))
+	n := r.node()
+	var log strings.Builder
+	n.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	r.exec("create materialized view paid as select 1 as org;" +
+		seatsView + ownSeats + " and o.id in (table paid)")
+	r.migrate()
+	n.expect("*/*")
+	if !strings.Contains(log.String(), "paid can have no trigger") {
+		t.Errorf("the log has no warning:\n%s", &log)
 	}
 }
 

@@ -20,7 +20,11 @@ type Coverage struct {
 	Lacks []string
 	// Obstacle says why no derived entries can name each change, and what to do. It may be empty.
 	Obstacle string
-	// IsExact is set if this release or 0.4.0 would write exactly the kind's entries.
+	// IsUnclear is set if the obstacle is a query that cannot be followed.
+	IsUnclear bool
+	// NewNotes are the [Derivation.Notes] that did not come with the kind's stamp, if it has one.
+	NewNotes []string
+	// IsExact is set if the entries are the derived ones, perhaps with the tenants and keys of 0.4.0.
 	IsExact bool
 }
 
@@ -43,7 +47,7 @@ func Cover(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (Coverage, e
 	}
 	if a.unclear != nil {
 		return Coverage{Obstacle: fmt.Sprintf("%v; rewrite that part, or remove postgres.derived and "+
-			"keep the tables by hand", a.unclear)}, nil
+			"keep the tables by hand", a.unclear), IsUnclear: true}, nil
 	}
 	derived, err := a.derive(ctx, k.PerTenant())
 	if err != nil {
@@ -51,22 +55,14 @@ func Cover(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (Coverage, e
 	}
 	c := Coverage{IsExact: k.HasTables(derived.Tables()) || k.HasTables(a.basicTables(derived, k))}
 	if len(derived.Uncovered) > 0 && !k.HasOwnTTL() && k.Cache().Class != cache.OnDemand {
-		c.Obstacle = fmt.Sprintf(`no times cover %s; run "tenantry postgres check" for the remedy`,
-			derived.Uncovered[0])
+		c.Obstacle = fmt.Sprintf("no times cover %s; give the kind its own ttl, or %s",
+			derived.Uncovered[0], clockAdvice)
 	}
+	c.NewNotes = derived.notesBeyond(k.Stamp())
 	if !c.IsExact {
 		c.Lacks, err = q.lacks(ctx, a, derived)
 	}
 	return c, err
-}
-
-// Tables returns the entries as a kind would have them.
-func (d *Derivation) Tables() []kinds.Table {
-	all := make([]kinds.Table, len(d.Entries))
-	for i, e := range d.Entries {
-		all[i] = e.Table
-	}
-	return all
 }
 
 // basicTables returns the entries with the namings of [derive.Result.Basic].

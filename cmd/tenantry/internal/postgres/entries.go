@@ -55,6 +55,10 @@ func (c *check) entries(ctx context.Context, conn *pgconn.PgConn) error {
 	if err != nil {
 		return err
 	}
+	for _, note := range derived.notesBeyond(c.kind.Stamp()) {
+		c.report(c.kind.Place("postgres.tables"),
+			Finding{Text: "new since the tables were derived: " + note, IsNote: true})
+	}
 	isCovering := false
 	if a.unclear == nil {
 		_, short, err := a.short(ctx, c.kind)

@@ -157,6 +157,8 @@ func (c *check) clock(ctx context.Context, conn *pgconn.PgConn) error {
 				place = "its table"
 			}
 			switch {
+			case !isGiven && c.kind.HasDerivedTables():
+				c.uncovered(comparison, kinds.DeriveAgain)
 			case !isGiven:
 				c.uncovered(comparison, fmt.Sprintf("add `%s` to times of %s in postgres.tables",
 					scalar(t.String()), place))
