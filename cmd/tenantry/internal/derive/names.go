@@ -89,7 +89,7 @@ func functionRows(call, rest span, in *scope) *rows {
 	switch {
 	case len(first) > 1: // a list with types is complete
 		names = definitions.names()
-	case !isKnown, call.has(0, "unnest") && !termOf(call[1].inner, in).IsPlainArray:
+	case !isKnown, call.has(0, "unnest") && !isPlainArray(call[1].inner, in):
 		return unknownRows()
 	case names == nil:
 		names = []string{cmp.Or(alias, call[0].Text)}
@@ -102,4 +102,27 @@ func functionRows(call, rest span, in *scope) *rows {
 		result.add("ordinality")
 	}
 	return result
+}
+
+// isPlainArray reports whether an expression is sure to be an array whose elements are no rows.
+func isPlainArray(s span, in *scope) bool {
+	s = s.unwrapped()
+	last := len(s) - 1
+	switch {
+	case len(s.split(",")) > 1:
+		return false
+	case s.has(last-3, ": :") && s.has(last, "["):
+		return s.isAny(last-1, "text varchar int integer bigint uuid")
+	case last == 1 && s.isAny(0, "string_to_array regexp_split_to_array"):
+		return true
+	case last == 1 && s.isAny(0, "coalesce array_append array_cat array_remove"):
+		first, _ := s[1].inner.cut(",")
+		return isPlainArray(first, in)
+	case last == 1 && s.has(0, "array ["):
+		isNoText := func(n node) bool { return n.Type != sqltext.String && !n.Is(",") }
+		return !slices.ContainsFunc(s[1].inner, isNoText)
+	case s.index("|") < len(s):
+		return slices.ContainsFunc(s.split("|"), func(part span) bool { return isPlainArray(part, in) })
+	}
+	return termOf(s, in).IsPlainArray
 }

@@ -190,6 +190,10 @@ func (r *momentReader) cast(m *moment, i int) *moment {
 	if end == i {
 		return nil
 	}
+	isConstant := m.clock == nil && len(m.operands) == 0
+	if isConstant && r.has(end, "(") && r.has(end+2, ")") { // a precision would move any other time
+		end = r.skip(end+3, "with time zone", "without time zone")
+	}
 	if conversion.NeedsDate && m.clock != nil {
 		r.truncate(m, "day")
 		return nil

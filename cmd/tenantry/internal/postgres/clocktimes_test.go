@@ -47,6 +47,10 @@ var timesByCondition = map[string][]string{
 	"ends": {
 		"coalesce(ends, 'infinity') > now()", "now() <= coalesce(ends, timestamptz '-Infinity')",
 		"cast(ends as timestamptz) + interval '0' > pg_catalog.now()",
+		"coalesce(ends, 'infinity'::timestamp(3)) > now()",
+		"exists (select from unnest(string_to_array(status, ',')) t where ends > now())",
+		"exists (select from unnest(status || coalesce(tags, '{}')) t where ends > now())",
+		"exists (select from unnest(array['a']) t, unnest(status::text[]) u where ends > now())",
 		"exists (select from unnest(tags) t, jsonb_each(addons) where ends > now())",
 		"exists (select from jsonb_to_recordset(addons) a(name text) where ends > now())",
 		"exists (with c as (select case when ends < now() then 'ended' else status end from subs) " +
@@ -112,6 +116,8 @@ var timesByCondition = map[string][]string{
 		"paid > date_bin('5 h', ends, now())::date", "paid >= today_in_lima()", "ends > localtimestamp",
 		"exists (select from jsonb_to_recordset(addons) a(ends timestamptz) where ends > now())",
 		"exists (select from jsonb_to_record(addons) as (ends timestamptz) where in_grace(ends))",
+		"exists (select from unnest(periods, tags::text[]) where ends > now())",
+		"exists (select from unnest(coalesce(periods) || periods) where ends > now())",
 		"exists (select from unnest(periods) where ends > now())",
 		"exists (select from generate_series(trial, s.ends, '1 d') ends where ends > now())",
 		"exists (select from (select case when day = 1 then trial else ends end) c where ends > now())",
