@@ -65,7 +65,8 @@ func TestReloadKeepsKindsThatWork(t *testing.T) {
 	f.keepDeciding()
 	for cause, text := range map[string]string{
 		"rolle":               f.text("[role]", "[rolle]"),
-		"no item of a sample": f.text("as status", "as statsu"),
+		"no item of a sample": f.text("'active' as", "true as"),
+		"has no effect":       f.text("as roles", "as rolse"),
 		"kind plan":           f.text("  overrides:\n", brokenPlan),
 		"permission denied": f.text("'active' as", "state as",
 			"  overrides:", "  active_statuses: [other]\n  overrides:"),
@@ -77,6 +78,8 @@ func TestReloadKeepsKindsThatWork(t *testing.T) {
 		f.untilReady(f.nodes[0])
 		f.untilBob("docs.read", true)
 	}
+	f.deploy(f.text("as key", "as kye"), "cannot reload the configuration")
+	f.untilPageHas(f.nodes[0], "/readyz", "has no column key")
 	f.deploy(f.text(), reloadedLine)
 	if page := readPage("http://" + f.nodes[0].admin + "/readyz"); strings.Contains(page, "reload") {
 		t.Errorf("with the old file: %s", page)

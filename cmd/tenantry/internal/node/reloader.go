@@ -149,7 +149,7 @@ func (r *Reloader) reload(ctx context.Context, requested bool) {
 	}
 	untried, isUntried := errors.AsType[*untriedError](err)
 	if err != nil && !isUntried {
-		r.endTrial()
+		r.endTrial(problemOfQuery(err))
 		if r.countFailure(&r.failure, err) {
 			r.log.Error("cannot reload the configuration, keeping the current one", "error", err)
 		}
@@ -194,16 +194,16 @@ func (r *Reloader) tried(err error) {
 	r.node.explainKeptKinds(err)
 }
 
-// endTrial records that no kinds wait anymore.
-func (r *Reloader) endTrial() {
+// endTrial records that no kinds wait for the database anymore. Cause is for /readyz, or nil.
+func (r *Reloader) endTrial(cause error) {
 	r.trial.stop()
 	r.trial = trial{}
-	r.node.explainKeptKinds(nil)
+	r.node.explainKeptKinds(cause)
 }
 
 // reloaded records that a whole configuration is in force.
 func (r *Reloader) reloaded(cfg *config.Config, files []string) {
-	r.endTrial()
+	r.endTrial(nil)
 	r.metrics.applied()
 	keys := r.setRunning(cfg)
 	r.log.Info("configuration reloaded", "keys", keys, "files", files)

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 )
 
 // untriedError means that a reload has kept the kinds, because it changes a query. The next reload
@@ -51,6 +53,21 @@ func (n *Node) tryQueries(ctx context.Context, changed []*kinds.Kind, current *s
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", filepath.Base(k.Place("postgres.query")), err)
+		}
+	}
+	return nil
+}
+
+// problemOfQuery returns the first mistake of an invalid configuration that is in a query, or nil.
+func problemOfQuery(err error) error {
+	problems, ok := errors.AsType[*strictyaml.ProblemsError](err)
+	if !ok {
+		return nil
+	}
+	for _, p := range problems.All {
+		if strings.HasSuffix(p.Key, ".postgres.query") {
+			p.Place = filepath.Base(p.Place)
+			return errors.New(p.String())
 		}
 	}
 	return nil

@@ -77,6 +77,11 @@ var ErrNoUsableItem = errors.New("no item of a sample is usable")
 func (d *Database) Try(ctx context.Context, k, other *kinds.Kind, timeout time.Duration) error {
 	q := &query{d, k}
 	err := q.step(ctx, timeout, q.probe)
+	if err == nil && other != nil && other.Query() != "" {
+		err = q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+			return q.compareLabels(ctx, conn, other)
+		})
+	}
 	if err == nil {
 		err = q.trySample(ctx, other, timeout)
 	}
@@ -87,6 +92,36 @@ func (d *Database) Try(ctx context.Context, k, other *kinds.Kind, timeout time.D
 	return q.failure(err)
 }
 
+// compareLabels fails if the query has traded a column that the kind reads for one that it drops.
+// A query with "as rolse" runs, but takes the roles from all users.
+func (q *query) compareLabels(ctx context.Context, conn *pgconn.PgConn, other *kinds.Kind) error {
+	now, err := describe(ctx, conn, q.kind.Query())
+	if err != nil {
+		return err
+	}
+	before, err := describe(ctx, conn, other.Query())
+	if err != nil {
+		return nil //nolint:nilerr // the other query is broken, so there is nothing to lose
+	}
+	onlyIn := func(a, b *pgconn.StatementDescription, isRead bool) string {
+		for _, f := range a.Fields {
+			unread, _ := q.kind.Unread(f.Name)
+			isSame := func(o pgconn.FieldDescription) bool { return o.Name == f.Name }
+			if (unread == "") == isRead && f.Name != "key" && !slices.ContainsFunc(b.Fields, isSame) {
+				return f.Name
+			}
+		}
+		return ""
+	}
+	lost := onlyIn(before, now, true)
+	dropped := onlyIn(now, before, false)
+	if lost == "" || dropped == "" {
+		return nil
+	}
+	return fmt.Errorf("it lacks the column %q, and its new column %q has no effect; correct or "+
+		"remove that one", lost, dropped)
+}
+
 // trySample takes the names of the other query if this one gives none. A single bad row can end
 // a statement over all tenants.
 func (q *query) trySample(ctx context.Context, other *kinds.Kind, timeout time.Duration) error {
@@ -94,23 +129,27 @@ func (q *query) trySample(ctx context.Context, other *kinds.Kind, timeout time.D
 	if len(names) == 0 && err != nil && other != nil && other.Query() != "" {
 		names, _ = (&query{q.Database, other}).someNames(ctx, timeout) // err says more
 	}
-	if len(names) == 0 && hasState(err, queryCanceled) {
-		return nil // no node reads all tenants at once
+	var failure error
+	if len(names) == 0 && !hasState(err, queryCanceled) { // no node reads all tenants at once
+		failure = err
 	}
 	began := time.Now()
 	stride := 1 + len(names)/sampleItems
 	for i := 0; i < len(names) && time.Since(began) < 2*timeout; i += stride {
-		err = q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+		itemErr := q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
 			return q.tryItem(ctx, conn, names[i])
 		})
-		if err == nil {
-			break
+		if itemErr == nil {
+			return nil
+		}
+		if !errors.Is(itemErr, errNoRow) {
+			failure = itemErr
 		}
 	}
-	if isAboutRows(err) {
-		return fmt.Errorf("%w: %w", ErrNoUsableItem, err)
+	if isAboutRows(failure) {
+		return fmt.Errorf("%w: %w", ErrNoUsableItem, failure)
 	}
-	return err
+	return failure
 }
 
 // isAboutRows reports whether an error of a read would be the same for each role, at any load.
@@ -144,7 +183,10 @@ func (q *query) someNames(ctx context.Context, timeout time.Duration) ([]itemNam
 	return names, err
 }
 
-// tryItem returns why an item would be unavailable, or nil.
+// errNoRow means that an item shows neither that a query works, nor that it fails.
+var errNoRow = errors.New("the item does not exist")
+
+// tryItem returns nil if an item exists and is usable.
 func (q *query) tryItem(ctx context.Context, conn *pgconn.PgConn, name itemName) error {
 	var last []byte
 	var unusable error
@@ -159,8 +201,13 @@ func (q *query) tryItem(ctx context.Context, conn *pgconn.PgConn, name itemName)
 		last = bytes.Clone(value)
 		return nil // an error would close the connection
 	})
-	if err == nil && unusable != nil {
+	switch {
+	case err != nil:
+		return err
+	case unusable != nil:
 		return fmt.Errorf("%w: %w", ErrNoUsableItem, unusable)
+	case last == nil:
+		return errNoRow
 	}
-	return err
+	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 )
 
@@ -45,6 +46,24 @@ func TestTry(t *testing.T) {
 	} {
 		if err := try(query); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %s", query, err, want)
+		}
+	}
+
+	const absentOrBad = head + "1 as n from members where (case when id <> 5 then 'x' end)::bool"
+	if err := try(absentOrBad); !errors.Is(err, postgres.ErrNoUsableItem) {
+		t.Errorf("a query whose only good item is absent: %v", err)
+	}
+
+	withColumns := func(columns string) *kinds.Kind {
+		const document = "document: {value: {roles: 'has(doc.roles)'}}"
+		return parseKind(t, head+columns+" from members", "", document).Kinds()[0]
+	}
+	for columns, isMisspelled := range map[string]bool{
+		"1 as note, 1 as rolse": true, "1 as note": false, "1 as remark, 1 as roles": false,
+	} {
+		err := d.Try(t.Context(), withColumns(columns), withColumns("1 as note, 1 as roles"), time.Minute)
+		if (err != nil) != isMisspelled {
+			t.Errorf("%s: got %v", columns, err)
 		}
 	}
 
