@@ -46,8 +46,8 @@ func (d *draft) remark(k *kinds.Kind, format string, args ...any) {
 	d.remarks = append(d.remarks, "kind "+k.Name()+" "+fmt.Sprintf(format, args...))
 }
 
-// update brings the tables of a kind up to date. A person's entries never change, and cause an error
-// only under the stamp of another query.
+// update brings the tables of a kind up to date. A person's entries never change, and cause an
+// error only under the stamp of another query.
 func (d *draft) update(ctx context.Context, database *postgres.Database, k *kinds.Kind) error {
 	isByHand := len(k.Tables()) > 0 && !k.HasDerivedTables()
 	hasOtherQuery := k.CheckStamp() != nil
@@ -99,7 +99,7 @@ func (d *draft) setTables(k *kinds.Kind, derived *postgres.Derivation) error {
 	}
 	if err := d.apply(k, edit); err != nil {
 		return fmt.Errorf("cannot add its tables to %s; put these lines beside the query, and remove "+
-			"its other tables:\ntables:\n  %s\nderived: %s", d.file, strings.Join(lines, "\n  "), stamp)
+			"its other entries:\ntables:\n  %s\nderived: %s", d.file, strings.Join(lines, "\n  "), stamp)
 	}
 	d.hasNewTables = true
 	if len(k.Tables()) > 0 {

@@ -220,8 +220,9 @@ func TestTablesInTwoFiles(t *testing.T) {
 	p.write("k.yaml gets the key")
 	p.run("config check").expect(t, 0, "valid", "")
 
-	p.edit("    user:", fmt.Sprintf("    other: {postgres: {query: %q}}\n    user:", plainMembers+andStaff))
-	p.expectNoChange(exitNegative, "remove its other tables")
+	override := fmt.Sprintf("    other: {postgres: {query: %q}}\n", plainMembers+andStaff)
+	p.edit("    user:", override+"    user:")
+	p.expectNoChange(exitNegative, "remove its other entries")
 }
 
 func TestUncoveredClockInAViewFailsTheCheck(t *testing.T) {

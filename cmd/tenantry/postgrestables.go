@@ -135,8 +135,8 @@ func writeDrafts(drafts []*draft) error {
 	return nil
 }
 
-// printDraft prints the file with new tables, or else the one with new stamps. Without a kinds file,
-// both drafts are the same.
+// printDraft prints the file with new tables, or else the one with new stamps. Without a kinds
+// file, both drafts are the same.
 func printDraft(c *cobra.Command, ofConfig, ofKinds *draft) error {
 	d := ofConfig
 	switch {

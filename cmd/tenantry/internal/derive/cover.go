@@ -13,7 +13,7 @@ type Entry struct {
 
 // Short returns the tables of a query that have no entry, or whose entry may miss an item.
 //
-// A query often has several right sets of entries, and the indexes decide which one [Query] returns.
+// A query often has several right sets of entries, and the indexes decide which one Query returns.
 // So Short also searches along the given entries. One search must confirm them all, because a mix
 // of two results may have a cycle of look-ups. If the joins form a cycle, the search may take
 // another path, and doubt a right entry.
@@ -31,7 +31,7 @@ func Short(catalog Catalog, sql string, entries map[*Relation]Entry) ([]*Relatio
 			return nil, err
 		}
 		if err != nil { // too large with more links
-			break
+			continue
 		}
 		for _, along := range [][2]guide{{}, {tenants, keys}} {
 			toTenant := searchAlong(along[0], result.links, result.fields.find("tenant"), nil)

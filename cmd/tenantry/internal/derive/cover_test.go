@@ -104,7 +104,8 @@ func TestShort(t *testing.T) {
 		entries := map[*derive.Relation]derive.Entry{
 			m: {Tenant: "changed.tenant"}, g: {}, h: {Tenant: tenant},
 		}
-		if short, err := derive.Short(catalog, query, entries); err != nil || (len(short) > 0) != isShort {
+		short, err := derive.Short(catalog, query, entries)
+		if err != nil || (len(short) > 0) != isShort {
 			t.Errorf("%q: %d tables are short, %v", tenant, len(short), err)
 		}
 	}

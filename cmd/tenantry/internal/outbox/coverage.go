@@ -63,8 +63,8 @@ func (d database) cover(ctx context.Context, k *kinds.Kind) coverage {
 	return c
 }
 
-// addCoverage adds the coverage of a kind, whose footprint the catalog has. It takes a good one from
-// the last catalog if it can.
+// addCoverage adds the coverage of a kind, whose footprint the catalog has. It takes a good one
+// from the last catalog if it can.
 func (d database) addCoverage(ctx context.Context, c, last *catalog, k *kinds.Kind) {
 	name := k.Name()
 	found := last.coverage[name]

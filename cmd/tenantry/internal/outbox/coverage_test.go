@@ -47,8 +47,8 @@ func newSeatsRig(t *testing.T) (r *rig, derive func(query string) string) {
 	t.Helper()
 	r = newRig(t)
 	r.exec(seatsSchema + seatsView + ownSeats)
-	pool := r.pool()
-	return r, func(query string) string { return stampedFile(t, &postgres.Database{Pool: pool}, query) }
+	database := &postgres.Database{Pool: r.pool()}
+	return r, func(query string) string { return stampedFile(t, database, query) }
 }
 
 func (r *rig) migrateTo(file string) {

@@ -46,8 +46,9 @@ func Cover(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (Coverage, e
 		return Coverage{}, err
 	}
 	if a.unclear != nil {
-		return Coverage{Obstacle: fmt.Sprintf("%v; rewrite that part, or remove postgres.derived and "+
-			"keep the tables by hand", a.unclear), IsUnclear: true}, nil
+		const remedy = "; rewrite that part, or remove postgres.derived and keep the tables by hand"
+		c := Coverage{Obstacle: a.unclear.Error() + remedy, IsUnclear: true}
+		return c, nil //nolint:nilerr // the result has it
 	}
 	derived, err := a.derive(ctx, k.PerTenant())
 	if err != nil {

@@ -108,8 +108,8 @@ func (a *analysis) tableNamed(sql string) *derive.Table {
 var extreme = regexp.MustCompile(`\b(max|min)\(`)
 
 func (g group) advice(table string) string {
-	const lateral = "move the join's condition into the subquery, as in: left join lateral " +
-		"(select %s from %s where member = m.id%s) g on true"
+	const lateral = "move the join's condition into the subquery, with your columns, as in: " +
+		"left join lateral (select %s from %s where member = m.id%s) g on true"
 	newest := fmt.Sprintf(lateral, "role", table, " order by id desc limit 1")
 	switch {
 	case g.Type == "Unique", g.Type == "WindowAgg":

@@ -145,7 +145,8 @@ func (l *layout) valueEnd(n *yaml.Node) int {
 			break
 		}
 		end += next + 1
-		if list := nodeOf("[" + l.text[start:end] + "]").Content; len(list) == 1 && equalNodes(list[0], n) {
+		list := nodeOf("[" + l.text[start:end] + "]").Content
+		if len(list) == 1 && equalNodes(list[0], n) {
 			return end
 		}
 	}
