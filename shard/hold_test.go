@@ -170,7 +170,10 @@ func checkOrder(t *testing.T, changes []timedChange, updates []WatchUpdate) {
 	for _, c := range changes {
 		next := slices.IndexFunc(updates, func(u WatchUpdate) bool {
 			names := u.Change != nil && u.Change.Kind.Name == c.kind && u.Change.Key == c.key
-			return !u.At.Before(c.at) && (u.Proven || (names && !u.Change.Confirmed))
+			if u.Proven { // one of the same instant may leave between two keys of an event
+				return u.At.After(c.at)
+			}
+			return !u.At.Before(c.at) && names && !u.Change.Confirmed
 		})
 		if next < 0 || updates[next].Proven {
 			t.Fatalf("a proof has overtaken %v", c)
