@@ -172,14 +172,11 @@ func TestTimesAcrossDaylightSaving(t *testing.T) {
 		{"America/Santiago", "2024-04-07 03:00Z"}, {"Australia/Lord_Howe", "2024-04-06 15:00Z"},
 		{"Antarctica/Troll", "2024-03-31 01:00Z"},
 	}
-	var changed, named int
-	rapid.Check(t, func(t *rapid.T) {
-		query := drawTimedQuery(t)
+	look := func(t rapid.TB, query string, change [2]string, minutes int) (changed, named int) {
 		var conditions []string
 		for _, at := range deriveWithView(t, app, database, query).Entries[0].Times {
 			conditions = append(conditions, isNamed(at))
 		}
-		change := rapid.SampledFrom(changes).Draw(t, "change")
 		resultAt := func(clock string) string { return strings.ReplaceAll(query, "now()", clock) }
 		counts := app.exec(fmt.Sprintf(`set jit = off; set timezone = '%s'; truncate terms;
 			insert into terms select n, a, case when n %% 5 = 0 then a + '1 h' end,
@@ -193,19 +190,28 @@ func TestTimesAcrossDaylightSaving(t *testing.T) {
 				lateral (select since + '30 min') u(until),
 				lateral (select bool_or(is_on) <> bool_and(is_on) as has_changed, %s as is_named
 					from ((%s) union all (%s)) q join terms on id = key group by id, a, b) looks`,
-			change[0], change[1], rapid.IntRange(0, 29).Draw(t, "minutes"),
+			change[0], change[1], minutes,
 			strings.Join(conditions, " or "), resultAt("since"), resultAt("until")))
-		var missed, nowChanged, nowNamed int
-		if _, err := fmt.Sscan(counts, &missed, &nowChanged, &nowNamed); err != nil || missed > 0 {
+		var missed int
+		if _, err := fmt.Sscan(counts, &missed, &changed, &named); err != nil || missed > 0 {
 			t.Fatalf("%s: %d rows are missed, %v", query, missed, err)
 		}
-		if !strings.Contains(conditions[0], "begins") {
-			changed += nowChanged
-			named += nowNamed
-		}
+		return changed, named
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		look(t, drawTimedQuery(t), rapid.SampledFrom(changes).Draw(t, "change"),
+			rapid.IntRange(0, 29).Draw(t, "minutes"))
 	})
-	if changed == 0 || named > 3*changed {
-		t.Errorf("%d rows have changed, and the looks have named %d", changed, named)
+
+	// The plain forms name few other rows.
+	for _, isOn := range []string{"a + interval '1 day' > now()", "a > now() - interval '1 day'"} {
+		for _, change := range changes {
+			query := "select 1 as tenant, id as key, " + isOn + " as is_on from terms"
+			changed, named := look(t, query, change, 0)
+			if changed == 0 || named > 2*changed {
+				t.Errorf("%s, %s: %d rows have changed, and %d are named", isOn, change, changed, named)
+			}
+		}
 	}
 }
 
