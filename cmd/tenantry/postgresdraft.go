@@ -23,6 +23,8 @@ type draft struct {
 	hasNewTables bool
 	// hasNewKey is set if a kind has got its first stamp.
 	hasNewKey bool
+	// mayBeOld is set if a kind had tables without a stamp, as in each file of 0.4.0 with tables.
+	mayBeOld bool
 }
 
 func newDraft(file string, data []byte) *draft {
@@ -49,6 +51,9 @@ func (d *draft) remark(k *kinds.Kind, format string, args ...any) {
 // update brings the tables of a kind up to date. A person's entries never change, and cause an
 // error only under the stamp of another query.
 func (d *draft) update(ctx context.Context, database *postgres.Database, k *kinds.Kind) error {
+	if len(k.Tables()) > 0 && k.Stamp() == "" {
+		d.mayBeOld = true
+	}
 	isByHand := len(k.Tables()) > 0 && !k.HasDerivedTables()
 	hasOtherQuery := k.CheckStamp() != nil
 	var coverage postgres.Coverage

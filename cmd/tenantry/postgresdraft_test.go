@@ -109,7 +109,7 @@ func (p *project) expectNoChange(status int, log string) {
 
 func TestTablesFollowTheirQuery(t *testing.T) {
 	p := newProject(t, plainMembers)
-	p.write("nodes of 0.4.0 refuse")
+	p.write("")
 	p.edit(membersEntry, "# ask billing\n          "+membersEntry+" # first")
 	first := p.text()
 
@@ -196,6 +196,17 @@ func TestTablesOfRelease4GetAStamp(t *testing.T) {
 	p.expectText(entries + "\n        derived: q")
 }
 
+func TestOnlyOldFilesGetTheUpgradeNote(t *testing.T) {
+	p := newProject(t, plainMembers)
+	if got := p.run("postgres tables --write"); got != (result{}) {
+		t.Errorf("a first file gets %+v", got)
+	}
+
+	p.removeStamp()
+	p.edit(membersEntry, "members: {}\n    config:\n      postgres:\n        query: "+plainMembers)
+	p.write("nodes of 0.4.0 refuse")
+}
+
 func TestTablesInJSON(t *testing.T) {
 	p := newProject(t, "")
 	const config = `{"origin": {"postgres": {"url": %q}},` + "\r\n" +
@@ -217,7 +228,11 @@ func TestTablesInTwoFiles(t *testing.T) {
 		"kinds:"+fmt.Sprintf(kind, "user", plainMembers)+fmt.Sprintf(kind, "other", plainMembers))
 	p.edit("preset: postgres", fmt.Sprintf("file: %q", kindsFile))
 	p.run("postgres tables").expect(t, exitNegative, "", "use --write")
-	p.write("k.yaml gets the key")
+	p.write("")
+	p.expectText(membersEntry, "derived: ")
+	if data, err := os.ReadFile(kindsFile); err != nil || strings.Count(string(data), "derived") != 1 {
+		t.Errorf("the kinds file must get one stamp: %s, %v", data, err)
+	}
 	p.run("config check").expect(t, 0, "valid", "")
 
 	override := fmt.Sprintf("    other: {postgres: {query: %q}}\n", plainMembers+andStaff)
