@@ -89,6 +89,8 @@ func terminate(t *testing.T) {
 // command of the next test.
 func raise(t *testing.T, s syscall.Signal) {
 	t.Helper()
+	// The signal would also reach the commands of parallel tests. Setenv panics in such a test.
+	t.Setenv("TEST_RAISES_SIGNALS", "1")
 	caught := make(chan os.Signal, 1)
 	signal.Notify(caught, s)
 	defer signal.Stop(caught)

@@ -19,7 +19,6 @@ import (
 // TestSecurityPage runs the commands of docs/security.md as a new user would, from the certificates
 // to a cluster of three nodes.
 func TestSecurityPage(t *testing.T) {
-	t.Parallel()
 	page, err := os.ReadFile(filepath.Join(repository, "docs", "security.md"))
 	if err != nil {
 		t.Fatal(err)
