@@ -32,7 +32,8 @@ type Bounds struct {
 	shared     bool // see [sharedReads]
 	needsProof bool
 	hasPeeked  bool
-	current    time.Time // the arrival of a request for a current answer
+	current    bool
+	arrival    time.Time // zero unless the request is current, or may have waited for its turn
 	minVersion uint64
 	after      token
 }
@@ -79,22 +80,37 @@ func (b *Bounds) toPeer(read *tenantryv1.PeerRead) {
 	}
 }
 
-// SetCurrent asks for an answer that shows each change up to now, if the request does.
+// SetArrival tells when the whole request had been read. Each proof that began later counts for it.
+func (b *Bounds) SetArrival(t time.Time) { b.arrival = t }
+
+// Arrival returns the time of [Bounds.SetArrival], or else the present time.
+func (b *Bounds) Arrival() time.Time {
+	if b.arrival.IsZero() {
+		return time.Now()
+	}
+	return b.arrival
+}
+
+// SetCurrent asks for an answer that shows each change up to the arrival, if the request does.
 func (b *Bounds) SetCurrent(isAsked bool) {
 	if isAsked {
-		b.current = time.Now()
+		b.current = true
+		b.arrival = b.Arrival()
 	}
 }
 
-func (b *Bounds) isCurrent() bool { return !b.current.IsZero() }
+func (b *Bounds) isCurrent() bool { return b.current }
 
 // ShowsEverything reports whether no answer from before the request counts without a new proof.
 func (b *Bounds) ShowsEverything() bool { return b.isCurrent() || (b.hasMaxAge && b.maxAge == 0) }
 
-// ForConfirmation returns the bounds for a second try that is current, and fails without a proof.
+// ForConfirmation returns the bounds for a second try that is current. At a node that has the
+// tenant, it fails without a proof.
 func (b *Bounds) ForConfirmation(arrival time.Time) Bounds {
 	second := *b
-	second.current, second.needsProof = arrival, true
+	second.current = true
+	second.arrival = arrival
+	second.needsProof = true
 	return second
 }
 
@@ -167,7 +183,10 @@ func (f *finder) readOptions(k request.Key, b Bounds) (opts cache.ReadOptions, e
 	opts.MaxAge, opts.HasMaxAge, opts.MinVersion = b.maxAge, b.hasMaxAge, b.minVersion
 	opts.Decision, opts.BothSides = b.decision, b.bothSides
 	opts.NoActivation = b.passive
-	opts.Current, opts.NeedsProof = b.current, b.needsProof
+	if b.current {
+		opts.Current = b.arrival
+	}
+	opts.NeedsProof = b.needsProof
 	opts.RowsUnchanged = b.hasPeeked
 	if s := b.after.lookup(k); s != nil {
 		err = s.applyTo(f.processID, f.node.Now(), &opts)

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
@@ -42,6 +43,9 @@ func (f *finder) read(ctx context.Context, k request.Key, b Bounds,
 	if f.peers == nil { // alone: Read also answers from memory
 		return f.readOrigin(ctx, k, opts)
 	}
+	if b.needsProof && !f.hasTenant(k.Tenant) {
+		return f.confirmElsewhere(ctx, k, b, opts, mayForward)
+	}
 
 	// ReadCached activates the tenant, and a node that forwards must not do that. It answers
 	// only from a tenant that it still holds because the new owners are not live yet. It
@@ -65,12 +69,27 @@ func (f *finder) read(ctx context.Context, k request.Key, b Bounds,
 // readShared reads the origin together with other callers; see [sharedReads].
 func (f *finder) readShared(ctx context.Context, k request.Key,
 	opts cache.ReadOptions) (Result, error) {
-	key := sharedKey{k, f.definitions.Current().Kind(k.Kind), opts}
+	key := sharedKey{entry: k, definition: f.definitions.Current().Kind(k.Kind), options: opts}
 	fromOrigin := func(ctx context.Context) (Result, error) { return f.readOrigin(ctx, k, opts) }
 	if _, isCached := f.node.Definition(k.Kind); !isCached {
 		return fromOrigin(ctx)
 	}
-	return f.shared.read(ctx, key, fromOrigin)
+	return f.shared.read(ctx, key, time.Time{}, fromOrigin)
+}
+
+// confirmElsewhere reads an input for the second try of a no. No proof of this node covers the
+// tenant, so it makes a current read: at an owner with the same definition, or else at the origin.
+// Anybody can cause a no, so callers share these reads.
+func (f *finder) confirmElsewhere(ctx context.Context, k request.Key, b Bounds,
+	opts cache.ReadOptions, mayForward bool) (Result, error) {
+	opts.Current = time.Time{}
+	key := sharedKey{k, f.definitions.Current().Kind(k.Kind), opts, mayForward}
+	return f.shared.read(ctx, key, b.arrival, func(ctx context.Context) (Result, error) {
+		forAll := b
+		forAll.needsProof = false
+		forAll.arrival = time.Now() // the other callers may have arrived later than this one
+		return f.read(ctx, k, forAll, mayForward)
+	})
 }
 
 // readOrigin reads an entry from the origin, or from memory if another read has just filled it.

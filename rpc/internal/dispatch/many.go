@@ -227,7 +227,7 @@ func (m *many) parse(i int) (k request.Key, b Bounds, err error) {
 		b, err = m.Bounds(i, k)
 	}
 	if b.isCurrent() { // one proof serves all items
-		b.current = m.begin
+		b.arrival = m.begin
 	}
 	return k, b, err
 }

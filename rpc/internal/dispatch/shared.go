@@ -17,12 +17,16 @@ const (
 	maxSharedBytes = 16 << 20
 )
 
+// sharedSpacing allows 20 reads of an item a second for callers that need a new one.
+const sharedSpacing = 50 * time.Millisecond
+
 // sharedReads bounds the origin's load while no owner defines a kind as this node does. That lasts
 // as long as a rolling restart, and this node keeps no entries of such tenants. So the callers of
 // one period share one origin read of each item.
 //
 // A period is a quarter of coherence.bound. A shared answer is thus FRESH without any event (C0),
-// even if the origin lags by half the bound.
+// even if the origin lags by half the bound. The second try of a no shares only a read that began
+// after its request.
 type sharedReads struct {
 	period time.Duration
 
@@ -35,6 +39,7 @@ type sharedKey struct {
 	entry      request.Key
 	definition definition.Hash
 	options    cache.ReadOptions
+	asksOwners bool
 }
 
 type sharedRead struct {
@@ -46,13 +51,23 @@ type sharedRead struct {
 	ended time.Time
 }
 
-// read returns the outcome of a recent read of the key, or else calls fromOrigin.
-func (s *sharedReads) read(ctx context.Context, k sharedKey, fromOrigin readFunc) (Result, error) {
+// read returns the outcome of a recent read of the key that began after a time, or else calls
+// source.
+func (s *sharedReads) read(ctx context.Context, k sharedKey, after time.Time,
+	source readFunc) (Result, error) {
 	for {
 		arrived := time.Now()
-		r, isFirst := s.join(k)
+		r, isFirst := s.join(k, after)
 		if isFirst {
-			return s.run(ctx, k, r, fromOrigin)
+			return s.run(ctx, k, r, source)
+		}
+		if !r.began.After(after) {
+			select {
+			case <-time.After(sharedSpacing - time.Since(r.began)):
+				continue
+			case <-ctx.Done():
+				return Result{}, ctx.Err()
+			}
 		}
 		select {
 		case <-r.done:
@@ -67,12 +82,17 @@ func (s *sharedReads) read(ctx context.Context, k sharedKey, fromOrigin readFunc
 	}
 }
 
-// join returns the read of a key. The first caller runs it.
-func (s *sharedReads) join(k sharedKey) (r *sharedRead, isFirst bool) {
+// join returns the read of a key. The first caller runs it. A read that began too early for the
+// caller keeps its place for sharedSpacing.
+func (s *sharedReads) join(k sharedKey, after time.Time) (r *sharedRead, isFirst bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r = s.reads[k]
-	if r != nil && time.Since(r.began) < s.period { // the timer is late if the process was stopped
+	life := s.period // the timer is late if the process was stopped
+	if r != nil && !r.began.After(after) {
+		life = sharedSpacing
+	}
+	if r != nil && time.Since(r.began) < life {
 		return r, false
 	}
 	if s.reads == nil {
@@ -89,9 +109,9 @@ func (s *sharedReads) join(k sharedKey) (r *sharedRead, isFirst bool) {
 }
 
 func (s *sharedReads) run(ctx context.Context, k sharedKey, r *sharedRead,
-	fromOrigin readFunc) (Result, error) {
+	source readFunc) (Result, error) {
 	defer s.finish(k, r)
-	r.res, r.err = fromOrigin(ctx)
+	r.res, r.err = source(ctx)
 	r.ended = time.Now()
 	r.hasOutcome = ctx.Err() == nil
 	return r.res, r.err

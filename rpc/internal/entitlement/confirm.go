@@ -23,6 +23,10 @@ import (
 // confirmPatience limits the second try.
 const confirmPatience = time.Second
 
+// maxWaitForPeek is how long a question may have waited for its turn, and still peek. A peek serves
+// only those who ask at the same time. A proof also serves the rest of a long pipeline.
+const maxWaitForPeek = 10 * time.Millisecond
+
 // confirmsNo reports whether a no to a question needs a second try.
 func (s *Service) confirmsNo(q *Question) bool {
 	return s.settings().ConfirmNo && !q.Bounds.ShowsEverything()
@@ -35,14 +39,19 @@ func (s *Service) decideHere(ctx context.Context, asked *Question,
 	if !s.confirmsNo(asked) {
 		return s.decideFromReads(ctx, asked, mayForward)
 	}
+	arrival := asked.Bounds.Arrival()
+	mayPeek := time.Since(arrival) < maxWaitForPeek
 	// The origin reads of the first try count for the second.
-	q, arrival := *asked, time.Now()
+	q := *asked
 	q.onDemand = new(sync.Map)
 	first, err := s.decideFromReads(ctx, &q, mayForward)
 	if err != nil || first.Allowed() {
 		return first, err
 	}
-	if first.isDisputed || first.Freshness.State == cache.Stale || !s.dispatcher.IsActive(q.Tenant) {
+	// A node decides without the tenant if no owner can, as when their definitions differ.
+	hasTenant := s.dispatcher.HasTenant(q.Tenant)
+	isInactive := hasTenant && !s.dispatcher.IsActive(q.Tenant)
+	if first.isDisputed || first.Freshness.State == cache.Stale || isInactive {
 		s.secondTries.failed.Inc()
 		return first, nil
 	}
@@ -50,11 +59,11 @@ func (s *Service) decideHere(ctx context.Context, asked *Question,
 	ctx, cancel := context.WithTimeout(ctx, patienceWithin(ctx))
 	defer cancel()
 	q.Bounds = q.Bounds.ForConfirmation(arrival)
-	if s.standsWithoutProof(ctx, q, &first) {
+	if hasTenant && mayPeek && s.standsWithoutProof(ctx, q, &first) {
 		s.secondTries.no.Inc()
 		return first, nil
 	}
-	second, err := s.decideFromReads(ctx, &q, false)
+	second, err := s.decideFromReads(ctx, &q, mayForward && !hasTenant)
 	switch {
 	case err != nil, second.Freshness.State == cache.Stale: // from a kind without events
 		s.secondTries.failed.Inc()

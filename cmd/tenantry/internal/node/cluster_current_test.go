@@ -25,7 +25,7 @@ func withPayer(t *testing.T, size int, test func(c *testCluster), options ...Opt
 		time.Sleep(10 * time.Millisecond)
 		test(c)
 		c.bus.delay.Store(0)
-	}, append(options, withCredits, WithoutAudits)...)
+	}, append([]Option{withCredits, WithoutAudits}, options...)...)
 }
 
 // pay adds a credit, publishes that, and returns the balance. Payments take turns, because an event
