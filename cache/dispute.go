@@ -109,6 +109,7 @@ func (m *miss) recall() *flight {
 	f.answer, f.cached, f.outdated = r.answer(), r.cached, true
 	f.answer.Source, f.verdict = SourceMemory, s.lag().Judge(&c.Claim, new(r.seen()))
 	f.floor = e.HighestVersion()
+	f.claim = new(c.Claim)
 	f.noteSides(s, e, &r)
 	return f
 }
@@ -182,10 +183,22 @@ func (m *miss) mustWait(f *flight) bool {
 	if _, ok := m.announced(f); ok {
 		return false
 	}
-	if f.floor > f.answer.Version {
-		m.awaited = cmp.Or(m.awaited, f.floor)
+	if m.awaited == 0 && f.floor > f.answer.Version {
+		m.awaited = f.floor
+		m.claim = f.claim
 	}
 	return m.awaited == 0 || f.answer.Version < m.awaited
+}
+
+// showsAwaited reports whether a result lacks only events that came while the read was waiting.
+func (m *miss) showsAwaited(f *flight) bool {
+	a := &f.answer
+	if m.claim == nil || f.cached || a.Version < m.awaited {
+		return false
+	}
+	r := result{value: a.Value, version: a.Version, versioned: true, start: instant(a.AsOf)}
+	verdict := m.tenant.cache.lag.Judge(m.claim, new(r.seen()))
+	return verdict.Finding == late.Agrees && verdict.RecheckAt == 0
 }
 
 // pause lets a decision wait before it asks the origin again. It does not wait for an origin that

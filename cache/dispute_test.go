@@ -436,7 +436,7 @@ func TestBurstOfEventsGetsOneCheck(t *testing.T) {
 			value := fmt.Sprint(version)
 			f.origin.put("cost", "k", doc(value, 6+version))
 			f.set("k", value, 6+version)
-			f.pass(300 * time.Millisecond)
+			f.pass(60 * time.Millisecond)
 			f.wantPeek(f.cost, "k", value+" fresh event")
 		}
 		f.pass(time.Minute)

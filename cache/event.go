@@ -194,7 +194,7 @@ func (ev *event) set() {
 		d.Versioned = false
 	}
 	switch {
-	case old.InDispute():
+	case ev.continuesDispute():
 		d.State = table.Disputed
 	case succeeds(&d, old):
 		d.State, d.Next, d.Due = table.Trusted, old.Next, old.Due()
@@ -206,6 +206,15 @@ func (ev *event) set() {
 		s.checkCommit(&d)
 	}
 	s.put(&d)
+}
+
+// continuesDispute reports whether the item is in dispute, or was so until it lost its value.
+func (ev *event) continuesDispute() bool {
+	if ev.old.IsValid() || ev.old.InDispute() {
+		return ev.old.InDispute()
+	}
+	c := ev.store.claims.get(ev.Key)
+	return c != nil && c.isContested
 }
 
 // succeeds reports whether an event's version is the latest. That takes a lower version that was
@@ -228,7 +237,7 @@ func (ev *event) remove() *entry {
 	d := ev.draft()
 	d.Absent = true
 	mayExist := ev.Value != nil && old != nil && old.Versioned && ev.Version > old.HighestVersion()
-	if s.claims.get(ev.Key) != nil && (mayExist || old.InDispute()) {
+	if s.claims.get(ev.Key) != nil && (mayExist || ev.continuesDispute()) {
 		d.State = table.Disputed
 	}
 	return s.put(&d)
@@ -246,6 +255,9 @@ func (ev *event) invalidate() {
 		return
 	}
 	d := s.outdated(old)
+	if old.Next == due.Confirm || old.Next == due.Rollback {
+		d.Next = old.Next // or events with and without values could put the check off in turns
+	}
 	d.Floor = max(old.HighestVersion(), ev.Version)
 	d.FloorFromEvent = ev.Versioned && floorFromEvent(old, ev.Version)
 	// Without a new version, the event may announce any, so no later event can succeed the entry.

@@ -23,15 +23,18 @@ type itemKey struct {
 //  1. The origin writes its response, with the old value.
 //  2. A change is committed. Its event arrives, and revokes the lease.
 //  3. The response arrives. The waiting reads get it, because they began before the event. The node
-//     does not keep it.
+//     does not keep it, except as the origin's side of a dispute (revoked.go).
 type flight struct {
 	tenant  *Tenant
 	item    itemKey
 	request *itemRequest
-	base    *entry      // the entry whose ETag the request carries, or nil
-	claim   *late.Claim // a copy from the start; it applies after a revocation
-	turn    due.Turn    // in the queue of due reads; released when the request leaves
+	base    *entry   // the entry whose ETag the request carries, or nil
+	turn    due.Turn // in the queue of due reads; released when the request leaves
 	done    chan struct{}
+
+	// The claim and the highest version at the start. They apply after a revocation.
+	claim      *late.Claim
+	startFloor uint64
 
 	// Guarded by the tenant's mutex.
 	start      instant    // before the request left
@@ -49,7 +52,7 @@ type landing struct {
 	outdated    bool   // an event has announced a newer state
 	verdict     late.Verdict
 	sides       sides
-	floor       uint64 // the highest version known at the end
+	floor       uint64 // the highest version that the readers may know of
 	cached      bool   // the response comes from an HTTP cache
 	overruled   bool   // the origin has won a dispute by outlasting it
 	revalidated bool   // the origin confirmed the entry by its ETag
@@ -121,7 +124,9 @@ func newFlight(t *Tenant, item itemKey, p demand.Priority) *flight {
 	f.request.onSend = f.restart
 	if s := t.stores.ensure(item.kind); s != nil {
 		f.generation = s.generation()
-		if e := s.table.Get(item.key); s.validator(e) != "" {
+		e := s.table.Get(item.key)
+		f.startFloor = e.HighestVersion()
+		if s.validator(e) != "" {
 			f.base = e
 		}
 		if c := s.claims.get(item.key); c != nil {
@@ -200,7 +205,9 @@ func (f *flight) land(doc *Document, err error) {
 	if err == nil {
 		f.weakTag = r.reusesTagOf(s.table.Get(r.key))
 		f.judge(s, &r)
-		if !f.revoked {
+		if f.revoked {
+			f.landRevoked(s, &r)
+		} else {
 			f.fill(s, &r)
 		}
 		f.compare(s, &r)
@@ -243,6 +250,7 @@ func (f *flight) judge(s *store, r *result) {
 func (f *flight) fill(s *store, r *result) {
 	old := s.table.Get(r.key)
 	f.kept, f.outdated = r.fill(s)
+	f.floor = s.table.Get(r.key).HighestVersion()
 	switch {
 	case f.kept == nil:
 	case r.isBelow(old):
@@ -252,15 +260,13 @@ func (f *flight) fill(s *store, r *result) {
 	}
 }
 
-// compare notes whether the result is older than the entry that is in memory after it.
+// compare notes whether the result is behind an event, and the sides of that dispute.
 func (f *flight) compare(s *store, r *result) {
-	e := s.table.Get(r.key)
 	if f.outdated && !f.verdict.IsBehind() { // below the floor of an earlier event
 		f.verdict.KnownOld = true
 	}
-	f.floor = e.HighestVersion()
-	f.outdated = f.outdated || f.verdict.IsBehind() || r.isBelow(e)
-	f.noteSides(s, e, r)
+	f.outdated = f.outdated || f.verdict.IsBehind()
+	f.noteSides(s, s.table.Get(r.key), r)
 }
 
 // report tells operators about an origin that has gone back, or that hides changes.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache/internal/demand"
+	"github.com/tenantry/tenantry/cache/internal/late"
 )
 
 // miss is a read that memory could not answer.
@@ -21,7 +22,8 @@ type miss struct {
 
 	// A decision sets these when it begins to wait for an origin that is behind.
 	deadline <-chan time.Time
-	awaited  uint64 // a version, or 0
+	awaited  uint64      // a version, or 0
+	claim    *late.Claim // the events up to that version, or nil
 }
 
 // read answers a miss from the origin. If the origin fails or is too slow, it answers with a STALE
@@ -218,11 +220,9 @@ func (m *miss) grade(f *flight) Answer {
 		a.TTL = s.copyTTL(f.kept, proof, now)
 	}
 	mayLag := f.verdict.FreshUntil != 0 && m.arrival >= f.verdict.FreshUntil
-	isOld := f.outdated || (a.Age > t.cache.cfg.Bound && !isProven)
-	if m.options.wantsCurrent() { // neither a long flight nor a later event matters
-		isOld = f.verdict.IsBehind() || f.verdict.KnownOld
-	}
-	if isOld || mayLag {
+	isBehind := f.outdated && !m.showsAwaited(f)
+	isSlow := a.Age > t.cache.cfg.Bound && !isProven && !m.options.wantsCurrent()
+	if isBehind || isSlow || mayLag {
 		a.State = Stale
 	}
 	return a

@@ -34,6 +34,7 @@ type item struct {
 	carried  map[string]bool // the values that an event has brought to any node
 	eventAt  time.Time       // the last arrival of any event, at any node
 	restored int             // the first commit after the last restore
+	isBusy   bool            // its events never pause
 }
 
 const (

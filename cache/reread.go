@@ -34,8 +34,6 @@ func (r rereader) track(old, e *entry) {
 		r.cancel(e.Key(), old.Next)
 	case !e.AwaitsCheck():
 	case e.Next == due.Expiry && r.store.claims.get(e.Key()) == nil: // too many to tell the watches
-	case old != nil && old.Next == due.Rollback && e.Due() > old.Due() && e.Next == old.Next:
-		// Each event of a burst puts it off. The planned read finds that out, which is cheaper.
 	case old == nil || old.Next != e.Next || old.Due() != e.Due():
 		r.planCheck(e, e.Due())
 	}
@@ -92,7 +90,10 @@ func (r rereader) nextTry(e *entry, res *result, err error) instant {
 	switch {
 	case err != nil, res.cached, res.lacksVersion():
 		delay = min(max(2*delay, now.Sub(e.Verified)), max(delay, late.MaxRetry))
-	case res.revoked: // it has checked nothing, so only the event that overtook it counts
+	case res.revoked: // the events that overtook it need their own check
+		if e.Next == due.Rollback {
+			return max(e.Due(), s.lag().CaughtUp(min(res.sent, e.Verified)))
+		}
 		return max(e.Due(), e.Verified.Add(delay))
 	}
 	return now.Add(delay)

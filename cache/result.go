@@ -143,6 +143,10 @@ func (r *result) dispute(s *store, old *entry) {
 	}
 	if c := s.claims.get(r.key); c != nil {
 		c.contradictedAt, c.pastMaxLag = s.now(), r.verdict.PastMaxLag
+		if r.verdict.Finding == late.Contradicts {
+			c.isContested = true
+			c.readAt = r.start
+		}
 		if old == nil && c.Says.Value == late.Absence { // evicted
 			deletion := Change{Key: r.key, Version: c.Says.Version, Versioned: c.Says.Versioned}
 			old = (&event{Change: deletion, store: s, at: s.now()}).remove()
@@ -217,6 +221,8 @@ func (r *result) accept(s *store, old *entry) *entry {
 	if c := s.claims.get(r.key); c != nil {
 		c.Accept(r.statement(), r.verdict.Finding)
 		c.contradictedAt = 0
+		c.isContested = false
+		c.readAt = r.start
 	}
 	if r.verdict.RecheckAt != 0 {
 		r.limitVague(s, old, &d)

@@ -11,8 +11,8 @@ import (
 )
 
 // An event with a value and a version needs no read to be FRESH. But its transaction may have been
-// rolled back. So with [Kind.CheckEvents], the last event of a burst gets one recheck when the
-// origin has caught up. The leader of the tenant reads the origin, and other owners ask the leader.
+// rolled back. So with [Kind.CheckEvents], it gets a check when the origin has caught up, which
+// later events share. The leader of the tenant reads the origin, and other owners ask the leader.
 
 // Leader is the first owner of a tenant, which reads the origin for the others.
 type Leader interface {
@@ -26,8 +26,8 @@ type Leader interface {
 // Follow sets the leader, or none with nil. Call it before the first event.
 func (c *Cache) Follow(l Leader) { c.leader = cmp.Or[Leader](l, alone{}) }
 
-// checkCommit gives the trusted draft of an event its recheck, which replaces the one for an
-// earlier event. Any other recheck is never put off, and never left to the leader.
+// checkCommit gives the trusted draft of an event its check. It puts off no earlier one, because a
+// failing transaction may be retried for hours. Any other recheck is never left to the leader.
 func (s *store) checkCommit(d *table.Draft) {
 	lag := s.lag()
 	if !s.kind.CheckEvents || lag.MaxLag <= 0 {
@@ -35,6 +35,7 @@ func (s *store) checkCommit(d *table.Draft) {
 	}
 	at := lag.CaughtUp(d.Verified)
 	switch {
+	case d.Next == due.Rollback:
 	case d.Next == due.Recheck, d.Next == due.Expiry:
 		d.Next, d.Due = due.Recheck, min(d.Due, at)
 	case s.asksLeader(d.Key):

@@ -154,6 +154,7 @@ func (n *simNode) run(actions []func()) {
 	for _, node := range n.nodes() {
 		node.startIn(ctx, reading, &running)
 	}
+	n.startBusyItem(reading, &running)
 	defer func() {
 		stopReading()
 		cancel()
