@@ -1,11 +1,8 @@
 package entitlement
 
 import (
-	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
@@ -24,8 +21,8 @@ type decideFunc func(read readInput) (Decision, error)
 
 // attempt is one run of the decisions of a request.
 type attempt struct {
-	source   readInput     // returns both sides of an input in dispute
-	decisive []request.Key // inputs whose sides lead to different verdicts
+	source   readInput        // returns both sides of an input in dispute
+	decisive []dispatch.Input // inputs whose sides lead to different verdicts
 }
 
 // weigh runs decide once, or for each side of the inputs in dispute.
@@ -34,38 +31,11 @@ func (a *attempt) weigh(source readInput, decide decideFunc) (Decision, error) {
 	return both.weigh(0)
 }
 
-// untilAgreed runs an attempt. If a verdict depends on a side, it waits briefly for agreement, and
-// then runs a second one. Without any agreement the first one stands, because another would wait
-// again if the tenant has moved. The attempts set the freshness.
-func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
-	freshness *dispatch.CombinedFreshness, run func(*attempt) error) error {
-	source := s.reader(ctx, q.Bounds.WithBothSides(), mayForward)
-	if q.onDemand != nil {
-		source = s.readOnce(q.onDemand, source)
+func (a *attempt) noteDecisive(in *dispatch.Input) {
+	isSame := func(other dispatch.Input) bool { return other.Key == in.Key }
+	if !slices.ContainsFunc(a.decisive, isSame) {
+		a.decisive = append(a.decisive, *in)
 	}
-	first, err := s.betweenReloads(source, run)
-	if len(first.decisive) == 0 {
-		return err
-	}
-	var agreed atomic.Bool
-	awaitAgreement, began := s.reader(ctx, q.Bounds, mayForward), time.Now()
-	dispatch.Parallel(ctx, q.Tenant, len(first.decisive), func(i int) {
-		if _, err := awaitAgreement(first.decisive[i]); err == nil {
-			agreed.Store(true)
-		}
-	})
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	if agreed.Load() {
-		_, err = s.betweenReloads(source, run)
-	} else {
-		freshness.Age += time.Since(began)
-	}
-	if freshness.Source == cache.SourceMemory {
-		freshness.Source = cache.SourceOrigin
-	}
-	return err
 }
 
 // betweenReloads repeats an attempt that a reload has interrupted. Its settings and inputs may
@@ -144,9 +114,9 @@ func (s *sides) weigh(from int) (Decision, error) {
 		other, otherErr := s.weigh(i + 1)
 		s.inputs[i].onOriginSide = false
 
-		isYes, k := otherErr == nil && other.Allowed(), s.inputs[i].Key
-		if isYes != wasYes && !slices.Contains(s.attempt.decisive, k) {
-			s.attempt.decisive = append(s.attempt.decisive, k)
+		isYes := otherErr == nil && other.Allowed()
+		if isYes != wasYes {
+			s.attempt.noteDecisive(&s.inputs[i].Input)
 		}
 		d, err = stricter(d, err, other, otherErr)
 	}
