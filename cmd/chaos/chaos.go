@@ -46,7 +46,7 @@ broken-reload, even a single node must answer each read and each decision.
   chaos --nodes 3 --origin postgres --pgbouncer /usr/sbin/pgbouncer`,
 		flags: "for hold quiet hot faults fresh overlap resyncs redis decisions libraries saas " +
 			"origin postgres-bin pgbouncer settle only-promise more-faults current confirm-no ends " +
-			"null-tenants poll relaxed-proofs",
+			"null-tenants poll relaxed-proofs busy-wallets",
 		nodes: []int{1}, tenants: []int{1000},
 		settings: func(s *engine.Settings) {
 			s.Calm, s.For, s.Hold, s.Quiet = false, 10*time.Minute, 6*time.Second, 14*time.Second

@@ -158,6 +158,7 @@ func addSpecialFlags(f *pflag.FlagSet, s *engine.Settings) {
 	f.Float64Var(&s.Libraries, "libraries", s.Libraries,
 		"calls per second through the Go and TypeScript libraries, in addition; needs Node.js")
 	f.IntVar(&s.Current, "current", s.Current, "percentage of changes that current requests follow")
+	f.IntVar(&s.BusyWallets, "busy-wallets", 0, "balances with a debit every 25 ms and slow reads")
 	f.BoolVar(&s.ConfirmNo, "confirm-no", false, "decisions.confirm_no of the nodes")
 	f.BoolVar(&s.Ends, "ends", false, "let rows of PostgreSQL end at times")
 	f.BoolVar(&s.NullTenants, "null-tenants", false, "let some rows of PostgreSQL concern all tenants")
@@ -255,6 +256,8 @@ func validateOrigin(s *engine.Settings) error {
 			"need --origin postgres")
 	case isPostgres && (s.SaaS || !s.LiveBalances):
 		return errors.New("--origin postgres has live balances, and works without --saas")
+	case s.BusyWallets > 0 && (isPostgres || s.Writes == 0):
+		return errors.New("--busy-wallets needs --origin http, and --writes above 0")
 	case isPostgres && s.BuiltIn:
 		return errors.New("--origin postgres has its own kinds, and works without --preset")
 	}

@@ -19,6 +19,26 @@ func disputeMutations() []mutation {
 			unitTest{"cache", "TestRolledBackEventIsFound"},
 		},
 		{
+			"endless-burst", "C15: later events put off no check",
+			[]edit{never("cache/rollback.go", "d.Next == due.Rollback")},
+			unitTest{"cache", "TestEventsNeverPutOffACheck"},
+		},
+		{
+			"revoked-check", "C15: a revoked check can begin a dispute",
+			[]edit{never("cache/revoked.go", "r.failsCheck(s, c)")},
+			unitTest{"cache", "TestEventsNeverPutOffACheck"},
+		},
+		{
+			"revoked-side", "C2: a revoked read shows the origin's side",
+			[]edit{skip("cache/revoked.go", "s.claims.keepSide(r.key, r.side())")},
+			unitTest{"cache", "TestRevokedReadsUpdateTheOriginsSide"},
+		},
+		{
+			"older-side", "C2: a revoked read replaces no newer side",
+			[]edit{never("cache/revoked.go", "r.start < c.readAt")},
+			unitTest{"cache", "TestSlowRevokedReadReplacesNoNewerSide"},
+		},
+		{
 			"leader-check", "C4: only an origin read of the leader replaces that read",
 			[]edit{always("cache/rollback.go", "a.Source != SourceEvent")},
 			unitTest{"cache", "TestOnlyAReadOfTheLeaderReplacesTheCheck"},

@@ -86,6 +86,8 @@ type Load struct {
 	Current int
 	// LiveBalances makes balances critical, as the preset crm-live does.
 	LiveBalances bool
+	// BusyWallets is the number of tenants with a balance whose events never pause.
+	BusyWallets int
 	// SaaS uses the preset saas with plans, and gives some decisions a quantity.
 	SaaS bool
 	// BuiltIn replaces the kinds file, TTL, and MaxStale with each binary's own preset crm-live.
@@ -302,7 +304,7 @@ func (r *Run) writer() *workload.Writer {
 	return &workload.Writer{
 		Log: r.Log, Origin: r.Origin, Publish: r.Cluster.Publish, PerSecond: r.Writes, MaxDelay: r.Bound,
 		Silent: !r.Calm && (r.For == 0 || r.TTL < r.For), Churn: r.Churn, Database: r.Cluster.Database,
-		Ends: r.Ends,
+		Ends: r.Ends, Wallets: r.Origin.BusyWallets(min(r.BusyWallets, r.Tenants)),
 		Choose: func(random *rand.Rand) int {
 			if r.Copies+r.Libraries > 0 && random.IntN(100) < copiedShare {
 				return random.IntN(all / r.Tenants * min(copiedTenants, r.Tenants))

@@ -34,6 +34,7 @@ type Origin struct {
 	// slowShare is the part of the requests, per thousand, that are slow without a fault.
 	slowShare int
 	fault     atomic.Pointer[Fault]
+	busyPaths sync.Map // see BusyWallets
 	storage   atomic.Pointer[Storage]
 	text      string // for greedy tenants
 
@@ -207,7 +208,7 @@ func (o *Origin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusTooManyRequests)
 		return
 	}
-	f := o.faultOf(list)
+	f := o.faultOf(path, list)
 	if !delay(r.Context(), f.Before) {
 		return
 	}
@@ -239,13 +240,16 @@ func (o *Origin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // faultOf returns the fault of one request: the current one, or a short delay before or after
 // the lookup.
-func (o *Origin) faultOf(list bool) Fault {
+func (o *Origin) faultOf(path string, list bool) Fault {
 	f := o.fault.Load()
 	if f != nil && (list || !f.Lists) && rand.Float64() < f.Share {
 		return *f
 	}
 	if o.shape != nil {
 		return Fault{} // its limit determines the delay
+	}
+	if _, isBusy := o.busyPaths.Load(path); isBusy {
+		return Fault{Before: busyLatency, After: busyLatency}
 	}
 	most := 3 * time.Millisecond
 	if rand.IntN(1000) < o.slowShare {

@@ -31,7 +31,10 @@ type Writer struct {
 	Churn bool
 	// Ends lets some rows of Database end at a time.
 	Ends bool
+	// Wallets are items that also get a debit every 25 ms.
+	Wallets []int
 
+	changing   sync.Mutex // guards rand, and the order of versions
 	rand       *rand.Rand
 	publishing sync.WaitGroup
 	slots      chan struct{}
@@ -50,6 +53,13 @@ func (w *Writer) Run(ctx context.Context, seed uint64, drain time.Duration) {
 	w.slots = make(chan struct{}, maxPublishing)
 	publishing, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
+	if len(w.Wallets) > 0 {
+		w.publishing.Go(func() {
+			for testbed.Sleep(ctx, debitInterval) {
+				w.debit(publishing)
+			}
+		})
+	}
 	interval := time.Duration(float64(time.Second) / w.PerSecond)
 	for next := w.Log.Now(); testbed.Sleep(ctx, next-w.Log.Now()); {
 		if w.Database != nil {
@@ -62,6 +72,18 @@ func (w *Writer) Run(ctx context.Context, seed uint64, drain time.Duration) {
 	timer := time.AfterFunc(drain, stop)
 	defer timer.Stop()
 	w.publishing.Wait()
+}
+
+const debitInterval = 25 * time.Millisecond
+
+// debit changes each wallet. Each one keeps to one form of events.
+func (w *Writer) debit(ctx context.Context) {
+	w.changing.Lock()
+	defer w.changing.Unlock()
+	forms := []style{{value: 100, versioned: 100}, {value: 100}, {versioned: 100}}
+	for i, item := range w.Wallets {
+		w.changeIn(ctx, item, &forms[i%len(forms)])
+	}
 }
 
 // transact begins a transaction. Some change several items, delete them, or take a moment.
@@ -127,6 +149,8 @@ func (w *Writer) styles() []style {
 
 // change changes one item in a random style.
 func (w *Writer) change(ctx context.Context) {
+	w.changing.Lock()
+	defer w.changing.Unlock()
 	item, all, sum := w.Choose(w.rand), w.styles(), 0
 	for _, s := range all {
 		sum += s.share
