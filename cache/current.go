@@ -1,6 +1,9 @@
 package cache
 
 import (
+	"context"
+	"time"
+
 	"github.com/tenantry/tenantry/cache/internal/due"
 	"github.com/tenantry/tenantry/cache/internal/late"
 	"github.com/tenantry/tenantry/cache/internal/table"
@@ -14,6 +17,9 @@ import (
 
 func (o *ReadOptions) wantsCurrent() bool { return !o.Current.IsZero() }
 
+// NeedsOrigin reports whether a current read of a kind takes an origin read even after a fence.
+func (o *ReadOptions) NeedsOrigin(k *Kind) bool { return k.OptionalEvents && !o.OnlyPublished }
+
 // isRecentEnough reports whether an origin read began late enough for [ReadOptions.Current].
 func (c *Cache) isRecentEnough(start instant, o *ReadOptions) bool {
 	return !o.wantsCurrent() || start >= c.clock.At(o.Current)
@@ -23,9 +29,47 @@ func (c *Cache) isRecentEnough(start instant, o *ReadOptions) bool {
 // its origin read began later. In a dispute, both sides may be old.
 func (f *freshness) isCurrentFor(e *entry, o *ReadOptions) bool {
 	isCovered := o.Fenced && e.Generation.Started() && e.Generation == f.generation()
+	if f.optionalEvents && !o.OnlyPublished {
+		isCovered = false
+	}
 	wasReadLater := e.Source != table.FromEvent && e.Verified >= f.bus.clock.At(o.Current)
 	mayBeOvertaken := o.Unordered && e.IsUnconfirmed()
 	return (isCovered || wasReadLater) && !e.InDispute() && !mayBeOvertaken
+}
+
+// secondTrySpacing limits an item to five origin reads a second for the second tries of noes.
+const secondTrySpacing = 200 * time.Millisecond
+
+// spaceSecondTry delays such a try until the item's last read is old enough, because a user without
+// credits can cause any number of them. Those that wait together share the next read.
+func (m *miss) spaceSecondTry(ctx context.Context) {
+	if !m.options.NeedsProof || !m.options.NeedsOrigin(m.kind) {
+		return
+	}
+	c := m.tenant.cache
+	last := m.lastRead()
+	if c.isRecentEnough(last, &m.options) {
+		return
+	}
+	m.waited = true
+	select {
+	case <-time.After(secondTrySpacing - c.clock.Now().Sub(last)):
+	case <-ctx.Done():
+	}
+}
+
+// lastRead returns the start of the item's newest read, or 0.
+func (m *miss) lastRead() (start instant) {
+	t := m.tenant
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.stores.get(m.kind); s != nil && isFromOrigin(s.table.Get(m.key)) {
+		start = s.table.Get(m.key).Verified
+	}
+	for _, f := range t.flights[itemKey{m.kind, m.key}] {
+		start = max(start, f.start)
+	}
+	return start
 }
 
 // isCurrentDispute reports whether a current read may have the event's side of a dispute. The

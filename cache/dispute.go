@@ -198,7 +198,7 @@ func (m *miss) showsAwaited(f *flight) bool {
 	}
 	r := result{value: a.Value, version: a.Version, versioned: true, start: instant(a.AsOf)}
 	verdict := m.tenant.cache.lag.Judge(m.claim, new(r.seen()))
-	return verdict.Finding == late.Agrees && verdict.RecheckAt == 0
+	return verdict.Finding == late.Agrees && !m.mayLag(&verdict)
 }
 
 // pause lets a decision wait before it asks the origin again. It does not wait for an origin that

@@ -38,6 +38,8 @@
 //   - A deletion sets an absence, which is never Trusted at once. Without ConfirmAfter, a value is.
 //   - An event or a result with an unexplained lower version moves nothing, and asks for a recheck.
 //     A result that began before the entry was verified moves nothing either.
+//   - Only a result ends a dispute. If an event has made the entry Outdated meanwhile, the value of
+//     the next event is Disputed again.
 //   - An import brings the state along. An unconfirmed value older than ConfirmAfter is Disputed.
 //   - FRESH and PROVISIONAL also take a proof or a recent read, a TTL that has not ended, and no
 //     overdue check. That is computed at each read, and never stored (freshness.go).
@@ -49,13 +51,15 @@
 //
 //	reason    in the states          is due
 //	Confirm   Provisional, Disputed  0.2 s after the first event
-//	Rollback  Trusted                2.1 s after the last event, or 3.1 s behind a leader, for kinds
-//	                                 with CheckEvents
+//	Rollback  Trusted                2.1 s after the first event, or 3.1 s behind a leader, for
+//	                                 kinds with CheckEvents
 //	Recheck   any                    in a dispute at growing intervals, after a vague claim at 2.1 s
 //	                                 and 10 s, and 0.2 s after a lower version
 //	Expiry    Trusted                like a Recheck, but the entry expires in place of the read
 //	Second    Trusted                10 s after the generation began, or after an import; the entry
 //	                                 expires one bound later
+//
+// Later events share a planned Confirm or Rollback, even if they make the entry Outdated.
 //
 // A vague claim and a lower event also shorten the TTL, so that the promise holds. A doubt,
 // or a read near the end of the TTL, plans a read without a mark in the entry (walk.go, ttl.go).
@@ -75,8 +79,9 @@
 //     unchanged one, and gets its rechecks.
 //  4. The miss grades the result. If the origin has failed, memory may stand in (fallback.go).
 //
-// An event during the flight revokes its lease. The callers get the result, but it fills nothing.
-// A current read takes no list, no earlier flight, and no stand-in (current.go).
+// An event during the flight revokes its lease. The callers get the result, but it fills nothing,
+// except the origin's side of a dispute (revoked.go). A current read takes no list, no earlier
+// flight, and no stand-in (current.go).
 //
 // # A late event
 //

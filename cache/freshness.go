@@ -22,6 +22,8 @@ type freshness struct {
 	bus    *BusState
 	doubts atomic.Uint32 // the store's half of the generation
 
+	optionalEvents bool // of the kind
+
 	// provenUntil is the newest proof at the time when doubts last rose. Guarded by the tenant's
 	// mutex.
 	provenUntil instant

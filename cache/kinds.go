@@ -59,6 +59,9 @@ type Kind struct {
 	// NoEvents marks a kind whose changes nobody publishes. The bus proves nothing about it, so
 	// [Config.MaxOutage] does not apply.
 	NoEvents bool
+	// OptionalEvents marks a kind whose changes may go unpublished, although it may have a topic. No
+	// fence makes it current; see [ReadOptions.NeedsOrigin].
+	OptionalEvents bool
 	// NoLag marks a kind whose origin shows each change before its event, as the primary of a database
 	// does. [Config.MaxLag] does not apply.
 	NoLag bool

@@ -51,6 +51,7 @@ func (m *miss) resolve(ctx context.Context) (Answer, error) {
 	if fault := m.checkListed(); fault != nil {
 		return m.fallBack(fault)
 	}
+	m.spaceSecondTry(ctx)
 	if m.waited && ctx.Err() != nil {
 		return Answer{}, m.giveUp(ctx)
 	}
@@ -219,13 +220,17 @@ func (m *miss) grade(f *flight) Answer {
 	if isProven {
 		a.TTL = s.copyTTL(f.kept, proof, now)
 	}
-	mayLag := f.verdict.FreshUntil != 0 && m.arrival >= f.verdict.FreshUntil
 	isBehind := f.outdated && !m.showsAwaited(f)
 	isSlow := a.Age > t.cache.cfg.Bound && !isProven && !m.options.wantsCurrent()
-	if isBehind || isSlow || mayLag {
+	if isBehind || isSlow || m.mayLag(&f.verdict) {
 		a.State = Stale
 	}
 	return a
+}
+
+// mayLag reports whether the read came too late for the result of a vague claim.
+func (m *miss) mayLag(v *late.Verdict) bool {
+	return v.FreshUntil != 0 && m.arrival >= v.FreshUntil
 }
 
 // count counts the read and its duration.

@@ -107,6 +107,8 @@ type ReadOptions struct {
 	// RowsUnchanged tells a node to take a relayed kind as fenced, because the caller has peeked into
 	// the outbox. The answer may then miss a change of the catalog, or a time that has passed.
 	RowsUnchanged bool
+	// OnlyPublished lets a Current read miss the unpublished changes of a kind with OptionalEvents.
+	OnlyPublished bool
 }
 
 // tooOld reports whether the origin's answer may precede MinVersion. An absence has no version. It

@@ -46,6 +46,7 @@ const (
 func newStore(t *Tenant, k *Kind) *store {
 	s := &store{tenant: t, kind: k}
 	s.list.store, s.claims.store, s.bus = s, s, t.bus
+	s.optionalEvents = k.OptionalEvents
 	if k.Relayed {
 		s.bus = t.cache.commits
 	}

@@ -29,7 +29,8 @@ func (n *Node) RowsUnchanged(ctx context.Context, tenant string, kinds []string)
 // tenant is nil if it is not active.
 func (n *Node) prepareCurrent(ctx context.Context, t *tenant, k *cache.Kind,
 	o *cache.ReadOptions) error {
-	if o.NeedsProof && k.NoEvents && t != nil { // it has no event to wait for
+	needsOrigin := o.NeedsOrigin(k)
+	if o.NeedsProof && k.NoEvents && t != nil && !needsOrigin { // it has no event to wait for
 		o.Current = time.Time{}
 		return nil
 	}
@@ -44,7 +45,10 @@ func (n *Node) prepareCurrent(ctx context.Context, t *tenant, k *cache.Kind,
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	n.metrics.countCurrent(o.Fenced)
+	n.metrics.countCurrent(o.Fenced && !needsOrigin)
+	if needsOrigin && t != nil {
+		return nil
+	}
 	if o.NeedsProof && !o.Fenced {
 		return errNoProof
 	}

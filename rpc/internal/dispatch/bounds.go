@@ -36,6 +36,8 @@ type Bounds struct {
 	arrival    time.Time // zero unless the request is current, or may have waited for its turn
 	minVersion uint64
 	after      token
+
+	onlyPublished bool
 }
 
 var errTokenMismatch = request.InvalidField("after", "is the token of another entry")
@@ -114,6 +116,13 @@ func (b *Bounds) ForConfirmation(arrival time.Time) Bounds {
 	return second
 }
 
+// OnlyPublished returns the bounds for a second try that needs no new read of a balance.
+func (b *Bounds) OnlyPublished() Bounds {
+	second := *b
+	second.onlyPublished = true
+	return second
+}
+
 // AfterPeek returns the bounds for a second try after [Dispatcher.RowsUnchanged].
 func (b *Bounds) AfterPeek() Bounds {
 	second := *b
@@ -188,6 +197,7 @@ func (f *finder) readOptions(k request.Key, b Bounds) (opts cache.ReadOptions, e
 	}
 	opts.NeedsProof = b.needsProof
 	opts.RowsUnchanged = b.hasPeeked
+	opts.OnlyPublished = b.onlyPublished
 	if s := b.after.lookup(k); s != nil {
 		err = s.applyTo(f.processID, f.node.Now(), &opts)
 	}

@@ -56,6 +56,9 @@ func (s *Service) decideHere(ctx context.Context, asked *Question,
 		return first, nil
 	}
 
+	if !slices.ContainsFunc(first.Reasons, isAboutBalance) {
+		q.Bounds = q.Bounds.OnlyPublished()
+	}
 	ctx, cancel := context.WithTimeout(ctx, patienceWithin(ctx))
 	defer cancel()
 	q.Bounds = q.Bounds.ForConfirmation(arrival)
@@ -77,6 +80,12 @@ func (s *Service) decideHere(ctx context.Context, asked *Question,
 		second.Freshness.Source = cache.SourceOrigin
 	}
 	return second, nil
+}
+
+// isAboutBalance reports whether a payment may remove a reason.
+func isAboutBalance(reason string) bool {
+	code, _, _ := strings.Cut(reason, ":")
+	return code == decision.NoBalance || code == decision.TooFewCredits
 }
 
 // standsWithoutProof reports whether no changed row concerns the reasons of a no. It decides again,

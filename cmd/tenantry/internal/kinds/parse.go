@@ -174,6 +174,9 @@ func cacheKind(id int, spec *kindSpec) *cache.Kind {
 		// These grant access.
 		CheckEvents: spec.Name == "role" || spec.Name == "user-status" || spec.Name == "plan",
 	}
+	// The service of the preset crm need not publish balances. Copies of its file mean the same.
+	isAsInCRM := k.Debited && k.Class == cache.Reference && !spec.Event.Value.given()
+	k.OptionalEvents = isAsInCRM && !k.Relayed && spec.Postgres.Query == ""
 	if spec.Postgres.Query != "" {
 		k.Listed = k.Class == cache.Critical && !spec.PerTenant
 		k.Snapshot, k.ListOnly, k.NoLag = true, false, true
