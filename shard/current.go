@@ -57,16 +57,27 @@ func (n *Node) prepareCurrent(ctx context.Context, t *tenant, k *cache.Kind,
 
 // awaitProof waits until the node has handled each change of a kind before a current read.
 func (n *Node) awaitProof(ctx context.Context, t *tenant, k *cache.Kind,
-	o *cache.ReadOptions) error {
+	o *cache.ReadOptions) (err error) {
 	if k.NoEvents || k.Class == cache.OnDemand {
 		return errNoProof
 	}
 	// Anybody can cause a no, so its second try opens no connection. It has its own deadline.
 	events := t.conn.fences
 	if !o.NeedsProof {
+		// A read may get its turn long after its arrival, and still has its full patience. But the
+		// reads of a batch or pipeline wait in vain only once.
+		began := time.Now()
+		if t.conn.gaveUp.covers(o.Current) {
+			began = o.Current
+		}
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, o.Current.Add(proofPatience))
+		ctx, cancel = context.WithDeadline(ctx, began.Add(proofPatience))
 		defer cancel()
+		defer func() {
+			if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
+				t.conn.gaveUp.note(began)
+			}
+		}()
 		events = t.conn.proofs
 	}
 	if !k.Relayed {
@@ -85,7 +96,7 @@ func (n *Node) awaitProof(ctx context.Context, t *tenant, k *cache.Kind,
 	return n.commits.ensure(ctx, o.Current, n.fenceCommits) // the outbox shares and paces them
 }
 
-// lastFence is the start of the newest fence that has passed.
+// lastFence is the start of the newest fence with some outcome, usually of one that has passed.
 type lastFence struct {
 	mu    sync.Mutex
 	start time.Time

@@ -1,6 +1,8 @@
 package shard
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -20,6 +22,61 @@ func TestCurrentReadTakesAnUnconfirmedEventOnlyInOrder(t *testing.T) {
 			a, err := f.node.Read(f.Context(), "t", "role", "a", cache.ReadOptions{Current: time.Now()})
 			if err != nil || string(a.Value) != "2" || a.State != want {
 				f.Errorf("unordered %v: got %s %s, %v, want %s", unordered, a.Value, a.State, err, want)
+			}
+		})
+	}
+}
+
+// In a pipeline, a read gets its turn after the reads before it.
+func TestLateReadsWaitForOneProof(t *testing.T) {
+	for _, delay := range []time.Duration{proofPatience / 2, 10 * proofPatience} {
+		fence := func(ctx context.Context) error {
+			select {
+			case <-time.After(delay):
+			case <-ctx.Done():
+			}
+			return ctx.Err()
+		}
+		testNode(t, Config{FenceCommits: fence}, func(f *fixture) {
+			f.readLists("t")
+			f.waitProven(20)
+			arrival := time.Now()
+			f.waitProven(2)
+			began := time.Now()
+			for range 5 {
+				_, err := f.node.Read(f.Context(), "t", "role", "a", cache.ReadOptions{Current: arrival})
+				if err != nil {
+					f.Error(err)
+				}
+			}
+			if took, want := time.Since(began), min(delay, proofPatience); took != want {
+				f.Errorf("with a proof of %v, the reads took %v, want %v", delay, took, want)
+			}
+		}, withRelayedRoles)
+	}
+}
+
+// A replica answers a fence while an event that its master has acknowledged is still on its way.
+func TestReplicaGivesNoProof(t *testing.T) {
+	for name, delay := range map[string]time.Duration{
+		"before the read": 0, "during the fence": 10 * time.Millisecond,
+	} {
+		testNode(t, Config{}, func(f *fixture) {
+			f.readLists("t")
+			f.waitProven(20)
+			f.origin.setValue("2")
+			f.bus.call(func() {
+				time.Sleep(delay)
+				f.bus.setReplicated()
+			})
+			f.wait(0)
+			o := cache.ReadOptions{Current: time.Now()}
+			if a, err := f.node.Read(f.Context(), "t", "role", "a", o); string(a.Value) != "2" {
+				f.Errorf("a replica %s: got %s, %v, want the origin's 2", name, a.Value, err)
+			}
+			o.NeedsProof = true
+			if _, err := f.node.Read(f.Context(), "t", "role", "a", o); !errors.Is(err, errNoProof) {
+				f.Errorf("a replica %s: a second try got %v", name, err)
 			}
 		})
 	}

@@ -48,6 +48,7 @@ type busConn struct {
 	census census
 	// Current reads share these. Only proofs notice a switched address.
 	fences, proofs *sharedFences
+	gaveUp         lastFence // the newest wait for a proof that has failed; see [Node.awaitProof]
 
 	proof atomic.Int64 // when the newest proof was sent, by [Node.Now]; 0: none since a doubt
 	// progressAt is when the last proof became void, or the last tenant was confirmed since.

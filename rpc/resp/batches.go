@@ -94,7 +94,7 @@ func (rd *reader) authorizeMany(args [][]byte) error {
 	defer rd.w.hold(room)
 	var all entitlement.Decisions
 	if err := rd.w.wait(ctx, func(ctx context.Context) (err error) {
-		all, err = rd.server.Entitlements.AskMany(ctx, q.asked(), operations)
+		all, err = rd.server.Entitlements.AskMany(ctx, q.asked(rd.arrival), operations)
 		return err
 	}); err != nil {
 		return err

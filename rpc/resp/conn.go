@@ -17,6 +17,8 @@ const (
 	smallBytes = 509
 	// maxFollowing bounds the commands that are searched for more reads.
 	maxFollowing = 2000
+	// slowAnswer is the time after which many commands may wait behind an answer.
+	slowAnswer = 5 * time.Millisecond
 )
 
 // conn receives the commands of a client, and passes each to the part that answers it. Only its
@@ -107,7 +109,19 @@ func (c *conn) serveStream() {
 		if err != nil || c.finish() != nil {
 			return
 		}
+		// A read returns one TLS record. Each would otherwise wait for a proof of its own.
+		for !cut && c.wasSlow() {
+			c.in.gather()
+			if c.answer(nil) != nil || c.finish() != nil {
+				return
+			}
+		}
 	}
+}
+
+// wasSlow reports whether the reads of the last input took long.
+func (c *conn) wasSlow() bool {
+	return c.server.started.Add(c.lap).Sub(c.reads.arrival) >= slowAnswer
 }
 
 // errQuit ends a connection in order.
@@ -127,6 +141,7 @@ func (c *conn) answer(err error) error {
 		c.w.out.enter(answering)
 	}
 	c.lap = time.Since(c.server.started)
+	c.reads.arrival = c.server.started.Add(c.lap)
 	var args [][]byte
 	for err == nil && c.w.err == nil {
 		if args, err = c.in.next(); args == nil {

@@ -7,6 +7,7 @@
 //   - The replies have the order of the commands. Pushes from other goroutines never overtake a
 //     reply that may have an older value; see output.
 //   - Reads that wait run side by side, but never across a change of the caller; see reader.
+//   - Commands share each proof that began after their last bytes were read.
 //   - An idle connection holds no buffers.
 //   - Each byte of a client is bounded before it takes memory: commands, queued commands, and
 //     replies that the client does not read.

@@ -19,6 +19,8 @@ const (
 	maxLargeBytes = 128 << 20
 	// arrivalTimeout bounds the time from the first byte of a command to the last one.
 	arrivalTimeout = 30 * time.Second
+	// gatherTime bounds [input.gather]. TLS has no read that does not block.
+	gatherTime = time.Millisecond
 )
 
 // errLargeInput ends a connection that sends a large command while many others do, or before it has
@@ -90,6 +92,17 @@ func (in *input) receive(read func([]byte) (int, error), mayGrow func() bool) er
 	return cmp.Or(err, io.EOF)
 }
 
+// gather reads what has arrived, as far as the buffer has room. It leaves an error to the next read.
+func (in *input) gather() {
+	in.setSlow(false)
+	in.setDeadline(time.Now().Add(gatherTime))
+	defer in.setDeadline(time.Time{})
+	var err error
+	for err == nil {
+		err = in.receive(in.from.Read, func() bool { return false })
+	}
+}
+
 // next returns the next command that has arrived, or nil. It is valid until the next receive.
 func (in *input) next() (args [][]byte, err error) {
 	for {
@@ -126,6 +139,11 @@ func (in *input) setSlow(slow bool) {
 	if slow {
 		end = time.Now().Add(arrivalTimeout)
 	}
+	in.setDeadline(end)
+}
+
+// setDeadline sets the deadline of reads, but does not undo [input.end].
+func (in *input) setDeadline(end time.Time) {
 	_ = in.from.SetReadDeadline(end)
 	if in.ended.Load() {
 		in.end()

@@ -31,19 +31,20 @@ type way struct {
 	minVersion uint64
 }
 
-func (w *way) bounds() dispatch.Bounds {
+func (w *way) bounds(arrival time.Time) dispatch.Bounds {
 	var age *durationpb.Duration
 	if w.hasMaxAge {
 		age = durationpb.New(w.maxAge)
 	}
 	b, _ := dispatch.ParseBounds(age, w.minVersion, nil) // parseOptions has checked them
+	b.SetArrival(arrival)
 	b.SetCurrent(w.current)
 	return b
 }
 
-func (q *query) asked() entitlement.Question {
+func (q *query) asked(arrival time.Time) entitlement.Question {
 	asked := entitlement.Question{
-		Question: q.question, UserField: "user", Bounds: q.bounds(), SkipsToken: true,
+		Question: q.question, UserField: "user", Bounds: q.bounds(arrival), SkipsToken: true,
 	}
 	asked.Tenant = q.key.Tenant
 	return asked

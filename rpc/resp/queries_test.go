@@ -3,6 +3,7 @@ package resp
 import (
 	"bytes"
 	"testing"
+	"time"
 )
 
 // A user may have any name. A check for the user "current" must not become one without a user.
@@ -19,7 +20,7 @@ func TestCurrentInCheck(t *testing.T) {
 	} {
 		var q query
 		err := q.parseCheck(bytes.Fields([]byte("TENANTRY.CHECK t op " + rest)))
-		bounds := q.bounds()
+		bounds := q.bounds(time.Time{})
 		if got := (parsed{q.question.User, bounds.ShowsEverything()}); err != nil || got != want {
 			t.Errorf("%s: got %+v, %v, want %+v", rest, got, err, want)
 		}

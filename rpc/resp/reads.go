@@ -25,6 +25,8 @@ type reader struct {
 	w         *writer
 	near      *nearCache
 	following iter.Seq[[][]byte] // the commands that have arrived behind the current one
+	// arrival follows the last byte of all commands in the input, so one later proof serves them all.
+	arrival time.Time
 
 	current read // saves an allocation
 	missed  bool // the streak has already looked for the current query in memory
@@ -38,6 +40,7 @@ type reader struct {
 type read struct {
 	query
 
+	arrival  time.Time // see [reader]
 	start    time.Time // before the read, if the client has a near cache
 	sent     dispatch.Sent
 	entry    dispatch.Result
@@ -51,7 +54,7 @@ type read struct {
 // admit checks the permission of the caller, and the rate of the tenant.
 func (r *read) admit(ctx context.Context, s *Services) error {
 	if r.decides {
-		return s.Entitlements.Admit(ctx, new(r.asked()))
+		return s.Entitlements.Admit(ctx, new(r.asked(r.arrival)))
 	}
 	return s.Dispatcher.Admit(ctx, r.key.Tenant, 1)
 }
@@ -59,7 +62,7 @@ func (r *read) admit(ctx context.Context, s *Services) error {
 // try answers from memory, and reports whether it could.
 func (r *read) try(s *Services) (ok bool) {
 	if r.decides {
-		r.decision, ok = s.Entitlements.DecideCached(new(r.asked()))
+		r.decision, ok = s.Entitlements.DecideCached(new(r.asked(r.arrival)))
 	} else if !r.takesBounds && s.Dispatcher.HasTenant(r.key.Tenant) {
 		ok = s.Dispatcher.ReadSmall(&r.key, nil, &r.entry)
 	}
@@ -69,9 +72,9 @@ func (r *read) try(s *Services) (ok bool) {
 // join adds the read to a hop, if an owner must answer it.
 func (r *read) join(ctx context.Context, s *Services, hop *dispatch.Hop) {
 	if r.decides {
-		r.sent = s.Entitlements.Add(ctx, hop, new(r.asked()))
+		r.sent = s.Entitlements.Add(ctx, hop, new(r.asked(r.arrival)))
 	} else {
-		r.sent = s.Dispatcher.AddRead(ctx, hop, r.key, r.bounds())
+		r.sent = s.Dispatcher.AddRead(ctx, hop, r.key, r.bounds(r.arrival))
 	}
 }
 
@@ -82,10 +85,10 @@ func (r *read) run(ctx context.Context, s *Services, room *limit.Call, batch *li
 	sent := r.sent
 	r.sent = dispatch.Sent{} // it would keep a dropped value
 	if r.decides {
-		r.decision, r.err = s.Entitlements.Decide(ctx, new(r.asked()), sent)
+		r.decision, r.err = s.Entitlements.Decide(ctx, new(r.asked(r.arrival)), sent)
 		return
 	}
-	r.entry, r.err = s.Dispatcher.ReadInBatch(ctx, batch, sent, r.key, r.bounds())
+	r.entry, r.err = s.Dispatcher.ReadInBatch(ctx, batch, sent, r.key, r.bounds(r.arrival))
 	if size := len(r.entry.Value); !room.Keep(r.key.Tenant, size) {
 		r.entry.Value, r.dropped = nil, size
 	}
@@ -95,6 +98,7 @@ func (r *read) run(ctx context.Context, s *Services, room *limit.Call, batch *li
 func (rd *reader) answer(cmd *command, args [][]byte) error {
 	r := &rd.current
 	r.query, r.dropped = query{}, 0 // the command overwrites all else that it uses
+	r.arrival = rd.arrival
 	if err := rd.server.parseQuery(cmd, &r.query, args); err != nil {
 		return err
 	}
@@ -136,7 +140,7 @@ func (rd *reader) find(r *read) error {
 		if !missed && r.try(&rd.server.Services) {
 			return nil
 		}
-		early = &read{query: r.query}
+		early = &read{query: r.query, arrival: rd.arrival}
 		rd.runAll(rd.lookAhead(early))
 	}
 	early.paid = false
@@ -164,7 +168,7 @@ func (rd *reader) lookAhead(first *read) []*read {
 		if (hasOtherWays && conflicts(q, reads)) || rd.room.Readers(first.key.Tenant, 1) == 0 {
 			break
 		}
-		r := &read{query: *q, paid: true}
+		r := &read{query: *q, arrival: rd.arrival, paid: true}
 		rd.ahead[*q] = r
 		if r.err = r.admit(rd.caller.ctx, &rd.server.Services); r.err == nil {
 			reads = append(reads, r)
@@ -235,7 +239,7 @@ func (rd *reader) reserve(r *read) error {
 		if r.dropped == 0 {
 			return room.Reserve(ctx, r.key.Tenant, len(r.entry.Value), r.entry.IsCached())
 		}
-		r.entry, r.err = rd.server.Dispatcher.Read(ctx, r.key, r.bounds()) // it reserves
+		r.entry, r.err = rd.server.Dispatcher.Read(ctx, r.key, r.bounds(r.arrival)) // it reserves
 		return r.err
 	})
 }

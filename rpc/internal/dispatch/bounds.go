@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"errors"
+	"math"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -66,6 +67,9 @@ func ParsePeerBounds(read *tenantryv1.PeerRead, keys ...request.Key) (Bounds, er
 	}
 	b, err := ParseBounds(maxAge, read.GetMinVersion(), read.GetAfter(), keys...)
 	b.decision, b.bothSides = read.GetForDecision(), read.GetBothSides()
+	if waited := time.Duration(read.GetWaitedUs()) * time.Microsecond; waited > 0 {
+		b.arrival = time.Now().Add(-waited)
+	}
 	b.SetCurrent(read.GetCurrent() != nil)
 	return b, err
 }
@@ -79,6 +83,11 @@ func (b *Bounds) toPeer(read *tenantryv1.PeerRead) {
 	if b.isCurrent() {
 		read.Current = &tenantryv1.PeerCurrent{MaxAge: read.GetMaxAge()}
 		read.MaxAge = durationpb.New(0) // for a node that does not know Current
+	}
+	mayNeedProof := b.isCurrent() || b.decision
+	if mayNeedProof && !b.arrival.IsZero() {
+		waited := time.Since(b.arrival) * 9 / 10 // the other clock may run slower
+		read.WaitedUs = uint32(min(waited.Microseconds(), math.MaxUint32))
 	}
 }
 

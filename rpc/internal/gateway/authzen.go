@@ -6,6 +6,7 @@ import (
 	"mime"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
@@ -197,6 +198,7 @@ func (h *Handler) toQuestion(e *evaluation, tenant string, s *Settings) (result,
 		route = &m.route.Route
 	}
 	q := route.question(tenant, e.subject, "subject.id")
+	q.Bounds.SetArrival(time.Now()) // so that one proof serves all items
 	q.Bounds.SetCurrent(e.current)
 	return result{question: q}, q.Validate()
 }

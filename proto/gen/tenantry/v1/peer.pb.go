@@ -255,7 +255,10 @@ type PeerRead struct {
 	Tracestate  string `protobuf:"bytes,14,opt,name=tracestate,proto3" json:"tracestate,omitempty"`
 	// Asks for a current answer. max_age is then 0 s, for a node that does not know
 	// this field. Other nodes ignore it.
-	Current       *PeerCurrent `protobuf:"bytes,15,opt,name=current,proto3" json:"current,omitempty"`
+	Current *PeerCurrent `protobuf:"bytes,15,opt,name=current,proto3" json:"current,omitempty"`
+	// The request had been at the calling node for at least this many microseconds.
+	// A proof that began since then counts for it. Releases up to 0.4.0 ignore it.
+	WaitedUs      uint32 `protobuf:"varint,16,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -379,6 +382,13 @@ func (x *PeerRead) GetCurrent() *PeerCurrent {
 		return x.Current
 	}
 	return nil
+}
+
+func (x *PeerRead) GetWaitedUs() uint32 {
+	if x != nil {
+		return x.WaitedUs
+	}
+	return 0
 }
 
 // PeerCurrent marks a read whose client asked for a current answer.
@@ -2430,7 +2440,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x06R\x05epoch\x12+\n" +
 	"\x05reads\x18\x03 \x03(\v2\x15.tenantry.v1.PeerReadR\x05reads\x12\x17\n" +
 	"\ano_wait\x18\x04 \x01(\bR\x06noWait\x12\x18\n" +
-	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\xcb\x03\n" +
+	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\xe8\x03\n" +
 	"\bPeerRead\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
@@ -2449,7 +2459,8 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\n" +
 	"tracestate\x18\x0e \x01(\tR\n" +
 	"tracestate\x122\n" +
-	"\acurrent\x18\x0f \x01(\v2\x18.tenantry.v1.PeerCurrentR\acurrent\"A\n" +
+	"\acurrent\x18\x0f \x01(\v2\x18.tenantry.v1.PeerCurrentR\acurrent\x12\x1b\n" +
+	"\twaited_us\x18\x10 \x01(\rR\bwaitedUs\"A\n" +
 	"\vPeerCurrent\x122\n" +
 	"\amax_age\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\"\xc1\x02\n" +
 	"\fPeerQuestion\x122\n" +

@@ -129,6 +129,13 @@ func (m *PeerRead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.WaitedUs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.WaitedUs))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x80
+	}
 	if m.Current != nil {
 		size, err := m.Current.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -712,6 +719,9 @@ func (m *PeerRead) SizeVT() (n int) {
 	if m.Current != nil {
 		l = m.Current.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.WaitedUs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.WaitedUs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1433,6 +1443,25 @@ func (m *PeerRead) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 16:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field WaitedUs", wireType)
+			}
+			m.WaitedUs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.WaitedUs |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
