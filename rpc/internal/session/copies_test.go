@@ -96,3 +96,24 @@ func TestInputsComeAgainOnlyAfterManyMisses(t *testing.T) {
 		want(2, 1)
 	})
 }
+
+func TestInputsEndTheMutingOfDrops(t *testing.T) {
+	withFollower(t, func(f fixture) {
+		full := &tenantryv1.SessionResult{
+			Result: &tenantryv1.BatchGetResult{Value: make([]byte, maxUnsent)},
+		}
+		f.session.out.add(
+			&tenantryv1.SessionEvent{What: &tenantryv1.SessionEvent_Result{Result: full}}, nil)
+		f.replace(0, 0)
+		f.wantDrops("tenant")
+		f.replace(0, 0)
+		f.wantDrops()
+		f.locked(func() {
+			f.session.ponged = time.Now()
+			f.refill.answered = make(chan struct{}, 1)
+			f.Inputs([]*tenantryv1.SessionCopy{{Kind: "role", Key: "a", KeepMs: 60_000}}, time.Now())
+		})
+		f.replace(0, 0)
+		f.wantDrops("entry")
+	})
+}

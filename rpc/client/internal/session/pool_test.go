@@ -78,3 +78,34 @@ func TestReleaseOvertakesAResult(t *testing.T) {
 		t.Errorf("only a read with or after the release may leave a copy; request: %v", req)
 	}
 }
+
+// The node sends no drops for a released tenant, so its copies would never change.
+func TestInputsReopenNoReleasedTenant(t *testing.T) {
+	s, req := openSession(1), new(tenantryv1.SessionRequest)
+	send := func() uint64 {
+		s.enqueue(&attempt{done: make(chan struct{}), message: tenantryv1.SessionRead{
+			Tenant: "acme", Item: new(tenantryv1.BatchGetItem), Keep: true,
+		}})
+		s.fill(req)
+		return req.Reads[0].Id
+	}
+	copiesAfterInputs := func(id uint64) int64 {
+		s.addInputs(&tenantryv1.SessionInputs{
+			Tenant: "acme", ReadId: id,
+			Copies: []*tenantryv1.SessionCopy{{Kind: "role", Key: "a", Value: []byte("{}"), KeepMs: 1e7}},
+		})
+		return s.pool.config.Store.Stats().Copies
+	}
+	s.finish(&tenantryv1.SessionResult{Id: send(), Result: &tenantryv1.BatchGetResult{
+		Freshness: &tenantryv1.Freshness{State: tenantryv1.Freshness_FRESH},
+	}})
+	early := send()
+	s.sweep()
+	s.sweep()
+	if n := copiesAfterInputs(early); n != 0 {
+		t.Errorf("a read before the release leaves %d copies", n)
+	}
+	if n := copiesAfterInputs(send()); n != 1 {
+		t.Errorf("a read after the release leaves %d copies", n)
+	}
+}
