@@ -12,6 +12,12 @@ export type ConsumerOptions = { tenantId: Id } & StaleOptions &
   (ClientOptions | { client: Client });
 
 /**
+ * The options of a method, or the index that `ids.map(method)` passes in their place. An index has
+ * no effect. A union with `number` would break implementations that read `options?.current`.
+ */
+type OptionsOrIndex = CurrentOptions & Partial<Pick<number, "toFixed">>;
+
+/**
  * Replaces a class that subscribes to the events of one tenant and keeps its data in maps. An
  * unknown item is false, null, or undefined. An exception means "not known", and never "no".
  */
@@ -51,7 +57,7 @@ export class SmartCRMConsumer {
   }
 
   /** Returns false also for an unknown operation or user. It rejects for a stale yes. */
-  async checkCredits(operationCode: Id, userId: Id, options?: CurrentOptions): Promise<boolean> {
+  async checkCredits(operationCode: Id, userId: Id, options?: OptionsOrIndex): Promise<boolean> {
     const { current } = this.#bounds(options);
     const asked = this.client.checkCredits(this.tenantId, operationCode, { userId, current });
     const decision = await this.#count("critical", asked);
@@ -59,20 +65,20 @@ export class SmartCRMConsumer {
   }
 
   /** Returns the cost for display. The client's method of this name has the exact digits. */
-  async getCreditCost(operationCode: Id, options?: CurrentOptions): Promise<number | undefined> {
+  async getCreditCost(operationCode: Id, options?: OptionsOrIndex): Promise<number | undefined> {
     const asked = this.client.getCreditCost(this.tenantId, operationCode, this.#bounds(options));
     const cost = await this.#count("critical", asked);
     return cost && Number(cost.value);
   }
 
-  async getRolePermissions(roleId: Id, options?: CurrentOptions): Promise<string[] | null> {
+  async getRolePermissions(roleId: Id, options?: OptionsOrIndex): Promise<string[] | null> {
     const asked = this.client.getRolePermissions(this.tenantId, roleId, this.#bounds(options));
     return (await this.#count("critical", asked))?.value ?? null;
   }
 
   async getUserProfile<T = Record<string, unknown>>(
     userId: Id,
-    options?: CurrentOptions,
+    options?: OptionsOrIndex,
   ): Promise<T | null> {
     const asked = this.client.getUserProfile<T>(this.tenantId, userId, this.#bounds(options));
     return (await this.#count("reference", asked))?.value ?? null;
@@ -80,7 +86,7 @@ export class SmartCRMConsumer {
 
   async getHierarchy<T = Record<string, unknown>>(
     entityId: Id,
-    options?: CurrentOptions,
+    options?: OptionsOrIndex,
   ): Promise<T | null> {
     const asked = this.client.getHierarchy<T>(this.tenantId, entityId, this.#bounds(options));
     return (await this.#count("reference", asked))?.value ?? null;

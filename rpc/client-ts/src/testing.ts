@@ -64,13 +64,13 @@ export class FakeClient extends Client {
     return this.set(tenant, "credit-balance", payer, { availableCredits, unlimited });
   }
 
-  setRole(tenant: Id, roleId: Id, permissions: string[], except?: string[]): this {
-    return this.set(tenant, "role", roleId, { permissions, except });
+  setRole(tenant: Id, roleId: Id, permissions: string[], except?: string[] | number): this {
+    return this.set(tenant, "role", roleId, grant(permissions, except));
   }
 
   /** Sets the plan of a tenant. It counts after `setDecisions({ plan: true })`. */
-  setPlan(tenant: Id, permissions: string[], except?: string[]): this {
-    return this.set(tenant, "plan", tenant, { permissions, except });
+  setPlan(tenant: Id, permissions: string[], except?: string[] | number): this {
+    return this.set(tenant, "plan", tenant, grant(permissions, except));
   }
 
   setCost(tenant: Id, operation: Id, cost: number | string): this {
@@ -188,4 +188,9 @@ function nameOf(tenant: string, kind: string, key: string): string {
   checkName("kind", kind);
   checkKey("key", key);
   return `${tenant}/${kind}/${key}`;
+}
+
+/** Returns a role or a plan. It ignores the index that `forEach` passes in place of `except`. */
+function grant(permissions: string[], except: string[] | number | undefined) {
+  return typeof except === "number" ? { permissions } : { permissions, except };
 }

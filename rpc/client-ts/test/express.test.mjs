@@ -220,3 +220,21 @@ test("the fake has watches", async () => {
   await client.close();
   assert.ok((await watch.next()).done);
 });
+
+test("methods ignore the index that a list passes to its callback", async () => {
+  const client = newFake().set(1, "hierarchy", "h", { id: "h" }).setDecisions({ plan: true });
+  const permissions = [["x"], ["leads.*"]];
+  permissions.forEach(client.setRole.bind(client, 1, "sales"));
+  permissions.forEach(client.setPlan.bind(client, 1));
+  assert.equal(await client.allowed(1, "leads.create", 0), true);
+  const crm = new SmartCRMConsumer({ client, tenantId: 1 });
+  for (const [method, id, want] of [
+    [crm.getRolePermissions.bind(crm), "sales", ["leads.*"]],
+    [crm.getCreditCost.bind(crm), "leads.create", 0.3],
+    [crm.getUserProfile.bind(crm), "a/b", { name: "Ann" }],
+    [crm.getHierarchy.bind(crm), "h", { id: "h" }],
+    [crm.checkCredits.bind(crm, "leads.create"), 0, true],
+  ]) {
+    assert.deepEqual(await Promise.all([id, id].map(method)), [want, want]);
+  }
+});

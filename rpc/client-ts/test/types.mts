@@ -1,6 +1,12 @@
 // types.test.mjs compiles this as an application would.
 
-import { Client, createClient, SmartCRMConsumer } from "@tenantry/client";
+import {
+  Client,
+  type CurrentOptions,
+  createClient,
+  type Id,
+  SmartCRMConsumer,
+} from "@tenantry/client";
 import { FakeClient } from "@tenantry/client/testing";
 
 declare const token: string | undefined;
@@ -13,3 +19,41 @@ export const consumers = [
   new SmartCRMConsumer({ nodes, token, tenantId: "123" }),
   new SmartCRMConsumer({ client: new FakeClient(), tenantId: 123 }),
 ];
+
+// Each method that has gained a parameter is still a callback for a list.
+declare const crm: SmartCRMConsumer;
+declare const fake: FakeClient;
+declare const ids: string[];
+ids.map(crm.getRolePermissions.bind(crm)) satisfies Promise<string[] | null>[];
+ids.map(crm.getCreditCost.bind(crm)) satisfies Promise<number | undefined>[];
+ids.map(crm.getUserProfile.bind(crm));
+ids.map((crm.getHierarchy<{ id: 1 }>).bind(crm)) satisfies Promise<{ id: 1 } | null>[];
+ids.map(crm.checkCredits.bind(crm, "x")) satisfies Promise<boolean>[];
+[ids].map(fake.setRole.bind(fake, 123, "sales"));
+[ids].map(fake.setPlan.bind(fake, 123));
+// @ts-expect-error: only an object asks for a current answer
+crm.getRolePermissions("sales", true);
+// @ts-expect-error: an unknown option
+crm.getRolePermissions("sales", { fresh: true });
+
+// Subclasses and stand-ins have the signatures of 0.3.0 or 0.4.0.
+export class Consumer extends SmartCRMConsumer {
+  override getCreditCost(id: Id) {
+    return super.getCreditCost(id);
+  }
+  override getRolePermissions(id: Id, options?: CurrentOptions) {
+    return super.getRolePermissions(id, options);
+  }
+}
+export class Fake extends FakeClient {
+  override setPlan(tenant: Id, permissions: string[], except?: string[]) {
+    return super.setPlan(tenant, permissions, except);
+  }
+}
+export const standIn: Pick<SmartCRMConsumer, "checkCredits" | "getCreditCost"> = {
+  checkCredits: (operation, user, options) => client.allowed(123, operation, user, { ...options }),
+  getCreditCost: async (_, options) => (options?.current ? 1 : 2),
+};
+export const service: {
+  getRolePermissions: (id: Id, options?: CurrentOptions) => Promise<string[] | null>;
+} = crm;
