@@ -22,8 +22,8 @@ func newID() (id ID) {
 	return id
 }
 
-// String returns the first eight hexadecimal digits, for logs. They suffice to distinguish starts,
-// but not to impersonate a node.
+// String returns the first eight hexadecimal digits, for logs and clients. They suffice to
+// distinguish starts, but not to impersonate a node.
 func (id ID) String() string { return hex.EncodeToString(id[:4]) }
 
 var _ slog.LogValuer = ID{}
@@ -94,6 +94,8 @@ type Meta struct {
 	BusLive bool
 	// TLS reports whether other nodes can call the node by https.
 	TLS bool
+	// ShowsID reports whether the node shows [ID.String] to clients. Nodes before 0.5.0 do not.
+	ShowsID bool
 	// Epoch is the epoch of the node's ring; 0 before the node has a ring.
 	Epoch uint64
 	// Sources identifies the origin and the bus of the node.

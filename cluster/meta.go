@@ -32,6 +32,7 @@ const (
 const (
 	flagBusLive = 1 << iota
 	flagTLS
+	flagShowsID
 )
 
 // maxMeta is the sum of the limits below, in bytes. memberlist panics above 512 bytes, and several
@@ -85,6 +86,9 @@ func (m *Meta) flags() (flags byte) {
 	if m.TLS {
 		flags |= flagTLS
 	}
+	if m.ShowsID {
+		flags |= flagShowsID
+	}
 	return flags
 }
 
@@ -135,6 +139,7 @@ func (m *Meta) setField(tag byte, value []byte) {
 		m.Version = string(value)
 	case tag == tagFlags && len(value) >= 1:
 		m.BusLive, m.TLS = value[0]&flagBusLive != 0, value[0]&flagTLS != 0
+		m.ShowsID = value[0]&flagShowsID != 0
 	case tag == tagEpoch && len(value) >= 8:
 		m.Epoch = binary.BigEndian.Uint64(value)
 	case tag == tagSources:

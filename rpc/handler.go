@@ -93,6 +93,9 @@ type Config struct {
 	Gateway func() *Gateway
 	// Name of the node in its answers.
 	Name string
+	// ProcessID is the header Tenantry-Process of responses. It must be the same as in this node's
+	// [shard.Peer]. Default: neither responses nor the ring have IDs, so libraries match names.
+	ProcessID string
 	// Version of the binary, Zone, and Address (host:port of the rpc port) describe the node in
 	// ListMembers if it has no cluster. Default: empty.
 	Version, Zone, Address string
@@ -239,6 +242,9 @@ func NewHandler(cfg Config) *Handler {
 		middleware: m, services: make(map[string]http.Handler),
 		rest: guard.WithAuthZEN(rest.New(m, d, entitlements, cfg.Proxy, cfg.Name)),
 	}
+	if cfg.ProcessID != "" {
+		h.processID = []string{cfg.ProcessID}
+	}
 	if cfg.ResponseBytes != nil {
 		h.responses = &dispatch.Responses{
 			Responses: limit.NewResponses(cfg.ResponseBytes, cfg.ResponseRefused, cfg.Registerer),
@@ -251,6 +257,7 @@ func NewHandler(cfg Config) *Handler {
 		},
 		Peers: cfg.Peers, TenantRate: cfg.TenantRate, AdminAddress: cfg.AdminAddress,
 		Describe: cfg.Describe, History: cfg.History, Load: cfg.Load, Middleware: m,
+		ShowsIDs: cfg.ProcessID != "",
 	})
 	cache := &cacheService{dispatcher: d, toError: m.ToError, middleware: m}
 	peer := &peerService{
@@ -292,6 +299,7 @@ type handler struct {
 	services   map[string]http.Handler
 	rest       http.Handler
 	responses  *dispatch.Responses // nil: no limit
+	processID  []string            // a header value that all responses share, or nil
 }
 
 // jsonWeight is the memory of a message in JSON, as a multiple of its values. They are in base64,
@@ -299,6 +307,9 @@ type handler struct {
 const jsonWeight = 4
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if h.processID != nil {
+		w.Header()["Tenantry-Process"] = h.processID
+	}
 	if h.responses != nil {
 		weight := int64(1)
 		if isJSON(r) {

@@ -260,6 +260,8 @@ type Peer struct {
 	BusLive bool
 	// Ready reports whether it may own tenants. Otherwise it is joining or leaving.
 	Ready bool
+	// ProcessID identifies this start of the node to clients. It is empty before 0.5.0.
+	ProcessID string
 }
 
 // view is the cluster as this node sees it. It is immutable.

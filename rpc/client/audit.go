@@ -25,9 +25,10 @@ func (c *Client) AuditTenant(ctx context.Context, tenant string,
 	progress func(*tenantryv1.AuditTenantResponse)) (*tenantryv1.AuditReport, error) {
 	ctx, cancel := c.untilClosed(ctx)
 	defer cancel()
-	stream, err := c.audit.AuditTenant(ctx, &tenantryv1.AuditTenantRequest{Tenant: tenant})
+	t := new(trip)
+	stream, err := c.audit.AuditTenant(t.in(ctx), &tenantryv1.AuditTenantRequest{Tenant: tenant})
 	if err != nil {
-		return nil, orClosed(ctx, auditError(err))
+		return nil, orClosed(ctx, auditError(t.explain(ctx, err)))
 	}
 	defer stream.Close()
 	for stream.Receive() {
@@ -39,7 +40,7 @@ func (c *Client) AuditTenant(ctx context.Context, tenant string,
 		}
 	}
 	ended := connect.NewError(connect.CodeUnavailable, errors.New("the node ended the audit early"))
-	return nil, orClosed(ctx, auditError(cmp.Or[error](stream.Err(), ended)))
+	return nil, orClosed(ctx, auditError(cmp.Or[error](t.explain(ctx, stream.Err()), ended)))
 }
 
 // InvalidateKind is [Client.Invalidate] for all entries and absences of a kind.

@@ -180,7 +180,10 @@ func (t *trip) plan(ctx context.Context, s *session.Session) (context.Context, c
 	if s == nil {
 		return ctx, cancel
 	}
-	t.to = &node{url: s.Address.URL, isMember: s.Address.Member != ""}
+	t.to = &node{url: s.Address.URL}
+	if s.Address.Member != "" {
+		t.to.member = s
+	}
 	stop := s.OnStall(cancel)
 	return ctx, func() { stop(); cancel() }
 }
@@ -191,7 +194,7 @@ func isNodeFailure(err error) bool {
 		return false
 	}
 	switch connect.CodeOf(err) {
-	case connect.CodeCanceled: // its session has stalled, or it stops
+	case connect.CodeCanceled: // its session has stalled
 		return true
 	case connect.CodeUnavailable: // a proxy may send JSON too, but no reason
 		return Reason(err) == "" || Reason(err) == reasonOldNode

@@ -14,6 +14,7 @@
 // An [*UnavailableError] is never a denial. It contains the time until a retry makes sense.
 // [Client.Require] and [Client.Allowed] fail closed. Package clienttest has a fake for tests.
 //
-// A token goes only to the configured nodes and, with Route, to the members that they name. It
-// appears in no error.
+// A token goes only to the configured nodes and, with Route, to the addresses of their
+// members. It appears in no error. At such an address, the client takes answers only from the
+// process that the ring names.
 package client

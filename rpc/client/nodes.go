@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+
+	"github.com/tenantry/tenantry/rpc/client/internal/session"
 )
 
 // avoidTime is the time for which calls prefer other nodes to one that did not answer.
@@ -67,8 +69,8 @@ func (n *nodes) closeIdle() {
 }
 
 type node struct {
-	url      *url.URL
-	isMember bool // its address comes from the ring
+	url    *url.URL
+	member *session.Session // nil unless its address comes from the ring
 	// avoidUntil is a [time.Duration] since nodes.started. It is 0 after an answer.
 	avoidUntil atomic.Int64
 }
@@ -139,7 +141,7 @@ func (n *nodes) order() []*node {
 // send sends a call to one node, and notes whether it answers.
 func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Response, error) {
 	ctx, to, transport := req.Context(), t.to, n.transport
-	if to.isMember && n.members != nil {
+	if to.member != nil && n.members != nil {
 		transport = n.members
 	}
 	if err := ctx.Err(); err != nil {
@@ -166,7 +168,18 @@ func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Resp
 		if !errors.Is(ctx.Err(), context.Canceled) { // the caller did not give up
 			avoid()
 		}
-		return nil, fmt.Errorf("%s: %w", to.url, err)
+		err = fmt.Errorf("%s: %w", to.url, err)
+		if ctx.Err() != nil {
+			return nil, err
+		}
+		// Connect would guess a code, such as canceled for a reset.
+		return nil, connect.NewError(connect.CodeUnavailable, err)
+	}
+	if to.member != nil {
+		if err := to.member.CheckHeader(res.Header); err != nil {
+			_ = res.Body.Close()
+			return nil, err
+		}
 	}
 	to.avoidUntil.Store(0)
 	// Go's TLS servers refuse plain HTTP with a response of HTTP/1.0.

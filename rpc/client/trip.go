@@ -62,6 +62,11 @@ func (c *shared) supervise(next connect.UnaryFunc) connect.UnaryFunc {
 			defer cancel()
 		}
 		res, err := next(ctx, req)
+		var answer any
+		if err == nil {
+			answer = res.Any()
+		}
+		err = cmp.Or(t.checkName(answer, err), err)
 		if err == nil {
 			return res, nil
 		}
@@ -73,8 +78,23 @@ func (c *shared) supervise(next connect.UnaryFunc) connect.UnaryFunc {
 		if errors.Is(context.Cause(ctx), errTimeout) {
 			return nil, contextError(ctx, cmp.Or(t.to, new(node)).url)
 		}
-		return nil, orClosed(ctx, t.explain(err))
+		return nil, orClosed(ctx, t.explain(ctx, err))
 	}
+}
+
+// checkName returns an error if a message or an absence from a member's address names a stranger.
+func (t *trip) checkName(message any, err error) error {
+	if t.to == nil || t.to.member == nil {
+		return nil
+	}
+	name := freshnessOf(message, err).GetNode()
+	if m, ok := message.(interface{ GetNode() string }); ok {
+		name = m.GetNode()
+	}
+	if err := t.to.member.CheckName(name); err != nil {
+		return connect.NewError(connect.CodeUnavailable, err)
+	}
+	return nil
 }
 
 // errTimeout tells the client's own deadline from the caller's.
@@ -94,8 +114,12 @@ func contextError(ctx context.Context, asked *url.URL) error {
 	return connect.NewError(code, err)
 }
 
-// explain adds the address and the next step to an error that comes from a wrong configuration.
-func (t *trip) explain(err error) error {
+// explain gives an outage the code unavailable. It adds the address and the next step to an error
+// that comes from a wrong configuration.
+func (t *trip) explain(ctx context.Context, err error) error {
+	if e, ok := errors.AsType[*connect.Error](err); ok && ctx.Err() == nil && t.hidesOutage(e) {
+		err = connect.NewError(connect.CodeUnavailable, e.Unwrap())
+	}
 	if err == nil || t.to == nil {
 		return err
 	}
@@ -103,6 +127,23 @@ func (t *trip) explain(err error) error {
 		return fmt.Errorf("%w: %s %s", err, t.to.url, problem)
 	}
 	return err
+}
+
+// hidesOutage reports whether an error with another code means that no node has answered. The
+// caller must still be waiting.
+func (t *trip) hidesOutage(e *connect.Error) bool {
+	res := t.response
+	switch code := e.Code(); {
+	case code == connect.CodeCanceled: // by a reset, or by a node that stops
+		return !connect.IsWireError(e) || Reason(e) != ""
+	case code == connect.CodeUnavailable, code == connect.CodeUnimplemented:
+		return false
+	case res == nil: // Config.Token may have a deadline of its own
+		return code == connect.CodeDeadlineExceeded
+	case res.StatusCode == http.StatusOK: // the response of a node broke off
+		return !connect.IsWireError(e) && diagnose(res) == ""
+	}
+	return res.StatusCode >= http.StatusInternalServerError && Reason(e) == "" // from a proxy
 }
 
 // problem describes what an error says about the server, or returns "".

@@ -115,12 +115,15 @@ func (c *Client) watchOnce(ctx context.Context, req *tenantryv1.WatchRequest,
 	begin := time.Now()
 	stream, err := c.cache.Watch(ctx, req)
 	if err != nil {
-		return false, false, t.explain(err)
+		return false, false, t.explain(ctx, err)
 	}
 	defer func() { _ = stream.Close() }()
 	for stream.Receive() {
 		stalled.Stop() // while the loop handles the message
 		m := stream.Msg()
+		if err := t.checkName(m, nil); err != nil {
+			return received, false, err
+		}
 		received, req.Position = true, m.GetPosition()
 		if p := m.GetProof(); p.GetElapsed() != nil { // it may have waited on its way
 			p.Age = durationpb.New(time.Since(begin) - p.GetElapsed().AsDuration() + p.GetAge().AsDuration())
@@ -130,5 +133,5 @@ func (c *Client) watchOnce(ctx context.Context, req *tenantryv1.WatchRequest,
 		}
 		stalled.Reset(watchTimeout)
 	}
-	return received, false, t.explain(stream.Err())
+	return received, false, t.explain(ctx, stream.Err())
 }

@@ -2,6 +2,7 @@ import { performance } from "node:perf_hooks";
 import { describe } from "./diagnosis.js";
 import { Endpoint, headersOf } from "./endpoint.js";
 import type { Ring, RingMember } from "./gen/tenantry/v1/cluster_pb.js";
+import { Identity } from "./identity.js";
 import type { Session } from "./session.js";
 import type { Settings } from "./settings.js";
 import type { Warnings } from "./warnings.js";
@@ -26,8 +27,10 @@ export class Cluster {
   /** In random order, so that clients spread over them. */
   readonly configured: Endpoint[] = [];
   members: Member[] = [];
-  /** Set it if the address of a member may have changed. The epoch does not show that. */
+  /** Set it if a member may have restarted or moved. The epoch does not show that. */
   doubted = false;
+  /** The ring comes from a member, and no configured address has answered since. */
+  secondhand = false;
   #ring: Ring | undefined;
   #loading: AbortController | undefined;
   #nextLoad = 0;
@@ -88,11 +91,17 @@ export class Cluster {
     this.#owners.delete(tenant);
   }
 
+  /** Reports whether the ring of a session counts more than the rings of members. */
+  isAuthority(session: Session): boolean {
+    return session.state === "ready" && this.configured.includes(session.endpoint);
+  }
+
   /** Loads the ring if a pong shows a new one. A node that keeps disagreeing is asked only once. */
   async follow(session: Session, epoch: bigint, token: string): Promise<void> {
     if (!this.settings.route || epoch === 0n || this.#loading) return;
     if (epoch === this.#ring?.epoch) this.#epochs.set(session, epoch);
-    if (this.#epochs.get(session) === epoch && !this.doubted) return;
+    const knowsBetter = this.secondhand && this.isAuthority(session);
+    if (this.#epochs.get(session) === epoch && !this.doubted && !knowsBetter) return;
     if (performance.now() < this.#nextLoad) return;
 
     const { endpoint } = session;
@@ -131,14 +140,15 @@ export class Cluster {
     }
     const alone = this.configured.includes(from) && ring.members.every((m) => m.name === node);
     const members = known && !alone ? ring.members : [];
-    this.members = members.map((m) => ({ name: m.name, endpoint: this.#locate(m, from, before) }));
+    this.members = members.map((m) => ({ name: m.name, endpoint: this.#locate(m, ring, from) }));
     this.#ring = ring;
+    this.secondhand = !this.configured.includes(from);
     this.#owners.clear();
     const after = new Set(this.endpoints);
     for (const endpoint of before) if (!after.has(endpoint)) endpoint.close();
   }
 
-  #locate(member: RingMember, from: Endpoint, known: Endpoint[]): Endpoint | undefined {
+  #locate(member: RingMember, ring: Ring, from: Endpoint): Endpoint | undefined {
     const text = `${from.address.protocol}//${member.rpcAddress}`;
     const url = URL.canParse(text) ? new URL(text) : undefined;
     // The loopback address of another machine would send the token to a stranger on this one.
@@ -146,9 +156,12 @@ export class Cluster {
       this.warnings.outOfReach(from, text, "the address is not valid on this machine");
       return undefined;
     }
-    return (
-      known.find((e) => e.url === url.origin) ?? new Endpoint(url, from.configured, this.settings)
-    );
+    const configured = this.configured.find((e) => e.url === url.origin);
+    if (configured) return configured;
+    let endpoint = this.members.find((m) => m.name === member.name)?.endpoint;
+    if (endpoint?.url !== url.origin) endpoint = new Endpoint(url, from.configured, this.settings);
+    endpoint.identity = new Identity(member, ring, endpoint.identity);
+    return endpoint;
   }
 }
 

@@ -9,8 +9,9 @@ import { CacheService } from "./gen/tenantry/v1/cache_pb.js";
 import { ClusterService } from "./gen/tenantry/v1/cluster_pb.js";
 import { DecisionService } from "./gen/tenantry/v1/decision_pb.js";
 import { EntitlementService } from "./gen/tenantry/v1/entitlement_pb.js";
-import type { Response } from "./http.js";
+import type { Request, Response } from "./http.js";
 import { startHttp2 } from "./http2.js";
+import { checkingNames, type Identity } from "./identity.js";
 import { Pool } from "./pool.js";
 import type { Settings } from "./settings.js";
 
@@ -27,6 +28,8 @@ export class Endpoint {
   readonly decisions;
   /** Unary calls prefer other addresses until this time. */
   avoidUntil = 0;
+  /** Undefined for a configured address, where any process may answer. */
+  identity: Identity | undefined;
   readonly #to: { host: string; port: number };
   readonly #tls: tls.ConnectionOptions | undefined;
   readonly #pool: Pool;
@@ -52,7 +55,7 @@ export class Endpoint {
     const transport = createTransport({
       ...this.#common(),
       httpClient: (request) => this.#call(request),
-      interceptors: [refuseAdminPort],
+      interceptors: [refuseAdminPort, checkingNames(this)],
       useBinaryFormat: true,
       sendCompression: null,
       compressMinBytes: 0,
@@ -66,7 +69,7 @@ export class Endpoint {
 
   /** Sends a GET to a REST route. */
   get(route: string, headers: Record<string, string>, signal: AbortSignal): Promise<Response> {
-    return this.#pool.send({ method: "GET", path: this.#path(this.url + route), headers }, signal);
+    return this.#send({ method: "GET", path: this.#path(this.url + route), headers }, signal);
   }
 
   /** Opens an HTTP/2 connection for one stream. It does not keep the process alive. */
@@ -104,8 +107,19 @@ export class Endpoint {
     for await (const part of body ?? []) parts.push(part);
     const headers = Object.fromEntries(header);
     const request = { method, path: this.#path(url), headers, body: Buffer.concat(parts) };
-    const response = await this.#pool.send(request, signal as AbortSignal);
+    const response = await this.#send(request, signal as AbortSignal);
     return { ...response, trailer: new Headers() };
+  }
+
+  async #send(request: Request, signal: AbortSignal): Promise<Response> {
+    const response = await this.#pool.send(request, signal);
+    try {
+      this.identity?.checkHeader(response.header);
+    } catch (error) {
+      response.discard();
+      throw error;
+    }
+    return response;
   }
 
   #path(url: string): string {

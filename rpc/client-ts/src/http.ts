@@ -19,6 +19,8 @@ export interface Response {
   status: number;
   header: Headers;
   body: AsyncIterable<Uint8Array>;
+  /** Ends a response whose body nobody reads. */
+  discard(): void;
 }
 
 /** One attempt to send a request. */

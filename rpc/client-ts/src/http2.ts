@@ -114,7 +114,12 @@ function responseOf(stream: http2.ClientHttp2Stream): Promise<Outcome> {
     stream.on("error", onError).on("close", onClose);
     stream.on("response", (fields) => {
       stream.off("close", onClose);
-      resolve({ status: fields[":status"] ?? 0, header: toHeaders(fields), body: body() });
+      resolve({
+        status: fields[":status"] ?? 0,
+        header: toHeaders(fields),
+        body: body(),
+        discard: () => stream.destroy(),
+      });
     });
   });
 }

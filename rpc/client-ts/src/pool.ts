@@ -152,7 +152,12 @@ export class Pool {
     const options = { ...this.to, ...request, agent, signal: attempt.signal };
     return new Promise((resolve, reject) => {
       const sent = (this.tls ? https : http).request(options, (res) =>
-        resolve({ status: res.statusCode ?? 0, header: toHeaders(res.headers), body: res }),
+        resolve({
+          status: res.statusCode ?? 0,
+          header: toHeaders(res.headers),
+          body: res,
+          discard: () => res.destroy(),
+        }),
       );
       sent.on("error", reject).end(body);
       if (sent.reusedSocket) sent.once("socket", (socket) => attempt.onReuse?.(socket));

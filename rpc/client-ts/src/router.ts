@@ -90,6 +90,9 @@ export class Router implements SessionListener {
   tick(): void {
     this.idle++;
     for (const { session } of this.#links.values()) session.tick(this.idle);
+    // A stranger with the name of a member before 0.5.0 must not keep the client for good.
+    const { secondhand, configured } = this.shared.cluster;
+    if (secondhand) for (const endpoint of configured) this.#dial(endpoint);
     if (this.#moved) this.#releaseMoved();
     this.#wake();
   }
@@ -129,8 +132,11 @@ export class Router implements SessionListener {
   }
 
   ponged(session: Session, { epoch, options }: SessionPong): void {
-    if (options) this.shared.cluster.sawOptions();
-    void this.shared.cluster.follow(session, epoch, this.token);
+    const { cluster } = this.shared;
+    if (options) cluster.sawOptions();
+    if (cluster.isAuthority(session) || !this.sessions.some((s) => cluster.isAuthority(s))) {
+      void cluster.follow(session, epoch, this.token);
+    }
   }
 
   spelled(tenant: string, spelling: string): void {
@@ -200,7 +206,7 @@ export class Router implements SessionListener {
     this.#waiting.clear();
   }
 
-  /** Returns the link to a member, unless another node answers at its address. */
+  /** Returns the link to a member, unless its address is configured and leads to another node. */
   #dialMember({ name, endpoint }: Member): Link | undefined {
     if (!endpoint) return undefined;
     const link = this.#dial(endpoint);

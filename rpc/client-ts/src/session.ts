@@ -11,6 +11,7 @@ import {
   type SessionResult,
   SessionService,
 } from "./gen/tenantry/v1/session_pb.js";
+import { processOf } from "./identity.js";
 import type { Keeper } from "./keeper.js";
 import { Lease } from "./lease.js";
 import { Outbox, type Read } from "./outbox.js";
@@ -54,6 +55,7 @@ export class Session {
   quiet = 0;
   /** Its age in milliseconds if it ended with neither a word of its node nor silence, or 0. */
   cutAge = 0;
+  #process = "";
   readonly #outbox = new Outbox();
   /** The receivers of drops, by the node's spelling of their tenant. */
   readonly #tenants = new Map<string, Keeper[]>();
@@ -163,7 +165,11 @@ export class Session {
 
   async #receive(token: string): Promise<void> {
     const { session } = createClient(SessionService, this.#connection.transport);
-    for await (const { events } of session(this.#requests(), { headers: headersOf(token) })) {
+    const onHeader = (header: Headers) => {
+      this.#process = processOf(header);
+    };
+    const options = { headers: headersOf(token), onHeader };
+    for await (const { events } of session(this.#requests(), options)) {
       for (const { what } of events) {
         if (this.state === "closed") return;
         if (what.case === "result") this.#result(what.value);
@@ -226,6 +232,7 @@ export class Session {
   }
 
   #pong(pong: SessionPong): void {
+    this.endpoint.identity?.checkSession(pong.node, this.#process);
     const { skew } = this.lease;
     this.lease.renew(pong);
     if (this.lease.skew - skew > SUSPEND_MS) {

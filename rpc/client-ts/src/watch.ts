@@ -83,7 +83,14 @@ function open(tenant: string, position: Uint8Array, options: WatchOptions): Send
     signal.addEventListener("abort", abort);
     const messages = endpoint.cache.watch(request, { headers, signal: controller.signal });
     const rest = messages[Symbol.asyncIterator]();
-    return { began, first: (await rest.next()).value, rest, abort };
+    const first: WatchResponse | undefined = (await rest.next()).value;
+    try {
+      if (first) endpoint.identity?.checkNames(first);
+    } catch (error) {
+      abort();
+      throw error;
+    }
+    return { began, first, rest, abort };
   };
 }
 

@@ -1,6 +1,8 @@
 import http2 from "node:http2";
 import { PassThrough } from "node:stream";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
+import { CacheService } from "../dist/gen/tenantry/v1/cache_pb.js";
+import { ClusterService } from "../dist/gen/tenantry/v1/cluster_pb.js";
 import { EntitlementService } from "../dist/gen/tenantry/v1/entitlement_pb.js";
 import { SessionService } from "../dist/gen/tenantry/v1/session_pb.js";
 import { listen } from "./servers.mjs";
@@ -32,6 +34,11 @@ export async function scriptedNode(t, tls) {
     connections: 0,
     events: undefined,
     authorize: undefined,
+    watch: undefined,
+    ring: undefined,
+    /** Another node that gets the new requests to this address. */
+    successor: undefined,
+    processId: "",
     send: (name, value, to = node.events) =>
       to.writable && to.write({ what: { case: name, value } }),
     answer: ({ id }, value, more) => node.send("result", fresh(value, { id, ...more })),
@@ -64,9 +71,16 @@ export async function scriptedNode(t, tls) {
   const routes = (router) =>
     router
       .service(SessionService, { session })
+      .service(CacheService, { watch: () => node.watch() })
+      .service(ClusterService, { getRing: () => ({ ring: node.ring }) })
       .service(EntitlementService, { authorize: (request) => node.authorize(request) });
   // Unary calls reach it only with TLS, because they use HTTP/1.1 otherwise.
-  const handler = connectNodeAdapter({ routes });
+  const adapter = connectNodeAdapter({ routes });
+  node.serve = (req, res) => {
+    if (node.processId) res.setHeader("tenantry-process", node.processId);
+    adapter(req, res);
+  };
+  const handler = (req, res) => (node.successor ?? node).serve(req, res);
   const server = tls ? http2.createSecureServer(tls, handler) : http2.createServer(handler);
   node.url = await listen(
     t,

@@ -158,8 +158,8 @@ export async function startOrigin(...flags) {
   return { redis, url, put };
 }
 
-export async function startNode(origin, config, binary = tenantry) {
-  const port = await freePort();
+export async function startNode(origin, config, binary = tenantry, usedPort = undefined) {
+  const port = usedPort ?? (await freePort());
   const [rpc, admin, gossip] = [port, await freePort(), await freePort()].map(
     (p) => `127.0.0.1:${p}`,
   );

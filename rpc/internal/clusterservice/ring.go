@@ -40,7 +40,7 @@ func (s *Service) GetRing(ctx context.Context,
 	res := &tenantryv1.GetRingResponse{}
 	if r != nil {
 		if res.Epoch = r.Epoch(); req.GetKnownEpoch() != res.Epoch {
-			res.Ring = ringMessage(r, members)
+			res.Ring = s.ringMessage(r, members)
 		}
 	}
 	if tenant := req.GetTenant(); tenant != "" {
@@ -86,7 +86,7 @@ func (s *Service) sendRings(ctx context.Context, known uint64,
 		r, members, changed := s.node.Ring()
 		if r != nil && r.Epoch() != known {
 			known = r.Epoch()
-			res := &tenantryv1.WatchRingResponse{Ring: ringMessage(r, members)}
+			res := &tenantryv1.WatchRingResponse{Ring: s.ringMessage(r, members)}
 			if err := send(res); err != nil {
 				return err
 			}
@@ -103,7 +103,7 @@ func (s *Service) sendRings(ctx context.Context, known uint64,
 	}
 }
 
-func ringMessage(r *ring.Ring, members []shard.Peer) *tenantryv1.Ring {
+func (s *Service) ringMessage(r *ring.Ring, members []shard.Peer) *tenantryv1.Ring {
 	settings := r.Settings()
 	m := &tenantryv1.Ring{
 		Epoch: r.Epoch(), Algorithm: r.Algorithm(), VirtualNodes: uint32(settings.VirtualNodes),
@@ -114,6 +114,9 @@ func ringMessage(r *ring.Ring, members []shard.Peer) *tenantryv1.Ring {
 		m.Members = append(m.Members, &tenantryv1.RingMember{
 			Name: members[i].Name, Zone: members[i].Zone, RpcAddress: hostOf(members[i].URL),
 		})
+		if s.showsIDs {
+			m.Members[i].ProcessId = new(members[i].ProcessID)
+		}
 	}
 	return m
 }

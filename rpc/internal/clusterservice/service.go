@@ -63,6 +63,8 @@ type Config struct {
 	Members func() []Member
 	// Self describes this node if it has no cluster.
 	Self Member
+	// ShowsIDs adds the process IDs to the ring.
+	ShowsIDs bool
 	// Drain makes this node leave, and returns at once. Default: the node cannot drain.
 	Drain func()
 	// Peers calls the other nodes. Default: this node is alone.
@@ -101,6 +103,7 @@ type Service struct {
 	middleware   *request.Middleware
 	tenantRate   request.RateLimit // nil: no limits
 	adminAddress string
+	showsIDs     bool
 	describeNode func() *tenantryv1.GetNodeResponse               // nil: unimplemented
 	history      func(samples int) *tenantryv1.GetHistoryResponse // nil: unimplemented
 	load         func() *tenantryv1.NodeLoad                      // nil: unknown
@@ -111,7 +114,7 @@ func New(cfg Config) *Service {
 	s := &Service{
 		node: cfg.Node, name: cfg.Name, epoch: cfg.Epoch, members: cfg.Members, drain: cfg.Drain,
 		tenantRate: cfg.TenantRate, adminAddress: cfg.AdminAddress, describeNode: cfg.Describe,
-		history: cfg.History, load: cfg.Load, middleware: cfg.Middleware,
+		history: cfg.History, load: cfg.Load, middleware: cfg.Middleware, showsIDs: cfg.ShowsIDs,
 	}
 	if cfg.Peers != nil {
 		s.clients = cfg.Peers

@@ -227,11 +227,19 @@ func (m *member) Alive() []shard.Peer {
 			alive = append(alive, shard.Peer{
 				ID: other.Name + "/" + other.ID.String(), Name: other.Name, Zone: other.Zone,
 				URL: m.url(&other), Token: tokenOf(other.ID), BusLive: other.BusLive,
-				Ready: other.State == cluster.Ready,
+				Ready: other.State == cluster.Ready, ProcessID: processID(other.Meta),
 			})
 		}
 	}
 	return alive
+}
+
+// processID returns the ID in a member's responses, or "" if they have none.
+func processID(m cluster.Meta) string {
+	if !m.ShowsID {
+		return ""
+	}
+	return m.ID.String()
 }
 
 // url returns where to call a member: by https if both nodes have cluster.tls.

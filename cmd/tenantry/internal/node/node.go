@@ -235,6 +235,7 @@ func (n *Node) newHandler(cfg *config.Config, version, peerSecret, address strin
 		Version:        version, ProofTTL: cfg.Coherence.ProofTTL, Bound: cfg.Coherence.Bound,
 		AdminAddress: reachable(n.adminAddr, address), Describe: n.describe, Load: n.currentLoad,
 		History: n.historyMessage, Auditor: n.auditor, LimitShare: n.limits.share,
+		ProcessID: processID(n.member.self().Meta),
 	})
 }
 

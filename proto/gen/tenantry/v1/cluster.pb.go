@@ -324,8 +324,14 @@ type RingMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// host:port, as other nodes and clients reach it.
-	RpcAddress    string `protobuf:"bytes,2,opt,name=rpc_address,json=rpcAddress,proto3" json:"rpc_address,omitempty"`
-	Zone          string `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
+	RpcAddress string `protobuf:"bytes,2,opt,name=rpc_address,json=rpcAddress,proto3" json:"rpc_address,omitempty"`
+	Zone       string `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
+	// New at each start. Another cluster may reuse the address and the name, so take a
+	// response from `rpc_address` only if its header `Tenantry-Process` has this value.
+	//
+	// Empty for a member before 0.5.0, which sends no such header. Absent if the ring
+	// comes from such a node. In both cases, match the name in SessionPong.
+	ProcessId     *string `protobuf:"bytes,4,opt,name=process_id,json=processId,proto3,oneof" json:"process_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -377,6 +383,13 @@ func (x *RingMember) GetRpcAddress() string {
 func (x *RingMember) GetZone() string {
 	if x != nil {
 		return x.Zone
+	}
+	return ""
+}
+
+func (x *RingMember) GetProcessId() string {
+	if x != nil && x.ProcessId != nil {
+		return *x.ProcessId
 	}
 	return ""
 }
@@ -2952,13 +2965,16 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\a \x01(\rR\n" +
 	"partitions\x12\x16\n" +
-	"\x06owners\x18\b \x03(\rR\x06owners\"U\n" +
+	"\x06owners\x18\b \x03(\rR\x06owners\"\x88\x01\n" +
 	"\n" +
 	"RingMember\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vrpc_address\x18\x02 \x01(\tR\n" +
 	"rpcAddress\x12\x12\n" +
-	"\x04zone\x18\x03 \x01(\tR\x04zone\"I\n" +
+	"\x04zone\x18\x03 \x01(\tR\x04zone\x12\"\n" +
+	"\n" +
+	"process_id\x18\x04 \x01(\tH\x00R\tprocessId\x88\x01\x01B\r\n" +
+	"\v_process_id\"I\n" +
 	"\x0eGetRingRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1f\n" +
 	"\vknown_epoch\x18\x02 \x01(\x06R\n" +
@@ -3334,6 +3350,7 @@ func file_tenantry_v1_cluster_proto_init() {
 	if File_tenantry_v1_cluster_proto != nil {
 		return
 	}
+	file_tenantry_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	file_tenantry_v1_cluster_proto_msgTypes[24].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

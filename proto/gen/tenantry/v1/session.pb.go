@@ -869,7 +869,7 @@ type SessionPong struct {
 	// is 0 to 1 s with the default bound.
 	LeaseMs uint32 `protobuf:"varint,2,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
 	// As in Freshness. If it is new, call GetRing without known_epoch, because the epoch
-	// ignores addresses.
+	// ignores addresses and process IDs.
 	Epoch uint64 `protobuf:"fixed64,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Version of the node's rules. A client may decide by itself if it knows this
 	// version, and each input is FRESH and either usable or not_found. Otherwise it calls

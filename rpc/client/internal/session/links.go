@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,6 +67,9 @@ func (l *link) run(ctx context.Context, p *Pool) {
 		if isRefusal(err) && time.Duration(p.idle.Load()) >= yieldAfter && len(p.routes.Load().all) == 0 {
 			p.stop() // the next call with the token, if any, starts a new pool
 		}
+		if errors.Is(err, errStranger) {
+			p.metStranger.Store(true)
+		}
 		l.refused.Store(isRefusal(err))
 		l.failed.Store(true)
 		poke(p.changed)
@@ -93,7 +97,7 @@ func (l *link) connect(ctx context.Context, p *Pool) error {
 // wasCut reports whether a session has ended with neither a word of its node nor silence.
 func (s *Session) wasCut(err error) bool {
 	byNode := connect.IsWireError(err) || errors.Is(err, io.EOF) || s.Lease().GetDraining()
-	return !byNode && !errors.Is(err, errSilent)
+	return !byNode && !errors.Is(err, errSilent) && !errors.Is(err, errStranger)
 }
 
 // isRefusal reports whether a node has refused the token.
@@ -124,8 +128,10 @@ type topology struct {
 	running sync.WaitGroup
 	links   []*link // the configured nodes first
 	ring    *tenantryv1.Ring
-	// The last request for the ring went to a node with askedEpoch.
+	source  *Session // of the ring; nil if it is borrowed
+	// The last request for the ring went to askedOf, which had askedEpoch.
 	asked      time.Time
+	askedOf    *Session
 	askedEpoch uint64
 }
 
@@ -233,7 +239,9 @@ func (t *topology) linkMembers(ctx context.Context, r *routes) {
 		// The loopback address of another machine would lead the token to some program on this one.
 		if !served[m.GetName()] && u.Host != "" && !linked[u.Host] &&
 			(!isLoopback(u) || slices.ContainsFunc(config.Nodes, isLoopback)) {
-			t.link(ctx, Address{u, m.GetName()})
+			process := new(atomic.Pointer[string])
+			process.Store(m.ProcessId)
+			t.link(ctx, Address{u, m.GetName(), process})
 		}
 	}
 }
@@ -242,16 +250,23 @@ func isLoopback(u *url.URL) bool {
 	return u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()
 }
 
-// refreshRing asks for the ring if most nodes have a new one. It also asks while a link is down,
-// because a member can change its address within an epoch.
+// refreshRing asks for the ring if most nodes have a new one. Addresses and processes can change
+// within an epoch, so it also asks while a link is down, and when the best source changes.
 func (t *topology) refreshRing(ctx context.Context) {
 	open := t.pool.routes.Load().all
 	from, epoch := majority(open, t.ring.GetEpoch())
-	if from == nil || epoch == t.ring.GetEpoch() && len(open) == len(t.links) ||
-		epoch == t.askedEpoch && time.Since(t.asked) < ringInterval {
+	isCurrent := from == t.source && epoch == t.ring.GetEpoch() && len(open) == len(t.links)
+	if from == nil || isCurrent {
 		return
 	}
-	t.asked, t.askedEpoch = time.Now(), epoch
+	metStranger := t.pool.metStranger.Swap(false)
+	hasAsked := from == t.askedOf && epoch == t.askedEpoch && time.Since(t.asked) < ringInterval
+	if hasAsked && !metStranger {
+		return
+	}
+	t.asked = time.Now()
+	t.askedOf = from
+	t.askedEpoch = epoch
 	ring, err := from.ring(ctx)
 	if err == nil && !isUsable(ring) {
 		t.ring = nil
@@ -264,8 +279,19 @@ func (t *topology) refreshRing(ctx context.Context) {
 		}
 		return
 	}
-	if ring.GetEpoch() != t.ring.GetEpoch() { // a node may be back
-		for _, l := range t.links {
+	t.source = from
+	t.adopt(ring, metStranger)
+}
+
+// adopt replaces the ring, and wakes the links whose node may be back.
+func (t *topology) adopt(ring *tenantryv1.Ring, afterStranger bool) {
+	for _, l := range t.links {
+		m := findMember(ring, l.Member)
+		if m != nil && !l.isConfigured() {
+			l.expect(m, afterStranger)
+		}
+		hasRestarted := m.GetProcessId() != findMember(t.ring, l.Member).GetProcessId()
+		if hasRestarted || ring.GetEpoch() != t.ring.GetEpoch() {
 			poke(l.redial)
 		}
 	}
@@ -273,18 +299,21 @@ func (t *topology) refreshRing(ctx context.Context) {
 	t.pool.all.ring.Store(ring)
 }
 
-// majority returns the epoch that most nodes have, and a session with one of them. So one node that
+// majority returns the epoch that most nodes have, and the best source among them. So one node that
 // is cut off does not attract all reads. The current epoch wins a tie.
 func majority(sessions []*Session, current uint64) (from *Session, epoch uint64) {
 	votes, most := map[uint64]int{current: 1}, 0
-	for _, s := range sessions {
-		if e := s.Lease().Epoch; e != 0 && s.live.Load() {
-			if votes[e] += 2; votes[e] > most {
-				from, epoch, most = s, e, votes[e]
-			}
+	best := make(map[uint64]*Session)
+	for _, s := range voters(sessions) {
+		e := s.Lease().Epoch
+		best[e] = cmp.Or(best[e], s)
+		votes[e] += 2
+		if votes[e] > most {
+			epoch = e
+			most = votes[e]
 		}
 	}
-	return from, epoch
+	return best[epoch], epoch
 }
 
 // ring asks the node of a session for its ring. If the session's connection fails, it asks on a
@@ -292,7 +321,7 @@ func majority(sessions []*Session, current uint64) (from *Session, epoch uint64)
 func (s *Session) ring(ctx context.Context) (*tenantryv1.Ring, error) {
 	ctx, cancel := context.WithTimeout(ctx, ringTimeout)
 	defer cancel()
-	ring, err := getRing(ctx, s.conn, s.Address)
+	ring, err := s.getRing(ctx, s.conn)
 	if err == nil || connect.IsWireError(err) || ctx.Err() != nil {
 		return ring, err
 	}
@@ -301,11 +330,23 @@ func (s *Session) ring(ctx context.Context) (*tenantryv1.Ring, error) {
 		return nil, err
 	}
 	defer conn.Close()
-	return getRing(ctx, conn, s.Address)
+	return s.getRing(ctx, conn)
 }
 
-func getRing(ctx context.Context, conn Conn, at Address) (*tenantryv1.Ring, error) {
-	res, err := tenantryv1connect.NewClusterServiceClient(conn, at.URL.String(),
-		connect.WithReadMaxBytes(maxResponse)).GetRing(ctx, new(tenantryv1.GetRingRequest))
-	return res.GetRing(), err
+func (s *Session) getRing(ctx context.Context, conn Conn) (*tenantryv1.Ring, error) {
+	client := connect.NewClient[tenantryv1.GetRingRequest, tenantryv1.GetRingResponse](
+		conn, s.Address.URL.String()+tenantryv1connect.ClusterServiceGetRingProcedure,
+		connect.WithReadMaxBytes(maxResponse))
+	res, err := client.CallUnary(ctx, connect.NewRequest(new(tenantryv1.GetRingRequest)))
+	if err != nil {
+		return nil, err
+	}
+	if err := s.CheckHeader(res.Header()); err != nil {
+		return nil, err
+	}
+	ring := res.Msg.GetRing()
+	if s.hasOnlyName() && findMember(ring, s.Address.Member).GetRpcAddress() != s.Address.URL.Host {
+		return nil, s.Address.stranger()
+	}
+	return ring, nil
 }

@@ -29,6 +29,8 @@ type Pool struct {
 	idle     atomic.Int64  // a [time.Duration] since the last call, in whole seconds
 	routes   atomic.Pointer[routes]
 	spelling spelling
+	// metStranger asks for the ring at once, because a member may have restarted.
+	metStranger atomic.Bool
 }
 
 func newPool(all *Pools, token string, scope uint64, stop context.CancelFunc) *Pool {

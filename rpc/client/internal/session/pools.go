@@ -41,6 +41,8 @@ type Address struct {
 	URL *url.URL
 	// Member is the name of the node if the address comes from the ring.
 	Member string
+	// process holds the ID that the member must show, or nil while that is unknown.
+	process *atomic.Pointer[string]
 }
 
 // Conn is a connection that adds a token to each request.

@@ -80,6 +80,8 @@ type Session struct {
 	wake   chan struct{} // for the sender
 	silent atomic.Int32  // ticks since the last message
 	live   atomic.Bool   // the node answers; changes under mu
+	// process is the ID of the node, or empty. It is set before the session opens.
+	process string
 
 	mu      sync.Mutex
 	out     outbox
@@ -299,6 +301,7 @@ func (s *Session) fill(req *tenantryv1.SessionRequest) bool {
 
 // receive applies the events in order.
 func (s *Session) receive(stream *stream, opened func()) error {
+	s.process = stream.ResponseHeader().Get(processHeader)
 	for {
 		res, err := stream.Receive()
 		if err != nil {
@@ -316,8 +319,8 @@ func (s *Session) receive(stream *stream, opened func()) error {
 			case *tenantryv1.SessionEvent_Renewal:
 				s.shelf.Prolong(e.Renewal)
 			case *tenantryv1.SessionEvent_Pong:
-				if want := s.Address.Member; want != "" && e.Pong.GetNode() != want {
-					return fmt.Errorf("node %q answers at the address of %q", e.Pong.GetNode(), want)
+				if err := s.checkPong(e.Pong); err != nil {
+					return err
 				}
 				s.renew(e.Pong, opened)
 			}

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tenantry/v1/cluster.proto.
  */
 export const file_tenantry_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("Chl0ZW5hbnRyeS92MS9jbHVzdGVyLnByb3RvEgt0ZW5hbnRyeS52MSKtAQoEUmluZxINCgVlcG9jaBgBIAEoBhIRCglhbGdvcml0aG0YAiABKAkSFQoNdmlydHVhbF9ub2RlcxgDIAEoDRIMCgRsb2FkGAQgASgBEhAKCHJlcGxpY2FzGAUgASgNEigKB21lbWJlcnMYBiADKAsyFy50ZW5hbnRyeS52MS5SaW5nTWVtYmVyEhIKCnBhcnRpdGlvbnMYByABKA0SDgoGb3duZXJzGAggAygNIj0KClJpbmdNZW1iZXISDAoEbmFtZRgBIAEoCRITCgtycGNfYWRkcmVzcxgCIAEoCRIMCgR6b25lGAMgASgJIjUKDkdldFJpbmdSZXF1ZXN0Eg4KBnRlbmFudBgBIAEoCRITCgtrbm93bl9lcG9jaBgCIAEoBiJkCg9HZXRSaW5nUmVzcG9uc2USDQoFZXBvY2gYASABKAYSHwoEcmluZxgCIAEoCzIRLnRlbmFudHJ5LnYxLlJpbmcSEQoJcGFydGl0aW9uGAMgASgNEg4KBm93bmVycxgEIAMoCTJbCg5DbHVzdGVyU2VydmljZRJJCgdHZXRSaW5nEhsudGVuYW50cnkudjEuR2V0UmluZ1JlcXVlc3QaHC50ZW5hbnRyeS52MS5HZXRSaW5nUmVzcG9uc2UiA5ACAUI/Wj1naXRodWIuY29tL3RlbmFudHJ5L3RlbmFudHJ5L3Byb3RvL2dlbi90ZW5hbnRyeS92MTt0ZW5hbnRyeXYxYgZwcm90bzM");
+  fileDesc("Chl0ZW5hbnRyeS92MS9jbHVzdGVyLnByb3RvEgt0ZW5hbnRyeS52MSKtAQoEUmluZxINCgVlcG9jaBgBIAEoBhIRCglhbGdvcml0aG0YAiABKAkSFQoNdmlydHVhbF9ub2RlcxgDIAEoDRIMCgRsb2FkGAQgASgBEhAKCHJlcGxpY2FzGAUgASgNEigKB21lbWJlcnMYBiADKAsyFy50ZW5hbnRyeS52MS5SaW5nTWVtYmVyEhIKCnBhcnRpdGlvbnMYByABKA0SDgoGb3duZXJzGAggAygNImUKClJpbmdNZW1iZXISDAoEbmFtZRgBIAEoCRITCgtycGNfYWRkcmVzcxgCIAEoCRIMCgR6b25lGAMgASgJEhcKCnByb2Nlc3NfaWQYBCABKAlIAIgBAUINCgtfcHJvY2Vzc19pZCI1Cg5HZXRSaW5nUmVxdWVzdBIOCgZ0ZW5hbnQYASABKAkSEwoLa25vd25fZXBvY2gYAiABKAYiZAoPR2V0UmluZ1Jlc3BvbnNlEg0KBWVwb2NoGAEgASgGEh8KBHJpbmcYAiABKAsyES50ZW5hbnRyeS52MS5SaW5nEhEKCXBhcnRpdGlvbhgDIAEoDRIOCgZvd25lcnMYBCADKAkyWwoOQ2x1c3RlclNlcnZpY2USSQoHR2V0UmluZxIbLnRlbmFudHJ5LnYxLkdldFJpbmdSZXF1ZXN0GhwudGVuYW50cnkudjEuR2V0UmluZ1Jlc3BvbnNlIgOQAgFCP1o9Z2l0aHViLmNvbS90ZW5hbnRyeS90ZW5hbnRyeS9wcm90by9nZW4vdGVuYW50cnkvdjE7dGVuYW50cnl2MWIGcHJvdG8z");
 
 /**
  * Ring maps partitions to owners.
@@ -103,6 +103,17 @@ export type RingMember = Message<"tenantry.v1.RingMember"> & {
    * @generated from field: string zone = 3;
    */
   zone: string;
+
+  /**
+   * New at each start. Another cluster may reuse the address and the name, so take a
+   * response from `rpc_address` only if its header `Tenantry-Process` has this value.
+   *
+   * Empty for a member before 0.5.0, which sends no such header. Absent if the ring
+   * comes from such a node. In both cases, match the name in SessionPong.
+   *
+   * @generated from field: optional string process_id = 4;
+   */
+  processId?: string | undefined;
 };
 
 /**

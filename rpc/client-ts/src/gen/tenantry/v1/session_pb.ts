@@ -464,7 +464,7 @@ export type SessionPong = Message<"tenantry.v1.SessionPong"> & {
 
   /**
    * As in Freshness. If it is new, call GetRing without known_epoch, because the epoch
-   * ignores addresses.
+   * ignores addresses and process IDs.
    *
    * @generated from field: fixed64 epoch = 3;
    */
