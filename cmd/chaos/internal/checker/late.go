@@ -79,11 +79,14 @@ func (a *answer) replacedByVersion() bool {
 // max_lag after that event, no node can tell a restored database from a late replica. If only the
 // event has shown the node its version, that lasts until the TTL ends.
 func (a *answer) originMaySeemBehind() bool {
-	if a.restored && a.Source == history.SourceEvent && a.Version != 0 {
-		return true
+	limit := a.MaxLag
+	if a.Source == history.SourceEvent && a.Version != 0 {
+		limit = max(limit, a.kind.TTL*11/10)
 	}
-	return a.Sent <= a.commit.Settled || a.restored && slices.ContainsFunc(a.events,
-		func(e history.Event) bool { return e.Commit == a.index && a.Sent-a.MaxLag-a.Bound <= e.Acked })
+	isRecent := func(e history.Event) bool {
+		return e.Commit == a.index && e.First <= a.Done && a.Sent-limit-a.Bound <= e.Returned
+	}
+	return a.Sent <= a.commit.Settled || (a.restored && slices.ContainsFunc(a.events, isRecent))
 }
 
 // mayBeUncontested reports whether an event has set the answer, and the node may not have had time

@@ -57,6 +57,32 @@ func TestFreshAfterARestore(t *testing.T) {
 	})
 }
 
+func TestDisputeAfterARestoreEnds(t *testing.T) {
+	for hasVersion, limit := range map[bool]time.Duration{false: maxLag, true: ttl * 11 / 10} {
+		tell(t, func(s *story) {
+			number := s.changeLate(8, hasVersion, history.Delays{})
+			end := s.Now() + limit + bound
+			read := func() history.Read {
+				r := provisional(s.value(number))
+				r.MaxAge = 0
+				r.Age = 0
+				if hasVersion {
+					r.Version = 8
+				}
+				return r
+			}
+			s.at(s.Now() + time.Second)
+			s.verdict("before the restore", read(), checker.RuleMaxAge)
+			s.Begin(history.Fault{Late: true})
+			s.change(5, false, -1)
+			s.at(end)
+			s.verdict("at the limit", read(), "")
+			s.at(end + instant)
+			s.verdict("after the limit", read(), checker.RuleMaxAge)
+		})
+	}
+}
+
 func TestAgeOfACachedResponse(t *testing.T) {
 	tell(t, func(s *story) {
 		s.changeLate(2, true, history.Delays{CacheUntil: time.Hour})
