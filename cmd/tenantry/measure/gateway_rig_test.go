@@ -97,7 +97,7 @@ func (g *guardedApp) startProxy(gateway string) string {
 	name := strings.TrimPrefix(g.proxyName, "ingress-")
 	block := pageBlock(g, name)
 	if g.proxyName == "ingress-nginx" { // a plain nginx that asks as the controller does
-		block = strings.Replace(block, "X-Original-URI $", "X-Original-URL $scheme://$http_host$", 1)
+		block = strings.Replace(block, "X-Original-URI $", "X-Original-URL $scheme://$tenantry_host$", 1)
 		block = regexp.MustCompile(`(Content-Length "";)\s+proxy_set_header Host .*`).
 			ReplaceAllString(block, "$1")
 	}
@@ -131,7 +131,11 @@ func (g *guardedApp) startProxy(gateway string) string {
 	return address
 }
 
-// exchange writes a request as it is, and returns the response with its body.
+// withoutHost is the version of HTTP/1 in which a request needs no Host header.
+const withoutHost = " HTTP/1.0"
+
+// exchange writes a request as it is, and returns the response with its body. A line that
+// ends with [withoutHost] gets no Host header.
 func (g *guardedApp) exchange(address, line, content string,
 	headers ...string) (*http.Response, string) {
 	g.Helper()
@@ -141,11 +145,14 @@ func (g *guardedApp) exchange(address, line, content string,
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(time.Minute))
-	if !slices.ContainsFunc(headers, func(h string) bool { return strings.HasPrefix(h, "Host:") }) {
-		headers = append(headers, "Host: "+address)
+	if !strings.HasSuffix(line, withoutHost) {
+		line += " HTTP/1.1"
+		if !slices.ContainsFunc(headers, func(h string) bool { return strings.HasPrefix(h, "Host:") }) {
+			headers = append(headers, "Host: "+address)
+		}
 	}
 	headers = append(headers, fmt.Sprint("Content-Length: ", len(content)), "", content)
-	fmt.Fprintf(conn, "%s HTTP/1.1\r\n%s", line, strings.Join(headers, "\r\n"))
+	fmt.Fprintf(conn, "%s\r\n%s", line, strings.Join(headers, "\r\n"))
 	res, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
 		g.Fatalf("%s: %v", line, err)

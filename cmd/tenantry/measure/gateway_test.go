@@ -25,6 +25,7 @@ func TestProxies(t *testing.T) {
 			proxy := g.startProxy(g.node.url)
 			g.checkDecisions(proxy)
 			g.checkOddPaths(proxy)
+			g.checkWithoutHost(proxy)
 			g.checkTokens(proxy)
 			g.checkBrowser(proxy)
 			g.checkReload(proxy)
@@ -100,6 +101,21 @@ func (g *guardedApp) checkOddPaths(proxy string) {
 		if got := g.send(proxy, "GET "+path); got[0] != '4' {
 			g.Errorf("%s: %s", path, got)
 		}
+	}
+}
+
+// checkWithoutHost also names the host in the URL alone, which nginx treats like HTTP/3.
+func (g *guardedApp) checkWithoutHost(proxy string) {
+	for _, site := range []string{"http://" + proxy, ""} {
+		lead := "GET " + site + "/orgs/123/leads/7" + withoutHost
+		if site == "" && g.proxyName == "caddy" { // no site matches, so Caddy itself answers
+			g.expect(proxy, "200 ", lead)
+			continue
+		}
+		g.expect(proxy, "200 ||0|fresh||", "GET "+site+"/public/a"+withoutHost)
+		g.expect(proxy, mayRead, lead, g.login("123", "user-1"))
+		g.expect(proxy, "403 user_unknown", lead, g.login("123", "nobody"))
+		g.expect(proxy, "401 unauthenticated", lead)
 	}
 }
 
@@ -207,6 +223,17 @@ func checkTenantInHost(t *testing.T, name string) {
 	res, _ = g.exchange(proxy, "GET http://"+other+"/leads/7", "", user, "Host: "+own)
 	if seen := res.Header.Get("X-Host"); res.StatusCode != http.StatusForbidden && seen != own {
 		t.Errorf("another host in the request line: %s, and the application sees %q", res.Status, seen)
+	}
+
+	const inURL = "GET http://%s/leads/7" + withoutHost
+	g.expect(proxy, "403 tenant_mismatch", fmt.Sprintf(inURL, other), user, "X-Forwarded-Host: "+own)
+	res, _ = g.exchange(proxy, fmt.Sprintf(inURL, own), "", user, "X-Forwarded-Host: "+other)
+	if seen := res.Header.Get("X-Host"); seen != own {
+		t.Errorf("a host only in the URL: %s, and the application sees %q", res.Status, seen)
+	}
+	res, _ = g.exchange(proxy, line+withoutHost, "", user, "X-Forwarded-Host: "+own)
+	if res.Header.Get("X-Size") != "" || res.StatusCode >= http.StatusInternalServerError {
+		t.Errorf("no host at all: %s %v", res.Status, res.Header)
 	}
 }
 
