@@ -168,12 +168,7 @@ func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Resp
 		if !errors.Is(ctx.Err(), context.Canceled) { // the caller did not give up
 			avoid()
 		}
-		err = fmt.Errorf("%s: %w", to.url, err)
-		if ctx.Err() != nil {
-			return nil, err
-		}
-		// Connect would guess a code, such as canceled for a reset.
-		return nil, connect.NewError(connect.CodeUnavailable, err)
+		return nil, fmt.Errorf("%s: %w", to.url, err)
 	}
 	if to.member != nil {
 		if err := to.member.CheckHeader(res.Header); err != nil {

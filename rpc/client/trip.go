@@ -138,7 +138,7 @@ func (t *trip) hidesOutage(e *connect.Error) bool {
 		return !connect.IsWireError(e) || Reason(e) != ""
 	case code == connect.CodeUnavailable, code == connect.CodeUnimplemented:
 		return false
-	case res == nil: // Config.Token may have a deadline of its own
+	case res == nil: // a dial or Config.Token may have a deadline of its own
 		return code == connect.CodeDeadlineExceeded
 	case res.StatusCode == http.StatusOK: // the response of a node broke off
 		return !connect.IsWireError(e) && diagnose(res) == ""
