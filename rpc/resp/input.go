@@ -92,7 +92,7 @@ func (in *input) receive(read func([]byte) (int, error), mayGrow func() bool) er
 	return cmp.Or(err, io.EOF)
 }
 
-// gather reads what has arrived, as far as the buffer has room. It leaves an error to the next read.
+// gather reads what has arrived, as far as the buffer has room. The next read repeats an error.
 func (in *input) gather() {
 	in.setSlow(false)
 	in.setDeadline(time.Now().Add(gatherTime))
