@@ -82,7 +82,7 @@ func (m *miss) isCurrentDispute(f *flight) bool {
 		return false
 	}
 	s, e := m.tenant.stores.get(m.kind), f.sides.event
-	missedNone := m.options.Fenced && s != nil && e.Verified > s.generationStart()
+	missedNone := m.options.Fenced && s != nil && f.sides.eventAt > s.generationStart()
 	isLast := f.claim != nil && !f.claim.HasLower()
 	return e.Source == table.FromEvent && missedNone && (isLast || m.options.BothSides)
 }

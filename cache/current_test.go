@@ -256,3 +256,15 @@ func (h *item) isCurrent(a *Answer, asked time.Time) bool {
 	}
 	return false
 }
+
+// The entry of the deletion comes back after the doubt, but its event came before.
+func TestCurrentAfterAnEvictedDeletion(t *testing.T) {
+	withOld(t, nil, func(f *fixture) {
+		f.remove(0)
+		f.evictAll()
+		f.pass(time.Millisecond)
+		f.catchUp("recreated") // its event is lost
+		f.tenant.Doubt()
+		f.wantWith(f.cost, "k", current(true), "*cache.UnavailableError")
+	})
+}

@@ -116,8 +116,9 @@ func (m *miss) recall() *flight {
 
 // sides holds both values of a dispute for the readers of a flight.
 type sides struct {
-	event    *entry // with the event's value, or nil
-	expected bool   // only decisions may use that value
+	event    *entry  // with the event's value, or nil
+	eventAt  instant // the arrival of that event
+	expected bool    // only decisions may use that value
 	disputed bool
 	origin   *Side // nil if it is unknown
 }
@@ -129,6 +130,10 @@ func (f *flight) noteSides(s *store, e *entry, r *result) {
 	case !f.verdict.IsBehind():
 	case e.IsUnconfirmed(), e.IsValid() && e.Source == table.FromEvent:
 		f.sides = sides{event: e, disputed: e.InDispute(), origin: s.claims.side(r.key)}
+		f.sides.eventAt = e.Verified
+		if c != nil && e.Absent { // an evicted deletion has a new entry
+			f.sides.eventAt = min(e.Verified, c.At)
+		}
 		if f.verdict.Finding == late.Contradicts {
 			f.sides.disputed, f.sides.origin = true, r.side()
 		}
@@ -137,7 +142,7 @@ func (f *flight) noteSides(s *store, e *entry, r *result) {
 			State: table.Provisional, Source: table.FromEvent,
 			Version: c.Says.Version, Versioned: true, Verified: c.At,
 		}}
-		f.sides = sides{event: d.Entry(), expected: true, disputed: true, origin: r.side()}
+		f.sides = sides{event: d.Entry(), eventAt: c.At, expected: true, disputed: true, origin: r.side()}
 	}
 }
 
