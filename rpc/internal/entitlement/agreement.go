@@ -3,6 +3,7 @@ package entitlement
 import (
 	"bytes"
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -10,13 +11,16 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 )
 
-// sidesInterval is how often a waiting decision looks at the sides of its disputes.
-const sidesInterval = 100 * time.Millisecond
+const (
+	// sidesInterval is how often a waiting decision looks at the sides of its disputes.
+	sidesInterval = 100 * time.Millisecond
+	// rewaitWithin is how long a decision may begin another wait.
+	rewaitWithin = time.Second
+)
 
 // untilAgreed runs an attempt. If a verdict depends on a side, it waits briefly for agreement, and
-// then runs another one. The sides of a busy item may never be equal, so each change of a side gets
-// an attempt too. Otherwise the last one stands, because another would wait again if the tenant has
-// moved. The attempts set the freshness.
+// then runs another one. It waits again if an event has overtaken that agreement. The attempts set
+// the freshness.
 func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 	freshness *dispatch.CombinedFreshness, run func(*attempt) error) error {
 	source := s.reader(ctx, q.Bounds.WithBothSides(), mayForward)
@@ -27,38 +31,55 @@ func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 	if len(last.decisive) == 0 {
 		return err
 	}
-	decidedAt := time.Now()
 
-	waiting, stopWaiting := context.WithCancel(ctx)
-	agreed := make(chan bool, 1)
-	tenant := q.Tenant
-	disputed := last.decisive
-	readAgreed := s.reader(waiting, q.Bounds, mayForward)
-	go func() {
-		defer stopWaiting()
-		agreed <- awaitAgreement(waiting, tenant, disputed, readAgreed)
-	}()
-
-	readSides := s.reader(waiting, new(dispatch.Bounds).WithBothSides(), mayForward)
-	for len(last.decisive) > 0 && awaitChange(waiting, last.decisive, readSides) {
+	began := time.Now()
+	decidedAt := began
+	decideAgain := func() []dispatch.Input {
 		last, err = s.betweenReloads(source, run)
 		decidedAt = time.Now()
+		return last.decisive
 	}
-	stopWaiting()
-	hasAgreed := <-agreed
-
-	switch {
-	case ctx.Err() != nil:
-		return ctx.Err()
-	case hasAgreed && len(last.decisive) > 0:
-		_, err = s.betweenReloads(source, run)
-	default:
-		freshness.Age += time.Since(decidedAt)
+	for len(last.decisive) > 0 && time.Since(began) < rewaitWithin {
+		awaited := last.decisive
+		// Without agreement the last attempt stands. Another would wait again if the tenant has moved.
+		hasAgreed := s.followSides(ctx, *q, mayForward, awaited, decideAgain)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if !hasAgreed || len(last.decisive) == 0 {
+			break
+		}
+		next := decideAgain()
+		if slices.EqualFunc(next, awaited, haveSameSides) {
+			break
+		}
 	}
+	freshness.Age += time.Since(decidedAt)
 	if freshness.Source == cache.SourceMemory {
 		freshness.Source = cache.SourceOrigin
 	}
 	return err
+}
+
+// followSides waits for agreement about some inputs, and reports whether there was any. The sides
+// of a busy item may never be equal, so it calls decideAgain after each change. That returns the
+// inputs that still matter, and none ends the wait.
+func (s *Service) followSides(ctx context.Context, q Question, mayForward bool,
+	inputs []dispatch.Input, decideAgain func() []dispatch.Input) (hasAgreed bool) {
+	ctx, stop := context.WithCancel(ctx)
+	agreed := make(chan bool, 1)
+	go func() {
+		defer stop()
+		agreed <- awaitAgreement(ctx, q.Tenant, inputs, s.reader(ctx, q.Bounds, mayForward))
+	}()
+
+	readSides := s.reader(ctx, new(dispatch.Bounds).WithBothSides(), mayForward)
+	decisive := inputs
+	for len(decisive) > 0 && awaitChange(ctx, decisive, readSides) {
+		decisive = decideAgain()
+	}
+	stop()
+	return <-agreed
 }
 
 // awaitAgreement reads inputs with only one side, which waits for the origin. It reports whether
@@ -83,14 +104,16 @@ func awaitChange(ctx context.Context, inputs []dispatch.Input, read readInput) b
 			return false
 		}
 		for i := range inputs {
-			before := &inputs[i]
-			now, err := read(before.Key)
-			if err != nil || now.Origin == nil { // the end of a dispute is an agreement
-				continue
-			}
-			if !bytes.Equal(now.Value, before.Value) || !bytes.Equal(now.Origin.Value, before.Origin.Value) {
+			now, err := read(inputs[i].Key)
+			isDisputed := err == nil && now.Origin != nil // the end of a dispute is an agreement
+			if isDisputed && !haveSameSides(inputs[i], dispatch.Input{Result: now}) {
 				return true
 			}
 		}
 	}
+}
+
+// haveSameSides compares two inputs in dispute.
+func haveSameSides(a, b dispatch.Input) bool {
+	return bytes.Equal(a.Value, b.Value) && bytes.Equal(a.Origin.Value, b.Origin.Value)
 }
