@@ -137,6 +137,20 @@ func TestRevokedReadsUpdateTheOriginsSide(t *testing.T) {
 	}
 }
 
+func TestHealthyWalletGetsNoDispute(t *testing.T) {
+	withOld(t, nil, func(f *fixture) {
+		f.origin.delay(originLatency)
+		defer f.keepSending(debitInterval, func(v uint64) {
+			f.origin.put("cost", "k", doc(fmt.Sprint(v+2), 0)) // ahead of its events
+			f.set("k", fmt.Sprint(v), 0)
+		})()
+		f.pass(time.Minute)
+		if a, err := f.read(f.cost, "k", onBothSides); err != nil || a.Origin != nil {
+			f.Errorf("got %s with the side %v", describe(a, err), a.Origin)
+		}
+	})
+}
+
 func TestSlowRevokedReadReplacesNoNewerSide(t *testing.T) {
 	withOld(t, nil, func(f *fixture) {
 		f.load()
@@ -164,8 +178,9 @@ func TestEventsNeverPutOffACheck(t *testing.T) {
 		scale := rapid.Uint64Range(0, 1).Draw(r, "has versions")
 		invalidates := rapid.Bool().Draw(r, "an event without a value precedes each")
 		follows := rapid.Bool().Draw(r, "has a leader")
+		grantsAccess := scale > 0 || rapid.Bool().Draw(r, "grants access")
 		inRapidBubble(t, func(t *testing.T) {
-			f := newFixture(t, checkingEvents)
+			f := newFixture(t, func(c *Config) { c.Kinds[0].CheckEvents = grantsAccess })
 			if follows {
 				f.cache.Follow(fixedLeader{})
 			}

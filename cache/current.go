@@ -37,13 +37,16 @@ func (f *freshness) isCurrentFor(e *entry, o *ReadOptions) bool {
 	return (isCovered || wasReadLater) && !e.InDispute() && !mayBeOvertaken
 }
 
-// secondTrySpacing limits an item to five origin reads a second for the second tries of noes.
+// isSecondTry reports whether the miss reads a balance only to confirm a no.
+func (m *miss) isSecondTry() bool { return m.options.NeedsProof && m.options.NeedsOrigin(m.kind) }
+
+// secondTrySpacing limits them to five origin reads of an item a second.
 const secondTrySpacing = 200 * time.Millisecond
 
 // spaceSecondTry delays such a try until the item's last read is old enough, because a user without
 // credits can cause any number of them. Those that wait together share the next read.
 func (m *miss) spaceSecondTry(ctx context.Context) {
-	if !m.options.NeedsProof || !m.options.NeedsOrigin(m.kind) {
+	if !m.isSecondTry() {
 		return
 	}
 	c := m.tenant.cache

@@ -131,11 +131,15 @@ func (m *miss) join(ctx context.Context) (f *flight, joined bool, a Answer) {
 	f, joined = t.flights.find(item, func(f *flight) bool {
 		return !f.revoked && f.start >= earliest && t.cache.isRecentEnough(f.start, &m.options)
 	})
+	priority := demand.Item
+	if m.isSecondTry() { // its caller already has an answer, so it must not hold up those without
+		priority = demand.Background
+	}
 	if f == nil {
-		f, joined = newFlight(t, item, demand.Item), true
+		f, joined = newFlight(t, item, priority), true
 		f.launch(context.WithoutCancel(ctx))
 	}
-	f.request.demand.Raise(demand.Item)
+	f.request.demand.Raise(priority)
 	return f, joined, Answer{}
 }
 

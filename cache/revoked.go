@@ -27,19 +27,27 @@ func (f *flight) landRevoked(s *store, r *result) {
 	if r.failsCheck(s, c) {
 		s.beginDispute(r.key, c)
 	}
+	c.readAt = r.start
+	c.lastRevoked = r.statement().Value
 	if s.table.Get(r.key).Is(table.Disputed) {
-		c.readAt = r.start
 		s.claims.keepSide(r.key, r.side())
 	}
 }
 
 // failsCheck reports whether a revoked result contradicts the events before it, which wait for a
 // check. It may just be ahead of them, so it must contradict the latest event too.
+//
+// A healthy wallet is seldom exactly at either event, and its dispute would last until the debits
+// pause. So unless the kind grants access, the origin must also stand still between two reads.
 func (r *result) failsCheck(s *store, c *openClaim) bool {
 	if r.verdict.Finding != late.Contradicts || !s.table.Get(r.key).AwaitsCheck() {
 		return false
 	}
-	return s.lag().Judge(&c.Claim, new(r.seen())).Finding == late.Contradicts
+	seen := r.seen()
+	if !s.kind.CheckEvents && seen.Value != c.lastRevoked {
+		return false
+	}
+	return s.lag().Judge(&c.Claim, &seen).Finding == late.Contradicts
 }
 
 // beginDispute puts the value of an event in dispute, or else the value of the next one.

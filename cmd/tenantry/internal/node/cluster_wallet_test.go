@@ -184,6 +184,44 @@ func TestConfirmedNoReadsAnUnpublishedBalance(t *testing.T) {
 	}
 }
 
+// The noes ask for more reads than the tenant may have in flight.
+func TestConfirmedNoesHoldUpNoYes(t *testing.T) {
+	withWallet(t, "kinds: {preset: crm}\ndecisions: {confirm_no: true}", func(w *wallet) {
+		var callers sync.WaitGroup
+		for i := range 400 {
+			callers.Go(func() {
+				_, _ = w.nodes[1].client.CheckCredits(w.Context(), w.tenant, "buy", fmt.Sprint(i%40))
+			})
+			time.Sleep(5 * time.Millisecond)
+		}
+		w.commit(100)
+		began := time.Now()
+		w.wantStatus(w.nodes[1], http.StatusOK)
+		if took := time.Since(began); took > 250*time.Millisecond {
+			w.Errorf("the yes took %v, with reads of 100 ms", took)
+		}
+		callers.Wait()
+	})
+}
+
+// A payment arrives while a decision waits. The read in flight agrees about the empty wallet.
+func TestPaymentDuringADisputeGetsAYes(t *testing.T) {
+	withWallet(t, "kinds: {preset: crm-live}", func(w *wallet) {
+		w.commit(100)
+		w.publish(withValue, 0, 0)
+		time.Sleep(time.Second)
+		w.publish(withBoth, w.commit(0), 0)
+		time.Sleep(10 * time.Millisecond)
+		var callers sync.WaitGroup
+		for range 2 {
+			callers.Go(func() { w.wantStatus(w.nodes[1], http.StatusOK) })
+			time.Sleep(35 * time.Millisecond)
+		}
+		defer w.keepDebiting(withBoth)()
+		callers.Wait()
+	})
+}
+
 func TestPublishedBalanceNeedsNoRead(t *testing.T) {
 	withWallet(t, "kinds: {preset: crm-live}\ndecisions: {confirm_no: true}", func(w *wallet) {
 		w.wantReads(0, func() {
