@@ -76,11 +76,12 @@ func (w *Writer) Run(ctx context.Context, seed uint64, drain time.Duration) {
 
 const debitInterval = 25 * time.Millisecond
 
-// debit changes each wallet. Each one keeps to one form of events.
+// debit changes each wallet. Each one keeps to one form of events. The documents of the first one
+// have no versions.
 func (w *Writer) debit(ctx context.Context) {
 	w.changing.Lock()
 	defer w.changing.Unlock()
-	forms := []style{{value: 100, versioned: 100}, {value: 100}, {versioned: 100}}
+	forms := []style{{value: 100}, {value: 100, versioned: 100}, {versioned: 100}}
 	for i, item := range w.Wallets {
 		w.changeIn(ctx, item, &forms[i%len(forms)])
 	}
