@@ -27,7 +27,7 @@ type openClaim struct {
 	contradictedAt instant     // end of the last read if it was behind, or 0
 	pastMaxLag     bool        // from the verdict on that read
 	isContested    bool        // a read was behind, and none has won since; no event changes that
-	readAt         instant     // start of the last read that has won, or was revoked
+	readAt         instant     // start of the last read that has landed, even a revoked one
 	lastRevoked    late.Digest // the value of the last revoked read
 	// other is the side of a dispute that is not in the entry, or nil: the origin's if the entry has
 	// the event's value, and else what an invalidation expects.
