@@ -167,7 +167,7 @@ func TestSlowRevokedReadReplacesNoNewerSide(t *testing.T) {
 	})
 }
 
-// However fast wrong events come, and whatever they carry, decisions soon get the origin's side.
+// Decisions soon get the origin's side, for wrong events of any rate and form.
 func TestEventsNeverPutOffACheck(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(r *rapid.T) {

@@ -64,8 +64,8 @@ func (n *Node) awaitProof(ctx context.Context, t *tenant, k *cache.Kind,
 	// Anybody can cause a no, so its second try opens no connection. It has its own deadline.
 	events := t.conn.fences
 	if !o.NeedsProof {
-		// A read may get its turn long after its arrival, and still has its full patience. But the
-		// reads of a batch or pipeline wait in vain only once.
+		// A read may get its turn long after its arrival, and still has its full patience. After one
+		// wait has failed, the rest of its batch or pipeline counts the patience from the arrival.
 		began := time.Now()
 		if t.conn.gaveUp.covers(o.Current) {
 			began = o.Current

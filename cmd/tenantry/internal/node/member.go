@@ -234,7 +234,7 @@ func (m *member) Alive() []shard.Peer {
 	return alive
 }
 
-// processID returns the ID in a member's responses, or "" if they have none.
+// processID returns the ID in a member's responses. It is empty before 0.5.0.
 func processID(m cluster.Meta) string {
 	if !m.ShowsID {
 		return ""

@@ -49,8 +49,8 @@ func (s *Session) CheckHeader(h http.Header) error {
 	return s.Address.stranger()
 }
 
-// CheckName completes [Session.CheckHeader] for a member without an ID. If its answer names a node,
-// that must be a member. It is another one after a hop.
+// CheckName completes [Session.CheckHeader] for a member without an ID. Its answer may name any
+// member of the ring, because a forwarded answer names the owner.
 func (s *Session) CheckName(node string) error {
 	if !s.hasOnlyName() || node == "" || findMember(s.pool.routes.Load().ring, node) != nil {
 		return nil
