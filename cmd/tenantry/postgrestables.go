@@ -50,7 +50,7 @@ do not fit a changed query. It is 3 if the database is unreachable.`,
 		if len(data) == 0 {
 			return fmt.Errorf("%s is empty; if > has emptied it, restore it, and use --write", file)
 		}
-		cfg, err := config.ParseDraft(file, data, os.Environ())
+		cfg, err := config.Options{IsDraft: true}.Parse(file, data, os.Environ())
 		if err != nil {
 			return configError(err)
 		}

@@ -31,6 +31,11 @@ var kubernetes = regexp.MustCompile(`^TENANTRY(_[A-Z0-9_]+)?_` +
 // empty. The limits of memory fit the container. The error is a [*strictyaml.ProblemsError] with
 // all problems, unless the file cannot be read.
 func Load(file string, environ []string) (*Config, error) {
+	return Options{}.Load(file, environ)
+}
+
+// Load is [Load] with options.
+func (o Options) Load(file string, environ []string) (*Config, error) {
 	var data []byte
 	if file != "" {
 		var err error
@@ -38,7 +43,7 @@ func Load(file string, environ []string) (*Config, error) {
 			return nil, err
 		}
 	}
-	c, err := Parse(file, data, environ)
+	c, err := o.Parse(file, data, environ)
 	if err == nil {
 		c.Limits.fitInto(containerMemory())
 	}
@@ -48,26 +53,30 @@ func Load(file string, environ []string) (*Config, error) {
 // Parse is [Load] for the text of a file. It also checks that the files named in the configuration
 // are readable.
 func Parse(file string, data []byte, environ []string) (*Config, error) {
-	return Default().parse(file, data, environ)
+	return Options{}.Parse(file, data, environ)
 }
 
-// ParseDraft is [Parse] for a file whose queries may still lack their tables.
-func ParseDraft(file string, data []byte, environ []string) (*Config, error) {
+// Parse is [Parse] with options.
+func (o Options) Parse(file string, data []byte, environ []string) (*Config, error) {
 	c := Default()
-	c.Kinds.IsDraft = true
-	return c.parse(file, data, environ)
-}
-
-func (c *Config) parse(file string, data []byte, environ []string) (*Config, error) {
+	c.Kinds.IsDraft = o.IsDraft
 	document := strictyaml.Parse(file, data)
-	c.Slips = document.Slips()
+	set := split(environ)
+	named := namedVariables(document, set)
+	c.Ignored = o.leaveOut(document, set)
+	c.Slips = append(document.Slips(), literalPlaceholders(document)...)
+	for _, key := range expandedKeys() {
+		expand(document, key, named, set)
+	}
 	r := document.Decode(c)
 	c.resolveFiles(filepath.Dir(file))
-	set := split(environ)
 	c.applyRedisVariables(r, set)
 	c.Redis.noteDatabase(r, set)
 	c.Telemetry.applyVariables(set)
-	c.override(r, set)
+	c.override(r, set, named)
+	if o.Database != "" {
+		c.apply(r, "origin.postgres.url", "--database", o.Database)
+	}
 	for _, word := range []*string{
 		&c.Kinds.Preset, &c.Gateway.Proxy, &c.TLS.ClientAuth, &c.Telemetry.OTLPProtocol,
 	} {
@@ -118,10 +127,13 @@ func Variable(key string) string {
 	return prefix + strings.ToUpper(strings.ReplaceAll(key, ".", "_"))
 }
 
-// override applies the variables of the keys and reports unknown ones.
-func (c *Config) override(r *strictyaml.Report, set map[string]string) {
+// override applies the variables of the keys and reports unknown ones, unless the file names them.
+func (c *Config) override(r *strictyaml.Report, set, named map[string]string) {
 	known := map[string]bool{ // variables of the command line and the examples
 		prefix + "SERVER": true, prefix + "TOKEN": true, prefix + "CA": true, prefix + "NODES": true,
+	}
+	for name := range named {
+		known[name] = true
 	}
 	for key := range strictyaml.Keys(c) {
 		name := Variable(key.Path)

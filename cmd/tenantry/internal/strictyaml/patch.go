@@ -98,6 +98,12 @@ func (d Document) Adopt(p Patch) *yaml.Node {
 	return n
 }
 
+// Substitute gives a scalar the text of a variable, which becomes its place.
+func (d Document) Substitute(n *yaml.Node, variable, text string) {
+	*n = *plainText(text)
+	d.sources[n] = variable
+}
+
 // Reject adds a problem at the place of a node.
 func (d Document) Reject(n *yaml.Node, key, format string, args ...any) {
 	d.node(n, key, format, args...)

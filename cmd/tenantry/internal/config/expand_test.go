@@ -1,0 +1,61 @@
+package config_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+)
+
+// shown returns all that a user sees of a configuration: its problems, or its notes and values.
+func shown(t *testing.T, text string, environ ...string) string {
+	t.Helper()
+	c, err := config.Parse("f", []byte(text), environ)
+	if err != nil {
+		return err.Error()
+	}
+	var b strings.Builder
+	fmt.Fprintln(&b, c.Slips, c.Redis.Warnings())
+	if err := config.Show(&b, c); err != nil {
+		t.Fatal(err)
+	}
+	return b.String()
+}
+
+const (
+	databaseFromV = "origin:\n  postgres:\n    url: ${V}"
+	redisFromV    = `redis: {addresses: ["${V}"]}`
+	originFromV   = `origin: {url: "${V}"}`
+)
+
+func TestPlaceholders(t *testing.T) {
+	for _, tt := range []struct{ text, variable, want string }{
+		{databaseFromV, "V=postgres://a@db/app\r\n", "url: postgres://a@db/app\n"},
+		{databaseFromV, "V=postgres://a:hunter2@db/app", "url: '******'"},
+		{databaseFromV, "V=mysql://a:hunter2@db/app", "V: origin.postgres.url: is not the URL"},
+		{databaseFromV, "V=${V}", "V: origin.postgres.url: is not the URL"},
+		{databaseFromV, "", "f:3: origin.postgres.url: needs the variable V,"},
+		{databaseFromV, "V= ", "needs the variable V,"},
+		{databaseFromV, "TENANTRY_ORIGIN_POSTGRES_URL=postgres://b@db/app", "postgres://b@db/app"},
+		{redisFromV, "V=rediss://default:hunter2@bus:6380", "rediss://******@bus:6380"},
+		{redisFromV, "V=redis://:hunter2,a@bus", "redis://******@bus"},
+		{redisFromV, "V=http://:hunter2@bus", "V: redis.addresses[0]: invalid Redis URL"},
+		{redisFromV, "REDIS_PORT=1", "f:1: redis.addresses: needs the variable V,"},
+		{`redis: {addresses: "${V}"}`, "V=bus:1", "['bus:1']"},
+		{`redis: {addresses: ["a:1", "${V}"]}`, "V=bus:1", "['a:1', 'bus:1']"},
+		{originFromV, "V=https://api", "url: https://api"},
+		{originFromV, "V=https://a:hunter2@api", "V: origin.url: contains a user or password"},
+		{originFromV, "", "f:1: origin.url: needs the variable V,"},
+		{`origin: {url: "${TENANTRY_API}"}`, "TENANTRY_API=https://api", "url: https://api"},
+		{`origin: {url: $V}`, "V=https://api", "is not ${NAME} alone"},
+		{`origin: {url: "${V}/v1"}`, "V=https://api", "is not ${NAME} alone"},
+		{`origin: {url: "${V:-hunter2}"}`, "", "is not ${NAME} alone"},
+		{`redis: {password: "${hunter2}"}`, "", "set TENANTRY_REDIS_PASSWORD instead"},
+	} {
+		got := shown(t, tt.text, tt.variable)
+		if !strings.Contains(got, tt.want) || strings.Contains(got, "hunter2") {
+			t.Errorf("%s with %q:\n%s\nwant %q, and no password", tt.text, tt.variable, got, tt.want)
+		}
+	}
+}

@@ -1,0 +1,56 @@
+package config
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
+)
+
+// Options adapt the configuration of production to a command that needs only a part of it.
+type Options struct {
+	// Ignore lists keys and sections, such as "origin.token" and "redis". They keep their defaults,
+	// whatever the file and the variables say. An unknown key in them is still a problem.
+	Ignore []string
+	// Database is the value of the flag --database. Unless it is empty, it replaces the URL and the
+	// password of origin.postgres, in all their forms.
+	Database string
+	// IsDraft accepts queries that still lack their tables.
+	IsDraft bool
+}
+
+// leaveOut removes the keys that the options ignore or replace from a file and from the variables.
+// It returns the entries of Ignore that were set.
+func (o Options) leaveOut(d strictyaml.Document, set map[string]string) (ignored []string) {
+	for _, part := range o.Ignore {
+		wasSet := removeKeys(d, set, part)
+		if wasSet {
+			ignored = append(ignored, part)
+		}
+	}
+	if slices.Contains(o.Ignore, "redis") {
+		maps.DeleteFunc(set, func(name, _ string) bool { return strings.HasPrefix(name, "REDIS_") })
+	}
+	if o.Database != "" {
+		for _, key := range []string{"url", "url_file", "password", "password_file"} {
+			removeKeys(d, set, "origin.postgres."+key)
+		}
+	}
+	return ignored
+}
+
+// removeKeys removes one key, or the known keys of a section.
+func removeKeys(d strictyaml.Document, set map[string]string, part string) (wasSet bool) {
+	for key := range strictyaml.Keys(new(Config)) {
+		if key.Path != part && !strings.HasPrefix(key.Path, part+".") {
+			continue
+		}
+		if !member(d, key.Path).IsZero() || set[Variable(key.Path)] != "" {
+			wasSet = true
+		}
+		strictyaml.Remove(d.Root, strings.Split(key.Path, ".")...)
+		delete(set, Variable(key.Path))
+	}
+	return wasSet
+}
