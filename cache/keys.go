@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
@@ -45,6 +46,31 @@ func (t *Tenant) Keys(kind *Kind, cursor uint64, n int) (page []string, next uin
 	}
 	page, next = p.result()
 	return page, next, true
+}
+
+// KeysThrough is [Tenant.Keys] from a new list of the origin. It keeps nothing. The error is an
+// [*UnavailableError].
+func (c *Cache) KeysThrough(tenant string, kind *Kind, cursor uint64,
+	n int) (page []string, next uint64, err error) {
+	p := keyPage{size: n, first: cursor, last: math.MaxUint64}
+	add := func(docs []Document, _ time.Duration) error {
+		for _, doc := range docs {
+			if doc.Key != "" {
+				p.add(doc.Key)
+			}
+		}
+		return nil
+	}
+	ctx := demand.With(c.running, demand.New(demand.List, nil))
+	list, err := c.origin.listPages(ctx, tenant, kind, "", add)
+	if err == nil && list.Gap != NoGap {
+		err = list.Gap.Fault()
+	}
+	if err != nil && !errors.Is(err, ErrAbsent) {
+		return nil, 0, &UnavailableError{RetryAfter: retryAfter(err), Err: err}
+	}
+	page, next = p.result()
+	return page, next, nil
 }
 
 // existenceReads limits the concurrent origin reads of one call of Existing.

@@ -318,6 +318,10 @@ func (n *Node) Keys(tenant, kind string, cursor uint64, count int) (keys []strin
 		keys, next = k.Items.Keys(tenant, cursor, count)
 		return keys, next, true, nil
 	}
+	if n.KeepsNothing() && k.Listed {
+		keys, next, err = n.cache.KeysThrough(tenant, k, cursor, count)
+		return keys, next, err == nil, err
+	}
 	t := n.tenantForRead(tenant)
 	if t == nil {
 		return nil, 0, false, nil

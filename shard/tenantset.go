@@ -131,12 +131,16 @@ func (s *tenantSet) activateIf(name string, idle time.Duration, known announced,
 // mayHold reports whether a tenant belongs on this node. After [Node.Drain] none does, so that Run
 // can deactivate all.
 func (s *tenantSet) mayHold(name string) bool {
-	if s.isMisspelled(name) {
+	if s.KeepsNothing() || s.isMisspelled(name) {
 		return false
 	}
 	p := s.placement
 	return !p.Leaving() && p.ringKnown() && p.view.Load().shouldHold(name) && !s.unknown.has(name)
 }
+
+// KeepsNothing reports whether the bus has no connections at all. The node could learn of no
+// change, so it activates no tenant, and each read goes to the origin.
+func (s *tenantSet) KeepsNothing() bool { return len(s.conns) == 0 }
 
 // isMisspelled reports whether this node spells a tenant differently. Neither reads nor changes
 // would reach it under that name.

@@ -14,6 +14,8 @@ var (
 	ErrWatchLimit = errors.New("too many watches of the tenant: limits.tenant_watches")
 	// ErrUnknownTenant reports that the origin does not know a tenant.
 	ErrUnknownTenant = errors.New("the origin does not know the tenant")
+	// ErrNoBus reports a watch at a node that [Node.KeepsNothing].
+	ErrNoBus = errors.New("this node has no bus, so it learns of no change")
 )
 
 const (
@@ -78,8 +80,8 @@ type WatchOptions struct {
 // one at least each second. An error of send ends the watch.
 //
 // Other errors: [*UnknownKindError], [ErrNotCached], [ErrWatchLimit], [ErrUnknownTenant],
-// [ErrTenantLimit], the error of ctx, and [ErrNotHeld] if the tenant is not active here, or no
-// longer. Ask another owner then.
+// [ErrTenantLimit], [ErrNoBus], the error of ctx, and [ErrNotHeld] if the tenant is not active
+// here, or no longer. Ask another owner then.
 func (n *Node) Watch(ctx context.Context, tenant string, o WatchOptions,
 	send func(*Update) error) error {
 	w, err := n.newWatcher(tenant, o)
@@ -153,6 +155,8 @@ func (n *Node) newWatcher(tenant string, o WatchOptions) (*watcher, error) {
 	w.tenant = n.tenantForRead(tenant)
 	switch {
 	case w.tenant != nil:
+	case n.KeepsNothing():
+		return nil, ErrNoBus
 	case n.unknown.has(tenant):
 		return nil, ErrUnknownTenant
 	case n.ringKnown() && n.Owns(tenant):

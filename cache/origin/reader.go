@@ -93,6 +93,7 @@ func (r *Reader) createGuards(logger *slog.Logger, reg prometheus.Registerer) (e
 		TenantConcurrency: cfg.TenantConcurrency, MaxWaiting: cfg.MaxWaiting,
 		MaxTenantWaiting: cfg.MaxTenantWaiting, TenantRefused: cfg.TenantRefused,
 		StreamWaits: r.backlog.wake, Exemplar: cfg.Exemplar, Faults: cfg.Faults, Random: cfg.Random,
+		NoBreakers: cfg.NoBreakers,
 	}
 	database := service
 	database.Concurrency = cfg.Connections
@@ -270,6 +271,9 @@ type Config struct {
 	// Random decides when connections retire, and the pause before a page is read again. It must be
 	// safe for concurrent use. Default: the global source of math/rand/v2.
 	Random rand.Source
+	// NoBreakers sends each read, however the earlier ones have failed. It suits an origin that a
+	// test suite stops and starts.
+	NoBreakers bool
 }
 
 func (c Config) withDefaults() Config {

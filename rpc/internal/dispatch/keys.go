@@ -76,7 +76,7 @@ func poll(ctx context.Context, try func() bool) bool {
 func (f *finder) expectsList(tenant, kind string) bool {
 	t := f.node.Describe(tenant)
 	if len(t.Kinds) == 0 { // it waits for its activation, unless the origin does not know it
-		return !t.Load.RetryScheduled
+		return !t.Load.RetryScheduled && !f.node.KeepsNothing()
 	}
 	isListed := func(k shard.KindDescription) bool {
 		return k.Name == kind && k.Class == cache.Critical

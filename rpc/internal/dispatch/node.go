@@ -66,6 +66,7 @@ type FullNode interface {
 	missAdvisor
 	manyWatcher
 	rowKnower
+	keeper
 	ListLeader
 }
 
@@ -91,6 +92,8 @@ type rowKnower interface {
 	RowsUnchanged(ctx context.Context, tenant string, kinds []string) bool
 }
 
+type keeper interface{ KeepsNothing() bool }
+
 // ListLeader reads lists for other owners.
 type ListLeader interface {
 	AwaitLists(ctx context.Context, tenant shard.Activity,
@@ -111,6 +114,7 @@ func Adapt(n Node) FullNode {
 		missAdvisor: ownOr[missAdvisor](n, d),
 		manyWatcher: ownOr[manyWatcher](n, d),
 		rowKnower:   ownOr[rowKnower](n, d),
+		keeper:      ownOr[keeper](n, d),
 		ListLeader:  ownOr[ListLeader](n, d),
 	}
 }
@@ -122,6 +126,7 @@ type adapted struct {
 	missAdvisor
 	manyWatcher
 	rowKnower
+	keeper
 	ListLeader
 }
 
@@ -136,6 +141,8 @@ func ownOr[T any](n Node, fallback T) T {
 type defaults struct{ node Node }
 
 func (defaults) Definitions() shard.Definitions { return shard.Definitions{} }
+
+func (defaults) KeepsNothing() bool { return false }
 
 func (defaults) RowsUnchanged(context.Context, string, []string) bool { return false }
 

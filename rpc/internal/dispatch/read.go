@@ -83,6 +83,9 @@ func (d *Dispatcher) Definitions() definition.Set { return d.finder.definitions.
 // IsLocal reports whether this node reads a tenant itself.
 func (d *Dispatcher) IsLocal(tenant string) bool { return d.finder.isLocal(tenant) }
 
+// KeepsNothing reports whether this node reads the origin for each answer.
+func (d *Dispatcher) KeepsNothing() bool { return d.node.KeepsNothing() }
+
 // Admit checks that the caller may read a tenant, and that n more requests are within the limit of
 // the tenant. Another node has already counted the requests that it forwards.
 func (d *Dispatcher) Admit(ctx context.Context, tenant string, n int) error {

@@ -78,7 +78,7 @@ func (s *Service) passiveReader(ctx context.Context, q *Question) readInput {
 		}
 		began := time.Now()
 		res, err := read(k)
-		if err == nil && res.Absent {
+		if err == nil && res.Absent && !s.dispatcher.KeepsNothing() {
 			now := time.Now()
 			s.strangers.remember(k, &res, now.Add(-max(res.Age, now.Sub(began))))
 		}

@@ -183,6 +183,10 @@ func asError(err error) *Error {
 		},
 		{shard.ErrNotHeld, connect.CodeFailedPrecondition, reasonNotHeld, shard.ErrNotHeld.Error(), 0},
 		{
+			shard.ErrNoBus, connect.CodeFailedPrecondition, "no_bus",
+			shard.ErrNoBus.Error() + `; a watch needs "tenantry serve"`, 0,
+		},
+		{
 			shard.ErrTenantLimit, connect.CodeResourceExhausted, "tenant_limit",
 			shard.ErrTenantLimit.Error(), DefaultRetry,
 		},

@@ -186,6 +186,9 @@ func (s *session) pong(ping uint64) {
 		Ping: ping, Rules: decision.SessionRules, ActiveStatuses: settings.Active,
 		Draining: s.cfg.Draining(), ConfirmNo: settings.ConfirmNo,
 	}
+	if s.cfg.Dispatcher.KeepsNothing() {
+		m.Rules = 0 // no library has these rules, so the node makes and logs each decision
+	}
 	if o := settings.Options; o != (decision.Options{}) {
 		m.Options = &tenantryv1.DecisionOptions{
 			Payer: tenantryv1.DecisionOptions_Payer(o.Payer), FreeUnpriced: o.FreeUnpriced, Plan: o.Plan,

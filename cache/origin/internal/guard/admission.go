@@ -120,7 +120,10 @@ func (a *Admission) Count(ctx context.Context, started time.Time, err error) {
 // End returns the slot and the permit, and records the result of the read.
 func (a *Admission) End(err error) {
 	g := a.guard
-	wasOpen, isOpen := g.breakers.end(a.permit, a.read.Exchange.Progress(), a.breakerError(err))
+	var wasOpen, isOpen bool
+	if !g.cfg.NoBreakers {
+		wasOpen, isOpen = g.breakers.end(a.permit, a.read.Exchange.Progress(), a.breakerError(err))
+	}
 	// The breakers come first, since they may refuse the read that gets this slot.
 	a.queue.release(a.permit.route.Tenant, a.ticket, isOpen)
 	a.report(err)

@@ -13,8 +13,8 @@ import (
 	"github.com/tenantry/tenantry/cache/faults"
 )
 
-// Config limits the load on the origin. All fields but Exemplar are required. origin.Config
-// describes them.
+// Config limits the load on the origin. All fields but Exemplar and NoBreakers are required.
+// origin.Config describes them.
 type Config struct {
 	Timeout           time.Duration
 	Retries           int
@@ -28,6 +28,7 @@ type Config struct {
 	Exemplar    func(context.Context) prometheus.Labels
 	Faults      *faults.Log
 	Random      rand.Source
+	NoBreakers  bool
 }
 
 // Guard decides when the reads of one origin leave.

@@ -24,7 +24,13 @@ type Settings struct {
 	Connections int
 	// Timeout limits the time to connect to one host, unless the URL has connect_timeout.
 	Timeout time.Duration
+	// IsDisposable is for a database that a test suite drops and makes again. An open connection
+	// would block that, or break by it.
+	IsDisposable bool
 }
+
+// disposableIdle is how long a disposable database keeps an idle connection.
+const disposableIdle = 500 * time.Millisecond
 
 // ErrStandby means that a server is not the primary.
 var ErrStandby = errors.New("the server is a standby, which may lag; name the primary in " +
@@ -48,6 +54,11 @@ func Open(s Settings) (*pgxpool.Pool, error) {
 	cfg.ConnConfig, cfg.MaxConns = conn, int32(s.Connections)
 	cfg.MaxConnLifetimeJitter = cfg.MaxConnLifetime / 4
 	cfg.PingTimeout = s.Timeout / 2
+	if s.IsDisposable {
+		cfg.MaxConnIdleTime = disposableIdle
+		cfg.HealthCheckPeriod = disposableIdle / 5
+		cfg.ShouldPing = func(context.Context, pgxpool.ShouldPingParams) bool { return true }
+	}
 	cfg.BeforeConnect = func(_ context.Context, conn *pgx.ConnConfig) error {
 		current, err := s.Parse()
 		if err == nil { // while a file is unusable, the settings of the start count
