@@ -8,7 +8,7 @@ const write = (name, text) => writeFileSync(new URL(`dist/esm/${name}`, import.m
 const exportAll = (path) => `export * from "${path}";\nexport * as default from "${path}";\n`;
 
 write("package.json", '{ "type": "module", "sideEffects": false }\n');
-for (const entry of ["index", "express", "testing"]) {
+for (const entry of ["index", "express", "fetch", "testing"]) {
   write(`${entry}.js`, exportAll(`./src/${entry}.js`));
   write(`${entry}.d.ts`, exportAll(`../${entry}.js`));
 }

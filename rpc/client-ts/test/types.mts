@@ -7,6 +7,7 @@ import {
   type Id,
   SmartCRMConsumer,
 } from "@tenantry/client";
+import { guard } from "@tenantry/client/fetch";
 import { FakeClient } from "@tenantry/client/testing";
 
 declare const token: string | undefined;
@@ -57,3 +58,18 @@ export const standIn: Pick<SmartCRMConsumer, "checkCredits" | "getCreditCost"> =
 export const service: {
   getRolePermissions: (id: Id, options?: CurrentOptions) => Promise<string[] | null>;
 } = crm;
+
+// A guard keeps the types of a route handler, as Next.js declares them.
+type Route<P> = { params: Promise<P> };
+const mayWrite = guard(client, "docs.write", async (request, route: Route<{ org: string }>) => ({
+  tenant: (await route.params).org,
+  userId: request.headers.get("x-user"),
+}));
+mayWrite(async (request, { params }, { cost }) =>
+  Response.json([request.url, (await params).org, cost]),
+) satisfies (request: Request, route: Route<{ org: string }>) => Promise<Response>;
+mayWrite((_: Request & { nextUrl: URL }, __: Route<{ org: string; id: string }>) => new Response());
+// @ts-expect-error: the route lacks the parameter that identify reads
+mayWrite((_, __: Route<{ id: string }>) => new Response());
+// @ts-expect-error: a guard alone is no handler
+mayWrite satisfies (request: Request) => Promise<Response>;
