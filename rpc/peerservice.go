@@ -154,6 +154,7 @@ func (b *peerBatch) decide(ctx context.Context, i int, read *tenantryv1.PeerRead
 		p.Result.Freshness = d.Freshness.ToItem(&b.freshness[i], b.now)
 		p.Verdict = &tenantryv1.PeerVerdict{
 			Reasons: d.Reasons, CreditCost: d.Cost, AvailableCredits: d.Available,
+			Role: d.Role, Roles: d.Roles, NamesRoles: true,
 		}
 	}
 }

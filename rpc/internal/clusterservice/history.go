@@ -148,6 +148,9 @@ func addSamples(total, more []*tenantryv1.Sample) []*tenantryv1.Sample {
 		t.EventLag = durationpb.New(t.GetEventLag().AsDuration() + m.GetEventLag().AsDuration())
 		t.OriginRequests += m.GetOriginRequests()
 		t.OriginFailures += m.GetOriginFailures()
+		t.Yeses += m.GetYeses()
+		t.Noes += m.GetNoes()
+		t.DecisionErrors += m.GetDecisionErrors()
 	}
 	return total
 }

@@ -51,7 +51,12 @@ func TestCases(t *testing.T) {
 				}
 				return d, c.Documents[in] != "", nil
 			}
-			got := outcomeOf(decision.Decide(q, func() decision.Settings { return c.Settings }, find))
+			v, err := decision.Decide(q, func() decision.Settings { return c.Settings }, find)
+			names := &decisiontest.Names{Role: v.Role, Roles: v.Roles}
+			if diff := cmp.Diff(c.Names, names); c.Names != nil && diff != "" {
+				t.Errorf("%s, parsed %v: %s", c.Name, parsed, diff)
+			}
+			got := outcomeOf(v, err)
 			if diff := cmp.Diff(c.Want, got); diff != "" {
 				t.Errorf("%s, parsed %v: %s", c.Name, parsed, diff)
 			}

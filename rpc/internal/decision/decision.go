@@ -3,6 +3,7 @@ package decision
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -106,6 +107,11 @@ type Verdict struct {
 	// the question does not read it, or if the item does not exist. With a quantity, Cost is the
 	// total.
 	Cost, Available string
+	// Role is set for a yes. It is the first readable role in the user's status that permits the
+	// operation.
+	Role string
+	// Roles is set for a no. It has the user's distinct roles, in the order of the status.
+	Roles []string
 }
 
 // ForUnknownUser returns the verdict whose only reason is that a user has no status.
@@ -149,6 +155,10 @@ func Decide(q Question, settings func() Settings, read ReadFunc) (v Verdict, err
 	}
 	c := check{Question: q, Settings: settings(), explains: true}
 	err = c.run(document, exists, read)
+	if c.isDenied {
+		c.verdict.Role = ""
+		c.verdict.Roles = slices.Collect(c.status.roles.All)
+	}
 	return c.verdict, err
 }
 
@@ -227,6 +237,9 @@ func (c *check) roles(read ReadFunc) (failed error) {
 		case permitted || err != nil:
 		case exists:
 			permitted, err = document.permits(in, c.Operation, c.Exceptions)
+			if c.explains && permitted {
+				c.verdict.Role = role
+			}
 		case c.explains:
 			unknown = append(unknown, role)
 		}

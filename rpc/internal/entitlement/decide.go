@@ -167,6 +167,7 @@ func (s *Service) awaitOwners(ctx context.Context, q *Question,
 	case err == nil:
 		return Decision{Verdict: decision.Verdict{
 			Reasons: v.GetReasons(), Cost: v.GetCreditCost(), Available: v.GetAvailableCredits(),
+			Role: v.GetRole(), Roles: v.GetRoles(),
 		}, Freshness: freshness}, nil
 	case errors.Is(err, peers.ErrOlderOwner), errors.Is(err, peers.ErrNoOwner):
 		own := *q

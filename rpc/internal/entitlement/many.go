@@ -105,7 +105,7 @@ func (s *Service) AuthorizeMany(ctx context.Context,
 	for i, v := range all.Verdicts {
 		res.Results = append(res.Results, &tenantryv1.AuthorizeManyResult{
 			Operation: req.GetOperations()[i], Allowed: v.Allowed(), Reasons: v.Reasons,
-			CreditCost: v.Cost, AvailableCredits: v.Available,
+			CreditCost: v.Cost, AvailableCredits: v.Available, Role: v.Role, Roles: v.Roles,
 		})
 	}
 	return res, nil

@@ -86,7 +86,7 @@ func (s *Service) Authorize(ctx context.Context,
 	return &tenantryv1.AuthorizeResponse{
 		Allowed: d.Allowed(), Reasons: d.Reasons, CreditCost: d.Cost,
 		AvailableCredits: d.Available, Freshness: d.Freshness.ToProto(s.dispatcher),
-		Rules: decision.Rules,
+		Rules: decision.Rules, Role: d.Role, Roles: d.Roles,
 	}, nil
 }
 

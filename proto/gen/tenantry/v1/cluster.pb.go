@@ -1978,6 +1978,12 @@ type Sample struct {
 	EventLag       *durationpb.Duration `protobuf:"bytes,9,opt,name=event_lag,json=eventLag,proto3" json:"event_lag,omitempty"`
 	OriginRequests uint32               `protobuf:"varint,10,opt,name=origin_requests,json=originRequests,proto3" json:"origin_requests,omitempty"`
 	OriginFailures uint32               `protobuf:"varint,11,opt,name=origin_failures,json=originFailures,proto3" json:"origin_failures,omitempty"`
+	// Decisions, as in tenantry_decisions_total.
+	Yeses uint32 `protobuf:"varint,12,opt,name=yeses,proto3" json:"yeses,omitempty"`
+	// Decisions, as in tenantry_decisions_total.
+	Noes uint32 `protobuf:"varint,13,opt,name=noes,proto3" json:"noes,omitempty"`
+	// Decisions without an answer.
+	DecisionErrors uint32 `protobuf:"varint,14,opt,name=decision_errors,json=decisionErrors,proto3" json:"decision_errors,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2085,6 +2091,27 @@ func (x *Sample) GetOriginRequests() uint32 {
 func (x *Sample) GetOriginFailures() uint32 {
 	if x != nil {
 		return x.OriginFailures
+	}
+	return 0
+}
+
+func (x *Sample) GetYeses() uint32 {
+	if x != nil {
+		return x.Yeses
+	}
+	return 0
+}
+
+func (x *Sample) GetNoes() uint32 {
+	if x != nil {
+		return x.Noes
+	}
+	return 0
+}
+
+func (x *Sample) GetDecisionErrors() uint32 {
+	if x != nil {
+		return x.DecisionErrors
 	}
 	return 0
 }
@@ -3129,7 +3156,7 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\x05nodes\x18\a \x01(\rR\x05nodes\x12\x12\n" +
 	"\x04node\x18\b \x01(\tR\x04node\x12\x1f\n" +
 	"\vlast_sample\x18\t \x01(\rR\n" +
-	"lastSample\"\xeb\x02\n" +
+	"lastSample\"\xbe\x03\n" +
 	"\x06Sample\x12\x1a\n" +
 	"\brequests\x18\x01 \x01(\rR\brequests\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\rR\bfailures\x12\x18\n" +
@@ -3143,7 +3170,10 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\tevent_lag\x18\t \x01(\v2\x19.google.protobuf.DurationR\beventLag\x12'\n" +
 	"\x0forigin_requests\x18\n" +
 	" \x01(\rR\x0eoriginRequests\x12'\n" +
-	"\x0forigin_failures\x18\v \x01(\rR\x0eoriginFailures\"t\n" +
+	"\x0forigin_failures\x18\v \x01(\rR\x0eoriginFailures\x12\x14\n" +
+	"\x05yeses\x18\f \x01(\rR\x05yeses\x12\x12\n" +
+	"\x04noes\x18\r \x01(\rR\x04noes\x12'\n" +
+	"\x0fdecision_errors\x18\x0e \x01(\rR\x0edecisionErrors\"t\n" +
 	"\x05Doubt\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05cause\x18\x02 \x01(\tR\x05cause\x12+\n" +

@@ -182,6 +182,8 @@ type AuthorizeManyResult struct {
 	Reasons          []string               `protobuf:"bytes,3,rep,name=reasons,proto3" json:"reasons,omitempty"`
 	CreditCost       string                 `protobuf:"bytes,4,opt,name=credit_cost,json=creditCost,proto3" json:"credit_cost,omitempty"`
 	AvailableCredits string                 `protobuf:"bytes,5,opt,name=available_credits,json=availableCredits,proto3" json:"available_credits,omitempty"`
+	Role             string                 `protobuf:"bytes,6,opt,name=role,proto3" json:"role,omitempty"`
+	Roles            []string               `protobuf:"bytes,7,rep,name=roles,proto3" json:"roles,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -251,6 +253,20 @@ func (x *AuthorizeManyResult) GetAvailableCredits() string {
 	return ""
 }
 
+func (x *AuthorizeManyResult) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *AuthorizeManyResult) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
 var File_tenantry_v1_decision_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_decision_proto_rawDesc = "" +
@@ -270,14 +286,16 @@ const file_tenantry_v1_decision_proto_rawDesc = "" +
 	"\t_quantity\"\x89\x01\n" +
 	"\x15AuthorizeManyResponse\x12:\n" +
 	"\aresults\x18\x01 \x03(\v2 .tenantry.v1.AuthorizeManyResultR\aresults\x124\n" +
-	"\tfreshness\x18\x02 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\xb5\x01\n" +
+	"\tfreshness\x18\x02 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\xdf\x01\n" +
 	"\x13AuthorizeManyResult\x12\x1c\n" +
 	"\toperation\x18\x01 \x01(\tR\toperation\x12\x18\n" +
 	"\aallowed\x18\x02 \x01(\bR\aallowed\x12\x18\n" +
 	"\areasons\x18\x03 \x03(\tR\areasons\x12\x1f\n" +
 	"\vcredit_cost\x18\x04 \x01(\tR\n" +
 	"creditCost\x12+\n" +
-	"\x11available_credits\x18\x05 \x01(\tR\x10availableCredits2n\n" +
+	"\x11available_credits\x18\x05 \x01(\tR\x10availableCredits\x12\x12\n" +
+	"\x04role\x18\x06 \x01(\tR\x04role\x12\x14\n" +
+	"\x05roles\x18\a \x03(\tR\x05roles2n\n" +
 	"\x0fDecisionService\x12[\n" +
 	"\rAuthorizeMany\x12!.tenantry.v1.AuthorizeManyRequest\x1a\".tenantry.v1.AuthorizeManyResponse\"\x03\x90\x02\x01B?Z=github.com/tenantry/tenantry/proto/gen/tenantry/v1;tenantryv1b\x06proto3"
 

@@ -329,7 +329,12 @@ type AuthorizeResponse struct {
 	AvailableCredits string     `protobuf:"bytes,4,opt,name=available_credits,json=availableCredits,proto3" json:"available_credits,omitempty"`
 	Freshness        *Freshness `protobuf:"bytes,5,opt,name=freshness,proto3" json:"freshness,omitempty"`
 	// As in CheckCreditsResponse.
-	Rules         uint32 `protobuf:"varint,6,opt,name=rules,proto3" json:"rules,omitempty"`
+	Rules uint32 `protobuf:"varint,6,opt,name=rules,proto3" json:"rules,omitempty"`
+	// For a yes, the first of the user's roles that permits the operation. Nodes up to
+	// 0.4.0 send neither this nor `roles`.
+	Role string `protobuf:"bytes,7,opt,name=role,proto3" json:"role,omitempty"`
+	// For a no, the user's roles, in the origin's order.
+	Roles         []string `protobuf:"bytes,8,rep,name=roles,proto3" json:"roles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -404,6 +409,20 @@ func (x *AuthorizeResponse) GetRules() uint32 {
 		return x.Rules
 	}
 	return 0
+}
+
+func (x *AuthorizeResponse) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *AuthorizeResponse) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
 }
 
 type GetRolePermissionsRequest struct {
@@ -1178,7 +1197,7 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x14\n" +
 	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
 	"\acurrent\x18\r \x01(\bR\acurrentB\v\n" +
-	"\t_quantity\"\xe1\x01\n" +
+	"\t_quantity\"\x8b\x02\n" +
 	"\x11AuthorizeResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x18\n" +
 	"\areasons\x18\x02 \x03(\tR\areasons\x12\x1f\n" +
@@ -1186,7 +1205,9 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	"creditCost\x12+\n" +
 	"\x11available_credits\x18\x04 \x01(\tR\x10availableCredits\x124\n" +
 	"\tfreshness\x18\x05 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\x12\x14\n" +
-	"\x05rules\x18\x06 \x01(\rR\x05rules\"\xb0\x02\n" +
+	"\x05rules\x18\x06 \x01(\rR\x05rules\x12\x12\n" +
+	"\x04role\x18\a \x01(\tR\x04role\x12\x14\n" +
+	"\x05roles\x18\b \x03(\tR\x05roles\"\xb0\x02\n" +
 	"\x19GetRolePermissionsRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12F\n" +
 	"\arole_id\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x06roleId\x12<\n" +

@@ -533,8 +533,14 @@ type PeerVerdict struct {
 	Reasons          []string `protobuf:"bytes,1,rep,name=reasons,proto3" json:"reasons,omitempty"`
 	CreditCost       string   `protobuf:"bytes,2,opt,name=credit_cost,json=creditCost,proto3" json:"credit_cost,omitempty"`
 	AvailableCredits string   `protobuf:"bytes,3,opt,name=available_credits,json=availableCredits,proto3" json:"available_credits,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// As in AuthorizeResponse.
+	Role string `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`
+	// As in AuthorizeResponse.
+	Roles []string `protobuf:"bytes,5,rep,name=roles,proto3" json:"roles,omitempty"`
+	// The node fills `role` and `roles`. Nodes up to 0.4.0 do not.
+	NamesRoles    bool `protobuf:"varint,6,opt,name=names_roles,json=namesRoles,proto3" json:"names_roles,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeerVerdict) Reset() {
@@ -586,6 +592,27 @@ func (x *PeerVerdict) GetAvailableCredits() string {
 		return x.AvailableCredits
 	}
 	return ""
+}
+
+func (x *PeerVerdict) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *PeerVerdict) GetRoles() []string {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *PeerVerdict) GetNamesRoles() bool {
+	if x != nil {
+		return x.NamesRoles
+	}
+	return false
 }
 
 type PeerServiceGetResponse struct {
@@ -2476,12 +2503,16 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\vTYPE_PERMIT\x10\x02\x12\x0f\n" +
 	"\vTYPE_AFFORD\x10\x03\x12\x0e\n" +
 	"\n" +
-	"TYPE_PRICE\x10\x04\"u\n" +
+	"TYPE_PRICE\x10\x04\"\xc0\x01\n" +
 	"\vPeerVerdict\x12\x18\n" +
 	"\areasons\x18\x01 \x03(\tR\areasons\x12\x1f\n" +
 	"\vcredit_cost\x18\x02 \x01(\tR\n" +
 	"creditCost\x12+\n" +
-	"\x11available_credits\x18\x03 \x01(\tR\x10availableCredits\"\x8b\x01\n" +
+	"\x11available_credits\x18\x03 \x01(\tR\x10availableCredits\x12\x12\n" +
+	"\x04role\x18\x04 \x01(\tR\x04role\x12\x14\n" +
+	"\x05roles\x18\x05 \x03(\tR\x05roles\x12\x1f\n" +
+	"\vnames_roles\x18\x06 \x01(\bR\n" +
+	"namesRoles\"\x8b\x01\n" +
 	"\x16PeerServiceGetResponse\x121\n" +
 	"\aresults\x18\x01 \x03(\v2\x17.tenantry.v1.PeerResultR\aresults\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +

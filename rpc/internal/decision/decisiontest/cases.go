@@ -19,6 +19,14 @@ type Case struct {
 	Documents   map[decision.Input]string
 	Unavailable []decision.Input
 	Want        Outcome
+	// Names is nil unless the case is about them.
+	Names *Names
+}
+
+// Names are the roles in a verdict.
+type Names struct {
+	Role  string
+	Roles []string
 }
 
 // Outcome is a verdict with only the codes of its reasons, or an error: "unavailable", or
@@ -41,6 +49,7 @@ func Cases(t testing.TB, path string) (all []Case) {
 			Documents            map[string]string
 			Unavailable          []string
 			Want                 Outcome
+			Names                *Names
 		}
 	}
 	text, err := os.ReadFile(path)
@@ -53,6 +62,7 @@ func Cases(t testing.TB, path string) (all []Case) {
 	}
 	for _, in := range file.Cases {
 		c := Case{Name: in.Name, Documents: map[decision.Input]string{}, Want: in.Want}
+		c.Names = in.Names
 		c.Settings = decision.Settings{Active: file.Active, Options: in.Options.parse()}
 		c.Question = decision.Question{
 			Type: types[in.Type], Tenant: file.Tenant, Operation: file.Operation, User: file.User,

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tenantry/v1/decision.proto.
  */
 export const file_tenantry_v1_decision: GenFile = /*@__PURE__*/
-  fileDesc("Chp0ZW5hbnRyeS92MS9kZWNpc2lvbi5wcm90bxILdGVuYW50cnkudjEiwgEKFEF1dGhvcml6ZU1hbnlSZXF1ZXN0Eg4KBnRlbmFudBgBIAEoCRIPCgd1c2VyX2lkGAIgASgJEhIKCm9wZXJhdGlvbnMYAyADKAkSFAoMc2tpcF9jcmVkaXRzGAQgASgIEhUKCHF1YW50aXR5GAUgASgJSACIAQESKgoHbWF4X2FnZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIPCgdjdXJyZW50GA0gASgIQgsKCV9xdWFudGl0eSJ1ChVBdXRob3JpemVNYW55UmVzcG9uc2USMQoHcmVzdWx0cxgBIAMoCzIgLnRlbmFudHJ5LnYxLkF1dGhvcml6ZU1hbnlSZXN1bHQSKQoJZnJlc2huZXNzGAIgASgLMhYudGVuYW50cnkudjEuRnJlc2huZXNzInoKE0F1dGhvcml6ZU1hbnlSZXN1bHQSEQoJb3BlcmF0aW9uGAEgASgJEg8KB2FsbG93ZWQYAiABKAgSDwoHcmVhc29ucxgDIAMoCRITCgtjcmVkaXRfY29zdBgEIAEoCRIZChFhdmFpbGFibGVfY3JlZGl0cxgFIAEoCTJuCg9EZWNpc2lvblNlcnZpY2USWwoNQXV0aG9yaXplTWFueRIhLnRlbmFudHJ5LnYxLkF1dGhvcml6ZU1hbnlSZXF1ZXN0GiIudGVuYW50cnkudjEuQXV0aG9yaXplTWFueVJlc3BvbnNlIgOQAgFCP1o9Z2l0aHViLmNvbS90ZW5hbnRyeS90ZW5hbnRyeS9wcm90by9nZW4vdGVuYW50cnkvdjE7dGVuYW50cnl2MWIGcHJvdG8z", [file_google_protobuf_duration, file_tenantry_v1_freshness]);
+  fileDesc("Chp0ZW5hbnRyeS92MS9kZWNpc2lvbi5wcm90bxILdGVuYW50cnkudjEiwgEKFEF1dGhvcml6ZU1hbnlSZXF1ZXN0Eg4KBnRlbmFudBgBIAEoCRIPCgd1c2VyX2lkGAIgASgJEhIKCm9wZXJhdGlvbnMYAyADKAkSFAoMc2tpcF9jcmVkaXRzGAQgASgIEhUKCHF1YW50aXR5GAUgASgJSACIAQESKgoHbWF4X2FnZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIPCgdjdXJyZW50GA0gASgIQgsKCV9xdWFudGl0eSJ1ChVBdXRob3JpemVNYW55UmVzcG9uc2USMQoHcmVzdWx0cxgBIAMoCzIgLnRlbmFudHJ5LnYxLkF1dGhvcml6ZU1hbnlSZXN1bHQSKQoJZnJlc2huZXNzGAIgASgLMhYudGVuYW50cnkudjEuRnJlc2huZXNzIpcBChNBdXRob3JpemVNYW55UmVzdWx0EhEKCW9wZXJhdGlvbhgBIAEoCRIPCgdhbGxvd2VkGAIgASgIEg8KB3JlYXNvbnMYAyADKAkSEwoLY3JlZGl0X2Nvc3QYBCABKAkSGQoRYXZhaWxhYmxlX2NyZWRpdHMYBSABKAkSDAoEcm9sZRgGIAEoCRINCgVyb2xlcxgHIAMoCTJuCg9EZWNpc2lvblNlcnZpY2USWwoNQXV0aG9yaXplTWFueRIhLnRlbmFudHJ5LnYxLkF1dGhvcml6ZU1hbnlSZXF1ZXN0GiIudGVuYW50cnkudjEuQXV0aG9yaXplTWFueVJlc3BvbnNlIgOQAgFCP1o9Z2l0aHViLmNvbS90ZW5hbnRyeS90ZW5hbnRyeS9wcm90by9nZW4vdGVuYW50cnkvdjE7dGVuYW50cnl2MWIGcHJvdG8z", [file_google_protobuf_duration, file_tenantry_v1_freshness]);
 
 /**
  * @generated from message tenantry.v1.AuthorizeManyRequest
@@ -129,6 +129,16 @@ export type AuthorizeManyResult = Message<"tenantry.v1.AuthorizeManyResult"> & {
    * @generated from field: string available_credits = 5;
    */
   availableCredits: string;
+
+  /**
+   * @generated from field: string role = 6;
+   */
+  role: string;
+
+  /**
+   * @generated from field: repeated string roles = 7;
+   */
+  roles: string[];
 };
 
 /**
@@ -150,7 +160,7 @@ export const DecisionService: GenService<{
    * the tenant.
    *
    * REST: `POST /api/authorize` with `{"userId":"u1","operations":["a","b"]}`. Each
-   * result has `operation`, `allowed`, and `reasons`.
+   * result has `operation`, `allowed`, `reasons`, and for a yes `role`.
    *
    * @generated from rpc tenantry.v1.DecisionService.AuthorizeMany
    */
