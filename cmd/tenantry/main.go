@@ -98,8 +98,9 @@ Errors go to standard error. With -o json they are one JSON object:
 	}
 	addVersionFlag(root)
 	root.CompletionOptions.HiddenDefaultCmd = true
-	addGroup(root, "Run:", demoCommand(), serveCommand(), configCommand(), kindsCommand(),
-		postgresCommand(), gatewayCommand(), tokenCommand(), sampleWrapperCommand(), sizeCommand())
+	addGroup(root, "Run:", demoCommand(), devCommand(), serveCommand(), configCommand(),
+		kindsCommand(), postgresCommand(), gatewayCommand(), tokenCommand(), sampleWrapperCommand(),
+		sizeCommand())
 	addGroup(root, "Read:", getCommand(), checkCommand(), authorizeCommand(), watchCommand())
 	addGroup(root, "Inspect and operate a cluster:", membersCommand(), ringCommand(), tenantsCommand(),
 		tenantCommand(), auditCommand(), invalidateCommand(), drainCommand(), benchCommand())

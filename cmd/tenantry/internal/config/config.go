@@ -31,6 +31,8 @@ type Config struct {
 
 	// Slips warn of the typing mistakes in the values of the file. This is not a key.
 	Slips []string
+	// IsDev says that [Dev.Load] has read the file. This is not a key.
+	IsDev bool
 	// Ignored lists the entries of [Options.Ignore] that were set. This is not a key.
 	Ignored []string
 }

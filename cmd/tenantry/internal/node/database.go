@@ -24,7 +24,9 @@ func OpenDatabase(cfg *config.Config) (*postgres.Database, error) {
 	if !cfg.Origin.Postgres.Enabled() {
 		return nil, nil
 	}
-	pool, err := postgres.Open(cfg.Origin.Database())
+	settings := cfg.Origin.Database()
+	settings.IsDisposable = cfg.IsDev
+	pool, err := postgres.Open(settings)
 	if err != nil {
 		return nil, err
 	}
@@ -104,6 +106,9 @@ const probeInterval = 5 * time.Second
 func (n *Node) probeQueries(ctx context.Context) error {
 	if n.database == nil {
 		return nil
+	}
+	if n.settings.Load().cfg.IsDev {
+		return n.probeAfterReloads(ctx)
 	}
 	n.warmDatabase(ctx)
 	for {

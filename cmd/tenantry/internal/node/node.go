@@ -48,7 +48,8 @@ type Node struct {
 	limits     tenantLimits
 	settings   atomic.Pointer[settings]
 	spelled    atomic.Pointer[spelledKinds]
-	tenantCase kinds.Case // a reload does not change it
+	tenantCase kinds.Case    // a reload does not change it
+	applied    chan struct{} // poked when new settings are in force
 	auth       *auth.Authenticator
 	endUsers   *auth.Authenticator // keeps the keys of gateway.jwt current
 	refusals   *refusals
@@ -57,7 +58,7 @@ type Node struct {
 	database   *postgres.Database // nil: none
 	cache      *cache.Cache
 	memory     *memoryGuard
-	bus        *subscriber.Subscriber
+	bus        bus
 	changes    *changes // nil: no database
 	member     *member
 	auditor    *shard.Auditor
@@ -82,6 +83,14 @@ type Node struct {
 	drained chan struct{} // closed when a client asks the node to leave
 }
 
+// bus is a [subscriber.Subscriber], or [noBus].
+type bus interface {
+	Run(ctx context.Context) error
+	Replace(kinds subscriber.Kinds, replace func())
+	SendNote(note string)
+	Notes() <-chan string
+}
+
 // Environment is what a node gets from the process around it. The zero value is the real machine.
 type Environment struct {
 	// Listen binds the ports of listen.rpc, listen.admin, and listen.resp.
@@ -103,13 +112,16 @@ func New(cfg *config.Config, version string, log *slog.Logger, env Environment) 
 	if env.Listen == nil {
 		env.Listen = net.Listen
 	}
+	if cfg.IsDev { // it has no port, so no other node can join
+		env.Gossip = new(memberlist.MockNetwork).NewTransport("dev")
+	}
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	n := &Node{
 		env: env, log: log, registry: reg, faults: faults.New(), auth: auth.New(log, reg),
 		refusals: newRefusals(log, reg), drained: make(chan struct{}), started: time.Now(),
-		warnings: warnings{log: log}, tenantCase: cfg.Tenants.Case,
+		warnings: warnings{log: log}, tenantCase: cfg.Tenants.Case, applied: make(chan struct{}, 1),
 	}
 	n.endUsers = n.auth.Sibling(endUserKeys)
 	n.drain = sync.OnceFunc(func() { close(n.drained) })
@@ -135,7 +147,6 @@ func New(cfg *config.Config, version string, log *slog.Logger, env Environment) 
 	if err := n.connectBus(cfg, set, shard); err != nil {
 		return nil, err
 	}
-	shard.SetBus(n.bus)
 	rings := env.Rings
 	if rings == nil {
 		if rings, err = ring.NewShared(RingSettings(cfg)); err != nil {
@@ -218,9 +229,13 @@ func (n *Node) newHandler(cfg *config.Config, version, peerSecret, address strin
 	if n.traces != nil {
 		spans = n.traces
 	}
+	others := n.member.peers
+	if cfg.IsDev { // it answers before it has a ring
+		others = nil
+	}
 	return rpc.NewHandler(rpc.Config{
 		Node: n.member.shard, Readiness: n, Authenticate: n.auth.Authenticate, Name: n.name,
-		Epoch: n.member.shard.Epoch, Peers: n.member.peers, Members: n.member.list, Drain: n.drain,
+		Epoch: n.member.shard.Epoch, Peers: others, Members: n.member.list, Drain: n.drain,
 		Secrets:        []string{peerSecret},
 		AcceptPeer:     n.member.acceptPeer,
 		Proxy:          &passthrough{origin: n.origin, cache: n.cache, shard: n.member.shard},
@@ -346,6 +361,9 @@ func (n *Node) WrapAdmin(wrap func(http.Handler) http.Handler) { n.admin.Wrap(wr
 
 // Readiness implements [rpc.Readiness]. A node that cannot verify tokens must not get requests.
 func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
+	if n.settings.Load().cfg.IsDev && !n.member.shard.Leaving() { // it has nothing to wait for
+		return true, nil, n.gatewayTrouble()
+	}
 	ready, reasons, degraded = n.member.readiness()
 	if !n.auth.Ready() {
 		ready, reasons = false, append(reasons, "the keys of auth.jwt.jwks are not available yet")

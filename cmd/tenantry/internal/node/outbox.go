@@ -54,26 +54,35 @@ func (n *Node) offerProofs(cfg *shard.Config) {
 
 // connectBus creates the bus, and the follower of the outbox if there is a database.
 func (n *Node) connectBus(cfg *config.Config, set *kinds.Set, tenants *shard.Node) error {
-	bus, err := busConfig(cfg, &n.tls)
+	if cfg.IsDev {
+		n.bus = noBus{}
+		tenants.SetBus(noBus{})
+		return nil
+	}
+	redis, err := busConfig(cfg, &n.tls)
 	if err != nil {
 		return err
 	}
-	bus.Dial, bus.Random = n.env.Dial, n.env.Random
-	if !cfg.Origin.Postgres.Enabled() {
-		n.bus, err = subscriber.New(bus, busKinds{set}, tenants, n.log, n.registry)
-		return err
+	redis.Dial = n.env.Dial
+	redis.Random = n.env.Random
+	var handler subscriber.Handler = tenants
+	if cfg.Origin.Postgres.Enabled() {
+		n.changes, err = n.newChanges(cfg, redis, tenants)
+		if err != nil {
+			return err
+		}
+		handler = rowsHandler{tenants, n.changes.Follower}
 	}
-	n.changes, err = n.newChanges(cfg, bus, tenants)
+	bus, err := subscriber.New(redis, busKinds{set}, handler, n.log, n.registry)
 	if err != nil {
 		return err
 	}
-	handler := rowsHandler{tenants, n.changes.Follower}
-	n.bus, err = subscriber.New(bus, busKinds{set}, handler, n.log, n.registry)
-	if err != nil {
-		return err
+	if n.changes != nil {
+		n.changes.SetBus(bus)
+		n.changes.SetKinds(set)
 	}
-	n.changes.SetBus(n.bus)
-	n.changes.SetKinds(set)
+	n.bus = bus
+	tenants.SetBus(bus)
 	return nil
 }
 

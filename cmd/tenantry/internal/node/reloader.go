@@ -32,7 +32,9 @@ const (
 // it names has changed.
 type Reloader struct {
 	file     string
-	insecure bool // the flag --insecure
+	load     func(file string, environ []string) (*config.Config, error)
+	interval time.Duration // between polls
+	insecure bool          // the flag --insecure
 	node     reloadable
 	log      *slog.Logger
 	level    slog.LevelVar
@@ -56,14 +58,19 @@ type reloadable interface {
 // NewReloader reads a configuration file, or without one the environment. Unless insecure is set,
 // it refuses a reload that leaves the node without protection.
 func NewReloader(file string, insecure bool) (*Reloader, error) {
-	loaded, err := readSnapshot(file)
+	r := &Reloader{file: file, load: config.Load, insecure: insecure, interval: pollInterval}
+	return r, r.readFirst()
+}
+
+func (r *Reloader) readFirst() error {
+	loaded, err := r.readSnapshot()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return &Reloader{
-		file: file, insecure: insecure, running: loaded.Config, loaded: loaded,
-		metrics: newReloadMetrics(),
-	}, nil
+	r.loaded = loaded
+	r.running = loaded.Config
+	r.metrics = newReloadMetrics()
+	return nil
 }
 
 // Config returns the configuration for [New]. Call it before Serve.
@@ -84,7 +91,7 @@ func (r *Reloader) Serve(ctx context.Context, n *Node, hups <-chan os.Signal) er
 
 // run reloads until ctx ends.
 func (r *Reloader) run(ctx context.Context, hups <-chan os.Signal) {
-	ticker := time.NewTicker(pollInterval)
+	ticker := time.NewTicker(r.interval)
 	defer ticker.Stop()
 	defer r.trial.stop()
 	for {
@@ -237,7 +244,7 @@ func (r *Reloader) read() (*snapshot, error) {
 	case info.Size() == 0 && r.loaded.sums[r.file] != checksum(r.file):
 		return nil, fmt.Errorf("%s is empty; write {} for the defaults", r.file)
 	}
-	return readSnapshot(r.file)
+	return r.readSnapshot()
 }
 
 func (r *Reloader) apply(cfg *config.Config) error {
@@ -257,13 +264,13 @@ type snapshot struct {
 }
 
 // readSnapshot reads a configuration with the environment.
-func readSnapshot(file string) (*snapshot, error) {
-	sum := checksum(file)
-	cfg, err := config.Load(file, os.Environ())
+func (r *Reloader) readSnapshot() (*snapshot, error) {
+	sum := checksum(r.file)
+	cfg, err := r.load(r.file, os.Environ())
 	if err != nil {
 		return nil, err
 	}
-	return newSnapshot(file, sum, cfg), nil
+	return newSnapshot(r.file, sum, cfg), nil
 }
 
 func newSnapshot(file, sum string, cfg *config.Config) *snapshot {

@@ -54,7 +54,7 @@ func newOrigin(cfg *config.Config, env Environment, set originKinds, database *p
 		AheadBytes: l.aheadBytes, Connections: connections, Faults: f,
 		CutOff: r.tenant(limitSlowReceivers), TenantRefused: r.tenant(limitTenantReads),
 		TenantPath: cfg.Tenants.Exists, Wrap: traces.ToOrigin, Exemplar: traces.Exemplar,
-		Dial: env.Dial, Random: env.Random,
+		Dial: env.Dial, Random: env.Random, NoBreakers: cfg.IsDev,
 	}, all, log, reg)
 }
 
@@ -129,7 +129,7 @@ func (n *Node) newShard(cfg *config.Config, set *kinds.Set) *shard.Node {
 		ActivationRefused: r.tenant(limitActivations), WatchRefused: r.tenant(limitWatches),
 		TenantBytes: n.limits.bytes, Faults: n.faults, Logger: n.log, Registerer: n.registry,
 	}
-	if cfg.Origin.Postgres.Enabled() {
+	if cfg.Origin.Postgres.Enabled() && !cfg.IsDev {
 		n.offerProofs(&tenants)
 	}
 	return shard.New(tenants)

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+)
+
+// devFlags are the flags of the command dev.
+type devFlags struct {
+	config.Dev
+
+	file string
+}
+
+func devCommand() *cobra.Command {
+	d := &devFlags{}
+	c := &cobra.Command{
+		Use:   "dev [--config] FILE",
+		Short: "Run a node for development and tests, without Redis or a migration",
+		Long: `Run a node that reads your database or service for each answer, so a test
+always sees its own commits. It needs no Redis, no tables in the file, and no
+migration, and it writes nothing to the database.
+
+It takes the file of production, and ignores the settings for the cluster, the
+bus, TLS, and callers' tokens. It prints each decision, and reloads the file
+when you save it. The database may be dropped and made again.`,
+		Example: `  tenantry dev --config tenantry.yaml
+
+  # Read the database of your tests, which need not exist yet
+  tenantry dev tenantry.yaml --database postgres://app@localhost/test_app`,
+		Args: requiredFile("config"),
+		RunE: func(c *cobra.Command, _ []string) error { return d.run(c) },
+	}
+	c.Flags().StringVar(&d.file, "config", "", "configuration `FILE`")
+	c.Flags().StringVar(&d.Database, "database", "",
+		"`URL` of the database, instead of the file's URL and password")
+	c.Flags().StringVar(&d.Host, "host", "127.0.0.1", "`ADDRESS` to listen on, with the file's ports")
+	c.Flags().BoolVar(&d.Insecure, "insecure", false,
+		"accept connections from other hosts without authentication")
+	return c
+}
+
+func (d *devFlags) run(c *cobra.Command) error {
+	// An unset variable must not lead the tests to the database of production.
+	if c.Flags().Changed("database") && strings.TrimSpace(d.Database) == "" {
+		return errors.New("--database is empty; pass a URL such as postgres://app@localhost/test_app")
+	}
+	d.Host = strings.Trim(d.Host, "[]")
+	if err := d.checkHost(); err != nil {
+		return err
+	}
+
+	hups := make(chan os.Signal, 1)
+	signal.Notify(hups, syscall.SIGHUP)
+	defer signal.Stop(hups)
+	r, err := node.NewDevReloader(d.file, d.Dev)
+	if err != nil {
+		return configError(err)
+	}
+	cfg := r.Config()
+	log, lines := startLog(&cfg.Telemetry, r.Level(), c.ErrOrStderr())
+	defer lines.Close()
+	n, err := node.New(cfg, thisBuild().version, log, node.Environment{})
+	if err != nil {
+		return &exitError{exitUsage, err}
+	}
+	_, _ = io.WriteString(lines, devWelcome(cfg, n))
+	node.LogNotices(log, cfg)
+	return r.Serve(c.Context(), n, hups)
+}
+
+func (d *devFlags) checkHost() error {
+	var a config.Address
+	if a.UnmarshalText([]byte(net.JoinHostPort(d.Host, "0"))) != nil {
+		return fmt.Errorf("--host %.70q is not a host; write one such as 0.0.0.0, without a port", d.Host)
+	}
+	if !a.Loopback() && !d.Insecure {
+		return fmt.Errorf("--host %q lets other hosts read all data without authentication; listen on "+
+			"loopback, or pass --insecure if the network is private", d.Host)
+	}
+	return nil
+}
+
+// devWelcome says what the node reads, where it listens, and what it ignores.
+func devWelcome(cfg *config.Config, n *node.Node) string {
+	var b strings.Builder
+	row := func(name, value string) {
+		if value != "" {
+			fmt.Fprintf(&b, "  %-16s%s\n", name, value)
+		}
+	}
+	b.WriteString("Tenantry for development. It reads your data for each answer.\n\n")
+	if conn, err := cfg.Origin.Database().Parse(); err == nil {
+		conn.Database = cmp.Or(conn.Database, conn.User) // as the server does
+		row("database", postgres.Address(conn)+", as "+conn.User)
+	}
+	row("service", string(cfg.Origin.URL))
+	row("node", "http://"+n.RPC())
+	row("console", "http://"+n.Admin()+"/")
+	row("Redis protocol", n.RESP())
+	row("ignored", strings.Join(cfg.Ignored, ", "))
+	b.WriteString("\nAsk for a decision:\n\n")
+	fmt.Fprintf(&b, "  %s authorize TENANT OPERATION --user USER --server http://%s\n\n",
+		commandName(os.Args[0]), n.RPC())
+	return b.String()
+}

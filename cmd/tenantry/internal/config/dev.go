@@ -1,0 +1,46 @@
+package config
+
+import (
+	"net"
+	"slices"
+)
+
+// Dev has the flags of "tenantry dev", which runs the file of production on a laptop or in CI.
+type Dev struct {
+	// Host replaces the hosts in listen.
+	Host string
+	// Database is [Options.Database].
+	Database string
+	// Insecure allows a Host beyond loopback, and all origins of browsers.
+	Insecure bool
+}
+
+// Load is [Load] for a node without a cluster, a bus, or authentication.
+func (d Dev) Load(file string, environ []string) (*Config, error) {
+	o := Options{
+		Ignore: []string{
+			"listen.gossip", "advertise", "cluster", "ring", "redis", "coherence", "auth", "tls",
+			"telemetry.otlp_endpoint",
+		},
+		Database: d.Database,
+		IsDraft:  true,
+	}
+	c, err := o.Load(file, environ)
+	if err != nil {
+		return nil, err
+	}
+	c.IsDev = true
+
+	for _, a := range []*Address{&c.Listen.RPC, &c.Listen.Admin, &c.Listen.RESP} {
+		if _, port, err := net.SplitHostPort(string(*a)); err == nil {
+			*a = Address(net.JoinHostPort(d.Host, port))
+		}
+	}
+
+	// Without tokens, each page in the developer's browser could read the data.
+	if slices.Contains(c.CORS.Origins, "*") && !d.Insecure {
+		c.CORS.Origins = slices.DeleteFunc(c.CORS.Origins, func(o string) bool { return o == "*" })
+		c.Ignored = append(c.Ignored, "* in cors.origins")
+	}
+	return c, nil
+}

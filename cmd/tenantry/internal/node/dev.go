@@ -1,0 +1,51 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/subscriber"
+)
+
+// devPollInterval replaces pollInterval, because a developer waits for the reload.
+const devPollInterval = 250 * time.Millisecond
+
+// NewDevReloader is [NewReloader] for "tenantry dev".
+func NewDevReloader(file string, dev config.Dev) (*Reloader, error) {
+	r := &Reloader{file: file, load: dev.Load, insecure: dev.Insecure, interval: devPollInterval}
+	return r, r.readFirst()
+}
+
+// probeAfterReloads logs the queries that fail at the start and after each reload. Regular probes
+// would keep connections open.
+func (n *Node) probeAfterReloads(ctx context.Context) error {
+	for {
+		select {
+		case <-n.applied:
+		case <-ctx.Done():
+			return nil
+		}
+		s := n.settings.Load()
+		for _, text := range n.database.Probe(ctx, s.kinds, s.cfg.Origin.Timeout) {
+			if ctx.Err() == nil {
+				n.log.Warn("cannot read the database, trying again with each request", "error", text)
+			}
+		}
+	}
+}
+
+// noBus is a bus without connections. A shard with it activates no tenant.
+type noBus struct{}
+
+func (noBus) Run(context.Context) error                  { return nil }
+func (noBus) Replace(_ subscriber.Kinds, replace func()) { replace() }
+func (noBus) SendNote(string)                            {}
+func (noBus) Notes() <-chan string                       { return nil }
+func (noBus) Status() []subscriber.ConnStatus            { return nil }
+func (noBus) Follow(...string)                           {}
+func (noBus) Unfollow(...string)                         {}
+func (noBus) Conn(string) int                            { return 0 }
+func (noBus) Channels(string) []string                   { return nil }
+func (noBus) Fence(context.Context, int) error           { return errors.ErrUnsupported }
