@@ -359,6 +359,8 @@ telemetry:
   log_level: info
   # text or json
   log_format: text
+  # decisions to write to the standard output: none, refused (everything but a yes), or all
+  decision_log: none
   # OpenTelemetry collector, such as http://collector:4318; default: no traces
   otlp_endpoint: ""
   # grpc or http/protobuf; default: grpc if otlp_endpoint has port 4317, else http/protobuf

@@ -20,6 +20,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/clusterservice"
 	"github.com/tenantry/tenantry/rpc/internal/codec"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 	"github.com/tenantry/tenantry/rpc/internal/feed"
@@ -46,6 +47,10 @@ type (
 	ProxyResponse = rest.ProxyResponse
 	// DecisionOptions adapt the rules of decisions to a business.
 	DecisionOptions = decision.Options
+	// DecisionLog configures the log of decisions.
+	DecisionLog = entitlement.LogConfig
+	// DecisionRecord describes a decision in that log.
+	DecisionRecord = decisionlog.Record
 )
 
 // The values of the Payer in [DecisionOptions].
@@ -81,6 +86,8 @@ type Config struct {
 	// ConfirmNo reports whether to look for newer data before a no. It is called for each decision.
 	// Default: false.
 	ConfirmNo func() bool
+	// DecisionLog gets a line for each decision that this node is asked for. Default: no log.
+	DecisionLog DecisionLog
 	// FoldTenant and FoldKey return the one spelling of a name in a request. Authenticate must spell
 	// tenants in the same way. Default: names stay as they are.
 	FoldTenant func(tenant string) string
@@ -206,7 +213,8 @@ func (cfg *Config) isDraining() bool {
 type Handler struct {
 	http.Handler
 
-	redis resp.Services
+	redis     resp.Services
+	decisions *entitlement.Log
 }
 
 // Redis returns the services for the Redis protocol; see [resp.New]. They share the permissions,
@@ -236,7 +244,8 @@ func NewHandler(cfg Config) *Handler {
 	if cfg.Auditor != nil {
 		d, forLibraries = d.WithAudit(cfg.Auditor.CountAnswer), d.WithAudit(cfg.Auditor.CountInput)
 	}
-	entitlements := entitlement.New(d, m.Names, cfg.settings, cfg.Registerer)
+	decisions := entitlement.NewLog(cfg.DecisionLog, cfg.Name, cfg.Registerer)
+	entitlements := entitlement.New(d, m.Names, cfg.settings, decisions, cfg.Registerer)
 	guard := gateway.New(m, d, entitlements, cfg.Gateway, cfg.Registerer)
 	h := &handler{
 		middleware: m, services: make(map[string]http.Handler),
@@ -282,7 +291,7 @@ func NewHandler(cfg Config) *Handler {
 		Requests: m, Dispatcher: d, Entitlements: entitlements, Responses: h.responses, Feeds: feeds,
 		Entries: cache, //nolint:staticcheck // released programs may call it
 		Node:    cfg.Name, Version: cfg.Version, ProofTTL: cfg.ProofTTL, Bound: cfg.Bound,
-	}}
+	}, decisions}
 }
 
 // handlerOptions returns the options that all Connect services share.

@@ -8,9 +8,10 @@ import (
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 )
 
-// Sampled returns the metrics of requests and answers. They are cheap to read.
+// Sampled returns the metrics of requests, answers, and decisions. They are cheap to read.
 func (h *Handler) Sampled() []prometheus.Collector {
-	return append(h.redis.Requests.Sampled(), h.redis.Dispatcher.Sampled()...)
+	all := append(h.redis.Requests.Sampled(), h.redis.Dispatcher.Sampled()...)
+	return append(all, h.decisions.Metric())
 }
 
 // IsClientCall reports whether the label "method" of a metric names a unary call of applications:

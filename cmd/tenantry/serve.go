@@ -45,7 +45,7 @@ too. "tenantry config show" prints the result.`,
   REDIS_HOST=redis TENANTRY_ORIGIN_URL=http://wrapper:9000 tenantry serve`,
 		Args: argsAndFile(0, "config"),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return serve(c.Context(), file, insecure, c.ErrOrStderr())
+			return serve(c.Context(), file, insecure, c.OutOrStdout(), c.ErrOrStderr())
 		},
 	}
 	registerConfig(c, &file)
@@ -74,7 +74,7 @@ func configError(err error) error {
 }
 
 // serve runs a node until ctx ends.
-func serve(ctx context.Context, file string, insecure bool, errs io.Writer) error {
+func serve(ctx context.Context, file string, insecure bool, out, errs io.Writer) error {
 	hups := make(chan os.Signal, 1) // an early SIGHUP waits instead of ending the process
 	signal.Notify(hups, syscall.SIGHUP)
 	defer signal.Stop(hups)
@@ -88,10 +88,11 @@ func serve(ctx context.Context, file string, insecure bool, errs io.Writer) erro
 			"listen on loopback, or pass --insecure if the network is private",
 			strings.Join(reasons, "\n  "))}
 	}
+	out, errs = logs.Streams(out, errs)
 	log, lines := startLog(&cfg.Telemetry, r.Level(), errs)
 	defer lines.Close()
 	node.LogNotices(log, cfg)
-	n, err := node.New(cfg, thisBuild().version, log, node.Environment{})
+	n, err := node.New(cfg, thisBuild().version, log, node.Environment{Decisions: out})
 	if err != nil {
 		return &exitError{exitUsage, err}
 	}

@@ -103,9 +103,12 @@ func (rd *reader) authorizeMany(args [][]byte) error {
 	rd.w.text("results")
 	rd.w.array(len(operations))
 	for i, operation := range operations {
-		rd.w.mapping(5)
+		v := &all.Verdicts[i]
+		rd.w.mapping(5 + rolePairs(v))
 		rd.w.pair("operation", operation)
-		if rd.w.verdict(&all.Verdicts[i]); rd.w.isFull() {
+		rd.w.verdict(v)
+		rd.w.role(v)
+		if rd.w.isFull() {
 			rd.w.flushPart()
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -47,6 +48,7 @@ func (q *query) asked(arrival time.Time) entitlement.Question {
 		Question: q.question, UserField: "user", Bounds: q.bounds(arrival), SkipsToken: true,
 	}
 	asked.Tenant = q.key.Tenant
+	asked.Source.Via = decisionlog.ViaRedis
 	return asked
 }
 
@@ -205,9 +207,10 @@ func replyCheck(w *replies, r *read) {
 
 func replyAuthorize(w *replies, r *read) {
 	d := &r.decision
-	w.mapping(7)
+	w.mapping(7 + rolePairs(&d.Verdict))
 	w.verdict(&d.Verdict)
 	w.freshness(d.Freshness.State, d.Freshness.Source, d.Freshness.Age)
+	w.role(&d.Verdict)
 }
 
 // verdict appends four pairs of a map.
@@ -219,3 +222,14 @@ func (r *replies) verdict(v *decision.Verdict) {
 	r.pair("credit_cost", v.Cost)
 	r.pair("available_credits", v.Available)
 }
+
+// role appends the pair for the role of a yes. It ends its map, because a client of RESP2 may read
+// the other pairs by position.
+func (r *replies) role(v *decision.Verdict) {
+	if v.Role != "" {
+		r.pair("role", v.Role)
+	}
+}
+
+// rolePairs returns the number of pairs that [replies.role] appends.
+func rolePairs(v *decision.Verdict) int { return min(len(v.Role), 1) }

@@ -102,7 +102,11 @@ func (rd *reader) answer(cmd *command, args [][]byte) error {
 	if err := rd.server.parseQuery(cmd, &r.query, args); err != nil {
 		return err
 	}
-	if err := rd.find(r); err != nil {
+	err := rd.find(r)
+	if r.decides { // only now: a read ahead may serve several commands, or none
+		rd.server.Entitlements.Record(rd.caller.ctx, new(r.asked(r.arrival)), &r.decision, err)
+	}
+	if err != nil {
 		return err
 	}
 	if cmd.flags&sendsValue != 0 && len(r.entry.Value)+r.dropped > limit.SmallValue {
@@ -130,6 +134,7 @@ func (rd *reader) find(r *read) error {
 	}
 	if early == nil || !early.paid {
 		if err := r.admit(rd.caller.ctx, &rd.server.Services); err != nil {
+			r.decision = entitlement.Decision{} // of an earlier command
 			return err
 		}
 	}

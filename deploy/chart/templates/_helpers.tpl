@@ -117,7 +117,7 @@ telemetry: {log_format: json}
 they run. */}}
 {{- define "tenantry.restart" -}}
 {{- $config := omit .Values.config "auth" "decisions" "gateway" "kinds" "limits" "tls" "telemetry" }}
-{{- $telemetry := omit (.Values.config.telemetry | default dict) "log_level" }}
+{{- $telemetry := omit (.Values.config.telemetry | default dict) "log_level" "decision_log" }}
 {{- list $config $telemetry | toJson | sha256sum }}
 {{- end }}
 

@@ -80,11 +80,11 @@ func (b *Bounds) toPeer(read *tenantryv1.PeerRead) {
 	if b.hasMaxAge {
 		read.MaxAge = durationpb.New(b.maxAge)
 	}
-	if b.isCurrent() {
+	if b.IsCurrent() {
 		read.Current = &tenantryv1.PeerCurrent{MaxAge: read.GetMaxAge()}
 		read.MaxAge = durationpb.New(0) // for a node that does not know Current
 	}
-	mayNeedProof := b.isCurrent() || b.decision
+	mayNeedProof := b.IsCurrent() || b.decision
 	if mayNeedProof && !b.arrival.IsZero() {
 		waited := time.Since(b.arrival) * 9 / 10 // the other clock may run slower
 		read.WaitedUs = uint32(min(waited.Microseconds(), math.MaxUint32))
@@ -110,10 +110,11 @@ func (b *Bounds) SetCurrent(isAsked bool) {
 	}
 }
 
-func (b *Bounds) isCurrent() bool { return b.current }
+// IsCurrent reports whether the answer must show each change up to the arrival.
+func (b *Bounds) IsCurrent() bool { return b.current }
 
 // ShowsEverything reports whether no answer from before the request counts without a new proof.
-func (b *Bounds) ShowsEverything() bool { return b.isCurrent() || (b.hasMaxAge && b.maxAge == 0) }
+func (b *Bounds) ShowsEverything() bool { return b.IsCurrent() || (b.hasMaxAge && b.maxAge == 0) }
 
 // ForConfirmation returns the bounds for a second try that is current. At a node that has the
 // tenant, it fails without a proof.
@@ -190,7 +191,7 @@ func (b *Bounds) AfterOwners(err error) Bounds {
 
 // limitsAge reports whether the client asks for more than a FRESH answer.
 func (b *Bounds) limitsAge() bool {
-	return b.hasMaxAge || b.minVersion > 0 || b.HasToken() || b.isCurrent()
+	return b.hasMaxAge || b.minVersion > 0 || b.HasToken() || b.IsCurrent()
 }
 
 // HasToken reports whether the request had a token.

@@ -51,7 +51,7 @@ func (f *finder) read(ctx context.Context, k request.Key, b Bounds,
 	// only from a tenant that it still holds because the new owners are not live yet. It
 	// ignores its own errors: an older owner may know a kind that it does not.
 	forward := mayForward && !f.node.Owns(k.Tenant)
-	if !b.isCurrent() && (!forward || f.node.Holds(k.Tenant)) {
+	if !b.IsCurrent() && (!forward || f.node.Holds(k.Tenant)) {
 		a, ok, err := f.node.ReadCached(k.Tenant, k.Kind, k.Key, opts)
 		if ok || err != nil && !forward {
 			return Result{Answer: a}, err
@@ -108,7 +108,7 @@ func (f *finder) forward(ctx context.Context, sent Sent, k request.Key,
 	b Bounds) (Result, error) {
 	res, err := f.awaitEntry(ctx, sent, k, b)
 	noOwner := errors.Is(err, peers.ErrNoOwner)
-	isStrict := b.decision || b.isCurrent() // the owner may know an event that the origin lacks
+	isStrict := b.decision || b.IsCurrent() // the owner may know an event that the origin lacks
 	if err == nil || !request.IsUnavailable(err) || (isStrict && !request.IsOriginUnavailable(err)) {
 		return res, err
 	}

@@ -226,7 +226,7 @@ func (m *many) parse(i int) (k request.Key, b Bounds, err error) {
 	if err = k.ValidateItem("key"); err == nil && m.Bounds != nil {
 		b, err = m.Bounds(i, k)
 	}
-	if b.isCurrent() { // one proof serves all items
+	if b.IsCurrent() { // one proof serves all items
 		b.arrival = m.begin
 	}
 	return k, b, err

@@ -18,7 +18,7 @@ import (
 // for each current read, whose event may still be on its way.
 func (f *finder) readMiss(ctx context.Context, k request.Key, b Bounds, opts cache.ReadOptions,
 	mayForward bool) (Result, error) {
-	if b.isCurrent() || f.node.HasRecentEvent(k.Tenant, k.Kind, k.Key) {
+	if b.IsCurrent() || f.node.HasRecentEvent(k.Tenant, k.Kind, k.Key) {
 		return f.readUnpeeked(ctx, k, b, opts, mayForward, true)
 	}
 	peeked, ok := f.peek(ctx, f.holdersToPeek(ctx, k, opts, mayForward), k, opts)
@@ -57,7 +57,7 @@ func (f *finder) readUnpeeked(ctx context.Context, k request.Key, b Bounds,
 	switch {
 	case !mayForward || len(f.node.OtherOwners(k.Tenant)) == 0:
 		return fromOrigin(ctx)
-	case recent && (opts.Decision || b.library || b.isCurrent()):
+	case recent && (opts.Decision || b.library || b.IsCurrent()):
 		return failOver(ctx, fromOrigin, fromOwners, f.node.Congested)
 	case !recent && f.node.DefersToLeader(k.Tenant, k.Kind, k.Key, opts):
 		return f.readFromLeader(ctx, k, b, fromOrigin)

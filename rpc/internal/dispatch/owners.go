@@ -121,7 +121,7 @@ func resultFromPeer(a *peers.Answer, b Bounds) (res Result, err error) {
 // markCurrent completes the answer of a node that knows no current reads, and has read the origin.
 func markCurrent(f *tenantryv1.Freshness, b Bounds) error {
 	switch {
-	case !b.isCurrent():
+	case !b.IsCurrent():
 	case f == nil, f.GetState() == tenantryv1.Freshness_STALE:
 		return cache.ErrBehind
 	default:

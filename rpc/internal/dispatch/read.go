@@ -186,7 +186,7 @@ func (d *Dispatcher) ReadSmall(k *request.Key, b *Bounds, res *Result) (ok bool)
 // never waits. So it has no current answer.
 func (d *Dispatcher) ReadCached(k request.Key, b Bounds) (res Result, ok bool, err error) {
 	opts, err := d.finder.readOptions(k, b)
-	if err != nil || b.isCurrent() {
+	if err != nil || b.IsCurrent() {
 		return Result{}, false, err
 	}
 	res.Answer, ok, err = d.node.ReadCached(k.Tenant, k.Kind, k.Key, opts)

@@ -10,6 +10,7 @@ import (
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/peers"
@@ -21,6 +22,7 @@ type Question struct {
 
 	UserField string // the name of User in the caller's request
 	Bounds    dispatch.Bounds
+	Source    decisionlog.Source
 	// SkipsToken saves the token of the answer, for a protocol that has no place for it.
 	SkipsToken bool
 
@@ -64,12 +66,14 @@ type Decision struct {
 	isDisputed bool // the sides of an input lead to different verdicts
 }
 
-// Ask admits a question and decides it.
-func (s *Service) Ask(ctx context.Context, q *Question) (Decision, error) {
-	if err := s.Admit(ctx, q); err != nil {
-		return Decision{}, err
+// Ask admits a question, decides it, and records the answer.
+func (s *Service) Ask(ctx context.Context, q *Question) (d Decision, err error) {
+	err = s.Admit(ctx, q)
+	if err == nil {
+		d, err = s.answer(ctx, q, 0)
 	}
-	return s.answer(ctx, q, 0)
+	s.Record(ctx, q, &d, err)
+	return d, err
 }
 
 // answer decides an admitted question. Only a question that must wait pays for the timer of its

@@ -26,7 +26,8 @@ func (s *Service) Enforce(ctx context.Context, q *Question) (Decision, error) {
 	case err != nil:
 		return Decision{}, err
 	case d.Allowed() && d.Freshness.State == cache.Stale:
-		return Decision{}, noAnswer("stale", "the answer is yes, but it rests on stale values")
+		return Decision{Freshness: d.Freshness},
+			noAnswer("stale", "the answer is yes, but it rests on stale values")
 	}
 	return d, nil
 }

@@ -18,8 +18,14 @@ type Decisions struct {
 
 // AskMany admits and decides a question that checks roles for each operation, in place of its own.
 // It reads each input once, so all verdicts agree on the user and the balance. The error of one is
-// the error of all.
-func (s *Service) AskMany(ctx context.Context, q Question,
+// the error of all. It records each answer.
+func (s *Service) AskMany(ctx context.Context, q Question, operations []string) (Decisions, error) {
+	all, err := s.answerMany(ctx, q, operations)
+	s.recordMany(ctx, q, operations, &all, err)
+	return all, err
+}
+
+func (s *Service) answerMany(ctx context.Context, q Question,
 	operations []string) (all Decisions, err error) {
 	if err := s.admitMany(ctx, q, operations); err != nil {
 		return all, err

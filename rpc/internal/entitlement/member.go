@@ -32,7 +32,7 @@ func (s *Service) EnforceMembership(ctx context.Context, q *Question) (Decision,
 	}
 	// A former member learns no more than a stranger. An owner of 0.3.0 sends all reasons for both.
 	if d.Text(decision.UserUnknown) != "" || d.Text(decision.UserInactive) != "" {
-		d.Verdict = decision.Verdict{Reasons: d.Reasons[:1]}
+		d.Verdict = decision.Verdict{Reasons: d.Reasons[:1], Roles: d.Roles} // only the log has roles
 		return d, nil
 	}
 	// Only members count, or anybody could use up the rate of a tenant.

@@ -9,6 +9,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
@@ -22,14 +23,15 @@ type Service struct {
 	settings    func() decision.Settings
 	strangers   *strangers
 	secondTries secondTries
+	log         *Log
 }
 
 // New returns the service of a node. It calls settings for each decision.
 func New(d *dispatch.Dispatcher, names request.Names, settings func() decision.Settings,
-	reg prometheus.Registerer) *Service {
+	log *Log, reg prometheus.Registerer) *Service {
 	return &Service{
 		dispatcher: d, names: names, settings: settings, strangers: newStrangers(),
-		secondTries: newSecondTries(reg),
+		secondTries: newSecondTries(reg), log: log,
 	}
 }
 
@@ -43,6 +45,7 @@ type boundedRequest interface {
 func newQuestion(question decision.Question, quantity *string, req boundedRequest,
 	after []byte) (q Question, err error) {
 	q = Question{Question: question, UserField: "user_id"}
+	q.Source.Via = decisionlog.ViaRPC
 	if q.Quantity, err = ParseQuantity(quantity); err != nil {
 		return q, err
 	}

@@ -286,6 +286,12 @@ func IsOriginUnavailable(err error) bool {
 		e.Reason != reasonInvalidValue
 }
 
+// Reason returns an error as callers see it, in the form of a decision's reason: "code: text".
+func Reason(err error) string {
+	e := asError(err)
+	return e.StableReason() + ": " + e.Message
+}
+
 // statusClientClosed is a convention of HTTP proxies for a caller that closed the connection.
 const statusClientClosed = 499
 

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 )
@@ -14,6 +15,7 @@ import (
 func (h *Handler) question(ctx context.Context, r *http.Request,
 	asked decision.Question) (q entitlement.Question, err error) {
 	q = entitlement.Question{Question: asked, UserField: paramUser}
+	q.Source.Via = decisionlog.ViaREST
 	if q.Tenant, err = h.tenantOf(ctx, r); err != nil {
 		return q, err
 	}
@@ -56,7 +58,11 @@ func (h *Handler) authorize(ctx context.Context, r *http.Request,
 		Reasons          []string    `json:"reasons"`
 		CreditCost       json.Number `json:"creditCost,omitempty"`
 		AvailableCredits json.Number `json:"availableCredits,omitempty"`
-	}{d.Allowed(), append([]string{}, d.Reasons...), json.Number(d.Cost), json.Number(d.Available)})
+		Role             string      `json:"role,omitempty"`
+	}{
+		d.Allowed(), append([]string{}, d.Reasons...), json.Number(d.Cost), json.Number(d.Available),
+		d.Role,
+	})
 }
 
 func (h *Handler) authorizeMany(ctx context.Context, r *http.Request,
@@ -77,10 +83,11 @@ func (h *Handler) authorizeMany(ctx context.Context, r *http.Request,
 		Operation string   `json:"operation"`
 		Allowed   bool     `json:"allowed"`
 		Reasons   []string `json:"reasons"`
+		Role      string   `json:"role,omitempty"`
 	}
 	results := make([]result, len(operations))
 	for i, v := range all.Verdicts {
-		results[i] = result{operations[i], v.Allowed(), append([]string{}, v.Reasons...)}
+		results[i] = result{operations[i], v.Allowed(), append([]string{}, v.Reasons...), v.Role}
 	}
 	return combined(&all.Freshness, map[string]any{"results": results})
 }

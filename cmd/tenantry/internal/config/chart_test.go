@@ -231,7 +231,7 @@ func TestChartRestarts(t *testing.T) {
 		t.Fatal("the chart omits no section")
 	}
 	for name := range strings.FieldsSeq(strings.ReplaceAll(string(omitted[1]), `"`, "")) {
-		// The chart omits only telemetry.log_level from its section.
+		// The chart omits only log_level and decision_log from telemetry.
 		if key := name + "."; name != "telemetry" && !slices.Contains(config.ReloadableKeys(), key) {
 			t.Errorf("a change of %s needs a restart", name)
 		}

@@ -248,6 +248,7 @@ type TLS struct {
 type Telemetry struct {
 	LogLevel         string  `yaml:"log_level" oneof:"debug|info|warn|error" doc:"debug, info, warn, or error"`
 	LogFormat        string  `yaml:"log_format" oneof:"text|json" doc:"text or json"`
+	DecisionLog      string  `yaml:"decision_log" oneof:"none|refused|all" doc:"decisions to write to the standard output: none, refused (everything but a yes), or all"`
 	OTLPEndpoint     URL     `yaml:"otlp_endpoint" doc:"OpenTelemetry collector, such as http://collector:4318; default: no traces"`
 	OTLPProtocol     string  `yaml:"otlp_protocol" doc:"grpc or http/protobuf; default: grpc if otlp_endpoint has port 4317, else http/protobuf"`
 	TraceSampleRatio float64 `yaml:"trace_sample_ratio" min:"0" max:"1" doc:"share of requests to trace, unless their traceparent decides"`
@@ -295,6 +296,7 @@ func Default() *Config {
 		}},
 		Telemetry: Telemetry{
 			LogLevel: "info", LogFormat: "text", TraceSampleRatio: 0.01, AuditPerSecond: 10,
+			DecisionLog: "none",
 		},
 	}
 }

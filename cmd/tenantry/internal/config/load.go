@@ -289,7 +289,7 @@ func ReloadableKeys() []string {
 		"limits.",
 		"origin.tls.ca", "origin.tls.cert", "origin.tls.key",
 		"redis.tls.ca", "redis.tls.cert", "redis.tls.key",
-		"telemetry.log_level",
+		"telemetry.log_level", "telemetry.decision_log",
 		"tls.",
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net"
@@ -27,6 +28,7 @@ import (
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/logs"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/samples"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/traces"
@@ -63,6 +65,7 @@ type Node struct {
 	member     *member
 	auditor    *shard.Auditor
 	traces     *traces.Provider // nil: this node records no spans
+	decisions  *logs.Writer
 
 	warnings       warnings
 	queryFailures  troubles
@@ -104,6 +107,10 @@ type Environment struct {
 	Random rand.Source
 	// Rings lets the nodes of one process build each ring only once.
 	Rings *ring.Shared
+	// Decisions gets the lines of telemetry.decision_log, and may block. Nil discards them.
+	Decisions io.Writer
+	// FormatDecision replaces their JSON; see [rpc.DecisionLog].
+	FormatDecision func(line []byte, r *rpc.DecisionRecord) []byte
 }
 
 // New creates a node and binds its ports, so that it fails at once if a port is in use. Run
@@ -130,6 +137,7 @@ func New(cfg *config.Config, version string, log *slog.Logger, env Environment) 
 		return nil, err
 	}
 	n.registerMetrics(version)
+	n.decisions = n.newDecisionQueue()
 	set := s.kinds
 	n.database, err = OpenDatabase(cfg)
 	if err != nil {
@@ -240,7 +248,7 @@ func (n *Node) newHandler(cfg *config.Config, version, peerSecret, address strin
 		AcceptPeer:     n.member.acceptPeer,
 		Proxy:          &passthrough{origin: n.origin, cache: n.cache, shard: n.member.shard},
 		ActiveStatuses: n.activeStatuses, Decisions: n.decisionOptions, Gateway: n.gateway,
-		ConfirmNo:  n.confirmsNo,
+		ConfirmNo: n.confirmsNo, DecisionLog: n.decisionLog(),
 		FoldTenant: cfg.Tenants.Case.Fold, FoldKey: n.foldKey, Spelling: n.spelling,
 		ResponseBytes: n.limits.responseBytes, ResponseRefused: n.refusals.tenant(limitResponses),
 		TenantRate: n.limits.requests, TenantRefused: n.refusals.tenant(limitTenantRate),
@@ -395,7 +403,7 @@ func (n *Node) runWith(ctx context.Context, more ...func(context.Context) error)
 	defer stop()
 	g, inner := errgroup.WithContext(inner)
 	tasks := append(n.member.tasks(), n.bus.Run, n.cache.Run, n.memory.run, n.auth.Run, n.admin.Run,
-		n.history.Run, n.auditor.Run, n.endUsers.Run, n.probeQueries)
+		n.history.Run, n.auditor.Run, n.endUsers.Run, n.decisions.Run, n.probeQueries)
 	if n.traces != nil {
 		tasks = append(tasks, n.traces.Run)
 	}

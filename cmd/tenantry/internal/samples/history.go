@@ -39,6 +39,7 @@ type History struct {
 type sample struct {
 	requests, failures, fresh, provisional, stale, fromMemory uint32
 	events, originRequests, originFailures                    uint32
+	yeses, noes, decisionErrors                               uint32
 	latency                                                   [12]uint32
 	eventLag                                                  float32 // seconds, the sum
 }
@@ -50,6 +51,7 @@ type totals struct {
 	answers                              map[string]float64 // by freshness, and "memory"
 	latency, bounds                      []float64          // by bucket
 	doubts                               map[string]float64 // by cause
+	decisions                            map[string]float64 // by outcome
 }
 
 type doubt struct {
@@ -80,7 +82,7 @@ func (h *History) Run(ctx context.Context) error {
 func (h *History) read() totals {
 	t := totals{
 		answers: make(map[string]float64), doubts: make(map[string]float64),
-		latency: make([]float64, len(sample{}.latency)),
+		latency: make([]float64, len(sample{}.latency)), decisions: make(map[string]float64),
 	}
 	families, _ := h.metrics.Gather() // an error concerns single metrics
 	for _, f := range families {
@@ -120,6 +122,8 @@ func (t *totals) add(name string, m *dto.Metric) {
 	case "tenantry_event_lag_seconds":
 		t.events += float64(m.GetHistogram().GetSampleCount())
 		t.eventLag += m.GetHistogram().GetSampleSum()
+	case "tenantry_decisions_total":
+		t.decisions[label("outcome")] += n
 	case "tenantry_doubts_total":
 		t.doubts[label("cause")] += n
 	case "tenantry_origin_requests_total":
@@ -175,6 +179,9 @@ func (h *History) take(now time.Time) {
 		eventLag:       float32(t.eventLag - last.eventLag),
 		originRequests: since(t.originRequests, last.originRequests),
 		originFailures: since(t.originFailures, last.originFailures),
+		yeses:          since(t.decisions["yes"], last.decisions["yes"]),
+		noes:           since(t.decisions["no"], last.decisions["no"]),
+		decisionErrors: since(t.decisions["error"], last.decisions["error"]),
 	}
 	h.taken++
 	for i := range s.latency {
@@ -221,5 +228,6 @@ func (s *sample) message() *tenantryv1.Sample {
 		Provisional: s.provisional, Stale: s.stale, FromMemory: s.fromMemory, Events: s.events,
 		EventLag:       durationpb.New(time.Duration(float64(s.eventLag) * float64(time.Second))),
 		OriginRequests: s.originRequests, OriginFailures: s.originFailures,
+		Yeses: s.yeses, Noes: s.noes, DecisionErrors: s.decisionErrors,
 	}
 }

@@ -1,0 +1,28 @@
+package node
+
+import (
+	"cmp"
+	"io"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/logs"
+	"github.com/tenantry/tenantry/rpc"
+)
+
+// newDecisionQueue returns the queue of the log of decisions. Warnings have their own, so records
+// displace none.
+func (n *Node) newDecisionQueue() *logs.Writer {
+	queue := logs.NewForDecisions(cmp.Or(n.env.Decisions, io.Discard), func(lines uint64) {
+		n.log.Warn("records of decisions dropped; check the reader of the standard output",
+			"lines", lines)
+	})
+	n.registry.MustRegister(queue.Metric())
+	return queue
+}
+
+func (n *Node) decisionLog() rpc.DecisionLog {
+	return rpc.DecisionLog{
+		Level:  func() string { return n.settings.Load().cfg.Telemetry.DecisionLog },
+		Writer: n.decisions,
+		Format: n.env.FormatDecision,
+	}
+}

@@ -1,0 +1,79 @@
+package entitlement
+
+import (
+	"context"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
+	"github.com/tenantry/tenantry/rpc/internal/request"
+)
+
+// Record counts and logs the final answer to a question. [Service.Ask] and [Service.AskMany] call
+// it themselves. A price has no user, so it is no decision.
+func (s *Service) Record(ctx context.Context, q *Question, d *Decision, err error) {
+	if q.Type == decision.Price {
+		return
+	}
+	if err != nil {
+		s.log.add(ctx, decisionlog.Error, func() decisionlog.Record {
+			r := q.record()
+			r.Err = err
+			r.Reasons = []string{request.Reason(err)}
+			if d.Freshness.State == cache.Stale {
+				r.Freshness = cache.Stale.String()
+			}
+			return r
+		})
+		return
+	}
+	s.log.add(ctx, outcomeOf(d.Reasons), func() decisionlog.Record {
+		r := q.record()
+		r.Role = d.Role
+		r.Roles = d.Roles
+		r.Reasons = d.Reasons
+		r.Cost = d.Cost
+		r.Freshness = d.Freshness.State.String()
+		return r
+	})
+}
+
+// RecordWithoutInputs is [Service.Record] for an answer that follows from the request alone. The
+// question may be incomplete. Without reasons, the answer is yes.
+func (s *Service) RecordWithoutInputs(ctx context.Context, q *Question, reasons ...string) {
+	s.log.add(ctx, outcomeOf(reasons), func() decisionlog.Record {
+		r := q.record()
+		r.Reasons = reasons
+		return r
+	})
+}
+
+// recordMany records each operation. A list of an invalid length gets one record.
+func (s *Service) recordMany(ctx context.Context, q Question, operations []string, all *Decisions,
+	err error) {
+	if len(operations) == 0 || len(operations) > decision.MaxOperations {
+		operations = []string{""}
+	}
+	d := Decision{Freshness: all.Freshness}
+	for i, operation := range operations {
+		q.Operation = operation
+		if err == nil {
+			d.Verdict = all.Verdicts[i]
+		}
+		s.Record(ctx, &q, &d, err)
+	}
+}
+
+func outcomeOf(reasons []string) string {
+	if len(reasons) == 0 {
+		return decisionlog.Yes
+	}
+	return decisionlog.No
+}
+
+func (q *Question) record() decisionlog.Record {
+	return decisionlog.Record{
+		Source: q.Source, Tenant: q.Tenant, User: q.User, Operation: q.Operation,
+		Quantity: q.Quantity.String(), Current: q.Bounds.IsCurrent(),
+	}
+}
