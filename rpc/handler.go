@@ -248,7 +248,7 @@ func NewHandler(cfg Config) *Handler {
 	entitlements := entitlement.New(d, m.Names, cfg.settings, decisions, cfg.Registerer)
 	guard := gateway.New(m, d, entitlements, cfg.Gateway, cfg.Registerer)
 	h := &handler{
-		middleware: m, services: make(map[string]http.Handler),
+		middleware: m, services: make(map[string]http.Handler), readiness: cfg.Readiness,
 		rest: guard.WithAuthZEN(rest.New(m, d, entitlements, cfg.Proxy, cfg.Name)),
 	}
 	if cfg.ProcessID != "" {
@@ -307,6 +307,7 @@ type handler struct {
 	middleware *request.Middleware
 	services   map[string]http.Handler
 	rest       http.Handler
+	readiness  Readiness
 	responses  *dispatch.Responses // nil: no limit
 	processID  []string            // a header value that all responses share, or nil
 }
@@ -333,6 +334,10 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			s.ServeHTTP(w, r)
 			return
 		}
+	}
+	if isProbe(r) {
+		serveProbe(w, r, h.readiness)
+		return
 	}
 	h.rest.ServeHTTP(w, r)
 }
