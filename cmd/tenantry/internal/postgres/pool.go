@@ -133,9 +133,12 @@ func ParseURL(url string) (*pgx.ConnConfig, error) {
 		if strings.HasPrefix(reason, "failed to parse as URL") { // the details may quote the password
 			return nil, errors.New("is not a valid URL; " + advice)
 		}
-		return nil, fmt.Errorf("%s; correct the URL", reason)
+		return nil, fmt.Errorf("%s; %s", reason, urlAdvice(reason))
 	}
 	if err != nil {
+		return nil, err
+	}
+	if err := applyPrisma(conn); err != nil {
 		return nil, err
 	}
 	for name := range conn.RuntimeParams {
