@@ -154,8 +154,8 @@ func (o Options) grantsForTimes(set *kinds.Set) string {
 	if len(timedKinds(set)) == 0 {
 		return ""
 	}
-	const grants = `grant insert (source, new_row) on tenantry_outbox.outbox to %[1]s;
-grant select, insert, delete on tenantry_outbox.looks to %[1]s;`
+	const grants = `  grant insert (source, new_row) on tenantry_outbox.outbox to %[1]s;
+  grant select, insert, delete on tenantry_outbox.looks to %[1]s;`
 	return fmt.Sprintf(inSchema(o.Schema, grants), sqltext.Quote(o.Role))
 }
 

@@ -4,7 +4,8 @@ if current_setting('server_version_num')::int < 140000 then
     current_setting('server_version');
 end if;
 if not exists (select from pg_catalog.pg_roles where rolname = {{role}}) then
-  raise 'the role % does not exist; create it with LOGIN and a password', {{role}};
+  raise warning 'the role % does not exist, so it gets no rights; before nodes use this database, '
+    'create it with LOGIN and migrate again, or name their role with --role', {{role}};
 end if;
 {{parts/attempt.sql}}
 if to_regnamespace('tenantry_outbox') is null then
@@ -81,10 +82,12 @@ execute format($sql$
     column_name name, column_number smallint, routine text)$sql$,
   to_regproc('tenantry_outbox.locate')::oid, rights);
 
-grant select, delete on tenantry_outbox.outbox to {{grantee}};
-grant select, insert, delete on tenantry_outbox.counter to {{grantee}};
-grant select on tenantry_outbox.latest, tenantry_outbox.rounds to {{grantee}};
+if exists (select from pg_catalog.pg_roles where rolname = {{role}}) then
+  grant select, delete on tenantry_outbox.outbox to {{grantee}};
+  grant select, insert, delete on tenantry_outbox.counter to {{grantee}};
+  grant select on tenantry_outbox.latest, tenantry_outbox.rounds to {{grantee}};
 {{grants for times}}
+end if;
 -- A new partition needs its trigger's function. The others have only the rights of their caller.
 grant execute on all functions in schema tenantry_outbox to public;
 {{parts/end.sql}}

@@ -9,6 +9,9 @@ declare
   statement text;
   granted jsonb;
 begin
+  if not exists (select from pg_catalog.pg_roles where rolname = reader) then
+    return '[]';
+  end if;
   for is_granted in 0..1 loop
     if (case class
       when 'pg_catalog.pg_namespace'::regclass then has_schema_privilege(reader, id, 'usage')
