@@ -1,23 +1,33 @@
 {{/* Fails for the addresses and modes that a node would refuse at its next start. */}}
 {{- define "tenantry.checkConfig" -}}
 {{- $config := include "tenantry.config" . | fromYaml }}
+{{- /* Variables can supply the keys that seem to be missing. */}}
+{{- $variables := list .Values.env .Values.pod.spec.containers | toJson }}
+{{- $postgres := ($config.origin).postgres | default dict }}
+{{- $placeholder := `^\$\{[A-Za-z_]\w*}$` }}
+{{- $expanded := list ($config.origin).url $postgres.url }}
+{{- if not .Values.secrets.redisURL }}
+{{- $expanded = concat $expanded (($config.redis).addresses | default list) }}
+{{- end }}
+{{- range compact $expanded }}
+{{- if and (regexMatch $placeholder .) (not (regexMatch (printf `"%s"|envFrom` (trimAll "${}" .)) $variables)) }}
+{{- fail (printf "config has %s, but the pods lack that variable; add it to env" .) }}
+{{- end }}
+{{- end }}
 {{- range $key, $url := dict "origin.url" ($config.origin).url "telemetry.otlp_endpoint" ($config.telemetry).otlp_endpoint }}
-{{- if and $url (not (regexMatch `^(?i)https?://[^/?#@\s\pZ]+(/[^?#\s\pZ]*)?$` $url)) }}
+{{- if and $url (not (and (eq $key "origin.url") (regexMatch $placeholder $url))) (not (regexMatch `^(?i)https?://[^/?#@\s\pZ]+(/[^?#\s\pZ]*)?$` $url)) }}
 {{- fail (printf "config.%s is not a URL that nodes accept; write http://host:port or https://host/path, without a password or a query" $key) }}
 {{- end }}
 {{- end }}
 {{- range $key, $list := dict "redis.addresses" ($config.redis).addresses "cluster.join" ($config.cluster).join }}
 {{- range $list }}
-{{- if not (or (regexMatch `.:[0-9]+$` (trim .)) (and (eq $key "redis.addresses") (contains "://" .))) }}
+{{- if not (or (regexMatch `.:[0-9]+$` (trim .)) (and (eq $key "redis.addresses") (or (contains "://" .) (regexMatch $placeholder .)))) }}
 {{- fail (printf "config.%s has %q; write host:port" $key .) }}
 {{- end }}
 {{- end }}
 {{- end }}
-{{- /* Variables can supply the keys that seem to be missing. */}}
-{{- $variables := list .Values.env .Values.pod.spec.containers | toJson }}
-{{- $postgres := ($config.origin).postgres | default dict }}
 {{- $hasDatabase := or $postgres.url $postgres.url_file (regexMatch "TENANTRY_ORIGIN_POSTGRES_URL|envFrom" $variables) }}
-{{- if and $postgres.url (not (regexMatch "^postgres(ql)?://" $postgres.url)) }}
+{{- if and $postgres.url (not (regexMatch $placeholder $postgres.url)) (not (regexMatch "^postgres(ql)?://" $postgres.url)) }}
 {{- fail "config.origin.postgres.url is not the URL of a database; write postgres://user@host:5432/database" }}
 {{- else if and $postgres.url $postgres.url_file }}
 {{- fail "config.origin.postgres.url and secrets.postgresURL both name the database; remove one of them" }}
