@@ -74,7 +74,7 @@ ring:
 redis:
   # standalone, sentinel, or cluster
   mode: standalone
-  # the server, all sentinels, or some cluster servers, also as redis:// or rediss:// URLs
+  # the server, all sentinels, or some cluster servers, also as redis:// or rediss:// URLs, or as ${NAME} of a variable
   addresses: ['127.0.0.1:6379']
   # the master in sentinel mode
   master_name: ""
@@ -126,7 +126,7 @@ coherence:
 
 # the authoritative service
 origin:
-  # base of the kinds' paths; not needed if all kinds have postgres.query
+  # base of the kinds' paths, or ${NAME} of a variable; not needed if all kinds have postgres.query
   url: http://127.0.0.1:9000
   # timeout of one read, including the body; waiting for a slot may take as long again
   timeout: 2s
@@ -166,7 +166,7 @@ origin:
     body: json
   # the database of the kinds with postgres.query or postgres.tables
   postgres:
-    # the primary, such as postgres://tenantry@db/app?sslmode=verify-full&sslrootcert=/etc/db/ca.pem
+    # the primary, such as postgres://tenantry@db/app?sslmode=verify-full&sslrootcert=/etc/db/ca.pem, or ${NAME} of a variable
     url: ""
     # file with the URL
     url_file: ""

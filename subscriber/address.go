@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,6 +54,10 @@ func agree(field *string, value string) bool {
 var errURL = errors.New("invalid Redis URL; write redis://user:password@host:port, or rediss:// " +
 	"for TLS, and percent-encode special characters in the password")
 
+// harmlessOptions matches the options of other clients that ask for the default behavior: to find a
+// host in either family of addresses, and to verify its certificate.
+var harmlessOptions = regexp.MustCompile(`(?i)^((family=[046]|ssl_cert_reqs=(cert_)?required)&?)*$`)
+
 func parseURL(text string) (*url.URL, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Hostname() == "" || u.Fragment != "" || strings.Contains(u.RawQuery, "@") ||
@@ -63,7 +68,7 @@ func parseURL(text string) (*url.URL, error) {
 	if _, err := strconv.ParseUint(cmp.Or(u.Port(), "0"), 10, 16); err != nil {
 		return nil, errURL
 	}
-	if u.RawQuery != "" {
+	if !harmlessOptions.MatchString(u.RawQuery) {
 		return nil, errors.New("the options of a Redis URL have no effect; remove the part from '?' on")
 	}
 	return u, nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -32,7 +33,8 @@ func postgresMigrationCommand() *cobra.Command {
 		Use:   "migration [FILE]",
 		Short: "Print the SQL for the triggers and rights that the kinds need",
 		Long: `Print SQL that creates the outbox and the triggers of the kinds, and lets the
-role of the nodes read the columns that the kinds use. The role must exist.
+role of the nodes read the columns that the kinds use. If the role does not
+exist, as on a server for tests, the SQL warns and grants it nothing.
 
 Run the SQL as the owner of the tables, and again after each change of the
 kinds. It needs PostgreSQL 14 or later. It is one statement, which works as a
@@ -49,9 +51,10 @@ whole or changes nothing, and can run twice. The command itself contacts nobody.
 	role := c.Flags().String("role", "",
 		"`ROLE` of the nodes (default: the user of origin.postgres.url)")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		cfg, err := loadConfig(file)
+		needsUser := *role == "" && !*down
+		cfg, err := config.ForMigration(needsUser).Load(file, os.Environ())
 		if err != nil {
-			return err
+			return configError(err)
 		}
 		o := outbox.Options{Schema: cfg.Origin.Postgres.Outbox}
 		sql := outbox.Down(o)
@@ -80,6 +83,14 @@ func migration(cfg *config.Config, o outbox.Options, role string) (string, error
 	}
 	o.Role = cmp.Or(role, conn.User)
 	return outbox.Migration(set, o), nil
+}
+
+// databaseOptions adds the flag --database, and returns the options that it changes.
+func databaseOptions(c *cobra.Command) *config.Options {
+	o := config.ForDatabase()
+	c.Flags().StringVar(&o.Database, "database", "",
+		"`URL` of the database, instead of the file's URL and password")
+	return &o
 }
 
 // postgresKinds returns the kinds of a configuration that uses a database.
@@ -112,14 +123,15 @@ The exit status is 1 if something is wrong, and 3 if the database is unreachable
 		Args:    argsAndFile(0, "config"),
 	}
 	registerConfig(c, &file)
+	options := databaseOptions(c)
 	registerOutput(c, &output)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := checkOutput(output); err != nil {
 			return err
 		}
-		cfg, err := loadConfig(file)
+		cfg, err := options.Load(file, os.Environ())
 		if err != nil {
-			return err
+			return configError(err)
 		}
 		set, err := postgresKinds(cfg)
 		if err != nil {

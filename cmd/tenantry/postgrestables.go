@@ -41,6 +41,8 @@ do not fit a changed query. It is 3 if the database is unreachable.`,
 	}
 	var file string
 	registerConfig(c, &file)
+	options := databaseOptions(c)
+	options.IsDraft = true
 	write := c.Flags().Bool("write", false, "replace the file instead of printing it")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		data, err := config.Read(config.File(file))
@@ -50,7 +52,7 @@ do not fit a changed query. It is 3 if the database is unreachable.`,
 		if len(data) == 0 {
 			return fmt.Errorf("%s is empty; if > has emptied it, restore it, and use --write", file)
 		}
-		cfg, err := config.Options{IsDraft: true}.Parse(file, data, os.Environ())
+		cfg, err := options.Parse(file, data, os.Environ())
 		if err != nil {
 			return configError(err)
 		}

@@ -172,6 +172,8 @@ func busConfig(cfg *config.Config, address string, errs io.Writer) (subscriber.C
 			return subscriber.Config{}, &exitError{exitUsage, fmt.Errorf("--redis: %w", err)}
 		}
 		setting, cfg.Redis.Addresses = "--redis", []config.RedisAddress{a}
+	} else if text := cfg.Redis.URLWarning(); text != "" {
+		fmt.Fprintln(errs, "tenantry: warning: "+text)
 	}
 	if text := config.DatabaseWarning(setting, cfg.Redis.Addresses...); text != "" {
 		fmt.Fprintln(errs, "tenantry: warning: "+text)

@@ -288,7 +288,7 @@ func (k checker) addAll(key string, err error) {
 func (c *Kinds) Set() (*kinds.Set, error) {
 	o := kinds.Options{
 		Aliases: c.Aliases, Envelope: c.Envelope, TenantCase: c.TenantCase,
-		TenantInHeader: c.TenantInHeader, IsDraft: c.IsDraft,
+		TenantInHeader: c.TenantInHeader, IsDraft: c.IsDraft, OmitsHeaderFiles: c.OmitsHeaderFiles,
 	}
 	if c.File == "" {
 		return kinds.Preset(c.Preset, o, c.Overrides)

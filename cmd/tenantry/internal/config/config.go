@@ -89,7 +89,7 @@ type Ring struct {
 // Redis configures the bus.
 type Redis struct {
 	Mode                 string         `yaml:"mode" oneof:"standalone|sentinel|cluster" doc:"standalone, sentinel, or cluster"`
-	Addresses            []RedisAddress `yaml:"addresses" doc:"the server, all sentinels, or some cluster servers, also as redis:// or rediss:// URLs"`
+	Addresses            []RedisAddress `yaml:"addresses" doc:"the server, all sentinels, or some cluster servers, also as redis:// or rediss:// URLs, or as ${NAME} of a variable"`
 	MasterName           string         `yaml:"master_name" doc:"the master in sentinel mode"`
 	Sharded              bool           `yaml:"sharded" doc:"in cluster mode: events come by SPUBLISH, on channels such as crm:{123}:roles"`
 	Username             string         `yaml:"username" doc:"ACL user; default: the default user"`
@@ -107,6 +107,8 @@ type Redis struct {
 
 	// DatabaseVariable names a variable such as REDIS_DB, which has no effect. This is not a key.
 	DatabaseVariable string
+	// URLVariable names a variable such as REDIS_URL if no setting names a host. This is not a key.
+	URLVariable string
 }
 
 // RedisTLS configures the encryption of the bus.
@@ -127,7 +129,7 @@ type Coherence struct {
 
 // Origin configures the authoritative service.
 type Origin struct {
-	URL         URL           `yaml:"url" doc:"base of the kinds' paths; not needed if all kinds have postgres.query"`
+	URL         URL           `yaml:"url" doc:"base of the kinds' paths, or ${NAME} of a variable; not needed if all kinds have postgres.query"`
 	Timeout     time.Duration `yaml:"timeout" min:"1ms" max:"5m" doc:"timeout of one read, including the body; waiting for a slot may take as long again"`
 	SoftTimeout time.Duration `yaml:"soft_timeout" min:"0s" max:"5m" doc:"time until a STALE reference entry is served instead of waiting for the origin; 0s: never"`
 	MaxLag      time.Duration `yaml:"max_lag" min:"0s" max:"1h" doc:"how long the origin may lag behind an event, as a read replica does; 0s: never"`
@@ -170,6 +172,8 @@ type Kinds struct {
 	TenantInHeader bool
 	// IsDraft accepts queries that still lack their tables.
 	IsDraft bool
+	// OmitsHeaderFiles leaves out the headers whose values are in files.
+	OmitsHeaderFiles bool
 }
 
 // AdaptiveTTL bounds the TTL that a node chooses for each tenant and reference kind.

@@ -78,12 +78,23 @@ func expand(d strictyaml.Document, key string, named, set map[string]string) {
 				"variable, and write its name in braces")
 		case named[name] == "":
 			d.Reject(n, key, "needs the variable %s, which is not set or empty; set it", name)
+		case key == keyAddresses:
+			d.SubstituteElement(value, n, name, splitAddresses(named[name]))
+			continue
 		default:
 			d.Substitute(n, name, named[name])
 			continue
 		}
 		strictyaml.Remove(d.Root, strings.Split(key, ".")...)
 	}
+}
+
+// splitAddresses splits a list at its commas. A single URL may have commas in its password.
+func splitAddresses(text string) []string {
+	if strings.Count(text, "://") == 1 {
+		return []string{text}
+	}
+	return strings.Split(text, ",")
 }
 
 // literalPlaceholders warns of the placeholders that stay text. A password may look like one, so

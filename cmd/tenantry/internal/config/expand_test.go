@@ -44,6 +44,13 @@ func TestPlaceholders(t *testing.T) {
 		{redisFromV, "REDIS_PORT=1", "f:1: redis.addresses: needs the variable V,"},
 		{`redis: {addresses: "${V}"}`, "V=bus:1", "['bus:1']"},
 		{`redis: {addresses: ["a:1", "${V}"]}`, "V=bus:1", "['a:1', 'bus:1']"},
+		{redisFromV, "V=a:1, b:2", "['a:1', 'b:2']"},
+		{redisFromV, "V=redis://:hunter2@a,redis://:hunter2@b", "@a', 'redis://******@b']"},
+		{redisFromV, "V=redis://default:hunter2@bus:1?family=0", "redis://******@bus:1"},
+		{redisFromV, "V=rediss://:hunter2@bus?ssl_cert_reqs=required", "rediss://******@bus"},
+		{redisFromV, "V=rediss://:hunter2@bus?ssl_cert_reqs=none", "have no effect"},
+		{`redis: {addresses: [${V}]}`, "V=bus:1", `f:1: has ${NAME} within brackets`},
+		{"origin:\n  postgres: {url: ${V}}", "", `f:2: has ${NAME} within brackets`},
 		{originFromV, "V=https://api", "url: https://api"},
 		{originFromV, "V=https://a:hunter2@api", "V: origin.url: contains a user or password"},
 		{originFromV, "", "f:1: origin.url: needs the variable V,"},
@@ -58,4 +65,44 @@ func TestPlaceholders(t *testing.T) {
 			t.Errorf("%s with %q:\n%s\nwant %q, and no password", tt.text, tt.variable, got, tt.want)
 		}
 	}
+}
+
+func TestUnusedRedisURLGetsANote(t *testing.T) {
+	for _, tt := range []struct {
+		text, variable string
+		hasNote        bool
+	}{
+		{"", "", true},
+		{"redis: {namespace: app}", "REDIS_PORT=6380", true},
+		{"redis: {addresses: ['127.0.0.1:6379']}", "", false},
+		{"redis: {addresses: ['${REDIS_URL}']}", "", false},
+		{"", "REDIS_HOST=bus", false},
+		{"", "TENANTRY_REDIS_ADDRESSES=bus:1", false},
+	} {
+		got := shown(t, tt.text, tt.variable, "REDIS_URL=redis://:hunter2@bus")
+		hasNote := strings.Contains(got, `write redis: {addresses: ["${REDIS_URL}"]}`)
+		if hasNote != tt.hasNote || strings.Contains(got, "hunter2") {
+			t.Errorf("%+v:\n%s", tt, got)
+		}
+	}
+}
+
+// FuzzPlaceholders checks that no password shows, whatever it contains without percent encoding.
+func FuzzPlaceholders(f *testing.F) {
+	for _, text := range []string{"", "@", "/", "?", "#", ",", "%", " ", ":", "?a=", "\n", "[", "://"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		if strings.Contains(text, "hunter2") {
+			t.Skip("the text may be a host")
+		}
+		for file, scheme := range map[string]string{
+			databaseFromV: "postgres", redisFromV: "rediss", originFromV: "https",
+		} {
+			got := shown(t, file, "V="+scheme+"://user:hunter2"+text+"@host:1/0")
+			if strings.Contains(got, "hunter2") {
+				t.Error(got)
+			}
+		}
+	})
 }

@@ -60,17 +60,18 @@ func Resembles(file string) bool {
 }
 
 // LoadWithKinds is [Load] with other kinds, unless source is empty. Source is a preset or a kinds
-// file. Without file, it may also be a configuration.
+// file. Without file, it may also be a configuration. It ignores the sections that only a
+// serving node needs.
 func LoadWithKinds(file, source string, environ []string) (*Config, error) {
 	preset := typed.Word(source)
 	isPreset := slices.Contains(kinds.Presets(), preset)
 	if file == "" && !isPreset && Resembles(source) {
-		return Load(source, environ)
+		return forOrigin().Load(source, environ)
 	}
 	if preset == kinds.SaaS || preset == kinds.Postgres { // they change the defaults of other keys
 		environ = append(slices.Clip(environ), Variable("kinds.preset")+"="+preset)
 	}
-	c, err := Load(file, environ)
+	c, err := forOrigin().Load(file, environ)
 	if err != nil || source == "" {
 		return c, err
 	}

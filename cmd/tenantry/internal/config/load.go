@@ -59,7 +59,6 @@ func Parse(file string, data []byte, environ []string) (*Config, error) {
 // Parse is [Parse] with options.
 func (o Options) Parse(file string, data []byte, environ []string) (*Config, error) {
 	c := Default()
-	c.Kinds.IsDraft = o.IsDraft
 	document := strictyaml.Parse(file, data)
 	set := split(environ)
 	named := namedVariables(document, set)
@@ -70,13 +69,12 @@ func (o Options) Parse(file string, data []byte, environ []string) (*Config, err
 	}
 	r := document.Decode(c)
 	c.resolveFiles(filepath.Dir(file))
+	c.Redis.noteURL(r, set)
 	c.applyRedisVariables(r, set)
 	c.Redis.noteDatabase(r, set)
 	c.Telemetry.applyVariables(set)
 	c.override(r, set, named)
-	if o.Database != "" {
-		c.apply(r, "origin.postgres.url", "--database", o.Database)
-	}
+	o.adapt(c, r)
 	for _, word := range []*string{
 		&c.Kinds.Preset, &c.Gateway.Proxy, &c.TLS.ClientAuth, &c.Telemetry.OTLPProtocol,
 	} {

@@ -2,6 +2,7 @@ package config
 
 import (
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -18,6 +19,56 @@ type Options struct {
 	Database string
 	// IsDraft accepts queries that still lack their tables.
 	IsDraft bool
+
+	omitsHeaderFiles  bool
+	omitsCertificates bool // in origin.postgres.url
+}
+
+// forOrigin returns the options of a command that needs only the kinds and their origins.
+func forOrigin() Options {
+	return Options{Ignore: []string{
+		"node", "listen", "advertise", "cluster", "ring", "redis", "coherence", "gateway", "auth",
+		"cors", "tls", "telemetry",
+	}}
+}
+
+// ForDatabase returns the options of a command that needs only the kinds and the database.
+func ForDatabase() Options {
+	o := forOrigin()
+	o.Ignore = append(o.Ignore, "origin.url", "origin.token", "origin.token_file", "origin.tls")
+	o.omitsHeaderFiles = true
+	return o
+}
+
+// ForMigration returns the options of a command that needs only the kinds, and perhaps the user of
+// the database.
+func ForMigration(needsUser bool) Options {
+	o := ForDatabase()
+	o.Ignore = append(o.Ignore, "origin.postgres.password", "origin.postgres.password_file")
+	o.omitsCertificates = true
+	if !needsUser {
+		o.Database = "postgres://" // queries need some URL
+	}
+	return o
+}
+
+// certificateParameter matches a parameter of a database's URL that names a file.
+var certificateParameter = regexp.MustCompile(`([?&]ssl(?:rootcert|cert|key)=)[^&]*`)
+
+// adapt applies the options to a decoded configuration, before its check.
+func (o Options) adapt(c *Config, r *strictyaml.Report) {
+	c.Kinds.IsDraft = o.IsDraft
+	if o.Database != "" {
+		c.apply(r, "origin.postgres.url", "--database", o.Database)
+	}
+	if o.omitsHeaderFiles {
+		c.Origin.Headers.OmitFiles()
+		c.Kinds.OmitsHeaderFiles = true
+	}
+	if o.omitsCertificates {
+		url := string(c.Origin.Postgres.URL)
+		c.Origin.Postgres.URL = PostgresURL(certificateParameter.ReplaceAllString(url, "$1"))
+	}
 }
 
 // leaveOut removes the keys that the options ignore or replace from a file and from the variables.

@@ -16,7 +16,7 @@ import (
 
 // Postgres configures the database of the kinds with a query or tables.
 type Postgres struct {
-	URL          PostgresURL   `yaml:"url" doc:"the primary, such as postgres://tenantry@db/app?sslmode=verify-full&sslrootcert=/etc/db/ca.pem"`
+	URL          PostgresURL   `yaml:"url" doc:"the primary, such as postgres://tenantry@db/app?sslmode=verify-full&sslrootcert=/etc/db/ca.pem, or ${NAME} of a variable"`
 	URLFile      File          `yaml:"url_file" doc:"file with the URL"`
 	Password     Secret        `yaml:"password" doc:"password, instead of one in the URL"`
 	PasswordFile File          `yaml:"password_file" doc:"file with the password"`
@@ -108,7 +108,7 @@ func (k checker) sources(c *Config, set *kinds.Set) {
 	case !o.Postgres.Enabled():
 		if set.UsesPostgres() {
 			k.add("origin.postgres.url", "is missing, but a kind has postgres.query or postgres.tables; "+
-				"write a URL such as postgres://tenantry@db/app")
+				`write a URL such as postgres://tenantry@db/app, or "${DATABASE_URL}"`)
 		}
 	case o.URL != "":
 	case len(set.OverHTTP()) > 0:

@@ -121,6 +121,9 @@ func (r *Redis) Warnings() (all []string) {
 	if text := DatabaseWarning("redis.addresses", r.Addresses...); text != "" {
 		all = append(all, text)
 	}
+	if text := r.URLWarning(); text != "" {
+		all = append(all, text)
+	}
 	if r.DatabaseVariable != "" {
 		all = append(all, r.DatabaseVariable+" selects a database, but "+sharedChannels)
 	}
@@ -140,6 +143,30 @@ func DatabaseWarning(setting string, addresses ...RedisAddress) string {
 		}
 	}
 	return ""
+}
+
+// noteURL remembers a variable with the URL of a Redis, unless a setting names a host.
+func (r *Redis) noteURL(report *strictyaml.Report, variables map[string]string) {
+	hasHost := variables["REDIS_HOST"] != "" || variables[Variable(keyAddresses)] != ""
+	if hasHost || report.Given(keyAddresses) {
+		return
+	}
+	for _, name := range []string{"REDIS_URL", "REDIS_TLS_URL", "REDIS_PRIVATE_URL", "REDIS_URI"} {
+		if variables[name] != "" {
+			r.URLVariable = name
+			return
+		}
+	}
+}
+
+// URLWarning returns a warning if the default host is in use although a variable names a Redis, or
+// else "".
+func (r *Redis) URLWarning() string {
+	if r.URLVariable == "" {
+		return ""
+	}
+	return fmt.Sprintf(`%s is set, but redis.addresses is not, so the bus is %s; to use the `+
+		`variable, write redis: {addresses: ["${%[1]s}"]}`, r.URLVariable, r.Addresses[0])
 }
 
 // databaseVariable matches the variables with which applications select a database.

@@ -136,6 +136,11 @@ func (all Headers) Files() []string {
 	return files
 }
 
+// OmitFiles removes the headers whose values are in files.
+func (all Headers) OmitFiles() {
+	maps.DeleteFunc(all, func(_ string, h Header) bool { return h.file != "" })
+}
+
 // NameTenant reports whether a value has {tenant}, which a node fills in.
 func (all Headers) NameTenant() bool {
 	for _, h := range all {

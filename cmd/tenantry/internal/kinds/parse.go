@@ -33,6 +33,8 @@ type Options struct {
 	TenantInHeader bool
 	// IsDraft accepts queries that still lack their tables.
 	IsDraft bool
+	// OmitsHeaderFiles leaves out the headers whose values are in files.
+	OmitsHeaderFiles bool
 
 	// isOptIn is set for the preset postgres. The last layer of overrides describes its kinds.
 	isOptIn bool
@@ -423,6 +425,9 @@ func (p *parser) checkRoutes(at string, spec *kindSpec) {
 	p.checkPath(at+".origin.list", spec.Origin.List, false)
 	p.checkItemRoute(at)
 	p.checkAbsent(at, spec)
+	if p.options.OmitsHeaderFiles {
+		spec.Origin.Headers.OmitFiles()
+	}
 	spec.Origin.Headers.Resolve(filepath.Dir(p.file))
 	spec.Origin.Headers.Check(p.r, at+".origin.headers")
 }

@@ -104,6 +104,17 @@ func (d Document) Substitute(n *yaml.Node, variable, text string) {
 	d.sources[n] = variable
 }
 
+// SubstituteElement replaces an element of a list with the texts of a variable.
+func (d Document) SubstituteElement(list, element *yaml.Node, variable string, texts []string) {
+	nodes := make([]*yaml.Node, len(texts))
+	for i, text := range texts {
+		nodes[i] = new(yaml.Node)
+		d.Substitute(nodes[i], variable, text)
+	}
+	at := slices.Index(list.Content, element)
+	list.Content = slices.Concat(list.Content[:at], nodes, list.Content[at+1:])
+}
+
 // Reject adds a problem at the place of a node.
 func (d Document) Reject(n *yaml.Node, key, format string, args ...any) {
 	d.node(n, key, format, args...)

@@ -24,6 +24,7 @@ var (
 	quotedOrComment = regexp.MustCompile(`"(\\.|[^"\\])*"|'[^']*'|(^|\s)#.*`)
 	tabIndent       = regexp.MustCompile(`^[ -]*\t`)
 	bareStar        = regexp.MustCompile(`([\[,] *|[:-] +)\*( *[],}]|$)`)
+	bareVariable    = regexp.MustCompile(`\$\{\w+}`)
 )
 
 // findSlips returns the first slip of each line.
@@ -61,6 +62,11 @@ func slipIn(line, code string, inBrackets bool) (cause, mended string) {
 	}
 	if bareStar.MatchString(quotedOrComment.ReplaceAllString(code, "")) {
 		return `a * without quotes; write "*"`, bareStar.ReplaceAllString(code, `$1"*"$2`)
+	}
+	unquoted := quotedOrComment.ReplaceAllString(code, "")
+	if before, _, ok := strings.Cut(unquoted, "${"); ok && strings.ContainsAny(before, "[{") {
+		return `${NAME} within brackets, where it needs quotes; write "${NAME}"`,
+			bareVariable.ReplaceAllString(code, "NAME")
 	}
 	for _, c := range code {
 		if cause, plain := typed.Lookalike(c); cause != "" {
