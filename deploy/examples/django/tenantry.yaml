@@ -1,0 +1,15 @@
+listen: {resp: "127.0.0.1:7379"}
+origin: {postgres: {url: "${DATABASE_URL}"}}
+kinds:
+  preset: postgres
+  overrides:
+    role:
+      items:
+        editor: {permissions: ["docs.*"]}
+        viewer: {permissions: [docs.read]}
+    user-status:
+      postgres:
+        query: |
+          select m.org as tenant, u.id as key, array[m.role] as roles,
+                 case when u.is_active then 'active' else 'inactive' end as status
+          from app_member m join auth_user u on u.id = m.user_id
