@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/logs"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 )
@@ -71,9 +72,11 @@ func (d *devFlags) run(c *cobra.Command) error {
 		return configError(err)
 	}
 	cfg := r.Config()
-	log, lines := startLog(&cfg.Telemetry, r.Level(), c.ErrOrStderr())
+	out, errs := logs.Streams(c.OutOrStdout(), c.ErrOrStderr())
+	log, lines := startLog(&cfg.Telemetry, r.Level(), errs)
 	defer lines.Close()
-	n, err := node.New(cfg, thisBuild().version, log, node.Environment{})
+	env := node.Environment{Decisions: out, FormatDecision: appendDevLine}
+	n, err := node.New(cfg, thisBuild().version, log, env)
 	if err != nil {
 		return &exitError{exitUsage, err}
 	}

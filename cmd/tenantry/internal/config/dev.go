@@ -30,6 +30,7 @@ func (d Dev) Load(file string, environ []string) (*Config, error) {
 		return nil, err
 	}
 	c.IsDev = true
+	c.Telemetry.DecisionLog = "all"
 
 	for _, a := range []*Address{&c.Listen.RPC, &c.Listen.Admin, &c.Listen.RESP} {
 		if _, port, err := net.SplitHostPort(string(*a)); err == nil {
