@@ -207,6 +207,14 @@ example: build ## Run a service on Express and PostgreSQL behind a node (ARGS=--
 	@bash .ci/prepare-tests jq node:nodejs npm $(POSTGRES)
 	@bash deploy/examples/express/run $(ARGS)
 
+.PHONY: django
+django: ## Check the example on Django, and run its tests twice against tenantry dev
+	@bash .ci/prepare-tests $(POSTGRES) /usr/bin/flake8:flake8 /usr/bin/mypy:mypy \
+	  $(foreach m,django psycopg2 redis,/usr/lib/python3/dist-packages/$(m):python3-$(m))
+	cd deploy/examples/django && /usr/bin/flake8 && /usr/bin/mypy
+	DJANGO_PYTHON=/usr/bin/python3 REQUIRE_POSTGRES=1 \
+	  $(GO_TEST) -count 1 -v -run '^TestDjango$$' ./cmd/tenantry
+
 .PHONY: console
 console: ## Build the web console into rpc/console/dist
 	@bash .ci/console

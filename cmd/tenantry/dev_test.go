@@ -308,6 +308,10 @@ func TestDevLineStaysOneLine(t *testing.T) {
 // TestDjango is "make django". Each run of the suite creates its database, and drops it.
 func TestDjango(t *testing.T) {
 	const folder = "../../deploy/examples/django"
+	python := os.Getenv("DJANGO_PYTHON")
+	if python == "" {
+		t.Skip("run make django") //nolint:forbidigo // make test needs no Python
+	}
 	server := postgrestest.New(t)
 	t.Setenv("PGHOST", "127.0.0.1")
 	t.Setenv("PGPORT", strconv.Itoa(server.Port))
@@ -315,7 +319,7 @@ func TestDjango(t *testing.T) {
 	d := startDev(t, folder+"/tenantry.yaml", "--database", "postgres:///test_app")
 	t.Setenv("GUARD_URL", "redis://"+d.resp)
 	for range 2 {
-		suite := exec.CommandContext(t.Context(), "/usr/bin/python3", "-B", "manage.py", "test")
+		suite := exec.CommandContext(t.Context(), python, "-B", "manage.py", "test")
 		suite.Dir = folder
 		out, err := suite.CombinedOutput()
 		if err != nil || strings.Contains(string(out), "Ran 0 tests") {

@@ -29,7 +29,9 @@ func appendDevLine(line []byte, r *rpc.DecisionRecord) []byte {
 	add("role", r.Role)
 	add("roles", strings.Join(r.Roles, ", "))
 	add("quantity", r.Quantity)
-	add("cost", r.Cost)
+	if r.Cost != "0" {
+		add("cost", r.Cost)
+	}
 	add("route", r.Route)
 	add(r.Method, r.Path)
 	if r.Unenforced {

@@ -149,6 +149,9 @@ func (p *parser) warnAboutClock(at string, k *Kind) {
 			return
 		}
 	}
+	if p.options.IsDraft && len(k.tables) == 0 { // its times come with its tables
+		return
+	}
 	if uses := sqltext.ClockUses(k.Query()); len(uses) > 0 && !k.HasTimes() {
 		p.note(at, &k.spec, "postgres.query", "the query uses "+uses[0].Clock+effect+
 			", unless postgres.tables names the compared column in times")

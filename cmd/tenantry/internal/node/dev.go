@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
@@ -34,6 +35,14 @@ func (n *Node) probeAfterReloads(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// clusterLog returns the log for members, rings, and tenants. A developer has none of them.
+func (n *Node) clusterLog(cfg *config.Config) *slog.Logger {
+	if cfg.IsDev {
+		return slog.New(slog.DiscardHandler)
+	}
+	return n.log
 }
 
 // noBus is a bus without connections. A shard with it activates no tenant.

@@ -203,7 +203,8 @@ func (n *Node) listen(cfg *config.Config, version string, rings *ring.Shared,
 	n.rpcAddr, n.adminAddr = rpcListener.Addr(), adminListener.Addr()
 	peerSecret := cfg.Cluster.PeerSecret.Reveal()
 	gossip := clusterConfig(cfg, name, version, n.rpcAddr)
-	gossip.Logger, gossip.Registerer = n.log, reg
+	gossip.Logger = n.clusterLog(cfg)
+	gossip.Registerer = reg
 	gossip.Transport, gossip.Random = n.env.Gossip, n.env.Random
 	gossip.Greet, n.member.greetings = n.bus.SendNote, n.bus.Notes()
 	err = n.member.join(gossip, peers.Config{

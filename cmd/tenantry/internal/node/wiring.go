@@ -127,7 +127,7 @@ func (n *Node) newShard(cfg *config.Config, set *kinds.Set) *shard.Node {
 		ActiveTenants: cfg.Limits.ActiveTenants, ActivationsPerSecond: cfg.Limits.ActivationsPerSecond,
 		ResyncPerSecond: cfg.Coherence.ResyncPerSecond, TenantWatches: cfg.Limits.TenantWatches,
 		ActivationRefused: r.tenant(limitActivations), WatchRefused: r.tenant(limitWatches),
-		TenantBytes: n.limits.bytes, Faults: n.faults, Logger: n.log, Registerer: n.registry,
+		TenantBytes: n.limits.bytes, Faults: n.faults, Logger: n.clusterLog(cfg), Registerer: n.registry,
 	}
 	if cfg.Origin.Postgres.Enabled() && !cfg.IsDev {
 		n.offerProofs(&tenants)
