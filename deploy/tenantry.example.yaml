@@ -273,6 +273,8 @@ gateway:
     user_claim: sub
   # cookie that may replace the bearer token; the application must stop cross-site requests
   token_cookie: ""
+  # log each refusal, and let it pass without a tenant or user; needs telemetry.decision_log
+  report_only: false
   # routes of the gateway and AuthZEN, such as [{route: POST /leads, operation: crm.leads.create}]; other requests are refused
   routes: []
 

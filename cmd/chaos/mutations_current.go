@@ -70,7 +70,7 @@ func currentMutations() []mutation {
 		},
 		{
 			"current-peek", "C16: a current read takes nothing from a previous owner",
-			[]edit{{"rpc/internal/dispatch/miss.go", "b.isCurrent() || f.node", "!BROKEN && OLD"}},
+			[]edit{{"rpc/internal/dispatch/miss.go", "b.IsCurrent() || f.node", "!BROKEN && OLD"}},
 			trial{"node-join-late", func(s *engine.Settings) {
 				onTables(s)
 				s.Nodes = 2

@@ -186,6 +186,9 @@ func (r *Read) IsAnswered() bool {
 	if a.Result == nil || r.hasOlderRules(a) {
 		return false
 	}
+	if a.Verdict != nil && !a.Verdict.GetNamesRoles() {
+		return false // the caller still reads the roles
+	}
 	e := a.Result.GetError()
 	return e == nil || e.GetCode() == connect.CodeNotFound.String()
 }

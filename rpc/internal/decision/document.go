@@ -90,6 +90,18 @@ func (d Document) user(key string) (user, error) {
 	return u, nil
 }
 
+// Roles returns the distinct roles of a user-status. An unusable one has none.
+func (d Document) Roles() []string {
+	u, _ := d.user("")
+	return slices.Collect(u.roles.All)
+}
+
+// Permits reports whether a role is usable, and permits an operation.
+func (d Document) Permits(operation string, o Options) bool {
+	isPermitted, _ := d.permits(Input{}, operation, o.Exceptions)
+	return isPermitted
+}
+
 func grantFields(document []byte) (permissions, except []byte) {
 	eachField(document, func(name, value []byte) {
 		switch string(name) {

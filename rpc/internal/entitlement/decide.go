@@ -169,10 +169,14 @@ func (s *Service) awaitOwners(ctx context.Context, q *Question,
 	v, freshness, err := dispatch.AwaitVerdict(ctx, sent, q.Bounds)
 	switch {
 	case err == nil:
-		return Decision{Verdict: decision.Verdict{
+		d := Decision{Verdict: decision.Verdict{
 			Reasons: v.GetReasons(), Cost: v.GetCreditCost(), Available: v.GetAvailableCredits(),
 			Role: v.GetRole(), Roles: v.GetRoles(),
-		}, Freshness: freshness}, nil
+		}, Freshness: freshness}
+		if !v.GetNamesRoles() {
+			s.nameRoles(ctx, q, &d.Verdict)
+		}
+		return d, nil
 	case errors.Is(err, peers.ErrOlderOwner), errors.Is(err, peers.ErrNoOwner):
 		own := *q
 		own.Bounds = q.Bounds.AfterOwners(err)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -118,14 +119,18 @@ type result struct {
 	Decision bool           `json:"decision"`
 	Context  *resultContext `json:"context,omitempty"`
 
-	question *entitlement.Question // nil: the answer needs no decision
-	err      error
+	question      *entitlement.Question
+	needsDecision bool
+	decided       entitlement.Decision
+	malformed     error // it fails only a request without items
+	err           error // it fails the batch
 }
 
 type resultContext struct {
 	Reasons   []string   `json:"reasons,omitempty"`
 	Cost      string     `json:"cost,omitempty"`
 	Freshness string     `json:"freshness,omitempty"`
+	Role      string     `json:"role,omitempty"`
 	Error     *itemError `json:"error,omitempty"`
 }
 
@@ -135,20 +140,36 @@ type itemError struct {
 	Message string `json:"message"`
 }
 
-// evaluate returns the results up to the one that ends the batch. If one of them has no answer, the
-// whole batch fails. A malformed item is a no.
+// evaluate returns the results up to the one that ends the batch, and records them. If one of them
+// has no answer, the whole batch fails. A malformed item is a no.
 func (h *Handler) evaluate(ctx context.Context, tenant string, b *batch) ([]result, error) {
 	settings := h.settings()
 	results := make([]result, len(b.items))
 	for i := range b.items {
-		r, err := h.toQuestion(&b.items[i], tenant, settings)
-		if err != nil && b.isSingle {
-			return nil, err
+		results[i] = h.toQuestion(&b.items[i], tenant, settings)
+	}
+	answered, err := h.decideAll(ctx, tenant, b, results)
+	if err == nil {
+		results = answered
+	}
+	for i := range results {
+		r := &results[i]
+		r.question.Source.Via = decisionlog.ViaAuthZEN
+		if err != nil || r.needsDecision {
+			h.decisions.Record(ctx, r.question, &r.decided, err)
+		} else {
+			h.decisions.RecordWithoutInputs(ctx, r.question, r.decided.Reasons...)
 		}
-		if err != nil {
-			r = result{Context: &resultContext{Error: &itemError{http.StatusBadRequest, err.Error()}}}
-		}
-		results[i] = r
+	}
+	return answered, err
+}
+
+func (h *Handler) decideAll(ctx context.Context, tenant string, b *batch,
+	results []result) ([]result, error) {
+	if b.isSingle && results[0].malformed != nil {
+		return nil, results[0].malformed
+	}
+	for range results {
 		if err := h.dispatcher.Admit(ctx, tenant, 1); err != nil {
 			return nil, err
 		}
@@ -156,7 +177,7 @@ func (h *Handler) evaluate(ctx context.Context, tenant string, b *batch) ([]resu
 	ctx, cancel := context.WithTimeout(ctx, entitlement.Patience)
 	defer cancel()
 	dispatch.Parallel(ctx, tenant, len(results), func(i int) {
-		if results[i].question != nil {
+		if results[i].needsDecision {
 			h.decide(ctx, &results[i])
 		}
 	})
@@ -175,34 +196,49 @@ func (h *Handler) decide(ctx context.Context, r *result) {
 	defer request.Recover(func(panicked error) { r.err = panicked })
 	d, err := h.decisions.Enforce(ctx, r.question)
 	r.Decision, r.err = d.Allowed(), err
-	r.Context = &resultContext{Reasons: d.Reasons, Cost: d.Cost, Freshness: d.Freshness.State.String()}
+	r.decided = d
+	r.Context = &resultContext{
+		Reasons: d.Reasons, Cost: d.Cost, Freshness: d.Freshness.State.String(), Role: d.Role,
+	}
 }
 
-// toQuestion returns a result that has either a question or the answer. It fails for a malformed
-// evaluation.
-func (h *Handler) toQuestion(e *evaluation, tenant string, s *Settings) (result, error) {
-	if e.malformed != nil {
-		return result{}, e.malformed
-	}
-	route := &Route{Operation: e.action}
+// toQuestion returns a result that either needs a decision or has the answer.
+func (h *Handler) toQuestion(e *evaluation, tenant string, s *Settings) result {
+	m := match{route: &route{Route: Route{Operation: e.action}}}
 	if e.resourceType == "route" {
-		m := s.Routes.findPattern(e.action, e.resource, s.TenantFrom.Wildcard)
-		switch {
-		case m.refused != "":
-			return refusedResult(m.refused), nil
-		case m.route.Public:
-			return result{Decision: true}, nil
-		case m.tenant != "" && h.middleware.Names.Tenant(m.tenant) != tenant:
-			return refusedResult(otherTenant), nil
-		}
-		route = &m.route.Route
+		m = s.Routes.findPattern(e.action, e.resource, s.TenantFrom.Wildcard)
 	}
-	q := route.question(tenant, e.subject, "subject.id")
+	found := cmp.Or(m.route, &route{})
+	q := found.question(tenant, e.subject, "subject.id")
+	q.Source.Route = found.Pattern
 	q.Bounds.SetArrival(time.Now()) // so that one proof serves all items
 	q.Bounds.SetCurrent(e.current)
-	return result{question: q}, q.Validate()
+	switch {
+	case e.malformed != nil:
+		return malformedResult(q, e.malformed)
+	case m.refused != "":
+		return refusedResult(q, m.refused)
+	case found.Public:
+		return result{question: q, Decision: true}
+	case m.tenant != "" && h.middleware.Names.Tenant(m.tenant) != tenant:
+		return refusedResult(q, otherTenant)
+	}
+	if err := q.Validate(); err != nil {
+		return malformedResult(q, err)
+	}
+	return result{question: q, needsDecision: true}
 }
 
-func refusedResult(why refusal) result {
-	return result{Context: &resultContext{Reasons: []string{string(why)}}}
+func refusedResult(q *entitlement.Question, why refusal) result {
+	r := result{question: q}
+	r.decided.Reasons = []string{string(why)}
+	r.Context = &resultContext{Reasons: r.decided.Reasons}
+	return r
+}
+
+func malformedResult(q *entitlement.Question, err error) result {
+	r := result{question: q, malformed: err}
+	r.decided.Reasons = []string{request.Reason(err)}
+	r.Context = &resultContext{Error: &itemError{http.StatusBadRequest, err.Error()}}
+	return r
 }

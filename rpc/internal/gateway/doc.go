@@ -8,6 +8,7 @@
 //     and each must appear once.
 //   - If a request names a tenant, the decision is for that tenant.
 //   - A stale yes is no answer.
+//   - With [Settings.ReportOnly] too, only a yes tells the application a tenant and a user.
 //
 // [Handler.guard] has the steps of a request: its route (match.go), its user (identity.go), its
 // tenant (tenant.go), and the decision.

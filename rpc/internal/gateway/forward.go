@@ -34,16 +34,43 @@ type passage struct {
 
 	tenant, user string
 	refused      refusal
+	// question has what is known about the request. It is nil for a public request, and for an
+	// unknown proxy.
+	question *entitlement.Question
+}
+
+// isWaivable reports whether [Settings.ReportOnly] changes the answer.
+func (p *passage) isWaivable(err error) bool {
+	if p.question == nil || p.refused == forgedAnswer || p.refused == forgedIdentity {
+		return false
+	}
+	return p.refused != "" || err != nil || !p.Allowed()
 }
 
 // serveForward answers 200, 401, 403, or 503, because nginx turns any other status into 500.
 func (h *Handler) serveForward(w http.ResponseWriter, r *http.Request, s *Settings) {
 	ctx, call := h.forward.Start(r.Context(), r.Header)
+	if s.ReportOnly {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, reportPatience)
+		defer cancel()
+	}
 	p, err := h.guard(ctx, r, s)
 	if call.IsRecorded() && p.tenant != "" {
 		call.Describe(request.TenantAttribute(p.tenant))
 	}
 	w.Header().Set("Cache-Control", "no-store")
+	if s.ReportOnly && p.isWaivable(err) {
+		p.question.Source.Unenforced = true
+		h.record(ctx, &p, err)
+		if err != nil {
+			_ = h.middleware.ToError(err) // it logs the cause
+		}
+		call.End(0)
+		letPass(w, &passage{})
+		return
+	}
+	h.record(ctx, &p, err)
 	if p.refused != "" {
 		call.End(connect.CodePermissionDenied)
 		forbid(w, string(p.refused))
@@ -62,6 +89,10 @@ func (h *Handler) serveForward(w http.ResponseWriter, r *http.Request, s *Settin
 		forbid(w, p.Reasons...)
 		return
 	}
+	letPass(w, &p)
+}
+
+func letPass(w http.ResponseWriter, p *passage) {
 	// A proxy replaces the client's own headers only with those that the answer has.
 	header := w.Header()
 	header[tenantHeader], header[userHeader] = []string{p.tenant}, []string{p.user}
@@ -77,32 +108,40 @@ func (h *Handler) guard(ctx context.Context, r *http.Request, s *Settings) (p pa
 	}
 	c := readClientRequest(r, s.Proxy)
 	m := s.route(&c)
-	if m.refused != "" || m.route.Public {
-		return passage{refused: m.refused}, nil
+	if m.refused == "" && m.route.Public {
+		return p, nil
+	}
+	q := cmp.Or(m.route, &route{}).question("", "", "user")
+	q.Source = s.sourceOf(&c, &m)
+	p.question = q
+	if m.refused != "" {
+		return passage{question: q, refused: m.refused}, nil
 	}
 
 	credentials, refused := s.credentials(c.header)
 	if refused != "" {
-		return passage{refused: refused}, nil
+		return passage{question: q, refused: refused}, nil
 	}
 	id, err := s.identifyUser(ctx, credentials)
 	if err != nil {
 		return p, err
 	}
+	q.User = id.user
 	if id.user != strings.TrimSpace(id.user) { // the header of the answer would name another user
 		return p, request.InvalidField("user", "begins or ends with white space")
 	}
 	named, refused := s.TenantFrom.tenantOf(&c, &m)
 	if refused != "" {
-		return passage{refused: refused}, nil
+		return passage{question: q, refused: refused}, nil
 	}
 	p.user = id.user
 	p.tenant, p.refused = id.tenant(named, &h.middleware.Names)
 	if p.refused != "" {
+		q.Tenant = h.middleware.Names.Tenant(named)
 		return p, nil
 	}
 
-	q := m.route.question(p.tenant, p.user, "user")
+	q.Tenant = p.tenant
 	if s.MembershipInData {
 		p.Decision, err = h.decisions.EnforceMembership(ctx, q)
 		return p, err
@@ -116,10 +155,13 @@ func (h *Handler) guard(ctx context.Context, r *http.Request, s *Settings) (p pa
 
 // route returns the route of a request, unless its path or its headers are misleading.
 func (s *Settings) route(c *clientRequest) match {
-	if c.method == "" || c.target == "" {
-		return match{refused: badRequestLine}
+	m := match{refused: badRequestLine}
+	if c.method != "" && c.target != "" {
+		m = s.Routes.find(c.method, c.target, s.TenantFrom.Wildcard)
 	}
-	m := s.Routes.find(c.method, c.target, s.TenantFrom.Wildcard)
+	if s.ReportOnly { // a refusal that passes must not hide one that stays
+		m.refused = cmp.Or(checkImitations(c.header, s), m.refused)
+	}
 	m.refused = cmp.Or(m.refused, checkHeaders(c.header, s))
 	return m
 }

@@ -32,6 +32,9 @@ type Settings struct {
 	MembershipInData bool
 	// TokenCookie names the cookie that EndUser verifies if Authorization lacks a bearer token.
 	TokenCookie string
+	// ReportOnly lets each refused request pass like a public one, unless the proxy is unknown or a
+	// header is imitated. Only the log of decisions shows the refusal. AuthZEN ignores it.
+	ReportOnly bool
 }
 
 // Handler serves forward authentication and AuthZEN.

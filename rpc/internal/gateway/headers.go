@@ -8,18 +8,18 @@ import (
 const (
 	repeatedIdentity refusal = "request_refused: a header with the identity appears twice"
 	forgedAnswer     refusal = "request_refused: a header imitates the answer of the gateway"
+	forgedIdentity   refusal = "request_refused: a header imitates one with the identity"
 )
 
 // checkHeaders finds the headers that would mislead the application.
 func checkHeaders(h http.Header, s *Settings) refusal {
+	if refused := checkImitations(h, s); refused != "" {
+		return refused
+	}
 	for name := range h {
-		switch plain := plainName(name); plain {
+		switch plainName(name) {
 		case "X-Http-Method-Override", "X-Http-Method", "X-Method-Override":
 			return otherMethod
-		case tenantHeader, userHeader, costHeader, freshnessHeader:
-			if plain != name {
-				return forgedAnswer
-			}
 		}
 	}
 	if s.EndUser != nil && len(h["Authorization"]) > 1 {
@@ -28,6 +28,28 @@ func checkHeaders(h http.Header, s *Settings) refusal {
 	for _, name := range []string{s.TenantHeader, s.UserHeader, s.TenantFrom.Header} {
 		if name != "" && len(inAnySpelling(h, name)) > 1 {
 			return repeatedIdentity
+		}
+	}
+	return ""
+}
+
+// checkImitations finds another spelling of a header that the proxy sets. The proxy does not
+// replace it, and the application may trust it.
+func checkImitations(h http.Header, s *Settings) refusal {
+	for name := range h {
+		switch plain := plainName(name); plain {
+		case tenantHeader, userHeader, costHeader, freshnessHeader:
+			if plain != name {
+				return forgedAnswer
+			}
+		}
+	}
+	if !s.ReportOnly { // the request fails later, for a repeated or a missing identity
+		return ""
+	}
+	for _, name := range []string{s.TenantHeader, s.UserHeader} {
+		if name != "" && len(inAnySpelling(h, name)) > len(h.Values(name)) {
+			return forgedIdentity
 		}
 	}
 	return ""

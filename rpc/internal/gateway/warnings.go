@@ -8,10 +8,14 @@ import (
 	"strings"
 )
 
-// Warnings describes the routes that probably permit more than their author means.
+// Warnings describes the settings that probably permit more than their author means.
 func (s *Settings) Warnings() (all []string) {
+	if s.ReportOnly {
+		all = append(all, "gateway.report_only is on, so refused requests pass; keep the "+
+			"application's own checks until you remove it")
+	}
 	if s.Routes == nil {
-		return nil
+		return all
 	}
 	warned := make(map[string]bool) // by the name of a wildcard, which most routes repeat
 	for _, r := range s.Routes.all {

@@ -286,6 +286,14 @@ func IsOriginUnavailable(err error) bool {
 		e.Reason != reasonInvalidValue
 }
 
+// IsRefusal reports whether an error concerns the identity, the permission, or the names in a
+// request.
+func IsRefusal(err error) bool {
+	code := asError(err).Code
+	return code == connect.CodeUnauthenticated || code == connect.CodePermissionDenied ||
+		code == connect.CodeInvalidArgument
+}
+
 // Reason returns an error as callers see it, in the form of a decision's reason: "code: text".
 func Reason(err error) string {
 	e := asError(err)

@@ -40,7 +40,7 @@ func (c *Config) check(r *strictyaml.Report) {
 	k.tenants(&c.Tenants)
 	k.corsOrigins(c.CORS.Origins)
 	k.auth(&c.Auth)
-	k.gateway(&c.Gateway, &c.Auth)
+	k.gateway(&c.Gateway, &c.Auth, &c.Telemetry)
 	if p := c.Telemetry.OTLPProtocol; p != "" && p != OTLPOverGRPC && p != OTLPOverHTTP {
 		k.add("telemetry.otlp_protocol", "%.70q is not one of %s, %s", p, OTLPOverGRPC, OTLPOverHTTP)
 	}

@@ -24,6 +24,7 @@ type Gateway struct {
 	UserHeader   string     `yaml:"user_header" doc:"the proxy's header with the user; it must replace the client's"`
 	JWT          EndUserJWT `yaml:"jwt" doc:"verification of the end user's token, instead of the two headers"`
 	TokenCookie  string     `yaml:"token_cookie" doc:"cookie that may replace the bearer token; the application must stop cross-site requests"`
+	ReportOnly   bool       `yaml:"report_only" doc:"log each refusal, and let it pass without a tenant or user; needs telemetry.decision_log"`
 	Routes       []Route    `yaml:"routes" doc:"routes of the gateway and AuthZEN, such as [{route: POST /leads, operation: crm.leads.create}]; other requests are refused"`
 }
 
@@ -80,7 +81,7 @@ func (g *Gateway) Settings() (*rpc.Gateway, error) {
 	return &rpc.Gateway{
 		Proxy: g.Proxy, TenantHeader: g.TenantHeader, UserHeader: g.UserHeader, Routes: routes,
 		TenantFrom: rpc.TenantSource(g.TenantFrom), MembershipInData: g.membershipInData(),
-		TokenCookie: g.TokenCookie,
+		TokenCookie: g.TokenCookie, ReportOnly: g.ReportOnly,
 	}, err
 }
 
@@ -114,7 +115,11 @@ func (g *Gateway) Warnings() []string {
 	return all
 }
 
-func (k checker) gateway(g *Gateway, a *Auth) {
+func (k checker) gateway(g *Gateway, a *Auth, t *Telemetry) {
+	if g.ReportOnly && t.DecisionLog == "none" {
+		k.add("gateway.report_only", "would let refused requests pass without a record; set "+
+			"telemetry.decision_log to refused or all")
+	}
 	settings, err := g.Settings()
 	k.routeErrors(err)
 	k.tenantFrom(g, settings.Routes)
@@ -124,6 +129,7 @@ func (k checker) gateway(g *Gateway, a *Auth) {
 			"tenant_header": g.TenantHeader != "", "user_header": g.UserHeader != "", "jwt": g.UsesJWT(),
 			"tenant_from.header": g.TenantFrom.Header != "", "tenant_from.host": g.TenantFrom.Host != "",
 			"membership": g.membershipInData(), "token_cookie": g.TokenCookie != "",
+			"report_only": g.ReportOnly,
 		} {
 			if isSet {
 				k.add("gateway."+key, "has no effect without gateway.proxy; name the proxy, or remove it")

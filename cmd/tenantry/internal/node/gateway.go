@@ -23,11 +23,14 @@ func (n *Node) loadGateway(c *config.Gateway) (g *rpc.Gateway, keys *auth.Keys, 
 
 func (n *Node) gateway() *rpc.Gateway { return n.settings.Load().gateway }
 
-// gatewayTrouble says why the gateway has no answers. Libraries still need the node, so it stays
-// ready.
-func (n *Node) gatewayTrouble() []string {
-	if n.endUsers.Ready() {
-		return nil
+// gatewayTrouble says why the gateway has no answers, or guards nothing. Libraries still need the
+// node, so it stays ready.
+func (n *Node) gatewayTrouble() (all []string) {
+	if !n.endUsers.Ready() {
+		all = append(all, "the keys of "+endUserKeys+" are not available yet")
 	}
-	return []string{"the keys of " + endUserKeys + " are not available yet"}
+	if n.gateway().ReportOnly {
+		all = append(all, "refused requests pass, because gateway.report_only is on")
+	}
+	return all
 }
