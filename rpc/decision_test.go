@@ -51,7 +51,7 @@ func TestSkipCredits(t *testing.T) {
 			}
 		}
 		_, body := m.rest(t, "/api/authorize/crm.read?userId=ann&skipCredits=true", "X-Tenant-Id", "t")
-		if body != `{"allowed":true,"reasons":[]}` {
+		if body != `{"allowed":true,"reasons":[],"role":"viewer"}` {
 			t.Error(body)
 		}
 		for _, r := range append(owner.Reads(), owner.CachedReads()...) {

@@ -245,7 +245,8 @@ func NewHandler(cfg Config) *Handler {
 		d, forLibraries = d.WithAudit(cfg.Auditor.CountAnswer), d.WithAudit(cfg.Auditor.CountInput)
 	}
 	decisions := entitlement.NewLog(cfg.DecisionLog, cfg.Name, cfg.Registerer)
-	entitlements := entitlement.New(d, m.Names, cfg.settings, decisions, cfg.Registerer)
+	entitlements := entitlement.New(d, m.Names, cfg.settings, cfg.Registerer)
+	entitlements.SetLog(decisions)
 	guard := gateway.New(m, d, entitlements, cfg.Gateway, cfg.Registerer)
 	h := &handler{
 		middleware: m, services: make(map[string]http.Handler), readiness: cfg.Readiness,

@@ -55,7 +55,7 @@ func TestRESTResponses(t *testing.T) {
 		{"/api/roles/odd/permissions", 503,
 			`{"error":"the origin's role \"odd\" has no usable permissions"}`},
 		{"/api/authorize/crm.leads.create?userId=u1", 200,
-			`{"allowed":true,"reasons":[],"creditCost":3.10,"availableCredits":3.1}`},
+			`{"allowed":true,"reasons":[],"creditCost":3.10,"availableCredits":3.1,"role":"admin"}`},
 		{"/api/authorize/none?userId=u2", 200,
 			`{"allowed":false,"reasons":["user_unknown: the origin has no user-status \"u2\"",` +
 				`"operation_not_configured: the origin has no credit-config \"none\""],` +

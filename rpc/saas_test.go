@@ -54,7 +54,7 @@ func TestManyOperationsOverREST(t *testing.T) {
 		want        string
 	}{
 		{"", ask + `,"lang":"de"}`, 200,
-			`{"results":[{"operation":"crm.leads.create","allowed":true,"reasons":[]}]}`},
+			`{"results":[{"operation":"crm.leads.create","allowed":true,"reasons":[],"role":"rep"}]}`},
 		{"", ask + `,"quantity":2}`, 200, "6.2 credits needed"},
 		{"?quantity=2", ask + `}`, 200, "6.2 credits needed"},
 		{"", ask + `,"quantity":"2","skipCredits":true}`, 200, `"allowed":true`},

@@ -7,7 +7,6 @@ import (
 	"os"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -40,6 +39,7 @@ func TestProxies(t *testing.T) {
 		})
 		t.Run(name+" with the tenant in the host", func(t *testing.T) { checkTenantInHost(t, name) })
 		t.Run(name+" with the tenant in a header", func(t *testing.T) { checkTenantInHeader(t, name) })
+		t.Run(name+" with report_only", func(t *testing.T) { checkReportOnly(t, name) })
 	}
 	t.Run("300 routes", checkLargeAPI)
 	t.Run("strangers", checkStrangers)
@@ -120,14 +120,7 @@ func (g *guardedApp) checkWithoutHost(proxy string) {
 }
 
 func (g *guardedApp) checkReload(proxy string) {
-	text, _ := os.ReadFile(g.node.configFile)
-	changed := strings.Replace(string(text), "/public/{rest...}", "/{rest...}", 1)
-	if err := os.WriteFile(g.node.configFile, []byte(changed), 0o600); err != nil {
-		g.Fatal(err)
-	}
-	if err := g.node.Signal(syscall.SIGHUP); err != nil {
-		g.Fatal(err)
-	}
+	g.node.reload("/public/{rest...}", "/{rest...}")
 	until(g, "the new route is public", func() bool { return g.send(proxy, "GET /new")[0] == '2' })
 }
 

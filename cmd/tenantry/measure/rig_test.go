@@ -80,6 +80,7 @@ type process struct {
 	tb         testing.TB
 	url, admin string // of the RPC port and of the admin port
 	resp       string // host:port of the Redis protocol
+	outputFile string
 
 	// Only a node has these.
 	name       string
@@ -108,7 +109,7 @@ func spawn(tb testing.TB, env []string, command ...string) *process {
 			tb.Logf("%s:\n%s", c, text[max(0, len(text)-16<<10):])
 		}
 	})
-	return &process{Process: c.Process, tb: tb}
+	return &process{Process: c.Process, tb: tb, outputFile: log.Name()}
 }
 
 // rig describes nodes. It sets their names, addresses, and seeds by environment variables.

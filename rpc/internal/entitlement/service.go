@@ -28,12 +28,15 @@ type Service struct {
 
 // New returns the service of a node. It calls settings for each decision.
 func New(d *dispatch.Dispatcher, names request.Names, settings func() decision.Settings,
-	log *Log, reg prometheus.Registerer) *Service {
+	reg prometheus.Registerer) *Service {
 	return &Service{
 		dispatcher: d, names: names, settings: settings, strangers: newStrangers(),
-		secondTries: newSecondTries(reg), log: log,
+		secondTries: newSecondTries(reg), log: NewLog(LogConfig{}, "", nil),
 	}
 }
+
+// SetLog sets the log of decisions. Call it before the first one.
+func (s *Service) SetLog(log *Log) { s.log = log }
 
 // boundedRequest is a request for one or many decisions.
 type boundedRequest interface {

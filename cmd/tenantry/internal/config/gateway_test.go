@@ -62,6 +62,8 @@ func TestGateway(t *testing.T) {
 		{caddy("user_header: U, tenant_from: {header: T}", routes), "gateway.membership: data"},
 		{caddy(headers, routes, "tenant_from: {header: x-user}"), "is the same as"},
 		{caddy(headers, routes, "token_cookie: session"), "has no effect without gateway.jwt"},
+		{caddy(headers, routes, "report_only: true"), "set telemetry.decision_log"},
+		{"gateway: {report_only: true}\ntelemetry: {decision_log: all}", "without gateway.proxy"},
 		{caddy(jwt, routes, "token_cookie: a=b"), "not the name of a cookie"},
 		{
 			"gateway:\n  routes:\n    - {route: /a, public: true}\n    - {route: /a, operation: a}",

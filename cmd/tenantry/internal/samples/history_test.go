@@ -18,6 +18,7 @@ func TestHistory(t *testing.T) {
 	requests := counter("tenantry_requests_total", "method", "code")
 	answers := counter("tenantry_answers_total", "freshness", "source")
 	doubts := counter("tenantry_doubts_total", "cause")
+	decisions := counter("tenantry_decisions_total", "outcome")
 	latency := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "tenantry_request_seconds", Help: "x", Buckets: []float64{.001, .1},
 	}, []string{"method"})
@@ -34,6 +35,9 @@ func TestHistory(t *testing.T) {
 	requests.WithLabelValues("tenantry.v1.PeerService/Get", "ok").Add(99)
 	answers.WithLabelValues("fresh", "memory").Add(5)
 	answers.WithLabelValues("stale", "origin").Add(1)
+	decisions.WithLabelValues("yes").Add(4)
+	decisions.WithLabelValues("no").Add(3)
+	decisions.WithLabelValues("error").Add(2)
 	doubts.WithLabelValues("pong").Add(3)
 	latency.WithLabelValues("/api").Observe(.01)
 	latency.WithLabelValues("/api").Observe(9)
@@ -45,6 +49,9 @@ func TestHistory(t *testing.T) {
 	s := m.GetSamples()[0]
 	if s.GetRequests() != 10 || s.GetFailures() != 2 || s.GetFresh() != 5 || s.GetStale() != 1 ||
 		s.GetFromMemory() != 5 || s.GetLatency()[1] != 1 || s.GetLatency()[len(s.GetLatency())-1] != 1 {
+		t.Errorf("got %v", s)
+	}
+	if s.GetYeses() != 4 || s.GetNoes() != 3 || s.GetDecisionErrors() != 2 {
 		t.Errorf("got %v", s)
 	}
 	if d := m.GetDoubts(); len(d) != 1 || d[0].GetCause() != "pong" || d[0].GetCount() != 3 {
