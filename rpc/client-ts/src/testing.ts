@@ -5,9 +5,10 @@ import { type Backend, type Key, newStats } from "./backend.js";
 import { Client } from "./client.js";
 import { isCurrent, notCurrent } from "./current.js";
 import type { Entry } from "./entry.js";
-import { closed, TenantryError, unavailable } from "./errors.js";
+import { closed, invalid, TenantryError, unavailable } from "./errors.js";
 import { checkKey, checkName, idText } from "./names.js";
 import { ActiveStatuses, absent, decideAll, type Question, type Terms } from "./rules.js";
+import { checkOptions } from "./settings.js";
 import type {
   AgeOptions,
   Decision,
@@ -19,12 +20,50 @@ import type {
   WatchOptions,
 } from "./types.js";
 
+export type Preset = "crm" | "crm-live" | "saas" | "postgres";
+
+export interface FakeOptions {
+  /**
+   * The `kinds.preset` of your nodes. With "postgres", all tenants need a plan once one has a plan.
+   * Default: the rules of "crm", plus exceptions and unlimited balances.
+   */
+  preset?: Preset | undefined;
+}
+
+const CRM: Terms = {
+  active: new ActiveStatuses(["active"]),
+  payer: "user",
+  freeUnpriced: false,
+  plan: false,
+  exceptions: false,
+  unlimited: false,
+};
+const NO_PRESET: Terms = { ...CRM, exceptions: true, unlimited: true };
+const SAAS: Terms = { ...NO_PRESET, payer: "account", freeUnpriced: true };
+const PRESETS: Record<Preset, Terms> = {
+  crm: CRM,
+  "crm-live": CRM,
+  saas: SAAS,
+  postgres: { ...SAAS, payer: "tenant" },
+};
+
+interface Decisions {
+  payer?: Payer;
+  unpriced?: "deny" | "free";
+  plan?: boolean;
+}
+
 /** A client whose data the test sets. Only the status "active" may run operations. */
 export class FakeClient extends Client {
   readonly #memory: Memory;
 
-  constructor() {
-    const memory = new Memory();
+  constructor(options: FakeOptions = {}) {
+    checkOptions(options, ["preset"]);
+    const { preset } = options;
+    if (preset !== undefined && !Object.hasOwn(PRESETS, preset)) {
+      throw invalid("preset", `must be one of ${Object.keys(PRESETS).join(", ")}`);
+    }
+    const memory = new Memory(preset);
     super(memory, { warn() {} });
     this.#memory = memory;
   }
@@ -35,26 +74,27 @@ export class FakeClient extends Client {
     return this;
   }
 
-  /**
-   * Sets the section `decisions` of a node's configuration. The preset saas has "account" and
-   * "free". Exceptions and unlimited balances always count.
-   */
-  setDecisions(decisions: { payer?: Payer; unpriced?: "deny" | "free"; plan?: boolean }): this {
-    const { payer = "user", unpriced, plan = false } = decisions;
-    this.#memory.terms = { ...this.#memory.terms, payer, freeUnpriced: unpriced === "free", plan };
+  /** Sets the section `decisions` of a node's configuration. The preset has the defaults. */
+  setDecisions(decisions: Decisions): this {
+    this.#memory.decisions = { ...decisions };
     return this;
   }
 
-  /** Sets the status (default: "active"), the roles, and the own credits (default: 0) of a user. */
+  /**
+   * Sets the status (default: "active"), the roles, and the own credits of a user. Without a preset,
+   * the credits default to 0. If the account or the tenant pays, use {@link setBalance}.
+   */
   setUser(
     tenant: Id,
     userId: Id,
     user: { status?: string; roles: Id[]; account?: Id; credits?: number | string },
   ): this {
-    const { status = "active", roles, credits = 0 } = user;
+    const { status = "active", roles } = user;
     const account = user.account?.toString();
     this.set(tenant, "user-status", userId, { status, roles: roles.map(String), account });
-    return this.setBalance(tenant, userId, credits);
+    // A default for the user 1 would empty the balance of the tenant 1.
+    if (user.credits === undefined && this.#memory.preset) return this;
+    return this.setBalance(tenant, userId, user.credits ?? 0);
   }
 
   /** Sets the credits of a payer: a user, an account, or the tenant. */
@@ -68,7 +108,7 @@ export class FakeClient extends Client {
     return this.set(tenant, "role", roleId, grant(permissions, except));
   }
 
-  /** Sets the plan of a tenant. It counts after `setDecisions({ plan: true })`. */
+  /** Sets the plan of a tenant. It counts with "postgres", or after `setDecisions({ plan: true })`. */
   setPlan(tenant: Id, permissions: string[], except?: string[] | number): this {
     return this.set(tenant, "plan", tenant, grant(permissions, except));
   }
@@ -91,21 +131,18 @@ export class FakeClient extends Client {
 class Memory implements Backend {
   state: Freshness["state"] | "unavailable" | "closed" = "fresh";
   ageMs = 0;
-  terms: Terms = {
-    active: new ActiveStatuses(["active"]),
-    payer: "user",
-    freeUnpriced: false,
-    plan: false,
-    exceptions: true,
-    unlimited: true,
-  };
+  decisions: Decisions = {};
+  #hasPlans = false;
   readonly #values = new Map<string, string | undefined>();
   readonly #changes = new EventEmitter().setMaxListeners(0);
   readonly #stats = newStats();
 
+  constructor(readonly preset: Preset | undefined) {}
+
   set(tenant: string, kind: string, key: string, value: unknown): void {
     const json = JSON.stringify(value);
     this.#values.set(nameOf(tenant, kind, key), json);
+    if (kind === "plan") this.#hasPlans = true;
     const effect = value === undefined ? "removed" : "set";
     this.#changes.emit(
       "change",
@@ -141,7 +178,7 @@ class Memory implements Backend {
 
   async decideMany(q: Question, operations: string[], options?: AgeOptions): Promise<Decision[]> {
     const decisions = decideAll(q, operations, {
-      terms: this.terms,
+      terms: this.#terms(),
       final: true,
       freshness: this.#freshness(options),
       get: (kind, key) => ({ json: this.#values.get(nameOf(q.tenant, kind, key)) }),
@@ -170,6 +207,17 @@ class Memory implements Backend {
   close(): void {
     this.state = "closed";
     this.#changes.emit("change");
+  }
+
+  #terms(): Terms {
+    const defaults = this.preset ? PRESETS[this.preset] : NO_PRESET;
+    const { payer, unpriced, plan } = this.decisions;
+    return {
+      ...defaults,
+      payer: payer ?? defaults.payer,
+      freeUnpriced: unpriced ? unpriced === "free" : defaults.freeUnpriced,
+      plan: plan ?? (this.preset === "postgres" && this.#hasPlans),
+    };
   }
 
   /** Throws if there are no answers. */

@@ -1,8 +1,8 @@
 package clienttest
 
 import (
-	"cmp"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -19,7 +19,9 @@ type Fake struct {
 	entries     sync.Map // JSON by entry
 	stale       atomic.Int64
 	unavailable atomic.Bool
-	decisions   atomic.Pointer[Decisions] // nil: the zero value
+	decisions   atomic.Pointer[Decisions] // nil: those of the preset
+	preset      atomic.Pointer[preset]    // nil: none
+	hasPlans    atomic.Bool
 }
 
 // Decisions is the section "decisions" of a node's configuration. The zero value has the defaults
@@ -45,14 +47,48 @@ const (
 // SaaS returns the defaults of the preset saas.
 func SaaS() Decisions { return Decisions{Payer: PayerAccount, FreeUnpriced: true} }
 
-// SetDecisions sets the rules. Exceptions and unlimited balances always count.
+// SetDecisions sets the rules. Each of its fields replaces that of the preset.
 func (f *Fake) SetDecisions(d Decisions) { f.decisions.Store(&d) }
 
+type preset struct {
+	options      decision.Options
+	detectsPlans bool // the first plan turns plans on
+}
+
+// SetPreset makes the fake decide like nodes with a kinds.preset: "crm", "crm-live", "saas", or
+// "postgres". It panics for any other name. With "postgres", all tenants need a plan once one has a
+// plan. Without a preset, the fake has the rules of "crm", plus exceptions and unlimited balances.
+func (f *Fake) SetPreset(name string) {
+	var p preset
+	saas := decision.Options{
+		Payer: PayerAccount, FreeUnpriced: true, Exceptions: true, Unlimited: true,
+	}
+	switch name {
+	case "crm", "crm-live":
+	case "saas":
+		p.options = saas
+	case "postgres":
+		p.options = saas
+		p.options.Payer = PayerTenant
+		p.detectsPlans = true
+	default:
+		panic(fmt.Sprintf("clienttest: unknown preset %q; use crm, crm-live, saas, or postgres", name))
+	}
+	f.preset.Store(&p)
+}
+
 func (f *Fake) settings() decision.Settings {
-	d := cmp.Or(f.decisions.Load(), new(Decisions))
-	return decision.Settings{Active: []string{"active"}, Options: decision.Options{
-		Payer: d.Payer, FreeUnpriced: d.FreeUnpriced, Plan: d.Plan, Exceptions: true, Unlimited: true,
-	}}
+	o := decision.Options{Exceptions: true, Unlimited: true}
+	if p := f.preset.Load(); p != nil {
+		o = p.options
+		o.Plan = p.detectsPlans && f.hasPlans.Load()
+	}
+	if d := f.decisions.Load(); d != nil {
+		o.Payer = d.Payer
+		o.FreeUnpriced = d.FreeUnpriced
+		o.Plan = d.Plan
+	}
+	return decision.Settings{Active: []string{"active"}, Options: o}
 }
 
 type entry struct{ tenant, kind, key string }
@@ -74,6 +110,9 @@ func (f *Fake) Set(tenant, kind, key string, value any) {
 		panic("clienttest: " + err.Error())
 	}
 	f.entries.Store(entry{tenant, kind, key}, encoded)
+	if kind == decision.KindPlan {
+		f.hasPlans.Store(true)
+	}
 }
 
 // Delete removes an entry.
@@ -95,7 +134,8 @@ func (f *Fake) SetExceptions(tenant, role string, except ...string) {
 	f.setMember(entry{tenant, decision.KindRole, role}, "except", except)
 }
 
-// SetPlan sets the permissions of a tenant's plan. It counts with [Decisions.Plan].
+// SetPlan sets the permissions of a tenant's plan. It counts with [Decisions.Plan], or with the
+// preset postgres.
 func (f *Fake) SetPlan(tenant string, permissions ...string) {
 	f.Set(tenant, decision.KindPlan, tenant,
 		map[string]any{"permissions": append([]string{}, permissions...)})
