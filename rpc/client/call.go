@@ -29,6 +29,7 @@ type call struct {
 	asked     *url.URL         // the node of the last session, or nil
 	only      *session.Session // that may answer reads; nil: any
 	confirms  bool             // this process has said no, and a node must decide again
+	atNode    bool             // its outcome is that of a request to a node
 	allInputs bool             // its reads ask for all inputs of the tenant
 }
 
@@ -140,6 +141,7 @@ func (c *call) read(ctx context.Context, reads []session.Read) bool {
 // unary calls a method without side effects.
 func unary[Req, Res any](ctx context.Context, c *call,
 	method func(context.Context, *Req) (*Res, error), req *Req) (res *Res, err error) {
+	c.atNode = true
 	if c.client.sessions == nil {
 		res, err = send(ctx, method, req)
 		return res, wrapError(err)

@@ -61,6 +61,11 @@ type Config struct {
 	// Logger gets a warning if reads take a slower way than configured, and if middleware has no
 	// answer. Default: [slog.Default].
 	Logger *slog.Logger
+	// OnDecision gets the final outcome of each decision about a user, and of each operation of a
+	// batch. It runs in the caller's goroutine before the call returns, so it must be quick and safe
+	// for concurrent use. It may keep or change the record. A panic goes to Logger, at most once in
+	// 10 s, and changes no answer.
+	OnDecision func(DecisionRecord)
 }
 
 // NearCache configures the copies of a client. They are FRESH under the same promise as the answers
@@ -117,6 +122,7 @@ type shared struct {
 	log         *slog.Logger
 	closed      func()         // for the count of open clients; may be nil
 	noAnswer    rate.Sometimes // limits the log lines of middleware
+	recorder    *recorder      // nil: no records
 	policies    sync.Pool      // of *policy
 	counts      struct{ hits, misses, local, remote, unary, failovers atomic.Uint64 }
 }
@@ -138,6 +144,11 @@ func New(config Config) (*Client, error) {
 		nodes: n, timeout: config.Timeout, tracer: newTracer(config.TracerProvider),
 		log: cmp.Or(config.Logger, slog.Default()), noAnswer: rate.Sometimes{Interval: 10 * time.Second},
 	}}
+	if config.OnDecision != nil {
+		c.recorder = &recorder{
+			onDecision: config.OnDecision, log: c.log, panics: rate.Sometimes{Interval: 10 * time.Second},
+		}
+	}
 	if near := config.NearCache; config.Sessions || config.Route || len(near.Tenants) > 0 ||
 		near.Bytes != 0 {
 		if c.sessions, err = newSessions(&config, n, c.log); err != nil {

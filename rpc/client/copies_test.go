@@ -67,6 +67,9 @@ func runCase(c *cluster, test *decisiontest.Case) {
 			checkAllowed(c, near, test)
 		}
 	}
+	if q.Type.ChecksRoles() {
+		checkRecords(c, test)
+	}
 }
 
 // checkAllowed asks a client that has the copies of a case for a boolean.

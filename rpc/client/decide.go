@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -170,11 +171,18 @@ func (in *inputs) decide(q *decision.Question) (decision.Verdict, bool) {
 		return d, exists, err
 	}
 	v, err := decision.Decide(*q, func() decision.Settings { return in.terms().Settings() }, read)
-	if v.Cost != "" || v.Available != "" { // an answer must not keep a table of copies alive
-		both := v.Cost + " " + v.Available
-		v.Cost, v.Available = both[:len(v.Cost)], both[len(v.Cost)+1:]
-	}
+	detach(&v)
 	return v, err == nil && !in.missing
+}
+
+// detach copies the texts of a verdict, because an answer must not keep a table of copies alive.
+func detach(v *decision.Verdict) {
+	texts := v.Cost + " " + v.Available + " " + v.Role // one allocation; no number has a space
+	v.Cost, texts, _ = strings.Cut(texts, " ")
+	v.Available, v.Role, _ = strings.Cut(texts, " ")
+	for i, role := range v.Roles {
+		v.Roles[i] = strings.Clone(role)
+	}
 }
 
 // decideAll returns a verdict for each operation, or nil.

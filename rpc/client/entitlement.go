@@ -28,16 +28,23 @@ type Credits struct {
 func (c *Client) CheckCredits(ctx context.Context, tenant, operation,
 	user string) (Credits, error) {
 	call, q := call{client: c, tenant: tenant}, decision.ForCredits(tenant, operation, user)
-	if err := call.ask(ctx, &q); err != nil {
+	credits, err := call.checkCredits(ctx, &q)
+	call.recordCredits(ctx, &q, credits, err)
+	return credits, err
+}
+
+func (c *call) checkCredits(ctx context.Context, q *decision.Question) (Credits, error) {
+	if err := c.ask(ctx, q); err != nil {
 		return Credits{}, err
 	}
-	v, f := call.decide(ctx, &q)
-	if f != nil && !call.confirms {
+	v, f := c.decide(ctx, q)
+	if f != nil && !c.confirms {
 		return creditsOf(&v, f)
 	}
-	res, err := askNode(ctx, &call, &q, c.entitlement.CheckCredits, &tenantryv1.CheckCreditsRequest{
-		Tenant: tenant, Operation: operation, UserId: user, Quantity: c.quantity,
-		MaxAge: c.maxAge, Current: c.current,
+	client := c.client
+	res, err := askNode(ctx, c, q, client.entitlement.CheckCredits, &tenantryv1.CheckCreditsRequest{
+		Tenant: q.Tenant, Operation: q.Operation, UserId: q.User, Quantity: client.quantity,
+		MaxAge: client.maxAge, Current: client.current,
 	})
 	if errors.Is(err, errNoStands) {
 		return creditsOf(&v, f)
@@ -72,6 +79,14 @@ type Authorization struct {
 	// quantity, Cost is the total.
 	Cost, Available string
 	Freshness       *tenantryv1.Freshness
+	// Role is the first of the user's roles that permits a yes. Nodes before 0.5.0 name none.
+	Role string
+	// Roles are the user's, for a no.
+	Roles []string
+}
+
+func authorizationOf(v *decision.Verdict, f *tenantryv1.Freshness) Authorization {
+	return Authorization{v.Allowed(), v.Reasons, v.Cost, v.Available, f, v.Role, v.Roles}
 }
 
 // DenialCode is the stable part of a reason for a denial. Newer nodes may have more codes.
@@ -127,16 +142,19 @@ func (c *Client) Permits(ctx context.Context, tenant, operation,
 func (c *Client) authorize(ctx context.Context, tenant, operation, user string,
 	skipCredits bool) (Authorization, error) {
 	call, q := call{client: c, tenant: tenant}, decision.ForUser(tenant, operation, user, skipCredits)
-	if err := call.ask(ctx, &q); err != nil {
-		return Authorization{}, err
+	var a Authorization
+	err := call.ask(ctx, &q)
+	if err == nil {
+		a, err = call.authorize(ctx, &q)
 	}
-	return call.authorize(ctx, &q)
+	call.record(ctx, &q, &a, err)
+	return a, err
 }
 
 // authorize answers a question about a user, in this process or at a node.
 func (c *call) authorize(ctx context.Context, q *decision.Question) (Authorization, error) {
 	v, f := c.decide(ctx, q)
-	own := Authorization{v.Allowed(), v.Reasons, v.Cost, v.Available, f}
+	own := authorizationOf(&v, f)
 	if f != nil && !c.confirms {
 		return own, nil
 	}
@@ -153,6 +171,7 @@ func (c *call) authorize(ctx context.Context, q *decision.Question) (Authorizati
 	}
 	a := Authorization{
 		Allowed: res.GetAllowed(), Reasons: res.GetReasons(), Freshness: res.GetFreshness(),
+		Role: res.GetRole(), Roles: res.GetRoles(),
 	}
 	switch {
 	case !skipCredits:
@@ -179,26 +198,34 @@ func (c *Client) PermitsMany(ctx context.Context, tenant string, operations []st
 }
 
 func (c *Client) authorizeMany(ctx context.Context, q decision.Question,
-	operations []string) (all []Authorization, err error) {
+	operations []string) ([]Authorization, error) {
 	call := call{client: c, tenant: q.Tenant}
-	if err := call.ask(ctx, &q); err != nil {
+	all, err := call.authorizeMany(ctx, &q, operations)
+	call.recordMany(ctx, q, operations, all, err)
+	return all, err
+}
+
+func (c *call) authorizeMany(ctx context.Context, q *decision.Question,
+	operations []string) (all []Authorization, err error) {
+	if err := c.ask(ctx, q); err != nil {
 		return nil, err
 	}
-	if verdicts, f := call.decideMany(ctx, &q, operations); f != nil {
+	if verdicts, f := c.decideMany(ctx, q, operations); f != nil {
 		for _, v := range verdicts {
-			all = append(all, Authorization{v.Allowed(), v.Reasons, v.Cost, v.Available, f})
+			all = append(all, authorizationOf(&v, f))
 		}
 		return all, nil
 	}
-	res, err := unary(ctx, &call, c.askMany, &tenantryv1.AuthorizeManyRequest{
+	res, err := unary(ctx, c, c.client.askMany, &tenantryv1.AuthorizeManyRequest{
 		Tenant: q.Tenant, Operations: operations, UserId: q.User,
-		SkipCredits: q.Type == decision.Permit, Quantity: c.quantity,
-		MaxAge: c.maxAge, Current: c.current,
+		SkipCredits: q.Type == decision.Permit, Quantity: c.client.quantity,
+		MaxAge: c.client.maxAge, Current: c.client.current,
 	})
 	for _, r := range res.GetResults() {
 		all = append(all, Authorization{
 			Allowed: r.GetAllowed(), Reasons: r.GetReasons(), Cost: r.GetCreditCost(),
 			Available: r.GetAvailableCredits(), Freshness: res.GetFreshness(),
+			Role: r.GetRole(), Roles: r.GetRoles(),
 		})
 	}
 	return all, err

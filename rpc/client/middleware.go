@@ -77,9 +77,10 @@ func (c *Client) enforce(ctx context.Context, tenant, operation, user string,
 	q := decision.ForUser(tenant, operation, user, p.skipCredits)
 	q.HidesBalance = p.onlyBoolean
 	if err := call.ask(ctx, &q); err != nil {
+		call.record(ctx, &q, &Authorization{}, err)
 		return Authorization{}, err
 	}
-	if p.onlyBoolean {
+	if p.onlyBoolean && c.recorder == nil { // a record needs the role or the reasons
 		if allowed, isDecided := call.allows(&q); isDecided {
 			return Authorization{Allowed: allowed}, nil
 		}
@@ -91,8 +92,10 @@ func (c *Client) enforce(ctx context.Context, tenant, operation, user string,
 	}
 	a, err := call.authorize(ctx, &q)
 	if a.Allowed && !p.accepts(a.Freshness) {
-		return Authorization{}, &UnavailableError{RetryAfter: defaultRetry, Err: ErrStale}
+		a = Authorization{Freshness: a.Freshness}
+		err = &UnavailableError{RetryAfter: defaultRetry, Err: ErrStale}
 	}
+	call.record(ctx, &q, &a, err)
 	return a, err
 }
 

@@ -26,6 +26,8 @@ export interface Backend {
   close(): void;
 }
 
+export type Decider = Pick<Backend, "decide" | "allows" | "decideMany">;
+
 export interface Key {
   kind: string;
   key: string;

@@ -1,8 +1,9 @@
-import type { Backend, OnDemandKind, PassOptions } from "./backend.js";
+import type { Backend, Decider, OnDemandKind, PassOptions } from "./backend.js";
 import { parseBalance, parseCost, parsePermissions, parseStatus } from "./documents.js";
 import type { Entry } from "./entry.js";
 import { invalid, TenantryError, unavailable } from "./errors.js";
-import { checkKey, idText, quantityOf } from "./names.js";
+import { idText, quantityOf } from "./names.js";
+import { Recorder } from "./recorder.js";
 import { Remote } from "./remote.js";
 import { absent, isAllowed, MAX_OPERATIONS, type Question } from "./rules.js";
 import { checkOptions, toSettings } from "./settings.js";
@@ -18,6 +19,7 @@ import type {
   Id,
   Item,
   Logger,
+  OnDecision,
   OperationDecision,
   ReadOptions,
   Stats,
@@ -42,7 +44,7 @@ const WATCH = ["kinds", "keysOnly", "from", "proofs", "signal"];
  */
 export function createClient(options: ClientOptions): Client {
   const settings = toSettings(options);
-  return new Client(new Remote(settings), settings.logger);
+  return new Client(new Remote(settings), settings.logger, settings.onDecision);
 }
 
 /**
@@ -54,13 +56,16 @@ export function createClient(options: ClientOptions): Client {
  */
 export class Client {
   readonly #backend: Backend;
+  readonly #decider: Decider;
 
   constructor(
     backend: Backend,
     readonly logger: Logger,
+    onDecision?: OnDecision,
   ) {
     if (typeof backend?.decide !== "function") throw invalid("new Client", "use createClient");
     this.#backend = backend;
+    this.#decider = onDecision ? new Recorder(backend, onDecision, logger) : backend;
   }
 
   /**
@@ -70,9 +75,9 @@ export class Client {
   async allowed(tenant: Id, operation: Id, userId: Id, options?: AllowedOptions): Promise<boolean> {
     checkOptions(options, ALLOWED);
     const type = options?.skipCredits === true ? "permit" : "authorize";
-    const q = question(type, tenant, operation, userId, options);
+    const q = this.#question(type, tenant, operation, userId, options);
     q.hidesBalance = true;
-    const answer = this.#backend.allows?.(q, options) ?? this.#backend.decide(q, options);
+    const answer = this.#decider.allows?.(q, options) ?? this.#decider.decide(q, options);
     return typeof answer === "boolean" ? answer : isAllowed(await answer, options);
   }
 
@@ -87,7 +92,10 @@ export class Client {
       throw invalid("skipCredits", "is not an option of authorize; call permits to skip credits");
     }
     checkOptions(options, COST);
-    return this.#backend.decide(question("authorize", tenant, operation, userId, options), options);
+    return this.#decider.decide(
+      this.#question("authorize", tenant, operation, userId, options),
+      options,
+    );
   }
 
   /**
@@ -107,10 +115,9 @@ export class Client {
       throw invalid("operations", `must be a list of 1 to ${MAX_OPERATIONS} operations`);
     }
     const names = Array.from(operations, (operation) => idText("operations", operation));
-    for (const name of names) checkKey("operations", name);
     const type = options?.skipCredits === true ? "permit" : "authorize";
-    const q = question(type, tenant, "", userId, options);
-    const decisions = await this.#backend.decideMany(q, names, options);
+    const q = this.#question(type, tenant, "", userId, options, names);
+    const decisions = await this.#decider.decideMany(q, names, options);
     return decisions.map((decision, i) => ({ operation: names[i] as string, ...decision }));
   }
 
@@ -122,7 +129,7 @@ export class Client {
    */
   async permits(tenant: Id, operation: Id, userId: Id, options?: AgeOptions): Promise<Decision> {
     checkOptions(options, AGE);
-    return this.#backend.decide(question("permit", tenant, operation, userId), options);
+    return this.#decider.decide(this.#question("permit", tenant, operation, userId), options);
   }
 
   /**
@@ -140,10 +147,10 @@ export class Client {
     checkOptions(options, CREDITS);
     // An undefined user must not get the yes of a mere price.
     if ("userId" in options) {
-      const q = question("afford", tenant, operation, options.userId, options);
-      return this.#backend.decide(q, options);
+      const q = this.#question("afford", tenant, operation, options.userId, options);
+      return this.#decider.decide(q, options);
     }
-    return this.#backend.decide(question("price", tenant, operation, "", options), options);
+    return this.#decider.decide(this.#question("price", tenant, operation, "", options), options);
   }
 
   /** Reads an entry of any kind. Nothing checks the type T. A missing item is `not_found`. */
@@ -234,6 +241,35 @@ export class Client {
     this.#backend.close();
   }
 
+  #question(
+    type: Question["type"],
+    tenant: Id,
+    operation: Id,
+    user: Id | undefined,
+    options?: CostOptions,
+    batch?: string[],
+  ): Question {
+    const q: Question = {
+      type,
+      tenant: idText("tenant", tenant),
+      operation: idText("operation", operation),
+      user: idText("userId", user),
+      quantity: undefined,
+      hidesBalance: false,
+      atNode: false,
+    };
+    try {
+      // An undefined quantity must not get the yes of a single unit.
+      if (options && "quantity" in options) q.quantity = quantityOf(options.quantity);
+    } catch (error) {
+      if (this.#decider instanceof Recorder) {
+        this.#decider.reportError(q, batch ?? [q.operation], options, error);
+      }
+      throw error;
+    }
+    return q;
+  }
+
   async #getAs<T>(
     tenant: Id,
     kind: string,
@@ -265,24 +301,6 @@ export class Client {
       );
     }
   }
-}
-
-function question(
-  type: Question["type"],
-  tenant: Id,
-  operation: Id,
-  user: Id | undefined,
-  options?: CostOptions,
-): Question {
-  return {
-    type,
-    tenant: idText("tenant", tenant),
-    operation: idText("operation", operation),
-    user: idText("userId", user),
-    // An undefined quantity must not get the yes of a single unit.
-    quantity: options && "quantity" in options ? quantityOf(options.quantity) : undefined,
-    hidesBalance: false,
-  };
 }
 
 function toDocument<T>(

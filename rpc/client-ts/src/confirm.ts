@@ -32,6 +32,8 @@ export class Unconfirmed {
       return send(session.endpoint, { headers, signal: call.attempt().signal });
     });
     const second = await asked.catch(() => no);
-    return second.freshness.state === "stale" ? no : second;
+    const final = second.freshness.state === "stale" ? no : second;
+    q.atNode = second !== no && second.allowed === final.allowed;
+    return final;
   }
 }

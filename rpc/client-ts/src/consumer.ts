@@ -3,6 +3,7 @@ import { type Client, createClient } from "./client.js";
 import { isCurrent } from "./current.js";
 import { hasCode, type TenantryError } from "./errors.js";
 import { checkName, idText } from "./names.js";
+import { enforced } from "./recorder.js";
 import { isAllowed } from "./rules.js";
 import type { ClientOptions, CurrentOptions, Freshness, Id, StaleOptions } from "./types.js";
 
@@ -59,7 +60,8 @@ export class SmartCRMConsumer {
   /** Returns false also for an unknown operation or user. It rejects for a stale yes. */
   async checkCredits(operationCode: Id, userId: Id, options?: OptionsOrIndex): Promise<boolean> {
     const { current } = this.#bounds(options);
-    const asked = this.client.checkCredits(this.tenantId, operationCode, { userId, current });
+    const bounds = enforced({ userId, current }, this.#stale);
+    const asked = this.client.checkCredits(this.tenantId, operationCode, bounds);
     const decision = await this.#count("critical", asked);
     return decision !== undefined && isAllowed(decision, this.#stale);
   }

@@ -5,6 +5,7 @@ import type { Client } from "./client.js";
 import { isCurrent } from "./current.js";
 import { invalid, TenantryError } from "./errors.js";
 import { checkKey, idText, quantityOf } from "./names.js";
+import { enforced } from "./recorder.js";
 import { isAllowed } from "./rules.js";
 import { checkOptions, checkTimeout } from "./settings.js";
 import type { AllowedOptions, CostOptions, Decision, Freshness, Id, Quantity } from "./types.js";
@@ -79,7 +80,7 @@ export function gate<R, C>(
     if ((tenant ?? "") === "" || (userId ?? "") === "") {
       return new Reply(401, { error: "unauthenticated" });
     }
-    const asked: CostOptions = { ...limits };
+    const asked: CostOptions = enforced({ ...limits }, options);
     if (quantity !== undefined) {
       asked.quantity = typeof quantity === "function" ? await quantity(request, context) : quantity;
     }

@@ -61,6 +61,11 @@ async function askOne<T extends Entry | Decision>(
   return orThrow(result) as T;
 }
 
+function askNode<T>(router: Router, call: Call, q: Question, send: Send<T>): Promise<T> {
+  q.atNode = true;
+  return unary(router, call, q.tenant, send);
+}
+
 /** Answers from a cluster by the fastest way that works: a copy, a session, or a unary call. */
 export class Remote implements Backend {
   readonly #routers: Routers;
@@ -101,6 +106,7 @@ export class Remote implements Backend {
   }
 
   decideMany(q: Question, operations: string[], options?: AgeOptions): Promise<Decision[]> {
+    for (const operation of operations) checkKey("operations", operation);
     checkName("tenant", q.tenant);
     checkKey("userId", q.user);
     return this.#calls.run(options, async (call) => {
@@ -112,7 +118,7 @@ export class Remote implements Backend {
       const own = await this.#decideFromReads(router, call, q, operations, options);
       if (own) return own.decisions;
       const results = await askCurrent(options, (bounds) =>
-        unary(router, call, q.tenant, requests.askMany(q, operations, bounds)),
+        askNode(router, call, q, requests.askMany(q, operations, bounds)),
       );
       return results.map(orThrow);
     });
@@ -221,9 +227,7 @@ export class Remote implements Backend {
       return new Unconfirmed(decision, router, call.deadline);
     }
     const minRules = () => router.shared.cluster.minRules;
-    return askOne(options, (bounds) =>
-      unary(router, call, q.tenant, requests.ask(q, bounds, minRules)),
-    );
+    return askOne(options, (bounds) => askNode(router, call, q, requests.ask(q, bounds, minRules)));
   }
 
   /** Runs after the call that found the no, so that its end cannot turn the no into an error. */

@@ -67,7 +67,8 @@ export function ask(
       if (q.type === "authorize") return toDecision(m.allowed, all, freshness, m);
       // An older node checks the credits anyway.
       const reasons = all.filter(({ code }) => !aboutCredits.includes(code));
-      return toDecision(all.length > 0 ? reasons.length === 0 : m.allowed, reasons, freshness, {});
+      const allowed = all.length > 0 ? reasons.length === 0 : m.allowed;
+      return toDecision(allowed, reasons, freshness, { role: m.role, roles: m.roles });
     };
   }
   return async ({ entitlement, url }, options) => {
@@ -116,12 +117,15 @@ function toDecision(
   allowed: boolean,
   reasons: Reason[],
   { state, source, ageMs, node, current }: Freshness,
-  amounts: { creditCost?: string; availableCredits?: string },
+  details: { creditCost?: string; availableCredits?: string; role?: string; roles?: string[] },
 ): Decision {
-  const cost = amounts.creditCost || undefined;
-  const available = amounts.availableCredits || undefined;
+  const cost = details.creditCost || undefined;
+  const available = details.availableCredits || undefined;
   const freshness = { state, source, ageMs, node, ...(current && { current }) };
-  return { allowed, reasons, cost, available, freshness };
+  const decision: Decision = { allowed, reasons, cost, available, freshness };
+  if (details.role) decision.role = details.role;
+  if (details.roles?.length) decision.roles = details.roles;
+  return decision;
 }
 
 function toReason(line: string): Reason {

@@ -26,6 +26,8 @@ export interface Question {
   quantity: Amount | undefined;
   /** The caller does not get the balance, so a free operation need not wait for it. */
   hidesBalance?: boolean;
+  /** The backend sets this if the outcome is that of a request to a node. */
+  atNode?: boolean;
 }
 
 /** The settings of a node's rules. */
@@ -75,27 +77,27 @@ export class ActiveStatuses {
 
 /** Answers a question. It returns undefined if a needed input is not known or not usable. */
 export function decide(q: Question, inputs: Inputs): Decision | undefined {
-  const d: Decision = {
-    allowed: false,
-    reasons: [],
-    cost: undefined,
-    available: undefined,
-    freshness: inputs.freshness,
-  };
-  const allowed = allows(q, inputs, d);
+  const { freshness } = inputs;
+  const notes: Notes = { reasons: [] };
+  const allowed = allows(q, inputs, notes);
   if (allowed === undefined) return undefined;
-  d.allowed = allowed;
+  const { reasons, cost, available, role, roles } = notes;
+  const d: Decision = { allowed, reasons, cost, available, freshness };
+  if (allowed && role) d.role = role;
+  if (!allowed && roles?.length) d.roles = [...roles]; // copies share the list
   return d;
 }
+
+type Notes = Pick<Decision, "reasons"> & Partial<Decision>;
 
 /** The result of a check. It is undefined if a needed input is not known or not usable. */
 type Verdict = boolean | undefined;
 
 /**
- * Applies the rules. With `d`, it also notes the reasons and the amounts there. A no skips no
+ * Applies the rules. With `d`, it also notes the reasons, roles, and amounts there. A no skips no
  * check, so a question needs the same inputs with and without `d`.
  */
-export function allows(q: Question, inputs: Inputs, d?: Decision): Verdict {
+export function allows(q: Question, inputs: Inputs, d?: Notes): Verdict {
   const user = !checksRoles(q) || checkUser(q, inputs, d);
   if (user === undefined) return undefined;
   const plan = !checksRoles(q) || checkPlan(q, inputs, d);
@@ -177,13 +179,14 @@ function parseUser(json: string): User | undefined {
   return { status: user.status, roles, account: !account || isKey(account) ? account : undefined };
 }
 
-function checkUser(q: Question, inputs: Inputs, d?: Decision): Verdict {
+function checkUser(q: Question, inputs: Inputs, d?: Notes): Verdict {
   const user = parsed(inputs.get("user-status", q.user), parseUser);
   if (user === undefined) return undefined;
   if (user === null) {
     d?.reasons.push({ code: "user_unknown", text: absent("user-status", q.user) });
     return false;
   }
+  if (d) d.roles = user.roles;
   const isActive = inputs.terms.active.has(user.status);
   if (d && !isActive) {
     const text = `the user's status is ${JSON.stringify(user.status.slice(0, 80))}`;
@@ -193,11 +196,12 @@ function checkUser(q: Question, inputs: Inputs, d?: Decision): Verdict {
 }
 
 /** If one role permits the operation, the others and their exceptions do not matter. */
-function checkRoles(operation: string, roles: string[], inputs: Inputs, d?: Decision): Verdict {
+function checkRoles(operation: string, roles: string[], inputs: Inputs, d?: Notes): Verdict {
   const unknown: Reason[] | undefined = d && [];
   let complete = true;
   for (const role of roles) {
     const permitted = permits(inputs.get("role", role), operation, inputs.terms.exceptions);
+    if (d && permitted) d.role = role;
     if (permitted) return true;
     if (permitted === undefined) complete = false;
     if (permitted === null) unknown?.push({ code: "role_unknown", text: absent("role", role) });
@@ -238,7 +242,7 @@ function excepts(exception: string, operation: string): boolean {
   }
 }
 
-function checkPlan(q: Question, inputs: Inputs, d?: Decision): Verdict {
+function checkPlan(q: Question, inputs: Inputs, d?: Notes): Verdict {
   if (!inputs.terms.plan) return true;
   const covered = permits(inputs.get("plan", q.tenant), q.operation, true);
   if (covered === null) {
@@ -252,7 +256,7 @@ function checkPlan(q: Question, inputs: Inputs, d?: Decision): Verdict {
   return covered;
 }
 
-function checkCredits(q: Question, inputs: Inputs, d?: Decision): Verdict {
+function checkCredits(q: Question, inputs: Inputs, d?: Notes): Verdict {
   const cost = totalCost(q, inputs);
   if (cost === undefined) return undefined;
   const isPriced = cost !== null;
@@ -314,11 +318,16 @@ export function tooFewCredits(cost: string, available: string): Reason {
   return { code: "credits_insufficient", text };
 }
 
+/** Reports whether a decision is a stale yes whose age the options do not accept. */
+export function isStaleYes(decision: Decision, options: StaleOptions | undefined): boolean {
+  const { state, ageMs } = decision.freshness;
+  const isAccepted = ageMs < (options?.acceptStaleMs ?? 0);
+  return decision.allowed && state === "stale" && !isAccepted;
+}
+
 /** Reduces a decision to a boolean. A stale yes is no answer, unless the options accept its age. */
 export function isAllowed(decision: Decision, options: StaleOptions | undefined): boolean {
-  const { state, ageMs } = decision.freshness;
-  if (!decision.allowed || state !== "stale" || ageMs < (options?.acceptStaleMs ?? 0)) {
-    return decision.allowed;
-  }
+  if (!isStaleYes(decision, options)) return decision.allowed;
+  const { ageMs } = decision.freshness;
   throw unavailable("stale", `the yes is stale and ${ageMs} ms old; retry, or set acceptStaleMs`);
 }

@@ -1,7 +1,7 @@
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
 import { invalid } from "./errors.js";
 import { idText } from "./names.js";
-import type { ClientOptions, Logger } from "./types.js";
+import type { ClientOptions, Logger, OnDecision } from "./types.js";
 
 /** The options of a client, checked and with their defaults. */
 export interface Settings {
@@ -15,13 +15,23 @@ export interface Settings {
   route: boolean;
   timeoutMs: number;
   logger: Logger;
+  onDecision: OnDecision | undefined;
 }
 
 export function toSettings(options: ClientOptions): Settings {
   if (!Array.isArray(options?.nodes) || options.nodes.length === 0) {
     throw invalid("nodes", 'must list at least one URL, such as ["http://127.0.0.1:7070"]');
   }
-  checkOptions(options, ["nodes", "token", "tls", "nearCache", "route", "timeoutMs", "logger"]);
+  checkOptions(options, [
+    "nodes",
+    "token",
+    "tls",
+    "nearCache",
+    "route",
+    "timeoutMs",
+    "logger",
+    "onDecision",
+  ]);
   const { nodes, token, tls, nearCache, route = true, timeoutMs = 5000, logger } = options;
   if (logger && typeof logger.warn !== "function") throw invalid("logger", "needs a method warn");
   return {
@@ -34,7 +44,13 @@ export function toSettings(options: ClientOptions): Settings {
     route,
     timeoutMs: checkTimeout(timeoutMs),
     logger: logger ?? console,
+    onDecision: checkOnDecision(options.onDecision),
   };
+}
+
+export function checkOnDecision(onDecision: OnDecision | undefined): OnDecision | undefined {
+  if (onDecision === undefined || typeof onDecision === "function") return onDecision;
+  throw invalid("onDecision", "must be a function");
 }
 
 export function checkNumber(field: string, value: number, min: number, max: number): number {

@@ -8,12 +8,13 @@ import type { Entry } from "./entry.js";
 import { closed, invalid, TenantryError, unavailable } from "./errors.js";
 import { checkKey, checkName, idText } from "./names.js";
 import { ActiveStatuses, absent, decideAll, type Question, type Terms } from "./rules.js";
-import { checkOptions } from "./settings.js";
+import { checkOnDecision, checkOptions } from "./settings.js";
 import type {
   AgeOptions,
   Decision,
   Freshness,
   Id,
+  OnDecision,
   Payer,
   Stats,
   WatchEvent,
@@ -28,6 +29,8 @@ export interface FakeOptions {
    * Default: the rules of "crm", plus exceptions and unlimited balances.
    */
   preset?: Preset | undefined;
+  /** Works as in `createClient`. Each record is local. */
+  onDecision?: OnDecision | undefined;
 }
 
 const CRM: Terms = {
@@ -58,13 +61,13 @@ export class FakeClient extends Client {
   readonly #memory: Memory;
 
   constructor(options: FakeOptions = {}) {
-    checkOptions(options, ["preset"]);
+    checkOptions(options, ["preset", "onDecision"]);
     const { preset } = options;
     if (preset !== undefined && !Object.hasOwn(PRESETS, preset)) {
       throw invalid("preset", `must be one of ${Object.keys(PRESETS).join(", ")}`);
     }
     const memory = new Memory(preset);
-    super(memory, { warn() {} });
+    super(memory, { warn() {} }, checkOnDecision(options.onDecision));
     this.#memory = memory;
   }
 
@@ -177,6 +180,7 @@ class Memory implements Backend {
   }
 
   async decideMany(q: Question, operations: string[], options?: AgeOptions): Promise<Decision[]> {
+    for (const operation of operations) checkKey("operations", operation);
     const decisions = decideAll(q, operations, {
       terms: this.#terms(),
       final: true,

@@ -31,6 +31,40 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** Gets a line when the client has to take a slower way. Default: the console. */
   logger?: Logger;
+  /**
+   * Gets the final outcome of each decision about a user, and of each operation of a batch. It runs
+   * before the call returns, and nothing waits for its promise. It may keep or change the record.
+   * A failure goes to the logger, at most once in 10 s, and changes no answer.
+   */
+  onDecision?: OnDecision | undefined;
+}
+
+export type OnDecision = (record: DecisionRecord) => unknown;
+
+/** Has the members of a line in a node's log of decisions. */
+export interface DecisionRecord {
+  /** In UTC, such as "2027-01-05T10:00:00.123Z". */
+  time: string;
+  tenant: string;
+  user: string;
+  operation: string;
+  outcome: "yes" | "no" | "error";
+  /** The role that permits a yes. */
+  role?: string;
+  /** The distinct codes of a no, or the reason of an error. */
+  reasons?: string[];
+  /** The user's roles, for a no. */
+  roles?: string[];
+  quantity?: string;
+  cost?: string;
+  current?: true;
+  freshness?: Freshness["state"];
+  via: "library";
+  /** The node that has sent the answer or its inputs. */
+  node?: string;
+  trace_id?: string;
+  /** No node has answered with this outcome, so the record is missing from the nodes' logs. */
+  local?: true;
 }
 
 /** These have the meaning that they have in `tls.connect` of Node.js. */
@@ -163,6 +197,10 @@ export interface Decision {
   cost: string | undefined;
   /** The payer's credits with the digits of the origin, if the decision read them. */
   available: string | undefined;
+  /** The first of the user's roles that permits a yes. Nodes before 0.5.0 name none. */
+  role?: string;
+  /** The roles of the user, for a no. */
+  roles?: string[];
   freshness: Freshness;
 }
 

@@ -56,7 +56,9 @@ for (const [preset, names, decisions = {}] of [
     const all = Object.assign({}, ...names.map((name) => parts[name].overrides));
     // A file must not have members that its kinds ignore.
     const ignored = preset.startsWith("crm") ? ["except", "account", "unlimited"] : [];
-    const overrides = JSON.parse(JSON.stringify(all), (k, v) => ignored.includes(k) ? undefined : v);
+    const overrides = JSON.parse(JSON.stringify(all), (k, v) =>
+      ignored.includes(k) ? undefined : v,
+    );
     const node = await startNode(origin, { kinds: { preset, overrides }, decisions });
     t.after(() => stop(node.process));
     const real = connect(t, node.url, { nearCache: undefined });

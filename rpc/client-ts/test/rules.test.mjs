@@ -28,6 +28,7 @@ test("the decision cases of the node", () => {
     const quantity = c.quantity && parseQuantity(c.quantity);
     const q = { type, tenant, operation, user, quantity };
     const d = decide(q, { terms, final: true, get });
+    if (c.names) assert.deepEqual([d.role, d.roles], [c.names.role, c.names.roles], c.name);
     const allowed = allows(q, { terms, final: true, get });
     assert.equal(allowed, want.error ? undefined : want.reasons.length === 0, c.name);
     assert.deepEqual(

@@ -177,6 +177,7 @@ export async function startNode(origin, config, binary = tenantry, usedPort = un
     port,
     rpc,
     gossip,
+    output: () => readFileSync(join(folder, `${port}.log`), "utf8"),
     url: `${scheme}://${rpc}`,
     admin: `${scheme}://${admin}`,
   };

@@ -333,7 +333,10 @@ test("a current read takes no copy, joins no read, and asks an older node again"
 test("with confirm_no, only a usable answer of a node replaces a no", async (t) => {
   const cert = newCertificate();
   const node = await scriptedNode(t, { cert, key: readFileSync(`${folder}/tenantry.key`) });
-  const client = connect(t, node.url, { tls: { ca: cert, servername: "localhost" } });
+  const records = [];
+  const onDecision = ({ outcome, local }) => records.push([outcome, local === true]);
+  const tls = { ca: cert, servername: "localhost" };
+  const client = connect(t, node.url, { tls });
   const ask = (options) => client.authorize("t", "other", "ann", options);
   await near(ask);
   assert.equal(client.stats().unaryCalls, 0);
@@ -358,6 +361,21 @@ test("with confirm_no, only a usable answer of a node replaces a no", async (t) 
   assert.equal(client.stats().unaryCalls, before + faults.length);
   assert.equal((await ask({ timeoutMs: 1 })).allowed, false);
   assert.equal((await ask({ signal: AbortSignal.timeout(10) })).allowed, false);
+
+  const recording = connect(t, node.url, { tls, onDecision });
+  for (const [answer, want] of [
+    [() => yes, ["yes", false]],
+    [() => ({ ...yes, allowed: false, freshness: { state: 3 } }), ["no", false]],
+    ...faults.map((fault) => [fault, ["no", true]]),
+  ]) {
+    node.authorize = answer;
+    // On a busy machine, an answer may come too late to count.
+    await until(async () => {
+      await recording.allowed("t", "other", "ann");
+      assert.deepEqual(records.splice(0), [want]);
+      return true;
+    });
+  }
 });
 
 test("a value follows its drop, unless an answer came between", async (t) => {

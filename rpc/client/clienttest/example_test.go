@@ -56,3 +56,14 @@ func ExampleFake_SetDecisions() {
 	// false <nil>
 	// true <nil>
 }
+
+func ExampleFake_SetPreset() {
+	var fake clienttest.Fake
+	fake.SetPreset("postgres")
+	fake.SetRole("1", "editor", "docs.*")
+	fake.SetUser("1", "ann", "active", "editor")
+
+	a, err := fake.Client().Authorize(context.Background(), "1", "docs.write", "ann")
+	fmt.Println(a.Allowed, a.Role, err)
+	// Output: true editor <nil>
+}

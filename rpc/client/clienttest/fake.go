@@ -21,6 +21,7 @@ type Fake struct {
 	unavailable atomic.Bool
 	decisions   atomic.Pointer[Decisions] // nil: those of the preset
 	preset      atomic.Pointer[preset]    // nil: none
+	onDecision  atomic.Value              // func(client.DecisionRecord)
 	hasPlans    atomic.Bool
 }
 
@@ -99,8 +100,22 @@ func (f *Fake) Client() *client.Client {
 	mux.Handle(tenantryv1connect.NewCacheServiceHandler(service{fake: f}))
 	mux.Handle(tenantryv1connect.NewEntitlementServiceHandler(service{fake: f}))
 	mux.Handle(tenantryv1connect.NewDecisionServiceHandler(service{fake: f}))
-	c, _ := client.New(client.Config{Nodes: []string{"http://fake"}, Transport: transport{mux}})
+	c, _ := client.New(client.Config{
+		Nodes: []string{"http://fake"}, Transport: transport{mux}, OnDecision: f.record,
+	})
 	return c
+}
+
+// SetOnDecision sets [client.Config.OnDecision] for all clients of the fake. Each record is local.
+func (f *Fake) SetOnDecision(onDecision func(client.DecisionRecord)) {
+	f.onDecision.Store(onDecision)
+}
+
+func (f *Fake) record(r client.DecisionRecord) {
+	if onDecision, _ := f.onDecision.Load().(func(client.DecisionRecord)); onDecision != nil {
+		r.Local = true
+		onDecision(r)
+	}
 }
 
 // Set sets an entry to the JSON encoding of a value. It panics if there is no such encoding.

@@ -139,7 +139,7 @@ func (s service) Authorize(_ context.Context,
 	v, err := s.decide(req, q, req.GetQuantity())
 	return &tenantryv1.AuthorizeResponse{
 		Allowed: v.Allowed(), Reasons: v.Reasons, CreditCost: v.Cost, AvailableCredits: v.Available,
-		Freshness: s.freshness(req), Rules: decision.Rules,
+		Freshness: s.freshness(req), Rules: decision.Rules, Role: v.Role, Roles: v.Roles,
 	}, err
 }
 
@@ -157,7 +157,7 @@ func (s service) AuthorizeMany(_ context.Context,
 		}
 		res.Results = append(res.Results, &tenantryv1.AuthorizeManyResult{
 			Operation: operation, Allowed: v.Allowed(), Reasons: v.Reasons, CreditCost: v.Cost,
-			AvailableCredits: v.Available,
+			AvailableCredits: v.Available, Role: v.Role, Roles: v.Roles,
 		})
 	}
 	return res, nil
