@@ -215,6 +215,11 @@ django: ## Check the example on Django, and run its tests twice against tenantry
 	DJANGO_PYTHON=/usr/bin/python3 REQUIRE_POSTGRES=1 \
 	  $(GO_TEST) -count 1 -v -run '^TestDjango$$' ./cmd/tenantry
 
+.PHONY: example-hono
+example-hono: build ## Test an application on Better Auth and Hono with "tenantry dev" and a real node
+	@bash .ci/prepare-tests node:nodejs npm $(POSTGRES)
+	@bash deploy/examples/hono/run
+
 .PHONY: console
 console: ## Build the web console into rpc/console/dist
 	@bash .ci/console
