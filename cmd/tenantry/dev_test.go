@@ -269,6 +269,19 @@ func TestDevWithAnHTTPOrigin(t *testing.T) {
 	}
 }
 
+func TestDevWithoutTheKeysOfEndUsers(t *testing.T) {
+	d := startDev(t, file(t, "tenantry.yaml", `
+gateway:
+  proxy: nginx
+  jwt: {issuer: login, audience: web, jwks: gone.json}
+  routes: [{route: "GET /1/docs", operation: docs.write}]
+`))
+	d.awaitOutput(t, "the gateway is off", "gone.json")
+	if passes, err := d.passesGateway(t); passes || err != nil {
+		t.Errorf("passes: %v, %v", passes, err)
+	}
+}
+
 func TestDevRefusesMistakes(t *testing.T) {
 	valid := file(t, "tenantry.yaml", "{}")
 	for _, c := range []struct {

@@ -1,8 +1,11 @@
 package config
 
 import (
+	"errors"
 	"net"
 	"slices"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 )
 
 // Dev has the flags of "tenantry dev", which runs the file of production on a laptop or in CI.
@@ -26,8 +29,16 @@ func (d Dev) Load(file string, environ []string) (*Config, error) {
 		IsDraft:  true,
 	}
 	c, err := o.Load(file, environ)
+	noKeys := problemOf(err, "gateway.jwt.jwks")
+	if noKeys != "" { // a laptop may lack that file, and need no gateway
+		o.Ignore = append(o.Ignore, "gateway")
+		c, err = o.Load(file, environ)
+	}
 	if err != nil {
 		return nil, err
+	}
+	if noKeys != "" {
+		c.Slips = append(c.Slips, "the gateway is off: "+noKeys)
 	}
 	c.IsDev = true
 	c.Telemetry.DecisionLog = "all"
@@ -44,4 +55,16 @@ func (d Dev) Load(file string, environ []string) (*Config, error) {
 		c.Ignored = append(c.Ignored, "* in cors.origins")
 	}
 	return c, nil
+}
+
+// problemOf returns what an error of [Load] says about a key, or "".
+func problemOf(err error, key string) string {
+	if problems, ok := errors.AsType[*strictyaml.ProblemsError](err); ok {
+		for _, p := range problems.All {
+			if p.Key == key {
+				return p.String()
+			}
+		}
+	}
+	return ""
 }

@@ -11,7 +11,7 @@ View = Callable[..., HttpResponse]
 
 # The pool is safe for threads, and opens new connections after a fork.
 client = redis.Redis.from_url(
-    settings.TENANTRY_URL, decode_responses=True, socket_timeout=5, socket_connect_timeout=1
+    settings.GUARD_URL, decode_responses=True, socket_timeout=5, socket_connect_timeout=1
 )
 
 

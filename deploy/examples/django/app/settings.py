@@ -1,7 +1,7 @@
 import os
 import secrets
 
-TENANTRY_URL = os.getenv("GUARD_URL", "redis://127.0.0.1:7379")
+GUARD_URL = os.getenv("GUARD_URL", "redis://127.0.0.1:7379")
 
 # PGHOST, PGPORT, PGUSER, and PGPASSWORD name the server. The tests create the database test_app.
 DATABASES = {
