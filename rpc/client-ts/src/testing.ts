@@ -84,8 +84,8 @@ export class FakeClient extends Client {
   }
 
   /**
-   * Sets the status (default: "active"), the roles, and the own credits of a user. Without a preset,
-   * the credits default to 0. If the account or the tenant pays, use {@link setBalance}.
+   * Sets the status (default: "active"), the roles, and the own credits of a user. Without a
+   * preset, the credits default to 0. If an account or the tenant pays, use {@link setBalance}.
    */
   setUser(
     tenant: Id,
@@ -111,7 +111,7 @@ export class FakeClient extends Client {
     return this.set(tenant, "role", roleId, grant(permissions, except));
   }
 
-  /** Sets the plan of a tenant. It counts with "postgres", or after `setDecisions({ plan: true })`. */
+  /** Sets a tenant's plan. It counts with "postgres", or after `setDecisions({ plan: true })`. */
   setPlan(tenant: Id, permissions: string[], except?: string[] | number): this {
     return this.set(tenant, "plan", tenant, grant(permissions, except));
   }

@@ -114,8 +114,9 @@ describe("one node", { concurrency: 4 }, () => {
           ["checkCredits"],
         ]) {
           const want = verdict(await near(() => local[method](tenant, operation, user)));
-          for (const c of remotes)
-            assert.deepEqual(verdict(await c[method](tenant, operation, user)), want);
+          const { role, roles, ...ofOldNode } = want;
+          const got = await Promise.all(remotes.map((c) => c[method](tenant, operation, user)));
+          assert.deepEqual(got.map(verdict), [want, ofOldNode]);
         }
       }
     }

@@ -11,7 +11,7 @@ import pg from "pg";
 
 export const ac = createAccessControl({ ...defaultStatements, docs: ["read", "write", "delete"] });
 
-// tenantry.yaml repeats these roles, because Better Auth does not store them. The tests compare both.
+// tenantry.yaml repeats these roles, because Better Auth does not store them.
 const roles = {
   owner: ac.newRole({ ...ownerAc.statements, docs: ["read", "write", "delete"] }),
   admin: ac.newRole({ ...adminAc.statements, docs: ["read", "write"] }),
