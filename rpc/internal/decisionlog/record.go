@@ -157,6 +157,10 @@ func appendRoles(line []byte, roles []string) []byte {
 // unprintable one, so that no text ends a line or controls a terminal.
 func appendText(line []byte, text string, limit int) []byte {
 	line = append(line, '"')
+	if len(text) <= limit && isPlain(text) {
+		line = append(line, text...)
+		return append(line, '"')
+	}
 	for _, c := range text { // an invalid byte becomes U+FFFD
 		limit -= utf8.RuneLen(c)
 		switch {
@@ -164,7 +168,7 @@ func appendText(line []byte, text string, limit int) []byte {
 			return append(line, '"')
 		case c == '"' || c == '\\':
 			line = append(line, '\\', byte(c))
-		case (c >= ' ' && c <= '~') || strconv.IsPrint(c):
+		case strconv.IsPrint(c):
 			line = utf8.AppendRune(line, c)
 		default:
 			for _, unit := range utf16.AppendRune(nil, c) {
@@ -173,4 +177,13 @@ func appendText(line []byte, text string, limit int) []byte {
 		}
 	}
 	return append(line, '"')
+}
+
+func isPlain(text string) bool {
+	for i := range len(text) {
+		if c := text[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+			return false
+		}
+	}
+	return true
 }

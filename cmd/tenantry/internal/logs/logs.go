@@ -25,7 +25,7 @@ const (
 	// atomicWrite is PIPE_BUF. A pipe takes such a write whole or not at all.
 	atomicWrite = 4 << 10
 	// gatherTime lets records share a wakeup and a system call, which cost more than a decision.
-	gatherTime = 5 * time.Millisecond
+	gatherTime = 20 * time.Millisecond
 	// closeTimeout limits the wait for a slow reader at the end of the process.
 	closeTimeout = time.Second
 )
