@@ -201,6 +201,8 @@ func TestRecordsOfOptionsAndErrors(t *testing.T) {
 		c.ask("/api/credits/check/crm.leads.create?userId=ann&quantity=20&current=true", "",
 			"user:ann leads.create no reasons:[credits_insufficient] quantity:20 cost:62 "+
 				"current:true fresh via:rest")
+		c.ask("/api/credits/check/crm.leads.create?userId=sam", "",
+			"user:sam leads.create no reasons:[balance_unknown] cost:3.10 fresh via:rest")
 		c.ask("/api/authorize/crm.a?userId=a%0Ab", "",
 			`user:a\u000ab a error reasons:[invalid_argument] via:rest`)
 		c.ask("/api/authorize", `{"userId":"lou","operations":["crm.a","crm.b"]}`,

@@ -39,7 +39,7 @@ func TestEachCommandHasOneRecord(t *testing.T) {
 			c.reply()
 		}
 		want := []string{
-			"redis a yes rep[]", "redis a yes rep[]", "redis b no [rep]", "redis c error []",
+			"redis a yes rep[]", "redis a yes rep[]", "redis b no [rep]", "redis c no []",
 			"redis d no [rep]", "redis a yes rep[]", "",
 		}
 		if diff := cmp.Diff(want, strings.Split(log.String(), "\n")); diff != "" {

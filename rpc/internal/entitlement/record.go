@@ -2,6 +2,9 @@ package entitlement
 
 import (
 	"context"
+	"errors"
+
+	"connectrpc.com/connect"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
@@ -15,7 +18,7 @@ func (s *Service) Record(ctx context.Context, q *Question, d *Decision, err erro
 	if q.Type == decision.Price {
 		return
 	}
-	if err != nil {
+	if err != nil && !lacksAmount(q, d, err) {
 		s.log.add(ctx, decisionlog.Error, func() decisionlog.Record {
 			r := q.record()
 			r.Err = err
@@ -36,6 +39,12 @@ func (s *Service) Record(ctx context.Context, q *Question, d *Decision, err erro
 		r.Freshness = d.Freshness.State.String()
 		return r
 	})
+}
+
+// lacksAmount reports whether an error is the no of [Service.checkAmounts].
+func lacksAmount(q *Question, d *Decision, err error) bool {
+	e, ok := errors.AsType[*request.Error](err)
+	return ok && e.Code == connect.CodeNotFound && q.Type == decision.Afford && !d.Allowed()
 }
 
 // RecordWithoutInputs is [Service.Record] for an answer that follows from the request alone. The
