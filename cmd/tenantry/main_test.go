@@ -86,6 +86,8 @@ func (s stack) checkReadsAsJSON(t *testing.T) {
 	}
 	tenantry("", "authorize", "123", "crm.leads.create", "--user", "user-3", "-o", "json",
 		"--server", s.server).expect(t, 1, `"creditCost": 2.5`, "")
+	tenantry("", "authorize", "123", "crm.leads.create", "--user", "user-1", "--server", s.server).
+		expect(t, 0, "yes\n  role: sales-manager\n", "(source ")
 	got = tenantry("", "check", "123", "crm.leads.create", "--user", "user-1", "-o", "json",
 		"--server", s.server)
 	var credits struct {

@@ -129,8 +129,9 @@ func authorizeCommand() *cobra.Command {
 the user's roles permits the operation, and the credits suffice. With
 decisions.plan, the tenant's plan must cover it too.
 
-If an answer is no, the command prints every reason and exits with status 1.
-It takes up to 200 operations, whose costs do not add up.`,
+A yes names the role that permits the operation. If an answer is no, the command
+prints every reason and exits with status 1. It takes up to 200 operations,
+whose costs do not add up.`,
 		Example: "  tenantry authorize 123 crm.leads.create --user user-1",
 		Args:    cobra.MinimumNArgs(2),
 	}
@@ -208,6 +209,9 @@ func (f *clientFlags) printAuthorizations(c *cobra.Command, operations []string,
 
 func verdictJSON(answer client.Authorization) map[string]any {
 	text := map[string]any{"allowed": answer.Allowed, "reasons": append([]string{}, answer.Reasons...)}
+	if answer.Role != "" {
+		text["role"] = answer.Role
+	}
 	for name, amount := range map[string]string{
 		"creditCost": answer.Cost, "availableCredits": answer.Available,
 	} {
@@ -218,8 +222,11 @@ func verdictJSON(answer client.Authorization) map[string]any {
 	return text
 }
 
-// verdictText returns yes or no, and a line for each reason.
+// verdictText returns yes or no, and a line for the role or for each reason.
 func verdictText(answer client.Authorization) string {
+	if answer.Role != "" {
+		return "yes\n  role: " + printableCell(answer.Role)
+	}
 	return strings.Join(append([]string{yesNo(answer.Allowed)}, answer.Reasons...), "\n  ")
 }
 
