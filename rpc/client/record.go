@@ -144,7 +144,7 @@ func (r *recorder) report(record DecisionRecord) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			r.panics.Do(func() {
-				r.log.Warn("tenantry: OnDecision panicked, so records may be lost", "panic", cause)
+				r.log.Warn("tenantry: OnDecision panicked, so records may be lost", "error", cause)
 			})
 		}
 	}()

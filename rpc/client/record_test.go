@@ -87,7 +87,7 @@ func askAtRandom(ctx context.Context, lib *client.Client, random *rand.Rand) str
 		allowed, err = lib.Allowed(ctx, q.Tenant, q.Operation, q.User)
 		failed = err != nil
 	} else {
-		q.Type = decision.Type(random.IntN(int(decision.Afford)))
+		q.Type = decision.Type(random.IntN(int(decision.Price)))
 		got := ask(ctx, lib, q, random.IntN(2) == 0)
 		allowed = len(got.Reasons) == 0
 		failed = got.Error != ""
