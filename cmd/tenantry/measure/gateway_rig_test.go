@@ -70,7 +70,7 @@ func startGuardedApp(tb testing.TB, proxy string, changes ...string) *guardedApp
 		size, _ := io.Copy(io.Discard, r.Body)
 		w.Header().Set("X-Size", fmt.Sprint(size))
 		w.Header().Set("X-Tenants", r.Header.Get("X-Tenant-Id")+r.Header.Get("X_tenant_id"))
-		w.Header().Set("X-Imitated", r.Header.Get("Tenantry_User"))
+		w.Header().Set("X-Imitated", r.Header.Get("Tenantry_user"))
 		w.Header().Set("X-Host", cmp.Or(r.Header.Get("X-Forwarded-Host"), r.Host))
 		w.Header().Set("Access-Control-Allow-Origin", page) // the proxy must not add a second one
 		for _, name := range []string{"Tenant", "User", "Cost", "Freshness", "Token"} {

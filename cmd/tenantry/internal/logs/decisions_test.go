@@ -95,7 +95,6 @@ func TestUnreadRecordsAreReportedAtTheEnd(t *testing.T) {
 			t.Errorf("%d lost records", lost)
 		}
 		r.Close()
-		time.Sleep(time.Second)
 	})
 }
 

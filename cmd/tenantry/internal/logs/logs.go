@@ -66,7 +66,7 @@ func New(out io.Writer, report func(lines uint64)) *Writer {
 			Help: "Lines of the log that were dropped, because nobody read them in time.",
 		},
 	})
-	go w.run()
+	go w.run(nil)
 	return w
 }
 
@@ -91,7 +91,7 @@ func newWriter(out io.Writer, report func(lines uint64), p policy) *Writer {
 // Run runs a writer of [NewForDecisions] until ctx ends. Then it closes the writer, and reports the
 // lines that the reader has not taken.
 func (w *Writer) Run(ctx context.Context) error {
-	go w.run()
+	go w.run(ctx.Done())
 	<-ctx.Done()
 	w.Close()
 	w.mu.Lock()
@@ -151,7 +151,8 @@ func (w *Writer) signal() {
 	}
 }
 
-func (w *Writer) run() {
+// run writes until the writer is closed. It stops pausing when hurry is closed.
+func (w *Writer) run(hurry <-chan struct{}) {
 	defer close(w.ended)
 	var lines []byte
 	for range w.wake {
@@ -161,8 +162,12 @@ func (w *Writer) run() {
 		if closed {
 			return
 		}
-		if len(lines) < w.room/16 {
-			time.Sleep(w.pause)
+		hasCaughtUp := len(lines) < w.room/16
+		if w.pause > 0 && hasCaughtUp {
+			select {
+			case <-time.After(w.pause):
+			case <-hurry:
+			}
 		}
 	}
 }
