@@ -137,11 +137,11 @@ export class Cluster {
   }
 
   /** node starts a node, and returns once it has its ports. */
-  async node(name, env = {}) {
+  async node(name, env = {}, args = ["serve"]) {
     const [rpc, admin, gossip] = await freePorts(3);
     const first = Object.values(this.nodes)[0];
     const node = { name, rpc, admin, gossip, url: `http://127.0.0.1:${admin}/` };
-    node.process = this.#start(name, binary, ["serve"], {
+    node.process = this.#start(name, binary, args, {
       TENANTRY_NODE_NAME: name,
       TENANTRY_LISTEN_RPC: `127.0.0.1:${rpc}`,
       TENANTRY_LISTEN_ADMIN: `127.0.0.1:${admin}`,

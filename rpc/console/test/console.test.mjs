@@ -183,10 +183,11 @@ test("a card's figure covers its period, and a single sample is drawn", async (t
   const page = await open(t, "about:blank", { elsewhere: true });
   const samples = Array(13).fill({});
   samples[5] = { requests: 600, fresh: 600, fromMemory: 600, events: 2, eventLag: "0.008s" };
-  samples[12] = { requests: 1800, fresh: 1800 };
+  samples[12] = { requests: 1800, fresh: 1800, yeses: 1440, noes: 360 };
   await page.route(/GetHistory/, (r) => r.fulfill({ json: { interval: "10s", samples } }));
   await page.goto(shared.nodes.a.url);
   await shows(page, ".chart", /^Requests\s*last 2 min\s*20\s\/s/);
+  await shows(page, ".chart", /^Decisions.*12\s\/s\s*yes\s*3\s\/s\s*no/s);
   await shows(page, ".chart", /from memory\s*last 2 min\s*25\s%/);
   await shows(page, ".chart", /Event lag\s*last 2 min\s*4\sms/);
   await until("a point in color", () =>
@@ -340,6 +341,44 @@ test("a tenant can be found, read, invalidated, and dropped", async (t) => {
   await confirm(page, "tenant-0001", "Drop");
   await shows(page, ".lead", /Dropped on/);
 });
+
+/** twoKinds enables only users and roles. Items need no database. */
+const twoKinds = {
+  TENANTRY_KINDS_PRESET: "postgres",
+  TENANTRY_KINDS_OVERRIDES: JSON.stringify({
+    role: { items: { Editor: { permissions: ["docs.write"] } } },
+    "user-status": { items: { Ann: { status: "active", roles: ["Editor"] } } },
+  }),
+};
+
+for (const command of ["serve", "dev"]) {
+  test(`under ${command}, Try it fits the kinds, and a no looks like a no`, async (t) => {
+    const cluster = new Cluster();
+    await cluster.services();
+    const node = await cluster.node("one", twoKinds, [command, "--config", "/dev/null"]);
+    await cluster.ready("one");
+    const page = await open(t, node.url);
+    t.after(() => cluster.stop());
+    await shows(page, ".verdict.good", "One node, ready");
+    await page.goto(`${node.url}#/tenants/cold`);
+    assert.equal(await page.getByLabel("Kind").inputValue(), "user-status");
+    const kinds = await page.getByLabel("Kind").locator("option").allTextContents();
+    assert.deepEqual(kinds, ["role", "user-status"]);
+
+    await page.getByText("An operation").click();
+    await page.getByLabel("User").fill("Ann");
+    const operation = page.getByLabel("Operation", { exact: true });
+    assert.equal(await operation.inputValue(), "");
+    await operation.fill("docs.write");
+    await operation.press("Enter");
+    await shows(page, ".answer:has(.state.good)", /^\s*Yes.*the role Editor/s);
+    await operation.fill("docs.delete");
+    await operation.press("Enter");
+    await shows(page, ".answer:has(.state.bad)", /^\s*No.*operation_not_permitted.*Editor/s);
+    assert.equal(await page.locator(".answer .good").count(), 0);
+    assert.doesNotMatch(await page.locator(".answer").textContent(), /Yes|credits/);
+  });
+}
 
 test("a change without an event differs, is listed, and heals", async (t) => {
   const cluster = new Cluster();

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/samples"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc"
@@ -23,6 +24,18 @@ func (n *Node) describe() *tenantryv1.GetNodeResponse {
 	m.Ready, m.Reasons, m.Degraded = n.Readiness()
 	open, limit := n.rpc.Connections()
 	m.Connections, m.ConnectionsLimit = uint32(open), uint32(limit)
+
+	s := n.settings.Load()
+	m.Dev = s.cfg.IsDev
+	if s.cfg.Kinds.File == "" {
+		m.Preset = s.cfg.Kinds.Preset
+	}
+	for _, k := range s.kinds.Kinds() {
+		if k.Cache().Class != cache.OnDemand {
+			m.Kinds = append(m.Kinds, k.Name())
+		}
+	}
+	slices.Sort(m.Kinds)
 	return m
 }
 

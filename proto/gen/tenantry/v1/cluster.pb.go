@@ -1663,8 +1663,15 @@ type GetNodeResponse struct {
 	// Open connections to the RPC port.
 	Connections      uint32 `protobuf:"varint,10,opt,name=connections,proto3" json:"connections,omitempty"`
 	ConnectionsLimit uint32 `protobuf:"varint,11,opt,name=connections_limit,json=connectionsLimit,proto3" json:"connections_limit,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The enabled kinds that have entries, sorted. Nodes up to 0.4.0 send none of the
+	// fields from here on.
+	Kinds []string `protobuf:"bytes,12,rep,name=kinds,proto3" json:"kinds,omitempty"`
+	// kinds.preset. Empty with a kinds file.
+	Preset string `protobuf:"bytes,13,opt,name=preset,proto3" json:"preset,omitempty"`
+	// The node runs under `tenantry dev`. It has no bus, and activates no tenant.
+	Dev           bool `protobuf:"varint,14,opt,name=dev,proto3" json:"dev,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetNodeResponse) Reset() {
@@ -1772,6 +1779,27 @@ func (x *GetNodeResponse) GetConnectionsLimit() uint32 {
 		return x.ConnectionsLimit
 	}
 	return 0
+}
+
+func (x *GetNodeResponse) GetKinds() []string {
+	if x != nil {
+		return x.Kinds
+	}
+	return nil
+}
+
+func (x *GetNodeResponse) GetPreset() string {
+	if x != nil {
+		return x.Preset
+	}
+	return ""
+}
+
+func (x *GetNodeResponse) GetDev() bool {
+	if x != nil {
+		return x.Dev
+	}
+	return false
 }
 
 type GetHistoryRequest struct {
@@ -3127,7 +3155,7 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\x0emissing_owners\x18\x1b \x03(\tR\rmissingOwners\x129\n" +
 	"\x19requests_per_second_limit\x18\x1c \x01(\rR\x16requestsPerSecondLimit\"$\n" +
 	"\x0eGetNodeRequest\x12\x12\n" +
-	"\x04node\x18\x01 \x01(\tR\x04node\"\xff\x02\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\"\xbf\x03\n" +
 	"\x0fGetNodeResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12\x18\n" +
@@ -3140,7 +3168,10 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\x12tenant_bytes_limit\x18\t \x01(\x04R\x10tenantBytesLimit\x12 \n" +
 	"\vconnections\x18\n" +
 	" \x01(\rR\vconnections\x12+\n" +
-	"\x11connections_limit\x18\v \x01(\rR\x10connectionsLimit\"q\n" +
+	"\x11connections_limit\x18\v \x01(\rR\x10connectionsLimit\x12\x14\n" +
+	"\x05kinds\x18\f \x03(\tR\x05kinds\x12\x16\n" +
+	"\x06preset\x18\r \x01(\tR\x06preset\x12\x10\n" +
+	"\x03dev\x18\x0e \x01(\bR\x03dev\"q\n" +
 	"\x11GetHistoryRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1f\n" +
 	"\vmax_samples\x18\x02 \x01(\rR\n" +

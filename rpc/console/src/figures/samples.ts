@@ -12,6 +12,9 @@ const counters = [
   "events",
   "originRequests",
   "originFailures",
+  "yeses",
+  "noes",
+  "decisionErrors",
 ] as const;
 
 type Sample = Partial<Record<(typeof counters)[number], number>> & {

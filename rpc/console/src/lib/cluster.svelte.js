@@ -16,6 +16,8 @@ class Cluster {
   members = $state.raw(null);
   /** Name of the node that serves this page. */
   node = $state("");
+  /** Its GetNodeResponse, or null before the first answer. */
+  self = $state.raw(null);
   ring = $state.raw(null);
   /** Partitions that moved with the last change of the ring: {from, to, count}. */
   moves = $state.raw([]);
@@ -47,7 +49,7 @@ class Cluster {
         (message) => message.ring && this.#setRing(message.ring),
       ),
     ];
-    if (view !== "nodes") this.#parts.push(poll(() => this.#loadDatabase(), 4 * tick));
+    this.#parts.push(poll(() => this.#loadSelf(), 4 * tick));
     if (view !== "overview") return;
     const settle = () => (this.settled = true);
     let pending = 2;
@@ -83,8 +85,14 @@ class Cluster {
     }
   }
 
-  async #loadDatabase() {
-    this.database = databaseTrouble(await call("ClusterService/GetNode"));
+  async #loadSelf() {
+    try {
+      this.self = await call("ClusterService/GetNode");
+      this.database = databaseTrouble(this.self);
+    } catch (error) {
+      if (error.code !== "unauthenticated") this.self ??= {}; // the views work without it
+      throw error;
+    }
   }
 
   async #loadHistory() {
@@ -242,6 +250,9 @@ export function quantile(q, buckets, bounds) {
   }
   return bounds.at(-1);
 }
+
+/** lacksBus reports whether a member needs a bus, and has none. */
+export const lacksBus = (m) => !m.busLive && !cluster.self?.dev;
 
 /** isSilent reports whether a member that should answer does not. */
 export const isSilent = (m) =>

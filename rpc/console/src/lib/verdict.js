@@ -1,7 +1,7 @@
 // The sentence on top of the overview. It names what is wrong and links to it.
 
 import { overload } from "../figures/load.ts";
-import { isSilent } from "./cluster.svelte.js";
+import { isSilent, lacksBus } from "./cluster.svelte.js";
 import { originIsDown } from "./explain.js";
 import { list, percent, plural, seconds } from "./format.js";
 
@@ -44,7 +44,7 @@ export function verdict({ members, troubled, history, node, database }, lost) {
   say(silent, nodeLink, "#members", "node", "does not answer", "do not answer");
   if (database) say([database.node], nodeLink, "#members", "node", database.text);
   say(
-    names((m) => !m.busLive && m.state !== "joining"),
+    names((m) => lacksBus(m) && m.state !== "joining"),
     nodeLink,
     "#members",
     "node",

@@ -33,6 +33,8 @@ export const words = {
   stale: "Possibly out of date, because an event may be lost or the origin does not respond.",
   memory: "Answers that needed no request to the origin.",
   requests: "Calls of your applications. Calls between nodes and those of this page do not count.",
+  decisions: "Whether users may run operations. Those that a library makes itself do not count.",
+  dev: "Under tenantry dev, a node keeps nothing in memory. It reads the origin for each answer.",
   latency: "Half of the requests take at most p50, and 99 of 100 take at most p99.",
   budget: "The memory that the entries may use on each node. Beyond it, a node evicts entries.",
   complete: "All entries are in memory, so a missing key is known not to exist.",

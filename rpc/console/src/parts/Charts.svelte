@@ -30,6 +30,18 @@
 
 <div class="charts">
   <Chart
+    title="Decisions"
+    term="decisions"
+    {times}
+    {period}
+    unit={perSecond}
+    series={[
+      line("yes", "good", rate("yeses"), true),
+      line("no", "bad", rate("noes")),
+      line("error", "busy", rate("decisionErrors")),
+    ]}
+  />
+  <Chart
     title="Requests"
     term="requests"
     {times}

@@ -1,6 +1,6 @@
 <script>
   // Each arc is a member, as long as its share of the tenants. Lines show what moves.
-  import { isSilent, shares } from "../lib/cluster.svelte.js";
+  import { isSilent, lacksBus, shares } from "../lib/cluster.svelte.js";
   import { percent, plural } from "../lib/format.js";
 
   let { ring, members, moves, selected = $bindable("") } = $props();
@@ -33,7 +33,7 @@
     if (!m) return { tone: "good" };
     if (isSilent(m)) return { tone: "bad", note: "no answer" };
     if (m.state === "draining") return { tone: "busy", note: "draining" };
-    if (!m.busLive) return { tone: "warn", note: "no bus" };
+    if (lacksBus(m)) return { tone: "warn", note: "no bus" };
     return { tone: "good" };
   }
 

@@ -3,6 +3,8 @@
   import { onMount } from "svelte";
   import Compare from "../audit/Compare.svelte";
   import { call, text } from "../lib/api.js";
+  import { cluster } from "../lib/cluster.svelte.js";
+  import { decider, facts, outcome } from "../lib/decision.ts";
   import { why } from "../lib/explain.js";
   import { span } from "../lib/format.js";
   import { visit } from "../lib/visit.svelte.js";
@@ -13,20 +15,26 @@
 
   let { tenant, kinds } = $props();
 
+  const isCRM = cluster.self.preset?.startsWith("crm"); // as the sample service
+  const sampleOperation = isCRM ? "crm.leads.create" : "";
+
   let mode = $state("entry");
-  let kind = $state("credit-config");
-  let key = $state("crm.leads.create");
-  let operation = $state("crm.leads.create");
-  let user = $state("user-1");
+  let kind = $state(isCRM ? "credit-config" : "user-status");
+  let key = $state(sampleOperation);
+  let operation = $state(sampleOperation);
+  let user = $state(isCRM ? "user-1" : "");
   let answer = $state.raw(null);
   let busy = $state(false);
   let invalidating = $state.raw(null); // the entry in the dialog
   let done = $state("");
   let changes = $state([]); // what the demo's change looked like
 
-  const names = $derived(kinds.length ? kinds.map((k) => k.kind) : ["credit-config"]);
+  const names = $derived(cluster.self.kinds ?? kinds.map((k) => k.kind));
+  const method = $derived(decider(names));
   $effect(() => {
-    if (!names.includes(kind)) kind = names[0];
+    if (names.includes(kind)) return;
+    kind = names[0];
+    key = "";
   });
 
   // Profiles and balances may have no list, but user-status names the same users.
@@ -73,11 +81,9 @@
 
   async function ask() {
     const request = { tenant, operation, userId: user };
-    const [credits, permission] = await Promise.all([
-      call("EntitlementService/CheckCredits", request),
-      call("EntitlementService/Authorize", request),
-    ]);
-    return { credits, permission, freshness: permission.freshness ?? credits.freshness };
+    if (!names.includes("credit-config")) request.skipCredits = true;
+    const decision = await call(`EntitlementService/${method}`, request);
+    return { decision, freshness: decision.freshness };
   }
 
   async function invalidate() {
@@ -146,6 +152,7 @@
           type="radio"
           name="mode"
           value="operation"
+          disabled={!method}
           bind:group={mode}
           onchange={() => (answer = null)}
         />An operation
@@ -176,7 +183,21 @@
         </State>
       </p>
       <p>{answer.error.message}</p>
-      {#if answer.none && answer.entry}{#key answer}<Compare entry={answer.entry} />{/key}{/if}
+      {#if answer.none && answer.entry && !cluster.self.dev}
+        {#key answer}<Compare entry={answer.entry} />{/key}
+      {/if}
+    {:else if answer?.decision}
+      {@const { tone, text } = outcome(answer.decision)}
+      {@const term = answer.freshness.state.toLowerCase()}
+      <p class="outcome"><State {tone}>{text}</State></p>
+      <dl>
+        {#each facts(answer.decision) as [label, fact], i (i)}
+          <dt>{label}</dt>
+          <dd>{fact}</dd>
+        {/each}
+        <dt>Freshness</dt>
+        <dd><Word {term}>{term}</Word> · <span class="why">{why(answer.freshness)}</span></dd>
+      </dl>
     {:else if answer}
       {@const term = answer.freshness.state.toLowerCase()}
       <p>
@@ -190,27 +211,9 @@
             </span>{/each}
         </p>
       {/if}
-      {#if answer.credits}
-        {@const { credits, permission } = answer}
-        <dl>
-          <dt>May the user run it?</dt>
-          <dd>
-            {permission.allowed
-              ? "Yes"
-              : `No: ${(permission.reasons ?? []).join(", ").toLowerCase()}`}
-          </dd>
-          <dt>Cost</dt>
-          <dd>{credits.creditCost} credits</dd>
-          <dt>Can the user afford it?</dt>
-          <dd>
-            {credits.canAfford ? "Yes" : "No"}{credits.availableCredits
-              ? `, ${credits.availableCredits} credits are available`
-              : ""}
-          </dd>
-        </dl>
-      {:else}
-        <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
-        <pre tabindex="0" aria-label="Value">{answer.value}</pre>
+      <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
+      <pre tabindex="0" aria-label="Value">{answer.value}</pre>
+      {#if !cluster.self.dev}
         {#key answer}<Compare entry={answer.entry} />{/key}
         <button class="danger" onclick={() => (invalidating = answer.entry)}>
           Invalidate this entry…

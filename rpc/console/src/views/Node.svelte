@@ -6,6 +6,7 @@
   import { originIsDown, problem } from "../lib/explain.js";
   import { bytes, count, percent, plural, seconds, span } from "../lib/format.js";
   import { poll } from "../lib/poll.js";
+  import { words } from "../lib/words.js";
   import Charts from "../parts/Charts.svelte";
   import Confirm from "../parts/Confirm.svelte";
   import Incidents from "../parts/Incidents.svelte";
@@ -76,6 +77,7 @@
     if (problems.length) return problems.map((p) => p.text).join(" ");
     if (origin[0] === "bad") return "It cannot read the origin.";
     if (origin[0] === "warn") return "Some reads of the origin fail or wait.";
+    if (node?.dev) return words.dev;
     return node ? `All is well. It started ${span(seconds(node.uptime))} ago.` : "\u00a0";
   });
 
@@ -170,7 +172,9 @@
     <dl class="rows">
       <dt><Word term="bus">Bus</Word></dt>
       <dd>
-        {#if member && member.state !== "left" && !isSilent(member)}
+        {#if cluster.self?.dev}
+          <State tone="muted">none</State>
+        {:else if member && member.state !== "left" && !isSilent(member)}
           <State tone={member.busLive ? "good" : "bad"}>{member.busLive ? "live" : "lost"}</State>
         {:else}
           <State tone="muted">unknown</State>
@@ -191,7 +195,7 @@
       <dt>RPC</dt>
       <dd><code>{member?.rpcAddress ?? "–"}</code></dd>
       <dt><Word term="gossip">Gossip</Word></dt>
-      <dd><code>{member?.gossipAddress ?? "–"}</code></dd>
+      <dd><code>{(!cluster.self?.dev && member?.gossipAddress) || "–"}</code></dd>
       {#if member?.zone}<dt>Zone</dt>
         <dd>{member.zone}</dd>{/if}
     </dl>

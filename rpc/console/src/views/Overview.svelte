@@ -1,6 +1,6 @@
 <script>
   import Audit from "../audit/Audit.svelte";
-  import { cluster, isSilent, shares } from "../lib/cluster.svelte.js";
+  import { cluster, isSilent, lacksBus, shares } from "../lib/cluster.svelte.js";
   import { count, percent, span, seconds } from "../lib/format.js";
   import { visit } from "../lib/visit.svelte.js";
   import { verdict } from "../lib/verdict.js";
@@ -18,7 +18,7 @@
   const digits = $derived(cluster.members?.length > 50 ? 1 : 0);
   const part = $derived(shares(cluster.ring));
   const trouble = (m) =>
-    isSilent(m) ? 0 : m.state === "left" ? 3 : m.state !== "ready" || !m.busLive ? 1 : 2;
+    isSilent(m) ? 0 : m.state === "left" ? 3 : m.state !== "ready" || lacksBus(m) ? 1 : 2;
   // A large cluster begins with the members that need a look.
   const members = $derived.by(() => {
     const list = (cluster.members ?? []).filter(
@@ -30,7 +30,7 @@
   function mark(m) {
     if (m.state === "dead" || m.state === "suspect") return ["bad", m.state];
     if (isSilent(m) || (visit.lostSince && m.name === cluster.node)) return ["bad", "no answer"];
-    if (m.state === "ready" && !m.busLive) return ["warn", "no bus"];
+    if (m.state === "ready" && lacksBus(m)) return ["warn", "no bus"];
     if (m.state === "ready" && m.load?.originOverloaded) return ["warn", "origin busy"];
     return [{ ready: "good", joining: "busy", draining: "busy" }[m.state] ?? "muted", m.state];
   }
@@ -126,4 +126,5 @@
   <p class="muted note">The charts add up 64 of {count(members.length)} nodes.</p>
 {/if}
 
-{#if says}<Audit /><Incidents history={cluster.history} />{/if}
+{#if says && !cluster.self?.dev}<Audit />{/if}
+{#if says}<Incidents history={cluster.history} />{/if}

@@ -2,11 +2,12 @@
   import Audit from "../audit/Audit.svelte";
   import { getTenant, items } from "../figures/owners.ts";
   import { call } from "../lib/api.js";
-  import { tick } from "../lib/cluster.svelte.js";
+  import { cluster, tick } from "../lib/cluster.svelte.js";
   import { databaseTrouble, followsDatabase } from "../lib/database.ts";
   import { fault, incidents } from "../lib/explain.js";
   import { ago, bytes, count, percent, perSecond, plural, seconds, span } from "../lib/format.js";
   import { poll } from "../lib/poll.js";
+  import { words } from "../lib/words.js";
   import Changes from "../parts/Changes.svelte";
   import Confirm from "../parts/Confirm.svelte";
   import Meter from "../parts/Meter.svelte";
@@ -53,6 +54,7 @@
   const short = (state) =>
     (state ?? "TENANT_STATE_COLD").replace("TENANT_STATE_", "").toLowerCase();
   const tone = (state) => ({ live: "good", cold: "muted" })[state] ?? "busy";
+  const isDev = $derived(cluster.self?.dev);
   const kinds = $derived((t?.kinds ?? []).filter((k) => k.class !== "on-demand"));
   const open = $derived((t?.faults ?? []).filter((f) => !f.over));
   // One owner alone has no list of nodes.
@@ -73,6 +75,7 @@
   );
   const says = $derived.by(() => {
     if (!t) return "";
+    if (isDev) return open.length ? fault(open[0]) : words.dev;
     if (short(t.state) === "cold")
       return t.load?.error === "absent"
         ? "The origin does not know this tenant."
@@ -102,10 +105,12 @@
 <div class="head">
   <h1 class="long">{name}</h1>
   {#if database && !open.length}<State tone="warn">degraded</State>
-  {:else if t}<State tone={open.length ? "bad" : t.doubtful ? "busy" : tone(short(t.state))}>
+  {:else if t && !isDev}<State tone={open.length ? "bad" : t.doubtful ? "busy" : tone(short(t.state))}>
       {open.length ? "fault" : t.doubtful ? "in doubt" : short(t.state)}
     </State>{/if}
-  {#if t}<button class="danger end" onclick={() => (dropping = true)}>Drop the tenant…</button>{/if}
+  {#if t && !isDev}
+    <button class="danger end" onclick={() => (dropping = true)}>Drop the tenant…</button>
+  {/if}
 </div>
 <p class="lead" aria-live="polite">
   {#if database && !dropped}
@@ -122,7 +127,9 @@
     </h2>
     <p>{error.code === "permission_denied" ? "Ask for a token with its name." : error.message}</p>
   </section>
-{:else if t}
+{:else if isDev}
+  <TryIt tenant={name} {kinds} />
+{:else if t && cluster.self}
   {#if error}<p class="notice" role="status">{error.message} These are the last figures.</p>{/if}
   {#if t?.missingOwners?.length}<p class="notice" role="status">
       No answer from {t.missingOwners.join(" and ")}. The figures do not include {t.missingOwners

@@ -4,6 +4,7 @@
   import { byTenant, cluster, tick } from "../lib/cluster.svelte.js";
   import { ago, bytes, count, percent, perSecond } from "../lib/format.js";
   import { poll } from "../lib/poll.js";
+  import { words } from "../lib/words.js";
   import State from "../parts/State.svelte";
   import Word from "../parts/Word.svelte";
 
@@ -175,7 +176,10 @@
     </table>
     {#if tenants && !tenants.length}
       <div class="empty">
-        {#if search}
+        {#if cluster.self?.dev}
+          <h2>Type the name of a tenant, and press Enter</h2>
+          <p>{words.dev}</p>
+        {:else if search}
           <h2>No active tenant begins with “{search}”</h2>
           <p>
             A tenant becomes active with its first request. <a href="#/tenants/{search}">
