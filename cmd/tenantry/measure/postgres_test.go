@@ -23,11 +23,16 @@ import (
 )
 
 // manualBlock returns the rest of a code block in the manual, by its first line.
-func manualBlock(tb testing.TB, file, first string) string {
+// Several lines are sought one after the other.
+func manualBlock(tb testing.TB, file string, lines ...string) string {
 	page, err := os.ReadFile("../../../docs/" + file)
-	_, rest, found := strings.Cut(string(page), "\n"+first+"\n")
-	if err != nil || !found {
-		tb.Fatalf("%s has no %s: %v", file, first, err)
+	rest := string(page)
+	for _, line := range lines {
+		_, after, found := strings.Cut(rest, "\n"+line+"\n")
+		if err != nil || !found {
+			tb.Fatalf("%s has no %s: %v", file, line, err)
+		}
+		rest = after
 	}
 	text, _, _ := strings.Cut(rest, "```")
 	return text

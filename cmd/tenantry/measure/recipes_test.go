@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -21,11 +22,12 @@ type recipe struct {
 	node decider
 }
 
-// startRecipe adds a recipe's SQL and its kind to the guide.
-func startRecipe(t *testing.T, sql, kind string) recipe {
+// startRecipe adds a recipe's SQL and its kind to the guide. The setup runs before the migration.
+func startRecipe(t *testing.T, sql, kind string, setup ...string) recipe {
 	guide := func(first string) string { return manualBlock(t, "postgres.md", first) }
 	d := newDatabase(t, guide("-- schema.sql")+guide("-- more.sql"), guide("# tenantry.yaml"))
-	d.exec(manualBlock(t, "recipes.md", "-- "+sql))
+	d.exec(manualBlock(t, "recipes.md", "-- "+sql) + strings.Join(setup, ";"))
+	keys := manualBlock(t, "recipes.md", "-- "+sql, "    "+kind+":")
 	decode := func(text string) (m map[string]any) {
 		if err := yaml.Unmarshal([]byte(text), &m); err != nil {
 			t.Fatal(err)
@@ -36,7 +38,7 @@ func startRecipe(t *testing.T, sql, kind string) recipe {
 	kinds, _ := config["kinds"].(map[string]any)
 	overrides, _ := kinds["overrides"].(map[string]any)
 	maps.Copy(overrides, decode(strings.Replace(guide("# more.yaml"), "2.5", "75", 1)))
-	maps.Copy(overrides, decode(kind+":\n"+manualBlock(t, "recipes.md", "    "+kind+":")))
+	maps.Copy(overrides, decode(kind+":\n"+keys))
 	text, err := yaml.Marshal(config)
 	if err != nil {
 		t.Fatal(err)
@@ -140,4 +142,50 @@ func TestRecipeSeats(t *testing.T) {
 	if got := r.ask(operation); !got.GetAllowed() {
 		t.Errorf("after the end of the invitation: %v", got)
 	}
+}
+
+// movableClock puts the clocks of a database ahead by the seconds in the sequence ahead.
+const movableClock = `create sequence ahead;
+	grant select on ahead to public;
+	do $$ declare clock text; begin
+		foreach clock in array array['now', 'statement_timestamp', 'clock_timestamp'] loop
+			execute format('alter function pg_catalog.%1$s rename to real_%1$s;
+				create function pg_catalog.%1$s() returns timestamptz language sql stable return
+				real_%1$s() + make_interval(secs => pg_sequence_last_value(''public.ahead''))', clock);
+		end loop;
+	end $$`
+
+func TestRecipeMonthlyQuota(t *testing.T) {
+	setClock := func(to string) string {
+		return "select setval('ahead', extract(epoch from '" + to + "' - real_now())::bigint)"
+	}
+	r := startRecipe(t, "quota.sql", "credit-balance", movableClock, setClock("2100-01-31 23:00"),
+		"update subscriptions set ends_at = 'infinity'")
+	r.expect("1 ann docs.write", "yes")
+	var passed atomic.Int32
+	var requests sync.WaitGroup
+	for range 20 {
+		requests.Go(func() {
+			var ok bool
+			err := r.QueryRow(t.Context(), "select consume(1, 75) is true, pg_sleep(0.02)").Scan(&ok, nil)
+			if err != nil {
+				t.Error(err)
+			}
+			if ok {
+				passed.Add(1)
+			}
+		})
+	}
+	requests.Wait()
+	if got := passed.Load(); got != 1000/75 {
+		t.Errorf("%d requests passed, want %d", got, 1000/75)
+	}
+	r.expect("1 ann docs.write", "credits_insufficient")
+
+	r.exec(setClock("2100-02-01 00:00:01"))
+	r.expect("1 ann docs.write", "yes")
+	r.exec("select consume(1, 925)")
+	r.expect("1 ann docs.write", "yes")
+	r.exec("update orgs set quota = 999")
+	r.expect("1 ann docs.write", "credits_insufficient")
 }
