@@ -11,6 +11,10 @@
 // file: {acme: {tenant_bytes: 64MiB}}. An empty variable counts as unset. A variable with a
 // password or token also overrides the file that the configuration names for that secret.
 //
+// The file may write ${NAME} as the whole value of origin.url, of origin.postgres.url, and of an
+// address of Redis. [Options] leave out the keys that a command does not need. Both change the
+// parsed file before it is decoded, so all later checks see only the effective values.
+//
 // An unknown variable that begins with TENANTRY_ is a problem. Exceptions are TENANTRY_SERVER,
 // TENANTRY_TOKEN, and TENANTRY_CA, which belong to the command line, and those that Kubernetes sets
 // for Services whose names begin with tenantry. [Load] reports all problems at once, each with its

@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 )
 
 func TestIgnoredKeysKeepTheirDefaults(t *testing.T) {
@@ -30,6 +31,19 @@ origin: {url: "${TENANTRY_API}"}
 	_, err = o.Parse("f", []byte("cluster: {tls: {crt: a}}"), nil)
 	if !strings.Contains(fmt.Sprint(err), "f:1: cluster.tls.crt: unknown key") {
 		t.Errorf("a misspelled key: %v", err)
+	}
+}
+
+func TestEachKeyCanBeIgnored(t *testing.T) {
+	for key := range strictyaml.Keys(config.Default()) {
+		const invalid = "[[a]]"
+		text := strings.ReplaceAll(key.Path, ".", ": {") + ": " + invalid +
+			strings.Repeat("}", strings.Count(key.Path, "."))
+		o := config.Options{Ignore: []string{key.Path}}
+		_, err := o.Parse("f", []byte(text), []string{config.Variable(key.Path) + "=" + invalid})
+		if err != nil {
+			t.Error(err)
+		}
 	}
 }
 
