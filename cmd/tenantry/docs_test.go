@@ -276,7 +276,8 @@ func (d *docs) configuration(file string, line int, text string) {
 
 // configMistakes returns the mistakes in a configuration. The files that it names need not exist.
 func configMistakes(name string, data []byte) (all []string) {
-	_, err := config.Options{IsDraft: true}.Parse(name, data, nil)
+	environ := []string{"DATABASE_URL=postgres://db/app", "REDIS_URL=redis://bus"}
+	_, err := config.Options{IsDraft: true}.Parse(name, data, environ)
 	if problems, ok := errors.AsType[*strictyaml.ProblemsError](err); ok {
 		for _, p := range problems.All {
 			if !strings.Contains(p.Text, "no such file") {
