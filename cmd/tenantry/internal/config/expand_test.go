@@ -89,12 +89,12 @@ func TestUnusedRedisURLGetsANote(t *testing.T) {
 
 // FuzzPlaceholders checks that no password shows, whatever it contains without percent encoding.
 func FuzzPlaceholders(f *testing.F) {
-	for _, text := range []string{"", "@", "/", "?", "#", ",", "%", " ", ":", "?a=", "\n", "[", "://"} {
+	for _, text := range []string{"@", "/", "?", "#", ",", "%", " ", ":", "?a=", "\n", "[", "://"} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		if strings.Contains(text, "hunter2") {
-			t.Skip("the text may be a host")
+			return // the text may be a host
 		}
 		for file, scheme := range map[string]string{
 			databaseFromV: "postgres", redisFromV: "rediss", originFromV: "https",

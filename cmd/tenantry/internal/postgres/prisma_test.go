@@ -2,6 +2,8 @@ package postgres_test
 
 import (
 	"fmt"
+	"net"
+	"strconv"
 	"testing"
 
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
@@ -26,8 +28,8 @@ func TestPrismaStrictVerifiesTheServer(t *testing.T) {
 	authority := tlstest.NewAuthority(t.TempDir())
 	serveTLS(t, server, authority.Issue("db.invalid"))
 	ping := func(host, parameters string) error {
-		url := fmt.Sprintf("postgres://postgres@%s:%d/postgres?hostaddr=127.0.0.1&sslaccept=strict&%s",
-			host, server.Port, parameters)
+		url := fmt.Sprintf("postgres://postgres@%s/postgres?hostaddr=127.0.0.1&sslaccept=strict&%s",
+			net.JoinHostPort(host, strconv.Itoa(server.Port)), parameters)
 		return open(t, settings(url)).Ping(t.Context())
 	}
 	for _, mode := range []string{"allow", "prefer", "require", "verify-full"} {
