@@ -53,7 +53,8 @@ func TestDeployKnowsConfiguration(t *testing.T) {
 			}
 		}
 		if ok, _ := filepath.Match("tenantry*.yaml", filepath.Base(path)); ok {
-			if _, err := config.Load(path, nil); err != nil {
+			o := config.Options{IsDraft: strings.HasPrefix(name, "deploy/examples/")}
+			if _, err := o.Load(path, platformVariables()); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		}

@@ -274,10 +274,14 @@ func (d *docs) configuration(file string, line int, text string) {
 	d.mistakes = append(d.mistakes, configMistakes(name, []byte(text))...)
 }
 
+// platformVariables returns the variables that examples may name.
+func platformVariables() []string {
+	return []string{"DATABASE_URL=postgres://db/app", "REDIS_URL=redis://bus"}
+}
+
 // configMistakes returns the mistakes in a configuration. The files that it names need not exist.
 func configMistakes(name string, data []byte) (all []string) {
-	environ := []string{"DATABASE_URL=postgres://db/app", "REDIS_URL=redis://bus"}
-	_, err := config.Options{IsDraft: true}.Parse(name, data, environ)
+	_, err := config.Options{IsDraft: true}.Parse(name, data, platformVariables())
 	if problems, ok := errors.AsType[*strictyaml.ProblemsError](err); ok {
 		for _, p := range problems.All {
 			if !strings.Contains(p.Text, "no such file") {
