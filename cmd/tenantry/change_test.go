@@ -199,6 +199,7 @@ func TestNodeStartsIfNobodyCanRead(t *testing.T) {
 		first := f.start("//tenantry:", "//tenantri:")
 		f.untilReady(first)
 		f.untilReady(f.start())
+		f.untilLogged(first, 0, "node=n2 state=ready") // the next node learns that from the first
 		f.untilPageHas(f.start("//tenantry:", "//tenantri:"), "/readyz", "but node n2 can")
 		if !f.isReady(first) {
 			t.Error("the first node is no longer ready")
