@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -46,8 +45,7 @@ when you save it. The database may be dropped and made again.`,
 		RunE: func(c *cobra.Command, _ []string) error { return d.run(c) },
 	}
 	c.Flags().StringVar(&d.file, "config", "", "configuration `FILE`")
-	c.Flags().StringVar(&d.Database, "database", "",
-		"`URL` of the database, instead of the file's URL and password")
+	registerDatabase(c, &d.Database)
 	c.Flags().StringVar(&d.Host, "host", "127.0.0.1", "`ADDRESS` to listen on, with the file's ports")
 	c.Flags().BoolVar(&d.Insecure, "insecure", false,
 		"accept connections from other hosts without authentication")
@@ -55,10 +53,6 @@ when you save it. The database may be dropped and made again.`,
 }
 
 func (d *devFlags) run(c *cobra.Command) error {
-	// An unset variable must not lead the tests to the database of production.
-	if c.Flags().Changed("database") && strings.TrimSpace(d.Database) == "" {
-		return errors.New("--database is empty; pass a URL such as postgres://app@localhost/test_app")
-	}
 	d.Host = strings.Trim(d.Host, "[]")
 	if err := d.checkHost(); err != nil {
 		return err

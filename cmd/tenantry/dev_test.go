@@ -211,7 +211,7 @@ func (d *devNode) passesGateway(t *testing.T) (bool, error) {
 	req.Header = http.Header{
 		"X-User": {"ann"}, "X-Original-Method": {"GET"}, "X-Original-Uri": {"/1/docs"},
 	}
-	res, err := http.DefaultClient.Do(req)
+	res, err := (&http.Client{}).Do(req)
 	if err != nil {
 		return false, err
 	}
@@ -341,9 +341,8 @@ func TestDjango(t *testing.T) {
 		t.Logf("%s", out)
 	}
 
-	guard, err := os.ReadFile(folder + "/app/guard.py")
-	page, _ := os.ReadFile("../../docs/clients.md")
-	if err != nil || !strings.Contains(string(page), string(guard)) {
-		t.Errorf("docs/clients.md has another guard than the example (%v)", err)
+	guard := readFile(t, "deploy/examples/django/app/guard.py")
+	if !strings.Contains(readFile(t, "docs/clients.md"), guard) {
+		t.Error("docs/clients.md has another guard than the example")
 	}
 }

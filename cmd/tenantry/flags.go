@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 
@@ -33,6 +34,19 @@ func requiredFile(flag string, others ...string) cobra.PositionalArgs {
 		}
 		return fmt.Errorf("the file is missing; pass it as an argument or with --%s", flag)
 	})
+}
+
+// registerDatabase adds the flag --database. It refuses an empty URL, because an unset variable
+// must not lead to the database of production.
+func registerDatabase(c *cobra.Command, url *string) {
+	c.Flags().StringVar(url, "database", "",
+		"`URL` of the database, instead of the file's URL and password")
+	c.PreRunE = func(*cobra.Command, []string) error {
+		if c.Flags().Changed("database") && *url == "" {
+			return errors.New("--database is empty; pass a URL such as postgres://app@localhost/test_app")
+		}
+		return nil
+	}
 }
 
 // typedFlag is a flag that also accepts the spellings of a configuration file.

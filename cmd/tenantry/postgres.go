@@ -85,14 +85,6 @@ func migration(cfg *config.Config, o outbox.Options, role string) (string, error
 	return outbox.Migration(set, o), nil
 }
 
-// databaseOptions adds the flag --database, and returns the options that it changes.
-func databaseOptions(c *cobra.Command) *config.Options {
-	o := config.ForDatabase()
-	c.Flags().StringVar(&o.Database, "database", "",
-		"`URL` of the database, instead of the file's URL and password")
-	return &o
-}
-
 // postgresKinds returns the kinds of a configuration that uses a database.
 func postgresKinds(cfg *config.Config) (*kinds.Set, error) {
 	set, err := cfg.Kinds.Set()
@@ -123,7 +115,8 @@ The exit status is 1 if something is wrong, and 3 if the database is unreachable
 		Args:    argsAndFile(0, "config"),
 	}
 	registerConfig(c, &file)
-	options := databaseOptions(c)
+	options := config.ForDatabase()
+	registerDatabase(c, &options.Database)
 	registerOutput(c, &output)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := checkOutput(output); err != nil {

@@ -41,7 +41,8 @@ do not fit a changed query. It is 3 if the database is unreachable.`,
 	}
 	var file string
 	registerConfig(c, &file)
-	options := databaseOptions(c)
+	options := config.ForDatabase()
+	registerDatabase(c, &options.Database)
 	options.IsDraft = true
 	write := c.Flags().Bool("write", false, "replace the file instead of printing it")
 	c.RunE = func(c *cobra.Command, _ []string) error {

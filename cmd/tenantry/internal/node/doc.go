@@ -10,9 +10,9 @@
 // A [Reloader] keeps the kinds until each changed query has passed a trial. A starting node stays
 // out of the ring while it cannot read a kind that a ready member can.
 //
-// Under "tenantry dev", a node has a bus without connections, so it activates no tenant. Each answer
-// then takes the path of a node that is over its limit of tenants: it reads the origin, and keeps
-// nothing. The rules and the protocols are the same.
+// Under "tenantry dev", a node has a bus without connections, so it activates no tenant. Like a
+// node that is over its limit of tenants, it reads the origin for each answer, and keeps nothing.
+// The rules and the protocols are the same.
 //
 // All methods of a [Node] are safe for concurrent use. Run may be called once. It returns when
 // every goroutine of the node has ended.
