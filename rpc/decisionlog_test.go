@@ -264,9 +264,11 @@ func TestReportOnly(t *testing.T) {
 			{"POST /deals?secret", "ann", "403", annMayNot + "gateway route:POST /deals", ""},
 			{"GET /leads", "sam", "503", "user:sam leads.read error reasons:[stale] stale" + leads, ""},
 			{"GET /leads", "lou", "503", "user:lou leads.read error reasons:[unavailable]" + leads, ""},
-			{"GET /leads", "", "401", "leads.read no reasons:[unauthenticated]" + leads, ""},
+			{"GET /leads", "", "401", "leads.read no reasons:[unauthenticated no_user]" + leads, ""},
 			{"GET /leads", "..", "403", "user:.. leads.read no reasons:[invalid_argument]" + leads, ""},
 			{"PUT /a?secret", "ann", "403", "no reasons:[no_route] via:gateway", " method:PUT path:/a"},
+			{"PUT /a;id=b", "ann", "403", "no reasons:[path_refused] via:gateway", " method:PUT path:/a"},
+			{"PUT http://u:p@h/a", "ann", "403", "no reasons:[path_refused] via:gateway", " method:PUT"},
 			{"PUT /a#b", "ann", "403", "no reasons:[path_refused] via:gateway", " method:PUT path:/a"},
 			{"", "ann", "403", "no reasons:[request_refused] via:gateway", ""},
 		} {

@@ -83,7 +83,7 @@ func checkReportOnly(t *testing.T, name string) {
 	g.expect(proxy, public, readLead, stranger, "Tenantry-User: root", "Tenantry-Tenant: 9")
 	g.node.awaitOutput(`"tenant":"123","user":"nobody","operation":"crm.leads.read"`)
 	g.expect(proxy, public, readLead, "Cookie: a=hunter2")
-	g.node.awaitOutput(`"reasons":["unauthenticated"]`)
+	g.node.awaitOutput(`"reasons":["unauthenticated","missing"]`)
 	g.expect(proxy, public, "GET /orgs/124/leads/hunter2", member)
 	g.node.awaitOutput(`["tenant_mismatch"],"via":"gateway","route":"GET /orgs/{tenant}/leads/{id}"`)
 	g.expect(proxy, public, "PUT /new?key=hunter2", member, "Tenantry-User: root")

@@ -22,7 +22,7 @@ func (s *Service) Enforce(ctx context.Context, q *Question) (Decision, error) {
 	d, err := s.answer(ctx, q, Patience)
 	switch {
 	case err != nil && errors.Is(err, context.DeadlineExceeded) && !request.IsUnavailable(err):
-		return Decision{}, noAnswer("timeout", "no decision within 5 s")
+		return Decision{}, noAnswer("timeout", "no decision in time")
 	case err != nil:
 		return Decision{}, err
 	case d.Allowed() && d.Freshness.State == cache.Stale:

@@ -123,10 +123,10 @@ func (h *Handler) guard(ctx context.Context, r *http.Request, s *Settings) (p pa
 		return passage{question: q, refused: refused}, nil
 	}
 	id, err := s.identifyUser(ctx, credentials)
+	q.User = id.user
 	if err != nil {
 		return p, err
 	}
-	q.User = id.user
 	if id.user != strings.TrimSpace(id.user) { // the header of the answer would name another user
 		return p, request.InvalidField("user", "begins or ends with white space")
 	}

@@ -64,7 +64,8 @@ func (s *Settings) credentials(sent http.Header) (http.Header, refusal) {
 	return nil, repeatedCookie // a sibling domain can add one
 }
 
-// identifyUser returns the identity in the credentials.
+// identifyUser returns the identity in the credentials. If only the tenant is the problem, the
+// error comes with the user, for the log.
 func (s *Settings) identifyUser(ctx context.Context, credentials http.Header) (identity, error) {
 	if s.EndUser != nil {
 		// This context does not leave here, so the user's token opens nothing.
@@ -81,7 +82,7 @@ func (s *Settings) identifyUser(ctx context.Context, credentials http.Header) (i
 	case s.TenantHeader == "" && s.MembershipInData:
 		return identity{user: user}, nil
 	case tenant == "":
-		return identity{}, request.Unauthenticated(errNoTenant)
+		return identity{user: user}, request.Unauthenticated(errNoTenant)
 	}
 	return identity{user, []string{tenant}}, nil
 }
@@ -97,7 +98,7 @@ func (s *Settings) identityOf(c *auth.Caller) (identity, error) {
 	}
 	names := c.Tenants.Patterns()
 	if len(names) > 1 && !s.TenantFrom.isSet() {
-		return identity{}, request.Unauthenticated(errSeveralTenants)
+		return id, request.Unauthenticated(errSeveralTenants)
 	}
 	for _, name := range names {
 		if name != "" && !strings.Contains(name, "*") { // a pattern grants an end user nothing
@@ -105,7 +106,7 @@ func (s *Settings) identityOf(c *auth.Caller) (identity, error) {
 		}
 	}
 	if id.tenants == nil {
-		return identity{}, request.Unauthenticated(errNoTenant)
+		return id, request.Unauthenticated(errNoTenant)
 	}
 	return id, nil
 }

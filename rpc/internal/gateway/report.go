@@ -2,9 +2,11 @@ package gateway
 
 import (
 	"context"
-	"strings"
+	"errors"
+	"regexp"
 	"time"
 
+	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
@@ -12,6 +14,9 @@ import (
 // reportPatience limits all waits under [Settings.ReportOnly], so that the proxy has its answer
 // within 250 ms.
 const reportPatience = 240 * time.Millisecond
+
+// barePath matches a path without its parameters. A whole URL, which may have a password, has none.
+var barePath = regexp.MustCompile(`^/[^?#;]*`)
 
 // sourceOf describes a request for the log. A path may hold secrets, so the log gets one only while
 // a team looks for missing routes.
@@ -22,10 +27,7 @@ func (s *Settings) sourceOf(c *clientRequest, m *match) decisionlog.Source {
 		source.Route = m.route.Pattern
 	case s.ReportOnly:
 		source.Method = c.method
-		source.Path = c.target
-		if end := strings.IndexAny(c.target, "?#"); end >= 0 {
-			source.Path = c.target[:end]
-		}
+		source.Path = barePath.FindString(c.target)
 	}
 	return source
 }
@@ -38,7 +40,11 @@ func (h *Handler) record(ctx context.Context, p *passage, err error) {
 	case p.refused != "":
 		h.decisions.RecordWithoutInputs(ctx, q, string(p.refused))
 	case err != nil && request.IsRefusal(err):
-		h.decisions.RecordWithoutInputs(ctx, q, request.Reason(err))
+		reasons := []string{request.Reason(err)}
+		if why, ok := errors.AsType[auth.RefusedError](err); ok {
+			reasons = append(reasons, string(why))
+		}
+		h.decisions.RecordWithoutInputs(ctx, q, reasons...)
 	default:
 		h.decisions.Record(ctx, q, &p.Decision, err)
 	}
