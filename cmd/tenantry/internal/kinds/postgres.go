@@ -70,6 +70,9 @@ func (k *Kind) Query() string { return k.spec.Postgres.Query }
 // not change the slice.
 func (k *Kind) Tables() []Table { return k.tables }
 
+// LacksTables reports whether the kind is a draft, which needs tables before a node can keep it.
+func (k *Kind) LacksTables() bool { return k.lacksTables }
+
 // HasTimes reports whether any table of the kind has times.
 func (k *Kind) HasTimes() bool {
 	return slices.ContainsFunc(k.tables, func(t Table) bool { return len(t.Times) > 0 })
@@ -131,7 +134,8 @@ func (p *parser) checkQuery(at string, spec *kindSpec) {
 // requireTables rejects a query whose changes nothing would announce, unless that is intended.
 func (p *parser) requireTables(at string, k *Kind) {
 	needsEvents := k.cache.Class == cache.Critical || (p.options.isOptIn && !k.HasOwnTTL())
-	if p.hasQuery(at) && k.cache.NoEvents && needsEvents && !p.options.IsDraft {
+	k.lacksTables = p.hasQuery(at) && k.cache.NoEvents && needsEvents
+	if k.lacksTables && !p.options.IsDraft {
 		p.r.AddAt(at+".postgres.query", at+".postgres.tables", `is missing; run "tenantry postgres `+
 			`tables --config FILE --write" to derive it from the query, or choose class reference and a ttl`)
 	}
@@ -149,7 +153,7 @@ func (p *parser) warnAboutClock(at string, k *Kind) {
 			return
 		}
 	}
-	if p.options.IsDraft && len(k.tables) == 0 { // its times come with its tables
+	if k.lacksTables { // its times come with its tables
 		return
 	}
 	if uses := sqltext.ClockUses(k.Query()); len(uses) > 0 && !k.HasTimes() {

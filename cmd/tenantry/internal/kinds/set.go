@@ -212,6 +212,8 @@ type Kind struct {
 	document documentMapping
 	response responseEnvelope
 	tables   []Table
+	// lacksTables is set only with [Options.IsDraft].
+	lacksTables bool
 
 	onWarning func(Warning) // may be nil
 }

@@ -88,7 +88,11 @@ func (q *query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 		isOutdated = string(values[0]) != s.signature
 		return nil
 	}}
-	all := append(q.setZone(), rows, signature)
+	all, err := q.setZone(ctx, conn)
+	if err != nil {
+		return err
+	}
+	all = append(all, rows, signature)
 	if f.needsCheck() {
 		all = append(all, checkFootprint(f, &isOutdated)...)
 	}

@@ -178,7 +178,12 @@ func (q *query) read(ctx context.Context, conn *pgconn.PgConn, settings []string
 		if err != nil {
 			return err
 		}
-		all, isOutdated := append(q.setZone(), s), false
+		all, err := q.setZone(ctx, conn)
+		if err != nil {
+			return err
+		}
+		all = append(all, s)
+		isOutdated := false
 		if f.needsCheck() {
 			all = append(all, checkFootprint(f, &isOutdated)...)
 		}

@@ -41,7 +41,10 @@ func isUTC(zone string) bool { return utcName.MatchString(zone) }
 // setZone returns the statements that give a read its zone. That is UTC if a column of times has no
 // zone. Each read asks the catalog, because a migration may change the type. A domain has the
 // output function of its base type.
-func (q *query) setZone() (all []statement) {
+func (q *query) setZone(ctx context.Context, conn *pgconn.PgConn) (all []statement, _ error) {
+	if q.kind.LacksTables() {
+		return q.draftZone(ctx, conn)
+	}
 	if zone, _ := q.zone.Load().(string); zone != "" && q.kind.NeedsZone() {
 		all = append(all, statement{sql: "set local timezone = " + sqltext.Literal(zone)})
 	}
@@ -53,12 +56,12 @@ func (q *query) setZone() (all []statement) {
 		}
 	}
 	if len(columns) == 0 {
-		return all
+		return all, nil
 	}
 	sql := "select from pg_attribute where (" + strings.Join(columns, " or ") + `)
 		and (select typoutput from pg_type where oid = atttypid) = 'timestamp_out'::regproc
 		having count(set_config('timezone', 'UTC', true)) < 0` // returns no row
-	return append(all, statement{sql: sql})
+	return append(all, statement{sql: sql}), nil
 }
 
 // times reports the columns of times that are missing, have a wrong type, or lack an index.
