@@ -33,7 +33,7 @@ auth: {mode: tokens, tokens_file: gone}
 tls: {cert: gone, key: gone}
 cors: {origins: ["*"]}
 tenants: {preload: ["1"]}
-origin: {retries: 0, postgres: {url: "${GONE}", password_file: gone}}
+origin: {retries: 0, token_file: gone, postgres: {url: "${GONE}", password_file: gone}}
 decisions: {confirm_no: false}
 gateway:
   proxy: nginx
@@ -130,7 +130,7 @@ func (db devDatabase) create(t *testing.T, orgType string) {
 func TestDevOutlivesItsDatabase(t *testing.T) {
 	d, db := startDevOnPostgres(t)
 	d.awaitOutput(t, fmt.Sprintf("127.0.0.1:%d/app, as reader", db.Port),
-		"cluster, redis, coherence, auth, tls, * in cors.origins", "does not exist")
+		"cluster, redis, coherence, auth, tls, origin.token_file, * in cors.origins", "does not exist")
 
 	for _, orgType := range []string{"int", "text"} {
 		for range 12 { // enough to open a breaker
@@ -246,6 +246,28 @@ func TestDevReloads(t *testing.T) {
 	}
 }
 
+func TestDevUsesTheZoneOfProduction(t *testing.T) {
+	db := devDatabase{postgrestest.New(t, "timezone=America/Lima")}
+	text := strings.NewReplacer("from members", "from members where ends > now()",
+		"'active'", "current_setting('timezone')").Replace(fileOfProduction)
+	d := startDev(t, file(t, "tenantry.yaml", text), "--database", db.URL("postgres", "app"))
+	for typ, zone := range map[string]string{"timestamp(3)": "UTC", "timestamptz": "America/Lima"} {
+		db.create(t, "int")
+		d.authorize().expect(t, exitUnreachable, "", "unavailable")
+		db.run(t, "app", "alter table members add ends "+typ+" default 'infinity'")
+		d.authorize().expect(t, exitNegative, zone, "")
+		db.run(t, "postgres", "drop database app")
+	}
+}
+
+func TestCommandsTakeTheFileOfDev(t *testing.T) {
+	path := file(t, "tenantry.yaml", fileOfProduction)
+	tenantry("", "gateway", "try", "--config", path, "GET /1/docs").expect(t, 0, "docs.write", "")
+	t.Setenv("DATABASE_URL", "postgres://app@127.0.0.1:1/app")
+	tenantry("", "kinds", "show", "--config", "../../deploy/examples/django/tenantry.yaml").
+		expect(t, 0, "app_member", "")
+}
+
 func TestDevWithAnHTTPOrigin(t *testing.T) {
 	var reads atomic.Int64
 	const failures = 12
@@ -273,6 +295,7 @@ func TestDevWithoutTheKeysOfEndUsers(t *testing.T) {
 	d := startDev(t, file(t, "tenantry.yaml", `
 gateway:
   proxy: nginx
+  report_only: true
   jwt: {issuer: login, audience: web, jwks: gone.json}
   routes: [{route: "GET /1/docs", operation: docs.write}]
 `))

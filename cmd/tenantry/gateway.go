@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 )
 
 func gatewayCommand() *cobra.Command {
@@ -74,9 +77,9 @@ func (t *gatewayTry) run(c *cobra.Command, args []string) error {
 		}
 		header.Add(name, strings.TrimSpace(value))
 	}
-	cfg, err := loadConfig(t.config)
+	cfg, err := config.ForRoutes().Load(t.config, os.Environ())
 	if err != nil {
-		return err
+		return configError(err)
 	}
 	if len(cfg.Gateway.Routes) == 0 {
 		return errors.New("the configuration has no gateway.routes; pass its file with --config")

@@ -183,7 +183,7 @@ func asError(err error) *Error {
 		},
 		{shard.ErrNotHeld, connect.CodeFailedPrecondition, reasonNotHeld, shard.ErrNotHeld.Error(), 0},
 		{
-			shard.ErrNoBus, connect.CodeFailedPrecondition, "no_bus",
+			shard.ErrNoBus, connect.CodeInvalidArgument, "no_bus",
 			shard.ErrNoBus.Error() + `; a watch needs "tenantry serve"`, 0,
 		},
 		{

@@ -28,20 +28,26 @@ func (d Dev) Load(file string, environ []string) (*Config, error) {
 		Database: d.Database,
 		IsDraft:  true,
 	}
+	environ = append(slices.Clip(environ), Variable("telemetry.decision_log")+"=all")
 	c, err := o.Load(file, environ)
 	noKeys := problemOf(err, "gateway.jwt.jwks")
 	if noKeys != "" { // a laptop may lack that file, and need no gateway
 		o.Ignore = append(o.Ignore, "gateway")
 		c, err = o.Load(file, environ)
 	}
-	if err != nil {
-		return nil, err
+	if err != nil { // it may lack the secrets of a service that no kind reads
+		o.Ignore = append(o.Ignore, httpKeys()...)
+		c, _ = o.Load(file, environ)
+		if c == nil || c.Origin.URL != "" {
+			return nil, err
+		}
 	}
 	if noKeys != "" {
-		c.Slips = append(c.Slips, "the gateway is off: "+noKeys)
+		c.Slips = append(c.Slips, "the gateway is off: "+noKeys+", and start again")
 	}
 	c.IsDev = true
-	c.Telemetry.DecisionLog = "all"
+	// Each decision reads all its inputs, and a test suite has no neighbors to protect.
+	c.Limits.TenantOriginConcurrency = c.Origin.Concurrency
 
 	for _, a := range []*Address{&c.Listen.RPC, &c.Listen.Admin, &c.Listen.RESP} {
 		if _, port, err := net.SplitHostPort(string(*a)); err == nil {

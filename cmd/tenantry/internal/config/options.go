@@ -24,20 +24,28 @@ type Options struct {
 	omitsCertificates bool // in origin.postgres.url
 }
 
+// servingKeys returns the sections that only a serving node needs, and further keys.
+func servingKeys(more ...string) []string {
+	return append(more,
+		"node", "listen", "advertise", "cluster", "ring", "redis", "coherence", "auth", "cors", "tls")
+}
+
+// httpKeys returns the keys of an HTTP origin that may name variables or files.
+func httpKeys() []string {
+	return []string{"origin.url", "origin.token", "origin.token_file", "origin.tls"}
+}
+
 // forOrigin returns the options of a command that needs only the kinds and their origins.
 func forOrigin() Options {
-	return Options{Ignore: []string{
-		"node", "listen", "advertise", "cluster", "ring", "redis", "coherence", "gateway", "auth",
-		"cors", "tls", "telemetry",
-	}}
+	return Options{Ignore: servingKeys("gateway", "telemetry"), IsDraft: true}
 }
+
+// ForRoutes returns the options of a command that needs only the gateway.
+func ForRoutes() Options { return Options{Ignore: servingKeys("origin", "kinds", "decisions")} }
 
 // ForDatabase returns the options of a command that needs only the kinds and the database.
 func ForDatabase() Options {
-	o := forOrigin()
-	o.Ignore = append(o.Ignore, "origin.url", "origin.token", "origin.token_file", "origin.tls")
-	o.omitsHeaderFiles = true
-	return o
+	return Options{Ignore: append(forOrigin().Ignore, httpKeys()...), omitsHeaderFiles: true}
 }
 
 // ForMigration returns the options of a command that needs only the kinds, and perhaps the user of
