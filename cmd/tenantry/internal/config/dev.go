@@ -20,6 +20,10 @@ type Dev struct {
 
 // Load is [Load] for a node without a cluster, a bus, or authentication.
 func (d Dev) Load(file string, environ []string) (*Config, error) {
+	data, err := Read(File(file))
+	if err != nil {
+		return nil, err
+	}
 	o := Options{
 		Ignore: []string{
 			"listen.gossip", "advertise", "cluster", "ring", "redis", "coherence", "auth", "tls",
@@ -29,15 +33,15 @@ func (d Dev) Load(file string, environ []string) (*Config, error) {
 		IsDraft:  true,
 	}
 	environ = append(slices.Clip(environ), Variable("telemetry.decision_log")+"=all")
-	c, err := o.Load(file, environ)
+	c, err := o.Parse(file, data, environ)
 	noKeys := problemOf(err, "gateway.jwt.jwks")
 	if noKeys != "" { // a laptop may lack that file, and need no gateway
 		o.Ignore = append(o.Ignore, "gateway")
-		c, err = o.Load(file, environ)
+		c, err = o.Parse(file, data, environ)
 	}
 	if err != nil { // it may lack the secrets of a service that no kind reads
 		o.Ignore = append(o.Ignore, httpKeys()...)
-		c, _ = o.Load(file, environ)
+		c, _ = o.Parse(file, data, environ)
 		if c == nil || c.Origin.URL != "" {
 			return nil, err
 		}
@@ -46,6 +50,7 @@ func (d Dev) Load(file string, environ []string) (*Config, error) {
 		c.Slips = append(c.Slips, "the gateway is off: "+noKeys+", and start again")
 	}
 	c.IsDev = true
+	c.Limits.fitInto(containerMemory())
 	// Each decision reads all its inputs, and a test suite has no neighbors to protect.
 	c.Limits.TenantOriginConcurrency = c.Origin.Concurrency
 

@@ -26,8 +26,10 @@ type Options struct {
 
 // servingKeys returns the sections that only a serving node needs, and further keys.
 func servingKeys(more ...string) []string {
-	return append(more,
-		"node", "listen", "advertise", "cluster", "ring", "redis", "coherence", "auth", "cors", "tls")
+	sections := []string{
+		"node", "listen", "advertise", "cluster", "ring", "redis", "coherence", "auth", "cors", "tls",
+	}
+	return append(sections, more...)
 }
 
 // httpKeys returns the keys of an HTTP origin that may name variables or files.
