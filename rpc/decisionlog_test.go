@@ -119,7 +119,7 @@ func (c *loggedCluster) guard(line, user string, headers ...string) string {
 		res.Header["Tenantry-User"])
 }
 
-// withoutRoles makes the owners answer like those of 0.4.0.
+// withoutRoles makes the owners omit roles, as 0.4.0 does.
 func (c *loggedCluster) withoutRoles() {
 	for _, m := range c.all[1:] {
 		c.network.Serve("inner-"+m.peer.Name, rpc.NewHandler(rpc.Config{

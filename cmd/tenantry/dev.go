@@ -91,7 +91,7 @@ func (d *devFlags) checkHost() error {
 	return nil
 }
 
-// devWelcome says what the node reads, where it listens, and what it ignores.
+// devWelcome lists the node's origins, its addresses, and the ignored settings.
 func devWelcome(cfg *config.Config, n *node.Node) string {
 	var b strings.Builder
 	row := func(name, value string) {

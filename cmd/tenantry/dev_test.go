@@ -366,6 +366,6 @@ func TestDjango(t *testing.T) {
 
 	guard := readFile(t, "deploy/examples/django/app/guard.py")
 	if !strings.Contains(readFile(t, "docs/clients.md"), guard) {
-		t.Error("docs/clients.md has another guard than the example")
+		t.Error("the guard in docs/clients.md differs from the example")
 	}
 }

@@ -29,7 +29,7 @@ type call struct {
 	asked     *url.URL         // the node of the last session, or nil
 	only      *session.Session // that may answer reads; nil: any
 	confirms  bool             // this process has said no, and a node must decide again
-	atNode    bool             // its outcome is that of a request to a node
+	atNode    bool             // a request to a node gave the outcome
 	allInputs bool             // its reads ask for all inputs of the tenant
 }
 

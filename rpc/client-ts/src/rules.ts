@@ -26,7 +26,7 @@ export interface Question {
   quantity: Amount | undefined;
   /** The caller does not get the balance, so a free operation need not wait for it. */
   hidesBalance?: boolean;
-  /** The backend sets this if the outcome is that of a request to a node. */
+  /** The backend sets this if a request to a node gave the outcome. */
   atNode?: boolean;
 }
 

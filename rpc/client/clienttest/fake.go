@@ -19,7 +19,7 @@ type Fake struct {
 	entries     sync.Map // JSON by entry
 	stale       atomic.Int64
 	unavailable atomic.Bool
-	decisions   atomic.Pointer[Decisions] // nil: those of the preset
+	decisions   atomic.Pointer[Decisions] // nil: the preset applies
 	preset      atomic.Pointer[preset]    // nil: none
 	onDecision  atomic.Value              // func(client.DecisionRecord)
 	hasPlans    atomic.Bool
@@ -48,7 +48,7 @@ const (
 // SaaS returns the defaults of the preset saas.
 func SaaS() Decisions { return Decisions{Payer: PayerAccount, FreeUnpriced: true} }
 
-// SetDecisions sets the rules. Each of its fields replaces that of the preset.
+// SetDecisions sets the rules. All fields override the preset.
 func (f *Fake) SetDecisions(d Decisions) { f.decisions.Store(&d) }
 
 type preset struct {

@@ -90,7 +90,7 @@ func (d Document) user(key string) (user, error) {
 	return u, nil
 }
 
-// Roles returns the distinct roles of a user-status. An unusable one has none.
+// Roles returns the distinct roles of a user-status. It returns nil if the status is unusable.
 func (d Document) Roles() []string {
 	u, _ := d.user("")
 	return slices.Collect(u.roles.All)

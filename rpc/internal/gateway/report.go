@@ -15,7 +15,7 @@ import (
 // within 250 ms.
 const reportPatience = 240 * time.Millisecond
 
-// barePath matches a path without its parameters. A whole URL, which may have a password, has none.
+// barePath matches a path without its parameters. It skips whole URLs, which may hold passwords.
 var barePath = regexp.MustCompile(`^/[^?#;]*`)
 
 // sourceOf describes a request for the log. A path may hold secrets, so the log gets one only while

@@ -87,7 +87,7 @@ func TestUnusedRedisURLGetsANote(t *testing.T) {
 	}
 }
 
-// FuzzPlaceholders checks that no password shows, whatever it contains without percent encoding.
+// FuzzPlaceholders checks that no password shows, even one with unencoded special characters.
 func FuzzPlaceholders(f *testing.F) {
 	for _, text := range []string{"@", "/", "?", "#", ",", "%", " ", ":", "?a=", "\n", "[", "://"} {
 		f.Add(text)

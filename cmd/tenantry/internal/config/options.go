@@ -12,7 +12,7 @@ import (
 // Options adapt the configuration of production to a command that needs only a part of it.
 type Options struct {
 	// Ignore lists keys and sections, such as "origin.token" and "redis". They keep their defaults,
-	// whatever the file and the variables say. An unknown key in them is still a problem.
+	// even if the file or a variable sets them. An unknown key in them is still a problem.
 	Ignore []string
 	// Database is the value of the flag --database. Unless it is empty, it replaces the URL and the
 	// password of origin.postgres, in all their forms.

@@ -37,7 +37,7 @@ func (n *Node) probeAfterReloads(ctx context.Context) error {
 	}
 }
 
-// clusterLog returns the log for members, rings, and tenants. A developer has none of them.
+// clusterLog returns the log for members, rings, and tenants. "tenantry dev" discards it.
 func (n *Node) clusterLog(cfg *config.Config) *slog.Logger {
 	if cfg.IsDev {
 		return slog.New(slog.DiscardHandler)

@@ -77,7 +77,7 @@ func (n *Node) Reload(cfg *config.Config) error {
 		return fmt.Errorf("cluster.secret_keys: %w", err)
 	}
 	changed := changedQueries(s.kinds, current.kinds)
-	if len(changed) == 0 || cfg.IsDev { // tests must not pass by a query that the file has lost
+	if len(changed) == 0 || cfg.IsDev { // tests must not pass with an outdated query
 		n.replace(s, replaceOrigin)
 		return nil
 	}
