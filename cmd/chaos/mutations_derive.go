@@ -3,9 +3,9 @@ package main
 // deriveMutations break the derivation of tables from a query, and the check of its entries.
 func deriveMutations() []mutation {
 	const (
-		alternatives = "cmd/tenantry/internal/derive/alternatives.go"
-		projection   = "cmd/tenantry/internal/derive/projection.go"
-		search       = "cmd/tenantry/internal/derive/search.go"
+		alternatives = "cmd/tenantry/internal/postgres/derive/alternatives.go"
+		projection   = "cmd/tenantry/internal/postgres/derive/projection.go"
+		search       = "cmd/tenantry/internal/postgres/derive/search.go"
 	)
 	random := unitTest{outboxPackage, "TestDerivedShapes"}
 	shared := unitTest{postgresPackage, "TestRowsForAllTenants"}

@@ -81,7 +81,7 @@ func columnMutations() []mutation {
 		},
 		{
 			"star-columns", "C14: a star or a natural join takes all columns",
-			[]edit{never("cmd/tenantry/internal/sqltext/reads.go", "t.scope.isWhole")},
+			[]edit{never("cmd/tenantry/internal/postgres/sqltext/reads.go", "t.scope.isWhole")},
 			unitTest{outboxPackage, "TestNeededColumns"},
 		},
 		{

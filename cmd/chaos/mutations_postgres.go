@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	outboxPackage   = "cmd/tenantry/internal/outbox"
+	outboxPackage   = "cmd/tenantry/internal/postgres/outbox"
 	outboxProof     = outboxPackage + "/proof.go"
 	postgresPackage = "cmd/tenantry/internal/postgres"
 	footprintFile   = postgresPackage + "/footprint.go"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/auditreport"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/auditreport"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 )

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/bench"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/load"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/bench"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
 )
 
 func benchCommand() *cobra.Command {

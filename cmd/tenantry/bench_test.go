@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/bench"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/bench"
 )
 
 func TestBench(t *testing.T) {

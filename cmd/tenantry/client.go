@@ -19,8 +19,8 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/endpoint"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/endpoint"
 	"github.com/tenantry/tenantry/rpc/client"
 )
 

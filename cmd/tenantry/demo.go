@@ -12,11 +12,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/demo"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/demo"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/load"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/logs"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/logs"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 

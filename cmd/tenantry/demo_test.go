@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/demo"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/demo"
 )
 
 // basePort returns the first port of a demo of three nodes whose ports are all free. It stays

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/logs"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/logs"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 )
 

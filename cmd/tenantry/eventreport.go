@@ -7,7 +7,7 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/eventcheck"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/eventcheck"
 )
 
 // writeReport prints the report as a table, with the advice below it.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/eventcheck"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/eventcheck"
 	"github.com/tenantry/tenantry/subscriber"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/eventcheck"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/eventcheck"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/load"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 

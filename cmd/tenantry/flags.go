@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/typed"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 )
 
 // argsAndFile accepts n arguments, and one more as the value of a flag that names a file.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/endpoint"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/kindstry"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/endpoint"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/kindstry"
 	"github.com/tenantry/tenantry/subscriber"
 )
 

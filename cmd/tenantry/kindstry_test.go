@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/kindstry"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/kindstry"
 )
 
 // serveRoutes answers each path with its body, and all others as a router does.

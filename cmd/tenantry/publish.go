@@ -13,11 +13,11 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/publish"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/publish"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/typed"
 	"github.com/tenantry/tenantry/subscriber"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/tokens"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/typed"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 )
 
 func tokenCommand() *cobra.Command {

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/tokens"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
 	"github.com/tenantry/tenantry/rpc/auth"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/tokens"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
 )
 
 // BenchmarkAuthenticatedGet compares the CPU time for a Get with a token to a node without

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 )
 
 // TestManyConnections opens 10,000 idle connections to a node, and 1,000 that send their headers

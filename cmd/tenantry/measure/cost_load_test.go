@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/load"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/subscriber"

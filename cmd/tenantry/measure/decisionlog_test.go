@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 )
 
 const createLeadAs = "/api/authorize/crm.leads.create?userId="

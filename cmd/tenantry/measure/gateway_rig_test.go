@@ -18,8 +18,8 @@ import (
 
 	"golang.org/x/net/websocket"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/tokens"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
 )
 
 // guardedApp is an application behind a proxy and a node, both configured as in docs/gateway.md.

@@ -16,8 +16,8 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/bench"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/load"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/bench"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )

@@ -12,7 +12,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/outbox"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/outbox"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 

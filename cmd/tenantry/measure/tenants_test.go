@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/subscriber/redistest"

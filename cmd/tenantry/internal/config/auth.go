@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/tokens"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/typed"
 	"github.com/tenantry/tenantry/rpc/auth"
 )
 

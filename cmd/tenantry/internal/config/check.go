@@ -15,8 +15,8 @@ import (
 
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cluster"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 	"github.com/tenantry/tenantry/subscriber"
 )
 

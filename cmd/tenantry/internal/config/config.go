@@ -3,9 +3,9 @@ package config
 import (
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/outbox"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/outbox"
 )
 
 // Config is the configuration of a node. Each doc tag is the reference of its key: it appears in

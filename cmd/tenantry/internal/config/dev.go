@@ -5,7 +5,7 @@ import (
 	"net"
 	"slices"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 )
 
 // Dev has the flags of "tenantry dev", which runs the file of production on a laptop or in CI.

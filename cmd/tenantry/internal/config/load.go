@@ -15,8 +15,8 @@ import (
 	"strings"
 
 	"github.com/tenantry/tenantry/cache/origin"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/typed"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 )
 
 // prefix begins the name of every variable of this package.

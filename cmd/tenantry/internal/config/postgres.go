@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/outbox"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/outbox"
 )
 
 // Postgres configures the database of the kinds with a query or tables.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 )
 
 // Reference writes a Markdown table for each section, with a row for each key: its type, bounds,

@@ -17,8 +17,8 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/typed"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 )
 
 // Reflection finds these methods. Without one, a value would be accepted unchecked, or a secret

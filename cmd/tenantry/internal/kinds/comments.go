@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
 // warnAboutComments reports SQL that a comment swallows, because YAML has joined their lines. It

@@ -11,8 +11,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tenantry/tenantry/cache"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/typed"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 )
 
 // overridesKey is the key of the overrides in a configuration.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/tenantry/tenantry/cache"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
 type postgresSpec struct {

@@ -7,7 +7,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 )
 
 // Show writes the kinds file with all overrides. It masks the values of headers. Apart from them,

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
 // Time says when the result of a query changes without a commit. It has a column or a period.

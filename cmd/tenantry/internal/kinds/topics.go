@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 )
 
 // topic collects what all kinds of a file define for one topic.

@@ -18,7 +18,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/tokens"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"io"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/logs"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/logs"
 	"github.com/tenantry/tenantry/rpc"
 )
 

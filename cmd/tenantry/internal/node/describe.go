@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/cache"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/samples"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/samples"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc"
 )

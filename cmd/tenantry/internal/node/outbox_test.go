@@ -14,7 +14,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/outbox"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/outbox"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 

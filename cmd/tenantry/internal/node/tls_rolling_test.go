@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/samplewrapper"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/server/tlstest"
 	"github.com/tenantry/tenantry/subscriber/redistest"

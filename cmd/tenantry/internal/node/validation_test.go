@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/strictyaml"
 )
 
 // TestValidConfigurationsStart sets each key to common, extreme, and wrong values. If config.Parse

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/derive"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
 // likeness is the result of comparing an entry of the file with the derived one.

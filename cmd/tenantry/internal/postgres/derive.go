@@ -12,9 +12,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/derive"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
 // Derivation has the tables that follow from a query.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/derive"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive"
 )
 
 // group is a part of a plan that compares or stores its rows, and is the same for each read.

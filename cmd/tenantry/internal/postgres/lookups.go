@@ -8,9 +8,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/derive"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/sqltext"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
 // lookUps reports the look-ups of entries that scan a table. Each changed row runs them, and all
