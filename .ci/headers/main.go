@@ -7,6 +7,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"go/ast"
@@ -48,6 +49,10 @@ func check(ctx context.Context, revision string) ([]string, error) {
 		return nil, err
 	}
 	added := strings.Split(untracked, "\x00")
+	oldPaths, err := moves(ctx, revision)
+	if err != nil {
+		return nil, err
+	}
 
 	var found []string
 	for _, path := range slices.Concat(strings.Split(changed, "\x00"), added) {
@@ -60,7 +65,7 @@ func check(ctx context.Context, revision string) ([]string, error) {
 		}
 		if len(lines) > 0 && !slices.Contains(added, path) {
 			diff, err := git(ctx, "diff", "--unified=0", "--inter-hunk-context=0", "--no-color",
-				"--no-ext-diff", revision, "--", path)
+				"--no-ext-diff", "--find-renames", revision, "--", path, cmp.Or(oldPaths[path], path))
 			if err != nil {
 				return nil, err
 			}
@@ -71,6 +76,21 @@ func check(ctx context.Context, revision string) ([]string, error) {
 		}
 	}
 	return found, nil
+}
+
+// moves returns the old path of each file that has moved since a revision, by its new path.
+func moves(ctx context.Context, revision string) (map[string]string, error) {
+	out, err := git(ctx, "diff", "-z", "--name-status", "--find-renames", "--diff-filter=R",
+		revision, "--", "*.go")
+	if err != nil {
+		return nil, err
+	}
+	oldPaths := make(map[string]string)
+	// Each move has three fields: its status, the old path, and the new path.
+	for fields := strings.Split(out, "\x00"); len(fields) >= 3; fields = fields[3:] {
+		oldPaths[fields[2]] = fields[1]
+	}
+	return oldPaths, nil
 }
 
 func git(ctx context.Context, args ...string) (string, error) {

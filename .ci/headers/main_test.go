@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -26,10 +27,14 @@ func TestCheck(t *testing.T) {
 	write("changed.go", old)
 	write("untouched.go", old)
 	write("deleted.go", "")
+	moved := strings.Repeat("if s.moved = 1; ok {}\n", 5)
+	write("before.go", moved)
 	run("init", "--quiet")
 	run("add", ".")
 	run("-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "--quiet", "-m", "old")
 	run("rm", "--quiet", "deleted.go")
+	run("mv", "before.go", "moved.go")
+	write("moved.go", moved+"if s.n++; ok {}\n")
 
 	write("changed.go", "if s.n++; ok {}\n"+old+`if v, s.err = g(); ok {}
 if ok {} else if s.m[k] += 1; ok {}
@@ -44,7 +49,9 @@ if err := g(func() { s.n = 1 }); ok { s.n = 2 }
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"changed.go:3", "changed.go:5", "changed.go:6", "changed.go:7", "untracked.go:3"}
+	want := []string{
+		"changed.go:3", "changed.go:5", "changed.go:6", "changed.go:7", "moved.go:8", "untracked.go:3",
+	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
