@@ -1,11 +1,6 @@
 package shard
 
-import (
-	"context"
-	"slices"
-
-	"github.com/tenantry/tenantry/cache"
-)
+import "context"
 
 // An export of relayed kinds needs a proof of the database that begins after its request (C14), and
 // a proof costs more than a small list. Most imports only keep a second owner warm. They run in the
@@ -24,23 +19,3 @@ func InBackground(ctx context.Context) context.Context {
 
 // IsBackground reports whether a context comes from [InBackground].
 func IsBackground(ctx context.Context) bool { return ctx.Value(backgroundKey{}) != nil }
-
-// mayWait reports whether the import of some lists only renews them, or fills a standby.
-func (t *tenant) mayWait(lists []*cache.Kind) bool {
-	isStandby := t.isStandby()
-	isUrgent := func(k *cache.Kind) bool {
-		isRoutine := isStandby || t.cache.ListState(k).Current
-		return !k.IsQueried() || !isRoutine
-	}
-	return len(lists) > 0 && !slices.ContainsFunc(lists, isUrgent)
-}
-
-// isStandby reports whether a tenant loads only because clients have begun to use another owner.
-func (t *tenant) isStandby() bool {
-	if t.cache.Reads() > 0 || t.watches.Load() > 0 {
-		return false
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.state == Loading && t.announced.isStandby
-}

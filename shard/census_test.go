@@ -46,8 +46,8 @@ func TestCensusAndRestsAgreeWithAScan(t *testing.T) {
 						continue
 					}
 					rests++
-					w := f.node.loader.nextWork(one, f.node.Now())
-					if w.isDue() || f.node.isIdle(one) ||
+					w := f.node.loader.review(one, nil)
+					if w.IsDue() || f.node.isIdle(one) ||
 						one.isUnproven(f.node.Now()) {
 						f.Errorf("seed %d: %s rests while work is due", seed, one.name)
 					}

@@ -71,11 +71,6 @@ func (c *busConn) prove(sent time.Time, at time.Duration) {
 // isProven reports whether a proof has come since the last doubt.
 func (c *busConn) isProven() bool { return c.proof.Load() != 0 }
 
-// isReconnecting reports whether a connection without a proof is on its way to one.
-func (c *busConn) isReconnecting(now time.Duration) bool {
-	return now-time.Duration(c.progressAt.Load()) < busPatience
-}
-
 // proofAge returns the age of the newest proof, if there is one.
 func (c *busConn) proofAge(now time.Duration) (age time.Duration, proven bool) {
 	at := c.proof.Load()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/shard/internal/duty"
 )
 
 const (
@@ -77,7 +78,7 @@ func (l *loader) importFromAny(ctx context.Context, t *tenant) error {
 		switch err := l.importFrom(ctx, t, &from, l.missingKinds(t)); {
 		case errors.Is(err, ErrFenceTooWeak):
 			return err
-		case err == nil && l.nextWork(t, l.now()).left == 0:
+		case err == nil && l.review(t, nil).Left == 0:
 			return nil
 		case err != nil && !errors.Is(err, ErrNotHeld):
 			failure = err
@@ -88,10 +89,9 @@ func (l *loader) importFromAny(ctx context.Context, t *tenant) error {
 
 // missingKinds returns the kinds whose list is not current, and those without a list.
 func (l *loader) missingKinds(t *tenant) []*cache.Kind {
-	return slices.DeleteFunc(slices.Clone(l.kinds.Load().cached), func(k *cache.Kind) bool {
-		s := t.cache.ListState(k)
-		return isListed(k) && (s.Current || s.Fetching)
-	})
+	isAtHand := func(list duty.List) bool { return list.Current || list.Fetching }
+	missing := slices.DeleteFunc(l.snapshot(t).Lists, isAtHand)
+	return append(kindsOf(missing), l.kinds.Load().unlisted...)
 }
 
 // importFrom is importKinds for a tenant that is new or in doubt, which counts as a handoff.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/shard/internal/duty"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -92,7 +93,7 @@ func TestOwnerWaitsForALeaderThatStillSubscribes(t *testing.T) {
 		leader.bus.setSilent(true)
 		leader.bus.call(func() { leader.node.Doubt(0, subscriber.CauseConnection) })
 		other.bus.reconnect()
-		for range 3 * busPatience / time.Second { // the second tenant stands for many
+		for range 3 * duty.BusPatience / time.Second { // the second tenant stands for many
 			c.wait(time.Second)
 			leader.bus.call(func() { leader.node.Confirmed(0, second) })
 		}
@@ -167,7 +168,7 @@ func TestOwnerThatStillSubscribesAsksTheLeaderAgain(t *testing.T) {
 				other.bus.setSilent(true)
 				other.bus.call(func() { other.node.Doubt(0, subscriber.CauseConnection) })
 				other.bus.call(func() { other.node.Confirmed(0, tenant) })
-				c.wait(busPatience / 2)
+				c.wait(duty.BusPatience / 2)
 				other.wantLists(nil)
 
 				if tc.returns {

@@ -41,6 +41,24 @@ func (l *loader) reportTooLarge(t *tenant, k *cache.Kind, err error) {
 	}
 }
 
+// checkLists reports the lists that are absent. It returns false if the origin has neither a list
+// nor an item of the tenant.
+func (l *loader) checkLists(ctx context.Context, t *tenant, becomesLive bool) (known bool) {
+	kinds, absent := l.kinds.Load(), make(map[*cache.Kind]error)
+	for _, k := range kinds.listed {
+		switch s := t.cache.ListState(k); {
+		case errors.Is(s.Err, cache.ErrAbsent):
+			absent[k] = s.Err
+		case becomesLive && s.Err != nil && s.Failures == 0: // a miss may have read it
+			l.reportTooLarge(t, k, s.Err)
+		}
+	}
+	if len(absent) > 0 && !l.checkAbsent(ctx, t, absent) {
+		return false
+	}
+	return !becomesLive || l.isKnown(ctx, t, kinds.cached)
+}
+
 // checkAbsent reports the lists that should exist, because an item does. A single list may be
 // absent because it would be empty. It returns false if the origin does not know the tenant.
 func (l *loader) checkAbsent(ctx context.Context, t *tenant,

@@ -4,18 +4,18 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/faults"
+	"github.com/tenantry/tenantry/shard/internal/duty"
 )
 
-// loader brings tenants the lists that they lack, from another node or from the origin. The cache
-// makes all other background reads; see [cache.Loader]. There are three queues, each with its own
-// workers:
+// loader brings tenants the lists that they lack. It takes a snapshot, acts as [duty.Decide] says,
+// and repeats. The cache makes all other background reads; see [cache.Loader]. There are three
+// queues, each with its own workers:
 //
 //   - imports: tenants that move here (import.go)
 //   - following: tenants whose lists another owner reads (leader.go)
@@ -60,28 +60,32 @@ const (
 
 // enqueue queues the work that is due for a tenant. With hurry, callers wait for it.
 func (l *loader) enqueue(t *tenant, hurry bool) {
-	now := l.now()
-	w := l.nextWork(t, now)
-	if !w.isDue() {
-		return
-	}
-	if todo, ok := t.newTask(&w, now, hurry && len(w.lists) > 0 && !w.spare); ok {
-		l.queueOf(t).add(todo)
-	}
+	w := l.review(t, nil)
+	l.enqueueWork(t, &w, hurry && w.Urgency == duty.Wanted)
 }
 
 // enqueueFirst is enqueue for a tenant that has just been subscribed. It may move here.
 func (l *loader) enqueueFirst(t *tenant) {
-	awaitsLeader := t.mayWait(l.kinds.Load().listed) && len(l.leaders(t)) > 0
-	if t.currentState() == Live || len(l.importSources(t)) == 0 || awaitsLeader {
-		l.enqueue(t, false)
-	} else if todo, ok := t.newTask(new(work), l.now(), false); ok {
-		l.imports.add(todo)
+	s := l.snapshot(t)
+	s.Tenant.Arriving = s.Tenant.State == duty.Loading && len(l.importSources(t)) > 0
+	w := t.decide(&s)
+	l.enqueueWork(t, &w, false)
+}
+
+func (l *loader) enqueueWork(t *tenant, w *work, hurry bool) {
+	if !w.IsDue() {
+		return
+	}
+	if todo, ok := t.newTask(w, hurry); ok {
+		l.queueFor(w).add(todo)
 	}
 }
 
-func (l *loader) queueOf(t *tenant) *queue {
-	if len(l.leaders(t)) > 0 {
+func (l *loader) queueFor(w *work) *queue {
+	switch {
+	case w.Handoff:
+		return &l.imports
+	case w.Leaders > 0:
 		return &l.following
 	}
 	return &l.leading
@@ -90,7 +94,7 @@ func (l *loader) queueOf(t *tenant) *queue {
 // Follows implements [cache.Loader].
 func (l *loader) Follows(tenant string) bool {
 	t := l.tenants.lookup(tenant)
-	return t != nil && len(l.leaders(t)) > 0
+	return t != nil && len(l.leaders(t, t.conn.snapshot(l.now()))) > 0
 }
 
 // ListsDue implements [cache.Loader].
@@ -113,65 +117,76 @@ func (l *loader) Renewed(ctx context.Context, tenant string, k *cache.Kind, err 
 	}
 }
 
-// handle brings the due lists of a tenant from another node, and the rest from the origin. The
-// reconciler finds what is left.
+// handle runs the task of a tenant. It takes each action at most once, the cheapest first, and then
+// looks again. A list that needs an earlier action waits for the next task, behind other tenants.
 func (l *loader) handle(ctx context.Context, todo task) {
 	t := todo.tenant
 	if !t.beginTask(todo) {
 		return
 	}
 	defer t.endTask()
-	w := l.nextWork(t, l.now())
-	dueAt := make(map[*cache.Kind]time.Duration, len(w.lists))
-	for _, k := range w.lists {
-		dueAt[k] = t.cache.ListState(k).DueAt
-	}
-	if l.takeFromOthers(ctx, t, &w) == leaderLoads {
+	attempts := make(duty.Attempts)
+	w := l.review(t, attempts)
+	if !w.IsDue() {
 		return
 	}
-	// A list that has become due since waits for the next task, which asks the leader for it. That
-	// may be the second read of a list that has just been imported.
-	isLater := func(k *cache.Kind) bool {
-		at, wasDue := dueAt[k]
-		return !wasDue || at != t.cache.ListState(k).DueAt
+	hasRead := false
+	for _, action := range []duty.Action{duty.AskLeader, duty.WaitForBus, duty.Import, duty.Read} {
+		lists := w.listsTo(action)
+		if len(lists) == 0 {
+			continue
+		}
+		switch action {
+		case duty.AskLeader:
+			result := l.askLeaders(ctx, t, w.leaders, lists)
+			if result == duty.Pending {
+				return
+			}
+			attempts.Record(&w.Snapshot, lists, result)
+		case duty.WaitForBus:
+			t.conn.pauseUntilProven(ctx)
+			return
+		case duty.Import:
+			_ = l.importFromAny(ctx, t)
+			attempts.Record(&w.Snapshot, lists, duty.Exhausted)
+		default:
+			l.readLists(ctx, t, lists)
+			hasRead = true
+		}
+		w = l.review(t, attempts)
 	}
-	due := slices.DeleteFunc(l.nextWork(t, l.now()).lists, isLater)
+	l.finish(ctx, t, &w, hasRead)
+}
+
+// pauseUntilProven holds a worker for a moment, so that it does not fail with each queued tenant.
+func (c *busConn) pauseUntilProven(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
+	defer cancel()
+	poll(ctx, c.isProven)
+}
+
+// readLists reads lists from the origin, side by side. The first lists of a tenant are not paced.
+func (l *loader) readLists(ctx context.Context, t *tenant, lists []duty.List) {
 	wait := l.pace
-	isNew := t.currentState() == Loading
-	if isNew {
+	if t.currentState() == Loading {
 		wait = context.Context.Err
 	}
 	var reads sync.WaitGroup
-	for _, k := range due {
+	for _, k := range kindsOf(lists) {
 		reads.Go(func() { l.reportList(ctx, t, k, t.cache.Refresh(ctx, k, wait)) })
 	}
 	reads.Wait()
+}
 
-	w = l.nextWork(t, l.now())
-	if (isNew || len(due) > 0) && !l.checkLists(ctx, t, isNew && w.loaded) {
+// finish ends a task. The tenant may now be live or verified, or unknown to the origin.
+func (l *loader) finish(ctx context.Context, t *tenant, w *work, hasRead bool) {
+	isNew := w.Tenant.State == duty.Loading
+	if (isNew || hasRead) && !l.checkLists(ctx, t, isNew && w.Loaded) {
 		l.tenants.rejectUnknown(t)
 		return
 	}
-	t.conclude(&w, l.now())
-	if w.verify && !isNew { // reads revalidate the few entries from before a first load
+	t.conclude(w, l.now())
+	if w.Verify && !isNew { // reads revalidate the few entries from before a first load
 		t.cache.PlanRevalidation()
 	}
-}
-
-// checkLists reports the lists that are absent. It returns false if the origin has neither a list
-// nor an item of the tenant.
-func (l *loader) checkLists(ctx context.Context, t *tenant, becomesLive bool) (known bool) {
-	kinds, absent := l.kinds.Load(), make(map[*cache.Kind]error)
-	for _, k := range kinds.listed {
-		switch s := t.cache.ListState(k); {
-		case errors.Is(s.Err, cache.ErrAbsent):
-			absent[k] = s.Err
-		case becomesLive && s.Err != nil && s.Failures == 0: // a miss may have read it
-			l.reportTooLarge(t, k, s.Err)
-		}
-	}
-	if len(absent) > 0 && !l.checkAbsent(ctx, t, absent) {
-		return false
-	}
-	return !becomesLive || l.isKnown(ctx, t, kinds.cached)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tenantry/tenantry/shard/internal/duty"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -55,10 +56,6 @@ func (s *tenantSet) busWasLive() bool {
 		func(c subscriber.ConnStatus) bool { return c.Since.IsZero() })
 }
 
-// busGracePeriod is the time that gossip needs to report that other nodes have lost their
-// bus too, and that a bus needs to return after the first one has.
-const busGracePeriod = 5 * time.Second
-
 // Readiness reports whether the node should get requests, with the reasons if not. A node
 // is ready when it is in the ring and every bus connection has been live, until it drains.
 //
@@ -86,8 +83,8 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 			text += ": " + c.Err.Error()
 		}
 		neverLive := c.Since.IsZero()
-		otherIsLive := !v.busLiveSince.IsZero() && time.Since(v.busLiveSince) > busGracePeriod
-		if neverLive || otherIsLive && time.Since(c.Since) > busGracePeriod {
+		otherIsLive := !v.busLiveSince.IsZero() && time.Since(v.busLiveSince) > duty.GossipDelay
+		if neverLive || otherIsLive && time.Since(c.Since) > duty.GossipDelay {
 			reasons = append(reasons, text)
 		} else {
 			degraded = append(degraded, text)

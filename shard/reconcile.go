@@ -50,11 +50,12 @@ func (n *Node) reconcile() {
 				left += lists
 				continue
 			}
-			w := n.loader.nextWork(t, now)
-			if left += w.left; !w.isDue() {
+			w := n.loader.review(t, nil)
+			left += w.Left
+			if !w.IsDue() {
 				n.beginRest(t, &w, now)
-			} else if todo, ok := t.newTask(&w, now, false); ok {
-				q := n.loader.queueOf(t)
+			} else if todo, ok := t.newTask(&w, false); ok {
+				q := n.loader.queueFor(&w)
 				tasks[q] = append(tasks[q], todo)
 			}
 		}
@@ -94,7 +95,7 @@ func (n *Node) beginRest(t *tenant, w *work, now time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l := &t.load
-	if t.state != Live || l.queued || l.verified != w.generation || !w.loaded {
+	if t.state != Live || l.queued || l.verified != w.generation || !w.Loaded {
 		return
 	}
 	if !t.exists && !t.pinned {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/tenantry/tenantry/shard/internal/duty"
 )
 
 // A leaving node hands over everything, including entries that only it has read. It is
@@ -288,7 +290,7 @@ func TestReleaseWaitsForOwnerInDoubt(t *testing.T) {
 			}
 			c.startLeave(leaving)
 			if bothInDoubt {
-				c.waitFor(busPatience+2*time.Second, "drained", leaving.node.Drained)
+				c.waitFor(duty.BusPatience+2*time.Second, "drained", leaving.node.Drained)
 				return
 			}
 			c.wait(2 * releaseTimeout)
