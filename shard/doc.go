@@ -15,33 +15,62 @@
 //
 // An [Auditor] stands beside the node and has its own Run. It compares answers with the origin.
 //
-// # A tenant's life
+// # A tenant's states
 //
-//	cold → subscribing → loading → live → draining → cold
+// A node answers reads in each state. The state only says how much comes from memory.
 //
-//	a read activates a tenant                   Node.tenantForRead → tenantSet.activate
-//	the bus confirms its channels               Node.Confirmed → loader.enqueueFirst
-//	it loads from another node, or the origin   loader.importTenant, loader.loadLists
-//	after a doubt, or behind a leader           loader.nextWork → loader.handle
-//	it is idle                                  Node.reconcile → tenantSet.deactivate
+//	state        reads come from            it ends when                        in
+//	cold         an owner, or the origin    a read or another node needs it     tenantSet.activateIf
+//	subscribing  a holder, or the origin    the bus confirms all its channels   Node.Confirmed
+//	loading      those, and memory          each list is imported or read       loader.finish
+//	live         memory                     it is idle, deleted, or handed over tenantSet.deactivate
+//	draining     the same as when cold      at once; earlier reads finish
 //
-// Doubt is not a state. It is a higher generation. The first owner that is able reads the lists,
-// and the others import them; see leader.go. Routine imports share the regular proofs of a
-// database; see background.go.
+// A tenant can drain from any state. Doubt is not a state: it raises the generation. The tenant
+// stays live, and is verified again when all lists that somebody reads are of that generation.
 //
 // [Node.ReplaceKinds] replaces the kinds between a doubt and the next confirmation. Each load
 // that begins in the new generation reads the lists of the new kinds.
 //
-// # Moves
+// # Who reads a list
 //
-// The new holder of a tenant always asks for it, so no lost message matters. It subscribes
-// first. Then it imports the tenant behind a fence of the old holder, and reads the rest
-// from the origin.
+// The first owner that is able reads the lists of a tenant, and the others import them. The pure
+// function Decide in internal/duty holds that rule, and its package doc follows a reconnect. This
+// package only gathers the facts and acts:
 //
-//	a joining node takes over tenants    handoff.Warm, before it enters the ring
-//	an owner activates a tenant          runAnnouncer there → ReceiveActivity here
-//	an old holder releases a tenant      runReleaser there → TakeOver here, until owners are live
-//	a leaving node releases all tenants  Drain, then runReleaser once it has left the ring
+//	reconcile.go               looks for due work each second; so do a confirmation and a miss
+//	snapshot.go                gathers the lists, the bus, and the leaders
+//	schedule.go, loadqueue.go  give a tenant one task, the most read tenant first
+//	loader.go                  runs the task: snapshot, action, and again
+//	leader.go, import.go       ask the leader, and import
+//	listfaults.go              reports lists that fail or are absent
+//
+// # A handoff
+//
+// The new holder of a tenant always pulls it, so no lost message matters. Say node B joins, and will
+// own a tenant in place of A:
+//
+//  1. Before it enters the ring, B asks all nodes for their tenants, and activates those that it
+//     will own (handoff.Warm).
+//  2. Redis confirms the tenant's channels at B. From now on, B misses no event (Node.Confirmed).
+//  3. B asks A for the entries (loader.importTenant). A waits behind a fence until it has applied
+//     all earlier events, and sends them (handoff.Export). Later events beat the import at B.
+//  4. B gets any missing list from the leader or the origin, and the tenant is live (loader.handle).
+//  5. B enters the ring. A keeps serving the tenant, and offers it to its owners (runReleaser).
+//  6. B imports the entries outside of lists that A has read meanwhile. Then it answers that the
+//     tenant is live (handoff.TakeOver).
+//  7. When all owners have said so, A deactivates the tenant (releaser.tryRelease).
+//
+// If A leaves instead, its offer activates the tenant at B, and steps 2 to 4 follow. If A dies,
+// another owner announces the tenant to B (runAnnouncer), and exports it.
+//
+// # Watches
+//
+// The files watch*.go send a tenant's changes to clients. They take no part in loading, apart from
+// counting as readers. They are no package of their own, because its door would be wide: a watch
+// activates and announces its tenant, and uses the kinds, the auditor, and the marks of the bus.
+// Its messages are also eight exported types of this package. As aliases they would fail the check
+// of the released API, and lose their fields in the docs.
 //
 // # Goroutines
 //

@@ -92,17 +92,17 @@ func valueMutations() []mutation {
 		},
 		{
 			"held-revocation", "Libraries: only a debit waits for its value",
-			[]edit{swap("shard/hold.go", "c.Kind.Relayed && c.Kind.Debited", "c.Kind.Relayed")},
+			[]edit{swap("shard/watchhold.go", "c.Kind.Relayed && c.Kind.Debited", "c.Kind.Relayed")},
 			order,
 		},
 		{
 			"hidden-revocation", "Libraries: no revocation waits behind many debits",
-			[]edit{swap("shard/hold.go", "len(changes) == watchBatch", "false")},
+			[]edit{swap("shard/watchhold.go", "len(changes) == watchBatch", "false")},
 			order,
 		},
 		{
 			"endless-hold", "Libraries: a debit waits only briefly for its value",
-			[]edit{swap("shard/hold.go", "now < h.until", "true")},
+			[]edit{swap("shard/watchhold.go", "now < h.until", "true")},
 			order,
 		},
 		{
