@@ -280,6 +280,10 @@ linters:
     generated: lax
     paths:
       - ^proto/gen/ # generated
+      # These programs predate the rules.
+      - ^cmd/internal/generate/api/
+      - ^cmd/internal/lint/prose/
+      - ^rpc/client-checks/protocols/redis/
     presets:
       - common-false-positives
       - legacy
@@ -288,7 +292,7 @@ linters:
       # Tests may have long tables, fixed inputs, and unchecked cleanup.
       - path: _test\.go$
         linters: [bodyclose, dupword, errcheck, forcetypeassert, funlen, gochecknoglobals, gocyclo, gosec, nestif, noctx, perfsprint, unparam]
-      # Sleeping moves the clock of a bubble. .ci/check-sleeps finds other sleeps.
+      # Sleeping moves the clock of a bubble. cmd/internal/lint/sleeps finds other sleeps.
       - path: _test\.go$
         linters: [forbidigo]
         text: time\.Sleep
@@ -307,7 +311,7 @@ linters:
       - path: test/[^/]*\.go$
         linters: [errcheck, forcetypeassert, funlen, gosec, noctx]
       # Commands may print, and main may exit.
-      - path: ^(cmd|\.ci)/
+      - path: ^cmd/
         linters: [forbidigo]
         text: (fmt\.Print|os\.Exit)
       # An interface can require an unused parameter.

@@ -48,7 +48,8 @@ dockers_v2:
     tags: ["{{.Version}}", latest]
     dockerfile: deploy/Dockerfile
     build_args: {VERSION: "{{.Summary}}", COMMIT: "{{.FullCommit}}"}
-    extra_files: [.ci, Makefile, go.mod, go.sum, cache, cluster, cmd, proto, rpc, shard, subscriber]
+    extra_files: [Makefile, go.mod, go.sum, cache, cluster, cmd, deploy/release/licenses, proto,
+      rpc, shard, subscriber]
 
 sboms:
   - artifacts: binary

@@ -52,11 +52,8 @@ POSTGRES := $(firstword $(wildcard /usr/lib/postgresql/*/bin/initdb) initdb):pos
 PGBOUNCER_PACKAGE := /usr/sbin/pgbouncer:pgbouncer
 NGINX := $(firstword $(wildcard /usr/sbin/nginx) nginx):nginx
 GOLANGCI_LINT := go tool -modfile=.ci/tools/golangci.mod golangci-lint
-# The pattern ./... skips the programs in .ci. Those with a go.mod cannot be checked from here, and
-# three others predate the rules of the linter.
-CI_PROGRAMS := $(filter-out $(dir $(wildcard ./.ci/*/go.mod)), \
-  $(sort $(dir $(wildcard ./.ci/*/*.go ./.ci/*/*/*.go))))
-LINTED := ./... $(filter-out ./.ci/api/ ./.ci/clients/redis/ ./.ci/prose/,$(CI_PROGRAMS))
+# The packages for "go fix". One program predates its rules.
+FIXED := $$(go list ./... | grep -v /client-checks/protocols/redis)
 
 # The packages of the product, the slowest first. "make full-size" adds chaos and measure.
 PACKAGES := ./cmd/tenantry/internal/node ./cmd/tenantry ./subscriber/... ./shard/... \
@@ -94,27 +91,27 @@ test: ## Run the tests with their small sizes (installs redis-server if it may)
 
 .PHONY: lint
 lint: ## Check style, prose, import directions, formatting, go.mod, and the released API
-	go vet ./... $(CI_PROGRAMS)
-	go fix -diff $(LINTED)
+	go vet ./...
+	go fix -diff $(FIXED)
 	go mod tidy -diff
-	$(GOLANGCI_LINT) run --allow-parallel-runners $(LINTED)
-	$(GO_TEST) $(CI_PROGRAMS)
-	@bash .ci/check-sleeps
+	$(GOLANGCI_LINT) run --allow-parallel-runners ./...
+	$(GO_TEST) ./cmd/internal/lint/...
+	go run ./cmd/internal/lint/sleeps
 	@bash .ci/check-linker
-	go run ./.ci/headers $(PREVIOUS)
-	go run ./.ci/prose
+	go run ./cmd/internal/lint/headers $(PREVIOUS)
+	go run ./cmd/internal/lint/prose
 	bash .ci/check-api $(PREVIOUS) $(OLDEST)
 
 .PHONY: fmt
 fmt: ## Format the code and apply go fix
-	go fix $(LINTED)
-	$(GOLANGCI_LINT) fmt $(LINTED)
+	go fix $(FIXED)
+	$(GOLANGCI_LINT) fmt ./...
 
 .PHONY: generate
 generate: ## Generate proto/gen and docs/api.md from the protos
 	cd proto && go tool -modfile=tools.mod buf generate
 	cd proto && go tool -modfile=tools.mod buf build --path tenantry --output - | \
-	  go run ../.ci/api ../docs/api.md
+	  go run ../cmd/internal/generate/api ../docs/api.md
 
 .PHONY: ci
 ci: ## Run the gate, as CI does (CHECKS='lint race' selects targets)
@@ -163,28 +160,28 @@ macos: ## Build the binary for macOS, without running it
 
 .PHONY: clients
 clients: build ## Run docs/clients.md and other clients (UPDATE=1 writes the table in docs/redis.md)
-	@bash .ci/clients/run
+	@bash rpc/client-checks/protocols/run
 
 .PHONY: libraries
 libraries: build ## Check the TypeScript client, install both libraries, and run their examples
 	@bash .ci/prepare-tests $(NGINX) openssl
 	@bash .ci/build-previous $(OLDEST) bin/tenantry-oldest
-	@bash .ci/libraries/run
+	@bash rpc/client-checks/libraries
 
 .PHONY: generate-ts
 generate-ts: ## Generate rpc/client-ts/src/gen from the protos
-	@bash .ci/libraries/build generate
+	@bash rpc/client-ts/build generate
 
 .PHONY: guides
 guides: ## Install the last commit, run its demo, and follow the guides (needs root or sudo)
 	@bash .ci/prepare-tests ip:iproute2 node:nodejs npm $(NGINX)
-	@AS_ROOT='$(AS_ROOT)' bash .ci/guides/run
+	@AS_ROOT='$(AS_ROOT)' bash cmd/tenantry/acceptance/guides/run
 
 .PHONY: postgres-guide
 postgres-guide: build ## Follow the README's set-up, docs/postgres.md, and the recipes (needs root or sudo)
 	@bash .ci/prepare-tests ip:iproute2 $(POSTGRES)
-	@bash .ci/libraries/build
-	@AS_ROOT='$(AS_ROOT)' bash .ci/guides/postgres
+	@bash rpc/client-ts/build
+	@AS_ROOT='$(AS_ROOT)' bash cmd/tenantry/acceptance/guides/postgres
 	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
 	  $(GO_TEST) -count 1 -run '^Test(Recipe|Schema)' ./cmd/tenantry/measure
 
@@ -192,7 +189,8 @@ postgres-guide: build ## Follow the README's set-up, docs/postgres.md, and the r
 guest: build ## Compare an application's database with and without Tenantry (SIZE= for the full size)
 	@bash .ci/prepare-tests node:nodejs npm $(POSTGRES)
 	@# npm writes the inner lockfile last, so a newer one proves a complete installation.
-	@cd .ci/knex && { [[ node_modules/.package-lock.json -nt package-lock.json ]] || npm ci; }
+	@cd cmd/tenantry/acceptance/knex && \
+	  { [[ node_modules/.package-lock.json -nt package-lock.json ]] || npm ci; }
 	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
 	  $(GO_TEST) $(SIZE) -count 1 -run '^TestGuest' ./cmd/tenantry/measure
 
@@ -222,15 +220,15 @@ example-hono: build ## Test an application on Better Auth and Hono with "tenantr
 
 .PHONY: console
 console: ## Build the web console into rpc/console/dist
-	@bash .ci/console
+	@bash rpc/console/build
 
 .PHONY: check-console
 check-console: build ## Check that the console is up to date, and test it in a browser
-	@bash .ci/console check
+	@bash rpc/console/build check
 
 .PHONY: console-images
 console-images: build ## Take the images in docs/images, after twenty minutes of traffic
-	@bash .ci/console
+	@bash rpc/console/build
 	@cd rpc/console && node test/images.mjs
 
 ##@ Deployment
@@ -238,11 +236,11 @@ console-images: build ## Take the images in docs/images, after twenty minutes of
 .PHONY: image
 image: build ## Build the image without Docker, and run a node in it
 	@bash .ci/prepare-tests buildah ip:iproute2 jq umoci
-	@VERSION='$(VERSION)' COMMIT='$(COMMIT)' bash .ci/image
+	@VERSION='$(VERSION)' COMMIT='$(COMMIT)' bash deploy/checks/image
 
 .PHONY: release-files
 release-files: build ## Write the licenses and completions of a release to bin
-	@bash .ci/licenses > bin/LICENSES
+	@bash deploy/release/licenses > bin/LICENSES
 	@mkdir -p bin/completions
 	@bin/tenantry completion bash > bin/completions/tenantry.bash
 	@bin/tenantry completion fish > bin/completions/tenantry.fish
@@ -250,56 +248,56 @@ release-files: build ## Write the licenses and completions of a release to bin
 
 .PHONY: deb
 deb: release-files ## Build bin/tenantry.deb
-	go run -C .ci/goreleaser . "$(CURDIR)" "$(CURDIR)/bin/tenantry.deb" \
+	go run -C deploy/release/goreleaser . "$(CURDIR)" "$(CURDIR)/bin/tenantry.deb" \
 	  $(shell awk '/^appVersion:/ { print $$2 }' deploy/chart/Chart.yaml)
 
 .PHONY: packages
 packages: release-files ## Check the .deb, the systemd unit, and the release configuration
 	@bash .ci/prepare-tests ip:iproute2 jq systemd-analyze:systemd
-	@bash .ci/packages
+	@bash deploy/checks/packages
 
 .PHONY: chart
 chart: build ## Check the Helm chart, and run nodes as its pods would
 	@bash .ci/prepare-tests
-	@bash .ci/check-chart
+	@bash deploy/checks/chart
 
 .PHONY: chart-lifecycle
 chart-lifecycle: build ## Install, upgrade, and roll back the chart on loopback (needs micromamba)
-	@bash .ci/chart-lifecycle $(PREVIOUS)
+	@bash deploy/checks/chart-lifecycle $(PREVIOUS)
 
 .PHONY: monitoring
 monitoring: build ## Test the rules of the alerts, and the queries of the dashboard
 	@bash .ci/prepare-tests ip:iproute2 jq prometheus
 	promtool check rules deploy/monitoring/alerts.yaml
 	promtool test rules deploy/monitoring/alerts_test.yaml
-	$(AS_ROOT) unshare --net --pid --fork --kill-child bash .ci/dashboard
+	$(AS_ROOT) unshare --net --pid --fork --kill-child bash deploy/checks/dashboard
 
 ##@ Scenarios of chaos
 
 .PHONY: chaos
 chaos: build ## Try for ten minutes to make nodes break their promise (ARGS='--help')
 	@bash .ci/prepare-tests
-	@bash .ci/libraries/build
+	@bash rpc/client-ts/build
 	go run ./cmd/chaos $(ARGS)
 
 .PHONY: promise-http
 promise-http: build ## Check the promise briefly with an HTTP origin, also on a busy machine
 	@bash .ci/prepare-tests
-	@bash .ci/libraries/build
+	@bash rpc/client-ts/build
 	$(PROMISE) --nodes 3 --faults node-kill,node-stop,bus-cut,bus-deaf-one,redis-restart,origin-500 \
 	  --faults origin-late,replayed-events,peer-cut $(ARGS)
 
 .PHONY: promise-postgres
 promise-postgres: build ## Check the promise briefly with PostgreSQL, also on a busy machine
 	@bash .ci/prepare-tests $(POSTGRES)
-	@bash .ci/libraries/build
+	@bash rpc/client-ts/build
 	$(PROMISE) --nodes 2 --origin postgres --faults relay-kill,relay-freeze,truncate \
 	  --faults trigger-off,format-upgrade,postgres-restore,redis-restart $(ARGS)
 
 .PHONY: trials
 trials: build ## Run short trials with each bus, a cluster, overlapping faults, and PostgreSQL
 	@bash .ci/prepare-tests $(POSTGRES)
-	@bash .ci/libraries/build
+	@bash rpc/client-ts/build
 	@bash .ci/trials
 
 .PHONY: origin-trials
@@ -312,7 +310,7 @@ origin-trials: build ## Run recovery and bad-day briefly, on a machine with spar
 .PHONY: mutations
 mutations: build ## Show that chaos catches nodes that break a rule (ARGS='--seeds 3')
 	@bash .ci/prepare-tests $(POSTGRES)
-	@bash .ci/libraries/build
+	@bash rpc/client-ts/build
 	go run ./cmd/chaos mutations $(ARGS)
 
 .PHONY: e2e
@@ -330,7 +328,7 @@ e2e-tls: build ## Replace certificates, keys, and tokens under load (ARGS='--nod
 .PHONY: e2e-libraries
 e2e-libraries: build ## Restart, freeze, and kill nodes under both libraries (ARGS='--nodes 5')
 	@bash .ci/prepare-tests
-	@bash .ci/libraries/build
+	@bash rpc/client-ts/build
 	go run ./cmd/chaos libraries $(ARGS)
 
 .PHONY: upgrade
@@ -403,7 +401,7 @@ fifty: build ## Start 50 nodes, restart them, and lose a zone (ARGS='--nodes 6')
 .PHONY: bench
 bench: build ## Compare a node with its yardsticks, as docs/performance.md does (BENCH=regexp)
 	@bash .ci/prepare-tests $(NGINX)
-	@bash .ci/bench '$(BENCH)'
+	@bash cmd/tenantry/measure/run '$(BENCH)'
 
 .PHONY: memory
 memory: build ## Show that a node stays within limits.memory (MEMORY_LIMITS='256 512' MEMORY_FOR=20s)
@@ -415,16 +413,16 @@ memory: build ## Show that a node stays within limits.memory (MEMORY_LIMITS='256
 tenants: build ## Measure a node with 100,000 tenants beside one with a tenth (TENANTS=20000)
 	@bash .ci/prepare-tests
 	@TENANTS=$(or $(TENANTS),100000) TENANTS_QUIET=$(or $(TENANTS_QUIET),2m) BENCH_TIMEOUT=1h \
-	  bash .ci/bench ManyTenants
+	  bash cmd/tenantry/measure/run ManyTenants
 
 .PHONY: eviction
 eviction: ## Compare hit ratios with other policies, for docs/performance.md (TRACES=DIR)
 	@[[ $(DOCS) -ef docs ]] || install -D -m 644 docs/performance.md $(DOCS)/performance.md
-	cd .ci/eviction && go run . -page '$(abspath $(DOCS))/performance.md' \
+	cd cmd/tenantry/measure/eviction && go run . -page '$(abspath $(DOCS))/performance.md' \
 		-plot '$(abspath $(DOCS))/eviction.svg' \
 		'$(if $(filter-out /%,$(firstword $(TRACES))),$(CURDIR)/)$(TRACES)'
 
 .PHONY: console-cost
 console-cost: build ## Measure the CPU time and memory that open pages cost a node
-	@bash .ci/console
+	@bash rpc/console/build
 	@cd rpc/console && node test/cost.mjs

@@ -10,7 +10,7 @@ WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
   GOARCH=$TARGETARCH make build VERSION="$VERSION" COMMIT="$COMMIT" && \
-  bash .ci/licenses > bin/LICENSES
+  bash deploy/release/licenses > bin/LICENSES
 
 FROM scratch
 ARG VERSION=dev COMMIT=unknown

@@ -47,6 +47,9 @@ func TestDeployKnowsConfiguration(t *testing.T) {
 			checkChartValues(t, name, text)
 			continue
 		}
+		if strings.HasPrefix(name, "deploy/checks/chart") { // their keys are values of the chart
+			continue
+		}
 		for _, m := range key.FindAllStringSubmatch(text, -1) {
 			if k := strings.TrimLeft(m[0], " \n\t("); sections[m[1]] && !known[k] {
 				t.Errorf("%s: %s: no such key", name, k)

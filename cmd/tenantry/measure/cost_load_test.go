@@ -98,7 +98,7 @@ func (d *appDatabase) fillCache(cache *redistest.Server) {
 	}
 }
 
-// costRequest is a request of .ci/cost.
+// costRequest is a request of cmd/tenantry/measure/cost.
 type costRequest struct {
 	At        int64  `json:"at"`
 	Tenant    int    `json:"tenant,string"`

@@ -115,10 +115,10 @@ func (c *costCase) setDefaults(b *testing.B) {
 	c.rounds = setting(b, "ROUNDS", cmp.Or(c.rounds, 3))
 	c.period = time.Duration(setting(b, "PERIOD", cmp.Or(int(c.period.Seconds()), 5))) * time.Second
 	if c.isNodeJS {
-		runIn(b, thisTree, "bash", ".ci/cost/build")
-		c.command = []string{"node", thisTree + "/.ci/cost/app.js"}
+		runIn(b, thisTree, "bash", "cmd/tenantry/measure/cost/build")
+		c.command = []string{"node", thisTree + "/cmd/tenantry/measure/cost/app.js"}
 	} else {
-		c.command = []string{buildIn(b, thisTree, ".ci/cost")}
+		c.command = []string{buildIn(b, thisTree, "cmd/tenantry/measure/cost")}
 	}
 }
 

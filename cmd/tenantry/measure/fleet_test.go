@@ -48,7 +48,7 @@ const (
 // timers of libraries keep their real times. So at a higher rate, more decisions share a ping, and
 // more debits share a message. TENANTS sets the size of the crowd. The defaults suit two cores.
 func BenchmarkFleet(b *testing.B) {
-	const program, script = ".ci/fleet", "rpc/client-ts/test/bench-fleet.mjs"
+	const program, script = "cmd/tenantry/measure/fleet", "rpc/client-ts/test/bench-fleet.mjs"
 	release := b.TempDir()
 	runIn(b, thisTree, "bash", ".ci/unpack", fleetRelease, release)
 	runIn(b, thisTree, "cp", "-r", "--parents", program, script, release)
@@ -59,7 +59,11 @@ func BenchmarkFleet(b *testing.B) {
 	})
 	b.Run("nodejs", func(b *testing.B) {
 		newFleetRun(b, crowdTenants/10, 5).measure(release, func(tree string) []string {
-			runIn(b, tree, "bash", ".ci/libraries/build")
+			build := "rpc/client-ts/build"
+			if tree == release {
+				build = ".ci/libraries/build" // its path in 0.3.0
+			}
+			runIn(b, tree, "bash", build)
 			return []string{"node", filepath.Join(tree, script)}
 		})
 	})
@@ -255,7 +259,7 @@ func (s *fleetSide) report(b *testing.B, warm fleetTally) {
 	}
 }
 
-// fleetApp is a process with the input and output of .ci/fleet.
+// fleetApp is a process with the input and output of cmd/tenantry/measure/fleet.
 type fleetApp struct {
 	contestant
 	decisions, local, failed int

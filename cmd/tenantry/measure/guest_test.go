@@ -162,7 +162,7 @@ const stepTimeout = 3 * time.Minute
 func (a *application) shell(actor, command string) (string, error) {
 	ctx, cancel := context.WithTimeout(a.t.Context(), stepTimeout)
 	defer cancel()
-	knex, _ := filepath.Abs("../../../.ci/knex")
+	knex, _ := filepath.Abs("../../../cmd/tenantry/acceptance/knex")
 	role, database := login(actor)
 	const functions = `psql() { command psql -X -q -v ON_ERROR_STOP=1 "$@"; }
 		knex() { "$KNEX/node_modules/.bin/knex" --knexfile "$KNEX/knexfile.js" "$@"; }

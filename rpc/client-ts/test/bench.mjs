@@ -1,4 +1,4 @@
-// Prints the results of one benchmark in the format of "go test", for .ci/bench.
+// Prints the results of one benchmark in the format of "go test", for cmd/tenantry/measure/run.
 
 import { setTimeout as sleep, setImmediate as turn } from "node:timers/promises";
 import redis from "redis";

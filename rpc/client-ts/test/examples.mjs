@@ -1,4 +1,4 @@
-// Runs the examples that .ci/libraries/run has installed in the folder of the argument.
+// Runs the examples that rpc/client-checks/libraries has installed in the folder of the argument.
 
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";

@@ -61,7 +61,7 @@ func StartTypeScript(cfg Config) (Client, error) {
 	go p.send(in)
 	go p.receive(answers)
 	if err != nil {
-		return nil, fmt.Errorf("%w\nrun \"bash .ci/libraries/build\", and chaos in the same folder",
+		return nil, fmt.Errorf("%w\nrun \"bash rpc/client-ts/build\", and chaos in the same folder",
 			errors.Join(err, p.Close()))
 	}
 	return p, nil

@@ -1,8 +1,0 @@
-# For run, which generates into gen: as an application's own, but in this folder.
-version: v2
-clean: true
-plugins:
-  - local: .ci/clients/node_modules/.bin/protoc-gen-es
-    out: .ci/clients/gen
-    opt: [target=js, import_extension=js]
-    include_imports: true # the rules of validate, which the messages refer to
