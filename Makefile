@@ -90,7 +90,7 @@ test: ## Run the tests with their small sizes (installs redis-server if it may)
 	$(GO_TEST) $(SIZE) $(SKIP) $(PACKAGES)
 
 .PHONY: lint
-lint: ## Check style, prose, import directions, formatting, go.mod, and the released API
+lint: ## Check style, prose, imports, formatting, go.mod, the workflow, and the released API
 	go vet ./...
 	go fix -diff $(FIXED)
 	go mod tidy -diff
@@ -100,6 +100,8 @@ lint: ## Check style, prose, import directions, formatting, go.mod, and the rele
 	@bash .ci/check-linker
 	go run ./cmd/internal/lint/headers $(PREVIOUS)
 	go run ./cmd/internal/lint/prose
+	@# Without these flags, the result would depend on the programs in the PATH.
+	go tool -modfile=.ci/tools/actionlint.mod actionlint -shellcheck= -pyflakes=
 	bash .ci/check-api $(PREVIOUS) $(OLDEST)
 
 .PHONY: fmt
