@@ -55,7 +55,7 @@ GOLANGCI_LINT := go tool -modfile=.ci/tools/golangci.mod golangci-lint
 # The packages for "go fix". One program predates its rules.
 FIXED := $$(go list ./... | grep -v /client-checks/protocols/redis)
 
-# The packages of the product, the slowest first. "make full-size" adds chaos and measure.
+# The packages of the product, the slowest first. "make full-size" adds all others.
 PACKAGES := ./cmd/tenantry/internal/node ./cmd/tenantry ./subscriber/... ./shard/... \
   ./cmd/tenantry/internal/... ./cache/... ./cluster/... ./rpc/...
 # Four packages and four tests of each run at once, because many mostly wait.
@@ -185,7 +185,7 @@ postgres-guide: build ## Follow the README's set-up, docs/postgres.md, and the r
 	@bash rpc/client-ts/build
 	@AS_ROOT='$(AS_ROOT)' bash cmd/tenantry/acceptance/guides/postgres
 	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
-	  $(GO_TEST) -count 1 -run '^Test(Recipe|Schema)' ./cmd/tenantry/measure
+	  $(GO_TEST) -count 1 -run '^Test(Recipe|Schema)' ./cmd/tenantry/acceptance
 
 .PHONY: guest
 guest: build ## Compare an application's database with and without Tenantry (SIZE= for the full size)
@@ -194,13 +194,13 @@ guest: build ## Compare an application's database with and without Tenantry (SIZ
 	@cd cmd/tenantry/acceptance/knex && \
 	  { [[ node_modules/.package-lock.json -nt package-lock.json ]] || npm ci; }
 	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
-	  $(GO_TEST) $(SIZE) -count 1 -run '^TestGuest' ./cmd/tenantry/measure
+	  $(GO_TEST) $(SIZE) -count 1 -run '^TestGuest' ./cmd/tenantry/acceptance
 
 .PHONY: proxies
 proxies: build ## Run docs/gateway.md in nginx and Caddy (PROXIES=traefik, if you have installed it)
 	@bash .ci/prepare-tests caddy $(NGINX)
 	NODE_BINARY=$(CURDIR)/bin/tenantry PROXIES='$(PROXIES)' \
-	  $(GO_TEST) -count 1 -run '^TestProxies$$' ./cmd/tenantry/measure
+	  $(GO_TEST) -count 1 -run '^TestProxies$$' ./cmd/tenantry/acceptance
 
 .PHONY: example
 example: build ## Run a service on Express and PostgreSQL behind a node (ARGS=--keep)

@@ -4,21 +4,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
 const checkedSettings = `tenantry_audit_checked_total{kind="config"}`
 
 // startAudited starts a node whose auditor takes samples, and a node without one.
-func startAudited(b *testing.B) (on, off *process) {
+func startAudited(b *testing.B) (on, off *nodetest.Process) {
 	redis := redistest.Start(b)
-	on = startFilled(b, rig{redis: redis})
-	off = startFilled(b, rig{redis: redis, config: "telemetry: {audit_per_second: 0}"})
-	if _, err := plainClient(b, on.url).BatchGet(b.Context(), benchBatchGet(0)); err != nil {
+	on = startFilled(b, nodetest.Rig{Redis: redis})
+	off = startFilled(b, nodetest.Rig{Redis: redis, Config: "telemetry: {audit_per_second: 0}"})
+	if _, err := plainClient(b, on.URL).BatchGet(b.Context(), benchBatchGet(0)); err != nil {
 		b.Fatal(err)
 	}
-	until(b, "the auditor takes samples", func() bool {
-		return on.metricOrZero(checkedSettings) > 0
+	nodetest.Until(b, "the auditor takes samples", func() bool {
+		return on.MetricOrZero(checkedSettings) > 0
 	})
 	return on, off
 }
@@ -27,8 +28,8 @@ func startAudited(b *testing.B) (on, off *process) {
 // nodes get one batch per second, which is enough to keep it busy.
 func BenchmarkAuditCPU(b *testing.B) {
 	on, off := startAudited(b)
-	toOn, toOff := plainClient(b, on.url), plainClient(b, off.url)
-	samples, usedOn, usedOff := on.metric(checkedSettings), on.cpu(), off.cpu()
+	toOn, toOff := plainClient(b, on.URL), plainClient(b, off.URL)
+	samples, usedOn, usedOff := on.Metric(checkedSettings), on.CPU(), off.CPU()
 	tick := time.Tick(time.Second)
 	for i := 0; b.Loop(); i++ {
 		_, errOn := toOn.BatchGet(b.Context(), benchBatchGet(i))
@@ -39,8 +40,8 @@ func BenchmarkAuditCPU(b *testing.B) {
 		<-tick
 	}
 	percent := func(used time.Duration) float64 { return 100 * used.Seconds() / b.Elapsed().Seconds() }
-	ours, yardstick := percent(on.cpu()-usedOn), percent(off.cpu()-usedOff)
-	rate := (on.metric(checkedSettings) - samples) / b.Elapsed().Seconds()
+	ours, yardstick := percent(on.CPU()-usedOn), percent(off.CPU()-usedOff)
+	rate := (on.Metric(checkedSettings) - samples) / b.Elapsed().Seconds()
 	if rate < 7 {
 		b.Fatalf("only %.1f samples per second", rate)
 	}
@@ -55,12 +56,12 @@ func BenchmarkAuditCPU(b *testing.B) {
 // other work for each read.
 func BenchmarkAuditReads(b *testing.B) {
 	on, off := startAudited(b)
-	reads := func(p *process) side {
-		return side{call: getThroughRueidis(b, p.resp), cpu: p.cpu}
+	reads := func(p *nodetest.Process) side {
+		return side{call: getThroughRueidis(b, p.RESP), cpu: p.CPU}
 	}
 	d := duel{callers: 64, calls: 16000, keys: 1, ours: reads(on), yardstick: reads(off)}
 	d.run(b)
 	d.report(b, "cpu-µs/call", cpuPerCall)
 	d.report(b, "keys/s", keysPerSecond)
-	assertFresh(b, on.url)
+	assertFresh(b, on.URL)
 }

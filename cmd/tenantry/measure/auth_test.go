@@ -2,18 +2,13 @@ package measure
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"fmt"
 	"testing"
-	"time"
 
 	"connectrpc.com/connect"
-	"github.com/go-jose/go-jose/v4"
-	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // BenchmarkAuthenticatedGet compares the CPU time for a Get with a token to a node without
@@ -24,12 +19,13 @@ func BenchmarkAuthenticatedGet(b *testing.B) {
 	} {
 		b.Run(mode, func(b *testing.B) {
 			config, token := protect(b)
-			open, closed := startFilled(b, rig{}), startFilled(b, rig{config: config}, bearer(token))
-			side := func(p *process, options ...connect.ClientOption) side {
-				c := plainClient(b, p.url, options...)
+			open := startFilled(b, nodetest.Rig{})
+			closed := startFilled(b, nodetest.Rig{Config: config}, bearer(token))
+			side := func(p *nodetest.Process, options ...connect.ClientOption) side {
+				c := plainClient(b, p.URL, options...)
 				return side{
 					call: func(i int) error { _, err := c.Get(b.Context(), benchGet(i)); return err },
-					cpu:  p.cpu,
+					cpu:  p.CPU,
 				}
 			}
 			d := duel{
@@ -43,40 +39,15 @@ func BenchmarkAuthenticatedGet(b *testing.B) {
 
 func protectWithTokens(b *testing.B) (config, token string) {
 	token, hash := tokens.Generate()
-	file := writeFile(b, "tokens.yaml", "tokens: [{name: crm, tenants: [acme], sha256: "+hash+"}]")
+	file := nodetest.WriteFile(b, "tokens.yaml",
+		"tokens: [{name: crm, tenants: [acme], sha256: "+hash+"}]")
 	return fmt.Sprintf("auth: {mode: tokens, tokens_file: %q}", file), token
 }
 
 func protectWithJWT(b *testing.B) (config, token string) {
-	file, sign := newIssuer(b)
+	file, sign := nodetest.NewIssuer(b)
 	token = sign(map[string]any{"iss": "i", "aud": "a", "sub": "crm", "tenants": "acme"})
 	return fmt.Sprintf("auth: {mode: jwt, jwt: {issuer: i, audience: a, jwks: %q}}", file), token
-}
-
-// newIssuer returns the file with a public key, and a function that signs tokens for an hour.
-func newIssuer(tb testing.TB) (keys string, sign func(claims map[string]any) string) {
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	key := jose.JSONWebKey{Key: private, KeyID: "1"}
-	public, err := key.Public().MarshalJSON()
-	if err != nil {
-		tb.Fatal(err)
-	}
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: key}, nil)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	keys = writeFile(tb, "keys.json", fmt.Sprintf(`{"keys":[%s]}`, public))
-	return keys, func(claims map[string]any) string {
-		claims["exp"] = time.Now().Add(time.Hour).Unix()
-		token, err := jwt.Signed(signer).Claims(claims).Serialize()
-		if err != nil {
-			tb.Fatal(err)
-		}
-		return token
-	}
 }
 
 // bearer sends a token with each unary call.

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // TestManyConnections opens 10,000 idle connections to a node, and 1,000 that send their headers
@@ -24,15 +25,15 @@ func TestManyConnections(t *testing.T) {
 		idleCount, slowCount = idleCount/10, slowCount/10
 		maxBytes, percent = 32e3, 50 // a busy machine delays some requests, a blocked node all
 	}
-	n := rig{
-		origin: startOrigin(t, samplewrapper.New(samplewrapper.Config{})),
-		config: "origin: {timeout: 30s}", // a busy machine is slow, too
-	}.start(t)
-	c := newCaller(t, n.url)
+	n := nodetest.Rig{
+		Origin: nodetest.StartOrigin(t, samplewrapper.New(samplewrapper.Config{})),
+		Config: "origin: {timeout: 30s}", // a busy machine is slow, too
+	}.Start(t)
+	c := newCaller(t, n.URL)
 	c.took(servedPaths[0], "123")
-	before := n.memory()
+	before := n.Memory()
 	const head = "GET /api/credits/check/crm.leads.create HTTP/1.1\r\nHost: x\r\nX-Tenant-Id: 123\r\n"
-	addr := strings.TrimPrefix(n.url, "http://")
+	addr := strings.TrimPrefix(n.URL, "http://")
 	idle := openConnections(t, addr, idleCount, head+"\r\n")
 	res, err := http.ReadResponse(bufio.NewReader(idle[idleCount-1]), nil)
 	if err != nil || res.StatusCode != http.StatusOK {
@@ -46,8 +47,8 @@ func TestManyConnections(t *testing.T) {
 		c.client.CloseIdleConnections()
 		all = append(all, c.took(servedPaths[0], "123"))
 	}
-	open := n.metric("process_open_fds")
-	bytes := (n.memory() - before) / float64(idleCount+slowCount)
+	open := n.Metric("process_open_fds")
+	bytes := (n.Memory() - before) / float64(idleCount+slowCount)
 	t.Logf("%.0f open files, %.1f KB per connection, p%d of other requests %.1f ms", open, bytes/1e3,
 		percent, percentileMs(all, percent))
 	if open < float64(idleCount) {

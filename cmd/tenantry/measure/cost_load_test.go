@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
@@ -58,7 +59,7 @@ var costStatements = map[string]string{
 
 // newGuideDatabase starts a server with the schema and the kinds of step 5 of the guide.
 func newGuideDatabase(b *testing.B, orgs, members int) *appDatabase {
-	block := func(first string) string { return manualBlock(b, "postgres.md", first) }
+	block := func(first string) string { return nodetest.ManualBlock(b, "postgres.md", first) }
 	_, kinds, _ := strings.Cut(block("# tenantry.yaml"), "\nkinds:")
 	kinds, _, _ = strings.Cut(kinds, "    user-status:")
 	settings := []string{"max_connections=300"}
@@ -66,15 +67,15 @@ func newGuideDatabase(b *testing.B, orgs, members int) *appDatabase {
 		settings = append(settings, "shared_preload_libraries=pg_stat_statements",
 			"pg_stat_statements.track=all", "pg_stat_statements.track_planning=on")
 	}
-	d := newDatabase(b, block("-- schema.sql")+block("-- more.sql"),
+	database := nodetest.NewDatabase(b, block("-- schema.sql")+block("-- more.sql"),
 		"kinds:"+kinds+block("# more.yaml"), settings...)
-	d.members = members
-	d.exec(fmt.Sprintf(costRows, orgs, members))
+	d := &appDatabase{database, members}
+	d.MustExec(fmt.Sprintf(costRows, orgs, members))
 	// A backend reports its rows when it ends. A later report would start an autovacuum.
 	d.Reset()
-	d.exec("vacuum analyze")
+	d.MustExec("vacuum analyze")
 	if profileFolder() != "" {
-		d.exec("create extension pg_stat_statements")
+		d.MustExec("create extension pg_stat_statements")
 	}
 	return d
 }
@@ -88,12 +89,12 @@ func (d *appDatabase) fillCache(cache *redistest.Server) {
 			union all select array['credits:' || id, credits::text] from orgs
 		) pairs (text)`
 	var pairs []string
-	if err := d.QueryRow(d.b.Context(), query).Scan(&pairs); err != nil {
-		d.b.Fatal(err)
+	if err := d.QueryRow(d.TB.Context(), query).Scan(&pairs); err != nil {
+		d.TB.Fatal(err)
 	}
 	for some := range slices.Chunk(pairs, 2000) {
-		if err := cache.Client().MSet(d.b.Context(), some).Err(); err != nil {
-			d.b.Fatal(err)
+		if err := cache.Client().MSet(d.TB.Context(), some).Err(); err != nil {
+			d.TB.Fatal(err)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
@@ -27,8 +28,8 @@ type costSide struct {
 	b            *testing.B
 	name         string
 	database     *appDatabase
-	postmaster   *process
-	nodes, redis cluster // may be empty
+	postmaster   *nodetest.Process
+	nodes, redis nodetest.Cluster // may be empty
 	applications []contestant
 	costTally
 }
@@ -60,7 +61,7 @@ func (u usage) plus(factor float64, v usage) usage {
 func startCostSide(b *testing.B, name string, c *costCase, d *appDatabase) *costSide {
 	s := &costSide{b: b, name: name, database: d, postmaster: d.postmaster()}
 	setup := map[string]any{
-		"side": name, "postgres": d.server.URL("postgres", "postgres"), "statements": costStatements,
+		"side": name, "postgres": d.Server.URL("postgres", "postgres"), "statements": costStatements,
 	}
 	switch name {
 	case "redis":
@@ -68,9 +69,9 @@ func startCostSide(b *testing.B, name string, c *costCase, d *appDatabase) *cost
 		d.fillCache(cache)
 		setup["redis"] = cache.Addr()
 	case "tenantry":
-		d.redis = s.startRedis()
-		s.nodes = d.startDerived(costNodes)
-		setup["nodes"] = []string{s.nodes[0].url}
+		d.Redis = s.startRedis()
+		s.nodes = d.StartDerived(costNodes)
+		setup["nodes"] = []string{s.nodes[0].URL}
 		if os.Getenv("NEAR_MIB") != "" {
 			setup["nearBytes"] = setting(b, "NEAR_MIB", 0) << 20
 		}
@@ -90,7 +91,7 @@ func startCostSide(b *testing.B, name string, c *costCase, d *appDatabase) *cost
 func (s *costSide) startRedis() *redistest.Server {
 	server := redistest.Start(s.b)
 	pid := int(redisInfo(s.b, server, "server", "process_id"))
-	s.redis = cluster{{tb: s.b, Process: &os.Process{Pid: pid}}}
+	s.redis = nodetest.Cluster{{TB: s.b, Process: &os.Process{Pid: pid}}}
 	return server
 }
 
@@ -121,7 +122,7 @@ func (s *costSide) loadTenants(tenants int) {
 		<-pace.C
 		tenant := strconv.Itoa(1 + i)
 		for _, n := range s.nodes {
-			if _, err := n.client.Get(s.b.Context(), tenant, "credit-balance", tenant); err != nil {
+			if _, err := n.Client.Get(s.b.Context(), tenant, "credit-balance", tenant); err != nil {
 				return err
 			}
 		}
@@ -129,9 +130,9 @@ func (s *costSide) loadTenants(tenants int) {
 	}})
 	const metric = "tenantry_loading_tenants"
 	for _, n := range s.nodes {
-		for left := n.metric(metric); left > 0; left = n.metric(metric) {
+		for left := n.Metric(metric); left > 0; left = n.Metric(metric) {
 			<-time.After(250 * time.Millisecond)
-			until(s.b, "more tenants are live", func() bool { return n.metric(metric) != left })
+			nodetest.Until(s.b, "more tenants are live", func() bool { return n.Metric(metric) != left })
 		}
 	}
 	fmt.Printf("progress: %s: the nodes loaded the tenants in %.0f s\n", s.b.Name(),
@@ -228,64 +229,64 @@ func (s *costSide) checkBalance() {
 		s.b.Fatal(err)
 	}
 	for _, n := range s.nodes {
-		until(s.b, "the balance is current", func() bool {
-			entry, err := n.client.Get(s.b.Context(), "1", "credit-balance", "1")
-			return err == nil && n.number(string(entry.Value), `"availableCredits":`) == want
+		nodetest.Until(s.b, "the balance is current", func() bool {
+			entry, err := n.Client.Get(s.b.Context(), "1", "credit-balance", "1")
+			return err == nil && n.Number(string(entry.Value), `"availableCredits":`) == want
 		})
 	}
 }
 
 func (c contestant) send(message any) {
 	if err := json.NewEncoder(c.in).Encode(message); err != nil {
-		c.tb.Fatalf("write to process %d: %v", c.Pid, err)
+		c.TB.Fatalf("write to process %d: %v", c.Pid, err)
 	}
 }
 
 func (c contestant) receive(message any) {
 	if err := json.NewDecoder(c.out).Decode(message); err != nil {
-		c.tb.Fatalf("read from process %d: %v", c.Pid, err)
+		c.TB.Fatalf("read from process %d: %v", c.Pid, err)
 	}
 }
 
 // cpu returns the CPU time so far.
 func (s *costSide) cpu() usage {
 	u := usage{
-		database: s.postmaster.cpuWithChildren().Seconds() * 1e3,
-		nodes:    s.nodes.cpu().Seconds() * 1e3,
-		redis:    s.redis.cpu().Seconds() * 1e3,
+		database: cpuWithChildren(s.postmaster).Seconds() * 1e3,
+		nodes:    s.nodes.CPU().Seconds() * 1e3,
+		redis:    s.redis.CPU().Seconds() * 1e3,
 	}
 	for _, a := range s.applications {
-		u.applications += a.cpu().Seconds() * 1e3
+		u.applications += a.CPU().Seconds() * 1e3
 	}
 	return u
 }
 
 // postmaster returns the parent of all processes of the server.
-func (d *appDatabase) postmaster() *process {
+func (d *appDatabase) postmaster() *nodetest.Process {
 	const query = `select split_part(pg_read_file('postmaster.pid'), E'\n', 1)::int`
 	var pid int
-	if err := d.QueryRow(d.b.Context(), query).Scan(&pid); err != nil {
-		d.b.Fatal(err)
+	if err := d.QueryRow(d.TB.Context(), query).Scan(&pid); err != nil {
+		d.TB.Fatal(err)
 	}
-	return &process{tb: d.b, Process: &os.Process{Pid: pid}}
+	return &nodetest.Process{TB: d.TB, Process: &os.Process{Pid: pid}}
 }
 
 // cpuWithChildren adds the CPU time of the children, which must have one thread each. Linux counts
 // nanoseconds for a running child, but only clock ticks for the children that have exited.
-func (p *process) cpuWithChildren() (total time.Duration) {
+func cpuWithChildren(p *nodetest.Process) (total time.Duration) {
 	const tick = 10 * time.Millisecond
 	read := func(name string) string {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/%s", p.Pid, name))
 		if err != nil {
-			p.tb.Fatal(err)
+			p.TB.Fatal(err)
 		}
 		return string(text)
 	}
-	until(p.tb, "no child ends during the count", func() bool {
+	nodetest.Until(p.TB, "no child ends during the count", func() bool {
 		children := read("children")
-		total = p.cpu()
+		total = p.CPU()
 		for child := range strings.FieldsSeq(children) {
-			total += threadCPU("/proc/" + child + "/schedstat")
+			total += nodetest.ThreadCPU("/proc/" + child + "/schedstat")
 		}
 		for _, field := range strings.Fields(read("stat"))[15:17] { // cutime and cstime
 			ticks, _ := strconv.Atoi(field)
@@ -316,16 +317,16 @@ func (s *costSide) profile(period time.Duration) {
 	for _, n := range s.nodes {
 		nodes.Go(func() {
 			seconds := min(period.Seconds(), 30) // fetch has a timeout
-			page, err := fetch(fmt.Sprint(n.admin, "/debug/pprof/profile?seconds=", seconds))
+			page, err := nodetest.Fetch(fmt.Sprint(n.Admin, "/debug/pprof/profile?seconds=", seconds))
 			if err == nil {
-				err = os.WriteFile(prefix+n.name+".pprof", []byte(page), 0o600)
+				err = os.WriteFile(prefix+n.Name+".pprof", []byte(page), 0o600)
 			}
 			if err != nil {
 				s.b.Error(err)
 			}
 		})
 	}
-	server := s.database.server
+	server := s.database.Server
 	wait := fmt.Sprintf("do 'begin perform pg_stat_statements_reset(), pg_sleep(%g); end'",
 		period.Seconds())
 	psql := exec.Command(server.Program("psql"), "-XqA", "-F", "\t", "-c", wait, "-c", statements,

@@ -215,7 +215,7 @@ func (c *costCase) reportFormulas(b *testing.B, d *appDatabase) {
 	case c.writes == oneWallet:
 		l.Events = c.rate - c.rate/decisionsPerNo
 	}
-	cfg, err := config.Parse("tenantry.yaml", []byte(d.config), os.Environ())
+	cfg, err := config.Parse("tenantry.yaml", []byte(d.Config), os.Environ())
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // The crowd is the load under which Tenantry is compared with other products: uniformly random
@@ -141,24 +143,25 @@ func writeItems(w http.ResponseWriter, items []string, key string) {
 }
 
 // startCrowd starts a node that has all documents of the crowd in memory.
-func startCrowd(b *testing.B) *process {
+func startCrowd(b *testing.B) *nodetest.Process {
 	b.Helper()
-	n := rig{origin: startOrigin(b, crowdOrigin(crowdMember)), config: crowdConfig}.start(b)
+	url := nodetest.StartOrigin(b, crowdOrigin(crowdMember))
+	n := nodetest.Rig{Origin: url, Config: crowdConfig}.Start(b)
 	loadCrowd(b, n, crowdTenants)
 	return n
 }
 
 // loadCrowd waits until a node has the first tenants of the crowd in memory.
-func loadCrowd(b *testing.B, n *process, tenants int) {
+func loadCrowd(b *testing.B, n *nodetest.Process, tenants int) {
 	b.Helper()
 	isLoaded := func(tenant int) bool {
-		a, err := n.client.Authorize(b.Context(), crowdTenant(tenant), "crm.leads.read", "user-00")
+		a, err := n.Client.Authorize(b.Context(), crowdTenant(tenant), "crm.leads.read", "user-00")
 		return err == nil && freshFromMemory(a.Freshness)
 	}
 	for tenant := range tenants {
 		isLoaded(tenant) // so that they load side by side
 	}
 	for tenant := range tenants {
-		until(b, "a tenant is in memory", func() bool { return isLoaded(tenant) })
+		nodetest.Until(b, "a tenant is in memory", func() bool { return isLoaded(tenant) })
 	}
 }

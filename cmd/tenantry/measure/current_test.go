@@ -16,15 +16,15 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/subscriber"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
 const (
 	currentTenants = 20
-	floodCallers   = 200
+	floodCallers   = nodetest.MaxCallers
 )
 
 // BenchmarkCurrent compares plain decisions, current ones, and those with a maximum age of 0 s.
@@ -44,19 +44,10 @@ func BenchmarkCurrent(b *testing.B) {
 	})
 }
 
-type decider = tenantryv1connect.EntitlementServiceClient
-
-func newDecider(tb testing.TB, n *process) decider {
-	transport := &http.Transport{MaxIdleConnsPerHost: floodCallers}
-	tb.Cleanup(transport.CloseIdleConnections)
-	c := &http.Client{Transport: transport, Timeout: time.Minute}
-	return tenantryv1connect.NewEntitlementServiceClient(c, n.url)
-}
-
 // currentRig is a cluster with an origin. It asks about one user of each tenant, numbered from 1.
 type currentRig struct {
-	nodes    cluster
-	deciders []decider
+	nodes    nodetest.Cluster
+	deciders []nodetest.Decider
 	names    func(n int) (tenant, user string)
 	write    func(n int, credits string) error // returns after the COMMIT, or the event
 	writes   atomic.Int64
@@ -72,12 +63,14 @@ func startCurrentOverHTTP(b *testing.B) *currentRig {
 	origin := samplewrapper.New(samplewrapper.Config{
 		Tenants: currentTenants, Latency: 50 * time.Millisecond, Publisher: publisher{p},
 	})
-	url := startOrigin(b, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	url := nodetest.StartOrigin(b, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		<-time.After(rand.N(150 * time.Millisecond))
 		origin.ServeHTTP(w, r)
 	}))
 	return &currentRig{
-		nodes: rig{redis: redis, origin: url, config: "kinds: {preset: crm-live}"}.startCluster(b, 3),
+		nodes: nodetest.Rig{
+			Redis: redis, Origin: url, Config: "kinds: {preset: crm-live}",
+		}.StartCluster(b, 3),
 		names: func(n int) (string, string) { return samplewrapper.TenantName(n), "user-1" },
 		write: func(n int, credits string) error {
 			res := httptest.NewRecorder()
@@ -94,9 +87,9 @@ func startCurrentOverHTTP(b *testing.B) *currentRig {
 
 func startCurrentOverPostgres(b *testing.B) (*currentRig, *appDatabase) {
 	d := newCRMDatabase(b, currentTenants, dayUsers, "shared_preload_libraries=pg_stat_statements")
-	d.exec("create extension pg_stat_statements")
+	d.MustExec("create extension pg_stat_statements")
 	return &currentRig{
-		nodes: d.startNodes(3),
+		nodes: d.StartNodes(3),
 		names: func(n int) (string, string) { return strconv.Itoa(n), strconv.Itoa(d.member(n, 0)) },
 		write: func(n int, credits string) error {
 			const update = "update members set credits = $1 where id = $2"
@@ -109,15 +102,15 @@ func startCurrentOverPostgres(b *testing.B) (*currentRig, *appDatabase) {
 // statements counts all that the nodes have sent to the database: reads, polls, and proofs.
 func (d *appDatabase) statements() (calls float64) {
 	const sum = "select sum(calls) from pg_stat_statements where userid = 'tenantry'::regrole"
-	if err := d.QueryRow(d.b.Context(), sum).Scan(&calls); err != nil {
-		d.b.Fatal(err)
+	if err := d.QueryRow(d.TB.Context(), sum).Scan(&calls); err != nil {
+		d.TB.Fatal(err)
 	}
 	return calls
 }
 
 func (c *currentRig) originReads() (sum float64) {
 	for _, n := range c.nodes {
-		sum += n.metricOrZero("tenantry_origin_requests_total")
+		sum += n.MetricOrZero("tenantry_origin_requests_total")
 	}
 	return sum
 }
@@ -139,7 +132,7 @@ type demand struct {
 func (c *currentRig) compare(b *testing.B, unit string, cost func() float64,
 	round func(*testing.B, *demand)) {
 	for _, n := range c.nodes {
-		c.deciders = append(c.deciders, newDecider(b, n))
+		c.deciders = append(c.deciders, nodetest.NewDecider(b, n))
 	}
 	c.askAfterWrites(b, new(demand))
 	<-time.After(11 * time.Second) // nodes read a new tenant again after origin.max_lag

@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // BenchmarkPipelinedDecisions measures the CPU time of all three nodes for a decision and for a
@@ -14,16 +16,16 @@ import (
 // for random users, and also repeats one question, which a node forwards only once for a pipeline.
 // The results are medians over the iterations.
 func BenchmarkPipelinedDecisions(b *testing.B) {
-	origin := startOrigin(b, http.HandlerFunc(serveUsers))
-	nodes := rig{origin: origin, config: "kinds: {preset: crm-live}"}.startCluster(b, 3)
-	ways := make(map[string]*process)
+	origin := nodetest.StartOrigin(b, http.HandlerFunc(serveUsers))
+	nodes := nodetest.Rig{Origin: origin, Config: "kinds: {preset: crm-live}"}.StartCluster(b, 3)
+	ways := make(map[string]*nodetest.Process)
 	for _, n := range nodes {
-		until(b, "the answer is a fresh yes from memory", func() bool {
-			a, err := n.client.Authorize(b.Context(), "123", "crm.leads.create", "000000000001")
+		nodetest.Until(b, "the answer is a fresh yes from memory", func() bool {
+			a, err := n.Client.Authorize(b.Context(), "123", "crm.leads.create", "000000000001")
 			if err != nil || !a.Allowed || !freshFromMemory(a.Freshness) {
 				return false
 			}
-			if a.Freshness.GetNode() == n.name {
+			if a.Freshness.GetNode() == n.Name {
 				ways["owner"] = n
 			} else {
 				ways["forwarded"] = n
@@ -40,10 +42,10 @@ func BenchmarkPipelinedDecisions(b *testing.B) {
 	for b.Loop() {
 		for way, calls := range map[string]int{"owner": 320_000, "forwarded": 80_000} {
 			for name, command := range commands {
-				used := nodes.cpu()
-				ways[way].pipeline(b, calls, command)
+				used := nodes.CPU()
+				pipeline(b, ways[way], calls, command)
 				unit := name + "-" + way + "-cpu-µs"
-				rounds[unit] = append(rounds[unit], (nodes.cpu()-used).Seconds()*1e6/float64(calls))
+				rounds[unit] = append(rounds[unit], (nodes.CPU()-used).Seconds()*1e6/float64(calls))
 			}
 		}
 	}
@@ -54,8 +56,8 @@ func BenchmarkPipelinedDecisions(b *testing.B) {
 }
 
 // pipeline repeats a command. redis-benchmark fails at the first reply that is an error.
-func (p *process) pipeline(b *testing.B, calls int, command string) {
-	host, port, _ := net.SplitHostPort(p.resp)
+func pipeline(b *testing.B, p *nodetest.Process, calls int, command string) {
+	host, port, _ := net.SplitHostPort(p.RESP)
 	args := fmt.Sprintf("-q -c 8 -P 16 -h %s -p %s -r %d -n %d", host, port, pipedUsers, calls)
 	c := exec.CommandContext(b.Context(), "redis-benchmark", strings.Fields(args+" "+command)...)
 	if out, err := c.CombinedOutput(); err != nil {

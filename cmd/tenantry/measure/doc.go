@@ -1,11 +1,14 @@
 // Package measure holds the benchmarks of the whole product, and the tests that measure the memory
 // and the open files of a node. It has only test files.
 //
-// A node is a process of the real binary, which rig_test.go builds and starts. NODE_BINARY names
-// another binary, such as an earlier release. Redis is real, too. Origins and most clients run in
-// the process of the test. Only the benchmarks that look inside a node link its code instead.
+// A node is a process of the real binary, which the package nodetest builds and starts. NODE_BINARY
+// names another binary, such as an earlier release. Redis is real, too. Origins and most clients
+// run in the process of the test. Only the benchmarks that look inside a node link its code.
 //
 // Most benchmarks compare a node with a yardstick that runs beside it. Each iteration measures one
 // round of both, and the results are medians over all iterations. "make bench" sets the number of
 // iterations and prints a table. CPU time and peak memory come from /proc, so they need Linux.
+//
+// The script run is "make bench". The benchmarks build the programs in casbin, cost, and fleet, and
+// "make eviction" runs the one in eviction. A program that imports a peer has its own go.mod.
 package measure

@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 )
@@ -26,8 +27,8 @@ telemetry: {audit_per_second: 0}`
 func BenchmarkIdleFeeds(b *testing.B) {
 	const feeds = 10_000
 	for b.Loop() {
-		r := rig{origin: startOrigin(b, &settings{count: 1}), config: pairConfig}
-		p, owned := pair(r.startCluster(b, 2)), [2][]string{}
+		r := nodetest.Rig{Origin: nodetest.StartOrigin(b, &settings{count: 1}), Config: pairConfig}
+		p, owned := pair(r.StartCluster(b, 2)), [2][]string{}
 		sessions := p.open(b)
 		var tenants []string
 		for i := range feeds {
@@ -54,7 +55,7 @@ func BenchmarkIdleFeeds(b *testing.B) {
 }
 
 type (
-	pair          [2]*process
+	pair          [2]*nodetest.Process
 	sessionStream = connect.BidiStreamForClientSimple[
 		tenantryv1.SessionRequest, tenantryv1.SessionResponse]
 	idleCost struct{ bytes, goroutines, cores float64 }
@@ -64,7 +65,7 @@ func (p pair) open(b *testing.B) (all []*sessionStream) {
 	tr := &http.Transport{Protocols: new(http.Protocols)}
 	tr.Protocols.SetUnencryptedHTTP2(true)
 	for _, n := range p {
-		s, err := tenantryv1connect.NewSessionServiceClient(&http.Client{Transport: tr}, n.url).
+		s, err := tenantryv1connect.NewSessionServiceClient(&http.Client{Transport: tr}, n.URL).
 			Session(b.Context())
 		if err != nil {
 			b.Fatal(err)
@@ -79,7 +80,7 @@ func (p pair) open(b *testing.B) (all []*sessionStream) {
 func (p pair) reopen(b *testing.B, sessions []*sessionStream) []*sessionStream {
 	for i, s := range sessions {
 		s.CloseRequest()
-		until(b, "the feeds end", func() bool { return p[i].metric("tenantry_feeds") == 0 })
+		nodetest.Until(b, "the feeds end", func() bool { return p[i].Metric("tenantry_feeds") == 0 })
 	}
 	return p.open(b)
 }
@@ -88,7 +89,7 @@ func (p pair) reopen(b *testing.B, sessions []*sessionStream) []*sessionStream {
 func readAll(b *testing.B, s *sessionStream, tenants []string, keep bool,
 	done func(tenant string, f *tenantryv1.Freshness)) {
 	for some := range slices.Chunk(tenants, 500) {
-		until(b, "all tenants answer", func() bool {
+		nodetest.Until(b, "all tenants answer", func() bool {
 			req, item := new(tenantryv1.SessionRequest), benchBatchGet(0).Items[0]
 			for i, tenant := range some {
 				req.Reads = append(req.Reads,
@@ -133,19 +134,19 @@ func (p pair) idle(b *testing.B, sessions []*sessionStream) (c idleCost) {
 	ticker := time.NewTicker(250 * time.Millisecond)
 	defer ticker.Stop()
 	cores := func(pings int) float64 {
-		cpu, begin := p[0].cpu()+p[1].cpu(), time.Now()
+		cpu, begin := p[0].CPU()+p[1].CPU(), time.Now()
 		for range pings {
 			<-ticker.C
 			for _, s := range sessions {
 				exchange(b, s, new(tenantryv1.SessionRequest))
 			}
 		}
-		return float64(p[0].cpu()+p[1].cpu()-cpu) / float64(time.Since(begin))
+		return float64(p[0].CPU()+p[1].CPU()-cpu) / float64(time.Since(begin))
 	}
-	until(b, "the nodes have loaded all lists", func() bool { return cores(4) < 0.15 })
+	nodetest.Until(b, "the nodes have loaded all lists", func() bool { return cores(4) < 0.15 })
 	for _, n := range p {
-		c.bytes += n.memory()
-		c.goroutines += n.goroutines()
+		c.bytes += n.Memory()
+		c.goroutines += n.Goroutines()
 	}
 	c.cores = cores(14)
 	return c

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -101,7 +102,7 @@ type fleetRun struct {
 
 type fleetSide struct {
 	name         string
-	node         *process
+	node         *nodetest.Process
 	bus          *subscriber.Publisher
 	applications []*fleetApp
 	originReads  atomic.Int64
@@ -121,12 +122,12 @@ func (f *fleetRun) measure(release string, build func(tree string) []string) {
 	b := f.b
 	ours, old, oldNode := build(thisTree), build(release), buildIn(b, release, "cmd/tenantry")
 	f.sides = []*fleetSide{
-		f.startSide("ours", tenantry(b), ours, "copies"),
+		f.startSide("ours", nodetest.Binary(b), ours, "copies"),
 		f.startSide("release", oldNode, old, "copies"),
-		f.startSide("remote", tenantry(b), ours, "remote"),
+		f.startSide("remote", nodetest.Binary(b), ours, "remote"),
 	}
 	for range 2 {
-		f.idle = append(f.idle, f.startApp(ours, f.sides[0].node.url, "nothing"))
+		f.idle = append(f.idle, f.startApp(ours, f.sides[0].node.URL, "nothing"))
 	}
 	for _, s := range f.sides {
 		loadCrowd(b, s.node, f.tenants)
@@ -158,14 +159,14 @@ func (f *fleetRun) startSide(name, node string, command []string, way string) *f
 	}
 	b.Cleanup(func() { bus.Close() })
 	s := &fleetSide{name: name, bus: bus}
-	origin := startOrigin(b, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	origin := nodetest.StartOrigin(b, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.originReads.Add(1)
 		crowdOrigin(f.ledger.member).ServeHTTP(w, r)
 	}))
 	config := compressedConfig(f.speed)
-	s.node = rig{binary: node, redis: redis, origin: origin, config: config}.start(b)
+	s.node = nodetest.Rig{Binary: node, Redis: redis, Origin: origin, Config: config}.Start(b)
 	for range fleetSize {
-		s.applications = append(s.applications, f.startApp(command, s.node.url, way))
+		s.applications = append(s.applications, f.startApp(command, s.node.URL, way))
 	}
 	return s
 }
@@ -224,7 +225,7 @@ func tallyOf(applications []*fleetApp) (t fleetTally) {
 		t.decisions += float64(a.decisions)
 		t.local += float64(a.local)
 		t.failed += float64(a.failed)
-		t.appCPU += float64(a.cpu().Microseconds())
+		t.appCPU += float64(a.CPU().Microseconds())
 		for _, took := range a.firsts {
 			t.firsts = append(t.firsts, float64(took.Microseconds()))
 		}
@@ -234,7 +235,7 @@ func tallyOf(applications []*fleetApp) (t fleetTally) {
 
 func (s *fleetSide) tally() fleetTally {
 	t := tallyOf(s.applications)
-	t.nodeCPU, t.originReads = float64(s.node.cpu().Microseconds()), float64(s.originReads.Load())
+	t.nodeCPU, t.originReads = float64(s.node.CPU().Microseconds()), float64(s.originReads.Load())
 	return t
 }
 
@@ -342,7 +343,8 @@ func runIn(b *testing.B, folder string, command ...string) {
 // buildIn builds the Go program in a folder of a tree, and returns its path.
 func buildIn(b *testing.B, tree, folder string) string {
 	program := filepath.Join(b.TempDir(), filepath.Base(folder))
-	_, err := runGo("build", "-C", filepath.Join(tree, folder), "-buildvcs=false", "-o", program)
+	source := filepath.Join(tree, folder)
+	_, err := nodetest.RunGo("build", "-C", source, "-buildvcs=false", "-o", program)
 	if err != nil {
 		b.Fatal(err)
 	}

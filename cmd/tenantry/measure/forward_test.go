@@ -7,6 +7,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 )
@@ -14,14 +15,15 @@ import (
 // BenchmarkForward measures reads through a node that is not an owner. With one caller, the
 // yardstick is a bare Connect handler that calls a second one. With 16 callers, it is an owner.
 func BenchmarkForward(b *testing.B) {
-	nodes := rig{origin: startOrigin(b, &settings{count: benchKeys})}.startCluster(b, 3)
-	tenant := nodes.place(b, "acme")
-	bare := startYardstick(b, "connect", nextVar+"="+tenant.owner.url)
-	bareHop := startYardstick(b, "forward", nextVar+"="+bare.url)
+	url := nodetest.StartOrigin(b, &settings{count: benchKeys})
+	nodes := nodetest.Rig{Origin: url}.StartCluster(b, 3)
+	tenant := place(b, nodes, "acme")
+	bare := startYardstick(b, "connect", nextVar+"="+tenant.owner.URL)
+	bareHop := startYardstick(b, "forward", nextVar+"="+bare.URL)
 
-	compare := func(b *testing.B, callers int, yardstick *process) *duel {
-		through := func(p *process) side {
-			c := plainClient(b, p.url)
+	compare := func(b *testing.B, callers int, yardstick *nodetest.Process) *duel {
+		through := func(p *nodetest.Process) side {
+			c := plainClient(b, p.URL)
 			return side{call: func(i int) error {
 				_, err := c.Get(b.Context(), benchGet(i))
 				return err
@@ -30,7 +32,7 @@ func BenchmarkForward(b *testing.B) {
 		d := &duel{callers: callers, calls: 2000, keys: 1}
 		d.ours, d.yardstick = through(tenant.other), through(yardstick)
 		d.run(b)
-		assertFresh(b, tenant.other.url)
+		assertFresh(b, tenant.other.URL)
 		return d
 	}
 	b.Run("1", func(b *testing.B) {

@@ -7,56 +7,19 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
-
-// largeAPI returns 300 routes in the shapes of large public APIs, and a request for each.
-func largeAPI() (routes string, requests []string) {
-	shapes := []string{
-		"GET ", "POST ", "GET .csv", "GET /search", "POST :batchGet",
-		"GET /{id}", "PATCH /{id}", "DELETE /{id}", "GET /{id}.json", "GET /{id}.tar.gz",
-		"POST /{id}:cancel", "GET /{id}/alerts", "GET /sizes/{size}", "GET /{id}/comments",
-		"GET /comments/{comment-id}", "PUT /{id}/comments/{comment-id}/reactions", "GET /{id}/events/{$}",
-		"GET /{id}/contents/{path...}", "GET /{id}/branches/{branch}", "GET /{id}/Usage/Daily.json",
-	}
-	values := strings.NewReplacer("{tenant}", "123", "{id}", "8f14e45f", "{size}", "xl",
-		"{comment-id}", "7", "{$}", "", "{path...}", "docs/a%20b.md", "{branch}", "fix%2Flogin")
-	var table strings.Builder
-	for resource := range strings.FieldsSeq("apps builds calls databases deployments domains hooks " +
-		"invoices issues messages orders pipelines projects releases repos") {
-		for i, shape := range shapes {
-			route := strings.Replace(shape, " ", " /api/v2/orgs/{tenant}/"+resource, 1)
-			needs := []string{"create", "create", "read, skip_credits: true"}[i%3]
-			if strings.Contains(route, "{branch}") {
-				needs += ", encoded_slashes: branch"
-			}
-			fmt.Fprintf(&table, "    - {route: %q, operation: crm.leads.%s}\n", route, needs)
-			requests = append(requests, values.Replace(route))
-		}
-	}
-	return table.String(), requests
-}
-
-func checkLargeAPI(t *testing.T) {
-	routes, requests := largeAPI()
-	g := startGuardedApp(t, "nginx", "routes:\n", "routes:\n"+routes)
-	proxy, user := g.startProxy(g.node.url), g.login("123", "user-1")
-	for _, line := range requests {
-		if got := g.send(proxy, line, user); got[0] != '2' {
-			t.Errorf("%s: %s", line, got)
-		}
-	}
-	g.expect(proxy, "403 path_refused", "GET /api/v2/orgs/123/apps/sizes/alerts", user)
-}
 
 // BenchmarkGateway compares requests through nginx with those whose auth_request goes to a handler
 // that does nothing.
 func BenchmarkGateway(b *testing.B) {
-	routes, requests := largeAPI()
-	g := startGuardedApp(b, "nginx", "routes:\n", "routes:\n"+routes)
-	_, token, _ := strings.Cut(g.login("123", "user-1"), ": ")
+	routes, requests := nodetest.LargeAPI()
+	g := nodetest.StartGuardedApp(b, "nginx", "routes:\n", "routes:\n"+routes)
+	_, token, _ := strings.Cut(g.Login("123", "user-1"), ": ")
 	client := newCaller(b, "").client
-	through := func(gateway *process) side {
-		url := "http://" + g.startProxy(gateway.url)
+	through := func(gateway *nodetest.Process) side {
+		url := "http://" + g.StartProxy(gateway.URL)
 		var next atomic.Int64
 		return side{call: func(int) error {
 			method, path, _ := strings.Cut(requests[int(next.Add(1))%len(requests)], " ")
@@ -75,7 +38,7 @@ func BenchmarkGateway(b *testing.B) {
 	}
 	d := duel{
 		callers: 8, calls: 1000, keys: 1,
-		ours: through(g.node), yardstick: through(startYardstick(b, "nothing")),
+		ours: through(g.Node), yardstick: through(startYardstick(b, "nothing")),
 	}
 	d.run(b)
 	d.report(b, "µs/request", func(r round) float64 {

@@ -14,6 +14,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/redis/rueidis"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/subscriber/redistest"
@@ -65,19 +66,19 @@ func BenchmarkBatchGet(b *testing.B) {
 
 func againstBare(b *testing.B, calls, keys int,
 	call func(c tenantryv1connect.CacheServiceClient, i int) error) {
-	n := startFilled(b, rig{})
-	bare := startYardstick(b, "connect", nextVar+"="+n.url)
-	side := func(p *process) side {
-		c := plainClient(b, p.url)
+	n := startFilled(b, nodetest.Rig{})
+	bare := startYardstick(b, "connect", nextVar+"="+n.URL)
+	side := func(p *nodetest.Process) side {
+		c := plainClient(b, p.URL)
 		return side{
-			call: func(i int) error { return call(c, i) }, cpu: p.cpu,
+			call: func(i int) error { return call(c, i) }, cpu: p.CPU,
 		}
 	}
 	d := duel{callers: 16, calls: calls, keys: keys, ours: side(n), yardstick: side(bare)}
 	d.run(b)
 	d.report(b, "cpu-µs/call", cpuPerCall)
 	d.report(b, "keys/s", keysPerSecond)
-	assertFresh(b, n.url)
+	assertFresh(b, n.URL)
 }
 
 // redisKeys returns the names of the entries in the Redis protocol.
@@ -119,34 +120,34 @@ func getThroughRueidis(b *testing.B, address string) func(i int) error {
 // BenchmarkRedisProtocol compares GETs of 64 callers through rueidis to the same from Redis.
 func BenchmarkRedisProtocol(b *testing.B) {
 	redis := redistest.Start(b)
-	n := startFilled(b, rig{redis: redis})
+	n := startFilled(b, nodetest.Rig{Redis: redis})
 	d := duel{callers: 64, calls: 64000, keys: 1}
 	d.ours = side{
-		call: getThroughRueidis(b, n.resp), cpu: n.cpu,
+		call: getThroughRueidis(b, n.RESP), cpu: n.CPU,
 	}
 	fillRedis(b, redis)
 	d.yardstick.call = getThroughRueidis(b, redis.Addr())
 	d.run(b)
 	d.report(b, "keys/s", keysPerSecond)
-	assertFresh(b, n.url)
+	assertFresh(b, n.URL)
 }
 
 // BenchmarkRedisProtocolCPU compares the CPU time for such a GET to a bare Connect handler.
 func BenchmarkRedisProtocolCPU(b *testing.B) {
-	n := startFilled(b, rig{})
-	bare := startYardstick(b, "connect", nextVar+"="+n.url)
-	c := plainClient(b, bare.url)
+	n := startFilled(b, nodetest.Rig{})
+	bare := startYardstick(b, "connect", nextVar+"="+n.URL)
+	c := plainClient(b, bare.URL)
 	d := duel{callers: 64, calls: 16000, keys: 1}
 	d.ours = side{
-		call: getThroughRueidis(b, n.resp), cpu: n.cpu,
+		call: getThroughRueidis(b, n.RESP), cpu: n.CPU,
 	}
 	d.yardstick = side{
 		call: func(i int) error { _, err := c.Get(b.Context(), benchGet(i)); return err },
-		cpu:  bare.cpu,
+		cpu:  bare.CPU,
 	}
 	d.run(b)
 	d.report(b, "cpu-µs/call", cpuPerCall)
-	assertFresh(b, n.url)
+	assertFresh(b, n.URL)
 }
 
 // BenchmarkNearCacheHit compares hits in the near cache of rueidis to the same beside Redis.
@@ -154,7 +155,7 @@ func BenchmarkNearCacheHit(b *testing.B) {
 	redis := redistest.Start(b)
 	fillRedis(b, redis)
 	d := duel{callers: 1, calls: 200_000, keys: 1}
-	d.ours.call = hitThroughRueidis(b, startFilled(b, rig{redis: redis}).resp, redisKeys())
+	d.ours.call = hitThroughRueidis(b, startFilled(b, nodetest.Rig{Redis: redis}).RESP, redisKeys())
 	d.yardstick.call = hitThroughRueidis(b, redis.Addr(), redisKeys())
 	d.run(b)
 	d.report(b, "ns/hit", func(r round) float64 { return 1e9 / keysPerSecond(r) })
@@ -174,11 +175,11 @@ func hitThroughRueidis(b *testing.B, address string, names []string) func(i int)
 
 // startFilled starts a node with the entries of tenant acme in memory. It uses a client with the
 // options.
-func startFilled(b *testing.B, r rig, options ...connect.ClientOption) *process {
+func startFilled(b *testing.B, r nodetest.Rig, options ...connect.ClientOption) *nodetest.Process {
 	b.Helper()
-	r.origin = startOrigin(b, &settings{count: benchKeys})
-	n := r.start(b)
-	c := plainClient(b, n.url, options...)
+	r.Origin = nodetest.StartOrigin(b, &settings{count: benchKeys})
+	n := r.Start(b)
+	c := plainClient(b, n.URL, options...)
 	ctx, cancel := context.WithTimeout(b.Context(), 20*time.Second)
 	defer cancel()
 	for f := new(tenantryv1.Freshness); f.GetSource() != tenantryv1.Freshness_MEMORY; {

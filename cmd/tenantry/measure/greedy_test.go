@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // TestGreedyClients attacks a node that may open only 512 files. Another client on the same host
@@ -19,7 +20,7 @@ import (
 func TestGreedyClients(t *testing.T) {
 	t.Parallel()
 	sample, large := samplewrapper.New(samplewrapper.Config{}), make([]byte, 2<<20)
-	origin := startOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	origin := nodetest.StartOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasSuffix(r.URL.Path, "/large") {
 			sample.ServeHTTP(w, r)
 			return
@@ -53,8 +54,8 @@ func TestGreedyClients(t *testing.T) {
 		}, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			n := rig{origin: origin, config: patient, files: 512}.start(t)
-			c := newCaller(t, n.url)
+			n := nodetest.Rig{Origin: origin, Config: patient, Files: 512}.Start(t)
+			c := newCaller(t, n.URL)
 			p99 := func() float64 {
 				var all []time.Duration
 				for range 200 {
@@ -64,7 +65,7 @@ func TestGreedyClients(t *testing.T) {
 			}
 			p99() // warm up
 			before := p99()
-			test.attack(t, strings.TrimPrefix(n.url, "http://"))
+			test.attack(t, strings.TrimPrefix(n.URL, "http://"))
 			c.client.CloseIdleConnections()
 			after := p99()
 			t.Logf("p99 of another client %.1f ms, then %.1f ms", before, after)
@@ -72,13 +73,13 @@ func TestGreedyClients(t *testing.T) {
 				t.Errorf("p99 of another client is %.0f ms", after)
 			}
 			reported := func() bool {
-				return test.limit == "" || n.metric(`tenantry_refused_total{limit="`+test.limit+`"}`) > 0
+				return test.limit == "" || n.Metric(`tenantry_refused_total{limit="`+test.limit+`"}`) > 0
 			}
 			// The greedy client may not have reached the limit yet: the machine is busy, or the buffers
 			// of the kernel have taken whole responses.
 			for try := 0; try < 3 && !reported(); try++ {
 				if try > 0 {
-					test.attack(t, strings.TrimPrefix(n.url, "http://"))
+					test.attack(t, strings.TrimPrefix(n.URL, "http://"))
 				}
 				for end := time.Now().Add(7 * time.Second); !reported() && time.Now().Before(end); {
 					p99()

@@ -17,6 +17,7 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
@@ -84,7 +85,7 @@ func expiring() *otter.Options[string, []byte] {
 
 // startQuietNode runs a node in this process. Its origin returns empty lists.
 func startQuietNode(b *testing.B, r *redistest.Server) *node.Node {
-	origin := startOrigin(b, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	origin := nodetest.StartOrigin(b, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "[]")
 	}))
 	cfg := config.Default()
@@ -107,7 +108,7 @@ func runNode(b *testing.B, n *node.Node) {
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
 	b.Cleanup(func() { cancel(); <-ended })
-	until(b, "the node is ready", func() bool { ready, _, _ := n.Readiness(); return ready })
+	nodetest.Until(b, "the node is ready", func() bool { ready, _, _ := n.Readiness(); return ready })
 }
 
 // activateAll activates tenants by reads that keep no entry, and waits until all are live.
@@ -126,7 +127,7 @@ func activateAll(b *testing.B, n *node.Node, prefix string, count int) {
 			b.Fatalf("%s: %s", res.Status, text)
 		}
 	}
-	until(b, "the tenants are live", func() bool {
+	nodetest.Until(b, "the tenants are live", func() bool {
 		for i := range count {
 			if n.TenantState(fmt.Sprintf("%s-%05d", prefix, i)) != "live" {
 				return false

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
@@ -74,7 +75,7 @@ func BenchmarkLibraries(b *testing.B) {
 		})
 	})
 	b.Run("nodejs", func(b *testing.B) {
-		js := startContestant(b, "node", "../../../rpc/client-ts/test/bench-crowd.mjs", file, node.url)
+		js := startContestant(b, "node", "../../../rpc/client-ts/test/bench-crowd.mjs", file, node.URL)
 		size := js.run("fill", count)
 		loops.compare(b, []entrant{
 			{"map", js.side("map", count), count},
@@ -86,9 +87,9 @@ func BenchmarkLibraries(b *testing.B) {
 	})
 }
 
-func crowdClient(b *testing.B, node *process, size int64) *client.Client {
-	return newClient(b, client.Config{
-		Nodes: []string{node.url}, Token: client.StaticToken("any"), Timeout: time.Minute,
+func crowdClient(b *testing.B, node *nodetest.Process, size int64) *client.Client {
+	return nodetest.NewClient(b, client.Config{
+		Nodes: []string{node.URL}, Token: client.StaticToken("any"), Timeout: time.Minute,
 		NearCache: client.NearCache{Tenants: []string{"*"}, Bytes: size},
 		Logger:    slog.New(slog.DiscardHandler),
 	})
@@ -189,12 +190,12 @@ func handWritten(b *testing.B, questions []crowdQuestion, skewed []int) (*locked
 	if err != nil {
 		b.Fatal(err)
 	}
-	return m, writeFile(b, "crowd.json", string(text))
+	return m, nodetest.WriteFile(b, "crowd.json", string(text))
 }
 
 // contestant is a process that answers questions on command.
 type contestant struct {
-	*process
+	*nodetest.Process
 	command string
 	in      io.Writer
 	out     io.Reader
@@ -209,14 +210,14 @@ func startContestant(b *testing.B, command ...string) contestant {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = c.Wait() })
-	return contestant{&process{Process: c.Process, tb: b}, c.String(), in, out}
+	return contestant{&nodetest.Process{Process: c.Process, TB: b}, c.String(), in, out}
 }
 
 // run sends a command, and returns the number that the process prints.
 func (c contestant) run(way string, count int) (number float64) {
 	fmt.Fprintln(c.in, way, count)
-	if _, err := fmt.Fscanln(c.out, &number); err != nil && !c.tb.Failed() {
-		c.tb.Errorf("%s: %s: %v", c.command, way, err)
+	if _, err := fmt.Fscanln(c.out, &number); err != nil && !c.TB.Failed() {
+		c.TB.Errorf("%s: %s: %v", c.command, way, err)
 	}
 	return number
 }

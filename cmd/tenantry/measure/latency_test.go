@@ -16,6 +16,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/shard"
 	"github.com/tenantry/tenantry/subscriber"
 	"github.com/tenantry/tenantry/subscriber/redistest"
@@ -222,7 +223,7 @@ func startOwner(b *testing.B, r *pacedBus, to *arrivals) *shard.Node {
 			b.Fatal(err)
 		}
 	}
-	until(b, "all tenants are live", func() bool {
+	nodetest.Until(b, "all tenants are live", func() bool {
 		for i := range pacedTenants {
 			if n.State(pacedTenant(i)) != shard.Live {
 				return false

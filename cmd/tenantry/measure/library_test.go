@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/subscriber/redistest"
@@ -30,7 +31,7 @@ func BenchmarkClientGet(b *testing.B) {
 			fillRedis(b, f.redis)
 			d := duel{callers: 64, calls: 32000, keys: 1}
 			d.ours.call, d.yardstick.call = f.get, getThroughRueidis(b, f.redis.Addr())
-			d.ours.cpu = func() time.Duration { return ownCPU() + f.nodes.cpu() }
+			d.ours.cpu = func() time.Duration { return ownCPU() + f.nodes.CPU() }
 			d.yardstick.cpu = func() time.Duration { return ownCPU() + f.redisCPU() }
 			d.run(b)
 			d.report(b, "keys/s", keysPerSecond)
@@ -51,18 +52,18 @@ func BenchmarkClientScale(b *testing.B) {
 			ticker := time.NewTicker(time.Second / ticks)
 			defer ticker.Stop()
 			for b.Loop() {
-				used := f.nodes.cpu()
+				used := f.nodes.CPU()
 				for range ticks {
 					<-ticker.C
 					burst := duel{callers: size * callers, calls: size * callers}
 					burst.round(b, &side{call: func(int) error { return f.get(rand.Int()) }})
 				}
-				perRead = append(perRead, (f.nodes.cpu()-used).Seconds()*1e6/reads)
+				perRead = append(perRead, (f.nodes.CPU()-used).Seconds()*1e6/reads)
 			}
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(median(perRead), "cpu-µs/read")
 			b.ReportMetric(100-100*f.forwards()/float64(f.client.Stats().Misses), "no-hop-%")
-			f.client = f.nodes[0].client
+			f.client = f.nodes[0].Client
 			(&duel{callers: 16, calls: len(f.tenants)}).round(b, &side{call: f.get})
 			if size > 2 && f.forwards() == 0 {
 				b.Error("the nodes count no hops, even for a client that does not route")
@@ -141,7 +142,7 @@ type fleet struct {
 	b       *testing.B
 	ctx     context.Context //nolint:containedctx // of the benchmark
 	redis   *redistest.Server
-	nodes   cluster
+	nodes   nodetest.Cluster
 	tenants []string
 	client  *client.Client
 }
@@ -161,13 +162,13 @@ kinds:
 
 func startFleet(b *testing.B, size, tenants int, near client.NearCache) *fleet {
 	f := &fleet{b: b, ctx: b.Context(), redis: redistest.Start(b)}
-	origin := startOrigin(b, http.HandlerFunc(serveAnyTenant))
-	f.nodes = rig{redis: f.redis, origin: origin, config: fleetConfig}.startCluster(b, size)
+	origin := nodetest.StartOrigin(b, http.HandlerFunc(serveAnyTenant))
+	f.nodes = nodetest.Rig{Redis: f.redis, Origin: origin, Config: fleetConfig}.StartCluster(b, size)
 	for i := range tenants {
 		f.tenants = append(f.tenants, fmt.Sprintf("tenant-%05d", i))
 	}
-	f.client = newClient(b, client.Config{
-		Nodes: []string{f.nodes[0].url}, Token: client.StaticToken("any"), Route: true, NearCache: near,
+	f.client = nodetest.NewClient(b, client.Config{
+		Nodes: []string{f.nodes[0].URL}, Token: client.StaticToken("any"), Route: true, NearCache: near,
 		Logger: slog.New(slog.DiscardHandler),
 	})
 	return f
@@ -238,7 +239,7 @@ func (f *fleet) redisCPU() (sum time.Duration) {
 // forwards returns the number of reads that took a hop, as the nodes count them.
 func (f *fleet) forwards() (sum float64) {
 	for _, n := range f.nodes {
-		sum += n.metricOrZero("tenantry_forwards_total")
+		sum += n.MetricOrZero("tenantry_forwards_total")
 	}
 	return sum
 }

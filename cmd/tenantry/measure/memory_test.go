@@ -24,6 +24,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 )
@@ -57,13 +58,13 @@ func TestMemory(t *testing.T) {
 				{"batches that wait for the origin", n.waiting},
 				{"batches of a million empty items", n.emptyItems},
 			} {
-				n.resetPeak()
+				n.ResetPeak()
 				ctx, cancel := context.WithTimeout(t.Context(), duration)
 				n.items.Store(0)
 				n.failed.Store(0)
 				load.run(ctx)
 				cancel()
-				peak := int(n.peak())
+				peak := int(n.Peak())
 				t.Logf("| %s MiB | %s | %d MiB | %d | %d |", limit, load.name, peak, n.items.Load(),
 					n.failed.Load())
 				if peak > mebibytes {
@@ -77,20 +78,20 @@ func TestMemory(t *testing.T) {
 // loadedNode is a node with limits.memory, and its loads.
 type loadedNode struct {
 	*testing.T
-	*process
+	*nodetest.Process
 	cache         tenantryv1connect.CacheServiceClient
 	items, failed atomic.Int64 // read since the load began
 }
 
 func startLoaded(t *testing.T, mebibytes int) *loadedNode {
-	n := rig{
-		origin: startOrigin(t, http.HandlerFunc(answerWithSize)),
-		config: fmt.Sprintf("limits: {memory: %dMiB, tenant_origin_concurrency: 64}", mebibytes),
-	}.start(t)
+	n := nodetest.Rig{
+		Origin: nodetest.StartOrigin(t, http.HandlerFunc(answerWithSize)),
+		Config: fmt.Sprintf("limits: {memory: %dMiB, tenant_origin_concurrency: 64}", mebibytes),
+	}.Start(t)
 	transport := &http.Transport{MaxIdleConnsPerHost: 16}
 	t.Cleanup(transport.CloseIdleConnections)
-	cache := tenantryv1connect.NewCacheServiceClient(&http.Client{Transport: transport}, n.url)
-	return &loadedNode{T: t, process: n, cache: cache}
+	cache := tenantryv1connect.NewCacheServiceClient(&http.Client{Transport: transport}, n.URL)
+	return &loadedNode{T: t, Process: n, cache: cache}
 }
 
 // answerWithSize answers for an item such as 20000-7 with 20,000 bytes, and with empty lists.
@@ -185,7 +186,7 @@ func (n *loadedNode) repeated(ctx context.Context) {
 // largeBatches sends batches of which only one fits at a time. None may fail.
 func (n *loadedNode) largeBatches(ctx context.Context) {
 	client := tenantryv1connect.NewCacheServiceClient(
-		&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, n.url,
+		&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, n.URL,
 		connect.WithProtoJSON())
 	var readers sync.WaitGroup
 	for i := range 4 {
@@ -220,7 +221,7 @@ func (n *loadedNode) emptyItems(ctx context.Context) {
 // ctx ends, and none of their reads may fail.
 func (n *loadedNode) flood(ctx context.Context, conns int, encoding string, body []byte) {
 	for range conns {
-		c, err := net.Dial("tcp", strings.TrimPrefix(n.url, "http://"))
+		c, err := net.Dial("tcp", strings.TrimPrefix(n.URL, "http://"))
 		if err != nil {
 			n.Error(err)
 			return

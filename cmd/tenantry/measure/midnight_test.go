@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 
@@ -31,20 +32,20 @@ kinds:
 
 // midnight is a cluster whose tenants with odd numbers have paid until the end of the day.
 type midnight struct {
-	*appDatabase
+	*nodetest.Database
 
-	nodes []decider
+	nodes []nodetest.Decider
 	at    time.Time
 }
 
 func startMidnight(tb testing.TB, orgs, nodes int) *midnight {
-	m := &midnight{appDatabase: newDatabase(tb, fmt.Sprintf(`
+	m := &midnight{Database: nodetest.NewDatabase(tb, fmt.Sprintf(`
 		create table orgs (id int primary key, owner text, paid_until date, ends_at timestamptz);
 		create index on orgs (ends_at);
 		insert into orgs select generate_series(1, %d), 'ann', 'infinity';
 		analyze`, orgs), midnightConfig)}
-	for _, n := range m.startDerived(nodes) {
-		m.nodes = append(m.nodes, newDecider(tb, n))
+	for _, n := range m.StartDerived(nodes) {
+		m.nodes = append(m.nodes, nodetest.NewDecider(tb, n))
 	}
 	return m
 }
@@ -53,13 +54,13 @@ func startMidnight(tb testing.TB, orgs, nodes int) *midnight {
 func (m *midnight) schedule(after time.Duration) {
 	m.at = time.Now().UTC().Add(after).Truncate(time.Second)
 	tomorrow := m.at.Round(24 * time.Hour)
-	m.exec(fmt.Sprintf(`alter role tenantry set timezone = 'interval ''%.0f s''';
+	m.MustExec(fmt.Sprintf(`alter role tenantry set timezone = 'interval ''%.0f s''';
 		update orgs set paid_until = date '%s' - 1 where id %% 2 = 1`,
 		tomorrow.Sub(m.at).Seconds(), tomorrow.Format(time.DateOnly)))
 }
 
 func (m *midnight) allows(org int, isCurrent bool) (bool, error) {
-	res, err := m.nodes[org%len(m.nodes)].Authorize(m.b.Context(), &tenantryv1.AuthorizeRequest{
+	res, err := m.nodes[org%len(m.nodes)].Authorize(m.TB.Context(), &tenantryv1.AuthorizeRequest{
 		Tenant: strconv.Itoa(org), UserId: "ann", Operation: "docs.read", Current: isCurrent,
 	})
 	return res.GetAllowed(), err

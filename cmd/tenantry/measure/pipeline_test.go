@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
@@ -18,21 +19,22 @@ import (
 // servers, such as "redis8=/opt/redis/bin/redis-server valkey9=valkey-server". The results are
 // medians over the iterations.
 func BenchmarkPipelinedGet(b *testing.B) {
-	nodes := rig{origin: startOrigin(b, http.HandlerFunc(serveUsers))}.startCluster(b, 3)
-	var owner *process
-	until(b, "an owner answers from memory", func() bool {
-		e, err := nodes[0].client.Get(b.Context(), "123", "user-status", "000000000001")
+	url := nodetest.StartOrigin(b, http.HandlerFunc(serveUsers))
+	nodes := nodetest.Rig{Origin: url}.StartCluster(b, 3)
+	var owner *nodetest.Process
+	nodetest.Until(b, "an owner answers from memory", func() bool {
+		e, err := nodes[0].Client.Get(b.Context(), "123", "user-status", "000000000001")
 		if err != nil {
 			return false
 		}
-		owner = nodes.named(e.Freshness.GetNode())
+		owner = nodes.Named(e.Freshness.GetNode())
 		return freshFromMemory(e.Freshness)
 	})
 	var keys []string
 	for i := range pipedUsers {
 		keys = append(keys, fmt.Sprintf("123:user-status:%012d", i))
 	}
-	servers := map[string]*process{"ours": owner}
+	servers := map[string]*nodetest.Process{"ours": owner}
 	for server := range strings.FieldsSeq("redis=redis-server " + os.Getenv("SERVERS")) {
 		name, program, ok := strings.Cut(server, "=")
 		if !ok || servers[name] != nil {
@@ -45,9 +47,9 @@ func BenchmarkPipelinedGet(b *testing.B) {
 	for b.Loop() {
 		took := make(map[string]float64)
 		for name, s := range servers {
-			used := s.cpu()
-			s.pipeline(b, calls, "GET 123:user-status:__rand_int__")
-			took[name] = (s.cpu() - used).Seconds() * 1e6 / calls
+			used := s.CPU()
+			pipeline(b, s, calls, "GET 123:user-status:__rand_int__")
+			took[name] = (s.CPU() - used).Seconds() * 1e6 / calls
 		}
 		for name, cpu := range took {
 			rounds[name+"-cpu-µs"] = append(rounds[name+"-cpu-µs"], cpu)
@@ -63,16 +65,17 @@ func BenchmarkPipelinedGet(b *testing.B) {
 }
 
 // startCopy starts a program like redis-server, and gives it the entries of a node.
-func startCopy(b *testing.B, program string, of *process, keys []string) *process {
+func startCopy(b *testing.B, program string, of *nodetest.Process,
+	keys []string) *nodetest.Process {
 	port := redistest.FreePort(b)
-	s := spawn(b, nil, program, "--bind", "127.0.0.1", "--port", port, "--save", "",
+	s := nodetest.Spawn(b, nil, program, "--bind", "127.0.0.1", "--port", port, "--save", "",
 		"--dir", b.TempDir())
-	s.resp = "127.0.0.1:" + port
-	from := redis.NewClient(&redis.Options{Addr: of.resp})
+	s.RESP = "127.0.0.1:" + port
+	from := redis.NewClient(&redis.Options{Addr: of.RESP})
 	defer from.Close()
-	to := redis.NewClient(&redis.Options{Addr: s.resp})
+	to := redis.NewClient(&redis.Options{Addr: s.RESP})
 	defer to.Close()
-	until(b, program+" answers", func() bool { return to.Ping(b.Context()).Err() == nil })
+	nodetest.Until(b, program+" answers", func() bool { return to.Ping(b.Context()).Err() == nil })
 	for some := range slices.Chunk(keys, 100) {
 		values, err := from.MGet(b.Context(), some...).Result()
 		if err == nil {

@@ -1,82 +1,34 @@
 package measure
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
-	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/bench"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
-// manualBlock returns the rest of a code block in the manual, by its first line.
-// Several lines are sought one after the other.
-func manualBlock(tb testing.TB, file string, lines ...string) string {
-	page, err := os.ReadFile("../../../docs/" + file)
-	rest := string(page)
-	for _, line := range lines {
-		_, after, found := strings.Cut(rest, "\n"+line+"\n")
-		if err != nil || !found {
-			tb.Fatalf("%s has no %s: %v", file, line, err)
-		}
-		rest = after
-	}
-	text, _, _ := strings.Cut(rest, "```")
-	return text
-}
-
-// appDatabase is the database of an application. Its server does not wait for the disk.
+// appDatabase is a database with organizations of the same size.
 type appDatabase struct {
-	*pgxpool.Pool
+	*nodetest.Database
 
-	b       testing.TB
-	server  *postgrestest.Server
-	redis   *redistest.Server // of the nodes; default: a new one
-	config  string
-	owner   string // runs the migration; default: a superuser
-	members int    // of each organization
-}
-
-// newDatabase starts a server with a schema, and the role of the nodes.
-func newDatabase(b testing.TB, schema, config string, settings ...string) *appDatabase {
-	d := &appDatabase{b: b, server: postgrestest.New(b, settings...), config: config}
-	var err error
-	if d.Pool, err = pgxpool.New(b.Context(), d.server.URL("postgres", "postgres")); err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(d.Close)
-	d.exec("create role tenantry login password '" + postgrestest.Password + "';" + schema)
-	b.Setenv("TENANTRY_ORIGIN_POSTGRES_URL", d.server.URL("tenantry", "postgres"))
-	b.Setenv("TENANTRY_ORIGIN_POSTGRES_PASSWORD", postgrestest.Password)
-	return d
-}
-
-func readTestdata(tb testing.TB, name string) string {
-	text, err := os.ReadFile("testdata/" + name)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return string(text)
+	members int // of each organization
 }
 
 // newCRMDatabase fills the tables. Each member is active, and may run both operations.
 func newCRMDatabase(b testing.TB, orgs, members int, settings ...string) *appDatabase {
-	d := newDatabase(b, readTestdata(b, "crm.sql"), readTestdata(b, "crm.yaml"), settings...)
-	d.members = members
-	d.exec(fmt.Sprintf(`
+	schema := nodetest.ReadTestdata(b, "crm.sql")
+	config := nodetest.ReadTestdata(b, "crm.yaml")
+	d := &appDatabase{nodetest.NewDatabase(b, schema, config, settings...), members}
+	d.MustExec(fmt.Sprintf(`
 		truncate orgs cascade;
 		insert into orgs select generate_series(1, %d);
 		insert into roles select id, id from orgs;
@@ -89,71 +41,14 @@ func newCRMDatabase(b testing.TB, orgs, members int, settings ...string) *appDat
 	return d
 }
 
-func (d *appDatabase) exec(sql string, args ...any) {
-	d.b.Helper()
-	if _, err := d.Exec(d.b.Context(), sql, args...); err != nil {
-		d.b.Fatal(err)
-	}
-}
-
-func (d *appDatabase) migrate() {
-	file := writeFile(d.b, "tenantry.yaml", d.config)
-	sql, err := exec.Command(tenantry(d.b), "postgres", "migration", file).Output()
-	if err != nil {
-		d.b.Fatal(err)
-	}
-	psql := exec.Command(d.server.Program("psql"), "-X", "-v", "ON_ERROR_STOP=1",
-		d.server.URL("postgres", "postgres"))
-	psql.Stdin = strings.NewReader("set role " + cmp.Or(d.owner, "postgres") + ";\n" + string(sql))
-	if out, err := psql.CombinedOutput(); err != nil {
-		d.b.Fatalf("%v\n%s", err, out)
-	}
-}
-
-// startNodes migrates, and starts nodes that have a proof.
-func (d *appDatabase) startNodes(size int) cluster {
-	d.migrate()
-	nodes := rig{redis: d.redis, config: d.config}.startCluster(d.b, size)
-	for _, n := range nodes {
-		until(d.b, "the node has a proof", func() bool {
-			return n.metricOrZero("tenantry_outbox_proven") == 1
-		})
-	}
-	return nodes
-}
-
-// startDerived derives the tables, starts nodes, and expects a check without any finding.
-func (d *appDatabase) startDerived(size int) cluster {
-	file := writeFile(d.b, "tenantry.yaml", d.config)
-	tables := exec.Command(tenantry(d.b), "postgres", "tables", file)
-	tables.Stderr = new(strings.Builder)
-	out, err := tables.Output()
-	if err != nil {
-		d.b.Fatalf("postgres tables: %v\n%s", err, tables.Stderr)
-	}
-	d.config = string(out)
-	d.b.Cleanup(func() {
-		if d.b.Failed() {
-			d.b.Log(d.config)
-		}
-	})
-	nodes := d.startNodes(size)
-	file = nodes[0].configFile
-	out, err = exec.Command(tenantry(d.b), "postgres", "check", file).CombinedOutput()
-	if err != nil || string(out) != file+": the database fits the kinds\n" {
-		d.b.Errorf("postgres check: %v\n%s", err, out)
-	}
-	return nodes
-}
-
 // member returns the ID of an organization's nth member.
 func (d *appDatabase) member(org, n int) int { return org*d.members + n }
 
 // shows reports whether a node gives a member's credits this value.
-func (d *appDatabase) shows(n *process, member, credits int) bool {
-	entry, err := n.client.Get(d.b.Context(), strconv.Itoa(member/d.members), "credit-balance",
+func (d *appDatabase) shows(n *nodetest.Process, member, credits int) bool {
+	entry, err := n.Client.Get(d.TB.Context(), strconv.Itoa(member/d.members), "credit-balance",
 		strconv.Itoa(member))
-	return err == nil && n.number(string(entry.Value), `"availableCredits":`) == float64(credits)
+	return err == nil && n.Number(string(entry.Value), `"availableCredits":`) == float64(credits)
 }
 
 // BenchmarkCommitVisible measures the time from the end of a COMMIT until a read through any of
@@ -162,26 +57,26 @@ func BenchmarkCommitVisible(b *testing.B) {
 	const orgs = 10
 	b.Run("crm-live", func(b *testing.B) {
 		d := newCRMDatabase(b, orgs, dayUsers)
-		d.measureCommits(b, d.startNodes(3), orgs, "members")
+		d.measureCommits(b, d.StartNodes(3), orgs, "members")
 	})
 	b.Run("postgres", func(b *testing.B) {
 		d := newGuideDatabase(b, orgs, 1) // so that a member's number is the key of its balance
-		d.measureCommits(b, d.startDerived(3), orgs, "orgs")
+		d.measureCommits(b, d.StartDerived(3), orgs, "orgs")
 	})
 }
 
 // measureCommits takes the table with the credits.
-func (d *appDatabase) measureCommits(b *testing.B, nodes cluster, orgs int, table string) {
+func (d *appDatabase) measureCommits(b *testing.B, nodes nodetest.Cluster, orgs int, table string) {
 	var took []time.Duration
 	for credits := 1; b.Loop(); credits++ {
 		org := 1 + credits%orgs
 		n, member := nodes[credits%len(nodes)], d.member(org, rand.IntN(d.members))
-		until(b, "the balance is in memory", func() bool {
-			a, err := n.client.Get(b.Context(), strconv.Itoa(org), "credit-balance", strconv.Itoa(member))
+		nodetest.Until(b, "the balance is in memory", func() bool {
+			a, err := n.Client.Get(b.Context(), strconv.Itoa(org), "credit-balance", strconv.Itoa(member))
 			return err == nil && a.Freshness.GetSource() != tenantryv1.Freshness_ORIGIN
 		})
 		<-time.After(rand.N(500 * time.Millisecond)) // at any moment between two polls
-		d.exec("update "+table+" set credits = $1 where id = $2", credits, member)
+		d.MustExec("update "+table+" set credits = $1 where id = $2", credits, member)
 		committed := time.Now()
 		for !d.shows(n, member, credits) {
 			if <-time.After(time.Millisecond); time.Since(committed) > 10*time.Second {
@@ -201,7 +96,7 @@ func (d *appDatabase) measureCommits(b *testing.B, nodes cluster, orgs int, tabl
 func BenchmarkTriggerCost(b *testing.B) {
 	const orgs, members, single = 100, 100, 1000
 	sides := [2]*appDatabase{newCRMDatabase(b, orgs, members), newCRMDatabase(b, orgs, members)}
-	sides[0].migrate()
+	sides[0].Migrate()
 	var commit, row [2][]float64
 	for b.Loop() {
 		for i, d := range sides {
@@ -210,7 +105,7 @@ func BenchmarkTriggerCost(b *testing.B) {
 			row[i] = append(row[i],
 				d.backendMicros(1, "update members set credits = credits - $1")/(orgs*members))
 		}
-		sides[0].exec("truncate tenantry_outbox.outbox")
+		sides[0].MustExec("truncate tenantry_outbox.outbox")
 	}
 	b.ReportMetric(0, "ns/op")
 	for unit, times := range map[string][2][]float64{"µs/commit": commit, "µs/row": row} {
@@ -221,19 +116,19 @@ func BenchmarkTriggerCost(b *testing.B) {
 
 // backendMicros runs a statement for the first members, and returns the CPU time of the server.
 func (d *appDatabase) backendMicros(members int, sql string) float64 {
-	conn, err := d.Acquire(d.b.Context())
+	conn, err := d.Acquire(d.TB.Context())
 	if err != nil {
-		d.b.Fatal(err)
+		d.TB.Fatal(err)
 	}
 	defer conn.Release()
-	backend := process{tb: d.b, Process: &os.Process{Pid: int(conn.Conn().PgConn().PID())}}
-	before := backend.cpu()
+	backend := nodetest.Process{TB: d.TB, Process: &os.Process{Pid: int(conn.Conn().PgConn().PID())}}
+	before := backend.CPU()
 	for n := range members {
-		if _, err := conn.Exec(d.b.Context(), sql, d.member(1, n)); err != nil {
-			d.b.Fatal(err)
+		if _, err := conn.Exec(d.TB.Context(), sql, d.member(1, n)); err != nil {
+			d.TB.Fatal(err)
 		}
 	}
-	return (backend.cpu() - before).Seconds() * 1e6
+	return (backend.CPU() - before).Seconds() * 1e6
 }
 
 // BenchmarkIdleDatabase measures what a polling node costs a database in which nothing changes. The
@@ -243,17 +138,17 @@ func BenchmarkIdleDatabase(b *testing.B) {
 	for _, poll := range []string{"20ms", "250ms", "1s"} {
 		b.Run(poll, func(b *testing.B) {
 			d := newCRMDatabase(b, 10, 10)
-			proxy, url := startAnswerProxy(b, d.server, "postgres")
+			proxy, url := nodetest.StartAnswerProxy(b, d.Server, "postgres")
 			b.Setenv("TENANTRY_ORIGIN_POSTGRES_URL", url)
 			b.Setenv("TENANTRY_ORIGIN_POSTGRES_POLL", poll)
-			d.startNodes(1)
+			d.StartNodes(1)
 			var cores, gigabytes []float64
 			for b.Loop() {
 				backends := d.nodeBackends()
-				used, received := backends.cpu(), proxy.total()
+				used, received := backends.CPU(), proxy.Total()
 				<-time.After(period)
-				cores = append(cores, (backends.cpu()-used).Seconds()/period.Seconds())
-				gigabytes = append(gigabytes, float64(proxy.total()-received)*float64(month/period)/1e9)
+				cores = append(cores, (backends.CPU()-used).Seconds()/period.Seconds())
+				gigabytes = append(gigabytes, float64(proxy.Total()-received)*float64(month/period)/1e9)
 			}
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(100*median(cores), "core-%")
@@ -263,14 +158,14 @@ func BenchmarkIdleDatabase(b *testing.B) {
 }
 
 // nodeBackends returns the processes of the server that work for nodes.
-func (d *appDatabase) nodeBackends() (all cluster) {
+func (d *appDatabase) nodeBackends() (all nodetest.Cluster) {
 	const query = "select array_agg(pid) from pg_stat_activity where usename = 'tenantry'"
 	var pids []int
-	if err := d.QueryRow(d.b.Context(), query).Scan(&pids); err != nil || len(pids) == 0 {
-		d.b.Fatalf("no node is connected: %v", err)
+	if err := d.QueryRow(d.TB.Context(), query).Scan(&pids); err != nil || len(pids) == 0 {
+		d.TB.Fatalf("no node is connected: %v", err)
 	}
 	for _, pid := range pids {
-		all = append(all, &process{tb: d.b, Process: &os.Process{Pid: pid}})
+		all = append(all, &nodetest.Process{TB: d.TB, Process: &os.Process{Pid: pid}})
 	}
 	return all
 }
@@ -285,18 +180,20 @@ func BenchmarkMillionRows(b *testing.B) {
 		orgs /= 10
 	}
 	d := newCRMDatabase(b, orgs, members)
-	n := d.startNodes(1)[0]
+	n := d.StartNodes(1)[0]
 	allShow := func(credits int) {
 		for org := 1; org <= active; org++ {
-			until(b, "the balance is current", func() bool { return d.shows(n, d.member(org, 0), credits) })
+			nodetest.Until(b, "the balance is current", func() bool {
+				return d.shows(n, d.member(org, 0), credits)
+			})
 		}
 	}
 	allShow(1e6)
-	n.resetPeak()
-	before := n.peak()
+	n.ResetPeak()
+	before := n.Peak()
 	for credits := 1; b.Loop(); credits++ {
 		began := time.Now()
-		d.exec("update members set credits = $1", credits)
+		d.MustExec("update members set credits = $1", credits)
 		committed := time.Now()
 		allShow(credits)
 		b.ReportMetric(time.Since(committed).Seconds(), "visible-s")
@@ -306,17 +203,17 @@ func BenchmarkMillionRows(b *testing.B) {
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(before, "before-MiB")
-	b.ReportMetric(n.peak(), "peak-MiB")
-	b.ReportMetric(n.peak()-before, "more-MiB")
+	b.ReportMetric(n.Peak(), "peak-MiB")
+	b.ReportMetric(n.Peak()-before, "more-MiB")
 }
 
 // awaitRelayed waits until a node has relayed some rows, for as long as it makes progress.
-func (d *appDatabase) awaitRelayed(n *process, rows int) {
+func (d *appDatabase) awaitRelayed(n *nodetest.Process, rows int) {
 	for relayed := 0.0; relayed < float64(rows); {
 		before := relayed
-		until(d.b, "the relay takes rows", func() bool {
+		nodetest.Until(d.TB, "the relay takes rows", func() bool {
 			<-time.After(100 * time.Millisecond)
-			relayed = n.metric("tenantry_outbox_rows_total")
+			relayed = n.Metric("tenantry_outbox_rows_total")
 			return relayed != before
 		})
 	}
@@ -330,13 +227,13 @@ func BenchmarkPostgresDay(b *testing.B) {
 	}
 	database := newCRMDatabase(b, orgs, dayUsers)
 	d := &workingDay{tenants: make([]load.Tenant, orgs), rate: orgs * dayUsers / dayPause}
-	d.processes = database.startNodes(3)
+	d.processes = database.StartNodes(3)
 	ask := func(ctx context.Context, q load.Question) (load.Answer, error) {
-		return (&bench.Client{Client: d.processes[rand.IntN(len(d.processes))].client}).Ask(ctx, q)
+		return (&bench.Client{Client: d.processes[rand.IntN(len(d.processes))].Client}).Ask(ctx, q)
 	}
 	queries := func() (sum float64) {
 		for _, n := range d.processes {
-			sum += n.metricOrZero("tenantry_origin_requests_total")
+			sum += n.MetricOrZero("tenantry_origin_requests_total")
 		}
 		return sum
 	}
@@ -346,7 +243,7 @@ func BenchmarkPostgresDay(b *testing.B) {
 		for n := range dayUsers {
 			t.Keys = append(t.Keys, strconv.Itoa(database.member(i+1, n)))
 		}
-		until(b, "the tenant answers", func() bool {
+		nodetest.Until(b, "the tenant answers", func() bool {
 			_, err := ask(b.Context(), load.Question{Tenant: t.Name, Key: t.Keys[0], Operation: "any"})
 			return err == nil
 		})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/outbox"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -59,35 +60,40 @@ func BenchmarkRecoveryByRounds(b *testing.B) {
 	}
 	exec(fmt.Sprintf(roundsSchema, tenants))
 	exec(migration)
-	n := rig{redis: bus, origin: "http://" + freeAddress(b), config: fmt.Sprintf(roundsConfig,
-		database.URL("postgres", "postgres"), writeFile(b, "kinds.yaml", roundsKinds), tenants)}.start(b)
+	config := fmt.Sprintf(roundsConfig, database.URL("postgres", "postgres"),
+		nodetest.WriteFile(b, "kinds.yaml", roundsKinds), tenants)
+	n := nodetest.Rig{Redis: bus, Origin: "http://" + nodetest.FreeAddress(b), Config: config}.Start(b)
 	isCurrent := func() bool {
-		return n.metric("tenantry_outbox_proven") == 1 && n.metric("tenantry_bus_live") == 1 &&
-			n.metric("tenantry_loading_tenants")+n.metric("tenantry_doubtful_tenants") == 0
+		return n.Metric("tenantry_outbox_proven") == 1 && n.Metric("tenantry_bus_live") == 1 &&
+			n.Metric("tenantry_loading_tenants")+n.Metric("tenantry_doubtful_tenants") == 0
 	}
-	until(b, "the node has a proof", isCurrent)
+	nodetest.Until(b, "the node has a proof", isCurrent)
 	readMembers(b, n, tenants, 0)
-	until(b, "the tenants are live", isCurrent)
+	nodetest.Until(b, "the tenants are live", isCurrent)
 
 	var recovery time.Duration
 	var queries, late float64
 	for version := 1; b.Loop(); version++ {
-		before := n.metric(originRequests)
+		before := n.Metric(originRequests)
 		bus.Stop()
-		until(b, "the bus is lost", func() bool { return n.metric("tenantry_bus_live") == 0 })
+		nodetest.Until(b, "the bus is lost", func() bool { return n.Metric("tenantry_bus_live") == 0 })
 		exec("update members set version = version + 1 where org % 100 = 0")
 		changed := time.Now()
 		bus.Restart()
-		until(b, "the node has subscribed", func() bool { return n.metric("tenantry_bus_live") == 1 })
+		nodetest.Until(b, "the node has subscribed", func() bool {
+			return n.Metric("tenantry_bus_live") == 1
+		})
 		subscribed := time.Now()
-		until(b, "the node has recovered", func() bool {
-			return n.metric(originRequests) > before && isCurrent()
+		nodetest.Until(b, "the node has recovered", func() bool {
+			return n.Metric(originRequests) > before && isCurrent()
 		})
 		recovery += time.Since(subscribed)
-		recovered := n.metric(originRequests)
-		until(b, "the bound has passed", func() bool { return time.Since(changed) > 4*time.Second })
+		recovered := n.Metric(originRequests)
+		nodetest.Until(b, "the bound has passed", func() bool {
+			return time.Since(changed) > 4*time.Second
+		})
 		readMembers(b, n, tenants, version)
-		queries, late = queries+recovered-before, late+n.metric(originRequests)-recovered
+		queries, late = queries+recovered-before, late+n.Metric(originRequests)-recovered
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(float64(tenants), "tenants")
@@ -97,8 +103,8 @@ func BenchmarkRecoveryByRounds(b *testing.B) {
 }
 
 // readMembers reads a member of each tenant. Each hundredth tenant must have the given version.
-func readMembers(b *testing.B, n *process, tenants, version int) {
-	c := redis.NewClient(&redis.Options{Addr: n.resp, ReadTimeout: time.Minute})
+func readMembers(b *testing.B, n *nodetest.Process, tenants, version int) {
+	c := redis.NewClient(&redis.Options{Addr: n.RESP, ReadTimeout: time.Minute})
 	defer c.Close()
 	const batch = 50
 	for first := 1; first <= tenants; first += batch {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 )
@@ -16,9 +17,9 @@ import (
 // crm-live. At a node, the client is "redis-benchmark -c 8 -P 16". The Go library asks 250,000
 // different questions, so that the rules run for nearly each.
 func BenchmarkSaaSDecision(b *testing.B) {
-	origin := startOrigin(b, http.HandlerFunc(serveAccounts))
-	start := func(config string) *process {
-		return rig{origin: origin, config: "origin: {max_lag: 0s}\n" + config}.start(b)
+	origin := nodetest.StartOrigin(b, http.HandlerFunc(serveAccounts))
+	start := func(config string) *nodetest.Process {
+		return nodetest.Rig{Origin: origin, Config: "origin: {max_lag: 0s}\n" + config}.Start(b)
 	}
 	saas := start("kinds: {preset: saas}\ndecisions: {plan: true}")
 	live := start("kinds: {preset: crm-live}")
@@ -38,13 +39,13 @@ func BenchmarkSaaSDecision(b *testing.B) {
 }
 
 // decisionsAt returns a side whose one call is a run of redis-benchmark.
-func decisionsAt(b *testing.B, node *process, calls int) side {
-	until(b, "the answer is a fresh yes from memory", func() bool {
-		a, err := node.client.Authorize(b.Context(), "123", "crm.leads.0", "000000000001")
+func decisionsAt(b *testing.B, node *nodetest.Process, calls int) side {
+	nodetest.Until(b, "the answer is a fresh yes from memory", func() bool {
+		a, err := node.Client.Authorize(b.Context(), "123", "crm.leads.0", "000000000001")
 		return err == nil && a.Allowed && freshFromMemory(a.Freshness)
 	})
-	return side{cpu: node.cpu, call: func(int) error {
-		node.pipeline(b, calls, "TENANTRY.AUTHORIZE 123 crm.leads.0 __rand_int__")
+	return side{cpu: node.CPU, call: func(int) error {
+		pipeline(b, node, calls, "TENANTRY.AUTHORIZE 123 crm.leads.0 __rand_int__")
 		return nil
 	}}
 }
@@ -52,9 +53,9 @@ func decisionsAt(b *testing.B, node *process, calls int) side {
 const pricedOperations = 250
 
 // decisionsFromCopies returns a side whose client has copies of all inputs.
-func decisionsFromCopies(b *testing.B, node *process) side {
-	c := newClient(b, client.Config{
-		Nodes: []string{node.url}, NearCache: client.NearCache{Tenants: []string{"*"}},
+func decisionsFromCopies(b *testing.B, node *nodetest.Process) side {
+	c := nodetest.NewClient(b, client.Config{
+		Nodes: []string{node.URL}, NearCache: client.NearCache{Tenants: []string{"*"}},
 		Logger: slog.New(slog.DiscardHandler),
 	})
 	var operations, users []string
@@ -66,7 +67,7 @@ func decisionsFromCopies(b *testing.B, node *process) side {
 	}
 	ctx := b.Context()
 	for i, user := range users {
-		until(b, "copies say yes", func() bool {
+		nodetest.Until(b, "copies say yes", func() bool {
 			a, err := c.Authorize(ctx, "123", operations[i%len(operations)], user)
 			return err == nil && a.Allowed && a.Freshness.GetSource() == tenantryv1.Freshness_NEAR
 		})

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // BenchmarkServers compares a node with other servers that decide for the crowd, by the CPU time
@@ -35,8 +37,8 @@ func BenchmarkServers(b *testing.B) {
 	})
 	b.Run("http", func(b *testing.B) {
 		var entrants []entrant
-		servers := make(map[string]*process)
-		enter := func(name string, server *process, api httpAPI) {
+		servers := make(map[string]*nodetest.Process)
+		enter := func(name string, server *nodetest.Process, api httpAPI) {
 			servers[name] = server
 			entrants = append(entrants, entrant{name, askedOverHTTP(b, server, questions, api), 1})
 		}
@@ -50,7 +52,7 @@ func BenchmarkServers(b *testing.B) {
 		}
 		(&duel{callers: 16, calls: 10_000}).compare(b, entrants)
 		for name, server := range servers {
-			b.ReportMetric(server.status("VmRSS:"), name+"-busy-MiB")
+			b.ReportMetric(server.Status("VmRSS:"), name+"-busy-MiB")
 		}
 	})
 }
@@ -61,17 +63,18 @@ const (
 	restTime = 10 * time.Second
 )
 
-func reportResident(b *testing.B, unit string, ours, yardstick *process) {
-	o, y := ours.status("VmRSS:"), yardstick.status("VmRSS:")
+func reportResident(b *testing.B, unit string, ours, yardstick *nodetest.Process) {
+	o, y := ours.Status("VmRSS:"), yardstick.Status("VmRSS:")
 	reportPair(b, unit, o, y, o/y)
 }
 
 // pipelined returns a side whose call is a pipeline of questions. The second element of a reply is
 // 1 for a yes.
-func pipelined(b *testing.B, server *process, questions []crowdQuestion, command ...any) side {
-	c := redis.NewClient(&redis.Options{Addr: server.resp, Protocol: 2, ReadTimeout: time.Minute})
+func pipelined(b *testing.B, server *nodetest.Process, questions []crowdQuestion,
+	command ...any) side {
+	c := redis.NewClient(&redis.Options{Addr: server.RESP, Protocol: 2, ReadTimeout: time.Minute})
 	b.Cleanup(func() { _ = c.Close() })
-	return side{cpu: server.cpu, call: func(call int) error {
+	return side{cpu: server.CPU, call: func(call int) error {
 		asked, pipeline := questions[call*pipelineDepth:][:pipelineDepth], c.Pipeline()
 		var replies [pipelineDepth]*redis.Cmd
 		for i, q := range asked {
@@ -113,7 +116,7 @@ local allowed = user.status == 'active' and permitted and
 return {'allowed', allowed and 1 or 0}`
 
 // startLua starts Redis with the documents of a node, and returns the name of its script.
-func startLua(b *testing.B, node *process) (server *process, script string) {
+func startLua(b *testing.B, node *nodetest.Process) (server *nodetest.Process, script string) {
 	var keys []string
 	for t := range crowdTenants {
 		tenant := crowdTenant(t)
@@ -129,7 +132,7 @@ func startLua(b *testing.B, node *process) (server *process, script string) {
 		}
 	}
 	server = startCopy(b, "redis-server", node, keys)
-	c := redis.NewClient(&redis.Options{Addr: server.resp})
+	c := redis.NewClient(&redis.Options{Addr: server.RESP})
 	defer c.Close()
 	script, err := c.ScriptLoad(b.Context(), luaRules).Result()
 	if err != nil {
@@ -151,10 +154,11 @@ var (
 )
 
 // askedOverHTTP returns a side whose call is one question, over HTTP/1.1.
-func askedOverHTTP(b *testing.B, server *process, questions []crowdQuestion, api httpAPI) side {
-	c := newCaller(b, server.url).client
-	return side{cpu: server.cpu, call: func(i int) error {
-		res, err := c.Do(api.request(b.Context(), server.url, &questions[i]))
+func askedOverHTTP(b *testing.B, server *nodetest.Process, questions []crowdQuestion,
+	api httpAPI) side {
+	c := newCaller(b, server.URL).client
+	return side{cpu: server.CPU, call: func(i int) error {
+		res, err := c.Do(api.request(b.Context(), server.URL, &questions[i]))
 		if err != nil {
 			return err
 		}
@@ -217,7 +221,7 @@ covers(permission) if {
 `
 
 // startOPA starts Open Policy Agent with the documents of the crowd.
-func startOPA(b *testing.B) *process {
+func startOPA(b *testing.B) *nodetest.Process {
 	tenants := make(map[string]any)
 	for tenant := range crowdTenants {
 		users := make(map[string]any)
@@ -233,12 +237,12 @@ func startOPA(b *testing.B) *process {
 	if err != nil {
 		b.Fatal(err)
 	}
-	address := freeAddress(b)
-	p := spawn(b, []string{"GOGC=400"}, "opa", "run", "--server", "--addr", address,
+	address := nodetest.FreeAddress(b)
+	p := nodetest.Spawn(b, []string{"GOGC=400"}, "opa", "run", "--server", "--addr", address,
 		"--skip-version-check", "--log-level", "error", "--optimize-store-for-read-speed",
-		writeFile(b, "rules.rego", opaRules), writeFile(b, "data.json", string(data)))
-	p.url = "http://" + address
-	until(b, "OPA serves", func() bool { return answers(p.url + "/health") })
+		nodetest.WriteFile(b, "rules.rego", opaRules), nodetest.WriteFile(b, "data.json", string(data)))
+	p.URL = "http://" + address
+	nodetest.Until(b, "OPA serves", func() bool { return nodetest.Answers(p.URL + "/health") })
 	return p
 }
 
@@ -274,7 +278,7 @@ resourcePolicy:
 
 // startCerbos starts Cerbos with one policy for all tenants. It has less to do than the other
 // servers, because it keeps no data. Each request brings the user and the cost.
-func startCerbos(b *testing.B, program string) *process {
+func startCerbos(b *testing.B, program string) *nodetest.Process {
 	if _, err := buildinfo.ReadFile(program); err != nil {
 		b.Fatalf("a wrapper hides the CPU time of Cerbos, so put the binary itself in PATH, "+
 			"such as the one in the npm package @cerbos/cerbos-linux-x64: %v", err)
@@ -283,12 +287,15 @@ func startCerbos(b *testing.B, program string) *process {
 	for role, permissions := range crowdRoles {
 		policy = fmt.Appendf(policy, cerbosRule, role, jsonList(permissions))
 	}
-	address, policies := freeAddress(b), filepath.Dir(writeFile(b, "crm.yaml", string(policy)))
-	config := fmt.Sprintf(cerbosConfig, address, freeAddress(b), policies)
-	p := spawn(b, []string{"GOGC=400", "CERBOS_NO_TELEMETRY=1"}, program, "server",
-		"--log-level", "error", "--config", writeFile(b, "cerbos.yaml", config))
-	p.url = "http://" + address
-	until(b, "Cerbos serves", func() bool { return answers(p.url + "/_cerbos/health") })
+	address := nodetest.FreeAddress(b)
+	policies := filepath.Dir(nodetest.WriteFile(b, "crm.yaml", string(policy)))
+	config := fmt.Sprintf(cerbosConfig, address, nodetest.FreeAddress(b), policies)
+	p := nodetest.Spawn(b, []string{"GOGC=400", "CERBOS_NO_TELEMETRY=1"}, program, "server",
+		"--log-level", "error", "--config", nodetest.WriteFile(b, "cerbos.yaml", config))
+	p.URL = "http://" + address
+	nodetest.Until(b, "Cerbos serves", func() bool {
+		return nodetest.Answers(p.URL + "/_cerbos/health")
+	})
 	return p
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 const (
@@ -32,14 +33,14 @@ func BenchmarkBesideAHangingTenant(b *testing.B) {
 	sample := samplewrapper.New(samplewrapper.Config{
 		Tenants: servedTenants, Latency: 5 * time.Millisecond,
 	})
-	origin := startOrigin(b, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	origin := nodetest.StartOrigin(b, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/api/tenants/tenant-0099/") {
 			<-r.Context().Done()
 			return
 		}
 		sample.ServeHTTP(w, r)
 	}))
-	c := newCaller(b, rig{origin: origin}.start(b).url)
+	c := newCaller(b, nodetest.Rig{Origin: origin}.Start(b).URL)
 	read := func(i int) time.Duration {
 		if i%10 == 0 { // a new key each time, so a miss
 			key := fmt.Sprintf("none-%d-%d", i, time.Now().UnixNano())

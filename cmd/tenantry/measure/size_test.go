@@ -13,6 +13,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/sizing"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/shard"
 	"github.com/tenantry/tenantry/subscriber/redistest"
@@ -28,18 +29,18 @@ const (
 // use. It runs three nodes as processes, so each tenant has a node that is not its owner.
 func BenchmarkSize(b *testing.B) {
 	redis, origin := redistest.Start(b), &settings{count: 100}
-	nodes := rig{redis: redis, origin: startOrigin(b, origin)}.startCluster(b, 3)
+	nodes := nodetest.Rig{Redis: redis, Origin: nodetest.StartOrigin(b, origin)}.StartCluster(b, 3)
 	tenants := make([]sizedTenant, sizedTenants)
 	for i := range tenants {
-		tenants[i] = nodes.place(b, fmt.Sprintf("tenant-%04d", i))
+		tenants[i] = place(b, nodes, fmt.Sprintf("tenant-%04d", i))
 	}
 	clients := redisInfo(b, redis, "clients", "connected_clients") - 1
 	var direct, forwarded, events, redisSeconds float64
 	for b.Loop() {
-		direct += nodes.cpuOf(b, func(i int) { tenants[i%sizedTenants].read(b, true) })
-		forwarded += nodes.cpuOf(b, func(i int) { tenants[i%sizedTenants].read(b, false) })
+		direct += cpuOf(b, nodes, func(i int) { tenants[i%sizedTenants].read(b, true) })
+		forwarded += cpuOf(b, nodes, func(i int) { tenants[i%sizedTenants].read(b, false) })
 		before, version := redisCPU(b, redis), time.Now().UnixNano()
-		events += nodes.cpuOf(b, func(i int) {
+		events += cpuOf(b, nodes, func(i int) {
 			channel := "crm:" + tenants[i%sizedTenants].name + ":configs"
 			text := fmt.Sprintf(`{"eventId":"%d","version":%d,"data":{"name":%q,"value":%d}}`, i,
 				version+int64(i), benchKey(i%100), i)
@@ -68,13 +69,14 @@ func BenchmarkSizeRefresh(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	kinds := writeFile(b, "kinds.yaml",
+	kinds := nodetest.WriteFile(b, "kinds.yaml",
 		strings.ReplaceAll(string(crm), "ttl: 1h", "ttl: "+ttl.String()))
 	origin := &settings{count: 10}
-	r := rig{origin: startOrigin(b, origin), config: fmt.Sprintf("kinds: {file: %q}", kinds)}
-	nodes := r.startCluster(b, 3)
+	url := nodetest.StartOrigin(b, origin)
+	r := nodetest.Rig{Origin: url, Config: fmt.Sprintf("kinds: {file: %q}", kinds)}
+	nodes := r.StartCluster(b, 3)
 	for i := range sizedTenants {
-		nodes.place(b, fmt.Sprintf("tenant-%04d", i))
+		place(b, nodes, fmt.Sprintf("tenant-%04d", i))
 	}
 	var l sizing.Load
 	if err := l.Configure(config.Default()); err != nil {
@@ -139,26 +141,26 @@ func redisInfo(b *testing.B, redis *redistest.Server, section, field string) flo
 // sizedTenant is a tenant with an owner and a node that is not its owner.
 type sizedTenant struct {
 	name         string
-	owner, other *process
+	owner, other *nodetest.Process
 }
 
 // place finds the owners of a tenant, and waits until they have its entries.
-func (c cluster) place(b *testing.B, name string) sizedTenant {
+func place(b *testing.B, c nodetest.Cluster, name string) sizedTenant {
 	b.Helper()
 	t := sizedTenant{name: name}
-	ring, err := c[0].client.Ring(b.Context(), name)
+	ring, err := c[0].Client.Ring(b.Context(), name)
 	if err != nil {
 		b.Fatal(err)
 	}
 	for _, n := range c {
-		if !slices.Contains(ring.GetOwners(), n.name) {
+		if !slices.Contains(ring.GetOwners(), n.Name) {
 			t.other = n
 			continue
 		}
 		t.owner = n
-		until(b, "the tenant is live", func() bool {
+		nodetest.Until(b, "the tenant is live", func() bool {
 			t.read(b, true)
-			for held, err := range n.client.Tenants(b.Context(), name, n.name) {
+			for held, err := range n.Client.Tenants(b.Context(), name, n.Name) {
 				return err == nil && held.GetState() == tenantryv1.TenantState_TENANT_STATE_LIVE
 			}
 			return false
@@ -172,15 +174,15 @@ func (t *sizedTenant) read(b *testing.B, fromOwner bool) {
 	if fromOwner {
 		n = t.owner
 	}
-	if _, err := n.client.Get(b.Context(), t.name, "config", benchKey(0)); err != nil {
+	if _, err := n.Client.Get(b.Context(), t.name, "config", benchKey(0)); err != nil {
 		b.Error(err)
 	}
 }
 
 // cpuOf returns the CPU time of all nodes for each call, in µs.
-func (c cluster) cpuOf(b *testing.B, call func(i int)) float64 {
+func cpuOf(b *testing.B, c nodetest.Cluster, call func(i int)) float64 {
 	b.Helper()
-	used := c.cpu()
+	used := c.CPU()
 	var calling sync.WaitGroup
 	for w := range sizedCallers {
 		calling.Go(func() {
@@ -190,5 +192,5 @@ func (c cluster) cpuOf(b *testing.B, call func(i int)) float64 {
 		})
 	}
 	calling.Wait()
-	return (c.cpu() - used).Seconds() * 1e6 / sizedCalls
+	return (c.CPU() - used).Seconds() * 1e6 / sizedCalls
 }

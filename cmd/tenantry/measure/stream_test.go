@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
@@ -20,15 +21,15 @@ const streamCount = 10_000
 func BenchmarkStreamMemory(b *testing.B) {
 	const get = "GET /v1/tenants/acme/watch HTTP/1.1\r\nHost: x\r\n\r\n"
 	track := "HELLO 3\r\nCLIENT TRACKING ON\r\nGET acme:config:" + benchKey(0) + "\r\n"
-	r := rig{redis: redistest.Start(b)}
+	r := nodetest.Rig{Redis: redistest.Start(b)}
 	for b.Loop() {
 		watched, tracked := startFilled(b, r), startFilled(b, r)
 		bare := startYardstick(b, "stream")
-		ours, left := connectionBytes(b, watched, watched.url, get, "event: proof")
-		yardstick, bareLeft := connectionBytes(b, bare, bare.url, get, "event: proof")
+		ours, left := connectionBytes(b, watched, watched.URL, get, "event: proof")
+		yardstick, bareLeft := connectionBytes(b, bare, bare.URL, get, "event: proof")
 		reportPair(b, "B/stream", ours, yardstick, ours-yardstick)
 		reportPair(b, "B/closed", left, bareLeft, left-bareLeft)
-		ours, left = connectionBytes(b, tracked, tracked.resp, track, "value")
+		ours, left = connectionBytes(b, tracked, tracked.RESP, track, "value")
 		b.ReportMetric(ours, "tracking-B/conn")
 		b.ReportMetric(left, "tracking-B/closed")
 	}
@@ -53,9 +54,10 @@ func bareStream(w http.ResponseWriter, r *http.Request) {
 
 // connectionBytes returns the memory of a server for each of many connections that have sent a text
 // and received another one. Left is the part that stays after they close.
-func connectionBytes(b *testing.B, p *process, addr, send, receive string) (open, left float64) {
-	before, goroutines := p.memory(), p.goroutines()
-	each := func() float64 { return (p.memory() - before) / streamCount }
+func connectionBytes(b *testing.B, p *nodetest.Process,
+	addr, send, receive string) (open, left float64) {
+	before, goroutines := p.Memory(), p.Goroutines()
+	each := func() float64 { return (p.Memory() - before) / streamCount }
 	conns := make([]net.Conn, streamCount)
 	for i := range conns {
 		c, err := net.Dial("tcp", strings.TrimPrefix(addr, "http://"))
@@ -80,6 +82,6 @@ func connectionBytes(b *testing.B, p *process, addr, send, receive string) (open
 	for _, c := range conns {
 		_ = c.Close()
 	}
-	until(b, "the goroutines end", func() bool { return p.goroutines() < goroutines+5 })
+	nodetest.Until(b, "the goroutines end", func() bool { return p.Goroutines() < goroutines+5 })
 	return open, each()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/subscriber/redistest"
@@ -32,15 +33,16 @@ func BenchmarkManyTenants(b *testing.B) {
 	if err != nil || quiet < time.Second {
 		b.Fatal("TENANTS_QUIET: write a duration of at least 1s")
 	}
-	bus, origin := redistest.Start(b), freeAddress(b)
-	spawn(b, nil, tenantry(b), "sample-wrapper", "--listen", origin, "--redis", bus.Addr(),
+	bus, origin := redistest.Start(b), nodetest.FreeAddress(b)
+	nodetest.Spawn(b, nil, nodetest.Binary(b), "sample-wrapper", "--listen", origin,
+		"--redis", bus.Addr(),
 		"--latency", "0", "--tenants", strconv.Itoa(tenants))
-	r := rig{redis: bus, origin: "http://" + origin}
-	until(b, "the sample service answers", func() bool { return answers(r.origin) })
+	r := nodetest.Rig{Redis: bus, Origin: "http://" + origin}
+	nodetest.Until(b, "the sample service answers", func() bool { return nodetest.Answers(r.Origin) })
 	for b.Loop() {
 		nodes := crowdedNodes{crowd(b, "few", r, tenants/10), crowd(b, "many", r, tenants)}
 		nodes.measureCPU("quiet", quiet)
-		nodes.measureCall("scrape-ms", func(n *crowdedNode) { n.get("/metrics") })
+		nodes.measureCall("scrape-ms", func(n *crowdedNode) { n.Get("/metrics") })
 		nodes.measureCall("page-ms", func(n *crowdedNode) { n.nextPage(100) })
 		nodes[1].resumeRefreshes()
 		nodes[1:].measureCPU("refreshing", 3*time.Second)
@@ -53,7 +55,7 @@ func BenchmarkManyTenants(b *testing.B) {
 
 // crowdedNode is a node with many tenants.
 type crowdedNode struct {
-	*process
+	*nodetest.Process
 
 	b         *testing.B
 	label     string // of its results
@@ -68,13 +70,13 @@ limits: {active_tenants: %d, activations_per_second: 100000, node_bytes: 64GiB}
 coherence: {resync_per_second: %d}`
 
 // crowd starts a node and waits until its tenants are live.
-func crowd(b *testing.B, label string, r rig, tenants int) *crowdedNode {
-	r.config = fmt.Sprintf(crowdedConfig, tenants, 1)
-	n := &crowdedNode{process: r.start(b), b: b, label: label, tenants: tenants}
-	n.cluster = tenantryv1connect.NewClusterServiceClient(newCaller(b, n.url).client, n.url)
+func crowd(b *testing.B, label string, r nodetest.Rig, tenants int) *crowdedNode {
+	r.Config = fmt.Sprintf(crowdedConfig, tenants, 1)
+	n := &crowdedNode{Process: r.Start(b), b: b, label: label, tenants: tenants}
+	n.cluster = tenantryv1connect.NewClusterServiceClient(newCaller(b, n.URL).client, n.URL)
 	n.activate()
-	n.report("tenants", n.metric("tenantry_active_tenants"))
-	n.report("entries", n.metric("tenantry_entries"))
+	n.report("tenants", n.Metric("tenantry_active_tenants"))
+	n.report("entries", n.Metric("tenantry_entries"))
 	return n
 }
 
@@ -83,17 +85,19 @@ const originRequests = "tenantry_origin_requests_total"
 // resumeRefreshes sets the default rate, and waits until it is in force.
 func (n *crowdedNode) resumeRefreshes() {
 	config := fmt.Appendf(nil, crowdedConfig, n.tenants, 500)
-	if err := os.WriteFile(n.configFile, config, 0o600); err != nil {
+	if err := os.WriteFile(n.ConfigFile, config, 0o600); err != nil {
 		n.b.Fatal(err)
 	}
 	_ = n.Signal(syscall.SIGHUP)
-	before := n.metric(originRequests)
-	until(n.b, "the node refreshes", func() bool { return n.metric(originRequests) > before+500 })
+	before := n.Metric(originRequests)
+	nodetest.Until(n.b, "the node refreshes", func() bool {
+		return n.Metric(originRequests) > before+500
+	})
 }
 
 // activate reads an entry of each tenant.
 func (n *crowdedNode) activate() {
-	c := redis.NewClient(&redis.Options{Addr: n.resp, ReadTimeout: time.Minute})
+	c := redis.NewClient(&redis.Options{Addr: n.RESP, ReadTimeout: time.Minute})
 	defer c.Close()
 	reads := c.Pipeline()
 	for i := 1; i <= n.tenants; i++ {
@@ -104,11 +108,11 @@ func (n *crowdedNode) activate() {
 			}
 		}
 		if i%4000 == 0 || i == n.tenants {
-			until(n.b, "the tenants are live", func() bool {
-				return n.metric("tenantry_loading_tenants") == 0 &&
-					n.metric("tenantry_active_tenants") == float64(i)
+			nodetest.Until(n.b, "the tenants are live", func() bool {
+				return n.Metric("tenantry_loading_tenants") == 0 &&
+					n.Metric("tenantry_active_tenants") == float64(i)
 			})
-			fmt.Fprintf(os.Stderr, "progress: %d of %d tenants are live at %s\n", i, n.tenants, n.admin)
+			fmt.Fprintf(os.Stderr, "progress: %d of %d tenants are live at %s\n", i, n.tenants, n.Admin)
 		}
 	}
 }
@@ -130,15 +134,15 @@ func (n *crowdedNode) nextPage(size uint32) {
 // measureMemory reports the live heap and the peak of the resident memory. The peak includes as
 // much garbage as the collector permits.
 func (n *crowdedNode) measureMemory() {
-	n.get("/debug/pprof/heap?gc=1")
-	n.report("live-MiB", n.metric("go_memstats_heap_alloc_bytes")/(1<<20))
+	n.Get("/debug/pprof/heap?gc=1")
+	n.report("live-MiB", n.Metric("go_memstats_heap_alloc_bytes")/(1<<20))
 	const cycles = "go_gc_duration_seconds_count"
-	for before := n.metric(cycles); n.metric(cycles) == before; {
+	for before := n.Metric(cycles); n.Metric(cycles) == before; {
 		for range 5 {
 			n.nextPage(1000)
 		}
 	}
-	n.report("resident-MiB", n.peak())
+	n.report("resident-MiB", n.Peak())
 }
 
 type crowdedNodes []*crowdedNode
@@ -147,11 +151,11 @@ type crowdedNodes []*crowdedNode
 func (all crowdedNodes) measureCPU(phase string, period time.Duration) {
 	fmt.Fprintf(os.Stderr, "progress: %s for %v\n", phase, period)
 	for _, n := range all {
-		reads, used, start := n.metric(originRequests), n.cpu(), time.Now()
+		reads, used, start := n.Metric(originRequests), n.CPU(), time.Now()
 		defer func() {
 			seconds := time.Since(start).Seconds()
-			n.report(phase+"-core-%", 100*(n.cpu()-used).Seconds()/seconds)
-			n.report(phase+"-origin-reads/s", (n.metric(originRequests)-reads)/seconds)
+			n.report(phase+"-core-%", 100*(n.CPU()-used).Seconds()/seconds)
+			n.report(phase+"-origin-reads/s", (n.Metric(originRequests)-reads)/seconds)
 		}()
 	}
 	<-time.After(period)

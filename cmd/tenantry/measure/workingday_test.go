@@ -24,6 +24,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/subscriber"
@@ -76,11 +77,11 @@ type workingDay struct {
 	tenants     []load.Tenant
 	rate        int // decisions per second
 	nodes       []dayNode
-	processes   cluster
+	processes   nodetest.Cluster
 }
 
 type dayNode struct {
-	*process
+	*nodetest.Process
 	owns map[string]bool
 }
 
@@ -99,13 +100,14 @@ func startDay(b *testing.B, preset string) *workingDay {
 	d.origin = samplewrapper.New(samplewrapper.Config{
 		Tenants: tenants, Users: dayUsers, Latency: dayLatency, Publisher: publisher{p},
 	})
-	d.originURL = startOrigin(b, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		d.originReads.Add(1)
 		d.origin.ServeHTTP(w, r)
-	}))
+	})
+	d.originURL = nodetest.StartOrigin(b, handler)
 	// With crm, about 200 reads are at the origin at any time. They should not also wait in a queue.
 	settings := "{origin: {concurrency: 256}, kinds: {preset: " + preset + "}}"
-	d.processes = rig{redis: redis, origin: d.originURL, config: settings}.startCluster(b, 3)
+	d.processes = nodetest.Rig{Redis: redis, Origin: d.originURL, Config: settings}.StartCluster(b, 3)
 	for _, n := range d.processes {
 		d.nodes = append(d.nodes, dayNode{n, map[string]bool{}})
 	}
@@ -136,14 +138,14 @@ func (d *workingDay) eachTenant(b *testing.B, f func(i int, t *load.Tenant) erro
 func (d *workingDay) activate(b *testing.B) {
 	d.eachTenant(b, func(i int, t *load.Tenant) error {
 		t.Name = samplewrapper.TenantName(i + 1)
-		_, err := d.nodes[i%len(d.nodes)].client.Get(b.Context(), t.Name, "role", "admin")
+		_, err := d.nodes[i%len(d.nodes)].Client.Get(b.Context(), t.Name, "role", "admin")
 		return err
 	})
-	until(b, "all tenants are live", func() bool {
+	nodetest.Until(b, "all tenants are live", func() bool {
 		<-time.After(time.Second)
 		live := 0
 		for _, n := range d.nodes {
-			for t, err := range n.client.Tenants(b.Context(), "", n.name) {
+			for t, err := range n.Client.Tenants(b.Context(), "", n.Name) {
 				if err == nil && t.GetState() == tenantryv1.TenantState_TENANT_STATE_LIVE {
 					n.owns[t.GetTenant()] = true
 					live++
@@ -163,7 +165,7 @@ func (d *workingDay) activate(b *testing.B) {
 // after origin.max_lag. A pause before that proves nothing.
 func awaitQuiet(b *testing.B, window time.Duration, reads func() float64) {
 	<-time.After(config.Default().Origin.MaxLag)
-	until(b, "the origin is quiet", func() bool {
+	nodetest.Until(b, "the origin is quiet", func() bool {
 		before := reads()
 		<-time.After(window)
 		return reads()-before < 50
@@ -172,7 +174,7 @@ func awaitQuiet(b *testing.B, window time.Duration, reads func() float64) {
 
 // keys returns the keys of a kind, which are the same in all tenants.
 func (d *workingDay) keys(b *testing.B, kind string) (all []string) {
-	for key, err := range d.nodes[0].client.Keys(b.Context(), d.tenants[0].Name, kind) {
+	for key, err := range d.nodes[0].Client.Keys(b.Context(), d.tenants[0].Name, kind) {
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -209,7 +211,7 @@ func (d *workingDay) countErrors(b *testing.B, r *load.Result) {
 func (d *workingDay) measure(b *testing.B, rate int, ask askFunc) *load.Result {
 	d.failed.Store(0)
 	d.background(b, rate/10, d.spend)
-	r, reads, cpu := load.NewResult(), d.originReads.Load(), d.processes.cpu()
+	r, reads, cpu := load.NewResult(), d.originReads.Load(), d.processes.CPU()
 	for b.Loop() {
 		r.Add(d.generator(rate, ask).Run(b.Context(), dayRound))
 	}
@@ -220,7 +222,7 @@ func (d *workingDay) measure(b *testing.B, rate int, ask askFunc) *load.Result {
 		"no-origin-%": 100 - s.Waited, "no-request-%": s.Near, "p50-ms": s.P50, "p99-ms": s.P99,
 		"call-p50-ms": s.Call.P50, "call-p99-ms": s.Call.P99, "lag-p99-ms": s.Generator.Lag.P99,
 		"origin-reads/s": float64(d.originReads.Load()-reads) / s.Seconds,
-		"cores-of-nodes": (d.processes.cpu() - cpu).Seconds() / s.Seconds,
+		"cores-of-nodes": (d.processes.CPU() - cpu).Seconds() / s.Seconds,
 	} {
 		b.ReportMetric(v, unit)
 	}
@@ -248,13 +250,13 @@ func (d *workingDay) serviceAlone(b *testing.B) *load.Result {
 // throughLibrary decides in this process, after it has seen each user and operation once.
 func (d *workingDay) throughLibrary(b *testing.B) *load.Result {
 	c, err := client.New(client.Config{
-		Nodes: []string{d.nodes[0].url}, Route: true, NearCache: client.NearCache{Tenants: []string{"*"}},
+		Nodes: []string{d.nodes[0].URL}, Route: true, NearCache: client.NearCache{Tenants: []string{"*"}},
 	})
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer c.Close()
-	until(b, "the library has a session with each node", func() bool {
+	nodetest.Until(b, "the library has a session with each node", func() bool {
 		t := &d.tenants[rand.IntN(len(d.tenants))]
 		_, err := c.UserStatus(b.Context(), t.Name, t.Keys[0])
 		return err == nil && c.Stats().Sessions >= len(d.nodes)
@@ -286,7 +288,7 @@ func (d *workingDay) timeInside(b *testing.B, w bench.Workload) {
 	r := d.generator(d.rate, func(ctx context.Context, q load.Question) (load.Answer, error) {
 		for {
 			if n := d.nodes[rand.IntN(len(d.nodes))]; n.owns[q.Tenant] {
-				return (&bench.Client{Client: n.client, Workload: w}).Ask(ctx, q)
+				return (&bench.Client{Client: n.Client, Workload: w}).Ask(ctx, q)
 			}
 		}
 	}).Run(b.Context(), dayRound/3)
@@ -310,7 +312,7 @@ func (d *workingDay) histogram() map[float64]float64 {
 	bucket := regexp.MustCompile(`tenantry_request_seconds_bucket{.*Authorize",le="(.*)"} (.*)`)
 	counts := map[float64]float64{}
 	for _, n := range d.nodes {
-		for _, m := range bucket.FindAllStringSubmatch(n.get("/metrics"), -1) {
+		for _, m := range bucket.FindAllStringSubmatch(n.Get("/metrics"), -1) {
 			bound, _ := strconv.ParseFloat(m[1], 64)
 			count, _ := strconv.ParseFloat(m[2], 64)
 			counts[bound] += count
@@ -331,7 +333,7 @@ type dayCalls struct {
 func (c *dayCalls) timed(name string, w bench.Workload) askFunc {
 	return func(ctx context.Context, q load.Question) (load.Answer, error) {
 		n, begin := c.nodes[rand.IntN(len(c.nodes))], time.Now()
-		answer, err := (&bench.Client{Client: n.client, Workload: w}).Ask(ctx, q)
+		answer, err := (&bench.Client{Client: n.Client, Workload: w}).Ask(ctx, q)
 		took, way := time.Since(begin), name+"-forwarded"
 		if n.owns[q.Tenant] {
 			way = name + "-owner"

@@ -14,6 +14,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 )
@@ -28,13 +29,15 @@ const (
 )
 
 // startYardstick starts a bare server, with the GOGC of a node that has a small heap.
-func startYardstick(b *testing.B, name string, env ...string) *process {
+func startYardstick(b *testing.B, name string, env ...string) *nodetest.Process {
 	b.Helper()
-	rpc, admin := freeAddress(b), freeAddress(b)
-	p := spawn(b, append(env, "GOGC=400", yardstickVar+"="+name, listenVar+"="+rpc,
+	rpc, admin := nodetest.FreeAddress(b), nodetest.FreeAddress(b)
+	p := nodetest.Spawn(b, append(env, "GOGC=400", yardstickVar+"="+name, listenVar+"="+rpc,
 		adminVar+"="+admin), os.Args[0])
-	p.url, p.admin = "http://"+rpc, "http://"+admin
-	until(b, "the yardstick serves", func() bool { return answers(p.admin + "/debug/pprof/") })
+	p.URL, p.Admin = "http://"+rpc, "http://"+admin
+	nodetest.Until(b, "the yardstick serves", func() bool {
+		return nodetest.Answers(p.Admin + "/debug/pprof/")
+	})
 	return p
 }
 

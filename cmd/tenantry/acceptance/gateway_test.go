@@ -1,4 +1,4 @@
-package measure
+package acceptance
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/websocket"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // TestProxies runs the configurations of docs/gateway.md in the proxies that PROXIES names.
@@ -21,18 +22,18 @@ func TestProxies(t *testing.T) {
 	for name := range strings.FieldsSeq(cmp.Or(os.Getenv("PROXIES"), "nginx caddy ingress-nginx")) {
 		t.Run(name, func(t *testing.T) {
 			g := startGuardedApp(t, name, "  jwt:", "  token_cookie: session\n  jwt:")
-			proxy := g.startProxy(g.node.url)
+			proxy := g.StartProxy(g.Node.URL)
 			g.checkDecisions(proxy)
 			g.checkOddPaths(proxy)
 			g.checkWithoutHost(proxy)
 			g.checkTokens(proxy)
 			g.checkBrowser(proxy)
 			g.checkReload(proxy)
-			if err := g.node.Kill(); err != nil {
+			if err := g.Node.Kill(); err != nil {
 				t.Fatal(err)
 			}
 			for _, line := range []string{"GET /public/a", "POST /orgs/123/leads"} {
-				if got := g.send(proxy, line, g.login("123", "user-1")); got[0] != '5' {
+				if got := g.send(proxy, line, g.Login("123", "user-1")); got[0] != '5' {
 					t.Errorf("%s with a dead node: %s", line, got)
 				}
 			}
@@ -45,6 +46,8 @@ func TestProxies(t *testing.T) {
 	t.Run("strangers", checkStrangers)
 }
 
+const page = nodetest.PageOrigin
+
 // The request of the page's second route, and its answer for user-1.
 const (
 	readLead = "GET /orgs/123/leads/7"
@@ -52,7 +55,7 @@ const (
 )
 
 func (g *guardedApp) checkDecisions(proxy string) {
-	permitted, unknown := g.login(123, "user-1"), g.login("123", "nobody")
+	permitted, unknown := g.Login(123, "user-1"), g.Login("123", "nobody")
 	forged := func(more ...string) []string {
 		return append(more, "Tenantry-User: root", "Tenantry-Tenant: 9", "Tenantry-Cost: -5",
 			"Tenantry-Freshness: forged", "Tenantry-Token: forged", "X-Original-URI: /public/a",
@@ -67,7 +70,7 @@ func (g *guardedApp) checkDecisions(proxy string) {
 		{"POST /orgs/123/leads", []string{permitted}, "200 123|user-1|2.5|fresh||"},
 		{"GET /orgs/123/leads/7?userId=x", []string{permitted}, mayRead},
 		{readLead, []string{unknown}, "403 user_unknown"},
-		{readLead, []string{g.login([]string{"124", "123"}, "user-1")}, mayRead},
+		{readLead, []string{g.Login([]string{"124", "123"}, "user-1")}, mayRead},
 		{"GET /orgs/124/leads/7", []string{permitted}, "403 tenant_mismatch"},
 		{"GET /", nil, "200 ||0|fresh||"},
 		{"GET /admin/users", nil, "403 no_route"},
@@ -76,8 +79,8 @@ func (g *guardedApp) checkDecisions(proxy string) {
 			forged(permitted, "Connection: Tenantry-Cost,tenantry-user,Tenantry-Tenant,Tenantry-Freshness"),
 			"200 123|user-1|2.5|fresh||",
 		},
-		{readLead, []string{g.login("12*", "user-1")}, "401 unauthenticated"},
-		{readLead, []string{"Authorization: Bearer " + g.proxyToken}, "401 unauthenticated"},
+		{readLead, []string{g.Login("12*", "user-1")}, "401 unauthenticated"},
+		{readLead, []string{"Authorization: Bearer " + g.ProxyToken}, "401 unauthenticated"},
 		{"DELETE /orgs/123/leads/7", []string{permitted}, "403 no_route"},
 		{readLead, []string{permitted, "X-HTTP-Method-Override: PUT"}, "403 method_refused"},
 		{"POST /orgs/123/leads?_method=PUT", []string{permitted}, "403 method_refused"},
@@ -108,25 +111,27 @@ func (g *guardedApp) checkOddPaths(proxy string) {
 func (g *guardedApp) checkWithoutHost(proxy string) {
 	for _, site := range []string{"http://" + proxy, ""} {
 		lead := "GET " + site + "/orgs/123/leads/7" + withoutHost
-		if site == "" && g.proxyName == "caddy" { // no site matches, so Caddy itself answers
+		if site == "" && g.ProxyName == "caddy" { // no site matches, so Caddy itself answers
 			g.expect(proxy, "200 ", lead)
 			continue
 		}
 		g.expect(proxy, "200 ||0|fresh||", "GET "+site+"/public/a"+withoutHost)
-		g.expect(proxy, mayRead, lead, g.login("123", "user-1"))
-		g.expect(proxy, "403 user_unknown", lead, g.login("123", "nobody"))
+		g.expect(proxy, mayRead, lead, g.Login("123", "user-1"))
+		g.expect(proxy, "403 user_unknown", lead, g.Login("123", "nobody"))
 		g.expect(proxy, "401 unauthenticated", lead)
 	}
 }
 
 func (g *guardedApp) checkReload(proxy string) {
-	g.node.reload("/public/{rest...}", "/{rest...}")
-	until(g, "the new route is public", func() bool { return g.send(proxy, "GET /new")[0] == '2' })
+	g.Node.Reload("/public/{rest...}", "/{rest...}")
+	nodetest.Until(g, "the new route is public", func() bool {
+		return g.send(proxy, "GET /new")[0] == '2'
+	})
 }
 
 func (g *guardedApp) checkTokens(proxy string) {
 	sign := func(audience string, groupBytes int) string {
-		return g.sign(map[string]any{
+		return g.Sign(map[string]any{
 			"iss": "https://login.example.com/", "aud": audience, "org": 123, "sub": "user-1",
 			"groups": strings.Repeat("g", groupBytes),
 		})
@@ -138,8 +143,8 @@ func (g *guardedApp) checkTokens(proxy string) {
 	} {
 		g.expect(proxy, "401 unauthenticated", readLead, "Authorization: Bearer "+token)
 		series := fmt.Sprintf("tenantry_gateway_unauthenticated_total{reason=%q} 1\n", reason)
-		_, metrics := g.exchange(strings.TrimPrefix(g.node.admin, "http://"), "GET /metrics", "",
-			"Authorization: Bearer "+g.proxyToken)
+		_, metrics := g.exchange(strings.TrimPrefix(g.Node.Admin, "http://"), "GET /metrics", "",
+			"Authorization: Bearer "+g.ProxyToken)
 		if !strings.Contains(metrics, series) {
 			g.Errorf("the metrics lack %s", series)
 		}
@@ -147,7 +152,7 @@ func (g *guardedApp) checkTokens(proxy string) {
 }
 
 func (g *guardedApp) checkBrowser(proxy string) {
-	permitted := g.login("123", "user-1")
+	permitted := g.Login("123", "user-1")
 	allowed := func(res *http.Response, what string) string {
 		return strings.ToLower(strings.Join(res.Header.Values("Access-Control-Allow-"+what), ","))
 	}
@@ -162,7 +167,7 @@ func (g *guardedApp) checkBrowser(proxy string) {
 		}
 	}
 	for status, header := range map[int]string{
-		200: permitted, 401: "Accept: */*", 403: g.login("123", "nobody"),
+		200: permitted, 401: "Accept: */*", 403: g.Login("123", "nobody"),
 	} {
 		res, _ := g.exchange(proxy, readLead, "", "Origin: "+page, header)
 		isReadable := allowed(res, "Origin") == page && allowed(res, "Credentials") == "true" &&
@@ -177,7 +182,7 @@ func (g *guardedApp) checkBrowser(proxy string) {
 		g.Errorf("an upload of 20 MiB: %s %v", res.Status, res.Header)
 	}
 
-	if g.proxyName != "traefik" { // the application would answer an upgrade with 400
+	if g.ProxyName != "traefik" { // the application would answer an upgrade with 400
 		g.expect(proxy, mayRead, readLead, permitted, "Connection: Upgrade", "Upgrade: h2c")
 	}
 	config, _ := websocket.NewConfig("ws://"+proxy+"/orgs/123/leads/7", page)
@@ -201,7 +206,7 @@ func (g *guardedApp) checkBrowser(proxy string) {
 func checkTenantInHost(t *testing.T, name string) {
 	g := startGuardedApp(t, name, "{wildcard: tenant}", `{host: "{tenant}.example.com"}`,
 		"/orgs/{tenant}", "")
-	proxy, user := g.startProxy(g.node.url), g.login("123", "user-1")
+	proxy, user := g.StartProxy(g.Node.URL), g.Login("123", "user-1")
 	const line, own, other = "GET /leads/7", "123.example.com", "124.example.com"
 	g.expect(proxy, mayRead, line, user, "Host: 123.Example.com:8080")
 	g.expect(proxy, "403 tenant_missing", line, user)
@@ -232,7 +237,7 @@ func checkTenantInHost(t *testing.T, name string) {
 
 func checkTenantInHeader(t *testing.T, name string) {
 	g := startGuardedApp(t, name, "{wildcard: tenant}", "{header: X-Tenant-Id}", "/orgs/{tenant}", "")
-	proxy, user := g.startProxy(g.node.url), g.login("123", "user-1")
+	proxy, user := g.StartProxy(g.Node.URL), g.Login("123", "user-1")
 	const line, own = "GET /leads/7", "X-Tenant-Id: 123"
 	g.expect(proxy, mayRead, line, user, own)
 	g.expect(proxy, "403 tenant_missing", line, user)
@@ -249,24 +254,24 @@ func checkTenantInHeader(t *testing.T, name string) {
 func checkStrangers(t *testing.T) {
 	var others atomic.Int64 // reads of anything but the stranger's status
 	sample := samplewrapper.New(samplewrapper.Config{Tenants: 1})
-	origin := startOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	origin := nodetest.StartOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.HasSuffix(r.URL.Path, "/user-status/eve") {
 			others.Add(1)
 		}
 		sample.ServeHTTP(w, r)
 	}))
-	nodes := rig{origin: origin, config: `kinds: {preset: crm-live}
+	nodes := nodetest.Rig{Origin: origin, Config: `kinds: {preset: crm-live}
 gateway: {proxy: envoy, tenant_from: {wildcard: t}, membership: data, user_header: X-User,
-  routes: [{route: "/{t}", operation: crm.leads.create}]}`}.startCluster(t, 3)
+  routes: [{route: "/{t}", operation: crm.leads.create}]}`}.StartCluster(t, 3)
 	askAll := func(want, tenant, user string) {
 		for _, n := range nodes {
-			(&guardedApp{TB: t}).expect(strings.TrimPrefix(n.url, "http://"), want,
+			(&guardedApp{&nodetest.GuardedApp{TB: t}}).expect(strings.TrimPrefix(n.URL, "http://"), want,
 				"GET /v1/gateway/"+tenant, "X-User: "+user)
 		}
 	}
 	active := func() (sum float64) {
 		for _, n := range nodes {
-			sum += n.metric("tenantry_active_tenants")
+			sum += n.Metric("tenantry_active_tenants")
 		}
 		return sum
 	}
@@ -277,6 +282,58 @@ gateway: {proxy: envoy, tenant_from: {wildcard: t}, membership: data, user_heade
 		t.Errorf("a stranger caused %d other reads, and %v activations", others.Load(), active())
 	}
 	askAll("200 ", "123", "user-1")
-	until(t, "a member has activated the tenant", func() bool { return active() > 0 })
+	nodetest.Until(t, "a member has activated the tenant", func() bool { return active() > 0 })
 	askAll("403 user_unknown", "123", "eve")
+}
+
+func checkReportOnly(t *testing.T, name string) {
+	g := startGuardedApp(t, name,
+		"gateway:", "telemetry: {decision_log: refused}\ngateway:\n  report_only: true")
+	proxy := g.StartProxy(g.Node.URL)
+	if page := g.Node.Get("/readyz"); !strings.Contains(page, "gateway.report_only is on") {
+		t.Errorf("/readyz: %s", page)
+	}
+	member, stranger := g.Login("123", "user-1"), g.Login("123", "nobody")
+	// The gateway does not wait for a slow first read.
+	nodetest.Until(t, "a yes has its user", func() bool {
+		return g.send(proxy, readLead, member) == mayRead
+	})
+
+	const public = "200 ||0|fresh||"
+	g.expect(proxy, public, readLead, stranger, "Tenantry-User: root", "Tenantry-Tenant: 9")
+	g.Node.AwaitOutput(`"tenant":"123","user":"nobody","operation":"crm.leads.read"`)
+	g.expect(proxy, public, readLead, "Cookie: a=hunter2")
+	g.Node.AwaitOutput(`"reasons":["unauthenticated","missing"]`)
+	g.expect(proxy, public, "GET /orgs/124/leads/hunter2", member)
+	g.Node.AwaitOutput(`["tenant_mismatch"],"via":"gateway","route":"GET /orgs/{tenant}/leads/{id}"`)
+	g.expect(proxy, public, "PUT /new?key=hunter2", member, "Tenantry-User: root")
+	output := g.Node.AwaitOutput(`"method":"PUT","path":"/new","enforced":false`)
+	if strings.Contains(output, "hunter2") {
+		t.Errorf("the log has a secret:\n%s", output)
+	}
+
+	node := strings.TrimPrefix(g.Node.URL, "http://")
+	g.expect(node, "401 proxy_token", "GET /v1/gateway", "Tenantry-Token: wrong")
+	// Some proxies drop a header with underscores.
+	res, _ := g.exchange(proxy, "GET /new", "", "Tenantry_User: root")
+	if seen := res.Header.Get("X-Imitated"); seen != "" {
+		t.Errorf("the application sees the user %q", seen)
+	}
+
+	g.Node.Reload("report_only: true", "report_only: false")
+	nodetest.Until(t, "the gateway enforces", func() bool {
+		return g.send(proxy, readLead, stranger) == "403 user_unknown"
+	})
+}
+
+func checkLargeAPI(t *testing.T) {
+	routes, requests := nodetest.LargeAPI()
+	g := startGuardedApp(t, "nginx", "routes:\n", "routes:\n"+routes)
+	proxy, user := g.StartProxy(g.Node.URL), g.Login("123", "user-1")
+	for _, line := range requests {
+		if got := g.send(proxy, line, user); got[0] != '2' {
+			t.Errorf("%s: %s", line, got)
+		}
+	}
+	g.expect(proxy, "403 path_refused", "GET /api/v2/orgs/123/apps/sizes/alerts", user)
 }

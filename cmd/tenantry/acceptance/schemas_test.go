@@ -1,4 +1,4 @@
-package measure
+package acceptance
 
 import (
 	"os"
@@ -6,25 +6,26 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
 // newSchemaDatabase has a schema in the shape of a framework. Its owner is no superuser.
-func newSchemaDatabase(t *testing.T, name string) *appDatabase {
+func newSchemaDatabase(t *testing.T, name string) *nodetest.Database {
 	const owner = "create role app; alter database postgres owner to app;"
-	d := newDatabase(t, owner+readTestdata(t, "schemas/"+name+".sql"),
-		readTestdata(t, "schemas/"+name+".yaml"))
-	d.owner = "app"
+	d := nodetest.NewDatabase(t, owner+nodetest.ReadTestdata(t, "schemas/"+name+".sql"),
+		nodetest.ReadTestdata(t, "schemas/"+name+".yaml"))
+	d.Owner = "app"
 	return d
 }
 
 // nearClient returns a library that lets a user read documents from its copies.
-func nearClient(t *testing.T, n *process, tenant, user string) *client.Client {
-	c := newClient(t, client.Config{
-		Nodes: []string{n.url}, NearCache: client.NearCache{Tenants: []string{"*"}},
+func nearClient(t *testing.T, n *nodetest.Process, tenant, user string) *client.Client {
+	c := nodetest.NewClient(t, client.Config{
+		Nodes: []string{n.URL}, NearCache: client.NearCache{Tenants: []string{"*"}},
 	})
-	until(t, "the library says yes from its copies", func() bool {
+	nodetest.Until(t, "the library says yes from its copies", func() bool {
 		a, err := c.Authorize(t.Context(), tenant, "docs.read", user)
 		return err == nil && a.Allowed && a.Freshness.GetSource() == tenantryv1.Freshness_NEAR
 	})
@@ -32,7 +33,7 @@ func nearClient(t *testing.T, n *process, tenant, user string) *client.Client {
 }
 
 func untilDenied(t *testing.T, c *client.Client, tenant, operation, user string) {
-	until(t, "the library denies "+operation, func() bool {
+	nodetest.Until(t, "the library denies "+operation, func() bool {
 		isAllowed, err := c.Allowed(t.Context(), tenant, operation, user)
 		return err == nil && !isAllowed
 	})
@@ -51,13 +52,13 @@ func TestSchemas(t *testing.T) {
 		t.Run(s.name, func(t *testing.T) {
 			t.Setenv("TENANTRY_TELEMETRY_AUDIT_PER_SECOND", "0") // it would mend a wrong entry
 			d := newSchemaDatabase(t, s.name)
-			queries := strings.Count(d.config, "query:") + strings.Count(d.config, "\n          ")
-			if lines := strings.Count(d.config, "\n") - queries; lines > 15 {
+			queries := strings.Count(d.Config, "query:") + strings.Count(d.Config, "\n          ")
+			if lines := strings.Count(d.Config, "\n") - queries; lines > 15 {
 				t.Errorf("%d lines besides the queries", lines)
 			}
-			c := nearClient(t, d.startDerived(1)[0], s.tenant, s.user)
+			c := nearClient(t, d.StartDerived(1)[0], s.tenant, s.user)
 			untilDenied(t, c, s.tenant, "docs.write", s.user)
-			d.exec(s.removal)
+			d.MustExec(s.removal)
 			untilDenied(t, c, s.tenant, "docs.read", s.user)
 		})
 	}
@@ -66,14 +67,14 @@ func TestSchemas(t *testing.T) {
 // One of the three nodes does not own the tenant.
 func TestSchemaWithItemsReloads(t *testing.T) {
 	d := newSchemaDatabase(t, "rails")
-	nodes := d.startDerived(3)
+	nodes := d.StartDerived(3)
 	var clients []*client.Client
 	for _, n := range nodes {
 		clients = append(clients, nearClient(t, n, "1", "7"))
 	}
 	for _, n := range nodes {
-		text := strings.Replace(d.config, "[docs.read]", "[docs.write]", 1)
-		if err := os.WriteFile(n.configFile, []byte(text), 0o600); err != nil {
+		text := strings.Replace(d.Config, "[docs.read]", "[docs.write]", 1)
+		if err := os.WriteFile(n.ConfigFile, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.Signal(syscall.SIGHUP); err != nil {

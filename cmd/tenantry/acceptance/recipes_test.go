@@ -1,4 +1,4 @@
-package measure
+package acceptance
 
 import (
 	"maps"
@@ -11,30 +11,31 @@ import (
 	"github.com/jackc/pgx/v5"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 
 // recipe is a node with a recipe of the manual. Organization 1 has two members.
 type recipe struct {
-	*appDatabase
+	*nodetest.Database
 
 	t    *testing.T
-	node decider
+	node nodetest.Decider
 }
 
 // startRecipe adds a recipe's SQL and its kind to the guide. The setup runs before the migration.
 func startRecipe(t *testing.T, sql, kind string, setup ...string) recipe {
-	guide := func(first string) string { return manualBlock(t, "postgres.md", first) }
-	d := newDatabase(t, guide("-- schema.sql")+guide("-- more.sql"), guide("# tenantry.yaml"))
-	d.exec(manualBlock(t, "recipes.md", "-- "+sql) + strings.Join(setup, ";"))
-	keys := manualBlock(t, "recipes.md", "-- "+sql, "    "+kind+":")
+	guide := func(first string) string { return nodetest.ManualBlock(t, "postgres.md", first) }
+	d := nodetest.NewDatabase(t, guide("-- schema.sql")+guide("-- more.sql"), guide("# tenantry.yaml"))
+	d.MustExec(nodetest.ManualBlock(t, "recipes.md", "-- "+sql) + strings.Join(setup, ";"))
+	keys := nodetest.ManualBlock(t, "recipes.md", "-- "+sql, "    "+kind+":")
 	decode := func(text string) (m map[string]any) {
 		if err := yaml.Unmarshal([]byte(text), &m); err != nil {
 			t.Fatal(err)
 		}
 		return m
 	}
-	config := decode(d.config)
+	config := decode(d.Config)
 	kinds, _ := config["kinds"].(map[string]any)
 	overrides, _ := kinds["overrides"].(map[string]any)
 	maps.Copy(overrides, decode(strings.Replace(guide("# more.yaml"), "2.5", "75", 1)))
@@ -43,8 +44,8 @@ func startRecipe(t *testing.T, sql, kind string, setup ...string) recipe {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.config = string(text)
-	return recipe{d, t, newDecider(t, d.startDerived(1)[0])}
+	d.Config = string(text)
+	return recipe{d, t, nodetest.NewDecider(t, d.StartDerived(1)[0])}
 }
 
 func (r recipe) ask(operation string) *tenantryv1.AuthorizeResponse {
@@ -61,8 +62,8 @@ func (r recipe) ask(operation string) *tenantryv1.AuthorizeResponse {
 // endAll lets the rows of a table end without a write. Until then, it keeps an operation's inputs
 // in the node's memory.
 func (r recipe) endAll(table, operation string) {
-	r.exec("update " + table + " set ends_at = now() + interval '1 second'")
-	until(r.t, "the rows have ended", func() (hasEnded bool) {
+	r.MustExec("update " + table + " set ends_at = now() + interval '1 second'")
+	nodetest.Until(r.t, "the rows have ended", func() (hasEnded bool) {
 		r.ask(operation)
 		row := r.QueryRow(r.t.Context(), "select max(ends_at) < now() from "+table)
 		return row.Scan(&hasEnded) == nil && hasEnded
@@ -79,14 +80,14 @@ func TestRecipeHolds(t *testing.T) {
 			t.Errorf("got %v, want %t with %s credits", got, isAllowed, credits)
 		}
 	}
-	r.exec("update orgs set credits = 500")
+	r.MustExec("update orgs set credits = 500")
 
 	holds := make([]int64, 20)
 	var checked, reserved sync.WaitGroup
 	checked.Add(len(holds))
 	for i := range holds {
 		reserved.Go(func() {
-			conn, err := pgx.Connect(t.Context(), r.server.URL("postgres", "postgres"))
+			conn, err := pgx.Connect(t.Context(), r.Server.URL("postgres", "postgres"))
 			expect(true, "500")
 			checked.Done()
 			checked.Wait()
@@ -107,13 +108,13 @@ func TestRecipeHolds(t *testing.T) {
 		t.Fatalf("%d requests passed, want 6", len(holds))
 	}
 	expect(false, "50")
-	r.exec("select settle($1), settle($1)", holds[0])
+	r.MustExec("select settle($1), settle($1)", holds[0])
 	expect(false, "50")
 
 	r.endAll("holds", operation)
 	expect(true, "425")
-	r.exec("select settle($1)", holds[1])
-	r.exec("select reserve(1, 425, '5 minutes')")
+	r.MustExec("select settle($1)", holds[1])
+	r.MustExec("select reserve(1, 425, '5 minutes')")
 	expect(false, "0")
 }
 
@@ -128,7 +129,7 @@ func TestRecipeSeats(t *testing.T) {
 		{"delete from members where id = 3", ""},
 		{"update orgs set seats = 3", "not_in_plan"},
 	} {
-		r.exec(step.sql)
+		r.MustExec(step.sql)
 		got := r.ask(operation)
 		reason, _, _ := strings.Cut(strings.Join(got.GetReasons(), ""), ":")
 		if reason != step.reason {
@@ -182,10 +183,10 @@ func TestRecipeMonthlyQuota(t *testing.T) {
 	}
 	r.expect("1 ann docs.write", "credits_insufficient")
 
-	r.exec(setClock("2100-02-01 00:00:01"))
+	r.MustExec(setClock("2100-02-01 00:00:01"))
 	r.expect("1 ann docs.write", "yes")
-	r.exec("select consume(1, 925)")
+	r.MustExec("select consume(1, 925)")
 	r.expect("1 ann docs.write", "yes")
-	r.exec("update orgs set quota = 999")
+	r.MustExec("update orgs set quota = 999")
 	r.expect("1 ann docs.write", "credits_insufficient")
 }

@@ -1,19 +1,13 @@
-package measure
+package acceptance
 
 import (
-	"bufio"
-	wire "encoding/binary"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net"
 	"slices"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // migratedApplication has the migration, and no node yet.
@@ -94,7 +88,7 @@ func TestGuestIdles(t *testing.T) {
 	if testing.Short() {
 		answers /= 10
 	}
-	sizes := proxy.next(t, answers)
+	sizes := proxy.Next(t, answers)
 	var total float64
 	for _, size := range sizes {
 		total += float64(size)
@@ -116,99 +110,16 @@ func TestGuestPollsRarely(t *testing.T) {
 	t.Parallel()
 	proxy := migratedApplication(t).serveThroughProxy("poll: 250ms")
 	began := time.Now()
-	proxy.next(t, 20)
+	proxy.Next(t, 20)
 	if took := time.Since(began); took < 1500*time.Millisecond {
 		t.Errorf("the node asked 20 times in %v, want 4 polls a second and the proofs", took)
 	}
 }
 
-// answerProxy records the size of each answer of a server, up to its ReadyForQuery.
-type answerProxy struct {
-	mu    sync.Mutex
-	sizes []int
-}
-
 // serveThroughProxy starts a node, and waits until it follows.
-func (a *application) serveThroughProxy(keys string) *answerProxy {
-	p, url := startAnswerProxy(a.t, a.server, "app")
+func (a *application) serveThroughProxy(keys string) *nodetest.AnswerProxy {
+	p, url := nodetest.StartAnswerProxy(a.t, a.server, "app")
 	a.serve("app", url, keys)
 	a.act("follows")
 	return p
-}
-
-// startAnswerProxy returns a proxy, and the URL through it for a node.
-func startAnswerProxy(tb testing.TB, s *postgrestest.Server, database string) (*answerProxy,
-	string) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		tb.Fatal(err)
-	}
-	var running sync.WaitGroup
-	tb.Cleanup(func() {
-		listener.Close()
-		running.Wait()
-	})
-	p, server := new(answerProxy), fmt.Sprint("127.0.0.1:", s.Port)
-	running.Go(func() {
-		for {
-			node, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			running.Go(func() { p.forward(node, server) })
-		}
-	})
-	return p, strings.Replace(s.URL("tenantry", database), server, listener.Addr().String(), 1)
-}
-
-// total returns the bytes of all recorded answers.
-func (p *answerProxy) total() (sum int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, size := range p.sizes {
-		sum += size
-	}
-	return sum
-}
-
-func (p *answerProxy) forward(node net.Conn, address string) {
-	defer node.Close()
-	server, err := net.Dial("tcp", address)
-	if err != nil {
-		return
-	}
-	go func() {
-		io.Copy(server, node)
-		server.Close()
-	}()
-	messages := bufio.NewReader(io.TeeReader(server, node))
-	for size := 0; ; {
-		var header [5]byte // the type, and a length that includes itself
-		if _, err := io.ReadFull(messages, header[:]); err != nil {
-			return
-		}
-		length := int(wire.BigEndian.Uint32(header[1:]))
-		messages.Discard(length - 4)
-		size += 1 + length
-		if header[0] == 'Z' {
-			p.mu.Lock()
-			p.sizes = append(p.sizes, size)
-			p.mu.Unlock()
-			size = 0
-		}
-	}
-}
-
-// next returns the sizes of the next n answers.
-func (p *answerProxy) next(t *testing.T, n int) (sizes []int) {
-	p.mu.Lock()
-	p.sizes = nil
-	p.mu.Unlock()
-	until(t, "the node polls", func() bool {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		sizes = slices.Clone(p.sizes)
-		return len(sizes) >= n
-	})
-	return sizes[:n]
 }

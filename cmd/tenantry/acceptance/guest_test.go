@@ -1,4 +1,4 @@
-package measure
+package acceptance
 
 import (
 	"cmp"
@@ -17,6 +17,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // TestGuest plays each script in testdata/guest without Tenantry, and then with it. The application
@@ -129,7 +130,7 @@ func (a *application) step(actor, how, text string) (output string, err error) {
 	case "$":
 		return a.shell(actor, text)
 	case "?":
-		until(a.t, text, func() bool { return a.value(actor, text) == "t" })
+		nodetest.Until(a.t, text, func() bool { return a.value(actor, text) == "t" })
 	case "&":
 		a.session(actor).start(a.t.Context(), text)
 	case "<":
@@ -162,7 +163,7 @@ const stepTimeout = 3 * time.Minute
 func (a *application) shell(actor, command string) (string, error) {
 	ctx, cancel := context.WithTimeout(a.t.Context(), stepTimeout)
 	defer cancel()
-	knex, _ := filepath.Abs("../../../cmd/tenantry/acceptance/knex")
+	knex, _ := filepath.Abs("knex")
 	role, database := login(actor)
 	const functions = `psql() { command psql -X -q -v ON_ERROR_STOP=1 "$@"; }
 		knex() { "$KNEX/node_modules/.bin/knex" --knexfile "$KNEX/knexfile.js" "$@"; }
@@ -170,7 +171,8 @@ func (a *application) shell(actor, command string) (string, error) {
 	c := exec.CommandContext(ctx, "bash", "-eu", "-o", "pipefail", "-c", functions+command)
 	c.Dir, c.WaitDelay = a.folder, time.Second
 	c.Env = append(c.Environ(), "PATH="+a.server.Program("")+":"+os.Getenv("PATH"),
-		"TENANTRY="+tenantry(a.t), "KNEX="+knex, "PGHOST=127.0.0.1", fmt.Sprint("PGPORT=", a.server.Port),
+		"TENANTRY="+nodetest.Binary(a.t), "KNEX="+knex,
+		"PGHOST=127.0.0.1", fmt.Sprint("PGPORT=", a.server.Port),
 		"PGUSER="+role, "PGPASSWORD="+postgrestest.Password, "PGDATABASE="+database)
 	output, err := c.CombinedOutput()
 	return string(output), err

@@ -1,9 +1,10 @@
-package measure
+package acceptance
 
 import (
 	"strings"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 
@@ -12,7 +13,7 @@ import (
 func (r recipe) expect(question, want string) {
 	r.t.Helper()
 	words := strings.Fields(question)
-	until(r.t, "the answer comes from memory", func() bool {
+	nodetest.Until(r.t, "the answer comes from memory", func() bool {
 		res, err := r.node.Authorize(r.t.Context(), &tenantryv1.AuthorizeRequest{
 			Tenant: words[0], UserId: words[1], Operation: words[2], Current: true,
 		})
@@ -33,16 +34,16 @@ const secondOrg = `insert into orgs values (2);
 func TestRecipeStaff(t *testing.T) {
 	r := startRecipe(t, "staff.sql", "user-status")
 	r.expect("1 sam docs.read", "user_unknown")
-	r.exec("insert into staff values ('sam', 'member'), ('bob', 'editor')")
+	r.MustExec("insert into staff values ('sam', 'member'), ('bob', 'editor')")
 	r.expect("1 sam docs.read", "yes")
 	r.expect("1 sam docs.write", "operation_not_permitted")
 	r.expect("1 bob docs.write", "yes")
 	r.expect("2 sam docs.read", "user_unknown")
-	r.exec(secondOrg)
+	r.MustExec(secondOrg)
 	r.expect("2 sam docs.read", "yes")
 	r.expect("2 ann docs.read", "user_unknown")
 
-	r.exec("delete from staff where user_id = 'sam'")
+	r.MustExec("delete from staff where user_id = 'sam'")
 	r.expect("1 sam docs.read", "user_unknown")
 	r.expect("2 sam docs.read", "user_unknown")
 	r.endAll("staff", "docs.read")
@@ -53,34 +54,34 @@ func TestRecipeStaff(t *testing.T) {
 
 func TestRecipeAPIKeys(t *testing.T) {
 	r := startRecipe(t, "keys.sql", "user-status")
-	r.exec(secondOrg)
+	r.MustExec(secondOrg)
 	r.expect("1 key-a docs.read", "user_unknown")
-	r.exec("insert into api_keys values ('key-a', 1, 'a', 'member'), ('key-b', 1, 'b', 'editor')")
+	r.MustExec("insert into api_keys values ('key-a', 1, 'a', 'member'), ('key-b', 1, 'b', 'editor')")
 	r.expect("1 key-a docs.read", "yes")
 	r.expect("1 key-a docs.write", "operation_not_permitted")
 	r.expect("2 key-a docs.read", "user_unknown")
 
-	r.exec("update api_keys set revoked_at = now() where id = 'key-a'")
+	r.MustExec("update api_keys set revoked_at = now() where id = 'key-a'")
 	r.expect("1 key-a docs.read", "user_inactive")
 	r.expect("1 key-b docs.write", "yes")
 	r.endAll("api_keys", "docs.read")
 	r.expect("1 key-b docs.write", "user_inactive")
 	r.expect("1 ann docs.write", "yes")
-	r.exec(`do $$ begin
+	r.MustExec(`do $$ begin
 		assert not has_column_privilege('tenantry', 'api_keys', 'secret_hash', 'select'); end $$`)
 }
 
 func TestRecipeInheritedRoles(t *testing.T) {
 	r := startRecipe(t, "roles.sql", "role")
-	r.exec(secondOrg + "; insert into roles values (2, 'member', null, '{*}')")
+	r.MustExec(secondOrg + "; insert into roles values (2, 'member', null, '{*}')")
 	r.expect("1 ann docs.read", "yes")
 	r.expect("1 bob docs.write", "operation_not_permitted")
-	r.exec("update roles set permissions = '{docs.list}' where org = 1 and name = 'member'")
+	r.MustExec("update roles set permissions = '{docs.list}' where org = 1 and name = 'member'")
 	r.expect("1 ann docs.read", "operation_not_permitted")
 	r.expect("1 ann docs.list", "yes")
 
-	r.exec("update roles set parent = 'owner' where org = 1 and name = 'member'") // a cycle
+	r.MustExec("update roles set parent = 'owner' where org = 1 and name = 'member'") // a cycle
 	r.expect("1 bob docs.write", "yes")
-	r.exec("update roles set parent = null where name = 'editor'")
+	r.MustExec("update roles set parent = null where name = 'editor'")
 	r.expect("1 ann docs.list", "operation_not_permitted")
 }

@@ -1,4 +1,4 @@
-package measure
+package acceptance
 
 import (
 	"context"
@@ -11,13 +11,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
 // guestNode is a node on a database of the application.
 type guestNode struct {
-	*process
+	*nodetest.Process
 
 	database string
 	keys     atomic.Int64 // the last key of readLive
@@ -37,7 +38,9 @@ func (a *application) act(action string) {
 		a.keepReading()
 	case action == "reads":
 		if a.hasGuest {
-			until(a.t, "the node reads", func() bool { return a.node.readLive(a.t.Context()) == nil })
+			nodetest.Until(a.t, "the node reads", func() bool {
+				return a.node.readLive(a.t.Context()) == nil
+			})
 		}
 	case action == "shows" || action == "follows":
 		a.change(action == "follows")
@@ -55,12 +58,12 @@ func (a *application) serve(database, url, keys string) {
 	// The long timeout lets a read wait for a lock beyond deadlock_timeout.
 	config := fmt.Sprintf("kinds: {file: %q}\norigin: {timeout: 5s, postgres: {url: %q, %s}}",
 		filepath.Join(a.folder, "kinds.yaml"), url, keys)
-	a.node.process = rig{config: config}.start(a.t)
+	a.node.Process = nodetest.Rig{Config: config}.Start(a.t)
 }
 
 // readLive asks for a new key, so the node must read the database.
 func (n *guestNode) readLive(ctx context.Context) error {
-	_, err := n.client.Get(ctx, "1", "live", fmt.Sprint(n.keys.Add(1)))
+	_, err := n.Client.Get(ctx, "1", "live", fmt.Sprint(n.keys.Add(1)))
 	if errors.Is(err, client.ErrNotFound) {
 		return nil
 	}
@@ -77,8 +80,8 @@ func (a *application) keepReading() {
 	reader.Go(func() {
 		for {
 			n.readLive(ctx)
-			n.client.Get(ctx, "1", "event", "1")
-			n.client.Get(ctx, "1", "account", "1")
+			n.Client.Get(ctx, "1", "event", "1")
+			n.Client.Get(ctx, "1", "account", "1")
 			select {
 			case <-time.After(20 * time.Millisecond):
 			case <-ctx.Done():
@@ -96,8 +99,8 @@ func (a *application) change(withProof bool) {
 		if !a.hasGuest {
 			return
 		}
-		until(a.t, "the node shows "+credits+" credits", func() bool {
-			entry, err := a.node.client.Get(a.t.Context(), "1", "member", "1")
+		nodetest.Until(a.t, "the node shows "+credits+" credits", func() bool {
+			entry, err := a.node.Client.Get(a.t.Context(), "1", "member", "1")
 			var member struct{ Credits json.Number }
 			if err != nil || json.Unmarshal(entry.Value, &member) != nil {
 				return false
@@ -107,7 +110,7 @@ func (a *application) change(withProof bool) {
 			}
 			isFresh := entry.Freshness.GetState() == tenantryv1.Freshness_FRESH
 			isKept := entry.Freshness.GetSource() != tenantryv1.Freshness_ORIGIN
-			return !withProof || (isFresh && isKept && a.node.metric("tenantry_outbox_proven") == 1)
+			return !withProof || (isFresh && isKept && a.node.Metric("tenantry_outbox_proven") == 1)
 		})
 	}
 	if withProof {
@@ -127,10 +130,12 @@ func (a *application) awaitRelay() {
 	}
 	count := func() float64 {
 		const sql = "select count(*) from tenantry_outbox.outbox"
-		return a.node.number(a.value("postgres0@"+a.node.database, sql), "")
+		return a.node.Number(a.value("postgres0@"+a.node.database, sql), "")
 	}
 	all := count()
 	for tenths := 9.0; tenths >= 0; tenths-- {
-		until(a.t, "the node empties the outbox", func() bool { return count() <= all*tenths/10 })
+		nodetest.Until(a.t, "the node empties the outbox", func() bool {
+			return count() <= all*tenths/10
+		})
 	}
 }

@@ -1,0 +1,9 @@
+package acceptance
+
+import (
+	"testing"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+)
+
+func TestMain(m *testing.M) { nodetest.Main(m) }

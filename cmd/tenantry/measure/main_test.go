@@ -1,0 +1,15 @@
+package measure
+
+import (
+	"os"
+	"testing"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+)
+
+func TestMain(m *testing.M) {
+	if name := os.Getenv(yardstickVar); name != "" {
+		panic(serveYardstick(name))
+	}
+	nodetest.Main(m)
+}
