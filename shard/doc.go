@@ -23,11 +23,12 @@
 //	cold         an owner, or the origin    a read or another node needs it     tenantSet.activateIf
 //	subscribing  a holder, or the origin    the bus confirms all its channels   Node.Confirmed
 //	loading      those, and memory          each list is imported or read       loader.finish
-//	live         memory                     it is idle, deleted, or handed over tenantSet.deactivate
+//	live         memory                     it is idle, or handed over          tenantSet.deactivate
 //	draining     the same as when cold      at once; earlier reads finish
 //
-// A tenant can drain from any state. Doubt is not a state: it raises the generation. The tenant
-// stays live, and is verified again when all lists that somebody reads are of that generation.
+// A tenant also drains, from any state, if it is deleted, unknown, denied, or dropped, or if memory
+// is short. Doubt is not a state: it raises the generation. The tenant stays live, and is verified
+// again when all lists that somebody reads are of that generation.
 //
 // [Node.ReplaceKinds] replaces the kinds between a doubt and the next confirmation. Each load
 // that begins in the new generation reads the lists of the new kinds.
@@ -66,11 +67,9 @@
 //
 // # Watches
 //
-// The files watch*.go send a tenant's changes to clients. They take no part in loading, apart from
-// counting as readers. They are no package of their own, because its door would be wide: a watch
-// activates and announces its tenant, and uses the kinds, the auditor, and the marks of the bus.
-// Its messages are also eight exported types of this package. As aliases they would fail the check
-// of the released API, and lose their fields in the docs.
+// The files watch*.go send a tenant's changes to clients. They belong to this package, because
+// their messages are its released types, and because a watch needs much of the node. It activates
+// and announces its tenant, and uses the kinds, the auditor, and the marks of the bus.
 //
 // # Goroutines
 //

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
-	"github.com/tenantry/tenantry/shard/internal/duty"
 )
 
 const (
@@ -89,9 +88,10 @@ func (l *loader) importFromAny(ctx context.Context, t *tenant) error {
 
 // missingKinds returns the kinds whose list is not current, and those without a list.
 func (l *loader) missingKinds(t *tenant) []*cache.Kind {
-	isAtHand := func(list duty.List) bool { return list.Current || list.Fetching }
-	missing := slices.DeleteFunc(l.snapshot(t).Lists, isAtHand)
-	return append(kindsOf(missing), l.kinds.Load().unlisted...)
+	return slices.DeleteFunc(slices.Clone(l.kinds.Load().cached), func(k *cache.Kind) bool {
+		s := t.cache.ListState(k)
+		return isListed(k) && (s.Current || s.Fetching)
+	})
 }
 
 // importFrom is importKinds for a tenant that is new or in doubt, which counts as a handoff.

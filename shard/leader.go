@@ -78,7 +78,7 @@ func (n *Node) DefersToLeader(tenant, kind, key string, o cache.ReadOptions) boo
 	if k == nil || t == nil || k.IsQueried() {
 		return false
 	}
-	if !n.loader.Follows(tenant) || !t.cache.PrefersList(k, key, o) {
+	if !n.loader.hasLeader(t) || !t.cache.PrefersList(k, key, o) {
 		return false
 	}
 	n.loader.enqueue(t, true)
@@ -125,7 +125,7 @@ func (l *loader) importReady(ctx context.Context, t *tenant, from *Peer, names [
 	isOther := func(list duty.List) bool { return !slices.Contains(names, list.Kind.Name) }
 	ready := slices.DeleteFunc(s.Lists, isOther)
 	kinds := kindsOf(ready)
-	if s.IsRoutine(ready) {
+	if s.Tenant.IsRoutine(ready) {
 		waiting := l.background.Add(1)
 		defer l.background.Add(-1)
 		if waiting <= maxBackgroundImports {
@@ -135,7 +135,7 @@ func (l *loader) importReady(ctx context.Context, t *tenant, from *Peer, names [
 	if t.isVerified() {
 		return l.importKinds(ctx, t, from, kinds)
 	}
-	return l.importFrom(ctx, t, from, slices.Concat(kinds, l.kinds.Load().unlisted))
+	return l.importFrom(ctx, t, from, slices.Concat(kinds, s.kinds.unlisted))
 }
 
 // awaitTimeout limits one call of AwaitLists. The caller asks again, and so notices a node that has

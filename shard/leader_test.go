@@ -210,3 +210,22 @@ func TestSecondReadThatBecomesDueDuringTheImportIsTheLeaders(t *testing.T) {
 		})
 	}
 }
+
+func TestTaskThatMeetsADoubtDoesNotHoldUpTheNextOne(t *testing.T) {
+	runOwners(t, func(c *testCluster, tenant string, leader, other *clusterNode) {
+		other.read(tenant, "cost", "a")
+		c.wait(time.Minute)
+		c.network.setDelay(leader.peer.ID, 100*time.Millisecond)
+		other.bus.reconnect()
+		c.wait(150 * time.Millisecond) // the import has begun
+
+		other.bus.setSilent(true)
+		other.bus.call(func() { other.node.Doubt(0, subscriber.CauseOverflow) })
+		c.wait(100 * time.Millisecond)
+		other.bus.call(func() { other.node.Confirmed(0, tenant) })
+		c.wait(250 * time.Millisecond)
+		if !other.node.lookup(tenant).isVerified() {
+			t.Error("the confirmation has started no import")
+		}
+	})
+}

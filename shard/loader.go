@@ -94,7 +94,7 @@ func (l *loader) queueFor(w *work) *queue {
 // Follows implements [cache.Loader].
 func (l *loader) Follows(tenant string) bool {
 	t := l.tenants.lookup(tenant)
-	return t != nil && len(l.leaders(t, t.conn.snapshot(l.now()))) > 0
+	return t != nil && l.hasLeader(t)
 }
 
 // ListsDue implements [cache.Loader].
@@ -130,32 +130,31 @@ func (l *loader) handle(ctx context.Context, todo task) {
 	if !w.IsDue() {
 		return
 	}
-	hasRead := false
-	for _, action := range []duty.Action{duty.AskLeader, duty.WaitForBus, duty.Import, duty.Read} {
-		lists := w.listsTo(action)
-		if len(lists) == 0 {
-			continue
-		}
-		switch action {
-		case duty.AskLeader:
-			result := l.askLeaders(ctx, t, w.leaders, lists)
-			if result == duty.Pending {
-				return
-			}
-			attempts.Record(&w.Snapshot, lists, result)
-		case duty.WaitForBus:
-			t.conn.pauseUntilProven(ctx)
+	if lists := w.listsTo(duty.AskLeader); len(lists) > 0 {
+		result := l.askLeaders(ctx, t, w.leaders, lists)
+		if result == duty.Pending {
 			return
-		case duty.Import:
-			_ = l.importFromAny(ctx, t)
-			attempts.Record(&w.Snapshot, lists, duty.Exhausted)
-		default:
-			l.readLists(ctx, t, lists)
-			hasRead = true
 		}
+		attempts.Record(&w.Snapshot, lists, result)
 		w = l.review(t, attempts)
 	}
-	l.finish(ctx, t, &w, hasRead)
+	if lists := w.listsTo(duty.WaitForBus); len(lists) > 0 {
+		if w.IsSubscribed() { // otherwise its confirmation queues the next task
+			t.conn.pauseUntilProven(ctx)
+		}
+		return
+	}
+	if lists := w.listsTo(duty.Import); len(lists) > 0 {
+		_ = l.importFromAny(ctx, t)
+		attempts.Record(&w.Snapshot, lists, duty.Exhausted)
+		w = l.review(t, attempts)
+	}
+	lists := w.listsTo(duty.Read)
+	if len(lists) > 0 {
+		l.readLists(ctx, t, lists)
+		w = l.review(t, attempts)
+	}
+	l.finish(ctx, t, &w, len(lists) > 0)
 }
 
 // pauseUntilProven holds a worker for a moment, so that it does not fail with each queued tenant.

@@ -35,6 +35,8 @@ func (n *Node) reconcile() {
 	tasks, left := make(map[*queue][]task), 0
 	n.deactivateCold()
 	now := n.Now()
+	statuses := n.bus.Status()
+	var s snapshot
 	for t := range n.all() {
 		switch {
 		case t.isResting(now):
@@ -50,7 +52,8 @@ func (n *Node) reconcile() {
 				left += lists
 				continue
 			}
-			w := n.loader.review(t, nil)
+			n.loader.retake(&s, t, &statuses[t.conn.number])
+			w := t.decide(&s)
 			left += w.Left
 			if !w.IsDue() {
 				n.beginRest(t, &w, now)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/shard/internal/duty"
+	"github.com/tenantry/tenantry/subscriber"
 )
 
 // This file gathers the facts from which package duty decides who reads a list.
@@ -15,34 +16,49 @@ type snapshot struct {
 	duty.Snapshot
 
 	generation uint64 // of the tenant, before the lists were looked at
+	kinds      *kindSet
 	leaders    []Peer
 }
 
-// snapshot describes a tenant now. It is not atomic. The generation comes first, so that a doubt or
-// a change of the kinds meanwhile leaves the tenant unverified.
-func (l *loader) snapshot(t *tenant) snapshot {
-	s := snapshot{generation: t.cache.Generation()}
-	s.Now = l.now()
-	listed := l.kinds.Load().listed
-	s.Lists = make([]duty.List, len(listed))
-	for i, k := range listed {
-		s.Lists[i] = duty.List{Kind: k, ListState: t.cache.ListState(k)}
-	}
-	s.Bus = t.conn.snapshot(s.Now)
-	s.leaders = l.leaders(t, s.Bus)
-	s.Leaders = len(s.leaders)
-	s.Tenant = t.snapshot(s.generation, s.Now)
+// snapshot describes a tenant now.
+func (l *loader) snapshot(t *tenant) (s snapshot) {
+	status := t.conn.status()
+	l.retake(&s, t, &status)
 	return s
 }
 
-// leaders returns the owners that come before this node, and may be able to read for it.
-func (l *loader) leaders(t *tenant, bus duty.Bus) []Peer {
-	owners := l.placement.view.Load().earlierOwners(t.name)
-	return slices.DeleteFunc(owners, func(p Peer) bool { return !bus.MayFollow(p.BusLive) })
+// retake overwrites a snapshot, so that a scan needs only one, and one status of the bus. It is not
+// atomic. The generation comes first, so that a doubt meanwhile leaves the tenant unverified.
+func (l *loader) retake(s *snapshot, t *tenant, status *subscriber.ConnStatus) {
+	s.generation = t.cache.Generation()
+	s.Now = l.now()
+	s.kinds = l.kinds.Load()
+	s.Lists = slices.Grow(s.Lists[:0], len(s.kinds.listed))
+	for _, k := range s.kinds.listed {
+		s.Lists = append(s.Lists, duty.List{Kind: k, ListState: t.cache.ListState(k)})
+	}
+	s.Bus = t.conn.snapshot(status, s.Now)
+	s.leaders = leadersAmong(l.placement.view.Load().earlierOwners(t.name), s.Bus)
+	s.Leaders = len(s.leaders)
+	s.Tenant = t.snapshot(s.generation, s.Now)
 }
 
-func (c *busConn) snapshot(now time.Duration) duty.Bus {
-	status := c.status()
+// hasLeader reports whether a snapshot would have leaders. At a first owner it takes no lock.
+func (l *loader) hasLeader(t *tenant) bool {
+	owners := l.placement.view.Load().earlierOwners(t.name)
+	if len(owners) == 0 {
+		return false
+	}
+	status := t.conn.status()
+	bus := t.conn.snapshot(&status, l.now())
+	return len(leadersAmong(owners, bus)) > 0
+}
+
+func leadersAmong(earlierOwners []Peer, bus duty.Bus) []Peer {
+	return slices.DeleteFunc(earlierOwners, func(p Peer) bool { return !bus.MayFollow(p.BusLive) })
+}
+
+func (c *busConn) snapshot(status *subscriber.ConnStatus, now time.Duration) duty.Bus {
 	b := duty.Bus{Replicated: status.Replicated}
 	b.Proven = c.isProven() // first, because a doubt sets progressAt before it ends the proof
 	b.Stalled = now - time.Duration(c.progressAt.Load())

@@ -22,7 +22,8 @@ const (
 type Plan struct {
 	// Actions has the action for each list of the snapshot.
 	Actions []Action
-	// Handoff is set if the tenant moves here. It then imports the entries outside of lists too.
+	// Handoff is set if the tenant moves here. Its task imports the entries outside of lists too, and
+	// leaves all else to the next one.
 	Handoff bool
 	// Urgency is the highest urgency of a list.
 	Urgency Urgency
@@ -54,7 +55,7 @@ const (
 
 // Decide returns the next action for each list of a tenant.
 func Decide(s *Snapshot) Plan {
-	p := Plan{Actions: make([]Action, len(s.Lists)), Loaded: s.isSubscribed()}
+	p := Plan{Actions: make([]Action, len(s.Lists)), Loaded: s.IsSubscribed()}
 	for i := range s.Lists {
 		l := &s.Lists[i]
 		p.Urgency = max(p.Urgency, s.urgency(l))
@@ -66,9 +67,9 @@ func Decide(s *Snapshot) Plan {
 			p.Loaded = false
 		}
 	}
-	p.Verify = s.isSubscribed() && p.Left == 0 && !s.Tenant.Verified
+	p.Verify = s.IsSubscribed() && p.Left == 0 && !s.Tenant.Verified
 	// The leader of a standby has only just begun to read, and a second export costs a second proof.
-	awaitsLeader := s.Leaders > 0 && s.IsRoutine(s.Lists)
+	awaitsLeader := s.Leaders > 0 && s.Tenant.IsRoutine(s.Lists)
 	p.Handoff = s.Tenant.Arriving && s.Tenant.State == Loading && !awaitsLeader
 
 	isRecovering := !s.Tenant.Verified && (p.Urgency != NotDue || p.Verify)
@@ -90,7 +91,7 @@ func (s *Snapshot) wayTo(l *List, isHandoff bool) Action {
 	last := s.Attempts[s.need(l)]
 	isLive := s.Tenant.State == Live
 	switch {
-	case !s.isSubscribed():
+	case !s.IsSubscribed():
 		return WaitForBus
 	case isHandoff:
 		return Import
@@ -120,9 +121,9 @@ func (s *Snapshot) urgency(l *List) Urgency {
 	return Wanted
 }
 
-// isSubscribed reports whether a list is worth getting now. After a doubt, a live tenant waits for
+// IsSubscribed reports whether a list is worth getting now. After a doubt, a live tenant waits for
 // a proof or a confirmation, because the reconnect begins another generation.
-func (s *Snapshot) isSubscribed() bool {
+func (s *Snapshot) IsSubscribed() bool {
 	if s.Tenant.State == Live {
 		return s.Bus.Proven || s.Tenant.Confirmed
 	}
@@ -131,9 +132,9 @@ func (s *Snapshot) isSubscribed() bool {
 
 // IsRoutine reports whether the import of some lists may wait for the next regular proof of the
 // database, because it only renews them or fills a standby.
-func (s *Snapshot) IsRoutine(lists []List) bool {
+func (t *Tenant) IsRoutine(lists []List) bool {
 	isUrgent := func(l List) bool {
-		isAwaited := !l.Current && !s.Tenant.Standby
+		isAwaited := !l.Current && !t.Standby
 		return isAwaited || !l.Kind.IsQueried()
 	}
 	return len(lists) > 0 && !slices.ContainsFunc(lists, isUrgent)

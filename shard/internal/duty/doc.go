@@ -6,16 +6,18 @@
 // itself, so a mistake costs only requests (C8).
 //
 // [Decide] takes a [Snapshot] of the lists, the bus, and the leaders, and gives each list an
-// action. The first row that fits wins:
+// action. A list rests unless it is due, and no other list of the tenant is more urgent. For the
+// others, the first row that fits wins:
 //
-//	the list is not due, or others are more urgent             rest
-//	the bus has not confirmed the tenant since the last doubt  wait for the bus
-//	the tenant moves here                                      import
-//	no other node can help, or they have given all they have   read
-//	a leader has not been asked yet, or still loads            ask the leader
-//	no leader answered while this node was still subscribing   wait for the bus
-//	the list is in doubt or fails                              import
-//	otherwise                                                  read
+//	the tenant is not subscribed yet, or not again            wait for the bus
+//	the tenant moves here                                     import
+//	no other node can help, or they have given all they have  read
+//	a leader has not been asked yet, or still loads           ask the leader
+//	no leader answered for a live tenant during a reconnect   wait for the bus
+//	a live tenant lacks the list, or its last read failed     import
+//	otherwise                                                 read
+//
+// A list that no client reads is not due after a doubt, but it comes along if another node has it.
 //
 // [Answer] is the other side: the reply of a leader, from its own snapshot.
 //
@@ -29,15 +31,17 @@
 //     again about once a second.
 //  3. Redis confirms the tenant at A. A has no leader. It first tries to import, because B may have
 //     kept its connection. B has nothing current, so A reads the origin.
-//  4. A answers that the lists are ready, and B imports them.
+//  4. When A has the lists and a proof, it answers that they are ready. B imports them.
 //  5. The origin may lag, so an early list is due again after max_lag (C6). The cache of A renews
 //     it, and B asks A again.
 //
 // # Reads that need no decision
 //
-// The cache starts two kinds of list reads by itself. It renews the current lists of a node without
-// a leader, so that a second read never waits behind a recovery. And a miss may read a small list
-// in place of its item, if Node.DefersToLeader has not sent it to the leader, or the leader is slow.
+// The cache renews the current lists of a node without a leader by itself, so that a second read
+// never waits behind a recovery. For the loader, those lists rest.
+//
+// At any owner, the cache may also read a list in place of items: for many checks, for a caller who
+// lists keys, or for a miss. Node.DefersToLeader sends such a miss to the leader first.
 //
 // The package only decides. It reads no clock and takes no lock. The files in testdata show each
 // case as a timeline.

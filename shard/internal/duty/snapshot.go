@@ -109,15 +109,16 @@ const (
 // Attempts holds the last result for each need of a task.
 type Attempts map[need]attempt
 
-// need is a reason to get a list. The answer to one says nothing about another: a leader that had no
-// unread list reads it for a client, and one that has sent a list makes its second read too.
+// need is one due read of a list. The answer to one says nothing about the next: a leader that has
+// sent a list makes its second read too, and one that lacks an unread list reads it for a client.
 type need struct {
-	kind            *cache.Kind
-	unread, renewal bool
+	kind   *cache.Kind
+	dueAt  time.Duration
+	unread bool
 }
 
 func (s *Snapshot) need(l *List) need {
-	return need{kind: l.Kind, unread: l.isUnread(s.Now), renewal: l.Current}
+	return need{kind: l.Kind, dueAt: l.DueAt, unread: l.isUnread(s.Now)}
 }
 
 type attempt struct {
