@@ -45,7 +45,7 @@ func noteMutations() []mutation {
 		},
 		{
 			"failed-comparison", "C14: an update counts if its columns cannot be compared",
-			inMigration("note.sql", "null; -- a column", "return null; -- a column"),
+			inMigration("triggerbody.sql", "null; -- a column", "return null; -- a column"),
 			unitTest{outboxPackage, "TestAlteredColumnsAreCompared"},
 		},
 		{

@@ -11,4 +11,5 @@
 //
 // The script run is "make bench". The benchmarks build the programs in casbin, cost, and fleet, and
 // "make eviction" runs the one in eviction. A program that imports a peer has its own go.mod.
+// Peers that are servers start in servers_test.go.
 package measure

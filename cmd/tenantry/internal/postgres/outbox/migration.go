@@ -106,7 +106,7 @@ func (o Options) triggerFunctions(sources []source) string {
 			continue
 		}
 		created[s.ID] = true
-		body := fillFile(o.Schema, "note.sql", values{
+		body := fillFile(o.Schema, "triggerbody.sql", values{
 			"id": s.ID, "old values": s.texts("old"), "new values": s.texts("new"),
 			"sparing": gap, "all kinds": sqltext.Literal(" " + strings.Join(s.Kinds, " ")),
 		})
