@@ -1,6 +1,7 @@
 // Package shard decides which tenants live on this node. It activates a tenant on its first
 // read, subscribes to its channels, loads its critical kinds, applies its events, moves it
-// when the ring changes, and deactivates it when it is idle.
+// when the ring changes, and deactivates it when it is idle. docs/design.md defines the words, and
+// the rules C0 to C16.
 //
 // # Types
 //
@@ -48,15 +49,15 @@
 //
 // # A handoff
 //
-// The new holder of a tenant always pulls it, so no lost message matters. Say node B joins, and will
-// own a tenant in place of A:
+// The new holder of a tenant always pulls it, so no lost message matters. Say node B joins, and
+// will own a tenant in place of A:
 //
 //  1. Before it enters the ring, B asks all nodes for their tenants, and activates those that it
 //     will own (handoff.Warm).
 //  2. Redis confirms the tenant's channels at B. From now on, B misses no event (Node.Confirmed).
 //  3. B asks A for the entries (loader.importTenant). A waits behind a fence until it has applied
 //     all earlier events, and sends them (handoff.Export). Later events beat the import at B.
-//  4. B gets any missing list from the leader or the origin, and the tenant is live (loader.handle).
+//  4. B gets any missing list from the leader or the origin. The tenant is live (loader.handle).
 //  5. B enters the ring. A keeps serving the tenant, and offers it to its owners (runReleaser).
 //  6. B imports the entries outside of lists that A has read meanwhile. Then it answers that the
 //     tenant is live (handoff.TakeOver).

@@ -138,8 +138,8 @@ func (l *loader) importReady(ctx context.Context, t *tenant, from *Peer, names [
 	return l.importFrom(ctx, t, from, slices.Concat(kinds, s.kinds.unlisted))
 }
 
-// awaitTimeout limits one call of AwaitLists. The caller asks again, and so notices a node that has
-// frozen.
+// awaitTimeout is how long a leader holds a call of AwaitLists. It must answer before the caller
+// takes its silence for a failure. The caller then asks again.
 const awaitTimeout = time.Second
 
 // AwaitLists reads the lists of a tenant for another owner. It activates the tenant, and returns

@@ -1,11 +1,6 @@
 package duty
 
-import "time"
-
-// maxRenewalSkew is how much earlier than the leader another owner may find a list due.
-const maxRenewalSkew = 2 * time.Second
-
-// Request is another owner's question for one list.
+// Request asks the leader for one list.
 type Request struct {
 	// Renewal is set if that owner has a current list, and needs the next one.
 	Renewal bool

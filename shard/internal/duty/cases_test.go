@@ -22,14 +22,15 @@ import (
 //	tenant subscribing|loading|live|draining [confirmed denied verified arriving standby]
 //	bus    proven|lost|subscribing [replicated]
 //	owners [up|busless]...         the owners before this node, as gossip shows them
-//	list   KIND missing|doubtful|current [due=TIME spare unread fetching direct failing absent queried]
+//	list   KIND missing|doubtful|current [due=TIME spare unread]
+//	       [fetching direct failing absent queried]
 //
 // These steps are events:
 //
 //	ask leader|holders             a question leaves, for the lists that have this action
-//	got pending|no-answer|all      its result arrives
+//	got pending|no-answer|no-more  it ends; with no-more, the others have given all they have
 //	task                           another task begins
-//	asked KIND... [renewal]        another owner asks, and the decision is the reply
+//	answer KIND... [renewal]       another owner asks, and the decision is the reply
 func TestCases(t *testing.T) {
 	files, _ := filepath.Glob("testdata/*.txt")
 	if len(files) == 0 {
@@ -97,10 +98,10 @@ func (o *owner) replay(t *testing.T, fields []string) (decision string) {
 			t.Fatalf("%q: no list has this action", fields)
 		}
 	case "got":
-		o.Attempts.Record(&o.askedOn, o.askedFor, Result(w.oneOf("pending", "no-answer", "all")))
+		o.Attempts.Record(&o.askedOn, o.askedFor, Result(w.oneOf("pending", "no-answer", "no-more")))
 	case "task":
 		clear(o.Attempts)
-	case "asked":
+	case "answer":
 		requests = make(map[string]Request)
 		request := Request{Renewal: w.take("renewal")}
 		for _, kind := range w.rest() {

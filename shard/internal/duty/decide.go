@@ -95,11 +95,13 @@ func (s *Snapshot) wayTo(l *List, isHandoff bool) Action {
 		return WaitForBus
 	case isHandoff:
 		return Import
-	case l.Direct, l.Fetching, last.result == Exhausted:
+	case l.Direct, l.Fetching: // an import cannot replace that request
+		return Read
+	case last.result == Exhausted:
 		return Read
 	case s.Leaders > 0 && last.result == Pending:
 		return AskLeader
-	case s.Leaders > 0 && last.early && isLive:
+	case s.Leaders > 0 && last.wasReconnecting && isLive:
 		// The leader is probably just as busy, and an import may have failed for lack of a fence.
 		// Until the proof, a list from the origin would not be fresh either.
 		return WaitForBus
