@@ -108,15 +108,7 @@ func (t *tenant) decide(s *snapshot) work {
 	return work{*s, plan}
 }
 
-// listsTo returns the lists with an action.
-func (w *work) listsTo(a duty.Action) (lists []duty.List) {
-	for i, action := range w.Actions {
-		if action == a {
-			lists = append(lists, w.Lists[i])
-		}
-	}
-	return lists
-}
+func (w *work) listsTo(a duty.Action) []duty.List { return w.Select(w.Lists, a) }
 
 func kindsOf(lists []duty.List) []*cache.Kind {
 	kinds := make([]*cache.Kind, len(lists))

@@ -200,13 +200,9 @@ func (o *owner) update() {
 	}
 }
 
-func listsTo(s *Snapshot, a Action) (lists []List) {
-	for i, action := range Decide(s).Actions {
-		if action == a {
-			lists = append(lists, s.Lists[i])
-		}
-	}
-	return lists
+func listsTo(s *Snapshot, a Action) []List {
+	plan := Decide(s)
+	return plan.Select(s.Lists, a)
 }
 
 // describePlan names the action of each list, and then the changes to the tenant.

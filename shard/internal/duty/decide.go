@@ -41,6 +41,16 @@ func (p *Plan) IsDue() bool {
 	return p.Handoff || p.Verify || slices.ContainsFunc(p.Actions, isWork)
 }
 
+// Select returns those lists of the plan's snapshot that have an action.
+func (p *Plan) Select(lists []List, a Action) (selected []List) {
+	for i, action := range p.Actions {
+		if action == a {
+			selected = append(selected, lists[i])
+		}
+	}
+	return selected
+}
+
 // Urgency orders the due lists, within a tenant and between tenants.
 type Urgency uint8
 
@@ -70,7 +80,7 @@ func Decide(s *Snapshot) Plan {
 	p.Verify = s.IsSubscribed() && p.Left == 0 && !s.Tenant.Verified
 	// The leader of a standby has only just begun to read, and a second export costs a second proof.
 	awaitsLeader := s.Leaders > 0 && s.Tenant.IsRoutine(s.Lists)
-	p.Handoff = s.Tenant.Arriving && s.Tenant.State == Loading && !awaitsLeader
+	p.Handoff = s.Tenant.Arriving && !awaitsLeader
 
 	isRecovering := !s.Tenant.Verified && (p.Urgency != NotDue || p.Verify)
 	for i := range s.Lists {

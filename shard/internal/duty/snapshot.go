@@ -40,7 +40,7 @@ type Tenant struct {
 	Denied bool
 	// Verified is set if all lists that somebody reads have been current since the last doubt.
 	Verified bool
-	// Arriving is set if it has just been subscribed, and another node may hold it.
+	// Arriving is set if it is loading, has just been subscribed, and another node may hold it.
 	Arriving bool
 	// Standby is set if it loads only because clients have begun to use another owner.
 	Standby bool
