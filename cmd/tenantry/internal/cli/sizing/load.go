@@ -169,8 +169,8 @@ func (l *Load) on(nodes int) share {
 	s := share{nodes: nodes, owners: min(l.cfg.Ring.Replicas, nodes)}
 	n, owners := float64(nodes), float64(s.owners)
 	s.busiest = min(l.BusiestShare(nodes), n/owners)
-	s.cores = (float64(l.Reads)*(readMicros+(1-owners/n)*forwardMicros) +
-		float64(l.Events)*owners*eventMicros) / 1e6 / n
+	s.cores = (float64(l.Reads)*(ReadMicros+(1-owners/n)*ForwardMicros) +
+		float64(l.Events)*owners*EventMicros) / 1e6 / n
 	s.tenants = math.Ceil(float64(l.Active) * owners / n * s.busiest)
 	s.bytes = roundUp(s.tenants*l.TenantBytes(), 64<<20)
 	s.memory = config.Size(node.MemoryLimit(int64(s.bytes))) + systemBytes

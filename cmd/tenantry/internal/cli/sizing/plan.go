@@ -42,7 +42,7 @@ func (p *Plan) nodeResults() []Result {
 		}, {
 			"nodeCores", "  CPU of each", p.cores, fmt.Sprintf("%.1f cores", p.cores),
 			fmt.Sprintf("(%d reads × (%d + %.0f %% × %d) µs + %d events × %d × %d µs) / %s", l.Reads,
-				readMicros, forwarded, forwardMicros, l.Events, p.owners, eventMicros, nodes),
+				ReadMicros, forwarded, ForwardMicros, l.Events, p.owners, EventMicros, nodes),
 		}, {
 			"nodeMemory", "  memory of each", float64(p.memory), p.memory.Rounded(),
 			fmt.Sprintf("2 × %s + %s", sizeText(p.bytes), sizeText(p.memory-2*p.bytes)),
