@@ -9,7 +9,8 @@
 // round of both, and the results are medians over all iterations. "make bench" sets the number of
 // iterations and prints a table. CPU time and peak memory come from /proc, so they need Linux.
 //
-// The script run is "make bench". The benchmarks build the programs in casbin, cost, and fleet, and
+// The script run is "make bench". The script report prints its table, and the file rows lists the
+// rows without a goal. The benchmarks build the programs in casbin, cost, and fleet, and
 // "make eviction" runs the one in eviction. A program that imports a peer has its own go.mod.
 // Peers that are servers start in servers_test.go.
 package measure

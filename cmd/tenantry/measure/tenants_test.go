@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"strconv"
-	"syscall"
 	"testing"
 	"time"
 
@@ -20,10 +19,10 @@ import (
 
 // BenchmarkManyTenants measures the costs that must not grow with the number of active tenants. One
 // node holds TENANTS tenants of the sample service, and the yardstick is a node with a tenth of
-// them. They get no request for TENANTS_QUIET.
+// them. They get no request after their tenants are loaded.
 //
-// A node verifies each new list a second time, which takes minutes. So the nodes refresh only one
-// list a second at first, and the cost of refreshes at the default rate is a result of its own.
+// A node reads each new list a second time, at the default rate of refreshes. The phase "due"
+// measures that work. The phase "quiet" follows it, and lasts TENANTS_QUIET.
 func BenchmarkManyTenants(b *testing.B) {
 	tenants, err := strconv.Atoi(cmp.Or(os.Getenv("TENANTS"), "3000"))
 	if err != nil || tenants < 2000 {
@@ -41,11 +40,10 @@ func BenchmarkManyTenants(b *testing.B) {
 	nodetest.Until(b, "the sample service answers", func() bool { return nodetest.Answers(r.Origin) })
 	for b.Loop() {
 		nodes := crowdedNodes{crowd(b, "few", r, tenants/10), crowd(b, "many", r, tenants)}
-		nodes.measureCPU("quiet", quiet)
+		nodes[1:].measureCPU("due", nodes[1].awaitSecondReads)
+		nodes.measureCPU("quiet", func() { <-time.After(quiet) })
 		nodes.measureCall("scrape-ms", func(n *crowdedNode) { n.Get("/metrics") })
 		nodes.measureCall("page-ms", func(n *crowdedNode) { n.nextPage(100) })
-		nodes[1].resumeRefreshes()
-		nodes[1:].measureCPU("refreshing", 3*time.Second)
 		for _, n := range nodes {
 			n.measureMemory()
 		}
@@ -64,14 +62,14 @@ type crowdedNode struct {
 	pageToken string
 }
 
+// crowdedConfig makes room for the tenants, and keeps them active without requests.
 const crowdedConfig = `
 tenants: {idle_timeout: 24h}
-limits: {active_tenants: %d, activations_per_second: 100000, node_bytes: 64GiB}
-coherence: {resync_per_second: %d}`
+limits: {active_tenants: %d, activations_per_second: 100000, node_bytes: 64GiB}`
 
 // crowd starts a node and waits until its tenants are live.
 func crowd(b *testing.B, label string, r nodetest.Rig, tenants int) *crowdedNode {
-	r.Config = fmt.Sprintf(crowdedConfig, tenants, 1)
+	r.Config = fmt.Sprintf(crowdedConfig, tenants)
 	n := &crowdedNode{Process: r.Start(b), b: b, label: label, tenants: tenants}
 	n.cluster = tenantryv1connect.NewClusterServiceClient(newCaller(b, n.URL).client, n.URL)
 	n.activate()
@@ -82,17 +80,25 @@ func crowd(b *testing.B, label string, r nodetest.Rig, tenants int) *crowdedNode
 
 const originRequests = "tenantry_origin_requests_total"
 
-// resumeRefreshes sets the default rate, and waits until it is in force.
-func (n *crowdedNode) resumeRefreshes() {
-	config := fmt.Appendf(nil, crowdedConfig, n.tenants, 500)
-	if err := os.WriteFile(n.ConfigFile, config, 0o600); err != nil {
-		n.b.Fatal(err)
-	}
-	_ = n.Signal(syscall.SIGHUP)
-	before := n.Metric(originRequests)
-	nodetest.Until(n.b, "the node refreshes", func() bool {
-		return n.Metric(originRequests) > before+500
+// awaitSecondReads waits until the node has begun to read its lists again, and has stopped.
+func (n *crowdedNode) awaitSecondReads() {
+	first := n.Metric(originRequests)
+	nodetest.Until(n.b, "the node reads its lists again", func() bool {
+		return n.Metric(originRequests) > first
 	})
+	const step = 2 * time.Second
+	last := first
+	for waited := step; ; waited += step {
+		<-time.After(step)
+		reads := n.Metric(originRequests)
+		if reads == last {
+			return
+		}
+		last = reads
+		if waited%time.Minute == 0 {
+			fmt.Fprintf(os.Stderr, "progress: %.0f lists read again\n", reads-first)
+		}
+	}
 }
 
 // activate reads an entry of each tenant.
@@ -147,9 +153,9 @@ func (n *crowdedNode) measureMemory() {
 
 type crowdedNodes []*crowdedNode
 
-// measureCPU reports the CPU time and the origin reads of the nodes while they get no request.
-func (all crowdedNodes) measureCPU(phase string, period time.Duration) {
-	fmt.Fprintf(os.Stderr, "progress: %s for %v\n", phase, period)
+// measureCPU reports the CPU time and the origin reads of the nodes during a wait.
+func (all crowdedNodes) measureCPU(phase string, wait func()) {
+	fmt.Fprintf(os.Stderr, "progress: phase %s\n", phase)
 	for _, n := range all {
 		reads, used, start := n.Metric(originRequests), n.CPU(), time.Now()
 		defer func() {
@@ -158,7 +164,7 @@ func (all crowdedNodes) measureCPU(phase string, period time.Duration) {
 			n.report(phase+"-origin-reads/s", (n.Metric(originRequests)-reads)/seconds)
 		}()
 	}
-	<-time.After(period)
+	wait()
 }
 
 // measureCall calls the nodes in turns, and reports the median times.
