@@ -23,6 +23,10 @@ const (
 	manyCallers = 64
 )
 
+// fillingCallers fill the near caches of all applications together, without a pause. More would only
+// queue for the cores. After a second of that, a library asks a node, and gets no copies.
+const fillingCallers = 256
+
 // costSide is one way to decide, with the processes that work for it.
 type costSide struct {
 	b            *testing.B
@@ -106,7 +110,7 @@ func (s *costSide) warmUp(c *costCase) {
 	}
 	if s.nodes != nil {
 		s.loadTenants(c.tenants)
-		rush(c.firstRequests(), manyCallers)
+		rush(c.firstRequests(), fillingCallers/c.processes)
 	}
 	rush(c.requests(c.warmRequests*c.processes, 0), fewCallers)
 	s.costTally = costTally{failed: s.failed}
