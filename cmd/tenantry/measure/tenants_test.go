@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
@@ -40,6 +41,7 @@ func BenchmarkManyTenants(b *testing.B) {
 	nodetest.Until(b, "the sample service answers", func() bool { return nodetest.Answers(r.Origin) })
 	for b.Loop() {
 		nodes := crowdedNodes{crowd(b, "few", r, tenants/10), crowd(b, "many", r, tenants)}
+		<-time.After(config.Default().Origin.MaxLag) // then all second reads are due
 		nodes[1:].measureCPU("due", nodes[1].awaitSecondReads)
 		nodes.measureCPU("quiet", func() { <-time.After(quiet) })
 		nodes.measureCall("scrape-ms", func(n *crowdedNode) { n.Get("/metrics") })
@@ -62,10 +64,10 @@ type crowdedNode struct {
 	pageToken string
 }
 
-// crowdedConfig makes room for the tenants, and keeps them active without requests.
+// crowdedConfig lets the tenants in at once, and keeps them active without requests.
 const crowdedConfig = `
 tenants: {idle_timeout: 24h}
-limits: {active_tenants: %d, activations_per_second: 100000, node_bytes: 64GiB}`
+limits: {active_tenants: %d, activations_per_second: 100000}`
 
 // crowd starts a node and waits until its tenants are live.
 func crowd(b *testing.B, label string, r nodetest.Rig, tenants int) *crowdedNode {
@@ -80,12 +82,9 @@ func crowd(b *testing.B, label string, r nodetest.Rig, tenants int) *crowdedNode
 
 const originRequests = "tenantry_origin_requests_total"
 
-// awaitSecondReads waits until the node has begun to read its lists again, and has stopped.
+// awaitSecondReads waits until the node has stopped reading its origin.
 func (n *crowdedNode) awaitSecondReads() {
 	first := n.Metric(originRequests)
-	nodetest.Until(n.b, "the node reads its lists again", func() bool {
-		return n.Metric(originRequests) > first
-	})
 	const step = 2 * time.Second
 	last := first
 	for waited := step; ; waited += step {
