@@ -20,8 +20,9 @@ var relationSQL string
 type relation struct {
 	derive.Relation
 	// IsVisible is set if its name needs no schema.
-	IsVisible bool
-	Owner     string
+	IsVisible      bool
+	IsMaterialized bool
+	Owner          string
 	// Owners are the roles with the rights of the owner.
 	Owners []string
 	Pages  int

@@ -110,6 +110,11 @@ func (d *Derivation) entry(r *relation) *Entry {
 	if r.IsVisible {
 		e.Schema = ""
 	}
+	if r.IsMaterialized { // a refresh changes its row in pg_class, and so the kind's footprint
+		d.note("%s can have no trigger. If the kind has tables, each refresh makes all tenants read "+
+			"the whole kind.", r.SQL)
+		return &e
+	}
 	if !r.IsTable {
 		d.note("%s can have no trigger, so its changes stay unseen until the ttl ends.", r.SQL)
 		return &e

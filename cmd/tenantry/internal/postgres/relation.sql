@@ -4,7 +4,7 @@ select json_build_object(
   'Schema', nspname, 'Name', relname, 'SQL', c.oid::regclass::text,
   'View', case relkind when 'v' then pg_get_viewdef(c.oid) end,
   'IsTable', relkind in ('r', 'p') and c.oid >= 16384, 'IsVisible', pg_table_is_visible(c.oid),
-  'Owner', pg_get_userbyid(relowner), 'Pages', relpages,
+  'IsMaterialized', relkind = 'm', 'Owner', pg_get_userbyid(relowner), 'Pages', relpages,
   'Owners', array(select rolname from pg_roles where pg_has_role(oid, relowner, 'usage')),
   'Indexes', array(
     select json_build_object(

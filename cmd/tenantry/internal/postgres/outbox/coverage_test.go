@@ -180,6 +180,23 @@ func TestNewBlindSpotWarns(t *testing.T) {
 	}
 }
 
+func TestRefreshOfMaterializedViewIsNoticed(t *testing.T) {
+	r, derive := newSeatsRig(t)
+	r.exec(`create materialized view paid as select seat from perks;
+		create unique index on paid (seat);
+		create view paid_seats as table paid`)
+	for _, source := range []string{"paid", "paid_seats"} {
+		r.migrateTo(derive("select org as tenant, id as key from seats, " + source + " where seat = id"))
+		n := r.node()
+		for _, how := range []string{"", "concurrently", "concurrently"} {
+			r.exec("insert into perks select count(*) from perks")
+			n.expect()
+			r.exec("refresh materialized view " + how + " paid")
+			n.expect("*/k")
+		}
+	}
+}
+
 // TestDerivedCoverage keeps a file while its view changes. Unless that costs the proof, each proof
 // must follow the name of each changed item.
 func TestDerivedCoverage(t *testing.T) {
