@@ -166,8 +166,8 @@ type GetRequest struct {
 	// invalid_argument.
 	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
 	// The answer shows every event that the bus acknowledged before the request, and
-	// every earlier COMMIT to a kind with tables. It is never STALE. Nodes before 0.4.0
-	// ignore this field, so check `current` in the freshness.
+	// every earlier COMMIT to a kind with tables. It is never STALE. `current` in the
+	// freshness confirms that the node has honored this field.
 	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -1663,8 +1663,8 @@ type GetNodeResponse struct {
 	// Open connections to the RPC port.
 	Connections      uint32 `protobuf:"varint,10,opt,name=connections,proto3" json:"connections,omitempty"`
 	ConnectionsLimit uint32 `protobuf:"varint,11,opt,name=connections_limit,json=connectionsLimit,proto3" json:"connections_limit,omitempty"`
-	// The enabled kinds that have entries, sorted. Nodes up to 0.4.0 send none of the
-	// fields from here on.
+	// The enabled kinds that have entries, sorted. A node may leave out this field and
+	// all later ones.
 	Kinds []string `protobuf:"bytes,12,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	// kinds.preset. Empty with a kinds file.
 	Preset string `protobuf:"bytes,13,opt,name=preset,proto3" json:"preset,omitempty"`

@@ -455,7 +455,7 @@ type SessionResult struct {
 	// With keep_ms, it holds until the whole tenant is dropped or released. Clients fold
 	// no names.
 	Key string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
-	// Names the copy in renewals. Nodes before 0.4.0 send 0.
+	// Names the copy in renewals. 0 means that the node sends none.
 	Digest        uint64 `protobuf:"fixed64,6,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -233,8 +233,7 @@ export type AuthorizeResponse = Message<"tenantry.v1.AuthorizeResponse"> & {
   rules: number;
 
   /**
-   * For a yes, the first of the user's roles that permits the operation. Nodes up to
-   * 0.4.0 send neither this nor `roles`.
+   * For a yes, the first of the user's roles that permits the operation.
    *
    * @generated from field: string role = 7;
    */

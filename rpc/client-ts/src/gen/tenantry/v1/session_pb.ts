@@ -243,7 +243,7 @@ export type SessionResult = Message<"tenantry.v1.SessionResult"> & {
   key: string;
 
   /**
-   * Names the copy in renewals. Nodes before 0.4.0 send 0.
+   * Names the copy in renewals. 0 means that the node sends none.
    *
    * @generated from field: fixed64 digest = 6;
    */
