@@ -20,7 +20,7 @@ archives:
 nfpms:
   - formats: [deb, rpm]
     maintainer: The Tenantry authors <tenantry@users.noreply.github.com>
-    description: A multi-tenant cache cluster that reports how fresh each answer is.
+    description: An authorization and entitlement cache for multi-tenant services.
     license: Apache-2.0
     mtime: "{{.CommitDate}}"
     scripts:

@@ -15,7 +15,7 @@ RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache
 FROM scratch
 ARG VERSION=dev COMMIT=unknown
 LABEL org.opencontainers.image.title="Tenantry" \
-  org.opencontainers.image.description="A multi-tenant cache cluster" \
+  org.opencontainers.image.description="An authorization and entitlement cache" \
   org.opencontainers.image.version="$VERSION" \
   org.opencontainers.image.revision="$COMMIT" \
   org.opencontainers.image.licenses="Apache-2.0"

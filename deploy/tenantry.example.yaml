@@ -236,7 +236,7 @@ decisions:
   plan: false
   # a balance marked unlimited covers any cost; default with saas, postgres, or a payer other than user: true
   unlimited: false
-  # look for newer data before each no, so that payments work at once; default with postgres: true
+  # look for newer data before each no, so a new right counts at once; default with postgres: true
   confirm_no: false
 
 # the guard of applications behind a reverse proxy

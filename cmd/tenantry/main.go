@@ -79,9 +79,10 @@ func run(args []string, in io.Reader, out, errs io.Writer) int {
 func rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "tenantry",
-		Short: "A multi-tenant cache cluster that reports how fresh each answer is",
-		Long: `Tenantry is a multi-tenant cache cluster. It keeps critical data in memory,
-applies change events from Redis, and reports with each answer how fresh it is.
+		Short: "An authorization and entitlement cache for multi-tenant services",
+		Long: `Tenantry is an authorization and entitlement cache for multi-tenant services.
+It keeps users, roles, plans, and credits in memory, follows their changes, and
+reports with each answer how fresh it is.
 
 Exit status:
   0  success

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: tenantry
-description: A multi-tenant cache cluster that follows the changes of your authoritative service.
+description: An authorization and entitlement cache for multi-tenant services.
 type: application
 version: 0.5.0
 appVersion: 0.5.0 # also the default tag of the image

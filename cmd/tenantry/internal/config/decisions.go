@@ -15,7 +15,7 @@ type Decisions struct {
 	Unpriced  string `yaml:"unpriced" oneof:"deny|free" doc:"an operation without a cost: deny or free; default with saas and postgres: free"`
 	Plan      bool   `yaml:"plan" doc:"the tenant's plan must cover the operation; default with postgres and a kind plan: true"`
 	Unlimited bool   `yaml:"unlimited" doc:"a balance marked unlimited covers any cost; default with saas, postgres, or a payer other than user: true"`
-	ConfirmNo bool   `yaml:"confirm_no" doc:"look for newer data before each no, so that payments work at once; default with postgres: true"`
+	ConfirmNo bool   `yaml:"confirm_no" doc:"look for newer data before each no, so a new right counts at once; default with postgres: true"`
 }
 
 // The kinds and values that the section decisions depends on.
