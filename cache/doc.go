@@ -97,6 +97,10 @@
 // A rolled-back event with a higher version is Trusted until its check. Its dispute lasts until the
 // origin shows that version, another event comes, or the TTL ends.
 //
+// The origin of a busy item is seldom exactly at an event. So without CheckEvents, such an item is
+// Disputed only after two reads in a row find the same contradiction. If a later event may be lost,
+// a current read of a Disputed entry is unavailable.
+//
 // # Invariants
 //
 //   - Only the origin, or an operator, lowers the version of an entry.

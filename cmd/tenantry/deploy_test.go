@@ -147,6 +147,7 @@ func TestCompose(t *testing.T) {
 	}
 
 	_, tryIt, _ := strings.Cut(readFile(t, "README.md"), "\n## Try it\n")
+	tryIt, _, _ = strings.Cut(tryIt, "\n## ")
 	requests := regexp.MustCompile(`(?s)\$ curl ([^\n]+)\n.*?(\{[^\n]+\n)`).FindAllStringSubmatch(
 		tryIt, -1)
 	if len(requests) != 3 {

@@ -53,6 +53,16 @@ func TestDocs(t *testing.T) {
 	}
 }
 
+func TestDocsIndexHasEachPage(t *testing.T) {
+	index := readFile(t, "docs/README.md")
+	for _, file := range files(t, ".md") {
+		page, isInManual := strings.CutPrefix(nameInRepository(file), "docs/")
+		if isInManual && page != "README.md" && !strings.Contains(index, "]("+page+") |") {
+			t.Errorf("docs/README.md has no row for %s", page)
+		}
+	}
+}
+
 // TestDocsFindsMistakes checks a page with one mistake of each kind.
 func TestDocsFindsMistakes(t *testing.T) {
 	const page = `# A page

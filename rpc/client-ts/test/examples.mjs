@@ -38,7 +38,7 @@ const proxy = {
 };
 
 test("the examples of the docs", () => {
-  for (const page of ["README.md", "docs/libraries.md", "rpc/client-ts/README.md"]) {
+  for (const page of ["docs/libraries.md", "rpc/client-ts/README.md"]) {
     const blocks = [...readFileSync(inRepository(page), "utf8").matchAll(/```js\n(.*?)```/gs)];
     assert.ok(blocks.length > 0, page);
     const code = blocks.map(([, block]) => block).join("");

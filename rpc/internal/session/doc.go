@@ -5,6 +5,11 @@
 // the lock of the [feed.Hub]. So a drop follows each result that it outdates, and a pong follows
 // each drop that its lease depends on. Gathering only delays the sender, so it changes no order.
 //
+// A FRESH value of up to 1 KiB replaces its copy, or follows when the node has read it. A changed
+// balance gathers for up to 50 ms. A change from PostgreSQL first waits up to 100 ms for its value.
+// No revocation waits behind it, and no lease overtakes it. When the node verifies an unchanged
+// entry, its copies last longer too, but never past a planned check.
+//
 // If a client does not read, its session takes no more requests, and queues only one more drop for
 // each tenant.
 package session
