@@ -23,8 +23,8 @@ const (
 	manyCallers = 64
 )
 
-// fillingCallers fill the near caches of all applications together, without a pause. More would only
-// queue for the cores. After a second of that, a library asks a node, and gets no copies.
+// fillingCallers fill the near caches of all applications together, without a pause. More would
+// only queue for the cores. After a second of that, a library asks a node, and gets no copies.
 const fillingCallers = 256
 
 // costSide is one way to decide, with the processes that work for it.
