@@ -49,7 +49,6 @@ func BenchmarkAuditCPU(b *testing.B) {
 	b.ReportMetric(rate, "samples/s")
 	b.ReportMetric(ours, "ours-core-%")
 	b.ReportMetric(yardstick, "yardstick-core-%")
-	b.ReportMetric(ours-yardstick, "more-core-%")
 }
 
 // BenchmarkAuditReads compares reads with and without the auditor. The Redis protocol has the least

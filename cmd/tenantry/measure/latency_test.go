@@ -119,7 +119,6 @@ func eventVisible(b *testing.B, r *pacedBus) {
 		o, y := ours.percentile(p), bare.percentile(p)
 		b.ReportMetric(o, fmt.Sprintf("ours-p%d-ms", p))
 		b.ReportMetric(y, fmt.Sprintf("yardstick-p%d-ms", p))
-		b.ReportMetric(o-y, fmt.Sprintf("more-p%d-ms", p))
 	}
 	a, err := n.Read(b.Context(), pacedTenant(0), "credit-config", heapKey(0), cache.ReadOptions{})
 	if err != nil || a.State != cache.Fresh || a.Source != cache.SourceEvent {

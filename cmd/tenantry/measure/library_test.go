@@ -109,7 +109,6 @@ func BenchmarkBesideSlowReads(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(median(beside), "ours-p99-ms")
 	b.ReportMetric(median(alone), "yardstick-p99-ms")
-	b.ReportMetric(median(beside)-median(alone), "more-p99-ms")
 }
 
 // BenchmarkFrozenNode measures the time from SIGSTOP of a node until the last decision from its

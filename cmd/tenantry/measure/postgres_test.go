@@ -204,7 +204,6 @@ func BenchmarkMillionRows(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(before, "before-MiB")
 	b.ReportMetric(n.Peak(), "peak-MiB")
-	b.ReportMetric(n.Peak()-before, "more-MiB")
 }
 
 // awaitRelayed waits until a node has relayed some rows, for as long as it makes progress.
