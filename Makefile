@@ -210,6 +210,7 @@ example: build ## Run a service on Express and PostgreSQL behind a node (ARGS=--
 .PHONY: django
 django: ## Check the example on Django, and run its tests twice against tenantry dev
 	@bash .ci/prepare-tests $(POSTGRES) /usr/bin/flake8:flake8 /usr/bin/mypy:mypy \
+	  /usr/lib/python3/dist-packages/redis-stubs:python3-typeshed \
 	  $(foreach m,django psycopg2 redis,/usr/lib/python3/dist-packages/$(m):python3-$(m))
 	cd deploy/examples/django && /usr/bin/flake8 && /usr/bin/mypy
 	DJANGO_PYTHON=/usr/bin/python3 REQUIRE_POSTGRES=1 \
