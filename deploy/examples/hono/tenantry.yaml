@@ -7,9 +7,9 @@ kinds:
     user-status:
       postgres:
         query: |
-          select "organizationId" as tenant, "userId" as key, 'active' as status,
-                 regexp_split_to_array(trim(role), '\s*,\s*') as roles
-          from member
+          select m."organizationId" as tenant, m."userId" as key, 'active' as status,
+                 regexp_split_to_array(trim(m.role), '\s*,\s*') as roles
+          from member m
     # Each organization has the roles of src/auth.ts, and its own. {"docs": ["read"]} becomes
     # docs.read. Better Auth has no patterns, so a stored star must permit nothing.
     role:
@@ -28,8 +28,8 @@ kinds:
             union all
             select r."organizationId", r.role, r.permission from "organizationRole" r
           )
-          select tenant, key, array_agg(distinct resource || '.' || action) as permissions
-          from roles, jsonb_each(permission::jsonb) p (resource, actions),
-               jsonb_array_elements_text(actions) action
-          where action not like '%*'
-          group by tenant, key
+          select r.tenant, r.key, array_agg(distinct p.resource || '.' || a.action) as permissions
+          from roles r, jsonb_each(r.permission::jsonb) p (resource, actions),
+               jsonb_array_elements_text(p.actions) a (action)
+          where a.action not like '%*'
+          group by r.tenant, r.key
