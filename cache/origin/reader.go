@@ -364,6 +364,9 @@ type Kind struct {
 	Rows Rows
 	// Batch lets reads of a kind with Rows share a statement. Nil: each has its own.
 	Batch Batch
+	// Sum returns the value of an item whose rows have different values and the same version, or false
+	// if they do not add up. The values come in any order. Nil: such an item is unusable.
+	Sum func(values []string) (sum []byte, ok bool)
 	// PerTenant says that the only key is the name of the tenant. ItemPath then has no {key}.
 	PerTenant bool
 	// Definition equals the Definition of the [cache.Kind].

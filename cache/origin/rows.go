@@ -3,6 +3,7 @@ package origin
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -56,8 +57,9 @@ type query struct {
 	// Each attempt begins these again.
 	progress guard.Progress
 	docs     []cache.Document
-	index    map[string]int // in docs, by key
-	bytes    *int64         // of all rows of the statement
+	index    map[string]int       // in docs, by key
+	further  map[int]*furtherRows // by index in docs
+	bytes    *int64               // of all rows of the statement
 }
 
 func (q *query) run(ctx context.Context) error {
@@ -85,6 +87,7 @@ func (q *query) begin(bytes *int64) {
 	q.progress = guard.Progress{Connected: true}
 	q.docs = nil
 	q.index = make(map[string]int)
+	q.further = make(map[int]*furtherRows)
 	q.bytes = bytes
 }
 
@@ -96,9 +99,12 @@ func (q *query) attempt(ctx context.Context) error {
 	return q.result()
 }
 
-// result returns the error of a read that has all its rows.
+// result completes the documents of a read that has all its rows, and returns its error.
 func (q *query) result() error {
 	q.progress.Answered = true
+	for i, further := range q.further {
+		q.docs[i] = q.sum(q.docs[i], further)
+	}
 	switch {
 	case len(q.docs) == 0 && q.key != "":
 		return cache.ErrAbsent
@@ -111,33 +117,89 @@ func (q *query) result() error {
 // add adds the document of a row. An unusable row costs only its own item.
 func (q *query) add(key string, text []byte) error {
 	q.progress.Answered = true
-	if i, ok := q.index[key]; ok { // it takes no memory, so only the timeout bounds such rows
-		q.docs[i] = q.merge(q.docs[i], q.parse(key, text))
-		return nil
+	if i, ok := q.index[key]; ok {
+		return q.merge(i, q.parse(key, text))
 	}
-	limit := q.reader.cfg.MaxListBytes
-	*q.bytes += int64(len(key) + len(text) + rowBytes)
-	if *q.bytes > limit {
-		return fault(reasonOversized, "rows of over %d bytes", limit)
+	if err := q.count(len(key) + len(text)); err != nil {
+		return err
 	}
 	q.index[key] = len(q.docs)
 	q.docs = append(q.docs, q.parse(key, text))
 	return nil
 }
 
-// merge returns the document of an item with two rows. Equal values count once, with the higher
-// version, because the order of rows may change from read to read.
-func (q *query) merge(a, b cache.Document) cache.Document {
-	switch {
-	case a.Err != nil && b.Err != nil:
-		return a
-	case a.Err != nil, b.Err != nil, !slices.Equal(a.Value, b.Value):
-		cause := &cache.AmbiguousError{Kind: q.kind.Name, Key: a.Key}
-		return cache.Document{Key: a.Key, Err: fault(reasonMalformed, "%w", cause)}
-	case b.Versioned && b.Version >= a.Version:
-		return b
+// count counts the memory of a row.
+func (q *query) count(bytes int) error {
+	limit := q.reader.cfg.MaxListBytes
+	*q.bytes += int64(bytes + rowBytes)
+	if *q.bytes > limit {
+		return fault(reasonOversized, "rows of over %d bytes", limit)
 	}
-	return a
+	return nil
+}
+
+// furtherRows describes how the rows of an item differ from its first one.
+type furtherRows struct {
+	values          map[string]bool
+	hasOtherVersion bool
+}
+
+// merge adds a further row to docs[i]. Equal values count once, with the highest version, because
+// the order of rows may change from read to read. They take no memory, so only the timeout bounds
+// them.
+func (q *query) merge(i int, row cache.Document) error {
+	doc := &q.docs[i]
+	isEqual := slices.Equal(doc.Value, row.Value)
+	switch {
+	case doc.Err != nil && row.Err != nil:
+		return nil
+	case doc.Err != nil, row.Err != nil, !isEqual && q.kind.Sum == nil:
+		*doc = q.ambiguous(doc.Key)
+		delete(q.further, i)
+		return nil
+	}
+
+	further := q.further[i]
+	if further == nil {
+		further = &furtherRows{values: make(map[string]bool)}
+		q.further[i] = further
+	}
+	if row.Versioned != doc.Versioned || row.Version != doc.Version {
+		further.hasOtherVersion = true
+		doc.Versioned = true
+		doc.Version = max(doc.Version, row.Version)
+	}
+	if isEqual || further.values[string(row.Value)] {
+		return nil
+	}
+	further.values[string(row.Value)] = true
+	return q.count(len(row.Value))
+}
+
+// sum returns the document of an item with all its rows.
+func (q *query) sum(doc cache.Document, further *furtherRows) cache.Document {
+	if len(further.values) == 0 {
+		return doc
+	}
+	if further.hasOtherVersion { // one row may be the history of another
+		return q.ambiguous(doc.Key)
+	}
+	values := slices.AppendSeq([]string{string(doc.Value)}, maps.Keys(further.values))
+	sum, ok := q.kind.Sum(values)
+	if !ok {
+		return q.ambiguous(doc.Key)
+	}
+	if limit := q.reader.cfg.MaxBytes; int64(len(sum)) > limit {
+		err := fault(reasonOversized, "rows add up to over %d bytes (key %.80q)", limit, doc.Key)
+		return cache.Document{Key: doc.Key, Err: err}
+	}
+	doc.Value = sum
+	return doc
+}
+
+func (q *query) ambiguous(key string) cache.Document {
+	cause := &cache.AmbiguousError{Kind: q.kind.Name, Key: key}
+	return cache.Document{Key: key, Err: fault(reasonMalformed, "%w", cause)}
 }
 
 // rowBytes is the memory of a row beyond its text.

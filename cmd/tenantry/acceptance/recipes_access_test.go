@@ -52,6 +52,21 @@ func TestRecipeStaff(t *testing.T) {
 	r.expect("2 bob docs.read", "user_unknown")
 }
 
+func TestRecipeWithTwoSubscriptions(t *testing.T) {
+	r := startRecipe(t, "staff.sql", "user-status",
+		"alter table subscriptions drop constraint subscriptions_pkey",
+		"create index on subscriptions (org)")
+	r.expect("1 ann reports.read", "not_in_plan")
+	r.MustExec("insert into subscriptions values (1, '{reports.*}', 'infinity')")
+	r.expect("1 ann reports.read", "yes")
+	r.expect("1 ann docs.read", "yes")
+	r.expect("1 ann billing.read", "not_in_plan")
+
+	r.MustExec("delete from subscriptions where ends_at < 'infinity'")
+	r.expect("1 ann docs.read", "not_in_plan")
+	r.expect("1 ann reports.read", "yes")
+}
+
 func TestRecipeAPIKeys(t *testing.T) {
 	r := startRecipe(t, "keys.sql", "user-status")
 	r.MustExec(secondOrg)

@@ -67,6 +67,9 @@ func (s *Set) Origin() []origin.Kind {
 			KeyName: k.spec.Document.Key, Definition: k.cache.Definition, PerTenant: k.spec.PerTenant,
 			Absent: origin.Absence{Status: o.Absent.Status, Body: o.Absent.Body},
 		}
+		if k.summed() != "" {
+			all[i].Sum = k.sum
+		}
 		if k.response != (responseEnvelope{}) {
 			all[i].Envelope, all[i].Extent = &k.response, k.response.extent
 		}

@@ -4,12 +4,13 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 )
 
-// duplicates reports the first key whose rows have different values. It looks at all rows, or else
-// at the first ones.
+// duplicates reports the first key whose rows differ, and do not add up. It looks at all rows, or
+// else at the first ones.
 func (c *check) duplicates(ctx context.Context, conn *pgconn.PgConn) error {
 	all := "select item.*" + c.from() //nolint:unqueryvet // the kind chooses the columns
 	err := c.duplicatesAmong(ctx, conn, "not materialized ("+all+")")
@@ -33,23 +34,22 @@ func (c *check) duplicatesAmong(ctx context.Context, conn *pgconn.PgConn, rows s
 			as repeated("#tenant", "#key", "#count") on (%[3]s) = ("#tenant", "#key")`,
 		rows, c.selectList(), name(c.columns.tenant)+", "+name(c.columns.key))
 
-	hashes := make(map[[2]string]uint64) // of the values, by tenant and key
+	items := make(map[itemName]kinds.ItemRows)
 	isFound := false
 	err := c.read(ctx, conn, endAfter(c.sampleTime()), statement{sql, nil, func(row [][]byte) error {
 		if isFound {
 			return nil
 		}
 		tenant, key := c.names(row)
-		value, _ := c.kind.Value(tenant, key, row[2]) // an unusable row differs from each usable one
-		item := [2]string{tenant, key}
-		hash := xxhash.Sum64(value)
-		if earlier, ok := hashes[item]; ok && earlier != hash {
+		seen := items[itemName{tenant, key}]
+		seen.Add(c.kind, tenant, key, row[2])
+		items[itemName{tenant, key}] = seen
+		if seen.AreAmbiguous() {
 			isFound = true
 			c.add("postgres.query", "the query has %s rows for the key %.80q of tenant %.80q, with "+
 				"different documents; filter out old rows, choose one with distinct on, or "+
 				"replace a join with array(select ...)", row[3], key, tenant)
 		}
-		hashes[item] = hash
 		return nil
 	}})
 	if isFound {

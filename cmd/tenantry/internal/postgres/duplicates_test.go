@@ -1,9 +1,15 @@
 package postgres_test
 
 import (
+	"encoding/json"
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 )
 
 func TestEqualRowsCountOnce(t *testing.T) {
@@ -55,5 +61,104 @@ func TestEqualRowsHaveTheHighestVersion(t *testing.T) {
 		"document: {version: doc.n, value: {of: key}}")
 	if doc, err := r.Get(t.Context(), "1", r.kind, "1", ""); err != nil || doc.Version != 3 {
 		t.Errorf("got %+v, %v", doc, err)
+	}
+}
+
+// expectRows gives the item 1 of a kind some rows, whose column v is the value. A single read, a
+// list, the check, and the trial before a reload must agree. Want is empty for an ambiguous item.
+func (h *host) expectRows(kind, want string, rows ...string) {
+	h.Helper()
+	query := "select 1 as tenant, 1 as key, r.* from jsonb_to_recordset('[" +
+		strings.Join(rows, ",") + "]') r (v jsonb, version int)"
+	text := fmt.Sprintf("kinds: [{name: %s, class: critical, ttl: 1h, per_tenant: true, "+
+		"topics: [{name: t}], postgres: {query: %q}, "+
+		"document: {value: doc.v, version: doc.version, valid: doc.v != null}}]", kind, query)
+	set, err := kinds.Parse("kinds.yaml", []byte(text), kinds.Options{})
+	must(h.T, err)
+
+	isAmbiguous := want == ""
+	if isAmbiguous {
+		want = "…several rows for the key…"
+	}
+	r := newReader(h.T, h.d, set, time.Minute)
+	h.expect(r, "1", "1", want)
+	h.expect(r, "1", "", "…"+want+"…")
+	found, err := h.d.Check(h.Context(), set)
+	must(h.T, err)
+	if strings.Contains(fmt.Sprint(found), "rows for the key") != isAmbiguous {
+		h.Errorf("the check finds %v", found)
+	}
+	previous := parseKind(h.T, byID, "", "").Kinds()[0]
+	err = h.d.Try(h.Context(), set.Kinds()[0], previous, time.Minute)
+	if (err != nil) != isAmbiguous {
+		h.Errorf("the trial returns %v", err)
+	}
+	if h.Failed() {
+		h.Fatalf("kind %s has the rows %s", kind, rows)
+	}
+}
+
+func TestTwoRows(t *testing.T) {
+	t.Parallel()
+	h := newHost(t, "")
+	long := strings.Repeat("x", 600)
+	for _, tt := range []struct{ kind, a, b, want string }{
+		{"user-status", `{"roles":["b"]}`, `{"roles":["a","b"]}`, `{"roles":["a","b"]}`},
+		{"user-status", `{"roles":["b","a"]}`, `{"roles":["b","a"]}`, `{"roles":["b","a"]}`},
+		{"user-status", `{"roles":[7]}`, `{"roles":null}`, `{"roles":[7]}`},
+		{"user-status", `{"roles":["a"]}`, `{"roles":"b"}`, ""},
+		{"user-status", `{"roles":["a"]}`, `null`, ""},
+		{"user-status", `{"roles":["a"],"account":1}`, `{"roles":["b"],"account":2}`, ""},
+		{"user-status", `{"permissions":["a"]}`, `{"permissions":["b"]}`, ""},
+		{"user-status", `{"roles":["a` + long + `"]}`, `{"roles":["` + long + `"]}`, "…over 1024 bytes…"},
+		{"plan", `{"permissions":["b.*"]}`, `{"permissions":["a"]}`, `{"permissions":["a","b.*"]}`},
+		{"plan", `{"permissions":["a"]}`, `{"permissions":null}`, ""},
+		{"plan", `{"permissions":["*"],"except":["a"]}`, `{"permissions":["b"],"except":[]}`, ""},
+		{"role", `{"permissions":["a"]}`, `{"permissions":["b"]}`, ""},
+		{"user", `{"roles":["a"]}`, `{"roles":["b"]}`, ""},
+	} {
+		a := `{"v":` + tt.a + "}"
+		b := `{"v":` + tt.b + "}"
+		h.expectRows(tt.kind, tt.want, a, b)
+		h.expectRows(tt.kind, tt.want, b, a)
+	}
+}
+
+// Random rows give exactly the roles that one of them has, in any order, unless more differs.
+func TestRowsAddUp(t *testing.T) {
+	t.Parallel()
+	h := newHost(t, "")
+	random := rand.New(rand.NewPCG(1, 2))
+	rarely := func() int { return random.IntN(8) / 7 }
+	value := func(roles []string, status int) string {
+		list, err := json.Marshal(roles)
+		must(t, err)
+		return fmt.Sprintf(`{"roles":%s,"status":%d}`, list, status)
+	}
+	for range 40 {
+		var rows, values, union []string
+		var others [][2]int
+		for range 1 + random.IntN(4) {
+			roles := []string{}
+			for range random.IntN(3) {
+				roles = append(roles, []string{"a", "b,]", `c"`, "é"}[random.IntN(4)])
+			}
+			status, version := rarely(), rarely()
+			rows = append(rows, fmt.Sprintf(`{"v":%s,"version":%d}`, value(roles, status), version))
+			values = append(values, value(roles, status))
+			others = append(others, [2]int{status, version})
+			union = append(union, roles...)
+		}
+		slices.Sort(union)
+		want := ""
+		switch {
+		case len(slices.Compact(values)) == 1:
+			want = values[0]
+		case len(slices.Compact(others)) == 1:
+			want = value(slices.Compact(union), others[0][0])
+		}
+		h.expectRows("user-status", want, rows...)
+		random.Shuffle(len(rows), func(i, j int) { rows[i], rows[j] = rows[j], rows[i] })
+		h.expectRows("user-status", want, rows...)
 	}
 }

@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -188,17 +187,19 @@ var errNoRow = errors.New("the item does not exist")
 
 // tryItem returns nil if an item exists and is usable.
 func (q *query) tryItem(ctx context.Context, conn *pgconn.PgConn, name itemName) error {
-	var last []byte
+	var rows kinds.ItemRows
+	var exists bool
 	var unusable error
 	err := q.rowsOn(ctx, conn, name.tenant, name.key, func(key string, doc []byte) error {
-		value, err := q.kind.Value(name.tenant, key, doc)
+		exists = true
+		rows.Add(q.kind, name.tenant, key, doc)
+		_, err := q.kind.Value(name.tenant, key, doc)
 		switch {
 		case err != nil:
 			unusable = err
-		case last != nil && !bytes.Equal(value, last):
+		case rows.AreAmbiguous():
 			unusable = errors.New("a key has several rows that differ; make the query return one")
 		}
-		last = bytes.Clone(value)
 		return nil // an error would close the connection
 	})
 	switch {
@@ -206,7 +207,7 @@ func (q *query) tryItem(ctx context.Context, conn *pgconn.PgConn, name itemName)
 		return err
 	case unusable != nil:
 		return fmt.Errorf("%w: %w", ErrNoUsableItem, unusable)
-	case last == nil:
+	case !exists:
 		return errNoRow
 	}
 	return nil
