@@ -174,7 +174,7 @@ func timeMutations() []mutation {
 		},
 		{
 			"times-other-type", "C14: a look reports a column that no longer holds times",
-			inMigration("times.sql", "or pg_typeof(", "or false and pg_typeof("),
+			inMigration("times.sql", "if pg_typeof(", "if true or pg_typeof("),
 			unitTest{outboxPackage, "TestUnreadableTimes"},
 		},
 		{
@@ -186,6 +186,16 @@ func timeMutations() []mutation {
 			"times-jump", "C14: a look covers the jump of a shifted clock at daylight saving time",
 			inMigration("zones.sql", "since + min(length)", "since + max(length)"),
 			unitTest{outboxPackage, "TestTimesAcrossDaylightSaving"},
+		},
+		{
+			"times-written", "C14: a time that was written just before a lock passes during it",
+			inMigration("times.sql", "when is_written then", "when false then"),
+			unitTest{outboxPackage, "TestTimePassesDuringALock"},
+		},
+		{
+			"times-old-lull", "C14: a table that changes without a trigger may have new times",
+			[]edit{always(outboxPackage+"/times.go", "p.lastLook == nil")},
+			unitTest{outboxPackage, "TestLockAfterUnknownTimes"},
 		},
 		{
 			"times-left-out", "C14: rows that a look leaves out are a doubt",

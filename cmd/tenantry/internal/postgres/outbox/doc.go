@@ -62,6 +62,10 @@
 // so an idle one writes nothing, and a new one has no backlog. If a look cannot name the rows, or
 // does not continue the last one, the node doubts the kinds with times.
 //
+// A look also finds a lull: the span up to the next time of a column, or up to an hour. Each round
+// keeps the times that its rows have written. While a table is locked, these two tell whether a
+// time is due. A new epoch or footprint voids a lull, because no trigger has seen that change.
+//
 // A read that such a row causes begins after the look, so its now() is past the time. The row
 // revokes each earlier read (C2). So the cache, handoffs, and libraries know nothing about times.
 //

@@ -155,7 +155,7 @@ func (o Options) grantsForTimes(set *kinds.Set) string {
 		return ""
 	}
 	const grants = `  grant insert (source, new_row) on tenantry_outbox.outbox to %[1]s;
-  grant select, insert, delete on tenantry_outbox.looks to %[1]s;`
+  grant select, insert, delete on tenantry_outbox.looks, tenantry_outbox.written to %[1]s;`
 	return fmt.Sprintf(inSchema(o.Schema, grants), sqltext.Quote(o.Role))
 }
 

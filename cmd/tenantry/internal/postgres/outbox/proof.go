@@ -208,6 +208,7 @@ func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
 			p.cfg.Logger.Warn("outbox needs a migration", "reason", harmOfFormat1)
 		}
 		p.handled, p.since, p.version = s.position, before, s.Version
+		p.forgetLulls("")
 		p.cfg.Node.ChangedEverywhere("", nil)
 		return nil
 	}
@@ -215,6 +216,7 @@ func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
 		if known[kind] != nil && known[kind].Version == f.Version {
 			continue
 		}
+		p.forgetLulls(kind)
 		p.metrics.doubts.WithLabelValues(causeTable).Inc()
 		p.cfg.Logger.Warn("table altered or truncated, or a view, function, type, or policy changed",
 			"kind", kind, "now", "reading the kind again")

@@ -112,7 +112,7 @@ func sourcesOf(set *kinds.Set) (sources []source) {
 		s := source{rule: r}
 		for _, other := range rules {
 			if other.Relation == r.Relation {
-				s.Columns = append(s.Columns, other.Entry.Columns...)
+				s.Columns = slices.Concat(s.Columns, other.Entry.Columns, other.Entry.TimeColumns())
 				s.Unowned = s.Unowned || other.Entry.Unowned
 				s.Kinds = append(s.Kinds, other.Kind)
 			}

@@ -18,12 +18,37 @@ type look struct {
 	At time.Time `json:"at"`
 	// Doubted has the kinds whose rows the look has left out.
 	Doubted []string `json:"doubted"`
+	// Unsure has those of them for which no time is known to have passed. Before format 4, it is
+	// empty, and there are no lulls.
+	Unsure []string `json:"unsure"`
+	Lulls  []lull   `json:"lulls"`
 	// Problem is an error that may last.
 	Problem string `json:"problem"`
 	// Zone is empty unless a time needs it.
 	Zone zone `json:"zone"`
 
 	sent, received time.Time // by the node's clock
+}
+
+// lull is a span of a column's values without a row. A node only keeps it for its next look.
+type lull struct {
+	Source    string   `json:"source"`
+	Kinds     []string `json:"kinds"`
+	Column    string   `json:"name"`
+	Round     int64    `json:"round"`
+	Low       string   `json:"low"`
+	High      string   `json:"high"`
+	EndsAtRow bool     `json:"ends_at_row"`
+}
+
+// forgetLulls is for a kind whose rows may have changed without a trigger. "" stands for all kinds.
+func (p *prover) forgetLulls(kind string) {
+	if p.lastLook == nil {
+		return
+	}
+	p.lastLook.Lulls = slices.DeleteFunc(p.lastLook.Lulls, func(l lull) bool {
+		return kind == "" || slices.Contains(l.Kinds, kind)
+	})
 }
 
 // zone is the time zone of a session.
@@ -40,8 +65,12 @@ func (d database) look(ctx context.Context, last *look, open footprints) (*look,
 	if last != nil {
 		since = last.At.Format(time.RFC3339Nano)
 	}
-	sql := fmt.Sprintf("%sselect %s.look(%s, %d)", open.declare(), d.schema, sqltext.Literal(since),
-		maxRows)
+	sql := open.declare()
+	if last != nil && len(last.Lulls) > 0 {
+		lulls, _ := json.Marshal(last.Lulls) //nolint:errchkjson // only texts, numbers, and booleans
+		sql += "set local tenantry.lulls = " + sqltext.Literal(string(lulls)) + "; "
+	}
+	sql += fmt.Sprintf("select %s.look(%s, %d)", d.schema, sqltext.Literal(since), maxRows)
 	l := &look{sent: time.Now()}
 	err := d.query(ctx, sql, func(row [][]byte) error { return json.Unmarshal(row[0], l) })
 	l.received = time.Now()
@@ -81,6 +110,9 @@ func (p *prover) passTimes(ctx context.Context, set *followed) error {
 		p.cfg.SetZone(l.Zone.Name) // before the doubt, which revokes the reads in the old zone
 		p.cfg.Pool.Reset()
 		hasGap = true
+	}
+	if hasGap {
+		p.forgetLulls("")
 	}
 	if p.handled.Epoch == "" { // the first status doubts everything
 		return nil

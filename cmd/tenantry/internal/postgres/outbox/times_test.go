@@ -136,15 +136,127 @@ func TestManyRowsEndTogether(t *testing.T) {
 	n.expect()
 }
 
-func TestLockedTableWithTimes(t *testing.T) {
-	r := newTimedRig(t)
-	n, app := r.node(), r.connect("app")
-	app.exec("begin; lock table members")
+// lock locks tables until the session commits.
+func (r *rig) lock(tables string) session {
+	r.Helper()
+	app := r.connect("app")
+	app.exec("begin; lock table " + tables)
+	return app
+}
+
+func TestLockedTablesWithoutADueTime(t *testing.T) {
+	file := strings.Replace(kindsWith(`ends_at, ends_at + 3 days, '"startsAt"', each year`),
+		"key: changed.member", "key: changed.member, times: [at = now() - 14 days]", 1)
+	r := newRigWith(t, appSchema+addTimes+"; alter table grants add at timestamptz default now()", file)
+	nodes := []*testNode{r.node(), r.node()}
+	expect := func(want ...string) {
+		t.Helper()
+		for _, n := range nodes {
+			n.expect(want...)
+		}
+	}
+	r.unnoted("update members set ends_at = now() + '30 min'")
+	expect()
+
+	// No look sees these rows. One of them still waits when the lock begins.
+	r.exec(endFirst + "; insert into grants values (1, 'guest')")
+	nodes[1].relayAll()
+	r.exec("update members set ends_at = now() + '20 min' where id = 2")
+	app := r.lock("members, grants")
 	r.exec("insert into prices values ('p', 1)")
-	n.expect("*/member", "*/price/p")
-	n.expect("*/member")
+	expect("*/price/p", "a/member/1", "b/member/2")
+	expect()
 	app.exec("commit")
-	n.expect()
+	expect()
+
+	r.lock("grants")
+	r.exec("update members set status = 'gone' where id = 2")
+	expect("b/member/2")
+	r.exec("truncate prices")
+	expect("*/price")
+	expect()
+}
+
+// movableClock puts the clock of looks ahead by the interval in the table clock.
+const movableClock = `create table clock as select interval '0' as ahead;
+	grant select on clock to tenantry;
+	do $$ begin
+		execute replace(pg_get_functiondef('tenantry_outbox.look'::regproc),
+			':= clock_timestamp()', ':= clock_timestamp() + (table clock)');
+	end $$`
+
+func TestTimePassesDuringALock(t *testing.T) {
+	r := newRigWith(t, appSchema+addTimes, kindsWith(`ends_at, ends_at + 72 hours, '"startsAt"'`))
+	r.exec(movableClock)
+	n := r.node()
+	other := r.node()
+	app := r.connect("app")
+	app.exec("set timezone = 'Asia/Kolkata'; set datestyle = 'SQL, DMY'")
+	for _, change := range []string{
+		"ends_at = due", "ends_at = due - interval '72 h'", `"startsAt" = due at time zone 'UTC'`,
+	} {
+		for _, atLock := range []string{"seen by a look", "relayed by another node", "waiting"} {
+			t.Logf("%s, %s", change, atLock)
+			app.exec("begin; update members set " + change +
+				" from (select now() + ahead + '15 min' from clock) as t(due) where id = 1")
+			n.expect()
+			app.exec("commit")
+			if atLock != "waiting" {
+				other.relayAll()
+			}
+			if atLock == "seen by a look" {
+				if err := n.try(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			app.exec("begin; lock table members")
+			n.expect("a/member/1")
+			r.exec("update clock set ahead = ahead + '10 min'")
+			n.expect()
+			r.exec("update clock set ahead = ahead + '10 min'")
+			n.expect("*/member")
+			if unsure := n.lastLook.Unsure; unsure != nil {
+				t.Errorf("the look is unsure about %q", unsure)
+			}
+			app.exec("commit")
+		}
+	}
+}
+
+func TestLockAfterUnknownTimes(t *testing.T) {
+	for name, sql := range map[string]string{
+		"rewritten table": "alter table members alter ends_at type timestamptz using now() + '30 min'",
+		"crash":           "truncate tenantry_outbox.counter",
+		"shed rows":       "insert into tenantry_outbox.outbox (xid) values (1)",
+		"forgotten rounds": `insert into tenantry_outbox.counter (round, life, done)
+			select round + 5000, life, done from tenantry_outbox.latest`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newTimedRig(t)
+			n := r.node()
+			n.expect()
+			r.exec(sql)
+			r.lock("members")
+			for range 2 { // the first proof finds the change
+				if err := n.try(); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if unsure := n.lastLook.Unsure; !slices.Equal(unsure, []string{"member"}) {
+				t.Errorf("the look is unsure about %q, want member", unsure)
+			}
+		})
+	}
+}
+
+func TestOldWrittenTimesAreForgotten(t *testing.T) {
+	r := newTimedRig(t)
+	n := r.node()
+	r.exec("insert into tenantry_outbox.written (round) values (-5000), (-4000); " + endFirst)
+	n.expect("a/member/1")
+	if oldest := r.exec("select min(round) from tenantry_outbox.written"); oldest != "-4000" {
+		t.Errorf("the oldest round is %s, want -4000", oldest)
+	}
 }
 
 // TestManyLockedTables has so many tables that a wait for each would make the look time out.

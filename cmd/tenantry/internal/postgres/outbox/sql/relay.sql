@@ -80,6 +80,7 @@ begin
       from jsonb_to_recordset(items.changes) as c(tenant text, kind text)) as c) as pairs
   returning round into strict this_round;
   delete from tenantry_outbox.counter where round = this_round - 5000;
+  perform tenantry_outbox.keep_times(taken, this_round) from tenantry_outbox.times() limit 1;
   return tenantry_outbox.progress()::jsonb || jsonb_build_object(
     'taken', cardinality(taken), 'changes', items.changes, 'problem', items.problem);
 end $$;

@@ -40,6 +40,14 @@ if to_regclass('tenantry_outbox.looks') is null then
   create index looks_in_order on tenantry_outbox.looks (until);
 end if;
 
+-- The times that the rows of the last 5,000 rounds have put into a column, or null if they are unknown.
+if to_regclass('tenantry_outbox.written') is null then
+  create unlogged table tenantry_outbox.written (
+    round bigint, at timestamptz default clock_timestamp(), source text, name text, times text[]
+  ) with (vacuum_truncate = false);
+  create index written_in_order on tenantry_outbox.written (round);
+end if;
+
 -- The last round, unless a restore has written it: its IDs may belong to another server.
 create view tenantry_outbox.latest as
 select round, xid, life, prepared, done, partial, since

@@ -59,7 +59,8 @@ begin
       'unlogged', (
         select min(m::text) from tenantry_outbox.family(root) as m
         where not tenantry_outbox.is_logged(m, s.id, s.unowned)),
-      'lacks', tenantry_outbox.lacks(root, s.columns)))
+      'lacks', tenantry_outbox.lacks(root, array( -- a look reports a missing time, for its kinds alone
+        select unnest(s.columns) except select name from tenantry_outbox.times() where id = s.id))))
     from tenantry_outbox.sources() as s, tenantry_outbox.locate(s.relation) as root);
 end $$;
 
