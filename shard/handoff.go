@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/shard/internal/duty"
 )
 
 // handoff moves tenants between nodes:
@@ -93,13 +94,18 @@ func (h *handoff) viewChanged(before, after *view) {
 // node activates no tenant.
 //
 // Warm waits for the ring for at most timeout, for the bus without limit, and for the
-// tenants for at most timeout again. The remaining tenants load while the node serves.
+// tenants for at most timeout again. The remaining tenants load while the node serves. If no kind
+// needs the bus and no member has it, Warm waits for neither the bus nor the tenants.
 func (h *handoff) Warm(ctx context.Context, timeout time.Duration) {
 	h.awaitRing(ctx, timeout)
-	if !poll(ctx, h.tenants.busWasLive) {
+	if !h.awaitBus(ctx) {
 		return
 	}
 	defer h.placement.advance(phaseReady)
+	if !h.tenants.busWasLive() { // no tenant can become live
+		h.log.Warn("no member has a live bus, starting without it")
+		return
+	}
 	v := h.placement.view.Load()
 	if v.next == nil {
 		return
@@ -116,6 +122,24 @@ func (h *handoff) Warm(ctx context.Context, timeout time.Duration) {
 	h.log.Info("ready to own tenants", "tenants", total-len(tenants), "missing", len(tenants),
 		"after", time.Since(startedAt).Round(time.Millisecond))
 }
+
+// awaitBus waits until the bus has been live, or the node can start without it. It returns false if
+// ctx ends first.
+//
+// A member with a live bus shows that the fault is in this node, such as a wrong password. Waiting
+// then stops a rolling restart. The patience covers members that start or reconnect right now.
+func (h *handoff) awaitBus(ctx context.Context) bool {
+	neededAt := time.Now()
+	return poll(ctx, func() bool {
+		if slices.ContainsFunc(h.kinds.Load().cached, needsBus) || h.placement.view.Load().hasLiveBus() {
+			neededAt = time.Now()
+		}
+		return h.tenants.busWasLive() || time.Since(neededAt) >= duty.BusPatience
+	})
+}
+
+// needsBus reports whether only the bus can prove a kind.
+func needsBus(k *cache.Kind) bool { return !k.Relayed && k.Items == nil }
 
 // isSettled reports whether a tenant is live, or will not be: it is draining or denied.
 func isSettled(t *tenant) bool { return t.currentState() >= Live || t.isDenied() }

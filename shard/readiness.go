@@ -58,8 +58,9 @@ func (s *tenantSet) busWasLive() bool {
 
 // Readiness reports whether the node should get requests, with the reasons if not. A node
 // is ready when it is in the ring and every bus connection has been live, until it drains.
+// [Node.Warm] may let it start without the bus.
 //
-// Degraded lists the faults of a node that stays ready. A bus that was live before is one
+// Degraded lists the faults of a node that stays ready. A missing bus after the start is one
 // of them, because the node can still read from the origin. But if the bus of another node
 // is live, requests should go there, and the fault becomes a reason. A live bus with weak
 // proofs is always just degraded.
@@ -82,9 +83,9 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 		if c.Err != nil {
 			text += ": " + c.Err.Error()
 		}
-		neverLive := c.Since.IsZero()
+		isAwaited := c.Since.IsZero() && !n.hasReached(phaseReady)
 		otherIsLive := !v.busLiveSince.IsZero() && time.Since(v.busLiveSince) > duty.GossipDelay
-		if neverLive || otherIsLive && time.Since(c.Since) > duty.GossipDelay {
+		if isAwaited || (otherIsLive && time.Since(c.Since) > duty.GossipDelay) {
 			reasons = append(reasons, text)
 		} else {
 			degraded = append(degraded, text)

@@ -243,8 +243,8 @@ func (r *releaser) askOwner(ctx context.Context, q *ownerQuery) {
 }
 
 // Drained reports whether a leaving node has left the ring and handed over its tenants. If
-// there is no ring, no node can take them.
+// no member of the ring has a live bus, none can take them.
 func (h *handoff) Drained() bool {
 	v := h.placement.view.Load()
-	return !v.inRing && (v.ring == nil || h.tenants.Active() == 0)
+	return !v.inRing && (!v.hasLiveBus() || h.tenants.Active() == 0)
 }
