@@ -178,6 +178,8 @@ origin:
     connections: 8
     # schema of the outbox, beginning with tenantry_; each cluster needs its own
     outbox: tenantry_outbox
+    # what the nodes' role may read: columns (those in use), or tables (all columns of the tables in use, also one that a migration replaces)
+    grants: columns
     # time between polls of the outbox; a longer one shows commits later, at most after the next proof; default with postgres: 250ms
     poll: 20ms
     # make half as many regular proofs while Redis is healthy; default with postgres, unless poll is set: true

@@ -56,7 +56,7 @@ whole or changes nothing, and can run twice. The command itself contacts nobody.
 		if err != nil {
 			return configError(err)
 		}
-		o := outbox.Options{Schema: cfg.Origin.Postgres.Outbox}
+		o := outbox.Options{Schema: cfg.Origin.Postgres.Outbox, Grants: cfg.Origin.Postgres.Grants}
 		sql := outbox.Down(o)
 		if !*down {
 			if sql, err = migration(cfg, o, *role); err != nil {

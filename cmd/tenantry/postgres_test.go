@@ -53,7 +53,7 @@ func TestPostgresCommands(t *testing.T) {
 		return tenantry("", append([]string{"postgres", "check", config}, args...)...)
 	}
 
-	check().expect(t, 1, "tenantry postgres migration", "")
+	check().expect(t, 1, "tenantry postgres apply", "")
 	psql(tenantry("", "postgres", "migration", "--config", config).out)
 	check().expect(t, 1, "tenantry.yaml:11: kind member: a read scans all of members", "")
 	psql("create index on members (org, id)")

@@ -132,7 +132,8 @@ func parseShift(text string) (s Shift, err error) {
 	return s, nil
 }
 
-func parseTime(text string) (t Time, err error) {
+// ParseTime is the inverse of [Time.String].
+func ParseTime(text string) (t Time, err error) {
 	tokens, _ := sqltext.Tokens(text)
 	if len(tokens) == 0 {
 		return Time{}, errNoTime
@@ -155,7 +156,7 @@ func parseTime(text string) (t Time, err error) {
 
 func (p *parser) times(key string, given []string) (all []Time) {
 	for i, text := range given {
-		t, err := parseTime(text)
+		t, err := ParseTime(text)
 		switch {
 		case err != nil:
 			p.r.Add(strictyaml.Index(key, i), "%v", err)

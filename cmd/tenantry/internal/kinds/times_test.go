@@ -23,7 +23,7 @@ func TestSpellingsOfTimes(t *testing.T) {
 		"a - 99999999999999999999 days":     errLargeShift.Error(),
 		"a" + strings.Repeat(" + 1 day", 9): errLargeShift.Error(),
 	} {
-		parsed, err := parseTime(text)
+		parsed, err := ParseTime(text)
 		got := parsed.String()
 		if err != nil {
 			got = err.Error()
@@ -38,11 +38,11 @@ func FuzzTime(f *testing.F) {
 	f.Add(`"endsAt" + 3 days - 61 minutes = now() - 1 microsecond`)
 	f.Add("each week")
 	f.Fuzz(func(t *testing.T, text string) {
-		parsed, err := parseTime(text)
+		parsed, err := ParseTime(text)
 		if err != nil {
 			return
 		}
-		if again, err := parseTime(parsed.String()); again != parsed {
+		if again, err := ParseTime(parsed.String()); again != parsed {
 			t.Errorf("%q reads as %q, %v", parsed, again, err)
 		}
 	})

@@ -148,7 +148,7 @@ func TestChangesFromTriggers(t *testing.T) {
 	t.Parallel()
 	redis := redistest.Start(t)
 	s := newDatabaseStack(t, fmt.Sprintf("addresses: [%q]", redis.Addr()), outboxQuery)
-	s.untilDegraded("tenantry postgres migration")
+	s.untilDegraded("tenantry postgres apply")
 	s.followChanges()
 
 	redis.Stop()

@@ -18,7 +18,7 @@ import (
 // The error says that the server cannot be asked.
 func Check(ctx context.Context, pool *pgxpool.Pool, set *kinds.Set,
 	schema string) (found []postgres.Finding, err error) {
-	sources := sourcesOf(set)
+	sources := sourcesOf(rulesOf(set))
 	if len(sources) == 0 {
 		return nil, nil
 	}

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
@@ -47,17 +45,16 @@ func usageOf(k *kinds.Kind) string {
 	return string(text)
 }
 
-// usageRows returns a query for the name, the version, and the usage of each kind with tables.
+// usageRows returns a query for the name and the usage of each kind with tables.
 func usageRows(set *kinds.Set) string {
 	var b strings.Builder
-	b.WriteString("select 'kind', 'version', jsonb '{}' where false")
+	b.WriteString("select 'kind', jsonb '{}' where false")
 	for _, k := range set.Kinds() {
 		if len(k.Tables()) == 0 {
 			continue
 		}
-		u := usageOf(k)
-		fmt.Fprintf(&b, "\n    union all select %s, '%016x', %s",
-			sqltext.Literal(k.Name()), xxhash.Sum64String(u), sqltext.Literal(u))
+		fmt.Fprintf(&b, "\n    union all select %s, %s",
+			sqltext.Literal(k.Name()), sqltext.Literal(usageOf(k)))
 	}
 	return b.String()
 }

@@ -288,7 +288,7 @@ func TestMigrationKeepsPreviousColumns(t *testing.T) {
 func TestMigrationWaitsForWriters(t *testing.T) {
 	wider := parseKinds(t, strings.Replace(appKinds, "status,", "status, secret,", 1))
 	for name, sql := range map[string]string{
-		"another column": Migration(wider, Options{DefaultSchema, "tenantry"}),
+		"another column": Migration(wider, Options{Schema: DefaultSchema, Role: "tenantry"}),
 		"format 2":       migrationOfFormat2,
 	} {
 		t.Run(name, func(t *testing.T) {

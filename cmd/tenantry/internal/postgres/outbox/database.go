@@ -22,10 +22,11 @@ const (
 	format1 = 1
 	format2 = 2
 	format3 = 3
+	format4 = 4 // its status says 3; see the package's documentation
 )
 
 // migrate is the remedy for most problems.
-const migrate = `run the SQL of "tenantry postgres migration"`
+const migrate = `run "tenantry postgres apply"`
 
 // harmOfFormat1 is the reason to replace an outbox that works.
 const harmOfFormat1 = "the outbox has format 1, whose triggers change lastval() for the " +
@@ -174,9 +175,9 @@ func decode(text []byte, result any, p *progress) error {
 		return errNewEpoch
 	}
 	err := json.Unmarshal(text, result)
-	if err == nil && (p.Format < format1 || p.Format > format3) {
+	if err == nil && (p.Format < format1 || p.Format > format4) {
 		return fmt.Errorf("the outbox has format %d, and this version knows formats up to %d; upgrade "+
-			"the node", p.Format, format3)
+			"the node", p.Format, format4)
 	}
 	return err
 }

@@ -269,10 +269,10 @@ func TestRoundWithAnotherSpelling(t *testing.T) {
 }
 
 // dump returns the schema of the database.
-func (r *rig) dump() string {
+func (r *rig) dump(flags ...string) string {
 	r.Helper()
-	out, err := exec.CommandContext(r.Context(), r.server.Program("pg_dump"), "--schema-only",
-		r.server.URL("app", r.database)).Output()
+	flags = append(flags, "--schema-only", r.server.URL("app", r.database))
+	out, err := exec.CommandContext(r.Context(), r.server.Program("pg_dump"), flags...).Output()
 	if err != nil {
 		r.Fatal(err)
 	}

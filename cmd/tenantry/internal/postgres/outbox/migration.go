@@ -3,9 +3,13 @@ package outbox
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
@@ -33,13 +37,27 @@ type Options struct {
 	Schema string
 	// Role is the user of the nodes.
 	Role string
+	// Grants says what the role may read. The default is [GrantColumns].
+	Grants Grants
+	// Prune lets [Apply] remove the triggers, compared columns, and rights that the kinds do not need.
+	Prune bool
 }
+
+// Grants is the extent of the rights for a query.
+type Grants string
+
+const (
+	// GrantColumns covers the columns in use. A column that replaces one of them has no right.
+	GrantColumns Grants = "columns"
+	// GrantTables covers all columns of the tables in use, also later ones.
+	GrantTables Grants = "tables"
+)
 
 // inSchema moves SQL of this package to the schema of an outbox.
 func inSchema(schema, sql string) string { return strings.ReplaceAll(sql, DefaultSchema, schema) }
 
 const (
-	upHead = `-- Tenantry: the outbox tenantry_outbox, format 3, for PostgreSQL 14 or later.
+	upHead = `-- Tenantry: the outbox tenantry_outbox, format 4, for PostgreSQL 14 or later.
 -- Run this as the owner of the tables. It is one statement, which works as a whole or changes
 -- nothing. It can run twice, and replaces older formats. It locks the tables last, for a moment.
 `
@@ -55,10 +73,20 @@ const (
 // Its first change fails because rounds is a view. It cannot replace attach, sources, status, or
 // take, which have other types, and it does not know the names of the triggers' functions.
 func Migration(set *kinds.Set, o Options) string {
-	sources := sourcesOf(set)
-	body := fillFile(o.Schema, "migration.sql", values{
+	return inSchema(o.Schema, upHead) + o.statement(set, rulesOf(set), values{
+		"is apply":          "false",
+		"prunes":            "current_setting('tenantry.prune', true) is not distinct from 'on'",
+		"notes each update": "false",
+	})
+}
+
+// statement returns the migration for some rules. The mode fills the holes in which [Migration] and
+// [Apply] differ.
+func (o Options) statement(set *kinds.Set, rules []rule, mode values) string {
+	sources := sourcesOf(rules)
+	v := values{
+		"format":            strconv.Itoa(format4),
 		"role":              sqltext.Literal(o.Role),
-		"grantee":           sqltext.Quote(o.Role),
 		"table advice":      sqltext.Literal(postgres.TableAdvice),
 		"column advice":     sqltext.Literal(postgres.ColumnAdvice),
 		"sources":           sqltext.Body(sourceRows(sources)),
@@ -67,13 +95,15 @@ func Migration(set *kinds.Set, o Options) string {
 		"usages":            usageRows(set),
 		"version":           postgres.VersionSQL(),
 		"checks":            o.checks(set, sources),
-		"grants for times":  o.grantsForTimes(set),
-	})
-	return inSchema(o.Schema, upHead) + "do " + sqltext.Body(body) + ";\n"
+	}
+	maps.Copy(v, mode)
+	code := fillFile(o.Schema, "functions.sql", v) + fillFile(o.Schema, "tables.sql", v)
+	v["code"] = fmt.Sprintf("%016x", xxhash.Sum64String(code))
+	return "do " + sqltext.Body(fillFile(o.Schema, "migration.sql", v)) + ";\n"
 }
 
 // Down returns the SQL that removes an outbox, its triggers, and the rights that its migrations
-// have granted.
+// have granted. A role that serves another outbox keeps them until that is removed too.
 func Down(o Options) string {
 	body := fillFile(o.Schema, "down.sql", nil)
 	return inSchema(o.Schema, downHead) + "do " + sqltext.Body(body) + ";\n"
@@ -83,22 +113,24 @@ func Down(o Options) string {
 func sourceRows(sources []source) string {
 	var b strings.Builder
 	b.WriteString("select 'id', 'kind', 'relation', array['columns'], 'tenants', 'keys', " +
-		"'tenant', 'key', false,\n  array['times'], false, 0 where false")
+		"'tenant', 'key', false,\n  array['times'], false, 0, array['own'] where false")
 	for _, s := range sources {
-		fmt.Fprintf(&b, "\nunion all select '%s', %s, %s,\n  %s, %s, %t, %s, %t, nullif(%d, 0)",
+		fmt.Fprintf(&b, "\nunion all select '%s', %s, %s,\n  %s, %s, %t, %s, %t, nullif(%d, 0), %s",
 			s.ID, sqltext.Literal(s.Kind), s.naming(),
 			sqltext.Literal(s.Tenant), sqltext.Literal(s.Key), s.Unowned, sqltext.Array(s.Times),
-			s.NullIsAll, s.tenantAt())
+			s.NullIsAll, s.tenantAt(), sqltext.Array(s.Entry.Columns))
 	}
 	return b.String()
 }
 
 // triggerFunctions returns the statements that create one function for each table.
 func (o Options) triggerFunctions(sources []source) string {
-	const install = `perform tenantry_outbox.install('%[1]s',
-%s || tenantry_outbox.sparing('%[1]s') || %[3]s);
+	const install = `perform tenantry_outbox.install('%[1]s', is_intact, format(
+%s, tenantry_outbox.sparing('%[1]s')));
 `
-	const gap = "\x00" // for the comparison, which only the database knows
+	// Only the database knows the comparison, so the body is a pattern for its function format.
+	const percent = "\x00"
+	toPattern := strings.NewReplacer("%", "%%", percent, "%")
 	var b strings.Builder
 	created := make(map[string]bool)
 	for _, s := range sources {
@@ -106,12 +138,18 @@ func (o Options) triggerFunctions(sources []source) string {
 			continue
 		}
 		created[s.ID] = true
+		both := fmt.Sprintf("select case when $3 <> 'INSERT' then %s end, "+
+			"case when $3 <> 'DELETE' then %s end", s.texts("old"), s.texts("new"))
 		body := fillFile(o.Schema, "triggerbody.sql", values{
-			"id": s.ID, "old values": s.texts("old"), "new values": s.texts("new"),
-			"sparing": gap, "all kinds": sqltext.Literal(" " + strings.Join(s.Kinds, " ")),
+			"id":              s.ID,
+			"old values":      s.texts("old"),
+			"new values":      s.texts("new"),
+			"values as text":  sqltext.Literal(both),
+			"sparing":         percent + "1$s",
+			"sparing as text": percent + "1$L",
+			"all kinds":       sqltext.Literal(" " + strings.Join(s.Kinds, " ")),
 		})
-		head, tail, _ := strings.Cut(body, gap)
-		fmt.Fprintf(&b, inSchema(o.Schema, install), s.ID, sqltext.Body(head), sqltext.Body(tail))
+		fmt.Fprintf(&b, inSchema(o.Schema, install), s.ID, sqltext.Body(toPattern.Replace(body)))
 	}
 	return b.String()
 }
@@ -123,15 +161,16 @@ func (o Options) checks(set *kinds.Set, sources []source) string {
 	add := func(format string, args ...any) {
 		lines = append(lines, fmt.Sprintf(inSchema(o.Schema, format), args...))
 	}
-	const allow = "rights := rights || tenantry_outbox.allow(%s,"
+	const allow = "wanted := wanted || tenantry_outbox.rights_for(%s,"
 	role := sqltext.Literal(o.Role)
+	isWide := o.Grants == GrantTables
 	for _, k := range set.Kinds() {
 		if k.Query() == "" {
 			continue
 		}
 		place := filepath.Base(k.Place("postgres.query"))
 		add("subject := %s;", sqltext.Literal(place+": kind "+k.Name()+": the query fails: "))
-		add(allow+" %s, %t);", role, sqltext.Literal(k.Query()), selectsAll(k.Query()))
+		add(allow+" %s, %t);", role, sqltext.Literal(k.Query()), isWide || selectsAll(k.Query()))
 	}
 	for _, s := range sources {
 		add("subject := %s;", s.subject())
@@ -141,22 +180,12 @@ func (o Options) checks(set *kinds.Set, sources []source) string {
 	for _, s := range sources {
 		add("subject := %s;", s.subject())
 		add(allow+"\n  tenantry_outbox.naming(%s, 'null'), %t);",
-			role, s.naming(), selectsAll(s.Tenant+" "+s.Key))
+			role, s.naming(), isWide || selectsAll(s.Tenant+" "+s.Key))
 		if len(s.Entry.TimeColumns()) > 0 {
-			add(allow+"\n  tenantry_outbox.passing(%s), false);", role, s.passing())
+			add(allow+"\n  tenantry_outbox.passing(%s), %t);", role, s.passing(), isWide)
 		}
 	}
 	return strings.Join(lines, "\n")
-}
-
-// grantsForTimes returns the statements that let nodes note the rows whose time has passed.
-func (o Options) grantsForTimes(set *kinds.Set) string {
-	if len(timedKinds(set)) == 0 {
-		return ""
-	}
-	const grants = `  grant insert (source, new_row) on tenantry_outbox.outbox to %[1]s;
-  grant select, insert, delete on tenantry_outbox.looks, tenantry_outbox.written to %[1]s;`
-	return fmt.Sprintf(inSchema(o.Schema, grants), sqltext.Quote(o.Role))
 }
 
 // selectsAll reports whether SQL selects all columns of a table. Rights for single columns would

@@ -54,7 +54,7 @@ func TestMigrationAndDown(t *testing.T) {
 
 func TestTwoOutboxes(t *testing.T) {
 	r := newRig(t)
-	other := Options{"tenantry_staging", "tenantry"}
+	other := Options{Schema: "tenantry_staging", Role: "tenantry"}
 	sql := Migration(r.set, other)
 	r.exec(sql)
 	n := r.node()
@@ -143,20 +143,25 @@ func TestFailingExpression(t *testing.T) {
 	}
 }
 
+// TestColumnWithAnotherType writes on a connection that has planned the trigger for the old type.
 func TestColumnWithAnotherType(t *testing.T) {
 	r := newRig(t)
-	n, app := r.node(), r.connect("app")
-	app.exec("insert into prices values ('a')")
-	app.exec("alter table prices alter code type varchar(9)")
-	n.expect("*/price", "*/price/a")
-	app.exec("insert into prices values ('b')")
-	if err := n.try(); err != nil || !strings.HasPrefix(strings.Join(n.take(), ""), "*/price") {
-		t.Errorf("%v, or no change", err)
+	n := r.node()
+	for _, change := range []string{"id type bigint", "org type varchar(9)", "status type name"} {
+		app := r.connect("app")
+		write := func() {
+			app.exec("insert into members values (3, 'c')")
+			n.expect("c/member/3")
+			app.exec("update members set secret = 'x'; update members set org = 'd' where id = 3")
+			n.expect("c/member/3", "d/member/3")
+			app.exec("delete from members where id = 3")
+			n.expect("d/member/3")
+		}
+		write()
+		r.exec("alter table members alter " + change)
+		n.expect("*/member")
+		write()
 	}
-	r.migrate()
-	n.expect("*/*")
-	app.exec("insert into prices values ('c')")
-	n.expect("*/price/c")
 }
 
 // TestWritersNeverWait keeps the transaction of a round open, which no node does.

@@ -124,7 +124,7 @@ func parseKinds(t testing.TB, text string) *kinds.Set {
 
 func (r *rig) migration() string {
 	r.Helper()
-	return Migration(r.set, Options{DefaultSchema, "tenantry"})
+	return Migration(r.set, Options{Schema: DefaultSchema, Role: "tenantry"})
 }
 
 func (r *rig) migrate() { r.Helper(); r.exec(r.migration()) }

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -21,7 +22,7 @@ type rule struct {
 	Key       string   `json:"key"`
 	Times     []string `json:"times"`
 	NullIsAll bool     `json:"null_is_all"`
-	// Entry is empty in a rule from the database.
+	// Entry is empty in a rule that a node reads from the database.
 	Entry kinds.Table `json:"-"`
 }
 
@@ -30,8 +31,11 @@ func (r *rule) finding(text string) postgres.Finding {
 }
 
 // namesLike reports whether two rules are equal, apart from their times and NULL tenants.
-func (r *rule) namesLike(o *rule) bool {
-	return r.Kind == o.Kind && r.Relation == o.Relation && r.Tenant == o.Tenant && r.Key == o.Key
+func (r *rule) namesLike(o *rule) bool { return compareRules(*r, *o) == 0 }
+
+func compareRules(a, b rule) int {
+	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Relation, b.Relation),
+		cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Key, b.Key))
 }
 
 // source is a rule with its trigger. All rules of a table share one.
@@ -39,7 +43,8 @@ type source struct {
 	rule
 	// ID is the name of the trigger's function. It changes with the columns, so that a row in the
 	// outbox is never read with the wrong columns. It changes with the format, so that the migration
-	// of another format replaces the trigger, and waits for open writers.
+	// of another format replaces the trigger, and waits for open writers. Its end names the trigger,
+	// and ignores the times: dropping a trigger would wait for readers and backups too.
 	ID      string
 	Columns []string
 	Unowned bool
@@ -106,21 +111,29 @@ func rulesOf(set *kinds.Set) (rules []rule) {
 	return rules
 }
 
-func sourcesOf(set *kinds.Set) (sources []source) {
-	rules := rulesOf(set)
-	for _, r := range rules {
+// sourcesOf returns the sources in an order that does not depend on that of the rules.
+func sourcesOf(rules []rule) (sources []source) {
+	for _, r := range slices.SortedFunc(slices.Values(rules), compareRules) {
 		s := source{rule: r}
+		var naming []string
 		for _, other := range rules {
 			if other.Relation == r.Relation {
 				s.Columns = slices.Concat(s.Columns, other.Entry.Columns, other.Entry.TimeColumns())
+				naming = append(naming, other.Entry.Columns...)
 				s.Unowned = s.Unowned || other.Entry.Unowned
 				s.Kinds = append(s.Kinds, other.Kind)
 			}
 		}
 		s.Columns = slices.Compact(slices.Sorted(slices.Values(s.Columns)))
-		slices.Sort(s.Kinds)
-		hash := xxhash.Sum64String(r.Relation + "\x00" + strings.Join(s.Columns, "\x00"))
-		s.ID = fmt.Sprintf("note3_%016x", hash)
+		s.Kinds = slices.Compact(slices.Sorted(slices.Values(s.Kinds)))
+		naming = slices.Compact(slices.Sorted(slices.Values(naming)))
+		hash := func(columns []string) string {
+			return fmt.Sprintf("_%016x", xxhash.Sum64String(r.Relation+"\x00"+strings.Join(columns, "\x00")))
+		}
+		s.ID = "note4" + hash(s.Columns)
+		if len(naming) < len(s.Columns) {
+			s.ID += hash(naming)
+		}
 		sources = append(sources, s)
 	}
 	return sources

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -21,6 +20,17 @@ var migrationOfFormat1 string
 //
 //go:embed testdata/format2.sql
 var migrationOfFormat2 string
+
+// migrationOfFormat3 is the same from release 0.5.0.
+//
+//go:embed testdata/format3.sql
+var migrationOfFormat3 string
+
+func migrationsOfAllFormats(t *testing.T) []string {
+	t.Helper()
+	current := Migration(parseKinds(t, appKinds), plainOptions)
+	return []string{migrationOfFormat1, migrationOfFormat2, migrationOfFormat3, current}
+}
 
 func newRigOfFormat1(t *testing.T) (r *rig, plain string) {
 	t.Helper()
@@ -54,9 +64,7 @@ func TestFormat1(t *testing.T) {
 		t.Errorf("the check finds %q, and /readyz says %q", got, n.Degraded())
 	}
 	r.psql(Down(Options{Schema: DefaultSchema}))
-	if diff := cmp.Diff(plain, r.dump()); diff != "" {
-		t.Errorf("the schema after --down (-before +after):\n%s", diff)
-	}
+	r.expectDump(plain)
 }
 
 func TestFormat2(t *testing.T) {
@@ -87,9 +95,11 @@ func TestNullTenantNeedsFormat3(t *testing.T) {
 }
 
 func TestUpgradeUnderLoad(t *testing.T) {
-	current := Migration(parseKinds(t, appKinds), Options{DefaultSchema, "tenantry"})
+	current := Migration(parseKinds(t, appKinds), Options{Schema: DefaultSchema, Role: "tenantry"})
 	t.Run("from format 1", func(t *testing.T) { migrateUnderLoad(t, migrationOfFormat1, current) })
 	t.Run("from format 2", func(t *testing.T) { migrateUnderLoad(t, migrationOfFormat2, current) })
+	t.Run("from format 3", func(t *testing.T) { migrateUnderLoad(t, migrationOfFormat3, current) })
+	t.Run("to format 3", func(t *testing.T) { migrateUnderLoad(t, current, migrationOfFormat3) })
 	t.Run("to format 2", func(t *testing.T) { migrateUnderLoad(t, current, migrationOfFormat2) })
 }
 
@@ -131,9 +141,7 @@ func migrateUnderLoad(t *testing.T, from, to string) {
 		t.Error(problems)
 	}
 	r.psql(Down(Options{Schema: DefaultSchema}))
-	if diff := cmp.Diff(plain, r.dump()); diff != "" {
-		t.Errorf("the schema after --down (-before +after):\n%s", diff)
-	}
+	r.expectDump(plain)
 }
 
 // TestOldMigrationOverFormat2 runs it as the manual says, and then without a stop at errors.

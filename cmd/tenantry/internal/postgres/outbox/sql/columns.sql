@@ -88,11 +88,12 @@ begin
     select coalesce(string_agg(
       format($sql$case when record_image_eq(row(%s), row(%s)) then %L else '' end$sql$,
         olds, news, ' ' || kind), E'\n        || ' order by kind collate "C"), quote_literal(''))
-    from tenantry_outbox.sources() join tenantry_outbox.comparisons() using (kind, relation), lateral (
+    from tenantry_outbox.comparisons(), lateral (
       -- Always in quotes, because PL/pgSQL has keywords of its own.
       select string_agg('old.' || quoted, ', '), string_agg('new.' || quoted, ', ')
       from unnest(compared) as name, concat('"', replace(name, '"', '""'), '"') as quoted) as r(olds, news)
-    where id = source and compared is not null);
+    where compared is not null
+      and (kind, relation) in (select kind, relation from tenantry_outbox.sources() where id = source));
 end $$;
 
 -- Creates the function of a trigger. One with another body makes way, so that the migration replaces
@@ -100,10 +101,13 @@ end $$;
 --   1. A writer updates a column that the old body ignores.
 --   2. The migration commits, and nodes read the column's old value.
 --   3. The writer commits without a row in the outbox.
-create function tenantry_outbox.install(source text, body text) returns void language plpgsql as $$
+create function tenantry_outbox.install(source text, is_intact boolean, body text) returns void
+language plpgsql as $$
 begin
   if body <> (select prosrc from pg_catalog.pg_proc where oid = to_regproc('tenantry_outbox.' || source)) then
     execute format('alter function tenantry_outbox.%I() rename to %I', source, 'old_' || source);
+  elsif is_intact then
+    return;
   end if;
   execute format('create or replace function tenantry_outbox.%I() returns trigger language plpgsql '
     'security definer set search_path = pg_catalog, pg_temp set datestyle = iso as %L', source, body);

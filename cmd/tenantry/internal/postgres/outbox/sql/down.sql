@@ -1,27 +1,22 @@
 {{parts/declare.sql}}
+begin
 {{parts/attempt.sql}}
-if to_regclass('tenantry_outbox.grants') is not null then
-  for step in
-    select format('revoke select %s on %s from %I', '(' || quote_ident(coalesce((
-      select attname from pg_catalog.pg_attribute
-      where attrelid = relation and (attname = column_name or attnum = column_number)
-      order by attname = column_name desc limit 1), column_name)) || ')', relation, reader)
-    from tenantry_outbox.grants join pg_catalog.pg_class on pg_class.oid = relation
-    union all
-    select format('revoke execute on routine %s from %I', to_jsonb(g) ->> 'routine', reader)
-    from tenantry_outbox.grants as g where to_jsonb(g) ->> 'routine' is not null
-    union all
-    select format('revoke usage on schema %I from %I', schema_name, reader)
-    from tenantry_outbox.grants where schema_name is not null
-  loop
-    begin
-      execute step;
-    exception when undefined_column or undefined_function or undefined_object or invalid_schema_name then
-      raise warning 'skipped, because a name is gone: %', step;
-    when insufficient_privilege then
-      raise warning '% may not take back this right; let its owner run: %', current_user, step;
-    end;
-  end loop;
+surplus := rights;
+{{parts/revoke.sql}}
+-- Another outbox inherits the rights that are left, so the last one takes them back.
+keeper := (
+  select min(relnamespace) from pg_catalog.pg_class
+  where relname = 'grants' and relnamespace = any(neighbors) and pg_get_userbyid(relowner) = current_user);
+if keeper is not null and rights <> '{}' then
+  if to_regproc(keeper || '.locate') is null then -- format 1 has a table
+    execute format($sql$
+      insert into %s.grants select reader, schema_name, name::regclass, column_name
+      from jsonb_to_recordset($1) as g(reader name, schema_name name, name text, column_name name)$sql$,
+      keeper) using to_jsonb(rights);
+  else
+{{parts/recall.sql}}
+{{parts/record.sql}}
+  end if;
 end if;
 steps := array({{parts/drops.sql}}
   where o.type in ('view', 'function', 'procedure', 'type', 'table')

@@ -5,10 +5,9 @@ create function tenantry_outbox.naming(relation text, columns text[], tenants te
 language plpgsql stable as $$
 declare
   root regclass := tenantry_outbox.locate(relation);
-  -- With the ID of each type in the text, no kept plan outlasts a type whose name another one takes.
   typed text := (
-    select string_agg(format('("#row" ->> %s)::%s /* %s */ as %I',
-      n - 1, format_type(atttypid, -1), atttypid, name), ', ' order by n)
+    select string_agg(format('("#row" ->> %s)::%s as %I',
+      n - 1, format_type(atttypid, -1), name), ', ' order by n)
     from unnest(columns) with ordinality as c(name, n)
     join pg_catalog.pg_attribute on attrelid = root and attname = name::name);
 begin
@@ -33,14 +32,20 @@ end $$;
 
 -- The query for the changes that a query for items amounts to. $2 is the kind. A tenant has no keys
 -- if they are more than $3, or if one matches $4.
-create function tenantry_outbox.summing(naming text) returns text language plpgsql stable as $$
+--
+-- The constant for the table ends a kept plan whenever the table is altered, and takes no lock. So no
+-- plan outlasts a type whose name another one takes.
+create function tenantry_outbox.summing(relation text, naming text) returns text language plpgsql stable as $$
 begin
   return format($sql$
     select jsonb_agg(jsonb_build_object('tenant', tenant, 'kind', $2, 'keys', keys)) from (
-      select tenant, case when count(*) <= $3
+      select %L::regclass, tenant, case when count(*) <= $3
         and bool_and((octet_length(key) <= 1024 and ($4 is null or key !~ $4)) is true)
         then array_agg(left(key, 1024)) end as keys
-      from (%s) as items group by tenant) as tenants$sql$, naming);
+      from (%s) as items group by tenant) as tenants$sql$,
+    (select relation from pg_catalog.pg_class
+      where oid = tenantry_outbox.locate(relation) and has_schema_privilege(relnamespace, 'usage')),
+    naming);
 end $$;
 
 -- Whether a row of the outbox concerns a kind. Its source is the ID of a trigger's function, followed
@@ -85,10 +90,10 @@ begin
         raise 'an expression is too slow; give its look-up an index';
       end if;
       if s.is_unread then
-        raise 'the trigger cannot read its columns; run the migration again';
+        raise 'the trigger cannot read its columns; run "tenantry postgres apply"';
       end if;
       perform set_config('row_security', (s.kind = any(open_kinds))::text, true);
-      named := tenantry_outbox.run(s.changed, s.kind, max_keys, unsafe, tenantry_outbox.summing(
+      named := tenantry_outbox.run(s.changed, s.kind, max_keys, unsafe, tenantry_outbox.summing(s.relation,
         tenantry_outbox.naming(s.relation, s.columns, s.tenants, s.keys, '$1', s.null_is_all)));
       raise sqlstate 'TN000'; -- gives up the locks on the tables of the application
     exception

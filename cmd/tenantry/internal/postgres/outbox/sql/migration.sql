@@ -1,27 +1,46 @@
 {{parts/declare.sql}}
+  is_apply constant boolean := {{is apply}}; -- "tenantry postgres apply" leaves alone what is in order
+  prunes constant boolean := {{prunes}};
+  has_role constant boolean := exists (select from pg_catalog.pg_roles where rolname = {{role}});
+  is_intact boolean; -- the outbox's own objects can stay
+  readers regrole[]; -- the roles of all nodes
+  wanted jsonb[]; -- the rights that the kinds need
+  comparisons jsonb;
+  leftovers text[]; -- what only earlier files need
+begin
 if current_setting('server_version_num')::int < 140000 then
   raise 'Tenantry needs PostgreSQL 14 or later, and this is %; upgrade the server',
     current_setting('server_version');
 end if;
-if not exists (select from pg_catalog.pg_roles where rolname = {{role}}) then
+if not has_role then
   raise warning 'the role % does not exist, so it gets no rights; before nodes use this database, '
-    'create it with LOGIN and migrate again, or name their role with --role', {{role}};
+    'create it with LOGIN and run "tenantry postgres apply", or name their role with --role', {{role}};
 end if;
 {{parts/attempt.sql}}
-if to_regnamespace('tenantry_outbox') is null then
+if keeper is null then
   create schema tenantry_outbox;
+  keeper := to_regnamespace('tenantry_outbox');
 end if;
-rights := '[]';
-if to_regclass('tenantry_outbox.grants') is not null then
-  select coalesce(jsonb_agg(to_jsonb(g) - 'relation' || jsonb_build_object('id', relation::oid,
-    'name', (pg_identify_object('pg_catalog.pg_class'::regclass, relation, 0)).identity)), '[]')
-  into rights from tenantry_outbox.grants as g;
-end if;
+leftovers := '{}';
+readers := array(
+  select oid from pg_catalog.pg_roles where rolname = {{role}} or oid in (
+    select grantee from pg_catalog.pg_class, aclexplode(relacl)
+    where oid = to_regclass('tenantry_outbox.outbox') and privilege_type = 'DELETE' and grantee <> relowner)
+  order by rolname);
 comparisons := null;
 if to_regproc('tenantry_outbox.comparisons') is not null then
   select jsonb_agg(c) into comparisons from tenantry_outbox.comparisons() as c;
+elsif {{notes each update}} then -- an older format, which does not say what its nodes need
+  select jsonb_agg(s) into comparisons from (select distinct kind, relation from tenantry_outbox.sources()) as s;
 end if;
 
+-- The seal is a hash of this SQL's code, and of the objects that are really there.
+is_intact := false;
+if is_apply and to_regproc('tenantry_outbox.installation') is not null then
+  is_intact := (tenantry_outbox.installation()).seal is not distinct from {{parts/seal.sql}};
+end if;
+
+if not is_intact then
 -- The views, functions, and types of any earlier migration give way.
 foreach step in array array({{parts/drops.sql}}
   where o.type in ('view', 'function', 'procedure', 'type')
@@ -30,23 +49,32 @@ loop
   execute step;
 end loop;
 
-{{triggers.sql}}
-{{columns.sql}}
-{{position.sql}}
-{{items.sql}}
-{{relay.sql}}
-{{times.sql}}
-{{rights.sql}}
+{{functions.sql}}
+changes := changes || text 'installed the outbox tenantry_outbox, format {{format}}';
+end if;
+
 -- The rights for the queries and expressions of the kinds.
-rights := rights || tenantry_outbox.allow({{role}},
-  'pg_catalog.pg_namespace', to_regnamespace('tenantry_outbox'), 0);
+wanted := array[jsonb_build_object('reader', {{role}}, 'schema_name', 'tenantry_outbox', 'id', keeper::oid)];
 {{checks}}
 subject := null;
+
+{{grants.sql}}
 
 {{plans.sql}}
 
 {{comparisons.sql}}
 {{trigger functions}}
+
+select array_agg(m), changes || array_agg(distinct 'installed the trigger of table ' || relation)
+into targets, changes
+from tenantry_outbox.sources(), tenantry_outbox.family(relation::regclass) as m
+where not tenantry_outbox.is_logged(m, id, unowned);
+changes := changes || array(
+  select distinct 'removed the trigger of table ' || tgrelid::regclass
+  from pg_catalog.pg_trigger join pg_catalog.pg_proc as p on p.oid = tgfoid
+  join pg_catalog.pg_class as c on c.oid = tgrelid
+  where pronamespace = keeper and tgparentid = 0 and pg_has_role(relowner, 'usage')
+    and tgrelid not in (select tenantry_outbox.family(relation::regclass) from tenantry_outbox.sources()));
 
 -- The triggers, without those that no kind needs anymore. The tables of format 1 go while no writer
 -- is in a trigger. Their rows are not needed, because nodes doubt everything after a migration.
@@ -69,25 +97,20 @@ steps := array(
     and not exists (select from pg_catalog.pg_attribute where attrelid = objid and attname = 'xid'));
 {{parts/lock.sql}}
 
+if not is_intact then
 {{tables.sql}}
--- The rights that migrations have granted. A view outlasts a crash, and no publication has it. An
--- ID outlasts a new name, and a name outlasts a dump, after which a function has another ID.
-execute format($sql$
-  create view tenantry_outbox.grants as
-  select reader, schema_name,
-    case when 'tenantry_outbox.locate'::regproc::oid = %L then id::regclass
-    else tenantry_outbox.locate(name) end as relation,
-    column_name, column_number, routine
-  from jsonb_to_recordset(%L) as g(reader name, schema_name name, id oid, name text,
-    column_name name, column_number smallint, routine text)$sql$,
-  to_regproc('tenantry_outbox.locate')::oid, rights);
-
-if exists (select from pg_catalog.pg_roles where rolname = {{role}}) then
-  grant select, delete on tenantry_outbox.outbox to {{grantee}};
-  grant select, insert, delete on tenantry_outbox.counter to {{grantee}};
-  grant select on tenantry_outbox.latest, tenantry_outbox.rounds to {{grantee}};
-{{grants for times}}
 end if;
--- A new partition needs its trigger's function. The others have only the rights of their caller.
-grant execute on all functions in schema tenantry_outbox to public;
+{{access.sql}}
+{{parts/record.sql}}
+
+-- This also gives the outbox a new version, so nodes inspect it and doubt everything.
+if changes <> '{}' then
+  execute format('create or replace function tenantry_outbox.installation(out format int, out seal text) '
+    'language sql stable as %L', format('select {{format}}, %L', {{parts/seal.sql}}));
+  -- A new partition needs its trigger's function. The others have only the rights of their caller.
+  grant execute on all functions in schema tenantry_outbox to public;
+end if;
+if is_apply then
+  perform set_config('tenantry.report', json_build_object('changes', changes, 'kept', leftovers)::text, true);
+end if;
 {{parts/end.sql}}

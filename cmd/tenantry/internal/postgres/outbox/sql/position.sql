@@ -38,7 +38,8 @@ begin
 end $$;
 
 -- The place of the outbox in its history. Rounds count only within the same epoch. Each commit so
--- far is relayed once no row waits with an ID up to the highest.
+-- far is relayed once no row waits with an ID up to the highest. The format is the oldest one
+-- that a node must know.
 create function tenantry_outbox.progress() returns json
 language plpgsql stable set enable_seqscan = off set jit = off as $$
 begin

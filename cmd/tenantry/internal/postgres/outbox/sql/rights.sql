@@ -1,57 +1,18 @@
--- Grants one right that a role lacks: to use a schema, to read a table or a column, or to run a
--- function. Returns its row for the view grants, in an array.
-create function tenantry_outbox.allow(reader name, class regclass, id oid, column_number int)
-returns jsonb language plpgsql as $$
-declare
-  name text := (pg_identify_object(class, id, 0)).identity;
-  column_name name := (
-    select attname from pg_catalog.pg_attribute where attrelid = id and attnum = column_number);
-  statement text;
-  granted jsonb;
-begin
-  if not exists (select from pg_catalog.pg_roles where rolname = reader) then
-    return '[]';
-  end if;
-  for is_granted in 0..1 loop
-    if (case class
-      when 'pg_catalog.pg_namespace'::regclass then has_schema_privilege(reader, id, 'usage')
-      when 'pg_catalog.pg_proc'::regclass then has_function_privilege(reader, id, 'execute')
-      else coalesce(has_column_privilege(reader, id, column_name, 'select'),
-        has_table_privilege(reader, id, 'select')) end)
-    then
-      return coalesce(granted, '[]');
-    end if;
-    exit when is_granted = 1;
-    case class
-    when 'pg_catalog.pg_namespace'::regclass then
-      statement := format('grant usage on schema %s to %I', name, reader);
-      granted := jsonb_build_object('schema_name', (parse_ident(name))[1]);
-    when 'pg_catalog.pg_proc'::regclass then
-      statement := format('grant execute on routine %s to %I', name, reader);
-      granted := jsonb_build_object('routine', name);
-    else
-      statement := format('grant select %s on %s to %I', '(' || quote_ident(column_name) || ')',
-        name, reader);
-      granted := jsonb_build_object('name', name, 'id', id, 'column_name', column_name,
-        'column_number', nullif(column_number, 0));
-    end case;
-    granted := jsonb_build_array(granted || jsonb_build_object('reader', reader));
-    begin
-      execute statement;
-    exception when insufficient_privilege then null;
-    end;
-  end loop;
-  raise warning '% may not pass on this right; let its owner run: %', current_user, statement;
-  return '[]';
-end $$;
+-- Whether a role has a right: to use a schema, to run a function, or to read a column or a table.
+create function tenantry_outbox.has_right(reader name, entry jsonb) returns boolean language sql as $$
+  select case
+    when entry -> 'schema_name' is not null then has_schema_privilege(reader, id, 'usage')
+    when entry -> 'routine' is not null then has_function_privilege(reader, id, 'execute')
+    when entry -> 'column_name' is not null then has_column_privilege(reader, id, entry ->> 'column_name', 'select')
+    else has_table_privilege(reader, id, 'select') end
+  from cast(entry ->> 'id' as oid) as id
+$$;
 
--- Lets a role run a query. It may read only the query's columns, unless that takes whole rows.
-create function tenantry_outbox.allow(reader name, query text, whole_rows boolean) returns jsonb
+-- The rights that a role needs for a query: only for its columns, unless it takes whole rows.
+create function tenantry_outbox.rights_for(reader name, query text, whole_rows boolean) returns jsonb[]
 language plpgsql as $$
 declare
   needs jsonb;
-  need record;
-  granted jsonb := '[]';
 begin
   begin
     execute format('create view tenantry_outbox.probe as select from (%s) as probe', query);
@@ -88,7 +49,7 @@ begin
     raise sqlstate 'TN000'; -- removes the view, and gives up its locks
   exception when sqlstate 'TN000' then null;
   end;
-  for need in
+  return array(
     -- A function calls others with the rights of its caller. Only its text may show which.
     with recursive needed as (
       select * from jsonb_to_recordset(needs) as n(class oid, id oid, column_number int)
@@ -103,9 +64,10 @@ begin
         join pg_catalog.pg_proc as p on p.proname in (m[1]::name, lower(m[1])::name)
         where p.oid >= 16384 and (pg_function_is_visible(p.oid)
           or position(p.pronamespace::regnamespace::text in f.prosrc) > 0)) as called(oid))
-    select * from needed order by class desc -- a schema comes before its objects
-  loop
-    granted := granted || tenantry_outbox.allow(reader, need.class, need.id, need.column_number);
-  end loop;
-  return granted;
+    select jsonb_strip_nulls(jsonb_build_object('reader', reader, 'id', id) || case class
+      when 'pg_catalog.pg_namespace'::regclass then jsonb_build_object('schema_name', (parse_ident(identity))[1])
+      when 'pg_catalog.pg_proc'::regclass then jsonb_build_object('routine', identity)
+      else jsonb_build_object('name', identity, 'column_name', attname) end)
+    from needed cross join pg_identify_object(class, id, 0)
+    left join pg_catalog.pg_attribute on attrelid = id and attnum = column_number);
 end $$;

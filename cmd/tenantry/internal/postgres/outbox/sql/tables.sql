@@ -12,6 +12,8 @@ if to_regclass('tenantry_outbox.outbox') is null then
     old_row text[],
     new_row text[]
   ) with (vacuum_truncate = false);
+end if;
+if to_regclass('tenantry_outbox.outbox_in_order') is null then
   create index outbox_in_order on tenantry_outbox.outbox (xid, at);
 end if;
 
@@ -29,6 +31,8 @@ if to_regclass('tenantry_outbox.counter') is null then
     tenants text[], -- with kinds, the pairs that the round changed; the empty name stands for all
     kinds text[]
   ) with (vacuum_truncate = false);
+end if;
+if to_regclass('tenantry_outbox.counter_in_order') is null then
   create index counter_in_order on tenantry_outbox.counter (round, xid);
 end if;
 
@@ -37,6 +41,8 @@ end if;
 if to_regclass('tenantry_outbox.looks') is null then
   create unlogged table tenantry_outbox.looks (source text, since timestamptz, until timestamptz)
   with (vacuum_truncate = false);
+end if;
+if to_regclass('tenantry_outbox.looks_in_order') is null then
   create index looks_in_order on tenantry_outbox.looks (until);
 end if;
 
@@ -45,6 +51,8 @@ if to_regclass('tenantry_outbox.written') is null then
   create unlogged table tenantry_outbox.written (
     round bigint, at timestamptz default clock_timestamp(), source text, name text, times text[]
   ) with (vacuum_truncate = false);
+end if;
+if to_regclass('tenantry_outbox.written_in_order') is null then
   create index written_in_order on tenantry_outbox.written (round);
 end if;
 

@@ -49,7 +49,7 @@ execute format($sql$
           return (select t.%3$I::timestamptz from %2$s as t
             where t.%3$I >= $2 and t.%3$I < $3 order by t.%3$I limit 1);
         end if;
-      end if;$sql$, id, relation, name), '')
+      end if;$sql$, id, relation, name) collate "C", '')
     from tenantry_outbox.sources() join tenantry_outbox.times() using (id) where name is not null),
     ' return $2; exception when syntax_error_or_access_rule_violation then return $2; end'));
 

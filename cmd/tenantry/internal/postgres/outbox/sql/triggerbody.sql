@@ -1,4 +1,7 @@
+-- A session keeps the plans of this function, and they fail once a column has another type. The
+-- handlers then plan again. If that fails too, a column is gone.
 declare
+  sides constant text := ' from (select ($1).*) as old, (select ($2).*) as new';
   old_values text[];
   new_values text[];
   spared text := '';
@@ -8,7 +11,11 @@ begin
   if tg_op = 'UPDATE' then
     begin
       spared := {{sparing}};
-    exception when others then null; -- a column is gone, or has another type
+    exception when others then
+      begin
+        execute 'select ' || {{sparing as text}} || sides into spared using old, new;
+      exception when others then null;
+      end;
     end;
     if spared = {{all kinds}} then
       return null;
@@ -32,9 +39,13 @@ begin
   exception
     when undefined_table or insufficient_privilege then
       return null;
-    when others then -- a column is gone, or has another type
-      old_values := null;
-      new_values := null;
+    when others then
+      begin
+        execute {{values as text}} || sides into old_values, new_values using old, new, tg_op;
+      exception when others then
+        old_values := null;
+        new_values := null;
+      end;
   end;
   insert into tenantry_outbox.outbox (source, old_row, new_row)
   values ('{{id}}' || spared, old_values, nullif(new_values, old_values)) returning ctid into place;

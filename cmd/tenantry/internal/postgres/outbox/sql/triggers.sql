@@ -1,8 +1,9 @@
 -- How the changed rows of each table name the items of each kind. If the tenant is a plain column,
--- tenant_at is its position in a row of the outbox.
+-- tenant_at is its position in a row of the outbox. Such a row has the columns of all sources of its
+-- table, and one source needs only its own.
 create function tenantry_outbox.sources() returns table (
   id text, kind text, relation text, columns text[], tenants text, keys text, tenant text, key text,
-  unowned boolean, times text[], null_is_all boolean, tenant_at int)
+  unowned boolean, times text[], null_is_all boolean, tenant_at int, own_columns text[])
 language sql immutable as {{sources}};
 
 -- Finds a table. Unlike to_regclass, it needs no right to the table's schema.
@@ -59,8 +60,7 @@ begin
       'unlogged', (
         select min(m::text) from tenantry_outbox.family(root) as m
         where not tenantry_outbox.is_logged(m, s.id, s.unowned)),
-      'lacks', tenantry_outbox.lacks(root, array( -- a look reports a missing time, for its kinds alone
-        select unnest(s.columns) except select name from tenantry_outbox.times() where id = s.id))))
+      'lacks', tenantry_outbox.lacks(root, s.own_columns)))
     from tenantry_outbox.sources() as s, tenantry_outbox.locate(s.relation) as root);
 end $$;
 

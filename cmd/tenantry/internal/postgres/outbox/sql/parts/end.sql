@@ -1,5 +1,5 @@
 perform set_config('lock_timeout', own_timeout, true),
-  set_config('client_min_messages', own_messages, true);
+  set_config('client_min_messages', own_messages, true), set_config('jit', own_jit, true);
 return;
 exception when lock_not_available or deadlock_detected then
   busy := step || busy;
@@ -12,7 +12,7 @@ when others then -- a new error has none of the generated SQL
   raise using errcode = sqlstate, message = concat(subject, sqlerrm), hint = concat_ws(' ',
     nullif(advice, ''), 'Nothing has changed.',
     case when sqlstate = '42501' then 'Run this as the owner of the tables.'
-    when subject is not null then 'Correct the file, and print the migration again.' end);
+    when subject is not null then 'Correct the file, and try again.' end);
 end;
 end loop;
 raise 'a long transaction, a backup, or a vacuum holds a lock; run this again later'

@@ -1,0 +1,7 @@
+{{triggers.sql}}
+{{columns.sql}}
+{{position.sql}}
+{{items.sql}}
+{{relay.sql}}
+{{times.sql}}
+{{rights.sql}}
