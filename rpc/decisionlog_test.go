@@ -12,6 +12,7 @@ import (
 
 	"connectrpc.com/connect"
 	"github.com/google/go-cmp/cmp"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
@@ -336,4 +337,33 @@ func TestReportOnlyWaitsBriefly(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestStaleYesesAreCounted(t *testing.T) {
+	reg := prometheus.NewRegistry()
+	inLoggedCluster(t, func(cfg *rpc.Config) {
+		if cfg.Name == "n1" {
+			cfg.Registerer = reg
+		}
+	}, func(c *loggedCluster) {
+		for _, user := range []string{"ann", "sam", "lou"} { // fresh, stale, and unavailable
+			for _, operation := range []string{"crm.leads.read", "crm.deals.close"} { // yes, and no
+				c.all[0].rest(c.T, "/api/authorize/"+operation+"?skipCredits=true&userId="+user,
+					"X-Tenant-Id", "t")
+			}
+			for _, c.gateway.MembershipInData = range []bool{false, true} {
+				c.guard("GET /leads", user)
+			}
+		}
+		var got float64
+		families, _ := reg.Gather()
+		for _, f := range families {
+			if f.GetName() == "tenantry_stale_yeses_total" {
+				got = f.GetMetric()[0].GetCounter().GetValue()
+			}
+		}
+		if got != 3 {
+			c.Errorf("%v stale yeses, want one of REST and two of the gateway", got)
+		}
+	})
 }

@@ -341,7 +341,7 @@ func (s *surfaceCluster) compareMetrics() {
 }
 
 // compareSurface compares lines with those of a file, in any order. Lines in the file that begin
-// with "? " may be missing: whether they occur depends on time, or on a database.
+// with "? " may be missing: whether they occur depends on time, a database, or tokens.
 func compareSurface(t *testing.T, name string, got []string) {
 	t.Helper()
 	path := filepath.Join("testdata", "surface", name)

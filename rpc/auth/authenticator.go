@@ -78,9 +78,19 @@ func (a *Authenticator) Keys() *Keys { return a.method.Load().keys }
 func (a *Authenticator) Authenticate(ctx context.Context, header http.Header) (*Caller, error) {
 	c, err := a.method.Load().authenticate(ctx, header)
 	if reason, ok := errors.AsType[RefusedError](err); ok {
-		a.refused.WithLabelValues(string(reason)).Inc()
+		a.CountRefusal(reason)
 	}
 	return c, err
+}
+
+// CountRefusal counts a caller without valid credentials, such as in a TLS handshake.
+func (a *Authenticator) CountRefusal(reason RefusedError) {
+	a.refused.WithLabelValues(string(reason)).Inc()
+}
+
+// Sampled returns the counters of refused calls.
+func (a *Authenticator) Sampled() []prometheus.Collector {
+	return []prometheus.Collector{a.refused}
 }
 
 // Recognize is an [Authenticate] for calls that need no credentials. It counts nothing.

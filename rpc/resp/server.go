@@ -91,6 +91,8 @@ type Server struct {
 	tracker  *tracker
 	lastID   atomic.Int64
 	failed   atomic.Uint64
+
+	reportHandshake func(error) // may be nil
 }
 
 // New returns a server. With a TLS configuration, it accepts no plaintext.
@@ -119,6 +121,10 @@ func (s *Server) Run(ctx context.Context) error {
 
 // FailedHandshakes returns the number of TLS connections that ended before a command was possible.
 func (s *Server) FailedHandshakes() uint64 { return s.failed.Load() }
+
+// ReportFailedHandshakes sets a function that gets the error of each failed TLS handshake. Call it
+// before Run.
+func (s *Server) ReportFailedHandshakes(report func(error)) { s.reportHandshake = report }
 
 // serve answers the commands of a connection until the client ends it, or ctx.
 func (s *Server) serve(ctx context.Context, socket *server.Conn) {
@@ -152,6 +158,9 @@ func (s *Server) handshake(ctx context.Context, socket *server.Conn) *tls.Conn {
 	err := c.HandshakeContext(ctx)
 	if err == nil {
 		return c
+	}
+	if s.reportHandshake != nil {
+		s.reportHandshake(err)
 	}
 	if e, ok := errors.AsType[tls.RecordHeaderError](err); ok && e.Conn != nil {
 		_, _ = io.WriteString(e.Conn, "-ERR this port needs TLS\r\n")

@@ -39,8 +39,9 @@ type Server struct {
 	tls      *tls.Config // nil: only plaintext
 	failed   atomic.Uint64
 	http     *http.Server
-	// endStreams is called when the server begins to stop. The pointer keeps Server comparable.
-	endStreams *context.CancelFunc
+	// endStreams is called when the server begins to stop. The pointers keep Server comparable.
+	endStreams      *context.CancelFunc
+	reportHandshake *func(error) // may be nil
 }
 
 // New returns a server. [Server.Run] starts it. The logger gets the errors of net/http and may

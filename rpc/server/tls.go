@@ -17,11 +17,21 @@ func (s *Server) AcceptTLS(config *tls.Config) { s.tls = config }
 // such as those without a valid client certificate.
 func (s *Server) FailedHandshakes() uint64 { return s.failed.Load() }
 
+// ReportFailedHandshakes sets a function that gets the error of each failed TLS handshake. Call it
+// before Run.
+func (s *Server) ReportFailedHandshakes(report func(error)) { s.reportHandshake = &report }
+
 // countFailedHandshake counts a TLS connection that has ended without a handshake.
 func (s *Server) countFailedHandshake(c net.Conn) {
-	if t, ok := c.(*tls.Conn); ok && !t.ConnectionState().HandshakeComplete {
-		s.failed.Add(1)
+	t, ok := c.(*tls.Conn)
+	if !ok || t.ConnectionState().HandshakeComplete {
+		return
 	}
+	if s.reportHandshake != nil {
+		err := t.HandshakeContext(context.Background()) // returns the error of the first attempt
+		(*s.reportHandshake)(err)
+	}
+	s.failed.Add(1)
 }
 
 // detector is a listener that tells TLS from plaintext by the first byte of each connection. A

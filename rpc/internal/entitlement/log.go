@@ -35,6 +35,7 @@ type Log struct {
 
 	decisions       *prometheus.CounterVec
 	yes, no, failed prometheus.Counter
+	staleYeses      prometheus.Counter
 
 	drafts sync.Pool
 }
@@ -62,12 +63,18 @@ func NewLog(cfg LogConfig, node string, reg prometheus.Registerer) *Log {
 		yes:    decisions.WithLabelValues(decisionlog.Yes),
 		no:     decisions.WithLabelValues(decisionlog.No),
 		failed: decisions.WithLabelValues(decisionlog.Error),
+		staleYeses: promauto.With(reg).NewCounter(prometheus.CounterOpts{
+			Name: "tenantry_stale_yeses_total",
+			Help: "Decisions whose yes rested on stale values. Middleware and gateways answer 503.",
+		}),
 		drafts: sync.Pool{New: func() any { return new(draft) }},
 	}
 }
 
-// Metric returns the counters of the outcomes.
-func (l *Log) Metric() prometheus.Collector { return l.decisions }
+// Metrics returns the counters of the decisions.
+func (l *Log) Metrics() []prometheus.Collector {
+	return []prometheus.Collector{l.decisions, l.staleYeses}
+}
 
 // add counts a decision. If the level asks for its record, describe returns the question and the
 // answer, and add writes them.

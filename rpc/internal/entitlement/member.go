@@ -28,7 +28,7 @@ func (s *Service) EnforceMembership(ctx context.Context, q *Question) (Decision,
 	q.statusFirst = true
 	d, err := s.Enforce(ctx, q)
 	if err != nil {
-		return Decision{}, err
+		return d, err
 	}
 	// A former member learns no more than a stranger. An owner of 0.3.0 sends all reasons for both.
 	if d.Text(decision.UserUnknown) != "" || d.Text(decision.UserInactive) != "" {

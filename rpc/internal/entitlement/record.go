@@ -18,6 +18,9 @@ func (s *Service) Record(ctx context.Context, q *Question, d *Decision, err erro
 	if q.Type == decision.Price {
 		return
 	}
+	if d.Freshness.State == cache.Stale && d.Allowed() { // also if Enforce has made it an error
+		s.log.staleYeses.Inc()
+	}
 	if err != nil && !lacksAmount(q, d, err) {
 		s.log.add(ctx, decisionlog.Error, func() decisionlog.Record {
 			r := q.record()

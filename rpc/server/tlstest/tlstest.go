@@ -35,13 +35,13 @@ type Authority struct {
 // Pair names the files of a certificate and its key.
 type Pair struct{ Cert, Key string }
 
-// NewAuthority creates an authority that is valid for a week. All of its files are in dir, which
+// NewAuthority creates an authority that is valid for a year. All of its files are in dir, which
 // several authorities may share.
 func NewAuthority(dir string) *Authority {
 	a := &Authority{dir: dir, key: newKey()}
 	template := &x509.Certificate{
 		SerialNumber: newSerial(), Subject: pkix.Name{CommonName: "test authority"},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(7 * 24 * time.Hour),
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	der := must(x509.CreateCertificate(rand.Reader, template, template, a.key.Public(), a.key))

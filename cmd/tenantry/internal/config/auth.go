@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/url"
 	"strings"
-	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
@@ -152,10 +151,13 @@ func (a *Auth) Warnings() []string {
 		return all // the node reports it
 	}
 	all = append(all, file.Slips...)
-	for i := range file.Tokens {
-		if t := &file.Tokens[i]; t.Expired(time.Now()) {
-			all = append(all, fmt.Sprintf("%s: the token %s expired on %s; remove or replace it",
-				a.TokensFile, t.Name, t.Expires.Format(time.DateOnly)))
+	for _, t := range file.Tokens {
+		if t.Expires == nil {
+			continue
+		}
+		if note, isDue := expiryNote(t.Expires.Time); isDue {
+			all = append(all, fmt.Sprintf("%s: the token %s %s; remove or replace it",
+				a.TokensFile, t.Name, note))
 		}
 	}
 	return all

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 )
@@ -77,6 +78,11 @@ func TestAuthWarnings(t *testing.T) {
 		", tenants: [a], expires: 2020-01-02T00:00:00Z}\n"
 	private, public := writeFile(t, "t.yaml", text, 0o640), writeFile(t, "t.yaml", text, 0o644)
 	tokens := "auth: {mode: tokens, tokens_file: %s}"
+	endsIn := func(days int) string {
+		end := time.Now().AddDate(0, 0, days).Format(time.DateOnly)
+		file := writeFile(t, "t.yaml", strings.Replace(text, "2020-01-02", end, 1), 0o600)
+		return fmt.Sprintf(tokens, file)
+	}
 	noKeys := strings.Replace(jwt, "https://issuer/keys?policy=p",
 		writeFile(t, "keys.json", `{"keys":[]}`, 0o600), 1)
 	overHTTP := func(host string) string {
@@ -87,6 +93,8 @@ func TestAuthWarnings(t *testing.T) {
 		jwt:                                "",
 		noKeys:                             "nodes refuse all tokens",
 		overHTTP("127.0.0.1:80"):           "",
+		endsIn(13):                         "the token old expires on",
+		endsIn(16):                         "",
 		overHTTP("[::1]"):                  "",
 		overHTTP("issuer:80"):              "auth.jwt.jwks begins with http",
 		fmt.Sprintf(tokens, private):       private + ": the token old expired on 2020-01-02",

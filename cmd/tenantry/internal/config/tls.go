@@ -22,6 +22,8 @@ type Encryption struct {
 	ClientAuth tls.ClientAuthType
 	// Sections has the files of each section by its name, such as cluster.tls.
 	Sections map[string]Credentials
+	// Expiries has an element for each file with certificates.
+	Expiries []Expiry
 }
 
 // Credentials are the loaded files of a tls section.
@@ -42,6 +44,7 @@ func (c *Config) Encryption() (*Encryption, error) {
 			return nil, err
 		}
 		e.Sections[s.name] = loaded
+		e.Expiries = append(e.Expiries, s.expiries(s.name+".cert", s.caKey())...)
 	}
 	return e, nil
 }
@@ -178,25 +181,15 @@ func (s *tlsSection) checkNode(c Credentials) error {
 	return nil
 }
 
-// renewalNotice is how long before its end a certificate deserves attention.
-const renewalNotice = 14 * 24 * time.Hour
-
 // EncryptionNotes returns what deserves attention in the tls sections of a valid configuration.
 func EncryptionNotes(c *Config) (notes []string) {
 	e, err := c.Encryption()
 	if err != nil {
 		return nil // the node reports it
 	}
+	notes = certificateNotes(slices.Concat(e.Expiries, c.Origin.DatabaseExpiries()))
 	for _, s := range c.tlsSections() {
-		pair := e.Sections[s.name].Certificate
-		if pair == nil {
-			continue
-		}
-		if end := pair.Leaf.NotAfter; time.Until(end) < renewalNotice {
-			notes = append(notes, fmt.Sprintf("%s.cert: %s expires on %s; renew it", s.name, s.cert,
-				end.Format(time.RFC3339)))
-		}
-		if s.key.isPublic() {
+		if s.key != "" && s.key.isPublic() {
 			notes = append(notes, fmt.Sprintf("%s.key: every user of this machine can read %s; "+
 				"run chmod o-r", s.name, s.key))
 		}

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
@@ -14,29 +15,38 @@ import (
 	"github.com/tenantry/tenantry/rpc/server"
 )
 
+// credentials authenticate clients.
+type credentials struct {
+	authenticate auth.Authenticate
+	keys         *auth.Keys           // nil without JWTs
+	tokenEnds    map[string]time.Time // of the tokens that expire, by name
+}
+
 // loadAuth reads the tokens or keys that authenticate clients. The current keys, which may be nil,
 // stay if their URL is the same.
-func loadAuth(cfg *config.Auth, spelling kinds.Case,
-	current *auth.Keys) (auth.Authenticate, *auth.Keys, error) {
+func loadAuth(cfg *config.Auth, spelling kinds.Case, current *auth.Keys) (credentials, error) {
 	switch cfg.Mode {
 	case "none":
-		return auth.Anonymous, nil, nil
+		return credentials{authenticate: auth.Anonymous}, nil
 	case "tokens":
 		file, err := cfg.Tokens()
 		if err != nil {
-			return nil, nil, err
+			return credentials{}, err
 		}
+		ends := make(map[string]time.Time)
 		for _, token := range file.Tokens {
 			spelling.FoldAll(token.Tenants)
+			if token.Expires != nil {
+				ends[token.Name] = token.Expires.Time
+			}
 		}
-		tokens := file.List()
-		return tokens.Authenticate, nil, nil
+		return credentials{authenticate: file.List().Authenticate, tokenEnds: ends}, nil
 	}
 	keys, err := loadKeys("auth.jwt.jwks", cfg.JWT.JWKS, current)
 	if err != nil {
-		return nil, nil, err
+		return credentials{}, err
 	}
-	return cfg.JWT.Verifier(keys, spelling).Authenticate, keys, nil
+	return credentials{authenticate: cfg.JWT.Verifier(keys, spelling).Authenticate, keys: keys}, nil
 }
 
 // loadKeys returns the public keys that a setting names.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"log/slog"
 	"net"
 	"slices"
 	"time"
@@ -52,10 +53,10 @@ func reachable(listening net.Addr, advertised string) string {
 
 // newHistory samples a few metrics. They get a registry of their own, because others scan all
 // tenants.
-func newHistory(sampled ...[]prometheus.Collector) *samples.History {
+func newHistory(log *slog.Logger, sampled ...[]prometheus.Collector) *samples.History {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(slices.Concat(sampled...)...)
-	return samples.New(reg)
+	return samples.New(reg, log)
 }
 
 // historyMessage adds the last faults to [samples.History.Message].

@@ -220,7 +220,8 @@ func (n *Node) listen(cfg *config.Config, version string, rings *ring.Shared,
 	n.auditor = n.newAuditor(cfg)
 	handler := n.newHandler(cfg, version, cmp.Or(peerSecret, n.member.token()),
 		n.member.self().Address)
-	n.history = newHistory(handler.Sampled(), n.member.shard.Sampled(), n.origin.Sampled())
+	n.history = newHistory(n.log, handler.Sampled(), n.member.shard.Sampled(), n.origin.Sampled(),
+		n.auth.Sampled())
 	if respListener != nil {
 		n.serveRESP(cfg, respListener, handler.Redis())
 	}
@@ -275,8 +276,10 @@ func (n *Node) serve(cfg *config.Config, rpcListener, adminListener net.Listener
 	n.rpc.IdentifyClients(n.clientKey, n.clientName)
 	n.rpc.ScaleLimits(n.limits.share)
 	n.rpc.ReportRefusals(n.refusals.report)
+	n.rpc.ReportFailedHandshakes(n.handshakeFailed)
 	if n.resp != nil {
 		n.resp.ShareLimits(n.rpc)
+		n.resp.ReportFailedHandshakes(n.handshakeFailed)
 	}
 	n.admin = server.New(adminListener, adminHandler, n.log)
 	n.admin.LimitConnections(maxAdminConnections())
@@ -327,7 +330,8 @@ func maxAdminConnections() int { return min(max(server.MaxConnections()/8, 1), 2
 // registerMetrics registers the metrics about the node itself.
 func (n *Node) registerMetrics(version string) {
 	about := prometheus.Labels{"version": version, "goversion": runtime.Version()}
-	n.registry.MustRegister(&n.tls, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	n.registry.MustRegister(newExpiryMetrics(n.settings.Load))
+	n.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "tenantry_build_info", Help: "1, with the version of the binary and of Go.",
 		ConstLabels: about,
 	}, func() float64 { return 1 }), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -404,7 +408,7 @@ func (n *Node) runWith(ctx context.Context, more ...func(context.Context) error)
 	defer stop()
 	g, inner := errgroup.WithContext(inner)
 	tasks := append(n.member.tasks(), n.bus.Run, n.cache.Run, n.memory.run, n.auth.Run, n.admin.Run,
-		n.history.Run, n.auditor.Run, n.endUsers.Run, n.decisions.Run, n.probeQueries)
+		n.history.Run, n.auditor.Run, n.endUsers.Run, n.decisions.Run, n.probeQueries, n.logExpiries)
 	if n.traces != nil {
 		tasks = append(tasks, n.traces.Run)
 	}

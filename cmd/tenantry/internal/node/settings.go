@@ -12,14 +12,14 @@ import (
 
 // settings is a configuration with the contents of its files. It is immutable.
 type settings struct {
-	cfg          config.Config
-	kinds        *kinds.Set
-	decisions    rpc.DecisionOptions
-	encryption   *config.Encryption
-	authenticate auth.Authenticate
-	keys         *auth.Keys // nil without JWTs
-	gateway      *rpc.Gateway
-	endUserKeys  *auth.Keys // nil without gateway.jwt
+	credentials
+
+	cfg         config.Config
+	kinds       *kinds.Set
+	decisions   rpc.DecisionOptions
+	encryption  *config.Encryption
+	gateway     *rpc.Gateway
+	endUserKeys *auth.Keys // nil without gateway.jwt
 }
 
 // load reads the files of a configuration. It changes nothing.
@@ -30,7 +30,7 @@ func (n *Node) load(cfg *config.Config) (s *settings, err error) {
 	}
 	s.kinds.OnWarning(n.warnings.report)
 	s.decisions = cfg.DecisionOptions(s.kinds)
-	s.authenticate, s.keys, err = loadAuth(&cfg.Auth, cfg.Tenants.Case, n.auth.Keys())
+	s.credentials, err = loadAuth(&cfg.Auth, cfg.Tenants.Case, n.auth.Keys())
 	if err != nil {
 		return nil, err
 	}

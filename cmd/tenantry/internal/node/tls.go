@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/tenantry/tenantry/cluster"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/rpc/server"
@@ -126,24 +124,6 @@ func (e *encryption) origin(o *config.Origin) *tls.Config {
 		return nil
 	}
 	return e.call("origin.tls", cmp.Or(o.TLS.ServerName, u.Hostname()))
-}
-
-// Describe implements [prometheus.Collector].
-func (e *encryption) Describe(all chan<- *prometheus.Desc) { all <- expiryDesc() }
-
-// Collect implements [prometheus.Collector].
-func (e *encryption) Collect(all chan<- prometheus.Metric) {
-	for section, c := range e.current.Load().Sections {
-		if c.Certificate != nil {
-			all <- prometheus.MustNewConstMetric(expiryDesc(), prometheus.GaugeValue,
-				time.Until(c.Certificate.Leaf.NotAfter).Seconds(), section+".cert")
-		}
-	}
-}
-
-func expiryDesc() *prometheus.Desc {
-	return prometheus.NewDesc("tenantry_certificate_expiry_seconds",
-		"Time until a certificate in use expires, by the key that names its file.", []string{"key"}, nil)
 }
 
 // requireTLS refuses requests in plaintext, except those with a certain header. It may be empty.

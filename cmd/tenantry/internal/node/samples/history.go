@@ -3,6 +3,7 @@ package samples
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"math"
 	"slices"
 	"sync"
@@ -26,9 +27,10 @@ const (
 // History remembers what a node did in the last hour.
 type History struct {
 	metrics prometheus.Gatherer
+	alarms  alarms
 
 	mu      sync.Mutex
-	last    totals
+	last    totals   // only take writes it
 	samples []sample // a ring: next is the oldest, once there are maxSamples
 	next    int
 	taken   uint32  // samples since the start
@@ -52,6 +54,9 @@ type totals struct {
 	latency, bounds                      []float64          // by bucket
 	doubts                               map[string]float64 // by cause
 	decisions                            map[string]float64 // by outcome
+	refused                              map[string]float64 // for their credentials, by reason
+	accepted                             float64            // requests with valid credentials
+	staleYeses                           float64
 }
 
 type doubt struct {
@@ -61,7 +66,9 @@ type doubt struct {
 }
 
 // New returns an empty history of the metrics.
-func New(metrics prometheus.Gatherer) *History { return &History{metrics: metrics} }
+func New(metrics prometheus.Gatherer, log *slog.Logger) *History {
+	return &History{metrics: metrics, alarms: alarms{log: log}}
+}
 
 // Run takes a sample at each interval until ctx ends.
 func (h *History) Run(ctx context.Context) error {
@@ -83,6 +90,7 @@ func (h *History) read() totals {
 	t := totals{
 		answers: make(map[string]float64), doubts: make(map[string]float64),
 		latency: make([]float64, len(sample{}.latency)), decisions: make(map[string]float64),
+		refused: make(map[string]float64),
 	}
 	families, _ := h.metrics.Gather() // an error concerns single metrics
 	for _, f := range families {
@@ -109,7 +117,14 @@ func (t *totals) add(name string, m *dto.Metric) {
 			if isFailure(label("code")) {
 				t.failures += n
 			}
+			if label("code") != "unauthenticated" {
+				t.accepted += n
+			}
 		}
+	case "tenantry_auth_refused_total":
+		t.refused[label("reason")] += n
+	case "tenantry_stale_yeses_total":
+		t.staleYeses += n
 	case "tenantry_request_seconds":
 		if rpc.IsClientCall(label("method")) {
 			t.addLatency(m.GetHistogram())
@@ -159,6 +174,8 @@ func isFailure(code string) bool {
 // take adds a sample of the time since the last call.
 func (h *History) take(now time.Time) {
 	t := h.read()
+	h.alarms.checkRefusals(&h.last, &t, now)
+	h.alarms.checkStale(&h.last, &t, now)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	last := h.last

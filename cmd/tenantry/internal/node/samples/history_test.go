@@ -1,6 +1,7 @@
 package samples
 
 import (
+	"log/slog"
 	"testing"
 	"time"
 
@@ -9,7 +10,7 @@ import (
 
 func TestHistory(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	h := New(reg)
+	h := New(reg, slog.New(slog.DiscardHandler))
 	counter := func(name string, labels ...string) *prometheus.CounterVec {
 		c := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: name}, labels)
 		reg.MustRegister(c)

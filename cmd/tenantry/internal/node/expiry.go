@@ -1,0 +1,91 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tenantry/tenantry/rpc/auth"
+)
+
+// expiryMetrics shows the time left for the certificates and tokens in force.
+type expiryMetrics struct {
+	settings             func() *settings
+	certificates, tokens *prometheus.Desc
+}
+
+func newExpiryMetrics(settings func() *settings) *expiryMetrics {
+	return &expiryMetrics{
+		settings: settings,
+		certificates: prometheus.NewDesc("tenantry_certificate_expiry_seconds",
+			"Time until a certificate in use expires, by the key that names its file.",
+			[]string{"key"}, nil),
+		tokens: prometheus.NewDesc("tenantry_token_expiry_seconds",
+			"Time until a token of auth.tokens_file expires, by its name. Negative after that.",
+			[]string{"name"}, nil),
+	}
+}
+
+// Describe implements [prometheus.Collector].
+func (m *expiryMetrics) Describe(all chan<- *prometheus.Desc) {
+	all <- m.certificates
+	all <- m.tokens
+}
+
+// Collect implements [prometheus.Collector].
+func (m *expiryMetrics) Collect(all chan<- prometheus.Metric) {
+	send := func(d *prometheus.Desc, label string, end time.Time) {
+		all <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, time.Until(end).Seconds(), label)
+	}
+	s := m.settings()
+	for _, e := range slices.Concat(s.encryption.Expiries, s.cfg.Origin.DatabaseExpiries()) {
+		send(m.certificates, e.Key, e.End)
+	}
+	for name, end := range s.tokenEnds {
+		send(m.tokens, name, end)
+	}
+}
+
+// expiryInterval is the time between two looks for expired certificates and tokens.
+const expiryInterval = 5 * time.Second
+
+// logExpiries logs each loaded certificate and token when it expires, until ctx ends. [LogNotices]
+// covers those that had expired before.
+func (n *Node) logExpiries(ctx context.Context) error {
+	last := n.started
+	poll(ctx, expiryInterval, func() bool {
+		now := time.Now()
+		hasJustPassed := func(end time.Time) bool { return end.After(last) && !end.After(now) }
+		s := n.settings.Load()
+		for _, e := range s.encryption.Expiries {
+			if hasJustPassed(e.End) {
+				n.log.Error("a certificate has expired, new connections fail", "setting", e.Key)
+			}
+		}
+		for name, end := range s.tokenEnds {
+			if hasJustPassed(end) {
+				n.log.Warn("a token has expired", "client", name)
+			}
+		}
+		last = now
+		return false
+	})
+	return nil
+}
+
+// handshakeFailed counts a client with an invalid certificate like one with an invalid token. Other
+// failures say little: scanners and the checks of load balancers cause them all day.
+func (n *Node) handshakeFailed(err error) {
+	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
+	switch {
+	case ok && invalid.Reason == x509.Expired:
+		n.auth.CountRefusal(auth.ErrExpired)
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		n.auth.CountRefusal(auth.ErrUnknown)
+	}
+}
