@@ -36,6 +36,32 @@ groups:
       description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.job }} fail."
       runbook_url: docs/runbook.md#tenantryrequestsfail
 
+  - alert: TenantryRequestsRefused
+    # More callers are refused than served. A few strangers on an idle cluster stay silent, but an
+    # expired token counts at any rate. The end users of a gateway count on neither side.
+    expr: |
+      (sum by (namespace, service, job) (rate(tenantry_auth_refused_total[3m])) > 0.2
+        or sum by (namespace, service, job) (rate(tenantry_auth_refused_total{reason="expired"}[3m])) > 0)
+      > sum by (namespace, service, job) (rate(tenantry_requests_total{code!="unauthenticated",
+        method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)"}[3m]))
+    for: 5m
+    labels: {severity: page}
+    annotations:
+      summary: Most requests lack a valid token or certificate
+      description: '{{ $labels.job }} refuses {{ printf "%.2f" $value }} callers a second, and serves fewer.'
+      runbook_url: docs/runbook.md#tenantryrequestsrefused
+
+  - alert: TenantryDecisionsStale
+    expr: |
+      sum by (namespace, service, job) (rate(tenantry_stale_yeses_total[3m]))
+      / sum by (namespace, service, job) (rate(tenantry_decisions_total{outcome!="no"}[3m])) > 0.5
+    for: 5m
+    labels: {severity: page}
+    annotations:
+      summary: Most permitted requests get a stale yes, which middleware and gateways refuse
+      description: "{{ $value | humanizePercentage }} of the yeses in {{ $labels.job }} are stale."
+      runbook_url: docs/runbook.md#tenantrydecisionsstale
+
   - alert: TenantryAnswersStale
     expr: |
       sum by (namespace, service, job) (rate(tenantry_reads_total{result=~"stale|failed"}[5m]))
@@ -117,6 +143,14 @@ groups:
       summary: The origin does not answer, or answers with errors
       description: "{{ $value | humanizePercentage }} of the origin reads of {{ $labels.instance }} fail."
       runbook_url: docs/runbook.md#tenantryoriginfails
+
+  - alert: TenantryGraceInUse
+    expr: sum by (namespace, service, job, kind) (increase(tenantry_grace_answers_total[5m])) > 0
+    labels: {severity: ticket}
+    annotations:
+      summary: Answers rest on coherence.grace, because the origin fails
+      description: "{{ $labels.job }} served unverified values of {{ $labels.kind }}. A lost right can last as long as the grace."
+      runbook_url: docs/runbook.md#tenantrygraceinuse
 
   - alert: TenantryOriginQueue
     # The origin is overloaded for a quarter of the time, or reads of some tenants get no turn. A
@@ -206,3 +240,24 @@ groups:
       summary: A certificate expires soon
       description: "{{ $labels.key }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
       runbook_url: docs/runbook.md#tenantrycertificateexpires
+
+  - alert: TenantryCertificateExpired
+    # Clients that refuse a certificate send no request, and Prometheus keeps its old connection.
+    expr: tenantry_certificate_expiry_seconds <= 0
+    for: 1m
+    labels: {severity: page}
+    annotations:
+      summary: A certificate has expired
+      description: "{{ $labels.key }} of {{ $labels.instance }} has expired. New connections fail."
+      runbook_url: docs/runbook.md#tenantrycertificateexpired
+
+  - alert: TenantryTokenExpires
+    expr: min by (namespace, service, job, name) (tenantry_token_expiry_seconds) < 14 * 86400
+    for: 10m
+    labels: {severity: ticket}
+    annotations:
+      summary: A token expires soon, or has expired
+      description: >-
+        The token {{ $labels.name }} of {{ $labels.job }}
+        {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
+      runbook_url: docs/runbook.md#tenantrytokenexpires

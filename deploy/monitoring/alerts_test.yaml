@@ -39,6 +39,11 @@ tests:
       - {series: 'go_gc_gomemlimit_bytes{job="another",instance="c"}', values: '100x125'}
       - {series: 'tenantry_config_last_reload_successful{job="tenantry",instance="a"}', values: '1x60 0x3 1x61'}
       - {series: 'tenantry_certificate_expiry_seconds{job="tenantry",instance="a",key="tls.cert"}', values: '1300000x125'}
+      - {series: 'tenantry_token_expiry_seconds{job="tenantry",name="app"}', values: '1300000x125'}
+      - {series: 'tenantry_auth_refused_total{job="tenantry",reason="expired"}', values: '0+900x125'}
+      - {series: 'tenantry_stale_yeses_total{job="tenantry"}', values: '0x60 900x65'}
+      - {series: 'tenantry_decisions_total{job="tenantry",outcome="yes"}', values: '0x60 900x65'}
+      - {series: 'tenantry_grace_answers_total{job="tenantry",kind="role"}', values: '7x125'}
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[2h])', eval_time: 2h, exp_samples: []}
 
@@ -304,3 +309,97 @@ tests:
         eval_time: 6m
         exp_samples: [{labels: '{alertname="TenantryAnswersWrong", severity="ticket"}', value: 1}]
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 21m, exp_samples: []}
+
+  - name: TenantryRequestsRefused, rare calls with an expired token
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_auth_refused_total{job="tenantry",reason="expired"}', values: '0+1x30'}
+      - {series: 'tenantry_requests_total{job="tenantry",method="GET",code="ok"}', values: '7x30'}
+      - {series: 'tenantry_requests_total{job="tenantry",method="PeerService/Get",code="ok"}', values: '0+900x30'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="TenantryRequestsRefused", severity="page"}', value: 1}]
+
+  - name: TenantryRequestsRefused, a removed token
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_auth_refused_total{job="tenantry",reason="unknown"}', values: '0+60x30'}
+      - {series: 'tenantry_requests_total{job="tenantry",method="GET",code="unauthenticated"}', values: '0+60x30'}
+      - {series: 'tenantry_requests_total{job="tenantry",method="GET",code="ok"}', values: '0+40x30'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="TenantryRequestsRefused", severity="page"}', value: 1}]
+
+  - name: an idle cluster with strangers, a short scan, and invalid tokens of a gateway's users
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_auth_refused_total{job="tenantry",reason="missing"}', values: '0+10x30'}
+      - {series: 'tenantry_auth_refused_total{job="tenantry",reason="unknown"}', values: '0x10 9000x20'}
+      - {series: 'tenantry_tls_handshakes_failed_total{job="tenantry"}', values: '0+900x30'}
+      - {series: 'tenantry_requests_total{job="tenantry",method="/v1/gateway",code="unauthenticated"}', values: '0+900x30'}
+      - {series: 'tenantry_requests_total{job="tenantry",method="/v1/gateway",code="ok"}', values: '0x30'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m, exp_samples: []}
+
+  - name: TenantryDecisionsStale
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_stale_yeses_total{job="tenantry"}', values: '0+6x30'}
+      - {series: 'tenantry_decisions_total{job="tenantry",outcome="yes"}', values: '0+10x30'}
+      - {series: 'tenantry_decisions_total{job="tenantry",outcome="no"}', values: '0+90x30'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="TenantryDecisionsStale", severity="page"}', value: 1}]
+
+  - name: TenantryCertificateExpired
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_certificate_expiry_seconds{job="tenantry",key="tls.cert"}', values: '90-60x30'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 2m, exp_samples: []}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 3m
+        exp_samples: [{labels: '{alertname="TenantryCertificateExpired", severity="page"}', value: 1}]
+
+  - name: TenantryTokenExpires
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_token_expiry_seconds{job="tenantry",instance="a",name="app"}', values: '1200000x30'}
+      - {series: 'tenantry_token_expiry_seconds{job="tenantry",instance="b",name="app"}', values: '1200000x30'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="TenantryTokenExpires", severity="ticket"}', value: 1}]
+    alert_rule_test:
+      - alertname: TenantryTokenExpires
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {job: tenantry, name: app, severity: ticket}
+            exp_annotations:
+              summary: A token expires soon, or has expired
+              description: The token app of tenantry expires in 13d 21h 20m 0s.
+              runbook_url: docs/runbook.md#tenantrytokenexpires
+
+  - name: TenantryGraceInUse
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_grace_answers_total{job="tenantry",kind="role"}', values: '0x4 9x25'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="TenantryGraceInUse", severity="ticket"}', value: 1}]
