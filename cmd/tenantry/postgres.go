@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -20,13 +21,16 @@ import (
 func postgresCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "postgres", Short: "Prepare or check a PostgreSQL database",
-		Example: "  tenantry postgres check --config tenantry.yaml",
+		Example: "  tenantry postgres apply --config tenantry.yaml",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(postgresTablesCommand(), postgresMigrationCommand(), postgresCheckCommand())
+	c.AddCommand(postgresApplyCommand(), postgresTablesCommand(), postgresMigrationCommand(),
+		postgresCheckCommand())
 	return c
 }
+
+const roleUsage = "`ROLE` of the nodes (default: the user of origin.postgres.url)"
 
 func postgresMigrationCommand() *cobra.Command {
 	c := &cobra.Command{
@@ -36,9 +40,10 @@ func postgresMigrationCommand() *cobra.Command {
 role of the nodes read the columns that the kinds use. If the role does not
 exist, as on a server for tests, the SQL warns and grants it nothing.
 
-Run the SQL as the owner of the tables, and again after each change of the
-kinds. It needs PostgreSQL 14 or later. It is one statement, which works as a
-whole or changes nothing, and can run twice. The command itself contacts nobody.`,
+Use it instead of "postgres apply" if your team reviews SQL. Run the SQL as the
+owner of the tables, in each deployment, after your own migrations. It needs
+PostgreSQL 14 or later. It is one statement, which works as a whole or changes
+nothing, and can run twice. The command itself contacts nobody.`,
 		Example: `  tenantry postgres migration --config tenantry.yaml | psql -v ON_ERROR_STOP=1 app
 
   # Remove everything
@@ -48,8 +53,7 @@ whole or changes nothing, and can run twice. The command itself contacts nobody.
 	var file string
 	registerConfig(c, &file)
 	down := c.Flags().Bool("down", false, "print the SQL that removes everything instead")
-	role := c.Flags().String("role", "",
-		"`ROLE` of the nodes (default: the user of origin.postgres.url)")
+	role := c.Flags().String("role", "", roleUsage)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		needsUser := *role == "" && !*down
 		cfg, err := config.ForMigration(needsUser).Load(file, os.Environ())
@@ -77,12 +81,20 @@ func migration(cfg *config.Config, o outbox.Options, role string) (string, error
 	if err := set.CheckStamps(); err != nil {
 		return "", configError(err)
 	}
+	user, err := databaseUser(cfg)
+	if err != nil {
+		return "", err
+	}
+	o.Role = cmp.Or(role, user)
+	return outbox.Migration(set, o), nil
+}
+
+func databaseUser(cfg *config.Config) (string, error) {
 	conn, err := cfg.Origin.Database().Parse()
 	if err != nil {
 		return "", err
 	}
-	o.Role = cmp.Or(role, conn.User)
-	return outbox.Migration(set, o), nil
+	return conn.User, nil
 }
 
 // postgresKinds returns the kinds of a configuration that uses a database.
@@ -133,16 +145,25 @@ The exit status is 1 if something is wrong, and 3 if the database is unreachable
 		if found := outdatedStamps(set); len(found) > 0 { // other findings would mislead
 			return printFindings(c.OutOrStdout(), file, output, found)
 		}
-		found, err := node.CheckDatabase(c.Context(), cfg, set)
+		found, err := checkDatabase(c.Context(), cfg, set)
 		if err != nil {
-			return &exitError{exitUnreachable, err}
-		}
-		for _, text := range slices.Concat(set.Warnings(), cfg.DecisionWarnings(set)) {
-			found = append(found, postgres.Finding{Text: text, IsNote: true})
+			return err
 		}
 		return printFindings(c.OutOrStdout(), cmp.Or(file, "configuration"), output, found)
 	}
 	return c
+}
+
+func checkDatabase(ctx context.Context, cfg *config.Config,
+	set *kinds.Set) ([]postgres.Finding, error) {
+	found, err := node.CheckDatabase(ctx, cfg, set)
+	if err != nil {
+		return nil, &exitError{exitUnreachable, err}
+	}
+	for _, text := range slices.Concat(set.Warnings(), cfg.DecisionWarnings(set)) {
+		found = append(found, postgres.Finding{Text: text, IsNote: true})
+	}
+	return found, nil
 }
 
 func outdatedStamps(set *kinds.Set) (all []postgres.Finding) {

@@ -108,7 +108,7 @@ func (d *draft) setTables(k *kinds.Kind, derived *postgres.Derivation) error {
 	}
 	d.hasNewTables = true
 	if len(k.Tables()) > 0 {
-		d.remark(k, "gets its tables derived again; migrate before nodes get the file")
+		d.remark(k, "gets its tables derived again; nodes may get the file after the migration")
 	}
 	if strictyaml.IsJSON(d.data) { // it cannot hold the comments
 		for _, note := range derived.Notes {

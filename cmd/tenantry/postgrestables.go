@@ -33,6 +33,7 @@ Where a query shows no path from a table to the tenant or the key, the entry
 names more, and a comment says what that costs.
 
 The command reads only the catalog, so it works before the migration.
+"postgres apply --write" runs both.
 
 The exit status is 1 if a query fails or cannot be followed, or if edited entries
 do not fit a changed query. It is 3 if the database is unreachable.`,
@@ -43,29 +44,14 @@ do not fit a changed query. It is 3 if the database is unreachable.`,
 	registerConfig(c, &file)
 	options := config.ForDatabase()
 	registerDatabase(c, &options.Database)
-	options.IsDraft = true
 	write := c.Flags().Bool("write", false, "replace the file instead of printing it")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		data, err := config.Read(config.File(file))
 		if err != nil {
 			return configError(err)
 		}
-		if len(data) == 0 {
-			return fmt.Errorf("%s is empty; if > has emptied it, restore it, and use --write", file)
-		}
-		cfg, err := options.Parse(file, data, os.Environ())
+		drafts, err := deriveTables(c.Context(), options, file, data, c.ErrOrStderr())
 		if err != nil {
-			return configError(err)
-		}
-		drafts := []*draft{newDraft(file, data)}
-		if cfg.Kinds.File != "" {
-			data, err := config.Read(cfg.Kinds.File)
-			if err != nil {
-				return err
-			}
-			drafts = append(drafts, newDraft(string(cfg.Kinds.File), data))
-		}
-		if err := updateDrafts(c.Context(), cfg, drafts, c.ErrOrStderr()); err != nil {
 			return err
 		}
 		if *write {
@@ -74,6 +60,28 @@ do not fit a changed query. It is 3 if the database is unreachable.`,
 		return printDraft(c, drafts[0], drafts[len(drafts)-1])
 	}
 	return c
+}
+
+// deriveTables returns the configuration, and then its kinds file, with the tables of each query.
+func deriveTables(ctx context.Context, options config.Options, file string, data []byte,
+	log io.Writer) ([]*draft, error) {
+	if len(data) == 0 {
+		return nil, fmt.Errorf("%s is empty; if > has emptied it, restore it, and use --write", file)
+	}
+	options.IsDraft = true
+	cfg, err := options.Parse(file, data, os.Environ())
+	if err != nil {
+		return nil, configError(err)
+	}
+	drafts := []*draft{newDraft(file, data)}
+	if cfg.Kinds.File != "" {
+		data, err := config.Read(cfg.Kinds.File)
+		if err != nil {
+			return nil, err
+		}
+		drafts = append(drafts, newDraft(string(cfg.Kinds.File), data))
+	}
+	return drafts, updateDrafts(ctx, cfg, drafts, log)
 }
 
 // updateDrafts brings the tables of each query up to date. It logs nothing unless all succeed.

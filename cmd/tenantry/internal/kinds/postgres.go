@@ -136,8 +136,8 @@ func (p *parser) requireTables(at string, k *Kind) {
 	needsEvents := k.cache.Class == cache.Critical || (p.options.isOptIn && !k.HasOwnTTL())
 	k.lacksTables = p.hasQuery(at) && k.cache.NoEvents && needsEvents
 	if k.lacksTables && !p.options.IsDraft {
-		p.r.AddAt(at+".postgres.query", at+".postgres.tables", `is missing; run "tenantry postgres `+
-			`tables --config FILE --write" to derive it from the query, or choose class reference and a ttl`)
+		p.r.AddAt(at+".postgres.query", at+".postgres.tables", "is missing; to derive it from the "+
+			"query, %s; or choose class reference and a ttl", DeriveAgain)
 	}
 }
 

@@ -75,7 +75,8 @@ func (k *Kind) CheckStamp() error {
 }
 
 // DeriveAgain is the remedy for outdated tables.
-const DeriveAgain = `run "tenantry postgres tables --config FILE --write", and migrate`
+const DeriveAgain = `run "tenantry postgres apply FILE --write", or ` +
+	`"tenantry postgres tables FILE --write" and the migration`
 
 // CheckStamps returns the errors of [Kind.CheckStamp], each with its place.
 func (s *Set) CheckStamps() error {

@@ -21,6 +21,10 @@ const (
 	ColumnAdvice = `correct its name; capitals need quotes: changed."userId"`
 )
 
+// RowSecurityAdvice follows each error for which [IsRowSecurity] is true.
+const RowSecurityAdvice = "row security would hide items, so create a policy FOR SELECT TO the " +
+	"node's role USING (true), beside no restrictive one, or give the role BYPASSRLS"
+
 func hasState(err error, state string) bool {
 	server, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && server.Code == state
@@ -70,8 +74,7 @@ func adviceFor(err *pgconn.PgError) string {
 		return "reduce origin.postgres.connections, or allow more connections at the server"
 	case insufficientPrivilege:
 		if IsRowSecurity(err) {
-			return "row security would hide items, so create a policy FOR SELECT TO the node's role " +
-				"USING (true), beside no restrictive one, or give the role BYPASSRLS"
+			return RowSecurityAdvice
 		}
 		return "grant the right to the node's role; the migration does that, except within functions"
 	case queryCanceled, lockNotAvailable:

@@ -1,0 +1,279 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/spf13/cobra"
+
+	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/outbox"
+)
+
+func postgresApplyCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "apply [FILE]",
+		Short: "Bring the triggers and rights up to date, and check the database",
+		Long: `Create or mend the outbox, the triggers of the kinds, and the rights of the
+nodes' role. Say what has changed, and then run "postgres check".
+
+Run the command in each deployment, after your own migrations. If all is up to
+date, it changes nothing, and no writer waits. Two runs at once are safe.
+
+It migrates as the user of --database, or else of the file's URL. That user must
+own the tables. It checks as the nodes' role if one of the two URLs logs that
+role in to the same database. Otherwise it says what it could not check.
+
+The exit status is 1 if something is wrong, and 3 if the database is unreachable.`,
+		Example: `  # In each deployment
+  tenantry postgres apply tenantry.yaml --database "$OWNER_URL"
+
+  # After you write or change a query
+  tenantry postgres apply tenantry.yaml --database "$OWNER_URL" --write`,
+		Args: argsAndFile(0, "config"),
+	}
+	a := &applier{options: config.ForDatabase()}
+	registerConfig(c, &a.file)
+	registerDatabase(c, &a.options.Database)
+	c.Flag("database").Usage = "`URL` with the owner of the tables (default: origin.postgres.url)"
+	c.Flags().StringVar(&a.role, "role", "", roleUsage)
+	c.Flags().BoolVar(&a.writes, "write", false,
+		"first derive the tables of each query, and write them into the file")
+	c.Flags().BoolVar(&a.prunes, "prune", false,
+		"remove the triggers and rights that this file does not need")
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		if c.Flags().Changed("role") && a.role == "" {
+			return errors.New("--role is empty; pass the role of the nodes")
+		}
+		if a.writes && a.file == "" {
+			return errors.New("--write needs the file; pass it as an argument or with --config")
+		}
+		a.out = c.OutOrStdout()
+		a.log = c.ErrOrStderr()
+		return a.run(c.Context())
+	}
+	return c
+}
+
+// applier is one run of "postgres apply".
+type applier struct {
+	options        config.Options // with the owner's login
+	file           string
+	data           []byte // of the file, which may be a pipe
+	role           string
+	writes, prunes bool
+	out, log       io.Writer
+}
+
+func (a *applier) run(ctx context.Context) (err error) {
+	if a.file != "" {
+		if a.data, err = config.Read(config.File(a.file)); err != nil {
+			return configError(err)
+		}
+	}
+	if a.role == "" {
+		if a.role, err = a.userOfFile(); err != nil {
+			return err
+		}
+	}
+	if a.writes {
+		if err := a.writeTables(ctx); err != nil {
+			return err
+		}
+	}
+	cfg, err := a.parse(a.options)
+	if err != nil {
+		return configError(err)
+	}
+	set, err := postgresKinds(cfg)
+	if err != nil {
+		return err
+	}
+	found := outdatedStamps(set)
+	if len(found) == 0 {
+		if err := a.migrate(ctx, cfg, set); err != nil {
+			return err
+		}
+		if found, err = a.check(ctx, cfg, set); err != nil {
+			return err
+		}
+	}
+	return printFindings(a.out, cmp.Or(a.file, "configuration"), "", found)
+}
+
+func (a *applier) parse(o config.Options) (*config.Config, error) {
+	return o.Parse(a.file, a.data, os.Environ())
+}
+
+// userOfFile returns the user of the file's URL. It needs none of that user's secrets.
+func (a *applier) userOfFile() (string, error) {
+	options := config.ForMigration(true)
+	options.IsDraft = true
+	cfg, err := a.parse(options)
+	if err == nil {
+		return databaseUser(cfg)
+	}
+	options.Database = a.options.Database
+	if _, other := a.parse(options); other == nil { // only the URL is wrong
+		err = fmt.Errorf("%w\nThe user of that URL is the role of the nodes. Or pass it with --role", err)
+	}
+	return "", configError(err)
+}
+
+func (a *applier) writeTables(ctx context.Context) error {
+	drafts, err := deriveTables(ctx, a.options, a.file, a.data, a.log)
+	if err != nil {
+		return a.namingFlag(err)
+	}
+	if err := writeDrafts(drafts); err != nil {
+		return err
+	}
+	for _, d := range drafts {
+		if d.hasChanged() {
+			fmt.Fprintln(a.out, "wrote the tables into", printable(d.file))
+		}
+	}
+	a.data = drafts[0].data
+	return nil
+}
+
+func (a *applier) migrate(ctx context.Context, cfg *config.Config, set *kinds.Set) error {
+	login, err := cfg.Origin.Database().Parse()
+	if err != nil {
+		return err
+	}
+	shown := make(map[string]bool)
+	login.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
+		if !shown[n.Message] {
+			shown[n.Message] = true
+			fmt.Fprintf(a.log, "%s: %s\n", strings.ToLower(n.SeverityUnlocalized), printable(n.Message))
+		}
+	}
+	conn, err := pgconn.ConnectConfig(ctx, &login.Config)
+	if err != nil {
+		err = fmt.Errorf("%w: %w", origin.ErrNoConnection, postgres.Explain(err))
+		return a.namingFlag(&exitError{exitUnreachable, err})
+	}
+	defer conn.Close(ctx)
+
+	p := cfg.Origin.Postgres
+	options := outbox.Options{Schema: p.Outbox, Role: a.role, Grants: p.Grants, Prune: a.prunes}
+	report, err := outbox.Apply(ctx, conn, set, options)
+	if err != nil && conn.IsClosed() {
+		return &exitError{exitUnreachable, fmt.Errorf("the migration broke off: %w; run it again", err)}
+	}
+	if err != nil {
+		return &exitError{exitNegative, migrationError(err, login.User)}
+	}
+	for _, change := range report.Changes {
+		fmt.Fprintln(a.out, printable(change))
+	}
+	if len(report.Changes) == 0 {
+		fmt.Fprintln(a.out, "nothing changed in the database")
+	}
+	for _, kept := range report.Kept {
+		fmt.Fprintf(a.out, "note: kept %s, which this file does not need; --prune removes it\n",
+			printable(kept))
+	}
+	return nil
+}
+
+// namingFlag corrects the advice for a failed login of the owner, if its URL is not the file's.
+func (a *applier) namingFlag(err error) error {
+	if a.options.Database == "" || !errors.Is(err, origin.ErrNoConnection) {
+		return err
+	}
+	text := strings.ReplaceAll(err.Error(), "origin.postgres.url", "--database")
+	return &exitError{exitUnreachable, errors.New(text)}
+}
+
+// migrationError explains why the server has refused the migration of a user.
+func migrationError(err error, user string) error {
+	const insufficientPrivilege = "42501"
+	server, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok {
+		return err
+	}
+	text := server.Message
+	for _, more := range []string{server.Detail, server.Hint} {
+		if more != "" {
+			text += "\n" + more
+		}
+	}
+	if server.Code == insufficientPrivilege {
+		text += fmt.Sprintf("\nIt ran as %q. If another user owns the tables, pass its URL with "+
+			"--database.", user)
+	}
+	return errors.New("the migration changed nothing: " + text)
+}
+
+// check checks as the nodes' role, or else as the owner.
+func (a *applier) check(ctx context.Context, owner *config.Config,
+	set *kinds.Set) ([]postgres.Finding, error) {
+	nodes, obstacle := a.nodesLogin(ctx, owner)
+	if obstacle == nil {
+		return checkDatabase(ctx, nodes, set)
+	}
+	found, err := checkDatabase(ctx, owner, set)
+	for i, f := range found {
+		if strings.Contains(f.Text, postgres.RowSecurityAdvice) { // the nodes' role has other policies
+			found[i].Text = "could not check the rows, because row security applies to the owner"
+			found[i].IsNote = true
+		}
+	}
+	text := fmt.Sprintf("could not check the login, rights, row security, and settings of the role "+
+		`%q, so run "tenantry postgres check" as that role: %v`, a.role, obstacle)
+	return append(found, postgres.Finding{Text: text, IsNote: true}), err
+}
+
+// nodesLogin returns a configuration that logs the nodes' role in to the owner's database, or why
+// there is none. It never mixes the two URLs, so each password goes only to its own server.
+func (a *applier) nodesLogin(ctx context.Context, owner *config.Config) (*config.Config, error) {
+	if user, _ := databaseUser(owner); user == a.role {
+		return owner, nil
+	}
+	nodes, err := a.parse(config.ForDatabase())
+	if err != nil {
+		return nil, err
+	}
+	if user, _ := databaseUser(nodes); user != a.role {
+		return nil, fmt.Errorf("the file's URL has the user %q", user)
+	}
+	reached, err := databaseIdentity(ctx, nodes)
+	if err != nil {
+		return nil, err
+	}
+	migrated, err := databaseIdentity(ctx, owner)
+	if err != nil {
+		return nil, err
+	}
+	if reached != migrated {
+		return nil, errors.New("the file's URL leads to another database than --database")
+	}
+	return nodes, nil
+}
+
+// databaseIdentity returns a text that differs between databases, even for a copy of a server. URLs
+// cannot tell, because one may name a pooler or a socket.
+func databaseIdentity(ctx context.Context, cfg *config.Config) (identity string, err error) {
+	pool, err := postgres.Open(cfg.Origin.Database())
+	if err != nil {
+		return "", err
+	}
+	defer pool.Close()
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	const sql = "select extract(epoch from pg_postmaster_start_time()) || '/' || current_database()"
+	err = pool.QueryRow(ctx, sql).Scan(&identity)
+	return identity, postgres.Explain(err)
+}
