@@ -23,9 +23,6 @@ func (d *Database) Batch(k *kinds.Kind) origin.Batch {
 	q := &query{d, k}
 	return func(ctx context.Context, limit time.Duration, reads []origin.BatchRead) error {
 		return d.withConnection(ctx, func(conn *pgconn.PgConn) error {
-			if len(reads) == 1 && preparedOn(conn) == nil { // a plain statement is quicker to plan
-				return nil
-			}
 			err := q.batchOn(ctx, conn, limit, reads)
 			if err != nil {
 				q.forget(conn, err)
@@ -68,9 +65,21 @@ func (q *query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 		return nil
 	}
 
-	rows := statement{sql: s.byTenant, parameters: [][]byte{s.tenant.array(tenants)}}
+	t := transaction{settings: f.settings(), limit: limit}
+	plan, err := planOf(ctx, conn, t, s.statement(hasKeys))
+	if err != nil {
+		return err
+	}
+	// A plain statement is quicker to plan, but a list may need the settings.
+	isBetterAlone := len(reads) == 1 && preparedOn(conn) == nil &&
+		(reads[0].Key != "" || plan.settings == nil)
+	if plan.isUnfit || isBetterAlone {
+		return nil
+	}
+	t.settings = append(t.settings, plan.settings...)
+
+	rows := statement{sql: plan.sql, parameters: [][]byte{s.tenant.array(tenants)}}
 	if hasKeys {
-		rows.sql = s.byKey
 		rows.parameters = append(rows.parameters, s.key.array(keys))
 	}
 	counts := make([]int, len(asked))
@@ -96,7 +105,6 @@ func (q *query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 	if f.needsCheck() {
 		all = append(all, checkFootprint(f, &isOutdated)...)
 	}
-	t := transaction{settings: f.settings(), limit: limit}
 	if !s.needsNewPlans {
 		t.prepared = preparedOn(conn)
 	}

@@ -17,6 +17,7 @@ import (
 // may ignore an index that fits. So the plan only raises a suspicion, and the equalities of the
 // query decide wherever they lead to the table. That does not hold for a [group].
 func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
+	earlier := len(c.found)
 	given := make(map[string]bool)
 	// The planner does not know the result of a subquery, so it plans for any name.
 	anyName := func(name string, c column) string {
@@ -67,7 +68,10 @@ func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 				"or rewrite that condition", t.name, condition)
 		}
 	}
-	return nil
+	if len(c.found) > earlier {
+		return nil
+	}
+	return c.sentPlans(ctx, conn)
 }
 
 // hasIndexes reports whether a condition of a plan compares only indexed columns of a table. A plan

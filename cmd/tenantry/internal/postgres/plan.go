@@ -32,6 +32,7 @@ type planNode struct {
 	HashCond     string     `json:"Hash Cond"`
 	MergeCond    string     `json:"Merge Cond"`
 	Call         string     `json:"Function Call"`
+	Rows         float64    `json:"Plan Rows"`
 	Output       []string   `json:"Output"`
 	Plans        []planNode `json:"Plans"`
 }
@@ -42,6 +43,7 @@ type scan struct {
 	index, indexCond     string
 	// filter is a condition that drops rows after the scan, and differs from read to read.
 	filter string
+	rows   float64 // an estimate
 }
 
 // scans returns the scans of a plan. The filter comes from the nodes above.
@@ -55,7 +57,7 @@ func (n *planNode) scans(filter string) (all []scan) {
 	}
 	if n.Table != "" {
 		index := n.indexScan()
-		all = append(all, scan{n.Schema, n.Table, n.Alias, index.Index, index.IndexCond, filter})
+		all = append(all, scan{n.Schema, n.Table, n.Alias, index.Index, index.IndexCond, filter, n.Rows})
 	}
 	for i := range n.Plans {
 		all = append(all, n.Plans[i].scans(filter)...)
@@ -89,12 +91,13 @@ func varies(condition string, aliases ...string) bool {
 
 func isNumber(text string) bool { return strings.Trim(text, "0123456789") == "" }
 
-// planSettings make the planner use each index that it can, as it would for large tables.
-func planSettings() []string {
-	return []string{
-		"enable_seqscan=off", "enable_hashjoin=off", "enable_mergejoin=off", "enable_material=off",
-	}
+// lookUpSettings make the planner look up each row by an index, if it can.
+func lookUpSettings() []string {
+	return []string{useIndexes, "enable_hashjoin=off", "enable_mergejoin=off"}
 }
+
+// planSettings make the planner use each index that it can, as it would for large tables.
+func planSettings() []string { return append(lookUpSettings(), "enable_material=off") }
 
 // explain returns the statement that fills in the plan of a query.
 func (n *planNode) explain(sql string) statement {

@@ -116,13 +116,7 @@ func (q *query) rowsOn(ctx context.Context, conn *pgconn.PgConn, tenant, key str
 	if err != nil {
 		return err
 	}
-	condition, value := c.tenant.matches("$1", tenant)
-	s := statement{sql: q.selection() + " where " + condition, parameters: [][]byte{[]byte(value)}}
-	if key != "" && !q.kind.PerTenant() {
-		condition, value = c.key.matches("$2", key)
-		s.sql += " and " + condition
-		s.parameters = append(s.parameters, []byte(value))
-	}
+	s := q.single(c, tenant, key)
 	s.row = func(values [][]byte) error { return q.pass(values, tenant, key, row) }
 	if q.wouldRefuse(ctx, conn, s) {
 		return nil
@@ -132,6 +126,18 @@ func (q *query) rowsOn(ctx context.Context, conn *pgconn.PgConn, tenant, key str
 		return nil
 	}
 	return err
+}
+
+// single returns the statement for one item, or for one list if key is empty.
+func (q *query) single(c columns, tenant, key string) statement {
+	condition, value := c.tenant.matches("$1", tenant)
+	s := statement{sql: q.selection() + " where " + condition, parameters: [][]byte{[]byte(value)}}
+	if key != "" && !q.kind.PerTenant() {
+		condition, value = c.key.matches("$2", key)
+		s.sql += " and " + condition
+		s.parameters = append(s.parameters, []byte(value))
+	}
+	return s
 }
 
 // pass passes on a row of [query.selection] if it has the names that were asked.

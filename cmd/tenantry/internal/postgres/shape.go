@@ -21,10 +21,17 @@ import (
 type shape struct {
 	footprint               *Footprint
 	tenant, key             parameter
-	byTenant, byKey         string
+	byTenant, byKey         batchStatement
 	signatureSQL, signature string
 	// needsNewPlans is set if a plan may contain a value that does not last.
 	needsNewPlans bool
+}
+
+func (s *shape) statement(hasKeys bool) *batchStatement {
+	if hasKeys {
+		return &s.byKey
+	}
+	return &s.byTenant
 }
 
 type shapeKey struct {
@@ -114,8 +121,8 @@ func (q *query) describeShape(ctx context.Context, conn *pgconn.PgConn,
 
 	// With another text, each connection prepares the statements again.
 	tag := fmt.Sprintf(" /* %x */", xxhash.Sum64String(f.Version+s.signature))
-	s.byTenant = q.batchSQL(&s.tenant) + tag
-	s.byKey = q.batchSQL(&s.tenant, &s.key) + tag
+	s.byTenant = batchStatement{sql: q.batchSQL(&s.tenant) + tag, arrays: 1}
+	s.byKey = batchStatement{sql: q.batchSQL(&s.tenant, &s.key) + tag, arrays: 2}
 	s.signatureSQL += tag
 	return s, nil
 }
