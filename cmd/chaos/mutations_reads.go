@@ -30,8 +30,17 @@ func readMutations() []mutation {
 		},
 		{
 			"read-only-server", "target_session_attrs counts for open connections",
-			[]edit{before(transactionFile, "return unfit(row)\n\t\t}\n\t\thasRows", "return nil")},
+			[]edit{{
+				transactionFile, "row: unfit", "row: mutant(BROKEN, func([][]byte) error { return nil }, unfit)",
+			}},
 			unitTest{postgresPackage, "TestServerTurnsReadOnly"},
+		},
+		{
+			"pgpool-standby", "a read behind Pgpool-II goes to the primary",
+			[]edit{{
+				postgresPackage + "/prepared.go", "Params(toPrimary", `Params(mutant(BROKEN, "", toPrimary)`,
+			}},
+			unitTest{outboxPackage, "TestBehindPgpool"},
 		},
 		{
 			"locale", "an item's read does not rely on the locale beyond ASCII",

@@ -29,7 +29,8 @@ func (d *Database) cannotHold(ctx context.Context, conn *pgconn.PgConn, s statem
 		return false
 	}
 	d.refusers.Store(s.sql, types)
-	return isDataError(conn.ExecParams(ctx, "select", s.parameters, types, nil, nil).Read().Err)
+	result := conn.ExecParams(ctx, toPrimary+"select", s.parameters, types, nil, nil).Read()
+	return isDataError(result.Err)
 }
 
 // wouldRefuse foresees cannotHold for the usual types. The server logs each error, so invented
@@ -87,8 +88,8 @@ func describe(ctx context.Context, conn *pgconn.PgConn,
 	sql string) (*pgconn.StatementDescription, error) {
 	settings := []string{"row_security=on"} // it reads no row
 	pipeline := conn.StartPipeline(ctx)
-	pipeline.SendQueryParams(rules(conn, serverLimit(ctx, 95), settings), nil, nil, nil, nil)
-	pipeline.SendPrepare("", sql, nil)
+	pipeline.SendQueryParams(toPrimary+rules(conn, serverLimit(ctx, 95), settings), nil, nil, nil, nil)
+	pipeline.SendPrepare("", toPrimary+sql, nil)
 	var described *pgconn.StatementDescription
 	err := pipeline.Sync()
 	for err == nil && described == nil {

@@ -105,7 +105,7 @@ func asksForWritable(conn *pgx.ConnConfig) bool {
 func refuseUnfit(mustBeWritable bool) pgconn.ValidateConnectFunc {
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
 		conn.CustomData()[writableKey] = mustBeWritable
-		sql := "select pg_backend_pid(), " + fitness(conn)
+		sql := toPrimary + "select pg_backend_pid(), " + fitness(conn)
 		result := conn.ExecParams(ctx, sql, nil, nil, nil, nil).Read()
 		if result.Err != nil {
 			return result.Err

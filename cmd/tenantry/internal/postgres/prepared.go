@@ -37,33 +37,32 @@ func preparedOn(conn *pgconn.PgConn) *prepared {
 	return p
 }
 
-// add adds statements to a batch. Unless p is nil, queries run by name, and the batch prepares the
-// new ones. It returns the statement of each result. After an error, call dropPrepared.
-func (p *prepared) add(batch *pgconn.Batch, all []statement) (results []statement) {
-	unnamed := func(s statement) {
-		batch.ExecParams(s.sql, s.parameters, nil, nil, nil)
-		results = append(results, s)
+// expire drops all statements if they are too old.
+func (p *prepared) expire(pipeline *pgconn.Pipeline) {
+	if p == nil || time.Now().Before(p.until) {
+		return
 	}
-	for _, s := range all {
-		if p == nil || !strings.HasPrefix(s.sql, "select") {
-			unnamed(s)
-			continue
-		}
-		if time.Now().After(p.until) {
-			unnamed(statement{sql: "deallocate all"})
-			p.names = make(map[string]string)
-			p.until = time.Now().Add(planTTL)
-		}
-		name, ok := p.names[s.sql]
-		if !ok {
-			name = fmt.Sprintf("tenantry_%x", xxhash.Sum64String(s.sql))
-			unnamed(statement{sql: "prepare " + name + " as " + s.sql})
-			p.names[s.sql] = name
-		}
-		batch.ExecPrepared(name, s.parameters, nil, nil)
-		results = append(results, s)
+	for _, name := range p.names {
+		pipeline.SendDeallocate(name)
 	}
-	return results
+	p.names = make(map[string]string)
+	p.until = time.Now().Add(planTTL)
+}
+
+// send adds a statement to a pipeline. Unless p is nil, a query runs by name. Pgpool-II knows only
+// the names from the protocol, and none from PREPARE. After an error, call dropPrepared.
+func (p *prepared) send(pipeline *pgconn.Pipeline, s statement) {
+	if p == nil || !strings.HasPrefix(s.sql, "select") {
+		pipeline.SendQueryParams(toPrimary+s.sql, s.parameters, nil, nil, nil)
+		return
+	}
+	name, ok := p.names[s.sql]
+	if !ok {
+		name = fmt.Sprintf("tenantry_%x", xxhash.Sum64String(s.sql))
+		pipeline.SendPrepare(name, toPrimary+s.sql, nil)
+		p.names[s.sql] = name
+	}
+	pipeline.SendQueryPrepared(name, s.parameters, nil, nil)
 }
 
 // dropPrepared makes a connection start again after an error. If its statements have come or gone

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -21,6 +22,10 @@ const isReadOnly = `current_setting('default_transaction_read_only')::boolean or
 		and setrole in (0, (select oid from pg_roles where rolname = session_user))
 		and setdatabase in (0, (select oid from pg_database where datname = current_database()))
 	order by setrole desc, setdatabase desc limit 1)`
+
+// toPrimary begins a statement. Without it, Pgpool-II may test the primary, and then take the rows
+// from a standby or from its cache. A message with several statements needs none.
+const toPrimary = "/*NO LOAD BALANCE*/"
 
 // fitness returns the columns for unfit.
 func fitness(conn *pgconn.PgConn) string {
@@ -125,44 +130,40 @@ func (t transaction) run(ctx context.Context, conn *pgconn.PgConn,
 		// The server would fail the read for one row that is not UTF-8. The node refuses only that item.
 		settings = append(slices.Clip(settings), "client_encoding=SQL_ASCII")
 	}
-	var batch pgconn.Batch
-	own := t.prepared.add(&batch, []statement{
-		{sql: "begin isolation level read committed, read only"},
-		{sql: rules(conn, t.limit, settings)},
-	})
-	all = t.prepared.add(&batch, all)
-	batch.ExecParams("commit", nil, nil, nil, nil)
-
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	err = eachRow(conn.ExecBatch(ctx, &batch), cancel, func(result int, row [][]byte) error {
-		if result < len(own) {
-			return unfit(row)
+	all = slices.Concat([]statement{
+		{sql: "begin isolation level read committed, read only"},
+		{sql: rules(conn, t.limit, settings), row: unfit},
+	}, all, []statement{{sql: "commit"}})
+	pipeline := conn.StartPipeline(ctx)
+	t.prepared.expire(pipeline)
+	for _, s := range all {
+		t.prepared.send(pipeline, s)
+	}
+
+	err = pipeline.Sync()
+	for done := 0; err == nil && done < len(all); {
+		var result any
+		result, err = pipeline.GetResults()
+		rows, ok := result.(*pgconn.ResultReader)
+		if !ok { // an error, or a name that has come or gone
+			continue
 		}
-		hasRows = true
-		return all[result-len(own)].row(row)
-	})
+		for err == nil && rows.NextRow() {
+			hasRows = hasRows || done >= ownStatements
+			err = all[done].row(rows.Values())
+		}
+		if err != nil {
+			cancel() // the rest may be long
+		}
+		_, closeErr := rows.Close()
+		err = cmp.Or(err, closeErr)
+		done++
+	}
+	err = cmp.Or(err, pipeline.Close())
 	if err != nil && !conn.IsClosed() {
 		_ = conn.Exec(ctx, "rollback").Close() // after an error, the pool drops the connection
 	}
 	return hasRows, err
-}
-
-// eachRow passes on rows with the number of their statement. After an error of each, the rest may
-// be long, so it cancels the results.
-func eachRow(results *pgconn.MultiResultReader, cancel func(),
-	each func(result int, row [][]byte) error) error {
-	for result := 0; results.NextResult(); result++ {
-		rows := results.ResultReader()
-		for rows.NextRow() {
-			if err := each(result, rows.Values()); err != nil {
-				cancel()
-				_, _ = rows.Close()
-				_ = results.Close()
-				return err
-			}
-		}
-		_, _ = rows.Close() // results has its error too
-	}
-	return results.Close()
 }

@@ -26,3 +26,22 @@ func Write(ctx context.Context, conn *pgconn.PgConn, sql string, each func([][]b
 	}
 	return err
 }
+
+// eachRow passes on rows with the number of their statement. After an error of each, the rest may
+// be long, so it cancels the results.
+func eachRow(results *pgconn.MultiResultReader, cancel func(),
+	each func(result int, row [][]byte) error) error {
+	for result := 0; results.NextResult(); result++ {
+		rows := results.ResultReader()
+		for rows.NextRow() {
+			if err := each(result, rows.Values()); err != nil {
+				cancel()
+				_, _ = rows.Close()
+				_ = results.Close()
+				return err
+			}
+		}
+		_, _ = rows.Close() // results has its error too
+	}
+	return results.Close()
+}

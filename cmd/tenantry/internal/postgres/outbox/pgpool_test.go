@@ -1,0 +1,107 @@
+package outbox
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+)
+
+func TestBehindPgpool(t *testing.T) {
+	t.Parallel()
+	primary := postgrestest.New(t)
+	if err := primary.Exec("postgres", roles); err != nil {
+		t.Fatal(err)
+	}
+	base := newRigAt(t, primary, appSchema+addTimes+
+		"; create index on members (org); create index on grants (member)", kindsWithTimes)
+	standby, err := primary.Standby()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(standby.Close)
+	if err := standby.Exec("postgres", "select pg_wal_replay_pause()"); err != nil {
+		t.Fatal(err)
+	}
+	balanced := fmt.Sprintf(`load_balance_mode = on
+		backend_hostname1 = '127.0.0.1'
+		backend_port1 = %d
+		backend_weight1 = 1
+		backend_weight0 = 0`, standby.Port)
+	for name, settings := range map[string][]string{
+		"one server":          nil,
+		"a standby that lags": {balanced, "disable_load_balance_on_write = off"},
+		"a cache":             {"memory_cache_enabled = on", "memqcache_oiddir = 'oids'"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := *base
+			r.T = t
+			r.bus = new(fakeBus)
+			r.url = primary.Pgpool(t, "tenantry", r.database, settings...)
+			r.expectProofs()
+			r.expectReads()
+		})
+	}
+}
+
+// expectProofs expects that the check, polls, peeks, and proofs work.
+func (r *rig) expectProofs() {
+	if problems := r.check(); problems != "" {
+		r.Error(problems)
+	}
+	r.exec("delete from tenantry_outbox.outbox")
+	n := r.node()
+	r.unnoted(endFirst)
+	n.expect("a/member/1")
+	r.exec("update members set status = now() where id = 2")
+	if hasRows, err := n.db.hasRows(r.Context()); !hasRows {
+		r.Errorf("a poll finds no row: %v", err)
+	}
+	asked := &peek{tenants: map[string]bool{"b": true}, kinds: map[string]bool{"member": true}}
+	if changed, err := n.db.peek(r.Context(), asked, n.handled); !changed[tenantKind{"b", "member"}] {
+		r.Errorf("a peek finds %v, %v", changed, err)
+	}
+	app := r.lock("members")
+	n.expect("b/member/2")
+	app.exec("commit")
+}
+
+// expectReads expects that reads see each commit, and keep their connection after an error too.
+func (r *rig) expectReads() {
+	d := &postgres.Database{Pool: r.pool(), MaxBytes: 1024, SampleTime: time.Minute}
+	if found, err := d.Check(r.Context(), r.set); len(found) > 0 || err != nil {
+		r.Errorf("the check finds %v, %v", found, err)
+	}
+	kind := r.set.Kind("member")
+	var got string
+	collect := func(_ string, doc []byte) error {
+		got += string(doc)
+		return nil
+	}
+	batch := func() error {
+		reads := []origin.BatchRead{{Tenant: "a", Key: "1", Row: collect}, {Tenant: "a", Key: "9"}}
+		return d.Batch(kind)(r.Context(), time.Minute, reads)
+	}
+	for range 3 {
+		status := r.exec("update members set status = gen_random_uuid() where id = 1 returning status")
+		err := errors.Join(batch(), batch(),
+			d.Rows(kind)(r.Context(), "a", "1", collect),
+			d.Rows(kind)(r.Context(), "a", "no number", collect))
+		if strings.Count(got, status) != 3 || err != nil {
+			r.Fatalf("reads give %s, %v; want %s three times", got, err, status)
+		}
+		app := r.lock("members")
+		if err := batch(); err == nil || !strings.Contains(err.Error(), "lock timeout") {
+			r.Errorf("a batch during a lock ends with %v", err)
+		}
+		app.exec("commit")
+	}
+	if opened := d.Pool.Stat().NewConnsCount(); opened != 1 {
+		r.Errorf("the reads have opened %d connections, want 1", opened)
+	}
+}
