@@ -49,7 +49,7 @@ AS_ROOT := $(if $(filter 0,$(shell id -u)),,sudo -n)
 C_COMPILER := $(firstword $(CC)):gcc $(firstword $(CC)):libc6-dev
 # Debian keeps these servers out of the PATH.
 POSTGRES := $(firstword $(wildcard /usr/lib/postgresql/*/bin/initdb) initdb):postgresql
-PGBOUNCER_PACKAGE := /usr/sbin/pgbouncer:pgbouncer
+POOLERS := /usr/sbin/pgbouncer:pgbouncer /usr/sbin/pgpool:pgpool2
 NGINX := $(firstword $(wildcard /usr/sbin/nginx) nginx):nginx
 GOLANGCI_LINT := go tool -modfile=.ci/tools/golangci.mod golangci-lint
 # The packages for "go fix". One program predates its rules.
@@ -117,14 +117,14 @@ generate: ## Generate proto/gen and docs/api.md from the protos
 
 .PHONY: ci
 ci: ## Run the gate, as CI does (CHECKS='lint race' selects targets)
-	@bash .ci/prepare-tests openssl $(POSTGRES) $(PGBOUNCER_PACKAGE)
+	@bash .ci/prepare-tests openssl $(POSTGRES) $(POOLERS)
 	@REQUIRE_POSTGRES=1 FROM='$(FROM)' bash .ci/checks/run .ci/checks/gate bin/ci $(CHECKS)
 
 ##@ More checks
 
 .PHONY: release-check
 release-check: ## Run the other checks, for hours on an idle machine (FROM=TARGET continues)
-	@bash .ci/prepare-tests openssl $(POSTGRES) $(PGBOUNCER_PACKAGE)
+	@bash .ci/prepare-tests openssl $(POSTGRES) $(POOLERS)
 	@REQUIRE_POSTGRES=1 FROM='$(FROM)' bash .ci/checks/run .ci/checks/release-check bin/release-check \
 	  $(CHECKS)
 
