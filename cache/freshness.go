@@ -24,10 +24,7 @@ type freshness struct {
 
 	optionalEvents bool // of the kind
 
-	// provenUntil is the newest proof at the time when doubts last rose. Guarded by the tenant's
-	// mutex.
-	provenUntil instant
-	doubtedAt   atomic.Int64 // when doubts last rose, as an instant
+	doubtedAt atomic.Int64 // when doubts last rose, as an instant
 }
 
 func (f *freshness) now() instant { return f.bus.clock.Now() }
@@ -37,13 +34,6 @@ func (f *freshness) bound() time.Duration { return f.bus.cfg.Bound }
 // generation returns the store's current generation.
 func (f *freshness) generation() generation {
 	return generation(f.bus.generation.Load())<<32 | generation(f.doubts.Load())
-}
-
-// nextGeneration begins a generation of the store. Callers hold the tenant's mutex.
-func (f *freshness) nextGeneration() {
-	f.provenUntil = f.bus.lastProof()
-	f.doubtedAt.Store(int64(f.bus.clock.Now()))
-	f.doubts.Add(1)
 }
 
 // generationStart returns when the current generation began.
@@ -119,41 +109,14 @@ func (c *Cache) staleLimits(k *Kind, o *ReadOptions) staleLimits {
 }
 
 // canServeStale reports whether an entry may be served as STALE. Callers hold the tenant's mutex.
-func (f *freshness) canServeStale(l staleLimits, e *entry, now instant) bool {
+func (s *store) canServeStale(l staleLimits, e *entry, now instant) bool {
 	switch {
 	case e.State == table.Stub:
 		return false
 	case !e.IsValid(): // later proofs do not apply to this value
 		return l.knownOld && now.Sub(e.Verified) <= l.maxStale
 	}
-	proof := f.bus.lastProof()
-	if current := f.generation(); current != e.Generation {
-		proof = f.lastProofIn(e.Generation, current)
-	}
-	// The TTL covers changes without an event, so no proof counts beyond it.
-	return now.Sub(max(e.Verified, min(proof, e.Expires))) <= l.maxStale
-}
-
-// lastProofIn returns the last proof in a past generation g, or 0 if it is forgotten.
-func (f *freshness) lastProofIn(g, now generation) instant {
-	if !g.Started() {
-		return 0
-	}
-	const unknown = clock.End
-	end := unknown
-	if bus := uint32(g >> 32); bus != uint32(now>>32) {
-		end = f.bus.lastProofOf(bus)
-	}
-	switch raised := uint32(now) - uint32(g); {
-	case raised > 1:
-		return 0
-	case raised == 1 && f.provenUntil != 0:
-		end = min(end, f.provenUntil)
-	}
-	if end == unknown {
-		return 0
-	}
-	return end
+	return now.Sub(s.lastKnownRight(e)) <= l.maxStale
 }
 
 // BusState is the state of one bus connection: a generation, which every doubt raises, and the
@@ -165,19 +128,9 @@ type BusState struct {
 	proof      atomic.Int64 // an instant; 0 without a proof
 	doubtedAt  atomic.Int64 // an instant
 
-	mu              sync.Mutex
-	pastGenerations [maxPastGenerations]pastGeneration // a ring, indexed by generation
-	doubted         chan struct{}                      // closed at the next doubt
-}
-
-// maxPastGenerations is the number of past generations that a connection remembers. Entries of
-// older generations count as known to be current only at the time when they were verified.
-const maxPastGenerations = 16
-
-// pastGeneration records the last proof before the doubt that ended a generation.
-type pastGeneration struct {
-	generation uint32
-	until      instant
+	mu      sync.Mutex
+	past    pastGenerations
+	doubted chan struct{} // closed at the next doubt
 }
 
 // NewBusState returns the state of a new connection, in its first generation and without a proof.
@@ -193,7 +146,9 @@ func (b *BusState) Doubt() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	g := b.generation.Load()
-	b.pastGenerations[g%maxPastGenerations] = pastGeneration{generation: g, until: b.lastProof()}
+	if proof := b.lastProof(); proof != 0 {
+		b.past.add(pastGeneration{generation(g) << 32, proof}, busGenerations)
+	}
 	b.doubtedAt.Store(int64(b.clock.Now()))
 	b.generation.Store(g + 1)
 	b.proof.Store(0)
@@ -220,16 +175,6 @@ func (b *BusState) Prove(sent time.Time) {
 
 // lastProof returns the newest proof, or 0 without one.
 func (b *BusState) lastProof() instant { return instant(b.proof.Load()) }
-
-// lastProofOf returns the last proof of a past generation, or 0 if it is forgotten.
-func (b *BusState) lastProofOf(generation uint32) instant {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if p := b.pastGenerations[generation%maxPastGenerations]; p.generation == generation {
-		return p.until
-	}
-	return 0
-}
 
 // ProveCommits records that every change of a relayed kind that was committed before the given time
 // has been applied, or has caused a doubt of its kind.

@@ -319,6 +319,7 @@ func (l *listLoad) complete(verified instant) {
 		rest.Next, rest.Due, rest.Expires = due.List, at, min(rest.Expires, at.Add(s.bound()))
 	}
 	s.list.Served = true // also if another node has read it
+	s.past.filled = max(s.past.filled, rest.Generation)
 	s.table.SetRest(withGap(rest, l.gap))
 }
 

@@ -45,7 +45,13 @@ const (
 type Generation uint64
 
 // Started reports whether the bus had confirmed the channels (C1). If not, nothing is verified.
-func (g Generation) Started() bool { return uint32(g) != 0 }
+func (g Generation) Started() bool { return g.OfKind() != 0 }
+
+// OfBus returns the upper half.
+func (g Generation) OfBus() uint32 { return uint32(g >> 32) }
+
+// OfKind returns the lower half.
+func (g Generation) OfKind() uint32 { return uint32(g) }
 
 // Head is the part of an entry that has a fixed size.
 type Head struct {
