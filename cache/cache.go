@@ -116,6 +116,7 @@ type Cache struct {
 
 	kinds       atomic.Pointer[kindSet]
 	adaptiveTTL atomic.Pointer[AdaptiveTTL]
+	grace       atomic.Int64 // a duration
 
 	// running ends with Run. It cancels the lists, and the requests that still wait for their turn.
 	running context.Context //nolint:containedctx // of detached reads
@@ -123,6 +124,7 @@ type Cache struct {
 
 	observation observation
 	routes      routeCheck
+	hangs       hangs
 	weakTags    sync.Map // by ID, the kinds whose validators miss changes
 	reads       readGroup
 }
@@ -140,6 +142,7 @@ func New(cfg Config) *Cache {
 	c.budget = table.NewBudget(cfg.NodeBytes, cfg.TenantBytes, c.random)
 	c.queue, c.commits = due.New(c.clock, c.random), c.NewBusState()
 	c.routes.cache, c.routes.inquiries = c, make(map[*Tenant]*inquiry)
+	c.hangs.byKind = make(map[int]hang)
 	c.kinds.Store(&kindSet{
 		byID: cfg.Kinds, inUse: cfg.Kinds, criticalStale: criticalStale(cfg.Kinds),
 		reads: growReads(nil, len(cfg.Kinds)), anyRelayed: anyRelayed(cfg.Kinds),
@@ -147,6 +150,7 @@ func New(cfg Config) *Cache {
 	c.SetAdaptiveTTL(cfg.AdaptiveTTL)
 	c.SetPace(defaultPace)
 	c.metrics = newMetrics(cfg.Registerer, c)
+	c.metrics.addKinds(cfg.Kinds)
 	return c
 }
 

@@ -94,6 +94,16 @@ func (m *miss) isCurrentDispute(f *flight) bool {
 // until its recheck. Callers hold no lock.
 func (s *store) mayLackEvent(key string) bool {
 	e := s.table.Get(key)
+	if !e.AwaitsRecheck() {
+		return false
+	}
+	s.tenant.mu.Lock()
+	defer s.tenant.mu.Unlock()
+	return s.hasUnshownEvent(e)
+}
+
+// hasUnshownEvent is mayLackEvent for callers who hold the tenant's mutex.
+func (s *store) hasUnshownEvent(e *entry) bool {
 	return e.AwaitsRecheck() && (s.ignoresEvent(e) || s.wasReadTooEarly(e))
 }
 
@@ -110,8 +120,6 @@ func (s *store) ignoresEvent(e *entry) bool {
 // wasReadTooEarly reports whether a read just after an event has found no change. A replica may
 // have caught up.
 func (s *store) wasReadTooEarly(e *entry) bool {
-	s.tenant.mu.Lock()
-	defer s.tenant.mu.Unlock()
 	c, r := s.claims.get(e.Key()), resultOf(e)
 	if c == nil || !isFromOrigin(e) || e.Verified >= s.lag().CaughtUp(c.At) {
 		return false

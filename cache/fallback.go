@@ -7,12 +7,38 @@ import (
 )
 
 // This file answers a miss without the origin (C9). An entry whose only fault is its TTL outlasts
-// an outage as PROVISIONAL. Others are STALE for a while.
+// an outage as PROVISIONAL. Others are STALE for a while, or PROVISIONAL within the grace.
+
+// trouble says why a miss has no answer from the origin.
+type trouble uint8
+
+const (
+	unusable trouble = iota // the response for this item is of no use
+	slow                    // the soft timeout has passed
+	refusing                // an error that is no outage, such as a missing right or column
+	failing                 // an outage
+)
+
+func troubleOf(fault error) trouble {
+	switch {
+	case isOutage(fault):
+		return failing
+	case isDown(fault), hasReason(fault, reasonStatus):
+		return refusing
+	}
+	return unusable
+}
+
+// standIn is a value from memory in place of the origin's.
+type standIn struct {
+	Answer
+	isGrace bool
+}
 
 // fallBack answers from memory after an origin fault.
 func (m *miss) fallBack(fault error) (Answer, error) {
 	m.isDown = isDown(fault)
-	if a, ok := m.substitute(isOutage(fault)); ok {
+	if a, ok := m.substitute(troubleOf(fault)); ok {
 		return a, nil
 	}
 	m.count(resultFailed)
@@ -20,15 +46,19 @@ func (m *miss) fallBack(fault error) (Answer, error) {
 }
 
 // substitute returns the best value that memory may serve in place of the origin's, and counts it.
-func (m *miss) substitute(outage bool) (a Answer, ok bool) {
-	if a, ok = m.lastResort(outage); ok {
-		m.countSubstitute(a.State)
+func (m *miss) substitute(why trouble) (Answer, bool) {
+	a, ok := m.lastResort(why)
+	if ok {
+		m.countSubstitute(&a)
 	}
-	return a, ok
+	return a.Answer, ok
 }
 
-func (m *miss) countSubstitute(state State) {
-	switch state {
+func (m *miss) countSubstitute(a *standIn) {
+	if a.isGrace {
+		m.tenant.cache.metrics.grace.WithLabelValues(m.kind.Name).Inc()
+	}
+	switch a.State {
 	case Stale:
 		m.count(resultStale)
 	case Fresh: // it has arrived since the miss
@@ -40,8 +70,8 @@ func (m *miss) countSubstitute(state State) {
 
 // lastResort returns the value in memory, which may have become current since the miss. In an
 // outage, an expired one is PROVISIONAL if the bus proves that no event is missing. Any other is
-// STALE, if it may be served. A current read takes neither.
-func (m *miss) lastResort(outage bool) (a Answer, ok bool) {
+// STALE, if it may be served, unless the grace covers it. A current read takes none of these.
+func (m *miss) lastResort(why trouble) (a standIn, ok bool) {
 	t := m.tenant
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -49,7 +79,8 @@ func (m *miss) lastResort(outage bool) (a Answer, ok bool) {
 	if s == nil {
 		return a, false
 	}
-	if a, ok = s.peek(m.key, &m.options); ok {
+	a.Answer, ok = s.peek(m.key, &m.options)
+	if ok {
 		return a, true
 	}
 	proof, e, now := s.bus.lastProof(), s.lookup(m.key), s.now()
@@ -57,13 +88,19 @@ func (m *miss) lastResort(outage bool) (a Answer, ok bool) {
 		return a, false
 	}
 	a.fill(e, now)
+	outage := why == slow || why == failing
 	outlasts := outage && s.outlasts(e, now) && s.isProven(e.Generation, proof, now)
 	if !outlasts {
 		a.State = Stale
 		limits := t.cache.staleLimits(m.kind, &m.options)
 		lacksCheck := now >= s.overdueAt(e) && !m.isDown && !limits.knownOld
 		ok = !lacksCheck && s.canServeStale(limits, e, now)
-		return a, ok && m.addSide(&a, e.InDispute(), s.claims.side(m.key))
+		originFails := why == refusing || why == failing
+		a.isGrace = ok && originFails && s.isInGrace(m.grace(), e, now)
+		if !a.isGrace {
+			return a, ok && m.addSide(&a.Answer, e.InDispute(), s.claims.side(m.key))
+		}
+		a.Source = SourceMemory // so other nodes can tell it from the value of a new event
 	}
 	a.State = Provisional
 	if m.waited {
@@ -104,7 +141,7 @@ const timeoutMemory = time.Second
 // vain for a status does not wait as long again for its roles.
 func (m *miss) softTimeout() <-chan time.Time {
 	t := m.tenant
-	if m.kind.Class == Reference && !m.options.Decision {
+	if m.hasSoftTimeout() {
 		if t.cache.cfg.SoftTimeout <= 0 {
 			return nil
 		}
@@ -117,9 +154,13 @@ func (m *miss) softTimeout() <-chan time.Time {
 	return time.After(patience - now.Sub(m.arrival))
 }
 
-// noteFault remembers a read of the tenant that has timed out.
-func (t *Tenant) noteFault(err error) {
-	if hasReason(err, reasonTimeout) {
-		t.timedOutAt.Store(int64(t.cache.clock.Now()))
+func (m *miss) hasSoftTimeout() bool { return m.kind.Class == Reference && !m.options.Decision }
+
+// afterSoftTimeout returns the substitute for a read that [miss.softTimeout] has ended.
+func (m *miss) afterSoftTimeout() (Answer, bool) {
+	isOnlySlow := m.hasSoftTimeout() && !m.originHangs()
+	if isOnlySlow {
+		return m.substitute(slow)
 	}
+	return m.substitute(failing)
 }

@@ -25,12 +25,13 @@ type itemKey struct {
 //  3. The response arrives. The waiting reads get it, because they began before the event. The node
 //     does not keep it, except as the origin's side of a dispute (revoked.go).
 type flight struct {
-	tenant  *Tenant
-	item    itemKey
-	request *itemRequest
-	base    *entry   // the entry whose ETag the request carries, or nil
-	turn    due.Turn // in the queue of due reads; released when the request leaves
-	done    chan struct{}
+	tenant   *Tenant
+	item     itemKey
+	request  *itemRequest
+	base     *entry   // the entry whose ETag the request carries, or nil
+	turn     due.Turn // in the queue of due reads; released when the request leaves
+	done     chan struct{}
+	wantedAt instant // before its time in the queue
 
 	// The claim and the highest version at the start. They apply after a revocation.
 	claim      *late.Claim
@@ -121,6 +122,7 @@ func newFlight(t *Tenant, item itemKey, p demand.Priority) *flight {
 		tenant: t, item: item, start: t.cache.clock.Now(), turn: due.Turn{Release: func() {}},
 		done: make(chan struct{}), request: t.cache.newItemRequest(p),
 	}
+	f.wantedAt = f.start
 	f.request.onSend = f.restart
 	if s := t.stores.ensure(item.kind); s != nil {
 		f.generation = s.generation()
@@ -166,6 +168,15 @@ func (f *flight) wait(ctx context.Context) (landed bool) {
 	}
 }
 
+func (f *flight) hasLanded() bool {
+	select {
+	case <-f.done:
+		return true
+	default:
+		return false
+	}
+}
+
 // askedOrigin reports whether a flight that has landed was neither recalled from memory nor
 // rejected by a circuit breaker.
 func (f *flight) askedOrigin() bool {
@@ -181,7 +192,6 @@ func (f *flight) run(ctx context.Context) {
 	}
 	doc, err := f.request.get(ctx, f.tenant.name, f.item, etag)
 	doc, err = f.weigh(ctx, doc, err)
-	f.tenant.noteFault(err)
 	f.land(&doc, err)
 	close(f.done)
 	f.report()
@@ -202,6 +212,7 @@ func (f *flight) land(doc *Document, err error) {
 	if s == nil {
 		return
 	}
+	s.noteOutcome(err)
 	if err == nil {
 		f.weakTag = r.reusesTagOf(s.table.Get(r.key))
 		f.judge(s, &r)

@@ -23,6 +23,7 @@ type freshness struct {
 	doubts atomic.Uint32 // the store's half of the generation
 
 	optionalEvents bool // of the kind
+	isFilled       bool // since doubts last rose; guarded by the tenant's mutex
 
 	doubtedAt atomic.Int64 // when doubts last rose, as an instant
 }

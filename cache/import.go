@@ -280,8 +280,7 @@ func (i *importTarget) addStub(old *entry, x *ExportedEntry) {
 	}
 }
 
-// addValue stores a value or an absence. It has no generation yet, so it is not known to be
-// current.
+// addValue stores a value or an absence. It is not known to be current yet.
 func (i *importTarget) addValue(old *entry, x *ExportedEntry) {
 	s := i.store
 	d := i.draft(old, x)
@@ -290,6 +289,9 @@ func (i *importTarget) addValue(old *entry, x *ExportedEntry) {
 	}
 	if d.State == table.Disputed {
 		s.claims.keepSide(x.Key, nil)
+	}
+	if old.IsValid() && old.Generation != s.generation() && x.sameAs(old) {
+		d.Generation = old.Generation // its past proofs still count
 	}
 	e := s.put(&d)
 	if e != nil && x.Current {

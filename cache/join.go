@@ -155,6 +155,9 @@ func (m *miss) awaitList(ctx context.Context) (refusal error) {
 // A congested origin gets twice the time. Its queue may delay every list beyond the patience, and
 // the items would lengthen that queue.
 func (m *miss) patienceFor(f *lists.Fetch) time.Duration {
+	if _, ok := m.earlyGrace(); ok {
+		return 0
+	}
 	t := m.tenant
 	isCongested := t.cache.Congested()
 	t.mu.Lock()

@@ -171,6 +171,7 @@ func (s *kindSet) replaced(next []*Kind) (*kindSet, []*Kind) {
 func (c *Cache) ReplaceKinds(next []*Kind) []*Kind {
 	kinds, inUse := c.kinds.Load().replaced(next)
 	c.kinds.Store(kinds)
+	c.metrics.addKinds(inUse)
 	for _, a := range c.budget.Accounts() {
 		t := tenantOf(a)
 		t.mu.Lock()

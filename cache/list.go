@@ -217,7 +217,7 @@ func (l *listLoad) fail(err error) {
 		return
 	}
 	s.list.NoteFailure(l.Sent.Generation, s.now(), s.kind.TTL, err, isRefusal(err))
-	s.tenant.noteFault(err)
+	s.noteOutcome(err)
 }
 
 // note records a list that has arrived, and the time of its second read.
@@ -231,6 +231,7 @@ func (l *listLoad) note() {
 		}
 	}
 	s.list.NoteListed(l.Sent.Generation, l.Sent.At, secondAt, nil)
+	s.noteOutcome(nil)
 	s.list.Served = true
 	s.list.Pages = uint16(min(max(l.Pages, 1), math.MaxUint16))
 }
@@ -319,7 +320,7 @@ func (l *listLoad) complete(verified instant) {
 		rest.Next, rest.Due, rest.Expires = due.List, at, min(rest.Expires, at.Add(s.bound()))
 	}
 	s.list.Served = true // also if another node has read it
-	s.past.filled = max(s.past.filled, rest.Generation)
+	s.noteFilled(rest.Generation)
 	s.table.SetRest(withGap(rest, l.gap))
 }
 

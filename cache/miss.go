@@ -15,10 +15,11 @@ type miss struct {
 	key     string
 	options ReadOptions
 	arrival instant
-	waited  bool            // for the origin
-	isDown  bool            // the origin has failed its read
-	list    <-chan struct{} // closed at the end of a slow list that may answer the read, or nil
-	ended   chan struct{}   // closed at the end of a miss that has joined a list, or nil
+	waited  bool             // for the origin
+	isDown  bool             // the origin has failed its read
+	list    <-chan struct{}  // closed at the end of a slow list that may answer the read, or nil
+	ended   chan struct{}    // closed at the end of a miss that has joined a list, or nil
+	soft    <-chan time.Time // see [miss.softTimeout]
 
 	// A decision sets these when it begins to wait for an origin that is behind.
 	deadline <-chan time.Time
@@ -60,32 +61,17 @@ func (m *miss) resolve(ctx context.Context) (Answer, error) {
 
 // awaitFlights reads the item, until a flight or memory has an answer.
 func (m *miss) awaitFlights(ctx context.Context) (Answer, error) {
-	softTimeout := m.softTimeout()
+	m.soft = m.softTimeout()
 	for {
 		f, joined, a := m.join(ctx)
 		if f == nil {
 			return a, nil
 		}
-		select {
-		case <-f.done:
-			m.waited = m.waited || f.askedOrigin()
-		case <-m.list:
-			m.list, softTimeout = nil, m.softTimeout()
-			continue
-		case <-softTimeout:
-			m.waited, softTimeout = true, nil
-			if a, ok := m.substitute(true); ok {
-				return a, nil
-			}
-			if !f.wait(ctx) {
-				return Answer{}, m.giveUp(ctx)
-			}
-		case <-m.deadline:
-			return Answer{}, m.giveUp(ctx)
-		case <-ctx.Done():
-			return Answer{}, m.giveUp(ctx)
-		}
+		a, done, err := m.await(ctx, f)
 		switch {
+		case done:
+			return a, err
+		case !f.hasLanded(): // a list has ended
 		case !joined: // it only waited for the flight to end
 		case f.err != nil:
 			return m.fallBack(f.err)
@@ -95,6 +81,41 @@ func (m *miss) awaitFlights(ctx context.Context) (Answer, error) {
 			}
 		default:
 			return m.answer(f)
+		}
+	}
+}
+
+// await waits for the end of a flight, or of the list. It is done if the read ends before that.
+func (m *miss) await(ctx context.Context, f *flight) (_ Answer, done bool, _ error) {
+	grace := m.graceTimer(f)
+	for {
+		select {
+		case <-f.done:
+			m.waited = m.waited || f.askedOrigin()
+			return Answer{}, false, nil
+		case <-m.list:
+			m.list = nil
+			m.soft = m.softTimeout()
+			return Answer{}, false, nil
+		case <-m.soft:
+			m.waited = true
+			if a, ok := m.afterSoftTimeout(); ok {
+				return a, true, nil
+			}
+		case <-grace:
+			m.waited = true
+			if a, ok := m.earlyGrace(); ok {
+				m.countSubstitute(&a)
+				return a.Answer, true, nil
+			}
+			if m.options.NeedsProof && m.originHangs() { // its caller already has an answer
+				return Answer{}, true, m.giveUp(ctx)
+			}
+			grace = time.After(gracePatience)
+		case <-m.deadline:
+			return Answer{}, true, m.giveUp(ctx)
+		case <-ctx.Done():
+			return Answer{}, true, m.giveUp(ctx)
 		}
 	}
 }
@@ -186,9 +207,9 @@ func (m *miss) answer(f *flight) (Answer, error) {
 	}
 	a := m.grade(f)
 	if f.cached && a.State == Stale {
-		if newer, ok := m.lastResort(false); ok && newer.AsOf > a.AsOf {
-			m.countSubstitute(newer.State)
-			return newer, nil
+		if newer, ok := m.lastResort(unusable); ok && newer.AsOf > a.AsOf {
+			m.countSubstitute(&newer)
+			return newer.Answer, nil
 		}
 	}
 	if m.options.tooOld(&a, f.cached) {

@@ -170,6 +170,7 @@ func (e *FaultError) Unwrap() error { return e.Err }
 // The reasons of a [FaultError] that the cache tells apart.
 const (
 	reasonTimeout   = "timeout"
+	reasonStatus    = "status"
 	reasonOpen      = "open"
 	reasonOversized = "oversized"
 	reasonCached    = "cached"
@@ -184,6 +185,11 @@ func hasReason(err error, reason string) bool {
 func isOutage(err error) bool {
 	f, ok := errors.AsType[*FaultError](err)
 	return ok && f.Outage
+}
+
+func isNotSent(err error) bool {
+	f, ok := errors.AsType[*FaultError](err)
+	return ok && f.NotSent
 }
 
 // isRefusal reports whether a request was not sent because too many others wait for the origin.

@@ -31,25 +31,43 @@ func (all *pastGenerations) add(p pastGeneration, limit int) {
 	*all = append(*all, p)
 }
 
-func (all *pastGenerations) bytes() int64 {
-	return int64(cap(*all)) * int64(unsafe.Sizeof(pastGeneration{}))
-}
-
-// past is a store's memory of its doubts and failures.
+// past is a store's memory of its doubts and failures. Most stores need none.
 type past struct {
 	generations pastGenerations
-	filled      generation // the newest one in which the store has got a value or a list
+	changedAt   instant // of the last change of the whole kind, or 0
+	timedOutAt  instant // the end of the last origin read if it timed out, or else 0
+}
+
+// bytes returns the size of a past, which may be nil.
+func (p *past) bytes() int64 {
+	if p == nil {
+		return 0
+	}
+	return int64(unsafe.Sizeof(*p) + storeGenerations*unsafe.Sizeof(pastGeneration{}))
+}
+
+func (s *store) ensurePast() *past {
+	if s.past == nil {
+		s.past = new(past)
+		s.tenant.account.Charge(s.past.bytes())
+	}
+	return s.past
+}
+
+// noteFilled records that the store has got a value or a list of a generation.
+func (s *store) noteFilled(g generation) {
+	if !s.isFilled && g.Started() && g.OfKind() == s.doubts.Load() {
+		s.isFilled = true
+	}
 }
 
 // nextGeneration begins a generation of the store.
 func (s *store) nextGeneration() {
 	proof := s.bus.lastProof() // first: a proof must not count for an earlier generation
-	ended := s.generation()
-	if ended.Started() && ended.OfKind() == s.past.filled.OfKind() {
-		before := s.past.generations.bytes()
-		s.past.generations.add(pastGeneration{ended, proof}, storeGenerations)
-		s.tenant.account.Charge(s.past.generations.bytes() - before)
+	if s.isFilled {
+		s.ensurePast().generations.add(pastGeneration{s.generation(), proof}, storeGenerations)
 	}
+	s.isFilled = false
 	s.doubtedAt.Store(int64(s.now()))
 	s.doubts.Add(1)
 }
@@ -68,6 +86,9 @@ func (s *store) lastProofIn(g generation) instant {
 	}
 	if g.OfKind() == s.doubts.Load() {
 		return s.bus.lastProofIn(g)
+	}
+	if s.past == nil {
+		return 0
 	}
 	for _, p := range s.past.generations {
 		switch {

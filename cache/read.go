@@ -18,7 +18,7 @@ const (
 	// Fresh answers are known to be current.
 	Fresh State = iota
 	// Provisional answers come from an event that the origin has not confirmed or contradicts, or
-	// have outlived their TTL while the origin fails; see [Config.MaxOutage].
+	// from memory while the origin fails; see [Config.MaxOutage] and [Cache.SetGrace].
 	Provisional
 	// Stale answers may be out of date.
 	Stale

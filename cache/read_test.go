@@ -349,7 +349,7 @@ func TestSoftTimeoutCallsNoCurrentEntryStale(t *testing.T) {
 		f.origin.put("user", "u", doc("{}", 0))
 		f.want(f.user, "u", "{} fresh origin")
 		late := &miss{tenant: f.tenant, kind: f.user, key: "u", waited: true}
-		if a, ok := late.substitute(true); !ok || a.State != Fresh {
+		if a, ok := late.substitute(failing); !ok || a.State != Fresh {
 			f.Errorf("after the flight has landed: got %s, %t", describe(a, nil), ok)
 		}
 

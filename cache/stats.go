@@ -208,6 +208,7 @@ type metrics struct {
 	regressions     prometheus.Counter
 	missingVersions prometheus.Counter
 	provisional     prometheus.Histogram
+	grace           *prometheus.CounterVec
 }
 
 func newMetrics(reg prometheus.Registerer, c *Cache) *metrics {
@@ -229,6 +230,10 @@ func newMetrics(reg prometheus.Registerer, c *Cache) *metrics {
 			Help:    "Time from an unversioned event until the origin confirmed the entry.",
 			Buckets: []float64{.1, .2, .25, .3, .4, .6, 1, 2, 4, 8, 16, 32},
 		}),
+		grace: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "tenantry_grace_answers_total",
+			Help: "Reads that got an unverified value under coherence.grace, because the origin failed.",
+		}, []string{"kind"}),
 	}
 	if reg != nil {
 		reg.MustRegister(newReadCollector(c))
@@ -243,6 +248,13 @@ func newMetrics(reg prometheus.Registerer, c *Cache) *metrics {
 		}, func() float64 { return float64(c.Entries(class)) })
 	}
 	return m
+}
+
+// addKinds starts the series of kinds at 0, so that an alert sees their first increase.
+func (m *metrics) addKinds(kinds []*Kind) {
+	for _, k := range kinds {
+		m.grace.WithLabelValues(k.Name)
+	}
 }
 
 // observeProvisional records how long an entry was provisional before the origin confirmed or

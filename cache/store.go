@@ -29,7 +29,7 @@ type store struct {
 
 	list     listState
 	claims   claimSet
-	past     past
+	past     *past     // nil until it is needed
 	adaptive *ttlState // nil until the TTL adapts
 	// importedAt is the start of the last import with data that needs a second read, as an instant.
 	importedAt atomic.Int64
@@ -74,7 +74,7 @@ func (s *store) lag() late.Rule {
 // only way into the table. It returns nil if the entry does not fit.
 func (s *store) put(d *table.Draft) *entry {
 	old, e := s.table.Put(d)
-	s.past.filled = max(s.past.filled, d.Generation)
+	s.noteFilled(d.Generation)
 	s.tenant.watchers.noteReplaced(s.kind, old, d)
 	s.tenant.watchers.noteVerified(s, old, d)
 	if e != nil {
@@ -161,6 +161,6 @@ func (set *storeSet) remove(s *store) {
 	(*set.byID.Load())[s.kind.ID].Store(nil)
 	t.account.Remove(&s.table)
 	t.account.Charge(-storeSize - int64(len(s.list.tag.ETag)) - s.claims.bytes)
-	t.account.Charge(-s.past.generations.bytes())
+	t.account.Charge(-s.past.bytes())
 	rereader{s}.cancel("", due.Doubt) // all other reads are due soon
 }

@@ -184,7 +184,7 @@ func (r *routeCheck) noteVanished(tenant string) (hasOther bool) {
 
 func (r *routeCheck) report(tenant string, kind *Kind) error {
 	c := r.cache
-	fault := &FaultError{Reason: "status", Err: errVanished}
+	fault := &FaultError{Reason: reasonStatus, Err: errVanished}
 	f, log := c.cfg.Faults.Failed(faults.Fault{
 		Reason: fault.Reason, Text: fmt.Sprintf("%s of tenant %s: %v", kind.Name, tenant, errVanished),
 	})

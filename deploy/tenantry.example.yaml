@@ -121,6 +121,8 @@ coherence:
   bound: 4s
   # how long a heartbeat proves that no event is missing; at least twice redis.heartbeat
   proof_ttl: 3s
+  # how long after it was last known to be right a value stays PROVISIONAL while the origin fails; a lost right can last that long
+  grace: 0s
   # maximum rate of background origin reads: after activations and doubts, and before TTLs end
   resync_per_second: 500
 

@@ -31,3 +31,33 @@ func TestDecisionBehindLateOriginAsksNoOtherOwner(t *testing.T) {
 		})
 	}
 }
+
+// afterChange is a node that knows all its values to be old.
+type afterChange struct{ rpc.Node }
+
+func (afterChange) IsKnownOld(_, _, _ string) bool { return true }
+
+func TestGraceOfAnotherOwnerCoversNoKnownChange(t *testing.T) {
+	for _, knowsChange := range []bool{false, true} {
+		configure := func(name string, c *rpc.Config) {
+			if name == "n2" && knowsChange {
+				c.Node = afterChange{c.Node}
+			}
+		}
+		bubbleWith(t, 3, configure, func(t *testing.T, ms *members) {
+			asked := ms.all[1]
+			other := ms.all[2]
+			seedAuthorize(asked.node)
+			seedAuthorize(other.node)
+			status, _ := other.node.Read(t.Context(), "t", "user-status", "ann", cache.ReadOptions{})
+			status.State = cache.Provisional
+			status.Source = cache.SourceMemory
+			other.node.Set("t", "user-status", "ann", status)
+			asked.node.Fail("t", "user-status", "ann", down)
+			a, err := asked.client(t).Authorize(t.Context(), "t", createLead, "ann")
+			if a.Allowed == knowsChange || (err != nil) != knowsChange {
+				t.Errorf("knows the change: %v; got %+v, %v", knowsChange, a, err)
+			}
+		})
+	}
+}

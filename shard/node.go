@@ -379,6 +379,13 @@ func (n *Node) HasRecentEvent(tenant, kind, key string) bool {
 	return k != nil && t != nil && t.cache.HasRecentEvent(k, key)
 }
 
+// IsKnownOld is [cache.Tenant.IsKnownOld]. It activates no tenant.
+func (n *Node) IsKnownOld(tenant, kind, key string) bool {
+	k := n.kinds.Load().byName[kind]
+	t := n.lookup(tenant)
+	return k != nil && t != nil && t.cache.IsKnownOld(k, key)
+}
+
 // Congested reports whether reads of this node wait for the origin right now.
 func (n *Node) Congested() bool { return n.cache.Congested() }
 

@@ -25,16 +25,16 @@ func (n *Node) ItemsChanged(tenant, kind string, keys []string) {
 	n.Event(e)
 }
 
-// KindChanged puts a kind of a tenant in doubt, and reads its list again. The empty kind stands for
+// KindChanged declares a kind of a tenant old, and reads its list again. The empty kind stands for
 // all relayed kinds.
 func (n *Node) KindChanged(tenant, kind string) {
 	if t, kinds := n.lookup(tenant), n.relayed(kind); t != nil && len(kinds) > 0 {
-		t.doubt(kinds)
+		t.changed(kinds)
 		n.loader.enqueue(t, false)
 	}
 }
 
-// ChangedEverywhere invalidates items in all tenants. Without keys, it puts the kind in doubt, and
+// ChangedEverywhere invalidates items in all tenants. Without keys, it declares the kind old, and
 // the empty kind stands for all relayed kinds. It visits each tenant, so the handler of the bus
 // must not call it. Unlike [Node.ItemsChanged], it starts no reads.
 func (n *Node) ChangedEverywhere(kind string, keys []string) {
@@ -44,12 +44,32 @@ func (n *Node) ChangedEverywhere(kind string, keys []string) {
 	}
 	for t := range n.all() {
 		if len(keys) == 0 {
-			t.doubt(kinds)
+			t.changed(kinds)
 		}
 		for _, key := range keys {
 			t.cache.Apply(cache.Change{Kind: kinds[0], Key: key, Effect: cache.Invalidate})
 		}
 	}
+}
+
+// DoubtEverywhere is [Node.ChangedEverywhere] for a kind that may well be unchanged, as after a
+// restart of the database. Its values keep their grace.
+func (n *Node) DoubtEverywhere(kind string) {
+	kinds := n.relayed(kind)
+	if len(kinds) == 0 {
+		return
+	}
+	for t := range n.all() {
+		t.doubt(kinds)
+	}
+}
+
+// changed is [tenant.doubt] for kinds that are known to have changed.
+func (t *tenant) changed(kinds []*cache.Kind) {
+	t.cache.KindsChanged(kinds)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.recount()
 }
 
 // relayed returns the relayed kind with a name, or all of them for the empty name.

@@ -63,6 +63,7 @@ type FullNode interface {
 	Node
 	definer
 	eventKnower
+	changeKnower
 	missAdvisor
 	manyWatcher
 	rowKnower
@@ -76,6 +77,10 @@ type definer interface{ Definitions() shard.Definitions }
 
 type eventKnower interface {
 	HasRecentEvent(tenant, kind, key string) bool
+}
+
+type changeKnower interface {
+	IsKnownOld(tenant, kind, key string) bool
 }
 
 type missAdvisor interface {
@@ -108,14 +113,15 @@ func Adapt(n Node) FullNode {
 	}
 	d := defaults{n}
 	return adapted{
-		Node:        n,
-		definer:     ownOr[definer](n, d),
-		eventKnower: ownOr[eventKnower](n, d),
-		missAdvisor: ownOr[missAdvisor](n, d),
-		manyWatcher: ownOr[manyWatcher](n, d),
-		rowKnower:   ownOr[rowKnower](n, d),
-		keeper:      ownOr[keeper](n, d),
-		ListLeader:  ownOr[ListLeader](n, d),
+		Node:         n,
+		definer:      ownOr[definer](n, d),
+		eventKnower:  ownOr[eventKnower](n, d),
+		changeKnower: ownOr[changeKnower](n, d),
+		missAdvisor:  ownOr[missAdvisor](n, d),
+		manyWatcher:  ownOr[manyWatcher](n, d),
+		rowKnower:    ownOr[rowKnower](n, d),
+		keeper:       ownOr[keeper](n, d),
+		ListLeader:   ownOr[ListLeader](n, d),
 	}
 }
 
@@ -123,6 +129,7 @@ type adapted struct {
 	Node
 	definer
 	eventKnower
+	changeKnower
 	missAdvisor
 	manyWatcher
 	rowKnower
@@ -147,6 +154,7 @@ func (defaults) KeepsNothing() bool { return false }
 func (defaults) RowsUnchanged(context.Context, string, []string) bool { return false }
 
 func (defaults) HasRecentEvent(_, _, _ string) bool                      { return false }
+func (defaults) IsKnownOld(_, _, _ string) bool                          { return false }
 func (defaults) DefersToLeader(_, _, _ string, _ cache.ReadOptions) bool { return false }
 func (defaults) Congested() bool                                         { return false }
 

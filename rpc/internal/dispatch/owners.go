@@ -48,6 +48,8 @@ func (f *finder) sendAlone(ctx context.Context, k request.Key, b Bounds) Sent {
 	return sent
 }
 
+var errMissedChange = errors.New("the origin fails, and the other owner may have missed a change")
+
 // awaitEntry finishes a read that was sent to the owners.
 func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 	b Bounds) (Result, error) {
@@ -59,7 +61,10 @@ func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 		return Result{}, peers.ErrOtherDefinition
 	}
 	res, err := resultFromPeer(&a, b)
+	isStandIn := res.State == cache.Provisional && res.Source != cache.SourceEvent && res.Origin == nil
 	switch {
+	case isStandIn && f.node.IsKnownOld(k.Tenant, k.Kind, k.Key):
+		return Result{}, &cache.UnavailableError{RetryAfter: time.Second, Err: errMissedChange}
 	case !b.decision || a.ForDecision || res.State != cache.Stale:
 		return res, err
 	case res.Source == cache.SourceOrigin || b.hasMaxAge && b.maxAge == 0:

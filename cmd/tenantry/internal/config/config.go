@@ -124,6 +124,7 @@ type RedisTLS struct {
 type Coherence struct {
 	Bound           time.Duration `yaml:"bound" min:"1s" max:"1h" doc:"maximum lag of a FRESH answer; at least proof_ttl + 1s"`
 	ProofTTL        time.Duration `yaml:"proof_ttl" min:"200ms" max:"1h" doc:"how long a heartbeat proves that no event is missing; at least twice redis.heartbeat"`
+	Grace           time.Duration `yaml:"grace" min:"0s" max:"8760h" doc:"how long after it was last known to be right a value stays PROVISIONAL while the origin fails; a lost right can last that long"`
 	ResyncPerSecond int           `yaml:"resync_per_second" min:"1" max:"1000000" doc:"maximum rate of background origin reads: after activations and doubts, and before TTLs end"`
 }
 

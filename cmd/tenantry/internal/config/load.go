@@ -280,7 +280,7 @@ func ReloadableKeys() []string {
 		"auth.",
 		"cluster.secret_keys",
 		"cluster.tls.",
-		"coherence.resync_per_second",
+		"coherence.grace", "coherence.resync_per_second",
 		"decisions.",
 		"gateway.",
 		"kinds.",

@@ -25,7 +25,7 @@ func Notices(cfg *config.Config) []string {
 	return slices.Concat(cfg.Slips, set.Warnings(), cfg.Auth.Warnings(), cfg.Gateway.Warnings(),
 		cfg.Redis.Warnings(), cfg.Origin.Headers.Warnings(), cfg.Origin.Warnings(set),
 		cfg.Telemetry.Warnings, cfg.AddressNotes(),
-		config.EncryptionNotes(cfg), cfg.DecisionWarnings(set),
+		config.EncryptionNotes(cfg), cfg.DecisionWarnings(set), cfg.GraceWarnings(set),
 		memoryNotes(&cfg.Limits, cache.EmptyTenantBytes(set.Cache())))
 }
 

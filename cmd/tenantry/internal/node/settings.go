@@ -127,6 +127,7 @@ func (n *Node) apply(s *settings) {
 	n.tls.current.Store(s.encryption)
 	n.limits.set(l)
 	n.memory.limitsChanged()
+	n.cache.SetGrace(s.cfg.Coherence.Grace)
 	n.cache.SetAdaptiveTTL(adaptiveTTL(&s.cfg.Kinds.AdaptiveTTL))
 	n.member.shard.SetLimits(l.ActiveTenants, l.ActivationsPerSecond, s.cfg.Coherence.ResyncPerSecond)
 	n.member.shard.SetWatchLimit(l.TenantWatches)

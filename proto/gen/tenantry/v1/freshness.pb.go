@@ -31,7 +31,7 @@ const (
 	Freshness_STATE_UNSPECIFIED Freshness_State = 0
 	// At most `coherence.bound` behind.
 	Freshness_FRESH Freshness_State = 1
-	// Announced by an event and not yet confirmed, or kept during `origin.max_outage`.
+	// Announced by an event and not yet confirmed, or kept while the origin fails.
 	Freshness_PROVISIONAL Freshness_State = 2
 	// Possibly out of date, but within the kind's max_stale.
 	Freshness_STALE Freshness_State = 3

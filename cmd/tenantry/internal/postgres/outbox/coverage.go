@@ -89,7 +89,7 @@ func (p *prover) followCoverage(last, now *catalog) {
 	for kind, c := range now.coverage {
 		before := last.coverage[kind]
 		if before.problem != "" && c.problem == "" {
-			p.cfg.Node.ChangedEverywhere(kind, nil)
+			p.cfg.Node.DoubtEverywhere(kind)
 		}
 		for _, text := range c.warnings {
 			if !slices.Contains(before.warnings, text) {

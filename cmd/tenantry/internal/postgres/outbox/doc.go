@@ -9,7 +9,8 @@
 // write. The outbox has no sequence, key, or log, because each would disturb the application.
 //
 // No row trigger sees a TRUNCATE or a replaced view. The footprint of a kind reveals those: it is
-// the part of PostgreSQL's catalog that the kind depends on.
+// the part of PostgreSQL's catalog that the kind depends on. A new version of it is only a doubt,
+// so the grace goes on. A row or a TRUNCATE (truncation.go) declares values old, which ends it.
 //
 // # Columns
 //

@@ -50,6 +50,7 @@ type node interface {
 	ItemsChanged(tenant, kind string, keys []string)
 	KindChanged(tenant, kind string)
 	ChangedEverywhere(kind string, keys []string)
+	DoubtEverywhere(kind string)
 	Owns(name string) bool
 }
 

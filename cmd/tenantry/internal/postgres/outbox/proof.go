@@ -40,6 +40,7 @@ type prover struct {
 	since   busState
 	version string // of the outbox
 	catalog catalog
+	files   map[string]string // of the tables in the footprints, by ID
 	// lastLook is nil before the first look, and while no kind has times.
 	lastLook *look
 	zone     zone // of the reads
@@ -183,8 +184,15 @@ func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
 	if !isOther && !s.isOutdated && p.catalog.holdsFor(set) {
 		return nil
 	}
+	// The inspection may wait for a lock, or fail.
+	if err := p.noteTruncated(ctx, p.catalog.footprints); err != nil {
+		return err
+	}
 	now, err := p.db.inspect(ctx, set, s, &p.catalog)
 	if err != nil {
+		return err
+	}
+	if err := p.noteTruncated(ctx, now.footprints); err != nil {
 		return err
 	}
 	// The triggers of a later migration must not vouch for the time before it.
@@ -209,7 +217,7 @@ func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
 		}
 		p.handled, p.since, p.version = s.position, before, s.Version
 		p.forgetLulls("")
-		p.cfg.Node.ChangedEverywhere("", nil)
+		p.cfg.Node.DoubtEverywhere("")
 		return nil
 	}
 	for kind, f := range now.footprints {
@@ -220,7 +228,7 @@ func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
 		p.metrics.doubts.WithLabelValues(causeTable).Inc()
 		p.cfg.Logger.Warn("table altered or truncated, or a view, function, type, or policy changed",
 			"kind", kind, "now", "reading the kind again")
-		p.cfg.Node.ChangedEverywhere(kind, nil)
+		p.cfg.Node.DoubtEverywhere(kind)
 	}
 	return nil
 }

@@ -207,6 +207,7 @@ type testNode struct {
 
 	mu    sync.Mutex
 	heard []string
+	old   []string // the kinds that were declared old in all tenants
 }
 
 // node returns a node that has its first proof.
@@ -243,8 +244,17 @@ func (n *testNode) hear(tenant, kind string, keys []string) {
 
 func (n *testNode) ItemsChanged(tenant, kind string, keys []string) { n.hear(tenant, kind, keys) }
 func (n *testNode) KindChanged(tenant, kind string)                 { n.hear(tenant, kind, nil) }
-func (n *testNode) ChangedEverywhere(kind string, keys []string)    { n.hear("*", kind, keys) }
+func (n *testNode) DoubtEverywhere(kind string)                     { n.hear("*", kind, nil) }
 func (n *testNode) Owns(string) bool                                { return true }
+
+func (n *testNode) ChangedEverywhere(kind string, keys []string) {
+	n.hear("*", kind, keys)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(keys) == 0 {
+		n.old = append(n.old, kind)
+	}
+}
 
 // try tries a proof.
 func (n *testNode) try() error { return n.prove(n.t.Context(), n.kinds.Load()) }

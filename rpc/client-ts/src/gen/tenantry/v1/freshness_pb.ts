@@ -116,7 +116,7 @@ export enum Freshness_State {
   FRESH = 1,
 
   /**
-   * Announced by an event and not yet confirmed, or kept during `origin.max_outage`.
+   * Announced by an event and not yet confirmed, or kept while the origin fails.
    *
    * @generated from enum value: PROVISIONAL = 2;
    */

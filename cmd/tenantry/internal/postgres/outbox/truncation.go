@@ -1,0 +1,55 @@
+package outbox
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
+)
+
+// A TRUNCATE and a rewrite both give a table a new file, and both are a doubt. But only a TRUNCATE
+// declares values old, which ends their grace. The catalog tells them apart: a rewrite counts the
+// rows, and a TRUNCATE forgets their number. If ANALYZE or VACUUM has counted them since the last
+// proof, it may have been either.
+const filesSQL = `
+	select kind, oid, relfilenode, reltuples < 0 or greatest(
+		pg_stat_get_last_analyze_time(oid), pg_stat_get_last_autoanalyze_time(oid),
+		pg_stat_get_last_vacuum_time(oid), pg_stat_get_last_autovacuum_time(oid))
+		> now() - make_interval(secs => %f)
+	from (values %s) as footprints(kind, ids)
+	join pg_catalog.pg_class on oid = any(ids::oid[]) and relkind = 'r'`
+
+// noteTruncated reports each kind as changed that has a table truncated since the last call. It
+// takes no lock on a table.
+func (p *prover) noteTruncated(ctx context.Context, all footprints) error {
+	if len(all) == 0 {
+		return nil
+	}
+	var values []string
+	for kind, f := range all {
+		values = append(values, fmt.Sprintf("(%s, %s)", sqltext.Literal(kind), sqltext.Literal(f.IDs)))
+	}
+	sql := fmt.Sprintf(filesSQL, time.Since(p.proofs.newest()).Seconds(), strings.Join(values, ", "))
+	files := make(map[string]string)
+	truncated := make(map[string]bool)
+	err := p.db.query(ctx, sql, func(row [][]byte) error {
+		table := string(row[1])
+		files[table] = string(row[2])
+		hasNewFile := p.files[table] != "" && p.files[table] != files[table]
+		mayHaveLostRows := string(row[3]) == "t"
+		if hasNewFile && mayHaveLostRows {
+			truncated[string(row[0])] = true
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	p.files = files
+	for kind := range truncated {
+		p.cfg.Node.ChangedEverywhere(kind, nil)
+	}
+	return nil
+}
