@@ -32,11 +32,14 @@ type usedPart struct {
 }
 
 // usageOf returns the [usage] of a kind as JSON.
-func usageOf(k *kinds.Kind) string {
+func usageOf(k *kinds.Kind, withLookUps bool) string {
 	u := usage{Parts: []usedPart{{sqltext.Reads(k.Query()), k.Query(), true}}}
 	for _, t := range k.Tables() {
 		columns := slices.Concat(t.Columns, t.TimeColumns())
 		u.Entries = append(u.Entries, usedEntry{t.Identifier(), columns})
+		if !withLookUps {
+			continue
+		}
 		for _, expression := range []string{t.Tenant, t.Key} {
 			u.Parts = append(u.Parts, usedPart{sqltext.Reads(expression), expression, false})
 		}
@@ -54,7 +57,7 @@ func usageRows(set *kinds.Set) string {
 			continue
 		}
 		fmt.Fprintf(&b, "\n    union all select %s, %s",
-			sqltext.Literal(k.Name()), sqltext.Literal(usageOf(k)))
+			sqltext.Literal(k.Name()), sqltext.Literal(usageOf(k, true)))
 	}
 	return b.String()
 }
@@ -67,7 +70,10 @@ func (d database) uncompared(ctx context.Context, k *kinds.Kind) ([]postgres.Fin
 		from %[1]s.needs(%s) join %[1]s.comparisons() using (relation)
 		where kind = %[3]s and compared is not null and (columns is null or not columns <@ compared)
 		order by 1`
-	sql := fmt.Sprintf(missing, d.schema, sqltext.Literal(usageOf(k)), sqltext.Literal(k.Name()))
+	// Derived look-ups use only columns of the query. Their bare names would also claim a new column
+	// of an outer table. The migration still counts them, because nodes of 0.5.0 do.
+	used := usageOf(k, !k.HasDerivedTables())
+	sql := fmt.Sprintf(missing, d.schema, sqltext.Literal(used), sqltext.Literal(k.Name()))
 	var all []postgres.Finding
 	err := d.query(ctx, sql, func(row [][]byte) error {
 		table := string(row[0])
