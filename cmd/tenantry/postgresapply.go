@@ -120,14 +120,17 @@ func (a *applier) userOfFile() (string, error) {
 	options := config.ForMigration(true)
 	options.IsDraft = true
 	cfg, err := a.parse(options)
-	if err == nil {
-		return databaseUser(cfg)
+	if err != nil {
+		options.Database = a.options.Database
+		if _, other := a.parse(options); other == nil { // only the file's URL is wrong
+			err = fmt.Errorf("%w\nor pass the role of the nodes with --role", err)
+		}
+		return "", configError(err)
 	}
-	options.Database = a.options.Database
-	if _, other := a.parse(options); other == nil { // only the URL is wrong
-		err = fmt.Errorf("%w\nThe user of that URL is the role of the nodes. Or pass it with --role", err)
+	if _, err := postgresKinds(cfg); err != nil {
+		return "", err
 	}
-	return "", configError(err)
+	return databaseUser(cfg)
 }
 
 func (a *applier) writeTables(ctx context.Context) error {
@@ -211,10 +214,9 @@ func migrationError(err error, user string) error {
 		}
 	}
 	if server.Code == insufficientPrivilege {
-		text += fmt.Sprintf("\nIt ran as %q. If another user owns the tables, pass its URL with "+
-			"--database.", user)
+		text += fmt.Sprintf("\nIt ran as %q. Pass the owner's URL with --database.", user)
 	}
-	return errors.New("the migration changed nothing: " + text)
+	return errors.New("the migration failed: " + text)
 }
 
 // check checks as the nodes' role, or else as the owner.

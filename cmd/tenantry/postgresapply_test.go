@@ -60,7 +60,8 @@ func (p ownedProject) begin(sql string) (end func()) {
 
 func (p ownedProject) dump() string {
 	p.Helper()
-	out, err := exec.Command(p.server.Program("pg_dump"), "-s", p.server.URL("app", "postgres")).Output()
+	url := p.server.URL("app", "postgres")
+	out, err := exec.Command(p.server.Program("pg_dump"), "-s", url).Output()
 	if err != nil {
 		p.Fatal(err)
 	}
@@ -118,6 +119,22 @@ func TestApplyMends(t *testing.T) {
 	}
 }
 
+func TestNewColumnWithNameInLookUp(t *testing.T) {
+	t.Parallel()
+	p := newOwnedProject(t, "select m.org as tenant, m.id as key, array(select t.role from teams t "+
+		"join seats s on s.team = t.id where s.member = m.id) as roles from members m")
+	p.exec(`set role app; create table teams (id int primary key, role text);
+		create table seats (member int, team int, unique (member, team), unique (team, member))`)
+	p.apply("--write").expect(t, 0, "fits", "")
+	p.expectText("from members where id in (select member from seats where team = changed.id)")
+	p.exec("alter table members add team int, add member int, add role text")
+	p.run("postgres check").expect(t, 0, "fits", "")
+
+	p.removeStamp() // a person's look-up may mean the outer table
+	p.run("postgres check").expect(t, exitNegative, "the trigger ignores", "")
+	p.apply("").expect(t, 0, "fits", "")
+}
+
 func TestApplyOfPreview(t *testing.T) {
 	t.Parallel()
 	production := newOwnedProject(t, staffMembers)
@@ -141,7 +158,8 @@ func TestApplyOfPreview(t *testing.T) {
 func TestApplyRefuses(t *testing.T) {
 	t.Parallel()
 	p := newOwnedProject(t, staffMembers)
-	p.run("postgres apply --write").expect(t, exitNegative, "wrote", "pass its URL with --database")
+	p.run("postgres apply --write").expect(t, exitNegative, "wrote", "URL with --database")
+	tenantry("", "postgres", "apply").expect(t, exitUsage, "", "no kind has postgres.query")
 	p.apply("--role=").expect(t, exitUsage, "", "--role is empty")
 
 	// The file has the password that this user needs.
