@@ -121,7 +121,7 @@ func TestNeededColumns(t *testing.T) {
 		r.exec("explain " + query)
 		set := parseKinds(t, "kinds:"+kindOf("k", query, cmp.Or(test.entries, "members: {}")))
 		got := node.exec(`select string_agg(coalesce(columns::text, 'all'), ' ' order by relation)
-			from tenantry_outbox.needs(` + sqltext.Literal(usageOf(set.Kind("k"))) + ")")
+			from tenantry_outbox.needs(` + sqltext.Literal(usageOf(set.Kind("k"), true)) + ")")
 		if got != test.want {
 			t.Errorf("%s needs %s, want %s", test.query, got, test.want)
 		}

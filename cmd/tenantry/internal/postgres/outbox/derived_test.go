@@ -290,7 +290,7 @@ func expectColumnsOfView(app session, k *kinds.Kind) {
 		join pg_attribute on attrelid = relation::regclass and attname <> all(columns)
 		join pg_depend on (refobjid, refobjsubid) = (attrelid, attnum)
 		join pg_rewrite as r on r.oid = objid and ev_class = 'probe'::regclass`,
-		k.Query(), sqltext.Literal(usageOf(k))))
+		k.Query(), sqltext.Literal(usageOf(k, false))))
 	app.exec("rollback")
 	if missing != "" {
 		app.Errorf("the kind does not need %s\n%s", missing, k.Query())
