@@ -109,7 +109,8 @@ func (a *applier) format(ctx context.Context) (int, error) {
 
 // value runs statements, and returns the first value of their last row, or nil.
 func (a *applier) value(ctx context.Context, sql string) (value []byte, err error) {
-	results, err := a.conn.Exec(ctx, sql).ReadAll()
+	// Pgpool-II may send a single statement to a standby, where no transaction has begun.
+	results, err := a.conn.Exec(ctx, sql+"; select where false").ReadAll()
 	for _, result := range results {
 		for _, row := range result.Rows {
 			value = row[0]

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
@@ -43,9 +45,26 @@ func TestBehindPgpool(t *testing.T) {
 			r.T = t
 			r.bus = new(fakeBus)
 			r.url = primary.Pgpool(t, "tenantry", r.database, settings...)
+			r.expectApply(strings.Replace(r.url, "tenantry", "postgres", 1))
 			r.expectProofs()
 			r.expectReads()
 		})
+	}
+}
+
+// expectApply expects that a file with fewer kinds keeps the others, which Apply tries first.
+func (r *rig) expectApply(url string) {
+	conn, err := pgconn.Connect(r.Context(), url)
+	if err != nil {
+		r.Fatal(err)
+	}
+	defer conn.Close(r.Context())
+	session{r.T, conn}.exec("set role app")
+	fewer, _, _ := strings.Cut(kindsWithTimes, "  - name: price")
+	o := Options{Schema: DefaultSchema, Role: "tenantry"}
+	report, err := Apply(r.Context(), conn, parseKinds(r.T, fewer), o)
+	if len(report.Kept) == 0 || err != nil {
+		r.Errorf("Apply returns %q, %v", report, err)
 	}
 }
 
