@@ -93,7 +93,13 @@ func tryRights(format int) string {
 // tryLookRights is the same for a look.
 const tryLookRights = `delete from tenantry_outbox.looks where false;
 	insert into tenantry_outbox.looks select source from tenantry_outbox.looks where false;
-	insert into tenantry_outbox.outbox (source, new_row) select null, null where false`
+	insert into tenantry_outbox.outbox (source, new_row) select null, null where false;
+	do $$ begin
+		if to_regproc('tenantry_outbox.keep_times') is not null then
+			delete from tenantry_outbox.written where false;
+			insert into tenantry_outbox.written select round from tenantry_outbox.written where false;
+		end if;
+	end $$`
 
 // tryNaming runs the expressions of a source, and the search for its times, without any row.
 func (d database) tryNaming(ctx context.Context, s source, format int, isOpen bool) error {

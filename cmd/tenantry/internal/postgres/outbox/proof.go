@@ -155,6 +155,9 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 		p.relay.outbox.Store(nil)
 		return err
 	}
+	if timesErr == nil && p.lastLook != nil && p.lastLook.hasLostLulls {
+		timesErr = p.passTimes(ctx, set) // a lock may come before the next proof
+	}
 	p.relay.outbox.Store(&usableOutbox{s.Format, p.catalog.open()})
 	p.metrics.backlog.Set(float64(s.Backlog))
 	last, err := p.drain(ctx, &s)

@@ -28,6 +28,7 @@ type look struct {
 	Zone zone `json:"zone"`
 
 	sent, received time.Time // by the node's clock
+	hasLostLulls   bool
 }
 
 // lull is a span of a column's values without a row. A node only keeps it for its next look.
@@ -46,6 +47,7 @@ func (p *prover) forgetLulls(kind string) {
 	if p.lastLook == nil {
 		return
 	}
+	p.lastLook.hasLostLulls = true
 	p.lastLook.Lulls = slices.DeleteFunc(p.lastLook.Lulls, func(l lull) bool {
 		return kind == "" || slices.Contains(l.Kinds, kind)
 	})
@@ -112,7 +114,7 @@ func (p *prover) passTimes(ctx context.Context, set *followed) error {
 		hasGap = true
 	}
 	if hasGap {
-		p.forgetLulls("")
+		l.Lulls = nil
 	}
 	if p.handled.Epoch == "" { // the first status doubts everything
 		return nil
@@ -122,10 +124,16 @@ func (p *prover) passTimes(ctx context.Context, set *followed) error {
 			l.Problem + `; run "tenantry postgres check"`)
 	}
 	for _, kind := range timed {
-		if hasGap || slices.Contains(l.Doubted, kind) {
-			p.metrics.doubts.WithLabelValues(causeTime).Inc()
+		isUnsure := slices.Contains(l.Unsure, kind)
+		switch {
+		case slices.Contains(l.Doubted, kind) && !isUnsure:
 			p.shared.add(kind, nil)
+		case hasGap || isUnsure: // no value is known to be old, so a grace covers it
+			p.cfg.Node.DoubtEverywhere(kind)
+		default:
+			continue
 		}
+		p.metrics.doubts.WithLabelValues(causeTime).Inc()
 	}
 	return nil
 }

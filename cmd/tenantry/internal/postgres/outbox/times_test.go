@@ -215,9 +215,10 @@ func TestTimePassesDuringALock(t *testing.T) {
 			n.expect()
 			r.exec("update clock set ahead = ahead + '10 min'")
 			n.expect("*/member")
-			if unsure := n.lastLook.Unsure; unsure != nil {
-				t.Errorf("the look is unsure about %q", unsure)
+			if !slices.Equal(n.old, []string{"member"}) {
+				t.Errorf("the kinds %q are old, want member", n.old)
 			}
+			n.old = nil
 			app.exec("commit")
 		}
 	}
@@ -234,16 +235,16 @@ func TestLockAfterUnknownTimes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newTimedRig(t)
 			n := r.node()
-			n.expect()
 			r.exec(sql)
 			r.lock("members")
-			for range 2 { // the first proof finds the change
-				if err := n.try(); err != nil {
-					t.Fatal(err)
-				}
+			if err := n.try(); err != nil { // finds the change
+				t.Fatal(err)
 			}
-			if unsure := n.lastLook.Unsure; !slices.Equal(unsure, []string{"member"}) {
-				t.Errorf("the look is unsure about %q, want member", unsure)
+			n.take()
+			n.old = nil
+			n.expect("*/member")
+			if n.old != nil {
+				t.Errorf("the kinds %q are old, want none", n.old)
 			}
 		})
 	}
@@ -271,7 +272,7 @@ func TestManyLockedTables(t *testing.T) {
 		strings.Replace(appKinds, "tables:", "tables:"+tables.String(), 1))
 	n := r.node()
 	r.connect("app").exec("begin" + locks.String())
-	n.expect("*/member")
+	n.expect()
 	if problem := n.lastLook.Problem; problem != "" {
 		t.Error(problem)
 	}
@@ -322,6 +323,9 @@ func TestClockStepsBack(t *testing.T) {
 	// The clock has made up for the step before the next look.
 	n.lastLook.received = n.lastLook.received.Add(-time.Minute)
 	n.expect("*/member")
+	if n.old != nil {
+		t.Errorf("the kinds %q are old, want none", n.old)
+	}
 }
 
 func TestTimesNeedTheirMigration(t *testing.T) {
