@@ -14,8 +14,8 @@ const (
 	strayRefusals = 2
 )
 
-// alarms logs the outages in which a node looks healthy. The conditions are those of the alerts
-// TenantryRequestsRefused and TenantryDecisionsStale, for one sample of one node.
+// alarms logs the outages in which a node looks healthy. It applies the rules of the alerts
+// TenantryRequestsRefused and TenantryDecisionsStale to one sample of one node.
 type alarms struct {
 	log                *slog.Logger
 	refusedAt, staleAt time.Time // of the last line
