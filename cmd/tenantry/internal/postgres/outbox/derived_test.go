@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -282,15 +283,21 @@ func derivedKinds(t *testing.T, query string, derived *postgres.Derivation) *kin
 	return parseKinds(t, "kinds:"+kindOf("k", query, entries...))
 }
 
-// expectColumnsOfView expects that a kind needs each column that a view of its query depends on.
+// expectColumnsOfView expects that a kind needs each column that a view of its query and its
+// derived look-ups depends on, even if only the query counts.
 func expectColumnsOfView(app session, k *kinds.Kind) {
 	app.Helper()
+	parts := []string{"select 1 from (" + k.Query() + ") item"}
+	for _, t := range k.Tables() {
+		parts = append(parts, fmt.Sprintf("select 1 from %s changed where exists (%s) and exists (%s)",
+			t.Identifier(), sqltext.Rows(cmp.Or(t.Tenant, "1")), sqltext.Rows(cmp.Or(t.Key, "1"))))
+	}
 	missing := app.exec(fmt.Sprintf(`begin; create view probe as %s;
 		select concat(relation, '.', attname) from tenantry_outbox.needs(%s)
 		join pg_attribute on attrelid = relation::regclass and attname <> all(columns)
 		join pg_depend on (refobjid, refobjsubid) = (attrelid, attnum)
 		join pg_rewrite as r on r.oid = objid and ev_class = 'probe'::regclass`,
-		k.Query(), sqltext.Literal(usageOf(k, false))))
+		strings.Join(parts, " union all "), sqltext.Literal(usageOf(k, false))))
 	app.exec("rollback")
 	if missing != "" {
 		app.Errorf("the kind does not need %s\n%s", missing, k.Query())
