@@ -135,6 +135,17 @@ func TestNewColumnWithNameInLookUp(t *testing.T) {
 	p.apply("").expect(t, 0, "fits", "")
 }
 
+func TestCommandsAddUpRows(t *testing.T) {
+	t.Parallel()
+	p := newOwnedProject(t, "select r.org as tenant, r.rights as permissions from roles r")
+	p.edit("user:", "plan:")
+	p.exec("insert into roles values (1, 'admin', null, '{billing.*}')")
+	p.apply("--write").expect(t, 0, "fits", "")
+	got := p.run("kinds try --tenant 1")
+	got.expect(t, 0, `"permissions":["billing.*","docs.read"]`, "")
+	got.expect(t, 0, "several rows", "")
+}
+
 func TestApplyOfPreview(t *testing.T) {
 	t.Parallel()
 	production := newOwnedProject(t, staffMembers)

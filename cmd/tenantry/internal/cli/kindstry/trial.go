@@ -116,8 +116,9 @@ func (t *Trial) Origin() []origin.Kind {
 // recorder keeps the document that the origin sent for an item.
 type recorder struct {
 	origin.Mapping
-	only string // the key of the item, if its document comes in a list
-	last []byte
+	only  string // the key of the item, if its document comes in a list
+	last  []byte
+	count int
 }
 
 // Map implements [origin.Mapping].
@@ -126,6 +127,7 @@ func (r *recorder) Map(doc []byte) (key string, value []byte, version uint64, ve
 	key, value, version, versioned, err = r.Mapping.Map(doc)
 	if r.only == "" || r.only == key {
 		r.last = bytes.Clone(doc)
+		r.count++
 	}
 	return key, value, version, versioned, err
 }
@@ -264,6 +266,7 @@ func (t *Trial) tryItem(ctx context.Context, k *kinds.Kind, key string, l *list)
 		path, received.only = "origin.list", key
 	}
 	_, isListed := t.values[k.Name()][key]
+	received.count = 0
 	doc, err := t.reader.Get(ctx, t.tenant, k.Cache(), key, "")
 	switch {
 	case t.isUnusedPlan(k, err):
@@ -276,6 +279,9 @@ func (t *Trial) tryItem(ctx context.Context, k *kinds.Kind, key string, l *list)
 	}
 	t.keep(k.Name(), key, doc.Value)
 	step.Came, step.Kept = string(received.last), keptText(&doc)
+	if k.Query() != "" && received.count > 1 {
+		step.Note = k.Place("postgres.query") + ": the item has several rows; this shows only the last"
+	}
 	if expression := k.DocumentVersion(); expression != "" && !doc.Versioned && k.Query() == "" {
 		step.Note = k.Place("document.version") + ": the document has no version in " + expression
 	}
