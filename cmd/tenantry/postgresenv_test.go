@@ -80,8 +80,8 @@ func TestMigrationNeedsNoSecrets(t *testing.T) {
 	config := file(t, "tenantry.yaml", text)
 	t.Setenv("DATABASE_URL", "")
 	tenantry("", "postgres", "migration", config).expect(t, exitUsage, "", "DATABASE_URL")
-	tenantry("", "postgres", "migration", config, "--role", "node").expect(t, 0, `to "node"`, "")
+	tenantry("", "postgres", "migration", config, "--role", "node").expect(t, 0, "'node'", "")
 	tenantry("", "postgres", "migration", config, "--down").expect(t, 0, "drop schema", "")
 	t.Setenv("DATABASE_URL", "postgres://node@db/app?sslmode=verify-full&sslrootcert=missing")
-	tenantry("", "postgres", "migration", config).expect(t, 0, `to "node"`, "")
+	tenantry("", "postgres", "migration", config).expect(t, 0, "'node'", "")
 }
