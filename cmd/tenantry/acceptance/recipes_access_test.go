@@ -71,7 +71,7 @@ func TestRecipeAPIKeys(t *testing.T) {
 	r := startRecipe(t, "keys.sql", "user-status")
 	r.MustExec(secondOrg)
 	r.expect("1 key-a docs.read", "user_unknown")
-	r.MustExec("insert into api_keys values ('key-a', 1, 'a', 'member'), ('key-b', 1, 'b', 'editor')")
+	r.MustExec("insert into api_keys values ('key-a', 1, 'member'), ('key-b', 1, 'editor')")
 	r.expect("1 key-a docs.read", "yes")
 	r.expect("1 key-a docs.write", "operation_not_permitted")
 	r.expect("2 key-a docs.read", "user_unknown")
@@ -83,7 +83,7 @@ func TestRecipeAPIKeys(t *testing.T) {
 	r.expect("1 key-b docs.write", "user_inactive")
 	r.expect("1 ann docs.write", "yes")
 	r.MustExec(`do $$ begin
-		assert not has_column_privilege('tenantry', 'api_keys', 'secret_hash', 'select'); end $$`)
+		assert not has_column_privilege('tenantry', 'api_secrets', 'hash', 'select'); end $$`)
 }
 
 func TestRecipeInheritedRoles(t *testing.T) {
