@@ -48,6 +48,7 @@ type databaseStack struct {
 	*stack
 	database  *postgrestest.Server
 	migration string
+	loaded    config.Config
 }
 
 // newDatabaseStack starts a node before the migration. Bus has the keys of the section redis.
@@ -76,6 +77,7 @@ func newDatabaseStack(t *testing.T, bus, query string) *databaseStack {
 	if err != nil {
 		t.Fatal(err)
 	}
+	s.loaded = *cfg
 	set, _ := cfg.Kinds.Set()
 	s.migration = outbox.Migration(set,
 		outbox.Options{Schema: outbox.DefaultSchema, Role: "tenantry"})
