@@ -1,10 +1,13 @@
 package rpc_test
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
 // afterEvent is a node that has just received an event for each item.
@@ -49,14 +52,65 @@ func TestGraceOfAnotherOwnerCoversNoKnownChange(t *testing.T) {
 			other := ms.all[2]
 			seedAuthorize(asked.node)
 			seedAuthorize(other.node)
-			status, _ := other.node.Read(t.Context(), "t", "user-status", "ann", cache.ReadOptions{})
-			status.State = cache.Provisional
-			status.Source = cache.SourceMemory
-			other.node.Set("t", "user-status", "ann", status)
+			graceStatus(t, other.node)
 			asked.node.Fail("t", "user-status", "ann", down)
 			a, err := asked.client(t).Authorize(t.Context(), "t", createLead, "ann")
 			if a.Allowed == knowsChange || (err != nil) != knowsChange {
 				t.Errorf("knows the change: %v; got %+v, %v", knowsChange, a, err)
+			}
+		})
+	}
+}
+
+// graceStatus lets a node answer with Ann's status as it does under the grace.
+func graceStatus(t *testing.T, n *rpctest.Node) {
+	t.Helper()
+	status, _ := n.Read(t.Context(), "t", "user-status", "ann", cache.ReadOptions{})
+	status.State = cache.Provisional
+	status.Source = cache.SourceMemory
+	n.Set("t", "user-status", "ann", status)
+}
+
+// slowFollower is a node whose origin takes a second to say that Ann is gone.
+type slowFollower struct {
+	rpc.Node
+	defers bool
+}
+
+func (n slowFollower) DefersToLeader(_, _, _ string, _ cache.ReadOptions) bool { return n.defers }
+
+func (slowFollower) Congested() bool { return false }
+
+func (slowFollower) ReadCached(_, _, _ string, _ cache.ReadOptions) (cache.Answer, bool, error) {
+	return cache.Answer{}, false, nil
+}
+
+func (n slowFollower) Read(ctx context.Context, tenant, kind, key string,
+	o cache.ReadOptions) (cache.Answer, error) {
+	if kind != "user-status" {
+		return n.Node.Read(ctx, tenant, kind, key, o)
+	}
+	select {
+	case <-time.After(time.Second):
+	case <-ctx.Done():
+	}
+	return cache.Answer{Absent: true, Source: cache.SourceOrigin}, ctx.Err()
+}
+
+func TestOriginBeatsTheGraceOfAnotherOwner(t *testing.T) {
+	for _, defers := range []bool{false, true} {
+		configure := func(name string, c *rpc.Config) {
+			if name == "n2" {
+				c.Node = slowFollower{c.Node, defers}
+			}
+		}
+		bubbleWith(t, 3, configure, func(t *testing.T, ms *members) {
+			seedAuthorize(ms.all[1].node)
+			seedAuthorize(ms.all[2].node)
+			graceStatus(t, ms.all[2].node)
+			a, err := ms.all[1].client(t).Authorize(t.Context(), "t", createLead, "ann")
+			if a.Allowed || err != nil {
+				t.Errorf("asks the leader first: %v; got %+v, %v", defers, a, err)
 			}
 		})
 	}

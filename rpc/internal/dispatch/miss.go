@@ -62,7 +62,8 @@ func (f *finder) readUnpeeked(ctx context.Context, k request.Key, b Bounds,
 	case !recent && f.node.DefersToLeader(k.Tenant, k.Kind, k.Key, opts):
 		return f.readFromLeader(ctx, k, b, fromOrigin)
 	}
-	return hedge(ctx, fromOrigin, fromOwners, f.node.Congested)
+	kept := newReserve()
+	return kept.orBetter(hedge(ctx, fromOrigin, kept.holding(fromOwners, isStandIn), f.node.Congested))
 }
 
 // failOver runs first, and second only if first gets no answer from an origin that has room.
@@ -76,28 +77,56 @@ func failOver(ctx context.Context, first, second readFunc, congested func() bool
 	return res, err
 }
 
-var errStaleLeader = errors.New("the leader has only a stale value")
+// reserve holds back an owner's answer that shows its trouble with the origin. This node may still
+// reach the origin.
+type reserve chan Result
+
+func newReserve() reserve { return make(reserve, 1) }
+
+var errUnverified = errors.New("the owner has only an unverified value")
+
+// holding returns a read that keeps a weak answer in the reserve, and fails. Run it only once.
+func (r reserve) holding(read readFunc, isWeak func(*Result) bool) readFunc {
+	return func(ctx context.Context) (Result, error) {
+		res, err := read(ctx)
+		if err == nil && isWeak(&res) {
+			r <- res
+			return res, &cache.UnavailableError{Err: errUnverified}
+		}
+		return res, err
+	}
+}
+
+// orBetter returns the answer in the reserve, unless the given result is at least as good.
+func (r reserve) orBetter(res Result, err error) (Result, error) {
+	select {
+	case kept := <-r:
+		if err != nil || kept.State < res.State {
+			return kept, nil
+		}
+	default:
+	}
+	return res, err
+}
+
+// isStandIn reports whether an answer is PROVISIONAL because the origin fails.
+func isStandIn(res *Result) bool {
+	return res.State == cache.Provisional && res.Source != cache.SourceEvent && res.Origin == nil
+}
 
 // readFromLeader asks the owner that reads the tenant's lists. This node reads the origin too if
 // that owner is slow or cannot reach the origin.
 func (f *finder) readFromLeader(ctx context.Context, k request.Key, b Bounds,
 	fromOrigin readFunc) (Result, error) {
-	stale := make(chan Result, 1)
 	fromLeader := func(ctx context.Context) (Result, error) {
 		res, err := f.readFromOwners(ctx, k, b)
 		// The feed of this node may have passed a change that the leader has yet to apply.
 		res.TTL = 0
-		if err == nil && res.State == cache.Stale {
-			stale <- res
-			return res, &cache.UnavailableError{Err: errStaleLeader}
-		}
 		return res, err
 	}
-	res, err := hedge(ctx, fromLeader, fromOrigin, f.node.Congested)
-	if err != nil && len(stale) > 0 {
-		return <-stale, nil
-	}
-	return res, err
+	isWeak := func(res *Result) bool { return res.State == cache.Stale || isStandIn(res) }
+	kept := newReserve()
+	return kept.orBetter(hedge(ctx, kept.holding(fromLeader, isWeak), fromOrigin, f.node.Congested))
 }
 
 // holdersToPeek returns the previous holders of a tenant that is not current here. It leaves out an
