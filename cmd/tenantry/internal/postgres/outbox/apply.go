@@ -93,7 +93,7 @@ func (a *applier) apply(ctx context.Context, set *kinds.Set) error {
 }
 
 // format returns the highest format that the outbox names, or 0. It reads the text of the
-// functions, because those of a damaged or later outbox may not run.
+// functions, because they may not run in a damaged or later outbox.
 func (a *applier) format(ctx context.Context) (int, error) {
 	const highest = `
 		select coalesce(max(substring(prosrc from '(?:^select|''format'',) ([0-9]+)')::int), 0)

@@ -3,6 +3,7 @@ package outbox
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -64,7 +65,8 @@ func (r *rig) expectFit() {
 }
 
 func TestApplyWithoutAChange(t *testing.T) {
-	r := newRig(t)
+	const defaults = "; alter default privileges grant all on tables to pg_monitor" // not a node
+	r := newRigWith(t, appSchema+defaults, appKinds)
 	n := r.node()
 	r.expectSettled(r.set, plainOptions)
 	r.expectSettled(r.set, pruningOptions)
@@ -74,7 +76,8 @@ func TestApplyWithoutAChange(t *testing.T) {
 func TestApplyMends(t *testing.T) {
 	const trigger = "tenantry_outbox_log_e4f79cb2d23576fa"
 	const outbox = "installed the outbox"
-	shared := newRigWith(t, appSchema+"; create view people as select id, org, status from members",
+	const view = "create or replace view people as select id, org, status from members"
+	shared := newRigWith(t, appSchema+";"+view,
 		strings.Replace(appKinds, "from members m", "from people m", 1))
 	for _, test := range []struct{ name, sql, change string }{
 		{"dropped trigger", "drop trigger " + trigger + " on members", `trigger of table "members"`},
@@ -82,14 +85,10 @@ func TestApplyMends(t *testing.T) {
 		{"ordinary trigger", "alter table members enable trigger user", "trigger of"},
 		{"child", "create table more () inherits (prices)", `trigger of table "prices"`},
 		{"table", "drop table prices cascade; create table prices (code text)", "trigger of"},
-		{"view", "drop view people; create view people as select id, org, status from members", "on public.people"},
+		{"view", "drop view people;" + view, "on public.people"},
 		{"column", "alter table grants drop role, add role text", "granted select (role)"},
 		{"type", "alter table grants alter member type bigint", "adapted"},
-		{
-			"view with another column",
-			"create or replace view people as select id, org, status from members where secret > ''",
-			"follows columns (id, org, secret, status)",
-		},
+		{"wider view", view + " where secret > ''", "follows columns (id, org, secret, status)"},
 		{"right for the schema", "revoke all on schema tenantry_outbox from tenantry", "granted usage"},
 		{"right for the outbox", "revoke insert on tenantry_outbox.counter from tenantry", "granted"},
 		{"right for a function", "revoke all on function tenantry_outbox.take from public", "granted"},
@@ -154,7 +153,7 @@ func TestRoleCreatedLater(t *testing.T) {
 	}
 }
 
-// smallKinds needs a part of what appKinds needs.
+// smallKinds has fewer kinds, tables, and columns than appKinds.
 const smallKinds = `
 kinds:
   - name: member
@@ -191,6 +190,59 @@ func TestPreviewSharesTheOutbox(t *testing.T) {
 			r.apply(preview, pruningOptions)
 			production.expectNoProof("has no table")
 		})
+	}
+}
+
+func TestPreviewWithTablesOfItsOwn(t *testing.T) {
+	r := newRig(t)
+	preview := r.connect("app")
+	preview.exec("create schema preview; set search_path = preview;" + appSchema)
+	_, err := Apply(t.Context(), preview.conn, r.set, plainOptions)
+	if !strings.Contains(fmt.Sprint(err), "their own origin.postgres.outbox") {
+		t.Errorf("it ends with %v", err)
+	}
+	r.expectFit()
+}
+
+// TestFilesSettleInAnyOrder applies random files, and then the same ones backward.
+func TestFilesSettleInAnyOrder(t *testing.T) {
+	seeds := uint64(20)
+	if testing.Short() {
+		seeds = 2
+	}
+	r := newRigWith(t, appSchema+"; alter table members add ends_at timestamptz", smallKinds)
+	pool := r.pool()
+	for seed := range seeds {
+		t.Log("seed", seed)
+		random := rand.New(rand.NewPCG(seed, 0))
+		pick := func(all ...string) string { return all[random.IntN(len(all))] }
+		var sets []*kinds.Set
+		for range 3 {
+			sets = append(sets, parseKinds(t, strings.NewReplacer(
+				"name: member", "name: "+pick("member", "member", "user"),
+				"as key", "as key"+pick("", ", status", ", secret"),
+				"changed.org", "changed.org"+pick("", ", null_tenant: all"),
+				"changed.id", pick("changed.id", "changed.id", "changed.status")+
+					pick("", ", times: [ends_at]", ", times: [ends_at + 1 hour, each day]"),
+			).Replace(smallKinds)))
+		}
+		applyAll := func() {
+			r.apply(sets[0], pruningOptions)
+			r.apply(sets[1], plainOptions)
+			r.apply(sets[2], plainOptions)
+		}
+		applyAll()
+		forward := r.dump()
+		slices.Reverse(sets)
+		applyAll()
+		r.expectDump(forward)
+		for _, set := range sets {
+			r.expectSettled(set, plainOptions)
+			found, err := Check(t.Context(), pool, set, DefaultSchema)
+			if len(found) > 0 || err != nil {
+				t.Errorf("the check finds %v: %v", found, err)
+			}
+		}
 	}
 }
 

@@ -85,8 +85,21 @@
 //
 // # Formats
 //
-// This is format 3. Format 2 notes each update, and has no peeks. In format 1, a sequence also
-// gives each row its ID. Nodes work with all three, and give no proof for a later format.
+// This is format 4. Format 3 has no seal and no lulls, and its dumps hold object IDs. Format 2 also
+// notes each update, and has no peeks. In format 1, a sequence also gives each row its ID.
+//
+// The status of an outbox names the oldest format that a node must know, and an older node gives no
+// proof. Format 4 only adds to the interface, so its status says 3. The function installation names
+// the true format, which [Apply] never lowers.
+//
+// # Apply
+//
+// [Apply] and [Migration] run the same SQL, whose parts compare with the catalog before they change
+// it. The outbox's own objects share a seal: a hash of their code, and of their state in the
+// catalog. Apply keeps them while the seal fits, and a migration always replaces them.
+//
+// Unless it prunes, Apply installs the union of the file and the outbox: entries, times, compared
+// columns, and rights. A union does not depend on the order, so several files settle.
 //
 // # Goroutines
 //

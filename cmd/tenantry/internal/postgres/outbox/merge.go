@@ -62,9 +62,9 @@ func (a *applier) installedRules(ctx context.Context) (all []installedRule, err 
 	return all, nil
 }
 
-// merge returns the rules to install, and reports how they differ from the installed ones. The
-// result does not depend on the order in which files are applied, so two files settle.
-func (a *applier) merge(ctx context.Context, rules []rule, installed []installedRule) ([]rule, error) {
+// merge returns the rules to install, and reports how they differ from the installed ones.
+func (a *applier) merge(ctx context.Context, rules []rule,
+	installed []installedRule) ([]rule, error) {
 	for _, r := range rules {
 		isOld := slices.ContainsFunc(installed, func(old installedRule) bool { return old.namesLike(&r) })
 		if !isOld && len(installed) > 0 {

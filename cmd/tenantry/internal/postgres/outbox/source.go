@@ -111,7 +111,7 @@ func rulesOf(set *kinds.Set) (rules []rule) {
 	return rules
 }
 
-// sourcesOf returns the sources in an order that does not depend on that of the rules.
+// sourcesOf returns the sources sorted, so the order of the rules does not show in a dump.
 func sourcesOf(rules []rule) (sources []source) {
 	for _, r := range slices.SortedFunc(slices.Values(rules), compareRules) {
 		s := source{rule: r}

@@ -84,6 +84,28 @@ func TestFormat2(t *testing.T) {
 	n.expect("*/*")
 }
 
+func TestUpgradeLeavesNoHistory(t *testing.T) {
+	want := newRig(t).dump()
+	for _, migration := range []string{migrationOfFormat1, migrationOfFormat2, migrationOfFormat3} {
+		r, _ := newRigAfter(t, migration)
+		r.apply(r.set, pruningOptions)
+		r.expectDump(want)
+	}
+}
+
+func TestFormat3(t *testing.T) {
+	r, _ := newRigAfter(t, migrationOfFormat3+"alter table members add ends_at timestamptz")
+	n := r.node()
+	r.exec("delete from grants; update members set secret = 'x'")
+	n.expect("a/member/1")
+
+	// A backup holds these locks. The trigger of a table with times must keep its name.
+	r.connect("app").exec("begin; lock members, tenantry_outbox.outbox in access share mode")
+	timed := strings.Replace(appKinds, "changed.id", "changed.id, times: [ends_at]", 1)
+	r.apply(parseKinds(t, timed), plainOptions)
+	n.expect("*/*")
+}
+
 func TestNullTenantNeedsFormat3(t *testing.T) {
 	file := strings.Replace(appKinds, "changed.org", "changed.org, null_tenant: all", 1)
 	for _, migration := range []string{migrationOfFormat1, migrationOfFormat2} {

@@ -12,7 +12,8 @@ if prunes then
 {{parts/revoke.sql}}
 else
   foreach entry in array surplus loop
-    leftovers := leftovers || ('the right to ' || {{parts/privilege.sql}});
+    continue when entry - 'column_name' in (select w - 'id' from unnest(wanted) as w); -- its table is wanted
+    leftovers := leftovers || ('the grant of ' || {{parts/privilege.sql}});
     if not is_apply and entry -> 'name' is not null and entry <@ any(wanted) then
       raise warning 'the role % may still read all columns of %; when no node needs them, run this '
         'again after "set tenantry.prune = on"', {{role}}, entry ->> 'name';

@@ -6,6 +6,7 @@
   readers regrole[]; -- the roles of all nodes
   wanted jsonb[]; -- the rights that the kinds need
   comparisons jsonb;
+  stray record; -- a table whose trigger no kind needs
   leftovers text[]; -- what only earlier files need
 begin
 if current_setting('server_version_num')::int < 140000 then
@@ -25,8 +26,12 @@ leftovers := '{}';
 readers := array(
   select oid from pg_catalog.pg_roles where rolname = {{role}} or oid in (
     select grantee from pg_catalog.pg_class, aclexplode(relacl)
-    where oid = to_regclass('tenantry_outbox.outbox') and privilege_type = 'DELETE' and grantee <> relowner)
+    where oid = to_regclass('tenantry_outbox.outbox') -- an owner or a default privilege has more
+    group by grantee having array_agg(privilege_type order by privilege_type) = '{DELETE,SELECT}')
   order by rolname);
+rights := rights || array( -- format 1 has granted these without a record
+  select jsonb_build_object('reader', pg_get_userbyid(r), 'schema_name', 'tenantry_outbox')
+  from unnest(readers) as r);
 comparisons := null;
 if to_regproc('tenantry_outbox.comparisons') is not null then
   select jsonb_agg(c) into comparisons from tenantry_outbox.comparisons() as c;
@@ -65,16 +70,26 @@ subject := null;
 {{comparisons.sql}}
 {{trigger functions}}
 
+-- The tables that gain or lose a trigger.
 select array_agg(m), changes || array_agg(distinct 'installed the trigger of table ' || relation)
 into targets, changes
 from tenantry_outbox.sources(), tenantry_outbox.family(relation::regclass) as m
 where not tenantry_outbox.is_logged(m, id, unowned);
-changes := changes || array(
-  select distinct 'removed the trigger of table ' || tgrelid::regclass
+for stray in
+  select distinct tgrelid::regclass as id, relname::text
   from pg_catalog.pg_trigger join pg_catalog.pg_proc as p on p.oid = tgfoid
   join pg_catalog.pg_class as c on c.oid = tgrelid
   where pronamespace = keeper and tgparentid = 0 and pg_has_role(relowner, 'usage')
-    and tgrelid not in (select tenantry_outbox.family(relation::regclass) from tenantry_outbox.sources()));
+    and tgrelid not in (select tenantry_outbox.family(relation::regclass) from tenantry_outbox.sources())
+loop
+  if is_apply and not prunes
+    and array[stray.relname] in (select parse_ident(relation) from tenantry_outbox.sources())
+  then
+    raise 'the outbox follows table %, but this search_path finds another table of that name; give '
+      'these nodes their own origin.postgres.outbox, or move the trigger with --prune', stray.id;
+  end if;
+  changes := changes || ('removed the trigger of table ' || stray.id);
+end loop;
 
 -- The triggers, without those that no kind needs anymore. The tables of format 1 go while no writer
 -- is in a trigger. Their rows are not needed, because nodes doubt everything after a migration.

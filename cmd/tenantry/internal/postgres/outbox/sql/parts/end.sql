@@ -12,6 +12,7 @@ when others then -- a new error has none of the generated SQL
   raise using errcode = sqlstate, message = concat(subject, sqlerrm), hint = concat_ws(' ',
     nullif(advice, ''), 'Nothing has changed.',
     case when sqlstate = '42501' then 'Run this as the owner of the tables.'
+    when sqlstate = '25006' then 'Run this on the primary, in a session that may write.'
     when subject is not null then 'Correct the file, and try again.' end);
 end;
 end loop;
