@@ -18,8 +18,8 @@ type look struct {
 	At time.Time `json:"at"`
 	// Doubted has the kinds whose rows the look has left out.
 	Doubted []string `json:"doubted"`
-	// Unsure has those of them for which no time is known to have passed. Before format 4, it is
-	// empty, and there are no lulls.
+	// Unsure has the doubted kinds without a time that is known to have passed. Formats 1 to 3
+	// return neither it nor lulls.
 	Unsure []string `json:"unsure"`
 	Lulls  []lull   `json:"lulls"`
 	// Problem is an error that may last.

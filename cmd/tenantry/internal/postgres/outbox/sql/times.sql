@@ -117,7 +117,7 @@ end $$;
 -- node has done so. Without such rows, it writes nothing. It returns the time of this look, and the
 -- kinds that the caller must doubt, because their table has too many such rows or cannot be read, or
 -- because a new period has begun. A kind is read in the caller's zone or in UTC, so both count.
--- Those among them for which no time is known to have passed are also unsure.
+-- A doubted kind is also unsure, unless one of its times is known to have passed.
 --
 -- It returns lulls too, which the caller hands back in the setting tenantry.lulls. They stand in for
 -- a locked table.
