@@ -26,6 +26,8 @@ FROM ?=
 # A regular expression that selects benchmarks. SERVERS='valkey=valkey-server' adds servers to
 # BENCH=PipelinedGet.
 BENCH ?= .
+# A regular expression that selects events of "make drill".
+EVENTS ?= .
 # A folder with public cache traces for "make eviction". Default: only generated loads.
 TRACES ?=
 # The folder to which "make eviction" writes performance.md and its plot.
@@ -64,9 +66,9 @@ SIZE := -short
 # The trials of the gate. Nodes have their default times, so a fault must outlast the bound of 4 s.
 PROMISE := go run ./cmd/chaos --only-promise --for 0 --hold 6s --quiet 2s --tenants 40 --hot 6 \
   --writes 20 --reads 200 --readers 24 --decisions 30 --copies 2000 --libraries 500
-# TestMemory needs the machine for itself, TestProxies more servers, and TestGuest Knex. The other
-# tests need loopback addresses beyond 127.0.0.1, which macOS lacks.
-SKIP := -skip '^(TestMemory|TestProxies|TestGuest.*$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestSecurityPage))$$'
+# TestMemory and TestDrill need an idle machine, TestProxies more servers, and TestGuest Knex. The
+# other tests need loopback addresses beyond 127.0.0.1, which macOS lacks.
+SKIP := -skip '^(TestMemory|TestDrill|TestProxies|TestGuest.*$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestSecurityPage))$$'
 
 .PHONY: help
 help:
@@ -201,6 +203,15 @@ proxies: build ## Run docs/gateway.md in nginx and Caddy (PROXIES=traefik, if yo
 	@bash .ci/prepare-tests caddy $(NGINX)
 	NODE_BINARY=$(CURDIR)/bin/tenantry PROXIES='$(PROXIES)' \
 	  $(GO_TEST) -count 1 -run '^TestProxies$$' ./cmd/tenantry/acceptance
+
+.PHONY: drill
+drill: build ## Count the decisions that ordinary events cost (EVENTS=failover; UPDATE=1 writes docs/faults.md)
+	@bash .ci/prepare-tests $(POSTGRES) $(POOLERS) /usr/sbin/haproxy:haproxy pgrep:procps prometheus
+	@bash rpc/client-ts/build
+	cd rpc/client-ts && node_modules/.bin/tsc --ignoreConfig --strict --module nodenext --types node \
+	  --rootDir test --outDir drill test/drill-app.mts
+	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
+	  $(GO_TEST) -parallel 2 -count 1 -v -run '^TestDrill$$/($(EVENTS))' ./cmd/tenantry/acceptance
 
 .PHONY: example
 example: build ## Run a service on Express and PostgreSQL behind a node (ARGS=--keep)

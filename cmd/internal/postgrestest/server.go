@@ -19,6 +19,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -237,12 +238,40 @@ func (s *Server) Log() string {
 }
 
 // Stop ends the server without a checkpoint, as a crash does. Committed data stays.
-func (s *Server) Stop() {
+func (s *Server) Stop() { s.end(syscall.SIGQUIT) }
+
+// Shutdown ends the server as "pg_ctl stop" does. Unlogged tables keep their rows.
+func (s *Server) Shutdown() { s.end(syscall.SIGINT) }
+
+func (s *Server) end(signal syscall.Signal) {
 	if s.process != nil {
-		_ = s.process.Signal(syscall.SIGQUIT)
+		_ = s.process.Signal(signal)
 		<-s.exited
 		s.process = nil
 	}
+}
+
+// Freeze pauses all processes of the server while a function runs. Old and new connections hang.
+func (s *Server) Freeze(meanwhile func()) error {
+	if err := s.process.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	defer s.process.Signal(syscall.SIGCONT)
+	// Each child has a process group of its own, so no single signal reaches all.
+	children, err := exec.Command("pgrep", "-P", strconv.Itoa(s.process.Pid)).Output()
+	if err != nil {
+		return fmt.Errorf("pgrep: %w", err)
+	}
+	for _, child := range strings.Fields(string(children)) {
+		pid, err := strconv.Atoi(child)
+		if err != nil {
+			return fmt.Errorf("pgrep: %w", err)
+		}
+		_ = syscall.Kill(pid, syscall.SIGSTOP)
+		defer syscall.Kill(pid, syscall.SIGCONT)
+	}
+	meanwhile()
+	return nil
 }
 
 // Close stops the server and removes its data.

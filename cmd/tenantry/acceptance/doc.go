@@ -5,6 +5,8 @@
 //	make postgres-guide   the recipes of the manual, and the schemas of frameworks
 //	make proxies          the gateway behind nginx and Caddy
 //
+// The release check adds "make drill", which counts the decisions that ordinary events cost.
+//
 // Each target selects its tests by name, so a new test must match a pattern in the Makefile.
 //
 // The folder knex has the migrations for "make guest". The scripts in guides follow the pages of

@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -83,35 +84,57 @@ type Process struct {
 	URL, Admin string // of the RPC port and of the admin port
 	RESP       string // host:port of the Redis protocol
 	outputFile string
+	command    *exec.Cmd
 
 	// Only a node has these.
 	Name       string
 	ConfigFile string
 	Client     *client.Client
+	Access     Access // to the admin port
 }
 
 // Spawn runs a command until the end of the test. A failed test prints the end of its output.
 func Spawn(tb testing.TB, env []string, command ...string) *Process {
 	tb.Helper()
-	log, err := os.Create(filepath.Join(tb.TempDir(), "log"))
+	p := &Process{TB: tb, outputFile: filepath.Join(tb.TempDir(), "log")}
+	p.start(append(os.Environ(), env...), command)
+	tb.Cleanup(func() {
+		_ = p.Kill()
+		_ = p.command.Wait()
+		if tb.Failed() {
+			text := p.Output()
+			tb.Logf("%s:\n%s", p.command, text[max(0, len(text)-16<<10):])
+		}
+	})
+	return p
+}
+
+func (p *Process) start(env, command []string) {
+	p.TB.Helper()
+	log, err := os.OpenFile(p.outputFile, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		tb.Fatal(err)
+		p.TB.Fatal(err)
 	}
 	defer log.Close()
 	c := exec.Command(command[0], command[1:]...)
-	c.Env, c.Stdout, c.Stderr = append(os.Environ(), env...), log, log
+	c.Env, c.Stdout, c.Stderr = env, log, log
 	if err := c.Start(); err != nil {
-		tb.Fatal(err)
+		p.TB.Fatal(err)
 	}
-	tb.Cleanup(func() {
-		_ = c.Process.Kill()
-		_ = c.Wait()
-		if tb.Failed() {
-			text, _ := os.ReadFile(log.Name())
-			tb.Logf("%s:\n%s", c, text[max(0, len(text)-16<<10):])
-		}
-	})
-	return &Process{Process: c.Process, TB: tb, outputFile: log.Name()}
+	p.command = c
+	p.Process = c.Process
+}
+
+// Restart sends SIGTERM, waits for the end of the process, and runs its command again.
+func (p *Process) Restart() {
+	p.TB.Helper()
+	deadline := time.AfterFunc(time.Minute, func() { _ = p.Kill() })
+	_ = p.Signal(syscall.SIGTERM)
+	_ = p.command.Wait()
+	if !deadline.Stop() {
+		p.TB.Fatalf("%s did not end within a minute", p.command)
+	}
+	p.start(p.command.Env, p.command.Args)
 }
 
 // Rig describes nodes. It sets their names, addresses, and seeds by environment variables.
@@ -180,7 +203,7 @@ func (r Rig) serve(tb testing.TB, name string, size int, env ...string) *Process
 // Get returns a page of the admin port.
 func (p *Process) Get(path string) string {
 	p.TB.Helper()
-	page, err := Fetch(p.Admin + path)
+	page, err := p.Access.Fetch(p.Admin + path)
 	if err != nil {
 		p.TB.Fatal(err)
 	}
@@ -338,9 +361,26 @@ func WriteFile(tb testing.TB, name, text string) string {
 }
 
 // Fetch returns the body of a page with status 200. It leaves no connection open.
-func Fetch(url string) (string, error) {
-	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
-	res, err := c.Get(url)
+func Fetch(url string) (string, error) { return Access{}.Fetch(url) }
+
+// Access opens a protected port. Both fields are optional.
+type Access struct {
+	TLS   *tls.Config
+	Token string
+}
+
+// Fetch is [Fetch] for a protected port.
+func (a Access) Fetch(url string) (string, error) {
+	req, err := http.NewRequest(http.MethodGet, url, nil)
+	if err != nil {
+		return "", err
+	}
+	if a.Token != "" {
+		req.Header.Set("Authorization", "Bearer "+a.Token)
+	}
+	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: a.TLS}
+	c := &http.Client{Transport: transport, Timeout: time.Minute}
+	res, err := c.Do(req)
 	if err != nil {
 		return "", err
 	}
@@ -401,10 +441,12 @@ func (p *Process) Reload(old, changed string) {
 // AwaitOutput returns the output of a process once it has a text.
 func (p *Process) AwaitOutput(text string) string {
 	p.TB.Helper()
-	var output []byte
-	Until(p.TB, "the output has "+text, func() bool {
-		output, _ = os.ReadFile(p.outputFile)
-		return strings.Contains(string(output), text)
-	})
+	Until(p.TB, "the output has "+text, func() bool { return strings.Contains(p.Output(), text) })
+	return p.Output()
+}
+
+// Output returns all that the process has printed.
+func (p *Process) Output() string {
+	output, _ := os.ReadFile(p.outputFile)
 	return string(output)
 }
