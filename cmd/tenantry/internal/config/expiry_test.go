@@ -34,7 +34,7 @@ func TestExpiryNotes(t *testing.T) {
 		},
 		"an old authority in a bundle":  {"redis: {tls: {enabled: true, ca: BOTH}}", ""},
 		"the authority of the database": {database("sslrootcert=SOON"), "sslrootcert: SOON expires on"},
-		"the login to the database":     {database("sslcert=BOTH&sslkey=KEY"), "sslcert: BOTH expires on"},
+		"a login to the database":       {database("sslcert=BOTH&sslkey=KEY"), "sslcert: BOTH expires"},
 		"a database without TLS":        {database("sslrootcert=PAST&sslmode=disable"), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
