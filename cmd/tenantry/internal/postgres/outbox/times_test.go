@@ -235,6 +235,7 @@ func TestLockAfterUnknownTimes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newTimedRig(t)
 			n := r.node()
+			n.expect()
 			r.exec(sql)
 			r.lock("members")
 			if err := n.try(); err != nil { // finds the change
