@@ -25,7 +25,8 @@
 //
 // With origin.max_outage, an expired critical entry may be PROVISIONAL while the origin fails. It
 // must keep the same promise, with a TTL that is longer by max_outage. Without PostgreSQL, that
-// ends within the bound.
+// ends within the bound. The origin also fails if a node has measurably waited for it: see
+// [history.Log.OriginSlow].
 //
 // Each copy in a near cache counts as FRESH. A copy of go-redis counts at once. A copy of rueidis
 // counts from the next reply on its connection, which follows the invalidation of an answer that

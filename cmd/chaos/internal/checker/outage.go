@@ -9,7 +9,7 @@ import (
 // mayOutlast reports whether origin.max_outage can explain a PROVISIONAL answer: the origin fails,
 // and the entry is critical and old enough to have expired.
 func (a *answer) mayOutlast() bool {
-	if a.MaxOutage == 0 || !a.kind.Critical || a.log.OriginWorked(a.Sent, a.Done) {
+	if a.MaxOutage == 0 || !a.kind.Critical || !a.log.OriginMaySeemDown(a.Sent, a.Done) {
 		return false
 	}
 	ttl := a.kind.TTL

@@ -32,7 +32,7 @@ func TestProvisionalNeedsAnOutageAndAnExpiredCriticalEntry(t *testing.T) {
 		s.verdict("without max_outage", s.expired(), checker.RuleUnannounced)
 		s.checker.MaxOutage = maxOutage
 		end()
-		s.at(s.Now() + history.OriginGrace + instant)
+		s.at(s.Now() + history.OriginRecovery + instant)
 		s.verdict("after the outage", s.expired(), checker.RuleUnannounced)
 	})
 }
@@ -71,5 +71,25 @@ func TestProvisionalInAnOutageFollowsLostEvents(t *testing.T) {
 		s.verdict("at the bound", s.expired(), "")
 		s.at(s.Now() + instant)
 		s.verdict("after the bound", s.expired(), checker.RuleOutage)
+	})
+}
+
+func TestSlowOriginIsAnOutage(t *testing.T) {
+	tell(t, func(s *story) {
+		s.checker.MaxOutage = maxOutage
+		waited := func() history.Read {
+			r := s.expired()
+			r.Source = history.SourceOrigin
+			return r
+		}
+		s.at(2 * ttl)
+		early := waited()
+		s.at(s.Now() + history.LongWait + instant)
+		s.verdict("without evidence", waited(), checker.RuleState)
+		s.OriginSlow(history.LongWait)
+		s.verdict("after a long wait", waited(), "")
+		s.verdict("before that wait", early, checker.RuleState)
+		s.at(s.Now() + history.OriginRecovery + instant)
+		s.verdict("long after it", waited(), checker.RuleState)
 	})
 }

@@ -171,12 +171,17 @@ const (
 	maxStall = 100 * time.Millisecond
 )
 
-// watch records stalls until ctx ends.
-func (s *stalls) watch(ctx context.Context, clock history.Clock) {
-	for last := clock.Now(); testbed.Sleep(ctx, stallInterval); {
-		now := clock.Now()
-		if late := now - last - stallInterval; late > minStall {
+// watch records stalls until ctx ends. They hold up the origin too, whose proxies are in this
+// process.
+func (s *stalls) watch(ctx context.Context, log *history.Log) {
+	for last := log.Now(); testbed.Sleep(ctx, stallInterval); {
+		now := log.Now()
+		late := now - last - stallInterval
+		if late > minStall {
 			*s = append(*s, stall{now, late})
+		}
+		if late >= history.LongWait {
+			log.OriginSlow(late)
 		}
 		last = now
 	}

@@ -211,7 +211,7 @@ func (r *summary) originFailed(q *history.Read) bool {
 		if tooOld || f.Start > q.Done {
 			return tooOld
 		}
-		if f.Origin && q.Sent <= f.End+history.OriginGrace {
+		if f.Origin && q.Sent <= f.End+history.OriginRecovery {
 			return f.Node == "" || r.peersFailed(q)
 		}
 		return f.Late && demanding && q.Sent <= f.End+r.MaxLag

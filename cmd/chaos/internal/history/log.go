@@ -46,6 +46,7 @@ type Log struct {
 	owners    []int32 // items of the commits, by number - 1
 	faults    []Fault
 	outages   []outage
+	waits     []wait
 	reads     [][]Read // in blocks of readsPerBlock
 	decisions []*Decision
 	errors    []string // different ones of the reads
@@ -292,13 +293,42 @@ func (l *Log) Undisturbed(from, to Time) bool {
 	return !l.hasFault(func(f Fault) bool { return (f.Loses || !f.Late) && f.overlaps(from, to) })
 }
 
-// OriginGrace is how long reads may fail after a fault of the origin. The node probes a path that
-// has failed within ten seconds with one read, and does not send the others.
-const OriginGrace = 10 * time.Second
+// OriginRecovery is how long reads may fail after a fault of the origin. The node probes a path
+// that has failed within ten seconds with one read, and does not send the others.
+const OriginRecovery = 10 * time.Second
 
 // OriginWorked reports whether all nodes could read the origin from one time to another.
 func (l *Log) OriginWorked(from, to Time) bool {
-	return !l.hasFault(func(f Fault) bool { return f.Origin && f.overlaps(from-OriginGrace, to) })
+	return !l.hasFault(func(f Fault) bool { return f.Origin && f.overlaps(from-OriginRecovery, to) })
+}
+
+// LongWait is half of origin.timeout. A read may have to wait twice: for its connection, and for
+// its response.
+const LongWait = time.Second
+
+// wait is a time in which a node got no response from the origin.
+type wait struct{ start, end Time }
+
+// OriginSlow records that a node has been without a response of the origin for so long that a read
+// may time out. That needs no fault: a lock or a busy machine is enough.
+func (l *Log) OriginSlow(waited time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := l.Now()
+	l.waits = append(l.waits, wait{now - waited, now})
+}
+
+// OriginMaySeemDown reports whether a node had a reason to do without the origin at any time from
+// one time to another: a fault of the origin, or a call of [Log.OriginSlow].
+func (l *Log) OriginMaySeemDown(from, to Time) bool {
+	if !l.OriginWorked(from, to) {
+		return true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.waits, func(w wait) bool {
+		return w.start <= to && from-OriginRecovery <= w.end
+	})
 }
 
 func (l *Log) hasFault(match func(Fault) bool) bool {

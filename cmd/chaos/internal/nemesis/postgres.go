@@ -245,7 +245,7 @@ func (i *injection) upgradeFrom(ctx context.Context, format int) error {
 	if err != nil {
 		return err
 	}
-	testbed.Sleep(ctx, max(i.hold, history.OriginGrace))
+	testbed.Sleep(ctx, max(i.hold, history.OriginRecovery))
 	lacksProof := i.Config.NullTenants || (i.Config.Ends && format == 1)
 	if !lacksProof {
 		i.rest(ctx, 0)

@@ -59,6 +59,9 @@ type Proxy struct {
 	changed chan struct{}    // closed when faults or closed change
 	conns   map[*conn]struct{}
 	closed  bool
+
+	patience time.Duration // see OnSlow
+	slow     func()
 }
 
 // conn is a connection through the proxy. The proxy's mutex guards its fields.
@@ -68,6 +71,8 @@ type conn struct {
 	caller string
 	pubsub bool
 	passed int64 // bytes to the client since the fault began
+
+	waiting *time.Timer // runs while the client waits for a response; see Proxy.OnSlow
 }
 
 func (c *conn) close() {
@@ -133,6 +138,29 @@ func (p *Proxy) SetFrom(caller string, f Fault) {
 				c.close()
 			}
 		}
+	}
+}
+
+// OnSlow calls slow whenever a client has sent data, and has got none within the patience.
+func (p *Proxy) OnSlow(patience time.Duration, slow func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.patience = patience
+	p.slow = slow
+}
+
+// beginWait notes that the client has sent data. Callers hold mu.
+func (p *Proxy) beginWait(c *conn) {
+	if p.slow != nil && c.waiting == nil {
+		c.waiting = time.AfterFunc(p.patience, p.slow)
+	}
+}
+
+// endWait notes that the client gets data, or has left. Callers hold the proxy's mutex.
+func (c *conn) endWait() {
+	if c.waiting != nil {
+		c.waiting.Stop()
+		c.waiting = nil
 	}
 }
 
@@ -202,6 +230,7 @@ const dialTimeout = 2 * time.Second
 func (p *Proxy) serve(c *conn) {
 	defer c.close()
 	defer p.update(c, func() { delete(p.conns, c) })
+	defer p.update(c, c.endWait)
 	if !p.update(c, func() { p.conns[c] = struct{}{} }) {
 		return // the server must not notice
 	}
@@ -281,11 +310,14 @@ func (p *Proxy) pump(c *conn, from, to net.Conn, up bool) {
 	}
 }
 
-// filter returns the data to deliver. It notices subscriptions.
+// filter returns the data to deliver. It notices subscriptions and requests.
 func (p *Proxy) filter(c *conn, frames *framer, data []byte, up bool) chunk {
 	p.mu.Lock()
 	if up && bytes.Contains(bytes.ToLower(data), []byte("\nsubscribe\r")) {
 		c.pubsub = true
+	}
+	if up {
+		p.beginWait(c)
 	}
 	pubsub, f := c.pubsub, p.faultOf(c)
 	p.mu.Unlock()
@@ -307,6 +339,9 @@ func (p *Proxy) deliver(c *conn, to net.Conn, next chunk, up bool) bool {
 	if limit := p.faultOf(c).DropAfter; !up && limit > 0 {
 		n = max(min(n, limit-c.passed), 0)
 		c.passed += n
+	}
+	if !up {
+		c.endWait()
 	}
 	p.mu.Unlock()
 	_, err := to.Write(next.data[:n])

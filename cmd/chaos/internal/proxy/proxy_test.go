@@ -180,3 +180,26 @@ func TestDropMessages(t *testing.T) {
 		t.Fatalf("got %q after the fault", got)
 	}
 }
+
+func TestOnlyAnUnansweredClientIsSlow(t *testing.T) {
+	const patience = 10 * short
+	p, c := start(t)
+	slow := make(chan time.Time, 2)
+	p.OnSlow(patience, func() { slow <- time.Now() })
+	begin := time.Now()
+	sends(c, "answered", long)
+	wasQuick := time.Since(begin) < patience
+	sends(c, "", 2*short) // an idle client waits for nothing
+
+	p.Set(proxy.Fault{FreezeDown: true})
+	asked := time.Now()
+	sends(c, "unanswered", short)
+	select {
+	case at := <-slow:
+		if waited := at.Sub(asked); wasQuick && waited < patience {
+			t.Errorf("slow after %v, want %v", waited, patience)
+		}
+	case <-time.After(long):
+		t.Error("the proxy did not notice the wait")
+	}
+}

@@ -41,6 +41,8 @@ type Node struct {
 	// without one.
 	down atomic.Bool
 	up   func()
+
+	stoppedAt history.Time // the last call of Stop
 }
 
 // Number returns the number in the name of a node, from 1; 0 without one.
@@ -87,8 +89,16 @@ func (n *Node) open() error {
 			return err
 		}
 	}
-	if n.Origin, err = proxy.Start(c.originAt); err != nil || c.cfg.Nodes == 1 {
+	if n.Origin, err = proxy.Start(c.originAt); err != nil {
 		return err
+	}
+	patience := history.LongWait
+	if c.Database != nil {
+		patience = lockWait
+	}
+	n.Origin.OnSlow(patience, func() { c.log.OriginSlow(patience) })
+	if c.cfg.Nodes == 1 {
+		return nil
 	}
 	identify := proxy.Identify{Stream: callerOf}
 	if c.cfg.Secure {
@@ -285,11 +295,16 @@ func (n *Node) Kill() {
 // Stop stops the execution of the node until [Node.Continue].
 func (n *Node) Stop() {
 	n.MarkDown()
+	n.stoppedAt = n.cluster.log.Now()
 	n.process.signal(syscall.SIGSTOP)
 }
 
-// Continue continues a stopped node.
+// Continue continues a stopped node. Its reads of the origin may have timed out meanwhile.
 func (n *Node) Continue() {
+	log := n.cluster.log
+	if stopped := log.Now() - n.stoppedAt; stopped >= history.LongWait {
+		log.OriginSlow(stopped)
+	}
 	n.process.signal(syscall.SIGCONT)
 	n.markUp()
 }

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
@@ -22,6 +23,10 @@ const (
 
 // database is the only database of the server.
 const database = "postgres"
+
+// lockWait is a little less than the 250 ms after which a node's statement gives up on a lock. A
+// read that times out behind a lock consists of such waits.
+const lockWait = 240 * time.Millisecond
 
 // Database is the PostgreSQL of a cluster, with the application that writes to it.
 type Database struct {
