@@ -28,6 +28,9 @@ status 1 also if a protocol had none.
 
 With --for 0, each fault occurs once. kinds-restart and kinds-reload occur only if you name them.
 
+--grace adds the fault blackout, in which no node reaches the origin or Redis until the grace is
+over. Exit status 1 also if no read or no decision has used the grace.
+
 With --only-promise, timeouts and the share of hits do not count, so the machine may have other
 load. Exit status 1 only for a violation, a failed write, or too few answers to judge.
 
@@ -43,10 +46,11 @@ broken-reload, even a single node must answer each read and each decision.
   chaos --nodes 3 --for 2m --faults node-kill,gossip-cut,split
   chaos --nodes 3 --saas --overlap --more-faults kinds-restart,kinds-reload
   chaos --nodes 3 --for 5m --redis sharded --redis-server valkey-server
+  chaos --nodes 2 --grace 10s --max-stale 20s
   chaos --nodes 3 --origin postgres --pgbouncer /usr/sbin/pgbouncer`,
 		flags: "for hold quiet hot faults fresh overlap resyncs redis decisions libraries saas " +
 			"origin postgres-bin pgbouncer settle only-promise more-faults current confirm-no ends " +
-			"null-tenants poll relaxed-proofs busy-wallets",
+			"null-tenants poll relaxed-proofs busy-wallets grace",
 		nodes: []int{1}, tenants: []int{1000},
 		settings: func(s *engine.Settings) {
 			s.Calm, s.For, s.Hold, s.Quiet = false, 10*time.Minute, 6*time.Second, 14*time.Second

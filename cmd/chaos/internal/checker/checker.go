@@ -31,6 +31,7 @@ const (
 	RuleUnannounced Rule = "unannounced" // from an event that nobody published
 	RuleUnconfirmed Rule = "unconfirmed" // PROVISIONAL for too long without a fault
 	RuleOutage      Rule = "outage"      // PROVISIONAL in an outage, with a fault besides its TTL
+	RuleGrace       Rule = "grace"       // PROVISIONAL in an outage, but not right within the grace
 	RuleDecision    Rule = "decision"    // a decision that does not follow from its inputs
 	RuleBothSides   Rule = "both-sides"  // a yes that only an event supports, and the origin does not
 	RuleRollback    Rule = "rollback"    // a FRESH role or user that the origin has not shown in time
@@ -54,8 +55,8 @@ type Violation struct {
 type Promise struct {
 	// Bound is coherence.bound, and MaxLag is origin.max_lag.
 	Bound, MaxLag time.Duration
-	// MaxOutage is origin.max_outage.
-	MaxOutage time.Duration
+	// MaxOutage is origin.max_outage, and Grace is coherence.grace.
+	MaxOutage, Grace time.Duration
 	// Resync is the time in which a node can verify all of its entries.
 	Resync time.Duration
 }
@@ -87,6 +88,9 @@ func (c *Checker) Check(r *history.Read) *Violation {
 	}
 	if r.IsCurrent() && (r.State == history.Stale || r.Source == history.SourceNear) {
 		return &Violation{Rule: RuleCurrent, Read: *r, Commit: -1}
+	}
+	if r.State == history.Provisional && r.Source == history.SourceNear {
+		return &Violation{Rule: RuleState, Read: *r, Commit: -1}
 	}
 	if r.Decision != 0 && r.Answered() {
 		return c.checkDecision(r)
@@ -168,8 +172,8 @@ func (c *Checker) checkRead(a *answer) *Violation {
 // violation checks an answer with the state of one commit against all rules.
 func (a *answer) violation() *Violation {
 	for _, check := range []func(*answer) (Rule, time.Duration){
-		identity, freshness, outage, staleness, knownOld, confirmation, age, maxAge, minVersion,
-		after, rollback, current,
+		identity, freshness, outage, grace, staleness, knownOld, confirmation, age, maxAge,
+		minVersion, after, rollback, current,
 	} {
 		if rule, late := check(a); rule != "" {
 			return &Violation{Rule: rule, Read: *a.Read, Commit: a.index, Late: late}

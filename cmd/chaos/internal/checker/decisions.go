@@ -71,7 +71,9 @@ func (d *decision) checkSupport(entry int32, allows func(history.Commit) bool) *
 			tooOld, _ := freshness(a)
 			unshown, _ := rollback(a)
 			mayBeFresh := tooOld == "" && unshown == ""
-			if mayBeFresh || a.mayBeUncontested(a.Bound) || a.mayBeOriginSide() || a.mayOutlast() {
+			uncovered, _ := a.checkGrace()
+			mayStandIn := a.mayOutlast() || (a.mayUseGrace() && uncovered == "" && unshown == "")
+			if mayBeFresh || mayStandIn || a.mayBeUncontested(a.Bound) || a.mayBeOriginSide() {
 				v = nil
 				return
 			}

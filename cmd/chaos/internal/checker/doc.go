@@ -28,6 +28,13 @@
 // ends within the bound. The origin also fails if a node has measurably waited for it: see
 // [history.Log.OriginSlow].
 //
+// With coherence.grace, any value or absence may be PROVISIONAL while the origin fails, unless
+//
+//	i > min(a, r + 1.1 × TTL) + min(grace, max_stale)
+//
+// The grace covers no current answer, no maximum age, no copy, and no value whose successor must
+// have reached the node.
+//
 // Each copy in a near cache counts as FRESH. A copy of go-redis counts at once. A copy of rueidis
 // counts from the next reply on its connection, which follows the invalidation of an answer that
 // was not FRESH.

@@ -40,12 +40,17 @@ func (a *answer) outlastsOutage() bool {
 	return a.State == history.Provisional && (a.Source == history.SourceOrigin || !a.setByEvent())
 }
 
-// outage checks a PROVISIONAL answer that only origin.max_outage explains. The TTL must be its only
-// fault. So it follows events as a FRESH answer does, and it ends after max_outage.
+// outage checks a PROVISIONAL answer that only origin.max_outage explains.
 func outage(a *answer) (Rule, time.Duration) {
-	if !a.outlastsOutage() {
+	if !a.outlastsOutage() || a.mayUseGrace() {
 		return "", 0
 	}
+	return a.checkMaxOutage()
+}
+
+// checkMaxOutage checks that the TTL is the only fault of an answer. So it follows events as a
+// FRESH answer does, and it ends after max_outage.
+func (a *answer) checkMaxOutage() (Rule, time.Duration) {
 	if a.log.PostgresWasDown(a.Sent-a.Bound-a.Protocol.Slack(), a.Done) { // no proof lasts that long
 		return RuleOutage, 0
 	}

@@ -56,7 +56,7 @@ func (c *Checker) newAnswer(r *history.Read, commits []history.Commit, events []
 
 // identity checks that the value exists and has its version, state, and source.
 func identity(a *answer) (Rule, time.Duration) {
-	onlyByEvent := a.State == history.Provisional && !a.mayOutlast()
+	onlyByEvent := a.State == history.Provisional && !a.mayOutlast() && !a.mayUseGrace()
 	switch {
 	case a.commit.Begun > a.Done:
 		return RuleFuture, a.commit.Begun - a.Done
@@ -103,7 +103,7 @@ func (a *answer) announcedAgain() bool {
 // confirmation checks that PROVISIONAL ends. Without a fault, the origin confirms the last event
 // long before twice the bound. If it contradicts the event, the node waits for max_lag.
 func confirmation(a *answer) (Rule, time.Duration) {
-	if a.State != history.Provisional || a.mayOutlast() {
+	if a.State != history.Provisional || a.mayOutlast() || a.mayUseGrace() {
 		return "", 0
 	}
 	last := history.Time(0)

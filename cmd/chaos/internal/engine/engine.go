@@ -228,7 +228,7 @@ func newRun(sc *Scenario, s Settings, index, count int) *Run {
 	}
 	perResync := time.Second / time.Duration(cmp.Or(s.Resyncs, testbed.DefaultResyncs))
 	r.checker = checker.New(r.Log, checker.Promise{
-		Bound: s.Bound, MaxLag: s.MaxLag, MaxOutage: s.MaxOutage,
+		Bound: s.Bound, MaxLag: s.MaxLag, MaxOutage: s.MaxOutage, Grace: s.Grace,
 		Resync: time.Duration(len(r.Log.Entries)) * perResync,
 	})
 	return r

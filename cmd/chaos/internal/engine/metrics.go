@@ -72,6 +72,7 @@ func shownMetrics() map[string]shown {
 		"tenantry_audit_checked_total":        {"audited", 1},
 		"tenantry_audit_lagging_total":        {"lagging", 1},
 		"tenantry_audit_stale_total":          {"disagreed", 1},
+		"tenantry_grace_answers_total":        {graceMetric, 1},
 		sentGossip:                            {"gossip KB", 1e-3},
 		refusedGossip:                         {"refused gossip", 1},
 		"tenantry_refused_total":              {"refused", 1},

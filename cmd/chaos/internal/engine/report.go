@@ -31,7 +31,8 @@ type Report struct {
 	Confirmed map[string]int `json:"confirmed_checked,omitempty"`
 	// Totals has the numbers of decisions (decisions, allowed, forwarded) and of the auditors' samples
 	// (audited, lagging, disagreed). A node that a fault restarts forgets its samples. The client
-	// libraries have their own: library answers, library decisions, library failed.
+	// libraries have their own: library answers, library decisions, library failed. With a grace:
+	// grace reads, grace decisions, grace metric.
 	Totals map[string]int `json:"totals"`
 	// Failures are the reads without an answer by their result.
 	Failures map[string]int `json:"failures"`
@@ -117,6 +118,7 @@ func newReport(runs []*Run) *Report {
 		}
 	}
 	res.Missed = append(res.Missed, first.missedCurrent(res)...)
+	res.Missed = append(res.Missed, first.missedGrace(res)...)
 	return res
 }
 
@@ -131,6 +133,7 @@ func (r *summary) addTo(res *Report) {
 	r.faults = r.Log.Faults()
 	for q := range r.Log.Reads(0) {
 		r.countCurrent(&q, res)
+		r.countGrace(&q, res)
 		if q.Protocol.IsLibrary() {
 			r.addLibraryCall(&q, res)
 			continue
@@ -160,6 +163,7 @@ func (r *summary) addTo(res *Report) {
 	for name := range strings.FieldsSeq("decisions allowed forwarded audited lagging disagreed") {
 		res.Totals[name] += int(r.sum(name))
 	}
+	res.Totals[graceMetric] += int(r.sum(graceMetric))
 	res.Seconds = max(res.Seconds, r.Log.Now().Seconds())
 	res.Excused.Add(r.checker.Excused)
 	for rule, n := range r.broken {
@@ -308,6 +312,10 @@ func (r *Report) printFindings(out io.Writer) {
 	if t["decisions"] > 0 {
 		fmt.Fprintf(out, "decisions: %d checked, %d allowed, at least %d forwarded\n", t["decisions"],
 			t["allowed"], t["forwarded"])
+	}
+	if t[graceReads] > 0 {
+		fmt.Fprintf(out, "grace: %d reads and %d decisions needed it; running nodes counted %d uses\n",
+			t[graceReads], t[graceDecisions], t[graceMetric])
 	}
 	if t["library answers"] > 0 {
 		fmt.Fprintf(out, "libraries: %d answers checked, %d of them decisions; %d calls failed\n",

@@ -321,14 +321,14 @@ func (l *Log) OriginSlow(waited time.Duration) {
 // OriginMaySeemDown reports whether a node had a reason to do without the origin at any time from
 // one time to another: a fault of the origin, or a call of [Log.OriginSlow].
 func (l *Log) OriginMaySeemDown(from, to Time) bool {
-	if !l.OriginWorked(from, to) {
-		return true
-	}
+	return !l.OriginWorked(from, to) || l.OriginWasSlow(from-OriginRecovery, to)
+}
+
+// OriginWasSlow reports whether a wait of [Log.OriginSlow] lasted into the given time.
+func (l *Log) OriginWasSlow(from, to Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.ContainsFunc(l.waits, func(w wait) bool {
-		return w.start <= to && from-OriginRecovery <= w.end
-	})
+	return slices.ContainsFunc(l.waits, func(w wait) bool { return w.start <= to && from <= w.end })
 }
 
 func (l *Log) hasFault(match func(Fault) bool) bool {

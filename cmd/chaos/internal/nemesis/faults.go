@@ -29,7 +29,7 @@ func faults(c *testbed.Config) []fault {
 	}, busFaults(c), []fault{
 		{"origin-cut", partOrigin, false, isPostgres, onLink((*injection).setOriginLink, disconnect)},
 		{"origin-freeze", partOrigin, false, isPostgres, onLink((*injection).setOriginLink, freeze)},
-	}, ofOrigin)
+	}, ofOrigin, graceFaults(c))
 	if c.Nodes == 1 {
 		return all
 	}
@@ -49,6 +49,26 @@ func faults(c *testbed.Config) []fault {
 			fault{"kinds-reload", partNodes, false, true, rollKinds((*testbed.Node).ReloadKinds)})
 	}
 	return all
+}
+
+// graceFaults returns the faults that need coherence.grace.
+func graceFaults(c *testbed.Config) []fault {
+	if c.Grace == 0 || c.Redis != testbed.Standalone {
+		return nil
+	}
+	return []fault{{"blackout", partOrigin, false, true, blackOut}}
+}
+
+// blackOut hides all changes from the nodes until their grace is over. The writers go on.
+func blackOut(ctx context.Context, i *injection) (func() error, error) {
+	i.conns = proxy.AllConns
+	i.hold = max(i.hold, min(i.Config.Grace, i.Log.Kinds[0].MaxStale)+i.Config.Bound)
+	i.after = i.Config.Bound // the nodes reconnect at growing intervals
+	setBoth := func(i *injection, f proxy.Fault) {
+		i.setOriginLink(f)
+		i.setBus(f)
+	}
+	return onLink(setBoth, disconnect)(ctx, i)
 }
 
 // ChangesKinds reports whether a fault changes the kinds. It needs live balances, and occurs only

@@ -84,7 +84,7 @@ func Defaults(c *testbed.Config) (names []string) {
 	case c.Redis != testbed.Standalone:
 		names = namesOf(serverFaults(c.Redis))
 	case isPostgres:
-		names = []string{"redis-restart", "bus-deaf", "origin-freeze"}
+		names = append(namesOf(graceFaults(c)), "redis-restart", "bus-deaf", "origin-freeze")
 	default:
 		names = slices.DeleteFunc(Names(c), ChangesKinds)
 	}

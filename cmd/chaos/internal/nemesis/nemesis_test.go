@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
@@ -15,7 +16,7 @@ func TestFaultsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, redis := range testbed.RedisModes() {
-		names := Names(&testbed.Config{Nodes: 2, Redis: redis})
+		names := Names(&testbed.Config{Nodes: 2, Redis: redis, Grace: time.Minute})
 		for _, name := range append(names, namesOf(postgresFaults())...) {
 			if !strings.Contains(string(page), "`"+name+"`") {
 				t.Errorf("docs/testing.md does not name %s", name)

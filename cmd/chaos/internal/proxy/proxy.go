@@ -141,7 +141,8 @@ func (p *Proxy) SetFrom(caller string, f Fault) {
 	}
 }
 
-// OnSlow calls slow whenever a client has sent data, and has got none within the patience.
+// OnSlow calls slow whenever a client has sent data, and has got none within the patience. It calls
+// it again at the end of that wait.
 func (p *Proxy) OnSlow(patience time.Duration, slow func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -158,10 +159,13 @@ func (p *Proxy) beginWait(c *conn) {
 
 // endWait notes that the client gets data, or has left. Callers hold the proxy's mutex.
 func (c *conn) endWait() {
-	if c.waiting != nil {
-		c.waiting.Stop()
-		c.waiting = nil
+	if c.waiting == nil {
+		return
 	}
+	if inTime := c.waiting.Stop(); !inTime {
+		c.waiting.Reset(0)
+	}
+	c.waiting = nil
 }
 
 // notify wakes everyone who waits for a change. Callers hold mu.

@@ -184,7 +184,7 @@ func TestDropMessages(t *testing.T) {
 func TestOnlyAnUnansweredClientIsSlow(t *testing.T) {
 	const patience = 10 * short
 	p, c := start(t)
-	slow := make(chan time.Time, 2)
+	slow := make(chan time.Time, 4)
 	p.OnSlow(patience, func() { slow <- time.Now() })
 	begin := time.Now()
 	sends(c, "answered", long)

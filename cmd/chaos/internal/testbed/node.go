@@ -158,13 +158,14 @@ func (n *Node) config() string {
 	text := fmt.Sprintf(`node: {name: %s%s}
 listen: {rpc: "%s", admin: "%s", gossip: "%s"%s}
 redis: {%s, heartbeat: %v%s%s}
-coherence: {bound: %v, proof_ttl: %v%s}
+coherence: {bound: %v, proof_ttl: %v%s%s}
 origin: {%s%s%s%s}
 %s
 `, n.Name, option("zone", n.Zone()), n.rpc, n.admin, n.gossip, option("resp", n.RESP),
 		n.busKeys(), cfg.Heartbeat,
 		option("replica", cfg.Replica), n.cluster.Secrets.redisOptions(), cfg.Bound, cfg.ProofTTL,
-		option("resync_per_second", cfg.Resyncs), source, option("concurrency", cfg.Concurrency),
+		option("resync_per_second", cfg.Resyncs), option("grace", cfg.Grace),
+		source, option("concurrency", cfg.Concurrency),
 		option("max_lag", maxLag), option("max_outage", cfg.MaxOutage), n.cluster.kindsSection())
 	if cfg.Audits != DefaultAudits {
 		text += fmt.Sprintf("telemetry: {audit_per_second: %d}\n", cfg.Audits)

@@ -52,8 +52,8 @@ type Config struct {
 	// [DefaultMaxLag] and [DefaultAudits], because older nodes do not know these keys.
 	MaxLag time.Duration
 	Audits int
-	// MaxOutage is origin.max_outage; 0 means the default.
-	MaxOutage time.Duration
+	// MaxOutage is origin.max_outage, and Grace is coherence.grace; 0 means the default.
+	MaxOutage, Grace time.Duration
 	// Preset is kinds.preset; empty means a file with the kinds of the history.
 	Preset string
 	// Redis is one of [RedisModes]. Secure and Direct need [Standalone].
