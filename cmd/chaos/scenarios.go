@@ -260,6 +260,7 @@ func rolling(c command, steps func(*engine.Run) []engine.Step) command {
 		Checks: []engine.Check{
 			engine.AtMost("errors", 0), engine.AtMost("wrong channels", 0),
 			engine.AtMost("without subscriber", 0), notSlower, movedTenants, staysWarm, engine.Wrote,
+			engine.ProvenAgain,
 		},
 	}
 	return c
@@ -291,7 +292,7 @@ func notSlower(r *engine.Run, row *engine.Row) string {
 // movedTenants fails a step that moved nothing, because it would prove nothing.
 func movedTenants(_ *engine.Run, row *engine.Row) string {
 	for _, name := range []string{"handed over", "entries taken", "checks of subscribers"} {
-		if row.Name != "start" && row.Values[name] == 0 {
+		if row.Name != "start" && row.Name != engine.Migration && row.Values[name] == 0 {
 			return name + ": 0, want more"
 		}
 	}
@@ -334,7 +335,8 @@ func upgradeCommand() command {
 the new version, one by one, and then as the previous one. Exit status 1 for the reasons of "chaos
 move", except that reads may be slower. With --preset, also if the nodes read many lists again.
 
-With --origin postgres, the outbox keeps the previous format, and no write may fail.`,
+With --origin postgres, the new version first migrates the outbox. No write may fail, and all nodes
+must rely on their proofs again after each step.`,
 		example: "  chaos upgrade --previous bin/tenantry-previous --nodes 5 --tenants 2000 -o json",
 		flags:   "previous preset decisions libraries origin postgres-bin pgbouncer current",
 		nodes:   []int{3}, tenants: []int{300},
@@ -342,7 +344,14 @@ With --origin postgres, the outbox keeps the previous format, and no write may f
 			s.Decisions, s.Current, s.LiveBalances, s.Older = 50, 10, true, true
 		},
 	}, func(r *engine.Run) []engine.Step {
-		return []engine.Step{engine.Restart("upgrade", r.Binary), engine.Restart("go back", r.Previous)}
+		up := engine.Restart("upgrade", r.Binary)
+		back := engine.Restart("go back", r.Previous)
+		if r.OriginType != testbed.Postgres {
+			return []engine.Step{up, back}
+		}
+		return []engine.Step{
+			engine.ThenProven(engine.Migrate()), engine.ThenProven(up), engine.ThenProven(back),
+		}
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/nemesis"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
@@ -46,6 +47,31 @@ func (r *Run) awaitProofs(ctx context.Context, nodes int) {
 		row = r.row(faults[len(faults)-1].Type)
 	}
 	row.Set(unproven, max(row.Values[unproven], (r.Log.Now()-begin).Round(time.Millisecond).Seconds()))
+}
+
+// Migrate returns a step that gives the outbox the format of Settings.Binary.
+func Migrate() Step {
+	return Step{Name: Migration, Do: func(ctx context.Context, r *Run, _ *Row) error {
+		defer r.Log.Begin(history.Fault{Type: Migration, Loses: true})()
+		return r.Cluster.Database.Apply(ctx, r.Binary)
+	}}
+}
+
+// Migration is the name of the step [Migrate].
+const Migration = "migrate"
+
+// ThenProven extends a step until all nodes rely on a proof from after it. See [ProvenAgain].
+func ThenProven(s Step) Step {
+	do := s.Do
+	s.Do = func(ctx context.Context, r *Run, row *Row) error {
+		if err := do(ctx, r, row); err != nil {
+			return err
+		}
+		testbed.Sleep(ctx, r.Bound)
+		r.awaitProofs(ctx, len(r.Cluster.Running()))
+		return nil
+	}
+	return s
 }
 
 const unproven = "unproven s"

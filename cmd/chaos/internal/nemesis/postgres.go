@@ -222,7 +222,7 @@ const formatUpgrade = "format-upgrade"
 
 // upgradeFormat upgrades from each older format. A lost change has the time to show after each.
 func upgradeFormat(ctx context.Context, i *injection) (func() error, error) {
-	for _, format := range []int{2, 1} {
+	for _, format := range []int{3, 2, 1} {
 		if err := i.upgradeFrom(ctx, format); err != nil {
 			return nil, err
 		}
@@ -235,7 +235,7 @@ func upgradeFormat(ctx context.Context, i *injection) (func() error, error) {
 }
 
 // upgradeFrom replaces the outbox with an older one, waits until the nodes rely on it, and
-// runs the current migration. The writers never pause. Without an outbox the nodes have no right to
+// runs "postgres apply". The writers never pause. Without an outbox the nodes have no right to
 // read, so only that phase excuses failed reads.
 func (i *injection) upgradeFrom(ctx context.Context, format int) error {
 	db, detached := i.Cluster.Database, context.WithoutCancel(ctx)
@@ -259,7 +259,7 @@ func (i *injection) upgradeFrom(ctx context.Context, format int) error {
 			i.feedRelays(feeding)
 		}
 	})
-	err = db.Migrate(detached)
+	err = db.Apply(detached, i.Config.Binary)
 	stop()
 	wg.Wait()
 	return err

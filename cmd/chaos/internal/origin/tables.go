@@ -26,6 +26,8 @@ var (
 	format1 string
 	//go:embed format2.sql
 	format2 string
+	//go:embed format3.sql
+	format3 string
 )
 
 // RowsTopic is the topic on which nodes relay the changed rows of a tenant.
@@ -34,11 +36,8 @@ const RowsTopic = "~rows"
 // Schema returns the SQL for the tables, their owner app, and the nodes' role tenantry.
 func Schema(password string) string { return strings.ReplaceAll(schema, "PASSWORD", password) }
 
-// Format1 returns the migration of release 0.3.0 for the kinds of [TableKindsFile].
-func Format1() string { return format1 }
-
-// Format2 is the same for release 0.4.0.
-func Format2() string { return format2 }
+// Migration returns the released migration of format 1, 2, or 3 for the kinds of [TableKindsFile].
+func Migration(format int) string { return []string{1: format1, 2: format2, 3: format3}[format] }
 
 // WithNullTenants changes a [TableKindsFile], so that the tenant of every eighth role is NULL in
 // its entry of tables. Only null_tenant then announces the changes of these roles.

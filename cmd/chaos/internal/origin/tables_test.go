@@ -72,7 +72,7 @@ func TestVisitChangesNoItem(t *testing.T) {
 
 func TestBallastLeavesDeadRows(t *testing.T) {
 	tables, _, exec := newTables(t)
-	exec("set role app;" + origin.Format1())
+	exec("set role app;" + origin.Migration(1))
 	release, err := tables.HoldSnapshot(t.Context())
 	if err != nil {
 		t.Fatal(err)

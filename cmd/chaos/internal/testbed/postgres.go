@@ -109,7 +109,15 @@ func (d *Database) Migrate(ctx context.Context) error {
 	return d.Uninterrupted(func() error { return d.psql(ctx, sql) })
 }
 
-// Downgrade removes the outbox, and creates one of format 1 or 2 when waiting has returned.
+// Apply migrates with "postgres apply" of a binary, as the owner of the tables.
+func (d *Database) Apply(ctx context.Context, binary string) error {
+	return d.Uninterrupted(func() error {
+		_, err := d.commandOf(ctx, binary, "apply", "--database", d.server.URL("app", database))
+		return err
+	})
+}
+
+// Downgrade removes the outbox, and creates one of an older format when waiting has returned.
 func (d *Database) Downgrade(ctx context.Context, format int, waiting func()) error {
 	down, err := d.command(ctx, "migration", "--down")
 	if err != nil {
@@ -120,10 +128,8 @@ func (d *Database) Downgrade(ctx context.Context, format int, waiting func()) er
 			return fmt.Errorf("--down: %w", err)
 		}
 		waiting()
-		sql := origin.Format1()
-		if format == 2 {
-			sql = origin.Format2()
-		} else if d.cfg.Ends { // format 1 grants only the columns of its own queries
+		sql := origin.Migration(format)
+		if format == 1 && d.cfg.Ends { // it grants only the columns of its own queries
 			sql += "grant select (ends_at) on " + strings.Join(origin.TableNames(), ", ") + " to tenantry;"
 		}
 		if err := d.psql(ctx, sql); err != nil {
@@ -135,14 +141,21 @@ func (d *Database) Downgrade(ctx context.Context, format int, waiting func()) er
 
 // command returns the output of a subcommand of "postgres".
 func (d *Database) command(ctx context.Context, name string, flags ...string) (string, error) {
+	return d.commandOf(ctx, d.cfg.Binary, name, flags...)
+}
+
+// commandOf is like command for any binary. It bypasses the proxies, which may have a fault.
+func (d *Database) commandOf(ctx context.Context, binary, name string,
+	flags ...string) (string, error) {
 	var errs strings.Builder
 	args := append([]string{"postgres", name, "--config", "n1.yaml"}, flags...)
-	cmd := exec.CommandContext(ctx, d.cfg.Binary, args...) //nolint:gosec // a flag
+	cmd := exec.CommandContext(ctx, binary, args...) //nolint:gosec // a flag
 	cmd.Dir, cmd.Stderr = d.cfg.Dir, &errs
 	cmd.Env = append(os.Environ(), "TENANTRY_KINDS_FILE=kinds.yaml") // see Cluster.BreakKinds
+	cmd.Env = append(cmd.Env, "TENANTRY_ORIGIN_POSTGRES_URL="+d.server.URL("tenantry", database))
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("postgres %s: %w\n%s", name, err, &errs)
+		return "", fmt.Errorf("postgres %s: %w\n%s%s", name, err, out, &errs)
 	}
 	return string(out), nil
 }
