@@ -171,20 +171,39 @@ func (c *check) sample(ctx context.Context, conn *pgconn.PgConn) error {
 	return c.excuseTimeout(err, "checking their values")
 }
 
-// items reports a row that the read of its item does not find.
+// items reports a row that the read of its item does not find. The application may have deleted it
+// since the sample, so the fault must show in new samples too.
 func (c *check) items(ctx context.Context, conn *pgconn.PgConn) error {
+	const maxSamples = 4
+	for samples := 1; ; samples++ {
+		item, err := c.missingItem(ctx, conn)
+		if item == nil {
+			return c.excuseTimeout(err, "reading single items")
+		}
+		if samples == maxSamples {
+			c.add("postgres.query", "the query has the key %.80q of tenant %.80q, but a read of that item "+
+				"finds nothing; cast its names to text", item[1], item[0])
+			return nil
+		}
+		c.some = nil
+		if err := c.sample(ctx, conn); err != nil {
+			return err
+		}
+	}
+}
+
+// missingItem returns the first item of the sample that a read does not find, or nil.
+func (c *check) missingItem(ctx context.Context, conn *pgconn.PgConn) (*[2]string, error) {
 	for _, item := range c.some {
 		isFound, err := c.exists(ctx, conn, item[0], item[1])
 		if err != nil {
-			return c.excuseTimeout(err, "reading single items")
+			return nil, err
 		}
 		if !isFound {
-			c.add("postgres.query", "the query has the key %.80q of tenant %.80q, but a read of that item "+
-				"finds nothing; unless the row has just changed, cast its names to text", item[1], item[0])
-			break
+			return &item, nil
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // excuseTimeout turns the timeout of a step that reads all tenants into a note. No node does that.

@@ -148,6 +148,21 @@ func TestItemIsWhereTheListHasIt(t *testing.T) {
 	}
 }
 
+func TestCheckAllowsARowToVanishAfterTheSample(t *testing.T) {
+	t.Parallel()
+	h := newHost(t, "")
+	// A query cannot write, but its advisory lock outlasts it.
+	h.exec(`create function is_first_call() returns bool language sql as $$
+		select case when count(*) = 0 then pg_try_advisory_lock(4711) end
+		from pg_locks where locktype = 'advisory' and objid = 4711 $$`)
+	once := parseKind(t, "select 1 as tenant, 2 as key where is_first_call()", "", "")
+	found, err := h.d.Check(t.Context(), once)
+	text := fmt.Sprint(found)
+	if err != nil || strings.Contains(text, "finds nothing") || !strings.Contains(text, "no rows") {
+		t.Errorf("the check finds %v, %v", found, err)
+	}
+}
+
 func TestInvalidKeyCostsOnlyItsItem(t *testing.T) {
 	t.Parallel()
 	h := newHost(t, "")
