@@ -42,7 +42,7 @@ func mutations() []mutation {
 	return slices.Concat(modeMutations(), lagMutations(), busMutations(), nearMutations(),
 		disputeMutations(), decisionMutations(), currentMutations(), timeMutations(), cacheMutations(),
 		shortcutMutations(), confirmMutations(), queueMutations(), spellingMutations(),
-		postgresMutations(), deriveMutations(), changeMutations())
+		postgresMutations(), deriveMutations(), changeMutations(), graceMutations())
 }
 
 // errUncontrolled means that a check is wrong, so that its mutation proves nothing.

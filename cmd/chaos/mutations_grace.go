@@ -1,0 +1,49 @@
+package main
+
+import (
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/chaos/internal/engine"
+)
+
+// graceMutations break the limits of coherence.grace, and of max_stale around it.
+func graceMutations() []mutation {
+	const graceFile = "cache/grace.go"
+	return []mutation{
+		{
+			"grace-exceeded", "C9: the grace ends on time, and not a bound later",
+			[]edit{before(graceFile, "return now.Sub(rightAt) <= grace", "grace += s.bound()")},
+			trial{"blackout", withGrace},
+		},
+		{
+			"grace-known-old", "C9: no grace covers a value that an event has declared old",
+			[]edit{never(graceFile, "!e.Is(table.Trusted, table.Provisional)")},
+			trial{"origin-500", withGrace},
+		},
+		{
+			"grace-current", "C9: no grace covers a current read",
+			[]edit{before("cache/fallback.go", "proof, e, now :=",
+				"if s.isInGrace(m.grace(), s.lookup(m.key), s.now()) { m.options.Current = time.Time{} }")},
+			trial{"blackout", withGrace},
+		},
+		{
+			"grace-changed-kind", "C9: no grace covers a kind that has changed as a whole",
+			[]edit{never(graceFile, "s.lastKnownRight(e) <= s.past.changedAt")},
+			unitTest{"cache", "TestGrace"},
+		},
+		{
+			"second-break", "C9: max_stale counts from the first doubt, and a second one revives nothing",
+			[]edit{always("cache/past.go", "p.generation.OfBus() == g.OfBus()")},
+			unitTest{"cache", "TestSecondBreakRevivesNoValue"},
+		},
+	}
+}
+
+// withGrace sets a grace that outlasts the bound, and ends long before max_stale.
+func withGrace(s *engine.Settings) {
+	s.Grace = 3 * time.Second
+	s.MaxStale = time.Minute
+	s.Hold = 4 * time.Second
+	s.Quiet = 3 * time.Second
+	s.Current = 30
+}
