@@ -18,7 +18,7 @@ func cacheMutations() []mutation {
 		{
 			"subscribe", "C1: no generation before the channels are confirmed",
 			[]edit{
-				always("cache/internal/table/entry.go", "uint32(g) != 0"),
+				always("cache/internal/table/entry.go", "g.OfKind() != 0"),
 				{"cache/tenant.go", ") BeginGeneration() {", "OLD if BROKEN { return };"},
 			},
 			trial{"bus-cut bus-silent", func(s *engine.Settings) {

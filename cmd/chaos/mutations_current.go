@@ -57,7 +57,8 @@ func currentMutations() []mutation {
 		},
 		{
 			"current-outage", "C16: a current answer outlasts no outage",
-			[]edit{{"cache/fallback.go", "m.options.wantsCurrent()", "(OLD && !(BROKEN && outage))"}},
+			[]edit{{"cache/fallback.go", "m.options.wantsCurrent()",
+				"(OLD && !(BROKEN && why == failing))"}},
 			unitTest{"cache", "TestCurrentOutlastsNoOutage"},
 		},
 		{

@@ -33,7 +33,7 @@ func graceMutations() []mutation {
 		},
 		{
 			"second-break", "C9: max_stale counts from the first doubt, and a second one revives nothing",
-			[]edit{always("cache/past.go", "p.generation.OfBus() == g.OfBus()")},
+			[]edit{{"cache/past.go", "p.generation == g", "OLD && !(BROKEN && p.until == 0)"}},
 			unitTest{"cache", "TestSecondBreakRevivesNoValue"},
 		},
 	}

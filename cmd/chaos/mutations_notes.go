@@ -20,7 +20,7 @@ func noteMutations() []mutation {
 		},
 		{
 			"plan-of-old-type", "C14: no kept plan outlasts the type of a column",
-			inMigration("items.sql", "atttypid, name)", "0, name)"),
+			inMigration("items.sql", "%L::regclass, tenant", "%L::text, tenant"),
 			unitTest{outboxPackage, "TestKeptPlanFollowsTypes"},
 		},
 		{
@@ -45,7 +45,8 @@ func noteMutations() []mutation {
 		},
 		{
 			"failed-comparison", "C14: an update counts if its columns cannot be compared",
-			inMigration("triggerbody.sql", "null; -- a column", "return null; -- a column"),
+			inMigration("triggerbody.sql", "using old, new;\n      exception when others then",
+				"using old, new; exception when others then return"),
 			unitTest{outboxPackage, "TestAlteredColumnsAreCompared"},
 		},
 		{
