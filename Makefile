@@ -347,11 +347,13 @@ e2e-libraries: build ## Restart, freeze, and kill nodes under both libraries (AR
 
 .PHONY: upgrade
 upgrade: build ## Upgrade nodes from PREVIOUS under load, and go back (PREVIOUS=v1.2.3)
-	@bash .ci/prepare-tests
+	@bash .ci/prepare-tests $(POSTGRES)
 	@bash .ci/build-previous $(PREVIOUS) bin/tenantry-previous
 	go run ./cmd/chaos upgrade --previous bin/tenantry-previous $(ARGS)
 	go run ./cmd/chaos upgrade --previous bin/tenantry-previous --preset --tenants 40 \
 	  --reads 40 --writes 5 --decisions 15 $(ARGS)
+	go run ./cmd/chaos upgrade --previous bin/tenantry-previous --origin postgres --tenants 20 \
+	  --items 3 --reads 40 --writes 5 --decisions 15 $(ARGS)
 
 .PHONY: upgrade-oldest
 upgrade-oldest: build ## Upgrade nodes from OLDEST under load, and go back

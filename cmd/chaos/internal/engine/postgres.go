@@ -42,10 +42,11 @@ func (r *Run) awaitProofs(ctx context.Context, nodes int) {
 			answers[q.By] = s
 		}
 	}
-	row := r.row(noFault)
+	name := noFault
 	if faults := r.Log.Faults(); len(faults) > 0 {
-		row = r.row(faults[len(faults)-1].Type)
+		name = faults[len(faults)-1].Type
 	}
+	row := r.row(name)
 	row.Set(unproven, max(row.Values[unproven], (r.Log.Now()-begin).Round(time.Millisecond).Seconds()))
 }
 
