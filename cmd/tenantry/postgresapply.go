@@ -239,7 +239,7 @@ func (a *applier) check(ctx context.Context, owner *config.Config,
 }
 
 // nodesLogin returns a configuration that logs the nodes' role in to the owner's database, or why
-// there is none. It never mixes the two URLs, so each password goes only to its own server.
+// it cannot. It never mixes the two URLs, so each password goes only to its own server.
 func (a *applier) nodesLogin(ctx context.Context, owner *config.Config) (*config.Config, error) {
 	if user, _ := databaseUser(owner); user == a.role {
 		return owner, nil
