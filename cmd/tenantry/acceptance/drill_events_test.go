@@ -14,7 +14,7 @@ type drillEvent struct {
 	prepare    func(*production) // before the deployment; optional
 	run        func(*production) // under traffic
 
-	needsGrace bool          // otherwise, a provisional yes fails the event
+	needsGrace bool          // otherwise, all groups must get fresh answers
 	maxWrite   time.Duration // the longest wait of the writer; 0 means any
 	expiry     *expiry       // replaces run: alerts must fire, and decisions may fail
 }
@@ -221,7 +221,8 @@ func changeType(p *production) {
 // installBlue creates the outbox of another cluster with the same role.
 func installBlue(p *production) {
 	const section = "\n  postgres:\n"
-	p.install("blue.yaml", strings.Replace(p.config, section, section+"    outbox: tenantry_blue\n", 1))
+	config := strings.Replace(p.config, section, section+"    outbox: tenantry_blue\n", 1)
+	p.install("blue.yaml", config)
 }
 
 func applyDuringAutovacuum(p *production) {

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
@@ -27,14 +28,14 @@ func (e *expiry) run(p *production) {
 		p.t.Errorf("%s fires a year before the end", e.warning)
 	}
 
-	e.setEnd(p, time.Now().AddDate(0, 0, 13))
+	e.endIn(p, 13*24*time.Hour)
 	nodetest.Until(p.t, e.warning+" fires", func() bool { return holds(warns) })
 	if holds(pages) {
 		p.t.Errorf("%s fires before the end", e.page)
 	}
 
 	const lifetime = 5 * time.Second
-	e.setEnd(p, time.Now().Add(lifetime))
+	e.endIn(p, lifetime)
 	keepAsking(lifetime)
 	p.balancer.Restart() // open connections outlive a certificate
 	nodetest.Until(p.t, e.page+" fires", func() bool { return holds(pages) })
@@ -43,6 +44,14 @@ func (e *expiry) run(p *production) {
 			return strings.Contains(n.Output(), e.logLine)
 		})
 	})
+}
+
+// endIn replaces the secret. Nodes reload at once, because they refuse an expired certificate.
+func (e *expiry) endIn(p *production, lifetime time.Duration) {
+	e.setEnd(p, time.Now().Add(lifetime))
+	for _, n := range p.nodes {
+		p.must(n.Signal(syscall.SIGHUP))
+	}
 }
 
 const prometheusConfig = `global: {scrape_interval: 1s, evaluation_interval: 1s}

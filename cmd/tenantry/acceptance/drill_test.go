@@ -67,11 +67,18 @@ func judgeEvent(t *testing.T, e drillEvent, load *traffic) string {
 	query := load.count(warm, plainQuery)
 	both := load.count(warm, goApp, nodeApp)
 	what := e.what
+	mustAnswer := []group{warm, withCurrent, justChanged}
 	switch {
 	case e.expiry != nil:
 		what += fmt.Sprintf(" `%s` warns, and `%s` pages.", e.expiry.warning, e.expiry.page)
-	case both.lost > 0:
-		t.Errorf("warm tenants lost %v decisions: %v", both, both.failures)
+		mustAnswer = nil
+	case e.needsGrace:
+		mustAnswer = []group{warm}
+	}
+	for _, g := range mustAnswer {
+		if got := load.count(g, goApp, nodeApp); got.lost > 0 {
+			t.Errorf("the group %q lost %v decisions: %v", g, got, got.failures)
+		}
 	}
 	if both.provisional > 0 && !e.needsGrace {
 		t.Errorf("%d yeses were provisional, but this event must not need the grace", both.provisional)
