@@ -61,7 +61,10 @@ func (t trial) catch(ctx context.Context, m *mutants, o *mutationOptions,
 	name string) (v verdict, _ error) {
 	s := defaults(brief, t.settings)
 	s.Binary, s.Environment = m.binary(""), []string{mutationVariable + "=" + name}
-	s.Faults, s.Until = strings.Fields(t.fault), catching()
+	s.Faults = strings.Fields(t.fault)
+	if s.Until == nil {
+		s.Until = catching()
+	}
 	s.Calm = s.Calm || t.fault == ""
 	caught, slowest := 0, 0.0
 	for seed := range o.seeds {
@@ -94,7 +97,7 @@ func (t trial) catch(ctx context.Context, m *mutants, o *mutationOptions,
 func catching() []checker.Rule {
 	return []checker.Rule{
 		checker.RuleFresh, checker.RuleAge, checker.RuleKnownOld, checker.RuleDecision,
-		checker.RuleCurrent, checker.RuleGrace,
+		checker.RuleCurrent,
 	}
 }
 

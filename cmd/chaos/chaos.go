@@ -29,7 +29,7 @@ status 1 also if a protocol had none.
 With --for 0, each fault occurs once. kinds-restart and kinds-reload occur only if you name them.
 
 --grace adds the fault blackout, in which no node reaches the origin or Redis until the grace is
-over. Exit status 1 also if no read or no decision has used the grace.
+over. Exit status 1 also if no read has used the grace.
 
 With --only-promise, timeouts and the share of hits do not count, so the machine may have other
 load. Exit status 1 only for a violation, a failed write, or too few answers to judge.

@@ -3,6 +3,7 @@ package main
 import (
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/chaos/internal/checker"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/engine"
 )
 
@@ -13,18 +14,18 @@ func graceMutations() []mutation {
 		{
 			"grace-exceeded", "C9: the grace ends on time, and not a bound later",
 			[]edit{before(graceFile, "return now.Sub(rightAt) <= grace", "grace += s.bound()")},
-			trial{"blackout", withGrace},
+			trial{"blackout", withGrace(checker.RuleGrace)},
 		},
 		{
 			"grace-known-old", "C9: no grace covers a value that an event has declared old",
 			[]edit{never(graceFile, "!e.Is(table.Trusted, table.Provisional)")},
-			trial{"origin-500", withGrace},
+			trial{"origin-500", withGrace(checker.RuleKnownOld)},
 		},
 		{
 			"grace-current", "C9: no grace covers a current read",
 			[]edit{before("cache/fallback.go", "proof, e, now :=",
 				"if s.isInGrace(m.grace(), s.lookup(m.key), s.now()) { m.options.Current = time.Time{} }")},
-			trial{"blackout", withGrace},
+			trial{"blackout", withGrace(checker.RuleCurrent)},
 		},
 		{
 			"grace-changed-kind", "C9: no grace covers a kind that has changed as a whole",
@@ -39,11 +40,17 @@ func graceMutations() []mutation {
 	}
 }
 
-// withGrace sets a grace that outlasts the bound, and ends long before max_stale.
-func withGrace(s *engine.Settings) {
-	s.Grace = 3 * time.Second
-	s.MaxStale = time.Minute
-	s.Hold = 4 * time.Second
-	s.Quiet = 3 * time.Second
-	s.Current = 30
+// withGrace sets a grace that outlasts the default bound, and ends long before max_stale. Only the
+// given rule catches the mutation.
+func withGrace(rule checker.Rule) func(*engine.Settings) {
+	return func(s *engine.Settings) {
+		s.Until = []checker.Rule{rule}
+		s.Heartbeat, s.ProofTTL, s.Bound = time.Second, 3*time.Second, 4*time.Second
+		s.Grace = 7 * time.Second
+		s.MaxStale = time.Minute
+		s.Hold = 12 * time.Second
+		s.Quiet = 6 * time.Second
+		s.Reads = 100
+		s.Current = 30
+	}
 }

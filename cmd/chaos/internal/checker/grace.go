@@ -68,7 +68,9 @@ func (a *answer) wasDeclaredOld() bool {
 	if a.next.SQL && a.log.OriginWasSlow(a.announced, learned) {
 		return false
 	}
-	return a.log.NoLoss(a.announced-a.Bound, learned)
+	before := a.announced - a.Bound
+	hadSubscribed := a.activated[a.log.ItemOf(a.Read).Tenant] <= before
+	return hadSubscribed && a.log.NoLoss(before, learned)
 }
 
 // rightUntil returns the last time at which a node can have known that the answer was right. No

@@ -142,8 +142,10 @@ func TestGraceCoversNoValueThatIsKnownToBeOld(t *testing.T) {
 	for _, critical := range []bool{true, false} {
 		tellWithGrace(t, func(s *story) {
 			s.Kinds[0].Critical = critical
+			s.verdict("the activation", s.value(1), "")
+			s.at(bound)
 			s.commit(2, 0)
-			s.at(bound + instant)
+			s.at(2*bound + instant)
 			s.blackout()
 			s.verdict("a read", s.expired(), checker.RuleKnownOld)
 			s.verdict("a yes", unverified(s.decided("role")), checker.RuleKnownOld)

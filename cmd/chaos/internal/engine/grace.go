@@ -15,15 +15,11 @@ func (r *summary) countGrace(q *history.Read, res *Report) {
 	}
 }
 
-// missedGrace fails a run with a grace that no answer has used, because it would prove nothing.
+// missedGrace fails a run with a grace that no read has used, because it would prove nothing. A
+// decision hides the level of each input, so it counts only if one was outdated, which takes luck.
 func (r *Run) missedGrace(res *Report) []string {
-	const advice = " has used the grace; add the fault blackout, and keep --grace above --bound"
-	switch {
-	case r.Grace == 0:
-	case res.Totals[graceReads] == 0:
-		return []string{"no read" + advice}
-	case r.Decisions > 0 && res.Totals[graceDecisions] == 0:
-		return []string{"no decision" + advice}
+	if r.Grace == 0 || res.Totals[graceReads] > 0 {
+		return nil
 	}
-	return nil
+	return []string{"no read has used the grace; add the fault blackout, or raise --grace"}
 }
