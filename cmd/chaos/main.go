@@ -159,7 +159,7 @@ func addSpecialFlags(f *pflag.FlagSet, s *engine.Settings) {
 		"calls per second through the Go and TypeScript libraries, in addition; needs Node.js")
 	f.IntVar(&s.Current, "current", s.Current, "percentage of changes that current requests follow")
 	f.IntVar(&s.BusyWallets, "busy-wallets", 0, "balances with a debit every 25 ms and slow reads")
-	f.DurationVar(&s.Grace, "grace", 0, "coherence.grace of the nodes; --max-stale limits it")
+	f.DurationVar(&s.Grace, "grace", s.Grace, "coherence.grace of the nodes; --max-stale limits it")
 	f.BoolVar(&s.ConfirmNo, "confirm-no", false, "decisions.confirm_no of the nodes")
 	f.BoolVar(&s.Ends, "ends", false, "let rows of PostgreSQL end at times")
 	f.BoolVar(&s.NullTenants, "null-tenants", false, "let some rows of PostgreSQL concern all tenants")

@@ -507,15 +507,19 @@ that short faults wake nobody.`,
 		settings: func(s *engine.Settings) {
 			s.Secure, s.Settle = true, time.Minute
 			s.Writes, s.Reads, s.Readers = 20, 100, 16
-			s.TTL, s.MaxStale = 8*time.Second, 2*time.Second // the origin is soon missed
+			s.TTL, s.MaxStale = 8*time.Second, 4*time.Second // the origin is soon missed
+			s.Grace = time.Second
 			s.MaxLag = 2 * time.Second
 		},
 		Scenario: engine.Scenario{
 			Warm: true,
 			Steps: func(*engine.Run) []engine.Step {
 				return engine.Alerts("deploy/monitoring/alerts.yaml",
+					"origin-500+retries: TenantryDecisionsStale TenantryGraceInUse",
 					"config-invalid: TenantryConfigInvalid",
 					"certificate-old: TenantryCertificateExpires",
+					"certificate-expired: TenantryCertificateExpired",
+					"token-expired: TenantryTokenExpires TenantryRequestsRefused",
 					"bad-events: TenantryEventsRefused",
 					"old-version+silent-change: TenantryVersionRegressions TenantryAnswersWrong",
 					"missing-version: TenantryOriginBehind",

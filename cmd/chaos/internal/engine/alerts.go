@@ -20,7 +20,6 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
-	"github.com/tenantry/tenantry/rpc/server/tlstest"
 )
 
 const (
@@ -165,7 +164,13 @@ func WasNoticed(_ *Run, row *Row) string {
 // until ctx ends.
 func alertFaults() map[string]func(ctx context.Context, r *Run) error {
 	return map[string]func(ctx context.Context, r *Run) error{
-		"config-invalid": invalidateConfig, "certificate-old": ageCertificate,
+		"config-invalid": invalidateConfig, "token-expired": useExpiredToken, "retries": retryStaleYes,
+		"certificate-old": func(ctx context.Context, r *Run) error {
+			return ageCertificate(ctx, r, 24*time.Hour)
+		},
+		"certificate-expired": func(ctx context.Context, r *Run) error {
+			return ageCertificate(ctx, r, 10*time.Second) // a node loads only a valid one
+		},
 		"old-version": announceVersion, "missing-version": announceMissingVersion,
 		"tenants-limited": limitTenants, "database-silent": silenceDatabase,
 		"memory-limited": limitMemory, "origin-busy": occupyOrigin, "silent-change": readClock,
@@ -181,21 +186,57 @@ func invalidateConfig(ctx context.Context, r *Run) error {
 	return n.Reconfigure("")
 }
 
-// ageCertificate gives the nodes a certificate that expires tomorrow.
-func ageCertificate(ctx context.Context, r *Run) error {
-	use := func(certificate tlstest.Pair) error {
-		err := r.Cluster.ChangeSecrets(func(s *testbed.Secrets) { s.Node = certificate })
-		for _, n := range r.Cluster.Nodes() {
-			n.Reload()
-		}
-		return err
+// reloadSecrets changes the secrets of all nodes.
+func (r *Run) reloadSecrets(change func(*testbed.Secrets)) error {
+	err := r.Cluster.ChangeSecrets(change)
+	for _, n := range r.Cluster.Nodes() {
+		n.Reload()
 	}
+	return err
+}
+
+// ageCertificate gives the nodes a certificate with little time left.
+func ageCertificate(ctx context.Context, r *Run, left time.Duration) error {
 	before := r.Cluster.Secrets.Node
-	if err := use(testbed.IssueNode(r.Cluster.Secrets.Authorities[0], 24*time.Hour)); err != nil {
+	old := testbed.IssueNode(r.Cluster.Secrets.Authorities[0], left)
+	if err := r.reloadSecrets(func(s *testbed.Secrets) { s.Node = old }); err != nil {
 		return err
 	}
 	<-ctx.Done()
-	return use(before)
+	return r.reloadSecrets(func(s *testbed.Secrets) { s.Node = before })
+}
+
+// useExpiredToken calls a node with an expired token, more often than all other clients do.
+func useExpiredToken(ctx context.Context, r *Run) error {
+	expired := r.Cluster.Secrets.Identity()
+	expired.Token = testbed.NewSecret()
+	if err := r.reloadSecrets(func(s *testbed.Secrets) { s.Expired = expired.Token }); err != nil {
+		return err
+	}
+	client := r.Cluster.Secrets.NewClientAs(expired, "")
+	defer client.CloseIdleConnections()
+	node := tenantryv1connect.NewCacheServiceClient(client, r.Cluster.Nodes()[0].URL)
+	for ctx.Err() == nil {
+		_, _ = node.Get(ctx, &tenantryv1.GetRequest{Tenant: origin.Tenant(0), Kind: "role", Key: "k0"})
+	}
+	return r.reloadSecrets(func(s *testbed.Secrets) { s.Expired = "" })
+}
+
+// retryStaleYes asks for decisions, and repeats one at once while it is a stale yes. Otherwise the
+// short max_stale of this scenario would leave few of them.
+func retryStaleYes(ctx context.Context, r *Run) error {
+	client := r.Cluster.Secrets.NewClientAs(r.Cluster.Secrets.Identity(), "")
+	defer client.CloseIdleConnections()
+	node := tenantryv1connect.NewEntitlementServiceClient(client, r.Cluster.Nodes()[0].URL)
+	for i := 0; testbed.Sleep(ctx, queryInterval/10); i++ {
+		for isStaleYes := true; isStaleYes; {
+			res, _ := node.Authorize(ctx, &tenantryv1.AuthorizeRequest{
+				Tenant: origin.Tenant(i % r.Tenants), UserId: "k1", Operation: "k1", SkipCredits: true,
+			})
+			isStaleYes = res.GetAllowed() && res.GetFreshness().GetState() == tenantryv1.Freshness_STALE
+		}
+	}
+	return nil
 }
 
 // announceVersion announces a version far above those of the origin, as if somebody had restored a

@@ -28,6 +28,8 @@ type Secrets struct {
 	Node tlstest.Pair
 	// Tokens are those that nodes accept.
 	Tokens []string
+	// Expired is a token that nodes know, but refuse. It may be empty.
+	Expired string
 	// GossipKeys is cluster.secret_keys.
 	GossipKeys []string
 	// EncryptCalls sets cluster.tls. Nodes need a restart for it.
@@ -150,6 +152,10 @@ func (s *Secrets) tokensFile() string {
 	for _, token := range s.Tokens {
 		hash := sha256.Sum256([]byte(token))
 		fmt.Fprintf(&text, "  - {name: client-%x, sha256: \"%x\", tenants: [\"*\"]}\n", hash[:4], hash)
+	}
+	if s.Expired != "" {
+		fmt.Fprintf(&text, "  - {name: old, sha256: \"%x\", tenants: [\"*\"], expires: 2020-01-01}\n",
+			sha256.Sum256([]byte(s.Expired)))
 	}
 	return text.String()
 }
