@@ -100,10 +100,10 @@ func (m *miss) lastResort(why trouble) (a standIn, ok bool) {
 		if !a.isGrace {
 			return a, ok && m.addSide(&a.Answer, e.InDispute(), s.claims.side(m.key))
 		}
-		a.Source = SourceMemory // so other nodes can tell it from the value of a new event
 	}
 	a.State = Provisional
-	if m.waited {
+	hasEventAge := a.isGrace && a.Source == SourceEvent // no origin read stands behind it
+	if m.waited && !hasEventAge {
 		a.Source = SourceOrigin
 	}
 	return a, true

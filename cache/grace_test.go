@@ -85,6 +85,20 @@ func TestGraceYieldsToOptionsAndAllowsNoCopy(t *testing.T) {
 	})
 }
 
+func TestGraceOfAnEventsValue(t *testing.T) {
+	for pause, want := range map[time.Duration]string{
+		0:           "2 provisional event",
+		time.Minute: "2 stale event", // the event may be as old as the last proof
+	} {
+		withGrace(t, func(f *fixture) {
+			f.origin.fail(errOutage)
+			time.Sleep(pause)
+			f.set("0", "2", 0)
+			f.want(f.cost, "0", want)
+		})
+	}
+}
+
 func TestGraceOfAReferenceKind(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()

@@ -61,8 +61,9 @@ func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 		return Result{}, peers.ErrOtherDefinition
 	}
 	res, err := resultFromPeer(&a, b)
+	mayBeInGrace := res.State == cache.Provisional && res.Origin == nil
 	switch {
-	case isStandIn(&res) && f.node.IsKnownOld(k.Tenant, k.Kind, k.Key):
+	case mayBeInGrace && f.node.IsKnownOld(k.Tenant, k.Kind, k.Key):
 		return Result{}, &cache.UnavailableError{RetryAfter: time.Second, Err: errMissedChange}
 	case !b.decision || a.ForDecision || res.State != cache.Stale:
 		return res, err
