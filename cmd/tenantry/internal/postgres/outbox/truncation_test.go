@@ -29,7 +29,8 @@ func TestOnlyATruncateDeclaresAKindOld(t *testing.T) {
 		if err := n.try(); err != nil {
 			t.Fatal(err)
 		}
-		if isOld := slices.Contains(n.old, "member"); isOld != c.isOld || slices.Contains(n.old, "price") {
+		isOld := slices.Contains(n.old, "member")
+		if isOld != c.isOld || slices.Contains(n.old, "price") {
 			t.Errorf("%s: the old kinds are %q", c.sql, n.old)
 		}
 	}
