@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"runtime"
@@ -153,9 +154,20 @@ func (f *fixture) usage() usage {
 	f.node.unknown.mu.Lock()
 	defer f.node.unknown.mu.Unlock()
 	return usage{
-		goroutines: runtime.NumGoroutine(), followed: len(f.bus.tenants()), active: f.node.Active(),
+		goroutines: f.countGoroutines(), followed: len(f.bus.tenants()), active: f.node.Active(),
 		unknown: len(f.node.unknown.until), bytes: f.node.cache.Bytes(), heap: int64(m.HeapAlloc),
 	}
+}
+
+// countGoroutines counts those of the bubble. The others of the process come and go in real time.
+func (f *fixture) countGoroutines() int {
+	stacks := make([]byte, 4<<20)
+	stacks = stacks[:runtime.Stack(stacks, true)]
+	n := bytes.Count(stacks, []byte(", synctest bubble "))
+	if n == 0 {
+		f.Fatalf("no stack names the bubble:\n%.500s", stacks)
+	}
+	return n
 }
 
 // sideBySide calls f for 0 to n-1, a hundred at a time. Each first read waits for the bus.
