@@ -159,7 +159,7 @@ func (f *fixture) usage() usage {
 	}
 }
 
-// countGoroutines counts those of the bubble. The others of the process come and go in real time.
+// countGoroutines counts within the bubble. Other goroutines come and go in real time.
 func (f *fixture) countGoroutines() int {
 	stacks := make([]byte, 4<<20)
 	stacks = stacks[:runtime.Stack(stacks, true)]

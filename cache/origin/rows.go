@@ -152,11 +152,11 @@ func (q *query) merge(i int, row cache.Document) error {
 	isEqual := slices.Equal(doc.Value, row.Value)
 	switch {
 	case doc.Err != nil && row.Err != nil:
-		return nil
+		return nil //nolint:nilerr // an unusable row costs only its item
 	case doc.Err != nil, row.Err != nil, !isEqual && q.kind.Sum == nil:
 		*doc = q.ambiguous(doc.Key)
 		delete(q.further, i)
-		return nil
+		return nil //nolint:nilerr // as above
 	}
 
 	further := q.further[i]

@@ -31,7 +31,8 @@ func readMutations() []mutation {
 		{
 			"read-only-server", "target_session_attrs counts for open connections",
 			[]edit{{
-				transactionFile, "row: unfit", "row: mutant(BROKEN, func([][]byte) error { return nil }, unfit)",
+				transactionFile, "row: unfit",
+				"row: mutant(BROKEN, func([][]byte) error { return nil }, unfit)",
 			}},
 			unitTest{postgresPackage, "TestServerTurnsReadOnly"},
 		},

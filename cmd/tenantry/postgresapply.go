@@ -77,12 +77,14 @@ type applier struct {
 
 func (a *applier) run(ctx context.Context) (err error) {
 	if a.file != "" {
-		if a.data, err = config.Read(config.File(a.file)); err != nil {
+		a.data, err = config.Read(config.File(a.file))
+		if err != nil {
 			return configError(err)
 		}
 	}
 	if a.role == "" {
-		if a.role, err = a.userOfFile(); err != nil {
+		a.role, err = a.userOfFile()
+		if err != nil {
 			return err
 		}
 	}
@@ -208,10 +210,11 @@ func migrationError(err error, user string) error {
 		return err
 	}
 	text := server.Message
-	for _, more := range []string{server.Detail, server.Hint} {
-		if more != "" {
-			text += "\n" + more
-		}
+	if server.Detail != "" {
+		text += "\n" + server.Detail
+	}
+	if server.Hint != "" {
+		text += "\n" + server.Hint
 	}
 	if server.Code == insufficientPrivilege {
 		text += fmt.Sprintf("\nIt ran as %q. Pass the owner's URL with --database.", user)

@@ -262,7 +262,7 @@ func (s *Server) Freeze(meanwhile func()) error {
 	if err != nil {
 		return fmt.Errorf("pgrep: %w", err)
 	}
-	for _, child := range strings.Fields(string(children)) {
+	for child := range strings.FieldsSeq(string(children)) {
 		pid, err := strconv.Atoi(child)
 		if err != nil {
 			return fmt.Errorf("pgrep: %w", err)

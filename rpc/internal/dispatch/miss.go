@@ -102,7 +102,7 @@ func (r reserve) orBetter(res Result, err error) (Result, error) {
 	select {
 	case kept := <-r:
 		if err != nil || kept.State < res.State {
-			return kept, nil
+			return kept, nil //nolint:nilerr // the reserve is for this failure
 		}
 	default:
 	}

@@ -89,7 +89,8 @@ func (n *Node) open() error {
 			return err
 		}
 	}
-	if n.Origin, err = proxy.Start(c.originAt); err != nil {
+	n.Origin, err = proxy.Start(c.originAt)
+	if err != nil {
 		return err
 	}
 	patience := history.LongWait

@@ -149,7 +149,7 @@ func (d *Database) commandOf(ctx context.Context, binary, name string,
 	flags ...string) (string, error) {
 	var errs strings.Builder
 	args := append([]string{"postgres", name, "--config", "n1.yaml"}, flags...)
-	cmd := exec.CommandContext(ctx, binary, args...) //nolint:gosec // a flag
+	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Dir, cmd.Stderr = d.cfg.Dir, &errs
 	cmd.Env = append(os.Environ(), "TENANTRY_KINDS_FILE=kinds.yaml") // see Cluster.BreakKinds
 	cmd.Env = append(cmd.Env, "TENANTRY_ORIGIN_POSTGRES_URL="+d.server.URL("tenantry", database))

@@ -281,7 +281,7 @@ func Default() *Config {
 		Origin: Origin{
 			URL: "http://127.0.0.1:9000", Timeout: 2 * time.Second, SoftTimeout: 200 * time.Millisecond,
 			MaxLag: 10 * time.Second, Retries: 2, Concurrency: 64, MaxBytes: 8 << 20,
-			Absent:   kinds.Absent{Status: []int{404, 410}, Body: "json"},
+			Absent: kinds.Absent{Status: []int{404, 410}, Body: "json"},
 			Postgres: Postgres{
 				Connections: 8, Outbox: outbox.DefaultSchema, Grants: outbox.GrantColumns,
 				Poll: outbox.DefaultPoll,

@@ -33,7 +33,8 @@ const (
 		"join users u on u.id = user_id join teams t on t.id = org"
 )
 
-var loggedScan = regexp.MustCompile(` on (?:users|seats|ranks) .*actual rows=([\d.]+) loops=(\d+)\)` +
+var loggedScan = regexp.MustCompile(` on (?:users|seats|ranks) ` +
+	`.*actual rows=([\d.]+) loops=(\d+)\)` +
 	`(?:\n.*(?:Cond|Filter): \D.*)*(?:\n.*Removed by Filter: (\d+))?`)
 
 // rowsRead returns the rows that the server reads for a function, from the log of auto_explain.

@@ -147,7 +147,8 @@ func (r *rig) lock(tables string) session {
 func TestLockedTablesWithoutADueTime(t *testing.T) {
 	file := strings.Replace(kindsWith(`ends_at, ends_at + 3 days, '"startsAt"', each year`),
 		"key: changed.member", "key: changed.member, times: [at = now() - 14 days]", 1)
-	r := newRigWith(t, appSchema+addTimes+"; alter table grants add at timestamptz default now()", file)
+	const addAt = "; alter table grants add at timestamptz default now()"
+	r := newRigWith(t, appSchema+addTimes+addAt, file)
 	nodes := []*testNode{r.node(), r.node()}
 	expect := func(want ...string) {
 		t.Helper()
