@@ -70,7 +70,7 @@ func TestPostgresCommandsOutsideProduction(t *testing.T) {
 	postgres("check").expect(t, exitUnreachable, "", "check the user")
 	postgres("check", "--database", owner).expect(t, 0, "the database fits", "")
 	psql("create role node login password '" + postgrestest.Password + "'")
-	postgres("check").expect(t, 1, "migration", "")
+	postgres("check").expect(t, 1, "postgres apply", "")
 	psql(up)
 	postgres("check").expect(t, 0, "the database fits", "")
 }

@@ -61,6 +61,7 @@ func TestSmallTenantsBesideALargeOne(t *testing.T) {
 		"no":      smallTenants,
 	} {
 		h.exec(unevenTenants + sql)
+		h.d = &postgres.Database{Pool: h.d.Pool, MaxBytes: 1 << 20} // it keeps plans for a minute
 		for _, query := range []string{
 			seatsOfUsers,
 			seatsOfUsers + " where status = 'active'",
