@@ -124,7 +124,7 @@ type Cache struct {
 
 	observation observation
 	routes      routeCheck
-	hangs       hangs
+	outages     outages
 	weakTags    sync.Map // by ID, the kinds whose validators miss changes
 	reads       readGroup
 }
@@ -142,7 +142,7 @@ func New(cfg Config) *Cache {
 	c.budget = table.NewBudget(cfg.NodeBytes, cfg.TenantBytes, c.random)
 	c.queue, c.commits = due.New(c.clock, c.random), c.NewBusState()
 	c.routes.cache, c.routes.inquiries = c, make(map[*Tenant]*inquiry)
-	c.hangs.byKind = make(map[int]hang)
+	c.outages.byKind = make(map[int]kindOutage)
 	c.kinds.Store(&kindSet{
 		byID: cfg.Kinds, inUse: cfg.Kinds, criticalStale: criticalStale(cfg.Kinds),
 		reads: growReads(nil, len(cfg.Kinds)), anyRelayed: anyRelayed(cfg.Kinds),

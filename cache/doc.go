@@ -78,7 +78,8 @@
 //     the entry. After an event with only a key, the claim is vague: any result is Trusted, even an
 //     unchanged one, and gets its rechecks.
 //  4. The miss grades the result. If the origin has failed, memory may stand in (fallback.go).
-//     Its level depends on when it was last known to be right (past.go, grace.go).
+//     Its level depends on when it was last known to be right (past.go, grace.go). In a known
+//     outage, the grace does not wait for the failure (outage.go).
 //
 // An event during the flight revokes its lease. The callers get the result, but it fills nothing,
 // except the origin's side of a dispute (revoked.go). A current read takes no list, no earlier

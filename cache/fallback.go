@@ -19,6 +19,9 @@ const (
 	failing                 // an outage
 )
 
+// isOfOrigin reports whether the grace applies.
+func (t trouble) isOfOrigin() bool { return t == refusing || t == failing }
+
 func troubleOf(fault error) trouble {
 	switch {
 	case isOutage(fault):
@@ -95,7 +98,7 @@ func (m *miss) lastResort(why trouble) (a standIn, ok bool) {
 		limits := t.cache.staleLimits(m.kind, &m.options)
 		lacksCheck := now >= s.overdueAt(e) && !m.isDown && !limits.knownOld
 		ok = !lacksCheck && s.canServeStale(limits, e, now)
-		originFails := why == refusing || why == failing
+		originFails := why.isOfOrigin()
 		a.isGrace = ok && originFails && s.isInGrace(m.grace(), e, now)
 		if !a.isGrace {
 			return a, ok && m.addSide(&a.Answer, e.InDispute(), s.claims.side(m.key))
@@ -158,7 +161,7 @@ func (m *miss) hasSoftTimeout() bool { return m.kind.Class == Reference && !m.op
 
 // afterSoftTimeout returns the substitute for a read that [miss.softTimeout] has ended.
 func (m *miss) afterSoftTimeout() (Answer, bool) {
-	isOnlySlow := m.hasSoftTimeout() && !m.originHangs()
+	isOnlySlow := m.hasSoftTimeout() && !m.expectsFailure()
 	if isOnlySlow {
 		return m.substitute(slow)
 	}

@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"sync"
 	"time"
 
 	"github.com/tenantry/tenantry/cache/internal/table"
@@ -54,88 +53,4 @@ func (t *Tenant) IsKnownOld(kind *Kind, key string) bool {
 	}
 	e, isOwn := s.table.Lookup(t.cache.budget.Hash(key), key)
 	return (isOwn || e.IsValid()) && s.isKnownOld(e)
-}
-
-// A failure that arrives at once needs no memory. But an origin that hangs would cost each caller a
-// timeout, so the node remembers those.
-const (
-	// gracePatience is the time that a read still gets then. A recovered origin answers within it.
-	gracePatience = 250 * time.Millisecond
-	// hangMemory is how long a timeout counts, unless a later read gets an answer.
-	hangMemory = 10 * time.Second
-	// hangingTenants is the number of tenants whose timeouts count for all others.
-	hangingTenants = 3
-)
-
-// hangs has the kinds whose last read, of any tenant, has timed out.
-type hangs struct {
-	mu     sync.Mutex
-	byKind map[int]hang // by ID
-}
-
-type hang struct {
-	tenants int     // that have begun to time out since the last answer
-	at      instant // of the last timeout
-}
-
-// noteOutcome remembers whether an origin read has timed out.
-func (s *store) noteOutcome(err error) {
-	if isNotSent(err) {
-		return
-	}
-	all := &s.tenant.cache.hangs
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	if !hasReason(err, reasonTimeout) {
-		if s.past != nil {
-			s.past.timedOutAt = 0
-		}
-		delete(all.byKind, s.kind.ID)
-		return
-	}
-	h := all.byKind[s.kind.ID]
-	h.at = s.now()
-	if !s.hasTimedOut() {
-		h.tenants++
-	}
-	all.byKind[s.kind.ID] = h
-	s.ensurePast().timedOutAt = h.at
-	s.tenant.timedOutAt.Store(int64(h.at))
-}
-
-func (s *store) hasTimedOut() bool {
-	return s.past != nil && s.now().Sub(s.past.timedOutAt) <= hangMemory
-}
-
-// originHangs reports whether the next read of the kind is likely to time out.
-func (m *miss) originHangs() bool {
-	t := m.tenant
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if s := t.stores.get(m.kind); s != nil && s.hasTimedOut() {
-		return true
-	}
-	all := &t.cache.hangs
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	h := all.byKind[m.kind.ID]
-	return h.tenants >= hangingTenants && t.cache.clock.Now().Sub(h.at) <= hangMemory
-}
-
-// earlyGrace returns the value that the grace gives the read in place of a timeout.
-func (m *miss) earlyGrace() (a standIn, ok bool) {
-	if m.grace() == 0 || !m.originHangs() {
-		return a, false
-	}
-	a, ok = m.lastResort(failing)
-	return a, ok && a.isGrace
-}
-
-// graceTimer returns a channel that receives when the miss should try [miss.earlyGrace], or nil.
-// Callers who join a flight that is already late do not wait at all.
-func (m *miss) graceTimer(f *flight) <-chan time.Time {
-	if m.grace() == 0 || f.tenant == nil { // a recalled flight has landed
-		return nil
-	}
-	return time.After(gracePatience - m.tenant.cache.clock.Now().Sub(f.wantedAt))
 }

@@ -182,6 +182,30 @@ func TestGraceLearnsFromOtherTenants(t *testing.T) {
 	}
 }
 
+func TestGraceSparesAnOriginThatRefusesAllTenants(t *testing.T) {
+	withGrace(t, func(f *fixture) {
+		f.origin.fail(&FaultError{Reason: "status", Err: errors.New("permission denied")})
+		for range 3 {
+			other := *f
+			other.tenant = f.cache.NewTenant("other", f.bus)
+			other.want(f.cost, "0", noSubstitute)
+		}
+		before := f.origin.count("cost", "0")
+		for range 1000 {
+			if a, err := f.read(f.cost, "0", deciding); a.State != Provisional {
+				f.Fatal(describe(a, err))
+			}
+			f.wantWith(f.cost, "0", ReadOptions{Current: time.Now(), NeedsProof: true}, noSubstitute)
+			time.Sleep(time.Millisecond)
+		}
+		if got := f.origin.count("cost", "0") - before; got != 10 {
+			f.Errorf("got %d requests in a second, want 10", got)
+		}
+		f.origin.fail(nil)
+		f.want(f.cost, "0", "1 fresh origin")
+	})
+}
+
 func TestImportKeepsTheGrace(t *testing.T) {
 	withGrace(t, func(f *fixture) {
 		leader := f.join()

@@ -45,6 +45,14 @@ func (m *miss) read(ctx context.Context) (Answer, error) {
 
 // resolve waits for a list or for flights until one of them, or memory, has an answer.
 func (m *miss) resolve(ctx context.Context) (Answer, error) {
+	if a, ok := m.skipOrigin(); ok {
+		m.countSubstitute(&a)
+		return a.Answer, nil
+	}
+	// A second try is not worth a failing read, because its caller already has an answer.
+	if m.options.NeedsProof && m.grace() > 0 && m.tenant.cache.outages.isGeneral(m.kind, m.arrival) {
+		return Answer{}, m.giveUp(ctx)
+	}
 	defer m.leaveList()
 	if refusal := m.awaitList(ctx); refusal != nil {
 		return m.fallBack(refusal)
@@ -108,7 +116,7 @@ func (m *miss) await(ctx context.Context, f *flight) (_ Answer, done bool, _ err
 				m.countSubstitute(&a)
 				return a.Answer, true, nil
 			}
-			if m.options.NeedsProof && m.originHangs() { // its caller already has an answer
+			if m.options.NeedsProof && m.expectsFailure() {
 				return Answer{}, true, m.giveUp(ctx)
 			}
 			grace = time.After(gracePatience)

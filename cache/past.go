@@ -35,7 +35,7 @@ func (all *pastGenerations) add(p pastGeneration, limit int) {
 type past struct {
 	generations pastGenerations
 	changedAt   instant // of the last change of the whole kind, or 0
-	timedOutAt  instant // the end of the last origin read if it timed out, or else 0
+	failedAt    instant // the end of the last origin read if it failed, or else 0
 }
 
 // bytes returns the size of a past, which may be nil.
