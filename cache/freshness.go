@@ -130,13 +130,14 @@ type BusState struct {
 	doubtedAt  atomic.Int64 // an instant
 
 	mu      sync.Mutex
-	past    pastGenerations
-	doubted chan struct{} // closed at the next doubt
+	past    *pastGenerations // the pointer keeps BusState comparable
+	doubted chan struct{}    // closed at the next doubt
 }
 
 // NewBusState returns the state of a new connection, in its first generation and without a proof.
 func (c *Cache) NewBusState() *BusState {
 	b := &BusState{cfg: &c.cfg, clock: c.clock, doubted: make(chan struct{})}
+	b.past = new(pastGenerations)
 	b.generation.Store(1)
 	return b
 }

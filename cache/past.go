@@ -108,7 +108,7 @@ func (b *BusState) lastProofIn(g generation) instant {
 	if g.OfBus() == b.generation.Load() {
 		return b.lastProof()
 	}
-	for _, p := range b.past {
+	for _, p := range *b.past {
 		if p.generation.OfBus() == g.OfBus() {
 			return p.until
 		}
