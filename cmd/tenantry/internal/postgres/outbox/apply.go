@@ -54,6 +54,7 @@ type applier struct {
 
 func (a *applier) apply(ctx context.Context, set *kinds.Set) error {
 	const begin = `begin isolation level read committed; set local statement_timeout = %d;
+		set local jit = off;
 		set local lock_timeout = '30s'; set local idle_in_transaction_session_timeout = '1min'; do %s`
 	turn := sqltext.Body("begin\n" + fillFile(a.Schema, "parts/turn.sql", nil) + "\nend")
 	if _, err := a.value(ctx, fmt.Sprintf(begin, applyTimeout.Milliseconds(), turn)); err != nil {

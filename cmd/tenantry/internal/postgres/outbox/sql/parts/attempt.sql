@@ -1,4 +1,3 @@
-{{parts/turn.sql}}
 neighbors := array(
   select n.oid from pg_catalog.pg_namespace as n
   join pg_catalog.pg_proc on pronamespace = n.oid and proname = 'sources'
@@ -15,7 +14,7 @@ end if;
 patience := least(100 + 50 * greatest(0, attempt - 10), 750,
   ceil(750 * extract(epoch from current_setting('deadlock_timeout')::interval)));
 perform set_config('lock_timeout', patience::text, true),
-  set_config('client_min_messages', 'warning', true), set_config('jit', 'off', true);
+  set_config('client_min_messages', 'warning', true);
 subject := null;
 changes := '{}';
 rights := '{}';

@@ -1,7 +1,6 @@
 declare
   own_timeout text := current_setting('lock_timeout');
   own_messages text := current_setting('client_min_messages');
-  own_jit text := current_setting('jit');
   patience int; -- milliseconds
   steps text[]; -- statements that lock tables
   step text;

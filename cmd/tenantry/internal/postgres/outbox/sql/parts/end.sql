@@ -1,5 +1,5 @@
 perform set_config('lock_timeout', own_timeout, true),
-  set_config('client_min_messages', own_messages, true), set_config('jit', own_jit, true);
+  set_config('client_min_messages', own_messages, true);
 return;
 exception when lock_not_available or deadlock_detected then
   busy := step || busy;

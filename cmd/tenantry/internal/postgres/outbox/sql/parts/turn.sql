@@ -1,4 +1,4 @@
--- Migrations take turns. Those of two outboxes do so too, because they share rights.
+-- Runs of "postgres apply" take turns, also for two outboxes, because they share rights.
 for tries in 1..1200 loop
   exit when pg_try_advisory_xact_lock(hashtext('tenantry'), 1);
   if tries = 10 then
