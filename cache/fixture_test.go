@@ -70,12 +70,8 @@ func newFixture(t *testing.T, configure func(*Config)) *fixture {
 // withoutLag turns second reads and disputes off, as "origin.max_lag: 0s" does. Call it first.
 func (f *fixture) withoutLag() { f.cache.lag = late.NewRule(0, promisedBound) }
 
-// withoutSchedule makes each miss read its item, and leaves the lists to the test.
-func (f *fixture) withoutSchedule() {
-	f.tenant.mu.Lock()
-	defer f.tenant.mu.Unlock()
-	f.tenant.scheduled = false
-}
+// withoutSchedule makes each miss read its item, and leaves the lists to the test. Call it first.
+func (f *fixture) withoutSchedule() { f.tenant.scheduled = false }
 
 // start runs the cache and subscribes the tenant. The result stops the cache and checks the
 // charges.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -23,6 +24,7 @@ func withGrace(t *testing.T, test func(f *fixture)) {
 		f.load()
 		f.prove(10 * time.Minute)
 		time.Sleep(10 * time.Second)
+		synctest.Wait() // the test may change settings that the second read has used
 		test(f)
 	})
 }
