@@ -48,7 +48,7 @@ when you save it. The database may be dropped and made again.`,
 	registerDatabase(c, &d.Database)
 	c.Flags().StringVar(&d.Host, "host", "127.0.0.1", "`ADDRESS` to listen on, with the file's ports")
 	c.Flags().BoolVar(&d.Insecure, "insecure", false,
-		"accept connections from other hosts without authentication")
+		"accept other hosts and host names without authentication")
 	return c
 }
 

@@ -54,7 +54,7 @@ kinds:
 // devNode is a running "tenantry dev".
 type devNode struct {
 	*background
-	file, server, resp string
+	file, server, admin, resp string
 }
 
 // startDev gives the node ports on all interfaces, as a container has them.
@@ -70,10 +70,10 @@ func startDev(t *testing.T, file string, args ...string) *devNode {
 		file: file, server: "http://" + listen("TENANTRY_LISTEN_RPC"),
 		resp: listen("TENANTRY_LISTEN_RESP"),
 	}
-	admin := "http://" + listen("TENANTRY_LISTEN_ADMIN")
+	d.admin = "http://" + listen("TENANTRY_LISTEN_ADMIN")
 	d.background = start(t, append([]string{"dev", file}, args...)...)
-	d.awaitOutput(t, d.server, admin, d.resp)
-	if !answers(t, admin+"/readyz") {
+	d.awaitOutput(t, d.server, d.admin, d.resp)
+	if !answers(t, d.admin+"/readyz") {
 		t.Error("the node listens, but is not ready")
 	}
 	return d

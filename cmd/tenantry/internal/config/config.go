@@ -33,6 +33,8 @@ type Config struct {
 	Slips []string
 	// IsDev says that [Dev.Load] has read the file. This is not a key.
 	IsDev bool
+	// LocalOnly refuses requests whose Host is not a loopback name. This is not a key.
+	LocalOnly bool
 	// Ignored lists the entries of [Options.Ignore] that were set. This is not a key.
 	Ignored []string
 }

@@ -14,7 +14,7 @@ type Dev struct {
 	Host string
 	// Database is [Options.Database].
 	Database string
-	// Insecure allows a Host beyond loopback, and all origins of browsers.
+	// Insecure allows a Host beyond loopback, requests under any name, and all origins of browsers.
 	Insecure bool
 }
 
@@ -50,6 +50,7 @@ func (d Dev) Load(file string, environ []string) (*Config, error) {
 		c.Slips = append(c.Slips, "the gateway is off: "+noKeys+", and start again")
 	}
 	c.IsDev = true
+	c.LocalOnly = !d.Insecure
 	c.Limits.fitInto(containerMemory())
 	// Each decision reads all its inputs, and a test suite has no neighbors to protect.
 	c.Limits.TenantOriginConcurrency = c.Origin.Concurrency

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -82,20 +83,15 @@ func (n *Node) usesTokens() bool { return n.settings.Load().cfg.Auth.Mode != "no
 // refuseConsole returns why the services on the admin port refuse a request, or an empty text. With
 // auth.mode, they authenticate the caller like the rpc port. Without it, the addresses and the
 // certificates that protect the rpc port do not protect the admin port. Then it serves only this
-// machine, and asks for a certificate if the rpc port does. The name in the request must be the
-// machine's own, so that no web page can lead a browser here under another name. A node
-// in a container cannot see that its port is published on loopback. auth.open_console says so.
+// machine, and asks for a certificate if the rpc port does. A node in a container cannot see that
+// its port is published on loopback. auth.open_console says so.
 func (n *Node) refuseConsole(r *http.Request) string {
 	if n.usesTokens() {
 		return ""
 	}
 	listen := config.Address(n.Admin())
-	name := config.Address(r.Host)
-	if name.Host() == "" {
-		name = config.Address(net.JoinHostPort(strings.Trim(r.Host, "[]"), "80"))
-	}
 	open := listen.Loopback() || n.settings.Load().cfg.Auth.OpenConsole
-	if !open || !name.Loopback() {
+	if !open || !isLoopbackName(r.Host) {
 		return "set auth.mode to use the console from other hosts; without it, only a browser on the " +
 			"machine of a node that has listen.admin on loopback, or auth.open_console, may see data"
 	}
@@ -105,4 +101,39 @@ func (n *Node) refuseConsole(r *http.Request) string {
 		return "choose a client certificate in your browser, because tls.client_ca is set"
 	}
 	return ""
+}
+
+// isLoopbackName reports whether the Host of a request names this machine. A port on loopback needs
+// this test too, because a web page can point its own name at 127.0.0.1 (DNS rebinding).
+func isLoopbackName(host string) bool {
+	name := (&url.URL{Host: host}).Hostname()
+	name = strings.TrimSuffix(strings.ToLower(name), ".")
+	return config.Address(net.JoinHostPort(name, "80")).Loopback()
+}
+
+// requireLoopbackName refuses requests with a foreign Host. It exempts the gateway's route, because
+// proxies send the application's name there.
+func requireLoopbackName(next http.Handler) http.Handler {
+	const text = "tenantry dev answers only if the header Host is localhost or a loopback address; " +
+		"call it by such a name, or start it with --insecure"
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		isGateway := strings.HasPrefix(r.URL.Path+"/", "/v1/gateway/")
+		isNameless := r.Host == "" // a health check in HTTP/1.0, and never a browser
+		if isGateway || isNameless || isLoopbackName(r.Host) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		refuse(w, http.StatusForbidden, `{"error":"`+text+`","reason":"unprotected",`+
+			`"code":"permission_denied","message":"`+text+`"}`)
+	})
+}
+
+// refuse answers a request of any protocol. In the body, REST clients read the error, and Connect
+// clients read the code and the message. Streams and gRPC clients go by the status.
+func refuse(w http.ResponseWriter, status int, body string) {
+	h := w.Header()
+	h.Set("Content-Type", "application/json")
+	h.Set("X-Content-Type-Options", "nosniff")
+	w.WriteHeader(status)
+	_, _ = w.Write([]byte(body))
 }

@@ -272,6 +272,10 @@ func (n *Node) serve(cfg *config.Config, rpcListener, adminListener net.Listener
 		rpcHandler = requireTLS(rpcHandler, peers.SecretHeader)
 		adminHandler = requireTLS(adminHandler, "")
 	}
+	if cfg.LocalOnly {
+		rpcHandler = requireLoopbackName(rpcHandler)
+		adminHandler = requireLoopbackName(adminHandler)
+	}
 	n.rpc = server.New(rpcListener, rpcHandler, n.log)
 	n.rpc.IdentifyClients(n.clientKey, n.clientName)
 	n.rpc.ScaleLimits(n.limits.share)

@@ -133,13 +133,8 @@ func requireTLS(next http.Handler, except string) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		h := w.Header()
-		h.Set("Content-Type", "application/json")
-		h.Set("X-Content-Type-Options", "nosniff")
-		w.WriteHeader(http.StatusBadRequest)
-		// REST clients read the error. Connect clients read the code and the message.
-		_, _ = w.Write([]byte(`{"error":"this port needs https","code":"invalid_argument",` +
-			`"message":"this port needs https"}`))
+		refuse(w, http.StatusBadRequest, `{"error":"this port needs https","code":"invalid_argument",`+
+			`"message":"this port needs https"}`)
 	})
 }
 
