@@ -21,6 +21,7 @@ const (
 	GapKeyless                 // a document has no usable key
 	GapLargerTotal             // the origin names a larger total
 	GapMovedRows               // its pages may show different states, so a row may be on none
+	GapEnvelope                // its envelope may name a next page in a member that the kind does not read
 )
 
 // String returns the cause and its remedy.
@@ -34,6 +35,8 @@ func (g Gap) String() string {
 		return "its length is a usual limit, and it names no total and no next page" + advice
 	case GapUnknownTotal:
 		return "its Content-Range has no total, and it names no next page" + advice
+	case GapEnvelope:
+		return "its envelope names no total, and the kind has no origin.next" + advice
 	case GapKeyless:
 		return "one of its documents has no usable key; correct that document"
 	case GapLargerTotal:

@@ -55,12 +55,14 @@ func (e *extent) gap(k *kind, isSnapshot bool) cache.Gap {
 		return cache.GapMovedRows
 	case e.keyless:
 		return cache.GapKeyless
-	case e.ends, e.count == 0:
+	case e.ends:
 		return cache.NoGap
-	case e.totalUnknown:
+	case e.count > 0 && e.totalUnknown:
 		return cache.GapUnknownTotal
-	case isUsualLimit(e.count), k.list.asksFor(e.count):
+	case isUsualLimit(e.count), (e.count > 0 && k.list.asksFor(e.count)):
 		return cache.GapUsualLength
+	case k.LacksNext: // also without documents: a filter can empty a page that has a successor
+		return cache.GapEnvelope
 	}
 	return cache.NoGap
 }

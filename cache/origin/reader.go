@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +29,7 @@ import (
 type Reader struct {
 	guarded //nolint:unused // the cache asks for its method
 	cfg     Config
+	log     *slog.Logger
 	base    *url.URL
 	// tenantPath is [Config.TenantPath].
 	tenantPath template
@@ -71,7 +73,7 @@ func New(cfg Config, kinds []Kind, logger *slog.Logger,
 	}
 	r := &Reader{
 		cfg: cfg, base: base, tenantPath: tenantPath, backlog: newBacklog(cfg),
-		transport: newConnections(cfg),
+		transport: newConnections(cfg), log: logger,
 	}
 	if err := r.createGuards(logger, reg); err != nil {
 		return nil, err
@@ -382,6 +384,9 @@ type Kind struct {
 	// least, and whether it ends here unless the page names another. Count is the number of documents
 	// so far. Nil: bodies say nothing.
 	Extent func(body []byte, count int) (total int, ends bool)
+	// LacksNext says that Envelope finds the documents of a list, but does not know where a body names
+	// its next page. Such a list has [cache.GapEnvelope] unless a response shows its end.
+	LacksNext bool
 	// For returns Document and Envelope for one read, if they depend on its tenant or key. The key of
 	// a list is empty. Nil: they do not.
 	For func(tenant, key string) (Mapping, Envelope)
@@ -417,6 +422,7 @@ type kind struct {
 
 	item, list template
 	pageSize   atomic.Int64 // documents in the longest page so far
+	gapWarning sync.Once
 
 	items, lists *batcher // nil without Batch
 }
