@@ -44,6 +44,11 @@ func readMutations() []mutation {
 			unitTest{outboxPackage, "TestBehindPgpool"},
 		},
 		{
+			"rows-of-standby", "the statement that reads the rows fails on a standby",
+			[]edit{skip(postgresPackage+"/query.go", "s.sql += onlyOnPrimary")},
+			unitTest{outboxPackage, "TestBehindPgpool"},
+		},
+		{
 			"locale", "an item's read does not rely on the locale beyond ASCII",
 			[]edit{never(postgresPackage+"/spelling.go", "!isASCII")},
 			unitTest{postgresPackage, "TestItemIsWhereTheListHasIt"},

@@ -139,5 +139,5 @@ func (q *query) batchSQL(parameters ...*parameter) string {
 		from unnest(%s) with ordinality as tenantry_batch(%s, tenantry_number),
 		lateral (%s where %s limit %d) as found(tenant, key, document)`,
 		strings.Join(arrays, ", "), strings.Join(names, ", "),
-		q.selection(), strings.Join(conditions, " and "), maxBatchRows+1)
+		q.selection(), strings.Join(conditions, " and "), maxBatchRows+1) + onlyOnPrimary
 }

@@ -12,6 +12,7 @@ import (
 const (
 	insufficientPrivilege = "42501"
 	lockNotAvailable      = "55P03"
+	negativeOffset        = "2201X" // see onlyOnPrimary
 	queryCanceled         = "57014" // a statement has timed out
 )
 

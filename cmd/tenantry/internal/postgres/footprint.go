@@ -62,7 +62,7 @@ func inspect(ctx context.Context, conn *pgconn.PgConn, sql string) (*Footprint, 
 	f := new(Footprint)
 	keep := func(row [][]byte) error { return json.Unmarshal(row[0], f) }
 	withVersion := strings.Replace(inspectSQL, "VERSION", versionSQL, 1)
-	s := statement{withVersion, [][]byte{names, []byte(sql)}, keep}
+	s := statement{withVersion + onlyOnPrimary, [][]byte{names, []byte(sql)}, keep}
 	return f, read(ctx, conn, []string{useIndexes}, s)
 }
 

@@ -34,7 +34,7 @@ const disposableIdle = 500 * time.Millisecond
 
 // ErrStandby means that a server is not the primary.
 var ErrStandby = errors.New("the server is a standby, which may lag; name the primary in " +
-	"origin.postgres.url")
+	"origin.postgres.url, and let no proxy send a node's reads elsewhere")
 
 // errReadOnly means that a server does not meet target_session_attrs=read-write.
 var errReadOnly = errors.New("the server is read-only, and origin.postgres.url has " +

@@ -137,6 +137,7 @@ func (q *query) single(c columns, tenant, key string) statement {
 		s.sql += " and " + condition
 		s.parameters = append(s.parameters, []byte(value))
 	}
+	s.sql += onlyOnPrimary
 	return s
 }
 
@@ -209,7 +210,7 @@ func (q *query) read(ctx context.Context, conn *pgconn.PgConn, settings []string
 
 // checkFootprint returns statements that set isOutdated if a footprint has a new version.
 func checkFootprint(f *Footprint, isOutdated *bool) []statement {
-	check := statement{Outdated(f), nil, func([][]byte) error {
+	check := statement{Outdated(f) + onlyOnPrimary, nil, func([][]byte) error {
 		*isOutdated = true
 		return nil
 	}}

@@ -71,7 +71,7 @@ func (q *query) signatureSQL(f *Footprint) string {
 		(select sum(oid::int8) from pg_cast where oid >= 16384),
 		(select sum(hashtext(concat(oid, enumlabel))) from pg_enum where enumtypid = any(%[4]s)))`,
 		q.nameColumns().key.sql, sqltext.Array(namesIn(q.kind.Query())),
-		sqltext.Array(calls), sqltext.Literal(f.IDs)) + q.fromNoRow()
+		sqltext.Array(calls), sqltext.Literal(f.IDs)) + q.fromNoRow() + onlyOnPrimary
 }
 
 // maxPartitions limits the partitions of a query with batches. A plan for any name locks them all.

@@ -27,6 +27,13 @@ const isReadOnly = `current_setting('default_transaction_read_only')::boolean or
 // from a standby or from its cache. A message with several statements needs none.
 const toPrimary = "/*NO LOAD BALANCE*/"
 
+// onlyOnPrimary ends a query, because a proxy may ignore toPrimary and route each statement by
+// itself. On a standby the offset is negative, which fails the query before its first row, and also
+// if it has none. Unlike a condition or a union, an offset leaves the plan alone.
+//
+// The function is volatile, so by default Pgpool-II neither balances nor caches the query.
+const onlyOnPrimary = " offset -pg_is_in_recovery()::int"
+
 // fitness returns the columns for unfit.
 func fitness(conn *pgconn.PgConn) string {
 	if mustBeWritable, _ := conn.CustomData()[writableKey].(bool); mustBeWritable {
@@ -164,6 +171,9 @@ func (t transaction) run(ctx context.Context, conn *pgconn.PgConn,
 	err = cmp.Or(err, pipeline.Close())
 	if err != nil && !conn.IsClosed() {
 		_ = conn.Exec(ctx, "rollback").Close() // after an error, the pool drops the connection
+	}
+	if hasState(err, negativeOffset) {
+		return hasRows, ErrStandby
 	}
 	return hasRows, err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
@@ -31,13 +32,17 @@ func TestBehindPgpool(t *testing.T) {
 		t.Fatal(err)
 	}
 	balanced := fmt.Sprintf(`load_balance_mode = on
+		disable_load_balance_on_write = off
 		backend_hostname1 = '127.0.0.1'
 		backend_port1 = %d
 		backend_weight1 = 1
 		backend_weight0 = 0`, standby.Port)
+	const ignoreComments = "allow_sql_comments = on"
+	const ignoreVolatility = "write_function_list = 'set_config,pg_backend_pid'"
 	for name, settings := range map[string][]string{
 		"one server":          nil,
-		"a standby that lags": {balanced, "disable_load_balance_on_write = off"},
+		"a standby that lags": {balanced, ignoreVolatility},
+		"ignored comments":    {balanced, ignoreComments},
 		"a cache":             {"memory_cache_enabled = on", "memqcache_oiddir = 'oids'"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -49,6 +54,71 @@ func TestBehindPgpool(t *testing.T) {
 			r.expectProofs()
 			r.expectReads()
 		})
+	}
+	t.Run("only the rows come from the standby", func(t *testing.T) {
+		r := *base
+		r.T = t
+		url := primary.Pgpool(t, "tenantry", r.database, balanced, ignoreComments, ignoreVolatility)
+		r.expectNoReadVia(url)
+	})
+	t.Run("the outbox of a standby", func(t *testing.T) {
+		r := *base
+		r.T = t
+		r.expectNoOutboxAt(standby.URL("tenantry", r.database))
+	})
+}
+
+// expectNoReadVia expects that all reads fail once they go to a URL, also those without a row.
+func (r *rig) expectNoReadVia(url string) {
+	d := &postgres.Database{Pool: r.pool(), MaxBytes: 1024}
+	kind := r.set.Kind("member")
+	rows := 0
+	count := func(string, []byte) error {
+		rows++
+		return nil
+	}
+	expect := func(want error) {
+		for _, name := range []string{"a/1", "a/9", "a/", "nobody/"} {
+			tenant, key, _ := strings.Cut(name, "/")
+			if err := d.Rows(kind)(r.Context(), tenant, key, count); !errors.Is(err, want) {
+				r.Errorf("a read of %s ends with %v, want %v", name, err, want)
+			}
+			read := origin.BatchRead{Tenant: tenant, Key: key, Row: count}
+			err := d.Batch(kind)(r.Context(), time.Minute, []origin.BatchRead{read, read})
+			if !errors.Is(err, want) {
+				r.Errorf("a batch of %s ends with %v, want %v", name, err, want)
+			}
+		}
+	}
+	expect(nil) // the node now knows the catalog
+	r.url = url
+	d.Pool = r.pool()
+	if err := d.Pool.Ping(r.Context()); err != nil {
+		r.Fatal(err)
+	}
+	rows = 0
+	expect(postgres.ErrStandby)
+	if rows > 0 {
+		r.Errorf("got %d rows of the standby", rows)
+	}
+}
+
+// expectNoOutboxAt expects that a standby answers no proof and no peek, even if it gets past the
+// test of a new connection.
+func (r *rig) expectNoOutboxAt(url string) {
+	pool, err := pgxpool.New(r.Context(), url)
+	if err != nil {
+		r.Fatal(err)
+	}
+	defer pool.Close()
+	d := database{pool, DefaultSchema}
+	_, statusErr := d.status(r.Context(), nil, format3)
+	_, pollErr := d.hasRows(r.Context())
+	_, peekErr := d.peek(r.Context(), new(peek), position{})
+	for _, err := range []error{statusErr, pollErr, peekErr} {
+		if err == nil || !strings.Contains(err.Error(), "during recovery") {
+			r.Errorf("got %v, want the refusal of a standby", err)
+		}
 	}
 }
 
