@@ -12,7 +12,7 @@ import (
 // A current read is C0 with a bound of 0 (C16). A fence alone is not enough for it:
 //
 //  1. The node reads a user from the origin.
-//  2. One commit suspends 200 users. That causes a doubt, and no event for the user.
+//  2. The user is suspended, and the event is lost. That causes a doubt.
 //  3. A fence passes. The entry is still FRESH, because its read is younger than the bound.
 
 func (o *ReadOptions) wantsCurrent() bool { return !o.Current.IsZero() }

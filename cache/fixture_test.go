@@ -222,7 +222,7 @@ func (t *Tenant) recount() int64 {
 	}
 	n += int64(len(*t.stores.byID.Load())) * slotSize
 	for s := range t.stores.all {
-		n += storeSize + s.table.Charged() + int64(len(s.list.tag.ETag)) + s.past.bytes()
+		n += storeSize + s.table.Charged() + int64(len(s.list.tag.ETag)) + s.past.Load().bytes()
 		for key, c := range s.claims.byKey {
 			n += claimSize + int64(len(key)) + c.other.size()
 		}

@@ -64,27 +64,33 @@ func (f *freshness) isProven(g generation, proof, now instant) bool {
 }
 
 // isKnownCurrent reports whether an entry is FRESH or PROVISIONAL and satisfies the options. The
-// entry may be nil.
-func (f *freshness) isKnownCurrent(e *entry, o *ReadOptions, proof, now instant) bool {
+// entry may be nil. It needs no lock.
+func (s *store) isKnownCurrent(e *entry, o *ReadOptions, proof, now instant) bool {
 	if !e.IsValid() || !o.acceptEntry(e, now) {
 		return false
 	}
-	if e.Next != due.None && now >= f.overdueAt(e) { // most entries need no call
+	if e.Next != due.None && now >= s.overdueAt(e) { // most entries need no call
 		return false
 	}
 	if e.State == table.Disputed && o.Decision { // it needs the other side too
 		return false
 	}
-	return f.isVerified(e, o, proof, now)
+	return s.isVerified(e, o, proof, now)
 }
 
 // isVerified reports whether the bus (C0 a) or a recent origin read (C0 b) stands behind an entry.
-func (f *freshness) isVerified(e *entry, o *ReadOptions, proof, now instant) bool {
-	if o.wantsCurrent() && !f.isCurrentFor(e, o) {
+func (s *store) isVerified(e *entry, o *ReadOptions, proof, now instant) bool {
+	if o.wantsCurrent() && !s.isCurrentFor(e, o) {
 		return false
 	}
-	isRecent := e.Source != table.FromEvent && now.Sub(e.Verified) <= f.bound()
-	return now < e.Expires && (isRecent || f.isProven(e.Generation, proof, now))
+	if now >= e.Expires {
+		return false
+	}
+	if s.isProven(e.Generation, proof, now) {
+		return true
+	}
+	isRecent := e.Source != table.FromEvent && now.Sub(e.Verified) <= s.bound()
+	return isRecent && !s.predatesChange(e.Verified, e.Generation)
 }
 
 // overdueAt returns when the check of an entry is one bound late, which ends the trust in it (C15).
@@ -112,7 +118,7 @@ func (c *Cache) staleLimits(k *Kind, o *ReadOptions) staleLimits {
 // canServeStale reports whether an entry may be served as STALE. Callers hold the tenant's mutex.
 func (s *store) canServeStale(l staleLimits, e *entry, now instant) bool {
 	switch {
-	case e.State == table.Stub:
+	case e.State == table.Stub, s.isVoid(e):
 		return false
 	case !e.IsValid(): // later proofs do not apply to this value
 		return l.knownOld && now.Sub(e.Verified) <= l.maxStale

@@ -29,28 +29,3 @@ func (s *store) isInGrace(grace time.Duration, e *entry, now instant) bool {
 	}
 	return now.Sub(rightAt) <= grace
 }
-
-// isKnownOld reports whether an event, the origin, or a change of the whole kind speaks against an
-// entry. A mere doubt does not.
-func (s *store) isKnownOld(e *entry) bool {
-	if !e.Is(table.Trusted, table.Provisional) || s.hasUnshownEvent(e) {
-		return true
-	}
-	if s.kind.Relayed && e.Generation == 0 { // an import that its exporter may have known to be old
-		return true
-	}
-	return s.past != nil && s.lastKnownRight(e) <= s.past.changedAt
-}
-
-// IsKnownOld reports whether an item has changed, and the node lacks its new value. The grace of a
-// node that has missed the change must not answer for it.
-func (t *Tenant) IsKnownOld(kind *Kind, key string) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	s := t.stores.get(kind)
-	if s == nil {
-		return false
-	}
-	e, isOwn := s.table.Lookup(t.cache.budget.Hash(key), key)
-	return (isOwn || e.IsValid()) && s.isKnownOld(e)
-}

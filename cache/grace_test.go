@@ -51,7 +51,7 @@ func TestGrace(t *testing.T) {
 			func(f *fixture) { f.invalidate(f.cost, "0", 0) }, noSubstitute, gracedAbsence,
 		},
 		"a change of the kind": {
-			func(f *fixture) { f.tenant.KindsChanged([]*Kind{f.cost}) }, onlyStale, staleAbsence,
+			func(f *fixture) { f.tenant.KindsChanged([]*Kind{f.cost}) }, noSubstitute, noSubstitute,
 		},
 		"a change of another kind": {
 			func(f *fixture) { f.tenant.KindsChanged([]*Kind{f.user}) }, graced, gracedAbsence,
@@ -220,23 +220,6 @@ func TestImportKeepsTheGrace(t *testing.T) {
 	})
 }
 
-func TestImportGivesNoGraceToAChangedKind(t *testing.T) {
-	withCosts(t, 1, func(c *Config) { c.Kinds[0].Relayed = true }, func(f *fixture) {
-		f.withoutLag()
-		f.cache.SetGrace(time.Minute)
-		f.load()
-		f.origin.fail(errOutage)
-		f.tenant.KindsChanged([]*Kind{f.cost})
-		time.Sleep(10 * time.Second)
-		joined := f.join()
-		joined.takeOver(f)
-		joined.want(f.cost, "0", onlyStale)
-		if !joined.tenant.IsKnownOld(f.cost, "0") {
-			f.Error("another node's grace could answer")
-		}
-	})
-}
-
 // After any series of proofs, doubts, and changes, an answer has the level that a model gives it.
 func TestGraceFollowsTheModel(t *testing.T) {
 	for seed := range uint64(200) {
@@ -279,9 +262,9 @@ func followGrace(f *fixture, random *rand.Rand) {
 		}
 		time.Sleep(time.Duration(5+random.IntN(40)) * time.Second)
 		switch age := time.Since(rightAt); {
-		case age > f.cost.MaxStale:
+		case age > f.cost.MaxStale, isOld:
 			f.want(f.cost, "0", noSubstitute)
-		case age > time.Minute, isOld:
+		case age > time.Minute:
 			f.want(f.cost, "0", onlyStale)
 		default:
 			f.want(f.cost, "0", graced)

@@ -43,7 +43,7 @@ type ExportedEntry struct {
 	// values from events.
 	Provisional, FromEvent bool
 	// Invalidated values are out of date and may only be served STALE. They belong to reference
-	// kinds.
+	// kinds that are not relayed.
 	Invalidated bool
 	// Current reports whether the value was verified in the exporter's current generation.
 	Current bool
@@ -231,7 +231,7 @@ func exportEntry(s *store, e *entry, now instant) ExportedEntry {
 	isUsable := current || (e.IsValid() && now < e.Expires)
 	mayBeStale := e.HasItem() && (e.IsValid() || s.kind.Class != Critical) &&
 		now.Sub(e.Verified) <= s.kind.MaxStale
-	if !isUsable && !mayBeStale {
+	if s.isVoid(e) || (!isUsable && !mayBeStale) {
 		return ExportedEntry{
 			Key: e.Key(), Form: FormStub, Floor: e.HighestVersion(), Current: true,
 			Unsettled: mayLag && !e.IsValid(),

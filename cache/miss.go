@@ -157,8 +157,10 @@ func (m *miss) join(ctx context.Context) (f *flight, joined bool, a Answer) {
 		return f, true, a
 	}
 	item, earliest := itemKey{m.kind, m.key}, m.earliestStart()
+	s := t.stores.get(m.kind)
 	f, joined = t.flights.find(item, func(f *flight) bool {
-		return !f.revoked && f.start >= earliest && t.cache.isRecentEnough(f.start, &m.options)
+		isOvertaken := f.revoked || (s != nil && s.predatesChange(f.start, f.generation))
+		return !isOvertaken && f.start >= earliest && t.cache.isRecentEnough(f.start, &m.options)
 	})
 	priority := demand.Item
 	if m.isSecondTry() { // its caller already has an answer, so it must not hold up those without

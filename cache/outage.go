@@ -65,8 +65,8 @@ func (s *store) noteOutcome(err error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if !troubleOf(err).isOfOrigin() {
-		if s.past != nil {
-			s.past.failedAt = 0
+		if p := s.past.Load(); p != nil {
+			p.failedAt = 0
 		}
 		delete(all.byKind, s.kind.ID)
 		return
@@ -84,7 +84,8 @@ func (s *store) noteOutcome(err error) {
 }
 
 func (s *store) hasFailed() bool {
-	return s.past != nil && s.now().Sub(s.past.failedAt) <= failureMemory
+	p := s.past.Load()
+	return p != nil && s.now().Sub(p.failedAt) <= failureMemory
 }
 
 // expectsFailure reports whether the origin is likely to fail the read.

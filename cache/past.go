@@ -2,6 +2,7 @@ package cache
 
 import (
 	"slices"
+	"sync/atomic"
 	"unsafe"
 )
 
@@ -34,8 +35,8 @@ func (all *pastGenerations) add(p pastGeneration, limit int) {
 // past is a store's memory of its doubts and failures. Most stores need none.
 type past struct {
 	generations pastGenerations
-	changedAt   instant // of the last change of the whole kind, or 0
-	failedAt    instant // the end of the last origin read if it failed, or else 0
+	change      atomic.Pointer[kindChange] // the last one, or nil
+	failedAt    instant                    // the end of the last origin read if it failed, or else 0
 }
 
 // bytes returns the size of a past, which may be nil.
@@ -43,15 +44,18 @@ func (p *past) bytes() int64 {
 	if p == nil {
 		return 0
 	}
-	return int64(unsafe.Sizeof(*p) + storeGenerations*unsafe.Sizeof(pastGeneration{}))
+	const parts = storeGenerations*unsafe.Sizeof(pastGeneration{}) + unsafe.Sizeof(kindChange{})
+	return int64(unsafe.Sizeof(*p) + parts)
 }
 
 func (s *store) ensurePast() *past {
-	if s.past == nil {
-		s.past = new(past)
-		s.tenant.account.Charge(s.past.bytes())
+	p := s.past.Load()
+	if p == nil {
+		p = new(past)
+		s.past.Store(p)
+		s.tenant.account.Charge(p.bytes())
 	}
-	return s.past
+	return p
 }
 
 // noteFilled records that the store has got a value or a list of a generation.
@@ -87,10 +91,11 @@ func (s *store) lastProofIn(g generation) instant {
 	if g.OfKind() == s.doubts.Load() {
 		return s.bus.lastProofIn(g)
 	}
-	if s.past == nil {
+	known := s.past.Load()
+	if known == nil {
 		return 0
 	}
-	for _, p := range s.past.generations {
+	for _, p := range known.generations {
 		switch {
 		case p.generation == g:
 			return p.until

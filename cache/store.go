@@ -17,9 +17,9 @@ type (
 	instant    = clock.Instant
 )
 
-// store connects the parts of one kind of one tenant. Reads from memory use table, freshness, and
-// reads without a lock. The tenant's mutex guards all writes and the other fields. Unless they say
-// otherwise, the methods of a store and of its parts expect that callers hold it.
+// store connects the parts of one kind of one tenant. Reads from memory use table, freshness, reads,
+// and past.change without a lock. The tenant's mutex guards all writes and the rest. Unless they
+// say otherwise, the methods of a store and of its parts expect that callers hold it.
 type store struct {
 	// A read needs the first cache line before it can search for its entry.
 	kind   *Kind
@@ -29,8 +29,8 @@ type store struct {
 
 	list     listState
 	claims   claimSet
-	past     *past     // nil until it is needed
-	adaptive *ttlState // nil until the TTL adapts
+	past     atomic.Pointer[past] // nil until it is needed
+	adaptive *ttlState            // nil until the TTL adapts
 	// importedAt is the start of the last import with data that needs a second read, as an instant.
 	importedAt atomic.Int64
 
@@ -161,6 +161,6 @@ func (set *storeSet) remove(s *store) {
 	(*set.byID.Load())[s.kind.ID].Store(nil)
 	t.account.Remove(&s.table)
 	t.account.Charge(-storeSize - int64(len(s.list.tag.ETag)) - s.claims.bytes)
-	t.account.Charge(-s.past.bytes())
+	t.account.Charge(-s.past.Load().bytes())
 	rereader{s}.cancel("", due.Doubt) // all other reads are due soon
 }

@@ -132,19 +132,6 @@ func (t *Tenant) DoubtKinds(kinds []*Kind) {
 	t.doubtKinds(kinds)
 }
 
-// KindsChanged is [Tenant.DoubtKinds] for a change that has happened, but names no items. No grace
-// covers the values from before it.
-func (t *Tenant) KindsChanged(kinds []*Kind) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.doubtKinds(kinds)
-	for _, k := range kinds {
-		if s := t.stores.ensure(k); s != nil {
-			s.ensurePast().changedAt = s.now()
-		}
-	}
-}
-
 func (t *Tenant) doubtKinds(kinds []*Kind) {
 	if !t.hasBegun() {
 		return

@@ -38,9 +38,9 @@ func TestDecisionBehindLateOriginAsksNoOtherOwner(t *testing.T) {
 // afterChange is a node that knows all its values to be old.
 type afterChange struct{ rpc.Node }
 
-func (afterChange) IsKnownOld(_, _, _ string) bool { return true }
+func (afterChange) IsKnownOld(_, _, _ string, _ cache.Answer) bool { return true }
 
-func TestGraceOfAnotherOwnerCoversNoKnownChange(t *testing.T) {
+func TestAnotherOwnerStandsInForNoKnownChange(t *testing.T) {
 	for _, knowsChange := range []bool{false, true} {
 		configure := func(name string, c *rpc.Config) {
 			if name == "n2" && knowsChange {
@@ -57,6 +57,12 @@ func TestGraceOfAnotherOwnerCoversNoKnownChange(t *testing.T) {
 			a, err := asked.client(t).Authorize(t.Context(), "t", createLead, "ann")
 			if a.Allowed == knowsChange || (err != nil) != knowsChange {
 				t.Errorf("knows the change: %v; got %+v, %v", knowsChange, a, err)
+			}
+
+			other.node.Set("t", "user-status", "ann", cache.Answer{Value: []byte("{}"), State: cache.Stale})
+			_, err = asked.client(t).Get(t.Context(), "t", "user-status", "ann")
+			if (err != nil) != knowsChange {
+				t.Errorf("knows the change: %v; a stale value gives %v", knowsChange, err)
 			}
 		})
 	}

@@ -380,10 +380,10 @@ func (n *Node) HasRecentEvent(tenant, kind, key string) bool {
 }
 
 // IsKnownOld is [cache.Tenant.IsKnownOld]. It activates no tenant.
-func (n *Node) IsKnownOld(tenant, kind, key string) bool {
+func (n *Node) IsKnownOld(tenant, kind, key string, a cache.Answer) bool {
 	k := n.kinds.Load().byName[kind]
 	t := n.lookup(tenant)
-	return k != nil && t != nil && t.cache.IsKnownOld(k, key)
+	return k != nil && t != nil && t.cache.IsKnownOld(k, key, a)
 }
 
 // Congested reports whether reads of this node wait for the origin right now.

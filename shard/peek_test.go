@@ -18,7 +18,7 @@ func TestPeekReplacesTheFenceOfCommits(t *testing.T) {
 			if a, err := f.node.Read(f.Context(), "t", "role", "a", o); string(a.Value) != want {
 				f.Errorf("got %s, %v, want %s", a.Value, err, want)
 			}
-			f.node.ChangedEverywhere("role", nil) // the entry stays fresh for a while
+			f.node.DoubtEverywhere("role") // the entry stays fresh for a while
 		}
 	}, withRelayedRoles, withoutLag)
 }

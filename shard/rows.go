@@ -53,7 +53,7 @@ func (n *Node) ChangedEverywhere(kind string, keys []string) {
 }
 
 // DoubtEverywhere is [Node.ChangedEverywhere] for a kind that may well be unchanged, as after a
-// restart of the database. Its values keep their grace.
+// restart of the database. Its values may still stand in while the origin fails.
 func (n *Node) DoubtEverywhere(kind string) {
 	kinds := n.relayed(kind)
 	if len(kinds) == 0 {

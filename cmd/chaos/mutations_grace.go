@@ -10,6 +10,7 @@ import (
 // graceMutations break the limits of coherence.grace, and of max_stale around it.
 func graceMutations() []mutation {
 	const graceFile = "cache/grace.go"
+	const oldFile = "cache/old.go"
 	return []mutation{
 		{
 			"grace-exceeded", "C9: the grace ends on time, and not a bound later",
@@ -18,7 +19,7 @@ func graceMutations() []mutation {
 		},
 		{
 			"grace-known-old", "C9: no grace covers a value that an event has declared old",
-			[]edit{never(graceFile, "!e.Is(table.Trusted, table.Provisional)")},
+			[]edit{never(oldFile, "!e.Is(table.Trusted, table.Provisional)")},
 			trial{"origin-500", withGrace(checker.RuleKnownOld)},
 		},
 		{
@@ -29,8 +30,13 @@ func graceMutations() []mutation {
 		},
 		{
 			"grace-changed-kind", "C9: no grace covers a kind that has changed as a whole",
-			[]edit{never(graceFile, "s.lastKnownRight(e) <= s.past.changedAt")},
+			[]edit{never(oldFile, "start <= change.at")},
 			unitTest{"cache", "TestGrace"},
+		},
+		{
+			"stale-deleted-row", "C9: no class serves a value that the outbox has declared old",
+			[]edit{never("cache/freshness.go", "s.isVoid(e)")},
+			unitTest{"cache", "TestValueThatTheOutboxDeclaredOldIsNeverServed"},
 		},
 		{
 			"second-break", "C9: max_stale counts from the first doubt, and a second one revives nothing",

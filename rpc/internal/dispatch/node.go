@@ -80,7 +80,7 @@ type eventKnower interface {
 }
 
 type changeKnower interface {
-	IsKnownOld(tenant, kind, key string) bool
+	IsKnownOld(tenant, kind, key string, a cache.Answer) bool
 }
 
 type missAdvisor interface {
@@ -154,7 +154,7 @@ func (defaults) KeepsNothing() bool { return false }
 func (defaults) RowsUnchanged(context.Context, string, []string) bool { return false }
 
 func (defaults) HasRecentEvent(_, _, _ string) bool                      { return false }
-func (defaults) IsKnownOld(_, _, _ string) bool                          { return false }
+func (defaults) IsKnownOld(_, _, _ string, _ cache.Answer) bool          { return false }
 func (defaults) DefersToLeader(_, _, _ string, _ cache.ReadOptions) bool { return false }
 func (defaults) Congested() bool                                         { return false }
 

@@ -62,8 +62,9 @@ func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 	}
 	res, err := resultFromPeer(&a, b)
 	mayBeInGrace := res.State == cache.Provisional && res.Origin == nil
+	isUnverified := mayBeInGrace || res.State == cache.Stale
 	switch {
-	case mayBeInGrace && f.node.IsKnownOld(k.Tenant, k.Kind, k.Key):
+	case isUnverified && f.node.IsKnownOld(k.Tenant, k.Kind, k.Key, res.Answer):
 		return Result{}, &cache.UnavailableError{RetryAfter: time.Second, Err: errMissedChange}
 	case !b.decision || a.ForDecision || res.State != cache.Stale:
 		return res, err

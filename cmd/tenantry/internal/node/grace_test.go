@@ -2,6 +2,7 @@ package node_test
 
 import (
 	"fmt"
+	"net/http"
 	"testing"
 	"time"
 
@@ -13,6 +14,15 @@ func (s *databaseStack) untilLevel(tenant, level string) {
 	s.Helper()
 	s.until(tenant+" is "+level, func() bool {
 		return s.get("/v1/tenants/"+tenant+"/entries/member/u1", "").freshness == level
+	})
+}
+
+// untilUnavailable waits until the member of a tenant has no answer.
+func (s *databaseStack) untilUnavailable(tenant string) {
+	s.Helper()
+	s.until(tenant+" is unavailable", func() bool {
+		a := s.get("/v1/tenants/"+tenant+"/entries/member/u1", "")
+		return a.status == http.StatusServiceUnavailable
 	})
 }
 
@@ -42,9 +52,46 @@ func TestGraceWithPostgres(t *testing.T) {
 	s.until("the proof returns", func() bool { return s.metric("tenantry_outbox_proven") == "1" })
 	s.untilLevel("a", "provisional")
 	s.exec("insert into members select 'a', n, 'active' from generate_series(1, 200) as n")
-	s.untilLevel("a", "stale")
+	s.untilUnavailable("a")
 	s.untilLevel("b", "provisional")
 
 	s.exec("truncate members")
-	s.untilLevel("b", "stale")
+	s.untilUnavailable("b")
+}
+
+func TestDeletedRowIsNeverStale(t *testing.T) {
+	t.Parallel()
+	// Each read outlasts the soft timeout.
+	const slowKind = `
+  - name: api-key
+    class: reference
+    ttl: 1h
+    postgres:
+      query: >-
+        select org as tenant, id as key from api_keys
+        where (select pg_sleep(0.3)::text) = '' and expires > now()
+      tables: {api_keys: {tenant: changed.org, key: changed.id, times: [expires]}}`
+	redis := redistest.Start(t)
+	s := newDatabaseStack(t, fmt.Sprintf("addresses: [%q]", redis.Addr()), outboxQuery+slowKind)
+	s.exec(`create table api_keys (org text, id int, expires timestamptz, primary key (org, id));
+		create index on api_keys (expires)`)
+	s.followChanges()
+	for tenant, change := range map[string]string{
+		"one-row":   "delete from api_keys where id = 1",
+		"many-rows": "delete from api_keys",
+		"truncate":  "truncate api_keys",
+		"expiry":    "update api_keys set expires = now() + interval '1 s' where id = 1",
+	} {
+		path := "/v1/tenants/" + tenant + "/entries/api-key/1"
+		s.exec("insert into api_keys select '" + tenant + "', generate_series(1, 200), 'infinity'")
+		s.until(tenant+": the key exists", func() bool { return s.get(path, "").status == http.StatusOK })
+		s.exec(change)
+		s.until(tenant+": the key is gone", func() bool {
+			a := s.get(path, "")
+			if a.freshness == "stale" {
+				t.Fatalf("%s: got %+v", tenant, a)
+			}
+			return a.status == http.StatusNotFound
+		})
+	}
 }

@@ -1,0 +1,74 @@
+package cache
+
+import "github.com/tenantry/tenantry/cache/internal/table"
+
+// This file says which values are known to be old (C9). A mere doubt makes none so.
+
+// kindChange is a change of a whole kind. It touches no entry, so reads compare theirs with it.
+type kindChange struct {
+	at     instant
+	doubts uint32 // of the store, before the change
+}
+
+// KindsChanged is [Tenant.DoubtKinds] for a change that has happened, but names no items. No later
+// read gets a value from before it.
+func (t *Tenant) KindsChanged(kinds []*Kind) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, k := range kinds {
+		if s := t.stores.ensure(k); s != nil {
+			s.ensurePast().change.Store(&kindChange{s.now(), s.doubts.Load()})
+		}
+	}
+	t.doubtKinds(kinds)
+}
+
+// predatesChange reports whether an origin read may lack the last change of the whole kind. Its
+// start alone does not tell, because an import can verify an earlier read. Nor does its generation,
+// because a tenant without a bus has none. It needs no lock.
+func (s *store) predatesChange(start instant, g generation) bool {
+	p := s.past.Load()
+	if p == nil {
+		return false
+	}
+	change := p.change.Load()
+	return change != nil && start <= change.at && g.OfKind() <= change.doubts
+}
+
+// isVoid reports whether the outbox has declared an entry old. Such an entry is never served or
+// exported, whatever its class. It needs no lock.
+func (s *store) isVoid(e *entry) bool {
+	isUnverifiedImport := e.Generation == 0 // release 0.5.0 exports void entries so
+	if s.kind.Relayed && (!e.IsValid() || isUnverifiedImport) {
+		return true
+	}
+	return s.predatesChange(e.Verified, e.Generation)
+}
+
+// isKnownOld reports whether the outbox, an event, or the origin speaks against an entry. No grace
+// covers it.
+func (s *store) isKnownOld(e *entry) bool {
+	return s.isVoid(e) || !e.Is(table.Trusted, table.Provisional) || s.hasUnshownEvent(e)
+}
+
+// IsKnownOld reports whether this node knows of a change that rules out another node's answer,
+// which is STALE or may rest on the grace. That node may have missed the change.
+func (t *Tenant) IsKnownOld(kind *Kind, key string, a Answer) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.stores.get(kind)
+	if s == nil {
+		return false
+	}
+	e, isOwn := s.table.Lookup(t.cache.budget.Hash(key), key)
+	if !isOwn && !e.IsValid() {
+		readAt := s.now().Add(-a.Age)
+		changedAt, hasChanged := s.claims.lastEvent(key)
+		predatesRow := kind.Relayed && hasChanged && readAt <= changedAt
+		return predatesRow || s.predatesChange(readAt, 0)
+	}
+	if a.State == Stale {
+		return s.isVoid(e)
+	}
+	return s.isKnownOld(e)
+}
