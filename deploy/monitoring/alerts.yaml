@@ -223,6 +223,14 @@ groups:
       description: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit."
       runbook_url: docs/runbook.md#tenantrymemoryhigh
 
+  - alert: TenantryDecisionLogDrops
+    expr: increase(tenantry_decision_log_dropped_total[15m]) > 0
+    labels: {severity: ticket}
+    annotations:
+      summary: The log of decisions loses records
+      description: '{{ $labels.instance }} dropped {{ printf "%.0f" $value }} records in 15 minutes. Check the reader of its standard output.'
+      runbook_url: docs/runbook.md#tenantrydecisionlogdrops
+
   - alert: TenantryConfigInvalid
     expr: tenantry_config_last_reload_successful == 0
     for: 5m

@@ -403,3 +403,15 @@ tests:
       - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         eval_time: 5m
         exp_samples: [{labels: '{alertname="TenantryGraceInUse", severity="ticket"}', value: 1}]
+
+  - name: TenantryDecisionLogDrops
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_decision_log_dropped_total{job="tenantry",instance="a"}', values: '0x4 1x25'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="TenantryDecisionLogDrops", severity="ticket"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 21m, exp_samples: []}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -174,6 +175,7 @@ func alertFaults() map[string]func(ctx context.Context, r *Run) error {
 		"old-version": announceVersion, "missing-version": announceMissingVersion,
 		"tenants-limited": limitTenants, "database-silent": silenceDatabase,
 		"memory-limited": limitMemory, "origin-busy": occupyOrigin, "silent-change": readClock,
+		"log-unread": closeDecisionLog,
 	}
 }
 
@@ -332,6 +334,20 @@ func silenceDatabase(ctx context.Context, r *Run) error {
 	defer func() { _ = silent.Close() }()
 	return runWith(ctx, r, "TENANTRY_ORIGIN_POSTGRES_URL=postgres://chaos@"+silent.Addr().String(),
 		"TENANTRY_KINDS_OVERRIDES={role: {postgres: {tables: {roles: {tenant: changed.org}}}}}")
+}
+
+// closeDecisionLog restarts a node with a log of decisions whose reader has exited.
+func closeDecisionLog(ctx context.Context, r *Run) error {
+	reader, writer, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	_ = reader.Close()
+	defer func() { _ = writer.Close() }()
+	n := r.Cluster.Nodes()[0]
+	n.SetStdout(writer)
+	defer n.SetStdout(nil)
+	return runWith(ctx, r, "TENANTRY_TELEMETRY_DECISION_LOG=all")
 }
 
 // runWith runs a node with more variables until ctx ends.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -136,6 +137,9 @@ func (n *Node) Use(binary string) { n.process.path = binary }
 func (n *Node) SetEnvironment(variables ...string) {
 	n.process.environment = slices.Concat(n.cluster.cfg.Environment, variables)
 }
+
+// SetStdout sets the standard output for the next start. Nil stands for the node's log.
+func (n *Node) SetStdout(f *os.File) { n.process.stdout = f }
 
 // Reconfigure appends a text to the usual configuration of the node and reloads it.
 func (n *Node) Reconfigure(text string) error {

@@ -22,6 +22,7 @@ type process struct {
 	args           []string
 	environment    []string     // in addition to the one of this process
 	files          int          // that it may open; 0: as many as this process
+	stdout         *os.File     // nil: the log
 	cmd            *exec.Cmd    // nil unless it runs
 	pid            atomic.Int64 // 0 unless it runs
 }
@@ -41,6 +42,9 @@ func (p *process) start() error {
 			append([]string{"-c", limited, p.path}, p.args...)...)
 	}
 	cmd.Dir, cmd.Stdout, cmd.Stderr = p.dir, out, out
+	if p.stdout != nil {
+		cmd.Stdout = p.stdout
+	}
 	cmd.Env = append(os.Environ(), p.environment...)
 	cmd.SysProcAttr = noOrphan()
 	if err := cmd.Start(); err != nil {

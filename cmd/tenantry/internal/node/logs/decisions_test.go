@@ -2,6 +2,7 @@ package logs_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"slices"
@@ -17,7 +18,7 @@ import (
 // runForDecisions returns a writer, and a function that ends it and returns its reported losses.
 func runForDecisions(t *testing.T, out io.Writer) (w *logs.Writer, stop func() int) {
 	lost := 0
-	w = logs.NewForDecisions(out, func(lines uint64) { lost += int(lines) })
+	w = logs.NewForDecisions(out, func(lines uint64, _ error) { lost += int(lines) })
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- w.Run(ctx) }()
@@ -121,4 +122,54 @@ func TestHalfALineSpoilsNoOther(t *testing.T) {
 			t.Errorf("%d lost, and %q written", lost, disk.text)
 		}
 	})
+}
+
+func TestLossIsReportedAtOnceAndThenEachMinute(t *testing.T) {
+	for _, test := range []struct {
+		name  string
+		err   error // of each write; nil: it blocks
+		fit   int   // records before the first loss
+		cause string
+	}{
+		{"the reader exits", syscall.EPIPE, 0, "broken pipe"},
+		{"the disk is full", syscall.ENOSPC, 0, "no space left on device"},
+		{"the reader stalls", nil, 2, "the reader is too slow"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, pipe := io.Pipe()
+			defer r.Close()
+			if test.err != nil {
+				r.CloseWithError(test.err)
+			}
+			reports := make(chan string, 100)
+			w := logs.NewForDecisions(pipe, func(lines uint64, cause error) {
+				reports <- fmt.Sprintf("%d: %v", lines, cause)
+			})
+			go w.Run(t.Context())
+			record := []byte(strings.Repeat("r", 3<<20) + "\n")
+			send := func(records int) {
+				for range records {
+					w.Write(record)
+					time.Sleep(time.Second)
+				}
+			}
+			expect := func(want ...string) {
+				t.Helper()
+				var got []string
+				for len(reports) > 0 {
+					got = append(got, <-reports)
+				}
+				if !slices.Equal(got, want) {
+					t.Errorf("%s: got the reports %q, want %q", test.name, got, want)
+				}
+			}
+
+			send(test.fit + 1)
+			expect("1: " + test.cause)
+			send(5)
+			expect()
+			time.Sleep(time.Hour)
+			expect("5: " + test.cause)
+		})
+	}
 }

@@ -10,6 +10,7 @@ package logs
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"sync"
 	"time"
@@ -28,7 +29,11 @@ const (
 	gatherTime = 20 * time.Millisecond
 	// closeTimeout limits the wait for a slow reader at the end of the process.
 	closeTimeout = time.Second
+	// reportPause is the shortest time between two reports of [Writer.Run].
+	reportPause = time.Minute
 )
+
+var errSlowReader = errors.New("the reader is too slow")
 
 // Writer writes lines to another writer in the background.
 type Writer struct {
@@ -37,7 +42,8 @@ type Writer struct {
 	out    io.Writer
 	wake   chan struct{} // capacity 1: there are lines, or the writer is closed
 	ended  chan struct{}
-	report func(lines uint64)
+	lost   chan struct{} // capacity 1: lines were dropped
+	report func(lines uint64, cause error)
 	isTorn bool // a failed write has left a part of a line; only the goroutine uses it
 
 	mu         sync.Mutex
@@ -46,6 +52,7 @@ type Writer struct {
 	closed     bool
 	dropped    uint64 // since the start
 	unreported uint64 // dropped since the last report
+	cause      error  // of the last drop
 }
 
 // policy is the difference between the two logs.
@@ -54,13 +61,15 @@ type policy struct {
 	maxWrite int           // bytes of one write, unless a single line is longer
 	pause    time.Duration // after the writer has caught up
 	metric   prometheus.CounterOpts
+	// reportsToItself says that a report is a line of this log, so it must wait for the reader.
+	reportsToItself bool
 }
 
 // New returns a writer to out. After lines were dropped, the first successful write calls report
 // with their number. Report may write to the writer.
 func New(out io.Writer, report func(lines uint64)) *Writer {
-	w := newWriter(out, report, policy{
-		room: maxBuffered, maxWrite: maxBuffered,
+	w := newWriter(out, func(lines uint64, _ error) { report(lines) }, policy{
+		room: maxBuffered, maxWrite: maxBuffered, reportsToItself: true,
 		metric: prometheus.CounterOpts{
 			Name: "tenantry_log_lines_dropped_total",
 			Help: "Lines of the log that were dropped, because nobody read them in time.",
@@ -70,9 +79,9 @@ func New(out io.Writer, report func(lines uint64)) *Writer {
 	return w
 }
 
-// NewForDecisions is [New] for the log of decisions, but writes only during [Writer.Run]. Its
-// writes are short, so a warning for the same reader soon has its turn.
-func NewForDecisions(out io.Writer, report func(lines uint64)) *Writer {
+// NewForDecisions is [New] for the log of decisions, but writes and reports only during
+// [Writer.Run]. Its writes are short, so a warning for the same reader soon has its turn.
+func NewForDecisions(out io.Writer, report func(lines uint64, cause error)) *Writer {
 	return newWriter(out, report, policy{
 		room: maxDecisions, maxWrite: atomicWrite, pause: gatherTime,
 		metric: prometheus.CounterOpts{
@@ -82,45 +91,69 @@ func NewForDecisions(out io.Writer, report func(lines uint64)) *Writer {
 	})
 }
 
-func newWriter(out io.Writer, report func(lines uint64), p policy) *Writer {
+func newWriter(out io.Writer, report func(lines uint64, cause error), p policy) *Writer {
 	return &Writer{
 		policy: p, out: out, wake: make(chan struct{}, 1), ended: make(chan struct{}), report: report,
+		lost: make(chan struct{}, 1),
 	}
 }
 
-// Run runs a writer of [NewForDecisions] until ctx ends. Then it closes the writer, and reports the
-// lines that the reader has not taken.
+// Run runs a writer of [NewForDecisions] until ctx ends. It reports the first dropped line at once,
+// and later ones once a minute. At the end it closes the writer, and reports the lines that
+// the reader has not taken.
 func (w *Writer) Run(ctx context.Context) error {
 	go w.run(ctx.Done())
-	<-ctx.Done()
+	w.watchDrops(ctx)
 	w.Close()
 	w.mu.Lock()
-	w.drop(w.unwritten)
+	w.drop(w.unwritten, errSlowReader)
 	w.mu.Unlock()
 	w.reportDropped()
 	return nil
+}
+
+// watchDrops reports apart from the writing goroutine, which a stalled reader blocks.
+func (w *Writer) watchDrops(ctx context.Context) {
+	for {
+		select {
+		case <-w.lost:
+		case <-ctx.Done():
+			return
+		}
+		w.reportDropped()
+		select {
+		case <-time.After(reportPause):
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // Write queues a line, or drops it if too many wait. It always succeeds.
 func (w *Writer) Write(line []byte) (int, error) {
 	w.mu.Lock()
 	if w.closed || len(w.lines)+len(line) > w.room {
-		w.drop(1)
+		w.drop(1, errSlowReader)
 	} else {
 		w.lines = append(w.lines, line...)
 		w.unwritten += countLines(line)
 	}
 	w.mu.Unlock()
-	w.signal()
+	poke(w.wake)
 	return len(line), nil
 }
 
 func countLines(text []byte) uint64 { return uint64(bytes.Count(text, []byte("\n"))) }
 
 // drop counts dropped lines. The caller holds mu.
-func (w *Writer) drop(lines uint64) {
+func (w *Writer) drop(lines uint64, cause error) {
+	if lines == 0 {
+		return
+	}
 	w.dropped += lines
 	w.unreported += lines
+	w.cause = cause
+	poke(w.lost)
 }
 
 // Metric returns a counter of the dropped lines.
@@ -137,16 +170,17 @@ func (w *Writer) Close() {
 	w.mu.Lock()
 	w.closed = true
 	w.mu.Unlock()
-	w.signal()
+	poke(w.wake)
 	select {
 	case <-w.ended:
 	case <-time.After(closeTimeout):
 	}
 }
 
-func (w *Writer) signal() {
+// poke never waits.
+func poke(c chan<- struct{}) {
 	select {
-	case w.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -187,14 +221,14 @@ func (w *Writer) writeAll(lines []byte) {
 	for len(lines) > 0 {
 		part := firstLines(lines, w.maxWrite)
 		lines = lines[len(part):]
-		n := w.write(part)
+		n, err := w.write(part)
 		hasReader = n == len(part)
 		w.mu.Lock()
 		w.unwritten -= countLines(part)
-		w.drop(countLines(part[n:]))
+		w.drop(countLines(part[n:]), err)
 		w.mu.Unlock()
 	}
-	if hasReader {
+	if hasReader && w.reportsToItself {
 		w.reportDropped()
 	}
 }
@@ -213,23 +247,24 @@ func firstLines(lines []byte, size int) []byte {
 
 // write returns how many bytes the reader took. A full disk may take half a line, which must not
 // spoil the next one.
-func (w *Writer) write(lines []byte) int {
+func (w *Writer) write(lines []byte) (int, error) {
 	if w.isTorn {
 		if _, err := io.WriteString(w.out, "\n"); err != nil {
-			return 0
+			return 0, err
 		}
 	}
 	n, err := w.out.Write(lines)
 	w.isTorn = err != nil && n > 0 && lines[n-1] != '\n'
-	return n
+	return n, err
 }
 
 func (w *Writer) reportDropped() {
 	w.mu.Lock()
 	unreported := w.unreported
+	cause := w.cause
 	w.unreported = 0
 	w.mu.Unlock()
 	if unreported > 0 {
-		w.report(unreported)
+		w.report(unreported, cause)
 	}
 }
