@@ -1,5 +1,6 @@
 # Every key of the configuration with its default. A file of your own needs
 # only the keys that you change. Run a node with "tenantry serve --config FILE".
+# A key is commented out if its default depends on others, such as kinds.preset.
 #
 # Each key also has an environment variable: TENANTRY_LISTEN_RPC sets listen.rpc.
 # "tenantry config check FILE" finds mistakes, and "tenantry config show" prints
@@ -111,7 +112,7 @@ redis:
   # in standalone mode: time between new connections, which detect a changed master; 0s: each heartbeat
   dial_interval: 0s
   # subscriber connections; with sharded, the default is 16, and all nodes must agree
-  connections: 2
+  # connections: 2
   # refuse or allow a replica as the bus
   replica: refuse
 
@@ -129,7 +130,7 @@ coherence:
 # the authoritative service
 origin:
   # base of the kinds' paths, or ${NAME} of a variable; not needed if all kinds have postgres.query
-  url: http://127.0.0.1:9000
+  # url: http://127.0.0.1:9000
   # timeout of one read, including the body; waiting for a slot may take as long again
   timeout: 2s
   # time until a STALE reference entry is served instead of waiting for the origin; 0s: never
@@ -137,7 +138,7 @@ origin:
   # how long the origin may lag behind an event, as a read replica does; 0s: never
   max_lag: 10s
   # how long an expired critical entry stays PROVISIONAL while the origin fails and no event is missing; default with the presets saas and postgres: 1h
-  max_outage: 0s
+  # max_outage: 0s
   # bearer token
   token: ""
   # file with the token
@@ -183,9 +184,9 @@ origin:
     # what the nodes' role may read: columns (those in use), or tables (all columns of the tables in use, also one that a migration replaces)
     grants: columns
     # time between polls of the outbox; a longer one shows commits later, at most after the next proof; default with postgres: 250ms
-    poll: 20ms
+    # poll: 20ms
     # make half as many regular proofs while Redis is healthy; default with postgres, unless poll is set: true
-    relaxed_proofs: false
+    # relaxed_proofs: false
 
 # the kinds of data
 kinds:
@@ -233,15 +234,15 @@ kinds:
 # the rules of decisions; must be the same on every node
 decisions:
   # key of the paying balance: user, account (from the user's status), or tenant; default with the preset saas: account, with postgres: tenant
-  payer: user
+  # payer: user
   # an operation without a cost: deny or free; default with saas and postgres: free
-  unpriced: deny
+  # unpriced: deny
   # the tenant's plan must cover the operation; default with postgres and a kind plan: true
-  plan: false
+  # plan: false
   # a balance marked unlimited covers any cost; default with saas, postgres, or a payer other than user: true
-  unlimited: false
+  # unlimited: false
   # look for newer data before each no, so a new right counts at once; default with postgres: true
-  confirm_no: false
+  # confirm_no: false
 
 # the guard of applications behind a reverse proxy
 gateway:

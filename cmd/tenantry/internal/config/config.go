@@ -104,7 +104,7 @@ type Redis struct {
 	Namespace            string         `yaml:"namespace" doc:"first part of each channel name, such as crm or prod:crm"`
 	Heartbeat            time.Duration  `yaml:"heartbeat" min:"100ms" max:"1m" doc:"time between heartbeats on each connection"`
 	DialInterval         time.Duration  `yaml:"dial_interval" min:"0s" max:"1h" doc:"in standalone mode: time between new connections, which detect a changed master; 0s: each heartbeat"`
-	Connections          int            `yaml:"connections" min:"1" max:"64" doc:"subscriber connections; with sharded, the default is 16, and all nodes must agree"`
+	Connections          int            `yaml:"connections" default:"varies" min:"1" max:"64" doc:"subscriber connections; with sharded, the default is 16, and all nodes must agree"`
 	Replica              string         `yaml:"replica" oneof:"refuse|allow" doc:"refuse or allow a replica as the bus"`
 
 	// DatabaseVariable names a variable such as REDIS_DB, which has no effect. This is not a key.
@@ -132,11 +132,11 @@ type Coherence struct {
 
 // Origin configures the authoritative service.
 type Origin struct {
-	URL         URL           `yaml:"url" doc:"base of the kinds' paths, or ${NAME} of a variable; not needed if all kinds have postgres.query"`
+	URL         URL           `yaml:"url" default:"varies" doc:"base of the kinds' paths, or ${NAME} of a variable; not needed if all kinds have postgres.query"`
 	Timeout     time.Duration `yaml:"timeout" min:"1ms" max:"5m" doc:"timeout of one read, including the body; waiting for a slot may take as long again"`
 	SoftTimeout time.Duration `yaml:"soft_timeout" min:"0s" max:"5m" doc:"time until a STALE reference entry is served instead of waiting for the origin; 0s: never"`
 	MaxLag      time.Duration `yaml:"max_lag" min:"0s" max:"1h" doc:"how long the origin may lag behind an event, as a read replica does; 0s: never"`
-	MaxOutage   time.Duration `yaml:"max_outage" min:"0s" max:"8760h" doc:"how long an expired critical entry stays PROVISIONAL while the origin fails and no event is missing; default with the presets saas and postgres: 1h"`
+	MaxOutage   time.Duration `yaml:"max_outage" default:"varies" min:"0s" max:"8760h" doc:"how long an expired critical entry stays PROVISIONAL while the origin fails and no event is missing; default with the presets saas and postgres: 1h"`
 	Token       Secret        `yaml:"token" doc:"bearer token"`
 	TokenFile   File          `yaml:"token_file" doc:"file with the token"`
 	Retries     int           `yaml:"retries" min:"0" max:"10" doc:"retries of a failed read"`

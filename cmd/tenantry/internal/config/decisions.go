@@ -1,6 +1,8 @@
 package config
 
 import (
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
@@ -11,11 +13,11 @@ import (
 
 // Decisions adapts the rules of decisions to a business.
 type Decisions struct {
-	Payer     string `yaml:"payer" oneof:"user|account|tenant" doc:"key of the paying balance: user, account (from the user's status), or tenant; default with the preset saas: account, with postgres: tenant"`
-	Unpriced  string `yaml:"unpriced" oneof:"deny|free" doc:"an operation without a cost: deny or free; default with saas and postgres: free"`
-	Plan      bool   `yaml:"plan" doc:"the tenant's plan must cover the operation; default with postgres and a kind plan: true"`
-	Unlimited bool   `yaml:"unlimited" doc:"a balance marked unlimited covers any cost; default with saas, postgres, or a payer other than user: true"`
-	ConfirmNo bool   `yaml:"confirm_no" doc:"look for newer data before each no, so a new right counts at once; default with postgres: true"`
+	Payer     string `yaml:"payer" default:"varies" oneof:"user|account|tenant" doc:"key of the paying balance: user, account (from the user's status), or tenant; default with the preset saas: account, with postgres: tenant"`
+	Unpriced  string `yaml:"unpriced" default:"varies" oneof:"deny|free" doc:"an operation without a cost: deny or free; default with saas and postgres: free"`
+	Plan      bool   `yaml:"plan" default:"varies" doc:"the tenant's plan must cover the operation; default with postgres and a kind plan: true"`
+	Unlimited bool   `yaml:"unlimited" default:"varies" doc:"a balance marked unlimited covers any cost; default with saas, postgres, or a payer other than user: true"`
+	ConfirmNo bool   `yaml:"confirm_no" default:"varies" doc:"look for newer data before each no, so a new right counts at once; default with postgres: true"`
 }
 
 // The kinds and values that the section decisions depends on.
@@ -108,21 +110,83 @@ func (c *Config) FoldKey(set *kinds.Set, kind, key string) string {
 	return set.FoldKey(kind, key)
 }
 
+// Rules states the rules of decisions in one line.
+func (c *Config) Rules(set *kinds.Set) string {
+	o := c.DecisionOptions(set)
+	onOff := map[bool]string{true: "on", false: "off"}
+	status := "status missing"
+	if set.Kind(kindStatus) != nil {
+		status = "status " + strings.Join(c.Kinds.ActiveStatuses, " or ")
+	}
+	roles := "roles missing"
+	if set.Kind(kindRole) != nil {
+		roles = "roles on"
+	}
+	var payer string
+	switch {
+	case set.Kind(kindCost) == nil:
+		payer = "nobody pays"
+	case o.FreeUnpriced:
+		payer = c.Decisions.Payer + " pays (unpriced is free)"
+	default:
+		payer = c.Decisions.Payer + " pays (unpriced is denied)"
+	}
+	return fmt.Sprintf("%s, %s, exceptions %s, plan %s, %s", status, roles, onOff[o.Exceptions],
+		onOff[o.Plan], payer)
+}
+
+// PresetDecisions returns the section decisions that kinds.file needs to decide like the preset.
+// It is empty if the preset changes no default.
+func (c *Config) PresetDecisions() string {
+	if !c.Kinds.isSaaS() {
+		return ""
+	}
+	d := &c.Decisions
+	return fmt.Sprintf("decisions: {payer: %s, unpriced: %s, plan: %t, unlimited: %t, confirm_no: %t}",
+		d.Payer, d.Unpriced, d.Plan, d.Unlimited, d.ConfirmNo)
+}
+
 // DecisionWarnings names the data that decisions do not read, or lack.
 func (c *Config) DecisionWarnings(set *kinds.Set) []string {
-	if c.Kinds.isPostgres() && set.Kind(kindStatus) != nil && set.Kind(kindRole) == nil {
-		return []string{"no kind role says what users may do; give it items or a query"}
+	all := misspelledInputs(set)
+	lacks := func(missing, beside string) bool {
+		return c.Kinds.isPostgres() && set.Kind(missing) == nil && set.Kind(beside) != nil
+	}
+	if lacks(kindRole, kindStatus) {
+		all = append(all, "no kind role says what users may do; give it items or a query")
+	}
+	if lacks(kindBalance, kindCost) {
+		all = append(all, "credit-config has costs, but no credit-balance pays them, so each operation "+
+			"with a cost gets a no; describe credit-balance")
+	}
+	if lacks(kindCost, kindBalance) && !c.Kinds.Overrides.Disables(kindCost) {
+		all = append(all, "credit-balance has credits, but no credit-config has costs, so each "+
+			"operation is free; describe credit-config, or write credit-config: {enabled: false}")
+	}
+	plan := set.Kind(kindPlan)
+	if plan != nil && (plan.Query() != "" || plan.HasItems()) && !c.Decisions.Plan {
+		all = append(all, "decisions ignore the kind plan, so a tenant without a plan gets a yes; "+
+			"set decisions.plan to true, or remove the kind")
 	}
 	balance := set.Kind(kindBalance)
-	if c.Kinds.isPostgres() && balance == nil && set.Kind(kindCost) != nil {
-		return []string{"credit-config has costs, but no credit-balance pays them, so each operation " +
-			"with a cost gets a no; describe credit-balance"}
+	if balance != nil && balance.NamesMember("unlimited") && !c.Decisions.Unlimited {
+		all = append(all, "credit-balance has the member unlimited, but decisions ignore it; "+
+			"set decisions.unlimited to let such a balance cover any cost")
 	}
-	if c.Decisions.Unlimited || balance == nil || !balance.NamesMember("unlimited") {
-		return nil
+	return all
+}
+
+// misspelledInputs warns of each kind whose name is a typo of a missing input.
+func misspelledInputs(set *kinds.Set) (all []string) {
+	for _, input := range kinds.Inputs() {
+		for _, k := range set.Kinds() {
+			if set.Kind(input) == nil && kinds.IsTypo(k.Name(), input) {
+				all = append(all, fmt.Sprintf("decisions ignore the kind %s; if it is meant for them, name "+
+					"it %s", k.Name(), input))
+			}
+		}
 	}
-	return []string{"credit-balance has the member unlimited, but decisions ignore it; " +
-		"set decisions.unlimited to let such a balance cover any cost"}
+	return all
 }
 
 // decisions reports settings that the kinds have no data for.

@@ -39,6 +39,7 @@ func Show(w io.Writer, c *Config) error { return strictyaml.Encode(w, c, false) 
 // heading begins the example file.
 const heading = `# Every key of the configuration with its default. A file of your own needs
 # only the keys that you change. Run a node with "tenantry serve --config FILE".
+# A key is commented out if its default depends on others, such as kinds.preset.
 #
 # Each key also has an environment variable: TENANTRY_LISTEN_RPC sets listen.rpc.
 # "tenantry config check FILE" finds mistakes, and "tenantry config show" prints

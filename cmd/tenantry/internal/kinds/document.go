@@ -39,11 +39,11 @@ func (k *Kind) Unread(member string) (text string, widens bool) {
 	}
 	text = fmt.Sprintf("has no effect, because the kind reads only %s; correct or remove it, or add "+
 		"it to document.value", strings.Join(read, ", "))
-	return text, k.grantsPermissions() && narrowing.MatchString(member)
+	return text, k.grantsPermissions() && resembles(member, exceptMember)
 }
 
-// narrowing matches except, its usual misspellings, and other words for it.
-var narrowing = regexp.MustCompile(`(?i)^(exc|exep|expect$|den[iy]|forbid)`)
+// DocumentMembers returns the members of a document that the kind's expressions name.
+func (k *Kind) DocumentMembers() []string { return k.document.members }
 
 var documentMember = regexp.MustCompile(`\bdoc\b(?:\.\??(\w+)|\[\??["']([^"']+)["']\])?`)
 

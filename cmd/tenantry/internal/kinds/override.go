@@ -43,6 +43,11 @@ func (all Overrides) Enables(kind string) bool {
 	return patch != nil && strictyaml.Member(patch, "enabled").Value != "false"
 }
 
+// Disables reports whether a kind has an override that turns it off.
+func (all Overrides) Disables(kind string) bool {
+	return all[kind].patch.Node != nil && !all.Enables(kind)
+}
+
 // DecodeNode implements [strictyaml.NodeDecoder].
 func (o *Override) DecodeNode(r *strictyaml.Report, n *yaml.Node, key string) {
 	o.patch = r.Patch(n, key)
@@ -138,6 +143,9 @@ func (o *overlay) apply(name string, patch *yaml.Node) {
 	strictyaml.Remove(patch, "enabled")
 	members, names := *patch, namesOf(o.kinds)
 	i := slices.Index(names, name)
+	if i < 0 && disabled && slices.Contains(Inputs(), name) {
+		return // it lets a reload take the kind from a kinds file
+	}
 	if i < 0 {
 		hasPath := !strictyaml.Member(patch, "origin", "one").IsZero() ||
 			!strictyaml.Member(patch, "origin", "list").IsZero() ||
@@ -207,10 +215,7 @@ func (o *overlay) err() error {
 }
 
 // stem removes the signs by which misspellings of a kind, such as plans or creditConfig, differ.
-func stem(name string) string {
-	name = strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name))
-	return strings.TrimRight(name, "es")
-}
+func stem(name string) string { return strings.TrimRight(letters(name), "es") }
 
 func nameOf(n *yaml.Node) string { return strictyaml.Member(n, "name").Value }
 

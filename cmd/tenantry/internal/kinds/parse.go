@@ -139,6 +139,7 @@ func (p *parser) kind(id int, spec *kindSpec) *Kind {
 	k.event.sets = p.expression(at+".event.sets", event, spec.Event.Sets, cel.BoolType)
 	k.event.value = p.value(at+".event.value", event, spec.Event.Value)
 	k.event.members = spec.Event.members()
+	k.document.members, _ = spec.Document.members()
 	k.tables = p.tables(at, spec)
 	p.warnAboutComments(at, &written)
 	k.document.version = p.expression(at+".document.version", doc, spec.Document.Version,
@@ -171,10 +172,9 @@ func cacheKind(id int, spec *kindSpec) *cache.Kind {
 		ConfirmAfter: spec.ConfirmAfter, NoEvents: len(spec.Topics)+len(spec.Postgres.Tables) == 0,
 		Listed: spec.Origin.List != "", Snapshot: spec.Origin.Snapshot, Bulk: spec.Bulk,
 		ListOnly: spec.Origin.One == "" && spec.Items == nil, Relayed: len(spec.Postgres.Tables) > 0,
-		Debited:   spec.Name == "credit-balance",
-		HasTopics: len(spec.Topics) > 0,
-		// These grant access.
-		CheckEvents: spec.Name == "role" || spec.Name == "user-status" || spec.Name == "plan",
+		Debited:     spec.Name == "credit-balance",
+		HasTopics:   len(spec.Topics) > 0,
+		CheckEvents: grantsAccess(spec.Name),
 	}
 	// The service of the preset crm need not publish balances. Copies of its file mean the same.
 	isAsInCRM := k.Debited && k.Class == cache.Reference && !spec.Event.Value.given()

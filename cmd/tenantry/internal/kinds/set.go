@@ -36,6 +36,16 @@ type Set struct {
 	root     *yaml.Node // of the file, with all overrides
 }
 
+// Inputs returns the names of the kinds that decisions read.
+func Inputs() []string {
+	return []string{"user-status", "role", "plan", "credit-config", "credit-balance"}
+}
+
+// grantsAccess reports whether users get a no without their item of a kind.
+func grantsAccess(kind string) bool {
+	return kind == "user-status" || kind == "role" || kind == "plan"
+}
+
 // Kinds returns all kinds. Callers must not change the slice.
 func (s *Set) Kinds() []*Kind { return s.kinds }
 
@@ -219,7 +229,8 @@ type Kind struct {
 	// lacksTables is set only with [Options.IsDraft].
 	lacksTables bool
 
-	onWarning func(Warning) // may be nil
+	onWarning   func(Warning)          // may be nil
+	onException func(UnnamedException) // may be nil
 }
 
 type eventMapping struct {
@@ -234,6 +245,7 @@ type documentMapping struct {
 	version *expression // nil: documents have no version
 	valid   *expression // nil: every document with a value is valid
 	value   *value      // nil: the whole document
+	members []string    // of doc that these name
 }
 
 // Name returns the name of the kind.
@@ -244,6 +256,9 @@ func (k *Kind) Cache() *cache.Kind { return k.cache }
 
 // PerTenant reports whether each tenant has one item, whose key is the name of the tenant.
 func (k *Kind) PerTenant() bool { return k.spec.PerTenant }
+
+// GrantsAccess reports whether all users get a no if the kind has no items.
+func (k *Kind) GrantsAccess() bool { return grantsAccess(k.spec.Name) }
 
 // NamesMember reports whether document.value or a whole item has a member.
 func (k *Kind) NamesMember(name string) bool {
@@ -321,6 +336,7 @@ func (k *Kind) change(m *input, e *subscriber.Event) (subscriber.Change, error) 
 	case hasValue:
 		c.Effect, c.Value = subscriber.Set, v
 		k.reportWarnings(e.Tenant, key, v)
+		k.reportException(m, v, k.event.members, dataMember)
 	default:
 		c.Value = k.expectedBalance(e)
 	}
@@ -423,6 +439,7 @@ func (k reading) Map(doc []byte) (key string, value []byte, version uint64, vers
 		return key, nil, 0, false, fmt.Errorf("the document's version: %w", err)
 	}
 	k.reportWarnings(k.about.tenant, m.key, value)
+	k.reportException(m, value, k.document.members)
 	return key, value, version, versioned, nil
 }
 

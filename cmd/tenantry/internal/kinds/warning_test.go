@@ -116,3 +116,33 @@ func BenchmarkWarnings(b *testing.B) {
 		}
 	})
 }
+
+func TestUnnamedExceptions(t *testing.T) {
+	for _, test := range []struct {
+		preset, except string
+		want           int
+	}{
+		{"crm", `["a.b"]`, 2},
+		{"crm-live", `"a.b"`, 2},
+		{"crm", "[ ]", 0},
+		{"crm", "null", 0},
+		{kinds.SaaS, `["a.b"]`, 0},
+	} {
+		set, err := kinds.Preset(test.preset, kinds.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := 0
+		set.OnUnnamedException(func(kinds.UnnamedException) { got++ })
+		role := []byte(`{"roleId":"r","permissions":["a.*"],"except":` + test.except + "}")
+		if _, err := set.Kind("role").Value("t", "r", role); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := set.Changes(&subscriber.Event{Tenant: "t", Topic: "roles", Data: role}); err != nil {
+			t.Fatal(err)
+		}
+		if got != test.want {
+			t.Errorf("%+v: a document and an event gave %d reports", test, got)
+		}
+	}
+}

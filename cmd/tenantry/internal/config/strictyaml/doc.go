@@ -6,6 +6,7 @@
 //	doc:"…"           one line of documentation, with the unit
 //	oneof:"a|b"       the allowed values of a string, which a file may write in any case
 //	min:"…" max:"…"   the bounds of a number, duration, or size, both inclusive
+//	default:"varies"  the default depends on other keys; see [Encode]
 //
 // A field keeps its value if the file does not set it, so callers set the defaults first.
 //

@@ -14,16 +14,31 @@ import (
 )
 
 // Encode writes the struct behind the pointer as YAML that [Decode] reads, in the order of the
-// fields. With comments, the doc tag of each key stands above it. A type with a MarshalText or
-// MarshalYAML method decides its own text, which masks secrets.
+// fields. A type with a MarshalText or MarshalYAML method decides its own text, which masks secrets.
+//
+// With comments, the doc tag of each key stands above it. A scalar with the tag default:"varies" is
+// then a comment too, so that the text does not pin a default that depends on other keys.
 func Encode(w io.Writer, pointer any, comments bool) error {
-	enc := yaml.NewEncoder(w)
+	var b strings.Builder
+	enc := yaml.NewEncoder(&b)
 	enc.SetIndent(2)
 	if err := enc.Encode(encode(reflect.ValueOf(pointer).Elem(), comments)); err != nil {
 		return err
 	}
-	return enc.Close()
+	if err := enc.Close(); err != nil {
+		return err
+	}
+	text := b.String()
+	if comments {
+		text = strings.ReplaceAll(text, commentedOut, "# ")
+	}
+	_, err := io.WriteString(w, text)
+	return err
 }
+
+// commentedOut begins a key until the text is ready. The encoder cannot write a section that has
+// only comments.
+const commentedOut = "COMMENTED_OUT_"
 
 func encode(v reflect.Value, comments bool) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.MappingNode}
@@ -40,6 +55,9 @@ func encode(v reflect.Value, comments bool) *yaml.Node {
 			key := &yaml.Node{Kind: yaml.ScalarNode, Value: f.name}
 			if comments {
 				key.HeadComment = f.tag.Get("doc")
+			}
+			if comments && f.tag.Get("default") == "varies" {
+				key.Value = commentedOut + f.name
 			}
 			n.Content = append(n.Content, key, encode(reflect.Indirect(f.value), comments))
 		}
