@@ -150,7 +150,8 @@ func TestStartWaitsWhileAMemberCanRead(t *testing.T) {
 	for cause, n := range map[string]*fleetNode{
 		"its password":        f.start("//tenantry:", "//tenantri:"),
 		"rolle":               f.start("[role]", "[rolle]"),
-		"no item of a sample": f.start("as status", "as statsu"),
+		"no item of a sample": f.start("'active' as", "true as"),
+		"statsu":              f.start("as status", "as statsu"),
 	} {
 		f.untilPageHas(n, "/readyz", "cannot read kind user-status, but node n1 can")
 		f.untilPageHas(n, "/readyz", cause)

@@ -108,6 +108,7 @@ func devWelcome(cfg *config.Config, n *node.Node) string {
 	row("node", "http://"+n.RPC())
 	row("console", "http://"+n.Admin()+"/")
 	row("Redis protocol", n.RESP())
+	row("rules in force", printable(n.Rules()))
 	row("ignored", strings.Join(cfg.Ignored, ", "))
 	b.WriteString("\nAsk for a decision:\n\n")
 	fmt.Fprintf(&b, "  %s authorize TENANT OPERATION --user USER --server http://%s\n\n",

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -33,6 +34,10 @@ kinds.file. So does FILE, unless it is the configuration of a node.`,
 		set, err := cfg.Kinds.Set()
 		if err != nil {
 			return &exitError{exitUsage, err}
+		}
+		if decisions := cfg.PresetDecisions(); decisions != "" {
+			fmt.Fprintf(c.OutOrStdout(), "# As kinds.file, this text lacks the rules of its preset. Add "+
+				"them to the configuration:\n# %s\n\n", decisions)
 		}
 		return set.Show(c.OutOrStdout())
 	}

@@ -110,6 +110,7 @@ func (a *applier) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	printRules(a.out, cfg.Rules(set))
 	return printFindings(a.out, cmp.Or(a.file, "configuration"), "", found)
 }
 

@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	nothingChanged = "nothing changed in the database\n"
-	notChecked     = "could not check"
-	staffMembers   = "select m.org as tenant, m.id as key, m.is_staff from members m"
+	nothingChanged = "nothing changed in the database\n" +
+		"rules in force: status missing, roles missing, exceptions off, plan off, nobody pays\n"
+	notChecked   = "could not check"
+	staffMembers = "select m.org as tenant, m.id as key, m.is_staff from members m"
 )
 
 // ownedProject is a project whose tables belong to the user app, which is no superuser.

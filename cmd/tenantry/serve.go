@@ -99,6 +99,7 @@ func serve(ctx context.Context, file string, insecure bool, out, errs io.Writer)
 	n.TuneCollector()
 	n.Register(lines.Metric())
 	log.Info("serving", "rpc", n.RPC(), "admin", n.Admin(), "version", thisBuild().version)
+	log.Info("rules in force", "rules", n.Rules())
 	err = r.Serve(ctx, n, hups)
 	log.Info("stopped")
 	return err
@@ -177,6 +178,7 @@ func configCheck(c *cobra.Command, file string) error {
 	if err != nil {
 		return configError(err)
 	}
+	printRules(c.OutOrStdout(), cfg.Rules(set))
 	for _, text := range node.Notices(cfg) {
 		fmt.Fprintln(c.OutOrStdout(), "note: "+text)
 	}
@@ -186,6 +188,8 @@ func configCheck(c *cobra.Command, file string) error {
 	fmt.Fprintln(c.OutOrStdout(), file+": valid")
 	return nil
 }
+
+func printRules(w io.Writer, rules string) { fmt.Fprintln(w, "rules in force:", printable(rules)) }
 
 func configShowCommand() *cobra.Command {
 	var file string

@@ -16,6 +16,8 @@ type Dev struct {
 	Database string
 	// Insecure allows a Host beyond loopback, requests under any name, and all origins of browsers.
 	Insecure bool
+	// Running is [Options.Running].
+	Running *Config
 }
 
 // Load is [Load] for a node without a cluster, a bus, or authentication.
@@ -31,6 +33,7 @@ func (d Dev) Load(file string, environ []string) (*Config, error) {
 		},
 		Database: d.Database,
 		IsDraft:  true,
+		Running:  d.Running,
 	}
 	environ = append(slices.Clip(environ), Variable("telemetry.decision_log")+"=all")
 	c, err := o.Parse(file, data, environ)

@@ -84,6 +84,9 @@ func (o Options) Parse(file string, data []byte, environ []string) (*Config, err
 	c.deriveDefaults(r)
 	c.dropDefaultURL(r)
 	c.check(r)
+	if o.Running != nil && r.Err() == nil {
+		checker{r}.lostKeys(o.Running, c)
+	}
 	c.foldTenants(r)
 	c.Kinds.TenantInHeader = c.Origin.Headers.NameTenant()
 	if err := r.Err(); err != nil {
@@ -271,68 +274,4 @@ func (c *Config) apply(r *strictyaml.Report, path, variable, value string) {
 			r.Override(key, variable, value)
 		}
 	}
-}
-
-// ReloadableKeys returns the keys that a running node can change, and the beginnings of such keys.
-// If a key names a file, the node also takes up its new contents.
-func ReloadableKeys() []string {
-	return []string{
-		"auth.",
-		"cluster.secret_keys",
-		"cluster.tls.",
-		"coherence.grace", "coherence.resync_per_second",
-		"decisions.",
-		"gateway.",
-		"kinds.",
-		"limits.",
-		"origin.tls.ca", "origin.tls.cert", "origin.tls.key",
-		"redis.tls.ca", "redis.tls.cert", "redis.tls.key",
-		"telemetry.log_level", "telemetry.decision_log",
-		"tls.",
-	}
-}
-
-func isReloadable(key string) bool {
-	return slices.ContainsFunc(ReloadableKeys(), func(start string) bool {
-		return strings.HasPrefix(key, start)
-	})
-}
-
-// switchesEncryption reports whether next turns the encryption of a key's section on or off. That
-// needs a restart.
-func switchesEncryption(running, next *Config, key string) bool {
-	switch {
-	case key == "cluster.secret_keys":
-		return (len(running.Cluster.SecretKeys) == 0) != (len(next.Cluster.SecretKeys) == 0)
-	case strings.HasPrefix(key, "tls."):
-		return (running.TLS.Cert == "") != (next.TLS.Cert == "")
-	case strings.HasPrefix(key, "cluster.tls."):
-		return (running.Cluster.TLS.Cert == "") != (next.Cluster.TLS.Cert == "")
-	case strings.HasPrefix(key, "redis.tls."):
-		return running.Redis.TLS.Enabled != next.Redis.TLS.Enabled
-	}
-	return false
-}
-
-// Reload returns the running configuration with the reloadable keys of next. Taken lists the keys
-// that changed, and restart those whose new values need a restart. Neither argument changes.
-func Reload(running, next *Config) (merged *Config, taken, restart []string) {
-	c := *running
-	c.Slips = next.Slips
-	values := map[string]reflect.Value{}
-	for key := range strictyaml.Keys(next) {
-		values[key.Path] = key.Value
-	}
-	for key := range strictyaml.Keys(&c) {
-		value := values[key.Path]
-		switch {
-		case isDefault(value, key.Value.Interface()):
-		case isReloadable(key.Path) && !switchesEncryption(running, next, key.Path):
-			key.Value.Set(value)
-			taken = append(taken, key.Path)
-		default:
-			restart = append(restart, key.Path)
-		}
-	}
-	return &c, taken, restart
 }

@@ -19,6 +19,9 @@ type Options struct {
 	Database string
 	// IsDraft accepts queries that still lack their tables.
 	IsDraft bool
+	// Running is the configuration that a reload replaces, or nil. Its authentication and its plan
+	// end only if the file says so.
+	Running *Config
 
 	omitsHeaderFiles  bool
 	omitsCertificates bool // in origin.postgres.url

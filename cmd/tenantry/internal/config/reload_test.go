@@ -1,6 +1,7 @@
 package config_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
+	"github.com/tenantry/tenantry/rpc/server/tlstest"
 )
 
 func TestReload(t *testing.T) {
@@ -102,6 +104,56 @@ func TestReloadableKeysExist(t *testing.T) {
 	for _, start := range config.ReloadableKeys() {
 		if !slices.ContainsFunc(all, func(key string) bool { return strings.HasPrefix(key, start) }) {
 			t.Errorf("no key begins with %s", start)
+		}
+	}
+}
+
+func TestReloadEndsARestrictionOnlyIfTheFileSaysSo(t *testing.T) {
+	authority := tlstest.NewAuthority(t.TempDir())
+	pair := authority.Issue("localhost")
+	encrypted := fmt.Sprintf("tls:\n  cert: %s\n  key: %s\n", pair.Cert, pair.Key)
+	mutual := encrypted + "  client_ca: " + authority.File + "\n"
+	kindsFile := filepath.Join(t.TempDir(), "kinds.yaml")
+	if err := os.WriteFile(kindsFile, []byte("kinds: [{name: role, items: {}}]"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ownKinds := "kinds:\n  file: " + kindsFile + "\n"
+	const (
+		jwt      = "auth: {mode: jwt, jwt: {issuer: a, audience: b, jwks: 'https://localhost/keys'}}\n"
+		saas     = "kinds: {preset: saas}\n"
+		roles    = "kinds:\n  preset: postgres\n  overrides:\n    role: {items: {}}\n"
+		plan     = "    plan: {items: {}}\n"
+		costs    = "  overrides: {credit-config: {items: {}}}"
+		accepted = "<nil>"
+	)
+	for _, test := range []struct{ running, next, want string }{
+		{jwt, "{}", "auth.mode: is missing"},
+		{jwt, "auth:", "auth.mode: is missing"},
+		{jwt, "auth: {mode: none}", accepted},
+		{mutual, encrypted, "without a certificate"},
+		{mutual, mutual + "  client_auth: none", accepted},
+		{mutual, jwt + mutual, accepted},
+		{jwt + mutual + "  client_auth: require", jwt + mutual, "without a certificate"},
+		{jwt + mutual + "  client_auth: require", jwt + mutual + "  client_auth: request", accepted},
+		{saas + "decisions: {plan: true}", saas, "decisions.plan: is missing"},
+		{saas + "decisions: {plan: true}", saas + "decisions: {plan: false}", accepted},
+		{saas, "{}", accepted}, // its plan was no input
+		{roles + plan, roles, "kinds.overrides.plan: is missing"},
+		{roles + plan, roles + "    plan: {enabled: no}", accepted},
+		{roles + plan + "decisions: {plan: true}", roles + plan, accepted},
+		{roles + "    flag: {items: {}}", roles, accepted},
+		{ownKinds + costs, ownKinds, "would lose credit-config"},
+		{ownKinds + costs, ownKinds + "  overrides: {credit-config: {enabled: false}}", accepted},
+	} {
+		running := parse(t, test.running)
+		next, err := config.Options{Running: running}.Parse("c.yaml", []byte(test.next), nil)
+		if err == nil {
+			before, _ := running.Kinds.Set()
+			after, _ := next.Kinds.Set()
+			err = next.CheckLostInputs(before, after)
+		}
+		if !strings.Contains(fmt.Sprint(err), test.want) {
+			t.Errorf("from\n%s\nto\n%s\ngot %v, want %s", test.running, test.next, err, test.want)
 		}
 	}
 }

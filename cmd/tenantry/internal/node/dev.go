@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
@@ -15,7 +16,11 @@ const devPollInterval = 250 * time.Millisecond
 
 // NewDevReloader is [NewReloader] for "tenantry dev".
 func NewDevReloader(file string, dev config.Dev) (*Reloader, error) {
-	r := &Reloader{file: file, load: dev.Load, insecure: dev.Insecure, interval: devPollInterval}
+	load := func(running *config.Config) (*config.Config, error) {
+		dev.Running = running
+		return dev.Load(file, os.Environ())
+	}
+	r := &Reloader{file: file, load: load, insecure: dev.Insecure, interval: devPollInterval}
 	return r, r.readFirst()
 }
 

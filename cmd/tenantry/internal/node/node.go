@@ -143,6 +143,9 @@ func New(cfg *config.Config, version string, log *slog.Logger, env Environment) 
 	if err != nil {
 		return nil, err
 	}
+	if n.database != nil {
+		n.database.OnDropped = n.warnOfColumns
+	}
 	n.origin, err = newOrigin(cfg, env, set, n.database, &n.limits, &n.tls, n.refusals, n.faults, log,
 		reg)
 	if err != nil {
@@ -379,7 +382,7 @@ func (n *Node) WrapAdmin(wrap func(http.Handler) http.Handler) { n.admin.Wrap(wr
 // Readiness implements [rpc.Readiness]. A node that cannot verify tokens must not get requests.
 func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 	if n.settings.Load().cfg.IsDev && !n.member.shard.Leaving() { // it has nothing to wait for
-		return true, nil, n.gatewayTrouble()
+		return true, nil, slices.Concat(n.gatewayTrouble(), n.ignoredExceptions())
 	}
 	ready, reasons, degraded = n.member.readiness()
 	if !n.auth.Ready() {
@@ -388,12 +391,17 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 	if n.database != nil && !n.databaseIsWarm.Load() {
 		ready, reasons = false, append(reasons, "connecting to the database")
 	}
-	reasons = append(reasons, n.unreadable.get()...) // they keep the node out of the ring
+	unreadable := n.unreadable.get() // they keep the node out of the ring
+	reasons = append(reasons, unreadable...)
+	if err := n.mislabeled(); err != nil && len(unreadable) == 0 { // it started without its database
+		ready = false
+		reasons = append(reasons, err.Error())
+	}
 	if n.changes != nil {
 		degraded = append(degraded, n.changes.Degraded()...)
 	}
 	return ready, reasons, slices.Concat(degraded, n.overload(), n.refusals.degraded(),
-		n.gatewayTrouble(), n.queryFailures.get(), n.keptKinds.get())
+		n.gatewayTrouble(), n.queryFailures.get(), n.keptKinds.get(), n.ignoredExceptions())
 }
 
 // RingMembers returns the number of members in the ring.

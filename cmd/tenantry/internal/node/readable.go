@@ -21,16 +21,21 @@ const (
 	undefinedKind = 1
 )
 
-// awaitReadable waits while this node cannot read a kind that a ready member can. So a rolling
-// restart with a mistake stops at its first node. It returns false if ctx ends first.
+// awaitReadable waits while a query has a wrong label, and while this node cannot read a kind that a
+// ready member can. So a rolling restart with a mistake stops at its first node. It returns false if
+// ctx ends first.
 func (n *Node) awaitReadable(ctx context.Context) bool {
-	if n.database == nil {
+	if n.database == nil || n.settings.Load().cfg.IsDev {
 		return true
 	}
+	poll(ctx, statusInterval, n.databaseIsWarm.Load) // that tests the labels
 	defer n.unreadable.set()
 	var logged string
 	return poll(ctx, pollInterval, func() bool {
 		err := n.compareWithMembers(ctx)
+		if err == nil {
+			err = n.mislabeled()
+		}
 		if ctx.Err() != nil {
 			return false
 		}
@@ -46,12 +51,19 @@ func (n *Node) awaitReadable(ctx context.Context) bool {
 	})
 }
 
+// mislabeled returns the failure of a kind in force whose query has a wrong label, or nil.
+func (n *Node) mislabeled() error {
+	if n.database == nil {
+		return nil
+	}
+	return n.database.Mislabeled(n.settings.Load().kinds)
+}
+
 // compareWithMembers returns why this node would serve less than a ready member, or nil.
 func (n *Node) compareWithMembers(ctx context.Context) error {
 	if len(n.member.readyOthers()) == 0 {
 		return nil
 	}
-	poll(ctx, statusInterval, n.databaseIsWarm.Load) // until then, all connections are taken
 	s := n.settings.Load()
 	var failure error
 	for _, k := range s.kinds.Kinds() {

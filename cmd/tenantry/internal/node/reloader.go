@@ -32,9 +32,9 @@ const (
 // it names has changed.
 type Reloader struct {
 	file     string
-	load     func(file string, environ []string) (*config.Config, error)
-	interval time.Duration // between polls
-	insecure bool          // the flag --insecure
+	load     func(running *config.Config) (*config.Config, error) // running is nil at the start
+	interval time.Duration                                        // between polls
+	insecure bool                                                 // the flag --insecure
 	node     reloadable
 	log      *slog.Logger
 	level    slog.LevelVar
@@ -58,7 +58,10 @@ type reloadable interface {
 // NewReloader reads a configuration file, or without one the environment. Unless insecure is set,
 // it refuses a reload that leaves the node without protection.
 func NewReloader(file string, insecure bool) (*Reloader, error) {
-	r := &Reloader{file: file, load: config.Load, insecure: insecure, interval: pollInterval}
+	load := func(running *config.Config) (*config.Config, error) {
+		return config.Options{Running: running}.Load(file, os.Environ())
+	}
+	r := &Reloader{file: file, load: load, insecure: insecure, interval: pollInterval}
 	return r, r.readFirst()
 }
 
@@ -241,8 +244,8 @@ func (r *Reloader) read() (*snapshot, error) {
 	case err != nil || info.IsDir():
 	case !info.Mode().IsRegular():
 		return newSnapshot(r.file, checksum(r.file), r.loaded.Config), nil
-	case info.Size() == 0 && r.loaded.sums[r.file] != checksum(r.file):
-		return nil, fmt.Errorf("%s is empty; write {} for the defaults", r.file)
+	case r.loaded.sums[r.file] != checksum(r.file) && config.IsBlank(r.file):
+		return nil, fmt.Errorf("%s is empty, or has only comments; write {} for the defaults", r.file)
 	}
 	return r.readSnapshot()
 }
@@ -266,7 +269,7 @@ type snapshot struct {
 // readSnapshot reads a configuration with the environment.
 func (r *Reloader) readSnapshot() (*snapshot, error) {
 	sum := checksum(r.file)
-	cfg, err := r.load(r.file, os.Environ())
+	cfg, err := r.load(r.running)
 	if err != nil {
 		return nil, err
 	}

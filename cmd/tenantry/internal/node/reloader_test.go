@@ -306,3 +306,14 @@ func TestPipeIsNotReadAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestFileWithoutKeysIsRefused(t *testing.T) {
+	for _, text := range []string{"\n", " \r\n", "\ufeff", "# origin:\n", "---\n", "~", "null\n"} {
+		inReloader(t, func(r *reloading) {
+			r.write("tenantry.yaml", text)
+			r.want(inForce, "write {} for the defaults")
+			r.write("tenantry.yaml", "# the defaults\n{}\n")
+			r.want(inForce, "configuration reloaded", "need a restart")
+		})
+	}
+}

@@ -29,6 +29,7 @@ func (n *Node) load(cfg *config.Config) (s *settings, err error) {
 		return nil, err
 	}
 	s.kinds.OnWarning(n.warnings.report)
+	s.kinds.OnUnnamedException(n.warnOfException)
 	s.decisions = cfg.DecisionOptions(s.kinds)
 	s.credentials, err = loadAuth(&cfg.Auth, cfg.Tenants.Case, n.auth.Keys())
 	if err != nil {
@@ -55,6 +56,9 @@ func (n *Node) Reload(cfg *config.Config) error {
 		return err
 	}
 	current := n.settings.Load()
+	if err := cfg.CheckLostInputs(current.kinds, s.kinds); err != nil {
+		return err
+	}
 	// A node starts before the URL of its keys answers, but a running node requests new keys first.
 	if err := tryKeys("auth.jwt.jwks", s.keys, current.keys); err != nil {
 		return err
@@ -103,6 +107,7 @@ func (s *settings) withKindsOf(other *settings) *settings {
 
 // replace applies the settings of a reload. If the kinds are the same, replaceOrigin is nil.
 func (n *Node) replace(s *settings, replaceOrigin func()) {
+	before := n.Rules()
 	if replaceOrigin != nil {
 		// The bus reconnects, so that no event meets kinds that have not decoded it. Entries of
 		// unchanged kinds stay.
@@ -116,6 +121,17 @@ func (n *Node) replace(s *settings, replaceOrigin func()) {
 		})
 	}
 	n.apply(s)
+	if rules := n.Rules(); rules == before {
+		n.log.Info("rules in force", "rules", rules)
+	} else {
+		n.log.Warn("rules in force have changed", "rules", rules, "before", before)
+	}
+}
+
+// Rules states the rules of decisions that are in force.
+func (n *Node) Rules() string {
+	s := n.settings.Load()
+	return s.cfg.Rules(s.kinds)
 }
 
 // apply puts settings in force, at the start and at each reload.

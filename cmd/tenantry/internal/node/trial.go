@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,11 +28,13 @@ type untriedError struct {
 
 func (*untriedError) Error() string { return "waiting for the database" }
 
-// changedQueries returns the kinds with a query that is not in force.
+// changedQueries returns the kinds with a query that is not in force, or that read other columns.
 func changedQueries(next, current *kinds.Set) (changed []*kinds.Kind) {
 	for _, k := range next.Kinds() {
 		before := current.Kind(k.Name())
-		if k.Query() != "" && (before == nil || before.Query() != k.Query()) {
+		isSame := before != nil && before.Query() == k.Query() &&
+			slices.Equal(before.DocumentMembers(), k.DocumentMembers())
+		if k.Query() != "" && !isSame {
 			changed = append(changed, k)
 		}
 	}

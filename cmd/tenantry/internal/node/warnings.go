@@ -16,6 +16,9 @@ const warningLine = 10 * time.Minute
 type warnings struct {
 	log   *slog.Logger
 	paces [kinds.Mistakes]warningPace
+
+	exceptions    sync.Map // of kinds.UnnamedException, by the definition of its kind
+	exceptionPace warningPace
 }
 
 func (w *warnings) report(found kinds.Warning) {

@@ -23,6 +23,9 @@ func (d *Database) Batch(k *kinds.Kind) origin.Batch {
 	q := &query{d, k}
 	return func(ctx context.Context, limit time.Duration, reads []origin.BatchRead) error {
 		return d.withConnection(ctx, func(conn *pgconn.PgConn) error {
+			if err := q.requireLabels(ctx, conn); err != nil {
+				return err
+			}
 			err := q.batchOn(ctx, conn, limit, reads)
 			if err != nil {
 				q.forget(conn, err)

@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -14,20 +15,20 @@ import (
 
 // unread reports the columns that the kind drops.
 func (c *check) unread(ctx context.Context, conn *pgconn.PgConn) error {
-	described, err := describe(ctx, conn, c.kind.Query())
-	if err != nil {
-		return err
+	dropped, err := c.testLabels(ctx, conn)
+	if wrong, ok := errors.AsType[labelError](err); ok {
+		c.add("postgres.query", "%v", wrong)
+		return nil
 	}
-	for _, f := range described.Fields {
-		switch text, widens := c.kind.Unread(f.Name); {
-		case text == "" || f.Name == "tenant" || f.Name == "key":
-		case widens:
-			c.add("postgres.query", "the column %q %s", f.Name, text)
-		default:
-			c.note("the column %q %s", f.Name, text)
+	for _, label := range dropped {
+		text, widens := c.kind.Unread(label)
+		if widens {
+			c.add("postgres.query", "the column %q %s", label, text)
+		} else {
+			c.note("the column %q %s", label, text)
 		}
 	}
-	return nil
+	return err
 }
 
 // noteMistake reports the first permission or exception with each mistake.

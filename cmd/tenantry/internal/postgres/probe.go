@@ -37,6 +37,9 @@ func (d *Database) Probe(ctx context.Context, set *kinds.Set, timeout time.Durat
 // probe plans the query with all its columns, since PostgreSQL checks only the rights for those in
 // use. It needs no footprint unless row security applies, or has just begun to.
 func (q *query) probe(ctx context.Context, conn *pgconn.PgConn) error {
+	if err := q.requireLabels(ctx, conn); err != nil {
+		return err
+	}
 	if _, err := q.comparedColumns(ctx, conn); err != nil {
 		return err
 	}
@@ -76,11 +79,6 @@ var ErrNoUsableItem = errors.New("no item of a sample is usable")
 func (d *Database) Try(ctx context.Context, k, other *kinds.Kind, timeout time.Duration) error {
 	q := &query{d, k}
 	err := q.step(ctx, timeout, q.probe)
-	if err == nil && other != nil && other.Query() != "" {
-		err = q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
-			return q.compareLabels(ctx, conn, other)
-		})
-	}
 	if err == nil {
 		err = q.trySample(ctx, other, timeout)
 	}
@@ -91,42 +89,23 @@ func (d *Database) Try(ctx context.Context, k, other *kinds.Kind, timeout time.D
 	return q.failure(err)
 }
 
-// compareLabels fails if the query has traded a column that the kind reads for one that it drops.
-// A query with "as rolse" runs, but takes the roles from all users.
-func (q *query) compareLabels(ctx context.Context, conn *pgconn.PgConn, other *kinds.Kind) error {
-	now, err := describe(ctx, conn, q.kind.Query())
-	if err != nil {
-		return err
-	}
-	before, err := describe(ctx, conn, other.Query())
-	if err != nil {
-		return nil //nolint:nilerr // the other query is broken, so there is nothing to lose
-	}
-	onlyIn := func(a, b *pgconn.StatementDescription, isRead bool) string {
-		for _, f := range a.Fields {
-			unread, _ := q.kind.Unread(f.Name)
-			isSame := func(o pgconn.FieldDescription) bool { return o.Name == f.Name }
-			if (unread == "") == isRead && f.Name != "key" && !slices.ContainsFunc(b.Fields, isSame) {
-				return f.Name
-			}
-		}
-		return ""
-	}
-	lost := onlyIn(before, now, true)
-	dropped := onlyIn(now, before, false)
-	if lost == "" || dropped == "" {
-		return nil
-	}
-	return fmt.Errorf("it lacks the column %q, and its new column %q has no effect; correct or "+
-		"remove that one", lost, dropped)
-}
+// errNobody refuses a query that would lock all users out.
+var errNobody = errors.New("it finds no rows, unlike the kind in force, so every user would get a " +
+	"no; correct it, or restart the node to insist")
 
 // trySample takes the names of the other query if this one gives none. A single bad row can end
-// a statement over all tenants.
+// a statement over all tenants, and a large table can take too long.
 func (q *query) trySample(ctx context.Context, other *kinds.Kind, timeout time.Duration) error {
 	names, err := q.someNames(ctx, timeout)
-	if len(names) == 0 && err != nil && other != nil && other.Query() != "" {
-		names, _ = (&query{q.Database, other}).someNames(ctx, timeout) // err says more
+	hasLostAll := false
+	switch {
+	case len(names) > 0 || other == nil:
+	case other.HasItems():
+		hasLostAll = err == nil && len(other.Cache().Items.Values) > 0
+	case other.Query() != "":
+		var otherErr error
+		names, otherErr = (&query{q.Database, other}).someNames(ctx, timeout)
+		hasLostAll = len(names) > 0 || (err == nil && mayHideRows(otherErr))
 	}
 	var failure error
 	if len(names) == 0 && !hasState(err, queryCanceled) { // no node reads all tenants at once
@@ -148,7 +127,15 @@ func (q *query) trySample(ctx context.Context, other *kinds.Kind, timeout time.D
 	if isAboutRows(failure) {
 		return fmt.Errorf("%w: %w", ErrNoUsableItem, failure)
 	}
+	if failure == nil && hasLostAll && q.kind.GrantsAccess() {
+		return errNobody
+	}
 	return failure
+}
+
+// mayHideRows reports whether a query may have rows although it has failed, as after a timeout.
+func mayHideRows(err error) bool {
+	return err != nil && !isAboutRows(err) && !hasState(err, insufficientPrivilege)
 }
 
 // isAboutRows reports whether an error of a read would be the same for each role, at any load.

@@ -88,6 +88,42 @@ func TestTry(t *testing.T) {
 	}
 }
 
+func TestTryKeepsRowsThatGrantAccess(t *testing.T) {
+	t.Parallel()
+	server := postgrestest.New(t)
+	must(t, server.Exec("postgres", schema))
+	d := &postgres.Database{Pool: open(t, settings(server.URL("node", "postgres"))), MaxBytes: 1024}
+	where := func(condition string) string {
+		return "postgres: {query: 'select org as tenant, id as key from members where " + condition + "'}"
+	}
+	for _, test := range []struct {
+		kind, before, next string
+		isRefused          bool
+	}{
+		{"user-status", where("true"), where("false"), true},
+		{"role", where("true"), where("false"), true},
+		{"plan", where("true"), where("false"), true},
+		{"role", "items: {a: {}}", where("false"), true},
+		{"role", where("pg_sleep(5) is not null"), where("false"), true},
+		{"role", where("true"), where("pg_sleep(0.5) is null"), true},
+		{"role", where("id = 5"), where("id <> 5"), false},
+		{"role", where("id < 0"), where("false"), false},
+		{"role", where("gone"), where("false"), false},
+		{"credit-config", where("true"), where("false"), false},
+	} {
+		parse := func(source string) *kinds.Kind {
+			text := fmt.Sprintf("kinds: [{name: %s, class: reference, ttl: 1m, %s}]", test.kind, source)
+			set, err := kinds.Parse("kinds.yaml", []byte(text), kinds.Options{})
+			must(t, err)
+			return set.Kinds()[0]
+		}
+		err := d.Try(t.Context(), parse(test.next), parse(test.before), time.Minute)
+		if (err != nil) != test.isRefused || (err != nil && !strings.Contains(err.Error(), "insist")) {
+			t.Errorf("%+v: got %v", test, err)
+		}
+	}
+}
+
 // These are the sentences of release 0.4.0.
 func TestReportsFailure(t *testing.T) {
 	for text, want := range map[string]bool{

@@ -27,9 +27,12 @@ type Database struct {
 	MaxBytes int64
 	// SampleTime limits each part of a check that reads rows of any tenant. Default: 1.5 s.
 	SampleTime time.Duration
+	// OnDropped gets the columns that a kind does not read, once for each query. It may be nil.
+	OnDropped func(k *kinds.Kind, columns []string)
 
 	footprints sync.Map // of *inspection, by query
 	shapes     sync.Map // of *shape, by shapeKey
+	labels     sync.Map // of labelError, or of nil once they have passed, by labelsKey
 	// refusers has the types of the parameters, as []uint32, of each statement that refused a name.
 	refusers sync.Map
 	zone     atomic.Value // of string
@@ -66,6 +69,7 @@ func (d *Database) Warm(ctx context.Context, set *kinds.Set) {
 				continue
 			}
 			q := &query{d, k}
+			_ = q.requireLabels(ctx, conn.Conn().PgConn())
 			_ = q.read(ctx, conn.Conn().PgConn(), nil, q.noRows())
 			_, _ = q.shape(ctx, conn.Conn().PgConn())
 		}
@@ -106,6 +110,9 @@ func (q *query) noRows() statement {
 func (q *query) rows(ctx context.Context, tenant, key string,
 	row func(key string, doc []byte) error) error {
 	return q.withConnection(ctx, func(conn *pgconn.PgConn) error {
+		if err := q.requireLabels(ctx, conn); err != nil {
+			return err
+		}
 		return q.rowsOn(ctx, conn, tenant, key, row)
 	})
 }

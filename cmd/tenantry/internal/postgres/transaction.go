@@ -108,10 +108,17 @@ type statement struct {
 // A stricter isolation would do harm. The application's serializable transactions would fail on
 // a conflict with the read. And a snapshot from before a wait shows a rewritten table as empty.
 func read(ctx context.Context, conn *pgconn.PgConn, settings []string, all ...statement) error {
+	return yieldToLocks(ctx, func() (bool, error) {
+		t := transaction{settings: settings, limit: serverLimit(ctx, 95)}
+		return t.run(ctx, conn, all)
+	})
+}
+
+// yieldToLocks repeats a try that has given up a lock before its first row.
+func yieldToLocks(ctx context.Context, try func() (hasRows bool, err error)) error {
 	const pause = 10 * time.Millisecond
 	for {
-		t := transaction{settings: settings, limit: serverLimit(ctx, 95)}
-		hasRows, err := t.run(ctx, conn, all)
+		hasRows, err := try()
 		if hasRows || !hasState(err, lockNotAvailable) {
 			return err
 		}

@@ -228,6 +228,15 @@ func (t *Trial) warn(w kinds.Warning) {
 	t.steps = append(t.steps, Step{Kind: w.Kind, Step: "item " + w.Key, Note: note})
 }
 
+// warnOfException notes the first item of a kind whose exceptions decisions ignore.
+func (t *Trial) warnOfException(e kinds.UnnamedException) {
+	note := e.Advice()
+	isNoted := slices.ContainsFunc(t.steps, func(s Step) bool { return s.Note == note })
+	if e.IsIgnored(t.rules.Options.Exceptions) && !isNoted {
+		t.steps = append(t.steps, Step{Kind: e.Kind.Name(), Step: "item " + e.Key, Note: note})
+	}
+}
+
 // isUnusedPlan reports whether a kind is the plan, and its route may be missing.
 func (t *Trial) isUnusedPlan(k *kinds.Kind, err error) bool {
 	return k.Name() == kindPlan && k.PerTenant() && !t.rules.Options.Plan &&

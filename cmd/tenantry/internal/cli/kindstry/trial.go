@@ -72,6 +72,7 @@ func New(cfg *config.Config, tenant string) (t *Trial, err error) {
 		return nil, err
 	}
 	t.set.OnWarning(t.warn)
+	t.set.OnUnnamedException(t.warnOfException)
 	t.rules = rpc.Rules{ActiveStatuses: cfg.Kinds.ActiveStatuses, Options: cfg.DecisionOptions(t.set)}
 	if t.reader, err = node.NewOrigin(cfg, t, t.faults, slog.New(slog.DiscardHandler)); err != nil {
 		return nil, err

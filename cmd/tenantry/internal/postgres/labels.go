@@ -1,0 +1,80 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+)
+
+// labelError is a failure of [kinds.Kind.CheckLabels].
+type labelError struct{ error }
+
+// SQLState returns the state of a missing column, which is no outage.
+func (labelError) SQLState() string { return "42703" }
+
+// labelsKey has all that the test of the labels takes from a kind.
+type labelsKey struct{ kind, query, members string }
+
+func (q *query) labelsKey() labelsKey {
+	return labelsKey{q.kind.Name(), q.kind.Query(), strings.Join(q.kind.DocumentMembers(), " ")}
+}
+
+// testLabels returns the columns that the kind drops, or a [labelError].
+func (q *query) testLabels(ctx context.Context, conn *pgconn.PgConn) (dropped []string, err error) {
+	var described *pgconn.StatementDescription
+	err = yieldToLocks(ctx, func() (_ bool, err error) {
+		described, err = describe(ctx, conn, q.kind.Query())
+		return false, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	var labels []string
+	for _, f := range described.Fields {
+		labels = append(labels, f.Name)
+	}
+	dropped, err = q.kind.CheckLabels(labels)
+	if err != nil {
+		return nil, labelError{err}
+	}
+	return dropped, nil
+}
+
+// requireLabels tests the labels until they have passed once. So a migration that gives "select *"
+// another column stops no running node.
+func (q *query) requireLabels(ctx context.Context, conn *pgconn.PgConn) error {
+	key := q.labelsKey()
+	if failure, isTested := q.labels.Load(key); isTested && failure == nil {
+		return nil
+	}
+	dropped, err := q.testLabels(ctx, conn)
+	if wrong, ok := errors.AsType[labelError](err); ok {
+		q.labels.Store(key, wrong)
+	}
+	if err != nil {
+		return err
+	}
+	failure, isTested := q.labels.Swap(key, nil)
+	isFirstPass := !isTested || failure != nil
+	if isFirstPass && len(dropped) > 0 && q.OnDropped != nil {
+		q.OnDropped(q.kind, dropped)
+	}
+	return nil
+}
+
+// Mislabeled returns the failure of the first kind whose labels are known to be wrong, or nil. It
+// does not ask the database.
+func (d *Database) Mislabeled(set *kinds.Set) error {
+	for _, k := range set.Kinds() {
+		q := &query{d, k}
+		failure, _ := d.labels.Load(q.labelsKey())
+		if err, ok := failure.(labelError); ok {
+			return q.failure(err)
+		}
+	}
+	return nil
+}

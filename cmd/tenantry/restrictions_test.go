@@ -1,0 +1,173 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const (
+	refusedLine = "cannot reload the configuration"
+	// withPlan ends a fleet's file. Tenant 1 has no plan.
+	withPlan = "    plan: {items: {2: {permissions: ['*']}}}\n"
+	// roleItems is a part of a fleet's file.
+	roleItems = "      items:\n        member: {permissions: [docs.read]}\n"
+)
+
+func TestPrintedDefaultsFitEachPreset(t *testing.T) {
+	t.Setenv("TENANTRY_ORIGIN_POSTGRES_URL", "postgres://app@localhost/app")
+	t.Setenv("TENANTRY_KINDS_OVERRIDES", "{role: {items: {}}, plan: {items: {}}}")
+	defaults := tenantry("", "config", "show", "--defaults").out
+	for _, preset := range []string{"crm-live", "saas", "postgres"} {
+		long := strings.Replace(defaults, "preset: crm\n", "preset: "+preset+"\n", 1)
+		want := tenantry("", "config", "show", file(t, "short.yaml", "kinds: {preset: "+preset+"}"))
+		want.expect(t, 0, "preset: "+preset, "")
+		tenantry("", "config", "show", file(t, "long.yaml", long)).expect(t, 0, want.out, "")
+	}
+}
+
+func TestIgnoredPlanIsNoted(t *testing.T) {
+	t.Parallel()
+	const ignored = "decisions ignore the kind plan"
+	const rules = "rules in force: status active, roles on, exceptions on, plan on, nobody pays\n"
+	f := newFleet(t, 0)
+	rewrite(t, f.draft, f.text()+withPlan)
+	tenantry("", "config", "check", f.draft).expect(t, 0, rules, "")
+	owner := f.database.URL("postgres", "postgres")
+	tenantry("", "postgres", "apply", f.draft, "--database", owner).expect(t, 0, rules, "")
+
+	shown := tenantry("", "kinds", "show", f.draft).out
+	head, _, _ := strings.Cut(f.text(), "  overrides:")
+	rewrite(t, f.draft, head+"  file: "+file(t, "kinds.yaml", shown)+"\n")
+	tenantry("", "config", "check", f.draft).expect(t, 0, ignored, "")
+	tenantry("", "postgres", "check", f.draft).expect(t, 0, ignored, "")
+	n := f.start()
+	f.untilLogged(n, 0, ignored)
+	f.untilLogged(n, 0, "plan off")
+
+	advice := regexp.MustCompile(`decisions: {.*}\n`).FindString(shown)
+	f.deploy(advice+f.text(), "plan on")
+}
+
+func TestCutFileKeepsItsRestrictions(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1)
+	const costs = "    credit-config: {items: {docs.read: {creditCost: 1}}}\n"
+	for end, removal := range map[string]string{
+		withPlan: "    plan: {enabled: false}\n",
+		costs:    "    credit-config: {enabled: false}\n",
+	} {
+		f.deploy(f.text()+end, "rules in force have changed")
+		for _, cut := range []string{f.text(), "\n"} {
+			f.deploy(cut, refusedLine)
+			f.untilBob("docs.read", false)
+		}
+		f.untilLogged(f.nodes[0], 0, strings.TrimSpace(removal))
+		f.deploy(f.text()+removal, reloadedLine)
+		f.untilBob("docs.read", true)
+	}
+}
+
+func TestMisspelledLabelIsRefusedEverywhere(t *testing.T) {
+	t.Parallel()
+	const cause = "has no effect, and"
+	f := newFleet(t, 0)
+	f.exec(`create table roles (org int, name text, permissions text[], deny text[], title text,
+		primary key (org, name)); insert into roles values (1, 'member', '{docs.*}', '{docs.delete}')`)
+	f.changeQuery(roleItems, "      postgres:\n        query: select org as tenant, name as key, "+
+		"permissions, deny as except, title from roles\n")
+	good := f.text()
+	f.edit("as except", "as excpet")
+	tenantry("", "postgres", "check", f.draft).expect(t, 1, cause, "")
+
+	expectRefusal := func(n *fleetNode) {
+		t.Helper()
+		if d, err := n.client.Authorize(t.Context(), "1", "docs.delete", "bob"); err == nil {
+			t.Errorf("got %+v", d)
+		}
+		f.untilPageHas(n, "/readyz", cause)
+		if f.isReady(n) {
+			t.Error("the node is ready")
+		}
+		f.deploy(good, "kind=role columns=[title]")
+		f.untilReady(n)
+		f.deploy(f.text(), cause)
+		f.untilReady(n)
+		f.untilBob("docs.read", true)
+		f.untilBob("docs.delete", false)
+	}
+	expectRefusal(f.start())
+
+	f.nodes = nil // the next node is alone too, and starts without its database
+	f.database.Stop()
+	n := f.start()
+	f.untilReady(n)
+	if err := f.database.Restart(); err != nil {
+		t.Fatal(err)
+	}
+	expectRefusal(n)
+}
+
+func TestQueryThatFindsNobodyNeedsARestart(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1)
+	good := f.text()
+	f.edit("from members", "from members where role = 'Member'")
+	f.deploy(f.text(), "restart the node to insist")
+	f.untilBob("docs.read", true)
+
+	f.nodes = nil
+	f.untilReady(f.start())
+	f.untilBob("docs.read", false)
+	f.deploy(f.text("'Member'", "'MEMBER'"), reloadedLine) // nobody loses anything
+	f.deploy(good, reloadedLine)
+	f.untilBob("docs.read", true)
+}
+
+func TestIgnoredExceptionSaysWhatToWrite(t *testing.T) {
+	const (
+		base = "/api/tenants/1/"
+		user = `{"userId":"ann","status":"active","roles":["editor"]}`
+		role = `{"roleId":"editor","permissions":["docs.*"],"except":["docs.write"]}`
+	)
+	origin := serveRoutes(t, map[string]string{
+		base + "user-status/ann": user, base + "user-status": "[" + user + "]",
+		base + "roles/editor": role, base + "roles": "[" + role + "]",
+		base + "credit-configs/docs.write": `{"creditCost":0}`, "404": "{}",
+	})
+	advice := regexp.MustCompile(`under kinds.overrides, write (role: {.*}}})`)
+	for name, kinds := range map[string]string{
+		"crm":             "preset: crm",
+		"crm-live":        "preset: crm-live",
+		"whole documents": "file: " + file(t, "kinds.yaml", wholeRoles(t)),
+	} {
+		t.Run(name, func(t *testing.T) {
+			text := fmt.Sprintf("origin: {url: %q}\nkinds:\n  %s\n", origin, kinds)
+			d := startDev(t, file(t, "tenantry.yaml", text))
+			d.authorize().expect(t, 0, "yes", "")
+			d.awaitOutput(t, "exceptions off", "decisions ignore an exception")
+			found := advice.FindStringSubmatch(readPage(d.admin + "/readyz"))
+			if found == nil {
+				t.Fatal("/readyz has no advice")
+			}
+			tried := tenantry("", "kinds", "try", "--config", d.file, "--tenant", "1")
+			if !strings.Contains(tried.out, found[0]) {
+				t.Errorf("kinds try has no advice: %+v", tried)
+			}
+
+			rewrite(t, d.file, text+"  overrides:\n    "+found[1])
+			d.awaitOutput(t, "exceptions on")
+			d.authorize().expect(t, 1, "operation_not_permitted", "")
+			if page := readPage(d.admin + "/readyz"); advice.MatchString(page) {
+				t.Errorf("after the advice: %s", page)
+			}
+		})
+	}
+}
+
+// wholeRoles returns the kinds of crm, in which a role's value is its whole document.
+func wholeRoles(t *testing.T) string {
+	const overrides = "role: {document: {value: null}, event: {sets: null, value: null}}"
+	return tenantry("", "kinds", "show", file(t, "c.yaml", "kinds: {overrides: {"+overrides+"}}")).out
+}
