@@ -204,6 +204,12 @@ proxies: build ## Run docs/gateway.md in nginx and Caddy (PROXIES=traefik, if yo
 	NODE_BINARY=$(CURDIR)/bin/tenantry PROXIES='$(PROXIES)' \
 	  $(GO_TEST) -count 1 -run '^TestProxies$$' ./cmd/tenantry/acceptance
 
+.PHONY: sweep
+sweep: build ## Cut and misspell the manual's files, and look for a yes without a warning
+	@bash .ci/prepare-tests $(POSTGRES)
+	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
+	  $(GO_TEST) -timeout 1h -count 1 -v -run '^TestSweep' ./cmd/tenantry/acceptance
+
 .PHONY: drill
 drill: build ## Count the decisions that ordinary events cost (EVENTS=failover; UPDATE=1 writes docs/faults.md)
 	@bash .ci/prepare-tests $(POSTGRES) $(POOLERS) /usr/sbin/haproxy:haproxy pgrep:procps prometheus

@@ -5,7 +5,8 @@
 //	make postgres-guide   the recipes of the manual, and the schemas of frameworks
 //	make proxies          the gateway behind nginx and Caddy
 //
-// The release check adds "make drill", which counts the decisions that ordinary events cost.
+// The release check adds "make drill", which counts the decisions that ordinary events cost, and
+// "make sweep", which looks for slips in the manual's files that turn a no into a yes.
 //
 // Each target selects its tests by name, so a new test must match a pattern in the Makefile.
 //

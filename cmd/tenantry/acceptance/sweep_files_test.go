@@ -1,0 +1,198 @@
+package acceptance
+
+import (
+	"io"
+	"net/http"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+)
+
+// sweepRows extend those of the guide. The subscription of 2 has ended, and 3 has no credits.
+const sweepRows = `insert into orgs values (2, 100), (3, 0);
+	insert into members (org, user_id, role)
+	values (1, 'eve', 'editor'), (2, 'ann', 'owner'), (3, 'ann', 'owner');
+	insert into subscriptions values (2, '{*}', now() - interval '1 day'), (3, '{*}', 'infinity');`
+
+// onDatabase returns the sweep of a file with its derived tables, in the guide's database.
+func onDatabase(t *testing.T, file, sql string) sweep {
+	schema := nodetest.ManualBlock(t, "postgres.md", "-- schema.sql") +
+		nodetest.ManualBlock(t, "postgres.md", "-- more.sql")
+	d := nodetest.NewDatabase(t, schema+sweepRows+sql, file)
+	draft := nodetest.WriteFile(t, "tenantry.yaml", file)
+	derived, err := exec.Command(nodetest.Binary(t), "postgres", "tables", draft).Output()
+	if err != nil {
+		t.Fatalf("postgres tables: %v\n%s", err, file)
+	}
+	d.Config = string(derived)
+	d.Migrate()
+	return sweep{
+		files: map[string]string{"tenantry.yaml": d.Config},
+		yes:   may("1", "eve", "docs.write"),
+		nos:   []probe{may("1", "bob", "docs.write"), may("1", "stranger", "docs.read")},
+	}
+}
+
+// always returns the names of edits at a reload and at a start.
+func always(edits ...string) (all []string) {
+	for _, e := range edits {
+		all = append(all, "reload: "+e, "start: "+e)
+	}
+	return all
+}
+
+const withoutExcept = "remove kinds.overrides.role.items.editor.except"
+
+func TestSweepDevelopment(t *testing.T) {
+	onDatabase(t, nodetest.ManualBlock(t, "development.md", "# tenantry.yaml"), "").run(t)
+}
+
+func TestSweepFirstFile(t *testing.T) {
+	s := onDatabase(t, nodetest.ManualBlock(t, "postgres.md", "# tenantry.yaml"), "")
+	s.nos = append(s.nos, may("1", "eve", "docs.delete"))
+	s.meant = always(withoutExcept)
+	s.run(t)
+}
+
+func TestSweepRecipes(t *testing.T) {
+	guide := func(first string) string { return nodetest.ManualBlock(t, "postgres.md", first) }
+	head, _, _ := strings.Cut(guide("# tenantry.yaml"), "    user-status:")
+	whole := guide("# rules.yaml") + head + guide("# more.yaml") + guide("# production.yaml")
+	for _, r := range []struct {
+		name, kind, sql string
+		no              probe
+	}{
+		{name: "none", no: may("1", "ann", "reports.read")},
+		{
+			"holds", "credit-balance", "update orgs set credits = 9; select reserve(3, 9, '1 day')",
+			may("3", "ann", "docs.write"),
+		},
+		{"seats", "plan", "", may("1", "ann", "members.invite")},
+		{"quota", "credit-balance", "select consume(3, 1000)", may("3", "ann", "docs.write")},
+		{
+			"staff", "user-status", "insert into staff values ('sam', 'owner', now())",
+			may("1", "sam", "docs.read"),
+		},
+		{
+			"keys", "user-status", "insert into api_keys values ('key-1', 1, 'owner', now())",
+			may("1", "key-1", "docs.read"),
+		},
+		{
+			"roles", "role", "insert into roles values (2, 'owner', null, '{*}'), (3, 'owner', null, '{*}')",
+			may("1", "eve", "members.invite"),
+		},
+	} {
+		t.Run(r.name, func(t *testing.T) {
+			file := whole
+			sql := ""
+			if r.kind != "" {
+				title := "-- " + r.name + ".sql"
+				key := "    " + r.kind + ":"
+				sql = nodetest.ManualBlock(t, "recipes.md", title) + r.sql
+				kind := key + "\n" + nodetest.ManualBlock(t, "recipes.md", title, key)
+				file = regexp.MustCompile(key+`\n( {6}.*\n)+`).ReplaceAllLiteralString(whole, kind)
+			}
+			s := onDatabase(t, file, sql)
+			s.nos = append(s.nos, r.no, may("1", "eve", "docs.delete"), may("2", "ann", "docs.read"),
+				may("3", "ann", "docs.write"))
+			const cost = " kinds.overrides.credit-config.items.docs.write"
+			s.meant = append(always("remove"+cost, "misspell"+cost), "start: cut before credit-balance:")
+			if r.kind != "role" {
+				s.meant = append(s.meant, always(withoutExcept)...)
+			}
+			s.run(t)
+		})
+	}
+}
+
+func TestSweepAdaptedService(t *testing.T) {
+	bodies := map[string]string{
+		"/v1/members": `[{"id":7,"state":"active","role_ids":[1]},{"id":8,"state":"active",` +
+			`"role_ids":null},{"id":9,"state":"left","role_ids":[1]}]`,
+		"/v1/roles":  `[{"id":1,"grants":{"crm":{"leads":["read","create"]}}}]`,
+		"/v1/prices": `[{"action":"crm.leads.create","credits":0.1}]`,
+		"/v1/wallet": `{"credits":0}`,
+	}
+	service := func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		if r.Header.Get("X-Org") != "acme" || bodies[r.URL.Path] == "" {
+			w.WriteHeader(http.StatusNotFound)
+			io.WriteString(w, "{}")
+			return
+		}
+		io.WriteString(w, `{"data":`+bodies[r.URL.Path]+"}")
+	}
+	sweep{
+		files: map[string]string{
+			"tenantry.yaml": nodetest.ManualBlock(t, "adapt.md", "# tenantry.yaml"),
+			"kinds.yaml":    nodetest.ManualBlock(t, "adapt.md", "# kinds.yaml"),
+		},
+		origin: nodetest.StartOrigin(t, http.HandlerFunc(service)),
+		yes:    may("acme", "7", "crm.leads.read"),
+		nos: []probe{
+			may("acme", "7", "crm.leads.create"), may("acme", "8", "crm.leads.read"),
+			may("acme", "9", "crm.leads.read"), may("other", "7", "crm.leads.read"),
+		},
+	}.run(t)
+}
+
+// onSampleService returns the sweep of a file with the manual's issuer, and the issuer's logins.
+func onSampleService(t *testing.T, file string) (_ sweep, login func(map[string]any) probe) {
+	keys, sign := nodetest.NewIssuer(t)
+	file = regexp.MustCompile(`jwks: \S+`).ReplaceAllLiteralString(file, "jwks: "+keys)
+	s := sweep{
+		files:  map[string]string{"tenantry.yaml": file},
+		origin: nodetest.StartOrigin(t, samplewrapper.New(samplewrapper.Config{Tenants: 2})),
+	}
+	return s, func(claims map[string]any) probe {
+		return probe{"Authorization", "Bearer " + sign(claims)}
+	}
+}
+
+func TestSweepAuthentication(t *testing.T) {
+	t.Setenv("TENANTRY_REDIS_USERNAME", "default") // it takes any password
+	t.Setenv("TENANTRY_REDIS_PASSWORD", "any")
+	s, login := onSampleService(t, nodetest.ManualBlock(t, "getting-started.md", "# tenantry.yaml")+
+		"auth:\n"+nodetest.ManualBlock(t, "security.md", "auth:"))
+	const issuer = "https://login.example.com"
+	anonymous := may("123", "user-1", "crm.leads.create")
+	as := func(iss, aud, tenant string) probe {
+		return slices.Concat(anonymous, login(map[string]any{"iss": iss, "aud": aud, "tenants": tenant}))
+	}
+	s.yes = as(issuer, "tenantry", "123")
+	s.nos = []probe{
+		anonymous, as("other", "tenantry", "123"), as(issuer, "other", "123"),
+		as(issuer, "tenantry", "other"),
+	}
+	// A node on loopback may start without authentication.
+	s.meant = []string{"start: remove auth"}
+	for _, e := range cuts(s.files["tenantry.yaml"]) {
+		if !strings.Contains(e.text, "mode: jwt") {
+			s.meant = append(s.meant, "start: "+e.name)
+		}
+	}
+	s.run(t)
+}
+
+func TestSweepGateway(t *testing.T) {
+	s, login := onSampleService(t, "gateway:\n"+nodetest.ManualBlock(t, "gateway.md", "gateway:"))
+	post := func(path string) probe {
+		return probe{"/v1/gateway", "X-Original-Method", "POST", "X-Original-URI", path}
+	}
+	as := func(user, aud, path string) probe {
+		claims := map[string]any{"iss": "https://login.example.com/", "aud": aud, "org": 123, "sub": user}
+		return slices.Concat(post(path), login(claims))
+	}
+	const own = "/orgs/123/leads"
+	s.yes = as("user-1", "web", own)
+	s.nos = []probe{
+		post(own), as("stranger", "web", own), as("user-1", "other", own),
+		as("user-1", "web", "/orgs/other/leads"), as("user-1", "web", "/admin"),
+	}
+	s.run(t)
+}
