@@ -25,7 +25,7 @@ func (t *Tenant) KindsChanged(kinds []*Kind) {
 
 // predatesChange reports whether an origin read may lack the last change of the whole kind. Its
 // start alone does not tell, because an import can verify an earlier read. Nor does its generation,
-// because a tenant without a bus has none. It needs no lock.
+// because the first one waits for the bus. It needs no lock.
 func (s *store) predatesChange(start instant, g generation) bool {
 	p := s.past.Load()
 	if p == nil {
@@ -36,9 +36,9 @@ func (s *store) predatesChange(start instant, g generation) bool {
 }
 
 // isVoid reports whether the outbox has declared an entry old. Such an entry is never served or
-// exported, whatever its class. It needs no lock.
+// exported, in any class. It needs no lock.
 func (s *store) isVoid(e *entry) bool {
-	isUnverifiedImport := e.Generation == 0 // release 0.5.0 exports void entries so
+	isUnverifiedImport := e.Generation == 0 // release 0.5.0 also exports void entries
 	if s.kind.Relayed && (!e.IsValid() || isUnverifiedImport) {
 		return true
 	}

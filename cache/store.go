@@ -17,9 +17,9 @@ type (
 	instant    = clock.Instant
 )
 
-// store connects the parts of one kind of one tenant. Reads from memory use table, freshness, reads,
-// and past.change without a lock. The tenant's mutex guards all writes and the rest. Unless they
-// say otherwise, the methods of a store and of its parts expect that callers hold it.
+// store connects the parts of one kind of one tenant. Reads from memory use table, freshness,
+// reads, and past.change without a lock. The tenant's mutex guards all writes and the other fields.
+// Unless they say otherwise, the methods of a store and of its parts expect that callers hold it.
 type store struct {
 	// A read needs the first cache line before it can search for its entry.
 	kind   *Kind

@@ -29,7 +29,7 @@ const toPrimary = "/*NO LOAD BALANCE*/"
 
 // onlyOnPrimary ends a query, because a proxy may ignore toPrimary and route each statement by
 // itself. On a standby the offset is negative, which fails the query before its first row, and also
-// if it has none. Unlike a condition or a union, an offset leaves the plan alone.
+// without rows. Unlike a condition or a union, an offset leaves the plan alone.
 //
 // The function is volatile, so by default Pgpool-II neither balances nor caches the query.
 const onlyOnPrimary = " offset -pg_is_in_recovery()::int"
