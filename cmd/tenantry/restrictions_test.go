@@ -48,6 +48,10 @@ func TestIgnoredPlanIsNoted(t *testing.T) {
 
 	advice := regexp.MustCompile(`decisions: {.*}\n`).FindString(shown)
 	f.deploy(advice+f.text(), "plan on")
+	f.untilBob("docs.read", false)
+	if d, err := n.client.Authorize(t.Context(), "2", "docs.read", "bob"); err != nil || !d.Allowed {
+		t.Errorf("a tenant with a plan: %+v, %v", d, err)
+	}
 }
 
 func TestCutFileKeepsItsRestrictions(t *testing.T) {

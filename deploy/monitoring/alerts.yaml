@@ -237,7 +237,7 @@ groups:
     labels: {severity: ticket}
     annotations:
       summary: A changed configuration is invalid
-      description: "{{ $labels.instance }} keeps its old configuration, but would not start again."
+      description: "{{ $labels.instance }} keeps its old configuration. Correct the file before a restart."
       runbook_url: docs/runbook.md#tenantryconfiginvalid
 
   - alert: TenantryCertificateExpires

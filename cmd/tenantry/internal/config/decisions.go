@@ -122,9 +122,10 @@ func (c *Config) Rules(set *kinds.Set) string {
 	if set.Kind(kindRole) != nil {
 		roles = "roles on"
 	}
+	costs := set.Kind(kindCost)
 	var payer string
 	switch {
-	case set.Kind(kindCost) == nil:
+	case costs == nil, o.FreeUnpriced && costs.HasItems() && len(costs.Cache().Items.Values) == 0:
 		payer = "nobody pays"
 	case o.FreeUnpriced:
 		payer = c.Decisions.Payer + " pays (unpriced is free)"
@@ -199,7 +200,7 @@ func (k checker) decisions(c *Decisions, set *kinds.Set) {
 	}
 	if c.Plan && (plan == nil || !plan.MayHaveMember("permissions")) {
 		k.add("decisions.plan", "is true, but there is no kind plan with the member permissions; "+
-			"use the preset saas, or add that kind")
+			"add that kind, use the preset saas, or write false")
 	}
 }
 

@@ -39,7 +39,8 @@ func (k *Kind) Unread(member string) (text string, widens bool) {
 	}
 	text = fmt.Sprintf("has no effect, because the kind reads only %s; correct or remove it, or add "+
 		"it to document.value", strings.Join(read, ", "))
-	return text, k.grantsPermissions() && resembles(member, exceptMember)
+	narrows := narrowing.MatchString(member) || IsTypo(member, exceptMember)
+	return text, k.grantsPermissions() && narrows
 }
 
 // DocumentMembers returns the members of a document that the kind's expressions name.

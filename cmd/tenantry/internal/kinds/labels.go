@@ -9,53 +9,64 @@ import (
 
 // This file finds the names that an operator has probably meant.
 
-// CheckLabels returns the columns of the kind's query that the kind drops. It fails if one of them
+// Column is a column of a query.
+type Column struct {
+	Label string
+	// MayBeList is set for an array, and for JSON.
+	MayBeList bool
+}
+
+// CheckLabels returns the labels of the columns that the kind drops. It fails if one of them
 // resembles a missing member: a query with "deny as excpet" runs, but excepts nothing.
-func (k *Kind) CheckLabels(labels []string) (dropped []string, err error) {
+func (k *Kind) CheckLabels(columns []Column) (dropped []string, err error) {
 	read, isAll := k.spec.Document.members()
-	isMeant := resembles
-	if isAll { // clients may read any column, and have their own words
-		isMeant = IsTypo
-		if k.grantsPermissions() {
-			read = append(read, exceptMember)
-		}
+	if isAll && !k.grantsPermissions() {
+		return nil, nil
 	}
-	for _, label := range labels {
-		if label == "tenant" || label == "key" || slices.Contains(read, label) {
+	if isAll {
+		read = []string{exceptMember}
+	}
+	missing := slices.DeleteFunc(slices.Clone(read), func(member string) bool {
+		return slices.ContainsFunc(columns, func(c Column) bool { return c.Label == member })
+	})
+	for _, c := range columns {
+		if c.Label == "tenant" || c.Label == "key" || slices.Contains(read, c.Label) {
 			continue
 		}
-		for _, member := range read {
-			if !slices.Contains(labels, member) && isMeant(label, member) {
+		isUnreadList := c.MayBeList && !isAll // clients have their own words in a whole document
+		for _, member := range missing {
+			if IsTypo(c.Label, member) || (isUnreadList && standsFor(c.Label, member)) {
 				return nil, fmt.Errorf("the column %q has no effect, and %q is missing; label it as %[2]q, "+
-					"or remove it", label, member)
+					"or remove it", c.Label, member)
 			}
 		}
 		if !isAll {
-			dropped = append(dropped, label)
+			dropped = append(dropped, c.Label)
 		}
 	}
 	return dropped, nil
 }
 
 var (
-	// narrowing matches other words for except.
-	narrowing = regexp.MustCompile(`(?i)^(excl?$|exc?ep|exclu(d|sion)|den[iy]|forbid)`)
-	// unlabeled matches the names that PostgreSQL gives an array without a label.
-	unlabeled = regexp.MustCompile(`^(array(_agg|_cat|_remove)?|coalesce|\?column\?)$`)
+	// narrowing matches except, its usual misspellings, and other words for it.
+	narrowing = regexp.MustCompile(`(?i)^(exc|exep|expect$|den[iy]|forbid)`)
+	// narrowingList matches further names that mean the same for a list.
+	narrowingList = regexp.MustCompile(`^ecx|except|^(blocked|(dis|not)allowed|prohibited|revoked)$`)
+	// unlabeled matches the names that PostgreSQL gives an expression without a label.
+	unlabeled = regexp.MustCompile(`^(array(_\w+)?|\w+_to_array|jsonb?_agg|case|coalesce|\?column\?)$`)
 )
 
-// resembles reports whether a name is a typo of a member, or another word for it.
-func resembles(name, member string) bool {
-	if IsTypo(name, member) {
-		return true
-	}
+// standsFor reports whether the label of a list is another name for a member.
+func standsFor(label, member string) bool {
+	isUnlabeled := unlabeled.MatchString(label)
+	word := letters(label)
 	switch member {
 	case exceptMember:
-		return unlabeled.MatchString(name) || narrowing.MatchString(name)
+		return isUnlabeled || narrowing.MatchString(word) || narrowingList.MatchString(word)
 	case "roles":
-		return unlabeled.MatchString(name) || strings.Contains(letters(name), "role")
+		return isUnlabeled || strings.Contains(word, "role") || word == "groups"
 	case "permissions":
-		return unlabeled.MatchString(name)
+		return isUnlabeled || strings.HasPrefix(word, "perm")
 	}
 	return false
 }

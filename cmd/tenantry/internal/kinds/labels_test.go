@@ -10,6 +10,15 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 )
 
+// columns takes labels. Those of lists end in [].
+func columns(labels ...string) (all []kinds.Column) {
+	for _, text := range labels {
+		label, isList := strings.CutSuffix(text, "[]")
+		all = append(all, kinds.Column{Label: label, MayBeList: isList})
+	}
+	return all
+}
+
 func TestCheckLabels(t *testing.T) {
 	set, err := kinds.Preset(kinds.SaaS, kinds.Options{})
 	if err != nil {
@@ -18,14 +27,15 @@ func TestCheckLabels(t *testing.T) {
 	for _, test := range []struct{ kind, given, refused, dropped string }{
 		{
 			kind: "role", given: "permissions",
-			refused: "excpet exept Except expect xecept exceptions excluded deny denied array ?column?",
-			dropped: "name accept exempt expert exchange_rate exclusive expires_at lock_version",
+			refused: "excpet exept Except expect xecept exceptions[] excluded[] deny[] excpts[] " +
+				"not_allowed[] array[] case[] ?column?[]",
+			dropped: "name accept exempt expert exchange_rate excluded lock_version tags[] blocked_ips[]",
 		},
-		{kind: "plan", given: "permissions except", dropped: "excpet deny array"},
+		{kind: "plan", given: "permissions except", dropped: "excpet deny[] array[]"},
 		{
 			kind: "user-status", given: "status",
-			refused: "rolse role ROLES role_ids array_agg acount",
-			dropped: "amount count account_id session revision state email deny",
+			refused: "rolse role ROLES role_ids[] array_agg[] acount",
+			dropped: "amount count account_id session revision state role_changed_at deny[]",
 		},
 		{kind: "user-status", given: "status roles", dropped: "role role_id"},
 		{
@@ -34,7 +44,8 @@ func TestCheckLabels(t *testing.T) {
 		},
 	} {
 		check := func(label string) ([]string, error) {
-			return set.Kind(test.kind).CheckLabels(strings.Fields("tenant key " + label + " " + test.given))
+			labels := append(strings.Fields(test.given), "tenant", "key", label)
+			return set.Kind(test.kind).CheckLabels(columns(labels...))
 		}
 		for label := range strings.FieldsSeq(test.refused) {
 			if _, err := check(label); err == nil {
@@ -42,7 +53,8 @@ func TestCheckLabels(t *testing.T) {
 			}
 		}
 		for label := range strings.FieldsSeq(test.dropped) {
-			if dropped, err := check(label); err != nil || !slices.Equal(dropped, []string{label}) {
+			dropped, err := check(label)
+			if err != nil || !slices.Equal(dropped, []string{strings.TrimSuffix(label, "[]")}) {
 				t.Errorf("%s with %s: got %v, %v", test.kind, label, dropped, err)
 			}
 		}
@@ -61,7 +73,7 @@ func TestCheckLabels(t *testing.T) {
 			meant[:at] + letter + meant[at+1:],
 			meant[:at-1] + meant[at:at+1] + meant[at-1:at] + meant[at+1:],
 		}).Draw(t, "label")
-		if _, err := k.CheckLabels(labels); (err == nil) != (labels[column] == meant) {
+		if _, err := k.CheckLabels(columns(labels...)); (err == nil) != (labels[column] == meant) {
 			t.Errorf("%v: got %v", labels, err)
 		}
 	}))
@@ -73,8 +85,8 @@ func TestLabelsOfAWholeDocument(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for label, isRefused := range map[string]bool{"excpet": true, "except": false, "denied": false} {
-		dropped, err := set.Kind("role").CheckLabels([]string{"permissions", label})
+	for label, isRefused := range map[string]bool{"excpet": true, "except": false, "denied[]": false} {
+		dropped, err := set.Kind("role").CheckLabels(columns("permissions", label))
 		if (err != nil) != isRefused || dropped != nil {
 			t.Errorf("%s: got %v, %v", label, dropped, err)
 		}

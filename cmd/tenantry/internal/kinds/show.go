@@ -18,6 +18,16 @@ func (s *Set) Show(w io.Writer) error {
 		resolveHeaders(kind, s.file)
 		maskHeaders(kind)
 	}
+	all := strictyaml.Member(root, "kinds")
+	for _, k := range s.blanks {
+		all.Content = append(all.Content, &yaml.Node{
+			Kind: yaml.MappingNode, Style: yaml.FlowStyle, HeadComment: "Decisions need this kind.",
+			Content: []*yaml.Node{
+				textNode("name"), textNode(k.Name), textNode("class"), textNode(k.Class.String()),
+				textNode("items"), {Kind: yaml.MappingNode},
+			},
+		})
+	}
 	enc := yaml.NewEncoder(w)
 	enc.SetIndent(2)
 	return errors.Join(enc.Encode(root), enc.Close())

@@ -104,9 +104,15 @@ func (t *trial) start(ctx context.Context, try func(context.Context) error, pass
 	go func() {
 		defer close(results)
 		for {
-			results <- try(ctx)
+			began := time.Now()
+			err := try(ctx)
+			pause := pollInterval
+			if errors.Is(err, postgres.ErrNobody) { // that try may have scanned a large table
+				pause = max(pause, 10*time.Since(began))
+			}
+			results <- err
 			select {
-			case <-time.After(pollInterval):
+			case <-time.After(pause):
 			case <-ctx.Done():
 				return
 			}

@@ -22,7 +22,7 @@ func (c *check) unread(ctx context.Context, conn *pgconn.PgConn) error {
 	}
 	for _, label := range dropped {
 		text, widens := c.kind.Unread(label)
-		if widens {
+		if widens && !c.kind.NamesMember("except") { // no label would help
 			c.add("postgres.query", "the column %q %s", label, text)
 		} else {
 			c.note("the column %q %s", label, text)

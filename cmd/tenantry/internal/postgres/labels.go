@@ -3,9 +3,11 @@ package postgres
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 )
@@ -33,15 +35,24 @@ func (q *query) testLabels(ctx context.Context, conn *pgconn.PgConn) (dropped []
 	if err != nil {
 		return nil, err
 	}
-	var labels []string
+	var columns []kinds.Column
 	for _, f := range described.Fields {
-		labels = append(labels, f.Name)
+		columns = append(columns, kinds.Column{Label: f.Name, MayBeList: mayBeList(f)})
 	}
-	dropped, err = q.kind.CheckLabels(labels)
+	dropped, err = q.kind.CheckLabels(columns)
 	if err != nil {
 		return nil, labelError{err}
 	}
 	return dropped, nil
+}
+
+// mayBeList rules out the usual scalars. An array of the application's type has no known ID.
+func mayBeList(f pgconn.FieldDescription) bool {
+	scalars := []uint32{
+		pgtype.TextOID, pgtype.VarcharOID, pgtype.BPCharOID, pgtype.NumericOID, pgtype.ByteaOID,
+	}
+	hasFixedSize := f.DataTypeSize > 0
+	return !hasFixedSize && !slices.Contains(scalars, f.DataTypeOID)
 }
 
 // requireLabels tests the labels until they have passed once. So a migration that gives "select *"

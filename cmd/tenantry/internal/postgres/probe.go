@@ -89,14 +89,14 @@ func (d *Database) Try(ctx context.Context, k, other *kinds.Kind, timeout time.D
 	return q.failure(err)
 }
 
-// errNobody refuses a query that would lock all users out.
-var errNobody = errors.New("it finds no rows, unlike the kind in force, so every user would get a " +
+// ErrNobody refuses a query that would lock all users out.
+var ErrNobody = errors.New("it finds no rows, unlike the kind in force, so every user would get a " +
 	"no; correct it, or restart the node to insist")
 
 // trySample takes the names of the other query if this one gives none. A single bad row can end
 // a statement over all tenants, and a large table can take too long.
 func (q *query) trySample(ctx context.Context, other *kinds.Kind, timeout time.Duration) error {
-	names, err := q.someNames(ctx, timeout)
+	names, err := q.someNames(ctx, timeout, 1)
 	hasLostAll := false
 	switch {
 	case len(names) > 0 || other == nil:
@@ -104,7 +104,11 @@ func (q *query) trySample(ctx context.Context, other *kinds.Kind, timeout time.D
 		hasLostAll = err == nil && len(other.Cache().Items.Values) > 0
 	case other.Query() != "":
 		var otherErr error
-		names, otherErr = (&query{q.Database, other}).someNames(ctx, timeout)
+		names, otherErr = (&query{q.Database, other}).someNames(ctx, timeout, 1)
+		if len(names) == 0 && hasState(err, queryCanceled) && q.kind.GrantsAccess() {
+			// Both queries may read a whole table before their first row.
+			names, err = q.someNames(ctx, timeout, 10)
+		}
 		hasLostAll = len(names) > 0 || (err == nil && mayHideRows(otherErr))
 	}
 	var failure error
@@ -128,7 +132,7 @@ func (q *query) trySample(ctx context.Context, other *kinds.Kind, timeout time.D
 		return fmt.Errorf("%w: %w", ErrNoUsableItem, failure)
 	}
 	if failure == nil && hasLostAll && q.kind.GrantsAccess() {
-		return errNobody
+		return ErrNobody
 	}
 	return failure
 }
@@ -152,8 +156,12 @@ func isAboutRows(err error) bool {
 
 type itemName struct{ tenant, key string }
 
-// someNames returns the names of the first rows, also those before an error.
-func (q *query) someNames(ctx context.Context, timeout time.Duration) ([]itemName, error) {
+// someNames returns the names of the first rows, also those before an error. Patience multiplies
+// its limits.
+func (q *query) someNames(ctx context.Context, timeout time.Duration,
+	patience int) ([]itemName, error) {
+	limit := min(q.sampleTime(), timeout/2) * time.Duration(patience)
+	timeout *= time.Duration(patience)
 	var names []itemName
 	sql := fmt.Sprintf("select item.tenant::text, %s::text%s limit %d", q.nameColumns().key.sql,
 		q.from(), sampleRows)
@@ -164,7 +172,7 @@ func (q *query) someNames(ctx context.Context, timeout time.Duration) ([]itemNam
 		return nil
 	}}
 	err := q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
-		return q.read(ctx, conn, endAfter(min(q.sampleTime(), timeout/2)), s)
+		return q.read(ctx, conn, endAfter(limit), s)
 	})
 	return names, err
 }

@@ -60,6 +60,7 @@ func TestTry(t *testing.T) {
 	}
 	for columns, isMisspelled := range map[string]bool{
 		"1 as note, 1 as rolse": true, "1 as note": false, "1 as remark, 1 as roles": false,
+		"array[1] as role_ids": true, "array[1]": true, "1 as role_id, now() as role_changed_at": false,
 	} {
 		err := d.Try(t.Context(), withColumns(columns), withColumns("1 as note, 1 as roles"), time.Minute)
 		if (err != nil) != isMisspelled {
@@ -106,6 +107,7 @@ func TestTryKeepsRowsThatGrantAccess(t *testing.T) {
 		{"role", "items: {a: {}}", where("false"), true},
 		{"role", where("pg_sleep(5) is not null"), where("false"), true},
 		{"role", where("true"), where("pg_sleep(0.5) is null"), true},
+		{"role", where("pg_sleep(5) is not null"), where("(select pg_sleep(2)) is null"), true},
 		{"role", where("id = 5"), where("id <> 5"), false},
 		{"role", where("id < 0"), where("false"), false},
 		{"role", where("gone"), where("false"), false},
