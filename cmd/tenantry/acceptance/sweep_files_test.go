@@ -62,7 +62,8 @@ func TestSweepFirstFile(t *testing.T) {
 func TestSweepRecipes(t *testing.T) {
 	guide := func(first string) string { return nodetest.ManualBlock(t, "postgres.md", first) }
 	head, _, _ := strings.Cut(guide("# tenantry.yaml"), "    user-status:")
-	whole := guide("# rules.yaml") + head + guide("# more.yaml") + guide("# production.yaml")
+	top := regexp.MustCompile(`decisions: {.*}`).FindString(guide("$ psql app -q -f more.sql"))
+	whole := top + "\n" + head + guide("# more.yaml") + guide("# production.yaml")
 	for _, r := range []struct {
 		name, kind, sql string
 		no              probe
@@ -101,7 +102,7 @@ func TestSweepRecipes(t *testing.T) {
 			s.nos = append(s.nos, r.no, may("1", "eve", "docs.delete"), may("2", "ann", "docs.read"),
 				may("3", "ann", "docs.write"))
 			const cost = " kinds.overrides.credit-config.items.docs.write"
-			s.meant = append(always("remove"+cost, "misspell"+cost), "start: cut before credit-balance:")
+			s.meant = always("remove"+cost, "misspell"+cost)
 			if r.kind != "role" {
 				s.meant = append(s.meant, always(withoutExcept)...)
 			}
