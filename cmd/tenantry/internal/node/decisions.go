@@ -11,7 +11,8 @@ import (
 // newDecisionQueue returns the queue of the log of decisions. Warnings have their own, so records
 // displace none.
 func (n *Node) newDecisionQueue() *logs.Writer {
-	queue := logs.NewForDecisions(cmp.Or(n.env.Decisions, io.Discard), func(lines uint64, cause error) {
+	out := cmp.Or(n.env.Decisions, io.Discard)
+	queue := logs.NewForDecisions(out, func(lines uint64, cause error) {
 		n.log.Warn("records of decisions dropped; check the reader of the standard output",
 			"lines", lines, "error", cause)
 	})
