@@ -507,7 +507,10 @@ that short faults wake nobody.`,
 		settings: func(s *engine.Settings) {
 			s.Secure, s.Settle = true, time.Minute
 			s.Writes, s.Reads, s.Readers = 20, 100, 16
-			s.TTL, s.MaxStale = 8*time.Second, 4*time.Second // the origin is soon missed
+			s.TTL = 8 * time.Second // the origin is soon missed
+			// After the grace, a yes is stale for the whole range of an expression. So stale yeses
+			// become the majority, however few calls a busy machine makes.
+			s.MaxStale = 11 * time.Second
 			s.Grace = time.Second
 			s.MaxLag = 2 * time.Second
 		},
