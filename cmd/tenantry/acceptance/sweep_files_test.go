@@ -13,7 +13,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
-// sweepRows extend those of the guide. The subscription of 2 has ended, and 3 has no credits.
+// sweepRows extend the guide's rows. The subscription of 2 has ended, and 3 has no credits.
 const sweepRows = `insert into orgs values (2, 100), (3, 0);
 	insert into members (org, user_id, role)
 	values (1, 'eve', 'editor'), (2, 'ann', 'owner'), (3, 'ann', 'owner');

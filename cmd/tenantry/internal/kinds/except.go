@@ -19,9 +19,9 @@ type UnnamedException struct {
 	isKept bool // as a part of a whole document
 }
 
-// IsIgnored reports whether decisions miss the exceptions, given whether they read those of roles.
-func (e UnnamedException) IsIgnored(readsRoles bool) bool {
-	isRead := readsRoles || e.Kind.Name() == "plan"
+// IsIgnored reports whether decisions miss the exceptions, given whether a role's exceptions count.
+func (e UnnamedException) IsIgnored(countInRoles bool) bool {
+	isRead := countInRoles || e.Kind.Name() == "plan"
 	return !e.isKept || !isRead
 }
 

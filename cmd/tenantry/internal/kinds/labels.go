@@ -56,7 +56,7 @@ var (
 	unlabeled = regexp.MustCompile(`^(array(_\w+)?|\w+_to_array|jsonb?_agg|case|coalesce|\?column\?)$`)
 )
 
-// standsFor reports whether the label of a list is another name for a member.
+// standsFor reports whether the label of a list means a member.
 func standsFor(label, member string) bool {
 	isUnlabeled := unlabeled.MatchString(label)
 	word := letters(label)

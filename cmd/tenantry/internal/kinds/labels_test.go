@@ -10,7 +10,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 )
 
-// columns takes labels. Those of lists end in [].
+// columns takes labels. A list's label ends in [].
 func columns(labels ...string) (all []kinds.Column) {
 	for _, text := range labels {
 		label, isList := strings.CutSuffix(text, "[]")
@@ -27,7 +27,7 @@ func TestCheckLabels(t *testing.T) {
 	for _, test := range []struct{ kind, given, refused, dropped string }{
 		{
 			kind: "role", given: "permissions",
-			refused: "excpet exept Except expect xecept exceptions[] excluded[] deny[] excpts[] " +
+			refused: "excpet excet Except expect xecept exceptions[] excluded[] deny[] excpts[] " +
 				"not_allowed[] array[] case[] ?column?[]",
 			dropped: "name accept exempt expert exchange_rate excluded lock_version tags[] blocked_ips[]",
 		},

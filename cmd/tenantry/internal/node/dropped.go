@@ -22,8 +22,8 @@ func (n *Node) warnOfException(e kinds.UnnamedException) {
 	}
 }
 
-// ignoredExceptions returns the texts for /readyz. Each stays until its kind changes, because a node
-// does not see an unchanged document again.
+// ignoredExceptions returns the texts for /readyz. Each stays until its kind changes, because a
+// node does not see an unchanged document again.
 func (n *Node) ignoredExceptions() (texts []string) {
 	s := n.settings.Load()
 	for _, k := range s.kinds.Kinds() {

@@ -21,9 +21,9 @@ const (
 	undefinedKind = 1
 )
 
-// awaitReadable waits while a query has a wrong label, and while this node cannot read a kind that a
-// ready member can. So a rolling restart with a mistake stops at its first node. It returns false if
-// ctx ends first.
+// awaitReadable waits while a query has a wrong label, and while this node cannot read a kind that
+// a ready member can. So a rolling restart with a mistake stops at its first node. It returns false
+// if ctx ends first.
 func (n *Node) awaitReadable(ctx context.Context) bool {
 	if n.database == nil || n.settings.Load().cfg.IsDev {
 		return true

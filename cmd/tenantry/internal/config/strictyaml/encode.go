@@ -14,7 +14,7 @@ import (
 )
 
 // Encode writes the struct behind the pointer as YAML that [Decode] reads, in the order of the
-// fields. A type with a MarshalText or MarshalYAML method decides its own text, which masks secrets.
+// fields. A type with a MarshalText or MarshalYAML method decides its text, which masks secrets.
 //
 // With comments, the doc tag of each key stands above it. A scalar with the tag default:"varies" is
 // then a comment too, so that the text does not pin a default that depends on other keys.
