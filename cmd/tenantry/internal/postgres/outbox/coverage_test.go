@@ -191,8 +191,12 @@ func TestRefreshOfMaterializedViewIsNoticed(t *testing.T) {
 		for _, how := range []string{"", "concurrently", "concurrently"} {
 			r.exec("insert into perks select count(*) from perks")
 			n.expect()
+			n.old = nil
 			r.exec("refresh materialized view " + how + " paid")
 			n.expect("*/k")
+			if len(n.old) == 0 {
+				t.Errorf("refresh %s has declared nothing old", how)
+			}
 		}
 	}
 }

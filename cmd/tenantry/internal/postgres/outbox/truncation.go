@@ -13,13 +13,17 @@ import (
 // declares values old, which ends their grace. The catalog tells them apart: a rewrite counts the
 // rows, and a TRUNCATE forgets their number. If ANALYZE or VACUUM has counted them since the last
 // proof, it may have been either.
+//
+// The refresh of a materialized view counts as a TRUNCATE. A concurrent one keeps the file, so the
+// version of the view's row stands for it.
 const filesSQL = `
-	select kind, oid, relfilenode, reltuples < 0 or greatest(
+	select kind, oid, case relkind when 'm' then pg_class.xmin::text else relfilenode::text end,
+		relkind = 'm' or reltuples < 0 or greatest(
 		pg_stat_get_last_analyze_time(oid), pg_stat_get_last_autoanalyze_time(oid),
 		pg_stat_get_last_vacuum_time(oid), pg_stat_get_last_autovacuum_time(oid))
 		> now() - make_interval(secs => %f)
 	from (values %s) as footprints(kind, ids)
-	join pg_catalog.pg_class on oid = any(ids::oid[]) and relkind = 'r'`
+	join pg_catalog.pg_class on oid = any(ids::oid[]) and relkind in ('r', 'm')`
 
 // noteTruncated reports each kind as changed that has a table truncated since the last call. It
 // takes no lock on a table.
