@@ -102,7 +102,7 @@ func TestSweepRecipes(t *testing.T) {
 			s.nos = append(s.nos, r.no, may("1", "eve", "docs.delete"), may("2", "ann", "docs.read"),
 				may("3", "ann", "docs.write"))
 			const cost = " kinds.overrides.credit-config.items.docs.write"
-			s.meant = always("remove"+cost, "misspell"+cost)
+			s.meant = append(always("misspell"+cost), "start: remove"+cost) // a reload warns: nobody pays
 			if r.kind != "role" {
 				s.meant = append(s.meant, always(withoutExcept)...)
 			}
