@@ -21,7 +21,7 @@ const (
 	GapKeyless                 // a document has no usable key
 	GapLargerTotal             // the origin names a larger total
 	GapMovedRows               // its pages may show different states, so a row may be on none
-	GapEnvelope                // its envelope may name a next page in a member that the kind does not read
+	GapEnvelope                // its envelope may name a next page that the kind does not see
 )
 
 // String returns the cause and its remedy.
