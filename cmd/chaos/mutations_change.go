@@ -24,7 +24,7 @@ func changeMutations() []mutation {
 		},
 		{
 			"start-unreadable", "a node waits while it cannot read a kind that a member can",
-			[]edit{always(node+"/readable.go", "n.database == nil")},
+			[]edit{always(node+"/readable.go", "n.settings.Load().cfg.IsDev")},
 			unitTest{command, "TestStartWaitsWhileAMemberCanRead"},
 		},
 	}

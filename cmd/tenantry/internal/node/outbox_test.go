@@ -140,7 +140,9 @@ func (s *databaseStack) followChanges() {
 	s.untilStatus("a", "active")
 	s.untilStatus("b", "active")
 	s.until("a change comes as an event", func() bool {
-		s.exec("update members set status = 'suspended' where org = 'a'")
+		// The first change may precede the subscription, and triggers skip an unchanged row.
+		s.exec(`update members set status = 'active' where org = 'a';
+			update members set status = 'suspended' where org = 'a'`)
 		s.untilStatus("a", "suspended")
 		return s.metric(`tenantry_events_total{effect="invalidated",kind="member",reason=""}`) != "0"
 	})
