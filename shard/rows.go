@@ -11,8 +11,7 @@ import (
 // This file applies the changes of relayed kinds (C14). Kinds and keys come from a database whose
 // triggers may serve another configuration too, so unknown kinds do not count.
 
-// ItemsChanged invalidates items of a tenant, and reads the critical ones again. Only the handler
-// of the bus may call it.
+// ItemsChanged invalidates items of a tenant, and reads the critical ones again.
 func (n *Node) ItemsChanged(tenant, kind string, keys []string) {
 	if len(n.relayed(kind)) == 0 {
 		return

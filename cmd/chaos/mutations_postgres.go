@@ -102,8 +102,8 @@ func roundMutations() []mutation {
 			unitTest{outboxPackage, "TestEndOfRoundIsNotEnough"},
 		},
 		{
-			"no-recovery", "C14: a missing round is a doubt of its tenants",
-			[]edit{skip(outboxProof, "p.cfg.Node.KindChanged(p.cfg.Tenants.Fold(c.Tenant), c.Kind)")},
+			"no-recovery", "C14: a node replays each missing round",
+			[]edit{skip(outboxPackage+"/replay.go", "f.applyAll(changes)")},
 			unitTest{outboxPackage, "TestNoCommitIsMissed"},
 		},
 		{

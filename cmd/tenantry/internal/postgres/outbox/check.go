@@ -34,7 +34,7 @@ func Check(ctx context.Context, pool *pgxpool.Pool, set *kinds.Set,
 	d := database{pool, schema}
 	var s status
 	err = d.query(ctx, "set transaction read only; select "+schema+".status()",
-		func(row [][]byte) error { return decode(row[0], &s, &s.progress) })
+		func(row [][]byte) error { return s.decode(row[0]) })
 	switch server, _ := errors.AsType[*pgconn.PgError](err); {
 	case server != nil && server.Code == "25006": // format 1 writes at its first use
 		s.Format = format1
@@ -86,8 +86,13 @@ func tryRights(format int) string {
 			insert into tenantry_outbox.rounds select '', '', 0 where false
 			on conflict (tenant, kind) do update set round = excluded.round`
 	}
-	return both + `delete from tenantry_outbox.counter where false;
+	sql := both + `delete from tenantry_outbox.counter where false;
 		insert into tenantry_outbox.counter select round from tenantry_outbox.rounds where false`
+	if format >= format4 {
+		sql += `; delete from tenantry_outbox.kept where false;
+			insert into tenantry_outbox.kept select round from tenantry_outbox.kept where false`
+	}
+	return sql
 }
 
 // tryLookRights is the same for a look.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -60,13 +61,21 @@ func (p *progress) holds(id int64) bool { return p.Lowest != 0 && p.Lowest <= id
 // status is the progress of an outbox, and the state of its own objects.
 type status struct {
 	progress
-	Version string `json:"version"`
-	Backlog int64  `json:"backlog"` // rows
+	// Installed is the true format, from format 4 on.
+	Installed int    `json:"installed"`
+	Version   string `json:"version"`
+	Backlog   int64  `json:"backlog"` // rows
 	// Mute is set if the triggers may not write to the outbox.
 	Mute bool `json:"mute"`
 
 	// isOutdated is set if a footprint has a new version.
 	isOutdated bool
+}
+
+func (s *status) decode(text []byte) error {
+	err := decode(text, s, &s.progress)
+	s.Format = max(s.Format, s.Installed)
+	return err
 }
 
 // change names items. The empty tenant and the empty kind stand for all, and so do no keys.
@@ -122,7 +131,7 @@ func (d database) status(ctx context.Context, known footprints, format int) (s s
 			s.isOutdated = true
 			return nil
 		}
-		return decode(row[0], &s, &s.progress)
+		return s.decode(row[0])
 	})
 	if err != nil && s.Format != 0 && s.Format < format { // an older migration has run
 		return d.status(ctx, known, s.Format)
@@ -133,10 +142,21 @@ func (d database) status(ctx context.Context, known footprints, format int) (s s
 	return s, err
 }
 
-// hasRows reports whether rows wait in an outbox of format 2 or later.
-func (d database) hasRows(ctx context.Context) (bool, error) {
-	rows, err := d.ask(ctx, "select from "+d.schema+".waiting()")
-	return len(rows) > 0, err
+// poll returns the last round, or 0 before format 4, and whether rows may wait for the next.
+func (d database) poll(ctx context.Context, format int) (last int64, hasRows bool, err error) {
+	if format == format1 {
+		return 0, true, nil
+	}
+	sql := "select * from " + d.schema + ".poll()"
+	if format < format4 {
+		sql = "select 0, true from " + d.schema + ".waiting()"
+	}
+	rows, err := d.ask(ctx, sql)
+	if len(rows) == 0 {
+		return 0, false, err
+	}
+	last, err = strconv.ParseInt(string(rows[0][0]), 10, 64)
+	return last, string(rows[0][1]) == "t", err
 }
 
 // ask returns the rows of a function that reads only the outbox, and sets its own rules. Such
@@ -183,25 +203,6 @@ func decode(text []byte, result any, p *progress) error {
 }
 
 var errNewEpoch = errors.New("the database has restarted, or is another one")
-
-// changedSince reports each kind of each tenant that a later round has changed.
-func (d database) changedSince(ctx context.Context, since position, report func(change)) error {
-	var epoch string
-	sql := fmt.Sprintf("select distinct tenant, kind from %[1]s.rounds where round > %d; "+
-		"select %[1]s.progress() ->> 'epoch'", d.schema, since.Round)
-	err := d.query(ctx, sql, func(row [][]byte) error {
-		if len(row) == 1 {
-			epoch = string(row[0])
-		} else {
-			report(change{Tenant: string(row[0]), Kind: string(row[1])})
-		}
-		return nil
-	})
-	if err == nil && epoch != since.Epoch {
-		return errNewEpoch
-	}
-	return err
-}
 
 // queryTimeout limits a query if the server is silent.
 const queryTimeout = 3 * time.Second

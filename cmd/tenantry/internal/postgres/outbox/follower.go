@@ -21,7 +21,8 @@ import (
 // Connections is the size of the pool that a [Follower] needs.
 const Connections = 2
 
-// Config configures a [Follower]. Every field is required, except Registerer.
+// Config configures a [Follower]. Every field is required, except Registerer, and Publisher
+// in a node without a bus.
 type Config struct {
 	// Pool is not the pool of the reads, which may be full.
 	Pool   *pgxpool.Pool
@@ -76,6 +77,9 @@ type Follower struct {
 	kinds   atomic.Pointer[followed]
 	metrics *metrics
 
+	// applied is the round up to which each change is applied, is in shared, or has caused a doubt.
+	applied atomic.Pointer[position]
+
 	doubts atomic.Uint64 // of the bus
 	ended  endedRounds
 	shared sharedChanges
@@ -90,10 +94,11 @@ type followed struct {
 	rules []rule
 }
 
-// New returns a follower. Call SetBus and SetKinds before Run.
+// New returns a follower. Before Run, call SetBus if there is a bus, and then SetKinds.
 func New(cfg Config) *Follower {
 	f := &Follower{cfg: cfg, db: database{cfg.Pool, cfg.Schema}}
 	f.kinds.Store(new(followed))
+	f.applied.Store(new(position))
 	f.ended.arrived = make(chan struct{}, 1)
 	f.shared.due = make(chan struct{}, 1)
 	f.proofs.next = newAttempt()
@@ -107,11 +112,16 @@ func New(cfg Config) *Follower {
 // SetBus sets the bus, whose handler calls [Follower.Rows] and [Follower.Doubt].
 func (f *Follower) SetBus(b bus) { f.bus = b }
 
+func (f *Follower) hasBus() bool { return f.bus != nil }
+
 // SetKinds sets the kinds. Call it before the cache gets them, so that no later proof overlooks one
 // of their tables.
 func (f *Follower) SetKinds(set *kinds.Set) {
 	rules := rulesOf(set)
 	f.kinds.Store(&followed{set, rules})
+	if !f.hasBus() {
+		return
+	}
 	if len(rules) > 0 {
 		f.bus.Follow(subscriber.RoundsTenant)
 	} else {
@@ -165,18 +175,23 @@ func (f *Follower) Rows(tenant, text string) {
 		return
 	}
 	for _, c := range m.Changes {
-		switch keys := f.keysOf(tenant, c); {
-		case tenant == subscriber.RoundsTenant:
-			f.shared.add(c.Kind, keys)
-		case len(keys) == 0:
-			f.cfg.Node.KindChanged(tenant, c.Kind)
-		default:
-			f.cfg.Node.ItemsChanged(tenant, c.Kind, keys)
-		}
+		f.apply(tenant, c)
 	}
 	if tenant == subscriber.RoundsTenant {
 		f.ended.add(m.position, m.Spelling)
 		f.relay.emptied.Store(new(time.Now()))
+	}
+}
+
+// apply applies a change of a tenant. [subscriber.RoundsTenant] stands for all.
+func (f *Follower) apply(tenant string, c change) {
+	switch keys := f.keysOf(tenant, c); {
+	case tenant == subscriber.RoundsTenant:
+		f.shared.add(c.Kind, keys)
+	case len(keys) == 0:
+		f.cfg.Node.KindChanged(tenant, c.Kind)
+	default:
+		f.cfg.Node.ItemsChanged(tenant, c.Kind, keys)
 	}
 }
 
@@ -221,10 +236,13 @@ func (f *Follower) Degraded() (faults []string) {
 	if o := f.relay.outbox.Load(); o != nil && o.format == format1 {
 		faults = append(faults, harmOfFormat1)
 	}
+	if o := f.relay.outbox.Load(); o != nil && o.format < format4 && !f.hasBus() {
+		faults = append(faults, harmOfNoKeys)
+	}
 	if round, ok := f.ended.lastMissed(); ok {
 		faults = append(faults, fmt.Sprintf("round %d of the outbox did not come over this bus, so "+
-			"its tenants were read again; if that goes on, a cluster with another Redis or namespace "+
-			"uses the same outbox: give it its own origin.postgres.outbox", round))
+			"its changes showed later; if that goes on, replicas or a cluster with another Redis or "+
+			"namespace use the same outbox: give them their own origin.postgres.outbox", round))
 	}
 	if n := f.relay.notice.Load(); n != nil && time.Since(n.at) < noticeTime {
 		faults = append(faults, n.text)

@@ -246,7 +246,8 @@ func TestForgottenRounds(t *testing.T) {
 	r.exec(strings.ReplaceAll(r.migration(), "- 5000", "- 2"))
 	n := r.node()
 	r.bus.down = true
-	for rounds, want := range [][]string{nil, {"a/member"}, {"a/member"}, {"*/*", "a/member"}} {
+	const item = "a/member/1"
+	for rounds, want := range [][]string{nil, {item}, {item}, {"*/*", item}} {
 		for range rounds {
 			r.exec("update members set status = status || 'x' where id = 1")
 			n.relayAll()
@@ -262,7 +263,7 @@ func TestRoundWithAnotherSpelling(t *testing.T) {
 	relay.cfg.Tenants = "upper"
 	r.exec("update members set status = 'x' where id = 1")
 	relay.expect("A/member/1")
-	n.expect("A/member/1", "a/member")
+	n.expect("A/member/1", "a/member/1")
 	if faults := n.Degraded(); len(faults) > 1 { // the test's node has no valid proof
 		t.Errorf("/readyz says %q", faults)
 	}

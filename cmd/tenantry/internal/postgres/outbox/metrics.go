@@ -7,7 +7,7 @@ import (
 
 // The causes of doubts.
 const (
-	causeRound    = "round"    // a round did not come over the bus
+	causeRound    = "round"    // a round did not come over the bus, and its keys are gone
 	causeTable    = "table"    // a kind's footprint has changed
 	causeDatabase = "database" // a restart, a promotion, a restore, or a migration
 	causeTime     = "time"     // a look could not name the rows whose time has passed
@@ -15,6 +15,7 @@ const (
 
 type metrics struct {
 	rows, unnamed prometheus.Counter
+	replayed      prometheus.Counter
 	backlog       prometheus.Gauge
 	doubts        *prometheus.CounterVec
 }
@@ -28,6 +29,10 @@ func newMetrics(reg prometheus.Registerer, f *Follower) *metrics {
 		unnamed: with.NewCounter(prometheus.CounterOpts{
 			Name: "tenantry_outbox_unnamed_rounds_total",
 			Help: "Rounds with a failed trigger or expression, after which all tenants read a kind again.",
+		}),
+		replayed: with.NewCounter(prometheus.CounterOpts{
+			Name: "tenantry_outbox_replayed_rounds_total",
+			Help: "Rounds that this node has read from the database, because no bus delivered them.",
 		}),
 		backlog: with.NewGauge(prometheus.GaugeOpts{
 			Name: "tenantry_outbox_backlog_rows", Help: "Estimate of the rows that wait in the outbox.",

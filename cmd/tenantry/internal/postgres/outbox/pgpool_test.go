@@ -113,7 +113,7 @@ func (r *rig) expectNoOutboxAt(url string) {
 	defer pool.Close()
 	d := database{pool, DefaultSchema}
 	_, statusErr := d.status(r.Context(), nil, format3)
-	_, pollErr := d.hasRows(r.Context())
+	_, _, pollErr := d.poll(r.Context(), format4)
 	_, peekErr := d.peek(r.Context(), new(peek), position{})
 	for _, err := range []error{statusErr, pollErr, peekErr} {
 		if err == nil || !strings.Contains(err.Error(), "during recovery") {
@@ -148,7 +148,7 @@ func (r *rig) expectProofs() {
 	r.unnoted(endFirst)
 	n.expect("a/member/1")
 	r.exec("update members set status = now() where id = 2")
-	if hasRows, err := n.db.hasRows(r.Context()); !hasRows {
+	if _, hasRows, err := n.db.poll(r.Context(), format4); !hasRows {
 		r.Errorf("a poll finds no row: %v", err)
 	}
 	asked := &peek{tenants: map[string]bool{"b": true}, kinds: map[string]bool{"member": true}}

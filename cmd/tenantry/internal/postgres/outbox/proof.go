@@ -34,7 +34,7 @@ func (f *Follower) interval() time.Duration { return ProofInterval(f.cfg.ProofTT
 type prover struct {
 	*Follower
 
-	// handled is the round up to which each change is applied or has caused a doubt.
+	// handled is the applied round as of the start or the end of an attempt. A poll may move on.
 	handled position
 	// since is the state of the bus before any later round began.
 	since   busState
@@ -57,6 +57,9 @@ type busState struct {
 }
 
 func (f *Follower) busState() busState {
+	if !f.hasBus() {
+		return busState{reliable: true}
+	}
 	doubts := f.doubts.Load() // first: a connection stops being live before its doubt
 	isWeak := func(c subscriber.ConnStatus) bool { return !c.Live || c.Replicated }
 	return busState{doubts, !slices.ContainsFunc(f.bus.Status(), isWeak)}
@@ -146,6 +149,7 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 		return errNoProof
 	}
 	before := p.busState()
+	p.handled = *p.applied.Load()
 	timesErr := p.passTimes(ctx, set) // the status and the catalog explain most failures better
 	s, err := p.db.status(ctx, p.catalog.footprints, p.relay.usable().format)
 	if err == nil {
@@ -165,12 +169,15 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 		return err
 	}
 	if last.Round > p.handled.Round && !p.cameOverBus(ctx, last) {
-		if err := p.recover(ctx); err != nil {
+		if err := p.replay(ctx, last); err != nil {
 			return err
 		}
 	}
 	p.shared.apply(p.cfg.Node)
 	p.handled, p.since = last, before
+	if p.applied.Load().Round < last.Round {
+		p.applied.Store(&last)
+	}
 	p.peeks.setHandled(last)
 	p.ended.forget(last)
 	if problems := p.catalog.problems; len(problems) > 0 {
@@ -219,6 +226,7 @@ func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
 			p.cfg.Logger.Warn("outbox needs a migration", "reason", harmOfFormat1)
 		}
 		p.handled, p.since, p.version = s.position, before, s.Version
+		p.applied.Store(new(s.position))
 		p.forgetLulls("")
 		p.cfg.Node.DoubtEverywhere("")
 		return nil
@@ -266,7 +274,7 @@ func (p *prover) drain(ctx context.Context, first *status) (position, error) {
 // cameOverBus reports whether the bus has delivered the changes of all new rounds up to last.
 func (p *prover) cameOverBus(ctx context.Context, last position) bool {
 	isIntact := func() bool { return p.since.reliable && p.since == p.busState() }
-	if !isIntact() {
+	if !p.hasBus() || !isIntact() {
 		return false
 	}
 	start := time.Now()
@@ -315,28 +323,6 @@ func (p *prover) withBusLimit(ctx context.Context) (context.Context, context.Can
 	}()
 	return ctx, cancel
 }
-
-// recover doubts what the rounds after the handled one have changed. It trusts nothing in Redis.
-func (p *prover) recover(ctx context.Context) error {
-	p.metrics.doubts.WithLabelValues(causeRound).Inc()
-	changes := 0
-	err := p.db.changedSince(ctx, p.handled, func(c change) {
-		changes++
-		if c.Tenant == "" {
-			p.shared.add(c.Kind, nil)
-		} else {
-			p.cfg.Node.KindChanged(p.cfg.Tenants.Fold(c.Tenant), c.Kind)
-		}
-	})
-	if err != nil && changes >= manyChanges { // the next query would time out too
-		p.shared.add("", nil)
-		return nil
-	}
-	return err
-}
-
-// manyChanges is the number of changed tenants that may explain a timeout.
-const manyChanges = 10_000
 
 // endedRounds are the rounds whose end has come over the bus, and that no proof covers yet. Relays
 // may overtake each other.

@@ -74,7 +74,7 @@ func TestDeadRelay(t *testing.T) {
 	if _, err := n.db.take(t.Context(), 1<<62, maxRows, usableOutbox{}); err != nil {
 		t.Fatal(err)
 	}
-	n.expect("*/price", "a/member")
+	n.expect("*/price/p", "a/member/1")
 	n.expect()
 }
 
@@ -83,7 +83,7 @@ func TestSecondCluster(t *testing.T) {
 	n, staging := r.node(), r.nodeOn(new(fakeBus))
 	r.exec("update members set status = 'x' where id = 1")
 	staging.expect("a/member/1")
-	n.expect("a/member")
+	n.expect("a/member/1")
 	if faults := strings.Join(n.Degraded(), "\n"); !strings.Contains(faults, "another Redis") {
 		t.Errorf("/readyz says %q", faults)
 	}
@@ -106,7 +106,7 @@ func TestEndOfRoundIsNotEnough(t *testing.T) {
 			fault(r, n)
 			r.bus.dropRows = true
 			r.exec("update members set status = 'x' where id = 1")
-			n.expect("a/member")
+			n.expect("a/member/1")
 		})
 	}
 }
@@ -226,21 +226,21 @@ func TestNewEpoch(t *testing.T) {
 	n.expect("b/member/2")
 }
 
-// TestNoCommitIsMissed mixes open transactions, relays, and losses. Each proof must come after a
-// change or a doubt for each earlier commit.
+// TestNoCommitIsMissed mixes open transactions, relays, and losses. Each proof must come after the
+// key of each earlier commit.
 func TestNoCommitIsMissed(t *testing.T) {
 	r := newRig(t)
 	random := rand.New(rand.NewPCG(42, 1))
-	nodes := []*testNode{r.node(), r.node(), r.nodeOn(new(fakeBus))}
+	nodes := []*testNode{r.node(), r.node(), r.nodeOn(new(fakeBus)), r.replica(), r.replica()}
 	writers := []session{r.connect("app"), r.connect("app"), r.connect("app")}
 	open, due := make([][]string, len(writers)), make([][]string, len(nodes))
 	for _, n := range nodes {
 		n.cfg.ProofTTL /= 20 // the wait for a lost round
 	}
 	proofs := 0
-	for id := 10; id < 300; id++ {
+	for id := 10; id < 400; id++ {
 		w, i := random.IntN(len(writers)), random.IntN(len(nodes))
-		switch n := nodes[i]; random.IntN(8) {
+		switch n := nodes[i]; random.IntN(9) {
 		case 0, 1, 2:
 			tenant := fmt.Sprint("t", random.IntN(20))
 			writers[w].exec(fmt.Sprintf("begin; insert into members values (%d, '%s')", id, tenant))
@@ -261,6 +261,8 @@ func TestNoCommitIsMissed(t *testing.T) {
 				nodes[1].Doubt()
 			}
 			r.bus.dropRows, r.bus.dropEnds = false, false
+		case 6:
+			n.pollNow()
 		default:
 			err := n.try()
 			if errors.Is(err, errBehind) { // no proof, so nothing is due yet
@@ -272,8 +274,7 @@ func TestNoCommitIsMissed(t *testing.T) {
 			proofs++
 			heard := n.take()
 			for _, item := range due[i] {
-				kind := item[:strings.LastIndex(item, "/")]
-				if !slices.Contains(heard, item) && !slices.Contains(heard, kind) {
+				if !slices.Contains(heard, item) {
 					t.Fatalf("node %d has a proof without %s", i, item)
 				}
 			}

@@ -85,18 +85,25 @@ func (f *Follower) untilPoll() time.Duration {
 	return max(0, time.Until(f.relay.emptied.Load().Add(f.cfg.Poll)))
 }
 
-// pollOnce takes a round if rows wait, and returns its size.
+// pollOnce takes a round if rows wait, and returns its size. Without a bus, it replays the new
+// rounds of other nodes instead, if there are any. Otherwise each node would add small rounds.
 func (f *Follower) pollOnce(ctx context.Context, o *usableOutbox) (int, error) {
-	if o.format != format1 {
-		if hasRows, err := f.db.hasRows(ctx); !hasRows {
-			return 0, err
-		}
+	last, hasRows, err := f.db.poll(ctx, o.format)
+	if err != nil {
+		return 0, err
+	}
+	if applied := f.applied.Load(); !f.hasBus() && last > applied.Round {
+		return 0, f.replay(ctx, position{applied.Epoch, last})
+	}
+	if !hasRows {
+		return 0, nil
 	}
 	r, err := f.takeRound(ctx, math.MaxInt64)
 	return r.Taken, err
 }
 
-func (f *Follower) isLive() bool { return subscriber.AllLive(f.bus.Status()) }
+// isLive reports whether a round that this node takes reaches the others as usual.
+func (f *Follower) isLive() bool { return !f.hasBus() || subscriber.AllLive(f.bus.Status()) }
 
 // takeRound takes the next round with rows up to an ID, and publishes it. If that fails, the nodes
 // find its changes in the database.
@@ -119,6 +126,10 @@ func (f *Follower) takeRound(ctx context.Context, upTo int64) (round, error) {
 		f.metrics.unnamed.Inc()
 		f.report("a changed row names no item, so all tenants read its kind again: " + r.Problem)
 	}
+	if !f.hasBus() {
+		f.relay.emptied.Store(new(time.Now()))
+		return r, f.applyOwn(ctx, &r)
+	}
 	if f.isLive() {
 		f.publish(ctx, &r)
 	}
@@ -140,7 +151,7 @@ func (f *Follower) publish(ctx context.Context, r *round) {
 	ctx, cancel := context.WithTimeout(ctx, f.interval())
 	defer cancel()
 	if err := f.cfg.Publisher.Publish(ctx, byTenant, end); err != nil && f.isLive() {
-		f.report("cannot publish a round of the outbox, so its tenants are read again: " + err.Error())
+		f.report("cannot publish a round of the outbox, so its changes show later: " + err.Error())
 	}
 }
 

@@ -213,6 +213,9 @@ type testNode struct {
 // node returns a node that has its first proof.
 func (r *rig) node() *testNode { r.Helper(); return r.nodeOn(r.bus) }
 
+// replica returns a node without a bus.
+func (r *rig) replica() *testNode { r.Helper(); return r.nodeOn(nil) }
+
 func (r *rig) nodeOn(bus *fakeBus) *testNode {
 	r.Helper()
 	n := &testNode{t: r.T}
@@ -221,9 +224,11 @@ func (r *rig) nodeOn(bus *fakeBus) *testNode {
 		Poll: DefaultPoll, Node: n, Publisher: bus, Logger: slog.New(slog.DiscardHandler),
 		SetZone: func(string) {},
 	})}
-	n.SetBus(bus)
+	if bus != nil {
+		n.SetBus(bus)
+		bus.followers = append(bus.followers, n.Follower)
+	}
 	n.SetKinds(r.set)
-	bus.followers = append(bus.followers, n.Follower)
 	n.expect("*/*")
 	return n
 }

@@ -12,13 +12,13 @@ begin
     into may_relay, may_look
     from (values
       ('outbox', '{select,delete}'::text[], false), ('counter', '{select,insert,delete}', false),
-      ('latest', '{select}', false), ('rounds', '{select}', false),
+      ('kept', '{select,insert,delete}', false), ('latest', '{select}', false), ('rounds', '{select}', false),
       ('looks', '{select,insert,delete}', true), ('written', '{select,insert,delete}', true)
       ) as t(name, verbs, for_times),
       unnest(verbs) as verb, has_table_privilege(reader, 'tenantry_outbox.' || name, verb) as has;
     continue when is_intact and may_relay and (may_look or not has_times);
     execute format('grant select, delete on tenantry_outbox.outbox to %1$s;'
-      'grant select, insert, delete on tenantry_outbox.counter to %1$s;'
+      'grant select, insert, delete on tenantry_outbox.counter, tenantry_outbox.kept to %1$s;'
       'grant select on tenantry_outbox.latest, tenantry_outbox.rounds to %1$s', reader);
     if has_times then
       execute format('grant insert (source, new_row) on tenantry_outbox.outbox to %1$s;'

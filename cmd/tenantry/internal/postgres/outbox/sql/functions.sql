@@ -3,5 +3,6 @@
 {{position.sql}}
 {{items.sql}}
 {{relay.sql}}
+{{replay.sql}}
 {{times.sql}}
 {{rights.sql}}

@@ -37,17 +37,23 @@ begin
   end loop;
 end $$;
 
--- The place of the outbox in its history. Rounds count only within the same epoch. Each commit so
--- far is relayed once no row waits with an ID up to the highest. The format is the oldest one
--- that a node must know.
+-- Rounds and snapshots count only within the same epoch. It is null until a life has begun.
+create function tenantry_outbox.epoch() returns text language plpgsql stable as $$
+begin
+  return (
+    select concat_ws('/', life, extract(epoch from pg_postmaster_start_time()),
+      (select oid from pg_catalog.pg_database where datname = current_database()))
+    from tenantry_outbox.latest);
+end $$;
+
+-- The place of the outbox in its history. Each commit so far is relayed once no row waits with an ID
+-- up to the highest. The format is the oldest one that a node must know.
 create function tenantry_outbox.progress() returns json
 language plpgsql stable set enable_seqscan = off set jit = off as $$
 begin
   return (
     select json_strip_nulls(json_build_object(
-      'format', 3, 'round', round,
-      'epoch', concat_ws('/', life, extract(epoch from pg_postmaster_start_time()),
-        (select oid from pg_catalog.pg_database where datname = current_database())),
+      'format', 3, 'round', round, 'epoch', tenantry_outbox.epoch(),
       'lowest', lowest, 'highest', case when lowest > 0 then upper(tenantry_outbox.ended()) - 1 end))
     from tenantry_outbox.latest,
       (select min(xid) from tenantry_outbox.waiting(1, 1000000)) as w(lowest));

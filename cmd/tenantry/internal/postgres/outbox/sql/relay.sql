@@ -18,6 +18,7 @@ begin
   end if;
   return coalesce(progress, case when is_check then jsonb '{"format": 3}' end) || (
     select jsonb_build_object(
+      'installed', {{format}},
       'backlog', case when backlog < 1000 then backlog else greatest(backlog, tenantry_outbox.size()) end,
       'mute', bool_or(is_mute),
       'version', concat_ws('/',
@@ -80,6 +81,7 @@ begin
       from jsonb_to_recordset(items.changes) as c(tenant text, kind text)) as c) as pairs
   returning round into strict this_round;
   delete from tenantry_outbox.counter where round = this_round - 5000;
+  perform tenantry_outbox.keep_keys(this_round, items.changes::text);
   perform tenantry_outbox.keep_times(taken, this_round) from tenantry_outbox.times() limit 1;
   return tenantry_outbox.progress()::jsonb || jsonb_build_object(
     'taken', cardinality(taken), 'changes', items.changes, 'problem', items.problem);

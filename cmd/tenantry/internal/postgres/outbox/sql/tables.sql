@@ -36,6 +36,22 @@ if to_regclass('tenantry_outbox.counter_in_order') is null then
   create index counter_in_order on tenantry_outbox.counter (round, xid);
 end if;
 
+-- The changes of the last rounds with their keys, as JSON. A new column of the counter would make
+-- the migration wait for backups.
+if to_regclass('tenantry_outbox.kept') is null then
+  create unlogged table tenantry_outbox.kept (
+    round bigint,
+    total bigint, -- the bytes of this round and all earlier ones
+    changes text
+  ) with (vacuum_truncate = false, toast_tuple_target = 8160);
+end if;
+if to_regclass('tenantry_outbox.kept_in_order') is null then
+  create index kept_in_order on tenantry_outbox.kept (round);
+end if;
+if to_regclass('tenantry_outbox.kept_by_total') is null then
+  create index kept_by_total on tenantry_outbox.kept (total);
+end if;
+
 -- The spans of time whose rows a node has lately put into the outbox. Other nodes leave them out.
 -- The source ends with the node's time zone, because other rows may pass in another one.
 if to_regclass('tenantry_outbox.looks') is null then
