@@ -57,6 +57,9 @@ func Parse(file string, data []byte, o Options, layers ...Overrides) (*Set, erro
 	set.warnings = slices.Concat(doc.slips, set.warnings)
 	set.options, set.file, set.root = o, file, doc.Root
 	set.link(p.aliases(), o.Aliases)
+	if o.isOptIn {
+		set.keepBalancesLonger()
+	}
 	if err := subscriber.CheckTopics(set.BusTopics()); err != nil {
 		p.r.Add("kinds", "%v", err)
 		return nil, p.r.Err()

@@ -25,3 +25,44 @@ func TestNullTenant(t *testing.T) {
 		}
 	}
 }
+
+func TestTTLOfBalances(t *testing.T) {
+	const (
+		query  = `query: 'select id as tenant, id as key, credits as "availableCredits" from orgs`
+		tables = "', tables: {orgs: {tenant: changed.id}}}"
+	)
+	for name, c := range map[string]struct {
+		preset, rest string
+		want         time.Duration
+	}{
+		"with tables":           {kinds.Postgres, tables, time.Hour},
+		"without tables":        {kinds.Postgres, "'}, topics: [{name: balances}]", 5 * time.Minute},
+		"an explicit ttl":       {kinds.Postgres, tables + ", ttl: 5m", 5 * time.Minute},
+		"a clock without times": {kinds.Postgres, " where ends > now()" + tables, 5 * time.Minute},
+		"another preset":        {kinds.SaaS, tables, 5 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			layer, err := overrides("{credit-balance: {postgres: {" + query + c.rest + "}}")
+			if err != nil {
+				t.Fatal(err)
+			}
+			s, err := kinds.Preset(c.preset, kinds.Options{Aliases: true}, layer)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var text bytes.Buffer
+			if err := s.Show(&text); err != nil {
+				t.Fatal(err)
+			}
+			shown, err := kinds.Parse("shown.yaml", text.Bytes(), kinds.Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, set := range []*kinds.Set{s, shown} {
+				if got := set.Kind("credit-balance").Cache().TTL; got != c.want {
+					t.Errorf("got %v, want %v", got, c.want)
+				}
+			}
+		})
+	}
+}

@@ -4,9 +4,11 @@ import (
 	_ "embed"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
 //go:embed crm.yaml
@@ -59,6 +61,23 @@ func Preset(name string, o Options, layers ...Overrides) (*Set, error) {
 		return nil, err
 	}
 	return Preset(base, o, append([]Overrides{own.Overrides}, layers...)...)
+}
+
+// keepBalancesLonger gives balances with tables the ttl of the other inputs of decisions. The short
+// one makes up for a service that forgets an event, and a trigger forgets none. It stays if nothing
+// else ends credits that expire by the clock.
+func (s *Set) keepBalancesLonger() {
+	k := s.Kind("credit-balance")
+	if k == nil || !k.cache.Relayed || k.HasOwnTTL() {
+		return
+	}
+	if len(sqltext.ClockUses(k.Query())) > 0 && !k.HasTimes() {
+		return
+	}
+	k.spec.TTL = time.Hour
+	k.cache.TTL = time.Hour
+	shown := strictyaml.Member(s.root, "kinds").Content[k.cache.ID]
+	strictyaml.Member(shown, "ttl").SetString("1h")
 }
 
 // addBlanks gives the cache a kind without any item for each name that is off. So decisions find no
