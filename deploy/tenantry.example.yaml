@@ -19,7 +19,7 @@ listen:
   rpc: 127.0.0.1:7070
   # health checks, metrics, profiles, and the console
   admin: 127.0.0.1:7071
-  # membership, over TCP and UDP
+  # membership, over TCP and UDP; ignored with redis.mode none
   gossip: 127.0.0.1:7946
   # the Redis protocol, such as 127.0.0.1:7379; default: off
   resp: ""
@@ -73,7 +73,7 @@ ring:
 
 # the bus that carries change events
 redis:
-  # standalone, sentinel, or cluster
+  # standalone, sentinel, cluster, or none: a replica that follows only PostgreSQL, without Redis and gossip
   mode: standalone
   # the server, all sentinels, or some cluster servers, also as redis:// or rediss:// URLs, or as ${NAME} of a variable
   addresses: ['127.0.0.1:6379']

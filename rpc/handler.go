@@ -60,6 +60,9 @@ const (
 	PayerTenant  = decision.PayerTenant
 )
 
+// ReplicaEpoch is the epoch in all answers of a handler with [Config.Replica].
+const ReplicaEpoch = clusterservice.ReplicaEpoch
+
 // FaultMessage converts a fault of a node.
 func FaultMessage(f *faults.Fault, node string) *tenantryv1.Fault {
 	return clusterservice.FaultMessage(f, node)
@@ -138,6 +141,9 @@ type Config struct {
 	Drain func()
 	// Epoch returns the epoch of the node's ring. Default: always 0, no ring.
 	Epoch func() uint64
+	// Replica says that the node may share its address with others that it does not know. It shows a
+	// ring without members, in place of Epoch, and has no services for other nodes.
+	Replica bool
 	// Peers calls the other nodes. Default: this node is alone.
 	Peers *peers.Peers
 	// Secrets authenticate other nodes. Default: no node is admitted.
@@ -161,6 +167,9 @@ type Config struct {
 func (cfg *Config) setDefaults() {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.Replica {
+		cfg.Epoch = func() uint64 { return ReplicaEpoch }
 	}
 	if cfg.Epoch == nil {
 		cfg.Epoch = func() uint64 { return 0 }
@@ -267,7 +276,7 @@ func NewHandler(cfg Config) *Handler {
 		},
 		Peers: cfg.Peers, TenantRate: cfg.TenantRate, AdminAddress: cfg.AdminAddress,
 		Describe: cfg.Describe, History: cfg.History, Load: cfg.Load, Middleware: m,
-		ShowsIDs: cfg.ProcessID != "",
+		ShowsIDs: cfg.ProcessID != "", Replica: cfg.Replica,
 	})
 	cache := &cacheService{dispatcher: d, toError: m.ToError, middleware: m}
 	peer := &peerService{
@@ -283,9 +292,13 @@ func NewHandler(cfg Config) *Handler {
 	h.mount(tenantryv1connect.NewClusterServiceHandler(cluster, options))
 	audit := clusterservice.NewAudit(cluster, cfg.Auditor, m)
 	h.mount(tenantryv1connect.NewAuditServiceHandler(audit, options))
-	path, peerHandler := tenantryv1connect.NewPeerServiceHandler(peer, options)
-	h.mount(path, bufferExports(peerHandler))
-	h.mount(tenantryv1connect.NewListPeerServiceHandler(listPeerService{node}, options))
+	if !cfg.Replica {
+		path, peerHandler := tenantryv1connect.NewPeerServiceHandler(peer, options)
+		h.mount(path, bufferExports(peerHandler))
+		h.mount(tenantryv1connect.NewListPeerServiceHandler(listPeerService{node}, options))
+		h.mount(request.Duplex(tenantryv1connect.NewFeedPeerServiceHandler(
+			feed.Service{Requests: m, Watches: forLibraries.Watches()}, options)))
+	}
 	feeds := h.mountSessions(&cfg, forLibraries, options)
 	h.mountStandard(cfg.Readiness, options)
 	return &Handler{guard.WithForwardAuth(withCORS(h, cfg.CORSOrigins)), resp.Services{
@@ -354,7 +367,7 @@ func (h *handler) mount(path string, service http.Handler) {
 	h.services[strings.Trim(path, "/")] = h.middleware.CorrectErrors(service)
 }
 
-// mountSessions mounts the services for near caches, and returns their feeds.
+// mountSessions mounts the service for near caches, and returns their feeds.
 func (h *handler) mountSessions(cfg *Config, d *dispatch.Dispatcher,
 	options connect.HandlerOption) *feed.Hub {
 	feeds := feed.NewHub(feed.Config{
@@ -367,8 +380,6 @@ func (h *handler) mountSessions(cfg *Config, d *dispatch.Dispatcher,
 	})
 	h.mount(request.Duplex(tenantryv1connect.NewSessionServiceHandler(sessions, options,
 		connect.WithReadMaxBytes(session.MaxRequestBytes), connect.WithCompression("gzip", nil, nil))))
-	h.mount(request.Duplex(tenantryv1connect.NewFeedPeerServiceHandler(
-		feed.Service{Requests: h.middleware, Watches: d.Watches()}, options)))
 	return feeds
 }
 

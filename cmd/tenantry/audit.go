@@ -37,6 +37,7 @@ disagreed, and 3 if a full audit is incomplete.`,
 		}
 		r, err := query(c, &f,
 			func(ctx context.Context, n *client.Client) (*tenantryv1.AuditReport, error) {
+				noteReplica(ctx, n, c.ErrOrStderr(), showsOneReplica)
 				if full {
 					return f.auditTenant(c, n, tenant)
 				}

@@ -149,7 +149,7 @@ func query[T any](c *cobra.Command, f *clientFlags,
 	return answer, err
 }
 
-// queryCommand completes a command that makes one call and prints its answer.
+// queryCommand completes a command that asks about the cluster and prints the answer.
 func queryCommand[T proto.Message](c *cobra.Command,
 	call func(ctx context.Context, node *client.Client, args []string) (T, error),
 	write func(w io.Writer, answer T) error) *cobra.Command {
@@ -157,6 +157,7 @@ func queryCommand[T proto.Message](c *cobra.Command,
 	f.register(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		answer, err := query(c, &f, func(ctx context.Context, node *client.Client) (T, error) {
+			defer noteReplica(ctx, node, c.ErrOrStderr(), showsOneReplica)
 			return call(ctx, node, args)
 		})
 		if err != nil {

@@ -24,7 +24,10 @@ at most cluster.drain_timeout of that node.
 The command shows the progress and returns when the node has left. Ctrl-C ends
 the command, but the node continues to drain. The exit status is 1 if no member
 has this name, or if the node dies before it has left. It is 3 if --server stops
-answering before the end.`,
+answering before the end.
+
+With redis.mode none, --server must be the replica's own address. It hands
+nothing over, and serves until cluster.drain_linger is over.`,
 		Example: `  tenantry drain node-2
   tenantry drain node-2 --server http://10.0.0.7:7070 --no-wait`,
 		Args: cobra.ExactArgs(1),
@@ -40,6 +43,9 @@ answering before the end.`,
 		ctx, cancel := context.WithCancel(c.Context())
 		defer cancel()
 		d, err := drain.Begin(ctx, node, args[0], f.timeout)
+		if errors.Is(err, drain.ErrOtherReplica) {
+			return &exitError{exitNegative, err}
+		}
 		if err != nil {
 			return f.toExitError(err)
 		}
@@ -53,11 +59,17 @@ answering before the end.`,
 	return c
 }
 
+const lingers = " drains: it serves until cluster.drain_linger is over"
+
 // awaitDrain shows the progress of a drain, and gives its error an exit status.
 func (f *clientFlags) awaitDrain(ctx context.Context, d *drain.Drain, node string) error {
 	p := newProgress(f.errs())
 	defer p.end()
 	err := d.Wait(ctx, func() {
+		if d.IsReplica {
+			p.update(node + lingers)
+			return
+		}
 		p.update(fmt.Sprintf("%s: %d of %d tenants handed over", node, d.Total-min(d.Left, d.Total),
 			d.Total))
 	})
@@ -81,7 +93,10 @@ func (f *clientFlags) printDrain(c *cobra.Command, d *drain.Drain, node string) 
 		})
 	}
 	text := fmt.Sprintf("%s has left; it had %s", node, pluralize(int(d.Total), "tenant"))
-	if d.IsDraining() {
+	switch {
+	case d.IsDraining() && d.IsReplica:
+		text = node + lingers
+	case d.IsDraining():
 		text = fmt.Sprintf("%s drains: %s to hand over", node, pluralize(int(d.Left), "tenant"))
 	}
 	_, err := fmt.Fprintln(c.OutOrStdout(), text)

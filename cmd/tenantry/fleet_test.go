@@ -18,12 +18,13 @@ import (
 
 const (
 	fleetTenants = 12
+	noRedis      = "redis: {mode: none}"
 	fleetSchema  = `create role tenantry login password '%s';
 		create table members (org int, user_id text, role text, state text default 'active',
 			primary key (org, user_id));
 		insert into members select org, name, 'member'
 		from generate_series(1, %d) org, unnest(array['ann', 'bob']) name`
-	fleetConfig = `redis: {addresses: [%q]}
+	fleetConfig = `%s
 origin: {timeout: 1m, postgres: {url: %q}}
 kinds:
   preset: postgres
@@ -45,6 +46,7 @@ type fleet struct {
 	database *postgrestest.Server
 	draft    string // path of the file
 	nodes    []*fleetNode
+	seeds    []string // gossip addresses of the nodes with Redis
 }
 
 // fleetNode has its own copy of the file.
@@ -58,9 +60,21 @@ type fleetNode struct {
 // newFleet migrates a new database, and waits for some nodes.
 func newFleet(t *testing.T, nodes int) *fleet {
 	t.Helper()
+	return newFleetOn(t, newRedis(t), nodes)
+}
+
+// newRedis starts a server, and returns its line in a file.
+func newRedis(t *testing.T) string {
+	t.Helper()
+	return fmt.Sprintf("redis: {addresses: [%q]}", redistest.Start(t).Addr())
+}
+
+// newFleetOn is newFleet with another first line of the file.
+func newFleetOn(t *testing.T, redis string, nodes int) *fleet {
+	t.Helper()
 	f := &fleet{T: t, database: postgrestest.New(t)}
 	f.exec(fmt.Sprintf(fleetSchema, postgrestest.Password, fleetTenants))
-	f.draft = file(t, "tenantry.yaml", fmt.Sprintf(fleetConfig, redistest.Start(t).Addr(),
+	f.draft = file(t, "tenantry.yaml", fmt.Sprintf(fleetConfig, redis,
 		f.database.URL("tenantry", "postgres")))
 	f.command("tables", "--write")
 	f.exec(f.command("migration"))
@@ -125,8 +139,12 @@ func (f *fleet) start(edits ...string) *fleetNode {
 	cmd.Stderr = &n.log
 	cmd.Env = append(os.Environ(), asCommand+"=1", "TENANTRY_NODE_NAME="+name,
 		"TENANTRY_LISTEN_RPC="+n.rpc, "TENANTRY_LISTEN_ADMIN="+n.admin,
-		"TENANTRY_LISTEN_GOSSIP="+n.gossip, "TENANTRY_CLUSTER_JOIN="+f.nodes[0].gossip,
-		fmt.Sprint("TENANTRY_CLUSTER_EXPECT=", len(f.nodes)))
+		"TENANTRY_LISTEN_GOSSIP="+n.gossip)
+	if !strings.Contains(f.text(edits...), noRedis) {
+		f.seeds = append(f.seeds, n.gossip)
+		cmd.Env = append(cmd.Env, "TENANTRY_CLUSTER_JOIN="+f.seeds[0],
+			fmt.Sprint("TENANTRY_CLUSTER_EXPECT=", len(f.seeds)))
+	}
 	err := cmd.Start()
 	if err != nil {
 		f.Fatal(err)
@@ -204,31 +222,46 @@ func (f *fleet) untilClean() {
 func (f *fleet) untilBob(operation string, isAllowed bool) {
 	f.Helper()
 	for _, n := range f.nodes {
-		until(f.T, fmt.Sprint("bob's answer is ", isAllowed), func() bool {
-			d, err := n.client.Authorize(f.Context(), "1", operation, "bob")
-			return err == nil && d.Allowed == isAllowed
-		})
+		f.untilBobAt(n.client, operation, isAllowed)
 	}
+}
+
+func (f *fleet) untilBobAt(c *client.Client, operation string, isAllowed bool) {
+	f.Helper()
+	until(f.T, fmt.Sprint("bob's answer is ", isAllowed), func() bool {
+		d, err := c.Authorize(f.Context(), "1", operation, "bob")
+		return err == nil && d.Allowed == isAllowed
+	})
 }
 
 // keepDeciding asks the nodes about ann until the test ends, and accepts only a yes. Some decisions
 // bypass the memory, which would hide a short failure.
 func (f *fleet) keepDeciding() {
-	var deciding sync.WaitGroup
-	f.Cleanup(deciding.Wait)
 	for _, n := range f.nodes {
-		for _, c := range []*client.Client{n.client, n.client.WithCurrent(), n.client.WithMaxAge(0)} {
-			deciding.Go(func() {
-				for i := 0; f.Context().Err() == nil; i++ {
-					tenant := fmt.Sprint(1 + i%fleetTenants)
-					d, err := c.Authorize(context.Background(), tenant, "docs.read", "ann")
-					if err != nil || !d.Allowed {
-						f.Errorf("decision %d: %+v, %v", i, d, err)
-						return
-					}
-					time.Sleep(5 * time.Millisecond) // sleep: paces the load
+		f.keepAsking(n.client)
+	}
+}
+
+// keepAsking is keepDeciding for one client.
+func (f *fleet) keepAsking(plain *client.Client) (stop func()) {
+	var deciding sync.WaitGroup
+	ctx, cancel := context.WithCancel(f.Context())
+	f.Cleanup(deciding.Wait)
+	for _, c := range []*client.Client{plain, plain.WithCurrent(), plain.WithMaxAge(0)} {
+		deciding.Go(func() {
+			for i := 0; ctx.Err() == nil; i++ {
+				tenant := fmt.Sprint(1 + i%fleetTenants)
+				d, err := c.Authorize(context.Background(), tenant, "docs.read", "ann")
+				if err != nil || !d.Allowed {
+					f.Errorf("decision %d: %+v, %v", i, d, err)
+					return
 				}
-			})
-		}
+				time.Sleep(5 * time.Millisecond) // sleep: paces the load
+			}
+		})
+	}
+	return func() {
+		cancel()
+		deciding.Wait()
 	}
 }

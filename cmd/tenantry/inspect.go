@@ -17,6 +17,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
@@ -24,7 +25,8 @@ func membersCommand() *cobra.Command {
 	return queryCommand(&cobra.Command{
 		Use:   "members",
 		Short: "List the nodes of the cluster",
-		Long: `List the nodes of the cluster as one node sees them.
+		Long: `List the nodes of the cluster as one node sees them. With redis.mode none, a
+replica lists only itself.
 
 TENANTS counts the active tenants of a node. While a node drains, these are the
 tenants that it still has to hand over. LOADING counts those whose data is not
@@ -48,7 +50,10 @@ func printMembers(w io.Writer, all *tenantryv1.ListMembersResponse) error {
 		"ORIGIN", "WAITING", "RECOVERY")
 	for _, m := range all.GetMembers() {
 		bus := "lost"
-		if m.GetBusLive() {
+		switch {
+		case all.GetEpoch() == rpc.ReplicaEpoch:
+			bus = "none"
+		case m.GetBusLive():
 			bus = "live"
 		}
 		state := strings.ToLower(strings.TrimPrefix(m.GetState().String(), "STATE_"))
@@ -88,6 +93,10 @@ With a tenant, also show its partition and its owners.`,
 }
 
 func printRing(w io.Writer, res *tenantryv1.GetRingResponse, tenant string) error {
+	if res.GetEpoch() == rpc.ReplicaEpoch {
+		_, err := fmt.Fprintln(w, "there is no ring: each replica answers for every tenant")
+		return err
+	}
 	r := res.GetRing()
 	if tenant != "" {
 		fmt.Fprintf(w, "%s is in partition %d, owned by %s\n\n", tenant, res.GetPartition(),

@@ -24,7 +24,10 @@ func invalidateCommand() *cobra.Command {
 
 With a kind and a key, invalidate one entry. Without the key, invalidate the
 whole kind of the tenant. With --all, drop all entries of a tenant, or without a
-tenant, of every active tenant. --timeout applies to each call.`,
+tenant, of every active tenant. --timeout applies to each call.
+
+With redis.mode none, the command reaches only one replica. Run it with the
+--server of each.`,
 		Example: `  tenantry invalidate 123 credit-config crm.leads.create
   tenantry invalidate 123 user-status
   tenantry invalidate 123 --all
@@ -40,44 +43,54 @@ tenant, of every active tenant. --timeout applies to each call.`,
 	f.register(c)
 	c.Flags().BoolVar(&all, "all", false, "drop all entries of the tenant, or of all active tenants")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		switch len(args) {
-		case 2, 3:
-			return f.invalidate(c, args[0], args[1], args[2:]...)
-		case 1:
-			return f.dropTenant(c, args[0])
+		node, err := f.client()
+		if err != nil {
+			return err
 		}
-		return f.dropAll(c)
+		defer node.Close()
+		if len(args) == 0 {
+			err = f.dropAll(c, node)
+		} else {
+			err = f.invalidate(c, node, args)
+		}
+		if err != nil {
+			return err
+		}
+		notes := c.OutOrStdout()
+		if f.output == "json" {
+			notes = c.ErrOrStderr()
+		}
+		ctx, cancel := context.WithTimeout(c.Context(), f.timeout)
+		defer cancel()
+		noteReplica(ctx, node, notes, reachedOneReplica)
+		return nil
 	}
 	return c
 }
 
-func (f *clientFlags) invalidate(c *cobra.Command, tenant, kind string, key ...string) error {
-	nodes, err := query(c, f, func(ctx context.Context, n *client.Client) ([]string, error) {
-		if len(key) == 0 {
-			return n.InvalidateKind(ctx, tenant, kind)
-		}
-		return n.Invalidate(ctx, tenant, kind, key[0])
-	})
+// invalidate drops a tenant, or invalidates the kind or the entry that follows it in args.
+func (f *clientFlags) invalidate(c *cobra.Command, n *client.Client, args []string) (err error) {
+	ctx, cancel := context.WithTimeout(c.Context(), f.timeout)
+	defer cancel()
+	tenant := args[0]
+	done := "invalidated"
+	var nodes []string
+	switch len(args) {
+	case 1:
+		done = "dropped"
+		nodes, err = n.Drop(ctx, tenant)
+	case 2:
+		nodes, err = n.InvalidateKind(ctx, tenant, args[1])
+	default:
+		nodes, err = n.Invalidate(ctx, tenant, args[1], args[2])
+	}
 	if err != nil {
-		return err
+		return f.toExitError(err)
 	}
 	if f.output == "json" {
 		return printMessage(c.OutOrStdout(), &tenantryv1.InvalidateEntryResponse{Nodes: nodes})
 	}
-	return printDone(c.OutOrStdout(), "invalidated", tenant, nodes)
-}
-
-func (f *clientFlags) dropTenant(c *cobra.Command, tenant string) error {
-	nodes, err := query(c, f, func(ctx context.Context, n *client.Client) ([]string, error) {
-		return n.Drop(ctx, tenant)
-	})
-	if err != nil {
-		return err
-	}
-	if f.output == "json" {
-		return printMessage(c.OutOrStdout(), &tenantryv1.DropTenantResponse{Nodes: nodes})
-	}
-	return printDone(c.OutOrStdout(), "dropped", tenant, nodes)
+	return printDone(c.OutOrStdout(), done, tenant, nodes)
 }
 
 func printDone(w io.Writer, done, tenant string, nodes []string) error {
@@ -91,12 +104,7 @@ func printDone(w io.Writer, done, tenant string, nodes []string) error {
 
 // dropAll drops the active tenants one after the other, because each reads the origin again at
 // its next request.
-func (f *clientFlags) dropAll(c *cobra.Command) error {
-	node, err := f.client()
-	if err != nil {
-		return err
-	}
-	defer node.Close()
+func (f *clientFlags) dropAll(c *cobra.Command, node *client.Client) error {
 	ctx, cancel := context.WithTimeout(c.Context(), f.timeout)
 	defer cancel()
 	all, err := listTenants(ctx, node, "", "")

@@ -72,6 +72,10 @@ subscribers of one server.`,
 		if err != nil {
 			return err
 		}
+		bus, err := busConfig(cfg, address, c.ErrOrStderr())
+		if err != nil {
+			return err
+		}
 		events, err := p.events(c.InOrStdin(), flags.Changed, cfg.Kinds.Envelope)
 		if err != nil {
 			return &exitError{exitUsage, err}
@@ -84,10 +88,6 @@ subscribers of one server.`,
 		}
 		if warning != "" {
 			fmt.Fprintln(c.ErrOrStderr(), "tenantry: warning: "+warning)
-		}
-		bus, err := busConfig(cfg, address, c.ErrOrStderr())
-		if err != nil {
-			return err
 		}
 		return p.publish(c.Context(), c.OutOrStdout(), bus, tenant, topic, events)
 	}
@@ -165,6 +165,10 @@ func (p *publishOptions) publishOne(ctx context.Context, publisher *subscriber.P
 
 // busConfig returns the bus of a configuration. A non-empty address replaces its addresses.
 func busConfig(cfg *config.Config, address string, errs io.Writer) (subscriber.Config, error) {
+	if cfg.IsReplica() {
+		return subscriber.Config{}, &exitError{exitUsage, errors.New("redis.mode is none, so the " +
+			`nodes have no bus for events; change the rows instead, and see "tenantry watch"`)}
+	}
 	setting := "redis.addresses"
 	if address != "" {
 		var a config.RedisAddress

@@ -23,7 +23,8 @@ func serveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "serve [--config] FILE",
 		Short: "Run a node",
-		Long: `Run a node of a cluster.
+		Long: `Run a node of a cluster. With redis.mode none, run a replica, which needs only
+PostgreSQL.
 
 SIGTERM, Ctrl-C, and "tenantry drain" stop the node in order: it leaves the
 ring, hands its tenants over to the other nodes, and finishes the requests in

@@ -52,6 +52,8 @@ func (c *Client) Tenants(ctx context.Context, prefix,
 // Invalidate marks an entry as old, so that its next read asks the origin. It returns the names
 // of the nodes that had the tenant. Errors: [ErrInvalid], also for on-demand kinds,
 // [ErrUnknownKind], [ErrDenied], [*UnavailableError], and the error of ctx.
+//
+// With redis.mode none, it reaches only one replica, and so does [Client.Drop].
 func (c *Client) Invalidate(ctx context.Context, tenant, kind,
 	key string) (nodes []string, err error) {
 	defer c.forget(tenant)
@@ -81,6 +83,13 @@ func (c *Client) Ring(ctx context.Context, tenant string) (*tenantryv1.GetRingRe
 // [*UnavailableError], and the error of ctx.
 func (c *Client) Members(ctx context.Context) (*tenantryv1.ListMembersResponse, error) {
 	res, err := c.cluster.ListMembers(ctx, &tenantryv1.ListMembersRequest{})
+	return res, wrapError(err)
+}
+
+// Node returns the readiness and the mode of the called node. Errors: [ErrDenied],
+// [*UnavailableError], and the error of ctx.
+func (c *Client) Node(ctx context.Context) (*tenantryv1.GetNodeResponse, error) {
+	res, err := c.cluster.GetNode(ctx, &tenantryv1.GetNodeRequest{})
 	return res, wrapError(err)
 }
 

@@ -36,13 +36,7 @@ func (s *Service) GetRing(ctx context.Context,
 	if _, err := request.AuthorizeScope(ctx, auth.ScopeRead); err != nil {
 		return nil, err
 	}
-	r, members, _ := s.node.Ring()
-	res := &tenantryv1.GetRingResponse{}
-	if r != nil {
-		if res.Epoch = r.Epoch(); req.GetKnownEpoch() != res.Epoch {
-			res.Ring = s.ringMessage(r, members)
-		}
-	}
+	res, _ := s.currentRing(req.GetKnownEpoch())
 	if tenant := req.GetTenant(); tenant != "" {
 		if err := request.ValidateTenant("tenant", tenant); err != nil {
 			return nil, err
@@ -54,6 +48,36 @@ func (s *Service) GetRing(ctx context.Context,
 		res.Partition, res.Owners = uint32(o.partition), o.names
 	}
 	return res, nil
+}
+
+// currentRing returns the epoch, the ring unless it has the known epoch, and a channel that is
+// closed when they change.
+func (s *Service) currentRing(known uint64) (*tenantryv1.GetRingResponse, <-chan struct{}) {
+	r, members, changed := s.node.Ring()
+	res := new(tenantryv1.GetRingResponse)
+	switch {
+	case s.isReplica:
+		res.Epoch = ReplicaEpoch
+		if known != res.Epoch {
+			res.Ring = emptyRing()
+		}
+	case r != nil:
+		res.Epoch = r.Epoch()
+		if known != res.Epoch {
+			res.Ring = s.ringMessage(r, members)
+		}
+	}
+	return res, changed
+}
+
+// ReplicaEpoch is the epoch of all replicas, so a client may ask any of them for the ring.
+const ReplicaEpoch = 1
+
+// emptyRing returns the ring of a replica. It names no member, so libraries stay with their
+// configured addresses. Without any ring, they would keep calling the members of a former cluster.
+func emptyRing() *tenantryv1.Ring {
+	settings := ring.Settings{Partitions: 1}
+	return &tenantryv1.Ring{Epoch: ReplicaEpoch, Algorithm: settings.Algorithm(), Partitions: 1}
 }
 
 // ringKeepalive is the time between two empty messages while the ring does not change.
@@ -83,10 +107,10 @@ func (s *Service) sendRings(ctx context.Context, known uint64,
 	alive := time.NewTicker(ringKeepalive)
 	defer alive.Stop()
 	for {
-		r, members, changed := s.node.Ring()
-		if r != nil && r.Epoch() != known {
-			known = r.Epoch()
-			res := &tenantryv1.WatchRingResponse{Ring: s.ringMessage(r, members)}
+		current, changed := s.currentRing(known)
+		if current.GetRing() != nil {
+			known = current.GetEpoch()
+			res := &tenantryv1.WatchRingResponse{Ring: current.GetRing()}
 			if err := send(res); err != nil {
 				return err
 			}

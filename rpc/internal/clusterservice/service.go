@@ -65,6 +65,8 @@ type Config struct {
 	Self Member
 	// ShowsIDs adds the process IDs to the ring.
 	ShowsIDs bool
+	// Replica shows a ring without members.
+	Replica bool
 	// Drain makes this node leave, and returns at once. Default: the node cannot drain.
 	Drain func()
 	// Peers calls the other nodes. Default: this node is alone.
@@ -104,6 +106,7 @@ type Service struct {
 	tenantRate   request.RateLimit // nil: no limits
 	adminAddress string
 	showsIDs     bool
+	isReplica    bool
 	describeNode func() *tenantryv1.GetNodeResponse               // nil: unimplemented
 	history      func(samples int) *tenantryv1.GetHistoryResponse // nil: unimplemented
 	load         func() *tenantryv1.NodeLoad                      // nil: unknown
@@ -115,6 +118,7 @@ func New(cfg Config) *Service {
 		node: cfg.Node, name: cfg.Name, epoch: cfg.Epoch, members: cfg.Members, drain: cfg.Drain,
 		tenantRate: cfg.TenantRate, adminAddress: cfg.AdminAddress, describeNode: cfg.Describe,
 		history: cfg.History, load: cfg.Load, middleware: cfg.Middleware, showsIDs: cfg.ShowsIDs,
+		isReplica: cfg.Replica,
 	}
 	if cfg.Peers != nil {
 		s.clients = cfg.Peers

@@ -31,7 +31,11 @@ func (c *Config) check(r *strictyaml.Report) {
 	k.coherence(c)
 	k.origin(&c.Origin)
 	k.limits(&c.Limits)
-	if set := k.kinds(&c.Kinds); set != nil {
+	set := k.kinds(&c.Kinds)
+	if c.IsReplica() {
+		k.replica(c, set)
+	}
+	if set != nil {
 		k.decisions(&c.Decisions, set)
 		k.costs(c, set)
 		k.sources(c, set)
@@ -119,12 +123,16 @@ func (n *Node) UniqueName() (string, error) {
 }
 
 func (k checker) addresses(c *Config) {
-	listens := []struct {
+	type listen struct {
 		key     string
 		address Address
-	}{
+	}
+	listens := []listen{
 		{"listen.rpc", c.Listen.RPC}, {"listen.admin", c.Listen.Admin},
 		{"listen.gossip", c.Listen.Gossip}, {"listen.resp", c.Listen.RESP},
+	}
+	if c.IsReplica() {
+		listens = slices.DeleteFunc(listens, func(l listen) bool { return isForClusters(l.key) })
 	}
 	for i, l := range listens {
 		if l.address == "" && l.key != "listen.resp" {
@@ -158,7 +166,7 @@ func (k checker) reachable(key string, a Address) {
 	}
 }
 
-func (k checker) coherence(c *Config) {
+func (k checker) heartbeat(c *Config) {
 	if low := 2 * c.Redis.Heartbeat; c.Coherence.ProofTTL < low {
 		k.conflict("coherence.proof_ttl", "redis.heartbeat",
 			"%v is less than twice redis.heartbeat (%v); the minimum is %v", c.Coherence.ProofTTL,
@@ -167,6 +175,12 @@ func (k checker) coherence(c *Config) {
 	bus := subscriber.Config{Heartbeat: c.Redis.Heartbeat, ProofTTL: c.Coherence.ProofTTL}
 	if err := bus.Validate(); err != nil {
 		k.conflict("coherence.proof_ttl", "redis.heartbeat", "%v", err)
+	}
+}
+
+func (k checker) coherence(c *Config) {
+	if !c.IsReplica() {
+		k.heartbeat(c)
 	}
 	if low := c.Coherence.ProofTTL + time.Second; c.Coherence.Bound < low {
 		k.conflict("coherence.bound", "coherence.proof_ttl",

@@ -49,7 +49,7 @@ type Node struct {
 type Listen struct {
 	RPC    Address `yaml:"rpc" doc:"Connect, gRPC, gRPC-Web, and REST"`
 	Admin  Address `yaml:"admin" doc:"health checks, metrics, profiles, and the console"`
-	Gossip Address `yaml:"gossip" doc:"membership, over TCP and UDP"`
+	Gossip Address `yaml:"gossip" doc:"membership, over TCP and UDP; ignored with redis.mode none"`
 	RESP   Address `yaml:"resp" doc:"the Redis protocol, such as 127.0.0.1:7379; default: off"`
 }
 
@@ -90,7 +90,7 @@ type Ring struct {
 
 // Redis configures the bus.
 type Redis struct {
-	Mode                 string         `yaml:"mode" oneof:"standalone|sentinel|cluster" doc:"standalone, sentinel, or cluster"`
+	Mode                 string         `yaml:"mode" oneof:"standalone|sentinel|cluster|none" doc:"standalone, sentinel, cluster, or none: a replica that follows only PostgreSQL, without Redis and gossip"`
 	Addresses            []RedisAddress `yaml:"addresses" doc:"the server, all sentinels, or some cluster servers, also as redis:// or rediss:// URLs, or as ${NAME} of a variable"`
 	MasterName           string         `yaml:"master_name" doc:"the master in sentinel mode"`
 	Sharded              bool           `yaml:"sharded" doc:"in cluster mode: events come by SPUBLISH, on channels such as crm:{123}:roles"`

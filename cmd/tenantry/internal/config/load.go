@@ -63,7 +63,8 @@ func (o Options) Parse(file string, data []byte, environ []string) (*Config, err
 	set := split(environ)
 	named := namedVariables(document, set)
 	c.Ignored = o.leaveOut(document, set)
-	c.Slips = append(document.Slips(), literalPlaceholders(document)...)
+	unused := leaveOutCluster(document, set)
+	c.Slips = slices.Concat(document.Slips(), literalPlaceholders(document), unused)
 	for _, key := range expandedKeys() {
 		expand(document, key, named, set)
 	}

@@ -94,7 +94,7 @@ func (o Options) leaveOut(d strictyaml.Document, set map[string]string) (ignored
 		}
 	}
 	if slices.Contains(o.Ignore, "redis") {
-		maps.DeleteFunc(set, func(name, _ string) bool { return strings.HasPrefix(name, "REDIS_") })
+		removeRedisVariables(set)
 	}
 	if o.Database != "" {
 		for _, key := range []string{"url", "url_file", "password", "password_file"} {
@@ -102,6 +102,10 @@ func (o Options) leaveOut(d strictyaml.Document, set map[string]string) (ignored
 		}
 	}
 	return ignored
+}
+
+func removeRedisVariables(set map[string]string) {
+	maps.DeleteFunc(set, func(name, _ string) bool { return strings.HasPrefix(name, "REDIS_") })
 }
 
 // removeKeys removes one key, or the known keys of a section.

@@ -5,10 +5,14 @@ import (
 	"github.com/tenantry/tenantry/shard"
 )
 
-// newAuditor returns the auditor of a node that has joined its cluster.
+// newAuditor returns the auditor of a node that has its role.
 func (n *Node) newAuditor(cfg *config.Config) *shard.Auditor {
-	return shard.NewAuditor(n.member.shard, shard.AuditConfig{
+	c := shard.AuditConfig{
 		PerSecond: cfg.Telemetry.AuditPerSecond, MaxLag: cfg.Origin.MaxLag, HasRoom: n.origin.HasRoom,
-		Invalidate: n.member.peers.Invalidate, Registerer: n.registry,
-	})
+		Registerer: n.registry,
+	}
+	if n.member != nil {
+		c.Invalidate = n.member.peers.Invalidate
+	}
+	return shard.NewAuditor(n.shard, c)
 }

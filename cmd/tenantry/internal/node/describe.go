@@ -28,6 +28,7 @@ func (n *Node) describe() *tenantryv1.GetNodeResponse {
 
 	s := n.settings.Load()
 	m.Dev = s.cfg.IsDev
+	m.Replica = s.cfg.IsReplica()
 	if s.cfg.Kinds.File == "" {
 		m.Preset = s.cfg.Kinds.Preset
 	}

@@ -10,6 +10,9 @@
 // A [Reloader] keeps the kinds until each changed query has passed a trial. A starting node stays
 // out of the ring while it cannot read a kind that a ready member can.
 //
+// With redis.mode none, a node is a replica. It has no gossip, no ring, and a bus within the
+// process. It learns of changes only from the outbox, and is ready once all its queries have run.
+//
 // Under "tenantry dev", a node has a bus without connections, so it activates no tenant. Like a
 // node that is over its limit of tenants, it reads the origin for each answer, and keeps nothing.
 // The rules and the protocols are the same.

@@ -10,7 +10,7 @@ import (
 
 // currentLoad returns the reads of the origin at this moment, and the rest of a recovery.
 func (n *Node) currentLoad() *tenantryv1.NodeLoad {
-	reads, left := n.origin.Load(), n.member.shard.Recovery()
+	reads, left := n.origin.Load(), n.shard.Recovery()
 	return &tenantryv1.NodeLoad{
 		OriginLimit: uint32(reads.Limit), OriginInFlight: uint32(reads.InFlight),
 		OriginWaiting: uint32(reads.Waiting), OriginOverloaded: reads.Overloaded,
@@ -44,6 +44,6 @@ func (n *Node) registerLoadMetrics() {
 		Name: "tenantry_recovery_lists",
 		Help: "Lists that loading tenants and tenants in doubt still need, from the origin or from " +
 			"another owner.",
-	}, func() float64 { return float64(n.member.shard.Recovery().Lists) })
+	}, func() float64 { return float64(n.shard.Recovery().Lists) })
 	n.registry.MustRegister(overloaded, lists)
 }

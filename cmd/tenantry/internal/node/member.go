@@ -40,6 +40,7 @@ type member struct {
 	changes <-chan struct{}
 	peers   *peers.Peers
 	prober  *peers.Prober
+	secret  string // cluster.peer_secret
 }
 
 // timeouts are named after their configuration keys: cluster.warm_timeout, cluster.drain_timeout,
@@ -67,6 +68,7 @@ func (m *member) join(gossip cluster.Config, calls peers.Config, rings *ring.Sha
 	}
 	m.changes = m.cluster.Changes()
 	calls.Self, calls.Epoch = gossip.Name, m.shard.Epoch
+	m.secret = calls.Secret
 	m.peers = peers.New(calls)
 	m.prober = peers.NewProber(m.peers, m.Alive)
 	m.shard.JoinCluster(shard.Cluster{
@@ -75,7 +77,16 @@ func (m *member) join(gossip cluster.Config, calls peers.Config, rings *ring.Sha
 	return nil
 }
 
-// tasks returns the functions that must run until the node has left.
+func (m *member) introduce(c *rpc.Config) {
+	c.Epoch = m.shard.Epoch
+	c.Peers = m.peers
+	c.Members = m.list
+	c.Secrets = []string{cmp.Or(m.secret, m.token())}
+	c.AcceptPeer = m.acceptPeer
+	c.Address = m.self().Address
+	c.ProcessID = processID(m.self().Meta)
+}
+
 func (m *member) tasks() []func(context.Context) error {
 	return []func(context.Context) error{
 		m.cluster.Run, m.hearGreetings, m.publishStatus, m.warm, m.shard.Run, m.peers.Run,
@@ -109,8 +120,8 @@ func (m *member) readiness() (ready bool, reasons, degraded []string) {
 	return ready, reasons, append(degraded, m.prober.Unreachable()...)
 }
 
-func (m *member) ringSize() int {
-	_, members, _ := m.shard.Ring()
+func ringSize(tenants *shard.Node) int {
+	_, members, _ := tenants.Ring()
 	return len(members)
 }
 
@@ -171,7 +182,7 @@ func (m *member) leave(ctx context.Context) {
 	leaving, stop := context.WithTimeout(ctx, leaveTimeout)
 	defer stop()
 	m.awaitLeft(leaving)
-	if m.ringSize() > 0 {
+	if ringSize(m.shard) > 0 {
 		lingered := func() bool { return time.Since(began) >= m.timeouts.linger }
 		poll(ctx, statusInterval/2, lingered)
 	}
@@ -181,7 +192,8 @@ func (m *member) leave(ctx context.Context) {
 // awaitLeft waits until all ready members have the same ring, without this node. It asks them,
 // because the epochs of n members would cost each of them n messages of gossip for every ring.
 func (m *member) awaitLeft(ctx context.Context) {
-	if !poll(ctx, statusInterval/2, func() bool { return !m.shard.InRing() || m.ringSize() == 1 }) {
+	isOut := func() bool { return !m.shard.InRing() || ringSize(m.shard) == 1 }
+	if !poll(ctx, statusInterval/2, isOut) {
 		return
 	}
 	for _, other := range m.shard.Peers() {

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -42,7 +41,7 @@ import (
 	"github.com/tenantry/tenantry/subscriber"
 )
 
-// Node is a node of a cluster.
+// Node is a node of a cluster, or a replica.
 type Node struct {
 	env        Environment
 	log        *slog.Logger
@@ -62,7 +61,9 @@ type Node struct {
 	memory     *memoryGuard
 	bus        bus
 	changes    *changes // nil: no database
-	member     *member
+	shard      *shard.Node
+	role       role
+	member     *member // the role, or nil in a replica
 	auditor    *shard.Auditor
 	traces     *traces.Provider // nil: this node records no spans
 	decisions  *logs.Writer
@@ -86,7 +87,18 @@ type Node struct {
 	drained chan struct{} // closed when a client asks the node to leave
 }
 
-// bus is a [subscriber.Subscriber], or [noBus].
+// role is a [member] or a [replica].
+type role interface {
+	// introduce tells the handler of the rpc port about this node and the others.
+	introduce(*rpc.Config)
+	// tasks returns the functions that must run until the node has left.
+	tasks() []func(context.Context) error
+	readiness() (ready bool, reasons, degraded []string)
+	// leave returns when the node may stop serving.
+	leave(context.Context)
+}
+
+// bus is a [subscriber.Subscriber], a [localBus], or [noBus].
 type bus interface {
 	Run(ctx context.Context) error
 	Replace(kinds subscriber.Kinds, replace func())
@@ -152,31 +164,20 @@ func New(cfg *config.Config, version string, log *slog.Logger, env Environment) 
 		return nil, err
 	}
 	n.cache = n.newCache(cfg, set)
-	shard := n.newShard(cfg, set)
+	n.shard = n.newShard(cfg, set)
 	n.memory = newMemoryGuard(&n.limits, log, reg)
-	n.memory.cache, n.memory.shard = n.cache, shard
-	if err := n.connectBus(cfg, set, shard); err != nil {
+	n.memory.cache, n.memory.shard = n.cache, n.shard
+	if err := n.connectBus(cfg, set); err != nil {
 		return nil, err
-	}
-	rings := env.Rings
-	if rings == nil {
-		if rings, err = ring.NewShared(RingSettings(cfg)); err != nil {
-			return nil, fmt.Errorf("ring: %w", err)
-		}
 	}
 	if cfg.Telemetry.OTLPEndpoint != "" {
 		if n.traces, err = newTraces(cfg, version, log, reg); err != nil {
 			return nil, err
 		}
 	}
-	c := &cfg.Cluster
-	n.member = &member{
-		shard: shard, timeouts: timeouts{c.WarmTimeout, c.DrainTimeout, c.DrainLinger}, log: log,
-		tls: c.TLS.Cert != "", awaitReadable: n.awaitReadable,
-	}
 	n.registerLoadMetrics()
 	n.apply(s)
-	if err := n.listen(cfg, version, rings, reg); err != nil {
+	if err := n.listen(cfg, version, reg); err != nil {
 		return nil, err
 	}
 	return n, nil
@@ -184,8 +185,7 @@ func New(cfg *config.Config, version string, log *slog.Logger, env Environment) 
 
 // listen binds the ports and creates the servers. The node joins the cluster in between, because
 // its members need the address of the rpc port.
-func (n *Node) listen(cfg *config.Config, version string, rings *ring.Shared,
-	reg *prometheus.Registry) error {
+func (n *Node) listen(cfg *config.Config, version string, reg *prometheus.Registry) error {
 	name, err := cfg.Node.UniqueName()
 	if err != nil {
 		return fmt.Errorf("node.name %w", err)
@@ -204,26 +204,15 @@ func (n *Node) listen(cfg *config.Config, version string, rings *ring.Shared,
 		return errors.Join(err, rpcListener.Close(), adminListener.Close())
 	}
 	n.rpcAddr, n.adminAddr = rpcListener.Addr(), adminListener.Addr()
-	peerSecret := cfg.Cluster.PeerSecret.Reveal()
-	gossip := clusterConfig(cfg, name, version, n.rpcAddr)
-	gossip.Logger = n.clusterLog(cfg)
-	gossip.Registerer = reg
-	gossip.Transport, gossip.Random = n.env.Gossip, n.env.Random
-	gossip.Greet, n.member.greetings = n.bus.SendNote, n.bus.Notes()
-	err = n.member.join(gossip, peers.Config{
-		Secret: peerSecret, TLS: n.tls.call("cluster.tls", config.NodeName), Logger: n.log,
-		Spelling: n.spelling, Dial: n.env.Dial, Registerer: reg,
-	}, rings)
-	if err != nil {
+	if err := n.takeRole(cfg, version); err != nil {
 		if respListener != nil {
 			err = errors.Join(err, respListener.Close())
 		}
 		return errors.Join(err, rpcListener.Close(), adminListener.Close())
 	}
 	n.auditor = n.newAuditor(cfg)
-	handler := n.newHandler(cfg, version, cmp.Or(peerSecret, n.member.token()),
-		n.member.self().Address)
-	n.history = newHistory(n.log, handler.Sampled(), n.member.shard.Sampled(), n.origin.Sampled(),
+	handler := n.newHandler(cfg, version)
+	n.history = newHistory(n.log, handler.Sampled(), n.shard.Sampled(), n.origin.Sampled(),
 		n.auth.Sampled())
 	if respListener != nil {
 		n.serveRESP(cfg, respListener, handler.Redis())
@@ -236,22 +225,51 @@ func (n *Node) listen(cfg *config.Config, version string, rings *ring.Shared,
 	return nil
 }
 
-// newHandler returns the handler of the rpc port. Other nodes show the secret, and use the address.
-func (n *Node) newHandler(cfg *config.Config, version, peerSecret, address string) *rpc.Handler {
+// takeRole makes the node a replica, or a member with a gossip port.
+func (n *Node) takeRole(cfg *config.Config, version string) (err error) {
+	c := &cfg.Cluster
+	if cfg.IsReplica() {
+		n.role = &replica{
+			shard: n.shard, linger: min(c.DrainLinger, c.DrainTimeout), awaitReadable: n.awaitReadable,
+			self: rpc.Member{
+				Name: n.name, Zone: cfg.Node.Zone, Version: version, BusLive: true,
+				Address: advertisedAddress(cfg, n.rpcAddr),
+			},
+		}
+		return nil
+	}
+	rings := n.env.Rings
+	if rings == nil {
+		if rings, err = ring.NewShared(RingSettings(cfg)); err != nil {
+			return fmt.Errorf("ring: %w", err)
+		}
+	}
+	n.member = &member{
+		shard: n.shard, timeouts: timeouts{c.WarmTimeout, c.DrainTimeout, c.DrainLinger}, log: n.log,
+		tls: c.TLS.Cert != "", awaitReadable: n.awaitReadable, greetings: n.bus.Notes(),
+	}
+	n.role = n.member
+	gossip := clusterConfig(cfg, n.name, version, n.rpcAddr)
+	gossip.Logger = n.clusterLog(cfg)
+	gossip.Registerer = n.registry
+	gossip.Transport = n.env.Gossip
+	gossip.Random = n.env.Random
+	gossip.Greet = n.bus.SendNote
+	return n.member.join(gossip, peers.Config{
+		Secret: c.PeerSecret.Reveal(), TLS: n.tls.call("cluster.tls", config.NodeName), Logger: n.log,
+		Spelling: n.spelling, Dial: n.env.Dial, Registerer: n.registry,
+	}, rings)
+}
+
+// newHandler returns the handler of the rpc port.
+func (n *Node) newHandler(cfg *config.Config, version string) *rpc.Handler {
 	var spans trace.TracerProvider
 	if n.traces != nil {
 		spans = n.traces
 	}
-	others := n.member.peers
-	if cfg.IsDev { // it answers before it has a ring
-		others = nil
-	}
-	return rpc.NewHandler(rpc.Config{
-		Node: n.member.shard, Readiness: n, Authenticate: n.auth.Authenticate, Name: n.name,
-		Epoch: n.member.shard.Epoch, Peers: others, Members: n.member.list, Drain: n.drain,
-		Secrets:        []string{peerSecret},
-		AcceptPeer:     n.member.acceptPeer,
-		Proxy:          &passthrough{origin: n.origin, cache: n.cache, shard: n.member.shard},
+	c := rpc.Config{
+		Node: n.shard, Readiness: n, Authenticate: n.auth.Authenticate, Name: n.name,
+		Proxy:          &passthrough{origin: n.origin, cache: n.cache, shard: n.shard},
 		ActiveStatuses: n.activeStatuses, Decisions: n.decisionOptions, Gateway: n.gateway,
 		ConfirmNo: n.confirmsNo, DecisionLog: n.decisionLog(),
 		FoldTenant: cfg.Tenants.Case.Fold, FoldKey: n.foldKey, Spelling: n.spelling,
@@ -261,10 +279,15 @@ func (n *Node) newHandler(cfg *config.Config, version, peerSecret, address strin
 		CORSOrigins:             cfg.CORS.Origins, Logger: n.log, Registerer: n.registry,
 		TracerProvider: spans,
 		Version:        version, ProofTTL: cfg.Coherence.ProofTTL, Bound: cfg.Coherence.Bound,
-		AdminAddress: reachable(n.adminAddr, address), Describe: n.describe, Load: n.currentLoad,
+		Drain: n.drain, Describe: n.describe, Load: n.currentLoad,
 		History: n.historyMessage, Auditor: n.auditor, LimitShare: n.limits.share,
-		ProcessID: processID(n.member.self().Meta),
-	})
+	}
+	n.role.introduce(&c)
+	c.AdminAddress = reachable(n.adminAddr, c.Address)
+	if cfg.IsDev { // it answers before it has a ring
+		c.Peers = nil
+	}
+	return rpc.NewHandler(c)
 }
 
 // serve creates the servers of both ports.
@@ -381,10 +404,10 @@ func (n *Node) WrapAdmin(wrap func(http.Handler) http.Handler) { n.admin.Wrap(wr
 
 // Readiness implements [rpc.Readiness]. A node that cannot verify tokens must not get requests.
 func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
-	if n.settings.Load().cfg.IsDev && !n.member.shard.Leaving() { // it has nothing to wait for
+	if n.settings.Load().cfg.IsDev && !n.shard.Leaving() { // it has nothing to wait for
 		return true, nil, slices.Concat(n.gatewayTrouble(), n.ignoredExceptions())
 	}
-	ready, reasons, degraded = n.member.readiness()
+	ready, reasons, degraded = n.role.readiness()
 	if !n.auth.Ready() {
 		ready, reasons = false, append(reasons, "the keys of auth.jwt.jwks are not available yet")
 	}
@@ -393,7 +416,8 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 	}
 	unreadable := n.unreadable.get() // they keep the node out of the ring
 	reasons = append(reasons, unreadable...)
-	if err := n.mislabeled(); err != nil && len(unreadable) == 0 { // it started without its database
+	mayBeUntested := n.member != nil && len(unreadable) == 0 // a member starts without its database
+	if err := n.mislabeled(); err != nil && mayBeUntested {
 		ready = false
 		reasons = append(reasons, err.Error())
 	}
@@ -405,10 +429,10 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 }
 
 // RingMembers returns the number of members in the ring.
-func (n *Node) RingMembers() int { return n.member.ringSize() }
+func (n *Node) RingMembers() int { return ringSize(n.shard) }
 
 // TenantState returns the state of a tenant on this node, such as "live".
-func (n *Node) TenantState(tenant string) string { return n.member.shard.State(tenant).String() }
+func (n *Node) TenantState(tenant string) string { return n.shard.State(tenant).String() }
 
 // Run serves until ctx ends or a client drains the node. Then it hands over the tenants and stops.
 // It returns the error of a part that failed, or nil.
@@ -419,7 +443,7 @@ func (n *Node) runWith(ctx context.Context, more ...func(context.Context) error)
 	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	g, inner := errgroup.WithContext(inner)
-	tasks := append(n.member.tasks(), n.bus.Run, n.cache.Run, n.memory.run, n.auth.Run, n.admin.Run,
+	tasks := append(n.role.tasks(), n.bus.Run, n.cache.Run, n.memory.run, n.auth.Run, n.admin.Run,
 		n.history.Run, n.auditor.Run, n.endUsers.Run, n.decisions.Run, n.probeQueries, n.logExpiries)
 	if n.traces != nil {
 		tasks = append(tasks, n.traces.Run)
@@ -443,8 +467,8 @@ func (n *Node) runWith(ctx context.Context, more ...func(context.Context) error)
 		case <-inner.Done():
 			return nil
 		}
-		n.log.Info("draining", "reason", reason, "tenants", n.member.shard.Member().ActiveTenants)
-		n.member.leave(inner)
+		n.log.Info("draining", "reason", reason, "tenants", n.shard.Member().ActiveTenants)
+		n.role.leave(inner)
 		stopServing()
 		return nil
 	})

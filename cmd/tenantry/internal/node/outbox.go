@@ -2,6 +2,8 @@ package node
 
 import (
 	"context"
+	"fmt"
+	"net"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
@@ -17,25 +19,26 @@ type changes struct {
 	close func()
 }
 
-func (n *Node) newChanges(cfg *config.Config, bus subscriber.Config,
-	tenants *shard.Node) (*changes, error) {
-	publisher, err := subscriber.NewRoundPublisher(bus)
-	if err != nil {
-		return nil, err
-	}
+// newChanges returns the follower of a node. A replica has no publisher.
+func (n *Node) newChanges(cfg *config.Config,
+	publisher *subscriber.RoundPublisher) (*changes, error) {
 	database := cfg.Origin.Database()
 	database.Connections = outbox.Connections
 	pool, err := postgres.Open(database)
 	if err != nil {
 		return nil, err
 	}
-	follower := outbox.New(outbox.Config{
+	c := outbox.Config{
 		Pool: pool, Schema: cfg.Origin.Postgres.Outbox, Tenants: cfg.Tenants.Case,
 		Poll: cfg.Origin.Postgres.Poll, RelaxedProofs: cfg.Origin.Postgres.RelaxedProofs,
 		ProofTTL: cfg.Coherence.ProofTTL, Prove: n.cache.ProveCommits, SetZone: n.database.SetZone,
-		Node: soleOwner{tenants}, Publisher: publisher, Logger: n.log, Registerer: n.registry,
-	})
-	return &changes{follower, func() { pool.Close(); publisher.Close() }}, nil
+		Node: soleOwner{n.shard}, Logger: n.log, Registerer: n.registry,
+	}
+	if publisher == nil {
+		return &changes{outbox.New(c), pool.Close}, nil
+	}
+	c.Publisher = publisher
+	return &changes{outbox.New(c), func() { pool.Close(); publisher.Close() }}, nil
 }
 
 // soleOwner gives each name one owner, so that one node polls the outbox.
@@ -53,25 +56,53 @@ func (n *Node) offerProofs(cfg *shard.Config) {
 }
 
 // connectBus creates the bus, and the follower of the outbox if there is a database.
-func (n *Node) connectBus(cfg *config.Config, set *kinds.Set, tenants *shard.Node) error {
-	if cfg.IsDev {
+func (n *Node) connectBus(cfg *config.Config, set *kinds.Set) error {
+	switch {
+	case cfg.IsDev:
 		n.bus = noBus{}
-		tenants.SetBus(noBus{})
+		n.shard.SetBus(noBus{})
 		return nil
+	case cfg.IsReplica():
+		return n.connectLocally(cfg, set)
 	}
+	return n.connectRedis(cfg, set)
+}
+
+func (n *Node) connectLocally(cfg *config.Config, set *kinds.Set) (err error) {
+	if cfg.Origin.Postgres.Enabled() {
+		n.changes, err = n.newChanges(cfg, nil)
+		if err != nil {
+			return err
+		}
+		n.changes.SetKinds(set)
+	}
+	bus := newLocalBus(n.shard, cfg.Coherence.ProofTTL)
+	n.bus = bus
+	n.shard.SetBus(bus)
+	return nil
+}
+
+func (n *Node) connectRedis(cfg *config.Config, set *kinds.Set) error {
 	redis, err := busConfig(cfg, &n.tls)
 	if err != nil {
 		return err
 	}
 	redis.Dial = n.env.Dial
+	if cfg.CouldBeReplica(set) {
+		redis.Dial = n.dialWithHint
+	}
 	redis.Random = n.env.Random
-	var handler subscriber.Handler = tenants
+	var handler subscriber.Handler = n.shard
 	if cfg.Origin.Postgres.Enabled() {
-		n.changes, err = n.newChanges(cfg, redis, tenants)
+		publisher, err := subscriber.NewRoundPublisher(redis)
 		if err != nil {
 			return err
 		}
-		handler = rowsHandler{tenants, n.changes.Follower}
+		n.changes, err = n.newChanges(cfg, publisher)
+		if err != nil {
+			return err
+		}
+		handler = rowsHandler{n.shard, n.changes.Follower}
 	}
 	bus, err := subscriber.New(redis, busKinds{set}, handler, n.log, n.registry)
 	if err != nil {
@@ -82,8 +113,22 @@ func (n *Node) connectBus(cfg *config.Config, set *kinds.Set, tenants *shard.Nod
 		n.changes.SetKinds(set)
 	}
 	n.bus = bus
-	tenants.SetBus(bus)
+	n.shard.SetBus(bus)
 	return nil
+}
+
+// dialWithHint connects to a Redis that the operator may never have wanted.
+func (n *Node) dialWithHint(ctx context.Context, network, address string) (net.Conn, error) {
+	dial := n.env.Dial
+	if dial == nil {
+		dial = new(net.Dialer).DialContext
+	}
+	conn, err := dial(ctx, network, address)
+	if err != nil {
+		return nil, fmt.Errorf("%w; set redis.addresses, or write redis: {mode: none} to run "+
+			"without Redis", err)
+	}
+	return conn, nil
 }
 
 func (c *changes) run(ctx context.Context) error {

@@ -22,17 +22,21 @@ const (
 )
 
 // awaitReadable waits while a query has a wrong label, and while this node cannot read a kind that
-// a ready member can. So a rolling restart with a mistake stops at its first node. It returns false
-// if ctx ends first.
+// a ready member can. A replica has nobody to ask, and waits for all its kinds. So a rolling restart
+// with a mistake stops at its first node. It returns false if ctx ends first.
 func (n *Node) awaitReadable(ctx context.Context) bool {
 	if n.database == nil || n.settings.Load().cfg.IsDev {
 		return true
 	}
 	poll(ctx, statusInterval, n.databaseIsWarm.Load) // that tests the labels
 	defer n.unreadable.set()
+	check := n.compareWithMembers
+	if n.member == nil {
+		check = n.tryAllQueries
+	}
 	var logged string
 	return poll(ctx, pollInterval, func() bool {
-		err := n.compareWithMembers(ctx)
+		err := check(ctx)
 		if err == nil {
 			err = n.mislabeled()
 		}
@@ -57,6 +61,24 @@ func (n *Node) mislabeled() error {
 		return nil
 	}
 	return n.database.Mislabeled(n.settings.Load().kinds)
+}
+
+// tryAllQueries returns the failure of the first kind that this node cannot read, or nil.
+func (n *Node) tryAllQueries(ctx context.Context) error {
+	s := n.settings.Load()
+	for _, k := range s.kinds.Kinds() {
+		if k.Query() == "" {
+			continue
+		}
+		err := n.database.Try(ctx, k, nil, s.cfg.Origin.Timeout)
+		if errors.Is(err, postgres.ErrNoUsableItem) && !slices.Contains(kinds.Inputs(), k.Name()) {
+			continue // bad rows that no decision reads must not prevent a restart
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // compareWithMembers returns why this node would serve less than a ready member, or nil.

@@ -59,6 +59,9 @@ func (n *Node) Reload(cfg *config.Config) error {
 	if err := cfg.CheckLostInputs(current.kinds, s.kinds); err != nil {
 		return err
 	}
+	if err := cfg.CheckTopics(s.kinds); err != nil {
+		return fmt.Errorf("redis.mode of the running node %w", err)
+	}
 	// A node starts before the URL of its keys answers, but a running node requests new keys first.
 	if err := tryKeys("auth.jwt.jwks", s.keys, current.keys); err != nil {
 		return err
@@ -76,9 +79,11 @@ func (n *Node) Reload(cfg *config.Config) error {
 			return err
 		}
 	}
-	// This may fail, but then it has changed nothing.
-	if err := n.member.cluster.SetKeys(gossipKeys(cfg)); err != nil {
-		return fmt.Errorf("cluster.secret_keys: %w", err)
+	if n.member != nil {
+		// This may fail, but then it has changed nothing.
+		if err := n.member.cluster.SetKeys(gossipKeys(cfg)); err != nil {
+			return fmt.Errorf("cluster.secret_keys: %w", err)
+		}
 	}
 	changed := changedQueries(s.kinds, current.kinds)
 	if len(changed) == 0 || cfg.IsDev { // tests must not pass with an outdated query
@@ -116,7 +121,7 @@ func (n *Node) replace(s *settings, replaceOrigin func()) {
 				n.changes.SetKinds(s.kinds)
 			}
 			replaceOrigin()
-			n.member.shard.ReplaceKinds(n.cache.ReplaceKinds(s.kinds.Cache()))
+			n.shard.ReplaceKinds(n.cache.ReplaceKinds(s.kinds.Cache()))
 			n.settings.Store(s) // kindsOfTopic must know the new topics before their first event
 		})
 	}
@@ -145,8 +150,8 @@ func (n *Node) apply(s *settings) {
 	n.memory.limitsChanged()
 	n.cache.SetGrace(s.cfg.Coherence.Grace)
 	n.cache.SetAdaptiveTTL(adaptiveTTL(&s.cfg.Kinds.AdaptiveTTL))
-	n.member.shard.SetLimits(l.ActiveTenants, l.ActivationsPerSecond, s.cfg.Coherence.ResyncPerSecond)
-	n.member.shard.SetWatchLimit(l.TenantWatches)
+	n.shard.SetLimits(l.ActiveTenants, l.ActivationsPerSecond, s.cfg.Coherence.ResyncPerSecond)
+	n.shard.SetWatchLimit(l.TenantWatches)
 	select {
 	case n.applied <- struct{}{}:
 	default:

@@ -209,7 +209,8 @@ func (ListTenantsRequest_Order) EnumDescriptor() ([]byte, []int) {
 	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{10, 0}
 }
 
-// Ring maps partitions to owners.
+// Ring maps partitions to owners. With `redis.mode: none`, it has no members and no
+// owners, because each replica serves all tenants.
 type Ring struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Hash of the algorithm and the members' names, never 0. Equal epochs mean equal
@@ -1669,7 +1670,10 @@ type GetNodeResponse struct {
 	// kinds.preset. Empty with a kinds file.
 	Preset string `protobuf:"bytes,13,opt,name=preset,proto3" json:"preset,omitempty"`
 	// The node runs under `tenantry dev`. It has no bus, and activates no tenant.
-	Dev           bool `protobuf:"varint,14,opt,name=dev,proto3" json:"dev,omitempty"`
+	Dev bool `protobuf:"varint,14,opt,name=dev,proto3" json:"dev,omitempty"`
+	// The node runs with `redis.mode: none`. It knows no other node, so each call of this
+	// service concerns only the replica that receives it.
+	Replica       bool `protobuf:"varint,15,opt,name=replica,proto3" json:"replica,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1798,6 +1802,13 @@ func (x *GetNodeResponse) GetPreset() string {
 func (x *GetNodeResponse) GetDev() bool {
 	if x != nil {
 		return x.Dev
+	}
+	return false
+}
+
+func (x *GetNodeResponse) GetReplica() bool {
+	if x != nil {
+		return x.Replica
 	}
 	return false
 }
@@ -3155,7 +3166,7 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\x0emissing_owners\x18\x1b \x03(\tR\rmissingOwners\x129\n" +
 	"\x19requests_per_second_limit\x18\x1c \x01(\rR\x16requestsPerSecondLimit\"$\n" +
 	"\x0eGetNodeRequest\x12\x12\n" +
-	"\x04node\x18\x01 \x01(\tR\x04node\"\xbf\x03\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\"\xd9\x03\n" +
 	"\x0fGetNodeResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12\x18\n" +
@@ -3171,7 +3182,8 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\x11connections_limit\x18\v \x01(\rR\x10connectionsLimit\x12\x14\n" +
 	"\x05kinds\x18\f \x03(\tR\x05kinds\x12\x16\n" +
 	"\x06preset\x18\r \x01(\tR\x06preset\x12\x10\n" +
-	"\x03dev\x18\x0e \x01(\bR\x03dev\"q\n" +
+	"\x03dev\x18\x0e \x01(\bR\x03dev\x12\x18\n" +
+	"\areplica\x18\x0f \x01(\bR\areplica\"q\n" +
 	"\x11GetHistoryRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1f\n" +
 	"\vmax_samples\x18\x02 \x01(\rR\n" +

@@ -9,11 +9,16 @@ import (
 	"connectrpc.com/connect"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
 // ErrInterrupted means that the context ended before the node had left.
 var ErrInterrupted = errors.New("interrupted; the node continues to drain")
+
+// ErrOtherReplica means that a call has reached a replica with another name.
+var ErrOtherReplica = errors.New("another replica has answered, which knows only itself; " +
+	"pass the node's own address with --server")
 
 // DiedError means that the node died before it had left.
 type DiedError struct {
@@ -37,6 +42,8 @@ func (e *UnknownError) Unwrap() error { return e.Err }
 type Drain struct {
 	Total uint64 // tenants at the start
 	Left  uint64 // tenants to hand over
+	// IsReplica says that the node has redis.mode none, so it hands nothing over.
+	IsReplica bool
 
 	client  *client.Client
 	node    string
@@ -50,7 +57,7 @@ type Drain struct {
 }
 
 // Begin makes a node drain. The client may call any member. A goroutine may run until parent ends.
-// It returns the client's errors.
+// It returns the client's errors, or [ErrOtherReplica].
 func Begin(parent context.Context, c *client.Client, node string,
 	timeout time.Duration) (*Drain, error) {
 	ctx, cancel := context.WithTimeout(parent, timeout)
@@ -60,6 +67,7 @@ func Begin(parent context.Context, c *client.Client, node string,
 		return nil, err
 	}
 	d := &Drain{client: c, node: node, timeout: timeout, state: tenantryv1.Member_STATE_DRAINING}
+	d.IsReplica = members.GetEpoch() == rpc.ReplicaEpoch
 	if members.GetNode() == node {
 		begun, stopped := make(chan struct{}), make(chan bool, 1)
 		go func() {
@@ -74,6 +82,9 @@ func Begin(parent context.Context, c *client.Client, node string,
 		d.stopped = stopped
 	}
 	res, err := c.Drain(ctx, node)
+	if d.IsReplica && errors.Is(err, client.ErrNotFound) {
+		return nil, ErrOtherReplica
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +117,7 @@ const (
 )
 
 // Wait returns when the node has left. It calls progress before each poll. Errors: [*DiedError],
-// [*UnknownError], and [ErrInterrupted].
+// [*UnknownError], [ErrOtherReplica], and [ErrInterrupted].
 func (d *Drain) Wait(ctx context.Context, progress func()) error {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
@@ -138,6 +149,8 @@ func (d *Drain) poll(ctx context.Context) error {
 		return nil
 	case err != nil:
 		return &UnknownError{Err: err}
+	case d.IsReplica && res.GetNode() != d.node:
+		return fmt.Errorf("%s drains, but %w", d.node, ErrOtherReplica)
 	}
 	if res.GetNode() != d.node {
 		d.stopped = nil

@@ -158,17 +158,18 @@ func (r Rig) StartCluster(tb testing.TB, size int) (all Cluster) {
 	if r.Redis == nil {
 		r.Redis = redistest.Start(tb)
 	}
-	if r.Binary == "" {
-		r.Binary = Binary(tb)
+	member := func(i int, env ...string) *Process {
+		return r.Serve(tb, fmt.Sprint("node-", i), append(env,
+			"TENANTRY_CLUSTER_EXPECT="+strconv.Itoa(size), "TENANTRY_REDIS_ADDRESSES="+r.Redis.Addr())...)
 	}
 	seed := FreeAddress(tb)
-	all = Cluster{r.serve(tb, "node-0", size, "TENANTRY_LISTEN_GOSSIP="+seed)}
+	all = Cluster{member(0, "TENANTRY_LISTEN_GOSSIP="+seed)}
 	for i := 1; i < size; i++ {
-		all = append(all, r.serve(tb, fmt.Sprint("node-", i), size,
+		all = append(all, member(i,
 			"TENANTRY_LISTEN_GOSSIP="+FreeAddress(tb), "TENANTRY_CLUSTER_JOIN="+seed))
 	}
 	for _, n := range all {
-		Until(tb, n.Name+" is ready", func() bool { return Answers(n.Admin + "/readyz") })
+		n.AwaitReady()
 		if size == 1 {
 			break // it may want a token for the next question
 		}
@@ -180,8 +181,33 @@ func (r Rig) StartCluster(tb testing.TB, size int) (all Cluster) {
 	return all
 }
 
-func (r Rig) serve(tb testing.TB, name string, size int, env ...string) *Process {
+// AsReplica is the variable for a node without Redis.
+const AsReplica = "TENANTRY_REDIS_MODE=none"
+
+// StartReplicas starts nodes with redis.mode none, and waits until each is ready.
+func (r Rig) StartReplicas(tb testing.TB, size int) (all Cluster) {
 	tb.Helper()
+	for i := range size {
+		all = append(all, r.Serve(tb, fmt.Sprint("node-", i), AsReplica))
+	}
+	for _, n := range all {
+		n.AwaitReady()
+	}
+	return all
+}
+
+// AwaitReady waits until a node is ready.
+func (p *Process) AwaitReady() {
+	p.TB.Helper()
+	Until(p.TB, p.Name+" is ready", func() bool { return Answers(p.Admin + "/readyz") })
+}
+
+// Serve starts a node with more variables, which name its bus. It does not wait.
+func (r Rig) Serve(tb testing.TB, name string, env ...string) *Process {
+	tb.Helper()
+	if r.Binary == "" {
+		r.Binary = Binary(tb)
+	}
 	rpc, admin, resp := FreeAddress(tb), FreeAddress(tb), FreeAddress(tb)
 	configFile := WriteFile(tb, "tenantry.yaml", r.Config)
 	command := []string{r.Binary, "serve", "--config", configFile}
@@ -190,9 +216,8 @@ func (r Rig) serve(tb testing.TB, name string, size int, env ...string) *Process
 		command = append([]string{"sh", "-c", limit, "sh"}, command...)
 	}
 	n := Spawn(tb, append(env,
-		"TENANTRY_NODE_NAME="+name, "TENANTRY_CLUSTER_EXPECT="+strconv.Itoa(size),
+		"TENANTRY_NODE_NAME="+name, "TENANTRY_ORIGIN_URL="+r.Origin,
 		"TENANTRY_LISTEN_RPC="+rpc, "TENANTRY_LISTEN_ADMIN="+admin, "TENANTRY_LISTEN_RESP="+resp,
-		"TENANTRY_REDIS_ADDRESSES="+r.Redis.Addr(), "TENANTRY_ORIGIN_URL="+r.Origin,
 		"TENANTRY_TELEMETRY_LOG_LEVEL=warn", "TENANTRY_TELEMETRY_PPROF=true"), command...)
 	n.URL, n.Admin, n.RESP = "http://"+rpc, "http://"+admin, resp
 	n.Name, n.ConfigFile = name, configFile
