@@ -1,6 +1,12 @@
 package kinds_test
 
-import "testing"
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+)
 
 func TestNullTenant(t *testing.T) {
 	const file = `kinds:
