@@ -97,7 +97,7 @@ func (t trial) catch(ctx context.Context, m *mutants, o *mutationOptions,
 func catching() []checker.Rule {
 	return []checker.Rule{
 		checker.RuleFresh, checker.RuleAge, checker.RuleKnownOld, checker.RuleDecision,
-		checker.RuleCurrent,
+		checker.RuleCurrent, checker.RuleGrant,
 	}
 }
 

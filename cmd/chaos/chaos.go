@@ -38,7 +38,10 @@ With --origin postgres, the items are in a real PostgreSQL, and writers use only
 may be one bound behind the COMMIT. Exit status 1 also if a write failed or was blocked, or if a
 node does not answer from memory again within --settle of the quiet time after a fault. With
 --null-tenants, some changes invalidate a key in all tenants, so lower --fresh. During
-broken-reload, even a single node must answer each read and each decision.
+broken-reload, even a single node must answer each read and each decision. With --confirm-no,
+customers join or pay, and must get in at their next request.
+
+With --redis none, the nodes are replicas, and the libraries reach them through one address.
 
 ` + faultsHelp(),
 		example: `  chaos --for 10m --seed 7
@@ -47,7 +50,8 @@ broken-reload, even a single node must answer each read and each decision.
   chaos --nodes 3 --saas --overlap --more-faults kinds-restart,kinds-reload
   chaos --nodes 3 --for 5m --redis sharded --redis-server valkey-server
   chaos --nodes 2 --grace 10s --max-stale 20s
-  chaos --nodes 3 --origin postgres --pgbouncer /usr/sbin/pgbouncer`,
+  chaos --nodes 3 --origin postgres --pgbouncer /usr/sbin/pgbouncer
+  chaos --nodes 3 --origin postgres --redis none --confirm-no`,
 		flags: "for hold quiet hot faults fresh overlap resyncs redis decisions libraries saas " +
 			"origin postgres-bin pgbouncer settle only-promise more-faults current confirm-no ends " +
 			"null-tenants poll relaxed-proofs busy-wallets grace",
@@ -89,12 +93,17 @@ func faultsHelp() string {
 	postgres := nemesis.Defaults(&testbed.Config{
 		Redis: testbed.Standalone, OriginType: testbed.Postgres,
 	})
+	replicas := nemesis.Defaults(&testbed.Config{Nodes: 2, Redis: testbed.NoRedis})
 	lines := []string{
 		"Faults: " + strings.Join(single, ", "),
 		"Only with several nodes: " + strings.Join(all[len(single):], ", "),
 		"With --origin postgres: " + strings.Join(postgres, ", "),
+		"With --redis none, in place of those of Redis: " + strings.Join(replicas, ", "),
 	}
 	for _, mode := range testbed.RedisModes()[1:] {
+		if mode == testbed.NoRedis {
+			continue
+		}
 		names := nemesis.Defaults(&testbed.Config{Redis: mode})
 		lines = append(lines, "With --redis "+mode+": "+strings.Join(names, ", "))
 	}
@@ -114,7 +123,7 @@ func unlessOnlyPromise(check engine.Check) engine.Check {
 // answeredByCluster checks that running nodes of a cluster answer every read. A single node may
 // have no answer during a fault, except for one of Redis servers.
 func answeredByCluster(r *engine.Run, row *engine.Row) string {
-	if r.Nodes == 1 && r.Redis == testbed.Standalone {
+	if r.Nodes == 1 && (r.Redis == testbed.Standalone || r.Redis == testbed.NoRedis) {
 		return ""
 	}
 	return engine.AtMost("errors", 0)(r, row)

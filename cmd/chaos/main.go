@@ -255,6 +255,8 @@ func validateOrigin(s *engine.Settings) error {
 	case !isPostgres && (s.Ends || s.NullTenants || s.PostgresBin+s.PgBouncer != ""):
 		return errors.New("--ends, --null-tenants, --postgres-bin, and --pgbouncer " +
 			"need --origin postgres")
+	case !isPostgres && s.Redis == testbed.NoRedis:
+		return errors.New("--redis none needs --origin postgres")
 	case isPostgres && (s.SaaS || !s.LiveBalances):
 		return errors.New("--origin postgres has live balances, and works without --saas")
 	case s.BusyWallets > 0 && (isPostgres || s.Writes == 0):

@@ -33,6 +33,7 @@ const (
 	RuleOutage      Rule = "outage"      // PROVISIONAL in an outage, with a fault besides its TTL
 	RuleGrace       Rule = "grace"       // PROVISIONAL in an outage, but not right within the grace
 	RuleDecision    Rule = "decision"    // a decision that does not follow from its inputs
+	RuleGrant       Rule = "grant"       // a confirmed no that misses an earlier commit
 	RuleBothSides   Rule = "both-sides"  // a yes that only an event supports, and the origin does not
 	RuleRollback    Rule = "rollback"    // a FRESH role or user that the origin has not shown in time
 

@@ -20,7 +20,7 @@ func (c *Checker) checkDecision(r *history.Read) *Violation {
 	if !d.consistent() {
 		return &Violation{Rule: RuleDecision, Read: *r, Commit: -1}
 	}
-	v := cmp.Or(d.checkUser(), d.checkPlan())
+	v := cmp.Or(d.checkUser(), d.checkPlan(), d.checkGrant())
 	if !d.SkipCredits {
 		v = cmp.Or(v, d.checkAmount(d.Cost, d.CostNumber), d.checkBalance())
 	}

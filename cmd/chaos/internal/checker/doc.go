@@ -20,6 +20,9 @@
 // miss an event only if a late origin showed the old value afterward, or as the PROVISIONAL value
 // of an event that came later. A row that ends at a time is a commit at that time.
 //
+// With decisions.confirm_no and PostgreSQL, a missing user or balance has a bound of 0 too, unless
+// triggers were off, or the node has counted a no as unconfirmed meanwhile.
+//
 // In a dispute, a yes needs a state of the origin that allows it too. A no may follow from either
 // side. The event of a role or a user is FRESH without the origin only for max_lag and the bound.
 //

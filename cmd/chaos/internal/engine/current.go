@@ -2,8 +2,14 @@ package engine
 
 import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/workload"
 )
+
+// afterGrant is the key of [Report.Confirmed] for the decisions of customers.
+const afterGrant = "after a grant"
+
+func (r *Run) hasCustomers() bool { return r.ConfirmNo && r.OriginType == testbed.Postgres }
 
 // countCurrent counts an answer that the checker has judged with a bound of 0.
 func (r *summary) countCurrent(q *history.Read, res *Report) {
@@ -11,6 +17,8 @@ func (r *summary) countCurrent(q *history.Read, res *Report) {
 	case !q.Answered():
 	case q.Current:
 		res.Current[name]++
+	case q.AfterGrant:
+		res.Confirmed[afterGrant]++
 	case q.SaysCurrent:
 		res.Confirmed[name]++
 	}
@@ -33,6 +41,9 @@ func (r *Run) missedCurrent(res *Report) (missed []string) {
 	}
 	if r.ConfirmNo {
 		require("confirmed no", res.Confirmed, history.Connect, history.GRPC)
+	}
+	if r.hasCustomers() && res.Confirmed[afterGrant] == 0 {
+		missed = append(missed, "no decision after a grant was checked")
 	}
 	return missed
 }

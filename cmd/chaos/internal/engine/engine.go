@@ -260,6 +260,9 @@ func (r *Run) execute(ctx context.Context) (err error) {
 	g.Go(func() error { libraries.Run(ctx, r.Libraries); return nil })
 	g.Go(func() error { readers.AskCurrent(ctx, r.Seed, r.Current, libraries); return nil })
 	g.Go(func() error { r.writer().Run(ctx, r.Seed, time.Second); return nil })
+	if r.hasCustomers() {
+		g.Go(func() error { readers.RunCustomers(ctx, r.Seed); return nil })
+	}
 	g.Go(func() error { r.stalls.watch(ctx, r.Log); return nil })
 	g.Go(func() error {
 		for testbed.Sleep(ctx, checkInterval) {

@@ -13,6 +13,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/checker"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
 // newTestRun returns a run without a cluster.
@@ -102,6 +103,30 @@ func TestStalledReadsAreNotJudged(t *testing.T) {
 	r.Log.Append([]history.Read{q})
 	if v := newReport([]*Run{r}).Rows[0].Values; v["machine stalled"] != 1 || v["errors"] != 0 {
 		t.Error(v)
+	}
+}
+
+func TestOnlyTheCutReplicaMayFail(t *testing.T) {
+	for _, c := range []struct {
+		name, redis string
+		node        uint8
+		protocol    history.Protocol
+		want        bool
+	}{
+		{"that replica", testbed.NoRedis, 1, history.Connect, true},
+		{"another replica", testbed.NoRedis, 0, history.Connect, false},
+		{"through the balancer", testbed.NoRedis, 0, history.GoLibrary, true},
+		{"that node of a cluster", testbed.Standalone, 1, history.Connect, false},
+	} {
+		r := summary{newTestRun(Scenario{})}
+		r.Redis = c.redis
+		r.faults = []history.Fault{{Node: "n2", Origin: true, End: time.Minute}}
+		q := read(time.Second, time.Second)
+		q.Node = c.node
+		q.Protocol = c.protocol
+		if got := r.originFailed(&q); got != c.want {
+			t.Errorf("%s: excused is %t, want %t", c.name, got, c.want)
+		}
 	}
 }
 

@@ -212,10 +212,16 @@ func (r *summary) originFailed(q *history.Read) bool {
 			return tooOld
 		}
 		if f.Origin && q.Sent <= f.End+history.OriginRecovery {
-			return f.Node == "" || r.peersFailed(q)
+			return f.Node == "" || r.peersFailed(q) || r.mayHaveAskedReplica(q, f.Node)
 		}
 		return f.Late && demanding && q.Sent <= f.End+r.MaxLag
 	})
+}
+
+// mayHaveAskedReplica reports whether a read may depend on a node that has no other one to ask. The
+// balancer of a library chooses any.
+func (r *summary) mayHaveAskedReplica(q *history.Read, name string) bool {
+	return r.Redis == testbed.NoRedis && (q.Protocol.IsLibrary() || q.Node+1 == testbed.Number(name))
 }
 
 // peersFailed reports whether overlapping faults may have left a node without the origin no other
@@ -362,8 +368,9 @@ func Decided(r *Run, row *Row) string {
 	if r.Decisions == 0 || row != r.rows[len(r.rows)-1] {
 		return ""
 	}
+	forwards := r.HasRing() && r.Nodes > replicas
 	for _, name := range []string{"allowed", "denied", "forwarded"} {
-		if r.sum(name) == 0 && (name != "forwarded" || r.Nodes > replicas) {
+		if r.sum(name) == 0 && (name != "forwarded" || forwards) {
 			return "no decision was " + name
 		}
 	}

@@ -262,6 +262,8 @@ type Read struct {
 	Definitions Definitions
 	// Current is part of the request. SaysCurrent is part of the answer, also of a confirmed no.
 	Current, SaysCurrent bool
+	// AfterGrant marks a decision right after a commit, at a node that confirmed each no meanwhile.
+	AfterGrant bool
 }
 
 // IsCurrent reports whether the answer must be current.

@@ -42,7 +42,10 @@ func faults(c *testbed.Config) []fault {
 	if c.Redis == testbed.Standalone {
 		all = append(all, fault{"node-join-late", partNodes, false, true, joinLate})
 	}
-	all = append(all, clusterFaults()...)
+	if c.HasRing() {
+		all = append(all, peerFaults()...)
+	}
+	all = append(all, deploymentFaults()...)
 	if c.Redis == testbed.Standalone && !isPostgres {
 		all = append(all,
 			fault{"kinds-restart", partNodes, false, true, rollKinds((*testbed.Node).RestartWithKinds)},
@@ -53,7 +56,7 @@ func faults(c *testbed.Config) []fault {
 
 // graceFaults returns the faults that need coherence.grace.
 func graceFaults(c *testbed.Config) []fault {
-	if c.Grace == 0 || c.Redis != testbed.Standalone {
+	if c.Grace == 0 || (c.Redis != testbed.Standalone && c.Redis != testbed.NoRedis) {
 		return nil
 	}
 	return []fault{{"blackout", partOrigin, false, true, blackOut}}
@@ -66,7 +69,9 @@ func blackOut(ctx context.Context, i *injection) (func() error, error) {
 	i.after = i.Config.Bound // the nodes reconnect at growing intervals
 	setBoth := func(i *injection, f proxy.Fault) {
 		i.setOriginLink(f)
-		i.setBus(f)
+		if i.Config.Redis != testbed.NoRedis {
+			i.setBus(f)
+		}
 	}
 	return onLink(setBoth, disconnect)(ctx, i)
 }
@@ -88,6 +93,9 @@ func silence(*injection) proxy.Fault    { return proxy.Fault{FreezeDown: true} }
 func delay(i *injection) proxy.Fault    { return proxy.Fault{Delay: i.upTo(i.hold / 4)} }
 
 func busFaults(c *testbed.Config) []fault {
+	if c.Redis == testbed.NoRedis {
+		return nil
+	}
 	if c.Redis != testbed.Standalone {
 		return serverFaults(c.Redis)
 	}
@@ -140,7 +148,7 @@ func responseFaults() (all []fault) {
 	return all
 }
 
-func clusterFaults() []fault {
+func peerFaults() []fault {
 	return []fault{
 		{"peer-cut", partPeers, true, false, onLink((*injection).setCalls, disconnect)},
 		{"peer-freeze", partPeers, true, false, onLink((*injection).setCalls, freeze)},
@@ -151,6 +159,11 @@ func clusterFaults() []fault {
 		{"gossip-mute", partPeers, true, false, onGossip(testbed.From, disconnect)},
 		{"gossip-freeze", partPeers, true, false, onGossip(testbed.Both, freeze)},
 		{"split", partPeers, false, false, split},
+	}
+}
+
+func deploymentFaults() []fault {
+	return []fault{
 		{"node-drain", partNodes, true, false, drainNode},
 		{"node-restart", partNodes, true, false, restartNode},
 		{"node-join", partNodes, false, false, joinNode},

@@ -77,10 +77,15 @@ func Names(c *testbed.Config) []string { return namesOf(faults(c)) }
 
 // Defaults returns the faults of a run that names none. A bus of several servers gets only its own
 // faults, and a single server gets all that keep the kinds. PostgreSQL gets its own, with a few of
-// its links.
+// its links. Replicas also restart, and lose the database one by one.
 func Defaults(c *testbed.Config) (names []string) {
 	isPostgres := c.OriginType == testbed.Postgres
 	switch {
+	case c.Redis == testbed.NoRedis:
+		names = append(namesOf(graceFaults(c)), "origin-freeze")
+		if c.Nodes > 1 {
+			names = append(names, "origin-cut-one", "origin-freeze-one", "node-restart")
+		}
 	case c.Redis != testbed.Standalone:
 		names = namesOf(serverFaults(c.Redis))
 	case isPostgres:

@@ -25,6 +25,20 @@ func TestFaultsAreDocumented(t *testing.T) {
 	}
 }
 
+func TestReplicasHaveNoFaultsOfRedisOrPeers(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		c := &testbed.Config{Nodes: nodes, Redis: testbed.NoRedis, OriginType: testbed.Postgres}
+		if err := Check(Defaults(c), Names(c)); err != nil {
+			t.Error(err)
+		}
+		for _, f := range faults(c) {
+			if f.part == partBus || f.part == partPeers {
+				t.Errorf("%d replicas have the fault %s", nodes, f.name)
+			}
+		}
+	}
+}
+
 func TestUnknownFaults(t *testing.T) {
 	single := Names(&testbed.Config{Nodes: 1, Redis: testbed.Standalone})
 	several := Names(&testbed.Config{Nodes: 2, Redis: testbed.Standalone})

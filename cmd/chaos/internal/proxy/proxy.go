@@ -46,9 +46,10 @@ type Identify struct {
 	Datagram func(net.Addr) (caller string, ok bool)
 }
 
-// Proxy passes connections on to a server. Create it with [Start] or [StartIdentifying].
+// Proxy passes connections on to a server. Create it with [Start], [StartIdentifying], or
+// [StartBalancer].
 type Proxy struct {
-	target   string
+	target   func() string
 	identify Identify
 	tcp      net.Listener
 	udp      *net.UDPConn // nil without datagrams
@@ -87,6 +88,13 @@ func Start(target string) (*Proxy, error) { return StartIdentifying(target, Iden
 
 // StartIdentifying is like [Start] for a proxy that distinguishes callers.
 func StartIdentifying(target string, identify Identify) (*Proxy, error) {
+	return start(func() string { return target }, identify)
+}
+
+// StartBalancer is like [Start] for a proxy that chooses a target for each connection.
+func StartBalancer(target func() string) (*Proxy, error) { return start(target, Identify{}) }
+
+func start(target func() string, identify Identify) (*Proxy, error) {
 	p := &Proxy{
 		target: target, identify: identify, faults: make(map[string]Fault),
 		changed: make(chan struct{}), conns: make(map[*conn]struct{}),
@@ -202,7 +210,7 @@ func (p *Proxy) faultOf(c *conn) Fault {
 func (p *Proxy) targetOf(c *conn) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return cmp.Or(p.faults[c.caller].Target, p.target)
+	return cmp.Or(p.faults[c.caller].Target, p.target())
 }
 
 // disconnects reports whether a connection must not exist now. Callers hold mu.
@@ -404,7 +412,7 @@ func (p *Proxy) receiveDatagrams() {
 
 // forwardDatagrams writes the datagrams of a caller when they are due and not frozen.
 func (p *Proxy) forwardDatagrams(c *conn, queue <-chan chunk) {
-	to, err := net.ResolveUDPAddr("udp", p.target)
+	to, err := net.ResolveUDPAddr("udp", p.target())
 	for next := range queue {
 		<-time.After(time.Until(next.due))
 		if err == nil && p.awaitThaw(c, true) && p.update(c, func() {}) {

@@ -26,11 +26,12 @@ const (
 	Sentinel     = "sentinel"   // three sentinels, a master, and two replicas
 	RedisCluster = "cluster"    // three masters with a replica each
 	Sharded      = "sharded"    // the same, with sharded pub/sub
+	NoRedis      = "none"       // the nodes are replicas, and need [Postgres]
 )
 
 // RedisModes returns the values of Config.Redis.
 func RedisModes() []string {
-	return []string{Standalone, Endpoint, Sentinel, RedisCluster, Sharded}
+	return []string{Standalone, Endpoint, Sentinel, RedisCluster, Sharded, NoRedis}
 }
 
 const (

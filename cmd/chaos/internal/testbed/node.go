@@ -33,7 +33,7 @@ type Node struct {
 	// [Standalone].
 	Bus, Origin *proxy.Proxy
 
-	// rpcProxy and gossipProxy receive the traffic of the other nodes; nil for a single node.
+	// rpcProxy and gossipProxy receive the traffic of the other nodes; nil without a ring.
 	rpcProxy, gossipProxy *proxy.Proxy
 	cluster               *Cluster
 	process               process
@@ -85,7 +85,7 @@ func (n *Node) open() error {
 		n.RESP = net.JoinHostPort("127.0.0.1", port)
 	}
 	var err error
-	if c.Bus == nil {
+	if c.redis != nil {
 		if n.Bus, err = proxy.Start(c.redis.at); err != nil {
 			return err
 		}
@@ -99,7 +99,7 @@ func (n *Node) open() error {
 		patience = lockWait
 	}
 	n.Origin.OnSlow(patience, func() { c.log.OriginSlow(patience) })
-	if c.cfg.Nodes == 1 {
+	if !c.cfg.HasRing() {
 		return nil
 	}
 	identify := proxy.Identify{Stream: callerOf}
@@ -189,7 +189,7 @@ origin: {%s%s%s%s}
 	if cfg.Secure {
 		text += securePorts
 	}
-	if cfg.Nodes == 1 {
+	if !cfg.HasRing() {
 		return text
 	}
 	var join []string
@@ -249,6 +249,8 @@ func (n *Node) Zone() string {
 func (n *Node) busKeys() string {
 	const format = `addresses: ["%s"]`
 	switch c := n.cluster; {
+	case c.cfg.Redis == NoRedis:
+		return "mode: none"
 	case c.Bus != nil:
 		return fmt.Sprintf(format, strings.Join(c.Bus.addresses, `", "`)) + c.Bus.options
 	case c.cfg.Direct:

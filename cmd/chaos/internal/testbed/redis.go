@@ -93,6 +93,9 @@ func withoutFiles(more ...string) []string {
 }
 
 func (c *Cluster) startRedis(ctx context.Context) (err error) {
+	if c.cfg.Redis == NoRedis {
+		return nil
+	}
 	if c.cfg.Redis != Standalone {
 		return c.startBus(ctx)
 	}

@@ -96,10 +96,13 @@ type Config struct {
 	Secure bool
 }
 
+// HasRing reports whether the nodes know of each other.
+func (c *Config) HasRing() bool { return c.Nodes > 1 && c.Redis != NoRedis }
+
 // Cluster is a running cluster with its Redis and its origin.
 type Cluster struct {
 	// Redis is a client of the nodes' server that does not use a proxy. It needs [Standalone].
-	// The other modes have a Bus.
+	// Several servers are a Bus.
 	Redis *redis.Client
 	Bus   *Bus
 	// Database is nil unless the origin is [Postgres].
@@ -122,8 +125,9 @@ type Cluster struct {
 	// These count the calls of StartWrongServer and DemoteRedis.
 	wrongServers, demotions int
 	originAt                string
-	prometheus              *Prometheus // nil unless it was started
-	bare                    process     // see StartBare
+	prometheus              *Prometheus  // nil unless it was started
+	balancer                *proxy.Proxy // nil unless the nodes are replicas
+	bare                    process      // see StartBare
 	admin                   http.Client
 	server                  *http.Server
 	stopped                 chan struct{} // closed when server has ended
@@ -146,7 +150,10 @@ func New(ctx context.Context, cfg Config, log *history.Log, o *origin.Origin) (*
 	if err := c.startOrigin(ctx, o); err != nil {
 		return c, err
 	}
-	return c, c.startNodes(ctx)
+	if err := c.startNodes(ctx); err != nil || cfg.Redis != NoRedis {
+		return c, err
+	}
+	return c, c.startBalancer()
 }
 
 func (c *Cluster) startOrigin(ctx context.Context, o *origin.Origin) error {
@@ -215,7 +222,7 @@ func (c *Cluster) startNodes(ctx context.Context) error {
 			Sleep(starting, 200*time.Millisecond)
 		}
 	}
-	if err := g.Wait(); err != nil || c.cfg.Nodes == 1 {
+	if err := g.Wait(); err != nil || !c.cfg.HasRing() {
 		return err
 	}
 	return c.AwaitWholeRing(ctx)
@@ -264,7 +271,7 @@ func (c *Cluster) AddTemporary(ctx context.Context) (*Node, error) {
 func (c *Cluster) AwaitRing(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	for !SameRing(ctx, c.Running()) {
+	for c.cfg.HasRing() && !SameRing(ctx, c.Running()) {
 		if !Sleep(ctx, 10*pollInterval) {
 			return fmt.Errorf("the nodes have no common ring after %v", readyTimeout)
 		}
@@ -350,6 +357,9 @@ func (c *Cluster) Close() {
 		c.prometheus.kill()
 	}
 	c.bare.kill()
+	if c.balancer != nil {
+		c.balancer.Close()
+	}
 	for _, n := range c.Nodes() {
 		n.close()
 	}

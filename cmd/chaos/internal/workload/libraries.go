@@ -38,14 +38,11 @@ type Libraries []*application
 // so that nodes follow the tenants of others. The caller closes the result, also after an error.
 func (r *Readers) StartLibraries(seed uint64) (all Libraries, _ error) {
 	timeout := max(libraryTimeout, 2*r.Timeout)
-	cfg := library.Config{TimeoutMs: timeout.Milliseconds()}
-	for _, n := range r.Cluster.Nodes() {
-		cfg.Nodes = append(cfg.Nodes, n.URL)
-	}
+	cfg := library.Config{Nodes: r.Cluster.LibraryURLs(), TimeoutMs: timeout.Milliseconds()}
 	start := map[history.Protocol]func(library.Config) (library.Client, error){
 		history.GoLibrary: library.StartGo, history.TypeScript: library.StartTypeScript,
 	}
-	for _, cfg.Route = range []bool{true, false}[:min(2, len(cfg.Nodes))] {
+	for _, cfg.Route = range []bool{true, false}[:min(2, len(r.Cluster.Nodes()))] {
 		for _, protocol := range history.Libraries() {
 			client, err := start[protocol](cfg)
 			if err != nil {
