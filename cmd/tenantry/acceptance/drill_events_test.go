@@ -13,6 +13,7 @@ type drillEvent struct {
 	name, what string
 	prepare    func(*production) // before the deployment; optional
 	run        func(*production) // under traffic
+	onlyMode   string            // of Redis; empty means both
 
 	needsGrace bool          // otherwise, all groups must get fresh answers
 	maxWrite   time.Duration // the longest wait of the writer; 0 means any
@@ -115,13 +116,15 @@ var drillEvents = []drillEvent{
 		run: func(p *production) {
 			p.redis.Stop()
 			keepAsking(pastBound)
-			for _, n := range p.nodes {
-				n.Restart()
-				p.awaitReady()
-			}
+			restartNodes(p)
 			keepAsking(pastBound)
 			p.redis.Restart()
 		},
+		onlyMode: withRedis,
+	},
+	{
+		name: "deployment", what: "Both replicas restart in turn.",
+		run: restartNodes, onlyMode: withoutRedis,
 	},
 	{
 		name: "restart", what: "PostgreSQL restarts in 2 s.",
@@ -184,6 +187,13 @@ func migration(sql string) func(*production) {
 		p.exec(sql)
 		keepAsking(pastBound)
 		p.apply()
+	}
+}
+
+func restartNodes(p *production) {
+	for _, n := range p.nodes {
+		n.Restart()
+		p.awaitReady()
 	}
 }
 

@@ -201,10 +201,16 @@ func (p *production) apply() {
 }
 
 // deploy starts all other servers, and warms the tenants.
-func (p *production) deploy() {
+func (p *production) deploy(mode string) {
 	p.administer("analyze")
 	p.install(nodesFile, p.config)
-	p.startNodes()
+	if mode == withoutRedis {
+		for range 2 {
+			p.startNode("TENANTRY_REDIS_MODE=none")
+		}
+	} else {
+		p.startCluster()
+	}
 	p.startBalancer()
 	p.awaitProofs()
 	p.askers = map[string]asker{
@@ -215,31 +221,37 @@ func (p *production) deploy() {
 	nodetest.Until(p.t, "the tenants are warm", p.isWarm)
 }
 
-// startNodes starts a cluster of two, and its Redis.
-func (p *production) startNodes() {
+// startCluster starts a cluster of two, and its Redis.
+func (p *production) startCluster() {
 	p.redis = redistest.Start(p.t)
 	gossip := []string{nodetest.FreeAddress(p.t), nodetest.FreeAddress(p.t)}
-	for i := range gossip {
-		name := fmt.Sprint("node-", i)
-		rpc := nodetest.FreeAddress(p.t)
-		admin := nodetest.FreeAddress(p.t)
-		n := nodetest.Spawn(p.t, []string{
-			"TENANTRY_NODE_NAME=" + name,
-			"TENANTRY_LISTEN_RPC=" + rpc,
-			"TENANTRY_LISTEN_ADMIN=" + admin,
-			"TENANTRY_LISTEN_GOSSIP=" + gossip[i],
-			"TENANTRY_CLUSTER_JOIN=" + strings.Join(gossip, ","),
+	for _, address := range gossip {
+		p.startNode(
+			"TENANTRY_LISTEN_GOSSIP="+address,
+			"TENANTRY_CLUSTER_JOIN="+strings.Join(gossip, ","),
 			"TENANTRY_CLUSTER_EXPECT=2",
 			"TENANTRY_CLUSTER_PEER_SECRET=the-secret-that-both-nodes-of-the-drill-share",
-			"TENANTRY_REDIS_ADDRESSES=" + p.redis.Addr(),
-			"TENANTRY_ORIGIN_POSTGRES_URL=" + p.nodesURL,
-		}, nodetest.Binary(p.t), "serve", "--config", p.path(nodesFile))
-		n.Name = name
-		n.URL = "https://" + rpc
-		n.Admin = "https://" + admin
-		n.Access = nodetest.Access{TLS: p.trust(), Token: p.secrets.opsToken}
-		p.nodes = append(p.nodes, n)
+			"TENANTRY_REDIS_ADDRESSES="+p.redis.Addr(),
+		)
 	}
+}
+
+func (p *production) startNode(env ...string) {
+	name := fmt.Sprint("node-", len(p.nodes))
+	rpc := nodetest.FreeAddress(p.t)
+	admin := nodetest.FreeAddress(p.t)
+	env = append(env,
+		"TENANTRY_NODE_NAME="+name,
+		"TENANTRY_LISTEN_RPC="+rpc,
+		"TENANTRY_LISTEN_ADMIN="+admin,
+		"TENANTRY_ORIGIN_POSTGRES_URL="+p.nodesURL,
+	)
+	n := nodetest.Spawn(p.t, env, nodetest.Binary(p.t), "serve", "--config", p.path(nodesFile))
+	n.Name = name
+	n.URL = "https://" + rpc
+	n.Admin = "https://" + admin
+	n.Access = nodetest.Access{TLS: p.trust(), Token: p.secrets.opsToken}
+	p.nodes = append(p.nodes, n)
 }
 
 func (p *production) trust() *tls.Config { return &tls.Config{RootCAs: p.secrets.authority.Pool()} }

@@ -1,6 +1,7 @@
 package acceptance
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -11,10 +12,26 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
+// The values of redis.mode in the drill.
+const (
+	withRedis    = "standalone"
+	withoutRedis = "none"
+)
+
 // TestDrill runs each event in a production of its own, and prints the table of docs/faults.md.
-// That page describes the method. UPDATE=1 writes the table there.
+// That page describes the method. UPDATE=1 writes the table there. REDIS=none uses replicas.
 func TestDrill(t *testing.T) {
-	rows := make([]string, len(drillEvents))
+	mode := cmp.Or(os.Getenv("REDIS"), withRedis)
+	if mode != withRedis && mode != withoutRedis {
+		t.Fatalf("REDIS is %q, want %s or %s", mode, withRedis, withoutRedis)
+	}
+	if mode == withoutRedis && os.Getenv("UPDATE") != "" {
+		t.Fatal("the manual has the table of a cluster, so leave out UPDATE or REDIS")
+	}
+	events := slices.DeleteFunc(slices.Clone(drillEvents), func(e drillEvent) bool {
+		return e.onlyMode != "" && e.onlyMode != mode
+	})
+	rows := make([]string, len(events))
 	t.Cleanup(func() {
 		table := drillHeader + strings.Join(rows, "")
 		fmt.Print("\n", table, "\n")
@@ -26,14 +43,14 @@ func TestDrill(t *testing.T) {
 		}
 		writeDrillTable(t, table)
 	})
-	for i, e := range drillEvents {
+	for i, e := range events {
 		t.Run(e.name, func(t *testing.T) {
 			t.Parallel()
 			p := newProduction(t)
 			if e.prepare != nil {
 				e.prepare(p)
 			}
-			p.deploy()
+			p.deploy(mode)
 			load := startTraffic(p)
 			defer func() { // an event that cannot finish has a row too
 				load.stop()
