@@ -24,10 +24,12 @@ CHECKS ?=
 # The target at which one of them continues.
 FROM ?=
 # A regular expression that selects benchmarks. SERVERS='valkey=valkey-server' adds servers to
-# BENCH=PipelinedGet.
+# BENCH=PipelinedGet. SIDES=previous,cluster selects the sides of BENCH=Cost.
 BENCH ?= .
 # A regular expression that selects events of "make drill".
 EVENTS ?= .
+# The redis.mode of "make drill": standalone for a cluster, or none for two replicas.
+REDIS ?= standalone
 # A folder with public cache traces for "make eviction". Default: only generated loads.
 TRACES ?=
 # The folder to which "make eviction" writes performance.md and its plot.
@@ -53,6 +55,7 @@ C_COMPILER := $(firstword $(CC)):gcc $(firstword $(CC)):libc6-dev
 POSTGRES := $(firstword $(wildcard /usr/lib/postgresql/*/bin/initdb) initdb):postgresql
 POOLERS := /usr/sbin/pgbouncer:pgbouncer /usr/sbin/pgpool:pgpool2
 NGINX := $(firstword $(wildcard /usr/sbin/nginx) nginx):nginx
+HAPROXY := /usr/sbin/haproxy:haproxy
 GOLANGCI_LINT := go tool -modfile=.ci/tools/golangci.mod golangci-lint
 # The packages for "go fix". One program predates its rules.
 FIXED := $$(go list ./... | grep -v /client-checks/protocols/redis)
@@ -66,6 +69,9 @@ SIZE := -short
 # The trials of the gate. Nodes have their default times, so a fault must outlast the bound of 4 s.
 PROMISE := go run ./cmd/chaos --only-promise --for 0 --hold 6s --quiet 2s --tenants 40 --hot 6 \
   --writes 20 --reads 200 --readers 24 --decisions 30 --copies 2000 --libraries 500
+# Each replica loads all tenants, and customers add misses. All faults fit into ten minutes.
+REPLICA_TRIAL := --nodes 3 --origin postgres --redis none --confirm-no --tenants 100 --hot 25 \
+  --reads 300 --decisions 50 --copies 2000 --libraries 1000 --quiet 11s --fresh 99
 # TestMemory and TestDrill need an idle machine, TestProxies more servers, and TestGuest Knex. The
 # other tests need loopback addresses beyond 127.0.0.1, which macOS lacks.
 SKIP := -skip '^(TestMemory|TestDrill|TestProxies|TestGuest.*$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestSecurityPage))$$'
@@ -212,12 +218,16 @@ sweep: build ## Cut and misspell the manual's files, and look for a yes without 
 
 .PHONY: drill
 drill: build ## Count the decisions that ordinary events cost (EVENTS=failover; UPDATE=1 writes docs/faults.md)
-	@bash .ci/prepare-tests $(POSTGRES) $(POOLERS) /usr/sbin/haproxy:haproxy pgrep:procps prometheus
+	@bash .ci/prepare-tests $(POSTGRES) $(POOLERS) $(HAPROXY) pgrep:procps prometheus
 	@bash rpc/client-ts/build
 	cd rpc/client-ts && node_modules/.bin/tsc --ignoreConfig --strict --module nodenext --types node \
 	  --rootDir test --outDir drill test/drill-app.mts
-	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
+	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 REDIS='$(REDIS)' \
 	  $(GO_TEST) -parallel 2 -count 1 -v -run '^TestDrill$$/($(EVENTS))' ./cmd/tenantry/acceptance
+
+.PHONY: drill-replicas
+drill-replicas: ## Run the drill with two replicas, without Redis
+	@$(MAKE) drill REDIS=none
 
 .PHONY: example
 example: build ## Run a service on Express and PostgreSQL behind a node (ARGS=--keep)
@@ -244,6 +254,7 @@ console: ## Build the web console into rpc/console/dist
 
 .PHONY: check-console
 check-console: build ## Check that the console is up to date, and test it in a browser
+	@bash .ci/prepare-tests $(POSTGRES)
 	@bash rpc/console/build check
 
 .PHONY: console-images
@@ -278,7 +289,7 @@ packages: release-files ## Check the .deb, the systemd unit, and the release con
 
 .PHONY: chart
 chart: build ## Check the Helm chart, and run nodes as its pods would
-	@bash .ci/prepare-tests
+	@bash .ci/prepare-tests $(POSTGRES)
 	@bash deploy/checks/chart
 
 .PHONY: chart-lifecycle
@@ -300,6 +311,12 @@ chaos: build ## Try for ten minutes to make nodes break their promise (ARGS='--h
 	@bash rpc/client-ts/build
 	go run ./cmd/chaos $(ARGS)
 
+.PHONY: chaos-replicas
+chaos-replicas: ## Do the same with three replicas, directly and behind PgBouncer (ARGS='--for 1m')
+	@bash .ci/prepare-tests $(POSTGRES) $(POOLERS)
+	@$(MAKE) chaos ARGS='$(REPLICA_TRIAL) $(ARGS)'
+	@$(MAKE) chaos ARGS='$(REPLICA_TRIAL) --pgbouncer /usr/sbin/pgbouncer $(ARGS)'
+
 .PHONY: promise-http
 promise-http: build ## Check the promise briefly with an HTTP origin, also on a busy machine
 	@bash .ci/prepare-tests
@@ -313,6 +330,8 @@ promise-postgres: build ## Check the promise briefly with PostgreSQL, also on a 
 	@bash rpc/client-ts/build
 	$(PROMISE) --nodes 2 --origin postgres --faults relay-kill,relay-freeze,truncate \
 	  --faults trigger-off,format-upgrade,postgres-restore,redis-restart $(ARGS)
+	$(PROMISE) --nodes 2 --origin postgres --redis none --confirm-no \
+	  --faults relay-freeze,origin-cut-one $(ARGS)
 
 .PHONY: trials
 trials: build ## Run short trials with each bus, a cluster, overlapping faults, and PostgreSQL
@@ -422,7 +441,8 @@ fifty: build ## Start 50 nodes, restart them, and lose a zone (ARGS='--nodes 6')
 
 .PHONY: bench
 bench: build ## Compare a node with its yardsticks, as docs/performance.md does (BENCH=regexp)
-	@bash .ci/prepare-tests $(NGINX)
+	@bash .ci/prepare-tests $(NGINX) $(HAPROXY)
+	@bash .ci/build-previous $(PREVIOUS) bin/tenantry-previous
 	@bash cmd/tenantry/measure/run '$(BENCH)'
 
 .PHONY: memory
