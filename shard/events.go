@@ -162,6 +162,9 @@ func (n *Node) Event(e *subscriber.Event) {
 	for i := range e.Changes {
 		c := &e.Changes[i]
 		kind := n.kinds.Load().byName[c.Kind]
+		if kind == nil { // a reload has just removed it; a replayed round does not wait for reloads
+			continue
+		}
 		n.spellings.checkKey(t, kind, c.Key)
 		outcome := t.cache.Apply(cache.Change{
 			Kind: kind, Key: c.Key, Effect: effectOf(c.Effect), Value: c.Value,

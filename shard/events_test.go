@@ -163,3 +163,12 @@ func TestDoubtRaisesGenerationOfConnection(t *testing.T) {
 		f.want("acme", "cost", "none", "absent fresh memory")
 	}, withoutLag)
 }
+
+func TestChangeOfARemovedKindIsSkipped(t *testing.T) {
+	testNode(t, Config{}, func(f *fixture) {
+		f.want("acme", "cost", "a", "1 fresh origin")
+		f.wait(time.Second)
+		f.node.Event(newEvent("acme", "removed", "a", "2"))
+		f.want("acme", "cost", "a", "1 fresh memory")
+	}, withoutLag)
+}
