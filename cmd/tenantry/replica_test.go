@@ -141,6 +141,10 @@ func TestReplicasBehindOneAddress(t *testing.T) {
 			b.next() // so that the other replica gets the same call
 		}
 		f.untilAnnComesFrom(c, tenantryv1.Freshness_NEAR)
+		res, err := c.Ring(f.Context(), "")
+		if err != nil || res.GetRing() == nil || len(res.GetRing().GetMembers()) > 0 {
+			f.Errorf("want a ring without members, got %v, %v", res, err)
+		}
 		if sessions := c.Stats().Sessions; sessions != 1 || log.String() != "" {
 			f.Errorf("%d sessions, and the log has: %s", sessions, &log)
 		}

@@ -63,8 +63,8 @@ func (o Options) Parse(file string, data []byte, environ []string) (*Config, err
 	set := split(environ)
 	named := namedVariables(document, set)
 	c.Ignored = o.leaveOut(document, set)
-	unused := leaveOutCluster(document, set)
-	c.Slips = slices.Concat(document.Slips(), literalPlaceholders(document), unused)
+	leaveOutCluster(document, set)
+	c.Slips = append(document.Slips(), literalPlaceholders(document)...)
 	for _, key := range expandedKeys() {
 		expand(document, key, named, set)
 	}
@@ -80,6 +80,9 @@ func (o Options) Parse(file string, data []byte, environ []string) (*Config, err
 		&c.Kinds.Preset, &c.Gateway.Proxy, &c.TLS.ClientAuth, &c.Telemetry.OTLPProtocol,
 	} {
 		*word = typed.Word(*word) // as for the keys with the tag oneof
+	}
+	if c.IsReplica() {
+		c.warnOfClusterKeys(file, data)
 	}
 	c.Redis.derive(r)
 	c.deriveDefaults(r)

@@ -38,28 +38,33 @@ func isForClusters(key string) bool {
 }
 
 // leaveOutCluster removes the keys that a replica ignores from its file and from the variables. So
-// one file serves both modes, even where the secrets of the cluster are missing. It returns a
-// warning about the keys in the file. Images and platforms set variables for their own reasons.
-func leaveOutCluster(d strictyaml.Document, set map[string]string) (warnings []string) {
+// one file serves both modes, even where the secrets of the cluster are missing.
+func leaveOutCluster(d strictyaml.Document, set map[string]string) {
 	mode := cmp.Or(set[Variable(keyMode)], member(d, keyMode).Value)
 	if typed.Word(mode) != modeNone {
-		return nil
+		return
 	}
 	removeRedisVariables(set)
-	var written []string
 	for key := range strictyaml.Keys(new(Config)) {
-		if !isForClusters(key.Path) {
-			continue
+		if isForClusters(key.Path) {
+			removeKeys(d, set, key.Path)
 		}
-		if !member(d, key.Path).IsZero() && key.Path != "listen.gossip" {
-			written = append(written, key.Path)
-		}
-		removeKeys(d, set, key.Path)
 	}
-	if len(written) == 0 {
-		return nil
+}
+
+// warnOfClusterKeys names the ignored keys that a replica's file changes. Variables do not count,
+// because images and platforms set them for their own reasons.
+func (c *Config) warnOfClusterKeys(file string, data []byte) {
+	written := Default()
+	strictyaml.Decode(file, data, written) // an ignored key may have any value
+	_, taken, restart := Reload(Default(), written)
+	keys := slices.DeleteFunc(slices.Concat(taken, restart), func(key string) bool {
+		return !isForClusters(key) || key == "listen.gossip"
+	})
+	if len(keys) > 0 {
+		c.Slips = append(c.Slips,
+			"these keys have no effect with redis.mode none: "+strings.Join(keys, ", "))
 	}
-	return []string{"these keys have no effect with redis.mode none: " + strings.Join(written, ", ")}
 }
 
 // replica refuses the settings that need a cluster. The kinds are nil if they are not valid.

@@ -25,7 +25,7 @@ func TestReplicaIgnoresTheCluster(t *testing.T) {
 		"gossip without a key":   {file: asReplica + "listen: {gossip: ':7946'}"},
 		"the port of the gossip": {file: asReplica + "listen: {rpc: '127.0.0.1:7946'}"},
 		"short proofs":           {file: asReplica + "coherence: {proof_ttl: 1s}"},
-		"no seeds":               {file: asReplica + "cluster: {join: []}"},
+		"written defaults":       {file: asReplica + "cluster: {join: [], expect: 1}"},
 		"variables of a platform": {file: asReplica, environ: []string{
 			"REDIS_URL=redis://cache/3", "REDIS_PORT=x", "REDIS_DB=3", "TENANTRY_LISTEN_GOSSIP=:7946",
 		}},

@@ -61,7 +61,7 @@ func Parse(file string, data []byte, o Options, layers ...Overrides) (*Set, erro
 		set.keepBalancesLonger()
 	}
 	if err := subscriber.CheckTopics(set.BusTopics()); err != nil {
-		p.r.Add("kinds", "%v", err)
+		p.r.Add("kinds", "%v, or follow a database with postgres.tables", err)
 		return nil, p.r.Err()
 	}
 	for _, k := range set.kinds {
