@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -46,12 +47,12 @@ type fleet struct {
 	database *postgrestest.Server
 	draft    string // path of the file
 	nodes    []*fleetNode
-	seeds    []string // gossip addresses of the nodes with Redis
 }
 
 // fleetNode has its own copy of the file.
 type fleetNode struct {
 	config, rpc, admin, gossip string
+	isReplica                  bool
 	process                    *os.Process
 	log                        lockedBuffer
 	client                     *client.Client
@@ -133,6 +134,7 @@ func (f *fleet) start(edits ...string) *fleetNode {
 		config: file(f.T, "tenantry.yaml", f.text(edits...)),
 		rpc:    freeAddress(f.T), admin: freeAddress(f.T), gossip: freeAddress(f.T),
 	}
+	n.isReplica = strings.Contains(f.text(edits...), noRedis)
 	f.nodes = append(f.nodes, n)
 	name := fmt.Sprint("n", len(f.nodes))
 	cmd := exec.Command(os.Args[0], "serve", "--config", n.config)
@@ -140,10 +142,11 @@ func (f *fleet) start(edits ...string) *fleetNode {
 	cmd.Env = append(os.Environ(), asCommand+"=1", "TENANTRY_NODE_NAME="+name,
 		"TENANTRY_LISTEN_RPC="+n.rpc, "TENANTRY_LISTEN_ADMIN="+n.admin,
 		"TENANTRY_LISTEN_GOSSIP="+n.gossip)
-	if !strings.Contains(f.text(edits...), noRedis) {
-		f.seeds = append(f.seeds, n.gossip)
-		cmd.Env = append(cmd.Env, "TENANTRY_CLUSTER_JOIN="+f.seeds[0],
-			fmt.Sprint("TENANTRY_CLUSTER_EXPECT=", len(f.seeds)))
+	if !n.isReplica {
+		isReplica := func(other *fleetNode) bool { return other.isReplica }
+		members := slices.DeleteFunc(slices.Clone(f.nodes), isReplica)
+		cmd.Env = append(cmd.Env, "TENANTRY_CLUSTER_JOIN="+members[0].gossip,
+			fmt.Sprint("TENANTRY_CLUSTER_EXPECT=", len(members)))
 	}
 	err := cmd.Start()
 	if err != nil {

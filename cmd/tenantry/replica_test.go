@@ -33,10 +33,11 @@ func TestReplicaIsReadyOnceItsQueriesHaveRun(t *testing.T) {
 	running := f.nodes[1]
 	f.untilReady(running)
 
+	logged := len(running.log.String())
 	f.database.Stop()
 	late := f.start()
 	f.untilLogged(late, 0, "not ready until")
-	f.untilLogged(running, len(running.log.String()), "cannot read the database")
+	f.untilLogged(running, logged, "cannot read the database")
 	if !f.isReady(running) || f.isReady(late) {
 		t.Error("without the database, only the replica that has read it must be ready")
 	}
