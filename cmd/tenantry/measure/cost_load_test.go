@@ -28,6 +28,7 @@ const (
 const costRows = `
 	truncate orgs, teams, subscriptions cascade;
 	alter table members add last_seen_at timestamptz;
+	create table visits (org int);
 	insert into orgs
 		select n, case when n %% 50 = 0 then 0 else 1e8 end from generate_series(1, %d) n;
 	insert into subscriptions select id, '{docs.*,members.*}', now() + interval '14 days' from orgs;
@@ -48,6 +49,7 @@ var costStatements = map[string]string{
 
 	"debit": `update orgs set credits = credits - 2.5 where id = $1 and credits >= 2.5`,
 	"seen":  `update members set last_seen_at = now() where org = $1 and user_id = $2`,
+	"visit": `insert into visits values ($1)`,
 
 	// These follow a miss in Redis.
 	"roles": `select array_to_string(` + memberRoles + `, ',') as value
@@ -162,11 +164,28 @@ func (c *costCase) requests(count int, seed uint64) []costRequest {
 		if c.writes == lastSeen {
 			r.Write = "seen"
 		}
+		if c.writes == unrelated {
+			r.Write = "visit"
+		}
 		slot := (time.Duration(i) * time.Second / time.Duration(c.rate)).Truncate(costSlot)
 		r.At = slot.Microseconds() + random.Int64N(costSlot.Microseconds())
 		all[i] = r
 	}
 	slices.SortFunc(all, func(a, b costRequest) int { return cmp.Compare(a.At, b.At) })
+	return all
+}
+
+// turnRequests returns the requests of a turn, which begins one slot before its period.
+func (c *costCase) turnRequests(period time.Duration, seed uint64) []costRequest {
+	if c.rests && c.writes == noWrites {
+		return nil
+	}
+	all := c.requests(int(float64(c.rate)*(costSlot+period).Seconds()), seed)
+	if c.rests {
+		for i := range all {
+			all[i].Operation = ""
+		}
+	}
 	return all
 }
 
@@ -195,6 +214,7 @@ func TestCostRequests(t *testing.T) {
 	type mix struct{ noes, priced, writes int }
 	for writes, want := range map[costWrites]mix{
 		noWrites: {10, 20, 0}, debits: {10, 20, 20}, lastSeen: {10, 20, 200}, oneWallet: {10, 190, 190},
+		unrelated: {10, 20, 200},
 	} {
 		c := costCase{rate: 200, writes: writes, tenants: 1000, members: costMembers}
 		var got mix

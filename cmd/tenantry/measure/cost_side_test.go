@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
-	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
 // The most requests that an application serves at a time.
@@ -29,74 +28,95 @@ const fillingCallers = 256
 
 // costSide is one way to decide, with the processes that work for it.
 type costSide struct {
-	b            *testing.B
-	name         string
-	database     *appDatabase
-	postmaster   *nodetest.Process
-	nodes, redis nodetest.Cluster // may be empty
-	applications []contestant
+	costServers
 	costTally
+
+	name         string
+	postmaster   *nodetest.Process
+	applications []contestant
 }
 
 // costTally sums up the turns of a side.
 type costTally struct {
-	used                 usage
-	seconds              float64
-	planned, begun       float64 // requests within these seconds
+	turns                []usage // in ms a second
+	planned, begun       float64 // requests within the turns
 	yeses, local, failed float64
 	noes                 []float64 // the time of each, in ms
 }
 
 // usage is CPU time in ms, or in ms a second.
-type usage struct{ database, applications, nodes, redis float64 }
+type usage struct{ database, applications, nodes, others float64 }
 
-func (u usage) system() float64 { return u.database + u.applications + u.nodes + u.redis }
+func (u usage) system() float64 { return u.database + u.applications + u.nodes + u.others }
 
 // plus returns u + factor × v.
 func (u usage) plus(factor float64, v usage) usage {
 	u.database += factor * v.database
 	u.applications += factor * v.applications
 	u.nodes += factor * v.nodes
-	u.redis += factor * v.redis
+	u.others += factor * v.others
 	return u
 }
 
-// startCostSide starts the side "writes", "query", "redis", or "tenantry".
-func startCostSide(b *testing.B, name string, c *costCase, d *appDatabase) *costSide {
-	s := &costSide{b: b, name: name, database: d, postmaster: d.postmaster()}
-	setup := map[string]any{
-		"side": name, "postgres": d.Server.URL("postgres", "postgres"), "statements": costStatements,
-	}
-	switch name {
-	case "redis":
-		cache := s.startRedis()
-		d.fillCache(cache)
-		setup["redis"] = cache.Addr()
-	case "tenantry":
-		d.Redis = s.startRedis()
-		s.nodes = d.StartDerived(costNodes)
-		setup["nodes"] = []string{s.nodes[0].URL}
-		if os.Getenv("NEAR_MIB") != "" {
-			setup["nearBytes"] = setting(b, "NEAR_MIB", 0) << 20
+// startSides starts the sides of a case. The first one only writes.
+func (c *costCase) startSides(b *testing.B) (all []*costSide) {
+	began := time.Now()
+	plain := costServers{b: b, database: newGuideDatabase(b, c.tenants, c.members)}
+	var remote costServers
+	for _, name := range c.sides {
+		s := &costSide{costServers: plain, name: name}
+		setup := map[string]any{"side": name, "statements": costStatements}
+		switch name {
+		case writesSide, querySide:
+		case redisSide:
+			cache := s.startRedis()
+			s.database.fillCache(cache)
+			setup["redis"] = cache.Addr()
+		case respSide, httpSide:
+			if remote.nodes == nil {
+				remote = startCostNodes(b, name, c)
+			}
+			s.costServers = remote
+		default:
+			s.costServers = startCostNodes(b, name, c)
+			setup["side"] = "library"
+			setup["nodes"] = []string{s.url}
+			if os.Getenv("NEAR_MIB") != "" {
+				setup["nearBytes"] = setting(b, "NEAR_MIB", 0) << 20
+			}
 		}
+		s.postmaster = s.database.postmaster()
+		s.startApplications(c, setup)
+		all = append(all, s)
 	}
-	argument, err := json.Marshal(setup)
-	if err != nil {
-		b.Fatal(err)
+	for _, s := range all {
+		s.awaitTenants()
 	}
-	command := append(slices.Clone(c.command), string(argument))
-	for range c.processes {
-		s.applications = append(s.applications, startContestant(b, command...))
+	for _, s := range all {
+		s.warmUp(c)
 	}
-	s.warmUp(c)
-	return s
+	fmt.Printf("progress: %s: the sides are warm after %.0f s\n", b.Name(),
+		time.Since(began).Seconds())
+	return all
 }
 
-func (s *costSide) startRedis() *redistest.Server {
-	server := redistest.Start(s.b)
-	pid := int(redisInfo(s.b, server, "server", "process_id"))
-	s.redis = nodetest.Cluster{{TB: s.b, Process: &os.Process{Pid: pid}}}
-	return server
+// startApplications starts the processes. Those without a library ask one node each.
+func (s *costSide) startApplications(c *costCase, setup map[string]any) {
+	setup["postgres"] = s.database.Server.URL("postgres", "postgres")
+	for i := range c.processes {
+		switch s.name {
+		case respSide:
+			setup["redis"] = s.nodes[i%c.nodes].RESP
+		case httpSide:
+			setup["nodes"] = []string{s.nodes[i%c.nodes].URL}
+		}
+		argument, err := json.Marshal(setup)
+		if err != nil {
+			s.b.Fatal(err)
+		}
+		command := append(slices.Clone(c.command), string(argument))
+		s.applications = append(s.applications, startContestant(s.b, command...))
+	}
 }
 
 // warmUp fills the caches, opens the connections, and prepares the statements.
@@ -109,38 +129,10 @@ func (s *costSide) warmUp(c *costCase) {
 		s.finish(requests)
 	}
 	if s.nodes != nil {
-		s.loadTenants(c.tenants)
 		rush(c.firstRequests(), fillingCallers/c.processes)
 	}
 	rush(c.requests(c.warmRequests*c.processes, 0), fewCallers)
 	s.costTally = costTally{failed: s.failed}
-}
-
-// loadTenants activates the tenants at all nodes, and waits for as long as they make progress.
-func (s *costSide) loadTenants(tenants int) {
-	began := time.Now()
-	pace := time.NewTicker(2 * time.Millisecond) // below limits.activations_per_second
-	defer pace.Stop()
-	reads := duel{callers: 32, calls: tenants}
-	reads.round(s.b, &side{call: func(i int) error {
-		<-pace.C
-		tenant := strconv.Itoa(1 + i)
-		for _, n := range s.nodes {
-			if _, err := n.Client.Get(s.b.Context(), tenant, "credit-balance", tenant); err != nil {
-				return err
-			}
-		}
-		return nil
-	}})
-	const metric = "tenantry_loading_tenants"
-	for _, n := range s.nodes {
-		for left := n.Metric(metric); left > 0; left = n.Metric(metric) {
-			<-time.After(250 * time.Millisecond)
-			nodetest.Until(s.b, "more tenants are live", func() bool { return n.Metric(metric) != left })
-		}
-	}
-	fmt.Printf("progress: %s: the nodes loaded the tenants in %.0f s\n", s.b.Name(),
-		time.Since(began).Seconds())
 }
 
 // turn measures a period. The requests begin one slot earlier, so the period inherits as much
@@ -157,8 +149,8 @@ func (s *costSide) turn(requests []costRequest, period time.Duration) {
 	before := s.cpu()
 	<-time.After(costSlot + period - time.Since(start))
 	to := time.Since(start)
-	s.used = s.used.plus(1, s.cpu()).plus(-1, before)
-	s.seconds += (to - from).Seconds()
+	used := s.cpu().plus(-1, before)
+	s.turns = append(s.turns, usage{}.plus(1/(to-from).Seconds(), used))
 	profiles.Wait()
 	for i, a := range s.finish(requests) {
 		if requests[i].At >= costSlot.Microseconds() {
@@ -213,7 +205,7 @@ func (s *costSide) finish(requests []costRequest) []costAnswer {
 				fmt.Printf("progress: %s: first failure: %+v: %s\n", s.name, requests[i], a.Error)
 			}
 			s.failed++
-		case s.name == "writes": // decides nothing
+		case s.name == writesSide || requests[i].Operation == "": // no decision
 		case a.Allowed != requests[i].isAllowed():
 			s.b.Fatalf("%s: %+v: allowed is %t", s.name, requests[i], a.Allowed)
 		case a.Allowed:
@@ -223,21 +215,6 @@ func (s *costSide) finish(requests []costRequest) []costAnswer {
 		}
 	}
 	return answers
-}
-
-// checkBalance fails unless the nodes have followed the debits of the busiest tenant.
-func (s *costSide) checkBalance() {
-	var want float64
-	row := s.database.QueryRow(s.b.Context(), "select credits from orgs where id = 1")
-	if err := row.Scan(&want); err != nil {
-		s.b.Fatal(err)
-	}
-	for _, n := range s.nodes {
-		nodetest.Until(s.b, "the balance is current", func() bool {
-			entry, err := n.Client.Get(s.b.Context(), "1", "credit-balance", "1")
-			return err == nil && n.Number(string(entry.Value), `"availableCredits":`) == want
-		})
-	}
 }
 
 func (c contestant) send(message any) {
@@ -257,7 +234,7 @@ func (s *costSide) cpu() usage {
 	u := usage{
 		database: cpuWithChildren(s.postmaster).Seconds() * 1e3,
 		nodes:    s.nodes.CPU().Seconds() * 1e3,
-		redis:    s.redis.CPU().Seconds() * 1e3,
+		others:   s.others.CPU().Seconds() * 1e3,
 	}
 	for _, a := range s.applications {
 		u.applications += a.CPU().Seconds() * 1e3
@@ -311,7 +288,7 @@ func (s *costSide) profile(period time.Duration) {
 			left(regexp_replace(query, '\s+', ' ', 'g'), 300) as query
 		from pg_stat_statements where query not like '%pg_sleep%'
 		order by total_plan_time + total_exec_time desc`
-	prefix := filepath.Join(profileFolder(), filepath.Base(s.b.Name())) + "-"
+	prefix := filepath.Join(profileFolder(), filepath.Base(s.b.Name())) + "-" + s.name
 	if err := os.MkdirAll(profileFolder(), 0o750); err != nil {
 		s.b.Error(err)
 		return
@@ -323,7 +300,7 @@ func (s *costSide) profile(period time.Duration) {
 			seconds := min(period.Seconds(), 30) // fetch has a timeout
 			page, err := nodetest.Fetch(fmt.Sprint(n.Admin, "/debug/pprof/profile?seconds=", seconds))
 			if err == nil {
-				err = os.WriteFile(prefix+n.Name+".pprof", []byte(page), 0o600)
+				err = os.WriteFile(prefix+"-"+n.Name+".pprof", []byte(page), 0o600)
 			}
 			if err != nil {
 				s.b.Error(err)
@@ -334,7 +311,7 @@ func (s *costSide) profile(period time.Duration) {
 	wait := fmt.Sprintf("do 'begin perform pg_stat_statements_reset(), pg_sleep(%g); end'",
 		period.Seconds())
 	psql := exec.Command(server.Program("psql"), "-XqA", "-F", "\t", "-c", wait, "-c", statements,
-		"-o", prefix+s.name+".tsv", server.URL("postgres", "postgres"))
+		"-o", prefix+".tsv", server.URL("postgres", "postgres"))
 	if out, err := psql.CombinedOutput(); err != nil {
 		s.b.Errorf("psql: %v\n%s", err, out)
 	}

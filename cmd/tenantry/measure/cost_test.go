@@ -3,7 +3,6 @@ package measure
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"os"
 	"slices"
 	"strings"
@@ -14,10 +13,24 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 )
 
+const costMembers = 20
+
+// The sides. Nodes have their defaults, and applications have near caches, unless a side differs.
 const (
-	costNodes   = 2
-	costMembers = 20
+	writesSide      = "writes"      // serves the requests without deciding
+	querySide       = "query"       // sends one prepared query for each decision
+	redisSide       = "redis"       // is cache-aside, with a DEL after each write of a cached value
+	previousSide    = "previous"    // has the nodes and the migration of the previous release
+	clusterSide     = "cluster"     // has nodes with Redis
+	replicasSide    = "replicas"    // has nodes without Redis, behind HAProxy
+	unconfirmedSide = "unconfirmed" // is a cluster without confirm_no
+	respSide        = "resp"        // asks a cluster for each decision, over the Redis protocol
+	httpSide        = "http"        // does so over REST
 )
+
+var comparedSides = []string{
+	redisSide, previousSide, clusterSide, replicasSide, unconfirmedSide, respSide, httpSide,
+}
 
 // costWrites says which requests write.
 type costWrites int
@@ -27,14 +40,19 @@ const (
 	debits               // each yes with a price debits its tenant
 	lastSeen             // each request sets a column that no kind reads
 	oneWallet            // all requests go to one tenant, and each yes has a price and debits it
+	unrelated            // each request inserts into a table that no kind reads
 )
 
 // costCase is a load. [costCase.setDefaults] fills in the zero values.
 type costCase struct {
 	name   string
-	rate   int // decisions a second
+	rate   int // requests a second
 	writes costWrites
-	rests  bool // Redis and Tenantry get no requests
+	rests  bool // no request decides after the warm-up
+	sides  []string
+	nodes  int
+
+	isOnCurve bool // of the break-even
 
 	tenants, members, processes int
 	isNodeJS                    bool
@@ -42,47 +60,56 @@ type costCase struct {
 	warmRequests                int      // of each application
 
 	rounds int
-	period time.Duration // of a turn of Tenantry
+	period time.Duration // of a turn
 }
 
-// BenchmarkCost compares the CPU time of three ways to decide about step 5 of docs/postgres.md:
-//
-//   - "query" sends one prepared query for each request.
-//   - "redis" is cache-aside, with a DEL after each write of a cached value.
-//   - "tenantry" has two nodes with their defaults, and near caches.
-//
-// A fourth side, "writes", serves the same requests without deciding, and its time is subtracted.
-// Only Tenantry's database has triggers, so they count against it. The sides take turns, and each
-// pays only for its own applications, nodes, Redis, and all processes of PostgreSQL.
+// BenchmarkCost compares the CPU time of several ways to decide about step 5 of docs/postgres.md.
+// The time of [writesSide] is subtracted from the other sides. Only the databases of nodes have
+// triggers, so those count against Tenantry. The sides take turns. Each pays only for its own
+// applications, nodes, Redis or balancer, and all processes of its PostgreSQL.
 //
 // Tenants follow Zipf's law. 5 % of the decisions are noes, and 10 % are yeses with a price. Each
 // answer is checked, but no write changes one. Nothing uses TLS, and commits do not wait for the
 // disk. The cold start does not count: Redis has all keys, and each near cache all that fit. Each
-// case has new nodes, and only "whole-ttl" lasts until a refresh. It has about one per balance,
-// and none for the kinds with a TTL of an hour. The formulas of "tenantry size" include them all.
+// case has new nodes, and none lasts until a refresh. The formulas of "tenantry size" include them.
 //
-// RATE, ROUNDS, PERIOD (seconds), and NEAR_MIB (the size of a near cache) change a case. PROFILES
-// names a folder for the statements and the nodes' CPU profiles of the last round. Collecting them
-// adds to the results.
+// SIDES (names with commas), RATE, ROUNDS, PERIOD (seconds), and NEAR_MIB (the size of a near
+// cache) change a case. PROFILES names a folder for the statements and the nodes' CPU profiles of
+// the last round. Collecting them adds to the results.
 func BenchmarkCost(b *testing.B) {
+	var rows []costRow
+	var curve []costPoint
+	run := func(b *testing.B, c costCase) {
+		b.Run(c.name, func(b *testing.B) {
+			row := c.measure(b)
+			rows = append(rows, row)
+			if c.isOnCurve && slices.Contains(c.sides, clusterSide) {
+				curve = append(curve, row.point())
+			}
+		})
+	}
 	b.Run("table", func(b *testing.B) {
-		var curve []costPoint
+		clusters := []string{previousSide, clusterSide}
+		resting := []string{previousSide, clusterSide, replicasSide}
+		for _, c := range []costCase{
+			{name: "2000-debits", rate: 2000, writes: debits, sides: comparedSides, isOnCurve: true},
+			{name: "200-debits", rate: 200, writes: debits, sides: comparedSides, isOnCurve: true},
+			{name: "500-eight-nodes", rate: 500, writes: debits, sides: clusters, nodes: 8},
+			{name: "rest", rate: 20, rests: true, sides: resting, rounds: 3, isOnCurve: true},
+			{name: "rest-writes", rate: 20, rests: true, writes: unrelated, sides: resting, rounds: 3},
+		} {
+			run(b, c)
+		}
+	})
+	b.Run("loads", func(b *testing.B) {
 		for _, c := range []costCase{
 			{name: "200", rate: 200},
-			{name: "200-debits", rate: 200, writes: debits},
-			{name: "2000-debits", rate: 2000, writes: debits},
 			{name: "200-last-seen", rate: 200, writes: lastSeen},
 			{name: "200-one-wallet", rate: 200, writes: oneWallet},
-			{name: "rest", rate: 200, rests: true},
-			{name: "100-debits", rate: 100, writes: debits}, // these two lie near the break-even
-			{name: "700-debits", rate: 700, writes: debits},
+			{name: "100-debits", rate: 100, writes: debits, isOnCurve: true},
+			{name: "700-debits", rate: 700, writes: debits, isOnCurve: true},
 		} {
-			b.Run(c.name, func(b *testing.B) {
-				point := c.measure(b)
-				if c.rests || c.writes == debits {
-					curve = append(curve, point)
-				}
-			})
+			run(b, c)
 		}
 		if len(curve) == 5 { // no filter has left one out
 			b.Run("break-even", func(b *testing.B) {
@@ -97,23 +124,26 @@ func BenchmarkCost(b *testing.B) {
 			{name: "nodejs", isNodeJS: true, warmRequests: 3000}, // for its compiler
 			{name: "20-processes", processes: 20},
 			{name: "large-tenant", tenants: 1, members: 100_000},
-			{name: "whole-ttl", tenants: 10_000, rounds: 1, period: 5 * time.Minute},
+			{name: "many-tenants", tenants: 10_000, rounds: 1, period: 5 * time.Minute},
 		} {
 			c.rate = 2000
 			c.writes = debits
-			b.Run(c.name, func(b *testing.B) { c.measure(b) })
+			run(b, c)
 		}
 	})
+	printCostTable(rows)
 }
 
 func (c *costCase) setDefaults(b *testing.B) {
+	c.chooseSides(b)
+	c.nodes = cmp.Or(c.nodes, 2)
 	c.tenants = cmp.Or(c.tenants, 1000)
 	c.members = cmp.Or(c.members, costMembers)
 	c.processes = cmp.Or(c.processes, 4)
 	c.warmRequests = cmp.Or(c.warmRequests, 300)
 	c.rate = setting(b, "RATE", c.rate)
-	c.rounds = setting(b, "ROUNDS", cmp.Or(c.rounds, 3))
-	c.period = time.Duration(setting(b, "PERIOD", cmp.Or(int(c.period.Seconds()), 5))) * time.Second
+	c.rounds = setting(b, "ROUNDS", cmp.Or(c.rounds, 4))
+	c.period = time.Duration(setting(b, "PERIOD", cmp.Or(int(c.period.Seconds()), 4))) * time.Second
 	if c.isNodeJS {
 		runIn(b, thisTree, "bash", "cmd/tenantry/measure/cost/build")
 		c.command = []string{"node", thisTree + "/cmd/tenantry/measure/cost/app.js"}
@@ -122,69 +152,85 @@ func (c *costCase) setDefaults(b *testing.B) {
 	}
 }
 
-func (c *costCase) measure(b *testing.B) costPoint {
+// chooseSides adds the yardsticks to the sides of the case, or to those of SIDES.
+func (c *costCase) chooseSides(b *testing.B) {
+	if names := os.Getenv("SIDES"); names != "" {
+		c.sides = strings.Split(names, ",")
+	} else if c.sides == nil {
+		c.sides = []string{redisSide, clusterSide}
+	}
+	for _, name := range c.sides {
+		if !slices.Contains(comparedSides, name) {
+			b.Fatalf("SIDES: %q is not one of %s", name, strings.Join(comparedSides, ", "))
+		}
+		if c.isNodeJS && (name == respSide || name == httpSide) {
+			b.Skipf("the application in Node.js has no side %q", name)
+		}
+	}
+	yardsticks := []string{writesSide, querySide}
+	if c.rests {
+		yardsticks = []string{writesSide}
+	}
+	c.sides = slices.Concat(yardsticks, c.sides)
+}
+
+func (c *costCase) measure(b *testing.B) costRow {
 	c.setDefaults(b)
-	plain := newGuideDatabase(b, c.tenants, c.members)
-	writes := startCostSide(b, "writes", c, plain)
-	query := startCostSide(b, "query", c, plain)
-	redis := startCostSide(b, "redis", c, plain)
-	ours := startCostSide(b, "tenantry", c, newGuideDatabase(b, c.tenants, c.members))
-	sides := []*costSide{redis, query, writes, ours}
+	sides := c.startSides(b)
 	for b.Loop() {
 		for round := range c.rounds {
 			for _, s := range sides {
 				period := c.period
-				if s != ours { // only nodes have periodic work
-					period = min(period/2, 10*time.Second)
+				if s.nodes == nil { // only nodes have periodic work
+					period = min(period, 10*time.Second)
 				}
-				count := int(float64(c.rate) * (costSlot + period).Seconds())
-				if c.rests && (s == ours || s == redis) {
-					count = 0
-				}
-				s.turn(c.requests(count, uint64(1+round)), period)
+				s.turn(c.turnRequests(period, uint64(1+round)), period)
 			}
 		}
 	}
-	ours.checkBalance()
 
 	fmt.Printf("progress: %s: CPU in ms a second, beyond the writes\n", b.Name())
-	fmt.Printf("progress: %10s %9s %13s %7s %7s %7s\n",
-		"", "database", "applications", "nodes", "Redis", "system")
-	baseline := writes.report(usage{})
-	yardstick := query.report(baseline)
-	if c.rests {
-		baseline = usage{} // it is the cost of the requests
+	fmt.Printf("progress: %11s %9s %13s %7s %15s %7s  %s\n",
+		"", "database", "applications", "nodes", "Redis, HAProxy", "system", "database in each turn")
+	baseline := sides[0].report(usage{})
+	row := costRow{c, make(map[string]usage)}
+	for _, s := range sides[1:] {
+		s.checkBalance()
+		row.used[s.name] = s.report(baseline)
 	}
-	reportRatios(b, redis.name, redis.report(baseline), yardstick)
-	used := ours.report(baseline)
-	reportRatios(b, ours.name, used, yardstick)
+	for _, s := range sides[1:] {
+		database, system := row.cell(s.name)
+		b.ReportMetric(database, s.name+"-database")
+		b.ReportMetric(system, s.name+"-system")
+		if s.name == clusterSide && c.nodes == 2 {
+			c.reportFormulas(b, s.database)
+		}
+		if !c.rests && (s.name == clusterSide || s.name == replicasSide) {
+			// The preset confirms each no, so all local decisions are yeses.
+			b.ReportMetric(100-100*s.local/s.yeses, s.name+"-yeses-wait-%")
+		}
+	}
 	reportRequests(b, sides)
-	c.reportFormulas(b, ours.database)
 	b.ReportMetric(0, "ns/op")
-	if c.rests {
-		return costPoint{more: used}
-	}
-	// The preset confirms each no, so all local decisions are yeses.
-	b.ReportMetric(100-100*ours.local/ours.yeses, "yeses-wait-%")
-	return costPoint{rate: float64(c.rate), more: used.plus(-1, yardstick)}
+	return row
 }
 
 // report reports and returns the CPU time of a second, less a baseline.
-func (s *costSide) report(baseline usage) usage {
-	u := usage{}.plus(1/s.seconds, s.used).plus(-1, baseline)
-	fmt.Printf("progress: %10s %9.1f %13.1f %7.1f %7.1f %7.1f\n",
-		s.name, u.database, u.applications, u.nodes, u.redis, u.system())
+func (s *costSide) report(baseline usage) (u usage) {
+	var spread []float64
+	for _, turn := range s.turns {
+		beyond := turn.plus(-1, baseline)
+		u = u.plus(1/float64(len(s.turns)), beyond)
+		spread = append(spread, beyond.database)
+	}
+	fmt.Printf("progress: %11s %9.1f %13.1f %7.1f %15.1f %7.1f  %.1f\n",
+		s.name, u.database, u.applications, u.nodes, u.others, u.system(), spread)
 	s.b.ReportMetric(u.database, s.name+"-database-ms/s")
 	s.b.ReportMetric(u.system(), s.name+"-system-ms/s")
 	if len(s.noes) > 0 {
 		s.b.ReportMetric(median(s.noes), s.name+"-no-p50-ms")
 	}
 	return u
-}
-
-func reportRatios(b *testing.B, name string, u, yardstick usage) {
-	b.ReportMetric(u.database/yardstick.database, name+"-database-ratio")
-	b.ReportMetric(u.system()/yardstick.system(), name+"-system-ratio")
 }
 
 // reportRequests shows whether a side was cheap only because it failed or fell behind.
@@ -198,7 +244,9 @@ func reportRequests(b *testing.B, sides []*costSide) {
 		}
 	}
 	b.ReportMetric(failed, "failed")
-	b.ReportMetric(slices.Min(paces), "pace-%")
+	if len(paces) > 0 {
+		b.ReportMetric(slices.Min(paces), "pace-%")
+	}
 }
 
 // reportFormulas reports what "tenantry size" of this tree expects of PostgreSQL.
@@ -232,42 +280,6 @@ func (c *costCase) reportFormulas(b *testing.B, d *appDatabase) {
 		}
 		if r.Key == "postgresCPU" {
 			b.ReportMetric(r.Value, "formula-database-ms/s")
-		}
-	}
-}
-
-// costPoint says how much more than the plain query Tenantry costs at a rate of decisions.
-type costPoint struct {
-	rate float64
-	more usage
-}
-
-// breakEven returns the rate from which Tenantry is cheaper, by straight lines between the points.
-// It is infinite if the plain query is cheaper at the highest rate.
-func breakEven(curve []costPoint, part func(usage) float64) float64 {
-	slices.SortFunc(curve, func(a, b costPoint) int { return cmp.Compare(a.rate, b.rate) })
-	high := curve[len(curve)-1]
-	if part(high.more) > 0 {
-		return math.Inf(1)
-	}
-	for _, low := range slices.Backward(curve) {
-		if loss := part(low.more); loss > 0 {
-			return low.rate + (high.rate-low.rate)*loss/(loss-part(high.more))
-		}
-		high = low
-	}
-	return 0
-}
-
-func TestBreakEven(t *testing.T) {
-	for more, want := range map[[3]float64]float64{
-		{10, -30, -300}: 50, {10, 20, -40}: 800, {10, -5, 1}: math.Inf(1),
-	} {
-		curve := []costPoint{
-			{200, usage{nodes: more[1]}}, {2000, usage{nodes: more[2]}}, {0, usage{nodes: more[0]}},
-		}
-		if got := breakEven(curve, usage.system); got != want {
-			t.Errorf("%v: got %v, want %v", more, got, want)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import { createClient as createRedis } from "redis";
 import { createClient } from "../../../../rpc/client-ts/dist/index.js";
 
 interface Setup {
-  side: "writes" | "query" | "redis" | "tenantry";
+  side: "writes" | "query" | "redis" | "library";
   postgres: string;
   redis?: string;
   nodes?: string[];

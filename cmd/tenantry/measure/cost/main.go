@@ -1,5 +1,5 @@
 // Command cost is an application of BenchmarkCost in cmd/tenantry/measure. app.ts is the same
-// application for Node.js.
+// application for Node.js, with the sides and writes that its case needs.
 //
 // Its argument is a [setup] in JSON. Its input and output are lines of JSON. A batch has three
 // steps, so that the benchmark does not measure the JSON:
@@ -21,9 +21,9 @@ import (
 )
 
 type setup struct {
-	Side       string // writes, query, redis, or tenantry
+	Side       string // writes, query, redis, library, resp, or http
 	Postgres   string // URL
-	Redis      string // host:port
+	Redis      string // host:port of Redis, or of a node
 	Nodes      []string
 	NearBytes  int64 // 0: the default
 	Statements map[string]string
@@ -36,8 +36,8 @@ type batch struct {
 
 type request struct {
 	At                      int64
-	Tenant, Operation, User string
-	Write                   string // after the decision: debit, seen, or empty
+	Tenant, Operation, User string // without an operation, the request only writes
+	Write                   string // after the decision: debit, seen, visit, or empty
 }
 
 type report struct {

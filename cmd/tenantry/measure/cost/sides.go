@@ -2,7 +2,11 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
+	"io"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +30,8 @@ type application struct {
 	database *pgxpool.Pool // prepares each statement once for each connection
 	cache    *redis.Client
 	library  *client.Client
+	resp     *redis.Client // of a node
+	http     *http.Client
 }
 
 func connect(ctx context.Context, s setup) (*application, error) {
@@ -44,7 +50,12 @@ func connect(ctx context.Context, s setup) (*application, error) {
 	switch s.Side {
 	case "redis":
 		a.cache = redis.NewClient(&redis.Options{Addr: s.Redis, Protocol: 2})
-	case "tenantry":
+	case "resp":
+		a.resp = redis.NewClient(&redis.Options{Addr: s.Redis, Protocol: 2})
+	case "http":
+		transport := &http.Transport{MaxIdleConnsPerHost: 64}
+		a.http = &http.Client{Transport: transport, Timeout: 5 * time.Second}
+	case "library":
 		near := client.NearCache{Tenants: []string{"*"}, Bytes: s.NearBytes}
 		a.library, err = client.New(client.Config{Nodes: s.Nodes, Route: true, NearCache: near})
 	}
@@ -59,12 +70,19 @@ func (a *application) localDecisions() uint64 {
 }
 
 func (a *application) decide(ctx context.Context, r request) (bool, error) {
+	if r.Operation == "" {
+		return false, nil
+	}
 	switch a.Side {
 	case "query":
 		return a.decideByQuery(ctx, r)
 	case "redis":
 		return a.decideByRedis(ctx, r)
-	case "tenantry":
+	case "resp":
+		return a.decideByRESP(ctx, r)
+	case "http":
+		return a.decideByHTTP(ctx, r)
+	case "library":
 		return a.library.Allowed(ctx, r.Tenant, r.Operation, r.User)
 	}
 	return false, nil
@@ -79,6 +97,38 @@ func (a *application) decideByQuery(ctx context.Context, r request) (bool, error
 		return false, nil
 	}
 	return allows(r.Operation, roles, features, credits), err
+}
+
+func (a *application) decideByRESP(ctx context.Context, r request) (bool, error) {
+	pairs, err := a.resp.Do(ctx, "TENANTRY.AUTHORIZE", r.Tenant, r.Operation, r.User).Slice()
+	if err != nil {
+		return false, err
+	}
+	return pairs[1] == int64(1), nil // the first pair is "allowed"
+}
+
+func (a *application) decideByHTTP(ctx context.Context, r request) (bool, error) {
+	url := a.Nodes[0] + "/api/authorize/" + r.Operation + "?userId=" + r.User
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return false, err
+	}
+	req.Header.Set("X-Tenant-Id", r.Tenant)
+	res, err := a.http.Do(req)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = res.Body.Close() }()
+	body, err := io.ReadAll(res.Body)
+	if err != nil {
+		return false, err
+	}
+	if res.StatusCode != http.StatusOK {
+		return false, fmt.Errorf("%s: %s", res.Status, body)
+	}
+	var decision struct{ Allowed bool }
+	err = json.Unmarshal(body, &decision)
+	return decision.Allowed, err
 }
 
 // decideByRedis takes one round trip if all keys exist. A free operation reads no balance.
@@ -126,6 +176,8 @@ func (a *application) write(ctx context.Context, r request) (err error) {
 	switch r.Write {
 	case "seen": // Redis does not hold this column, so it needs no DEL
 		_, err = a.database.Exec(ctx, a.Statements["seen"], r.Tenant, r.User)
+	case "visit":
+		_, err = a.database.Exec(ctx, a.Statements["visit"], r.Tenant)
 	case "debit":
 		_, err = a.database.Exec(ctx, a.Statements["debit"], r.Tenant)
 		if err == nil && a.cache != nil {
