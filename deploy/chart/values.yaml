@@ -1,11 +1,13 @@
 # docs/install.md explains the installation step by step.
 
-# Number of nodes. Each tenant has two owners, so two nodes are the minimum for high availability.
+# Number of nodes. Two are the minimum for high availability. Without Redis, run at most three.
 replicas: 3
 
 # The configuration file of the nodes, with the keys of docs/configuration.md. The chart sets node,
 # listen, and advertise. Passwords, tokens, and keys belong in Secrets, see below.
 config:
+  # With PostgreSQL, "mode: none" runs independent replicas. The chart then leaves out the other keys
+  # of redis, the gossip, and the secrets and certificates of both.
   redis:
     addresses: ["redis:6379"]
   origin:

@@ -44,6 +44,15 @@
 {{- if and (eq (toJson ($config.origin).url) `""`) (not $hasDatabase) (not (regexMatch "TENANTRY_ORIGIN_URL" $variables)) }}
 {{- fail "config.origin.url is empty; write a URL such as http://origin:9000" }}
 {{- end }}
+{{- if include "tenantry.isCluster" . }}
+{{- if contains `"tenantry_redis_mode","value":"none"` (lower $variables) }}
+{{- fail "env sets TENANTRY_REDIS_MODE to none, but the chart would still form a cluster; set config.redis.mode instead" }}
+{{- end }}
+{{- else if (.Values.config.cluster).join }}
+{{- fail "config.redis.mode is none, and replicas join no cluster; remove config.cluster.join" }}
+{{- else if not (or ($config.kinds).overrides ($config.kinds).file (regexMatch "TENANTRY_KINDS_|envFrom" $variables)) }}
+{{- fail "config.redis.mode is none, so the kinds need queries in place of topics; set config.kinds as in docs/postgres.md" }}
+{{- end }}
 {{- if not (regexMatch "TENANTRY_REDIS_|envFrom" $variables) }}
 {{- include "tenantry.checkRedis" ($config.redis | default dict) }}
 {{- end }}

@@ -47,6 +47,21 @@ fsGroup: {{ int64 . }}
 seccompProfile: {type: RuntimeDefault}
 {{- end }}
 
+{{/* Empty if the nodes are independent replicas, without Redis and gossip. */}}
+{{- define "tenantry.isCluster" -}}
+{{- if ne ((.Values.config.redis).mode | default "" | lower) "none" }}true{{ end }}
+{{- end }}
+
+{{/* Empty if no pod gossips. While replicas replace a cluster, its last nodes still need their
+secrets and ports. Kubernetes replaces the first pod last. */}}
+{{- define "tenantry.hasGossip" -}}
+{{- if include "tenantry.isCluster" . }}true
+{{- else }}
+{{- $first := lookup "v1" "Pod" .Release.Namespace (printf "%s-0" (include "tenantry.name" .)) }}
+{{- if contains `"containerPort":7946` (toJson $first.spec) }}true{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* The names of the Secrets with certificates. Empty: no encryption. */}}
 {{- define "tenantry.tls" -}}
 {{- $issued := ternary (printf "%s-tls" (include "tenantry.name" .)) "" (not (empty .Values.tls.issuer)) }}
@@ -110,7 +125,15 @@ telemetry: {log_format: json}
 {{- if regexMatch "://[^/@]*:.*@|password=" (((.Values.config.origin).postgres).url | default "") }}
 {{- fail "config.origin.postgres.url has a password, which would be in a ConfigMap. Put it into a Secret, and set secrets.postgres or secrets.postgresURL." }}
 {{- end }}
-{{- mustMergeOverwrite (include "tenantry.defaults" . | fromYaml) .Values.config | toYaml }}
+{{- $config := mustMergeOverwrite (include "tenantry.defaults" . | fromYaml) .Values.config }}
+{{- if not (include "tenantry.isCluster" .) }}
+{{- /* The values of a cluster may stay, so that the mode alone moves a release in both directions. */}}
+{{- $_ := set $config "redis" (pick $config.redis "mode") }}
+{{- $_ = set $config "listen" (omit $config.listen "gossip") }}
+{{- $_ = set $config "cluster" (pick ($config.cluster | default dict) "drain_linger" "drain_timeout") }}
+{{- $_ = unset $config "ring" }}
+{{- end }}
+{{- toYaml $config }}
 {{- end }}
 
 {{/* Changes when a change of the configuration needs a restart. Nodes take up the omitted keys while

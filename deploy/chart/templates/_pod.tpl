@@ -2,6 +2,7 @@
 {{- $name := include "tenantry.name" . }}
 {{- $tls := include "tenantry.tls" . }}
 {{- $secret := .Values.secrets.cluster | default (printf "%s-cluster" $name) }}
+{{- $isCluster := include "tenantry.isCluster" . }}
 automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:
@@ -28,14 +29,17 @@ containers:
     env:
       - name: POD_IP
         valueFrom: {fieldRef: {fieldPath: status.podIP}}
+      {{- if $isCluster }}
       - name: TENANTRY_ADVERTISE_GOSSIP
         value: "[$(POD_IP)]:7946" # the brackets are for IPv6, and do no harm to IPv4
+      {{- end }}
       # Since version 1.35 Kubernetes copies this label from the machine to the pod. Before, it is empty.
       - name: TENANTRY_NODE_ZONE
         valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
       # A variable does not change while the node runs, and neither does the memory of the pod.
       - name: TENANTRY_LIMITS_NODE_BYTES
         value: {{ or (include "tenantry.reducedNodeBytes" .) (.Values.config.limits).node_bytes "0B" | include "tenantry.text" | quote }}
+      {{- if $isCluster }}
       - name: TENANTRY_CLUSTER_SECRET_KEYS
         valueFrom: {secretKeyRef: {name: {{ $secret | quote }}, key: secret_keys}}
       - name: TENANTRY_CLUSTER_PEER_SECRET
@@ -43,6 +47,7 @@ containers:
       {{- with .Values.secrets.redisURL }}
       - name: TENANTRY_REDIS_ADDRESSES
         valueFrom: {secretKeyRef: {name: {{ . | quote }}, key: url}}
+      {{- end }}
       {{- end }}
       {{- range .Values.env }}
       - {{ merge (pick . "value" | include "tenantry.texts" | fromYaml) (omit . "value") | toJson }}
@@ -53,8 +58,11 @@ containers:
       - {name: resp, containerPort: 7379}
       {{- end }}
       - {name: admin, containerPort: 7071}
+      {{- if $isCluster }}
+      # Refer to these by number. Helm 3 merges them into one when it adds them to former replicas.
       - {name: gossip, containerPort: 7946}
       - {name: gossip-udp, containerPort: 7946, protocol: UDP}
+      {{- end }}
     {{- $scheme := ternary "HTTPS" "HTTP" (ne $tls "") }}
     startupProbe:
       httpGet: {path: /healthz, port: admin, scheme: {{ $scheme }}}
@@ -87,7 +95,7 @@ volumes:
             name: {{ . | quote }}
             items: [{key: tls.crt, path: tls/tls.crt}, {key: tls.key, path: tls/tls.key}]
         {{- end }}
-        {{- with include "tenantry.clusterTLS" . }}
+        {{- with and $isCluster (include "tenantry.clusterTLS" .) }}
         - secret:
             name: {{ . | quote }}
             items:
@@ -98,10 +106,10 @@ volumes:
         {{- with .Values.secrets.tokens }}
         - secret: {name: {{ . | quote }}, items: [{key: tokens.yaml, path: tokens.yaml}]}
         {{- end }}
-        {{- with .Values.secrets.redis }}
+        {{- with and $isCluster .Values.secrets.redis }}
         - secret: {name: {{ . | quote }}, items: [{key: password, path: redis-password}]}
         {{- end }}
-        {{- with .Values.secrets.sentinel }}
+        {{- with and $isCluster .Values.secrets.sentinel }}
         - secret: {name: {{ . | quote }}, items: [{key: password, path: sentinel-password}]}
         {{- end }}
         {{- with .Values.secrets.origin }}

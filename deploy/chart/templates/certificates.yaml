@@ -22,7 +22,7 @@ spec:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 {{- end }}
-{{- if and .issuer (not .clusterSecret) }}
+{{- if and .issuer (not .clusterSecret) (include "tenantry.hasGossip" $) }}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate

@@ -11,11 +11,13 @@ spec:
       {{- include "tenantry.selector" $ | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
+    {{- if include "tenantry.hasGossip" $ }}
     - from:
         - podSelector:
             matchLabels:
               {{- include "tenantry.selector" $ | nindent 14 }}
-      ports: [{port: rpc}, {port: gossip}, {port: gossip-udp, protocol: UDP}]
+      ports: [{port: rpc}, {port: 7946}, {port: 7946, protocol: UDP}]
+    {{- end }}
     - from:
         {{- toYaml .clients | nindent 8 }}
       ports: [{port: rpc}{{ ternary ", {port: resp}" "" $.Values.resp.enabled }}]

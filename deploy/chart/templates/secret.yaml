@@ -1,4 +1,4 @@
-{{- if not .Values.secrets.cluster }}
+{{- if and (include "tenantry.hasGossip" .) (not .Values.secrets.cluster) }}
 {{- $name := printf "%s-cluster" (include "tenantry.name" .) }}
 {{- $old := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
 apiVersion: v1

@@ -21,6 +21,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
+  {{- /* Replicas keep this name, because the service of a StatefulSet cannot change. */}}
   name: {{ $name }}-gossip
   {{- include "tenantry.metadata" . | nindent 2 }}
 spec:
@@ -30,7 +31,9 @@ spec:
   selector:
     {{- include "tenantry.selector" . | nindent 4 }}
   ports:
-    - {name: gossip, port: 7946, targetPort: gossip}
+    {{- if include "tenantry.hasGossip" . }}
+    - {name: gossip, port: 7946, targetPort: 7946}
+    {{- end }}
     - {name: admin, port: 7071, targetPort: admin}
     # Nodes call each other at the addresses of their pods. A mesh routes only the ports listed here.
     - {name: rpc, port: 7070, targetPort: rpc}
