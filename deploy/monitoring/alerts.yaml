@@ -122,9 +122,11 @@ groups:
       runbook_url: docs/runbook.md#tenantrynodenotready
 
   - alert: TenantryMembersMissing
+    # Replicas (redis.mode none) report no members, and a cluster beside them does not miss them.
     expr: |
       tenantry_members{state="ready"}
-        < on (namespace, service, job) group_left () sum by (namespace, service, job) (tenantry_ready)
+        < on (namespace, service, job) group_left () sum by (namespace, service, job) (
+          tenantry_ready and ignoring (state) tenantry_members)
     for: 10m
     labels: {severity: ticket}
     annotations:

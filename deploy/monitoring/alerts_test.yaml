@@ -61,6 +61,36 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="TenantryBusDown",service="b"}', value: 1}]
 
+  # Replicas have no metrics of a bus or of members. After 30 minutes, c becomes the first node of a
+  # cluster.
+  - name: healthy replicas
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x60'}
+      - {series: 'tenantry_ready{job="tenantry",instance="b"}', values: '1x60'}
+      - {series: 'tenantry_ready{job="tenantry",instance="c"}', values: '1x60'}
+      - {series: 'tenantry_outbox_proven{job="tenantry",instance="a"}', values: '1x60'}
+      - {series: 'tenantry_outbox_proven{job="tenantry",instance="b"}', values: '1x60'}
+      - {series: 'tenantry_outbox_proven{job="tenantry",instance="c"}', values: '1x60'}
+      - {series: 'tenantry_members{job="tenantry",instance="c",state="ready"}', values: '_x30 1x30'}
+      - {series: 'tenantry_bus_live{job="tenantry",instance="c"}', values: '_x30 1x30'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS[1h])', eval_time: 1h, exp_samples: []}
+
+  - name: replicas in trouble
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_outbox_proven{job="tenantry",instance="a"}', values: '0x30'}
+      - {series: 'tenantry_ready{job="tenantry",instance="b"}', values: '0x30'}
+      - {series: 'up{job="tenantry",instance="c"}', values: '0x30'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="TenantryChangesUnproven"}', value: 1}
+          - {labels: '{alertname="TenantryNodeNotReady"}', value: 2}
+
   - name: TenantryDown
     interval: 1m
     input_series:
