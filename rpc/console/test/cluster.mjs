@@ -79,10 +79,11 @@ export async function proxy(t, prefix, node) {
 export class Cluster {
   #folder = mkdtempSync(join(tmpdir(), "tenantry-console-"));
   #processes = [];
+  #kill = () => this.#processes.forEach((p) => p.kill("SIGKILL"));
   nodes = {};
 
   constructor() {
-    process.on("exit", () => this.#processes.forEach((p) => p.kill("SIGKILL")));
+    process.on("exit", this.#kill);
   }
 
   #start(name, command, args, env = {}) {
@@ -121,6 +122,23 @@ export class Cluster {
         () => false,
       ),
     );
+  }
+
+  /** database starts PostgreSQL. It returns its URL, and a function that stops it. */
+  async database(sql) {
+    const servers = fileURLToPath(new URL("../../../deploy/examples/servers", import.meta.url));
+    // The server ends with the input of its shell, so also if this process dies.
+    const script = 'source "$0"; start_postgres; psql -qc "$1"; echo "$PGHOST"; cat; kill -INT $!';
+    const shell = spawn("bash", ["-ec", script, servers, sql], {
+      stdio: ["pipe", "pipe", "inherit"],
+    });
+    const host = await until("PostgreSQL answers", () => shell.stdout.read()?.toString().trim());
+    return { url: `postgres://postgres@/postgres?host=${host}`, stop: () => shell.stdin.end() };
+  }
+
+  /** migrate installs the triggers for a configuration in variables. */
+  migrate(env) {
+    execFileSync(binary, ["postgres", "apply", "/dev/null"], { env, stdio: ["ignore", 2, 2] });
   }
 
   startOrigin(...args) {
@@ -227,7 +245,8 @@ export class Cluster {
   }
 
   async stop() {
-    for (const p of this.#processes) p.kill("SIGKILL");
+    this.#kill();
+    process.off("exit", this.#kill);
     await Promise.all(
       this.#processes.map(
         (p) =>

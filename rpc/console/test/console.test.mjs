@@ -380,6 +380,64 @@ for (const command of ["serve", "dev"]) {
   });
 }
 
+test("a replica shows no cluster, and says how far an action reaches", async (t) => {
+  const cluster = new Cluster();
+  const database = await cluster.database(
+    `create table members (org text, name text, primary key (org, name));
+    insert into members values ('acme', 'ann')`,
+  );
+  const query = `select m.org as tenant, m.name as key, 'active' as status, array['owner'] as roles
+    from members m`;
+  const env = {
+    TENANTRY_REDIS_MODE: "none",
+    TENANTRY_ORIGIN_URL: undefined,
+    TENANTRY_ORIGIN_POSTGRES_URL: database.url,
+    TENANTRY_KINDS_PRESET: "postgres",
+    TENANTRY_KINDS_OVERRIDES: JSON.stringify({
+      role: { items: { owner: { permissions: ["*"] } } },
+      "user-status": { postgres: { query, tables: { members: { tenant: "changed.org" } } } },
+    }),
+  };
+  cluster.migrate(env);
+  const node = await cluster.node("one", env);
+  await cluster.ready("one");
+  const page = await open(t, node.url);
+  const outage = await open(t, node.url, { expected: /400|503/ });
+  t.after(() => cluster.stop());
+  const showsNoCluster = async (view) => {
+    const text = await page.locator("main").innerText();
+    assert.doesNotMatch(text, /\b(redis|ring|cluster|members|gossip|share|owners|primary)\b/i);
+    if (process.env.IMAGES)
+      await page.screenshot({ path: `${process.env.IMAGES}/replica-${view}.png` });
+  };
+  await shows(page, ".verdict.good", "This replica is ready");
+  await showsNoCluster("overview");
+
+  await page.goto(`${node.url}#/tenants/acme`);
+  await page.getByLabel("Key", { exact: true }).fill("ann");
+  await page.getByLabel("Key", { exact: true }).press("Enter");
+  await shows(page, ".lead", "All is well. Kinds with tables follow each commit");
+  await page.getByRole("button", { name: "Invalidate this entry…" }).click();
+  await confirm(page, "ann", "Invalidate");
+  await shows(page, ".answer", "on this replica only");
+  await showsNoCluster("tenant");
+
+  await page.goto(`${node.url}#/tenants`);
+  await shows(page, ".tenants td.fr", "fresh");
+  await showsNoCluster("tenants");
+
+  await page.goto(`${node.url}#/nodes/one`);
+  await shows(page, ".lead", "All is well");
+  await shows(page, ".rows", /Bus\s*none/);
+  await showsNoCluster("node");
+
+  database.stop();
+  await page.goto(`${node.url}#/`);
+  await shows(page, ".verdict.bad", "cannot connect to the database");
+  await outage.goto(`${node.url}#/tenants/acme`); // it cannot list the keys now
+  await shows(outage, ".lead", "cannot connect to the database");
+});
+
 test("a change without an event differs, is listed, and heals", async (t) => {
   const cluster = new Cluster();
   await cluster.services();

@@ -122,6 +122,11 @@ class Cluster {
     this.ring = ring;
   }
 
+  /** This node runs without Redis, and knows no other node. */
+  get isReplica() {
+    return this.self?.replica ?? false;
+  }
+
   member(name) {
     return this.members?.find((m) => m.name === name);
   }
@@ -252,7 +257,7 @@ export function quantile(q, buckets, bounds) {
 }
 
 /** lacksBus reports whether a member needs a bus, and has none. */
-export const lacksBus = (m) => !m.busLive && !cluster.self?.dev;
+export const lacksBus = (m) => !m.busLive && !cluster.self?.dev && !cluster.isReplica;
 
 /** isSilent reports whether a member that should answer does not. */
 export const isSilent = (m) =>

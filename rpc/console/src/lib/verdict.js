@@ -17,7 +17,7 @@ function named(names, link, all, word) {
 }
 
 /** verdict returns the tone ("good", "busy", or "bad") and the parts of the sentence. */
-export function verdict({ members, troubled, history, node, database }, lost) {
+export function verdict({ members, troubled, history, node, database, isReplica }, lost) {
   if (lost)
     return {
       tone: "bad",
@@ -73,24 +73,26 @@ export function verdict({ members, troubled, history, node, database }, lost) {
   const moving = [];
   const joining = names((m) => m.state === "joining");
   const draining = names((m) => m.state === "draining");
-  if (joining.length)
+  if (joining.length && !isReplica)
     moving.push([
       named(joining, nodeLink, "#members", "node"),
       { text: joining.length === 1 ? " is joining. " : " are joining. " },
     ]);
-  if (draining.length)
+  if (draining.length && !isReplica)
     moving.push([
       named(draining, nodeLink, "#members", "node"),
       { text: draining.length === 1 ? " hands over its tenants. " : " hand over their tenants. " },
     ]);
 
   const live = names((m) => m.state === "ready").length;
-  const nodes =
+  const ofReplica = live ? "This replica is ready. " : "This replica is not ready. ";
+  const ofCluster =
     live === present.length
       ? present.length === 1
         ? "One node, ready. "
         : `${plural(live, "node")}, all ready. `
       : `${live} of ${plural(present.length, "node")} ${live === 1 ? "is" : "are"} ready. `;
+  const nodes = isReplica ? ofReplica : ofCluster;
   const minutes = history ? Math.round(history.period / 60) : 0;
   const time = minutes >= 59 ? "hour" : plural(Math.max(minutes, 1), "minute").replace(/^1\s/, "");
   const answers = history && history.fresh + history.provisional + history.stale;
@@ -100,7 +102,7 @@ export function verdict({ members, troubled, history, node, database }, lost) {
       ? `${percent(history.fresh, answers)} of answers were fresh in the last ${time}.`
       : `No requests in the last ${time}.`;
   return {
-    tone: tone === "good" && moving.length ? "busy" : tone,
+    tone: tone === "good" && joining.length + draining.length ? "busy" : tone,
     parts: [...problems.slice(0, 3), ...moving].flat().concat({ text: nodes + freshness }),
   };
 }

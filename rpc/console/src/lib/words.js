@@ -2,7 +2,8 @@
 
 export const words = {
   tenant: "One customer of yours. Nodes own, follow, and limit each tenant by itself.",
-  node: "One process of the cluster. Every node answers for every tenant.",
+  node: "One process of Tenantry. Every node answers for every tenant.",
+  replica: "A node without Redis. It follows PostgreSQL by itself, and knows no other node.",
   owner:
     "A node that keeps a tenant in memory and follows its events. The first one is the primary.",
   share: "The part of all tenants whose primary owner is this node.",
@@ -14,7 +15,7 @@ export const words = {
   waiting: "Reads that wait for their turn at the origin. Those of clients go first.",
   recovery: "The lists that a node still needs for tenants that are loading or in doubt.",
   bus: "Redis pub/sub, which carries the events.",
-  event: "A message on the bus that says what changed, from a publisher or a trigger.",
+  event: "A message that says what changed, from a publisher or a trigger.",
   lag: "The time from a change until the nodes have applied its event. Triggers do not count.",
   doubt:
     "A sign that an event may be lost. The node verifies its data before it calls it fresh again.",

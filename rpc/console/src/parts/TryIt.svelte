@@ -89,6 +89,10 @@
   async function invalidate() {
     const { nodes = [] } = await call("ClusterService/InvalidateEntry", invalidating);
     answer = null;
+    if (cluster.isReplica) {
+      done = "Invalidated on this replica only. Repeat it on each other one.";
+      return;
+    }
     done = nodes.length
       ? `Invalidated on ${nodes.join(" and ")}. The next read asks the origin.`
       : "No node has this tenant in memory.";
@@ -231,7 +235,9 @@
     expected={invalidating.key}
     action="Invalidate"
     run={invalidate}
-    text="Every owner marks the entry as old. The next read asks the origin."
+    text={cluster.isReplica
+      ? "Only this replica marks the entry as old. Its next read asks the origin."
+      : "Every owner marks the entry as old. The next read asks the origin."}
     close={() => (invalidating = null)}
   />
 {/if}

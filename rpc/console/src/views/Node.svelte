@@ -68,6 +68,10 @@
     return ["warn", `${percent(last.originFailures, last.originRequests, 0)} of reads failed`];
   });
   const says = $derived.by(() => {
+    if (cluster.isReplica && cluster.members) {
+      if (!member) return "This replica has another name, and knows no other node.";
+      if (member.state === "draining") return "It still answers, and its process ends soon.";
+    }
     if (!member) return cluster.members ? "The cluster has no member with this name." : "\u00a0";
     if (member.state === "left")
       return "It has left the cluster in order. Other nodes own its tenants.";
@@ -97,7 +101,7 @@
 </div>
 <p class="lead" aria-live="polite">{says}</p>
 
-{#if member?.state === "draining" || (first && member?.state === "left")}
+{#if !cluster.isReplica && (member?.state === "draining" || (first && member?.state === "left"))}
   {@const left = member.state === "left" ? 0 : member.tenants}
   <section class="card" aria-live="polite">
     <h2>Drain</h2>
@@ -156,23 +160,25 @@
       limit={member?.load?.originLimit ?? 0}
       format={count}
     />
-    <h2 class="next"><Word term="member">Members</Word></h2>
-    <p class="members">
-      {#each others.slice(0, 6) as m (m.name)}
-        <State tone={isSilent(m) ? "bad" : m.state === "ready" ? "good" : "busy"}>
-          <a class="what" href="#/nodes/{encodeURIComponent(m.name)}">{m.name}</a>
-          {isSilent(m) ? "no answer" : m.state === "ready" ? "" : m.state}
-        </State>
-      {/each}
-      {#if others.length > 6}<a href="#/">All {count(others.length)}</a>{/if}
-    </p>
+    {#if !cluster.isReplica}
+      <h2 class="next"><Word term="member">Members</Word></h2>
+      <p class="members">
+        {#each others.slice(0, 6) as m (m.name)}
+          <State tone={isSilent(m) ? "bad" : m.state === "ready" ? "good" : "busy"}>
+            <a class="what" href="#/nodes/{encodeURIComponent(m.name)}">{m.name}</a>
+            {isSilent(m) ? "no answer" : m.state === "ready" ? "" : m.state}
+          </State>
+        {/each}
+        {#if others.length > 6}<a href="#/">All {count(others.length)}</a>{/if}
+      </p>
+    {/if}
   </section>
   <section class="card">
     <h2>Facts</h2>
     <dl class="rows">
       <dt><Word term="bus">Bus</Word></dt>
       <dd>
-        {#if cluster.self?.dev}
+        {#if cluster.self?.dev || cluster.isReplica}
           <State tone="muted">none</State>
         {:else if member && member.state !== "left" && !isSilent(member)}
           <State tone={member.busLive ? "good" : "bad"}>{member.busLive ? "live" : "lost"}</State>
@@ -188,14 +194,18 @@
       <dd>{recovery(member?.load)}</dd>
       <dt><Word term="tenant">Tenants</Word></dt>
       <dd>{count(member?.tenants)}{member?.loading ? `, ${count(member.loading)} loading` : ""}</dd>
-      <dt><Word term="share">Share</Word></dt>
-      <dd>{share === undefined ? "not in the ring" : percent(share, 1, 1)}</dd>
+      {#if !cluster.isReplica}
+        <dt><Word term="share">Share</Word></dt>
+        <dd>{share === undefined ? "not in the ring" : percent(share, 1, 1)}</dd>
+      {/if}
       <dt>Version</dt>
       <dd>{member?.version ?? "–"}</dd>
       <dt>RPC</dt>
       <dd><code>{member?.rpcAddress ?? "–"}</code></dd>
-      <dt><Word term="gossip">Gossip</Word></dt>
-      <dd><code>{(!cluster.self?.dev && member?.gossipAddress) || "–"}</code></dd>
+      {#if !cluster.isReplica}
+        <dt><Word term="gossip">Gossip</Word></dt>
+        <dd><code>{(!cluster.self?.dev && member?.gossipAddress) || "–"}</code></dd>
+      {/if}
       {#if member?.zone}<dt>Zone</dt>
         <dd>{member.zone}</dd>{/if}
     </dl>
@@ -213,6 +223,8 @@
     action="Drain"
     run={drain}
     close={() => (draining = false)}
-    text="The node leaves the ring, hands over its tenants, and its process ends."
+    text={cluster.isReplica
+      ? "The process of this replica ends. Requests then fail, unless another replica gets them."
+      : "The node leaves the ring, hands over its tenants, and its process ends."}
   />
 {/if}

@@ -14,7 +14,9 @@
   let selected = $state("");
   let all = $state(false);
 
-  const says = $derived(cluster.settled && cluster.members && verdict(cluster, visit.lostSince));
+  const says = $derived(
+    cluster.settled && cluster.self && cluster.members && verdict(cluster, visit.lostSince),
+  );
   const digits = $derived(cluster.members?.length > 50 ? 1 : 0);
   const part = $derived(shares(cluster.ring));
   const trouble = (m) =>
@@ -47,20 +49,29 @@
 </h1>
 
 <div class="pair" class:pending={!says}>
-  <section class="card ringcard" aria-label="Ring">
-    <Ring ring={cluster.ring} members={cluster.members} moves={cluster.moves} bind:selected />
-  </section>
+  {#if cluster.isReplica}
+    <section class="card">
+      <h2>One <Word term="replica">replica</Word></h2>
+      <p>This node serves every tenant, and knows no other node.</p>
+      <p class="muted">
+        Figures and actions here concern only this replica. Each other one has its own console.
+      </p>
+    </section>
+  {:else}
+    <section class="card ringcard" aria-label="Ring">
+      <Ring ring={cluster.ring} members={cluster.members} moves={cluster.moves} bind:selected />
+    </section>
+  {/if}
   <div class="column">
     <section class="card" id="members">
-      <h2><Word term="node">Nodes</Word></h2>
+      <h2><Word term="node">{cluster.isReplica ? "This node" : "Nodes"}</Word></h2>
       <table class="nodes">
         <thead>
           <tr>
-            <th>Name</th><th>State</th><th class="n"><Word term="share">Share</Word></th><th
-              class="n"
-            >
-              <Word term="tenant">Tenants</Word>
-            </th><th class="n wide"><Word term="moving">Moving</Word></th>
+            <th>Name</th><th>State</th>
+            {#if !cluster.isReplica}<th class="n"><Word term="share">Share</Word></th>{/if}
+            <th class="n"><Word term="tenant">Tenants</Word></th>
+            {#if !cluster.isReplica}<th class="n wide"><Word term="moving">Moving</Word></th>{/if}
             <th class="wide">Version</th>
           </tr>
         </thead>
@@ -74,11 +85,13 @@
             >
               <td class="name"><a href="#/nodes/{encodeURIComponent(m.name)}">{m.name}</a></td>
               <td><State {tone}>{text}</State></td>
-              <td class="n">
-                {part.has(m.name) ? percent(part.get(m.name), 1, digits) : "–"}
-              </td>
+              {#if !cluster.isReplica}
+                <td class="n">{part.has(m.name) ? percent(part.get(m.name), 1, digits) : "–"}</td>
+              {/if}
               <td class="n">{count(m.tenants)}</td>
-              <td class="n wide">{count(m.state === "draining" ? m.tenants : m.loading)}</td>
+              {#if !cluster.isReplica}
+                <td class="n wide">{count(m.state === "draining" ? m.tenants : m.loading)}</td>
+              {/if}
               <td class="wide muted">{m.version}</td>
             </tr>
           {:else}

@@ -31,7 +31,8 @@
         const now = await getTenant(name);
         const at = performance.now();
         const unknown = !now.proofAge && short(now.state) === "live"; // no bus, no channels
-        database = unknown || followsDatabase(now) ? await askOwners(now) : undefined;
+        const needsDatabase = cluster.isReplica || unknown || followsDatabase(now);
+        database = needsDatabase ? await askOwners(now) : undefined;
         const more = Number(now.requests ?? 0) - Number(t?.requests ?? 0);
         rate = t && more >= 0 ? (1000 * more) / (at - asked) : null;
         asked = at;
@@ -74,20 +75,21 @@
         : []),
   );
   const says = $derived.by(() => {
-    if (!t) return "";
+    if (!t || !cluster.self) return "";
     if (isDev) return open.length ? fault(open[0]) : words.dev;
     if (short(t.state) === "cold")
       return t.load?.error === "absent"
         ? "The origin does not know this tenant."
         : "Not active. Its first request activates it.";
     if (open.length) return fault(open[0]);
-    if (!t.proofAge)
+    if (!t.proofAge && !cluster.isReplica)
       return (
         "The bus is not live, so answers count as fresh only for a short time. " +
         "Kinds that follow PostgreSQL stay fresh without it."
       );
     if (t.doubtful) return "Events may be lost. The nodes verify the data again.";
     if (short(t.state) !== "live") return "The nodes load its data.";
+    if (cluster.isReplica) return "All is well. Kinds with tables follow each commit.";
     if (followsDatabase(t)) return "All is well. The database proves that no commit is missing.";
     return `All is well. The bus proved ${span(seconds(t.proofAge))} ago that no event is missing.`;
   });
@@ -96,7 +98,7 @@
     const { nodes: where = [] } = await call("ClusterService/DropTenant", { tenant: name });
     dropped = where.length
       ? `Dropped on ${where.join(" and ")}.`
-      : "No node had this tenant in memory.";
+      : `${cluster.isReplica ? "This replica did not have" : "No node had"} this tenant in memory.`;
     setTimeout(() => (dropped = ""), 8000); // then the line shows the state again
   }
 </script>
@@ -141,15 +143,16 @@
   <div class="pair even">
     <TryIt tenant={name} {kinds} />
     <section class="card">
-      <h2><Word term="owner">Owners</Word></h2>
+      <h2>
+        {#if cluster.isReplica}This <Word term="replica">replica</Word>
+        {:else}<Word term="owner">Owners</Word>{/if}
+      </h2>
       <table>
         <thead>
           <tr>
-            <th>Node</th><th>Tenant</th><th class="wide">Role</th><th class="n">Entries</th><th
-              class="n"
-            >
-              Memory
-            </th>
+            <th>Node</th><th>Tenant</th>
+            {#if !cluster.isReplica}<th class="wide">Role</th>{/if}
+            <th class="n">Entries</th><th class="n">Memory</th>
           </tr>
         </thead>
         <tbody>
@@ -157,7 +160,9 @@
             <tr>
               <td class="name"><a href="#/nodes/{encodeURIComponent(n.node)}">{n.node}</a> </td>
               <td><State tone={tone(short(n.state))}>{short(n.state)}</State></td>
-              <td class="muted wide">{n.primary ? "primary" : "replica"}</td>
+              {#if !cluster.isReplica}
+                <td class="muted wide">{n.primary ? "primary" : "secondary"}</td>
+              {/if}
               <td class="n">{count(n.entries)}</td><td class="n">{bytes(n.bytes)}</td>
             </tr>
           {/each}
@@ -165,7 +170,7 @@
       </table>
       <h2 class="next">Limits</h2>
       <Meter
-        label="Memory per owner"
+        label={cluster.isReplica ? "Memory" : "Memory per owner"}
         term="budget"
         value={Number(t?.bytes ?? 0)}
         limit={Number(t?.bytesLimit ?? 0)}
@@ -295,7 +300,9 @@
     expected={name}
     action="Drop"
     run={drop}
-    text="The nodes delete all that they hold of it. Its next request loads it again."
+    text={cluster.isReplica
+      ? "Only this replica deletes all that it holds of it. Its next request loads it again."
+      : "The nodes delete all that they hold of it. Its next request loads it again."}
     close={() => (dropping = false)}
   />
 {/if}

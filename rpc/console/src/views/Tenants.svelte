@@ -1,7 +1,7 @@
 <script>
   import { untrack } from "svelte";
   import { call } from "../lib/api.js";
-  import { byTenant, cluster, tick } from "../lib/cluster.svelte.js";
+  import { byTenant, cluster, lacksBus, tick } from "../lib/cluster.svelte.js";
   import { ago, bytes, count, percent, perSecond } from "../lib/format.js";
   import { poll } from "../lib/poll.js";
   import { words } from "../lib/words.js";
@@ -81,7 +81,7 @@
     cluster.database ||
     t.faults ||
     t.doubtful ||
-    t.nodes.map((n) => cluster.member(n)).some((m) => m && !m.busLive);
+    t.nodes.map((n) => cluster.member(n)).some((m) => m && lacksBus(m));
 
   function open(event) {
     event.preventDefault();
@@ -148,8 +148,10 @@
     <table class="tenants">
       <thead>
         <tr>
-          <th>Name</th><th>State</th><th><Word term="owner">Owners</Word></th>
-          <th class="n"><Word term="entry">Entries</Word></th><th class="n">Memory per owner</th>
+          <th>Name</th><th>State</th>
+          <th>{#if cluster.isReplica}Node{:else}<Word term="owner">Owners</Word>{/if}</th>
+          <th class="n"><Word term="entry">Entries</Word></th>
+          <th class="n">{cluster.isReplica ? "Memory" : "Memory per owner"}</th>
           <th class="n"><Word term="memory">From memory</Word></th>
           <th><Word term="freshness">Freshness</Word></th>
           <th class="n">{order === "reads" ? "Reads" : "Last read"}</th>
