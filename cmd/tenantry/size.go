@@ -25,6 +25,7 @@ PostgreSQL with one plain query for each read.
 
 The cluster keeps working while one node is down. Half of the CPU time stays
 free. The command contacts nobody. Kinds, the ring, and the bus come from --config.
+With redis.mode none, it plans two or three replicas, which each hold all tenants.
 
 The last part of the output is for the configuration of each node.`,
 		Example: `  tenantry size --tenants 100000 --active 10000 --recovery 5m

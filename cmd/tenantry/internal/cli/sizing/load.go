@@ -98,6 +98,10 @@ func (l *Load) Configure(cfg *config.Config) error {
 		return fmt.Errorf("--shards %d: must be 1 to %d, and needs redis.mode cluster", l.Shards,
 			maxShards)
 	}
+	if cfg.IsReplica() && (l.Recovery != 0 || l.UsedLists != 0) {
+		return errors.New("--recovery and --used-lists describe a loss of Redis, and redis.mode is " +
+			"none; remove them")
+	}
 	set, err := cfg.Kinds.Set()
 	if err != nil {
 		return err
@@ -166,7 +170,7 @@ func (l *Load) BusiestShare(nodes int) float64 {
 
 // on returns the share of a node if the given number of nodes are up.
 func (l *Load) on(nodes int) share {
-	s := share{nodes: nodes, owners: min(l.cfg.Ring.Replicas, nodes)}
+	s := share{nodes: nodes, owners: l.owners(nodes)}
 	n, owners := float64(nodes), float64(s.owners)
 	s.busiest = min(l.BusiestShare(nodes), n/owners)
 	s.cores = (float64(l.Reads)*(ReadMicros+(1-owners/n)*ForwardMicros) +
@@ -182,11 +186,19 @@ func (l *Load) TenantBytes() float64 {
 	return activeTenantBytes + float64(l.Entries)*(entryBytes+float64(l.Bytes))
 }
 
+// fits reports whether a machine carries a share.
+func (l *Load) fits(s share) bool {
+	return s.cores <= usableCPU*float64(l.Cores) && s.memory <= l.Memory && s.tenants <= maxNodeTenants
+}
+
 // Plan returns the smallest cluster that carries the load while one node is down.
 func (l *Load) Plan() (*Plan, error) {
+	if l.cfg.IsReplica() {
+		return l.planReplicas()
+	}
 	for up := max(1, l.cfg.Ring.Replicas-1); up < maxClusterNodes; up++ {
 		s := l.on(up)
-		if s.cores <= usableCPU*float64(l.Cores) && s.memory <= l.Memory && s.tenants <= maxNodeTenants {
+		if l.fits(s) {
 			return &Plan{load: l, share: s, all: up + 1}, nil
 		}
 	}

@@ -38,19 +38,23 @@ func (l *Load) audits(nodes int, reads float64) float64 {
 	return min(float64(nodes*l.cfg.Telemetry.AuditPerSecond), reads/answersPerAudit)
 }
 
-// originResults returns the load of the origin while nothing fails. One owner reads the lists of a
-// tenant, and the others import them.
+// originResults returns the load of the origin while nothing fails.
 func (p *Plan) originResults() []Result {
-	l, replicas := p.load, min(p.load.cfg.Ring.Replicas, p.all)
-	lists, owners := count(l.Lists, "list"), count(replicas, "owner")
+	l := p.load
+	owners := l.ownersText(p.all)
+	readers := l.readers(p.all)
+	lists := count(l.Lists, "list")
+	if readers > 1 {
+		lists += " × " + owners
+	}
 	age, idle := shard.MeanRefreshAge(l.ttl).Seconds(), l.cfg.Tenants.IdleTimeout.Seconds()
-	refreshes := float64(l.Active*l.Lists) / age
+	refreshes := float64(l.Active*l.Lists*readers) / age
 	changing, loads := l.changing(), 1
 	if l.maxLag > 0 {
 		loads = 2
 	}
-	activations := float64(changing*l.Lists*loads) / idle
-	confirmations := float64(l.Events * replicas)
+	activations := float64(changing*l.Lists*readers*loads) / idle
+	confirmations := float64(l.Events * l.owners(p.all))
 	ceiling := l.cfg.Telemetry.AuditPerSecond
 	audits := l.audits(p.all, float64(l.Reads))
 	sum := refreshes + activations + confirmations + audits
@@ -123,7 +127,8 @@ func (l *Load) recoverySeconds() float64 { return (l.Recovery - l.maxLag).Second
 // resyncPerSecond returns coherence.resync_per_second. It must be at least twice the rate at which
 // the lists of the busiest node become old, and allow that node its part of a recovery.
 func (p *Plan) resyncPerSecond() int {
-	l, tenants := p.load, p.tenants/float64(p.owners)
+	l := p.load
+	tenants := p.tenants * float64(l.readers(p.nodes)) / float64(p.owners)
 	old := tenants * float64(l.Lists) / shard.MeanRefreshAge(l.ttl).Seconds()
 	recovery := tenants * float64(l.UsedLists) / l.recoverySeconds() * resyncJitter
 	needed := min(math.Ceil(max(2*old, recovery)), 1_000_000)

@@ -28,6 +28,9 @@ type Result struct {
 
 // Results returns all results in the order of the output.
 func (p *Plan) Results() []Result {
+	if p.load.cfg.IsReplica() {
+		return slices.Concat(p.nodeResults(), p.originResults(), p.databaseResults(), p.postgresResults())
+	}
 	return slices.Concat(p.nodeResults(), Mesh(p.all), p.redisResults(), p.originResults(),
 		p.failureResults(), p.databaseResults(), p.postgresResults())
 }
@@ -35,14 +38,21 @@ func (p *Plan) Results() []Result {
 func (p *Plan) nodeResults() []Result {
 	l, owners, nodes := p.load, count(p.owners, "owner"), count(p.nodes, "node")
 	forwarded := 100 * (1 - float64(p.owners)/float64(p.nodes))
+	cpu := fmt.Sprintf("(%d reads × (%d + %.0f %% × %d) µs + %d events × %d × %d µs) / %s", l.Reads,
+		ReadMicros, forwarded, ForwardMicros, l.Events, p.owners, EventMicros, nodes)
+	tenants := fmt.Sprintf("%d active × %s / %s × %.2f for the busiest", l.Active, owners, nodes,
+		p.busiest)
+	if l.cfg.IsReplica() {
+		cpu = fmt.Sprintf("%d reads × %d µs / %s + %d events × %d µs", l.Reads, ReadMicros, nodes,
+			l.Events, EventMicros)
+		tenants = "each replica holds all active tenants"
+	}
 	return []Result{
 		{
 			"nodes", "nodes", float64(p.all), strconv.Itoa(p.all),
 			fmt.Sprintf("%d for the load + 1 that may be down", p.nodes),
 		}, {
-			"nodeCores", "  CPU of each", p.cores, fmt.Sprintf("%.1f cores", p.cores),
-			fmt.Sprintf("(%d reads × (%d + %.0f %% × %d) µs + %d events × %d × %d µs) / %s", l.Reads,
-				ReadMicros, forwarded, ForwardMicros, l.Events, p.owners, EventMicros, nodes),
+			"nodeCores", "  CPU of each", p.cores, fmt.Sprintf("%.1f cores", p.cores), cpu,
 		}, {
 			"nodeMemory", "  memory of each", float64(p.memory), p.memory.Rounded(),
 			fmt.Sprintf("2 × %s + %s", sizeText(p.bytes), sizeText(p.memory-2*p.bytes)),
@@ -51,8 +61,7 @@ func (p *Plan) nodeResults() []Result {
 			fmt.Sprintf("%.0f tenants × (%d + %d entries × (%d + %d)) bytes, rounded up", p.tenants,
 				activeTenantBytes, l.Entries, entryBytes, l.Bytes),
 		}, {
-			"nodeTenants", "  tenants of each", p.tenants, strconv.Itoa(int(p.tenants)),
-			fmt.Sprintf("%d active × %s / %s × %.2f for the busiest", l.Active, owners, nodes, p.busiest),
+			"nodeTenants", "  tenants of each", p.tenants, strconv.Itoa(int(p.tenants)), tenants,
 		},
 	}
 }
@@ -61,7 +70,7 @@ func (p *Plan) nodeResults() []Result {
 func (l *Load) Bus(nodes int) Bus {
 	return Bus{
 		Redis: &l.cfg.Redis, Shards: l.Shards, Nodes: nodes, Active: l.Active, Topics: l.topics,
-		Owners: min(l.cfg.Ring.Replicas, nodes), Events: l.Events,
+		Owners: l.owners(nodes), Events: l.Events,
 	}
 }
 
@@ -82,12 +91,8 @@ func (p *Plan) redisResults() []Result {
 
 // Config is the part of a node's configuration that follows from the plan.
 type Config struct {
-	Cluster struct {
-		Expect int `yaml:"expect" json:"expect"`
-	} `yaml:"cluster" json:"cluster"`
-	Ring struct {
-		Replicas int `yaml:"replicas" json:"replicas"`
-	} `yaml:"ring" json:"ring"`
+	Cluster   *clusterSection `yaml:"cluster" json:"cluster,omitempty"` // nil for replicas
+	Ring      *ringSection    `yaml:"ring" json:"ring,omitempty"`       // nil for replicas
 	Coherence struct {
 		ResyncPerSecond int `yaml:"resync_per_second" json:"resync_per_second"`
 	} `yaml:"coherence" json:"coherence"`
@@ -99,11 +104,21 @@ type Config struct {
 	} `yaml:"limits" json:"limits"`
 }
 
+type clusterSection struct {
+	Expect int `yaml:"expect" json:"expect"`
+}
+
+type ringSection struct {
+	Replicas int `yaml:"replicas" json:"replicas"`
+}
+
 // Config returns the settings of each node.
 func (p *Plan) Config() *Config {
 	c := new(Config)
-	c.Cluster.Expect = p.all
-	c.Ring.Replicas = p.load.cfg.Ring.Replicas
+	if !p.load.cfg.IsReplica() {
+		c.Cluster = &clusterSection{Expect: p.all}
+		c.Ring = &ringSection{Replicas: p.load.cfg.Ring.Replicas}
+	}
 	c.Coherence.ResyncPerSecond = p.resyncPerSecond()
 	c.Limits.ActiveTenants = int(p.tenants)
 	// Some tenants are larger than the average.

@@ -48,13 +48,20 @@ func plainMicros(reads int) float64 {
 
 // postgresParts returns the load of PostgreSQL for reads and events a second.
 func (l *Load) postgresParts(nodes int, reads, events float64) []Result {
-	owners := min(l.cfg.Ring.Replicas, nodes)
+	readers := l.readers(nodes)
 	pace := l.cfg.Origin.Postgres
 	interval := outbox.ProofInterval(l.cfg.Coherence.ProofTTL, pace.RelaxedProofs)
 	proofs := float64(nodes) / interval.Seconds()
-	polls := 1 / pace.Poll.Seconds()
+	polls := float64(readers) / pace.Poll.Seconds()
 	// A proof relays too, and puts off the next poll.
 	rounds := min(events, max(polls, proofs))
+	// Each owner reads the items of a round. A replica first reads the keys, unless it took the round.
+	replays := readers - 1
+	statements := l.owners(nodes) + replays
+	statementsText := l.ownersText(nodes)
+	if replays > 0 {
+		statementsText = fmt.Sprintf("(%s + %s)", statementsText, count(replays, "replay"))
+	}
 	var peeks float64
 	if l.cfg.Decisions.ConfirmNo {
 		peeks = min(reads*l.Noes/100, float64(nodes)*outbox.MaxPeeksPerSecond)
@@ -63,8 +70,8 @@ func (l *Load) postgresParts(nodes int, reads, events float64) []Result {
 	var lists float64
 	for _, k := range l.queries {
 		if k.Class == cache.Critical {
-			lists += float64(l.Active) / cache.MeanRefreshAge(k.TTL).Seconds()
-			lists += float64(l.changing()) / l.cfg.Tenants.IdleTimeout.Seconds()
+			lists += float64(readers*l.Active) / cache.MeanRefreshAge(k.TTL).Seconds()
+			lists += float64(readers*l.changing()) / l.cfg.Tenants.IdleTimeout.Seconds()
 		}
 	}
 	return []Result{
@@ -72,9 +79,9 @@ func (l *Load) postgresParts(nodes int, reads, events float64) []Result {
 			fmt.Sprintf("%.4g proofs × %d µs + %.4g polls × %d µs", proofs, proofMicros, polls,
 				pollMicros)),
 		cpuResult("postgresChanges", "  changes",
-			rounds*float64(roundMicros+owners*statementMicros)+events*rowMicros,
+			rounds*float64(roundMicros+statements*statementMicros)+events*rowMicros,
 			fmt.Sprintf("%.4g rounds × (%d + %s × %d) µs + %.0f events × %d µs", rounds, roundMicros,
-				count(owners, "owner"), statementMicros, events, rowMicros)),
+				statementsText, statementMicros, events, rowMicros)),
 		cpuResult("postgresNoes", "  noes", peeks*peekMicros,
 			fmt.Sprintf("%.1f statements × %d µs; a node sends at most %d", peeks, peekMicros,
 				outbox.MaxPeeksPerSecond)),

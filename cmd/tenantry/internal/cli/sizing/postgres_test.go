@@ -55,7 +55,7 @@ func TestPostgresLoad(t *testing.T) {
 		{"postgresNoes", 1e6, 1, "", 2 * outbox.MaxPeeksPerSecond * peekMicros},
 		{"postgresNoes", 200, 1, "TENANTRY_DECISIONS_CONFIRM_NO=false", 0},
 		{"postgresAudits", 1e6, 1, "", 20 * statementMicros},
-		{"postgresRefreshes", 200, 1, "", 10 * listMicros},
+		{"postgresRefreshes", 200, 1, "", 2100.0 / 2520 * listMicros}, // a TTL of 1 h
 		{"postgresPlainCPU", 100, 1, "", 100 * (plainQueryMicros + wakeUpMicros)},
 		{"postgresPlainCPU", 2000, 1, "", 2000*plainQueryMicros + maxWakeUps*wakeUpMicros},
 	} {
