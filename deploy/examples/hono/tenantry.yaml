@@ -1,5 +1,5 @@
 origin: {postgres: {url: "${DATABASE_URL}"}}
-redis: {addresses: ["${REDIS_URL}"]}
+redis: {mode: none}
 kinds:
   preset: postgres
   overrides:
