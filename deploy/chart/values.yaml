@@ -6,8 +6,8 @@ replicas: 3
 # The configuration file of the nodes, with the keys of docs/configuration.md. The chart sets node,
 # listen, and advertise. Passwords, tokens, and keys belong in Secrets, see below.
 config:
-  # With PostgreSQL, "mode: none" runs independent replicas. The chart then leaves out the other keys
-  # of redis, the gossip, and the secrets and certificates of both.
+  # With PostgreSQL, "mode: none" runs independent replicas. The chart then leaves out the other
+  # keys of redis, the gossip, and the secrets and certificates of both.
   redis:
     addresses: ["redis:6379"]
   origin:

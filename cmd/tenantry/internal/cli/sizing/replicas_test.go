@@ -38,7 +38,7 @@ func TestEachReplicaHoldsAllTenants(t *testing.T) {
 			t.Fatal(err)
 		}
 		if p.all != nodes || p.tenants != 5000 {
-			t.Errorf("%d reads: %d replicas with %v tenants, want %d with all", reads, p.all, p.tenants, nodes)
+			t.Errorf("%d reads: %d × %v tenants, want %d × 5000", reads, p.all, p.tenants, nodes)
 		}
 		var out strings.Builder
 		fmt.Fprintln(&out, p.Results())
