@@ -166,7 +166,7 @@ func (p *publishOptions) publishOne(ctx context.Context, publisher *subscriber.P
 // busConfig returns the bus of a configuration. A non-empty address replaces its addresses.
 func busConfig(cfg *config.Config, address string, errs io.Writer) (subscriber.Config, error) {
 	if cfg.IsReplica() {
-		return subscriber.Config{}, &exitError{exitUsage, errors.New("redis.mode is none, so the " +
+		return subscriber.Config{}, &exitError{exitUsage, errors.New("with redis.mode none, the " +
 			`nodes have no bus for events; change the rows instead, and see "tenantry watch"`)}
 	}
 	setting := "redis.addresses"

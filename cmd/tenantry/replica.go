@@ -8,7 +8,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
-// These notes keep an operator from taking the answer of one replica for that of all.
+// These notes remind an operator that a command does not reach the other replicas.
 const (
 	showsOneReplica   = "note: this shows only one replica; ask each at its own address"
 	reachedOneReplica = "note: this reached only one replica; repeat it at each other one"

@@ -68,7 +68,7 @@ func TestReplicaReloads(t *testing.T) {
 	topics := f.text("      postgres:", "      topics: [{name: users}]\n      postgres:")
 	f.deploy(f.text(noRedis, noRedis+join), "replicas know nothing of each other")
 	f.deploy(topics, "these kinds have topics: user-status")
-	f.deploy(strings.Replace(topics, noRedis, "", 1), "redis.mode of the running node is none")
+	f.deploy(strings.Replace(topics, noRedis, "", 1), "only a restart changes redis.mode")
 	f.deploy(f.text(noRedis, join), "some changes need a restart")
 
 	f.exec("update members set state = 'gone' where user_id = 'bob'")
@@ -85,7 +85,9 @@ func TestReplicaServesNoPeers(t *testing.T) {
 		t.Fatalf("the port of the gossip is not free: %v", err)
 	}
 	_ = l.Close()
-	res, err := http.Post("http://"+n.rpc+"/tenantry.v1.PeerService/Get", "application/json",
+	web := &http.Client{Timeout: time.Minute}
+	defer web.CloseIdleConnections()
+	res, err := web.Post("http://"+n.rpc+"/tenantry.v1.PeerService/Get", "application/json",
 		strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
@@ -115,8 +117,8 @@ func TestCommandsAtAReplica(t *testing.T) {
 		{"invalidate 1 user-status -o json" + server, 0, `"n1"`, reachedOneReplica},
 		{"invalidate 2 --all" + server, 0, reachedOneReplica, ""},
 		{"invalidate --all" + server, 0, reachedOneReplica, ""},
-		{"publish 1 users --config " + f.draft, exitUsage, "", "redis.mode is none"},
-		{"events check --config " + f.draft, exitUsage, "", "redis.mode is none"},
+		{"publish 1 users --config " + f.draft, exitUsage, "", "have no bus"},
+		{"events check --config " + f.draft, exitUsage, "", "have no bus"},
 		{"drain n2" + server, exitNegative, "", "another replica has answered"},
 		{"drain n1" + server, 0, "n1 has left", ""},
 	} {

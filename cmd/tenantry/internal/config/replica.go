@@ -92,8 +92,8 @@ func (c *Config) CheckTopics(set *kinds.Set) error {
 	}
 	advice := "replace their topics with postgres.tables"
 	if c.Kinds.File == "" && !c.Kinds.isPostgres() {
-		advice = "set kinds.preset to postgres, which has none"
+		advice = "set kinds.preset to postgres"
 	}
-	return fmt.Errorf("is none, so no event arrives, but these kinds have topics: %s; %s, or start "+
-		"the node with a Redis", strings.Join(names, ", "), advice)
+	return fmt.Errorf("with mode none, no event arrives, but these kinds have topics: %s; "+
+		"%s, or start the node with a Redis", strings.Join(names, ", "), advice)
 }

@@ -60,7 +60,7 @@ func TestReplicaRefusals(t *testing.T) {
 		"":                      "set kinds.preset to postgres",
 		"kinds: {preset: saas}": "these kinds have topics: credit-config, role,",
 		withoutTopics + "cluster: {join: ['seed:7946']}": "replicas know nothing of each other",
-		withoutTopics + "cluster: {exept: 2}":            "exept",
+		withoutTopics + "cluster: {nodes: 2}":            "cluster.nodes",
 	} {
 		_, err := config.Parse("f.yaml", []byte(asReplica+file), nil)
 		if err == nil || !strings.Contains(err.Error(), want) {

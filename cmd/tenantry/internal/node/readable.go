@@ -22,8 +22,8 @@ const (
 )
 
 // awaitReadable waits while a query has a wrong label, and while this node cannot read a kind that
-// a ready member can. A replica has nobody to ask, and waits for all its kinds. So a rolling restart
-// with a mistake stops at its first node. It returns false if ctx ends first.
+// a ready member can. A replica has nobody to ask, and waits for all its kinds. So a rolling
+// restart with a mistake stops at its first node. It returns false if ctx ends first.
 func (n *Node) awaitReadable(ctx context.Context) bool {
 	if n.database == nil || n.settings.Load().cfg.IsDev {
 		return true

@@ -41,7 +41,7 @@ func (r *replica) readiness() (ready bool, reasons, degraded []string) {
 }
 
 // leave serves on until load balancers have had time to notice that the replica is not ready. It
-// cannot know whether there is another one.
+// cannot know whether other replicas exist.
 func (r *replica) leave(ctx context.Context) {
 	r.shard.Drain()
 	if !r.hasStarted.Load() {

@@ -60,7 +60,7 @@ func (n *Node) Reload(cfg *config.Config) error {
 		return err
 	}
 	if err := cfg.CheckTopics(s.kinds); err != nil {
-		return fmt.Errorf("redis.mode of the running node %w", err)
+		return fmt.Errorf("only a restart changes redis.mode: %w", err)
 	}
 	// A node starts before the URL of its keys answers, but a running node requests new keys first.
 	if err := tryKeys("auth.jwt.jwks", s.keys, current.keys); err != nil {
