@@ -98,7 +98,7 @@ func faultsHelp() string {
 		"Faults: " + strings.Join(single, ", "),
 		"Only with several nodes: " + strings.Join(all[len(single):], ", "),
 		"With --origin postgres: " + strings.Join(postgres, ", "),
-		"With --redis none, in place of those of Redis: " + strings.Join(replicas, ", "),
+		"With --redis none, besides the faults of PostgreSQL: " + strings.Join(replicas, ", "),
 	}
 	for _, mode := range testbed.RedisModes()[1:] {
 		if mode == testbed.NoRedis {
