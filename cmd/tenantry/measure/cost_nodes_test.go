@@ -127,6 +127,15 @@ func (s *costServers) awaitTenants() {
 	}
 }
 
+// checkSpread fails if a node has denied nothing. Peeks at fewer nodes would cost less.
+func (s *costServers) checkSpread() {
+	for _, n := range s.nodes {
+		if n.Metric("tenantry_confirm_no_total") == 0 {
+			s.b.Errorf("the balancer has sent no denial to %s", n.Name)
+		}
+	}
+}
+
 // checkBalance fails unless the nodes have followed the debits of the busiest tenant.
 func (s *costServers) checkBalance() {
 	var want float64

@@ -152,7 +152,7 @@ func (c *costCase) setDefaults(b *testing.B) {
 	}
 }
 
-// chooseSides adds the yardsticks to the sides of the case, or to those of SIDES.
+// chooseSides applies SIDES, and adds the yardsticks.
 func (c *costCase) chooseSides(b *testing.B) {
 	if names := os.Getenv("SIDES"); names != "" {
 		c.sides = strings.Split(names, ",")
@@ -164,7 +164,7 @@ func (c *costCase) chooseSides(b *testing.B) {
 			b.Fatalf("SIDES: %q is not one of %s", name, strings.Join(comparedSides, ", "))
 		}
 		if c.isNodeJS && (name == respSide || name == httpSide) {
-			b.Skipf("the application in Node.js has no side %q", name)
+			b.Fatalf("SIDES: the application in Node.js has no side %q", name)
 		}
 	}
 	yardsticks := []string{writesSide, querySide}
@@ -196,6 +196,9 @@ func (c *costCase) measure(b *testing.B) costRow {
 	row := costRow{c, make(map[string]usage)}
 	for _, s := range sides[1:] {
 		s.checkBalance()
+		if s.name == replicasSide && !c.rests {
+			s.checkSpread()
+		}
 		row.used[s.name] = s.report(baseline)
 	}
 	for _, s := range sides[1:] {
