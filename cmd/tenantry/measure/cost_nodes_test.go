@@ -34,7 +34,8 @@ func startCostNodes(b *testing.B, side string, c *costCase) costServers {
 	case unconfirmedSide:
 		d.Config += "decisions: {confirm_no: false}\n"
 	}
-	rig.Config = s.install(rig.Binary)
+	d.Config = s.install(rig.Binary)
+	rig.Config = d.Config
 	if side == replicasSide {
 		s.nodes = rig.StartReplicas(b, c.nodes)
 		s.url = s.startBalancer()
