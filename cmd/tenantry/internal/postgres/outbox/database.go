@@ -103,12 +103,18 @@ func (d database) outdated(all footprints, format int) string {
 	if format < format3 {
 		return postgres.Outdated(slices.Collect(maps.Values(all))...)
 	}
-	var known []map[string]string
-	for _, f := range all {
+	return fmt.Sprintf("select from %s.outdated(%s)", d.schema, all.literal())
+}
+
+// literal returns the footprints as an argument for SQL, always in the same order.
+func (all footprints) literal() string {
+	known := []map[string]string{}
+	for _, kind := range slices.Sorted(maps.Keys(all)) {
+		f := all[kind]
 		known = append(known, map[string]string{"ids": f.IDs, "names": f.Names, "version": f.Version})
 	}
 	text, _ := json.Marshal(known)
-	return fmt.Sprintf("select from %s.outdated(%s)", d.schema, sqltext.Literal(string(text)))
+	return sqltext.Literal(string(text))
 }
 
 // declare returns the start of a transaction in which row security applies to these kinds.
@@ -191,7 +197,7 @@ func (d database) take(ctx context.Context, upTo int64, limit int,
 
 // decode decodes the result of a function. The progress is a part of it.
 func decode(text []byte, result any, p *progress) error {
-	if text == nil {
+	if text == nil || string(text) == "null" {
 		return errNewEpoch
 	}
 	err := json.Unmarshal(text, result)

@@ -103,6 +103,7 @@ func New(cfg Config) *Follower {
 	f.shared.due = make(chan struct{}, 1)
 	f.proofs.next = newAttempt()
 	f.peeks.wanted = make(chan struct{}, 1)
+	f.peeks.unproven = make(map[tenantKind]time.Time)
 	f.relay.limit.Store(maxRows)
 	f.relay.emptied.Store(new(time.Time))
 	f.metrics = newMetrics(cfg.Registerer, f)
@@ -134,7 +135,7 @@ func (f *Follower) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	running.Go(func() { (&prover{Follower: f}).run(ctx) })
 	running.Go(func() { f.poll(ctx) })
-	running.Go(func() { f.peeks.run(ctx, f.db.peek) })
+	running.Go(func() { f.peeks.run(ctx, f.askForNews) })
 	for {
 		select {
 		case <-f.shared.due:

@@ -1,7 +1,9 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -31,7 +33,7 @@ func (f *Follower) Unchanged(ctx context.Context, tenant string, kinds []string)
 	p := f.peeks.join(tenant, kinds)
 	select {
 	case <-p.done:
-		return p.err == nil && !p.hasChanged(tenant, kinds)
+		return p.err == nil && !f.peeks.hasChanged(tenant, kinds)
 	case <-time.After(peekPatience):
 		return false
 	case <-ctx.Done():
@@ -39,38 +41,79 @@ func (f *Follower) Unchanged(ctx context.Context, tenant string, kinds []string)
 	}
 }
 
-// peek is one question for the changes since the last proof; see sql/peek.sql.
+// peek is one question for the changes since the last peek or proof; see sql/peek.sql.
 type peek struct {
-	tenants, kinds map[string]bool
+	tenants, kinds map[string]bool // only format 3 needs them
 
-	done    chan struct{} // closed when the fields below are set
-	changed map[tenantKind]bool
-	err     error
+	done chan struct{} // closed when err is set
+	err  error
 }
 
-// tenantKind is a kind of a tenant. An empty name stands for all.
-type tenantKind struct{ tenant, kind string }
+// cursor is the part of an outbox's history that peeks need not read again.
+type cursor struct {
+	position
+	// Seen has the transactions that had ended at the last peek, in SQL's notation.
+	Seen string `json:"seen"`
+}
 
-func (p *peek) hasChanged(tenant string, kinds []string) bool {
+// news is the result of a peek.
+type news struct {
+	cursor
+	Changed []tenantKind `json:"changed"`
+}
+
+// tenantKind is a tenant and a kind. An empty name stands for all.
+type tenantKind [2]string
+
+// maxUnproven limits the changes that wait for a proof. Beyond it, all count as changed.
+const maxUnproven = 1 << 15
+
+// peeks gathers the callers of the next peek, and remembers the changes that earlier ones found.
+type peeks struct {
+	wanted chan struct{} // capacity 1; has a value only if next is set
+
+	mu     sync.Mutex
+	next   *peek
+	cursor cursor
+	// unproven has the time at which a peek last found each change.
+	unproven map[tenantKind]time.Time
+}
+
+func (all *peeks) hasChanged(tenant string, kinds []string) bool {
+	all.mu.Lock()
+	defer all.mu.Unlock()
 	isChanged := func(kind string) bool {
-		return p.changed[tenantKind{tenant, kind}] || p.changed[tenantKind{"", kind}]
+		_, isOwn := all.unproven[tenantKind{tenant, kind}]
+		_, isShared := all.unproven[tenantKind{"", kind}]
+		return isOwn || isShared
 	}
 	return isChanged("") || slices.ContainsFunc(kinds, isChanged)
 }
 
-// peeks gathers the callers of the next peek.
-type peeks struct {
-	wanted chan struct{} // capacity 1; has a value only if next is set
-
-	mu      sync.Mutex
-	next    *peek
-	handled position // as of the last proof
-}
-
-func (all *peeks) setHandled(p position) {
+// remember keeps the changes of a peek, so that the next one can leave them out.
+func (all *peeks) remember(found news) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	all.handled = p
+	if len(all.unproven)+len(found.Changed) > maxUnproven {
+		found.Changed = []tenantKind{{}}
+	}
+	now := time.Now()
+	for _, c := range found.Changed {
+		all.unproven[tenantKind{strings.ToLower(c[0]), c[1]}] = now
+	}
+	if found.Epoch == all.cursor.Epoch {
+		all.cursor.Round = max(all.cursor.Round, found.Round)
+		all.cursor.Seen = found.Seen
+	}
+}
+
+// cover forgets the changes that were found before the start of a proof. Peeks go on after its
+// round.
+func (all *peeks) cover(start time.Time, handled position) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	maps.DeleteFunc(all.unproven, func(_ tenantKind, at time.Time) bool { return at.Before(start) })
+	all.cursor = cursor{position: handled}
 }
 
 func (all *peeks) join(tenant string, kinds []string) *peek {
@@ -90,16 +133,16 @@ func (all *peeks) join(tenant string, kinds []string) *peek {
 }
 
 // begin returns the next peek. Later callers need another, because it may miss their commits.
-func (all *peeks) begin() (*peek, position) {
+func (all *peeks) begin() (*peek, cursor) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	p := all.next
 	all.next = nil
-	return p, all.handled
+	return p, all.cursor
 }
 
-// peekFunc is [database.peek].
-type peekFunc func(context.Context, *peek, position) (map[tenantKind]bool, error)
+// peekFunc is [Follower.askForNews].
+type peekFunc func(context.Context, *peek, cursor) (news, error)
 
 // run runs one peek after the other, while callers wait for them.
 func (all *peeks) run(ctx context.Context, ask peekFunc) {
@@ -111,23 +154,53 @@ func (all *peeks) run(ctx context.Context, ask peekFunc) {
 			return
 		}
 		start := time.Now()
-		p, handled := all.begin()
-		p.changed, p.err = ask(ctx, p, handled)
-		close(p.done)
+		all.runNext(ctx, ask)
 		if pause := time.Until(limit.after(start, time.Since(start), peekSpacing)); pause > 0 {
 			sleep(ctx, pause)
 		}
 	}
 }
 
-func (d database) peek(ctx context.Context, p *peek, since position) (map[tenantKind]bool, error) {
+func (all *peeks) runNext(ctx context.Context, ask peekFunc) {
+	p, since := all.begin()
+	found, err := ask(ctx, p, since)
+	if err == nil {
+		all.remember(found)
+	}
+	p.err = err
+	close(p.done)
+}
+
+func (f *Follower) askForNews(ctx context.Context, p *peek, since cursor) (news, error) {
+	if f.relay.usable().format < format4 {
+		return f.db.newsOfFormat3(ctx, p, since)
+	}
+	return f.db.news(ctx, since)
+}
+
+func (d database) news(ctx context.Context, since cursor) (news, error) {
+	rows, err := d.ask(ctx, fmt.Sprintf("select %s.news(%s, %d, %s)", d.schema,
+		sqltext.Literal(since.Epoch), since.Round, sqltext.Literal(cmp.Or(since.Seen, "{}"))))
+	if err != nil {
+		return news{}, err
+	}
+	if len(rows) == 0 || rows[0][0] == nil {
+		return news{}, errNewEpoch
+	}
+	found := news{cursor: since}
+	err = json.Unmarshal(rows[0][0], &found)
+	return found, err
+}
+
+// newsOfFormat3 has only the changes that concern a peek's callers, so the cursor stays.
+func (d database) newsOfFormat3(ctx context.Context, p *peek, since cursor) (news, error) {
 	tenants := sqltext.Array(slices.Collect(maps.Keys(p.tenants)))
 	kinds := sqltext.Array(slices.Collect(maps.Keys(p.kinds)))
 	rows, err := d.ask(ctx, fmt.Sprintf("select tenant, kind from %s.peek(%s, %d, %s, %s)", d.schema,
 		sqltext.Literal(since.Epoch), since.Round, tenants, kinds))
-	changed := make(map[tenantKind]bool)
+	found := news{cursor: since}
 	for _, row := range rows {
-		changed[tenantKind{strings.ToLower(string(row[0])), string(row[1])}] = true
+		found.Changed = append(found.Changed, tenantKind{string(row[0]), string(row[1])})
 	}
-	return changed, err
+	return found, err
 }

@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -15,13 +16,12 @@ import (
 // peek reports whether a peek finds a change of a tenant's kind.
 func (n *testNode) peek(tenant, kind string) bool {
 	n.t.Helper()
-	n.peeks.join(tenant, []string{kind})
-	p, handled := n.peeks.begin()
-	p.changed, p.err = n.db.peek(n.t.Context(), p, handled)
-	if p.err != nil {
+	p := n.peeks.join(tenant, []string{kind})
+	n.peeks.runNext(n.t.Context(), n.askForNews)
+	if p.err != nil && !errors.Is(p.err, errNewEpoch) {
 		n.t.Fatal(p.err)
 	}
-	return p.hasChanged(tenant, []string{kind})
+	return p.err != nil || n.peeks.hasChanged(tenant, []string{kind})
 }
 
 func (n *testNode) expectPeeks(when string, want ...string) {
@@ -40,14 +40,22 @@ func (n *testNode) expectPeeks(when string, want ...string) {
 }
 
 func TestPeek(t *testing.T) {
+	t.Run("format 4", func(t *testing.T) { testPeek(t, newRig(t)) })
+	t.Run("format 3", func(t *testing.T) {
+		r, _ := newRigAfter(t, migrationOfFormat3)
+		testPeek(t, r)
+	})
+}
+
+func testPeek(t *testing.T, r *rig) {
 	var (
 		first   = []string{"a/member"}
 		members = []string{"a/member", "b/member"}
 		prices  = []string{"a/price", "b/price"}
 		all     = slices.Concat(members, prices)
 	)
-	r := newRig(t)
 	n := r.node()
+	late := r.node() // it peeks only after each round
 	for _, c := range []struct {
 		sql              string
 		waiting, relayed []string
@@ -65,8 +73,9 @@ func TestPeek(t *testing.T) {
 		r.exec(c.sql)
 		n.expectPeeks(c.sql, c.waiting...)
 		n.relayAll()
-		n.expectPeeks(c.sql+", in a round", c.relayed...)
-		if err := n.try(); err != nil {
+		n.expectPeeks(c.sql+", from memory", c.waiting...)
+		late.expectPeeks(c.sql+", in a round", c.relayed...)
+		if err := errors.Join(n.try(), late.try()); err != nil {
 			t.Fatal(err)
 		}
 		n.expectPeeks(c.sql + ", after a proof")
@@ -103,6 +112,9 @@ func TestNoPeekMissesACommit(t *testing.T) {
 			writers[i].exec(fmt.Sprintf(insert, 10+step, tenants[i]))
 			isOpen[i] = true
 		}
+		if random.IntN(2) == 0 { // the next peek may find a commit only in its round
+			continue
+		}
 		for i, tenant := range tenants {
 			if got := n.peek(tenant, "member"); got != isUnproven[i] {
 				t.Fatalf("step %d: a peek finds a change of %s: %t", step, tenant, got)
@@ -123,10 +135,10 @@ func newPeeker(t *testing.T, ask peekFunc) *Follower {
 func TestPaceOfPeeks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var count atomic.Int32
-		f := newPeeker(t, func(context.Context, *peek, position) (map[tenantKind]bool, error) {
+		f := newPeeker(t, func(context.Context, *peek, cursor) (news, error) {
 			count.Add(1)
 			time.Sleep(time.Millisecond)
-			return map[tenantKind]bool{{"t0", "member"}: true}, nil
+			return news{Changed: []tenantKind{{"t0", "member"}}}, nil
 		})
 		var callers sync.WaitGroup
 		end := time.Now().Add(time.Second)
@@ -150,10 +162,13 @@ func TestPaceOfPeeks(t *testing.T) {
 func TestPeekBeginsAfterTheCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var isCommitted atomic.Bool
-		f := newPeeker(t, func(context.Context, *peek, position) (map[tenantKind]bool, error) {
-			changed := map[tenantKind]bool{{"a", "member"}: isCommitted.Load()}
+		f := newPeeker(t, func(context.Context, *peek, cursor) (news, error) {
+			var found news
+			if isCommitted.Load() {
+				found.Changed = []tenantKind{{"a", "member"}}
+			}
 			time.Sleep(time.Millisecond)
-			return changed, nil
+			return found, nil
 		})
 		go f.Unchanged(t.Context(), "a", []string{"member"})
 		synctest.Wait()
@@ -168,8 +183,8 @@ func TestFailedPeekShowsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results := make(chan error, 2)
 		defer close(results)
-		f := newPeeker(t, func(context.Context, *peek, position) (map[tenantKind]bool, error) {
-			return nil, <-results
+		f := newPeeker(t, func(context.Context, *peek, cursor) (news, error) {
+			return news{}, <-results
 		})
 		results <- nil
 		results <- errSlow

@@ -114,7 +114,7 @@ func (r *rig) expectNoOutboxAt(url string) {
 	d := database{pool, DefaultSchema}
 	_, statusErr := d.status(r.Context(), nil, format3)
 	_, _, pollErr := d.poll(r.Context(), format4)
-	_, peekErr := d.peek(r.Context(), new(peek), position{})
+	_, peekErr := d.news(r.Context(), cursor{})
 	for _, err := range []error{statusErr, pollErr, peekErr} {
 		if err == nil || !strings.Contains(err.Error(), "during recovery") {
 			r.Errorf("got %v, want the refusal of a standby", err)
@@ -151,9 +151,8 @@ func (r *rig) expectProofs() {
 	if _, hasRows, err := n.db.poll(r.Context(), format4); !hasRows {
 		r.Errorf("a poll finds no row: %v", err)
 	}
-	asked := &peek{tenants: map[string]bool{"b": true}, kinds: map[string]bool{"member": true}}
-	if changed, err := n.db.peek(r.Context(), asked, n.handled); !changed[tenantKind{"b", "member"}] {
-		r.Errorf("a peek finds %v, %v", changed, err)
+	if !n.peek("b", "member") || n.peek("a", "member") {
+		r.Error("a peek does not find just the changed tenant")
 	}
 	app := r.lock("members")
 	n.expect("b/member/2")

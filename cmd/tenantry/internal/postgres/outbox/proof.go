@@ -37,10 +37,11 @@ type prover struct {
 	// handled is the applied round as of the start or the end of an attempt. A poll may move on.
 	handled position
 	// since is the state of the bus before any later round began.
-	since   busState
-	version string // of the outbox
-	catalog catalog
-	files   map[string]string // of the tables in the footprints, by ID
+	since      busState
+	version    string // of the outbox
+	catalog    catalog
+	files      map[string]string // of the tables in the footprints, by ID
+	lastSurvey survey
 	// lastLook is nil before the first look, and while no kind has times.
 	lastLook *look
 	zone     zone // of the reads
@@ -148,10 +149,19 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 		p.relay.outbox.Store(nil)
 		return errNoProof
 	}
+	start := time.Now()
 	before := p.busState()
 	p.handled = *p.applied.Load()
-	timesErr := p.passTimes(ctx, set) // the status and the catalog explain most failures better
-	s, err := p.db.status(ctx, p.catalog.footprints, p.relay.usable().format)
+	var timesErr error // the status and the catalog explain most failures better
+	skipsLook := p.lastLook.mayBeCalm()
+	if !skipsLook {
+		timesErr = p.passTimes(ctx, set)
+	}
+	s, clock, err := p.survey(ctx)
+	if err == nil && skipsLook && !p.lastLook.extend(&clock) {
+		timesErr = p.passTimes(ctx, set)
+		s, _, err = p.survey(ctx)
+	}
 	if err == nil {
 		err = p.doubtAltered(ctx, set, &s, before)
 	}
@@ -178,7 +188,7 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 	if p.applied.Load().Round < last.Round {
 		p.applied.Store(&last)
 	}
-	p.peeks.setHandled(last)
+	p.peeks.cover(start, last)
 	p.ended.forget(last)
 	if problems := p.catalog.problems; len(problems) > 0 {
 		return errors.New(problems[0].Text)

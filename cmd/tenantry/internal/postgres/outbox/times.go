@@ -22,6 +22,9 @@ type look struct {
 	// return neither it nor lulls.
 	Unsure []string `json:"unsure"`
 	Lulls  []lull   `json:"lulls"`
+	// Calm is empty unless no time passes before CalmUntil. That holds while surveys return the same.
+	Calm      string    `json:"calm"`
+	CalmUntil time.Time `json:"calm_until"`
 	// Problem is an error that may last.
 	Problem string `json:"problem"`
 	// Zone is empty unless a time needs it.
@@ -48,6 +51,7 @@ func (p *prover) forgetLulls(kind string) {
 		return
 	}
 	p.lastLook.hasLostLulls = true
+	p.lastLook.Calm = ""
 	p.lastLook.Lulls = slices.DeleteFunc(p.lastLook.Lulls, func(l lull) bool {
 		return kind == "" || slices.Contains(l.Kinds, kind)
 	})
@@ -93,6 +97,22 @@ func (l *look) continues(last *look) bool {
 	return l.At.Sub(last.At) >= pause-min(pause/10, maxSlew)
 }
 
+// mayBeCalm reports whether a survey is likely to show that no look is needed.
+func (l *look) mayBeCalm() bool {
+	return l != nil && l.Calm != "" && time.Since(l.sent) < l.CalmUntil.Sub(l.At)
+}
+
+// extend lets a look cover the time up to a survey's. It reports false if the calm has ended.
+func (l *look) extend(to *look) bool {
+	if to.Calm != l.Calm || to.At.After(l.CalmUntil) || !to.continues(l) {
+		return false
+	}
+	l.At = to.At
+	l.sent = to.sent
+	l.received = to.received
+	return true
+}
+
 // passTimes returns nil if each time that passed before the call has a row in the outbox, or has
 // caused a doubt. It relies on the last catalog, so the status must follow it.
 func (p *prover) passTimes(ctx context.Context, set *followed) error {
@@ -115,6 +135,7 @@ func (p *prover) passTimes(ctx context.Context, set *followed) error {
 	}
 	if hasGap {
 		l.Lulls = nil
+		l.Calm = ""
 	}
 	if p.handled.Epoch == "" { // the first status doubts everything
 		return nil

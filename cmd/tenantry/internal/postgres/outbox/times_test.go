@@ -20,11 +20,12 @@ var kindsWithTimes = strings.Replace(appKinds, "key: changed.id",
 func newTimedRig(t *testing.T) *rig { return newRigWith(t, appSchema+addTimes, kindsWithTimes) }
 
 // unnoted writes rows, and removes what their triggers note. A time of now() then passes between
-// two looks, as if the row had been written long ago.
+// two looks, as if the row had been written long ago. So no calm may go on.
 func (r *rig) unnoted(sql string) {
 	r.Helper()
 	r.exec("set timezone = 'UTC'; " + sql +
-		"; delete from tenantry_outbox.outbox where xid = txid_current()")
+		"; delete from tenantry_outbox.outbox where xid = txid_current()" +
+		"; insert into tenantry_outbox.written (round) select round + 1 from tenantry_outbox.latest")
 }
 
 const endFirst = "update members set ends_at = now() where id = 1"
@@ -244,6 +245,7 @@ func TestLockAfterUnknownTimes(t *testing.T) {
 			}
 			n.take()
 			n.old = nil
+			n.lastLook.Calm = "" // as after 10 s
 			n.expect("*/member")
 			if n.old != nil {
 				t.Errorf("the kinds %q are old, want none", n.old)

@@ -71,8 +71,10 @@ func TestPeriodBegins(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	n.lastLook.Calm = ""
 	n.lastLook.At = start.Add(time.Microsecond)
 	n.expect()
+	n.lastLook.Calm = ""
 	n.lastLook.At = start.Add(-time.Microsecond)
 	n.expect("*/member")
 	n.expect()

@@ -2,6 +2,8 @@
 {{columns.sql}}
 {{position.sql}}
 {{items.sql}}
+{{status.sql}}
+{{peek.sql}}
 {{relay.sql}}
 {{replay.sql}}
 {{times.sql}}

@@ -4,12 +4,16 @@ create type tenantry_outbox.note as (
 
 -- The transactions that have ended.
 create function tenantry_outbox.ended() returns int8multirange language plpgsql stable as $$
+declare
+  snapshot pg_snapshot := pg_current_snapshot();
+  begun int8multirange := int8multirange(int8range(1, pg_snapshot_xmax(snapshot)::text::bigint));
 begin
-  return (
-    select int8multirange(int8range(1, pg_snapshot_xmax(s)::text::bigint)) - coalesce((
-      select range_agg(int8range(x::text::bigint, x::text::bigint + 1)) from pg_snapshot_xip(s) as x),
-      '{}')
-    from pg_current_snapshot() as s);
+  if pg_snapshot_xmin(snapshot) = pg_snapshot_xmax(snapshot) then
+    return begun;
+  end if;
+  return begun - (
+    select coalesce(range_agg(int8range(x::text::bigint, x::text::bigint + 1)), '{}')
+    from pg_snapshot_xip(snapshot) as x);
 end $$;
 
 -- The rows that wait, with a limit for each span of transactions and one for all. The spans leave

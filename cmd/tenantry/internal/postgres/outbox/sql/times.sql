@@ -57,6 +57,21 @@ execute format($sql$
 -- no single delay tells when, so it is null.
 create type tenantry_outbox.span as (name text, low timestamptz, high timestamptz, delay interval);
 
+-- The spans of a source between two times, in any of some zones.
+create function tenantry_outbox.spans_of(source text, since timestamptz, until timestamptz, zones text[])
+returns tenantry_outbox.span[] language plpgsql as $$
+begin
+  return array(
+    select (name, low, high, case when since - low = until - high then since - low end)::tenantry_outbox.span
+    from (
+      select name, since as low, until as high from tenantry_outbox.times()
+      where id = source and name is not null and column_steps || clock_steps = '{}'
+      union
+      select name, low, high from tenantry_outbox.times(), unnest(zones) as z,
+        tenantry_outbox.spans(column_steps, clock_steps, since, until, z)
+      where id = source and column_steps || clock_steps <> '{}') as found);
+end $$;
+
 -- The values of a column that no row had at a look, which began after a round. If ends_at_row is
 -- set, a row had the value high.
 create type tenantry_outbox.lull as (source text, kinds text[], name text, round bigint,
@@ -113,6 +128,23 @@ exception when data_exception then -- the column has another type
   return null;
 end $$;
 
+-- A name for the present calm, which ends with another zone, or with a round that writes a time.
+-- While rounds often do, there is none.
+create function tenantry_outbox.calm(session_zone text) returns text language plpgsql as $$
+declare
+  has_zones boolean := (select bool_or(needs_zone) from tenantry_outbox.times());
+  last record;
+begin
+  if has_zones is null then -- without times, nodes have no right to the table
+    return null;
+  end if;
+  select round, at into last from tenantry_outbox.written order by round desc limit 1;
+  if last.at > clock_timestamp() - interval '3 s' then
+    return null;
+  end if;
+  return concat_ws(' ', last.round, session_zone, case when has_zones then tenantry_outbox.default_zones() end);
+end $$;
+
 -- Puts the rows into the outbox whose time has passed since the caller's last look, unless another
 -- node has done so. Without such rows, it writes nothing. It returns the time of this look, and the
 -- kinds that the caller must doubt, because their table has too many such rows or cannot be read, or
@@ -120,7 +152,7 @@ end $$;
 -- A doubted kind is also unsure, unless one of its times is known to have passed.
 --
 -- It returns lulls too, which the caller hands back in the setting tenantry.lulls. They stand in for
--- a locked table.
+-- a locked table. If no time passes in the next 10 s, it names the calm, in which no look is needed.
 --
 -- The clock is read before the tables. So a row that a look cannot see commits after its time, and
 -- its trigger reports it. Row security is as in the function items.
@@ -139,6 +171,8 @@ declare
   spans tenantry_outbox.span[];
   span tenantry_outbox.span;
   last_round bigint := (select round from tenantry_outbox.latest); -- before the tables
+  calm text := tenantry_outbox.calm(session_zone); -- before the tables
+  calm_until timestamptz := this_look + interval '10 s';
   horizon timestamptz;
   next_time timestamptz;
   lulls tenantry_outbox.lull[];
@@ -160,16 +194,7 @@ begin
     from tenantry_outbox.sources() join tenantry_outbox.times() using (id, kind)
     where last_look is not null and name is not null group by id, relation, columns
   loop
-    spans := array(
-      select (name, low, high, case when last_look - low = this_look - high then last_look - low end)
-        ::tenantry_outbox.span
-      from (
-        select name, last_look as low, this_look as high from tenantry_outbox.times()
-        where id = s.id and name is not null and column_steps || clock_steps = '{}'
-        union
-        select name, low, high from tenantry_outbox.times(), unnest(zones) as z,
-          tenantry_outbox.spans(column_steps, clock_steps, last_look, this_look, z)
-        where id = s.id and column_steps || clock_steps <> '{}') as found);
+    spans := tenantry_outbox.spans_of(s.id, last_look, this_look, zones);
     of_source := '[]';
     lulls := '{}';
     begin
@@ -230,6 +255,15 @@ begin
       of_all := of_all || of_source;
     end if;
     all_lulls := all_lulls || lulls;
+    continue when calm is null;
+    if outcome <> 'read' or exists (
+      select from unnest(tenantry_outbox.spans_of(s.id, this_look, calm_until, zones)) as coming
+      where not exists (
+        select from unnest(lulls) as l
+        where l.name = coming.name and l.low <= coming.low and coming.high <= l.high))
+    then
+      calm := null;
+    end if;
   end loop;
   set local lock_timeout = 50;
 
@@ -253,7 +287,14 @@ begin
   passed := passed || array(
     select kind from tenantry_outbox.times(), unnest(zones) as z
     where period is not null and tenantry_outbox.begins(period, last_look, this_look, z));
+  if last_look is null or exists (
+    select from tenantry_outbox.times(), unnest(zones) as z
+    where period is not null and tenantry_outbox.begins(period, this_look, calm_until, z))
+  then
+    calm := null;
+  end if;
   return json_strip_nulls(json_build_object(
+    'calm', calm, 'calm_until', calm_until,
     'at', this_look, 'doubted', nullif(passed || unsure, '{}'), 'problem', problem, 'lulls', all_lulls,
     'unsure', nullif(array(select unnest(unsure) except select unnest(passed)), '{}'),
     'zone', case when exists (select from tenantry_outbox.times() where needs_zone) then
