@@ -59,11 +59,11 @@ type cursor struct {
 // news is the result of a peek.
 type news struct {
 	cursor
-	Changed []tenantKind `json:"changed"`
+	changed []tenantKind
 }
 
-// tenantKind is a tenant and a kind. An empty name stands for all.
-type tenantKind [2]string
+// tenantKind is a kind of a tenant. An empty name stands for all.
+type tenantKind struct{ tenant, kind string }
 
 // maxUnproven limits the changes that wait for a proof. Beyond it, all count as changed.
 const maxUnproven = 1 << 15
@@ -94,12 +94,12 @@ func (all *peeks) hasChanged(tenant string, kinds []string) bool {
 func (all *peeks) remember(found news) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if len(all.unproven)+len(found.Changed) > maxUnproven {
-		found.Changed = []tenantKind{{}}
+	if len(all.unproven)+len(found.changed) > maxUnproven {
+		found.changed = []tenantKind{{}}
 	}
 	now := time.Now()
-	for _, c := range found.Changed {
-		all.unproven[tenantKind{strings.ToLower(c[0]), c[1]}] = now
+	for _, c := range found.changed {
+		all.unproven[tenantKind{strings.ToLower(c.tenant), c.kind}] = now
 	}
 	if found.Epoch == all.cursor.Epoch {
 		all.cursor.Round = max(all.cursor.Round, found.Round)
@@ -178,18 +178,44 @@ func (f *Follower) askForNews(ctx context.Context, p *peek, since cursor) (news,
 	return f.db.news(ctx, since)
 }
 
+// maxNews limits the waiting and the relayed changes of a peek. Beyond it, all count as changed.
+const maxNews = 1000
+
 func (d database) news(ctx context.Context, since cursor) (news, error) {
-	rows, err := d.ask(ctx, fmt.Sprintf("select %s.news(%s, %d, %s)", d.schema,
-		sqltext.Literal(since.Epoch), since.Round, sqltext.Literal(cmp.Or(since.Seen, "{}"))))
+	seen := cmp.Or(since.Seen, "{}")
+	rows, err := d.ask(ctx, fmt.Sprintf("select %s.news(%s, %d, %s, %d)", d.schema,
+		sqltext.Literal(since.Epoch), since.Round, sqltext.Literal(seen), maxNews))
 	if err != nil {
 		return news{}, err
 	}
 	if len(rows) == 0 || rows[0][0] == nil {
 		return news{}, errNewEpoch
 	}
-	found := news{cursor: since}
-	err = json.Unmarshal(rows[0][0], &found)
-	return found, err
+	var result struct {
+		cursor
+		// IsPartial is set if the rest of a large transaction waits.
+		IsPartial bool        `json:"partial"`
+		Relayed   [][2]string `json:"relayed"` // kind, tenant
+		Waiting   [][3]string `json:"waiting"` // kind, old tenant, new tenant
+	}
+	if err := json.Unmarshal(rows[0][0], &result); err != nil {
+		return news{}, err
+	}
+	found := news{cursor: result.cursor}
+	found.Epoch = since.Epoch
+	if result.IsPartial || len(result.Relayed) == maxNews || len(result.Waiting) == maxNews {
+		found.changed = []tenantKind{{}}
+		return found, nil
+	}
+	for _, c := range result.Relayed {
+		found.changed = append(found.changed, tenantKind{c[1], c[0]})
+	}
+	for _, c := range result.Waiting {
+		for _, padded := range c[1:] { // by char(n)
+			found.changed = append(found.changed, tenantKind{strings.TrimRight(padded, " "), c[0]})
+		}
+	}
+	return found, nil
 }
 
 // newsOfFormat3 has only the changes that concern a peek's callers, so the cursor stays.
@@ -200,7 +226,7 @@ func (d database) newsOfFormat3(ctx context.Context, p *peek, since cursor) (new
 		sqltext.Literal(since.Epoch), since.Round, tenants, kinds))
 	found := news{cursor: since}
 	for _, row := range rows {
-		found.Changed = append(found.Changed, tenantKind{string(row[0]), string(row[1])})
+		found.changed = append(found.changed, tenantKind{string(row[0]), string(row[1])})
 	}
 	return found, err
 }

@@ -68,7 +68,7 @@ func testPeek(t *testing.T, r *rig) {
 		{"insert into members values (5, 'c')", nil, nil},
 		{"insert into grants values (1, 'editor')", members, first},
 		{"insert into prices values ('p', 1)", prices, prices},
-		{"insert into members select generate_series(10, 510), 'c'", all, nil},
+		{"insert into members select generate_series(10, 1010), 'c'", all, nil},
 	} {
 		r.exec(c.sql)
 		n.expectPeeks(c.sql, c.waiting...)
@@ -138,7 +138,7 @@ func TestPaceOfPeeks(t *testing.T) {
 		f := newPeeker(t, func(context.Context, *peek, cursor) (news, error) {
 			count.Add(1)
 			time.Sleep(time.Millisecond)
-			return news{Changed: []tenantKind{{"t0", "member"}}}, nil
+			return news{changed: []tenantKind{{"t0", "member"}}}, nil
 		})
 		var callers sync.WaitGroup
 		end := time.Now().Add(time.Second)
@@ -165,7 +165,7 @@ func TestPeekBeginsAfterTheCall(t *testing.T) {
 		f := newPeeker(t, func(context.Context, *peek, cursor) (news, error) {
 			var found news
 			if isCommitted.Load() {
-				found.Changed = []tenantKind{{"a", "member"}}
+				found.changed = []tenantKind{{"a", "member"}}
 			}
 			time.Sleep(time.Millisecond)
 			return found, nil

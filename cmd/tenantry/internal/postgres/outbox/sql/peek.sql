@@ -1,44 +1,41 @@
--- The tenants and kinds that may have changed after a round, except by the transactions that the
--- caller has seen. The empty name stands for all. One snapshot shows each commit, as a row or in a
--- round, and gives the cursor for the next call. In another epoch, the result is null.
-create function tenantry_outbox.news(epoch text, seen_round bigint, seen int8multirange) returns json
-language plpgsql stable set enable_seqscan = off set enable_bitmapscan = off set jit = off
+-- The part of the sources that a peek needs. As a constant of its plan, it costs less than a union.
+create type tenantry_outbox.place as (id text, kind text, tenant_at int);
+create function tenantry_outbox.places() returns tenantry_outbox.place[] language sql immutable as $$
+  select array_agg((id, kind, tenant_at)::tenantry_outbox.place) from tenantry_outbox.sources()
+$$;
+
+-- The kinds and tenants of the rounds after one.
+create function tenantry_outbox.pairs(seen_round bigint, max_pairs int) returns text[]
+language plpgsql stable as $$
+begin
+  return array(select array[kind, tenant] from tenantry_outbox.rounds where round > seen_round limit max_pairs);
+end $$;
+
+-- What may have changed after a round, except by the transactions that the caller has seen. Each
+-- change is a kind with tenants, and a missing name stands for all. Only a round looks up a tenant.
+--
+-- One snapshot shows each commit, as a row or in a round, and gives the cursor for the next call. In
+-- another epoch, the result is null.
+create function tenantry_outbox.news(epoch text, seen_round bigint, seen int8multirange, max_changes int)
+returns json language plpgsql stable set enable_seqscan = off set enable_bitmapscan = off set jit = off
 set row_security = off set plan_cache_mode = force_generic_plan set lock_timeout = 100 as $$
 declare
   ended int8multirange := tenantry_outbox.ended();
-  last record;
-  unseen int8multirange;
-  of_rounds text[];
-  of_rows text[];
 begin
-  select round, life, done, partial into last from tenantry_outbox.latest;
-  if not found or last.round < seen_round
-    or not starts_with(epoch, concat(last.life, '/', extract(epoch from pg_postmaster_start_time())))
-  then
-    return null;
-  end if;
-  if last.round > seen_round then
-    of_rounds := array(
-      select array[tenant, kind] from tenantry_outbox.rounds where round > seen_round limit 10000);
-  end if;
-  unseen := ended - last.done - seen;
-  if not isempty(unseen) then -- only a round looks up a tenant
-    of_rows := array(
-      select array[left(coalesce(rtrim(side[s.tenant_at]), ''), 65), s.kind]
-      from unnest(unseen) as span, lateral (
-        select source, old_row, new_row from tenantry_outbox.outbox
-        where xid >= lower(span) and xid < upper(span) offset 0) as o,
-      lateral (
-        select kind, tenant_at from tenantry_outbox.sources()
-        where tenantry_outbox.concerns(o.source, id, kind) offset 0) as s,
-      lateral (select coalesce(old_row, new_row) union all select new_row where old_row <> new_row)
-        as sides(side)
-      limit 500);
-  end if;
-  if last.partial > 0 or array_length(of_rounds, 1) = 10000 or array_length(of_rows, 1) = 500 then
-    return json_build_object('round', last.round, 'seen', ended, 'changed', array[['', '']]);
-  end if;
-  return json_build_object('round', last.round, 'seen', ended, 'changed', of_rounds || of_rows);
+  return (
+    select json_build_object('round', round, 'seen', ended, 'partial', partial > 0,
+      'relayed', case when round > seen_round then tenantry_outbox.pairs(seen_round, max_changes) end,
+      'waiting', array(
+        select array[kind, left(old_row[tenant_at], 64), left(new_row[tenant_at], 64)]
+        from unnest(ended - done - seen) as span, lateral (
+          select source, coalesce(old_row, new_row), coalesce(new_row, old_row) from tenantry_outbox.outbox
+          where xid >= lower(span) and xid < upper(span) offset 0) as o(source, old_row, new_row),
+          unnest(tenantry_outbox.places())
+        where tenantry_outbox.concerns(source, id, kind) is true
+        limit max_changes))
+    from tenantry_outbox.latest
+    where round >= seen_round
+      and starts_with(epoch, concat(life, '/', extract(epoch from pg_postmaster_start_time()))));
 end $$;
 
 -- The same for nodes of 0.5.0, which have no cursor. They name kinds, and tenants in lower case.
