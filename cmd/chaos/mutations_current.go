@@ -133,16 +133,6 @@ func confirmMutations() []mutation {
 			unitTest{"rpc", "TestNoIsDecidedAgainAfterAPeek"},
 		},
 		{
-			"peek-rows", "Decisions: a peek sees the rows that wait",
-			inMigration("peek.sql", "cardinality(notes) > 0", "false"),
-			unitTest{outboxPackage, "TestNoPeekMissesACommit"},
-		},
-		{
-			"peek-rounds", "Decisions: a peek sees the rounds since the last proof",
-			inMigration("peek.sql", "last_round > handled", "false"),
-			unitTest{outboxPackage, "TestNoPeekMissesACommit"},
-		},
-		{
 			"peek-failed", "Decisions: a failed peek confirms nothing",
 			[]edit{always(outboxPackage+"/peek.go", "p.err == nil")},
 			unitTest{outboxPackage, "TestFailedPeekShowsNothing"},

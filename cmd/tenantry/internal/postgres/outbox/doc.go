@@ -22,12 +22,15 @@
 // # Rounds
 //
 // A trigger writes the naming columns of each changed row into the outbox. One statement takes a
-// batch of rows out as the next round, and records that round for each tenant and kind that it
-// concerns. The node that took it then publishes the keys on the channels of the tenants, and at
-// last the end of the round on a channel of all nodes.
+// batch of rows out as the next round, and records its tenants, kinds, and keys. The node that took
+// it then publishes the keys on the channels of the tenants, and at last the end of the round on a
+// channel of all nodes.
 //
 // No transaction is open meanwhile. So a relay that dies or freezes blocks nobody, and any node can
-// relay. Its round never ends on the bus, and the nodes ask the database what it has changed.
+// relay. Its round never ends on the bus, and the nodes replay it from the database. The keys have
+// a bound; see sql/replay.sql. Without them, a round has changed whole kinds of its tenants.
+//
+// A node without a bus applies the rounds that it takes, and replays the others at each poll.
 //
 // The database knows how rows name items. A node with another configuration therefore relays the
 // same changes.
@@ -41,19 +44,23 @@
 //  2. It relays the rows up to that ID that are left. Each commit before t is now in a round up to
 //     the last one.
 //  3. If each of these rounds has ended on its own bus, without a doubt and in its own spelling of
-//     tenants, a fence shows that it has handled their changes. Otherwise it asks the database for
-//     the tenants and kinds of these rounds, and doubts only those.
+//     tenants, a fence shows that it has handled their changes. Otherwise it replays them.
 //  4. If all triggers were in order, no view hides a table without one, and derived entries still
 //     follow from their query and the catalog, t is proven.
+//
+// Step 1 is a survey, which skips what cannot have changed. If no transaction has ended on the
+// server since the last one, it reads neither the rows nor the catalog. Otherwise one hash covers
+// all footprints, and only a new hash leads to those of the kinds.
 //
 // A fence asks for the next proof early. All fences of a node share at most 25 proofs a second.
 //
 // # Peeks
 //
 // A proof reads the catalog, and so costs many plain queries. To confirm a no, a node only peeks:
-// one snapshot shows the rows that wait, and the rounds since the node's last proof. If none of
-// them concerns the tenant's kinds, the no stands. Otherwise the node asks for a proof. A peek
-// takes no round, so debits add little to its cost. All callers share at most 100 peeks a second.
+// one snapshot shows the rounds since its last peek, and the rows of the transactions that have
+// ended since. The node remembers their tenants and kinds until a proof that began later has ended.
+// If none of them concerns the no, it stands. Otherwise the node asks for a proof. A peek takes no
+// round. All callers share at most 100 peeks a second.
 //
 // # Times
 //
@@ -66,6 +73,10 @@
 // A look also finds a lull: the span up to the next time of a column, or up to an hour. Each round
 // keeps the times that its rows have written. While a table is locked, these two tell whether a
 // time is due. A new epoch or footprint voids a lull, because no trigger has seen that change.
+//
+// If the lulls cover the next 10 s, and no period begins in them, that span is a calm. Proofs then
+// skip the look, until a round writes a time, or the zone, the clock, or the catalog changes. A row
+// that still waits does not end a calm: its round comes later, and revokes each earlier read.
 //
 // A read that such a row causes begins after the look, so its now() is past the time. The row
 // revokes each earlier read (C2). So the cache, handoffs, and libraries know nothing about times.
@@ -85,12 +96,13 @@
 //
 // # Formats
 //
-// This is format 4. Format 3 has no seal and no lulls, and its dumps hold object IDs. Format 2 also
-// notes each update, and has no peeks. In format 1, a sequence also gives each row its ID.
+// This is format 4. Format 3 has no seal, lulls, kept keys, surveys, or cursors, and its dumps hold
+// object IDs. Format 2 also notes each update, and has no peeks. In format 1, a sequence also gives
+// each row its ID.
 //
 // The status of an outbox names the oldest format that a node must know, and an older node gives no
-// proof. Format 4 only adds to the interface, so its status says 3. The function installation names
-// the true format, which [Apply] never lowers.
+// proof. Format 4 only adds to the interface, so its status says 3. Another member and the function
+// installation name the true format, which [Apply] never lowers.
 //
 // # Apply
 //

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -194,4 +195,66 @@ func TestFailedPeekShowsNothing(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestPeekReadsOnlyWhatIsNew(t *testing.T) {
+	r := newRigWith(t, appSchema+"; alter table members alter org type char(8)", appKinds)
+	n := r.node()
+	since := cursor{position: n.handled}
+	expect := func(want ...tenantKind) {
+		t.Helper()
+		found, err := n.db.news(t.Context(), since)
+		if got := slices.Compact(found.changed); !slices.Equal(got, want) || err != nil {
+			t.Errorf("a peek finds %v, %v; want %v", got, err, want)
+		}
+		since = found.cursor
+	}
+	r.exec("update members set status = 'x' where id = 1")
+	expect(tenantKind{"a", "member"})
+	expect()
+	n.relayAll()
+	expect(tenantKind{"a", "member"})
+	expect()
+
+	r.exec("update members set status = 'y'")
+	n.relay.limit.Store(1)
+	n.relayAll()
+	expect(tenantKind{}) // the rest of the transaction may concern anybody
+}
+
+// TestPeekAfterACopy has a server from a cold copy, which repeats the IDs of transactions.
+func TestPeekAfterACopy(t *testing.T) {
+	n := newRig(t).node()
+	since := cursor{position: n.handled}
+	since.Epoch = strings.Replace(since.Epoch, "/", "/1", 1) // the start of the server
+	if _, err := n.db.news(t.Context(), since); !errors.Is(err, errNewEpoch) {
+		t.Errorf("a peek ends with %v", err)
+	}
+}
+
+func TestOnlyALaterProofCoversAPeek(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := &New(Config{}).peeks
+		earlier := time.Now()
+		all.remember(news{changed: []tenantKind{{"A", "member"}}})
+		time.Sleep(time.Millisecond)
+		all.cover(earlier, position{})
+		if !all.hasChanged("a", []string{"member"}) {
+			t.Error("a proof from before the peek covers its change")
+		}
+		all.cover(time.Now(), position{})
+		if all.hasChanged("a", []string{"member"}) {
+			t.Error("a later proof does not cover the change")
+		}
+	})
+}
+
+func TestUnprovenChangesHaveABound(t *testing.T) {
+	all := &New(Config{}).peeks
+	for i := range 2 * maxUnproven {
+		all.remember(news{changed: []tenantKind{{fmt.Sprint("t", i), "member"}}})
+	}
+	if len(all.unproven) > maxUnproven+1 || !all.hasChanged("other", nil) {
+		t.Errorf("the node keeps %d changes, or has lost one", len(all.unproven))
+	}
 }

@@ -25,7 +25,7 @@ func (r *rig) unnoted(sql string) {
 	r.Helper()
 	r.exec("set timezone = 'UTC'; " + sql +
 		"; delete from tenantry_outbox.outbox where xid = txid_current()" +
-		"; insert into tenantry_outbox.written (round) select round + 1 from tenantry_outbox.latest")
+		"; insert into tenantry_outbox.written select round + 1, 'infinity' from tenantry_outbox.latest")
 }
 
 const endFirst = "update members set ends_at = now() where id = 1"
@@ -183,8 +183,9 @@ func TestLockedTablesWithoutADueTime(t *testing.T) {
 const movableClock = `create table clock as select interval '0' as ahead;
 	grant select on clock to tenantry;
 	do $$ begin
-		execute replace(pg_get_functiondef('tenantry_outbox.look'::regproc),
-			':= clock_timestamp()', ':= clock_timestamp() + (table clock)');
+		execute string_agg(replace(pg_get_functiondef(('tenantry_outbox.' || name)::regproc),
+			'clock_timestamp()', '(clock_timestamp() + (table clock))'), ';')
+		from unnest(array['look', 'survey', 'calm']) as name;
 	end $$`
 
 func TestTimePassesDuringALock(t *testing.T) {

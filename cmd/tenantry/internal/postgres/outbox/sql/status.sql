@@ -22,17 +22,19 @@ begin
       'backlog', case when backlog < 1000 then backlog else greatest(backlog, tenantry_outbox.size()) end,
       'mute', bool_or(is_mute),
       'version', concat_ws('/',
-        sum(hashtextextended(concat(objid, '/', c.xmin, p.xmin, is_mute), 0)),
+        sum(hashtextextended(concat(objid, '/', writer, is_mute), 0)),
         (select xmin from pg_catalog.pg_namespace where oid = schema),
         (select count(*) from tenantry_outbox.latest, pg_catalog.pg_prepared_xacts as x
           where x.transaction = any(latest.prepared))))
-    from pg_catalog.pg_depend
-    left join pg_catalog.pg_class as c on classid = c.tableoid and c.oid = objid
-    left join pg_catalog.pg_proc as p on classid = p.tableoid and p.oid = objid,
-    lateral (
-      select prosecdef and not (has_schema_privilege(proowner, schema, 'usage')
+    from pg_catalog.pg_depend left join lateral (
+      select xmin, false from pg_catalog.pg_class
+      where classid = 'pg_catalog.pg_class'::regclass and oid = objid
+      union all
+      select xmin, prosecdef and not (has_schema_privilege(proowner, schema, 'usage')
         and has_table_privilege(proowner, outbox, 'insert')
-        and has_table_privilege(proowner, outbox, 'select'))) as rights(is_mute)
+        and has_table_privilege(proowner, outbox, 'select'))
+      from pg_catalog.pg_proc where classid = 'pg_catalog.pg_proc'::regclass and oid = objid
+      offset 0) as objects(writer, is_mute) on true
     where refclassid = 'pg_catalog.pg_namespace'::regclass and refobjid = schema);
 end $$;
 
