@@ -21,6 +21,8 @@ const planTTL = time.Minute
 type prepared struct {
 	names map[string]string // by SQL
 	until time.Time
+	// hasRules is set once the session has the rules for [Ask].
+	hasRules bool
 }
 
 // allowPrepared lets a connection have named statements if it has its own server process. A pooler

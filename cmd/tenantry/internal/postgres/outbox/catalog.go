@@ -19,6 +19,7 @@ type catalog struct {
 	kinds      *followed
 	footprints footprints
 	coverage   map[string]coverage // by kind
+	triggers   []trigger
 	// problems say why changes that concern the kinds may not reach the outbox.
 	problems []postgres.Finding
 	// isPartial is set if a query could not be planned, which may pass by itself.
@@ -79,6 +80,7 @@ func (d database) inspect(ctx context.Context, set *followed, s *status,
 	if err != nil {
 		return catalog{}, err
 	}
+	c.triggers = triggers
 	if s.Mute {
 		c.problems = []postgres.Finding{{Text: fmt.Sprintf("the owner of the functions in %s may not "+
 			"write to its tables; give all objects of that schema the same owner", d.schema)}}
@@ -112,6 +114,8 @@ func (c *catalog) open() footprints {
 // trigger is the state of a source in the database.
 type trigger struct {
 	rule
+	ID       string `json:"id"`
+	TenantAt int    `json:"tenant_at"` // see [source.tenantAt]
 	Exists   bool   `json:"exists"`
 	Unlogged string `json:"unlogged"` // a table or partition without a working trigger
 	Lacks    string `json:"lacks"`    // a column

@@ -61,8 +61,9 @@ func (p *progress) holds(id int64) bool { return p.Lowest != 0 && p.Lowest <= id
 // status is the progress of an outbox, and the state of its own objects.
 type status struct {
 	progress
-	// Installed is the true format, from format 4 on.
+	// Installed is the true format, and Snapshot precedes the progress. Both begin with format 4.
 	Installed int    `json:"installed"`
+	Snapshot  string `json:"snapshot"`
 	Version   string `json:"version"`
 	Backlog   int64  `json:"backlog"` // rows
 	// Mute is set if the triggers may not write to the outbox.
@@ -169,13 +170,18 @@ func (d database) poll(ctx context.Context, format int) (last int64, hasRows boo
 // questions are frequent, so they and their answers are as short as they can be.
 func (d database) ask(ctx context.Context, sql string) (rows [][][]byte, err error) {
 	err = d.use(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
-		results, err := conn.Exec(ctx, "set transaction isolation level read committed; "+sql).ReadAll()
-		if err == nil {
-			rows = results[len(results)-1].Rows
-		}
+		rows, err = askOn(ctx, conn, sql)
 		return err
 	})
 	return rows, err
+}
+
+func askOn(ctx context.Context, conn *pgconn.PgConn, sql string) ([][][]byte, error) {
+	results, err := conn.Exec(ctx, "set transaction isolation level read committed; "+sql).ReadAll()
+	if err != nil {
+		return nil, err
+	}
+	return results[len(results)-1].Rows, nil
 }
 
 // maxKeys is the number of keys beyond which a change names the whole kind.

@@ -3,15 +3,11 @@ package outbox
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
 const (
@@ -41,29 +37,13 @@ func (f *Follower) Unchanged(ctx context.Context, tenant string, kinds []string)
 	}
 }
 
-// peek is one question for the changes since the last peek or proof; see sql/peek.sql.
+// peek is one question for the changes since the last peek or proof; see sql/news.sql.
 type peek struct {
 	tenants, kinds map[string]bool // only format 3 needs them
 
 	done chan struct{} // closed when err is set
 	err  error
 }
-
-// cursor is the part of an outbox's history that peeks need not read again.
-type cursor struct {
-	position
-	// Seen has the transactions that had ended at the last peek, in SQL's notation.
-	Seen string `json:"seen"`
-}
-
-// news is the result of a peek.
-type news struct {
-	cursor
-	changed []tenantKind
-}
-
-// tenantKind is a kind of a tenant. An empty name stands for all.
-type tenantKind struct{ tenant, kind string }
 
 // maxUnproven limits the changes that wait for a proof. Beyond it, all count as changed.
 const maxUnproven = 1 << 15
@@ -103,17 +83,17 @@ func (all *peeks) remember(found news) {
 	}
 	if found.Epoch == all.cursor.Epoch {
 		all.cursor.Round = max(all.cursor.Round, found.Round)
-		all.cursor.Seen = found.Seen
+		all.cursor.snapshot = cmp.Or(found.snapshot, all.cursor.snapshot)
 	}
 }
 
 // cover forgets the changes that were found before the start of a proof. Peeks go on after its
-// round.
-func (all *peeks) cover(start time.Time, handled position) {
+// round and snapshot.
+func (all *peeks) cover(start time.Time, handled cursor) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	maps.DeleteFunc(all.unproven, func(_ tenantKind, at time.Time) bool { return at.Before(start) })
-	all.cursor = cursor{position: handled}
+	all.cursor = handled
 }
 
 func (all *peeks) join(tenant string, kinds []string) *peek {
@@ -169,64 +149,4 @@ func (all *peeks) runNext(ctx context.Context, ask peekFunc) {
 	}
 	p.err = err
 	close(p.done)
-}
-
-func (f *Follower) askForNews(ctx context.Context, p *peek, since cursor) (news, error) {
-	if f.relay.usable().format < format4 {
-		return f.db.newsOfFormat3(ctx, p, since)
-	}
-	return f.db.news(ctx, since)
-}
-
-// maxNews limits the waiting and the relayed changes of a peek. Beyond it, all count as changed.
-const maxNews = 1000
-
-func (d database) news(ctx context.Context, since cursor) (news, error) {
-	seen := cmp.Or(since.Seen, "{}")
-	rows, err := d.ask(ctx, fmt.Sprintf("select %s.news(%s, %d, %s, %d)", d.schema,
-		sqltext.Literal(since.Epoch), since.Round, sqltext.Literal(seen), maxNews))
-	if err != nil {
-		return news{}, err
-	}
-	if len(rows) == 0 || rows[0][0] == nil {
-		return news{}, errNewEpoch
-	}
-	var result struct {
-		cursor
-		// IsPartial is set if the rest of a large transaction waits.
-		IsPartial bool        `json:"partial"`
-		Relayed   [][2]string `json:"relayed"` // kind, tenant
-		Waiting   [][3]string `json:"waiting"` // kind, old tenant, new tenant
-	}
-	if err := json.Unmarshal(rows[0][0], &result); err != nil {
-		return news{}, err
-	}
-	found := news{cursor: result.cursor}
-	found.Epoch = since.Epoch
-	if result.IsPartial || len(result.Relayed) == maxNews || len(result.Waiting) == maxNews {
-		found.changed = []tenantKind{{}}
-		return found, nil
-	}
-	for _, c := range result.Relayed {
-		found.changed = append(found.changed, tenantKind{c[1], c[0]})
-	}
-	for _, c := range result.Waiting {
-		for _, padded := range c[1:] { // by char(n)
-			found.changed = append(found.changed, tenantKind{strings.TrimRight(padded, " "), c[0]})
-		}
-	}
-	return found, nil
-}
-
-// newsOfFormat3 has only the changes that concern a peek's callers, so the cursor stays.
-func (d database) newsOfFormat3(ctx context.Context, p *peek, since cursor) (news, error) {
-	tenants := sqltext.Array(slices.Collect(maps.Keys(p.tenants)))
-	kinds := sqltext.Array(slices.Collect(maps.Keys(p.kinds)))
-	rows, err := d.ask(ctx, fmt.Sprintf("select tenant, kind from %s.peek(%s, %d, %s, %s)", d.schema,
-		sqltext.Literal(since.Epoch), since.Round, tenants, kinds))
-	found := news{cursor: since}
-	for _, row := range rows {
-		found.changed = append(found.changed, tenantKind{string(row[0]), string(row[1])})
-	}
-	return found, err
 }

@@ -200,10 +200,10 @@ func TestFailedPeekShowsNothing(t *testing.T) {
 func TestPeekReadsOnlyWhatIsNew(t *testing.T) {
 	r := newRigWith(t, appSchema+"; alter table members alter org type char(8)", appKinds)
 	n := r.node()
-	since := cursor{position: n.handled}
+	since := n.peeks.cursor
 	expect := func(want ...tenantKind) {
 		t.Helper()
-		found, err := n.db.news(t.Context(), since)
+		found, err := n.askForNews(t.Context(), nil, since)
 		if got := slices.Compact(found.changed); !slices.Equal(got, want) || err != nil {
 			t.Errorf("a peek finds %v, %v; want %v", got, err, want)
 		}
@@ -216,18 +216,21 @@ func TestPeekReadsOnlyWhatIsNew(t *testing.T) {
 	expect(tenantKind{"a", "member"})
 	expect()
 
-	r.exec("update members set status = 'y'")
+	r.exec("delete from members where id = 2; update members set status = 'y'")
 	n.relay.limit.Store(1)
 	n.relayAll()
-	expect(tenantKind{}) // the rest of the transaction may concern anybody
+	expect(tenantKind{"b", "member"}, tenantKind{"a", "member"}) // in the round, and waiting
+
+	r.exec("insert into tenantry_outbox.outbox (source) values ('of_another_migration')")
+	expect(tenantKind{})
 }
 
 // TestPeekAfterACopy has a server from a cold copy, which repeats the IDs of transactions.
 func TestPeekAfterACopy(t *testing.T) {
 	n := newRig(t).node()
-	since := cursor{position: n.handled}
+	since := n.peeks.cursor
 	since.Epoch = strings.Replace(since.Epoch, "/", "/1", 1) // the start of the server
-	if _, err := n.db.news(t.Context(), since); !errors.Is(err, errNewEpoch) {
+	if _, err := n.askForNews(t.Context(), nil, since); !errors.Is(err, errNewEpoch) {
 		t.Errorf("a peek ends with %v", err)
 	}
 }
@@ -238,11 +241,11 @@ func TestOnlyALaterProofCoversAPeek(t *testing.T) {
 		earlier := time.Now()
 		all.remember(news{changed: []tenantKind{{"A", "member"}}})
 		time.Sleep(time.Millisecond)
-		all.cover(earlier, position{})
+		all.cover(earlier, cursor{})
 		if !all.hasChanged("a", []string{"member"}) {
 			t.Error("a proof from before the peek covers its change")
 		}
-		all.cover(time.Now(), position{})
+		all.cover(time.Now(), cursor{})
 		if all.hasChanged("a", []string{"member"}) {
 			t.Error("a later proof does not cover the change")
 		}

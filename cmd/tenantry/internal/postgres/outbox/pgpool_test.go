@@ -114,7 +114,7 @@ func (r *rig) expectNoOutboxAt(url string) {
 	d := database{pool, DefaultSchema}
 	_, statusErr := d.status(r.Context(), nil, format3)
 	_, _, pollErr := d.poll(r.Context(), format4)
-	_, peekErr := d.news(r.Context(), cursor{})
+	_, peekErr := d.news(r.Context(), cursor{snapshot: "3:3:"})
 	for _, err := range []error{statusErr, pollErr, peekErr} {
 		if err == nil || !strings.Contains(err.Error(), "during recovery") {
 			r.Errorf("got %v, want the refusal of a standby", err)

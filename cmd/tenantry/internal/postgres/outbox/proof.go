@@ -172,7 +172,7 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 	if timesErr == nil && p.lastLook != nil && p.lastLook.hasLostLulls {
 		timesErr = p.passTimes(ctx, set) // a lock may come before the next proof
 	}
-	p.relay.outbox.Store(&usableOutbox{s.Format, p.catalog.open()})
+	p.relay.outbox.Store(&usableOutbox{s.Format, p.catalog.open(), p.catalog.triggers})
 	p.metrics.backlog.Set(float64(s.Backlog))
 	last, err := p.drain(ctx, &s)
 	if err != nil {
@@ -188,7 +188,7 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 	if p.applied.Load().Round < last.Round {
 		p.applied.Store(&last)
 	}
-	p.peeks.cover(start, last)
+	p.peeks.cover(start, cursor{last, s.Snapshot})
 	p.ended.forget(last)
 	if problems := p.catalog.problems; len(problems) > 0 {
 		return errors.New(problems[0].Text)

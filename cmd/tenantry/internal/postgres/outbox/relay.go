@@ -41,8 +41,9 @@ func (r *relay) usable() usableOutbox {
 
 // usableOutbox describes the outbox as of the last proof.
 type usableOutbox struct {
-	format int
-	open   footprints // see [catalog.open]
+	format   int
+	open     footprints // see [catalog.open]
+	triggers []trigger
 }
 
 // notice is a fault that /readyz names for a while.

@@ -5,6 +5,7 @@ language plpgsql set enable_seqscan = off set jit = off set plan_cache_mode = fo
 declare
   schema regnamespace := 'tenantry_outbox';
   outbox regclass := 'tenantry_outbox.outbox';
+  snapshot pg_snapshot := pg_current_snapshot(); -- before the progress
   progress jsonb;
   backlog bigint := 0;
   is_check boolean := current_setting('transaction_read_only');
@@ -18,7 +19,7 @@ begin
   end if;
   return coalesce(progress, case when is_check then jsonb '{"format": 3}' end) || (
     select jsonb_build_object(
-      'installed', {{format}},
+      'installed', {{format}}, 'snapshot', snapshot,
       'backlog', case when backlog < 1000 then backlog else greatest(backlog, tenantry_outbox.size()) end,
       'mute', bool_or(is_mute),
       'version', concat_ws('/',

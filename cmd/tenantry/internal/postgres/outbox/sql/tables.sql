@@ -82,3 +82,5 @@ where writer::text::bigint = xid % 4294967296;
 create view tenantry_outbox.rounds as
 select tenant, kind, round from tenantry_outbox.counter, unnest(tenants, kinds) as c(tenant, kind)
 union all select '', '', round - 5000 from tenantry_outbox.latest;
+
+{{news.sql}}
