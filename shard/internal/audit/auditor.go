@@ -98,6 +98,9 @@ const (
 	// followedInterval is the time between samples of followed tenants that need no traffic. It is
 	// for the whole node, because thousands of tenants may be followed and nearly idle.
 	followedInterval = 4 * time.Second
+	// gatherTime is how long samples of relayed kinds wait for each other. Their reads then share
+	// statements, and a database pays mostly for the statement.
+	gatherTime = time.Second
 	// maxLooks limits the items of one source that the search for a sample examines.
 	maxLooks = 256
 )
@@ -137,8 +140,20 @@ func (a *Auditor) takeSamples(ctx context.Context) {
 	defer stop()
 	var running errgroup.Group
 	running.SetLimit(min(workers+a.cfg.PerSecond/4, 32)) // enough for reads of 250 ms
-	var nextFree time.Time
+	start := func(it item) {
+		a.reads.rest(it)
+		running.Go(func() error { return a.sample(ctx, it) })
+	}
+	var gathered []item
+	var nextFree, nextBatch time.Time
 	for turn := 0; ctx.Err() == nil; {
+		if !time.Now().Before(nextBatch) {
+			for _, it := range gathered {
+				start(it)
+			}
+			gathered = nil
+			nextBatch = time.Now().Add(gatherTime)
+		}
 		var it item
 		var ok bool
 		if !time.Now().Before(nextFree) {
@@ -149,11 +164,15 @@ func (a *Auditor) takeSamples(ctx context.Context) {
 		} else if it, ok = a.buy(tour, turn); ok {
 			turn++
 		}
-		if !ok {
+		switch {
+		case !ok:
 			_ = sleep(ctx, idleTime)
-		} else if a.limiter.Wait(ctx) == nil {
+		case a.limiter.Wait(ctx) != nil:
+		case it.kind.Relayed:
 			a.reads.rest(it)
-			running.Go(func() error { return a.sample(ctx, it) })
+			gathered = append(gathered, it)
+		default:
+			start(it)
 		}
 	}
 	_ = running.Wait() // the reader of the origin reports its own faults

@@ -482,3 +482,26 @@ func TestAuditRestoresNoVersionThatAnEventReplaced(t *testing.T) {
 		}
 	})
 }
+
+func TestSamplesOfARelayedKindLeaveTogether(t *testing.T) {
+	isRelayed := func(f *fixture) { f.role.Relayed = true }
+	runWith(t, 4, isRelayed, func(f *fixture) {
+		f.every(time.Second, func() { f.cfg.Cache.ProveCommits(time.Now()) })
+		f.Follow(f.tenant, 1)
+		f.every(10*time.Millisecond, f.CountAnswer)
+		time.Sleep(20 * time.Second)
+		moments := make(map[time.Time]bool)
+		reads := 0
+		f.locked(func() {
+			for _, times := range f.asked {
+				for _, at := range times {
+					moments[at] = true
+					reads++
+				}
+			}
+		})
+		if reads < 60 || reads > 80 || len(moments) > 20 {
+			f.Errorf("%d reads at %d moments, want 4 together each second", reads, len(moments))
+		}
+	})
+}

@@ -37,6 +37,11 @@ type fixture struct {
 
 // run runs a test in a bubble. The origin has 100 items, and their list is loaded.
 func run(t *testing.T, perSecond int, test func(f *fixture)) {
+	runWith(t, perSecond, func(*fixture) {}, test)
+}
+
+// runWith lets a test change the kinds first.
+func runWith(t *testing.T, perSecond int, prepare, test func(f *fixture)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -51,6 +56,7 @@ func run(t *testing.T, perSecond int, test func(f *fixture)) {
 		for _, k := range kinds {
 			k.TTL, k.NegativeTTL, k.ConfirmAfter = time.Hour, time.Hour, 200*time.Millisecond
 		}
+		prepare(f)
 		c := cache.New(cache.Config{Kinds: kinds, Origin: f, MaxLag: maxLag})
 		f.Auditor = New(Config{
 			Cache: c, PerSecond: perSecond, MaxLag: maxLag, Logger: slog.New(slog.NewTextHandler(f, nil)),
