@@ -40,7 +40,7 @@ type verdict struct {
 // survive a rewrite of the code around them: TestMutationsApply fails when one no longer occurs.
 func mutations() []mutation {
 	return slices.Concat(modeMutations(), lagMutations(), busMutations(), nearMutations(),
-		replayMutations(), peekMutations(), surveyMutations(),
+		replayMutations(), peekMutations(), surveyMutations(), replicaMutations(),
 		disputeMutations(), decisionMutations(), currentMutations(), timeMutations(), cacheMutations(),
 		shortcutMutations(), confirmMutations(), queueMutations(), spellingMutations(),
 		postgresMutations(), deriveMutations(), changeMutations(), graceMutations())

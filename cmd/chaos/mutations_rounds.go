@@ -35,6 +35,11 @@ func replayMutations() []mutation {
 			unitTest{outboxPackage, "TestReplayInAnotherEpoch"},
 		},
 		{
+			"slow-replay", "C14: a replay that takes too long has changed everything",
+			[]edit{skip(outboxPackage+"/replay.go", "apply([]change{{}}, false)")},
+			unitTest{outboxPackage, "TestSlowReplayEnds"},
+		},
+		{
 			"lost-keys", "C14: a round without keys has changed whole kinds",
 			inMigration("replay.sql", "cardinality(with_keys) < up_to - applied", "false"),
 			unitTest{outboxPackage, "TestKeptKeysHaveABound"},
@@ -56,33 +61,38 @@ func peekMutations() []mutation {
 	return []mutation{
 		{
 			"peek-rows", "Decisions: a peek sees the rows that wait",
-			inMigration("peek.sql", "ended - done - seen", "ended - ended"),
+			inMigration("news.sql", "xid >= pg_snapshot_xmax(seen)::text::bigint", "false"),
 			unitTest{outboxPackage, "TestNoPeekMissesACommit"},
 		},
 		{
 			"peek-rounds", "Decisions: a peek sees the rounds since the last one",
-			inMigration("peek.sql", "when round > seen_round", "when false"),
+			inMigration("news.sql", "when round > seen_round", "when false"),
 			unitTest{outboxPackage, "TestNoPeekMissesACommit"},
 		},
 		{
 			"peek-open", "Decisions: a cursor passes no open transaction",
-			inMigration("peek.sql", "'seen', ended", "'seen', multirange(range_merge(ended))"),
+			inMigration("news.sql", "xid = any(tenantry_outbox.late(seen))", "false"),
 			unitTest{outboxPackage, "TestNoPeekMissesACommit"},
 		},
 		{
-			"peek-partial", "Decisions: the rest of a large transaction may concern anybody",
-			[]edit{never(outboxPackage+"/peek.go", "result.IsPartial")},
+			"peek-unknown", "Decisions: a row of an unknown trigger may concern anybody",
+			[]edit{never(outboxPackage+"/news.go", "!isKnown")},
 			unitTest{outboxPackage, "TestPeekReadsOnlyWhatIsNew"},
 		},
 		{
 			"peek-many", "Decisions: beyond its limit, a peek takes everything as changed",
-			[]edit{never(outboxPackage+"/peek.go", "len(result.Waiting) == maxNews")},
+			[]edit{never(outboxPackage+"/news.go", "len(rows) == maxNews")},
 			unitTest{outboxPackage, "TestPeek"},
 		},
 		{
 			"peek-epoch", "Decisions: a cursor counts only in its epoch",
-			inMigration("peek.sql", "extract(epoch from pg_postmaster_start_time())", "null"),
+			inMigration("news.sql", "extract(epoch from pg_postmaster_start_time())", "null"),
 			unitTest{outboxPackage, "TestPeekAfterACopy"},
+		},
+		{
+			"peek-isolation", "Decisions: a peek conflicts with no serializable transaction",
+			[]edit{never(postgresPackage+"/ask.go", "!p.hasRules")},
+			unitTest{outboxPackage, "TestPeekFailsNoWriter"},
 		},
 		{
 			"peek-covered", "Decisions: only a later proof covers the changes of a peek",
@@ -96,7 +106,7 @@ func surveyMutations() []mutation {
 	return []mutation{
 		{
 			"moment-commit", "C14: a proof skips the status only if no transaction has ended",
-			inMigration("status.sql", "pg_current_snapshot()", "null"),
+			inMigration("status.sql", "pg_current_snapshot(), caller", "caller"),
 			unitTest{outboxPackage, "TestSurveyOfAQuietServer"},
 		},
 		{

@@ -17,11 +17,11 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// PoolerConfig returns the file of a PgBouncer in transaction mode, for one user of the database
-// postgres. More settings may follow it.
+// PoolerConfig returns the file of a PgBouncer in transaction mode, for one user. More settings may
+// follow it.
 func PoolerConfig(user string, serverPort int, port string) string {
 	return fmt.Sprintf(`[databases]
-postgres = host=127.0.0.1 port=%d user=%s password=%s
+* = host=127.0.0.1 port=%d user=%s password=%s
 [pgbouncer]
 listen_addr = 127.0.0.1
 listen_port = %s

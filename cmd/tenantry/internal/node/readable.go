@@ -32,6 +32,7 @@ func (n *Node) awaitReadable(ctx context.Context) bool {
 	defer n.unreadable.set()
 	check := n.compareWithMembers
 	if n.member == nil {
+		n.changes.AwaitFirstAttempt(ctx) // without a proof, it could confirm no denial
 		check = n.tryAllQueries
 	}
 	var logged string

@@ -239,6 +239,17 @@ func (d database) use(ctx context.Context, f func(context.Context, *pgconn.PgCon
 	return f(ctx, conn.Conn().PgConn())
 }
 
+const undefinedFunction, queryCanceled = "42883", "57014"
+
+func hasState(err error, code string) bool {
+	server, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && server.Code == code
+}
+
+func isTimeout(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || hasState(err, queryCanceled)
+}
+
 // explain adds the remedy to the error of a statement.
 func (d database) explain(err error) error {
 	server, ok := errors.AsType[*pgconn.PgError](err)

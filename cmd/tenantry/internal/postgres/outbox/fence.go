@@ -23,6 +23,15 @@ func (f *Follower) AwaitProof(ctx context.Context) error {
 	return f.awaitProof(ctx, f.proofs.nextEnd, backgroundLimit)
 }
 
+// AwaitFirstAttempt waits until the node has tried a proof, at most for the TTL of one.
+func (f *Follower) AwaitFirstAttempt(ctx context.Context) {
+	select {
+	case <-f.proofs.firstEnd:
+	case <-time.After(f.cfg.ProofTTL):
+	case <-ctx.Done():
+	}
+}
+
 func (f *Follower) awaitProof(ctx context.Context, end func() <-chan struct{},
 	patience time.Duration) error {
 	start := time.Now()
@@ -76,6 +85,8 @@ func newAttempt() attempt { return attempt{make(chan struct{}), make(chan struct
 
 // proofs has the outcome of the proofs, for those who wait for one or report on them.
 type proofs struct {
+	firstEnd <-chan struct{} // closed at the end of the first attempt
+
 	mu            sync.Mutex
 	present, next attempt
 	began         time.Time // of the present attempt; zero between two

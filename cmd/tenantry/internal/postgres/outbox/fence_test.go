@@ -222,3 +222,19 @@ func TestFloodOfFences(t *testing.T) {
 		t.Errorf("%d proofs, want at most %.0f", got, limit)
 	}
 }
+
+func TestAwaitFirstAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacedProver(t, func(*prover) error {
+			time.Sleep(4 * time.Second)
+			return errBehind
+		})
+		for _, want := range []time.Duration{3 * time.Second, time.Second, 0} {
+			start := time.Now()
+			p.AwaitFirstAttempt(t.Context())
+			if got := time.Since(start); got != want {
+				t.Errorf("the wait takes %v, want %v", got, want)
+			}
+		}
+	})
+}

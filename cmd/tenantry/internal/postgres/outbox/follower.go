@@ -102,6 +102,7 @@ func New(cfg Config) *Follower {
 	f.ended.arrived = make(chan struct{}, 1)
 	f.shared.due = make(chan struct{}, 1)
 	f.proofs.next = newAttempt()
+	f.proofs.firstEnd = f.proofs.next.done
 	f.peeks.wanted = make(chan struct{}, 1)
 	f.peeks.unproven = make(map[tenantKind]time.Time)
 	f.relay.limit.Store(maxRows)
@@ -243,7 +244,8 @@ func (f *Follower) Degraded() (faults []string) {
 	if round, ok := f.ended.lastMissed(); ok {
 		faults = append(faults, fmt.Sprintf("round %d of the outbox did not come over this bus, so "+
 			"its changes showed later; if that goes on, replicas or a cluster with another Redis or "+
-			"namespace use the same outbox: give them their own origin.postgres.outbox", round))
+			"namespace use the same outbox: unless you are moving between them, give them their own "+
+			"origin.postgres.outbox", round))
 	}
 	if n := f.relay.notice.Load(); n != nil && time.Since(n.at) < noticeTime {
 		faults = append(faults, n.text)

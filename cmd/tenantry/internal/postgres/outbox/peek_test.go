@@ -87,7 +87,15 @@ func testPeek(t *testing.T, r *rig) {
 
 // TestNoPeekMissesACommit has commits out of order, and rounds that the bus loses.
 func TestNoPeekMissesACommit(t *testing.T) {
-	r := newRig(t)
+	t.Run("directly", func(t *testing.T) { testNoPeekMissesACommit(t, newRig(t)) })
+	t.Run("behind PgBouncer", func(t *testing.T) {
+		r := newRig(t)
+		r.url = strings.Replace(r.server.Pooler(t, "tenantry"), "/postgres", "/"+r.database, 1)
+		testNoPeekMissesACommit(t, r)
+	})
+}
+
+func testNoPeekMissesACommit(t *testing.T, r *rig) {
 	n, other := r.node(), r.nodeOn(new(fakeBus))
 	r.bus.replicated = true // the node does not wait for lost rounds
 	random := rand.New(rand.NewPCG(3, 9))
@@ -260,4 +268,33 @@ func TestUnprovenChangesHaveABound(t *testing.T) {
 	if len(all.unproven) > maxUnproven+1 || !all.hasChanged("other", nil) {
 		t.Errorf("the node keeps %d changes, or has lost one", len(all.unproven))
 	}
+}
+
+// TestPeekFailsNoWriter has a database whose transactions are serializable by default.
+func TestPeekFailsNoWriter(t *testing.T) {
+	r := newRig(t)
+	r.exec("alter database " + r.database + " set default_transaction_isolation = serializable")
+	n := r.node()
+	app := r.connect("app")
+	app.exec("begin; update members set status = 'x' where id = 1")
+	r.exec("insert into prices values ('p', 1)")
+	n.expectPeeks("beside a writer", "a/price", "b/price")
+	locks := app.exec(`select count(*) from pg_locks where mode = 'SIReadLock'
+		and database = (select oid from pg_database where datname = current_database())
+		and relation = 'tenantry_outbox.outbox_in_order'::regclass`)
+	if locks != "0" {
+		t.Errorf("peeks hold %s predicate locks", locks)
+	}
+}
+
+func FuzzChangesOf(f *testing.F) {
+	f.Add("", `["a  ", null]`)
+	f.Add("price", `[["a"]]`)
+	triggers := []trigger{{rule: rule{Kind: "member"}, ID: "id", TenantAt: 1}}
+	f.Fuzz(func(t *testing.T, spared, values string) {
+		changes := changesOf("id "+spared, [][]byte{nil, []byte(values)}, triggers)
+		if len(changes) == 0 && !strings.Contains(spared, "member") {
+			t.Error("a row changes nothing")
+		}
+	})
 }

@@ -13,9 +13,6 @@ import (
 const harmOfNoKeys = "the outbox is from an older release and keeps no keys, so replicas read " +
 	"whole kinds after each change; " + migrate
 
-// manyChanges is the number of changed tenants that may explain a timeout.
-const manyChanges = 10_000
-
 // replay applies the rounds up to last that the node has not applied yet. It trusts nothing in
 // Redis. A poll and a proof may both apply a round, which costs only reads.
 func (f *Follower) replay(ctx context.Context, last position) error {
@@ -26,19 +23,18 @@ func (f *Follower) replay(ctx context.Context, last position) error {
 	if from.Round >= last.Round {
 		return nil
 	}
-	var count int
-	var hasLostKeys bool
+	var hasBegun, hasLostKeys bool
 	apply := func(changes []change, hasKeys bool) {
-		count += len(changes)
+		hasBegun = true
 		hasLostKeys = hasLostKeys || !hasKeys
 		f.applyAll(changes)
 	}
 	err := f.db.changedSince(ctx, *from, last.Round, f.relay.usable().format, apply)
-	if err != nil && count < manyChanges {
-		return err
-	}
-	if err != nil { // the next query would time out too
+	switch {
+	case hasBegun && isTimeout(err): // the next query would time out too
 		apply([]change{{}}, false)
+	case err != nil:
+		return err
 	}
 	if hasLostKeys {
 		f.metrics.doubts.WithLabelValues(causeRound).Inc()

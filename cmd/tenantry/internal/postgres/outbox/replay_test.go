@@ -107,3 +107,16 @@ func TestReplicasOnOlderFormats(t *testing.T) {
 		}
 	}
 }
+
+// TestSlowReplayEnds has a link that brings only a part of the rounds in time.
+func TestSlowReplayEnds(t *testing.T) {
+	r := newRig(t)
+	n := r.replica()
+	other := r.replica()
+	r.exec("update members set status = 'x' where id = 1")
+	other.relayAll()
+	r.exec(`create or replace function tenantry_outbox.epoch() returns text language plpgsql
+		as 'begin raise query_canceled; end'`)
+	n.expectPoll("*/*", "a/member/1")
+	n.expectPoll()
+}

@@ -3,11 +3,8 @@ package outbox
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
@@ -33,7 +30,7 @@ func (p *prover) survey(ctx context.Context) (s status, clock look, err error) {
 	}
 	sent := time.Now()
 	now, err := p.db.survey(ctx, p.catalog.footprints, p.lastSurvey)
-	if isUnknownFunction(err) { // an older migration has run
+	if hasState(err, undefinedFunction) { // an older migration has run
 		s, err = p.db.status(ctx, p.catalog.footprints, 0)
 		return s, look{}, err
 	}
@@ -61,9 +58,4 @@ func (d database) survey(ctx context.Context, known footprints, last survey) (su
 		now.Catalog = last.Catalog
 	}
 	return now, err
-}
-
-func isUnknownFunction(err error) bool {
-	server, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && server.Code == "42883"
 }

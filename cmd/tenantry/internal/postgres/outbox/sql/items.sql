@@ -79,7 +79,7 @@ begin
   end if;
   for s in
     select * from tenantry_outbox.sources(), lateral (
-      select jsonb_agg(distinct to_jsonb(r)) filter (where r is not null) as changed,
+      select jsonb_agg(distinct r collate "C") filter (where r is not null) as changed,
         bool_or(o.old_row is null and o.new_row is null) as is_unread
       from unnest(taken) as o, lateral (values (o.old_row), (o.new_row)) as sides(r)
       where tenantry_outbox.concerns(o.source, id, kind) having count(*) > 0) as noted
