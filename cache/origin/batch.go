@@ -156,7 +156,7 @@ func (b *batcher) awaitOthers(ctx context.Context, p *passenger) {
 	switch {
 	case isFull:
 		return
-	case priority == demand.Background:
+	case priority <= demand.Background:
 		wait = b.gather
 		d.Sent() // the tenant's next due read waits for this; the start is noted again later
 	case isBusy:

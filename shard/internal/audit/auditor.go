@@ -140,10 +140,7 @@ func (a *Auditor) takeSamples(ctx context.Context) {
 	defer stop()
 	var running errgroup.Group
 	running.SetLimit(min(workers+a.cfg.PerSecond/4, 32)) // enough for reads of 250 ms
-	start := func(it item) {
-		a.reads.rest(it)
-		running.Go(func() error { return a.sample(ctx, it) })
-	}
+	start := func(it item) { running.Go(func() error { return a.sample(ctx, it) }) }
 	var gathered []item
 	var nextFree, nextBatch time.Time
 	for turn := 0; ctx.Err() == nil; {
@@ -164,14 +161,17 @@ func (a *Auditor) takeSamples(ctx context.Context) {
 		} else if it, ok = a.buy(tour, turn); ok {
 			turn++
 		}
-		switch {
-		case !ok:
+		if !ok {
 			_ = sleep(ctx, idleTime)
-		case a.limiter.Wait(ctx) != nil:
-		case it.kind.Relayed:
-			a.reads.rest(it)
+			continue
+		}
+		if a.limiter.Wait(ctx) != nil {
+			break
+		}
+		a.reads.rest(it)
+		if it.kind.Relayed {
 			gathered = append(gathered, it)
-		default:
+		} else {
 			start(it)
 		}
 	}
