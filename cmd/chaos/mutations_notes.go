@@ -45,7 +45,7 @@ func noteMutations() []mutation {
 		},
 		{
 			"failed-comparison", "C14: an update counts if its columns cannot be compared",
-			inMigration("triggerbody.sql", "using old, new;\n      exception when others then",
+			inMigration("triggerbody.sql", "using old, new;\n        exception when others then",
 				"using old, new; exception when others then return"),
 			unitTest{outboxPackage, "TestAlteredColumnsAreCompared"},
 		},

@@ -215,7 +215,7 @@ func positionMutations() []mutation {
 		},
 		{
 			"prepared-transaction", "C14: a prepared transaction from before a crash ends in a doubt",
-			inMigration("relay.sql", "x.transaction = any(latest.prepared)", "false"),
+			inMigration("status.sql", "x.transaction = any(latest.prepared)", "false"),
 			unitTest{outboxPackage, "TestPreparedTransaction"},
 		},
 	}
