@@ -92,11 +92,14 @@ func BenchmarkCost(b *testing.B) {
 		clusters := []string{previousSide, clusterSide}
 		resting := []string{previousSide, clusterSide, replicasSide}
 		for _, c := range []costCase{
-			{name: "2000-debits", rate: 2000, writes: debits, sides: comparedSides, isOnCurve: true},
+			{
+				name: "2000-debits", rate: 2000, writes: debits, sides: comparedSides, isOnCurve: true,
+				period: 30 * time.Second,
+			},
 			{name: "200-debits", rate: 200, writes: debits, sides: comparedSides, isOnCurve: true},
 			{name: "500-eight-nodes", rate: 500, writes: debits, sides: clusters, nodes: 8},
-			{name: "rest", rate: 20, rests: true, sides: resting, rounds: 3, isOnCurve: true},
-			{name: "rest-writes", rate: 20, rests: true, writes: unrelated, sides: resting, rounds: 3},
+			{name: "rest", rate: 20, rests: true, sides: resting, isOnCurve: true},
+			{name: "rest-writes", rate: 20, rests: true, writes: unrelated, sides: resting},
 		} {
 			run(b, c)
 		}
@@ -142,8 +145,10 @@ func (c *costCase) setDefaults(b *testing.B) {
 	c.processes = cmp.Or(c.processes, 4)
 	c.warmRequests = cmp.Or(c.warmRequests, 300)
 	c.rate = setting(b, "RATE", c.rate)
-	c.rounds = setting(b, "ROUNDS", cmp.Or(c.rounds, 4))
-	c.period = time.Duration(setting(b, "PERIOD", cmp.Or(int(c.period.Seconds()), 4))) * time.Second
+	c.rounds = setting(b, "ROUNDS", cmp.Or(c.rounds, 2))
+	// Nodes renew their plans once a minute, at the next use. Short turns would overstate that.
+	seconds := setting(b, "PERIOD", cmp.Or(int(c.period.Seconds()), 15))
+	c.period = time.Duration(seconds) * time.Second
 	if c.isNodeJS {
 		runIn(b, thisTree, "bash", "cmd/tenantry/measure/cost/build")
 		c.command = []string{"node", thisTree + "/cmd/tenantry/measure/cost/app.js"}
