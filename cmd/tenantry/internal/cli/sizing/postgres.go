@@ -16,13 +16,13 @@ const (
 	// 100-debits: a query costs more if it wakes an idle server, up to maxWakeUps times a second.
 	wakeUpMicros, maxWakeUps = 275, 150
 
-	proofMicros     = 5000 // rest: with a node's share of the probes of queries
+	proofMicros     = 3500 // rest-writes: with a node's share of the probes of queries
 	pollMicros      = 500  // rest
-	peekMicros      = 1000 // 2000-debits: a statement that confirms noes
+	peekMicros      = 300  // 2000-debits: a statement that confirms noes
 	statementMicros = 500  // 200: a statement that reads items
 	roundMicros     = 2500 // 200-debits
-	rowMicros       = 250  // 2000-debits: to note, relay, and read a changed row
-	listMicros      = 100  // whole-ttl: a list, which shares its statement with others
+	rowMicros       = 200  // 2000-debits: to note, relay, and read a changed row
+	listMicros      = 100  // a list, which shares its statement with others
 )
 
 // postgresResults compares the load of PostgreSQL with one plain query for each read.
@@ -66,7 +66,8 @@ func (l *Load) postgresParts(nodes int, reads, events float64) []Result {
 	if l.cfg.Decisions.ConfirmNo {
 		peeks = min(reads*l.Noes/100, float64(nodes)*outbox.MaxPeeksPerSecond)
 	}
-	audits := l.audits(nodes, reads)
+	// Each second, the samples of a node share one statement for each kind.
+	audits := min(l.audits(nodes, reads), float64(nodes*len(l.queries)))
 	var lists float64
 	for _, k := range l.queries {
 		if k.Class == cache.Critical {

@@ -230,6 +230,9 @@ func (r *rig) nodeOn(bus *fakeBus) *testNode {
 	}
 	n.SetKinds(r.set)
 	n.expect("*/*")
+	if n.peeks.cursor.snapshot != "" {
+		n.peek("a", "member") // it changes the session, which later proofs must not mind
+	}
 	return n
 }
 
