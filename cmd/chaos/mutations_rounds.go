@@ -26,7 +26,7 @@ func replayMutations() []mutation {
 		},
 		{
 			"poll-replays", "C14: a replica replays at each poll",
-			[]edit{never(outboxPackage+"/relay.go", "last > applied.Round")},
+			[]edit{never(outboxPackage+"/relay.go", "found.round > applied.Round")},
 			unitTest{outboxPackage, "TestReplicasApplyEachRoundOnce"},
 		},
 		{
@@ -107,6 +107,11 @@ func surveyMutations() []mutation {
 		{
 			"moment-commit", "C14: a proof skips the status only if no transaction has ended",
 			inMigration("status.sql", "pg_current_snapshot(), caller", "caller"),
+			unitTest{outboxPackage, "TestSurveyOfAQuietServer"},
+		},
+		{
+			"idle-poll", "C14: a poll skips the rows only if no transaction has ended",
+			inMigration("replay.sql", "snapshot is distinct from idle", "idle is null"),
 			unitTest{outboxPackage, "TestSurveyOfAQuietServer"},
 		},
 		{

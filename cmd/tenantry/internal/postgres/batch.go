@@ -111,6 +111,9 @@ func (q *query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 	if !s.needsNewPlans {
 		t.prepared = preparedOn(conn)
 	}
+	if t.prepared != nil { // the server would plan five times, for parameters that it cannot see
+		t.settings = append(t.settings, "plan_cache_mode=force_generic_plan")
+	}
 	if _, err := t.run(ctx, conn, all); err != nil {
 		return err
 	}

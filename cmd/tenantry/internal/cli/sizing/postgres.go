@@ -16,12 +16,12 @@ const (
 	// 100-debits: a query costs more if it wakes an idle server, up to maxWakeUps times a second.
 	wakeUpMicros, maxWakeUps = 275, 150
 
-	proofMicros     = 3500 // rest-writes: with a node's share of the probes of queries
+	proofMicros     = 5000 // rest-writes: with a node's share of the probes of queries
 	pollMicros      = 500  // rest
 	peekMicros      = 300  // 2000-debits: a statement that confirms noes
-	statementMicros = 500  // 200: a statement that reads items
+	statementMicros = 800  // 200-debits: a statement that reads items
 	roundMicros     = 2500 // 200-debits
-	rowMicros       = 200  // 2000-debits: to note, relay, and read a changed row
+	rowMicros       = 150  // 2000-debits: to note, relay, and read a changed row
 	listMicros      = 100  // a list, which shares its statement with others
 )
 

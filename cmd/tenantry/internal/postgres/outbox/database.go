@@ -149,21 +149,29 @@ func (d database) status(ctx context.Context, known footprints, format int) (s s
 	return s, err
 }
 
-// poll returns the last round, or 0 before format 4, and whether rows may wait for the next.
-func (d database) poll(ctx context.Context, format int) (last int64, hasRows bool, err error) {
+// polled is the result of a poll. Before format 4, it has neither a round nor a snapshot.
+type polled struct {
+	round    int64
+	hasRows  bool
+	snapshot string
+}
+
+// poll reads nothing if no transaction has ended since the idle snapshot.
+func (d database) poll(ctx context.Context, format int, idle string) (polled, error) {
 	if format == format1 {
-		return 0, true, nil
+		return polled{hasRows: true}, nil
 	}
-	sql := "select * from " + d.schema + ".poll()"
+	sql := fmt.Sprintf("select * from %s.poll(%s)", d.schema, sqltext.Literal(idle))
 	if format < format4 {
-		sql = "select 0, true from " + d.schema + ".waiting()"
+		sql = "select 0, true, '' from " + d.schema + ".waiting()"
 	}
 	rows, err := d.ask(ctx, sql)
 	if len(rows) == 0 {
-		return 0, false, err
+		return polled{snapshot: idle}, err
 	}
-	last, err = strconv.ParseInt(string(rows[0][0]), 10, 64)
-	return last, string(rows[0][1]) == "t", err
+	row := rows[0]
+	round, err := strconv.ParseInt(string(row[0]), 10, 64)
+	return polled{round, string(row[1]) == "t", string(row[2])}, err
 }
 
 // ask returns the rows of a function that reads only the outbox, and sets its own rules. Such

@@ -113,7 +113,7 @@ func (r *rig) expectNoOutboxAt(url string) {
 	defer pool.Close()
 	d := database{pool, DefaultSchema}
 	_, statusErr := d.status(r.Context(), nil, format3)
-	_, _, pollErr := d.poll(r.Context(), format4)
+	_, pollErr := d.poll(r.Context(), format4, "")
 	_, peekErr := d.news(r.Context(), cursor{snapshot: "3:3:"})
 	for _, err := range []error{statusErr, pollErr, peekErr} {
 		if err == nil || !strings.Contains(err.Error(), "during recovery") {
@@ -148,7 +148,7 @@ func (r *rig) expectProofs() {
 	r.unnoted(endFirst)
 	n.expect("a/member/1")
 	r.exec("update members set status = now() where id = 2")
-	if _, hasRows, err := n.db.poll(r.Context(), format4); !hasRows {
+	if found, err := n.db.poll(r.Context(), format4, ""); !found.hasRows {
 		r.Errorf("a poll finds no row: %v", err)
 	}
 	if !n.peek("b", "member") || n.peek("a", "member") {

@@ -29,6 +29,8 @@ type relay struct {
 	notice atomic.Pointer[notice]
 	// emptied is the start of the last proof, or the end of the last round of any node.
 	emptied atomic.Pointer[time.Time]
+	// idle is the snapshot of the last poll that found nothing to do. Only polls use it.
+	idle string
 }
 
 // usable returns the outbox, or the zero value.
@@ -89,14 +91,15 @@ func (f *Follower) untilPoll() time.Duration {
 // pollOnce takes a round if rows wait, and returns its size. Without a bus, it replays the new
 // rounds of other nodes instead, if there are any. Otherwise each node would add small rounds.
 func (f *Follower) pollOnce(ctx context.Context, o *usableOutbox) (int, error) {
-	last, hasRows, err := f.db.poll(ctx, o.format)
+	found, err := f.db.poll(ctx, o.format, f.relay.idle)
 	if err != nil {
 		return 0, err
 	}
-	if applied := f.applied.Load(); !f.hasBus() && last > applied.Round {
-		return 0, f.replay(ctx, position{applied.Epoch, last})
+	if applied := f.applied.Load(); !f.hasBus() && found.round > applied.Round {
+		return 0, f.replay(ctx, position{applied.Epoch, found.round})
 	}
-	if !hasRows {
+	if !found.hasRows {
+		f.relay.idle = found.snapshot
 		return 0, nil
 	}
 	r, err := f.takeRound(ctx, math.MaxInt64)

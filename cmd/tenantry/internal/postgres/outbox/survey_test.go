@@ -30,14 +30,18 @@ func TestSurveyOfAQuietServer(t *testing.T) {
 	r := newRigAt(t, server, appSchema, appKinds)
 	r.exec(stoppedClock + `; create schema other; create table other.prices (code text);
 		grant usage on schema other to tenantry`)
-	n := r.node()
+	n := r.replica()
 	n.expect()
+	n.expectPoll()
 
-	app := r.lock("tenantry_outbox.outbox")
-	n.expect() // it has read no row
+	app := r.lock("tenantry_outbox.outbox") // neither reads a row
+	n.expect()
+	n.expectPoll()
 	app.exec("commit")
 	r.exec("update members set status = 'x' where id = 1")
 	n.expect("a/member/1")
+	r.exec("update members set status = 'x' where id = 2")
+	n.expectPoll("b/member/2")
 	n.expect()
 
 	// Neither a crash nor a new session needs a commit.

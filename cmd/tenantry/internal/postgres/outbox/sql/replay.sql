@@ -43,10 +43,15 @@ begin
   end if;
 end $$;
 
--- The last round, and whether rows wait for the next.
-create function tenantry_outbox.poll(out last_round bigint, out has_rows boolean)
+-- The last round, and whether rows wait for the next. In the snapshot of a poll that found nothing to
+-- do, it returns no row. If a crash repeats that snapshot, the next proof relays the rows.
+create function tenantry_outbox.poll(idle text)
+returns table (last_round bigint, has_rows boolean, snapshot text)
 language plpgsql stable set enable_seqscan = off set jit = off set lock_timeout = 100 as $$
 begin
-  select round, exists (select from tenantry_outbox.waiting()) into last_round, has_rows
-  from tenantry_outbox.latest;
+  snapshot := pg_current_snapshot();
+  if snapshot is distinct from idle then
+    return query select round, exists (select from tenantry_outbox.waiting()), snapshot
+      from tenantry_outbox.latest;
+  end if;
 end $$;
