@@ -50,7 +50,7 @@
 //
 // Step 1 is a survey, which skips what cannot have changed. If no transaction has ended on the
 // server since the last one, it reads neither the rows nor the catalog. Otherwise one hash covers
-// all footprints, and only a new hash leads to those of the kinds.
+// all footprints, and the survey compares each one only if that hash is new.
 //
 // A fence asks for the next proof early. All fences of a node share at most 25 proofs a second.
 //

@@ -18,7 +18,7 @@ import (
 // cursor is the part of an outbox's history that peeks need not read again.
 type cursor struct {
 	position
-	// snapshot has the transactions that had ended, in SQL's notation. Format 3 has none.
+	// snapshot has the transactions that had ended, in SQL's notation. It is empty in format 3.
 	snapshot string
 }
 
