@@ -190,7 +190,7 @@ func positionMutations() []mutation {
 	return []mutation{
 		{
 			"open-transaction", "C14: an open transaction is not done",
-			inMigration("position.sql", "pg_snapshot_xip(snapshot) as x)", "pg_snapshot_xip(snapshot) as x where false)"),
+			inMigration("position.sql", "xip(snapshot) as x)", "xip(snapshot) as x where false)"),
 			unitTest{outboxPackage, "TestLateCommit"},
 		},
 		{

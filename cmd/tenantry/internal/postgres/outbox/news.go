@@ -49,13 +49,15 @@ func (f *Follower) askForNews(ctx context.Context, p *peek, since cursor) (news,
 
 // news returns the rows of sql/news.sql.
 func (d database) news(ctx context.Context, since cursor) (rows [][][]byte, err error) {
+	const selection = "select round, snapshot, pairs, source, old_row, new_row from "
+	round := strconv.FormatInt(since.Round, 10)
 	err = d.use(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
 		if postgres.HasSession(conn) {
-			sql := fmt.Sprintf("select * from %s.news($1, $2, $3, %d) limit %[2]d", d.schema, maxNews)
-			rows, err = postgres.Ask(ctx, conn, sql, since.Epoch, fmt.Sprint(since.Round), since.snapshot)
+			sql := selection + fmt.Sprintf("%s.news($1, $2, $3, %d) limit %[2]d", d.schema, maxNews)
+			rows, err = postgres.Ask(ctx, conn, sql, since.Epoch, round, since.snapshot)
 			return err
 		}
-		sql := fmt.Sprintf("select * from %s.pooled_news(%s, %d, %s, %d)", d.schema,
+		sql := selection + fmt.Sprintf("%s.pooled_news(%s, %d, %s, %d)", d.schema,
 			sqltext.Literal(since.Epoch), since.Round, sqltext.Literal(since.snapshot), maxNews)
 		rows, err = askOn(ctx, conn, sql)
 		return err

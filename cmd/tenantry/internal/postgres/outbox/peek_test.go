@@ -233,6 +233,17 @@ func TestPeekReadsOnlyWhatIsNew(t *testing.T) {
 	expect(tenantKind{})
 }
 
+// TestPeekWithoutACursor asks as a node of 0.5.0 does.
+func TestPeekWithoutACursor(t *testing.T) {
+	r := newRig(t)
+	n := r.node()
+	r.exec("update members set status = 'x' where id = 1")
+	n.relayAll()
+	r.exec("insert into prices values ('p', 1)")
+	n.peeks.cursor.snapshot = ""
+	n.expectPeeks("after a round and a row", "a/member", "a/price", "b/price")
+}
+
 // TestPeekAfterACopy has a server from a cold copy, which repeats the IDs of transactions.
 func TestPeekAfterACopy(t *testing.T) {
 	n := newRig(t).node()

@@ -68,7 +68,7 @@ func (f *Follower) applyAll(changes []change) {
 // sql/replay.sql. Before format 4, no round keeps its keys.
 func (d database) changedSince(ctx context.Context, since position, upTo int64, format int,
 	report func(changes []change, hasKeys bool)) error {
-	sql := fmt.Sprintf("select * from %[1]s.replay(%d, %d); select %[1]s.epoch()",
+	sql := fmt.Sprintf("select tenant, kind, changes from %[1]s.replay(%d, %d); select %[1]s.epoch()",
 		d.schema, since.Round, upTo)
 	if format < format4 {
 		sql = fmt.Sprintf("select distinct tenant, kind, null from %[1]s.rounds where round > %d; "+
