@@ -18,6 +18,7 @@ import (
 func (n *testNode) peek(tenant, kind string) bool {
 	n.t.Helper()
 	p := n.peeks.join(tenant, []string{kind})
+	<-n.peeks.wanted
 	n.peeks.runNext(n.t.Context(), n.askForNews)
 	if p.err != nil && !errors.Is(p.err, errNewEpoch) {
 		n.t.Fatal(p.err)
