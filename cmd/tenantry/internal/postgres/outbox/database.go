@@ -161,8 +161,8 @@ func (d database) poll(ctx context.Context, format int, idle string) (polled, er
 	if format == format1 {
 		return polled{hasRows: true}, nil
 	}
-	sql := fmt.Sprintf("select last_round, has_rows, snapshot from %s.poll(%s)", d.schema,
-		sqltext.Literal(idle))
+	// Each answer repeats the names of the columns.
+	sql := fmt.Sprintf("select r, h, s from %s.poll(%s) p(r, h, s)", d.schema, sqltext.Literal(idle))
 	if format < format4 {
 		sql = "select 0, true, '' from " + d.schema + ".waiting()"
 	}
