@@ -58,7 +58,8 @@ set plan_cache_mode = force_generic_plan as $$
 declare
   clock bigint := extract(epoch from clock_timestamp()) * 1000000; -- before any snapshot
   caller text := concat(known, current_user, current_schemas(false));
-  moment text := md5(tenantry_outbox.epoch() || concat(pg_current_snapshot(), caller, clock / 10000000));
+  moment text := hashtextextended(
+    tenantry_outbox.epoch() || concat(pg_current_snapshot(), caller, clock / 10000000), 0);
   calm text := tenantry_outbox.calm(current_setting('timezone'));
   status json;
   catalog text;
@@ -68,11 +69,11 @@ begin
     return json_build_object('clock', clock, 'calm', calm);
   end if;
   status := tenantry_outbox.status();
-  select md5(concat(caller, {{version}}, array(
-    select (oid, xmin) from pg_catalog.pg_namespace where nspname = any(names) order by oid)))
+  select hashtextextended(concat(caller, {{version}}, array(
+    select (oid, xmin) from pg_catalog.pg_namespace where nspname = any(names) order by oid)), 0)
   into catalog from (
-    select array(select distinct unnest(ids) from json_to_recordset(known) as k(ids oid[])),
-      array(select distinct unnest(names) from json_to_recordset(known) as k(names name[]))
+    select array(select unnest(ids) from json_to_recordset(known) as k(ids oid[])),
+      array(select unnest(names) from json_to_recordset(known) as k(names name[]))
     offset 0) as all_kinds(ids, names);
   if catalog is distinct from last_catalog then
     is_outdated := exists (select from tenantry_outbox.outdated(known));
