@@ -138,7 +138,7 @@ func catalogMutations() []mutation {
 		},
 		{
 			"new-epoch", "C14: a restart, a promotion, or a restore is a doubt",
-			[]edit{swap(outboxProof, "s.Epoch != p.handled.Epoch", `p.handled.Epoch == ""`)},
+			[]edit{swap(outboxProof, "s.Epoch != applied.Epoch", `applied.Epoch == ""`)},
 			unitTest{outboxPackage, "TestNewEpoch"},
 		},
 		{

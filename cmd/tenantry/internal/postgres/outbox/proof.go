@@ -34,9 +34,7 @@ func (f *Follower) interval() time.Duration { return ProofInterval(f.cfg.ProofTT
 type prover struct {
 	*Follower
 
-	// handled is the applied round as of the start or the end of an attempt. A poll may move on.
-	handled position
-	// since is the state of the bus before any later round began.
+	// since is the state of the bus before any round after the applied one began.
 	since      busState
 	version    string // of the outbox
 	catalog    catalog
@@ -151,8 +149,8 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 	}
 	start := time.Now()
 	before := p.busState()
-	p.handled = *p.applied.Load()
-	var timesErr error // the status and the catalog explain most failures better
+	applied := *p.applied.Load() // a poll may move on, beyond the round of the survey
+	var timesErr error           // the status and the catalog explain most failures better
 	skipsLook := p.lastLook.mayBeCalm()
 	if !skipsLook {
 		timesErr = p.passTimes(ctx, set)
@@ -163,7 +161,7 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 		s, _, err = p.survey(ctx)
 	}
 	if err == nil {
-		err = p.doubtAltered(ctx, set, &s, before)
+		err = p.doubtAltered(ctx, set, &s, applied, before)
 	}
 	if err != nil {
 		p.relay.outbox.Store(nil)
@@ -178,13 +176,13 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 	if err != nil {
 		return err
 	}
-	if last.Round > p.handled.Round && !p.cameOverBus(ctx, last) {
+	if last.Round > p.applied.Load().Round && !p.cameOverBus(ctx, last) {
 		if err := p.replay(ctx, last); err != nil {
 			return err
 		}
 	}
 	p.shared.apply(p.cfg.Node)
-	p.handled, p.since = last, before
+	p.since = before
 	if p.applied.Load().Round < last.Round {
 		p.applied.Store(&last)
 	}
@@ -198,9 +196,9 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 
 // doubtAltered doubts the kinds whose data may have changed without a row in the outbox. The first
 // status is such a doubt too: nothing is known about the time before it.
-func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
+func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status, applied position,
 	before busState) error {
-	isOther := s.Epoch != p.handled.Epoch || s.Version != p.version || s.Round < p.handled.Round
+	isOther := s.Epoch != applied.Epoch || s.Version != p.version || s.Round < applied.Round
 	if !isOther && !s.isOutdated && p.catalog.holdsFor(set) {
 		return nil
 	}
@@ -227,7 +225,7 @@ func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
 	p.followCoverage(&p.catalog, &now)
 	p.catalog = now
 	if isOther {
-		if p.handled.Epoch != "" {
+		if applied.Epoch != "" {
 			p.metrics.doubts.WithLabelValues(causeDatabase).Inc()
 			p.cfg.Logger.Warn("database restarted, replaced, or migrated",
 				"now", "reading all kinds with tables again")
@@ -235,7 +233,8 @@ func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status,
 		if s.Format == format1 {
 			p.cfg.Logger.Warn("outbox needs a migration", "reason", harmOfFormat1)
 		}
-		p.handled, p.since, p.version = s.position, before, s.Version
+		p.since = before
+		p.version = s.Version
 		p.applied.Store(new(s.position))
 		p.forgetLulls("")
 		p.cfg.Node.DoubtEverywhere("")
@@ -291,7 +290,7 @@ func (p *prover) cameOverBus(ctx context.Context, last position) bool {
 	defer func() { p.busWait = time.Since(start) }()
 	ctx, cancel := p.withBusLimit(ctx)
 	defer cancel()
-	for next := p.handled; next.Round < last.Round; {
+	for next := *p.applied.Load(); next.Round < last.Round; {
 		next.Round++
 		spelling, hasEnded := p.ended.await(ctx, next)
 		if !hasEnded {

@@ -171,7 +171,7 @@ func TestMigrationDuringAnInspection(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.migrate()
-	if n.doubtAltered(t.Context(), n.kinds.Load(), &s, n.busState()) == nil {
+	if n.doubtAltered(t.Context(), n.kinds.Load(), &s, *n.applied.Load(), n.busState()) == nil {
 		t.Error("the new triggers count for the old status")
 	}
 	n.expect("*/*")

@@ -137,7 +137,7 @@ func (p *prover) passTimes(ctx context.Context, set *followed) error {
 		l.Lulls = nil
 		l.Calm = ""
 	}
-	if p.handled.Epoch == "" { // the first status doubts everything
+	if p.applied.Load().Epoch == "" { // the first status doubts everything
 		return nil
 	}
 	if l.Problem != "" {
