@@ -50,7 +50,7 @@ func CheckDatabase(ctx context.Context, cfg *config.Config,
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	first, err := outbox.Check(ctx, database.Pool, set, cfg.Origin.Postgres.Outbox)
+	first, err := outbox.Check(ctx, database.Pool, set, cfg.Origin.Postgres.Outbox, cfg.IsReplica())
 	return append(first, found...), err // a missing migration explains the others
 }
 

@@ -238,7 +238,7 @@ func TestFilesSettleInAnyOrder(t *testing.T) {
 		r.expectDump(forward)
 		for _, set := range sets {
 			r.expectSettled(set, plainOptions)
-			found, err := Check(t.Context(), pool, set, DefaultSchema)
+			found, err := Check(t.Context(), pool, set, DefaultSchema, true)
 			if len(found) > 0 || err != nil {
 				t.Errorf("the check finds %v: %v", found, err)
 			}

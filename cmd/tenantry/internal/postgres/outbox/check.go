@@ -16,8 +16,8 @@ import (
 // Check compares the database with the tables of the kinds. It returns each missing trigger,
 // column, or right, and each expression that fails, with its remedy. It writes nothing.
 // The error says that the server cannot be asked.
-func Check(ctx context.Context, pool *pgxpool.Pool, set *kinds.Set,
-	schema string) (found []postgres.Finding, err error) {
+func Check(ctx context.Context, pool *pgxpool.Pool, set *kinds.Set, schema string,
+	forReplicas bool) (found []postgres.Finding, err error) {
 	sources := sourcesOf(rulesOf(set))
 	if len(sources) == 0 {
 		return nil, nil
@@ -45,6 +45,9 @@ func Check(ctx context.Context, pool *pgxpool.Pool, set *kinds.Set,
 	}
 	if s.Format == format1 {
 		found = append(found, postgres.Finding{Text: harmOfFormat1, IsNote: true})
+	}
+	if s.Format < format4 && forReplicas {
+		found = append(found, postgres.Finding{Text: harmOfNoKeys, IsNote: true})
 	}
 	return found, ctx.Err()
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 )
 
 func (n *testNode) pollNow() {
@@ -104,6 +106,13 @@ func TestReplicasOnOlderFormats(t *testing.T) {
 		n.expect("a/member")
 		if faults := n.Degraded(); !slices.Contains(faults, harmOfNoKeys) {
 			t.Errorf("/readyz says %q", faults)
+		}
+		note := postgres.Finding{Text: harmOfNoKeys, IsNote: true}
+		for _, forReplicas := range []bool{true, false} {
+			found, err := Check(t.Context(), n.db.pool, r.set, DefaultSchema, forReplicas)
+			if err != nil || slices.Contains(found, note) != forReplicas {
+				t.Errorf("for replicas %t: the check finds %v, %v", forReplicas, found, err)
+			}
 		}
 	}
 }

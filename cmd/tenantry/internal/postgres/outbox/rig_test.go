@@ -189,7 +189,7 @@ func (r *rig) pool() *pgxpool.Pool {
 
 func (r *rig) check() string {
 	r.Helper()
-	found, err := Check(r.Context(), r.pool(), r.set, DefaultSchema)
+	found, err := Check(r.Context(), r.pool(), r.set, DefaultSchema, false)
 	if err != nil {
 		r.Fatal(err)
 	}
