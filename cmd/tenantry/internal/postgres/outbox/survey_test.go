@@ -12,13 +12,7 @@ import (
 )
 
 // stoppedClock gives looks and surveys a clock that only the test moves.
-const stoppedClock = `create table clock as select timestamptz '2100-01-31 23:59 UTC' as at;
-	grant select on clock to tenantry;
-	do $$ begin
-		execute string_agg(replace(pg_get_functiondef(('tenantry_outbox.' || name)::regproc),
-			'clock_timestamp()', '(table public.clock)'), ';')
-		from unnest(array['look', 'survey', 'calm']) as name;
-	end $$`
+var stoppedClock = fakeClock("timestamptz '2100-01-31 23:59 UTC' as at", "table public.clock")
 
 // TestSurveyOfAQuietServer has a server on which no other transaction ends.
 func TestSurveyOfAQuietServer(t *testing.T) {

@@ -180,13 +180,19 @@ func TestLockedTablesWithoutADueTime(t *testing.T) {
 }
 
 // movableClock puts the clock of looks ahead by the interval in the table clock.
-const movableClock = `create table clock as select interval '0' as ahead;
-	grant select on clock to tenantry;
-	do $$ begin
-		execute string_agg(replace(pg_get_functiondef(('tenantry_outbox.' || name)::regproc),
-			'clock_timestamp()', '(clock_timestamp() + (table clock))'), ';')
-		from unnest(array['look', 'survey', 'calm']) as name;
-	end $$`
+var movableClock = fakeClock("interval '0' as ahead", "clock_timestamp() + (table public.clock)")
+
+// fakeClock returns SQL that creates the table clock with one column, and makes the outbox take the
+// time from an expression.
+func fakeClock(column, expression string) string {
+	return `create table clock as select ` + column + `;
+		grant select on clock to tenantry;
+		do $$ begin
+			execute string_agg(replace(pg_get_functiondef(('tenantry_outbox.' || name)::regproc),
+				'clock_timestamp()', '(` + expression + `)'), ';')
+			from unnest(array['look', 'survey', 'calm']) as name;
+		end $$`
+}
 
 func TestTimePassesDuringALock(t *testing.T) {
 	r := newRigWith(t, appSchema+addTimes, kindsWith(`ends_at, ends_at + 72 hours, '"startsAt"'`))
