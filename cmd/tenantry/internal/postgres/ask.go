@@ -3,6 +3,7 @@ package postgres
 import (
 	"cmp"
 	"context"
+	"io"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
@@ -47,10 +48,13 @@ func firstRows(pipeline *pgconn.Pipeline) ([][][]byte, error) {
 	for err == nil {
 		var result any
 		result, err = pipeline.GetResults()
+		if result == nil {
+			break
+		}
 		if reader, ok := result.(*pgconn.ResultReader); ok {
 			all := reader.Read()
 			return all.Rows, all.Err
 		}
 	}
-	return nil, err
+	return nil, cmp.Or(err, io.ErrUnexpectedEOF)
 }

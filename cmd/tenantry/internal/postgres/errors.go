@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -14,6 +15,7 @@ const (
 	lockNotAvailable      = "55P03"
 	negativeOffset        = "2201X" // see onlyOnPrimary
 	queryCanceled         = "57014" // a statement has timed out
+	undefinedFunction     = "42883"
 )
 
 // The advice for a table or a column of an entry that does not exist.
@@ -30,6 +32,14 @@ func hasState(err error, state string) bool {
 	server, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && server.Code == state
 }
+
+// IsTimeout reports whether the node or the server has given up on a statement.
+func IsTimeout(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || hasState(err, queryCanceled)
+}
+
+// IsUndefinedFunction reports whether a statement calls a function that does not exist.
+func IsUndefinedFunction(err error) bool { return hasState(err, undefinedFunction) }
 
 // IsRowSecurity reports whether a statement has failed because a policy might hide rows.
 func IsRowSecurity(err error) bool {

@@ -161,12 +161,16 @@ func (d database) poll(ctx context.Context, format int, idle string) (polled, er
 	if format == format1 {
 		return polled{hasRows: true}, nil
 	}
-	// Each answer repeats the names of the columns.
-	sql := fmt.Sprintf("select r, h, s from %s.poll(%s) p(r, h, s)", d.schema, sqltext.Literal(idle))
-	if format < format4 {
-		sql = "select 0, true, '' from " + d.schema + ".waiting()"
+	const call = "select r, h, s from %s.poll(%s) p(r, h, s)" // each answer repeats these names
+	q := question{
+		plain:      fmt.Sprintf(call, d.schema, sqltext.Literal(idle)),
+		prepared:   fmt.Sprintf(call, d.schema, "$1"),
+		parameters: []string{idle},
 	}
-	rows, err := d.ask(ctx, sql)
+	if format < format4 {
+		q = question{plain: "select 0, true, '' from " + d.schema + ".waiting()"}
+	}
+	rows, err := d.ask(ctx, q)
 	if len(rows) == 0 {
 		return polled{snapshot: idle}, err
 	}
@@ -175,22 +179,29 @@ func (d database) poll(ctx context.Context, format int, idle string) (polled, er
 	return polled{round, string(row[1]) == "t", string(row[2])}, err
 }
 
-// ask returns the rows of a function that reads only the outbox, and sets its own rules. Such
-// questions are frequent, so they and their answers are as short as they can be.
-func (d database) ask(ctx context.Context, sql string) (rows [][][]byte, err error) {
+// question is a frequent query that reads only the outbox.
+type question struct {
+	// plain calls a function that sets its own rules, so it also works behind a pooler.
+	plain string
+	// prepared is a cheaper form for a connection with its own session. It may be empty.
+	prepared   string
+	parameters []string
+}
+
+func (d database) ask(ctx context.Context, q question) (rows [][][]byte, err error) {
 	err = d.use(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
-		rows, err = askOn(ctx, conn, sql)
+		if q.prepared != "" && postgres.HasSession(conn) {
+			rows, err = postgres.Ask(ctx, conn, q.prepared, q.parameters...)
+			return err
+		}
+		sql := "set transaction isolation level read committed; " + q.plain
+		results, err := conn.Exec(ctx, sql).ReadAll()
+		if err == nil {
+			rows = results[len(results)-1].Rows
+		}
 		return err
 	})
 	return rows, err
-}
-
-func askOn(ctx context.Context, conn *pgconn.PgConn, sql string) ([][][]byte, error) {
-	results, err := conn.Exec(ctx, "set transaction isolation level read committed; "+sql).ReadAll()
-	if err != nil {
-		return nil, err
-	}
-	return results[len(results)-1].Rows, nil
 }
 
 // maxKeys is the number of keys beyond which a change names the whole kind.
@@ -246,17 +257,6 @@ func (d database) use(ctx context.Context, f func(context.Context, *pgconn.PgCon
 	}
 	defer conn.Release()
 	return f(ctx, conn.Conn().PgConn())
-}
-
-const undefinedFunction, queryCanceled = "42883", "57014"
-
-func hasState(err error, code string) bool {
-	server, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && server.Code == code
-}
-
-func isTimeout(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || hasState(err, queryCanceled)
 }
 
 // explain adds the remedy to the error of a statement.

@@ -9,9 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
@@ -48,21 +45,14 @@ func (f *Follower) askForNews(ctx context.Context, p *peek, since cursor) (news,
 }
 
 // news returns the rows of sql/news.sql.
-func (d database) news(ctx context.Context, since cursor) (rows [][][]byte, err error) {
+func (d database) news(ctx context.Context, since cursor) ([][][]byte, error) {
 	const selection = "select round, snapshot, pairs, source, old_row, new_row from "
-	round := strconv.FormatInt(since.Round, 10)
-	err = d.use(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
-		if postgres.HasSession(conn) {
-			sql := selection + fmt.Sprintf("%s.news($1, $2, $3, %d) limit %[2]d", d.schema, maxNews)
-			rows, err = postgres.Ask(ctx, conn, sql, since.Epoch, round, since.snapshot)
-			return err
-		}
-		sql := selection + fmt.Sprintf("%s.pooled_news(%s, %d, %s, %d)", d.schema,
-			sqltext.Literal(since.Epoch), since.Round, sqltext.Literal(since.snapshot), maxNews)
-		rows, err = askOn(ctx, conn, sql)
-		return err
+	return d.ask(ctx, question{
+		plain: selection + fmt.Sprintf("%s.pooled_news(%s, %d, %s, %d)", d.schema,
+			sqltext.Literal(since.Epoch), since.Round, sqltext.Literal(since.snapshot), maxNews),
+		prepared:   selection + fmt.Sprintf("%s.news($1, $2, $3, %d) limit %[2]d", d.schema, maxNews),
+		parameters: []string{since.Epoch, strconv.FormatInt(since.Round, 10), since.snapshot},
 	})
-	return rows, err
 }
 
 func decodeNews(rows [][][]byte, triggers []trigger) (found news, err error) {
@@ -135,8 +125,9 @@ func (t *trigger) tenantsIn(sides [][]byte) (tenants []string) {
 func (d database) newsOfFormat3(ctx context.Context, p *peek, since cursor) (news, error) {
 	tenants := sqltext.Array(slices.Collect(maps.Keys(p.tenants)))
 	kinds := sqltext.Array(slices.Collect(maps.Keys(p.kinds)))
-	rows, err := d.ask(ctx, fmt.Sprintf("select tenant, kind from %s.peek(%s, %d, %s, %s)", d.schema,
-		sqltext.Literal(since.Epoch), since.Round, tenants, kinds))
+	sql := fmt.Sprintf("select tenant, kind from %s.peek(%s, %d, %s, %s)", d.schema,
+		sqltext.Literal(since.Epoch), since.Round, tenants, kinds)
+	rows, err := d.ask(ctx, question{plain: sql})
 	found := news{cursor: since}
 	for _, row := range rows {
 		found.changed = append(found.changed, tenantKind{string(row[0]), string(row[1])})

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -31,7 +32,7 @@ func (f *Follower) replay(ctx context.Context, last position) error {
 	}
 	err := f.db.changedSince(ctx, *from, last.Round, f.relay.usable().format, apply)
 	switch {
-	case hasBegun && isTimeout(err): // the next query would time out too
+	case hasBegun && postgres.IsTimeout(err): // the next query would time out too
 		apply([]change{{}}, false)
 	case err != nil:
 		return err

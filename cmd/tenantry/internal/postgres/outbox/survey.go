@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
@@ -30,7 +31,7 @@ func (p *prover) survey(ctx context.Context) (s status, clock look, err error) {
 	}
 	sent := time.Now()
 	now, err := p.db.survey(ctx, p.catalog.footprints, p.lastSurvey)
-	if hasState(err, undefinedFunction) { // an older migration has run
+	if postgres.IsUndefinedFunction(err) { // an older migration has run
 		s, err = p.db.status(ctx, p.catalog.footprints, 0)
 		return s, look{}, err
 	}
