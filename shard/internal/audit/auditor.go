@@ -100,7 +100,9 @@ const (
 	followedInterval = 4 * time.Second
 	// gatherTime is how long samples of relayed kinds wait for each other. Their reads then share
 	// statements, and a database pays mostly for the statement.
-	gatherTime = time.Second
+	gatherTime = 2 * time.Second
+	// maxSamples limits the samples that start together, and the others in flight.
+	maxSamples = 32
 	// maxLooks limits the items of one source that the search for a sample examines.
 	maxLooks = 256
 )
@@ -138,15 +140,15 @@ func (a *Auditor) noteAbsences() {
 func (a *Auditor) takeSamples(ctx context.Context) {
 	tour, stop := iter.Pull(a.followed.tour)
 	defer stop()
-	var running errgroup.Group
-	running.SetLimit(min(workers+a.cfg.PerSecond/4, 32)) // enough for reads of 250 ms
-	start := func(it item) { running.Go(func() error { return a.sample(ctx, it) }) }
+	var alone, together errgroup.Group
+	alone.SetLimit(min(workers+a.cfg.PerSecond/4, maxSamples)) // enough for reads of 250 ms
+	together.SetLimit(maxSamples)
 	var gathered []item
 	var nextFree, nextBatch time.Time
 	for turn := 0; ctx.Err() == nil; {
-		if !time.Now().Before(nextBatch) {
+		if !time.Now().Before(nextBatch) || len(gathered) == maxSamples {
 			for _, it := range gathered {
-				start(it)
+				together.Go(func() error { return a.sample(ctx, it) })
 			}
 			gathered = nil
 			nextBatch = time.Now().Add(gatherTime)
@@ -172,10 +174,11 @@ func (a *Auditor) takeSamples(ctx context.Context) {
 		if it.kind.Relayed {
 			gathered = append(gathered, it)
 		} else {
-			start(it)
+			alone.Go(func() error { return a.sample(ctx, it) })
 		}
 	}
-	_ = running.Wait() // the reader of the origin reports its own faults
+	_ = alone.Wait() // the reader of the origin reports its own faults
+	_ = together.Wait()
 }
 
 // buy chooses an item if the traffic allows a sample, and pays for it.

@@ -500,8 +500,8 @@ func TestSamplesOfARelayedKindLeaveTogether(t *testing.T) {
 				}
 			}
 		})
-		if reads < 60 || reads > 80 || len(moments) > 20 {
-			f.Errorf("%d reads at %d moments, want 4 together each second", reads, len(moments))
+		if reads < 60 || reads > 80 || len(moments) > 10 {
+			f.Errorf("%d reads at %d moments, want 8 together every 2 s", reads, len(moments))
 		}
 	})
 }

@@ -54,7 +54,7 @@ func TestPostgresLoad(t *testing.T) {
 		{"postgresNoes", 200, 1, "", 10 * peekMicros},
 		{"postgresNoes", 1e6, 1, "", 2 * outbox.MaxPeeksPerSecond * peekMicros},
 		{"postgresNoes", 200, 1, "TENANTRY_DECISIONS_CONFIRM_NO=false", 0},
-		{"postgresAudits", 1e6, 1, "", 2 * statementMicros},
+		{"postgresAudits", 1e6, 1, "", statementMicros},
 		{"postgresRefreshes", 200, 1, "", 2100.0 / 2520 * listMicros}, // a TTL of 1 h
 		{"postgresPlainCPU", 100, 1, "", 100 * (plainQueryMicros + wakeUpMicros)},
 		{"postgresPlainCPU", 2000, 1, "", 2000*plainQueryMicros + maxWakeUps*wakeUpMicros},
