@@ -14,6 +14,11 @@ func replicaMutations() []mutation {
 			unitTest{command, "TestReplicaLingers"},
 		},
 		{
+			"last-linger", "the last member lingers if replicas may take over",
+			[]edit{never(node+"/member.go", "m.mayHaveReplicas")},
+			unitTest{command, "TestLastMemberLingers"},
+		},
+		{
 			"replica-topics", "a replica refuses a reload with topics",
 			[]edit{swap(node+"/settings.go", "cfg.CheckTopics(s.kinds)", "nil")},
 			unitTest{command, "TestReplicaReloads"},

@@ -49,13 +49,30 @@ func TestReplicaIsReadyOnceItsQueriesHaveRun(t *testing.T) {
 
 func TestReplicaLingers(t *testing.T) {
 	t.Parallel()
-	f := newFleetOn(t, noRedis+"\ncluster: {drain_linger: 10m, drain_timeout: 10m}", 1)
+	testLinger(t, noRedis)
+}
+
+// TestLastMemberLingers is the last step of a move from a cluster to replicas.
+func TestLastMemberLingers(t *testing.T) {
+	t.Parallel()
+	testLinger(t, newRedis(t))
+}
+
+func testLinger(t *testing.T, redis string) {
+	t.Helper()
+	f := newFleetOn(t, redis+"\ncluster: {drain_linger: 10m, drain_timeout: 10m}", 1)
 	n := f.nodes[0]
 	f.untilBob("docs.read", true)
 	f.signal(n, syscall.SIGTERM)
 	f.untilPageHas(n, "/readyz", "draining")
 	f.exec("delete from members where user_id = 'bob'")
 	f.untilBob("docs.read", false)
+	for range 3 { // each takes a poll, so a node that does not linger is gone by now
+		f.exec("update members set user_id = 'bob' where user_id = 'ann'")
+		f.untilBob("docs.read", true)
+		f.exec("update members set user_id = 'ann' where user_id = 'bob'")
+		f.untilBob("docs.read", false)
+	}
 	f.untilAnnComesFrom(n.client, tenantryv1.Freshness_MEMORY)
 }
 

@@ -30,6 +30,8 @@ type member struct {
 	log      *slog.Logger
 	tls      bool // cluster.tls encrypts the calls of other nodes, if they can do that too
 	rollout  rollout
+	// mayHaveReplicas is set if replicas, which no member knows of, could share its load balancer.
+	mayHaveReplicas bool
 	// greetings delivers the greetings of other nodes from the bus.
 	greetings <-chan string
 	// awaitReadable is [Node.awaitReadable].
@@ -168,7 +170,7 @@ func (m *member) warm(ctx context.Context) error {
 
 // leave hands the tenants over and returns when the node may stop serving: other nodes serve all of
 // its tenants, none of them forwards requests to this one, and load balancers have had time to
-// notice that it is not ready. A node without peers returns at once.
+// notice that it is not ready. A node that is surely the last one returns at once.
 func (m *member) leave(ctx context.Context) {
 	m.shard.Drain()
 	ctx, cancel := context.WithTimeout(ctx, m.timeouts.drain)
@@ -182,7 +184,7 @@ func (m *member) leave(ctx context.Context) {
 	leaving, stop := context.WithTimeout(ctx, leaveTimeout)
 	defer stop()
 	m.awaitLeft(leaving)
-	if ringSize(m.shard) > 0 {
+	if ringSize(m.shard) > 0 || m.mayHaveReplicas {
 		lingered := func() bool { return time.Since(began) >= m.timeouts.linger }
 		poll(ctx, statusInterval/2, lingered)
 	}

@@ -247,6 +247,7 @@ func (n *Node) takeRole(cfg *config.Config, version string) (err error) {
 	n.member = &member{
 		shard: n.shard, timeouts: timeouts{c.WarmTimeout, c.DrainTimeout, c.DrainLinger}, log: n.log,
 		tls: c.TLS.Cert != "", awaitReadable: n.awaitReadable, greetings: n.bus.Notes(),
+		mayHaveReplicas: cfg.Origin.Postgres.Enabled() && !cfg.IsDev,
 	}
 	n.role = n.member
 	gossip := clusterConfig(cfg, n.name, version, n.rpcAddr)
