@@ -94,7 +94,7 @@ func BenchmarkCost(b *testing.B) {
 		for _, c := range []costCase{
 			{
 				name: "2000-debits", rate: 2000, writes: debits, sides: comparedSides, isOnCurve: true,
-				period: 30 * time.Second,
+				period: 30 * time.Second, rounds: 4,
 			},
 			{name: "200-debits", rate: 200, writes: debits, sides: comparedSides, isOnCurve: true},
 			{name: "500-eight-nodes", rate: 500, writes: debits, sides: clusters, nodes: 8},
