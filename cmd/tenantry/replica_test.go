@@ -67,7 +67,7 @@ func testLinger(t *testing.T, redis string) {
 	f.untilPageHas(n, "/readyz", "draining")
 	f.exec("delete from members where user_id = 'bob'")
 	f.untilBob("docs.read", false)
-	for range 3 { // each takes a poll, so a node that does not linger is gone by now
+	for range 3 { // these polls outlast a normal shutdown
 		f.exec("update members set user_id = 'bob' where user_id = 'ann'")
 		f.untilBob("docs.read", true)
 		f.exec("update members set user_id = 'ann' where user_id = 'bob'")
