@@ -21,7 +21,7 @@ func nearMutations() []mutation {
 			unitTest{"rpc/resp", "TestPushesNeverOvertakeReplies"},
 		},
 		{
-			"brief-copy", "Near caches: an invalidation precedes an answer that is not fresh",
+			"brief-copy", "Near caches: an invalidation precedes an answer that no client may keep",
 			[]edit{skip("rpc/resp/tracking.go", "n.w.pushAhead(invalidation(string(name)))")},
 			unitTest{"rpc/resp", "TestInvalidationsAroundAnswerThatIsNotFresh"},
 		},

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"pgregory.net/rapid"
@@ -165,7 +166,9 @@ func TestDevShowsEachCommit(t *testing.T) {
 	}
 	defer library.Close()
 	tracking := redis.NewClient(&redis.Options{
-		Addr: d.resp, Password: "of-production", ClientSideCacheConfig: &redis.ClientSideCacheConfig{},
+		Addr: d.resp, Password: "of-production",
+		// As on a busy machine, go-redis is late to look for invalidations.
+		ClientSideCacheConfig: &redis.ClientSideCacheConfig{DrainInterval: time.Hour},
 	})
 	defer func() { _ = tracking.Close() }()
 

@@ -161,15 +161,16 @@ func replyType(w *replies, r *read) {
 // replyTTL replies with the time until a near cache must ask again, and -2 for an absent item. A
 // near cache must not keep a value that is not fresh.
 //
-// rueidis asks in the transaction that fills a copy, and takes -2 for no limit. So it gets 0 for an
-// absence that is not fresh, too.
+// rueidis asks in the transaction that fills a copy, and takes -2 for no limit. So it gets 0 for
+// each answer that it must not keep, even for an absence.
 func replyTTL(unit time.Duration) func(*replies, *read) {
 	return func(w *replies, r *read) {
-		isFresh := r.entry.State == cache.Fresh
 		switch {
-		case r.entry.Absent && (isFresh || !r.forCopy):
+		case r.noCopy:
+			w.integer(0)
+		case r.entry.Absent:
 			w.integer(-2)
-		case !isFresh:
+		case r.entry.State != cache.Fresh:
 			w.integer(0)
 		default:
 			w.integer(int64(r.entry.TTL / unit))

@@ -48,7 +48,7 @@ type read struct {
 	err      error
 	dropped  int  // size of a value that had no room before its turn
 	paid     bool // it was admitted for a command that has not run yet
-	forCopy  bool // a near cache asks in a transaction; see [replyTTL]
+	noCopy   bool // a near cache asks in a transaction, and must keep no copy; see [replyTTL]
 }
 
 // admit checks the permission of the caller, and the rate of the tenant.
@@ -114,10 +114,11 @@ func (rd *reader) answer(cmd *command, args [][]byte) error {
 			return err
 		}
 	}
+	refused := false
 	if rd.near.on && !r.decides {
-		rd.near.track(args[1], r.key, &r.entry, r.start)
+		refused = rd.near.track(args[1], r.key, &r.entry, r.start)
 	}
-	r.forCopy = rd.w.nested && rd.near.tracks()
+	r.noCopy = refused && rd.w.nested
 	cmd.reply(&rd.w.replies, r)
 	return nil
 }

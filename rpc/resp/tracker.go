@@ -234,18 +234,16 @@ func (t *tracker) remove(e *trackedEntry) {
 	}
 }
 
-// add tracks an entry that a client gets now. It was read after start. If the tracker cannot tell
-// the client of the next change, or if the value is not current, the client must drop the entry
-// right after the reply.
+// add tracks an entry that a client gets now. It was read after start. It returns false if the
+// tracker cannot tell the client of the next change, or if the value is not current.
 func (t *tracker) add(c *nearCache, k request.Key, name string, res *dispatch.Result,
-	start time.Time) {
+	start time.Time) bool {
 	now := time.Now()
 	t.feeds.Lock()
 	defer t.feeds.Unlock()
 	of, id := t.feeds.Lookup(k.Tenant), feed.Entry{Kind: k.Kind, Key: k.Key}
 	if of == nil || !of.Covers(id, res, start, now) {
-		t.push(c, name)
-		return
+		return false
 	}
 	f := t.tenant(k.Tenant, of)
 	if c.broadcast && len(c.prefixes) == 0 {
@@ -254,7 +252,7 @@ func (t *tracker) add(c *nearCache, k request.Key, name string, res *dispatch.Re
 	if e := c.byName[name]; e != nil {
 		e.expires = now.Add(res.TTL)
 		heap.Fix(&t.expiry, e.inHeap)
-		return
+		return true
 	}
 	t.insert(&trackedEntry{near: c, tenant: f, id: id, name: name, expires: now.Add(res.TTL)})
 	if c.order.Len() > maxTrackedByOne {
@@ -263,6 +261,7 @@ func (t *tracker) add(c *nearCache, k request.Key, name string, res *dispatch.Re
 	for t.bytes > t.scale(maxTrackedBytes) {
 		t.invalidate(oldest(&t.order))
 	}
+	return true
 }
 
 // changedSince reports whether the feed of an entry remembers a change after the given time.

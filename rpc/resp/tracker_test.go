@@ -57,12 +57,19 @@ func serveFollowed(t *testing.T, change func(*rpc.Config)) (*harness, *rpctest.N
 func (h *harness) awaitFeed(t *testing.T) {
 	c := h.dialTracking(t, "")
 	defer c.Close()
-	for !t.Failed() {
-		if c.want("GET 123:role:b", "2"); c.pipeline("PING") == "+PONG" {
-			return
-		}
-		_ = c.reply() // of PING, behind the invalidation
+	push := invalidate("123:role:b")
+	for !t.Failed() && c.pipeline("GET 123:role:b") == push {
+		c.wantPush("2")
+		c.wantPush(push)
 	}
+}
+
+// wantNoCopy reads an entry, and expects its value between two invalidations.
+func (c *client) wantNoCopy(name, value string) {
+	c.Helper()
+	c.want("GET "+name, invalidate(name))
+	c.wantPush(value)
+	c.wantPush(invalidate(name))
 }
 
 func invalidate(names ...string) string {
@@ -116,17 +123,16 @@ func testTracking(t *testing.T, h *harness, owner *rpctest.Node) {
 	other.want("PING", "+PONG")
 }
 
-// Only FRESH values that events keep current stay in a near cache. The message that says so follows
-// the reply.
+// Only FRESH values that events keep current stay in a near cache, and only for their TTL.
 func TestTrackingOnlyFreshValues(t *testing.T) {
 	h, node := serveFollowed(t, nil)
 	feed(node)
+	h.awaitFeed(t)
 	c := h.dialTracking(t, "")
 	a := fresh("1")
 	a.TTL = 0
 	node.Set("123", "role", "unproven", a)
-	c.want("GET 123:role:unproven", "1")
-	c.wantPush(invalidate("123:role:unproven"))
+	c.wantNoCopy("123:role:unproven", "1")
 	a.TTL = 300 * time.Millisecond
 	node.Set("123", "role", "short", a)
 	c.want("GET 123:role:short", "1")
@@ -202,21 +208,22 @@ func TestNoInvalidationInsideOfLargeTransaction(t *testing.T) {
 
 // Without proofs, the client drops its copies, and keeps no new ones.
 func TestTrackingWithoutProofs(t *testing.T) {
-	h, node := serveFollowed(t, func(c *rpc.Config) { c.ProofTTL = 200 * time.Millisecond })
-	node.OnWatch = func(ctx context.Context, _ []string, _ *shard.WatchPosition,
-		send func(*shard.Update) error) error {
-		_ = send(&shard.Update{Proven: true})
-		<-ctx.Done()
-		return ctx.Err()
-	}
-	c := h.dialTracking(t, "")
-	c.want("GET 123:role:b", "2")
-	for range 2 {
-		if got := c.reply(); got != invalidate("123:role:b") {
-			t.Fatalf("got %s", got)
+	synctest.Test(t, func(t *testing.T) {
+		h := serveInBubble(t, func(c *rpc.Config) { c.ProofTTL = 200 * time.Millisecond })
+		fill(h.node)
+		h.node.OnWatch = func(ctx context.Context, _ []string, _ *shard.WatchPosition,
+			send func(*shard.Update) error) error {
+			_ = send(&shard.Update{Proven: true})
+			<-ctx.Done()
+			return ctx.Err()
 		}
+		c := h.dialTracking(t, "")
 		c.want("GET 123:role:b", "2")
-	}
+		c.wantPush(invalidate("123:role:b"))
+		for range 2 {
+			c.wantNoCopy("123:role:b", "2")
+		}
+	})
 }
 
 func TestTrackingOptions(t *testing.T) {
@@ -271,17 +278,13 @@ func TestTrackingAfterFailedWatch(t *testing.T) {
 			return ctx.Err()
 		}
 	}
+	h.awaitFeed(t)
 	c := h.dialTracking(t, "")
 	c.want("GET 123:role:b", "2")
 	close(fail)
-	for range 2 { // the first is the copy from before
-		if got := c.reply(); got != invalidate("123:role:b") {
-			t.Fatalf("got %s", got)
-		}
-		c.want("GET 123:role:b", "2")
-	}
-	if got := c.reply(); got != invalidate("123:role:b") {
-		t.Errorf("got %s", got)
+	c.wantPush(invalidate("123:role:b"))
+	for range 2 {
+		c.wantNoCopy("123:role:b", "2")
 	}
 	close(begin)
 }
@@ -290,6 +293,7 @@ func TestTrackingAfterFailedWatch(t *testing.T) {
 func TestInvalidationDuringTransaction(t *testing.T) {
 	h, node := serveFollowed(t, nil)
 	feed(node)
+	h.awaitFeed(t)
 	slow := fresh("5")
 	slow.Source = cache.SourceOrigin
 	node.Set("123", "role", "slow", slow)
@@ -366,6 +370,7 @@ func TestTrackingFollowsTheToken(t *testing.T) {
 func TestInvalidationDuringPipeline(t *testing.T) {
 	h, node := serveFollowed(t, nil)
 	feed(node)
+	h.awaitFeed(t)
 	c := h.dialTracking(t, "")
 	c.want("GET 123:role:b", "2")
 	const pings = 8000
@@ -409,6 +414,7 @@ func TestTrackedEntriesAreLimited(t *testing.T) {
 func TestRepeatedValueIsNotCopied(t *testing.T) {
 	h, node := serveFollowed(t, nil)
 	feed(node)
+	h.awaitFeed(t)
 	node.Set("123", "role", "x", fresh(strings.Repeat("x", 30_000)))
 	for _, c := range []*client{h.dial(t), h.dialTracking(t, "")} {
 		before := usedBytes()

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/feed"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -161,8 +160,8 @@ func (n *nearCache) follow(tenants []string) {
 
 // track tracks an entry that the client gets now. Call it before the reply begins.
 //
-// An answer that is not fresh may be older than the bound, so no copy of it may answer even once.
-// An invalidation behind the reply is too late for that:
+// It refuses a copy of an answer that is not fresh, or whose next change the node could miss. Such a
+// copy must not answer even once. An invalidation behind the reply is too late for that:
 //
 //  1. go-redis reserves a place for the copy, and sends GET.
 //  2. It reads the reply, and fills the place. The invalidation stays in its buffer.
@@ -171,14 +170,17 @@ func (n *nearCache) follow(tenants []string) {
 //
 // So one more invalidation precedes the reply, and cancels the reservation. Other libraries ignore
 // that one, and need the second; see also [replyTTL].
-func (n *nearCache) track(name []byte, k request.Key, res *dispatch.Result, start time.Time) {
+func (n *nearCache) track(name []byte, k request.Key, res *dispatch.Result,
+	start time.Time) (refused bool) {
 	if !n.tracks() || !n.covers(name) {
-		return
+		return false
 	}
-	if res.State != cache.Fresh {
+	tracked := n.tracker.add(n, k, string(name), res, start)
+	if !tracked {
 		n.w.pushAhead(invalidation(string(name)))
+		n.tracker.push(n, string(name))
 	}
-	n.tracker.add(n, k, string(name), res, start)
+	return !tracked
 }
 
 // abandon invalidates the keys of a read that has failed. Otherwise redis-py keeps their

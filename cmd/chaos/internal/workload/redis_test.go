@@ -21,7 +21,8 @@ import (
 
 // The checker takes each copy for FRESH. These tests show that the real libraries keep no others.
 
-// serveNotFresh serves the fresh entry 123:role:b, and the named ones that are not fresh.
+// serveNotFresh serves the fresh entry 123:role:b, and the named ones that are not fresh, or that
+// are fresh only at the moment of the read.
 func serveNotFresh(t *testing.T) (address string, names []string) {
 	node := &rpctest.Node{Clock: time.Hour}
 	proven := make(chan struct{})
@@ -38,6 +39,8 @@ func serveNotFresh(t *testing.T) (address string, names []string) {
 		"stale":               {State: cache.Stale, Value: []byte("1")},
 		"provisional-absence": {State: cache.Provisional, Absent: true},
 		"stale-absence":       {State: cache.Stale, Absent: true},
+		"unproven":            {State: cache.Fresh, Value: []byte("1")},
+		"unproven-absence":    {State: cache.Fresh, Absent: true},
 	} {
 		node.Set("123", "role", key, a)
 		names = append(names, "123:role:"+key)
