@@ -43,11 +43,8 @@ func Check(ctx context.Context, pool *pgxpool.Pool, set *kinds.Set, schema strin
 	default:
 		found = d.problems(ctx, &followed{set, rulesOf(set)}, sources, &s)
 	}
-	if s.Format == format1 {
-		found = append(found, postgres.Finding{Text: harmOfFormat1, IsNote: true})
-	}
-	if s.Format < format4 && forReplicas {
-		found = append(found, postgres.Finding{Text: harmOfNoKeys, IsNote: true})
+	for _, harm := range harmsOf(s.Format, forReplicas) {
+		found = append(found, postgres.Finding{Text: harm, IsNote: true})
 	}
 	return found, ctx.Err()
 }

@@ -29,9 +29,23 @@ const (
 // migrate is the remedy for most problems.
 const migrate = `run "tenantry postgres apply"`
 
-// harmOfFormat1 is the reason to replace an outbox that works.
-const harmOfFormat1 = "the outbox has format 1, whose triggers change lastval() for the " +
-	"application, and break restores and logical replication; when all nodes are upgraded, " + migrate
+const (
+	harmOfFormat1 = "the outbox has format 1, whose triggers change lastval() for the application, " +
+		"and break restores and logical replication; when all nodes are upgraded, " + migrate
+	harmOfNoKeys = "the outbox is from an older release and keeps no keys, so replicas read whole " +
+		"kinds after each change; " + migrate
+)
+
+// harmsOf returns the reasons to replace an outbox that works.
+func harmsOf(format int, forReplicas bool) (harms []string) {
+	if format == format1 {
+		harms = append(harms, harmOfFormat1)
+	}
+	if format < format4 && forReplicas {
+		harms = append(harms, harmOfNoKeys)
+	}
+	return harms
+}
 
 // database calls the functions of an outbox.
 type database struct {

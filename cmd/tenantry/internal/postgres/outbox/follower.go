@@ -235,11 +235,8 @@ func (f *Follower) Degraded() (faults []string) {
 		faults = append(faults, "no proof of the database's changes, so reads go to the origin: "+
 			err.Error())
 	}
-	if o := f.relay.outbox.Load(); o != nil && o.format == format1 {
-		faults = append(faults, harmOfFormat1)
-	}
-	if o := f.relay.outbox.Load(); o != nil && o.format < format4 && !f.hasBus() {
-		faults = append(faults, harmOfNoKeys)
+	if o := f.relay.outbox.Load(); o != nil {
+		faults = append(faults, harmsOf(o.format, !f.hasBus())...)
 	}
 	if round, ok := f.ended.lastMissed(); ok {
 		faults = append(faults, fmt.Sprintf("round %d of the outbox did not come over this bus, so "+

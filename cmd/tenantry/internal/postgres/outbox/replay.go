@@ -10,10 +10,6 @@ import (
 	"github.com/tenantry/tenantry/subscriber"
 )
 
-// harmOfNoKeys is the reason to replace an older outbox if there is no bus.
-const harmOfNoKeys = "the outbox is from an older release and keeps no keys, so replicas read " +
-	"whole kinds after each change; " + migrate
-
 // replay applies the rounds up to last that the node has not applied yet. It trusts nothing in
 // Redis. A poll and a proof may both apply a round, which costs only reads.
 func (f *Follower) replay(ctx context.Context, last position) error {
