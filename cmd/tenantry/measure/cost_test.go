@@ -198,6 +198,11 @@ func (c *costCase) measure(b *testing.B) costRow {
 	fmt.Printf("progress: %11s %9s %13s %7s %15s %7s  %s\n",
 		"", "database", "applications", "nodes", "Redis, HAProxy", "system", "database in each turn")
 	baseline := sides[0].report(usage{})
+	if c.rests { // one busy turn would hide much of the nodes' small cost
+		baseline = slices.MinFunc(sides[0].turns, func(a, b usage) int {
+			return cmp.Compare(a.database, b.database)
+		})
+	}
 	row := costRow{c, make(map[string]usage)}
 	for _, s := range sides[1:] {
 		s.checkBalance()
