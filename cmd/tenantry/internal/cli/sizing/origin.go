@@ -13,6 +13,8 @@ import (
 const (
 	// answersPerAudit is the number of decisions and reads that allow the audit one origin read.
 	answersPerAudit = 12
+	// auditGatherSeconds is how long the samples of a node wait to share one statement for each kind.
+	auditGatherSeconds = 2
 	// resyncJitter is the average time between two background reads of the origin, as a multiple of
 	// the shortest one.
 	resyncJitter = 1.1

@@ -66,8 +66,7 @@ func (l *Load) postgresParts(nodes int, reads, events float64) []Result {
 	if l.cfg.Decisions.ConfirmNo {
 		peeks = min(reads*l.Noes/100, float64(nodes)*outbox.MaxPeeksPerSecond)
 	}
-	// Every 2 s, the samples of a node share one statement for each kind.
-	audits := min(l.audits(nodes, reads), float64(nodes*len(l.queries))/2)
+	audits := min(l.audits(nodes, reads), float64(nodes*len(l.queries))/auditGatherSeconds)
 	var lists float64
 	for _, k := range l.queries {
 		if k.Class == cache.Critical {
