@@ -160,8 +160,8 @@ func (n *nearCache) follow(tenants []string) {
 
 // track tracks an entry that the client gets now. Call it before the reply begins.
 //
-// It refuses a copy of an answer that is not fresh, or whose next change the node could miss. Such a
-// copy must not answer even once. An invalidation behind the reply is too late for that:
+// It refuses a copy of an answer that is not fresh, or whose next change the node could miss. Such
+// a copy must not answer even once. An invalidation behind the reply is too late for that:
 //
 //  1. go-redis reserves a place for the copy, and sends GET.
 //  2. It reads the reply, and fills the place. The invalidation stays in its buffer.
