@@ -58,7 +58,14 @@ func (h *harness) awaitFeed(t *testing.T) {
 	c := h.dialTracking(t, "")
 	defer c.Close()
 	push := invalidate("123:role:b")
-	for !t.Failed() && c.pipeline("GET 123:role:b") == push {
+	for !t.Failed() {
+		got := c.pipeline("GET 123:role:b")
+		if got == "2" {
+			return
+		}
+		if got != push {
+			t.Fatalf("got %s, want 2 or %s", got, push)
+		}
 		c.wantPush("2")
 		c.wantPush(push)
 	}
