@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math/big"
@@ -9,6 +10,7 @@ import (
 	"net/http/httptest"
 	"time"
 
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/rpc/client/clienttest"
 )
@@ -124,6 +126,52 @@ func ExampleClient_Require() {
 	// 200 created
 	// 402 not enough credits
 	// 403 {"error":"forbidden","reasons":["user_unknown: the origin has no user-status \"bob\""]}
+}
+
+func ExampleClient_RequireWith() {
+	var fake clienttest.Fake
+	fake.SetPreset("postgres")
+	fake.Set("_directory", "api-key", fmt.Sprintf("%x", sha256.Sum256([]byte("right"))),
+		map[string]string{"id": "key-1", "org": "1"})
+	fake.SetUser("1", "key-1", "active", "editor")
+	fake.SetRole("1", "editor", "docs.*")
+	c := fake.Client()
+
+	type apiKey struct{ ID, Org string }
+	identify := func(r *http.Request) (tenant, user string, err error) {
+		secret := r.Header.Get("X-Api-Key")
+		if secret == "" {
+			return "", "", client.ErrNotFound
+		}
+		hash := fmt.Sprintf("%x", sha256.Sum256([]byte(secret)))
+		key, err := client.GetAs[apiKey](r.Context(), c, "_directory", "api-key", hash)
+		if key.Freshness.GetState() == tenantryv1.Freshness_STALE {
+			return "", "", client.ErrStale
+		}
+		return key.Value.Org, key.Value.ID, err
+	}
+	mayWrite := c.RequireWith("docs.write", identify)
+
+	handler := mayWrite(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintln(w, "written")
+	}))
+	post := func(secret string) {
+		r := httptest.NewRequest(http.MethodPost, "/docs", nil)
+		r.Header.Set("X-Api-Key", secret)
+		w := httptest.NewRecorder()
+		handler.ServeHTTP(w, r)
+		fmt.Print(w.Code, " ", w.Body)
+	}
+	post("right")
+	post("wrong")
+	post("")
+	fake.SetStale(time.Minute)
+	post("right")
+	// Output:
+	// 200 written
+	// 401 {"error":"unauthenticated"}
+	// 401 {"error":"unauthenticated"}
+	// 503 {"error":"unavailable","reason":"stale"}
 }
 
 func ExampleClient_Allowed() {

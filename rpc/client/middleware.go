@@ -17,7 +17,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 )
 
-// DecisionOption changes [Client.Allowed] and [Client.Require].
+// DecisionOption changes [Client.Allowed], [Client.Require], and [Client.RequireWith].
 type DecisionOption func(*policy)
 
 type policy struct {
@@ -114,17 +114,50 @@ func (c *Client) enforce(ctx context.Context, tenant, operation, user string,
 // Like [http.ServeMux.Handle], Require panics if the operation is invalid or identify is nil.
 func (c *Client) Require(operation string, identify func(*http.Request) (tenant, user string),
 	options ...DecisionOption) func(http.Handler) http.Handler {
-	if problem := decision.KeyProblem(operation); problem != "" {
-		panic(fmt.Sprintf("tenantry: Require: operation %.100q: %s", operation, problem))
+	checkGuard("Require", operation, identify != nil)
+	return c.guard(operation, options, func(r *http.Request) (string, string, error) {
+		tenant, user := identify(r)
+		return tenant, user, nil
+	})
+}
+
+// RequireWith is [Client.Require] with an identify that may fail, such as the look-up of an API key.
+// A request gets 401 if the error is or wraps [ErrNotFound], and 503 for any other error. The
+// response never has the error's text. Return [ErrStale] to refuse a stale value.
+//
+// Without [Config.Timeout], the context of the request that identify gets ends after 5 s.
+func (c *Client) RequireWith(operation string,
+	identify func(*http.Request) (tenant, user string, err error),
+	options ...DecisionOption) func(http.Handler) http.Handler {
+	checkGuard("RequireWith", operation, identify != nil)
+	if c.timeout != 0 {
+		return c.guard(operation, options, identify)
 	}
-	if identify == nil {
-		panic("tenantry: Require: identify is nil")
-	}
+	return c.guard(operation, options, func(r *http.Request) (string, string, error) {
+		ctx, cancel := context.WithTimeoutCause(r.Context(), defaultTimeout, errTimeout)
+		defer cancel()
+		limited := r.WithContext(ctx)
+		tenant, user, err := identify(limited)
+		// Identify may have read the body, which the handler needs too.
+		r.Body = limited.Body
+		r.Form = limited.Form
+		r.PostForm = limited.PostForm
+		r.MultipartForm = limited.MultipartForm
+		return tenant, user, err
+	})
+}
+
+func (c *Client) guard(operation string, options []DecisionOption,
+	identify func(*http.Request) (tenant, user string, err error)) func(http.Handler) http.Handler {
 	p := c.policyOf(options)
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			tenant, user := identify(r)
-			if tenant == "" || user == "" {
+			tenant, user, err := identify(r)
+			if err != nil && !errors.Is(err, ErrNotFound) {
+				c.writeNoAnswer(w, fmt.Errorf("identify: %w", err))
+				return
+			}
+			if err != nil || tenant == "" || user == "" {
 				refusal{Error: "unauthenticated"}.write(w, http.StatusUnauthorized)
 				return
 			}
@@ -143,9 +176,20 @@ func (c *Client) Require(operation string, identify func(*http.Request) (tenant,
 	}
 }
 
+// checkGuard panics for arguments with which each request would fail.
+func checkGuard(method, operation string, hasIdentify bool) {
+	if problem := decision.KeyProblem(operation); problem != "" {
+		panic(fmt.Sprintf("tenantry: %s: operation %.100q: %s", method, operation, problem))
+	}
+	if !hasIdentify {
+		panic(fmt.Sprintf("tenantry: %s: identify is nil", method))
+	}
+}
+
 type authorizationKey struct{}
 
-// AuthorizationFrom returns the yes with which [Client.Require] has passed a request.
+// AuthorizationFrom returns the yes with which [Client.Require] or [Client.RequireWith] has passed
+// a request.
 func AuthorizationFrom(ctx context.Context) (a Authorization, ok bool) {
 	a, ok = ctx.Value(authorizationKey{}).(Authorization)
 	return a, ok
@@ -161,6 +205,9 @@ func (c *Client) writeNoAnswer(w http.ResponseWriter, err error) {
 		retry = retryDelay(e)
 	} else if errors.Is(err, ErrStale) {
 		reason = "stale"
+	}
+	if e, ok := errors.AsType[*UnavailableError](err); ok {
+		retry = e.RetryAfter
 	}
 	w.Header().Set("Retry-After", strconv.Itoa(max(1, int((retry+time.Second-1)/time.Second))))
 	refusal{Error: "unavailable", Reason: reason}.write(w, http.StatusServiceUnavailable)

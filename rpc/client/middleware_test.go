@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -63,6 +64,84 @@ func TestMiddlewareFailsClosed(t *testing.T) {
 			expect("ann", `503 [1] {"error":"unavailable","reason":"unreachable"}`)
 		})
 	}
+}
+
+func TestRequireWithRefusesEachErrorOfIdentify(t *testing.T) {
+	const (
+		unknown     = `401 [] {"error":"unauthenticated"}`
+		unreachable = `503 [1] {"error":"unavailable","reason":"unreachable"}`
+	)
+	for _, near := range []client.NearCache{{}, everyTenant} {
+		inCluster(t, 1, nil, func(c *cluster) {
+			lib := c.client(client.Config{NearCache: near})
+			lookUp := func(key string) error {
+				_, err := lib.Get(c.Context(), "acme", "user-status", key)
+				return err
+			}
+			c.nodes["n0"].Fail("acme", "user-status", "slow",
+				&cache.FaultError{Reason: "timeout", RetryAfter: 2 * time.Second})
+			for _, test := range []struct {
+				err  error
+				want string
+			}{
+				{lookUp("ann"), "200 [] passed"},
+				{lookUp("secret"), unknown},
+				{fmt.Errorf("secret: %w", client.ErrNotFound), unknown},
+				{lookUp("slow"), `503 [2] {"error":"unavailable","reason":"timeout"}`},
+				{client.ErrStale, `503 [1] {"error":"unavailable","reason":"stale"}`},
+				{client.ErrUnauthenticated, unreachable},
+				{errors.New("secret"), unreachable},
+				{
+					&client.UnavailableError{RetryAfter: 7 * time.Second, Err: errors.New("secret")},
+					`503 [7] {"error":"unavailable","reason":"unreachable"}`,
+				},
+			} {
+				// The names would get a yes, so only the error can refuse the request.
+				identify := func(*http.Request) (string, string, error) { return "acme", "ann", test.err }
+				next := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+					fmt.Fprintln(w, "passed")
+				})
+				w := httptest.NewRecorder()
+				r := httptest.NewRequest(http.MethodGet, "/", nil)
+				lib.RequireWith("leads.create", identify)(next).ServeHTTP(w, r)
+				got := fmt.Sprintf("%d %v %s", w.Code, w.Header()["Retry-After"], w.Body)
+				if got != test.want+"\n" {
+					c.Errorf("%v: got %s, want %s", test.err, got, test.want)
+				}
+			}
+			c.log.expectOneLine(c.T, "identify: ")
+		})
+	}
+}
+
+func TestRequireWithLimitsOnlyTheTimeOfIdentify(t *testing.T) {
+	inCluster(t, 1, nil, func(c *cluster) {
+		lib := c.client(client.Config{})
+		identify := func(r *http.Request) (string, string, error) {
+			_, err := lib.Get(r.Context(), "acme", "user-status", r.FormValue("user"))
+			return "acme", r.FormValue("user"), err
+		}
+		next := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, hasDeadline := r.Context().Deadline()
+			fmt.Fprint(w, r.FormValue("user"), " ", hasDeadline)
+		})
+		post := func() *httptest.ResponseRecorder {
+			w := httptest.NewRecorder()
+			r := httptest.NewRequest(http.MethodPost, "/", strings.NewReader("user=ann"))
+			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+			lib.RequireWith("leads.create", identify)(next).ServeHTTP(w, r)
+			return w
+		}
+		if got := post().Body.String(); got != "ann false" {
+			c.Errorf("the handler got %q, want the form and no deadline", got)
+		}
+		c.hosts["n0"].Freeze()
+		began := time.Now()
+		status := post().Code
+		if status != http.StatusServiceUnavailable || time.Since(began) > 5*time.Second {
+			c.Errorf("with a frozen node, got %d after %v", status, time.Since(began))
+		}
+	})
 }
 
 func TestAllowedAllocatesNothing(t *testing.T) {

@@ -4,7 +4,15 @@ import type { NextFunction, Request, Response } from "express";
 import type { Client } from "./client.js";
 import { isCurrent } from "./current.js";
 import { invalid } from "./errors.js";
-import { type GuardOptions, gate, type Identity, type Name, Reply, replyToErrors } from "./gate.js";
+import {
+  type GuardOptions,
+  gate,
+  type Identity,
+  identified,
+  type Name,
+  Reply,
+  replyToErrors,
+} from "./gate.js";
 import { quantityOf } from "./names.js";
 import { readQuery } from "./query.js";
 import { isAllowed } from "./rules.js";
@@ -31,7 +39,7 @@ export interface RequireOptions extends GuardOptions<Request, Response> {}
 
 export interface EndpointOptions extends StaleOptions, CurrentOptions {
   client: Client;
-  /** Returns the tenant of a request. Take it from your login. */
+  /** Returns the tenant of a request. Take it from your login. A `not_found` in it gets 401. */
   tenant: FromRequest<Name>;
   /** Returns the user of a credit check. Default: the optional query parameter `userId`. */
   userId?: FromRequest<Name>;
@@ -39,8 +47,9 @@ export interface EndpointOptions extends StaleOptions, CurrentOptions {
 
 /**
  * Lets a request pass only if its user may run the operation, and puts the decision into
- * `res.locals.decision`. A no gets 403 with the reasons. A request without an identity gets 401.
- * A yes reserves nothing, so the handler still debits the cost.
+ * `res.locals.decision`. A no gets 403 with the reasons. A request without an identity gets 401,
+ * also if `identify` throws `not_found`. A yes reserves nothing, so the handler still debits the
+ * cost.
  */
 export function requireOperation(
   client: Client,
@@ -72,7 +81,7 @@ export function tenantry(options: EndpointOptions): Middleware {
       /^\/api\/(?:credits\/check|(users))\/([^/]+)\/?$/.exec(req.path) ?? [];
     if (!segment || (req.method !== "GET" && req.method !== "HEAD")) return undefined;
     const key = decode(segment);
-    const tenant = (await options.tenant(req, res)) as Id;
+    const tenant = (await identified(() => options.tenant(req, res))) as Id;
     // With its own function for the user, an application may give any name a meaning.
     const known = users || options.userId ? ["maxAge"] : ["userId", "maxAge"];
     if (!users) known.push("quantity");
@@ -86,7 +95,7 @@ export function tenantry(options: EndpointOptions): Middleware {
     }
     const asked: CostOptions & { userId?: Id } = age;
     if (query.has("quantity")) asked.quantity = quantityOf(query.get("quantity")).text;
-    if (options.userId) asked.userId = (await options.userId(req, res)) as Id;
+    if (options.userId) asked.userId = (await identified(() => options.userId?.(req, res))) as Id;
     else if (query.has("userId")) asked.userId = query.get("userId") as Id;
     return creditsReply(key, await client.checkCredits(tenant, key, asked), options);
   });

@@ -18,7 +18,8 @@ export type Guard<R = Request, C = unknown> = <Req extends R, Ctx extends C, Res
  * reserves nothing, so the handler still debits the cost.
  *
  * `identify` and the handler get the framework's first two arguments: `(request, context)` in
- * Next.js, and `(c, next)` in Hono.
+ * Next.js, and `(c, next)` in Hono. If `identify` throws `not_found`, as `client.get` does for a
+ * wrong API key, the request gets 401.
  *
  * ```ts
  * const mayWrite = guard(client, "docs.write", identify);

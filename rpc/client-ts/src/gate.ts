@@ -3,7 +3,7 @@
 import { performance } from "node:perf_hooks";
 import type { Client } from "./client.js";
 import { isCurrent } from "./current.js";
-import { invalid, TenantryError } from "./errors.js";
+import { hasCode, invalid, TenantryError } from "./errors.js";
 import { checkKey, idText, quantityOf } from "./names.js";
 import { enforced } from "./recorder.js";
 import { isAllowed } from "./rules.js";
@@ -76,10 +76,8 @@ export function gate<R, C>(
     timeoutMs: options.timeoutMs,
   };
   return replyToErrors(client, async (request: R, context: C) => {
-    const { tenant, userId } = (await identify(request, context)) ?? {};
-    if ((tenant ?? "") === "" || (userId ?? "") === "") {
-      return new Reply(401, { error: "unauthenticated" });
-    }
+    const { tenant, userId } = (await identified(() => identify(request, context))) ?? {};
+    if ((tenant ?? "") === "" || (userId ?? "") === "") return unauthenticated();
     const asked: CostOptions = enforced({ ...limits }, options);
     if (quantity !== undefined) {
       asked.quantity = typeof quantity === "function" ? await quantity(request, context) : quantity;
@@ -91,7 +89,28 @@ export function gate<R, C>(
   });
 }
 
-/** Turns each {@link TenantryError} of `handle` into a reply. Other errors go to the framework. */
+function unauthenticated(): Reply {
+  return new Reply(401, { error: "unauthenticated" });
+}
+
+/**
+ * Runs the application's search for the caller, inside {@link replyToErrors}. The messages of its
+ * reads may name a credential, such as the hash of an API key, so no reply has them.
+ */
+export async function identified<T>(identify: () => T | Promise<T>): Promise<T> {
+  try {
+    return await identify();
+  } catch (error) {
+    if (hasCode(error, "not_found")) throw unauthenticated();
+    if (hasCode(error, "invalid_argument")) throw new Reply(400, { error: "invalid_argument" });
+    throw error;
+  }
+}
+
+/**
+ * Answers if `handle` throws a {@link Reply} or a {@link TenantryError}. Other errors go to the
+ * framework.
+ */
 export function replyToErrors<R, C, T>(
   client: Client,
   handle: (request: R, context: C) => Promise<T>,
@@ -100,6 +119,7 @@ export function replyToErrors<R, C, T>(
   let nextLog = 0;
 
   const refuse = (error: unknown): Reply => {
+    if (error instanceof Reply) return error;
     if (!(error instanceof TenantryError)) throw error;
     const { code, message, reason, freshness } = error;
     if (code === "invalid_argument") return new Reply(400, { error: code, message });
