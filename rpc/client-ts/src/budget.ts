@@ -29,6 +29,9 @@ const CANDIDATES = 128;
 const STEP = 1 / 64;
 /** Copies that no call has asked for may fill the cache up to this share. */
 const ROOM_SHARE = 3 / 4;
+/** A tenant's absences beyond these bytes take only spare room, up to a share of the limit. */
+const FEW_ABSENCE_BYTES = 4096;
+const ABSENCE_SHARE = 1 / 32;
 const HISTORY_BYTES = 80;
 const HISTORY_SHARE = 1 / 16;
 /** The counts of calls halve after this many evictions for each copy, and after AGING_MS. */
@@ -89,6 +92,14 @@ export class Budget {
   /** Reports whether there is room for copies that no call has asked for. */
   hasRoom(): boolean {
     return this.stats.bytes < this.limit * ROOM_SHARE;
+  }
+
+  /**
+   * Reports whether a tenant may have absences of these bytes. Anybody can make an application look
+   * up wrong API keys, and their absences must not evict the copies in use.
+   */
+  admitsAbsences(bytes: number): boolean {
+    return bytes <= FEW_ABSENCE_BYTES || (bytes <= this.limit * ABSENCE_SHARE && this.hasRoom());
   }
 
   /** Reports whether further bytes need no eviction. */

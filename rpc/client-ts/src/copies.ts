@@ -6,7 +6,7 @@ import type { Entry, Input } from "./entry.js";
 import type { Extra, Keeper, Offer, Renewal } from "./keeper.js";
 import { isKey } from "./names.js";
 import type { Read } from "./outbox.js";
-import type { Inputs, Terms } from "./rules.js";
+import { type Inputs, isInput, type Terms } from "./rules.js";
 import type { Session } from "./session.js";
 import type { Freshness } from "./types.js";
 import { stringBytes } from "./values.js";
@@ -37,6 +37,11 @@ function bytesOf(copy: Copy, keys: string[]): number {
 /** Returns the kind of a copy's value. A roster is plain text, and no document of its kind. */
 function valueKind(kind: string, key: string): string {
   return key === ROSTER ? "" : kind;
+}
+
+/** Decisions need their absent inputs, so only other absences have a limit of their own. */
+function isLimitedAbsence(kind: string, json: string | undefined): boolean {
+  return json === undefined && !isInput(kind);
 }
 
 function lists(roster: Copy, key: string): boolean {
@@ -72,6 +77,7 @@ export class TenantCopies implements Keeper, Resident {
   #vacancies: Map<string, string[]> | undefined;
   readonly #backlog = new Backlog((extra) => this.#addExtra(extra));
   #size = 0;
+  #absenceBytes = 0;
   /** Counts shared values in full. */
   bytes = TENANT_BYTES;
   /** Where the last eviction has stopped. */
@@ -313,6 +319,10 @@ export class TenantCopies implements Keeper, Resident {
       return; // it would push out most others
     }
     if (!mayEvict && !this.budget.fits(ownBytes + valueBytes)) return;
+    if (isLimitedAbsence(kind, json)) {
+      if (!this.budget.admitsAbsences(this.#absenceBytes + ownBytes)) return;
+      this.#absenceBytes += ownBytes;
+    }
     let copies = this.#ofKind(kind);
     if (!copies) {
       copies = new Map();
@@ -342,6 +352,7 @@ export class TenantCopies implements Keeper, Resident {
     this.#aliases?.delete(copy);
     const { stats, values } = this.budget;
     values.release(valueKind(kind, key), copy.json);
+    if (isLimitedAbsence(kind, copy.json)) this.#absenceBytes -= bytesOf(copy, keys);
     this.#size--;
     stats.copies--;
     stats.bytes -= bytesOf(copy, keys);

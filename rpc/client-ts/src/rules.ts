@@ -151,6 +151,11 @@ export function skipsBalance(q: Question, known: Known): boolean {
 
 const needsAccount = (q: Question, terms: Terms) => checksBalance(q) && terms.payer === "account";
 
+/** Reports whether the rules may read a kind. */
+export function isInput(kind: string): boolean {
+  return ["user-status", "role", "plan", "credit-config", "credit-balance"].includes(kind);
+}
+
 /** Returns what the rules read of a document, for {@link Input.parsed}. */
 export function parseInput(kind: string, json: string): unknown {
   if (kind === "user-status") return parseUser(json);

@@ -111,6 +111,27 @@ test("a large tenant keeps its hot copies, and a scan asks for no room", () => {
   assert.equal(stats.neededBytes, 0);
 });
 
+for (const [name, bytes] of Object.entries({ "nearly full": 8 << 20, "half empty": 16 << 20 })) {
+  test(`a flood of wrong keys evicts nothing from a cache that is ${name}`, () => {
+    const { stats, open, play } = nearCache(bytes);
+    const hash = (i) => String(i).padStart(64, "0");
+    const keep = (tenant, kind, key, value) => {
+      open(tenant).put(kind, key, key, offer(value));
+      return open(tenant).answer(kind, key);
+    };
+    play(1000, () => random(20));
+    for (let i = 0; i < 20_000; i++) keep("_directory", "api-key", hash(i), { id: i, org: 1 });
+    for (let i = 20_000; i < 80_000; i++) keep("_directory", "api-key", hash(i));
+    assert.equal(stats.evictions, 0);
+    assert.ok(stats.copies < 25_000, `${stats.copies} copies`);
+    assert.equal(keep("_directory", "api-key", hash(0)), undefined, "a deleted key");
+    assert.ok(keep("_directory", "credit-config", "free"), "an absent input of decisions");
+    assert.ok(keep("tenant-0", "config", "unset"), "an absence of another tenant");
+    open("_directory").drop("api-key", hash(20_000));
+    assert.ok(keep("_directory", "api-key", hash(80_000)), "a drop frees room");
+  });
+}
+
 test("no copy outlives its drop, and all bytes come back", () => {
   for (let pass = 0; pass < 200; pass++) {
     const limit = 1 + random(12_000);

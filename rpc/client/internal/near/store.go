@@ -134,6 +134,7 @@ func (s *Store) change(t *tenant, apply func()) {
 // clear deletes the copies of a tenant.
 func (s *Store) clear(t *tenant) {
 	s.change(t, func() { t.table, t.data, t.aliases = table{seed: s.seed}, 0, nil })
+	t.absences = 0
 }
 
 // remove deletes the copy of an entry, if there is one.
@@ -143,9 +144,13 @@ func (s *Store) remove(t *tenant, e entry) {
 	}
 }
 
-// put puts a copy in the place of any other of its entry, unless it would push out most others.
-// The caller then makes room.
+// put puts a copy in the place of any other of its entry, unless it would push out most others,
+// or is one absence too many. The caller then makes room.
 func (s *Store) put(t *tenant, c record) {
+	if !s.admits(t, c) {
+		s.remove(t, c.entry())
+		return
+	}
 	if room := 2 * c.size(); room > s.size || t.table.headBytes > maxHeadBytes {
 		s.remove(t, c.entry())
 		s.evicted(t, c, room)

@@ -39,6 +39,8 @@ type tenant struct {
 	place   int           // in the store's list
 	data    int64         // the memory of its copies outside of the table
 	longest time.Duration // life of any copy so far
+	// absences is the sum of [record.absenceBytes] of its copies.
+	absences int64
 	// aliases has the keys that callers spell differently, by the node's spelling. It is mostly nil.
 	aliases map[entry][]string
 }
@@ -70,6 +72,7 @@ func (t *tenant) spellings(e entry) []string { return append([]string{e.key}, t.
 func (t *tenant) add(c record, hits uint32) {
 	t.table.add(c, hits)
 	t.data += c.ownBytes()
+	t.absences += c.absenceBytes()
 	t.longest = max(t.longest, c.term().life)
 	e, spelling := c.entry(), c.part(spellingPart)
 	if spelling == "" {
@@ -87,6 +90,7 @@ func (t *tenant) remove(i int) {
 	c := t.table.at(i)
 	t.table.remove(i)
 	t.data -= c.ownBytes()
+	t.absences -= c.absenceBytes()
 	e, spelling := c.entry(), c.part(spellingPart)
 	if spelling == "" {
 		return
