@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/big"
@@ -132,12 +133,15 @@ func ExampleClient_RequireWith() {
 	var fake clienttest.Fake
 	fake.SetPreset("postgres")
 	fake.Set("_directory", "api-key", fmt.Sprintf("%x", sha256.Sum256([]byte("right"))),
-		map[string]string{"id": "key-1", "org": "1"})
+		map[string]any{"id": "key-1", "org": 1})
 	fake.SetUser("1", "key-1", "active", "editor")
 	fake.SetRole("1", "editor", "docs.*")
 	c := fake.Client()
 
-	type apiKey struct{ ID, Org string }
+	type apiKey struct {
+		ID  string
+		Org json.Number // or string, if the column is text or a UUID
+	}
 	identify := func(r *http.Request) (tenant, user string, err error) {
 		secret := r.Header.Get("X-Api-Key")
 		if secret == "" {
@@ -148,7 +152,7 @@ func ExampleClient_RequireWith() {
 		if key.Freshness.GetState() == tenantryv1.Freshness_STALE {
 			return "", "", client.ErrStale
 		}
-		return key.Value.Org, key.Value.ID, err
+		return string(key.Value.Org), key.Value.ID, err
 	}
 	mayWrite := c.RequireWith("docs.write", identify)
 
