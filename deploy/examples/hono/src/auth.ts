@@ -9,11 +9,16 @@ import {
 } from "better-auth/plugins/organization/access";
 import pg from "pg";
 
-export const ac = createAccessControl({ ...defaultStatements, docs: ["read", "write", "delete"] });
+const actions = {
+  docs: ["read", "write", "delete"],
+  keys: ["manage"],
+  projects: ["create"],
+} as const;
+export const ac = createAccessControl({ ...defaultStatements, ...actions });
 
 // tenantry.yaml repeats these roles, because Better Auth does not store them.
 const roles = {
-  owner: ac.newRole({ ...ownerAc.statements, docs: ["read", "write", "delete"] }),
+  owner: ac.newRole({ ...ownerAc.statements, ...actions }),
   admin: ac.newRole({ ...adminAc.statements, docs: ["read", "write"] }),
   member: ac.newRole({ ...memberAc.statements, docs: ["read"] }),
 };
