@@ -121,7 +121,7 @@ func (c *Client) Require(operation string, identify func(*http.Request) (tenant,
 	})
 }
 
-// RequireWith is [Client.Require] with an identify that may fail, such as the look-up of an API key.
+// RequireWith is [Client.Require] with an identify that may fail, such as a read of an API key.
 // A request gets 401 if the error is or wraps [ErrNotFound], and 503 for any other error. The
 // response never has the error's text. Return [ErrStale] to refuse a stale value.
 //

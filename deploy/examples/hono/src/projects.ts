@@ -5,7 +5,7 @@ export interface Plan {
   limits: { projects?: number };
 }
 
-/** Returns the new project, or undefined at the limit. A cached count would be too late for that. */
+/** Returns the new project, or undefined at the limit. A cached count would lag behind. */
 export async function createProject(org: string, plan: Plan) {
   const limit = plan.limits.projects;
   // A missing limit is a mistake, and never "unlimited".

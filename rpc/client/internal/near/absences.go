@@ -10,8 +10,8 @@ const (
 	absenceShare    = 32
 )
 
-// absenceBytes returns the size of an absence, and 0 for a value. An absent input counts as a value,
-// because decisions need it.
+// absenceBytes returns the size of an absence, and 0 for a value. An absent input counts as a
+// value, because decisions need it.
 func (r record) absenceBytes() int64 {
 	if r.part(absencePart) == "" || decision.IsInput(r.entry().kind) {
 		return 0
