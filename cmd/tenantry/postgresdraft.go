@@ -69,10 +69,16 @@ func (d *draft) update(ctx context.Context, database *postgres.Database, k *kind
 		return err
 	case !isByHand && (hasOtherQuery || !coverage.IsExact || len(coverage.NewNotes) > 0):
 		return d.setTables(k, derived)
+	case !isByHand && derived.IsNarrowed() && !k.HasTables(derived.Tables()):
+		d.remark(k, "keeps its tables, which are right, but cause more reads than new ones would; once "+
+			`no node of 0.5.0 runs, remove them, and run "tenantry postgres apply FILE --write"`)
 	case !isByHand:
 		d.remark(k, "keeps its tables, which are up to date")
 	case coverage.IsExact && coverage.Obstacle == "" && d.hasAllOf(k):
 		d.remark(k, "keeps its tables, which get a stamp")
+		if k.HasTables(derived.Tables()) {
+			d.remarkOnOldNodes(k, derived)
+		}
 		return d.setStamp(k, derived.Stamp(k.Query(), k.Tables()))
 	case hasOtherQuery && len(coverage.Lacks) > 0:
 		return fmt.Errorf("the query has changed, and its edited tables name too little; remove tables "+
@@ -109,6 +115,7 @@ func (d *draft) setTables(k *kinds.Kind, derived *postgres.Derivation) error {
 	d.hasNewTables = true
 	if len(k.Tables()) > 0 {
 		d.remark(k, "gets its tables derived again; nodes may get the file after the migration")
+		d.remarkOnOldNodes(k, derived)
 	}
 	if strictyaml.IsJSON(d.data) { // it cannot hold the comments
 		for _, note := range derived.Notes {
@@ -121,6 +128,13 @@ func (d *draft) setTables(k *kinds.Kind, derived *postgres.Derivation) error {
 		}
 	}
 	return d.setStamp(k, stamp)
+}
+
+func (d *draft) remarkOnOldNodes(k *kinds.Kind, derived *postgres.Derivation) {
+	if derived.IsNarrowed() {
+		d.remark(k, "has a constant tenant or a flag in its tables, with which nodes of 0.5.0 have no "+
+			"proof; upgrade them first")
+	}
 }
 
 func (d *draft) setStamp(k *kinds.Kind, stamp kinds.Stamp) error {

@@ -121,13 +121,30 @@ func TestTablesFollowTheirQuery(t *testing.T) {
 	p.run("postgres migration --down").expect(t, 0, "drop", "")
 
 	p.write("derived again")
-	p.expectText("# ask billing\n          members: {key: changed.id} # first", "# No path", "orgs:")
+	p.expectText("# ask billing\n          members: {tenant: (select", "orgs:", "# Only a row",
+		"where changed.is_staff), key: changed.id, null_tenant: all} # first")
 	p.exec(p.run("postgres migration").out)
 	p.run("postgres check").expect(t, 0, "fits", "")
 
 	p.edit(andStaff, "")
 	p.write("derived again")
 	p.expectText(first)
+}
+
+func TestTablesOfAnEarlierReleaseStay(t *testing.T) {
+	const wide = `
+        tables:
+          members: {key: changed.id}
+          orgs: {tenant: changed.id}`
+	p := newProject(t, plainMembers+andStaff+wide)
+	p.write("get a stamp")
+	p.expectNoChange(0, "cause more reads than new ones would")
+	p.exec(p.run("postgres migration").out)
+	p.run("postgres check").expect(t, 0, "fits", "")
+
+	p.edit(wide, "")
+	p.write("")
+	p.expectText("where changed.is_staff")
 }
 
 func TestTablesFollowTheirView(t *testing.T) {
@@ -155,7 +172,7 @@ func TestEditedTablesStay(t *testing.T) {
 	p.expectNoChange(0, "keeps its tables")
 
 	p.edit(plainMembers, plainMembers+andStaff)
-	p.expectNoChange(exitNegative, "members: {key: changed.id}\n  orgs: {tenant: changed.id}")
+	p.expectNoChange(exitNegative, "null_tenant: all}\n  orgs: {tenant: changed.id}")
 	p.edit(membersEntry, "members: {}\n          orgs: {}")
 	p.run("config check").expect(t, exitUsage, "", "another query")
 	p.write("fit the changed query")
@@ -214,8 +231,8 @@ func TestTablesInJSON(t *testing.T) {
 	p.edit(p.text(), "\ufeff"+fmt.Sprintf(config, p.server.URL("node", "postgres"), plainMembers))
 	p.write("")
 	p.edit(plainMembers, plainMembers+andStaff)
-	p.write("note on table members: No path to a tenant")
-	p.expectText("\ufeff{", ",\r\n", "}\n", `"members": {"key": "changed.id"}`)
+	p.write("note on table orgs: No path to a key")
+	p.expectText("\ufeff{", ",\r\n", "}\n", `changed.is_staff)", "key": "changed.id", "null_tenant": "all"}`)
 	if !json.Valid([]byte(strings.TrimPrefix(p.text(), "\ufeff"))) {
 		t.Errorf("not JSON: %s", p.text())
 	}

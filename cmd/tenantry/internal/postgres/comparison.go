@@ -69,6 +69,9 @@ func (c *comparison) isBasic(ctx context.Context, given kinds.Table) bool {
 
 // tenant judges the tenant of an entry together with its null_tenant.
 func (c *comparison) tenant(ctx context.Context, entry kinds.Table, all derive.Naming) likeness {
+	if entry.Tenant == c.right.Tenant && entry.NullIsAll == c.right.NullIsAll {
+		return covers
+	}
 	like := c.expression(ctx, entry.Tenant, c.right.tenant, all)
 	if !c.right.nullIsAll || entry.Tenant == "" || (entry.NullIsAll && like <= copied) {
 		return like

@@ -24,7 +24,7 @@ type Coverage struct {
 	IsUnclear bool
 	// NewNotes are the [Derivation.Notes] that did not come with the kind's stamp, if it has one.
 	NewNotes []string
-	// IsExact is set if the entries are the derived ones, perhaps with the tenants and keys of 0.4.0.
+	// IsExact is set if the entries are the derived ones, perhaps as an earlier release wrote them.
 	IsExact bool
 }
 
@@ -54,7 +54,10 @@ func Cover(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (Coverage, e
 	if err != nil {
 		return Coverage{}, err
 	}
-	c := Coverage{IsExact: k.HasTables(derived.Tables()) || k.HasTables(a.basicTables(derived, k))}
+	var c Coverage
+	c.IsExact = k.HasTables(derived.Tables()) ||
+		k.HasTables(a.tablesByPaths(derived, k, a.Tables)) || // of 0.5.0
+		k.HasTables(a.tablesByPaths(derived, k, a.Basic)) // of 0.4.0
 	if len(derived.Uncovered) > 0 && !k.HasOwnTTL() && k.Cache().Class != cache.OnDemand {
 		c.Obstacle = fmt.Sprintf("no times cover %s; give the kind its own ttl, or %s",
 			derived.Uncovered[0], clockAdvice)
@@ -66,21 +69,22 @@ func Cover(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (Coverage, e
 	return c, err
 }
 
-// basicTables returns the entries with the namings of [derive.Result.Basic].
-func (a *analysis) basicTables(d *Derivation, k *kinds.Kind) []kinds.Table {
-	basic := Derivation{Entries: slices.Clone(d.Entries)}
-	for _, t := range a.Basic {
-		e := basic.find(a.known(t.Relation))
+// tablesByPaths returns the entries with other namings, and without constant tenants and flags.
+func (a *analysis) tablesByPaths(d *Derivation, k *kinds.Kind,
+	namings []*derive.Table) []kinds.Table {
+	other := Derivation{Entries: slices.Clone(d.Entries)}
+	for _, t := range namings {
+		e := other.find(a.known(t.Relation))
 		if e == nil || e.function != "" {
 			continue
 		}
 		e.Tenant = t.Tenant.String()
-		e.NullIsAll = false
+		e.NullIsAll = t.NullIsAll
 		if !k.PerTenant() {
 			e.Key = t.Key.String()
 		}
 	}
-	return basic.Tables()
+	return other.Tables()
 }
 
 func (q *query) lacks(ctx context.Context, a *analysis, derived *Derivation) ([]string, error) {

@@ -33,7 +33,7 @@ type Entry struct {
 	Notes []string
 
 	relation *relation
-	// tenant, key, and nullIsAll leave out what functions read.
+	// tenant, key, and nullIsAll leave out what functions read, constant tenants, and flags.
 	tenant, key derive.Naming
 	nullIsAll   bool
 	isRepeated  bool
@@ -75,6 +75,8 @@ func (a *analysis) derive(ctx context.Context, isPerTenant bool) (*Derivation, e
 		e := d.entry(a.known(t.Relation))
 		e.tenant, e.key, e.isRepeated = t.Tenant, t.Key, t.IsRepeated
 		e.nullIsAll = t.NullIsAll
+		e.Tenant = cmp.Or(t.Tenant.String(), t.Narrowed.String())
+		e.NullIsAll = t.NullIsAll || t.NarrowedNullIsAll
 		for _, column := range t.Unindexed {
 			e.note("Each change scans a table, until you %s", column.Remedy())
 		}
@@ -91,8 +93,10 @@ func (a *analysis) derive(ctx context.Context, isPerTenant bool) (*Derivation, e
 			e.key = nil
 		}
 		if e.function == "" {
-			e.Tenant, e.Key = e.tenant.String(), e.key.String()
-			e.NullIsAll = e.nullIsAll
+			e.Key = e.key.String()
+		} else {
+			e.Tenant = ""
+			e.NullIsAll = false
 		}
 		e.noteCost(isPerTenant)
 	}
@@ -200,6 +204,14 @@ func (a *analysis) addTimes(ctx context.Context, d *Derivation) error {
 	return nil
 }
 
+// IsNarrowed reports whether an entry follows from a constant tenant or a flag. Nodes of 0.5.0
+// cannot confirm such an entry, so they have no proof with its stamp.
+func (d *Derivation) IsNarrowed() bool {
+	return slices.ContainsFunc(d.Entries, func(e Entry) bool { return e.isNarrowed() })
+}
+
+func (e *Entry) isNarrowed() bool { return e.Tenant != "" && len(e.tenant) == 0 }
+
 func (e *Entry) addTime(t kinds.Time) {
 	if i, isKnown := slices.BinarySearchFunc(e.Times, t, kinds.Time.Compare); !isKnown {
 		e.Times = slices.Insert(e.Times, i, t)
@@ -231,7 +243,10 @@ func (d *Derivation) markUnowned() {
 }
 
 func (e *Entry) noteCost(isPerTenant bool) {
-	if e.NullIsAll {
+	switch {
+	case e.NullIsAll && e.isNarrowed():
+		e.note("Only a row for which the entry selects NULL concerns all tenants.")
+	case e.NullIsAll:
 		e.note("A row whose tenant is NULL concerns all tenants. null_tenant needs the migration of " +
 			"0.5.0 or later, and nodes of 0.4.0 refuse the key.")
 	}
@@ -287,14 +302,18 @@ func (e *Entry) String() string {
 	return scalar(name) + ": {" + strings.Join(members, ", ") + "}"
 }
 
-var plainScalar = regexp.MustCompile(`^[a-z_(]([\w ().="]|::\w| [+-] )*$`)
+var (
+	plainScalar = regexp.MustCompile(`^[a-z_(]([\w ().="]|::\w| [+-] )*$`)
+	plainString = regexp.MustCompile(`^'[^']*'$`)
+)
 
 // scalar returns a text for a mapping in braces.
 func scalar(text string) string {
 	switch {
 	case plainScalar.MatchString(text) && !slices.Contains([]string{"null", "true", "false"}, text):
 		return text
-	case strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }):
+	case plainString.MatchString(text),
+		strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }):
 		return strconv.Quote(text)
 	}
 	return "'" + strings.ReplaceAll(text, "'", "''") + "'"

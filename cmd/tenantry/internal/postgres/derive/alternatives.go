@@ -9,6 +9,7 @@ func (r *reader) alternatives(parts []span, in *scope, u *usage, needy []*rows) 
 	if r.isBasic {
 		needy = nil
 	}
+	firstFlag := len(r.flags)
 	offers := make([][]link, len(parts))
 	for i, part := range parts {
 		start := len(r.links)
@@ -24,6 +25,8 @@ func (r *reader) alternatives(parts []span, in *scope, u *usage, needy []*rows) 
 			}
 		}
 	}
+	isAlternative := func(f flag) bool { return slices.Contains(needy, f.column.rows) }
+	r.flags = append(r.flags[:firstFlag], slices.DeleteFunc(r.flags[firstFlag:], isAlternative)...)
 	for _, first := range offers[0] {
 		if l, ok := either(first, offers[1:]); ok {
 			r.links = append(r.links, l)

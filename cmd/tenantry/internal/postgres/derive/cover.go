@@ -39,7 +39,8 @@ func Short(catalog Catalog, sql string, entries map[*Relation]Entry) ([]*Relatio
 			var short []*Relation
 			for _, scan := range result.scans {
 				_, hasEntry := entries[scan.relation]
-				isNamed := hasEntry && tenants.covers(toTenant, scan) && keys.covers(toKey, scan)
+				hasTenant := tenants.covers(toTenant, scan) || tenants[scan.relation].hasAll(scan.pathless)
+				isNamed := hasEntry && hasTenant && keys.covers(toKey, scan)
 				if scan.relation.IsTable && !isNamed {
 					short = merged(short, []*Relation{scan.relation})
 				}
@@ -58,6 +59,10 @@ type given struct {
 	// branches has each part of a union as it is written, and in the words of the derivation.
 	branches  []string
 	nullIsAll bool
+	// constants has the branches that are a constant tenant.
+	constants []string
+	// flags has the conditions of each branch of the form "select null where ...".
+	flags [][]string
 }
 
 func (g guide) add(catalog Catalog, table *Relation, sql string, nullIsAll bool) {
@@ -71,12 +76,44 @@ func (g guide) add(catalog Catalog, table *Relation, sql string, nullIsAll bool)
 			written = append(written, sql[branch[0].Start:last.Start+len(last.raw)])
 		}
 	}
-	all := slices.Clone(written)
+	entry := given{nullIsAll: nullIsAll}
 	for _, branch := range written {
-		all = append(all, Normalize(catalog, table, branch).String())
+		entry.branches = append(entry.branches, branch, Normalize(catalog, table, branch).String())
+		s, _ := parse(branch)
+		s.take("select")
+		if constant := literalOf(s).tenant(); constant != "" {
+			entry.constants = append(entry.constants, constant)
+		}
+		if flags := flagsOf(s, table); flags != nil && nullIsAll {
+			entry.flags = append(entry.flags, flags)
+		}
 	}
-	g[table] = given{all, nullIsAll}
+	g[table] = entry
 }
+
+// flagsOf returns the conditions in "null where ...", and nil for any other text. A condition that
+// is no flag is empty, and so matches no flag of a scan.
+func flagsOf(s span, table *Relation) (flags []string) {
+	isNull := s.take("null where") || s.take("null : : text where")
+	if !isNull {
+		return nil
+	}
+	_, in := new(reader).changed(table)
+	for _, part := range s.unwrapped().conjuncts() {
+		_, condition := flagOf(part, in).inTable()
+		flags = append(flags, condition)
+	}
+	return flags
+}
+
+// hasAll reports whether an entry names all constants of a scan, or all tenants under its flags.
+func (g given) hasAll(p pathless) bool {
+	isWeaker := func(flags []string) bool { return containsAll(p.flags, flags) }
+	return (p.constants != nil && containsAll(g.constants, p.constants)) ||
+		slices.ContainsFunc(g.flags, isWeaker)
+}
+
+func containsAll(list, some []string) bool { return len(merged(list, some)) == len(list) }
 
 // unionBranches returns the parts of a query that returns all their rows.
 func (s span) unionBranches() (branches []span) {
@@ -104,6 +141,9 @@ func (g given) has(w way, from *column) bool {
 		return false
 	}
 	return !slices.ContainsFunc(w.naming(from), func(e Expression) bool {
+		if !w.reachesAll() && slices.Contains(g.branches, e.notNull().branch()) {
+			return false
+		}
 		return !slices.Contains(g.branches, Naming{e}.String()) &&
 			!slices.Contains(g.branches, e.branch())
 	})

@@ -88,6 +88,10 @@ type Table struct {
 	Tenant, Key Naming
 	// NullIsAll is set if a NULL among the values of Tenant stands for all tenants.
 	NullIsAll bool
+	// Narrowed and NarrowedNullIsAll can stand in for an empty Tenant. They follow from constant
+	// tenants and flags, which nodes of 0.5.0 cannot confirm.
+	Narrowed          Naming
+	NarrowedNullIsAll bool
 	// Unindexed has the columns that the look-ups search without an index.
 	Unindexed []Unindexed
 	// IsRepeated is set if the query reads the relation more than once.
@@ -139,6 +143,15 @@ func (r *reader) read(sql string) (*Result, error) {
 	result := &Result{fields: items.fields, scans: r.scans, links: r.links}
 	items.whole().collect(result, make(map[*usage]bool))
 
+	if tenant := items.fields.find("tenant"); tenant != nil {
+		tenant.spreadConstants()
+	}
+	for _, f := range r.flags {
+		if scan, condition := f.inTable(); scan != nil {
+			scan.pathless.flags = merged(scan.pathless.flags, []string{condition})
+		}
+	}
+
 	tenants := r.search(items.fields.find("tenant"), nil)
 	keys := r.search(items.fields.find("key"), tenants)
 	for _, s := range r.scans {
@@ -156,6 +169,9 @@ func (r *reader) read(sql string) (*Result, error) {
 		t.NullIsAll = len(t.Tenant) > 0 && (t.NullIsAll || tenants.of(s).reachesAll())
 		t.Unindexed = merged(t.Unindexed, unindexed)
 	}
+	for _, t := range result.Tables {
+		t.narrow(r.scans, tenants)
+	}
 	return result, nil
 }
 
@@ -163,9 +179,7 @@ func (r *reader) read(sql string) (*Result, error) {
 // result is empty if the expression is neither a column nor a plain look-up.
 func Normalize(catalog Catalog, table *Relation, expression string) Naming {
 	r := &reader{catalog: catalog, isBasic: true}
-	row := r.scan(table)
-	row.name = "changed"
-	in := &scope{from: from{fields: row.fields, named: []*rows{row}}, isBasic: true}
+	row, in := r.changed(table)
 	s := r.parse("(" + expression + ")").unwrapped()
 	start := termOf(s, in).column
 	for len(s) == 1 && len(s[0].inner) == 1 && s[0].inner.isSubquery(0) {
@@ -184,12 +198,20 @@ func Normalize(catalog Catalog, table *Relation, expression string) Naming {
 	return ways.naming(row)
 }
 
+// changed returns a changed row of a table, and the scope of its entry.
+func (r *reader) changed(table *Relation) (*rows, *scope) {
+	row := r.scan(table)
+	row.name = "changed"
+	return row, &scope{from: from{fields: row.fields, named: []*rows{row}}, isBasic: true}
+}
+
 // reader reads a query, and collects its scans and links. It goes on after an error, but no longer
 // enters subqueries.
 type reader struct {
 	catalog Catalog
 	scans   []*rows
 	links   []link
+	flags   []flag
 	queries int
 	// isBasic follows only equal columns: no OR, no value of a subquery or an aggregate, and no key.
 	// It also keeps to the spellings of release 0.4.0.

@@ -59,13 +59,16 @@ func FuzzQuery(f *testing.F) {
 	f.Add("select a.tenant, rank() over w from a, b, c where (b.id = a.key or b.id is null) and " +
 		"coalesce(c.key, b.key) = b.key and a.id in (select max(id) from a group by tenant) and " +
 		"c.id = (select id from c limit 1) window w as (partition by a.id)")
+	f.Add("select cast('a' as text) tenant from a union all select b.id from b, (table c) c " +
+		"where c.key and c.id::text = 'x'::text and -1 = c.tenant except select (0)::int from b")
 	f.Fuzz(func(t *testing.T, sql string) {
 		catalog := anyTable()
 		changed, _ := catalog("", "t")
 		namings := []derive.Naming{derive.Normalize(catalog, changed, sql)}
 		if result, err := derive.Query(catalog, sql); err == nil {
+			result.IntegerTenants()
 			for _, table := range result.Tables {
-				namings = append(namings, table.Tenant, table.Key)
+				namings = append(namings, table.Tenant, table.Narrowed, table.Key)
 			}
 		}
 		for _, n := range namings {

@@ -3,9 +3,9 @@
 //
 // It reads the text of the query and its views. A plan would need rights that the role of the nodes
 // gets only from the migration, and would vary with the statistics. The package knows the clauses
-// of SELECT, but of an expression only its subqueries, names, equalities, tests for NULL, max, and
-// min. Package sqltext reads the expressions for times. PostgreSQL judges whether the text is
-// valid.
+// of SELECT, but of an expression only its subqueries, names, literals, equalities, tests for NULL,
+// max, and min. Package sqltext reads the expressions for times. PostgreSQL judges whether the text
+// is valid.
 //
 // A link from column A to column B means that a row can be left out, without changing the result,
 // unless its B is among the values of A. Reading one item fixes the columns tenant and key. Links
@@ -26,6 +26,14 @@
 //
 // only the group of s.org counts. Groups of another column give no path, and neither does the
 // maximum of a column that is no key.
+//
+// A use of a table without a path concerns all tenants, with two exceptions. It may serve only a
+// constant tenant. Or it may have a flag, which is a boolean column or "column = literal":
+//
+//	select 'directory' as tenant from keys                  keys: 'directory'
+//	select o.id as tenant from orgs o, users where admin    users: (select null where changed.admin)
+//
+// Neither adds a link, so they change no other entry.
 //
 // Invariants:
 //

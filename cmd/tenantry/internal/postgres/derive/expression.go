@@ -120,6 +120,9 @@ func (r *reader) comparison(s span, in *scope, u *usage, needy []*rows) {
 	} else {
 		r.expression(s, in, u)
 		r.nullTest(s, in, needy)
+		if f := flagOf(s, in); f.column != nil && slices.Contains(needy, f.column.rows) {
+			r.flags = append(r.flags, f)
+		}
 		lefts = termsOf(left, in) // now with its subqueries
 		if right.has(0, "=") {
 			rights = termsOf(right[1:], in)
@@ -231,16 +234,12 @@ func termOf(s span, in *scope) term {
 
 // cast applies a cast that keeps the text.
 func (t term) cast(typ span) term {
-	switch name := strings.ToLower(typ.String()); name {
-	case "text", "varchar", "character varying":
+	switch strings.ToLower(familyOf(typ)) {
+	case "text":
 		if t.Family == "" { // its collation may ignore case
 			return t
 		}
 		return term{t.column, textType()}
-	case "int", "integer", "int4", "int8", "bigint":
-		if t.Family == "int" {
-			return t
-		}
 	case t.Family:
 		return t
 	}

@@ -79,8 +79,9 @@ func (r *reader) project(p *projection, input, output *column) {
 	if output.isExtreme && lacksInput(p.grouped) {
 		separates = false
 	}
+	output.isSeparate = separates && slices.Contains(p.parts, input.rows)
 	switch {
-	case !separates || !slices.Contains(p.parts, input.rows):
+	case !output.isSeparate:
 	case p.hasTotals || input.rows.isOptional || output.isExtreme:
 		r.link(output, input, padded)
 	default:

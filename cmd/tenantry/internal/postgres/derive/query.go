@@ -15,6 +15,7 @@ func (r *reader) query(s span, in *scope, needy []*rows) *rows {
 	if s.take("with") {
 		in = r.with(&s, in)
 	}
+	firstScan := len(r.scans)
 	body, tail := s.cut("order " + limits)
 	var result *rows
 	if parts := body.split(setOperators); len(parts) == 1 && body.has(0, "select") {
@@ -27,8 +28,9 @@ func (r *reader) query(s span, in *scope, needy []*rows) *rows {
 		}
 	}
 	if tail.index(limits) < len(tail) { // any row may push out another
-		return r.limited(result)
+		result = r.limited(result)
 	}
+	result.scans = r.scans[firstScan:]
 	return result
 }
 
@@ -102,11 +104,18 @@ func unknownRows() *rows {
 func (r *reader) compound(s span, in *scope) *rows {
 	var branches []*rows
 	comparesRows := s.index("except intersect") < len(s)
+	operator := -1 // its position before the part
 	for i, part := range s.split(setOperators) {
+		onlyRemoves := s.isAny(operator, "except intersect")
+		operator += len(part) + 1
 		keepsAll := part.take("all")
 		part.take("distinct")
 		comparesRows = comparesRows || (i > 0 && !keepsAll)
-		branches = append(branches, r.branch(part, in))
+		firstScan := len(r.scans)
+		branch := r.branch(part, in)
+		branch.scans = r.scans[firstScan:]
+		branch.onlyRemoves = onlyRemoves
+		branches = append(branches, branch)
 	}
 	if len(branches) == 0 {
 		r.stumble(s, in)
@@ -166,6 +175,9 @@ func (r *reader) combine(branches []*rows, separates func(Type) bool) *rows {
 		for _, b := range branches {
 			input := b.fields[i].column
 			inputs = append(inputs, input)
+			if !b.onlyRemoves {
+				c.branches = append(c.branches, input)
+			}
 			c.usage.add(&input.usage)
 			c.sources = merged(c.sources, input.sources)
 			if input.Family != "" {
@@ -176,12 +188,14 @@ func (r *reader) combine(branches []*rows, separates func(Type) bool) *rows {
 			c.sources = nil
 		}
 		if len(types) != 1 { // a conversion may change the text
+			c.isSeparate = separates(Type{})
 			continue
 		}
 		c.Type = types[0]
+		c.isSeparate = separates(c.Type)
 		r.links = append(r.links, link{from: inputs, to: c, relates: repeated})
 		for _, input := range inputs {
-			if separates(c.Type) {
+			if c.isSeparate {
 				r.link(c, input, repeated)
 			}
 		}
@@ -267,6 +281,7 @@ func (r *reader) target(s span, in *scope, result *rows) {
 		c.isExtreme = true
 	}
 	c.input = t.column
+	c.constant = literalOf(s).tenant()
 	c.Type = t.Type
 	c.sources = sourcesOf(s, in)
 	if s.makesRows() {

@@ -9,6 +9,9 @@ type rows struct {
 	fields       fields
 	// relation is set for the scan of a relation that is no view.
 	relation *Relation
+	pathless pathless // of a scan
+	// scans are the scans within a query.
+	scans []*rows
 	// usage decides which rows exist.
 	usage usage
 	// projection is set if a column has an input.
@@ -16,6 +19,8 @@ type rows struct {
 	// isOptional is set once an outer join puts NULLs in place of missing rows. From then on, leaving
 	// out a row with a value can add a row with NULL.
 	isOptional bool
+	// onlyRemoves is set for the query after EXCEPT or INTERSECT.
+	onlyRemoves bool
 }
 
 // whole returns the usage of the rows with all their columns.
@@ -45,6 +50,12 @@ type column struct {
 	sources []Source
 	// input is the column whose text this column of a subquery repeats, or nil.
 	input *column
+	// branches are the columns from which the column of a union takes its values.
+	branches []*column
+	// isSeparate is set if the rows with one value depend only on the inputs with that value.
+	isSeparate bool
+	// constant is the SQL of its only value besides NULL, if that can name a tenant.
+	constant string
 	// isExtreme is set if the text comes from only one row of a group, as with max.
 	isExtreme bool
 	// isMany is set if it stands for an unknown number of columns, as in the result of a function.
@@ -52,6 +63,25 @@ type column struct {
 	// isFiltered is set if a condition compares it with something other than a column.
 	isFiltered bool
 	usage      usage
+}
+
+// inputs returns the columns whose values the column repeats.
+func (c *column) inputs() []*column {
+	if c.input != nil {
+		return []*column{c.input}
+	}
+	return c.branches
+}
+
+// leaves follows the inputs to their ends.
+func (c *column) leaves() (all []*column) {
+	for _, input := range c.inputs() {
+		all = merged(all, input.leaves())
+	}
+	if all == nil {
+		return []*column{c}
+	}
+	return all
 }
 
 // field is a column under a name, which is empty if it is unknown.

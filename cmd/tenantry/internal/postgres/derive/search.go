@@ -264,6 +264,17 @@ func (e Expression) onlyNull() Expression {
 	return e
 }
 
+// notNull returns a look-up that finds all that the expression does, except for NULL.
+func (e Expression) notNull() Expression {
+	if e.Result == "" {
+		e.Result = e.Input
+		e.Rest = " where " + e.Input + " is not null"
+	} else {
+		e.Rest += " and " + e.Result + " is not null"
+	}
+	return e
+}
+
 func (t Type) toText() string {
 	if t == textType() {
 		return ""
@@ -286,7 +297,7 @@ func (n Naming) String() string {
 		return ""
 	case len(n) == 1 && n[0].Result == "":
 		return n[0].Input
-	case len(n) == 1:
+	case len(n) == 1 && n[0].Result != "null":
 		return "(select " + n[0].Result + n[0].Rest + ")"
 	}
 	branches := make([]string, len(n))

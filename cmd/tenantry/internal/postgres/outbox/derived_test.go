@@ -26,6 +26,8 @@ type drawer struct {
 	tables  []string // that the query uses
 	views   []string // statements
 	ctes    []string // names in scope
+	// hasLiterals adds flags and constant columns.
+	hasLiterals bool
 }
 
 const drawnTables = 6
@@ -85,6 +87,8 @@ func (d *drawer) from(depth int, outer []string) (sql string, own []string) {
 func (d *drawer) condition(depth int, own, others []string) string {
 	x, y, all := d.column(own), d.column(others), slices.Concat(own, others)
 	switch n := d.IntN(20); {
+	case d.hasLiterals && n >= 13:
+		return d.one(x+" = 2", "1 = "+x, x+"::text = '3'", y+" = 2", x+" >= 2", x+" = 1 or "+x+" = "+y)
 	case n < 4:
 		return fmt.Sprintf(d.one("%s and %s", "%s and %s", "%s or %s", "(%s or %s)", "not (%s and %s)",
 			"case when true and %s and true then %s else true end"),
@@ -135,6 +139,9 @@ func (d *drawer) selection(depth int, outer []string) string {
 	a, b, c := d.column(own), d.column(all), d.column(own)
 	if len(own) == 1 && d.IntN(2) == 0 {
 		_, c, _ = strings.Cut(c, ".")
+	}
+	if d.hasLiterals {
+		a = d.one(a, a, a, "1::int", "'2'::int")
 	}
 	head, tail := "select ", ""
 	switch n := d.IntN(16); {
@@ -202,9 +209,9 @@ func TestDerivedTables(t *testing.T) {
 	app := r.connect("app")
 	createDrawnTables(app)
 	database := &postgres.Database{Pool: r.pool()}
-	var changed, precise int
-	for seed := range *derivedSeeds {
-		d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0))}
+	var changed, precise, narrowed int
+	for seed := range *derivedSeeds * 3 / 2 {
+		d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), hasLiterals: seed >= *derivedSeeds}
 		query := "select a as tenant, b as key, c from (" + d.query(1+d.IntN(2), nil) + ") q"
 		app.exec(d.setUp())
 		set := parseKinds(t, fmt.Sprintf("kinds: [{name: k, class: reference, ttl: 1h, "+
@@ -212,6 +219,9 @@ func TestDerivedTables(t *testing.T) {
 		derived, err := database.Derive(t.Context(), set.Kinds()[0])
 		if err != nil {
 			t.Fatalf("seed %d: %v\n%s\n%q", seed, err, query, d.views)
+		}
+		if derived.IsNarrowed() {
+			narrowed++
 		}
 		expectColumnsOfView(app, derivedKinds(t, query, derived).Kind("k"))
 		var namings []string
@@ -258,7 +268,8 @@ func TestDerivedTables(t *testing.T) {
 		}
 	}
 	t.Logf("%d items have changed, and %d had only their own name", changed, precise)
-	if precise <= changed/5 {
+	t.Logf("%d queries have entries with constants or flags", narrowed)
+	if precise <= changed/5 || narrowed == 0 {
 		t.Error("the entries name too much to show anything")
 	}
 }
