@@ -60,7 +60,7 @@ func (d *Database) Check(ctx context.Context, set *kinds.Set) (all []Finding, er
 		}
 		if k.Query() != "" {
 			steps = append(steps, c.describe, c.indexes, c.clock, c.sample, c.items, c.entries,
-				c.duplicates, c.unread, c.roles)
+				c.collisions, c.duplicates, c.unread, c.roles)
 		}
 		steps = append(steps, c.lookUps)
 		for _, step := range steps {
