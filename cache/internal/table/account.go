@@ -1,6 +1,7 @@
 package table
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 
@@ -32,7 +33,8 @@ type Priority uint8
 
 // The priorities, the lowest first.
 const (
-	Reference Priority = iota
+	spare Priority = iota // of no table, so it evicts nothing
+	Reference
 	Bulk
 	Critical
 )
@@ -104,7 +106,7 @@ func (a *Account) Evict(p Priority) bool {
 
 // tableToEvict returns a table with entries of the lowest priority up to limit, or nil. Each
 // reference entry has the same chance that its table is chosen. Of the others, the largest table
-// goes first, which leaves the smaller ones complete.
+// goes first, which leaves the smaller ones complete. A surplus of absences precedes both.
 func (a *Account) tableToEvict(limit Priority) (chosen *Table) {
 	references := 0
 	for t := a.tables; t != nil; t = t.next {
@@ -121,10 +123,13 @@ func (a *Account) tableToEvict(limit Priority) (chosen *Table) {
 			chosen = t
 		}
 	}
-	return chosen
+	if chosen == nil {
+		return nil
+	}
+	return cmp.Or(a.tableWithSurplus(chosen.priority), chosen)
 }
 
-// Sweep removes the entries that can no longer answer anything.
+// Sweep removes the entries that can no longer answer anything, and the expired absences of a flood.
 func (a *Account) Sweep(now clock.Instant) {
 	if now < a.sweepAt {
 		return
@@ -132,13 +137,18 @@ func (a *Account) Sweep(now clock.Instant) {
 	a.sweepAt = clock.End
 	for t := a.tables; t != nil; t = t.next {
 		for e := range t.All {
-			if end := e.Expires.Add(t.user.KeptFor()); now < end {
+			end := e.Expires.Add(t.user.KeptFor())
+			if t.isFlooded && e.isAbsence() {
+				end = e.Expires
+			}
+			if now < end {
 				a.sweepAt = min(a.sweepAt, end)
 				continue
 			}
 			t.NoteLoss()
 			t.Delete(e)
 		}
+		t.isFlooded = t.isFlooded && t.surplus() > 0
 	}
 }
 

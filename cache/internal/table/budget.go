@@ -20,6 +20,8 @@ type Budget struct {
 	limit   atomic.Int64
 	bytes   atomic.Int64
 	entries [Critical + 1]atomic.Int64
+	// lastSurplus is the account that has last added to a surplus of absences, or nil.
+	lastSurplus atomic.Pointer[Account]
 
 	mu       sync.Mutex
 	accounts []*Account // unordered
@@ -60,6 +62,7 @@ func (b *Budget) Open(a *Account, owner Owner, mu *sync.Mutex) {
 // Close removes an account without tables, and frees its charges. Call it once.
 func (b *Budget) Close(a *Account) {
 	a.Charge(-a.Bytes())
+	b.lastSurplus.CompareAndSwap(a, nil)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	last := len(b.accounts) - 1
@@ -96,6 +99,10 @@ const evictionTries = 64
 // reserve charges n bytes to the node, and evicts entries of large accounts if needed. The caller
 // holds the mutex of own.
 func (b *Budget) reserve(n int64, own *Account, p Priority) bool {
+	if p == spare && b.Bytes()+n > b.Limit()/8*7 { // a fuller node may deactivate cold tenants
+		return false
+	}
+	b.evictSurplus(n, own)
 	for range evictionTries {
 		used := b.bytes.Load()
 		if used+n > b.limit.Load() {

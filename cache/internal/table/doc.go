@@ -9,6 +9,7 @@
 //   - An entry is immutable. A change puts a new one into its slot, so a read takes no lock.
 //   - A table that loses an entry, or has no room for one, first stops being complete (C10).
 //   - The charged bytes never exceed a budget, except for a moment after it was reduced.
+//   - Beyond a few, absences evict no entry of their own priority, and go first (absences.go).
 //
 // # Concurrency
 //

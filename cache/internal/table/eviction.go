@@ -189,6 +189,9 @@ func evictionRank(reads, since uint32, byRecency bool) uint32 {
 
 // victim returns the next entry to evict from a table that has some.
 func (t *Table) victim() (worst *Entry) {
+	if t.surplus() > 0 {
+		return t.nextAbsence()
+	}
 	all := t.slots.Load()
 	v, epoch := t.ensureEvictor(len(all.at)), t.epoch.Load()
 	byRecency := t.account.budget.random.Float64() < v.recency

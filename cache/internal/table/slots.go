@@ -8,10 +8,11 @@ import (
 // slots is an open-addressing hash table with linear probing. Reads take no lock. A removed entry
 // leaves a tombstone, so that a concurrent reader never misses a key that is present.
 type slots struct {
-	at      []atomic.Pointer[Entry]
-	used    int // slots with an entry or a tombstone
-	entries int
-	hand    int // the slot that eviction examined last
+	at       []atomic.Pointer[Entry]
+	used     uint32 // slots with an entry or a tombstone
+	absences uint32
+	entries  int
+	hand     int // the slot that eviction examined last
 }
 
 // minSlots is the size of a new table: one cache line.
@@ -48,7 +49,14 @@ func (s *slots) find(hash uint32, key string) (e *Entry, slot int) {
 
 // put stores an entry in the slot that find has returned.
 func (s *slots) put(slot int, e *Entry) {
-	switch s.at[slot].Swap(e) {
+	old := s.at[slot].Swap(e)
+	if old.isAbsence() {
+		s.absences--
+	}
+	if e.isAbsence() {
+		s.absences++
+	}
+	switch old {
 	case nil:
 		s.used++
 		s.entries++
@@ -61,7 +69,7 @@ func (s *slots) put(slot int, e *Entry) {
 // quarters, searches grow quadratically. The size stays if tombstones take most of the space.
 func (s *slots) nextSize() int {
 	switch {
-	case (s.used+1)*4 <= len(s.at)*3:
+	case (int(s.used)+1)*4 <= len(s.at)*3:
 		return 0
 	case (s.entries+1)*2 > len(s.at):
 		return len(s.at) * 2

@@ -7,16 +7,17 @@ import (
 
 // Table holds the entries of one kind of one tenant. [Account.Add] makes it usable.
 type Table struct {
-	slots    atomic.Pointer[slots]
-	rest     atomic.Pointer[Entry]
-	evictor  atomic.Pointer[evictor]
-	epoch    atomic.Uint32 // of the evictor
-	edits    uint32
-	losses   uint32
-	priority Priority
-	user     User
-	account  *Account
-	next     *Table // of the account
+	slots     atomic.Pointer[slots]
+	rest      atomic.Pointer[Entry]
+	evictor   atomic.Pointer[evictor]
+	epoch     atomic.Uint32 // of the evictor
+	edits     uint32
+	losses    uint32
+	priority  Priority
+	isFlooded bool // from a refused absence until a sweep leaves no surplus
+	user      User
+	account   *Account
+	next      *Table // of the account
 }
 
 // User is the user of a table.
@@ -130,7 +131,7 @@ func (t *Table) Put(d *Draft) (old, e *Entry) {
 	switch {
 	case old != nil && e.Bytes() <= old.Bytes():
 		a.Charge(e.Bytes() - old.Bytes())
-	case t.makeRoom(e):
+	case t.admit(e, old == nil):
 		replaced, slot = t.slots.Load().find(e.hash, d.Key) // it may have been evicted
 		if replaced != nil {
 			a.Charge(-replaced.Bytes())
@@ -155,9 +156,9 @@ func (t *Table) Put(d *Draft) (old, e *Entry) {
 }
 
 // makeRoom charges an entry, and adds slots if it needs them. It reports whether both fit.
-func (t *Table) makeRoom(e *Entry) bool {
+func (t *Table) makeRoom(e *Entry, p Priority) bool {
 	a := t.account
-	if !a.Reserve(e.Bytes(), t.priority) {
+	if !a.Reserve(e.Bytes(), p) {
 		return false
 	}
 	s := t.slots.Load()
@@ -169,7 +170,7 @@ func (t *Table) makeRoom(e *Entry) bool {
 	if old, _ := s.find(e.hash, e.Key()); old != nil || size == 0 {
 		return true
 	}
-	if !a.Reserve(growth, t.priority) {
+	if !a.Reserve(growth, p) {
 		a.Charge(-e.Bytes())
 		return false
 	}
@@ -191,7 +192,7 @@ func (t *Table) resize(size int, reserved int64) {
 }
 
 // Crowds reports whether a new entry with a payload of n bytes would evict one of this table, or
-// find none to evict.
+// find none to evict. A surplus of absences does not count.
 func (t *Table) Crowds(n int) bool {
 	a, need := t.account, int64(entrySize+n)
 	need += need/4 + t.slots.Load().growth() // the allocator rounds up
@@ -199,7 +200,7 @@ func (t *Table) Crowds(n int) bool {
 		return false // Put evicts nothing for a value that is larger than the budget
 	}
 	victim := a.tableToEvict(t.priority)
-	return victim == nil || victim == t
+	return victim == nil || (victim == t && t.surplus() <= 0)
 }
 
 // Delete removes the entry of an item that does not exist. The table stays complete.
@@ -221,6 +222,6 @@ func (t *Table) remove(e *Entry) {
 	t.account.Charge(-old.Bytes())
 	t.account.budget.entries[t.priority].Add(-1)
 	t.edits++
-	s.at[slot].Store(tombstone)
+	s.put(slot, tombstone)
 	s.entries--
 }

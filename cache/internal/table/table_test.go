@@ -32,7 +32,7 @@ func newTable(limit int64) *Table {
 // A table behaves like a map until it loses an entry, and then it is no longer complete.
 func TestTableBehavesLikeAMap(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
-		limit := rapid.SampledFrom([]int64{2 << 10, 1 << 20}).Draw(r, "limit")
+		limit := rapid.SampledFrom([]int64{2 << 10, 4 << 10, 1 << 20}).Draw(r, "limit")
 		all, model := newTable(limit), map[string]*Entry{}
 		all.SetRest(new(Draft).Entry())
 		keys := rapid.StringMatching(`[a-f]{1,2}`)
@@ -42,6 +42,11 @@ func TestTableBehavesLikeAMap(t *testing.T) {
 				d := Draft{Key: keys.Draw(r, "key"), Value: make([]byte, size)}
 				_, model[d.Key] = all.Put(&d)
 			},
+			"put absences": func(r *rapid.T) {
+				for _, key := range rapid.SliceOfN(keys, 1, 40).Draw(r, "keys") {
+					_, model[key] = all.Put(&Draft{Key: key, Head: Head{Absent: true}})
+				}
+			},
 			"delete": func(r *rapid.T) {
 				if e := all.Get(keys.Draw(r, "key")); e != nil {
 					all.Delete(e)
@@ -49,6 +54,9 @@ func TestTableBehavesLikeAMap(t *testing.T) {
 				}
 			},
 			"": func(r *rapid.T) {
+				if got, want := all.slots.Load().absences, all.Count((*Entry).isAbsence); int(got) != want {
+					r.Fatalf("counted %d absences, want %d", got, want)
+				}
 				kept := 0
 				for key, want := range model {
 					got, isOwn := all.Lookup(all.account.budget.Hash(key), key)
