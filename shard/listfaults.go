@@ -66,7 +66,7 @@ func (l *loader) checkAbsent(ctx context.Context, t *tenant,
 	kinds := l.kinds.Load()
 	hasNone := !slices.ContainsFunc(kinds.listed, func(k *cache.Kind) bool { return absent[k] == nil })
 	if hasNone && !t.cache.HasItem(ctx, kinds.cached) {
-		return t.pinned
+		return t.pinned || t.isNewAndExists()
 	}
 	for _, k := range kinds.listed {
 		switch err := absent[k]; {

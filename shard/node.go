@@ -278,7 +278,7 @@ func (n *Node) Read(ctx context.Context, tenant, kind, key string,
 	}
 	a, err = n.cache.ReadThrough(ctx, tenant, k, key, o)
 	if err == nil && !a.Absent && k.Class != cache.OnDemand && k.Items == nil {
-		n.unknown.remove(tenant) // the next read may activate it
+		n.noteItem(tenant, &o)
 	}
 	return a, err
 }

@@ -83,7 +83,7 @@ func (n *Node) mayNotExist(t *tenant) bool {
 		return false
 	}
 	exists := t.cache.HoldsItem(n.kinds.Load().cached)
-	t.setExists(exists)
+	t.noteExists(exists)
 	return !exists
 }
 
@@ -95,10 +95,30 @@ func (t *tenant) isUnproven(now time.Duration) bool {
 	return !t.exists && t.state == Live && now-t.stateSince >= emptyTimeout
 }
 
-func (t *tenant) setExists(exists bool) {
+// noteExists records a sign that the tenant exists. A missing sign undoes no earlier one.
+func (t *tenant) noteExists(exists bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.exists = exists
+	t.exists = t.exists || exists
+}
+
+// isNewAndExists reports whether the tenant is not live yet, but is known to exist.
+func (t *tenant) isNewAndExists() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.exists && t.state != Live
+}
+
+// noteItem activates a tenant that was taken for unknown, because a read has found one of its
+// items. The next read may ask for a wrong key, and its activation would be rejected again.
+func (n *Node) noteItem(name string, o *cache.ReadOptions) {
+	if !n.unknown.has(name) {
+		return
+	}
+	n.unknown.remove(name)
+	if t := n.tenantWithOptions(name, o); t != nil {
+		t.noteExists(true)
+	}
 }
 
 // isKnown asks the origin whether a new tenant without any item exists. Without an answer, the
@@ -108,6 +128,6 @@ func (l *loader) isKnown(ctx context.Context, t *tenant, kinds []*cache.Kind) bo
 		return true
 	}
 	exists, err := l.exists(ctx, t.name)
-	t.setExists(exists)
-	return exists || err != nil
+	t.noteExists(exists || t.cache.HoldsItem(kinds)) // a read may have found one meanwhile
+	return t.isNewAndExists() || err != nil
 }

@@ -99,3 +99,23 @@ func TestTenantExists(t *testing.T) {
 		}
 	})
 }
+
+// A directory of API keys is a tenant that the origin does not know. Wrong keys come first.
+func TestItemProvesThatTenantExists(t *testing.T) {
+	exists := func(context.Context, string) (bool, error) {
+		time.Sleep(time.Millisecond)
+		return false, nil
+	}
+	testNode(t, Config{Exists: exists}, func(f *fixture) {
+		f.origin.empty = true
+		f.read("directory", "cost", "x")
+		f.wait(time.Second)
+		f.wantState("directory", Cold)
+		f.want("directory", "user", "a", "1 fresh origin")
+		f.read("directory", "cost", "x")
+		f.wait(time.Minute)
+		f.wantState("directory", Live)
+		f.want("directory", "user", "a", "1 fresh origin")
+		f.want("directory", "user", "a", "1 fresh memory")
+	})
+}
