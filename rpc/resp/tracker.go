@@ -235,7 +235,8 @@ func (t *tracker) remove(e *trackedEntry) {
 }
 
 // add tracks an entry that a client gets now. It was read after start. It returns false if the
-// tracker cannot tell the client of the next change, or if the value is not current.
+// tracker cannot tell the client of the next change, if the value is not current, or if it has no
+// room for an absence.
 func (t *tracker) add(c *nearCache, k request.Key, name string, res *dispatch.Result,
 	start time.Time) bool {
 	now := time.Now()
@@ -243,6 +244,10 @@ func (t *tracker) add(c *nearCache, k request.Key, name string, res *dispatch.Re
 	defer t.feeds.Unlock()
 	of, id := t.feeds.Lookup(k.Tenant), feed.Entry{Kind: k.Kind, Key: k.Key}
 	if of == nil || !of.Covers(id, res, start, now) {
+		return false
+	}
+	isHalfFull := c.order.Len() > maxTrackedByOne/2 || t.bytes > t.scale(maxTrackedBytes)/2
+	if res.Absent && isHalfFull { // a flood of wrong keys must not push out the values
 		return false
 	}
 	f := t.tenant(k.Tenant, of)

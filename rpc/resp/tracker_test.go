@@ -415,6 +415,9 @@ func TestTrackedEntriesAreLimited(t *testing.T) {
 		clients[i/100].want(fmt.Sprint("GET 123:role:", i), "1")
 	}
 	clients[0].wantPush(invalidate("123:role:0"))
+
+	node.Set("123", "role", "wrong", cache.Answer{Absent: true, TTL: time.Hour})
+	clients[1].wantNoCopy("123:role:wrong", "_") // it would push out a value
 }
 
 // An MGET that repeats a large value 1,000 times needs memory for one copy.
