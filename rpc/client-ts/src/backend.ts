@@ -1,6 +1,6 @@
 import type { Entry } from "./entry.js";
 import type { TenantryError } from "./errors.js";
-import type { Question } from "./rules.js";
+import type { Question, Terms } from "./rules.js";
 import type {
   AgeOptions,
   CallOptions,
@@ -21,6 +21,8 @@ export interface Backend {
   /** Works like `decide`, but may reduce a fresh decision to a boolean. */
   allows?(question: Question, options?: AgeOptions): boolean | Decision | Promise<Decision>;
   decideMany(question: Question, operations: string[], options?: AgeOptions): Promise<Decision[]>;
+  /** Returns the settings of decisions, or undefined if no session tells them. */
+  terms?(tenant: string, options?: CallOptions): Terms | Promise<Terms | undefined>;
   watch(tenant: string, options: WatchOptions): AsyncIterable<WatchEvent>;
   stats(): Stats;
   close(): void;

@@ -1,8 +1,15 @@
 import type { Backend, Decider, OnDemandKind, PassOptions } from "./backend.js";
-import { parseBalance, parseCost, parsePermissions, parseStatus } from "./documents.js";
+import {
+  parseAccount,
+  parseBalance,
+  parseCost,
+  parsePermissions,
+  parseStatus,
+  parseWallet,
+} from "./documents.js";
 import type { Entry } from "./entry.js";
 import { invalid, TenantryError, unavailable } from "./errors.js";
-import { idText, quantityOf } from "./names.js";
+import { checkKey, idText, quantityOf } from "./names.js";
 import { Recorder } from "./recorder.js";
 import { Remote } from "./remote.js";
 import { absent, isAllowed, MAX_OPERATIONS, type Question } from "./rules.js";
@@ -16,6 +23,7 @@ import type {
   Decision,
   DecisionOptions,
   Document,
+  Freshness,
   Id,
   Item,
   Logger,
@@ -32,7 +40,7 @@ const CALL = ["timeoutMs", "signal", "traceparent"];
 const AGE = ["maxAgeMs", "current", ...CALL];
 const READ = [...AGE, "minVersion", "after"];
 const COST = ["quantity", ...AGE];
-const CREDITS = ["userId", ...COST];
+const CREDITS = ["userId", "skipBalanceIfFree", ...COST];
 const MANY = ["skipCredits", ...COST];
 const ALLOWED = [...MANY, "acceptStaleMs"];
 const PASS = ["query", ...CALL];
@@ -134,7 +142,8 @@ export class Client {
 
   /**
    * Returns the cost of an operation, and whether the user can afford it. Without the property
-   * `userId`, it only checks that the operation has a cost. A check reserves nothing.
+   * `userId`, it only checks that the operation has a cost. A check reserves nothing. With
+   * `skipBalanceIfFree`, a cost of 0 waits for no balance, so `available` may be missing.
    *
    * **The result is an object, so `if (await client.checkCredits(…))` passes for a no.** Test its
    * property `allowed`.
@@ -142,12 +151,13 @@ export class Client {
   async checkCredits(
     tenant: Id,
     operation: Id,
-    options: CostOptions & { userId?: Id } = {},
+    options: CostOptions & { userId?: Id; skipBalanceIfFree?: boolean } = {},
   ): Promise<Decision> {
     checkOptions(options, CREDITS);
     // An undefined user must not get the yes of a mere price.
     if ("userId" in options) {
       const q = this.#question("afford", tenant, operation, options.userId, options);
+      q.hidesBalance = options.skipBalanceIfFree === true;
       return this.#decider.decide(q, options);
     }
     return this.#decider.decide(this.#question("price", tenant, operation, "", options), options);
@@ -199,6 +209,33 @@ export class Client {
   /** Returns the credits of a payer, such as a user or an account, with the origin's digits. */
   getCreditBalance(tenant: Id, userId: Id, options?: ReadOptions): Promise<Answer<string>> {
     return this.#getAs(tenant, "credit-balance", userId, options, (j) => parseBalance(j)?.text);
+  }
+
+  /**
+   * Returns the credits of the user's payer (`decisions.payer`), with the origin's digits. An
+   * unlimited balance is "Infinity", and a missing one is `not_found`.
+   */
+  async getUserCredits(tenant: Id, userId: Id, options?: AgeOptions): Promise<Answer<string>> {
+    checkOptions(options, AGE);
+    // Without terms, only a node knows the payer. It names the balance for any operation.
+    const q = this.#question("authorize", tenant, "getUserCredits", userId);
+    checkKey("userId", q.user);
+    const terms = await this.#backend.terms?.(q.tenant, options);
+    if (!terms) {
+      const { available, freshness } = await this.#backend.decide(q, options);
+      if (available === undefined) throw noPayer(q.user, freshness);
+      return { value: available, freshness };
+    }
+    let payer = terms.payer === "tenant" ? q.tenant : q.user;
+    if (terms.payer === "account") {
+      const account = await this.#getAs(tenant, "user-status", userId, options, parseAccount);
+      if (!account.value) throw noPayer(q.user, account.freshness);
+      payer = account.value;
+    }
+    return this.#getAs(tenant, "credit-balance", payer, options, (json) => {
+      const wallet = parseWallet(json);
+      return wallet?.unlimited && terms.unlimited ? "Infinity" : wallet?.text || undefined;
+    });
   }
 
   getConfig<T = unknown>(tenant: Id, name: Id, options?: ReadOptions): Promise<Answer<T>> {
@@ -301,6 +338,11 @@ export class Client {
       );
     }
   }
+}
+
+function noPayer(user: string, freshness: Freshness): TenantryError {
+  const message = `no balance pays for the user ${JSON.stringify(user)}`;
+  return new TenantryError("not_found", message, { reason: "absent", freshness });
 }
 
 function toDocument<T>(

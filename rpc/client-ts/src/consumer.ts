@@ -57,10 +57,13 @@ export class SmartCRMConsumer {
     this.isConnected = true;
   }
 
-  /** Returns false also for an unknown operation or user. It rejects for a stale yes. */
+  /**
+   * Returns false also for an unknown operation or balance. A cost of 0 needs no balance, and waits
+   * for none. It rejects for a stale yes.
+   */
   async checkCredits(operationCode: Id, userId: Id, options?: OptionsOrIndex): Promise<boolean> {
     const { current } = this.#bounds(options);
-    const bounds = enforced({ userId, current }, this.#stale);
+    const bounds = enforced({ userId, current, skipBalanceIfFree: true }, this.#stale);
     const asked = this.client.checkCredits(this.tenantId, operationCode, bounds);
     const decision = await this.#count("critical", asked);
     return decision !== undefined && isAllowed(decision, this.#stale);
@@ -71,6 +74,13 @@ export class SmartCRMConsumer {
     const asked = this.client.getCreditCost(this.tenantId, operationCode, this.#bounds(options));
     const cost = await this.#count("critical", asked);
     return cost && Number(cost.value);
+  }
+
+  /** Returns the balance that pays for the user, for display. An unlimited one is Infinity. */
+  async getUserCredits(userId: Id, options?: OptionsOrIndex): Promise<number | undefined> {
+    const asked = this.client.getUserCredits(this.tenantId, userId, this.#bounds(options));
+    const credits = await this.#count("critical", asked);
+    return credits && Number(credits.value);
   }
 
   async getRolePermissions(roleId: Id, options?: OptionsOrIndex): Promise<string[] | null> {

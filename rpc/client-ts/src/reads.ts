@@ -107,7 +107,7 @@ export async function decideFromReads(
 
   const known = { terms, get: (kind: string, key: string) => copyOf(kind, key, performance.now()) };
   const load = async ([kind, key]: Name) => {
-    const copy = known.get(kind, key);
+    const copy = known.get(kind, key) ?? fetched.get(`${kind}/${key}`);
     if (copy) return copy;
     if (kind === "credit-balance" && skipsBalance(q, known)) return undefined;
     const entry = await readInSession(router, call, q.tenant, toItem(kind, key), "input", session);
@@ -120,9 +120,16 @@ export async function decideFromReads(
     const entry = await load(name);
     if (name[0] === "user-status") await Promise.all(dependentsOf(q, terms, entry).map(load));
   };
-  const names = inputsOf(q, operations, terms);
+  const loadAll = async () => {
+    if (q.type === "afford" && q.hidesBalance) {
+      // Only the cost shows whether the balance is worth a wait.
+      const cost = await load(["credit-config", q.operation]);
+      if (!cost || skipsBalance(q, { terms, get: () => cost })) return;
+    }
+    await Promise.all(inputsOf(q, operations, terms).map(loadWithDependents));
+  };
   // If the origin hangs, the node needs the rest of the time for its own answer.
-  await atMost(call.timeoutMs / 3, names.map(loadWithDependents));
+  await atMost(call.timeoutMs / 3, loadAll());
 
   // A copy may have ended during the wait.
   const get = (kind: string, key: string) => {
@@ -143,11 +150,11 @@ export async function decideFromReads(
  * Waits in steps, so that a blocked event loop costs only one. Otherwise each decision of a burst
  * would become a unary call, which takes far more CPU than its reads.
  */
-function atMost(ms: number, work: unknown[]): Promise<unknown> {
+function atMost(ms: number, work: Promise<void>): Promise<unknown> {
   let timer: NodeJS.Timeout;
   let steps = WAIT_STEPS;
   return new Promise((resolve, reject) => {
     timer = setInterval(() => --steps > 0 || resolve(undefined), ms / WAIT_STEPS).unref();
-    Promise.all(work).then(resolve, reject);
+    work.then(resolve, reject);
   }).finally(() => clearInterval(timer));
 }

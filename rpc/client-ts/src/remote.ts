@@ -124,6 +124,15 @@ export class Remote implements Backend {
     });
   }
 
+  terms(tenant: string, options?: CallOptions): Promise<Terms | undefined> {
+    checkName("tenant", tenant);
+    return this.#calls.run(options, async (call) => {
+      const router = await this.#routers.current();
+      const session = await router.route(call, tenant);
+      return session?.terms;
+    });
+  }
+
   readMany(tenant: string, keys: Key[], options?: AgeOptions) {
     checkName("tenant", tenant);
     return this.#calls.run(options, (call) =>

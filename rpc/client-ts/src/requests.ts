@@ -73,7 +73,8 @@ export function ask(
   }
   return async ({ entitlement, url }, options) => {
     try {
-      const m = await entitlement.checkCredits(request, options);
+      const skipBalanceIfFree = q.hidesBalance === true;
+      const m = await entitlement.checkCredits({ ...request, skipBalanceIfFree }, options);
       checkRules(url, m.rules);
       const reasons = m.canAfford ? [] : [tooFewCredits(m.creditCost, m.availableCredits)];
       return toDecision(m.canAfford, reasons, toFreshness(m.freshness), m);

@@ -182,7 +182,7 @@ class Memory implements Backend {
   async decideMany(q: Question, operations: string[], options?: AgeOptions): Promise<Decision[]> {
     for (const operation of operations) checkKey("operations", operation);
     const decisions = decideAll(q, operations, {
-      terms: this.#terms(),
+      terms: this.terms(),
       final: true,
       freshness: this.#freshness(options),
       get: (kind, key) => ({ json: this.#values.get(nameOf(q.tenant, kind, key)) }),
@@ -213,7 +213,7 @@ class Memory implements Backend {
     this.#changes.emit("change");
   }
 
-  #terms(): Terms {
+  terms(): Terms {
     const defaults = this.preset ? PRESETS[this.preset] : NO_PRESET;
     const { payer, unpriced, plan } = this.decisions;
     return {

@@ -169,6 +169,9 @@ func (s *Service) decide(q *Question, settings decision.Settings, inputs []dispa
 	var fatal error
 	d.Verdict, err = decision.Decide(q.Question, func() decision.Settings { return settings },
 		func(name decision.Input, optional bool) (decision.Document, bool, error) {
+			if optional && q.HidesBalance && !q.Type.ChecksRoles() { // others use skippingBalance
+				return decision.Document{}, false, errNotNeeded
+			}
 			i, k := 0, s.names.Key(q.key(name.Kind, name.Key))
 			for i < len(inputs) && inputs[i].Key != k {
 				i++

@@ -61,6 +61,7 @@ func newQuestion(question decision.Question, quantity *string, req boundedReques
 func (s *Service) CheckCredits(ctx context.Context,
 	req *tenantryv1.CheckCreditsRequest) (*tenantryv1.CheckCreditsResponse, error) {
 	asked := decision.ForCredits(req.GetTenant(), req.GetOperation(), req.GetUserId())
+	asked.HidesBalance = req.GetSkipBalanceIfFree()
 	q, err := newQuestion(asked, req.Quantity, req, req.GetAfter())
 	if err != nil {
 		return nil, err

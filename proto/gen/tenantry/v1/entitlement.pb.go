@@ -32,6 +32,9 @@ type CheckCreditsRequest struct {
 	// Multiplies the cost exactly. A decimal number above 0 with at most 64 digits, such
 	// as "0.5". Check `rules` in the response.
 	Quantity *string `protobuf:"bytes,4,opt,name=quantity,proto3,oneof" json:"quantity,omitempty"`
+	// If the cost is 0, read no balance, and leave available_credits empty. Release 0.5.0
+	// ignores it.
+	SkipBalanceIfFree bool `protobuf:"varint,5,opt,name=skip_balance_if_free,json=skipBalanceIfFree,proto3" json:"skip_balance_if_free,omitempty"`
 	// As in GetRequest.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
 	// As in GetRequest.
@@ -98,6 +101,13 @@ func (x *CheckCreditsRequest) GetQuantity() string {
 		return *x.Quantity
 	}
 	return ""
+}
+
+func (x *CheckCreditsRequest) GetSkipBalanceIfFree() bool {
+	if x != nil {
+		return x.SkipBalanceIfFree
+	}
+	return false
 }
 
 func (x *CheckCreditsRequest) GetMaxAge() *durationpb.Duration {
@@ -1166,12 +1176,13 @@ var File_tenantry_v1_entitlement_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	"\n" +
-	"\x1dtenantry/v1/entitlement.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1btenantry/v1/freshness.proto\"\x87\x03\n" +
+	"\x1dtenantry/v1/entitlement.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1btenantry/v1/freshness.proto\"\xb8\x03\n" +
 	"\x13CheckCreditsRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12K\n" +
 	"\toperation\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\toperation\x12I\n" +
 	"\auser_id\x18\x03 \x01(\tB0\xbaH-\xd8\x01\x01r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x06userId\x12\x1f\n" +
-	"\bquantity\x18\x04 \x01(\tH\x00R\bquantity\x88\x01\x01\x12<\n" +
+	"\bquantity\x18\x04 \x01(\tH\x00R\bquantity\x88\x01\x01\x12/\n" +
+	"\x14skip_balance_if_free\x18\x05 \x01(\bR\x11skipBalanceIfFree\x12<\n" +
 	"\amax_age\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x14\n" +
 	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
