@@ -128,9 +128,10 @@ func TestSweepAdaptedService(t *testing.T) {
 		}
 		io.WriteString(w, `{"data":`+bodies[r.URL.Path]+"}")
 	}
+	config, _, _ := strings.Cut(nodetest.ManualBlock(t, "adapt.md", "# tenantry.yaml"), "kinds:")
 	sweep{
 		files: map[string]string{
-			"tenantry.yaml": nodetest.ManualBlock(t, "adapt.md", "# tenantry.yaml"),
+			"tenantry.yaml": config + "kinds: {file: kinds.yaml}\n",
 			"kinds.yaml":    nodetest.ManualBlock(t, "adapt.md", "# kinds.yaml"),
 		},
 		origin: nodetest.StartOrigin(t, http.HandlerFunc(service)),
