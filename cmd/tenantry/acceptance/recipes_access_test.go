@@ -32,7 +32,7 @@ const secondOrg = `insert into orgs values (2);
 	insert into subscriptions values (2, '{*}', 'infinity')`
 
 func TestRecipeStaff(t *testing.T) {
-	r := startRecipe(t, "staff.sql", "user-status")
+	r := startRecipe(t, "staff.sql")
 	r.expect("1 sam docs.read", "user_unknown")
 	r.MustExec("insert into staff values ('sam', 'member'), ('bob', 'editor')")
 	r.expect("1 sam docs.read", "yes")
@@ -53,7 +53,7 @@ func TestRecipeStaff(t *testing.T) {
 }
 
 func TestRecipeWithTwoSubscriptions(t *testing.T) {
-	r := startRecipe(t, "staff.sql", "user-status",
+	r := startRecipe(t, "staff.sql",
 		"alter table subscriptions drop constraint subscriptions_pkey",
 		"create index on subscriptions (org)")
 	r.expect("1 ann reports.read", "not_in_plan")
@@ -67,27 +67,50 @@ func TestRecipeWithTwoSubscriptions(t *testing.T) {
 	r.expect("1 ann reports.read", "yes")
 }
 
-func TestRecipeAPIKeys(t *testing.T) {
-	r := startRecipe(t, "keys.sql", "user-status")
-	r.MustExec(secondOrg)
-	r.expect("1 key-a docs.read", "user_unknown")
-	r.MustExec("insert into api_keys values ('key-a', 1, 'member'), ('key-b', 1, 'editor')")
-	r.expect("1 key-a docs.read", "yes")
-	r.expect("1 key-a docs.write", "operation_not_permitted")
-	r.expect("2 key-a docs.read", "user_unknown")
+func TestRecipeStaffAsFlag(t *testing.T) {
+	r := startRecipe(t, "flag.sql", secondOrg)
+	r.expect("2 sam docs.read", "user_unknown")
+	if got := r.announced("insert into users values ('sam'), ('a'), ('b'), ('c'), ('d')"); got != "" {
+		t.Errorf("sign-ups change %s", got)
+	}
+	got := r.announced("insert into users values ('e'); insert into members values (9, 1, 'e')")
+	if got != "1/user-status" {
+		t.Errorf("a new member changes %s", got)
+	}
 
-	r.MustExec("update api_keys set revoked_at = now() where id = 'key-a'")
-	r.expect("1 key-a docs.read", "user_inactive")
-	r.expect("1 key-b docs.write", "yes")
-	r.endAll("api_keys", "docs.read")
-	r.expect("1 key-b docs.write", "user_inactive")
-	r.expect("1 ann docs.write", "yes")
-	r.MustExec(`do $$ begin
-		assert not has_column_privilege('tenantry', 'api_secrets', 'hash', 'select'); end $$`)
+	r.MustExec("update users set is_staff = true where id in ('sam', 'bob')")
+	r.expect("2 sam docs.write", "yes")
+	r.expect("1 bob docs.write", "yes")
+	r.MustExec("update users set status = 'banned' where id in ('sam', 'ann')")
+	r.expect("2 sam docs.read", "user_inactive")
+	r.expect("1 ann docs.read", "user_inactive")
+	r.MustExec("update users set is_staff = false")
+	r.expect("2 sam docs.read", "user_unknown")
+	r.expect("1 bob docs.write", "operation_not_permitted")
+}
+
+func TestRecipeProjects(t *testing.T) {
+	r := startRecipe(t, "projects.sql", secondOrg, "insert into projects values (1, 2), (2, 1)")
+	r.expect("project-2 ann docs.delete", "yes")
+	r.expect("project-1 ann docs.read", "user_unknown")
+	r.expect("2 ann docs.read", "user_unknown")
+
+	r.MustExec("insert into project_roles values (2, 'ann', 'member'), (2, 'bob', 'owner')")
+	r.expect("project-2 ann docs.delete", "operation_not_permitted")
+	r.expect("project-2 bob docs.delete", "yes")
+	r.expect("1 ann docs.delete", "yes")
+	r.expect("1 bob docs.delete", "operation_not_permitted")
+
+	r.MustExec("delete from members where user_id = 'bob'")
+	r.expect("project-2 bob docs.read", "user_unknown")
+	r.MustExec("update subscriptions set features = '{members.*}' where org = 1")
+	r.expect("project-2 ann docs.read", "not_in_plan")
+	r.MustExec("update projects set org = 2")
+	r.expect("project-2 ann docs.read", "user_unknown")
 }
 
 func TestRecipeInheritedRoles(t *testing.T) {
-	r := startRecipe(t, "roles.sql", "role")
+	r := startRecipe(t, "roles.sql")
 	r.MustExec(secondOrg + "; insert into roles values (2, 'member', null, '{*}')")
 	r.expect("1 ann docs.read", "yes")
 	r.expect("1 bob docs.write", "operation_not_permitted")

@@ -1,7 +1,7 @@
 package acceptance
 
 import (
-	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -9,43 +9,54 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/client"
 )
 
 // recipe is a node with a recipe of the manual. Organization 1 has two members.
 type recipe struct {
 	*nodetest.Database
 
-	t    *testing.T
-	node nodetest.Decider
+	t       *testing.T
+	node    nodetest.Decider
+	library *client.Client
 }
 
-// startRecipe adds a recipe's SQL and its kind to the guide. The setup runs before the migration.
-func startRecipe(t *testing.T, sql, kind string, setup ...string) recipe {
+// recipeFile returns the guide's last file with the kinds of a recipe, if sql names one.
+func recipeFile(t *testing.T, sql string) string {
 	guide := func(first string) string { return nodetest.ManualBlock(t, "postgres.md", first) }
-	d := nodetest.NewDatabase(t, guide("-- schema.sql")+guide("-- more.sql"), guide("# tenantry.yaml"))
-	d.MustExec(nodetest.ManualBlock(t, "recipes.md", "-- "+sql) + strings.Join(setup, ";"))
-	keys := nodetest.ManualBlock(t, "recipes.md", "-- "+sql, "    "+kind+":")
-	decode := func(text string) (m map[string]any) {
-		if err := yaml.Unmarshal([]byte(text), &m); err != nil {
-			t.Fatal(err)
+	head, _, _ := strings.Cut(guide("# tenantry.yaml"), "    user-status:")
+	top := regexp.MustCompile(`decisions: {.*}`).FindString(guide("$ psql app -q -f more.sql"))
+	file := top + "\n" + head + guide("# more.yaml") + guide("# production.yaml")
+	if sql == "" {
+		return file
+	}
+	const body = `\n( {6}.*\n)+`
+	kinds := nodetest.ManualBlock(t, "recipes.md", "-- "+sql, "```yaml")
+	for _, kind := range regexp.MustCompile(`( {4}\S+:)`+body).FindAllStringSubmatch(kinds, -1) {
+		if old := regexp.MustCompile(kind[1] + body).FindString(file); old != "" {
+			file = strings.Replace(file, old, kind[0], 1)
+		} else {
+			file = strings.Replace(file, "    plan:\n", kind[0]+"    plan:\n", 1)
 		}
-		return m
 	}
-	config := decode(d.Config)
-	kinds, _ := config["kinds"].(map[string]any)
-	overrides, _ := kinds["overrides"].(map[string]any)
-	maps.Copy(overrides, decode(strings.Replace(guide("# more.yaml"), "2.5", "75", 1)))
-	maps.Copy(overrides, decode(kind+":\n"+keys))
-	text, err := yaml.Marshal(config)
-	if err != nil {
-		t.Fatal(err)
+	if strings.Contains(kinds, directory) {
+		file = nodetest.ManualBlock(t, "recipes.md", "# directory.yaml") + file
 	}
-	d.Config = string(text)
-	return recipe{d, t, nodetest.NewDecider(t, d.StartDerived(1)[0])}
+	return file
+}
+
+// startRecipe adds a recipe's SQL and its kinds to the guide. The setup runs before the migration.
+func startRecipe(t *testing.T, sql string, setup ...string) recipe {
+	guide := func(first string) string { return nodetest.ManualBlock(t, "postgres.md", first) }
+	file := strings.Replace(recipeFile(t, sql), "2.5", "75", 1)
+	d := nodetest.NewDatabase(t, guide("-- schema.sql")+guide("-- more.sql"), file)
+	d.MustExec(nodetest.ManualBlock(t, "recipes.md", "-- "+sql) + strings.Join(setup, ";"))
+	process := d.StartDerived(1)[0]
+	library := nodetest.NewClient(t, client.Config{Nodes: []string{process.URL}})
+	return recipe{d, t, nodetest.NewDecider(t, process), library}
 }
 
 func (r recipe) ask(operation string) *tenantryv1.AuthorizeResponse {
@@ -72,7 +83,7 @@ func (r recipe) endAll(table, operation string) {
 
 func TestRecipeHolds(t *testing.T) {
 	const operation = "docs.write"
-	r := startRecipe(t, "holds.sql", "credit-balance")
+	r := startRecipe(t, "holds.sql")
 	expect := func(isAllowed bool, credits string) {
 		t.Helper()
 		got := r.ask(operation)
@@ -120,7 +131,7 @@ func TestRecipeHolds(t *testing.T) {
 
 func TestRecipeSeats(t *testing.T) {
 	const operation = "members.invite"
-	r := startRecipe(t, "seats.sql", "plan")
+	r := startRecipe(t, "seats.sql")
 	for _, step := range []struct{ sql, reason string }{
 		{"select", ""},
 		{"insert into invitations values (1, 'ann', now() + interval '7 days')", "not_in_plan"},
@@ -160,7 +171,7 @@ func TestRecipeMonthlyQuota(t *testing.T) {
 	setClock := func(to string) string {
 		return "select setval('ahead', extract(epoch from '" + to + "' - real_now())::bigint)"
 	}
-	r := startRecipe(t, "quota.sql", "credit-balance", movableClock, setClock("2100-01-31 23:00"),
+	r := startRecipe(t, "quota.sql", movableClock, setClock("2100-01-31 23:00"),
 		"update subscriptions set ends_at = 'infinity'")
 	r.expect("1 ann docs.write", "yes")
 	var passed atomic.Int32

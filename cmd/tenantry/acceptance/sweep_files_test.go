@@ -60,50 +60,47 @@ func TestSweepFirstFile(t *testing.T) {
 }
 
 func TestSweepRecipes(t *testing.T) {
-	guide := func(first string) string { return nodetest.ManualBlock(t, "postgres.md", first) }
-	head, _, _ := strings.Cut(guide("# tenantry.yaml"), "    user-status:")
-	top := regexp.MustCompile(`decisions: {.*}`).FindString(guide("$ psql app -q -f more.sql"))
-	whole := top + "\n" + head + guide("# more.yaml") + guide("# production.yaml")
+	unplanned := may("1", "ann", "reports.read")
 	for _, r := range []struct {
-		name, kind, sql string
-		no              probe
+		name, sql string
+		no        probe
 	}{
-		{name: "none", no: may("1", "ann", "reports.read")},
+		{"none", "", unplanned},
 		{
-			"holds", "credit-balance", "update orgs set credits = 9; select reserve(3, 9, '1 day')",
+			"holds", "update orgs set credits = 9; select reserve(3, 9, '1 day')",
 			may("3", "ann", "docs.write"),
 		},
-		{"seats", "plan", "", may("1", "ann", "members.invite")},
-		{"quota", "credit-balance", "select consume(3, 1000)", may("3", "ann", "docs.write")},
+		{"seats", "", may("1", "ann", "members.invite")},
+		{"quota", "select consume(3, 1000)", may("3", "ann", "docs.write")},
+		{"staff", "insert into staff values ('sam', 'owner', now())", may("1", "sam", "docs.read")},
+		{"flag", "insert into users values ('sam')", may("1", "sam", "docs.read")},
 		{
-			"staff", "user-status", "insert into staff values ('sam', 'owner', now())",
-			may("1", "sam", "docs.read"),
-		},
-		{
-			"keys", "user-status", "insert into api_keys values ('key-1', 1, 'owner', now())",
+			"keys", "insert into api_keys values ('key-1', 1, 'owner', repeat('a', 64), now())",
 			may("1", "key-1", "docs.read"),
 		},
 		{
-			"roles", "role", "insert into roles values (2, 'owner', null, '{*}'), (3, 'owner', null, '{*}')",
+			"projects", "insert into projects values (7, 1); " +
+				"insert into project_roles values (7, 'ann', 'member')",
+			may("project-7", "ann", "docs.delete"),
+		},
+		{"limits", "", unplanned},
+		{
+			"roles", "insert into roles values (2, 'owner', null, '{*}'), (3, 'owner', null, '{*}')",
 			may("1", "eve", "members.invite"),
 		},
 	} {
 		t.Run(r.name, func(t *testing.T) {
-			file := whole
-			sql := ""
-			if r.kind != "" {
-				title := "-- " + r.name + ".sql"
-				key := "    " + r.kind + ":"
-				sql = nodetest.ManualBlock(t, "recipes.md", title) + r.sql
-				kind := key + "\n" + nodetest.ManualBlock(t, "recipes.md", title, key)
-				file = regexp.MustCompile(key+`\n( {6}.*\n)+`).ReplaceAllLiteralString(whole, kind)
+			var title, sql string
+			if r.name != "none" {
+				title = r.name + ".sql"
+				sql = nodetest.ManualBlock(t, "recipes.md", "-- "+title) + r.sql
 			}
-			s := onDatabase(t, file, sql)
+			s := onDatabase(t, recipeFile(t, title), sql)
 			s.nos = append(s.nos, r.no, may("1", "eve", "docs.delete"), may("2", "ann", "docs.read"),
 				may("3", "ann", "docs.write"))
 			const cost = " kinds.overrides.credit-config.items.docs.write"
 			s.meant = append(always("misspell"+cost), "start: remove"+cost) // a reload warns: nobody pays
-			if r.kind != "role" {
+			if r.name != "roles" {
 				s.meant = append(s.meant, always(withoutExcept)...)
 			}
 			s.run(t)
