@@ -102,7 +102,8 @@ Errors go to standard error. With -o json they are one JSON object:
 	addGroup(root, "Run:", demoCommand(), devCommand(), serveCommand(), configCommand(),
 		kindsCommand(), postgresCommand(), gatewayCommand(), tokenCommand(), sampleWrapperCommand(),
 		sizeCommand())
-	addGroup(root, "Read:", getCommand(), checkCommand(), authorizeCommand(), watchCommand())
+	addGroup(root, "Read:", getCommand(), checkCommand(), authorizeCommand(), explainCommand(),
+		watchCommand())
 	addGroup(root, "Inspect and operate a cluster:", membersCommand(), ringCommand(), tenantsCommand(),
 		tenantCommand(), auditCommand(), invalidateCommand(), drainCommand(), benchCommand())
 	addGroup(root, "Work with change events:", publishCommand(), eventsCommand())

@@ -89,6 +89,7 @@ func TestSurfaceNode(t *testing.T) {
 	s.shape("get", "get", "123", "credit-config", "crm.leads.create")
 	s.shape("check", "check", "123", "crm.leads.create", "--user", "user-1")
 	s.shape("authorize", "authorize", "123", "crm.leads.create", "--user", "user-1")
+	s.shape("explain", "explain", "123", "user-1")
 	s.shape("audit", "audit", "--tenant", "inactive")
 	s.shape("invalidate", "invalidate", "123", "role", "admin")
 	s.shape("invalidate --all", "invalidate", "123", "--all")
