@@ -38,6 +38,14 @@ func (n *Node) describe() *tenantryv1.GetNodeResponse {
 		}
 	}
 	slices.Sort(m.Kinds)
+	o := s.decisions
+	m.Decisions = &tenantryv1.DecisionSettings{
+		ActiveStatuses: s.cfg.Kinds.ActiveStatuses, HasCosts: s.kinds.Kind("credit-config") != nil,
+		Options: &tenantryv1.DecisionOptions{
+			Payer: tenantryv1.DecisionOptions_Payer(o.Payer), FreeUnpriced: o.FreeUnpriced, Plan: o.Plan,
+			Exceptions: o.Exceptions, Unlimited: o.Unlimited,
+		},
+	}
 	return m
 }
 

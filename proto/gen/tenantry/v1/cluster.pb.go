@@ -1673,7 +1673,8 @@ type GetNodeResponse struct {
 	Dev bool `protobuf:"varint,14,opt,name=dev,proto3" json:"dev,omitempty"`
 	// The node runs with `redis.mode: none`. It knows no other node, so each call of this
 	// service concerns only the replica that receives it.
-	Replica       bool `protobuf:"varint,15,opt,name=replica,proto3" json:"replica,omitempty"`
+	Replica       bool              `protobuf:"varint,15,opt,name=replica,proto3" json:"replica,omitempty"`
+	Decisions     *DecisionSettings `protobuf:"bytes,16,opt,name=decisions,proto3" json:"decisions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1813,6 +1814,76 @@ func (x *GetNodeResponse) GetReplica() bool {
 	return false
 }
 
+func (x *GetNodeResponse) GetDecisions() *DecisionSettings {
+	if x != nil {
+		return x.Decisions
+	}
+	return nil
+}
+
+// DecisionSettings say which entries the decisions of a node read.
+type DecisionSettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in SessionPong.
+	ActiveStatuses []string         `protobuf:"bytes,1,rep,name=active_statuses,json=activeStatuses,proto3" json:"active_statuses,omitempty"`
+	Options        *DecisionOptions `protobuf:"bytes,2,opt,name=options,proto3" json:"options,omitempty"`
+	// The kind `credit-config` is enabled. Otherwise no decision depends on a balance.
+	HasCosts      bool `protobuf:"varint,3,opt,name=has_costs,json=hasCosts,proto3" json:"has_costs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DecisionSettings) Reset() {
+	*x = DecisionSettings{}
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DecisionSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DecisionSettings) ProtoMessage() {}
+
+func (x *DecisionSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DecisionSettings.ProtoReflect.Descriptor instead.
+func (*DecisionSettings) Descriptor() ([]byte, []int) {
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *DecisionSettings) GetActiveStatuses() []string {
+	if x != nil {
+		return x.ActiveStatuses
+	}
+	return nil
+}
+
+func (x *DecisionSettings) GetOptions() *DecisionOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+func (x *DecisionSettings) GetHasCosts() bool {
+	if x != nil {
+		return x.HasCosts
+	}
+	return false
+}
+
 type GetHistoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty means all members together.
@@ -1827,7 +1898,7 @@ type GetHistoryRequest struct {
 
 func (x *GetHistoryRequest) Reset() {
 	*x = GetHistoryRequest{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[17]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1839,7 +1910,7 @@ func (x *GetHistoryRequest) String() string {
 func (*GetHistoryRequest) ProtoMessage() {}
 
 func (x *GetHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[17]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1852,7 +1923,7 @@ func (x *GetHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetHistoryRequest.ProtoReflect.Descriptor instead.
 func (*GetHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetHistoryRequest) GetNode() string {
@@ -1903,7 +1974,7 @@ type GetHistoryResponse struct {
 
 func (x *GetHistoryResponse) Reset() {
 	*x = GetHistoryResponse{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[18]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1915,7 +1986,7 @@ func (x *GetHistoryResponse) String() string {
 func (*GetHistoryResponse) ProtoMessage() {}
 
 func (x *GetHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[18]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1928,7 +1999,7 @@ func (x *GetHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetHistoryResponse.ProtoReflect.Descriptor instead.
 func (*GetHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetHistoryResponse) GetInterval() *durationpb.Duration {
@@ -2029,7 +2100,7 @@ type Sample struct {
 
 func (x *Sample) Reset() {
 	*x = Sample{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[19]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2112,7 @@ func (x *Sample) String() string {
 func (*Sample) ProtoMessage() {}
 
 func (x *Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[19]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2125,7 @@ func (x *Sample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sample.ProtoReflect.Descriptor instead.
 func (*Sample) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Sample) GetRequests() uint32 {
@@ -2171,7 +2242,7 @@ type Doubt struct {
 
 func (x *Doubt) Reset() {
 	*x = Doubt{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[20]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2183,7 +2254,7 @@ func (x *Doubt) String() string {
 func (*Doubt) ProtoMessage() {}
 
 func (x *Doubt) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[20]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2196,7 +2267,7 @@ func (x *Doubt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Doubt.ProtoReflect.Descriptor instead.
 func (*Doubt) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Doubt) GetNode() string {
@@ -2250,7 +2321,7 @@ type Fault struct {
 
 func (x *Fault) Reset() {
 	*x = Fault{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[21]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2262,7 +2333,7 @@ func (x *Fault) String() string {
 func (*Fault) ProtoMessage() {}
 
 func (x *Fault) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[21]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2275,7 +2346,7 @@ func (x *Fault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fault.ProtoReflect.Descriptor instead.
 func (*Fault) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Fault) GetNode() string {
@@ -2350,7 +2421,7 @@ type CacheStats struct {
 
 func (x *CacheStats) Reset() {
 	*x = CacheStats{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[22]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2362,7 +2433,7 @@ func (x *CacheStats) String() string {
 func (*CacheStats) ProtoMessage() {}
 
 func (x *CacheStats) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[22]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2375,7 +2446,7 @@ func (x *CacheStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CacheStats.ProtoReflect.Descriptor instead.
 func (*CacheStats) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CacheStats) GetCriticalHits() uint64 {
@@ -2434,7 +2505,7 @@ type TenantLoad struct {
 
 func (x *TenantLoad) Reset() {
 	*x = TenantLoad{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[23]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2446,7 +2517,7 @@ func (x *TenantLoad) String() string {
 func (*TenantLoad) ProtoMessage() {}
 
 func (x *TenantLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[23]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2459,7 +2530,7 @@ func (x *TenantLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantLoad.ProtoReflect.Descriptor instead.
 func (*TenantLoad) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TenantLoad) GetAge() *durationpb.Duration {
@@ -2522,7 +2593,7 @@ type TenantEvent struct {
 
 func (x *TenantEvent) Reset() {
 	*x = TenantEvent{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[24]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2605,7 @@ func (x *TenantEvent) String() string {
 func (*TenantEvent) ProtoMessage() {}
 
 func (x *TenantEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[24]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2618,7 @@ func (x *TenantEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantEvent.ProtoReflect.Descriptor instead.
 func (*TenantEvent) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TenantEvent) GetTopic() string {
@@ -2633,7 +2704,7 @@ type TenantKind struct {
 
 func (x *TenantKind) Reset() {
 	*x = TenantKind{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[25]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2645,7 +2716,7 @@ func (x *TenantKind) String() string {
 func (*TenantKind) ProtoMessage() {}
 
 func (x *TenantKind) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[25]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2658,7 +2729,7 @@ func (x *TenantKind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantKind.ProtoReflect.Descriptor instead.
 func (*TenantKind) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TenantKind) GetKind() string {
@@ -2735,7 +2806,7 @@ type InvalidateEntryRequest struct {
 
 func (x *InvalidateEntryRequest) Reset() {
 	*x = InvalidateEntryRequest{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[26]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2747,7 +2818,7 @@ func (x *InvalidateEntryRequest) String() string {
 func (*InvalidateEntryRequest) ProtoMessage() {}
 
 func (x *InvalidateEntryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[26]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2760,7 +2831,7 @@ func (x *InvalidateEntryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidateEntryRequest.ProtoReflect.Descriptor instead.
 func (*InvalidateEntryRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *InvalidateEntryRequest) GetTenant() string {
@@ -2794,7 +2865,7 @@ type InvalidateEntryResponse struct {
 
 func (x *InvalidateEntryResponse) Reset() {
 	*x = InvalidateEntryResponse{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[27]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2806,7 +2877,7 @@ func (x *InvalidateEntryResponse) String() string {
 func (*InvalidateEntryResponse) ProtoMessage() {}
 
 func (x *InvalidateEntryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[27]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2819,7 +2890,7 @@ func (x *InvalidateEntryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidateEntryResponse.ProtoReflect.Descriptor instead.
 func (*InvalidateEntryResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *InvalidateEntryResponse) GetNodes() []string {
@@ -2838,7 +2909,7 @@ type DropTenantRequest struct {
 
 func (x *DropTenantRequest) Reset() {
 	*x = DropTenantRequest{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[28]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2850,7 +2921,7 @@ func (x *DropTenantRequest) String() string {
 func (*DropTenantRequest) ProtoMessage() {}
 
 func (x *DropTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[28]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2863,7 +2934,7 @@ func (x *DropTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropTenantRequest.ProtoReflect.Descriptor instead.
 func (*DropTenantRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DropTenantRequest) GetTenant() string {
@@ -2883,7 +2954,7 @@ type DropTenantResponse struct {
 
 func (x *DropTenantResponse) Reset() {
 	*x = DropTenantResponse{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[29]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2895,7 +2966,7 @@ func (x *DropTenantResponse) String() string {
 func (*DropTenantResponse) ProtoMessage() {}
 
 func (x *DropTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[29]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2908,7 +2979,7 @@ func (x *DropTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropTenantResponse.ProtoReflect.Descriptor instead.
 func (*DropTenantResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DropTenantResponse) GetNodes() []string {
@@ -2928,7 +2999,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[30]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2940,7 +3011,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[30]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2953,7 +3024,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DrainRequest) GetNode() string {
@@ -2974,7 +3045,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[31]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2986,7 +3057,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cluster_proto_msgTypes[31]
+	mi := &file_tenantry_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2999,7 +3070,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{31}
+	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DrainResponse) GetNode() string {
@@ -3020,7 +3091,7 @@ var File_tenantry_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x19tenantry/v1/cluster.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\"\xfa\x01\n" +
+	"\x19tenantry/v1/cluster.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x19tenantry/v1/session.proto\"\xfa\x01\n" +
 	"\x04Ring\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x06R\x05epoch\x12\x1c\n" +
 	"\talgorithm\x18\x02 \x01(\tR\talgorithm\x12#\n" +
@@ -3166,7 +3237,7 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\x0emissing_owners\x18\x1b \x03(\tR\rmissingOwners\x129\n" +
 	"\x19requests_per_second_limit\x18\x1c \x01(\rR\x16requestsPerSecondLimit\"$\n" +
 	"\x0eGetNodeRequest\x12\x12\n" +
-	"\x04node\x18\x01 \x01(\tR\x04node\"\xd9\x03\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\"\x96\x04\n" +
 	"\x0fGetNodeResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12\x18\n" +
@@ -3183,7 +3254,12 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\x05kinds\x18\f \x03(\tR\x05kinds\x12\x16\n" +
 	"\x06preset\x18\r \x01(\tR\x06preset\x12\x10\n" +
 	"\x03dev\x18\x0e \x01(\bR\x03dev\x12\x18\n" +
-	"\areplica\x18\x0f \x01(\bR\areplica\"q\n" +
+	"\areplica\x18\x0f \x01(\bR\areplica\x12;\n" +
+	"\tdecisions\x18\x10 \x01(\v2\x1d.tenantry.v1.DecisionSettingsR\tdecisions\"\x90\x01\n" +
+	"\x10DecisionSettings\x12'\n" +
+	"\x0factive_statuses\x18\x01 \x03(\tR\x0eactiveStatuses\x126\n" +
+	"\aoptions\x18\x02 \x01(\v2\x1c.tenantry.v1.DecisionOptionsR\aoptions\x12\x1b\n" +
+	"\thas_costs\x18\x03 \x01(\bR\bhasCosts\"q\n" +
 	"\x11GetHistoryRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1f\n" +
 	"\vmax_samples\x18\x02 \x01(\rR\n" +
@@ -3317,7 +3393,7 @@ func file_tenantry_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_tenantry_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_tenantry_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_tenantry_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_tenantry_v1_cluster_proto_goTypes = []any{
 	(TenantState)(0),                // 0: tenantry.v1.TenantState
 	(Member_State)(0),               // 1: tenantry.v1.Member.State
@@ -3339,83 +3415,87 @@ var file_tenantry_v1_cluster_proto_goTypes = []any{
 	(*GetTenantResponse)(nil),       // 17: tenantry.v1.GetTenantResponse
 	(*GetNodeRequest)(nil),          // 18: tenantry.v1.GetNodeRequest
 	(*GetNodeResponse)(nil),         // 19: tenantry.v1.GetNodeResponse
-	(*GetHistoryRequest)(nil),       // 20: tenantry.v1.GetHistoryRequest
-	(*GetHistoryResponse)(nil),      // 21: tenantry.v1.GetHistoryResponse
-	(*Sample)(nil),                  // 22: tenantry.v1.Sample
-	(*Doubt)(nil),                   // 23: tenantry.v1.Doubt
-	(*Fault)(nil),                   // 24: tenantry.v1.Fault
-	(*CacheStats)(nil),              // 25: tenantry.v1.CacheStats
-	(*TenantLoad)(nil),              // 26: tenantry.v1.TenantLoad
-	(*TenantEvent)(nil),             // 27: tenantry.v1.TenantEvent
-	(*TenantKind)(nil),              // 28: tenantry.v1.TenantKind
-	(*InvalidateEntryRequest)(nil),  // 29: tenantry.v1.InvalidateEntryRequest
-	(*InvalidateEntryResponse)(nil), // 30: tenantry.v1.InvalidateEntryResponse
-	(*DropTenantRequest)(nil),       // 31: tenantry.v1.DropTenantRequest
-	(*DropTenantResponse)(nil),      // 32: tenantry.v1.DropTenantResponse
-	(*DrainRequest)(nil),            // 33: tenantry.v1.DrainRequest
-	(*DrainResponse)(nil),           // 34: tenantry.v1.DrainResponse
-	(*durationpb.Duration)(nil),     // 35: google.protobuf.Duration
+	(*DecisionSettings)(nil),        // 20: tenantry.v1.DecisionSettings
+	(*GetHistoryRequest)(nil),       // 21: tenantry.v1.GetHistoryRequest
+	(*GetHistoryResponse)(nil),      // 22: tenantry.v1.GetHistoryResponse
+	(*Sample)(nil),                  // 23: tenantry.v1.Sample
+	(*Doubt)(nil),                   // 24: tenantry.v1.Doubt
+	(*Fault)(nil),                   // 25: tenantry.v1.Fault
+	(*CacheStats)(nil),              // 26: tenantry.v1.CacheStats
+	(*TenantLoad)(nil),              // 27: tenantry.v1.TenantLoad
+	(*TenantEvent)(nil),             // 28: tenantry.v1.TenantEvent
+	(*TenantKind)(nil),              // 29: tenantry.v1.TenantKind
+	(*InvalidateEntryRequest)(nil),  // 30: tenantry.v1.InvalidateEntryRequest
+	(*InvalidateEntryResponse)(nil), // 31: tenantry.v1.InvalidateEntryResponse
+	(*DropTenantRequest)(nil),       // 32: tenantry.v1.DropTenantRequest
+	(*DropTenantResponse)(nil),      // 33: tenantry.v1.DropTenantResponse
+	(*DrainRequest)(nil),            // 34: tenantry.v1.DrainRequest
+	(*DrainResponse)(nil),           // 35: tenantry.v1.DrainResponse
+	(*durationpb.Duration)(nil),     // 36: google.protobuf.Duration
+	(*DecisionOptions)(nil),         // 37: tenantry.v1.DecisionOptions
 }
 var file_tenantry_v1_cluster_proto_depIdxs = []int32{
 	4,  // 0: tenantry.v1.Ring.members:type_name -> tenantry.v1.RingMember
 	3,  // 1: tenantry.v1.GetRingResponse.ring:type_name -> tenantry.v1.Ring
 	3,  // 2: tenantry.v1.WatchRingResponse.ring:type_name -> tenantry.v1.Ring
 	1,  // 3: tenantry.v1.Member.state:type_name -> tenantry.v1.Member.State
-	35, // 4: tenantry.v1.Member.in_state:type_name -> google.protobuf.Duration
+	36, // 4: tenantry.v1.Member.in_state:type_name -> google.protobuf.Duration
 	10, // 5: tenantry.v1.Member.load:type_name -> tenantry.v1.NodeLoad
 	9,  // 6: tenantry.v1.ListMembersResponse.members:type_name -> tenantry.v1.Member
 	2,  // 7: tenantry.v1.ListTenantsRequest.order:type_name -> tenantry.v1.ListTenantsRequest.Order
 	15, // 8: tenantry.v1.ListTenantsResponse.tenants:type_name -> tenantry.v1.TenantSummary
 	0,  // 9: tenantry.v1.TenantSummary.state:type_name -> tenantry.v1.TenantState
-	35, // 10: tenantry.v1.TenantSummary.idle:type_name -> google.protobuf.Duration
+	36, // 10: tenantry.v1.TenantSummary.idle:type_name -> google.protobuf.Duration
 	0,  // 11: tenantry.v1.GetTenantResponse.state:type_name -> tenantry.v1.TenantState
-	35, // 12: tenantry.v1.GetTenantResponse.in_state:type_name -> google.protobuf.Duration
-	35, // 13: tenantry.v1.GetTenantResponse.idle:type_name -> google.protobuf.Duration
-	28, // 14: tenantry.v1.GetTenantResponse.kinds:type_name -> tenantry.v1.TenantKind
-	35, // 15: tenantry.v1.GetTenantResponse.proof_age:type_name -> google.protobuf.Duration
-	25, // 16: tenantry.v1.GetTenantResponse.cache_stats:type_name -> tenantry.v1.CacheStats
-	27, // 17: tenantry.v1.GetTenantResponse.last_events:type_name -> tenantry.v1.TenantEvent
-	26, // 18: tenantry.v1.GetTenantResponse.load:type_name -> tenantry.v1.TenantLoad
+	36, // 12: tenantry.v1.GetTenantResponse.in_state:type_name -> google.protobuf.Duration
+	36, // 13: tenantry.v1.GetTenantResponse.idle:type_name -> google.protobuf.Duration
+	29, // 14: tenantry.v1.GetTenantResponse.kinds:type_name -> tenantry.v1.TenantKind
+	36, // 15: tenantry.v1.GetTenantResponse.proof_age:type_name -> google.protobuf.Duration
+	26, // 16: tenantry.v1.GetTenantResponse.cache_stats:type_name -> tenantry.v1.CacheStats
+	28, // 17: tenantry.v1.GetTenantResponse.last_events:type_name -> tenantry.v1.TenantEvent
+	27, // 18: tenantry.v1.GetTenantResponse.load:type_name -> tenantry.v1.TenantLoad
 	15, // 19: tenantry.v1.GetTenantResponse.nodes:type_name -> tenantry.v1.TenantSummary
-	24, // 20: tenantry.v1.GetTenantResponse.faults:type_name -> tenantry.v1.Fault
-	35, // 21: tenantry.v1.GetNodeResponse.uptime:type_name -> google.protobuf.Duration
-	35, // 22: tenantry.v1.GetHistoryResponse.interval:type_name -> google.protobuf.Duration
-	22, // 23: tenantry.v1.GetHistoryResponse.samples:type_name -> tenantry.v1.Sample
-	24, // 24: tenantry.v1.GetHistoryResponse.faults:type_name -> tenantry.v1.Fault
-	23, // 25: tenantry.v1.GetHistoryResponse.doubts:type_name -> tenantry.v1.Doubt
-	35, // 26: tenantry.v1.Sample.event_lag:type_name -> google.protobuf.Duration
-	35, // 27: tenantry.v1.Doubt.age:type_name -> google.protobuf.Duration
-	35, // 28: tenantry.v1.Fault.age:type_name -> google.protobuf.Duration
-	35, // 29: tenantry.v1.CacheStats.avg_response_time:type_name -> google.protobuf.Duration
-	35, // 30: tenantry.v1.TenantLoad.age:type_name -> google.protobuf.Duration
-	35, // 31: tenantry.v1.TenantLoad.retry_in:type_name -> google.protobuf.Duration
-	35, // 32: tenantry.v1.TenantEvent.age:type_name -> google.protobuf.Duration
-	35, // 33: tenantry.v1.TenantKind.ttl:type_name -> google.protobuf.Duration
-	5,  // 34: tenantry.v1.ClusterService.GetRing:input_type -> tenantry.v1.GetRingRequest
-	7,  // 35: tenantry.v1.ClusterService.WatchRing:input_type -> tenantry.v1.WatchRingRequest
-	11, // 36: tenantry.v1.ClusterService.ListMembers:input_type -> tenantry.v1.ListMembersRequest
-	13, // 37: tenantry.v1.ClusterService.ListTenants:input_type -> tenantry.v1.ListTenantsRequest
-	16, // 38: tenantry.v1.ClusterService.GetTenant:input_type -> tenantry.v1.GetTenantRequest
-	18, // 39: tenantry.v1.ClusterService.GetNode:input_type -> tenantry.v1.GetNodeRequest
-	20, // 40: tenantry.v1.ClusterService.GetHistory:input_type -> tenantry.v1.GetHistoryRequest
-	29, // 41: tenantry.v1.ClusterService.InvalidateEntry:input_type -> tenantry.v1.InvalidateEntryRequest
-	31, // 42: tenantry.v1.ClusterService.DropTenant:input_type -> tenantry.v1.DropTenantRequest
-	33, // 43: tenantry.v1.ClusterService.Drain:input_type -> tenantry.v1.DrainRequest
-	6,  // 44: tenantry.v1.ClusterService.GetRing:output_type -> tenantry.v1.GetRingResponse
-	8,  // 45: tenantry.v1.ClusterService.WatchRing:output_type -> tenantry.v1.WatchRingResponse
-	12, // 46: tenantry.v1.ClusterService.ListMembers:output_type -> tenantry.v1.ListMembersResponse
-	14, // 47: tenantry.v1.ClusterService.ListTenants:output_type -> tenantry.v1.ListTenantsResponse
-	17, // 48: tenantry.v1.ClusterService.GetTenant:output_type -> tenantry.v1.GetTenantResponse
-	19, // 49: tenantry.v1.ClusterService.GetNode:output_type -> tenantry.v1.GetNodeResponse
-	21, // 50: tenantry.v1.ClusterService.GetHistory:output_type -> tenantry.v1.GetHistoryResponse
-	30, // 51: tenantry.v1.ClusterService.InvalidateEntry:output_type -> tenantry.v1.InvalidateEntryResponse
-	32, // 52: tenantry.v1.ClusterService.DropTenant:output_type -> tenantry.v1.DropTenantResponse
-	34, // 53: tenantry.v1.ClusterService.Drain:output_type -> tenantry.v1.DrainResponse
-	44, // [44:54] is the sub-list for method output_type
-	34, // [34:44] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	25, // 20: tenantry.v1.GetTenantResponse.faults:type_name -> tenantry.v1.Fault
+	36, // 21: tenantry.v1.GetNodeResponse.uptime:type_name -> google.protobuf.Duration
+	20, // 22: tenantry.v1.GetNodeResponse.decisions:type_name -> tenantry.v1.DecisionSettings
+	37, // 23: tenantry.v1.DecisionSettings.options:type_name -> tenantry.v1.DecisionOptions
+	36, // 24: tenantry.v1.GetHistoryResponse.interval:type_name -> google.protobuf.Duration
+	23, // 25: tenantry.v1.GetHistoryResponse.samples:type_name -> tenantry.v1.Sample
+	25, // 26: tenantry.v1.GetHistoryResponse.faults:type_name -> tenantry.v1.Fault
+	24, // 27: tenantry.v1.GetHistoryResponse.doubts:type_name -> tenantry.v1.Doubt
+	36, // 28: tenantry.v1.Sample.event_lag:type_name -> google.protobuf.Duration
+	36, // 29: tenantry.v1.Doubt.age:type_name -> google.protobuf.Duration
+	36, // 30: tenantry.v1.Fault.age:type_name -> google.protobuf.Duration
+	36, // 31: tenantry.v1.CacheStats.avg_response_time:type_name -> google.protobuf.Duration
+	36, // 32: tenantry.v1.TenantLoad.age:type_name -> google.protobuf.Duration
+	36, // 33: tenantry.v1.TenantLoad.retry_in:type_name -> google.protobuf.Duration
+	36, // 34: tenantry.v1.TenantEvent.age:type_name -> google.protobuf.Duration
+	36, // 35: tenantry.v1.TenantKind.ttl:type_name -> google.protobuf.Duration
+	5,  // 36: tenantry.v1.ClusterService.GetRing:input_type -> tenantry.v1.GetRingRequest
+	7,  // 37: tenantry.v1.ClusterService.WatchRing:input_type -> tenantry.v1.WatchRingRequest
+	11, // 38: tenantry.v1.ClusterService.ListMembers:input_type -> tenantry.v1.ListMembersRequest
+	13, // 39: tenantry.v1.ClusterService.ListTenants:input_type -> tenantry.v1.ListTenantsRequest
+	16, // 40: tenantry.v1.ClusterService.GetTenant:input_type -> tenantry.v1.GetTenantRequest
+	18, // 41: tenantry.v1.ClusterService.GetNode:input_type -> tenantry.v1.GetNodeRequest
+	21, // 42: tenantry.v1.ClusterService.GetHistory:input_type -> tenantry.v1.GetHistoryRequest
+	30, // 43: tenantry.v1.ClusterService.InvalidateEntry:input_type -> tenantry.v1.InvalidateEntryRequest
+	32, // 44: tenantry.v1.ClusterService.DropTenant:input_type -> tenantry.v1.DropTenantRequest
+	34, // 45: tenantry.v1.ClusterService.Drain:input_type -> tenantry.v1.DrainRequest
+	6,  // 46: tenantry.v1.ClusterService.GetRing:output_type -> tenantry.v1.GetRingResponse
+	8,  // 47: tenantry.v1.ClusterService.WatchRing:output_type -> tenantry.v1.WatchRingResponse
+	12, // 48: tenantry.v1.ClusterService.ListMembers:output_type -> tenantry.v1.ListMembersResponse
+	14, // 49: tenantry.v1.ClusterService.ListTenants:output_type -> tenantry.v1.ListTenantsResponse
+	17, // 50: tenantry.v1.ClusterService.GetTenant:output_type -> tenantry.v1.GetTenantResponse
+	19, // 51: tenantry.v1.ClusterService.GetNode:output_type -> tenantry.v1.GetNodeResponse
+	22, // 52: tenantry.v1.ClusterService.GetHistory:output_type -> tenantry.v1.GetHistoryResponse
+	31, // 53: tenantry.v1.ClusterService.InvalidateEntry:output_type -> tenantry.v1.InvalidateEntryResponse
+	33, // 54: tenantry.v1.ClusterService.DropTenant:output_type -> tenantry.v1.DropTenantResponse
+	35, // 55: tenantry.v1.ClusterService.Drain:output_type -> tenantry.v1.DrainResponse
+	46, // [46:56] is the sub-list for method output_type
+	36, // [36:46] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_cluster_proto_init() }
@@ -3423,15 +3503,16 @@ func file_tenantry_v1_cluster_proto_init() {
 	if File_tenantry_v1_cluster_proto != nil {
 		return
 	}
+	file_tenantry_v1_session_proto_init()
 	file_tenantry_v1_cluster_proto_msgTypes[1].OneofWrappers = []any{}
-	file_tenantry_v1_cluster_proto_msgTypes[24].OneofWrappers = []any{}
+	file_tenantry_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tenantry_v1_cluster_proto_rawDesc), len(file_tenantry_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   32,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

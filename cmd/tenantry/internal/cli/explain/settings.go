@@ -28,6 +28,10 @@ func AskSettings(ctx context.Context, node *client.Client, cfg client.Config) (S
 	if err != nil {
 		return Settings{}, err
 	}
+	if d := state.GetDecisions(); d != nil {
+		rules := newRules(d.GetActiveStatuses(), d.GetOptions())
+		return Settings{rules, d.GetHasCosts(), state.GetKinds()}, nil
+	}
 	pong, err := ping(ctx, cfg)
 	if err != nil {
 		return Settings{}, fmt.Errorf(
