@@ -79,6 +79,13 @@ async function confirm(page, name, action) {
   await button.click();
 }
 
+/** explain asks for the rights of a user. */
+async function explain(page, user) {
+  await page.getByLabel("Rights").check();
+  await page.getByLabel("User").fill(user);
+  await page.getByLabel("User").press("Enter");
+}
+
 test("a join, a drain, and a kill appear promptly", async (t) => {
   const page = await open(t, shared.nodes.a.url);
   await shows(page, ".verdict", "2 nodes, all ready");
@@ -366,6 +373,7 @@ for (const command of ["serve", "dev"]) {
     assert.deepEqual(kinds, ["role", "user-status"]);
 
     await page.getByText("An operation").click();
+    await page.locator('datalist option[value="docs.write"]').waitFor({ state: "attached" });
     await page.getByLabel("User").fill("Ann");
     const operation = page.getByLabel("Operation", { exact: true });
     assert.equal(await operation.inputValue(), "");
@@ -377,8 +385,82 @@ for (const command of ["serve", "dev"]) {
     await shows(page, ".answer:has(.state.bad)", /^\s*No.*operation_not_permitted.*Editor/s);
     assert.equal(await page.locator(".answer .good").count(), 0);
     assert.doesNotMatch(await page.locator(".answer").textContent(), /Yes|credits/);
+
+    await explain(page, "Ann");
+    await shows(page, ".user", /active.*Editor.*docs\.write.*Plan\s*Not used.*Balance\s*Not used/s);
   });
 }
+
+test("a user's rights show each part as decisions read it", async (t) => {
+  const html = "<img src=x onerror=alert(1)>";
+  const bob = { status: "active", roles: ["editor", html, "gone"], account: "north" };
+  const roles = {
+    editor: { permissions: ["docs.*", "team.invite"], except: ["docs.delete"] },
+    [html]: { permissions: [html, "a\u202eb", "long".repeat(30)] },
+  };
+  const cluster = new Cluster();
+  await cluster.services();
+  const node = await cluster.node("one", {
+    TENANTRY_KINDS_PRESET: "postgres",
+    TENANTRY_DECISIONS_PAYER: "account",
+    TENANTRY_KINDS_OVERRIDES: JSON.stringify({
+      "user-status": { items: { bob } },
+      role: { items: roles },
+      plan: { items: { acme: { permissions: ["*"], except: ["sso.*"] } } },
+      "credit-config": { items: { "docs.print": { creditCost: 1 } } },
+      "credit-balance": { items: { north: { availableCredits: 97.5 } } },
+    }),
+  });
+  await cluster.ready("one");
+  const url = `${node.url}#/tenants/acme`;
+  const page = await open(t, url, { expected: /400|503/, bypassCSP: true, reducedMotion: "reduce" });
+  t.after(() => cluster.stop());
+  await explain(page, "bob");
+  for (const row of [
+    /Status of bob\s*active\s*fresh/,
+    /Role editor\s*Permits\s*docs\.\*\s*team\.invite\s*Except\s*docs\.delete\s*fresh/,
+    /Role <img.*Permits\s*<img.*a\\u\{202e\}b/s,
+    /Role gone\s*Does not exist\s*fresh/,
+    /Plan\s*Permits\s*\*\s*Except\s*sso\.\*\s*fresh/,
+    /Balance of account north\s*97\.5 credits\s*fresh/,
+  ])
+    await shows(page, ".user li", row);
+  assert.equal(await page.locator(".user img").count(), 0);
+
+  await page.addScriptTag({ path: axe });
+  for (const [colorScheme, width] of [
+    ["light", 390],
+    ["dark", 1280],
+  ]) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height: 1100 });
+    const { violations } = await page.evaluate(() => axe.run(".try"));
+    assert.deepEqual(violations, []);
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
+    if (process.env.IMAGES)
+      await page.screenshot({ path: `${process.env.IMAGES}/user-${colorScheme}.png` });
+  }
+
+  await page.route(/ListKeys/, (r) => r.fulfill({ status: 400, json: {} })); // roles without a list
+  await page.getByText("An operation").click();
+  const suggestions = page.getByLabel("Pick from the list").first();
+  await suggestions.selectOption("docs.delete");
+  assert.doesNotMatch(await suggestions.textContent(), /\*/);
+
+  await explain(page, "eve");
+  await shows(page, ".user", /Status of eve\s*Does not exist.*Roles\s*None/s);
+
+  let failing = "editor";
+  const outage = { status: 503, json: { code: "unavailable", message: "the origin is down" } };
+  await page.route(/BatchGet/, (r) =>
+    r.request().postDataJSON().items[0].key === failing ? r.fulfill(outage) : r.continue(),
+  );
+  await explain(page, "bob");
+  await shows(page, ".user", /Role editor\s*Unavailable\s*the origin is down.*97\.5/s);
+  failing = "bob";
+  await explain(page, "bob");
+  await shows(page, ".user", /Roles\s*Unknown.*sso.*Balance\s*Unavailable/s);
+});
 
 test("a replica shows no cluster, and says how far an action reaches", async (t) => {
   const cluster = new Cluster();
@@ -421,6 +503,8 @@ test("a replica shows no cluster, and says how far an action reaches", async (t)
   await confirm(page, "ann", "Invalidate");
   await shows(page, ".answer", "on this replica only");
   await showsNoCluster("tenant");
+  await explain(page, "ann");
+  await shows(page, ".user li", /Role owner\s*Permits\s*\*/);
 
   await page.goto(`${node.url}#/tenants`);
   await shows(page, ".tenants td.fr", "fresh");
@@ -516,6 +600,8 @@ test("tokens: none, read, admin, a removed one, and one that expires", async (t)
   await page.keyboard.type("tenant-0001");
   await page.keyboard.press("Enter");
   await shows(page, "h1", "tenant-0001");
+  await explain(page, "user-1");
+  await shows(page, ".user li", /Balance of user user-1\s*[\d.]+ credits/);
   await page.getByRole("button", { name: "Drop the tenant…" }).click();
   await confirm(page, "tenant-0001", "Drop");
   await shows(page, "dialog .error", "Your token may not do this");

@@ -11,6 +11,7 @@ const views = {
   tenants: "#/tenants",
   tenant: "#/tenants/123",
   node: "#/nodes/demo-2",
+  user: "#/tenants/123",
 };
 const screens = [
   ["light", { width: 1280, height: 1080 }, "light"],
@@ -34,6 +35,11 @@ for (const [screen, viewport, colorScheme] of screens) {
       await page.getByRole("button", { name: "Change a cost" }).click();
       await page.getByText("fresh after").waitFor();
       await page.mouse.move(0, 0);
+    }
+    if (view === "user") {
+      await page.getByLabel("Rights").check();
+      await page.getByLabel("User").press("Enter");
+      await page.locator(".user").waitFor();
     }
     await page.waitForTimeout(1500); // the charts and the figures are there
     const image = await session.send("Page.captureScreenshot", { format: "webp", quality: 75 });

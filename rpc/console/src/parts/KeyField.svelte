@@ -7,13 +7,17 @@
     tenant: string;
     /** The kind with the keys. Only a complete one has a list. */
     from?: { kind: string; complete?: boolean; entries?: string };
+    /** More keys to pick from. */
+    also?: string[];
     value: string;
   }
 
-  let { label, tenant, from, value = $bindable() }: Props = $props();
+  let { label, tenant, from, also = [], value = $bindable() }: Props = $props();
 
   const id = $props.id();
-  let keys = $state.raw<string[]>([]);
+  const { compare } = new Intl.Collator("en", { numeric: true });
+  let listed = $state.raw<string[]>([]);
+  const keys = $derived([...new Set([...listed, ...also])].sort(compare));
   let more = $state(false);
   let chosen = false; // by a person, so no list replaces it
 
@@ -27,9 +31,9 @@
     call("KeyService/ListKeys", { tenant, kind }).then(
       (page: { keys?: string[]; cursor?: string }) => {
         if (!current) return;
-        keys = (page.keys ?? []).sort(new Intl.Collator("en", { numeric: true }).compare);
+        listed = (page.keys ?? []).sort(compare);
         more = Boolean(page.cursor);
-        if (!chosen && !more && !keys.includes(value)) value = keys[0] ?? value;
+        if (!chosen && !more && !keys.includes(value)) value = listed[0] ?? value;
       },
       () => undefined, // people can still type a key
     );

@@ -8,6 +8,9 @@
   import { why } from "../lib/explain.js";
   import { span } from "../lib/format.js";
   import { visit } from "../lib/visit.svelte.js";
+  import OperationField from "../user/OperationField.svelte";
+  import { explainUser } from "../user/service.ts";
+  import User from "../user/User.svelte";
   import Confirm from "./Confirm.svelte";
   import KeyField from "./KeyField.svelte";
   import State from "./State.svelte";
@@ -31,6 +34,8 @@
 
   const names = $derived(cluster.self.kinds ?? kinds.map((k) => k.kind));
   const method = $derived(decider(names));
+  const hasRoles = $derived(method === "Authorize");
+  const rolesLoaded = $derived(Boolean(listOf("role")));
   $effect(() => {
     if (names.includes(kind)) return;
     kind = names[0];
@@ -52,7 +57,8 @@
     changes = [];
     const entry = mode === "entry" && { tenant, kind, key };
     try {
-      answer = mode === "entry" ? await readEntry() : await ask();
+      if (mode === "user") answer = { report: await explainUser(tenant, user) };
+      else answer = mode === "entry" ? await readEntry() : await ask();
     } catch (e) {
       answer = { error: e, none: e.code === "not_found", entry };
     }
@@ -161,6 +167,16 @@
           onchange={() => (answer = null)}
         />An operation
       </label>
+      <label>
+        <input
+          type="radio"
+          name="mode"
+          value="user"
+          disabled={!method && !names.includes("user-status")}
+          bind:group={mode}
+          onchange={() => (answer = null)}
+        />Rights
+      </label>
     </fieldset>
   </header>
   <form onsubmit={read}>
@@ -172,7 +188,10 @@
       </label>
       {#key kind}<KeyField label="Key" {tenant} from={listOf(kind)} bind:value={key} />{/key}
     {:else}
-      <KeyField label="Operation" {tenant} from={listOf("credit-config")} bind:value={operation} />
+      {#if mode === "operation"}
+        {@const costs = listOf("credit-config")}
+        <OperationField {tenant} {user} {costs} {hasRoles} {rolesLoaded} bind:value={operation} />
+      {/if}
       <KeyField label="User" {tenant} from={listOf("user")} bind:value={user} />
     {/if}
     <button class="primary" aria-disabled={busy}>Read</button>
@@ -190,6 +209,8 @@
       {#if answer.none && answer.entry && !cluster.self.dev}
         {#key answer}<Compare entry={answer.entry} />{/key}
       {/if}
+    {:else if answer?.report}
+      <User report={answer.report} />
     {:else if answer?.decision}
       {@const { tone, text } = outcome(answer.decision)}
       {@const term = answer.freshness.state.toLowerCase()}
