@@ -344,7 +344,9 @@ func isVariable(name string) bool {
 			return true
 		}
 	}
-	ofClients := []string{"TENANTRY_SERVER", "TENANTRY_NODES", "TENANTRY_TOKEN", "TENANTRY_CA"}
+	ofClients := []string{
+		"TENANTRY_SERVER", "TENANTRY_NODES", "TENANTRY_TOKEN", "TENANTRY_CA", "TENANTRY_URL",
+	}
 	return slices.Contains(ofClients, name)
 }
 

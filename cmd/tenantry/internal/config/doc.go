@@ -16,9 +16,10 @@
 // parsed file before it is decoded, so all later checks see only the effective values.
 //
 // An unknown variable that begins with TENANTRY_ is a problem. Exceptions are TENANTRY_SERVER,
-// TENANTRY_TOKEN, and TENANTRY_CA, which belong to the command line, and those that Kubernetes sets
-// for Services whose names begin with tenantry. [Load] reports all problems at once, each with its
-// place and key, and how to fix it.
+// TENANTRY_TOKEN, and TENANTRY_CA, which belong to the command line, TENANTRY_NODES and
+// TENANTRY_URL, which belong to applications, and those that Kubernetes sets for Services whose
+// names begin with tenantry. [Load] reports all problems at once, each with its place and key, and
+// how to fix it.
 //
 // The structs are the reference of all keys: their tags hold the description, the unit, and the
 // bounds. [Show] and [Example] use them. The package keeps no state and starts no goroutines. It

@@ -136,6 +136,7 @@ func Variable(key string) string {
 func (c *Config) override(r *strictyaml.Report, set, named map[string]string) {
 	known := map[string]bool{ // variables of the command line and the examples
 		prefix + "SERVER": true, prefix + "TOKEN": true, prefix + "CA": true, prefix + "NODES": true,
+		prefix + "URL": true, // an application's own, which may name any protocol
 	}
 	for name := range named {
 		known[name] = true

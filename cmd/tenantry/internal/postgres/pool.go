@@ -138,6 +138,7 @@ func ParseURL(url string) (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, err
 	}
+	ignoreRails(conn)
 	if err := applyPrisma(conn); err != nil {
 		return nil, err
 	}
@@ -150,6 +151,14 @@ func ParseURL(url string) (*pgx.ConnConfig, error) {
 		return nil, err
 	}
 	return conn, nil
+}
+
+// ignoreRails removes the parameters of Rails, which the server would refuse as settings. They
+// describe the application's own connections.
+func ignoreRails(conn *pgx.ConnConfig) {
+	delete(conn.RuntimeParams, "pool")                // nodes have origin.postgres.connections
+	delete(conn.RuntimeParams, "encoding")            // nodes need UTF-8, and the server converts
+	delete(conn.RuntimeParams, "prepared_statements") // nodes recognize a pooler
 }
 
 // Address returns the first host and the database of a URL, such as db:5432/app.
