@@ -56,6 +56,7 @@ POSTGRES := $(firstword $(wildcard /usr/lib/postgresql/*/bin/initdb) initdb):pos
 POOLERS := /usr/sbin/pgbouncer:pgbouncer /usr/sbin/pgpool:pgpool2
 NGINX := $(firstword $(wildcard /usr/sbin/nginx) nginx):nginx
 HAPROXY := /usr/sbin/haproxy:haproxy
+RAILS := $(foreach g,railties activerecord pg redis,/usr/share/doc/ruby-$(g):ruby-$(g))
 GOLANGCI_LINT := go tool -modfile=.ci/tools/golangci.mod golangci-lint
 # The packages for "go fix". One program predates its rules.
 FIXED := $$(go list ./... | grep -v /client-checks/protocols/redis)
@@ -242,6 +243,18 @@ django: ## Check the example on Django, and run its tests twice against tenantry
 	cd deploy/examples/django && /usr/bin/flake8 && /usr/bin/mypy
 	DJANGO_PYTHON=/usr/bin/python3 REQUIRE_POSTGRES=1 \
 	  $(GO_TEST) -count 1 -v -run '^TestDjango$$' ./cmd/tenantry
+
+.PHONY: lint-ruby
+lint-ruby: ## Check all Ruby with RuboCop
+	@bash .ci/prepare-tests /usr/bin/rubocop:rubocop
+	/usr/bin/rubocop --cache false --config deploy/examples/rails/.rubocop.yml \
+	  deploy/examples/rails cmd/tenantry/measure/rails
+
+.PHONY: rails
+rails: build lint-ruby ## Test the example on Rails, with one worker and with two
+	@bash .ci/prepare-tests $(POSTGRES) $(RAILS)
+	@PATH="$(CURDIR)/bin:/usr/bin:$$PATH" \
+	  pg_virtualenv -t -o log_min_messages=fatal bash deploy/examples/rails/run
 
 .PHONY: example-hono
 example-hono: build ## Test an application on Better Auth and Hono with "tenantry dev" and a real node
@@ -441,7 +454,7 @@ fifty: build ## Start 50 nodes, restart them, and lose a zone (ARGS='--nodes 6')
 
 .PHONY: bench
 bench: build ## Compare a node with its yardsticks, as docs/performance.md does (BENCH=regexp)
-	@bash .ci/prepare-tests $(NGINX) $(HAPROXY)
+	@bash .ci/prepare-tests $(NGINX) $(HAPROXY) $(POSTGRES) $(RAILS)
 	@bash .ci/build-previous $(PREVIOUS) bin/tenantry-previous
 	@bash cmd/tenantry/measure/run '$(BENCH)'
 

@@ -10,7 +10,7 @@
 // iterations and prints a table. CPU time and peak memory come from /proc, so they need Linux.
 //
 // The script run is "make bench". The script report prints its table, and the file rows lists the
-// rows without a goal. The benchmarks build the programs in casbin, cost, and fleet, and
-// "make eviction" runs the one in eviction. A program that imports a peer has its own go.mod.
-// Peers that are servers start in servers_test.go.
+// rows without a goal. The benchmarks build the programs in casbin, cost, and fleet, and run the
+// one in rails. "make eviction" runs the one in eviction. A program that imports a peer has its own
+// go.mod. Peers that are servers start in servers_test.go.
 package measure
