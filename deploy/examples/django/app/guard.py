@@ -19,6 +19,8 @@ def authorize(tenant: str, operation: str, user: str) -> dict[str, Any]:
     """Return a node's decision, or raise a RedisError. A stale yes is no decision."""
     reply = client.execute_command("TENANTRY.AUTHORIZE", tenant, operation, user)
     answer = reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2]))
+    # In RESP2, a no is 0. Compare it, because 0 is true in Ruby, Elixir, and Lua.
+    answer["allowed"] = answer["allowed"] in (1, True)
     if answer["allowed"] and answer["freshness"] not in ("fresh", "provisional"):
         raise redis.RedisError("the yes is stale")
     return answer
