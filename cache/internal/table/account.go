@@ -129,7 +129,7 @@ func (a *Account) tableToEvict(limit Priority) (chosen *Table) {
 	return cmp.Or(a.tableWithSurplus(chosen.priority), chosen)
 }
 
-// Sweep removes the entries that can no longer answer anything, and the expired absences of a flood.
+// Sweep removes the entries that can no longer answer anything, and a flood's expired absences.
 func (a *Account) Sweep(now clock.Instant) {
 	if now < a.sweepAt {
 		return
