@@ -278,7 +278,7 @@ func (n *Node) Read(ctx context.Context, tenant, kind, key string,
 	}
 	a, err = n.cache.ReadThrough(ctx, tenant, k, key, o)
 	if err == nil && !a.Absent && k.Class != cache.OnDemand && k.Items == nil {
-		n.noteItem(tenant, &o)
+		n.noteItem(tenant)
 	}
 	return a, err
 }

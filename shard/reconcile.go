@@ -23,6 +23,7 @@ func (n *Node) runReconciler(ctx context.Context) {
 			n.reportDoubts()
 			n.reconcile()
 			n.unknown.sweep(now)
+			n.refuted.sweep(now)
 		case <-ctx.Done():
 			return
 		}

@@ -109,18 +109,6 @@ func (t *tenant) isNewAndExists() bool {
 	return t.exists && t.state != Live
 }
 
-// noteItem activates a tenant that was taken for unknown, because a read has found one of its
-// items. The next read may ask for a wrong key, and its activation would be rejected again.
-func (n *Node) noteItem(name string, o *cache.ReadOptions) {
-	if !n.unknown.has(name) {
-		return
-	}
-	n.unknown.remove(name)
-	if t := n.tenantWithOptions(name, o); t != nil {
-		t.noteExists(true)
-	}
-}
-
 // isKnown asks the origin whether a new tenant without any item exists. Without an answer, the
 // tenant has some time to get an item.
 func (l *loader) isKnown(ctx context.Context, t *tenant, kinds []*cache.Kind) bool {

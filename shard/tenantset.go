@@ -24,6 +24,7 @@ type tenantSet struct {
 	sorted      *sortedTenants // changes under the same lock
 	active      atomic.Int64
 	unknown     unknownTenants
+	refuted     unknownTenants // until their next activation; see noteItem
 	placement   *placement
 	cache       *cache.Cache
 	bus         bus
@@ -109,6 +110,8 @@ func (s *tenantSet) activateIf(name string, idle time.Duration, known announced,
 			name: name, cache: s.cache.NewTenant(name, conn.BusState), conn: conn,
 			pinned: s.preload[name], state: Subscribing, stateSince: s.cache.Now(), announced: known,
 		}
+		t.exists = s.refuted.has(name)
+		s.refuted.remove(name)
 		t.cache.SetLastRead(idle)
 		t.cache.ScheduleLists()
 		if t.pinned {
@@ -216,6 +219,15 @@ func (s *tenantSet) isIdle(t *tenant) bool {
 func (s *tenantSet) rejectUnknown(t *tenant) {
 	s.unknown.add(t.name)
 	s.deactivate(t)
+}
+
+// noteItem records that a read has found an item of an inactive tenant. The next read may activate
+// it. That read may ask for a wrong key, so its activation needs no further sign of the tenant.
+func (s *tenantSet) noteItem(name string) {
+	if s.unknown.has(name) {
+		s.refuted.add(strings.Clone(name))
+		s.unknown.remove(name)
+	}
 }
 
 // Active returns the number of active tenants.
