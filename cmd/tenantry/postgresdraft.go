@@ -69,11 +69,8 @@ func (d *draft) update(ctx context.Context, database *postgres.Database, k *kind
 		return err
 	case !isByHand && (hasOtherQuery || !coverage.IsExact || len(coverage.NewNotes) > 0):
 		return d.setTables(k, derived)
-	case !isByHand && derived.IsNarrowed() && !k.HasTables(derived.Tables()):
-		d.remark(k, "keeps its tables, which are right, but cause more reads than new ones would; once "+
-			`no node of 0.5.0 runs, remove them, and run "tenantry postgres apply FILE --write"`)
 	case !isByHand:
-		d.remark(k, "keeps its tables, which are up to date")
+		d.remarkOnKept(k, derived)
 	case coverage.IsExact && coverage.Obstacle == "" && d.hasAllOf(k):
 		d.remark(k, "keeps its tables, which get a stamp")
 		if k.HasTables(derived.Tables()) {
@@ -128,6 +125,16 @@ func (d *draft) setTables(k *kinds.Kind, derived *postgres.Derivation) error {
 		}
 	}
 	return d.setStamp(k, stamp)
+}
+
+// remarkOnKept describes derived entries that stay, also those that an earlier release wrote.
+func (d *draft) remarkOnKept(k *kinds.Kind, derived *postgres.Derivation) {
+	if derived.IsNarrowed() && !k.HasTables(derived.Tables()) {
+		d.remark(k, "keeps its tables, which are right, but cause more reads than new ones would; once "+
+			`no node of 0.5.0 runs, remove them, and run "tenantry postgres apply FILE --write"`)
+		return
+	}
+	d.remark(k, "keeps its tables, which are up to date")
 }
 
 func (d *draft) remarkOnOldNodes(k *kinds.Kind, derived *postgres.Derivation) {
