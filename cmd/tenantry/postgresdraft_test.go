@@ -232,7 +232,8 @@ func TestTablesInJSON(t *testing.T) {
 	p.write("")
 	p.edit(plainMembers, plainMembers+andStaff)
 	p.write("note on table orgs: No path to a key")
-	p.expectText("\ufeff{", ",\r\n", "}\n", `changed.is_staff)", "key": "changed.id", "null_tenant": "all"}`)
+	p.expectText("\ufeff{", ",\r\n", "}\n",
+		`changed.is_staff)", "key": "changed.id", "null_tenant": "all"}`)
 	if !json.Valid([]byte(strings.TrimPrefix(p.text(), "\ufeff"))) {
 		t.Errorf("not JSON: %s", p.text())
 	}

@@ -24,7 +24,7 @@ func (p pathless) naming() (tenants Naming, nullIsAll bool) {
 	return tenants, false
 }
 
-// narrow sets the narrowest tenants of a table from those of its scans.
+// narrow sets Narrowed if each scan of the table has a path, a constant tenant, or a flag.
 func (t *Table) narrow(scans []*rows, tenants *search) {
 	if len(t.Tenant) > 0 {
 		return
