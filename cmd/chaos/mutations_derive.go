@@ -4,6 +4,7 @@ package main
 func deriveMutations() []mutation {
 	const (
 		alternatives = "cmd/tenantry/internal/postgres/derive/alternatives.go"
+		pathless     = "cmd/tenantry/internal/postgres/derive/pathless.go"
 		projection   = "cmd/tenantry/internal/postgres/derive/projection.go"
 		search       = "cmd/tenantry/internal/postgres/derive/search.go"
 	)
@@ -58,8 +59,18 @@ func deriveMutations() []mutation {
 			newest,
 		},
 		{
+			"flag-in-or", "a flag in one alternative narrows no entry",
+			[]edit{never(alternatives, "slices.Contains(needy, f.column.rows)")},
+			unitTest{outboxPackage, "TestDerivedTables"},
+		},
+		{
+			"stray-null", "beside a flag, the NULL of a path names no tenant",
+			[]edit{skip(pathless, "e = e.notNull()")},
+			unitTest{postgresPackage, "TestFlags"},
+		},
+		{
 			"check-null-tenant", "the check finds an entry that lacks null_tenant",
-			[]edit{always(postgresPackage+"/comparison.go", "entry.NullIsAll")},
+			[]edit{always(postgresPackage+"/comparison.go", "entry.NullIsAll == c.right.NullIsAll")},
 			check,
 		},
 		{
