@@ -1,7 +1,7 @@
 origin: {postgres: {url: "${DATABASE_URL}"}}
 redis: {mode: none}
-# All API keys share the memory and the reads of one tenant.
-limits: {overrides: {_directory: {tenant_bytes: 64MiB, tenant_origin_concurrency: 16}}}
+# All API keys share the memory of one tenant.
+limits: {overrides: {_directory: {tenant_bytes: 64MiB}}}
 kinds:
   preset: postgres
   overrides:
