@@ -47,6 +47,21 @@ func TestHugeQueriesAreUnclear(t *testing.T) {
 	}
 }
 
+func TestChainOfUnionsHasOneSource(t *testing.T) {
+	var sql strings.Builder
+	sql.WriteString("select u60.id as tenant from t u0")
+	for i := range 60 {
+		fmt.Fprintf(&sql, ", lateral (select u%d.id union select u%[1]d.id) u%d", i, i+1)
+	}
+	result, err := derive.Query(anyTable(), sql.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := result.IntegerTenants(); len(got) != 1 {
+		t.Errorf("got %v, want only t.id", got)
+	}
+}
+
 //nolint:unqueryvet // a seed has each clause
 func FuzzQuery(f *testing.F) {
 	f.Add("select distinct on (1) a.*, rank() over (partition by key) from a left join b using (id) " +

@@ -75,12 +75,21 @@ func (c *column) inputs() []*column {
 
 // leaves follows the inputs to their ends.
 func (c *column) leaves() (all []*column) {
-	for _, input := range c.inputs() {
-		all = merged(all, input.leaves())
+	seen := make(map[*column]bool) // lateral unions can reach a column in very many ways
+	var follow func(*column)
+	follow = func(c *column) {
+		if seen[c] {
+			return
+		}
+		seen[c] = true
+		if len(c.inputs()) == 0 {
+			all = append(all, c)
+		}
+		for _, input := range c.inputs() {
+			follow(input)
+		}
 	}
-	if all == nil {
-		return []*column{c}
-	}
+	follow(c)
 	return all
 }
 
