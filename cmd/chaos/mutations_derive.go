@@ -70,7 +70,7 @@ func deriveMutations() []mutation {
 		},
 		{
 			"check-null-tenant", "the check finds an entry that lacks null_tenant",
-			[]edit{always(postgresPackage+"/comparison.go", "entry.NullIsAll == c.right.NullIsAll")},
+			[]edit{always(postgresPackage+"/comparison.go", "entry.NullIsAll")},
 			check,
 		},
 		{

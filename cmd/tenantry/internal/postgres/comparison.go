@@ -36,7 +36,10 @@ func (c *comparison) judge(ctx context.Context, given kinds.Table) likeness {
 	for _, e := range c.derived.Entries {
 		tenants, keys = append(tenants, e.tenant...), append(keys, e.key...)
 	}
-	like := max(c.tenant(ctx, given, tenants), c.expression(ctx, given.Key, c.right.key, keys))
+	like := c.expression(ctx, given.Key, c.right.key, keys)
+	if given.Tenant != c.right.Tenant || given.NullIsAll != c.right.NullIsAll {
+		like = max(like, c.tenant(ctx, given, tenants))
+	}
 	isOther := func(t kinds.Table) bool { return !c.isBasic(ctx, t) }
 	if like > copied && c.hasUnsafeLookUp(ctx, given) && slices.ContainsFunc(c.file, isOther) {
 		return mistaken
@@ -69,9 +72,6 @@ func (c *comparison) isBasic(ctx context.Context, given kinds.Table) bool {
 
 // tenant judges the tenant of an entry together with its null_tenant.
 func (c *comparison) tenant(ctx context.Context, entry kinds.Table, all derive.Naming) likeness {
-	if entry.Tenant == c.right.Tenant && entry.NullIsAll == c.right.NullIsAll {
-		return covers
-	}
 	like := c.expression(ctx, entry.Tenant, c.right.tenant, all)
 	if !c.right.nullIsAll || entry.Tenant == "" || (entry.NullIsAll && like <= copied) {
 		return like
