@@ -124,7 +124,6 @@ func startRails(b *testing.B, hasNodes bool) *railsSystem {
 	b.Setenv("RAILS_ENV", "production")
 	b.Setenv("SECRET_KEY_BASE", "unused")
 	b.Setenv("DATABASE_URL", owner)
-	b.Setenv("NODES_DATABASE_URL", d.Server.URL("tenantry", "postgres"))
 	runIn(b, railsExample, "/usr/bin/ruby", "bin/rails", "runner", "db/schema.rb")
 	d.MustExec(fmt.Sprintf(railsRows, railsTenants, railsMembers))
 	if !hasNodes {

@@ -1,6 +1,6 @@
 listen: {resp: "127.0.0.1:7379"}
 redis: {mode: none}
-origin: {postgres: {url: "${NODES_DATABASE_URL}"}}
+origin: {postgres: {url: "${DATABASE_URL}"}}
 decisions: {plan: true}
 kinds:
   preset: postgres
