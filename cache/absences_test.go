@@ -99,6 +99,8 @@ func TestFloodOfWrongKeysLeavesNothingBehind(t *testing.T) {
 		if n := f.origin.total(); n != 1000 {
 			f.Errorf("1000 wrong keys took %d reads", n)
 		}
+		f.tenant.mu.Lock()
+		defer f.tenant.mu.Unlock()
 		if n := f.tenant.stores.get(f.user).table.Len(); n > 0 {
 			f.Errorf("%d expired absences remain", n)
 		}
