@@ -1,4 +1,4 @@
-package main
+package mutations
 
 import (
 	"context"
@@ -19,7 +19,7 @@ type unitTest struct{ pkg, name string }
 
 func (t unitTest) program() string { return t.pkg }
 
-func (t unitTest) catch(ctx context.Context, m *mutants, _ *mutationOptions,
+func (t unitTest) catch(ctx context.Context, m *mutants, _ *Options,
 	name string) (verdict, error) {
 	// A test that no longer exists would pass, too.
 	if output := t.run(ctx, m, ""); !strings.Contains(output, "--- PASS: "+t.name+" ") {
@@ -57,9 +57,11 @@ func (trial) program() string { return "" }
 
 // catch runs the mutant with each seed. A correct node then runs for as long as the slowest catch
 // took, and a bound more.
-func (t trial) catch(ctx context.Context, m *mutants, o *mutationOptions,
+func (t trial) catch(ctx context.Context, m *mutants, o *Options,
 	name string) (v verdict, _ error) {
-	s := defaults(brief, t.settings)
+	s := o.Defaults
+	brief(&s)
+	t.settings(&s)
 	s.Binary, s.Environment = m.binary(""), []string{mutationVariable + "=" + name}
 	s.Faults = strings.Fields(t.fault)
 	if s.Until == nil {
@@ -67,9 +69,9 @@ func (t trial) catch(ctx context.Context, m *mutants, o *mutationOptions,
 	}
 	s.Calm = s.Calm || t.fault == ""
 	caught, slowest := 0, 0.0
-	for seed := range o.seeds {
+	for seed := range o.Seeds {
 		s.Seed = uint64(seed + 1)
-		report, err := runTrial(ctx, s)
+		report, err := runTrial(ctx, o.Scenario, s)
 		if err != nil {
 			return v, err
 		}
@@ -79,14 +81,14 @@ func (t trial) catch(ctx context.Context, m *mutants, o *mutationOptions,
 			slowest, v.evidence = max(slowest, report.FirstViolation), report.Histories[0]
 		}
 	}
-	v.summary = fmt.Sprintf("caught with %d of %d seeds within %.1f s", caught, o.seeds, slowest)
-	if v.caught = 10*caught >= 9*o.seeds; !v.caught {
-		v.summary = fmt.Sprintf("NOT caught with %d of %d seeds", o.seeds-caught, o.seeds)
+	v.summary = fmt.Sprintf("caught with %d of %d seeds within %.1f s", caught, o.Seeds, slowest)
+	if v.caught = 10*caught >= 9*o.Seeds; !v.caught {
+		v.summary = fmt.Sprintf("NOT caught with %d of %d seeds", o.Seeds-caught, o.Seeds)
 		return v, nil
 	}
-	s.Binary, s.Environment, s.Seed = o.binary, nil, 1
+	s.Binary, s.Environment, s.Seed = o.Binary, nil, 1
 	s.For = time.Duration(slowest*float64(time.Second)) + s.Bound
-	report, err := runTrial(ctx, s)
+	report, err := runTrial(ctx, o.Scenario, s)
 	if err == nil && len(report.Violations) > 0 {
 		err = fmt.Errorf("%w: %v\n%s", errUncontrolled, report.Violations, report.Histories[0])
 	}
@@ -101,12 +103,12 @@ func catching() []checker.Rule {
 	}
 }
 
-func runTrial(ctx context.Context, s engine.Settings) (_ *engine.Report, err error) {
+func runTrial(ctx context.Context, scenario engine.Scenario,
+	s engine.Settings) (_ *engine.Report, err error) {
 	if s.Dir, err = os.MkdirTemp("", "chaos"); err != nil {
 		return nil, err
 	}
 	defer func() { _ = os.RemoveAll(s.Dir) }()
-	scenario := chaosCommand().Scenario
 	return engine.Execute(ctx, &scenario, s)
 }
 

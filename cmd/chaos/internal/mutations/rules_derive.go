@@ -1,4 +1,4 @@
-package main
+package mutations
 
 // deriveMutations break the derivation of tables from a query, and the check of its entries.
 func deriveMutations() []mutation {

@@ -1,4 +1,4 @@
-package main
+package mutations
 
 // readMutations break the reads of PostgreSQL.
 func readMutations() []mutation {

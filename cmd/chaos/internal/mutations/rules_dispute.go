@@ -1,4 +1,4 @@
-package main
+package mutations
 
 // disputeMutations break the rule that a yes needs both sides of a dispute.
 func disputeMutations() []mutation {

@@ -1,4 +1,4 @@
-package main
+package mutations
 
 import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/engine"

@@ -1,4 +1,4 @@
-package main
+package mutations
 
 // noteMutations break the way from a changed row to its items.
 func noteMutations() []mutation {

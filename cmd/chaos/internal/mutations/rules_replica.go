@@ -1,4 +1,4 @@
-package main
+package mutations
 
 func replicaMutations() []mutation {
 	const command, node = "cmd/tenantry", "cmd/tenantry/internal/node"

@@ -1,4 +1,4 @@
-package main
+package mutations
 
 import (
 	"os"
@@ -36,7 +36,7 @@ func TestMutationsNameExistingTests(t *testing.T) {
 		if !ok {
 			continue
 		}
-		files, _ := filepath.Glob(filepath.Join("../..", test.pkg, "*_test.go"))
+		files, _ := filepath.Glob(filepath.Join("../../../..", test.pkg, "*_test.go"))
 		if !slices.ContainsFunc(files, func(file string) bool {
 			data, _ := os.ReadFile(file)
 			return strings.Contains(string(data), "func "+test.name+"(")
