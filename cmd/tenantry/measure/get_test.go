@@ -132,54 +132,12 @@ func BenchmarkRedisProtocol(b *testing.B) {
 	assertFresh(b, n.URL)
 }
 
-// BenchmarkRedisProtocolCPU compares the CPU time for such a GET to a bare Connect handler.
-func BenchmarkRedisProtocolCPU(b *testing.B) {
-	n := startFilled(b, nodetest.Rig{})
-	bare := startYardstick(b, "connect", nextVar+"="+n.URL)
-	c := plainClient(b, bare.URL)
-	d := duel{callers: 64, calls: 16000, keys: 1}
-	d.ours = side{
-		call: getThroughRueidis(b, n.RESP), cpu: n.CPU,
-	}
-	d.yardstick = side{
-		call: func(i int) error { _, err := c.Get(b.Context(), benchGet(i)); return err },
-		cpu:  bare.CPU,
-	}
-	d.run(b)
-	d.report(b, "cpu-µs/call", cpuPerCall)
-	assertFresh(b, n.URL)
-}
-
-// BenchmarkNearCacheHit compares hits in the near cache of rueidis to the same beside Redis.
-func BenchmarkNearCacheHit(b *testing.B) {
-	redis := redistest.Start(b)
-	fillRedis(b, redis)
-	d := duel{callers: 1, calls: 200_000, keys: 1}
-	d.ours.call = hitThroughRueidis(b, startFilled(b, nodetest.Rig{Redis: redis}).RESP, redisKeys())
-	d.yardstick.call = hitThroughRueidis(b, redis.Addr(), redisKeys())
-	d.run(b)
-	d.report(b, "ns/hit", func(r round) float64 { return 1e9 / keysPerSecond(r) })
-}
-
-// hitThroughRueidis returns a GET through a near cache.
-func hitThroughRueidis(b *testing.B, address string, names []string) func(i int) error {
-	c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{address}})
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.Cleanup(c.Close)
-	return func(i int) error {
-		return c.DoCache(b.Context(), c.B().Get().Key(names[i%len(names)]).Cache(), time.Hour).Error()
-	}
-}
-
-// startFilled starts a node with the entries of tenant acme in memory. It uses a client with the
-// options.
-func startFilled(b *testing.B, r nodetest.Rig, options ...connect.ClientOption) *nodetest.Process {
+// startFilled starts a node with the entries of tenant acme in memory.
+func startFilled(b *testing.B, r nodetest.Rig) *nodetest.Process {
 	b.Helper()
 	r.Origin = nodetest.StartOrigin(b, &settings{count: benchKeys})
 	n := r.Start(b)
-	c := plainClient(b, n.URL, options...)
+	c := plainClient(b, n.URL)
 	ctx, cancel := context.WithTimeout(b.Context(), 20*time.Second)
 	defer cancel()
 	for f := new(tenantryv1.Freshness); f.GetSource() != tenantryv1.Freshness_MEMORY; {
@@ -235,10 +193,9 @@ func freshFromMemory(f *tenantryv1.Freshness) bool {
 }
 
 // plainClient returns a generated client over HTTP/1.1 without compression.
-func plainClient(b *testing.B, url string,
-	options ...connect.ClientOption) tenantryv1connect.CacheServiceClient {
+func plainClient(b *testing.B, url string) tenantryv1connect.CacheServiceClient {
 	tr := &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}
 	b.Cleanup(tr.CloseIdleConnections)
 	return tenantryv1connect.NewCacheServiceClient(&http.Client{Transport: tr}, url,
-		append(options, connect.WithAcceptCompression("gzip", nil, nil))...)
+		connect.WithAcceptCompression("gzip", nil, nil))
 }

@@ -8,10 +8,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"path"
-	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -70,45 +67,6 @@ func BenchmarkClientScale(b *testing.B) {
 			}
 		})
 	}
-}
-
-// BenchmarkBesideSlowReads compares the latency of reads in a session with and without 1 % of reads
-// that wait 100 ms for the origin.
-func BenchmarkBesideSlowReads(b *testing.B) {
-	f := startFleet(b, 1, 16, client.NearCache{})
-	p99 := func(withSlow bool) float64 {
-		var reading sync.WaitGroup
-		took, ticker := make([]time.Duration, 1000), time.NewTicker(time.Millisecond)
-		defer ticker.Stop()
-		for i := range took {
-			if withSlow && i%100 == 0 {
-				reading.Go(func() {
-					if _, err := f.client.History(b.Context(), f.tenants[0], strconv.Itoa(i)); err != nil {
-						b.Error(err)
-					}
-				})
-			}
-			<-ticker.C
-			begin := time.Now()
-			reading.Go(func() { // on time, however long the earlier reads take
-				if err := f.get(i); err != nil {
-					b.Error(err)
-				}
-				took[i] = time.Since(begin)
-			})
-		}
-		reading.Wait()
-		slices.Sort(took)
-		return percentileMs(took, 99)
-	}
-	p99(true) // warm up
-	var beside, alone []float64
-	for b.Loop() {
-		beside, alone = append(beside, p99(true)), append(alone, p99(false))
-	}
-	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(median(beside), "ours-p99-ms")
-	b.ReportMetric(median(alone), "yardstick-p99-ms")
 }
 
 // BenchmarkFrozenNode measures the time from SIGSTOP of a node until the last decision from its
@@ -175,12 +133,9 @@ func startFleet(b *testing.B, size, tenants int, near client.NearCache) *fleet {
 
 // serveAnyTenant is the origin. The user has a role with ten permissions, and the last one matches.
 func serveAnyTenant(w http.ResponseWriter, r *http.Request) {
-	switch {
-	case strings.Contains(r.URL.Path, "/configs/"):
+	if strings.Contains(r.URL.Path, "/configs/") {
 		io.WriteString(w, benchDocument(0))
 		return
-	case strings.Contains(r.URL.Path, "/history/"):
-		<-time.After(100 * time.Millisecond)
 	}
 	fmt.Fprintf(w, `{"version":1,"userId":%[1]q,"status":"active","roles":["sales"],"roleId":%[1]q,`+
 		`"availableCredits":97.5,"operationCode":%[1]q,"creditCost":2.5,"permissions":[%s"crm.leads.*"]}`,

@@ -2,8 +2,10 @@ package measure
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -90,4 +92,38 @@ func startCopy(b *testing.B, program string, of *nodetest.Process,
 		}
 	}
 	return s
+}
+
+// pipeline repeats a command. redis-benchmark fails at the first reply that is an error.
+func pipeline(b *testing.B, p *nodetest.Process, calls int, command string) {
+	host, port, _ := net.SplitHostPort(p.RESP)
+	args := fmt.Sprintf("-q -c 8 -P 16 -h %s -p %s -r %d -n %d", host, port, pipedUsers, calls)
+	c := exec.CommandContext(b.Context(), "redis-benchmark", strings.Fields(args+" "+command)...)
+	if out, err := c.CombinedOutput(); err != nil {
+		b.Fatalf("%s: %v\n%s", command, err, out)
+	}
+}
+
+const pipedUsers = 1000
+
+// serveUsers is the origin. Users are named as redis-benchmark writes random numbers.
+// Each has two roles of ten permissions, and the last permission matches.
+func serveUsers(w http.ResponseWriter, r *http.Request) {
+	var items []string
+	list, key, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/api/tenants/123/"), "/")
+	switch list {
+	case "user-status", "credit-balances", "users":
+		for i := range pipedUsers {
+			items = append(items, fmt.Sprintf(`{"userId":"%012d","status":"active",`+
+				`"roles":["deals","leads"],"availableCredits":100,"version":1}`, i))
+		}
+	case "roles":
+		for _, role := range []string{"deals", "leads"} {
+			items = append(items, fmt.Sprintf(`{"roleId":%q,"permissions":[%s"crm.%s.*"],"version":1}`,
+				role, strings.Repeat(`"crm.contacts.merge",`, 9), role))
+		}
+	case "credit-configs":
+		items = []string{`{"operationCode":"crm.leads.create","creditCost":2.5,"version":1}`}
+	}
+	writeItems(w, items, strings.TrimSuffix(key, "/credits"))
 }

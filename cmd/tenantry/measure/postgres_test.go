@@ -36,7 +36,7 @@ func newCRMDatabase(b testing.TB, orgs, members int, settings ...string) *appDat
 		insert into prices values ('crm.leads.read', 0.5);
 		insert into members
 			select orgs.id * %[2]d + n, orgs.id, 'active', 1e6 from orgs, generate_series(0, %[2]d - 1) n;
-		insert into grants select id, org from members where org <= 1000;
+		insert into grants select id, org from members;
 		analyze`, orgs, members))
 	return d
 }
@@ -168,54 +168,6 @@ func (d *appDatabase) nodeBackends() (all nodetest.Cluster) {
 		all = append(all, &nodetest.Process{TB: d.TB, Process: &os.Process{Pid: pid}})
 	}
 	return all
-}
-
-// BenchmarkMillionRows changes a million balances of 10,000 tenants in one statement, or a tenth
-// with -short. It measures the peak of resident memory in the node that relays them, and the time
-// from the COMMIT until the outbox is empty and the node's 100 tenants show their new balances.
-func BenchmarkMillionRows(b *testing.B) {
-	const members, active = 100, 100
-	orgs := 10_000
-	if testing.Short() {
-		orgs /= 10
-	}
-	d := newCRMDatabase(b, orgs, members)
-	n := d.StartNodes(1)[0]
-	allShow := func(credits int) {
-		for org := 1; org <= active; org++ {
-			nodetest.Until(b, "the balance is current", func() bool {
-				return d.shows(n, d.member(org, 0), credits)
-			})
-		}
-	}
-	allShow(1e6)
-	n.ResetPeak()
-	before := n.Peak()
-	for credits := 1; b.Loop(); credits++ {
-		began := time.Now()
-		d.MustExec("update members set credits = $1", credits)
-		committed := time.Now()
-		allShow(credits)
-		b.ReportMetric(time.Since(committed).Seconds(), "visible-s")
-		d.awaitRelayed(n, credits*orgs*members)
-		b.ReportMetric(time.Since(committed).Seconds(), "relayed-s")
-		b.ReportMetric(committed.Sub(began).Seconds(), "update-s")
-	}
-	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(before, "before-MiB")
-	b.ReportMetric(n.Peak(), "peak-MiB")
-}
-
-// awaitRelayed waits until a node has relayed some rows, for as long as it makes progress.
-func (d *appDatabase) awaitRelayed(n *nodetest.Process, rows int) {
-	for relayed := 0.0; relayed < float64(rows); {
-		before := relayed
-		nodetest.Until(d.TB, "the relay takes rows", func() bool {
-			<-time.After(100 * time.Millisecond)
-			relayed = n.Metric("tenantry_outbox_rows_total")
-			return relayed != before
-		})
-	}
 }
 
 // BenchmarkPostgresDay is BenchmarkWorkingDay through three nodes, with all kinds in PostgreSQL.
