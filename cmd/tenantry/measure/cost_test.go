@@ -153,7 +153,7 @@ func (c *costCase) setDefaults(b *testing.B) {
 		runIn(b, thisTree, "bash", "cmd/tenantry/measure/cost/build")
 		c.command = []string{"node", thisTree + "/cmd/tenantry/measure/cost/app.js"}
 	} else {
-		c.command = []string{buildIn(b, thisTree, "cmd/tenantry/measure/cost")}
+		c.command = []string{buildProgram(b, "cost")}
 	}
 }
 

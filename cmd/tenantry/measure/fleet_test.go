@@ -22,8 +22,7 @@ import (
 )
 
 const (
-	thisTree     = "../../.."
-	fleetRelease = "103f2bb" // 0.3.0
+	thisTree = "../../.."
 
 	fleetSize         = 20 // applications of a side
 	decisionsPerDebit = 10
@@ -34,12 +33,8 @@ const (
 )
 
 // BenchmarkFleet measures the visits of the crowd at 20 applications behind a round-robin balancer,
-// with a debit for each tenth decision. It checks each answer. Three sides get the same load at the
-// same time, each with its own node and Redis:
-//
-//   - "ours" is this tree.
-//   - "release" has the node and the library of 0.3.0.
-//   - "remote" is this tree without copies.
+// with a debit for each tenth decision. It checks each answer. Two sides get the same load at the
+// same time, each with its own node and Redis: "ours" has copies, and "remote" has none.
 //
 // Their CPU time includes all background work, and the load generator. Two more applications decide
 // nothing, and so measure the generator.
@@ -49,24 +44,14 @@ const (
 // timers of libraries keep their real times. So at a higher rate, more decisions share a ping, and
 // more debits share a message. TENANTS sets the size of the crowd. The defaults suit two cores.
 func BenchmarkFleet(b *testing.B) {
-	const program, script = "cmd/tenantry/measure/fleet", "rpc/client-ts/test/bench-fleet.mjs"
-	release := b.TempDir()
-	runIn(b, thisTree, "bash", ".ci/unpack", fleetRelease, release)
-	runIn(b, thisTree, "cp", "-r", "--parents", program, script, release)
 	b.Run("go", func(b *testing.B) {
-		newFleetRun(b, crowdTenants, 2).measure(release, func(tree string) []string {
-			return []string{buildIn(b, tree, program)}
-		})
+		program := buildProgram(b, "fleet")
+		newFleetRun(b, crowdTenants, 2).measure(program)
 	})
 	b.Run("nodejs", func(b *testing.B) {
-		newFleetRun(b, crowdTenants/10, 5).measure(release, func(tree string) []string {
-			build := "rpc/client-ts/build"
-			if tree == release {
-				build = ".ci/libraries/build" // its path in 0.3.0
-			}
-			runIn(b, tree, "bash", build)
-			return []string{"node", filepath.Join(tree, script)}
-		})
+		runIn(b, thisTree, "bash", "rpc/client-ts/build")
+		const script = thisTree + "/rpc/client-ts/test/bench-fleet.mjs"
+		newFleetRun(b, crowdTenants/10, 5).measure("node", script)
 	})
 }
 
@@ -117,17 +102,15 @@ func newFleetRun(b *testing.B, tenants, speed int) *fleetRun {
 	}
 }
 
-// measure takes a function that builds the application in a tree and returns its command.
-func (f *fleetRun) measure(release string, build func(tree string) []string) {
+// measure takes the command of the application.
+func (f *fleetRun) measure(command ...string) {
 	b := f.b
-	ours, old, oldNode := build(thisTree), build(release), buildIn(b, release, "cmd/tenantry")
 	f.sides = []*fleetSide{
-		f.startSide("ours", nodetest.Binary(b), ours, "copies"),
-		f.startSide("release", oldNode, old, "copies"),
-		f.startSide("remote", nodetest.Binary(b), ours, "remote"),
+		f.startSide("ours", command, "copies"),
+		f.startSide("remote", command, "remote"),
 	}
 	for range 2 {
-		f.idle = append(f.idle, f.startApp(ours, f.sides[0].node.URL, "nothing"))
+		f.idle = append(f.idle, f.startApp(command, f.sides[0].node.URL, "nothing"))
 	}
 	for _, s := range f.sides {
 		loadCrowd(b, s.node, f.tenants)
@@ -151,7 +134,7 @@ func (f *fleetRun) measure(release string, build func(tree string) []string) {
 	b.ReportMetric(0, "ns/op")
 }
 
-func (f *fleetRun) startSide(name, node string, command []string, way string) *fleetSide {
+func (f *fleetRun) startSide(name string, command []string, way string) *fleetSide {
 	b, redis := f.b, redistest.Start(f.b)
 	bus, err := subscriber.NewPublisher(subscriber.Config{Addresses: []string{redis.Addr()}})
 	if err != nil {
@@ -164,7 +147,7 @@ func (f *fleetRun) startSide(name, node string, command []string, way string) *f
 		crowdOrigin(f.ledger.member).ServeHTTP(w, r)
 	}))
 	config := compressedConfig(f.speed)
-	s.node = nodetest.Rig{Binary: node, Redis: redis, Origin: origin, Config: config}.Start(b)
+	s.node = nodetest.Rig{Redis: redis, Origin: origin, Config: config}.Start(b)
 	for range fleetSize {
 		s.applications = append(s.applications, f.startApp(command, s.node.URL, way))
 	}
@@ -252,9 +235,8 @@ func (s *fleetSide) report(b *testing.B, warm fleetTally) {
 		"cpu-µs":       app + node,
 		"origin-reads": (end.originReads - warm.originReads) / decisions,
 		// These include the warm-up.
-		"failed":     end.failed,
-		"all-wait-%": 100 - 100*end.local/end.decisions,
-		"first-ms":   median(end.firsts) / 1000,
+		"failed":   end.failed,
+		"first-ms": median(end.firsts) / 1000,
 	} {
 		b.ReportMetric(value, s.name+"-"+unit)
 	}
@@ -340,11 +322,10 @@ func runIn(b *testing.B, folder string, command ...string) {
 	}
 }
 
-// buildIn builds the Go program in a folder of a tree, and returns its path.
-func buildIn(b *testing.B, tree, folder string) string {
-	program := filepath.Join(b.TempDir(), filepath.Base(folder))
-	source := filepath.Join(tree, folder)
-	_, err := nodetest.RunGo("build", "-C", source, "-buildvcs=false", "-o", program)
+// buildProgram builds the Go program in a folder of this package, and returns its path.
+func buildProgram(b *testing.B, folder string) string {
+	program := filepath.Join(b.TempDir(), folder)
+	_, err := nodetest.RunGo("build", "-C", folder, "-buildvcs=false", "-o", program)
 	if err != nil {
 		b.Fatal(err)
 	}

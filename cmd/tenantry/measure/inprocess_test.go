@@ -50,7 +50,7 @@ func BenchmarkLibraries(b *testing.B) {
 		}
 		authorize := func(q *crowdQuestion) error { return ask(library, q) }
 		byHand := func(q *crowdQuestion) error { return q.check(tenants.allows(q)) }
-		casbin := buildIn(b, thisTree, "cmd/tenantry/measure/casbin")
+		casbin := buildProgram(b, "casbin")
 		cached, plain := startContestant(b, casbin, file), startContestant(b, casbin, file)
 		fill(b)
 		// Authorize stands between other processes, so that no other side pays for its garbage.

@@ -1,5 +1,5 @@
 // An application of BenchmarkFleet in cmd/tenantry/measure, with the arguments, input, and output
-// of cmd/tenantry/measure/fleet. It must also run with the library of release 0.3.0.
+// of cmd/tenantry/measure/fleet.
 
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";

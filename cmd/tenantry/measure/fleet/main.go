@@ -1,5 +1,4 @@
-// Command fleet is an application of BenchmarkFleet in cmd/tenantry/measure. It must also build
-// with the library of release 0.3.0.
+// Command fleet is an application of BenchmarkFleet in cmd/tenantry/measure.
 //
 // Its arguments are the URL of a node and a way to decide: "copies", "remote", or "nothing". Each
 // line of its input has questions in JSON. It asks each at its time, and prints a line with the
