@@ -77,12 +77,7 @@ REPLICA_TRIAL := --nodes 3 --origin postgres --redis none --confirm-no --tenants
 # other tests need loopback addresses beyond 127.0.0.1, which macOS lacks.
 SKIP := -skip '^(TestMemory|TestDrill|TestProxies|TestGuest.*$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestSecurityPage))$$'
 
-.PHONY: help
-help:
-	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } \
-	  /^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
-
-##@ Everyday
+##@ Start here
 
 .PHONY: build
 build: ## Build bin/tenantry, the same bytes for the same commit
@@ -118,24 +113,38 @@ fmt: ## Format the code and apply go fix
 	go fix $(FIXED)
 	$(GOLANGCI_LINT) fmt ./...
 
+.PHONY: ci
+ci: ## Run the gate, as CI does (CHECKS='lint race' selects targets)
+	@bash .ci/prepare-tests openssl $(POSTGRES) $(POOLERS)
+	@REQUIRE_POSTGRES=1 FROM='$(FROM)' bash .ci/checks/run .ci/checks/gate bin/ci $(CHECKS)
+
+.PHONY: help
+help: ## List the targets; most changes need only those above
+	@awk -F ':.*## ' '/^##@ / { print gap substr($$0, 5); gap = "\n" } \
+	  /^[a-z0-9-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+
+##@ Generated files
+
 .PHONY: generate
 generate: ## Generate proto/gen and docs/api.md from the protos
 	cd proto && go tool -modfile=tools.mod buf generate
 	cd proto && go tool -modfile=tools.mod buf build --path tenantry --output - | \
 	  go run ../cmd/internal/generate/api ../docs/api.md
 
-.PHONY: ci
-ci: ## Run the gate, as CI does (CHECKS='lint race' selects targets)
-	@bash .ci/prepare-tests openssl $(POSTGRES) $(POOLERS)
-	@REQUIRE_POSTGRES=1 FROM='$(FROM)' bash .ci/checks/run .ci/checks/gate bin/ci $(CHECKS)
+.PHONY: generate-ts
+generate-ts: ## Generate rpc/client-ts/src/gen from the protos
+	@bash rpc/client-ts/build generate
 
-##@ More checks
+.PHONY: console
+console: ## Build the web console into rpc/console/dist
+	@bash rpc/console/build
 
-.PHONY: release-check
-release-check: ## Run the other checks, for hours on an idle machine (FROM=TARGET continues)
-	@bash .ci/prepare-tests openssl $(POSTGRES) $(POOLERS)
-	@REQUIRE_POSTGRES=1 FROM='$(FROM)' bash .ci/checks/run .ci/checks/release-check bin/release-check \
-	  $(CHECKS)
+.PHONY: console-images
+console-images: build ## Take the images in docs/images, after twenty minutes of traffic
+	@bash rpc/console/build
+	@cd rpc/console && node test/images.mjs
+
+##@ More checks of the code
 
 .PHONY: full-size
 full-size: ## Run all tests with full sizes, also for chaos, and take a node to its limits
@@ -160,14 +169,21 @@ vulnerabilities: ## Check for known vulnerabilities that the code can reach
 	@bash .ci/check-vulnerabilities
 
 .PHONY: check-generate
-check-generate: ## Check that proto/gen and docs/api.md are up to date and the protocol stays compatible
+check-generate: ## Check that proto/gen and docs/api.md are up to date, and the protos compatible
 	@bash .ci/check-generate $(PREVIOUS) $(OLDEST)
 
-.PHONY: macos
-macos: ## Build the binary for macOS, without running it
-	GOOS=darwin GOARCH=arm64 go build -buildvcs=false -o bin/darwin/ ./cmd/tenantry
+.PHONY: check-console
+check-console: build ## Check that the console is up to date, and test it in a browser
+	@bash .ci/prepare-tests $(POSTGRES)
+	@bash rpc/console/build check
 
-##@ Clients, guides, and the console
+.PHONY: lint-ruby
+lint-ruby: ## Check all Ruby with RuboCop
+	@bash .ci/prepare-tests /usr/bin/rubocop:rubocop
+	/usr/bin/rubocop --cache false --config deploy/examples/rails/.rubocop.yml \
+	  deploy/examples/rails cmd/tenantry/measure/rails
+
+##@ Clients and guides
 
 .PHONY: clients
 clients: build ## Run docs/clients.md and other clients (UPDATE=1 writes the table in docs/redis.md)
@@ -178,10 +194,6 @@ libraries: build ## Check the TypeScript client, install both libraries, and run
 	@bash .ci/prepare-tests $(NGINX) openssl
 	@bash .ci/build-previous $(OLDEST) bin/tenantry-oldest
 	@bash rpc/client-checks/libraries
-
-.PHONY: generate-ts
-generate-ts: ## Generate rpc/client-ts/src/gen from the protos
-	@bash rpc/client-ts/build generate
 
 .PHONY: guides
 guides: ## Install the last commit, run its demo, and follow the guides (needs root or sudo)
@@ -217,18 +229,7 @@ sweep: build ## Cut and misspell the manual's files, and look for a yes without 
 	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
 	  $(GO_TEST) -timeout 1h -count 1 -v -run '^TestSweep' ./cmd/tenantry/acceptance
 
-.PHONY: drill
-drill: build ## Count the decisions that ordinary events cost (EVENTS=failover; UPDATE=1 writes docs/faults.md)
-	@bash .ci/prepare-tests $(POSTGRES) $(POOLERS) $(HAPROXY) pgrep:procps prometheus
-	@bash rpc/client-ts/build
-	cd rpc/client-ts && node_modules/.bin/tsc --ignoreConfig --strict --module nodenext --types node \
-	  --rootDir test --outDir drill test/drill-app.mts
-	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 REDIS='$(REDIS)' \
-	  $(GO_TEST) -parallel 2 -count 1 -v -run '^TestDrill$$/($(EVENTS))' ./cmd/tenantry/acceptance
-
-.PHONY: drill-replicas
-drill-replicas: ## Run the drill with two replicas, without Redis
-	@$(MAKE) drill REDIS=none
+##@ Examples
 
 .PHONY: example
 example: build ## Run a service on Express and PostgreSQL behind a node (ARGS=--keep)
@@ -244,12 +245,6 @@ django: ## Check the example on Django, and run its tests twice against tenantry
 	DJANGO_PYTHON=/usr/bin/python3 REQUIRE_POSTGRES=1 \
 	  $(GO_TEST) -count 1 -v -run '^TestDjango$$' ./cmd/tenantry
 
-.PHONY: lint-ruby
-lint-ruby: ## Check all Ruby with RuboCop
-	@bash .ci/prepare-tests /usr/bin/rubocop:rubocop
-	/usr/bin/rubocop --cache false --config deploy/examples/rails/.rubocop.yml \
-	  deploy/examples/rails cmd/tenantry/measure/rails
-
 .PHONY: rails
 rails: build lint-ruby ## Test the example on Rails, with one worker and with two
 	@bash .ci/prepare-tests $(POSTGRES) $(RAILS)
@@ -261,21 +256,17 @@ example-hono: build ## Test an application on Better Auth and Hono with "tenantr
 	@bash .ci/prepare-tests node:nodejs npm $(POSTGRES)
 	@bash deploy/examples/hono/run
 
-.PHONY: console
-console: ## Build the web console into rpc/console/dist
-	@bash rpc/console/build
+##@ Releases and deployment
 
-.PHONY: check-console
-check-console: build ## Check that the console is up to date, and test it in a browser
-	@bash .ci/prepare-tests $(POSTGRES)
-	@bash rpc/console/build check
+.PHONY: release-check
+release-check: ## Run the checks beyond ci, for hours on an idle machine (FROM=TARGET continues)
+	@bash .ci/prepare-tests openssl $(POSTGRES) $(POOLERS)
+	@REQUIRE_POSTGRES=1 FROM='$(FROM)' bash .ci/checks/run .ci/checks/release-check bin/release-check \
+	  $(CHECKS)
 
-.PHONY: console-images
-console-images: build ## Take the images in docs/images, after twenty minutes of traffic
-	@bash rpc/console/build
-	@cd rpc/console && node test/images.mjs
-
-##@ Deployment
+.PHONY: macos
+macos: ## Build the binary for macOS, without running it
+	GOOS=darwin GOARCH=arm64 go build -buildvcs=false -o bin/darwin/ ./cmd/tenantry
 
 .PHONY: image
 image: build ## Build the image without Docker, and run a node in it
@@ -316,7 +307,7 @@ monitoring: build ## Test the rules of the alerts, and the queries of the dashbo
 	promtool test rules deploy/monitoring/alerts_test.yaml
 	$(AS_ROOT) unshare --net --pid --fork --kill-child bash deploy/checks/dashboard
 
-##@ Scenarios of chaos
+##@ The promise under faults
 
 .PHONY: chaos
 chaos: build ## Try for ten minutes to make nodes break their promise (ARGS='--help')
@@ -352,18 +343,36 @@ trials: build ## Run short trials with each bus, a cluster, overlapping faults, 
 	@bash rpc/client-ts/build
 	@bash .ci/trials
 
-.PHONY: origin-trials
-origin-trials: build ## Run recovery and bad-day briefly, on a machine with spare time
-	@bash .ci/prepare-tests
-	go run ./cmd/chaos recovery --quiet 1s --settle 10s --tenants 200 --writes 0 --reads 100 \
-	  --readers 8 --faults redis-kill-pubsub
-	go run ./cmd/chaos bad-day --rows drop,first --clients plain --tenants 300 --watch 30s
-
 .PHONY: mutations
 mutations: build ## Show that chaos catches nodes that break a rule (ARGS='--seeds 3')
 	@bash .ci/prepare-tests $(POSTGRES)
 	@bash rpc/client-ts/build
 	go run ./cmd/chaos mutations $(ARGS)
+
+.PHONY: wake
+wake: build ## Check the answers of nodes that continue after a stop (ARGS='--times 10')
+	@bash .ci/prepare-tests
+	go run ./cmd/chaos wake $(ARGS)
+
+.PHONY: split
+split: build ## Split a cluster into halves and heal it (ARGS='--nodes 6')
+	@bash .ci/prepare-tests
+	go run ./cmd/chaos split $(ARGS)
+
+##@ Restarts and upgrades
+
+.PHONY: drill
+drill: build ## Count the decisions that ordinary events cost (EVENTS=failover; UPDATE=1 writes docs/faults.md)
+	@bash .ci/prepare-tests $(POSTGRES) $(POOLERS) $(HAPROXY) pgrep:procps prometheus
+	@bash rpc/client-ts/build
+	cd rpc/client-ts && node_modules/.bin/tsc --ignoreConfig --strict --module nodenext --types node \
+	  --rootDir test --outDir drill test/drill-app.mts
+	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 REDIS='$(REDIS)' \
+	  $(GO_TEST) -parallel 2 -count 1 -v -run '^TestDrill$$/($(EVENTS))' ./cmd/tenantry/acceptance
+
+.PHONY: drill-replicas
+drill-replicas: ## Run the drill with two replicas, without Redis
+	@$(MAKE) drill REDIS=none
 
 .PHONY: e2e
 e2e: build ## Let nodes come, go, and fail under load, and read the alerts (ARGS='--nodes 3')
@@ -400,6 +409,8 @@ upgrade-oldest: build ## Upgrade nodes from OLDEST under load, and go back
 	@# A decision about an item in dispute can take over 3 s here. It gets the 5 s of the middleware.
 	go run ./cmd/chaos upgrade --previous bin/tenantry-oldest --timeout 2500ms $(ARGS)
 
+##@ Load and recovery
+
 .PHONY: soak
 soak: build ## Show that a node does not grow in ten minutes (ARGS='--for 1m')
 	@bash .ci/prepare-tests
@@ -425,20 +436,19 @@ large-recovery: ## Count the lists that a dropped connection costs (ARGS='--tena
 	@$(MAKE) recovery \
 	  ARGS='--tenants 10000 --writes 0 --reads 100 --faults redis-kill-pubsub $(ARGS)'
 
-.PHONY: wake
-wake: build ## Check the answers of nodes that continue after a stop (ARGS='--times 10')
+.PHONY: origin-trials
+origin-trials: build ## Run recovery and bad-day briefly, on a machine with spare time
 	@bash .ci/prepare-tests
-	go run ./cmd/chaos wake $(ARGS)
+	go run ./cmd/chaos recovery --quiet 1s --settle 10s --tenants 200 --writes 0 --reads 100 \
+	  --readers 8 --faults redis-kill-pubsub
+	go run ./cmd/chaos bad-day --rows drop,first --clients plain --tenants 300 --watch 30s
+
+##@ Measurements
 
 .PHONY: handoff
 handoff: build ## Measure the handover of 1,000 and 10,000 tenants (ARGS='--tenants 1000')
 	@bash .ci/prepare-tests
 	go run ./cmd/chaos handoff $(ARGS)
-
-.PHONY: split
-split: build ## Split a cluster into halves and heal it (ARGS='--nodes 6')
-	@bash .ci/prepare-tests
-	go run ./cmd/chaos split $(ARGS)
 
 .PHONY: scale
 scale: build ## Measure the load of a node in clusters of 1, 2, 4, and 8 (ARGS='--nodes 1,3')
@@ -449,8 +459,6 @@ scale: build ## Measure the load of a node in clusters of 1, 2, 4, and 8 (ARGS='
 fifty: build ## Start 50 nodes, restart them, and lose a zone (ARGS='--nodes 6')
 	@bash .ci/prepare-tests
 	go run ./cmd/chaos fifty $(ARGS)
-
-##@ Measurements
 
 .PHONY: bench
 bench: build ## Compare a node with its yardsticks, as docs/performance.md does (BENCH=regexp)

@@ -1,4 +1,5 @@
-// Package checks tests the script that runs the gate and the release check, and their lists.
+// Package checks tests the targets of the Makefile, the script that runs the gate and the release
+// check, and their lists.
 package checks
 
 import (
@@ -28,14 +29,10 @@ func read(t *testing.T, file string) string {
 // A new check must not stay outside of both lists.
 func TestEachCheckIsInOneList(t *testing.T) {
 	noChecks := strings.Fields(`build demo fmt generate generate-ts console console-images
-		release-files deb ci release-check`)
+		release-files deb ci release-check help`)
 	listed := regexp.MustCompile(`(?m)^[a-z]\S*`).FindAllString(
 		read(t, folder+"gate")+read(t, folder+"release-check"), -1)
-	var targets []string
-	rule := regexp.MustCompile(`(?m)^([a-z0-9-]+):.*## `)
-	for _, match := range rule.FindAllStringSubmatch(read(t, repository+"Makefile"), -1) {
-		targets = append(targets, match[1])
-	}
+	targets := makeTargets(t)
 	got := slices.Sorted(slices.Values(slices.Concat(listed, noChecks)))
 	if slices.Sort(targets); !slices.Equal(got, targets) {
 		t.Errorf("the lists and the targets that check nothing are\n%v\nbut make has\n%v", got, targets)
