@@ -82,7 +82,8 @@ func (t trial) catch(ctx context.Context, m *mutants, o *Options,
 		}
 	}
 	v.summary = fmt.Sprintf("caught with %d of %d seeds within %.1f s", caught, o.Seeds, slowest)
-	if v.caught = 10*caught >= 9*o.Seeds; !v.caught {
+	v.caught = 10*caught >= 9*o.Seeds
+	if !v.caught {
 		v.summary = fmt.Sprintf("NOT caught with %d of %d seeds", o.Seeds-caught, o.Seeds)
 		return v, nil
 	}
