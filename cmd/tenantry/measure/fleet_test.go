@@ -34,7 +34,7 @@ const (
 
 // BenchmarkFleet measures the visits of the crowd at 20 applications behind a round-robin balancer,
 // with a debit for each tenth decision. It checks each answer. Two sides get the same load at the
-// same time, each with its own node and Redis: "ours" has copies, and "remote" has none.
+// same time, each with its own node and Redis: "ours" with copies, and "remote" without.
 //
 // Their CPU time includes all background work, and the load generator. Two more applications decide
 // nothing, and so measure the generator.
