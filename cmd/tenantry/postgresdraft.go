@@ -12,6 +12,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 )
 
 // draft is a file while its queries get tables and stamps.
@@ -56,10 +57,10 @@ func (d *draft) update(ctx context.Context, database *postgres.Database, k *kind
 	}
 	isByHand := len(k.Tables()) > 0 && !k.HasDerivedTables()
 	hasOtherQuery := k.CheckStamp() != nil
-	var coverage postgres.Coverage
-	derived, err := database.Derive(ctx, k)
+	var coverage depend.Coverage
+	derived, err := depend.Derive(ctx, database, k)
 	if err == nil && len(k.Tables()) > 0 {
-		coverage, err = database.Cover(ctx, k)
+		coverage, err = depend.Cover(ctx, database, k)
 	}
 
 	switch {
@@ -99,7 +100,7 @@ func (d *draft) update(ctx context.Context, database *postgres.Database, k *kind
 	return nil
 }
 
-func (d *draft) setTables(k *kinds.Kind, derived *postgres.Derivation) error {
+func (d *draft) setTables(k *kinds.Kind, derived *depend.Derivation) error {
 	lines := derived.Lines()
 	stamp := derived.Stamp(k.Query(), derived.Tables())
 	edit := strictyaml.Edit{
@@ -128,7 +129,7 @@ func (d *draft) setTables(k *kinds.Kind, derived *postgres.Derivation) error {
 }
 
 // remarkOnKept describes derived entries that stay, also those that an earlier release wrote.
-func (d *draft) remarkOnKept(k *kinds.Kind, derived *postgres.Derivation) {
+func (d *draft) remarkOnKept(k *kinds.Kind, derived *depend.Derivation) {
 	if derived.IsNarrowed() && !k.HasTables(derived.Tables()) {
 		d.remark(k, "keeps its tables, which are right, but cause more reads than new ones would; once "+
 			`no node of 0.5.0 runs, remove them, and run "tenantry postgres apply FILE --write"`)
@@ -137,7 +138,7 @@ func (d *draft) remarkOnKept(k *kinds.Kind, derived *postgres.Derivation) {
 	d.remark(k, "keeps its tables, which are up to date")
 }
 
-func (d *draft) remarkOnOldNodes(k *kinds.Kind, derived *postgres.Derivation) {
+func (d *draft) remarkOnOldNodes(k *kinds.Kind, derived *depend.Derivation) {
 	if derived.IsNarrowed() {
 		d.remark(k, "has a constant tenant or a flag in its tables, with which nodes of 0.5.0 have no "+
 			"proof; upgrade them first")

@@ -155,7 +155,7 @@ func timeMutations() []mutation {
 		},
 		{
 			"times-read-zone", "C14: a read takes a timestamp without a zone as UTC",
-			[]edit{always(postgresPackage+"/times.go", "len(columns) == 0")},
+			[]edit{always(postgresPackage+"/zone.go", "len(columns) == 0")},
 			trial{"", onTables},
 		},
 		{

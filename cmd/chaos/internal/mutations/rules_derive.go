@@ -9,9 +9,9 @@ func deriveMutations() []mutation {
 		search       = "cmd/tenantry/internal/postgres/derive/search.go"
 	)
 	random := unitTest{outboxPackage, "TestDerivedShapes"}
-	shared := unitTest{postgresPackage, "TestRowsForAllTenants"}
-	newest := unitTest{postgresPackage, "TestNewestRowKeepsItsTenant"}
-	check := unitTest{postgresPackage, "TestCheckOfNullTenants"}
+	shared := unitTest{dependPackage, "TestRowsForAllTenants"}
+	newest := unitTest{dependPackage, "TestNewestRowKeepsItsTenant"}
+	check := unitTest{checkPackage, "TestCheckOfNullTenants"}
 	return []mutation{
 		{
 			"or-null", "a row with NULL counts if any alternative allows it",
@@ -66,16 +66,16 @@ func deriveMutations() []mutation {
 		{
 			"stray-null", "beside a flag, the NULL of a path names no tenant",
 			[]edit{skip(pathless, "e = e.notNull()")},
-			unitTest{postgresPackage, "TestFlags"},
+			unitTest{dependPackage, "TestFlags"},
 		},
 		{
 			"check-null-tenant", "the check finds an entry that lacks null_tenant",
-			[]edit{always(postgresPackage+"/comparison.go", "entry.NullIsAll")},
+			[]edit{always(dependPackage+"/comparison.go", "entry.NullIsAll")},
 			check,
 		},
 		{
 			"trial-null-tenant", "in a trial, NULL names all tenants only with null_tenant",
-			[]edit{always(postgresPackage+"/trial.go", "t.given.NullIsAll")},
+			[]edit{always(checkPackage+"/trial.go", "t.given.NullIsAll")},
 			check,
 		},
 	}

@@ -9,6 +9,8 @@ const (
 	outboxPackage   = "cmd/tenantry/internal/postgres/outbox"
 	outboxProof     = outboxPackage + "/proof.go"
 	postgresPackage = "cmd/tenantry/internal/postgres"
+	dependPackage   = postgresPackage + "/depend"
+	checkPackage    = postgresPackage + "/check"
 	footprintFile   = postgresPackage + "/footprint.go"
 	transactionFile = postgresPackage + "/transaction.go"
 )

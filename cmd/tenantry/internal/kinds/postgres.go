@@ -1,6 +1,7 @@
 package kinds
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -60,6 +61,15 @@ func (t Table) Identifier() string {
 		return sqltext.Quote(t.Name)
 	}
 	return sqltext.Quote(t.Schema) + "." + sqltext.Quote(t.Name)
+}
+
+// OID returns SQL for the ID of the table. It needs no right to the table's schema.
+func (t Table) OID() string {
+	if t.Schema == "" {
+		return "to_regclass(" + sqltext.Literal(t.Identifier()) + ")::oid"
+	}
+	return fmt.Sprintf("(select oid from pg_class where relname = %s and relnamespace = "+
+		"to_regnamespace(%s))", sqltext.Literal(t.Name), sqltext.Literal(sqltext.Quote(t.Schema)))
 }
 
 // Query returns the SQL for all items of the kind, which is safe to put in brackets. It is empty if

@@ -15,6 +15,8 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/check"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/outbox"
 )
 
@@ -32,6 +34,7 @@ func OpenDatabase(cfg *config.Config) (*postgres.Database, error) {
 	}
 	return &postgres.Database{
 		Pool: pool, TenantCase: cfg.Tenants.Case, MaxBytes: int64(cfg.Origin.MaxBytes),
+		DraftNeedsUTC: depend.NeedsUTC,
 	}, nil
 }
 
@@ -44,7 +47,7 @@ func CheckDatabase(ctx context.Context, cfg *config.Config,
 		return nil, err
 	}
 	defer database.Close()
-	found, err := database.Check(ctx, set)
+	found, err := check.Run(ctx, database, set)
 	if err != nil {
 		return nil, err
 	}

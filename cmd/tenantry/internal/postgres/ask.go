@@ -26,9 +26,9 @@ func Ask(ctx context.Context, conn *pgconn.PgConn, sql string,
 		}
 		p.hasRules = true
 	}
-	s := statement{sql: sql + onlyOnPrimary}
+	s := Statement{SQL: sql + onlyOnPrimary}
 	for _, text := range parameters {
-		s.parameters = append(s.parameters, []byte(text))
+		s.Parameters = append(s.Parameters, []byte(text))
 	}
 	pipeline := conn.StartPipeline(ctx)
 	p.expire(pipeline)

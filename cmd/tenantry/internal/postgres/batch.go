@@ -20,7 +20,7 @@ const maxBatchRows = 500
 // Batch returns the cheap reader of a kind with a query. It leaves all unusual reads to
 // [Database.Rows], and fails once after a change of the schema.
 func (d *Database) Batch(k *kinds.Kind) origin.Batch {
-	q := &query{d, k}
+	q := &Query{d, k}
 	return func(ctx context.Context, limit time.Duration, reads []origin.BatchRead) error {
 		return d.withConnection(ctx, func(conn *pgconn.PgConn) error {
 			if err := q.requireLabels(ctx, conn); err != nil {
@@ -36,17 +36,17 @@ func (d *Database) Batch(k *kinds.Kind) origin.Batch {
 }
 
 // forget drops the knowledge that may have caused an error.
-func (q *query) forget(conn *pgconn.PgConn, err error) {
+func (q *Query) forget(conn *pgconn.PgConn, err error) {
 	dropPrepared(conn, err)
-	if !hasState(err, queryCanceled) {
+	if !HasState(err, QueryCanceled) {
 		q.shapes.Delete(q.shapeKey())
 	}
 	if errors.Is(err, outdatedError{}) {
-		q.footprints.Delete(q.kind.Query())
+		q.footprints.Delete(q.Kind.Query())
 	}
 }
 
-func (q *query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Duration,
+func (q *Query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Duration,
 	reads []origin.BatchRead) error {
 	s, err := q.shape(ctx, conn)
 	if err != nil {
@@ -54,7 +54,7 @@ func (q *query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 	}
 	f := s.footprint
 
-	hasKeys := reads[0].Key != "" && !q.kind.PerTenant()
+	hasKeys := reads[0].Key != "" && !q.Kind.PerTenant()
 	var asked []*origin.BatchRead
 	var tenants, keys []string
 	for i, r := range reads {
@@ -81,12 +81,12 @@ func (q *query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 	}
 	t.settings = append(t.settings, plan.settings...)
 
-	rows := statement{sql: plan.sql, parameters: [][]byte{s.tenant.array(tenants)}}
+	rows := Statement{SQL: plan.sql, Parameters: [][]byte{s.tenant.array(tenants)}}
 	if hasKeys {
-		rows.parameters = append(rows.parameters, s.key.array(keys))
+		rows.Parameters = append(rows.Parameters, s.key.array(keys))
 	}
 	counts := make([]int, len(asked))
-	rows.row = func(values [][]byte) error {
+	rows.Row = func(values [][]byte) error {
 		number, _ := strconv.Atoi(string(values[3]))
 		if number < 1 || number > len(asked) {
 			return fmt.Errorf("a row belongs to read %d of %d", number, len(asked))
@@ -96,7 +96,7 @@ func (q *query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 		return q.pass(values, r.Tenant, r.Key, r.Row)
 	}
 	isOutdated := false
-	signature := statement{s.signatureSQL, nil, func(values [][]byte) error {
+	signature := Statement{s.signatureSQL, nil, func(values [][]byte) error {
 		isOutdated = string(values[0]) != s.signature
 		return nil
 	}}
@@ -127,16 +127,16 @@ func (q *query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 }
 
 // batchSQL returns the statement that looks up the elements of arrays, one array for each column.
-// Each row has the columns of [query.selection], and then its element's position in the arrays.
+// Each row has the columns of [Query.selection], and then its element's position in the arrays.
 //
 // The limit keeps the planner from making a join of it, so each element has the plan of a single
 // read, also within groups and unions. The subqueries hide the lengths of the arrays, or the server
 // would plan each short batch again.
-func (q *query) batchSQL(parameters ...*parameter) string {
+func (q *Query) batchSQL(parameters ...*parameter) string {
 	var arrays, names, conditions []string
 	for i, p := range parameters {
 		name := fmt.Sprint("tenantry_name_", i+1) // the kind's query can see it
-		condition, _ := p.matches(name, "")
+		condition, _ := p.Matches(name, "")
 		arrays = append(arrays, fmt.Sprintf("(select $%d::%s[])", i+1, p.typeName))
 		names = append(names, name)
 		conditions = append(conditions, condition)
@@ -145,5 +145,5 @@ func (q *query) batchSQL(parameters ...*parameter) string {
 		from unnest(%s) with ordinality as tenantry_batch(%s, tenantry_number),
 		lateral (%s where %s limit %d) as found(tenant, key, document)`,
 		strings.Join(arrays, ", "), strings.Join(names, ", "),
-		q.selection(), strings.Join(conditions, " and "), maxBatchRows+1) + onlyOnPrimary
+		q.Selection(), strings.Join(conditions, " and "), maxBatchRows+1) + onlyOnPrimary
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/hosttest"
 )
 
 // batches has both readers of a kind.
@@ -24,7 +25,7 @@ type batches struct {
 
 func newBatches(t *testing.T, d *postgres.Database, query, more string) batches {
 	t.Helper()
-	k := parseKind(t, query, "", more).Kinds()[0]
+	k := hosttest.Kind(t, query, "", more).Kinds()[0]
 	return batches{t, query, d.Batch(k), d.Rows(k)}
 }
 
@@ -100,13 +101,13 @@ func TestBatchEqualsSingleReads(t *testing.T) {
 		"select distinct on (tenant, key) * from (" + pairs + ") p order by 1, 2, 3",
 	})
 	rapid.Check(t, func(r *rapid.T) {
-		h.d.TenantCase = spelling.Draw(r, "tenants")
+		h.DB.TenantCase = spelling.Draw(r, "tenants")
 		keyCase := spelling.Draw(r, "keys")
 		query := fmt.Sprintf(form.Draw(r, "form"), column.Draw(r, "tenant"), column.Draw(r, "key"))
-		b := newBatches(t, h.d, query, "key_case: "+string(keyCase))
+		b := newBatches(t, h.DB, query, "key_case: "+string(keyCase))
 		var items, lists []string
 		for _, tenant := range rapid.SliceOfN(name, 4, 20).Draw(r, "names") {
-			tenant = h.d.TenantCase.Fold(tenant)
+			tenant = h.DB.TenantCase.Fold(tenant)
 			lists = append(lists, tenant)
 			items = append(items, tenant+"/"+keyCase.Fold(name.Draw(r, "name")))
 		}
@@ -128,12 +129,12 @@ func TestBatchLeavesOutUnusualReads(t *testing.T) {
 		"i": 2, "small": 1, "n": 2, "d": 2, "u": 1, "e": 2, "day": 0,
 		"t": 4, "v": 4, "padded": 4, "ci": 4,
 	} {
-		b := newBatches(t, h.d, "select i as tenant, "+column+" as key from typed", "")
+		b := newBatches(t, h.DB, "select i as tenant, "+column+" as key from typed", "")
 		b.expectDone(want, "1/1", "1/70000", "2/Ann", "3/"+uuid, "acme/1")
 	}
 	const long = "select t as tenant, generate_series(1, t) as key from generate_series(499, 502) t"
-	newBatches(t, h.d, long, "").expectDone(2, "499", "502", "500")
-	newBatches(t, h.d, "select org as tenant, 1 as key from wide", "").expectDone(0, "1", "2")
+	newBatches(t, h.DB, long, "").expectDone(2, "499", "502", "500")
+	newBatches(t, h.DB, "select org as tenant, 1 as key from wide", "").expectDone(0, "1", "2")
 }
 
 func TestBatchUsesIndexes(t *testing.T) {
@@ -164,12 +165,12 @@ func TestBatchUsesIndexes(t *testing.T) {
 		{"select org as tenant, ci as key from big", "key_case: lower", "1/u7"},
 		{"select org as tenant, count(*) from big group by 1", "per_tenant: true", "7/7"},
 	} {
-		b := newBatches(t, h.d, tt.query, tt.more)
-		before := len(h.server.Log())
+		b := newBatches(t, h.DB, tt.query, tt.more)
+		before := len(h.Server.Log())
 		for range untilGeneric {
 			b.expectDone(2, tt.name, tt.name)
 		}
-		plans := h.server.Log()[before:]
+		plans := h.Server.Log()[before:]
 		narrowest := "tenantry_batch.tenantry_name_1"
 		if strings.Contains(tt.name, "/") && !strings.Contains(tt.more, "per_tenant") {
 			narrowest = "tenantry_batch.tenantry_name_2"
@@ -215,12 +216,12 @@ func TestBatchAfterSchemaChanges(t *testing.T) {
 		},
 		{byName, "create table node.members as select * from members where id <> 3"},
 	} {
-		d := &postgres.Database{Pool: h.d.Pool, MaxBytes: 1024}
+		d := &postgres.Database{Pool: h.DB.Pool, MaxBytes: 1024}
 		b := newBatches(t, d, tt.query, "key_case: lower")
 		for range untilGeneric {
 			b.expectDone(2, "1/ann", "2/bob")
 		}
-		h.exec(tt.change)
+		h.Exec(tt.change)
 		if _, difference, _ := b.compare("1/ann", "2/bob"); difference != "" {
 			t.Errorf("%s: %s", tt.change, difference)
 		}
@@ -235,11 +236,11 @@ func TestBatchFailsIfPolicyHidesRows(t *testing.T) {
 		"guarded": "alter policy nodes on guarded using (false)",
 		"members": "alter table members enable row level security",
 	} {
-		b := newBatches(t, h.d, "select org as tenant, id as key from "+table, "")
+		b := newBatches(t, h.DB, "select org as tenant, id as key from "+table, "")
 		for range untilGeneric {
 			b.expectDone(1, "1")
 		}
-		h.exec(change)
+		h.Exec(change)
 		if _, _, err := b.compare("1"); err == nil {
 			t.Errorf("%s: the batch has no error", change)
 		}
@@ -250,13 +251,13 @@ func TestBatchKeepsItsPlan(t *testing.T) {
 	t.Parallel()
 	h := newHost(t, "")
 	for query, want := range map[string]int{withRoles: 1, byID + " where now() > 'yesterday'": 0} {
-		h.d.Pool.Reset()
-		b := newBatches(t, h.d, query, "")
+		h.DB.Pool.Reset()
+		b := newBatches(t, h.DB, query, "")
 		for range untilGeneric {
 			b.expectDone(1, "1/3")
 		}
 		var got int
-		must(t, h.d.Pool.QueryRow(t.Context(), `select count(*) from pg_prepared_statements
+		hosttest.Must(t, h.DB.Pool.QueryRow(t.Context(), `select count(*) from pg_prepared_statements
 			where statement ~ 'tenantry_batch' and generic_plans > 0`).Scan(&got))
 		if got != want {
 			t.Errorf("%s: the server keeps %d plans, want %d", query, got, want)
@@ -267,13 +268,13 @@ func TestBatchKeepsItsPlan(t *testing.T) {
 func TestBatchesBehindPooler(t *testing.T) {
 	t.Parallel()
 	h := newHost(t, "")
-	url := h.server.Pooler(t, "node")
+	url := h.Server.Pooler(t, "node")
 	for range 3 { // nodes
-		d := &postgres.Database{Pool: open(t, settings(url)), MaxBytes: 1024}
+		d := &postgres.Database{Pool: hosttest.Open(t, url), MaxBytes: 1024}
 		newBatches(t, d, withRoles, "").expectDone(2, "1/3", "2/5")
 		var left int
 		const sql = "select count(*) from pg_prepared_statements"
-		must(t, d.Pool.QueryRow(t.Context(), sql).Scan(&left))
+		hosttest.Must(t, d.Pool.QueryRow(t.Context(), sql).Scan(&left))
 		if left > 0 {
 			t.Errorf("%d statements stay on a connection of the pooler", left)
 		}
@@ -283,12 +284,12 @@ func TestBatchesBehindPooler(t *testing.T) {
 func TestProbeIsOneStatement(t *testing.T) {
 	t.Parallel()
 	h := newHost(t, "create view people as table members", "log_statement=all")
-	set := parseKind(t, "select org as tenant, id as key from people join orgs using (id)", "", "")
-	h.d.Warm(t.Context(), set)
-	before := len(h.server.Log())
-	failures := h.d.Probe(t.Context(), set, time.Minute)
+	set := hosttest.Kind(t, "select org as tenant, id as key from people join orgs using (id)", "", "")
+	h.DB.Warm(t.Context(), set)
+	before := len(h.Server.Log())
+	failures := h.DB.Probe(t.Context(), set, time.Minute)
 	const withRules = 4
-	if log := h.server.Log()[before:]; strings.Count(log, "execute") != withRules || failures != nil {
+	if log := h.Server.Log()[before:]; strings.Count(log, "execute") != withRules || failures != nil {
 		t.Errorf("the probe returns %q after:\n%s", failures, log)
 	}
 	for _, step := range []struct {
@@ -301,8 +302,8 @@ func TestProbeIsOneStatement(t *testing.T) {
 		{"create policy nodes on orgs using (true)", 0},
 		{"alter policy nodes on orgs using (false)", 1},
 	} {
-		h.exec(step.sql)
-		if got := h.d.Probe(t.Context(), set, time.Minute); len(got) != step.failures {
+		h.Exec(step.sql)
+		if got := h.DB.Probe(t.Context(), set, time.Minute); len(got) != step.failures {
 			t.Errorf("%s: the probe returns %q", step.sql, got)
 		}
 	}

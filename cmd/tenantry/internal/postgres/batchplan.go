@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/queryplan"
 )
 
-// batchStatement is a statement of [query.batchSQL].
+// batchStatement is a statement of [Query.batchSQL].
 type batchStatement struct {
 	sql    string
 	arrays int
@@ -38,7 +40,7 @@ func planOf(ctx context.Context, conn *pgconn.PgConn, t transaction,
 	if known := b.plan.Load(); known != nil && time.Now().Before(known.until) {
 		return known, nil
 	}
-	empty := statement{sql: b.sql, parameters: slices.Repeat([][]byte{[]byte("{}")}, b.arrays)}
+	empty := Statement{SQL: b.sql, Parameters: slices.Repeat([][]byte{[]byte("{}")}, b.arrays)}
 	usual, err := t.largestScan(ctx, conn, empty)
 	if err != nil {
 		return nil, err
@@ -67,21 +69,21 @@ type wholeScan struct {
 	bytes int64
 }
 
-func (s wholeScan) isLarge() bool { return s.bytes >= largeBytes }
+func (s wholeScan) isLarge() bool { return s.bytes >= LargeBytes }
 
 // largestScan returns the largest whole scan in the plan of a statement, or the zero value.
 func (t transaction) largestScan(ctx context.Context, conn *pgconn.PgConn,
-	s statement) (largest wholeScan, _ error) {
-	var plan planNode
-	explain := plan.explain(s.sql)
-	explain.parameters = s.parameters
-	if _, err := t.run(ctx, conn, []statement{explain}); err != nil {
+	s Statement) (largest wholeScan, _ error) {
+	var plan queryplan.Node
+	explain := ExplainInto(&plan, s.SQL)
+	explain.Parameters = s.Parameters
+	if _, err := t.run(ctx, conn, []Statement{explain}); err != nil {
 		return largest, err
 	}
-	scans := plan.scans("")
+	scans := plan.Scans("")
 	names := make([][3]string, len(scans))
 	for i, s := range scans {
-		names[i] = [3]string{s.schema, s.table, s.index}
+		names[i] = [3]string{s.Schema, s.Table, s.Index}
 	}
 	list, err := json.Marshal(names)
 	if err != nil {
@@ -96,10 +98,10 @@ func (t transaction) largestScan(ctx context.Context, conn *pgconn.PgConn,
 		left join pg_index on indexrelid = i.oid
 		left join pg_attribute on attrelid = c.oid and attnum = indkey[0]
 			and i.relam = (select oid from pg_am where amname = 'btree')`
-	err = read(ctx, conn, lookUpSettings(), statement{sql, [][]byte{list}, func(row [][]byte) error {
+	err = Read(ctx, conn, lookUpSettings(), Statement{sql, [][]byte{list}, func(row [][]byte) error {
 		number, _ := strconv.Atoi(string(row[0]))
 		bytes, _ := strconv.ParseInt(string(row[3]), 10, 64)
-		if scans[number].isWhole(string(row[2])) && bytes >= largest.bytes {
+		if isWhole(&scans[number], string(row[2])) && bytes >= largest.bytes {
 			largest = wholeScan{string(row[1]), bytes}
 		}
 		return nil
@@ -109,46 +111,46 @@ func (t transaction) largestScan(ctx context.Context, conn *pgconn.PgConn,
 
 // isWhole reports whether a scan has no index that narrows it. A condition such as
 // status = 'active' may leave most rows.
-func (s *scan) isWhole(firstColumn string) bool {
-	if s.indexCond == "" || s.unindexed(firstColumn) != "" {
+func isWhole(s *queryplan.Scan, firstColumn string) bool {
+	if s.IndexCond == "" || s.Unindexed(firstColumn) != "" {
 		return true
 	}
-	return s.rows > maxBatchRows && !varies(s.indexCond, s.alias)
+	return s.Rows > maxBatchRows && !queryplan.Varies(s.IndexCond, s.Alias)
 }
 
-// sentPlans notes a large table that the statements of a node scan, with its settings and today's
-// statistics. These change by themselves, so they must not fail a deployment.
-func (c *check) sentPlans(ctx context.Context, conn *pgconn.PgConn) error {
-	s, err := c.shape(ctx, conn)
+// LargeScans returns the large tables that the statements of a node scan for a small tenant, with
+// its settings and today's statistics.
+func (q *Query) LargeScans(ctx context.Context, conn *pgconn.PgConn) (all []string, _ error) {
+	s, err := q.shape(ctx, conn)
 	if err != nil {
-		return err
+		return all, err
 	}
 	tenant := s.tenant.rareName()
 	if tenant == "" {
-		return nil
+		return all, nil
 	}
 	t := transaction{settings: s.footprint.settings(), limit: serverLimit(ctx, 95)}
 	for _, key := range []string{"", s.key.rareName()} {
-		if key == "" && !c.kind.Cache().Listed {
+		if key == "" && !q.Kind.Cache().Listed {
 			continue
 		}
-		p, err := planOf(ctx, conn, t, s.statement(key != "" && !c.kind.PerTenant()))
+		p, err := planOf(ctx, conn, t, s.statement(key != "" && !q.Kind.PerTenant()))
 		if err != nil {
-			return err
+			return all, err
 		}
 		if !p.isUnfit {
 			continue
 		}
-		alone, err := t.largestScan(ctx, conn, c.single(c.columns, tenant, key))
+		single := q.single(Columns{s.tenant.Column, s.key.Column}, tenant, key)
+		alone, err := t.largestScan(ctx, conn, single)
 		if err != nil {
-			return err
+			return all, err
 		}
 		if alone.isLarge() {
-			c.note("a read scans all of %s with today's statistics, also for a small tenant; run "+
-				"analyze, or take the tenant from a column of the largest table", alone.table)
+			all = append(all, alone.table)
 		}
 	}
-	return nil
+	return all, nil
 }
 
 // rareName returns a name that the type holds and few rows have, or "".

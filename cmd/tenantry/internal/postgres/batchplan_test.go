@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/hosttest"
 )
 
 // unevenTenants has one tenant of 20,000 seats. smallTenants adds ten of five.
@@ -39,9 +40,9 @@ var loggedScan = regexp.MustCompile(` on (?:users|seats|ranks) ` +
 
 // rowsRead returns the rows that the server reads for a function, from the log of auto_explain.
 func (h *host) rowsRead(f func()) (rows float64) {
-	before := len(h.server.Log())
+	before := len(h.Server.Log())
 	f()
-	for _, scan := range loggedScan.FindAllStringSubmatch(h.server.Log()[before:], -1) {
+	for _, scan := range loggedScan.FindAllStringSubmatch(h.Server.Log()[before:], -1) {
 		kept, _ := strconv.ParseFloat(scan[1], 64)
 		loops, _ := strconv.ParseFloat(scan[2], 64)
 		removed, _ := strconv.ParseFloat(scan[3], 64)
@@ -54,14 +55,14 @@ func TestSmallTenantsBesideALargeOne(t *testing.T) {
 	t.Parallel()
 	h := newHost(t, "", "autovacuum=off", "session_preload_libraries=auto_explain",
 		"auto_explain.log_min_duration=0", "auto_explain.log_analyze=on", "auto_explain.log_timing=off")
-	urls := []string{h.server.URL("node", "postgres"), h.server.Pooler(t, "node")}
+	urls := []string{h.Server.URL("node", "postgres"), h.Server.Pooler(t, "node")}
 	for statistics, sql := range map[string]string{
 		"current": smallTenants + analyzeTenants,
 		"old":     analyzeTenants + smallTenants,
 		"no":      smallTenants,
 	} {
-		h.exec(unevenTenants + sql)
-		h.d = &postgres.Database{Pool: h.d.Pool, MaxBytes: 1 << 20} // it keeps plans for a minute
+		h.Exec(unevenTenants + sql)
+		h.DB = &postgres.Database{Pool: h.DB.Pool, MaxBytes: 1 << 20} // it keeps plans for a minute
 		for _, query := range []string{
 			seatsOfUsers,
 			seatsOfUsers + " where status = 'active'",
@@ -73,14 +74,15 @@ func TestSmallTenantsBesideALargeOne(t *testing.T) {
 			"select distinct on (org, id) org as tenant, id as key from seats order by org, id",
 		} {
 			if query == seatsBySlug && statistics == "old" { // no statement has a good plan
-				if got := h.scanFindings(query, ""); !matches(got, "note: a read scans…run analyze…") {
+				got := h.ScanFindings(query, "")
+				if !hosttest.Matches(got, "note: a read scans…run analyze…") {
 					t.Errorf("the check finds %q", got)
 				}
 				continue
 			}
 			for _, url := range urls {
-				d := &postgres.Database{Pool: open(t, settings(url)), MaxBytes: 1 << 20}
-				r := newReader(t, d, parseKind(t, query, "", ""), time.Minute)
+				d := &postgres.Database{Pool: hosttest.Open(t, url), MaxBytes: 1 << 20}
+				r := newReader(t, d, hosttest.Kind(t, query, "", ""), time.Minute)
 				rows := h.rowsRead(func() {
 					for i := range untilGeneric {
 						tenant := fmt.Sprint(2 + i)
@@ -95,12 +97,12 @@ func TestSmallTenantsBesideALargeOne(t *testing.T) {
 				d.Close()
 			}
 		}
-		if got := h.scanFindings(seatsOfUsers, ""); got != "" {
+		if got := h.ScanFindings(seatsOfUsers, ""); got != "" {
 			t.Errorf("with %s statistics, the check finds %q", statistics, got)
 		}
 
-		d := &postgres.Database{Pool: h.d.Pool, MaxBytes: 1 << 20}
-		r := newReader(t, d, parseKind(t, seatsOfUsers, "", ""), time.Minute)
+		d := &postgres.Database{Pool: h.DB.Pool, MaxBytes: 1 << 20}
+		r := newReader(t, d, hosttest.Kind(t, seatsOfUsers, "", ""), time.Minute)
 		var list string
 		rows := h.rowsRead(func() { list = r.read(t.Context(), "1", "") })
 		if items := strings.Count(list, "active"); items != 20000 || rows > 42000 {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/check"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/hosttest"
 )
 
 func TestEqualRowsCountOnce(t *testing.T) {
@@ -36,7 +38,7 @@ func TestEqualRowsCountOnce(t *testing.T) {
 		{"values ('ann', 'b')", "per_tenant: true", "1", ambiguous},
 	} {
 		t.Log(tt.rows, tt.more)
-		h.exec("truncate seats; insert into seats (org, name, role) select 1, r.* " +
+		h.Exec("truncate seats; insert into seats (org, name, role) select 1, r.* " +
 			"from (values ('bob', 'a'), ('bob', 'a') union all " + tt.rows + ") r")
 		r := h.reader(query, document+tt.more)
 		h.expect(r, "1", tt.key, tt.want)
@@ -47,8 +49,8 @@ func TestEqualRowsCountOnce(t *testing.T) {
 			}
 			h.expect(r, "1", "", "…ann:"+listed+" bob:"+equal+"]")
 		}
-		found, err := h.d.Check(t.Context(), parseKind(t, query, "", document+tt.more))
-		must(t, err)
+		found, err := check.Run(t.Context(), h.DB, hosttest.Kind(t, query, "", document+tt.more))
+		hosttest.Must(t, err)
 		if strings.Contains(fmt.Sprint(found), "rows for the key") != (tt.want == ambiguous) {
 			t.Errorf("the check finds %v", found)
 		}
@@ -74,22 +76,22 @@ func (h *host) expectRows(kind, want string, rows ...string) {
 		"topics: [{name: t}], postgres: {query: %q}, "+
 		"document: {value: doc.v, version: doc.version, valid: doc.v != null}}]", kind, query)
 	set, err := kinds.Parse("kinds.yaml", []byte(text), kinds.Options{})
-	must(h.T, err)
+	hosttest.Must(h.T, err)
 
 	isAmbiguous := want == ""
 	if isAmbiguous {
 		want = "…several rows for the key…"
 	}
-	r := newReader(h.T, h.d, set, time.Minute)
+	r := newReader(h.T, h.DB, set, time.Minute)
 	h.expect(r, "1", "1", want)
 	h.expect(r, "1", "", "…"+want+"…")
-	found, err := h.d.Check(h.Context(), set)
-	must(h.T, err)
+	found, err := check.Run(h.Context(), h.DB, set)
+	hosttest.Must(h.T, err)
 	if strings.Contains(fmt.Sprint(found), "rows for the key") != isAmbiguous {
 		h.Errorf("the check finds %v", found)
 	}
-	previous := parseKind(h.T, byID, "", "").Kinds()[0]
-	err = h.d.Try(h.Context(), set.Kinds()[0], previous, time.Minute)
+	previous := hosttest.Kind(h.T, byID, "", "").Kinds()[0]
+	err = h.DB.Try(h.Context(), set.Kinds()[0], previous, time.Minute)
 	if (err != nil) != isAmbiguous {
 		h.Errorf("the trial returns %v", err)
 	}
@@ -132,7 +134,7 @@ func TestRowsAddUp(t *testing.T) {
 	rarely := func() int { return random.IntN(8) / 7 }
 	value := func(roles []string, status int) string {
 		list, err := json.Marshal(roles)
-		must(t, err)
+		hosttest.Must(t, err)
 		return fmt.Sprintf(`{"roles":%s,"status":%d}`, list, status)
 	}
 	for range 40 {

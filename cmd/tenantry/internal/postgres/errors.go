@@ -11,35 +11,29 @@ import (
 
 // Values of SQLSTATE.
 const (
-	insufficientPrivilege = "42501"
+	InsufficientPrivilege = "42501"
 	lockNotAvailable      = "55P03"
 	negativeOffset        = "2201X" // see onlyOnPrimary
-	queryCanceled         = "57014" // a statement has timed out
+	QueryCanceled         = "57014" // a statement has timed out
 	undefinedFunction     = "42883"
-)
-
-// The advice for a table or a column of an entry that does not exist.
-const (
-	TableAdvice  = `correct its name or the search_path; capitals need two pairs of quotes: '"User"'`
-	ColumnAdvice = `correct its name; capitals need quotes: changed."userId"`
 )
 
 // RowSecurityAdvice follows each error for which [IsRowSecurity] is true.
 const RowSecurityAdvice = "row security would hide items, so create a policy FOR SELECT TO the " +
 	"node's role USING (true), beside no restrictive one, or give the role BYPASSRLS"
 
-func hasState(err error, state string) bool {
+func HasState(err error, state string) bool {
 	server, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && server.Code == state
 }
 
 // IsTimeout reports whether the node or the server has given up on a statement.
 func IsTimeout(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || hasState(err, queryCanceled)
+	return errors.Is(err, context.DeadlineExceeded) || HasState(err, QueryCanceled)
 }
 
 // IsUndefinedFunction reports whether a statement calls a function that does not exist.
-func IsUndefinedFunction(err error) bool { return hasState(err, undefinedFunction) }
+func IsUndefinedFunction(err error) bool { return HasState(err, undefinedFunction) }
 
 // IsRowSecurity reports whether a statement has failed because a policy might hide rows.
 func IsRowSecurity(err error) bool {
@@ -83,13 +77,13 @@ func adviceFor(err *pgconn.PgError) string {
 		return "check the database in origin.postgres.url"
 	case "53300":
 		return "reduce origin.postgres.connections, or allow more connections at the server"
-	case insufficientPrivilege:
+	case InsufficientPrivilege:
 		if IsRowSecurity(err) {
 			return RowSecurityAdvice
 		}
 		return `grant the right to the node's role; "tenantry postgres apply" does that, except within ` +
 			"functions"
-	case queryCanceled, lockNotAvailable:
+	case QueryCanceled, lockNotAvailable:
 		return "look for locks and missing indexes, or raise origin.timeout"
 	case "42703", "42P01": // no such column or table
 		return `correct the SQL of the kind, or the node's search_path; capitals need quotes: "userId"`

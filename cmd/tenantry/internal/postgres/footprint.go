@@ -5,7 +5,6 @@ import (
 	_ "embed"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -51,34 +50,19 @@ func Inspect(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (*Footprin
 	for _, t := range k.Tables() {
 		texts = append(texts, t.Identifier(), t.Tenant, t.Key)
 	}
-	return inspect(ctx, conn, strings.Join(texts, ", "))
+	return InspectSQL(ctx, conn, strings.Join(texts, ", "))
 }
 
-func inspect(ctx context.Context, conn *pgconn.PgConn, sql string) (*Footprint, error) {
-	names, err := json.Marshal(namesIn(sql))
+func InspectSQL(ctx context.Context, conn *pgconn.PgConn, sql string) (*Footprint, error) {
+	names, err := json.Marshal(sqltext.Names(sql))
 	if err != nil {
 		return nil, err
 	}
 	f := new(Footprint)
 	keep := func(row [][]byte) error { return json.Unmarshal(row[0], f) }
 	withVersion := strings.Replace(inspectSQL, "VERSION", versionSQL, 1)
-	s := statement{withVersion + onlyOnPrimary, [][]byte{names, []byte(sql)}, keep}
-	return f, read(ctx, conn, []string{useIndexes}, s)
-}
-
-// namesIn returns the words of SQL that may name an object. The label of a column does not.
-func namesIn(sql string) []string {
-	tokens, _ := sqltext.Tokens(sql)
-	names := []string{}
-	for i, t := range tokens {
-		followsAs := i > 0 && tokens[i-1].Text == "as"
-		endsColumn := i+1 < len(tokens) && (tokens[i+1].Is(",") || tokens[i+1].Text == "from")
-		if t.IsName() && (!followsAs || !endsColumn) {
-			names = append(names, t.Text)
-		}
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	s := Statement{withVersion + onlyOnPrimary, [][]byte{names, []byte(sql)}, keep}
+	return f, Read(ctx, conn, []string{useIndexes}, s)
 }
 
 // VersionSQL returns the expression for the version of a footprint, over ids and names.

@@ -9,35 +9,26 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/check"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/hosttest"
 )
 
-// host is a database of an application, with the reader of a node.
-type host struct {
-	*testing.T
-	server *postgrestest.Server
-	d      *postgres.Database
-}
+// host adds the reads of a node.
+type host struct{ *hosttest.Host }
 
 func newHost(t *testing.T, sql string, serverSettings ...string) *host {
 	t.Helper()
-	h := &host{T: t, server: postgrestest.New(t, serverSettings...)}
-	h.exec(schema + "; " + sql)
-	h.d = &postgres.Database{Pool: open(t, settings(h.server.URL("node", "postgres"))), MaxBytes: 1024}
-	h.d.SampleTime = time.Minute
-	return h
+	return &host{hosttest.New(t, sql, serverSettings...)}
 }
 
-func (h *host) exec(sql string) { h.Helper(); must(h.T, h.server.Exec("postgres", sql)) }
-
 func (h *host) reader(query, more string) reader {
-	return newReader(h.T, h.d, parseKind(h.T, query, "", more), time.Minute)
+	return newReader(h.T, h.DB, hosttest.Kind(h.T, query, "", more), time.Minute)
 }
 
 func (h *host) expect(r reader, tenant, key, want string) {
 	h.Helper()
-	if got := r.read(h.Context(), tenant, key); !matches(got, want) {
+	if got := r.read(h.Context(), tenant, key); !hosttest.Matches(got, want) {
 		h.Errorf("key %q: got %s, want %s", key, got, want)
 	}
 }
@@ -45,13 +36,13 @@ func (h *host) expect(r reader, tenant, key, want string) {
 // during reads an item while a transaction keeps the read waiting, and then ends the transaction.
 func (h *host) during(r reader, begin, end, want string) {
 	h.Helper()
-	app, err := pgconn.Connect(h.Context(), h.server.URL("postgres", "postgres"))
-	must(h.T, err)
+	app, err := pgconn.Connect(h.Context(), h.Server.URL("postgres", "postgres"))
+	hosttest.Must(h.T, err)
 	defer app.Close(context.Background())
-	must(h.T, app.Exec(h.Context(), "begin; "+begin).Close())
+	hosttest.Must(h.T, app.Exec(h.Context(), "begin; "+begin).Close())
 	got := make(chan string, 1)
 	go func() { got <- r.read(h.Context(), "1", "3") }()
-	must(h.T, app.Exec(h.Context(), `set local statement_timeout = '1min'; do $$ begin
+	hosttest.Must(h.T, app.Exec(h.Context(), `set local statement_timeout = '1min'; do $$ begin
 		while not exists (select from pg_locks where not granted) loop perform pg_sleep(0.001); end loop;
 		end $$; `+end+"; commit").Close())
 	if got := <-got; got != want {
@@ -97,17 +88,17 @@ func TestRowSecurity(t *testing.T) {
 		{"alter policy nodes on guarded using (true)", found},
 	} {
 		t.Log(step.sql)
-		h.exec(step.sql)
+		h.Exec(step.sql)
 		h.expect(r, "1", "1", step.want)
 		h.expect(kept, "1", "1", refused) // the policies of the view's owner count
 	}
-	h.exec("alter policy others on guarded using (true); create index on guarded (org, id)")
+	h.Exec("alter policy others on guarded using (true); create index on guarded (org, id)")
 	h.expect(kept, "1", "1", found)
-	h.exec("grant staff to keeper; drop policy others on guarded")
+	h.Exec("grant staff to keeper; drop policy others on guarded")
 	h.expect(kept, "1", "1", found)
-	h.exec("revoke staff from keeper")
+	h.Exec("revoke staff from keeper")
 	h.expect(kept, "1", "1", refused)
-	if findings, err := h.d.Check(t.Context(), parseKind(t, query, "", "")); len(findings) > 0 {
+	if findings, err := h.Check(query, ""); len(findings) > 0 {
 		t.Errorf("the check finds %v, %v", findings, err)
 	}
 }
@@ -126,7 +117,7 @@ func TestItemIsWhereTheListHasIt(t *testing.T) {
 		"", "revoke usage on schema open from node",
 		"grant usage on schema open to node; revoke execute on function open.citext_eq from public",
 	} {
-		h.exec(usage)
+		h.Exec(usage)
 		for _, column := range []string{"plain", "ci", "mail", "tr", "icu", "padded"} {
 			for _, spelling := range []string{"lower", "upper"} {
 				r := h.reader("select 1 as tenant, "+column+" as key from names", "key_case: "+spelling)
@@ -141,24 +132,9 @@ func TestItemIsWhereTheListHasIt(t *testing.T) {
 			}
 		}
 	}
-	random := parseKind(t, "select 1 as tenant, gen_random_uuid() as key", "", "")
-	found, err := h.d.Check(t.Context(), random)
+	random := hosttest.Kind(t, "select 1 as tenant, gen_random_uuid() as key", "", "")
+	found, err := check.Run(t.Context(), h.DB, random)
 	if !strings.Contains(fmt.Sprint(found), "finds nothing") {
-		t.Errorf("the check finds %v, %v", found, err)
-	}
-}
-
-func TestCheckAllowsARowToVanishAfterTheSample(t *testing.T) {
-	t.Parallel()
-	h := newHost(t, "")
-	// A query cannot write, but its advisory lock outlasts it.
-	h.exec(`create function is_first_call() returns bool language sql as $$
-		select case when count(*) = 0 then pg_try_advisory_lock(4711) end
-		from pg_locks where locktype = 'advisory' and objid = 4711 $$`)
-	once := parseKind(t, "select 1 as tenant, 2 as key where is_first_call()", "", "")
-	found, err := h.d.Check(t.Context(), once)
-	text := fmt.Sprint(found)
-	if err != nil || strings.Contains(text, "finds nothing") || !strings.Contains(text, "no rows") {
 		t.Errorf("the check finds %v, %v", found, err)
 	}
 }
@@ -166,8 +142,8 @@ func TestCheckAllowsARowToVanishAfterTheSample(t *testing.T) {
 func TestInvalidKeyCostsOnlyItsItem(t *testing.T) {
 	t.Parallel()
 	h := newHost(t, "")
-	h.exec("create database raw template template0 encoding SQL_ASCII")
-	h.d.Pool = open(t, settings(h.server.URL("node", "raw")))
+	h.Exec("create database raw template template0 encoding SQL_ASCII")
+	h.DB.Pool = hosttest.Open(t, h.Server.URL("node", "raw"))
 	r := h.reader(`select 1 as tenant, unnest(array['é', E'\xff']) as key`, "key_case: lower")
 	h.expect(r, "1", "é", "{}")
 	h.expect(r, "1", "", "map[:unusable é:{}]")
@@ -183,16 +159,16 @@ func TestClosedCatalog(t *testing.T) {
 func TestServerTurnsReadOnly(t *testing.T) {
 	t.Parallel()
 	blue, green := newHost(t, ""), newHost(t, "update members set credits = 2")
-	both := strings.Replace(blue.server.URL("node", "postgres"), "/postgres?",
-		fmt.Sprintf(",127.0.0.1:%d/postgres?", green.server.Port), 1)
-	anyServer := newReader(t, &postgres.Database{Pool: open(t, settings(both)), MaxBytes: 1024},
-		parseKind(t, byID, "", ""), time.Minute)
-	blue.d.Pool = open(t, settings(both+"&target_session_attrs=read-write"))
+	both := strings.Replace(blue.Server.URL("node", "postgres"), "/postgres?",
+		fmt.Sprintf(",127.0.0.1:%d/postgres?", green.Server.Port), 1)
+	anyServer := newReader(t, &postgres.Database{Pool: hosttest.Open(t, both), MaxBytes: 1024},
+		hosttest.Kind(t, byID, "", ""), time.Minute)
+	blue.DB.Pool = hosttest.Open(t, both+"&target_session_attrs=read-write")
 	writable := blue.reader(byID, "")
 	blue.expect(writable, "1", "4", `{"credits":0}`)
-	blue.exec("alter database postgres set default_transaction_read_only = on")
+	blue.Exec("alter database postgres set default_transaction_read_only = on")
 	blue.expect(writable, "1", "4", `{"credits":2}`)
 	blue.expect(anyServer, "1", "4", `{"credits":0}`)
-	green.exec("alter role node set default_transaction_read_only = on")
+	green.Exec("alter role node set default_transaction_read_only = on")
 	blue.expect(writable, "1", "4", "…read-only…")
 }

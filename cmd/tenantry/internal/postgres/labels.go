@@ -12,24 +12,24 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 )
 
-// labelError is a failure of [kinds.Kind.CheckLabels].
-type labelError struct{ error }
+// LabelError is a failure of [kinds.Kind.CheckLabels].
+type LabelError struct{ error }
 
 // SQLState returns the state of a missing column, which is no outage.
-func (labelError) SQLState() string { return "42703" }
+func (LabelError) SQLState() string { return "42703" }
 
 // labelsKey has all that the test of the labels takes from a kind.
 type labelsKey struct{ kind, query, members string }
 
-func (q *query) labelsKey() labelsKey {
-	return labelsKey{q.kind.Name(), q.kind.Query(), strings.Join(q.kind.DocumentMembers(), " ")}
+func (q *Query) labelsKey() labelsKey {
+	return labelsKey{q.Kind.Name(), q.Kind.Query(), strings.Join(q.Kind.DocumentMembers(), " ")}
 }
 
-// testLabels returns the columns that the kind drops, or a [labelError].
-func (q *query) testLabels(ctx context.Context, conn *pgconn.PgConn) (dropped []string, err error) {
+// TestLabels returns the columns that the kind drops, or a [labelError].
+func (q *Query) TestLabels(ctx context.Context, conn *pgconn.PgConn) (dropped []string, err error) {
 	var described *pgconn.StatementDescription
 	err = yieldToLocks(ctx, func() (_ bool, err error) {
-		described, err = describe(ctx, conn, q.kind.Query())
+		described, err = Describe(ctx, conn, q.Kind.Query())
 		return false, err
 	})
 	if err != nil {
@@ -39,9 +39,9 @@ func (q *query) testLabels(ctx context.Context, conn *pgconn.PgConn) (dropped []
 	for _, f := range described.Fields {
 		columns = append(columns, kinds.Column{Label: f.Name, MayBeList: mayBeList(f)})
 	}
-	dropped, err = q.kind.CheckLabels(columns)
+	dropped, err = q.Kind.CheckLabels(columns)
 	if err != nil {
-		return nil, labelError{err}
+		return nil, LabelError{err}
 	}
 	return dropped, nil
 }
@@ -57,13 +57,13 @@ func mayBeList(f pgconn.FieldDescription) bool {
 
 // requireLabels tests the labels until they have passed once. So a migration that gives "select *"
 // another column stops no running node.
-func (q *query) requireLabels(ctx context.Context, conn *pgconn.PgConn) error {
+func (q *Query) requireLabels(ctx context.Context, conn *pgconn.PgConn) error {
 	key := q.labelsKey()
 	if failure, isTested := q.labels.Load(key); isTested && failure == nil {
 		return nil
 	}
-	dropped, err := q.testLabels(ctx, conn)
-	if wrong, ok := errors.AsType[labelError](err); ok {
+	dropped, err := q.TestLabels(ctx, conn)
+	if wrong, ok := errors.AsType[LabelError](err); ok {
 		q.labels.Store(key, wrong)
 	}
 	if err != nil {
@@ -72,7 +72,7 @@ func (q *query) requireLabels(ctx context.Context, conn *pgconn.PgConn) error {
 	failure, isTested := q.labels.Swap(key, nil)
 	isFirstPass := !isTested || failure != nil
 	if isFirstPass && len(dropped) > 0 && q.OnDropped != nil {
-		q.OnDropped(q.kind, dropped)
+		q.OnDropped(q.Kind, dropped)
 	}
 	return nil
 }
@@ -81,9 +81,9 @@ func (q *query) requireLabels(ctx context.Context, conn *pgconn.PgConn) error {
 // does not ask the database.
 func (d *Database) Mislabeled(set *kinds.Set) error {
 	for _, k := range set.Kinds() {
-		q := &query{d, k}
+		q := &Query{d, k}
 		failure, _ := d.labels.Load(q.labelsKey())
-		if err, ok := failure.(labelError); ok {
+		if err, ok := failure.(LabelError); ok {
 			return q.failure(err)
 		}
 	}

@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/hosttest"
 )
 
 func TestKeepalivesReachTheSocket(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	hosttest.Must(t, err)
 	defer listener.Close()
 	for _, c := range []struct {
 		parameters          string
@@ -24,17 +25,17 @@ func TestKeepalivesReachTheSocket(t *testing.T) {
 		{"keepalives_count=4", syscall.IPPROTO_TCP, syscall.TCP_KEEPCNT, 4},
 	} {
 		config, err := postgres.ParseURL("postgres://db/app?" + c.parameters)
-		must(t, err)
+		hosttest.Must(t, err)
 		conn, err := config.DialFunc(t.Context(), "tcp", listener.Addr().String())
-		must(t, err)
+		hosttest.Must(t, err)
 		raw, err := conn.(*net.TCPConn).SyscallConn()
-		must(t, err)
-		must(t, raw.Control(func(fd uintptr) {
+		hosttest.Must(t, err)
+		hosttest.Must(t, raw.Control(func(fd uintptr) {
 			got, err := syscall.GetsockoptInt(int(fd), c.level, c.option)
 			if err != nil || got != c.want {
 				t.Errorf("%q: option %d is %d, error %v, want %d", c.parameters, c.option, got, err, c.want)
 			}
 		}))
-		must(t, conn.Close())
+		hosttest.Must(t, conn.Close())
 	}
 }

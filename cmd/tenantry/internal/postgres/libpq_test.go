@@ -12,6 +12,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/hosttest"
 	"github.com/tenantry/tenantry/rpc/server/tlstest"
 )
 
@@ -22,7 +23,7 @@ func TestLibpqParametersConnect(t *testing.T) {
 	serveTLS(t, server, authority.Issue("db.invalid"))
 	at := func(host, parameters string) postgres.Settings {
 		address := net.JoinHostPort(host, strconv.Itoa(server.Port))
-		return settings("postgres://postgres@" + address + "/postgres?" + parameters)
+		return hosttest.Settings("postgres://postgres@" + address + "/postgres?" + parameters)
 	}
 
 	const session = `select concat_ws(' ', current_setting('application_name'), version)
@@ -40,20 +41,20 @@ func TestLibpqParametersConnect(t *testing.T) {
 		{"ssl_min_protocol_version=TLSv1.3&sslmode=disable", "tenantry"},
 	} {
 		var got string
-		err := open(t, at("127.0.0.1", c.parameters)).QueryRow(t.Context(), session).Scan(&got)
+		err := hosttest.OpenWith(t, at("127.0.0.1", c.parameters)).QueryRow(t.Context(), session).Scan(&got)
 		if err != nil || got != c.want {
 			t.Errorf("%s: session %q, error %v, want %q", c.parameters, got, err, c.want)
 		}
 	}
 
 	verified := "hostaddr=127.0.0.1&sslmode=verify-full&sslrootcert=" + authority.File
-	must(t, open(t, at("db.invalid", verified)).Ping(t.Context()))
-	wantError(t, open(t, at("other.invalid", verified)).Ping(t.Context()), "not other.invalid")
+	hosttest.Must(t, hosttest.OpenWith(t, at("db.invalid", verified)).Ping(t.Context()))
+	wantError(t, hosttest.OpenWith(t, at("other.invalid", verified)).Ping(t.Context()), "not other.invalid")
 
-	must(t, server.Exec("postgres", "alter system set ssl_max_protocol_version = 'TLSv1.2'"))
-	must(t, server.Restart())
+	hosttest.Must(t, server.Exec("postgres", "alter system set ssl_max_protocol_version = 'TLSv1.2'"))
+	hosttest.Must(t, server.Restart())
 	newest := at("127.0.0.1", "sslmode=require&ssl_min_protocol_version=TLSv1.3")
-	wantError(t, open(t, newest).Ping(t.Context()), "protocol version")
+	wantError(t, hosttest.OpenWith(t, newest).Ping(t.Context()), "protocol version")
 }
 
 func TestLibpqParametersReachAllHosts(t *testing.T) {
@@ -65,7 +66,7 @@ func TestLibpqParametersReachAllHosts(t *testing.T) {
 	} {
 		conn, err := postgres.ParseURL("postgres://a,b,a/app?hostaddr=127.0.0.2,,::1" +
 			"&ssl_min_protocol_version=TLSv1.3&sslmode=" + mode)
-		must(t, err)
+		hosttest.Must(t, err)
 		var got []string
 		add := func(host string, c *tls.Config) {
 			if c != nil && c.MinVersion == tls.VersionTLS13 {

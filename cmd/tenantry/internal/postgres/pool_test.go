@@ -7,36 +7,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
-
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/hosttest"
 	"github.com/tenantry/tenantry/rpc/server/tlstest"
 )
-
-func settings(url string) postgres.Settings {
-	return postgres.Settings{
-		Source:      func() (string, string, error) { return url, "", nil },
-		Connections: 2, Timeout: time.Minute,
-	}
-}
-
-func open(t *testing.T, s postgres.Settings) *pgxpool.Pool {
-	t.Helper()
-	pool, err := postgres.Open(s)
-	must(t, err)
-	t.Cleanup(pool.Close)
-	return pool
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func wantError(t *testing.T, err error, want string) {
 	t.Helper()
@@ -48,45 +24,46 @@ func wantError(t *testing.T, err error, want string) {
 func TestPool(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.New(t)
-	must(t, server.Exec("postgres", "create role node login password 'new'"))
+	hosttest.Must(t, server.Exec("postgres", "create role node login password 'new'"))
 
 	t.Run("the password changes", func(t *testing.T) {
 		var password atomic.Value
 		password.Store("old")
-		s := settings("")
+		s := hosttest.Settings("")
 		s.Source = func() (string, string, error) {
 			return server.URL("node", "postgres"), password.Load().(string), nil
 		}
-		pool := open(t, s)
+		pool := hosttest.OpenWith(t, s)
 		wantError(t, postgres.Explain(pool.Ping(t.Context())), "and its password")
 		password.Store("new")
-		must(t, pool.Ping(t.Context()))
+		hosttest.Must(t, pool.Ping(t.Context()))
 	})
 	t.Run("TLS", func(t *testing.T) {
 		authority, stranger := tlstest.NewAuthority(t.TempDir()), tlstest.NewAuthority(t.TempDir())
 		serveTLS(t, server, authority.Issue("127.0.0.1"))
 		url := strings.Replace(server.URL("postgres", "postgres"), "disable", "verify-full", 1) +
 			"&sslrootcert="
-		must(t, open(t, settings(url+authority.File)).Ping(t.Context()))
-		wantError(t, open(t, settings(url+stranger.File)).Ping(t.Context()), "unknown authority")
+		hosttest.Must(t, hosttest.Open(t, url+authority.File).Ping(t.Context()))
+		wantError(t, hosttest.Open(t, url+stranger.File).Ping(t.Context()), "unknown authority")
 	})
 	t.Run("a standby", func(t *testing.T) {
 		standby, err := server.Standby()
-		must(t, err)
+		hosttest.Must(t, err)
 		defer standby.Close()
-		pool := open(t, settings(standby.URL("postgres", "postgres")))
+		pool := hosttest.Open(t, standby.URL("postgres", "postgres"))
 		if err := postgres.Explain(pool.Ping(t.Context())); !errors.Is(err, postgres.ErrStandby) {
 			t.Errorf("error %v, want %v", err, postgres.ErrStandby)
 		}
 		both := fmt.Sprintf("postgres://postgres@127.0.0.1:%d,127.0.0.1:%d/postgres", standby.Port,
 			server.Port)
 		var port int
-		must(t, open(t, settings(both)).QueryRow(t.Context(), "select inet_server_port()").Scan(&port))
+		either := hosttest.Open(t, both)
+		hosttest.Must(t, either.QueryRow(t.Context(), "select inet_server_port()").Scan(&port))
 		if port != server.Port {
 			t.Errorf("connected to port %d, but the primary has %d", port, server.Port)
 		}
-		must(t, standby.Promote())
-		must(t, pool.Ping(t.Context()))
+		hosttest.Must(t, standby.Promote())
+		hosttest.Must(t, pool.Ping(t.Context()))
 	})
 }
 
@@ -112,9 +89,9 @@ func serveTLS(t *testing.T, server *postgrestest.Server, pair tlstest.Pair) {
 	t.Helper()
 	for name, path := range map[string]string{"server.crt": pair.Cert, "server.key": pair.Key} {
 		data, err := os.ReadFile(path)
-		must(t, err)
-		must(t, server.WriteFile(name, data))
+		hosttest.Must(t, err)
+		hosttest.Must(t, server.WriteFile(name, data))
 	}
-	must(t, server.Exec("postgres", "alter system set ssl = on"))
-	must(t, server.Restart())
+	hosttest.Must(t, server.Exec("postgres", "alter system set ssl = on"))
+	hosttest.Must(t, server.Restart())
 }

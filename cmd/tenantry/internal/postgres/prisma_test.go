@@ -8,6 +8,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/hosttest"
 	"github.com/tenantry/tenantry/rpc/server/tlstest"
 )
 
@@ -18,7 +19,7 @@ func TestPrismaParametersConnect(t *testing.T) {
 		"&max_idle_connection_lifetime=9&sslaccept=accept_invalid_certs&application_name=app"
 	server := postgrestest.New(t)
 	for _, url := range []string{server.URL("postgres", "postgres"), server.Pooler(t, "postgres")} {
-		must(t, open(t, settings(url+all)).Ping(t.Context()))
+		hosttest.Must(t, hosttest.Open(t, url+all).Ping(t.Context()))
 	}
 }
 
@@ -30,15 +31,15 @@ func TestPrismaStrictVerifiesTheServer(t *testing.T) {
 	ping := func(host, parameters string) error {
 		url := fmt.Sprintf("postgres://postgres@%s/postgres?hostaddr=127.0.0.1&sslaccept=strict&%s",
 			net.JoinHostPort(host, strconv.Itoa(server.Port)), parameters)
-		return open(t, settings(url)).Ping(t.Context())
+		return hosttest.Open(t, url).Ping(t.Context())
 	}
 	for _, mode := range []string{"allow", "prefer", "require", "verify-full"} {
 		trusting := "sslmode=" + mode + "&sslrootcert=" + authority.File
-		must(t, ping("db.invalid", trusting))
+		hosttest.Must(t, ping("db.invalid", trusting))
 		wantError(t, ping("other.invalid", trusting), "not other.invalid")
 		wantError(t, ping("db.invalid", "sslmode="+mode), "unknown authority")
 	}
-	must(t, ping("other.invalid", "sslmode=disable"))
+	hosttest.Must(t, ping("other.invalid", "sslmode=disable"))
 }
 
 func TestPrismaParametersThatNodesRefuse(t *testing.T) {

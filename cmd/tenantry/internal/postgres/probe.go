@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,8 +23,8 @@ func (d *Database) Probe(ctx context.Context, set *kinds.Set, timeout time.Durat
 		if k.Query() == "" {
 			continue
 		}
-		q := &query{d, k}
-		err := q.step(ctx, timeout, q.probe)
+		q := &Query{d, k}
+		err := q.Step(ctx, timeout, q.probe)
 		if err != nil {
 			all = append(all, q.failure(err).Error())
 		}
@@ -36,7 +37,7 @@ func (d *Database) Probe(ctx context.Context, set *kinds.Set, timeout time.Durat
 
 // probe plans the query with all its columns, since PostgreSQL checks only the rights for those in
 // use. It needs no footprint unless row security applies, or has just begun to.
-func (q *query) probe(ctx context.Context, conn *pgconn.PgConn) error {
+func (q *Query) probe(ctx context.Context, conn *pgconn.PgConn) error {
 	if err := q.requireLabels(ctx, conn); err != nil {
 		return err
 	}
@@ -44,19 +45,19 @@ func (q *query) probe(ctx context.Context, conn *pgconn.PgConn) error {
 		return err
 	}
 	if known := q.inspection(); known != nil && !known.HasOpenPolicies {
-		if err := read(ctx, conn, nil, q.noRows()); !IsRowSecurity(err) {
+		if err := Read(ctx, conn, nil, q.noRows()); !IsRowSecurity(err) {
 			return err
 		}
 	}
-	return q.read(ctx, conn, nil, q.noRows())
+	return q.Read(ctx, conn, nil, q.noRows())
 }
 
 // failure names the kind in an error, unless that concerns all kinds.
-func (q *query) failure(err error) error {
+func (q *Query) failure(err error) error {
 	if errors.Is(err, origin.ErrNoConnection) {
 		return err
 	}
-	return fmt.Errorf("%s%w", failurePrefix(q.kind.Name()), err)
+	return fmt.Errorf("%s%w", failurePrefix(q.Kind.Name()), err)
 }
 
 func failurePrefix(kind string) string { return "the query of kind " + kind + " fails: " }
@@ -77,8 +78,8 @@ var ErrNoUsableItem = errors.New("no item of a sample is usable")
 // few items. One usable item is enough, because a bad row costs only its own. Other is another
 // version of the kind, or nil. The timeout counts for each read.
 func (d *Database) Try(ctx context.Context, k, other *kinds.Kind, timeout time.Duration) error {
-	q := &query{d, k}
-	err := q.step(ctx, timeout, q.probe)
+	q := &Query{d, k}
+	err := q.Step(ctx, timeout, q.probe)
 	if err == nil {
 		err = q.trySample(ctx, other, timeout)
 	}
@@ -95,7 +96,7 @@ var ErrNobody = errors.New("it finds no rows, unlike the kind in force, so every
 
 // trySample takes the names of the other query if this one gives none. A single bad row can end
 // a statement over all tenants, and a large table can take too long.
-func (q *query) trySample(ctx context.Context, other *kinds.Kind, timeout time.Duration) error {
+func (q *Query) trySample(ctx context.Context, other *kinds.Kind, timeout time.Duration) error {
 	names, err := q.someNames(ctx, timeout, 1)
 	hasLostAll := false
 	switch {
@@ -104,21 +105,21 @@ func (q *query) trySample(ctx context.Context, other *kinds.Kind, timeout time.D
 		hasLostAll = err == nil && len(other.Cache().Items.Values) > 0
 	case other.Query() != "":
 		var otherErr error
-		names, otherErr = (&query{q.Database, other}).someNames(ctx, timeout, 1)
-		if len(names) == 0 && hasState(err, queryCanceled) && q.kind.GrantsAccess() {
+		names, otherErr = (&Query{q.Database, other}).someNames(ctx, timeout, 1)
+		if len(names) == 0 && HasState(err, QueryCanceled) && q.Kind.GrantsAccess() {
 			// Both queries may read a whole table before their first row.
 			names, err = q.someNames(ctx, timeout, 10)
 		}
 		hasLostAll = len(names) > 0 || (err == nil && mayHideRows(otherErr))
 	}
 	var failure error
-	if len(names) == 0 && !hasState(err, queryCanceled) { // no node reads all tenants at once
+	if len(names) == 0 && !HasState(err, QueryCanceled) { // no node reads all tenants at once
 		failure = err
 	}
 	began := time.Now()
-	stride := 1 + len(names)/sampleItems
+	stride := 1 + len(names)/SampleItems
 	for i := 0; i < len(names) && time.Since(began) < 2*timeout; i += stride {
-		itemErr := q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+		itemErr := q.Step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
 			return q.tryItem(ctx, conn, names[i])
 		})
 		if itemErr == nil {
@@ -131,7 +132,7 @@ func (q *query) trySample(ctx context.Context, other *kinds.Kind, timeout time.D
 	if isAboutRows(failure) {
 		return fmt.Errorf("%w: %w", ErrNoUsableItem, failure)
 	}
-	if failure == nil && hasLostAll && q.kind.GrantsAccess() {
+	if failure == nil && hasLostAll && q.Kind.GrantsAccess() {
 		return ErrNobody
 	}
 	return failure
@@ -139,13 +140,13 @@ func (q *query) trySample(ctx context.Context, other *kinds.Kind, timeout time.D
 
 // mayHideRows reports whether a query may have rows although it has failed, as after a timeout.
 func mayHideRows(err error) bool {
-	return err != nil && !isAboutRows(err) && !hasState(err, insufficientPrivilege)
+	return err != nil && !isAboutRows(err) && !HasState(err, InsufficientPrivilege)
 }
 
 // isAboutRows reports whether an error of a read would be the same for each role, at any load.
 func isAboutRows(err error) bool {
 	server, ok := errors.AsType[*pgconn.PgError](err)
-	if !ok || server.Code == insufficientPrivilege {
+	if !ok || server.Code == InsufficientPrivilege {
 		return false
 	}
 	// A subquery with several rows, a bad value, a mistake in a function, or its exception.
@@ -154,25 +155,25 @@ func isAboutRows(err error) bool {
 	})
 }
 
-type itemName struct{ tenant, key string }
+type ItemName struct{ Tenant, Key string }
 
 // someNames returns the names of the first rows, also those before an error. Patience multiplies
 // its limits.
-func (q *query) someNames(ctx context.Context, timeout time.Duration,
-	patience int) ([]itemName, error) {
-	limit := min(q.sampleTime(), timeout/2) * time.Duration(patience)
+func (q *Query) someNames(ctx context.Context, timeout time.Duration,
+	patience int) ([]ItemName, error) {
+	limit := min(q.SampleLimit(), timeout/2) * time.Duration(patience)
 	timeout *= time.Duration(patience)
-	var names []itemName
-	sql := fmt.Sprintf("select item.tenant::text, %s::text%s limit %d", q.nameColumns().key.sql,
-		q.from(), sampleRows)
-	s := statement{sql, nil, func(row [][]byte) error {
-		if tenant, key := q.names(row); tenant != "" && key != "" {
-			names = append(names, itemName{tenant, key})
+	var names []ItemName
+	sql := fmt.Sprintf("select item.tenant::text, %s::text%s limit %d", q.nameColumns().Key.SQL,
+		q.From(), SampleRows)
+	s := Statement{sql, nil, func(row [][]byte) error {
+		if tenant, key := q.Names(row); tenant != "" && key != "" {
+			names = append(names, ItemName{tenant, key})
 		}
 		return nil
 	}}
-	err := q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
-		return q.read(ctx, conn, endAfter(limit), s)
+	err := q.Step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+		return q.Read(ctx, conn, EndAfter(limit), s)
 	})
 	return names, err
 }
@@ -181,14 +182,14 @@ func (q *query) someNames(ctx context.Context, timeout time.Duration,
 var errNoRow = errors.New("the item does not exist")
 
 // tryItem returns nil if an item exists and is usable.
-func (q *query) tryItem(ctx context.Context, conn *pgconn.PgConn, name itemName) error {
+func (q *Query) tryItem(ctx context.Context, conn *pgconn.PgConn, name ItemName) error {
 	var rows kinds.ItemRows
 	var exists bool
 	var unusable error
-	err := q.rowsOn(ctx, conn, name.tenant, name.key, func(key string, doc []byte) error {
+	err := q.rowsOn(ctx, conn, name.Tenant, name.Key, func(key string, doc []byte) error {
 		exists = true
-		rows.Add(q.kind, name.tenant, key, doc)
-		_, err := q.kind.Value(name.tenant, key, doc)
+		rows.Add(q.Kind, name.Tenant, key, doc)
+		_, err := q.Kind.Value(name.Tenant, key, doc)
 		switch {
 		case err != nil:
 			unusable = err
@@ -206,4 +207,20 @@ func (q *query) tryItem(ctx context.Context, conn *pgconn.PgConn, name itemName)
 		return errNoRow
 	}
 	return nil
+}
+
+const (
+	// CheckTimeout limits each step of a check.
+	CheckTimeout = 20 * time.Second
+	// SampleRows is the number of rows of a query that a check turns into values.
+	SampleRows = 1000
+	// SampleItems is the number of those rows that it reads again as items.
+	SampleItems = 20
+)
+
+func (d *Database) SampleLimit() time.Duration { return cmp.Or(d.SampleTime, 1500*time.Millisecond) }
+
+// EndAfter returns the settings that end a statement after some time.
+func EndAfter(after time.Duration) []string {
+	return []string{fmt.Sprint("statement_timeout=", max(after.Milliseconds(), 50))}
 }

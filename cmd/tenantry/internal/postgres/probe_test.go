@@ -12,21 +12,22 @@ import (
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/hosttest"
 )
 
 func TestTry(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.New(t)
-	must(t, server.Exec("postgres", schema+`;
+	hosttest.Must(t, server.Exec("postgres", hosttest.Schema+`;
 		create function peek() returns int language plpgsql
 		as 'begin return (select count(*) from private); end'`))
 	d := &postgres.Database{
-		Pool: open(t, settings(server.URL("node", "postgres"))), MaxBytes: 1024,
+		Pool: hosttest.Open(t, server.URL("node", "postgres")), MaxBytes: 1024,
 		SampleTime: time.Minute,
 	}
-	previous := parseKind(t, byID, "", "").Kinds()[0]
+	previous := hosttest.Kind(t, byID, "", "").Kinds()[0]
 	try := func(query string) error {
-		k := parseKind(t, query, "", "document: {valid: 'doc.n > 0'}").Kinds()[0]
+		k := hosttest.Kind(t, query, "", "document: {valid: 'doc.n > 0'}").Kinds()[0]
 		return d.Try(t.Context(), k, previous, time.Minute)
 	}
 	const head, usable = "select org as tenant, id as key, ", "<nil>"
@@ -56,7 +57,7 @@ func TestTry(t *testing.T) {
 
 	withColumns := func(columns string) *kinds.Kind {
 		const document = "document: {value: {roles: 'has(doc.roles)'}}"
-		return parseKind(t, head+columns+" from members", "", document).Kinds()[0]
+		return hosttest.Kind(t, head+columns+" from members", "", document).Kinds()[0]
 	}
 	for columns, isMisspelled := range map[string]bool{
 		"1 as note, 1 as rolse": true, "1 as note": false, "1 as remark, 1 as roles": false,
@@ -92,8 +93,8 @@ func TestTry(t *testing.T) {
 func TestTryKeepsRowsThatGrantAccess(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.New(t)
-	must(t, server.Exec("postgres", schema))
-	d := &postgres.Database{Pool: open(t, settings(server.URL("node", "postgres"))), MaxBytes: 1024}
+	hosttest.Must(t, server.Exec("postgres", hosttest.Schema))
+	d := &postgres.Database{Pool: hosttest.Open(t, server.URL("node", "postgres")), MaxBytes: 1024}
 	where := func(condition string) string {
 		return "postgres: {query: 'select org as tenant, id as key from members where " + condition + "'}"
 	}
@@ -116,7 +117,7 @@ func TestTryKeepsRowsThatGrantAccess(t *testing.T) {
 		parse := func(source string) *kinds.Kind {
 			text := fmt.Sprintf("kinds: [{name: %s, class: reference, ttl: 1m, %s}]", test.kind, source)
 			set, err := kinds.Parse("kinds.yaml", []byte(text), kinds.Options{})
-			must(t, err)
+			hosttest.Must(t, err)
 			return set.Kinds()[0]
 		}
 		err := d.Try(t.Context(), parse(test.next), parse(test.before), time.Minute)

@@ -29,6 +29,9 @@ type Database struct {
 	SampleTime time.Duration
 	// OnDropped gets the columns that a kind does not read, once for each query. It may be nil.
 	OnDropped func(k *kinds.Kind, columns []string)
+	// DraftNeedsUTC stands in for the times of a kind whose tables are not derived yet, as in
+	// "tenantry dev". It may be nil if no such kind is read.
+	DraftNeedsUTC func(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (bool, error)
 
 	footprints sync.Map // of *inspection, by query
 	shapes     sync.Map // of *shape, by shapeKey
@@ -68,46 +71,46 @@ func (d *Database) Warm(ctx context.Context, set *kinds.Set) {
 			if k.Query() == "" {
 				continue
 			}
-			q := &query{d, k}
+			q := &Query{d, k}
 			_ = q.requireLabels(ctx, conn.Conn().PgConn())
-			_ = q.read(ctx, conn.Conn().PgConn(), nil, q.noRows())
+			_ = q.Read(ctx, conn.Conn().PgConn(), nil, q.noRows())
 			_, _ = q.shape(ctx, conn.Conn().PgConn())
 		}
 	}
 }
 
 // Rows returns the reader of a kind with a query.
-func (d *Database) Rows(k *kinds.Kind) origin.Rows { return (&query{d, k}).rows }
+func (d *Database) Rows(k *kinds.Kind) origin.Rows { return (&Query{d, k}).rows }
 
-// query builds and runs the statements about one kind.
-type query struct {
+// Query builds and runs the statements about one kind.
+type Query struct {
 	*Database
-	kind *kinds.Kind
+	Kind *kinds.Kind
 }
 
-// from returns the kind's query as a table.
-func (q *query) from() string { return " from (" + q.kind.Query() + ") item" }
+// From returns the kind's query as a table.
+func (q *Query) From() string { return " from (" + q.Kind.Query() + ") item" }
 
 // fromNoRow returns a table with the columns of the kind's query, and one row of nulls.
-func (q *query) fromNoRow() string {
-	return " from (select) one left join (" + q.kind.Query() + ") item on false"
+func (q *Query) fromNoRow() string {
+	return " from (select) one left join (" + q.Kind.Query() + ") item on false"
 }
 
-// selection returns the statement for all rows: tenant, key, and document as text.
-func (q *query) selection() string { return "select " + q.selectList() + q.from() }
+// Selection returns the statement for all rows: tenant, key, and document as text.
+func (q *Query) Selection() string { return "select " + q.SelectList() + q.From() }
 
-func (q *query) selectList() string {
+func (q *Query) SelectList() string {
 	document := fmt.Sprintf("left((to_jsonb(item.*) - 'tenant' - 'key')::text, %d)", q.MaxBytes+1)
-	return "item.tenant::text, " + q.nameColumns().key.sql + "::text, " + document
+	return "item.tenant::text, " + q.nameColumns().Key.SQL + "::text, " + document
 }
 
 // noRows returns a statement that only plans the query.
-func (q *query) noRows() statement {
-	return statement{q.selection() + " limit 0", nil, func([][]byte) error { return nil }}
+func (q *Query) noRows() Statement {
+	return Statement{q.Selection() + " limit 0", nil, func([][]byte) error { return nil }}
 }
 
 // rows implements [origin.Rows].
-func (q *query) rows(ctx context.Context, tenant, key string,
+func (q *Query) rows(ctx context.Context, tenant, key string,
 	row func(key string, doc []byte) error) error {
 	return q.withConnection(ctx, func(conn *pgconn.PgConn) error {
 		if err := q.requireLabels(ctx, conn); err != nil {
@@ -117,41 +120,41 @@ func (q *query) rows(ctx context.Context, tenant, key string,
 	})
 }
 
-func (q *query) rowsOn(ctx context.Context, conn *pgconn.PgConn, tenant, key string,
+func (q *Query) rowsOn(ctx context.Context, conn *pgconn.PgConn, tenant, key string,
 	row func(key string, doc []byte) error) error {
 	c, err := q.comparedColumns(ctx, conn)
 	if err != nil {
 		return err
 	}
 	s := q.single(c, tenant, key)
-	s.row = func(values [][]byte) error { return q.pass(values, tenant, key, row) }
+	s.Row = func(values [][]byte) error { return q.pass(values, tenant, key, row) }
 	if q.wouldRefuse(ctx, conn, s) {
 		return nil
 	}
-	err = q.read(ctx, conn, nil, s)
-	if isDataError(err) && q.cannotHold(ctx, conn, s) {
+	err = q.Read(ctx, conn, nil, s)
+	if IsDataError(err) && q.cannotHold(ctx, conn, s) {
 		return nil
 	}
 	return err
 }
 
 // single returns the statement for one item, or for one list if key is empty.
-func (q *query) single(c columns, tenant, key string) statement {
-	condition, value := c.tenant.matches("$1", tenant)
-	s := statement{sql: q.selection() + " where " + condition, parameters: [][]byte{[]byte(value)}}
-	if key != "" && !q.kind.PerTenant() {
-		condition, value = c.key.matches("$2", key)
-		s.sql += " and " + condition
-		s.parameters = append(s.parameters, []byte(value))
+func (q *Query) single(c Columns, tenant, key string) Statement {
+	condition, value := c.Tenant.Matches("$1", tenant)
+	s := Statement{SQL: q.Selection() + " where " + condition, Parameters: [][]byte{[]byte(value)}}
+	if key != "" && !q.Kind.PerTenant() {
+		condition, value = c.Key.Matches("$2", key)
+		s.SQL += " and " + condition
+		s.Parameters = append(s.Parameters, []byte(value))
 	}
-	s.sql += onlyOnPrimary
+	s.SQL += onlyOnPrimary
 	return s
 }
 
-// pass passes on a row of [query.selection] if it has the names that were asked.
-func (q *query) pass(values [][]byte, tenant, key string,
+// pass passes on a row of [Query.selection] if it has the names that were asked.
+func (q *Query) pass(values [][]byte, tenant, key string,
 	row func(key string, doc []byte) error) error {
-	rowTenant, rowKey := q.names(values)
+	rowTenant, rowKey := q.Names(values)
 	isAsked := rowTenant == tenant && (key == "" || rowKey == key)
 	if !isAsked || values[1] == nil { // an outer join may leave a row without a key
 		return nil
@@ -159,13 +162,13 @@ func (q *query) pass(values [][]byte, tenant, key string,
 	return row(rowKey, values[2])
 }
 
-// names returns the tenant and the key of a row, as nodes spell them.
-func (q *query) names(row [][]byte) (tenant, key string) {
+// Names returns the tenant and the key of a row, as nodes spell them.
+func (q *Query) Names(row [][]byte) (tenant, key string) {
 	tenant = q.TenantCase.Fold(string(row[0]))
-	if q.kind.PerTenant() {
+	if q.Kind.PerTenant() {
 		return tenant, tenant
 	}
-	return tenant, q.kind.KeyCase().Fold(string(row[1]))
+	return tenant, q.Kind.KeyCase().Fold(string(row[1]))
 }
 
 // outdatedError voids the rows of a read. The guard retries after its state.
@@ -178,17 +181,17 @@ func (outdatedError) Error() string {
 // SQLState returns the state of a serialization failure.
 func (outdatedError) SQLState() string { return "40001" }
 
-// read runs a statement that contains the kind's query. It repeats it with a new footprint if the
+// Read runs a statement that contains the kind's query. It repeats it with a new footprint if the
 // known one may be outdated, unless rows have been passed on.
-func (q *query) read(ctx context.Context, conn *pgconn.PgConn, settings []string,
-	s statement) error {
-	hasRows, row := false, s.row
-	s.row = func(values [][]byte) error {
+func (q *Query) Read(ctx context.Context, conn *pgconn.PgConn, settings []string,
+	s Statement) error {
+	hasRows, row := false, s.Row
+	s.Row = func(values [][]byte) error {
 		hasRows = true
 		return row(values)
 	}
 	for {
-		f, isNew, err := q.footprint(ctx, conn)
+		f, isNew, err := q.Footprint(ctx, conn)
 		if err != nil {
 			return err
 		}
@@ -201,14 +204,14 @@ func (q *query) read(ctx context.Context, conn *pgconn.PgConn, settings []string
 		if f.needsCheck() {
 			all = append(all, checkFootprint(f, &isOutdated)...)
 		}
-		err = read(ctx, conn, append(f.settings(), settings...), all...)
+		err = Read(ctx, conn, append(f.settings(), settings...), all...)
 		if isOutdated {
 			err = outdatedError{}
 		}
 		if !isOutdated && !IsRowSecurity(err) {
 			return err
 		}
-		q.footprints.Delete(q.kind.Query())
+		q.footprints.Delete(q.Kind.Query())
 		if isNew || hasRows {
 			return err
 		}
@@ -216,24 +219,24 @@ func (q *query) read(ctx context.Context, conn *pgconn.PgConn, settings []string
 }
 
 // checkFootprint returns statements that set isOutdated if a footprint has a new version.
-func checkFootprint(f *Footprint, isOutdated *bool) []statement {
-	check := statement{Outdated(f) + onlyOnPrimary, nil, func([][]byte) error {
+func checkFootprint(f *Footprint, isOutdated *bool) []Statement {
+	check := Statement{Outdated(f) + onlyOnPrimary, nil, func([][]byte) error {
 		*isOutdated = true
 		return nil
 	}}
-	return []statement{{sql: "set local " + useIndexes}, check}
+	return []Statement{{SQL: "set local " + useIndexes}, check}
 }
 
 // inspection returns the last inspection of the query, or nil.
-func (q *query) inspection() *inspection {
-	stored, _ := q.footprints.Load(q.kind.Query())
+func (q *Query) inspection() *inspection {
+	stored, _ := q.footprints.Load(q.Kind.Query())
 	known, _ := stored.(*inspection)
 	return known
 }
 
 // keeps reports whether an inspection still counts. Its version costs far less than a new one, and
 // only one of the reads that find it expired asks for that.
-func (q *query) keeps(ctx context.Context, conn *pgconn.PgConn, known *inspection) bool {
+func (q *Query) keeps(ctx context.Context, conn *pgconn.PgConn, known *inspection) bool {
 	switch {
 	case time.Since(known.at) < inspectionTTL, known.needsCheck(): // then each read asks
 		return true
@@ -241,30 +244,30 @@ func (q *query) keeps(ctx context.Context, conn *pgconn.PgConn, known *inspectio
 		return false
 	}
 	renewed := &inspection{known.Footprint, time.Now()}
-	isFirst := q.footprints.CompareAndSwap(q.kind.Query(), known, renewed)
+	isFirst := q.footprints.CompareAndSwap(q.Kind.Query(), known, renewed)
 	if !isFirst {
 		return true
 	}
 	isOutdated := false
-	err := read(ctx, conn, nil, checkFootprint(known.Footprint, &isOutdated)...)
+	err := Read(ctx, conn, nil, checkFootprint(known.Footprint, &isOutdated)...)
 	if err != nil || isOutdated {
-		q.footprints.Delete(q.kind.Query())
+		q.footprints.Delete(q.Kind.Query())
 		return false
 	}
 	return true
 }
 
-// footprint returns the footprint of the query, and whether it has just been inspected.
-func (q *query) footprint(ctx context.Context, conn *pgconn.PgConn) (*Footprint, bool, error) {
+// Footprint returns the footprint of the query, and whether it has just been inspected.
+func (q *Query) Footprint(ctx context.Context, conn *pgconn.PgConn) (*Footprint, bool, error) {
 	if known := q.inspection(); known != nil && q.keeps(ctx, conn, known) {
 		return known.Footprint, false, nil
 	}
-	f, err := inspect(ctx, conn, q.kind.Query())
-	if hasState(err, insufficientPrivilege) { // the catalog is closed, so row security stays an error
+	f, err := InspectSQL(ctx, conn, q.Kind.Query())
+	if HasState(err, InsufficientPrivilege) { // the catalog is closed, so row security stays an error
 		f, err = new(Footprint), nil
 	}
 	if err == nil {
-		q.footprints.Store(q.kind.Query(), &inspection{f, time.Now()})
+		q.footprints.Store(q.Kind.Query(), &inspection{f, time.Now()})
 	}
 	return f, true, err
 }
@@ -292,4 +295,20 @@ func (d *Database) withConnection(ctx context.Context, use func(*pgconn.PgConn) 
 		return fmt.Errorf("the connection broke: %w: %w", io.ErrUnexpectedEOF, err)
 	}
 	return Explain(err)
+}
+
+func (q *Query) Step(ctx context.Context, timeout time.Duration,
+	use func(context.Context, *pgconn.PgConn) error) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return q.withConnection(ctx, func(conn *pgconn.PgConn) error { return use(ctx, conn) })
+}
+
+func (q *Query) Exists(ctx context.Context, conn *pgconn.PgConn,
+	tenant, key string) (isFound bool, err error) {
+	err = q.rowsOn(ctx, conn, tenant, key, func(string, []byte) error {
+		isFound = true
+		return nil
+	})
+	return isFound, err
 }

@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sync/errgroup"
 
@@ -18,57 +17,16 @@ import (
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/hosttest"
 )
-
-const schema = `
-	create role node login password '` + postgrestest.Password + `';
-	alter default privileges grant select on tables to node;
-	create table members (org int, id int primary key, name text, credits numeric);
-	create index on members (org);
-	create table grants (member int, role text, primary key (member, role));
-	create table backwards (role text, member int, primary key (role, member));
-	create table unindexed (org int, id int);
-	create table costs (operation text primary key, cost numeric, active bool);
-	create table orgs (id int primary key);
-	create table devices (org uuid, id uuid, primary key (org, id));
-	create table parts (org int, id int, primary key (org, id)) partition by hash (org);
-	create table parts_0 partition of parts for values with (modulus 1, remainder 0);
-	create table guarded (org int, id int);
-	alter table guarded enable row level security;
-	create table private (org int, id int);
-	revoke select on private from node;
-	insert into members values (1, 3, 'Ann', 12345678901234567890.10), (1, 4, '1'' or ''1''=''1', 0),
-		(2, 5, 'Bob', 1), (2, 6, 'BOB', 1), (2, 7, null, 1);
-	insert into grants values (3, 'admin'), (3, 'sales'), (4, 'sales');
-	insert into backwards select role, member from grants;
-	insert into orgs values (1);
-	insert into costs values ('a', 1, true);
-	insert into unindexed values (1, 1);
-	insert into parts values (1, 1);
-	insert into guarded values (1, 1);
-	insert into devices values ('` + uuid + `', '` + uuid + `')`
 
 const (
-	uuid      = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
-	byID      = "select org as tenant, id as key, credits from members"
-	byName    = "select org as tenant, name as key, id from members"
-	byUUID    = "select org as tenant, id as key from devices"
-	withRoles = "select org as tenant, id as key, " +
-		"array(select role from grants where member = m.id order by 1) as roles from members m"
+	uuid      = hosttest.UUID
+	byID      = hosttest.ByID
+	byName    = hosttest.ByName
+	byUUID    = hosttest.ByUUID
+	withRoles = hosttest.WithRoles
 )
-
-// parseKind returns a set with one critical kind. More has further keys of the kind.
-func parseKind(t *testing.T, query, tables, more string) *kinds.Set {
-	t.Helper()
-	text := fmt.Sprintf("kinds: [{name: item, class: critical, ttl: 1h, topics: [{name: items}], "+
-		"postgres: {query: %q, tables: {%s}}, %s}]", query, tables, more)
-	if !strings.Contains(more, "per_tenant") {
-		text = strings.Replace(text, "ttl:", "event: {key: event.data.id}, ttl:", 1)
-	}
-	set, err := kinds.Parse("kinds.yaml", []byte(text), kinds.Options{})
-	must(t, err)
-	return set
-}
 
 // reader reads one kind as a node does.
 type reader struct {
@@ -83,7 +41,7 @@ func newReader(t *testing.T, d *postgres.Database, set *kinds.Set, timeout time.
 	all[0].Batch = d.Batch(set.Kinds()[0])
 	cfg := origin.Config{Connections: 2, Timeout: timeout, MaxBytes: d.MaxBytes}
 	r, err := origin.New(cfg, all, slog.New(slog.DiscardHandler), nil)
-	must(t, err)
+	hosttest.Must(t, err)
 	return reader{r, set.Cache()[0]}
 }
 
@@ -116,28 +74,15 @@ func describe(value string, err error) string {
 	return value
 }
 
-// matches compares a text with a pattern in which … stands for any text.
-func matches(text, pattern string) bool {
-	parts := strings.Split(pattern, "…")
-	text, ok := strings.CutPrefix(text, parts[0])
-	for _, part := range parts[1:] {
-		if ok && part != "" {
-			_, text, ok = strings.Cut(text, part)
-		}
-	}
-	return ok && (text == "" || strings.HasSuffix(pattern, "…"))
-}
-
 func TestDatabase(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.New(t)
-	must(t, server.Exec("postgres", schema))
-	d := &postgres.Database{Pool: open(t, settings(server.URL("node", "postgres"))), MaxBytes: 1024}
+	hosttest.Must(t, server.Exec("postgres", hosttest.Schema))
+	d := &postgres.Database{Pool: hosttest.Open(t, server.URL("node", "postgres")), MaxBytes: 1024}
 	folding := &postgres.Database{Pool: d.Pool, MaxBytes: d.MaxBytes}
 	t.Run("warm", func(t *testing.T) { testWarm(t, d) })
 	t.Run("reads", func(t *testing.T) { testReads(t, folding) })
 	t.Run("invented names", func(t *testing.T) { testInventedNames(t, d, server) })
-	t.Run("check", func(t *testing.T) { testCheck(t, d) })
 	t.Run("no state", func(t *testing.T) { testNoState(t, d) })
 	t.Run("lock", func(t *testing.T) { testLock(t, d, server) })
 	t.Run("more reads than connections", func(t *testing.T) { testCrowd(t, d) })
@@ -146,8 +91,8 @@ func TestDatabase(t *testing.T) {
 }
 
 func testInventedNames(t *testing.T, d *postgres.Database, server *postgrestest.Server) {
-	must(t, server.Exec("postgres", "create table typed (org int, id uuid)"))
-	r := newReader(t, d, parseKind(t, "select org as tenant, id as key from typed", "", ""),
+	hosttest.Must(t, server.Exec("postgres", "create table typed (org int, id uuid)"))
+	r := newReader(t, d, hosttest.Kind(t, "select org as tenant, id as key from typed", "", ""),
 		time.Minute)
 	expect := func(tenant, key, want string) {
 		if got := r.read(t.Context(), tenant, key); got != want {
@@ -162,7 +107,7 @@ func testInventedNames(t *testing.T, d *postgres.Database, server *postgrestest.
 	if logged := server.Log()[before:]; strings.Contains(logged, "ERROR") {
 		t.Errorf("the server has logged:\n%s", logged)
 	}
-	must(t, server.Exec("postgres", "alter table typed alter org type text; "+
+	hosttest.Must(t, server.Exec("postgres", "alter table typed alter org type text; "+
 		"insert into typed values ('acme', '"+uuid+"')"))
 	expect("acme", uuid, "{}")
 }
@@ -238,87 +183,9 @@ func testReads(t *testing.T, d *postgres.Database) {
 		{"lock of rows", byID + " for update", "", "", "1", "3", "origin status: …"},
 	} {
 		d.TenantCase = tt.tenants
-		r := newReader(t, d, parseKind(t, tt.query, "", tt.more), time.Minute)
-		if got := r.read(t.Context(), tt.tenant, tt.key); !matches(got, tt.want) {
+		r := newReader(t, d, hosttest.Kind(t, tt.query, "", tt.more), time.Minute)
+		if got := r.read(t.Context(), tt.tenant, tt.key); !hosttest.Matches(got, tt.want) {
 			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
-		}
-	}
-}
-
-func testCheck(t *testing.T, d *postgres.Database) {
-	for _, tt := range []struct {
-		query, tables, more string
-		want                []string
-	}{
-		{withRoles, "members: {}, public.grants: {}", "", nil},
-		{byUUID, "", "key_case: lower", nil},
-		{"select org as tenant, id as key from parts", "parts: {}", "", nil},
-		{
-			"select id as tenant, operation as key from orgs, costs where active and cost > 0.5", "", "",
-			nil,
-		},
-		{"select id as tenant from orgs", "orgs: {}", "per_tenant: true", nil},
-		{withRoles, "members: {}", "", []string{"the query reads grants, …"}},
-		{
-			"select org as tenant, id as key from unindexed", "", "",
-			[]string{"a read scans all of unindexed…"},
-		},
-		{
-			"select org::text as tenant, id::text as key from members", "", "",
-			[]string{"a read scans all of members…"},
-		},
-		{
-			strings.Replace(withRoles, "grants", "backwards", 1), "", "",
-			[]string{"a read scans all of backwards…"},
-		},
-		{
-			"select org as tenant, id as key, role from members join grants on member = id", "", "",
-			[]string{`…2 rows for the key "3" of tenant "1"…`},
-		},
-		{
-			byID, "", "document: {value: {status: doc.status}}",
-			[]string{`…status…the key "3"…`, `note: the column "credits" has no effect…`},
-		},
-		{byID + " where false", "", "", []string{"note: the query returns no rows…"}},
-		{
-			"select 'a b' as tenant, 1 as key", "", "",
-			[]string{`note: no client can ask for the tenant "a b"…`},
-		},
-		{"select org as tenant, id as key from guarded", "", "", []string{"the query fails: …BYPASSRLS"}},
-		{
-			"select org as tenant, id as key from private", "", "",
-			[]string{"the query fails: …grant the right…"},
-		},
-		{
-			"select org as tenant, id as key, array(select id from private) from members", "", "",
-			[]string{"the query fails: …grant the right…"},
-		},
-		{
-			"select org as tenant, id as key, array(select id from guarded) from members", "", "",
-			[]string{"the query fails: …BYPASSRLS"},
-		},
-		{
-			"select org as tenant, id as key form members", "", "",
-			[]string{"the query fails: …syntax error…"},
-		},
-	} {
-		set := parseKind(t, tt.query, tt.tables, tt.more)
-		found, err := d.Check(t.Context(), set)
-		must(t, err)
-		var got []string
-		for _, f := range found {
-			if f.IsNote {
-				f.Text = "note: " + f.Text
-			}
-			got = append(got, f.Text)
-		}
-		same := cmp.Comparer(func(a, b string) bool { return matches(a, b) || matches(b, a) })
-		if diff := cmp.Diff(tt.want, got, same); diff != "" {
-			t.Errorf("%s (-want +got):\n%s", tt.query, diff)
-		}
-		fails := len(tt.want) > 0 && strings.HasPrefix(tt.want[0], "the query fails")
-		if probed := d.Probe(t.Context(), set, time.Minute); (len(probed) > 0) != fails {
-			t.Errorf("%s: Probe returns %q", tt.query, probed)
 		}
 	}
 }
@@ -327,7 +194,7 @@ func testCheck(t *testing.T, d *postgres.Database) {
 func testNoState(t *testing.T, d *postgres.Database) {
 	const rules = "concat_ws(' ', current_setting('transaction_read_only'), " +
 		"current_setting('row_security'), current_setting('statement_timeout') <> '0')"
-	set := parseKind(t, "select 1 as tenant, 1 as key, "+rules+" as rules", "", "")
+	set := hosttest.Kind(t, "select 1 as tenant, 1 as key, "+rules+" as rules", "", "")
 	got := newReader(t, d, set, time.Minute).read(t.Context(), "1", "1")
 	if want := `{"rules":"on off t"}`; got != want {
 		t.Errorf("during a read: %s, want %s", got, want)
@@ -343,17 +210,17 @@ func testNoState(t *testing.T, d *postgres.Database) {
 
 func testLock(t *testing.T, d *postgres.Database, server *postgrestest.Server) {
 	conn, err := pgconn.Connect(t.Context(), server.URL("postgres", "postgres"))
-	must(t, err)
+	hosttest.Must(t, err)
 	defer conn.Close(t.Context())
-	must(t, conn.Exec(t.Context(), "begin; lock members").Close())
-	r := newReader(t, d, parseKind(t, byID, "", ""), 200*time.Millisecond)
-	if got := r.read(t.Context(), "1", "3"); !matches(got, "origin timeout: …") {
+	hosttest.Must(t, conn.Exec(t.Context(), "begin; lock members").Close())
+	r := newReader(t, d, hosttest.Kind(t, byID, "", ""), 200*time.Millisecond)
+	if got := r.read(t.Context(), "1", "3"); !hosttest.Matches(got, "origin timeout: …") {
 		t.Errorf("got %s, want a timeout", got)
 	}
 }
 
 func testCrowd(t *testing.T, d *postgres.Database) {
-	r := newReader(t, d, parseKind(t, byID, "", ""), time.Minute)
+	r := newReader(t, d, hosttest.Kind(t, byID, "", ""), time.Minute)
 	var g errgroup.Group
 	for i := range 20 {
 		g.Go(func() error {
@@ -361,13 +228,13 @@ func testCrowd(t *testing.T, d *postgres.Database) {
 			return err
 		})
 	}
-	must(t, g.Wait())
+	hosttest.Must(t, g.Wait())
 }
 
 // A query that fails neither ends the warm-up nor costs a connection.
 func testWarm(t *testing.T, d *postgres.Database) {
 	for _, query := range []string{"select org as tenant, id as key from private", byID} {
-		d.Warm(t.Context(), parseKind(t, query, "", ""))
+		d.Warm(t.Context(), hosttest.Kind(t, query, "", ""))
 		if s := d.Pool.Stat(); s.IdleConns() != s.MaxConns() || s.NewConnsCount() != 2 {
 			t.Errorf("%s: %d idle connections, %d opened", query, s.IdleConns(), s.NewConnsCount())
 		}
@@ -377,24 +244,24 @@ func testWarm(t *testing.T, d *postgres.Database) {
 func testFullPool(t *testing.T, d *postgres.Database) {
 	for range d.Pool.Config().MaxConns {
 		conn, err := d.Pool.Acquire(t.Context())
-		must(t, err)
+		hosttest.Must(t, err)
 		defer conn.Release()
 	}
-	got := d.Probe(t.Context(), parseKind(t, byID, "", ""), time.Millisecond)
-	if len(got) != 1 || !matches(got[0], "…all 2 are busy…origin.postgres.connections") {
+	got := d.Probe(t.Context(), hosttest.Kind(t, byID, "", ""), time.Millisecond)
+	if len(got) != 1 || !hosttest.Matches(got[0], "…all 2 are busy…origin.postgres.connections") {
 		t.Errorf("Probe returns %q", got)
 	}
 }
 
 func testRestart(t *testing.T, d *postgres.Database, server *postgrestest.Server) {
-	r := newReader(t, d, parseKind(t, byID, "", ""), time.Minute)
-	must(t, server.Restart())
+	r := newReader(t, d, hosttest.Kind(t, byID, "", ""), time.Minute)
+	hosttest.Must(t, server.Restart())
 	if got := r.read(t.Context(), "1", "4"); got != `{"credits":0}` {
 		t.Errorf("the first read after a restart: %s", got)
 	}
 	server.Stop()
 	got := r.read(t.Context(), "1", "4")
-	if !matches(got, "origin connect: no connection to the database: …") {
+	if !hosttest.Matches(got, "origin connect: no connection to the database: …") {
 		t.Errorf("got %s, want a fault", got)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 )
 
 // catalog is the result of an inspection. It holds until the kinds, the outbox's version, or a
@@ -53,7 +54,7 @@ func (d database) inspect(ctx context.Context, set *followed, s *status,
 				return nil
 			}
 			found := postgres.Finding{Kind: k.Name(), Place: k.Place("postgres.tables")}
-			switch table, err := postgres.Hidden(ctx, conn, k); {
+			switch table, err := depend.Hidden(ctx, conn, k); {
 			case err != nil:
 				c.isPartial = true
 				found.Text = fmt.Sprintf("cannot find the tables of kind %s: %v", k.Name(),

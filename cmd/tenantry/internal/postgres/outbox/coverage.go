@@ -11,6 +11,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 )
 
 // coverage says whether the tables of a kind name each change of its query.
@@ -35,9 +36,9 @@ func (d database) cover(ctx context.Context, k *kinds.Kind) coverage {
 	if k.Query() == "" {
 		return coverage{}
 	}
-	var found postgres.Coverage
+	var found depend.Coverage
 	err := d.use(ctx, func(ctx context.Context, conn *pgconn.PgConn) (err error) {
-		found, err = postgres.Cover(ctx, conn, k)
+		found, err = depend.CoverOn(ctx, conn, k)
 		return err
 	})
 	c := coverage{hasFailed: err != nil, warnings: found.NewNotes}

@@ -11,13 +11,14 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 )
 
 // stampedFile returns the kind k with a query, its derived entries, and their stamp.
 func stampedFile(t *testing.T, database *postgres.Database, query string) string {
 	t.Helper()
 	draft := parseKinds(t, "kinds:"+kindOf("k", query)).Kind("k")
-	derived, err := database.Derive(t.Context(), draft)
+	derived, err := depend.Derive(t.Context(), database, draft)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
@@ -216,7 +217,7 @@ func TestDerivedTables(t *testing.T) {
 		app.exec(d.setUp())
 		set := parseKinds(t, fmt.Sprintf("kinds: [{name: k, class: reference, ttl: 1h, "+
 			"postgres: {query: %q}}]", query))
-		derived, err := database.Derive(t.Context(), set.Kinds()[0])
+		derived, err := depend.Derive(t.Context(), database, set.Kinds()[0])
 		if err != nil {
 			t.Fatalf("seed %d: %v\n%s\n%q", seed, err, query, d.views)
 		}
@@ -275,7 +276,7 @@ func TestDerivedTables(t *testing.T) {
 }
 
 // derivedKinds returns the kind k with a query and its derived entries.
-func derivedKinds(t *testing.T, query string, derived *postgres.Derivation) *kinds.Set {
+func derivedKinds(t *testing.T, query string, derived *depend.Derivation) *kinds.Set {
 	t.Helper()
 	var entries []string
 	for _, e := range derived.Entries {
@@ -351,7 +352,7 @@ func TestDerivedColumns(t *testing.T) {
 				query = "table items"
 			}
 			draft := parseKinds(t, "kinds:"+kindOf("k", query))
-			derived, err := database.Derive(t.Context(), draft.Kind("k"))
+			derived, err := depend.Derive(t.Context(), database, draft.Kind("k"))
 			if err != nil {
 				t.Fatalf("seed %d: %v\n%s", seed, err, inner)
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/check"
 )
 
 func TestBehindPgpool(t *testing.T) {
@@ -162,7 +163,7 @@ func (r *rig) expectProofs() {
 // expectReads expects that reads see each commit, and keep their connection after an error too.
 func (r *rig) expectReads() {
 	d := &postgres.Database{Pool: r.pool(), MaxBytes: 1024, SampleTime: time.Minute}
-	if found, err := d.Check(r.Context(), r.set); len(found) > 0 || err != nil {
+	if found, err := check.Run(r.Context(), d, r.set); len(found) > 0 || err != nil {
 		r.Errorf("the check finds %v, %v", found, err)
 	}
 	kind := r.set.Kind("member")

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 )
 
 // shaper draws queries with shared rows and newest rows. The column c is the key of each table.
@@ -122,7 +123,7 @@ func TestDerivedShapes(t *testing.T) {
 		query := "select a as tenant, b as key, c from (" + d.shape(1) + ") q"
 		set := parseKinds(t, fmt.Sprintf("kinds: [{name: k, class: reference, ttl: 1h, "+
 			"postgres: {query: %q}}]", query))
-		derived, err := database.Derive(t.Context(), set.Kinds()[0])
+		derived, err := depend.Derive(t.Context(), database, set.Kinds()[0])
 		if err != nil {
 			t.Fatalf("seed %d: %v\n%s", seed, err, query)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 )
 
 func kindsWith(times string) string {
@@ -85,16 +86,16 @@ func TestPeriodBegins(t *testing.T) {
 
 // deriveWithView derives a query, and expects the same from its view.
 func deriveWithView(t rapid.TB, app session, database *postgres.Database,
-	query string) *postgres.Derivation {
+	query string) *depend.Derivation {
 	t.Helper()
 	view := app.exec("create view items as " + query + "; select pg_get_viewdef('items')")
 	defer app.exec("drop view items")
-	var derived *postgres.Derivation
+	var derived *depend.Derivation
 	var got [2][]string
 	for i, sql := range []string{"table items", query} {
 		var err error
 		kind := parseKinds(app.T, "kinds:"+kindOf("k", sql)).Kind("k")
-		derived, err = database.Derive(app.Context(), kind)
+		derived, err = depend.Derive(app.Context(), database, kind)
 		if err != nil || len(derived.Uncovered) > 0 {
 			t.Fatalf("%s\n%s\n%v, %v", query, view, derived, err)
 		}

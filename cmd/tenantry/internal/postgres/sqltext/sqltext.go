@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -197,4 +198,19 @@ func Table(text string) (schema, name string, err error) {
 	}
 	return "", "", errors.New(`is not the name of a table; write it as in SQL, such as members, ` +
 		`app.members, or '"Members"'`)
+}
+
+// Names returns the words of SQL that may name an object. The label of a column does not.
+func Names(sql string) []string {
+	tokens, _ := Tokens(sql)
+	names := []string{}
+	for i, t := range tokens {
+		followsAs := i > 0 && tokens[i-1].Text == "as"
+		endsColumn := i+1 < len(tokens) && (tokens[i+1].Is(",") || tokens[i+1].Text == "from")
+		if t.IsName() && (!followsAs || !endsColumn) {
+			names = append(names, t.Text)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }

@@ -1,0 +1,322 @@
+package depend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
+)
+
+// Derivation has the tables that follow from a query.
+type Derivation struct {
+	Entries []Entry
+	// Notes are sentences about changes that no entry covers.
+	Notes []string
+	// Uncovered has a phrase for each use of the clock that no times can cover.
+	Uncovered []string
+}
+
+// Entry is an entry of a kind's tables.
+type Entry struct {
+	kinds.Table
+	// Notes are sentences about its cost.
+	Notes []string
+
+	Relation *Relation
+	// tenant, key, and nullIsAll leave out what functions read, constant tenants, and flags.
+	tenant, key derive.Naming
+	nullIsAll   bool
+	isRepeated  bool
+	// Function names a function that may read the table.
+	Function string
+}
+
+// Derive returns the tables and times of a kind's query. It reads only the catalog, so it works
+// before the migration has granted any right.
+func Derive(ctx context.Context, d *postgres.Database,
+	k *kinds.Kind) (result *Derivation, err error) {
+	q := &postgres.Query{Database: d, Kind: k}
+	err = q.Step(ctx, postgres.CheckTimeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+		// The migration also grants the use of other schemas.
+		_, err := postgres.Describe(ctx, conn, q.Selection())
+		if err != nil && !postgres.HasState(err, postgres.InsufficientPrivilege) {
+			return err
+		}
+		a, err := Analyze(ctx, conn, q.Kind)
+		if err != nil {
+			return err
+		}
+		if a.Unclear != nil {
+			return fmt.Errorf("%w; rewrite that part, or write postgres.tables yourself", a.Unclear)
+		}
+		result, err = a.Derive(ctx, k.PerTenant())
+		return err
+	})
+	if err == nil && len(result.Entries) == 0 {
+		const advice = "the query shows no table that can have a trigger; write postgres.tables " +
+			"yourself, or use items for fixed documents"
+		return nil, errors.New(strings.TrimSuffix(advice+". "+strings.Join(result.Notes, " "), ". "))
+	}
+	return result, err
+}
+
+func (a *Analysis) Derive(ctx context.Context, isPerTenant bool) (*Derivation, error) {
+	d := new(Derivation)
+	for _, t := range a.Tables {
+		e := d.entry(a.Known(t.Relation))
+		e.tenant, e.key, e.isRepeated = t.Tenant, t.Key, t.IsRepeated
+		e.nullIsAll = t.NullIsAll
+		e.Tenant = cmp.Or(t.Tenant.String(), t.Narrowed.String())
+		e.NullIsAll = t.NullIsAll || t.NarrowedNullIsAll
+		for _, column := range t.Unindexed {
+			e.note("Each change scans a table, until you %s", column.Remedy())
+		}
+	}
+	if err := a.addFunctions(ctx, d); err != nil {
+		return nil, err
+	}
+	if err := a.addTimes(ctx, d); err != nil {
+		return nil, err
+	}
+	for i := range d.Entries {
+		e := &d.Entries[i]
+		if isPerTenant {
+			e.key = nil
+		}
+		if e.Function == "" {
+			e.Key = e.key.String()
+		} else {
+			e.Tenant = ""
+			e.NullIsAll = false
+		}
+		e.noteCost(isPerTenant)
+	}
+	d.markUnowned()
+	return d, nil
+}
+
+// entry returns the entry of a relation, and adds it if need be. The entry of a relation that
+// cannot have a trigger is not kept.
+func (d *Derivation) entry(r *Relation) *Entry {
+	if e := d.Find(r); e != nil {
+		return e
+	}
+	e := Entry{Table: kinds.Table{Schema: r.Schema, Name: r.Name}, Relation: r}
+	if r.IsVisible {
+		e.Schema = ""
+	}
+	if r.IsMaterialized { // a refresh changes its row in pg_class, and so the kind's footprint
+		d.note("%s can have no trigger. If the kind has tables, each refresh makes all tenants read "+
+			"the whole kind.", r.SQL)
+		return &e
+	}
+	if !r.IsTable {
+		d.note("%s can have no trigger, so its changes stay unseen until the ttl ends.", r.SQL)
+		return &e
+	}
+	d.Entries = append(d.Entries, e)
+	return &d.Entries[len(d.Entries)-1]
+}
+
+func (d *Derivation) Find(r *Relation) *Entry {
+	if i := slices.IndexFunc(d.Entries, func(e Entry) bool { return e.Relation == r }); i >= 0 {
+		return &d.Entries[i]
+	}
+	return nil
+}
+
+// runsText matches the compiled functions that are known to run a query from a text.
+var runsText = regexp.MustCompile(`^(dblink|crosstab\d?|connectby|ts_stat|\w+_to_xml\w*)$`)
+
+// addFunctions adds each table that the body of a function names.
+func (a *Analysis) addFunctions(ctx context.Context, d *Derivation) error {
+	const unseen = "Cannot see which tables the function %s reads. Add any that are missing here."
+	for _, call := range a.Calls {
+		if runsText.MatchString(call.Name) {
+			d.note(unseen, call.Name)
+		}
+	}
+	for _, f := range a.objects {
+		if f.Type != typeFunction {
+			continue
+		}
+		if !f.IsImmutable {
+			d.note(unseen, f.Name)
+		}
+		for _, o := range f.reach(a.objects) {
+			if o.Type != typeTable {
+				continue
+			}
+			r, err := a.Find(ctx, o.Schema, o.Name)
+			if err != nil {
+				return err
+			}
+			e := d.entry(r)
+			e.Function, e.Notes = f.Name, nil
+		}
+	}
+	return nil
+}
+
+func (a *Analysis) addTimes(ctx context.Context, d *Derivation) error {
+	covers, err := a.Covers(ctx)
+	if err != nil {
+		return err
+	}
+	var periods []kinds.Time
+	hasTimestamp := false
+	for _, c := range covers {
+		for _, t := range c.Times {
+			if t.Period != "" {
+				periods = append(periods, t.Time)
+				continue
+			}
+			d.entry(t.Table).addTime(t.Time)
+			hasTimestamp = hasTimestamp || t.Table.TimeTypes[t.Column] == "timestamp"
+		}
+	}
+	if len(d.Entries) > 0 {
+		// A period counts in any entry. This one stays the same if a view joins in another order.
+		byName := func(a, b Entry) int { return cmp.Compare(a.Relation.SQL, b.Relation.SQL) }
+		first := d.Find(slices.MinFunc(d.Entries, byName).Relation)
+		for _, t := range periods {
+			first.addTime(t)
+		}
+	}
+	readsInUTC := hasTimestamp || postgres.IsUTC(a.Conn.ParameterStatus("TimeZone"))
+	for _, c := range covers {
+		if c.IsPartial || (c.NeedsUTC && !readsInUTC) {
+			place := cmp.Or(c.Inside, "the query")
+			use := fmt.Sprintf("%s in %s, near `%.200s`", c.Clock.Clock, place, c.Excerpt)
+			d.Uncovered = noted(d.Uncovered, "%s", use)
+			d.note("No times cover %s. Give the kind its own ttl, or %s.", use, ClockAdvice)
+		}
+	}
+	return nil
+}
+
+// IsNarrowed reports whether an entry follows from a constant tenant or a flag. Nodes of 0.5.0
+// cannot confirm such an entry, so they have no proof with its stamp.
+func (d *Derivation) IsNarrowed() bool {
+	return slices.ContainsFunc(d.Entries, func(e Entry) bool { return e.isNarrowed() })
+}
+
+func (e *Entry) isNarrowed() bool { return e.Tenant != "" && len(e.tenant) == 0 }
+
+func (e *Entry) addTime(t kinds.Time) {
+	if i, isKnown := slices.BinarySearchFunc(e.Times, t, kinds.Time.Compare); !isKnown {
+		e.Times = slices.Insert(e.Times, i, t)
+	}
+	if !t.IsBare() {
+		e.note("Its times need the migration of 0.5.0 or later, and nodes of 0.4.0 refuse them.")
+	}
+	switch column := e.Relation.Column(t.Column); {
+	case t.Period != "":
+		e.note("At the start of %s, all tenants read the whole kind again.", t)
+	case !column.IsIndexed:
+		e.note("Its times need an index: create index on %s (%s)", e.Relation.SQL, column.SQL)
+	}
+}
+
+// markUnowned assumes that the owner of the table with the tenant runs the migration.
+func (d *Derivation) markUnowned() {
+	main := slices.IndexFunc(d.Entries, func(e Entry) bool {
+		return e.Relation.IsVisible && strings.HasPrefix(e.Tenant, "changed.")
+	})
+	for i := range d.Entries {
+		e := &d.Entries[i]
+		if !slices.Contains(e.Relation.Owners, d.Entries[max(main, 0)].Relation.Owner) {
+			e.Unowned = true
+			e.note("It belongs to %s, so only the ttl covers changes by replication or a restore.",
+				e.Relation.Owner)
+		}
+	}
+}
+
+func (e *Entry) noteCost(isPerTenant bool) {
+	switch {
+	case e.NullIsAll && e.isNarrowed():
+		e.note("Only a row for which the entry selects NULL concerns all tenants.")
+	case e.NullIsAll:
+		e.note("A row whose tenant is NULL concerns all tenants. null_tenant needs the migration of " +
+			"0.5.0 or later, and nodes of 0.4.0 refuse the key.")
+	}
+	switch {
+	case e.Function != "":
+		e.note("The function %s may read any row, so each change makes all tenants read the whole "+
+			"kind again.", e.Function)
+	case e.Tenant == "" && e.Key == "":
+		e.note("No path to a tenant: each change makes all tenants read the whole kind again.")
+	case e.Tenant == "":
+		e.note("No path to a tenant: each change makes all tenants read its key again.")
+	case e.Key == "" && !isPerTenant:
+		e.note("No path to a key: each change makes its tenant read the whole kind again.")
+	}
+}
+
+func (d *Derivation) note(format string, args ...any) { d.Notes = noted(d.Notes, format, args...) }
+
+func (e *Entry) note(format string, args ...any) { e.Notes = noted(e.Notes, format, args...) }
+
+func noted(notes []string, format string, args ...any) []string {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(notes, text) {
+		return append(notes, text)
+	}
+	return notes
+}
+
+// String returns the entry as one line of YAML.
+func (e *Entry) String() string {
+	var members, times []string
+	if e.Tenant != "" {
+		members = append(members, "tenant: "+Scalar(e.Tenant))
+	}
+	if e.Key != "" {
+		members = append(members, "key: "+Scalar(e.Key))
+	}
+	if e.NullIsAll {
+		members = append(members, "null_tenant: all")
+	}
+	for _, t := range e.Times {
+		times = append(times, Scalar(t.String()))
+	}
+	if times != nil {
+		members = append(members, "times: ["+strings.Join(times, ", ")+"]")
+	}
+	if e.Unowned {
+		members = append(members, "unowned: true")
+	}
+	name := sqltext.Name(e.Name)
+	if e.Schema != "" {
+		name = sqltext.Name(e.Schema) + "." + name
+	}
+	return Scalar(name) + ": {" + strings.Join(members, ", ") + "}"
+}
+
+var (
+	plainScalar = regexp.MustCompile(`^[a-z_(]([\w ().="]|::\w| [+-] )*$`)
+	plainString = regexp.MustCompile(`^'[^']*'$`)
+)
+
+// Scalar returns a text for a mapping in braces.
+func Scalar(text string) string {
+	switch {
+	case plainScalar.MatchString(text) && !slices.Contains([]string{"null", "true", "false"}, text):
+		return text
+	case plainString.MatchString(text),
+		strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }):
+		return strconv.Quote(text)
+	}
+	return "'" + strings.ReplaceAll(text, "'", "''") + "'"
+}
