@@ -220,6 +220,27 @@ linters:
           files: ["${base-path}/rpc/server/*.go", "!$test"]
           deny:
             - {pkg: github.com/tenantry/tenantry, desc: "this package does not know Tenantry"}
+        # PostgreSQL: check, outbox -> depend -> postgres. Tests may compare one with another.
+        postgres-reads:
+          files: ["${base-path}/cmd/tenantry/internal/postgres/*.go", "!$test"]
+          deny:
+            - &no-check {pkg: github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/check, desc: "dependencies point down: see postgres/doc.go"}
+            - &no-outbox {pkg: github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/outbox, desc: "dependencies point down: see postgres/doc.go"}
+            - {pkg: github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend, desc: "dependencies point down: see postgres/doc.go"}
+            - {pkg: github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive, desc: "dependencies point down: see postgres/doc.go"}
+        postgres-depend:
+          files: ["${base-path}/cmd/tenantry/internal/postgres/depend/*.go", "!$test"]
+          deny: [*no-check, *no-outbox]
+        postgres-check:
+          files: ["${base-path}/cmd/tenantry/internal/postgres/check/*.go", "!$test"]
+          deny: [*no-outbox]
+        postgres-outbox:
+          files: ["${base-path}/cmd/tenantry/internal/postgres/outbox/*.go", "!$test"]
+          deny: [*no-check]
+        postgres-parsers: # they ask no database
+          files: ["${base-path}/cmd/tenantry/internal/postgres/{derive,queryplan,sqltext}/*.go", "!$test"]
+          list-mode: strict
+          allow: [$gostd, github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext]
     # errcheck leaves type assertions to forcetypeassert.
     forbidigo:
       forbid:

@@ -75,7 +75,7 @@ func deriveMutations() []mutation {
 		},
 		{
 			"trial-null-tenant", "in a trial, NULL names all tenants only with null_tenant",
-			[]edit{always(checkPackage+"/trial.go", "t.given.NullIsAll")},
+			[]edit{always(checkPackage+"/trial.go", "t.Given.NullIsAll")},
 			check,
 		},
 	}

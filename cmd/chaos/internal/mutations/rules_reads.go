@@ -31,8 +31,8 @@ func readMutations() []mutation {
 		{
 			"read-only-server", "target_session_attrs counts for open connections",
 			[]edit{{
-				transactionFile, "Row: unfit",
-				"Row: mutant(BROKEN, func([][]byte) error { return nil }, unfit)",
+				transactionFile, "row: unfit",
+				"row: mutant(BROKEN, func([][]byte) error { return nil }, unfit)",
 			}},
 			unitTest{postgresPackage, "TestServerTurnsReadOnly"},
 		},
@@ -45,7 +45,7 @@ func readMutations() []mutation {
 		},
 		{
 			"rows-of-standby", "the statement that reads the rows fails on a standby",
-			[]edit{skip(postgresPackage+"/query.go", "s.SQL += onlyOnPrimary")},
+			[]edit{skip(postgresPackage+"/query.go", "s.sql += onlyOnPrimary")},
 			unitTest{outboxPackage, "TestBehindPgpool"},
 		},
 		{

@@ -26,9 +26,9 @@ func Ask(ctx context.Context, conn *pgconn.PgConn, sql string,
 		}
 		p.hasRules = true
 	}
-	s := Statement{SQL: sql + onlyOnPrimary}
+	s := statement{sql: sql + onlyOnPrimary}
 	for _, text := range parameters {
-		s.Parameters = append(s.Parameters, []byte(text))
+		s.parameters = append(s.parameters, []byte(text))
 	}
 	pipeline := conn.StartPipeline(ctx)
 	p.expire(pipeline)

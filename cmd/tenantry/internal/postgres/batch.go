@@ -38,11 +38,11 @@ func (d *Database) Batch(k *kinds.Kind) origin.Batch {
 // forget drops the knowledge that may have caused an error.
 func (q *Query) forget(conn *pgconn.PgConn, err error) {
 	dropPrepared(conn, err)
-	if !HasState(err, QueryCanceled) {
+	if !IsCanceled(err) {
 		q.shapes.Delete(q.shapeKey())
 	}
 	if errors.Is(err, outdatedError{}) {
-		q.footprints.Delete(q.Kind.Query())
+		q.footprints.Delete(q.kind.Query())
 	}
 }
 
@@ -54,7 +54,7 @@ func (q *Query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 	}
 	f := s.footprint
 
-	hasKeys := reads[0].Key != "" && !q.Kind.PerTenant()
+	hasKeys := reads[0].Key != "" && !q.kind.PerTenant()
 	var asked []*origin.BatchRead
 	var tenants, keys []string
 	for i, r := range reads {
@@ -81,12 +81,12 @@ func (q *Query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 	}
 	t.settings = append(t.settings, plan.settings...)
 
-	rows := Statement{SQL: plan.sql, Parameters: [][]byte{s.tenant.array(tenants)}}
+	rows := statement{sql: plan.sql, parameters: [][]byte{s.tenant.array(tenants)}}
 	if hasKeys {
-		rows.Parameters = append(rows.Parameters, s.key.array(keys))
+		rows.parameters = append(rows.parameters, s.key.array(keys))
 	}
 	counts := make([]int, len(asked))
-	rows.Row = func(values [][]byte) error {
+	rows.row = func(values [][]byte) error {
 		number, _ := strconv.Atoi(string(values[3]))
 		if number < 1 || number > len(asked) {
 			return fmt.Errorf("a row belongs to read %d of %d", number, len(asked))
@@ -96,7 +96,7 @@ func (q *Query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 		return q.pass(values, r.Tenant, r.Key, r.Row)
 	}
 	isOutdated := false
-	signature := Statement{s.signatureSQL, nil, func(values [][]byte) error {
+	signature := statement{s.signatureSQL, nil, func(values [][]byte) error {
 		isOutdated = string(values[0]) != s.signature
 		return nil
 	}}
@@ -136,7 +136,7 @@ func (q *Query) batchSQL(parameters ...*parameter) string {
 	var arrays, names, conditions []string
 	for i, p := range parameters {
 		name := fmt.Sprint("tenantry_name_", i+1) // the kind's query can see it
-		condition, _ := p.Matches(name, "")
+		condition, _ := p.matches(name, "")
 		arrays = append(arrays, fmt.Sprintf("(select $%d::%s[])", i+1, p.typeName))
 		names = append(names, name)
 		conditions = append(conditions, condition)
@@ -145,5 +145,5 @@ func (q *Query) batchSQL(parameters ...*parameter) string {
 		from unnest(%s) with ordinality as tenantry_batch(%s, tenantry_number),
 		lateral (%s where %s limit %d) as found(tenant, key, document)`,
 		strings.Join(arrays, ", "), strings.Join(names, ", "),
-		q.Selection(), strings.Join(conditions, " and "), maxBatchRows+1) + onlyOnPrimary
+		q.selection(), strings.Join(conditions, " and "), maxBatchRows+1) + onlyOnPrimary
 }

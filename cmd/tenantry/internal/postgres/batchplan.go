@@ -40,7 +40,7 @@ func planOf(ctx context.Context, conn *pgconn.PgConn, t transaction,
 	if known := b.plan.Load(); known != nil && time.Now().Before(known.until) {
 		return known, nil
 	}
-	empty := Statement{SQL: b.sql, Parameters: slices.Repeat([][]byte{[]byte("{}")}, b.arrays)}
+	empty := statement{sql: b.sql, parameters: slices.Repeat([][]byte{[]byte("{}")}, b.arrays)}
 	usual, err := t.largestScan(ctx, conn, empty)
 	if err != nil {
 		return nil, err
@@ -73,11 +73,11 @@ func (s wholeScan) isLarge() bool { return s.bytes >= LargeBytes }
 
 // largestScan returns the largest whole scan in the plan of a statement, or the zero value.
 func (t transaction) largestScan(ctx context.Context, conn *pgconn.PgConn,
-	s Statement) (largest wholeScan, _ error) {
+	s statement) (largest wholeScan, _ error) {
 	var plan queryplan.Node
-	explain := ExplainInto(&plan, s.SQL)
-	explain.Parameters = s.Parameters
-	if _, err := t.run(ctx, conn, []Statement{explain}); err != nil {
+	explain := explainInto(&plan, s.sql)
+	explain.parameters = s.parameters
+	if _, err := t.run(ctx, conn, []statement{explain}); err != nil {
 		return largest, err
 	}
 	scans := plan.Scans("")
@@ -98,7 +98,7 @@ func (t transaction) largestScan(ctx context.Context, conn *pgconn.PgConn,
 		left join pg_index on indexrelid = i.oid
 		left join pg_attribute on attrelid = c.oid and attnum = indkey[0]
 			and i.relam = (select oid from pg_am where amname = 'btree')`
-	err = Read(ctx, conn, lookUpSettings(), Statement{sql, [][]byte{list}, func(row [][]byte) error {
+	err = read(ctx, conn, lookUpSettings(), statement{sql, [][]byte{list}, func(row [][]byte) error {
 		number, _ := strconv.Atoi(string(row[0]))
 		bytes, _ := strconv.ParseInt(string(row[3]), 10, 64)
 		if isWhole(&scans[number], string(row[2])) && bytes >= largest.bytes {
@@ -131,17 +131,17 @@ func (q *Query) LargeScans(ctx context.Context, conn *pgconn.PgConn) (all []stri
 	}
 	t := transaction{settings: s.footprint.settings(), limit: serverLimit(ctx, 95)}
 	for _, key := range []string{"", s.key.rareName()} {
-		if key == "" && !q.Kind.Cache().Listed {
+		if key == "" && !q.kind.Cache().Listed {
 			continue
 		}
-		p, err := planOf(ctx, conn, t, s.statement(key != "" && !q.Kind.PerTenant()))
+		p, err := planOf(ctx, conn, t, s.statement(key != "" && !q.kind.PerTenant()))
 		if err != nil {
 			return all, err
 		}
 		if !p.isUnfit {
 			continue
 		}
-		single := q.single(Columns{s.tenant.Column, s.key.Column}, tenant, key)
+		single := q.single(columns{s.tenant.column, s.key.column}, tenant, key)
 		alone, err := t.largestScan(ctx, conn, single)
 		if err != nil {
 			return all, err

@@ -11,10 +11,10 @@ import (
 
 // Values of SQLSTATE.
 const (
-	InsufficientPrivilege = "42501"
+	insufficientPrivilege = "42501"
 	lockNotAvailable      = "55P03"
 	negativeOffset        = "2201X" // see onlyOnPrimary
-	QueryCanceled         = "57014" // a statement has timed out
+	queryCanceled         = "57014" // a statement has timed out
 	undefinedFunction     = "42883"
 )
 
@@ -22,18 +22,29 @@ const (
 const RowSecurityAdvice = "row security would hide items, so create a policy FOR SELECT TO the " +
 	"node's role USING (true), beside no restrictive one, or give the role BYPASSRLS"
 
-func HasState(err error, state string) bool {
-	server, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && server.Code == state
+// State returns the SQLSTATE of an error of the server, or "".
+func State(err error) string {
+	if server, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return server.Code
+	}
+	return ""
 }
+
+func hasState(err error, state string) bool { return State(err) == state }
+
+// IsDenied reports whether the role lacks a right for a statement.
+func IsDenied(err error) bool { return hasState(err, insufficientPrivilege) }
+
+// IsCanceled reports whether the server has given up on a statement.
+func IsCanceled(err error) bool { return hasState(err, queryCanceled) }
 
 // IsTimeout reports whether the node or the server has given up on a statement.
 func IsTimeout(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || HasState(err, QueryCanceled)
+	return errors.Is(err, context.DeadlineExceeded) || IsCanceled(err)
 }
 
 // IsUndefinedFunction reports whether a statement calls a function that does not exist.
-func IsUndefinedFunction(err error) bool { return HasState(err, undefinedFunction) }
+func IsUndefinedFunction(err error) bool { return hasState(err, undefinedFunction) }
 
 // IsRowSecurity reports whether a statement has failed because a policy might hide rows.
 func IsRowSecurity(err error) bool {
@@ -77,13 +88,13 @@ func adviceFor(err *pgconn.PgError) string {
 		return "check the database in origin.postgres.url"
 	case "53300":
 		return "reduce origin.postgres.connections, or allow more connections at the server"
-	case InsufficientPrivilege:
+	case insufficientPrivilege:
 		if IsRowSecurity(err) {
 			return RowSecurityAdvice
 		}
 		return `grant the right to the node's role; "tenantry postgres apply" does that, except within ` +
 			"functions"
-	case QueryCanceled, lockNotAvailable:
+	case queryCanceled, lockNotAvailable:
 		return "look for locks and missing indexes, or raise origin.timeout"
 	case "42703", "42P01": // no such column or table
 		return `correct the SQL of the kind, or the node's search_path; capitals need quotes: "userId"`

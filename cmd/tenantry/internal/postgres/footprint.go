@@ -4,6 +4,7 @@ import (
 	"context"
 	_ "embed"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -50,10 +51,20 @@ func Inspect(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (*Footprin
 	for _, t := range k.Tables() {
 		texts = append(texts, t.Identifier(), t.Tenant, t.Key)
 	}
-	return InspectSQL(ctx, conn, strings.Join(texts, ", "))
+	return inspect(ctx, conn, strings.Join(texts, ", "))
 }
 
-func InspectSQL(ctx context.Context, conn *pgconn.PgConn, sql string) (*Footprint, error) {
+// InspectQuery returns the footprint of a kind's query alone. That is empty if the catalog is
+// closed, so row security stays an error.
+func InspectQuery(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (*Footprint, error) {
+	f, err := inspect(ctx, conn, k.Query())
+	if IsDenied(err) {
+		return new(Footprint), nil
+	}
+	return f, err
+}
+
+func inspect(ctx context.Context, conn *pgconn.PgConn, sql string) (*Footprint, error) {
 	names, err := json.Marshal(sqltext.Names(sql))
 	if err != nil {
 		return nil, err
@@ -61,8 +72,8 @@ func InspectSQL(ctx context.Context, conn *pgconn.PgConn, sql string) (*Footprin
 	f := new(Footprint)
 	keep := func(row [][]byte) error { return json.Unmarshal(row[0], f) }
 	withVersion := strings.Replace(inspectSQL, "VERSION", versionSQL, 1)
-	s := Statement{withVersion + onlyOnPrimary, [][]byte{names, []byte(sql)}, keep}
-	return f, Read(ctx, conn, []string{useIndexes}, s)
+	s := statement{withVersion + onlyOnPrimary, [][]byte{names, []byte(sql)}, keep}
+	return f, read(ctx, conn, []string{useIndexes}, s)
 }
 
 // VersionSQL returns the expression for the version of a footprint, over ids and names.
@@ -93,3 +104,22 @@ func (f *Footprint) settings() []string {
 // snapshot, to which a table that was rewritten meanwhile is empty. A view may have begun to call
 // such a function.
 func (f *Footprint) needsCheck() bool { return f.HasOpenPolicies || f.IsIndirect }
+
+// read runs statements that contain the SQL of the footprint.
+func (f *Footprint) read(ctx context.Context, conn *pgconn.PgConn, settings []string,
+	all []statement) error {
+	isOutdated := false
+	if f.needsCheck() {
+		all = append(all, checkFootprint(f, &isOutdated)...)
+	}
+	err := read(ctx, conn, append(f.settings(), settings...), all...)
+	if isOutdated {
+		return outdatedError{}
+	}
+	return err
+}
+
+// needsNewFootprint reports whether a read may have failed because the catalog has changed.
+func needsNewFootprint(err error) bool {
+	return errors.Is(err, outdatedError{}) || IsRowSecurity(err)
+}

@@ -35,7 +35,7 @@ func TestOldInspectionStaysUntilItChanges(t *testing.T) {
 		if err := conn.Exec(t.Context(), step.sql).Close(); err != nil {
 			t.Fatal(err)
 		}
-		if _, isNew, err := q.Footprint(t.Context(), conn); isNew != step.isNew || err != nil {
+		if _, isNew, err := q.footprint(t.Context(), conn); isNew != step.isNew || err != nil {
 			t.Fatalf("%s: inspected: %t, %v", step.sql, isNew, err)
 		}
 		q.inspection().at = time.Now().Add(-inspectionTTL)

@@ -22,14 +22,15 @@ func (LabelError) SQLState() string { return "42703" }
 type labelsKey struct{ kind, query, members string }
 
 func (q *Query) labelsKey() labelsKey {
-	return labelsKey{q.Kind.Name(), q.Kind.Query(), strings.Join(q.Kind.DocumentMembers(), " ")}
+	return labelsKey{q.kind.Name(), q.kind.Query(), strings.Join(q.kind.DocumentMembers(), " ")}
 }
 
-// TestLabels returns the columns that the kind drops, or a [labelError].
-func (q *Query) TestLabels(ctx context.Context, conn *pgconn.PgConn) (dropped []string, err error) {
+// DroppedColumns returns the columns that the kind drops, or a [LabelError].
+func (q *Query) DroppedColumns(ctx context.Context,
+	conn *pgconn.PgConn) (dropped []string, err error) {
 	var described *pgconn.StatementDescription
 	err = yieldToLocks(ctx, func() (_ bool, err error) {
-		described, err = Describe(ctx, conn, q.Kind.Query())
+		described, err = describe(ctx, conn, q.kind.Query())
 		return false, err
 	})
 	if err != nil {
@@ -39,7 +40,7 @@ func (q *Query) TestLabels(ctx context.Context, conn *pgconn.PgConn) (dropped []
 	for _, f := range described.Fields {
 		columns = append(columns, kinds.Column{Label: f.Name, MayBeList: mayBeList(f)})
 	}
-	dropped, err = q.Kind.CheckLabels(columns)
+	dropped, err = q.kind.CheckLabels(columns)
 	if err != nil {
 		return nil, LabelError{err}
 	}
@@ -62,7 +63,7 @@ func (q *Query) requireLabels(ctx context.Context, conn *pgconn.PgConn) error {
 	if failure, isTested := q.labels.Load(key); isTested && failure == nil {
 		return nil
 	}
-	dropped, err := q.TestLabels(ctx, conn)
+	dropped, err := q.DroppedColumns(ctx, conn)
 	if wrong, ok := errors.AsType[LabelError](err); ok {
 		q.labels.Store(key, wrong)
 	}
@@ -72,7 +73,7 @@ func (q *Query) requireLabels(ctx context.Context, conn *pgconn.PgConn) error {
 	failure, isTested := q.labels.Swap(key, nil)
 	isFirstPass := !isTested || failure != nil
 	if isFirstPass && len(dropped) > 0 && q.OnDropped != nil {
-		q.OnDropped(q.Kind, dropped)
+		q.OnDropped(q.kind, dropped)
 	}
 	return nil
 }

@@ -41,7 +41,8 @@ func TestLibpqParametersConnect(t *testing.T) {
 		{"ssl_min_protocol_version=TLSv1.3&sslmode=disable", "tenantry"},
 	} {
 		var got string
-		err := hosttest.OpenWith(t, at("127.0.0.1", c.parameters)).QueryRow(t.Context(), session).Scan(&got)
+		pool := hosttest.OpenWith(t, at("127.0.0.1", c.parameters))
+		err := pool.QueryRow(t.Context(), session).Scan(&got)
 		if err != nil || got != c.want {
 			t.Errorf("%s: session %q, error %v, want %q", c.parameters, got, err, c.want)
 		}
@@ -49,7 +50,8 @@ func TestLibpqParametersConnect(t *testing.T) {
 
 	verified := "hostaddr=127.0.0.1&sslmode=verify-full&sslrootcert=" + authority.File
 	hosttest.Must(t, hosttest.OpenWith(t, at("db.invalid", verified)).Ping(t.Context()))
-	wantError(t, hosttest.OpenWith(t, at("other.invalid", verified)).Ping(t.Context()), "not other.invalid")
+	other := hosttest.OpenWith(t, at("other.invalid", verified))
+	wantError(t, other.Ping(t.Context()), "not other.invalid")
 
 	hosttest.Must(t, server.Exec("postgres", "alter system set ssl_max_protocol_version = 'TLSv1.2'"))
 	hosttest.Must(t, server.Restart())

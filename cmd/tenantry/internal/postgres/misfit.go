@@ -15,35 +15,35 @@ import (
 
 // An item is absent if its name does not fit the type of its column.
 
-// IsDataError reports whether the server could not convert or compute a value.
-func IsDataError(err error) bool {
+// isDataError reports whether the server could not convert or compute a value.
+func isDataError(err error) bool {
 	server, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && strings.HasPrefix(server.Code, "22")
 }
 
 // cannotHold reports whether the types of a statement's parameters refuse the names. The error of
 // the statement does not tell: its own casts fail in the same way, and that is no absence.
-func (d *Database) cannotHold(ctx context.Context, conn *pgconn.PgConn, s Statement) bool {
+func (d *Database) cannotHold(ctx context.Context, conn *pgconn.PgConn, s statement) bool {
 	types := parameterTypes(ctx, conn, s)
 	if types == nil {
 		return false
 	}
-	d.refusers.Store(s.SQL, types)
-	result := conn.ExecParams(ctx, toPrimary+"select", s.Parameters, types, nil, nil).Read()
-	return IsDataError(result.Err)
+	d.refusers.Store(s.sql, types)
+	result := conn.ExecParams(ctx, toPrimary+"select", s.parameters, types, nil, nil).Read()
+	return isDataError(result.Err)
 }
 
 // wouldRefuse foresees cannotHold for the usual types. The server logs each error, so invented
 // names would fill its log. The remembered types are only a hint, because a column may change.
-func (d *Database) wouldRefuse(ctx context.Context, conn *pgconn.PgConn, s Statement) bool {
-	stored, _ := d.refusers.Load(s.SQL)
+func (d *Database) wouldRefuse(ctx context.Context, conn *pgconn.PgConn, s statement) bool {
+	stored, _ := d.refusers.Load(s.sql)
 	types, _ := stored.([]uint32)
-	if !hasMisfit(types, s.Parameters) {
+	if !hasMisfit(types, s.parameters) {
 		return false
 	}
 	types = parameterTypes(ctx, conn, s)
-	d.refusers.Store(s.SQL, types)
-	return hasMisfit(types, s.Parameters)
+	d.refusers.Store(s.sql, types)
+	return hasMisfit(types, s.parameters)
 }
 
 var uuidForm = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
@@ -74,17 +74,17 @@ func isMisfit(typeID uint32, name string) bool {
 }
 
 // parameterTypes returns the types of a statement's parameters, or nil after an error.
-func parameterTypes(ctx context.Context, conn *pgconn.PgConn, s Statement) []uint32 {
-	described, err := Describe(ctx, conn, s.SQL)
+func parameterTypes(ctx context.Context, conn *pgconn.PgConn, s statement) []uint32 {
+	described, err := describe(ctx, conn, s.sql)
 	if err != nil {
 		return nil
 	}
 	return described.ParamOIDs
 }
 
-// Describe lets the server parse a statement. That needs no right to its tables. It locks them, so
+// describe lets the server parse a statement. That needs no right to its tables. It locks them, so
 // it follows the rules of a transaction.
-func Describe(ctx context.Context, conn *pgconn.PgConn,
+func describe(ctx context.Context, conn *pgconn.PgConn,
 	sql string) (*pgconn.StatementDescription, error) {
 	settings := []string{"row_security=on"} // it reads no row
 	pipeline := conn.StartPipeline(ctx)

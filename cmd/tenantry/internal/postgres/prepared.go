@@ -53,25 +53,25 @@ func (p *prepared) expire(pipeline *pgconn.Pipeline) {
 
 // send adds a statement to a pipeline. Unless p is nil, a query runs by name. Pgpool-II knows only
 // the names from the protocol, and none from PREPARE. After an error, call dropPrepared.
-func (p *prepared) send(pipeline *pgconn.Pipeline, s Statement) {
-	if p == nil || !strings.HasPrefix(s.SQL, "select") {
-		pipeline.SendQueryParams(toPrimary+s.SQL, s.Parameters, nil, nil, nil)
+func (p *prepared) send(pipeline *pgconn.Pipeline, s statement) {
+	if p == nil || !strings.HasPrefix(s.sql, "select") {
+		pipeline.SendQueryParams(toPrimary+s.sql, s.parameters, nil, nil, nil)
 		return
 	}
-	name, ok := p.names[s.SQL]
+	name, ok := p.names[s.sql]
 	if !ok {
-		name = fmt.Sprintf("tenantry_%x", xxhash.Sum64String(s.SQL))
-		pipeline.SendPrepare(name, toPrimary+s.SQL, nil)
-		p.names[s.SQL] = name
+		name = fmt.Sprintf("tenantry_%x", xxhash.Sum64String(s.sql))
+		pipeline.SendPrepare(name, toPrimary+s.sql, nil)
+		p.names[s.sql] = name
 	}
-	pipeline.SendQueryPrepared(name, s.Parameters, nil, nil)
+	pipeline.SendQueryPrepared(name, s.parameters, nil, nil)
 }
 
 // dropPrepared makes a connection start again after an error. If its statements have come or gone
 // by themselves, it leads to a pooler after all.
 func dropPrepared(conn *pgconn.PgConn, err error) {
 	const noSuchStatement, duplicateStatement = "26000", "42P05"
-	if HasState(err, noSuchStatement) || HasState(err, duplicateStatement) {
+	if hasState(err, noSuchStatement) || hasState(err, duplicateStatement) {
 		delete(conn.CustomData(), preparedKey)
 	}
 	if p := preparedOn(conn); p != nil {

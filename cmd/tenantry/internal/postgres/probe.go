@@ -24,7 +24,7 @@ func (d *Database) Probe(ctx context.Context, set *kinds.Set, timeout time.Durat
 			continue
 		}
 		q := &Query{d, k}
-		err := q.Step(ctx, timeout, q.probe)
+		err := q.step(ctx, timeout, q.probe)
 		if err != nil {
 			all = append(all, q.failure(err).Error())
 		}
@@ -45,11 +45,11 @@ func (q *Query) probe(ctx context.Context, conn *pgconn.PgConn) error {
 		return err
 	}
 	if known := q.inspection(); known != nil && !known.HasOpenPolicies {
-		if err := Read(ctx, conn, nil, q.noRows()); !IsRowSecurity(err) {
+		if err := read(ctx, conn, nil, q.noRows()); !IsRowSecurity(err) {
 			return err
 		}
 	}
-	return q.Read(ctx, conn, nil, q.noRows())
+	return q.read(ctx, conn, nil, q.noRows())
 }
 
 // failure names the kind in an error, unless that concerns all kinds.
@@ -57,7 +57,7 @@ func (q *Query) failure(err error) error {
 	if errors.Is(err, origin.ErrNoConnection) {
 		return err
 	}
-	return fmt.Errorf("%s%w", failurePrefix(q.Kind.Name()), err)
+	return fmt.Errorf("%s%w", failurePrefix(q.kind.Name()), err)
 }
 
 func failurePrefix(kind string) string { return "the query of kind " + kind + " fails: " }
@@ -79,7 +79,7 @@ var ErrNoUsableItem = errors.New("no item of a sample is usable")
 // version of the kind, or nil. The timeout counts for each read.
 func (d *Database) Try(ctx context.Context, k, other *kinds.Kind, timeout time.Duration) error {
 	q := &Query{d, k}
-	err := q.Step(ctx, timeout, q.probe)
+	err := q.step(ctx, timeout, q.probe)
 	if err == nil {
 		err = q.trySample(ctx, other, timeout)
 	}
@@ -106,20 +106,20 @@ func (q *Query) trySample(ctx context.Context, other *kinds.Kind, timeout time.D
 	case other.Query() != "":
 		var otherErr error
 		names, otherErr = (&Query{q.Database, other}).someNames(ctx, timeout, 1)
-		if len(names) == 0 && HasState(err, QueryCanceled) && q.Kind.GrantsAccess() {
+		if len(names) == 0 && IsCanceled(err) && q.kind.GrantsAccess() {
 			// Both queries may read a whole table before their first row.
 			names, err = q.someNames(ctx, timeout, 10)
 		}
 		hasLostAll = len(names) > 0 || (err == nil && mayHideRows(otherErr))
 	}
 	var failure error
-	if len(names) == 0 && !HasState(err, QueryCanceled) { // no node reads all tenants at once
+	if len(names) == 0 && !IsCanceled(err) { // no node reads all tenants at once
 		failure = err
 	}
 	began := time.Now()
-	stride := 1 + len(names)/SampleItems
+	stride := 1 + len(names)/sampleItems
 	for i := 0; i < len(names) && time.Since(began) < 2*timeout; i += stride {
-		itemErr := q.Step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+		itemErr := q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
 			return q.tryItem(ctx, conn, names[i])
 		})
 		if itemErr == nil {
@@ -132,7 +132,7 @@ func (q *Query) trySample(ctx context.Context, other *kinds.Kind, timeout time.D
 	if isAboutRows(failure) {
 		return fmt.Errorf("%w: %w", ErrNoUsableItem, failure)
 	}
-	if failure == nil && hasLostAll && q.Kind.GrantsAccess() {
+	if failure == nil && hasLostAll && q.kind.GrantsAccess() {
 		return ErrNobody
 	}
 	return failure
@@ -140,13 +140,13 @@ func (q *Query) trySample(ctx context.Context, other *kinds.Kind, timeout time.D
 
 // mayHideRows reports whether a query may have rows although it has failed, as after a timeout.
 func mayHideRows(err error) bool {
-	return err != nil && !isAboutRows(err) && !HasState(err, InsufficientPrivilege)
+	return err != nil && !isAboutRows(err) && !IsDenied(err)
 }
 
 // isAboutRows reports whether an error of a read would be the same for each role, at any load.
 func isAboutRows(err error) bool {
 	server, ok := errors.AsType[*pgconn.PgError](err)
-	if !ok || server.Code == InsufficientPrivilege {
+	if !ok || server.Code == insufficientPrivilege {
 		return false
 	}
 	// A subquery with several rows, a bad value, a mistake in a function, or its exception.
@@ -155,25 +155,25 @@ func isAboutRows(err error) bool {
 	})
 }
 
-type ItemName struct{ Tenant, Key string }
+type itemName struct{ tenant, key string }
 
 // someNames returns the names of the first rows, also those before an error. Patience multiplies
 // its limits.
 func (q *Query) someNames(ctx context.Context, timeout time.Duration,
-	patience int) ([]ItemName, error) {
+	patience int) ([]itemName, error) {
 	limit := min(q.SampleLimit(), timeout/2) * time.Duration(patience)
 	timeout *= time.Duration(patience)
-	var names []ItemName
-	sql := fmt.Sprintf("select item.tenant::text, %s::text%s limit %d", q.nameColumns().Key.SQL,
-		q.From(), SampleRows)
-	s := Statement{sql, nil, func(row [][]byte) error {
+	var names []itemName
+	sql := fmt.Sprintf("select item.tenant::text, %s::text%s limit %d", q.nameColumns().key.sql,
+		q.from(), sampleRows)
+	s := statement{sql, nil, func(row [][]byte) error {
 		if tenant, key := q.Names(row); tenant != "" && key != "" {
-			names = append(names, ItemName{tenant, key})
+			names = append(names, itemName{tenant, key})
 		}
 		return nil
 	}}
-	err := q.Step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
-		return q.Read(ctx, conn, EndAfter(limit), s)
+	err := q.step(ctx, timeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+		return q.read(ctx, conn, EndAfter(limit), s)
 	})
 	return names, err
 }
@@ -182,14 +182,14 @@ func (q *Query) someNames(ctx context.Context, timeout time.Duration,
 var errNoRow = errors.New("the item does not exist")
 
 // tryItem returns nil if an item exists and is usable.
-func (q *Query) tryItem(ctx context.Context, conn *pgconn.PgConn, name ItemName) error {
+func (q *Query) tryItem(ctx context.Context, conn *pgconn.PgConn, name itemName) error {
 	var rows kinds.ItemRows
 	var exists bool
 	var unusable error
-	err := q.rowsOn(ctx, conn, name.Tenant, name.Key, func(key string, doc []byte) error {
+	err := q.rowsOn(ctx, conn, name.tenant, name.key, func(key string, doc []byte) error {
 		exists = true
-		rows.Add(q.Kind, name.Tenant, key, doc)
-		_, err := q.Kind.Value(name.Tenant, key, doc)
+		rows.Add(q.kind, name.tenant, key, doc)
+		_, err := q.kind.Value(name.tenant, key, doc)
 		switch {
 		case err != nil:
 			unusable = err
@@ -210,17 +210,13 @@ func (q *Query) tryItem(ctx context.Context, conn *pgconn.PgConn, name ItemName)
 }
 
 const (
-	// CheckTimeout limits each step of a check.
-	CheckTimeout = 20 * time.Second
-	// SampleRows is the number of rows of a query that a check turns into values.
-	SampleRows = 1000
-	// SampleItems is the number of those rows that it reads again as items.
-	SampleItems = 20
+	// sampleRows is the number of rows from which a try takes names.
+	sampleRows = 1000
+	// sampleItems is the number of those that it reads as items.
+	sampleItems = 20
 )
 
-func (d *Database) SampleLimit() time.Duration { return cmp.Or(d.SampleTime, 1500*time.Millisecond) }
-
-// EndAfter returns the settings that end a statement after some time.
-func EndAfter(after time.Duration) []string {
-	return []string{fmt.Sprint("statement_timeout=", max(after.Milliseconds(), 50))}
+// SampleLimit returns SampleTime, or its default.
+func (d *Database) SampleLimit() time.Duration {
+	return cmp.Or(d.SampleTime, 1500*time.Millisecond)
 }

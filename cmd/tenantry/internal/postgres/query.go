@@ -35,7 +35,7 @@ type Database struct {
 
 	footprints sync.Map // of *inspection, by query
 	shapes     sync.Map // of *shape, by shapeKey
-	labels     sync.Map // of labelError, or of nil once they have passed, by labelsKey
+	labels     sync.Map // of LabelError, or of nil once they have passed, by labelsKey
 	// refusers has the types of the parameters, as []uint32, of each statement that refused a name.
 	refusers sync.Map
 	zone     atomic.Value // of string
@@ -73,7 +73,7 @@ func (d *Database) Warm(ctx context.Context, set *kinds.Set) {
 			}
 			q := &Query{d, k}
 			_ = q.requireLabels(ctx, conn.Conn().PgConn())
-			_ = q.Read(ctx, conn.Conn().PgConn(), nil, q.noRows())
+			_ = q.read(ctx, conn.Conn().PgConn(), nil, q.noRows())
 			_, _ = q.shape(ctx, conn.Conn().PgConn())
 		}
 	}
@@ -85,28 +85,28 @@ func (d *Database) Rows(k *kinds.Kind) origin.Rows { return (&Query{d, k}).rows 
 // Query builds and runs the statements about one kind.
 type Query struct {
 	*Database
-	Kind *kinds.Kind
+	kind *kinds.Kind
 }
 
-// From returns the kind's query as a table.
-func (q *Query) From() string { return " from (" + q.Kind.Query() + ") item" }
+// from returns the kind's query as a table.
+func (q *Query) from() string { return " from (" + q.kind.Query() + ") item" }
 
 // fromNoRow returns a table with the columns of the kind's query, and one row of nulls.
 func (q *Query) fromNoRow() string {
-	return " from (select) one left join (" + q.Kind.Query() + ") item on false"
+	return " from (select) one left join (" + q.kind.Query() + ") item on false"
 }
 
-// Selection returns the statement for all rows: tenant, key, and document as text.
-func (q *Query) Selection() string { return "select " + q.SelectList() + q.From() }
+// selection returns the statement for all rows: tenant, key, and document as text.
+func (q *Query) selection() string { return "select " + q.selectList() + q.from() }
 
-func (q *Query) SelectList() string {
+func (q *Query) selectList() string {
 	document := fmt.Sprintf("left((to_jsonb(item.*) - 'tenant' - 'key')::text, %d)", q.MaxBytes+1)
-	return "item.tenant::text, " + q.nameColumns().Key.SQL + "::text, " + document
+	return "item.tenant::text, " + q.nameColumns().key.sql + "::text, " + document
 }
 
 // noRows returns a statement that only plans the query.
-func (q *Query) noRows() Statement {
-	return Statement{q.Selection() + " limit 0", nil, func([][]byte) error { return nil }}
+func (q *Query) noRows() statement {
+	return statement{q.selection() + " limit 0", nil, func([][]byte) error { return nil }}
 }
 
 // rows implements [origin.Rows].
@@ -127,27 +127,27 @@ func (q *Query) rowsOn(ctx context.Context, conn *pgconn.PgConn, tenant, key str
 		return err
 	}
 	s := q.single(c, tenant, key)
-	s.Row = func(values [][]byte) error { return q.pass(values, tenant, key, row) }
+	s.row = func(values [][]byte) error { return q.pass(values, tenant, key, row) }
 	if q.wouldRefuse(ctx, conn, s) {
 		return nil
 	}
-	err = q.Read(ctx, conn, nil, s)
-	if IsDataError(err) && q.cannotHold(ctx, conn, s) {
+	err = q.read(ctx, conn, nil, s)
+	if isDataError(err) && q.cannotHold(ctx, conn, s) {
 		return nil
 	}
 	return err
 }
 
 // single returns the statement for one item, or for one list if key is empty.
-func (q *Query) single(c Columns, tenant, key string) Statement {
-	condition, value := c.Tenant.Matches("$1", tenant)
-	s := Statement{SQL: q.Selection() + " where " + condition, Parameters: [][]byte{[]byte(value)}}
-	if key != "" && !q.Kind.PerTenant() {
-		condition, value = c.Key.Matches("$2", key)
-		s.SQL += " and " + condition
-		s.Parameters = append(s.Parameters, []byte(value))
+func (q *Query) single(c columns, tenant, key string) statement {
+	condition, value := c.tenant.matches("$1", tenant)
+	s := statement{sql: q.selection() + " where " + condition, parameters: [][]byte{[]byte(value)}}
+	if key != "" && !q.kind.PerTenant() {
+		condition, value = c.key.matches("$2", key)
+		s.sql += " and " + condition
+		s.parameters = append(s.parameters, []byte(value))
 	}
-	s.SQL += onlyOnPrimary
+	s.sql += onlyOnPrimary
 	return s
 }
 
@@ -165,10 +165,10 @@ func (q *Query) pass(values [][]byte, tenant, key string,
 // Names returns the tenant and the key of a row, as nodes spell them.
 func (q *Query) Names(row [][]byte) (tenant, key string) {
 	tenant = q.TenantCase.Fold(string(row[0]))
-	if q.Kind.PerTenant() {
+	if q.kind.PerTenant() {
 		return tenant, tenant
 	}
-	return tenant, q.Kind.KeyCase().Fold(string(row[1]))
+	return tenant, q.kind.KeyCase().Fold(string(row[1]))
 }
 
 // outdatedError voids the rows of a read. The guard retries after its state.
@@ -181,17 +181,17 @@ func (outdatedError) Error() string {
 // SQLState returns the state of a serialization failure.
 func (outdatedError) SQLState() string { return "40001" }
 
-// Read runs a statement that contains the kind's query. It repeats it with a new footprint if the
+// read runs a statement that contains the kind's query. It repeats it with a new footprint if the
 // known one may be outdated, unless rows have been passed on.
-func (q *Query) Read(ctx context.Context, conn *pgconn.PgConn, settings []string,
-	s Statement) error {
-	hasRows, row := false, s.Row
-	s.Row = func(values [][]byte) error {
+func (q *Query) read(ctx context.Context, conn *pgconn.PgConn, settings []string,
+	s statement) error {
+	hasRows, row := false, s.row
+	s.row = func(values [][]byte) error {
 		hasRows = true
 		return row(values)
 	}
 	for {
-		f, isNew, err := q.Footprint(ctx, conn)
+		f, isNew, err := q.footprint(ctx, conn)
 		if err != nil {
 			return err
 		}
@@ -199,19 +199,11 @@ func (q *Query) Read(ctx context.Context, conn *pgconn.PgConn, settings []string
 		if err != nil {
 			return err
 		}
-		all = append(all, s)
-		isOutdated := false
-		if f.needsCheck() {
-			all = append(all, checkFootprint(f, &isOutdated)...)
-		}
-		err = Read(ctx, conn, append(f.settings(), settings...), all...)
-		if isOutdated {
-			err = outdatedError{}
-		}
-		if !isOutdated && !IsRowSecurity(err) {
+		err = f.read(ctx, conn, settings, append(all, s))
+		if !needsNewFootprint(err) {
 			return err
 		}
-		q.footprints.Delete(q.Kind.Query())
+		q.footprints.Delete(q.kind.Query())
 		if isNew || hasRows {
 			return err
 		}
@@ -219,17 +211,17 @@ func (q *Query) Read(ctx context.Context, conn *pgconn.PgConn, settings []string
 }
 
 // checkFootprint returns statements that set isOutdated if a footprint has a new version.
-func checkFootprint(f *Footprint, isOutdated *bool) []Statement {
-	check := Statement{Outdated(f) + onlyOnPrimary, nil, func([][]byte) error {
+func checkFootprint(f *Footprint, isOutdated *bool) []statement {
+	check := statement{Outdated(f) + onlyOnPrimary, nil, func([][]byte) error {
 		*isOutdated = true
 		return nil
 	}}
-	return []Statement{{SQL: "set local " + useIndexes}, check}
+	return []statement{{sql: "set local " + useIndexes}, check}
 }
 
 // inspection returns the last inspection of the query, or nil.
 func (q *Query) inspection() *inspection {
-	stored, _ := q.footprints.Load(q.Kind.Query())
+	stored, _ := q.footprints.Load(q.kind.Query())
 	known, _ := stored.(*inspection)
 	return known
 }
@@ -244,30 +236,27 @@ func (q *Query) keeps(ctx context.Context, conn *pgconn.PgConn, known *inspectio
 		return false
 	}
 	renewed := &inspection{known.Footprint, time.Now()}
-	isFirst := q.footprints.CompareAndSwap(q.Kind.Query(), known, renewed)
+	isFirst := q.footprints.CompareAndSwap(q.kind.Query(), known, renewed)
 	if !isFirst {
 		return true
 	}
 	isOutdated := false
-	err := Read(ctx, conn, nil, checkFootprint(known.Footprint, &isOutdated)...)
+	err := read(ctx, conn, nil, checkFootprint(known.Footprint, &isOutdated)...)
 	if err != nil || isOutdated {
-		q.footprints.Delete(q.Kind.Query())
+		q.footprints.Delete(q.kind.Query())
 		return false
 	}
 	return true
 }
 
-// Footprint returns the footprint of the query, and whether it has just been inspected.
-func (q *Query) Footprint(ctx context.Context, conn *pgconn.PgConn) (*Footprint, bool, error) {
+// footprint returns the footprint of the query, and whether it has just been inspected.
+func (q *Query) footprint(ctx context.Context, conn *pgconn.PgConn) (*Footprint, bool, error) {
 	if known := q.inspection(); known != nil && q.keeps(ctx, conn, known) {
 		return known.Footprint, false, nil
 	}
-	f, err := InspectSQL(ctx, conn, q.Kind.Query())
-	if HasState(err, InsufficientPrivilege) { // the catalog is closed, so row security stays an error
-		f, err = new(Footprint), nil
-	}
+	f, err := InspectQuery(ctx, conn, q.kind)
 	if err == nil {
-		q.footprints.Store(q.Kind.Query(), &inspection{f, time.Now()})
+		q.footprints.Store(q.kind.Query(), &inspection{f, time.Now()})
 	}
 	return f, true, err
 }
@@ -297,18 +286,9 @@ func (d *Database) withConnection(ctx context.Context, use func(*pgconn.PgConn) 
 	return Explain(err)
 }
 
-func (q *Query) Step(ctx context.Context, timeout time.Duration,
+func (d *Database) step(ctx context.Context, timeout time.Duration,
 	use func(context.Context, *pgconn.PgConn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return q.withConnection(ctx, func(conn *pgconn.PgConn) error { return use(ctx, conn) })
-}
-
-func (q *Query) Exists(ctx context.Context, conn *pgconn.PgConn,
-	tenant, key string) (isFound bool, err error) {
-	err = q.rowsOn(ctx, conn, tenant, key, func(string, []byte) error {
-		isFound = true
-		return nil
-	})
-	return isFound, err
+	return d.withConnection(ctx, func(conn *pgconn.PgConn) error { return use(ctx, conn) })
 }

@@ -36,14 +36,14 @@ func (s *shape) statement(hasKeys bool) *batchStatement {
 
 type shapeKey struct {
 	query string
-	Columns
+	columns
 }
 
-func (q *Query) shapeKey() shapeKey { return shapeKey{q.Kind.Query(), q.nameColumns()} }
+func (q *Query) shapeKey() shapeKey { return shapeKey{q.kind.Query(), q.nameColumns()} }
 
 // shape returns the shape for the current footprint. If the catalog is closed, it holds no name.
 func (q *Query) shape(ctx context.Context, conn *pgconn.PgConn) (*shape, error) {
-	f, _, err := q.Footprint(ctx, conn)
+	f, _, err := q.footprint(ctx, conn)
 	if err != nil || f.Version == "" {
 		return new(shape), err
 	}
@@ -62,7 +62,7 @@ func (q *Query) shape(ctx context.Context, conn *pgconn.PgConn) (*shape, error) 
 // meaning of all names. The server renews a plan if one of its objects changes, but not if a new
 // table, type, or function hides one, nor for a new cast or a renamed label of an enum.
 func (q *Query) signatureSQL(f *Footprint) string {
-	calls := sqltext.Reads(q.Kind.Query()).Calls
+	calls := sqltext.Reads(q.kind.Query()).Calls
 	return fmt.Sprintf(`select concat_ws(' ',
 		pg_typeof(item.tenant)::oid, pg_collation_for(item.tenant::text),
 		pg_typeof(%[1]s)::oid, pg_collation_for(%[1]s::text),
@@ -70,7 +70,7 @@ func (q *Query) signatureSQL(f *Footprint) string {
 		(select sum(oid::int8) from pg_proc where proname = any(%[3]s::name[])),
 		(select sum(oid::int8) from pg_cast where oid >= 16384),
 		(select sum(hashtext(concat(oid, enumlabel))) from pg_enum where enumtypid = any(%[4]s)))`,
-		q.nameColumns().Key.SQL, sqltext.Array(sqltext.Names(q.Kind.Query())),
+		q.nameColumns().key.sql, sqltext.Array(sqltext.Names(q.kind.Query())),
 		sqltext.Array(calls), sqltext.Literal(f.IDs)) + q.fromNoRow() + onlyOnPrimary
 }
 
@@ -84,7 +84,7 @@ var timeLiteral = regexp.MustCompile(`(?i)['$]\s*(now|today|tomorrow|yesterday)\
 func (q *Query) describeShape(ctx context.Context, conn *pgconn.PgConn,
 	f *Footprint) (*shape, error) {
 	s := &shape{footprint: f, signatureSQL: q.signatureSQL(f)}
-	signature := Statement{s.signatureSQL, nil, func(row [][]byte) error {
+	signature := statement{s.signatureSQL, nil, func(row [][]byte) error {
 		s.signature = string(row[0])
 		return nil
 	}}
@@ -93,12 +93,12 @@ func (q *Query) describeShape(ctx context.Context, conn *pgconn.PgConn,
 	sql := fmt.Sprintf(`select (select count(*) > %d from pg_inherits where inhparent = any($1)),
 		exists (select from pg_proc where oid = any($1) and provolatile = 'i' and prolang > 13)`,
 		maxPartitions)
-	obstacles := Statement{sql, [][]byte{[]byte(f.IDs)}, func(row [][]byte) error {
+	obstacles := statement{sql, [][]byte{[]byte(f.IDs)}, func(row [][]byte) error {
 		isTooWide = string(row[0]) == "t"
-		s.needsNewPlans = string(row[1]) == "t" || timeLiteral.MatchString(q.Kind.Query())
+		s.needsNewPlans = string(row[1]) == "t" || timeLiteral.MatchString(q.kind.Query())
 		return nil
 	}}
-	if err := Read(ctx, conn, f.settings(), signature, obstacles); err != nil || isTooWide {
+	if err := read(ctx, conn, f.settings(), signature, obstacles); err != nil || isTooWide {
 		return s, err
 	}
 
@@ -106,16 +106,16 @@ func (q *Query) describeShape(ctx context.Context, conn *pgconn.PgConn,
 	if err != nil {
 		return nil, err
 	}
-	s.tenant.Column = c.Tenant
-	s.key.Column = c.Key
-	isTenant, _ := c.Tenant.Matches("$1", "")
-	isKey, _ := c.Key.Matches("$2", "")
-	described, err := Describe(ctx, conn, q.Selection()+" where "+isTenant+" and "+isKey)
+	s.tenant.column = c.tenant
+	s.key.column = c.key
+	isTenant, _ := c.tenant.matches("$1", "")
+	isKey, _ := c.key.matches("$2", "")
+	described, err := describe(ctx, conn, q.selection()+" where "+isTenant+" and "+isKey)
 	if err != nil {
 		return nil, err
 	}
 	types := described.ParamOIDs
-	if err := Read(ctx, conn, nil, s.tenant.describe(types[0]), s.key.describe(types[1])); err != nil {
+	if err := read(ctx, conn, nil, s.tenant.describe(types[0]), s.key.describe(types[1])); err != nil {
 		return nil, err
 	}
 
@@ -129,7 +129,7 @@ func (q *Query) describeShape(ctx context.Context, conn *pgconn.PgConn,
 
 // parameter is the type with which the server compares a column. Its zero value holds no name.
 type parameter struct {
-	Column
+	column
 	typeID   uint32
 	typeName string
 	isText   bool
@@ -138,13 +138,13 @@ type parameter struct {
 }
 
 // describe returns the statement that fills in the type, if the role may name its arrays.
-func (p *parameter) describe(typeID uint32) Statement {
+func (p *parameter) describe(typeID uint32) statement {
 	const sql = `select format('%s.%I', typnamespace::regnamespace, typname),
 		typcategory = 'S' and typtype = 'b', getdatabaseencoding() = 'UTF8',
 		to_json(array(select enumlabel from pg_enum where enumtypid = t.oid))
 		from pg_type as t
 		where oid = $1 and typarray <> 0 and has_schema_privilege(typnamespace, 'usage')`
-	return Statement{sql, [][]byte{fmt.Append(nil, typeID)}, func(row [][]byte) error {
+	return statement{sql, [][]byte{fmt.Append(nil, typeID)}, func(row [][]byte) error {
 		p.typeID = typeID
 		p.typeName = string(row[0])
 		p.isText = string(row[1]) == "t"
@@ -158,7 +158,7 @@ var numericForm = regexp.MustCompile(`^-?[0-9]+(\.[0-9]+)?$`)
 // holds reports whether a name may be part of a batch. The server must be sure to accept it.
 func (p *parameter) holds(name string) bool {
 	isASCII := utf8.RuneCountInString(name) == len(name)
-	if !isASCII && (p.Spelling.Folds() || !p.isUTF8) {
+	if !isASCII && (p.spelling.Folds() || !p.isUTF8) {
 		return false
 	}
 	switch p.typeID {
@@ -174,7 +174,7 @@ func (p *parameter) holds(name string) bool {
 func (p *parameter) array(names []string) []byte {
 	elements := make([]string, len(names))
 	for i, name := range names {
-		_, value := p.Matches("", name)
+		_, value := p.matches("", name)
 		value = strings.ReplaceAll(value, `\`, `\\`)
 		elements[i] = strings.ReplaceAll(value, `"`, `\"`)
 	}

@@ -11,37 +11,37 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 )
 
-// Column is the column with the tenant or the key.
-type Column struct {
-	SQL      string
-	Spelling kinds.Case
+// column is the column with the tenant or the key.
+type column struct {
+	sql      string
+	spelling kinds.Case
 
 	// These come from the database. They matter only if nodes fold the name.
-	Type string
-	// Caseless is the operator with which the type itself ignores case, or "".
-	Caseless string
-	// IsTurkish is set if the locale does not lower I to i.
-	IsTurkish bool
+	typ string
+	// caseless is the operator with which the type itself ignores case, or "".
+	caseless string
+	// isTurkish is set if the locale does not lower I to i.
+	isTurkish bool
 }
 
-// Matches returns a condition for each row whose name folds to the given one, and the value of its
+// matches returns a condition for each row whose name folds to the given one, and the value of its
 // parameter. It may select more rows. It keeps the column's index where it can.
 //
 // Nodes fold by Unicode, and the database by its locale, which may know only ASCII. So the database
 // compares only letters on which both agree.
-func (c *Column) Matches(parameter, name string) (sql, value string) {
+func (c *column) matches(parameter, name string) (sql, value string) {
 	isASCII := utf8.RuneCountInString(name) == len(name)
 	switch {
-	case !c.Spelling.Folds():
-		return c.SQL + " = " + parameter, name
+	case !c.spelling.Folds():
+		return c.sql + " = " + parameter, name
 	case !isASCII:
-		return `lower(` + c.SQL + `::text collate "C") like ` + parameter, asciiPattern(name)
-	case c.IsTurkish:
-		return `lower(` + c.SQL + `::text collate "C") = ` + parameter + "::text", strings.ToLower(name)
-	case c.Caseless != "":
-		return c.SQL + " " + c.Caseless + " " + parameter, name
+		return `lower(` + c.sql + `::text collate "C") like ` + parameter, asciiPattern(name)
+	case c.isTurkish:
+		return `lower(` + c.sql + `::text collate "C") = ` + parameter + "::text", strings.ToLower(name)
+	case c.caseless != "":
+		return c.sql + " " + c.caseless + " " + parameter, name
 	}
-	return "lower(" + c.SQL + "::text) = lower(" + parameter + "::text)", name
+	return "lower(" + c.sql + "::text) = lower(" + parameter + "::text)", name
 }
 
 // asciiPattern returns a pattern of LIKE with the letters and digits of ASCII in a name.
@@ -58,7 +58,7 @@ func asciiPattern(name string) string {
 
 // traits returns the columns of a query for [column.learn]. The operator of citext needs its
 // schema: if that is not in the search path, = compares texts.
-func (c *Column) traits() string {
+func (c *column) traits() string {
 	return strings.ReplaceAll(`pg_typeof(COLUMN),
 		(select case when typnamespace = 'pg_catalog'::regnamespace then '='
 			else format('operator(%s.=)', typnamespace::regnamespace) end
@@ -66,47 +66,47 @@ func (c *Column) traits() string {
 			and typname in ('int2', 'int4', 'int8', 'numeric', 'uuid', 'citext')
 			and has_function_privilege((select oprcode::oid from pg_operator where oprname = '='
 				and oprleft = pg_type.oid and oprright = oprleft and oprnamespace = typnamespace), 'execute')),
-		lower('I') <> 'i' or lower(coalesce(COLUMN::text, 'I')) <> 'i'`, "COLUMN", c.SQL)
+		lower('I') <> 'i' or lower(coalesce(COLUMN::text, 'I')) <> 'i'`, "COLUMN", c.sql)
 }
 
-func (c *Column) learn(traits [][]byte) {
-	c.Type, c.Caseless = string(traits[0]), string(traits[1])
-	c.IsTurkish = string(traits[2]) == "t" && c.Caseless != "="
+func (c *column) learn(traits [][]byte) {
+	c.typ, c.caseless = string(traits[0]), string(traits[1])
+	c.isTurkish = string(traits[2]) == "t" && c.caseless != "="
 }
 
-// Columns are the columns that name an item.
-type Columns struct{ Tenant, Key Column }
+// columns are the columns that name an item.
+type columns struct{ tenant, key column }
 
 // nameColumns returns the columns without their traits.
-func (q *Query) nameColumns() Columns {
-	tenant := Column{SQL: "item.tenant", Spelling: q.TenantCase}
-	if q.Kind.PerTenant() {
-		return Columns{tenant, tenant}
+func (q *Query) nameColumns() columns {
+	tenant := column{sql: "item.tenant", spelling: q.TenantCase}
+	if q.kind.PerTenant() {
+		return columns{tenant, tenant}
 	}
-	return Columns{tenant, Column{SQL: "item.key", Spelling: q.Kind.KeyCase()}}
+	return columns{tenant, column{sql: "item.key", spelling: q.kind.KeyCase()}}
 }
 
 // comparedColumns returns the columns with as much as [column.matches] needs.
-func (q *Query) comparedColumns(ctx context.Context, conn *pgconn.PgConn) (Columns, error) {
+func (q *Query) comparedColumns(ctx context.Context, conn *pgconn.PgConn) (columns, error) {
 	c := q.nameColumns()
-	if c.Tenant.Spelling.Folds() || c.Key.Spelling.Folds() {
-		return q.DescribeColumns(ctx, conn)
+	if c.tenant.spelling.Folds() || c.key.spelling.Folds() {
+		return q.describeColumns(ctx, conn)
 	}
 	return c, nil
 }
 
-// DescribeColumns returns the columns with their traits. It reads no row.
-func (q *Query) DescribeColumns(ctx context.Context, conn *pgconn.PgConn) (Columns, error) {
+// describeColumns returns the columns with their traits. It reads no row.
+func (q *Query) describeColumns(ctx context.Context, conn *pgconn.PgConn) (columns, error) {
 	c := q.nameColumns()
-	sql := "select " + c.Tenant.traits() + ", " + c.Key.traits() + q.fromNoRow()
-	s := Statement{sql, nil, func(row [][]byte) error {
-		c.Tenant.learn(row[:3])
-		c.Key.learn(row[3:])
+	sql := "select " + c.tenant.traits() + ", " + c.key.traits() + q.fromNoRow()
+	s := statement{sql, nil, func(row [][]byte) error {
+		c.tenant.learn(row[:3])
+		c.key.learn(row[3:])
 		return nil
 	}}
-	err := q.Read(ctx, conn, nil, s)
+	err := q.read(ctx, conn, nil, s)
 	if errors.Is(err, outdatedError{}) {
-		err = q.Read(ctx, conn, nil, s)
+		err = q.read(ctx, conn, nil, s)
 	}
 	return c, err
 }

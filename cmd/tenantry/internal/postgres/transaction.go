@@ -94,20 +94,20 @@ const useIndexes = "enable_seqscan=off"
 // ownStatements begin each transaction: its isolation, and its rules.
 const ownStatements = 2
 
-// Statement is a query of a read.
-type Statement struct {
-	SQL        string
-	Parameters [][]byte
-	// Row gets the text of each row. Its error ends the read.
-	Row func([][]byte) error
+// statement is a query of a read.
+type statement struct {
+	sql        string
+	parameters [][]byte
+	// row gets the text of each row. Its error ends the read.
+	row func([][]byte) error
 }
 
-// Read runs statements as one read-only transaction. They travel together. After a long wait for a
+// read runs statements as one read-only transaction. They travel together. After a long wait for a
 // lock, it lets the application go first, and starts again.
 //
 // A stricter isolation would do harm. The application's serializable transactions would fail on
 // a conflict with the read. And a snapshot from before a wait shows a rewritten table as empty.
-func Read(ctx context.Context, conn *pgconn.PgConn, settings []string, all ...Statement) error {
+func read(ctx context.Context, conn *pgconn.PgConn, settings []string, all ...statement) error {
 	return yieldToLocks(ctx, func() (bool, error) {
 		t := transaction{settings: settings, limit: serverLimit(ctx, 95)}
 		return t.run(ctx, conn, all)
@@ -119,7 +119,7 @@ func yieldToLocks(ctx context.Context, try func() (hasRows bool, err error)) err
 	const pause = 10 * time.Millisecond
 	for {
 		hasRows, err := try()
-		if hasRows || !HasState(err, lockNotAvailable) {
+		if hasRows || !hasState(err, lockNotAvailable) {
 			return err
 		}
 		select {
@@ -138,7 +138,7 @@ type transaction struct {
 }
 
 func (t transaction) run(ctx context.Context, conn *pgconn.PgConn,
-	all []Statement) (hasRows bool, err error) {
+	all []statement) (hasRows bool, err error) {
 	settings := t.settings
 	if conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
 		// The server would fail the read for one row that is not UTF-8. The node refuses only that item.
@@ -146,10 +146,10 @@ func (t transaction) run(ctx context.Context, conn *pgconn.PgConn,
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	all = slices.Concat([]Statement{
-		{SQL: "begin isolation level read committed, read only"},
-		{SQL: rules(conn, t.limit, settings), Row: unfit},
-	}, all, []Statement{{SQL: "commit"}})
+	all = slices.Concat([]statement{
+		{sql: "begin isolation level read committed, read only"},
+		{sql: rules(conn, t.limit, settings), row: unfit},
+	}, all, []statement{{sql: "commit"}})
 	pipeline := conn.StartPipeline(ctx)
 	t.prepared.expire(pipeline)
 	for _, s := range all {
@@ -166,7 +166,7 @@ func (t transaction) run(ctx context.Context, conn *pgconn.PgConn,
 		}
 		for err == nil && rows.NextRow() {
 			hasRows = hasRows || done >= ownStatements
-			err = all[done].Row(rows.Values())
+			err = all[done].row(rows.Values())
 		}
 		if err != nil {
 			cancel() // the rest may be long
@@ -179,7 +179,7 @@ func (t transaction) run(ctx context.Context, conn *pgconn.PgConn,
 	if err != nil && !conn.IsClosed() {
 		_ = conn.Exec(ctx, "rollback").Close() // after an error, the pool drops the connection
 	}
-	if HasState(err, negativeOffset) {
+	if hasState(err, negativeOffset) {
 		return hasRows, ErrStandby
 	}
 	return hasRows, err

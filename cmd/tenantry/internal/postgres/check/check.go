@@ -15,23 +15,31 @@ import (
 	"github.com/tenantry/tenantry/subscriber"
 )
 
+const (
+	// sampleRows is the number of rows of a query that a check turns into values.
+	sampleRows = 1000
+	// sampleItems is the number of those rows that it reads again as items.
+	sampleItems = 20
+)
+
 // Run runs the queries as a node would, and inspects their plans and rows. It fails only if the
 // database is unreachable.
 func Run(ctx context.Context, d *postgres.Database,
 	set *kinds.Set) (all []postgres.Finding, err error) {
 	for _, k := range set.Kinds() {
-		c := &check{Query: postgres.Query{Database: d, Kind: k}, set: set}
+		query := d.Query(k)
+		c := &check{db: d, set: set, kind: k, query: query, sql: query.SQL()}
 		steps := []func(context.Context, *pgconn.PgConn) error{c.spellings}
 		if k.HasTimes() {
 			steps = append(steps, c.times)
 		}
 		if k.Query() != "" {
-			steps = append(steps, c.describe, c.indexes, c.clock, c.sample, c.items, c.entries,
+			steps = append(steps, c.indexes, c.clock, c.sample, c.items, c.entries,
 				c.collisions, c.duplicates, c.unread, c.roles)
 		}
 		steps = append(steps, c.lookUps)
 		for _, step := range steps {
-			err := c.Step(ctx, postgres.CheckTimeout, step)
+			err := d.Step(ctx, step)
 			if errors.Is(err, origin.ErrNoConnection) {
 				return nil, err
 			}
@@ -50,11 +58,14 @@ func Run(ctx context.Context, d *postgres.Database,
 
 // check is the check of one kind.
 type check struct {
-	postgres.Query
-	set      *kinds.Set
+	db    *postgres.Database
+	set   *kinds.Set
+	kind  *kinds.Kind
+	query *postgres.Query
+	sql   postgres.SQL
+
 	held     []heldRole
 	mistakes [kinds.Mistakes]bool // that have a note
-	columns  postgres.Columns
 	// analyzed is nil until a step needs it.
 	analyzed *depend.Analysis
 	// some are the tenants and keys of a few rows.
@@ -65,7 +76,7 @@ type check struct {
 }
 
 func (c *check) add(key, format string, args ...any) {
-	c.report(c.Kind.Place(key), postgres.Finding{Text: fmt.Sprintf(format, args...)})
+	c.report(c.kind.Place(key), postgres.Finding{Text: fmt.Sprintf(format, args...)})
 }
 
 func (c *check) addAt(t kinds.Table, format string, args ...any) {
@@ -73,38 +84,39 @@ func (c *check) addAt(t kinds.Table, format string, args ...any) {
 }
 
 func (c *check) note(format string, args ...any) {
-	c.report(c.Kind.Place("postgres.query"), postgres.Finding{Text: fmt.Sprintf(format, args...), IsNote: true})
+	c.noteAt(c.kind.Place("postgres.query"), format, args...)
+}
+
+func (c *check) noteAt(place, format string, args ...any) {
+	c.report(place, postgres.Finding{Text: fmt.Sprintf(format, args...), IsNote: true})
 }
 
 // report keeps a finding once, however many partitions have it.
 func (c *check) report(place string, f postgres.Finding) {
-	f.Kind, f.Place = c.Kind.Name(), place
+	f.Kind, f.Place = c.kind.Name(), place
 	if !slices.Contains(c.found, f) {
 		c.found = append(c.found, f)
 	}
 }
 
 // analysisOn returns the analysis that all steps share, on the connection of this step.
-func (c *check) analysisOn(ctx context.Context, conn *pgconn.PgConn) (_ *depend.Analysis, err error) {
+func (c *check) analysisOn(ctx context.Context,
+	conn *pgconn.PgConn) (_ *depend.Analysis, err error) {
 	if c.analyzed == nil {
-		c.analyzed, err = depend.Analyze(ctx, conn, c.Kind)
+		c.analyzed, err = depend.Analyze(ctx, conn, c.kind)
 		return c.analyzed, err
 	}
-	c.analyzed.Conn = conn
+	c.analyzed.SetConn(conn)
 	return c.analyzed, nil
-}
-
-func (c *check) describe(ctx context.Context, conn *pgconn.PgConn) (err error) {
-	c.columns, err = c.DescribeColumns(ctx, conn)
-	return err
 }
 
 // sample reports the first row that a node could not use, and the first that no client can ask for.
 func (c *check) sample(ctx context.Context, conn *pgconn.PgConn) error {
 	var rows int
 	var unusable, unreachable bool
-	sql := fmt.Sprintf("%s limit %d", c.Selection(), postgres.SampleRows)
-	err := c.Read(ctx, conn, postgres.EndAfter(c.SampleLimit()), postgres.Statement{SQL: sql, Row: func(row [][]byte) error {
+	sql := fmt.Sprintf("%s limit %d", c.sql.Selection, sampleRows)
+	settings := postgres.EndAfter(c.db.SampleLimit())
+	err := c.query.Select(ctx, conn, settings, sql, nil, func(row [][]byte) error {
 		if row[0] == nil && row[1] != nil {
 			c.note("the query has rows without a tenant, which count for nobody; filter them out, or " +
 				"join them to each tenant")
@@ -113,8 +125,8 @@ func (c *check) sample(ctx context.Context, conn *pgconn.PgConn) error {
 			return nil
 		}
 		rows++
-		tenant, key := c.Names(row)
-		if subscriber.IsTenant(tenant) && key != "" && len(c.some) < postgres.SampleItems {
+		tenant, key := c.query.Names(row)
+		if subscriber.IsTenant(tenant) && key != "" && len(c.some) < sampleItems {
 			c.some = append(c.some, [2]string{tenant, key})
 		}
 		if !subscriber.IsTenant(tenant) && !unreachable {
@@ -122,16 +134,16 @@ func (c *check) sample(ctx context.Context, conn *pgconn.PgConn) error {
 			c.note("no client can ask for the tenant %.80q; a name has 1 to 64 "+
 				"letters, digits, '.', '_', and '-'", tenant)
 		}
-		value, err := c.Kind.Value(tenant, key, row[2])
+		value, err := c.kind.Value(tenant, key, row[2])
 		c.noteRoles(tenant, key, value)
-		c.Kind.EachWarning(tenant, key, value, c.noteMistake)
+		c.kind.EachWarning(tenant, key, value, c.noteMistake)
 		if err != nil && !unusable {
 			unusable = true
 			c.add("postgres.query", "%v; the key %.80q of tenant %.80q has the columns %.200s", err, key,
 				tenant, row[2])
 		}
 		return nil
-	}})
+	})
 	if err == nil && rows == 0 {
 		c.note("the query returns no rows, so no item exists")
 	}
@@ -162,7 +174,7 @@ func (c *check) items(ctx context.Context, conn *pgconn.PgConn) error {
 // missingItem returns the first item of the sample that a read does not find, or nil.
 func (c *check) missingItem(ctx context.Context, conn *pgconn.PgConn) (*[2]string, error) {
 	for _, item := range c.some {
-		isFound, err := c.Exists(ctx, conn, item[0], item[1])
+		isFound, err := c.query.Exists(ctx, conn, item[0], item[1])
 		if err != nil {
 			return nil, err
 		}
@@ -175,7 +187,7 @@ func (c *check) missingItem(ctx context.Context, conn *pgconn.PgConn) (*[2]strin
 
 // excuseTimeout turns the timeout of a step that reads all tenants into a note. No node does that.
 func (c *check) excuseTimeout(err error, doing string) error {
-	if !postgres.HasState(err, postgres.QueryCanceled) {
+	if !postgres.IsCanceled(err) {
 		return err
 	}
 	c.note("the rows of all tenants take too long; gave up %s", doing)

@@ -27,7 +27,7 @@ func (c *check) collisions(ctx context.Context, conn *pgconn.PgConn) error {
 	var earlier [][]numbering
 	for _, sources := range branches {
 		found, err := numberingsOf(ctx, conn, sources)
-		if postgres.HasState(err, postgres.InsufficientPrivilege) { // the catalog is closed
+		if postgres.IsDenied(err) { // the catalog is closed
 			return nil
 		}
 		if err != nil {
@@ -68,13 +68,13 @@ func numberingsOf(ctx context.Context, conn *pgconn.PgConn,
 		all = append(all, numbering{id: string(row[0]), noun: noun, isKey: string(row[2]) == "t"})
 		return nil
 	}
-	var statements []postgres.Statement
 	for _, s := range sources {
 		parameters := [][]byte{[]byte(s.Schema), []byte(s.Name), []byte(s.Column)}
-		statements = append(statements, postgres.Statement{SQL: numberingSQL, Parameters: parameters, Row: keep})
+		if err := postgres.Select(ctx, conn, numberingSQL, parameters, keep); err != nil {
+			return nil, err
+		}
 	}
-	err := postgres.Read(ctx, conn, nil, statements...)
-	return all, err
+	return all, nil
 }
 
 // areRelated compares the keys behind two integers. Many schemas have no foreign keys, so without a

@@ -16,14 +16,14 @@ import (
 
 // unread reports the columns that the kind drops.
 func (c *check) unread(ctx context.Context, conn *pgconn.PgConn) error {
-	dropped, err := c.TestLabels(ctx, conn)
+	dropped, err := c.query.DroppedColumns(ctx, conn)
 	if wrong, ok := errors.AsType[postgres.LabelError](err); ok {
 		c.add("postgres.query", "%v", wrong)
 		return nil
 	}
 	for _, label := range dropped {
-		text, widens := c.Kind.Unread(label)
-		if widens && !c.Kind.NamesMember("except") { // no label would help
+		text, widens := c.kind.Unread(label)
+		if widens && !c.kind.NamesMember("except") { // no label would help
 			c.add("postgres.query", "the column %q %s", label, text)
 		} else {
 			c.note("the column %q %s", label, text)
@@ -48,14 +48,14 @@ func (c *check) noteRoles(tenant, user string, value []byte) {
 	var status struct {
 		Roles []json.RawMessage `json:"roles"` // strings or numbers
 	}
-	if c.Kind.Name() != "user-status" || json.Unmarshal(value, &status) != nil {
+	if c.kind.Name() != "user-status" || json.Unmarshal(value, &status) != nil {
 		return
 	}
 	for _, raw := range status.Roles {
 		role := string(raw)
 		_ = json.Unmarshal(raw, &role) // a number stays as it is
 		isKnown := slices.ContainsFunc(c.held, func(h heldRole) bool { return h.role == role })
-		if !isKnown && role != "" && len(c.held) < postgres.SampleItems {
+		if !isKnown && role != "" && len(c.held) < sampleItems {
 			c.held = append(c.held, heldRole{tenant, user, role})
 		}
 	}
@@ -73,7 +73,7 @@ func (c *check) roles(ctx context.Context, conn *pgconn.PgConn) error {
 		if key := k.KeyCase().Fold(h.role); k.HasItems() {
 			exists = k.Cache().Items.Value(h.tenant, key) != nil
 		} else {
-			exists, err = (&postgres.Query{Database: c.Database, Kind: k}).Exists(ctx, conn, h.tenant, key)
+			exists, err = c.db.Query(k).Exists(ctx, conn, h.tenant, key)
 		}
 		if err == nil && !exists {
 			c.note("the user %.80q has the role %.80q, but the kind role has no such key for tenant %.80q",

@@ -13,9 +13,9 @@ import (
 // duplicates reports the first key whose rows differ, and do not add up. It looks at all rows, or
 // else at the first ones.
 func (c *check) duplicates(ctx context.Context, conn *pgconn.PgConn) error {
-	all := "select item.*" + c.From() //nolint:unqueryvet // the kind chooses the columns
+	all := "select item.*" + c.sql.From //nolint:unqueryvet // the kind chooses the columns
 	err := c.duplicatesAmong(ctx, conn, "not materialized ("+all+")")
-	if postgres.HasState(err, postgres.QueryCanceled) {
+	if postgres.IsCanceled(err) {
 		err = c.duplicatesAmong(ctx, conn, "materialized ("+all+" limit 50000)")
 	}
 	return c.excuseTimeout(err, "looking for keys with several rows")
@@ -24,27 +24,22 @@ func (c *check) duplicates(ctx context.Context, conn *pgconn.PgConn) error {
 // duplicatesAmong gets the rows as the body of a CTE. The server finds the repeated keys, but only
 // the kind knows which columns count.
 func (c *check) duplicatesAmong(ctx context.Context, conn *pgconn.PgConn, rows string) error {
-	name := func(c postgres.Column) string {
-		if c.Spelling.Folds() {
-			return "lower(" + c.SQL + "::text)"
-		}
-		return c.SQL + "::text"
-	}
 	sql := fmt.Sprintf(`with "#rows" as %[1]s select %[2]s, "#count" from "#rows" item
 		join (select %[3]s, count(*) from "#rows" item group by 1, 2 having count(*) > 1)
 			as repeated("#tenant", "#key", "#count") on (%[3]s) = ("#tenant", "#key")`,
-		rows, c.SelectList(), name(c.columns.Tenant)+", "+name(c.columns.Key))
+		rows, c.sql.SelectList, c.sql.Item)
 
-	items := make(map[postgres.ItemName]kinds.ItemRows)
+	items := make(map[[2]string]kinds.ItemRows)
 	isFound := false
-	err := c.Read(ctx, conn, postgres.EndAfter(c.SampleLimit()), postgres.Statement{SQL: sql, Row: func(row [][]byte) error {
+	settings := postgres.EndAfter(c.db.SampleLimit())
+	err := c.query.Select(ctx, conn, settings, sql, nil, func(row [][]byte) error {
 		if isFound {
 			return nil
 		}
-		tenant, key := c.Names(row)
-		seen := items[postgres.ItemName{Tenant: tenant, Key: key}]
-		seen.Add(c.Kind, tenant, key, row[2])
-		items[postgres.ItemName{Tenant: tenant, Key: key}] = seen
+		tenant, key := c.query.Names(row)
+		seen := items[[2]string{tenant, key}]
+		seen.Add(c.kind, tenant, key, row[2])
+		items[[2]string{tenant, key}] = seen
 		if seen.AreAmbiguous() {
 			isFound = true
 			c.add("postgres.query", "the query has %s rows for the key %.80q of tenant %.80q, with "+
@@ -52,7 +47,7 @@ func (c *check) duplicatesAmong(ctx context.Context, conn *pgconn.PgConn, rows s
 				"replace a join with array(select ...)", row[3], key, tenant)
 		}
 		return nil
-	}})
+	})
 	if isFound {
 		return nil
 	}

@@ -3,11 +3,9 @@ package check
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
@@ -18,13 +16,13 @@ var errReported = errors.New("already reported")
 
 // spellings reports the tables and columns of entries that do not exist.
 func (c *check) spellings(ctx context.Context, conn *pgconn.PgConn) (result error) {
-	a := &depend.Analysis{Conn: conn, Relations: make(map[[2]string]*depend.Relation)}
-	for _, t := range c.Kind.Tables() {
+	relations := depend.NewRelations(conn)
+	for _, t := range c.kind.Tables() {
 		var problem string
-		switch table, err := a.Find(ctx, t.Schema, t.Name); {
+		switch table, err := relations.Find(ctx, t.Schema, t.Name); {
 		case errors.Is(err, depend.ErrNoTable):
 			problem = "does not exist; " + postgres.TableAdvice
-		case postgres.HasState(err, postgres.InsufficientPrivilege): // the catalog is closed
+		case postgres.IsDenied(err): // the catalog is closed
 		case err != nil:
 			return err
 		case !table.IsTable:
@@ -46,104 +44,63 @@ func (c *check) spellings(ctx context.Context, conn *pgconn.PgConn) (result erro
 
 // entries reports the entries of tables that miss items, and the tables without an entry.
 func (c *check) entries(ctx context.Context, conn *pgconn.PgConn) error {
-	if len(c.Kind.Tables()) == 0 {
+	if len(c.kind.Tables()) == 0 {
 		return nil
 	}
 	a, err := c.analysisOn(ctx, conn)
 	if err != nil {
 		return err
 	}
-	derived, err := a.Derive(ctx, c.Kind.PerTenant())
+	review, err := a.Review(ctx)
 	if err != nil {
 		return err
 	}
-	for _, note := range derived.NotesBeyond(c.Kind.Stamp()) {
-		c.report(c.Kind.Place("postgres.tables"),
-			postgres.Finding{Text: "new since the tables were derived: " + note, IsNote: true})
+	for _, note := range review.NewNotes {
+		c.noteAt(c.kind.Place("postgres.tables"), "new since the tables were derived: %s", note)
 	}
-	isCovering := false
-	if a.Unclear == nil {
-		_, short, err := a.Short(ctx, c.Kind)
-		if err != nil {
-			return err
-		}
-		isCovering = len(short) == 0
-	}
-	if c.Kind.HasDerivedTables() && !isCovering {
-		return nil // the check of the outbox has the remedy, which is no edit
-	}
-	for _, given := range c.Kind.Tables() {
-		if err := c.entry(ctx, a, derived, given, isCovering); err != nil {
+	for _, j := range review.Judgments {
+		if err := c.entry(ctx, conn, j); err != nil {
 			return err
 		}
 	}
-	return c.tables(ctx, conn, derived)
+	for _, t := range review.Unwatched {
+		c.unwatched(t)
+	}
+	return nil
 }
 
-// tables reports the tables that no trigger watches.
-func (c *check) tables(ctx context.Context, conn *pgconn.PgConn, derived *depend.Derivation) error {
-	unwatched, err := depend.Unwatched(ctx, conn, &c.Query)
-	for _, t := range unwatched {
-		if !t.CanHaveTriggers {
-			c.note("%s is no ordinary table, so its changes stay unseen until the ttl ends", t.Name)
-			continue
-		}
-		entry := ""
-		for _, e := range derived.Entries {
-			if e.Relation.SQL == t.Name {
-				entry = ": " + e.String()
-			}
-		}
-		c.add("postgres.tables", "the query reads %s, so its changes stay unseen until the ttl ends; "+
-			"add it to postgres.tables%s", t.Name, entry)
+// unwatched reports a table that no trigger watches.
+func (c *check) unwatched(t depend.Unwatched) {
+	if !t.CanHaveTriggers {
+		c.note("%s is no ordinary table, so its changes stay unseen until the ttl ends", t.Name)
+		return
 	}
-	return err
+	entry := ""
+	if t.Right != nil {
+		entry = ": " + t.Right.String()
+	}
+	c.add("postgres.tables", "the query reads %s, so its changes stay unseen until the ttl ends; "+
+		"add it to postgres.tables%s", t.Name, entry)
 }
 
-// entry judges one entry. If isCovering is set, all entries together follow from the query.
-func (c *check) entry(ctx context.Context, a *depend.Analysis, derived *depend.Derivation,
-	given kinds.Table, isCovering bool) error {
-	if c.Kind.PerTenant() {
-		given.Key = ""
-	}
-	table, err := a.Find(ctx, given.Schema, given.Name)
-	if postgres.HasState(err, postgres.InsufficientPrivilege) { // the catalog is closed
-		return nil
-	}
-	if err != nil || (given.Tenant == "" && given.Key == "") {
-		return err
-	}
-	right := &depend.Entry{Relation: table}
-	switch e := derived.Find(table); {
-	case e != nil:
-		*right = *e
-	case a.Unclear == nil: // the query does not name the table
-		return nil
-	}
-	right.Schema, right.Name = given.Schema, given.Name
-	right.Times, right.Unowned = given.Times, given.Unowned
-
-	like := (&depend.Comparison{Analysis: a, Derived: derived, Right: right, File: c.Kind.Tables()}).Judge(ctx, given)
-	if isCovering && right.Function == "" {
-		like = depend.Covers
-	}
-	t := &trial{check: c, Analysis: a, given: given, right: right}
-	missed, isTried, err := t.run(ctx, like == depend.Covers)
+// entry tries an entry on real rows, and weighs the result with its likeness.
+func (c *check) entry(ctx context.Context, conn *pgconn.PgConn, j depend.Judgment) error {
+	t := &trial{check: c, Judgment: j, conn: conn}
+	missed, isTried, err := t.run(ctx, j.Likeness == depend.Covers)
 	if err != nil {
 		return err
 	}
 
-	switch {
+	switch like := j.Likeness; {
 	case missed != "":
-		c.addAt(given, "a row of table %s changes %s, but its entry does not name that item; write %s",
-			table.SQL, missed, right)
+		c.addAt(j.Given, "a row of table %s changes %s, but its entry does not name that item; write %s",
+			j.Table.SQL, missed, j.Right)
 	case like == depend.Mistaken, like == depend.Differs && !isTried:
-		c.addAt(given, "the entry of table %s does not follow from the query, so changes may stay "+
-			"unseen; write %s", table.SQL, right)
+		c.addAt(j.Given, "the entry of table %s does not follow from the query, so changes may stay "+
+			"unseen; write %s", j.Table.SQL, j.Right)
 	case like > depend.Copied, like == depend.Copied && !isTried:
-		c.report(given.Place, postgres.Finding{IsNote: true, Text: fmt.Sprintf("cannot confirm that the entry "+
-			"of table %s names each changed item; it may name less than the derived one: %s",
-			table.SQL, right)})
+		c.noteAt(j.Given.Place, "cannot confirm that the entry of table %s names each changed item; "+
+			"it may name less than the derived one: %s", j.Table.SQL, j.Right)
 	}
 	return nil
 }

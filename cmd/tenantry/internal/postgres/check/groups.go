@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/queryplan"
@@ -22,25 +24,26 @@ type group struct {
 }
 
 // groups reports one table of each group. It returns the names of all tables in the wrong groups.
-func (c *check) groups(ctx context.Context, a *depend.Analysis, plan *queryplan.Node) (wrong []string, _ error) {
+func (c *check) groups(ctx context.Context, conn *pgconn.PgConn, a *depend.Analysis,
+	plan *queryplan.Node) (wrong []string, _ error) {
 	for _, g := range groupsOf(plan, "") {
 		var names []string
 		var culprit string
 		worst := harmless
 		for _, s := range g.Scans("") {
-			t, err := depend.DescribeScan(ctx, a.Conn, c.Kind, &s)
+			t, err := describeScan(ctx, conn, &s)
 			if err != nil {
 				return nil, err
 			}
-			isLarge, err := isLarge(ctx, a.Conn, &s)
+			isLarge, err := isLarge(ctx, conn, &s)
 			if err != nil {
 				return nil, err
 			}
-			names = append(names, t.Name)
-			h := g.harm(a, t.Name, isLarge, plan.Filters(s.Alias))
-			if h > worst && !slices.Contains(wrong, t.Name) {
+			names = append(names, t.name)
+			h := g.harm(a, t.name, isLarge, plan.Filters(s.Alias))
+			if h > worst && !slices.Contains(wrong, t.name) {
 				worst = h
-				culprit = t.Name
+				culprit = t.name
 			}
 		}
 		const text = "a read scans all of %s, because PostgreSQL computes a subquery for all tenants " +

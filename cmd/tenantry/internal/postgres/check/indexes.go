@@ -7,10 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/queryplan"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
@@ -21,19 +18,8 @@ import (
 // query decide wherever they lead to the table. That does not hold for a [group].
 func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 	earlier := len(c.found)
-	given := make(map[string]bool)
-	// The planner does not know the result of a subquery, so it plans for any name.
-	anyName := func(name string, c postgres.Column) string {
-		given[name] = c.Spelling.Folds() && (c.Caseless == "" || c.IsTurkish)
-		condition, _ := c.Matches("(select null::"+c.Type+")", "")
-		return condition
-	}
-	sql := c.Selection() + " where " + anyName("tenant", c.columns.Tenant)
-	if !c.Kind.Cache().Listed { // or else an item costs no more than its list
-		sql += " and " + anyName("key", c.columns.Key)
-	}
-	var plan queryplan.Node
-	if err := c.Read(ctx, conn, postgres.PlanSettings(), postgres.ExplainInto(&plan, sql)); err != nil {
+	plan, given, err := c.query.PlanRead(ctx, conn)
+	if err != nil {
 		return err
 	}
 	a, err := c.analysisOn(ctx, conn)
@@ -41,17 +27,17 @@ func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 		return err
 	}
 	access := a.Access(given)
-	reported, err := c.groups(ctx, a, &plan)
+	reported, err := c.groups(ctx, conn, a, plan)
 	if err != nil {
 		return err
 	}
 	for _, s := range plan.Scans("") {
-		t, err := depend.DescribeScan(ctx, conn, c.Kind, &s)
+		t, err := describeScan(ctx, conn, &s)
 		if err != nil {
 			return err
 		}
-		condition := s.Unindexed(t.FirstColumn)
-		if condition == "" || slices.Contains(reported, t.Name) {
+		condition := s.Unindexed(t.firstColumn)
+		if condition == "" || slices.Contains(reported, t.name) {
 			continue
 		}
 		isJudged := false
@@ -61,14 +47,14 @@ func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 				c.add("postgres.query", "a read scans all of %[1]s, because no index begins with %[2]s; "+
 					"run: create index on %[1]s (%[2]s)", known.SQL, found.Lacks)
 			}
-			if known.SQL == t.Name {
+			if known.SQL == t.name {
 				isJudged = !found.IsUnknown || hasIndexes(known.Relation, s.Alias, condition)
 			}
 		}
 		if !isJudged {
-			reported = append(reported, t.Name)
+			reported = append(reported, t.name)
 			c.add("postgres.query", "a read scans all of %s, because no index fits %.200s; create one, "+
-				"or rewrite that condition", t.Name, condition)
+				"or rewrite that condition", t.name, condition)
 		}
 	}
 	if len(c.found) > earlier {
@@ -100,7 +86,7 @@ var computes = regexp.MustCompile(`\w\(|[-+*/<>~@&|]`)
 // sentPlans notes the large tables that a node scans. Statistics change by themselves, so they must
 // not fail a deployment.
 func (c *check) sentPlans(ctx context.Context, conn *pgconn.PgConn) error {
-	tables, err := c.LargeScans(ctx, conn)
+	tables, err := c.query.LargeScans(ctx, conn)
 	for _, table := range tables {
 		c.note("a read scans all of %s with today's statistics, also for a small tenant; run "+
 			"analyze, or take the tenant from a column of the largest table", table)

@@ -12,24 +12,19 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/queryplan"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
 // lookUps reports the look-ups of entries that scan a table. Each changed row runs them, and all
 // tenants share the rounds.
 func (c *check) lookUps(ctx context.Context, conn *pgconn.PgConn) error {
-	a := &depend.Analysis{Conn: conn, Relations: make(map[[2]string]*depend.Relation)}
-	if c.analyzed != nil { // the kind has a query
-		a = c.analyzed
-		a.Conn = conn
-	}
-	for _, entry := range c.Kind.Tables() {
+	relations := depend.NewRelations(conn)
+	for _, entry := range c.kind.Tables() {
 		for _, sql := range []string{entry.Tenant, entry.Key} {
 			if !slices.Contains(sqltext.Names(sql), "select") {
 				continue
 			}
-			err := c.lookUp(ctx, a, entry, sql)
+			err := c.lookUp(ctx, conn, relations, entry, sql)
 			// The check of the outbox reports a look-up that cannot run.
 			if _, isRefused := errors.AsType[*pgconn.PgError](err); err != nil && !isRefused {
 				return err
@@ -39,31 +34,34 @@ func (c *check) lookUps(ctx context.Context, conn *pgconn.PgConn) error {
 	return nil
 }
 
-func (c *check) lookUp(ctx context.Context, a *depend.Analysis, entry kinds.Table, sql string) error {
-	changed, err := a.Find(ctx, entry.Schema, entry.Name)
+func (c *check) lookUp(ctx context.Context, conn *pgconn.PgConn, relations *depend.Relations,
+	entry kinds.Table, sql string) error {
+	changed, err := relations.Find(ctx, entry.Schema, entry.Name)
 	if err != nil {
 		return err
 	}
 	// A function hides the values of the row from the planner, and needs no right to the table.
 	sql = fmt.Sprintf("select array(%s) from unnest(array[null::%s]) changed", sqltext.Rows(sql),
 		changed.SQL)
-	var plan queryplan.Node
-	err = postgres.Read(ctx, a.Conn, append(postgres.PlanSettings(), "row_security=on"), postgres.ExplainInto(&plan, sql))
+	plan, err := postgres.PlanLookUp(ctx, conn, sql)
 	if err != nil {
 		return err
 	}
-	derived := a.TableNamed(changed.SQL).Unindexed
+	var derived []derive.Unindexed
+	if c.analyzed != nil { // the kind has a query
+		derived = c.analyzed.TableNamed(changed.SQL).Unindexed
+	}
 	for _, s := range plan.Scans("") {
-		t, err := depend.DescribeScan(ctx, a.Conn, c.Kind, &s)
+		t, err := describeScan(ctx, conn, &s)
 		if err != nil {
 			return err
 		}
-		scanned, err := a.Find(ctx, s.Schema, s.Table)
+		scanned, err := relations.Find(ctx, s.Schema, s.Table)
 		if err != nil {
 			return err
 		}
-		condition := s.Unindexed(t.FirstColumn)
-		i := slices.IndexFunc(derived, func(u derive.Unindexed) bool { return u.Table.SQL == t.Name })
+		condition := s.Unindexed(t.firstColumn)
+		i := slices.IndexFunc(derived, func(u derive.Unindexed) bool { return u.Table.SQL == t.name })
 		var remedy string
 		switch {
 		case condition == "" && s.IndexCond != "":
@@ -75,15 +73,15 @@ func (c *check) lookUp(ctx context.Context, a *depend.Analysis, entry kinds.Tabl
 		default:
 			remedy = fmt.Sprintf("create an index that fits %.200s, or rewrite that condition", condition)
 		}
-		isLarge, err := isLarge(ctx, a.Conn, &s)
+		isLarge, err := isLarge(ctx, conn, &s)
 		if err != nil {
 			return err
 		}
 		// A small table needs no index yet. But a cast gets a note, because it seems to have one.
 		if isLarge || (i >= 0 && derived[i].IsCast) {
-			c.report(entry.Place, postgres.Finding{IsNote: !isLarge, Text: fmt.Sprintf("a look-up scans all of %s "+
-				"for each changed row of %s, which can cost all tenants their proof; %s", t.Name,
-				changed.SQL, remedy)})
+			text := fmt.Sprintf("a look-up scans all of %s for each changed row of %s, which can cost "+
+				"all tenants their proof; %s", t.name, changed.SQL, remedy)
+			c.report(entry.Place, postgres.Finding{IsNote: !isLarge, Text: text})
 		}
 	}
 	return nil

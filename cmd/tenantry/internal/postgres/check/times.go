@@ -22,7 +22,7 @@ type tableTime struct {
 
 // times reports the columns of times that are missing, have a wrong type, or lack an index.
 func (c *check) times(ctx context.Context, conn *pgconn.PgConn) error {
-	for _, t := range c.Kind.Tables() {
+	for _, t := range c.kind.Tables() {
 		for _, at := range t.Times {
 			if at.Period != "" {
 				continue
@@ -55,7 +55,7 @@ func (c *check) timeColumn(ctx context.Context, conn *pgconn.PgConn, t kinds.Tab
 		from family join pg_class c using (oid) join pg_namespace n on n.oid = relnamespace
 		left join pg_attribute on attrelid = c.oid and attname = $1
 		left join pg_type t on t.oid = atttypid`
-	return postgres.Read(ctx, conn, nil, postgres.Statement{SQL: sql, Parameters: [][]byte{[]byte(at.Column)}, Row: func(row [][]byte) error {
+	return postgres.Select(ctx, conn, sql, [][]byte{[]byte(at.Column)}, func(row [][]byte) error {
 		c.timed = append(c.timed, tableTime{string(row[0]), string(row[1]), at})
 		table, column, typ := row[2], row[3], row[4]
 		isTime, hasIndex := string(row[5]) == "t", string(row[6]) == "t"
@@ -71,43 +71,43 @@ func (c *check) timeColumn(ctx context.Context, conn *pgconn.PgConn, t kinds.Tab
 				"of times; run: create index on %[1]s (%[2]s)", table, column)
 		}
 		if hasNoZone := string(row[7]) == "t"; hasNoZone && !postgres.IsUTC(zone) {
-			c.report(t.Place, postgres.Finding{IsNote: true, Text: fmt.Sprintf("column %s of %s is a timestamp "+
+			c.noteAt(t.Place, "column %s of %s is a timestamp "+
 				"without a zone, so nodes run the query in UTC, but the server's zone is %s; if the "+
 				"application writes local time, as a default of now() does, rows end early or late: "+
-				"change the type to timestamptz", column, table, zone)})
+				"change the type to timestamptz", column, table, zone)
 		}
 		return nil
-	}})
+	})
 }
 
 // clock reports the uses of the clock that the times do not cover.
 func (c *check) clock(ctx context.Context, conn *pgconn.PgConn) error {
-	if c.Kind.Cache().Class == cache.OnDemand { // nothing is kept
+	if c.kind.Cache().Class == cache.OnDemand { // nothing is kept
 		return nil
 	}
 	a, err := c.analysisOn(ctx, conn)
 	if err != nil {
 		return err
 	}
-	covers, err := a.Covers(ctx)
+	needs, err := a.ClockNeeds(ctx)
 	if err != nil {
 		return err
 	}
 	var zone string
-	err = c.Read(ctx, conn, nil, postgres.Statement{SQL: "show timezone", Row: func(row [][]byte) error {
+	err = c.query.Select(ctx, conn, nil, "show timezone", nil, func(row [][]byte) error {
 		zone = string(row[0])
 		return nil
-	}})
+	})
 	if err != nil {
 		return err
 	}
-	for _, use := range covers {
+	for _, use := range needs {
 		subject := cmp.Or(use.Inside, "the query") + " uses " + use.Clock.Clock
 		if use.IsPartial {
 			c.uncovered(fmt.Sprintf("%s near `%.200s`", subject, use.Excerpt), depend.ClockAdvice)
 		}
 		for _, t := range use.Times {
-			isGiven := c.Kind.HasPeriod(t.Time)
+			isGiven := c.kind.HasPeriod(t.Time)
 			comparison := subject
 			place := "any table"
 			if t.Period == "" {
@@ -116,11 +116,11 @@ func (c *check) clock(ctx context.Context, conn *pgconn.PgConn) error {
 				place = "its table"
 			}
 			switch {
-			case !isGiven && c.Kind.HasDerivedTables():
+			case !isGiven && c.kind.HasDerivedTables():
 				c.uncovered(comparison, kinds.DeriveAgain)
 			case !isGiven:
 				c.uncovered(comparison, fmt.Sprintf("add `%s` to times of %s in postgres.tables",
-					depend.Scalar(t.String()), place))
+					t.YAML(), place))
 			case use.NeedsUTC && !postgres.IsUTC(zone):
 				c.uncovered(comparison+" in a local zone", "compare the column with a plain now()")
 			}
@@ -132,8 +132,8 @@ func (c *check) clock(ctx context.Context, conn *pgconn.PgConn) error {
 // uncovered reports a use of the clock. An operator who sets the ttl has chosen that delay.
 func (c *check) uncovered(use, remedy string) {
 	const format = "%s, so a value can be out of date until the ttl of %v ends; %s"
-	ttl := c.Kind.Cache().TTL
-	if c.Kind.HasOwnTTL() {
+	ttl := c.kind.Cache().TTL
+	if c.kind.HasOwnTTL() {
 		c.note(format, use, ttl, remedy)
 	} else {
 		c.add("postgres.query", format+", or give the kind its own ttl", use, ttl, remedy)

@@ -13,7 +13,6 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
@@ -22,9 +21,8 @@ import (
 // differs. Views and functions do not see a CTE, so nothing differs through them.
 type trial struct {
 	*check
-	*depend.Analysis
-	given    kinds.Table
-	right    *depend.Entry
+	depend.Judgment
+	conn     *pgconn.PgConn
 	deadline time.Time
 }
 
@@ -39,17 +37,17 @@ const (
 // run returns an item that the entry misses, or "", and whether any row has changed an item. An
 // entry that follows from the query gets less time.
 func (t *trial) run(ctx context.Context, isBrief bool) (missed string, isTried bool, err error) {
-	if len(t.right.Relation.Readable) == 0 || t.hasNamesake() {
+	if len(t.Table.Readable) == 0 || t.HasNamesake { // the CTE would hide both
 		return "", false, nil
 	}
-	limit, searched := t.SampleLimit(), searchRows
+	limit, searched := t.db.SampleLimit(), searchRows
 	if isBrief {
 		limit, searched = limit/10, trialRows
 	}
 	t.deadline = time.Now().Add(limit / 2)
 	rows, err := t.pick(ctx, searched)
 	t.deadline = t.deadline.Add(limit / 2)
-	if postgres.HasState(err, postgres.QueryCanceled) { // a look-up has no index
+	if postgres.IsCanceled(err) { // a look-up has no index
 		searched = 2
 		rows, err = t.pick(ctx, searched)
 	}
@@ -70,28 +68,29 @@ func (t *trial) run(ctx context.Context, isBrief bool) (missed string, isTried b
 	return missed, isTried, err
 }
 
-func (t *trial) read(ctx context.Context, s postgres.Statement) error {
+func (t *trial) read(ctx context.Context, sql string, parameters [][]byte,
+	row func([][]byte) error) error {
 	settings := append(postgres.EndAfter(time.Until(t.deadline)), "max_parallel_workers_per_gather=0")
-	return t.check.Read(ctx, t.Conn, settings, s)
+	return t.query.Select(ctx, t.conn, settings, sql, parameters, row)
 }
 
 // table returns the readable columns of the table, and a name that no CTE can take.
 func (t *trial) table() (columns, name string) {
-	r := t.right.Relation
+	r := t.Table
 	return strings.Join(r.Readable, ", "), kinds.Table{Schema: r.Schema, Name: r.Name}.Identifier()
 }
 
 // sampled returns SQL for the same few rows each time, as "changed".
 func (t *trial) sampled(rows int) string {
 	columns, name := t.table()
-	percent := 100 * trialPages / float64(max(t.right.Relation.Pages, trialPages))
+	percent := 100 * trialPages / float64(max(t.Table.Pages, trialPages))
 	sql := fmt.Sprintf("(select %s from %s tablesample system (%g) repeatable (1) limit %d)", columns,
 		name, percent, rows)
-	mayConcernAll := t.right.Tenant == "" || t.right.NullIsAll
-	if mayConcernAll && strings.HasPrefix(t.given.Tenant, "changed.") && rows == searchRows {
+	mayConcernAll := t.Right.Tenant == "" || t.Right.NullIsAll
+	if mayConcernAll && strings.HasPrefix(t.Given.Tenant, "changed.") && rows == searchRows {
 		// Rows for all tenants, such as built-in roles, are rare.
 		sql += fmt.Sprintf(" union all (select %s from %s changed where (%s) is null limit 3)", columns,
-			name, t.given.Tenant)
+			name, t.Given.Tenant)
 	}
 	return "(" + sql + ") changed"
 }
@@ -118,36 +117,36 @@ func (t *trial) pick(ctx context.Context, searched int) (all []picked, err error
 		from (select row(changed.*)::text, %s, %s, %s, %s from %s offset 0)
 			as found(whole, named, tenants, lacked_tenants, lacked_keys)
 		order by coalesce(lacked_tenants, lacked_keys) is null, named is not null, md5(whole) limit %d`,
-		sqltext.Array(some), names(t.given.Tenant, "true"), names(t.right.Tenant, "true"),
-		names(t.right.Tenant, "not "+t.namesTenant(`"#name"`)),
-		names(t.right.Key, "not "+t.namesKey(`"#name"`)), t.sampled(searched), trialRows)
-	err = t.read(ctx, postgres.Statement{SQL: sql, Row: func(row [][]byte) error {
+		sqltext.Array(some), names(t.Given.Tenant, "true"), names(t.Right.Tenant, "true"),
+		names(t.Right.Tenant, "not "+t.namesTenant(`"#name"`)),
+		names(t.Right.Key, "not "+t.namesKey(`"#name"`)), t.sampled(searched), trialRows)
+	err = t.read(ctx, sql, nil, func(row [][]byte) error {
 		all = append(all, picked{slices.Clone(row[0]), slices.Clone(row[1]), slices.Clone(row[2])})
 		return nil
-	}})
+	})
 	return all, err
 }
 
 // namesTenant returns the condition that the given entry names a tenant.
 func (t *trial) namesTenant(name string) string {
-	if t.given.Tenant == "" {
+	if t.Given.Tenant == "" {
 		return "true"
 	}
-	condition := sameName(t.TenantCase, name)
-	if t.given.NullIsAll {
+	condition := sameName(t.db.TenantCase, name)
+	if t.Given.NullIsAll {
 		condition += " or name is null"
 	}
 	return fmt.Sprintf(`exists (select from (%s) "#named"(name) where %s)`,
-		sqltext.Rows(t.given.Tenant), condition)
+		sqltext.Rows(t.Given.Tenant), condition)
 }
 
 // namesKey is the same for a key. NULL, or no row at all, names the whole kind.
 func (t *trial) namesKey(name string) string {
-	if t.given.Key == "" {
+	if t.Given.Key == "" {
 		return "true"
 	}
 	return fmt.Sprintf(`(select bool_or((%s) is not false) is not false from (%s) "#named"(name))`,
-		sameName(t.Kind.KeyCase(), name), sqltext.Rows(t.given.Key))
+		sameName(t.kind.KeyCase(), name), sqltext.Rows(t.Given.Key))
 }
 
 func sameName(spelling kinds.Case, other string) string {
@@ -163,10 +162,10 @@ func (t *trial) hide(ctx context.Context, searched int, row picked,
 	columns, name := t.table()
 	without := func(parameter, sql string) string {
 		return fmt.Sprintf("(with %s as not materialized (select %s from %s where row(%[2]s)::text "+
-			"is distinct from %[4]s) %s)", sqltext.Quote(t.given.Name), columns, name, parameter,
+			"is distinct from %[4]s) %s)", sqltext.Quote(t.Given.Name), columns, name, parameter,
 			t.unqualified(sql))
 	}
-	items := t.Selection() + " where item.tenant = any($4) and " + t.columns.Key.SQL + " is not null"
+	items := t.sql.Selection + " where item.tenant = any($4) and " + t.sql.Key + " is not null"
 	parameters := [][]byte{row.text, append([]byte{}, hidden...), {}, row.tenants}
 	if row.keys != nil {
 		items, parameters = items+" and item.key = any($5)", append(parameters, row.keys)
@@ -179,19 +178,19 @@ func (t *trial) hide(ctx context.Context, searched int, row picked,
 			(table "#after" except all table "#before")) as "#items"("#tenant", "#key", "#document"), %s
 		where row(changed.*)::text = $1 order by 3, 1, 2 limit 1`,
 		without("$3", items), without("$2", items), without("$2", isNamed), t.sampled(searched))
-	err = t.read(ctx, postgres.Statement{SQL: sql, Parameters: parameters, Row: func(row [][]byte) error {
+	err = t.read(ctx, sql, parameters, func(row [][]byte) error {
 		hasEffect = true
 		if string(row[2]) == "f" {
 			missed = fmt.Sprintf("the key %.80q of tenant %.80q", row[1], row[0])
 		}
 		return nil
-	}})
+	})
 	return missed, hasEffect, err
 }
 
 // unqualified removes the schema from each name of the table, so that a CTE can hide it.
 func (t *trial) unqualified(sql string) string {
-	r := t.right.Relation
+	r := t.Table
 	tokens, _ := sqltext.Tokens(sql)
 	for i := len(tokens) - 3; i >= 0; i-- {
 		if tokens[i].Text == r.Schema && tokens[i+1].Is(".") && tokens[i+2].Text == r.Name {
@@ -199,12 +198,4 @@ func (t *trial) unqualified(sql string) string {
 		}
 	}
 	return sql
-}
-
-// hasNamesake reports whether the CTE would also hide a table of another schema.
-func (t *trial) hasNamesake() bool {
-	r := t.right.Relation
-	return !r.IsVisible && slices.ContainsFunc(t.Tables, func(o *derive.Table) bool {
-		return o.Name == r.Name && t.Known(o.Relation).IsVisible
-	})
 }

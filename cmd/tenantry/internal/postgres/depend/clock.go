@@ -14,10 +14,11 @@ import (
 // clocks returns the uses of the clock by the query, its views, and its functions. In a function,
 // and in a query that is unclear, a name stands for each column that it may mean.
 func (a *Analysis) clocks(ctx context.Context) ([]derive.Clock, error) {
-	own := &object{SQL: a.sql, words: sqltext.Names(a.sql)}
+	sql := a.kind.Query()
+	own := &object{SQL: sql, words: sqltext.Names(sql)}
 	named := own.reach(a.objects)
 	var searched []*object
-	if a.Unclear != nil {
+	if a.unclear != nil {
 		searched = slices.Clone(named)
 	}
 	for _, o := range a.objects {
@@ -50,12 +51,13 @@ func (a *Analysis) isMereText(ctx context.Context, c derive.Clock) bool {
 	if c.Inside != "" || !c.IsConstant() {
 		return false
 	}
-	before, after := a.sql[:c.Start], a.sql[c.Start+len(c.Clock):]
+	sql := a.kind.Query()
+	before, after := sql[:c.Start], sql[c.Start+len(c.Clock):]
 	if strings.HasPrefix(after, "::") {
 		return false
 	}
-	_, err := postgres.Describe(ctx, a.Conn, before+"'word'"+after)
-	return !postgres.HasState(err, "22007") // invalid_datetime_format
+	err := postgres.Validate(ctx, a.conn, before+"'word'"+after)
+	return postgres.State(err) != "22007" // invalid_datetime_format
 }
 
 // byName returns each column that a comparison in an object's SQL may mean.

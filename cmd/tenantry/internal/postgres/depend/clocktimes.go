@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive"
@@ -23,22 +21,25 @@ const ClockAdvice = "use a form such as s.ends_at > now(), " +
 // ClockNeed has the times that a use of the clock needs. NeedsUTC counts for both sides of it.
 type ClockNeed struct {
 	derive.Clock
-	Times []neededTime
+	Times []NeededTime
 	// IsPartial is set if the result may also change at other moments.
 	IsPartial bool
 }
 
-// neededTime is a time with the table of its column.
-type neededTime struct {
+// NeededTime is a time with the table of its column.
+type NeededTime struct {
 	kinds.Time
 	Table *Relation
 }
 
+// YAML returns the time as an element of times.
+func (t NeededTime) YAML() string { return scalar(t.String()) }
+
 // errNoCover means that no time says when a comparison changes.
 var errNoCover = errors.New("no time covers the comparison")
 
-// Covers returns the times for each use of the clock.
-func (a *Analysis) Covers(ctx context.Context) (all []ClockNeed, err error) {
+// ClockNeeds returns the times for each use of the clock.
+func (a *Analysis) ClockNeeds(ctx context.Context) (all []ClockNeed, err error) {
 	clocks, err := a.clocks(ctx)
 	if err != nil {
 		return nil, err
@@ -46,7 +47,7 @@ func (a *Analysis) Covers(ctx context.Context) (all []ClockNeed, err error) {
 	for _, clock := range clocks {
 		c := ClockNeed{Clock: clock}
 		if c.Period != "" {
-			c.Times = []neededTime{{Time: kinds.Time{Period: c.Period}}}
+			c.Times = []NeededTime{{Time: kinds.Time{Period: c.Period}}}
 		}
 		for _, s := range c.Sources {
 			c.NeedsUTC = c.NeedsUTC || s.NeedsUTC
@@ -56,10 +57,10 @@ func (a *Analysis) Covers(ctx context.Context) (all []ClockNeed, err error) {
 			case err != nil:
 				return nil, err
 			default:
-				c.Times = append(c.Times, neededTime{t, a.Known(s.Relation)})
+				c.Times = append(c.Times, NeededTime{t, a.known(s.Relation)})
 			}
 		}
-		needsZone := slices.ContainsFunc(c.Times, neededTime.NeedsZone)
+		needsZone := slices.ContainsFunc(c.Times, NeededTime.NeedsZone)
 		if len(c.Times) == 0 || (needsZone && a.mayHaveOtherZone(clock)) {
 			c.IsPartial = true
 			c.Times = nil
@@ -89,7 +90,7 @@ func (a *Analysis) timeOf(ctx context.Context, s derive.Source,
 	}
 	isPartOfDay := func(step string) bool { return !strings.Contains(step, "day") }
 	hasWholeDays := !slices.ContainsFunc((t.ColumnShift + t.ClockShift).Steps(), isPartOfDay)
-	switch typ := a.Known(s.Relation).TimeTypes[s.Column]; {
+	switch typ := a.known(s.Relation).TimeTypes[s.Column]; {
 	case typ == "date" && t.IsBare():
 		return kinds.Time{Period: "day"}, nil
 	case typ == "date" && hasWholeDays: // where a zone skips midnight, days later is 01:00 too
@@ -109,7 +110,7 @@ func (a *Analysis) shift(ctx context.Context, steps string) (all kinds.Shift, er
 			(extract(epoch from step - date_trunc('day', step)) * 1e9)::bigint
 		from unnest(array[interval '0'` + steps + `]) as step`
 	isUsable := true
-	err = postgres.Read(ctx, a.Conn, nil, postgres.Statement{SQL: sql, Row: func(row [][]byte) error {
+	err = postgres.Select(ctx, a.conn, sql, nil, func(row [][]byte) error {
 		hasNoMonths := string(row[0]) == "t"
 		days, _ := strconv.ParseInt(string(row[1]), 10, 64)
 		rest, _ := strconv.ParseInt(string(row[2]), 10, 64)
@@ -117,10 +118,10 @@ func (a *Analysis) shift(ctx context.Context, steps string) (all kinds.Shift, er
 		all, fits = all.Add(days, time.Duration(rest))
 		isUsable = isUsable && fits && hasNoMonths
 		return nil
-	}})
-	server, _ := errors.AsType[*pgconn.PgError](err)
-	isNoConstant := server != nil && strings.HasPrefix(server.Code, "42") // such as a column "day"
-	if !isUsable || isNoConstant || postgres.IsDataError(err) {
+	})
+	isBadValue := strings.HasPrefix(postgres.State(err), "22")
+	isNoConstant := strings.HasPrefix(postgres.State(err), "42") // such as a column "day"
+	if !isUsable || isNoConstant || isBadValue {
 		return "", errNoCover
 	}
 	return all, err

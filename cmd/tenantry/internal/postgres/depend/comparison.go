@@ -11,50 +11,50 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
-// likeness is the result of comparing an entry of the file with the derived one.
-type likeness int
+// Likeness is the result of comparing an entry of the file with the derived one.
+type Likeness int
 
 // From the best to the worst.
 const (
-	Covers    likeness = iota // it names at least as much
+	Covers    Likeness = iota // it names at least as much
 	Copied                    // it uses a column that many tables repeat, such as org_id
-	uncertain                 // its author may know more than the derivation
+	Uncertain                 // its author may know more than the derivation
 	Differs                   // it is wrong, unless rows show otherwise
 	Mistaken                  // it is wrong, even if single rows do not show that
 )
 
-// Comparison judges an entry without reading rows.
-type Comparison struct {
+// comparison judges an entry without reading rows.
+type comparison struct {
 	*Analysis
-	Derived *Derivation
-	Right   *Entry
-	File    []kinds.Table // all entries of the kind
+	derived *Derivation
+	right   *Entry
+	file    []kinds.Table // all entries of the kind
 }
 
-func (c *Comparison) Judge(ctx context.Context, given kinds.Table) likeness {
+func (c *comparison) judge(ctx context.Context, given kinds.Table) Likeness {
 	var tenants, keys derive.Naming
-	for _, e := range c.Derived.Entries {
+	for _, e := range c.derived.Entries {
 		tenants, keys = append(tenants, e.tenant...), append(keys, e.key...)
 	}
-	like := c.expression(ctx, given.Key, c.Right.key, keys)
-	if given.Tenant != c.Right.Tenant || given.NullIsAll != c.Right.NullIsAll {
+	like := c.expression(ctx, given.Key, c.right.key, keys)
+	if given.Tenant != c.right.Tenant || given.NullIsAll != c.right.NullIsAll {
 		like = max(like, c.tenant(ctx, given, tenants))
 	}
 	isOther := func(t kinds.Table) bool { return !c.isBasic(ctx, t) }
-	if like > Copied && c.hasUnsafeLookUp(ctx, given) && slices.ContainsFunc(c.File, isOther) {
+	if like > Copied && c.hasUnsafeLookUp(ctx, given) && slices.ContainsFunc(c.file, isOther) {
 		return Mistaken
 	}
 	if c.isBasic(ctx, given) {
 		like = Covers
 	}
-	if c.Right.Function != "" {
-		return max(like, uncertain)
+	if c.right.function != "" {
+		return max(like, Uncertain)
 	}
 	return like
 }
 
 // isBasic reports whether an entry covers the one in [derive.Result.Basic].
-func (c *Comparison) isBasic(ctx context.Context, given kinds.Table) bool {
+func (c *comparison) isBasic(ctx context.Context, given kinds.Table) bool {
 	table, err := c.Find(ctx, given.Schema, given.Name)
 	if err != nil {
 		return false
@@ -71,17 +71,17 @@ func (c *Comparison) isBasic(ctx context.Context, given kinds.Table) bool {
 }
 
 // tenant judges the tenant of an entry together with its null_tenant.
-func (c *Comparison) tenant(ctx context.Context, entry kinds.Table, all derive.Naming) likeness {
-	like := c.expression(ctx, entry.Tenant, c.Right.tenant, all)
-	if !c.Right.nullIsAll || entry.Tenant == "" || (entry.NullIsAll && like <= Copied) {
+func (c *comparison) tenant(ctx context.Context, entry kinds.Table, all derive.Naming) Likeness {
+	like := c.expression(ctx, entry.Tenant, c.right.tenant, all)
+	if !c.right.nullIsAll || entry.Tenant == "" || (entry.NullIsAll && like <= Copied) {
 		return like
 	}
-	given, _ := c.normalize(ctx, c.Right.Relation, entry.Tenant, c.Right.tenant)
+	given, _ := c.normalize(ctx, c.right.relation, entry.Tenant, c.right.tenant)
 	switch {
-	case like <= Copied, len(given) == 1 && slices.Contains(c.Right.tenant, given[0]):
+	case like <= Copied, len(given) == 1 && slices.Contains(c.right.tenant, given[0]):
 		return Mistaken // it misses the rows with NULL
 	case len(given) == 0:
-		return uncertain // its look-up may list all tenants for them
+		return Uncertain // its look-up may list all tenants for them
 	}
 	return like
 }
@@ -90,7 +90,7 @@ var limitOne = regexp.MustCompile(`(?i)\s+limit\s+1\s*\)$`)
 
 // normalize returns the SQL for a tenant or a key in the words of the derivation, if it can. It
 // also reports whether the SQL names at least as much as the derived one.
-func (c *Comparison) normalize(ctx context.Context, table *Relation, sql string,
+func (c *comparison) normalize(ctx context.Context, table *Relation, sql string,
 	derived derive.Naming) (given derive.Naming, isCovering bool) {
 	if len(derived) == 1 && !derived[0].MayBeMany {
 		sql = limitOne.ReplaceAllString(sql, ")")
@@ -101,9 +101,9 @@ func (c *Comparison) normalize(ctx context.Context, table *Relation, sql string,
 }
 
 // expression judges the SQL for a tenant or a key. All has the derived expressions of all tables.
-func (c *Comparison) expression(ctx context.Context, sql string,
-	derived, all derive.Naming) likeness {
-	given, isCovering := c.normalize(ctx, c.Right.Relation, sql, derived)
+func (c *comparison) expression(ctx context.Context, sql string,
+	derived, all derive.Naming) Likeness {
+	given, isCovering := c.normalize(ctx, c.right.relation, sql, derived)
 	isLookUp := slices.Contains(sqltext.Names(sql), "select")
 	switch {
 	case isCovering:
@@ -115,7 +115,7 @@ func (c *Comparison) expression(ctx context.Context, sql string,
 	case isLookUp && len(derived) > 0:
 		return Differs
 	}
-	return uncertain
+	return Uncertain
 }
 
 func isColumn(n derive.Naming) bool {
@@ -123,31 +123,31 @@ func isColumn(n derive.Naming) bool {
 }
 
 // column judges an expression that is a column of the changed row.
-func (c *Comparison) column(given derive.Expression, derived, all derive.Naming) likeness {
+func (c *comparison) column(given derive.Expression, derived, all derive.Naming) Likeness {
 	isCopy := slices.Contains(all, given) && given.Input != "changed.id"
-	hasNoPath := len(c.Right.tenant)+len(c.Right.key) == 0
+	hasNoPath := len(c.right.tenant)+len(c.right.key) == 0
 	// The migration lets the node read each column that a query uses.
-	readable := c.Right.Relation.Readable
+	readable := c.right.relation.Readable
 	isUnused := len(readable) > 0 &&
 		!slices.Contains(readable, strings.TrimPrefix(given.Input, "changed."))
 	switch {
 	case isColumn(derived), len(derived) == 1 && derived[0].Input == given.Input:
 		return Mistaken
-	case c.Right.isRepeated && !hasNoPath:
+	case c.right.isRepeated && !hasNoPath:
 		return Differs
 	case slices.Contains(derived, given): // only one branch of a union
-		return uncertain
+		return Uncertain
 	case isCopy && len(derived) > 0:
 		return Copied
-	case isCopy, hasNoPath && c.Right.Function != "", (hasNoPath || len(all) == 0) && !isUnused:
-		return uncertain
+	case isCopy, hasNoPath && c.right.function != "", (hasNoPath || len(all) == 0) && !isUnused:
+		return Uncertain
 	}
 	return Differs
 }
 
 // hasUnsafeLookUp reports whether a commit can change a row and the way to its items unnoticed.
 // That is so if a look-up reads a table without an entry, or one whose look-ups lead back.
-func (c *Comparison) hasUnsafeLookUp(ctx context.Context, given kinds.Table) bool {
+func (c *comparison) hasUnsafeLookUp(ctx context.Context, given kinds.Table) bool {
 	for reached, i := []kinds.Table{given}, 0; i < len(reached); i++ {
 		for _, sql := range []string{reached[i].Tenant, reached[i].Key} {
 			read, err := derive.Query(c.catalog(ctx), sqltext.Rows(sql))
@@ -158,11 +158,11 @@ func (c *Comparison) hasUnsafeLookUp(ctx context.Context, given kinds.Table) boo
 				isIt := func(t kinds.Table) bool {
 					return t.Name == table.Name && (t.Schema == "" || t.Schema == table.Schema)
 				}
-				switch next := slices.IndexFunc(c.File, isIt); {
+				switch next := slices.IndexFunc(c.file, isIt); {
 				case next < 0 && i == 0, isIt(given) && i > 0:
 					return true
 				case next >= 0 && !slices.ContainsFunc(reached, isIt):
-					reached = append(reached, c.File[next])
+					reached = append(reached, c.file[next])
 				}
 			}
 		}

@@ -31,8 +31,7 @@ type Coverage struct {
 
 // Cover is [CoverOn] on a connection of the pool.
 func Cover(ctx context.Context, d *postgres.Database, k *kinds.Kind) (c Coverage, err error) {
-	q := &postgres.Query{Database: d, Kind: k}
-	err = q.Step(ctx, postgres.CheckTimeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+	err = d.Step(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
 		c, err = CoverOn(ctx, conn, k)
 		return err
 	})
@@ -41,79 +40,79 @@ func Cover(ctx context.Context, d *postgres.Database, k *kinds.Kind) (c Coverage
 
 // CoverOn returns the coverage of a kind with a query. It reads no rows, and needs no right to any.
 func CoverOn(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (Coverage, error) {
-	q := &postgres.Query{Database: new(postgres.Database), Kind: k}
-	a, err := Analyze(ctx, conn, q.Kind)
+	a, err := Analyze(ctx, conn, k)
 	if err != nil {
 		return Coverage{}, err
 	}
-	if a.Unclear != nil {
+	if a.unclear != nil {
 		const remedy = "; rewrite that part, or remove postgres.derived and keep the tables by hand"
-		c := Coverage{Obstacle: a.Unclear.Error() + remedy, IsUnclear: true}
+		c := Coverage{Obstacle: a.unclear.Error() + remedy, IsUnclear: true}
 		return c, nil //nolint:nilerr // the result has it
 	}
-	derived, err := a.Derive(ctx, k.PerTenant())
+	derived, err := a.derive(ctx)
 	if err != nil {
 		return Coverage{}, err
 	}
 	var c Coverage
 	c.IsExact = k.HasTables(derived.Tables()) ||
-		k.HasTables(a.tablesByPaths(derived, k, a.Tables)) || // of 0.5.0
-		k.HasTables(a.tablesByPaths(derived, k, a.Basic)) // of 0.4.0
+		k.HasTables(a.tablesByPaths(derived, a.Tables)) || // of 0.5.0
+		k.HasTables(a.tablesByPaths(derived, a.Basic)) // of 0.4.0
 	if len(derived.Uncovered) > 0 && !k.HasOwnTTL() && k.Cache().Class != cache.OnDemand {
 		c.Obstacle = fmt.Sprintf("no times cover %s; give the kind its own ttl, or %s",
 			derived.Uncovered[0], ClockAdvice)
 	}
-	c.NewNotes = derived.NotesBeyond(k.Stamp())
+	c.NewNotes = derived.notesBeyond(k.Stamp())
 	if !c.IsExact {
-		c.Lacks, err = lacks(ctx, q, a, derived)
+		c.Lacks, err = a.lacks(ctx, derived)
 	}
 	return c, err
 }
 
 // tablesByPaths returns the entries with other namings, and without constant tenants and flags.
-func (a *Analysis) tablesByPaths(d *Derivation, k *kinds.Kind,
-	namings []*derive.Table) []kinds.Table {
+func (a *Analysis) tablesByPaths(d *Derivation, namings []*derive.Table) []kinds.Table {
 	other := Derivation{Entries: slices.Clone(d.Entries)}
 	for _, t := range namings {
-		e := other.Find(a.Known(t.Relation))
-		if e == nil || e.Function != "" {
+		e := other.find(a.known(t.Relation))
+		if e == nil || e.function != "" {
 			continue
 		}
 		e.Tenant = t.Tenant.String()
 		e.NullIsAll = t.NullIsAll
-		if !k.PerTenant() {
+		if !a.kind.PerTenant() {
 			e.Key = t.Key.String()
 		}
 	}
 	return other.Tables()
 }
 
-func lacks(ctx context.Context, q *postgres.Query, a *Analysis, derived *Derivation) ([]string, error) {
-	given, short, err := a.Short(ctx, q.Kind)
+func (a *Analysis) lacks(ctx context.Context, derived *Derivation) ([]string, error) {
+	given, short, err := a.short(ctx)
 	if err != nil {
 		return nil, err
 	}
-	planned := sync.OnceValues(func() ([]scannedTable, error) { return Unwatched(ctx, a.Conn, q) })
+	planned := sync.OnceValues(func() ([]scannedTable, error) {
+		return unwatched(ctx, a.conn, a.kind)
+	})
 	var all []string
 	for _, e := range derived.Entries {
-		entry, hasEntry := given[e.Relation]
-		isLacking := slices.Contains(short, &e.Relation.Relation)
+		entry, hasEntry := given[e.relation]
+		isLacking := slices.Contains(short, &e.relation.Relation)
 		switch {
-		case e.Function != "":
+		case e.function != "":
 			isLacking = !hasEntry || entry.Tenant != "" || entry.Key != ""
 		case !hasEntry:
 			// The planner leaves out a table of a view if the query needs nothing from it.
 			unwatched, err := planned()
-			if err != nil && !postgres.HasState(err, postgres.InsufficientPrivilege) {
+			if err != nil && !postgres.IsDenied(err) {
 				return nil, err
 			}
-			isIt := func(t scannedTable) bool { return t.Name == e.Relation.SQL }
+			isIt := func(t scannedTable) bool { return t.name == e.relation.SQL }
 			isLacking = err != nil || slices.ContainsFunc(unwatched, isIt)
-		case isLacking && !q.Kind.HasDerivedTables(): // a person may say the same in other words
-			isLacking = (&Comparison{a, derived, &e, q.Kind.Tables()}).Judge(ctx, entry) > Copied
+		case isLacking && !a.kind.HasDerivedTables(): // a person may say the same in other words
+			isLacking = (&comparison{a, derived, &e, a.kind.Tables()}).judge(ctx, entry) > Copied
 		}
 		for _, time := range e.Times {
-			hasTime := slices.Contains(entry.Times, time) || q.Kind.HasPeriod(time)
+			hasTime := slices.Contains(entry.Times, time) || a.kind.HasPeriod(time)
 			isLacking = isLacking || (hasEntry && !hasTime)
 		}
 		if isLacking {
@@ -123,12 +122,12 @@ func lacks(ctx context.Context, q *postgres.Query, a *Analysis, derived *Derivat
 	return all, nil
 }
 
-// Short returns the entries of a kind whose tables exist, and their result of [derive.Short].
-func (a *Analysis) Short(ctx context.Context,
-	k *kinds.Kind) (map[*Relation]kinds.Table, []*derive.Relation, error) {
+// short returns the entries of a kind whose tables exist, and their result of [derive.Short].
+func (a *Analysis) short(
+	ctx context.Context) (map[*Relation]kinds.Table, []*derive.Relation, error) {
 	given := make(map[*Relation]kinds.Table)
 	entries := make(map[*derive.Relation]derive.Entry)
-	for _, t := range k.Tables() {
+	for _, t := range a.kind.Tables() {
 		table, err := a.Find(ctx, t.Schema, t.Name)
 		if errors.Is(err, ErrNoTable) {
 			continue
@@ -136,12 +135,12 @@ func (a *Analysis) Short(ctx context.Context,
 		if err != nil {
 			return nil, nil, err
 		}
-		if k.PerTenant() {
+		if a.kind.PerTenant() {
 			t.Key = ""
 		}
 		given[table] = t
 		entries[&table.Relation] = derive.Entry{Tenant: t.Tenant, Key: t.Key, NullIsAll: t.NullIsAll}
 	}
-	short, err := derive.Short(a.catalog(ctx), a.sql, entries)
+	short, err := derive.Short(a.catalog(ctx), a.kind.Query(), entries)
 	return given, short, err
 }

@@ -33,34 +33,33 @@ type Entry struct {
 	// Notes are sentences about its cost.
 	Notes []string
 
-	Relation *Relation
+	relation *Relation
 	// tenant, key, and nullIsAll leave out what functions read, constant tenants, and flags.
 	tenant, key derive.Naming
 	nullIsAll   bool
 	isRepeated  bool
-	// Function names a function that may read the table.
-	Function string
+	// function names a function that may read the table.
+	function string
 }
 
 // Derive returns the tables and times of a kind's query. It reads only the catalog, so it works
 // before the migration has granted any right.
 func Derive(ctx context.Context, d *postgres.Database,
 	k *kinds.Kind) (result *Derivation, err error) {
-	q := &postgres.Query{Database: d, Kind: k}
-	err = q.Step(ctx, postgres.CheckTimeout, func(ctx context.Context, conn *pgconn.PgConn) error {
+	err = d.Step(ctx, func(ctx context.Context, conn *pgconn.PgConn) error {
 		// The migration also grants the use of other schemas.
-		_, err := postgres.Describe(ctx, conn, q.Selection())
-		if err != nil && !postgres.HasState(err, postgres.InsufficientPrivilege) {
+		err := postgres.Validate(ctx, conn, d.Query(k).SQL().Selection)
+		if err != nil && !postgres.IsDenied(err) {
 			return err
 		}
-		a, err := Analyze(ctx, conn, q.Kind)
+		a, err := Analyze(ctx, conn, k)
 		if err != nil {
 			return err
 		}
-		if a.Unclear != nil {
-			return fmt.Errorf("%w; rewrite that part, or write postgres.tables yourself", a.Unclear)
+		if a.unclear != nil {
+			return fmt.Errorf("%w; rewrite that part, or write postgres.tables yourself", a.unclear)
 		}
-		result, err = a.Derive(ctx, k.PerTenant())
+		result, err = a.derive(ctx)
 		return err
 	})
 	if err == nil && len(result.Entries) == 0 {
@@ -71,10 +70,11 @@ func Derive(ctx context.Context, d *postgres.Database,
 	return result, err
 }
 
-func (a *Analysis) Derive(ctx context.Context, isPerTenant bool) (*Derivation, error) {
+func (a *Analysis) derive(ctx context.Context) (*Derivation, error) {
+	isPerTenant := a.kind.PerTenant()
 	d := new(Derivation)
 	for _, t := range a.Tables {
-		e := d.entry(a.Known(t.Relation))
+		e := d.entry(a.known(t.Relation))
 		e.tenant, e.key, e.isRepeated = t.Tenant, t.Key, t.IsRepeated
 		e.nullIsAll = t.NullIsAll
 		e.Tenant = cmp.Or(t.Tenant.String(), t.Narrowed.String())
@@ -94,7 +94,7 @@ func (a *Analysis) Derive(ctx context.Context, isPerTenant bool) (*Derivation, e
 		if isPerTenant {
 			e.key = nil
 		}
-		if e.Function == "" {
+		if e.function == "" {
 			e.Key = e.key.String()
 		} else {
 			e.Tenant = ""
@@ -109,10 +109,10 @@ func (a *Analysis) Derive(ctx context.Context, isPerTenant bool) (*Derivation, e
 // entry returns the entry of a relation, and adds it if need be. The entry of a relation that
 // cannot have a trigger is not kept.
 func (d *Derivation) entry(r *Relation) *Entry {
-	if e := d.Find(r); e != nil {
+	if e := d.find(r); e != nil {
 		return e
 	}
-	e := Entry{Table: kinds.Table{Schema: r.Schema, Name: r.Name}, Relation: r}
+	e := Entry{Table: kinds.Table{Schema: r.Schema, Name: r.Name}, relation: r}
 	if r.IsVisible {
 		e.Schema = ""
 	}
@@ -129,8 +129,8 @@ func (d *Derivation) entry(r *Relation) *Entry {
 	return &d.Entries[len(d.Entries)-1]
 }
 
-func (d *Derivation) Find(r *Relation) *Entry {
-	if i := slices.IndexFunc(d.Entries, func(e Entry) bool { return e.Relation == r }); i >= 0 {
+func (d *Derivation) find(r *Relation) *Entry {
+	if i := slices.IndexFunc(d.Entries, func(e Entry) bool { return e.relation == r }); i >= 0 {
 		return &d.Entries[i]
 	}
 	return nil
@@ -163,20 +163,20 @@ func (a *Analysis) addFunctions(ctx context.Context, d *Derivation) error {
 				return err
 			}
 			e := d.entry(r)
-			e.Function, e.Notes = f.Name, nil
+			e.function, e.Notes = f.Name, nil
 		}
 	}
 	return nil
 }
 
 func (a *Analysis) addTimes(ctx context.Context, d *Derivation) error {
-	covers, err := a.Covers(ctx)
+	needs, err := a.ClockNeeds(ctx)
 	if err != nil {
 		return err
 	}
 	var periods []kinds.Time
 	hasTimestamp := false
-	for _, c := range covers {
+	for _, c := range needs {
 		for _, t := range c.Times {
 			if t.Period != "" {
 				periods = append(periods, t.Time)
@@ -188,14 +188,14 @@ func (a *Analysis) addTimes(ctx context.Context, d *Derivation) error {
 	}
 	if len(d.Entries) > 0 {
 		// A period counts in any entry. This one stays the same if a view joins in another order.
-		byName := func(a, b Entry) int { return cmp.Compare(a.Relation.SQL, b.Relation.SQL) }
-		first := d.Find(slices.MinFunc(d.Entries, byName).Relation)
+		byName := func(a, b Entry) int { return cmp.Compare(a.relation.SQL, b.relation.SQL) }
+		first := d.find(slices.MinFunc(d.Entries, byName).relation)
 		for _, t := range periods {
 			first.addTime(t)
 		}
 	}
-	readsInUTC := hasTimestamp || postgres.IsUTC(a.Conn.ParameterStatus("TimeZone"))
-	for _, c := range covers {
+	readsInUTC := hasTimestamp || postgres.IsUTC(a.conn.ParameterStatus("TimeZone"))
+	for _, c := range needs {
 		if c.IsPartial || (c.NeedsUTC && !readsInUTC) {
 			place := cmp.Or(c.Inside, "the query")
 			use := fmt.Sprintf("%s in %s, near `%.200s`", c.Clock.Clock, place, c.Excerpt)
@@ -221,25 +221,25 @@ func (e *Entry) addTime(t kinds.Time) {
 	if !t.IsBare() {
 		e.note("Its times need the migration of 0.5.0 or later, and nodes of 0.4.0 refuse them.")
 	}
-	switch column := e.Relation.Column(t.Column); {
+	switch column := e.relation.Column(t.Column); {
 	case t.Period != "":
 		e.note("At the start of %s, all tenants read the whole kind again.", t)
 	case !column.IsIndexed:
-		e.note("Its times need an index: create index on %s (%s)", e.Relation.SQL, column.SQL)
+		e.note("Its times need an index: create index on %s (%s)", e.relation.SQL, column.SQL)
 	}
 }
 
 // markUnowned assumes that the owner of the table with the tenant runs the migration.
 func (d *Derivation) markUnowned() {
 	main := slices.IndexFunc(d.Entries, func(e Entry) bool {
-		return e.Relation.IsVisible && strings.HasPrefix(e.Tenant, "changed.")
+		return e.relation.IsVisible && strings.HasPrefix(e.Tenant, "changed.")
 	})
 	for i := range d.Entries {
 		e := &d.Entries[i]
-		if !slices.Contains(e.Relation.Owners, d.Entries[max(main, 0)].Relation.Owner) {
+		if !slices.Contains(e.relation.Owners, d.Entries[max(main, 0)].relation.Owner) {
 			e.Unowned = true
 			e.note("It belongs to %s, so only the ttl covers changes by replication or a restore.",
-				e.Relation.Owner)
+				e.relation.Owner)
 		}
 	}
 }
@@ -253,9 +253,9 @@ func (e *Entry) noteCost(isPerTenant bool) {
 			"0.5.0 or later, and nodes of 0.4.0 refuse the key.")
 	}
 	switch {
-	case e.Function != "":
+	case e.function != "":
 		e.note("The function %s may read any row, so each change makes all tenants read the whole "+
-			"kind again.", e.Function)
+			"kind again.", e.function)
 	case e.Tenant == "" && e.Key == "":
 		e.note("No path to a tenant: each change makes all tenants read the whole kind again.")
 	case e.Tenant == "":
@@ -280,16 +280,16 @@ func noted(notes []string, format string, args ...any) []string {
 func (e *Entry) String() string {
 	var members, times []string
 	if e.Tenant != "" {
-		members = append(members, "tenant: "+Scalar(e.Tenant))
+		members = append(members, "tenant: "+scalar(e.Tenant))
 	}
 	if e.Key != "" {
-		members = append(members, "key: "+Scalar(e.Key))
+		members = append(members, "key: "+scalar(e.Key))
 	}
 	if e.NullIsAll {
 		members = append(members, "null_tenant: all")
 	}
 	for _, t := range e.Times {
-		times = append(times, Scalar(t.String()))
+		times = append(times, scalar(t.String()))
 	}
 	if times != nil {
 		members = append(members, "times: ["+strings.Join(times, ", ")+"]")
@@ -301,7 +301,7 @@ func (e *Entry) String() string {
 	if e.Schema != "" {
 		name = sqltext.Name(e.Schema) + "." + name
 	}
-	return Scalar(name) + ": {" + strings.Join(members, ", ") + "}"
+	return scalar(name) + ": {" + strings.Join(members, ", ") + "}"
 }
 
 var (
@@ -309,8 +309,8 @@ var (
 	plainString = regexp.MustCompile(`^'[^']*'$`)
 )
 
-// Scalar returns a text for a mapping in braces.
-func Scalar(text string) string {
+// scalar returns a text for a mapping in braces.
+func scalar(text string) string {
 	switch {
 	case plainScalar.MatchString(text) && !slices.Contains([]string{"null", "true", "false"}, text):
 		return text

@@ -15,11 +15,11 @@ func NeedsUTC(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (bool, er
 	if err != nil {
 		return false, err
 	}
-	covers, err := a.Covers(ctx)
+	needs, err := a.ClockNeeds(ctx)
 	if err != nil {
 		return false, err
 	}
-	for _, use := range covers {
+	for _, use := range needs {
 		for _, t := range use.Times {
 			if t.Period == "" && t.Table.TimeTypes[t.Column] == "timestamp" {
 				return true, nil

@@ -57,20 +57,20 @@ func objectsOf(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (all []*
 			'SetsUTC', proconfig::text ~* 'timezone=utc[,}]',
 			'IsImmutable', provolatile = 'i', 'SetsZone', proconfig::text ~* 'timezone=(?!utc[,}])')
 		from pg_proc where oid = any($1::oid[]) and prolang > 13`
-	f, err := postgres.InspectSQL(ctx, conn, k.Query())         // the footprint of the reads may be outdated
-	if postgres.HasState(err, postgres.InsufficientPrivilege) { // the catalog is closed
-		return nil, nil
-	}
+	f, err := postgres.InspectQuery(ctx, conn, k) // the footprint of the reads may be outdated
 	if err != nil {
 		return nil, err
 	}
-	err = postgres.Read(ctx, conn, nil, postgres.Statement{SQL: sql, Parameters: [][]byte{[]byte(f.IDs)}, Row: func(row [][]byte) error {
+	if f.Version == "" { // the catalog is closed
+		return nil, nil
+	}
+	err = postgres.Select(ctx, conn, sql, [][]byte{[]byte(f.IDs)}, func(row [][]byte) error {
 		o := new(object)
 		err := json.Unmarshal(row[0], o)
 		o.words = sqltext.Names(o.SQL)
 		all = append(all, o)
 		return err
-	}})
+	})
 	slices.SortFunc(all, func(a, b *object) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Schema, b.Schema))
 	})

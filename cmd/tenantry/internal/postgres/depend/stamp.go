@@ -32,8 +32,8 @@ func (d *Derivation) Stamp(query string, tables []kinds.Table) kinds.Stamp {
 	return kinds.NewStamp(query, tables, slices.DeleteFunc(d.Lines(), isEntry))
 }
 
-// NotesBeyond returns the notes about unseen changes that a stamp does not know.
-func (d *Derivation) NotesBeyond(stamp kinds.Stamp) (notes []string) {
+// notesBeyond returns the notes about unseen changes that a stamp does not know.
+func (d *Derivation) notesBeyond(stamp kinds.Stamp) (notes []string) {
 	isNew := func(line string) bool { return !stamp.HasComment(line) }
 	for _, note := range d.Notes {
 		if stamp != "" && slices.ContainsFunc(comments(note), isNew) {

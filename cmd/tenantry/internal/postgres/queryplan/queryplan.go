@@ -100,6 +100,7 @@ func (s *Scan) Unindexed(firstColumn string) string {
 	return s.IndexCond
 }
 
+// IsUnion reports whether a node gets its rows from the branches of a union.
 func (n *Node) IsUnion() bool {
 	return strings.HasSuffix(n.Type, "Append") || (len(n.Plans) == 1 && n.Plans[0].IsUnion())
 }
@@ -110,6 +111,7 @@ func (n *Node) Filters(alias string) bool {
 	return slices.ContainsFunc(n.Scans(""), isFiltered)
 }
 
+// ComparesRows reports whether a node groups, ranks, or drops rows by comparing them.
 func (n *Node) ComparesRows() bool {
 	return slices.Contains([]string{"Aggregate", "Group", "Unique", "WindowAgg", "SetOp"}, n.Type)
 }
