@@ -1,84 +1,93 @@
-// Package postgres reads the items of kinds from PostgreSQL. Package origin decides when a read
-// leaves, and turns the rows into documents. This page is also the map of the packages below.
+// Package postgres reads the items of kinds from PostgreSQL. Package origin decides when to read,
+// and turns the rows into documents. This page is also the map of the packages below.
+// docs/design.md defines kind, item, and proof.
 //
 // # Packages
 //
-// Each one imports only from the lines under it, as .golangci.yml enforces:
+//	Package    Job                                                     Imports
+//	---------  ------------------------------------------------------  ------------------------
+//	postgres   connections, statements, and batches
+//	depend     what a query depends on: entries, times, and the stamp  postgres, derive
+//	check      judges the queries and entries of a configuration       postgres, derive, depend
+//	outbox     installs the triggers, and brings changes to the nodes  postgres, depend
 //
-//	check, outbox   judge a set-up; install the triggers, and follow them in a node
-//	depend          what a query depends on: entries, times, and their stamp
-//	postgres        connections, statements, and batches
-//
-// Three packages ask no database. Package sqltext has the tokens of SQL, derive follows its joins,
-// and queryplan reads the output of EXPLAIN. Package hosttest serves the tests.
-//
-// # What a query depends on
-//
-// Five mechanisms each answer one question. An entry says which items a changed row of one table
-// concerns. "Derivation" is "postgres tables", "apply", and "check". "Inspection" is a node's test
-// of its set-up (outbox/catalog.go), at its start and when its kinds, the outbox, or a footprint
-// change. The check runs it too.
-//
-//	Mechanism           Finds                    Runs in          If it cannot tell
-//	------------------  -----------------------  ---------------  --------------------------------
-//	derive              the entries: each        derivation,      The entry names all tenants or
-//	                    table, and its path to   inspection       keys. Unclear SQL is refused:
-//	                    the tenant and the key                    the user writes the entries.
-//
-//	sqltext/clock.go,   the times: moments at    derivation,      The kind needs its own ttl.
-//	depend/clock*.go    which a result changes   inspection       Without one, the check fails,
-//	                    without a write                           and a stamped kind has no proof.
-//
-//	sqltext/reads.go,   the columns whose        the migration,   Each update of the table counts.
-//	outbox/sql/         updates count            inspection
-//	columns.sql
-//
-//	inspect.sql,        the footprint: all       a first read,    A name counts for each object
-//	version.sql         tables, views, types,    derivation,      that has it. With a closed
-//	                    functions, and policies  inspection;      catalog, reads go on without
-//	                    in use, and a version    proofs compare   batches, and row security is an
-//	                    that a migration alters  the version      error.
-//
-//	depend/plan.go      the tables that EXPLAIN  derivation,      If the query has no plan, the
-//	                    shows and no entry has,  inspection       check fails. Behind a view, the
-//	                    as behind a new view                      node also has no proof.
-//
-// The first two write into the file. The third lives in the database, so that the migration and the
-// nodes agree. The last two notice a database that no longer fits the file. Without a proof, a node
-// cannot say that its values are fresh; see package outbox.
+// .golangci.yml forbids the other direction. Three parsers ask no database: sqltext reads the
+// tokens of SQL, derive its clauses, and queryplan the output of EXPLAIN. Package hosttest serves
+// the tests. The commands are in cmd/tenantry/postgres*.go.
 //
 // # From the file to a trigger
 //
-// The table members has the columns org, user_id, role, ends_at, and last_seen_at. A kind has the first
-// of these lines, and gets the second:
+// The table members has the columns org, user_id, role, ends_at, and last_seen_at. A user gives a
+// kind the first of these lines, and "postgres apply --write" adds the second:
 //
 //	query: select org as tenant, user_id as key, role from members where ends_at > now()
 //	tables: {members: {tenant: changed.org, key: changed.user_id, times: [ends_at]}}
 //
-// The steps:
+// In these packages, an entry is a member of tables. It says which items a changed row concerns.
 //
-//  1. "postgres apply --write" calls depend.Derive. The footprint shows no view or function.
+//  1. The command calls depend.Derive. inspect.sql finds no view or function behind the query.
 //     Package derive links the tenant to org, and the key to user_id. sqltext/clock.go finds
 //     ends_at beside now().
 //  2. The command writes the entry into the file. Beside it stands the stamp, with hashes of the
 //     query and the entries, so a node refuses a new query with old entries.
-//  3. outbox.Apply sends the migration, with the names that sqltext/reads.go finds in the query.
-//     columns.sql resolves them to org, user_id, role, and ends_at. The trigger of members compares
-//     those four (outbox/sql/triggerbody.sql).
+//  3. outbox.Apply installs the triggers. sqltext/reads.go lists the identifiers of the query, and
+//     columns.sql resolves them in the database to org, user_id, role, and ends_at. The trigger of
+//     members compares those four (outbox/sql/triggerbody.sql).
 //  4. The check runs the query as a node would. Its plan shows no table without an entry.
-//  5. An update of role puts org and user_id into the outbox, and the nodes read that item again.
-//     An update of last_seen_at leaves the four columns equal. The trigger writes nothing, so no
-//     node hears of it.
+//  5. An update of role puts org and user_id into the outbox, a table that the nodes follow. They
+//     read that item again. An update of last_seen_at leaves the four columns equal. The trigger
+//     writes nothing, so no node hears of it.
+//
+// last_seen_at would count if a view or an entry of the kind used it, if an earlier query did and
+// nobody has run "apply --prune", or if step 3 could not tell.
+//
+// # What a query depends on
+//
+// Five mechanisms find that out. "Commands" are "postgres tables", "apply", and "check". An
+// inspection (outbox/catalog.go) is a node's test of its set-up, at its start and when its kinds,
+// the outbox's SQL, or a footprint change. After a failed one, the node has no proof for any kind
+// with tables, and asks the database instead of its memory.
+//
+//	Mechanism          Finds                    Runs             If it cannot tell
+//	-----------------  -----------------------  ---------------  ----------------------------------
+//	Entries:           each table, and how its  in commands and  An unknown condition widens the
+//	derive             rows lead to a tenant    inspections      entry to all tenants or keys. An
+//	                   and a key                                 unknown clause fails the command,
+//	                                                             and the user writes the entries.
+//
+//	Times:             when a result changes    in commands and  Unless the kind has its own ttl,
+//	sqltext/clock.go   without a write; derive  inspections      the check fails. With a stamp,
+//	                   traces its columns to                     nodes then have no proof. Without
+//	                   their tables                              one, they warn.
+//
+//	Columns:           the columns that a       when triggers    Each update of the table counts,
+//	sqltext/reads.go,  trigger compares         are installed,   as with a star, a whole row, or
+//	columns.sql in                              and in           the user's function or policy.
+//	outbox/sql                                  inspections
+//
+//	Footprint:         the tables, views,       before a kind's  It takes each object that a word
+//	inspect.sql,       types, functions, and    first read, in   of the SQL may mean. If the role
+//	version.sql        policies in use, and a   commands and     may not read pg_catalog, reads go
+//	                   version that DDL or      inspections;     on singly, and fail on row
+//	                   TRUNCATE changes         proofs compare   security.
+//	                                            the version
+//
+//	Plan:              a table that EXPLAIN     in commands and  If EXPLAIN fails, so does the
+//	depend/plan.go     shows, but that has no   inspections      check. For a table behind a view,
+//	                   entry                                     nodes also have no proof.
+//
+// Entries and times go into the file, and columns into the triggers. Footprint and plan notice a
+// database that no longer fits them.
 //
 // # Reads
 //
 //	pool.go, libpq.go, prisma.go       the URL and the connections
-//	transaction.go, prepared.go        the settings of each transaction, and how it travels
+//	transaction.go, prepared.go        the settings of all transactions, and prepared statements
 //	query.go, spelling.go, misfit.go   the statement for one item or list, and how names compare
 //	batch.go, shape.go, batchplan.go   many reads in one statement
 //	footprint.go, zone.go              the row security and the time zone of a read
 //	probe.go, labels.go                whether a node can serve a kind, for /readyz and reloads
-//	errors.go                          the advice for each error of the server
+//	errors.go, finding.go              advice for errors of the server, and the result of a check
 //	select.go, planner.go              statements and plans for depend and check
 //	ask.go, write.go                   statements for outbox
 //
@@ -94,7 +103,8 @@
 //   - Row security is an error, unless the query's [Footprint] shows that it hides no row.
 //   - Tenant and key are parameters with the types of their columns. A row counts only if its own
 //     text spells the name that was asked, because no change would reach another spelling.
-//   - No error is an absence, except that the type of a column cannot hold the name.
+//   - An error never makes an item absent, except if its tenant or key does not fit the type of
+//     the column.
 //
 // All types are safe for concurrent use. A pool has goroutines until it is closed.
 package postgres

@@ -2,11 +2,11 @@
 // check" and the end of "postgres apply". Both commands also call outbox.Check, which judges the
 // triggers and rights as a node does before its proof. No running node calls this package.
 //
-// [Run] has the list of steps. Each step reports findings with a remedy. A problem fails the
+// [Run] in check.go lists the steps. Each one reports findings with a remedy. A problem fails the
 // command, and a note marks something that may be intended.
 //
 //	check.go                          a sample of rows gives usable items
-//	documents.go, duplicates.go       columns, roles, and repeated keys mean what the author thinks
+//	documents.go, duplicates.go       no unread column, unknown role of a user, or ambiguous key
 //	collisions.go                     a union does not mix the tenants of two tables
 //	indexes.go, groups.go, scans.go   a read scans no table
 //	lookups.go                        nor does the subquery of an entry

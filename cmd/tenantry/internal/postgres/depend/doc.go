@@ -3,25 +3,28 @@
 // Package postgres has a table of all mechanisms, also of those for columns and footprints.
 //
 //	Derive          the entries, times, comments, and stamp for a file
-//	Cover, Hidden   whether the entries of a file still name each change
+//	Cover           whether the entries of a file still name each change
+//	Hidden          a table without an entry behind a view or a function
 //	Analyze         the details that package check needs
 //	NeedsUTC        the zone of a read in "tenantry dev", where a kind has no times yet
 //
 // The files:
 //
-//	analysis.go, relations.go, objects.go   the tables, views, and functions of a query
-//	derive.go, stamp.go                     the entries with their notes, and their lines of YAML
-//	clock.go, clocktimes.go                 the uses of the clock, and the times that cover them
-//	coverage.go, plan.go                    what the entries of a file lack
-//	review.go, comparison.go                how a person's entry differs from the derived one
+//	analysis.go, objects.go             a query, with the views and functions behind it
+//	relations.go, relation.sql          what the catalog says about a table, also for the check
+//	entries.go                          the entries, and the words of the notes about them
+//	stamp.go                            entries as YAML, with their notes as comments, and the stamp
+//	clock.go, clocktimes.go, draft.go   the uses of the clock, and the times that cover them
+//	coverage.go, plan.go                what the entries of a file lack
+//	review.go, comparison.go            how a person's entry differs from the derived one
 //
 // Invariants:
 //
 //   - No function reads a row of the application. [Derive] needs no right to a table either, so it
 //     works before the migration.
-//   - Whatever the package does not understand makes an entry name more, or gets a note.
-//   - Entries that an earlier release derived stay valid. Their text is part of the stamp, whose
-//     format is in package kinds.
+//   - Whatever the package does not understand widens an entry, gets a note, or is an error.
+//   - Entries that an earlier release derived stay valid. The stamp (kinds/stamp.go) hashes them.
+//     It also hashes each comment, to tell ours from a person's, and to notice a new note.
 //
 // The package keeps no state. An [Analysis] and [Relations] serve one goroutine.
 package depend

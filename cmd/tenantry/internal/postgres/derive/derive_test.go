@@ -10,7 +10,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
-// The tests with a real server are in package postgres.
+// The tests with a real server are in package depend.
 
 // anyTable is a catalog in which each name is a table, except for a view of itself.
 func anyTable() derive.Catalog {

@@ -20,7 +20,7 @@
 // tenants or keys, also at the end of a look-up. That does not hold behind an outer join or ROLLUP,
 // where a row with a value decides about a row with NULL.
 //
-// Two uses of a table that agree in a key agree in all columns. So in
+// Two uses of a table that agree in a unique key agree in all columns. So in
 //
 //	from subscriptions s where id in (select max(id) from subscriptions group by org)
 //
@@ -37,8 +37,8 @@
 //
 // Invariants:
 //
-//   - Whatever the package does not understand gives no link. A table without one names all tenants
-//     or the whole kind, so the result errs toward too much.
+//   - An unknown condition gives no link. A table without one names all tenants or the whole kind,
+//     so the result errs toward too much. An unknown clause gives [ErrUnclear].
 //   - The look-ups of tenants and keys together form no cycle. They run after the commit,
 //     when the rows on their way may have changed too. But among the tables in which an item's rows
 //     have changed, one then looks up only unchanged rows, and names the item.

@@ -14,8 +14,8 @@
 //
 // # Columns
 //
-// A trigger compares the columns of each kind, and a row names the kinds that its update spares.
-// The function needs in sql/columns.sql finds these columns from the names in the kind's SQL. The
+// A trigger compares the columns of each kind, and its outbox row names the kinds that it spares.
+// The function needs() in sql/columns.sql finds these columns from the names in the kind's SQL. The
 // migration installs its answer. A node asks it again at each inspection, and has no proof if it
 // needs more.
 //

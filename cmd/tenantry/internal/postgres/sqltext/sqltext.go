@@ -1,6 +1,3 @@
-// Package sqltext splits the SQL of a configuration into tokens, by the rules of PostgreSQL. It
-// finds the mistakes that need no database, and makes sure that a text stays within the brackets
-// that a larger statement puts around it. The package keeps no state.
 package sqltext
 
 import (
