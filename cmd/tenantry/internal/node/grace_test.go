@@ -26,11 +26,25 @@ func (s *databaseStack) untilUnavailable(tenant string) {
 	})
 }
 
+// untilCached waits until the member of a tenant comes from memory. A node that is still starting
+// also gives fresh answers, but keeps none.
+func (s *databaseStack) untilCached(tenant string) {
+	s.Helper()
+	const hits = `tenantry_reads_total{class="critical",kind="member",result="hit"}`
+	before := s.metric(hits)
+	s.until(tenant+" is cached", func() bool {
+		s.get("/v1/tenants/"+tenant+"/entries/member/u1", "")
+		return s.metric(hits) != before
+	})
+}
+
 func TestGraceWithPostgres(t *testing.T) {
 	t.Parallel()
 	redis := redistest.Start(t)
 	s := newDatabaseStack(t, fmt.Sprintf("addresses: [%q]", redis.Addr()), outboxQuery)
 	s.followChanges()
+	s.untilCached("a")
+	s.untilCached("b")
 
 	t.Log("a reload sets the grace during an outage")
 	s.exec("revoke select (status) on members from tenantry")
