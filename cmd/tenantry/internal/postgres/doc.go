@@ -1,4 +1,4 @@
-// Package postgres reads the items of kinds from PostgreSQL. Package origin decides when to read,
+// Package postgres reads the items of kinds from PostgreSQL. Package cache/origin queues the reads,
 // and turns the rows into documents. This page is also the map of the packages below.
 // docs/design.md defines kind, item, and proof.
 //
@@ -12,8 +12,8 @@
 //	outbox     installs the triggers, and brings changes to the nodes  postgres, depend
 //
 // .golangci.yml forbids the other direction. Three parsers ask no database: sqltext reads the
-// tokens of SQL, derive its clauses, and queryplan the output of EXPLAIN. Package hosttest serves
-// the tests. The commands are in cmd/tenantry/postgres*.go.
+// tokens of SQL for everybody, derive its clauses, and queryplan the output of EXPLAIN. Package
+// hosttest serves the tests. The commands are in cmd/tenantry/postgres*.go.
 //
 // # From the file to a trigger
 //
@@ -23,11 +23,11 @@
 //	query: select org as tenant, user_id as key, role from members where ends_at > now()
 //	tables: {members: {tenant: changed.org, key: changed.user_id, times: [ends_at]}}
 //
-// In these packages, an entry is a member of tables. It says which items a changed row concerns.
+// In these packages, an entry is the rule for one table: which items a changed row concerns.
 //
 //  1. The command calls depend.Derive. inspect.sql finds no view or function behind the query.
 //     Package derive links the tenant to org, and the key to user_id. sqltext/clock.go finds
-//     ends_at beside now().
+//     now(), moment.go its comparison with ends_at, and derive the table of that column.
 //  2. The command writes the entry into the file. Beside it stands the stamp, with hashes of the
 //     query and the entries, so a node refuses a new query with old entries.
 //  3. outbox.Apply installs the triggers. sqltext/reads.go lists the identifiers of the query, and
@@ -67,24 +67,26 @@
 //
 //	Footprint:         the tables, views,       before a kind's  It takes each object that a word
 //	inspect.sql,       types, functions, and    first read, in   of the SQL may mean. If the role
-//	version.sql        policies in use, and a   commands and     may not read pg_catalog, reads go
-//	                   version that DDL or      inspections;     on singly, and fail on row
-//	                   TRUNCATE changes         proofs compare   security.
+//	version.sql        policies in use, and a   commands and     may not read pg_catalog, there are
+//	                   version that DDL or      inspections;     no batches, and row security
+//	                   TRUNCATE changes         proofs compare   fails a read.
 //	                                            the version
 //
-//	Plan:              a table that EXPLAIN     in commands and  If EXPLAIN fails, so does the
-//	depend/plan.go     shows, but that has no   inspections      check. For a table behind a view,
-//	                   entry                                     nodes also have no proof.
+//	Plan:              a table that EXPLAIN     to judge given   If EXPLAIN fails, so does the
+//	depend/plan.go     shows, but that has no   entries, as in   check. For a table behind a view,
+//	                   entry                    inspections      nodes also have no proof.
 //
 // Entries and times go into the file, and columns into the triggers. Footprint and plan notice a
-// database that no longer fits them.
+// database that no longer fits them. Entries without a stamp are a person's, who may know better,
+// so a node only warns if they differ from the derived ones.
 //
 // # Reads
 //
 //	pool.go, libpq.go, prisma.go       the URL and the connections
 //	transaction.go, prepared.go        the settings of all transactions, and prepared statements
 //	query.go, spelling.go, misfit.go   the statement for one item or list, and how names compare
-//	batch.go, shape.go, batchplan.go   many reads in one statement
+//	batch.go, batchplan.go             many reads in one statement, and the settings for its plan
+//	shape.go                           which queries, types, and names may join a batch
 //	footprint.go, zone.go              the row security and the time zone of a read
 //	probe.go, labels.go                whether a node can serve a kind, for /readyz and reloads
 //	errors.go, finding.go              advice for errors of the server, and the result of a check

@@ -14,8 +14,9 @@
 //	relations.go, relation.sql          what the catalog says about a table, also for the check
 //	entries.go                          the entries, and the words of the notes about them
 //	stamp.go                            entries as YAML, with their notes as comments, and the stamp
-//	clock.go, clocktimes.go, draft.go   the uses of the clock, and the times that cover them
-//	coverage.go, plan.go                what the entries of a file lack
+//	clock.go, clocktimes.go             the uses of the clock, and the times that cover them
+//	draft.go                            NeedsUTC
+//	coverage.go, plan.go                Cover, and Hidden
 //	review.go, comparison.go            how a person's entry differs from the derived one
 //
 // Invariants:
@@ -23,7 +24,7 @@
 //   - No function reads a row of the application. [Derive] needs no right to a table either, so it
 //     works before the migration.
 //   - Whatever the package does not understand widens an entry, gets a note, or is an error.
-//   - Entries that an earlier release derived stay valid. The stamp (kinds/stamp.go) hashes them.
+//   - Right entries of an earlier release stay valid. The stamp (kinds/stamp.go) hashes them.
 //     It also hashes each comment, to tell ours from a person's, and to notice a new note.
 //
 // The package keeps no state. An [Analysis] and [Relations] serve one goroutine.

@@ -6,7 +6,7 @@
 //
 // Logical replication sends a commit before it is visible, knows no tenant of a deleted row, and
 // needs server settings. A trigger reads no other table and waits for no lock, so it cannot fail a
-// write. The outbox has no sequence, key, or log, because each would disturb the application.
+// write. The outbox is unlogged, without a sequence or key, so as not to disturb the application.
 //
 // No row trigger sees a TRUNCATE or a replaced view. The footprint of a kind reveals those: it is
 // the part of PostgreSQL's catalog that the kind depends on. A new version of it is only a doubt,
@@ -101,8 +101,8 @@
 // each row its ID.
 //
 // The status of an outbox names the oldest format that a node must know, and an older node gives no
-// proof. Format 4 only adds to the interface, so its status says 3. Another member and the function
-// installation name the true format, which [Apply] never lowers.
+// proof. Format 4 only adds to the interface, so its status says 3. The true format is in a second
+// field, and in the function installation(). [Apply] never lowers it.
 //
 // # Apply
 //
