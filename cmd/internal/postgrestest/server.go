@@ -73,16 +73,7 @@ func StartFrom(folder string, settings ...string) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	return create(bin, settings, func(s *Server) error {
-		err := s.run("initdb", "--pgdata", s.dir, "--username", "postgres", "--auth", "trust",
-			"--encoding", "UTF8", "--no-locale", "--no-sync")
-		if err != nil {
-			return err
-		}
-		const access = "host all,replication postgres 127.0.0.1/32 trust\n" +
-			"host all all 127.0.0.1/32 scram-sha-256\n" //nolint:dupword // databases, users
-		return os.WriteFile(filepath.Join(s.dir, "pg_hba.conf"), []byte(access), 0o600)
-	})
+	return create(bin, settings, (*Server).initialize)
 }
 
 // Standby starts a server that replicates this one. The caller must close it.
