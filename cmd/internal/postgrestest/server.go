@@ -32,6 +32,11 @@ import (
 // Password is the password in the URLs of all users but postgres.
 const Password = "secret-of-tests"
 
+// HashedPassword can replace [Password] in "create role". It has one round of SCRAM and not 4,096,
+// which a client would compute for each connection.
+const HashedPassword = "SCRAM-SHA-256$1:c2FsdC1vZi10ZXN0cy0xNg==$" +
+	"LVkz1gT+HwT2uIGfZjJwChdhYN8CRyZEL/L8jiOHmq8=:2zDyRZLFr8qJQp5b3lU1TmOT2AKfrJIXnamq+guaLZA="
+
 // patience limits each step. It allows for a starved machine.
 const patience = 2 * time.Minute
 

@@ -26,8 +26,8 @@ import (
 
 // The application's role owns the tables and runs the migration. It is no superuser.
 const (
-	roles = `create role app login password '` + postgrestest.Password + `';
-		create role tenantry login password '` + postgrestest.Password + `'`
+	roles = `create role app login password '` + postgrestest.HashedPassword + `';
+		create role tenantry login password '` + postgrestest.HashedPassword + `'`
 	appSchema = `
 		create table members (id int primary key, org text not null, status text, secret text);
 		create table grants (member int references members on delete cascade, role text);
@@ -56,6 +56,9 @@ kinds:
 `
 )
 
+// appTemplate is the database that newRig copies.
+const appTemplate = "migrated"
+
 // server is the server that tests share, each with its own database.
 var server struct {
 	once sync.Once
@@ -81,14 +84,42 @@ type rig struct {
 	bus      *fakeBus
 }
 
-func newRig(t *testing.T) *rig { return newRigWith(t, appSchema, appKinds) }
+// newRig returns a rig with appSchema and appKinds. It copies a database that has their migration.
+func newRig(t *testing.T) *rig {
+	t.Helper()
+	r := copyDatabase(t, sharedServer(t), appTemplate, appKinds)
+	r.dropAtEnd()
+	return r
+}
 
 func newRigWith(t *testing.T, schema, kindsFile string) *rig {
 	t.Helper()
+	r := newRigAt(t, sharedServer(t), schema, kindsFile)
+	r.dropAtEnd()
+	return r
+}
+
+func newRigAt(t *testing.T, s *postgrestest.Server, schema, kindsFile string) *rig {
+	t.Helper()
+	r := copyDatabase(t, s, "template1", kindsFile)
+	r.exec(schema)
+	r.migrate()
+	return r
+}
+
+// sharedServer starts the server at the first call, with the roles and appTemplate.
+func sharedServer(t *testing.T) *postgrestest.Server {
+	t.Helper()
 	server.once.Do(func() {
-		if server.Server, server.err = postgrestest.Start(); server.err == nil {
-			server.err = server.Exec("postgres", roles)
+		server.Server, server.err = postgrestest.Start()
+		if server.err != nil {
+			return
 		}
+		app := &rig{T: t, set: parseKinds(t, appKinds)}
+		server.err = errors.Join(
+			server.Exec("postgres", roles),
+			server.Exec("postgres", "create database "+appTemplate+" owner app"),
+			server.Exec(appTemplate, "set session authorization app;"+appSchema+";"+app.migration()))
 	})
 	if errors.Is(server.err, postgrestest.ErrNotInstalled) {
 		postgrestest.New(t) // skips or fails
@@ -96,21 +127,30 @@ func newRigWith(t *testing.T, schema, kindsFile string) *rig {
 	if server.err != nil {
 		t.Fatal(server.err)
 	}
-	return newRigAt(t, server.Server, schema, kindsFile)
+	return server.Server
 }
 
-func newRigAt(t *testing.T, s *postgrestest.Server, schema, kindsFile string) *rig {
+func copyDatabase(t *testing.T, s *postgrestest.Server, template, kindsFile string) *rig {
 	t.Helper()
 	r := &rig{
 		T: t, server: s, database: fmt.Sprint("test", server.databases.Add(1)),
 		set: parseKinds(t, kindsFile), bus: new(fakeBus),
 	}
-	if err := s.Exec("postgres", "create database "+r.database+" owner app"); err != nil {
+	err := s.Exec("postgres", "create database "+r.database+" owner app template "+template)
+	if err != nil {
 		t.Fatal(err)
 	}
-	r.exec(schema)
-	r.migrate()
 	return r
+}
+
+// dropAtEnd spares autovacuum and standbys the databases of earlier tests.
+func (r *rig) dropAtEnd() {
+	drop := "drop database " + r.database + " with (force)"
+	r.Cleanup(func() {
+		if err := server.Exec("postgres", drop); err != nil {
+			r.Error(err)
+		}
+	})
 }
 
 func parseKinds(t testing.TB, text string) *kinds.Set {
