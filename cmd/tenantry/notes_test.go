@@ -8,6 +8,7 @@ import (
 )
 
 func TestEachCheckShowsTheNotes(t *testing.T) {
+	t.Parallel()
 	config := file(t, "t.yaml", fmt.Sprintf(`listen: {gossip: "10.0.0.5:7946"}
 origin: {timeout: 1m, postgres: {url: %q}}
 kinds:

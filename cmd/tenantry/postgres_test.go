@@ -156,6 +156,7 @@ func TestPostgresTimes(t *testing.T) {
 }
 
 func TestPostgresTables(t *testing.T) {
+	t.Parallel()
 	server := postgrestest.New(t)
 	if err := server.Exec("postgres", "create table members (org int, id int)"); err != nil {
 		t.Fatal(err)

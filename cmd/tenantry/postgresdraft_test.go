@@ -108,6 +108,7 @@ func (p *project) expectNoChange(status int, log string) {
 }
 
 func TestTablesFollowTheirQuery(t *testing.T) {
+	t.Parallel()
 	p := newProject(t, plainMembers)
 	p.write("")
 	p.edit(membersEntry, "# ask billing\n          "+membersEntry+" # first")
@@ -132,6 +133,7 @@ func TestTablesFollowTheirQuery(t *testing.T) {
 }
 
 func TestTablesOfAnEarlierReleaseStay(t *testing.T) {
+	t.Parallel()
 	const wide = `
         tables:
           members: {key: changed.id}
@@ -148,6 +150,7 @@ func TestTablesOfAnEarlierReleaseStay(t *testing.T) {
 }
 
 func TestTablesFollowTheirView(t *testing.T) {
+	t.Parallel()
 	p := newProject(t, "table people")
 	p.exec("create view people as " + plainMembers)
 	p.write("")
@@ -166,6 +169,7 @@ func TestTablesFollowTheirView(t *testing.T) {
 }
 
 func TestEditedTablesStay(t *testing.T) {
+	t.Parallel()
 	p := newProject(t, plainMembers)
 	p.write("")
 	p.edit(membersEntry, membersEntry+"\n          roles: {}")
@@ -181,6 +185,7 @@ func TestEditedTablesStay(t *testing.T) {
 }
 
 func TestTablesWithoutAStamp(t *testing.T) {
+	t.Parallel()
 	const (
 		plain     = "select org as tenant, name as key, rights from roles"
 		recursive = "select org as tenant, name as key, array(with recursive up as (" +
@@ -206,6 +211,7 @@ func TestTablesWithoutAStamp(t *testing.T) {
 }
 
 func TestTablesOfRelease4GetAStamp(t *testing.T) {
+	t.Parallel()
 	const entries = "tables: {orgs: {tenant: changed.id}, roles: {key: changed.name}}"
 	p := newProject(t, "select o.id as tenant, name as key from orgs o, roles "+
 		"where org = o.id or org is null\n        "+entries)
@@ -214,6 +220,7 @@ func TestTablesOfRelease4GetAStamp(t *testing.T) {
 }
 
 func TestOnlyOldFilesGetTheUpgradeNote(t *testing.T) {
+	t.Parallel()
 	p := newProject(t, plainMembers)
 	if got := p.run("postgres tables --write"); got != (result{}) {
 		t.Errorf("a first file gets %+v", got)
@@ -225,6 +232,7 @@ func TestOnlyOldFilesGetTheUpgradeNote(t *testing.T) {
 }
 
 func TestTablesInJSON(t *testing.T) {
+	t.Parallel()
 	p := newProject(t, "")
 	const config = `{"origin": {"postgres": {"url": %q}},` + "\r\n" +
 		`"kinds": {"preset": "postgres", "overrides": {"user": {"postgres": {"query": %q}}}}}` + "\n"
@@ -240,6 +248,7 @@ func TestTablesInJSON(t *testing.T) {
 }
 
 func TestTablesInTwoFiles(t *testing.T) {
+	t.Parallel()
 	p := newProject(t, plainMembers)
 	const kind = "\n- {name: %s, class: critical, ttl: 1h, postgres: {query: %q}}"
 	kindsFile := file(t, "k.yaml",
@@ -259,6 +268,7 @@ func TestTablesInTwoFiles(t *testing.T) {
 }
 
 func TestUncoveredClockInAViewFailsTheCheck(t *testing.T) {
+	t.Parallel()
 	p := newProject(t, "table people")
 	p.exec("create view people as " + plainMembers)
 	p.write("")
