@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 )
 
 func evaluate(t *testing.T, expression, doc string) string {
@@ -149,7 +151,7 @@ func TestArithmeticAgreesWithBig(t *testing.T) {
 		}
 		return forms[r.IntN(len(forms))]
 	}
-	for range 400 {
+	for range testsize.Choose(80, 400) {
 		a, b := randomNumber(r), randomNumber(r)
 		if r.IntN(4) == 0 { // equal, or nearly
 			b = rat(t, a).FloatString(20) + strconv.Itoa(r.IntN(2))

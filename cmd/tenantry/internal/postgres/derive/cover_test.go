@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive"
 )
 
@@ -52,7 +53,8 @@ func TestOtherIndexesLeaveEntriesRight(t *testing.T) {
 		}
 	}
 	var doubted int
-	for seed := range uint64(1000) {
+	seeds := testsize.Choose[uint64](200, 1000)
+	for seed := range seeds {
 		conditions := 1 + int(seed%2)
 		r := rand.New(rand.NewPCG(seed, 0))
 		sql := drawJoins(r, conditions)
@@ -77,8 +79,9 @@ func TestOtherIndexesLeaveEntriesRight(t *testing.T) {
 			t.Errorf("seed %d: %s %v is short for %s", seed, short[0].Name, entries[short[0]], sql)
 		}
 	}
-	if doubted > 10 {
-		t.Errorf("%d of 500 queries with cycles of joins have entries that count as short", doubted)
+	if doubted > int(seeds/100) {
+		t.Errorf("%d of %d queries with cycles of joins have entries that count as short",
+			doubted, seeds/2)
 	}
 }
 

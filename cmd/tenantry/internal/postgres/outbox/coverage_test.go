@@ -210,7 +210,7 @@ func TestDerivedCoverage(t *testing.T) {
 	createDrawnTables(app)
 	pool := r.pool()
 	var refused, kept int
-	for seed := range *derivedSeeds / 10 {
+	for seed := range derivedSeeds() / 10 {
 		d := &drawer{Rand: rand.New(rand.NewPCG(seed, 2))}
 		inner := d.query(1, nil)
 		if seed%3 == 0 {

@@ -11,13 +11,18 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
-var derivedSeeds = flag.Uint64("derived.seeds", 150, "number of queries in TestDerivedTables")
+var seedsFlag = flag.Uint64("derived.seeds", 0,
+	"number of queries in TestDerivedTables; 0: the usual number")
+
+// derivedSeeds scales all tests that draw queries.
+func derivedSeeds() uint64 { return cmp.Or(*seedsFlag, testsize.Choose[uint64](20, 150)) }
 
 // drawer draws SQL over the tables t0 to t5. They, and all subqueries, have the columns a, b, and
 // c.
@@ -211,8 +216,8 @@ func TestDerivedTables(t *testing.T) {
 	createDrawnTables(app)
 	database := &postgres.Database{Pool: r.pool()}
 	var changed, precise, narrowed int
-	for seed := range *derivedSeeds * 3 / 2 {
-		d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), hasLiterals: seed >= *derivedSeeds}
+	for seed := range derivedSeeds() * 3 / 2 {
+		d := &drawer{Rand: rand.New(rand.NewPCG(seed, 0)), hasLiterals: seed >= derivedSeeds()}
 		query := "select a as tenant, b as key, c from (" + d.query(1+d.IntN(2), nil) + ") q"
 		app.exec(d.setUp())
 		set := parseKinds(t, fmt.Sprintf("kinds: [{name: k, class: reference, ttl: 1h, "+
@@ -270,7 +275,7 @@ func TestDerivedTables(t *testing.T) {
 	}
 	t.Logf("%d items have changed, and %d had only their own name", changed, precise)
 	t.Logf("%d queries have entries with constants or flags", narrowed)
-	if precise <= changed/5 || narrowed == 0 {
+	if precise <= changed/testsize.Choose(10, 5) || narrowed == 0 { // few queries vary more
 		t.Error("the entries name too much to show anything")
 	}
 }
@@ -336,7 +341,7 @@ func TestDerivedColumns(t *testing.T) {
 		alter default privileges in schema public grant select on tables to tenantry`)
 	database := &postgres.Database{Pool: r.pool()}
 	var refused, spared int
-	for seed := range *derivedSeeds / 5 {
+	for seed := range derivedSeeds() / 5 {
 		d := &drawer{Rand: rand.New(rand.NewPCG(seed, 1))}
 		var inner string
 		if seed%3 == 0 {
@@ -380,7 +385,7 @@ func TestDerivedColumns(t *testing.T) {
 		}
 	}
 	t.Logf("%d edits have needed another column, and %d updates have left no row", refused, spared)
-	if refused == 0 || spared == 0 {
+	if (refused == 0 && testsize.IsLarge()) || spared == 0 { // few edits need another column
 		t.Error("the triggers compare too much to show anything")
 	}
 }

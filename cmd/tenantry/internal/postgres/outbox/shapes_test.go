@@ -118,7 +118,7 @@ func TestDerivedShapes(t *testing.T) {
 	}
 	database := &postgres.Database{Pool: r.pool()}
 	var changed, narrow int
-	for seed := range *derivedSeeds / 2 {
+	for seed := range derivedSeeds() / 2 {
 		d := shaper{&drawer{Rand: rand.New(rand.NewPCG(seed, 1))}}
 		query := "select a as tenant, b as key, c from (" + d.shape(1) + ") q"
 		set := parseKinds(t, fmt.Sprintf("kinds: [{name: k, class: reference, ttl: 1h, "+

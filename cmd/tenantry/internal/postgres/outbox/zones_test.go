@@ -118,7 +118,7 @@ func TestViewOfAnyShapeDerivesTheSame(t *testing.T) {
 		app.exec(fmt.Sprintf("alter table t%d add primary key (c)", i))
 	}
 	database := &postgres.Database{Pool: r.pool()}
-	for seed := range *derivedSeeds {
+	for seed := range derivedSeeds() {
 		d := &drawer{Rand: rand.New(rand.NewPCG(seed, 2)), aliases: int(seed) * 1000}
 		inner := d.one(d.query(1+d.IntN(2), nil), shaper{d}.shape(1))
 		app.exec("select 1;" + strings.Join(d.views, ";"))
