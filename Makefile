@@ -36,6 +36,8 @@ TRACES ?=
 DOCS ?= docs
 # How long each fuzz target runs.
 FUZZTIME ?= 5s
+# With 1, "make test" draws as many random queries and numbers as it does in the gate.
+export LARGE ?=
 # The limit for the tests of one package. A hanging test prints its goroutines.
 TEST_TIMEOUT ?= 20m
 
@@ -62,8 +64,8 @@ GOLANGCI_LINT := go tool -modfile=.ci/tools/golangci.mod golangci-lint
 FIXED := $$(go list ./... | grep -v /client-checks/protocols/redis)
 
 # The packages of the product, the slowest first. "make full-size" adds all others.
-PACKAGES := ./cmd/tenantry/internal/node ./cmd/tenantry ./subscriber/... ./shard/... \
-  ./cmd/tenantry/internal/... ./cache/... ./cluster/... ./rpc/...
+PACKAGES := ./cmd/tenantry/internal/postgres/outbox ./cmd/tenantry ./cmd/tenantry/internal/node \
+  ./subscriber/... ./shard/... ./cmd/tenantry/internal/... ./cache/... ./cluster/... ./rpc/...
 # Four packages and four tests of each run at once, because many mostly wait.
 GO_TEST := go test -p 4 -parallel 4 -vet=off -timeout $(TEST_TIMEOUT)
 SIZE := -short
