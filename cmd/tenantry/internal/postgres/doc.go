@@ -77,8 +77,8 @@
 //	                   entry                    inspections      nodes also have no proof.
 //
 // Entries and times go into the file, and columns into the triggers. Footprint and plan notice a
-// database that no longer fits them. Entries without a stamp are a person's, who may know better,
-// so a node only warns if they differ from the derived ones.
+// database that no longer fits them. A person who writes entries by hand may know better, so a node
+// only warns if those differ from the derived ones.
 //
 // # Reads
 //

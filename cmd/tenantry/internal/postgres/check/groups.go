@@ -70,7 +70,7 @@ const (
 
 // harm judges a table of the group. IsFiltered is set if the plan drops some of its rows later.
 func (g group) harm(a *depend.Analysis, name string, isLarge, isFiltered bool) harm {
-	t := a.TableNamed(name)
+	t := tableNamed(a, name)
 	hasTenant := len(t.Tenant) > 0
 	isShared := slices.ContainsFunc(t.Tenant, func(e derive.Expression) bool { return e.MayBeMany })
 	isWhole := func(s queryplan.Scan) bool { return s.IndexCond == "" }
@@ -87,6 +87,16 @@ func (g group) harm(a *depend.Analysis, name string, isLarge, isFiltered bool) h
 		return suspect
 	}
 	return harmless
+}
+
+// tableNamed returns the derived table with a name for statements, or an empty one.
+func tableNamed(a *depend.Analysis, sql string) *derive.Table {
+	for _, t := range a.Tables {
+		if t.SQL == sql {
+			return t
+		}
+	}
+	return &derive.Table{Relation: new(derive.Relation)}
 }
 
 // extreme matches the call of max or min.
@@ -108,7 +118,7 @@ func (g group) advice(table string) string {
 	return fmt.Sprintf(lateral, "array_agg(role order by role) as roles", table, "")
 }
 
-// groupsOf returns the groups of a plan, the inner ones first. JoinType is that of the node above.
+// groupsOf returns the groups of a plan, the inner ones first. JoinType belongs to its parent.
 func groupsOf(n *queryplan.Node, joinType string) (all []group) {
 	for i := range n.Plans {
 		all = append(all, groupsOf(&n.Plans[i], n.JoinType)...)

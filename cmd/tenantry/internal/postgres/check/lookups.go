@@ -49,7 +49,7 @@ func (c *check) lookUp(ctx context.Context, conn *pgconn.PgConn, relations *depe
 	}
 	var derived []derive.Unindexed
 	if c.analyzed != nil { // the kind has a query
-		derived = c.analyzed.TableNamed(changed.SQL).Unindexed
+		derived = tableNamed(c.analyzed, changed.SQL).Unindexed
 	}
 	for _, s := range plan.Scans("") {
 		t, err := describeScan(ctx, conn, &s)

@@ -40,13 +40,3 @@ func Analyze(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (*Analysis
 	}
 	return a, nil
 }
-
-// TableNamed returns the derived table with a name for statements, or an empty one.
-func (a *Analysis) TableNamed(sql string) *derive.Table {
-	for _, t := range a.Tables {
-		if t.SQL == sql {
-			return t
-		}
-	}
-	return &derive.Table{Relation: new(derive.Relation)}
-}
