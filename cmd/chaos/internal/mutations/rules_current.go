@@ -24,7 +24,7 @@ func currentMutations() []mutation {
 		{
 			"current-doubt", "C16: after a doubt, a read within the bound does not count",
 			[]edit{always("cache/current.go", "e.Generation == f.generation()")},
-			trial{"many-keys", onTables},
+			unitTest{"cache", "TestCurrentAfterADoubt"},
 		},
 		{
 			"current-switch", "C16: the proof notices a switched address",
