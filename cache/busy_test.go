@@ -207,6 +207,29 @@ func TestEventsNeverPutOffACheck(t *testing.T) {
 	})
 }
 
+func TestInvalidationKeepsTheRecheckOfAnEvent(t *testing.T) {
+	for name, needRecheck := range map[string]func(f *fixture){
+		"the leader does not confirm": func(f *fixture) {
+			rereader{f.tenant.stores.get(f.cost)}.askLeader(f.entry(f.cost, "k"))
+		},
+		"a lower version arrives": func(f *fixture) { f.set("k", "late", 4) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withOld(t, checkingEvents, func(f *fixture) {
+				f.cache.Follow(fixedLeader{})
+				f.load()
+				f.set("k", "granted", 6)
+				f.pass(2 * time.Second)
+				needRecheck(f)
+				f.invalidate(f.cost, "k", 7)
+				f.set("k", "granted", 8)
+				f.pass(1500 * time.Millisecond)
+				f.wantSides(f.cost, "granted provisional event / old")
+			})
+		})
+	}
+}
+
 func TestHonestEventsCostOneCheckInTwoSeconds(t *testing.T) {
 	for _, interval := range []time.Duration{debitInterval, 330 * time.Millisecond} {
 		withOld(t, checkingEvents, func(f *fixture) {

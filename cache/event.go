@@ -255,7 +255,8 @@ func (ev *event) invalidate() {
 		return
 	}
 	d := s.outdated(old)
-	if old.Next == due.Confirm || old.Next == due.Rollback {
+	rechecksEvent := old.Next == due.Recheck && old.Source == table.FromEvent
+	if old.Next == due.Confirm || old.Next == due.Rollback || rechecksEvent {
 		d.Next = old.Next // or events with and without values could put the check off in turns
 	}
 	d.Floor = max(old.HighestVersion(), ev.Version)
