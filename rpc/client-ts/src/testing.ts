@@ -50,7 +50,8 @@ const PRESETS: Record<Preset, Terms> = {
   postgres: { ...SAAS, payer: "tenant" },
 };
 
-interface Decisions {
+/** The section `decisions` of a node's configuration. */
+export interface Decisions {
   payer?: Payer;
   unpriced?: "deny" | "free";
   plan?: boolean;

@@ -51,6 +51,8 @@ export class Fake extends FakeClient {
     return super.setPlan(tenant, permissions, except);
   }
 }
+// A declaration must be able to name the types of each method.
+export const setDecisions = new Fake().setDecisions.bind(new Fake());
 export const standIn: Pick<SmartCRMConsumer, "checkCredits" | "getCreditCost"> = {
   checkCredits: (operation, user, options) => client.allowed(123, operation, user, { ...options }),
   getCreditCost: async (_, options) => (options?.current ? 1 : 2),
