@@ -219,3 +219,40 @@ func TestApplyWithoutLoginOfNodes(t *testing.T) {
 	p.apply("--role node").expect(t, 0, notChecked, "")
 	p.apply("").expect(t, exitUsage, "", "--role")
 }
+
+// "make servers" runs this on PostgreSQL 18, which has virtual columns.
+func TestApplyNotesAVirtualColumn(t *testing.T) {
+	const (
+		addColumn = "alter table members add level int generated always as (id * 2)"
+		addView   = "; create view levels as select org, id, level from members"
+		note      = `column "level" of table "members" is a virtual generated column`
+	)
+	for name, query := range map[string]string{
+		"a value":   "select m.org as tenant, m.id as key, m.level from members m",
+		"a filter":  staffMembers + " where m.level > 2",
+		"the key":   "select m.org as tenant, m.level as key from members m",
+		"in a view": "select l.org as tenant, l.id as key, l.level from levels l",
+		"unused":    staffMembers,
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newOwnedProject(t, query)
+			err := p.server.Exec("postgres", "set role app; "+addColumn+addView)
+			if err != nil && strings.Contains(err.Error(), "syntax error") {
+				t.Skip("this PostgreSQL has no virtual columns")
+			}
+			got := p.apply("--write")
+			if err != nil || got.status != 0 || strings.Contains(got.out, note) == (name == "unused") {
+				t.Fatalf("got %+v, %v", got, err)
+			}
+
+			p.exec("set role app; alter table members drop level cascade; " +
+				addColumn + " stored" + addView)
+			got = p.apply("--write --prune")
+			if got.status != 0 || strings.Contains(got.out, "virtual generated") {
+				t.Fatalf("with a stored column, got %+v", got)
+			}
+			p.exec(`update members set org = org;
+				do $$ begin assert not exists (table tenantry_outbox.outbox); end $$`)
+		})
+	}
+}

@@ -75,6 +75,16 @@ func (d database) problems(ctx context.Context, set *followed, sources []source,
 			all = append(all, source.finding(fmt.Sprintf("table %s: %v", source.Relation, err)))
 		}
 	}
+	for _, k := range set.Kinds() {
+		if s.Format < format4 || len(k.Tables()) == 0 {
+			continue
+		}
+		notes, err := d.virtualColumns(ctx, k)
+		if err != nil {
+			return failure(err)
+		}
+		all = append(all, notes...)
+	}
 	return all
 }
 

@@ -89,3 +89,20 @@ func (d database) uncompared(ctx context.Context, k *kinds.Kind) ([]postgres.Fin
 	})
 	return all, err
 }
+
+// virtualColumns returns a note for each virtual generated column that a kind depends on.
+func (d database) virtualColumns(ctx context.Context, k *kinds.Kind) ([]postgres.Finding, error) {
+	sql := fmt.Sprintf("select relation, unnest(virtual_columns) from %s.needs(%s) order by 1, 2",
+		d.schema, sqltext.Literal(usageOf(k, !k.HasDerivedTables())))
+	var all []postgres.Finding
+	err := d.query(ctx, sql, func(row [][]byte) error {
+		text := fmt.Sprintf("column %q of table %s is a virtual generated column, which no trigger "+
+			"can compare, so each update of the table counts as a change; create the column as stored, "+
+			`and run "tenantry postgres apply FILE --write --prune"`, row[1], row[0])
+		all = append(all, postgres.Finding{
+			Kind: k.Name(), Place: k.Place("postgres.tables"), Text: text, IsNote: true,
+		})
+		return nil
+	})
+	return all, err
+}

@@ -1,7 +1,9 @@
 -- The columns that a kind depends on, for each of its tables. Null stands for all columns, also for
 -- later ones: each update counts. The argument says what the kind's SQL names. The migration and the
--- nodes ask this same function, which locks no table and needs no right.
-create function tenantry_outbox.needs(kind jsonb) returns table (relation text, columns text[])
+-- nodes ask this same function, which locks no table and needs no right. A trigger cannot read a
+-- virtual column, so one of those makes each update count too.
+create function tenantry_outbox.needs(kind jsonb)
+returns table (relation text, columns text[], virtual_columns text[])
 language sql stable set jit = off as $$
   with recursive entry as (
     select e.*, tenantry_outbox.locate(e.relation)::oid as id
@@ -69,15 +71,18 @@ language sql stable set jit = off as $$
     where child <> entry.id and child in (select id from entry))
   select entry.relation,
     case when is_read and not is_whole and is_stored is not false and not exists (select from doubt)
-    then coalesce(names, '{}') end
+    then coalesce(names, '{}') end,
+    virtual_names
   from entry,
     lateral (
       select bool_or(by_query), bool_or(is_whole) from scanned where id = entry.id) as r(is_read, is_whole),
     lateral (
-      select array_agg(attname::text order by attname), bool_and(attnum > 0 and attgenerated <> 'v')
+      select array_agg(attname::text order by attname), bool_and(attnum > 0 and attgenerated <> 'v'),
+        array_agg(attname::text order by attname) filter (where attgenerated = 'v')
       from pg_catalog.pg_attribute
       where attrelid = entry.id and (attname = any(entry.columns)
-        or attnum in (select unnest(numbers) from scanned where id = entry.id))) as c(names, is_stored)
+        or attnum in (select unnest(numbers) from scanned where id = entry.id))
+      ) as c(names, is_stored, virtual_names)
 $$;
 
 -- The SQL for the kinds that an update spares, each after a space. The comparison is by bytes,
