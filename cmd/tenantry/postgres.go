@@ -116,9 +116,9 @@ and rights, row security, scans without an index, tables that no trigger
 watches, keys with different rows, and rows that no node can use. A note is
 something to look at that may be intended.
 
-Try each entry of tables: hide a few real rows from the query, and see whether
-the entry names the items that differ. Where that shows nothing, compare it with
-the entry that "postgres tables" derives.
+Try each mapping in tables: hide a few real rows from the query, and see whether
+the mapping names the items that differ. Where that shows nothing, compare it
+with the one that "postgres tables" derives.
 
 The command changes nothing. It reads rows for a few seconds for each kind.
 

@@ -79,9 +79,9 @@ func (d *draft) update(ctx context.Context, database *postgres.Database, k *kind
 		}
 		return d.setStamp(k, derived.Stamp(k.Query(), k.Tables()))
 	case hasOtherQuery && len(coverage.Lacks) > 0:
-		return fmt.Errorf("the query has changed, and its edited tables name too little; remove tables "+
-			"to derive them again, remove derived to keep them by hand, or write these entries and run "+
-			"the command again:\n  %s", strings.Join(coverage.Lacks, "\n  "))
+		return fmt.Errorf("the query has changed, and its edited tables would miss changes; remove "+
+			"tables to derive them again, remove derived to keep them by hand, or write these mappings "+
+			"and run the command again:\n  %s", strings.Join(coverage.Lacks, "\n  "))
 	case hasOtherQuery:
 		d.remark(k, "keeps its tables, which are edited, and fit the changed query")
 		for _, note := range coverage.NewNotes {
@@ -89,7 +89,7 @@ func (d *draft) update(ctx context.Context, database *postgres.Database, k *kind
 		}
 		return d.setStamp(k, k.Stamp().WithQuery(k.Query()))
 	case len(coverage.Lacks) > 0:
-		d.remark(k, "keeps its tables, which name less than the derived ones, and may miss changes; "+
+		d.remark(k, "keeps its tables, which may miss changes that the derived ones cover; "+
 			"remove them to derive them again, or write %s", strings.Join(coverage.Lacks, ", "))
 	default:
 		d.remark(k, "keeps its tables; remove them to derive them again")
@@ -108,7 +108,7 @@ func (d *draft) setTables(k *kinds.Kind, derived *depend.Derivation) error {
 	}
 	if err := d.apply(k, edit); err != nil {
 		return fmt.Errorf("cannot add its tables to %s; put these lines beside the query, and remove "+
-			"its other entries:\ntables:\n  %s\nderived: %s", d.file, strings.Join(lines, "\n  "), stamp)
+			"its other mappings:\ntables:\n  %s\nderived: %s", d.file, strings.Join(lines, "\n  "), stamp)
 	}
 	d.hasNewTables = true
 	if len(k.Tables()) > 0 {

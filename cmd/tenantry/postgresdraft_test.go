@@ -201,9 +201,9 @@ func TestTablesWithoutAStamp(t *testing.T) {
 
 	p.removeStamp()
 	p.edit(plain, recursive)
-	p.expectNoChange(0, "name less than the derived ones")
+	p.expectNoChange(0, "may miss changes that the derived ones cover")
 	p.exec(p.run("postgres migration").out)
-	if got := p.run("postgres check"); !strings.Contains(got.out, "entry of table roles") {
+	if got := p.run("postgres check"); !strings.Contains(got.out, "mapping of table roles") {
 		t.Errorf("the check does not warn: %+v", got)
 	}
 	p.server.Stop()
@@ -264,7 +264,7 @@ func TestTablesInTwoFiles(t *testing.T) {
 
 	override := fmt.Sprintf("    other: {postgres: {query: %q}}\n", plainMembers+andStaff)
 	p.edit("    user:", override+"    user:")
-	p.expectNoChange(exitNegative, "remove its other entries")
+	p.expectNoChange(exitNegative, "remove its other mappings")
 }
 
 func TestUncoveredClockInAViewFailsTheCheck(t *testing.T) {

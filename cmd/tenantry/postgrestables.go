@@ -25,18 +25,18 @@ func postgresTablesCommand() *cobra.Command {
 		Long: `Print the file again, with the tables and times that each query needs. All
 other text stays. If those queries are in kinds.file, print that file.
 
-Run the command after each change of a query or its views. It marks its entries
+Run the command after each change of a query or its views. It marks its mappings
 with the stamp "derived", and replaces them when they are outdated. It keeps
-entries that you wrote or edited, and says if they name too little.
+mappings that you wrote or edited, and says if they would miss changes.
 
-Where a query shows no path from a table to the tenant or the key, the entry
-names more, and a comment says what that costs.
+Where a query shows no path from a table to the tenant or the key, the mapping
+covers more items, and a comment says what that costs.
 
 The command reads only the catalog, so it works before the migration.
 "postgres apply --write" runs both.
 
-The exit status is 1 if a query fails or cannot be followed, or if edited entries
-do not fit a changed query. It is 3 if the database is unreachable.`,
+The exit status is 1 if a query fails or cannot be followed, or if edited
+mappings do not fit a changed query. It is 3 if the database is unreachable.`,
 		Example: "  tenantry postgres tables --config tenantry.yaml --write",
 		Args:    requiredFile("config"),
 	}

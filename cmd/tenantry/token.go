@@ -32,13 +32,13 @@ func tokenNewCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "new --name NAME --tenants LIST [FILE]",
 		Short: "Create a token",
-		Long: `Create a token. Print it once, with its entry for the file of auth.tokens_file.
+		Long: `Create a token. Print it once, with its record for the file of auth.tokens_file.
 
-With --file, add the entry to the file and print only the token. The file has a
+With --file, add the record to the file and print only the token. The file has a
 hash of the token, so nobody can read the token from it.`,
 		Example: `  tenantry token new --name crm-backend --tenants '123,acme-*'
 
-  # Add the entry to the file, and keep the token in another one
+  # Add the record to the file, and keep the token in another one
   tenantry token new --name ops --tenants '*' --scope admin --expires 90d \
     --file tokens.yaml > ops.token`,
 		Args: argsAndFile(0, "file"),
@@ -50,7 +50,7 @@ hash of the token, so nobody can read the token from it.`,
 	f.StringVar(&t.Scope, "scope", "read", "read, or admin to also list, invalidate, drop, and drain")
 	f.StringVar(&expires, "expires", "",
 		"`TIME` at which the token expires, such as 90d or 2027-06-30 (default: never)")
-	f.StringVar(&file, "file", "", "tokens `FILE` that gets the entry")
+	f.StringVar(&file, "file", "", "tokens `FILE` that gets the record")
 	_, _ = c.MarkFlagRequired("name"), c.MarkFlagRequired("tenants")
 	c.RunE = func(c *cobra.Command, _ []string) (err error) {
 		if t.Expires, err = tokens.ParseExpires(expires, time.Now()); err != nil {

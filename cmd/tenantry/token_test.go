@@ -22,7 +22,7 @@ func TestTokenNew(t *testing.T) {
 	tenantry("", "token", "check", pasted, "--token-file", file(t, "token", token)).
 		expect(t, 0, "- name: crm-backend\n", "")
 	tenantry(token+"x", "token", "check", pasted, "--token-file", "-").
-		expect(t, 1, "", "no entry for this token")
+		expect(t, 1, "", "no record of this token")
 
 	for _, test := range []struct{ args, errs string }{
 		{"--tenants a", "name"},

@@ -44,7 +44,7 @@ func tokenCheckCommand() *cobra.Command {
 file with the token.
 
 For a tokens file, report every mistake at once, each with its line and key.
-With --token-file, also show the entry of a token.
+With --token-file, also show the record of a token.
 
 With auth.mode jwt, get the keys and judge a token as a node does. Show its
 tenants and its scope, or why it is refused. The token comes from --token-file,
@@ -148,7 +148,7 @@ func (t *tokenCheck) checkFile(c *cobra.Command, file string) error {
 func checkEntry(c *cobra.Command, f *tokens.File, token string) error {
 	entry := f.Find(token)
 	if entry == nil {
-		return &exitError{exitNegative, errors.New("the file has no entry for this token")}
+		return &exitError{exitNegative, errors.New("the file has no record of this token")}
 	}
 	fmt.Fprint(c.OutOrStdout(), entry.Entry(""))
 	if entry.Expired(time.Now()) {

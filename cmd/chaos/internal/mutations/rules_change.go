@@ -10,7 +10,7 @@ func changeMutations() []mutation {
 	const command, node = "cmd/tenantry", "cmd/tenantry/internal/node"
 	return []mutation{
 		{
-			"stamp-outlived", "C14: derived entries that name too little give no proof",
+			"stamp-outlived", "C14: derived entries that would miss changes give no proof",
 			[]edit{never(outboxPackage+"/coverage.go", "len(found.Lacks) > 0")},
 			trial{nemesis.ReplacedView, func(s *engine.Settings) {
 				onTables(s)

@@ -268,7 +268,7 @@ func (i *injection) upgradeFrom(ctx context.Context, format int) error {
 const (
 	// BrokenReload hands the nodes a query that cannot serve. No decision may fail.
 	BrokenReload = "broken-reload"
-	// ReplacedView makes a stamped entry name too little. It needs [testbed.Config.View].
+	// ReplacedView makes a stamped entry miss changes. It needs [testbed.Config.View].
 	ReplacedView = "replaced-view"
 )
 

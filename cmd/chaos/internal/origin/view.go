@@ -14,7 +14,7 @@ const (
 	plainView = `create or replace view shown_costs as
 		select org, name, n, version, ends_at from costs c`
 	// parentView lets a row of a parent organization hide a cost. It needs no other table or column,
-	// so only a new derivation shows that the entry of costs names too little.
+	// so only a new derivation shows that the entry of costs misses changes.
 	parentView = plainView + `
 		where not exists (select from costs p where p.org = 'parent-' || c.org and p.name = c.name)`
 	// restoreView undoes parentView, and changes no item. It leaves the plain view alone, because

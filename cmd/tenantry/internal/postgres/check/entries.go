@@ -93,14 +93,14 @@ func (c *check) entry(ctx context.Context, conn *pgconn.PgConn, j depend.Judgmen
 
 	switch like := j.Likeness; {
 	case missed != "":
-		c.addAt(j.Given, "a row of table %s changes %s, but its entry does not name that item; write %s",
+		c.addAt(j.Given, "a row of table %s changes %s, but its mapping misses that item; write %s",
 			j.Table.SQL, missed, j.Right)
 	case like == depend.Mistaken, like == depend.Differs && !isTried:
-		c.addAt(j.Given, "the entry of table %s does not follow from the query, so changes may stay "+
+		c.addAt(j.Given, "the mapping of table %s does not follow from the query, so changes may stay "+
 			"unseen; write %s", j.Table.SQL, j.Right)
 	case like > depend.Copied, like == depend.Copied && !isTried:
-		c.noteAt(j.Given.Place, "cannot confirm that the entry of table %s names each changed item; "+
-			"it may name less than the derived one: %s", j.Table.SQL, j.Right)
+		c.noteAt(j.Given.Place, "cannot confirm that the mapping of table %s names each changed item; "+
+			"it may miss changes that the derived one covers: %s", j.Table.SQL, j.Right)
 	}
 	return nil
 }

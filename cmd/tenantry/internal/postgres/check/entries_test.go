@@ -33,7 +33,7 @@ func TestCheckOfEntries(t *testing.T) {
 		usersEntry = "auth.users: {tenant: " + usersTeams + "), key: changed.id}"
 		byID       = "seats: {tenant: changed.team, key: changed.id}"
 
-		misses, differs, unsure = "does not name that item", "does not follow", "cannot confirm"
+		misses, differs, unsure = "misses that item", "does not follow", "cannot confirm"
 	)
 	cases := []struct{ query, entry, right, empty, filled string }{
 		{plain, seatsEntry, "", "", ""},

@@ -45,7 +45,7 @@ func TestCheckOfNullTenants(t *testing.T) {
 	const (
 		teams = "teams: {tenant: changed.id}, "
 
-		misses, differs, unsure = "does not name that item", "does not follow", "cannot confirm"
+		misses, differs, unsure = "misses that item", "does not follow", "cannot confirm"
 	)
 	lacking := func(entry string) string { return strings.Replace(entry, ", null_tenant: all", "", 1) }
 	cases := []struct{ query, entries, right, empty, filled string }{

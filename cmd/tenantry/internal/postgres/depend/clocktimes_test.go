@@ -135,8 +135,7 @@ func TestDerivedTimes(t *testing.T) {
 			for i, d := range both {
 				e := d.Entries[0]
 				_, got, _ := strings.Cut(strings.TrimSuffix(e.String(), "]}"), "times: [")
-				isNew := strings.ContainsAny(got, "+-") || strings.Contains(got, "each")
-				if strings.Contains(strings.Join(e.Notes, " "), "0.4.0 refuse") != isNew {
+				if namesRelease(e.Notes) {
 					t.Errorf("%s has the notes %q", &e, e.Notes)
 				}
 				if len(d.Uncovered) > 0 {

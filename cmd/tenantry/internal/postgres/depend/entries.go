@@ -218,9 +218,6 @@ func (e *Entry) addTime(t kinds.Time) {
 	if i, isKnown := slices.BinarySearchFunc(e.Times, t, kinds.Time.Compare); !isKnown {
 		e.Times = slices.Insert(e.Times, i, t)
 	}
-	if !t.IsBare() {
-		e.note("Its times need the migration of 0.5.0 or later, and nodes of 0.4.0 refuse them.")
-	}
 	switch column := e.relation.Column(t.Column); {
 	case t.Period != "":
 		e.note("At the start of %s, all tenants read the whole kind again.", t)
@@ -247,10 +244,9 @@ func (d *Derivation) markUnowned() {
 func (e *Entry) noteCost(isPerTenant bool) {
 	switch {
 	case e.NullIsAll && e.isNarrowed():
-		e.note("Only a row for which the entry selects NULL concerns all tenants.")
+		e.note("Only a row for which the mapping selects NULL concerns all tenants.")
 	case e.NullIsAll:
-		e.note("A row whose tenant is NULL concerns all tenants. null_tenant needs the migration of " +
-			"0.5.0 or later, and nodes of 0.4.0 refuse the key.")
+		e.note("A row whose tenant is NULL concerns all tenants.")
 	}
 	switch {
 	case e.function != "":

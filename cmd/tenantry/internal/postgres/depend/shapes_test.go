@@ -1,6 +1,7 @@
 package depend_test
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -39,7 +40,8 @@ func wantEntries(t *testing.T, queriesByEntry map[string][]string) {
 				var got []string
 				for _, e := range d.Entries {
 					got = append(got, e.String())
-					if strings.Contains(strings.Join(e.Notes, " "), "0.4.0 refuse") != e.NullIsAll {
+					explainsNull := strings.Contains(strings.Join(e.Notes, " "), "NULL concerns all")
+					if explainsNull != e.NullIsAll || namesRelease(e.Notes) {
 						t.Errorf("%s has the notes %q", &e, e.Notes)
 					}
 				}
@@ -170,4 +172,9 @@ func TestNewestRowKeepsItsTenant(t *testing.T) {
 		},
 		"legacy: {}": {strings.ReplaceAll(newestSub, "subs", "legacy")},
 	})
+}
+
+// namesRelease reports whether a note would tell a new user about an older release.
+func namesRelease(notes []string) bool {
+	return slices.ContainsFunc(notes, regexp.MustCompile(`\d\.\d+\.\d`).MatchString)
 }

@@ -24,7 +24,7 @@ func (u Unindexed) Remedy() string {
 	sql := u.column.SQL
 	switch {
 	case u.IsCast && !fixedText.MatchString(u.column.Family):
-		return fmt.Sprintf("remove the look-up from the entry, or join columns of the same type: "+
+		return fmt.Sprintf("remove the look-up from the mapping, or join columns of the same type: "+
 			"no index of %s can have %s::text", u.Table.SQL, sql)
 	case u.IsCast:
 		sql = "(" + sql + "::text)"

@@ -86,7 +86,7 @@ func (d database) inspect(ctx context.Context, set *followed, s *status,
 		c.problems = []postgres.Finding{{Text: fmt.Sprintf("the owner of the functions in %s may not "+
 			"write to its tables; give all objects of that schema the same owner", d.schema)}}
 	}
-	c.problems = slices.Concat(c.problems, problemsOf(triggers, set.rules), hidden)
+	c.problems = slices.Concat(c.problems, problemsOf(triggers, set.rules, s.Format), hidden)
 	for _, k := range set.Kinds() {
 		if s.Format < format3 || len(k.Tables()) == 0 {
 			continue
@@ -137,7 +137,11 @@ func (d database) triggers(ctx context.Context, format int) (all []trigger, err 
 }
 
 // problemsOf returns what the triggers lack for the rules.
-func problemsOf(triggers []trigger, rules []rule) (all []postgres.Finding) {
+func problemsOf(triggers []trigger, rules []rule, format int) (all []postgres.Finding) {
+	remedy := migrate
+	if format < format3 {
+		remedy = "when no node of 0.4.0 or older is left, " + migrate
+	}
 	for _, r := range rules {
 		var problem string
 		i := slices.IndexFunc(triggers, func(t trigger) bool { return t.namesLike(&r) })
@@ -157,11 +161,10 @@ func problemsOf(triggers []trigger, rules []rule) (all []postgres.Finding) {
 				triggers[i].Unlogged, migrate)
 		case !containsAll(triggers[i].Times, r.Times): // more do no harm, so a migration can go first
 			problem = fmt.Sprintf("the migration in the database lacks times [%s] of table %s for kind "+
-				"%s; when no node of 0.4.0 or older is left, %s", strings.Join(r.Times, ", "), r.Relation,
-				r.Kind, migrate)
+				"%s; %s", strings.Join(r.Times, ", "), r.Relation, r.Kind, remedy)
 		case r.NullIsAll && !triggers[i].NullIsAll:
 			problem = fmt.Sprintf("the migration in the database lacks null_tenant: all of table %s for "+
-				"kind %s; when no node of 0.4.0 is left, %s", r.Relation, r.Kind, migrate)
+				"kind %s; %s", r.Relation, r.Kind, remedy)
 		}
 		if problem != "" {
 			all = append(all, r.finding(problem))

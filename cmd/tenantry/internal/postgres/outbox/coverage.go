@@ -45,7 +45,7 @@ func (d database) cover(ctx context.Context, k *kinds.Kind) coverage {
 	switch {
 	case !k.HasDerivedTables():
 		for _, entry := range found.Lacks {
-			c.warnings = append(c.warnings, "it names less than the derived entry "+entry)
+			c.warnings = append(c.warnings, "it covers fewer changes than the derived mapping "+entry)
 		}
 		if found.Obstacle != "" && !found.IsUnclear {
 			c.warnings = append(c.warnings, found.Obstacle)
@@ -54,7 +54,7 @@ func (d database) cover(ctx context.Context, k *kinds.Kind) coverage {
 		c.problem = fmt.Sprintf("cannot derive the tables of kind %s: %v", k.Name(),
 			postgres.Explain(err))
 	case len(found.Lacks) > 0:
-		c.problem = fmt.Sprintf("the derived tables of kind %s name too little, because a view, a "+
+		c.problem = fmt.Sprintf("the derived tables of kind %s would miss changes, because a view, a "+
 			"function, or a table has changed; %s; the query now needs %s", k.Name(), kinds.DeriveAgain,
 			strings.Join(found.Lacks, ", "))
 	case found.Obstacle != "":
@@ -84,7 +84,7 @@ func (d database) addCoverage(ctx context.Context, c, last *catalog, k *kinds.Ki
 	}
 }
 
-// followCoverage warns about entries that have begun to name too little. It doubts a kind whose
+// followCoverage warns about entries that have begun to miss changes. It doubts a kind whose
 // problem has ended, because its values may have missed changes meanwhile.
 func (p *prover) followCoverage(last, now *catalog) {
 	for kind, c := range now.coverage {

@@ -75,10 +75,10 @@ func TestReplacedViewOutdatesDerivedTables(t *testing.T) {
 		r.migrateTo(derive("table seated"))
 		n := r.node()
 		r.exec(seatsView + condition)
-		n.expectNoProof("name too little")
+		n.expectNoProof("would miss changes")
 		r.migrate()
 		n.expectNoProof("tenantry postgres tables")
-		if got := r.check(); !strings.Contains(got, "name too little") {
+		if got := r.check(); !strings.Contains(got, "would miss changes") {
 			t.Errorf("%s: the check finds %q", condition, got)
 		}
 
@@ -133,7 +133,7 @@ func TestNewKeyRestoresTheProof(t *testing.T) {
 		"where id in (select max(id) from seats group by org)"))
 	n := r.node()
 	r.exec("alter table seats drop constraint seats_pkey, add note text")
-	n.expectNoProof("name too little")
+	n.expectNoProof("would miss changes")
 	n.take()
 	r.exec("create unique index on seats (id)")
 	n.catalog.expires = n.catalog.expires.Add(-coverageRetry - time.Second)
@@ -158,7 +158,7 @@ func TestTablesByHandOnlyWarn(t *testing.T) {
 		}{{ownSeats, 0}, {parentSeats, 1}, {parentSeats, 1}, {ownSeats + " and ends_at > now()", 2}} {
 			r.exec(seatsView + step.condition)
 			n.expect("*/k")
-			got := strings.Count(log.String(), "names less than the derived entry seats")
+			got := strings.Count(log.String(), "fewer changes than the derived mapping seats")
 			if got != step.warnings {
 				t.Errorf("%s: want %d warnings, got\n%s", step.condition, step.warnings, &log)
 			}
@@ -228,7 +228,7 @@ func TestDerivedCoverage(t *testing.T) {
 			}
 			app.exec(r.migration())
 			if err := n.try(); err != nil {
-				refused += strings.Count(err.Error(), "name too little")
+				refused += strings.Count(err.Error(), "would miss changes")
 				continue
 			}
 			kept++

@@ -45,7 +45,7 @@ func (a *applier) installedRules(ctx context.Context) (all []installedRule, err 
 		return nil, err
 	}
 	for i, r := range all {
-		entry := kinds.Table{Unowned: r.Unowned, Place: "an earlier file (--prune removes its entries)"}
+		entry := kinds.Table{Unowned: r.Unowned, Place: "an earlier file (--prune removes its mappings)"}
 		entry.Columns, _ = sqltext.Changed(r.Tenant + ", " + r.Key) // their file has passed this
 		for _, name := range r.Times {
 			if slices.Contains(r.TimeColumns, name) { // see timeNames
@@ -141,5 +141,5 @@ func (r *rule) describe() string {
 		parts = append(parts, "key: "+r.Key)
 	}
 	entry := strings.Join(strings.Fields(strings.Join(parts, ", ")), " ")
-	return fmt.Sprintf("the entry %s: {%s} of kind %s", r.Relation, entry, r.Kind)
+	return fmt.Sprintf("the mapping %s: {%s} of kind %s", r.Relation, entry, r.Kind)
 }
