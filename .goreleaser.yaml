@@ -1,10 +1,12 @@
-# "goreleaser release" publishes the tag of the current commit. CONTRIBUTING.md has the steps. "make
-# packages" and "make image" check this file without GoReleaser.
+# "goreleaser release" publishes the tag of the current commit. CONTRIBUTING.md has the steps.
+# This file needs GoReleaser 2.12 or newer, for dockers_v2. "make snapshot" tries it.
 version: 2
 project_name: tenantry
 
 before:
-  hooks: [make release-files]
+  hooks:
+    - make release-files
+    - sh -c 'GOBIN="$PWD/bin" go install github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0'
 
 builds:
   - main: ./cmd/tenantry
@@ -38,6 +40,7 @@ nfpms:
       - {src: deploy/systemd/tenantry.service, dst: /usr/lib/systemd/system/tenantry.service}
       - {src: deploy/tenantry.example.yaml, dst: /usr/share/doc/tenantry/}
       - {src: docs/*.md, dst: /usr/share/doc/tenantry/docs/}
+      - {src: deploy/monitoring/alerts.yaml, dst: /usr/share/doc/tenantry/deploy/monitoring/}
       - {src: bin/LICENSES, dst: /usr/share/doc/tenantry/copyright}
       - {src: bin/completions/tenantry.bash, dst: /usr/share/bash-completion/completions/tenantry}
       - {src: bin/completions/_tenantry, dst: /usr/share/zsh/vendor-completions/_tenantry}
@@ -45,7 +48,7 @@ nfpms:
 
 dockers_v2:
   - images: [ghcr.io/tenantry/tenantry]
-    tags: ["{{.Version}}", latest]
+    tags: ["{{.Version}}", "{{if not .Prerelease}}latest{{end}}"]
     dockerfile: deploy/Dockerfile
     build_args: {VERSION: "{{.Summary}}", COMMIT: "{{.FullCommit}}"}
     extra_files: [Makefile, go.mod, go.sum, cache, cluster, cmd, deploy/release/licenses, proto,
@@ -54,9 +57,13 @@ dockers_v2:
 sboms:
   - artifacts: binary
     documents: ["{{.ArtifactName}}_{{.Os}}_{{.Arch}}.cdx.json"]
-    cmd: go
-    args: [run, github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0, app, -json,
-      -licenses, -main, cmd/tenantry, -output, $document, .]
+    # The command runs in dist, and inherits no variable of Go.
+    cmd: ../bin/cyclonedx-gomod
+    args: [app, -json, -licenses, -main, cmd/tenantry, -output, $document, ..]
+    env: ["GOOS={{.Os}}", "GOARCH={{.Arch}}", CGO_ENABLED=0, GOFLAGS=-tags=grpcnotrace,
+      GOTOOLCHAIN=go1.27.5]
+
+release: {prerelease: auto} # a release candidate does not become the latest release
 
 checksum: {name_template: checksums.txt}
 changelog: {disable: true} # CHANGELOG.md is written for readers

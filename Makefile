@@ -60,6 +60,7 @@ NGINX := $(firstword $(wildcard /usr/sbin/nginx) nginx):nginx
 HAPROXY := /usr/sbin/haproxy:haproxy
 RAILS := $(foreach g,railties activerecord pg redis,/usr/share/doc/ruby-$(g):ruby-$(g))
 GOLANGCI_LINT := go tool -modfile=.ci/tools/golangci.mod golangci-lint
+GORELEASER := go run github.com/goreleaser/goreleaser/v2@v2.18.2
 # The packages for "go fix". One program predates its rules.
 FIXED := $$(go list ./... | grep -v /client-checks/protocols/redis)
 
@@ -159,8 +160,10 @@ race: ## Run the short tests under the race detector, also for chaos (needs a C 
 	@bash .ci/race $(TEST_TIMEOUT) $(PACKAGES) ./cmd/chaos/... ./cmd/internal/...
 
 .PHONY: servers
-servers: ## Run the tests of the bus on Redis 8.8 and Valkey 9.1 (needs micromamba)
-	@bash .ci/servers $(GO_TEST) -count 1 ./subscriber/...
+servers: build ## Test on Redis 8.8, Valkey 9.1, and PostgreSQL 14 and 18 (needs micromamba)
+	@bash .ci/prepare-tests ip:iproute2 openssl prometheus $(POOLERS)
+	@bash rpc/client-ts/build
+	@AS_ROOT='$(AS_ROOT)' bash .ci/servers $(GO_TEST) -count 1
 
 .PHONY: fuzz
 fuzz: ## Run every fuzz target for FUZZTIME (5s)
@@ -204,7 +207,7 @@ guides: ## Install the last commit, run its demo, and follow the guides (needs r
 
 .PHONY: postgres-guide
 postgres-guide: build ## Follow the README's set-up, docs/postgres.md, and the recipes (needs root or sudo)
-	@bash .ci/prepare-tests ip:iproute2 $(POSTGRES)
+	@bash .ci/prepare-tests ip:iproute2 openssl prometheus $(POSTGRES)
 	@bash rpc/client-ts/build
 	@AS_ROOT='$(AS_ROOT)' bash cmd/tenantry/acceptance/guides/postgres
 	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
@@ -292,6 +295,12 @@ deb: release-files ## Build bin/tenantry.deb
 packages: release-files ## Check the .deb, the systemd unit, and the release configuration
 	@bash .ci/prepare-tests ip:iproute2 jq systemd-analyze:systemd
 	@bash deploy/checks/packages
+
+.PHONY: snapshot
+snapshot: ## Let GoReleaser build a release into dist, without the image, and check its files
+	@bash .ci/prepare-tests jq
+	$(GORELEASER) release --snapshot --clean --skip docker --timeout 1h
+	@bash deploy/checks/snapshot
 
 .PHONY: chart
 chart: build ## Check the Helm chart, and run nodes as its pods would
