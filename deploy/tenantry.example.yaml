@@ -60,7 +60,7 @@ cluster:
     # authorities that sign the nodes' certificates
     ca: ""
 
-# distribution of tenants; must be the same on every node
+# distribution of tenants; all but replicas must be the same on every node
 ring:
   # number of partitions; should be prime
   partitions: 4099

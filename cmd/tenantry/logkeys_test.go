@@ -53,10 +53,12 @@ func TestLogKeys(t *testing.T) {
 	if diff := cmp.Diff(sorted(keys), sorted(documented)); diff != "" {
 		t.Errorf("keys in the code (-), and in docs/operations.md (+):\n%s", diff)
 	}
-	for _, m := range regexp.MustCompile("(?m)^\\| `([^`]+)` \\| (?:info|warn|error)").
-		FindAllStringSubmatch(string(page), -1) {
-		if !messages[m[1]] {
-			t.Errorf("docs/operations.md: no code logs %q", m[1])
+	row := regexp.MustCompile(`(?m)^\|[^|]+\| (info|warn|error)`)
+	for _, cells := range row.FindAllString(string(page), -1) {
+		for _, m := range span.FindAllStringSubmatch(cells, -1) {
+			if !messages[m[1]] {
+				t.Errorf("docs/operations.md: no code logs %q", m[1])
+			}
 		}
 	}
 }

@@ -87,7 +87,10 @@ func TestAlerts(t *testing.T) {
 		t.Fatal(err)
 	}
 	known := metricLabels(t)
-	sections := []string{"runbook", "an-answer-was-wrong", "after-a-restore"}
+	sections := []string{
+		"runbook", "messages-of-readyz", "not-ready", "degraded", "no-proof", "errors-of-the-database",
+		"postgresql-is-down", "an-answer-was-wrong", "after-a-restore",
+	}
 	for _, rule := range rules.Groups[0].Rules {
 		checkNames(t, rule.Alert, rule.Expr, known)
 		section := strings.ToLower(rule.Alert)

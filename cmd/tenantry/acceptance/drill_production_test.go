@@ -64,10 +64,7 @@ func newProduction(t *testing.T) *production {
 	p.exec(guide("-- schema.sql") + guide("-- more.sql") + nodetest.ReadTestdata(t, "drill/rows.sql"))
 
 	start, _, _ := strings.Cut(guide("# tenantry.yaml"), "    user-status:")
-	p.config = start + guide("# more.yaml") + guide("# production.yaml") + `
-auth: {mode: tokens, tokens_file: tokens.yaml}
-tls: {cert: node.pem, key: node.key}
-`
+	p.config = start + guide("# more.yaml") + guide("# production.yaml") + guide("# access.yaml")
 	s := &p.secrets
 	s.folder = t.TempDir()
 	s.authority = tlstest.NewAuthority(s.folder)

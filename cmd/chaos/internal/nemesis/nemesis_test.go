@@ -11,7 +11,7 @@ import (
 )
 
 func TestFaultsAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/testing.md")
+	page, err := os.ReadFile("../../README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,7 +19,7 @@ func TestFaultsAreDocumented(t *testing.T) {
 		names := Names(&testbed.Config{Nodes: 2, Redis: redis, Grace: time.Minute})
 		for _, name := range append(names, namesOf(postgresFaults())...) {
 			if !strings.Contains(string(page), "`"+name+"`") {
-				t.Errorf("docs/testing.md does not name %s", name)
+				t.Errorf("cmd/chaos/README.md does not name %s", name)
 			}
 		}
 	}

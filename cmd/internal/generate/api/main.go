@@ -29,10 +29,11 @@ const (
 	onlyForNodes = "Only for nodes"
 )
 
-// services are in the order of the page. PeerService is missing, because only nodes call it.
+// services are in the order of the page. PeerService and SessionService are missing, because only
+// nodes and libraries call them.
 var services = []string{
-	"CacheService", "EntitlementService", "DecisionService", "KeyService", "SessionService",
-	"ClusterService", "AuditService",
+	"CacheService", "EntitlementService", "DecisionService", "KeyService", "ClusterService",
+	"AuditService",
 }
 
 func main() {

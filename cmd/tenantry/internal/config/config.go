@@ -15,7 +15,7 @@ type Config struct {
 	Listen    Listen    `yaml:"listen" doc:"addresses to listen on"`
 	Advertise Advertise `yaml:"advertise" doc:"addresses under which other nodes reach this one"`
 	Cluster   Cluster   `yaml:"cluster" doc:"membership and its timeouts"`
-	Ring      Ring      `yaml:"ring" doc:"distribution of tenants; must be the same on every node"`
+	Ring      Ring      `yaml:"ring" doc:"distribution of tenants; all but replicas must be the same on every node"`
 	Redis     Redis     `yaml:"redis" doc:"the bus that carries change events"`
 	Coherence Coherence `yaml:"coherence" doc:"how fresh a FRESH answer is"`
 	Origin    Origin    `yaml:"origin" doc:"the authoritative service"`

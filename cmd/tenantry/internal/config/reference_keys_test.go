@@ -85,13 +85,13 @@ func typeText(t reflect.Type) string {
 	case time.Duration:
 		return "duration"
 	case kinds.Overrides:
-		return "mapping of kinds"
+		return "map of kinds"
 	case strictyaml.Texts:
 		return "text or list"
 	case Route:
 		return "route"
 	case kinds.Headers:
-		return "mapping of headers"
+		return "map of headers"
 	}
 	switch t.Kind() {
 	case reflect.Pointer:
@@ -99,7 +99,7 @@ func typeText(t reflect.Type) string {
 	case reflect.Slice:
 		return "list of " + typeText(t.Elem())
 	case reflect.Map:
-		return "mapping of tenants"
+		return "map of tenants"
 	case reflect.Bool:
 		return "`true`, `false`"
 	case reflect.Int:
