@@ -113,7 +113,7 @@ func TestCheckOfEntries(t *testing.T) {
 				want = c.filled
 			}
 			for _, f := range found {
-				if strings.Contains(f.Text, "entry") || strings.Contains(f.Text, "fails") {
+				if strings.Contains(f.Text, "mapping") || strings.Contains(f.Text, "fails") {
 					got += f.Text
 					if f.IsNote != (want == unsure) {
 						t.Errorf("%s: the note is %t", f.Text, f.IsNote)

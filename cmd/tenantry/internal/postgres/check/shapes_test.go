@@ -93,7 +93,7 @@ func TestCheckOfNullTenants(t *testing.T) {
 				want = c.filled
 			}
 			for _, f := range found {
-				if strings.Contains(f.Text, "entry") || strings.Contains(f.Text, "fails") {
+				if strings.Contains(f.Text, "mapping") || strings.Contains(f.Text, "fails") {
 					got += f.Text
 				}
 			}

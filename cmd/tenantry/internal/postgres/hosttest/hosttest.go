@@ -32,10 +32,14 @@ func New(t *testing.T, sql string, serverSettings ...string) *Host {
 	return h
 }
 
-// Exec runs SQL as the superuser.
+// Exec runs SQL as the superuser. It skips a test that needs ICU on a server built without it.
 func (h *Host) Exec(sql string) {
 	h.Helper()
-	Must(h.T, h.Server.Exec("postgres", sql))
+	err := h.Server.Exec("postgres", sql)
+	if err != nil && strings.Contains(err.Error(), "ICU is not supported in this build") {
+		h.Skip(err)
+	}
+	Must(h.T, err)
 }
 
 // Derive returns the tables of a query.
