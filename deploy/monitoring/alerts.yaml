@@ -9,7 +9,7 @@
 groups:
 - name: tenantry
   rules:
-  # Symptoms
+  # Symptoms. A rate over five minutes stays high after a repair, so "unless" looks at the last two.
   - alert: TenantryDown
     # A node that does not answer Prometheus counts as not ready.
     expr: |
@@ -29,6 +29,11 @@ groups:
         method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)"}[5m]))
       / sum by (namespace, service, job) (rate(tenantry_requests_total{
         method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)"}[5m])) > 0.02
+      unless sum by (namespace, service, job) (rate(tenantry_requests_total{
+        code=~"unavailable|deadline_exceeded|internal|unknown",
+        method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)"}[2m]))
+      / sum by (namespace, service, job) (rate(tenantry_requests_total{
+        method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)"}[2m])) < 0.002
     for: 5m
     labels: {severity: page}
     annotations:
@@ -52,20 +57,28 @@ groups:
       runbook_url: docs/runbook.md#tenantryrequestsrefused
 
   - alert: TenantryDecisionsStale
+    # After max_stale, stale yeses become errors. Those count too, until TenantryRequestsFail fires.
     expr: |
       sum by (namespace, service, job) (rate(tenantry_stale_yeses_total[3m]))
       / sum by (namespace, service, job) (rate(tenantry_decisions_total{outcome!="no"}[3m])) > 0.5
+      or clamp_max(
+        (sum by (namespace, service, job) (rate(tenantry_stale_yeses_total[3m]))
+          + sum by (namespace, service, job) (rate(tenantry_decisions_total{outcome="error"}[3m])))
+        / sum by (namespace, service, job) (rate(tenantry_decisions_total{outcome!="no"}[3m])), 1) > 0.5
+      and sum by (namespace, service, job) (increase(tenantry_stale_yeses_total[8m])) > 0
     for: 5m
     labels: {severity: page}
     annotations:
       summary: Most permitted requests get a stale yes, which middleware and gateways refuse
-      description: "{{ $value | humanizePercentage }} of the yeses in {{ $labels.job }} are stale."
+      description: "{{ $value | humanizePercentage }} of the yeses in {{ $labels.job }} are stale, or have become errors."
       runbook_url: docs/runbook.md#tenantrydecisionsstale
 
   - alert: TenantryAnswersStale
     expr: |
       sum by (namespace, service, job) (rate(tenantry_reads_total{result=~"stale|failed"}[5m]))
       / sum by (namespace, service, job) (rate(tenantry_reads_total[5m])) > 0.05
+      unless sum by (namespace, service, job) (rate(tenantry_reads_total{result=~"stale|failed"}[2m]))
+      / sum by (namespace, service, job) (rate(tenantry_reads_total[2m])) < 0.005
     for: 10m
     labels: {severity: page}
     annotations:
@@ -77,6 +90,8 @@ groups:
     expr: |
       histogram_quantile(0.99, sum by (namespace, service, job, le) (rate(tenantry_request_seconds_bucket{
         method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)|/api/(history|audit-logs)/.*"}[5m]))) > 0.5
+      unless histogram_quantile(0.999, sum by (namespace, service, job, le) (rate(tenantry_request_seconds_bucket{
+        method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)|/api/(history|audit-logs)/.*"}[2m]))) < 0.5
     for: 10m
     labels: {severity: page}
     annotations:

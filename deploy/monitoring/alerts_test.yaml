@@ -391,6 +391,36 @@ tests:
         eval_time: 6m
         exp_samples: [{labels: '{alertname="TenantryDecisionsStale", severity="page"}', value: 1}]
 
+  # The grace covers the first minute, and max_stale ends after the fifth.
+  - name: a page outlasts the turn from stale yeses to errors
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_stale_yeses_total{job="tenantry"}', values: '0 0+100x4 400x25'}
+      - {series: 'tenantry_decisions_total{job="tenantry",outcome="yes"}', values: '0+100x5 500x25'}
+      - {series: 'tenantry_decisions_total{job="tenantry",outcome="error"}', values: '0x5 100+100x25'}
+      - {series: 'tenantry_requests_total{job="tenantry",method="GET",code="ok"}', values: '0+100x5 500x25'}
+      - {series: 'tenantry_requests_total{job="tenantry",method="GET",code="unavailable"}', values: '0x5 100+100x25'}
+    promql_expr_test:
+      - expr: max_over_time(absent(ALERTS{alertstate="firing",severity="page"})[22m:1m])
+        eval_time: 30m
+        exp_samples: []
+
+  # Requests are slow and stale for seven minutes, and fail in the last two.
+  - name: no page begins after the repair
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_requests_total{job="tenantry",method="GET",code="ok"}', values: '0+100x30'}
+      - {series: 'tenantry_requests_total{job="tenantry",method="GET",code="unavailable"}', values: '0x5 100 200x23'}
+      - {series: 'tenantry_reads_total{job="tenantry",result="hit"}', values: '0x7 100+100x22'}
+      - {series: 'tenantry_reads_total{job="tenantry",result="stale"}', values: '0+100x7 700x22'}
+      - {series: 'tenantry_request_seconds_bucket{job="tenantry",method="GET",le="0.25"}', values: '0x7 100+100x22'}
+      - {series: 'tenantry_request_seconds_bucket{job="tenantry",method="GET",le="1"}', values: '0+100x30'}
+      - {series: 'tenantry_request_seconds_bucket{job="tenantry",method="GET",le="+Inf"}', values: '0+100x30'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m, exp_samples: []}
+
   - name: TenantryCertificateExpired
     interval: 1m
     input_series:
