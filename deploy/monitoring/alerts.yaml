@@ -9,7 +9,7 @@
 groups:
 - name: tenantry
   rules:
-  # Symptoms. A rate over five minutes stays high after a repair, so "unless" looks at the last two.
+  # Symptoms. A rate over five minutes outlasts a repair, so the last two must show the fault too.
   - alert: TenantryDown
     # A node that does not answer Prometheus counts as not ready.
     expr: |
@@ -29,11 +29,9 @@ groups:
         method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)"}[5m]))
       / sum by (namespace, service, job) (rate(tenantry_requests_total{
         method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)"}[5m])) > 0.02
-      unless sum by (namespace, service, job) (rate(tenantry_requests_total{
+      and sum by (namespace, service, job) (rate(tenantry_requests_total{
         code=~"unavailable|deadline_exceeded|internal|unknown",
-        method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)"}[2m]))
-      / sum by (namespace, service, job) (rate(tenantry_requests_total{
-        method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)"}[2m])) < 0.002
+        method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)"}[2m])) > 0
     for: 5m
     labels: {severity: page}
     annotations:
@@ -77,8 +75,7 @@ groups:
     expr: |
       sum by (namespace, service, job) (rate(tenantry_reads_total{result=~"stale|failed"}[5m]))
       / sum by (namespace, service, job) (rate(tenantry_reads_total[5m])) > 0.05
-      unless sum by (namespace, service, job) (rate(tenantry_reads_total{result=~"stale|failed"}[2m]))
-      / sum by (namespace, service, job) (rate(tenantry_reads_total[2m])) < 0.005
+      and sum by (namespace, service, job) (rate(tenantry_reads_total{result=~"stale|failed"}[2m])) > 0
     for: 10m
     labels: {severity: page}
     annotations:
@@ -90,8 +87,8 @@ groups:
     expr: |
       histogram_quantile(0.99, sum by (namespace, service, job, le) (rate(tenantry_request_seconds_bucket{
         method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)|/api/(history|audit-logs)/.*"}[5m]))) > 0.5
-      unless histogram_quantile(0.999, sum by (namespace, service, job, le) (rate(tenantry_request_seconds_bucket{
-        method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)|/api/(history|audit-logs)/.*"}[2m]))) < 0.5
+      and histogram_quantile(0.999, sum by (namespace, service, job, le) (rate(tenantry_request_seconds_bucket{
+        method!~"grpc.*|.*(Peer|Cluster|Audit)Service.*|.*(Watch|Session)|/api/(history|audit-logs)/.*"}[2m]))) > 0.5
     for: 10m
     labels: {severity: page}
     annotations:
