@@ -220,7 +220,8 @@ func TestApplyWithoutLoginOfNodes(t *testing.T) {
 	p.apply("").expect(t, exitUsage, "", "--role")
 }
 
-// "make servers" runs this on PostgreSQL 18, which has virtual columns.
+// "make servers" runs this on PostgreSQL 18, which has virtual columns. Older servers show only that
+// a stored one gets no note, and spares an update.
 func TestApplyNotesAVirtualColumn(t *testing.T) {
 	const (
 		addColumn = "alter table members add level int generated always as (id * 2)"
@@ -237,17 +238,17 @@ func TestApplyNotesAVirtualColumn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := newOwnedProject(t, query)
 			err := p.server.Exec("postgres", "set role app; "+addColumn+addView)
-			if err != nil && strings.Contains(err.Error(), "syntax error") {
-				t.Skip("this PostgreSQL has no virtual columns")
-			}
-			got := p.apply("--write")
-			if err != nil || got.status != 0 || strings.Contains(got.out, note) == (name == "unused") {
-				t.Fatalf("got %+v, %v", got, err)
+			isBefore18 := err != nil && strings.Contains(err.Error(), "syntax error")
+			if !isBefore18 {
+				got := p.apply("--write")
+				if err != nil || got.status != 0 || strings.Contains(got.out, note) == (name == "unused") {
+					t.Fatalf("got %+v, %v", got, err)
+				}
+				p.exec("alter table members drop level cascade")
 			}
 
-			p.exec("set role app; alter table members drop level cascade; " +
-				addColumn + " stored" + addView)
-			got = p.apply("--write --prune")
+			p.exec("set role app; " + addColumn + " stored" + addView)
+			got := p.apply("--write --prune")
 			if got.status != 0 || strings.Contains(got.out, "virtual generated") {
 				t.Fatalf("with a stored column, got %+v", got)
 			}

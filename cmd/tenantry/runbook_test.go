@@ -64,7 +64,7 @@ func readyzMessages(t *testing.T) []string {
 		s.found = append(s.found, other.found...)
 	}
 	// Not messages: SQL, JSON, the ends of messages, and a warning of the log.
-	others := regexp.MustCompile(`^\s*select |^null$|^run "|^%w by about|^when no node|^it covers fewer`)
+	others := regexp.MustCompile(`^(\s*select |null$|run "|%w by about|when no node|it covers fewer)`)
 	return slices.DeleteFunc(s.found, others.MatchString)
 }
 

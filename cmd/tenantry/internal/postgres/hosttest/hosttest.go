@@ -32,14 +32,10 @@ func New(t *testing.T, sql string, serverSettings ...string) *Host {
 	return h
 }
 
-// Exec runs SQL as the superuser. It skips a test that needs ICU on a server built without it.
+// Exec runs SQL as the superuser.
 func (h *Host) Exec(sql string) {
 	h.Helper()
-	err := h.Server.Exec("postgres", sql)
-	if err != nil && strings.Contains(err.Error(), "ICU is not supported in this build") {
-		h.Skip(err)
-	}
-	Must(h.T, err)
+	Must(h.T, h.Server.Exec("postgres", sql))
 }
 
 // Derive returns the tables of a query.
