@@ -220,8 +220,8 @@ func TestApplyWithoutLoginOfNodes(t *testing.T) {
 	p.apply("").expect(t, exitUsage, "", "--role")
 }
 
-// "make servers" runs this on PostgreSQL 18, which has virtual columns. Older servers show only that
-// a stored one gets no note, and spares an update.
+// "make servers" runs this on PostgreSQL 18, which has virtual columns. Older servers show only
+// that a stored one gets no note, and spares an update.
 func TestApplyNotesAVirtualColumn(t *testing.T) {
 	const (
 		addColumn = "alter table members add level int generated always as (id * 2)"
