@@ -12,13 +12,15 @@ import (
 // A TRUNCATE and a rewrite both give a table a new file, and both are a doubt. But only a TRUNCATE
 // declares values old, which ends their grace. The catalog tells them apart: a rewrite counts the
 // rows, and a TRUNCATE forgets their number. If ANALYZE or VACUUM has counted them since the last
-// proof, it may have been either.
+// proof, it may have been either. PostgreSQL 14 reports these two late or never, so there each new
+// file counts as a TRUNCATE.
 //
 // The refresh of a materialized view counts as a TRUNCATE. A concurrent one keeps the file, so the
 // version of the view's row stands for it.
 const filesSQL = `
 	select kind, oid, case relkind when 'm' then pg_class.xmin::text else relfilenode::text end,
-		relkind = 'm' or reltuples < 0 or greatest(
+		relkind = 'm' or reltuples < 0
+		or current_setting('server_version_num')::int < 150000 or greatest(
 		pg_stat_get_last_analyze_time(oid), pg_stat_get_last_autoanalyze_time(oid),
 		pg_stat_get_last_vacuum_time(oid), pg_stat_get_last_autovacuum_time(oid))
 		> now() - make_interval(secs => %f)
