@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -8,7 +9,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
@@ -124,7 +124,7 @@ func (s *messageSearch) visit(node ast.Node) bool {
 			s.follow(n.Name)
 		}
 	case *ast.BasicLit, *ast.BinaryExpr:
-		text := textOf(n)
+		text := textOf(n.(ast.Expr))
 		if regexp.MustCompile(`[a-z]{3}`).MatchString(text) {
 			s.found = append(s.found, text)
 			return false
@@ -144,13 +144,9 @@ func yieldsTexts(declaration ast.Node) bool {
 }
 
 // textOf joins the literals of a sum. Other operands become %v.
-func textOf(node ast.Node) string {
+func textOf(node ast.Expr) string {
 	if sum, ok := node.(*ast.BinaryExpr); ok && sum.Op == token.ADD {
 		return textOf(sum.X) + textOf(sum.Y)
 	}
-	if literal, ok := node.(*ast.BasicLit); ok && literal.Kind == token.STRING {
-		text, _ := strconv.Unquote(literal.Value)
-		return text
-	}
-	return "%v"
+	return cmp.Or(text(node), "%v")
 }
