@@ -76,9 +76,9 @@ PROMISE := go run ./cmd/chaos --only-promise --for 0 --hold 6s --quiet 2s --tena
 # Each replica loads all tenants, and customers add misses. All faults fit into ten minutes.
 REPLICA_TRIAL := --nodes 3 --origin postgres --redis none --confirm-no --tenants 100 --hot 25 \
   --reads 300 --decisions 50 --copies 2000 --libraries 1000 --quiet 11s --fresh 99
-# TestMemory and TestDrill need an idle machine, TestProxies more servers, and TestGuest Knex. The
-# other tests need loopback addresses beyond 127.0.0.1, which macOS lacks.
-SKIP := -skip '^(TestMemory|TestDrill|TestProxies|TestGuest.*$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestSecurityPage))$$'
+# TestMemory and TestDrill need an idle machine, TestSweep more time, TestProxies more servers, and
+# TestGuest Knex. The other tests need loopback addresses beyond 127.0.0.1, which macOS lacks.
+SKIP := -skip '^(TestMemory|TestDrill|TestSweep|TestProxies|TestGuest.*$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestSecurityPage))$$'
 
 ##@ Start here
 
@@ -232,7 +232,7 @@ proxies: build ## Run docs/gateway.md in nginx and Caddy (PROXIES=traefik, if yo
 sweep: build ## Cut and misspell the manual's files, and look for a yes without a warning
 	@bash .ci/prepare-tests $(POSTGRES)
 	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
-	  $(GO_TEST) -timeout 1h -count 1 -v -run '^TestSweep' ./cmd/tenantry/acceptance
+	  $(GO_TEST) -timeout 1h -count 1 -v -run '^TestSweep$$' ./cmd/tenantry/acceptance
 
 ##@ Examples
 

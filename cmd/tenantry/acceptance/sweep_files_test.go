@@ -13,6 +13,15 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
+func TestSweep(t *testing.T) {
+	t.Run("development", sweepDevelopment)
+	t.Run("first-file", sweepFirstFile)
+	t.Run("recipes", sweepRecipes)
+	t.Run("adapted-service", sweepAdaptedService)
+	t.Run("authentication", sweepAuthentication)
+	t.Run("gateway", sweepGateway)
+}
+
 // sweepRows extend the guide's rows. The subscription of 2 has ended, and 3 has no credits.
 const sweepRows = `insert into orgs values (2, 100), (3, 0);
 	insert into members (org, user_id, role)
@@ -48,18 +57,18 @@ func always(edits ...string) (all []string) {
 
 const withoutExcept = "remove kinds.overrides.role.items.editor.except"
 
-func TestSweepDevelopment(t *testing.T) {
+func sweepDevelopment(t *testing.T) {
 	onDatabase(t, nodetest.ManualBlock(t, "development.md", "# tenantry.yaml"), "").run(t)
 }
 
-func TestSweepFirstFile(t *testing.T) {
+func sweepFirstFile(t *testing.T) {
 	s := onDatabase(t, nodetest.ManualBlock(t, "postgres.md", "# tenantry.yaml"), "")
 	s.nos = append(s.nos, may("1", "eve", "docs.delete"))
 	s.meant = always(withoutExcept)
 	s.run(t)
 }
 
-func TestSweepRecipes(t *testing.T) {
+func sweepRecipes(t *testing.T) {
 	unplanned := may("1", "ann", "reports.read")
 	for _, r := range []struct {
 		name, sql string
@@ -108,7 +117,7 @@ func TestSweepRecipes(t *testing.T) {
 	}
 }
 
-func TestSweepAdaptedService(t *testing.T) {
+func sweepAdaptedService(t *testing.T) {
 	bodies := map[string]string{
 		"/v1/members": `[{"id":7,"state":"active","role_ids":[1]},{"id":8,"state":"active",` +
 			`"role_ids":null},{"id":9,"state":"left","role_ids":[1]}]`,
@@ -153,7 +162,7 @@ func onSampleService(t *testing.T, file string) (_ sweep, login func(map[string]
 	}
 }
 
-func TestSweepAuthentication(t *testing.T) {
+func sweepAuthentication(t *testing.T) {
 	t.Setenv("TENANTRY_REDIS_USERNAME", "default") // it takes any password
 	t.Setenv("TENANTRY_REDIS_PASSWORD", "any")
 	s, login := onSampleService(t, nodetest.ManualBlock(t, "getting-started.md", "# tenantry.yaml")+
@@ -178,7 +187,7 @@ func TestSweepAuthentication(t *testing.T) {
 	s.run(t)
 }
 
-func TestSweepGateway(t *testing.T) {
+func sweepGateway(t *testing.T) {
 	s, login := onSampleService(t, "gateway:\n"+nodetest.ManualBlock(t, "gateway.md", "gateway:"))
 	post := func(path string) probe {
 		return probe{"/v1/gateway", "X-Original-Method", "POST", "X-Original-URI", path}
