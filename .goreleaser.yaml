@@ -11,8 +11,9 @@ before:
 builds:
   - main: ./cmd/tenantry
     env: [CGO_ENABLED=0, GOTOOLCHAIN=go1.27.5]
-    flags: [-trimpath, -tags=grpcnotrace, -buildvcs=false] # like "make build"
-    ldflags: ["-X main.version={{.Summary}} -X main.commit={{.FullCommit}}"]
+    # Like "make build".
+    flags: [-trimpath, -tags=grpcnotrace, -gcflags=all=-dwarf=false, -buildvcs=false]
+    ldflags: ["-w -X main.version={{.Summary}} -X main.commit={{.FullCommit}}"]
     targets: [linux_amd64, linux_arm64, darwin_amd64, darwin_arm64]
     mod_timestamp: "{{.CommitTimestamp}}"
 

@@ -17,7 +17,7 @@ ARGS ?=
 SLOWER ?= 3
 # The newest release and the oldest one that must keep working, each a tag or a commit. The checks
 # compare the Go API and the protos with both, and upgrade nodes from both.
-PREVIOUS ?= 01632b42
+PREVIOUS ?= 3c76d18b
 OLDEST ?= e996968
 # The targets that "make ci" or "make release-check" runs. Default: all. .ci/checks lists them.
 CHECKS ?=
@@ -46,7 +46,8 @@ TEST_TIMEOUT ?= 20m
 export GOTOOLCHAIN := go1.27.5
 # A build does not depend on its folder, so all clones on a machine share their build cache.
 # The debug pages of gRPC need html/template, with which the linker keeps all exported methods.
-export GOFLAGS := -trimpath -tags=grpcnotrace
+# Only debuggers need DWARF, which makes builds slower and the binary larger.
+export GOFLAGS := -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false
 # Releases are static. Tests and tools use the same setting, so that each package compiles once. Only
 # the race detector needs cgo.
 export CGO_ENABLED := 0
@@ -85,7 +86,7 @@ SKIP := -skip '^(TestMemory|TestDrill|TestSweep|TestProxies|TestGuest.*$(if $(fi
 .PHONY: build
 build: ## Build bin/tenantry, the same bytes for the same commit
 	go build -buildvcs=false \
-	  -ldflags "-X main.version=$(VERSION) -X main.commit=$(COMMIT)" -o bin/tenantry ./cmd/tenantry
+	  -ldflags "-w -X main.version=$(VERSION) -X main.commit=$(COMMIT)" -o bin/tenantry ./cmd/tenantry
 
 .PHONY: demo
 demo: build ## Run a whole cluster in one process, with requests to copy (ARGS='--help')
