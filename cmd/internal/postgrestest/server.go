@@ -20,6 +20,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -53,10 +54,23 @@ type Server struct {
 	process  *os.Process
 	exited   chan struct{}
 	releases []func() // of the reserved ports
+
+	hasNewFiles atomic.Bool // also after a restart, which writes a new log
 }
 
-// New starts a server that ends with the test. Settings have the form name=value.
+// New starts a server that ends with the test. Settings have the form name=value. Without
+// settings, the tests of a package can [Share] their servers.
 func New(tb testing.TB, settings ...string) *Server {
+	tb.Helper()
+	if shared != nil && len(settings) == 0 {
+		return shared.lend(tb)
+	}
+	s := mustStart(tb, settings...)
+	tb.Cleanup(s.Close)
+	return s
+}
+
+func mustStart(tb testing.TB, settings ...string) *Server {
 	tb.Helper()
 	s, err := Start(settings...)
 	if errors.Is(err, ErrNotInstalled) && os.Getenv("REQUIRE_POSTGRES") == "" {
@@ -65,7 +79,6 @@ func New(tb testing.TB, settings ...string) *Server {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	tb.Cleanup(s.Close)
 	return s
 }
 
@@ -177,6 +190,7 @@ func (s *Server) run(name string, args ...string) error {
 
 // WriteFile writes a file that only the server can read, such as its server.key.
 func (s *Server) WriteFile(name string, data []byte) error {
+	s.hasNewFiles.Store(true)
 	path := filepath.Join(s.dir, name)
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		return err
