@@ -131,8 +131,8 @@ help: ## List the targets; most changes need only those above
 
 .PHONY: generate
 generate: ## Generate proto/gen and docs/api.md from the protos
-	cd proto && go tool -modfile=tools.mod buf generate
-	cd proto && go tool -modfile=tools.mod buf build --path tenantry --output - | \
+	cd proto && bash ../.ci/buf generate
+	cd proto && bash ../.ci/buf build --path tenantry --output - | \
 	  go run ../cmd/internal/generate/api ../docs/api.md
 
 .PHONY: generate-ts

@@ -1,4 +1,4 @@
-# go tool -modfile=tools.mod buf generate
+# "make generate" runs this. tools.mod has the versions of the plugins.
 version: v2
 clean: true
 inputs:

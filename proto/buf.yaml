@@ -1,6 +1,6 @@
-# Run in this folder; see tools.mod for the tools.
-#   go tool -modfile=tools.mod buf lint
-#   go tool -modfile=tools.mod buf breaking --against '../.git#branch=main,subdir=proto'
+# Run in this folder:
+#   bash ../.ci/buf lint
+#   bash ../.ci/buf breaking --against '../.git#branch=main,subdir=proto'
 version: v2
 modules:
   - path: .
