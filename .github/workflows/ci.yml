@@ -34,7 +34,18 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
-          cache: false # it would also keep the results of tests
+          cache: false # it saves only when a dependency changes
+      - uses: actions/cache@v5
+        with:
+          path: |
+            ~/.cache/go-build
+            ~/.cache/golangci-lint
+            ~/.npm
+            ~/go/pkg/mod
+          key: gate-${{ github.sha }}
+          restore-keys: gate-
+      - name: Discard the results of tests, and keep the builds
+        run: go clean -testcache
       - run: .ci/run
         timeout-minutes: 90 # leaves time to keep the logs
       - name: Keep the logs
