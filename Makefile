@@ -6,7 +6,7 @@ SHELL := bash
 .NOTPARALLEL:
 MAKEFLAGS += --no-builtin-rules --no-print-directory
 
-# The output of "tenantry version": a tag, a commit, or dev without git.
+# The build that "tenantry version" names: a tag, a commit, or dev without git.
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 # The commit in the output of "tenantry version -o json".
 COMMIT ?= $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
@@ -52,6 +52,7 @@ export GOFLAGS := -trimpath -tags=grpcnotrace -gcflags=all=-dwarf=false
 # the race detector needs cgo.
 export CGO_ENABLED := 0
 
+BUILD_FLAGS = -buildvcs=false -ldflags "-w -X main.version=$(VERSION) -X main.commit=$(COMMIT)"
 AS_ROOT := $(if $(filter 0,$(shell id -u)),,sudo -n)
 C_COMPILER := $(firstword $(CC)):gcc $(firstword $(CC)):libc6-dev
 # Debian keeps these servers out of the PATH.
@@ -85,8 +86,11 @@ SKIP := -skip '^(TestMemory|TestDrill|TestSweep|TestProxies|TestGuest.*$(if $(fi
 
 .PHONY: build
 build: ## Build bin/tenantry, the same bytes for the same commit
-	go build -buildvcs=false \
-	  -ldflags "-w -X main.version=$(VERSION) -X main.commit=$(COMMIT)" -o bin/tenantry ./cmd/tenantry
+	go build $(BUILD_FLAGS) -o bin/tenantry ./cmd/tenantry
+
+.PHONY: install
+install: ## Install that binary into GOBIN, by default ~/go/bin
+	go install $(BUILD_FLAGS) ./cmd/tenantry
 
 .PHONY: demo
 demo: build ## Run a whole cluster in one process, with requests to copy (ARGS='--help')

@@ -118,7 +118,7 @@ func addVersionFlag(root *cobra.Command) {
 	wanted, help := root.Flags().Bool("version", false, "print the version"), root.HelpFunc()
 	root.SetHelpFunc(func(c *cobra.Command, args []string) {
 		if *wanted {
-			fmt.Fprintln(c.OutOrStdout(), "tenantry", thisBuild().version)
+			fmt.Fprintln(c.OutOrStdout(), thisBuild().line())
 		} else {
 			help(c, args)
 		}

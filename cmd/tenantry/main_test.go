@@ -287,16 +287,17 @@ redis: {password: hunter2}
 }
 
 func TestCommandLine(t *testing.T) {
-	tenantry("", "version").expect(t, 0, "tenantry dev\n", "")
+	tenantry("", "version").expect(t, 0, "tenantry dev (release "+release+")\n", "")
 	tenantry("", "version", "please").expect(t, 2, "", "tenantry: ")
 	tenantry("", "version", "-o", "yaml").expect(t, 2, "", "text or json")
 	tenantry("", "version", "-o", "json").expect(t, 0, fmt.Sprintf(`{
   "commit": "unknown",
   "goVersion": %q,
   "platform": "%s/%s",
+  "release": %q,
   "version": "dev"
 }
-`, runtime.Version(), runtime.GOOS, runtime.GOARCH), "")
+`, runtime.Version(), runtime.GOOS, runtime.GOARCH, release), "")
 	tenantry("", "sing").expect(t, 2, "", `unknown command "sing"`)
 	tenantry("", "config", "sing").expect(t, 2, "", `unknown command "sing"`)
 	tenantry("", "sample-wrapper", "--latency", "-1s").expect(t, 2, "", "must be 0s or more")

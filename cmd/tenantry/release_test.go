@@ -61,6 +61,9 @@ func TestReleaseVersion(t *testing.T) {
 		t.Fatal("the chart has no version")
 	}
 	for name, pattern := range map[string]string{
+		"CHANGELOG.md":                              `\A(?s:.*?)\n## (\S+)`,
+		"cmd/tenantry/version.go":                   `const release = "(.*)"`,
+		"deploy/examples/hono/package-lock.json":    library,
 		"deploy/chart/Chart.yaml":                   `appVersion: (\S+)`,
 		"deploy/examples/express/package-lock.json": library,
 		"docs/install.md":                           `tag: ([\d.]+)`,

@@ -14,6 +14,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// release is the release that this source belongs to, or leads to. A checkout may have no tag.
+const release = "0.7.0"
+
 // The linker sets both (make build). Read them with thisBuild.
 var version, commit string //nolint:gochecknoglobals // as above
 
@@ -45,6 +48,11 @@ func (b build) complete(info *debug.BuildInfo) build {
 	return build{cmp.Or(b.version, "dev"), cmp.Or(b.commit, "unknown")}
 }
 
+// line returns the output of "tenantry version". Scripts may take its second word.
+func (b build) line() string {
+	return fmt.Sprintf("tenantry %s (release %s)", b.version, release)
+}
+
 func versionCommand() *cobra.Command {
 	var output string
 	c := &cobra.Command{
@@ -58,10 +66,10 @@ func versionCommand() *cobra.Command {
 			if output == "json" {
 				return printJSON(c.OutOrStdout(), map[string]string{
 					"version": b.version, "commit": b.commit, "goVersion": runtime.Version(),
-					"platform": runtime.GOOS + "/" + runtime.GOARCH,
+					"platform": runtime.GOOS + "/" + runtime.GOARCH, "release": release,
 				})
 			}
-			fmt.Fprintln(c.OutOrStdout(), "tenantry", b.version)
+			fmt.Fprintln(c.OutOrStdout(), b.line())
 			return nil
 		},
 	}

@@ -33,7 +33,7 @@ func TestBuildInformation(t *testing.T) {
 }
 
 func TestVersionFlag(t *testing.T) {
-	tenantry("", "--version").expect(t, 0, "tenantry dev\n", "")
+	tenantry("", "--version").expect(t, 0, "tenantry dev (release "+release+")\n", "")
 }
 
 func TestCommandName(t *testing.T) {

@@ -28,7 +28,7 @@ func read(t *testing.T, file string) string {
 
 // A new check must not stay outside of both lists.
 func TestEachCheckIsInOneList(t *testing.T) {
-	noChecks := strings.Fields(`build demo fmt generate generate-ts console console-images
+	noChecks := strings.Fields(`build install demo fmt generate generate-ts console console-images
 		release-files deb ci release-check help`)
 	listed := regexp.MustCompile(`(?m)^[a-z]\S*`).FindAllString(
 		read(t, folder+"gate")+read(t, folder+"release-check"), -1)
