@@ -105,78 +105,57 @@ func writeTraffic(out io.Writer, r *load.Result, changes int64) {
 }
 
 func (d *demoFlags) welcome(w io.Writer, cluster *demo.Cluster) {
-	first := cluster.Nodes()[0]
-	redisHost, redisPort, _ := net.SplitHostPort(cluster.Redis())
-	respHost, respPort, _ := net.SplitHostPort(first.RESP())
-	var nodes strings.Builder
-	for i, n := range cluster.Nodes() {
-		fmt.Fprintf(&nodes, "  node demo-%-5d http://%s   admin http://%s (/readyz, /metrics)\n", i+1,
-			n.RPC(), n.Admin())
+	nodes := cluster.Nodes()
+	first := nodes[0]
+	second := nodes[min(1, len(nodes)-1)]
+	addresses := "localhost:" + portOf(first.RPC())
+	if len(nodes) > 1 {
+		last := nodes[len(nodes)-1]
+		addresses += fmt.Sprintf(" to %s, in steps of %d", portOf(last.RPC()), demo.PortStep)
+	}
+	tenants := "123"
+	if d.Tenants > 0 {
+		tenants += ", tenant-0001 to " + samplewrapper.TenantName(d.Tenants)
 	}
 	_, _ = strings.NewReplacer(
 		"{count}", pluralize(d.Nodes, "node"),
-		"{console}", "http://"+first.Admin()+"/",
-		"{nodes}\n", nodes.String(),
-		"{node}", first.RPC(),
-		"{wrapper}", cluster.Origin(),
-		"{cost-url}", "http://"+cluster.Origin()+
-			"/api/tenants/123/credit-configs/crm.leads.create",
-		"{authorize-url}", "http://"+first.RPC()+"/tenantry.v1.EntitlementService/Authorize",
-		"{question}", `{"tenant":"123","operation":"crm.leads.create","userId":"user-2"}`,
-		"{redis}", cluster.Redis(),
-		"{redis-host}", redisHost,
-		"{redis-port}", redisPort,
-		"{resp-host}", respHost,
-		"{resp-port}", respPort,
-		"{last-tenant}", samplewrapper.TenantName(max(d.Tenants, 1)),
+		"{nodes}", addresses,
+		"{first}", portOf(first.RPC()),
+		"{second}", portOf(second.RPC()),
+		"{admin}", portOf(first.Admin()),
+		"{resp}", portOf(first.RESP()),
+		"{origin}", portOf(cluster.Origin()),
+		"{redis}", portOf(cluster.Redis()),
+		"{operation}", "crm.leads.create",
+		"{tenants}", tenants,
 		"{tenantry}", commandName(os.Args[0]),
-		"{event}", demoEvent,
 	).WriteString(w, welcomeText)
 }
 
-const welcomeText = `Tenantry demo: {count}, ready. Open the console in a browser:
+// portOf returns the port of a listener's address.
+func portOf(address string) string {
+	_, port, _ := net.SplitHostPort(address)
+	return port
+}
 
-  {console}
+// welcomeText has the requests of the README. It fits a terminal of 80 columns and 24 rows.
+const welcomeText = `Tenantry demo: {count}, ready.
 
-{nodes}
-  sample origin   http://{wrapper}   (/, /stats)
-  Redis           {redis}
-  tenants         123, tenant-0001 to {last-tenant}
+In another terminal, ask whether a user of tenant 123 may create a lead:
+  curl -i -H 'X-Tenant-Id: 123' 'localhost:{first}/api/authorize/{operation}?userId=user-1'
 
-What does an operation cost, and can the user afford it?
+Raise the price at the origin, which publishes an event. Then ask any node:
+  curl -X PUT localhost:{origin}/api/tenants/123/credit-configs/{operation} -d '{"creditCost":150}'
+  curl -H 'X-Tenant-Id: 123' 'localhost:{second}/api/authorize/{operation}?userId=user-1'
 
-  curl -i -H 'X-Tenant-Id: 123' 'http://{node}/api/credits/check/crm.leads.create?userId=user-1'
-  curl -i -H 'X-Tenant-Id: 123' 'http://{node}/api/users/user-1'
-  curl -i 'http://{node}/v1/tenants/123/entries/role/sales-manager'
+See which nodes own the tenant, and read with a Redis client:
+  {tenantry} ring 123 --server http://localhost:{first}
+  redis-cli -p {resp} get 123:role:sales-manager
 
-Any Redis client can read, too:
-
-  redis-cli -h {resp-host} -p {resp-port} get 123:role:sales-manager
-
-Change the cost at the origin, which publishes an event. Then ask again:
-
-  curl -X PUT '{cost-url}' -d '{"creditCost":3.5}'
-
-Suspend a user, and ask for a decision:
-
-  curl -X PUT 'http://{wrapper}/api/tenants/123/user-status/user-2' -d '{"status":"suspended"}'
-  curl -X POST -H 'Content-Type: application/json' '{authorize-url}' -d '{question}'
-
-Which node owns which tenant? You can ask any node about all tenants.
-
-  {tenantry} members --server http://{node}
-  {tenantry} ring 123 --server http://{node}
-
-Publish an event yourself. It has no version, so its value is provisional until the origin
-confirms or replaces it.
-
-  redis-cli -h {redis-host} -p {redis-port} publish crm:123:credit-config-changed '{event}'
-  echo '{event}' | {tenantry} publish 123 credit-configs --redis {redis}
+console  http://localhost:{admin}/ (also /readyz and /metrics)
+nodes    {nodes}
+origin   http://localhost:{origin}/, which publishes to Redis at localhost:{redis}
+tenants  {tenants}
 
 Ctrl-C ends the demo.
 `
-
-// demoEvent is the example of the specification.
-const demoEvent = `{"eventId":"change-123","eventType":"credit-config-changed","tenantId":"123",` +
-	`"data":{"operationCode":"crm.leads.create","changedFields":["credit_cost"],` +
-	`"newValue":3.0,"oldValue":2.5}}`

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/demo"
 )
 
@@ -98,44 +100,88 @@ func shellWords(line string) (words []string) {
 	return words
 }
 
-// TestDemo runs the commands that the demo prints.
+// demoEvent is the example of the specification.
+const demoEvent = `{"eventId":"change-123","eventType":"credit-config-changed","tenantId":"123",` +
+	`"data":{"operationCode":"crm.leads.create","changedFields":["credit_cost"],` +
+	`"newValue":3.0,"oldValue":2.5}}`
+
+// terminalRows counts the rows that a text fills in a terminal of 80 columns.
+func terminalRows(text string) (rows int) {
+	for line := range strings.SplitSeq(text, "\n") {
+		rows += max(1, (len(line)+79)/80)
+	}
+	return rows
+}
+
+// TestDemoCommandsWork runs the commands that the demo prints, and tries its other routes.
 func TestDemoCommandsWork(t *testing.T) {
 	base := basePort(t)
 	demo := start(t, "demo", "--base-port", base, "--tenants", "3", "--latency", "1ms")
 	until(t, "the demo is ready",
 		func() bool { return strings.Contains(demo.out.String(), "Ctrl-C ends the demo.") })
-	server := "http://127.0.0.1:" + base
-	check := func() string {
-		return tenantry("", "check", "123", "crm.leads.create", "--server", server).out
+	welcome := strings.ReplaceAll(demo.out.String(), commandName(os.Args[0]), "bin/tenantry")
+	if rows := terminalRows(welcome); rows > 24 {
+		t.Errorf("the demo fills %d rows, want at most 24:\n%s", rows, welcome)
 	}
+	port := func(usual int) string {
+		first, _ := strconv.Atoi(base)
+		return strconv.Itoa(first + usual - 7070)
+	}
+	ports := strings.NewReplacer("7070", base, "7073", port(7073), "7080", port(7080))
+	readme := ports.Replace(readFile(t, "README.md"))
 
-	lines := printedCommands(demo.out.String(), "curl")
-	if len(lines) != 6 {
-		t.Fatalf("%d curl commands in\n%s", len(lines), demo.out.String())
+	lines := printedCommands(welcome, "curl")
+	inReadme := printedCommands(strings.ReplaceAll(readme, "\n$ ", "\n  "), "curl")
+	if diff := cmp.Diff(inReadme[:3], lines); diff != "" {
+		t.Fatalf("the first requests differ (-README +demo):\n%s", diff)
 	}
-	for i, want := range []string{
-		`"canAfford":true`, `"userId":"user-1"`, `"permissions":[`, `"creditCost":3.5`,
-		`"status":"suspended"`, "user_inactive",
+	node := "localhost:" + base
+	origin := "localhost:" + port(7073)
+	inTenant := "-H 'X-Tenant-Id: 123' " + node
+	for _, step := range []struct{ request, want string }{
+		{lines[0], `"allowed":true`},
+		{inTenant + "/api/credits/check/crm.leads.create?userId=user-1", `"canAfford":true`},
+		{inTenant + "/api/users/user-1", `"userId":"user-1"`},
+		{node + "/v1/tenants/123/entries/role/sales-manager", `"permissions":[`},
+		{lines[1], `"creditCost":150`},
+		{lines[2], "credits_insufficient"},
+		{
+			"-X PUT " + origin + `/api/tenants/123/user-status/user-2 -d '{"status":"suspended"}'`,
+			`"status":"suspended"`,
+		},
+		{
+			"-X POST -H 'Content-Type: application/json' " +
+				node + "/tenantry.v1.EntitlementService/Authorize " +
+				`-d '{"tenant":"123","operation":"crm.leads.create","userId":"user-2"}'`,
+			"user_inactive",
+		},
 	} {
-		until(t, "curl "+lines[i]+" answers "+want, func() bool {
-			status, body := curl(t, lines[i])
-			return status == http.StatusOK && strings.Contains(body, want)
+		until(t, "curl "+step.request+" answers "+step.want, func() bool {
+			status, body := curl(t, strings.Replace(step.request, "localhost", "http://localhost", 1))
+			return status == http.StatusOK && strings.Contains(body, step.want)
 		})
 	}
-	until(t, "the node returns the changed cost",
-		func() bool { return check() == "crm.leads.create costs 3.5\n" })
+	until(t, "the node returns the changed cost", func() bool {
+		check := tenantry("", "check", "123", "crm.leads.create", "--server", "http://"+node)
+		return check.out == "crm.leads.create costs 150\n"
+	})
 
-	lines = printedCommands(demo.out.String(), "redis-cli")
+	ring := strings.Fields(printedCommands(welcome, "bin/tenantry")[0])
+	until(t, "the tenant has the owners that the README shows", func() bool {
+		owners, _, _ := strings.Cut(tenantry("", ring...).out, "\n")
+		return strings.Contains(readme, " ring 123\n"+owners+"\n")
+	})
+
+	lines = printedCommands(welcome, "redis-cli")
 	got, err := exec.Command("redis-cli", strings.Fields(lines[0])...).CombinedOutput()
 	if err != nil || !strings.Contains(string(got), `"permissions":[`) {
 		t.Errorf("redis-cli %s: %s, %v", lines[0], got, err)
 	}
 
-	lines = printedCommands(demo.out.String(), "echo")
-	event, rest, _ := strings.Cut(lines[0], " | "+commandName(os.Args[0])+" ")
+	redis := "localhost:" + port(7072)
 	until(t, "only the two owners receive the event", func() bool {
-		return strings.Contains(tenantry(strings.Trim(event, "'"), strings.Fields(rest)...).out,
-			"to 2 subscribers")
+		publish := tenantry(demoEvent, "publish", "123", "credit-configs", "--redis", redis)
+		return strings.Contains(publish.out, "to 2 subscribers")
 	})
 	tenantry("", "demo", "--base-port", base).expect(t, 2, "", "choose other ports with --base-port")
 }
