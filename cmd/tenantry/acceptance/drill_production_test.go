@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -173,9 +172,9 @@ const nodesFile = "tenantry.yaml"
 // postgres runs a subcommand of "tenantry postgres", and returns its output.
 func (p *production) postgres(args ...string) string {
 	p.t.Helper()
-	c := exec.Command(nodetest.Binary(p.t), append([]string{"postgres"}, args...)...)
+	c := nodetest.Command(p.t, append([]string{"postgres"}, args...)...)
 	c.Dir = p.secrets.folder
-	c.Env = append(os.Environ(), "TENANTRY_ORIGIN_POSTGRES_URL="+p.nodesURL)
+	c.Env = append(c.Env, "TENANTRY_ORIGIN_POSTGRES_URL="+p.nodesURL)
 	c.Stderr = new(strings.Builder)
 	out, err := c.Output()
 	if err != nil {

@@ -174,6 +174,7 @@ func (a *application) shell(actor, command string) (string, error) {
 		"TENANTRY="+nodetest.Binary(a.t), "KNEX="+knex,
 		"PGHOST=127.0.0.1", fmt.Sprint("PGPORT=", a.server.Port),
 		"PGUSER="+role, "PGPASSWORD="+postgrestest.Password, "PGDATABASE="+database)
+	nodetest.WatchRaces(a.t, c)
 	output, err := c.CombinedOutput()
 	return string(output), err
 }

@@ -1,9 +1,7 @@
 package acceptance
 
 import (
-	"os"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
@@ -73,13 +71,7 @@ func TestSchemaWithItemsReloads(t *testing.T) {
 		clients = append(clients, nearClient(t, n, "1", "7"))
 	}
 	for _, n := range nodes {
-		text := strings.Replace(d.Config, "[docs.read]", "[docs.write]", 1)
-		if err := os.WriteFile(n.ConfigFile, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if err := n.Signal(syscall.SIGHUP); err != nil {
-			t.Fatal(err)
-		}
+		n.Reload("[docs.read]", "[docs.write]")
 	}
 	for _, c := range clients {
 		untilDenied(t, c, "1", "docs.read", "7")

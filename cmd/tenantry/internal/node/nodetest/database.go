@@ -75,7 +75,7 @@ func (d *Database) MustExec(sql string, args ...any) {
 // Migrate applies the migration that the binary prints for the configuration.
 func (d *Database) Migrate() {
 	file := WriteFile(d.TB, "tenantry.yaml", d.Config)
-	sql, err := exec.Command(Binary(d.TB), "postgres", "migration", file).Output()
+	sql, err := Command(d.TB, "postgres", "migration", file).Output()
 	if err != nil {
 		d.TB.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func (d *Database) StartNodes(size int) Cluster {
 // StartDerived derives the tables, starts nodes, and expects a check without any finding.
 func (d *Database) StartDerived(size int) Cluster {
 	file := WriteFile(d.TB, "tenantry.yaml", d.Config)
-	tables := exec.Command(Binary(d.TB), "postgres", "tables", file)
+	tables := Command(d.TB, "postgres", "tables", file)
 	tables.Stderr = new(strings.Builder)
 	out, err := tables.Output()
 	if err != nil {
@@ -116,7 +116,7 @@ func (d *Database) StartDerived(size int) Cluster {
 	})
 	nodes := d.StartNodes(size)
 	file = nodes[0].ConfigFile
-	out, err = exec.Command(Binary(d.TB), "postgres", "check", file).CombinedOutput()
+	out, err = Command(d.TB, "postgres", "check", file).CombinedOutput()
 	if err != nil || string(out) != file+": the database fits the kinds\n" {
 		d.TB.Errorf("postgres check: %v\n%s", err, out)
 	}

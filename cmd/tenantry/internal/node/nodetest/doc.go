@@ -1,7 +1,11 @@
-// Package nodetest runs the real binary for the packages acceptance and measure. A [Rig] starts
-// nodes, a [Database] gives them PostgreSQL, and a [GuardedApp] puts them behind a proxy. Each
-// server listens on loopback, and ends with its test.
+// Package nodetest runs the real binary for the tests of the command, and for the packages
+// acceptance and measure. A [Rig] starts nodes, a [Database] gives them PostgreSQL, and a
+// [GuardedApp] puts them behind a proxy. Each server listens on loopback, and ends with its test.
 //
-// TestMain must call [Main]. The first node builds the binary, unless NODE_BINARY names one, such
-// as an earlier release. The paths of the manual assume a test in a folder of cmd/tenantry.
+// TestMain must call [Main] or [UseTestBinary]. With Main, the first node builds the binary, unless
+// NODE_BINARY names one, such as an earlier release. The paths of the manual assume a test in a
+// folder of cmd/tenantry.
+//
+// Under "go test -race", the binary has the race detector too. A data race in a process fails the
+// test that has started it. A script that runs the binary needs [WatchRaces] for that.
 package nodetest

@@ -1,0 +1,76 @@
+package nodetest
+
+import (
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
+	"github.com/tenantry/tenantry/rpc/client"
+)
+
+// NewClient returns a client of the Go library, which closes at the end of the test.
+func NewClient(tb testing.TB, cfg client.Config) *client.Client {
+	tb.Helper()
+	c, err := client.New(cfg)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	tb.Cleanup(c.Close)
+	return c
+}
+
+// MaxCallers is the number of concurrent calls for which a [Decider] keeps connections.
+const MaxCallers = 200
+
+// Decider asks a node for decisions, without the library.
+type Decider = tenantryv1connect.EntitlementServiceClient
+
+// NewDecider returns a decider for a node.
+func NewDecider(tb testing.TB, n *Process) Decider {
+	transport := &http.Transport{MaxIdleConnsPerHost: MaxCallers}
+	tb.Cleanup(transport.CloseIdleConnections)
+	c := &http.Client{Transport: transport, Timeout: time.Minute}
+	return tenantryv1connect.NewEntitlementServiceClient(c, n.URL)
+}
+
+// Fetch returns the body of a page with status 200. It leaves no connection open.
+func Fetch(url string) (string, error) { return Access{}.Fetch(url) }
+
+// Access opens a protected port. Both fields are optional.
+type Access struct {
+	TLS   *tls.Config
+	Token string
+}
+
+// Fetch is [Fetch] for a protected port.
+func (a Access) Fetch(url string) (string, error) {
+	req, err := http.NewRequest(http.MethodGet, url, nil)
+	if err != nil {
+		return "", err
+	}
+	if a.Token != "" {
+		req.Header.Set("Authorization", "Bearer "+a.Token)
+	}
+	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: a.TLS}
+	c := &http.Client{Transport: transport, Timeout: time.Minute}
+	res, err := c.Do(req)
+	if err != nil {
+		return "", err
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	if err == nil && res.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s: %s", url, res.Status, body)
+	}
+	return string(body), err
+}
+
+// Answers reports whether a page has status 200.
+func Answers(url string) bool {
+	_, err := Fetch(url)
+	return err == nil
+}
