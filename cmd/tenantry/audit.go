@@ -12,7 +12,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
-func auditCommand() *cobra.Command {
+func auditCommand(env environment) *cobra.Command {
 	var f clientFlags
 	var tenant string
 	var full bool
@@ -28,7 +28,7 @@ disagreed, and 3 if a full audit is incomplete.`,
 		Example: "  tenantry audit\n  tenantry audit --tenant 123 --full",
 		Args:    cobra.NoArgs,
 	}
-	f.register(c)
+	f.register(c, env)
 	c.Flags().StringVar(&tenant, "tenant", "", "show only this `TENANT`")
 	c.Flags().BoolVar(&full, "full", false, "compare everything of the tenant now")
 	c.RunE = func(c *cobra.Command, _ []string) error {

@@ -10,14 +10,15 @@ import (
 )
 
 func TestAuditCommand(t *testing.T) {
-	t.Setenv("TENANTRY_REDIS_NAMESPACE", "elsewhere") // no event arrives
-	t.Setenv("TENANTRY_ORIGIN_MAX_LAG", "0s")
-	t.Setenv("TENANTRY_TELEMETRY_AUDIT_PER_SECOND", "0")
-	// An audit waits for the bound. Frequent beats make the most of the short proofs.
-	t.Setenv("TENANTRY_COHERENCE_BOUND", "4s")
-	t.Setenv("TENANTRY_COHERENCE_PROOF_TTL", "3s")
-	t.Setenv("TENANTRY_REDIS_HEARTBEAT", "100ms")
-	s := newStack(t)
+	t.Parallel()
+	s := newStack(t,
+		"TENANTRY_REDIS_NAMESPACE=elsewhere", // no event arrives
+		"TENANTRY_ORIGIN_MAX_LAG=0s",
+		"TENANTRY_TELEMETRY_AUDIT_PER_SECOND=0",
+		// An audit waits for the bound. Frequent beats make the most of the short proofs.
+		"TENANTRY_COHERENCE_BOUND=4s",
+		"TENANTRY_COHERENCE_PROOF_TTL=3s",
+		"TENANTRY_REDIS_HEARTBEAT=100ms")
 	cfg, err := config.Load(s.config, nil)
 	if err != nil {
 		t.Fatal(err)

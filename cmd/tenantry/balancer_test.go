@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 )
@@ -52,7 +53,7 @@ func (b *balancer) next() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.turns++
-	return b.nodes[b.turns%len(b.nodes)].rpc
+	return strings.TrimPrefix(b.nodes[b.turns%len(b.nodes)].URL, "http://")
 }
 
 func (b *balancer) spreadConnections(_ *testing.T, l net.Listener) {

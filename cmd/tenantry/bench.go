@@ -11,9 +11,9 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
 )
 
-func benchCommand() *cobra.Command {
+func benchCommand(env environment) *cobra.Command {
 	var f clientFlags
-	var t bench.Test
+	t := bench.Test{Environ: env.variables}
 	c := &cobra.Command{
 		Use:   "bench --tenants TENANT,...",
 		Short: "Load a cluster with decisions, and report latency and freshness",
@@ -30,7 +30,7 @@ Failed requests are a part of the report. The exit status is 3 if all failed.`,
 		Args: argsAndFile(0, "config"),
 		RunE: func(c *cobra.Command, _ []string) error { return f.bench(c, &t) },
 	}
-	f.register(c)
+	f.register(c, env)
 	registerConfig(c, &t.Config)
 	s := c.Flags()
 	s.Lookup("config").Usage = "configuration `FILE` with the token and the paths of --origin"

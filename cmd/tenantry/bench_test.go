@@ -12,10 +12,10 @@ import (
 )
 
 func TestBench(t *testing.T) {
+	t.Parallel()
 	resp := freeAddress(t)
-	t.Setenv("TENANTRY_LISTEN_RESP", resp)
-	s := newStack(t)
-	cfg, err := loadConfig(s.config)
+	s := newStack(t, "TENANTRY_LISTEN_RESP="+resp)
+	cfg, err := loadConfig(environment{}, s.config)
 	if err != nil {
 		t.Fatal(err)
 	}

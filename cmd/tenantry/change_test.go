@@ -72,16 +72,16 @@ func TestReloadKeepsKindsThatWork(t *testing.T) {
 			"  overrides:", "  active_statuses: [other]\n  overrides:"),
 	} {
 		f.deploy(text, keptLine)
-		f.untilLogged(f.nodes[0], 0, cause)
+		f.nodes[0].AwaitOutput(cause)
 		f.untilPageHas(f.nodes[0], "/readyz", cause)
 		f.untilPageHas(f.nodes[0], "/metrics", "\ntenantry_config_last_reload_successful 0")
-		f.untilReady(f.nodes[0])
+		f.nodes[0].AwaitReady()
 		f.untilBob("docs.read", true)
 	}
 	f.deploy(f.text("as key", "as kye"), "cannot reload the configuration")
 	f.untilPageHas(f.nodes[0], "/readyz", "has no column key")
 	f.deploy(f.text(), reloadedLine)
-	if page := readPage("http://" + f.nodes[0].admin + "/readyz"); strings.Contains(page, "reload") {
+	if page := readPage(f.nodes[0].Admin + "/readyz"); strings.Contains(page, "reload") {
 		t.Errorf("with the old file: %s", page)
 	}
 
@@ -102,7 +102,7 @@ func TestReloadWithoutDatabase(t *testing.T) {
 	f := newFleet(t, 1)
 	n := f.nodes[0]
 	role := func(args ...string) result {
-		return tenantry("", append([]string{"get", "--server", "http://" + n.rpc, "1", "role", "member"},
+		return tenantry("", append([]string{"get", "--server", n.URL, "1", "role", "member"},
 			args...)...)
 	}
 	f.database.Stop()
@@ -121,7 +121,7 @@ func TestReloadWithoutDatabase(t *testing.T) {
 		t.Errorf("without a token: %+v", got)
 	}
 
-	logged := len(n.log.String())
+	logged := len(n.Output())
 	if err := f.database.Restart(); err != nil {
 		t.Fatal(err)
 	}
@@ -137,8 +137,8 @@ func TestBadRowsBlockNoReloadAndNoStart(t *testing.T) {
 	f.exec("truncate members; insert into members values (1, 'ann', 'member', null)")
 	f.edit("[role]", "[lower(role)]")
 	f.deploy(f.text(), reloadedLine)
-	f.untilReady(f.start())
-	if d, err := f.nodes[0].client.Authorize(t.Context(), "1", "docs.read", "ann"); err == nil {
+	f.start().AwaitReady()
+	if d, err := f.nodes[0].Client.Authorize(t.Context(), "1", "docs.read", "ann"); err == nil {
 		t.Errorf("the row is usable: %+v", d)
 	}
 }
@@ -155,19 +155,19 @@ func TestStartWaitsWhileAMemberCanRead(t *testing.T) {
 	} {
 		f.untilPageHas(n, "/readyz", "cannot read kind user-status, but node n1 can")
 		f.untilPageHas(n, "/readyz", cause)
-		f.untilLogged(n, 0, "not ready until")
+		n.AwaitOutput("not ready until")
 		if f.isReady(n) {
 			t.Errorf("ready despite %q", cause)
 		}
 	}
-	if strings.Contains(f.nodes[0].log.String(), "state=ready") {
+	if strings.Contains(f.nodes[0].Output(), "state=ready") {
 		t.Error("another node has entered the ring")
 	}
 
 	f.exec("create role tenantri login in role tenantry password '" + postgrestest.Password + "'")
 	f.deploy(f.text(), reloadedLine)
 	for _, n := range f.nodes {
-		f.untilReady(n)
+		n.AwaitReady()
 	}
 }
 
@@ -175,32 +175,32 @@ func TestNodeStartsIfNobodyCanRead(t *testing.T) {
 	t.Parallel()
 	t.Run("a kind that no member has", func(t *testing.T) {
 		f := newFleet(t, 1)
-		f.untilReady(f.start("  overrides:\n", brokenPlan))
+		f.start("  overrides:\n", brokenPlan).AwaitReady()
 	})
 	t.Run("a query that fails for all", func(t *testing.T) {
 		f := newFleet(t, 1)
 		f.exec("alter table members rename role to rank")
-		f.untilReady(f.start())
+		f.start().AwaitReady()
 	})
 	t.Run("a cold start without the database", func(t *testing.T) {
 		f := newFleet(t, 0)
 		f.database.Stop()
-		f.untilReady(f.start())
-		f.untilReady(f.start())
+		f.start().AwaitReady()
+		f.start().AwaitReady()
 	})
 	t.Run("the last able member leaves", func(t *testing.T) {
 		f := newFleet(t, 1)
 		n := f.start("//tenantry:", "//tenantri:")
 		f.untilPageHas(n, "/readyz", "but node n1 can")
-		f.signal(f.nodes[0], syscall.SIGTERM)
-		f.untilReady(n)
+		f.nodes[0].Send(syscall.SIGTERM)
+		n.AwaitReady()
 	})
 	t.Run("an able member comes later", func(t *testing.T) {
 		f := newFleet(t, 0)
 		first := f.start("//tenantry:", "//tenantri:")
-		f.untilReady(first)
-		f.untilReady(f.start())
-		f.untilLogged(first, 0, "node=n2 state=ready") // the next node learns that from the first
+		first.AwaitReady()
+		f.start().AwaitReady()
+		first.AwaitOutput("node=n2 state=ready") // the next node learns that from the first
 		f.untilPageHas(f.start("//tenantry:", "//tenantri:"), "/readyz", "but node n2 can")
 		if !f.isReady(first) {
 			t.Error("the first node is no longer ready")

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -33,6 +32,7 @@ const (
 
 // clientFlags are the flags of a command that calls a node.
 type clientFlags struct {
+	env       environment
 	server    string
 	tokenFile string
 	token     string
@@ -42,18 +42,19 @@ type clientFlags struct {
 	errs      func() io.Writer
 }
 
-func (f *clientFlags) register(c *cobra.Command) {
+func (f *clientFlags) register(c *cobra.Command, env environment) {
 	server := defaultServer
-	if s := os.Getenv("TENANTRY_SERVER"); s != "" {
+	if s := env.get("TENANTRY_SERVER"); s != "" {
 		server = s
 	}
+	f.env = env
 	f.errs = c.ErrOrStderr
 	flags := c.Flags()
 	flags.StringVar(&f.server, "server", server, "`URL` of any node; also TENANTRY_SERVER")
 	flags.StringVar(&f.tokenFile, "token-file", "",
 		"`FILE` with the token; default: the token in TENANTRY_TOKEN")
 	flags.StringVar(&f.token, "token", "", "`TOKEN`; other users of this host can see arguments")
-	flags.StringVar((*string)(&f.tls.CA), "ca", os.Getenv("TENANTRY_CA"),
+	flags.StringVar((*string)(&f.tls.CA), "ca", env.get("TENANTRY_CA"),
 		"`FILE` with the authority of the node's certificate; also TENANTRY_CA")
 	flags.StringVar((*string)(&f.tls.Cert), "cert", "", "`FILE` with a client certificate")
 	flags.StringVar((*string)(&f.tls.Key), "key", "", "`FILE` with the key of --cert")
@@ -112,7 +113,7 @@ func (f *clientFlags) checkServer() error {
 
 // config reads the token and the certificates.
 func (f *clientFlags) config() (cfg client.Config, err error) {
-	token := config.Secret(cmp.Or(f.token, os.Getenv("TENANTRY_TOKEN")))
+	token := config.Secret(cmp.Or(f.token, f.env.get("TENANTRY_TOKEN")))
 	text, err := config.BearerToken(token, config.File(f.tokenFile))
 	if err != nil {
 		return cfg, fmt.Errorf("cannot use the token: %w", err)
@@ -150,11 +151,11 @@ func query[T any](c *cobra.Command, f *clientFlags,
 }
 
 // queryCommand completes a command that asks about the cluster and prints the answer.
-func queryCommand[T proto.Message](c *cobra.Command,
+func queryCommand[T proto.Message](env environment, c *cobra.Command,
 	call func(ctx context.Context, node *client.Client, args []string) (T, error),
 	write func(w io.Writer, answer T) error) *cobra.Command {
 	var f clientFlags
-	f.register(c)
+	f.register(c, env)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		answer, err := query(c, &f, func(ctx context.Context, node *client.Client) (T, error) {
 			defer noteReplica(ctx, node, c.ErrOrStderr(), showsOneReplica)

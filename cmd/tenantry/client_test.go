@@ -61,6 +61,7 @@ func (n *secureNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestCommandsAuthenticate(t *testing.T) {
+	t.Parallel()
 	n := newSecureNode(t)
 	const hint = "denied: no access; pass a token that allows this with --token-file, " +
 		"or set TENANTRY_TOKEN"
@@ -86,9 +87,8 @@ func TestCommandsAuthenticate(t *testing.T) {
 		{"wrong certificate", "", []string{"--cert", n.key, "--key", n.key}, 2, "does not work with"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			t.Setenv("TENANTRY_TOKEN", test.variable)
 			args := append([]string{"members", "--server", n.URL, "--ca", n.ca}, test.args...)
-			got := tenantry("", args...)
+			got := variables{"TENANTRY_TOKEN=" + test.variable}.tenantry("", args...)
 			got.expect(t, test.status, "", test.errs)
 			if strings.Contains(got.errs, "good") {
 				t.Errorf("the error shows the token: %s", got.errs)
@@ -98,18 +98,20 @@ func TestCommandsAuthenticate(t *testing.T) {
 }
 
 func TestCommandsNeedTheAuthorityOfTheNode(t *testing.T) {
+	t.Parallel()
 	n := newSecureNode(t)
-	t.Setenv("TENANTRY_TOKEN", "good")
-	tenantry("", "members", "--server", n.URL).
+	env := variables{"TENANTRY_TOKEN=good"}
+	env.tenantry("", "members", "--server", n.URL).
 		expect(t, 3, "", "name the authority of its certificate with --ca")
-	tenantry("", "members", "--server", strings.TrimPrefix(n.URL, "https://")).
+	env.tenantry("", "members", "--server", strings.TrimPrefix(n.URL, "https://")).
 		expect(t, 2, "", " needs TLS; use an https URL")
-	t.Setenv("TENANTRY_CA", n.ca)
-	tenantry("", "members", "--server", n.URL).expect(t, 0, "", "")
+	env = env.with("TENANTRY_CA=" + n.ca)
+	env.tenantry("", "members", "--server", n.URL).expect(t, 0, "", "")
 }
 
 // TestAdminPortGetsNoTokenForAnotherHost calls an admin port that names an rpc port.
 func TestAdminPortGetsNoTokenForAnotherHost(t *testing.T) {
+	t.Parallel()
 	n := newSecureNode(t)
 	plain := httptest.NewServer(n)
 	defer plain.Close()

@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -10,6 +9,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,14 +18,19 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/demo"
 )
 
+// demoBlocks counts the blocks of ports that this process has tried. So parallel tests get
+// different ones, also before their demos listen.
+var demoBlocks atomic.Int32
+
 // basePort returns the first port of a demo of three nodes whose ports are all free. It stays
 // below the ephemeral ports, which the demo's own connections may take, and apart from those of
 // redistest and postgrestest, whose servers may be down for a moment.
 func basePort(t *testing.T) string {
 	t.Helper()
+	const size, blocks = 3 * demo.PortStep, 33
 	for range 100 {
-		base := 30_000 + rand.IntN(1000)
-		if allFree(base, 3*demo.PortStep) && allFree(base+demo.RESPPort, 3*demo.PortStep) {
+		base := 30_000 + size*((os.Getpid()+int(demoBlocks.Add(1)))%blocks)
+		if allFree(base, size) && allFree(base+demo.RESPPort, size) {
 			return strconv.Itoa(base)
 		}
 	}
@@ -115,6 +120,7 @@ func terminalRows(text string) (rows int) {
 
 // TestDemoCommandsWork runs the commands that the demo prints, and tries its other routes.
 func TestDemoCommandsWork(t *testing.T) {
+	t.Parallel()
 	base := basePort(t)
 	demo := start(t, "demo", "--base-port", base, "--tenants", "3", "--latency", "1ms")
 	until(t, "the demo is ready",
@@ -187,6 +193,7 @@ func TestDemoCommandsWork(t *testing.T) {
 }
 
 func TestDemoStopsItsOriginLast(t *testing.T) {
+	t.Parallel()
 	refused := regexp.MustCompile(`msg="origin .*connection refused`)
 	var demo *background
 	t.Cleanup(func() { // after the cleanup of start
@@ -200,6 +207,7 @@ func TestDemoStopsItsOriginLast(t *testing.T) {
 }
 
 func TestDemoEndsAfterDuration(t *testing.T) {
+	t.Parallel()
 	for duration := time.Second; ; duration *= 2 { // a busy machine needs more time to start it
 		demo := tenantry("", "demo", "--nodes", "1", "--base-port", basePort(t), "--tenants", "0",
 			"--for", duration.String())

@@ -9,19 +9,20 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
 // TestDeployKnowsConfiguration checks the files below deploy: each TENANTRY_ variable and each
 // configuration key that they name exists, and each configuration is valid.
 func TestDeployKnowsConfiguration(t *testing.T) {
+	t.Parallel()
 	known, sections := map[string]bool{}, map[string]bool{}
 	for key := range strictyaml.Keys(config.Default()) {
 		for path := key.Path; path != ""; path = path[:max(0, strings.LastIndex(path, "."))] {
@@ -140,8 +141,8 @@ func TestCompose(t *testing.T) {
 	}
 	for _, target := range targets {
 		url := "http://" + addresses.Replace(target)
-		until(t, target+" is ready", func() bool { return answers(t, url+"/readyz") })
-		if !answers(t, url+"/metrics") {
+		until(t, target+" is ready", func() bool { return answers(url + "/readyz") })
+		if !answers(url + "/metrics") {
 			t.Errorf("%s has no metrics", target)
 		}
 	}
@@ -172,23 +173,19 @@ func startContainer(t *testing.T, s composeService, host string, addresses *stri
 		}
 		return addresses.Replace(value)
 	}
-	var output lockedBuffer
-	c := exec.Command(os.Args[0])
+	c := exec.Command(nodetest.Binary(t))
 	for _, arg := range s.Command {
 		c.Args = append(c.Args, translate(arg))
 	}
-	c.Env = []string{asCommand + "=1", "TENANTRY_NODE_NAME=" + s.Hostname}
+	c.Env = []string{"TENANTRY_NODE_NAME=" + s.Hostname}
 	for name, value := range s.Environment {
 		c.Env = append(c.Env, name+"="+translate(value))
 	}
-	c.Stdout, c.Stderr = &output, &output
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
+	container := nodetest.SpawnCommand(t, c)
+	container.Name = s.Hostname
 	t.Cleanup(func() {
-		_ = c.Process.Signal(syscall.SIGTERM)
-		if err := c.Wait(); err != nil || t.Failed() {
-			t.Errorf("%s %q ended with %v:\n%s", s.Hostname, s.Command, err, output.String())
+		if err := container.Stop(); err != nil {
+			t.Errorf("%s %q ended with %v", s.Hostname, s.Command, err)
 		}
 	})
 }

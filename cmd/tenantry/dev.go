@@ -6,9 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -22,11 +20,12 @@ import (
 type devFlags struct {
 	config.Dev
 
+	env  environment
 	file string
 }
 
-func devCommand() *cobra.Command {
-	d := &devFlags{}
+func devCommand(env environment) *cobra.Command {
+	d := &devFlags{env: env}
 	c := &cobra.Command{
 		Use:   "dev [--config] FILE",
 		Short: "Run a node for development and tests, without Redis or a migration",
@@ -58,10 +57,8 @@ func (d *devFlags) run(c *cobra.Command) error {
 		return err
 	}
 
-	hups := make(chan os.Signal, 1)
-	signal.Notify(hups, syscall.SIGHUP)
-	defer signal.Stop(hups)
-	r, err := node.NewDevReloader(d.file, d.Dev)
+	hups := d.env.catchHangups()
+	r, err := node.NewDevReloader(d.file, d.env.variables, d.Dev)
 	if err != nil {
 		return configError(err)
 	}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/subscriber/redistest"
@@ -61,10 +62,15 @@ type devNode struct {
 // startDev gives the node ports on all interfaces, as a container has them.
 func startDev(t *testing.T, file string, args ...string) *devNode {
 	t.Helper()
-	bePatient(t)
+	return variables{}.startDev(t, file, args...)
+}
+
+func (v variables) startDev(t *testing.T, file string, args ...string) *devNode {
+	t.Helper()
+	env := v.with(patient...)
 	listen := func(variable string) string {
 		port := redistest.FreePort(t)
-		t.Setenv(variable, ":"+port)
+		env = env.with(variable + "=:" + port)
 		return net.JoinHostPort("127.0.0.1", port)
 	}
 	d := &devNode{
@@ -72,9 +78,9 @@ func startDev(t *testing.T, file string, args ...string) *devNode {
 		resp: listen("TENANTRY_LISTEN_RESP"),
 	}
 	d.admin = "http://" + listen("TENANTRY_LISTEN_ADMIN")
-	d.background = start(t, append([]string{"dev", file}, args...)...)
+	d.background = env.start(t, append([]string{"dev", file}, args...)...)
 	d.awaitOutput(t, d.server, d.admin, d.resp)
-	if !answers(t, d.admin+"/readyz") {
+	if !answers(d.admin + "/readyz") {
 		t.Error("the node listens, but is not ready")
 	}
 	return d
@@ -129,6 +135,7 @@ func (db devDatabase) create(t *testing.T, orgType string) {
 }
 
 func TestDevOutlivesItsDatabase(t *testing.T) {
+	t.Parallel()
 	d, db := startDevOnPostgres(t)
 	d.awaitOutput(t, fmt.Sprintf("127.0.0.1:%d/app, as reader", db.Port),
 		"cluster, redis, coherence, auth, tls, origin.token_file, * in cors.origins", "does not exist")
@@ -155,6 +162,7 @@ func TestDevOutlivesItsDatabase(t *testing.T) {
 }
 
 func TestDevShowsEachCommit(t *testing.T) {
+	t.Parallel()
 	d, db := startDevOnPostgres(t)
 	db.create(t, "int")
 	library, err := client.New(client.Config{
@@ -222,6 +230,7 @@ func (d *devNode) passesGateway(t *testing.T) (bool, error) {
 }
 
 func TestDevReloads(t *testing.T) {
+	t.Parallel()
 	d, db := startDevOnPostgres(t)
 	edit := func(from, to string) {
 		t.Helper()
@@ -250,6 +259,7 @@ func TestDevReloads(t *testing.T) {
 }
 
 func TestDevUsesTheZoneOfProduction(t *testing.T) {
+	t.Parallel()
 	db := devDatabase{postgrestest.New(t, "timezone=America/Lima")}
 	text := strings.NewReplacer("from members", "from members where ends > now()",
 		"'active'", "current_setting('timezone')").Replace(fileOfProduction)
@@ -264,14 +274,16 @@ func TestDevUsesTheZoneOfProduction(t *testing.T) {
 }
 
 func TestCommandsTakeTheFileOfDev(t *testing.T) {
+	t.Parallel()
 	path := file(t, "tenantry.yaml", fileOfProduction)
 	tenantry("", "gateway", "try", "--config", path, "GET /1/docs").expect(t, 0, "docs.write", "")
-	t.Setenv("DATABASE_URL", "postgres://app@127.0.0.1:1/app")
-	tenantry("", "kinds", "show", "--config", "../../deploy/examples/django/tenantry.yaml").
+	env := variables{"DATABASE_URL=postgres://app@127.0.0.1:1/app"}
+	env.tenantry("", "kinds", "show", "--config", "../../deploy/examples/django/tenantry.yaml").
 		expect(t, 0, "app_member", "")
 }
 
 func TestDevWithAnHTTPOrigin(t *testing.T) {
+	t.Parallel()
 	var reads atomic.Int64
 	const failures = 12
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -295,6 +307,7 @@ func TestDevWithAnHTTPOrigin(t *testing.T) {
 }
 
 func TestDevWithoutTheKeysOfEndUsers(t *testing.T) {
+	t.Parallel()
 	d := startDev(t, file(t, "tenantry.yaml", `
 gateway:
   proxy: nginx
@@ -309,6 +322,7 @@ gateway:
 }
 
 func TestDevRefusesMistakes(t *testing.T) {
+	t.Parallel()
 	valid := file(t, "tenantry.yaml", "{}")
 	for _, c := range []struct {
 		args []string
@@ -329,6 +343,7 @@ func TestDevRefusesMistakes(t *testing.T) {
 }
 
 func TestDevLineStaysOneLine(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		part := rapid.String().Draw(t, "text") + string(rapid.SliceOf(rapid.Byte()).Draw(t, "bytes"))
 		text := strings.Repeat(part, rapid.IntRange(1, 500).Draw(t, "times"))
@@ -346,20 +361,24 @@ func TestDevLineStaysOneLine(t *testing.T) {
 
 // TestDjango is "make django". Each run of the suite creates its database, and drops it.
 func TestDjango(t *testing.T) {
+	t.Parallel()
 	const folder = "../../deploy/examples/django"
 	python := os.Getenv("DJANGO_PYTHON")
 	if python == "" {
 		t.Skip("run make django") //nolint:forbidigo // make test needs no Python
 	}
 	server := postgrestest.New(t)
-	t.Setenv("PGHOST", "127.0.0.1")
-	t.Setenv("PGPORT", strconv.Itoa(server.Port))
-	t.Setenv("PGUSER", "postgres")
-	d := startDev(t, folder+"/tenantry.yaml", "--database", "postgres:///test_app")
-	t.Setenv("GUARD_URL", "redis://"+d.resp)
+	resp := freeAddress(t)
+	env := patient.with("PGHOST=127.0.0.1", "PGPORT="+strconv.Itoa(server.Port), "PGUSER=postgres",
+		"TENANTRY_LISTEN_RPC=127.0.0.1:0", "TENANTRY_LISTEN_ADMIN=127.0.0.1:0",
+		"TENANTRY_LISTEN_RESP="+resp, "GUARD_URL=redis://"+resp)
+	// The node has its own process, because pgx reads the PG variables from there.
+	nodetest.Spawn(t, env, nodetest.Binary(t), "dev", folder+"/tenantry.yaml",
+		"--database", "postgres:///test_app").AwaitOutput(resp)
 	for range 2 {
 		suite := exec.CommandContext(t.Context(), python, "-B", "manage.py", "test")
 		suite.Dir = folder
+		suite.Env = append(suite.Environ(), env...)
 		out, err := suite.CombinedOutput()
 		if err != nil || strings.Contains(string(out), "Ran 0 tests") {
 			t.Fatalf("%v\n%s", err, out)

@@ -48,6 +48,7 @@ func (name namedHost) expect(t *testing.T, url string, status int, text string) 
 }
 
 func TestDevRefusesForeignNames(t *testing.T) {
+	t.Parallel()
 	d := startDev(t, file(t, "tenantry.yaml", fileWithPublicRoute))
 	for _, name := range []namedHost{
 		"localhost", "LocalHost:7070", "localhost.", "127.0.0.1", "127.0.0.2:80", "[::1]", "[::1]:7070",
@@ -80,6 +81,7 @@ func TestDevRefusesForeignNames(t *testing.T) {
 }
 
 func TestInsecureDevAcceptsForeignNames(t *testing.T) {
+	t.Parallel()
 	d := startDev(t, file(t, "tenantry.yaml", "{}"), "--insecure")
 	namedHost("app.example").expect(t, d.server+"/readyz", http.StatusOK, "")
 	namedHost("app.example").expect(t, d.admin+"/readyz", http.StatusOK, "")

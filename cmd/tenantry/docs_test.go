@@ -40,6 +40,7 @@ func (d *docs) report(file string, line int, format string, args ...any) {
 // TestDocs checks every page: links with their headings, make targets, commands with their flags,
 // tests, variables, and configurations.
 func TestDocs(t *testing.T) {
+	t.Parallel()
 	d := newDocs(t)
 	for _, file := range files(t, ".md") {
 		text, err := os.ReadFile(file)
@@ -54,6 +55,7 @@ func TestDocs(t *testing.T) {
 }
 
 func TestDocsIndexHasEachPage(t *testing.T) {
+	t.Parallel()
 	index := readFile(t, "docs/README.md")
 	for _, file := range files(t, ".md") {
 		page, isInManual := strings.CutPrefix(nameInRepository(file), "docs/")
@@ -65,6 +67,7 @@ func TestDocsIndexHasEachPage(t *testing.T) {
 
 // TestDocsFindsMistakes checks a page with one mistake of each kind.
 func TestDocsFindsMistakes(t *testing.T) {
+	t.Parallel()
 	const page = `# A page
 [good](design.md#words) [gone](gone.md) [no such heading](design.md#wards)
 [here](#a-page), [again](#a-page-1), [not a heading](#a-comment), [a reference][]
@@ -355,7 +358,7 @@ func checkUsage(words []string, wrong func(string, ...any)) {
 	if strings.ToUpper(words[0]) == words[0] || strings.HasPrefix(words[0], "-") { // a placeholder
 		return
 	}
-	root := rootCommand()
+	root := rootCommand(environment{})
 	root.InitDefaultCompletionCmd()
 	c, rest, err := root.Find(words)
 	if err != nil || c.HasSubCommands() && len(rest) > 0 && !strings.HasPrefix(rest[0], "-") {

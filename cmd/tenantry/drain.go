@@ -11,7 +11,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 
-func drainCommand() *cobra.Command {
+func drainCommand(env environment) *cobra.Command {
 	var f clientFlags
 	var noWait bool
 	c := &cobra.Command{
@@ -32,7 +32,7 @@ nothing over, and serves until cluster.drain_linger is over.`,
   tenantry drain node-2 --server http://10.0.0.7:7070 --no-wait`,
 		Args: cobra.ExactArgs(1),
 	}
-	f.register(c)
+	f.register(c, env)
 	c.Flags().BoolVar(&noWait, "no-wait", false, "return as soon as the node begins to drain")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		node, err := f.client()

@@ -18,6 +18,7 @@ import (
 // TestDrain drains a node through another one and through itself. The tenants stay live on the
 // remaining nodes.
 func TestDrain(t *testing.T) {
+	t.Parallel()
 	base := basePort(t)
 	demo := start(t, "demo", "--base-port", base, "--tenants", "20", "--latency", "1ms")
 	until(t, "the demo is ready",
@@ -91,6 +92,7 @@ func (v *vanishing) ListMembers(context.Context,
 }
 
 func TestDrainLosesItsServer(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		node      string
 		server    vanishing // node-1

@@ -29,7 +29,7 @@ func fileForList(t *testing.T, settings, list string) string {
 const pageWithCursor = `{"data":[{"id":"a"}],"continuation_token":"b"}`
 
 func TestKindsTryNotesEnvelopes(t *testing.T) {
-	bePatient(t)
+	t.Parallel()
 	const onlyList = "items: body.data"
 	const withItems = onlyList + `, one: "/things/{key}"`
 	for _, test := range []struct{ name, settings, list, note string }{
@@ -43,7 +43,7 @@ func TestKindsTryNotesEnvelopes(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			config := fileForList(t, test.settings, test.list)
-			got := tenantry("", "kinds", "try", "--config", config, "--tenant", "t")
+			got := patient.tenantry("", "kinds", "try", "--config", config, "--tenant", "t")
 			hasAdvice := strings.Contains(got.out, "origin.next to 'null'")
 			if got.status != 0 || !strings.Contains(got.out, test.note) || hasAdvice != (test.note != "") {
 				t.Errorf("want the note %q, got status %d\n%s%s", test.note, got.status, got.out, got.errs)
@@ -53,6 +53,7 @@ func TestKindsTryNotesEnvelopes(t *testing.T) {
 }
 
 func TestEnvelopeWithoutItemRouteWarnsOnce(t *testing.T) {
+	t.Parallel()
 	d := startDev(t, fileForList(t, "items: body.data", pageWithCursor))
 	for _, tenant := range []string{"1", "2", "3"} {
 		namedHost("localhost").expect(t, d.server+"/v1/tenants/"+tenant+"/entries/thing/b",

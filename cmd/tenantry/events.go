@@ -14,7 +14,7 @@ import (
 	"github.com/tenantry/tenantry/subscriber"
 )
 
-func eventsCommand() *cobra.Command {
+func eventsCommand(env environment) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "events",
 		Short:   "Check the events of a live system",
@@ -22,11 +22,11 @@ func eventsCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(eventsCheckCommand())
+	c.AddCommand(eventsCheckCommand(env))
 	return c
 }
 
-func eventsCheckCommand() *cobra.Command {
+func eventsCheckCommand(env environment) *cobra.Command {
 	var e eventsCheck
 	var file, address string
 	c := &cobra.Command{
@@ -59,7 +59,7 @@ unreachable, a sentinel, or a replica without its master.`,
 	c.Flags().StringVar(&e.tenant, "tenant", "", "listen only to the events of this `TENANT`")
 	registerOutput(c, &e.output)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if err := e.prepare(file, address, c.ErrOrStderr()); err != nil {
+		if err := e.prepare(env, file, address, c.ErrOrStderr()); err != nil {
 			return err
 		}
 		return e.run(c.Context(), c.OutOrStdout(), c.ErrOrStderr())
@@ -75,7 +75,7 @@ type eventsCheck struct {
 	check    *eventcheck.Check
 }
 
-func (e *eventsCheck) prepare(file, address string, errs io.Writer) error {
+func (e *eventsCheck) prepare(env environment, file, address string, errs io.Writer) error {
 	if err := checkOutput(e.output); err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (e *eventsCheck) prepare(file, address string, errs io.Writer) error {
 	if e.tenant != "" && !subscriber.IsTenant(e.tenant) {
 		return fmt.Errorf("--tenant %q: %w", e.tenant, subscriber.ErrChannel)
 	}
-	cfg, err := loadConfig(file)
+	cfg, err := loadConfig(env, file)
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -23,9 +24,10 @@ import (
 func checkWhile(t *testing.T, r *redistest.Server,
 	publish func(publish func(channel, message string)), args ...string) result {
 	t.Helper()
-	done := make(chan result, 1)
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
 	args = append([]string{"events", "check", "--redis", r.Addr(), "--for", "1h"}, args...)
-	go func() { done <- tenantry("", args...) }()
+	check := patient.launch(ctx, "", args...)
 	listening := func() bool { return r.Client().PubSubNumPat(t.Context()).Val() == 1 }
 	until(t, "the command listens", listening)
 	publish(func(channel, message string) {
@@ -34,8 +36,8 @@ func checkWhile(t *testing.T, r *redistest.Server,
 		}
 	})
 	until(t, "the command listens still or again", listening)
-	terminate(t)
-	return <-done
+	interrupt()
+	return check.wait()
 }
 
 // goodEvent returns an event without problems.
@@ -45,7 +47,7 @@ func goodEvent(sequence int) string {
 }
 
 func TestEventsCheck(t *testing.T) {
-	bePatient(t)
+	t.Parallel()
 	r := redistest.Start(t)
 	t.Run("good", func(t *testing.T) {
 		got := checkWhile(t, r, func(publish func(channel, message string)) {
@@ -163,6 +165,7 @@ var problemsReport = eventcheck.Report{
 
 // TestLookAround finds the events of another namespace.
 func TestLookAround(t *testing.T) {
+	t.Parallel()
 	r := redistest.Start(t)
 	const want = "  shop:123:roles\n\nThis configuration follows them:\n\nredis:\n  namespace: shop\n"
 	var publishing sync.WaitGroup
@@ -178,6 +181,7 @@ func TestLookAround(t *testing.T) {
 }
 
 func TestEventsCheckErrors(t *testing.T) {
+	t.Parallel()
 	r := redistest.Start(t)
 	tenantry("", "events", "check", "--redis", "127.0.0.1:1").expect(t, 3, "",
 		"is Redis at 127.0.0.1:1?")
@@ -205,6 +209,7 @@ func TestEventsCheckErrors(t *testing.T) {
 
 // TestWrongServers has servers that accept events and subscriptions, but are not the bus.
 func TestWrongServers(t *testing.T) {
+	t.Parallel()
 	master := redistest.Start(t, "--repl-diskless-sync-delay", "0")
 	sentinel := redistest.StartSentinel(t, master)
 	host, port, _ := strings.Cut(master.Addr(), ":")
@@ -237,6 +242,7 @@ func TestWrongServers(t *testing.T) {
 }
 
 func TestIsTerminal(t *testing.T) {
+	t.Parallel()
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		t.Fatal(err)
@@ -253,7 +259,7 @@ func TestIsTerminal(t *testing.T) {
 }
 
 func TestPublishAddsMembers(t *testing.T) {
-	bePatient(t)
+	t.Parallel()
 	r := redistest.Start(t)
 	pubsub := r.Client().PSubscribe(t.Context(), "*")
 	t.Cleanup(func() { _ = pubsub.Close() })
@@ -262,7 +268,8 @@ func TestPublishAddsMembers(t *testing.T) {
 	}
 	published := func(in string, args ...string) (got []string) {
 		t.Helper()
-		res := tenantry(in, append([]string{"publish", "123", "roles", "--redis", r.Addr()}, args...)...)
+		args = append([]string{"publish", "123", "roles", "--redis", r.Addr()}, args...)
+		res := patient.tenantry(in, args...)
 		res.expect(t, 0, "to 1 subscribers", "")
 		for range strings.Count(res.out, "\n") {
 			m, err := pubsub.ReceiveMessage(t.Context())
@@ -296,16 +303,18 @@ func TestPublishAddsMembers(t *testing.T) {
 		"{}":       {"--sequence", "1"},
 		"{}\n[]\n": {"--lines"}, "{ }": {"--source", strings.Repeat("x", 513), "--sequence", "1"},
 	} {
-		tenantry(in, append([]string{"publish", "123", "roles", "--redis", r.Addr()},
+		patient.tenantry(in, append([]string{"publish", "123", "roles", "--redis", r.Addr()},
 			args...)...).expect(t, 2, "", "tenantry: ")
 	}
 	if err := r.Client().Do(t.Context(), "ACL", "SETUSER", "default", "-publish").Err(); err != nil {
 		t.Fatal(err)
 	}
-	tenantry("{}", "publish", "123", "roles", "--redis", r.Addr()).expect(t, 3, "", "needs +publish")
+	patient.tenantry("{}", "publish", "123", "roles", "--redis", r.Addr()).
+		expect(t, 3, "", "needs +publish")
 }
 
 func TestPublishJudgesAsNodes(t *testing.T) {
+	t.Parallel()
 	r := redistest.Start(t)
 	conf := file(t, "bus.yaml", fmt.Sprintf("redis: {addresses: [%q]}\n", r.Addr()))
 	const noKey = `{"data":{"permissions":[]}}`

@@ -14,7 +14,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
-func explainCommand() *cobra.Command {
+func explainCommand(env environment) *cobra.Command {
 	var f clientFlags
 	c := &cobra.Command{
 		Use:   "explain TENANT USER",
@@ -31,7 +31,7 @@ or unusable. The command still prints the other parts.`,
   tenantry explain 123 user-1 --current -o json`,
 		Args: cobra.ExactArgs(2),
 	}
-	f.register(c)
+	f.register(c, env)
 	bounded := boundFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		report, err := query(c, &f, func(ctx context.Context, n *client.Client) (*explain.Report, error) {

@@ -50,6 +50,7 @@ func startExplained(t *testing.T, config string) func(args ...string) result {
 }
 
 func TestExplainFollowsTheConfiguration(t *testing.T) {
+	t.Parallel()
 	const (
 		status  = "status of bob: active\n  fresh\nrole editor:\n  permits docs.*\n"
 		except  = "  except  docs.delete\n"
@@ -91,6 +92,7 @@ kinds:
 }
 
 func TestExplainTrouble(t *testing.T) {
+	t.Parallel()
 	explain := startExplained(t, "")
 	explain("acme", "eve").expect(t, exitNegative, "eve: does not exist\n  fresh\nroles: none", "")
 	explain("acme", "").expect(t, exitUsage, "", "missing")

@@ -9,6 +9,7 @@ import (
 
 // TestFileAsArgumentOrFlag passes a broken file, so that each command stops after reading it.
 func TestFileAsArgumentOrFlag(t *testing.T) {
+	t.Parallel()
 	broken := file(t, "broken", "\n\ta: b\n")
 	for command, flag := range map[string]string{
 		"serve": "config", "config check": "config", "config show": "config", "size": "config",
@@ -29,6 +30,7 @@ func TestFileAsArgumentOrFlag(t *testing.T) {
 }
 
 func TestConfigCheckWarnsOfSlips(t *testing.T) {
+	t.Parallel()
 	kinds := file(t, "k.yaml", "kinds:\n- name: a\n  class: reference\n  origin:\n"+
 		"    one: /{tenant}/{key},\n  ttl: 1m\n  topics: [{name: a}]\n  event: {key: event.data.id}")
 	tokens := file(t, "t.yaml", "tokens:\n- tenants: [a]\n  name: a,\n  sha256: "+
@@ -44,12 +46,13 @@ func TestConfigCheckWarnsOfSlips(t *testing.T) {
 }
 
 func TestTypedFlags(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct{ command, flag, text, want string }{
 		{"get", "max-age", "1d", "24h0m0s"}, {"get", "output", "JSON", "json"},
 		{"serve", "insecure", "Yes", "true"}, {"size", "memory", "1.5Gi", "1536MiB"},
 		{"size", "tenants", "1e5", "100000"},
 	} {
-		c, _, _ := rootCommand().Find([]string{test.command})
+		c, _, _ := rootCommand(environment{}).Find([]string{test.command})
 		err := c.ParseFlags([]string{"--" + test.flag + "=" + test.text})
 		if got := c.Flag(test.flag).Value.String(); got != test.want || err != nil {
 			t.Errorf("%+v: got %s, %v", test, got, err)
@@ -61,16 +64,18 @@ func TestTypedFlags(t *testing.T) {
 }
 
 func TestPublishTypedFiles(t *testing.T) {
+	t.Parallel()
 	address := redistest.Start(t).Addr()
+	var env variables
 	publish := func(text string, flags ...string) result {
 		args := []string{"publish", "123", "roles", file(t, "e.json", text), "--redis", address}
-		return tenantry("", append(args, flags...)...)
+		return env.tenantry("", append(args, flags...)...)
 	}
 	const good = `{"data":{"roleId":"r"}}`
 	publish("\ufeff"+good+"\r\n").expect(t, 0, "published", "")
 	publish("\n{\n\"data\": {},\n}", "--version=2").
 		expect(t, 2, "", "e.json:3: not JSON: a trailing comma")
 	publish(good+"\n\n{\u00a0}", "--lines").expect(t, 2, "", "e.json:3: not JSON: a no-break space")
-	t.Setenv("TENANTRY_KINDS_PRESET", "crm-live")
+	env = variables{"TENANTRY_KINDS_PRESET=crm-live"}
 	publish(`{"data":{}}`).expect(t, 2, "", "no_key")
 }

@@ -4,15 +4,14 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -51,11 +50,9 @@ type fleet struct {
 
 // fleetNode has its own copy of the file.
 type fleetNode struct {
-	config, rpc, admin, gossip string
-	isReplica                  bool
-	process                    *os.Process
-	log                        lockedBuffer
-	client                     *client.Client
+	*nodetest.Process
+	gossip    string
+	isReplica bool
 }
 
 // newFleet migrates a new database, and waits for some nodes.
@@ -130,42 +127,19 @@ func (f *fleet) edit(edits ...string) {
 // start starts a node with an edited copy of the draft.
 func (f *fleet) start(edits ...string) *fleetNode {
 	f.Helper()
-	n := &fleetNode{
-		config: file(f.T, "tenantry.yaml", f.text(edits...)),
-		rpc:    freeAddress(f.T), admin: freeAddress(f.T), gossip: freeAddress(f.T),
-	}
-	n.isReplica = strings.Contains(f.text(edits...), noRedis)
+	config := f.text(edits...)
+	n := &fleetNode{gossip: freeAddress(f), isReplica: strings.Contains(config, noRedis)}
 	f.nodes = append(f.nodes, n)
-	name := fmt.Sprint("n", len(f.nodes))
-	cmd := exec.Command(os.Args[0], "serve", "--config", n.config)
-	cmd.Stderr = &n.log
-	cmd.Env = append(os.Environ(), asCommand+"=1", "TENANTRY_NODE_NAME="+name,
-		"TENANTRY_LISTEN_RPC="+n.rpc, "TENANTRY_LISTEN_ADMIN="+n.admin,
-		"TENANTRY_LISTEN_GOSSIP="+n.gossip)
+	env := []string{"TENANTRY_TELEMETRY_LOG_LEVEL=info", "TENANTRY_LISTEN_GOSSIP=" + n.gossip}
 	if !n.isReplica {
 		isReplica := func(other *fleetNode) bool { return other.isReplica }
 		members := slices.DeleteFunc(slices.Clone(f.nodes), isReplica)
-		cmd.Env = append(cmd.Env, "TENANTRY_CLUSTER_JOIN="+members[0].gossip,
+		env = append(env, "TENANTRY_CLUSTER_JOIN="+members[0].gossip,
 			fmt.Sprint("TENANTRY_CLUSTER_EXPECT=", len(members)))
 	}
-	err := cmd.Start()
-	if err != nil {
-		f.Fatal(err)
-	}
-	n.process = cmd.Process
-	f.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-		if f.Failed() {
-			f.Logf("log of %s:\n%s", name, &n.log)
-		}
-	})
-	n.client, err = client.New(client.Config{Nodes: []string{"http://" + n.rpc}, Timeout: time.Minute})
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Cleanup(n.client.Close)
-	f.untilLogged(n, 0, "msg=serving")
+	n.Process = nodetest.Rig{Config: config}.Serve(f.T, fmt.Sprint("n", len(f.nodes)), env...)
+	n.Client = nodetest.NewClient(f, client.Config{Nodes: []string{n.URL}, Timeout: time.Minute})
+	n.AwaitOutput("msg=serving")
 	return n
 }
 
@@ -174,48 +148,35 @@ func (f *fleet) deploy(text, line string) {
 	f.Helper()
 	var logged []int
 	for _, n := range f.nodes {
-		logged = append(logged, len(n.log.String()))
-		rewrite(f.T, n.config, text)
-		f.signal(n, syscall.SIGHUP)
+		logged = append(logged, len(n.Output()))
+		n.Deploy(text)
 	}
 	for i, n := range f.nodes {
 		f.untilLogged(n, logged[i], line)
 	}
 }
 
-func (f *fleet) signal(n *fleetNode, s syscall.Signal) {
-	f.Helper()
-	if err := n.process.Signal(s); err != nil {
-		f.Fatal(err)
-	}
-}
-
 func (f *fleet) untilLogged(n *fleetNode, from int, text string) {
 	f.Helper()
 	until(f.T, "the log has "+text, func() bool {
-		return strings.Contains(n.log.String()[from:], text)
+		return strings.Contains(n.Output()[from:], text)
 	})
 }
 
 func (f *fleet) untilPageHas(n *fleetNode, path, text string) {
 	f.Helper()
 	until(f.T, path+" has "+text, func() bool {
-		return strings.Contains(readPage("http://"+n.admin+path), text)
+		return strings.Contains(readPage(n.Admin+path), text)
 	})
 }
 
-func (f *fleet) isReady(n *fleetNode) bool { return answers(f.T, "http://"+n.admin+"/readyz") }
-
-func (f *fleet) untilReady(n *fleetNode) {
-	f.Helper()
-	until(f.T, "the node is ready", func() bool { return f.isReady(n) })
-}
+func (f *fleet) isReady(n *fleetNode) bool { return answers(n.Admin + "/readyz") }
 
 // untilClean waits until all nodes are ready, have their file in force, and have a proof.
 func (f *fleet) untilClean() {
 	f.Helper()
 	for _, n := range f.nodes {
-		f.untilReady(n)
+		n.AwaitReady()
 		f.untilPageHas(n, "/metrics", "\ntenantry_config_last_reload_successful 1")
 		f.untilPageHas(n, "/metrics", "\ntenantry_outbox_proven 1")
 	}
@@ -225,7 +186,7 @@ func (f *fleet) untilClean() {
 func (f *fleet) untilBob(operation string, isAllowed bool) {
 	f.Helper()
 	for _, n := range f.nodes {
-		f.untilBobAt(n.client, operation, isAllowed)
+		f.untilBobAt(n.Client, operation, isAllowed)
 	}
 }
 
@@ -241,7 +202,7 @@ func (f *fleet) untilBobAt(c *client.Client, operation string, isAllowed bool) {
 // bypass the memory, which would hide a short failure.
 func (f *fleet) keepDeciding() {
 	for _, n := range f.nodes {
-		f.keepAsking(n.client)
+		f.keepAsking(n.Client)
 	}
 }
 

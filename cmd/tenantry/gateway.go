@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,25 +13,26 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 )
 
-func gatewayCommand() *cobra.Command {
+func gatewayCommand(env environment) *cobra.Command {
 	c := &cobra.Command{
 		Use: "gateway", Short: "Try the routes of the gateway",
 		Example: "  tenantry gateway try --config tenantry.yaml 'GET /orgs/123/leads'",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(gatewayTryCommand())
+	c.AddCommand(gatewayTryCommand(env))
 	return c
 }
 
 // gatewayTry has the flags of gateway try.
 type gatewayTry struct {
+	env            environment
 	config, output string
 	headers        []string
 }
 
-func gatewayTryCommand() *cobra.Command {
-	var t gatewayTry
+func gatewayTryCommand(env environment) *cobra.Command {
+	t := gatewayTry{env: env}
 	c := &cobra.Command{
 		Use:   "try REQUEST",
 		Short: "Show the route, the operation, and the tenant of a request",
@@ -77,7 +77,7 @@ func (t *gatewayTry) run(c *cobra.Command, args []string) error {
 		}
 		header.Add(name, strings.TrimSpace(value))
 	}
-	cfg, err := config.ForRoutes().Load(t.config, os.Environ())
+	cfg, err := config.ForRoutes().Load(t.config, t.env.variables)
 	if err != nil {
 		return configError(err)
 	}

@@ -3,6 +3,7 @@ package main
 import "testing"
 
 func TestGatewayTry(t *testing.T) {
+	t.Parallel()
 	const routes = `
   routes:
     - {route: "GET /orgs/{tenant}/{id}/alerts", operation: alerts.read}

@@ -6,33 +6,43 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
-	"os/signal"
-	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
-	"time"
 
+	"github.com/redis/go-redis/v9/logging"
 	"go.uber.org/goleak"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
-// asCommand is a variable that makes this binary the command tenantry.
-const asCommand = "RUN_AS_TENANTRY"
-
-// TestMain ignores SIGTERM outside of run: the signal that ends a command may arrive after run has
-// stopped listening for it.
 func TestMain(m *testing.M) {
-	if os.Getenv(asCommand) != "" {
-		main()
-	}
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM)
+	nodetest.UseTestBinary(main)
+	logging.Disable() // as main does
 	goleak.VerifyTestMain(m)
 }
+
+// Most tests need these functions of the rig.
+var (
+	answers     = nodetest.Answers
+	file        = nodetest.WriteFile
+	freeAddress = nodetest.FreeAddress
+	rewrite     = nodetest.RewriteFile
+	until       = nodetest.Until
+)
+
+// variables are the whole environment of a command that runs in this process.
+type variables []string
+
+// patient commands wait for an origin and a Redis that a busy machine stalls.
+var patient = variables{
+	"TENANTRY_ORIGIN_TIMEOUT=1m", "TENANTRY_COHERENCE_PROOF_TTL=1m", "TENANTRY_COHERENCE_BOUND=2m",
+}
+
+func (v variables) with(more ...string) variables { return slices.Concat(v, more) }
 
 // result is the outcome of a command line.
 type result struct {
@@ -40,14 +50,11 @@ type result struct {
 	out, errs string
 }
 
-// tenantry runs a command line to its end.
-func tenantry(in string, args ...string) result {
-	var out, errs lockedBuffer
-	if args == nil {
-		args = []string{} // for nil, cobra takes the arguments of the test binary
-	}
-	status := run(args, strings.NewReader(in), &out, &errs)
-	return result{status, out.String(), errs.String()}
+// tenantry runs a command line without variables to its end.
+func tenantry(in string, args ...string) result { return variables{}.tenantry(in, args...) }
+
+func (v variables) tenantry(in string, args ...string) result {
+	return v.launch(context.Background(), in, args...).wait()
 }
 
 // expect checks the exit status, and that both outputs contain a text.
@@ -58,54 +65,44 @@ func (r result) expect(t *testing.T, status int, out, errs string) {
 	}
 }
 
-// background is a command that runs until SIGTERM.
+// background is a command that runs in this process.
 type background struct {
 	out, errs lockedBuffer
+	hups      chan os.Signal
 	ended     chan int
 }
 
-// start starts a command. The cleanup stops it, if it has not ended by itself, and expects status
-// 0.
-func start(t *testing.T, args ...string) *background {
-	t.Helper()
-	b := &background{ended: make(chan int, 1)}
-	go func() { b.ended <- run(args, strings.NewReader(""), &b.out, &b.errs) }()
-	t.Cleanup(func() {
-		terminate(t)
-		if status := <-b.ended; status != 0 {
-			t.Errorf("%s ended with status %d:\n%s", args[0], status, b.errs.String())
-		}
-	})
+// launch starts a command. The end of ctx stops it, as Ctrl-C does.
+func (v variables) launch(ctx context.Context, in string, args ...string) *background {
+	if args == nil {
+		args = []string{} // for nil, cobra takes the arguments of the test binary
+	}
+	b := &background{hups: make(chan os.Signal, 1), ended: make(chan int, 1)}
+	env := environment{variables: v, catchHangups: func() <-chan os.Signal { return b.hups }}
+	go func() { b.ended <- run(ctx, env, args, strings.NewReader(in), &b.out, &b.errs) }()
 	return b
 }
 
-// terminate sends SIGTERM to this process, which ends the running commands.
-func terminate(t *testing.T) {
-	t.Helper()
-	raise(t, syscall.SIGTERM)
+func (b *background) wait() result {
+	status := <-b.ended
+	return result{status, b.out.String(), b.errs.String()}
 }
 
-// raise sends a signal to this process and waits until it has arrived. A late one would reach the
-// command of the next test.
-func raise(t *testing.T, s syscall.Signal) {
+// start runs a command without variables until the end of the test, and expects status 0.
+func start(t *testing.T, args ...string) *background {
 	t.Helper()
-	// The signal would also reach the commands of parallel tests. Setenv panics in such a test.
-	t.Setenv("TEST_RAISES_SIGNALS", "1")
-	caught := make(chan os.Signal, 1)
-	signal.Notify(caught, s)
-	defer signal.Stop(caught)
-	if err := syscall.Kill(os.Getpid(), s); err != nil {
-		t.Fatal(err)
-	}
-	<-caught
+	return variables{}.start(t, args...)
 }
 
-// bePatient makes the commands of a test wait for an origin and a Redis that a busy machine stalls.
-func bePatient(t *testing.T) {
+func (v variables) start(t *testing.T, args ...string) *background {
 	t.Helper()
-	t.Setenv("TENANTRY_ORIGIN_TIMEOUT", "1m")
-	t.Setenv("TENANTRY_COHERENCE_PROOF_TTL", "1m")
-	t.Setenv("TENANTRY_COHERENCE_BOUND", "2m")
+	b := v.launch(t.Context(), "", args...)
+	t.Cleanup(func() {
+		if got := b.wait(); got.status != 0 {
+			t.Errorf("%s ended with status %d:\n%s", args[0], got.status, got.errs)
+		}
+	})
+	return b
 }
 
 // holdRequest begins a request and withholds its body. A node that drains cannot stop before the
@@ -125,57 +122,17 @@ func holdRequest(t *testing.T, rpc string) net.Conn {
 	return conn
 }
 
-// until waits for a condition for at most a minute.
-func until(t *testing.T, what string, condition func() bool) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	ticker := time.NewTicker(20 * time.Millisecond)
-	defer ticker.Stop()
-	for !condition() {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			t.Fatal("timed out waiting until " + what)
-		}
-	}
-}
-
-// answers reports whether a GET returns status 200.
-func answers(t *testing.T, url string) bool {
-	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	res, err := client.Do(req)
-	if err != nil {
-		return false
-	}
-	return res.Body.Close() == nil && res.StatusCode == http.StatusOK
-}
-
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	return net.JoinHostPort("127.0.0.1", redistest.FreePort(t))
-}
-
-// file writes a file into a temporary folder and returns its path.
-func file(t *testing.T, name, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
+// readPage returns the body of a page with any status, or nothing.
+func readPage(url string) string {
+	body, _ := nodetest.Fetch(url)
+	return body
 }
 
 // stack is a node with its Redis and sample origin. A stall of the machine causes no doubt, no
 // timeout of the origin, and no STALE answer.
 type stack struct{ server, admin, redis, config string }
 
-func newStack(t *testing.T) stack {
+func newStack(t *testing.T, env ...string) stack {
 	t.Helper()
 	redis := redistest.Start(t).Addr()
 	origin, rpc, admin := freeAddress(t), freeAddress(t), freeAddress(t)
@@ -189,9 +146,9 @@ tenants: {preload: ["123"]}
 `, rpc, admin, redis, origin))
 	start(t, "sample-wrapper", "--listen", origin, "--redis", redis, "--latency", "0s", "--tenants",
 		"3")
-	until(t, "the origin serves", func() bool { return answers(t, "http://"+origin+"/") })
-	start(t, "serve", "--config", config)
-	until(t, "the node is ready", func() bool { return answers(t, "http://"+admin+"/readyz") })
+	until(t, "the origin serves", func() bool { return answers("http://" + origin + "/") })
+	variables(env).start(t, "serve", "--config", config)
+	until(t, "the node is ready", func() bool { return answers("http://" + admin + "/readyz") })
 	return stack{"http://" + rpc, admin, redis, config}
 }
 

@@ -21,8 +21,8 @@ import (
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
-func membersCommand() *cobra.Command {
-	return queryCommand(&cobra.Command{
+func membersCommand(env environment) *cobra.Command {
+	return queryCommand(env, &cobra.Command{
 		Use:   "members",
 		Short: "List the nodes of the cluster",
 		Long: `List the nodes of the cluster as one node sees them. With redis.mode none, a
@@ -73,9 +73,9 @@ func loadCells(l *tenantryv1.NodeLoad) (reads, waiting, recovery string) {
 	return reads, countText(uint64(l.GetOriginWaiting())), countText(uint64(l.GetRecoveryLists()))
 }
 
-func ringCommand() *cobra.Command {
+func ringCommand(env environment) *cobra.Command {
 	var tenant string
-	return queryCommand(&cobra.Command{
+	return queryCommand(env, &cobra.Command{
 		Use:   "ring [TENANT]",
 		Short: "Show the ring, or the owners of a tenant",
 		Long: `Show the ring of a node. For each member, PRIMARY counts the partitions of
@@ -133,9 +133,9 @@ func countPartitions(r *tenantryv1.Ring) (primary, owned []int) {
 	return primary, owned
 }
 
-func tenantsCommand() *cobra.Command {
+func tenantsCommand(env environment) *cobra.Command {
 	var prefix, node string
-	c := queryCommand(&cobra.Command{
+	c := queryCommand(env, &cobra.Command{
 		Use:   "tenants [--prefix P] [--node NAME]",
 		Short: "List the active tenants",
 		Long: `List the active tenants of the cluster, or of one node, by name.
@@ -177,9 +177,9 @@ func printTenants(w io.Writer, all *tenantryv1.ListTenantsResponse) error {
 	return page.Flush()
 }
 
-func tenantCommand() *cobra.Command {
+func tenantCommand(env environment) *cobra.Command {
 	var node string
-	c := queryCommand(&cobra.Command{
+	c := queryCommand(env, &cobra.Command{
 		Use:   "tenant TENANT [--node NAME]",
 		Short: "Show a tenant's state, memory, kinds, reads, events, and faults",
 		Long: `Show a tenant on all of its owners together: its state, memory, kinds, reads,

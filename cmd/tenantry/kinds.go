@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -18,19 +17,19 @@ import (
 	"github.com/tenantry/tenantry/subscriber"
 )
 
-func kindsCommand() *cobra.Command {
+func kindsCommand(env environment) *cobra.Command {
 	c := &cobra.Command{
 		Use: "kinds", Short: "Print or try a kinds file",
 		Example: "  tenantry kinds try kinds.yaml --origin http://127.0.0.1:9000 --tenant 123",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(kindsShowCommand(), kindsTryCommand())
+	c.AddCommand(kindsShowCommand(env), kindsTryCommand(env))
 	return c
 }
 
-func kindsTryCommand() *cobra.Command {
-	var t kindsTry
+func kindsTryCommand(env environment) *cobra.Command {
+	t := kindsTry{env: env}
 	c := &cobra.Command{
 		Use:   "try FILE --origin URL --tenant T [--event FILE]",
 		Short: "Try a kinds file with a real origin",
@@ -72,6 +71,7 @@ The exit status is 1 if something is wrong, and 3 if the origin is unreachable.`
 
 // kindsTry has the flags of kinds try.
 type kindsTry struct {
+	env                                                     environment
 	config, origin, tokenFile, tenant, event, topic, output string
 	user, operation                                         string
 	headers, keys                                           []string
@@ -89,7 +89,7 @@ func (t *kindsTry) newTrial(file string) (*kindstry.Trial, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := config.LoadWithKinds(t.config, file, append(os.Environ(), overrides...))
+	cfg, err := config.LoadWithKinds(t.config, file, slices.Concat(t.env.variables, overrides))
 	if err != nil {
 		return nil, err
 	}

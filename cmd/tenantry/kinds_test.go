@@ -13,19 +13,19 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/kindstry"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
 const shopKinds = repository + "/deploy/kinds/feature-flags.yaml"
 
 func TestKindsTrySamples(t *testing.T) {
-	bePatient(t)
+	t.Parallel()
 	event := file(t, "event.json", specEvent)
 	for _, test := range []struct {
 		kinds, tenant string
@@ -55,13 +55,13 @@ func TestKindsTrySamples(t *testing.T) {
 		args := append([]string{
 			"kinds", "try", kinds, "--tenant", test.tenant, "--origin", server.Listener.Addr().String(),
 		}, test.args...)
-		got := tenantry("", args...)
+		got := patient.tenantry("", args...)
 		for _, text := range test.want {
 			if got.status != 0 || !strings.Contains(got.out, text) {
 				t.Errorf("%s: no %q in status %d\n%s%s", test.kinds, text, got.status, got.out, got.errs)
 			}
 		}
-		asJSON := tenantry("", append(args, "-o", "json")...)
+		asJSON := patient.tenantry("", append(args, "-o", "json")...)
 		var report struct{ Steps []kindstry.Step }
 		if err := json.Unmarshal([]byte(asJSON.out), &report); err != nil || len(report.Steps) < 7 {
 			t.Errorf("%s: %v, %+v", test.kinds, err, report)
@@ -84,7 +84,7 @@ const tryKinds = `kinds:
 `
 
 func TestKindsTryFindsMistakes(t *testing.T) {
-	bePatient(t)
+	t.Parallel()
 	kinds := file(t, "k.yaml", tryKinds)
 	for _, test := range []struct {
 		name, list, item string
@@ -140,7 +140,7 @@ func TestKindsTryFindsMistakes(t *testing.T) {
 			if test.event != "" {
 				args = append(args, "--event", "-")
 			}
-			got := tenantry(test.event, args...)
+			got := patient.tenantry(test.event, args...)
 			for _, text := range test.want {
 				if got.status != 1 || !strings.Contains(got.out, text) {
 					t.Errorf("no %q in status %d\n%s%s", text, got.status, got.out, got.errs)
@@ -152,7 +152,7 @@ func TestKindsTryFindsMistakes(t *testing.T) {
 
 // TestKindsTryExplainsTypos tries files with one wrong name in an expression.
 func TestKindsTryExplainsTypos(t *testing.T) {
-	bePatient(t)
+	t.Parallel()
 	const typos = `kinds:
   - name: thing
     class: critical
@@ -203,13 +203,14 @@ func TestKindsTryExplainsTypos(t *testing.T) {
 		{"event.data.id", "event.data.idd", 1, "no kind can use the event"},
 	} {
 		kinds := file(t, "k.yaml", strings.Replace(typos, test.right, test.wrong, 1))
-		got := tenantry(`{"version":4,"data":`+item+`}`, "kinds", "try", kinds, "--tenant", "t",
+		got := patient.tenantry(`{"version":4,"data":`+item+`}`, "kinds", "try", kinds, "--tenant", "t",
 			"--origin", server.URL, "--event", "-")
 		got.expect(t, test.status, test.want, "")
 	}
 }
 
 func TestKindsTryUsage(t *testing.T) {
+	t.Parallel()
 	good := file(t, "good.yaml", tryKinds)
 	origin := httptest.NewServer(http.NotFoundHandler())
 	defer origin.Close()
@@ -275,7 +276,7 @@ func TestKindsShop(t *testing.T) {
 	}
 	for _, s := range steps {
 		if command, ok := strings.CutSuffix(strings.TrimSpace(s.command), "&"); ok {
-			shell.start(command)
+			nodetest.SpawnCommand(t, shell.command("exec "+command))
 			continue
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -305,7 +306,7 @@ func newShell(t *testing.T) *shell {
 	port := func(address string) string { _, p, _ := net.SplitHostPort(address); return p }
 	redis, origin, rpc := redistest.Start(t).Addr(), freeAddress(t), freeAddress(t)
 	s.ports = strings.NewReplacer(":9000", ":"+port(origin), ":7070", ":"+port(rpc))
-	s.environ = append(os.Environ(), asCommand+"=1", "TENANTRY_SERVER=http://"+rpc,
+	s.environ = append(os.Environ(), "TENANTRY_SERVER=http://"+rpc,
 		"TENANTRY_LISTEN_RPC="+rpc, "TENANTRY_LISTEN_ADMIN="+freeAddress(t),
 		"TENANTRY_LISTEN_GOSSIP="+freeAddress(t), "TENANTRY_REDIS_ADDRESSES="+redis,
 		"TENANTRY_ORIGIN_URL=http://"+origin)
@@ -315,7 +316,7 @@ func newShell(t *testing.T) *shell {
 	}
 	script := fmt.Sprintf("#!/bin/sh\n"+
 		"case $1 in sample-wrapper) set -- \"$@\" --listen %s --redis %s;; esac\nexec %q \"$@\"\n",
-		origin, redis, os.Args[0])
+		origin, redis, nodetest.Binary(t))
 	for _, err := range []error{
 		os.Symlink(deploy, filepath.Join(s.folder, "deploy")),
 		os.Mkdir(filepath.Join(s.folder, "bin"), 0o700),
@@ -336,23 +337,14 @@ func (s *shell) command(text string) *exec.Cmd {
 
 // run returns the standard output of a command.
 func (s *shell) run(text string) string {
-	out, _ := s.command(text).Output()
+	c := s.command(text)
+	nodetest.WatchRaces(s, c)
+	out, _ := c.Output()
 	return string(out)
 }
 
-// start runs a command until the end of the test.
-func (s *shell) start(text string) {
-	c := s.command("exec " + text)
-	if err := c.Start(); err != nil {
-		s.Fatal(err)
-	}
-	s.Cleanup(func() {
-		_ = c.Process.Signal(syscall.SIGTERM)
-		_ = c.Wait()
-	})
-}
-
 func TestConsoleSteps(t *testing.T) {
+	t.Parallel()
 	got := consoleSteps("```sh\n$ no\n```\n```console\n" +
 		"$ a \\\n  b\n1\n2\n$ cat <<'END'\nx\nEND\n$ c\n```\n")
 	want := []step{{"a \\\n  b\n", "1\n2\n"}, {"cat <<'END'\nx\nEND\n", ""}, {"c\n", ""}}

@@ -2,14 +2,13 @@ package main
 
 import (
 	"fmt"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 )
 
-func kindsShowCommand() *cobra.Command {
+func kindsShowCommand(env environment) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "show [PRESET | FILE]",
 		Short: "Print the effective kinds file",
@@ -27,7 +26,7 @@ kinds.file. So does FILE, unless it is the configuration of a node.`,
 	file := c.Flags().String("config", "", "configuration `FILE` of a node")
 	source := c.Flags().String("file", "", "kinds `FILE` or preset")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		cfg, err := config.LoadWithKinds(*file, *source, os.Environ())
+		cfg, err := config.LoadWithKinds(*file, *source, env.variables)
 		if err != nil {
 			return configError(err)
 		}

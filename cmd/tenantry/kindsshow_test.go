@@ -6,6 +6,7 @@ import (
 )
 
 func TestKindsShow(t *testing.T) {
+	t.Parallel()
 	cfg := file(t, "c.yaml", "kinds: {overrides: {role: {ttl: 7m}, config: {enabled: false}}}")
 	for preset, listsBalances := range map[string]bool{"": false, "crm": false, "crm-live": true} {
 		out := tenantry("", append([]string{"kinds", "show", "--config", cfg},

@@ -34,7 +34,7 @@ const decisionKinds = `kinds:
 `
 
 func TestKindsTryDecides(t *testing.T) {
-	bePatient(t)
+	t.Parallel()
 	const users = `[{"id":1,"status":"active","roles":null},{"id":2,"status":"active","roles":[7]}]`
 	kinds := file(t, "k.yaml", decisionKinds)
 	for _, test := range []struct {
@@ -62,13 +62,13 @@ func TestKindsTryDecides(t *testing.T) {
 	} {
 		origin := serveRoutes(t, map[string]string{"/users": users, "/roles": "[" + test.roles + "]"})
 		args := "kinds try " + kinds + " --tenant t --origin " + origin + " " + test.args
-		tenantry("", strings.Fields(args)...).expect(t, test.status, test.want, "")
+		patient.tenantry("", strings.Fields(args)...).expect(t, test.status, test.want, "")
 	}
 }
 
 // The service has no route for plans, a user without roles, and numbers as IDs.
 func TestKindsTryWithOrdinaryData(t *testing.T) {
-	bePatient(t)
+	t.Parallel()
 	roles, ids := make([]string, 200), make([]string, 200)
 	for i := range roles {
 		ids[i] = fmt.Sprint(i)
@@ -92,8 +92,8 @@ func TestKindsTryWithOrdinaryData(t *testing.T) {
     config: {enabled: false}
     user: {enabled: false}
 `)
-	got := tenantry("", "kinds", "try", "--config", config, "--tenant", "t", "--origin", origin,
-		"-o", "json")
+	got := patient.tenantry("", "kinds", "try", "--config", config, "--tenant", "t",
+		"--origin", origin, "-o", "json")
 	var report struct{ Decision kindstry.Decision }
 	err := json.Unmarshal([]byte(got.out), &report)
 	if d := report.Decision; err != nil || got.status != 0 || !d.Allowed || d.User != "2" ||
@@ -103,11 +103,11 @@ func TestKindsTryWithOrdinaryData(t *testing.T) {
 }
 
 func TestKindsTryWithoutAnItemRoute(t *testing.T) {
-	bePatient(t)
+	t.Parallel()
 	kinds := file(t, "k.yaml", tryKinds)
 	for _, notFound := range []string{"<html>Cannot GET", `{"message":"Route not found"}`} {
 		origin := serveRoutes(t, map[string]string{"/things": `[{"id":"a","size":1}]`, "404": notFound})
-		got := tenantry("", "kinds", "try", kinds, "--tenant", "t", "--origin", origin)
+		got := patient.tenantry("", "kinds", "try", kinds, "--tenant", "t", "--origin", origin)
 		got.expect(t, 1, "check the path in origin.one; if the origin has only the list", "")
 		if strings.Contains(got.out, "absent") {
 			t.Errorf("%s: %s", notFound, got.out)
@@ -116,10 +116,10 @@ func TestKindsTryWithoutAnItemRoute(t *testing.T) {
 }
 
 func TestKindsTryWithAMisspelledPlaceholder(t *testing.T) {
-	bePatient(t)
+	t.Parallel()
 	origin := serveRoutes(t, map[string]string{"/things": "[]"})
 	for placeholder, status := range map[string]int{"{tenant}": 0, "{tenantId}": 1} {
-		got := tenantry("", "kinds", "try", file(t, "k.yaml", tryKinds), "--tenant", "t",
+		got := patient.tenantry("", "kinds", "try", file(t, "k.yaml", tryKinds), "--tenant", "t",
 			"--origin", origin, "--header", "X-Org: "+placeholder)
 		if got.status != status || strings.Contains(got.out, "has {tenantId}") != (status == 1) {
 			t.Errorf("%s: status %d\n%s%s", placeholder, got.status, got.out, got.errs)
@@ -128,7 +128,7 @@ func TestKindsTryWithAMisspelledPlaceholder(t *testing.T) {
 }
 
 func TestKindsTryWithACutList(t *testing.T) {
-	bePatient(t)
+	t.Parallel()
 	var things []string
 	for i := range 10 {
 		things = append(things, fmt.Sprintf(`{"id":%d,"size":1}`, i))
@@ -147,7 +147,7 @@ func TestKindsTryWithACutList(t *testing.T) {
 		{"one: /things/{key}", "0", 1, "a missing key is unavailable"},
 	} {
 		kinds := file(t, "k.yaml", strings.Replace(tryKinds, test.without, "", 1))
-		tenantry("", "kinds", "try", kinds, "--tenant", "t", "--origin", origin, "--key",
+		patient.tenantry("", "kinds", "try", kinds, "--tenant", "t", "--origin", origin, "--key",
 			"thing="+test.key).expect(t, test.status, test.want, "")
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 // TestLogKeys compares the keys and messages in docs/operations.md with those that the code logs.
 func TestLogKeys(t *testing.T) {
+	t.Parallel()
 	page, err := os.ReadFile(filepath.Join(repository, "docs", "operations.md"))
 	if err != nil {
 		t.Fatal(err)

@@ -49,17 +49,25 @@ func (e *exitError) Error() string {
 func (e *exitError) Unwrap() error { return e.err }
 
 func main() {
-	os.Exit(run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+	logging.Disable() // go-redis logs every failed dial; package subscriber logs what matters
+
+	// The first SIGINT or SIGTERM cancels the command's context. The second ends the process.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop)
+	env := environment{variables: os.Environ(), catchHangups: catchHangups}
+	os.Exit(run(ctx, env, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// run runs a command line and returns its exit status. The first SIGINT or SIGTERM cancels
-// the command's context. The second ends the process.
-func run(args []string, in io.Reader, out, errs io.Writer) int {
-	logging.Disable() // go-redis logs every failed dial; package subscriber logs what matters
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	context.AfterFunc(ctx, stop)
-	root := rootCommand()
+func catchHangups() <-chan os.Signal {
+	hups := make(chan os.Signal, 1)
+	signal.Notify(hups, syscall.SIGHUP)
+	return hups
+}
+
+// run runs a command line and returns its exit status. A command that serves stops when ctx ends.
+func run(ctx context.Context, env environment, args []string, in io.Reader,
+	out, errs io.Writer) int {
+	root := rootCommand(env)
 	root.SetArgs(args)
 	root.SetIn(in)
 	root.SetOut(out)
@@ -76,7 +84,7 @@ func run(args []string, in io.Reader, out, errs io.Writer) int {
 	return e.status
 }
 
-func rootCommand() *cobra.Command {
+func rootCommand(env environment) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "tenantry",
 		Short: "An authorization and entitlement cache for multi-tenant services",
@@ -99,14 +107,15 @@ Errors go to standard error. With -o json they are one JSON object:
 	}
 	addVersionFlag(root)
 	root.CompletionOptions.HiddenDefaultCmd = true
-	addGroup(root, "Run:", demoCommand(), devCommand(), serveCommand(), configCommand(),
-		kindsCommand(), postgresCommand(), gatewayCommand(), tokenCommand(), sampleWrapperCommand(),
-		sizeCommand())
-	addGroup(root, "Read:", getCommand(), checkCommand(), authorizeCommand(), explainCommand(),
-		watchCommand())
-	addGroup(root, "Inspect and operate a cluster:", membersCommand(), ringCommand(), tenantsCommand(),
-		tenantCommand(), auditCommand(), invalidateCommand(), drainCommand(), benchCommand())
-	addGroup(root, "Work with change events:", publishCommand(), eventsCommand())
+	addGroup(root, "Run:", demoCommand(), devCommand(env), serveCommand(env), configCommand(env),
+		kindsCommand(env), postgresCommand(env), gatewayCommand(env), tokenCommand(env),
+		sampleWrapperCommand(env), sizeCommand(env))
+	addGroup(root, "Read:", getCommand(env), checkCommand(env), authorizeCommand(env),
+		explainCommand(env), watchCommand(env))
+	addGroup(root, "Inspect and operate a cluster:", membersCommand(env), ringCommand(env),
+		tenantsCommand(env), tenantCommand(env), auditCommand(env), invalidateCommand(env),
+		drainCommand(env), benchCommand(env))
+	addGroup(root, "Work with change events:", publishCommand(env), eventsCommand(env))
 	root.AddCommand(versionCommand())
 	acceptTypedFlags(root)
 	return root

@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // specEvent is the example event of the specification.
@@ -14,6 +16,7 @@ const specEvent = `{"eventId":"change-123","eventType":"credit-config-changed","
   "newValue":3.0,"oldValue":2.5}}`
 
 func TestReadCommands(t *testing.T) {
+	t.Parallel()
 	s := newStack(t)
 	for _, test := range []struct {
 		args      string
@@ -66,8 +69,8 @@ func TestReadCommands(t *testing.T) {
 	t.Run("JSON errors", s.checkErrorsAsJSON)
 	t.Run("addresses", s.checkAddresses)
 	t.Run("TENANTRY_SERVER", func(t *testing.T) {
-		t.Setenv("TENANTRY_SERVER", s.server)
-		tenantry("", "get", "123", "config", "locale").expect(t, 0, `{"value":"en-GB"}`, "fresh")
+		env := variables{"TENANTRY_SERVER=" + s.server}
+		env.tenantry("", "get", "123", "config", "locale").expect(t, 0, `{"value":"en-GB"}`, "fresh")
 	})
 	t.Run("publish", s.checkPublish)
 }
@@ -196,13 +199,13 @@ kinds: {preset: erp}
 `
 
 func TestConfigReportsEveryMistake(t *testing.T) {
-	t.Setenv("TENANTRY_RING_REPLICAS", "0")
+	t.Parallel()
 	bad := file(t, "bad.yaml", invalidConfig)
 	for _, args := range [][]string{
 		{"config", "check", bad}, {"config", "show", "--config", bad}, {"serve", "--config", bad},
 		{"publish", "a", "b", "--config", bad},
 	} {
-		got := tenantry("{}", args...)
+		got := variables{"TENANTRY_RING_REPLICAS=0"}.tenantry("{}", args...)
 		got.expect(t, 2, "", "invalid configuration:\n")
 		for _, part := range []string{
 			"TENANTRY_RING_REPLICAS: ring.replicas: ", "bad.yaml:1: listen.rpc: ",
@@ -223,6 +226,7 @@ func TestConfigReportsEveryMistake(t *testing.T) {
 
 // TestServeAndConfigCheckFindTheSameMistakes writes each mistake into the third line of a file.
 func TestServeAndConfigCheckFindTheSameMistakes(t *testing.T) {
+	t.Parallel()
 	long := strings.Repeat("x", 200)
 	kindsOf := func(rest string) string {
 		return "kinds: {file: " + file(t, "kinds.yaml", "kinds:\n  - {name: a, "+rest+"}\n") + "}"
@@ -267,6 +271,7 @@ func TestServeAndConfigCheckFindTheSameMistakes(t *testing.T) {
 }
 
 func TestConfigCommands(t *testing.T) {
+	t.Parallel()
 	good := file(t, "good.yaml", `listen: {rpc: ':7070'}
 limits: {overrides: {acme: {tenant_bytes: 1MiB}}}
 redis: {password: hunter2}
@@ -282,11 +287,11 @@ redis: {password: hunter2}
 	example := tenantry("", "config", "show", "--defaults")
 	example.expect(t, 0, "# ", "")
 	tenantry("", "config", "check", file(t, "example.yaml", example.out)).expect(t, 0, "valid", "")
-	t.Setenv("REDIS_HOST", "elsewhere")
-	tenantry("", "config", "show").expect(t, 0, "elsewhere:6379", "")
+	variables{"REDIS_HOST=elsewhere"}.tenantry("", "config", "show").expect(t, 0, "elsewhere:6379", "")
 }
 
 func TestCommandLine(t *testing.T) {
+	t.Parallel()
 	tenantry("", "version").expect(t, 0, "tenantry dev (release "+release+")\n", "")
 	tenantry("", "version", "please").expect(t, 2, "", "tenantry: ")
 	tenantry("", "version", "-o", "yaml").expect(t, 2, "", "text or json")
@@ -302,27 +307,32 @@ func TestCommandLine(t *testing.T) {
 	tenantry("", "config", "sing").expect(t, 2, "", `unknown command "sing"`)
 	tenantry("", "sample-wrapper", "--latency", "-1s").expect(t, 2, "", "must be 0s or more")
 	tenantry("").expect(t, 0, "Exit status:\n  0  success", "")
-	for _, c := range rootCommand().Commands() {
+	for _, c := range rootCommand(environment{}).Commands() {
 		tenantry("", c.Name(), "--help").expect(t, 0, "Examples:\n", "")
 	}
 }
 
 func TestServeRefusesOpenPortsWithoutInsecure(t *testing.T) {
+	t.Parallel()
 	admin := freeAddress(t)
 	_, port, _ := strings.Cut(freeAddress(t), ":")
-	t.Setenv("TENANTRY_LISTEN_RPC", ":"+port)
-	t.Setenv("TENANTRY_LISTEN_ADMIN", admin)
-	t.Setenv("TENANTRY_REDIS_ADDRESSES", "127.0.0.1:1")
-	refused := tenantry("", "serve")
+	env := variables{
+		"TENANTRY_LISTEN_RPC=:" + port, "TENANTRY_LISTEN_ADMIN=" + admin,
+		"TENANTRY_LISTEN_GOSSIP=127.0.0.1:0", "TENANTRY_REDIS_ADDRESSES=127.0.0.1:1",
+	}
+	refused := env.tenantry("", "serve")
 	refused.expect(t, 2, "", "listen.rpc is :"+port+", which other hosts can reach")
 	refused.expect(t, 2, "", "--insecure")
-	node := start(t, "serve", "--insecure")
-	until(t, "the node serves", func() bool { return answers(t, "http://"+admin+"/healthz") })
-	if answers(t, "http://"+admin+"/readyz") {
+	node := nodetest.Spawn(t, env, nodetest.Binary(t), "serve", "--insecure")
+	until(t, "the node serves", func() bool { return answers("http://" + admin + "/healthz") })
+	if answers("http://" + admin + "/readyz") {
 		t.Error("the node is ready without Redis")
 	}
-	tenantry("", "serve", "--insecure").expect(t, 2, "", "listen.rpc: ")
-	if strings.Contains(node.errs.String(), "redis: ") {
-		t.Errorf("go-redis writes to the log:\n%s", node.errs.String())
+	env.tenantry("", "serve", "--insecure").expect(t, 2, "", "listen.rpc: ")
+	if err := node.Stop(); err != nil {
+		t.Errorf("the node ended with %v", err)
+	}
+	if strings.Contains(node.Output(), "redis: ") {
+		t.Errorf("go-redis writes to the log:\n%s", node.Output())
 	}
 }

@@ -71,6 +71,7 @@ func checkNames(t *testing.T, place, query string, known map[string][]string) {
 // TestAlerts checks that each alert has its texts and a section of the runbook, and each section an
 // alert.
 func TestAlerts(t *testing.T) {
+	t.Parallel()
 	var rules struct {
 		Groups []struct {
 			Rules []struct {
@@ -113,6 +114,7 @@ func TestAlerts(t *testing.T) {
 
 // TestRunbookMessages checks that the code has each log message that the runbook names.
 func TestRunbookMessages(t *testing.T) {
+	t.Parallel()
 	var source strings.Builder
 	for _, path := range files(t, ".go") {
 		if !strings.HasSuffix(path, "_test.go") {
@@ -128,6 +130,7 @@ func TestRunbookMessages(t *testing.T) {
 }
 
 func TestDashboard(t *testing.T) {
+	t.Parallel()
 	var dashboard struct {
 		Panels []struct {
 			ID                       int

@@ -14,7 +14,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
-func invalidateCommand() *cobra.Command {
+func invalidateCommand(env environment) *cobra.Command {
 	var f clientFlags
 	var all bool
 	c := &cobra.Command{
@@ -40,7 +40,7 @@ With redis.mode none, the command reaches only one replica. Run it with the
 			return nil
 		},
 	}
-	f.register(c)
+	f.register(c, env)
 	c.Flags().BoolVar(&all, "all", false, "drop all entries of the tenant, or of all active tenants")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		node, err := f.client()

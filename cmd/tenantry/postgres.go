@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -18,21 +17,21 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/outbox"
 )
 
-func postgresCommand() *cobra.Command {
+func postgresCommand(env environment) *cobra.Command {
 	c := &cobra.Command{
 		Use: "postgres", Short: "Prepare or check a PostgreSQL database",
 		Example: "  tenantry postgres apply --config tenantry.yaml",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(postgresApplyCommand(), postgresTablesCommand(), postgresMigrationCommand(),
-		postgresCheckCommand())
+	c.AddCommand(postgresApplyCommand(env), postgresTablesCommand(env), postgresMigrationCommand(env),
+		postgresCheckCommand(env))
 	return c
 }
 
 const roleUsage = "`ROLE` of the nodes (default: the user of origin.postgres.url)"
 
-func postgresMigrationCommand() *cobra.Command {
+func postgresMigrationCommand(env environment) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "migration [FILE]",
 		Short: "Print the SQL for the triggers and rights that the kinds need",
@@ -56,7 +55,7 @@ nothing, and can run twice. The command itself contacts nobody.`,
 	role := c.Flags().String("role", "", roleUsage)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		needsUser := *role == "" && !*down
-		cfg, err := config.ForMigration(needsUser).Load(file, os.Environ())
+		cfg, err := config.ForMigration(needsUser).Load(file, env.variables)
 		if err != nil {
 			return configError(err)
 		}
@@ -106,7 +105,7 @@ func postgresKinds(cfg *config.Config) (*kinds.Set, error) {
 	return set, err
 }
 
-func postgresCheckCommand() *cobra.Command {
+func postgresCheckCommand(env environment) *cobra.Command {
 	var file, output string
 	c := &cobra.Command{
 		Use:   "check [FILE]",
@@ -134,7 +133,7 @@ The exit status is 1 if something is wrong, and 3 if the database is unreachable
 		if err := checkOutput(output); err != nil {
 			return err
 		}
-		cfg, err := options.Load(file, os.Environ())
+		cfg, err := options.Load(file, env.variables)
 		if err != nil {
 			return configError(err)
 		}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"os/exec"
@@ -29,6 +28,7 @@ kinds:
 `
 
 func TestPostgresCommands(t *testing.T) {
+	t.Parallel()
 	server := postgrestest.New(t)
 	psql := func(sql string) {
 		t.Helper()
@@ -62,7 +62,7 @@ func TestPostgresCommands(t *testing.T) {
 	tenantry("", "size", "--config", config).expect(t, 0, "PostgreSQL connections", "")
 
 	start(t, "serve", "--config", config)
-	until(t, "the node is ready", func() bool { return answers(t, "http://"+admin+"/readyz") })
+	until(t, "the node is ready", func() bool { return answers("http://" + admin + "/readyz") })
 	get := func(kind, key string) result {
 		return tenantry("", "get", "--server", "http://"+rpc, "--max-age", "0s", "1", kind, key)
 	}
@@ -75,15 +75,8 @@ func TestPostgresCommands(t *testing.T) {
 	}
 	get("user", "7").expect(t, 0, "Ann", "")
 	check().expect(t, 1, `column "status" does not exist`, "")
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	until(t, "/readyz names the query", func() bool {
-		res, err := client.Get("http://" + admin + "/readyz")
-		if err != nil {
-			return false
-		}
-		defer res.Body.Close()
-		body, _ := io.ReadAll(res.Body)
-		return strings.Contains(string(body), "the query of kind member fails")
+		return strings.Contains(readPage("http://"+admin+"/readyz"), "the query of kind member fails")
 	})
 
 	psql(tenantry("", "postgres", "migration", "--config", config, "--down").out)
@@ -108,6 +101,7 @@ kinds:
 `
 
 func TestPostgresTimes(t *testing.T) {
+	t.Parallel()
 	server := postgrestest.New(t, "timezone=America/Denver")
 	run := func(sql string) {
 		t.Helper()
@@ -135,16 +129,11 @@ func TestPostgresTimes(t *testing.T) {
 	check(shifted+"      ttl: 1m").expect(t, 0, `"endsAt" = now() - 14 days`, "")
 
 	start(t, "serve", "--config", config)
-	until(t, "the node is ready", func() bool { return answers(t, "http://"+admin+"/readyz") })
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	until(t, "the node is ready", func() bool { return answers("http://" + admin + "/readyz") })
 	expect := func(want string) {
 		t.Helper()
-		res, err := client.Get("http://" + rpc + "/v1/tenants/1/entries/user-status/7?current=true")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer res.Body.Close()
-		if body, _ := io.ReadAll(res.Body); !strings.Contains(string(body), want) {
+		body := readPage("http://" + rpc + "/v1/tenants/1/entries/user-status/7?current=true")
+		if !strings.Contains(body, want) {
 			t.Errorf("got %s, want %s", body, want)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"time"
 
@@ -20,7 +19,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/outbox"
 )
 
-func postgresApplyCommand() *cobra.Command {
+func postgresApplyCommand(env environment) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "apply [FILE]",
 		Short: "Bring the triggers and rights up to date, and check the database",
@@ -42,7 +41,7 @@ The exit status is 1 if something is wrong, and 3 if the database is unreachable
   tenantry postgres apply tenantry.yaml --database "$OWNER_URL" --write`,
 		Args: argsAndFile(0, "config"),
 	}
-	a := &applier{options: config.ForDatabase()}
+	a := &applier{env: env, options: config.ForDatabase()}
 	registerConfig(c, &a.file)
 	registerDatabase(c, &a.options.Database)
 	c.Flag("database").Usage = "`URL` with the owner of the tables (default: origin.postgres.url)"
@@ -67,6 +66,7 @@ The exit status is 1 if something is wrong, and 3 if the database is unreachable
 
 // applier is one run of "postgres apply".
 type applier struct {
+	env            environment
 	options        config.Options // with the owner's login
 	file           string
 	data           []byte // of the file, which may be a pipe
@@ -115,7 +115,7 @@ func (a *applier) run(ctx context.Context) (err error) {
 }
 
 func (a *applier) parse(o config.Options) (*config.Config, error) {
-	return o.Parse(a.file, a.data, os.Environ())
+	return o.Parse(a.file, a.data, a.env.variables)
 }
 
 // userOfFile returns the user of the file's URL. It needs none of that user's secrets.
@@ -137,7 +137,7 @@ func (a *applier) userOfFile() (string, error) {
 }
 
 func (a *applier) writeTables(ctx context.Context) error {
-	drafts, err := deriveTables(ctx, a.options, a.file, a.data, a.log)
+	drafts, err := deriveTables(ctx, a.env, a.options, a.file, a.data, a.log)
 	if err != nil {
 		return a.namingFlag(err)
 	}

@@ -223,6 +223,7 @@ func TestApplyWithoutLoginOfNodes(t *testing.T) {
 // "make servers" runs this on PostgreSQL 18, which has virtual columns. Older servers show only
 // that a stored one gets no note, and spares an update.
 func TestApplyNotesAVirtualColumn(t *testing.T) {
+	t.Parallel()
 	const (
 		addColumn = "alter table members add level int generated always as (id * 2)"
 		addView   = "; create view levels as select org, id, level from members"

@@ -32,6 +32,7 @@ kinds:
 `
 
 func TestPostgresCommandsOutsideProduction(t *testing.T) {
+	t.Parallel()
 	server := postgrestest.New(t)
 	owner := server.URL("postgres", "postgres")
 	psql := func(sql string) string {
@@ -47,11 +48,11 @@ func TestPostgresCommandsOutsideProduction(t *testing.T) {
 	psql(`create table members (org int, id int, status text, ends_at timestamptz unique,
 		primary key (org, id))`)
 	config := file(t, "tenantry.yaml", productionFile)
+	env := variables{"DATABASE_URL=" + owner + "&schema=public"}
 	postgres := func(command string, flags ...string) result {
-		return tenantry("", append([]string{"postgres", command, config}, flags...)...)
+		return env.tenantry("", append([]string{"postgres", command, config}, flags...)...)
 	}
 
-	t.Setenv("DATABASE_URL", owner+"&schema=public")
 	postgres("tables", "--write").expect(t, 0, "", "")
 	written, _ := os.ReadFile(config)
 	added, ok := strings.CutPrefix(string(written), productionFile)
@@ -59,7 +60,7 @@ func TestPostgresCommandsOutsideProduction(t *testing.T) {
 		t.Fatalf("the file is now:\n%s", written)
 	}
 
-	t.Setenv("DATABASE_URL", server.URL("node", "postgres"))
+	env = variables{"DATABASE_URL=" + server.URL("node", "postgres")}
 	up := postgres("migration").out
 	for _, sql := range []string{up, up, postgres("migration", "--down").out + up} {
 		if out := psql(sql); strings.Count(out, "WARNING") != 1 || !strings.Contains(out, "--role") {
@@ -76,12 +77,12 @@ func TestPostgresCommandsOutsideProduction(t *testing.T) {
 }
 
 func TestMigrationNeedsNoSecrets(t *testing.T) {
+	t.Parallel()
 	text := strings.Replace(productionFile, `URL}"}`, `URL}", password_file: missing}`, 1)
 	config := file(t, "tenantry.yaml", text)
-	t.Setenv("DATABASE_URL", "")
 	tenantry("", "postgres", "migration", config).expect(t, exitUsage, "", "DATABASE_URL")
 	tenantry("", "postgres", "migration", config, "--role", "node").expect(t, 0, "'node'", "")
 	tenantry("", "postgres", "migration", config, "--down").expect(t, 0, "drop schema", "")
-	t.Setenv("DATABASE_URL", "postgres://node@db/app?sslmode=verify-full&sslrootcert=missing")
-	tenantry("", "postgres", "migration", config).expect(t, 0, "'node'", "")
+	env := variables{"DATABASE_URL=postgres://node@db/app?sslmode=verify-full&sslrootcert=missing"}
+	env.tenantry("", "postgres", "migration", config).expect(t, 0, "'node'", "")
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -18,7 +17,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 )
 
-func postgresTablesCommand() *cobra.Command {
+func postgresTablesCommand(env environment) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "tables [FILE]",
 		Short: "Print the configuration with the tables and times of each query",
@@ -50,7 +49,7 @@ mappings do not fit a changed query. It is 3 if the database is unreachable.`,
 		if err != nil {
 			return configError(err)
 		}
-		drafts, err := deriveTables(c.Context(), options, file, data, c.ErrOrStderr())
+		drafts, err := deriveTables(c.Context(), env, options, file, data, c.ErrOrStderr())
 		if err != nil {
 			return err
 		}
@@ -63,13 +62,13 @@ mappings do not fit a changed query. It is 3 if the database is unreachable.`,
 }
 
 // deriveTables returns the configuration, and then its kinds file, with the tables of each query.
-func deriveTables(ctx context.Context, options config.Options, file string, data []byte,
-	log io.Writer) ([]*draft, error) {
+func deriveTables(ctx context.Context, env environment, options config.Options, file string,
+	data []byte, log io.Writer) ([]*draft, error) {
 	if len(data) == 0 {
 		return nil, fmt.Errorf("%s is empty; if > has emptied it, restore it, and use --write", file)
 	}
 	options.IsDraft = true
-	cfg, err := options.Parse(file, data, os.Environ())
+	cfg, err := options.Parse(file, data, env.variables)
 	if err != nil {
 		return nil, configError(err)
 	}

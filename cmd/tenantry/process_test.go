@@ -2,8 +2,6 @@ package main
 
 import (
 	"fmt"
-	"io"
-	"net/http"
 	"os"
 	"os/exec"
 	"strings"
@@ -11,20 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
-
-// readPage returns the body of a page, or nothing.
-func readPage(url string) string {
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	res, err := client.Get(url)
-	if err != nil {
-		return ""
-	}
-	defer func() { _ = res.Body.Close() }()
-	body, _ := io.ReadAll(res.Body)
-	return string(body)
-}
 
 // TestNodeOutlivesReaderOfItsLog starts nodes whose log nobody reads: the pipe is full, or its
 // reader has ended. They notice that Redis ends and returns, and SIGTERM ends them in order.
@@ -32,6 +19,7 @@ func TestNodeOutlivesReaderOfItsLog(t *testing.T) {
 	t.Parallel()
 	for _, full := range []bool{true, false} {
 		t.Run(fmt.Sprintf("full %v", full), func(t *testing.T) {
+			t.Parallel()
 			redis := redistest.New(t)
 			r, w, err := os.Pipe()
 			if err != nil {
@@ -47,18 +35,17 @@ func TestNodeOutlivesReaderOfItsLog(t *testing.T) {
 				_ = r.Close()
 			}
 			admin := freeAddress(t)
-			node := exec.Command(os.Args[0], "serve", "--config", file(t, "tenantry.yaml", fmt.Sprintf(`
+			config := file(t, "tenantry.yaml", fmt.Sprintf(`
 listen: {rpc: "127.0.0.1:0", admin: %q, gossip: "127.0.0.1:0"}
 redis: {addresses: [%q], heartbeat: 100ms}
 coherence: {proof_ttl: 300ms}
 telemetry: {log_level: debug}
-`, admin, redis.Addr())))
-			node.Env, node.Stdout, node.Stderr = append(os.Environ(), asCommand+"=1"), w, w
-			if err := node.Start(); err != nil {
-				t.Fatal(err)
-			}
+`, admin, redis.Addr()))
+			c := exec.Command(nodetest.Binary(t), "serve", "--config", config)
+			c.Stdout = w
+			c.Stderr = w
+			node := nodetest.SpawnCommand(t, c)
 			_ = w.Close()
-			defer func() { _ = node.Process.Kill() }()
 			degraded := func(want bool) func() bool {
 				return func() bool {
 					page := readPage("http://" + admin + "/readyz")
@@ -72,12 +59,22 @@ telemetry: {log_level: debug}
 			until(t, "the node misses Redis", degraded(true))
 			redis.Restart()
 			until(t, "the node follows Redis again", degraded(false))
-			if err := node.Process.Signal(syscall.SIGTERM); err != nil {
-				t.Fatal(err)
-			}
-			if err := node.Wait(); err != nil {
+			if err := node.Stop(); err != nil {
 				t.Errorf("the node ended with %v", err)
 			}
 		})
+	}
+}
+
+func TestSecondSignalEndsTheProcess(t *testing.T) {
+	t.Parallel()
+	node := nodetest.Rig{Config: "cluster: {drain_linger: 10m, drain_timeout: 10m}"}.Start(t)
+	defer holdRequest(t, strings.TrimPrefix(node.URL, "http://")).Close()
+	node.Send(syscall.SIGINT)
+	until(t, "the node drains", func() bool {
+		return strings.Contains(readPage(node.Admin+"/readyz"), "draining")
+	})
+	if err := node.Stop(); fmt.Sprint(err) != "signal: terminated" {
+		t.Errorf("the node ended with %v", err)
 	}
 }

@@ -34,7 +34,7 @@ type publishOptions struct {
 	id, source        string
 }
 
-func publishCommand() *cobra.Command {
+func publishCommand(env environment) *cobra.Command {
 	var p publishOptions
 	var file, address string
 	c := &cobra.Command{
@@ -68,7 +68,7 @@ subscribers of one server.`,
 	c.MarkFlagsRequiredTogether("source", "sequence")
 	c.MarkFlagsMutuallyExclusive("lines", "event-id")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		cfg, err := loadConfig(file)
+		cfg, err := loadConfig(env, file)
 		if err != nil {
 			return err
 		}
@@ -81,7 +81,7 @@ subscribers of one server.`,
 			return &exitError{exitUsage, err}
 		}
 		tenant, topic := cfg.Tenants.Case.Fold(args[0]), args[1]
-		assumed := file == "" && !slices.ContainsFunc(os.Environ(), setsKinds)
+		assumed := file == "" && !slices.ContainsFunc(env.variables, setsKinds)
 		warning, err := publish.Check(&cfg.Kinds, assumed, tenant, topic, events)
 		if err != nil {
 			return &exitError{exitUsage, err}

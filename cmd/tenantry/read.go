@@ -45,7 +45,7 @@ func decisionFlags(c *cobra.Command) func(*client.Client) *client.Client {
 	}
 }
 
-func getCommand() *cobra.Command {
+func getCommand(env environment) *cobra.Command {
 	var f clientFlags
 	var minVersion uint64
 	c := &cobra.Command{
@@ -60,7 +60,7 @@ The value goes to standard output, its freshness to standard error.`,
   tenantry get 123 user user-1 --max-age 0s -o json`,
 		Args: cobra.ExactArgs(3),
 	}
-	f.register(c)
+	f.register(c, env)
 	bounded := boundFlags(c)
 	c.Flags().Uint64Var(&minVersion, "min-version", 0, "lowest acceptable version of the value")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -86,7 +86,7 @@ func (f *clientFlags) printEntry(c *cobra.Command, e client.Entry) error {
 	})
 }
 
-func checkCommand() *cobra.Command {
+func checkCommand(env environment) *cobra.Command {
 	var f clientFlags
 	var user string
 	c := &cobra.Command{
@@ -101,7 +101,7 @@ cost configured.`,
   tenantry check 123 crm.leads.create --user user-1 --quantity 3`,
 		Args: cobra.ExactArgs(2),
 	}
-	f.register(c)
+	f.register(c, env)
 	bounded := decisionFlags(c)
 	c.Flags().StringVar(&user, "user", "", "`ID` of the user who pays")
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -119,7 +119,7 @@ cost configured.`,
 	return c
 }
 
-func authorizeCommand() *cobra.Command {
+func authorizeCommand(env environment) *cobra.Command {
 	var f clientFlags
 	var user string
 	c := &cobra.Command{
@@ -135,7 +135,7 @@ whose costs do not add up.`,
 		Example: "  tenantry authorize 123 crm.leads.create --user user-1",
 		Args:    cobra.MinimumNArgs(2),
 	}
-	f.register(c)
+	f.register(c, env)
 	bounded := decisionFlags(c)
 	c.Flags().StringVar(&user, "user", "", "`ID` of the user")
 	_ = c.MarkFlagRequired("user")

@@ -10,6 +10,7 @@ import (
 // TestNoUnpublishedAddress checks that no file sends a reader to an address of this project,
 // because nothing is published there. Import paths have no scheme, and do not count.
 func TestNoUnpublishedAddress(t *testing.T) {
+	t.Parallel()
 	unpublished := regexp.MustCompile(
 		`(?:https?://(?:pkg\.go\.dev/)?github\.com|ghcr\.io)/tenantry\S*`)
 	// The chart's default stays for compatibility, and a release would push its image there.
@@ -32,6 +33,7 @@ func TestNoUnpublishedAddress(t *testing.T) {
 
 // TestDeployNamesPages checks the pages and headings that the files below deploy name.
 func TestDeployNamesPages(t *testing.T) {
+	t.Parallel()
 	d := &docs{headings: make(map[string][]string)}
 	page := regexp.MustCompile(`\b(docs/[\w-]+\.md)(?:#([\w-]+))?`)
 	for _, path := range files(t, "") {
@@ -54,6 +56,7 @@ func TestDeployNamesPages(t *testing.T) {
 
 // TestReleaseVersion checks that each file with the version of the release has the chart's.
 func TestReleaseVersion(t *testing.T) {
+	t.Parallel()
 	const library = `"name": "@tenantry/client",\s+"version": "(.*)"`
 	chart := regexp.MustCompile(`(?m)^version: (\S+)`).FindStringSubmatch(
 		readFile(t, "deploy/chart/Chart.yaml"))

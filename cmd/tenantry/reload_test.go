@@ -2,38 +2,23 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
-// hangUp sends SIGHUP to this process and waits until it has arrived.
-func hangUp(t *testing.T) {
-	t.Helper()
-	raise(t, syscall.SIGHUP)
-}
-
-// rewrite replaces a file in one step, because a node may be reading it.
-func rewrite(t *testing.T, path, text string) {
-	t.Helper()
-	if err := os.Rename(file(t, "next.yaml", text), path); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestSIGHUPReloadsConfiguration(t *testing.T) {
+	t.Parallel()
 	rpc := freeAddress(t)
 	head := fmt.Sprintf(`listen: {rpc: %q, admin: %q, gossip: "127.0.0.1:0"}
 redis: {addresses: [%q]}
 `, rpc, freeAddress(t), freeAddress(t))
 	path := file(t, "tenantry.yaml", head)
-	node := start(t, "serve", "--config", path)
-	logged := func(text string) func() bool {
-		return func() bool { return strings.Contains(node.errs.String(), text) }
-	}
-	until(t, "the node serves", logged("msg=serving"))
+	node := nodetest.Spawn(t, nil, nodetest.Binary(t), "serve", "--config", path)
+	node.AwaitOutput("msg=serving")
 
 	for _, step := range []struct{ name, config, want string }{
 		{"no change", "", `msg="configuration reloaded" keys=[]`},
@@ -44,22 +29,29 @@ redis: {addresses: [%q]}
 			`keys="[limits.tenant_bytes limits.overrides telemetry.log_level]"`},
 		{"log level again", "telemetry: {log_level: debug}\n", "keys=[telemetry.log_level]"},
 	} {
+		t.Log(step.name)
 		rewrite(t, path, head+step.config)
-		hangUp(t)
-		hangUp(t) // at the same time
-		until(t, step.name+": "+step.want, logged(step.want))
+		node.Send(syscall.SIGHUP)
+		node.Send(syscall.SIGHUP) // at the same time
+		node.AwaitOutput(step.want)
 	}
 
-	defer holdRequest(t, rpc).Close()
+	held := holdRequest(t, rpc)
+	defer held.Close()
 	rewrite(t, path, head+"limits: {tenant_bytes: 2MiB}\ntelemetry: {log_level: debug}\n")
-	terminate(t)
-	until(t, "the node has left", logged(`msg="handed over"`))
-	hangUp(t)
-	until(t, "a draining node reloads", logged("keys=[limits.tenant_bytes]"))
+	node.Send(syscall.SIGTERM)
+	node.AwaitOutput(`msg="handed over"`)
+	node.Send(syscall.SIGHUP)
+	node.AwaitOutput("keys=[limits.tenant_bytes]") // a draining node reloads
+	_ = held.Close()
+	if state, err := node.Wait(); err != nil || !state.Success() {
+		t.Errorf("the node ended with %v, %v", state, err)
+	}
 }
 
 // Two nodes rotate the key of their gossip. A third one then joins with the new key alone.
 func TestGossipKeysRotate(t *testing.T) {
+	t.Parallel()
 	before, after := "aHVudGVyMmh1bnRlcjJodQ==", "aHVudGVyM2h1bnRlcjNodQ=="
 	gossip := []string{freeAddress(t), freeAddress(t), freeAddress(t)}
 	text := func(i int, keys string) string {
@@ -86,8 +78,8 @@ redis: {addresses: ["127.0.0.1:1"]}
 	for i, keys := range []string{before + ", " + after, after + ", " + before, after} {
 		for n, path := range paths {
 			rewrite(t, path, text(n, keys))
+			nodes[n].hups <- syscall.SIGHUP
 		}
-		hangUp(t)
 		until(t, "the nodes have the keys "+keys, logged("keys=[cluster.secret_keys]", i+1))
 	}
 	start(t, "serve", "--config", file(t, "tenantry.yaml", text(2, after)))

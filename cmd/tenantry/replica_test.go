@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 )
@@ -23,7 +24,7 @@ func TestReplicaIsReadyOnceItsQueriesHaveRun(t *testing.T) {
 		"no item of a sample": f.start("'active' as", "true as"),
 		"statsu":              f.start("as status", "as statsu"),
 	} {
-		f.untilLogged(n, 0, "not ready until")
+		n.AwaitOutput("not ready until")
 		f.untilPageHas(n, "/readyz", cause)
 		if f.isReady(n) {
 			t.Errorf("ready despite %q", cause)
@@ -31,12 +32,12 @@ func TestReplicaIsReadyOnceItsQueriesHaveRun(t *testing.T) {
 	}
 	f.deploy(f.text(), reloadedLine)
 	running := f.nodes[1]
-	f.untilReady(running)
+	running.AwaitReady()
 
-	logged := len(running.log.String())
+	logged := len(running.Output())
 	f.database.Stop()
 	late := f.start()
-	f.untilLogged(late, 0, "not ready until")
+	late.AwaitOutput("not ready until")
 	f.untilLogged(running, logged, "cannot read the database")
 	if !f.isReady(running) || f.isReady(late) {
 		t.Error("without the database, only the replica that has read it must be ready")
@@ -44,7 +45,7 @@ func TestReplicaIsReadyOnceItsQueriesHaveRun(t *testing.T) {
 	if err := f.database.Restart(); err != nil {
 		t.Fatal(err)
 	}
-	f.untilReady(late)
+	late.AwaitReady()
 }
 
 func TestReplicaLingers(t *testing.T) {
@@ -63,7 +64,7 @@ func testLinger(t *testing.T, redis string) {
 	f := newFleetOn(t, redis+"\ncluster: {drain_linger: 10m, drain_timeout: 10m}", 1)
 	n := f.nodes[0]
 	f.untilBob("docs.read", true)
-	f.signal(n, syscall.SIGTERM)
+	n.Send(syscall.SIGTERM)
 	f.untilPageHas(n, "/readyz", "draining")
 	f.exec("delete from members where user_id = 'bob'")
 	f.untilBob("docs.read", false)
@@ -73,14 +74,14 @@ func testLinger(t *testing.T, redis string) {
 		f.exec("update members set user_id = 'ann' where user_id = 'bob'")
 		f.untilBob("docs.read", false)
 	}
-	f.untilAnnComesFrom(n.client, tenantryv1.Freshness_MEMORY)
+	f.untilAnnComesFrom(n.Client, tenantryv1.Freshness_MEMORY)
 }
 
 func TestReplicaReloads(t *testing.T) {
 	t.Parallel()
 	f := newFleetOn(t, noRedis, 1)
 	f.keepDeciding()
-	near := f.nearClient("http://"+f.nodes[0].rpc, new(lockedBuffer))
+	near := f.nearClient(f.nodes[0].URL, new(lockedBuffer))
 	const join = "\ncluster: {join: ['seed.invalid:7946']}"
 	topics := f.text("      postgres:", "      topics: [{name: users}]\n      postgres:")
 	f.deploy(f.text(noRedis, noRedis+join), "replicas know nothing of each other")
@@ -104,7 +105,7 @@ func TestReplicaServesNoPeers(t *testing.T) {
 	_ = l.Close()
 	web := &http.Client{Timeout: time.Minute}
 	defer web.CloseIdleConnections()
-	res, err := web.Post("http://"+n.rpc+"/tenantry.v1.PeerService/Get", "application/json",
+	res, err := web.Post(n.URL+"/tenantry.v1.PeerService/Get", "application/json",
 		strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
@@ -119,7 +120,7 @@ func TestCommandsAtAReplica(t *testing.T) {
 	t.Parallel()
 	f := newFleetOn(t, noRedis, 1)
 	f.untilBob("docs.read", true)
-	server := " --server http://" + f.nodes[0].rpc
+	server := " --server " + f.nodes[0].URL
 	for _, c := range []struct {
 		command   string
 		status    int
@@ -178,7 +179,7 @@ func TestWatchResetsAtAnotherReplica(t *testing.T) {
 	defer cancel()
 	// next returns the first message, or the first that is no proof.
 	next := func(n *fleetNode, from []byte) *tenantryv1.WatchResponse {
-		for m, err := range n.client.Watch(ctx, "1", client.From(from)) {
+		for m, err := range n.Client.Watch(ctx, "1", client.From(from)) {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -189,7 +190,7 @@ func TestWatchResetsAtAnotherReplica(t *testing.T) {
 		return nil
 	}
 	for _, n := range f.nodes {
-		f.untilAnnComesFrom(n.client, tenantryv1.Freshness_MEMORY)
+		f.untilAnnComesFrom(n.Client, tenantryv1.Freshness_MEMORY)
 	}
 	position := next(f.nodes[0], nil).GetPosition()
 	f.exec("delete from members where user_id = 'bob'")
@@ -211,15 +212,15 @@ func TestMoveToAClusterAndBack(t *testing.T) {
 		for i, line := range []string{redis, redis, noRedis, noRedis} {
 			old := serving[0]
 			serving = append(serving[1:], f.start(noRedis, line))
-			f.untilReady(serving[1])
-			f.signal(old, syscall.SIGTERM)
+			serving[1].AwaitReady()
+			old.Send(syscall.SIGTERM)
 			b.use(serving...)
-			f.untilLogged(old, 0, "msg=stopped")
+			old.AwaitOutput("msg=stopped")
 
 			// Changes reach the nodes of both modes.
 			role := []string{"guest", "member"}[i%2]
 			f.exec("update members set role = '" + role + "' where user_id = 'bob'")
-			for _, c := range []*client.Client{near, serving[0].client, serving[1].client} {
+			for _, c := range []*client.Client{near, serving[0].Client, serving[1].Client} {
 				f.untilBobAt(c, "docs.read", role == "member")
 			}
 			f.untilAnnComesFrom(near, tenantryv1.Freshness_NEAR)
@@ -230,14 +231,10 @@ func TestMoveToAClusterAndBack(t *testing.T) {
 // nearClient returns a client with copies, which would call each member that it learns of.
 func (f *fleet) nearClient(url string, log *lockedBuffer) *client.Client {
 	f.Helper()
-	c, err := client.New(client.Config{
+	c := nodetest.NewClient(f, client.Config{
 		Nodes: []string{url}, Route: true, NearCache: client.NearCache{Tenants: []string{"*"}},
 		Timeout: time.Minute, Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Cleanup(c.Close)
 	f.untilAnnComesFrom(c, tenantryv1.Freshness_NEAR)
 	return c
 }

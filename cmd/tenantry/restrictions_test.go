@@ -16,14 +16,17 @@ const (
 )
 
 func TestPrintedDefaultsFitEachPreset(t *testing.T) {
-	t.Setenv("TENANTRY_ORIGIN_POSTGRES_URL", "postgres://app@localhost/app")
-	t.Setenv("TENANTRY_KINDS_OVERRIDES", "{role: {items: {}}, plan: {items: {}}}")
-	defaults := tenantry("", "config", "show", "--defaults").out
+	t.Parallel()
+	env := variables{
+		"TENANTRY_ORIGIN_POSTGRES_URL=postgres://app@localhost/app",
+		"TENANTRY_KINDS_OVERRIDES={role: {items: {}}, plan: {items: {}}}",
+	}
+	defaults := env.tenantry("", "config", "show", "--defaults").out
 	for _, preset := range []string{"crm-live", "saas", "postgres"} {
 		long := strings.Replace(defaults, "preset: crm\n", "preset: "+preset+"\n", 1)
-		want := tenantry("", "config", "show", file(t, "short.yaml", "kinds: {preset: "+preset+"}"))
+		want := env.tenantry("", "config", "show", file(t, "short.yaml", "kinds: {preset: "+preset+"}"))
 		want.expect(t, 0, "preset: "+preset, "")
-		tenantry("", "config", "show", file(t, "long.yaml", long)).expect(t, 0, want.out, "")
+		env.tenantry("", "config", "show", file(t, "long.yaml", long)).expect(t, 0, want.out, "")
 	}
 }
 
@@ -43,13 +46,13 @@ func TestIgnoredPlanIsNoted(t *testing.T) {
 	tenantry("", "config", "check", f.draft).expect(t, 0, ignored, "")
 	tenantry("", "postgres", "check", f.draft).expect(t, 0, ignored, "")
 	n := f.start()
-	f.untilLogged(n, 0, ignored)
-	f.untilLogged(n, 0, "plan off")
+	n.AwaitOutput(ignored)
+	n.AwaitOutput("plan off")
 
 	advice := regexp.MustCompile(`decisions: {.*}\n`).FindString(shown)
 	f.deploy(advice+f.text(), "plan on")
 	f.untilBob("docs.read", false)
-	if d, err := n.client.Authorize(t.Context(), "2", "docs.read", "bob"); err != nil || !d.Allowed {
+	if d, err := n.Client.Authorize(t.Context(), "2", "docs.read", "bob"); err != nil || !d.Allowed {
 		t.Errorf("a tenant with a plan: %+v, %v", d, err)
 	}
 }
@@ -67,7 +70,7 @@ func TestCutFileKeepsItsRestrictions(t *testing.T) {
 			f.deploy(cut, refusedLine)
 			f.untilBob("docs.read", false)
 		}
-		f.untilLogged(f.nodes[0], 0, strings.TrimSpace(removal))
+		f.nodes[0].AwaitOutput(strings.TrimSpace(removal))
 		f.deploy(f.text()+removal, reloadedLine)
 		f.untilBob("docs.read", true)
 	}
@@ -87,7 +90,7 @@ func TestMisspelledLabelIsRefusedEverywhere(t *testing.T) {
 
 	expectRefusal := func(n *fleetNode) {
 		t.Helper()
-		if d, err := n.client.Authorize(t.Context(), "1", "docs.delete", "bob"); err == nil {
+		if d, err := n.Client.Authorize(t.Context(), "1", "docs.delete", "bob"); err == nil {
 			t.Errorf("got %+v", d)
 		}
 		f.untilPageHas(n, "/readyz", cause)
@@ -95,9 +98,9 @@ func TestMisspelledLabelIsRefusedEverywhere(t *testing.T) {
 			t.Error("the node is ready")
 		}
 		f.deploy(good, "kind=role columns=[title]")
-		f.untilReady(n)
+		n.AwaitReady()
 		f.deploy(f.text(), cause)
-		f.untilReady(n)
+		n.AwaitReady()
 		f.untilBob("docs.read", true)
 		f.untilBob("docs.delete", false)
 	}
@@ -106,7 +109,7 @@ func TestMisspelledLabelIsRefusedEverywhere(t *testing.T) {
 	f.nodes = nil // the next node is alone too, and starts without its database
 	f.database.Stop()
 	n := f.start()
-	f.untilReady(n)
+	n.AwaitReady()
 	if err := f.database.Restart(); err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +125,7 @@ func TestQueryThatFindsNobodyNeedsARestart(t *testing.T) {
 	f.untilBob("docs.read", true)
 
 	f.nodes = nil
-	f.untilReady(f.start())
+	f.start().AwaitReady()
 	f.untilBob("docs.read", false)
 	f.deploy(f.text("'Member'", "'MEMBER'"), reloadedLine) // nobody loses anything
 	f.deploy(good, reloadedLine)
@@ -130,6 +133,7 @@ func TestQueryThatFindsNobodyNeedsARestart(t *testing.T) {
 }
 
 func TestIgnoredExceptionSaysWhatToWrite(t *testing.T) {
+	t.Parallel()
 	const (
 		base = "/api/tenants/1/"
 		user = `{"userId":"ann","status":"active","roles":["editor"]}`
@@ -155,7 +159,7 @@ func TestIgnoredExceptionSaysWhatToWrite(t *testing.T) {
 			if found == nil {
 				t.Fatal("/readyz has no advice")
 			}
-			tried := tenantry("", "kinds", "try", "--config", d.file, "--tenant", "1")
+			tried := patient.tenantry("", "kinds", "try", "--config", d.file, "--tenant", "1")
 			if !strings.Contains(tried.out, found[0]) {
 				t.Errorf("kinds try has no advice: %+v", tried)
 			}

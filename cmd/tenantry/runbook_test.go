@@ -15,6 +15,7 @@ import (
 
 // TestRunbookHasEachReadyzMessage compares the texts in the source with the runbook, both ways.
 func TestRunbookHasEachReadyzMessage(t *testing.T) {
+	t.Parallel()
 	_, section, _ := strings.Cut(readFile(t, "docs/runbook.md"), "\n## Messages of /readyz\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	messages := readyzMessages(t)

@@ -17,7 +17,7 @@ import (
 	"github.com/tenantry/tenantry/subscriber"
 )
 
-func sampleWrapperCommand() *cobra.Command {
+func sampleWrapperCommand(env environment) *cobra.Command {
 	var listen, redis, file string
 	var cfg samplewrapper.Config
 	c := &cobra.Command{
@@ -50,7 +50,7 @@ GET /stats counts the requests.`,
 		if err := checkSampleFlags(cfg); err != nil {
 			return err
 		}
-		bus, err := sampleBus(c, file, redis, &cfg)
+		bus, err := sampleBus(c, env, file, redis, &cfg)
 		if err != nil {
 			return err
 		}
@@ -74,7 +74,7 @@ GET /stats counts the requests.`,
 
 // sampleBus returns the bus of a configuration file, or else the given one. The preset of the file
 // selects the domain, unless a flag does.
-func sampleBus(c *cobra.Command, file, address string,
+func sampleBus(c *cobra.Command, env environment, file, address string,
 	sample *samplewrapper.Config) (subscriber.Config, error) {
 	errs := c.ErrOrStderr()
 	if file == "" {
@@ -82,7 +82,7 @@ func sampleBus(c *cobra.Command, file, address string,
 		cfg.Redis.Namespace = samplewrapper.Namespace(sample.Kinds)
 		return busConfig(cfg, address, errs)
 	}
-	cfg, err := loadConfig(file)
+	cfg, err := loadConfig(env, file)
 	if err != nil {
 		return subscriber.Config{}, err
 	}

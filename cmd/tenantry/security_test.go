@@ -13,12 +13,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
 // TestSecurityPage runs the commands of docs/security.md as a new user would, from the certificates
 // to a cluster of three nodes.
 func TestSecurityPage(t *testing.T) {
+	t.Parallel()
 	page, err := os.ReadFile(filepath.Join(repository, "docs", "security.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +40,7 @@ func TestSecurityPage(t *testing.T) {
 	host := fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(255), 1+rand.IntN(254))
 	redis := redistest.Start(t).Addr()
 	start(t, "sample-wrapper", "--listen", host+":9000", "--redis", redis)
-	until(t, "the origin serves", func() bool { return answers(t, "http://"+host+":9000/") })
+	until(t, "the origin serves", func() bool { return answers("http://" + host + ":9000/") })
 	commands := strings.NewReplacer("127.0.0.1:6379", redis, "127.0.0.1", host, "localhost", host).
 		Replace(script.String())
 
@@ -58,11 +60,8 @@ func TestSecurityPage(t *testing.T) {
 // tenantry. Nothing that the commands start outlives them.
 func runScript(t *testing.T, commands string, env ...string) string {
 	t.Helper()
-	dir, bin := t.TempDir(), t.TempDir()
-	wrapper := fmt.Sprintf("#!/bin/sh\n%s=1 exec %q \"$@\"\n", asCommand, os.Args[0])
-	if err := os.WriteFile(filepath.Join(bin, "tenantry"), []byte(wrapper), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	dir := t.TempDir()
+	bin := filepath.Dir(nodetest.Binary(t))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c",
@@ -71,6 +70,7 @@ func runScript(t *testing.T, commands string, env ...string) string {
 	c.Env = append(append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH")), env...)
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGKILL) }
+	nodetest.WatchRaces(t, c)
 	out, err := c.CombinedOutput()
 	if err != nil {
 		logs, _ := filepath.Glob(filepath.Join(dir, "*.log"))

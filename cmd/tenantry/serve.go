@@ -6,9 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -17,7 +15,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/logs"
 )
 
-func serveCommand() *cobra.Command {
+func serveCommand(env environment) *cobra.Command {
 	var file string
 	var insecure bool
 	c := &cobra.Command{
@@ -46,7 +44,7 @@ too. "tenantry config show" prints the result.`,
   REDIS_HOST=redis TENANTRY_ORIGIN_URL=http://wrapper:9000 tenantry serve`,
 		Args: argsAndFile(0, "config"),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return serve(c.Context(), file, insecure, c.OutOrStdout(), c.ErrOrStderr())
+			return serve(c.Context(), env, file, insecure, c.OutOrStdout(), c.ErrOrStderr())
 		},
 	}
 	registerConfig(c, &file)
@@ -62,8 +60,8 @@ func registerConfig(c *cobra.Command, file *string) {
 }
 
 // loadConfig reads a configuration. An invalid one ends the command with exitUsage.
-func loadConfig(file string) (*config.Config, error) {
-	cfg, err := config.Load(file, os.Environ())
+func loadConfig(env environment, file string) (*config.Config, error) {
+	cfg, err := config.Load(file, env.variables)
 	if err != nil {
 		return nil, configError(err)
 	}
@@ -75,11 +73,10 @@ func configError(err error) error {
 }
 
 // serve runs a node until ctx ends.
-func serve(ctx context.Context, file string, insecure bool, out, errs io.Writer) error {
-	hups := make(chan os.Signal, 1) // an early SIGHUP waits instead of ending the process
-	signal.Notify(hups, syscall.SIGHUP)
-	defer signal.Stop(hups)
-	r, err := node.NewReloader(file, insecure)
+func serve(ctx context.Context, env environment, file string, insecure bool,
+	out, errs io.Writer) error {
+	hups := env.catchHangups() // an early SIGHUP waits instead of ending the process
+	r, err := node.NewReloader(file, env.variables, insecure)
 	if err != nil {
 		return configError(err)
 	}
@@ -139,18 +136,18 @@ func likeJSON(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-func configCommand() *cobra.Command {
+func configCommand(env environment) *cobra.Command {
 	c := &cobra.Command{
 		Use: "config", Short: "Check or print a configuration",
 		Example: "  tenantry config check tenantry.yaml",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(configCheckCommand(), configShowCommand())
+	c.AddCommand(configCheckCommand(env), configShowCommand(env))
 	return c
 }
 
-func configCheckCommand() *cobra.Command {
+func configCheckCommand(env environment) *cobra.Command {
 	var file string
 	c := &cobra.Command{
 		Use:   "check FILE",
@@ -161,14 +158,14 @@ names.
 The command reports every mistake at once, each with its line and key.`,
 		Example: "  tenantry config check tenantry.yaml",
 		Args:    requiredFile("config"),
-		RunE:    func(c *cobra.Command, _ []string) error { return configCheck(c, file) },
+		RunE:    func(c *cobra.Command, _ []string) error { return configCheck(c, env, file) },
 	}
 	c.Flags().StringVar(&file, "config", "", "configuration `FILE`")
 	return c
 }
 
-func configCheck(c *cobra.Command, file string) error {
-	cfg, err := loadConfig(file)
+func configCheck(c *cobra.Command, env environment, file string) error {
+	cfg, err := loadConfig(env, file)
 	if err != nil {
 		return err
 	}
@@ -192,7 +189,7 @@ func configCheck(c *cobra.Command, file string) error {
 
 func printRules(w io.Writer, rules string) { fmt.Fprintln(w, "rules in force:", printable(rules)) }
 
-func configShowCommand() *cobra.Command {
+func configShowCommand(env environment) *cobra.Command {
 	var file string
 	var defaults bool
 	c := &cobra.Command{
@@ -209,7 +206,7 @@ the environment together. Secrets are masked.`,
 			if defaults {
 				return config.Example(c.OutOrStdout())
 			}
-			cfg, err := loadConfig(file)
+			cfg, err := loadConfig(env, file)
 			if err != nil {
 				return err
 			}

@@ -12,7 +12,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 )
 
-func sizeCommand() *cobra.Command {
+func sizeCommand(env environment) *cobra.Command {
 	var l sizing.Load
 	var file, output string
 	c := &cobra.Command{
@@ -35,7 +35,7 @@ The last part of the output is for the configuration of each node.`,
 			if err := errors.Join(checkOutput(output), l.Check(c.Flags().Changed("active"))); err != nil {
 				return err
 			}
-			return printSize(c.OutOrStdout(), &l, file, output)
+			return printSize(c.OutOrStdout(), env, &l, file, output)
 		},
 	}
 	f := c.Flags()
@@ -59,8 +59,8 @@ The last part of the output is for the configuration of each node.`,
 }
 
 // printSize prints the plan for the load and a configuration.
-func printSize(w io.Writer, l *sizing.Load, file, output string) error {
-	cfg, err := loadConfig(file)
+func printSize(w io.Writer, env environment, l *sizing.Load, file, output string) error {
+	cfg, err := loadConfig(env, file)
 	if err != nil {
 		return err
 	}

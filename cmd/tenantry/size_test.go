@@ -27,6 +27,7 @@ import (
 
 // TestSizingPage runs the commands of docs/sizing.md and compares their output with the page.
 func TestSizingPage(t *testing.T) {
+	t.Parallel()
 	page, err := os.ReadFile(filepath.Join(repository, "docs", "sizing.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -45,6 +46,7 @@ func TestSizingPage(t *testing.T) {
 }
 
 func TestSizeRefusesAbsurdValues(t *testing.T) {
+	t.Parallel()
 	for args, want := range map[string]string{
 		"--tenants 0":                       "--tenants 0: must be 1 to 1000000000",
 		"--tenants -5":                      "--tenants -5: must be 1 to 1000000000",
@@ -76,6 +78,7 @@ func TestSizeRefusesAbsurdValues(t *testing.T) {
 }
 
 func TestSizeOfTheOrigin(t *testing.T) {
+	t.Parallel()
 	const load = "size -o json --tenants 1000 --reads 120 "
 	for _, c := range []struct {
 		args, config string
@@ -114,6 +117,7 @@ func TestSizeOfTheOrigin(t *testing.T) {
 // TestSizeConfiguration checks that a node accepts the suggested configuration, and that JSON has
 // the same values.
 func TestSizeConfiguration(t *testing.T) {
+	t.Parallel()
 	for _, args := range []string{"", "--tenants 1", "--tenants 2000000 --entries 20 --reads 300000",
 		"--tenants 1000000000 --active 90000000 --entries 1 --bytes 1 --memory 16TiB --cores 1024",
 		"--tenants 3 --entries 1000000 --bytes 128KiB --memory 16TiB",
@@ -145,6 +149,7 @@ func TestSizeConfiguration(t *testing.T) {
 
 // TestSizeAgainstRing compares the busiest node of rings with the formula.
 func TestSizeAgainstRing(t *testing.T) {
+	t.Parallel()
 	l := newSizeLoad(t)
 	r := config.Default().Ring
 	for _, nodes := range []int{3, 10, 30, 100} {
@@ -183,6 +188,7 @@ func newSizeLoad(t testing.TB) *sizing.Load {
 // TestSizeAgainstNode compares the formulas with the heap, the charged bytes, the channels, and the
 // lists of a node with 25,000 entries.
 func TestSizeAgainstNode(t *testing.T) {
+	t.Parallel()
 	// Timers of earlier tests hold memory, and may free it between two looks at the heap.
 	if os.Getenv("TEST_ALONE") == "" {
 		alone := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
@@ -204,12 +210,12 @@ redis: {addresses: [%q]}
 origin: {url: %q, timeout: 1m, max_lag: 0s} # a slow run reads no list twice
 coherence: {proof_ttl: 1m, bound: 2m} # a busy machine raises no doubt
 `, server, admin, redis.Addr(), wrapper.URL)))
-	until(t, "the node is ready", func() bool { return answers(t, "http://"+admin+"/readyz") })
+	until(t, "the node is ready", func() bool { return answers("http://" + admin + "/readyz") })
 
 	before := liveHeap()
 	for i := range l.Active {
 		url := fmt.Sprintf("http://%s/v1/tenants/tenant-%04d/entries/config/%s", server, i, settingKey(0))
-		if !answers(t, url) {
+		if !answers(url) {
 			t.Fatal("no answer from " + url)
 		}
 	}

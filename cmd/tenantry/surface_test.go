@@ -30,6 +30,7 @@ import (
 
 // TestSurfaceCommands compares the commands with their flags and defaults.
 func TestSurfaceCommands(t *testing.T) {
+	t.Parallel()
 	var lines []string
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
@@ -44,23 +45,20 @@ func TestSurfaceCommands(t *testing.T) {
 			walk(sub)
 		}
 	}
-	walk(rootCommand())
+	walk(rootCommand(environment{}))
 	compareSurface(t, "commands.txt", lines)
 }
 
 // TestSurfaceConfiguration compares the configuration keys with their defaults.
 func TestSurfaceConfiguration(t *testing.T) {
-	for _, name := range []string{"HOSTNAME", "REDIS_HOST", "REDIS_PORT", "REDIS_PASSWORD"} {
-		t.Setenv(name, "")
-	}
+	t.Parallel()
 	// A container with a limit of memory has other defaults.
-	t.Setenv("TENANTRY_LIMITS_NODE_BYTES", "1GiB")
-	t.Setenv("TENANTRY_LIMITS_RESPONSE_BYTES", "256MiB")
+	env := variables{"TENANTRY_LIMITS_NODE_BYTES=1GiB", "TENANTRY_LIMITS_RESPONSE_BYTES=256MiB"}
 	host, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
 	}
-	shown := tenantry("", "config", "show", "--config", file(t, "empty.yaml", "{}\n"))
+	shown := env.tenantry("", "config", "show", "--config", file(t, "empty.yaml", "{}\n"))
 	var lines []string
 	for line := range strings.Lines(shown.out) {
 		line, _, _ = strings.Cut(strings.TrimRight(line, "\n"), " #")
@@ -78,6 +76,7 @@ func TestSurfaceConfiguration(t *testing.T) {
 // TestSurfaceNode brings two nodes through reads, events, faults, and a drain. It compares the
 // JSON of the commands, the reasons of /readyz, and the metrics with their label values.
 func TestSurfaceNode(t *testing.T) {
+	t.Parallel()
 	s := newSurfaceCluster(t)
 	s.readings()
 	s.events()
@@ -156,7 +155,7 @@ origin: {url: "http://%s", timeout: 1m, retries: 0, max_lag: 0s}
 	})
 	s.redis.Restart()
 	start(t, "sample-wrapper", "--listen", wrapper, "--redis", s.redis.Addr(), "--latency", "0s")
-	until(t, "the Wrapper serves", func() bool { return answers(t, "http://"+wrapper+"/") })
+	until(t, "the Wrapper serves", func() bool { return answers("http://" + wrapper + "/") })
 	until(t, "the nodes are ready", func() bool {
 		return s.readyz(0) == "" && s.readyz(1) == ""
 	})

@@ -14,6 +14,7 @@ import (
 )
 
 func TestInspectCommands(t *testing.T) {
+	t.Parallel()
 	s := newStack(t)
 	ask := func(args string) result {
 		return tenantry("", append(strings.Fields(args), "--server", s.server)...)
@@ -115,6 +116,7 @@ func (s stack) checkInvalidate(t *testing.T) {
 
 // TestDurationText compares with the JSON of a message.
 func TestDurationText(t *testing.T) {
+	t.Parallel()
 	for d, want := range map[time.Duration]string{
 		0: "0s", 300 * time.Second: "300s", 1500 * time.Millisecond: "1.500s",
 		1234567 * time.Microsecond: "1.235s", 1234 * time.Nanosecond: "0.000001s",
@@ -133,6 +135,7 @@ func TestDurationText(t *testing.T) {
 }
 
 func TestPrintableCell(t *testing.T) {
+	t.Parallel()
 	for text, want := range map[string]string{
 		"": "-", "é b": "é b", "a\x1b[31m": `"a\x1b[31m"`, "a\tb\n": `"a\tb\n"`,
 	} {
@@ -143,6 +146,7 @@ func TestPrintableCell(t *testing.T) {
 }
 
 func TestBytesText(t *testing.T) {
+	t.Parallel()
 	for n, want := range map[uint64]string{
 		0: "0 B", 1023: "1023 B", 1024: "1 KiB", 1536: "1.5 KiB", 16 << 20: "16 MiB",
 		1<<20 - 1: "1023.9 KiB", 3 << 50: "3072 TiB",
@@ -154,6 +158,7 @@ func TestBytesText(t *testing.T) {
 }
 
 func TestColdTenantShowsOriginError(t *testing.T) {
+	t.Parallel()
 	var out strings.Builder
 	err := printTenant(&out, &tenantryv1.GetTenantResponse{Tenant: "ghost",
 		State: tenantryv1.TenantState_TENANT_STATE_COLD,
@@ -165,6 +170,7 @@ func TestColdTenantShowsOriginError(t *testing.T) {
 }
 
 func TestTenantNamesMissingOwners(t *testing.T) {
+	t.Parallel()
 	for _, state := range []tenantryv1.TenantState{
 		tenantryv1.TenantState_TENANT_STATE_COLD, tenantryv1.TenantState_TENANT_STATE_LIVE,
 	} {
@@ -178,6 +184,7 @@ func TestTenantNamesMissingOwners(t *testing.T) {
 }
 
 func TestProgressNeedsTerminal(t *testing.T) {
+	t.Parallel()
 	f, err := os.Create(file(t, "errs", ""))
 	if err != nil {
 		t.Fatal(err)

@@ -15,14 +15,14 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 )
 
-func tokenCommand() *cobra.Command {
+func tokenCommand(env environment) *cobra.Command {
 	c := &cobra.Command{
 		Use: "token", Short: "Create, list, or check tokens of clients",
 		Example: "  tenantry token new --name crm-backend --tenants 123 --file tokens.yaml",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(tokenNewCommand(), tokenListCommand(), tokenCheckCommand())
+	c.AddCommand(tokenNewCommand(), tokenListCommand(), tokenCheckCommand(env))
 	return c
 }
 

@@ -10,6 +10,7 @@ import (
 )
 
 func TestTokenNew(t *testing.T) {
+	t.Parallel()
 	got := tenantry("", "token", "new", "--name", "crm-backend", "--tenants", "123,acme-*")
 	got.expect(t, 0, "tenantry_", "")
 	token, entry, _ := strings.Cut(got.out, "\n")
@@ -44,6 +45,7 @@ func TestTokenNew(t *testing.T) {
 }
 
 func TestTokenFile(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "tokens.yaml")
 	create := func(args ...string) result {
 		args = append([]string{"token", "new", "--file", path, "--tenants", "123"}, args...)
@@ -70,6 +72,7 @@ func TestTokenFile(t *testing.T) {
 }
 
 func TestTokenFileFromWindows(t *testing.T) {
+	t.Parallel()
 	path := file(t, "tokens.yaml", "\ufefftokens:\r\n- name: a\r\n  tenants: [123]\r\n"+
 		"  scope: Admin\r\n  expires: 2999-03-25 03:31:38Z\r\n  sha256: "+strings.Repeat("AB", 32))
 	tenantry("", "token", "new", path, "--name", "b", "--tenants", "c", "--expires", "12h").
@@ -78,6 +81,7 @@ func TestTokenFileFromWindows(t *testing.T) {
 }
 
 func TestTokenCheck(t *testing.T) {
+	t.Parallel()
 	old := tenantry("", "token", "new", "--name", "old", "--tenants", "*", "--expires", "2999-01-01")
 	token, entry, _ := strings.Cut(old.out, "\n")
 	path := file(t, "tokens.yaml", "tokens:"+entry)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,7 +17,10 @@ import (
 )
 
 // tokenCheck has the flags of token check.
-type tokenCheck struct{ file, config, tokenFile string }
+type tokenCheck struct {
+	env                     environment
+	file, config, tokenFile string
+}
 
 // jwtForm matches a token that stands in place of a file.
 var jwtForm = regexp.MustCompile(`^((?i)bearer )?eyJ[\w-]+\.[\w-]*\.[\w-]*$`)
@@ -35,8 +37,8 @@ func (t *tokenCheck) args(c *cobra.Command, args []string) error {
 	return argsAndFile(0, "file")(c, args)
 }
 
-func tokenCheckCommand() *cobra.Command {
-	var t tokenCheck
+func tokenCheckCommand(env environment) *cobra.Command {
+	t := tokenCheck{env: env}
 	c := &cobra.Command{
 		Use:   "check FILE",
 		Short: "Validate a tokens file, or explain why a token is refused",
@@ -73,12 +75,12 @@ func (t *tokenCheck) run(c *cobra.Command, _ []string) error {
 	if t.file != "" && !config.Resembles(t.file) {
 		return t.checkFile(c, t.file)
 	}
-	cfg, err := loadConfig(cmp.Or(t.file, t.config))
+	cfg, err := loadConfig(t.env, cmp.Or(t.file, t.config))
 	if err != nil {
 		return err
 	}
 	mode, tokensFile, hasEndUsers := cfg.Auth.Mode, string(cfg.Auth.TokensFile), cfg.Gateway.UsesJWT()
-	hasToken := t.tokenFile != "" || jwtForm.MatchString(os.Getenv("TENANTRY_TOKEN"))
+	hasToken := t.tokenFile != "" || jwtForm.MatchString(t.env.get("TENANTRY_TOKEN"))
 	switch {
 	case mode == "none" && !hasEndUsers:
 		return errors.New("this configuration checks no tokens (auth.mode: none); pass a tokens " +
@@ -110,7 +112,7 @@ func (t *tokenCheck) run(c *cobra.Command, _ []string) error {
 
 // token reads the token. People often copy it together with its scheme.
 func (t *tokenCheck) token(c *cobra.Command) (string, error) {
-	text := os.Getenv("TENANTRY_TOKEN")
+	text := t.env.get("TENANTRY_TOKEN")
 	if t.tokenFile != "" || text == "" {
 		data, err := readData(c.InOrStdin(), "--token-file", cmp.Or(t.tokenFile, "-"))
 		if err != nil {

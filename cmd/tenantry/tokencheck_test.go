@@ -30,6 +30,7 @@ func startIssuer(t *testing.T) (issuer *httptest.Server, sign func(members strin
 }
 
 func TestTokenCheckExplainsJWT(t *testing.T) {
+	t.Parallel()
 	issuer, sign := startIssuer(t)
 	conf := file(t, "c.yaml", "tenants: {case: lower}\nauth: {mode: jwt, jwt: {issuer: i, "+
 		"audience: a, audience_claim: client_id, tenant_claim: app.id, jwks: '"+issuer.URL+"/keys'}}")
@@ -56,11 +57,13 @@ func TestTokenCheckExplainsJWT(t *testing.T) {
 	if strings.Contains(got.errs, good) {
 		t.Errorf("the error has the token: %s", got.errs)
 	}
-	t.Setenv("TENANTRY_AUTH_JWT_JWKS", issuer.URL+"/.well-known/openid-configuration")
-	tenantry(good, "token", "check", "--config", conf).expect(t, 3, "", `use its jwks_uri, "/keys"`)
+	env := variables{"TENANTRY_AUTH_JWT_JWKS=" + issuer.URL + "/.well-known/openid-configuration"}
+	env.tenantry(good, "token", "check", "--config", conf).
+		expect(t, 3, "", `use its jwks_uri, "/keys"`)
 }
 
 func TestTokenCheckExplainsEndUsers(t *testing.T) {
+	t.Parallel()
 	issuer, sign := startIssuer(t)
 	jwt := "jwt: {issuer: i, jwks: '" + issuer.URL + "/keys', audience: "
 	tokens := file(t, "tokens.yaml", "tokens: [{name: a, tenants: [a], sha256: "+

@@ -1,8 +1,7 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
+	"os/exec"
 	"runtime/debug"
 	"testing"
 )
@@ -33,19 +32,19 @@ func TestBuildInformation(t *testing.T) {
 }
 
 func TestVersionFlag(t *testing.T) {
+	t.Parallel()
 	tenantry("", "--version").expect(t, 0, "tenantry dev (release "+release+")\n", "")
 }
 
 func TestCommandName(t *testing.T) {
-	installed, other := filepath.Join(t.TempDir(), "tenantry"), filepath.Join(t.TempDir(), "tenantry")
-	for _, path := range []string{installed, other} {
-		if err := os.WriteFile(path, nil, 0o700); err != nil {
-			t.Fatal(err)
-		}
+	t.Parallel()
+	installed, err := exec.LookPath("sh")
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Setenv("PATH", filepath.Dir(installed))
+	other := file(t, "sh", "")
 	for path, want := range map[string]string{
-		"tenantry": "tenantry", installed: "tenantry", other: other, "bin/tenantry": "bin/tenantry",
+		"sh": "sh", installed: "sh", other: other, "bin/tenantry": "bin/tenantry",
 		"./tenantry": "./tenantry", "/Jo's tools/tenantry": `'/Jo'\''s tools/tenantry'`,
 	} {
 		if got := commandName(path); got != want {

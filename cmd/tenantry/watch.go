@@ -16,7 +16,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
-func watchCommand() *cobra.Command {
+func watchCommand(env environment) *cobra.Command {
 	var f clientFlags
 	var kinds []string
 	c := &cobra.Command{
@@ -31,7 +31,7 @@ With -o json, each line is one JSON object.`,
   tenantry watch 123 --kind role --kind user-status -o json`,
 		Args: cobra.ExactArgs(1),
 	}
-	f.register(c)
+	f.register(c, env)
 	c.Flags().StringArrayVar(&kinds, "kind", nil, "follow only this `KIND`; may be repeated")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		node, err := f.client()

@@ -15,6 +15,7 @@ import (
 )
 
 func TestWatchOfSilentNode(t *testing.T) {
+	t.Parallel()
 	var watches sync.WaitGroup
 	for _, sendsHeaders := range []bool{false, true} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -47,6 +48,7 @@ func (falling) Watch(ctx context.Context, _ *tenantryv1.WatchRequest,
 }
 
 func TestWatchWarnsOfSilence(t *testing.T) {
+	t.Parallel()
 	_, handler := tenantryv1connect.NewCacheServiceHandler(falling{})
 	s := httptest.NewServer(handler)
 	t.Cleanup(s.Close)

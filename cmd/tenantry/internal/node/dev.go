@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"os"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
@@ -15,10 +14,10 @@ import (
 const devPollInterval = 250 * time.Millisecond
 
 // NewDevReloader is [NewReloader] for "tenantry dev".
-func NewDevReloader(file string, dev config.Dev) (*Reloader, error) {
+func NewDevReloader(file string, environ []string, dev config.Dev) (*Reloader, error) {
 	load := func(running *config.Config) (*config.Config, error) {
 		dev.Running = running
-		return dev.Load(file, os.Environ())
+		return dev.Load(file, environ)
 	}
 	r := &Reloader{file: file, load: load, insecure: dev.Insecure, interval: devPollInterval}
 	return r, r.readFirst()

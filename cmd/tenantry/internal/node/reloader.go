@@ -57,9 +57,9 @@ type reloadable interface {
 
 // NewReloader reads a configuration file, or without one the environment. Unless insecure is set,
 // it refuses a reload that leaves the node without protection.
-func NewReloader(file string, insecure bool) (*Reloader, error) {
+func NewReloader(file string, environ []string, insecure bool) (*Reloader, error) {
 	load := func(running *config.Config) (*config.Config, error) {
-		return config.Options{Running: running}.Load(file, os.Environ())
+		return config.Options{Running: running}.Load(file, environ)
 	}
 	r := &Reloader{file: file, load: load, insecure: insecure, interval: pollInterval}
 	return r, r.readFirst()

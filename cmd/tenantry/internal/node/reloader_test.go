@@ -63,7 +63,7 @@ func (r *reloading) start(file string) {
 	r.Helper()
 	r.stop()
 	var err error
-	if r.Reloader, err = NewReloader(file, false); err != nil {
+	if r.Reloader, err = NewReloader(file, nil, false); err != nil {
 		r.Fatal(err)
 	}
 	r.node, r.log = r, slog.New(slog.NewTextHandler(&r.logs, nil))

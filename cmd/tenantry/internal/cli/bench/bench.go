@@ -26,6 +26,8 @@ type Test struct {
 	Route, NearCache     bool
 	// Origin is the URL of the service to compare with, and Config a node's configuration file.
 	Origin, Config string
+	// Environ has the variables that override Config, as from [os.Environ].
+	Environ []string
 	// HTML is the file for the page.
 	HTML string
 

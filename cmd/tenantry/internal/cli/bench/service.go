@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 
 	"golang.org/x/sync/errgroup"
 
@@ -33,7 +32,7 @@ type Service struct {
 // NewService returns the service at t.Origin, with the paths, token, and certificates of t.Config.
 // The caller closes it.
 func (t *Test) NewService() (*Service, error) {
-	cfg, err := config.Load(t.Config, os.Environ())
+	cfg, err := config.Load(t.Config, t.Environ)
 	if err != nil {
 		return nil, err
 	}

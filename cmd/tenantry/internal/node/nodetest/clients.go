@@ -37,7 +37,8 @@ func NewDecider(tb testing.TB, n *Process) Decider {
 	return tenantryv1connect.NewEntitlementServiceClient(c, n.URL)
 }
 
-// Fetch returns the body of a page with status 200. It leaves no connection open.
+// Fetch returns the body of a page, and an error unless its status is 200. It leaves no connection
+// open.
 func Fetch(url string) (string, error) { return Access{}.Fetch(url) }
 
 // Access opens a protected port. Both fields are optional.

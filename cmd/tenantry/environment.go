@@ -1,0 +1,26 @@
+package main
+
+import (
+	"os"
+	"strings"
+)
+
+// environment connects a command to the variables and signals of its process.
+//
+// Variables that others define always come from the process: those of the Go runtime, libpq,
+// OpenTelemetry, and HTTP proxies, and PATH.
+type environment struct {
+	variables []string // as from [os.Environ]
+	// catchHangups returns the channel for SIGHUP. Until a command calls it, SIGHUP ends the process.
+	catchHangups func() <-chan os.Signal
+}
+
+// get is [os.Getenv] for these variables.
+func (e environment) get(name string) string {
+	for _, variable := range e.variables {
+		if value, ok := strings.CutPrefix(variable, name+"="); ok {
+			return value
+		}
+	}
+	return ""
+}
