@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -35,6 +36,16 @@ func TestDrain(t *testing.T) {
 			return got.status == 0 && strings.Contains(got.out, "cost")
 		})
 	}
+	// A read does not wait for its tenant to load, and a drain waits only for the tenants that move.
+	for i := range 20 {
+		tenant := fmt.Sprintf("tenant-%04d", i+1)
+		live := regexp.MustCompile(`(?m)^` + tenant + ` +live `)
+		until(t, tenant+" is live on both owners", func() bool {
+			got := tenantry("", "tenant", tenant, "--server", server(0))
+			return len(live.FindAllString(got.out, -1)) == 2
+		})
+	}
+
 	tenantry("", "drain", "nobody", "--server", server(0)).expect(t, 1, "", "no member has this name")
 	tenantry("", "drain", "--server", server(0)).expect(t, 2, "", "")
 	tenantry("", "drain", "demo-2", "--server", server(0)).expect(t, 0, "demo-2 has left; it had ", "")
