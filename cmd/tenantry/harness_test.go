@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 	"go.uber.org/goleak"
 
+	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -22,7 +23,7 @@ import (
 func TestMain(m *testing.M) {
 	nodetest.UseTestBinary(main)
 	logging.Disable() // as main does
-	goleak.VerifyTestMain(m)
+	goleak.VerifyTestMain(postgrestest.Share(m))
 }
 
 // Most tests need these functions of the rig.

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cluster/clustertest"
+	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/shard"
@@ -144,7 +145,7 @@ func (s *lockedSource) Uint64() uint64 {
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400) // saves a fifth of the CPU time
-	m.Run()
+	postgrestest.Share(m).Run()
 }
 
 // small reports whether tests use their small sizes: with -short, and under the race detector.

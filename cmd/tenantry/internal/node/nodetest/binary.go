@@ -9,13 +9,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 )
 
 // binary returns the path of the command tenantry.
 var binary func(testing.TB) (string, error) //nolint:gochecknoglobals // all tests share one build
 
 // Main runs the tests of a package, and then removes the binary that they have built.
-func Main(m *testing.M) {
+func Main(m postgrestest.Runner) {
 	folder, err := os.MkdirTemp("", "tenantry-")
 	if err != nil {
 		panic(err)
