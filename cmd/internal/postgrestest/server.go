@@ -62,8 +62,8 @@ type Server struct {
 // settings, the tests of a package can [Share] their servers.
 func New(tb testing.TB, settings ...string) *Server {
 	tb.Helper()
-	if shared != nil && len(settings) == 0 {
-		return shared.lend(tb)
+	if shared != nil {
+		return shared.lend(tb, settings)
 	}
 	s := mustStart(tb, settings...)
 	tb.Cleanup(s.Close)

@@ -30,11 +30,18 @@ type Runner interface{ Run() int }
 //
 // The clients of a test must end with it, and must not change template1. All else is allowed. If a
 // test stops the server, writes a file, or runs ALTER SYSTEM, the server ends with that test.
-func Share(tests Runner) Runner { return &pool{tests: tests} }
+func Share(tests Runner) Runner { return ShareWith(tests, func(*Server) error { return nil }) }
+
+// ShareWith is [Share] with a set-up, which runs once for each server of [New]. Its roles and its
+// databases with IS_TEMPLATE stay from test to test. Tests must not change those databases.
+func ShareWith(tests Runner, setUp func(*Server) error) Runner {
+	return &pool{tests: tests, setUp: setUp}
+}
 
 // pool keeps the servers that no test uses at the moment.
 type pool struct {
 	tests Runner
+	setUp func(*Server) error
 
 	mu   sync.Mutex
 	idle []*sharedServer
@@ -51,12 +58,28 @@ func (p *pool) Run() int {
 	return code
 }
 
-// lend returns a server that comes back at the end of the test.
-func (p *pool) lend(tb testing.TB) *Server {
+// start returns a new server after the set-up. The caller must close it.
+func (p *pool) start(tb testing.TB, settings ...string) *Server {
 	tb.Helper()
+	s := mustStart(tb, settings...)
+	if err := p.setUp(s); err != nil {
+		s.Close()
+		tb.Fatal(err)
+	}
+	return s
+}
+
+// lend returns a server that comes back at the end of the test. One with settings ends then.
+func (p *pool) lend(tb testing.TB, settings []string) *Server {
+	tb.Helper()
+	if len(settings) > 0 {
+		own := p.start(tb, settings...)
+		tb.Cleanup(own.Close)
+		return own
+	}
 	s := p.take()
 	if s == nil {
-		s = &sharedServer{Server: mustStart(tb)}
+		s = &sharedServer{Server: p.start(tb)}
 		if err := s.prepare(); err != nil {
 			s.Close()
 			tb.Fatal(err)
@@ -91,7 +114,8 @@ func (p *pool) take() *sharedServer {
 type sharedServer struct {
 	*Server
 
-	state string // the first result of selectState
+	state    string // the first result of selectState
+	lastRole string // the highest ID of a role that stays
 }
 
 // selectState describes the parts of a server that outlast its databases.
@@ -100,16 +124,20 @@ const selectState = `select concat(
 	array(select s::text from pg_db_role_setting s order by 1),
 	array(select r::text from pg_authid r order by 1),
 	array(select m::text from pg_auth_members m order by 1),
+	array(select datname from pg_database order by 1),
 	array(select slot_name from pg_replication_slots order by 1),
 	array(select spcname from pg_tablespace order by 1))`
 
-// selectDrops lists the statements that remove all databases, and then all roles, of a test.
-const selectDrops = `
-	select format('drop database %I with (force)', datname) from pg_database
-	where datname not in ('template0', 'template1')
+// selectReset lists the statements that remove the databases of a test, and the roles above an ID.
+const selectReset = `
+	select format('drop database %%I with (force)', datname), 1 as step
+	from pg_database where not datistemplate
 	union all
-	select format('drop role %I', rolname) from pg_roles where rolname !~ '^(pg_|postgres$)'
-	order by 1`
+	select format('drop role %%I', rolname), 2 from pg_roles where oid > %s
+	union all
+	select 'create database postgres template template0', 3
+	where not exists (select from pg_database where datname = 'postgres' and datistemplate)
+	order by step`
 
 // prepare records the first state.
 func (s *sharedServer) prepare() error {
@@ -119,7 +147,12 @@ func (s *sharedServer) prepare() error {
 	if err != nil {
 		return err
 	}
+	lastRole, err := s.administer("select max(oid) from pg_roles")
+	if err != nil {
+		return err
+	}
 	s.state = state[0]
+	s.lastRole = lastRole[0]
 	s.hasNewFiles.Store(false)
 	return s.clearLog()
 }
@@ -129,13 +162,12 @@ func (s *sharedServer) reset() error {
 	if s.process == nil || s.hasNewFiles.Load() {
 		return errors.New("the test has stopped it, or written a file")
 	}
-	drops, err := s.administer(`select pg_terminate_backend(pid) from pg_stat_activity
-		where client_port is not null and pid <> pg_backend_pid()`, selectDrops)
+	steps, err := s.administer(`select pg_terminate_backend(pid) from pg_stat_activity
+		where client_port is not null and pid <> pg_backend_pid()`, fmt.Sprintf(selectReset, s.lastRole))
 	if err != nil {
 		return err
 	}
-	state, err := s.administer(append(drops, "create database postgres template template0",
-		selectState)...)
+	state, err := s.administer(append(steps, selectState)...)
 	if err != nil {
 		return err
 	}

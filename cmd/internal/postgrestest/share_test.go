@@ -73,6 +73,26 @@ func TestSharedServerIsClean(t *testing.T) {
 	}
 }
 
+func TestSetUpStays(t *testing.T) {
+	setUps := 0
+	setUp := func(s *Server) error {
+		setUps++
+		return errors.Join(
+			s.Exec("postgres", "create role app"),
+			s.Exec("postgres", "create database model is_template true"))
+	}
+	copyModel := func(t *testing.T) {
+		must(t, New(t).Exec("postgres", "create database own owner app template model"))
+	}
+	ShareWith(runnerFunc(func() {
+		t.Run("first", copyModel)
+		t.Run("second", copyModel)
+	}), setUp).Run()
+	if setUps > 1 {
+		t.Error("the set-up has run for each test")
+	}
+}
+
 func TestServerHasOneTestAtATime(t *testing.T) {
 	Share(runnerFunc(func() {
 		t.Run("one server", func(t *testing.T) { New(t) })
