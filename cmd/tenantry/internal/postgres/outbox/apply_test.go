@@ -12,7 +12,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 )
 
@@ -65,6 +64,7 @@ func (r *rig) expectFit() {
 }
 
 func TestApplyWithoutAChange(t *testing.T) {
+	t.Parallel()
 	const defaults = "; alter default privileges grant all on tables to pg_monitor" // not a node
 	r := newRigWith(t, appSchema+defaults, appKinds)
 	n := r.node()
@@ -74,6 +74,7 @@ func TestApplyWithoutAChange(t *testing.T) {
 }
 
 func TestApplyMends(t *testing.T) {
+	t.Parallel()
 	const trigger = "tenantry_outbox_log_e4f79cb2d23576fa"
 	const outbox = "installed the outbox"
 	const view = "create or replace view people as select id, org, status from members"
@@ -115,6 +116,7 @@ func TestApplyMends(t *testing.T) {
 
 // TestDumpsAreEqual has two databases with other IDs, column numbers, and histories.
 func TestDumpsAreEqual(t *testing.T) {
+	t.Parallel()
 	const enum = `; create type org as enum ('a', 'b');
 		alter table members alter org type org using org::org`
 	r := newRigWith(t, appSchema+enum, appKinds)
@@ -127,8 +129,7 @@ func TestDumpsAreEqual(t *testing.T) {
 	other.expectDump(want)
 
 	for _, flag := range []string{"--no-owner", "--no-privileges"} {
-		loaded := newRigWith(t, appSchema, smallKinds)
-		loaded.exec("drop schema tenantry_outbox cascade; drop table members, grants, prices")
+		loaded := copyDatabase(t, r.server, "template1", smallKinds)
 		loaded.psql(r.dump(flag))
 		changes := loaded.apply(r.set, plainOptions).Changes
 		if (len(changes) > 0) != (flag == "--no-privileges") {
@@ -139,7 +140,8 @@ func TestDumpsAreEqual(t *testing.T) {
 }
 
 func TestRoleCreatedLater(t *testing.T) {
-	r, _ := newRigAfter(t, "")
+	t.Parallel()
+	r := newPlainRig(t)
 	o := Options{Schema: DefaultSchema, Role: "role of " + r.database}
 	r.apply(r.set, o)
 	r.expectSettled(r.set, o)
@@ -170,9 +172,10 @@ var otherKinds = strings.NewReplacer("id as", "secret as", "changed.id", "change
 	Replace(smallKinds)
 
 func TestPreviewSharesTheOutbox(t *testing.T) {
+	t.Parallel()
 	for i, migration := range migrationsOfAllFormats(t) {
 		t.Run(fmt.Sprint("format ", i+1), func(t *testing.T) {
-			r, _ := newRigAfter(t, migration)
+			r := newRigAfter(t, migration)
 			production := r.node()
 			preview := parseKinds(t, otherKinds)
 			o := Options{Schema: DefaultSchema, Role: r.database}
@@ -194,6 +197,7 @@ func TestPreviewSharesTheOutbox(t *testing.T) {
 }
 
 func TestPreviewWithTablesOfItsOwn(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	preview := r.connect("app")
 	preview.exec("create schema preview; set search_path = preview;" + appSchema)
@@ -206,6 +210,7 @@ func TestPreviewWithTablesOfItsOwn(t *testing.T) {
 
 // TestFilesSettleInAnyOrder applies random files, and then the same ones backward.
 func TestFilesSettleInAnyOrder(t *testing.T) {
+	t.Parallel()
 	seeds := uint64(20)
 	if testing.Short() {
 		seeds = 2
@@ -247,6 +252,7 @@ func TestFilesSettleInAnyOrder(t *testing.T) {
 }
 
 func TestPruneLeavesNoHistory(t *testing.T) {
+	t.Parallel()
 	const schema = appSchema + `; alter table members add "endsAt" timestamptz`
 	r := newRigWith(t, schema, strings.Replace(appKinds, "changed.id}",
 		`changed.id, null_tenant: all, times: ['"endsAt"', '"endsAt" + 1 day', each month]}`, 1))
@@ -257,6 +263,7 @@ func TestPruneLeavesNoHistory(t *testing.T) {
 }
 
 func TestKeptEntryOutlivesItsTable(t *testing.T) {
+	t.Parallel()
 	earlier := strings.Replace(otherKinds, "secret}", "secret, times: [ends_at]}", 1) +
 		"        grants: {key: (select code from prices where code = changed.role)}\n" +
 		"        prices: {key: changed.code}\n"
@@ -280,11 +287,10 @@ func TestKeptEntryOutlivesItsTable(t *testing.T) {
 }
 
 func TestAppliesAtOnceThroughAPooler(t *testing.T) {
-	r := &rig{T: t, server: postgrestest.New(t), database: "postgres"}
-	r.admin(roles + `; alter database postgres owner to app;
-		alter database postgres set default_transaction_isolation = serializable`)
-	r.exec(appSchema)
-	url := r.server.Pooler(t, "app")
+	t.Parallel()
+	r := newPlainRig(t)
+	r.exec("alter database " + r.database + " set default_transaction_isolation = serializable")
+	url := r.pooler("app")
 	sets := []*kinds.Set{parseKinds(t, appKinds), parseKinds(t, otherKinds)}
 	var runs errgroup.Group
 	for _, set := range slices.Repeat(sets, 2) {
@@ -307,6 +313,7 @@ func TestAppliesAtOnceThroughAPooler(t *testing.T) {
 }
 
 func TestApplyRefusesALaterFormat(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	for now, later := range map[string]string{"select 4,": "select 5,", "'format', 3": "'format', 5"} {
 		r.exec(strings.Replace(r.migration(), now, later, 1))

@@ -44,6 +44,7 @@ kinds:
 )
 
 func TestCatalogChangeIsADoubt(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, viewSchema, viewKinds)
 	if problems := r.check(); problems != "" {
 		t.Fatal(problems)
@@ -91,6 +92,7 @@ func TestCatalogChangeIsADoubt(t *testing.T) {
 }
 
 func TestNewTableBehindAView(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, viewSchema, viewKinds)
 	n := r.node()
 	r.exec(`create table status (id int primary key);
@@ -126,10 +128,12 @@ func TestNewTableBehindAView(t *testing.T) {
 
 // TestUnlistedTableInTheQuery keeps the proof of a configuration that leaves a table out.
 func TestUnlistedTableInTheQuery(t *testing.T) {
+	t.Parallel()
 	newRigWith(t, viewSchema, strings.Replace(viewKinds, "from people", "from people, bans", 1)).node()
 }
 
 func TestLookUpUnderRowSecurity(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, appSchema+`; alter table members enable row level security;
 		create policy nodes on members for select to tenantry using (true);
 		create policy tenants on members using (org = current_setting('app.org'))`, appKinds)

@@ -33,6 +33,7 @@ func kindOf(name, query string, entries ...string) string {
 func memberKinds(query string) string { return "kinds:" + kindOf("member", query, memberEntry) }
 
 func TestNeededColumns(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, orgSchema+`
 		create extension citext;
 		create table bans (member int);
@@ -129,6 +130,7 @@ func TestNeededColumns(t *testing.T) {
 }
 
 func TestUpdateConcernsItsKinds(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, orgSchema, "kinds:"+
 		kindOf("member", "select org as tenant, m.id as key, o.status from members m "+
 			"join orgs o on o.id = org", memberEntry, orgEntry)+
@@ -154,6 +156,7 @@ func TestUpdateConcernsItsKinds(t *testing.T) {
 // TestEachDifferenceCounts has types with a loose equality or none, and columns that the statement
 // does not name.
 func TestEachDifferenceCounts(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, orgSchema+`create extension citext;
 		alter table members add doc json default '{}', add mail citext default 'a',
 			add cost numeric default 1.0, add loop int, add "A""%s'$$" int,
@@ -178,6 +181,7 @@ func TestEachDifferenceCounts(t *testing.T) {
 
 // TestTouchAnnouncesAChange has a table without an entry, and a kind without a query.
 func TestTouchAnnouncesAChange(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, appSchema+"; insert into prices values ('p')",
 		strings.Replace(appKinds, "grants: {", "# {", 1))
 	n := r.node()
@@ -190,6 +194,7 @@ func TestTouchAnnouncesAChange(t *testing.T) {
 }
 
 func TestColumnsOfAPartition(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, `
 		create table members (id int, org int, status text, note text) partition by list (org);
 		create table rest (note text, status text, org int, id int);
@@ -208,6 +213,7 @@ func TestColumnsOfAPartition(t *testing.T) {
 
 // TestAlteredColumnsAreCompared has a writer that keeps its plans.
 func TestAlteredColumnsAreCompared(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, orgSchema+"alter table members add other text", memberKinds(memberQuery))
 	n, app := r.node(), r.connect("app")
 	for i, sql := range []string{
@@ -228,6 +234,7 @@ func TestAlteredColumnsAreCompared(t *testing.T) {
 }
 
 func TestUncomparedColumnGivesNoProof(t *testing.T) {
+	t.Parallel()
 	const (
 		view  = "create or replace view people as select org, id, status from members m"
 		query = "select org as tenant, id as key, status from people"
@@ -267,6 +274,7 @@ func TestUncomparedColumnGivesNoProof(t *testing.T) {
 }
 
 func TestMigrationKeepsPreviousColumns(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, orgSchema, memberKinds(memberQuery+" where rank > 0"))
 	first := r.node()
 	r.set = parseKinds(t, memberKinds(memberQuery+" where seen is null"))
@@ -286,6 +294,7 @@ func TestMigrationKeepsPreviousColumns(t *testing.T) {
 
 // TestMigrationWaitsForWriters has an open update of a column that the trigger has ignored.
 func TestMigrationWaitsForWriters(t *testing.T) {
+	t.Parallel()
 	wider := parseKinds(t, strings.Replace(appKinds, "status,", "status, secret,", 1))
 	for name, sql := range map[string]string{
 		"another column": Migration(wider, Options{Schema: DefaultSchema, Role: "tenantry"}),
@@ -314,6 +323,7 @@ func TestMigrationWaitsForWriters(t *testing.T) {
 }
 
 func TestNullTenant(t *testing.T) {
+	t.Parallel()
 	const (
 		option = ", null_tenant: all"
 		plain  = "members: {tenant: changed.org, key: changed.id" + option + "}"
@@ -345,6 +355,7 @@ func TestNullTenant(t *testing.T) {
 
 // TestKeptPlanFollowsTypes has a relay that keeps its plans while a key changes its type.
 func TestKeptPlanFollowsTypes(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, "create type code as enum ('a'); create table members (org int, id code)",
 		memberKinds("select org as tenant, id as key from members"))
 	n := r.node()
@@ -367,6 +378,7 @@ func TestKeptPlanFollowsTypes(t *testing.T) {
 
 // TestExpressionFollowsTheCatalog changes the meaning of a key in ways that no kept plan notices.
 func TestExpressionFollowsTheCatalog(t *testing.T) {
+	t.Parallel()
 	const schema = orgSchema + `create type side as enum ('a', 'b');
 		create function code(bigint) returns int language sql return 1;
 		create view codes as select 1 as n;
@@ -390,6 +402,7 @@ func TestExpressionFollowsTheCatalog(t *testing.T) {
 
 // TestRoundKeepsItsPlans expects that the migration has spelled out the queries of a round.
 func TestRoundKeepsItsPlans(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.exec(strings.Replace(r.migration(), "execute $5 into", "execute null into", 1))
 	n := r.node()

@@ -59,6 +59,7 @@ func (r *rig) migrateTo(file string) {
 }
 
 func TestReplacedViewOutdatesDerivedTables(t *testing.T) {
+	t.Parallel()
 	r, derive := newSeatsRig(t)
 	r.exec(`create function is_listed(int) returns bool language sql stable security definer
 		as 'select exists (select from orgs where parent = $1)'`)
@@ -91,6 +92,7 @@ func TestReplacedViewOutdatesDerivedTables(t *testing.T) {
 }
 
 func TestUnclearViewCostsTheProof(t *testing.T) {
+	t.Parallel()
 	r, derive := newSeatsRig(t)
 	r.migrateTo(derive("table seated"))
 	n := r.node()
@@ -101,6 +103,7 @@ func TestUnclearViewCostsTheProof(t *testing.T) {
 }
 
 func TestHarmlessChangesKeepTheProof(t *testing.T) {
+	t.Parallel()
 	r, derive := newSeatsRig(t)
 	r.migrateTo(derive("table seated"))
 	n := r.node()
@@ -115,6 +118,7 @@ func TestHarmlessChangesKeepTheProof(t *testing.T) {
 }
 
 func TestStampOfAnotherQueryCostsTheProof(t *testing.T) {
+	t.Parallel()
 	r, derive := newSeatsRig(t)
 	file := derive("table seated")
 	r.migrateTo(file)
@@ -128,6 +132,7 @@ func TestStampOfAnotherQueryCostsTheProof(t *testing.T) {
 }
 
 func TestNewKeyRestoresTheProof(t *testing.T) {
+	t.Parallel()
 	r, derive := newSeatsRig(t)
 	r.migrateTo(derive("select org as tenant, org as key, ends_at from seats " +
 		"where id in (select max(id) from seats group by org)"))
@@ -141,6 +146,7 @@ func TestNewKeyRestoresTheProof(t *testing.T) {
 }
 
 func TestTablesByHandOnlyWarn(t *testing.T) {
+	t.Parallel()
 	r, derive := newSeatsRig(t)
 	file := derive("table seated")
 	for _, edited := range []string{
@@ -167,6 +173,7 @@ func TestTablesByHandOnlyWarn(t *testing.T) {
 }
 
 func TestNewBlindSpotWarns(t *testing.T) {
+	t.Parallel()
 	r, derive := newSeatsRig(t)
 	r.migrateTo(derive("table seated"))
 	n := r.node()
@@ -182,6 +189,7 @@ func TestNewBlindSpotWarns(t *testing.T) {
 }
 
 func TestRefreshOfMaterializedViewIsNoticed(t *testing.T) {
+	t.Parallel()
 	r, derive := newSeatsRig(t)
 	r.exec(`create materialized view paid as select seat from perks;
 		create unique index on paid (seat);
@@ -205,6 +213,7 @@ func TestRefreshOfMaterializedViewIsNoticed(t *testing.T) {
 // TestDerivedCoverage keeps a file while its view changes. Unless that costs the proof, each proof
 // must follow the name of each changed item.
 func TestDerivedCoverage(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n, app := r.node(), r.connect("app")
 	createDrawnTables(app)

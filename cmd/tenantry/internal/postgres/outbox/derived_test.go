@@ -211,6 +211,7 @@ func (d *drawer) setUp() string {
 // TestDerivedTables changes rows, also several in one commit. The derived entries, as a round
 // evaluates them afterward, must name each item that has changed.
 func TestDerivedTables(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	app := r.connect("app")
 	createDrawnTables(app)
@@ -334,6 +335,7 @@ func (d *drawer) edit(sql string) string {
 // It migrates only if the node has lost its proof. Each proof must follow the name of each item
 // that has changed.
 func TestDerivedColumns(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n, app := r.node(), r.connect("app")
 	createDrawnTables(app)

@@ -209,6 +209,7 @@ func TestFenceCutsTheWaitForALostRound(t *testing.T) {
 
 // TestFloodOfFences has a real database, whose speed can only lower the number of proofs.
 func TestFloodOfFences(t *testing.T) {
+	t.Parallel()
 	n := newTimedRig(t).node()
 	var proofs atomic.Int32
 	n.cfg.Prove = func(time.Time) { proofs.Add(1) }

@@ -21,6 +21,7 @@ func (r *rig) expectEmptyOutbox() {
 }
 
 func TestSchemaOfAnAdministrator(t *testing.T) {
+	t.Parallel()
 	for _, prepare := range []string{
 		"create schema tenantry_outbox authorization app",
 		"create schema tenantry_outbox; grant all on schema tenantry_outbox to app with grant option",
@@ -46,6 +47,7 @@ func TestSchemaOfAnAdministrator(t *testing.T) {
 }
 
 func TestDownRevokesFunctions(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, viewSchema, viewKinds)
 	r.migrate()
 	r.exec(Down(Options{Schema: DefaultSchema}))
@@ -59,6 +61,7 @@ func TestDownRevokesFunctions(t *testing.T) {
 }
 
 func TestUnownedTable(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.exec(Down(Options{Schema: DefaultSchema}))
 	r.admin("alter table prices owner to postgres; grant trigger on prices to app")
@@ -79,6 +82,7 @@ func TestUnownedTable(t *testing.T) {
 
 // TestRightsOfAnotherOwner expects warnings for the rights that the migration cannot change.
 func TestRightsOfAnotherOwner(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.admin("alter table grants owner to postgres; grant trigger on grants to app")
 	r.exec(Down(Options{Schema: DefaultSchema}))
@@ -90,6 +94,7 @@ func TestRightsOfAnotherOwner(t *testing.T) {
 
 // TestTableBecomesAPartition needs a migration that removes the trigger of the old table.
 func TestTableBecomesAPartition(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.exec(`alter table prices rename to old_prices;
 		create table prices (like old_prices) partition by list (code)`)
@@ -101,6 +106,7 @@ func TestTableBecomesAPartition(t *testing.T) {
 }
 
 func TestOutboxWithAnotherOwner(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.node()
 	r.admin("alter table tenantry_outbox.outbox owner to postgres")
@@ -113,6 +119,7 @@ func TestOutboxWithAnotherOwner(t *testing.T) {
 
 // TestRestoredRows has the IDs of servers that are behind and ahead of this one.
 func TestRestoredRows(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.node()
 	r.exec("update members set status = 'x' where id = 1")
@@ -129,11 +136,9 @@ func TestRestoredRows(t *testing.T) {
 
 // TestPreparedTransaction commits after a crash, which has taken its rows out of the outbox.
 func TestPreparedTransaction(t *testing.T) {
+	t.Parallel()
 	server := postgrestest.New(t, "max_prepared_transactions=1")
-	if err := server.Exec("postgres", roles); err != nil {
-		t.Fatal(err)
-	}
-	r := newRigAt(t, server, appSchema, appKinds)
+	r := copyDatabase(t, server, appTemplate, appKinds)
 	n := r.node()
 	r.exec("begin; update members set status = 'x' where id = 1; prepare transaction 'p'")
 	if err := server.Restart(); err != nil {
@@ -149,6 +154,7 @@ func TestPreparedTransaction(t *testing.T) {
 
 // TestBlueGreenSwitch leaves the old server up and read-only.
 func TestBlueGreenSwitch(t *testing.T) {
+	t.Parallel()
 	blue := newRig(t)
 	green, err := blue.server.Standby()
 	if err != nil {
@@ -171,6 +177,7 @@ func TestBlueGreenSwitch(t *testing.T) {
 }
 
 func TestNoRowStopsTheRelay(t *testing.T) {
+	t.Parallel()
 	for encoding, bytes := range map[string]string{"SQL_ASCII": `\xff`, "WIN1252": `\x81`} {
 		r := newRig(t)
 		r.database += "_encoded"
@@ -189,6 +196,7 @@ func TestNoRowStopsTheRelay(t *testing.T) {
 }
 
 func TestSlowExpressionNamesTheKind(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, appSchema,
 		strings.Replace(appKinds, "changed.code", `"changed.code || pg_sleep(changed.cost)"`, 1))
 	n := r.node()
@@ -218,6 +226,7 @@ func (r *rig) pagesOfPoll() (pages int) {
 
 // TestPollStaysCheap polls beside a held snapshot, beside an open writer, and after a rollback.
 func TestPollStaysCheap(t *testing.T) {
+	t.Parallel()
 	const many = "insert into prices select %d + i from generate_series(1, 20000) i"
 	r := newRig(t)
 	n, writer := r.node(), r.connect("app")
@@ -242,6 +251,7 @@ func TestPollStaysCheap(t *testing.T) {
 
 // TestForgottenRounds has a counter that keeps two rounds.
 func TestForgottenRounds(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.exec(strings.ReplaceAll(r.migration(), "- 5000", "- 2"))
 	n := r.node()
@@ -258,6 +268,7 @@ func TestForgottenRounds(t *testing.T) {
 
 // TestRoundWithAnotherSpelling has a relay whose channels the node does not follow.
 func TestRoundWithAnotherSpelling(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n, relay := r.node(), r.node()
 	relay.cfg.Tenants = "upper"

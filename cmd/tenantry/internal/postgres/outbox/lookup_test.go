@@ -35,6 +35,7 @@ kinds:
 )
 
 func TestLookUpWithSeveralRows(t *testing.T) {
+	t.Parallel()
 	for _, form := range []string{
 		"(%s)", "%s", "((%s))", "(%s)::text", "(with o as (%s) table o)", "(%s) union (values ('a'))",
 		"unnest(array(%s))", "(%s order by 1 limit 5)",
@@ -48,6 +49,7 @@ func TestLookUpWithSeveralRows(t *testing.T) {
 }
 
 func TestLargeLookUpsNameMore(t *testing.T) {
+	// Not parallel: a round with large look-ups must end within queryTimeout.
 	r := newRigWith(t, seatSchema, fmt.Sprintf(seatKinds, `'"User"': {tenant: (`+orgsOfUser+
 		`), key: (select id from seats where person = changed.id and id <> 3)}`))
 	n := r.node()
@@ -65,6 +67,7 @@ func TestLargeLookUpsNameMore(t *testing.T) {
 }
 
 func TestErrorsOfTheMigration(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, seatSchema, fmt.Sprintf(seatKinds, ""))
 	for entry, want := range map[string]string{
 		`"User": {}`:                        `"user": it does not exist; correct`,
@@ -86,6 +89,7 @@ func TestErrorsOfTheMigration(t *testing.T) {
 }
 
 func TestCheckWritesNothing(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	if problems := r.check(); problems != "" {
 		t.Error(problems)

@@ -22,6 +22,7 @@ func (r *rig) psql(sql string) {
 }
 
 func TestMigrationAndDown(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, appSchema+"; grant select on prices to tenantry", appKinds)
 	r.psql(r.migration())
 	if problems := r.check(); problems != "" {
@@ -53,6 +54,7 @@ func TestMigrationAndDown(t *testing.T) {
 }
 
 func TestTwoOutboxes(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	other := Options{Schema: "tenantry_staging", Role: "tenantry"}
 	sql := Migration(r.set, other)
@@ -71,6 +73,7 @@ func TestTwoOutboxes(t *testing.T) {
 
 //nolint:unqueryvet // the rights must cover a query with a star
 func TestNamesStayNames(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, `create schema "My App";
 		create type "My App".org as enum ('a');
 		create table "My App"."x'; drop table y; --$$\%s" ("Org""$$" "My App".org, "%I" uuid, tenant int);
@@ -103,6 +106,7 @@ kinds:
 }
 
 func TestPartitions(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, strings.Replace(appSchema, "prices (code text primary key, cost numeric)",
 		`prices (code text, cost numeric) partition by list (code);
 		create table prices_a partition of prices for values in ('a')`, 1), appKinds)
@@ -124,6 +128,7 @@ func TestPartitions(t *testing.T) {
 
 // TestFailingExpression expects a wider change, and the reason.
 func TestFailingExpression(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct{ name, sql, reason string }{
 		{"no right", "revoke select on members from tenantry", "permission denied"},
 		{"row security", "alter table members enable row level security", "row-level security"},
@@ -145,6 +150,7 @@ func TestFailingExpression(t *testing.T) {
 
 // TestColumnWithAnotherType writes on a connection that has planned the trigger for the old type.
 func TestColumnWithAnotherType(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.node()
 	for _, change := range []string{"id type bigint", "org type varchar(9)", "status type name"} {
@@ -166,6 +172,7 @@ func TestColumnWithAnotherType(t *testing.T) {
 
 // TestWritersNeverWait keeps the transaction of a round open, which no node does.
 func TestWritersNeverWait(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.node()
 	r.exec("delete from grants")
@@ -175,6 +182,7 @@ func TestWritersNeverWait(t *testing.T) {
 
 // TestLockedLookUp neither loses the change nor widens it.
 func TestLockedLookUp(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n, app := r.node(), r.connect("app")
 	r.exec("delete from grants")
@@ -185,6 +193,7 @@ func TestLockedLookUp(t *testing.T) {
 }
 
 func TestRowsCostNoTransactionIDs(t *testing.T) {
+	t.Parallel()
 	app := newRig(t).connect("app")
 	app.exec("insert into members select i, 'a' from generate_series(10, 3000) i")
 	if n := app.exec("select count(distinct xmin::text) from tenantry_outbox.outbox"); n != "1" {
@@ -194,6 +203,7 @@ func TestRowsCostNoTransactionIDs(t *testing.T) {
 
 // TestOutboxWithoutRelayIsBounded has a bound of 20,000 rows, and sheds rows of any age.
 func TestOutboxWithoutRelayIsBounded(t *testing.T) {
+	// Not parallel: the rounds must take all rows within the TTL of a proof.
 	r := newRig(t)
 	r.exec(strings.NewReplacer("2000000", "20000", "(8192,0)", "(82,0)", "% 4096", "% 64",
 		"sample(256)", "sample(8)", "'2 s'", "'0 s'").Replace(r.migration()))

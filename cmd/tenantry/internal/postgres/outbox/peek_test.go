@@ -42,9 +42,10 @@ func (n *testNode) expectPeeks(when string, want ...string) {
 }
 
 func TestPeek(t *testing.T) {
+	t.Parallel()
 	t.Run("format 4", func(t *testing.T) { testPeek(t, newRig(t)) })
 	t.Run("format 3", func(t *testing.T) {
-		r, _ := newRigAfter(t, migrationOfFormat3)
+		r := newRigAfter(t, migrationOfFormat3)
 		testPeek(t, r)
 	})
 }
@@ -88,10 +89,11 @@ func testPeek(t *testing.T, r *rig) {
 
 // TestNoPeekMissesACommit has commits out of order, and rounds that the bus loses.
 func TestNoPeekMissesACommit(t *testing.T) {
+	t.Parallel()
 	t.Run("directly", func(t *testing.T) { testNoPeekMissesACommit(t, newRig(t)) })
 	t.Run("behind PgBouncer", func(t *testing.T) {
 		r := newRig(t)
-		r.url = strings.Replace(r.server.Pooler(t, "tenantry"), "/postgres", "/"+r.database, 1)
+		r.url = r.pooler("tenantry")
 		testNoPeekMissesACommit(t, r)
 	})
 }
@@ -207,6 +209,7 @@ func TestFailedPeekShowsNothing(t *testing.T) {
 }
 
 func TestPeekReadsOnlyWhatIsNew(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, appSchema+"; alter table members alter org type char(8)", appKinds)
 	n := r.node()
 	since := n.peeks.cursor
@@ -236,6 +239,7 @@ func TestPeekReadsOnlyWhatIsNew(t *testing.T) {
 
 // TestPeekWithoutACursor asks as a node of 0.5.0 does.
 func TestPeekWithoutACursor(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.node()
 	r.exec("update members set status = 'x' where id = 1")
@@ -247,6 +251,7 @@ func TestPeekWithoutACursor(t *testing.T) {
 
 // TestPeekAfterACopy has a server from a cold copy, which repeats the IDs of transactions.
 func TestPeekAfterACopy(t *testing.T) {
+	t.Parallel()
 	n := newRig(t).node()
 	since := n.peeks.cursor
 	since.Epoch = strings.Replace(since.Epoch, "/", "/1", 1) // the start of the server
@@ -284,6 +289,7 @@ func TestUnprovenChangesHaveABound(t *testing.T) {
 
 // TestPeekFailsNoWriter has a database whose transactions are serializable by default.
 func TestPeekFailsNoWriter(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.exec("alter database " + r.database + " set default_transaction_isolation = serializable")
 	n := r.node()

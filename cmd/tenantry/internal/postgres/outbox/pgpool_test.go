@@ -19,9 +19,6 @@ import (
 func TestBehindPgpool(t *testing.T) {
 	t.Parallel()
 	primary := postgrestest.New(t)
-	if err := primary.Exec("postgres", roles); err != nil {
-		t.Fatal(err)
-	}
 	base := newRigAt(t, primary, appSchema+addTimes+
 		"; create index on members (org); create index on grants (member)", kindsWithTimes)
 	standby, err := primary.Standby()

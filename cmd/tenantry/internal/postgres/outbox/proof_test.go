@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
 // TestProofFollowsChanges has no relay but the proof itself.
 func TestProofFollowsChanges(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.node()
 	for _, step := range []struct{ sql, want string }{
@@ -47,6 +47,7 @@ func TestProofFollowsChanges(t *testing.T) {
 
 // TestLateCommit commits a low ID after a higher one has been relayed.
 func TestLateCommit(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n, long := r.node(), r.connect("app")
 	long.exec("begin; update members set status = 'x' where id = 1")
@@ -57,6 +58,7 @@ func TestLateCommit(t *testing.T) {
 }
 
 func TestProofWaitsForAllRounds(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.node()
 	n.relay.limit.Store(1)
@@ -66,6 +68,7 @@ func TestProofWaitsForAllRounds(t *testing.T) {
 
 // TestDeadRelay takes a round, and publishes nothing.
 func TestDeadRelay(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.node()
 	r.exec("update members set status = 'x' where id = 2")
@@ -79,6 +82,7 @@ func TestDeadRelay(t *testing.T) {
 }
 
 func TestSecondCluster(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n, staging := r.node(), r.nodeOn(new(fakeBus))
 	r.exec("update members set status = 'x' where id = 1")
@@ -91,6 +95,7 @@ func TestSecondCluster(t *testing.T) {
 
 // TestEndOfRoundIsNotEnough loses the changes of a round, but not its end.
 func TestEndOfRoundIsNotEnough(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(*rig, *testNode){
 		"doubt":   func(_ *rig, n *testNode) { n.Doubt() },
 		"replica": func(r *rig, _ *testNode) { r.bus.replicated = true },
@@ -112,6 +117,7 @@ func TestEndOfRoundIsNotEnough(t *testing.T) {
 }
 
 func TestBrokenTriggerGivesNoProof(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct{ name, sql, reason, undo string }{
 		{"disabled", "alter table members disable trigger user", "not ENABLE ALWAYS", ""},
 		{"only for the origin", "alter table members enable trigger user", "not ENABLE ALWAYS", ""},
@@ -151,6 +157,7 @@ func TestBrokenTriggerGivesNoProof(t *testing.T) {
 }
 
 func TestTriggerOffForAMoment(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.node()
 	name := r.exec(`select tgname from pg_trigger
@@ -163,6 +170,7 @@ func TestTriggerOffForAMoment(t *testing.T) {
 }
 
 func TestMigrationDuringAnInspection(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.node()
 	n.SetKinds(r.set)
@@ -178,6 +186,7 @@ func TestMigrationDuringAnInspection(t *testing.T) {
 }
 
 func TestOtherConfiguration(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.node()
 	r.exec("update members set status = 'x' where id = 1")
@@ -198,11 +207,9 @@ func TestOtherConfiguration(t *testing.T) {
 
 // TestNewEpoch loses a commit that a node may have read.
 func TestNewEpoch(t *testing.T) {
-	primary := postgrestest.New(t)
-	if err := primary.Exec("postgres", roles); err != nil {
-		t.Fatal(err)
-	}
-	r := newRigAt(t, primary, appSchema, appKinds)
+	t.Parallel()
+	r := newRig(t)
+	primary := r.server
 	n := r.node()
 	if err := primary.Restart(); err != nil {
 		t.Fatal(err)
@@ -229,6 +236,7 @@ func TestNewEpoch(t *testing.T) {
 // TestNoCommitIsMissed mixes open transactions, relays, and losses. Each proof must come after the
 // key of each earlier commit.
 func TestNoCommitIsMissed(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	random := rand.New(rand.NewPCG(42, 1))
 	nodes := []*testNode{r.node(), r.node(), r.nodeOn(new(fakeBus)), r.replica(), r.replica()}
@@ -288,6 +296,7 @@ func TestNoCommitIsMissed(t *testing.T) {
 
 // TestRunAndFence has two running nodes, whose relays compete.
 func TestRunAndFence(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	nodes := []*testNode{r.node(), r.node()}
 	if nodes[0].Fence(t.Context()) == nil {

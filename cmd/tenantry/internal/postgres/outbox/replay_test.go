@@ -26,6 +26,7 @@ func (n *testNode) expectPoll(want ...string) {
 }
 
 func TestReplicasApplyEachRoundOnce(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	first := r.replica()
 	second := r.replica()
@@ -42,6 +43,7 @@ func TestReplicasApplyEachRoundOnce(t *testing.T) {
 }
 
 func TestOwnRoundFollowsThoseOfOthers(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.replica()
 	other := r.replica()
@@ -52,6 +54,7 @@ func TestOwnRoundFollowsThoseOfOthers(t *testing.T) {
 }
 
 func TestReplayInAnotherEpoch(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.replica()
 	r.exec("update members set status = 'x' where id = 1; truncate tenantry_outbox.counter")
@@ -62,6 +65,7 @@ func TestReplayInAnotherEpoch(t *testing.T) {
 }
 
 func TestKeptKeysHaveABound(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.exec(strings.Replace(r.migration(), "16 * 1024 * 1024", "16 * 4096", 1)) // 16 small rounds
 	n := r.replica()
@@ -86,6 +90,7 @@ func TestKeptKeysHaveABound(t *testing.T) {
 }
 
 func TestRestoredKeysDoNotCount(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.replica()
 	other := r.replica()
@@ -97,8 +102,9 @@ func TestRestoredKeysDoNotCount(t *testing.T) {
 }
 
 func TestReplicasOnOlderFormats(t *testing.T) {
+	t.Parallel()
 	for _, migration := range []string{migrationOfFormat1, migrationOfFormat2, migrationOfFormat3} {
-		r, _ := newRigAfter(t, migration)
+		r := newRigAfter(t, migration)
 		n := r.replica()
 		other := r.replica()
 		r.exec("update members set status = 'x' where id = 1")
@@ -119,6 +125,7 @@ func TestReplicasOnOlderFormats(t *testing.T) {
 
 // TestSlowReplayEnds has a link that brings only a part of the rounds in time.
 func TestSlowReplayEnds(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.replica()
 	other := r.replica()

@@ -59,19 +59,36 @@ kinds:
 // appTemplate is the database that newRig copies.
 const appTemplate = "migrated"
 
-// server is the server that tests share, each with its own database.
-var server struct {
-	once sync.Once
-	*postgrestest.Server
-	err       error
-	databases atomic.Int32
+func TestMain(m *testing.M) { postgrestest.ShareWith(m, setUpServer).Run() }
+
+// setUpServer creates the roles and appTemplate. No test changes the database postgres, so that can
+// stay too.
+func setUpServer(s *postgrestest.Server) error {
+	set, err := kinds.Parse("kinds.yaml", []byte(appKinds), kinds.Options{})
+	if err != nil {
+		return err
+	}
+	return errors.Join(
+		s.Exec("postgres", roles+"; alter database postgres is_template true"),
+		s.Exec("postgres", "create database "+appTemplate+" owner app is_template true"),
+		s.Exec(appTemplate, "set session authorization app;"+appSchema+";"+Migration(set, plainOptions)))
 }
 
-func TestMain(m *testing.M) {
-	m.Run()
-	if server.Server != nil {
-		server.Close()
+var (
+	servers   sync.Map     // by *testing.T
+	databases atomic.Int32 // numbers their names
+)
+
+// serverOf returns the server for all rigs of a test. No other test uses it meanwhile, because its
+// commits would keep proofs and polls from taking their shortcuts for an unchanged snapshot.
+func serverOf(t *testing.T) *postgrestest.Server {
+	t.Helper()
+	if s, ok := servers.Load(t); ok {
+		return s.(*postgrestest.Server)
 	}
+	s := postgrestest.New(t)
+	servers.Store(t, s)
+	return s
 }
 
 // rig is a database after the migration, and a bus for followers.
@@ -87,15 +104,19 @@ type rig struct {
 // newRig returns a rig with appSchema and appKinds. It copies a database that has their migration.
 func newRig(t *testing.T) *rig {
 	t.Helper()
-	r := copyDatabase(t, sharedServer(t), appTemplate, appKinds)
-	r.dropAtEnd()
-	return r
+	return copyDatabase(t, serverOf(t), appTemplate, appKinds)
 }
 
 func newRigWith(t *testing.T, schema, kindsFile string) *rig {
 	t.Helper()
-	r := newRigAt(t, sharedServer(t), schema, kindsFile)
-	r.dropAtEnd()
+	return newRigAt(t, serverOf(t), schema, kindsFile)
+}
+
+// newPlainRig returns a rig with appSchema and appKinds, but without their migration.
+func newPlainRig(t *testing.T) *rig {
+	t.Helper()
+	r := copyDatabase(t, serverOf(t), "template1", appKinds)
+	r.exec(appSchema)
 	return r
 }
 
@@ -107,33 +128,10 @@ func newRigAt(t *testing.T, s *postgrestest.Server, schema, kindsFile string) *r
 	return r
 }
 
-// sharedServer starts the server at the first call, with the roles and appTemplate.
-func sharedServer(t *testing.T) *postgrestest.Server {
-	t.Helper()
-	server.once.Do(func() {
-		server.Server, server.err = postgrestest.Start()
-		if server.err != nil {
-			return
-		}
-		app := &rig{T: t, set: parseKinds(t, appKinds)}
-		server.err = errors.Join(
-			server.Exec("postgres", roles),
-			server.Exec("postgres", "create database "+appTemplate+" owner app"),
-			server.Exec(appTemplate, "set session authorization app;"+appSchema+";"+app.migration()))
-	})
-	if errors.Is(server.err, postgrestest.ErrNotInstalled) {
-		postgrestest.New(t) // skips or fails
-	}
-	if server.err != nil {
-		t.Fatal(server.err)
-	}
-	return server.Server
-}
-
 func copyDatabase(t *testing.T, s *postgrestest.Server, template, kindsFile string) *rig {
 	t.Helper()
 	r := &rig{
-		T: t, server: s, database: fmt.Sprint("test", server.databases.Add(1)),
+		T: t, server: s, database: fmt.Sprint("test", databases.Add(1)),
 		set: parseKinds(t, kindsFile), bus: new(fakeBus),
 	}
 	err := s.Exec("postgres", "create database "+r.database+" owner app template "+template)
@@ -141,16 +139,6 @@ func copyDatabase(t *testing.T, s *postgrestest.Server, template, kindsFile stri
 		t.Fatal(err)
 	}
 	return r
-}
-
-// dropAtEnd spares autovacuum and standbys the databases of earlier tests.
-func (r *rig) dropAtEnd() {
-	drop := "drop database " + r.database + " with (force)"
-	r.Cleanup(func() {
-		if err := server.Exec("postgres", drop); err != nil {
-			r.Error(err)
-		}
-	})
 }
 
 func parseKinds(t testing.TB, text string) *kinds.Set {
@@ -225,6 +213,12 @@ func (r *rig) pool() *pgxpool.Pool {
 	}
 	r.Cleanup(pool.Close)
 	return pool
+}
+
+// pooler starts a PgBouncer, and returns its URL for the database.
+func (r *rig) pooler(user string) string {
+	r.Helper()
+	return strings.Replace(r.server.Pooler(r.T, user), "/postgres", "/"+r.database, 1)
 }
 
 func (r *rig) check() string {

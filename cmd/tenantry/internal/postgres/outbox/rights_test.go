@@ -6,7 +6,8 @@ import (
 )
 
 func TestGrantsOnTables(t *testing.T) {
-	r, _ := newRigAfter(t, "grant select (status) on members to tenantry")
+	t.Parallel()
+	r := newRigAfter(t, "grant select (status) on members to tenantry")
 	wide := Options{Schema: DefaultSchema, Role: "tenantry", Grants: GrantTables}
 	r.apply(r.set, wide)
 	n, app := r.node(), r.connect("app")
@@ -45,13 +46,16 @@ func TestGrantsOnTables(t *testing.T) {
 
 // TestBlueAndGreen removes two outboxes in both orders. Each has granted some of the rights.
 func TestBlueAndGreen(t *testing.T) {
+	t.Parallel()
 	blue := plainOptions
 	green := Options{Schema: "tenantry_green", Role: "tenantry", Grants: GrantTables}
 	for i, migration := range migrationsOfAllFormats(t) {
 		for _, order := range [][2]Options{{blue, green}, {green, blue}} {
 			first, last := order[0], order[1]
 			t.Run(fmt.Sprintf("format %d, %s first", i+1, first.Schema), func(t *testing.T) {
-				r, plain := newRigAfter(t, migration)
+				r := newPlainRig(t)
+				plain := r.dump()
+				r.psql(migration)
 				r.apply(r.set, green)
 				r.exec(Down(first))
 				r.connect("tenantry").exec(

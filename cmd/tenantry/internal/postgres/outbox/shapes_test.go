@@ -99,6 +99,7 @@ func (d shaper) write(table string) string {
 //
 //nolint:unqueryvet // the judge takes the columns of each drawn query
 func TestDerivedShapes(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	app := r.connect("app")
 	app.exec(`set jit = off;

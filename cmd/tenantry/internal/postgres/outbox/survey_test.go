@@ -18,10 +18,7 @@ var stoppedClock = fakeClock("timestamptz '2100-01-31 23:59 UTC' as at", "table 
 func TestSurveyOfAQuietServer(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.New(t, "autovacuum=off")
-	if err := server.Exec("postgres", roles); err != nil {
-		t.Fatal(err)
-	}
-	r := newRigAt(t, server, appSchema, appKinds)
+	r := copyDatabase(t, server, appTemplate, appKinds)
 	r.exec(stoppedClock + `; create schema other; create table other.prices (code text);
 		grant usage on schema other to tenantry`)
 	n := r.replica()
@@ -53,6 +50,7 @@ func TestSurveyOfAQuietServer(t *testing.T) {
 }
 
 func TestOutdatedFootprintOutlastsAFailedProof(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n := r.node()
 	r.exec("truncate prices")
@@ -64,6 +62,7 @@ func TestOutdatedFootprintOutlastsAFailedProof(t *testing.T) {
 
 // TestSwappedSchemas changes what a name means, but no row about a table.
 func TestSwappedSchemas(t *testing.T) {
+	t.Parallel()
 	const schema = `create schema a; create schema b;
 		create table a.one (code text); create table b.one (code text);
 		create table a.two (code text); create table b.two (code text)`
@@ -108,6 +107,7 @@ func (r calmRig) proveAfter(seconds int) (heard []string, hasLooked bool) {
 }
 
 func TestCalmHidesNoTime(t *testing.T) {
+	t.Parallel()
 	r := newCalmRig(t, "ends_at, ends_at + 1 minute")
 	random := rand.New(rand.NewPCG(5, 8))
 	due := make(map[int][]string) // by second
@@ -140,6 +140,7 @@ func TestCalmHidesNoTime(t *testing.T) {
 }
 
 func TestCalmEnds(t *testing.T) {
+	t.Parallel()
 	const rewrite = `alter table members alter ends_at type timestamptz
 		using case id when 1 then timestamptz '2100-01-31 23:59:04.5 UTC' end`
 	const newZone = `do $$ begin

@@ -31,6 +31,7 @@ func (r *rig) unnoted(sql string) {
 const endFirst = "update members set ends_at = now() where id = 1"
 
 func TestTimePasses(t *testing.T) {
+	t.Parallel()
 	const partitions = `
 		create domain moment as timestamp; create domain start as moment;
 		drop table members cascade;
@@ -66,6 +67,7 @@ func TestTimePasses(t *testing.T) {
 
 // TestTimeOfTheLookItself has a row for which "ends_at >= now()" held during the last look.
 func TestTimeOfTheLookItself(t *testing.T) {
+	t.Parallel()
 	r := newTimedRig(t)
 	n := r.node()
 	r.unnoted(fmt.Sprintf("update members set ends_at = '%s' where id = 1",
@@ -74,6 +76,7 @@ func TestTimeOfTheLookItself(t *testing.T) {
 }
 
 func TestTimePassesBeforeItsCommit(t *testing.T) {
+	t.Parallel()
 	r := newTimedRig(t)
 	n, long := r.node(), r.connect("app")
 	long.exec("begin; " + endFirst)
@@ -83,6 +86,7 @@ func TestTimePassesBeforeItsCommit(t *testing.T) {
 }
 
 func TestNodesNoteATimeOnce(t *testing.T) {
+	t.Parallel()
 	r := newTimedRig(t)
 	nodes := []*testNode{r.node(), r.node(), r.node()}
 	r.unnoted(endFirst)
@@ -108,6 +112,7 @@ func TestNodesNoteATimeOnce(t *testing.T) {
 
 // TestNewNodeHidesNoTime starts a node while another one pauses.
 func TestNewNodeHidesNoTime(t *testing.T) {
+	t.Parallel()
 	r := newTimedRig(t)
 	paused := r.node()
 	r.unnoted(endFirst)
@@ -118,6 +123,7 @@ func TestNewNodeHidesNoTime(t *testing.T) {
 }
 
 func TestOldLooksAreForgotten(t *testing.T) {
+	t.Parallel()
 	r := newTimedRig(t)
 	n := r.node()
 	r.exec("insert into tenantry_outbox.looks (until) values (now() - interval '1 day')")
@@ -129,6 +135,7 @@ func TestOldLooksAreForgotten(t *testing.T) {
 }
 
 func TestManyRowsEndTogether(t *testing.T) {
+	t.Parallel()
 	r := newTimedRig(t)
 	n := r.node()
 	r.unnoted(fmt.Sprintf(`insert into members (id, org, ends_at)
@@ -146,6 +153,7 @@ func (r *rig) lock(tables string) session {
 }
 
 func TestLockedTablesWithoutADueTime(t *testing.T) {
+	t.Parallel()
 	file := strings.Replace(kindsWith(`ends_at, ends_at + 3 days, '"startsAt"', each year`),
 		"key: changed.member", "key: changed.member, times: [at = now() - 14 days]", 1)
 	const addAt = "; alter table grants add at timestamptz default now()"
@@ -195,6 +203,7 @@ func fakeClock(column, expression string) string {
 }
 
 func TestTimePassesDuringALock(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, appSchema+addTimes, kindsWith(`ends_at, ends_at + 72 hours, '"startsAt"'`))
 	r.exec(movableClock)
 	n := r.node()
@@ -234,6 +243,7 @@ func TestTimePassesDuringALock(t *testing.T) {
 }
 
 func TestLockAfterUnknownTimes(t *testing.T) {
+	t.Parallel()
 	for name, sql := range map[string]string{
 		"rewritten table": "alter table members alter ends_at type timestamptz using now() + '30 min'",
 		"crash":           "truncate tenantry_outbox.counter",
@@ -262,6 +272,7 @@ func TestLockAfterUnknownTimes(t *testing.T) {
 }
 
 func TestOldWrittenTimesAreForgotten(t *testing.T) {
+	t.Parallel()
 	r := newTimedRig(t)
 	n := r.node()
 	r.exec("insert into tenantry_outbox.written (round) values (-5000), (-4000); " + endFirst)
@@ -273,6 +284,7 @@ func TestOldWrittenTimesAreForgotten(t *testing.T) {
 
 // TestManyLockedTables has so many tables that a wait for each would make the look time out.
 func TestManyLockedTables(t *testing.T) {
+	// Not parallel: one look at all tables must end within queryTimeout.
 	var schema, tables, locks strings.Builder
 	for i := range 64 {
 		fmt.Fprintf(&schema, "; create table t%d (ends_at timestamptz)", i)
@@ -290,6 +302,7 @@ func TestManyLockedTables(t *testing.T) {
 }
 
 func TestLockedLookUpOfATime(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, appSchema+"; alter table grants add ends_at timestamptz",
 		strings.Replace(appKinds, "key: changed.member", "key: changed.member, times: [ends_at]", 1))
 	n := r.node()
@@ -301,6 +314,7 @@ func TestLockedLookUpOfATime(t *testing.T) {
 }
 
 func TestUnreadableTimes(t *testing.T) {
+	t.Parallel()
 	for sql, reason := range map[string]string{
 		"alter table members enable row level security":    "row-level security",
 		"revoke select (ends_at) on members from tenantry": "permission denied",
@@ -321,6 +335,7 @@ func TestUnreadableTimes(t *testing.T) {
 }
 
 func TestClockStepsBack(t *testing.T) {
+	t.Parallel()
 	r := newTimedRig(t)
 	n := r.node()
 	r.unnoted(endFirst)
@@ -340,7 +355,8 @@ func TestClockStepsBack(t *testing.T) {
 }
 
 func TestTimesNeedTheirMigration(t *testing.T) {
-	old, _ := newRigOfFormat1(t)
+	t.Parallel()
+	old := newRigAfter(t, migrationOfFormat1)
 	for _, r := range []*rig{old, newRig(t)} {
 		r.exec(addTimes)
 		n, without := r.node(), r.node()
@@ -363,6 +379,7 @@ func TestTimesNeedTheirMigration(t *testing.T) {
 }
 
 func TestFailedLookGivesNoProof(t *testing.T) {
+	t.Parallel()
 	r := newTimedRig(t)
 	n, other := r.node(), r.connect("app")
 	r.unnoted(endFirst)
@@ -373,6 +390,7 @@ func TestFailedLookGivesNoProof(t *testing.T) {
 }
 
 func TestMigrationRefusesOtherTypes(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.set = parseKinds(t, kindsWithTimes)
 	for _, typ := range []string{"date", "bigint", "text", "timestamptz[]", "time"} {
@@ -386,6 +404,7 @@ func TestMigrationRefusesOtherTypes(t *testing.T) {
 // TestNoTimeIsMissed has rows that end around their commits. Each node keeps the members that were
 // active when it last heard of them. None of them may have ended before a proof.
 func TestNoTimeIsMissed(t *testing.T) {
+	t.Parallel()
 	r := newTimedRig(t)
 	random := rand.New(rand.NewPCG(7, 1))
 	nodes := []*testNode{r.node(), r.node(), r.node()}

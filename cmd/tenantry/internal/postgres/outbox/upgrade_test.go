@@ -32,23 +32,18 @@ func migrationsOfAllFormats(t *testing.T) []string {
 	return []string{migrationOfFormat1, migrationOfFormat2, migrationOfFormat3, current}
 }
 
-func newRigOfFormat1(t *testing.T) (r *rig, plain string) {
+func newRigAfter(t *testing.T, migration string) *rig {
 	t.Helper()
-	return newRigAfter(t, migrationOfFormat1)
-}
-
-// newRigAfter also returns the schema from before any migration.
-func newRigAfter(t *testing.T, migration string) (r *rig, plain string) {
-	t.Helper()
-	r = newRig(t)
-	r.exec(Down(Options{Schema: DefaultSchema}))
-	plain = r.dump()
+	r := newPlainRig(t)
 	r.psql(migration)
-	return r, plain
+	return r
 }
 
 func TestFormat1(t *testing.T) {
-	r, plain := newRigOfFormat1(t)
+	t.Parallel()
+	r := newPlainRig(t)
+	plain := r.dump()
+	r.psql(migrationOfFormat1)
 	n := r.node()
 	r.exec("delete from grants")
 	n.expect("a/member/1")
@@ -68,7 +63,8 @@ func TestFormat1(t *testing.T) {
 }
 
 func TestFormat2(t *testing.T) {
-	r, _ := newRigAfter(t, migrationOfFormat2)
+	t.Parallel()
+	r := newRigAfter(t, migrationOfFormat2)
 	n := r.node()
 	r.exec("delete from grants; update members set secret = 'x' where id = 2")
 	n.expect("a/member/1", "b/member/2")
@@ -85,16 +81,18 @@ func TestFormat2(t *testing.T) {
 }
 
 func TestUpgradeLeavesNoHistory(t *testing.T) {
+	t.Parallel()
 	want := newRig(t).dump()
 	for _, migration := range []string{migrationOfFormat1, migrationOfFormat2, migrationOfFormat3} {
-		r, _ := newRigAfter(t, migration)
+		r := newRigAfter(t, migration)
 		r.apply(r.set, pruningOptions)
 		r.expectDump(want)
 	}
 }
 
 func TestFormat3(t *testing.T) {
-	r, _ := newRigAfter(t, migrationOfFormat3+"alter table members add ends_at timestamptz")
+	t.Parallel()
+	r := newRigAfter(t, migrationOfFormat3+"alter table members add ends_at timestamptz")
 	n := r.node()
 	r.exec("delete from grants; update members set secret = 'x'")
 	n.expect("a/member/1")
@@ -107,9 +105,10 @@ func TestFormat3(t *testing.T) {
 }
 
 func TestNullTenantNeedsFormat3(t *testing.T) {
+	t.Parallel()
 	file := strings.Replace(appKinds, "changed.org", "changed.org, null_tenant: all", 1)
 	for _, migration := range []string{migrationOfFormat1, migrationOfFormat2} {
-		r, _ := newRigAfter(t, migration)
+		r := newRigAfter(t, migration)
 		n := r.node()
 		n.SetKinds(parseKinds(t, file))
 		n.expectNoProof("lacks null_tenant: all")
@@ -117,6 +116,7 @@ func TestNullTenantNeedsFormat3(t *testing.T) {
 }
 
 func TestUpgradeUnderLoad(t *testing.T) {
+	// Not parallel: the writers never pause, and one proof must take all of their rows.
 	current := Migration(parseKinds(t, appKinds), Options{Schema: DefaultSchema, Role: "tenantry"})
 	t.Run("from format 1", func(t *testing.T) { migrateUnderLoad(t, migrationOfFormat1, current) })
 	t.Run("from format 2", func(t *testing.T) { migrateUnderLoad(t, migrationOfFormat2, current) })
@@ -127,7 +127,9 @@ func TestUpgradeUnderLoad(t *testing.T) {
 
 func migrateUnderLoad(t *testing.T, from, to string) {
 	t.Helper()
-	r, plain := newRigAfter(t, from)
+	r := newPlainRig(t)
+	plain := r.dump()
+	r.psql(from)
 	n := r.node()
 	var writers errgroup.Group
 	migrated := make(chan struct{})
@@ -168,6 +170,7 @@ func migrateUnderLoad(t *testing.T, from, to string) {
 
 // TestOldMigrationOverFormat2 runs it as the manual says, and then without a stop at errors.
 func TestOldMigrationOverFormat2(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	n, before := r.node(), r.dump()
 	run := func(stop string) error {

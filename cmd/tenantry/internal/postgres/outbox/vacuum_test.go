@@ -9,13 +9,11 @@ import (
 
 // TestAutovacuumGivesWay has an autovacuum that needs minutes for each table, and returns at once.
 func TestAutovacuumGivesWay(t *testing.T) {
+	t.Parallel()
 	server := postgrestest.New(t, "autovacuum=on", "autovacuum_naptime=1", "deadlock_timeout=200",
 		"autovacuum_vacuum_threshold=20000", "autovacuum_analyze_threshold=20000",
 		"autovacuum_vacuum_insert_threshold=20000", "autovacuum_vacuum_cost_delay=100",
 		"autovacuum_vacuum_cost_limit=1")
-	if err := server.Exec("postgres", roles); err != nil {
-		t.Fatal(err)
-	}
 	schema := strings.Replace(appSchema, "role text)", `role text) partition by list (role);
 		create table all_grants partition of grants default`, 1)
 	r := newRigAt(t, server, schema, smallKinds)

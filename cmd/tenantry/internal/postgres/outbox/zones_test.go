@@ -35,6 +35,7 @@ func (r *rig) setZone(name string, nodes ...*testNode) {
 }
 
 func TestShiftedTimesPass(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, appSchema+addTimes,
 		kindsWith(`ends_at + 3 days, ends_at = now() - 14 days, '"startsAt" - 2 hours'`))
 	n := r.node()
@@ -64,6 +65,7 @@ func TestShiftedTimesPass(t *testing.T) {
 }
 
 func TestPeriodBegins(t *testing.T) {
+	t.Parallel()
 	r := newRigWith(t, appSchema, kindsWith("each month"))
 	n := r.node()
 	r.setZone("America/Lima", n)
@@ -111,6 +113,7 @@ func deriveWithView(t rapid.TB, app session, database *postgres.Database,
 }
 
 func TestViewOfAnyShapeDerivesTheSame(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	app := r.connect("app")
 	createDrawnTables(app)
@@ -165,6 +168,7 @@ func isNamed(t kinds.Time) string {
 // TestTimesAcrossDaylightSaving moves the clock of a query through the days around a change of a
 // zone's offset. Each look must name the rows whose result has changed since the last one.
 func TestTimesAcrossDaylightSaving(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	app := r.connect("app")
 	app.exec("create table terms (id int, a timestamptz, b timestamptz, day date)")
@@ -219,7 +223,8 @@ func TestTimesAcrossDaylightSaving(t *testing.T) {
 }
 
 func TestNewTimesNeedFormat3(t *testing.T) {
-	r, _ := newRigAfter(t, migrationOfFormat2)
+	t.Parallel()
+	r := newRigAfter(t, migrationOfFormat2)
 	r.exec(addTimes)
 	n := r.node()
 	for _, times := range []string{"each day", "ends_at + 3 days"} {
