@@ -22,7 +22,7 @@ type Host struct {
 	DB     *postgres.Database
 }
 
-// New starts a host that ends with the test, and runs some SQL in it.
+// New returns a host that the test has to itself, and runs some SQL in it.
 func New(t *testing.T, sql string, serverSettings ...string) *Host {
 	t.Helper()
 	h := &Host{T: t, Server: postgrestest.New(t, serverSettings...)}

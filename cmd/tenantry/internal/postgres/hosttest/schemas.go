@@ -4,7 +4,7 @@ import "github.com/tenantry/tenantry/cmd/internal/postgrestest"
 
 // Schema has the role node, which may read all tables but one.
 const Schema = `
-	create role node login password '` + postgrestest.Password + `';
+	create role node login password '` + postgrestest.HashedPassword + `';
 	alter default privileges grant select on tables to node;
 	create table members (org int, id int primary key, name text, credits numeric);
 	create index on members (org);
