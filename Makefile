@@ -36,7 +36,7 @@ TRACES ?=
 DOCS ?= docs
 # How long each fuzz target runs.
 FUZZTIME ?= 5s
-# With 1, "make test" draws as many random queries and numbers as it does in the gate.
+# With 1, "make test" draws as many random queries and numbers as "make full-size".
 export LARGE ?=
 # The limit for the tests of one package. A hanging test prints its goroutines.
 TEST_TIMEOUT ?= 20m
@@ -61,7 +61,10 @@ POOLERS := /usr/sbin/pgbouncer:pgbouncer /usr/sbin/pgpool:pgpool2
 NGINX := $(firstword $(wildcard /usr/sbin/nginx) nginx):nginx
 HAPROXY := /usr/sbin/haproxy:haproxy
 RAILS := $(foreach g,railties activerecord pg redis,/usr/share/doc/ruby-$(g):ruby-$(g))
-GOLANGCI_LINT := go tool -modfile=.ci/tools/golangci.mod golangci-lint
+# "go tool" ignores the build flags in GOFLAGS, so it would compile the standard library again.
+GOLANGCI_LINT := go run -modfile=.ci/tools/golangci.mod \
+  github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+ACTIONLINT := go run -modfile=.ci/tools/actionlint.mod github.com/rhysd/actionlint/cmd/actionlint
 GORELEASER := go run github.com/goreleaser/goreleaser/v2@v2.18.2
 # The packages for "go fix". One program predates its rules.
 FIXED := $$(go list ./... | grep -v /client-checks/protocols/redis)
@@ -103,7 +106,6 @@ test: ## Run the tests with their small sizes (installs redis-server if it may)
 
 .PHONY: lint
 lint: ## Check style, prose, imports, formatting, go.mod, the workflow, and the released API
-	go vet ./...
 	go fix -diff $(FIXED)
 	go mod tidy -diff
 	$(GOLANGCI_LINT) run --allow-parallel-runners ./...
@@ -113,8 +115,8 @@ lint: ## Check style, prose, imports, formatting, go.mod, the workflow, and the 
 	go run ./cmd/internal/lint/headers $(PREVIOUS)
 	go run ./cmd/internal/lint/prose
 	@# Without these flags, the result would depend on the programs in the PATH.
-	go tool -modfile=.ci/tools/actionlint.mod actionlint -shellcheck= -pyflakes=
-	bash .ci/check-api $(PREVIOUS) $(OLDEST)
+	$(ACTIONLINT) -shellcheck= -pyflakes=
+	bash .ci/check-api $(PREVIOUS)
 
 .PHONY: fmt
 fmt: ## Format the code and apply go fix
@@ -122,7 +124,7 @@ fmt: ## Format the code and apply go fix
 	$(GOLANGCI_LINT) fmt ./...
 
 .PHONY: ci
-ci: ## Run the gate, as CI does (CHECKS='lint race' selects targets)
+ci: ## Run the gate, as CI does (CHECKS='lint test' selects targets)
 	@bash .ci/prepare-tests openssl $(POSTGRES) $(POOLERS)
 	@REQUIRE_POSTGRES=1 FROM='$(FROM)' bash .ci/checks/run .ci/checks/gate bin/ci $(CHECKS)
 
@@ -149,20 +151,25 @@ console: ## Build the web console into rpc/console/dist
 
 .PHONY: console-images
 console-images: build ## Take the images in docs/images, after twenty minutes of traffic
+	@bash .ci/prepare-tests chromium
 	@bash rpc/console/build
 	@cd rpc/console && node test/images.mjs
 
 ##@ More checks of the code
 
 .PHONY: full-size
-full-size: ## Run all tests with full sizes, also for chaos, and take a node to its limits
+full-size: ## Run all tests with full sizes, also for chaos
 	@$(MAKE) test SIZE= PACKAGES='$(PACKAGES) ./...'
-	$(GO_TEST) -run '^TestMemory$$' ./cmd/tenantry/measure
 
 .PHONY: race
 race: ## Run the short tests under the race detector, also for chaos (needs a C compiler)
 	@bash .ci/prepare-tests $(C_COMPILER)
 	@bash .ci/race $(TEST_TIMEOUT) $(PACKAGES) ./cmd/chaos/... ./cmd/internal/...
+
+.PHONY: race-core
+race-core: ## Do the same only for cache, cluster, shard, subscriber, and rpc
+	@bash .ci/prepare-tests $(C_COMPILER)
+	@bash .ci/race $(TEST_TIMEOUT) $(filter-out ./cmd/%,$(PACKAGES))
 
 .PHONY: servers
 servers: build ## Test on Redis 8.8, Valkey 9.1, and PostgreSQL 14 and 18 (needs micromamba)
@@ -183,9 +190,24 @@ check-generate: ## Check that proto/gen and docs/api.md are up to date, and the 
 	@bash .ci/check-generate $(PREVIOUS) $(OLDEST)
 
 .PHONY: check-console
-check-console: build ## Check that the console is up to date, and test it in a browser
-	@bash .ci/prepare-tests $(POSTGRES)
+check-console: build lint-console ## Test the console in a browser
+	@bash .ci/prepare-tests chromium $(POSTGRES)
+	@# A hook that fails skips the one that stops the nodes, and they would keep the tests from ending.
+	cd rpc/console && node --test --test-force-exit --test-reporter spec test/console.test.mjs
+
+.PHONY: lint-console
+lint-console: ## Check the style and the types of the console, and that its built files are up to date
 	@bash rpc/console/build check
+
+.PHONY: lint-chart
+lint-chart: ## Check the chart with "helm lint" (needs micromamba)
+	@helm=$$(bash .ci/provide helm4 kubernetes-helm=4)/helm; \
+	  for values in deploy/chart/ci/*.yaml; do "$$helm" lint --strict deploy/chart -f "$$values"; done
+
+.PHONY: lint-release
+lint-release: ## Compare the Go API with OLDEST, and vet the code that the linter leaves out
+	go vet ./...
+	bash .ci/check-api $(OLDEST)
 
 .PHONY: lint-ruby
 lint-ruby: ## Check all Ruby with RuboCop
@@ -503,5 +525,6 @@ eviction: ## Compare hit ratios with other policies, for docs/performance.md (TR
 
 .PHONY: console-cost
 console-cost: build ## Measure the CPU time and memory that open pages cost a node
+	@bash .ci/prepare-tests chromium
 	@bash rpc/console/build
 	@cd rpc/console && node test/cost.mjs

@@ -5,14 +5,14 @@ inputs:
   - directory: .
     exclude_paths: [buf] # another Go module has the generated code
 plugins:
-  - local: [go, tool, -modfile=tools.mod, protoc-gen-go]
+  - local: [go, run, -modfile=tools.mod, google.golang.org/protobuf/cmd/protoc-gen-go]
     out: gen
     opt: [paths=source_relative]
-  - local: [go, tool, -modfile=tools.mod, protoc-gen-connect-go]
+  - local: [go, run, -modfile=tools.mod, connectrpc.com/connect/cmd/protoc-gen-connect-go]
     out: gen
     opt: [paths=source_relative, simple=true]
   # Faster encoding and decoding for the messages of reads. rpc/internal/codec uses it.
-  - local: [go, tool, -modfile=tools.mod, protoc-gen-go-vtproto]
+  - local: [go, run, -modfile=tools.mod, github.com/planetscale/vtprotobuf/cmd/protoc-gen-go-vtproto]
     out: gen
     opt: [paths=source_relative, features=marshal+unmarshal+size]
     types:

@@ -1,5 +1,5 @@
-// Package testsize lets a costly test be small in "make test" and large in the gate, although both
-// run with -short.
+// Package testsize lets a costly test be small in "make test", and large in "make full-size" or
+// with LARGE=1.
 package testsize
 
 import (

@@ -1,12 +1,11 @@
 // Package acceptance tests the real binary beside the programs of its users, as the manual sets
-// them up. It has only test files, and the package nodetest starts their nodes. The gate runs them:
+// them up. It has only test files, and the package nodetest starts their nodes. Make runs them:
 //
 //	make guest            an application notices nothing of Tenantry in its database
 //	make postgres-guide   the recipes of the manual, and the schemas of frameworks
 //	make proxies          the gateway behind nginx and Caddy
-//
-// The release check adds "make drill", which counts the decisions that ordinary events cost, and
-// "make sweep", which looks for slips in the manual's files that turn a no into a yes.
+//	make drill            the decisions that ordinary events cost
+//	make sweep            slips in the manual's files that turn a no into a yes
 //
 // Each target selects its tests by name, so a new test must match a pattern in the Makefile.
 //
