@@ -13,6 +13,9 @@
 // Beyond that lag, only the version of an event keeps the old value from being FRESH. The checker
 // counts each FRESH read that is older than the bound by its [Excuse].
 //
+// After a + bound, a critical v must not be STALE or PROVISIONAL either, unless the node may have
+// lost the event: in a fault, or while it reconnected. A reconnect excuses no FRESH answer.
+//
 // With PostgreSQL, r and a are both the time when it answered COMMIT, and no excuse of the origin
 // applies. A failover that loses commits is a commit of the earlier state.
 //

@@ -70,7 +70,7 @@ func (a *answer) wasDeclaredOld() bool {
 	}
 	before := a.announced - a.Bound
 	hadSubscribed := a.activated[a.log.ItemOf(a.Read).Tenant] <= before
-	return hadSubscribed && a.log.NoLoss(before, learned)
+	return hadSubscribed && !a.mayHaveLostEvent(learned)
 }
 
 // rightUntil returns the last time at which a node can have known that the answer was right. No

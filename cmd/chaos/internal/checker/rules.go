@@ -147,13 +147,28 @@ func knownOld(a *answer) (Rule, time.Duration) {
 		a.Sent <= a.announced+a.Bound {
 		return "", 0
 	}
-	if a.announcedAgain() || !a.log.NoLoss(a.announced-a.Bound, a.Done) {
+	if a.announcedAgain() || a.mayHaveLostEvent(a.Done) {
 		return "", 0
 	}
 	if a.Sent <= a.lastShown()+a.Bound && (a.Decision == 0 || !a.replacedByVersion()) {
 		return "", 0
 	}
 	return RuleKnownOld, a.Sent - a.announced - a.Bound
+}
+
+// mayHaveLostEvent reports whether a fault or a reconnect up to a time may have kept the
+// successor's event from the node. A reconnect after the event counts too: a node that has stalled
+// closes its connection with unread events.
+func (a *answer) mayHaveLostEvent(until history.Time) bool {
+	from := a.announced - a.Bound
+	if !a.log.NoLoss(from, until) {
+		return true
+	}
+	node := a.By
+	if a.Decision != 0 { // it names one node, but each input may come from another owner
+		node = history.AnyNode
+	}
+	return a.log.MayHaveReconnected(node, a.log.ItemOf(a.Read).Tenant, from, until)
 }
 
 // age checks that the value was still current when it was verified. The age of an event counts

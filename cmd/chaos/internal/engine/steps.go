@@ -80,8 +80,7 @@ func (s *Step) move(ctx context.Context, r *Run, row *Row) error {
 }
 
 const (
-	// replicas is the default of ring.replicas.
-	replicas       = 2
+	replicas       = testbed.DefaultReplicas
 	settleInterval = 200 * time.Millisecond
 )
 

@@ -52,6 +52,7 @@ type Log struct {
 	errors    []string // different ones of the reads
 
 	redefinitions []redefinition
+	audiences     map[string]*audience // by tenant; see ExpectSubscribers
 }
 
 // outage is a time without service of a node, of Redis, or of PostgreSQL.
@@ -278,7 +279,7 @@ func (l *Log) Faults() []Fault {
 	return slices.Clone(l.faults)
 }
 
-// NoLoss reports whether no event can have been lost from one time to another.
+// NoLoss reports whether no fault can have lost an event from one time to another.
 func (l *Log) NoLoss(from, to Time) bool {
 	return !l.hasFault(func(f Fault) bool { return f.Loses && f.overlaps(from, to) })
 }

@@ -63,6 +63,7 @@ type Proxy struct {
 
 	patience time.Duration // see OnSlow
 	slow     func()
+	observer Observer
 }
 
 // conn is a connection through the proxy. The proxy's mutex guards its fields.
@@ -305,7 +306,8 @@ func (p *Proxy) pump(c *conn, from, to net.Conn, up bool) {
 		}
 	}()
 	defer func() { close(chunks); <-done }()
-	var frames framer
+	frames := framer{subscriptions: p.newSubscriptions()}
+	defer frames.subscriptions.lose()
 	buffer := make([]byte, 16<<10)
 	for p.awaitThaw(c, up) {
 		n, err := from.Read(buffer)
@@ -325,7 +327,7 @@ func (p *Proxy) pump(c *conn, from, to net.Conn, up bool) {
 // filter returns the data to deliver. It notices subscriptions and requests.
 func (p *Proxy) filter(c *conn, frames *framer, data []byte, up bool) chunk {
 	p.mu.Lock()
-	if up && bytes.Contains(bytes.ToLower(data), []byte("\nsubscribe\r")) {
+	if up && subscribes(data) {
 		c.pubsub = true
 	}
 	if up {

@@ -5,8 +5,12 @@ import (
 	"strconv"
 )
 
-// framer splits the stream of a Redis server into frames, so that the proxy can drop messages.
-type framer struct{ rest []byte }
+// framer splits the stream of a Redis server into frames, so that the proxy can drop messages
+// and follow subscriptions.
+type framer struct {
+	rest          []byte
+	subscriptions subscriptions
+}
 
 // maxFrame limits the buffered part of an incomplete frame.
 const maxFrame = 64 << 20
@@ -25,6 +29,7 @@ func (f *framer) add(data []byte, drop bool) []byte {
 		if n == 0 {
 			return out
 		}
+		f.subscriptions.note(f.rest[:n])
 		if !drop || !isMessage(f.rest[:n]) {
 			out = append(out, f.rest[:n]...)
 		}

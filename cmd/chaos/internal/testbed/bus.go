@@ -16,6 +16,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
 )
 
@@ -136,6 +137,7 @@ func (b *Bus) add(ctx context.Context, list *[]*Server, config string, args ...s
 	if s.front, err = b.newProxy(s.at); err != nil {
 		return err
 	}
+	s.front.Observe(b.cluster.observer(history.AnyNode)) // all nodes share this proxy
 	config = fmt.Sprintf("dir %q\nbind-source-addr %s\n", dir, s.host) +
 		strings.ReplaceAll(config, "FRONT", portOf(s.front))
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {

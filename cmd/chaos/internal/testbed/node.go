@@ -89,6 +89,7 @@ func (n *Node) open() error {
 		if n.Bus, err = proxy.Start(c.redis.at); err != nil {
 			return err
 		}
+		n.Bus.Observe(c.observer(Number(n.Name)))
 	}
 	n.Origin, err = proxy.Start(c.originAt)
 	if err != nil {

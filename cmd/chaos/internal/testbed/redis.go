@@ -96,6 +96,7 @@ func (c *Cluster) startRedis(ctx context.Context) (err error) {
 	if c.cfg.Redis == NoRedis {
 		return nil
 	}
+	c.expectSubscribers()
 	if c.cfg.Redis != Standalone {
 		return c.startBus(ctx)
 	}

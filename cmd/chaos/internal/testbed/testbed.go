@@ -26,6 +26,8 @@ const (
 	DefaultMaxLag  = 10 * time.Second
 	DefaultAudits  = 10
 	DefaultResyncs = 500
+	// DefaultReplicas is ring.replicas.
+	DefaultReplicas = 2
 )
 
 // Config describes the nodes of a cluster.
