@@ -174,21 +174,25 @@ func TestStartWaitsWhileAMemberCanRead(t *testing.T) {
 func TestNodeStartsIfNobodyCanRead(t *testing.T) {
 	t.Parallel()
 	t.Run("a kind that no member has", func(t *testing.T) {
+		t.Parallel()
 		f := newFleet(t, 1)
 		f.start("  overrides:\n", brokenPlan).AwaitReady()
 	})
 	t.Run("a query that fails for all", func(t *testing.T) {
+		t.Parallel()
 		f := newFleet(t, 1)
 		f.exec("alter table members rename role to rank")
 		f.start().AwaitReady()
 	})
 	t.Run("a cold start without the database", func(t *testing.T) {
+		t.Parallel()
 		f := newFleet(t, 0)
 		f.database.Stop()
 		f.start().AwaitReady()
 		f.start().AwaitReady()
 	})
 	t.Run("the last able member leaves", func(t *testing.T) {
+		t.Parallel()
 		f := newFleet(t, 1)
 		n := f.start("//tenantry:", "//tenantri:")
 		f.untilPageHas(n, "/readyz", "but node n1 can")
@@ -196,6 +200,7 @@ func TestNodeStartsIfNobodyCanRead(t *testing.T) {
 		n.AwaitReady()
 	})
 	t.Run("an able member comes later", func(t *testing.T) {
+		t.Parallel()
 		f := newFleet(t, 0)
 		first := f.start("//tenantry:", "//tenantri:")
 		first.AwaitReady()

@@ -237,6 +237,7 @@ func TestApplyNotesAVirtualColumn(t *testing.T) {
 		"unused":    staffMembers,
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			p := newOwnedProject(t, query)
 			err := p.server.Exec("postgres", "set role app; "+addColumn+addView)
 			isBefore18 := err != nil && strings.Contains(err.Error(), "syntax error")
