@@ -2,6 +2,7 @@ package main
 
 import (
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -9,7 +10,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,19 +18,17 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/demo"
 )
 
-// demoBlocks counts the blocks of ports that this process has tried. So parallel tests get
-// different ones, also before their demos listen.
-var demoBlocks atomic.Int32
+// No test with a demo is parallel. Its traffic does not slow down on a busy machine, and would
+// starve the other commands of this process.
 
 // basePort returns the first port of a demo of three nodes whose ports are all free. It stays
 // below the ephemeral ports, which the demo's own connections may take, and apart from those of
 // redistest and postgrestest, whose servers may be down for a moment.
 func basePort(t *testing.T) string {
 	t.Helper()
-	const size, blocks = 3 * demo.PortStep, 33
 	for range 100 {
-		base := 30_000 + size*((os.Getpid()+int(demoBlocks.Add(1)))%blocks)
-		if allFree(base, size) && allFree(base+demo.RESPPort, size) {
+		base := 30_000 + rand.IntN(1000)
+		if allFree(base, 3*demo.PortStep) && allFree(base+demo.RESPPort, 3*demo.PortStep) {
 			return strconv.Itoa(base)
 		}
 	}
@@ -120,7 +118,6 @@ func terminalRows(text string) (rows int) {
 
 // TestDemoCommandsWork runs the commands that the demo prints, and tries its other routes.
 func TestDemoCommandsWork(t *testing.T) {
-	t.Parallel()
 	base := basePort(t)
 	demo := start(t, "demo", "--base-port", base, "--tenants", "3", "--latency", "1ms")
 	until(t, "the demo is ready",
@@ -193,7 +190,6 @@ func TestDemoCommandsWork(t *testing.T) {
 }
 
 func TestDemoStopsItsOriginLast(t *testing.T) {
-	t.Parallel()
 	refused := regexp.MustCompile(`msg="origin .*connection refused`)
 	var demo *background
 	t.Cleanup(func() { // after the cleanup of start
@@ -207,7 +203,6 @@ func TestDemoStopsItsOriginLast(t *testing.T) {
 }
 
 func TestDemoEndsAfterDuration(t *testing.T) {
-	t.Parallel()
 	for duration := time.Second; ; duration *= 2 { // a busy machine needs more time to start it
 		demo := tenantry("", "demo", "--nodes", "1", "--base-port", basePort(t), "--tenants", "0",
 			"--for", duration.String())

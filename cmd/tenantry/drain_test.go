@@ -19,7 +19,6 @@ import (
 // TestDrain drains a node through another one and through itself. The tenants stay live on the
 // remaining nodes.
 func TestDrain(t *testing.T) {
-	t.Parallel()
 	base := basePort(t)
 	demo := start(t, "demo", "--base-port", base, "--tenants", "20", "--latency", "1ms")
 	until(t, "the demo is ready",
