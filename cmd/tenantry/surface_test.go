@@ -74,9 +74,9 @@ func TestSurfaceConfiguration(t *testing.T) {
 }
 
 // TestSurfaceNode brings two nodes through reads, events, faults, and a drain. It compares the
-// JSON of the commands, the reasons of /readyz, and the metrics with their label values.
+// JSON of the commands, the reasons of /readyz, and the metrics with their label values. It is
+// not parallel, because a starved node has one more reason: weak proofs.
 func TestSurfaceNode(t *testing.T) {
-	t.Parallel()
 	s := newSurfaceCluster(t)
 	s.readings()
 	s.events()
