@@ -21,12 +21,12 @@ type load struct {
 }
 
 // generated returns the loads that need no traces. They are the same in each run.
-func generated() []load {
-	const reads, items = 500_000, 20_000
+func generated(reads uint64) []load {
+	const items = 20_000
 	random := rand.New(rand.NewPCG(1, 2))
 	zipf := rand.NewZipf(random, 1.01, 1, items-1)
 	loads := []load{{name: "Zipf"}, {name: "Zipf and scans"}, {name: "loop"}, {name: "shifting"}}
-	for i := range uint64(reads) {
+	for i := range reads {
 		z := zipf.Uint64()
 		loads[0].items = append(loads[0].items, z)
 		// A scan reads 10,000 new items one after the other, and a quarter of all reads are scans.

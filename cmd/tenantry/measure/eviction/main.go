@@ -27,8 +27,12 @@ func main() {
 	log.SetFlags(0)
 	page := flag.String("page", "docs/performance.md", "the page whose table is replaced")
 	plot := flag.String("plot", "docs/eviction.svg", "the file for the plot")
+	reads := flag.Uint64("reads", 500_000, "the number of reads in each generated load")
 	flag.Parse()
-	loads := generated()
+	if *reads == 0 {
+		log.Fatal("-reads: write a positive number")
+	}
+	loads := generated(*reads)
 	if folder := flag.Arg(0); folder != "" {
 		more, err := traces(folder)
 		if err != nil {
