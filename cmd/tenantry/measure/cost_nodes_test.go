@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -53,7 +54,7 @@ func startCostNodes(b *testing.B, side string, c *costCase) costServers {
 	return s
 }
 
-// install migrates with the commands that 0.5.0 has too, and returns the file with its tables.
+// install migrates with the binary of a side, and returns the file with its tables.
 func (s *costServers) install(binary string) string {
 	run := func(command, config string) string {
 		file := nodetest.WriteFile(s.b, "tenantry.yaml", config)
@@ -104,7 +105,7 @@ func (s *costServers) startBalancer() string {
 func (s *costServers) activateTenants(tenants int) {
 	pace := time.NewTicker(2 * time.Millisecond) // below limits.activations_per_second
 	defer pace.Stop()
-	reads := duel{callers: 32, calls: tenants}
+	reads := duel{callers: testsize.Choose(2, 32), calls: tenants}
 	reads.round(s.b, &side{call: func(i int) error {
 		<-pace.C
 		tenant := strconv.Itoa(1 + i)

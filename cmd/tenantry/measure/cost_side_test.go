@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
@@ -129,7 +130,7 @@ func (s *costSide) warmUp(c *costCase) {
 		s.finish(requests)
 	}
 	if s.nodes != nil {
-		rush(c.firstRequests(), fillingCallers/c.processes)
+		rush(c.firstRequests(), testsize.Choose(4, fillingCallers/c.processes))
 	}
 	rush(c.requests(c.warmRequests*c.processes, 0), fewCallers)
 	s.costTally = costTally{failed: s.failed}

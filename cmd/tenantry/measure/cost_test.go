@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/sizing"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 )
@@ -20,7 +21,7 @@ const (
 	writesSide      = "writes"      // serves the requests without deciding
 	querySide       = "query"       // sends one prepared query for each decision
 	redisSide       = "redis"       // is cache-aside, with a DEL after each write of a cached value
-	previousSide    = "previous"    // has the nodes and the migration of the previous release
+	previousSide    = "previous"    // is a cluster of the previous release, with its migration
 	clusterSide     = "cluster"     // has nodes with Redis
 	replicasSide    = "replicas"    // has nodes without Redis, behind HAProxy
 	unconfirmedSide = "unconfirmed" // is a cluster without confirm_no
@@ -144,6 +145,9 @@ func (c *costCase) setDefaults(b *testing.B) {
 	c.members = cmp.Or(c.members, costMembers)
 	c.processes = cmp.Or(c.processes, 4)
 	c.warmRequests = cmp.Or(c.warmRequests, 300)
+	if !testsize.IsLarge() {
+		c.shrink()
+	}
 	c.rate = setting(b, "RATE", c.rate)
 	c.rounds = setting(b, "ROUNDS", cmp.Or(c.rounds, 2))
 	// Nodes renew their plans once a minute, at the next use. Short turns would overstate that.
@@ -155,6 +159,16 @@ func (c *costCase) setDefaults(b *testing.B) {
 	} else {
 		c.command = []string{buildProgram(b, "cost")}
 	}
+}
+
+// shrink keeps the sides, nodes, and processes of a case, and a tenant with an empty wallet.
+func (c *costCase) shrink() {
+	c.tenants = max(c.tenants/20, 1)
+	c.members = max(c.members/20, costMembers)
+	c.rate = min(c.rate, 200)
+	c.warmRequests = 50
+	c.rounds = 1
+	c.period = time.Second
 }
 
 // chooseSides applies SIDES, and adds the yardsticks.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
@@ -18,6 +19,9 @@ const (
 	crowdUsers   = 20 // of a tenant
 	crowdConfig  = "kinds: {preset: crm-live}"
 )
+
+// askedTenants returns how many tenants of the crowd get questions.
+func askedTenants() int { return testsize.Choose(50, crowdTenants) }
 
 // crowdRoles are the permissions of the roles of each tenant.
 var crowdRoles = map[string][]string{
@@ -72,9 +76,9 @@ type crowdQuestion struct {
 	allowed                 bool
 }
 
-// crowdQuestions returns all 200,000 questions in a random order. Two in three are allowed.
+// crowdQuestions returns 200 questions for each tenant, shuffled. Two in three are allowed.
 func crowdQuestions() (all []crowdQuestion) {
-	for t := range crowdTenants {
+	for t := range askedTenants() {
 		tenant := crowdTenant(t)
 		for u := range crowdUsers {
 			m := crowdMember(t, u)
@@ -147,7 +151,7 @@ func startCrowd(b *testing.B) *nodetest.Process {
 	b.Helper()
 	url := nodetest.StartOrigin(b, crowdOrigin(crowdMember))
 	n := nodetest.Rig{Origin: url, Config: crowdConfig}.Start(b)
-	loadCrowd(b, n, crowdTenants)
+	loadCrowd(b, n, askedTenants())
 	return n
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
@@ -135,7 +136,9 @@ func (c *currentRig) compare(b *testing.B, unit string, cost func() float64,
 		c.deciders = append(c.deciders, nodetest.NewDecider(b, n))
 	}
 	c.askAfterWrites(b, new(demand))
-	<-time.After(11 * time.Second) // nodes read a new tenant again after origin.max_lag
+	if testsize.IsLarge() {
+		<-time.After(11 * time.Second) // nodes read a new tenant again after origin.max_lag
+	}
 	current := &demand{name: "current", isCurrent: true}
 	demands := []*demand{{name: "plain"}, current, {name: "age0", maxAge: durationpb.New(0)}}
 	for b.Loop() {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
@@ -66,7 +67,7 @@ func BenchmarkDecisionLog(b *testing.B) {
 	compare := func(level, yardstick string, callers int) {
 		b.Run(fmt.Sprintf("%s/callers=%d", level, callers), func(b *testing.B) {
 			d := duel{
-				callers: callers, calls: 4000, keys: 1,
+				callers: callers, calls: testsize.Choose(400, 4000), keys: 1,
 				ours: start(b, "", level), yardstick: start(b, yardstick, ""),
 			}
 			d.run(b)

@@ -9,6 +9,10 @@
 // round of both, and the results are medians over all iterations. "make bench" sets the number of
 // iterations and prints a table. CPU time and peak memory come from /proc, so they need Linux.
 //
+// "make bench SMALL=1" only checks that the benchmarks work. Each case runs once with -short, which
+// lowers the costly sizes and times. A wrong answer or a missing result fails. The figures mean
+// nothing, so the run prints none and judges no goal. Measure in full if a figure may have changed.
+//
 // The script run is "make bench". The script report prints its table, and the file rows lists the
 // rows without a goal. The benchmarks build the programs in casbin, cost, and fleet, and run the
 // one in rails. "make eviction" runs the one in eviction. A program that imports a peer has its own

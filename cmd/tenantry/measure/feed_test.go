@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
@@ -25,7 +26,7 @@ telemetry: {audit_per_second: 0}`
 // the active tenants. Two nodes own half of them each. Sessions follow them at their owners, and
 // then at the other node. Each figure is the sum of both nodes.
 func BenchmarkIdleFeeds(b *testing.B) {
-	const feeds = 10_000
+	feeds := testsize.Choose(200, 10_000)
 	for b.Loop() {
 		r := nodetest.Rig{Origin: nodetest.StartOrigin(b, &settings{count: 1}), Config: pairConfig}
 		p, owned := pair(r.StartCluster(b, 2)), [2][]string{}
@@ -45,7 +46,7 @@ func BenchmarkIdleFeeds(b *testing.B) {
 				readAll(b, s, owned[(i+hops)%2], true, func(string, *tenantryv1.Freshness) {})
 			}
 			with := p.idle(b, sessions)
-			b.ReportMetric((with.bytes-without.bytes)/feeds, place+"-B/feed")
+			b.ReportMetric((with.bytes-without.bytes)/float64(feeds), place+"-B/feed")
 			b.ReportMetric(with.goroutines-without.goroutines, place+"-goroutines")
 			b.ReportMetric(100*(with.cores-without.cores), place+"-core-%")
 			sessions = p.reopen(b, sessions)
@@ -148,6 +149,6 @@ func (p pair) idle(b *testing.B, sessions []*sessionStream) (c idleCost) {
 		c.bytes += n.Memory()
 		c.goroutines += n.Goroutines()
 	}
-	c.cores = cores(14)
+	c.cores = cores(testsize.Choose(2, 14))
 	return c
 }

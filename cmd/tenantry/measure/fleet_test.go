@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber"
 	"github.com/tenantry/tenantry/subscriber/redistest"
@@ -24,13 +25,15 @@ import (
 const (
 	thisTree = "../../.."
 
-	fleetSize         = 20 // applications of a side
 	decisionsPerDebit = 10
 	warmMinutes       = 5
 	// An application wakes once in this time and asks its due questions one by one, because a timer
 	// for each would cost far more than a local decision.
 	wakeInterval = 500 * time.Millisecond
 )
+
+// fleetSize returns the number of applications of a side.
+func fleetSize() int { return testsize.Choose(3, 20) }
 
 // BenchmarkFleet measures the visits of the crowd at 20 applications behind a round-robin balancer,
 // with a debit for each tenth decision. It checks each answer. Two sides get the same load at the
@@ -95,7 +98,8 @@ type fleetSide struct {
 
 // newFleetRun takes the defaults of TENANTS and SPEED.
 func newFleetRun(b *testing.B, tenants, speed int) *fleetRun {
-	tenants, speed = setting(b, "TENANTS", tenants), setting(b, "SPEED", speed)
+	tenants = setting(b, "TENANTS", testsize.Choose(50, tenants))
+	speed = setting(b, "SPEED", testsize.Choose(6, speed)) // a minute still outlasts the bound
 	return &fleetRun{
 		b: b, tenants: tenants, speed: time.Duration(speed),
 		visits: newVisits(tenants), ledger: ledger{debits: make(map[account][]debit)},
@@ -115,7 +119,7 @@ func (f *fleetRun) measure(command ...string) {
 	for _, s := range f.sides {
 		loadCrowd(b, s.node, f.tenants)
 	}
-	for range warmMinutes {
+	for range testsize.Choose(0, warmMinutes) {
 		f.playMinute()
 	}
 	idle, warm := tallyOf(f.idle), make(map[*fleetSide]fleetTally)
@@ -148,7 +152,7 @@ func (f *fleetRun) startSide(name string, command []string, way string) *fleetSi
 	}))
 	config := compressedConfig(f.speed)
 	s.node = nodetest.Rig{Redis: redis, Origin: origin, Config: config}.Start(b)
-	for range fleetSize {
+	for range fleetSize() {
 		s.applications = append(s.applications, f.startApp(command, s.node.URL, way))
 	}
 	return s
@@ -162,9 +166,9 @@ func (f *fleetRun) playMinute() {
 	// Applications wake at different times, so that they seldom wait for a core.
 	play := func(a *fleetApp, place, side int) {
 		phase := wakeInterval * time.Duration(place*len(f.sides)+side) /
-			time.Duration(fleetSize*len(f.sides))
+			time.Duration(fleetSize()*len(f.sides))
 		var questions []timedQuestion
-		for i := place; i < len(actions); i += fleetSize {
+		for i := place; i < len(actions); i += fleetSize() {
 			at := begin.Add(phase + (step * time.Duration(i)).Truncate(wakeInterval))
 			questions = append(questions, timed(actions[i], at))
 		}

@@ -7,6 +7,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
@@ -29,7 +30,7 @@ func BenchmarkForward(b *testing.B) {
 				return err
 			}}
 		}
-		d := &duel{callers: callers, calls: 2000, keys: 1}
+		d := &duel{callers: callers, calls: testsize.Choose(200, 2000), keys: 1}
 		d.ours, d.yardstick = through(tenant.other), through(yardstick)
 		d.run(b)
 		assertFresh(b, tenant.other.URL)

@@ -14,6 +14,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/redis/rueidis"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
@@ -66,6 +67,7 @@ func BenchmarkBatchGet(b *testing.B) {
 
 func againstBare(b *testing.B, calls, keys int,
 	call func(c tenantryv1connect.CacheServiceClient, i int) error) {
+	calls = testsize.Choose(calls/10, calls)
 	n := startFilled(b, nodetest.Rig{})
 	bare := startYardstick(b, "connect", nextVar+"="+n.URL)
 	side := func(p *nodetest.Process) side {

@@ -15,6 +15,7 @@ import (
 	"github.com/maypok86/otter/v2"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
@@ -22,10 +23,11 @@ import (
 )
 
 const (
-	heapTenants = 10_000
 	heapEntries = 100 // per tenant
 	heapVersion = 7   // of every entry
 )
+
+func heapTenants() int { return testsize.Choose(500, 10_000) }
 
 // growth is the growth of the process.
 type growth struct{ heap, goroutines float64 }
@@ -56,14 +58,14 @@ func BenchmarkTenantHeap(b *testing.B) {
 	for b.Loop() {
 		n := startQuietNode(b, redistest.Start(b))
 		activateAll(b, n, "warm", 500) // fills connection pools
-		ours := measureGrowth(func() any { activateAll(b, n, "tenant", heapTenants); return n })
-		caches := make([]*otter.Cache[string, []byte], heapTenants)
+		ours := measureGrowth(func() any { activateAll(b, n, "tenant", heapTenants()); return n })
+		caches := make([]*otter.Cache[string, []byte], heapTenants())
 		yardstick := measureGrowth(func() any { makeEmpty(caches); return caches })
 		for _, c := range caches {
 			c.StopAllGoroutines()
 		}
-		reportPair(b, "B/tenant", ours.heap/heapTenants, yardstick.heap/heapTenants,
-			ours.heap/yardstick.heap)
+		tenants := float64(heapTenants())
+		reportPair(b, "B/tenant", ours.heap/tenants, yardstick.heap/tenants, ours.heap/yardstick.heap)
 		b.ReportMetric(ours.goroutines, "ours-goroutines")
 		b.ReportMetric(yardstick.goroutines, "yardstick-goroutines")
 	}
@@ -93,7 +95,7 @@ func startQuietNode(b *testing.B, r *redistest.Server) *node.Node {
 	cfg.Listen = config.Listen{RPC: "127.0.0.1:0", Admin: "127.0.0.1:0", Gossip: "127.0.0.1:0"}
 	cfg.Redis.Addresses = []config.RedisAddress{config.RedisAddress(r.Addr())}
 	cfg.Origin.URL = config.URL(origin)
-	cfg.Limits.ActivationsPerSecond = heapTenants
+	cfg.Limits.ActivationsPerSecond = 10_000
 	n, err := node.New(cfg, "test", slog.New(slog.DiscardHandler), node.Environment{})
 	if err != nil {
 		b.Fatal(err)
@@ -148,7 +150,7 @@ func BenchmarkEntryHeap(b *testing.B) {
 			return overhead(b, fillOtter(options), prefix)
 		}
 		bounded := expiring()
-		bounded.MaximumSize = 2 * heapTenants * heapEntries
+		bounded.MaximumSize = 2 * heapTenants() * heapEntries
 		ours, yardstick := overhead(b, loadAll, 0), o(bounded)
 		reportPair(b, "B/entry", ours, yardstick, ours/yardstick)
 		b.ReportMetric(o(&otter.Options[string, []byte]{MaximumSize: bounded.MaximumSize}),
@@ -165,9 +167,9 @@ func overhead(b *testing.B, prepare func(*testing.B) (fill func() any), prefix i
 	fill := prepare(b)
 	payload := 0
 	for i := range heapEntries {
-		payload += heapTenants * (prefix + len(heapKey(i)) + len(heapValue(i)))
+		payload += heapTenants() * (prefix + len(heapKey(i)) + len(heapValue(i)))
 	}
-	return (measureGrowth(fill).heap - float64(payload)) / (heapTenants * heapEntries)
+	return (measureGrowth(fill).heap - float64(payload)) / float64(heapTenants()*heapEntries)
 }
 
 func heapTenant(t int) string { return fmt.Sprintf("tenant-%05d", t) }
@@ -203,7 +205,7 @@ func loadAll(b *testing.B) func() any {
 		Listed: true,
 	}
 	c := cache.New(cache.Config{Kinds: []*cache.Kind{kind}, Origin: documents(heapEntries)})
-	link, tenants := c.NewBusState(), make([]*cache.Tenant, heapTenants)
+	link, tenants := c.NewBusState(), make([]*cache.Tenant, heapTenants())
 	link.Prove(time.Now())
 	for t := range tenants {
 		tenants[t] = c.NewTenant(heapTenant(t), link)
@@ -215,7 +217,7 @@ func loadAll(b *testing.B) func() any {
 				b.Fatal(err)
 			}
 		}
-		if n := c.Entries(cache.Critical); n != heapTenants*heapEntries {
+		if n := c.Entries(cache.Critical); int(n) != heapTenants()*heapEntries {
 			b.Fatalf("%d entries", n)
 		}
 		return c
@@ -227,13 +229,13 @@ func fillOtter(o *otter.Options[string, []byte]) func(*testing.B) func() any {
 		c := otter.Must(o)
 		b.Cleanup(func() { c.StopAllGoroutines() })
 		return func() any {
-			for t := range heapTenants {
+			for t := range heapTenants() {
 				for i := range heapEntries {
 					c.Set(strings.Clone(heapTenant(t)+"/"+heapKey(i)), bytes.Clone(heapValue(i)))
 				}
 			}
 			c.CleanUp()
-			if n := c.EstimatedSize(); n != heapTenants*heapEntries {
+			if n := c.EstimatedSize(); n != heapTenants()*heapEntries {
 				b.Fatalf("%d entries", n)
 			}
 			return c

@@ -119,7 +119,7 @@ func skew(questions []crowdQuestion, count int) (indexes []int) {
 	for i, q := range questions {
 		byTenant[q.tenant] = append(byTenant[q.tenant], i)
 	}
-	sums, sum := make([]float64, crowdTenants), 0.0
+	sums, sum := make([]float64, askedTenants()), 0.0
 	for i := range sums {
 		sum += 1 / float64(i+1)
 		sums[i] = sum
@@ -168,7 +168,7 @@ func (m *lockedMap) allows(q *crowdQuestion) bool {
 // from the file, so that each tenant has its own memory.
 func handWritten(b *testing.B, questions []crowdQuestion, skewed []int) (*lockedMap, string) {
 	tenants := make(map[string]mapTenant)
-	for i := range crowdTenants {
+	for i := range askedTenants() {
 		t := mapTenant{map[string]mapUser{}, crowdRoles, crowdCosts, map[string]float64{}}
 		for j := range crowdUsers {
 			m := crowdMember(i, j)

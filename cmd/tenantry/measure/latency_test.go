@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/shard"
@@ -23,10 +24,11 @@ import (
 )
 
 const (
-	pacedTenants = 10_000
-	pacedRate    = 1000 // events per second
-	pacedEvents  = 1000 // events per round
+	pacedRate   = 1000 // events per second
+	pacedEvents = 1000 // events per round, at most
 )
+
+func pacedTenants() int { return testsize.Choose(100, 10_000) }
 
 // BenchmarkEventVisible measures the time from PUBLISH until a read on the owner returns the
 // event's value. The yardstick is the time until a bare go-redis subscriber has the message. Both
@@ -69,12 +71,13 @@ type pacedBus struct {
 	subscriber.Config
 
 	from, to *redistest.Server
-	masters  [pacedTenants]*redistest.Server // by tenant; on a sharded bus, they replace both
+	masters  map[int]*redistest.Server // by tenant; on a sharded bus, they replace both
 }
 
 func (p *pacedBus) findMasters(b *testing.B, c *redistest.Cluster) {
 	ranges := p.to.Client().ClusterSlots(b.Context()).Val() //nolint:staticcheck // all servers know it
-	for i := range p.masters {
+	p.masters = make(map[int]*redistest.Server)
+	for i := range pacedTenants() {
 		slot := int(p.to.Client().ClusterKeySlot(b.Context(), pacedTenant(i)).Val())
 		for _, r := range ranges {
 			if r.Start <= slot && slot <= r.End {
@@ -126,7 +129,7 @@ func eventVisible(b *testing.B, r *pacedBus) {
 	}
 }
 
-func pacedTenant(i int) string { return fmt.Sprintf("tenant-%05d", i%pacedTenants) }
+func pacedTenant(i int) string { return fmt.Sprintf("tenant-%05d", i%pacedTenants()) }
 
 // arrivals measures one of the two subscribers.
 type arrivals struct {
@@ -152,15 +155,16 @@ func (a *arrivals) arrived(id string) {
 
 // paced publishes the events of a round at the configured rate and waits for all of them.
 func (a *arrivals) paced(b *testing.B, r *pacedBus, round int) {
-	a.missing.Store(pacedEvents)
+	events := min(pacedEvents, pacedTenants())
+	a.missing.Store(int64(events))
 	a.done = make(chan struct{})
 	tick := time.NewTicker(time.Second / pacedRate)
 	defer tick.Stop()
-	for i := range pacedEvents {
+	for i := range events {
 		<-tick.C
 		channel, publish := r.channel(a.namespace, i*7), r.from.Client().Publish
 		if r.Sharded {
-			publish = r.masters[i*7%pacedTenants].Client().SPublish
+			publish = r.masters[i*7%pacedTenants()].Client().SPublish
 		}
 		event := fmt.Sprintf(`{"eventId":"%d","version":%d,"data":{"operationCode":%q,"newValue":%d}}`, i,
 			heapVersion+round+1, heapKey(0), i)
@@ -174,7 +178,7 @@ func (a *arrivals) paced(b *testing.B, r *pacedBus, round int) {
 	case <-time.After(10 * time.Second):
 		b.Fatalf("%d events are missing", a.missing.Load())
 	}
-	a.all = append(a.all, a.took[:]...)
+	a.all = append(a.all, a.took[:events]...)
 }
 
 // percentile returns a percentile in milliseconds.
@@ -203,7 +207,7 @@ func startOwner(b *testing.B, r *pacedBus, to *arrivals) *shard.Node {
 		b.Fatal(err)
 	}
 	c := cache.New(cache.Config{Kinds: set.Cache(), Origin: documents(1)})
-	n := shard.New(shard.Config{Kinds: set.Cache(), Cache: c, ActivationsPerSecond: pacedTenants})
+	n := shard.New(shard.Config{Kinds: set.Cache(), Cache: c, ActivationsPerSecond: pacedTenants()})
 	bus, err := subscriber.New(r.Config, set, owner{n, to},
 		slog.New(slog.DiscardHandler), nil)
 	if err != nil {
@@ -216,14 +220,14 @@ func startOwner(b *testing.B, r *pacedBus, to *arrivals) *shard.Node {
 		running.Go(func() error { return run(ctx) })
 	}
 	b.Cleanup(func() { cancel(); _ = running.Wait() })
-	for i := range pacedTenants {
+	for i := range pacedTenants() {
 		if _, err := n.Read(b.Context(), pacedTenant(i), "history", "x",
 			cache.ReadOptions{}); err != nil {
 			b.Fatal(err)
 		}
 	}
 	nodetest.Until(b, "all tenants are live", func() bool {
-		for i := range pacedTenants {
+		for i := range pacedTenants() {
 			if n.State(pacedTenant(i)) != shard.Live {
 				return false
 			}
@@ -237,7 +241,7 @@ func startOwner(b *testing.B, r *pacedBus, to *arrivals) *shard.Node {
 func startBareSubscriber(b *testing.B, r *pacedBus, to *arrivals) {
 	to.namespace = "bare"
 	sockets := make(map[*redistest.Server]*redis.PubSub)
-	for i := range pacedTenants {
+	for i := range pacedTenants() {
 		server := cmp.Or(r.masters[i], r.to)
 		if sockets[server] == nil {
 			sockets[server] = server.Client().Subscribe(b.Context())

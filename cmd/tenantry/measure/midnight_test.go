@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
@@ -85,7 +86,8 @@ func TestCurrentAnswerAtMidnight(t *testing.T) {
 // of the plans end. No decision may fail. It measures how long after midnight the last wrong yes
 // was asked for.
 func BenchmarkMidnight(b *testing.B) {
-	const orgs, callers, bound = 10_000, 32, 4 * time.Second
+	const callers, bound = 32, 4 * time.Second
+	orgs := testsize.Choose(200, 10_000)
 	m := startMidnight(b, orgs, 3)
 	var asked, decided, lastYes atomic.Int64
 	ask := func() {
@@ -116,11 +118,11 @@ func BenchmarkMidnight(b *testing.B) {
 		running.Wait()
 	}
 	start := time.Now()
-	askWhile(func() bool { return asked.Load() < orgs })
+	askWhile(func() bool { return int(asked.Load()) < orgs })
 	onePass := time.Since(start)
 	for b.Loop() {
 		m.schedule(bound + onePass) // the new zone is a doubt too
-		askWhile(func() bool { return time.Since(m.at) < 2*bound || decided.Load() < 2*orgs })
+		askWhile(func() bool { return time.Since(m.at) < 2*bound || int(decided.Load()) < 2*orgs })
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(float64(decided.Load()), "decisions")

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/bench"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
@@ -134,7 +135,8 @@ func (d *appDatabase) backendMicros(members int, sql string) float64 {
 // BenchmarkIdleDatabase measures what a polling node costs a database in which nothing changes. The
 // bytes leave out the headers of TCP and TLS.
 func BenchmarkIdleDatabase(b *testing.B) {
-	const period, month = 10 * time.Second, 30 * 24 * time.Hour
+	const month = 30 * 24 * time.Hour
+	period := testsize.Choose(time.Second, 10*time.Second)
 	for _, poll := range []string{"20ms", "250ms", "1s"} {
 		b.Run(poll, func(b *testing.B) {
 			d := newCRMDatabase(b, 10, 10)
@@ -172,10 +174,7 @@ func (d *appDatabase) nodeBackends() (all nodetest.Cluster) {
 
 // BenchmarkPostgresDay is BenchmarkWorkingDay through three nodes, with all kinds in PostgreSQL.
 func BenchmarkPostgresDay(b *testing.B) {
-	orgs := 1000
-	if testing.Short() {
-		orgs /= 10
-	}
+	orgs := testsize.Choose(100, 1000)
 	database := newCRMDatabase(b, orgs, dayUsers)
 	d := &workingDay{tenants: make([]load.Tenant, orgs), rate: orgs * dayUsers / dayPause}
 	d.processes = database.StartNodes(3)
@@ -207,7 +206,7 @@ func BenchmarkPostgresDay(b *testing.B) {
 	})
 	r, before := load.NewResult(), queries()
 	for b.Loop() {
-		r.Add(d.generator(d.rate, ask).Run(b.Context(), dayRound))
+		r.Add(d.generator(d.rate, ask).Run(b.Context(), dayRound()))
 	}
 	d.countErrors(b, r)
 	s := bench.Summarize("", r)

@@ -10,15 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 const (
 	railsExample   = thisTree + "/deploy/examples/rails"
 	railsProcesses = 2
-	railsTenants   = 1000
 	railsMembers   = 20 // of each tenant; the first is a viewer
-	railsTurn      = 4 * time.Second
 
 	railsRows = `
 		insert into organizations (id, features, paid_until)
@@ -29,6 +28,10 @@ const (
 		analyze`
 )
 
+func railsTenants() int { return testsize.Choose(50, 1000) }
+
+func railsTurn() time.Duration { return testsize.Choose(time.Second, 4*time.Second) }
+
 // BenchmarkRails compares the guard of the example on Rails with two forms of the same check in
 // ActiveRecord. Those have a database without triggers. The CPU time of a side that only writes
 // there is subtracted from all three.
@@ -38,7 +41,7 @@ func BenchmarkRails(b *testing.B) {
 		"guard": startRails(b, true), "models": plain, "sql": plain, "nothing": plain,
 	}
 	var eachTenant []railsRequest
-	for i := range railsTenants {
+	for i := range railsTenants() {
 		at := time.Duration(i) * 2 * time.Millisecond // below limits.activations_per_second
 		eachTenant = append(eachTenant, railsRequest{At: at, Tenant: 1 + i, User: 2, Allowed: true})
 	}
@@ -70,7 +73,7 @@ func compareRails(b *testing.B, systems map[string]*railsSystem, rate, writes in
 			checks := float64(len(r.times))
 			add(check+"-system-µs", (r.system-base.system).Seconds()*1e6/checks)
 			add(check+"-database-µs", (r.database-base.database).Seconds()*1e6/checks)
-			add(check+"-pace-%", 100*railsTurn.Seconds()/r.wall.Seconds())
+			add(check+"-pace-%", 100*railsTurn().Seconds()/r.wall.Seconds())
 			add(check+"-p50-ms", percentileMs(r.times, 50))
 			add(check+"-p99-ms", percentileMs(r.times, 99))
 		}
@@ -90,9 +93,9 @@ type railsRequest struct {
 
 // railsRequests returns a turn for each process. Both rates are per second.
 func railsRequests(random *rand.Rand, rate, writes int) (all [railsProcesses][]railsRequest) {
-	tenants := rand.NewZipf(random, 1.1, 1, railsTenants-1)
+	tenants := rand.NewZipf(random, 1.1, 1, uint64(railsTenants()-1))
 	written := 0
-	for i := range rate * int(railsTurn.Seconds()) {
+	for i := range rate * int(railsTurn().Seconds()) {
 		r := railsRequest{
 			At:     time.Duration(i) * time.Second / time.Duration(rate),
 			Tenant: 1 + int(tenants.Uint64()),
@@ -125,7 +128,7 @@ func startRails(b *testing.B, hasNodes bool) *railsSystem {
 	b.Setenv("SECRET_KEY_BASE", "unused")
 	b.Setenv("DATABASE_URL", owner)
 	runIn(b, railsExample, "/usr/bin/ruby", "bin/rails", "runner", "db/schema.rb")
-	d.MustExec(fmt.Sprintf(railsRows, railsTenants, railsMembers))
+	d.MustExec(fmt.Sprintf(railsRows, railsTenants(), railsMembers))
 	if !hasNodes {
 		for range railsProcesses {
 			s.startRuby(b)

@@ -1,7 +1,10 @@
 package measure
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -11,7 +14,9 @@ import (
 func TestReport(t *testing.T) {
 	const (
 		trigger = "BenchmarkTriggerCost-2 7 900 ours-µs/commit 100 yardstick-µs/commit\n"
-		copies  = "BenchmarkLibraries/half-2 1 90 no-request-%\n" +
+		cost    = "BenchmarkCost/table/200-debits-2 1 0 failed " +
+			"20 cluster-database-ms/s 20 previous-database-ms/s\n"
+		copies = "BenchmarkLibraries/half-2 1 90 no-request-%\n" +
 			"BenchmarkLibraries/go-2 7 3 allowed-cpu-µs 1 map-cpu-µs 3 cached-casbin-cpu-µs " +
 			"30 casbin-cpu-µs 4 authorize-cpu-µs 10 MiB\n" +
 			"BenchmarkLibraries/nodejs-2 7 6 allowed-cpu-µs 2 map-cpu-µs 8 authorize-cpu-µs " +
@@ -23,15 +28,47 @@ func TestReport(t *testing.T) {
 	}{
 		{"only a ratio", "TriggerCost", trigger, "900 100 9", false},
 		{"short goal", "Libraries", copies, "1 of 4 goals are short.", false},
+		{"as cheap as before", "BenchmarkCost", cost, "previous release 20 20 1", false},
 		{"right result", "FrozenNode", "BenchmarkFrozenNode-2 3 0.9 last-hit-s", "s 0.9", false},
 		{"wrong result", "FrozenNode", "BenchmarkFrozenNode-2 3 1.1 last-hit-s", "above 1", true},
 		{"no result", "FrozenNode", trigger, "NO RESULT from BenchmarkFrozenNode", true},
 	} {
-		results := nodetest.WriteFile(t, "results", c.results)
-		out, err := exec.CommandContext(t.Context(), "bash", "report", results, c.only).CombinedOutput()
-		words := strings.Join(strings.Fields(string(out)), " ")
-		if !strings.HasSuffix(words, c.wantEnd) || (err != nil) != c.fails {
+		out, err := runReport(t, "SMALL=", c.results, c.only)
+		if !strings.HasSuffix(out, c.wantEnd) || (err != nil) != c.fails {
 			t.Errorf("%s: the report ends with %v, and should end in %q:\n%s", c.name, err, c.wantEnd, out)
+		}
+		out, err = runReport(t, "SMALL=1", c.results, c.only)
+		if (out != "") != c.fails || (err != nil) != c.fails {
+			t.Errorf("%s: a small report ends with %v, and prints:\n%s", c.name, err, out)
+		}
+	}
+}
+
+// runReport returns the words of a report.
+func runReport(t *testing.T, variable, results, only string) (string, error) {
+	file := nodetest.WriteFile(t, "results", results)
+	c := exec.CommandContext(t.Context(), "bash", "report", file, only)
+	c.Env = append(os.Environ(), variable)
+	out, err := c.CombinedOutput()
+	return strings.Join(strings.Fields(string(out)), " "), err
+}
+
+func TestScriptRunsEachBenchmark(t *testing.T) {
+	read := func(file string) string {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	script := read("run")
+	benchmark := regexp.MustCompile(`(?m)^func (Benchmark\w+)`)
+	files, _ := filepath.Glob("*_test.go")
+	for _, file := range files {
+		for _, found := range benchmark.FindAllStringSubmatch(read(file), -1) {
+			if !strings.Contains(script, "\nrun \"$product\" "+found[1]+" ") {
+				t.Errorf("the script run lacks %s", found[1])
+			}
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/outbox"
@@ -42,7 +43,7 @@ limits: {active_tenants: %d, activations_per_second: 100000, node_bytes: 64GiB}`
 // a hundred changes just before Redis returns. The time runs from the node's subscription until no
 // tenant is in doubt. Then each tenant must have its newest version in memory.
 func BenchmarkRecoveryByRounds(b *testing.B) {
-	tenants, err := strconv.Atoi(cmp.Or(os.Getenv("TENANTS"), "3000"))
+	tenants, err := strconv.Atoi(cmp.Or(os.Getenv("TENANTS"), testsize.Choose("300", "3000")))
 	if err != nil || tenants < 100 {
 		b.Fatal("TENANTS: write a number of at least 100")
 	}

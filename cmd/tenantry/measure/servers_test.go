@@ -16,6 +16,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
@@ -32,7 +33,7 @@ func BenchmarkServers(b *testing.B) {
 		d.run(b)
 		d.report(b, "cpu-µs", func(r round) float64 { return cpuPerCall(r) / pipelineDepth })
 		reportResident(b, "busy-MiB", node, lua)
-		<-time.After(restTime)
+		<-time.After(testsize.Choose(0, restTime))
 		reportResident(b, "resting-MiB", node, lua)
 	})
 	b.Run("http", func(b *testing.B) {
@@ -50,7 +51,7 @@ func BenchmarkServers(b *testing.B) {
 		if program, err := exec.LookPath("cerbos"); err == nil {
 			enter("cerbos", startCerbos(b, program), cerbosAPI)
 		}
-		(&duel{callers: 16, calls: 10_000}).compare(b, entrants)
+		(&duel{callers: 16, calls: testsize.Choose(1000, 10_000)}).compare(b, entrants)
 		for name, server := range servers {
 			b.ReportMetric(server.Status("VmRSS:"), name+"-busy-MiB")
 		}
@@ -118,7 +119,7 @@ return {'allowed', allowed and 1 or 0}`
 // startLua starts Redis with the documents of a node, and returns the name of its script.
 func startLua(b *testing.B, node *nodetest.Process) (server *nodetest.Process, script string) {
 	var keys []string
-	for t := range crowdTenants {
+	for t := range askedTenants() {
 		tenant := crowdTenant(t)
 		for i := range crowdUsers {
 			id := crowdMember(t, i).id

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
@@ -48,7 +49,9 @@ func BenchmarkBesideAHangingTenant(b *testing.B) {
 		}
 		return c.took(servedPaths[i%len(servedPaths)], "123")
 	}
-	paced(read) // warm up
+	if testsize.IsLarge() {
+		paced(read) // warm up
+	}
 	var alone, beside []float64
 	for i := 0; b.Loop(); i++ {
 		for _, hanging := range []bool{i%2 == 0, i%2 != 0} {

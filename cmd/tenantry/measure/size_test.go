@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/sizing"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
@@ -19,29 +20,30 @@ import (
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
-const (
-	sizedTenants = 200
-	sizedCalls   = 8000 // reads or events
-	sizedCallers = 16
-)
+const sizedCallers = 16
+
+func sizedTenants() int { return testsize.Choose(20, 200) }
+
+// float64(sizedCalls()) returns the number of reads or events in a round.
+func sizedCalls() int { return testsize.Choose(400, 8000) }
 
 // BenchmarkSize measures the CPU time and the memory of Redis that the formulas of "tenantry size"
 // use. It runs three nodes as processes, so each tenant has a node that is not its owner.
 func BenchmarkSize(b *testing.B) {
 	redis, origin := redistest.Start(b), &settings{count: 100}
 	nodes := nodetest.Rig{Redis: redis, Origin: nodetest.StartOrigin(b, origin)}.StartCluster(b, 3)
-	tenants := make([]sizedTenant, sizedTenants)
+	tenants := make([]sizedTenant, sizedTenants())
 	for i := range tenants {
 		tenants[i] = place(b, nodes, fmt.Sprintf("tenant-%04d", i))
 	}
 	clients := redisInfo(b, redis, "clients", "connected_clients") - 1
 	var direct, forwarded, events, redisSeconds float64
 	for b.Loop() {
-		direct += cpuOf(b, nodes, func(i int) { tenants[i%sizedTenants].read(b, true) })
-		forwarded += cpuOf(b, nodes, func(i int) { tenants[i%sizedTenants].read(b, false) })
+		direct += cpuOf(b, nodes, func(i int) { tenants[i%sizedTenants()].read(b, true) })
+		forwarded += cpuOf(b, nodes, func(i int) { tenants[i%sizedTenants()].read(b, false) })
 		before, version := redisCPU(b, redis), time.Now().UnixNano()
 		events += cpuOf(b, nodes, func(i int) {
-			channel := "crm:" + tenants[i%sizedTenants].name + ":configs"
+			channel := "crm:" + tenants[i%sizedTenants()].name + ":configs"
 			text := fmt.Sprintf(`{"eventId":"%d","version":%d,"data":{"name":%q,"value":%d}}`, i,
 				version+int64(i), benchKey(i%100), i)
 			if n, err := redis.Client().Publish(b.Context(), channel, text).Result(); n != 2 {
@@ -58,8 +60,8 @@ func BenchmarkSize(b *testing.B) {
 	b.ReportMetric(sizing.ReadMicros, "formula-µs/read")
 	b.ReportMetric(sizing.ForwardMicros, "formula-µs/forward")
 	b.ReportMetric(sizing.EventMicros, "formula-µs/event")
-	b.ReportMetric(redisSeconds*1e6/rounds/sizedCalls, "redis-µs/event")
-	b.ReportMetric(float64(origin.lists.Load())/sizedTenants, "lists/tenant")
+	b.ReportMetric(redisSeconds*1e6/rounds/float64(sizedCalls()), "redis-µs/event")
+	b.ReportMetric(float64(origin.lists.Load())/float64(sizedTenants()), "lists/tenant")
 	b.ReportMetric(clients/float64(len(nodes)), "redis-clients/node")
 	measureChannels(b, redistest.Start(b))
 }
@@ -78,7 +80,7 @@ func BenchmarkSizeRefresh(b *testing.B) {
 	url := nodetest.StartOrigin(b, origin)
 	r := nodetest.Rig{Origin: url, Config: fmt.Sprintf("kinds: {file: %q}", kinds)}
 	nodes := r.StartCluster(b, 3)
-	for i := range sizedTenants {
+	for i := range sizedTenants() {
 		place(b, nodes, fmt.Sprintf("tenant-%04d", i))
 	}
 	var l sizing.Load
@@ -87,10 +89,10 @@ func BenchmarkSizeRefresh(b *testing.B) {
 	}
 	for b.Loop() {
 		at, lists := time.Now(), origin.lists.Load()
-		<-time.After(3 * ttl)
+		<-time.After(testsize.Choose(ttl, 3*ttl))
 		perSecond := float64(origin.lists.Load()-lists) / time.Since(at).Seconds()
 		b.ReportMetric(perSecond, "lists/s")
-		kept := float64(sizedTenants * l.Lists) // the second owner imports them
+		kept := float64(sizedTenants() * l.Lists) // the second owner imports them
 		b.ReportMetric(kept/shard.MeanRefreshAge(ttl).Seconds(), "formula-lists/s")
 	}
 	b.ReportMetric(0, "ns/op")
@@ -189,11 +191,11 @@ func cpuOf(b *testing.B, c nodetest.Cluster, call func(i int)) float64 {
 	var calling sync.WaitGroup
 	for w := range sizedCallers {
 		calling.Go(func() {
-			for i := w; i < sizedCalls; i += sizedCallers {
+			for i := w; i < sizedCalls(); i += sizedCallers {
 				call(i)
 			}
 		})
 	}
 	calling.Wait()
-	return (c.CPU() - used).Seconds() * 1e6 / sizedCalls
+	return (c.CPU() - used).Seconds() * 1e6 / float64(sizedCalls())
 }

@@ -9,12 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
-
-// streamCount is the number of connections in one measurement.
-const streamCount = 10_000
 
 // BenchmarkStreamMemory reports the memory of a watch as server-sent events, beside a stream of
 // bare net/http. It also measures a connection whose near cache has one entry.
@@ -57,8 +55,8 @@ func bareStream(w http.ResponseWriter, r *http.Request) {
 func connectionBytes(b *testing.B, p *nodetest.Process,
 	addr, send, receive string) (open, left float64) {
 	before, goroutines := p.Memory(), p.Goroutines()
-	each := func() float64 { return (p.Memory() - before) / streamCount }
-	conns := make([]net.Conn, streamCount)
+	conns := make([]net.Conn, testsize.Choose(200, 10_000))
+	each := func() float64 { return (p.Memory() - before) / float64(len(conns)) }
 	for i := range conns {
 		c, err := net.Dial("tcp", strings.TrimPrefix(addr, "http://"))
 		if err != nil {

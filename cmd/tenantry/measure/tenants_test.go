@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
@@ -25,11 +26,11 @@ import (
 // A node reads each new list a second time, at the default rate of refreshes. The phase "due"
 // measures that work. The phase "quiet" follows it, and lasts TENANTS_QUIET.
 func BenchmarkManyTenants(b *testing.B) {
-	tenants, err := strconv.Atoi(cmp.Or(os.Getenv("TENANTS"), "3000"))
-	if err != nil || tenants < 2000 {
-		b.Fatal("TENANTS: write a number of at least 2000")
+	tenants := setting(b, "TENANTS", testsize.Choose(200, 3000))
+	if fewest := testsize.Choose(200, 2000); tenants < fewest {
+		b.Fatalf("TENANTS: write a number of at least %d", fewest)
 	}
-	quiet, err := time.ParseDuration(cmp.Or(os.Getenv("TENANTS_QUIET"), "5s"))
+	quiet, err := time.ParseDuration(cmp.Or(os.Getenv("TENANTS_QUIET"), testsize.Choose("1s", "5s")))
 	if err != nil || quiet < time.Second {
 		b.Fatal("TENANTS_QUIET: write a duration of at least 1s")
 	}

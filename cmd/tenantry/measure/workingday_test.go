@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/bench"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
@@ -32,13 +33,14 @@ import (
 )
 
 const (
-	dayUsers   = 20 // of each tenant
-	dayPause   = 20 // seconds between the questions of an average user
-	dayRound   = 6 * time.Second
+	dayUsers   = 20  // of each tenant
+	dayPause   = 20  // seconds between the questions of an average user
 	dayCallers = 512 // calls in flight, at most
 	dayTimeout = 10 * time.Second
 	dayLatency = 100 * time.Millisecond
 )
+
+func dayRound() time.Duration { return testsize.Choose(2*time.Second, 6*time.Second) }
 
 // BenchmarkWorkingDay measures decisions with the generator of "tenantry bench", and three nodes as
 // processes. It has 1,000 tenants, or 100 with -short. Users spend credits once for ten decisions.
@@ -92,10 +94,7 @@ func startDay(b *testing.B, preset string) *workingDay {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { p.Close() })
-	tenants := 1000
-	if testing.Short() {
-		tenants = 100
-	}
+	tenants := testsize.Choose(100, 1000)
 	d := &workingDay{tenants: make([]load.Tenant, tenants), rate: tenants * dayUsers / dayPause}
 	d.origin = samplewrapper.New(samplewrapper.Config{
 		Tenants: tenants, Users: dayUsers, Latency: dayLatency, Publisher: publisher{p},
@@ -125,7 +124,7 @@ func (p publisher) Publish(ctx context.Context, tenant, topic string, payload []
 // eachTenant calls f for all tenants, several at a time.
 func (d *workingDay) eachTenant(b *testing.B, f func(i int, t *load.Tenant) error) {
 	var g errgroup.Group
-	g.SetLimit(32)
+	g.SetLimit(testsize.Choose(4, 32))
 	for i := range d.tenants {
 		g.Go(func() error { return f(i, &d.tenants[i]) })
 	}
@@ -195,7 +194,7 @@ func (d *workingDay) generator(rate int, ask askFunc) *load.Generator {
 // background sends other requests until the benchmark ends. Their errors count as failed calls.
 func (d *workingDay) background(b *testing.B, rate int, ask askFunc) {
 	g, ctx := d.generator(rate, ask), b.Context()
-	g.Interval, g.Report = dayRound/20, func(r *load.Result) { d.countErrors(b, r) }
+	g.Interval, g.Report = dayRound()/20, func(r *load.Result) { d.countErrors(b, r) }
 	var running sync.WaitGroup
 	running.Go(func() { g.Run(ctx, load.Forever) })
 	b.Cleanup(running.Wait)
@@ -213,7 +212,7 @@ func (d *workingDay) measure(b *testing.B, rate int, ask askFunc) *load.Result {
 	d.background(b, rate/10, d.spend)
 	r, reads, cpu := load.NewResult(), d.originReads.Load(), d.processes.CPU()
 	for b.Loop() {
-		r.Add(d.generator(rate, ask).Run(b.Context(), dayRound))
+		r.Add(d.generator(rate, ask).Run(b.Context(), dayRound()))
 	}
 	d.countErrors(b, r)
 	s := bench.Summarize("", r)
@@ -291,7 +290,7 @@ func (d *workingDay) timeInside(b *testing.B, w bench.Workload) {
 				return (&bench.Client{Client: n.Client, Workload: w}).Ask(ctx, q)
 			}
 		}
-	}).Run(b.Context(), dayRound/3)
+	}).Run(b.Context(), dayRound()/3)
 	inside, p99 := d.histogram(), math.Inf(1)
 	total := inside[p99] - before[p99]
 	if d.countErrors(b, r); total < float64(r.Requests)/2 {

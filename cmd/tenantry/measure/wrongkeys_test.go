@@ -15,19 +15,18 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
-const (
-	directory = "_directory"
+const directory = "_directory"
 
-	allKeys   = 1_000_000
-	usedKeys  = 20_000
-	wrongKeys = 200_000 // their absences exceed the default of limits.tenant_bytes
-	// Clients read busyKeys of the used keys during a flood, and the others only once before it.
-	busyKeys = 1000
-)
+// keyScale shrinks the numbers of keys and the memory for them alike.
+func keyScale(n int) int { return testsize.Choose(n/20, n) }
+
+func allKeys() int { return keyScale(1_000_000) }
 
 const keysSchema = `
 	create extension pg_stat_statements;
@@ -61,8 +60,10 @@ kinds:
 // BenchmarkWrongKeys floods a directory of API keys with wrong ones, under the default limits. It
 // counts the statements for them, and the right keys that fail meanwhile or are read again.
 func BenchmarkWrongKeys(b *testing.B) {
-	d := &appDatabase{Database: nodetest.NewDatabase(b, fmt.Sprintf(keysSchema, allKeys), keysConfig,
+	d := &appDatabase{Database: nodetest.NewDatabase(b, fmt.Sprintf(keysSchema, allKeys()), keysConfig,
 		"shared_preload_libraries=pg_stat_statements")}
+	tenantBytes := keyScale(int(config.Default().Limits.TenantBytes))
+	d.Config += fmt.Sprintf("limits: {tenant_bytes: %dKiB}\n", tenantBytes>>10)
 	d.Migrate()
 	for _, c := range []struct {
 		name           string
@@ -94,13 +95,17 @@ func farthestNode(b *testing.B, nodes nodetest.Cluster) *nodetest.Process {
 }
 
 func (d *appDatabase) floodKeys(b *testing.B, nodes nodetest.Cluster, read keyReader, callers int) {
+	usedKeys := keyScale(20_000)
+	wrongKeys := keyScale(200_000) // their absences exceed limits.tenant_bytes
+	// Clients read busyKeys of the used keys during a flood, and the others only once before it.
+	busyKeys := keyScale(1000)
 	for _, n := range nodes {
 		nodetest.Until(b, "the node has a proof", func() bool {
 			return n.MetricOrZero("tenantry_outbox_proven") == 1
 		})
 	}
 	read.count(1, usedKeys, 64, nil)
-	for first := allKeys + 1; b.Loop(); first += wrongKeys {
+	for first := allKeys() + 1; b.Loop(); first += wrongKeys {
 		statements := d.statements()
 		began := time.Now()
 		ended := make(chan int, 1)
@@ -110,9 +115,9 @@ func (d *appDatabase) floodKeys(b *testing.B, nodes nodetest.Cluster, read keyRe
 			failed += busyKeys - read.count(1, busyKeys, 4, nil)
 		}
 		b.ReportMetric(float64(failed), "failed")
-		b.ReportMetric(100-100*float64(<-ended)/wrongKeys, "refused-%")
-		b.ReportMetric(wrongKeys/time.Since(began).Seconds(), "wrong-keys/s")
-		b.ReportMetric((d.statements()-statements)/wrongKeys, "statements/key")
+		b.ReportMetric(100-100*float64(<-ended)/float64(wrongKeys), "refused-%")
+		b.ReportMetric(float64(wrongKeys)/time.Since(began).Seconds(), "wrong-keys/s")
+		b.ReportMetric((d.statements()-statements)/float64(wrongKeys), "statements/key")
 
 		rows := d.keyRows()
 		read.count(1, usedKeys, 64, nil)

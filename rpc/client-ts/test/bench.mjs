@@ -40,10 +40,11 @@ const benchmarks = {
     const [other, tenants] = [await yardstick(), names(1000)];
     const get = (i) => client.get(tenants[i % 1000], "user", "user-1");
     await cpu(8, 1000, async (i) => other.set(tenants[i], (await get(i)).json));
+    const calls = process.env.SMALL === "1" ? 1000 : 30_000;
     await compare(
       name,
-      () => cpu(64, 30_000, get),
-      () => cpu(64, 30_000, async (i) => JSON.parse(await other.get(tenants[i % 1000]))),
+      () => cpu(64, calls, get),
+      () => cpu(64, calls, async (i) => JSON.parse(await other.get(tenants[i % 1000]))),
     );
   },
 
