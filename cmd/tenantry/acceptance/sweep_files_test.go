@@ -13,14 +13,31 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
+// TestSweep runs the sweeps side by side. Each has its own Redis and origin, because a node with
+// a slip could become the relay of other nodes.
 func TestSweep(t *testing.T) {
-	t.Run("development", sweepDevelopment)
-	t.Run("first-file", sweepFirstFile)
-	t.Run("recipes", sweepRecipes)
-	t.Run("adapted-service", sweepAdaptedService)
-	t.Run("authentication", sweepAuthentication)
-	t.Run("gateway", sweepGateway)
+	run := func(name string, test func(*testing.T)) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t)
+		})
+	}
+	run("development", sweepDevelopment)
+	run("first-file", sweepFirstFile)
+	run("recipes", sweepRecipes)
+	run("adapted-service", sweepAdaptedService)
+	run("authentication", sweepAuthentication)
+	run("gateway", sweepGateway)
 }
+
+// ownEnv collects variables for the processes of a parallel test, which must not set any.
+type ownEnv struct {
+	testing.TB
+
+	env []string
+}
+
+func (o *ownEnv) Setenv(name, value string) { o.env = append(o.env, name+"="+value) }
 
 // sweepRows extend the guide's rows. The subscription of 2 has ended, and 3 has no credits.
 const sweepRows = `insert into orgs values (2, 100), (3, 0);
@@ -32,16 +49,28 @@ const sweepRows = `insert into orgs values (2, 100), (3, 0);
 func onDatabase(t *testing.T, file, sql string) sweep {
 	schema := nodetest.ManualBlock(t, "postgres.md", "-- schema.sql") +
 		nodetest.ManualBlock(t, "postgres.md", "-- more.sql")
-	d := nodetest.NewDatabase(t, schema+sweepRows+sql, file)
-	draft := nodetest.WriteFile(t, "tenantry.yaml", file)
-	derived, err := exec.Command(nodetest.Binary(t), "postgres", "tables", draft).Output()
-	if err != nil {
-		t.Fatalf("postgres tables: %v\n%s", err, file)
+	own := &ownEnv{TB: t}
+	d := nodetest.NewDatabase(own, schema+sweepRows+sql, file)
+	postgres := func(command, config string) string {
+		c := nodetest.Command(t, "postgres", command, nodetest.WriteFile(t, "tenantry.yaml", config))
+		c.Env = append(c.Env, own.env...)
+		c.Stderr = new(strings.Builder)
+		out, err := c.Output()
+		if err != nil {
+			t.Fatalf("postgres %s: %v\n%s%s\n%s", command, err, out, c.Stderr, config)
+		}
+		return string(out)
 	}
-	d.Config = string(derived)
-	d.Migrate()
+	derived := postgres("tables", file)
+	psql := exec.Command(d.Server.Program("psql"), "-X", "-v", "ON_ERROR_STOP=1",
+		d.Server.URL("postgres", "postgres"))
+	psql.Stdin = strings.NewReader(postgres("migration", derived))
+	if out, err := psql.CombinedOutput(); err != nil {
+		t.Fatalf("psql: %v\n%s", err, out)
+	}
 	return sweep{
-		files: map[string]string{"tenantry.yaml": d.Config},
+		files: map[string]string{"tenantry.yaml": derived},
+		env:   own.env,
 		yes:   may("1", "eve", "docs.write"),
 		nos:   []probe{may("1", "bob", "docs.write"), may("1", "stranger", "docs.read")},
 	}
@@ -99,6 +128,7 @@ func sweepRecipes(t *testing.T) {
 		},
 	} {
 		t.Run(r.name, func(t *testing.T) {
+			t.Parallel()
 			var title, sql string
 			if r.name != "none" {
 				title = r.name + ".sql"
@@ -163,10 +193,10 @@ func onSampleService(t *testing.T, file string) (_ sweep, login func(map[string]
 }
 
 func sweepAuthentication(t *testing.T) {
-	t.Setenv("TENANTRY_REDIS_USERNAME", "default") // it takes any password
-	t.Setenv("TENANTRY_REDIS_PASSWORD", "any")
 	s, login := onSampleService(t, nodetest.ManualBlock(t, "getting-started.md", "# tenantry.yaml")+
 		"auth:\n"+nodetest.ManualBlock(t, "security.md", "auth:"))
+	// The default user takes any password.
+	s.env = []string{"TENANTRY_REDIS_USERNAME=default", "TENANTRY_REDIS_PASSWORD=any"}
 	const issuer = "https://login.example.com"
 	anonymous := may("123", "user-1", "crm.leads.create")
 	as := func(iss, aud, tenant string) probe {

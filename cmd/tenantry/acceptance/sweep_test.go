@@ -4,7 +4,6 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -22,6 +21,7 @@ import (
 type sweep struct {
 	files  map[string]string // tenantry.yaml, and perhaps a kinds file
 	origin string            // URL; "": the files need none
+	env    []string          // more variables of the nodes
 	yes    probe
 	nos    []probe
 	// meant has the edits that give a yes without a warning, such as "start: remove auth".
@@ -111,14 +111,14 @@ func (unlogged) Failed() bool { return false }
 func (s sweep) start(t *testing.T, files map[string]string, origin string) *nodetest.Process {
 	folder := t.TempDir()
 	for name, text := range files {
-		replaceFile(t, filepath.Join(folder, name), text)
+		nodetest.RewriteFile(t, filepath.Join(folder, name), text)
 	}
 	file := filepath.Join(folder, "tenantry.yaml")
-	n := nodetest.Spawn(unlogged{t}, []string{
+	n := nodetest.Spawn(unlogged{t}, append([]string{
 		"TENANTRY_LISTEN_RPC=127.0.0.1:0", "TENANTRY_LISTEN_ADMIN=127.0.0.1:0",
 		"TENANTRY_LISTEN_GOSSIP=127.0.0.1:0", "TENANTRY_REDIS_ADDRESSES=" + s.redis,
 		"TENANTRY_ORIGIN_URL=" + origin, "TENANTRY_ORIGIN_TIMEOUT=30s",
-	}, nodetest.Binary(t), "serve", file)
+	}, s.env...), nodetest.Binary(t), "serve", file)
 	n.ConfigFile = file
 	serving := regexp.MustCompile(`msg=serving rpc=(\S+) admin=(\S+) `)
 	nodetest.Until(t, "the node is ready, or refuses", func() bool {
@@ -132,16 +132,10 @@ func (s sweep) start(t *testing.T, files map[string]string, origin string) *node
 	return n
 }
 
-func replaceFile(t *testing.T, path, text string) {
-	if err := os.Rename(nodetest.WriteFile(t, "next", text), path); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // reloadWith replaces a file of a node, and returns the log of the reload.
 func reloadWith(t *testing.T, n *nodetest.Process, file, text string) (log string) {
 	before := len(n.Output())
-	replaceFile(t, filepath.Join(filepath.Dir(n.ConfigFile), file), text)
+	nodetest.RewriteFile(t, filepath.Join(filepath.Dir(n.ConfigFile), file), text)
 	for done := range 2 { // the notes of the first reload come before the end of the second
 		if err := n.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
