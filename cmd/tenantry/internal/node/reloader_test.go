@@ -63,7 +63,8 @@ func (r *reloading) start(file string) {
 	r.Helper()
 	r.stop()
 	var err error
-	if r.Reloader, err = NewReloader(file, nil, false); err != nil {
+	r.Reloader, err = NewReloader(file, nil, false)
+	if err != nil {
 		r.Fatal(err)
 	}
 	r.node, r.log = r, slog.New(slog.NewTextHandler(&r.logs, nil))
