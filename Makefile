@@ -26,6 +26,8 @@ FROM ?=
 # A regular expression that selects benchmarks. SERVERS='valkey=valkey-server' adds servers to
 # BENCH=PipelinedGet. SIDES=previous,cluster selects the sides of BENCH=Cost.
 BENCH ?= .
+# With 1, "make bench" runs each benchmark once and small, and prints no figures.
+export SMALL ?=
 # A regular expression that selects events of "make drill".
 EVENTS ?= .
 # The redis.mode of "make drill": standalone for a cluster, or none for two replicas.
@@ -167,9 +169,10 @@ race: ## Run the short tests under the race detector, also for chaos (needs a C 
 	@bash .ci/race $(TEST_TIMEOUT) $(PACKAGES) ./cmd/chaos/... ./cmd/internal/...
 
 .PHONY: race-core
-race-core: ## Do the same only for cache, cluster, shard, subscriber, and rpc
+race-core: ## Do the same only for cache, cluster, shard, subscriber, rpc, and nodetest
 	@bash .ci/prepare-tests $(C_COMPILER)
-	@bash .ci/race $(TEST_TIMEOUT) $(filter-out ./cmd/%,$(PACKAGES))
+	@bash .ci/race $(TEST_TIMEOUT) $(filter-out ./cmd/%,$(PACKAGES)) \
+	  ./cmd/tenantry/internal/node/nodetest
 
 .PHONY: servers
 servers: build ## Test on Redis 8.8, Valkey 9.1, and PostgreSQL 14 and 18 (needs micromamba)
@@ -470,9 +473,9 @@ recovery: build ## Measure how a node with up to 10,000 tenants recovers (ARGS='
 	go run ./cmd/chaos recovery $(ARGS)
 
 .PHONY: large-recovery
-large-recovery: ## Count the lists that a dropped connection costs (ARGS='--tenants 100000')
+large-recovery: ## Count the lists that a dropped connection costs (TENANTS=100000)
 	@$(MAKE) recovery \
-	  ARGS='--tenants 10000 --writes 0 --reads 100 --faults redis-kill-pubsub $(ARGS)'
+	  ARGS='--tenants $(or $(TENANTS),10000) --writes 0 --reads 100 --faults redis-kill-pubsub $(ARGS)'
 
 .PHONY: origin-trials
 origin-trials: build ## Run recovery and bad-day briefly, on a machine with spare time
@@ -519,7 +522,7 @@ tenants: build ## Measure a node with 100,000 tenants beside one with a tenth (T
 .PHONY: eviction
 eviction: ## Compare hit ratios with other policies, for docs/performance.md (TRACES=DIR)
 	@[[ $(DOCS) -ef docs ]] || install -D -m 644 docs/performance.md $(DOCS)/performance.md
-	cd cmd/tenantry/measure/eviction && go run . -page '$(abspath $(DOCS))/performance.md' \
+	cd cmd/tenantry/measure/eviction && go run . $(ARGS) -page '$(abspath $(DOCS))/performance.md' \
 		-plot '$(abspath $(DOCS))/eviction.svg' \
 		'$(if $(filter-out /%,$(firstword $(TRACES))),$(CURDIR)/)$(TRACES)'
 
@@ -527,4 +530,4 @@ eviction: ## Compare hit ratios with other policies, for docs/performance.md (TR
 console-cost: build ## Measure the CPU time and memory that open pages cost a node
 	@bash .ci/prepare-tests chromium
 	@bash rpc/console/build
-	@cd rpc/console && node test/cost.mjs
+	@cd rpc/console && node test/cost.mjs $(ARGS)
