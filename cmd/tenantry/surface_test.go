@@ -74,8 +74,7 @@ func TestSurfaceConfiguration(t *testing.T) {
 }
 
 // TestSurfaceNode brings two nodes through reads, events, faults, and a drain. It compares the
-// JSON of the commands, the reasons of /readyz, and the metrics with their label values. It is
-// not parallel, because a starved node has one more reason: weak proofs.
+// JSON of the commands, the reasons of /readyz, and the metrics with their label values.
 func TestSurfaceNode(t *testing.T) {
 	s := newSurfaceCluster(t)
 	s.readings()
