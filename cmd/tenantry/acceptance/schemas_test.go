@@ -48,8 +48,8 @@ func TestSchemas(t *testing.T) {
 		{"django", "1", "7", "delete from orgs_membership_groups"},
 	} {
 		t.Run(s.name, func(t *testing.T) {
-			t.Setenv("TENANTRY_TELEMETRY_AUDIT_PER_SECOND", "0") // it would mend a wrong entry
 			d := newSchemaDatabase(t, s.name)
+			d.Env = append(d.Env, "TENANTRY_TELEMETRY_AUDIT_PER_SECOND=0") // it would mend a wrong entry
 			queries := strings.Count(d.Config, "query:") + strings.Count(d.Config, "\n          ")
 			if lines := strings.Count(d.Config, "\n") - queries; lines > 15 {
 				t.Errorf("%d lines besides the queries", lines)

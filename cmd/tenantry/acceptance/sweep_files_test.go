@@ -3,7 +3,6 @@ package acceptance
 import (
 	"io"
 	"net/http"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,15 +29,6 @@ func TestSweep(t *testing.T) {
 	run("gateway", sweepGateway)
 }
 
-// ownEnv collects variables for the processes of a parallel test, which must not set any.
-type ownEnv struct {
-	testing.TB
-
-	env []string
-}
-
-func (o *ownEnv) Setenv(name, value string) { o.env = append(o.env, name+"="+value) }
-
 // sweepRows extend the guide's rows. The subscription of 2 has ended, and 3 has no credits.
 const sweepRows = `insert into orgs values (2, 100), (3, 0);
 	insert into members (org, user_id, role)
@@ -49,28 +39,12 @@ const sweepRows = `insert into orgs values (2, 100), (3, 0);
 func onDatabase(t *testing.T, file, sql string) sweep {
 	schema := nodetest.ManualBlock(t, "postgres.md", "-- schema.sql") +
 		nodetest.ManualBlock(t, "postgres.md", "-- more.sql")
-	own := &ownEnv{TB: t}
-	d := nodetest.NewDatabase(own, schema+sweepRows+sql, file)
-	postgres := func(command, config string) string {
-		c := nodetest.Command(t, "postgres", command, nodetest.WriteFile(t, "tenantry.yaml", config))
-		c.Env = append(c.Env, own.env...)
-		c.Stderr = new(strings.Builder)
-		out, err := c.Output()
-		if err != nil {
-			t.Fatalf("postgres %s: %v\n%s%s\n%s", command, err, out, c.Stderr, config)
-		}
-		return string(out)
-	}
-	derived := postgres("tables", file)
-	psql := exec.Command(d.Server.Program("psql"), "-X", "-v", "ON_ERROR_STOP=1",
-		d.Server.URL("postgres", "postgres"))
-	psql.Stdin = strings.NewReader(postgres("migration", derived))
-	if out, err := psql.CombinedOutput(); err != nil {
-		t.Fatalf("psql: %v\n%s", err, out)
-	}
+	d := nodetest.NewDatabase(t, schema+sweepRows+sql, file)
+	d.Derive()
+	d.Migrate()
 	return sweep{
-		files: map[string]string{"tenantry.yaml": derived},
-		env:   own.env,
+		files: map[string]string{"tenantry.yaml": d.Config},
+		env:   d.Env,
 		yes:   may("1", "eve", "docs.write"),
 		nos:   []probe{may("1", "bob", "docs.write"), may("1", "stranger", "docs.read")},
 	}

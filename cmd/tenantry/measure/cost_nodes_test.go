@@ -28,7 +28,7 @@ type costServers struct {
 func startCostNodes(b *testing.B, side string, c *costCase) costServers {
 	d := newGuideDatabase(b, c.tenants, c.members)
 	s := costServers{b: b, database: d}
-	rig := nodetest.Rig{Binary: nodetest.Binary(b)}
+	rig := nodetest.Rig{Binary: nodetest.Binary(b), Env: d.Env}
 	switch side {
 	case previousSide:
 		rig.Binary = thisTree + "/bin/tenantry-previous" // from "make bench"
@@ -59,6 +59,7 @@ func (s *costServers) install(binary string) string {
 	run := func(command, config string) string {
 		file := nodetest.WriteFile(s.b, "tenantry.yaml", config)
 		c := exec.Command(binary, "postgres", command, file)
+		c.Env = append(c.Environ(), s.database.Env...)
 		c.Stderr = new(strings.Builder)
 		out, err := c.Output()
 		if err != nil {

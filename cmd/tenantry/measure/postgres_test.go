@@ -141,8 +141,7 @@ func BenchmarkIdleDatabase(b *testing.B) {
 		b.Run(poll, func(b *testing.B) {
 			d := newCRMDatabase(b, 10, 10)
 			proxy, url := nodetest.StartAnswerProxy(b, d.Server, "postgres")
-			b.Setenv("TENANTRY_ORIGIN_POSTGRES_URL", url)
-			b.Setenv("TENANTRY_ORIGIN_POSTGRES_POLL", poll)
+			d.Env = append(d.Env, "TENANTRY_ORIGIN_POSTGRES_URL="+url, "TENANTRY_ORIGIN_POSTGRES_POLL="+poll)
 			d.StartNodes(1)
 			var cores, gigabytes []float64
 			for b.Loop() {

@@ -136,12 +136,15 @@ func startRails(b *testing.B, hasNodes bool) *railsSystem {
 		return s
 	}
 	const file = railsExample + "/tenantry.yaml"
-	runIn(b, ".", nodetest.Binary(b), "postgres", "apply", file, "--database", owner)
+	out, err := d.Command("postgres", "apply", file, "--database", owner).CombinedOutput()
+	if err != nil {
+		b.Fatalf("postgres apply: %v\n%s", err, out)
+	}
 	config, err := os.ReadFile(file)
 	if err != nil {
 		b.Fatal(err)
 	}
-	rig := nodetest.Rig{Config: string(config)}
+	rig := nodetest.Rig{Config: string(config), Env: d.Env}
 	for _, n := range rig.StartReplicas(b, railsProcesses) {
 		nodetest.Until(b, n.Name+" has a proof", func() bool {
 			return n.MetricOrZero("tenantry_outbox_proven") == 1

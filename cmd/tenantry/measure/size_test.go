@@ -24,7 +24,7 @@ const sizedCallers = 16
 
 func sizedTenants() int { return testsize.Choose(20, 200) }
 
-// float64(sizedCalls()) returns the number of reads or events in a round.
+// sizedCalls returns the number of reads or events in a round.
 func sizedCalls() int { return testsize.Choose(400, 8000) }
 
 // BenchmarkSize measures the CPU time and the memory of Redis that the formulas of "tenantry size"

@@ -78,7 +78,7 @@ func BenchmarkWrongKeys(b *testing.B) {
 		{"overload", 1, 5000, readKeysByLibrary(true)},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			nodes := nodetest.Rig{Config: d.Config}.StartCluster(b, c.nodes)
+			nodes := nodetest.Rig{Config: d.Config, Env: d.Env}.StartCluster(b, c.nodes)
 			d.floodKeys(b, nodes, c.connect(b, farthestNode(b, nodes)), c.callers)
 		})
 	}

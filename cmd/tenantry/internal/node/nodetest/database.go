@@ -37,7 +37,8 @@ type Database struct {
 	Server *postgrestest.Server
 	Redis  *redistest.Server // of the nodes; default: a new one
 	Config string
-	Owner  string // runs the migration; default: a superuser
+	Owner  string   // runs the migration; default: a superuser
+	Env    []string // of the nodes and commands; it leads them to the server
 }
 
 // NewDatabase starts a server with a schema, and the role of the nodes.
@@ -50,8 +51,10 @@ func NewDatabase(b testing.TB, schema, config string, settings ...string) *Datab
 	}
 	b.Cleanup(d.Close)
 	d.MustExec("create role tenantry login password '" + postgrestest.Password + "';" + schema)
-	b.Setenv("TENANTRY_ORIGIN_POSTGRES_URL", d.Server.URL("tenantry", "postgres"))
-	b.Setenv("TENANTRY_ORIGIN_POSTGRES_PASSWORD", postgrestest.Password)
+	d.Env = []string{
+		"TENANTRY_ORIGIN_POSTGRES_URL=" + d.Server.URL("tenantry", "postgres"),
+		"TENANTRY_ORIGIN_POSTGRES_PASSWORD=" + postgrestest.Password,
+	}
 	return d
 }
 
@@ -72,16 +75,33 @@ func (d *Database) MustExec(sql string, args ...any) {
 	}
 }
 
+// Command is [Command] with the variables of this database.
+func (d *Database) Command(args ...string) *exec.Cmd {
+	c := Command(d.TB, args...)
+	c.Env = append(c.Env, d.Env...)
+	return c
+}
+
+// output returns the output of a subcommand of "postgres" for the configuration.
+func (d *Database) output(command string) string {
+	c := d.Command("postgres", command, WriteFile(d.TB, "tenantry.yaml", d.Config))
+	c.Stderr = new(strings.Builder)
+	out, err := c.Output()
+	if err != nil {
+		d.TB.Fatalf("postgres %s: %v\n%s%s\n%s", command, err, out, c.Stderr, d.Config)
+	}
+	return string(out)
+}
+
+// Derive adds the tables to the configuration.
+func (d *Database) Derive() { d.Config = d.output("tables") }
+
 // Migrate applies the migration that the binary prints for the configuration.
 func (d *Database) Migrate() {
-	file := WriteFile(d.TB, "tenantry.yaml", d.Config)
-	sql, err := Command(d.TB, "postgres", "migration", file).Output()
-	if err != nil {
-		d.TB.Fatal(err)
-	}
+	sql := d.output("migration")
 	psql := exec.Command(d.Server.Program("psql"), "-X", "-v", "ON_ERROR_STOP=1",
 		d.Server.URL("postgres", "postgres"))
-	psql.Stdin = strings.NewReader("set role " + cmp.Or(d.Owner, "postgres") + ";\n" + string(sql))
+	psql.Stdin = strings.NewReader("set role " + cmp.Or(d.Owner, "postgres") + ";\n" + sql)
 	if out, err := psql.CombinedOutput(); err != nil {
 		d.TB.Fatalf("%v\n%s", err, out)
 	}
@@ -90,7 +110,7 @@ func (d *Database) Migrate() {
 // StartNodes migrates, and starts nodes that have a proof.
 func (d *Database) StartNodes(size int) Cluster {
 	d.Migrate()
-	nodes := Rig{Redis: d.Redis, Config: d.Config}.StartCluster(d.TB, size)
+	nodes := Rig{Redis: d.Redis, Config: d.Config, Env: d.Env}.StartCluster(d.TB, size)
 	for _, n := range nodes {
 		Until(d.TB, "the node has a proof", func() bool {
 			return n.MetricOrZero("tenantry_outbox_proven") == 1
@@ -101,22 +121,15 @@ func (d *Database) StartNodes(size int) Cluster {
 
 // StartDerived derives the tables, starts nodes, and expects a check without any finding.
 func (d *Database) StartDerived(size int) Cluster {
-	file := WriteFile(d.TB, "tenantry.yaml", d.Config)
-	tables := Command(d.TB, "postgres", "tables", file)
-	tables.Stderr = new(strings.Builder)
-	out, err := tables.Output()
-	if err != nil {
-		d.TB.Fatalf("postgres tables: %v\n%s", err, tables.Stderr)
-	}
-	d.Config = string(out)
+	d.Derive()
 	d.TB.Cleanup(func() {
 		if d.TB.Failed() {
 			d.TB.Log(d.Config)
 		}
 	})
 	nodes := d.StartNodes(size)
-	file = nodes[0].ConfigFile
-	out, err = Command(d.TB, "postgres", "check", file).CombinedOutput()
+	file := nodes[0].ConfigFile
+	out, err := d.Command("postgres", "check", file).CombinedOutput()
 	if err != nil || string(out) != file+": the database fits the kinds\n" {
 		d.TB.Errorf("postgres check: %v\n%s", err, out)
 	}

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -22,6 +23,7 @@ type Rig struct {
 	Redis  *redistest.Server // default: a new one
 	Origin string            // URL
 	Config string            // YAML with the other keys
+	Env    []string          // more variables
 	Files  int               // that a node may open; default: the limit of this process
 }
 
@@ -100,7 +102,7 @@ func (r Rig) Serve(tb testing.TB, name string, env ...string) *Process {
 		"TENANTRY_LISTEN_RPC=" + rpc, "TENANTRY_LISTEN_ADMIN=" + admin, "TENANTRY_LISTEN_RESP=" + resp,
 		"TENANTRY_TELEMETRY_LOG_LEVEL=warn", "TENANTRY_TELEMETRY_PPROF=true",
 	}
-	n := Spawn(tb, append(own, env...), command...)
+	n := Spawn(tb, slices.Concat(own, r.Env, env), command...)
 	n.URL, n.Admin, n.RESP = "http://"+rpc, "http://"+admin, resp
 	n.Name, n.ConfigFile = name, configFile
 	n.Client = NewClient(tb, client.Config{Nodes: []string{n.URL}})
