@@ -62,6 +62,7 @@ POSTGRES := $(firstword $(wildcard /usr/lib/postgresql/*/bin/initdb) initdb):pos
 POOLERS := /usr/sbin/pgbouncer:pgbouncer /usr/sbin/pgpool:pgpool2
 NGINX := $(firstword $(wildcard /usr/sbin/nginx) nginx):nginx
 HAPROXY := /usr/sbin/haproxy:haproxy
+DJANGO := $(foreach m,django psycopg2 redis,/usr/lib/python3/dist-packages/$(m):python3-$(m))
 RAILS := $(foreach g,railties activerecord pg redis,/usr/share/doc/ruby-$(g):ruby-$(g))
 # "go tool" ignores the build flags in GOFLAGS, so it would compile the standard library again.
 GOLANGCI_LINT := go run -modfile=.ci/tools/golangci.mod \
@@ -212,6 +213,16 @@ lint-release: ## Compare the Go API with OLDEST, and vet the code that the linte
 	go vet ./...
 	bash .ci/check-api $(OLDEST)
 
+.PHONY: lint-hono
+lint-hono: ## Check the style and the types of the example on Hono
+	@cd deploy/examples/hono; source ../servers; build
+
+.PHONY: lint-python
+lint-python: ## Check the example on Django with flake8 and mypy
+	@bash .ci/prepare-tests /usr/bin/flake8:flake8 /usr/bin/mypy:mypy \
+	  /usr/lib/python3/dist-packages/redis-stubs:python3-typeshed $(DJANGO)
+	cd deploy/examples/django && /usr/bin/flake8 && /usr/bin/mypy
+
 .PHONY: lint-ruby
 lint-ruby: ## Check all Ruby with RuboCop
 	@bash .ci/prepare-tests /usr/bin/rubocop:rubocop
@@ -272,11 +283,8 @@ example: build ## Run a service on Express and PostgreSQL behind a node (ARGS=--
 	@bash deploy/examples/express/run $(ARGS)
 
 .PHONY: django
-django: ## Check the example on Django, and run its tests twice against tenantry dev
-	@bash .ci/prepare-tests $(POSTGRES) /usr/bin/flake8:flake8 /usr/bin/mypy:mypy \
-	  /usr/lib/python3/dist-packages/redis-stubs:python3-typeshed \
-	  $(foreach m,django psycopg2 redis,/usr/lib/python3/dist-packages/$(m):python3-$(m))
-	cd deploy/examples/django && /usr/bin/flake8 && /usr/bin/mypy
+django: lint-python ## Run the tests of the example on Django twice against tenantry dev
+	@bash .ci/prepare-tests $(POSTGRES) $(DJANGO)
 	DJANGO_PYTHON=/usr/bin/python3 REQUIRE_POSTGRES=1 \
 	  $(GO_TEST) -count 1 -v -run '^TestDjango$$' ./cmd/tenantry
 
