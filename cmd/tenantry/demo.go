@@ -152,7 +152,8 @@ See which nodes own the tenant, and read with a Redis client:
   {tenantry} ring 123 --server http://localhost:{first}
   redis-cli -p {resp} get 123:role:sales-manager
 
-console  http://localhost:{admin}/ (also /readyz and /metrics)
+console  http://localhost:{admin}/
+health   http://localhost:{admin}/readyz and /metrics
 nodes    {nodes}
 origin   http://localhost:{origin}/, which publishes to Redis at localhost:{redis}
 tenants  {tenants}
