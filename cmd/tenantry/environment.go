@@ -7,8 +7,8 @@ import (
 
 // environment connects a command to the variables and signals of its process.
 //
-// Variables that others define always come from the process: those of the Go runtime, libpq,
-// OpenTelemetry, and HTTP proxies, and PATH.
+// The process itself always supplies PATH, and the variables of the Go runtime, libpq,
+// OpenTelemetry, and HTTP proxies.
 type environment struct {
 	variables []string // as from [os.Environ]
 	// catchHangups returns the channel for SIGHUP. Until a command calls it, SIGHUP ends the process.

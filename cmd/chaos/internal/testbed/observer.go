@@ -10,7 +10,7 @@ func (c *Cluster) expectSubscribers() {
 	c.log.ExpectSubscribers(func() int { return max(1, min(DefaultReplicas, len(c.Running()))) })
 }
 
-// observer records the subscriptions that pass a proxy as those of a node.
+// observer records a proxy's subscriptions under a node's number.
 func (c *Cluster) observer(node uint8) proxy.Observer {
 	return func(tenant string) func(bool) { return c.log.Subscribed(node, tenant) }
 }

@@ -83,8 +83,7 @@ func (p *Process) AwaitReady() {
 	Until(p.TB, p.Name+" is ready", func() bool { return Answers(p.Admin + "/readyz") })
 }
 
-// Serve starts a node with more variables, which name its bus, or replace those of the rig. It does
-// not wait.
+// Serve starts a node and does not wait. The variables name its bus, and override the rig's.
 func (r Rig) Serve(tb testing.TB, name string, env ...string) *Process {
 	tb.Helper()
 	if r.Binary == "" {
