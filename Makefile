@@ -256,10 +256,8 @@ postgres-guide: build ## Follow the README's set-up, docs/postgres.md, and the r
 
 .PHONY: guest
 guest: build ## Compare an application's database with and without Tenantry (SIZE= for the full size)
-	@bash .ci/prepare-tests node:nodejs npm $(POSTGRES)
-	@# npm writes the inner lockfile last, so a newer one proves a complete installation.
-	@cd cmd/tenantry/acceptance/knex && \
-	  { [[ node_modules/.package-lock.json -nt package-lock.json ]] || npm ci; }
+	@bash .ci/prepare-tests $(POSTGRES)
+	@bash .ci/npm-install cmd/tenantry/acceptance/knex
 	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
 	  $(GO_TEST) $(SIZE) -count 1 -run '^TestGuest' ./cmd/tenantry/acceptance
 
