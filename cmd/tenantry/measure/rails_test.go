@@ -114,6 +114,7 @@ func railsRequests(random *rand.Rand, rate, writes int) (all [railsProcesses][]r
 
 // railsSystem is the application with its database, and perhaps a replica for each process.
 type railsSystem struct {
+	owner      string // URL of the database
 	postmaster *nodetest.Process
 	processes  nodetest.Cluster // Ruby and the nodes
 	inputs     []*json.Encoder
@@ -122,12 +123,12 @@ type railsSystem struct {
 
 func startRails(b *testing.B, hasNodes bool) *railsSystem {
 	d := &appDatabase{Database: nodetest.NewDatabase(b, "", "")}
-	s := &railsSystem{postmaster: d.postmaster()}
 	owner := d.Server.URL("postgres", "postgres")
-	b.Setenv("RAILS_ENV", "production")
-	b.Setenv("SECRET_KEY_BASE", "unused")
-	b.Setenv("DATABASE_URL", owner)
-	runIn(b, railsExample, "/usr/bin/ruby", "bin/rails", "runner", "db/schema.rb")
+	d.Env = append(d.Env, "DATABASE_URL="+owner) // the example's file names it
+	s := &railsSystem{owner: owner, postmaster: d.postmaster()}
+	if out, err := s.runner(b, "db/schema.rb").CombinedOutput(); err != nil {
+		b.Fatalf("db/schema.rb: %v\n%s", err, out)
+	}
 	d.MustExec(fmt.Sprintf(railsRows, railsTenants(), railsMembers))
 	if !hasNodes {
 		for range railsProcesses {
@@ -155,11 +156,18 @@ func startRails(b *testing.B, hasNodes bool) *railsSystem {
 	return s
 }
 
-func (s *railsSystem) startRuby(b *testing.B, env ...string) {
-	c := exec.CommandContext(b.Context(), "/usr/bin/ruby", "bin/rails", "runner",
-		"../../../cmd/tenantry/measure/rails/turns.rb")
+// runner prepares a run of a script inside the application.
+func (s *railsSystem) runner(b *testing.B, script string) *exec.Cmd {
+	c := exec.CommandContext(b.Context(), "/usr/bin/ruby", "bin/rails", "runner", script)
 	c.Dir = railsExample
-	c.Env = append(os.Environ(), env...)
+	c.Env = append(c.Environ(),
+		"RAILS_ENV=production", "SECRET_KEY_BASE=unused", "DATABASE_URL="+s.owner)
+	return c
+}
+
+func (s *railsSystem) startRuby(b *testing.B, env ...string) {
+	c := s.runner(b, "../../../cmd/tenantry/measure/rails/turns.rb")
+	c.Env = append(c.Env, env...)
 	c.Stderr = os.Stderr
 	input, err := c.StdinPipe()
 	if err != nil {
