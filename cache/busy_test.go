@@ -179,6 +179,11 @@ func TestEventsNeverPutOffACheck(t *testing.T) {
 		invalidates := rapid.Bool().Draw(r, "an event without a value precedes each")
 		follows := rapid.Bool().Draw(r, "has a leader")
 		grantsAccess := scale > 0 || rapid.Bool().Draw(r, "grants access")
+		if invalidates {
+			// No check is then due at the instant of two events, where it could run between them.
+			// TestCheckBetweenTwoEventsEndsADispute has that case.
+			interval += time.Nanosecond
+		}
 		inRapidBubble(t, func(t *testing.T) {
 			f := newFixture(t, func(c *Config) { c.Kinds[0].CheckEvents = grantsAccess })
 			if follows {
@@ -204,6 +209,26 @@ func TestEventsNeverPutOffACheck(t *testing.T) {
 				f.pass(370 * time.Millisecond)
 			}
 		})
+	})
+}
+
+// The origin cannot contradict an event without a value or a version. So the next value starts
+// outside of a dispute, and needs its own check.
+func TestCheckBetweenTwoEventsEndsADispute(t *testing.T) {
+	withOld(t, checkingEvents, func(f *fixture) {
+		f.load()
+		f.set("k", "granted", 0)
+		f.pass(time.Second)
+		f.wantSides(f.cost, "granted provisional event / old")
+
+		f.invalidate(f.cost, "k", 0)
+		f.pass(time.Second)
+		f.wantSides(f.cost, "old fresh memory")
+
+		f.set("k", "granted", 0)
+		f.wantSides(f.cost, "granted provisional event")
+		f.pass(f.cost.ConfirmAfter)
+		f.wantSides(f.cost, "granted provisional event / old")
 	})
 }
 
