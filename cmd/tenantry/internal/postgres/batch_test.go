@@ -97,13 +97,23 @@ func TestBatchEqualsSingleReads(t *testing.T) {
 	const pairs = "select a.%[1]s as tenant, b.%[2]s as key, b.i from typed a, typed b"
 	form := rapid.SampledFrom([]string{
 		pairs, pairs + " union all " + pairs + " where b.i = 2", pairs + " order by a.i, b.i limit 20",
-		"select tenant, key, sum(i) from (" + pairs + ") p group by 1, 2",
-		"select distinct on (tenant, key) * from (" + pairs + ") p order by 1, 2, 3",
+		"select tenant, key, sum(i) from (" + pairs + "%[3]s) p group by 1, 2",
+		"select distinct on (tenant, key) * from (" + pairs + "%[3]s) p order by 1, 2, 3",
 	})
 	rapid.Check(t, func(r *rapid.T) {
 		h.DB.TenantCase = spelling.Draw(r, "tenants")
 		keyCase := spelling.Draw(r, "keys")
-		query := fmt.Sprintf(form.Draw(r, "form"), column.Draw(r, "tenant"), column.Draw(r, "key"))
+		format := form.Draw(r, "form")
+		tenantColumn := column.Draw(r, "tenant")
+		keyColumn := column.Draw(r, "key")
+		// A group of equal citext values may get any of their spellings, depending on the plan. If
+		// the spelling counts, such a query has one right result only without the row of Ann.
+		var filter string
+		if (tenantColumn == "ci" && h.DB.TenantCase == "exact") ||
+			(keyColumn == "ci" && keyCase == "exact") {
+			filter = " where a.i <> 2 and b.i <> 2"
+		}
+		query := fmt.Sprintf(format, tenantColumn, keyColumn, filter)
 		b := newBatches(t, h.DB, query, "key_case: "+string(keyCase))
 		var items, lists []string
 		for _, tenant := range rapid.SliceOfN(name, 4, 20).Draw(r, "names") {
