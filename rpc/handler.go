@@ -129,6 +129,9 @@ type Config struct {
 	// TenantOriginConcurrency returns how many reads of a tenant may be at the origin at once. The
 	// tenant's batches keep few more than that waiting. Default: each batch keeps 32 waiting.
 	TenantOriginConcurrency func(tenant string) int
+	// If that function returns 0, a tenant has TenantOriginShare reads, and may borrow up to half of
+	// OriginConcurrency. Default: one read.
+	TenantOriginShare, OriginConcurrency int
 	// ResponseBytes returns the largest size of the values in all responses that clients have not read
 	// yet. A tenant may use half of it. Default: no limit.
 	ResponseBytes func() int64
@@ -246,8 +249,10 @@ func NewHandler(cfg Config) *Handler {
 	node := dispatch.Adapt(cfg.Node)
 	d := dispatch.New(dispatch.Config{
 		Node: node, Peers: cfg.Peers, Name: cfg.Name, Epoch: cfg.Epoch, Settings: cfg.settings,
-		Bound: cfg.Bound, Rates: rates, OriginConcurrency: cfg.TenantOriginConcurrency,
-		Registerer: cfg.Registerer,
+		Bound: cfg.Bound, Rates: rates, Registerer: cfg.Registerer,
+		Origin: limit.Origin{
+			Limit: cfg.TenantOriginConcurrency, Share: cfg.TenantOriginShare, Slots: cfg.OriginConcurrency,
+		},
 	})
 	forLibraries := d
 	if cfg.Auditor != nil {

@@ -92,15 +92,17 @@ func (r *Reader) createGuards(logger *slog.Logger, reg prometheus.Registerer) (e
 	cfg := &r.cfg
 	service := guard.Config{
 		Timeout: cfg.Timeout, Retries: cfg.Retries, Concurrency: cfg.Concurrency,
-		TenantConcurrency: cfg.TenantConcurrency, MaxWaiting: cfg.MaxWaiting,
+		TenantConcurrency: cfg.TenantConcurrency, TenantShare: TenantShare, MaxWaiting: cfg.MaxWaiting,
 		MaxTenantWaiting: cfg.MaxTenantWaiting, TenantRefused: cfg.TenantRefused,
 		StreamWaits: r.backlog.wake, Exemplar: cfg.Exemplar, Faults: cfg.Faults, Random: cfg.Random,
 		NoBreakers: cfg.NoBreakers,
 	}
 	database := service
 	database.Concurrency = cfg.Connections
+	half := (cfg.Connections + 1) / 2
+	database.TenantShare = min(TenantShare, half)
 	database.TenantConcurrency = func(tenant string) int {
-		return min(cfg.TenantConcurrency(tenant), (cfg.Connections+1)/2)
+		return min(cfg.TenantConcurrency(tenant), half)
 	}
 	first := service
 	if cfg.URL == "" {
@@ -248,9 +250,10 @@ type Config struct {
 	// evidently full. Each read may hold MaxBytes in memory. As many passthroughs are allowed in
 	// addition, so that they delay no read. Default 64.
 	Concurrency int
-	// TenantConcurrency returns a tenant's limit of reads in flight, at least 1. The same limit
-	// applies to the tenant's passthroughs. It is called for each read. The limit should be well below
-	// Concurrency, since a tenant whose paths hang occupies that many slots. Default 8.
+	// TenantConcurrency returns a tenant's limit of reads in flight. The same limit applies to the
+	// tenant's passthroughs. It is called for each read. The limit should be well below Concurrency,
+	// since a tenant whose paths hang occupies that many slots. The default of 0 allows [TenantShare]
+	// reads, and more for callers while the origin answers them and half of all slots are free.
 	TenantConcurrency func(tenant string) int
 	// MaxWaiting limits the reads of callers that wait for a slot. As many background reads may wait
 	// in addition. Further reads fail at once. Default 64 × Concurrency.
@@ -278,6 +281,10 @@ type Config struct {
 	NoBreakers bool
 }
 
+// TenantShare is the number of reads in flight that a tenant without a limit can count on; see
+// [Config.TenantConcurrency].
+const TenantShare = 8
+
 func (c Config) withDefaults() Config {
 	c.Timeout = cmp.Or(c.Timeout, 2*time.Second)
 	c.ListTimeout = cmp.Or(c.ListTimeout, 60*time.Second)
@@ -287,7 +294,7 @@ func (c Config) withDefaults() Config {
 	c.Retries = cmp.Or(c.Retries, 2)
 	c.Concurrency = cmp.Or(c.Concurrency, 64)
 	if c.TenantConcurrency == nil {
-		c.TenantConcurrency = func(string) int { return 8 }
+		c.TenantConcurrency = func(string) int { return 0 }
 	}
 	c.MaxWaiting = cmp.Or(c.MaxWaiting, 64*c.Concurrency)
 	c.MaxTenantWaiting = cmp.Or(c.MaxTenantWaiting, max(c.MaxWaiting/2, 1))

@@ -29,9 +29,9 @@ type Config struct {
 	Bound time.Duration
 	// Rates limits the requests of tenants. Default: no limits.
 	Rates *limit.Rates
-	// OriginConcurrency bounds the batches of a tenant; see [limit.NewBatches]. Default: no bound.
-	OriginConcurrency func(tenant string) int
-	Registerer        prometheus.Registerer
+	// Origin bounds the batches of a tenant. Default: no bound.
+	Origin     limit.Origin
+	Registerer prometheus.Registerer
 }
 
 // Dispatcher serves the reads of callers. It admits them, bounds their memory, counts their
@@ -68,8 +68,8 @@ func New(cfg Config) *Dispatcher {
 	if cfg.Peers != nil {
 		d.finder.peers, d.watches.peers = cfg.Peers, cfg.Peers
 	}
-	if cfg.OriginConcurrency != nil {
-		d.batches = limit.NewBatches(cfg.OriginConcurrency)
+	if cfg.Origin.Limit != nil {
+		d.batches = limit.NewBatches(cfg.Origin)
 	}
 	return d
 }

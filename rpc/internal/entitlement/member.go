@@ -111,7 +111,7 @@ type absence struct {
 
 func newStrangers() *strangers {
 	return &strangers{
-		turns:  limit.NewBatches(func(string) int { return strangerSlots }),
+		turns:  limit.NewBatches(limit.Origin{Limit: func(string) int { return strangerSlots }}),
 		absent: make(map[request.Key]absence),
 	}
 }

@@ -1,33 +1,51 @@
 package limit
 
 import (
+	"cmp"
 	"context"
 	"sync"
-
-	"golang.org/x/sync/semaphore"
 )
 
 // Batches bounds the reads of all batches of a tenant that wait for the origin. Without it, they
 // fill the origin's queue, run out of time there, and delay the tenant's single reads. Here they
 // wait until their call ends.
 type Batches struct {
-	concurrency func(tenant string) int
+	origin Origin
+	spare  places // shared by the tenants without a limit; nil: none
 
 	mu      sync.Mutex
 	tenants map[string]*batchReads // only those with reads
 }
 
+// places has an element for each place in use.
+type places chan struct{}
+
 // batchReads is the room of one tenant.
 type batchReads struct {
-	room  *semaphore.Weighted
-	users int // reads that hold room or wait for it
+	own   places
+	spare places // nil if the tenant has a limit
+	users int    // reads that hold room or wait for it
 }
 
-// NewBatches returns a bound. Concurrency returns how many reads of a tenant may be at the origin
-// at once. A change applies after the tenant's batches have ended.
-func NewBatches(concurrency func(tenant string) int) *Batches {
-	return &Batches{concurrency: concurrency, tenants: make(map[string]*batchReads)}
+// Origin says how many reads may be at the origin at once.
+type Origin struct {
+	// Limit returns the number for a tenant. A change applies after the tenant's batches have ended.
+	Limit func(tenant string) int
+	// A tenant with a limit of 0 has Share reads, and may borrow up to half of all Slots.
+	Share, Slots int
 }
+
+// NewBatches returns a bound.
+func NewBatches(o Origin) *Batches {
+	b := &Batches{origin: o, tenants: make(map[string]*batchReads)}
+	if spare := o.Slots/2 - roomFor(o.Share); spare > 0 {
+		b.spare = make(places, spare)
+	}
+	return b
+}
+
+// roomFor adds half to a tenant's slots. That keeps them busy while reads travel between nodes.
+func roomFor(slots int) int { return slots + (slots+1)/2 }
 
 // Batch is the place of one batch in the line. Batches take turns, so a small one does not wait for
 // the end of a large one.
@@ -44,39 +62,52 @@ func (b *Batches) Begin() *Batch {
 // Enter waits until one more read of the batch may wait for the origin. Call leave after the read.
 // It fails only if ctx ends.
 func (b *Batch) Enter(ctx context.Context, tenant string) (leave func(), err error) {
-	reads := b.batches.join(tenant)
-	if !reads.room.TryAcquire(1) {
-		if err := b.wait(ctx, reads); err != nil {
-			b.batches.part(tenant)
-			return nil, err
-		}
+	entered, err := b.wait(ctx, b.batches.join(tenant))
+	if err != nil {
+		b.batches.part(tenant)
+		return nil, err
 	}
 	return func() {
-		reads.room.Release(1)
+		<-entered
 		b.batches.part(tenant)
 	}, nil
 }
 
-func (b *Batch) wait(ctx context.Context, reads *batchReads) error {
+// wait takes a place, and returns where.
+func (b *Batch) wait(ctx context.Context, reads *batchReads) (places, error) {
+	select {
+	case reads.own <- struct{}{}:
+		return reads.own, nil
+	default:
+	}
 	select {
 	case b.first <- struct{}{}:
 	case <-ctx.Done():
-		return ctx.Err()
+		return nil, ctx.Err()
 	}
 	defer func() { <-b.first }()
-	return reads.room.Acquire(ctx, 1)
+	select {
+	case reads.own <- struct{}{}:
+		return reads.own, nil
+	case reads.spare <- struct{}{}:
+		return reads.spare, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 }
 
 func (b *Batches) join(tenant string) *batchReads {
-	// The half beyond the tenant's slots keeps them busy while other reads travel between nodes.
-	slots := max(b.concurrency(tenant), 1)
-	room := int64(slots + (slots+1)/2)
+	limit := b.origin.Limit(tenant)
+	slots := max(cmp.Or(limit, b.origin.Share), 1)
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	reads := b.tenants[tenant]
 	if reads == nil {
-		reads = &batchReads{room: semaphore.NewWeighted(room)}
+		reads = &batchReads{own: make(places, roomFor(slots))}
+		if limit == 0 {
+			reads.spare = b.spare
+		}
 		b.tenants[tenant] = reads
 	}
 	reads.users++

@@ -124,6 +124,7 @@ func (a *Admission) End(err error) {
 	if !g.cfg.NoBreakers {
 		wasOpen, isOpen = g.breakers.end(a.permit, a.read.Exchange.Progress(), a.breakerError(err))
 	}
+	a.ticket.wasAnswered = !isOriginFailure(err) && Outcome(err) != ReasonCanceled
 	// The breakers come first, since they may refuse the read that gets this slot.
 	a.queue.release(a.permit.route.Tenant, a.ticket, isOpen)
 	a.report(err)

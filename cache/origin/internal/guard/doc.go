@@ -13,6 +13,8 @@
 //     work that is nearly overdue, other background work, audits. Tenants take turns within a
 //     priority. Background work gets every tenth turn. Audits leave only while half of the slots
 //     are free.
+//   - A tenant with a limit never exceeds it. The callers of any other may borrow beyond its share,
+//     while half of the slots are free (loans.go).
 //   - A read has its full time-out when it leaves. Before that, the read of a caller waits for at
 //     most one time-out, and other reads until their context ends.
 //   - Later pages of a [List] are never refused.

@@ -19,7 +19,8 @@ type Config struct {
 	Timeout           time.Duration
 	Retries           int
 	Concurrency       int
-	TenantConcurrency func(tenant string) int
+	TenantConcurrency func(tenant string) int // 0: TenantShare, and loans
+	TenantShare       int
 	MaxWaiting        int
 	MaxTenantWaiting  int
 	TenantRefused     func(tenant string)

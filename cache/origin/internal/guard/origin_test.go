@@ -19,8 +19,9 @@ import (
 func testConfig() Config {
 	return Config{
 		Timeout: 2 * time.Second, Retries: 2, Concurrency: 64, MaxWaiting: 4096, MaxTenantWaiting: 2048,
-		TenantConcurrency: func(string) int { return 8 }, TenantRefused: func(string) {},
-		StreamWaits: func() {}, Faults: faults.New(),
+		TenantConcurrency: func(string) int { return 0 }, TenantShare: 8,
+		TenantRefused: func(string) {},
+		StreamWaits:   func() {}, Faults: faults.New(),
 	}
 }
 

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"container/list"
 	"sync"
 	"sync/atomic"
@@ -52,7 +53,8 @@ type lane struct {
 type tenantQueue struct {
 	name     string
 	limit    int
-	inFlight int
+	inFlight int // within the limit
+	loans    loans
 	lanes    [priorities]tenantLane
 }
 
@@ -84,7 +86,8 @@ func newQueue(cfg Config, onWait func()) *queue {
 }
 
 // enter adds a read, which may get its slot at once. From now on, limit is the maximum number of
-// the tenant's reads in flight. The error is errQueueFull or errTenantFull.
+// the tenant's reads in flight. With 0, it has the usual share, and may borrow. The error is
+// errQueueFull or errTenantFull.
 func (q *queue) enter(w *waiter, tenant string, limit int) (waits bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -96,7 +99,9 @@ func (q *queue) enter(w *waiter, tenant string, limit int) (waits bool, err erro
 		t = &tenantQueue{name: tenant}
 		q.tenants[tenant] = t
 	}
-	t.limit, w.tenant = limit, t
+	t.limit = cmp.Or(limit, q.cfg.TenantShare)
+	t.loans.areAllowed = limit == 0
+	w.tenant = t
 	q.push(w)
 	q.dispatch(t)
 	if w.place == nil {
@@ -194,7 +199,14 @@ func (q *queue) free(t *tenantQueue, of ticket) {
 	}
 	q.window.use(q.inFlight)
 	q.inFlight--
-	t.inFlight--
+	if of.isLoan {
+		t.loans.inFlight--
+	} else {
+		t.inFlight--
+	}
+	if of.wasAnswered {
+		t.loans.earn(q.cfg.Concurrency)
+	}
 	q.dispatch(t)
 }
 
@@ -202,6 +214,7 @@ func (q *queue) free(t *tenantQueue, of ticket) {
 func (q *queue) dispatch(t *tenantQueue) {
 	q.update(t)
 	q.admitAll()
+	q.lend(t)
 }
 
 // admitAll admits waiters as far as the limit and the pace allow it.
@@ -294,7 +307,7 @@ func (q *queue) fitsDue() bool {
 // isHalfFree reports whether optional work may leave.
 func (q *queue) isHalfFree() bool { return 2*q.inFlight < q.slots() && q.inFlight < q.window.size }
 
-// admit gives a slot to the tenant's first waiter in a lane.
+// admit gives a slot to the tenant's first waiter in a lane. Beyond its limit, the slot is a loan.
 func (q *queue) admit(t *tenantQueue, p demand.Priority) {
 	isBackground := p < demand.Item
 	if isBackground {
@@ -306,13 +319,20 @@ func (q *queue) admit(t *tenantQueue, p demand.Priority) {
 	w := t.lanes[p].waiters.Front().Value.(*waiter)
 	q.remove(w)
 	q.inFlight++
-	t.inFlight++
-	q.lanes[p].turns.MoveToBack(t.lanes[p].turn)
+	isLoan := t.inFlight >= t.limit
+	if isLoan {
+		t.loans.take()
+	} else {
+		t.inFlight++
+		q.lanes[p].turns.MoveToBack(t.lanes[p].turn)
+	}
 	q.update(t)
 	q.window.use(q.inFlight)
 	q.window.sent++
 	q.lanes[p].last = q.window.sent
-	w.ticket = ticket{number: q.window.sent, inFlight: q.inFlight, isBackground: isBackground}
+	w.ticket = ticket{
+		number: q.window.sent, inFlight: q.inFlight, isBackground: isBackground, isLoan: isLoan,
+	}
 	q.pace.send()
 	q.noteWait(w)
 	close(w.admitted)
@@ -338,7 +358,7 @@ func (q *queue) update(t *tenantQueue) {
 			own.turn = nil
 		}
 	}
-	if t.inFlight == 0 && waiting == 0 {
+	if t.inFlight == 0 && t.loans.inFlight == 0 && waiting == 0 {
 		delete(q.tenants, t.name)
 	}
 }

@@ -29,8 +29,11 @@ func (q *queue) check() error {
 	inFlight := 0
 	var waiting, ready, turns [priorities]int
 	for name, t := range q.tenants {
-		inFlight += t.inFlight
-		reads := t.inFlight
+		reads := t.inFlight + t.loans.inFlight
+		inFlight += reads
+		if t.loans.inFlight > 0 && (!t.loans.areAllowed || 2*reads > q.cfg.Concurrency+1) {
+			return fmt.Errorf("%s: %d loans among %d reads", name, t.loans.inFlight, reads)
+		}
 		for p := range priorities {
 			n := t.lanes[p].waiters.Len()
 			reads += n
@@ -65,8 +68,10 @@ func (q *queue) check() error {
 func TestQueueInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		tenantSlots := rapid.IntRange(1, 3).Draw(t, "tenant slots")
-		q := newTestQueue(rapid.IntRange(1, 4).Draw(t, "slots"), tenantSlots,
+		q := newTestQueue(rapid.IntRange(1, 12).Draw(t, "slots"), tenantSlots,
 			rapid.IntRange(1, 6).Draw(t, "max waiting"), rapid.IntRange(1, 4).Draw(t, "of a tenant"))
+		q.cfg.TenantShare = rapid.IntRange(1, 2).Draw(t, "share")
+		limits := map[string]int{"a": 0, "b": 0, "c": tenantSlots}
 		var reads []*waiter
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			p := demand.Priority(rapid.IntRange(0, int(demand.List)).Draw(t, "priority"))
@@ -75,7 +80,7 @@ func TestQueueInvariants(t *testing.T) {
 				w := &waiter{priority: p, resumes: rapid.Bool().Draw(t, "resumes")}
 				w.admitted = make(chan struct{})
 				tenant := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "tenant")
-				if _, err := q.enter(w, tenant, tenantSlots); err == nil {
+				if _, err := q.enter(w, tenant, limits[tenant]); err == nil {
 					reads = append(reads, w)
 				} else if w.resumes {
 					t.Fatalf("a later page was refused: %v", err)
@@ -83,6 +88,7 @@ func TestQueueInvariants(t *testing.T) {
 			} else if i := rapid.IntRange(0, len(reads)-1).Draw(t, "read"); step == 2 {
 				q.move(reads[i], p)
 			} else {
+				reads[i].ticket.wasAnswered = rapid.Bool().Draw(t, "answered")
 				q.cancel(reads[i])
 				reads = slices.Delete(reads, i, i+1)
 			}

@@ -14,6 +14,8 @@ type ticket struct {
 	number       uint64
 	inFlight     int  // including this read
 	isBackground bool // no caller waits for it
+	isLoan       bool // see [loans]
+	wasAnswered  bool // set at the end of the read
 }
 
 // sample is a response of the origin, or a time-out.

@@ -24,7 +24,7 @@ func (q *queue) acquire(ctx context.Context, tenant string, resumes bool) (ticke
 	d := demand.From(ctx)
 	priority, raised := d.Priority()
 	w := &waiter{priority: priority, resumes: resumes, admitted: make(chan struct{})}
-	waits, err := q.enter(w, tenant, max(q.cfg.TenantConcurrency(tenant), 1))
+	waits, err := q.enter(w, tenant, max(q.cfg.TenantConcurrency(tenant), 0))
 	if !waits {
 		return w.ticket, err
 	}

@@ -44,7 +44,8 @@ func of[T any](l *limits, tenant string, general T, own func(*config.Override) *
 	return general
 }
 
-// originConcurrency returns the maximum number of concurrent origin reads of a tenant.
+// originConcurrency returns the maximum number of concurrent origin reads of a tenant, or 0 if it
+// has no limit of its own.
 func (l *tenantLimits) originConcurrency(tenant string) int {
 	limits := l.current.Load()
 	return of(limits, tenant, limits.TenantOriginConcurrency,
