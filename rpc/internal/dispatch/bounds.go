@@ -1,7 +1,6 @@
 package dispatch
 
 import (
-	"errors"
 	"math"
 	"time"
 
@@ -10,7 +9,6 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/request"
-	"github.com/tenantry/tenantry/rpc/peers"
 )
 
 // BoundedRequest is a request for one entry that limits how old the answer may be.
@@ -181,11 +179,10 @@ func (b *Bounds) WithoutActivation() Bounds {
 	return passive
 }
 
-// AfterOwners returns the bounds for the reads that replace the answer of an owner. Err is the
-// error of the owners.
-func (b *Bounds) AfterOwners(err error) Bounds {
+// AfterOwners returns the bounds for the reads that replace the answer of an owner.
+func (b *Bounds) AfterOwners() Bounds {
 	after := *b
-	after.shared = errors.Is(err, peers.ErrOtherDefinition)
+	after.shared = true
 	return after
 }
 

@@ -112,7 +112,7 @@ func (f *finder) forward(ctx context.Context, sent Sent, k request.Key,
 	if err == nil || !request.IsUnavailable(err) || (isStrict && !request.IsOriginUnavailable(err)) {
 		return res, err
 	}
-	b = b.AfterOwners(err)
+	b = b.AfterOwners()
 	own, ownErr := f.read(ctx, k, b, false)
 	if ownErr != nil && !noOwner {
 		return Result{}, err // the owner knows more about the tenant than this node

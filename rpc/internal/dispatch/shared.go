@@ -20,9 +20,9 @@ const (
 // sharedSpacing allows 20 reads of an item a second for callers that need a new one.
 const sharedSpacing = 50 * time.Millisecond
 
-// sharedReads bounds the origin's load while no owner defines a kind as this node does. That lasts
-// as long as a rolling restart, and this node keeps no entries of such tenants. So the callers of
-// one period share one origin read of each item.
+// sharedReads bounds the origin's load while no owner answers for a tenant. The owners may be down,
+// slow, or cut off from the origin, or define a kind differently. This node keeps no entries of
+// such a tenant, so the callers of one period share one origin read of each item.
 //
 // A period is a quarter of coherence.bound. A shared answer is thus FRESH without any event (C0),
 // even if the origin lags by half the bound. The second try of a no shares only a read that began

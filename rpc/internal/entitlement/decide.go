@@ -34,6 +34,13 @@ func (q *Question) key(kind, key string) request.Key {
 	return request.Key{Tenant: q.Tenant, Kind: kind, Key: key}
 }
 
+// afterOwners returns the question for a node that decides in place of the owners.
+func (q *Question) afterOwners() *Question {
+	own := *q
+	own.Bounds = q.Bounds.AfterOwners()
+	return &own
+}
+
 // Validate checks the names.
 func (q *Question) Validate() error {
 	if err := request.ValidateTenant("tenant", q.Tenant); err != nil {
@@ -178,11 +185,9 @@ func (s *Service) awaitOwners(ctx context.Context, q *Question,
 		}
 		return d, nil
 	case errors.Is(err, peers.ErrOlderOwner), errors.Is(err, peers.ErrNoOwner):
-		own := *q
-		own.Bounds = q.Bounds.AfterOwners(err)
-		return s.decideHere(ctx, &own, true)
+		return s.decideHere(ctx, q.afterOwners(), true)
 	case request.IsOriginUnavailable(err):
-		if d, err := s.decideHere(ctx, q, false); err == nil {
+		if d, err := s.decideHere(ctx, q.afterOwners(), false); err == nil {
 			return d, nil
 		}
 	}
