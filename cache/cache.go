@@ -114,6 +114,8 @@ type Cache struct {
 	events  *eventTimes
 	commits *BusState // of the relayed kinds
 
+	makeRoom func(bytes int64) // see [Cache.BeforeGrowth]
+
 	kinds       atomic.Pointer[kindSet]
 	adaptiveTTL atomic.Pointer[AdaptiveTTL]
 	grace       atomic.Int64 // a duration
@@ -135,8 +137,8 @@ func New(cfg Config) *Cache {
 	c := &Cache{
 		cfg: cfg, clock: clock.New(), random: rand.New(cfg.Random), origin: adapt(cfg.Origin),
 		leader: alone{}, loader: alone{}, reduced: make(chan struct{}, 1),
-		peeks: make(chan struct{}, maxPeeks),
-		lag:   late.NewRule(cfg.MaxLag, cfg.Bound), events: &eventTimes{seed: maphash.MakeSeed()},
+		peeks: make(chan struct{}, maxPeeks), makeRoom: func(int64) {},
+		lag: late.NewRule(cfg.MaxLag, cfg.Bound), events: &eventTimes{seed: maphash.MakeSeed()},
 	}
 	c.running, c.stop = context.WithCancel(context.Background())
 	c.budget = table.NewBudget(cfg.NodeBytes, cfg.TenantBytes, c.random)
@@ -200,6 +202,7 @@ func (c *Cache) runSweeps(ctx context.Context) {
 	for sweeps := time.Tick(sweepInterval); ; {
 		select {
 		case <-c.reduced:
+			c.makeRoom(0)
 			c.budget.Trim()
 		case <-sweeps:
 			for _, a := range c.budget.Accounts() {
@@ -224,6 +227,11 @@ func (c *Cache) SetNodeBytes(n int64) {
 	default:
 	}
 }
+
+// BeforeGrowth sets a function that may close tenants, so that the cache need not evict entries.
+// The cache calls it without a lock: before it stores a page of about that many bytes, and with 0
+// before it applies a new budget. Call BeforeGrowth before [Cache.Run].
+func (c *Cache) BeforeGrowth(makeRoom func(bytes int64)) { c.makeRoom = makeRoom }
 
 // PromisedLag returns the time after an event by which the origin must show its change for FRESH
 // answers to keep the promise.

@@ -80,6 +80,11 @@ func (i *importJob) begin(ctx context.Context, kinds []*Kind) error {
 
 // addPage stores one page.
 func (i *importJob) addPage(k *Kind, entries []ExportedEntry) error {
+	var size int64
+	for n := range entries {
+		size += table.EntryBytes(len(entries[n].Key) + len(entries[n].Value))
+	}
+	i.tenant.cache.makeRoom(size)
 	i.tenant.mu.Lock()
 	defer i.tenant.mu.Unlock()
 	target := i.targets[k]

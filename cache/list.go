@@ -65,6 +65,11 @@ func (l *listLoad) check() error {
 // addPage stores one page of the list. The request for the next page begins after it returns.
 func (l *listLoad) addPage(docs []Document, age time.Duration) error {
 	t := l.store.tenant
+	var bytes int64
+	for i := range docs {
+		bytes += table.EntryBytes(len(docs[i].Key) + len(docs[i].Value))
+	}
+	t.cache.makeRoom(bytes)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err := l.check(); err != nil {

@@ -8,18 +8,19 @@ import (
 	"github.com/tenantry/tenantry/cache/internal/lists"
 )
 
-// A database has no cheap "not modified", so its lists are refreshed sparingly:
-//
-//   - The lists of an unused tenant lapse, and its next use makes them due. Reads at any owner
-//     count, and so do watches, because libraries decide without a read.
-//   - The leader's refreshes leave together, so that tenants can share a statement.
+// The lists of an unused tenant lapse: neither their age nor a doubt makes them due, until its next
+// use. Reads at any owner count, and so do watches, because libraries decide without a read.
 
 const (
 	// minPause is the shortest time without use after which lists lapse. Owners tell each other of
 	// reads about once a minute.
 	minPause = 90 * time.Second
-	// refreshSteps is the number of times in a TTL at which refreshes leave, and maxRefreshStep the
-	// longest time between two. It limits the burst.
+	// longPause replaces it while a list fails, and if the operator has prepared for outages:
+	// [Config.MaxOutage] and the grace cover only what the cache has kept.
+	longPause = 15 * time.Minute
+	// The refreshes from a database leave together, so that tenants can share a statement.
+	// refreshSteps is the number of such times in a TTL, and maxRefreshStep the longest time between
+	// two. It limits the burst.
 	refreshSteps   = 60
 	maxRefreshStep = 5 * time.Second
 )
@@ -30,16 +31,31 @@ func (k *Kind) IsQueried() bool { return k.Relayed && k.NoLag }
 // KeepLists refreshes the lists even while nobody uses the tenant. Call it before the first read.
 func (t *Tenant) KeepLists() { t.keepsLists = true }
 
+// hasLapsed reports whether nobody has used the tenant for half of the kind's TTL.
+func (l *listState) hasLapsed() bool {
+	t, k := l.store.tenant, l.store.kind
+	isFailing := l.Failures > 0 // only a success ends a fault
+	coversOutages := l.store.maxOutage() > 0 || t.cache.grace.Load() > 0
+	pause := minPause
+	switch {
+	case t.keepsLists, isFailing && k.IsQueried():
+		return false
+	case k.IsQueried(): // a database has no cheap "not modified"
+	case isFailing, coversOutages:
+		pause = longPause
+	}
+	return t.LastRead() > max(k.TTL/2, pause)
+}
+
 // refreshAge returns the age at which the list is read again.
 func (l *listState) refreshAge() time.Duration {
 	t, k := l.store.tenant, l.store.kind
+	if l.hasLapsed() {
+		return clock.End.Sub(l.ReadAt)
+	}
 	age := lists.RefreshAge(t.name, k.TTL)
 	if !k.IsQueried() {
 		return age
-	}
-	isUnused := !t.keepsLists && t.LastRead() > max(k.TTL/2, minPause)
-	if isUnused && l.Failures == 0 { // only a success ends a fault
-		return clock.End.Sub(l.ReadAt)
 	}
 	if t.cache.leader.Exists(t.name) { // it is earlier, so this node finds the list ready
 		return age
@@ -64,9 +80,6 @@ func (t *Tenant) noteUse(at, now instant) {
 // it. Callers hold no lock.
 func (l *listState) awaitIfLapsed() {
 	s, c := l.store, l.store.tenant.cache
-	if !s.kind.IsQueried() {
-		return
-	}
 	ctx, cancel := context.WithTimeout(c.running, c.cfg.OriginTimeout)
 	defer cancel()
 	l.awaitIf(ctx, func() bool {

@@ -24,7 +24,7 @@ type Interest uint8
 
 // The levels of interest, the lowest first.
 const (
-	NoInterest     Interest = iota // no client of this node
+	NoInterest     Interest = iota // no client of this node, or the tenant is unused
 	NodeInterest                   // clients of other tenants
 	TenantInterest                 // clients of this tenant
 )
@@ -102,6 +102,8 @@ func (l *listState) needCompleteness() {
 
 func (l *listState) interest() Interest {
 	switch s := l.store; {
+	case l.hasLapsed():
+		return NoInterest
 	case l.Asked || s.reads.sum() > 0:
 		return TenantInterest
 	case s.tenant.cache.kinds.Load().reads[s.kind.ID].sum() != (readCounts{}):

@@ -29,7 +29,8 @@
 //
 // A tenant also drains, from any state, if it is deleted, unknown, denied, or dropped, or if memory
 // is short. Doubt is not a state: it raises the generation. The tenant stays live, and is verified
-// again when all lists that somebody reads are of that generation.
+// again when all lists that somebody reads are of that generation. An idle tenant stays live too,
+// but the cache lets its lists lapse, and it goes first if the node needs room (idle.go).
 //
 // [Node.ReplaceKinds] replaces the kinds between a doubt and the next confirmation. Each load
 // that begins in the new generation reads the lists of the new kinds.

@@ -41,7 +41,10 @@ func TestLeaderReadsForBothOwners(t *testing.T) {
 		c.wait(time.Minute)
 		check(map[string]int{"cost": 2, "role": 2}) // the first lists, and their second read
 
-		c.wait(65 * time.Minute)
+		for range 5 { // reads at any owner keep the lists from lapsing
+			c.wait(13 * time.Minute)
+			other.read(tenant, "cost", "a")
+		}
 		check(map[string]int{"cost": 1, "role": 1}) // the refresh
 
 		leader.bus.reconnect()

@@ -187,7 +187,11 @@ func TestRefreshesAreSpread(t *testing.T) {
 		if n := len(f.origin.takeLists()); n != 2*tenants {
 			f.Fatalf("%d lists", n)
 		}
-		f.wait(time.Hour)
+		f.wait(25 * time.Minute)
+		for i := range tenants { // unused lists would lapse
+			f.want(fmt.Sprint("t", i), "cost", "a", "1 fresh memory")
+		}
+		f.wait(35 * time.Minute)
 		perMinute := map[int]int{}
 		highest := 0
 		for _, l := range f.origin.takeLists() {

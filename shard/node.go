@@ -36,7 +36,7 @@ type Config struct {
 	// other nodes may name. Default: names stay as they are.
 	FoldTenant func(tenant string) string
 	// IdleTimeout is the time without a read after which a tenant is deactivated.
-	// Default 15 minutes.
+	// On a nearly full node, it is at most 15 minutes. Default 2 hours.
 	IdleTimeout time.Duration
 	// ActiveTenants limits the number of active tenants. Default 100,000.
 	ActiveTenants int
@@ -80,7 +80,7 @@ type Config struct {
 }
 
 func (c *Config) setDefaults() {
-	c.IdleTimeout = cmp.Or(c.IdleTimeout, 15*time.Minute)
+	c.IdleTimeout = cmp.Or(c.IdleTimeout, 2*time.Hour)
 	c.ActiveTenants = cmp.Or(c.ActiveTenants, 100_000)
 	c.ActivationsPerSecond = cmp.Or(c.ActivationsPerSecond, 1000)
 	c.ResyncPerSecond = cmp.Or(c.ResyncPerSecond, 500)
@@ -159,6 +159,7 @@ func New(cfg Config) *Node {
 	m.createSeries(cfg.Kinds)
 	n.loader = newLoader(&cfg, tenants, &n.kinds, m)
 	cfg.Cache.SetLoader(n.loader)
+	cfg.Cache.BeforeGrowth(tenants.makeRoom)
 	cfg.Cache.SetPace(cfg.ResyncPerSecond)
 	n.handoff = newHandoff(&cfg, n.loader)
 	registerGauges(cfg.Registerer, n)

@@ -34,6 +34,7 @@ func (n *Node) runReconciler(ctx context.Context) {
 // others. It queues all tasks together, so that the most read tenants come first.
 func (n *Node) reconcile() {
 	tasks, left := make(map[*queue][]task), 0
+	n.makeRoom(0)
 	n.deactivateCold()
 	now := n.Now()
 	statuses := n.bus.Status()

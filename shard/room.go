@@ -1,9 +1,7 @@
 package shard
 
 import (
-	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -43,28 +41,19 @@ func (n *Node) deactivateCold() {
 	if used <= budget/8*7 || int64(n.Active())*smallTenant <= budget/2 {
 		return
 	}
-	type candidate struct {
-		*tenant
-
-		idle time.Duration
-	}
-	var small []candidate
+	small := n.byIdleTime(func(t *tenant) bool { return t.cache.Bytes() <= smallTenant })
 	bytes := int64(0)
-	for t := range n.all() {
-		if size := t.cache.Bytes(); size <= smallTenant && !t.pinned {
-			small = append(small, candidate{t, t.cache.LastRead()})
-			bytes += size
-		}
+	for _, t := range small {
+		bytes += t.cache.Bytes()
 	}
 	if bytes <= budget/2 {
 		return
 	}
-	slices.SortFunc(small, func(a, b candidate) int { return cmp.Compare(b.idle, a.idle) })
 	for _, t := range small {
 		if n.cache.Bytes() <= budget/4*3 {
 			break
 		}
-		if n.deactivate(t.tenant) {
+		if n.deactivate(t) {
 			n.metrics.deactivated(deactivatedCold)
 			n.room.cold++
 		}

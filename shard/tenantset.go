@@ -35,6 +35,7 @@ type tenantSet struct {
 	paused      atomic.Bool   // see [Node.PauseActivations]
 	activations *rate.Limiter // of activations by reads
 	idleTimeout time.Duration
+	idleSearch  idleSearch
 	metrics     *metrics
 	spellings   *spellings
 	fold        func(tenant string) string
@@ -98,6 +99,8 @@ func (s *tenantSet) activateIf(name string, idle time.Duration, known announced,
 	allow func() bool) *tenant {
 	name = strings.Clone(name) // it may be a part of a whole request
 	refused := false
+	s.idleSearch.mu.Lock()
+	s.makeRoomLocked(0)
 	t, _ := s.byName.Compute(name, func(old *tenant, active bool) (*tenant, xsync.ComputeOp) {
 		if active || !s.mayHold(name) {
 			return old, xsync.CancelOp
@@ -122,6 +125,7 @@ func (s *tenantSet) activateIf(name string, idle time.Duration, known announced,
 		s.bus.Follow(name)
 		return t, xsync.UpdateOp
 	})
+	s.idleSearch.mu.Unlock()
 	if refused {
 		s.metrics.refused.Inc()
 		s.refused(name)
@@ -204,13 +208,6 @@ func (s *tenantSet) deactivateAll() {
 	for _, t := range s.byName.Range {
 		s.deactivate(t)
 	}
-}
-
-// isIdle reports whether a tenant has had no read for the idle timeout. A preloaded
-// tenant is never idle on a node that should hold it.
-func (s *tenantSet) isIdle(t *tenant) bool {
-	return t.cache.LastRead() > s.idleTimeout &&
-		!(t.pinned && s.placement.view.Load().shouldHold(t.name))
 }
 
 // rejectUnknown deactivates a tenant that the origin does not know, and refuses to

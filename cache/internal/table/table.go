@@ -191,10 +191,13 @@ func (t *Table) resize(size int, reserved int64) {
 	t.slots.Store(next)
 }
 
+// EntryBytes returns the size of an entry with a payload of n bytes, without its slot.
+func EntryBytes(n int) int64 { return int64(entrySize + n) }
+
 // Crowds reports whether a new entry with a payload of n bytes would evict one of this table, or
 // find none to evict. A surplus of absences does not count.
 func (t *Table) Crowds(n int) bool {
-	a, need := t.account, int64(entrySize+n)
+	a, need := t.account, EntryBytes(n)
 	need += need/4 + t.slots.Load().growth() // the allocator rounds up
 	if limit := a.Limit(); a.Bytes()+need <= limit || need > limit {
 		return false // Put evicts nothing for a value that is larger than the budget

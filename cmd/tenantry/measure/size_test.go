@@ -78,10 +78,16 @@ func BenchmarkSizeRefresh(b *testing.B) {
 		strings.ReplaceAll(string(crm), "ttl: 1h", "ttl: "+ttl.String()))
 	origin := &settings{count: 10}
 	url := nodetest.StartOrigin(b, origin)
-	r := nodetest.Rig{Origin: url, Config: fmt.Sprintf("kinds: {file: %q}", kinds)}
-	nodes := r.StartCluster(b, 3)
+	var tenants []string // preloaded, so that their lists never lapse
 	for i := range sizedTenants() {
-		place(b, nodes, fmt.Sprintf("tenant-%04d", i))
+		tenants = append(tenants, fmt.Sprintf("tenant-%04d", i))
+	}
+	preload := strings.Join(tenants, ",")
+	file := fmt.Sprintf("kinds: {file: %q}\ntenants: {preload: [%s]}", kinds, preload)
+	r := nodetest.Rig{Origin: url, Config: file}
+	nodes := r.StartCluster(b, 3)
+	for _, tenant := range tenants {
+		place(b, nodes, tenant)
 	}
 	var l sizing.Load
 	if err := l.Configure(config.Default()); err != nil {
