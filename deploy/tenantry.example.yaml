@@ -190,7 +190,7 @@ origin:
 
 # the kinds of data
 kinds:
-  # built-in kinds: crm, crm-live (adds published balances), saas (also shared wallets and plans), or postgres (your queries and items)
+  # built-in kinds: crm, crm-events (adds published balances), crm-live (also lists them), saas (also shared wallets and plans), or postgres (your queries and items)
   preset: crm
   # kinds file, instead of the preset
   file: ""
@@ -289,8 +289,8 @@ tenants:
   case: exact
   # tenants that are active from the start and never idle
   preload: []
-  # time without requests until a tenant is deactivated
-  idle_timeout: 15m
+  # time without requests until a tenant is deactivated; at most 15m on a nearly full node
+  idle_timeout: 2h
   # origin path that answers 404 for an unknown tenant, such as /api/tenants/{tenant}; without it, a new tenant without data is deactivated after 30 s
   exists: ""
 
@@ -312,8 +312,8 @@ limits:
   tenant_requests_per_second: 0
   # a tenant's maximum burst; 0: the requests of one second
   tenant_request_burst: 0
-  # a tenant's maximum concurrent origin reads
-  tenant_origin_concurrency: 8
+  # a tenant's maximum concurrent origin reads; 0: 8, and more for callers while half of origin.concurrency is free
+  tenant_origin_concurrency: 0
   # a tenant's maximum watches at each node
   tenant_watches: 10000
   # limits by name or prefix, such as {test-*: {tenant_bytes: 64MiB}}

@@ -141,6 +141,7 @@ func addFlags(f *pflag.FlagSet, s *engine.Settings, o *options) {
 	f.DurationVar(&s.MaxLag, "max-lag", s.MaxLag, "origin.max_lag of the nodes")
 	f.IntVar(&s.Audits, "audits", s.Audits, "telemetry.audit_per_second of the nodes")
 	f.BoolVar(&s.LiveBalances, "live-balances", s.LiveBalances, "balances as in crm-live, not crm")
+	f.BoolVar(&s.EventBalances, "event-balances", false, "balances as in crm-events, not crm-live")
 	f.StringVar(&s.RedisServer, "redis-server", s.RedisServer, "binary of Redis or Valkey")
 	f.StringVar(&s.Binary, "binary", "bin/tenantry", "path of the node's binary")
 	f.StringVar(&o.keep, "keep", "", "folder for configurations and logs (default: a temporary one)")
@@ -259,6 +260,8 @@ func validateOrigin(s *engine.Settings) error {
 		return errors.New("--redis none needs --origin postgres")
 	case isPostgres && (s.SaaS || !s.LiveBalances):
 		return errors.New("--origin postgres has live balances, and works without --saas")
+	case s.EventBalances && (isPostgres || s.SaaS || s.BuiltIn || s.Shape != nil):
+		return errors.New("--event-balances needs --origin http, and works without --saas and presets")
 	case s.BusyWallets > 0 && (isPostgres || s.Writes == 0):
 		return errors.New("--busy-wallets needs --origin http, and --writes above 0")
 	case isPostgres && s.BuiltIn:

@@ -36,7 +36,7 @@ func kindsTryCommand(env environment) *cobra.Command {
 		Long: `Read each list and one item of each kind from an origin, as a node does. Show
 the responses, the values that a node keeps, and each mistake with its line in
 the file. A note is something to look at that may be intended. FILE may be a
-preset: crm, crm-live, saas, or postgres.
+preset: crm, crm-events, crm-live, saas, or postgres.
 
 The key of the item comes from the list of the kind, or of another kind with the
 same key in its events. --key names others. With --event, also apply an event.

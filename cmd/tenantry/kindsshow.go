@@ -15,8 +15,8 @@ func kindsShowCommand(env environment) *cobra.Command {
 		Long: `Print the kinds that a node would run with: the preset or the kinds file, with
 kinds.overrides laid over it. The values of headers are masked.
 
-PRESET is crm, crm-live, saas, or postgres. It replaces kinds.preset and
-kinds.file. So does FILE, unless it is the configuration of a node.`,
+PRESET is crm, crm-events, crm-live, saas, or postgres. It replaces kinds.preset
+and kinds.file. So does FILE, unless it is the configuration of a node.`,
 		Example: `  tenantry kinds show --config tenantry.yaml
 
   # Start a file of your own

@@ -22,7 +22,7 @@ func TestPrintedDefaultsFitEachPreset(t *testing.T) {
 		"TENANTRY_KINDS_OVERRIDES={role: {items: {}}, plan: {items: {}}}",
 	}
 	defaults := env.tenantry("", "config", "show", "--defaults").out
-	for _, preset := range []string{"crm-live", "saas", "postgres"} {
+	for _, preset := range []string{"crm-events", "crm-live", "saas", "postgres"} {
 		long := strings.Replace(defaults, "preset: crm\n", "preset: "+preset+"\n", 1)
 		want := env.tenantry("", "config", "show", file(t, "short.yaml", "kinds: {preset: "+preset+"}"))
 		want.expect(t, 0, "preset: "+preset, "")

@@ -31,8 +31,8 @@ With --kinds shop, it is the origin of deploy/kinds/feature-flags.yaml, with the
 tenant acme and the namespace shop.
 
 A PUT on an item changes it and publishes the event. So does a POST that spends
-credits, as the preset crm-live expects. GET / lists the paths, and
-GET /stats counts the requests.`,
+credits, as the presets crm-events and crm-live expect. GET / lists the paths,
+and GET /stats counts the requests.`,
 		Example: "  tenantry sample-wrapper --listen 127.0.0.1:9000 --redis 127.0.0.1:6379",
 		Args:    argsAndFile(0, "config"),
 	}

@@ -21,7 +21,7 @@ import type {
   WatchOptions,
 } from "./types.js";
 
-export type Preset = "crm" | "crm-live" | "saas" | "postgres";
+export type Preset = "crm" | "crm-events" | "crm-live" | "saas" | "postgres";
 
 export interface FakeOptions {
   /**
@@ -45,6 +45,7 @@ const NO_PRESET: Terms = { ...CRM, exceptions: true, unlimited: true };
 const SAAS: Terms = { ...NO_PRESET, payer: "account", freeUnpriced: true };
 const PRESETS: Record<Preset, Terms> = {
   crm: CRM,
+  "crm-events": CRM,
   "crm-live": CRM,
   saas: SAAS,
   postgres: { ...SAAS, payer: "tenant" },

@@ -44,6 +44,7 @@ const parts = {
 
 for (const [preset, names, decisions = {}] of [
   ["crm", ["credits", "roles"]],
+  ["crm-events", ["credits", "roles"]],
   ["crm-live", ["credits", "roles"]],
   ["saas", ["credits", "roles", "plan"]],
   ["postgres", ["roles"]],

@@ -26,7 +26,7 @@ type Fake struct {
 }
 
 // Decisions is the section "decisions" of a node's configuration. The zero value has the defaults
-// of the presets crm and crm-live.
+// of the presets crm, crm-events, and crm-live.
 type Decisions struct {
 	Payer Payer
 	// FreeUnpriced gives an operation without a cost the cost 0.
@@ -56,16 +56,17 @@ type preset struct {
 	detectsPlans bool // the first plan turns plans on
 }
 
-// SetPreset makes the fake decide like nodes with a kinds.preset: "crm", "crm-live", "saas", or
-// "postgres". It panics for any other name. With "postgres", all tenants need a plan once one has a
-// plan. Without a preset, the fake has the rules of "crm", plus exceptions and unlimited balances.
+// SetPreset makes the fake decide like nodes with a kinds.preset: "crm", "crm-events", "crm-live",
+// "saas", or "postgres". It panics for any other name. With "postgres", all tenants need a plan
+// once one has a plan. Without a preset, the fake has the rules of "crm", plus exceptions and
+// unlimited balances.
 func (f *Fake) SetPreset(name string) {
 	var p preset
 	saas := decision.Options{
 		Payer: PayerAccount, FreeUnpriced: true, Exceptions: true, Unlimited: true,
 	}
 	switch name {
-	case "crm", "crm-live":
+	case "crm", "crm-events", "crm-live":
 	case "saas":
 		p.options = saas
 	case "postgres":
@@ -73,7 +74,8 @@ func (f *Fake) SetPreset(name string) {
 		p.options.Payer = PayerTenant
 		p.detectsPlans = true
 	default:
-		panic(fmt.Sprintf("clienttest: unknown preset %q; use crm, crm-live, saas, or postgres", name))
+		panic(fmt.Sprintf("clienttest: unknown preset %q; use crm, crm-events, crm-live, saas, or "+
+			"postgres", name))
 	}
 	f.preset.Store(&p)
 }

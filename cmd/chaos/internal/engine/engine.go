@@ -86,6 +86,8 @@ type Load struct {
 	Current int
 	// LiveBalances makes balances critical, as the preset crm-live does.
 	LiveBalances bool
+	// EventBalances takes their list away, as the preset crm-events does.
+	EventBalances bool
 	// BusyWallets is the number of tenants with a balance whose events never pause.
 	BusyWallets int
 	// SaaS uses the preset saas with plans, and gives some decisions a quantity.
@@ -204,6 +206,9 @@ func (r *Run) start(ctx context.Context) (err error) {
 func newRun(sc *Scenario, s Settings, index, count int) *Run {
 	s.Seed += uint64(index)
 	kinds := origin.Kinds(s.TTL, s.MaxStale, s.LiveBalances)
+	if s.EventBalances {
+		origin.UnlistBalances(kinds)
+	}
 	if s.SaaS {
 		kinds = origin.SaaSKinds(s.TTL, s.MaxStale)
 		s.LiveBalances, s.MaxOutage = true, cmp.Or(s.MaxOutage, time.Hour) // as the preset says

@@ -172,7 +172,7 @@ func (r *Run) warmUp(ctx context.Context) error {
 // CriticalLists returns the number of lists that the nodes keep: one for each critical kind of
 // each tenant.
 func (r *Run) CriticalLists() (n int) {
-	for _, k := range origin.Kinds(r.TTL, r.MaxStale, r.LiveBalances) {
+	for _, k := range origin.Kinds(r.TTL, r.MaxStale, r.LiveBalances && !r.EventBalances) {
 		if k.Critical {
 			n += r.Tenants
 		}

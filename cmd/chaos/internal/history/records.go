@@ -20,6 +20,8 @@ type Kind struct {
 	MaxStale time.Duration
 	// NegativeTTL is the TTL of an absence.
 	NegativeTTL time.Duration
+	// Published marks a reference kind whose events have values and versions.
+	Published bool
 }
 
 // Entry is a view of an item, which clients read by its kind and key. A change of the item

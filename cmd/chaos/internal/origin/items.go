@@ -62,8 +62,18 @@ func families(live bool) []family {
 // balances is the topic of the family whose values change with use. Only live ones have versions.
 const balances = "credit-balances"
 
-// liveBalances reports whether balances, the last of the kinds, are critical.
-func liveBalances(kinds []history.Kind) bool { return kinds[len(kinds)-1].Critical }
+// liveBalances reports whether the events of balances, the last of the kinds, have values.
+func liveBalances(kinds []history.Kind) bool {
+	balance := &kinds[len(kinds)-1]
+	return balance.Critical || balance.Published
+}
+
+// UnlistBalances makes live balances a reference kind, as in the preset crm-events.
+func UnlistBalances(kinds []history.Kind) {
+	balance := &kinds[len(kinds)-1]
+	balance.Critical = false
+	balance.Published = true
+}
 
 // listName returns the last part of the path of the view's list.
 func (v *view) listName() string {
@@ -130,6 +140,10 @@ func KindsFile(kinds []history.Kind) string {
 	balance := balanceKind
 	if liveBalances(kinds) {
 		balance = liveBalanceKind
+	}
+	if kinds[len(kinds)-1].Published {
+		balance = strings.Replace(balance, "class: critical", "class: reference", 1)
+		balance = strings.Replace(balance, "list: /api/tenants/{tenant}/credit-balances", "", 1)
 	}
 	return withTimes(kindsFile+balance, kinds)
 }

@@ -161,7 +161,7 @@ type ClientTLS struct {
 
 // Kinds selects the kinds of data.
 type Kinds struct {
-	Preset         string          `yaml:"preset" doc:"built-in kinds: crm, crm-live (adds published balances), saas (also shared wallets and plans), or postgres (your queries and items)"`
+	Preset         string          `yaml:"preset" doc:"built-in kinds: crm, crm-events (adds published balances), crm-live (also lists them), saas (also shared wallets and plans), or postgres (your queries and items)"`
 	File           File            `yaml:"file" doc:"kinds file, instead of the preset"`
 	Overrides      kinds.Overrides `yaml:"overrides" doc:"changes to single kinds, such as {role: {ttl: 10m}, config: {enabled: false}}"`
 	Aliases        bool            `yaml:"aliases" doc:"also follow the aliases of topics"`
@@ -190,7 +190,7 @@ type AdaptiveTTL struct {
 type Tenants struct {
 	Case        kinds.Case    `yaml:"case" oneof:"exact|lower|upper" doc:"spelling of tenants in channels; lower and upper convert those in requests, tokens, and settings"`
 	Preload     []string      `yaml:"preload" doc:"tenants that are active from the start and never idle"`
-	IdleTimeout time.Duration `yaml:"idle_timeout" min:"1s" max:"8760h" doc:"time without requests until a tenant is deactivated"`
+	IdleTimeout time.Duration `yaml:"idle_timeout" min:"1s" max:"8760h" doc:"time without requests until a tenant is deactivated; at most 15m on a nearly full node"`
 	Exists      string        `yaml:"exists" doc:"origin path that answers 404 for an unknown tenant, such as /api/tenants/{tenant}; without it, a new tenant without data is deactivated after 30 s"`
 }
 
@@ -204,7 +204,7 @@ type Limits struct {
 	ResponseBytes           Size                `yaml:"response_bytes" min:"0B" max:"1TiB" doc:"maximum size of the values in unread responses, where JSON counts four times; 0B: an eighth of limits.memory, or 256MiB without it"`
 	TenantRequestsPerSecond int                 `yaml:"tenant_requests_per_second" min:"0" max:"10000000" doc:"a tenant's maximum rate at each node; 0: no limit"`
 	TenantRequestBurst      int                 `yaml:"tenant_request_burst" min:"0" max:"10000000" doc:"a tenant's maximum burst; 0: the requests of one second"`
-	TenantOriginConcurrency int                 `yaml:"tenant_origin_concurrency" min:"1" max:"10000" doc:"a tenant's maximum concurrent origin reads"`
+	TenantOriginConcurrency int                 `yaml:"tenant_origin_concurrency" min:"0" max:"10000" doc:"a tenant's maximum concurrent origin reads; 0: 8, and more for callers while half of origin.concurrency is free"`
 	TenantWatches           int                 `yaml:"tenant_watches" min:"1" max:"10000000" doc:"a tenant's maximum watches at each node"`
 	Overrides               map[string]Override `yaml:"overrides" doc:"limits by name or prefix, such as {test-*: {tenant_bytes: 64MiB}}"`
 }
@@ -215,7 +215,7 @@ type Override struct {
 	TenantBytes             *Size `yaml:"tenant_bytes" min:"64KiB" max:"1TiB" doc:"maximum memory"`
 	TenantRequestsPerSecond *int  `yaml:"tenant_requests_per_second" min:"0" max:"10000000" doc:"maximum rate; 0: no limit"`
 	TenantRequestBurst      *int  `yaml:"tenant_request_burst" min:"0" max:"10000000" doc:"maximum burst; 0: the requests of one second"`
-	TenantOriginConcurrency *int  `yaml:"tenant_origin_concurrency" min:"1" max:"10000" doc:"maximum concurrent origin reads"`
+	TenantOriginConcurrency *int  `yaml:"tenant_origin_concurrency" min:"0" max:"10000" doc:"maximum concurrent origin reads; 0: 8, and more while the node has room"`
 }
 
 // Auth configures the authentication of clients.
@@ -296,10 +296,10 @@ func Default() *Config {
 		},
 		Decisions: defaultDecisions(),
 		Gateway:   defaultGateway(),
-		Tenants:   Tenants{Case: "exact", IdleTimeout: 15 * time.Minute},
+		Tenants:   Tenants{Case: "exact", IdleTimeout: 2 * time.Hour},
 		Limits: Limits{
 			ActiveTenants: 100_000, ActivationsPerSecond: 1000, TenantBytes: 16 << 20,
-			TenantOriginConcurrency: 8, TenantWatches: 10_000,
+			TenantWatches: 10_000,
 		},
 		Auth: Auth{Mode: "none", JWT: JWT{
 			AudienceClaim: "aud", TenantClaim: "tenants", ScopeClaim: "scope", AdminScope: "tenantry:admin",

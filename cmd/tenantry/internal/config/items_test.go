@@ -35,7 +35,7 @@ func describeKinds(preset, override string) string {
 
 func TestItems(t *testing.T) {
 	const at = "t.yaml:5: kinds.overrides."
-	for _, preset := range []string{"crm", "crm-live", "saas", "postgres"} {
+	for _, preset := range []string{"crm", "crm-events", "crm-live", "saas", "postgres"} {
 		for override, want := range map[string]string{
 			"role: {items: {no: {permissions: [a.b]}}}":        `map[no:{"permissions":["a.b"]`,
 			"credit-config: {items: {a.b: {creditCost: 0.1}}}": `map[a.b:{"cost":0.1}]`,

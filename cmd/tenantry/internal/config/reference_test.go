@@ -72,7 +72,7 @@ func TestReferenceHasEveryKey(t *testing.T) {
 		"origin.timeout":                       "1ms to 5m | `2s`",
 		"limits.overrides.TENANT.tenant_bytes": "64KiB to 1TiB |  | maximum memory",
 		"redis.addresses":                      "list of host:port or URL | `[127.0.0.1:6379]`",
-		"tenants.idle_timeout":                 "| `15m` |",
+		"tenants.idle_timeout":                 "| `2h` |",
 	} {
 		if !strings.Contains(rows[key], part) {
 			t.Errorf("%s: no %q in %q", key, part, rows[key])

@@ -10,7 +10,7 @@ const exceptMember = "except"
 // UnnamedException is a role or a plan that has come with exceptions, although its kind does not
 // name them.
 //
-// The presets crm and crm-live name none. That would take another definition of role than earlier
+// The presets for crm name none. That would take another definition of role than earlier
 // releases have, so nodes would share no roles during an upgrade.
 type UnnamedException struct {
 	Kind        *Kind

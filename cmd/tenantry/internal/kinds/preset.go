@@ -17,6 +17,9 @@ var crm []byte
 //go:embed crm-live.yaml
 var crmLive []byte
 
+//go:embed crm-events.yaml
+var crmEvents []byte
+
 //go:embed saas.yaml
 var saas []byte
 
@@ -31,7 +34,7 @@ const Postgres = "postgres"
 const builtIn = " (built in)"
 
 // Presets returns the names of the built-in sets.
-func Presets() []string { return []string{"crm", "crm-live", SaaS, Postgres} }
+func Presets() []string { return []string{"crm", "crm-events", "crm-live", SaaS, Postgres} }
 
 // Preset is [Parse] for a built-in set.
 func Preset(name string, o Options, layers ...Overrides) (*Set, error) {
@@ -42,6 +45,8 @@ func Preset(name string, o Options, layers ...Overrides) (*Set, error) {
 		return Parse("crm.yaml"+builtIn, crm, o, layers...)
 	case "crm-live":
 		base, text = "crm", crmLive
+	case "crm-events":
+		base, text = "crm-live", crmEvents
 	case SaaS:
 		base, text = "crm-live", saas
 	case Postgres:

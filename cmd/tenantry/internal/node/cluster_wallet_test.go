@@ -233,6 +233,24 @@ func TestPublishedBalanceNeedsNoRead(t *testing.T) {
 	})
 }
 
+func TestEventsKeepABalanceInUse(t *testing.T) {
+	withWallet(t, "kinds: {preset: crm-events}\ndecisions: {confirm_no: true}", func(w *wallet) {
+		for _, owner := range w.nodes[1:] { // the balance of the activation has lasted only for max_lag
+			w.wantStatus(owner, http.StatusForbidden)
+		}
+		w.wantReads(0, func() {
+			for credits, status := range map[int]int{100: http.StatusOK, 99: http.StatusForbidden} {
+				w.publish(withBoth, w.commit(credits), credits)
+				time.Sleep(time.Minute)
+				for _, n := range w.nodes {
+					w.wantStatus(n, status)
+				}
+				w.want("hire", "u0", fmt.Sprint(status == http.StatusOK))
+			}
+		})
+	})
+}
+
 func TestNobodyKeepsABalanceThatADebitOvertook(t *testing.T) {
 	withWallet(t, "kinds: {preset: crm}", func(w *wallet) {
 		w.commit(100)
@@ -260,7 +278,7 @@ func TestNobodyKeepsABalanceThatADebitOvertook(t *testing.T) {
 // A late event has begun a dispute about a balance of 1. Then the customer pays.
 func TestBusyWalletGetsAYes(t *testing.T) {
 	forms := map[string]string{"value": withValue, "version": withVersion, "both": withBoth}
-	for _, preset := range []string{"crm", "crm-live"} {
+	for _, preset := range []string{"crm", "crm-events", "crm-live"} {
 		for name, form := range forms {
 			for _, lag := range []time.Duration{0, 300 * time.Millisecond} {
 				if preset == "crm" && form == withValue && lag > 0 {

@@ -36,7 +36,7 @@ func domainOf(name string) *domain {
 	return crm()
 }
 
-// crm is the domain of the presets crm and crm-live.
+// crm is the domain of the presets crm, crm-events, and crm-live.
 func crm() *domain {
 	role := []field{
 		{name: "roleName", check: isText},
