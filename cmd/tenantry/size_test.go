@@ -91,8 +91,19 @@ func TestSizeOfTheOrigin(t *testing.T) {
 			"originRecovery": 1500, "originRecoveryRequests": 6000,
 		}},
 		{"--active 90", "origin: {max_lag: 0s}", map[string]float64{
-			"originRecovery": 6, "originRecoveryRequests": 360, "originPeak": 90, "originActivations": 0.4,
+			"originRecovery": 6, "originRecoveryRequests": 360, "originPeak": 90, "originActivations": 0.05,
 		}},
+		{"--reads 50000 --active 630", "{}", map[string]float64{
+			"originBalances": 33_333.333, "originReads": 33_333.333 + 1 + 370.0*8/7200 + 200 + 110,
+		}},
+		{"", "kinds: {preset: crm-live}", map[string]float64{"originBalances": 0}},
+		{"", "kinds: {preset: crm-events}",
+			map[string]float64{"originBalances": 12, "originPeakBalances": 120 * 10 / 14.0}},
+		{"", "kinds: {overrides: {credit-balance: {ttl: 30s}}}",
+			map[string]float64{"originBalances": 30}},
+		{"", "kinds: {overrides: {credit-balance: {enabled: false}}}",
+			map[string]float64{"originBalances": 0}},
+		{"--active 100", "decisions: {payer: tenant}", map[string]float64{"originBalances": 40}},
 		{"--active 900", "origin: {max_lag: 5m}\nkinds: {overrides: {role: {ttl: 15m}}}",
 			map[string]float64{"originRecovery": 60, "originRefreshes": 2.5}},
 		{"", "origin: {postgres: {url: 'postgres://db/app'}}\n" +

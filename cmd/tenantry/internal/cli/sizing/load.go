@@ -55,6 +55,7 @@ type Load struct {
 	relayed   int
 	hasTables bool
 	queries   []*cache.Kind // the kinds with a query and tables
+	balance   *cache.Kind   // nil unless decisions read it on demand
 }
 
 // Check reports all flags with a value that no cluster has.
@@ -113,6 +114,9 @@ func (l *Load) Configure(cfg *config.Config) error {
 		l.hasTables = l.hasTables || k.Relayed
 		if k.IsQueried() {
 			l.queries = append(l.queries, k)
+		}
+		if isReadOnDemand(k) {
+			l.balance = k
 		}
 		if !k.Listed || k.Class != cache.Critical {
 			continue

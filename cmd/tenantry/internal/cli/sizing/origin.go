@@ -3,6 +3,7 @@ package sizing
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -59,11 +60,8 @@ func (p *Plan) originResults() []Result {
 	confirmations := float64(l.Events * l.owners(p.all))
 	ceiling := l.cfg.Telemetry.AuditPerSecond
 	audits := l.audits(p.all, float64(l.Reads))
-	sum := refreshes + activations + confirmations + audits
-	return []Result{
+	parts := []Result{
 		{
-			"originReads", "origin load", sum, perSecond(sum), "refreshes + activations + events + audits",
-		}, {
 			"originRefreshes", "  refreshes", refreshes, perSecond(refreshes),
 			fmt.Sprintf("%d active × %s / %.0f s", l.Active, lists, age),
 		}, {
@@ -79,6 +77,13 @@ func (p *Plan) originResults() []Result {
 				ceiling),
 		},
 	}
+	formula := "refreshes + activations + events + audits"
+	if l.balance != nil {
+		parts = append(parts, p.balanceResult())
+		formula += " + balances"
+	}
+	sum := total(parts)
+	return append([]Result{{"originReads", "origin load", sum, perSecond(sum), formula}}, parts...)
 }
 
 // failureResults returns the load of the origin while Redis is down, and after its return.
@@ -90,11 +95,12 @@ func (p *Plan) failureResults() []Result {
 	down := min(float64(l.Reads), lists/bound)
 	rate := lists / l.recoverySeconds()
 	twice := math.Ceil(min(rate*maxLag, lists))
-	return []Result{
+	peak := []Result{{
+		"originPeak", "  if Redis fails", down, perSecond(down),
+		fmt.Sprintf("the lesser of %d reads and %s / %g s", l.Reads, used, bound),
+	}}
+	recovery := []Result{
 		{
-			"originPeak", "  if Redis fails", down, perSecond(down),
-			fmt.Sprintf("the lesser of %d reads and %s / %g s", l.Reads, used, bound),
-		}, {
 			"originRecovery", fmt.Sprintf("recovery in %g s", l.Recovery.Seconds()), rate, perSecond(rate),
 			fmt.Sprintf("%s / (%g s - %g s of origin.max_lag)", used, l.Recovery.Seconds(), maxLag),
 		}, {
@@ -102,6 +108,7 @@ func (p *Plan) failureResults() []Result {
 			fmt.Sprintf("%.0f lists + %.0f that are read again after origin.max_lag", lists, twice),
 		},
 	}
+	return slices.Concat(peak, p.peakBalanceResults(), recovery)
 }
 
 // databaseResults returns the connections to PostgreSQL, if there is one.
