@@ -133,50 +133,6 @@ func countPartitions(r *tenantryv1.Ring) (primary, owned []int) {
 	return primary, owned
 }
 
-func tenantsCommand(env environment) *cobra.Command {
-	var prefix, node string
-	c := queryCommand(env, &cobra.Command{
-		Use:   "tenants [--prefix P] [--node NAME]",
-		Short: "List the active tenants",
-		Long: `List the active tenants of the cluster, or of one node, by name.
-
-A tenant appears once for each node that holds it.`,
-		Example: "  tenantry tenants --prefix tenant-00\n  tenantry tenants --node node-1",
-		Args:    cobra.NoArgs,
-	}, func(
-		ctx context.Context, n *client.Client, _ []string,
-	) (*tenantryv1.ListTenantsResponse, error) {
-		return listTenants(ctx, n, prefix, node)
-	}, printTenants)
-	c.Flags().StringVar(&prefix, "prefix", "", "list only tenants whose names begin with `PREFIX`")
-	c.Flags().StringVar(&node, "node", "", "list only the tenants of the node with this `NAME`")
-	return c
-}
-
-// listTenants reads all pages of the list.
-func listTenants(ctx context.Context, n *client.Client,
-	prefix, node string) (*tenantryv1.ListTenantsResponse, error) {
-	all := &tenantryv1.ListTenantsResponse{}
-	for t, err := range n.Tenants(ctx, prefix, node) {
-		if err != nil {
-			return nil, err
-		}
-		all.Tenants = append(all.Tenants, t)
-	}
-	return all, nil
-}
-
-func printTenants(w io.Writer, all *tenantryv1.ListTenantsResponse) error {
-	page := newTable(w)
-	page.row("TENANT", "STATE", "ENTRIES", "BYTES", "IDLE", "NODE", "PRIMARY")
-	for _, t := range all.GetTenants() {
-		page.row(t.GetTenant(), stateText(t.GetState()), countText(t.GetEntries()),
-			bytesText(t.GetBytes()), durationText(t.GetIdle().AsDuration()), t.GetNode(),
-			yesNo(t.GetPrimary()))
-	}
-	return page.Flush()
-}
-
 func tenantCommand(env environment) *cobra.Command {
 	var node string
 	c := queryCommand(env, &cobra.Command{
@@ -237,7 +193,7 @@ func printNodes(w io.Writer, nodes []*tenantryv1.TenantSummary) error {
 		return nil
 	}
 	fmt.Fprintln(w)
-	return printTenants(w, &tenantryv1.ListTenantsResponse{Tenants: nodes})
+	return printTenants(w, nodes, false)
 }
 
 // printFaults prints the latest faults, the latest first.

@@ -4,7 +4,10 @@ import (
 	"encoding/json"
 	"log/slog"
 	"os"
+	"regexp"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -51,6 +54,29 @@ func TestInspectCommands(t *testing.T) {
 	ask("members").expect(t, 0, "node-1  ready  live ", "")
 	ask("members -o json").expect(t, 0, `"state": "STATE_READY"`, "")
 	t.Run("invalidate", s.checkInvalidate)
+	t.Run("sort", s.checkSortedTenants)
+}
+
+func (s stack) checkSortedTenants(t *testing.T) {
+	ask := func(args string) result {
+		return tenantry("", append(strings.Fields(args), "--server", s.server)...)
+	}
+	ask("get tenant-0002 credit-config crm.leads.create").expect(t, 0, "", "")
+	var isDone atomic.Bool
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		for !isDone.Load() {
+			answers(s.server + "/v1/tenants/tenant-0002/entries/credit-config/crm.leads.create")
+		}
+	})
+	page := ask("tenants --sort requests")
+	isDone.Store(true)
+	reader.Wait()
+	if !regexp.MustCompile(`READS/S\ntenant-0002 .* [1-9]\d*\n123 .* 0\n`).MatchString(page.out) {
+		t.Errorf("the busy tenant is not the first in\n%s%s", page.out, page.errs)
+	}
+	ask("tenants --sort bytes --prefix 12").expect(t, 0, "PRIMARY\n123 ", "")
+	ask("tenants --sort size").expect(t, exitUsage, "", "must be name, requests, or bytes")
 }
 
 func (s stack) checkTenantAsJSON(t *testing.T) {

@@ -49,6 +49,15 @@ func (c *Client) Tenants(ctx context.Context, prefix,
 	}
 }
 
+// TopTenants is [Client.Tenants] for the first 100 tenants in another order, such as the most read.
+// It leaves out the nodes that do not answer, and names them.
+func (c *Client) TopTenants(ctx context.Context, order tenantryv1.ListTenantsRequest_Order, prefix,
+	node string) (*tenantryv1.ListTenantsResponse, error) {
+	req := &tenantryv1.ListTenantsRequest{Order: order, Prefix: prefix, Node: node}
+	res, err := c.cluster.ListTenants(ctx, req)
+	return res, wrapError(err)
+}
+
 // Invalidate marks an entry as old, so that its next read asks the origin. It returns the names
 // of the nodes that had the tenant. Errors: [ErrInvalid], also for on-demand kinds,
 // [ErrUnknownKind], [ErrDenied], [*UnavailableError], and the error of ctx.
