@@ -13,6 +13,8 @@
 // lowers the costly sizes and times. A wrong answer or a missing result fails. The figures mean
 // nothing, so the run prints none and judges no goal. Measure in full if a figure may have changed.
 //
+// A whole day needs simulated time, so that benchmark is TestWholeDay in the package node.
+//
 // The script run is "make bench". The script report prints its table, and the file rows lists the
 // rows without a goal. The benchmarks build the programs in casbin, cost, and fleet, and run the
 // one in rails. "make eviction" runs the one in eviction. A program that imports a peer has its own

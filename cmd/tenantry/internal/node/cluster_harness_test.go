@@ -79,6 +79,7 @@ type testNode struct {
 	// lacksAuditService makes the node answer as an older release does.
 	lacksAuditService atomic.Bool
 	mustHandOver      atomic.Bool
+	peerDelay         atomic.Int64 // see delayPeers
 
 	mu       sync.Mutex
 	serving  bool
@@ -258,6 +259,7 @@ func (c *testCluster) startNamed(name string, number int) *testNode {
 	n.shard = n.member.shard
 	n.client = c.newClient(n, "")
 	n.rpc.Wrap(n.hideAuditService)
+	n.rpc.Wrap(n.delayPeers)
 	n.host.onClose = func(address string) {
 		if address == n.RPC() {
 			c.exit(n)
