@@ -34,8 +34,8 @@ func (r *Reader) Load() Load {
 	return l
 }
 
-// Congested reports whether reads wait for a slot right now, at an origin that answers. Audits do
-// not count, nor do reads that wait only for the limit of their tenant.
+// Congested reports whether reads wait for a slot right now, or a tenant has borrowed some, at an
+// origin that answers. Audits do not count, nor do reads that wait only for their tenant's limit.
 func (r *Reader) Congested() bool { return r.guard.Congested() || r.database.Congested() }
 
 // HasRoom reports whether optional work may read an item now. It may if over half of the current

@@ -16,8 +16,13 @@ type Load struct {
 func (g *Guard) Load() Load { return g.reads.load() }
 
 // Congested reports whether a read waits for a busy origin, although its tenant is below its own
-// limit. Audits do not count. A silent origin is not busy: another node may still reach it.
-func (g *Guard) Congested() bool { return g.reads.congested.Load() && !g.reads.isSilent() }
+// limit. Audits do not count. Loans do, because they may wait inside the origin. A silent origin is
+// not busy: another node may still reach it.
+func (g *Guard) Congested() bool {
+	q := g.reads
+	mayQueue := q.congested.Load() || q.lent.Load() > 0
+	return mayQueue && !q.isSilent()
+}
 
 // maxSilence is the longest time between two responses of a busy origin.
 const maxSilence = 700 * time.Millisecond

@@ -24,6 +24,7 @@ type queue struct {
 	onWait func() // called when a read begins to wait
 	// congested is set while a read waits although its tenant is below its own limit.
 	congested atomic.Bool
+	lent      atomic.Int64 // the loans of all tenants
 
 	mu           sync.Mutex
 	limit        limit
@@ -201,6 +202,7 @@ func (q *queue) free(t *tenantQueue, of ticket) {
 	q.inFlight--
 	if of.isLoan {
 		t.loans.inFlight--
+		q.lent.Add(-1)
 	} else {
 		t.inFlight--
 	}
@@ -322,6 +324,7 @@ func (q *queue) admit(t *tenantQueue, p demand.Priority) {
 	isLoan := t.inFlight >= t.limit
 	if isLoan {
 		t.loans.take()
+		q.lent.Add(1)
 	} else {
 		t.inFlight++
 		q.lanes[p].turns.MoveToBack(t.lanes[p].turn)

@@ -102,7 +102,7 @@ func TestQueueInvariants(t *testing.T) {
 		for _, w := range reads {
 			q.cancel(w)
 		}
-		if q.inFlight != 0 || q.background != 0 || len(q.tenants) != 0 {
+		if q.inFlight != 0 || q.background != 0 || q.lent.Load() != 0 || len(q.tenants) != 0 {
 			t.Fatalf("at the end %d in flight, %d tenants", q.inFlight, len(q.tenants))
 		}
 	})

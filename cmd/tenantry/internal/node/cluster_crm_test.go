@@ -23,7 +23,8 @@ const (
 
 // crmService is an origin with the routes and events of the presets for crm.
 type crmService struct {
-	bus *fakeBus
+	bus     *fakeBus
+	workers chan struct{} // has an element for each busy one
 
 	mu      sync.Mutex
 	tenants map[string]*crmTenant
@@ -66,7 +67,9 @@ func withCRM(t *testing.T, nodes int, file string, test func(c *testCluster, s *
 		t.Fatal(err)
 	}
 	inBubble(t, nodes, func(c *testCluster) {
-		s := &crmService{bus: c.bus, tenants: make(map[string]*crmTenant)}
+		s := &crmService{
+			bus: c.bus, workers: make(chan struct{}, 1000), tenants: make(map[string]*crmTenant),
+		}
 		go http.Serve(c.outside.listen(crmAddr), s)
 		test(c, s)
 	}, func(cfg *config.Config) {
@@ -86,6 +89,13 @@ func (s *crmService) add(tenant string, users int) {
 		t.users[i].credits = 1000
 	}
 	s.tenants[tenant] = t
+}
+
+// limitWorkers makes further requests wait while that many are in progress.
+func (s *crmService) limitWorkers(n int) {
+	for range cap(s.workers) - n {
+		s.workers <- struct{}{}
+	}
 }
 
 // edit calls a function with the service locked.
@@ -254,6 +264,8 @@ func (s *crmService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 		return
 	}
+	s.workers <- struct{}{}
+	defer func() { <-s.workers }()
 	time.Sleep(crmLatency / 2)
 	var status int
 	var tag string

@@ -137,6 +137,29 @@ func TestLargeBatchUsesFreeSlots(t *testing.T) {
 	})
 }
 
+// Borrowed reads wait inside a small origin. The other owner would only repeat them.
+func TestLoansAreNotHedged(t *testing.T) {
+	withCRM(t, 2, "", func(c *testCluster, s *crmService) {
+		s.limitWorkers(5)
+		s.warmUp(c, 1000, "large")
+		decide := c.ask(c.nodes[0].client)
+		var callers sync.WaitGroup
+		for caller := range 25 {
+			callers.Go(func() {
+				for i := range 20 {
+					if err := wantYes(decide, "large", 20*caller+i); err != nil {
+						c.Error(err)
+					}
+				}
+			})
+		}
+		callers.Wait()
+		if requests := s.takeLoad("large").requests; requests > 575 {
+			c.Errorf("%d requests for 500 balances and their audits", requests)
+		}
+	})
+}
+
 // A tenant asks for far more than its node may send.
 func TestFloodLeavesRoomForOthers(t *testing.T) {
 	t.Parallel()
