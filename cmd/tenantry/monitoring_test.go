@@ -89,8 +89,8 @@ func TestAlerts(t *testing.T) {
 	}
 	known := metricLabels(t)
 	sections := []string{
-		"runbook", "messages-of-readyz", "not-ready", "degraded", "no-proof", "errors-of-the-database",
-		"postgresql-is-down", "an-answer-was-wrong", "after-a-restore",
+		"runbook", "messages-of-readyz", "not-ready", "degraded", "no-proof", "refusing-work",
+		"errors-of-the-database", "postgresql-is-down", "an-answer-was-wrong", "after-a-restore",
 	}
 	for _, rule := range rules.Groups[0].Rules {
 		checkNames(t, rule.Alert, rule.Expr, known)
