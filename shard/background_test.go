@@ -2,7 +2,6 @@ package shard
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,12 +13,6 @@ func TestUnusedListsLapse(t *testing.T) {
 	cfg := Config{IdleTimeout: time.Hour, Preload: []string{"pinned"}}
 	testNode(t, cfg, func(f *fixture) {
 		defer f.proveCommits()()
-		wantLists := func(want ...string) {
-			f.Helper()
-			if got := slices.Compact(f.takeListNames()); !slices.Equal(got, want) {
-				f.Errorf("read %v, want %v", got, want)
-			}
-		}
 		for _, tenant := range []string{"followed", "read", "a", "b", "c", "pinned"} {
 			f.readLists(tenant)
 		}
@@ -30,7 +23,7 @@ func TestUnusedListsLapse(t *testing.T) {
 			f.wait(time.Minute)
 			f.want("read", "cost", "a", "1 fresh memory")
 		}
-		wantLists("followed/cost", "pinned/cost", "read/cost")
+		f.wantListNames("followed/cost", "pinned/cost", "read/cost")
 		f.want("followed", "cost", "a", "1 fresh memory")
 
 		f.origin.setValue("2")
@@ -40,7 +33,7 @@ func TestUnusedListsLapse(t *testing.T) {
 			f.Errorf("the keys of a lapsed list are %v, %v", keys, err)
 		}
 		f.wait(100 * time.Millisecond)
-		wantLists("a/cost", "b/cost", "c/cost")
+		f.wantListNames("a/cost", "b/cost", "c/cost")
 	}, withQueries)
 }
 

@@ -41,15 +41,17 @@ func (n *Node) deactivateCold() {
 	if used <= budget/8*7 || int64(n.Active())*smallTenant <= budget/2 {
 		return
 	}
-	small := n.byIdleTime(func(t *tenant) bool { return t.cache.Bytes() <= smallTenant })
+	isSmall := func(t *tenant) bool { return !t.pinned && t.cache.Bytes() <= smallTenant }
 	bytes := int64(0)
-	for _, t := range small {
-		bytes += t.cache.Bytes()
+	for t := range n.all() {
+		if isSmall(t) {
+			bytes += t.cache.Bytes()
+		}
 	}
 	if bytes <= budget/2 {
 		return
 	}
-	for _, t := range small {
+	for _, t := range n.byIdleTime(isSmall) {
 		if n.cache.Bytes() <= budget/4*3 {
 			break
 		}

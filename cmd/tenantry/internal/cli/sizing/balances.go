@@ -18,7 +18,7 @@ const (
 // isReadOnDemand reports whether a kind is a balance that no list keeps in memory.
 func isReadOnDemand(k *cache.Kind) bool {
 	isLoaded := k.Items != nil || (k.Class == cache.Critical && k.Listed)
-	return k.Name == "credit-balance" && !isLoaded
+	return k.Debited && !isLoaded
 }
 
 // balanceReads returns the reads of balances, if each read of a client is a decision with credits.
