@@ -7,8 +7,8 @@ import (
 	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
-// This file finds entries for near caches that have not read them. It changes nothing, and counts
-// as no read.
+// This file finds entries for near caches that have not read them. That changes nothing, and counts
+// as no read. Only the reads that another node reports count.
 
 const (
 	// A tenant is small if the wanted kinds have at most smallEntries entries, with smallBytes of keys
@@ -143,6 +143,23 @@ func (s *store) copyOf(e *entry, proof, now instant) (c Copy, ok bool) {
 	c.fill(e, now)
 	c.TTL = s.copyTTL(e, proof, now)
 	return c, c.TTL > 0
+}
+
+// NoteCopyReads counts reads that another node has answered from its copies. Keys has some of their
+// keys. Eviction, refreshes, and audits treat those entries as read here.
+func (t *Tenant) NoteCopyReads(kind *Kind, count uint64, keys []string) {
+	s := t.stores.get(kind)
+	if s == nil || kind.Items != nil {
+		return
+	}
+	for _, key := range keys {
+		isCounted := s.read(key, &ReadOptions{}, new(Answer))
+		if isCounted && count > 0 {
+			count--
+		}
+	}
+	s.reads.countHits(count)
+	t.touch(s.now())
 }
 
 // Renewals collects the entries that a tenant verifies again. Their copies may last longer.

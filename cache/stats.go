@@ -95,6 +95,12 @@ func (r *readCounters) countHit(absent bool, start, now instant) {
 	r.count(result)
 }
 
+// countHits counts reads from memory whose duration is unknown.
+func (r *readCounters) countHits(n uint64) {
+	r.n[resultHit].Add(n)
+	r.totals[resultHit].Add(n)
+}
+
 func (r *readCounters) count(result int) {
 	r.n[result].Add(1)
 	r.totals[result].Add(1)

@@ -26,6 +26,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/feed"
 	"github.com/tenantry/tenantry/rpc/internal/gateway"
 	"github.com/tenantry/tenantry/rpc/internal/health"
+	"github.com/tenantry/tenantry/rpc/internal/hot"
 	"github.com/tenantry/tenantry/rpc/internal/limit"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/internal/rest"
@@ -137,6 +138,9 @@ type Config struct {
 	ResponseBytes func() int64
 	// ResponseRefused is called for each call that gets no room in time. It must return soon.
 	ResponseRefused func(tenant string)
+	// HotBytes returns the largest size of the hot cache, which has copies for the decisions that this
+	// node often forwards. It needs [Handler.Run]. Default: no hot cache.
+	HotBytes func() int64
 	// LimitShare returns which share of the limits of sessions and feeds applies, from 0 to 1.
 	// Default: 1.
 	LimitShare func() float64
@@ -213,6 +217,13 @@ func (cfg *Config) scale(limit int64) int64 {
 	return int64(float64(limit) * cfg.LimitShare())
 }
 
+func (cfg *Config) feeds(m *request.Middleware, d *dispatch.Dispatcher) feed.Config {
+	return feed.Config{
+		Requests: m, Dispatcher: d, ProofTTL: cfg.ProofTTL, Bound: cfg.Bound,
+		Scale: cfg.scale, Registerer: cfg.Registerer,
+	}
+}
+
 func (cfg *Config) isDraining() bool {
 	if cfg.Readiness == nil {
 		return false
@@ -227,6 +238,15 @@ type Handler struct {
 
 	redis     resp.Services
 	decisions *entitlement.Log
+	copies    *hot.Store // nil: none
+}
+
+// Run keeps the hot cache current until ctx ends. Without [Config.HotBytes], it returns at once.
+func (h *Handler) Run(ctx context.Context) error {
+	if h.copies == nil {
+		return nil
+	}
+	return h.copies.Run(ctx)
 }
 
 // Redis returns the services for the Redis protocol; see [resp.New]. They share the permissions,
@@ -261,6 +281,13 @@ func NewHandler(cfg Config) *Handler {
 	decisions := entitlement.NewLog(cfg.DecisionLog, cfg.Name, cfg.Registerer)
 	entitlements := entitlement.New(d, m.Names, cfg.settings, cfg.Registerer)
 	entitlements.SetLog(decisions)
+	var copies *hot.Store
+	if cfg.HotBytes != nil {
+		copies = hot.New(hot.Config{
+			Feeds: cfg.feeds(m, d), Budget: cfg.HotBytes, Registerer: cfg.Registerer,
+		})
+		entitlements.SetCopies(copies)
+	}
 	guard := gateway.New(m, d, entitlements, cfg.Gateway, cfg.Registerer)
 	h := &handler{
 		middleware: m, services: make(map[string]http.Handler), readiness: cfg.Readiness,
@@ -310,7 +337,7 @@ func NewHandler(cfg Config) *Handler {
 		Requests: m, Dispatcher: d, Entitlements: entitlements, Responses: h.responses, Feeds: feeds,
 		Entries: cache, //nolint:staticcheck // released programs may call it
 		Node:    cfg.Name, Version: cfg.Version, ProofTTL: cfg.ProofTTL, Bound: cfg.Bound,
-	}, decisions}
+	}, decisions, copies}
 }
 
 // handlerOptions returns the options that all Connect services share.
@@ -375,10 +402,7 @@ func (h *handler) mount(path string, service http.Handler) {
 // mountSessions mounts the service for near caches, and returns their feeds.
 func (h *handler) mountSessions(cfg *Config, d *dispatch.Dispatcher,
 	options connect.HandlerOption) *feed.Hub {
-	feeds := feed.NewHub(feed.Config{
-		Requests: h.middleware, Dispatcher: d, ProofTTL: cfg.ProofTTL, Bound: cfg.Bound,
-		Scale: cfg.scale, Registerer: cfg.Registerer,
-	})
+	feeds := feed.NewHub(cfg.feeds(h.middleware, d))
 	sessions := session.New(session.Config{
 		Requests: h.middleware, Dispatcher: d, Feeds: feeds, Settings: cfg.settings,
 		Draining: cfg.isDraining, Scale: cfg.scale, Registerer: cfg.Registerer,

@@ -83,7 +83,7 @@ func (a *Auditor) CountAnswer() { a.audit.CountAnswer() }
 
 // CountInput is [Auditor.CountAnswer] for a read of a client that decides for itself. It counts a
 // quarter, because a decision has four inputs.
-func (a *Auditor) CountInput() { a.audit.CountInput() }
+func (a *Auditor) CountInput() { a.audit.CountInputs(1) }
 
 // Report returns the results of the matching tenants since the start, and whether the node takes
 // samples. With many tenants, some counts lose their tenant and belong to the empty name.

@@ -124,6 +124,7 @@ type watcher struct {
 	tenant    *tenant
 	kinds     []string // none: all
 	from      *WatchPosition
+	isUse     bool // it counts in tenant.watches; see [WatchCommand.ReportsReads]
 	begun     bool
 	at        WatchPosition
 	pending   []cache.KeyChange
@@ -141,7 +142,7 @@ type watcher struct {
 
 // newWatcher returns a watcher. The caller closes it.
 func (n *Node) newWatcher(tenant string, o WatchOptions) (*watcher, error) {
-	w := &watcher{node: n, from: o.From, started: n.Now()}
+	w := &watcher{node: n, from: o.From, isUse: true, started: n.Now()}
 	for _, name := range o.Kinds {
 		k, err := n.kinds.Load().find(name)
 		if err != nil {
@@ -186,8 +187,10 @@ func (n *Node) newWatcher(tenant string, o WatchOptions) (*watcher, error) {
 
 func (w *watcher) close() {
 	w.hold.end()
-	w.tenant.watches.Add(-1)
-	if w.node.auditor != nil {
+	if w.isUse {
+		w.tenant.watches.Add(-1)
+	}
+	if w.isUse && w.node.auditor != nil {
 		w.node.auditor.Follow(w.tenant.cache, -1)
 	}
 	if w.evictions != nil {
@@ -334,6 +337,8 @@ func (w *watcher) reset(l cache.Loss) *Update {
 
 func (w *watcher) proof(age time.Duration, proven bool) *Update {
 	w.proofDue = w.node.Now() + w.node.proofInterval()
-	w.tenant.cache.NoteRemoteRead(0) // a watched tenant is not idle
+	if w.isUse {
+		w.tenant.cache.NoteRemoteRead(0)
+	}
 	return &Update{Position: w.at, Proven: proven, Age: age}
 }

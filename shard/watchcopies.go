@@ -21,6 +21,39 @@ type Copies struct {
 	Renewed bool
 }
 
+// CopyReads reports the reads that the copies of a watch have served.
+type CopyReads struct {
+	Watch uint64
+	Kinds []KindReads
+}
+
+// KindReads are the reads of one kind; see [cache.Tenant.NoteCopyReads].
+type KindReads struct {
+	// Kind may be a name that the node does not know.
+	Kind  string
+	Count uint64
+	Keys  []string
+}
+
+// noteReads lets the reads count as if this node had served them.
+func (s *watchSet) noteReads(r *CopyReads) {
+	w := s.watchers[r.Watch]
+	if w == nil {
+		return
+	}
+	w.tenant.wasRead.Store(true)
+	for _, reads := range r.Kinds {
+		k, err := s.node.kinds.Load().find(reads.Kind)
+		if err != nil {
+			continue
+		}
+		w.tenant.cache.NoteCopyReads(k, reads.Count, reads.Keys)
+		if s.node.auditor != nil {
+			s.node.auditor.CountInputs(int64(reads.Count))
+		}
+	}
+}
+
 // request handles a request for copies.
 func (s *watchSet) request(r *CopyRequest) {
 	w := s.watchers[r.Watch]

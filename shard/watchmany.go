@@ -15,8 +15,12 @@ type WatchCommand struct {
 	From *WatchPosition
 	// Renewals adds updates with the entries that the node verifies again.
 	Renewals bool
-	// Request takes the place of all other fields.
+	// ReportsReads is set if the caller sends Reads. The watch itself is then no use of the tenant: it
+	// activates none, keeps none active, and counts against no limit.
+	ReportsReads bool
+	// Request takes the place of all other fields, and so does Reads.
 	Request *CopyRequest
+	Reads   *CopyReads
 }
 
 // WatchUpdate is an update of one of many watches.
@@ -115,11 +119,15 @@ func (s *watchSet) apply(commands []WatchCommand) {
 			s.request(c.Request)
 			continue
 		}
+		if c.Reads != nil {
+			s.noteReads(c.Reads)
+			continue
+		}
 		id := c.ID
 		if s.remove(id); c.Tenant == "" {
 			continue
 		}
-		w, err := s.node.newWatcher(c.Tenant, WatchOptions{From: c.From})
+		w, err := s.newWatcher(&c)
 		if err != nil {
 			s.updates = append(s.updates, WatchUpdate{ID: id, Err: err})
 			continue
@@ -133,6 +141,18 @@ func (s *watchSet) apply(commands []WatchCommand) {
 		s.watchers[id] = w
 		s.poll(id, w)
 	}
+}
+
+func (s *watchSet) newWatcher(c *WatchCommand) (*watcher, error) {
+	n := s.node
+	if !c.ReportsReads {
+		return n.newWatcher(c.Tenant, WatchOptions{From: c.From})
+	}
+	t := n.lookup(c.Tenant)
+	if t == nil {
+		return nil, ErrNotHeld
+	}
+	return &watcher{node: n, tenant: t, from: c.From, started: n.Now()}, nil
 }
 
 func (s *watchSet) remove(id uint64) {

@@ -193,6 +193,15 @@ func (r *Read) IsAnswered() bool {
 	return e == nil || e.GetCode() == connect.CodeNotFound.String()
 }
 
+// FromMemory takes the place of [Read.Await] for a read that is worth neither a wait nor the origin.
+// It returns the answer of the first owner if [Read.IsAnswered], and counts as no forward.
+func (r *Read) FromMemory() (a Answer, ok bool) {
+	if !r.IsAnswered() {
+		return a, false
+	}
+	return r.first.answer, true
+}
+
 func (r *Read) hasOlderRules(a *Answer) bool { return r.isQuestion() && a.Rules < decision.Rules }
 
 // Await returns what [Peers.Get] returns. Call it at most once, after [Group.Send].

@@ -42,7 +42,7 @@ type read struct {
 
 	arrival  time.Time // see [reader]
 	start    time.Time // before the read, if the client has a near cache
-	sent     dispatch.Sent
+	sent     entitlement.Sent
 	entry    dispatch.Result
 	decision entitlement.Decision
 	err      error
@@ -74,7 +74,7 @@ func (r *read) join(ctx context.Context, s *Services, hop *dispatch.Hop) {
 	if r.decides {
 		r.sent = s.Entitlements.Add(ctx, hop, new(r.asked(r.arrival)))
 	} else {
-		r.sent = s.Dispatcher.AddRead(ctx, hop, r.key, r.bounds(r.arrival))
+		r.sent.Sent = s.Dispatcher.AddRead(ctx, hop, r.key, r.bounds(r.arrival))
 	}
 }
 
@@ -83,12 +83,12 @@ func (r *read) join(ctx context.Context, s *Services, hop *dispatch.Hop) {
 func (r *read) run(ctx context.Context, s *Services, room *limit.Call, batch *limit.Batch) {
 	defer request.Recover(func(err error) { r.err = err })
 	sent := r.sent
-	r.sent = dispatch.Sent{} // it would keep a dropped value
+	r.sent = entitlement.Sent{} // it would keep a dropped value
 	if r.decides {
 		r.decision, r.err = s.Entitlements.Decide(ctx, new(r.asked(r.arrival)), sent)
 		return
 	}
-	r.entry, r.err = s.Dispatcher.ReadInBatch(ctx, batch, sent, r.key, r.bounds(r.arrival))
+	r.entry, r.err = s.Dispatcher.ReadInBatch(ctx, batch, sent.Sent, r.key, r.bounds(r.arrival))
 	if size := len(r.entry.Value); !room.Keep(r.key.Tenant, size) {
 		r.entry.Value, r.dropped = nil, size
 	}

@@ -138,6 +138,9 @@ func (f *trackedTenant) leaveIfUnused() {
 
 // Change invalidates an entry. An eviction concerns only the clients that have read it.
 func (f *trackedTenant) Change(change *feed.Change) {
+	if change.Follows {
+		return
+	}
 	id := change.Entry
 	if !change.Evicted {
 		for c, prefixes := range f.broadcast {

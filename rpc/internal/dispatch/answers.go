@@ -42,7 +42,8 @@ func (d *Dispatcher) Sampled() []prometheus.Collector {
 }
 
 // WithAudit returns a dispatcher that calls count once for each decision and read that this node
-// answers itself. A forwarded one counts at the owner, which has the entries to audit.
+// answers itself. A forwarded one counts at the owner, which has the entries to audit. Count may be
+// nil.
 func (d *Dispatcher) WithAudit(count func()) *Dispatcher {
 	audited := *d
 	audited.answers.audit = count

@@ -186,8 +186,8 @@ func (b *Bounds) AfterOwners() Bounds {
 	return after
 }
 
-// limitsAge reports whether the client asks for more than a FRESH answer.
-func (b *Bounds) limitsAge() bool {
+// LimitsAge reports whether the client asks for more than a FRESH answer.
+func (b *Bounds) LimitsAge() bool {
 	return b.hasMaxAge || b.minVersion > 0 || b.HasToken() || b.IsCurrent()
 }
 

@@ -82,6 +82,14 @@ func toRenewal(tenant string, copies []cache.Copy) *tenantryv1.SessionRenewal {
 	return m
 }
 
+func toCopyReads(watch uint64, kinds []*tenantryv1.FollowReads) *shard.CopyReads {
+	r := &shard.CopyReads{Watch: watch, Kinds: make([]shard.KindReads, len(kinds))}
+	for i, m := range kinds {
+		r.Kinds[i] = shard.KindReads{Kind: m.GetKind(), Count: m.GetCount(), Keys: m.GetKeys()}
+	}
+	return r
+}
+
 func milliseconds(d time.Duration) uint32 {
 	return uint32(min(max(0, d.Milliseconds()), math.MaxUint32))
 }

@@ -60,7 +60,7 @@ func (f *finder) read(ctx context.Context, k request.Key, b Bounds,
 	if forward {
 		return f.forward(ctx, f.sendAlone(ctx, k, b), k, b)
 	}
-	if b.shared && !b.limitsAge() && !f.hasTenant(k.Tenant) {
+	if b.shared && !b.LimitsAge() && !f.hasTenant(k.Tenant) {
 		return f.readShared(ctx, k, opts)
 	}
 	return f.readMiss(ctx, k, b, opts, mayForward)

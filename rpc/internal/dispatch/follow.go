@@ -95,7 +95,10 @@ func (f *follow) handle(ctx context.Context, req *tenantryv1.FollowRequest) erro
 		}
 		commands[i] = shard.WatchCommand{
 			ID: c.GetId(), Tenant: c.GetTenant(), From: decodePosition(c.GetPosition(), kinds),
-			Renewals: c.GetRenewals(),
+			Renewals: c.GetRenewals(), ReportsReads: c.GetReportsReads(),
+		}
+		if id := c.GetReadsOf(); id != 0 {
+			commands[i].Reads = toCopyReads(id, c.GetReads())
 		}
 		if id := c.GetInputsOf(); id != 0 {
 			commands[i].Request = &shard.CopyRequest{Watch: id, Kinds: decision.InputKinds()}

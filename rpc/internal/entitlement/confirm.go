@@ -32,6 +32,11 @@ func (s *Service) confirmsNo(q *Question) bool {
 	return s.settings().ConfirmNo && !q.Bounds.ShowsEverything()
 }
 
+// needsSecondTry reports whether a verdict from memory must not be the answer yet.
+func (s *Service) needsSecondTry(q *Question, v *decision.Verdict) bool {
+	return !v.Allowed() && s.confirmsNo(q)
+}
+
 // decideHere decides on this node, and confirms a no. It asks the owners for inputs only with
 // mayForward.
 func (s *Service) decideHere(ctx context.Context, asked *Question,

@@ -34,6 +34,11 @@ func (q *Question) key(kind, key string) request.Key {
 	return request.Key{Tenant: q.Tenant, Kind: kind, Key: key}
 }
 
+// status names the status of the user.
+func (q *Question) status() decision.Input {
+	return decision.Input{Kind: decision.KindUserStatus, Key: q.User}
+}
+
 // afterOwners returns the question for a node that decides in place of the owners.
 func (q *Question) afterOwners() *Question {
 	own := *q
@@ -113,32 +118,40 @@ func (s *Service) Admit(ctx context.Context, q *Question) error {
 // returns ok false, [Service.Decide] has the answer or the error.
 func (s *Service) DecideCached(q *Question) (d Decision, ok bool) {
 	if !s.dispatcher.HasTenant(q.Tenant) {
-		return d, false
+		return s.decideFromCopies(q)
 	}
 	d, err := s.decideFromMemory(q)
 	return d, err == nil && s.checkAmounts(q, &d) == nil
 }
 
+// Sent is a question in a hop. The zero value stands for one that is in no hop.
+type Sent struct {
+	dispatch.Sent
+
+	fills []fill
+}
+
 // Add adds an admitted question to a hop if an owner must decide it. [Service.Decide] finishes it
 // in both cases.
-func (s *Service) Add(ctx context.Context, hop *dispatch.Hop, q *Question) dispatch.Sent {
+func (s *Service) Add(ctx context.Context, hop *dispatch.Hop, q *Question) Sent {
 	if !s.dispatcher.Forwards(ctx, q.Tenant) {
-		return dispatch.Sent{}
+		return Sent{}
 	}
-	return s.dispatcher.AddQuestion(ctx, hop, q.Tenant, &tenantryv1.PeerQuestion{
+	fills := s.addFills(hop, q) // first, so that the owner's verdict is not older than they are
+	sent := s.dispatcher.AddQuestion(ctx, hop, q.Tenant, &tenantryv1.PeerQuestion{
 		Type: tenantryv1.PeerQuestion_Type(q.Type) + 1, Operation: q.Operation, UserId: q.User,
 		Quantity: q.Quantity.String(), StatusFirst: q.statusFirst, HidesBalance: q.HidesBalance,
 	}, q.Bounds)
+	return Sent{sent, fills}
 }
 
 // Decide decides a question after its hop was sent. It may wait for another node and for the
 // origin.
-func (s *Service) Decide(ctx context.Context, q *Question,
-	sent dispatch.Sent) (d Decision, err error) {
+func (s *Service) Decide(ctx context.Context, q *Question, sent Sent) (d Decision, err error) {
 	if sent.IsZero() {
 		d, err = s.decideHere(ctx, q, !request.IsForwarded(ctx))
 	} else {
-		d, err = s.awaitOwners(ctx, q, sent)
+		d, err = s.decideAtOwners(ctx, q, sent)
 	}
 	if err != nil {
 		return d, err

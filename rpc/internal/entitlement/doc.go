@@ -3,7 +3,7 @@
 //
 // An owner of the tenant decides. Another node forwards the whole question in one hop. It reads
 // the inputs one by one only if the owner has older rules, other definitions, or no answer, and for
-// many operations.
+// many operations. For a tenant that it often forwards, it decides from the copies of package hot.
 //
 // A [Service] is safe for concurrent use. Its goroutines end before a call returns.
 package entitlement

@@ -26,7 +26,7 @@ type readInput func(request.Key) (dispatch.Result, error)
 // decideFromMemory decides without waiting, or returns [ErrNotInMemory]. It activates the tenant.
 func (s *Service) decideFromMemory(q *Question) (Decision, error) {
 	d, err := s.decideFromEntries(q)
-	if err == nil && !d.Allowed() && s.confirmsNo(q) {
+	if err == nil && s.needsSecondTry(q, &d.Verdict) {
 		return Decision{}, ErrNotInMemory
 	}
 	return d, err
@@ -163,11 +163,21 @@ func (s *Service) input(q *Question, read readInput, name decision.Input) (in di
 	return in
 }
 
-// decide applies the rules. It reads the inputs that it does not have yet.
+// decide applies the rules, and counts their inputs as answers.
 func (s *Service) decide(q *Question, settings decision.Settings, inputs []dispatch.Input,
 	read readInput) (d Decision, err error) {
+	d.Verdict, inputs, err = s.applyRules(q, settings, inputs, read)
+	if err == nil {
+		d.Freshness = s.dispatcher.Combine(inputs, !q.SkipsToken)
+	}
+	return d, err
+}
+
+// applyRules returns a verdict. It reads and appends the inputs that it does not have yet.
+func (s *Service) applyRules(q *Question, settings decision.Settings, inputs []dispatch.Input,
+	read readInput) (decision.Verdict, []dispatch.Input, error) {
 	var fatal error
-	d.Verdict, err = decision.Decide(q.Question, func() decision.Settings { return settings },
+	v, err := decision.Decide(q.Question, func() decision.Settings { return settings },
 		func(name decision.Input, optional bool) (decision.Document, bool, error) {
 			if optional && q.HidesBalance && !q.Type.ChecksRoles() { // others use skippingBalance
 				return decision.Document{}, false, errNotNeeded
@@ -189,18 +199,15 @@ func (s *Service) decide(q *Question, settings decision.Settings, inputs []dispa
 			return decision.Document{JSON: in.Value}, !in.Absent, in.Err
 		})
 	if fatal != nil {
-		return d, fatal
+		return v, inputs, fatal
 	}
 	if e, ok := errors.AsType[*decision.UnusableError](err); ok {
-		return d, request.InvalidValue(q.key(e.Kind, e.Key), e.Field)
+		return v, inputs, request.InvalidValue(q.key(e.Kind, e.Key), e.Field)
 	}
 	if err == nil {
 		err = s.checkToken(q, inputs)
 	}
-	if err == nil {
-		d.Freshness = s.dispatcher.Combine(inputs, !q.SkipsToken)
-	}
-	return d, err
+	return v, inputs, err
 }
 
 // isFatal reports whether the error of a read ends a decision even if the rules can do without the

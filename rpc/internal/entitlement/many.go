@@ -30,6 +30,12 @@ func (s *Service) answerMany(ctx context.Context, q Question,
 	if err := s.admitMany(ctx, q, operations); err != nil {
 		return all, err
 	}
+	isForOwners := s.dispatcher.Forwards(ctx, q.Tenant)
+	if isForOwners {
+		if all, ok := s.decideManyFromCopies(q, operations); ok {
+			return all, nil
+		}
+	}
 	mayForward := !request.IsForwarded(ctx)
 	err = s.untilAgreed(ctx, &q, mayForward, &all.Freshness, func(a *attempt) (err error) {
 		all, err = s.decideMany(ctx, q, operations, a)
@@ -38,13 +44,16 @@ func (s *Service) answerMany(ctx context.Context, q Question,
 	if err != nil {
 		return Decisions{}, err
 	}
+	if isForOwners {
+		s.learnFromMany(q, operations, &all)
+	}
 	return all, nil
 }
 
 func (s *Service) decideMany(ctx context.Context, q Question, operations []string,
 	a *attempt) (all Decisions, err error) {
 	settings := s.settings()
-	known := s.readAhead(ctx, q, settings.Options, operations, a.source)
+	known := s.readAhead(ctx, q, settings.Options, operations, s.filling(q.Tenant, a.source))
 	if err := ctx.Err(); err != nil {
 		return all, err
 	}

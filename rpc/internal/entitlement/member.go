@@ -45,7 +45,7 @@ func (s *Service) refuseStranger(q *Question, read readInput) (d Decision, ok bo
 	if !q.statusFirst {
 		return d, false, nil
 	}
-	status := s.input(q, read, decision.Input{Kind: decision.KindUserStatus, Key: q.User})
+	status := s.input(q, read, q.status())
 	if status.Err != nil || !status.Absent {
 		return d, false, status.Err
 	}

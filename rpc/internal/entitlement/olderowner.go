@@ -23,7 +23,7 @@ func (s *Service) nameRoles(ctx context.Context, q *Question, v *decision.Verdic
 	document := func(in decision.Input) decision.Document {
 		return decision.Document{JSON: s.input(q, read, in).Value}
 	}
-	roles := document(decision.Input{Kind: KindUserStatus, Key: q.User}).Roles()
+	roles := document(q.status()).Roles()
 	if !v.Allowed() {
 		v.Roles = roles
 		return

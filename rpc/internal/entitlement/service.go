@@ -11,6 +11,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
+	"github.com/tenantry/tenantry/rpc/internal/hot"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
@@ -24,6 +25,10 @@ type Service struct {
 	strangers   *strangers
 	secondTries secondTries
 	log         *Log
+
+	copies *hot.Store // nil: the node forwards each decision
+	// unaudited counts the answers from copies. Their owners audit them.
+	unaudited *dispatch.Dispatcher
 }
 
 // New returns the service of a node. It calls settings for each decision.

@@ -1,5 +1,6 @@
 // Package feed follows the changes of tenants for clients that keep copies of entries. A node has
-// one [Feed] for each such tenant, which sessions and the Redis protocol share.
+// one [Feed] for each such tenant, which sessions and the Redis protocol share. The node's own hot
+// cache has a hub of its own, so that it delays no client's changes.
 //
 // A client may keep a value only if [Feed.Covers] it. From then on, its [Follower] hears of each
 // change. If the feed's proof gets too old, the follower gets a reset.

@@ -3,6 +3,7 @@ package feed
 import (
 	"context"
 	"maps"
+	"sync/atomic"
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
@@ -18,6 +19,8 @@ const (
 	firstProofTimeout = 500 * time.Millisecond
 	// maxChanges limits the recent changes of a feed.
 	maxChanges = 4096
+	// changeBytes is about the memory of a recent change, with a key of usual length.
+	changeBytes = 160
 )
 
 // Entry identifies an entry of a tenant.
@@ -29,8 +32,7 @@ type Change struct {
 
 	// Evicted is set if the item has not changed, but the node no longer verifies it.
 	Evicted bool
-	// Follows is set if Fresh only follows a change that had none. No copy must go, so only a [Keeper]
-	// gets it.
+	// Follows is set if Fresh only follows a change that had none. No copy must go.
 	Follows bool
 	// Fresh is nil, or the new state of the entry, which may be kept for TTL. The TTL and the age
 	// count from At.
@@ -48,7 +50,7 @@ type Follower interface {
 }
 
 // Feed follows the changes of a tenant. Callers of its methods hold the hub's lock, except for
-// [Feed.Await].
+// [Feed.Await] and [Feed.IsProven].
 type Feed struct {
 	placement
 
@@ -62,6 +64,7 @@ type Feed struct {
 	// to the time proven.
 	node          string
 	since, proven time.Time
+	provenUntil   atomic.Int64 // the end of that proof, in nanoseconds since created
 	// definitions come from that node.
 	definitions definition.Set
 	// changes are the times of recent changes.
@@ -139,6 +142,26 @@ func (f *Feed) define(definitions definition.Set, now time.Time) {
 // ChangedSince reports whether the feed remembers a change of an entry after the given time.
 func (f *Feed) ChangedSince(e Entry, since time.Time) bool { return f.changes[e].After(since) }
 
+// Bytes returns about the memory of the remembered changes.
+func (f *Feed) Bytes() int64 { return int64(len(f.changes)) * changeBytes }
+
+// Outdate makes the feed cover no value of an entry that was read before now. It is for a change
+// that the caller has learned of in another way.
+func (f *Feed) Outdate(e Entry, now time.Time) { f.remember(e, now) }
+
+// ReportReads tells the node of the reads that copies have served. A feed that moves loses them.
+func (f *Feed) ReportReads(reads []*tenantryv1.FollowReads) {
+	if f.link != nil {
+		f.link.command(&tenantryv1.FollowCommand{ReadsOf: f.id, Reads: reads})
+	}
+}
+
+// IsProven reports whether the followers have had all changes up to a valid proof. It needs no
+// lock. Call it before reading a copy: after a pause of the process, the hub's reset comes too late.
+func (f *Feed) IsProven(now time.Time) bool {
+	return max(0, int64(now.Sub(f.created))) < f.provenUntil.Load()
+}
+
 func (f *Feed) isLive(now time.Time) bool { return now.Sub(f.proven) <= f.hub.cfg.ProofTTL }
 
 // receive handles a message whose ages count from at.
@@ -162,9 +185,15 @@ func (f *Feed) receive(u *tenantryv1.FollowUpdate, at, now time.Time) {
 // prove records a proof. The first one of another owner can be older than the last one.
 func (f *Feed) prove(at time.Time) {
 	if at.After(f.proven) {
-		f.proven = at
+		f.setProof(at)
 		f.hub.scanBy(at.Add(f.hub.cfg.ProofTTL))
 	}
+}
+
+// setProof replaces the proof. The zero time is none.
+func (f *Feed) setProof(at time.Time) {
+	f.proven = at
+	f.provenUntil.Store(int64(at.Add(f.hub.cfg.ProofTTL).Sub(f.created)))
 }
 
 func (f *Feed) change(m *tenantryv1.WatchResponse_Change, ttl time.Duration, at, now time.Time) {
@@ -182,9 +211,7 @@ func (f *Feed) change(m *tenantryv1.WatchResponse_Change, ttl time.Duration, at,
 		c.Digest = dispatch.Digest(c.Kind, c.Key, m.GetValue(), m.GetFreshness().GetVersion())
 	}
 	for to := range f.followers {
-		if _, isKeeper := to.(Keeper); isKeeper || !c.Follows {
-			to.Change(c)
-		}
+		to.Change(c)
 	}
 }
 
@@ -221,7 +248,7 @@ func (f *Feed) reset(now time.Time) {
 // until the next proof.
 func (f *Feed) lose(now time.Time) {
 	if !f.proven.IsZero() {
-		f.proven = time.Time{}
+		f.setProof(time.Time{})
 		f.reset(now)
 	}
 }

@@ -26,7 +26,7 @@ const (
 	idleTimeout = 30 * time.Second
 )
 
-// Config configures a [Hub]. All fields but Registerer are required.
+// Config configures a [Hub]. All fields but Registerer and ReportsReads are required.
 type Config struct {
 	Requests   *request.Middleware
 	Dispatcher *dispatch.Dispatcher
@@ -35,6 +35,8 @@ type Config struct {
 	// Scale returns the part of a limit that the node has memory for.
 	Scale      func(limit int64) int64
 	Registerer prometheus.Registerer
+	// ReportsReads is set if the followers call [Feed.ReportReads]. They get no renewals.
+	ReportsReads bool
 }
 
 // Hub has the feeds of a node. Callers of its methods hold its lock, except for [Hub.Use].
@@ -119,6 +121,13 @@ func (h *Hub) Follow(tenant string) *Feed {
 	return f
 }
 
+// End ends a feed at once.
+func (h *Hub) End(f *Feed) {
+	f.detach()
+	f.setProof(time.Time{})
+	delete(h.feeds, f.tenant)
+}
+
 // Lookup returns the feed of a tenant, or nil.
 func (h *Hub) Lookup(tenant string) *Feed { return h.feeds[tenant] }
 
@@ -171,8 +180,7 @@ func (h *Hub) scan(now time.Time) {
 		if len(f.followers) > 0 {
 			f.usedAt = now
 		} else if now.Sub(f.usedAt) > idleTimeout {
-			f.detach()
-			delete(h.feeds, f.tenant)
+			h.End(f)
 			continue
 		}
 		if f.isLive(now) {

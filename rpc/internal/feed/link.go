@@ -149,8 +149,10 @@ func (l *link) close() {
 func (l *link) add(f *Feed) (id uint64) {
 	l.lastID++
 	l.feeds[l.lastID] = f
+	reportsReads := l.hub.cfg.ReportsReads
 	l.command(&tenantryv1.FollowCommand{
-		Id: l.lastID, Tenant: f.tenant, Position: slices.Clone(f.position), Renewals: true,
+		Id: l.lastID, Tenant: f.tenant, Position: slices.Clone(f.position),
+		Renewals: !reportsReads, ReportsReads: reportsReads,
 	})
 	return l.lastID
 }

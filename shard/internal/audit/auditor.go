@@ -77,8 +77,8 @@ func (a *Auditor) Replaced(t *cache.Tenant, kind *cache.Kind, key string, served
 // CountAnswer counts a decision or a read. Twelve of them allow an origin read.
 func (a *Auditor) CountAnswer() { a.budget.earn(answerWeight) }
 
-// CountInput counts a read of a client that decides for itself, as a quarter of an answer.
-func (a *Auditor) CountInput() { a.budget.earn(inputWeight) }
+// CountInputs counts reads of a client that decides for itself, each as a quarter of an answer.
+func (a *Auditor) CountInputs(n int64) { a.budget.earn(min(n*inputWeight, a.budget.limit)) }
 
 // Follow changes the number of a tenant's watches. While it has any, all its entries count as read.
 func (a *Auditor) Follow(t *cache.Tenant, watches int) { a.followed.add(t, watches) }

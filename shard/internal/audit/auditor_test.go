@@ -148,7 +148,7 @@ func TestQuietTenantsCostLittle(t *testing.T) {
 					for range 4 { // a library has no copy yet
 						tenants[2*i%1000].ReadCached(f.role, key(rand.N(100)), cache.ReadOptions{})
 						if library {
-							f.CountInput()
+							f.CountInputs(1)
 						}
 					}
 					if !library {

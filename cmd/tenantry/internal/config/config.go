@@ -31,6 +31,8 @@ type Config struct {
 
 	// Slips warn of the typing mistakes in the values of the file. This is not a key.
 	Slips []string
+	// GivesHotBytes says that limits.hot_bytes is not the default. This is not a key.
+	GivesHotBytes bool
 	// IsDev says that [Dev.Load] has read the file. This is not a key.
 	IsDev bool
 	// LocalOnly refuses requests whose Host is not a loopback name. This is not a key.
@@ -202,6 +204,7 @@ type Limits struct {
 	Memory                  Size                `yaml:"memory" min:"0B" max:"64TiB" doc:"maximum memory of the process, at least 64MiB; 0B: nine tenths of the container's limit, if any"`
 	NodeBytes               Size                `yaml:"node_bytes" min:"0B" max:"16TiB" doc:"maximum memory of all tenants, at least 1MiB; 0B: nearly half of limits.memory, or 1GiB without it"`
 	ResponseBytes           Size                `yaml:"response_bytes" min:"0B" max:"1TiB" doc:"maximum size of the values in unread responses, where JSON counts four times; 0B: an eighth of limits.memory, or 256MiB without it"`
+	HotBytes                Size                `yaml:"hot_bytes" default:"varies" min:"0B" max:"1TiB" doc:"maximum memory of the hot cache, with copies for decisions that a node often forwards; 0B: off; the default is at most 1/32 of limits.memory"`
 	TenantRequestsPerSecond int                 `yaml:"tenant_requests_per_second" min:"0" max:"10000000" doc:"a tenant's maximum rate at each node; 0: no limit"`
 	TenantRequestBurst      int                 `yaml:"tenant_request_burst" min:"0" max:"10000000" doc:"a tenant's maximum burst; 0: the requests of one second"`
 	TenantOriginConcurrency int                 `yaml:"tenant_origin_concurrency" min:"0" max:"10000" doc:"a tenant's maximum concurrent origin reads; 0: 8, and more for callers while half of origin.concurrency is free"`
@@ -299,7 +302,7 @@ func Default() *Config {
 		Tenants:   Tenants{Case: "exact", IdleTimeout: 2 * time.Hour},
 		Limits: Limits{
 			ActiveTenants: 100_000, ActivationsPerSecond: 1000, TenantBytes: 16 << 20,
-			TenantWatches: 10_000,
+			HotBytes: hotBytes, TenantWatches: 10_000,
 		},
 		Auth: Auth{Mode: "none", JWT: JWT{
 			AudienceClaim: "aud", TenantClaim: "tenants", ScopeClaim: "scope", AdminScope: "tenantry:admin",

@@ -45,7 +45,7 @@ func (o Options) Load(file string, environ []string) (*Config, error) {
 	}
 	c, err := o.Parse(file, data, environ)
 	if err == nil {
-		c.Limits.fitInto(containerMemory())
+		c.fitInto(containerMemory())
 	}
 	return c, err
 }
@@ -86,6 +86,7 @@ func (o Options) Parse(file string, data []byte, environ []string) (*Config, err
 	}
 	c.Redis.derive(r)
 	c.deriveDefaults(r)
+	c.GivesHotBytes = r.Given("limits.hot_bytes")
 	c.dropDefaultURL(r)
 	c.check(r)
 	if o.Running != nil && r.Err() == nil {

@@ -8,6 +8,9 @@ const (
 	// These are limits.node_bytes and limits.response_bytes without limits.memory.
 	nodeBytes     = 1 << 30
 	responseBytes = 256 << 20
+	// hotBytes is the default of limits.hot_bytes, and hotShare divides limits.memory for a lower one.
+	hotBytes = 32 << 20
+	hotShare = 32
 )
 
 // containerMemory returns the memory limit of the container or the systemd unit, or 0.
@@ -21,11 +24,15 @@ func containerMemory() Size {
 
 // fitInto sets the limits that follow from the memory of the container. 0 means that it has no
 // limit.
-func (l *Limits) fitInto(container Size) {
+func (c *Config) fitInto(container Size) {
+	l := &c.Limits
 	if l.Memory == 0 && container > 0 {
 		l.Memory = max(wholeMebibytes(container-container/10), minMemory)
 	}
 	l.NodeBytes, l.ResponseBytes = l.Budget(), l.ResponseBudget()
+	if l.Memory > 0 && !c.GivesHotBytes {
+		l.HotBytes = min(hotBytes, wholeMebibytes(l.Memory/hotShare))
+	}
 }
 
 // Budget returns the maximum memory of all tenants together: limits.node_bytes or its default. The

@@ -22,10 +22,36 @@ func TestMemory(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			c.fitInto(test.container)
 			l := c.Limits
-			l.fitInto(test.container)
 			if l.Memory != test.memory<<20 || l.NodeBytes != test.node<<20 {
 				t.Errorf("got %s and %s", text(l.Memory), text(l.NodeBytes))
+			}
+		})
+	}
+}
+
+func TestHotBytes(t *testing.T) {
+	for name, test := range map[string]struct {
+		file      string
+		container Size
+		want      string
+	}{
+		"no limit":              {"", 0, "32MiB"},
+		"pod of the chart":      {"", 2560 << 20, "32MiB"},
+		"small container":       {"", 50 << 20, "2MiB"},
+		"own limit of memory":   {"limits: {memory: 512MiB}", 0, "16MiB"},
+		"a written size counts": {"limits: {memory: 512MiB, hot_bytes: 32MiB}", 0, "32MiB"},
+		"off":                   {"limits: {hot_bytes: 0}", 1000 << 20, "0B"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, err := Parse("c.yaml", []byte(test.file), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.fitInto(test.container)
+			if got := text(c.Limits.HotBytes); got != test.want {
+				t.Errorf("got %s, want %s", got, test.want)
 			}
 		})
 	}

@@ -62,6 +62,9 @@ func (l *tenantLimits) bytes(tenant string) int64 {
 // responseBytes returns the maximum size of the values in unread responses.
 func (l *tenantLimits) responseBytes() int64 { return int64(l.current.Load().ResponseBudget()) }
 
+// hotBytes returns the maximum memory of the hot cache.
+func (l *tenantLimits) hotBytes() int64 { return int64(l.current.Load().HotBytes) }
+
 // aheadBytes returns how many bytes of on-demand responses may wait for slow receivers.
 func (l *tenantLimits) aheadBytes() int64 { return l.responseBytes() / 4 }
 

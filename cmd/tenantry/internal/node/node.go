@@ -78,6 +78,7 @@ type Node struct {
 	started            time.Time
 	history            *samples.History
 	registry           *prometheus.Registry
+	handler            *rpc.Handler
 	rpc, admin         *server.Server
 	resp               *resp.Server // nil: off
 	rpcAddr, adminAddr net.Addr
@@ -212,6 +213,7 @@ func (n *Node) listen(cfg *config.Config, version string, reg *prometheus.Regist
 	}
 	n.auditor = n.newAuditor(cfg)
 	handler := n.newHandler(cfg, version)
+	n.handler = handler
 	n.history = newHistory(n.log, handler.Sampled(), n.shard.Sampled(), n.origin.Sampled(),
 		n.auth.Sampled())
 	if respListener != nil {
@@ -283,6 +285,7 @@ func (n *Node) newHandler(cfg *config.Config, version string) *rpc.Handler {
 		Version:        version, ProofTTL: cfg.Coherence.ProofTTL, Bound: cfg.Coherence.Bound,
 		Drain: n.drain, Describe: n.describe, Load: n.currentLoad,
 		History: n.historyMessage, Auditor: n.auditor, LimitShare: n.limits.share,
+		HotBytes: n.limits.hotBytes,
 	}
 	n.role.introduce(&c)
 	c.AdminAddress = reachable(n.adminAddr, c.Address)
@@ -446,7 +449,8 @@ func (n *Node) runWith(ctx context.Context, more ...func(context.Context) error)
 	defer stop()
 	g, inner := errgroup.WithContext(inner)
 	tasks := append(n.role.tasks(), n.bus.Run, n.cache.Run, n.memory.run, n.auth.Run, n.admin.Run,
-		n.history.Run, n.auditor.Run, n.endUsers.Run, n.decisions.Run, n.probeQueries, n.logExpiries)
+		n.history.Run, n.auditor.Run, n.endUsers.Run, n.decisions.Run, n.probeQueries, n.logExpiries,
+		n.handler.Run)
 	if n.traces != nil {
 		tasks = append(tasks, n.traces.Run)
 	}

@@ -88,7 +88,15 @@ type FollowCommand struct {
 	Renewals bool `protobuf:"varint,4,opt,name=renewals,proto3" json:"renewals,omitempty"`
 	// Asks the watch with this ID for the inputs of decisions, once their lists are
 	// loaded. The other fields are empty, so releases before 0.4.0 do nothing.
-	InputsOf      uint64 `protobuf:"varint,5,opt,name=inputs_of,json=inputsOf,proto3" json:"inputs_of,omitempty"`
+	InputsOf uint64 `protobuf:"varint,5,opt,name=inputs_of,json=inputsOf,proto3" json:"inputs_of,omitempty"`
+	// The new watch serves the caller's hot cache, which reports its reads. So the watch
+	// itself is no use of the tenant: it activates none, and counts against no limit.
+	// Releases up to 0.6.0 ignore it.
+	ReportsReads bool `protobuf:"varint,6,opt,name=reports_reads,json=reportsReads,proto3" json:"reports_reads,omitempty"`
+	// The watch whose copies have served the reads. The other fields are empty, so
+	// releases up to 0.6.0 do nothing.
+	ReadsOf       uint64         `protobuf:"varint,7,opt,name=reads_of,json=readsOf,proto3" json:"reads_of,omitempty"`
+	Reads         []*FollowReads `protobuf:"bytes,8,rep,name=reads,proto3" json:"reads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -158,6 +166,89 @@ func (x *FollowCommand) GetInputsOf() uint64 {
 	return 0
 }
 
+func (x *FollowCommand) GetReportsReads() bool {
+	if x != nil {
+		return x.ReportsReads
+	}
+	return false
+}
+
+func (x *FollowCommand) GetReadsOf() uint64 {
+	if x != nil {
+		return x.ReadsOf
+	}
+	return 0
+}
+
+func (x *FollowCommand) GetReads() []*FollowReads {
+	if x != nil {
+		return x.Reads
+	}
+	return nil
+}
+
+// FollowReads are the reads of one kind that copies have served since the last report.
+type FollowReads struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Count uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	// Some of their keys. A key in use is named at least every 10 s.
+	Keys          []string `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowReads) Reset() {
+	*x = FollowReads{}
+	mi := &file_tenantry_v1_feed_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowReads) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowReads) ProtoMessage() {}
+
+func (x *FollowReads) ProtoReflect() protoreflect.Message {
+	mi := &file_tenantry_v1_feed_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowReads.ProtoReflect.Descriptor instead.
+func (*FollowReads) Descriptor() ([]byte, []int) {
+	return file_tenantry_v1_feed_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *FollowReads) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *FollowReads) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *FollowReads) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 type FollowResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The time from which all ages and TTLs count, on the caller's clock. The node adds
@@ -182,7 +273,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_tenantry_v1_feed_proto_msgTypes[2]
+	mi := &file_tenantry_v1_feed_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -194,7 +285,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_feed_proto_msgTypes[2]
+	mi := &file_tenantry_v1_feed_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -207,7 +298,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_feed_proto_rawDescGZIP(), []int{2}
+	return file_tenantry_v1_feed_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *FollowResponse) GetClock() int64 {
@@ -278,7 +369,7 @@ type FollowUpdate struct {
 
 func (x *FollowUpdate) Reset() {
 	*x = FollowUpdate{}
-	mi := &file_tenantry_v1_feed_proto_msgTypes[3]
+	mi := &file_tenantry_v1_feed_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -290,7 +381,7 @@ func (x *FollowUpdate) String() string {
 func (*FollowUpdate) ProtoMessage() {}
 
 func (x *FollowUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_feed_proto_msgTypes[3]
+	mi := &file_tenantry_v1_feed_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -303,7 +394,7 @@ func (x *FollowUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowUpdate.ProtoReflect.Descriptor instead.
 func (*FollowUpdate) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_feed_proto_rawDescGZIP(), []int{3}
+	return file_tenantry_v1_feed_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *FollowUpdate) GetId() uint64 {
@@ -355,13 +446,20 @@ const file_tenantry_v1_feed_proto_rawDesc = "" +
 	"\x16tenantry/v1/feed.proto\x12\vtenantry.v1\x1a\x17tenantry/v1/cache.proto\x1a\x19tenantry/v1/session.proto\"]\n" +
 	"\rFollowRequest\x126\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1a.tenantry.v1.FollowCommandR\bcommands\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x03R\x05clock\"\x8c\x01\n" +
+	"\x05clock\x18\x02 \x01(\x03R\x05clock\"\xfc\x01\n" +
 	"\rFollowCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\fR\bposition\x12\x1a\n" +
 	"\brenewals\x18\x04 \x01(\bR\brenewals\x12\x1b\n" +
-	"\tinputs_of\x18\x05 \x01(\x04R\binputsOf\"\xe9\x02\n" +
+	"\tinputs_of\x18\x05 \x01(\x04R\binputsOf\x12#\n" +
+	"\rreports_reads\x18\x06 \x01(\bR\freportsReads\x12\x19\n" +
+	"\breads_of\x18\a \x01(\x04R\areadsOf\x12.\n" +
+	"\x05reads\x18\b \x03(\v2\x18.tenantry.v1.FollowReadsR\x05reads\"K\n" +
+	"\vFollowReads\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x12\n" +
+	"\x04keys\x18\x03 \x03(\tR\x04keys\"\xe9\x02\n" +
 	"\x0eFollowResponse\x12\x14\n" +
 	"\x05clock\x18\x01 \x01(\x03R\x05clock\x123\n" +
 	"\aupdates\x18\x02 \x03(\v2\x19.tenantry.v1.FollowUpdateR\aupdates\x12\x1d\n" +
@@ -396,31 +494,33 @@ func file_tenantry_v1_feed_proto_rawDescGZIP() []byte {
 	return file_tenantry_v1_feed_proto_rawDescData
 }
 
-var file_tenantry_v1_feed_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_tenantry_v1_feed_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_tenantry_v1_feed_proto_goTypes = []any{
 	(*FollowRequest)(nil),  // 0: tenantry.v1.FollowRequest
 	(*FollowCommand)(nil),  // 1: tenantry.v1.FollowCommand
-	(*FollowResponse)(nil), // 2: tenantry.v1.FollowResponse
-	(*FollowUpdate)(nil),   // 3: tenantry.v1.FollowUpdate
-	nil,                    // 4: tenantry.v1.FollowResponse.DefinitionsEntry
-	(*WatchResponse)(nil),  // 5: tenantry.v1.WatchResponse
-	(*SessionInputs)(nil),  // 6: tenantry.v1.SessionInputs
-	(*SessionRenewal)(nil), // 7: tenantry.v1.SessionRenewal
+	(*FollowReads)(nil),    // 2: tenantry.v1.FollowReads
+	(*FollowResponse)(nil), // 3: tenantry.v1.FollowResponse
+	(*FollowUpdate)(nil),   // 4: tenantry.v1.FollowUpdate
+	nil,                    // 5: tenantry.v1.FollowResponse.DefinitionsEntry
+	(*WatchResponse)(nil),  // 6: tenantry.v1.WatchResponse
+	(*SessionInputs)(nil),  // 7: tenantry.v1.SessionInputs
+	(*SessionRenewal)(nil), // 8: tenantry.v1.SessionRenewal
 }
 var file_tenantry_v1_feed_proto_depIdxs = []int32{
 	1, // 0: tenantry.v1.FollowRequest.commands:type_name -> tenantry.v1.FollowCommand
-	3, // 1: tenantry.v1.FollowResponse.updates:type_name -> tenantry.v1.FollowUpdate
-	4, // 2: tenantry.v1.FollowResponse.definitions:type_name -> tenantry.v1.FollowResponse.DefinitionsEntry
-	5, // 3: tenantry.v1.FollowUpdate.message:type_name -> tenantry.v1.WatchResponse
-	6, // 4: tenantry.v1.FollowUpdate.inputs:type_name -> tenantry.v1.SessionInputs
-	7, // 5: tenantry.v1.FollowUpdate.renewal:type_name -> tenantry.v1.SessionRenewal
-	0, // 6: tenantry.v1.FeedPeerService.Follow:input_type -> tenantry.v1.FollowRequest
-	2, // 7: tenantry.v1.FeedPeerService.Follow:output_type -> tenantry.v1.FollowResponse
-	7, // [7:8] is the sub-list for method output_type
-	6, // [6:7] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	2, // 1: tenantry.v1.FollowCommand.reads:type_name -> tenantry.v1.FollowReads
+	4, // 2: tenantry.v1.FollowResponse.updates:type_name -> tenantry.v1.FollowUpdate
+	5, // 3: tenantry.v1.FollowResponse.definitions:type_name -> tenantry.v1.FollowResponse.DefinitionsEntry
+	6, // 4: tenantry.v1.FollowUpdate.message:type_name -> tenantry.v1.WatchResponse
+	7, // 5: tenantry.v1.FollowUpdate.inputs:type_name -> tenantry.v1.SessionInputs
+	8, // 6: tenantry.v1.FollowUpdate.renewal:type_name -> tenantry.v1.SessionRenewal
+	0, // 7: tenantry.v1.FeedPeerService.Follow:input_type -> tenantry.v1.FollowRequest
+	3, // 8: tenantry.v1.FeedPeerService.Follow:output_type -> tenantry.v1.FollowResponse
+	8, // [8:9] is the sub-list for method output_type
+	7, // [7:8] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_feed_proto_init() }
@@ -436,7 +536,7 @@ func file_tenantry_v1_feed_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tenantry_v1_feed_proto_rawDesc), len(file_tenantry_v1_feed_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

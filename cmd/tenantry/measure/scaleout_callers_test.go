@@ -1,0 +1,227 @@
+package measure
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+)
+
+// This file has the clients of BenchmarkScaleOut. They are bare, because they share the cores with
+// up to 16 nodes.
+
+// protocol is a way to ask for decisions.
+type protocol struct {
+	name string
+	// A connection sends depth questions at once. One node alone gets callers connections.
+	depth, callers int
+	address        func(*nodetest.Process) string
+	appendQuestion func(b []byte, q scaleQuestion) []byte
+	readAnswer     func(*bufio.Reader) (scaleAnswer, error)
+}
+
+// scaleAnswer is a decision. A number is -1 if the answer lacks it.
+type scaleAnswer struct {
+	isAllowed, isFresh bool
+	cost, balance      int
+	failure            string // of the node
+}
+
+func overREST() protocol {
+	return protocol{
+		name: "rest", depth: 1, callers: 256, readAnswer: readREST,
+		address: func(n *nodetest.Process) string { return strings.TrimPrefix(n.URL, "http://") },
+		appendQuestion: func(b []byte, q scaleQuestion) []byte {
+			const request = "GET /api/authorize/op.%d?userId=%d HTTP/1.1\r\nHost: localhost\r\n" +
+				"X-Tenant-Id: %d\r\n\r\n"
+			return fmt.Appendf(b, request, q.operation, q.userID(), q.tenant)
+		},
+	}
+}
+
+// overGateway asks as nginx does.
+func overGateway() protocol {
+	p := overREST()
+	p.name = "gateway"
+	p.readAnswer = readGateway
+	p.appendQuestion = func(b []byte, q scaleQuestion) []byte {
+		const request = "GET /v1/gateway HTTP/1.1\r\nHost: localhost\r\nX-Original-Method: POST\r\n" +
+			"X-Original-URI: /orgs/%[1]d/op%[2]d\r\nX-Org: %[1]d\r\nX-User: %[3]d\r\n\r\n"
+		return fmt.Appendf(b, request, q.tenant, q.operation, q.userID())
+	}
+	return p
+}
+
+func gatewayConfig() string {
+	var routes []string
+	for n := range scaleOperations {
+		routes = append(routes,
+			fmt.Sprintf(`{route: "POST /orgs/{tenant}/op%[1]d", operation: op.%[1]d}`, n))
+	}
+	return "gateway: {proxy: nginx, tenant_from: {wildcard: tenant}, tenant_header: X-Org, " +
+		"user_header: X-User, routes: [" + strings.Join(routes, ", ") + "]}\n"
+}
+
+func overRedis() protocol {
+	return protocol{
+		name: "redis", depth: 1, callers: 256, readAnswer: readRedis,
+		address: func(n *nodetest.Process) string { return n.RESP },
+		appendQuestion: func(b []byte, q scaleQuestion) []byte {
+			b = append(b, "*4\r\n"...)
+			for _, word := range []string{
+				"TENANTRY.AUTHORIZE", strconv.Itoa(q.tenant), "op." + strconv.Itoa(q.operation),
+				strconv.Itoa(q.userID()),
+			} {
+				b = strconv.AppendInt(append(b, '$'), int64(len(word)), 10)
+				b = append(b, "\r\n"+word+"\r\n"...)
+			}
+			return b
+		},
+	}
+}
+
+func overPipelines() protocol {
+	p := overRedis()
+	p.name = "pipelines"
+	p.depth = 16
+	p.callers = 8
+	return p
+}
+
+// readHTTP returns a whole response.
+func readHTTP(r *bufio.Reader) ([]byte, error) {
+	response := make([]byte, 0, 512)
+	for !bytes.HasSuffix(response, []byte("\r\n\r\n")) {
+		line, err := r.ReadSlice('\n')
+		if err != nil {
+			return nil, err
+		}
+		response = append(response, line...)
+	}
+	head := len(response)
+	response = append(response, make([]byte, max(0, numberAfter(response, "Content-Length: ")))...)
+	_, err := io.ReadFull(r, response[head:])
+	return response, err
+}
+
+func readREST(r *bufio.Reader) (a scaleAnswer, _ error) {
+	response, err := readHTTP(r)
+	if err != nil {
+		return a, err
+	}
+	if numberAfter(response, "HTTP/1.1 ") != 200 {
+		a.failure = string(response)
+	}
+	a.isAllowed = bytes.Contains(response, []byte(`"allowed":true`))
+	a.isFresh = bytes.Contains(response, []byte("Tenantry-Freshness: fresh"))
+	a.cost = numberAfter(response, `"creditCost":`)
+	a.balance = numberAfter(response, `"availableCredits":`)
+	return a, nil
+}
+
+func readGateway(r *bufio.Reader) (a scaleAnswer, _ error) {
+	response, err := readHTTP(r)
+	if err != nil {
+		return a, err
+	}
+	status := numberAfter(response, "HTTP/1.1 ")
+	a.isAllowed = status == 200
+	if !a.isAllowed && !bytes.Contains(response, []byte("operation_not_permitted")) {
+		a.failure = string(response)
+	}
+	a.isFresh = !a.isAllowed || bytes.Contains(response, []byte("Tenantry-Freshness: fresh"))
+	a.cost = numberAfter(response, "Tenantry-Cost: ")
+	a.balance = -1
+	return a, nil
+}
+
+func readRedis(r *bufio.Reader) (a scaleAnswer, _ error) {
+	reply := make([]byte, 0, 256) // its values, with a space after each
+	for left := 1; left > 0; left-- {
+		line, err := r.ReadSlice('\n')
+		if err != nil {
+			return a, err
+		}
+		switch line[0] {
+		case '-':
+			a.failure = string(line)
+		case '*':
+			left += numberAfter(line, "*")
+		case '$':
+			if numberAfter(line, "$") < 0 {
+				continue
+			}
+			if line, err = r.ReadSlice('\n'); err != nil {
+				return a, err
+			}
+			reply = append(append(reply, line[:len(line)-2]...), ' ')
+		default:
+			reply = append(append(reply, line[1:len(line)-2]...), ' ')
+		}
+	}
+	a.isAllowed = bytes.HasPrefix(reply, []byte("allowed 1 "))
+	a.isFresh = bytes.Contains(reply, []byte(" fresh "))
+	a.cost = numberAfter(reply, " credit_cost ")
+	a.balance = numberAfter(reply, " available_credits ")
+	return a, nil
+}
+
+// numberAfter returns the whole number after a label, or -1.
+func numberAfter(text []byte, label string) int {
+	_, rest, _ := bytes.Cut(text, []byte(label))
+	digits := len(rest) - len(bytes.TrimLeft(rest, "0123456789"))
+	n, err := strconv.Atoi(string(rest[:digits]))
+	if err != nil {
+		return -1
+	}
+	return n
+}
+
+// connection is the connection of a caller to a node.
+type connection struct {
+	net.Conn
+	protocol
+
+	in       *bufio.Reader
+	out      []byte
+	received int // bytes
+}
+
+func (p protocol) dial(b *testing.B, n *nodetest.Process) *connection {
+	conn, err := new(net.Dialer).DialContext(b.Context(), "tcp", p.address(n))
+	if err != nil {
+		b.Fatal(err)
+	}
+	c := &connection{Conn: conn, protocol: p}
+	c.in = bufio.NewReader(c)
+	return c
+}
+
+func (c *connection) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.received += n
+	return n, err
+}
+
+// ask sends questions together, and fills in their answers.
+func (c *connection) ask(questions []scaleQuestion, answers []scaleAnswer) error {
+	c.out = c.out[:0]
+	for _, q := range questions {
+		c.out = c.appendQuestion(c.out, q)
+	}
+	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
+		return err
+	}
+	_, err := c.Write(c.out)
+	for i := 0; i < len(questions) && err == nil; i++ {
+		answers[i], err = c.readAnswer(c.in)
+	}
+	return err
+}

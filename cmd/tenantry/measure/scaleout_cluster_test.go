@@ -1,0 +1,302 @@
+package measure
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+	"github.com/tenantry/tenantry/subscriber/redistest"
+)
+
+// scaleCluster is one cluster of BenchmarkScaleOut, with an origin and a bus of its own.
+type scaleCluster struct {
+	*scaleOrigin
+
+	b         *testing.B
+	name      string // its size, and "on" or "off" for the hot cache
+	hasCopies bool
+	nodes     nodetest.Cluster
+	next      func() scaleQuestion
+	commit    debitFunc
+
+	failed atomic.Int64 // calls without a decision
+}
+
+func startScaleCluster(b *testing.B, l *scaleLoad, size int, hasCopies bool) *scaleCluster {
+	c := &scaleCluster{
+		scaleOrigin: newScaleOrigin(l.population), b: b, name: fmt.Sprint(size, "-on"), next: l.questions(),
+		hasCopies: hasCopies,
+	}
+	env := []string{"GOMAXPROCS=1"}
+	if !hasCopies {
+		c.name = fmt.Sprint(size, "-off")
+		env = append(env, "TENANTRY_LIMITS_HOT_BYTES=0")
+	}
+	bus := redistest.Start(b)
+	if l.preset == "" {
+		var d *nodetest.Database
+		d, c.commit = c.startDatabase(b)
+		d.Redis = bus
+		d.Env = append(d.Env, env...)
+		c.nodes = d.StartNodes(size)
+		return c
+	}
+	c.commit = c.publishing(bus.Client())
+	if l.preset == "crm" {
+		c.commit = c.debitSilently
+	}
+	c.nodes = nodetest.Rig{
+		Redis: bus, Origin: nodetest.StartOrigin(b, c.scaleOrigin), Env: env,
+		Config: fmt.Sprintf("kinds: {preset: %s}\n%s", l.preset, l.config),
+	}.StartCluster(b, size)
+	return c
+}
+
+// activate asks once for each tenant, and waits until both owners have loaded all.
+func (c *scaleCluster) activate() {
+	conn := overRedis().dial(c.b, c.nodes[0])
+	defer conn.Close()
+	questions := make([]scaleQuestion, c.tenants)
+	for tenant := range questions {
+		questions[tenant].tenant = tenant
+	}
+	for some := range slices.Chunk(questions, 10) {
+		if err := conn.ask(some, make([]scaleAnswer, len(some))); err != nil {
+			c.b.Fatal(err)
+		}
+	}
+	nodetest.Until(c.b, "all tenants are live", func() bool {
+		return c.metric("tenantry_active_tenants") == float64(2*c.tenants) &&
+			c.metric("tenantry_loading_tenants") == 0
+	})
+}
+
+func (c *scaleCluster) metric(name string) (sum float64) {
+	for _, n := range c.nodes {
+		sum += n.MetricOrZero(name)
+	}
+	return sum
+}
+
+// burst describes some load. It ends after the time, or else after the decisions.
+type burst struct {
+	protocol
+
+	atOneNode bool
+	time      time.Duration
+	decisions int
+	hasDebits bool
+}
+
+// dial opens the connections of a burst. If all nodes get callers, each gets an eighth of them.
+func (c *scaleCluster) dial(load *burst) (conns []*connection) {
+	nodes, each := c.nodes, max(load.callers/8, 2)
+	if load.atOneNode {
+		nodes, each = nodes[:1], load.callers
+	}
+	for range each {
+		for _, n := range nodes {
+			conns = append(conns, load.dial(c.b, n))
+		}
+	}
+	return conns
+}
+
+// tally is the outcome of a burst.
+type tally struct {
+	decisions, notFresh int
+	received            int // bytes
+	slowest             time.Duration
+}
+
+// run sends a burst as fast as the nodes answer, and verifies each answer. Each node gets the same
+// number of decisions, as it would behind a balancer.
+func (c *scaleCluster) run(load *burst, conns []*connection) (sum tally) {
+	debits := make(chan scaleQuestion, 64)
+	var debiting errgroup.Group
+	debiting.Go(func() error { return c.commitDebits(debits) })
+
+	var mu sync.Mutex
+	var callers errgroup.Group
+	turns := newTurns(len(conns), load)
+	for _, conn := range conns {
+		callers.Go(func() error {
+			own, err := c.call(conn, load, turns, debits)
+			mu.Lock()
+			defer mu.Unlock()
+			sum.decisions += own.decisions
+			sum.notFresh += own.notFresh
+			sum.received += own.received
+			sum.slowest = max(sum.slowest, own.slowest)
+			return err
+		})
+	}
+	err := callers.Wait()
+	close(debits)
+	if err == nil {
+		err = debiting.Wait()
+	}
+	if err != nil {
+		c.b.Fatalf("%s over %s: %v", c.name, load.name, err)
+	}
+	return sum
+}
+
+// turns gives all callers the same number of calls. After the time of a burst, that is the number
+// of the fastest one.
+type turns struct {
+	end  time.Time
+	most atomic.Int64
+}
+
+func newTurns(callers int, load *burst) *turns {
+	t := &turns{end: time.Now().Add(load.time)}
+	t.most.Store(int64(load.decisions / load.depth / callers))
+	return t
+}
+
+// allows reports whether a caller makes the call with the given number.
+func (t *turns) allows(call int64) bool {
+	if call <= t.most.Load() {
+		return true
+	}
+	if time.Now().After(t.end) {
+		return false
+	}
+	t.most.CompareAndSwap(call-1, call)
+	return true
+}
+
+func (c *scaleCluster) call(conn *connection, load *burst, turns *turns,
+	debits chan<- scaleQuestion) (t tally, _ error) {
+	questions, answers := make([]scaleQuestion, load.depth), make([]scaleAnswer, load.depth)
+	conn.received = 0
+	for call := int64(1); turns.allows(call); call++ {
+		for i := range questions {
+			questions[i] = c.next()
+		}
+		sent := time.Now()
+		if err := conn.ask(questions, answers); err != nil {
+			return t, err
+		}
+		t.slowest = max(t.slowest, time.Since(sent))
+		for i, q := range questions {
+			if err := c.verify(q, &answers[i]); err != nil {
+				return t, err
+			}
+			t.decisions++
+			if !answers[i].isFresh {
+				t.notFresh++
+			}
+			if load.hasDebits && t.decisions%10 == 0 {
+				debits <- q
+			}
+		}
+	}
+	t.received = conn.received
+	return t, nil
+}
+
+// verify compares an answer with the origin. A balance may lack the latest debits.
+func (c *scaleCluster) verify(q scaleQuestion, a *scaleAnswer) error {
+	if a.failure != "" {
+		if c.failed.Add(1) == 1 {
+			fmt.Printf("progress: the first failure of %s is %q\n", c.name, a.failure)
+		}
+		return nil
+	}
+	_, debits := c.payer(q)
+	isCostRight := a.cost == q.cost() || !a.isAllowed
+	isBalanceRight := a.balance == -1 ||
+		(a.balance <= scaleCredits && a.balance >= scaleCredits-int(debits.Load()))
+	if a.isAllowed != q.isAllowed() || !isCostRight || !isBalanceRight {
+		return fmt.Errorf("the answer to %+v is %+v, after %d debits", q, *a, debits.Load())
+	}
+	return nil
+}
+
+// commitDebits commits the debits in their order, until the channel is closed.
+func (c *scaleCluster) commitDebits(debits <-chan scaleQuestion) (err error) {
+	for first := range debits {
+		asked := []scaleQuestion{first}
+		for range len(debits) {
+			asked = append(asked, <-debits)
+		}
+		if err == nil {
+			err = c.commit(c.b.Context(), asked)
+		}
+	}
+	return err
+}
+
+// scaleUsage is the work of the nodes during a burst, for each decision.
+type scaleUsage struct {
+	cpu, busiestCPU float64 // µs
+	forwards, bytes float64
+	tally           tally
+}
+
+// measure runs a burst over open connections.
+func (c *scaleCluster) measure(load *burst) (u scaleUsage) {
+	conns := c.dial(load)
+	defer closeAll(conns)
+	c.run(&burst{protocol: load.protocol, decisions: len(conns) * load.depth}, conns)
+
+	forwards := c.metric("tenantry_forwards_total")
+	written := c.written()
+	before := c.cpuOfEach()
+	u.tally = c.run(load, conns)
+	after := c.cpuOfEach()
+	written = c.written() - written
+	forwards = c.metric("tenantry_forwards_total") - forwards
+
+	decisions := float64(u.tally.decisions)
+	for i := range after {
+		used := (after[i] - before[i]).Seconds() * 1e6 / decisions
+		u.cpu += used
+		u.busiestCPU = max(u.busiestCPU, used)
+	}
+	u.forwards = forwards / decisions
+	u.bytes = (written - float64(u.tally.received)) / decisions
+	return u
+}
+
+// warm sends pipelines to all nodes, each of which gets that many decisions.
+func (c *scaleCluster) warm(decisions int) {
+	load := &burst{protocol: overPipelines(), decisions: decisions * len(c.nodes)}
+	conns := c.dial(load)
+	defer closeAll(conns)
+	c.run(load, conns)
+}
+
+func closeAll(conns []*connection) {
+	for _, conn := range conns {
+		_ = conn.Close()
+	}
+}
+
+func (c *scaleCluster) cpuOfEach() (all []time.Duration) {
+	for _, n := range c.nodes {
+		all = append(all, n.CPU())
+	}
+	return all
+}
+
+// written returns the bytes that the nodes have written to their connections.
+func (c *scaleCluster) written() (bytes float64) {
+	for _, n := range c.nodes {
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", n.Pid))
+		if err != nil {
+			c.b.Fatal(err)
+		}
+		bytes += n.Number(string(text), "wchar:")
+	}
+	return bytes
+}

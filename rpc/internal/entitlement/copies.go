@@ -1,0 +1,218 @@
+package entitlement
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/dispatch"
+	"github.com/tenantry/tenantry/rpc/internal/hot"
+	"github.com/tenantry/tenantry/rpc/internal/request"
+)
+
+// This file decides for hot tenants of other nodes (C17). A question that lacks a copy goes to an
+// owner, together with the reads of its missing inputs.
+
+// SetCopies gives the service a hot cache. Call it before the first decision.
+func (s *Service) SetCopies(copies *hot.Store) {
+	s.copies = copies
+	s.unaudited = s.dispatcher.WithAudit(nil)
+}
+
+// decideFromCopies decides a question if each input has a copy.
+func (s *Service) decideFromCopies(q *Question) (d Decision, ok bool) {
+	r := s.copies.Reader(q.Tenant, time.Now())
+	if r == nil || q.Bounds.LimitsAge() {
+		return d, false
+	}
+	v, inputs, err := s.applyToCopies(q, r, make([]dispatch.Input, 0, usualInputs))
+	if err != nil || s.needsSecondTry(q, &v) || !r.Tenant.IsValid() {
+		return d, false
+	}
+	d.Verdict = v
+	d.Freshness = s.unaudited.Combine(inputs, !q.SkipsToken)
+	if s.checkAmounts(q, &d) != nil {
+		return Decision{}, false
+	}
+	r.CountHit(1)
+	return d, true
+}
+
+// decideManyFromCopies is decideFromCopies for many operations. It reads each copy once.
+func (s *Service) decideManyFromCopies(q Question, operations []string) (all Decisions, ok bool) {
+	r := s.copies.Reader(q.Tenant, time.Now())
+	if r == nil || q.Bounds.LimitsAge() {
+		return all, false
+	}
+	inputs := make([]dispatch.Input, 0, usualInputs+len(operations))
+	all.Verdicts = make([]decision.Verdict, len(operations))
+	for i, operation := range operations {
+		var err error
+		q.Operation = operation
+		all.Verdicts[i], inputs, err = s.applyToCopies(&q, r, inputs)
+		if err != nil || s.needsSecondTry(&q, &all.Verdicts[i]) {
+			return Decisions{}, false
+		}
+	}
+	if !r.Tenant.IsValid() {
+		return Decisions{}, false
+	}
+	all.Freshness = s.unaudited.Combine(inputs, false)
+	r.CountHit(len(operations))
+	return all, true
+}
+
+// applyToCopies applies the rules to copies. It appends the inputs that it does not have yet.
+func (s *Service) applyToCopies(q *Question, r *hot.Reader,
+	inputs []dispatch.Input) (decision.Verdict, []dispatch.Input, error) {
+	read := func(k request.Key) (dispatch.Result, error) {
+		res, ok := r.Read(k)
+		switch {
+		case ok:
+			return res, nil
+		case q.HidesBalance && k.Kind == decision.KindCreditBalance:
+			return res, errNotNeeded // unless the operation has a price
+		}
+		return res, ErrNotInMemory
+	}
+	if q.statusFirst {
+		status := s.input(q, read, q.status())
+		inputs = append(inputs, status)
+		if status.Absent {
+			return decision.ForUnknownUser(q.User), inputs, nil
+		}
+	}
+	return s.applyRules(q, s.settings(), inputs, read)
+}
+
+// inputsByCopies returns the inputs of a question, as far as the copies name them.
+func (s *Service) inputsByCopies(q *Question, r *hot.Reader) (keys []request.Key) {
+	keyOf := func(in decision.Input) request.Key { return s.names.Key(q.key(in.Kind, in.Key)) }
+	peek := func(in decision.Input) (decision.Document, bool, error) {
+		res, ok := r.Read(keyOf(in))
+		if !ok {
+			return decision.Document{}, false, ErrNotInMemory
+		}
+		return decision.Document{JSON: res.Value}, !res.Absent, nil
+	}
+	status, isMember, _ := peek(q.status())
+	if q.statusFirst && !isMember {
+		return []request.Key{keyOf(q.status())}
+	}
+	options := s.settings().Options
+	inputs := q.AppendInputs(make([]decision.Input, 0, usualInputs), options)
+	inputs = append(inputs, q.Dependents(q.status(), status, options)...)
+	skipsBalance := q.SkipsBalance(options, peek)
+	for _, in := range inputs {
+		isSkipped := skipsBalance && in.Kind == decision.KindCreditBalance
+		if !isSkipped && request.ValidateKey("key", in.Key) == nil {
+			keys = append(keys, keyOf(in))
+		}
+	}
+	return keys
+}
+
+// fill is the read of an input that has no copy.
+type fill struct {
+	*hot.Fill
+
+	read dispatch.Spare
+}
+
+// addFills adds the reads of a question's missing inputs to its hop.
+func (s *Service) addFills(hop *dispatch.Hop, q *Question) (fills []fill) {
+	r := s.copies.Reader(q.Tenant, time.Now())
+	if r == nil || !r.Tenant.AllowsFill() {
+		return nil
+	}
+	for _, k := range s.inputsByCopies(q, r) {
+		if f := r.Claim(k); f != nil {
+			fills = append(fills, fill{f, s.dispatcher.AddSpare(hop, k)})
+		}
+	}
+	return fills
+}
+
+func (s *Service) finishFills(fills []fill) {
+	for _, f := range fills {
+		res, ok := s.dispatcher.FinishSpare(f.read)
+		f.Finish(&res, ok)
+	}
+}
+
+// filling returns a function that reads as read does, and keeps the answers of owners as copies.
+func (s *Service) filling(tenant string, read readInput) readInput {
+	r := s.copies.Reader(tenant, time.Now())
+	if r == nil {
+		return read
+	}
+	return func(k request.Key) (dispatch.Result, error) {
+		f := r.Claim(k)
+		res, err := read(k)
+		if f != nil {
+			f.Finish(&res, err == nil)
+		}
+		return res, err
+	}
+}
+
+// countForward counts a question that went to the owners.
+func (s *Service) countForward(q *Question, isYes bool, f *dispatch.CombinedFreshness) {
+	wasInMemory := f.State == cache.Fresh && f.Source != cache.SourceOrigin && f.Node != ""
+	s.copies.CountForward(q.Tenant, isYes && wasInMemory && !q.Bounds.LimitsAge())
+}
+
+// dropContradicted drops the copies that lead to another verdict than an owner has just given. That
+// answer can overtake the feed, and the caller must not get the older one next:
+//
+//  1. An event suspends Ann. The owner applies it, and sends the change.
+//  2. A current question gets the owner's no.
+//  3. The next question finds Ann's copy, because the change is still on its way.
+func (s *Service) dropContradicted(q *Question, owners *decision.Verdict) {
+	r := s.copies.Reader(q.Tenant, time.Now())
+	if r == nil {
+		return
+	}
+	own, _, err := s.applyToCopies(q, r, make([]dispatch.Input, 0, usualInputs))
+	switch {
+	case err != nil:
+		// The copies have no verdict. But a caller who asked for new data must not get a yes next.
+		if q.Bounds.LimitsAge() && !owners.Allowed() {
+			r.Tenant.Drop(s.inputsByCopies(q, r))
+		}
+	case !agreeButForBalance(&own, owners):
+		r.Tenant.Drop(s.inputsByCopies(q, r))
+	case own.Available != owners.Available && !q.HidesBalance:
+		isOther := func(k request.Key) bool { return k.Kind != decision.KindCreditBalance }
+		r.Tenant.Drop(slices.DeleteFunc(s.inputsByCopies(q, r), isOther))
+	}
+}
+
+func agreeButForBalance(a, b *decision.Verdict) bool {
+	return a.Cost == b.Cost && a.Role == b.Role &&
+		slices.Equal(a.Reasons, b.Reasons) && slices.Equal(a.Roles, b.Roles)
+}
+
+// decideAtOwners finishes a question that was sent to the owners, and learns from the answer.
+func (s *Service) decideAtOwners(ctx context.Context, q *Question, sent Sent) (Decision, error) {
+	d, err := s.awaitOwners(ctx, q, sent.Sent)
+	s.finishFills(sent.fills)
+	if err == nil {
+		s.dropContradicted(q, &d.Verdict)
+		s.countForward(q, d.Allowed(), &d.Freshness)
+	}
+	return d, err
+}
+
+// learnFromMany learns from the verdicts that the entries of owners have led to.
+func (s *Service) learnFromMany(q Question, operations []string, all *Decisions) {
+	hasYes := false
+	for i, operation := range operations {
+		q.Operation = operation
+		s.dropContradicted(&q, &all.Verdicts[i])
+		hasYes = hasYes || all.Verdicts[i].Allowed()
+	}
+	s.countForward(&q, hasYes, &all.Freshness)
+}

@@ -1,0 +1,119 @@
+package hot
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/dispatch"
+	"github.com/tenantry/tenantry/rpc/internal/feed"
+	"github.com/tenantry/tenantry/rpc/internal/request"
+)
+
+const (
+	// keyInterval is the longest time between two reports of a key in use. An auditor lets an item
+	// rest as long.
+	keyInterval = 10 * time.Second
+	// maxReportedKeys limits the keys in a tenant's report. The others wait for their next read.
+	maxReportedKeys = 1024
+)
+
+// Reader reads the copies for one request. It is not safe for concurrent use.
+type Reader struct {
+	Tenant *Tenant
+
+	now    time.Time
+	used   []*slot
+	buffer [8]*slot
+}
+
+// Reader returns a reader, or nil unless the tenant is hot and its copies count at the given time.
+// The store may be nil.
+func (s *Store) Reader(tenant string, now time.Time) *Reader {
+	if s == nil {
+		return nil
+	}
+	t, isHot := s.byName.Load(tenant)
+	if !isHot || !t.feed.IsProven(now) || !t.IsValid() {
+		return nil
+	}
+	r := &Reader{Tenant: t, now: now}
+	r.used = r.buffer[:0]
+	return r
+}
+
+// Read returns the copy of an entry, if it has one.
+func (r *Reader) Read(k request.Key) (_ dispatch.Result, ok bool) {
+	s := r.Tenant.slot(feed.Entry{Kind: k.Kind, Key: k.Key})
+	e := s.copyAt(r.now)
+	if e == nil {
+		return dispatch.Result{}, false
+	}
+	r.used = append(r.used, s)
+	res := e.Result
+	res.Age += max(0, r.now.Sub(e.at))
+	return res, true
+}
+
+// CountHit counts a request that the copies have answered, with its number of decisions.
+func (r *Reader) CountHit(decisions int) {
+	t := r.Tenant
+	t.account.hits.Add(1)
+	t.store.metrics.decisions.Add(float64(decisions))
+	t.reads.add(r.used, r.now, t.began)
+}
+
+// reads are the reads of a tenant's copies since the last report.
+type reads struct {
+	mu    sync.Mutex
+	kinds []*tenantryv1.FollowReads
+	keys  int
+}
+
+// add counts a read of each slot.
+func (r *reads) add(slots []*slot, now, began time.Time) {
+	clock := now.Sub(began)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range slots {
+		kind := r.of(s.name.Kind)
+		kind.Count++
+		if int64(clock) < s.reportAt.Load() || r.keys == maxReportedKeys {
+			continue
+		}
+		kind.Keys = append(kind.Keys, s.name.Key)
+		r.keys++
+		s.reportAt.Store(int64(clock + s.copy.Load().reportInterval(now)))
+	}
+}
+
+func (r *reads) of(kind string) *tenantryv1.FollowReads {
+	i := slices.IndexFunc(r.kinds, func(m *tenantryv1.FollowReads) bool { return m.Kind == kind })
+	if i >= 0 {
+		return r.kinds[i]
+	}
+	m := &tenantryv1.FollowReads{Kind: kind}
+	r.kinds = append(r.kinds, m)
+	return m
+}
+
+// take returns the report, and begins the next one.
+func (r *reads) take() []*tenantryv1.FollowReads {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	kinds := r.kinds
+	r.kinds = nil
+	r.keys = 0
+	return kinds
+}
+
+// reportInterval returns the time until the key of a copy is reported again. It shrinks toward the
+// end of the TTL, when a read makes the owner refresh the entry. The copy may be nil.
+func (e *entry) reportInterval(now time.Time) time.Duration {
+	if e == nil {
+		return 0
+	}
+	left := e.TTL - now.Sub(e.at)
+	return min(max(left/8, tickInterval/2), keyInterval)
+}
