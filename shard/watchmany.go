@@ -44,7 +44,8 @@ const maxUpdates = 512
 // None of them has a goroutine or a timer: a change wakes its watch, and one sweep proves all.
 //
 // A relayed change of a Debited kind waits briefly for its value. Other relayed changes leave at
-// once, and their values follow; see [cache.KeyChange.Reread].
+// once, and their values follow; see [cache.KeyChange.Reread]. With [WatchCommand.ReportsReads],
+// frequent debits also wait for each other.
 //
 // It calls send at once, and then at least each second, also without updates. Send must not keep
 // the slice.
@@ -68,10 +69,12 @@ func (n *Node) WatchMany(ctx context.Context, commands <-chan []WatchCommand,
 			s.sweep()
 		case <-ticker.C:
 			s.sweep()
+		case <-s.gathering.due:
+			s.flush()
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if len(s.updates) > 0 {
+		if len(s.updates) > 0 && !s.gathering.holds(len(s.updates)) {
 			s.flush()
 		}
 	}
@@ -102,12 +105,13 @@ func (n *Node) watchDoubts(ctx context.Context) (_ <-chan struct{}, stop func())
 
 // watchSet is a WatchMany in progress.
 type watchSet struct {
-	node     *Node
-	send     func([]WatchUpdate) error
-	err      error // of send
-	watchers map[uint64]*watcher
-	updates  []WatchUpdate // not sent yet
-	poke     chan struct{}
+	node      *Node
+	send      func([]WatchUpdate) error
+	err       error // of send
+	watchers  map[uint64]*watcher
+	updates   []WatchUpdate // not sent yet
+	gathering gathering
+	poke      chan struct{}
 
 	mu    sync.Mutex
 	woken map[uint64]struct{}
@@ -215,6 +219,9 @@ func (s *watchSet) poll(id uint64, w *watcher) {
 			return
 		}
 		s.updates = append(s.updates, WatchUpdate{*u, id, w.tenant.name, first, err, nil})
+		if !w.isUse && u.Change != nil && u.Change.Kind.Debited {
+			s.gathering.debits++
+		}
 		if len(s.updates) >= maxUpdates {
 			s.flush()
 		}
@@ -234,4 +241,5 @@ func (s *watchSet) flush() {
 	}
 	clear(s.updates)
 	s.updates = s.updates[:0]
+	s.gathering.end()
 }

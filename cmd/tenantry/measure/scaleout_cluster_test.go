@@ -61,17 +61,11 @@ func startScaleCluster(b *testing.B, l *scaleLoad, size int, hasCopies bool) *sc
 
 // activate asks once for each tenant, and waits until both owners have loaded all.
 func (c *scaleCluster) activate() {
-	conn := overRedis().dial(c.b, c.nodes[0])
-	defer conn.Close()
 	questions := make([]scaleQuestion, c.tenants)
 	for tenant := range questions {
 		questions[tenant].tenant = tenant
 	}
-	for some := range slices.Chunk(questions, 10) {
-		if err := conn.ask(some, make([]scaleAnswer, len(some))); err != nil {
-			c.b.Fatal(err)
-		}
-	}
+	c.askAll(c.nodes[0], questions, 10)
 	nodetest.Until(c.b, "all tenants are live", func() bool {
 		return c.metric("tenantry_active_tenants") == float64(2*c.tenants) &&
 			c.metric("tenantry_loading_tenants") == 0
@@ -268,12 +262,41 @@ func (c *scaleCluster) measure(load *burst) (u scaleUsage) {
 	return u
 }
 
-// warm sends pipelines to all nodes, each of which gets that many decisions.
-func (c *scaleCluster) warm(decisions int) {
-	load := &burst{protocol: overPipelines(), decisions: decisions * len(c.nodes)}
-	conns := c.dial(load)
-	defer closeAll(conns)
-	c.run(load, conns)
+// warm asks each node about each user, until at most 1 % are forwarded or nothing improves. A node
+// at its limit gets as many questions within seconds, and the nodes here share two cores.
+func (c *scaleCluster) warm() {
+	var questions []scaleQuestion
+	for tenant := range c.tenants {
+		for i := range max(c.usersOf(tenant), scaleOperations) {
+			questions = append(questions, scaleQuestion{tenant, i % c.usersOf(tenant), i % scaleOperations})
+		}
+	}
+	for range 4 { // for the heat of a tenant, its users, their roles, and a check
+		before := c.metric("tenantry_forwards_total")
+		for _, n := range c.nodes {
+			c.askAll(n, questions, 250)
+		}
+		forwards := c.metric("tenantry_forwards_total") - before
+		if forwards <= float64(len(c.nodes)*len(questions))/100 {
+			return
+		}
+	}
+}
+
+// askAll asks a node some questions in pipelines, and verifies the answers.
+func (c *scaleCluster) askAll(n *nodetest.Process, questions []scaleQuestion, depth int) {
+	conn := overRedis().dial(c.b, n)
+	defer conn.Close()
+	answers := make([]scaleAnswer, depth)
+	for some := range slices.Chunk(questions, depth) {
+		err := conn.ask(some, answers)
+		for i := 0; i < len(some) && err == nil; i++ {
+			err = c.verify(some[i], &answers[i])
+		}
+		if err != nil {
+			c.b.Fatal(err)
+		}
+	}
 }
 
 func closeAll(conns []*connection) {

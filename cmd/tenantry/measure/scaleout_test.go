@@ -1,7 +1,6 @@
 package measure
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -29,7 +28,8 @@ func scaleLoads() []*scaleLoad {
 	rest := []protocol{overREST()}
 	return []*scaleLoad{
 		{even, "even", "crm-live", "", all, []protocol{overREST(), overRedis(), overPipelines()}},
-		{uneven, "uneven", "crm-live", gatewayConfig(), all, []protocol{overREST(), overGateway()}},
+		{uneven, "uneven", "crm-live", "", all, rest},
+		{uneven, "gateway", "crm-live", gatewayConfig(), eight, []protocol{overGateway()}},
 		{wallets, "wallets", "crm-live", "decisions: {payer: tenant}", eight, rest},
 		{uneven, "crm", "crm", "", eight, rest},
 		{uneven, "postgres", "", "", eight, rest},
@@ -61,16 +61,10 @@ func (l *scaleLoad) run(b *testing.B) {
 	if testsize.IsLarge() { // nodes read the lists of a new tenant once more
 		<-time.After(config.Default().Origin.MaxLag + 3*time.Second)
 	}
-	for range testsize.Choose(1, l.warmUps()) {
-		l.warm(clusters)
-	}
 
 	results := make(map[string][]float64)
 	for b.Loop() {
-		l.warm(clusters)
-		for _, load := range l.bursts() {
-			l.compare(clusters, load, results)
-		}
+		l.compare(clusters, results)
 	}
 	b.ReportMetric(0, "ns/op")
 	for unit, all := range results {
@@ -84,27 +78,6 @@ func (l *scaleLoad) run(b *testing.B) {
 	b.ReportMetric(float64(failed), "failed")
 }
 
-// warmUps returns the passes before the first round. Under an uneven load, they give each node the
-// decisions that it would get in about ten seconds at its limit.
-func (l *scaleLoad) warmUps() int {
-	if l.isEven() || l.preset == "crm" {
-		return 1
-	}
-	return 8
-}
-
-func (l *scaleLoad) warm(clusters []*scaleCluster) {
-	decisions := testsize.Choose(1000, 40_000)
-	if l.isEven() || l.preset == "crm" {
-		decisions /= 8
-	}
-	for _, c := range clusters {
-		if c.hasCopies {
-			c.warm(decisions)
-		}
-	}
-}
-
 func (l *scaleLoad) bursts() (all []*burst) {
 	round := testsize.Choose(100*time.Millisecond, time.Second)
 	for _, p := range l.protocols {
@@ -112,32 +85,43 @@ func (l *scaleLoad) bursts() (all []*burst) {
 			all = append(all,
 				&burst{protocol: p, time: round / 2, atOneNode: true}, &burst{protocol: p, time: round / 2})
 		} else {
-			all = append(all, &burst{protocol: p, time: round * 3 / 2, hasDebits: true})
+			all = append(all, &burst{protocol: p, time: round * 2, hasDebits: true})
 		}
 	}
 	return all
 }
 
-// compare sends a burst to each cluster, and adds the results. The first cluster has two nodes.
-func (l *scaleLoad) compare(clusters []*scaleCluster, load *burst, results map[string][]float64) {
-	var ofTwo float64
+// compare sends the bursts to each cluster, and adds the results. The first cluster has two nodes.
+func (l *scaleLoad) compare(clusters []*scaleCluster, results map[string][]float64) {
+	ofTwo := make(map[string]float64)
 	for _, c := range clusters {
-		u := c.measure(load)
-		capacity := 1 / u.busiestCPU
-		if l.isEven() {
-			capacity = float64(len(c.nodes)) / u.cpu
+		if l.keepsCopies(c) {
+			c.warm()
 		}
-		if c == clusters[0] {
-			ofTwo = capacity
-		}
-		name := fmt.Sprint(load.name, "-all-", c.name)
-		if load.atOneNode {
-			name = fmt.Sprint(load.name, "-one-", c.name)
-		}
-		for unit, value := range map[string]float64{
-			"": capacity / ofTwo, "-µs": u.cpu, "-forwards": 100 * u.forwards, "-bytes": u.bytes,
-		} {
-			results[name+unit] = append(results[name+unit], value)
+		for _, load := range l.bursts() {
+			u := c.measure(load)
+			capacity := 1 / u.busiestCPU
+			if l.isEven() {
+				capacity = float64(len(c.nodes)) / u.cpu
+			}
+			way := load.name + "-all"
+			if load.atOneNode {
+				way = load.name + "-one"
+			}
+			if c == clusters[0] {
+				ofTwo[way] = capacity
+			}
+			for unit, value := range map[string]float64{
+				"": capacity / ofTwo[way], "-µs": u.cpu, "-forwards": 100 * u.forwards, "-bytes": u.bytes,
+			} {
+				name := way + "-" + c.name + unit
+				results[name] = append(results[name], value)
+			}
 		}
 	}
+}
+
+// keepsCopies reports whether a cluster can be warmed. Under crm, a balance lasts only 5 s.
+func (l *scaleLoad) keepsCopies(c *scaleCluster) bool {
+	return c.hasCopies && len(c.nodes) > 2 && l.preset != "crm"
 }
