@@ -170,8 +170,9 @@ func (s *Service) countForward(q *Question, isYes bool, f *dispatch.CombinedFres
 //  1. An event suspends Ann. The owner applies it, and sends the change.
 //  2. A current question gets the owner's no.
 //  3. The next question finds Ann's copy, because the change is still on its way.
-func (s *Service) dropContradicted(q *Question, owners *decision.Verdict) {
-	r := s.copies.Reader(q.Tenant, time.Now())
+func (s *Service) dropContradicted(q *Question, owners *decision.Verdict, askedAt time.Time) {
+	now := time.Now()
+	r := s.copies.Reader(q.Tenant, now)
 	if r == nil {
 		return
 	}
@@ -180,13 +181,19 @@ func (s *Service) dropContradicted(q *Question, owners *decision.Verdict) {
 	case err != nil:
 		// The copies have no verdict. But a caller who asked for new data must not get a yes next.
 		if q.Bounds.LimitsAge() && !owners.Allowed() {
-			r.Tenant.Drop(s.inputsByCopies(q, r))
+			r.Tenant.Drop(s.inputsByCopies(q, r), now)
 		}
 	case !agreeButForBalance(&own, owners):
-		r.Tenant.Drop(s.inputsByCopies(q, r))
+		r.Tenant.Drop(s.inputsByCopies(q, r), now)
 	case own.Available != owners.Available && !q.HidesBalance:
+		// A busy wallet differs in each answer. If the questions that went out for want of its copy
+		// dropped the next one, it would never have any.
+		until := askedAt
+		if q.Bounds.LimitsAge() {
+			until = now
+		}
 		isOther := func(k request.Key) bool { return k.Kind != decision.KindCreditBalance }
-		r.Tenant.Drop(slices.DeleteFunc(s.inputsByCopies(q, r), isOther))
+		r.Tenant.Drop(slices.DeleteFunc(s.inputsByCopies(q, r), isOther), until)
 	}
 }
 
@@ -200,18 +207,18 @@ func (s *Service) decideAtOwners(ctx context.Context, q *Question, sent Sent) (D
 	d, err := s.awaitOwners(ctx, q, sent.Sent)
 	s.finishFills(sent.fills)
 	if err == nil {
-		s.dropContradicted(q, &d.Verdict)
+		s.dropContradicted(q, &d.Verdict, sent.at)
 		s.countForward(q, d.Allowed(), &d.Freshness)
 	}
 	return d, err
 }
 
 // learnFromMany learns from the verdicts that the entries of owners have led to.
-func (s *Service) learnFromMany(q Question, operations []string, all *Decisions) {
+func (s *Service) learnFromMany(q Question, operations []string, all *Decisions, askedAt time.Time) {
 	hasYes := false
 	for i, operation := range operations {
 		q.Operation = operation
-		s.dropContradicted(&q, &all.Verdicts[i])
+		s.dropContradicted(&q, &all.Verdicts[i], askedAt)
 		hasYes = hasYes || all.Verdicts[i].Allowed()
 	}
 	s.countForward(&q, hasYes, &all.Freshness)

@@ -128,6 +128,7 @@ func (s *Service) DecideCached(q *Question) (d Decision, ok bool) {
 type Sent struct {
 	dispatch.Sent
 
+	at    time.Time
 	fills []fill
 }
 
@@ -142,7 +143,7 @@ func (s *Service) Add(ctx context.Context, hop *dispatch.Hop, q *Question) Sent 
 		Type: tenantryv1.PeerQuestion_Type(q.Type) + 1, Operation: q.Operation, UserId: q.User,
 		Quantity: q.Quantity.String(), StatusFirst: q.statusFirst, HidesBalance: q.HidesBalance,
 	}, q.Bounds)
-	return Sent{sent, fills}
+	return Sent{sent, time.Now(), fills}
 }
 
 // Decide decides a question after its hop was sent. It may wait for another node and for the

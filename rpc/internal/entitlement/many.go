@@ -2,6 +2,7 @@ package entitlement
 
 import (
 	"context"
+	"time"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
@@ -36,6 +37,7 @@ func (s *Service) answerMany(ctx context.Context, q Question,
 			return all, nil
 		}
 	}
+	askedAt := time.Now()
 	mayForward := !request.IsForwarded(ctx)
 	err = s.untilAgreed(ctx, &q, mayForward, &all.Freshness, func(a *attempt) (err error) {
 		all, err = s.decideMany(ctx, q, operations, a)
@@ -45,7 +47,7 @@ func (s *Service) answerMany(ctx context.Context, q Question,
 		return Decisions{}, err
 	}
 	if isForOwners {
-		s.learnFromMany(q, operations, &all)
+		s.learnFromMany(q, operations, &all, askedAt)
 	}
 	return all, nil
 }

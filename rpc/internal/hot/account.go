@@ -6,7 +6,7 @@ const (
 	// hitWorth is how many changes, or reads that travel along, cost as much as one forward.
 	hitWorth = 4
 	// forwardsPerTry lets a tenant without hits try a fill now and then.
-	forwardsPerTry = 50
+	forwardsPerTry = 100
 	// Each tenant gets these in advance.
 	freeWaste, freeChanges = 16, 256
 )

@@ -57,6 +57,7 @@ type slot struct {
 	// The hub's lock guards the rest.
 	bytes   int64
 	askedAt time.Time // for a fill; zero after a change
+	setAt   time.Time // when it got its copy
 	// learnedAt is when this node last learned of the entry in another way than from the feed. A
 	// change that the owner sent earlier may have an older value.
 	learnedAt time.Time
@@ -165,6 +166,7 @@ func (t *Tenant) set(s *slot, e *entry) {
 	bytes := int64(slotBytes + len(s.name.Key))
 	if e != nil {
 		bytes += int64(cap(e.Value))
+		s.setAt = time.Now()
 	}
 	s.copy.Store(e)
 	t.resize(s, bytes)
@@ -182,14 +184,14 @@ func (t *Tenant) charge(bytes int64) {
 }
 
 // Drop ends the copies of some entries, and their fills in progress. It is for an owner's answer
-// that has overtaken the feed.
-func (t *Tenant) Drop(keys []request.Key) {
+// that has overtaken the feed. Copies that arrived after the given time stay.
+func (t *Tenant) Drop(keys []request.Key, until time.Time) {
 	t.store.hub.Lock()
 	defer t.store.hub.Unlock()
 	now := time.Now()
 	for _, k := range keys {
 		s := t.slot(feed.Entry{Kind: k.Kind, Key: k.Key})
-		if s == nil {
+		if s == nil || s.setAt.After(until) {
 			continue
 		}
 		t.feed.Outdate(s.name, now)

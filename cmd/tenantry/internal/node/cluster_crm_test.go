@@ -77,6 +77,10 @@ func withCRM(t *testing.T, nodes int, file string, test func(c *testCluster, s *
 		cfg.Kinds = parsed.Kinds
 		cfg.Limits = parsed.Limits
 		cfg.Tenants = parsed.Tenants
+		cfg.Decisions = parsed.Decisions
+		cfg.Gateway = parsed.Gateway
+		cfg.Telemetry = parsed.Telemetry
+		cfg.Listen.RESP = config.Address(strings.Replace(string(cfg.Listen.RPC), "7070", "6380", 1))
 	})
 }
 

@@ -80,6 +80,7 @@ type testNode struct {
 	lacksAuditService atomic.Bool
 	mustHandOver      atomic.Bool
 	peerDelay         atomic.Int64 // see delayPeers
+	feedDelay         atomic.Int64 // see delayFeeds
 
 	mu       sync.Mutex
 	serving  bool
@@ -260,6 +261,7 @@ func (c *testCluster) startNamed(name string, number int) *testNode {
 	n.client = c.newClient(n, "")
 	n.rpc.Wrap(n.hideAuditService)
 	n.rpc.Wrap(n.delayPeers)
+	n.rpc.Wrap(n.delayFeeds)
 	n.host.onClose = func(address string) {
 		if address == n.RPC() {
 			c.exit(n)
