@@ -26,6 +26,9 @@ and the shortest history of a violation. Exit status 2 if the run itself failed.
 Clients ask for current answers right after some changes. These answers have a bound of 0. Exit
 status 1 also if a protocol had none.
 
+With three or more nodes, a few tenants get many decisions. Exit status 1 also if hot caches made
+too few of them.
+
 With --for 0, each fault occurs once. kinds-restart and kinds-reload occur only if you name them.
 
 --grace adds the fault blackout, in which no node reaches the origin or Redis until the grace is
@@ -54,13 +57,14 @@ With --redis none, the nodes are replicas, and the libraries reach them through 
   chaos --nodes 3 --origin postgres --redis none --confirm-no`,
 		flags: "for hold quiet hot faults fresh overlap resyncs redis decisions libraries saas " +
 			"origin postgres-bin pgbouncer settle only-promise more-faults current confirm-no ends " +
-			"null-tenants poll relaxed-proofs busy-wallets grace",
+			"null-tenants poll relaxed-proofs busy-wallets grace hot-decisions",
 		nodes: []int{1}, tenants: []int{1000},
 		settings: func(s *engine.Settings) {
 			s.Calm, s.For, s.Hold, s.Quiet = false, 10*time.Minute, 6*time.Second, 14*time.Second
 			s.Hot, s.Writes, s.Reads, s.Readers, s.SlowOrigin = 250, 4, 1500, 48, 10
 			s.Copies, s.Decisions, s.Libraries, s.LiveBalances = 8000, 150, 6000, true
 			s.TTL, s.MaxStale, s.Resyncs, s.Fresh = time.Minute, 5*time.Second, 1500, 99.9
+			s.HotDecisions = 300
 			s.Settle, s.Current = 20*time.Second, 30
 			s.Poll = 250 * time.Millisecond // as with the preset postgres
 			s.RelaxedProofs = true
@@ -78,7 +82,8 @@ With --redis none, the nodes are replicas, and the libraries reach them through 
 				"unproven s",
 			Checks: []engine.Check{
 				engine.FreshFromMemory, engine.EnoughToJudge, engine.ReadCopies, engine.Decided,
-				engine.UsedLibraries, engine.Wrote, unlessOnlyPromise(engine.AnsweredMost),
+				engine.UsedHotCache, engine.UsedLibraries, engine.Wrote,
+				unlessOnlyPromise(engine.AnsweredMost),
 				unlessOnlyPromise(answeredByCluster), unlessOnlyPromise(engine.ProvenAgain),
 				unlessOnlyPromise(engine.OutlastedBrokenReload),
 			},

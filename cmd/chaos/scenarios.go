@@ -342,6 +342,7 @@ must rely on their proofs again after each step.`,
 		nodes:   []int{3}, tenants: []int{300},
 		settings: func(s *engine.Settings) {
 			s.Decisions, s.Current, s.LiveBalances, s.Older = 50, 10, true, true
+			s.HotDecisions = 150
 		},
 	}, func(r *engine.Run) []engine.Step {
 		up := engine.Restart("upgrade", r.Binary)

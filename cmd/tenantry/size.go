@@ -87,6 +87,9 @@ func writePlan(w io.Writer, p *sizing.Plan) error {
 	if err := page.Flush(); err != nil {
 		return err
 	}
+	if advice := p.Advice(); advice != "" {
+		fmt.Fprint(w, "\n", advice)
+	}
 	fmt.Fprint(w, "\nFor the configuration of each node:\n\n")
 	return strictyaml.Encode(w, p.Config(), false)
 }

@@ -21,14 +21,22 @@ func (s *Service) SetCopies(copies *hot.Store) {
 	s.unaudited = s.dispatcher.WithAudit(nil)
 }
 
+// readerFor returns the copies of a question's tenant, or nil if they may not answer it.
+func (s *Service) readerFor(q *Question) *hot.Reader {
+	if q.Bounds.LimitsAge() {
+		return nil
+	}
+	return s.copies.Reader(q.Tenant, time.Now())
+}
+
 // decideFromCopies decides a question if each input has a copy.
 func (s *Service) decideFromCopies(q *Question) (d Decision, ok bool) {
-	r := s.copies.Reader(q.Tenant, time.Now())
-	if r == nil || q.Bounds.LimitsAge() {
+	r := s.readerFor(q)
+	if r == nil {
 		return d, false
 	}
-	v, inputs, err := s.applyToCopies(q, r, make([]dispatch.Input, 0, usualInputs))
-	if err != nil || s.needsSecondTry(q, &v) || !r.Tenant.IsValid() {
+	v, inputs, ok := s.verdictOfCopies(q, r, make([]dispatch.Input, 0, usualInputs))
+	if !ok {
 		return d, false
 	}
 	d.Verdict = v
@@ -42,26 +50,29 @@ func (s *Service) decideFromCopies(q *Question) (d Decision, ok bool) {
 
 // decideManyFromCopies is decideFromCopies for many operations. It reads each copy once.
 func (s *Service) decideManyFromCopies(q Question, operations []string) (all Decisions, ok bool) {
-	r := s.copies.Reader(q.Tenant, time.Now())
-	if r == nil || q.Bounds.LimitsAge() {
+	r := s.readerFor(&q)
+	if r == nil {
 		return all, false
 	}
 	inputs := make([]dispatch.Input, 0, usualInputs+len(operations))
 	all.Verdicts = make([]decision.Verdict, len(operations))
 	for i, operation := range operations {
-		var err error
 		q.Operation = operation
-		all.Verdicts[i], inputs, err = s.applyToCopies(&q, r, inputs)
-		if err != nil || s.needsSecondTry(&q, &all.Verdicts[i]) {
+		all.Verdicts[i], inputs, ok = s.verdictOfCopies(&q, r, inputs)
+		if !ok {
 			return Decisions{}, false
 		}
-	}
-	if !r.Tenant.IsValid() {
-		return Decisions{}, false
 	}
 	all.Freshness = s.unaudited.Combine(inputs, false)
 	r.CountHit(len(operations))
 	return all, true
+}
+
+// verdictOfCopies is applyToCopies, and reports whether the caller may get the verdict.
+func (s *Service) verdictOfCopies(q *Question, r *hot.Reader,
+	inputs []dispatch.Input) (_ decision.Verdict, _ []dispatch.Input, ok bool) {
+	v, inputs, err := s.applyToCopies(q, r, inputs)
+	return v, inputs, err == nil && r.Tenant.IsValid() && !s.needsSecondTry(q, &v)
 }
 
 // applyToCopies applies the rules to copies. It appends the inputs that it does not have yet.

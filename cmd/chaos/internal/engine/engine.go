@@ -80,6 +80,9 @@ type Load struct {
 	Copies float64
 	// Decisions is the number of calls of Authorize per second, in addition to Reads.
 	Decisions float64
+	// HotDecisions are further ones for a few tenants, so that nodes decide from their hot caches.
+	// They need a cluster that forwards.
+	HotDecisions float64
 	// Libraries is the number of reads and decisions per second through the client libraries.
 	Libraries float64
 	// Current is the percentage of changes that requests for current answers follow at once.
@@ -140,6 +143,7 @@ type Run struct {
 	violations []*checker.Violation // the first ones
 	stalls     stalls
 	metrics    metrics
+	hot        hotCount
 	rows       []*Row
 	faults     []history.Fault // of the whole run, once it has ended
 	prometheus *testbed.Prometheus
@@ -196,7 +200,7 @@ func (r *Run) start(ctx context.Context) (err error) {
 	}
 	cfg := r.Config
 	cfg.Gateway = r.Current > 0 && !r.Older
-	cfg.RESP = r.Copies > 0 || r.Decisions > 0 || r.Current > 0
+	cfg.RESP = r.Copies > 0 || r.Decisions+r.HotDecisions > 0 || r.Current > 0
 	cfg.View = r.replacesView()
 	cfg.Binary = cmp.Or(r.Previous, r.Binary)
 	r.Cluster, err = testbed.New(ctx, cfg, r.Log, r.Origin)
@@ -217,6 +221,9 @@ func newRun(sc *Scenario, s Settings, index, count int) *Run {
 		s.MaxOutage = cmp.Or(s.MaxOutage, time.Hour) // it must end with the proof
 	}
 	s.Hot = min(cmp.Or(s.Hot, s.Tenants), s.Tenants)
+	if !s.forwards() {
+		s.HotDecisions = 0
+	}
 	r := &Run{
 		Settings: s, Index: index, Count: count, scenario: sc,
 		broken: make(map[checker.Rule]int),
@@ -251,6 +258,7 @@ func (r *Run) execute(ctx context.Context) (err error) {
 	}
 	readers := r.readers(r.Reads)
 	readers.Copies, readers.Decisions, readers.Older = r.Copies, r.Decisions, r.Older
+	readers.HotDecisions = r.HotDecisions
 	var libraries workload.Libraries
 	defer func() { err = errors.Join(err, libraries.Close()) }()
 	if r.Libraries > 0 {
@@ -267,6 +275,9 @@ func (r *Run) execute(ctx context.Context) (err error) {
 	g.Go(func() error { r.writer().Run(ctx, r.Seed, time.Second); return nil })
 	if r.hasCustomers() {
 		g.Go(func() error { readers.RunCustomers(ctx, r.Seed); return nil })
+	}
+	if r.HotDecisions > 0 {
+		g.Go(func() error { r.hot.watch(ctx, r.Cluster); return nil })
 	}
 	g.Go(func() error { r.stalls.watch(ctx, r.Log); return nil })
 	g.Go(func() error {

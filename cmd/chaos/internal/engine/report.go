@@ -29,10 +29,10 @@ type Report struct {
 	// asked for, and the second tries of decisions.confirm_no.
 	Current   map[string]int `json:"current_checked,omitempty"`
 	Confirmed map[string]int `json:"confirmed_checked,omitempty"`
-	// Totals has the numbers of decisions (decisions, allowed, forwarded) and of the auditors' samples
-	// (audited, lagging, disagreed). A node that a fault restarts forgets its samples. The client
-	// libraries have their own: library answers, library decisions, library failed. With a grace:
-	// grace reads, grace decisions, grace metric.
+	// Totals has the numbers of decisions (decisions, allowed, forwarded, hot decisions) and of the
+	// auditors' samples (audited, lagging, disagreed). A node that a fault restarts forgets its
+	// samples. The client libraries have their own: library answers, library decisions, library
+	// failed. With a grace: grace reads, grace decisions, grace metric.
 	Totals map[string]int `json:"totals"`
 	// Failures are the reads without an answer by their result.
 	Failures map[string]int `json:"failures"`
@@ -163,6 +163,7 @@ func (r *summary) addTo(res *Report) {
 	for name := range strings.FieldsSeq("decisions allowed forwarded audited lagging disagreed") {
 		res.Totals[name] += int(r.sum(name))
 	}
+	res.Totals[hotDecisions] += int(r.hot.sum)
 	res.Totals[graceMetric] += int(r.sum(graceMetric))
 	res.Seconds = max(res.Seconds, r.Log.Now().Seconds())
 	res.Excused.Add(r.checker.Excused)
@@ -310,8 +311,8 @@ func (r *Report) printFindings(out io.Writer) {
 	fmt.Fprintf(out, "auditors: %d samples, %d lagging, %d disagreed\n", t["audited"], t["lagging"],
 		t["disagreed"])
 	if t["decisions"] > 0 {
-		fmt.Fprintf(out, "decisions: %d checked, %d allowed, at least %d forwarded\n", t["decisions"],
-			t["allowed"], t["forwarded"])
+		fmt.Fprintf(out, "decisions: %d checked, %d allowed, at least %d forwarded, %d from hot caches\n",
+			t["decisions"], t["allowed"], t["forwarded"], t[hotDecisions])
 	}
 	if t[graceReads] > 0 {
 		fmt.Fprintf(out, "grace: %d reads and %d decisions needed it; running nodes counted %d uses\n",

@@ -368,9 +368,8 @@ func Decided(r *Run, row *Row) string {
 	if r.Decisions == 0 || row != r.rows[len(r.rows)-1] {
 		return ""
 	}
-	forwards := r.HasRing() && r.Nodes > replicas
 	for _, name := range []string{"allowed", "denied", "forwarded"} {
-		if r.sum(name) == 0 && (name != "forwarded" || forwards) {
+		if r.sum(name) == 0 && (name != "forwarded" || r.forwards()) {
 			return "no decision was " + name
 		}
 	}

@@ -43,8 +43,9 @@ type Readers struct {
 	// none. CopiedTenant returns a tenant for them.
 	Copies       float64
 	CopiedTenant func(*rand.Rand) string
-	// Decisions is the number of calls of Authorize per second, in addition.
-	Decisions float64
+	// Decisions is the number of calls of Authorize per second, in addition. So is HotDecisions, for
+	// the tenants of CopiedTenant.
+	Decisions, HotDecisions float64
 	// Older leaves out the options that older nodes do not know.
 	Older bool
 	// ProofTTL, Bound, and MaxLag are the settings of the nodes.
@@ -68,6 +69,14 @@ func (r *Readers) Run(ctx context.Context, seed uint64) {
 	if r.Decisions > 0 {
 		for n := range deciders {
 			wg.Go(func() { r.runDecider(ctx, n, rand.New(rand.NewPCG(seed, uint64(n)+1e5)), entries) })
+		}
+	}
+	if r.HotDecisions > 0 {
+		hot := *r
+		hot.Tenant = r.CopiedTenant
+		hot.Decisions = r.HotDecisions
+		for n := range deciders {
+			wg.Go(func() { hot.runDecider(ctx, n, rand.New(rand.NewPCG(seed, uint64(n)+2e5)), entries) })
 		}
 	}
 	if r.Copies > 0 {

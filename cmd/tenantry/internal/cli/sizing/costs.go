@@ -11,5 +11,5 @@ const (
 const (
 	ReadMicros    = 180 // a read that an owner answers from memory
 	ForwardMicros = 250 // a call to the owner, if another node gets the read
-	EventMicros   = 55  // an event, on each owner
+	EventMicros   = 55  // an event, on each owner and on each node with copies
 )

@@ -54,6 +54,7 @@ type Load struct {
 	// almost no reads.
 	relayed   int
 	hasTables bool
+	decides   bool          // the kinds have users or costs
 	queries   []*cache.Kind // the kinds with a query and tables
 	balance   *cache.Kind   // nil unless decisions read it on demand
 }
@@ -112,6 +113,7 @@ func (l *Load) Configure(cfg *config.Config) error {
 	var withoutLag int
 	for _, k := range set.Cache() {
 		l.hasTables = l.hasTables || k.Relayed
+		l.decides = l.decides || k.Name == "user-status" || k.Name == "credit-config"
 		if k.IsQueried() {
 			l.queries = append(l.queries, k)
 		}
@@ -159,6 +161,11 @@ type share struct {
 	nodes   int // that are up
 	owners  int // of each tenant
 	busiest float64
+	copies  copies
+	// forwarded is the share of the reads that go to another node, and followers the number of nodes
+	// that get an event.
+	forwarded, followers float64
+
 	cores   float64
 	tenants float64
 	bytes   config.Size // limits.node_bytes
@@ -177,8 +184,14 @@ func (l *Load) on(nodes int) share {
 	s := share{nodes: nodes, owners: l.owners(nodes)}
 	n, owners := float64(nodes), float64(s.owners)
 	s.busiest = min(l.BusiestShare(nodes), n/owners)
-	s.cores = (float64(l.Reads)*(ReadMicros+(1-owners/n)*ForwardMicros) +
-		float64(l.Events)*owners*EventMicros) / 1e6 / n
+	if s.forwards() {
+		s.copies = l.copiesOn(nodes)
+	}
+	s.forwarded = (1 - owners/n) * (1 - s.copies.share)
+	s.followers = owners + (n-owners)*s.copies.share
+	readMicros := float64(l.Reads) * (ReadMicros + s.forwarded*ForwardMicros)
+	eventMicros := float64(l.Events) * s.followers * EventMicros
+	s.cores = (readMicros + eventMicros) / 1e6 / n
 	s.tenants = math.Ceil(float64(l.Active) * owners / n * s.busiest)
 	s.bytes = roundUp(s.tenants*l.TenantBytes(), 64<<20)
 	s.memory = config.Size(node.MemoryLimit(int64(s.bytes))) + systemBytes

@@ -37,9 +37,8 @@ func (p *Plan) Results() []Result {
 
 func (p *Plan) nodeResults() []Result {
 	l, owners, nodes := p.load, count(p.owners, "owner"), count(p.nodes, "node")
-	forwarded := 100 * (1 - float64(p.owners)/float64(p.nodes))
-	cpu := fmt.Sprintf("(%d reads × (%d + %.0f %% × %d) µs + %d events × %d × %d µs) / %s", l.Reads,
-		ReadMicros, forwarded, ForwardMicros, l.Events, p.owners, EventMicros, nodes)
+	cpu := fmt.Sprintf("(%d reads × (%d + %.0f %% × %d) µs + %d events × %.3g × %d µs) / %s", l.Reads,
+		ReadMicros, 100*p.forwarded, ForwardMicros, l.Events, p.followers, EventMicros, nodes)
 	tenants := fmt.Sprintf("%d active × %s / %s × %.2f for the busiest", l.Active, owners, nodes,
 		p.busiest)
 	if l.cfg.IsReplica() {
@@ -47,7 +46,7 @@ func (p *Plan) nodeResults() []Result {
 			l.Events, EventMicros)
 		tenants = "each replica holds all active tenants"
 	}
-	return []Result{
+	results := []Result{
 		{
 			"nodes", "nodes", float64(p.all), strconv.Itoa(p.all),
 			fmt.Sprintf("%d for the load + 1 that may be down", p.nodes),
@@ -64,6 +63,13 @@ func (p *Plan) nodeResults() []Result {
 			"nodeTenants", "  tenants of each", p.tenants, strconv.Itoa(int(p.tenants)), tenants,
 		},
 	}
+	if !p.forwards() {
+		return results
+	}
+	percent := 100 * p.copies.share
+	return append(results, Result{
+		"nodeCopies", "  from copies", percent, fmt.Sprintf("%.0f %%", percent), p.copies.formula,
+	})
 }
 
 // Bus returns the load of the given number of nodes on Redis.

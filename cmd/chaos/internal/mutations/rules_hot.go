@@ -1,0 +1,132 @@
+package mutations
+
+import "github.com/tenantry/tenantry/cmd/chaos/internal/engine"
+
+const (
+	hotTenant = "rpc/internal/hot/tenant.go"
+	hotReader = "rpc/internal/hot/reader.go"
+	hotCopies = "rpc/internal/entitlement/copies.go"
+)
+
+func inNodes(test string) unitTest { return unitTest{"cmd/tenantry/internal/node", test} }
+func inStore(test string) unitTest { return unitTest{"rpc/internal/hot", test} }
+
+// hotMutations break the rules of the hot cache.
+func hotMutations() []mutation {
+	return append([]mutation{
+		{
+			"hot-lost-change", "C17: a change ends a copy",
+			[]edit{before(hotTenant, "t.account.changes.Add(1)", "return")},
+			trial{"", hotCaches},
+		},
+		{
+			"hot-lost-reset", "C17: a doubt ends all copies of the tenant",
+			[]edit{before(hotTenant, "for _, s := range t.slots {", "return")},
+			inNodes("TestChangeEndsACopy"),
+		},
+		{
+			"hot-old-proof", "C17: each decision checks the proof",
+			[]edit{always(hotReader, "t.feed.IsProven(now)")},
+			inStore("TestEachDecisionChecksTheProof"),
+		},
+		{
+			"hot-no-ttl", "C17: a copy ends with its TTL",
+			[]edit{never(hotTenant, "now.Sub(e.at) >= e.TTL")},
+			inNodes("TestCopyEndsWithItsTTL"),
+		},
+		{
+			"hot-late-start", "C17: a copy's age and TTL count from before its read",
+			[]edit{swap(hotTenant, "&entry{res.ToCopy(), f.start}", "&entry{res.ToCopy(), now}")},
+			inStore("TestCopyCountsFromBeforeItsRead"),
+		},
+		{
+			"hot-uncovered", "C17: only a FRESH answer that the feed covers becomes a copy",
+			[]edit{always(hotTenant, "t.feed.Covers(s.name, res, f.start, now)")},
+			inNodes("TestOnlyFreshValuesAreCopied"),
+		},
+		{
+			"hot-strict", "C17: a question that limits the age goes to an owner",
+			[]edit{before(hotCopies, "if q.Bounds.LimitsAge() {\n\t\treturn nil",
+				"return s.copies.Reader(q.Tenant, time.Now())")},
+			inNodes("TestStrictQuestionsGoToAnOwner"),
+		},
+		{
+			"hot-unconfirmed-no", "C17: under confirm_no, a no goes to an owner",
+			[]edit{never(hotCopies, "s.needsSecondTry(q, &v)")},
+			inNodes("TestStrictQuestionsGoToAnOwner"),
+		},
+		{
+			"hot-overtaken", "C17: an owner's other verdict drops the copies",
+			[]edit{always(hotCopies, "agreeButForBalance(&own, owners)")},
+			inNodes("TestOwnersVerdictOvertakesTheFeed"),
+		},
+		{
+			"hot-pending-fill", "C17: it also drops their fills",
+			[]edit{skip(hotTenant, "t.feed.Outdate(s.name, now)")},
+			inStore("TestDropEndsAPendingFill"),
+		},
+		{
+			"hot-older-change", "C17: a change replaces no value that may be newer",
+			[]edit{never(hotTenant, "c.At.Before(s.learnedAt)")},
+			inNodes("TestOwnersVerdictOvertakesTheFeed"),
+		},
+		{
+			"hot-reload", "C17: no decision mixes copies with the settings after a reload",
+			[]edit{swap(hotCopies, "err == nil && r.Tenant.IsValid()", "err == nil")},
+			unitTest{"rpc", "TestReloadInTheMiddleOfADecisionFromCopies"},
+		},
+		{
+			"hot-held-revocation", "C17: only debits wait for each other",
+			[]edit{always("shard/watchmany.go", "u.Change.Kind.Debited")},
+			inNodes("TestChangeEndsACopy"),
+		},
+	}, hotCostMutations()...)
+}
+
+// hotCostMutations break the rules that bound its costs.
+func hotCostMutations() []mutation {
+	return []mutation{
+		{
+			"hot-no-replacement", "Hot cache: a FRESH debit replaces the copy",
+			[]edit{never(hotTenant, "c.Fresh != nil")},
+			inNodes("TestDebitReplacesACopy"),
+		},
+		{
+			"hot-strangers", "Hot cache: only a yes heats a tenant",
+			[]edit{swap(hotCopies, "isYes && wasInMemory", "wasInMemory")},
+			inNodes("TestStrangersHeatNoTenant"),
+		},
+		{
+			"hot-waste", "Hot cache: hits pay for the fills that come to nothing",
+			[]edit{always(hotTenant, "t.account.allowsFill()")},
+			inNodes("TestUselessCopiesCostLittle"),
+		},
+		{
+			"hot-flood", "Hot cache: hits pay for the changes",
+			[]edit{always("rpc/internal/hot/store.go", "t.account.paysForChanges()")},
+			inNodes("TestFloodOfChangesEndsTheFeed"),
+		},
+		{
+			"hot-unfair", "Hot cache: the largest tenant loses copies first",
+			[]edit{swap("rpc/internal/hot/store.go", "b.slotBytes > a.slotBytes",
+				"b.slotBytes > 0 && (a.slotBytes == 0 || b.slotBytes < a.slotBytes)")},
+			inNodes("TestLargeTenantKeepsNoOtherOut"),
+		},
+		{
+			"hot-unreported", "Hot cache: owners learn of the reads of copies",
+			[]edit{skip(hotTenant, "t.feed.ReportReads(reads)")},
+			inNodes("TestOwnerShowsAHotTenantAsBusy"),
+		},
+	}
+}
+
+// hotCaches lets three nodes decide for a few tenants with rare changes.
+func hotCaches(s *engine.Settings) {
+	s.Nodes = 3
+	s.Tenants = 6
+	s.Hot = 6
+	s.Writes = 20
+	s.Reads = 50
+	s.HotDecisions = 600
+	s.LiveBalances = true
+}

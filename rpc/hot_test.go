@@ -1,0 +1,68 @@
+package rpc_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
+	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/peers"
+	"github.com/tenantry/tenantry/rpc/rpctest"
+	"github.com/tenantry/tenantry/shard"
+)
+
+// The reload comes after the decision has found its copies, and before it reads the first one.
+func TestReloadInTheMiddleOfADecisionFromCopies(t *testing.T) {
+	inRoll(t, []preset{plainKinds, plainKinds}, func(r *roll) {
+		n := &definedNode{Node: new(rpctest.Node)}
+		n.SetView(rpctest.View{Others: []shard.Peer{r.all[1].peer}})
+		n.load(plainKinds)
+		others := peers.New(peers.Config{
+			Secret: clusterSecret, Transport: &r.network, Epoch: func() uint64 { return 1 },
+		})
+		runPeers(r.T, others)
+		var reloads atomic.Bool
+		h := rpc.NewHandler(rpc.Config{
+			Node: n, Readiness: n, Authenticate: auth.Anonymous, Peers: others, Name: "front",
+			Decisions: func() rpc.DecisionOptions { return *n.options.Load() },
+			HotBytes:  func() int64 { return 1 << 20 },
+			FoldKey: func(kind, key string) string {
+				if kind == "role" && reloads.Swap(false) {
+					n.load(withExcept)
+				}
+				return key
+			},
+		})
+		r.network.Serve("front", h)
+		ctx, stop := context.WithCancel(r.Context())
+		defer synctest.Wait()
+		defer stop()
+		go h.Run(ctx)
+
+		c := tenantryv1connect.NewEntitlementServiceClient(r.all[0].http, "http://front")
+		ask := func() *tenantryv1.AuthorizeResponse {
+			res, err := c.Authorize(ctx,
+				&tenantryv1.AuthorizeRequest{Tenant: "t", Operation: createLead, UserId: "ann"})
+			if err != nil {
+				r.Fatal(err)
+			}
+			return res
+		}
+		for range 20 {
+			ask()
+			time.Sleep(10 * time.Millisecond)
+		}
+		if res := ask(); !res.GetAllowed() || res.GetFreshness().GetNode() != "front" {
+			r.Fatalf("want a yes from copies, got %v", res)
+		}
+		reloads.Store(true)
+		if res := ask(); res.GetAllowed() {
+			r.Error("the copy of a role without its exceptions has given a yes")
+		}
+	})
+}

@@ -1,0 +1,213 @@
+package hot
+
+import (
+	"bytes"
+	"runtime"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/tenantry/tenantry/cache"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/dispatch"
+	"github.com/tenantry/tenantry/rpc/internal/feed"
+	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/rpctest"
+)
+
+const proofTTL = 3 * time.Second
+
+// fixture is a store whose feeds follow its own node. It has no ticks.
+type fixture struct {
+	*Store
+
+	room int64
+}
+
+// newFixture returns a store with hot tenants. It needs a bubble. Stop ends its goroutines.
+func newFixture(tenants ...string) (f *fixture, stop func()) {
+	f = &fixture{room: 32 << 20}
+	node := dispatch.Adapt(&rpctest.Node{Live: true})
+	f.Store = New(Config{Budget: func() int64 { return f.room }, Feeds: feed.Config{
+		Requests: new(request.Middleware), Dispatcher: dispatch.New(dispatch.Config{Node: node, Name: "n1"}),
+		ProofTTL: proofTTL, Bound: 4 * time.Second, Scale: func(limit int64) int64 { return limit },
+	}})
+	stop = f.hub.Use()
+	for _, tenant := range tenants {
+		f.follow(tenant)
+	}
+	time.Sleep(time.Second)
+	return f, stop
+}
+
+func withTenant(t *testing.T, test func(f *fixture)) {
+	synctest.Test(t, func(*testing.T) {
+		f, stop := newFixture("t")
+		defer stop()
+		test(f)
+	})
+}
+
+func role(name string) request.Key { return request.Key{Tenant: "t", Kind: "role", Key: name} }
+
+func answer(value []byte, ttl time.Duration) *dispatch.Result {
+	return &dispatch.Result{
+		Answer: cache.Answer{Value: value, TTL: ttl}, Remote: &dispatch.PeerAnswer{Node: "n1"},
+	}
+}
+
+func (f *fixture) claim(k request.Key) *Fill { return f.Reader(k.Tenant, time.Now()).Claim(k) }
+
+func (f *fixture) read(k request.Key) (dispatch.Result, bool) {
+	return f.Reader(k.Tenant, time.Now()).Read(k)
+}
+
+// change delivers a change. Without a value, it only ends the copy.
+func (f *fixture) change(k request.Key, value []byte) {
+	c := &feed.Change{Entry: feed.Entry{Kind: k.Kind, Key: k.Key}, TTL: time.Hour, At: time.Now()}
+	if value != nil {
+		c.Fresh = &tenantryv1.WatchResponse_Change{
+			Value: value, Freshness: &tenantryv1.Freshness{State: tenantryv1.Freshness_FRESH},
+		}
+	}
+	tenant := f.Reader(k.Tenant, time.Now()).Tenant
+	f.hub.Lock()
+	defer f.hub.Unlock()
+	tenant.Change(c)
+}
+
+// After a pause of the process, a decision can run before the hub's timer does.
+func TestEachDecisionChecksTheProof(t *testing.T) {
+	withTenant(t, func(f *fixture) {
+		if f.Reader("t", time.Now().Add(proofTTL/2)) == nil {
+			t.Error("the copies do not count under a valid proof")
+		}
+		if f.Reader("t", time.Now().Add(proofTTL+time.Millisecond)) != nil {
+			t.Error("the copies outlast the proof")
+		}
+	})
+}
+
+func TestCopyCountsFromBeforeItsRead(t *testing.T) {
+	withTenant(t, func(f *fixture) {
+		fill := f.claim(role("a"))
+		time.Sleep(time.Second)
+		fill.Finish(answer([]byte("1"), 2*time.Second), true)
+		if res, ok := f.read(role("a")); !ok || res.Age != time.Second {
+			t.Errorf("got %+v, %v; want an age of 1 s", res, ok)
+		}
+		time.Sleep(time.Second)
+		if _, ok := f.read(role("a")); ok {
+			t.Error("the copy outlasts its TTL")
+		}
+	})
+}
+
+func TestDropEndsAPendingFill(t *testing.T) {
+	withTenant(t, func(f *fixture) {
+		fill := f.claim(role("a"))
+		if f.claim(role("a")) != nil {
+			t.Error("the entry has two fills")
+		}
+		f.Reader("t", time.Now()).Tenant.Drop([]request.Key{role("a")}, time.Now())
+		fill.Finish(answer([]byte("1"), time.Hour), true)
+		if _, ok := f.read(role("a")); ok {
+			t.Error("a read from before the drop has become a copy")
+		}
+	})
+}
+
+func TestStoreKeepsItsBudget(t *testing.T) {
+	tenants := []string{"a", "b", "c"}
+	rapid.Check(t, func(t *rapid.T) {
+		rapid.SyncTest(t, func(t *rapid.T) {
+			f, stop := newFixture(tenants...)
+			defer stop()
+			f.room = rapid.Int64Range(12<<10, 32<<10).Draw(t, "budget")
+			var pending []*Fill
+			key := func() request.Key {
+				k := role(strconv.Itoa(rapid.IntRange(0, 30).Draw(t, "key")))
+				k.Tenant = rapid.SampledFrom(tenants).Draw(t, "tenant")
+				return k
+			}
+			value := func() []byte { return make([]byte, rapid.IntRange(1, 9000).Draw(t, "size")) }
+			t.Repeat(map[string]func(*rapid.T){
+				"claim": func(*rapid.T) {
+					if fill := f.claim(key()); fill != nil {
+						pending = append(pending, fill)
+					}
+				},
+				"finish": func(*rapid.T) {
+					for _, fill := range pending {
+						fill.Finish(answer(value(), time.Hour), true)
+					}
+					pending = nil
+				},
+				"replace": func(*rapid.T) { f.change(key(), value()) },
+				"end":     func(*rapid.T) { f.change(key(), nil) },
+				"hit":     func(*rapid.T) { f.Reader(key().Tenant, time.Now()).CountHit(1) },
+				"":        f.wantRightCounts,
+			})
+			f.endAll()
+			if left := f.bytes.Load(); left != 0 || f.slots.Size() > 0 {
+				t.Errorf("%d bytes and %d slots are left", left, f.slots.Size())
+			}
+		})
+	})
+}
+
+func (f *fixture) wantRightCounts(t *rapid.T) {
+	want := int64(len(f.tenants) * tenantBytes)
+	for name, s := range f.slots.All() {
+		want += int64(slotBytes + len(name.Key))
+		if e := s.copy.Load(); e != nil {
+			want += int64(cap(e.Value))
+		}
+	}
+	if got := f.bytes.Load(); got != want || got > f.room {
+		t.Fatalf("the store counts %d bytes, and has %d", got, want)
+	}
+}
+
+func TestCountedBytesCoverTheHeap(t *testing.T) {
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	withTenant(t, func(f *fixture) {
+		before := heap()
+		for i := range 30_000 {
+			f.claim(role(strconv.Itoa(i))).Finish(answer(bytes.Repeat([]byte("1"), 50), time.Hour), true)
+		}
+		used, counted := heap()-before, f.bytes.Load()
+		if used > counted || used < counted*8/10 {
+			t.Errorf("the store counts %d bytes, and uses %d", counted, used)
+		}
+	})
+}
+
+func TestOnlyFrequentYesesHeatATenant(t *testing.T) {
+	var h heat
+	now := time.Now()
+	for range 100 {
+		now = now.Add(2 * time.Second)
+		if h.count("slow", now) {
+			t.Fatal("a yes every 2 s has made a tenant hot")
+		}
+	}
+	isHot := false
+	for i := range 4 * maxCounted {
+		h.count(strconv.Itoa(i), now)
+		if i%500 == 0 && h.count("busy", now) {
+			isHot = true
+		}
+	}
+	if !isHot || len(h.counts) > maxCounted {
+		t.Errorf("among many tenants, the busy one is hot: %v; %d are counted", isHot, len(h.counts))
+	}
+}
