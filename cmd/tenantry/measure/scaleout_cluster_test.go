@@ -26,7 +26,7 @@ type scaleCluster struct {
 	next      func() scaleQuestion
 	commit    debitFunc
 
-	failed atomic.Int64 // calls without a decision
+	failed, notFresh atomic.Int64 // calls without a decision, and with one that is not fresh
 }
 
 func startScaleCluster(b *testing.B, l *scaleLoad, size int, hasCopies bool) *scaleCluster {
@@ -105,9 +105,9 @@ func (c *scaleCluster) dial(load *burst) (conns []*connection) {
 
 // tally is the outcome of a burst.
 type tally struct {
-	decisions, notFresh int
-	received            int // bytes
-	slowest             time.Duration
+	decisions int
+	received  int // bytes
+	slowest   time.Duration
 }
 
 // run sends a burst as fast as the nodes answer, and verifies each answer. Each node gets the same
@@ -126,7 +126,6 @@ func (c *scaleCluster) run(load *burst, conns []*connection) (sum tally) {
 			mu.Lock()
 			defer mu.Unlock()
 			sum.decisions += own.decisions
-			sum.notFresh += own.notFresh
 			sum.received += own.received
 			sum.slowest = max(sum.slowest, own.slowest)
 			return err
@@ -186,9 +185,6 @@ func (c *scaleCluster) call(conn *connection, load *burst, turns *turns,
 				return t, err
 			}
 			t.decisions++
-			if !answers[i].isFresh {
-				t.notFresh++
-			}
 			if load.hasDebits && t.decisions%10 == 0 {
 				debits <- q
 			}
@@ -205,6 +201,9 @@ func (c *scaleCluster) verify(q scaleQuestion, a *scaleAnswer) error {
 			fmt.Printf("progress: the first failure of %s is %q\n", c.name, a.failure)
 		}
 		return nil
+	}
+	if !a.isFresh {
+		c.notFresh.Add(1)
 	}
 	_, debits := c.payer(q)
 	isCostRight := a.cost == q.cost() || !a.isAllowed

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -80,7 +81,8 @@ func (p population) questions() func() scaleQuestion {
 type scaleOrigin struct {
 	population
 
-	debits [][]atomic.Int64 // by tenant and user
+	debits  [][]atomic.Int64 // by tenant and user
+	latency atomic.Int64
 }
 
 func newScaleOrigin(p population) *scaleOrigin {
@@ -105,8 +107,9 @@ func (o *scaleOrigin) balanceDocument(q scaleQuestion) string {
 	return fmt.Sprintf(`{"userId":"%d","availableCredits":%d,"version":%d}`, key, scaleCredits-n, n+1)
 }
 
-// ServeHTTP is the service behind the presets for crm. It has no latency.
+// ServeHTTP is the service behind the presets for crm.
 func (o *scaleOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	time.Sleep(time.Duration(o.latency.Load())) // sleep: the latency of a service
 	path := strings.Split(strings.TrimPrefix(r.URL.Path, "/api/tenants/"), "/")
 	tenant, err := strconv.Atoi(path[0])
 	if err != nil || tenant >= o.tenants || len(path) < 2 {

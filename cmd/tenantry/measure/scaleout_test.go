@@ -1,6 +1,8 @@
 package measure
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -47,6 +49,8 @@ func BenchmarkScaleOut(b *testing.B) {
 	for _, l := range scaleLoads() {
 		b.Run(l.name, l.run)
 	}
+	b.Run("cold-path", func(b *testing.B) { firstSeconds(b, true) })
+	b.Run("cold-tenants", func(b *testing.B) { firstSeconds(b, false) })
 }
 
 func (l *scaleLoad) run(b *testing.B) {
@@ -63,19 +67,22 @@ func (l *scaleLoad) run(b *testing.B) {
 	}
 
 	results := make(map[string][]float64)
-	for b.Loop() {
+	for round := 1; b.Loop(); round++ {
+		fmt.Printf("progress: %s, round %d\n", l.name, round)
 		l.compare(clusters, results)
 	}
 	b.ReportMetric(0, "ns/op")
 	for unit, all := range results {
 		b.ReportMetric(median(all), unit)
 	}
-	var failed int64
+	var failed, notFresh int64
 	for _, c := range clusters {
+		notFresh += c.notFresh.Load()
 		failed += c.failed.Load()
-		b.ReportMetric(c.nodes[0].Metric("tenantry_hot_bytes")/(1<<20), c.name+"-MiB")
+		b.ReportMetric(c.nodes[0].MetricOrZero("tenantry_hot_bytes")/(1<<20), c.name+"-MiB")
 	}
 	b.ReportMetric(float64(failed), "failed")
+	b.ReportMetric(float64(notFresh), "not-fresh")
 }
 
 func (l *scaleLoad) bursts() (all []*burst) {
@@ -124,4 +131,39 @@ func (l *scaleLoad) compare(clusters []*scaleCluster, results map[string][]float
 // keepsCopies reports whether a cluster can be warmed. Under crm, a balance lasts only 5 s.
 func (l *scaleLoad) keepsCopies(c *scaleCluster) bool {
 	return c.hasCopies && len(c.nodes) > 2 && l.preset != "crm"
+}
+
+// firstSeconds gives one node of a new cluster the full even load at once. The owners have loaded
+// the tenants, or else must read them from an origin that takes 100 ms.
+func firstSeconds(b *testing.B, isLoaded bool) {
+	l := scaleLoads()[0]
+	var slowest time.Duration
+	var worst []float64
+	var failed int64
+	for b.Loop() {
+		c := startScaleCluster(b, l, testsize.Choose(3, 8), true)
+		if isLoaded {
+			c.activate()
+		}
+		c.latency.Store(int64(100 * time.Millisecond))
+		load := &burst{protocol: overREST(), atOneNode: true, time: 500 * time.Millisecond}
+		conns := c.dial(load)
+		var rates []float64
+		for range testsize.Choose(2, 10) {
+			began := time.Now()
+			t := c.run(load, conns)
+			rates = append(rates, float64(t.decisions)/time.Since(began).Seconds())
+			slowest = max(slowest, t.slowest)
+		}
+		worst = append(worst, 100*slices.Min(rates)/rates[len(rates)-1])
+		failed += c.failed.Load()
+		closeAll(conns)
+		for _, n := range c.nodes {
+			_ = n.Kill()
+		}
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(slowest.Seconds(), "slowest-s")
+	b.ReportMetric(slices.Min(worst), "worst-rate-%")
+	b.ReportMetric(float64(failed), "failed")
 }

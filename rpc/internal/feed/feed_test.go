@@ -1,13 +1,16 @@
 package feed
 
 import (
+	"context"
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/cache"
@@ -325,6 +328,28 @@ func TestNoCheckPassesAnEndedProof(t *testing.T) {
 			if !f.proven.IsZero() && !f.isLive(time.Now()) {
 				f.t.Fatalf("step %d: no reset after %v without a proof", step, time.Since(f.proven))
 			}
+		}
+	})
+}
+
+func TestReportsFitIntoRequests(t *testing.T) {
+	withFeed(t, func(f *fixture) {
+		keys := slices.Repeat([]string{strings.Repeat("k", 256)}, 1024)
+		for range 20 {
+			f.ReportReads([]*tenantryv1.FollowReads{{Kind: "role", Keys: keys}})
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		sent := 0
+		_ = f.link.requests(ctx, func(req *tenantryv1.FollowRequest) error {
+			if size := proto.Size(req); size > 1<<20 {
+				t.Errorf("a request has %d bytes", size)
+			}
+			sent += len(req.GetCommands())
+			return nil
+		})
+		if sent != 20 {
+			t.Errorf("%d of 20 reports were sent", sent)
 		}
 	})
 }

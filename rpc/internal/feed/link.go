@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
@@ -19,8 +21,8 @@ const (
 	settleTime = 5 * time.Second
 	// pingInterval is the longest time between two requests of a link.
 	pingInterval = 500 * time.Millisecond
-	// maxCommands limits the commands in a request.
-	maxCommands = 1000
+	// A request is full with maxCommands, or with maxCommandBytes. A node accepts 2 MiB.
+	maxCommands, maxCommandBytes = 1000, 512 << 10
 )
 
 // placement says where a feed gets its changes. A feed moves with its tenant from node to node.
@@ -173,7 +175,7 @@ func (l *link) requests(ctx context.Context, send func(*tenantryv1.FollowRequest
 		l.commands = nil
 		l.hub.Unlock()
 		for more := true; more; more = len(commands) > 0 {
-			n := min(len(commands), maxCommands)
+			n := fitting(commands)
 			req := &tenantryv1.FollowRequest{Commands: commands[:n], Clock: int64(time.Since(l.begin))}
 			if err := send(req); err != nil {
 				return err
@@ -187,6 +189,14 @@ func (l *link) requests(ctx context.Context, send func(*tenantryv1.FollowRequest
 			return ctx.Err()
 		}
 	}
+}
+
+// fitting returns how many of the commands go into one request.
+func fitting(commands []*tenantryv1.FollowCommand) (n int) {
+	for bytes := 0; n < min(len(commands), maxCommands) && bytes < maxCommandBytes; n++ {
+		bytes += proto.Size(commands[n])
+	}
+	return n
 }
 
 func (l *link) receive(res *tenantryv1.FollowResponse) error {
