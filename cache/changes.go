@@ -242,7 +242,7 @@ func (w *watchers) record(id noted, reread bool) {
 		w.forgetOldest()
 	}
 	h.wake()
-	w.notify()
+	w.notifyOf(id.kind.Debited)
 }
 
 // fit brings the tenant back into its budget after the history has grown. It evicts entries,
@@ -311,9 +311,14 @@ func (w *watchers) renew() {
 }
 
 // notify calls the functions of [Tenant.Notify].
-func (w *watchers) notify() {
+func (w *watchers) notify() { w.notifyOf(false) }
+
+func (w *watchers) notifyOf(isDebit bool) {
 	for v := w.evicted; v != nil; v = v.next {
-		if v.wake != nil {
+		switch {
+		case isDebit && v.wakeForDebit != nil:
+			v.wakeForDebit()
+		case v.wake != nil:
 			v.wake()
 		}
 	}
@@ -365,9 +370,12 @@ type Evictions struct {
 	More chan struct{}
 
 	tenant *Tenant
-	wake   func()      // in place of More
-	keys   []KeyChange // the tenant's mutex guards it and next
-	next   *Evictions  // of the same tenant
+	wake   func() // in place of More
+
+	// The tenant's mutex guards the rest.
+	wakeForDebit func()
+	keys         []KeyChange
+	next         *Evictions // of the same tenant
 }
 
 // maxEvictions limits the evictions that wait for a reader. It misses the others. That breaks no
@@ -390,6 +398,13 @@ func (t *Tenant) Notify(wake func()) *Evictions {
 	defer t.mu.Unlock()
 	t.watchers.evicted = &Evictions{wake: wake, tenant: t, next: t.watchers.evicted}
 	return t.watchers.evicted
+}
+
+// NotifyOfDebits replaces the function of [Tenant.Notify] for the changes of [Kind.Debited] kinds.
+func (v *Evictions) NotifyOfDebits(wake func()) {
+	v.tenant.mu.Lock()
+	defer v.tenant.mu.Unlock()
+	v.wakeForDebit = wake
 }
 
 // Take returns the evictions since the last call. They have no position.

@@ -63,33 +63,3 @@ func (h *hold) end() {
 		h.timer = nil
 	}
 }
-
-// gatherTime is the shortest time between two messages to a hot cache that have only debits. Each
-// debit goes to each node, and a message costs both ends more than a decision.
-const gatherTime = 50 * time.Millisecond
-
-// gathering is the wait of some debits for the next ones. Any other update takes them along.
-type gathering struct {
-	debits int              // among the unsent updates
-	sent   time.Time        // when the last ones left
-	due    <-chan time.Time // nil: none waits
-}
-
-// holds reports whether the unsent updates wait until due.
-func (g *gathering) holds(updates int) bool {
-	left := gatherTime - time.Since(g.sent)
-	if g.debits < updates || left <= 0 {
-		return false
-	}
-	if g.due == nil {
-		g.due = time.After(left)
-	}
-	return true
-}
-
-// end records that the updates have left.
-func (g *gathering) end() {
-	if g.debits > 0 {
-		*g = gathering{sent: time.Now()}
-	}
-}

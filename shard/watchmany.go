@@ -37,8 +37,13 @@ type WatchUpdate struct {
 	Copies *Copies
 }
 
-// maxUpdates is about the largest number of updates in one call of send.
-const maxUpdates = 512
+const (
+	// maxUpdates is about the largest number of updates in one call of send.
+	maxUpdates = 512
+	// gatherTime is the shortest time between two messages to a hot cache that have only debits. Each
+	// debit goes to each node, and a message costs both ends more than a decision.
+	gatherTime = 50 * time.Millisecond
+)
 
 // WatchMany runs any number of watches of all kinds, with evictions, until ctx ends or send fails.
 // None of them has a goroutine or a timer: a change wakes its watch, and one sweep proves all.
@@ -69,12 +74,10 @@ func (n *Node) WatchMany(ctx context.Context, commands <-chan []WatchCommand,
 			s.sweep()
 		case <-ticker.C:
 			s.sweep()
-		case <-s.gathering.due:
-			s.flush()
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if len(s.updates) > 0 && !s.gathering.holds(len(s.updates)) {
+		if len(s.updates) > 0 {
 			s.flush()
 		}
 	}
@@ -105,16 +108,17 @@ func (n *Node) watchDoubts(ctx context.Context) (_ <-chan struct{}, stop func())
 
 // watchSet is a WatchMany in progress.
 type watchSet struct {
-	node      *Node
-	send      func([]WatchUpdate) error
-	err       error // of send
-	watchers  map[uint64]*watcher
-	updates   []WatchUpdate // not sent yet
-	gathering gathering
-	poke      chan struct{}
+	node     *Node
+	send     func([]WatchUpdate) error
+	err      error // of send
+	watchers map[uint64]*watcher
+	updates  []WatchUpdate // not sent yet
+	poke     chan struct{}
 
 	mu    sync.Mutex
 	woken map[uint64]struct{}
+	// gatheredUntil is the time of the latest poll for debits, which may be in the future.
+	gatheredUntil time.Time
 }
 
 func (s *watchSet) apply(commands []WatchCommand) {
@@ -139,6 +143,9 @@ func (s *watchSet) apply(commands []WatchCommand) {
 		wake := func() { s.wake(id) }
 		w.hold.wake = wake
 		w.evictions = w.tenant.cache.Notify(wake)
+		if c.ReportsReads {
+			w.evictions.NotifyOfDebits(func() { s.wakeSoon(id) })
+		}
 		if c.Renewals {
 			w.renewals = w.tenant.cache.WatchRenewals(wake)
 		}
@@ -175,12 +182,30 @@ func (s *watchSet) close() {
 // wake asks for a poll of a watch. It never waits.
 func (s *watchSet) wake(id uint64) {
 	s.mu.Lock()
+	s.addWoken(id)
+	s.mu.Unlock()
+	notify(s.poke)
+}
+
+// wakeSoon is wake for a debit, which waits for the next ones unless it is the first for some time.
+func (s *watchSet) wakeSoon(id uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.addWoken(id)
+	now := time.Now()
+	if now.Before(s.gatheredUntil) {
+		return
+	}
+	wait := max(0, gatherTime-now.Sub(s.gatheredUntil))
+	s.gatheredUntil = now.Add(wait)
+	time.AfterFunc(wait, func() { notify(s.poke) })
+}
+
+func (s *watchSet) addWoken(id uint64) {
 	if s.woken == nil {
 		s.woken = make(map[uint64]struct{})
 	}
 	s.woken[id] = struct{}{}
-	s.mu.Unlock()
-	notify(s.poke)
 }
 
 func (s *watchSet) pollWoken() {
@@ -219,9 +244,6 @@ func (s *watchSet) poll(id uint64, w *watcher) {
 			return
 		}
 		s.updates = append(s.updates, WatchUpdate{*u, id, w.tenant.name, first, err, nil})
-		if !w.isUse && u.Change != nil && u.Change.Kind.Debited {
-			s.gathering.debits++
-		}
 		if len(s.updates) >= maxUpdates {
 			s.flush()
 		}
@@ -241,5 +263,4 @@ func (s *watchSet) flush() {
 	}
 	clear(s.updates)
 	s.updates = s.updates[:0]
-	s.gathering.end()
 }

@@ -25,6 +25,7 @@ type scaleCluster struct {
 	nodes     nodetest.Cluster
 	next      func() scaleQuestion
 	commit    debitFunc
+	usage     map[string]*scaleUsage // by the way of a burst
 
 	failed, notFresh atomic.Int64 // calls without a decision, and with one that is not fresh
 }
@@ -32,7 +33,7 @@ type scaleCluster struct {
 func startScaleCluster(b *testing.B, l *scaleLoad, size int, hasCopies bool) *scaleCluster {
 	c := &scaleCluster{
 		scaleOrigin: newScaleOrigin(l.population), b: b, name: fmt.Sprint(size, "-on"), next: l.questions(),
-		hasCopies: hasCopies,
+		hasCopies: hasCopies, usage: make(map[string]*scaleUsage),
 	}
 	env := []string{"GOMAXPROCS=1"}
 	if !hasCopies {
@@ -87,6 +88,14 @@ type burst struct {
 	time      time.Duration
 	decisions int
 	hasDebits bool
+}
+
+// way names the protocol, and the nodes that get the callers.
+func (b *burst) way() string {
+	if b.atOneNode {
+		return b.name + "-one"
+	}
+	return b.name + "-all"
 }
 
 // dial opens the connections of a burst. If all nodes get callers, each gets an eighth of them.
@@ -229,36 +238,41 @@ func (c *scaleCluster) commitDebits(debits <-chan scaleQuestion) (err error) {
 	return err
 }
 
-// scaleUsage is the work of the nodes during a burst, for each decision.
+// scaleUsage is the work of a cluster during some bursts. One burst is too short to find the busiest
+// node, because a garbage collection would decide it.
 type scaleUsage struct {
-	cpu, busiestCPU float64 // µs
-	forwards, bytes float64
-	tally           tally
+	decisions, forwards, bytes float64
+	micros                     []float64 // the CPU time of each node
 }
 
-// measure runs a burst over open connections.
-func (c *scaleCluster) measure(load *burst) (u scaleUsage) {
+// measure runs a burst over open connections, and adds its work.
+func (c *scaleCluster) measure(load *burst) {
+	sum := c.usage[load.way()]
+	if sum == nil {
+		sum = &scaleUsage{micros: make([]float64, len(c.nodes))}
+		c.usage[load.way()] = sum
+	}
 	conns := c.dial(load)
 	defer closeAll(conns)
 	c.run(&burst{protocol: load.protocol, decisions: len(conns) * load.depth}, conns)
 
-	forwards := c.metric("tenantry_forwards_total")
-	written := c.written()
+	sum.forwards -= c.metric("tenantry_forwards_total")
+	sum.bytes -= c.written()
 	before := c.cpuOfEach()
-	u.tally = c.run(load, conns)
-	after := c.cpuOfEach()
-	written = c.written() - written
-	forwards = c.metric("tenantry_forwards_total") - forwards
-
-	decisions := float64(u.tally.decisions)
-	for i := range after {
-		used := (after[i] - before[i]).Seconds() * 1e6 / decisions
-		u.cpu += used
-		u.busiestCPU = max(u.busiestCPU, used)
+	t := c.run(load, conns)
+	for i, after := range c.cpuOfEach() {
+		sum.micros[i] += (after - before[i]).Seconds() * 1e6
 	}
-	u.forwards = forwards / decisions
-	u.bytes = (written - float64(u.tally.received)) / decisions
-	return u
+	sum.bytes += c.written() - float64(t.received)
+	sum.forwards += c.metric("tenantry_forwards_total")
+	sum.decisions += float64(t.decisions)
+}
+
+func (u *scaleUsage) microsOfAll() (sum float64) {
+	for _, micros := range u.micros {
+		sum += micros
+	}
+	return sum
 }
 
 // warm asks each node about each user, until at most 1 % are forwarded or nothing improves. A node

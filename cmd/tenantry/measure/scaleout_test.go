@@ -66,17 +66,32 @@ func (l *scaleLoad) run(b *testing.B) {
 		<-time.After(config.Default().Origin.MaxLag + 3*time.Second)
 	}
 
-	results := make(map[string][]float64)
 	for round := 1; b.Loop(); round++ {
 		fmt.Printf("progress: %s, round %d\n", l.name, round)
-		l.compare(clusters, results)
+		for _, c := range clusters {
+			if l.keepsCopies(c) {
+				c.warm()
+			}
+			for _, load := range l.bursts() {
+				c.measure(load)
+			}
+		}
 	}
+	l.report(b, clusters)
+}
+
+// report compares each cluster with the first one, which has two nodes.
+func (l *scaleLoad) report(b *testing.B, clusters []*scaleCluster) {
 	b.ReportMetric(0, "ns/op")
-	for unit, all := range results {
-		b.ReportMetric(median(all), unit)
-	}
 	var failed, notFresh int64
 	for _, c := range clusters {
+		for way, u := range c.usage {
+			name := way + "-" + c.name
+			b.ReportMetric(l.capacity(u)/l.capacity(clusters[0].usage[way]), name)
+			b.ReportMetric(u.microsOfAll()/u.decisions, name+"-µs")
+			b.ReportMetric(100*u.forwards/u.decisions, name+"-forwards")
+			b.ReportMetric(u.bytes/u.decisions, name+"-bytes")
+		}
 		notFresh += c.notFresh.Load()
 		failed += c.failed.Load()
 		b.ReportMetric(c.nodes[0].MetricOrZero("tenantry_hot_bytes")/(1<<20), c.name+"-MiB")
@@ -92,40 +107,18 @@ func (l *scaleLoad) bursts() (all []*burst) {
 			all = append(all,
 				&burst{protocol: p, time: round / 2, atOneNode: true}, &burst{protocol: p, time: round / 2})
 		} else {
-			all = append(all, &burst{protocol: p, time: round * 2, hasDebits: true})
+			all = append(all, &burst{protocol: p, time: round * 3, hasDebits: true})
 		}
 	}
 	return all
 }
 
-// compare sends the bursts to each cluster, and adds the results. The first cluster has two nodes.
-func (l *scaleLoad) compare(clusters []*scaleCluster, results map[string][]float64) {
-	ofTwo := make(map[string]float64)
-	for _, c := range clusters {
-		if l.keepsCopies(c) {
-			c.warm()
-		}
-		for _, load := range l.bursts() {
-			u := c.measure(load)
-			capacity := 1 / u.busiestCPU
-			if l.isEven() {
-				capacity = float64(len(c.nodes)) / u.cpu
-			}
-			way := load.name + "-all"
-			if load.atOneNode {
-				way = load.name + "-one"
-			}
-			if c == clusters[0] {
-				ofTwo[way] = capacity
-			}
-			for unit, value := range map[string]float64{
-				"": capacity / ofTwo[way], "-µs": u.cpu, "-forwards": 100 * u.forwards, "-bytes": u.bytes,
-			} {
-				name := way + "-" + c.name + unit
-				results[name] = append(results[name], value)
-			}
-		}
+// capacity returns the decisions that a cluster could make in a microsecond.
+func (l *scaleLoad) capacity(u *scaleUsage) float64 {
+	if l.isEven() {
+		return u.decisions * float64(len(u.micros)) / u.microsOfAll()
 	}
+	return u.decisions / slices.Max(u.micros)
 }
 
 // keepsCopies reports whether a cluster can be warmed. Under crm, a balance lasts only 5 s.

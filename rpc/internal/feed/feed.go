@@ -208,6 +208,8 @@ func (f *Feed) change(m *tenantryv1.WatchResponse_Change, ttl time.Duration, at,
 	}
 	if ttl > 0 && !c.Evicted && f.isLive(now) && f.carries(c.Kind) {
 		c.Fresh, c.TTL, c.At = m, ttl, at
+	}
+	if c.Fresh != nil && !f.hub.cfg.ReportsReads { // only renewals need it
 		c.Digest = dispatch.Digest(c.Kind, c.Key, m.GetValue(), m.GetFreshness().GetVersion())
 	}
 	for to := range f.followers {

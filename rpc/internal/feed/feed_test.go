@@ -57,6 +57,7 @@ func withFeed(t *testing.T, test func(f *fixture)) {
 
 func (f *fixture) Change(c *Change) {
 	switch {
+	case c.Follows: // no copy must go
 	case c.Evicted:
 		f.heard = append(f.heard, "evict "+c.Key)
 	case c.Fresh != nil:
@@ -338,7 +339,7 @@ func TestReportsFitIntoRequests(t *testing.T) {
 		for range 20 {
 			f.ReportReads([]*tenantryv1.FollowReads{{Kind: "role", Keys: keys}})
 		}
-		ctx, cancel := context.WithCancel(t.Context())
+		ctx, cancel := context.WithCancel(f.t.Context())
 		cancel()
 		sent := 0
 		_ = f.link.requests(ctx, func(req *tenantryv1.FollowRequest) error {

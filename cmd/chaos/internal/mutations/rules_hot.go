@@ -77,7 +77,7 @@ func hotMutations() []mutation {
 		},
 		{
 			"hot-held-revocation", "C17: only debits wait for each other",
-			[]edit{always("shard/watchmany.go", "u.Change.Kind.Debited")},
+			[]edit{always("cache/changes.go", "id.kind.Debited")},
 			inNodes("TestChangeEndsACopy"),
 		},
 	}, hotCostMutations()...)
