@@ -308,6 +308,8 @@ limits:
   node_bytes: 0B
   # maximum size of the values in unread responses, where JSON counts four times; 0B: an eighth of limits.memory, or 256MiB without it
   response_bytes: 0B
+  # maximum memory of the hot cache, with copies for decisions that a node often forwards; 0B: off; the default is at most 1/32 of limits.memory
+  # hot_bytes: 32MiB
   # a tenant's maximum rate at each node; 0: no limit
   tenant_requests_per_second: 0
   # a tenant's maximum burst; 0: the requests of one second

@@ -193,7 +193,7 @@ func (r *Read) IsAnswered() bool {
 	return e == nil || e.GetCode() == connect.CodeNotFound.String()
 }
 
-// FromMemory takes the place of [Read.Await] for a read that is worth neither a wait nor the origin.
+// FromMemory takes the place of [Read.Await] for a read that is not worth a wait or the origin.
 // It returns the answer of the first owner if [Read.IsAnswered], and counts as no forward.
 func (r *Read) FromMemory() (a Answer, ok bool) {
 	if !r.IsAnswered() {

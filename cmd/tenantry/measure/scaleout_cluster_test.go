@@ -32,8 +32,8 @@ type scaleCluster struct {
 
 func startScaleCluster(b *testing.B, l *scaleLoad, size int, hasCopies bool) *scaleCluster {
 	c := &scaleCluster{
-		scaleOrigin: newScaleOrigin(l.population), b: b, name: fmt.Sprint(size, "-on"), next: l.questions(),
-		hasCopies: hasCopies, usage: make(map[string]*scaleUsage),
+		scaleOrigin: newScaleOrigin(l.population), b: b, name: fmt.Sprint(size, "-on"),
+		next: l.questions(), hasCopies: hasCopies, usage: make(map[string]*scaleUsage),
 	}
 	env := []string{"GOMAXPROCS=1"}
 	if !hasCopies {
@@ -238,7 +238,7 @@ func (c *scaleCluster) commitDebits(debits <-chan scaleQuestion) (err error) {
 	return err
 }
 
-// scaleUsage is the work of a cluster during some bursts. One burst is too short to find the busiest
+// scaleUsage is the work of a cluster during some bursts. One is too short to find the busiest
 // node, because a garbage collection would decide it.
 type scaleUsage struct {
 	decisions, forwards, bytes float64

@@ -77,7 +77,7 @@ func (p population) questions() func() scaleQuestion {
 	}
 }
 
-// scaleOrigin has the balances. Each debit takes one credit, so the debits also count as the version.
+// scaleOrigin has the balances. Each debit takes one credit, and raises the version.
 type scaleOrigin struct {
 	population
 

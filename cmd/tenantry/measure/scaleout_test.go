@@ -41,10 +41,10 @@ func scaleLoads() []*scaleLoad {
 // BenchmarkScaleOut measures the capacity of clusters beside that of two nodes, with the hot cache
 // and without. Each node has one thread. All clusters of a load run side by side, and take turns.
 //
-// The nodes share the machine, so the capacity follows from CPU time. Under the even load, it is the
-// number of nodes, divided by the time of all for a decision. Under the others, it is the inverse of
-// the time of the busiest node. "forwards" and "bytes" are for 100 decisions and for one. The bytes
-// are all that nodes send to anybody but their callers.
+// The nodes share the machine, so the capacity follows from CPU time. Under the even load, it is
+// the number of nodes, divided by the time of all for a decision. Under the others, it is the
+// inverse of the time of the busiest node. "forwards" and "bytes" are for 100 decisions and for
+// one. The bytes are all that nodes send to anybody but their callers.
 func BenchmarkScaleOut(b *testing.B) {
 	for _, l := range scaleLoads() {
 		b.Run(l.name, l.run)

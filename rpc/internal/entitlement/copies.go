@@ -225,7 +225,8 @@ func (s *Service) decideAtOwners(ctx context.Context, q *Question, sent Sent) (D
 }
 
 // learnFromMany learns from the verdicts that the entries of owners have led to.
-func (s *Service) learnFromMany(q Question, operations []string, all *Decisions, askedAt time.Time) {
+func (s *Service) learnFromMany(q Question, operations []string, all *Decisions,
+	askedAt time.Time) {
 	hasYes := false
 	for i, operation := range operations {
 		q.Operation = operation

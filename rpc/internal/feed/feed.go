@@ -157,7 +157,7 @@ func (f *Feed) ReportReads(reads []*tenantryv1.FollowReads) {
 }
 
 // IsProven reports whether the followers have had all changes up to a valid proof. It needs no
-// lock. Call it before reading a copy: after a pause of the process, the hub's reset comes too late.
+// lock. Call it before reading a copy, because the hub's reset is late after a pause.
 func (f *Feed) IsProven(now time.Time) bool {
 	return max(0, int64(now.Sub(f.created))) < f.provenUntil.Load()
 }

@@ -215,7 +215,7 @@ func (s *Store) tick() {
 // rank compares a tenant with the largest and the coldest one so far. A new tenant has had no time
 // for hits.
 func (s *Store) rank(t *Tenant, now time.Time) {
-	if s.largest == nil || t.slotBytes > s.largest.slotBytes {
+	if s.largest == nil || t.copyBytes > s.largest.copyBytes {
 		s.largest = t
 	}
 	isColder := s.coldest == nil || t.account.hits.Load() < s.coldest.account.hits.Load()
@@ -238,7 +238,7 @@ func (s *Store) fit(grown *Tenant) {
 
 // larger returns the tenant whose copies have more memory. The second one may be nil.
 func larger(a, b *Tenant) *Tenant {
-	if b != nil && b.slotBytes > a.slotBytes {
+	if b != nil && b.copyBytes > a.copyBytes {
 		return b
 	}
 	return a

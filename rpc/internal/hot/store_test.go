@@ -30,9 +30,9 @@ type fixture struct {
 // newFixture returns a store with hot tenants. It needs a bubble. Stop ends its goroutines.
 func newFixture(tenants ...string) (f *fixture, stop func()) {
 	f = &fixture{room: 32 << 20}
-	node := dispatch.Adapt(&rpctest.Node{Live: true})
+	d := dispatch.New(dispatch.Config{Node: dispatch.Adapt(&rpctest.Node{Live: true}), Name: "n1"})
 	f.Store = New(Config{Budget: func() int64 { return f.room }, Feeds: feed.Config{
-		Requests: new(request.Middleware), Dispatcher: dispatch.New(dispatch.Config{Node: node, Name: "n1"}),
+		Requests: new(request.Middleware), Dispatcher: d,
 		ProofTTL: proofTTL, Bound: 4 * time.Second, Scale: func(limit int64) int64 { return limit },
 	}})
 	stop = f.hub.Use()

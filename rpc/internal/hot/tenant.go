@@ -33,7 +33,7 @@ type Tenant struct {
 	// The hub's lock guards the rest.
 	index            int // in Store.tenants
 	slots            []*slot
-	bytes, slotBytes int64
+	bytes, copyBytes int64 // of all, and of the slots
 	agedAt, hitAt    time.Time
 	hasEnded         bool
 }
@@ -45,8 +45,8 @@ type slotName struct {
 }
 
 // slot is the place for the copy of an entry that a decision has needed. It outlasts its copies, so
-// that a change can bring the next one. A busy wallet changes during each read, and could get a copy
-// in no other way.
+// that a change can bring the next one. A busy wallet changes during each read, and could get a
+// copy in no other way.
 type slot struct {
 	name feed.Entry
 	copy atomic.Pointer[entry] // nil: none
@@ -149,7 +149,8 @@ func (f *Fill) keep(res *dispatch.Result) bool {
 	t.store.hub.Lock()
 	defer t.store.hub.Unlock()
 	now := time.Now()
-	isWanted := t.slot(s.name) == s && res.Remote != nil && t.store.hasRoomFor(res.Value)
+	isSmall := int64(len(res.Value)) <= t.store.budget()/tenantsShare
+	isWanted := t.slot(s.name) == s && res.Remote != nil && isSmall
 	if !isWanted || !t.feed.Covers(s.name, res, f.start, now) {
 		return false
 	}
@@ -158,8 +159,6 @@ func (f *Fill) keep(res *dispatch.Result) bool {
 	t.store.fit(t)
 	return true
 }
-
-func (s *Store) hasRoomFor(value []byte) bool { return int64(len(value)) <= s.budget()/tenantsShare }
 
 // set replaces the copy of a slot. It may be nil.
 func (t *Tenant) set(s *slot, e *entry) {
@@ -173,7 +172,7 @@ func (t *Tenant) set(s *slot, e *entry) {
 }
 
 func (t *Tenant) resize(s *slot, bytes int64) {
-	t.slotBytes += bytes - s.bytes
+	t.copyBytes += bytes - s.bytes
 	t.charge(bytes - s.bytes)
 	s.bytes = bytes
 }
@@ -270,7 +269,7 @@ func (t *Tenant) review(now time.Time) {
 		t.account.age()
 		t.agedAt = now
 	}
-	t.charge(tenantBytes + t.feed.Bytes() + t.slotBytes - t.bytes)
+	t.charge(tenantBytes + t.feed.Bytes() + t.copyBytes - t.bytes)
 }
 
 // copyAt returns the copy of a slot, or nil if it has expired. The slot may be nil.

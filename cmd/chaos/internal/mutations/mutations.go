@@ -40,8 +40,8 @@ type verdict struct {
 // mutations returns every mutation, those with the longest trials first. Choose short texts that
 // survive a rewrite of the code around them: TestMutationsApply fails when one no longer occurs.
 func mutations() []mutation {
-	return slices.Concat(modeMutations(), lagMutations(), busMutations(), nearMutations(), hotMutations(),
-		replayMutations(), peekMutations(), surveyMutations(), replicaMutations(),
+	return slices.Concat(modeMutations(), lagMutations(), busMutations(), nearMutations(),
+		hotMutations(), replayMutations(), peekMutations(), surveyMutations(), replicaMutations(),
 		disputeMutations(), decisionMutations(), currentMutations(), timeMutations(), cacheMutations(),
 		shortcutMutations(), confirmMutations(), queueMutations(), spellingMutations(),
 		postgresMutations(), deriveMutations(), changeMutations(), graceMutations())

@@ -108,8 +108,8 @@ func hotCostMutations() []mutation {
 		},
 		{
 			"hot-unfair", "Hot cache: the largest tenant loses copies first",
-			[]edit{swap("rpc/internal/hot/store.go", "b.slotBytes > a.slotBytes",
-				"b.slotBytes > 0 && (a.slotBytes == 0 || b.slotBytes < a.slotBytes)")},
+			[]edit{swap("rpc/internal/hot/store.go", "b.copyBytes > a.copyBytes",
+				"b.copyBytes > 0 && (a.copyBytes == 0 || b.copyBytes < a.copyBytes)")},
 			inNodes("TestLargeTenantKeepsNoOtherOut"),
 		},
 		{

@@ -31,8 +31,6 @@ type Config struct {
 
 	// Slips warn of the typing mistakes in the values of the file. This is not a key.
 	Slips []string
-	// GivesHotBytes says that limits.hot_bytes is not the default. This is not a key.
-	GivesHotBytes bool
 	// IsDev says that [Dev.Load] has read the file. This is not a key.
 	IsDev bool
 	// LocalOnly refuses requests whose Host is not a loopback name. This is not a key.

@@ -54,7 +54,7 @@ func (d Dev) Load(file string, environ []string) (*Config, error) {
 	}
 	c.IsDev = true
 	c.LocalOnly = !d.Insecure
-	c.fitInto(containerMemory())
+	c.Limits.fitInto(containerMemory())
 	// Each decision reads all its inputs, and a test suite has no neighbors to protect.
 	c.Limits.TenantOriginConcurrency = c.Origin.Concurrency
 

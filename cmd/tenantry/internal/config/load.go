@@ -43,9 +43,10 @@ func (o Options) Load(file string, environ []string) (*Config, error) {
 			return nil, err
 		}
 	}
+	o.container = containerMemory()
 	c, err := o.Parse(file, data, environ)
 	if err == nil {
-		c.fitInto(containerMemory())
+		c.Limits.fitInto(o.container)
 	}
 	return c, err
 }
@@ -86,7 +87,9 @@ func (o Options) Parse(file string, data []byte, environ []string) (*Config, err
 	}
 	c.Redis.derive(r)
 	c.deriveDefaults(r)
-	c.GivesHotBytes = r.Given("limits.hot_bytes")
+	if !r.Given("limits.hot_bytes") {
+		c.Limits.HotBytes = c.Limits.defaultHotBytes(o.container)
+	}
 	c.dropDefaultURL(r)
 	c.check(r)
 	if o.Running != nil && r.Err() == nil {

@@ -24,15 +24,25 @@ func containerMemory() Size {
 
 // fitInto sets the limits that follow from the memory of the container. 0 means that it has no
 // limit.
-func (c *Config) fitInto(container Size) {
-	l := &c.Limits
-	if l.Memory == 0 && container > 0 {
-		l.Memory = max(wholeMebibytes(container-container/10), minMemory)
-	}
+func (l *Limits) fitInto(container Size) {
+	l.Memory = l.memoryIn(container)
 	l.NodeBytes, l.ResponseBytes = l.Budget(), l.ResponseBudget()
-	if l.Memory > 0 && !c.GivesHotBytes {
-		l.HotBytes = min(hotBytes, wholeMebibytes(l.Memory/hotShare))
+}
+
+// memoryIn returns limits.memory or its default.
+func (l *Limits) memoryIn(container Size) Size {
+	if l.Memory == 0 && container > 0 {
+		return max(wholeMebibytes(container-container/10), minMemory)
 	}
+	return l.Memory
+}
+
+// defaultHotBytes returns the default of limits.hot_bytes. Its 0 means off.
+func (l *Limits) defaultHotBytes(container Size) Size {
+	if memory := l.memoryIn(container); memory > 0 {
+		return min(hotBytes, wholeMebibytes(memory/hotShare))
+	}
+	return hotBytes
 }
 
 // Budget returns the maximum memory of all tenants together: limits.node_bytes or its default. The

@@ -22,8 +22,8 @@ func TestMemory(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			c.fitInto(test.container)
 			l := c.Limits
+			l.fitInto(test.container)
 			if l.Memory != test.memory<<20 || l.NodeBytes != test.node<<20 {
 				t.Errorf("got %s and %s", text(l.Memory), text(l.NodeBytes))
 			}
@@ -45,12 +45,11 @@ func TestHotBytes(t *testing.T) {
 		"off":                   {"limits: {hot_bytes: 0}", 1000 << 20, "0B"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, err := Parse("c.yaml", []byte(test.file), nil)
+			c, err := Options{container: test.container}.Parse("c.yaml", []byte(test.file), nil)
 			if err != nil {
 				t.Fatal(err)
 			}
-			c.fitInto(test.container)
-			if got := text(c.Limits.HotBytes); got != test.want {
+			if got := string(text(c.Limits.HotBytes)); got != test.want {
 				t.Errorf("got %s, want %s", got, test.want)
 			}
 		})

@@ -25,6 +25,8 @@ type Options struct {
 
 	omitsHeaderFiles  bool
 	omitsCertificates bool // in origin.postgres.url
+
+	container Size // its limit of memory; 0: none
 }
 
 // servingKeys returns the sections that only a serving node needs, and further keys.

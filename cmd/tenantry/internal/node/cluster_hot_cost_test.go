@@ -108,7 +108,7 @@ func TestStrangersHeatNoTenant(t *testing.T) {
 		got := h.gateway("u8").body
 		fills = h.front.metric("tenantry_hot_fills_total") - fills
 		if got != want || fills != 1 {
-			h.Errorf("a stranger costs %d reads, and gets %s; want only the status, and %s", fills, got, want)
+			h.Errorf("a stranger costs %d reads, and gets %s; want 1, and %s", fills, got, want)
 		}
 	})
 }
@@ -188,8 +188,10 @@ func TestOwnerShowsAHotTenantAsBusy(t *testing.T) {
 
 // An owner reads a critical entry again before its TTL ends, but only if somebody uses it.
 func TestOwnerRefreshesWhatCopiesServe(t *testing.T) {
-	const file = "kinds: {preset: crm-events, overrides: {credit-balance: {class: critical, ttl: 20s}}}"
-	withHotCluster(t, file+"\n"+noAudits, 1, func(h *hotCluster) {
+	const file = noAudits + `kinds:
+  preset: crm-events
+  overrides: {credit-balance: {class: critical, ttl: 20s}}`
+	withHotCluster(t, file, 1, func(h *hotCluster) {
 		h.heatUser(0)
 		atRate(10, time.Minute, func(int) error {
 			h.authorize(0, 1, "")
@@ -224,7 +226,8 @@ func TestHotCacheTakesNoWatch(t *testing.T) {
 func TestHotTenantBecomesIdleOnlyWithoutHits(t *testing.T) {
 	withHotCluster(t, crmLive+"tenants: {idle_timeout: 30s}", 1, func(h *hotCluster) {
 		h.heatUser(0)
-		if forwards := h.forwardsDuring(func() { h.askInTurn(h.tenant, 1, 1, 2*time.Minute) }); forwards > 0 {
+		forwards := h.forwardsDuring(func() { h.askInTurn(h.tenant, 1, 1, 2*time.Minute) })
+		if forwards > 0 {
 			h.Errorf("%d forwards", forwards)
 		}
 		h.await(55*time.Second, "the first owner frees the tenant", func() bool {
@@ -241,7 +244,8 @@ func TestHotTenantBecomesIdleOnlyWithoutHits(t *testing.T) {
 
 func TestHotCacheCanBeOff(t *testing.T) {
 	withHotCluster(t, crmLive+"limits: {hot_bytes: 0}", 1, func(h *hotCluster) {
-		if forwards := h.forwardsDuring(func() { h.askInTurn(h.tenant, 1, 50, 2*time.Second) }); forwards != 100 {
+		forwards := h.forwardsDuring(func() { h.askInTurn(h.tenant, 1, 50, 2*time.Second) })
+		if forwards != 100 {
 			h.Errorf("%d of 100 decisions were forwarded", forwards)
 		}
 		h.reload(h.front, func(cfg *config.Config) { cfg.Limits.HotBytes = 1 << 20 })

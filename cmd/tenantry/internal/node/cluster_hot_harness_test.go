@@ -16,7 +16,7 @@ import (
 
 const crmLive = "kinds: {preset: crm-live}\n"
 
-// hotCluster has three nodes. The front node owns no tenant of the test, and gets all its questions.
+// hotCluster has three nodes. The front node gets the questions, and is no owner.
 type hotCluster struct {
 	*testCluster
 

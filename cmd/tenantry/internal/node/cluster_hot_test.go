@@ -143,16 +143,17 @@ func TestStrictQuestionsGoToAnOwner(t *testing.T) {
 		h.heat(func() { h.authorizeMany(0, "", 1, 2) })
 		h.authorizeMany(0, "", 0) // the cost of the denied operation gets a copy too
 		var res struct{ Freshness struct{ Token string } }
-		_ = json.Unmarshal([]byte(h.connect(connectAuthorize, `"operation":"crm.leads.action1"`).body), &res)
+		fromCopies := h.connect(connectAuthorize, `"operation":"crm.leads.action1"`)
+		_ = json.Unmarshal([]byte(fromCopies.body), &res)
 		after := fmt.Sprintf(`"operation":"crm.leads.action1","after":%q`, res.Freshness.Token)
 		for name, ask := range map[string]func() reply{
-			"current":              func() reply { return h.authorize(0, 1, "&current=true") },
-			"a maximum age":        func() reply { return h.authorize(0, 1, "&maxAge=1h") },
-			"the token of a copy":  func() reply { return h.connect(connectAuthorize, after) },
-			"a denial":             func() reply { return h.authorize(0, 0, "") },
-			"a current batch":      func() reply { return h.authorizeMany(0, "&current=true", 1) },
-			"a batch with a no":    func() reply { return h.authorizeMany(0, "", 1, 0) },
-			"a plain read of copy": func() reply { return h.send(h.tenant, "/api/roles/r0/permissions", "") },
+			"current":             func() reply { return h.authorize(0, 1, "&current=true") },
+			"a maximum age":       func() reply { return h.authorize(0, 1, "&maxAge=1h") },
+			"the token of a copy": func() reply { return h.connect(connectAuthorize, after) },
+			"a denial":            func() reply { return h.authorize(0, 0, "") },
+			"a current batch":     func() reply { return h.authorizeMany(0, "&current=true", 1) },
+			"a batch with a no":   func() reply { return h.authorizeMany(0, "", 1, 0) },
+			"a plain read":        func() reply { return h.send(h.tenant, "/api/roles/r0/permissions", "") },
 		} {
 			var r reply
 			if h.forwardsDuring(func() { r = ask() }) == 0 || r.status != http.StatusOK {
@@ -220,7 +221,9 @@ func TestDebitReplacesACopy(t *testing.T) {
 			return nil
 		}
 		atRate(100, 2*time.Second, spend)
-		forwards := h.forwardsDuring(func() { atRate(100, 5*time.Second, spend).wantAllWithin(h.testCluster, 0) })
+		forwards := h.forwardsDuring(func() {
+			atRate(100, 5*time.Second, spend).wantAllWithin(h.testCluster, 0)
+		})
 		if forwards > 0 {
 			h.Errorf("%d of 500 decisions were forwarded", forwards)
 		}
@@ -230,10 +233,10 @@ func TestDebitReplacesACopy(t *testing.T) {
 func TestOwnersVerdictOvertakesTheFeed(t *testing.T) {
 	t.Parallel()
 	for name, askOwner := range map[string]func(*hotCluster) reply{
-		"current":             func(h *hotCluster) reply { return h.authorize(0, 1, "&current=true") },
-		"a current batch":     func(h *hotCluster) reply { return h.authorizeMany(0, "&current=true", 1) },
-		"a cost without copy": func(h *hotCluster) reply { return h.authorize(0, 2, "") },
-		"an invented cost":    func(h *hotCluster) reply { return h.authorize(0, 99, "&current=true") },
+		"current":          func(h *hotCluster) reply { return h.authorize(0, 1, "&current=true") },
+		"a current batch":  func(h *hotCluster) reply { return h.authorizeMany(0, "&current=true", 1) },
+		"another cost":     func(h *hotCluster) reply { return h.authorize(0, 2, "") },
+		"an invented cost": func(h *hotCluster) reply { return h.authorize(0, 99, "&current=true") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withHotCluster(t, crmLive, 1, func(h *hotCluster) {
