@@ -38,7 +38,7 @@ func scaleLoads() []*scaleLoad {
 	}
 }
 
-// BenchmarkScaleOut measures the capacity of clusters beside that of two nodes, with the hot cache
+// BenchmarkScaleOut compares the capacity of larger clusters with two nodes, with the hot cache
 // and without. Each node has one thread. All clusters of a load run side by side, and take turns.
 //
 // The nodes share the machine, so the capacity follows from CPU time. Under the even load, it is

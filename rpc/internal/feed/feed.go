@@ -190,7 +190,7 @@ func (f *Feed) prove(at time.Time) {
 	}
 }
 
-// setProof replaces the proof. The zero time is none.
+// setProof replaces the proof. The zero time ends it.
 func (f *Feed) setProof(at time.Time) {
 	f.proven = at
 	f.provenUntil.Store(int64(at.Add(f.hub.cfg.ProofTTL).Sub(f.created)))

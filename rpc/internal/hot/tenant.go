@@ -121,7 +121,7 @@ func (r *Reader) Claim(k request.Key) *Fill {
 
 func (t *Tenant) addSlot(name feed.Entry, now time.Time) *slot {
 	name.Key = strings.Clone(name.Key) // it may be a part of a large request
-	s := &slot{name: name}
+	s := &slot{name: name, learnedAt: now}
 	s.reportAt.Store(int64(now.Sub(t.began)))
 	t.slots = append(t.slots, s)
 	t.store.slots.Store(slotName{t, name}, s)

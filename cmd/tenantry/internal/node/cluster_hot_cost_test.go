@@ -11,7 +11,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 
-// These tests check what the hot cache costs, and what owners see of it.
+// These tests check the costs of the hot cache, and its reports to owners.
 
 const noAudits = "telemetry: {audit_per_second: 0}\n"
 
