@@ -8,8 +8,12 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
-// hotDecisions counts the decisions that nodes have made from their hot caches.
-const hotDecisions = "hot decisions"
+const (
+	// hotDecisions counts the decisions that nodes have made from their hot caches.
+	hotDecisions = "hot decisions"
+	// heatTime is how long nodes need after a fault until copies last: they read new data twice.
+	heatTime = 10 * time.Second
+)
 
 // forwards reports whether some nodes lack a tenant.
 func (s *Settings) forwards() bool { return s.HasRing() && s.Nodes > replicas }
@@ -51,13 +55,16 @@ func UsedHotCache(r *Run, row *Row) string {
 		return ""
 	}
 	least := 0.2
-	if r.OnlyPromise {
-		least = 0.01
+	switch {
+	case r.Quiet < heatTime:
+		least = 0
+	case r.ConfirmNo: // most decisions are denials
+		least /= 2
 	}
 	foreign := r.sum("decisions") * (1 - float64(replicas)/float64(r.Nodes))
 	if r.hot.sum > least*foreign {
 		return ""
 	}
 	return fmt.Sprintf("hot caches gave %.0f of about %.0f decisions at other nodes than owners, "+
-		"want %.0f %%", r.hot.sum, foreign, 100*least)
+		"want over %.0f %%", r.hot.sum, foreign, 100*least)
 }
