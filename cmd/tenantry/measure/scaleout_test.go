@@ -94,7 +94,6 @@ func (l *scaleLoad) report(b *testing.B, clusters []*scaleCluster) {
 		}
 		notFresh += c.notFresh.Load()
 		failed += c.failed.Load()
-		b.ReportMetric(c.nodes[0].MetricOrZero("tenantry_hot_bytes")/(1<<20), c.name+"-MiB")
 	}
 	b.ReportMetric(float64(failed), "failed")
 	b.ReportMetric(float64(notFresh), "not-fresh")
