@@ -215,9 +215,7 @@ func (s *Store) tick() {
 // rank compares a tenant with the largest and the coldest one so far. A new tenant has had no time
 // for hits.
 func (s *Store) rank(t *Tenant, now time.Time) {
-	if s.largest == nil || t.copyBytes > s.largest.copyBytes {
-		s.largest = t
-	}
+	s.largest = larger(t, s.largest)
 	isColder := s.coldest == nil || t.account.hits.Load() < s.coldest.account.hits.Load()
 	if isColder && now.Sub(t.began) >= heatPeriod {
 		s.coldest = t
