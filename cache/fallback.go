@@ -45,7 +45,11 @@ func (m *miss) fallBack(fault error) (Answer, error) {
 		return a, nil
 	}
 	m.count(resultFailed)
-	return Answer{}, &UnavailableError{RetryAfter: retryAfter(fault), Err: fault}
+	oldest := Answer{State: Provisional, Age: m.kind.MaxStale} // that another node could have
+	return Answer{}, &UnavailableError{
+		RetryAfter: retryAfter(fault), Err: fault,
+		KnowsChange: m.tenant.IsKnownOld(m.kind, m.key, oldest),
+	}
 }
 
 // substitute returns the best value that memory may serve in place of the origin's, and counts it.
@@ -91,6 +95,7 @@ func (m *miss) lastResort(why trouble) (a standIn, ok bool) {
 		return a, false
 	}
 	a.fill(e, now)
+	a.StandsIn = why.isOfOrigin() && !e.InDispute()
 	outage := why == slow || why == failing
 	outlasts := outage && s.outlasts(e, now) && s.isProven(e.Generation, proof, now)
 	if !outlasts {

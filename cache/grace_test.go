@@ -75,6 +75,43 @@ func TestGrace(t *testing.T) {
 	}
 }
 
+// Another node may replace a stand-in, but its grace must not replace a known change.
+func TestFailureTellsWhatTheNodeKnows(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(f *fixture)
+		want   string
+	}{
+		"in the grace":     {func(*fixture) {}, "stands in"},
+		"stale":            {func(f *fixture) { f.cache.SetGrace(0) }, "stands in"},
+		"beyond max_stale": {func(*fixture) { time.Sleep(5 * time.Minute) }, "knows no change"},
+		"an event":         {func(f *fixture) { f.invalidate(f.cost, "0", 0) }, "knows a change"},
+		"a change of the kind": {
+			func(f *fixture) { f.tenant.KindsChanged([]*Kind{f.cost}) }, "knows a change",
+		},
+		"a fault of the item": {
+			func(f *fixture) { f.origin.fail(&FaultError{Reason: "malformed", Err: errOutage}) }, "answers",
+		},
+	} {
+		withGrace(t, func(f *fixture) {
+			f.origin.fail(errOutage)
+			c.change(f)
+			a, err := f.read(f.cost, "0", deciding)
+			got := "answers"
+			switch e, hasFailed := errors.AsType[*UnavailableError](err); {
+			case a.StandsIn:
+				got = "stands in"
+			case hasFailed && e.KnowsChange:
+				got = "knows a change"
+			case hasFailed:
+				got = "knows no change"
+			}
+			if got != c.want {
+				f.Errorf("%s: the node %s, want: %s", name, got, c.want)
+			}
+		})
+	}
+}
+
 func TestGraceYieldsToOptionsAndAllowsNoCopy(t *testing.T) {
 	withGrace(t, func(f *fixture) {
 		f.origin.fail(errOutage)

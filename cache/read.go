@@ -62,6 +62,9 @@ type Answer struct {
 	ReadBy time.Duration
 	// Absent is set if the item does not exist. Value is then empty.
 	Absent bool
+	// StandsIn is set if the value is from memory because the origin fails, and is not in dispute. The
+	// state is then never FRESH.
+	StandsIn bool
 	// TTL is the time until the entry expires, or until its second read is due. It is 0 unless events
 	// keep the value current: a copy would not learn of a change.
 	TTL time.Duration
@@ -159,6 +162,9 @@ type UnavailableError struct {
 	RetryAfter time.Duration
 	// Err is the fault of the origin read.
 	Err error
+	// KnowsChange is set if the node knows of a change that another node's value may lack, unless that
+	// is FRESH.
+	KnowsChange bool
 }
 
 func (e *UnavailableError) Error() string { return "no usable value: " + e.Err.Error() }

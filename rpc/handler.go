@@ -331,7 +331,7 @@ func NewHandler(cfg Config) *Handler {
 		h.mount(request.Duplex(tenantryv1connect.NewFeedPeerServiceHandler(
 			feed.Service{Requests: m, Watches: forLibraries.Watches()}, options)))
 	}
-	feeds := h.mountSessions(&cfg, forLibraries, options)
+	feeds := h.mountSessions(&cfg, forLibraries, entitlements, options)
 	h.mountStandard(cfg.Readiness, options)
 	return &Handler{guard.WithForwardAuth(withCORS(h, cfg.CORSOrigins)), resp.Services{
 		Requests: m, Dispatcher: d, Entitlements: entitlements, Responses: h.responses, Feeds: feeds,
@@ -400,11 +400,11 @@ func (h *handler) mount(path string, service http.Handler) {
 }
 
 // mountSessions mounts the service for near caches, and returns their feeds.
-func (h *handler) mountSessions(cfg *Config, d *dispatch.Dispatcher,
+func (h *handler) mountSessions(cfg *Config, d *dispatch.Dispatcher, decider session.Decider,
 	options connect.HandlerOption) *feed.Hub {
 	feeds := feed.NewHub(cfg.feeds(h.middleware, d))
 	sessions := session.New(session.Config{
-		Requests: h.middleware, Dispatcher: d, Feeds: feeds, Settings: cfg.settings,
+		Requests: h.middleware, Dispatcher: d, Decider: decider, Feeds: feeds, Settings: cfg.settings,
 		Draining: cfg.isDraining, Scale: cfg.scale, Registerer: cfg.Registerer,
 	})
 	h.mount(request.Duplex(tenantryv1connect.NewSessionServiceHandler(sessions, options,

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/tenantry/tenantry/cache"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/rpctest"
@@ -77,5 +79,31 @@ func TestNoIsDecidedAgainAfterAPeek(t *testing.T) {
 	res, err := e.Authorize(t.Context(), authorize("ann", "crm.leads.create"))
 	if err != nil || !res.GetAllowed() {
 		t.Errorf("got %v, %v", res, err)
+	}
+}
+
+// An invitation arrives between the first try and the peek.
+func TestBatchWithoutAnyYesIsDecidedAgain(t *testing.T) {
+	for _, c := range []struct {
+		user      string
+		wantPeeks int
+	}{{"new", 1}, {"ann", 0}} {
+		var h *harness
+		peeks := 0
+		h = servePeeking(t, func([]string) bool {
+			peeks++
+			ann, _ := h.node.Read(t.Context(), "t", "user-status", "ann", cache.ReadOptions{})
+			h.node.Set("t", "user-status", "new", ann)
+			return false
+		})
+		h.node.Set("t", "user-status", "new", cache.Answer{Absent: true})
+		d := tenantryv1connect.NewDecisionServiceClient(h1(t), h.url)
+		res, err := d.AuthorizeMany(t.Context(), &tenantryv1.AuthorizeManyRequest{
+			Tenant: "t", UserId: c.user, Operations: []string{"crm.other", "crm.leads.create"},
+			SkipCredits: true,
+		})
+		if err != nil || res.Results[0].Allowed || !res.Results[1].Allowed || peeks != c.wantPeeks {
+			t.Errorf("%s: got %v, %v after %d peeks", c.user, res, err, peeks)
+		}
 	}
 }

@@ -136,6 +136,7 @@ func (b *peerBatch) read(ctx context.Context, i int) {
 		b.dispatcher.CountForPeer()
 	}
 	b.set(i, k, &res, err)
+	p.StandsIn = res.StandsIn
 	p.LeftMs = uint64(res.TTL / time.Millisecond)
 	if res.Origin != nil {
 		p.OriginSide = &tenantryv1.PeerSide{Value: res.Origin.Value, Absent: res.Origin.Absent}
@@ -152,6 +153,7 @@ func (b *peerBatch) decide(ctx context.Context, i int, read *tenantryv1.PeerRead
 		b.fail(i, err)
 	default:
 		p.Result.Freshness = d.Freshness.ToItem(&b.freshness[i], b.now)
+		p.StandsIn = d.Freshness.StandsIn
 		p.Verdict = &tenantryv1.PeerVerdict{
 			Reasons: d.Reasons, CreditCost: d.Cost, AvailableCredits: d.Available,
 			Role: d.Role, Roles: d.Roles, NamesRoles: true,

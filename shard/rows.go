@@ -63,6 +63,9 @@ func (n *Node) DoubtEverywhere(kind string) {
 	}
 }
 
+// LacksCommitProof is [cache.Cache.LacksCommitProof].
+func (n *Node) LacksCommitProof() bool { return n.cache.LacksCommitProof() }
+
 // changed is [tenant.doubt] for kinds that are known to have changed.
 func (t *tenant) changed(kinds []*cache.Kind) {
 	t.cache.KindsChanged(kinds)

@@ -13,6 +13,7 @@ import (
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -38,7 +39,11 @@ type Answer struct {
 	Rules uint32
 	// Definition is the node's definition_hash for the read. It is 0 before release 0.4.0.
 	Definition uint64
+	// StandsIn is set if the origin fails the node, which has answered from memory.
+	StandsIn bool
 }
+
+func (a *Answer) state() tenantryv1.Freshness_State { return a.Result.GetFreshness().GetState() }
 
 // ErrNoOwner means that no owner has an answer. The caller should read the origin itself.
 var ErrNoOwner = errors.New("no owner of the tenant answers")
@@ -122,6 +127,9 @@ func (p *Peers) AwaitOwner(ctx context.Context, owners []shard.Peer) bool {
 	return true
 }
 
+// Retries returns the budget for asking a node although another answer stands in.
+func (p *Peers) Retries(to *shard.Peer) *retry.Budget { return p.peer(to).retries }
+
 // reachable returns the peers for those owners that are not known to be down.
 func (p *Peers) reachable(owners []shard.Peer) []*peer {
 	up := make([]*peer, 0, len(owners))
@@ -153,7 +161,8 @@ type Read struct {
 	hedgeTimer  *time.Timer        // fires when the current owner is slow
 	originCtx   context.Context    //nolint:containedctx // of the calls that need the origin
 	cancelWaits context.CancelFunc // cancels originCtx
-	fallback    *Answer            // the first retryable error
+	fallback    *Answer            // the best retryable error or stand-in so far
+	impatience  <-chan time.Time   // fires when a stand-in has waited long enough
 	conflicts   bool               // see isConflict
 }
 
@@ -249,6 +258,9 @@ func (r *Read) run(ctx context.Context) (Answer, error) {
 			}
 		case <-r.hedgeTimer.C:
 			r.hedge()
+		case <-r.impatience:
+			r.owners[r.next-1].retries.Waste()
+			return *r.fallback, nil
 		case <-ctx.Done():
 			return Answer{}, ctx.Err()
 		}
@@ -300,14 +312,62 @@ func (r *Read) accept(ctx context.Context, o *readOutcome) bool {
 	case o.err != nil:
 		r.peers.metrics.countFault(o.err)
 		r.conflicts = r.conflicts || isConflict(o.err)
-	case !isRetryable(o.answer.Result.GetError()),
-		r.isStrict() && o.answer.Result.GetError().GetReason() == "too_old": // see hedge
+	case r.isFinal(&o.answer):
 		return true
-	case r.fallback == nil:
-		r.fallback = new(o.answer)
+	default:
+		r.hold(ctx, o)
 	}
-	r.askNext()
+	hasStandIn := r.impatience != nil
+	if !hasStandIn || (r.next < len(r.owners) && r.owners[r.next].retries.Allows()) {
+		r.askNext()
+	}
 	return false
+}
+
+// isFinal reports whether an owner's answer or error ends the read.
+func (r *Read) isFinal(a *Answer) bool {
+	e := a.Result.GetError()
+	hasStandIn := r.impatience != nil
+	switch {
+	case isRetryable(e):
+		return r.isStrict() && e.GetReason() == "too_old" // see hedge
+	case a.Result.GetFreshness() == nil: // a refusal
+		return !hasStandIn
+	case a.StandsIn:
+		return false
+	case hasStandIn && a.state() == tenantryv1.Freshness_PROVISIONAL:
+		return true // it may come from an event that the first owner has missed
+	}
+	return r.beatsFallback(a)
+}
+
+// beatsFallback reports whether an answer or error is better than those of the earlier owners.
+func (r *Read) beatsFallback(a *Answer) bool {
+	held := r.fallback
+	if held == nil {
+		return true
+	}
+	// Only decisions use no stand-in that is known to be old.
+	mayBeOld := held.StandsIn && !r.request.GetForDecision()
+	knowsChange := held.Result.GetError().GetKnowledge().GetOfChange()
+	return retry.Outcome{State: held.state(), NeedsFresh: mayBeOld || knowsChange}.YieldsTo(a.state())
+}
+
+// hold keeps the best outcome for the case that no other owner has a final one.
+func (r *Read) hold(ctx context.Context, o *readOutcome) {
+	a := &o.answer
+	hasStandIn := r.impatience != nil
+	// Whoever gets the error must learn that an owner knows of a change.
+	addsKnowledge := !hasStandIn && a.Result.GetError().GetKnowledge().GetOfChange()
+	switch {
+	case r.beatsFallback(a), addsKnowledge:
+		r.fallback = new(*a)
+	case hasStandIn:
+		r.owners[o.owner].retries.Waste()
+	}
+	if r.fallback.StandsIn && !hasStandIn {
+		r.impatience = time.After(retry.Within(ctx, retry.OwnerPatience))
+	}
 }
 
 // awaitOrigin asks an owner to read the origin.

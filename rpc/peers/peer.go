@@ -14,6 +14,7 @@ import (
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -44,6 +45,8 @@ type peer struct {
 	health *health
 	reads  batcher[pendingRead]
 	peeks  peekBatchers
+	// retries limits the reads that come here because another node's answer only stands in.
+	retries *retry.Budget
 	// spelling is the spelling of this node in the headers of the clients.
 	spelling Spelling
 	// older is set while the node has older rules for decisions, or none.
@@ -73,7 +76,7 @@ type readOutcome struct {
 }
 
 func newPeer(p *Peers, node shard.Peer, spelling Spelling) *peer {
-	to := &peer{peers: p, node: node, spelling: spelling}
+	to := &peer{peers: p, node: node, spelling: spelling, retries: retry.NewBudget()}
 	auth := p.authFor(&node, spelling)
 	to.client = tenantryv1connect.NewPeerServiceClient(p.client, node.URL, auth.clientOptions()...)
 	to.lists = tenantryv1connect.NewListPeerServiceClient(p.client, node.URL, auth.clientOptions()...)
@@ -203,6 +206,7 @@ func (p *peer) toOutcome(read *tenantryv1.PeerRead, res *tenantryv1.PeerServiceG
 		Result: r.GetResult(), Node: res.GetNode(), Epoch: res.GetEpoch(), Took: took,
 		TTL: max(0, left-took), Verdict: r.GetVerdict(), ForDecision: r.GetForDecision(),
 		Rules: res.GetRules(), OriginSide: r.GetOriginSide(), Definition: r.GetDefinitionHash(),
+		StandsIn: r.GetStandsIn(),
 	}}
 }
 

@@ -75,6 +75,9 @@ type CombinedFreshness struct {
 	epoch  uint64        // of Node
 	token  []byte
 
+	// StandsIn is set if an entry stands in for the origin's, and none is in dispute. Only
+	// [Dispatcher.Combine] sets it.
+	StandsIn  bool
 	isCurrent bool // all entries have the same bounds
 }
 
@@ -85,6 +88,7 @@ func (d *Dispatcher) Combine(inputs []Input, withToken bool) (c CombinedFreshnes
 	if withToken {
 		c.token = d.tokenOf(inputs)
 	}
+	hasDispute := false
 	for i := range inputs {
 		in := &inputs[i]
 		if in.Err != nil {
@@ -96,7 +100,10 @@ func (d *Dispatcher) Combine(inputs []Input, withToken bool) (c CombinedFreshnes
 		if in.Remote != nil {
 			c.Node, c.epoch = in.Remote.Node, in.Remote.Epoch
 		}
+		c.StandsIn = c.StandsIn || in.StandsIn
+		hasDispute = hasDispute || in.Origin != nil
 	}
+	c.StandsIn = c.StandsIn && !hasDispute
 	return c
 }
 

@@ -31,7 +31,7 @@ func (f *finder) hasTenant(tenant string) bool { return f.isLocal(tenant) || f.n
 //  2. an owner, if this node is not one and may forward
 //  3. a previous holder, while this node still loads the tenant
 //  4. the owner that reads the tenant's lists, if a list is the way to the entry
-//  5. the origin, and another owner if the origin is slow or unavailable
+//  5. the origin, and another owner if the origin is slow or fails, even if memory can stand in
 //
 // A current read skips 1, 3, and 4. In step 5, the node waits for a proof, and then tries memory.
 func (f *finder) read(ctx context.Context, k request.Key, b Bounds,
@@ -114,7 +114,8 @@ func (f *finder) forward(ctx context.Context, sent Sent, k request.Key,
 	}
 	b = b.AfterOwners()
 	own, ownErr := f.read(ctx, k, b, false)
-	if ownErr != nil && !noOwner {
+	mayLackChange := own.State != cache.Fresh && request.KnowsChange(err)
+	if mayLackChange || (ownErr != nil && !noOwner) {
 		return Result{}, err // the owner knows more about the tenant than this node
 	}
 	if ownErr != nil && request.IsUnavailable(ownErr) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -51,19 +52,46 @@ func joinSides(event *cache.Answer, origin *Result, opts cache.ReadOptions) (Res
 
 // readUnpeeked reads an entry from the origin or from another owner.
 func (f *finder) readUnpeeked(ctx context.Context, k request.Key, b Bounds,
-	opts cache.ReadOptions, mayForward, recent bool) (Result, error) {
+	opts cache.ReadOptions, mayForward, recent bool) (res Result, err error) {
 	fromOrigin := func(ctx context.Context) (Result, error) { return f.readOrigin(ctx, k, opts) }
 	fromOwners := func(ctx context.Context) (Result, error) { return f.insistOnOwners(ctx, k, b) }
+	if !mayForward {
+		return fromOrigin(ctx)
+	}
+	others := f.node.OtherOwners(k.Tenant)
 	switch {
-	case !mayForward || len(f.node.OtherOwners(k.Tenant)) == 0:
+	case len(others) == 0:
 		return fromOrigin(ctx)
 	case recent && (opts.Decision || b.library || b.IsCurrent()):
-		return failOver(ctx, fromOrigin, fromOwners, f.node.Congested)
+		res, err = failOver(ctx, fromOrigin, fromOwners, f.node.Congested)
 	case !recent && f.node.DefersToLeader(k.Tenant, k.Kind, k.Key, opts):
 		return f.readFromLeader(ctx, k, b, fromOrigin)
+	default:
+		kept := newReserve()
+		verified := kept.holding(fromOwners, isStandIn)
+		res, err = kept.orBetter(hedge(ctx, fromOrigin, verified, f.node.Congested))
 	}
-	kept := newReserve()
-	return kept.orBetter(hedge(ctx, fromOrigin, kept.holding(fromOwners, isStandIn), f.node.Congested))
+	if err != nil || !res.StandsIn {
+		return res, err
+	}
+	return f.improve(ctx, k, b, &res, f.peers.Retries(&others[0])), nil
+}
+
+// improve returns another owner's answer in place of this node's stand-in, if it is better. This
+// node may be the only one that cannot reach the origin.
+func (f *finder) improve(ctx context.Context, k request.Key, b Bounds, own *Result,
+	budget *retry.Budget) Result {
+	if !budget.Allows() {
+		return *own
+	}
+	ctx, cancel := context.WithTimeout(ctx, retry.Within(ctx, retry.OwnerPatience))
+	defer cancel()
+	other, err := f.readFromOwners(ctx, k, b)
+	if err != nil || (isUnverified(&other) && other.State >= own.State) {
+		budget.Waste()
+		return *own
+	}
+	return other
 }
 
 // failOver runs first, and second only if first gets no answer from an origin that has room.
@@ -114,6 +142,8 @@ func isStandIn(res *Result) bool {
 	return res.State == cache.Provisional && res.Source != cache.SourceEvent && res.Origin == nil
 }
 
+func isUnverified(res *Result) bool { return res.State == cache.Stale || isStandIn(res) }
+
 // readFromLeader asks the owner that reads the tenant's lists. This node reads the origin too if
 // that owner is slow or cannot reach the origin.
 func (f *finder) readFromLeader(ctx context.Context, k request.Key, b Bounds,
@@ -124,9 +154,9 @@ func (f *finder) readFromLeader(ctx context.Context, k request.Key, b Bounds,
 		res.TTL = 0
 		return res, err
 	}
-	isWeak := func(res *Result) bool { return res.State == cache.Stale || isStandIn(res) }
 	kept := newReserve()
-	return kept.orBetter(hedge(ctx, kept.holding(fromLeader, isWeak), fromOrigin, f.node.Congested))
+	verified := kept.holding(fromLeader, isUnverified)
+	return kept.orBetter(hedge(ctx, verified, fromOrigin, f.node.Congested))
 }
 
 // holdersToPeek returns the previous holders of a tenant that is not current here. It leaves out an

@@ -67,6 +67,7 @@ type FullNode interface {
 	missAdvisor
 	manyWatcher
 	rowKnower
+	commitProver
 	keeper
 	ListLeader
 }
@@ -97,6 +98,8 @@ type rowKnower interface {
 	RowsUnchanged(ctx context.Context, tenant string, kinds []string) bool
 }
 
+type commitProver interface{ LacksCommitProof() bool }
+
 type keeper interface{ KeepsNothing() bool }
 
 // ListLeader reads lists for other owners.
@@ -120,6 +123,7 @@ func Adapt(n Node) FullNode {
 		missAdvisor:  ownOr[missAdvisor](n, d),
 		manyWatcher:  ownOr[manyWatcher](n, d),
 		rowKnower:    ownOr[rowKnower](n, d),
+		commitProver: ownOr[commitProver](n, d),
 		keeper:       ownOr[keeper](n, d),
 		ListLeader:   ownOr[ListLeader](n, d),
 	}
@@ -133,6 +137,7 @@ type adapted struct {
 	missAdvisor
 	manyWatcher
 	rowKnower
+	commitProver
 	keeper
 	ListLeader
 }
@@ -150,6 +155,8 @@ type defaults struct{ node Node }
 func (defaults) Definitions() shard.Definitions { return shard.Definitions{} }
 
 func (defaults) KeepsNothing() bool { return false }
+
+func (defaults) LacksCommitProof() bool { return false }
 
 func (defaults) RowsUnchanged(context.Context, string, []string) bool { return false }
 

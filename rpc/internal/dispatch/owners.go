@@ -12,6 +12,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/shard"
 )
@@ -20,6 +21,7 @@ import (
 type peerReader interface {
 	Add(g *peers.Group, owners []shard.Peer, read *tenantryv1.PeerRead) *peers.Read
 	AwaitOwner(ctx context.Context, owners []shard.Peer) bool
+	Retries(to *shard.Peer) *retry.Budget
 	Peek(ctx context.Context, from []shard.Peer, tenant string, d shard.KindVersion,
 		key string) (a cache.Answer, ok bool)
 	Keys(ctx context.Context, owners []shard.Peer,
@@ -62,10 +64,12 @@ func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 	}
 	res, err := resultFromPeer(&a, b)
 	mayBeInGrace := res.State == cache.Provisional && res.Origin == nil
-	isUnverified := mayBeInGrace || res.State == cache.Stale
+	mayLackChange := mayBeInGrace || res.State == cache.Stale
 	switch {
-	case isUnverified && f.node.IsKnownOld(k.Tenant, k.Kind, k.Key, res.Answer):
-		return Result{}, &cache.UnavailableError{RetryAfter: time.Second, Err: errMissedChange}
+	case mayLackChange && f.node.IsKnownOld(k.Tenant, k.Kind, k.Key, res.Answer):
+		return Result{}, &cache.UnavailableError{
+			RetryAfter: time.Second, Err: errMissedChange, KnowsChange: true,
+		}
 	case !b.decision || a.ForDecision || res.State != cache.Stale:
 		return res, err
 	case res.Source == cache.SourceOrigin || b.hasMaxAge && b.maxAge == 0:

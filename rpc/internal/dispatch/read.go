@@ -86,6 +86,9 @@ func (d *Dispatcher) IsLocal(tenant string) bool { return d.finder.isLocal(tenan
 // KeepsNothing reports whether this node reads the origin for each answer.
 func (d *Dispatcher) KeepsNothing() bool { return d.node.KeepsNothing() }
 
+// LacksCommitProof reports whether this node follows a database, and has no proof from it.
+func (d *Dispatcher) LacksCommitProof() bool { return d.node.LacksCommitProof() }
+
 // Admit checks that the caller may read a tenant, and that n more requests are within the limit of
 // the tenant. Another node has already counted the requests that it forwards.
 func (d *Dispatcher) Admit(ctx context.Context, tenant string, n int) error {

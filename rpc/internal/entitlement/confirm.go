@@ -37,19 +37,26 @@ func (s *Service) needsSecondTry(q *Question, v *decision.Verdict) bool {
 	return !v.Allowed() && s.confirmsNo(q)
 }
 
-// decideHere decides on this node, and confirms a no. It asks the owners for inputs only with
-// mayForward.
-func (s *Service) decideHere(ctx context.Context, asked *Question,
-	mayForward bool) (Decision, error) {
+// tryFunc decides once. It asks the owners for inputs only with mayForward.
+type tryFunc func(ctx context.Context, q *Question, mayForward bool) (Decision, error)
+
+// decideHere decides on this node, and confirms a no.
+func (s *Service) decideHere(ctx context.Context, q *Question, mayForward bool) (Decision, error) {
+	return s.confirming(ctx, q, mayForward, s.decideFromReads)
+}
+
+// confirming calls try, and again if its no needs a second try.
+func (s *Service) confirming(ctx context.Context, asked *Question, mayForward bool,
+	try tryFunc) (Decision, error) {
 	if !s.confirmsNo(asked) {
-		return s.decideFromReads(ctx, asked, mayForward)
+		return try(ctx, asked, mayForward)
 	}
 	arrival := asked.Bounds.Arrival()
 	mayPeek := time.Since(arrival) < maxWaitForPeek
 	// The origin reads of the first try count for the second.
 	q := *asked
 	q.onDemand = new(sync.Map)
-	first, err := s.decideFromReads(ctx, &q, mayForward)
+	first, err := try(ctx, &q, mayForward)
 	if err != nil || first.Allowed() {
 		return first, err
 	}
@@ -67,11 +74,11 @@ func (s *Service) decideHere(ctx context.Context, asked *Question,
 	ctx, cancel := context.WithTimeout(ctx, patienceWithin(ctx))
 	defer cancel()
 	q.Bounds = q.Bounds.ForConfirmation(arrival)
-	if hasTenant && mayPeek && s.standsWithoutProof(ctx, q, &first) {
+	if hasTenant && mayPeek && s.standsWithoutProof(ctx, q, &first, try) {
 		s.secondTries.no.Inc()
 		return first, nil
 	}
-	second, err := s.decideFromReads(ctx, &q, mayForward && !hasTenant)
+	second, err := try(ctx, &q, mayForward && !hasTenant)
 	switch {
 	case err != nil, second.Freshness.State == cache.Stale: // from a kind without events
 		s.secondTries.failed.Inc()
@@ -95,12 +102,13 @@ func isAboutBalance(reason string) bool {
 
 // standsWithoutProof reports whether no changed row concerns the reasons of a no. It decides again,
 // because the first try may have used an entry in doubt, or one that has changed since.
-func (s *Service) standsWithoutProof(ctx context.Context, q Question, no *Decision) bool {
+func (s *Service) standsWithoutProof(ctx context.Context, q Question, no *Decision,
+	try tryFunc) bool {
 	if !s.dispatcher.RowsUnchanged(ctx, q.Tenant, kindsBehind(no.Reasons)) {
 		return false
 	}
 	q.Bounds = q.Bounds.AfterPeek()
-	again, err := s.decideFromReads(ctx, &q, false)
+	again, err := try(ctx, &q, false)
 	return err == nil && slices.Equal(again.Reasons, no.Reasons)
 }
 
@@ -118,7 +126,8 @@ func kindsBehind(reasons []string) (kinds []string) {
 			kinds = append(kinds, decision.KindUserStatus, decision.KindRole)
 		}
 	}
-	return kinds
+	slices.Sort(kinds)
+	return slices.Compact(kinds)
 }
 
 // readOnce keeps the inputs of on-demand kinds by key, because no cache does.

@@ -36,7 +36,7 @@ func (s *Service) decideFromCopies(q *Question) (d Decision, ok bool) {
 		return d, false
 	}
 	v, inputs, ok := s.verdictOfCopies(q, r, make([]dispatch.Input, 0, usualInputs))
-	if !ok {
+	if !ok || s.needsSecondTry(q, &v) {
 		return d, false
 	}
 	d.Verdict = v
@@ -63,16 +63,19 @@ func (s *Service) decideManyFromCopies(q Question, operations []string) (all Dec
 			return Decisions{}, false
 		}
 	}
+	if s.needsSecondTry(&q, new(anyOf(all.Verdicts))) {
+		return Decisions{}, false
+	}
 	all.Freshness = s.unaudited.Combine(inputs, false)
 	r.CountHit(len(operations))
 	return all, true
 }
 
-// verdictOfCopies is applyToCopies, and reports whether the caller may get the verdict.
+// verdictOfCopies is applyToCopies, and reports whether the copies were enough, and still count.
 func (s *Service) verdictOfCopies(q *Question, r *hot.Reader,
 	inputs []dispatch.Input) (_ decision.Verdict, _ []dispatch.Input, ok bool) {
 	v, inputs, err := s.applyToCopies(q, r, inputs)
-	return v, inputs, err == nil && r.Tenant.IsValid() && !s.needsSecondTry(q, &v)
+	return v, inputs, err == nil && r.Tenant.IsValid()
 }
 
 // applyToCopies applies the rules to copies. It appends the inputs that it does not have yet.
@@ -227,11 +230,10 @@ func (s *Service) decideAtOwners(ctx context.Context, q *Question, sent Sent) (D
 // learnFromMany learns from the verdicts that the entries of owners have led to.
 func (s *Service) learnFromMany(q Question, operations []string, all *Decisions,
 	askedAt time.Time) {
-	hasYes := false
 	for i, operation := range operations {
 		q.Operation = operation
 		s.dropContradicted(&q, &all.Verdicts[i], askedAt)
-		hasYes = hasYes || all.Verdicts[i].Allowed()
 	}
-	s.countForward(&q, hasYes, &all.Freshness)
+	whole := anyOf(all.Verdicts)
+	s.countForward(&q, whole.Allowed(), &all.Freshness)
 }

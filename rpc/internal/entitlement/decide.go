@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
@@ -75,7 +76,8 @@ type Decision struct {
 
 	Freshness dispatch.CombinedFreshness
 
-	isDisputed bool // the sides of an input lead to different verdicts
+	isDisputed bool               // the sides of an input lead to different verdicts
+	batch      []decision.Verdict // see [Service.tryMany]
 }
 
 // Ask admits a question, decides it, and records the answer.
@@ -201,8 +203,10 @@ func (s *Service) awaitOwners(ctx context.Context, q *Question,
 	case errors.Is(err, peers.ErrOlderOwner), errors.Is(err, peers.ErrNoOwner):
 		return s.decideHere(ctx, q.afterOwners(), true)
 	case request.IsOriginUnavailable(err):
-		if d, err := s.decideHere(ctx, q.afterOwners(), false); err == nil {
-			return d, nil
+		own, ownErr := s.decideHere(ctx, q.afterOwners(), false)
+		mayLackChange := own.Freshness.State != cache.Fresh && request.KnowsChange(err)
+		if ownErr == nil && !mayLackChange {
+			return own, nil
 		}
 	}
 	return Decision{}, err // the owner knows more about the tenant than this node

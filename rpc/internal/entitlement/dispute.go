@@ -3,6 +3,7 @@ package entitlement
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
@@ -23,6 +24,27 @@ type decideFunc func(read readInput) (Decision, error)
 type attempt struct {
 	source   readInput        // returns both sides of an input in dispute
 	decisive []dispatch.Input // inputs whose sides lead to different verdicts
+	// changed has the error of an input whose change the node knows, or nil.
+	changed atomic.Pointer[error]
+}
+
+// read reads an input from the source. It is safe for concurrent use.
+func (a *attempt) read(k request.Key) (dispatch.Result, error) {
+	res, err := a.source(k)
+	if err != nil && request.KnowsChange(err) {
+		a.changed.Store(new(err))
+	}
+	return res, err
+}
+
+// explain returns the error of an attempt. The rules stop at the first input that is missing, but
+// the caller must learn of each known change, or it would take another node's grace.
+func (a *attempt) explain(err error) error {
+	changed := a.changed.Load()
+	if err == nil || changed == nil || !request.IsOriginUnavailable(err) {
+		return err
+	}
+	return *changed
 }
 
 // weigh runs decide once, or for each side of the inputs in dispute.
@@ -46,7 +68,7 @@ func (s *Service) betweenReloads(source readInput, run func(*attempt) error) (*a
 		a := &attempt{source: source}
 		err := run(a)
 		if s.dispatcher.Definitions().Decisions() == before {
-			return a, err
+			return a, a.explain(err)
 		}
 	}
 }

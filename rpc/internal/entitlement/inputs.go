@@ -83,7 +83,7 @@ func (s *Service) decideFromReads(ctx context.Context, q *Question,
 		return s.decide(q, settings, inputs, read)
 	}
 	err = s.untilAgreed(ctx, q, mayForward, &d.Freshness, func(a *attempt) (err error) {
-		d, err = a.weigh(a.source, decide)
+		d, err = a.weigh(a.read, decide)
 		d.isDisputed = len(a.decisive) > 0
 		return err
 	})

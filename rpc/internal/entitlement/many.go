@@ -38,24 +38,48 @@ func (s *Service) answerMany(ctx context.Context, q Question,
 		}
 	}
 	askedAt := time.Now()
-	mayForward := !request.IsForwarded(ctx)
-	err = s.untilAgreed(ctx, &q, mayForward, &all.Freshness, func(a *attempt) (err error) {
-		all, err = s.decideMany(ctx, q, operations, a)
-		return err
-	})
+	d, err := s.confirming(ctx, &q, !request.IsForwarded(ctx), s.tryMany(operations))
 	if err != nil {
 		return Decisions{}, err
 	}
+	all = Decisions{d.batch, d.Freshness}
 	if isForOwners {
 		s.learnFromMany(q, operations, &all, askedAt)
 	}
 	return all, nil
 }
 
+// tryMany returns a function that decides a whole batch. Its verdict is that of [anyOf].
+func (s *Service) tryMany(operations []string) tryFunc {
+	return func(ctx context.Context, q *Question, mayForward bool) (d Decision, err error) {
+		err = s.untilAgreed(ctx, q, mayForward, &d.Freshness, func(a *attempt) error {
+			all, err := s.decideMany(ctx, *q, operations, a)
+			d = Decision{
+				Verdict: anyOf(all.Verdicts), Freshness: all.Freshness,
+				isDisputed: len(a.decisive) > 0, batch: all.Verdicts,
+			}
+			return err
+		})
+		return d, err
+	}
+}
+
+// anyOf returns a yes if a batch has one, and otherwise a no with all its reasons. A page nearly
+// always has a denied button, so only such a no is worth a second try.
+func anyOf(verdicts []decision.Verdict) (v decision.Verdict) {
+	for i := range verdicts {
+		if verdicts[i].Allowed() {
+			return decision.Verdict{}
+		}
+		v.Reasons = append(v.Reasons, verdicts[i].Reasons...)
+	}
+	return v
+}
+
 func (s *Service) decideMany(ctx context.Context, q Question, operations []string,
 	a *attempt) (all Decisions, err error) {
 	settings := s.settings()
-	known := s.readAhead(ctx, q, settings.Options, operations, s.filling(q.Tenant, a.source))
+	known := s.readAhead(ctx, q, settings.Options, operations, s.filling(q.Tenant, a.read))
 	if err := ctx.Err(); err != nil {
 		return all, err
 	}
@@ -118,7 +142,9 @@ func (s *Service) AuthorizeMany(ctx context.Context,
 	if err != nil {
 		return nil, err
 	}
-	res := &tenantryv1.AuthorizeManyResponse{Freshness: all.Freshness.ToProto(s.dispatcher)}
+	res := &tenantryv1.AuthorizeManyResponse{
+		Freshness: all.Freshness.ToProto(s.dispatcher), Rules: decision.Rules,
+	}
 	for i, v := range all.Verdicts {
 		res.Results = append(res.Results, &tenantryv1.AuthorizeManyResult{
 			Operation: req.GetOperations()[i], Allowed: v.Allowed(), Reasons: v.Reasons,

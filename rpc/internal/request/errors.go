@@ -39,6 +39,9 @@ type Error struct {
 	Delay time.Duration
 	// Freshness of an absent item, or nil.
 	Freshness *tenantryv1.Freshness
+	// Knowledge says whether the node fails because it knows of a change. Nil: the error has nothing
+	// to do with the origin, or comes from an older node.
+	Knowledge *tenantryv1.Knowledge
 	// Cause is for logs and for errors.Is. Callers never see it. It may be nil.
 	Cause error
 }
@@ -87,6 +90,8 @@ func InvalidValue(k Key, field string) *Error {
 		Reason:  reasonInvalidValue,
 		Message: fmt.Sprintf("the origin's %s %q has no usable %s", k.Kind, k.Key, field),
 		Retry:   DefaultRetry,
+		// Another node's value is older if it is usable.
+		Knowledge: &tenantryv1.Knowledge{OfChange: true},
 	}
 }
 
@@ -238,7 +243,7 @@ func asUnavailable(err error) *Error {
 		}
 		return &Error{
 			Code: connect.CodeUnavailable, Reason: reasonTooOld, Message: cause.Error(),
-			Retry: DefaultRetry,
+			Retry: DefaultRetry, Knowledge: &tenantryv1.Knowledge{OfChange: true},
 		}
 	}
 	fault, isFault := errors.AsType[*cache.FaultError](err)
@@ -264,6 +269,7 @@ func asUnavailable(err error) *Error {
 	}
 	if isUnavailable {
 		e.Retry = cmp.Or(unavailable.RetryAfter, e.Retry)
+		e.Knowledge = &tenantryv1.Knowledge{OfChange: unavailable.KnowsChange}
 	}
 	return e
 }
@@ -285,6 +291,10 @@ func IsOriginUnavailable(err error) bool {
 	return e.Code == connect.CodeUnavailable && e.Reason != reasonTooOld &&
 		e.Reason != reasonInvalidValue
 }
+
+// KnowsChange reports whether a node fails because it knows of a change or a dispute. Only a FRESH
+// answer may replace such an error.
+func KnowsChange(err error) bool { return asError(err).Knowledge.GetOfChange() }
 
 // IsRefusal reports whether an error concerns the identity, the permission, or the names in a
 // request.
@@ -362,6 +372,9 @@ func (e *Error) ToConnect() *connect.Error {
 	if e.Freshness != nil {
 		addDetail(c, e.Freshness)
 	}
+	if e.Knowledge != nil {
+		addDetail(c, e.Knowledge)
+	}
 	addDetail(c, &errdetails.ErrorInfo{Reason: e.StableReason(), Domain: domain})
 	return c
 }
@@ -380,7 +393,7 @@ func (e *Error) RetryAfter() string {
 // ToBatch returns the error as an item of a batch has it.
 func (e *Error) ToBatch() *tenantryv1.BatchGetError {
 	b := &tenantryv1.BatchGetError{
-		Code: e.Code.String(), Message: e.Message, Reason: e.StableReason(),
+		Code: e.Code.String(), Message: e.Message, Reason: e.StableReason(), Knowledge: e.Knowledge,
 	}
 	if e.Retry > 0 {
 		b.RetryDelay = durationpb.New(e.Retry)
@@ -392,7 +405,7 @@ func (e *Error) ToBatch() *tenantryv1.BatchGetError {
 func FromBatch(b *tenantryv1.BatchGetError) *Error {
 	e := &Error{
 		Code: connect.CodeInternal, Message: b.GetMessage(), Reason: b.GetReason(),
-		Retry: b.GetRetryDelay().AsDuration(),
+		Retry: b.GetRetryDelay().AsDuration(), Knowledge: b.GetKnowledge(),
 	}
 	_ = e.Code.UnmarshalText([]byte(b.GetCode())) // an unknown code stays internal
 	return e

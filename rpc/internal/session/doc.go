@@ -1,9 +1,10 @@
 // Package session implements SessionService. session.proto has the contract.
 //
 // A session has one goroutine that receives requests and answers from memory, one that sends, and
-// one for each read that waits. Results that may be kept, drops, and pongs enter the outbox under
-// the lock of the [feed.Hub]. So a drop follows each result that it outdates, and a pong follows
-// each drop that its lease depends on. Gathering only delays the sender, so it changes no order.
+// one for each question, and for each read that waits. Results that may be kept, drops, and pongs
+// enter the outbox under the lock of the [feed.Hub]. So a drop follows each result that it
+// outdates, and a pong follows each drop that its lease depends on. Gathering only delays the
+// sender, so it changes no order.
 //
 // A FRESH value of up to 1 KiB replaces its copy, or follows when the node has read it. A changed
 // balance gathers for up to 50 ms. A change from PostgreSQL first waits up to 100 ms for its value.

@@ -43,11 +43,7 @@ func (s *session) read(ctx context.Context, m *tenantryv1.SessionRead) {
 	item := m.GetItem()
 	r := read{SessionRead: m, key: s.cfg.Requests.Names.Key(
 		request.Key{Tenant: m.GetTenant(), Kind: item.GetKind(), Key: item.GetKey()})}
-	var header http.Header
-	if m.GetTraceparent() != "" {
-		header = http.Header{"Traceparent": {m.GetTraceparent()}}
-	}
-	ctx, r.call = s.reads.Start(ctx, header)
+	ctx, r.call = s.reads.Start(ctx, traceHeader(m))
 	bounds, err := s.cfg.Dispatcher.AdmitRead(ctx, r.key, "key", item)
 	if err != nil {
 		s.answer(&r, nil, err, nil)
@@ -67,6 +63,14 @@ func (s *session) read(ctx context.Context, m *tenantryv1.SessionRead) {
 		}
 	}
 	s.readLater(ctx, r, bounds, isNew)
+}
+
+// traceHeader returns the trace context of a read as a call would have it, or nil.
+func traceHeader(m *tenantryv1.SessionRead) http.Header {
+	if m.GetTraceparent() == "" {
+		return nil
+	}
+	return http.Header{"Traceparent": {m.GetTraceparent()}}
 }
 
 // readLater starts a read that may wait. It counts until the client has its result.

@@ -31,6 +31,7 @@ const (
 type Config struct {
 	Requests   *request.Middleware
 	Dispatcher *dispatch.Dispatcher
+	Decider    Decider
 	Feeds      *feed.Hub
 	// Settings and Draining are called for each pong.
 	Settings func() decision.Settings
@@ -46,6 +47,7 @@ type Service struct {
 	unsent, waiting, followed budget
 
 	reads                                 *request.Method
+	questions                             questionMethods
 	open                                  prometheus.Gauge
 	entryDrops, replacements, tenantDrops prometheus.Counter
 	inputs, renewals                      prometheus.Counter
@@ -75,11 +77,12 @@ func New(cfg Config) *Service {
 		Help: "Messages that save client libraries reads, by type: inputs of a small tenant, or renewal.",
 	}, []string{"type"})
 	return &Service{
-		cfg:      cfg,
-		unsent:   budget{limit: maxAllUnsent, scale: cfg.Scale},
-		waiting:  budget{limit: maxAllWaiting, scale: cfg.Scale},
-		followed: budget{limit: maxAllFollowed, scale: cfg.Scale},
-		reads:    cfg.Requests.Method(tenantryv1connect.SessionServiceName + "/Read"),
+		cfg:       cfg,
+		unsent:    budget{limit: maxAllUnsent, scale: cfg.Scale},
+		waiting:   budget{limit: maxAllWaiting, scale: cfg.Scale},
+		followed:  budget{limit: maxAllFollowed, scale: cfg.Scale},
+		reads:     cfg.Requests.Method(tenantryv1connect.SessionServiceName + "/Read"),
+		questions: newQuestionMethods(cfg.Requests),
 		open: metrics.NewGauge(prometheus.GaugeOpts{
 			Name: "tenantry_sessions", Help: "Open sessions of client libraries.",
 		}),
@@ -169,7 +172,11 @@ func (s *session) handle(ctx context.Context, req *tenantryv1.SessionRequest) er
 		if err := s.out.awaitRoom(ctx); err != nil {
 			return err
 		}
-		s.read(ctx, r)
+		if r.GetQuestion() != nil {
+			s.ask(ctx, r)
+		} else {
+			s.read(ctx, r)
+		}
 	}
 	s.out.flush()
 	return s.out.awaitRoom(ctx)
@@ -185,6 +192,7 @@ func (s *session) pong(ping uint64) {
 	m := &tenantryv1.SessionPong{
 		Ping: ping, Rules: decision.SessionRules, ActiveStatuses: settings.Active,
 		Draining: s.cfg.Draining(), ConfirmNo: settings.ConfirmNo,
+		TakesQuestions: true, Unproven: s.cfg.Dispatcher.LacksCommitProof(),
 	}
 	if s.cfg.Dispatcher.KeepsNothing() {
 		m.Rules = 0 // no library has these rules, so the node makes and logs each decision

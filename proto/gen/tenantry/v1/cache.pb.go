@@ -84,7 +84,7 @@ func (x WatchResponse_Change_Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchResponse_Change_Effect.Descriptor instead.
 func (WatchResponse_Change_Effect) EnumDescriptor() ([]byte, []int) {
-	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{8, 0, 0}
+	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{9, 0, 0}
 }
 
 type WatchResponse_Reset_Cause int32
@@ -143,7 +143,7 @@ func (x WatchResponse_Reset_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchResponse_Reset_Cause.Descriptor instead.
 func (WatchResponse_Reset_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{8, 1, 0}
+	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{9, 1, 0}
 }
 
 type GetRequest struct {
@@ -599,7 +599,9 @@ type BatchGetError struct {
 	RetryDelay *durationpb.Duration `protobuf:"bytes,3,opt,name=retry_delay,json=retryDelay,proto3" json:"retry_delay,omitempty"`
 	// A stable word for programs, such as "timeout". Errors of whole calls have it in
 	// google.rpc.ErrorInfo, with the domain "tenantry".
-	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Errors of whole calls have it as a detail.
+	Knowledge     *Knowledge `protobuf:"bytes,5,opt,name=knowledge,proto3" json:"knowledge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -662,6 +664,61 @@ func (x *BatchGetError) GetReason() string {
 	return ""
 }
 
+func (x *BatchGetError) GetKnowledge() *Knowledge {
+	if x != nil {
+		return x.Knowledge
+	}
+	return nil
+}
+
+// Knowledge comes with the code "unavailable", and says which answer of another node
+// may replace the error. Without it, as from nodes before 0.7.0, take only a FRESH one.
+type Knowledge struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node knows of a change or a dispute that concerns the request. Another node may
+	// have missed that, so only its FRESH answer counts. Otherwise its grace does too.
+	OfChange      bool `protobuf:"varint,1,opt,name=of_change,json=ofChange,proto3" json:"of_change,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Knowledge) Reset() {
+	*x = Knowledge{}
+	mi := &file_tenantry_v1_cache_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Knowledge) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Knowledge) ProtoMessage() {}
+
+func (x *Knowledge) ProtoReflect() protoreflect.Message {
+	mi := &file_tenantry_v1_cache_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Knowledge.ProtoReflect.Descriptor instead.
+func (*Knowledge) Descriptor() ([]byte, []int) {
+	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Knowledge) GetOfChange() bool {
+	if x != nil {
+		return x.OfChange
+	}
+	return false
+}
+
 type WatchRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -683,7 +740,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_tenantry_v1_cache_proto_msgTypes[7]
+	mi := &file_tenantry_v1_cache_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +752,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cache_proto_msgTypes[7]
+	mi := &file_tenantry_v1_cache_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +765,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{7}
+	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WatchRequest) GetTenant() string {
@@ -774,7 +831,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_tenantry_v1_cache_proto_msgTypes[8]
+	mi := &file_tenantry_v1_cache_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -786,7 +843,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cache_proto_msgTypes[8]
+	mi := &file_tenantry_v1_cache_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -799,7 +856,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{8}
+	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WatchResponse) GetPosition() []byte {
@@ -887,7 +944,7 @@ type WatchResponse_Change struct {
 
 func (x *WatchResponse_Change) Reset() {
 	*x = WatchResponse_Change{}
-	mi := &file_tenantry_v1_cache_proto_msgTypes[9]
+	mi := &file_tenantry_v1_cache_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -899,7 +956,7 @@ func (x *WatchResponse_Change) String() string {
 func (*WatchResponse_Change) ProtoMessage() {}
 
 func (x *WatchResponse_Change) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cache_proto_msgTypes[9]
+	mi := &file_tenantry_v1_cache_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -912,7 +969,7 @@ func (x *WatchResponse_Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse_Change.ProtoReflect.Descriptor instead.
 func (*WatchResponse_Change) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{8, 0}
+	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{9, 0}
 }
 
 func (x *WatchResponse_Change) GetKind() string {
@@ -960,7 +1017,7 @@ type WatchResponse_Reset struct {
 
 func (x *WatchResponse_Reset) Reset() {
 	*x = WatchResponse_Reset{}
-	mi := &file_tenantry_v1_cache_proto_msgTypes[10]
+	mi := &file_tenantry_v1_cache_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -972,7 +1029,7 @@ func (x *WatchResponse_Reset) String() string {
 func (*WatchResponse_Reset) ProtoMessage() {}
 
 func (x *WatchResponse_Reset) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cache_proto_msgTypes[10]
+	mi := &file_tenantry_v1_cache_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -985,7 +1042,7 @@ func (x *WatchResponse_Reset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse_Reset.ProtoReflect.Descriptor instead.
 func (*WatchResponse_Reset) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{8, 1}
+	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{9, 1}
 }
 
 func (x *WatchResponse_Reset) GetCause() WatchResponse_Reset_Cause {
@@ -1009,7 +1066,7 @@ type WatchResponse_Proof struct {
 
 func (x *WatchResponse_Proof) Reset() {
 	*x = WatchResponse_Proof{}
-	mi := &file_tenantry_v1_cache_proto_msgTypes[11]
+	mi := &file_tenantry_v1_cache_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1021,7 +1078,7 @@ func (x *WatchResponse_Proof) String() string {
 func (*WatchResponse_Proof) ProtoMessage() {}
 
 func (x *WatchResponse_Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_cache_proto_msgTypes[11]
+	mi := &file_tenantry_v1_cache_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1034,7 +1091,7 @@ func (x *WatchResponse_Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse_Proof.ProtoReflect.Descriptor instead.
 func (*WatchResponse_Proof) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{8, 2}
+	return file_tenantry_v1_cache_proto_rawDescGZIP(), []int{9, 2}
 }
 
 func (x *WatchResponse_Proof) GetAge() *durationpb.Duration {
@@ -1092,13 +1149,16 @@ const file_tenantry_v1_cache_proto_rawDesc = "" +
 	"\x0eBatchGetResult\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x124\n" +
 	"\tfreshness\x18\x02 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\x120\n" +
-	"\x05error\x18\x03 \x01(\v2\x1a.tenantry.v1.BatchGetErrorR\x05error\"\x91\x01\n" +
+	"\x05error\x18\x03 \x01(\v2\x1a.tenantry.v1.BatchGetErrorR\x05error\"\xc7\x01\n" +
 	"\rBatchGetError\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12:\n" +
 	"\vretry_delay\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"retryDelay\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x86\x02\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x124\n" +
+	"\tknowledge\x18\x05 \x01(\v2\x16.tenantry.v1.KnowledgeR\tknowledge\"(\n" +
+	"\tKnowledge\x12\x1b\n" +
+	"\tof_change\x18\x01 \x01(\bR\bofChange\"\x86\x02\n" +
 	"\fWatchRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x128\n" +
 	"\x05kinds\x18\x02 \x03(\tB\"\xbaH\x1f\x92\x01\x1c\"\x1ar\x182\x16^[A-Za-z0-9._-]{1,64}$R\x05kinds\x12\x1a\n" +
@@ -1156,7 +1216,7 @@ func file_tenantry_v1_cache_proto_rawDescGZIP() []byte {
 }
 
 var file_tenantry_v1_cache_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_tenantry_v1_cache_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_tenantry_v1_cache_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_tenantry_v1_cache_proto_goTypes = []any{
 	(WatchResponse_Change_Effect)(0), // 0: tenantry.v1.WatchResponse.Change.Effect
 	(WatchResponse_Reset_Cause)(0),   // 1: tenantry.v1.WatchResponse.Reset.Cause
@@ -1167,43 +1227,45 @@ var file_tenantry_v1_cache_proto_goTypes = []any{
 	(*BatchGetResponse)(nil),         // 6: tenantry.v1.BatchGetResponse
 	(*BatchGetResult)(nil),           // 7: tenantry.v1.BatchGetResult
 	(*BatchGetError)(nil),            // 8: tenantry.v1.BatchGetError
-	(*WatchRequest)(nil),             // 9: tenantry.v1.WatchRequest
-	(*WatchResponse)(nil),            // 10: tenantry.v1.WatchResponse
-	(*WatchResponse_Change)(nil),     // 11: tenantry.v1.WatchResponse.Change
-	(*WatchResponse_Reset)(nil),      // 12: tenantry.v1.WatchResponse.Reset
-	(*WatchResponse_Proof)(nil),      // 13: tenantry.v1.WatchResponse.Proof
-	(*durationpb.Duration)(nil),      // 14: google.protobuf.Duration
-	(*Freshness)(nil),                // 15: tenantry.v1.Freshness
+	(*Knowledge)(nil),                // 9: tenantry.v1.Knowledge
+	(*WatchRequest)(nil),             // 10: tenantry.v1.WatchRequest
+	(*WatchResponse)(nil),            // 11: tenantry.v1.WatchResponse
+	(*WatchResponse_Change)(nil),     // 12: tenantry.v1.WatchResponse.Change
+	(*WatchResponse_Reset)(nil),      // 13: tenantry.v1.WatchResponse.Reset
+	(*WatchResponse_Proof)(nil),      // 14: tenantry.v1.WatchResponse.Proof
+	(*durationpb.Duration)(nil),      // 15: google.protobuf.Duration
+	(*Freshness)(nil),                // 16: tenantry.v1.Freshness
 }
 var file_tenantry_v1_cache_proto_depIdxs = []int32{
-	14, // 0: tenantry.v1.GetRequest.max_age:type_name -> google.protobuf.Duration
-	15, // 1: tenantry.v1.GetResponse.freshness:type_name -> tenantry.v1.Freshness
+	15, // 0: tenantry.v1.GetRequest.max_age:type_name -> google.protobuf.Duration
+	16, // 1: tenantry.v1.GetResponse.freshness:type_name -> tenantry.v1.Freshness
 	5,  // 2: tenantry.v1.BatchGetRequest.items:type_name -> tenantry.v1.BatchGetItem
-	14, // 3: tenantry.v1.BatchGetRequest.max_age:type_name -> google.protobuf.Duration
-	14, // 4: tenantry.v1.BatchGetItem.max_age:type_name -> google.protobuf.Duration
+	15, // 3: tenantry.v1.BatchGetRequest.max_age:type_name -> google.protobuf.Duration
+	15, // 4: tenantry.v1.BatchGetItem.max_age:type_name -> google.protobuf.Duration
 	7,  // 5: tenantry.v1.BatchGetResponse.results:type_name -> tenantry.v1.BatchGetResult
-	15, // 6: tenantry.v1.BatchGetResult.freshness:type_name -> tenantry.v1.Freshness
+	16, // 6: tenantry.v1.BatchGetResult.freshness:type_name -> tenantry.v1.Freshness
 	8,  // 7: tenantry.v1.BatchGetResult.error:type_name -> tenantry.v1.BatchGetError
-	14, // 8: tenantry.v1.BatchGetError.retry_delay:type_name -> google.protobuf.Duration
-	11, // 9: tenantry.v1.WatchResponse.change:type_name -> tenantry.v1.WatchResponse.Change
-	12, // 10: tenantry.v1.WatchResponse.reset:type_name -> tenantry.v1.WatchResponse.Reset
-	13, // 11: tenantry.v1.WatchResponse.proof:type_name -> tenantry.v1.WatchResponse.Proof
-	0,  // 12: tenantry.v1.WatchResponse.Change.effect:type_name -> tenantry.v1.WatchResponse.Change.Effect
-	15, // 13: tenantry.v1.WatchResponse.Change.freshness:type_name -> tenantry.v1.Freshness
-	1,  // 14: tenantry.v1.WatchResponse.Reset.cause:type_name -> tenantry.v1.WatchResponse.Reset.Cause
-	14, // 15: tenantry.v1.WatchResponse.Proof.age:type_name -> google.protobuf.Duration
-	14, // 16: tenantry.v1.WatchResponse.Proof.elapsed:type_name -> google.protobuf.Duration
-	2,  // 17: tenantry.v1.CacheService.Get:input_type -> tenantry.v1.GetRequest
-	4,  // 18: tenantry.v1.CacheService.BatchGet:input_type -> tenantry.v1.BatchGetRequest
-	9,  // 19: tenantry.v1.CacheService.Watch:input_type -> tenantry.v1.WatchRequest
-	3,  // 20: tenantry.v1.CacheService.Get:output_type -> tenantry.v1.GetResponse
-	6,  // 21: tenantry.v1.CacheService.BatchGet:output_type -> tenantry.v1.BatchGetResponse
-	10, // 22: tenantry.v1.CacheService.Watch:output_type -> tenantry.v1.WatchResponse
-	20, // [20:23] is the sub-list for method output_type
-	17, // [17:20] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	15, // 8: tenantry.v1.BatchGetError.retry_delay:type_name -> google.protobuf.Duration
+	9,  // 9: tenantry.v1.BatchGetError.knowledge:type_name -> tenantry.v1.Knowledge
+	12, // 10: tenantry.v1.WatchResponse.change:type_name -> tenantry.v1.WatchResponse.Change
+	13, // 11: tenantry.v1.WatchResponse.reset:type_name -> tenantry.v1.WatchResponse.Reset
+	14, // 12: tenantry.v1.WatchResponse.proof:type_name -> tenantry.v1.WatchResponse.Proof
+	0,  // 13: tenantry.v1.WatchResponse.Change.effect:type_name -> tenantry.v1.WatchResponse.Change.Effect
+	16, // 14: tenantry.v1.WatchResponse.Change.freshness:type_name -> tenantry.v1.Freshness
+	1,  // 15: tenantry.v1.WatchResponse.Reset.cause:type_name -> tenantry.v1.WatchResponse.Reset.Cause
+	15, // 16: tenantry.v1.WatchResponse.Proof.age:type_name -> google.protobuf.Duration
+	15, // 17: tenantry.v1.WatchResponse.Proof.elapsed:type_name -> google.protobuf.Duration
+	2,  // 18: tenantry.v1.CacheService.Get:input_type -> tenantry.v1.GetRequest
+	4,  // 19: tenantry.v1.CacheService.BatchGet:input_type -> tenantry.v1.BatchGetRequest
+	10, // 20: tenantry.v1.CacheService.Watch:input_type -> tenantry.v1.WatchRequest
+	3,  // 21: tenantry.v1.CacheService.Get:output_type -> tenantry.v1.GetResponse
+	6,  // 22: tenantry.v1.CacheService.BatchGet:output_type -> tenantry.v1.BatchGetResponse
+	11, // 23: tenantry.v1.CacheService.Watch:output_type -> tenantry.v1.WatchResponse
+	21, // [21:24] is the sub-list for method output_type
+	18, // [18:21] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_cache_proto_init() }
@@ -1212,7 +1274,7 @@ func file_tenantry_v1_cache_proto_init() {
 		return
 	}
 	file_tenantry_v1_freshness_proto_init()
-	file_tenantry_v1_cache_proto_msgTypes[8].OneofWrappers = []any{
+	file_tenantry_v1_cache_proto_msgTypes[9].OneofWrappers = []any{
 		(*WatchResponse_Change_)(nil),
 		(*WatchResponse_Reset_)(nil),
 		(*WatchResponse_Proof_)(nil),
@@ -1223,7 +1285,7 @@ func file_tenantry_v1_cache_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tenantry_v1_cache_proto_rawDesc), len(file_tenantry_v1_cache_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

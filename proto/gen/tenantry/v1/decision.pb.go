@@ -125,7 +125,10 @@ type AuthorizeManyResponse struct {
 	// In the order of the operations.
 	Results []*AuthorizeManyResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	// The worst of all inputs. It has no token.
-	Freshness     *Freshness `protobuf:"bytes,2,opt,name=freshness,proto3" json:"freshness,omitempty"`
+	Freshness *Freshness `protobuf:"bytes,2,opt,name=freshness,proto3" json:"freshness,omitempty"`
+	// As in AuthorizeResponse. Nodes before 0.7.0 send 0, and confirm no batch under
+	// `decisions.confirm_no`.
+	Rules         uint32 `protobuf:"varint,3,opt,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -172,6 +175,13 @@ func (x *AuthorizeManyResponse) GetFreshness() *Freshness {
 		return x.Freshness
 	}
 	return nil
+}
+
+func (x *AuthorizeManyResponse) GetRules() uint32 {
+	if x != nil {
+		return x.Rules
+	}
+	return 0
 }
 
 // The fields are as in AuthorizeResponse.
@@ -283,10 +293,11 @@ const file_tenantry_v1_decision_proto_rawDesc = "" +
 	"\amax_age\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x18\n" +
 	"\acurrent\x18\r \x01(\bR\acurrentB\v\n" +
-	"\t_quantity\"\x89\x01\n" +
+	"\t_quantity\"\x9f\x01\n" +
 	"\x15AuthorizeManyResponse\x12:\n" +
 	"\aresults\x18\x01 \x03(\v2 .tenantry.v1.AuthorizeManyResultR\aresults\x124\n" +
-	"\tfreshness\x18\x02 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\"\xdf\x01\n" +
+	"\tfreshness\x18\x02 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\x12\x14\n" +
+	"\x05rules\x18\x03 \x01(\rR\x05rules\"\xdf\x01\n" +
 	"\x13AuthorizeManyResult\x12\x1c\n" +
 	"\toperation\x18\x01 \x01(\tR\toperation\x12\x18\n" +
 	"\aallowed\x18\x02 \x01(\bR\aallowed\x12\x18\n" +

@@ -708,8 +708,11 @@ type PeerResult struct {
 	// The node's own hash for the read. If it conflicts with definition_hash of the
 	// read, no other field is set. Releases before 0.4.0 send 0.
 	DefinitionHash uint64 `protobuf:"fixed64,8,opt,name=definition_hash,json=definitionHash,proto3" json:"definition_hash,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The answer rests on a value from memory in place of the failing origin's, and on no
+	// dispute. Another owner may have a better one. Releases before 0.7.0 do not set it.
+	StandsIn      bool `protobuf:"varint,9,opt,name=stands_in,json=standsIn,proto3" json:"stands_in,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeerResult) Reset() {
@@ -796,6 +799,13 @@ func (x *PeerResult) GetDefinitionHash() uint64 {
 		return x.DefinitionHash
 	}
 	return 0
+}
+
+func (x *PeerResult) GetStandsIn() bool {
+	if x != nil {
+		return x.StandsIn
+	}
+	return false
 }
 
 // PeerSide is the origin's side of a dispute.
@@ -2517,7 +2527,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2\x17.tenantry.v1.PeerResultR\aresults\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x06R\x05epoch\x12\x14\n" +
-	"\x05rules\x18\x04 \x01(\rR\x05rules\"\xc4\x02\n" +
+	"\x05rules\x18\x04 \x01(\rR\x05rules\"\xe1\x02\n" +
 	"\n" +
 	"PeerResult\x123\n" +
 	"\x06result\x18\x01 \x01(\v2\x1b.tenantry.v1.BatchGetResultR\x06result\x12\x1a\n" +
@@ -2528,7 +2538,8 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\averdict\x18\x06 \x01(\v2\x18.tenantry.v1.PeerVerdictR\averdict\x126\n" +
 	"\vorigin_side\x18\a \x01(\v2\x15.tenantry.v1.PeerSideR\n" +
 	"originSide\x12'\n" +
-	"\x0fdefinition_hash\x18\b \x01(\x06R\x0edefinitionHash\"8\n" +
+	"\x0fdefinition_hash\x18\b \x01(\x06R\x0edefinitionHash\x12\x1b\n" +
+	"\tstands_in\x18\t \x01(\bR\bstandsIn\"8\n" +
 	"\bPeerSide\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
 	"\x06absent\x18\x02 \x01(\bR\x06absent\"f\n" +

@@ -181,7 +181,19 @@ type SessionRead struct {
 	// is room for all inputs of the tenant. It needs `keep` and version 3 of the rules.
 	//
 	// The node chooses when to send them. They count as part of this read.
-	AllInputs     bool `protobuf:"varint,6,opt,name=all_inputs,json=allInputs,proto3" json:"all_inputs,omitempty"`
+	AllInputs bool `protobuf:"varint,6,opt,name=all_inputs,json=allInputs,proto3" json:"all_inputs,omitempty"`
+	// Lets the node decide, in place of reading `item`. It needs `takes_questions` in the
+	// pong, and `tenant` replaces the question's own.
+	//
+	// Use it if the inputs from this session are not FRESH. Behind a load balancer, a
+	// separate call could reach a replica that does not have them.
+	//
+	// Types that are valid to be assigned to Question:
+	//
+	//	*SessionRead_Authorize
+	//	*SessionRead_CheckCredits
+	//	*SessionRead_AuthorizeMany
+	Question      isSessionRead_Question `protobuf_oneof:"question"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -257,6 +269,62 @@ func (x *SessionRead) GetAllInputs() bool {
 	}
 	return false
 }
+
+func (x *SessionRead) GetQuestion() isSessionRead_Question {
+	if x != nil {
+		return x.Question
+	}
+	return nil
+}
+
+func (x *SessionRead) GetAuthorize() *AuthorizeRequest {
+	if x != nil {
+		if x, ok := x.Question.(*SessionRead_Authorize); ok {
+			return x.Authorize
+		}
+	}
+	return nil
+}
+
+func (x *SessionRead) GetCheckCredits() *CheckCreditsRequest {
+	if x != nil {
+		if x, ok := x.Question.(*SessionRead_CheckCredits); ok {
+			return x.CheckCredits
+		}
+	}
+	return nil
+}
+
+func (x *SessionRead) GetAuthorizeMany() *AuthorizeManyRequest {
+	if x != nil {
+		if x, ok := x.Question.(*SessionRead_AuthorizeMany); ok {
+			return x.AuthorizeMany
+		}
+	}
+	return nil
+}
+
+type isSessionRead_Question interface {
+	isSessionRead_Question()
+}
+
+type SessionRead_Authorize struct {
+	Authorize *AuthorizeRequest `protobuf:"bytes,7,opt,name=authorize,proto3,oneof"`
+}
+
+type SessionRead_CheckCredits struct {
+	CheckCredits *CheckCreditsRequest `protobuf:"bytes,8,opt,name=check_credits,json=checkCredits,proto3,oneof"`
+}
+
+type SessionRead_AuthorizeMany struct {
+	AuthorizeMany *AuthorizeManyRequest `protobuf:"bytes,9,opt,name=authorize_many,json=authorizeMany,proto3,oneof"`
+}
+
+func (*SessionRead_Authorize) isSessionRead_Question() {}
+
+func (*SessionRead_CheckCredits) isSessionRead_Question() {}
+
+func (*SessionRead_AuthorizeMany) isSessionRead_Question() {}
 
 type SessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -456,7 +524,15 @@ type SessionResult struct {
 	// no names.
 	Key string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
 	// Names the copy in renewals. 0 means that the node sends none.
-	Digest        uint64 `protobuf:"fixed64,6,opt,name=digest,proto3" json:"digest,omitempty"`
+	Digest uint64 `protobuf:"fixed64,6,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The response to a question. Without one, `result` has the error.
+	//
+	// Types that are valid to be assigned to Answer:
+	//
+	//	*SessionResult_Authorize
+	//	*SessionResult_CheckCredits
+	//	*SessionResult_AuthorizeMany
+	Answer        isSessionResult_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -532,6 +608,62 @@ func (x *SessionResult) GetDigest() uint64 {
 	}
 	return 0
 }
+
+func (x *SessionResult) GetAnswer() isSessionResult_Answer {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
+func (x *SessionResult) GetAuthorize() *AuthorizeResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*SessionResult_Authorize); ok {
+			return x.Authorize
+		}
+	}
+	return nil
+}
+
+func (x *SessionResult) GetCheckCredits() *CheckCreditsResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*SessionResult_CheckCredits); ok {
+			return x.CheckCredits
+		}
+	}
+	return nil
+}
+
+func (x *SessionResult) GetAuthorizeMany() *AuthorizeManyResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*SessionResult_AuthorizeMany); ok {
+			return x.AuthorizeMany
+		}
+	}
+	return nil
+}
+
+type isSessionResult_Answer interface {
+	isSessionResult_Answer()
+}
+
+type SessionResult_Authorize struct {
+	Authorize *AuthorizeResponse `protobuf:"bytes,7,opt,name=authorize,proto3,oneof"`
+}
+
+type SessionResult_CheckCredits struct {
+	CheckCredits *CheckCreditsResponse `protobuf:"bytes,8,opt,name=check_credits,json=checkCredits,proto3,oneof"`
+}
+
+type SessionResult_AuthorizeMany struct {
+	AuthorizeMany *AuthorizeManyResponse `protobuf:"bytes,9,opt,name=authorize_many,json=authorizeMany,proto3,oneof"`
+}
+
+func (*SessionResult_Authorize) isSessionResult_Answer() {}
+
+func (*SessionResult_CheckCredits) isSessionResult_Answer() {}
+
+func (*SessionResult_AuthorizeMany) isSessionResult_Answer() {}
 
 // SessionInputs has the inputs of a small tenant's decisions that an owner holds as
 // FRESH. The client adds each input without a valid copy. Times count as in a
@@ -890,8 +1022,15 @@ type SessionPong struct {
 	// Absent if all have their default. Otherwise, take no decision from a node with
 	// rules below version 2.
 	Options *DecisionOptions `protobuf:"bytes,8,opt,name=options,proto3" json:"options,omitempty"`
-	// The client sends each no of its own to EntitlementService, except in AuthorizeMany.
-	ConfirmNo     bool `protobuf:"varint,9,opt,name=confirm_no,json=confirmNo,proto3" json:"confirm_no,omitempty"`
+	// The client lets a node decide each no of its own again, and each batch without any
+	// yes.
+	ConfirmNo bool `protobuf:"varint,9,opt,name=confirm_no,json=confirmNo,proto3" json:"confirm_no,omitempty"`
+	// The node answers a `question` in SessionRead. Nodes before 0.7.0 do not.
+	TakesQuestions bool `protobuf:"varint,10,opt,name=takes_questions,json=takesQuestions,proto3" json:"takes_questions,omitempty"`
+	// The node follows a database, and has no proof from it. Prefer a node whose proofs
+	// have lasted clearly longer. If the database is down, all lose theirs within a
+	// moment, and the node that gave the copies is the best one.
+	Unproven      bool `protobuf:"varint,11,opt,name=unproven,proto3" json:"unproven,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -989,6 +1128,20 @@ func (x *SessionPong) GetConfirmNo() bool {
 	return false
 }
 
+func (x *SessionPong) GetTakesQuestions() bool {
+	if x != nil {
+		return x.TakesQuestions
+	}
+	return false
+}
+
+func (x *SessionPong) GetUnproven() bool {
+	if x != nil {
+		return x.Unproven
+	}
+	return false
+}
+
 // DecisionOptions has the section `decisions` of the configuration.
 type DecisionOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1074,13 +1227,13 @@ var File_tenantry_v1_session_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_session_proto_rawDesc = "" +
 	"\n" +
-	"\x19tenantry/v1/session.proto\x12\vtenantry.v1\x1a\x17tenantry/v1/cache.proto\"\xa0\x01\n" +
+	"\x19tenantry/v1/session.proto\x12\vtenantry.v1\x1a\x17tenantry/v1/cache.proto\x1a\x1atenantry/v1/decision.proto\x1a\x1dtenantry/v1/entitlement.proto\"\xa0\x01\n" +
 	"\x0eSessionRequest\x12.\n" +
 	"\x05reads\x18\x01 \x03(\v2\x18.tenantry.v1.SessionReadR\x05reads\x12\x18\n" +
 	"\arelease\x18\x02 \x03(\tR\arelease\x12\x12\n" +
 	"\x04ping\x18\x03 \x01(\x04R\x04ping\x12\x14\n" +
 	"\x05rules\x18\x04 \x01(\rR\x05rules\x12\x1a\n" +
-	"\brenewals\x18\x05 \x01(\bR\brenewals\"\xb9\x01\n" +
+	"\brenewals\x18\x05 \x01(\bR\brenewals\"\x99\x03\n" +
 	"\vSessionRead\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12-\n" +
@@ -1088,7 +1241,12 @@ const file_tenantry_v1_session_proto_rawDesc = "" +
 	"\x04keep\x18\x04 \x01(\bR\x04keep\x12 \n" +
 	"\vtraceparent\x18\x05 \x01(\tR\vtraceparent\x12\x1d\n" +
 	"\n" +
-	"all_inputs\x18\x06 \x01(\bR\tallInputs\"D\n" +
+	"all_inputs\x18\x06 \x01(\bR\tallInputs\x12=\n" +
+	"\tauthorize\x18\a \x01(\v2\x1d.tenantry.v1.AuthorizeRequestH\x00R\tauthorize\x12G\n" +
+	"\rcheck_credits\x18\b \x01(\v2 .tenantry.v1.CheckCreditsRequestH\x00R\fcheckCredits\x12J\n" +
+	"\x0eauthorize_many\x18\t \x01(\v2!.tenantry.v1.AuthorizeManyRequestH\x00R\rauthorizeManyB\n" +
+	"\n" +
+	"\bquestion\"D\n" +
 	"\x0fSessionResponse\x121\n" +
 	"\x06events\x18\x01 \x03(\v2\x19.tenantry.v1.SessionEventR\x06events\"\x9b\x02\n" +
 	"\fSessionEvent\x124\n" +
@@ -1097,14 +1255,18 @@ const file_tenantry_v1_session_proto_rawDesc = "" +
 	"\x04pong\x18\x03 \x01(\v2\x18.tenantry.v1.SessionPongH\x00R\x04pong\x124\n" +
 	"\x06inputs\x18\x04 \x01(\v2\x1a.tenantry.v1.SessionInputsH\x00R\x06inputs\x127\n" +
 	"\arenewal\x18\x05 \x01(\v2\x1b.tenantry.v1.SessionRenewalH\x00R\arenewalB\x06\n" +
-	"\x04what\"\xaf\x01\n" +
+	"\x04what\"\x90\x03\n" +
 	"\rSessionResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x123\n" +
 	"\x06result\x18\x02 \x01(\v2\x1b.tenantry.v1.BatchGetResultR\x06result\x12\x17\n" +
 	"\akeep_ms\x18\x03 \x01(\x04R\x06keepMs\x12\x16\n" +
 	"\x06tenant\x18\x04 \x01(\tR\x06tenant\x12\x10\n" +
 	"\x03key\x18\x05 \x01(\tR\x03key\x12\x16\n" +
-	"\x06digest\x18\x06 \x01(\x06R\x06digest\"r\n" +
+	"\x06digest\x18\x06 \x01(\x06R\x06digest\x12>\n" +
+	"\tauthorize\x18\a \x01(\v2\x1e.tenantry.v1.AuthorizeResponseH\x00R\tauthorize\x12H\n" +
+	"\rcheck_credits\x18\b \x01(\v2!.tenantry.v1.CheckCreditsResponseH\x00R\fcheckCredits\x12K\n" +
+	"\x0eauthorize_many\x18\t \x01(\v2\".tenantry.v1.AuthorizeManyResponseH\x00R\rauthorizeManyB\b\n" +
+	"\x06answer\"r\n" +
 	"\rSessionInputs\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x17\n" +
 	"\aread_id\x18\x02 \x01(\x04R\x06readId\x120\n" +
@@ -1129,7 +1291,7 @@ const file_tenantry_v1_session_proto_rawDesc = "" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12<\n" +
-	"\vreplacement\x18\x04 \x01(\v2\x1a.tenantry.v1.SessionResultR\vreplacement\"\x98\x02\n" +
+	"\vreplacement\x18\x04 \x01(\v2\x1a.tenantry.v1.SessionResultR\vreplacement\"\xdd\x02\n" +
 	"\vSessionPong\x12\x12\n" +
 	"\x04ping\x18\x01 \x01(\x04R\x04ping\x12\x19\n" +
 	"\blease_ms\x18\x02 \x01(\rR\aleaseMs\x12\x14\n" +
@@ -1140,7 +1302,10 @@ const file_tenantry_v1_session_proto_rawDesc = "" +
 	"\x04node\x18\a \x01(\tR\x04node\x126\n" +
 	"\aoptions\x18\b \x01(\v2\x1c.tenantry.v1.DecisionOptionsR\aoptions\x12\x1d\n" +
 	"\n" +
-	"confirm_no\x18\t \x01(\bR\tconfirmNo\"\x87\x02\n" +
+	"confirm_no\x18\t \x01(\bR\tconfirmNo\x12'\n" +
+	"\x0ftakes_questions\x18\n" +
+	" \x01(\bR\x0etakesQuestions\x12\x1a\n" +
+	"\bunproven\x18\v \x01(\bR\bunproven\"\x87\x02\n" +
 	"\x0fDecisionOptions\x128\n" +
 	"\x05payer\x18\x01 \x01(\x0e2\".tenantry.v1.DecisionOptions.PayerR\x05payer\x12#\n" +
 	"\rfree_unpriced\x18\x02 \x01(\bR\ffreeUnpriced\x12\x12\n" +
@@ -1171,42 +1336,54 @@ func file_tenantry_v1_session_proto_rawDescGZIP() []byte {
 var file_tenantry_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_tenantry_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_tenantry_v1_session_proto_goTypes = []any{
-	(DecisionOptions_Payer)(0), // 0: tenantry.v1.DecisionOptions.Payer
-	(*SessionRequest)(nil),     // 1: tenantry.v1.SessionRequest
-	(*SessionRead)(nil),        // 2: tenantry.v1.SessionRead
-	(*SessionResponse)(nil),    // 3: tenantry.v1.SessionResponse
-	(*SessionEvent)(nil),       // 4: tenantry.v1.SessionEvent
-	(*SessionResult)(nil),      // 5: tenantry.v1.SessionResult
-	(*SessionInputs)(nil),      // 6: tenantry.v1.SessionInputs
-	(*SessionCopy)(nil),        // 7: tenantry.v1.SessionCopy
-	(*SessionRenewal)(nil),     // 8: tenantry.v1.SessionRenewal
-	(*SessionDrop)(nil),        // 9: tenantry.v1.SessionDrop
-	(*SessionPong)(nil),        // 10: tenantry.v1.SessionPong
-	(*DecisionOptions)(nil),    // 11: tenantry.v1.DecisionOptions
-	(*BatchGetItem)(nil),       // 12: tenantry.v1.BatchGetItem
-	(*BatchGetResult)(nil),     // 13: tenantry.v1.BatchGetResult
+	(DecisionOptions_Payer)(0),    // 0: tenantry.v1.DecisionOptions.Payer
+	(*SessionRequest)(nil),        // 1: tenantry.v1.SessionRequest
+	(*SessionRead)(nil),           // 2: tenantry.v1.SessionRead
+	(*SessionResponse)(nil),       // 3: tenantry.v1.SessionResponse
+	(*SessionEvent)(nil),          // 4: tenantry.v1.SessionEvent
+	(*SessionResult)(nil),         // 5: tenantry.v1.SessionResult
+	(*SessionInputs)(nil),         // 6: tenantry.v1.SessionInputs
+	(*SessionCopy)(nil),           // 7: tenantry.v1.SessionCopy
+	(*SessionRenewal)(nil),        // 8: tenantry.v1.SessionRenewal
+	(*SessionDrop)(nil),           // 9: tenantry.v1.SessionDrop
+	(*SessionPong)(nil),           // 10: tenantry.v1.SessionPong
+	(*DecisionOptions)(nil),       // 11: tenantry.v1.DecisionOptions
+	(*BatchGetItem)(nil),          // 12: tenantry.v1.BatchGetItem
+	(*AuthorizeRequest)(nil),      // 13: tenantry.v1.AuthorizeRequest
+	(*CheckCreditsRequest)(nil),   // 14: tenantry.v1.CheckCreditsRequest
+	(*AuthorizeManyRequest)(nil),  // 15: tenantry.v1.AuthorizeManyRequest
+	(*BatchGetResult)(nil),        // 16: tenantry.v1.BatchGetResult
+	(*AuthorizeResponse)(nil),     // 17: tenantry.v1.AuthorizeResponse
+	(*CheckCreditsResponse)(nil),  // 18: tenantry.v1.CheckCreditsResponse
+	(*AuthorizeManyResponse)(nil), // 19: tenantry.v1.AuthorizeManyResponse
 }
 var file_tenantry_v1_session_proto_depIdxs = []int32{
 	2,  // 0: tenantry.v1.SessionRequest.reads:type_name -> tenantry.v1.SessionRead
 	12, // 1: tenantry.v1.SessionRead.item:type_name -> tenantry.v1.BatchGetItem
-	4,  // 2: tenantry.v1.SessionResponse.events:type_name -> tenantry.v1.SessionEvent
-	5,  // 3: tenantry.v1.SessionEvent.result:type_name -> tenantry.v1.SessionResult
-	9,  // 4: tenantry.v1.SessionEvent.drop:type_name -> tenantry.v1.SessionDrop
-	10, // 5: tenantry.v1.SessionEvent.pong:type_name -> tenantry.v1.SessionPong
-	6,  // 6: tenantry.v1.SessionEvent.inputs:type_name -> tenantry.v1.SessionInputs
-	8,  // 7: tenantry.v1.SessionEvent.renewal:type_name -> tenantry.v1.SessionRenewal
-	13, // 8: tenantry.v1.SessionResult.result:type_name -> tenantry.v1.BatchGetResult
-	7,  // 9: tenantry.v1.SessionInputs.copies:type_name -> tenantry.v1.SessionCopy
-	5,  // 10: tenantry.v1.SessionDrop.replacement:type_name -> tenantry.v1.SessionResult
-	11, // 11: tenantry.v1.SessionPong.options:type_name -> tenantry.v1.DecisionOptions
-	0,  // 12: tenantry.v1.DecisionOptions.payer:type_name -> tenantry.v1.DecisionOptions.Payer
-	1,  // 13: tenantry.v1.SessionService.Session:input_type -> tenantry.v1.SessionRequest
-	3,  // 14: tenantry.v1.SessionService.Session:output_type -> tenantry.v1.SessionResponse
-	14, // [14:15] is the sub-list for method output_type
-	13, // [13:14] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	13, // 2: tenantry.v1.SessionRead.authorize:type_name -> tenantry.v1.AuthorizeRequest
+	14, // 3: tenantry.v1.SessionRead.check_credits:type_name -> tenantry.v1.CheckCreditsRequest
+	15, // 4: tenantry.v1.SessionRead.authorize_many:type_name -> tenantry.v1.AuthorizeManyRequest
+	4,  // 5: tenantry.v1.SessionResponse.events:type_name -> tenantry.v1.SessionEvent
+	5,  // 6: tenantry.v1.SessionEvent.result:type_name -> tenantry.v1.SessionResult
+	9,  // 7: tenantry.v1.SessionEvent.drop:type_name -> tenantry.v1.SessionDrop
+	10, // 8: tenantry.v1.SessionEvent.pong:type_name -> tenantry.v1.SessionPong
+	6,  // 9: tenantry.v1.SessionEvent.inputs:type_name -> tenantry.v1.SessionInputs
+	8,  // 10: tenantry.v1.SessionEvent.renewal:type_name -> tenantry.v1.SessionRenewal
+	16, // 11: tenantry.v1.SessionResult.result:type_name -> tenantry.v1.BatchGetResult
+	17, // 12: tenantry.v1.SessionResult.authorize:type_name -> tenantry.v1.AuthorizeResponse
+	18, // 13: tenantry.v1.SessionResult.check_credits:type_name -> tenantry.v1.CheckCreditsResponse
+	19, // 14: tenantry.v1.SessionResult.authorize_many:type_name -> tenantry.v1.AuthorizeManyResponse
+	7,  // 15: tenantry.v1.SessionInputs.copies:type_name -> tenantry.v1.SessionCopy
+	5,  // 16: tenantry.v1.SessionDrop.replacement:type_name -> tenantry.v1.SessionResult
+	11, // 17: tenantry.v1.SessionPong.options:type_name -> tenantry.v1.DecisionOptions
+	0,  // 18: tenantry.v1.DecisionOptions.payer:type_name -> tenantry.v1.DecisionOptions.Payer
+	1,  // 19: tenantry.v1.SessionService.Session:input_type -> tenantry.v1.SessionRequest
+	3,  // 20: tenantry.v1.SessionService.Session:output_type -> tenantry.v1.SessionResponse
+	20, // [20:21] is the sub-list for method output_type
+	19, // [19:20] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_session_proto_init() }
@@ -1215,12 +1392,24 @@ func file_tenantry_v1_session_proto_init() {
 		return
 	}
 	file_tenantry_v1_cache_proto_init()
+	file_tenantry_v1_decision_proto_init()
+	file_tenantry_v1_entitlement_proto_init()
+	file_tenantry_v1_session_proto_msgTypes[1].OneofWrappers = []any{
+		(*SessionRead_Authorize)(nil),
+		(*SessionRead_CheckCredits)(nil),
+		(*SessionRead_AuthorizeMany)(nil),
+	}
 	file_tenantry_v1_session_proto_msgTypes[3].OneofWrappers = []any{
 		(*SessionEvent_Result)(nil),
 		(*SessionEvent_Drop)(nil),
 		(*SessionEvent_Pong)(nil),
 		(*SessionEvent_Inputs)(nil),
 		(*SessionEvent_Renewal)(nil),
+	}
+	file_tenantry_v1_session_proto_msgTypes[4].OneofWrappers = []any{
+		(*SessionResult_Authorize)(nil),
+		(*SessionResult_CheckCredits)(nil),
+		(*SessionResult_AuthorizeMany)(nil),
 	}
 	file_tenantry_v1_session_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}

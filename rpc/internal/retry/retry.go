@@ -1,0 +1,62 @@
+package retry
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+)
+
+// Outcome describes what a node has said.
+type Outcome struct {
+	// State is the freshness of an answer. It is unspecified for an error.
+	State tenantryv1.Freshness_State
+	// NeedsFresh is set if the node may know of a change that another node has missed.
+	NeedsFresh bool
+}
+
+// YieldsTo reports whether another node's answer with some freshness takes the place of o. An
+// unspecified or unknown state never does.
+func (o Outcome) YieldsTo(other tenantryv1.Freshness_State) bool {
+	isError := o.State == tenantryv1.Freshness_STATE_UNSPECIFIED
+	switch {
+	case other < tenantryv1.Freshness_FRESH, other > tenantryv1.Freshness_STALE:
+		return false
+	case o.NeedsFresh && other != tenantryv1.Freshness_FRESH:
+		return false
+	}
+	return isError || other < o.State
+}
+
+// OwnerPatience is how long a node holds an answer back for another owner's.
+const OwnerPatience = time.Second
+
+// Within shortens the time of a retry, so that the caller still gets the first outcome.
+func Within(ctx context.Context, patience time.Duration) time.Duration {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return patience
+	}
+	return min(patience, time.Until(deadline)*3/4)
+}
+
+// A budget allows this many retries in vain: at once, and then in each second.
+const (
+	burst     = 100
+	perSecond = 20
+)
+
+// Budget limits the retries that bring no better answer. So if one node is cut off, all its callers
+// ask another. If the origin is down for all, the load hardly grows.
+type Budget struct{ left *rate.Limiter }
+
+// NewBudget returns a full budget.
+func NewBudget() *Budget { return &Budget{rate.NewLimiter(perSecond, burst)} }
+
+// Allows reports whether a retry may begin.
+func (b *Budget) Allows() bool { return b.left.Tokens() >= 1 }
+
+// Waste counts a retry that was in vain.
+func (b *Budget) Waste() { b.left.Allow() }

@@ -1,0 +1,75 @@
+package retry
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"pgregory.net/rapid"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+)
+
+const (
+	none  = tenantryv1.Freshness_STATE_UNSPECIFIED
+	fresh = tenantryv1.Freshness_FRESH
+	stale = tenantryv1.Freshness_STALE
+)
+
+// However many nodes answer, the caller ends with the best answer that the first outcome permits.
+func TestRetriesEndWithTheBestPermittedAnswer(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		first := Outcome{
+			State:      rapid.SampledFrom([]tenantryv1.Freshness_State{none, 2, stale}).Draw(t, "state"),
+			NeedsFresh: rapid.Bool().Draw(t, "needs fresh"),
+		}
+		held := first
+		want := first.State
+		for _, n := range rapid.SliceOf(rapid.Int32Range(-1, 5)).Draw(t, "others") {
+			other := tenantryv1.Freshness_State(n)
+			if held.YieldsTo(other) {
+				held.State = other
+			}
+			isPermitted := other == fresh || (!first.NeedsFresh && other > fresh && other <= stale)
+			if isPermitted && (want == none || other < want) {
+				want = other
+			}
+		}
+		if held.State != want {
+			t.Fatalf("got %v, want %v", held.State, want)
+		}
+	})
+}
+
+func TestBudgetCountsOnlyWaste(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBudget()
+		wasteAll := func() (n int) {
+			for ; b.Allows() && b.Allows(); n++ {
+				b.Waste()
+			}
+			return n
+		}
+		if got := wasteAll(); got != burst {
+			t.Errorf("%d retries at once, want %d", got, burst)
+		}
+		time.Sleep(time.Second)
+		if got := wasteAll(); got != perSecond {
+			t.Errorf("%d retries after a second, want %d", got, perSecond)
+		}
+	})
+}
+
+func TestRetryEndsBeforeTheCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if got := Within(t.Context(), time.Second); got != time.Second {
+			t.Errorf("without a deadline: %v", got)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if got := Within(ctx, time.Second); got != 75*time.Millisecond {
+			t.Errorf("with 100 ms left: %v", got)
+		}
+	})
+}
