@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"sync"
 	"time"
 
@@ -26,11 +25,11 @@ type call struct {
 	now       near.Instant     // at which copies must be fresh
 	view      near.View        // the copies for a decision at its start
 	deadline  time.Time        // zero until the call first waits
-	asked     *url.URL         // the node of the last session, or nil
-	only      *session.Session // that may answer reads; nil: any
-	confirms  bool             // this process has said no, and a node must decide again
-	atNode    bool             // a request to a node gave the outcome
-	allInputs bool             // its reads ask for all inputs of the tenant
+	only      *session.Session // that may answer reads; nil: any, and no question follows them
+	asked     askedNodes
+	confirms  bool // this process has said no, and a node must decide again
+	atNode    bool // a request to a node gave the outcome
+	allInputs bool // its reads ask for all inputs of the tenant
 }
 
 // begin finds the token and its sessions.
@@ -105,9 +104,17 @@ func (c *call) copies() near.View {
 	return view
 }
 
-func (c *call) withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
-	if c.deadline.IsZero() {
+// startClock gives the call its deadline when it first waits, if the client has a timeout.
+func (c *call) startClock() {
+	if c.deadline.IsZero() && c.client.timeout > 0 {
 		c.deadline = time.Now().Add(c.client.timeout)
+	}
+}
+
+func (c *call) withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+	c.startClock()
+	if c.deadline.IsZero() {
+		return ctx, func() {}
 	}
 	return context.WithDeadlineCause(ctx, c.deadline, errTimeout)
 }
@@ -128,9 +135,7 @@ func (c *call) read(ctx context.Context, reads []session.Read) bool {
 		Tenant: c.tenant, Reads: reads, Keep: c.client.sessions.kept.has(c.tenant),
 		Traceparent: traceparent(ctx), Only: c.only, AllInputs: c.allInputs,
 	})
-	if last != nil {
-		c.asked = last.Address.URL
-	}
+	c.asked.reader = last
 	if !complete {
 		span.SetStatus(codes.Error, "")
 	}
@@ -138,33 +143,50 @@ func (c *call) read(ctx context.Context, reads []session.Read) bool {
 	return complete
 }
 
-// unary calls a method without side effects.
+// unary calls a method without side effects, whose response has a freshness.
 func unary[Req, Res any](ctx context.Context, c *call,
+	method func(context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
+	res, err := firstAnswer(ctx, c, method, req)
+	res, err = improve(ctx, c, method, req, res, err)
+	return res, wrapError(err)
+}
+
+// firstAnswer calls a method without side effects, until a node answers.
+func firstAnswer[Req, Res any](ctx context.Context, c *call,
 	method func(context.Context, *Req) (*Res, error), req *Req) (res *Res, err error) {
 	c.atNode = true
+	c.asked.reader = nil // it may know more now
 	if c.client.sessions == nil {
-		res, err = send(ctx, method, req)
-		return res, wrapError(err)
+		c.startClock()
+		return sendTo(ctx, c, nil, nil, method, req)
 	}
 	ctx, cancel := c.withDeadline(ctx)
 	defer cancel()
-	var tried []*session.Session
 	// After the nodes with sessions come the configured ones. A single one may be a load balancer.
 	for left := max(2, len(c.client.nodes.all)); ; c.client.counts.failovers.Add(1) {
-		s := c.pick(ctx, tried)
+		s := c.pick(ctx, c.asked.sessions)
 		if s == nil {
 			left--
-		} else {
-			tried = append(tried, s)
 		}
-		t := &trip{planned: true, token: c.token}
-		attempt, stop := t.plan(ctx, s)
-		res, err = send(attempt, method, req)
-		stop()
+		res, err = sendTo(ctx, c, s, nil, method, req)
 		if left == 0 || ctx.Err() != nil || !isNodeFailure(err) {
-			return res, wrapError(err)
+			return res, err
 		}
 	}
+}
+
+// sendTo sends a request to the node of a session, or else to a given node, or else to any.
+func sendTo[Req, Res any](ctx context.Context, c *call, s *session.Session, to *node,
+	method func(context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
+	t := &trip{planned: c.client.sessions != nil, token: c.token, to: to}
+	if s != nil && c.only != nil && s.Takes(c.tenant) {
+		t.via = s
+	}
+	ctx, stop := t.plan(ctx, s)
+	defer stop()
+	res, err := send(ctx, method, req)
+	c.asked.add(s, t)
+	return res, err
 }
 
 // pick returns the best session that the call has not tried, or nil.
@@ -178,10 +200,10 @@ func (c *call) pick(ctx context.Context, tried []*session.Session) *session.Sess
 // plan returns the context of a request to the node of a session. It ends if the session stalls.
 // Without a session, the call goes to any configured node.
 func (t *trip) plan(ctx context.Context, s *session.Session) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(t.in(ctx))
 	if s == nil {
-		return ctx, cancel
+		return t.in(ctx), func() {}
 	}
+	ctx, cancel := context.WithCancel(t.in(ctx))
 	t.to = &node{url: s.Address.URL}
 	if s.Address.Member != "" {
 		t.to.member = s

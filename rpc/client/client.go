@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
 )
 
 const defaultTimeout = 5 * time.Second
@@ -26,7 +27,8 @@ const defaultTimeout = 5 * time.Second
 // Config configures a [Client]. Only Nodes is required.
 type Config struct {
 	// Nodes are the URLs of one or more nodes, such as "https://10.0.0.1:7070". Any node answers for
-	// all tenants. Calls spread over the nodes, and avoid a node for 5 s after it did not answer.
+	// all tenants. Calls spread over the nodes, and avoid a node for 5 s after it did not answer. If a
+	// node has no value, or only a stale one or a stale yes, a read or a decision also asks others.
 	Nodes []string
 	// Token returns the bearer token. The client calls it for each call, with the context of the call,
 	// so it should cache a token that takes time to get. If it fails, the call does not reach a node
@@ -118,6 +120,7 @@ type shared struct {
 	audit       tenantryv1connect.AuditServiceClient
 	keys        tenantryv1connect.KeyServiceClient
 	timeout     time.Duration // 0: none
+	retries     *retry.Budget
 	tracer      trace.Tracer
 	log         *slog.Logger
 	closed      func()         // for the count of open clients; may be nil
@@ -143,6 +146,7 @@ func New(config Config) (*Client, error) {
 	c := &Client{shared: &shared{
 		nodes: n, timeout: config.Timeout, tracer: newTracer(config.TracerProvider),
 		log: cmp.Or(config.Logger, slog.Default()), noAnswer: rate.Sometimes{Interval: 10 * time.Second},
+		retries: retry.NewBudget(),
 	}}
 	if config.OnDecision != nil {
 		c.recorder = &recorder{
@@ -230,9 +234,9 @@ type Stats struct {
 	Hits, Misses uint64
 	// LocalDecisions waited for no request, and RemoteDecisions are all others.
 	LocalDecisions, RemoteDecisions uint64
-	// SessionReads and UnaryCalls went to nodes.
+	// SessionReads and UnaryCalls went to nodes. A decision that travels in a session counts as both.
 	SessionReads, UnaryCalls uint64
-	// Failovers counts how often a call went on because its node failed.
+	// Failovers counts how often a call went on because its node failed, or had no good answer.
 	Failovers uint64
 	// Drops are copies that a node deleted or replaced. Evictions made room for other copies.
 	Drops, Evictions uint64
@@ -253,10 +257,10 @@ func (c *Client) Stats() Stats {
 	}
 	if c.sessions != nil {
 		s.Sessions, s.SessionReads, s.Failovers = c.sessions.pools.Stats()
-		s.Failovers += c.counts.failovers.Load()
 		near := c.sessions.store.Stats()
 		s.Drops, s.Evictions, s.Copies, s.Bytes = near.Drops, near.Evictions, near.Copies, near.Bytes
 		s.NeededBytes = c.sessions.store.Needed()
 	}
+	s.Failovers += c.counts.failovers.Load()
 	return s
 }

@@ -3,9 +3,9 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
-	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 )
 
@@ -33,15 +33,9 @@ func confirm[Req, Res any, P verdict[Res]](ctx context.Context, c *call,
 	f := freshnessOf(res, err)
 	hasOlderRules := err == nil && P(res).GetRules() < decision.Rules
 	if f == nil || isStale(f) || hasOlderRules {
-		c.atNode = f != nil && !isYes(res)
+		c.atNode = f != nil && !slices.Contains(verdictsOf(res), true)
 		return nil, errNoStands
 	}
 	c.atNode = true
 	return res, wrapError(err)
-}
-
-func isYes(res any) bool {
-	authorization, _ := res.(*tenantryv1.AuthorizeResponse)
-	credits, _ := res.(*tenantryv1.CheckCreditsResponse)
-	return authorization.GetAllowed() || credits.GetCanAfford()
 }

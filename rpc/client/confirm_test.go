@@ -34,8 +34,8 @@ func TestNodeConfirmsEachNo(t *testing.T) {
 	for item, document := range documents {
 		withOldNo(t, item, func(c *cluster, lib *client.Client) {
 			q := decision.ForUser("acme", "leads.create", "ann", false)
-			if menu := ask(c.Context(), lib, q, true); len(menu.Reasons) == 0 {
-				c.Errorf("%v: AuthorizeMany has asked the node: %+v", item, menu)
+			if menu := ask(c.Context(), lib, q, true); len(menu.Reasons) > 0 {
+				c.Errorf("%v: a batch without any yes has not asked the node: %+v", item, menu)
 			}
 			if allowed, err := lib.Allowed(c.Context(), q.Tenant, q.Operation, q.User); !allowed {
 				c.Errorf("%v: Allowed has not asked the node: %v", item, err)
@@ -79,4 +79,15 @@ func TestFirstNoStands(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestBatchWithAYesStaysLocal(t *testing.T) {
+	confirms := func(c *rpc.Config) { c.ConfirmNo = func() bool { return true } }
+	inCluster(t, 1, confirms, func(c *cluster) {
+		lib := c.client(client.Config{NearCache: everyTenant})
+		all, err := lib.PermitsMany(c.Context(), "acme", []string{"leads.create", "deals.create"}, "ann")
+		if err != nil || !all[0].Allowed || all[1].Allowed || lib.Stats().UnaryCalls > 0 {
+			c.Errorf("got %+v, %v, and %+v", all, err, lib.Stats())
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -63,19 +64,15 @@ func (c *call) decide(ctx context.Context,
 	if in.missing && c.usesCopies() && c.fetch(ctx, &in, q, []string{q.Operation}) {
 		v, isDecided = in.decide(q)
 	}
-	c.confirms = isDecided && !v.Allowed() && in.terms().GetConfirmNo()
-	if isNear && !c.confirms {
-		c.client.counts.local.Add(1)
-	} else {
-		c.client.counts.remote.Add(1)
-	}
+	c.conclude(&in, 1, isNear, isDecided && !v.Allowed())
 	if !isDecided {
 		return v, nil
 	}
 	return v, in.freshness()
 }
 
-// decideMany is decide for each operation. It decides all of them or none.
+// decideMany is decide for each operation. It decides all of them or none. A node confirms only a
+// batch without any yes.
 func (c *call) decideMany(ctx context.Context, q *decision.Question,
 	operations []string) ([]decision.Verdict, *tenantryv1.Freshness) {
 	n := uint64(len(operations))
@@ -85,17 +82,27 @@ func (c *call) decideMany(ctx context.Context, q *decision.Question,
 		return nil, nil
 	}
 	in := inputs{now: c.now, view: c.view}
-	if all := in.decideAll(*q, operations); all != nil {
-		c.client.counts.local.Add(n)
-		return all, in.freshness()
-	}
-	c.client.counts.remote.Add(n)
+	all := in.decideAll(*q, operations)
+	isNear := all != nil
 	if in.missing && c.fetch(ctx, &in, q, operations) {
-		if all := in.decideAll(*q, operations); all != nil {
-			return all, in.freshness()
-		}
+		all = in.decideAll(*q, operations)
 	}
-	return nil, nil
+	hasYes := slices.ContainsFunc(all, func(v decision.Verdict) bool { return v.Allowed() })
+	c.conclude(&in, n, isNear, all != nil && !hasYes)
+	if all == nil {
+		return nil, nil
+	}
+	return all, in.freshness()
+}
+
+// conclude sets c.confirms, and counts n decisions.
+func (c *call) conclude(in *inputs, n uint64, isNear, isNo bool) {
+	c.confirms = isNo && in.terms().GetConfirmNo()
+	if isNear && !c.confirms {
+		c.client.counts.local.Add(n)
+	} else {
+		c.client.counts.remote.Add(n)
+	}
 }
 
 // reasonOldNode is the reason if a node lacks the rules that a decision needs.

@@ -11,6 +11,10 @@
 // of the connections. A read whose used connection fails, or is silent for 1 s, is repeated on a
 // new one. No client repeats a call that changes something.
 //
+// If a node is unavailable for want of the origin, or has only a stale yes or value, each client
+// asks up to two others. A denial stands. If the node knows of a change, only a FRESH answer
+// replaces its error.
+//
 // An [*UnavailableError] is never a denial. It contains the time until a retry makes sense.
 // [Client.Require] and [Client.Allowed] fail closed. Package clienttest has a fake for tests.
 //

@@ -210,17 +210,28 @@ func (c *call) authorizeMany(ctx context.Context, q *decision.Question,
 	if err := c.ask(ctx, q); err != nil {
 		return nil, err
 	}
-	if verdicts, f := c.decideMany(ctx, q, operations); f != nil {
-		for _, v := range verdicts {
-			all = append(all, authorizationOf(&v, f))
-		}
-		return all, nil
+	var own []Authorization
+	verdicts, f := c.decideMany(ctx, q, operations)
+	for _, v := range verdicts {
+		own = append(own, authorizationOf(&v, f))
 	}
-	res, err := unary(ctx, c, c.client.askMany, &tenantryv1.AuthorizeManyRequest{
+	if own != nil && !c.confirms {
+		return own, nil
+	}
+	req := &tenantryv1.AuthorizeManyRequest{
 		Tenant: q.Tenant, Operations: operations, UserId: q.User,
 		SkipCredits: q.Type == decision.Permit, Quantity: c.client.quantity,
 		MaxAge: c.client.maxAge, Current: c.client.current,
-	})
+	}
+	var res *tenantryv1.AuthorizeManyResponse
+	if c.confirms {
+		res, err = confirm(ctx, c, c.client.askMany, req)
+	} else {
+		res, err = unary(ctx, c, c.client.askMany, req)
+	}
+	if errors.Is(err, errNoStands) {
+		return own, nil
+	}
 	for _, r := range res.GetResults() {
 		all = append(all, Authorization{
 			Allowed: r.GetAllowed(), Reasons: r.GetReasons(), Cost: r.GetCreditCost(),

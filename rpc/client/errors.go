@@ -167,6 +167,9 @@ func connectError(r *tenantryv1.BatchGetResult) error {
 	if r.GetFreshness() != nil {
 		details = append(details, r.GetFreshness())
 	}
+	if e.GetKnowledge() != nil {
+		details = append(details, e.GetKnowledge())
+	}
 	for _, m := range details {
 		if d, detailErr := connect.NewErrorDetail(m); detailErr == nil {
 			err.AddDetail(d)

@@ -37,5 +37,6 @@ func (c *Client) listKeys(ctx context.Context,
 	if err := call.begin(ctx); err != nil {
 		return nil, err
 	}
-	return unary(ctx, &call, c.keys.ListKeys, req)
+	res, err := firstAnswer(ctx, &call, c.keys.ListKeys, req)
+	return res, wrapError(err)
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/client/internal/session"
 )
 
-// avoidTime is the time for which calls prefer other nodes to one that did not answer.
+// avoidTime is the time for which calls prefer other nodes to one that had no answer.
 const avoidTime = 5 * time.Second
 
 // nodes sends each call to one of several nodes. It implements [connect.HTTPClient]. Unlike
@@ -107,7 +107,8 @@ func mention(address string) string {
 func (n *nodes) Do(req *http.Request) (res *http.Response, err error) {
 	t := tripOf(req.Context())
 	if !t.planned && n.token != nil {
-		if t.token, err = n.token(req.Context()); err != nil {
+		apart := new(trip).in(req.Context()) // the function may call another client
+		if t.token, err = n.token(apart); err != nil {
 			return nil, fmt.Errorf("get the token: %w", err)
 		}
 	}
@@ -138,6 +139,8 @@ func (n *nodes) order() []*node {
 	return append(order, avoided...)
 }
 
+func (n *nodes) avoid(to *node) { to.avoidUntil.Store(int64(time.Since(n.started) + avoidTime)) }
+
 // send sends a call to one node, and notes whether it answers.
 func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Response, error) {
 	ctx, to, transport := req.Context(), t.to, n.transport
@@ -147,9 +150,8 @@ func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Resp
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	avoid := func() { to.avoidUntil.Store(int64(time.Since(n.started) + avoidTime)) }
 	if to.avoidUntil.Load() != 0 {
-		avoid() // until this call shows whether the node is back
+		n.avoid(to) // until this call shows whether the node is back
 	}
 	out, u := req.WithContext(ctx), *req.URL
 	u.Scheme, u.Host, u.Path = to.url.Scheme, to.url.Host, to.url.Path+u.Path
@@ -166,7 +168,7 @@ func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Resp
 	}
 	if err != nil {
 		if !errors.Is(ctx.Err(), context.Canceled) { // the caller did not give up
-			avoid()
+			n.avoid(to)
 		}
 		return nil, fmt.Errorf("%s: %w", to.url, err)
 	}
@@ -186,7 +188,7 @@ func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Resp
 	// The admin port answers the console's calls. Programs without sessions may rely on that.
 	if t.response = res; t.planned && res.Header.Get(adminHeader) != "" {
 		_ = res.Body.Close()
-		avoid()
+		n.avoid(to)
 		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("wrong port"))
 	}
 	return res, nil

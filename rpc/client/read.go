@@ -1,10 +1,10 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -63,12 +63,19 @@ func (c *call) get(ctx context.Context, req *tenantryv1.GetRequest) (Entry, erro
 	ctx, cancel := c.withDeadline(ctx)
 	defer cancel()
 	if !c.read(ctx, reads) && ctx.Err() != nil {
-		return Entry{}, wrapError(contextError(ctx, c.asked))
+		return Entry{}, wrapError(contextError(ctx, c.asked.readerURL()))
 	}
 	if req.Current && itemIgnoresCurrent(reads[0].Result) {
 		return Entry{}, nil
 	}
-	entry, err := entryOf(reads[0].Result)
+	result := reads[0].Result
+	if isWeakItem(result) {
+		results := []*tenantryv1.BatchGetResult{result}
+		items := []*tenantryv1.BatchGetItem{&reads[0].Item}
+		c.improveItems(ctx, &tenantryv1.BatchGetRequest{Items: items, Current: req.Current}, results)
+		result = results[0]
+	}
+	entry, err := entryOf(result)
 	if err != nil && connect.CodeOf(err) == connect.CodeInvalidArgument {
 		return Entry{}, nil // the error of the unary call names the field of the caller's method
 	}
@@ -141,15 +148,17 @@ func (c *Client) BatchGet(ctx context.Context, tenant string, items ...Item) ([]
 	if res == nil {
 		c.counts.misses.Add(uint64(len(items)))
 		var err error
-		if res, err = unary(ctx, &call, c.cache.BatchGet, c.batchRequest(tenant, items)); err != nil {
-			return nil, err
+		res, err = firstAnswer(ctx, &call, c.cache.BatchGet, c.batchRequest(tenant, items))
+		if err != nil {
+			return nil, wrapError(err)
 		}
+	}
+	nameNode(res)
+	if slices.ContainsFunc(res.GetResults(), isWeakItem) {
+		call.improveItems(ctx, c.batchRequest(tenant, items), res.GetResults())
 	}
 	results := make([]Result, len(res.GetResults()))
 	for i, r := range res.GetResults() {
-		if f := r.GetFreshness(); f != nil {
-			f.Node, f.Epoch = cmp.Or(res.GetNode(), f.Node), cmp.Or(res.GetEpoch(), f.Epoch)
-		}
 		results[i] = Result{Entry{Value: r.GetValue(), Freshness: r.GetFreshness()}, resultError(r)}
 	}
 	return results, nil

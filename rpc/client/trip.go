@@ -13,6 +13,8 @@ import (
 	"unicode"
 
 	"connectrpc.com/connect"
+
+	"github.com/tenantry/tenantry/rpc/client/internal/session"
 )
 
 // adminHeader marks the responses of the admin port. It has the address of the rpc port.
@@ -26,7 +28,8 @@ type trip struct {
 	once      bool // it is not worth a repeat
 	token     string
 	to        *node
-	response  *http.Response // nil without one
+	via       *session.Session // carries it in place of HTTP; may be nil
+	response  *http.Response   // nil without one
 }
 
 type tripKey struct{}
@@ -50,7 +53,6 @@ func (c *shared) supervise(next connect.UnaryFunc) connect.UnaryFunc {
 		defer cancel()
 		t := tripOf(ctx)
 		if !t.planned {
-			t = new(trip)
 			if ctx = t.in(ctx); c.timeout > 0 {
 				ctx, cancel = context.WithTimeoutCause(ctx, c.timeout, errTimeout)
 				defer cancel()
@@ -61,7 +63,11 @@ func (c *shared) supervise(next connect.UnaryFunc) connect.UnaryFunc {
 			ctx, cancel = context.WithCancel(ctx) // for the repeater
 			defer cancel()
 		}
-		res, err := next(ctx, req)
+		send := next
+		if t.via != nil {
+			send = t.askInSession
+		}
+		res, err := send(ctx, req)
 		var answer any
 		if err == nil {
 			answer = res.Any()
@@ -163,7 +169,7 @@ func (t *trip) problem(err error) string {
 		return "does not speak TLS; use an http URL"
 	case isUntrusted:
 		return "is not trusted; check the host name, and the authority in Config.TLS"
-	case t.response == nil && code == connect.CodeUnavailable:
+	case t.response == nil && code == connect.CodeUnavailable && !connect.IsWireError(err):
 		return "does not answer; check that it is the rpc port of a running node"
 	}
 	return ""

@@ -151,8 +151,8 @@ func (s *Shelf) dropEntry(t *tenant, m *tenantryv1.SessionDrop) {
 	}
 }
 
-// Sweep deletes expired copies. It forgets the tenants that have moved, are idle, or have no
-// copies, and returns their names.
+// Sweep deletes expired copies. It forgets the tenants that have moved or are idle, and returns
+// their names. One whose copies were dropped stays, because an outage needs its [Store.Holder].
 func (s *Shelf) Sweep(moved func(tenant string) bool) (released []string) {
 	now := s.store.Now()
 	s.store.mu.Lock()
@@ -163,7 +163,7 @@ func (s *Shelf) Sweep(moved func(tenant string) bool) (released []string) {
 		isIdle := !f.read
 		for _, t := range f.tenants {
 			s.store.removeExpired(t, now, renewalGrace)
-			isIdle = isIdle && (t.table.count == 0 || t.isIdle(now, renewalGrace))
+			isIdle = isIdle && t.isIdle(now, renewalGrace)
 		}
 		f.read = false
 		if isIdle || moved(name) {

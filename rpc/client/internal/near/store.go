@@ -63,6 +63,14 @@ func (s *Store) View(scope uint64, tenant string, now Instant) View {
 	return View{Lease: lease, tenant: t, now: now}
 }
 
+// Holder returns the shelf of a tenant's copies, also after they were dropped, or nil.
+func (s *Store) Holder(scope uint64, tenant string) *Shelf {
+	if t := s.find(name{scope, tenant}); t != nil {
+		return t.shelf
+	}
+	return nil
+}
+
 func (s *Store) hash(n name) uint64 { return maphash.String(s.seed, n.tenant) + n.scope }
 
 // find returns the tenant with a name, or nil.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -198,15 +199,25 @@ func TestSpellingsAreBounded(t *testing.T) {
 }
 
 func TestSweepReleasesIdleTenants(t *testing.T) {
-	s := NewStore(1 << 20)
-	shelf := leased(s, s.Now())
-	shelf.Keep(Key{Tenant: "current"}, result("1"), s.Now())
-	shelf.Keep(Key{Tenant: "expired"}, result("1"), Instant{})
-	for _, want := range []string{"[]", "[expired]", "[]"} {
-		if got := fmt.Sprint(shelf.Sweep(func(string) bool { return false })); got != want {
-			t.Errorf("released %s, want %s", got, want)
+	synctest.Test(t, func(t *testing.T) {
+		s := NewStore(1 << 20)
+		shelf := leased(s, s.Now())
+		brief := result("1")
+		brief.KeepMs = 1000
+		shelf.Keep(Key{Tenant: "expired"}, brief, s.Now())
+		shelf.Keep(Key{Tenant: "current"}, result("1"), s.Now())
+		shelf.Keep(Key{Tenant: "dropped"}, result("1"), s.Now())
+		shelf.Drop(&tenantryv1.SessionDrop{Tenant: "dropped"})
+		time.Sleep(time.Second + 2*renewalGrace)
+		for _, want := range []string{"[]", "[expired]", "[]"} {
+			if got := fmt.Sprint(shelf.Sweep(func(string) bool { return false })); got != want {
+				t.Errorf("released %s, want %s", got, want)
+			}
 		}
-	}
+		if s.Holder(0, "dropped") != shelf || s.Holder(0, "expired") != nil {
+			t.Error("want a holder only for the tenant whose copies would still last")
+		}
+	})
 }
 
 func TestSizeBoundsTheHeap(t *testing.T) {

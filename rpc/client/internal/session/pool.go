@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -13,8 +14,12 @@ import (
 	"github.com/tenantry/tenantry/rpc/client/internal/near"
 )
 
-// maxTries bounds the sessions that one call tries.
-const maxTries = 3
+const (
+	// maxTries bounds the sessions that one call tries.
+	maxTries = 3
+	// proofSkew is more than the time in which all nodes lose their proofs if the database fails.
+	proofSkew = 2 * time.Second
+)
 
 // Pool holds the sessions of one token.
 type Pool struct {
@@ -88,7 +93,8 @@ func (p *Pool) Read(ctx context.Context, req Request) (last *Session, complete b
 }
 
 // Pick returns the best session for a tenant that a call has not tried, or nil. It prefers the
-// primary, then the other owners, then any node, then one that drains.
+// primary, then the other owners, then the node that gave the copies, then any node. One that
+// drains or is cut off from the database comes last.
 func (p *Pool) Pick(ctx context.Context, tenant string, tried []*Session) *Session {
 	if len(tried) >= maxTries {
 		return nil
@@ -96,21 +102,35 @@ func (p *Pool) Pick(ctx context.Context, tenant string, tried []*Session) *Sessi
 	p.awaitStart(ctx)
 	r, hash := p.routes.Load(), xxhash.Sum64String(p.spelling.of(tenant))
 	for _, i := range r.owners(hash) {
-		if s := r.members[i]; s.isWilling() && !slices.Contains(tried, s) {
+		if s := r.members[i]; r.prefers(s) && !slices.Contains(tried, s) {
 			return s
 		}
 	}
-	var draining *Session
+	// In an outage, only the replica that has served a tenant has it.
+	holder := p.config.Store.Holder(p.scope, tenant)
+	var preferred, other *Session
 	for i := range r.all {
 		switch s := r.all[(hash+uint64(i))%uint64(len(r.all))]; {
-		case slices.Contains(tried, s):
-		case s.isWilling():
-			return s
-		case s.live.Load():
-			draining = s
+		case slices.Contains(tried, s), !s.live.Load():
+		case !r.prefers(s):
+			other = s
+		case preferred == nil, s.shelf == holder:
+			preferred = s
 		}
 	}
-	return draining
+	return cmp.Or(preferred, other)
+}
+
+// prefers reports whether a session, which may be nil, should get new reads.
+func (r *routes) prefers(s *Session) bool {
+	if !s.isWilling() {
+		return false
+	}
+	provenLonger := func(other *Session) bool {
+		return other.live.Load() && other.lastProof().Sub(s.lastProof()) > proofSkew
+	}
+	isCutOff := s.Lease().GetUnproven() && slices.ContainsFunc(r.all, provenLonger)
+	return !isCutOff
 }
 
 // isWilling reports whether a session, which may be nil, wants new reads.
@@ -147,7 +167,7 @@ func (p *Pool) hasMoved(tenant string, from *Session) (moved bool) {
 		if r.ring.Members[i].GetName() == from.Lease().Node {
 			return false
 		}
-		moved = moved || r.members[i].isWilling()
+		moved = moved || r.prefers(r.members[i])
 	}
 	return moved
 }

@@ -44,7 +44,8 @@ func (q *queue) add(a *attempt) bool {
 	return true
 }
 
-// take passes up to limit reads to send. It skips the ones whose callers have left.
+// take passes up to limit reads to send. A large question counts as several. It skips the ones
+// whose callers have left.
 func (q *queue) take(limit int, send func(*attempt)) {
 	n := 0
 	for ; n < len(q.ready) && limit > 0; n++ { // leave may add more
@@ -52,7 +53,7 @@ func (q *queue) take(limit int, send func(*attempt)) {
 			q.leave(a.message.Tenant)
 		} else {
 			send(a)
-			limit--
+			limit -= 1 + a.oversize
 		}
 	}
 	q.ready = slices.Delete(q.ready, 0, n)

@@ -63,7 +63,8 @@ type attempt struct {
 	message   tenantryv1.SessionRead
 	sent      near.Instant
 	released  bool // its tenant was released after it was sent
-	result    *tenantryv1.BatchGetResult
+	oversize  int  // of a question, in multiples of maxReadBytes
+	result    *tenantryv1.SessionResult
 	done      chan struct{} // closed when it has a result, or will get none
 	abandoned atomic.Bool   // its caller has left
 }
@@ -80,6 +81,8 @@ type Session struct {
 	wake   chan struct{} // for the sender
 	silent atomic.Int32  // ticks since the last message
 	live   atomic.Bool   // the node answers; changes under mu
+	// proven is the last lease with a proof from the database, or nil.
+	proven atomic.Pointer[near.Lease]
 	// process is the ID of the node, or empty. It is set before the session opens.
 	process string
 
@@ -110,6 +113,15 @@ func newSession(p *Pool, to Address, conn Conn) *Session {
 
 // Lease returns the latest lease, which may have ended.
 func (s *Session) Lease() *near.Lease { return s.shelf.Lease() }
+
+// lastProof returns when the node last had a proof from its database. That is long ago if it had
+// none in this session.
+func (s *Session) lastProof() near.Instant {
+	if l := s.proven.Load(); l != nil {
+		return l.Since
+	}
+	return near.Instant{}
+}
 
 // run returns why the session has ended. It calls opened after the first pong.
 func (s *Session) run(ctx context.Context, opened func()) error {
@@ -239,7 +251,8 @@ func (s *Session) read(ctx context.Context, req Request) (complete bool) {
 		if a := &attempts[i]; a.done != nil {
 			select {
 			case <-a.done:
-				req.Reads[i].Result, complete = a.result, complete && a.result != nil
+				req.Reads[i].Result = a.result.GetResult()
+				complete = complete && req.Reads[i].Result != nil
 			case <-ctx.Done():
 				return false
 			}
@@ -337,6 +350,9 @@ func (s *Session) renew(pong *tenantryv1.SessionPong, opened func()) {
 		if lease.Settings().MinRules() > 0 {
 			s.pool.all.demand.Store(lease)
 		}
+		if !pong.GetUnproven() {
+			s.proven.Store(lease)
+		}
 		s.shelf.Renew(lease)
 		s.live.Store(true)
 	}
@@ -388,7 +404,7 @@ func (s *Session) finish(m *tenantryv1.SessionResult) {
 		f.Node, f.Epoch = s.Lease().Node, s.Lease().Epoch
 	}
 	if m.GetResult().GetError().GetCode() != "canceled" { // by a node that stops
-		a.result = m.GetResult()
+		a.result = m
 	}
 	close(a.done)
 }

@@ -1,0 +1,32 @@
+package session
+
+import (
+	"context"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+)
+
+// Takes reports whether the session can carry the questions of a tenant. Their other names must be
+// valid.
+func (s *Session) Takes(tenant string) bool {
+	return s.Lease().GetTakesQuestions() && new(Read).fits(tenant)
+}
+
+// Ask lets the node decide the question of a read. It returns nil if ctx ends, or if the session
+// ends or stalls.
+func (s *Session) Ask(ctx context.Context, m *tenantryv1.SessionRead) *tenantryv1.SessionResult {
+	a := &attempt{oversize: m.SizeVT() / maxReadBytes, done: make(chan struct{})}
+	a.message.Tenant = m.Tenant
+	a.message.Traceparent = m.Traceparent
+	a.message.Question = m.Question
+	if !s.enqueue(a) {
+		return nil
+	}
+	select {
+	case <-a.done:
+		return a.result
+	case <-ctx.Done():
+		a.abandoned.Store(true)
+		return nil
+	}
+}
