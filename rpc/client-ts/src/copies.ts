@@ -17,7 +17,7 @@ const COPY_BYTES = 104;
 const KEY_BYTES = 48;
 const ALIASES_BYTES = 320;
 
-/** A tenant without copies stays this long after its last read, so that its feed stays too. */
+/** A tenant that never had copies stays this long after its last read, and so does its feed. */
 const LINGER_MS = 60_000;
 /** An expired copy stays this long, because its renewal may be late. */
 const GRACE_MS = 10_000;
@@ -219,7 +219,8 @@ export class TenantCopies implements Keeper, Resident {
       const grace = copy.digest ? GRACE_MS : 0; // an older node renews nothing
       if (copy.expires + grace <= now) this.#take(kind, key);
     }
-    const hasLingered = this.#size === 0 && this.#expires <= now;
+    // One whose copies were dropped stays until it is idle, because an outage needs its session.
+    const hasLingered = this.#longestLife === 0 && this.#expires <= now;
     if (hasLingered || this.#isIdle(now - GRACE_MS)) this.close();
     return size;
   }

@@ -5,7 +5,8 @@ import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
 import { DurationSchema } from "@bufbuild/protobuf/wkt";
 import { Code, ConnectError, type Interceptor } from "@connectrpc/connect";
 import { codeToString } from "@connectrpc/connect/protocol-connect";
-import { type ErrorCode, errorCode, TenantryError, unavailable } from "./errors.js";
+import { type ErrorCode, errorCode, knowsChange, TenantryError, unavailable } from "./errors.js";
+import { KnowledgeSchema } from "./gen/tenantry/v1/cache_pb.js";
 import { FreshnessSchema } from "./gen/tenantry/v1/freshness_pb.js";
 import { toFreshness, toMs, toText } from "./wire.js";
 
@@ -31,11 +32,14 @@ export function diagnose(url: string, cause: unknown): TenantryError {
   const code = errorCode(codeToString(error.code));
   const delay = firstField(error, "google.rpc.RetryInfo");
   const [freshness] = error.findDetails(FreshnessSchema);
-  return new TenantryError(code, advise(url, code, error.rawMessage), {
+  const diagnosed = new TenantryError(code, advise(url, code, error.rawMessage), {
     reason: toText(reason),
     retryAfterMs: delay && toMs(fromBinary(DurationSchema, delay)),
     freshness: freshness && toFreshness(freshness),
   });
+  const [knowledge] = error.findDetails(KnowledgeSchema);
+  if (knowledge) knowsChange.set(diagnosed, knowledge.ofChange);
+  return diagnosed;
 }
 
 /** Adds the address and the next step to a node's message about the token. */

@@ -84,3 +84,6 @@ const nodeFaults = ["unreachable", "busy", "no_keys", "no_owner", "canceled", "o
 export function isNodeFault(error: TenantryError): boolean {
   return nodeFaults.includes(error.reason);
 }
+
+/** Whether the node of an error knows of a change. A node before 0.7.0 does not tell. */
+export const knowsChange = new WeakMap<TenantryError, boolean>();

@@ -6,9 +6,9 @@ import { isNodeFault, type TenantryError, unavailable } from "./errors.js";
 import type { Router } from "./router.js";
 import { type Session, TICK_MS } from "./session.js";
 
-const AVOID_MS = 30_000;
+export const AVOID_MS = 30_000;
 /** Without a session, only time shows a frozen node. This is more than a read of the origin. */
-const ATTEMPT_MS = 2500;
+export const ATTEMPT_MS = 2500;
 
 export interface RequestOptions {
   headers: Record<string, string>;
@@ -19,16 +19,17 @@ export type Send<T> = (endpoint: Endpoint, options: RequestOptions) => Promise<T
 
 /**
  * Sends a request to one address after the other, until a node answers. All requests only read, so
- * a repeat is safe. Each address gets two attempts, because a load balancer has more nodes.
+ * a repeat is safe. Each address gets two attempts, because a load balancer has more nodes. It adds
+ * them to `tried`.
  */
 export async function unary<T>(
   router: Router,
   call: Call,
   tenant: string,
   send: Send<T>,
+  tried: Endpoint[] = [],
 ): Promise<T> {
   const { stats } = router.shared;
-  const tried: Endpoint[] = [];
   const attempts = (endpoint: Endpoint) => tried.filter((e) => e === endpoint).length;
   let failure: TenantryError | undefined;
   for (;;) {
@@ -61,7 +62,7 @@ export async function unary<T>(
 }
 
 /** Returns the addresses for a request, the best first. */
-function candidates(router: Router, session: Session | undefined): Endpoint[] {
+export function candidates(router: Router, session?: Session): Endpoint[] {
   const now = performance.now();
   const { configured, members } = router.shared.cluster;
   const isMember = (s: Session) => members.some((member) => member.name === s.node);

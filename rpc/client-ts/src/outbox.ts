@@ -3,7 +3,7 @@ import type { Call } from "./calls.js";
 import type { Entry } from "./entry.js";
 import type { TenantryError } from "./errors.js";
 import type { BatchGetItem } from "./gen/tenantry/v1/cache_pb.js";
-import type { SessionRead, SessionRequest } from "./gen/tenantry/v1/session_pb.js";
+import type { SessionRead, SessionRequest, SessionResult } from "./gen/tenantry/v1/session_pb.js";
 import type { Keeper } from "./keeper.js";
 import { RULES } from "./rules.js";
 
@@ -34,13 +34,53 @@ export class Read {
   ) {}
 }
 
+/** A decision that travels in a session. */
+export class SessionQuestion {
+  /** The result is undefined if the session gave no answer. */
+  settle!: (result: SessionResult | undefined) => void;
+  readonly result = new Promise<SessionResult | undefined>((resolve) => {
+    this.settle = resolve;
+  });
+
+  constructor(
+    readonly call: Call,
+    readonly tenant: string,
+    readonly question: SessionRead["question"],
+  ) {}
+}
+
+export type Request = Read | SessionQuestion;
+
+const NO_QUESTION = { case: undefined };
+
+/** Returns how many reads a request counts as. Four operations are at most as long as a read. */
+function weightOf(request: Request): number {
+  if (request instanceof Read || request.question.case !== "authorizeMany") return 1;
+  return 1 + request.question.value.operations.length / 4;
+}
+
+function toMessage(id: number, request: Request): SessionRead {
+  const read = request instanceof Read ? request : undefined;
+  const keep = read?.copies?.closed === false;
+  return {
+    $typeName: "tenantry.v1.SessionRead",
+    id: BigInt(id),
+    tenant: request.tenant,
+    item: read?.item,
+    keep,
+    allInputs: keep && read.forDecision && read.copies.hasRoom,
+    traceparent: request.call.traceparent,
+    question: request instanceof Read ? NO_QUESTION : request.question,
+  };
+}
+
 /** The reads and releases of a session, from their start until the node has handled them. */
 export class Outbox {
   #lastId = 0;
-  readonly #waiting: Read[] = [];
-  readonly #open = new Map<number, Read>();
+  readonly #waiting: Request[] = [];
+  readonly #open = new Map<number, Request>();
   /** For each busy tenant, the number of its reads, and the ones beyond its share. */
-  readonly #shares = new Map<string, { count: number; parked: Read[] }>();
+  readonly #shares = new Map<string, { count: number; parked: Request[] }>();
   readonly #releases: string[] = [];
   /** For each released tenant, the ID of the last read before the release. */
   readonly #released = new Map<string, number>();
@@ -53,7 +93,7 @@ export class Outbox {
     return Math.min(MAX_PER_REQUEST, MAX_OPEN_READS - this.#open.size);
   }
 
-  add(read: Read): void {
+  add(read: Request): void {
     const share = this.#shares.get(read.tenant) ?? { count: 0, parked: [] };
     this.#shares.set(read.tenant, share);
     (++share.count > MAX_PER_TENANT ? share.parked : this.#waiting).push(read);
@@ -80,24 +120,15 @@ export class Outbox {
     const now = performance.now();
     const release = this.#releases.splice(0, MAX_PER_REQUEST);
     const reads: SessionRead[] = [];
-    for (const read of this.#waiting.splice(0, this.#releases.length > 0 ? 0 : this.#room)) {
+    for (const read of this.#waiting.splice(0, this.#releases.length > 0 ? 0 : this.#fitting())) {
       if (now > read.call.deadline) {
         read.settle(undefined);
         this.#leave(read);
         continue;
       }
-      read.sent = now;
+      if (read instanceof Read) read.sent = now;
       this.#open.set(++this.#lastId, read);
-      const keep = read.copies?.closed === false;
-      reads.push({
-        $typeName: "tenantry.v1.SessionRead",
-        id: BigInt(this.#lastId),
-        tenant: read.tenant,
-        item: read.item,
-        keep,
-        allInputs: keep && read.forDecision && read.copies.hasRoom,
-        traceparent: read.call.traceparent,
-      });
+      reads.push(toMessage(this.#lastId, read));
     }
     return {
       $typeName: "tenantry.v1.SessionRequest",
@@ -110,12 +141,12 @@ export class Outbox {
   }
 
   /** Returns a read that waits for its result. */
-  peek(id: number): Read | undefined {
+  peek(id: number): Request | undefined {
     return this.#open.get(id);
   }
 
   /** Removes and returns the read of a result. */
-  take(id: number): Read | undefined {
+  take(id: number): Request | undefined {
     const read = this.#open.get(id);
     this.#open.delete(id);
     if (read) this.#leave(read);
@@ -135,8 +166,20 @@ export class Outbox {
     }
   }
 
+  /** Returns how many of the waiting reads fit into the next request. */
+  #fitting(): number {
+    let count = 0;
+    let room = this.#room;
+    for (const request of this.#waiting) {
+      if (room <= 0) break;
+      room -= weightOf(request);
+      count++;
+    }
+    return count;
+  }
+
   /** Gives the place of a read to the next one of its tenant. */
-  #leave({ tenant }: Read): void {
+  #leave({ tenant }: Request): void {
     const share = this.#shares.get(tenant);
     const next = share?.parked.shift();
     if (next) this.#waiting.push(next);

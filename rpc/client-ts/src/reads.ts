@@ -7,6 +7,7 @@ import type { Entry } from "./entry.js";
 import { isNodeFault, TenantryError } from "./errors.js";
 import type { BatchGetItem } from "./gen/tenantry/v1/cache_pb.js";
 import { type Outcome, Read } from "./outbox.js";
+import { Trip } from "./retry.js";
 import type { Router } from "./router.js";
 import {
   decideAll,
@@ -32,9 +33,7 @@ export type Mode = "plain" | "near" | "input" | "bounded";
 
 /** Reads an entry. It returns undefined if no session answers, or not the `only` one. */
 export async function readInSession(
-  router: Router,
-  call: Call,
-  tenant: string,
+  { router, call, tenant, tried }: Trip,
   item: BatchGetItem,
   mode: Mode,
   only?: Session,
@@ -50,7 +49,10 @@ export async function readInSession(
       ? share(router, copies, read)
       : send(router, session, read));
     if (outcome instanceof TenantryError && isNodeFault(outcome)) break;
-    if (outcome) return outcome;
+    if (outcome) {
+      tried.push(session.endpoint);
+      return outcome;
+    }
     router.shared.stats.failovers++;
   }
   return undefined;
@@ -98,6 +100,7 @@ export async function decideFromReads(
   if (!session || !terms) return undefined;
   router.copiesAt(session, q.tenant); // a tenant that moves needs all its inputs again
   const freshness: Freshness = { state: "fresh", source: "memory", ageMs: 0, node: session.node };
+  const trip = new Trip(router, call, q.tenant);
   const fetched = new Map<string, Entry>();
   const copyOf = (kind: string, key: string, now: number) => {
     const copies = router.tenants.get(q.tenant);
@@ -110,7 +113,7 @@ export async function decideFromReads(
     const copy = known.get(kind, key) ?? fetched.get(`${kind}/${key}`);
     if (copy) return copy;
     if (kind === "credit-balance" && skipsBalance(q, known)) return undefined;
-    const entry = await readInSession(router, call, q.tenant, toItem(kind, key), "input", session);
+    const entry = await readInSession(trip, toItem(kind, key), "input", session);
     if (entry instanceof TenantryError || entry?.freshness.state !== "fresh") return undefined;
     if (entry.freshness.source === "origin") freshness.source = "origin";
     fetched.set(`${kind}/${key}`, entry);

@@ -2,7 +2,7 @@ import { setMaxListeners } from "node:events";
 import { performance } from "node:perf_hooks";
 import type { Backend, Key, OnDemandKind, PassOptions } from "./backend.js";
 import { type Call, Calls } from "./calls.js";
-import { Unconfirmed } from "./confirm.js";
+import { hasYes, Unconfirmed } from "./confirm.js";
 import { askCurrent, isCurrent } from "./current.js";
 import type { Entry } from "./entry.js";
 import { TenantryError } from "./errors.js";
@@ -10,9 +10,18 @@ import { type Send, unary } from "./failover.js";
 import { checkKey, checkName, covers } from "./names.js";
 import { decideFromReads, readInSession } from "./reads.js";
 import * as requests from "./requests.js";
+import { decideAtNodes, improveReads, Trip } from "./retry.js";
 import { Router } from "./router.js";
 import { Routers } from "./routers.js";
-import { allows, decide, decideAll, type Inputs, type Question, type Terms } from "./rules.js";
+import {
+  allows,
+  decide,
+  decideAll,
+  type Inputs,
+  type Question,
+  RULES,
+  type Terms,
+} from "./rules.js";
 import type { Settings } from "./settings.js";
 import type {
   AgeOptions,
@@ -50,20 +59,6 @@ function isFinal(allowed: boolean, terms: Terms): boolean {
 function orThrow<T>(result: T | TenantryError): T {
   if (result instanceof TenantryError) throw result;
   return result;
-}
-
-/** Works like {@link askCurrent} for a single answer. */
-async function askOne<T extends Entry | Decision>(
-  options: AgeOptions | undefined,
-  ask: (options: AgeOptions | undefined) => Promise<T | TenantryError>,
-): Promise<T> {
-  const [result] = await askCurrent(options, async (bounds) => [await ask(bounds)]);
-  return orThrow(result) as T;
-}
-
-function askNode<T>(router: Router, call: Call, q: Question, send: Send<T>): Promise<T> {
-  q.atNode = true;
-  return unary(router, call, q.tenant, send);
 }
 
 /** Answers from a cluster by the fastest way that works: a copy, a session, or a unary call. */
@@ -109,19 +104,13 @@ export class Remote implements Backend {
     for (const operation of operations) checkKey("operations", operation);
     checkName("tenant", q.tenant);
     checkKey("userId", q.user);
-    return this.#calls.run(options, async (call) => {
-      const router = await this.#routers.current();
-      const inputs = nearInputs(router, q, options);
-      const near = inputs && decideAll(q, operations, inputs);
-      this.#stats[near ? "localDecisions" : "remoteDecisions"] += operations.length;
-      if (near) return near;
-      const own = await this.#decideFromReads(router, call, q, operations, options);
-      if (own) return own.decisions;
-      const results = await askCurrent(options, (bounds) =>
-        askNode(router, call, q, requests.askMany(q, operations, bounds)),
-      );
-      return results.map(orThrow);
-    });
+    return this.#calls
+      .run(options, (call) => this.#decideMany(call, q, operations, options))
+      .then((first) => {
+        if (!(first instanceof Unconfirmed)) return first;
+        const ask = requests.askMany(q, operations, undefined, RULES);
+        return first.confirm(this.#calls, q, ask, options);
+      });
   }
 
   terms(tenant: string, options?: CallOptions): Promise<Terms | undefined> {
@@ -138,7 +127,9 @@ export class Remote implements Backend {
     return this.#calls.run(options, (call) =>
       askCurrent(options, async (bounds) => {
         const items = keys.map(({ kind, key }) => toItem(kind, key, bounds));
-        return unary(await this.#routers.current(), call, tenant, requests.readMany(tenant, items));
+        const trip = new Trip(await this.#routers.current(), call, tenant);
+        trip.byHttp = true;
+        return improveReads(trip, items, await trip.first(requests.readMany(tenant, items)));
       }),
     );
   }
@@ -177,11 +168,15 @@ export class Remote implements Backend {
     checkName("tenant", tenant);
     const mode = this.#keeps(tenant) ? (isBounded(options) ? "bounded" : "near") : "plain";
     this.#stats.misses++;
-    return askOne<Entry>(options, async (bounds) => {
+    const [result] = await askCurrent(options, async (bounds) => {
       const item = toItem(kind, key, bounds);
-      const entry = await readInSession(router, call, tenant, item, mode);
-      return entry ?? unary(router, call, tenant, requests.readOne(tenant, item));
+      const trip = new Trip(router, call, tenant);
+      const inSession = await readInSession(trip, item, mode);
+      trip.byHttp = !inSession;
+      const first = inSession ?? (await trip.first(requests.readOne(tenant, item)));
+      return improveReads(trip, [item], [first]);
     });
+    return orThrow(result) as Entry;
   }
 
   /** Checks a question as far as copies need it, and returns the router for the caller's token. */
@@ -217,7 +212,7 @@ export class Remote implements Backend {
     }
     this.#stats.remoteDecisions++;
     const timeoutMs = options?.timeoutMs ?? this.settings.timeoutMs;
-    return new Unconfirmed(decision, router, call?.deadline ?? performance.now() + timeoutMs);
+    return new Unconfirmed([decision], router, call?.deadline ?? performance.now() + timeoutMs);
   }
 
   async #decide(pending: Pending, call: Call, q: Question, options?: AgeOptions) {
@@ -233,20 +228,61 @@ export class Remote implements Backend {
     if (own) {
       const decision = own.decisions[0] as Decision;
       if (isFinal(decision.allowed, own.terms)) return decision;
-      return new Unconfirmed(decision, router, call.deadline);
+      return new Unconfirmed([decision], router, call.deadline);
     }
     const minRules = () => router.shared.cluster.minRules;
-    return askOne(options, (bounds) => askNode(router, call, q, requests.ask(q, bounds, minRules)));
+    const [decision] = await this.#askNodes(router, call, q, options, (bounds) =>
+      requests.asBatch(requests.ask(q, bounds, minRules)),
+    );
+    return decision as Decision;
+  }
+
+  async #decideMany(call: Call, q: Question, operations: string[], options?: AgeOptions) {
+    const router = await this.#routers.current();
+    const inputs = nearInputs(router, q, options);
+    const near = inputs && decideAll(q, operations, inputs);
+    const isLocal = near && isFinal(hasYes(near), inputs.terms);
+    this.#stats[isLocal ? "localDecisions" : "remoteDecisions"] += operations.length;
+    const own = near
+      ? { decisions: near, terms: inputs.terms }
+      : await this.#decideFromReads(router, call, q, operations, options);
+    if (!own) {
+      const askMany = (bounds?: AgeOptions) => requests.askMany(q, operations, bounds);
+      return this.#askNodes(router, call, q, options, askMany);
+    }
+    if (isFinal(hasYes(own.decisions), own.terms)) return own.decisions;
+    return new Unconfirmed(own.decisions, router, call.deadline);
+  }
+
+  /** Lets a node decide. If this process has tried, the question follows its reads. */
+  async #askNodes(
+    router: Router,
+    call: Call,
+    q: Question,
+    options: AgeOptions | undefined,
+    ask: (bounds: AgeOptions | undefined) => requests.Ask<Decision[]>,
+  ): Promise<Decision[]> {
+    q.atNode = true;
+    const inSession = this.#usesCopies(q, options);
+    const results = await askCurrent(options, (bounds) =>
+      decideAtNodes(new Trip(router, call, q.tenant), ask(bounds), inSession),
+    );
+    return results.map(orThrow);
   }
 
   /** Runs after the call that found the no, so that its end cannot turn the no into an error. */
   #confirm(first: Decision | Unconfirmed, q: Question, options?: AgeOptions) {
-    return first instanceof Unconfirmed ? first.confirm(this.#calls, q, options) : first;
+    if (!(first instanceof Unconfirmed)) return first;
+    const ask = requests.asBatch(requests.ask(q, undefined, () => RULES));
+    return first.confirm(this.#calls, q, ask, options).then(([final]) => final as Decision);
   }
 
   #decideFromReads(router: Router, call: Call, q: Question, operations: string[], o?: AgeOptions) {
-    if (isBounded(o) || !this.#keeps(q.tenant)) return undefined;
-    return decideFromReads(router, call, q, operations);
+    return this.#usesCopies(q, o) ? decideFromReads(router, call, q, operations) : undefined;
+  }
+
+  #usesCopies(q: Question, options: AgeOptions | undefined): boolean {
+    return !isBounded(options) && this.#keeps(q.tenant);
   }
 
   #unary<T>(tenant: string, options: CallOptions | undefined, send: Send<T>): Promise<T> {

@@ -7,9 +7,10 @@ import { advise, diagnose } from "./diagnosis.js";
 import { MAX_RESPONSE_BYTES } from "./endpoint.js";
 import type { Entry } from "./entry.js";
 import { type ErrorCode, isNodeFault, TenantryError, unavailable } from "./errors.js";
-import type { Send } from "./failover.js";
+import type { RequestOptions, Send } from "./failover.js";
 import type { BatchGetItem } from "./gen/tenantry/v1/cache_pb.js";
 import { checkKey } from "./names.js";
+import type { Judge } from "./question.js";
 import { checksRoles, notConfigured, type Question, tooFewCredits } from "./rules.js";
 import type { AgeOptions, Decision, Freshness, Reason, ReasonCode } from "./types.js";
 import { maxAge, toEntry, toFreshness } from "./wire.js";
@@ -30,6 +31,9 @@ export function readOne(tenant: string, item: BatchGetItem): Send<Entry | Tenant
   };
 }
 
+/** One attempt of a question. */
+export type Ask<T> = (judge: Judge, options: RequestOptions) => Promise<T>;
+
 const aboutCredits = ["operation_not_configured", "balance_unknown", "credits_insufficient"];
 
 function oldNode(url: string): TenantryError {
@@ -42,7 +46,7 @@ export function ask(
   q: Question,
   bounds: AgeOptions | undefined,
   minRules: () => number,
-): Send<Decision> {
+): Ask<Decision> {
   // Version 1 of the rules ignores what it does not know, and does not name itself.
   const checkRules = (url: string, rules: number) => {
     const hasQuantity = q.quantity && q.type !== "permit";
@@ -90,11 +94,13 @@ export function ask(
   };
 }
 
+/** Is {@link ask} for a batch. Nodes before 0.7.0 name no rules. */
 export function askMany(
   q: Question,
   operations: string[],
   bounds: AgeOptions | undefined,
-): Send<Decision[]> {
+  minRules = 0,
+): Ask<Decision[]> {
   const request = {
     tenant: q.tenant,
     operations,
@@ -108,10 +114,16 @@ export function askMany(
     const m = await decisions.authorizeMany(request, options).catch((cause) => {
       throw ConnectError.from(cause).code === Code.Unimplemented ? oldNode(url) : cause;
     });
+    if (m.rules < minRules) throw oldNode(url);
     if (m.results.length !== operations.length) throw new ConnectError("wrong number of results");
     const freshness = toFreshness(m.freshness);
     return m.results.map((r) => toDecision(r.allowed, r.reasons.map(toReason), freshness, r));
   };
+}
+
+/** Returns the question of one operation in the form of a batch. */
+export function asBatch(ask: Ask<Decision>): Ask<Decision[]> {
+  return async (judge, options) => [await ask(judge, options)];
 }
 
 function toDecision(

@@ -6,6 +6,7 @@ import { TenantCopies } from "./copies.js";
 import { describe, explainSession, isOutage } from "./diagnosis.js";
 import type { Endpoint } from "./endpoint.js";
 import type { SessionPong } from "./gen/tenantry/v1/session_pb.js";
+import type { RetryBudget } from "./retrybudget.js";
 import { Session, type SessionListener } from "./session.js";
 import type { Stats } from "./types.js";
 import type { Warnings } from "./warnings.js";
@@ -15,6 +16,8 @@ const MAX_REDIAL_MS = 5000;
 // A call waits this many ticks for a new session, before it takes a slower way.
 const MEMBER_PATIENCE = 2;
 const CONFIGURED_PATIENCE = 4;
+/** More than the time in which all nodes lose their proofs if the database fails. */
+const PROOF_SKEW_MS = 2000;
 
 /** The parts of a client that all its tokens share. */
 export interface Shared {
@@ -22,6 +25,7 @@ export interface Shared {
   budget: Budget;
   warnings: Warnings;
   stats: Stats;
+  retries: RetryBudget;
 }
 
 /** The latest session to an address. */
@@ -54,6 +58,12 @@ export class Router implements SessionListener {
 
   get sessions(): Session[] {
     return [...this.#links.values()].map((link) => link.session).filter((s) => s.answers);
+  }
+
+  /** Returns the session at an address, if its node answers. */
+  sessionAt(endpoint: Endpoint): Session | undefined {
+    const session = this.#links.get(endpoint)?.session;
+    return session?.answers ? session : undefined;
   }
 
   /** Returns the session for a tenant, or undefined if the call must be unary. */
@@ -160,7 +170,17 @@ export class Router implements SessionListener {
     }
   }
 
-  /** Prefers the owners in order, then the configured addresses, then any member. */
+  /** Reports whether a link should get new reads: its node neither drains nor is cut off. */
+  #prefers({ session }: Link): boolean {
+    if (session.state !== "ready") return false;
+    const provenLonger = (other: Session) => other.provenAt > session.provenAt + PROOF_SKEW_MS;
+    return !session.unproven || !this.sessions.some(provenLonger);
+  }
+
+  /**
+   * Prefers the owners in order, then the node that gave the copies, then the configured addresses,
+   * then any member.
+   */
   #choose(tenant: string, patient: boolean): Session | "wait" | undefined {
     if (!this.enabled) return undefined;
     const { cluster } = this.shared;
@@ -168,16 +188,19 @@ export class Router implements SessionListener {
     const owners = cluster.owners(tenant);
     for (const owner of owners) {
       const link = this.#dialMember(owner);
-      if (link && isReady(link)) return link.session;
+      if (link && this.#prefers(link)) return link.session;
       if (link && patient && isPromising(link, MEMBER_PATIENCE)) return "wait";
     }
     const links = cluster.configured.map((endpoint) => this.#dial(endpoint));
     const isOwner = (link: Link) => owners.some((owner) => owner.name === link.session.node);
-    let link = links.find((l) => isReady(l) && isOwner(l)) ?? links.find(isReady);
+    // In an outage, only the replica that has served a tenant has it.
+    const isHolder = (link: Link) => link.session === this.tenants.get(tenant)?.session;
+    const preferred = links.filter((l) => this.#prefers(l));
+    let link = preferred.find(isOwner) ?? preferred.find(isHolder) ?? preferred[0];
     if (link) return link.session;
 
     links.push(...cluster.members.flatMap((member) => this.#dialMember(member) ?? []));
-    link = links.find(isReady) ?? links.find((l) => l.session.answers);
+    link = links.find((l) => this.#prefers(l)) ?? links.find((l) => l.session.answers);
     if (link) return link.session;
     if (patient && links.some((l) => isPromising(l, CONFIGURED_PATIENCE))) return "wait";
     // If all nodes are slow, a storm of unary calls would make them slower.
@@ -240,10 +263,6 @@ export class Router implements SessionListener {
       if (best instanceof Session && owners.includes(best.node)) copies.close();
     }
   }
-}
-
-function isReady(link: Link): boolean {
-  return link.session.state === "ready";
 }
 
 function isPromising({ session, failures }: Link, ticks: number): boolean {

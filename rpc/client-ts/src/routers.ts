@@ -3,6 +3,7 @@ import { newStats } from "./backend.js";
 import { Budget } from "./budget.js";
 import { Cluster } from "./cluster.js";
 import { closed, unavailable } from "./errors.js";
+import { RetryBudget } from "./retrybudget.js";
 import { Router, type Shared } from "./router.js";
 import { TICK_MS } from "./session.js";
 import type { Settings } from "./settings.js";
@@ -29,7 +30,7 @@ export class Routers {
       for (const router of this.#byToken.values()) router.ringChanged();
     });
     const budget = new Budget(settings.nearBytes, stats, settings.logger);
-    this.shared = { stats, warnings, cluster, budget };
+    this.shared = { stats, warnings, cluster, budget, retries: new RetryBudget() };
   }
 
   /** Returns the router for the caller's token. */

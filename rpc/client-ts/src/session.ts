@@ -14,7 +14,7 @@ import {
 import { processOf } from "./identity.js";
 import type { Keeper } from "./keeper.js";
 import { Lease } from "./lease.js";
-import { Outbox, type Read } from "./outbox.js";
+import { Outbox, Read, type Request } from "./outbox.js";
 import type { Terms } from "./rules.js";
 import { toEntry, toExtra, toOffer, toTerms } from "./wire.js";
 
@@ -49,6 +49,11 @@ export class Session {
   /** The name of the node. It is empty until the first pong. */
   node = "";
   state: "opening" | "ready" | "draining" | "silent" | "closed" = "opening";
+  takesQuestions = false;
+  /** The node follows a database, and has no proof from it. */
+  unproven = false;
+  /** The time of the last pong with such a proof. */
+  provenAt = Number.NEGATIVE_INFINITY;
   /** The reason for the state "closed". */
   cause: unknown;
   /** The ticks for which the node has owed a pong and sent nothing. */
@@ -83,7 +88,7 @@ export class Session {
     return this.state === "ready" || this.state === "draining";
   }
 
-  send(read: Read): void {
+  send(read: Request): void {
     if (this.state === "closed") read.settle(undefined);
     else this.#outbox.add(read);
     this.#flush();
@@ -186,7 +191,10 @@ export class Session {
   #result(m: SessionResult): void {
     const id = Number(m.id);
     const read = this.#outbox.take(id);
-    if (!read) return;
+    if (!(read instanceof Read)) {
+      read?.settle(m);
+      return;
+    }
     const entry = toEntry(m.result, this.node);
     read.settle(entry);
     if (entry instanceof TenantryError) return;
@@ -209,7 +217,8 @@ export class Session {
 
   #inputs(m: SessionInputs): void {
     const id = Number(m.readId);
-    this.#register(id, m.tenant, this.#outbox.peek(id)?.copies);
+    const read = this.#outbox.peek(id);
+    if (read instanceof Read) this.#register(id, m.tenant, read.copies);
     const extras = m.copies.map((copy) => toExtra(copy, this.node, this.lease.renewed));
     for (const copies of this.#tenants.get(m.tenant) ?? []) copies.add(extras);
   }
@@ -240,6 +249,9 @@ export class Session {
     }
     this.node = pong.node;
     this.terms = toTerms(pong);
+    this.takesQuestions = pong.takesQuestions;
+    this.unproven = pong.unproven;
+    if (!pong.unproven) this.provenAt = this.lease.renewed;
     this.#enter(pong.draining ? "draining" : "ready");
     this.listener.ponged(this, pong);
   }

@@ -256,7 +256,7 @@ export interface Stats {
   remoteDecisions: number;
   sessionReads: number;
   unaryCalls: number;
-  /** Attempts that got no answer from their node. */
+  /** Attempts that got no answer from their node, or no good one. */
   failovers: number;
   /** Copies that a node deleted or replaced. */
   drops: number;

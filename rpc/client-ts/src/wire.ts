@@ -3,7 +3,7 @@
 import { type Duration, durationFromMs } from "@bufbuild/protobuf/wkt";
 import { isCurrent } from "./current.js";
 import type { Entry } from "./entry.js";
-import { errorCode, invalid, TenantryError } from "./errors.js";
+import { errorCode, invalid, knowsChange, TenantryError } from "./errors.js";
 import type { BatchGetItem, BatchGetResult } from "./gen/tenantry/v1/cache_pb.js";
 import {
   Freshness_Source,
@@ -58,8 +58,18 @@ export function toEntry(m: BatchGetResult | undefined, node: string): Entry | Te
     const json = m.error ? undefined : toText(m.value);
     return { json, freshness: toFreshness(m.freshness, node) };
   }
+  return toError(m, node);
+}
+
+export function toError(m: BatchGetResult | undefined, node: string): TenantryError {
   const { code = "", message = `${node} sent no result`, reason, retryDelay } = m?.error ?? {};
-  return new TenantryError(errorCode(code), message, { reason, retryAfterMs: toMs(retryDelay) });
+  const error = new TenantryError(errorCode(code), message, {
+    reason,
+    retryAfterMs: toMs(retryDelay),
+    freshness: m?.freshness && toFreshness(m.freshness, node),
+  });
+  if (m?.error?.knowledge) knowsChange.set(error, m.error.knowledge.ofChange);
+  return error;
 }
 
 export function toOffer(m: SessionResult, entry: Entry, since: number): Offer {

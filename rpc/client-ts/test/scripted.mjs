@@ -3,6 +3,7 @@ import { PassThrough } from "node:stream";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { CacheService } from "../dist/gen/tenantry/v1/cache_pb.js";
 import { ClusterService } from "../dist/gen/tenantry/v1/cluster_pb.js";
+import { DecisionService } from "../dist/gen/tenantry/v1/decision_pb.js";
 import { EntitlementService } from "../dist/gen/tenantry/v1/entitlement_pb.js";
 import { SessionService } from "../dist/gen/tenantry/v1/session_pb.js";
 import { listen } from "./servers.mjs";
@@ -33,7 +34,10 @@ export async function scriptedNode(t, tls) {
     tokens: [],
     connections: 0,
     events: undefined,
+    respond: ({ item }) => fresh(documents[item.kind] ?? item.key),
     authorize: undefined,
+    authorizeMany: undefined,
+    batchGet: undefined,
     watch: undefined,
     ring: undefined,
     /** Another node that gets the new requests to this address. */
@@ -48,8 +52,8 @@ export async function scriptedNode(t, tls) {
       node.renewals = renewals;
       node.released.push(...release);
       if (ping && node.pong) node.send("pong", { ping, ...node.pong }, events);
-      for (const { id, item } of node.held ? [] : reads) {
-        node.send("result", fresh(documents[item.kind] ?? item.key, { id }), events);
+      for (const read of node.held ? [] : reads) {
+        node.send("result", { id: read.id, ...node.respond(read) }, events);
       }
       node.held?.push(...reads);
       if (ping) await node.afterPing?.();
@@ -71,7 +75,8 @@ export async function scriptedNode(t, tls) {
   const routes = (router) =>
     router
       .service(SessionService, { session })
-      .service(CacheService, { watch: () => node.watch() })
+      .service(CacheService, { watch: () => node.watch(), batchGet: (m) => node.batchGet(m) })
+      .service(DecisionService, { authorizeMany: (request) => node.authorizeMany(request) })
       .service(ClusterService, { getRing: () => ({ ring: node.ring }) })
       .service(EntitlementService, { authorize: (request) => node.authorize(request) });
   // Unary calls reach it only with TLS, because they use HTTP/1.1 otherwise.

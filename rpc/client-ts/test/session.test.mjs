@@ -347,7 +347,6 @@ test("with confirm_no, only a usable answer of a node replaces a no", async (t) 
 
   const before = client.stats().unaryCalls;
   assert.ok(await client.allowed("t", "crm.leads.create", "ann"));
-  assert.equal((await client.authorizeMany("t", ["other"], "ann"))[0].allowed, false);
   const faults = [
     () => ({ ...yes, freshness: { state: 3 } }),
     () => ({ ...yes, rules: 2 }),

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file tenantry/v1/cache.proto.
  */
 export const file_tenantry_v1_cache: GenFile = /*@__PURE__*/
-  fileDesc("Chd0ZW5hbnRyeS92MS9jYWNoZS5wcm90bxILdGVuYW50cnkudjEiiAEKD0JhdGNoR2V0UmVxdWVzdBIOCgZ0ZW5hbnQYASABKAkSKAoFaXRlbXMYAiADKAsyGS50ZW5hbnRyeS52MS5CYXRjaEdldEl0ZW0SKgoHbWF4X2FnZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIPCgdjdXJyZW50GA0gASgIIooBCgxCYXRjaEdldEl0ZW0SDAoEa2luZBgBIAEoCRILCgNrZXkYAiABKAkSKgoHbWF4X2FnZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhITCgttaW5fdmVyc2lvbhgLIAEoBBINCgVhZnRlchgMIAEoDBIPCgdjdXJyZW50GA0gASgIIl0KEEJhdGNoR2V0UmVzcG9uc2USLAoHcmVzdWx0cxgBIAMoCzIbLnRlbmFudHJ5LnYxLkJhdGNoR2V0UmVzdWx0EgwKBG5vZGUYAiABKAkSDQoFZXBvY2gYAyABKAYidQoOQmF0Y2hHZXRSZXN1bHQSDQoFdmFsdWUYASABKAwSKQoJZnJlc2huZXNzGAIgASgLMhYudGVuYW50cnkudjEuRnJlc2huZXNzEikKBWVycm9yGAMgASgLMhoudGVuYW50cnkudjEuQmF0Y2hHZXRFcnJvciJuCg1CYXRjaEdldEVycm9yEgwKBGNvZGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIuCgtyZXRyeV9kZWxheRgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZyZWFzb24YBCABKAkifgoMV2F0Y2hSZXF1ZXN0Eg4KBnRlbmFudBgBIAEoCRINCgVraW5kcxgCIAMoCRIQCghwb3NpdGlvbhgDIAEoDBIRCglrZXlzX29ubHkYBCABKAgSEQoJZXZpY3Rpb25zGAUgASgIEhcKD2RlZmluaXRpb25faGFzaBgGIAEoBiL9BQoNV2F0Y2hSZXNwb25zZRIQCghwb3NpdGlvbhgBIAEoDBIzCgZjaGFuZ2UYAiABKAsyIS50ZW5hbnRyeS52MS5XYXRjaFJlc3BvbnNlLkNoYW5nZUgAEjEKBXJlc2V0GAMgASgLMiAudGVuYW50cnkudjEuV2F0Y2hSZXNwb25zZS5SZXNldEgAEjEKBXByb29mGAQgASgLMiAudGVuYW50cnkudjEuV2F0Y2hSZXNwb25zZS5Qcm9vZkgAEgwKBG5vZGUYBSABKAkaoAIKBkNoYW5nZRIMCgRraW5kGAEgASgJEgsKA2tleRgCIAEoCRI4CgZlZmZlY3QYAyABKA4yKC50ZW5hbnRyeS52MS5XYXRjaFJlc3BvbnNlLkNoYW5nZS5FZmZlY3QSDQoFdmFsdWUYBCABKAwSKQoJZnJlc2huZXNzGAUgASgLMhYudGVuYW50cnkudjEuRnJlc2huZXNzIoYBCgZFZmZlY3QSFgoSRUZGRUNUX1VOU1BFQ0lGSUVEEAASDgoKRUZGRUNUX1NFVBABEhYKEkVGRkVDVF9JTlZBTElEQVRFRBACEhIKDkVGRkVDVF9SRU1PVkVEEAMSFAoQRUZGRUNUX0NPTkZJUk1FRBAEEhIKDkVGRkVDVF9FVklDVEVEEAUaqAEKBVJlc2V0EjUKBWNhdXNlGAEgASgOMiYudGVuYW50cnkudjEuV2F0Y2hSZXNwb25zZS5SZXNldC5DYXVzZSJoCgVDYXVzZRIVChFDQVVTRV9VTlNQRUNJRklFRBAAEhIKDkNBVVNFX1BPU0lUSU9OEAESDwoLQ0FVU0VfRE9VQlQQAhISCg5DQVVTRV9PVkVSRkxPVxADEg8KC0NBVVNFX01PVkVEEAQaWwoFUHJvb2YSJgoDYWdlGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEioKB2VsYXBzZWQYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb25CBgoEd2hhdDKjAQoMQ2FjaGVTZXJ2aWNlEkwKCEJhdGNoR2V0EhwudGVuYW50cnkudjEuQmF0Y2hHZXRSZXF1ZXN0Gh0udGVuYW50cnkudjEuQmF0Y2hHZXRSZXNwb25zZSIDkAIBEkUKBVdhdGNoEhkudGVuYW50cnkudjEuV2F0Y2hSZXF1ZXN0GhoudGVuYW50cnkudjEuV2F0Y2hSZXNwb25zZSIDkAIBMAFCP1o9Z2l0aHViLmNvbS90ZW5hbnRyeS90ZW5hbnRyeS9wcm90by9nZW4vdGVuYW50cnkvdjE7dGVuYW50cnl2MWIGcHJvdG8z", [file_google_protobuf_duration, file_tenantry_v1_freshness]);
+  fileDesc("Chd0ZW5hbnRyeS92MS9jYWNoZS5wcm90bxILdGVuYW50cnkudjEiiAEKD0JhdGNoR2V0UmVxdWVzdBIOCgZ0ZW5hbnQYASABKAkSKAoFaXRlbXMYAiADKAsyGS50ZW5hbnRyeS52MS5CYXRjaEdldEl0ZW0SKgoHbWF4X2FnZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIPCgdjdXJyZW50GA0gASgIIooBCgxCYXRjaEdldEl0ZW0SDAoEa2luZBgBIAEoCRILCgNrZXkYAiABKAkSKgoHbWF4X2FnZRgKIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhITCgttaW5fdmVyc2lvbhgLIAEoBBINCgVhZnRlchgMIAEoDBIPCgdjdXJyZW50GA0gASgIIl0KEEJhdGNoR2V0UmVzcG9uc2USLAoHcmVzdWx0cxgBIAMoCzIbLnRlbmFudHJ5LnYxLkJhdGNoR2V0UmVzdWx0EgwKBG5vZGUYAiABKAkSDQoFZXBvY2gYAyABKAYidQoOQmF0Y2hHZXRSZXN1bHQSDQoFdmFsdWUYASABKAwSKQoJZnJlc2huZXNzGAIgASgLMhYudGVuYW50cnkudjEuRnJlc2huZXNzEikKBWVycm9yGAMgASgLMhoudGVuYW50cnkudjEuQmF0Y2hHZXRFcnJvciKZAQoNQmF0Y2hHZXRFcnJvchIMCgRjb2RlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSLgoLcmV0cnlfZGVsYXkYAyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGcmVhc29uGAQgASgJEikKCWtub3dsZWRnZRgFIAEoCzIWLnRlbmFudHJ5LnYxLktub3dsZWRnZSIeCglLbm93bGVkZ2USEQoJb2ZfY2hhbmdlGAEgASgIIn4KDFdhdGNoUmVxdWVzdBIOCgZ0ZW5hbnQYASABKAkSDQoFa2luZHMYAiADKAkSEAoIcG9zaXRpb24YAyABKAwSEQoJa2V5c19vbmx5GAQgASgIEhEKCWV2aWN0aW9ucxgFIAEoCBIXCg9kZWZpbml0aW9uX2hhc2gYBiABKAYi/QUKDVdhdGNoUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAwSMwoGY2hhbmdlGAIgASgLMiEudGVuYW50cnkudjEuV2F0Y2hSZXNwb25zZS5DaGFuZ2VIABIxCgVyZXNldBgDIAEoCzIgLnRlbmFudHJ5LnYxLldhdGNoUmVzcG9uc2UuUmVzZXRIABIxCgVwcm9vZhgEIAEoCzIgLnRlbmFudHJ5LnYxLldhdGNoUmVzcG9uc2UuUHJvb2ZIABIMCgRub2RlGAUgASgJGqACCgZDaGFuZ2USDAoEa2luZBgBIAEoCRILCgNrZXkYAiABKAkSOAoGZWZmZWN0GAMgASgOMigudGVuYW50cnkudjEuV2F0Y2hSZXNwb25zZS5DaGFuZ2UuRWZmZWN0Eg0KBXZhbHVlGAQgASgMEikKCWZyZXNobmVzcxgFIAEoCzIWLnRlbmFudHJ5LnYxLkZyZXNobmVzcyKGAQoGRWZmZWN0EhYKEkVGRkVDVF9VTlNQRUNJRklFRBAAEg4KCkVGRkVDVF9TRVQQARIWChJFRkZFQ1RfSU5WQUxJREFURUQQAhISCg5FRkZFQ1RfUkVNT1ZFRBADEhQKEEVGRkVDVF9DT05GSVJNRUQQBBISCg5FRkZFQ1RfRVZJQ1RFRBAFGqgBCgVSZXNldBI1CgVjYXVzZRgBIAEoDjImLnRlbmFudHJ5LnYxLldhdGNoUmVzcG9uc2UuUmVzZXQuQ2F1c2UiaAoFQ2F1c2USFQoRQ0FVU0VfVU5TUEVDSUZJRUQQABISCg5DQVVTRV9QT1NJVElPThABEg8KC0NBVVNFX0RPVUJUEAISEgoOQ0FVU0VfT1ZFUkZMT1cQAxIPCgtDQVVTRV9NT1ZFRBAEGlsKBVByb29mEiYKA2FnZRgBIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIqCgdlbGFwc2VkGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uQgYKBHdoYXQyowEKDENhY2hlU2VydmljZRJMCghCYXRjaEdldBIcLnRlbmFudHJ5LnYxLkJhdGNoR2V0UmVxdWVzdBodLnRlbmFudHJ5LnYxLkJhdGNoR2V0UmVzcG9uc2UiA5ACARJFCgVXYXRjaBIZLnRlbmFudHJ5LnYxLldhdGNoUmVxdWVzdBoaLnRlbmFudHJ5LnYxLldhdGNoUmVzcG9uc2UiA5ACATABQj9aPWdpdGh1Yi5jb20vdGVuYW50cnkvdGVuYW50cnkvcHJvdG8vZ2VuL3RlbmFudHJ5L3YxO3RlbmFudHJ5djFiBnByb3RvMw", [file_google_protobuf_duration, file_tenantry_v1_freshness]);
 
 /**
  * @generated from message tenantry.v1.BatchGetRequest
@@ -200,6 +200,13 @@ export type BatchGetError = Message<"tenantry.v1.BatchGetError"> & {
    * @generated from field: string reason = 4;
    */
   reason: string;
+
+  /**
+   * Errors of whole calls have it as a detail.
+   *
+   * @generated from field: tenantry.v1.Knowledge knowledge = 5;
+   */
+  knowledge?: Knowledge | undefined;
 };
 
 /**
@@ -208,6 +215,29 @@ export type BatchGetError = Message<"tenantry.v1.BatchGetError"> & {
  */
 export const BatchGetErrorSchema: GenMessage<BatchGetError> = /*@__PURE__*/
   messageDesc(file_tenantry_v1_cache, 4);
+
+/**
+ * Knowledge comes with the code "unavailable", and says which answer of another node
+ * may replace the error. Without it, as from nodes before 0.7.0, take only a FRESH one.
+ *
+ * @generated from message tenantry.v1.Knowledge
+ */
+export type Knowledge = Message<"tenantry.v1.Knowledge"> & {
+  /**
+   * The node knows of a change or a dispute that concerns the request. Another node may
+   * have missed that, so only its FRESH answer counts. Otherwise its grace does too.
+   *
+   * @generated from field: bool of_change = 1;
+   */
+  ofChange: boolean;
+};
+
+/**
+ * Describes the message tenantry.v1.Knowledge.
+ * Use `create(KnowledgeSchema)` to create a new message.
+ */
+export const KnowledgeSchema: GenMessage<Knowledge> = /*@__PURE__*/
+  messageDesc(file_tenantry_v1_cache, 5);
 
 /**
  * @generated from message tenantry.v1.WatchRequest
@@ -261,7 +291,7 @@ export type WatchRequest = Message<"tenantry.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_tenantry_v1_cache, 5);
+  messageDesc(file_tenantry_v1_cache, 6);
 
 /**
  * @generated from message tenantry.v1.WatchResponse
@@ -313,7 +343,7 @@ export type WatchResponse = Message<"tenantry.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_tenantry_v1_cache, 6);
+  messageDesc(file_tenantry_v1_cache, 7);
 
 /**
  * @generated from message tenantry.v1.WatchResponse.Change
@@ -354,7 +384,7 @@ export type WatchResponse_Change = Message<"tenantry.v1.WatchResponse.Change"> &
  * Use `create(WatchResponse_ChangeSchema)` to create a new message.
  */
 export const WatchResponse_ChangeSchema: GenMessage<WatchResponse_Change> = /*@__PURE__*/
-  messageDesc(file_tenantry_v1_cache, 6, 0);
+  messageDesc(file_tenantry_v1_cache, 7, 0);
 
 /**
  * @generated from enum tenantry.v1.WatchResponse.Change.Effect
@@ -406,7 +436,7 @@ export enum WatchResponse_Change_Effect {
  * Describes the enum tenantry.v1.WatchResponse.Change.Effect.
  */
 export const WatchResponse_Change_EffectSchema: GenEnum<WatchResponse_Change_Effect> = /*@__PURE__*/
-  enumDesc(file_tenantry_v1_cache, 6, 0, 0);
+  enumDesc(file_tenantry_v1_cache, 7, 0, 0);
 
 /**
  * Reset reports that any entry of the tenant may have changed unnoticed.
@@ -425,7 +455,7 @@ export type WatchResponse_Reset = Message<"tenantry.v1.WatchResponse.Reset"> & {
  * Use `create(WatchResponse_ResetSchema)` to create a new message.
  */
 export const WatchResponse_ResetSchema: GenMessage<WatchResponse_Reset> = /*@__PURE__*/
-  messageDesc(file_tenantry_v1_cache, 6, 1);
+  messageDesc(file_tenantry_v1_cache, 7, 1);
 
 /**
  * @generated from enum tenantry.v1.WatchResponse.Reset.Cause
@@ -469,7 +499,7 @@ export enum WatchResponse_Reset_Cause {
  * Describes the enum tenantry.v1.WatchResponse.Reset.Cause.
  */
 export const WatchResponse_Reset_CauseSchema: GenEnum<WatchResponse_Reset_Cause> = /*@__PURE__*/
-  enumDesc(file_tenantry_v1_cache, 6, 1, 0);
+  enumDesc(file_tenantry_v1_cache, 7, 1, 0);
 
 /**
  * Proof reports that the stream has had every change published up to `age` ago. While
@@ -497,7 +527,7 @@ export type WatchResponse_Proof = Message<"tenantry.v1.WatchResponse.Proof"> & {
  * Use `create(WatchResponse_ProofSchema)` to create a new message.
  */
 export const WatchResponse_ProofSchema: GenMessage<WatchResponse_Proof> = /*@__PURE__*/
-  messageDesc(file_tenantry_v1_cache, 6, 2);
+  messageDesc(file_tenantry_v1_cache, 7, 2);
 
 /**
  * CacheService reads entries of any configured kind. A node that does not own the

@@ -6,13 +6,17 @@ import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobu
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { BatchGetItem, BatchGetResult } from "./cache_pb.js";
 import { file_tenantry_v1_cache } from "./cache_pb.js";
+import type { AuthorizeManyRequest, AuthorizeManyResponse } from "./decision_pb.js";
+import { file_tenantry_v1_decision } from "./decision_pb.js";
+import type { AuthorizeRequest, AuthorizeResponse, CheckCreditsRequest, CheckCreditsResponse } from "./entitlement_pb.js";
+import { file_tenantry_v1_entitlement } from "./entitlement_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file tenantry/v1/session.proto.
  */
 export const file_tenantry_v1_session: GenFile = /*@__PURE__*/
-  fileDesc("Chl0ZW5hbnRyeS92MS9zZXNzaW9uLnByb3RvEgt0ZW5hbnRyeS52MSJ5Cg5TZXNzaW9uUmVxdWVzdBInCgVyZWFkcxgBIAMoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25SZWFkEg8KB3JlbGVhc2UYAiADKAkSDAoEcGluZxgDIAEoBBINCgVydWxlcxgEIAEoDRIQCghyZW5ld2FscxgFIAEoCCKJAQoLU2Vzc2lvblJlYWQSCgoCaWQYASABKAQSDgoGdGVuYW50GAIgASgJEicKBGl0ZW0YAyABKAsyGS50ZW5hbnRyeS52MS5CYXRjaEdldEl0ZW0SDAoEa2VlcBgEIAEoCBITCgt0cmFjZXBhcmVudBgFIAEoCRISCgphbGxfaW5wdXRzGAYgASgIIjwKD1Nlc3Npb25SZXNwb25zZRIpCgZldmVudHMYASADKAsyGS50ZW5hbnRyeS52MS5TZXNzaW9uRXZlbnQi9gEKDFNlc3Npb25FdmVudBIsCgZyZXN1bHQYASABKAsyGi50ZW5hbnRyeS52MS5TZXNzaW9uUmVzdWx0SAASKAoEZHJvcBgCIAEoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25Ecm9wSAASKAoEcG9uZxgDIAEoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25Qb25nSAASLAoGaW5wdXRzGAQgASgLMhoudGVuYW50cnkudjEuU2Vzc2lvbklucHV0c0gAEi4KB3JlbmV3YWwYBSABKAsyGy50ZW5hbnRyeS52MS5TZXNzaW9uUmVuZXdhbEgAQgYKBHdoYXQihgEKDVNlc3Npb25SZXN1bHQSCgoCaWQYASABKAQSKwoGcmVzdWx0GAIgASgLMhsudGVuYW50cnkudjEuQmF0Y2hHZXRSZXN1bHQSDwoHa2VlcF9tcxgDIAEoBBIOCgZ0ZW5hbnQYBCABKAkSCwoDa2V5GAUgASgJEg4KBmRpZ2VzdBgGIAEoBiJaCg1TZXNzaW9uSW5wdXRzEg4KBnRlbmFudBgBIAEoCRIPCgdyZWFkX2lkGAIgASgEEigKBmNvcGllcxgDIAMoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25Db3B5IpkBCgtTZXNzaW9uQ29weRIMCgRraW5kGAEgASgJEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDBIUCgd2ZXJzaW9uGAQgASgESACIAQESDQoFdG9rZW4YBSABKAwSDgoGYWdlX21zGAYgASgNEg8KB2tlZXBfbXMYByABKA0SDgoGZGlnZXN0GAggASgGQgoKCF92ZXJzaW9uIlMKDlNlc3Npb25SZW5ld2FsEg4KBnRlbmFudBgBIAEoCRIPCgdkaWdlc3RzGAIgAygGEg8KB2FnZXNfbXMYAyADKA0SDwoHa2VlcF9tcxgEIAMoDSJpCgtTZXNzaW9uRHJvcBIOCgZ0ZW5hbnQYASABKAkSDAoEa2luZBgCIAEoCRILCgNrZXkYAyABKAkSLwoLcmVwbGFjZW1lbnQYBCABKAsyGi50ZW5hbnRyeS52MS5TZXNzaW9uUmVzdWx0IscBCgtTZXNzaW9uUG9uZxIMCgRwaW5nGAEgASgEEhAKCGxlYXNlX21zGAIgASgNEg0KBWVwb2NoGAMgASgGEg0KBXJ1bGVzGAQgASgNEhcKD2FjdGl2ZV9zdGF0dXNlcxgFIAMoCRIQCghkcmFpbmluZxgGIAEoCBIMCgRub2RlGAcgASgJEi0KB29wdGlvbnMYCCABKAsyHC50ZW5hbnRyeS52MS5EZWNpc2lvbk9wdGlvbnMSEgoKY29uZmlybV9ubxgJIAEoCCLVAQoPRGVjaXNpb25PcHRpb25zEjEKBXBheWVyGAEgASgOMiIudGVuYW50cnkudjEuRGVjaXNpb25PcHRpb25zLlBheWVyEhUKDWZyZWVfdW5wcmljZWQYAiABKAgSDAoEcGxhbhgDIAEoCBISCgpleGNlcHRpb25zGAQgASgIEhEKCXVubGltaXRlZBgFIAEoCCJDCgVQYXllchIVChFQQVlFUl9VTlNQRUNJRklFRBAAEhEKDVBBWUVSX0FDQ09VTlQQARIQCgxQQVlFUl9URU5BTlQQAjJaCg5TZXNzaW9uU2VydmljZRJICgdTZXNzaW9uEhsudGVuYW50cnkudjEuU2Vzc2lvblJlcXVlc3QaHC50ZW5hbnRyeS52MS5TZXNzaW9uUmVzcG9uc2UoATABQj9aPWdpdGh1Yi5jb20vdGVuYW50cnkvdGVuYW50cnkvcHJvdG8vZ2VuL3RlbmFudHJ5L3YxO3RlbmFudHJ5djFiBnByb3RvMw", [file_tenantry_v1_cache]);
+  fileDesc("Chl0ZW5hbnRyeS92MS9zZXNzaW9uLnByb3RvEgt0ZW5hbnRyeS52MSJ5Cg5TZXNzaW9uUmVxdWVzdBInCgVyZWFkcxgBIAMoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25SZWFkEg8KB3JlbGVhc2UYAiADKAkSDAoEcGluZxgDIAEoBBINCgVydWxlcxgEIAEoDRIQCghyZW5ld2FscxgFIAEoCCLBAgoLU2Vzc2lvblJlYWQSCgoCaWQYASABKAQSDgoGdGVuYW50GAIgASgJEicKBGl0ZW0YAyABKAsyGS50ZW5hbnRyeS52MS5CYXRjaEdldEl0ZW0SDAoEa2VlcBgEIAEoCBITCgt0cmFjZXBhcmVudBgFIAEoCRISCgphbGxfaW5wdXRzGAYgASgIEjIKCWF1dGhvcml6ZRgHIAEoCzIdLnRlbmFudHJ5LnYxLkF1dGhvcml6ZVJlcXVlc3RIABI5Cg1jaGVja19jcmVkaXRzGAggASgLMiAudGVuYW50cnkudjEuQ2hlY2tDcmVkaXRzUmVxdWVzdEgAEjsKDmF1dGhvcml6ZV9tYW55GAkgASgLMiEudGVuYW50cnkudjEuQXV0aG9yaXplTWFueVJlcXVlc3RIAEIKCghxdWVzdGlvbiI8Cg9TZXNzaW9uUmVzcG9uc2USKQoGZXZlbnRzGAEgAygLMhkudGVuYW50cnkudjEuU2Vzc2lvbkV2ZW50IvYBCgxTZXNzaW9uRXZlbnQSLAoGcmVzdWx0GAEgASgLMhoudGVuYW50cnkudjEuU2Vzc2lvblJlc3VsdEgAEigKBGRyb3AYAiABKAsyGC50ZW5hbnRyeS52MS5TZXNzaW9uRHJvcEgAEigKBHBvbmcYAyABKAsyGC50ZW5hbnRyeS52MS5TZXNzaW9uUG9uZ0gAEiwKBmlucHV0cxgEIAEoCzIaLnRlbmFudHJ5LnYxLlNlc3Npb25JbnB1dHNIABIuCgdyZW5ld2FsGAUgASgLMhsudGVuYW50cnkudjEuU2Vzc2lvblJlbmV3YWxIAEIGCgR3aGF0Ir8CCg1TZXNzaW9uUmVzdWx0EgoKAmlkGAEgASgEEisKBnJlc3VsdBgCIAEoCzIbLnRlbmFudHJ5LnYxLkJhdGNoR2V0UmVzdWx0Eg8KB2tlZXBfbXMYAyABKAQSDgoGdGVuYW50GAQgASgJEgsKA2tleRgFIAEoCRIOCgZkaWdlc3QYBiABKAYSMwoJYXV0aG9yaXplGAcgASgLMh4udGVuYW50cnkudjEuQXV0aG9yaXplUmVzcG9uc2VIABI6Cg1jaGVja19jcmVkaXRzGAggASgLMiEudGVuYW50cnkudjEuQ2hlY2tDcmVkaXRzUmVzcG9uc2VIABI8Cg5hdXRob3JpemVfbWFueRgJIAEoCzIiLnRlbmFudHJ5LnYxLkF1dGhvcml6ZU1hbnlSZXNwb25zZUgAQggKBmFuc3dlciJaCg1TZXNzaW9uSW5wdXRzEg4KBnRlbmFudBgBIAEoCRIPCgdyZWFkX2lkGAIgASgEEigKBmNvcGllcxgDIAMoCzIYLnRlbmFudHJ5LnYxLlNlc3Npb25Db3B5IpkBCgtTZXNzaW9uQ29weRIMCgRraW5kGAEgASgJEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDBIUCgd2ZXJzaW9uGAQgASgESACIAQESDQoFdG9rZW4YBSABKAwSDgoGYWdlX21zGAYgASgNEg8KB2tlZXBfbXMYByABKA0SDgoGZGlnZXN0GAggASgGQgoKCF92ZXJzaW9uIlMKDlNlc3Npb25SZW5ld2FsEg4KBnRlbmFudBgBIAEoCRIPCgdkaWdlc3RzGAIgAygGEg8KB2FnZXNfbXMYAyADKA0SDwoHa2VlcF9tcxgEIAMoDSJpCgtTZXNzaW9uRHJvcBIOCgZ0ZW5hbnQYASABKAkSDAoEa2luZBgCIAEoCRILCgNrZXkYAyABKAkSLwoLcmVwbGFjZW1lbnQYBCABKAsyGi50ZW5hbnRyeS52MS5TZXNzaW9uUmVzdWx0IvIBCgtTZXNzaW9uUG9uZxIMCgRwaW5nGAEgASgEEhAKCGxlYXNlX21zGAIgASgNEg0KBWVwb2NoGAMgASgGEg0KBXJ1bGVzGAQgASgNEhcKD2FjdGl2ZV9zdGF0dXNlcxgFIAMoCRIQCghkcmFpbmluZxgGIAEoCBIMCgRub2RlGAcgASgJEi0KB29wdGlvbnMYCCABKAsyHC50ZW5hbnRyeS52MS5EZWNpc2lvbk9wdGlvbnMSEgoKY29uZmlybV9ubxgJIAEoCBIXCg90YWtlc19xdWVzdGlvbnMYCiABKAgSEAoIdW5wcm92ZW4YCyABKAgi1QEKD0RlY2lzaW9uT3B0aW9ucxIxCgVwYXllchgBIAEoDjIiLnRlbmFudHJ5LnYxLkRlY2lzaW9uT3B0aW9ucy5QYXllchIVCg1mcmVlX3VucHJpY2VkGAIgASgIEgwKBHBsYW4YAyABKAgSEgoKZXhjZXB0aW9ucxgEIAEoCBIRCgl1bmxpbWl0ZWQYBSABKAgiQwoFUGF5ZXISFQoRUEFZRVJfVU5TUEVDSUZJRUQQABIRCg1QQVlFUl9BQ0NPVU5UEAESEAoMUEFZRVJfVEVOQU5UEAIyWgoOU2Vzc2lvblNlcnZpY2USSAoHU2Vzc2lvbhIbLnRlbmFudHJ5LnYxLlNlc3Npb25SZXF1ZXN0GhwudGVuYW50cnkudjEuU2Vzc2lvblJlc3BvbnNlKAEwAUI/Wj1naXRodWIuY29tL3RlbmFudHJ5L3RlbmFudHJ5L3Byb3RvL2dlbi90ZW5hbnRyeS92MTt0ZW5hbnRyeXYxYgZwcm90bzM", [file_tenantry_v1_cache, file_tenantry_v1_decision, file_tenantry_v1_entitlement]);
 
 /**
  * @generated from message tenantry.v1.SessionRequest
@@ -118,6 +122,35 @@ export type SessionRead = Message<"tenantry.v1.SessionRead"> & {
    * @generated from field: bool all_inputs = 6;
    */
   allInputs: boolean;
+
+  /**
+   * Lets the node decide, in place of reading `item`. It needs `takes_questions` in the
+   * pong, and `tenant` replaces the question's own.
+   *
+   * Use it if the inputs from this session are not FRESH. Behind a load balancer, a
+   * separate call could reach a replica that does not have them.
+   *
+   * @generated from oneof tenantry.v1.SessionRead.question
+   */
+  question: {
+    /**
+     * @generated from field: tenantry.v1.AuthorizeRequest authorize = 7;
+     */
+    value: AuthorizeRequest;
+    case: "authorize";
+  } | {
+    /**
+     * @generated from field: tenantry.v1.CheckCreditsRequest check_credits = 8;
+     */
+    value: CheckCreditsRequest;
+    case: "checkCredits";
+  } | {
+    /**
+     * @generated from field: tenantry.v1.AuthorizeManyRequest authorize_many = 9;
+     */
+    value: AuthorizeManyRequest;
+    case: "authorizeMany";
+  } | { case: undefined; value?: undefined };
 };
 
 /**
@@ -248,6 +281,31 @@ export type SessionResult = Message<"tenantry.v1.SessionResult"> & {
    * @generated from field: fixed64 digest = 6;
    */
   digest: bigint;
+
+  /**
+   * The response to a question. Without one, `result` has the error.
+   *
+   * @generated from oneof tenantry.v1.SessionResult.answer
+   */
+  answer: {
+    /**
+     * @generated from field: tenantry.v1.AuthorizeResponse authorize = 7;
+     */
+    value: AuthorizeResponse;
+    case: "authorize";
+  } | {
+    /**
+     * @generated from field: tenantry.v1.CheckCreditsResponse check_credits = 8;
+     */
+    value: CheckCreditsResponse;
+    case: "checkCredits";
+  } | {
+    /**
+     * @generated from field: tenantry.v1.AuthorizeManyResponse authorize_many = 9;
+     */
+    value: AuthorizeManyResponse;
+    case: "authorizeMany";
+  } | { case: undefined; value?: undefined };
 };
 
 /**
@@ -514,11 +572,28 @@ export type SessionPong = Message<"tenantry.v1.SessionPong"> & {
   options?: DecisionOptions | undefined;
 
   /**
-   * The client sends each no of its own to EntitlementService, except in AuthorizeMany.
+   * The client lets a node decide each no of its own again, and each batch without any
+   * yes.
    *
    * @generated from field: bool confirm_no = 9;
    */
   confirmNo: boolean;
+
+  /**
+   * The node answers a `question` in SessionRead. Nodes before 0.7.0 do not.
+   *
+   * @generated from field: bool takes_questions = 10;
+   */
+  takesQuestions: boolean;
+
+  /**
+   * The node follows a database, and has no proof from it. Prefer a node whose proofs
+   * have lasted clearly longer. If the database is down, all lose theirs within a
+   * moment, and the node that gave the copies is the best one.
+   *
+   * @generated from field: bool unproven = 11;
+   */
+  unproven: boolean;
 };
 
 /**

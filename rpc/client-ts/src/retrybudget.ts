@@ -1,0 +1,25 @@
+import { performance } from "node:perf_hooks";
+
+// A budget allows this many retries in vain: at once, and then in each second.
+const BURST = 100;
+const PER_SECOND = 20;
+
+/**
+ * Limits the retries that bring no better answer. So if one node is cut off, all its callers ask
+ * another. If the origin is down for all, the load hardly grows.
+ */
+export class RetryBudget {
+  #left = BURST;
+  #filled = performance.now();
+
+  allows(): boolean {
+    const now = performance.now();
+    this.#left = Math.min(BURST, this.#left + ((now - this.#filled) / 1000) * PER_SECOND);
+    this.#filled = now;
+    return this.#left >= 1;
+  }
+
+  waste(): void {
+    this.#left = Math.max(0, this.#left - 1);
+  }
+}
