@@ -130,6 +130,38 @@ func TestOnlyTheCutReplicaMayFail(t *testing.T) {
 	}
 }
 
+func TestCutOffNodeExcusesNothingThatAnotherKnows(t *testing.T) {
+	stale := func(q *history.Read) { q.State = history.Stale }
+	inGrace := func(q *history.Read) { q.State = history.Provisional }
+	failed := func(q *history.Read) { q.Result = history.Unavailable }
+	for _, c := range []struct {
+		name, redis, node string
+		change            func(*history.Read)
+		wantErrors        float64
+	}{
+		{"a stale owner", testbed.Standalone, "n1", stale, 1},
+		{"an owner's grace", testbed.Standalone, "n1", inGrace, 1},
+		{"all owners", testbed.Standalone, "", stale, 0},
+		{"a stale replica", testbed.NoRedis, "n1", stale, 1},
+		{"a failing replica", testbed.NoRedis, "n1", failed, 1},
+		{"a replica's grace", testbed.NoRedis, "n1", inGrace, 0},
+	} {
+		r := summary{newTestRun(Scenario{})}
+		r.Redis = c.redis
+		r.OriginType = testbed.Postgres
+		r.faults = []history.Fault{{Node: c.node, Origin: true, End: time.Minute}}
+		q := read(time.Second, time.Second)
+		q.Protocol = history.GoLibrary
+		q.KnowsReplicas = true
+		c.change(&q)
+		row := newRow("")
+		r.judge(row, &q)
+		if got := row.Values["errors"]; got != c.wantErrors {
+			t.Errorf("%s: %v errors, want %v", c.name, got, c.wantErrors)
+		}
+	}
+}
+
 func TestOriginFaultsExcuseFailures(t *testing.T) {
 	r := newTestRun(Scenario{})
 	r.faults = []history.Fault{

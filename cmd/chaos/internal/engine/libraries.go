@@ -22,7 +22,7 @@ func (r *summary) addLibraryCall(q *history.Read, res *Report) {
 	v := row.Values
 	v["library calls"]++
 	v["library slowest s"] = max(v["library slowest s"], (q.Done - q.Sent).Seconds())
-	if !q.Answered() {
+	if !q.Answered() || r.missedProof(q) {
 		v["library failed"]++
 		res.Totals["library failed"]++
 		hadNoData := r.allWereDown(*q) || r.originFailed(q) || r.checker.Undecidable(q)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
-	"github.com/tenantry/tenantry/cmd/chaos/internal/nemesis"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
@@ -21,7 +20,7 @@ import (
 //	answered meanwhile with overlapping faults: answered during this one, alone or not
 //	node was down      failed for this reason
 //	machine stalled    not judged for this reason
-//	errors             failed for no known reason
+//	errors             failed for no known reason, or not FRESH although another node had a proof
 //	slowest s, p50 ms, p99 ms        durations of the others; a batch counts once
 //	critical %, reference %          answered reads by class
 //	hits %                           reads without constraints that did not need the origin
@@ -146,7 +145,8 @@ func (r *summary) judge(row *Row, q *history.Read) bool {
 	case q.Result != history.Unreachable && r.stalls.excuse(q):
 		v["machine stalled"]++
 	default:
-		if !q.Answered() && !r.originFailed(q) && !r.checker.Undecidable(q) {
+		isLost := !q.Answered() || r.missedProof(q)
+		if isLost && !r.originFailed(q) && !r.checker.Undecidable(q) {
 			v["errors"]++
 		}
 		took := (q.Done - q.Sent).Seconds()
@@ -199,37 +199,6 @@ func describeAnswer(q *history.Read) string {
 		return q.Result.String()
 	}
 	return q.State.String() + " from " + q.Source.String()
-}
-
-// originFailed reports whether a read may have failed because of the origin. A late origin excuses
-// only decisions and reads with constraints, until its responses are older than max_stale.
-func (r *summary) originFailed(q *history.Read) bool {
-	demanding := q.Decision != 0 || !q.Unconstrained()
-	return slices.ContainsFunc(r.faults, func(f history.Fault) bool {
-		tooOld := f.Type == nemesis.HTTPCache && q.Sent <= f.End+time.Second && // a node pauses its reads
-			q.Done-f.Start+time.Second > r.Log.KindOf(q).MaxStale
-		if tooOld || f.Start > q.Done {
-			return tooOld
-		}
-		if f.Origin && q.Sent <= f.End+history.OriginRecovery {
-			return f.Node == "" || r.peersFailed(q) || r.mayHaveAskedReplica(q, f.Node)
-		}
-		return f.Late && demanding && q.Sent <= f.End+r.MaxLag
-	})
-}
-
-// mayHaveAskedReplica reports whether a read may depend on a node that has no other one to ask. The
-// balancer of a library chooses any.
-func (r *summary) mayHaveAskedReplica(q *history.Read, name string) bool {
-	return r.Redis == testbed.NoRedis && (q.Protocol.IsLibrary() || q.Node+1 == testbed.Number(name))
-}
-
-// peersFailed reports whether overlapping faults may have left a node without the origin no other
-// node to ask. A node needs a moment to notice that a peer is back.
-func (r *summary) peersFailed(q *history.Read) bool {
-	return r.Overlap && slices.ContainsFunc(r.faults, func(f history.Fault) bool {
-		return f.Peers && f.Start <= q.Done && q.Sent <= f.End+reconnectTime
-	})
 }
 
 // merge adds the values of a row with the same name.

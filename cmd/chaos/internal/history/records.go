@@ -266,6 +266,8 @@ type Read struct {
 	Current, SaysCurrent bool
 	// AfterGrant marks a decision right after a commit, at a node that confirmed each no meanwhile.
 	AfterGrant bool
+	// KnowsReplicas marks a call of a library that has the address of each replica.
+	KnowsReplicas bool
 }
 
 // IsCurrent reports whether the answer must be current.

@@ -20,10 +20,15 @@ func (c *Cluster) startBalancer() (err error) {
 }
 
 // LibraryURLs returns the addresses in the configuration of a library.
-func (c *Cluster) LibraryURLs() (all []string) {
+func (c *Cluster) LibraryURLs() []string {
 	if c.balancer != nil {
 		return []string{c.url(c.balancer.Addr())}
 	}
+	return c.NodeURLs()
+}
+
+// NodeURLs returns the address of each node.
+func (c *Cluster) NodeURLs() (all []string) {
 	for _, n := range c.Nodes() {
 		all = append(all, n.URL)
 	}

@@ -35,20 +35,26 @@ const (
 type Libraries []*application
 
 // StartLibraries starts a client of each library that routes. In a cluster, a second one does not,
-// so that nodes follow the tenants of others. The caller closes the result, also after an error.
+// so that nodes follow the tenants of others. With replicas, the first knows all addresses, and the
+// second only the balancer. The caller closes the result, also after an error.
 func (r *Readers) StartLibraries(seed uint64) (all Libraries, _ error) {
 	timeout := max(libraryTimeout, 2*r.Timeout)
-	cfg := library.Config{Nodes: r.Cluster.LibraryURLs(), TimeoutMs: timeout.Milliseconds()}
+	cfg := library.Config{TimeoutMs: timeout.Milliseconds()}
 	start := map[history.Protocol]func(library.Config) (library.Client, error){
 		history.GoLibrary: library.StartGo, history.TypeScript: library.StartTypeScript,
 	}
 	for _, cfg.Route = range []bool{true, false}[:min(2, len(r.Cluster.Nodes()))] {
+		cfg.Nodes = r.Cluster.LibraryURLs()
+		knowsReplicas := cfg.Route && len(cfg.Nodes) < len(r.Cluster.Nodes())
+		if knowsReplicas {
+			cfg.Nodes = r.Cluster.NodeURLs()
+		}
 		for _, protocol := range history.Libraries() {
 			client, err := start[protocol](cfg)
 			if err != nil {
 				return all, err
 			}
-			all = append(all, &application{client: client, reader: &reader{
+			all = append(all, &application{client: client, knowsReplicas: knowsReplicas, reader: &reader{
 				Readers: r, protocol: protocol, timeout: timeout, entries: r.Origin.Entries(),
 				rand: rand.New(rand.NewPCG(seed, uint64(len(all))+1e7)),
 			}})
@@ -79,8 +85,9 @@ func (l Libraries) Close() (err error) {
 type application struct {
 	*reader
 
-	client  library.Client
-	tenants []string
+	client        library.Client
+	tenants       []string
+	knowsReplicas bool
 
 	mu     sync.Mutex // guards the reads, too
 	misses float64    // recent ones
@@ -163,6 +170,7 @@ func (a *application) do(ctx context.Context, c *libraryCall) {
 	a.mu.Lock()
 	a.open++
 	a.mu.Unlock()
+	c.read.KnowsReplicas = a.knowsReplicas
 	c.read.Sent = a.Log.Now()
 	q := a.perform(ctx, a.client, c)
 	a.mu.Lock()
