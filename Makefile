@@ -410,7 +410,7 @@ split: build ## Split a cluster into halves and heal it (ARGS='--nodes 6')
 
 .PHONY: drill
 drill: build ## Count the decisions that ordinary events cost (EVENTS=failover; UPDATE=1 writes docs/faults.md)
-	@bash .ci/prepare-tests $(POSTGRES) $(POOLERS) $(HAPROXY) pgrep:procps prometheus
+	@bash .ci/prepare-tests $(POSTGRES) $(POOLERS) $(HAPROXY) $(NGINX) pgrep:procps prometheus
 	@bash rpc/client-ts/build
 	cd rpc/client-ts && node_modules/.bin/tsc --ignoreConfig --strict --module nodenext --types node \
 	  --rootDir test --outDir drill test/drill-app.mts

@@ -2,6 +2,7 @@ package acceptance
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,6 +24,7 @@ type drillEvent struct {
 const (
 	lockTime   = 10 * time.Second
 	outageTime = 30 * time.Second
+	cutTime    = 10 * time.Second
 
 	membersView = "create view people as select id, org, user_id, role from members"
 )
@@ -147,17 +149,55 @@ var drillEvents = []drillEvent{
 	},
 	{
 		name: "outage-stopped", what: "PostgreSQL crashes, and is down for 30 s.",
-		run: func(p *production) {
-			p.primary.Stop()
-			keepAsking(outageTime)
-			p.must(p.primary.Restart())
-		},
-		needsGrace: true,
+		run: crashForLong, needsGrace: true,
 	},
 	{
 		name: "outage-frozen", what: "PostgreSQL hangs for 30 s.",
 		run: func(p *production) {
 			p.must(p.primary.Freeze(func() { keepAsking(outageTime) }))
+		},
+		needsGrace: true,
+	},
+	{
+		name: "cold-outage", what: "Both nodes restart in turn. Two minutes later, PostgreSQL crashes.",
+		prepare: func(p *production) { p.front = allNodes },
+		run:     restartBeforeOutage, needsGrace: true,
+	},
+	{
+		name: "cold-haproxy", what: "The same, behind HAProxy.",
+		run: restartBeforeOutage, needsGrace: true,
+	},
+	{
+		name: "cold-nginx", what: "The same, behind the manual's nginx.",
+		prepare: func(p *production) { p.front = nginx },
+		run:     restartBeforeOutage, needsGrace: true,
+	},
+	{
+		name: "cut-owner", what: "Without a grace, one node at a time cannot reach PostgreSQL.",
+		prepare: linksWithoutGrace,
+		run:     cutOffInTurn, onlyMode: withRedis,
+	},
+	{
+		name: "cut-address", what: "The same, and the libraries have both addresses.",
+		prepare: func(p *production) {
+			linksWithoutGrace(p)
+			p.front = allNodes
+		},
+		run: cutOffInTurn,
+	},
+	{
+		name: "cut-both", what: "With the grace, the second node is cut off 10 s after the first.",
+		prepare: func(p *production) {
+			p.hasLinks = true
+			p.front = allNodes
+		},
+		run: func(p *production) {
+			p.links[0].set(refusing)
+			keepAsking(cutTime)
+			p.links[1].set(refusing)
+			keepAsking(cutTime)
+			p.links[0].set(passing)
+			p.links[1].set(passing)
 		},
 		needsGrace: true,
 	},
@@ -194,6 +234,40 @@ func restartNodes(p *production) {
 	for _, n := range p.nodes {
 		n.Restart()
 		p.awaitReady()
+	}
+}
+
+func crashForLong(p *production) {
+	p.primary.Stop()
+	keepAsking(outageTime)
+	p.must(p.primary.Restart())
+}
+
+// restartBeforeOutage leaves the first replica empty, because the sessions stay with the second.
+func restartBeforeOutage(p *production) {
+	const failTimeout = 10 * time.Second // nginx avoids a server for this long
+	for _, n := range slices.Backward(p.nodes) {
+		n.Restart()
+		p.awaitReady()
+		keepAsking(failTimeout + time.Second)
+	}
+	keepAsking(2 * time.Minute)
+	crashForLong(p)
+}
+
+func linksWithoutGrace(p *production) {
+	p.hasLinks = true
+	p.editConfig("coherence: {grace: 1m}", "")
+}
+
+// cutOffInTurn refuses the connections of one node, and later drops the packets of the other.
+func cutOffInTurn(p *production) {
+	for i, state := range []int{refusing, dropping} {
+		p.links[i].set(state)
+		keepAsking(2 * cutTime)
+		p.links[i].set(passing)
+		p.awaitProofs()
+		keepAsking(pastBound)
 	}
 }
 

@@ -25,7 +25,7 @@ import (
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
-// production is the system of docs/postgres.md, with two nodes behind a balancer.
+// production is the system of docs/postgres.md, with two nodes.
 type production struct {
 	t       *testing.T
 	primary *postgrestest.Server
@@ -36,11 +36,15 @@ type production struct {
 	ownerURL string // of the owner of the tables, who is no superuser
 	nodesURL string // of the nodes' role
 	standby  *postgrestest.Server
+	front    front
+	hasLinks bool // each node reaches the database through a link of its own
 
-	redis    *redistest.Server
-	nodes    nodetest.Cluster
-	balancer *nodetest.Process
-	askers   map[string]asker // by plainQuery, goApp, and nodeApp
+	redis     *redistest.Server
+	nodes     nodetest.Cluster
+	links     []*link
+	balancer  *nodetest.Process // nil unless the front is HAProxy
+	addresses []string          // of the front
+	askers    map[string]asker  // by plainQuery, goApp, and nodeApp
 }
 
 // secrets has the folder of the nodes' files, and the secrets of their clients.
@@ -207,7 +211,7 @@ func (p *production) deploy(mode string) {
 	} else {
 		p.startCluster()
 	}
-	p.startBalancer()
+	p.startFront()
 	p.awaitProofs()
 	p.askers = map[string]asker{
 		plainQuery: askDatabase(p.newPool(8), nodetest.ReadTestdata(p.t, "drill/control.sql")),
@@ -236,11 +240,15 @@ func (p *production) startNode(env ...string) {
 	name := fmt.Sprint("node-", len(p.nodes))
 	rpc := nodetest.FreeAddress(p.t)
 	admin := nodetest.FreeAddress(p.t)
+	database := p.nodesURL
+	if p.hasLinks {
+		database = p.startLink()
+	}
 	env = append(env,
 		"TENANTRY_NODE_NAME="+name,
 		"TENANTRY_LISTEN_RPC="+rpc,
 		"TENANTRY_LISTEN_ADMIN="+admin,
-		"TENANTRY_ORIGIN_POSTGRES_URL="+p.nodesURL,
+		"TENANTRY_ORIGIN_POSTGRES_URL="+database,
 	)
 	n := nodetest.Spawn(p.t, env, nodetest.Binary(p.t), "serve", "--config", p.path(nodesFile))
 	n.Name = name
@@ -269,39 +277,6 @@ func (p *production) metric(name string) (sum float64) {
 	return sum
 }
 
-// balancerConfig passes connections on to ready nodes. Like the probes of Kubernetes, its checks
-// accept any certificate.
-const balancerConfig = `defaults
-  timeout connect 1s
-  timeout check 5s
-  timeout client 1m
-  timeout server 1m
-frontend status
-  mode http
-  bind %s
-  monitor-uri /all-ready
-  monitor fail if { nbsrv(nodes) lt %d }
-listen nodes
-  bind %s
-  option httpchk GET /readyz
-  default-server check check-ssl verify none inter 500ms fall 2 rise 1
-`
-
-func (p *production) startBalancer() {
-	address := nodetest.FreeAddress(p.t)
-	status := nodetest.FreeAddress(p.t)
-	lines := []string{fmt.Sprintf(balancerConfig, status, len(p.nodes), address)}
-	for _, n := range p.nodes {
-		lines = append(lines, fmt.Sprintf("  server %s 127.0.0.1:%s port %s\n",
-			n.Name, portOf(n.URL), portOf(n.Admin)))
-	}
-	file := nodetest.WriteFile(p.t, "haproxy.cfg", strings.Join(lines, ""))
-	p.balancer = nodetest.Spawn(p.t, nil, "/usr/sbin/haproxy", "-db", "-n", "1000", "-f", file)
-	p.balancer.URL = "https://" + address
-	p.balancer.Admin = "http://" + status
-	p.awaitReady()
-}
-
 func portOf(address string) string { return address[strings.LastIndex(address, ":")+1:] }
 
 func (p *production) awaitReady() {
@@ -313,14 +288,14 @@ func (p *production) awaitReady() {
 		})
 	}
 	nodetest.Until(p.t, "the balancer uses all nodes", func() bool {
-		return nodetest.Answers(p.balancer.Admin + "/all-ready")
+		return p.balancer == nil || nodetest.Answers(p.balancer.Admin+"/all-ready")
 	})
 }
 
 // startGoApp returns the URL of an application. The body of a yes is its freshness.
 func (p *production) startGoApp() string {
 	shared := nodetest.NewClient(p.t, client.Config{
-		Nodes:     []string{p.balancer.URL},
+		Nodes:     p.addresses,
 		Token:     client.StaticToken(p.secrets.appToken),
 		TLS:       p.trust(),
 		NearCache: client.NearCache{Tenants: []string{"*"}},
@@ -349,7 +324,7 @@ func (p *production) startNodeApp() string {
 	url := "http://" + nodetest.FreeAddress(p.t)
 	nodetest.Spawn(p.t, []string{
 		"PORT=" + portOf(url),
-		"TENANTRY_SERVER=" + p.balancer.URL,
+		"TENANTRY_SERVERS=" + strings.Join(p.addresses, ","),
 		"TENANTRY_TOKEN=" + p.secrets.appToken,
 		"NODE_EXTRA_CA_CERTS=" + p.secrets.authority.File,
 	}, "node", "../../../rpc/client-ts/drill/drill-app.mjs")

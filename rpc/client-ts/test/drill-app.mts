@@ -5,7 +5,7 @@ import { requireOperation } from "@tenantry/client/express";
 import express from "express";
 
 const client = createClient({
-  nodes: [String(process.env.TENANTRY_SERVER)],
+  nodes: String(process.env.TENANTRY_SERVERS).split(","),
   token: process.env.TENANTRY_TOKEN,
   route: false,
   nearCache: { tenants: ["*"] },

@@ -108,13 +108,7 @@ func (g *GuardedApp) StartProxy(gateway string) string {
 	var command []string
 	switch name {
 	case "nginx":
-		path, _ := exec.LookPath("nginx")
-		command = []string{
-			cmp.Or(path, "/usr/sbin/nginx"), "-p", folder, "-e", "stderr", "-c",
-			WriteFile(g, "nginx.conf", "daemon off; master_process off; pid pid; events {}\n"+
-				"http { access_log off; client_body_temp_path body; proxy_temp_path proxy;\n"+
-				"fastcgi_temp_path f; uwsgi_temp_path u; scgi_temp_path s;\n"+block+"}"),
-		}
+		command = nginxCommand(g, folder, block)
 	case "caddy":
 		file := WriteFile(g, "Caddyfile", "{\n\tadmin off\n\tdefault_bind 127.0.0.1\n}\n"+block)
 		command = []string{"caddy", "run", "--adapter", "caddyfile", "--config", file}
@@ -128,4 +122,19 @@ func (g *GuardedApp) StartProxy(gateway string) string {
 		command...)
 	Until(g, name+" serves", func() bool { return Answers("http://" + address + "/public/") })
 	return address
+}
+
+// SpawnNginx starts nginx with the contents of its block http, and does not wait.
+func SpawnNginx(tb testing.TB, block string) {
+	Spawn(tb, nil, nginxCommand(tb, tb.TempDir(), block)...)
+}
+
+func nginxCommand(tb testing.TB, folder, block string) []string {
+	path, _ := exec.LookPath("nginx")
+	return []string{
+		cmp.Or(path, "/usr/sbin/nginx"), "-p", folder, "-e", "stderr", "-c",
+		WriteFile(tb, "nginx.conf", "daemon off; master_process off; pid pid; events {}\n"+
+			"http { access_log off; client_body_temp_path body; proxy_temp_path proxy;\n"+
+			"fastcgi_temp_path f; uwsgi_temp_path u; scgi_temp_path s;\n"+block+"}"),
+	}
 }
