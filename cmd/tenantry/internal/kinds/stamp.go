@@ -36,6 +36,10 @@ func (s Stamp) WithQuery(query string) Stamp {
 	return Stamp(strings.Join(parts, "-"))
 }
 
+// Computed returns the stamp for entries with a computed tenant or key. Nodes of 0.6.0 cannot
+// derive those, and would have no proof. With this stamp, they take them for a person's.
+func (s Stamp) Computed() Stamp { return Stamp(strings.Replace(string(s), "-t", "-tc", 1)) }
+
 // HasComment reports whether a comment line came with the entries, and not from a person.
 func (s Stamp) HasComment(line string) bool { return s.has(hashOfComment(line)) }
 
@@ -53,7 +57,8 @@ func (k *Kind) HasDerivedTables() bool {
 			return false
 		}
 	}
-	return k.Stamp().has(hashOfTables(k.tables))
+	hash := hashOfTables(k.tables)
+	return k.Stamp().has(hash) || k.Stamp().has(strings.Replace(hash, "t", "tc", 1))
 }
 
 // HasTables reports whether the kind has exactly these entries, in any order and layout.
