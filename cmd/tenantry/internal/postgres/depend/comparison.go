@@ -47,6 +47,9 @@ func (c *comparison) judge(ctx context.Context, given kinds.Table) Likeness {
 	if c.isBasic(ctx, given) {
 		like = Covers
 	}
+	if like == Differs && c.right.isComputed { // its author may know that a column has the same text
+		like = Uncertain
+	}
 	if c.right.function != "" {
 		return max(like, Uncertain)
 	}
@@ -119,7 +122,7 @@ func (c *comparison) expression(ctx context.Context, sql string,
 }
 
 func isColumn(n derive.Naming) bool {
-	return len(n) == 1 && n[0].Result == "" && !strings.ContainsAny(n[0].Input, "(|>")
+	return len(n) == 1 && n[0].Result == "" && !strings.ContainsAny(n[0].Input, "(|>:")
 }
 
 // column judges an expression that is a column of the changed row.

@@ -55,7 +55,8 @@ func CoverOn(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (Coverage,
 	}
 	var c Coverage
 	c.IsExact = k.HasTables(derived.Tables()) ||
-		k.HasTables(a.tablesByPaths(derived, a.Tables)) || // of 0.5.0
+		k.HasTables(a.uncomputedTables(derived)) || // of 0.6.0
+		k.HasTables(a.tablesByPaths(derived, a.Uncomputed)) || // of 0.5.0
 		k.HasTables(a.tablesByPaths(derived, a.Basic)) // of 0.4.0
 	if len(derived.Uncovered) > 0 && !k.HasOwnTTL() && k.Cache().Class != cache.OnDemand {
 		c.Obstacle = fmt.Sprintf("no times cover %s; give the kind its own ttl, or %s",
@@ -83,6 +84,20 @@ func (a *Analysis) tablesByPaths(d *Derivation, namings []*derive.Table) []kinds
 		}
 	}
 	return other.Tables()
+}
+
+// uncomputedTables returns the entries without computed tenants and keys.
+func (a *Analysis) uncomputedTables(d *Derivation) []kinds.Table {
+	var namings []*derive.Table
+	for _, t := range a.Uncomputed {
+		narrowed := *t
+		if len(t.Narrowed) > 0 {
+			narrowed.Tenant = t.Narrowed
+			narrowed.NullIsAll = t.NarrowedNullIsAll
+		}
+		namings = append(namings, &narrowed)
+	}
+	return a.tablesByPaths(d, namings)
 }
 
 func (a *Analysis) lacks(ctx context.Context, derived *Derivation) ([]string, error) {

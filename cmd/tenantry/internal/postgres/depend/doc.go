@@ -12,6 +12,7 @@
 //
 //	analysis.go, objects.go             a query, with the views and functions behind it
 //	relations.go, relation.sql          what the catalog says about a table, also for the check
+//	results.sql                         the functions that an entry may call
 //	entries.go                          the entries, and the words of the notes about them
 //	stamp.go                            entries as YAML, with their notes as comments, and the stamp
 //	clock.go, clocktimes.go             the uses of the clock, and the times that cover them

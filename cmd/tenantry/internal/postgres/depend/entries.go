@@ -38,6 +38,8 @@ type Entry struct {
 	tenant, key derive.Naming
 	nullIsAll   bool
 	isRepeated  bool
+	// isComputed is set if it follows from a computed tenant or key, such as a hash.
+	isComputed bool
 	// function names a function that may read the table.
 	function string
 }
@@ -103,6 +105,10 @@ func (a *Analysis) derive(ctx context.Context) (*Derivation, error) {
 		e.noteCost(isPerTenant)
 	}
 	d.markUnowned()
+	for i, other := range a.uncomputedTables(d) {
+		e := &d.Entries[i]
+		e.isComputed = e.Tenant != other.Tenant || e.Key != other.Key || e.NullIsAll != other.NullIsAll
+	}
 	return d, nil
 }
 
@@ -213,6 +219,11 @@ func (d *Derivation) IsNarrowed() bool {
 }
 
 func (e *Entry) isNarrowed() bool { return e.Tenant != "" && len(e.tenant) == 0 }
+
+// IsComputed reports whether an entry follows from a computed tenant or key, such as a hash.
+func (d *Derivation) IsComputed() bool {
+	return slices.ContainsFunc(d.Entries, func(e Entry) bool { return e.isComputed })
+}
 
 func (e *Entry) addTime(t kinds.Time) {
 	if i, isKnown := slices.BinarySearchFunc(e.Times, t, kinds.Time.Compare); !isKnown {

@@ -37,11 +37,13 @@ type Relation struct {
 type Relations struct {
 	conn  *pgconn.PgConn
 	found map[[2]string]*Relation // by schema and name
+	// results has the result types of functions, by schema and name.
+	results map[[2]string][]string
 }
 
 // NewRelations returns the relations that a connection sees.
 func NewRelations(conn *pgconn.PgConn) *Relations {
-	return &Relations{conn, make(map[[2]string]*Relation)}
+	return &Relations{conn, make(map[[2]string]*Relation), make(map[[2]string][]string)}
 }
 
 // SetConn replaces the connection, such as for the next step of a check.
@@ -77,12 +79,35 @@ func (rs *Relations) known(r *derive.Relation) *Relation {
 	return rs.found[[2]string{r.Schema, r.Name}]
 }
 
+//go:embed results.sql
+var resultsSQL string
+
+// resultsOf implements [derive.Catalog.Results].
+func (rs *Relations) resultsOf(ctx context.Context, schema, name string) ([]string, error) {
+	families, isKnown := rs.results[[2]string{schema, name}]
+	if isKnown {
+		return families, nil
+	}
+	keep := func(row [][]byte) error { return json.Unmarshal(row[0], &families) }
+	parameters := [][]byte{append([]byte{}, schema...), []byte(name)} // nil would be NULL
+	if err := postgres.Select(ctx, rs.conn, resultsSQL, parameters, keep); err != nil {
+		return nil, err
+	}
+	rs.results[[2]string{schema, name}] = families
+	return families, nil
+}
+
 func (rs *Relations) catalog(ctx context.Context) derive.Catalog {
-	return func(schema, name string) (*derive.Relation, error) {
-		found, err := rs.Find(ctx, schema, name)
-		if err != nil {
-			return nil, err
-		}
-		return &found.Relation, nil
+	return derive.Catalog{
+		Relation: func(schema, name string) (*derive.Relation, error) {
+			found, err := rs.Find(ctx, schema, name)
+			if err != nil {
+				return nil, err
+			}
+			return &found.Relation, nil
+		},
+		Results: func(schema, name string) ([]string, error) {
+			return rs.resultsOf(ctx, schema, name)
+		},
 	}
 }

@@ -29,7 +29,13 @@ func (d *Derivation) Lines() []string {
 // Stamp returns the stamp for entries that have the comments of the derivation.
 func (d *Derivation) Stamp(query string, tables []kinds.Table) kinds.Stamp {
 	isEntry := func(line string) bool { return !strings.HasPrefix(line, "#") }
-	return kinds.NewStamp(query, tables, slices.DeleteFunc(d.Lines(), isEntry))
+	comments := slices.DeleteFunc(d.Lines(), isEntry)
+	stamp := kinds.NewStamp(query, tables, comments)
+	areOurs := stamp == kinds.NewStamp(query, d.Tables(), comments) // and not of an earlier release
+	if d.IsComputed() && areOurs {
+		return stamp.Computed()
+	}
+	return stamp
 }
 
 // notesBeyond returns the notes about unseen changes that a stamp does not know.

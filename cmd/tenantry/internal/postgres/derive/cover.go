@@ -1,6 +1,7 @@
 package derive
 
 import (
+	"errors"
 	"slices"
 	"strings"
 )
@@ -25,13 +26,14 @@ func Short(catalog Catalog, sql string, entries map[*Relation]Entry) ([]*Relatio
 		keys.add(catalog, table, e.Key, true)
 	}
 	var attempts [][]*Relation
-	for _, isBasic := range []bool{true, false} {
-		result, err := (&reader{catalog: catalog, isBasic: isBasic}).read(sql)
-		if err != nil && isBasic {
-			return nil, err
+	for _, r := range []*reader{{isBasic: true}, {}, {computes: true}} {
+		r.catalog = catalog
+		result, err := r.read(sql)
+		if errors.Is(err, ErrUnclear) && !r.isBasic { // too large with more links
+			break
 		}
-		if err != nil { // too large with more links
-			continue
+		if err != nil {
+			return nil, err
 		}
 		for _, along := range [][2]guide{{}, {tenants, keys}} {
 			toTenant := searchAlong(along[0], result.links, result.fields.find("tenant"), nil)
@@ -69,15 +71,8 @@ func (g guide) add(catalog Catalog, table *Relation, sql string, nullIsAll bool)
 	if sql == "" {
 		return
 	}
-	written := []string{sql}
-	if s, _ := parse(sql); len(s) == 1 && s.isSubquery(0) {
-		for _, branch := range s[0].inner.unionBranches() {
-			last := branch[len(branch)-1]
-			written = append(written, sql[branch[0].Start:last.Start+len(last.raw)])
-		}
-	}
 	entry := given{nullIsAll: nullIsAll}
-	for _, branch := range written {
+	for _, branch := range branchesOf(sql) {
 		entry.branches = append(entry.branches, branch, Normalize(catalog, table, branch).String())
 		s, _ := parse(branch)
 		s.take("select")
@@ -89,6 +84,31 @@ func (g guide) add(catalog Catalog, table *Relation, sql string, nullIsAll bool)
 		}
 	}
 	g[table] = entry
+}
+
+// ConstantTenants returns the SQL of each constant tenant that the tenant of an entry names.
+func ConstantTenants(sql string) (constants []string) {
+	for _, branch := range branchesOf(sql) {
+		s, _ := parse(branch)
+		s.take("select")
+		s, _ = s.cut("from where")
+		if constant := literalOf(s).tenant(); constant != "" {
+			constants = merged(constants, []string{constant})
+		}
+	}
+	return constants
+}
+
+// branchesOf returns an expression, and each part of its union.
+func branchesOf(sql string) []string {
+	all := []string{sql}
+	if s, _ := parse(sql); len(s) == 1 && s.isSubquery(0) {
+		for _, branch := range s[0].inner.unionBranches() {
+			last := branch[len(branch)-1]
+			all = append(all, sql[branch[0].Start:last.Start+len(last.raw)])
+		}
+	}
+	return all
 }
 
 // flagsOf returns the conditions in "null where ...", and nil for any other text. A condition that

@@ -38,7 +38,8 @@ func drawJoins(r *rand.Rand, conditions int) string {
 
 func TestOtherIndexesLeaveEntriesRight(t *testing.T) {
 	tables := make(map[string]*derive.Relation)
-	catalog := func(_, name string) (*derive.Relation, error) { return tables[name], nil }
+	catalog := anyTable()
+	catalog.Relation = func(_, name string) (*derive.Relation, error) { return tables[name], nil }
 	drawIndexes := func(r *rand.Rand) {
 		for i := range 6 {
 			name := fmt.Sprint("t", i)
@@ -91,9 +92,9 @@ func TestShort(t *testing.T) {
 		lookUp = "select tenant from m where id = changed.id"
 	)
 	catalog := anyTable()
-	m, _ := catalog("", "m")
-	g, _ := catalog("", "g")
-	h, _ := catalog("", "h")
+	m, _ := catalog.Relation("", "m")
+	g, _ := catalog.Relation("", "g")
+	h, _ := catalog.Relation("", "h")
 	for tenant, isShort := range map[string]bool{
 		"":                 false,
 		"(" + lookUp + ")": false,

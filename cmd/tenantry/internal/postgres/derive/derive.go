@@ -9,9 +9,14 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
-// Catalog finds a table or a view. The schema may be empty. It returns the same pointer for each
-// name of a relation.
-type Catalog func(schema, name string) (*Relation, error)
+// Catalog describes the objects that a query names. A schema may be empty.
+type Catalog struct {
+	// Relation finds a table or a view. It returns the same pointer for each name of a relation.
+	Relation func(schema, name string) (*Relation, error)
+	// Results returns each [Type.Family] that the functions with a name return. It returns none
+	// unless all of them compute one value from their arguments alone.
+	Results func(schema, name string) ([]string, error)
+}
 
 // Relation is a table, a view, or the like.
 type Relation struct {
@@ -73,6 +78,8 @@ type Result struct {
 	// Basic has the same relations, with the namings that follow from equal columns alone. They are
 	// right too, and release 0.4.0 wrote them. A mix of both may have a cycle of look-ups.
 	Basic []*Table
+	// Uncomputed is the same without computed outputs, as releases 0.5.0 and 0.6.0 wrote them.
+	Uncomputed []*Table
 	// Clocks and Calls leave out the columns of views and subqueries that nothing uses.
 	Clocks []Clock
 	Calls  []Call
@@ -125,8 +132,15 @@ func Query(catalog Catalog, sql string) (*Result, error) {
 		return nil, err
 	}
 	result.Basic = result.Tables
-	// With more links, the query may be too large.
-	if full, err := (&reader{catalog: catalog}).read(sql); err == nil {
+	for _, r := range []*reader{{catalog: catalog}, {catalog: catalog, computes: true}} {
+		result.Uncomputed = result.Tables
+		full, err := r.read(sql)
+		if errors.Is(err, ErrUnclear) { // with more links, the query is too large
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
 		result.Tables = full.Tables
 		result.Clocks = full.Clocks
 		result.Calls = full.Calls
@@ -176,12 +190,15 @@ func (r *reader) read(sql string) (*Result, error) {
 }
 
 // Normalize returns an expression over a changed row in the words that [Query] would use. The
-// result is empty if the expression is neither a column nor a plain look-up.
+// result is empty unless the expression is a value of the row, or a plain look-up.
 func Normalize(catalog Catalog, table *Relation, expression string) Naming {
-	r := &reader{catalog: catalog, isBasic: true}
+	r := &reader{catalog: catalog, isBasic: true, computes: true}
 	row, in := r.changed(table)
 	s := r.parse("(" + expression + ")").unwrapped()
 	start := termOf(s, in).column
+	if start == nil {
+		start = r.computed(s, in).column
+	}
 	for len(s) == 1 && len(s[0].inner) == 1 && s[0].inner.isSubquery(0) {
 		s = s[0].inner
 	}
@@ -202,7 +219,8 @@ func Normalize(catalog Catalog, table *Relation, expression string) Naming {
 func (r *reader) changed(table *Relation) (*rows, *scope) {
 	row := r.scan(table)
 	row.name = "changed"
-	return row, &scope{from: from{fields: row.fields, named: []*rows{row}}, isBasic: true}
+	only := []*rows{row}
+	return row, &scope{from: from{fields: row.fields, named: only, parts: only}, isBasic: true}
 }
 
 // reader reads a query, and collects its scans and links. It goes on after an error, but no longer
@@ -216,6 +234,8 @@ type reader struct {
 	// isBasic follows only equal columns: no OR, no value of a subquery or an aggregate, and no key.
 	// It also keeps to the spellings of release 0.4.0.
 	isBasic bool
+	// computes also follows each output that is a [computation].
+	computes bool
 	// hasFilter is set after a condition that joins no columns.
 	hasFilter bool
 	err       error

@@ -12,10 +12,11 @@ import (
 
 // The tests with a real server are in package depend.
 
-// anyTable is a catalog in which each name is a table, except for a view of itself.
+// anyTable is a catalog in which each name is a table, except for a view of itself. Each function
+// returns a text.
 func anyTable() derive.Catalog {
 	known := map[string]*derive.Relation{"loop": {View: "table loop"}}
-	return func(_, name string) (*derive.Relation, error) {
+	relation := func(_, name string) (*derive.Relation, error) {
 		if known[name] == nil {
 			r := &derive.Relation{Name: name, SQL: sqltext.Quote(name), IsTable: true}
 			for _, c := range []string{"tenant", "key", "id"} {
@@ -27,6 +28,8 @@ func anyTable() derive.Catalog {
 		}
 		return known[name], nil
 	}
+	results := func(_, _ string) ([]string, error) { return []string{"text"}, nil }
+	return derive.Catalog{Relation: relation, Results: results}
 }
 
 //nolint:unqueryvet // stars multiply the columns
@@ -76,9 +79,13 @@ func FuzzQuery(f *testing.F) {
 		"c.id = (select id from c limit 1) window w as (partition by a.id)")
 	f.Add("select cast('a' as text) tenant from a union all select b.id from b, (table c) c " +
 		"where c.key and c.id::text = 'x'::text and -1 = c.tenant except select (0)::int from b")
+	f.Add("select concat('a', id)::varchar(9) tenant, trim(both '=' from " +
+		"x.f(cast(key as text)::bytea || 'a', -1, (id -> 'b') ->> 0)) as key from (table t) t " +
+		"union select 1, md5(id)::uuid from u")
 	f.Fuzz(func(t *testing.T, sql string) {
+		derive.ConstantTenants(sql)
 		catalog := anyTable()
-		changed, _ := catalog("", "t")
+		changed, _ := catalog.Relation("", "t")
 		namings := []derive.Naming{derive.Normalize(catalog, changed, sql)}
 		if result, err := derive.Query(catalog, sql); err == nil {
 			result.IntegerTenants()
@@ -96,7 +103,7 @@ func FuzzQuery(f *testing.F) {
 
 func TestLookUpWithAFilterIsNotPlain(t *testing.T) {
 	catalog := anyTable()
-	changed, _ := catalog("", "t")
+	changed, _ := catalog.Relation("", "t")
 	for _, filter := range []string{"", "and u.key = '1'", "and '1' = u.key", "and u.id + 1 = u.key"} {
 		lookUp := "select u.tenant from u where u.id = changed.id " + filter
 		if got := derive.Normalize(catalog, changed, lookUp); (len(got) > 0) != (filter == "") {

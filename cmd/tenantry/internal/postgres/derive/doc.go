@@ -35,6 +35,11 @@
 //
 // Neither adds a link, so they change no other entry.
 //
+// An output that casts and immutable functions compute from one row counts as a column of that row.
+// A condition follows only ||, ->>, lower, upper, and md5, because its look-up would need an index.
+//
+//	select sha256(secret::bytea) as key from keys           keys: sha256(changed.secret::bytea)
+//
 // Invariants:
 //
 //   - An unknown condition gives no link. A table without one names all tenants or the whole kind,

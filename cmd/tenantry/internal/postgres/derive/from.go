@@ -197,7 +197,7 @@ func (r fromReader) named(s *span, before from) *rows {
 
 func (r *reader) relation(name []string) *rows {
 	name = append([]string{""}, name...)
-	relation, err := r.catalog(name[len(name)-2], name[len(name)-1])
+	relation, err := r.catalog.Relation(name[len(name)-2], name[len(name)-1])
 	if err != nil {
 		r.fail(err)
 		return new(rows)

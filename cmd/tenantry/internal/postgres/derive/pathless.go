@@ -78,6 +78,13 @@ func (c *column) spreadConstants() {
 	}
 }
 
+// HasConstantKeys reports whether the query lists its keys, so that a tenant has only a few.
+func (r *Result) HasConstantKeys() bool {
+	key := r.fields.find("key")
+	isOpen := func(leaf *column) bool { return leaf.constant == "" }
+	return key != nil && !slices.ContainsFunc(key.leaves(), isOpen)
+}
+
 // flag is a condition that is a boolean column, or compares a column with a literal.
 type flag struct {
 	// column is nil for any other condition.

@@ -14,12 +14,15 @@ type projection struct {
 	hasTotals bool
 }
 
-// projection gets the clauses from GROUP BY on.
-func (r *reader) projection(grouping span, in *scope, outputs fields, isDistinct bool) *projection {
+func (s span) hasTotals() bool {
+	return slices.ContainsFunc([]string{"rollup", "cube", "grouping"}, s.mentions)
+}
+
+func (r *reader) projection(in *scope, outputs fields, isDistinct bool) *projection {
 	p := &projection{
 		parts: in.parts, partitions: in.partitions,
-		comparesRows: isDistinct || len(grouping) > 0 || len(in.partitions) > 0,
-		hasTotals:    slices.ContainsFunc([]string{"rollup", "cube", "grouping"}, grouping.mentions),
+		comparesRows: isDistinct || len(in.grouping) > 0 || len(in.partitions) > 0,
+		hasTotals:    in.grouping.hasTotals(),
 	}
 	if r.isBasic || p.hasTotals {
 		return p
@@ -27,7 +30,7 @@ func (r *reader) projection(grouping span, in *scope, outputs fields, isDistinct
 	for i, columns := range p.partitions {
 		p.partitions[i] = r.determined(columns, in)
 	}
-	if list, _ := grouping.cut("having window"); list.take("group by") {
+	if list, _ := in.grouping.cut("having window"); list.take("group by") {
 		for _, part := range list.unwrapped().split(",") {
 			p.grouped = append(p.grouped, groupedColumn(part, in, outputs))
 		}

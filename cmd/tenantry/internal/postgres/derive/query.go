@@ -219,6 +219,7 @@ func (r *reader) selection(s, tail span, outer *scope, needy []*rows) *rows {
 
 	result := new(rows)
 	in := outer.with(r.from(tables, outer, &result.usage))
+	in.grouping = grouping
 	// An aggregate has a result even without rows.
 	mayAggregate := len(grouping) > 0 || list.mentions("(") || tail.mentions("(")
 	if mayAggregate || distinctOn != nil {
@@ -241,7 +242,7 @@ func (r *reader) selection(s, tail span, outer *scope, needy []*rows) *rows {
 		in.partitions = append(in.partitions, distinctColumns(distinctOn, in, result.fields))
 	}
 
-	result.projection = r.projection(grouping, in, result.fields, isDistinct)
+	result.projection = r.projection(in, result.fields, isDistinct)
 	for i, f := range result.fields {
 		isMentioned := f.name == "" || others.mentions(f.name) || others.mentions(strconv.Itoa(i+1))
 		if isMentioned || (isDistinct && distinctOn == nil) {
@@ -269,6 +270,7 @@ func (r *reader) target(s span, in *scope, result *rows) {
 			c.Type, c.sources, c.isMany = f.Type, f.sources, f.isMany
 			c.usage.add(&f.usage)
 			c.input = f.column
+			c.isCopy = true
 		}
 		return
 	}
@@ -280,7 +282,11 @@ func (r *reader) target(s span, in *scope, result *rows) {
 		t = extreme
 		c.isExtreme = true
 	}
+	if !t.hasColumn() {
+		t = r.computed(s, in)
+	}
 	c.input = t.column
+	c.isCopy = t.hasColumn() && s.isOneName()
 	c.constant = literalOf(s).tenant()
 	c.Type = t.Type
 	c.sources = sourcesOf(s, in)

@@ -50,6 +50,8 @@ type column struct {
 	sources []Source
 	// input is the column whose text this column of a subquery repeats, or nil.
 	input *column
+	// isCopy is set if it has its input without a cast.
+	isCopy bool
 	// branches are the columns from which the column of a union takes its values.
 	branches []*column
 	// isSeparate is set if the rows with one value depend only on the inputs with that value.
@@ -165,6 +167,8 @@ type scope struct {
 	// partitions has the columns of each window and DISTINCT ON. Only a column that is in all of them
 	// separates the rows.
 	partitions [][]*column
+	// grouping has the clauses from GROUP BY on.
+	grouping span
 	// windows are the definitions of WINDOW.
 	windows []span
 	// scalars has the only column of each subquery that has been read, by its place in the text.

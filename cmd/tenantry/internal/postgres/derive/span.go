@@ -177,6 +177,12 @@ func (s *span) takeName() (parts []string) {
 	return parts
 }
 
+// isOneName reports whether the span is a name such as members.id.
+func (s span) isOneName() bool {
+	name := s.takeName()
+	return name != nil && len(s) == 0
+}
+
 // names returns the first word of each part of a list.
 func (s span) names() (all []string) {
 	for _, part := range s.split(",") {
