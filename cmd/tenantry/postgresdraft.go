@@ -130,7 +130,7 @@ func (d *draft) setTables(k *kinds.Kind, derived *depend.Derivation) error {
 
 // remarkOnKept describes derived entries that stay, also those that an earlier release wrote.
 func (d *draft) remarkOnKept(k *kinds.Kind, derived *depend.Derivation) {
-	if derived.IsNarrowed() && !k.HasTables(derived.Tables()) {
+	if (derived.IsNarrowed() || derived.IsComputed()) && !k.HasTables(derived.Tables()) {
 		d.remark(k, "keeps its tables, which are right, but cause more reads than new ones would; once "+
 			`no node of 0.5.0 runs, remove them, and run "tenantry postgres apply FILE --write"`)
 		return
@@ -139,7 +139,7 @@ func (d *draft) remarkOnKept(k *kinds.Kind, derived *depend.Derivation) {
 }
 
 func (d *draft) remarkOnOldNodes(k *kinds.Kind, derived *depend.Derivation) {
-	if derived.IsNarrowed() {
+	if derived.IsNarrowed() && !derived.IsComputed() {
 		d.remark(k, "has a constant tenant or a flag in its tables, with which nodes of 0.5.0 have no "+
 			"proof; upgrade them first")
 	}
