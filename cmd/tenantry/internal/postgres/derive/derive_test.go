@@ -60,7 +60,7 @@ func TestChainOfUnionsHasOneSource(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := result.IntegerTenants(); len(got) != 1 {
+	if got := result.Tenants(); len(got) != 1 {
 		t.Errorf("got %v, want only t.id", got)
 	}
 }
@@ -88,7 +88,7 @@ func FuzzQuery(f *testing.F) {
 		changed, _ := catalog.Relation("", "t")
 		namings := []derive.Naming{derive.Normalize(catalog, changed, sql)}
 		if result, err := derive.Query(catalog, sql); err == nil {
-			result.IntegerTenants()
+			result.Keys()
 			for _, table := range result.Tables {
 				namings = append(namings, table.Tenant, table.Narrowed, table.Key)
 			}

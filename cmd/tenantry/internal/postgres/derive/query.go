@@ -287,6 +287,7 @@ func (r *reader) target(s span, in *scope, result *rows) {
 	}
 	c.input = t.column
 	c.isCopy = t.hasColumn() && s.isOneName()
+	c.spelled, c.pattern = spellingOf(s, in)
 	c.constant = literalOf(s).tenant()
 	c.Type = t.Type
 	c.sources = sourcesOf(s, in)

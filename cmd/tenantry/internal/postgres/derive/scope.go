@@ -52,6 +52,9 @@ type column struct {
 	input *column
 	// isCopy is set if it has its input without a cast.
 	isCopy bool
+	// spelled is the column whose text it has within a pattern, as in 'site-' || id. It may be nil.
+	spelled *column
+	pattern string
 	// branches are the columns from which the column of a union takes its values.
 	branches []*column
 	// isSeparate is set if the rows with one value depend only on the inputs with that value.
