@@ -37,7 +37,7 @@ func Run(ctx context.Context, d *postgres.Database,
 			steps = append(steps, c.indexes, c.clock, c.sample, c.items, c.entries,
 				c.collisions, c.duplicates, c.unread, c.roles)
 		}
-		steps = append(steps, c.lookUps)
+		steps = append(steps, c.lookUps, c.directories)
 		for _, step := range steps {
 			err := d.Step(ctx, step)
 			if errors.Is(err, origin.ErrNoConnection) {

@@ -7,9 +7,10 @@
 //
 //	check.go                          a sample of rows gives usable items
 //	documents.go, duplicates.go       no unread column, unknown role of a user, or ambiguous key
-//	collisions.go                     a union does not mix the tenants of two tables
+//	collisions.go                     a union does not mix the tenants or keys of two tables
 //	indexes.go, groups.go, scans.go   a read scans no table
 //	lookups.go                        nor does the subquery of an entry
+//	directories.go                    an entry of a constant tenant names a key
 //	entries.go, trial.go              the entries name each changed item, also for real rows
 //	times.go                          the times cover each use of the clock, and have indexes
 //
