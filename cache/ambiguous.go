@@ -8,5 +8,6 @@ type AmbiguousError struct{ Kind, Key string }
 
 func (e *AmbiguousError) Error() string {
 	return fmt.Sprintf("kind %s has several rows for the key %.80q, with different documents; "+
-		"delete the wrong row, or make the query return one", e.Kind, e.Key)
+		"if each has a part of a list, group them, as with array_agg(permission order by permission) "+
+		"as permissions; otherwise delete the wrong row, or make the query return one", e.Kind, e.Key)
 }
