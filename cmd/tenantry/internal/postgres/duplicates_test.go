@@ -78,21 +78,24 @@ func (h *host) expectRows(kind, want string, rows ...string) {
 	set, err := kinds.Parse("kinds.yaml", []byte(text), kinds.Options{})
 	hosttest.Must(h.T, err)
 
+	const advice = "array_agg(permission order by permission) as permissions"
 	isAmbiguous := want == ""
 	if isAmbiguous {
-		want = "…several rows for the key…"
+		want = "…several rows for the key…" + advice + "…"
 	}
 	r := newReader(h.T, h.DB, set, time.Minute)
 	h.expect(r, "1", "1", want)
 	h.expect(r, "1", "", "…"+want+"…")
 	found, err := check.Run(h.Context(), h.DB, set)
 	hosttest.Must(h.T, err)
-	if strings.Contains(fmt.Sprint(found), "rows for the key") != isAmbiguous {
+	if strings.Contains(fmt.Sprint(found), advice) != isAmbiguous {
 		h.Errorf("the check finds %v", found)
 	}
 	previous := hosttest.Kind(h.T, byID, "", "").Kinds()[0]
 	err = h.DB.Try(h.Context(), set.Kinds()[0], previous, time.Minute)
-	if (err != nil) != isAmbiguous {
+	isExplained := hosttest.Matches(fmt.Sprint(err), "…"+advice+"…") ||
+		hosttest.Matches(fmt.Sprint(err), "…not valid…") // an unusable row comes first
+	if (err != nil) != isAmbiguous || isExplained != isAmbiguous {
 		h.Errorf("the trial returns %v", err)
 	}
 	if h.Failed() {
@@ -123,6 +126,19 @@ func TestTwoRows(t *testing.T) {
 		b := `{"v":` + tt.b + "}"
 		h.expectRows(tt.kind, tt.want, a, b)
 		h.expectRows(tt.kind, tt.want, b, a)
+	}
+}
+
+func TestCheckOfARoleWithSinglePermissions(t *testing.T) {
+	t.Parallel()
+	const text = `kinds: [{name: role, class: reference, ttl: 1h,
+  document: {valid: type(doc.permissions) == list},
+  postgres: {query: "select 1 as tenant, 1 as key, unnest('{a,b}'::text[]) as permissions"}}]`
+	set, err := kinds.Parse("kinds.yaml", []byte(text), kinds.Options{})
+	hosttest.Must(t, err)
+	found, err := check.Run(t.Context(), newHost(t, "").DB, set)
+	if err != nil || !strings.Contains(fmt.Sprint(found), "array_agg(permission") {
+		t.Errorf("the check finds %v, %v", found, err)
 	}
 }
 

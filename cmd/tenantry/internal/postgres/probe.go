@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 )
@@ -194,7 +195,7 @@ func (q *Query) tryItem(ctx context.Context, conn *pgconn.PgConn, name itemName)
 		case err != nil:
 			unusable = err
 		case rows.AreAmbiguous():
-			unusable = errors.New("a key has several rows that differ; make the query return one")
+			unusable = &cache.AmbiguousError{Kind: q.kind.Name(), Key: key}
 		}
 		return nil // an error would close the connection
 	})

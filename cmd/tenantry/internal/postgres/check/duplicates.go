@@ -40,16 +40,34 @@ func (c *check) duplicatesAmong(ctx context.Context, conn *pgconn.PgConn, rows s
 		seen := items[[2]string{tenant, key}]
 		seen.Add(c.kind, tenant, key, row[2])
 		items[[2]string{tenant, key}] = seen
-		if seen.AreAmbiguous() {
-			isFound = true
-			c.add("postgres.query", "the query has %s rows for the key %.80q of tenant %.80q, with "+
-				"different documents; filter out old rows, choose one with distinct on, or "+
-				"replace a join with array(select ...)", row[3], key, tenant)
+		var fault string
+		switch {
+		case seen.AreAmbiguous():
+			fault = "different documents"
+		case c.lacksPermissions(tenant, key, row[2]):
+			fault = "no usable list of permissions"
+		default:
+			return nil
 		}
+		isFound = true
+		c.add("postgres.query", "the query has %s rows for the key %.80q of tenant %.80q, with %s; if "+
+			"each has a part of a list, group them, as with array_agg(permission order by permission) "+
+			"as permissions; otherwise filter out old rows, choose one with distinct on, or replace a "+
+			"join with array(select ...)", row[3], key, tenant, fault)
 		return nil
 	})
 	if isFound {
 		return nil
 	}
 	return err
+}
+
+// lacksPermissions reports whether a row of a role or a plan is unusable, as it is with a single
+// permission in place of a list.
+func (c *check) lacksPermissions(tenant, key string, document []byte) bool {
+	if c.kind.Name() != "role" && c.kind.Name() != "plan" {
+		return false
+	}
+	_, err := c.kind.Value(tenant, key, document)
+	return err != nil
 }
