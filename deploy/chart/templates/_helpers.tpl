@@ -133,15 +133,32 @@ telemetry: {log_format: json}
 {{- $_ = set $config "cluster" (pick ($config.cluster | default dict) "drain_linger" "drain_timeout") }}
 {{- $_ = unset $config "ring" }}
 {{- end }}
+{{- with include "tenantry.reducedNodeBytes" . }}
+{{- $_ := set $config "limits" (merge (dict "node_bytes" .) $config.limits) }}
+{{- end }}
 {{- toYaml $config }}
 {{- end }}
 
-{{/* Changes when a change of the configuration needs a restart. Nodes take up the omitted keys while
-they run. */}}
+{{/* Changes when a change of the configuration needs a restart. reloadable.json has the keys that
+need none. Telemetry stands apart as in earlier charts, whose checksum is then the same. */}}
 {{- define "tenantry.restart" -}}
-{{- $config := omit .Values.config "auth" "decisions" "gateway" "kinds" "limits" "tls" "telemetry" }}
-{{- $telemetry := omit (.Values.config.telemetry | default dict) "log_level" "decision_log" }}
-{{- list $config $telemetry | toJson | sha256sum }}
+{{- $config := deepCopy .Values.config }}
+{{- $reloadable := .Files.Get "reloadable.json" | fromJsonArray }}
+{{- include "tenantry.removeKeys" (dict "section" $config "prefix" "" "keys" $reloadable) }}
+{{- list (omit $config "telemetry") ($config.telemetry | default dict) | toJson | sha256sum }}
+{{- end }}
+
+{{/* Removes keys from a section, and then the empty sections, which are as good as absent ones. */}}
+{{- define "tenantry.removeKeys" -}}
+{{- range $name, $value := .section }}
+{{- $key := print $.prefix $name }}
+{{- if kindIs "map" $value }}
+{{- include "tenantry.removeKeys" (dict "section" $value "prefix" (print $key ".") "keys" $.keys) }}
+{{- end }}
+{{- if or (has $key $.keys) (has (toJson $value) (list "{}" "null")) }}
+{{- $_ := unset $.section $name }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{/* Labels or annotations, with numbers and booleans as text. */}}

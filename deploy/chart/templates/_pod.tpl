@@ -36,9 +36,12 @@ containers:
       # Since version 1.35 Kubernetes copies this label from the machine to the pod. Before, it is empty.
       - name: TENANTRY_NODE_ZONE
         valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-      # A variable does not change while the node runs, and neither does the memory of the pod.
-      - name: TENANTRY_LIMITS_NODE_BYTES
-        value: {{ or (include "tenantry.reducedNodeBytes" .) (.Values.config.limits).node_bytes "0B" | include "tenantry.text" | quote }}
+      {{- if not (or ((.Values.resources).limits).memory ((.Values.resources).requests).memory) }}
+      {{- $key := include "tenantry.sizingKey" . }}
+      # This key sets the memory of the pod. As a variable, it changes only together with that memory.
+      - name: {{ ternary "TENANTRY_LIMITS_MEMORY" "TENANTRY_LIMITS_NODE_BYTES" (eq $key "memory") }}
+        value: {{ get (.Values.config.limits | default dict) $key | default "0B" | include "tenantry.text" | quote }}
+      {{- end }}
       {{- if $isCluster }}
       - name: TENANTRY_CLUSTER_SECRET_KEYS
         valueFrom: {secretKeyRef: {name: {{ $secret | quote }}, key: secret_keys}}

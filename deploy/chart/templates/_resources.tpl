@@ -10,13 +10,20 @@
 {{- mulf (regexReplaceAll $pattern $text "${1}") (get $units (regexReplaceAll $pattern $text "${2}")) }}
 {{- end }}
 
+{{/* The key of config.limits from which the default memory of a pod follows. */}}
+{{- define "tenantry.sizingKey" -}}
+{{- $config := include "tenantry.quantities" . | fromJson }}
+{{- $bytes := get $config "limits.node_bytes" | mulf 2 | addf 0x1p29 }}
+{{- ternary "memory" "node_bytes" (gt (get $config "limits.memory") $bytes) }}
+{{- end }}
+
 {{/* The resources of a node. By default it gets twice limits.node_bytes plus 512 MiB, and uses nine
 tenths of that (limits.memory). Defaults yield to the values, because Kubernetes creates no pod with
 a request above its limit. */}}
 {{- define "tenantry.resources" -}}
 {{- $config := include "tenantry.quantities" . | fromJson }}
 {{- $bytes := get $config "limits.node_bytes" | mulf 2 | addf 0x1p29 }}
-{{- if gt (get $config "limits.memory") $bytes }}
+{{- if eq (include "tenantry.sizingKey" .) "memory" }}
 {{- $bytes = divf (get $config "limits.memory") 0.9 }}
 {{- end }}
 {{- $memory := printf "%.0fMi" (divf $bytes 0x1p20 | ceil) }}

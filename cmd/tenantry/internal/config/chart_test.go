@@ -5,7 +5,6 @@ import (
 	"maps"
 	"os"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -219,21 +218,15 @@ func spellings(words []string) []string {
 	return all
 }
 
-// TestChartRestarts checks that nodes can reload the keys whose changes do not restart the pods of
-// the chart.
+// TestChartRestarts checks the keys whose changes restart no pod of the chart. They must be exactly
+// those that a node reloads. deploy/checks/chart-restarts tries each key with Helm.
 func TestChartRestarts(t *testing.T) {
-	data, err := os.ReadFile("../../../../deploy/chart/templates/_helpers.tpl")
-	if err != nil {
-		t.Fatal(err)
-	}
-	omitted := regexp.MustCompile(`omit \.Values\.config (.*) }}`).FindSubmatch(data)
-	if omitted == nil {
-		t.Fatal("the chart omits no section")
-	}
-	for name := range strings.FieldsSeq(strings.ReplaceAll(string(omitted[1]), `"`, "")) {
-		// The chart omits only log_level and decision_log from telemetry.
-		if key := name + "."; name != "telemetry" && !slices.Contains(config.ReloadableKeys(), key) {
-			t.Errorf("a change of %s needs a restart", name)
+	var reloadable []string
+	for key := range strictyaml.Keys(config.Default()) {
+		isStart := func(start string) bool { return strings.HasPrefix(key.Path, start) }
+		if slices.ContainsFunc(config.ReloadableKeys(), isStart) {
+			reloadable = append(reloadable, key.Path)
 		}
 	}
+	expectJSON(t, "../../../../deploy/chart/reloadable.json", reloadable)
 }
