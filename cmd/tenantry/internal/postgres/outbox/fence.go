@@ -52,6 +52,9 @@ func (f *Follower) awaitProof(ctx context.Context, end func() <-chan struct{},
 const (
 	// proofSpacing allows 25 proofs a second.
 	proofSpacing = 40 * time.Millisecond
+	// proofBurst covers the 25 requests of a page. Each may need two proofs, because its reads ask a
+	// moment apart.
+	proofBurst = 50
 	// busPatience limits each wait for the bus while a fence waits. The database knows the rounds too.
 	busPatience = 100 * time.Millisecond
 	// backgroundPatience limits the wait for a regular proof.
@@ -68,10 +71,11 @@ const (
 type pace struct{ due time.Time }
 
 // after returns the earliest start of the next one. A regular proof that has not waited for it
-// clears the debt. The credit lets a lone caller follow another at once.
-func (p *pace) after(start time.Time, took, spacing time.Duration) time.Time {
-	credit := min(max(start.Sub(p.due), 0), 2*spacing)
-	p.due = start.Add(max(2*took, spacing) - credit)
+// clears the debt. Idle time earns a burst, whose members follow each other without a pause.
+func (p *pace) after(start time.Time, took, spacing time.Duration, burst int) time.Time {
+	cost := max(2*took, spacing)
+	credit := min(max(start.Sub(p.due), 0), time.Duration(burst)*cost)
+	p.due = start.Add(cost - credit)
 	return p.due
 }
 

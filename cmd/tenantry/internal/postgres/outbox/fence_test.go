@@ -65,10 +65,14 @@ func TestPaceOfProofs(t *testing.T) {
 				return nil
 			})
 			time.Sleep(time.Minute + 3*took) // just after a regular proof
-			expectFence(t, p, nil, took)
+
+			for range 2 * 20 { // the proofs of a page
+				expectFence(t, p, nil, took)
+			}
+			flood(t.Context(), p.Follower, 200, 20*time.Second) // uses up the burst
 			proofs.Store(0)
 			failed := flood(t.Context(), p.Follower, 200, 10*time.Second)
-			if got := proofs.Load(); got < want || got > want+3 || failed > 0 {
+			if got := proofs.Load(); got < want-1 || got > want+1 || failed > 0 {
 				t.Errorf("%d proofs of %v in 10 s, want %d; %d fences fail", got, took, want, failed)
 			}
 		})
@@ -219,7 +223,7 @@ func TestFloodOfFences(t *testing.T) {
 	running.Go(func() { _ = n.Run(t.Context()) })
 	flood(t.Context(), n.Follower, 1000, time.Second)
 	got := proofs.Load()
-	if limit := 3 + 25*time.Since(start).Seconds(); float64(got) > limit {
+	if limit := 3 + proofBurst + 25*time.Since(start).Seconds(); float64(got) > limit {
 		t.Errorf("%d proofs, want at most %.0f", got, limit)
 	}
 }

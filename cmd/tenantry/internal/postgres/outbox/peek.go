@@ -14,6 +14,8 @@ const (
 	// MaxPeeksPerSecond limits the peeks of a node.
 	MaxPeeksPerSecond = 100
 	peekSpacing       = time.Second / MaxPeeksPerSecond
+	// peekBurst covers the denials of a page.
+	peekBurst = 25
 	// peekPatience leaves a caller the time for a fence.
 	peekPatience = 250 * time.Millisecond
 )
@@ -135,7 +137,8 @@ func (all *peeks) run(ctx context.Context, ask peekFunc) {
 		}
 		start := time.Now()
 		all.runNext(ctx, ask)
-		if pause := time.Until(limit.after(start, time.Since(start), peekSpacing)); pause > 0 {
+		pause := time.Until(limit.after(start, time.Since(start), peekSpacing, peekBurst))
+		if pause > 0 {
 			sleep(ctx, pause)
 		}
 	}

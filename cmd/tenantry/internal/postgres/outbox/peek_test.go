@@ -165,10 +165,32 @@ func TestPaceOfPeeks(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		if got := count.Load(); got > 105 {
-			t.Errorf("%d peeks in a second, want 100 and a short burst", got)
+		if got := count.Load(); got > 127 {
+			t.Errorf("%d peeks in a second, want 100 and a burst of 25", got)
 		}
 	})
+}
+
+func TestBurstOfPeeks(t *testing.T) {
+	const questions = 20
+	for _, took := range []time.Duration{time.Microsecond, time.Millisecond, 30 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newPeeker(t, func(context.Context, *peek, cursor) (news, error) {
+				time.Sleep(took)
+				return news{}, nil
+			})
+			for page := range 3 {
+				start := time.Now()
+				for range questions {
+					f.Unchanged(t.Context(), "a", []string{"member"})
+				}
+				if got := time.Since(start); got != questions*took {
+					t.Errorf("page %d takes %v, want %v", page, got, questions*took)
+				}
+				time.Sleep(questions * max(took, peekSpacing))
+			}
+		})
+	}
 }
 
 func TestPeekBeginsAfterTheCall(t *testing.T) {

@@ -87,7 +87,7 @@ func (p *prover) run(ctx context.Context) {
 
 // rest waits until the proof after the one from start is due, or until a fence may have it.
 func (p *prover) rest(ctx context.Context, start time.Time) {
-	earliest := p.pace.after(start, time.Since(start)-p.busWait, proofSpacing)
+	earliest := p.pace.after(start, time.Since(start)-p.busWait, proofSpacing, proofBurst)
 	p.busWait = 0
 	interval := p.interval()
 	switch {
