@@ -42,7 +42,7 @@ var errReadOnly = errors.New("the server is read-only, and origin.postgres.url h
 
 // Open returns a pool of connections to the primary. It connects at the first use. The pool's own
 // statements have no names, and take their parameters as text, so they leave no state.
-func Open(s Settings) (*pgxpool.Pool, error) {
+func Open(s Settings) (*Pool, error) {
 	conn, err := s.Parse()
 	if err != nil {
 		return nil, err
@@ -51,7 +51,8 @@ func Open(s Settings) (*pgxpool.Pool, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg.ConnConfig, cfg.MaxConns = conn, int32(s.Connections)
+	cfg.ConnConfig = conn
+	cfg.MaxConns = int32(s.Connections)
 	cfg.MaxConnLifetimeJitter = cfg.MaxConnLifetime / 4
 	cfg.PingTimeout = s.Timeout / 2
 	if s.IsDisposable {
@@ -66,7 +67,7 @@ func Open(s Settings) (*pgxpool.Pool, error) {
 		}
 		return nil
 	}
-	return pgxpool.NewWithConfig(context.Background(), cfg)
+	return newPool(cfg)
 }
 
 // Parse returns the settings of the next connection.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin"
@@ -20,7 +19,7 @@ import (
 // Database reads the kinds that have a query.
 type Database struct {
 	// Pool comes from [Open].
-	Pool *pgxpool.Pool
+	Pool *Pool
 	// TenantCase is the spelling of tenants.
 	TenantCase kinds.Case
 	// MaxBytes is the size of the largest document. The server cuts larger ones just above it.
@@ -57,8 +56,8 @@ func (d *Database) Close() {
 	}
 }
 
-// Warm opens all connections, and plans each query on each. A new connection takes the server far
-// longer than a read, and the first callers would wait for all of them at once. Warm ignores
+// Warm opens the connections that the pool keeps, and plans each query on each. A new connection
+// takes the server far longer than a read, and the first callers would wait for it. Warm ignores
 // errors, which [Database.Probe] reports.
 func (d *Database) Warm(ctx context.Context, set *kinds.Set) {
 	for range d.Pool.Stat().MaxConns() {
@@ -263,21 +262,17 @@ func (q *Query) footprint(ctx context.Context, conn *pgconn.PgConn) (*Footprint,
 
 // withConnection calls use with a connection of the pool, and explains the error.
 func (d *Database) withConnection(ctx context.Context, use func(*pgconn.PgConn) error) error {
-	conn, err := d.Pool.Acquire(ctx)
+	conn, giveBack, err := d.Pool.Borrow(ctx)
 	if err != nil {
-		if pool := d.Pool.Stat(); pool.AcquiredConns() == pool.MaxConns() {
-			err = fmt.Errorf("all %d are busy: %w; look for slow queries, or raise "+
-				"origin.postgres.connections", pool.MaxConns(), err)
-		}
 		return fmt.Errorf("%w: %w", origin.ErrNoConnection, Explain(err))
 	}
-	defer conn.Release()
-	err = use(conn.Conn().PgConn())
+	defer giveBack()
+	err = use(conn)
 	switch _, isOwn := errors.AsType[*cache.FaultError](err); {
 	case errors.Is(err, ErrStandby): // behind a pooler
 		return fmt.Errorf("%w: %w", origin.ErrNoConnection, err)
 	case errors.Is(err, errReadOnly),
-		err != nil && !isOwn && ctx.Err() == nil && conn.Conn().IsClosed():
+		err != nil && !isOwn && ctx.Err() == nil && conn.IsClosed():
 		// The server may have restarted or stepped down. The guard retries after this error, with a
 		// new connection.
 		d.Pool.Reset()

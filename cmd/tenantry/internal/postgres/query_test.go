@@ -243,9 +243,9 @@ func testWarm(t *testing.T, d *postgres.Database) {
 
 func testFullPool(t *testing.T, d *postgres.Database) {
 	for range d.Pool.Config().MaxConns {
-		conn, err := d.Pool.Acquire(t.Context())
+		_, giveBack, err := d.Pool.Borrow(t.Context())
 		hosttest.Must(t, err)
-		defer conn.Release()
+		defer giveBack()
 	}
 	got := d.Probe(t.Context(), hosttest.Kind(t, byID, "", ""), time.Millisecond)
 	if len(got) != 1 || !hosttest.Matches(got[0], "…all 2 are busy…origin.postgres.connections") {

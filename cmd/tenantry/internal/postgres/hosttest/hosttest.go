@@ -7,8 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
-
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
@@ -53,13 +51,13 @@ func Settings(url string) postgres.Settings {
 }
 
 // Open returns a pool that ends with the test.
-func Open(t *testing.T, url string) *pgxpool.Pool {
+func Open(t *testing.T, url string) *postgres.Pool {
 	t.Helper()
 	return OpenWith(t, Settings(url))
 }
 
 // OpenWith is [Open] with other settings.
-func OpenWith(t *testing.T, s postgres.Settings) *pgxpool.Pool {
+func OpenWith(t *testing.T, s postgres.Settings) *postgres.Pool {
 	t.Helper()
 	pool, err := postgres.Open(s)
 	Must(t, err)

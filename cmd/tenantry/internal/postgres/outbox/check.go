@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
@@ -16,7 +15,7 @@ import (
 // Check compares the database with the tables of the kinds. It returns each missing trigger,
 // column, or right, and each expression that fails, with its remedy. It writes nothing.
 // The error says that the server cannot be asked.
-func Check(ctx context.Context, pool *pgxpool.Pool, set *kinds.Set, schema string,
+func Check(ctx context.Context, pool *postgres.Pool, set *kinds.Set, schema string,
 	forReplicas bool) (found []postgres.Finding, err error) {
 	sources := sourcesOf(rulesOf(set))
 	if len(sources) == 0 {

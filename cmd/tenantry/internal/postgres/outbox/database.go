@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
@@ -49,7 +48,7 @@ func harmsOf(format int, forReplicas bool) (harms []string) {
 
 // database calls the functions of an outbox.
 type database struct {
-	pool   *pgxpool.Pool
+	pool   *postgres.Pool
 	schema string
 }
 
@@ -265,12 +264,12 @@ func (d database) query(ctx context.Context, sql string, each func(row [][]byte)
 func (d database) use(ctx context.Context, f func(context.Context, *pgconn.PgConn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	conn, err := d.pool.Acquire(ctx)
+	conn, giveBack, err := d.pool.Borrow(ctx)
 	if err != nil {
 		return err
 	}
-	defer conn.Release()
-	return f(ctx, conn.Conn().PgConn())
+	defer giveBack()
+	return f(ctx, conn)
 }
 
 // explain adds the remedy to the error of a statement.

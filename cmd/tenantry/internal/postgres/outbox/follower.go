@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -25,7 +25,7 @@ const Connections = 2
 // in a node without a bus.
 type Config struct {
 	// Pool is not the pool of the reads, which may be full.
-	Pool   *pgxpool.Pool
+	Pool   *postgres.Pool
 	Schema string
 	// Tenants is the spelling of tenants.
 	Tenants kinds.Case

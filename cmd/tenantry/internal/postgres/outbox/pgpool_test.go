@@ -104,10 +104,13 @@ func (r *rig) expectNoReadVia(url string) {
 // expectNoOutboxAt expects that a standby answers no proof and no peek, even if it gets past the
 // test of a new connection.
 func (r *rig) expectNoOutboxAt(url string) {
-	pool, err := pgxpool.New(r.Context(), url)
+	untested, err := pgxpool.New(r.Context(), url)
 	if err != nil {
 		r.Fatal(err)
 	}
+	pool := r.pool()
+	pool.Pool.Close()
+	pool.Pool = untested
 	defer pool.Close()
 	d := database{pool, DefaultSchema}
 	_, statusErr := d.status(r.Context(), nil, format3)

@@ -16,7 +16,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
@@ -200,7 +199,7 @@ func (r *rig) exec(sql string) string {
 	return s.exec(sql)
 }
 
-func (r *rig) pool() *pgxpool.Pool {
+func (r *rig) pool() *postgres.Pool {
 	r.Helper()
 	pool, err := postgres.Open(postgres.Settings{
 		Source: func() (url, password string, err error) {
