@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/check"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/outbox"
 )
 
@@ -28,6 +30,9 @@ nodes' role. Say what has changed, and then run "postgres check".
 
 Run the command in each deployment, after your own migrations. If all is up to
 date, it changes nothing, and no writer waits. Two runs at once are safe.
+
+If a new mapping or time lacks an index, the command changes nothing, because
+all running nodes would scan the table. Create the index, and run it again.
 
 It migrates as the user of --database, or else of the file's URL. That user must
 own the tables. It checks as the nodes' role if one of the two URLs logs that
@@ -103,10 +108,8 @@ func (a *applier) run(ctx context.Context) (err error) {
 	}
 	found := outdatedStamps(set)
 	if len(found) == 0 {
-		if err := a.migrate(ctx, cfg, set); err != nil {
-			return err
-		}
-		if found, err = a.check(ctx, cfg, set); err != nil {
+		found, err = a.apply(ctx, cfg, set)
+		if err != nil {
 			return err
 		}
 	}
@@ -153,10 +156,54 @@ func (a *applier) writeTables(ctx context.Context) error {
 	return nil
 }
 
-func (a *applier) migrate(ctx context.Context, cfg *config.Config, set *kinds.Set) error {
+// apply migrates and checks, unless the file would add a scan to the outbox.
+func (a *applier) apply(ctx context.Context, cfg *config.Config,
+	set *kinds.Set) ([]postgres.Finding, error) {
+	owner, err := a.connect(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	defer owner.Close(ctx)
+	p := cfg.Origin.Postgres
+	options := outbox.Options{Schema: p.Outbox, Role: a.role, Grants: p.Grants, Prune: a.prunes}
+
+	difference, err := outbox.Compare(ctx, owner.PgConn, set, options)
+	if err != nil {
+		return nil, owner.migrationFailure(err)
+	}
+	added, kept, err := a.checkIndexes(ctx, owner, cfg, set, difference)
+	if err != nil {
+		return nil, owner.failure(fmt.Errorf("cannot check the indexes, so nothing changed: %w", err))
+	}
+	if len(added) > 0 {
+		fmt.Fprintln(a.out, "refused a new mapping or time, so nothing changed in the database")
+		return slices.Concat(added, kept), nil
+	}
+	limits, err := noteConnectionLimit(ctx, owner.PgConn, cfg, a.role)
+	if err != nil {
+		return nil, owner.failure(fmt.Errorf("cannot read the limits of connections: %w", err))
+	}
+
+	report, err := outbox.Apply(ctx, owner.PgConn, set, options)
+	if err != nil {
+		return nil, owner.migrationFailure(err)
+	}
+	a.printReport(report)
+	_ = owner.Close(ctx) // the check may need the server's last free connection
+	found, err := a.check(ctx, cfg, set)
+	return slices.Concat(found, kept, limits), err
+}
+
+// ownerSession is the connection of the user who migrates.
+type ownerSession struct {
+	*pgconn.PgConn
+	user string
+}
+
+func (a *applier) connect(ctx context.Context, cfg *config.Config) (ownerSession, error) {
 	login, err := cfg.Origin.Database().Parse()
 	if err != nil {
-		return err
+		return ownerSession{}, err
 	}
 	shown := make(map[string]bool)
 	login.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
@@ -168,19 +215,67 @@ func (a *applier) migrate(ctx context.Context, cfg *config.Config, set *kinds.Se
 	conn, err := pgconn.ConnectConfig(ctx, &login.Config)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", origin.ErrNoConnection, postgres.Explain(err))
-		return a.namingFlag(&exitError{exitUnreachable, err})
+		return ownerSession{}, a.namingFlag(&exitError{exitUnreachable, err})
 	}
-	defer conn.Close(ctx)
+	return ownerSession{conn, login.User}, nil
+}
 
-	p := cfg.Origin.Postgres
-	options := outbox.Options{Schema: p.Outbox, Role: a.role, Grants: p.Grants, Prune: a.prunes}
-	report, err := outbox.Apply(ctx, conn, set, options)
-	if err != nil && conn.IsClosed() {
-		return &exitError{exitUnreachable, fmt.Errorf("the migration broke off: %w; run it again", err)}
+// failure gives an error its exit status.
+func (s ownerSession) failure(err error) error {
+	if s.IsClosed() {
+		return &exitError{exitUnreachable, fmt.Errorf("%w; run it again", err)}
 	}
+	return &exitError{exitNegative, err}
+}
+
+func (s ownerSession) migrationFailure(err error) error {
+	if s.IsClosed() {
+		return s.failure(fmt.Errorf("the migration broke off: %w", err))
+	}
+	return s.failure(migrationError(err, s.user))
+}
+
+// checkIndexes returns the scans that the file would add, and those that other files have left.
+// The file's installed entries wait for the later check, so that they never block a repair.
+func (a *applier) checkIndexes(ctx context.Context, owner ownerSession, cfg *config.Config,
+	set *kinds.Set, d outbox.Difference) (added, kept []postgres.Finding, err error) {
+	if len(d.Added) == 0 && len(d.Kept) == 0 {
+		return nil, nil, nil
+	}
+	nodes := owner.PgConn
+	if owner.user != a.role {
+		nodes = a.connectAsNodes(ctx, cfg)
+		if nodes != nil {
+			defer nodes.Close(ctx)
+		}
+	}
+	added, err = check.Indexes(ctx, nodes, owner.PgConn, set, d.Added)
 	if err != nil {
-		return &exitError{exitNegative, migrationError(err, login.User)}
+		return nil, nil, err
 	}
+	kept, err = check.Indexes(ctx, nodes, owner.PgConn, set, d.Kept)
+	if err != nil { // this too must not block a repair
+		text := fmt.Sprintf("could not check the indexes for earlier files: %v", err)
+		kept = []postgres.Finding{{Text: text, IsNote: true}}
+	}
+	return added, kept, nil
+}
+
+// connectAsNodes returns nil if it cannot. The later check says why.
+func (a *applier) connectAsNodes(ctx context.Context, owner *config.Config) *pgconn.PgConn {
+	nodes, err := a.nodesLogin(ctx, owner)
+	if err != nil {
+		return nil
+	}
+	login, err := nodes.Origin.Database().Parse()
+	if err != nil {
+		return nil
+	}
+	conn, _ := pgconn.ConnectConfig(ctx, &login.Config)
+	return conn
+}
+
+func (a *applier) printReport(report outbox.Report) {
 	for _, change := range report.Changes {
 		fmt.Fprintln(a.out, printable(change))
 	}
@@ -191,7 +286,6 @@ func (a *applier) migrate(ctx context.Context, cfg *config.Config, set *kinds.Se
 		fmt.Fprintf(a.out, "note: kept %s, which this file does not need; --prune removes it\n",
 			printable(kept))
 	}
-	return nil
 }
 
 // namingFlag corrects the advice for a failed login of the owner, if its URL is not the file's.

@@ -61,7 +61,7 @@ func (p ownedProject) begin(sql string) (end func()) {
 
 func (p ownedProject) dump() string {
 	p.Helper()
-	url := p.server.URL("app", "postgres")
+	url := p.server.URL("postgres", "postgres")
 	out, err := exec.Command(p.server.Program("pg_dump"), "-s", url).Output()
 	if err != nil {
 		p.Fatal(err)

@@ -28,7 +28,7 @@ func Run(ctx context.Context, d *postgres.Database,
 	set *kinds.Set) (all []postgres.Finding, err error) {
 	for _, k := range set.Kinds() {
 		query := d.Query(k)
-		c := &check{db: d, set: set, kind: k, query: query, sql: query.SQL()}
+		c := &check{db: d, set: set, name: k.Name(), kind: k, query: query, sql: query.SQL()}
 		steps := []func(context.Context, *pgconn.PgConn) error{c.spellings}
 		if k.HasTimes() {
 			steps = append(steps, c.times)
@@ -60,6 +60,7 @@ func Run(ctx context.Context, d *postgres.Database,
 type check struct {
 	db    *postgres.Database
 	set   *kinds.Set
+	name  string // of the kind
 	kind  *kinds.Kind
 	query *postgres.Query
 	sql   postgres.SQL
@@ -93,7 +94,8 @@ func (c *check) noteAt(place, format string, args ...any) {
 
 // report keeps a finding once, however many partitions have it.
 func (c *check) report(place string, f postgres.Finding) {
-	f.Kind, f.Place = c.kind.Name(), place
+	f.Kind = c.name
+	f.Place = place
 	if !slices.Contains(c.found, f) {
 		c.found = append(c.found, f)
 	}

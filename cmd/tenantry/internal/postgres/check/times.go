@@ -23,13 +23,22 @@ type tableTime struct {
 // times reports the columns of times that are missing, have a wrong type, or lack an index.
 func (c *check) times(ctx context.Context, conn *pgconn.PgConn) error {
 	for _, t := range c.kind.Tables() {
-		for _, at := range t.Times {
-			if at.Period != "" {
-				continue
-			}
-			if err := c.timeColumn(ctx, conn, t, at); err != nil {
-				return err
-			}
+		err := c.entryTimes(ctx, conn, t)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *check) entryTimes(ctx context.Context, conn *pgconn.PgConn, t kinds.Table) error {
+	for _, at := range t.Times {
+		if at.Period != "" {
+			continue
+		}
+		err := c.timeColumn(ctx, conn, t, at)
+		if err != nil {
+			return err
 		}
 	}
 	return nil

@@ -39,7 +39,7 @@ func Apply(ctx context.Context, conn *pgconn.PgConn, set *kinds.Set, o Options) 
 	defer cancel()
 	a := applier{Options: o, conn: conn}
 	if err := a.apply(ctx, set); err != nil {
-		_, _ = a.value(ctx, "rollback") // a broken connection rolls back too
+		a.rollBack(ctx)
 		return Report{}, err
 	}
 	return a.report, nil
@@ -52,23 +52,34 @@ type applier struct {
 	report Report
 }
 
-func (a *applier) apply(ctx context.Context, set *kinds.Set) error {
+// begin begins the transaction, waits for other runs, and returns what is installed.
+func (a *applier) begin(ctx context.Context) (format int, _ []installedRule, _ error) {
 	const begin = `begin isolation level read committed; set local statement_timeout = %d;
 		set local jit = off;
 		set local lock_timeout = '30s'; set local idle_in_transaction_session_timeout = '1min'; do %s`
 	turn := sqltext.Body("begin\n" + fillFile(a.Schema, "parts/turn.sql", nil) + "\nend")
-	if _, err := a.value(ctx, fmt.Sprintf(begin, applyTimeout.Milliseconds(), turn)); err != nil {
-		return err
-	}
-	format, err := a.format(ctx)
+	_, err := a.value(ctx, fmt.Sprintf(begin, applyTimeout.Milliseconds(), turn))
 	if err != nil {
-		return err
+		return 0, nil, err
+	}
+	format, err = a.format(ctx)
+	if err != nil {
+		return 0, nil, err
 	}
 	if format > format4 {
-		return fmt.Errorf("%w: %s has format %d, and this version knows formats up to %d; upgrade "+
-			"tenantry", ErrLaterFormat, a.Schema, format, format4)
+		return 0, nil, fmt.Errorf("%w: %s has format %d, and this version knows formats up to %d; "+
+			"upgrade tenantry", ErrLaterFormat, a.Schema, format, format4)
 	}
 	installed, err := a.installedRules(ctx)
+	return format, installed, err
+}
+
+func (a *applier) rollBack(ctx context.Context) {
+	_, _ = a.value(ctx, "rollback") // a broken connection rolls back too
+}
+
+func (a *applier) apply(ctx context.Context, set *kinds.Set) error {
+	format, installed, err := a.begin(ctx)
 	if err != nil {
 		return err
 	}

@@ -52,7 +52,8 @@
 // server since the last one, it reads neither the rows nor the catalog. Otherwise one hash covers
 // all footprints, and the survey compares each one only if that hash is new.
 //
-// A fence asks for the next proof early. All fences of a node share at most 25 proofs a second.
+// A fence asks for the next proof early. All fences of a node share 25 proofs a second, after a
+// burst of 50.
 //
 // # Peeks
 //
@@ -60,7 +61,7 @@
 // one snapshot shows the rounds since its last peek, and the rows of the transactions that have
 // ended since. The node remembers their tenants and kinds until a proof that began later has ended.
 // If none of them concerns the no, it stands. Otherwise the node asks for a proof. A peek takes no
-// round. All callers share at most 100 peeks a second.
+// round. All callers share 100 peeks a second, after a burst of 25.
 //
 // # Times
 //
@@ -112,6 +113,9 @@
 //
 // Unless it prunes, Apply installs the union of the file and the outbox: entries, times, compared
 // columns, and rights. A union does not depend on the order, so several files settle.
+//
+// All nodes run the look-ups and times of that union, even if their file lacks them. So the command
+// checks the indexes for the result of [Compare] before it calls Apply.
 //
 // # Goroutines
 //

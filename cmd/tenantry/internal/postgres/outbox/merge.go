@@ -19,14 +19,19 @@ import (
 type installedRule struct {
 	rule
 	Unowned     bool     `json:"unowned"`
+	NameParts   []string `json:"name_parts"` // the schema if the rule has one, and the table
 	IsTable     bool     `json:"is_table"`
 	TimeColumns []string `json:"time_columns"` // all columns whose type fits a time
 }
+
+// earlierFile is the place of an entry that only the outbox has.
+const earlierFile = "an earlier file (--prune removes its mappings)"
 
 // installedRules returns the rules of the outbox, without the times whose columns are gone.
 func (a *applier) installedRules(ctx context.Context) (all []installedRule, err error) {
 	const query = `
 		select coalesce(jsonb_agg(to_jsonb(s) || jsonb_build_object(
+			'name_parts', parse_ident(relation),
 			'is_table', (select relkind in ('r', 'p') from pg_catalog.pg_class where oid = root),
 			'time_columns', array(
 				select attname from pg_catalog.pg_attribute join pg_catalog.pg_type as t on t.oid = atttypid
@@ -45,7 +50,13 @@ func (a *applier) installedRules(ctx context.Context) (all []installedRule, err 
 		return nil, err
 	}
 	for i, r := range all {
-		entry := kinds.Table{Unowned: r.Unowned, Place: "an earlier file (--prune removes its mappings)"}
+		entry := kinds.Table{Unowned: r.Unowned, Place: earlierFile}
+		entry.Name = r.NameParts[len(r.NameParts)-1]
+		if len(r.NameParts) > 1 {
+			entry.Schema = r.NameParts[0]
+		}
+		entry.Tenant = r.Tenant
+		entry.Key = r.Key
 		entry.Columns, _ = sqltext.Changed(r.Tenant + ", " + r.Key) // their file has passed this
 		for _, name := range r.Times {
 			if slices.Contains(r.TimeColumns, name) { // see timeNames
