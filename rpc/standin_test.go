@@ -11,6 +11,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/internal/retry"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
@@ -142,6 +143,35 @@ func TestOutageOfAllOwnersAddsFewReads(t *testing.T) {
 			askAll("PROVISIONAL true")
 			if got := len(ms.all[2].node.Reads()); got == 0 || got > decisions/4 {
 				t.Errorf("%s: the second owner had %d reads for %d decisions", asked, got, decisions)
+			}
+		})
+	}
+}
+
+// relayingNode has kinds that change only by commits.
+type relayingNode struct{ rpc.Node }
+
+func (relayingNode) LacksCommitProof() bool    { return false }
+func (relayingNode) MayHaveEvents(string) bool { return false }
+
+// A firewall drops the first owner's packets to the database.
+func TestCurrentDecisionLeavesAnOwnerThatHangs(t *testing.T) {
+	relays := func(_ string, c *rpc.Config) { c.Node = relayingNode{c.Node} }
+	for i, asked := range []string{"a forwarder", "the first owner"} {
+		bubbleWith(t, 3, relays, func(t *testing.T, ms *members) {
+			ms.all[1].know("fresh")
+			ms.all[2].know("fresh")
+			for range 20 { // a forwarder saves up for its hedges
+				ms.all[i].mayRead(t.Context())
+			}
+			ms.all[1].node.Wait = func(ctx context.Context, _ rpctest.Entry) { <-ctx.Done() }
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			res, err := ms.all[i].entitlement().Authorize(ctx, &tenantryv1.AuthorizeRequest{
+				Tenant: "acme", Operation: "docs.read", UserId: "ann", SkipCredits: true, Current: true,
+			})
+			if !res.GetAllowed() || !res.GetFreshness().GetCurrent() {
+				t.Errorf("%s: got %v, %v", asked, res, err)
 			}
 		})
 	}

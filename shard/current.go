@@ -130,8 +130,8 @@ func (l *lastFence) note(start time.Time) {
 	}
 }
 
-// A [sharedFences] runs at most fencesPerSecond, after a burst.
-const fencesPerSecond, fenceBurst = 50, 10
+// A [sharedFences] runs at most fencesPerSecond, after a burst that covers the denials of a page.
+const fencesPerSecond, fenceBurst = 50, 50
 
 // sharedFences runs the fences of a connection for all current reads. It has its own goroutine, so
 // that a slow fence still counts after its first caller has left.

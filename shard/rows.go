@@ -66,6 +66,13 @@ func (n *Node) DoubtEverywhere(kind string) {
 // LacksCommitProof is [cache.Cache.LacksCommitProof].
 func (n *Node) LacksCommitProof() bool { return n.cache.LacksCommitProof() }
 
+// MayHaveEvents reports whether the bus carries events of a kind, other than changed rows. Only the
+// origin of such a kind can lag behind a change.
+func (n *Node) MayHaveEvents(kind string) bool {
+	k := n.kinds.Load().byName[kind]
+	return k != nil && !k.NoEvents && (k.HasTopics || !k.Relayed)
+}
+
 // changed is [tenant.doubt] for kinds that are known to have changed.
 func (t *tenant) changed(kinds []*cache.Kind) {
 	t.cache.KindsChanged(kinds)

@@ -26,7 +26,8 @@ type replica struct {
 	unproven atomic.Bool
 }
 
-func (r *replica) LacksCommitProof() bool { return r.unproven.Load() }
+func (r *replica) LacksCommitProof() bool  { return r.unproven.Load() }
+func (*replica) MayHaveEvents(string) bool { return false }
 
 // know changes what the replica has for the inputs of ann's decision:
 //

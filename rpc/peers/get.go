@@ -149,6 +149,7 @@ type Read struct {
 	request    *tenantryv1.PeerRead
 	owners     []*peer
 	isForOlder bool // a question that the first owner cannot answer
+	mayHedge   bool // see [Read.AllowHedge]
 
 	mu       sync.Mutex
 	first    readOutcome // arrived before Await
@@ -167,6 +168,10 @@ type Read struct {
 }
 
 func (r *Read) isQuestion() bool { return r.request.GetQuestion() != nil }
+
+// AllowHedge says that no event concerns the read. So it may leave an owner that is slow to read the
+// origin, even if it is current or for a decision. Call it before [Read.Await].
+func (r *Read) AllowHedge() { r.mayHedge = true }
 
 func (r *Read) isStrict() bool {
 	return r.request.GetForDecision() || r.request.GetCurrent() != nil
@@ -292,7 +297,7 @@ func (r *Read) askNext() {
 // because the origin lags behind an event, which the next owner may have missed.
 func (r *Read) hedge() {
 	switch {
-	case r.next == len(r.owners), r.originCtx != nil && r.isStrict():
+	case r.next == len(r.owners), r.originCtx != nil && r.isStrict() && !r.mayHedge:
 	case r.peers.budget.tryWithdraw():
 		r.hedged = true
 		r.askNext()

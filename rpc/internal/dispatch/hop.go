@@ -2,10 +2,12 @@ package dispatch
 
 import (
 	"context"
+	"slices"
 
 	"go.opentelemetry.io/otel/trace"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/peers"
 )
@@ -78,5 +80,17 @@ func (f *finder) add(ctx context.Context, hop *Hop, read *tenantryv1.PeerRead, b
 	b.toPeer(read)
 	read.DefinitionHash = uint64(f.definitions.Current().Read(read))
 	span := request.StartForward(ctx, read)
-	return Sent{f.peers.Add(hop, f.node.OtherOwners(read.GetTenant()), read), span}
+	sent := f.peers.Add(hop, f.node.OtherOwners(read.GetTenant()), read)
+	if b.IsCurrent() && !slices.ContainsFunc(kindsOf(read), f.node.MayHaveEvents) {
+		sent.AllowHedge()
+	}
+	return Sent{sent, span}
+}
+
+// kindsOf returns the kinds that the answer to a read or a question may depend on.
+func kindsOf(read *tenantryv1.PeerRead) []string {
+	if read.GetQuestion() != nil {
+		return decision.InputKinds()
+	}
+	return []string{read.GetKind()}
 }

@@ -16,7 +16,8 @@ import (
 // readMiss reads an entry that is not in memory. Other nodes may have missed a recent event, and
 // trust an origin that lags behind it. So after one, this node does not peek or defer to another
 // owner, and a decision or a library asks another owner only if the origin fails. The same holds
-// for each current read, whose event may still be on its way.
+// for each current read, whose event may still be on its way. A kind that changes only by commits
+// has no such event, and each owner proves its current answer itself.
 func (f *finder) readMiss(ctx context.Context, k request.Key, b Bounds, opts cache.ReadOptions,
 	mayForward bool) (Result, error) {
 	if b.IsCurrent() || f.node.HasRecentEvent(k.Tenant, k.Kind, k.Key) {
@@ -59,10 +60,14 @@ func (f *finder) readUnpeeked(ctx context.Context, k request.Key, b Bounds,
 		return fromOrigin(ctx)
 	}
 	others := f.node.OtherOwners(k.Tenant)
+	mayKnowMore := recent && (opts.Decision || b.library)
+	if b.IsCurrent() {
+		mayKnowMore = f.node.MayHaveEvents(k.Kind)
+	}
 	switch {
 	case len(others) == 0:
 		return fromOrigin(ctx)
-	case recent && (opts.Decision || b.library || b.IsCurrent()):
+	case mayKnowMore:
 		res, err = failOver(ctx, fromOrigin, fromOwners, f.node.Congested)
 	case !recent && f.node.DefersToLeader(k.Tenant, k.Kind, k.Key, opts):
 		return f.readFromLeader(ctx, k, b, fromOrigin)

@@ -98,7 +98,10 @@ type rowKnower interface {
 	RowsUnchanged(ctx context.Context, tenant string, kinds []string) bool
 }
 
-type commitProver interface{ LacksCommitProof() bool }
+type commitProver interface {
+	LacksCommitProof() bool
+	MayHaveEvents(kind string) bool
+}
 
 type keeper interface{ KeepsNothing() bool }
 
@@ -156,7 +159,8 @@ func (defaults) Definitions() shard.Definitions { return shard.Definitions{} }
 
 func (defaults) KeepsNothing() bool { return false }
 
-func (defaults) LacksCommitProof() bool { return false }
+func (defaults) LacksCommitProof() bool    { return false }
+func (defaults) MayHaveEvents(string) bool { return true }
 
 func (defaults) RowsUnchanged(context.Context, string, []string) bool { return false }
 
