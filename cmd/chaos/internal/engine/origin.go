@@ -48,6 +48,9 @@ func (r *summary) missedProof(q *history.Read) bool {
 		return false
 	}
 	isDenial := q.Result == history.Absent || (q.Decision != 0 && !r.Log.DecisionOf(q).Allowed)
+	if isDenial && q.Protocol == history.Gateway { // it names no freshness
+		return false
+	}
 	if r.Redis == testbed.NoRedis && (isDenial || q.State == history.Provisional) {
 		return false
 	}
