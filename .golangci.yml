@@ -183,6 +183,7 @@ linters:
             - github.com/tenantry/tenantry/rpc/client
             - github.com/tenantry/tenantry/rpc/internal/decision
             - github.com/tenantry/tenantry/rpc/internal/packed
+            - github.com/tenantry/tenantry/rpc/internal/retry
             - go.opentelemetry.io/otel
             - golang.org/x/time/rate
             - google.golang.org/genproto/googleapis/rpc/errdetails

@@ -191,7 +191,7 @@ func (b *BusState) lastProof() instant { return instant(b.proof.Load()) }
 // the caller uses [Tenant.DoubtKinds] on the tenants that have changed, before the next proof.
 func (c *Cache) ProveCommits(before time.Time) { c.commits.Prove(before) }
 
-// LacksCommitProof reports whether the cache has relayed kinds, and no valid proof of their commits.
+// LacksCommitProof reports whether the cache has relayed kinds, and no valid proof for them.
 func (c *Cache) LacksCommitProof() bool {
 	proof := c.commits.lastProof()
 	isValid := proof != 0 && c.clock.Now().Sub(proof) <= c.cfg.ProofTTL

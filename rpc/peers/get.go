@@ -169,8 +169,8 @@ type Read struct {
 
 func (r *Read) isQuestion() bool { return r.request.GetQuestion() != nil }
 
-// AllowHedge says that no event concerns the read. So it may leave an owner that is slow to read the
-// origin, even if it is current or for a decision. Call it before [Read.Await].
+// AllowHedge says that no event concerns the read. So it may leave an owner that is slow to read
+// the origin, even if it is current or for a decision. Call it before [Read.Await].
 func (r *Read) AllowHedge() { r.mayHedge = true }
 
 func (r *Read) isStrict() bool {

@@ -45,8 +45,11 @@ func TestRetriesEndWithTheBestPermittedAnswer(t *testing.T) {
 func TestBudgetCountsOnlyWaste(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := NewBudget()
+		for range 10 * burst {
+			b.Allows()
+		}
 		wasteAll := func() (n int) {
-			for ; b.Allows() && b.Allows(); n++ {
+			for ; b.Allows(); n++ {
 				b.Waste()
 			}
 			return n
