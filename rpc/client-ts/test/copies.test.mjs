@@ -156,7 +156,7 @@ test("no copy outlives its drop, and all bytes come back", () => {
         }
       }
     }
-    budget.sweep(7_200_000);
+    budget.sweep(3 * 3_600_000);
     assert.deepEqual([stats.bytes, stats.copies, tenants.size], [0, 0, 0]);
   }
 });

@@ -152,7 +152,7 @@ func TestStrictQuestionsGoToAnOwner(t *testing.T) {
 			"the token of a copy": func() reply { return h.connect(connectAuthorize, after) },
 			"a denial":            func() reply { return h.authorize(0, 0, "") },
 			"a current batch":     func() reply { return h.authorizeMany(0, "&current=true", 1) },
-			"a batch with a no":   func() reply { return h.authorizeMany(0, "", 1, 0) },
+			"a denied batch":      func() reply { return h.authorizeMany(0, "", 0) },
 			"a plain read":        func() reply { return h.send(h.tenant, "/api/roles/r0/permissions", "") },
 		} {
 			var r reply
@@ -162,6 +162,9 @@ func TestStrictQuestionsGoToAnOwner(t *testing.T) {
 		}
 		if h.forwardsDuring(func() { h.authorize(0, 1, "") }) > 0 {
 			h.Error("the copies have not outlasted those questions")
+		}
+		if h.forwardsDuring(func() { h.authorizeMany(0, "", 1, 0) }) > 0 {
+			h.Error("a batch with a yes went to the owner")
 		}
 	})
 }
