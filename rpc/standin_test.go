@@ -16,7 +16,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
-// know gives a node the inputs that let ann read docs, or their failure. The status is that of ann.
+// know gives a node the inputs that let ann read docs, or their failure.
 //
 //	fresh, suspended   the origin answers
 //	grace, stale       memory stands in

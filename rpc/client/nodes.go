@@ -108,7 +108,8 @@ func (n *nodes) Do(req *http.Request) (res *http.Response, err error) {
 	t := tripOf(req.Context())
 	if !t.planned && n.token != nil {
 		apart := new(trip).in(req.Context()) // the function may call another client
-		if t.token, err = n.token(apart); err != nil {
+		t.token, err = n.token(apart)
+		if err != nil {
 			return nil, fmt.Errorf("get the token: %w", err)
 		}
 	}

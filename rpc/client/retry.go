@@ -67,7 +67,7 @@ func (c *call) nextNode(ctx context.Context) (*session.Session, *node) {
 		return s, nil
 	}
 	all := c.client.nodes.order()
-	// A load balancer may have a node that is not cut off like that of the session.
+	// The node of the session is cut off, but a load balancer may have a healthy one.
 	if len(all) == 1 && !c.asked.byHTTP && slices.ContainsFunc(tried, isUnproven) {
 		return nil, all[0]
 	}

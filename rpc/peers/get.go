@@ -346,7 +346,7 @@ func (r *Read) isFinal(a *Answer) bool {
 	return r.beatsFallback(a)
 }
 
-// beatsFallback reports whether an answer or error is better than those of the earlier owners.
+// beatsFallback reports whether an answer or error is better than the earlier outcomes.
 func (r *Read) beatsFallback(a *Answer) bool {
 	held := r.fallback
 	if held == nil {
@@ -362,7 +362,7 @@ func (r *Read) beatsFallback(a *Answer) bool {
 func (r *Read) hold(ctx context.Context, o *readOutcome) {
 	a := &o.answer
 	hasStandIn := r.impatience != nil
-	// Whoever gets the error must learn that an owner knows of a change.
+	// The caller must learn that an owner knows of a change.
 	addsKnowledge := !hasStandIn && a.Result.GetError().GetKnowledge().GetOfChange()
 	switch {
 	case r.beatsFallback(a), addsKnowledge:

@@ -12,7 +12,7 @@ import (
 
 // This file has the ways from the applications to the nodes, and from those to the database.
 
-// front is what the applications call.
+// front is the way from the applications to the nodes.
 type front int
 
 const (

@@ -60,7 +60,7 @@ export class Trip {
 
   #next(): Endpoint | undefined {
     const all = candidates(this.router);
-    // A load balancer may have a node that is not cut off like that of the session.
+    // The node of the session is cut off, but a load balancer may have a healthy one.
     const isCutOff = this.router.sessions.some((session) => session.unproven);
     if (all.length === 1 && !this.byHttp && isCutOff) return all[0];
     const untried = all.filter((endpoint) => !this.tried.includes(endpoint));

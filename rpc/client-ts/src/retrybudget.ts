@@ -1,6 +1,6 @@
 import { performance } from "node:perf_hooks";
 
-// A budget allows this many retries in vain: at once, and then in each second.
+// A budget allows this many useless retries: at once, and then in each second.
 const BURST = 100;
 const PER_SECOND = 20;
 

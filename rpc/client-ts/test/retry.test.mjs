@@ -158,7 +158,7 @@ test("a retry allows no denied operation of a batch", async (t) => {
   assert.deepEqual([yes.allowed, no.allowed, no.freshness.state], [true, false, "stale"]);
 });
 
-test("only retries in vain use up the budget", async (t) => {
+test("only useless retries use up the budget", async (t) => {
   const { first, second, client } = await setUp(t);
   await tell(client, [first, "stale"], [second, "fresh"]);
   for (let i = 0; i < 100; i++) assert.equal(await decide(client), "fresh true");

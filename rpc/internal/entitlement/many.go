@@ -49,7 +49,7 @@ func (s *Service) answerMany(ctx context.Context, q Question,
 	return all, nil
 }
 
-// tryMany returns a function that decides a whole batch. Its verdict is that of [anyOf].
+// tryMany returns a function that decides a whole batch. [anyOf] gives its verdict.
 func (s *Service) tryMany(operations []string) tryFunc {
 	return func(ctx context.Context, q *Question, mayForward bool) (d Decision, err error) {
 		err = s.untilAgreed(ctx, q, mayForward, &d.Freshness, func(a *attempt) error {

@@ -42,7 +42,7 @@ func Within(ctx context.Context, patience time.Duration) time.Duration {
 	return min(patience, time.Until(deadline)*3/4)
 }
 
-// A budget allows this many retries in vain: at once, and then in each second.
+// A budget allows this many useless retries: at once, and then in each second.
 const (
 	burst     = 100
 	perSecond = 20
@@ -58,5 +58,5 @@ func NewBudget() *Budget { return &Budget{rate.NewLimiter(perSecond, burst)} }
 // Allows reports whether a retry may begin.
 func (b *Budget) Allows() bool { return b.left.Tokens() >= 1 }
 
-// Waste counts a retry that was in vain.
+// Waste counts a useless retry.
 func (b *Budget) Waste() { b.left.Allow() }

@@ -32,7 +32,7 @@ func retryMutations() []mutation {
 			unitTest{library, "TestRetryAllowsNoDeniedOperationOfABatch"},
 		},
 		{
-			"endless-retries", "C18: retries in vain have a budget",
+			"endless-retries", "C18: useless retries have a budget",
 			[]edit{always(retryFile, "b.left.Tokens() >= 1")},
 			unitTest{library, "TestRetriesHaveABudget"},
 		},
