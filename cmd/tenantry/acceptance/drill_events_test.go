@@ -16,6 +16,10 @@ type drillEvent struct {
 	run        func(*production) // under traffic
 	onlyMode   string            // of Redis; empty means both
 
+	// needsColdReplica leaves out the denials with replicas. Any replica may confirm one, and would
+	// then have the tenant.
+	needsColdReplica bool
+
 	needsGrace bool          // otherwise, all groups must get fresh answers
 	maxWrite   time.Duration // the longest wait of the writer; 0 means any
 	expiry     *expiry       // replaces run: alerts must fire, and decisions may fail
@@ -161,16 +165,16 @@ var drillEvents = []drillEvent{
 	{
 		name: "cold-outage", what: "Both nodes restart in turn. Two minutes later, PostgreSQL crashes.",
 		prepare: func(p *production) { p.front = allNodes },
-		run:     restartBeforeOutage, needsGrace: true,
+		run:     restartBeforeOutage, needsColdReplica: true, needsGrace: true,
 	},
 	{
 		name: "cold-haproxy", what: "The same, behind HAProxy.",
-		run: restartBeforeOutage, needsGrace: true,
+		run: restartBeforeOutage, needsColdReplica: true, needsGrace: true,
 	},
 	{
 		name: "cold-nginx", what: "The same, behind the manual's nginx.",
 		prepare: func(p *production) { p.front = nginx },
-		run:     restartBeforeOutage, needsGrace: true,
+		run:     restartBeforeOutage, needsColdReplica: true, needsGrace: true,
 	},
 	{
 		name: "cut-owner", what: "Without a grace, one node at a time cannot reach PostgreSQL.",

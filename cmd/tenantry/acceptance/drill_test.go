@@ -51,7 +51,11 @@ func TestDrill(t *testing.T) {
 				e.prepare(p)
 			}
 			p.deploy(mode)
-			load := startTraffic(p)
+			questions := warmQuestions()
+			if e.needsColdReplica && mode == withoutRedis {
+				questions = slices.DeleteFunc(questions, func(q question) bool { return !q.want })
+			}
+			load := startTraffic(p, questions)
 			defer func() { // an event that cannot finish has a row too
 				load.stop()
 				rows[i] = judgeEvent(t, e, load)

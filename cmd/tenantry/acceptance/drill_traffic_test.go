@@ -161,9 +161,8 @@ type result struct {
 	took  time.Duration
 }
 
-func startTraffic(p *production) *traffic {
+func startTraffic(p *production, questions []question) *traffic {
 	tr := &traffic{p: p, stopped: make(chan struct{})}
-	questions := warmQuestions()
 	tr.every(50*time.Millisecond, func(n int) { tr.ask(questions[n%len(questions)]) })
 	// This interval drifts against the writer's, so the questions come at all distances from a write.
 	tr.every(writeInterval*19/10, func(int) {
