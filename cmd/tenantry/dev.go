@@ -2,11 +2,14 @@ package main
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +17,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/logs"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/devproxy"
 )
 
 // devFlags are the flags of the command dev.
@@ -22,6 +26,8 @@ type devFlags struct {
 
 	env  environment
 	file string
+	// proxy is the address of --database-proxy.
+	proxy string
 }
 
 func devCommand(env environment) *cobra.Command {
@@ -35,16 +41,25 @@ migration, and it writes nothing to the database.
 
 It takes the file of production, and ignores the settings for the cluster, the
 bus, TLS, and callers' tokens. It prints each decision, and reloads the file
-when you save it. The database may be dropped and made again.`,
+when you save it. The database may be dropped and made again.
+
+Django, Rails, and Laravel roll each test back. Let such tests connect through
+--database-proxy, and the node reads inside their open transaction.`,
 		Example: `  tenantry dev --config tenantry.yaml
 
   # Read the database of your tests, which need not exist yet
-  tenantry dev tenantry.yaml --database postgres://app@localhost/test_app`,
+  tenantry dev tenantry.yaml --database postgres://app@localhost/test_app
+
+  # Also see what they have not committed; they now use port 5440 for PostgreSQL
+  tenantry dev tenantry.yaml --database postgres://app@localhost/test_app \
+    --database-proxy 127.0.0.1:5440`,
 		Args: requiredFile("config"),
 		RunE: func(c *cobra.Command, _ []string) error { return d.run(c) },
 	}
 	c.Flags().StringVar(&d.file, "config", "", "configuration `FILE`")
 	registerDatabase(c, &d.Database)
+	c.Flags().StringVar(&d.proxy, "database-proxy", "",
+		"loopback `ADDRESS` through which tests reach PostgreSQL, such as 127.0.0.1:5440")
 	c.Flags().StringVar(&d.Host, "host", "127.0.0.1", "`ADDRESS` to listen on, with the file's ports")
 	c.Flags().BoolVar(&d.Insecure, "insecure", false,
 		"accept other hosts and host names without authentication")
@@ -67,13 +82,52 @@ func (d *devFlags) run(c *cobra.Command) error {
 	log, lines := startLog(&cfg.Telemetry, r.Level(), errs)
 	defer lines.Close()
 	env := node.Environment{Decisions: out, FormatDecision: appendDevLine}
+	var proxyAddress string
+	if c.Flags().Changed("database-proxy") {
+		proxy, stop, err := d.startProxy(c.Context(), cfg)
+		if err != nil {
+			return &exitError{exitUsage, fmt.Errorf("--database-proxy: %w", err)}
+		}
+		defer stop()
+		env.Detour = proxy.Read
+		proxyAddress = proxy.Addr()
+	}
 	n, err := node.New(cfg, thisBuild().version, log, env)
 	if err != nil {
 		return &exitError{exitUsage, err}
 	}
-	_, _ = io.WriteString(lines, devWelcome(cfg, n))
+	_, _ = io.WriteString(lines, devWelcome(cfg, n, proxyAddress))
 	node.LogNotices(log, cfg)
 	return r.Serve(c.Context(), n, hups)
+}
+
+// startProxy relays the connections of the tests until stop is called.
+func (d *devFlags) startProxy(ctx context.Context,
+	cfg *config.Config) (_ *devproxy.Proxy, stop func(), _ error) {
+	var address config.Address
+	err := address.UnmarshalText([]byte(d.proxy))
+	if err != nil || !address.Loopback() {
+		// The server may trust each client on its own machine.
+		return nil, nil, fmt.Errorf("%.70q is not an address on loopback; write one such as "+
+			"127.0.0.1:5440", d.proxy)
+	}
+	if !cfg.Origin.Postgres.Enabled() {
+		return nil, nil, errors.New("the node has no database; set origin.postgres.url, or pass " +
+			"--database")
+	}
+	proxy, err := devproxy.Listen(ctx, string(address), cfg.Origin.Database())
+	if err != nil {
+		return nil, nil, err
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { proxy.Run(ctx) })
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
+	return proxy, stop, nil
 }
 
 func (d *devFlags) checkHost() error {
@@ -89,7 +143,7 @@ func (d *devFlags) checkHost() error {
 }
 
 // devWelcome lists the node's origins, its addresses, and the ignored settings.
-func devWelcome(cfg *config.Config, n *node.Node) string {
+func devWelcome(cfg *config.Config, n *node.Node, proxy string) string {
 	var b strings.Builder
 	row := func(name, value string) {
 		if value != "" {
@@ -101,6 +155,7 @@ func devWelcome(cfg *config.Config, n *node.Node) string {
 		conn.Database = cmp.Or(conn.Database, conn.User) // as the server does
 		row("database", postgres.Address(conn)+", as "+conn.User)
 	}
+	row("database proxy", proxy)
 	row("service", string(cfg.Origin.URL))
 	row("node", "http://"+n.RPC())
 	row("console", "http://"+n.Admin()+"/")

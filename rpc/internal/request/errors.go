@@ -233,6 +233,12 @@ const reasonNotHeld = "not_held"
 // reasonTenantReads is the reason of a fault that is the tenant's own.
 const reasonTenantReads = "tenant_reads"
 
+// publicError is a cause of a fault that only the caller can remove.
+type publicError interface {
+	error
+	ForCaller() string
+}
+
 // asUnavailable returns the error if there is no answer now, or nil. The cause of an origin's
 // failure may name internal addresses, so callers get only its reason.
 func asUnavailable(err error) *Error {
@@ -266,6 +272,9 @@ func asUnavailable(err error) *Error {
 	}
 	if cause, ok := errors.AsType[*cache.AmbiguousError](err); ok {
 		e.Message = cause.Error()
+	}
+	if cause, ok := errors.AsType[publicError](err); ok {
+		e.Message = cause.ForCaller()
 	}
 	if isUnavailable {
 		e.Retry = cmp.Or(unavailable.RetryAfter, e.Retry)

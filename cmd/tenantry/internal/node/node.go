@@ -124,6 +124,8 @@ type Environment struct {
 	Decisions io.Writer
 	// FormatDecision replaces their JSON; see [rpc.DecisionLog].
 	FormatDecision func(line []byte, r *rpc.DecisionRecord) []byte
+	// Detour may replace the connection of each read from PostgreSQL.
+	Detour postgres.Detour
 }
 
 // New creates a node and binds its ports, so that it fails at once if a port is in use. Run
@@ -158,6 +160,7 @@ func New(cfg *config.Config, version string, log *slog.Logger, env Environment) 
 	}
 	if n.database != nil {
 		n.database.OnDropped = n.warnOfColumns
+		n.database.Detour = env.Detour
 	}
 	n.origin, err = newOrigin(cfg, env, set, n.database, &n.limits, &n.tls, n.refusals, n.faults, log,
 		reg)

@@ -10,6 +10,7 @@
 //	depend     what a query depends on: entries, times, and the stamp  postgres, derive
 //	check      judges the queries and entries of a configuration       postgres, derive, depend
 //	outbox     installs the triggers, and brings changes to the nodes  postgres, depend
+//	devproxy   reads inside a test's transaction, for "tenantry dev"   postgres
 //
 // .golangci.yml forbids the other direction. Three parsers ask no database: sqltext reads the
 // tokens of SQL for everybody, derive its clauses, and queryplan the output of EXPLAIN. Package

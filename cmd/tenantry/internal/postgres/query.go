@@ -31,6 +31,8 @@ type Database struct {
 	// DraftNeedsUTC stands in for the times of a kind whose tables are not derived yet, as in
 	// "tenantry dev". It may be nil if no such kind is read.
 	DraftNeedsUTC func(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (bool, error)
+	// Detour may replace the connection of a read. It may be nil.
+	Detour Detour
 
 	footprints sync.Map // of *inspection, by query
 	shapes     sync.Map // of *shape, by shapeKey
@@ -39,6 +41,10 @@ type Database struct {
 	refusers sync.Map
 	zone     atomic.Value // of string
 }
+
+// Detour calls use with own, or with a connection that shows other rows. "tenantry dev" reads
+// inside the transaction of a test that way.
+type Detour func(ctx context.Context, own *pgconn.PgConn, use func(*pgconn.PgConn) error) error
 
 // inspection is a footprint that reads share.
 type inspection struct {
@@ -267,7 +273,11 @@ func (d *Database) withConnection(ctx context.Context, use func(*pgconn.PgConn) 
 		return fmt.Errorf("%w: %w", origin.ErrNoConnection, Explain(err))
 	}
 	defer giveBack()
-	err = use(conn)
+	if d.Detour != nil {
+		err = d.Detour(ctx, conn, use)
+	} else {
+		err = use(conn)
+	}
 	switch _, isOwn := errors.AsType[*cache.FaultError](err); {
 	case errors.Is(err, ErrStandby): // behind a pooler
 		return fmt.Errorf("%w: %w", origin.ErrNoConnection, err)

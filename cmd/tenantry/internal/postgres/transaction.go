@@ -91,6 +91,19 @@ func serverLimit(ctx context.Context, percent int) time.Duration {
 // catalog, or a table with many dead rows.
 const useIndexes = "enable_seqscan=off"
 
+// The statements that begin and end a read.
+const (
+	beginRead    = "begin isolation level read committed, read only"
+	commitRead   = "commit"
+	rollbackRead = "rollback"
+)
+
+// BoundsTransaction reports whether a statement of a read begins or ends its transaction.
+func BoundsTransaction(sql string) bool {
+	sql = strings.TrimPrefix(sql, toPrimary)
+	return sql == beginRead || sql == commitRead || sql == rollbackRead
+}
+
 // ownStatements begin each transaction: its isolation, and its rules.
 const ownStatements = 2
 
@@ -147,9 +160,9 @@ func (t transaction) run(ctx context.Context, conn *pgconn.PgConn,
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	all = slices.Concat([]statement{
-		{sql: "begin isolation level read committed, read only"},
+		{sql: beginRead},
 		{sql: rules(conn, t.limit, settings), row: unfit},
-	}, all, []statement{{sql: "commit"}})
+	}, all, []statement{{sql: commitRead}})
 	pipeline := conn.StartPipeline(ctx)
 	t.prepared.expire(pipeline)
 	for _, s := range all {
@@ -177,7 +190,7 @@ func (t transaction) run(ctx context.Context, conn *pgconn.PgConn,
 	}
 	err = cmp.Or(err, pipeline.Close())
 	if err != nil && !conn.IsClosed() {
-		_ = conn.Exec(ctx, "rollback").Close() // after an error, the pool drops the connection
+		_ = conn.Exec(ctx, rollbackRead).Close() // after an error, the pool drops the connection
 	}
 	if hasState(err, negativeOffset) {
 		return hasRows, ErrStandby

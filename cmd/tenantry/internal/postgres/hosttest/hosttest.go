@@ -3,6 +3,7 @@ package hosttest
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
+	"github.com/tenantry/tenantry/rpc/server/tlstest"
 )
 
 // Host is a server with [Schema], and the reader of a node.
@@ -63,6 +65,18 @@ func OpenWith(t *testing.T, s postgres.Settings) *postgres.Pool {
 	Must(t, err)
 	t.Cleanup(pool.Close)
 	return pool
+}
+
+// ServeTLS restarts a server with a certificate.
+func ServeTLS(t *testing.T, server *postgrestest.Server, pair tlstest.Pair) {
+	t.Helper()
+	for name, path := range map[string]string{"server.crt": pair.Cert, "server.key": pair.Key} {
+		data, err := os.ReadFile(path)
+		Must(t, err)
+		Must(t, server.WriteFile(name, data))
+	}
+	Must(t, server.Exec("postgres", "alter system set ssl = on"))
+	Must(t, server.Restart())
 }
 
 // Must ends the test after an error.
