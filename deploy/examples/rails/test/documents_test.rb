@@ -2,7 +2,7 @@
 
 require "test_helper"
 
-# Rails commits the fixtures, and then runs each test in a transaction.
+# Rails runs each test in a transaction, and rolls it back. The node reads inside it.
 class DocumentsTest < RequestTestCase
   test "an editor writes" do
     write_as :ann
@@ -19,12 +19,12 @@ class DocumentsTest < RequestTestCase
     assert_denied "user_unknown"
   end
 
-  test "a node misses the test's own changes" do
+  test "a membership passes to another user" do
     memberships(:ann).update!(user: users(:eve))
     write_as :ann
-    assert_response :created
-    write_as :eve
     assert_denied "user_unknown"
+    write_as :eve
+    assert_response :created
   end
 
   test "travel does not end a plan" do
@@ -33,11 +33,6 @@ class DocumentsTest < RequestTestCase
     write_as :ann
     assert_response :created
   end
-end
-
-# Rails loads the fixtures again after each of these tests.
-class ChangedRightsTest < RequestTestCase
-  self.use_transactional_tests = false
 
   test "a lost role counts at once" do
     write_as :ann

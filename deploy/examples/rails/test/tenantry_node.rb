@@ -4,13 +4,14 @@ require "tempfile"
 require "tenantry/command"
 
 # A "tenantry dev" on the database of this process. Each parallel worker has its own database, so
-# it needs its own node.
+# it needs its own node. ActiveRecord connects through that node, which so sees each test's
+# transaction.
 class TenantryNode
   attr_reader :pid, :url
 
-  # Starts the worker's node at the first call, and points the guard at it.
+  # Starts the worker's node at the first call, and points ActiveRecord and the guard at it.
   def self.use
-    @node ||= new
+    @node ||= new.tap(&:connect_active_record)
     ENV["TENANTRY_URL"] = @node.url
   end
 
@@ -24,9 +25,16 @@ class TenantryNode
             "TENANTRY_LISTEN_RESP" => ":#{port}" }
     @log = Tempfile.new("tenantry")
     decisions = [Rails.root.join("log/tenantry.log").to_s, "a"]
-    @pid = spawn(*Tenantry::Command.build("dev", env:), out: decisions, err: @log.path)
+    command = Tenantry::Command.build("dev", "--database-proxy", "127.0.0.1:0", env:)
+    @pid = spawn(*command, out: decisions, err: @log.path)
     @process = Process.detach(@pid)
     @url = await_url
+  end
+
+  def connect_active_record
+    port = File.read(@log.path)[/database proxy +127\.0\.0\.1:(\d+)/, 1]
+    config = ActiveRecord::Base.connection_db_config.configuration_hash.except(:hostaddr)
+    ActiveRecord::Base.establish_connection(config.merge(host: "127.0.0.1", port:))
   end
 
   def stop

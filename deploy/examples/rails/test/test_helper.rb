@@ -11,9 +11,14 @@ module ActiveSupport
     parallelize workers: :number_of_processors
     fixtures :all
 
-    setup { TenantryNode.use }
     parallelize_teardown { TenantryNode.stop }
     Minitest.after_run { TenantryNode.stop } # for a run without workers
+
+    # A setup block would be too late: Rails has begun the test's transaction by then.
+    def before_setup
+      TenantryNode.use
+      super
+    end
   end
 end
 
