@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"unicode"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
@@ -67,14 +68,33 @@ func Explain(err error) error {
 	case !ok:
 		return oneLine(err)
 	}
-	if advice := adviceFor(server); advice != "" {
-		return fmt.Errorf("%w; %s", server, advice)
+	advice := adviceFor(server)
+	if advice == "" {
+		return server
 	}
-	return server
+	login, isLogin := errors.AsType[*pgconn.ConnectError](err)
+	if advice == passwordAdvice && isLogin && StraySpace(login.Config.Password) != "" {
+		advice += ", which " + StraySpace(login.Config.Password) + "; remove that from the password, " +
+			"or from its password_file"
+	}
+	return fmt.Errorf("%w; %s", server, advice)
+}
+
+const passwordAdvice = "check the user in origin.postgres.url, and its password"
+
+// StraySpace says at which end a password has a space, or returns "". Such a password is valid, but
+// most likely a slip.
+func StraySpace(password string) string {
+	switch {
+	case strings.TrimRightFunc(password, unicode.IsSpace) != password:
+		return "ends with a space"
+	case strings.TrimLeftFunc(password, unicode.IsSpace) != password:
+		return "begins with a space"
+	}
+	return ""
 }
 
 func adviceFor(err *pgconn.PgError) string {
-	const passwordAdvice = "check the user in origin.postgres.url, and its password"
 	switch err.Code {
 	case "28P01":
 		return passwordAdvice

@@ -3,6 +3,8 @@ package postgres
 import (
 	"errors"
 	"fmt"
+	"net/url"
+	"os"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -11,13 +13,13 @@ import (
 
 // ParseURL parses the URL of a database, and reads the files that it names. Its errors do not quote
 // the URL, which may contain a password.
-func ParseURL(url string) (*pgx.ConnConfig, error) {
+func ParseURL(text string) (*pgx.ConnConfig, error) {
 	const advice = "write postgres://user@host:5432/database, with special characters in percent " +
 		"encoding"
-	if !strings.HasPrefix(url, "postgres://") && !strings.HasPrefix(url, "postgresql://") {
+	if !strings.HasPrefix(text, "postgres://") && !strings.HasPrefix(text, "postgresql://") {
 		return nil, errors.New("is not the URL of a database; " + advice)
 	}
-	conn, err := pgx.ParseConfig(url)
+	conn, err := pgx.ParseConfig(replaceNoVerify(text))
 	if wrong, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
 		wrong.ConnString = ""
 		_, reason, _ := strings.Cut(wrong.Error(), ": ")
@@ -30,6 +32,7 @@ func ParseURL(url string) (*pgx.ConnConfig, error) {
 		return nil, err
 	}
 	ignoreRails(conn)
+	delete(conn.RuntimeParams, "uselibpqcompat") // of node-postgres; nodes always follow libpq
 	if err := applyPrisma(conn); err != nil {
 		return nil, err
 	}
@@ -42,6 +45,35 @@ func ParseURL(url string) (*pgx.ConnConfig, error) {
 		return nil, err
 	}
 	return conn, nil
+}
+
+// replaceNoVerify turns the mode no-verify of node-postgres, which pgx refuses, into require. The
+// mode comes from the last sslmode of the URL, or else from PGSSLMODE. An added one overrides both.
+func replaceNoVerify(text string) string {
+	_, rest, _ := strings.Cut(text, "://")
+	end := strings.IndexAny(rest, "@/")
+	if end >= 0 && rest[end] == '@' { // a password may have a question mark
+		rest = rest[end+1:]
+	}
+	_, query, hasQuery := strings.Cut(rest, "?")
+
+	mode := os.Getenv("PGSSLMODE")
+	for parameter := range strings.SplitSeq(query, "&") {
+		decoded, _ := url.PathUnescape(parameter) // pgx reports a wrong encoding
+		name, value, _ := strings.Cut(decoded, "=")
+		if strings.TrimSpace(name) == "sslmode" { // pgx allows spaces around both
+			mode = strings.TrimSpace(value)
+		}
+	}
+	switch {
+	case mode != "no-verify":
+		return text
+	case !hasQuery:
+		text += "?"
+	case query != "" && !strings.HasSuffix(query, "&"):
+		text += "&"
+	}
+	return text + "sslmode=require"
 }
 
 // ignoreRails removes the parameters of Rails, which the server would refuse as settings. They
