@@ -57,9 +57,7 @@ func NewAdmin(cfg AdminConfig) http.Handler {
 		mux.HandleFunc(method+" /healthz", serveHealthz)
 		mux.Handle(method+" /readyz", cfg.serveReadyz())
 	}
-	anyCaller := func(context.Context) error { return nil }
-	metrics := promhttp.HandlerFor(cfg.Metrics, promhttp.HandlerOpts{EnableOpenMetrics: true})
-	mux.Handle("GET /metrics", cfg.only(anyCaller, metrics))
+	mux.Handle("GET /metrics", cfg.serveMetrics(0)) // this port has few connections
 	if cfg.Pprof {
 		profiles := http.NewServeMux()
 		profiles.HandleFunc("/debug/pprof/", pprof.Index)
@@ -86,6 +84,14 @@ func NewAdmin(cfg AdminConfig) http.Handler {
 		w.Header().Set(AddressHeader, cfg.RPCAddress)
 		mux.ServeHTTP(w, r)
 	})
+}
+
+// serveMetrics serves each authenticated caller. Beyond a number of concurrent scrapes, it responds
+// with 503. 0 means no limit.
+func (cfg *AdminConfig) serveMetrics(limit int) http.Handler {
+	anyCaller := func(context.Context) error { return nil }
+	options := promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: limit}
+	return cfg.only(anyCaller, promhttp.HandlerFor(cfg.Metrics, options))
 }
 
 // only serves the callers that authorize accepts.

@@ -166,6 +166,9 @@ type Config struct {
 	CORSOrigins []string
 	// Registerer gets the metrics. Default: none.
 	Registerer prometheus.Registerer
+	// Telemetry makes this port serve /metrics and the details of /readyz, as the admin port with
+	// these settings does. A caller that it does not recognize gets no details. Default: neither.
+	Telemetry *AdminConfig
 	// TracerProvider records the requests. Default: no spans. The trace of a caller still reaches the
 	// origin.
 	TracerProvider trace.TracerProvider
@@ -293,6 +296,9 @@ func NewHandler(cfg Config) *Handler {
 		middleware: m, services: make(map[string]http.Handler), readiness: cfg.Readiness,
 		rest: guard.WithAuthZEN(rest.New(m, d, entitlements, cfg.Proxy, cfg.Name)),
 	}
+	if cfg.Telemetry != nil {
+		h.telemetry = newTelemetry(*cfg.Telemetry)
+	}
 	if cfg.ProcessID != "" {
 		h.processID = []string{cfg.ProcessID}
 	}
@@ -354,6 +360,7 @@ type handler struct {
 	services   map[string]http.Handler
 	rest       http.Handler
 	readiness  Readiness
+	telemetry  *telemetry          // nil: only on the admin port
 	responses  *dispatch.Responses // nil: no limit
 	processID  []string            // a header value that all responses share, or nil
 }
@@ -380,6 +387,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			s.ServeHTTP(w, r)
 			return
 		}
+	}
+	admin := h.telemetry.handlerOf(r)
+	if admin != nil {
+		admin.ServeHTTP(w, r)
+		return
 	}
 	if isProbe(r) {
 		serveProbe(w, r, h.readiness)

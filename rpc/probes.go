@@ -3,7 +3,10 @@ package rpc
 import (
 	"net/http"
 
+	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/internal/rest"
+	"github.com/tenantry/tenantry/rpc/peers"
 )
 
 // isProbe reports whether a request is a health check. Some platforms have only one port for those
@@ -27,4 +30,39 @@ func serveProbe(w http.ResponseWriter, r *http.Request, readiness Readiness) {
 		return
 	}
 	rest.WriteJSON(w, http.StatusOK, []byte(`{"ready":true}`))
+}
+
+// maxScrapes bounds the concurrent scrapes of the rpc port. Each holds all metrics in memory.
+const maxScrapes = 32
+
+// telemetry is the part of the admin port that the rpc port serves with [Config.Telemetry].
+type telemetry struct {
+	recognize       auth.Authenticate
+	metrics, readyz http.Handler
+}
+
+func newTelemetry(cfg AdminConfig) *telemetry {
+	return &telemetry{
+		recognize: cfg.Recognize, metrics: cfg.serveMetrics(maxScrapes), readyz: cfg.serveReadyz(),
+	}
+}
+
+// handlerOf returns nil if a request is not for t, or if t is nil.
+func (t *telemetry) handlerOf(r *http.Request) http.Handler {
+	// The header of other nodes lets a request bypass TLS, and nothing here checks its value.
+	if t == nil || r.Header.Get(peers.SecretHeader) != "" {
+		return nil
+	}
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+	if r.URL.Path == "/metrics" && isRead {
+		return t.metrics
+	}
+	if r.URL.Path != "/readyz" || !isProbe(r) {
+		return nil
+	}
+	_, err := request.Identify(r.Context(), t.recognize, r.Header)
+	if err != nil { // the reasons may name hosts and users
+		return nil
+	}
+	return t.readyz
 }
