@@ -13,7 +13,7 @@ node:
   # failure zone; a tenant's owners are in different zones if possible
   zone: ""
 
-# addresses to listen on
+# addresses to listen on; a port may be a variable, as in :${PORT}
 listen:
   # Connect, gRPC, gRPC-Web, and REST
   rpc: 127.0.0.1:7070
@@ -380,3 +380,5 @@ telemetry:
   audit_per_second: 10
   # serve /debug/pprof/ on the admin port, to admins of all tenants
   pprof: false
+  # also serve /metrics and the details of /readyz on the rpc port, to the same tokens as on the admin port
+  on_rpc_port: false

@@ -40,7 +40,7 @@ func requiredFile(flag string, others ...string) cobra.PositionalArgs {
 // must not lead to the database of production.
 func registerDatabase(c *cobra.Command, url *string) {
 	c.Flags().StringVar(url, "database", "",
-		"`URL` of the database, instead of the file's URL and password")
+		"`URL` of the database, or ${NAME} of a variable, instead of the file's URL and password")
 	c.PreRunE = func(*cobra.Command, []string) error {
 		if c.Flags().Changed("database") && *url == "" {
 			return errors.New("--database is empty; pass a URL such as postgres://app@localhost/test_app")

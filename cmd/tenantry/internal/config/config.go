@@ -12,7 +12,7 @@ import (
 // docs/configuration.md and in the example file.
 type Config struct {
 	Node      Node      `yaml:"node" doc:"this node"`
-	Listen    Listen    `yaml:"listen" doc:"addresses to listen on"`
+	Listen    Listen    `yaml:"listen" doc:"addresses to listen on; a port may be a variable, as in :${PORT}"`
 	Advertise Advertise `yaml:"advertise" doc:"addresses under which other nodes reach this one"`
 	Cluster   Cluster   `yaml:"cluster" doc:"membership and its timeouts"`
 	Ring      Ring      `yaml:"ring" doc:"distribution of tenants; all but replicas must be the same on every node"`
@@ -262,6 +262,7 @@ type Telemetry struct {
 	TraceSampleRatio float64 `yaml:"trace_sample_ratio" min:"0" max:"1" doc:"share of requests to trace, unless their traceparent decides"`
 	AuditPerSecond   int     `yaml:"audit_per_second" min:"0" max:"100000" doc:"maximum rate of comparing FRESH answers with the origin; 0: off"`
 	Pprof            bool    `yaml:"pprof" doc:"serve /debug/pprof/ on the admin port, to admins of all tenants"`
+	OnRPCPort        bool    `yaml:"on_rpc_port" doc:"also serve /metrics and the details of /readyz on the rpc port, to the same tokens as on the admin port"`
 
 	// Warnings name the variables of OpenTelemetry that a node cannot follow. This is not a key.
 	Warnings []string

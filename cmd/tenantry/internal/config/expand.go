@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -18,7 +19,7 @@ const (
 	keyAddresses = "redis.addresses"
 
 	placeholderRule = "${NAME} works only as the whole value of origin.url, origin.postgres.url, " +
-		"and redis.addresses"
+		"and redis.addresses, and as a port in listen"
 )
 
 // expandedKeys returns the keys whose value may be a placeholder.
@@ -36,53 +37,83 @@ func elements(n *yaml.Node) []*yaml.Node {
 	return []*yaml.Node{n}
 }
 
-// variableOf returns NAME if the whole value is ${NAME}, or else "".
-func variableOf(n *yaml.Node) string {
-	match := placeholder.FindStringSubmatch(n.Value)
-	if match == nil || match[0] != strings.TrimSpace(n.Value) {
+// variableOf returns NAME if the whole text is ${NAME}, or else "".
+func variableOf(text string) string {
+	match := placeholder.FindStringSubmatch(text)
+	if match == nil || match[0] != strings.TrimSpace(text) {
 		return ""
 	}
 	return match[1]
 }
 
-// namedVariables returns the variables that the placeholders of a file name, with their values.
-func namedVariables(d strictyaml.Document, set map[string]string) map[string]string {
-	named := map[string]string{}
+// namedVariables returns the variables that placeholders name, with their values.
+func (o Options) namedVariables(d strictyaml.Document, set map[string]string) map[string]string {
+	texts := []string{o.Database, o.OtherDatabase}
 	for _, key := range expandedKeys() {
 		for _, n := range elements(member(d, key)) {
-			if name := variableOf(n); name != "" {
-				named[name] = strings.TrimSpace(set[name])
-			}
+			texts = append(texts, n.Value)
+		}
+	}
+	for _, key := range listenKeys() {
+		_, ofFile := cutPort(member(d, key).Value)
+		_, ofVariable := cutPort(set[Variable(key)])
+		texts = append(texts, ofFile, ofVariable)
+	}
+	named := map[string]string{}
+	for _, text := range texts {
+		name := variableOf(text)
+		if name != "" {
+			named[name] = strings.TrimSpace(set[name])
 		}
 	}
 	return named
+}
+
+// valueOf returns the value of a variable that a placeholder names.
+func valueOf(name string, named map[string]string) (string, error) {
+	if named[name] == "" {
+		return "", fmt.Errorf("needs the variable %s, which is not set or empty; set it", name)
+	}
+	return named[name], nil
+}
+
+// wantsVariable reports whether a URL is a placeholder, or an attempt at one.
+func wantsVariable(url string) bool { return variableOf(url) != "" || strings.HasPrefix(url, "$") }
+
+// expandURL returns the value of a URL for which wantsVariable is true.
+func expandURL(url string, named map[string]string) (string, error) {
+	name := variableOf(url)
+	if name == "" {
+		return "", errors.New("begins with $, but is not ${NAME} alone; put the whole URL into one " +
+			"variable, and write its name in braces")
+	}
+	return valueOf(name, named)
 }
 
 // expand replaces the placeholders of a key with the named variables. A key that its own variable
 // overrides needs none of them.
 func expand(d strictyaml.Document, key string, named, set map[string]string) {
 	value := member(d, key)
-	if key == keyAddresses && variableOf(value) != "" { // it stands for the whole list
+	if key == keyAddresses && variableOf(value.Value) != "" { // it stands for the whole list
 		value.Content = []*yaml.Node{strictyaml.Clone(value)}
 		value.Kind = yaml.SequenceNode
 	}
 	isOverridden := set[Variable(key)] != "" || set[Variable(key+"_file")] != ""
 	for _, n := range elements(value) {
-		name := variableOf(n)
-		switch {
-		case name == "" && !strings.HasPrefix(n.Value, "$"):
+		if !wantsVariable(n.Value) {
 			continue
+		}
+		name := variableOf(n.Value)
+		url, err := expandURL(n.Value, named)
+		switch {
 		case isOverridden:
-		case name == "":
-			d.Reject(n, key, "begins with $, but is not ${NAME} alone; put the whole URL into one "+
-				"variable, and write its name in braces")
-		case named[name] == "":
-			d.Reject(n, key, "needs the variable %s, which is not set or empty; set it", name)
+		case err != nil:
+			d.Reject(n, key, "%v", err)
 		case key == keyAddresses:
-			d.SubstituteElement(value, n, name, splitAddresses(named[name]))
+			d.SubstituteElement(value, n, name, splitAddresses(url))
 			continue
 		default:
-			d.Substitute(n, name, named[name])
+			d.Substitute(n, name, url)
 			continue
 		}
 		strictyaml.Remove(d.Root, strings.Split(key, ".")...)
@@ -101,8 +132,11 @@ func splitAddresses(text string) []string {
 // they are no problems, and the warnings do not quote them.
 func literalPlaceholders(d strictyaml.Document) (all []string) {
 	for key := range strictyaml.Keys(new(Config)) {
+		if slices.Contains(listenKeys(), key.Path) { // an address never stays text
+			continue
+		}
 		isLiteral := func(n *yaml.Node) bool {
-			isExpanded := variableOf(n) != "" && slices.Contains(expandedKeys(), key.Path)
+			isExpanded := variableOf(n.Value) != "" && slices.Contains(expandedKeys(), key.Path)
 			return placeholder.MatchString(n.Value) && !isExpanded
 		}
 		if slices.ContainsFunc(elements(member(d, key.Path)), isLiteral) {

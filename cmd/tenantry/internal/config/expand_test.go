@@ -106,3 +106,31 @@ func FuzzPlaceholders(f *testing.F) {
 		}
 	})
 }
+
+func TestDatabaseFlagFromVariable(t *testing.T) {
+	const url = "postgres://owner:hunter2@db/app"
+	for _, tt := range []struct{ flag, variable, wantError string }{
+		{"${V}", "V=" + url + "\n", ""},
+		{"${TENANTRY_OWNER}", "TENANTRY_OWNER=" + url, ""},
+		{"${TENANTRY_ORIGIN_POSTGRES_URL}", "TENANTRY_ORIGIN_POSTGRES_URL=" + url, ""},
+		{"${V}", "", "--database: origin.postgres.url: needs the variable V,"},
+		{"${V}", "V= ", "--database: origin.postgres.url: needs the variable V,"},
+		{"${V}", "V=mysql://a:hunter2@db", "--database ${V}: origin.postgres.url: is not the URL"},
+		{"$V", "V=" + url, "is not ${NAME} alone"},
+		{"${V}?sslmode=require", "V=" + url, "is not ${NAME} alone"},
+		{"${V:-hunter2}", "", "is not ${NAME} alone"},
+	} {
+		const file = "origin: {postgres: {url: 'postgres://production/app'}}"
+		c, err := config.Options{Database: tt.flag}.Parse("f", []byte(file), []string{tt.variable})
+		if tt.wantError == "" {
+			if err != nil || string(c.Origin.Postgres.URL) != url {
+				t.Errorf("%+v: got %v, or another URL", tt, err)
+			}
+			continue
+		}
+		got := fmt.Sprint(err)
+		if !strings.Contains(got, tt.wantError) || strings.Contains(got, "hunter2") {
+			t.Errorf("%+v: got %s", tt, got)
+		}
+	}
+}

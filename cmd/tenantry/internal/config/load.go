@@ -17,6 +17,7 @@ import (
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 )
 
 // prefix begins the name of every variable of this package.
@@ -62,12 +63,15 @@ func (o Options) Parse(file string, data []byte, environ []string) (*Config, err
 	c := Default()
 	document := strictyaml.Parse(file, data)
 	set := split(environ)
-	named := namedVariables(document, set)
+	named := o.namedVariables(document, set)
 	c.Ignored = o.leaveOut(document, set)
 	leaveOutCluster(document, set)
 	c.Slips = append(document.Slips(), literalPlaceholders(document)...)
 	for _, key := range expandedKeys() {
 		expand(document, key, named, set)
+	}
+	for _, key := range listenKeys() {
+		expandListener(document, key, named, set)
 	}
 	r := document.Decode(c)
 	c.resolveFiles(filepath.Dir(file))
@@ -76,7 +80,7 @@ func (o Options) Parse(file string, data []byte, environ []string) (*Config, err
 	c.Redis.noteDatabase(r, set)
 	c.Telemetry.applyVariables(set)
 	c.override(r, set, named)
-	o.adapt(c, r)
+	o.adapt(c, r, named)
 	for _, word := range []*string{
 		&c.Kinds.Preset, &c.Gateway.Proxy, &c.TLS.ClientAuth, &c.Telemetry.OTLPProtocol,
 	} {
@@ -136,7 +140,8 @@ func Variable(key string) string {
 	return prefix + strings.ToUpper(strings.ReplaceAll(key, ".", "_"))
 }
 
-// override applies the variables of the keys and reports unknown ones, unless the file names them.
+// override applies the variables of the keys and reports unknown ones, unless placeholders name
+// them.
 func (c *Config) override(r *strictyaml.Report, set, named map[string]string) {
 	known := map[string]bool{ // variables of the command line and the examples
 		prefix + "SERVER": true, prefix + "TOKEN": true, prefix + "CA": true, prefix + "NODES": true,
@@ -225,6 +230,23 @@ func secret(s Secret, file File) (string, error) {
 		}
 	}
 	return s.Reveal(), nil
+}
+
+// straySpace warns of a space at an end of a password. It does not read a pipe.
+func straySpace(key string, s Secret, file File) []string {
+	if file != "" {
+		if !isRegular(file) {
+			return nil
+		}
+		key += "_file"
+	}
+	password, _ := secret(s, file) // the check reports an error
+	slip := postgres.StraySpace(password)
+	if slip == "" {
+		return nil
+	}
+	return []string{key + " " + slip + ", which counts as a part of the password; remove it if " +
+		"the login fails"}
 }
 
 // applyRedisVariables applies the four variables of the specification. REDIS_HOST without a port

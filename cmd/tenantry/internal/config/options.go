@@ -15,8 +15,11 @@ type Options struct {
 	// even if the file or a variable sets them. An unknown key in them is still a problem.
 	Ignore []string
 	// Database is the value of the flag --database. Unless it is empty, it replaces the URL and the
-	// password of origin.postgres, in all their forms.
+	// password of origin.postgres, in all their forms. It may be ${NAME}.
 	Database string
+	// OtherDatabase is the value of that flag while a command reads the file's own URL. A variable
+	// that it names is not unknown.
+	OtherDatabase string
 	// IsDraft accepts queries that still lack their tables.
 	IsDraft bool
 	// Running is the configuration that a reload replaces, or nil. Its authentication and its plan
@@ -71,10 +74,10 @@ func ForMigration(needsUser bool) Options {
 var certificateParameter = regexp.MustCompile(`([?&]ssl(?:rootcert|cert|key)=)[^&]*`)
 
 // adapt applies the options to a decoded configuration, before its check.
-func (o Options) adapt(c *Config, r *strictyaml.Report) {
+func (o Options) adapt(c *Config, r *strictyaml.Report, named map[string]string) {
 	c.Kinds.IsDraft = o.IsDraft
 	if o.Database != "" {
-		c.apply(r, "origin.postgres.url", "--database", o.Database)
+		c.applyDatabase(r, o.Database, named)
 	}
 	if o.omitsHeaderFiles {
 		c.Origin.Headers.OmitFiles()
@@ -84,6 +87,21 @@ func (o Options) adapt(c *Config, r *strictyaml.Report) {
 		url := string(c.Origin.Postgres.URL)
 		c.Origin.Postgres.URL = PostgresURL(certificateParameter.ReplaceAllString(url, "$1"))
 	}
+}
+
+// applyDatabase applies the flag --database.
+func (c *Config) applyDatabase(r *strictyaml.Report, flag string, named map[string]string) {
+	const key = "origin.postgres.url"
+	if !wantsVariable(flag) {
+		c.apply(r, key, "--database", flag)
+		return
+	}
+	url, err := expandURL(flag, named)
+	if err != nil {
+		r.Variable("--database", key, "%v", err)
+		return
+	}
+	c.apply(r, key, "--database ${"+variableOf(flag)+"}", url)
 }
 
 // leaveOut removes the keys that the options ignore or replace from a file and from the variables.

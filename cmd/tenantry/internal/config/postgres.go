@@ -135,6 +135,8 @@ func (o *Origin) Warnings(set *kinds.Set) (all []string) {
 		all = append(all, fmt.Sprintf("these kinds have no postgres.query, so a node reads them from "+
 			"%s: %s; %s", o.URL, strings.Join(names, ", "), httpAdvice))
 	}
+	all = append(all, straySpace("origin.postgres.password", o.Postgres.Password,
+		o.Postgres.PasswordFile)...)
 	conn, err := o.Database().Parse()
 	if err != nil {
 		return all // the node reports it

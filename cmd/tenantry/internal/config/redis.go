@@ -127,6 +127,9 @@ func (r *Redis) Warnings() (all []string) {
 	if r.DatabaseVariable != "" {
 		all = append(all, r.DatabaseVariable+" selects a database, but "+sharedChannels)
 	}
+	all = append(all, straySpace("redis.password", r.Password, r.PasswordFile)...)
+	all = append(all, straySpace("redis.sentinel_password", r.SentinelPassword,
+		r.SentinelPasswordFile)...)
 	bus, _ := r.Bus()
 	if bus.Password != r.Password.Reveal() && (r.Password != "" || r.PasswordFile != "") {
 		all = append(all, "the password in redis.addresses replaces redis.password and "+

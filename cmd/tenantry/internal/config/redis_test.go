@@ -97,3 +97,10 @@ func TestRedisDatabase(t *testing.T) {
 		}
 	}
 }
+
+func TestRedisPasswordWithStraySpaceGetsANote(t *testing.T) {
+	got := shown(t, "", "REDIS_PASSWORD=hunter2 ")
+	if !strings.Contains(got, "redis.password ends with a space") || strings.Contains(got, "hunter2") {
+		t.Error(got)
+	}
+}

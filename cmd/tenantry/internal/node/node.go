@@ -215,18 +215,20 @@ func (n *Node) listen(cfg *config.Config, version string, reg *prometheus.Regist
 		return errors.Join(err, rpcListener.Close(), adminListener.Close())
 	}
 	n.auditor = n.newAuditor(cfg)
-	handler := n.newHandler(cfg, version)
+	admin := rpc.AdminConfig{
+		Readiness: n, Faults: n.faults, Load: n.currentLoad, RPCAddress: n.RPC(), Metrics: reg,
+		Authenticate: n.auth.Authenticate, Recognize: n.auth.Recognize, Pprof: cfg.Telemetry.Pprof,
+		RefuseServices: n.refuseConsole,
+	}
+	handler := n.newHandler(cfg, version, &admin)
 	n.handler = handler
 	n.history = newHistory(n.log, handler.Sampled(), n.shard.Sampled(), n.origin.Sampled(),
 		n.auth.Sampled())
 	if respListener != nil {
 		n.serveRESP(cfg, respListener, handler.Redis())
 	}
-	n.serve(cfg, rpcListener, adminListener, handler, rpc.NewAdmin(rpc.AdminConfig{
-		Readiness: n, Faults: n.faults, Load: n.currentLoad, RPCAddress: n.RPC(), Metrics: reg,
-		Authenticate: n.auth.Authenticate, Recognize: n.auth.Recognize, Pprof: cfg.Telemetry.Pprof,
-		Services: handler, RefuseServices: n.refuseConsole,
-	}))
+	admin.Services = handler
+	n.serve(cfg, rpcListener, adminListener, handler, rpc.NewAdmin(admin))
 	return nil
 }
 
@@ -268,7 +270,7 @@ func (n *Node) takeRole(cfg *config.Config, version string) (err error) {
 }
 
 // newHandler returns the handler of the rpc port.
-func (n *Node) newHandler(cfg *config.Config, version string) *rpc.Handler {
+func (n *Node) newHandler(cfg *config.Config, version string, admin *rpc.AdminConfig) *rpc.Handler {
 	var spans trace.TracerProvider
 	if n.traces != nil {
 		spans = n.traces
@@ -289,6 +291,9 @@ func (n *Node) newHandler(cfg *config.Config, version string) *rpc.Handler {
 		Drain: n.drain, Describe: n.describe, Load: n.currentLoad,
 		History: n.historyMessage, Auditor: n.auditor, LimitShare: n.limits.share,
 		HotBytes: n.limits.hotBytes,
+	}
+	if cfg.Telemetry.OnRPCPort {
+		c.Telemetry = admin
 	}
 	n.role.introduce(&c)
 	c.AdminAddress = reachable(n.adminAddr, c.Address)

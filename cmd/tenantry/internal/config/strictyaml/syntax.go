@@ -24,7 +24,7 @@ var (
 	quotedOrComment = regexp.MustCompile(`"(\\.|[^"\\])*"|'[^']*'|(^|\s)#.*`)
 	tabIndent       = regexp.MustCompile(`^[ -]*\t`)
 	bareStar        = regexp.MustCompile(`([\[,] *|[:-] +)\*( *[],}]|$)`)
-	bareVariable    = regexp.MustCompile(`\$\{\w+}`)
+	bareVariable    = regexp.MustCompile(`:?\$\{\w+}`)
 )
 
 // findSlips returns the first slip of each line.
@@ -65,7 +65,7 @@ func slipIn(line, code string, inBrackets bool) (cause, mended string) {
 	}
 	unquoted := quotedOrComment.ReplaceAllString(code, "")
 	if before, _, ok := strings.Cut(unquoted, "${"); ok && strings.ContainsAny(before, "[{") {
-		return `${NAME} within brackets, where it needs quotes; write "${NAME}"`,
+		return `${NAME} within brackets, where it needs quotes; write "${NAME}" or ":${NAME}"`,
 			bareVariable.ReplaceAllString(code, "NAME")
 	}
 	for _, c := range code {
