@@ -29,8 +29,6 @@ func postgresCommand(env environment) *cobra.Command {
 	return c
 }
 
-const roleUsage = "`ROLE` of the nodes (default: the user of origin.postgres.url)"
-
 func postgresMigrationCommand(env environment) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "migration [FILE]",
@@ -42,7 +40,8 @@ exist, as on a server for tests, the SQL warns and grants it nothing.
 Use it instead of "postgres apply" if your team reviews SQL. Run the SQL as the
 owner of the tables, in each deployment, after your own migrations. It needs
 PostgreSQL 14 or later. It is one statement, which works as a whole or changes
-nothing, and can run twice. The command itself contacts nobody.`,
+nothing, and can run twice. The command itself contacts nobody. So pass --role
+if a pooler logs the URL's user in under another name.`,
 		Example: `  tenantry postgres migration --config tenantry.yaml | psql -v ON_ERROR_STOP=1 app
 
   # Remove everything
@@ -52,7 +51,8 @@ nothing, and can run twice. The command itself contacts nobody.`,
 	var file string
 	registerConfig(c, &file)
 	down := c.Flags().Bool("down", false, "print the SQL that removes everything instead")
-	role := c.Flags().String("role", "", roleUsage)
+	role := c.Flags().String("role", "",
+		"`ROLE` of the nodes (default: the user of origin.postgres.url)")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		needsUser := *role == "" && !*down
 		cfg, err := config.ForMigration(needsUser).Load(file, env.variables)
@@ -88,6 +88,7 @@ func migration(cfg *config.Config, o outbox.Options, role string) (string, error
 	return outbox.Migration(set, o), nil
 }
 
+// databaseUser returns the user as the URL spells it. See [postgres.Identity].
 func databaseUser(cfg *config.Config) (string, error) {
 	conn, err := cfg.Origin.Database().Parse()
 	if err != nil {

@@ -8,7 +8,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/cobra"
@@ -35,22 +34,30 @@ If a new mapping or time lacks an index, the command changes nothing, because
 all running nodes would scan the table. Create the index, and run it again.
 
 It migrates as the user of --database, or else of the file's URL. That user must
-own the tables. It checks as the nodes' role if one of the two URLs logs that
-role in to the same database. Otherwise it says what it could not check.
+own the tables. The nodes' role is --role, or else the role that the file's URL
+logs in as. A pooler may change that name, so the command asks the database.
+
+It checks as the nodes' role if one of the two URLs logs that role in to the
+same database. Otherwise its last line says what it could not check.
 
 The exit status is 1 if something is wrong, and 3 if the database is unreachable.`,
 		Example: `  # In each deployment
   tenantry postgres apply tenantry.yaml --database "$OWNER_URL"
 
   # After you write or change a query
-  tenantry postgres apply tenantry.yaml --database "$OWNER_URL" --write`,
+  tenantry postgres apply tenantry.yaml --database "$OWNER_URL" --write
+
+  # Without a shell, as in the image
+  tenantry postgres apply tenantry.yaml --database '${OWNER_URL}'`,
 		Args: argsAndFile(0, "config"),
 	}
 	a := &applier{env: env, options: config.ForDatabase()}
 	registerConfig(c, &a.file)
 	registerDatabase(c, &a.options.Database)
-	c.Flag("database").Usage = "`URL` with the owner of the tables (default: origin.postgres.url)"
-	c.Flags().StringVar(&a.role, "role", "", roleUsage)
+	c.Flag("database").Usage = "`URL` with the owner of the tables, or ${NAME} of a variable " +
+		"(default: origin.postgres.url)"
+	c.Flags().StringVar(&a.role, "role", "",
+		"`ROLE` of the nodes (default: the role that origin.postgres.url logs in as)")
 	c.Flags().BoolVar(&a.writes, "write", false,
 		"first derive the tables of each query, and write them into the file")
 	c.Flags().BoolVar(&a.prunes, "prune", false,
@@ -78,6 +85,10 @@ type applier struct {
 	role           string
 	writes, prunes bool
 	out, log       io.Writer
+
+	// nodes logs the nodes' role in to the owner's database. If it is nil, obstacle says why.
+	nodes    *config.Config
+	obstacle error
 }
 
 func (a *applier) run(ctx context.Context) (err error) {
@@ -87,8 +98,9 @@ func (a *applier) run(ctx context.Context) (err error) {
 			return configError(err)
 		}
 	}
+	var user string
 	if a.role == "" {
-		a.role, err = a.userOfFile()
+		user, err = a.userOfFile()
 		if err != nil {
 			return err
 		}
@@ -108,16 +120,23 @@ func (a *applier) run(ctx context.Context) (err error) {
 	}
 	found := outdatedStamps(set)
 	if len(found) == 0 {
-		found, err = a.apply(ctx, cfg, set)
+		found, err = a.apply(ctx, cfg, set, user)
 		if err != nil {
 			return err
 		}
 	}
 	printRules(a.out, cfg.Rules(set))
-	return printFindings(a.out, cmp.Or(a.file, "configuration"), "", found)
+	err = printFindings(a.out, cmp.Or(a.file, "configuration"), "", found)
+	if a.obstacle != nil {
+		fmt.Fprintf(a.out, "note: could not check as the role %q, so its login, rights, row security, "+
+			`and settings may be wrong; run "tenantry postgres check" as that role: %s`+"\n", a.role,
+			printable(a.obstacle.Error()))
+	}
+	return err
 }
 
 func (a *applier) parse(o config.Options) (*config.Config, error) {
+	o.OtherDatabase = a.options.Database
 	return o.Parse(a.file, a.data, a.env.variables)
 }
 
@@ -156,14 +175,25 @@ func (a *applier) writeTables(ctx context.Context) error {
 	return nil
 }
 
-// apply migrates and checks, unless the file would add a scan to the outbox.
-func (a *applier) apply(ctx context.Context, cfg *config.Config,
-	set *kinds.Set) ([]postgres.Finding, error) {
+// apply migrates and checks, unless the file would add a scan to the outbox. The user of the file's
+// URL stands in for the nodes' role if neither --role nor the database names it.
+func (a *applier) apply(ctx context.Context, cfg *config.Config, set *kinds.Set,
+	user string) ([]postgres.Finding, error) {
+	var file fileLogin
+	if a.options.Database != "" { // first, because the server may have only one free connection
+		file = a.tryFile(ctx)
+	}
 	owner, err := a.connect(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
 	defer owner.Close(ctx)
+	if a.options.Database == "" {
+		file = fileLogin{cfg: cfg, identity: owner.identity}
+	}
+	a.role = cmp.Or(a.role, file.identity.Role, user)
+	a.nodes, a.obstacle = nodesLogin(a.role, file, cfg, owner.identity)
+
 	p := cfg.Origin.Postgres
 	options := outbox.Options{Schema: p.Outbox, Role: a.role, Grants: p.Grants, Prune: a.prunes}
 
@@ -171,7 +201,7 @@ func (a *applier) apply(ctx context.Context, cfg *config.Config,
 	if err != nil {
 		return nil, owner.migrationFailure(err)
 	}
-	added, kept, err := a.checkIndexes(ctx, owner, cfg, set, difference)
+	added, kept, err := a.checkIndexes(ctx, owner, set, difference)
 	if err != nil {
 		return nil, owner.failure(fmt.Errorf("cannot check the indexes, so nothing changed: %w", err))
 	}
@@ -197,7 +227,7 @@ func (a *applier) apply(ctx context.Context, cfg *config.Config,
 // ownerSession is the connection of the user who migrates.
 type ownerSession struct {
 	*pgconn.PgConn
-	user string
+	identity postgres.Identity
 }
 
 func (a *applier) connect(ctx context.Context, cfg *config.Config) (ownerSession, error) {
@@ -217,7 +247,13 @@ func (a *applier) connect(ctx context.Context, cfg *config.Config) (ownerSession
 		err = fmt.Errorf("%w: %w", origin.ErrNoConnection, postgres.Explain(err))
 		return ownerSession{}, a.namingFlag(&exitError{exitUnreachable, err})
 	}
-	return ownerSession{conn, login.User}, nil
+	owner := ownerSession{PgConn: conn}
+	owner.identity, err = postgres.Identify(ctx, conn)
+	if err != nil {
+		err = owner.failure(fmt.Errorf("cannot ask for the role: %w", postgres.Explain(err)))
+		_ = conn.Close(ctx)
+	}
+	return owner, err
 }
 
 // failure gives an error its exit status.
@@ -232,19 +268,19 @@ func (s ownerSession) migrationFailure(err error) error {
 	if s.IsClosed() {
 		return s.failure(fmt.Errorf("the migration broke off: %w", err))
 	}
-	return s.failure(migrationError(err, s.user))
+	return s.failure(migrationError(err, s.identity.Role))
 }
 
 // checkIndexes returns the scans that the file would add, and those that other files have left.
 // The file's installed entries wait for the later check, so that they never block a repair.
-func (a *applier) checkIndexes(ctx context.Context, owner ownerSession, cfg *config.Config,
-	set *kinds.Set, d outbox.Difference) (added, kept []postgres.Finding, err error) {
+func (a *applier) checkIndexes(ctx context.Context, owner ownerSession, set *kinds.Set,
+	d outbox.Difference) (added, kept []postgres.Finding, err error) {
 	if len(d.Added) == 0 && len(d.Kept) == 0 {
 		return nil, nil, nil
 	}
 	nodes := owner.PgConn
-	if owner.user != a.role {
-		nodes = a.connectAsNodes(ctx, cfg)
+	if !owner.identity.Is(a.role) {
+		nodes = a.connectAsNodes(ctx)
 		if nodes != nil {
 			defer nodes.Close(ctx)
 		}
@@ -259,20 +295,6 @@ func (a *applier) checkIndexes(ctx context.Context, owner ownerSession, cfg *con
 		kept = []postgres.Finding{{Text: text, IsNote: true}}
 	}
 	return added, kept, nil
-}
-
-// connectAsNodes returns nil if it cannot. The later check says why.
-func (a *applier) connectAsNodes(ctx context.Context, owner *config.Config) *pgconn.PgConn {
-	nodes, err := a.nodesLogin(ctx, owner)
-	if err != nil {
-		return nil
-	}
-	login, err := nodes.Origin.Database().Parse()
-	if err != nil {
-		return nil
-	}
-	conn, _ := pgconn.ConnectConfig(ctx, &login.Config)
-	return conn
 }
 
 func (a *applier) printReport(report outbox.Report) {
@@ -320,9 +342,8 @@ func migrationError(err error, user string) error {
 // check checks as the nodes' role, or else as the owner.
 func (a *applier) check(ctx context.Context, owner *config.Config,
 	set *kinds.Set) ([]postgres.Finding, error) {
-	nodes, obstacle := a.nodesLogin(ctx, owner)
-	if obstacle == nil {
-		return checkDatabase(ctx, nodes, set)
+	if a.nodes != nil {
+		return checkDatabase(ctx, a.nodes, set)
 	}
 	found, err := checkDatabase(ctx, owner, set)
 	for i, f := range found {
@@ -331,49 +352,5 @@ func (a *applier) check(ctx context.Context, owner *config.Config,
 			found[i].IsNote = true
 		}
 	}
-	text := fmt.Sprintf("could not check the login, rights, row security, and settings of the role "+
-		`%q, so run "tenantry postgres check" as that role: %v`, a.role, obstacle)
-	return append(found, postgres.Finding{Text: text, IsNote: true}), err
-}
-
-// nodesLogin returns a configuration that logs the nodes' role in to the owner's database, or why
-// it cannot. It never mixes the two URLs, so each password goes only to its own server.
-func (a *applier) nodesLogin(ctx context.Context, owner *config.Config) (*config.Config, error) {
-	if user, _ := databaseUser(owner); user == a.role {
-		return owner, nil
-	}
-	nodes, err := a.parse(config.ForDatabase())
-	if err != nil {
-		return nil, err
-	}
-	if user, _ := databaseUser(nodes); user != a.role {
-		return nil, fmt.Errorf("the file's URL has the user %q", user)
-	}
-	reached, err := databaseIdentity(ctx, nodes)
-	if err != nil {
-		return nil, err
-	}
-	migrated, err := databaseIdentity(ctx, owner)
-	if err != nil {
-		return nil, err
-	}
-	if reached != migrated {
-		return nil, errors.New("the file's URL leads to another database than --database")
-	}
-	return nodes, nil
-}
-
-// databaseIdentity returns a text that differs between databases, even for a copy of a server. URLs
-// cannot tell, because one may name a pooler or a socket.
-func databaseIdentity(ctx context.Context, cfg *config.Config) (identity string, err error) {
-	pool, err := postgres.Open(cfg.Origin.Database())
-	if err != nil {
-		return "", err
-	}
-	defer pool.Close()
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	const sql = "select extract(epoch from pg_postmaster_start_time()) || '/' || current_database()"
-	err = pool.QueryRow(ctx, sql).Scan(&identity)
-	return identity, postgres.Explain(err)
+	return found, err
 }
