@@ -5,11 +5,13 @@
 # With --build-arg VERSION="$(git describe --tags --always)" and COMMIT="$(git rev-parse HEAD)", the
 # binary has the same bytes as that of "make build".
 FROM --platform=$BUILDPLATFORM golang:1.27.5 AS build
-ARG VERSION=dev COMMIT=unknown TARGETARCH
 WORKDIR /src
+# A layer keeps the modules between builds, because some platforms refuse cache mounts.
+COPY go.mod go.sum ./
+RUN go mod download
+ARG VERSION=dev COMMIT=unknown TARGETARCH
 COPY . .
-RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
-  GOARCH=$TARGETARCH make build VERSION="$VERSION" COMMIT="$COMMIT" && \
+RUN GOARCH=$TARGETARCH make build VERSION="$VERSION" COMMIT="$COMMIT" && \
   bash deploy/release/licenses > bin/LICENSES
 
 FROM scratch
