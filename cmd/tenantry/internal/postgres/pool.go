@@ -46,7 +46,7 @@ func Open(s Settings) (*Pool, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := pgxpool.ParseConfig("")
+	cfg, err := pgxpool.ParseConfig("sslmode=disable") // pgx would refuse PGSSLMODE=no-verify
 	if err != nil {
 		return nil, err
 	}

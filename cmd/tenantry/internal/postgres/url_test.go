@@ -36,6 +36,16 @@ func TestParametersOfNodePostgresConnect(t *testing.T) {
 	}
 }
 
+func TestPoolOpensWithNoVerifyInTheVariable(t *testing.T) {
+	t.Setenv("PGHOST", "db") // the default may be a socket, which ignores the mode
+	t.Setenv("PGSSLMODE", "no-verify")
+	pool := hosttest.OpenWith(t, hosttest.Settings("postgres://a@db/app"))
+	conn := pool.Config().ConnConfig
+	if conn.TLSConfig == nil || len(conn.Fallbacks) > 0 {
+		t.Error("the pool may connect without TLS")
+	}
+}
+
 // modeOf names the sslmode that a URL of one host has in effect.
 func modeOf(text string) string {
 	conn, err := postgres.ParseURL(text)
