@@ -20,7 +20,7 @@ func TestLibpqParametersConnect(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.New(t)
 	authority := tlstest.NewAuthority(t.TempDir())
-	serveTLS(t, server, authority.Issue("db.invalid"))
+	hosttest.ServeTLS(t, server, authority.Issue("db.invalid"))
 	at := func(host, parameters string) postgres.Settings {
 		address := net.JoinHostPort(host, strconv.Itoa(server.Port))
 		return hosttest.Settings("postgres://postgres@" + address + "/postgres?" + parameters)

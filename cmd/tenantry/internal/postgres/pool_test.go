@@ -3,7 +3,6 @@ package postgres_test
 import (
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -40,7 +39,7 @@ func TestPool(t *testing.T) {
 	})
 	t.Run("TLS", func(t *testing.T) {
 		authority, stranger := tlstest.NewAuthority(t.TempDir()), tlstest.NewAuthority(t.TempDir())
-		serveTLS(t, server, authority.Issue("127.0.0.1"))
+		hosttest.ServeTLS(t, server, authority.Issue("127.0.0.1"))
 		url := strings.Replace(server.URL("postgres", "postgres"), "disable", "verify-full", 1) +
 			"&sslrootcert="
 		hosttest.Must(t, hosttest.Open(t, url+authority.File).Ping(t.Context()))
@@ -82,16 +81,4 @@ func TestParseURLHidesPassword(t *testing.T) {
 			t.Errorf("%v shows the password", err)
 		}
 	}
-}
-
-// serveTLS restarts a server with a certificate.
-func serveTLS(t *testing.T, server *postgrestest.Server, pair tlstest.Pair) {
-	t.Helper()
-	for name, path := range map[string]string{"server.crt": pair.Cert, "server.key": pair.Key} {
-		data, err := os.ReadFile(path)
-		hosttest.Must(t, err)
-		hosttest.Must(t, server.WriteFile(name, data))
-	}
-	hosttest.Must(t, server.Exec("postgres", "alter system set ssl = on"))
-	hosttest.Must(t, server.Restart())
 }

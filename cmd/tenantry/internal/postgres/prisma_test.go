@@ -27,7 +27,7 @@ func TestPrismaStrictVerifiesTheServer(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.New(t)
 	authority := tlstest.NewAuthority(t.TempDir())
-	serveTLS(t, server, authority.Issue("db.invalid"))
+	hosttest.ServeTLS(t, server, authority.Issue("db.invalid"))
 	ping := func(host, parameters string) error {
 		url := fmt.Sprintf("postgres://postgres@%s/postgres?hostaddr=127.0.0.1&sslaccept=strict&%s",
 			net.JoinHostPort(host, strconv.Itoa(server.Port)), parameters)

@@ -23,7 +23,7 @@ func TestParametersOfNodePostgresConnect(t *testing.T) {
 	}
 	wantError(t, open("sslmode=no-verify").Ping(t.Context()), "refused TLS")
 
-	serveTLS(t, server, tlstest.NewAuthority(t.TempDir()).Issue("db.invalid"))
+	hosttest.ServeTLS(t, server, tlstest.NewAuthority(t.TempDir()).Issue("db.invalid"))
 	for _, parameters := range []string{
 		"sslmode=no-verify", "uselibpqcompat=true&sslmode=require", "uselibpqcompat=false",
 	} {
