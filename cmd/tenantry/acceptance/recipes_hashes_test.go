@@ -23,7 +23,7 @@ func TestRecipeKeysThatTheQueryHashes(t *testing.T) {
 	d.Env = append(d.Env, "TENANTRY_TELEMETRY_AUDIT_PER_SECOND=0")
 	process := d.StartDerived(1)[0]
 	library := nodetest.NewClient(t, client.Config{Nodes: []string{process.URL}})
-	r := recipe{d, t, nodetest.NewDecider(t, process), library}
+	r := recipe{d, t, process, nodetest.NewDecider(t, process), library}
 	item := func(secret string) string {
 		return fmt.Sprintf("%s api-key %x", directory, sha256.Sum256([]byte(secret)))
 	}

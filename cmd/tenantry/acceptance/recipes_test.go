@@ -20,21 +20,31 @@ type recipe struct {
 	*nodetest.Database
 
 	t       *testing.T
+	process *nodetest.Process
 	node    nodetest.Decider
 	library *client.Client
 }
 
-// recipeFile returns the guide's last file with the kinds of a recipe, if sql names one.
-func recipeFile(t *testing.T, sql string) string {
+// recipeText returns the SQL and the kinds of a recipe, by the file name above its first block.
+func recipeText(t *testing.T, name string) (sql, kinds string) {
+	if strings.HasSuffix(name, ".yaml") {
+		return "", nodetest.ManualBlock(t, "recipes.md", "# "+name)
+	}
+	sql = nodetest.ManualBlock(t, "recipes.md", "-- "+name)
+	return sql, nodetest.ManualBlock(t, "recipes.md", "-- "+name, "```yaml")
+}
+
+// recipeFile returns the guide's last file with the kinds of a recipe, if name is not empty.
+func recipeFile(t *testing.T, name string) string {
 	guide := func(first string) string { return nodetest.ManualBlock(t, "postgres.md", first) }
 	head, _, _ := strings.Cut(guide("# tenantry.yaml"), "    user-status:")
 	top := regexp.MustCompile(`decisions: {.*}`).FindString(guide("$ psql app -q -f more.sql"))
 	file := top + "\n" + head + guide("# more.yaml") + guide("# production.yaml")
-	if sql == "" {
+	if name == "" {
 		return file
 	}
 	const body = `\n( {6}.*\n)+`
-	kinds := nodetest.ManualBlock(t, "recipes.md", "-- "+sql, "```yaml")
+	_, kinds := recipeText(t, name)
 	for _, kind := range regexp.MustCompile(`( {4}\S+:)`+body).FindAllStringSubmatch(kinds, -1) {
 		if old := regexp.MustCompile(kind[1] + body).FindString(file); old != "" {
 			file = strings.Replace(file, old, kind[0], 1)
@@ -49,14 +59,21 @@ func recipeFile(t *testing.T, sql string) string {
 }
 
 // startRecipe adds a recipe's SQL and its kinds to the guide. The setup runs before the migration.
-func startRecipe(t *testing.T, sql string, setup ...string) recipe {
+func startRecipe(t *testing.T, name string, setup ...string) recipe {
+	return startEditedRecipe(t, strings.NewReplacer(), name, setup...)
+}
+
+// startEditedRecipe also applies a reader's edits to all SQL, and to the file.
+func startEditedRecipe(t *testing.T, edits *strings.Replacer, name string, setup ...string) recipe {
 	guide := func(first string) string { return nodetest.ManualBlock(t, "postgres.md", first) }
-	file := strings.Replace(recipeFile(t, sql), "2.5", "75", 1)
-	d := nodetest.NewDatabase(t, guide("-- schema.sql")+guide("-- more.sql"), file)
-	d.MustExec(nodetest.ManualBlock(t, "recipes.md", "-- "+sql) + strings.Join(setup, ";"))
+	file := strings.Replace(recipeFile(t, name), "2.5", "75", 1)
+	schema := guide("-- schema.sql") + guide("-- more.sql")
+	d := nodetest.NewDatabase(t, edits.Replace(schema), edits.Replace(file))
+	sql, _ := recipeText(t, name)
+	d.MustExec(edits.Replace(sql + strings.Join(setup, ";")))
 	process := d.StartDerived(1)[0]
 	library := nodetest.NewClient(t, client.Config{Nodes: []string{process.URL}})
-	return recipe{d, t, nodetest.NewDecider(t, process), library}
+	return recipe{d, t, process, nodetest.NewDecider(t, process), library}
 }
 
 func (r recipe) ask(operation string) *tenantryv1.AuthorizeResponse {
@@ -154,6 +171,32 @@ func TestRecipeSeats(t *testing.T) {
 	if got := r.ask(operation); !got.GetAllowed() {
 		t.Errorf("after the end of the invitation: %v", got)
 	}
+}
+
+func TestRecipeFreeTier(t *testing.T) {
+	r := startRecipe(t, "free.yaml")
+	expectPlan := func(paidOperation string) {
+		t.Helper()
+		r.expect("1 ann billing.view", "yes")
+		r.expect("1 ann docs.read", "yes")
+		r.expect("1 bob billing.view", "operation_not_permitted")
+		r.expect("1 ann docs.delete", paidOperation)
+	}
+	expectPlan("yes")
+	r.endAll("subscriptions", "docs.delete")
+	expectPlan("not_in_plan")
+	r.MustExec("update subscriptions set ends_at = 'infinity'")
+	expectPlan("yes")
+	r.MustExec("update subscriptions set features = null")
+	expectPlan("not_in_plan")
+	r.MustExec("delete from subscriptions; update orgs set credits = -5")
+	expectPlan("not_in_plan")
+
+	// A new organization has never had a subscription.
+	r.expect("2 ann billing.view", "user_unknown")
+	r.MustExec("insert into orgs values (2); insert into members values (9, 2, 'ann', 'owner')")
+	r.expect("2 ann billing.view", "yes")
+	r.expect("2 ann docs.delete", "not_in_plan")
 }
 
 // movableClock puts the clocks of a database ahead by the seconds in the sequence ahead.
