@@ -205,6 +205,36 @@ test("a revoked key and a replaced secret end within the bound", async () => {
   await expectWithinBound(401, () => status("GET", "/docs", replaced));
 });
 
+test("a removed manager can neither create a key nor invite", async () => {
+  const organizationId = await newOrganization();
+  const keys = `/orgs/${organizationId}/keys`;
+  const invite = () => {
+    const body = { organizationId, email: `${randomUUID()}@example.com`, role: "owner" as const };
+    return auth.api.createInvitation({ body, headers: bob.headers });
+  };
+  for (let i = 0; i < 10; i++) {
+    const memberId = await addBob(organizationId, ["owner"]);
+    assert.equal((await invite()).status, "pending");
+    assert.equal(await status("POST", keys, bob), 201);
+    await manage("remove-member", { organizationId, memberIdOrEmail: memberId });
+    assert.equal(await status("POST", keys, bob), 403);
+    await assert.rejects(invite, isAPIError);
+  }
+});
+
+test("a replaced secret cannot create a key", async () => {
+  const org = await newOrganization();
+  const keys = `/orgs/${org}/keys`;
+  for (let i = 0; i < 10; i++) {
+    const key = await newKey(org);
+    await database.query("update api_keys set role = 'owner' where id = $1", [key.id]);
+    assert.equal(await status("POST", keys, key), 201);
+    assert.equal(await status("GET", "/docs", key), 200); // puts the key into the near cache
+    await database.query("update api_keys set hash = reverse(hash) where id = $1", [key.id]);
+    assert.equal(await status("POST", keys, key), 401);
+  }
+});
+
 test("a project inherits roles and keys, and its own role replaces the member's", async () => {
   const org = await newOrganization();
   const { id } = await create(org, "projects");

@@ -11,14 +11,15 @@ export const auth = betterAuth(options);
 
 /**
  * The path may name any tenant, because only its members and keys get a yes. The path of a project
- * has no organization, because nothing would check it.
+ * has no organization, because nothing would check it. A current decision needs a current key, or a
+ * replaced secret would still pass.
  */
-async function identify(c: Context) {
+async function identify(c: Context, isCurrent = false) {
   const { org, project } = c.req.param();
   const tenant = project ? `project-${project}` : org;
   const secret = c.req.header("x-api-key");
   if (secret) {
-    const key = await findKey(secret);
+    const key = await findKey(secret, isCurrent);
     return { tenant: tenant ?? key.org, userId: key.id };
   }
   const session = await auth.api.getSession({ headers: c.req.raw.headers });
@@ -27,16 +28,18 @@ async function identify(c: Context) {
 
 /** As middleware, a guard leaves the handler the types of its path, and keeps earlier cookies. */
 function may(operation: string, settings?: GuardOptions<Context>): MiddlewareHandler {
-  const check = guard(client, operation, identify, settings)(() => undefined);
+  const caller = (c: Context) => identify(c, settings?.current);
+  const check = guard(client, operation, caller, settings)(() => undefined);
   return async (c, next) => {
     const refusal = await check(c, next);
     return refusal ? c.newResponse(refusal.body, refusal) : next();
   };
 }
 
-// A lost right counts at once with this option. Without it, the right may work for 4 s more.
+// A lost right counts at once with this option. Without it, the right may work for 4 s more. Each
+// route that grants access needs it, or a removed manager could create a key and stay in.
 const current = { current: true };
-const mayWrite = guard(client, "docs.write", identify);
+const mayWrite = guard(client, "docs.write", (c: Context) => identify(c));
 const writeDoc = mayWrite((c, _next, decision) => c.json({ writtenAs: decision.role }, 201));
 const listDocs = (c: Context) => c.json({ docs: [] });
 

@@ -5,8 +5,8 @@ import { read } from "./tenantry.js";
 const hashOf = (secret: string) => createHash("sha256").update(secret).digest("hex");
 
 /** Throws `not_found` for a wrong secret, which a guard answers with 401. */
-export function findKey(secret: string) {
-  return read<{ id: string; org: string }>("_directory", "api-key", hashOf(secret));
+export function findKey(secret: string, current: boolean) {
+  return read<{ id: string; org: string }>("_directory", "api-key", hashOf(secret), { current });
 }
 
 export async function createKey(org: string) {
