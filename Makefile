@@ -62,7 +62,8 @@ POSTGRES := $(firstword $(wildcard /usr/lib/postgresql/*/bin/initdb) initdb):pos
 POOLERS := /usr/sbin/pgbouncer:pgbouncer /usr/sbin/pgpool:pgpool2
 NGINX := $(firstword $(wildcard /usr/sbin/nginx) nginx):nginx
 HAPROXY := /usr/sbin/haproxy:haproxy
-DJANGO := $(foreach m,django psycopg2 redis,/usr/lib/python3/dist-packages/$(m):python3-$(m))
+DJANGO := $(foreach m,django psycopg2,/usr/lib/python3/dist-packages/$(m):python3-$(m))
+PIP := $(foreach m,pip setuptools wheel,/usr/lib/python3/dist-packages/$(m):python3-$(m))
 RAILS := $(foreach g,railties activerecord pg redis,/usr/share/doc/ruby-$(g):ruby-$(g))
 # "go tool" ignores the build flags in GOFLAGS, so it would compile the standard library again.
 GOLANGCI_LINT := go run -modfile=.ci/tools/golangci.mod \
@@ -218,10 +219,15 @@ lint-hono: ## Check the style and the types of the example on Hono
 	@cd deploy/examples/hono; source ../servers; build
 
 .PHONY: lint-python
-lint-python: ## Check the example on Django with flake8 and mypy
-	@bash .ci/prepare-tests /usr/bin/flake8:flake8 /usr/bin/mypy:mypy \
-	  /usr/lib/python3/dist-packages/redis-stubs:python3-typeshed $(DJANGO)
+lint-python: ## Check the types of the Python library and the example on Django, and the example's style
+	@bash .ci/prepare-tests /usr/bin/flake8:flake8 /usr/bin/mypy:mypy $(DJANGO)
+	cd rpc/client-py && /usr/bin/mypy
 	cd deploy/examples/django && /usr/bin/flake8 && /usr/bin/mypy
+
+.PHONY: lint-ruff
+lint-ruff: ## Check the style of the Python library with ruff (needs micromamba)
+	@ruff=$$(bash .ci/provide ruff ruff=0.16.9)/ruff; cd rpc/client-py; \
+	  "$$ruff" check --no-cache; "$$ruff" format --no-cache --diff
 
 .PHONY: lint-ruby
 lint-ruby: ## Check all Ruby with RuboCop
@@ -236,10 +242,15 @@ clients: build ## Run docs/clients.md and other clients (UPDATE=1 writes the tab
 	@bash rpc/client-checks/protocols/run
 
 .PHONY: libraries
-libraries: build ## Check the TypeScript client, install both libraries, and run their examples
+libraries: build ## Check the TypeScript client, install it and the Go library, and run their examples
 	@bash .ci/prepare-tests $(NGINX) openssl
 	@bash .ci/build-previous $(OLDEST) bin/tenantry-oldest
 	@bash rpc/client-checks/libraries
+
+.PHONY: library-python
+library-python: build ## Install the Python library, and test it with real nodes (PYTHON=python3.13)
+	@bash .ci/prepare-tests openssl $(POSTGRES) $(PIP)
+	@bash rpc/client-checks/python '$(or $(PYTHON),/usr/bin/python3)' $(ARGS)
 
 .PHONY: guides
 guides: ## Install the last commit, run its demo, and follow the guides (needs root or sudo)

@@ -70,6 +70,7 @@ func TestReleaseVersion(t *testing.T) {
 		"deploy/chart/Chart.yaml":                   `appVersion: (\S+)`,
 		"deploy/examples/express/package-lock.json": library,
 		"docs/install.md":                           `tag: ([\d.]+)`,
+		"rpc/client-py/pyproject.toml":              `(?m)^version = "(.*)"`,
 		"rpc/client-ts/package-lock.json":           library,
 		"rpc/client-ts/package.json":                library,
 	} {

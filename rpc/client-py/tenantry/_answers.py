@@ -1,0 +1,166 @@
+"""The answers of nodes, and their form in the JSON of the Connect protocol."""
+
+from __future__ import annotations
+
+import base64
+import json
+from dataclasses import dataclass
+from decimal import Decimal
+from typing import Any, Literal, NoReturn
+
+from ._errors import Error, InvalidArgument, NotFound, TokenRefused, Unavailable
+
+Freshness = Literal["fresh", "provisional", "stale"]
+# The best comes first. A level's index is its number in the protocol, less 1.
+LEVELS: tuple[Freshness, ...] = ("fresh", "provisional", "stale")
+
+# With these reasons, a node says nothing about the data, so any other node may answer.
+_NODE_FAULTS = ("busy", "no_keys", "no_owner", "canceled")
+
+
+@dataclass(frozen=True)
+class Decision:
+    """Whether a user may run an operation. It is true if the operation is allowed."""
+
+    operation: str
+    allowed: bool
+    reasons: list[str]
+    """Each reason for a denial, as "code: text for people"."""
+    freshness: Freshness
+    """Only a denial can be "stale"."""
+    role: str | None = None
+    """The role that permits an allowed operation."""
+    cost: Decimal | None = None
+    """The total for the quantity. A decision reserves nothing."""
+    available: Decimal | None = None
+    """The payer's balance."""
+
+    def __bool__(self) -> bool:
+        return self.allowed
+
+
+class Decisions(tuple[Decision, ...]):
+    """The decisions of a batch, in the order of its operations."""
+
+    def __bool__(self) -> NoReturn:
+        # A plain tuple of denials would be true.
+        raise TypeError("a batch is neither allowed nor denied; use all() or any()")
+
+
+@dataclass(frozen=True)
+class Entry:
+    """An item of the origin. Fractions in its JSON value are exact Decimals."""
+
+    value: Any
+    freshness: Freshness
+
+
+class NodeFault(Unavailable):
+    """One address has failed, and has said nothing about the data."""
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """What one node has said about the data."""
+
+    result: Decisions | Entry | Error
+    freshness: Freshness | None = None
+    """An error has none, unless it is an absence."""
+    yields_to: Freshness | None = None
+    """The worst answer of another node that may replace this one. With None, it stands."""
+
+
+def parse(url: str, request: dict[str, Any], status: int, body: bytes) -> Outcome:
+    """Read the response to a request, or raise a NodeFault."""
+    try:
+        response = json.loads(body)
+        if status != 200:
+            return _failure(url, response)
+        return _answer(url, request, response)
+    except (ArithmeticError, AttributeError, LookupError, RecursionError, TypeError, ValueError):
+        advice = "use the rpc port of a node (7070 by default), or check the proxy's route"
+        if status == 400 and url.startswith("http:"):
+            advice = "if it needs TLS, use an https:// URL"
+        message = f"{url} did not answer like a node (HTTP {status}); {advice}"
+        raise NodeFault(message, "unreachable") from None
+
+
+def _answer(url: str, request: dict[str, Any], response: dict[str, Any]) -> Outcome:
+    freshness = LEVELS[LEVELS.index(response["freshness"]["state"].lower())]
+    is_stale = freshness == "stale"
+
+    # Old nodes ignore the fields that they do not know. All that have batches know quantities.
+    ignores_current = request["current"] and not response["freshness"].get("current")
+    is_single = "operation" in request
+    ignores_quantity = is_single and "quantity" in request and response.get("rules", 0) < 2
+    if ignores_current or ignores_quantity:
+        raise _old_node(url)
+
+    if "key" in request:
+        value = json.loads(_bytes(response["value"]), parse_float=Decimal)
+        return Outcome(Entry(value, freshness), freshness, "fresh" if is_stale else None)
+
+    if is_single:
+        results = [{**response, "operation": request["operation"]}]
+    else:
+        results = response["results"]
+        if [result["operation"] for result in results] != request["operations"]:
+            raise ValueError("the results are for other operations")
+    decisions = Decisions(_decision(result, freshness) for result in results)
+    is_stale_yes = is_stale and any(decisions)
+    return Outcome(decisions, freshness, "provisional" if is_stale_yes else None)
+
+
+def _decision(result: dict[str, Any], freshness: Freshness) -> Decision:
+    cost = result.get("creditCost")
+    available = result.get("availableCredits")
+    return Decision(
+        operation=result["operation"],
+        allowed=result.get("allowed") is True,
+        reasons=result.get("reasons", []),
+        freshness=freshness,
+        role=result.get("role"),
+        cost=Decimal(cost) if cost else None,
+        available=Decimal(available) if available else None,
+    )
+
+
+def _failure(url: str, response: dict[str, Any]) -> Outcome:
+    code = response["code"]
+    message = response.get("message", code)
+    # Details are binary protobuf. Only their first field matters here: a tag, and then a small
+    # number, or a length and a short text. Each error of a node has an ErrorInfo.
+    details = {detail["type"]: _bytes(detail.get("value", "")) for detail in response["details"]}
+    info = details["google.rpc.ErrorInfo"]
+    reason = info[2 : 2 + info[1]].decode()
+
+    if code == "unimplemented":
+        raise _old_node(url)
+    if reason in _NODE_FAULTS:
+        raise NodeFault(f"{url}: {message}", reason)
+    if code == "invalid_argument":
+        return Outcome(InvalidArgument(message, reason))
+    if code == "failed_precondition":
+        return Outcome(Error(message, reason))
+    if code in ("unauthenticated", "permission_denied"):
+        advice = 'pass a valid token for this tenant ("tenantry token new" makes one)'
+        return Outcome(TokenRefused(f"{url}: {message}; {advice}", reason))
+    if code == "not_found":
+        levels = {bytes([8, number]): level for number, level in enumerate(LEVELS, 1)}
+        state = details.get("tenantry.v1.Freshness", b"")[:2]
+        return Outcome(NotFound(message, reason), levels.get(state))
+
+    error = Unavailable(f"{url}: {message}", reason)
+    if code == "resource_exhausted":
+        return Outcome(error)  # A limit holds, although another node has room.
+    # An empty Knowledge says that the node knows of no change. Nodes before 0.7.0 send none.
+    lacks_only_data = details.get("tenantry.v1.Knowledge") == b""
+    return Outcome(error, yields_to="stale" if lacks_only_data else "fresh")
+
+
+def _old_node(url: str) -> NodeFault:
+    return NodeFault(f"{url} is too old for this call; upgrade it", "old_node")
+
+
+def _bytes(text: str) -> bytes:
+    return base64.b64decode(text + "==")  # Connect leaves out the padding.

@@ -1,0 +1,242 @@
+"""HTTP/1.1 to one address. Each wait ends at a deadline, which is a time.monotonic().
+
+The timeouts of http.client hold for each read, so a slow response could take forever. This module
+uses only its parser. It has no locks, because a fork could copy one while another thread holds it.
+"""
+
+from __future__ import annotations
+
+import http.client
+import io
+import math
+import os
+import re
+import socket
+import ssl
+import threading
+import time
+from collections import deque
+from contextlib import suppress
+from typing import Any, cast
+from urllib.parse import urlsplit
+
+from ._answers import NodeFault
+from ._errors import InvalidArgument
+
+_MAX_RESPONSE_BYTES = 256 << 20
+_MAX_IDLE_CONNECTIONS = 64
+# A firewall may drop an idle connection without notice.
+_MAX_IDLE_SECONDS = 60
+
+_URL = re.compile(r"https?://([\w.-]+|\[[\da-f:.]+\])(:\d+)?(/[\w.~%/-]*)?", re.ASCII | re.I)
+
+
+class Node:
+    """An address, and its idle connections. A connection serves one call at a time."""
+
+    def __init__(self, url: str, tls: ssl.SSLContext | None) -> None:
+        try:
+            if not _URL.fullmatch(url):
+                raise ValueError("not a plain URL")
+            parts = urlsplit(url)
+            self._host = (parts.hostname or "").encode("idna")
+            self._port = parts.port or (443 if parts.scheme == "https" else 80)
+        except ValueError:
+            # The message leaves out the URL, which may have a password.
+            message = "nodes: each must be a URL such as https://host:7070, without a login"
+            raise InvalidArgument(message) from None
+        self.url = url
+        self.failed_at = -math.inf
+        self._parts = parts
+        self._tls = tls if parts.scheme == "https" else None
+        self._idle: deque[_Connection] = deque()
+        self._lookup: _Lookup | None = None
+        self._failures = 0
+
+    def post(self, method: str, token: str, body: bytes, deadline: float) -> tuple[int, bytes]:
+        """Return the status and the body of the response, or raise a NodeFault."""
+        lines = [
+            f"POST {self._parts.path.rstrip('/')}/tenantry.v1.{method} HTTP/1.1",
+            f"Host: {self._parts.netloc}",
+            "Content-Type: application/json",
+            f"Content-Length: {len(body)}",
+        ]
+        if token:
+            lines.append(f"Authorization: Bearer {token}")
+        request = "\r\n".join(lines).encode() + b"\r\n\r\n" + body
+
+        try:
+            connection = self._take_idle()
+            if connection:
+                # The node may close an idle connection just as the request sets out.
+                with suppress(ConnectionError, ssl.SSLError):
+                    return self._exchange(connection, request, deadline)
+            return self._exchange(_Connection(self._connect(deadline)), request, deadline)
+        except (OSError, ValueError, http.client.HTTPException) as cause:
+            self._failures += 1
+            self.close()  # The idle connections probably lead to the same process.
+            raise NodeFault(f"{self.url} {_explain(cause)}", "unreachable") from cause
+
+    def close(self) -> None:
+        while connection := self._pop():
+            connection.sock.close()
+
+    def _exchange(self, connection: _Connection, data: bytes, deadline: float) -> tuple[int, bytes]:
+        try:
+            response = connection.exchange(data, deadline)
+        except BaseException:
+            # The next question on this connection would get the late reply.
+            connection.sock.close()
+            raise
+        if connection.is_reusable and len(self._idle) < _MAX_IDLE_CONNECTIONS:
+            self._idle.append(connection)
+        else:
+            connection.sock.close()
+        return response
+
+    def _pop(self) -> _Connection | None:
+        try:
+            return self._idle.pop()
+        except IndexError:
+            return None
+
+    def _take_idle(self) -> _Connection | None:
+        while connection := self._pop():
+            if connection.is_ready():
+                return connection
+            connection.sock.close()
+        return None
+
+    def _connect(self, deadline: float) -> socket.socket:
+        addresses = deque(self._resolve(deadline))
+        addresses.rotate(-self._failures)  # A frozen node still accepts connections.
+        while True:
+            family, kind, protocol, _, address = addresses.popleft()
+            sock = None
+            try:
+                sock = socket.socket(family, kind, protocol)
+                sock.settimeout(_time_left(deadline) / (2 if addresses else 1))
+                sock.connect(address)
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                if not self._tls:
+                    return sock
+                sock.settimeout(_time_left(deadline))  # It holds for the whole handshake.
+                return self._tls.wrap_socket(sock, server_hostname=self._host.decode())
+            except OSError as error:
+                if sock:
+                    sock.close()
+                if not addresses or isinstance(error, ssl.SSLError):
+                    raise
+
+    def _resolve(self, deadline: float) -> list[Any]:
+        try:
+            return socket.getaddrinfo(
+                self._host, self._port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
+            )
+        except socket.gaierror:
+            pass  # The host is a name.
+        # Calls share a lookup, so that threads do not pile up while DNS hangs.
+        lookup = self._lookup
+        if lookup is None or not lookup.is_alive():
+            lookup = _Lookup(self._host, self._port)
+            try:
+                lookup.start()
+            except RuntimeError as error:
+                raise OSError(f"no thread for DNS: {error}") from error
+            self._lookup = lookup
+        lookup.join(_time_left(deadline))
+        if not lookup.addresses:
+            raise OSError(f"DNS: {lookup.problem}")
+        return lookup.addresses
+
+
+class _Lookup(threading.Thread):
+    """Resolves a name. It needs a thread, because getaddrinfo has no timeout."""
+
+    def __init__(self, host: bytes, port: int) -> None:
+        super().__init__(name="tenantry-dns", daemon=True)
+        self.host = host
+        self.port = port
+        self.addresses: list[Any] = []
+        self.problem = "timed out"
+
+    def run(self) -> None:
+        try:
+            self.addresses = socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM)
+        except OSError as error:
+            self.problem = str(error)
+
+
+class _Connection:
+    def __init__(self, sock: socket.socket) -> None:
+        self.sock = sock
+        self.is_reusable = False
+        self._pid = os.getpid()
+        self._used_at = time.monotonic()
+
+    def is_ready(self) -> bool:
+        """Report whether an idle connection is this process's own, open, and silent."""
+        if self._pid != os.getpid() or time.monotonic() - self._used_at > _MAX_IDLE_SECONDS:
+            return False
+        try:
+            self.sock.settimeout(0)
+            self.sock.recv(1)
+        except OSError as error:
+            return isinstance(error, (BlockingIOError, ssl.SSLWantReadError))
+        return False
+
+    def exchange(self, request: bytes, deadline: float) -> tuple[int, bytes]:
+        while request:
+            self.sock.settimeout(_time_left(deadline))
+            sent = self.sock.send(request)
+            request = request[sent:]
+
+        body = bytearray()
+        reader = cast(socket.socket, _Reader(self.sock, deadline))
+        with http.client.HTTPResponse(reader, method="POST") as response:
+            response.begin()
+            while chunk := response.read(1 << 16):
+                body += chunk
+                if len(body) > _MAX_RESPONSE_BYTES:
+                    raise http.client.HTTPException("the response is too large")
+            # After a status such as 103, the real response is still to come.
+            if response.length or response.status < 200:
+                raise http.client.HTTPException("the response is incomplete")
+            self.is_reusable = not response.will_close
+        self._used_at = time.monotonic()
+        return response.status, bytes(body)
+
+
+class _Reader(io.RawIOBase):
+    """Stands in for the socket of an HTTPResponse, and gives all its reads one deadline."""
+
+    def __init__(self, sock: socket.socket, deadline: float) -> None:
+        self._sock = sock
+        self._deadline = deadline
+
+    def makefile(self, mode: str) -> io.BufferedReader:
+        return io.BufferedReader(self)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        self._sock.settimeout(_time_left(self._deadline))
+        return self._sock.recv_into(buffer)
+
+
+def _time_left(deadline: float) -> float:
+    left = deadline - time.monotonic()
+    if left <= 0:
+        raise socket.timeout("timed out")
+    return left
+
+
+def _explain(cause: Exception) -> str:
+    if isinstance(cause, socket.timeout):
+        return "did not answer in time; check the node, or raise timeout"
+    if isinstance(cause, ssl.SSLError):
+        return f"failed in TLS ({cause}); check https://, the host name, ca, cert, and key"
+    if isinstance(cause, OSError):
+        return f"is unreachable ({cause}); check that a node runs at this address"
+    return f"did not answer like a node ({cause!r:.100}); use its rpc port (7070 by default)"

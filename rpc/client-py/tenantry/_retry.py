@@ -1,0 +1,117 @@
+"""Chooses the nodes for a call, and the answer that counts.
+
+A node may be the only one that is cut off from the origin, or that lacks a tenant in an outage. So
+if it has no answer, or only a stale yes or value, a call asks other nodes. A denial and an absence
+always stand. Nodes and the Go library have the same rule in rpc/internal/retry.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+
+from ._answers import LEVELS, Decisions, NodeFault, Outcome
+from ._errors import Unavailable
+from ._node import Node
+
+# Only time shows a frozen node. These seconds outlast the default of origin.timeout.
+_PATIENCE = 2.5
+_MAX_RETRIES = 2
+# Retries that bring nothing better have a budget, so an outage of all nodes hardly adds load.
+_BURST = 100
+_PER_SECOND = 20
+
+# Asks one node until a deadline. It may raise a NodeFault.
+Ask = Callable[[Node, float], Outcome]
+
+
+class Router:
+    """Stays with a node until it fails. A race between threads only changes the next choice."""
+
+    def __init__(self, nodes: list[Node]) -> None:
+        self.nodes = nodes
+        self._budget_full_at = -math.inf
+
+    def call(self, ask: Ask, deadline: float) -> Outcome:
+        untried = sorted(self.nodes, key=lambda node: node.failed_at)
+        node, outcome = _first_outcome(ask, untried, deadline)
+        if outcome.yields_to is None:
+            return outcome
+        better = self._improve(ask, outcome, untried, deadline)
+        if better.yields_to is None:
+            node.failed_at = time.monotonic()
+        return better
+
+    def _improve(self, ask: Ask, held: Outcome, others: list[Node], deadline: float) -> Outcome:
+        deadline = min(deadline, time.monotonic() + _PATIENCE)
+        needed = _needed_rank(held)
+        for node in others[:_MAX_RETRIES]:
+            now = time.monotonic()
+            if now >= deadline or self._budget_full_at - now > _BURST / _PER_SECOND:
+                break
+            try:
+                other = ask(node, deadline)
+            except NodeFault:
+                node.failed_at = time.monotonic()
+                self._waste_budget()
+                continue
+            is_fresh_enough = other.freshness in LEVELS[: needed + 1]
+            if is_fresh_enough and not _allows_more(other, held):
+                held = other
+            else:
+                self._waste_budget()
+            if held.yields_to is None:
+                node.failed_at = -math.inf
+                break
+            # If any node knows of a change, the next one's grace must not bring the old right back.
+            needed = min(needed, _needed_rank(other))
+        return held
+
+    def _waste_budget(self) -> None:
+        self._budget_full_at = max(self._budget_full_at, time.monotonic()) + 1 / _PER_SECOND
+
+
+def _first_outcome(ask: Ask, untried: list[Node], deadline: float) -> tuple[Node, Outcome]:
+    """Ask one node after the other, and remove each from untried. A repeat is safe."""
+    faults: dict[Node, NodeFault] = {}
+    silent: set[Node] = set()
+    # Each address gets two attempts, because a load balancer has more nodes.
+    for node in untried * 2:
+        now = time.monotonic()
+        if now >= deadline:
+            break
+        if node in untried:
+            untried.remove(node)
+        left = deadline - now
+        if untried:
+            end = now + min(_PATIENCE, left / 2)
+        elif silent - {node} and left > 2 * _PATIENCE:
+            end = now + left / 2  # This node may be the frozen one, and the other only slow.
+        else:
+            end = deadline
+        try:
+            outcome = ask(node, end)
+        except NodeFault as fault:
+            node.failed_at = time.monotonic()
+            faults[node] = fault
+            if node.failed_at >= end:
+                silent.add(node)
+        else:
+            node.failed_at = -math.inf
+            return node, outcome
+    if not faults:
+        raise Unavailable("the time ended before a node was asked; raise timeout", "unreachable")
+    first = next(iter(faults.values()))
+    raise Unavailable(". ".join(map(str, faults.values())), first.reason) from first.__cause__
+
+
+def _needed_rank(outcome: Outcome) -> int:
+    return LEVELS.index(outcome.yields_to or "stale")
+
+
+def _allows_more(later: Outcome, earlier: Outcome) -> bool:
+    """Report whether an outcome allows an operation that an earlier one has denied."""
+    if not isinstance(later.result, Decisions) or not isinstance(earlier.result, Decisions):
+        return False
+    return any(new and not old for new, old in zip(later.result, earlier.result))
