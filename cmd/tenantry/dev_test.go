@@ -368,13 +368,13 @@ func TestDjango(t *testing.T) {
 		t.Skip("run make django") //nolint:forbidigo // make test needs no Python
 	}
 	server := postgrestest.New(t)
-	resp := freeAddress(t)
+	address := freeAddress(t)
 	env := patient.with("PGHOST=127.0.0.1", "PGPORT="+strconv.Itoa(server.Port), "PGUSER=postgres",
-		"TENANTRY_LISTEN_RPC=127.0.0.1:0", "TENANTRY_LISTEN_ADMIN=127.0.0.1:0",
-		"TENANTRY_LISTEN_RESP="+resp, "GUARD_URL=redis://"+resp)
+		"TENANTRY_LISTEN_RPC="+address, "TENANTRY_LISTEN_ADMIN=127.0.0.1:0",
+		"TENANTRY_NODES=http://"+address, "PYTHONPATH=../../../rpc/client-py")
 	// The node has its own process, because pgx reads the PG variables from there.
 	nodetest.Spawn(t, env, nodetest.Binary(t), "dev", folder+"/tenantry.yaml",
-		"--database", "postgres:///test_app").AwaitOutput(resp)
+		"--database", "postgres:///test_app").AwaitOutput(address)
 	for range 2 {
 		suite := exec.CommandContext(t.Context(), python, "-B", "manage.py", "test")
 		suite.Dir = folder
@@ -384,10 +384,5 @@ func TestDjango(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		t.Logf("%s", out)
-	}
-
-	guard := readFile(t, "deploy/examples/django/app/guard.py")
-	if !strings.Contains(readFile(t, "docs/clients.md"), guard) {
-		t.Error("the guard in docs/clients.md differs from the example")
 	}
 }

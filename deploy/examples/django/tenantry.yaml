@@ -1,10 +1,10 @@
-listen: {resp: "127.0.0.1:7379"}
 origin: {postgres: {url: "${DATABASE_URL}"}}
 kinds:
   preset: postgres
   overrides:
     role:
       items:
+        manager: {permissions: ["docs.*", "members.*"]}
         editor: {permissions: ["docs.*"]}
         viewer: {permissions: [docs.read]}
     user-status:

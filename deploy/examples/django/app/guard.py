@@ -1,49 +1,58 @@
 import logging
 from collections.abc import Callable
 from functools import wraps
-from typing import Any
+from typing import Any, Optional
 
-import redis
+import tenantry
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse, JsonResponse
+from django.utils.deprecation import MiddlewareMixin
 
 View = Callable[..., HttpResponse]
 
-# The pool is safe for threads, and opens new connections after a fork.
-client = redis.Redis.from_url(
-    settings.GUARD_URL, decode_responses=True, socket_timeout=5, socket_connect_timeout=1
-)
+# One client serves all threads, and the workers that fork from this process.
+client = tenantry.Client(**settings.TENANTRY)
 
 
-def authorize(tenant: str, operation: str, user: str) -> dict[str, Any]:
-    """Return a node's decision, or raise a RedisError. A stale yes is no decision."""
-    reply = client.execute_command("TENANTRY.AUTHORIZE", tenant, operation, user)
-    answer = reply if isinstance(reply, dict) else dict(zip(reply[::2], reply[1::2]))
-    # In RESP2, a no is 0. Compare it, because 0 is true in Ruby, Elixir, and Lua.
-    answer["allowed"] = answer["allowed"] in (1, True)
-    if answer["allowed"] and answer["freshness"] not in ("fresh", "provisional"):
-        raise redis.RedisError("the yes is stale")
-    return answer
+class Refusal(Exception):
+    """Ends a request. RefusalMiddleware sends the response."""
+
+    def __init__(self, status: int, **body: object) -> None:
+        super().__init__(status, body)
+        self.response = JsonResponse(body, status=status)
 
 
-def require(operation: str) -> Callable[[View], View]:
-    """Run a view only after a yes. The parameter "org" of its URL names the tenant."""
+class RefusalMiddleware(MiddlewareMixin):
+    def process_exception(self, request: HttpRequest, error: Exception) -> Optional[HttpResponse]:
+        return error.response if isinstance(error, Refusal) else None
+
+
+def check(
+    request: HttpRequest, tenant: tenantry.Id, operation: str, *, current: bool = False
+) -> tenantry.Decision:
+    """Return only if the user may run the operation. Otherwise raise a Refusal."""
+    if not request.user.is_authenticated:
+        raise Refusal(401, error="unauthenticated")
+    try:
+        decision = client.authorize(tenant, operation, request.user.pk, current=current)
+    except tenantry.InvalidArgument as error:
+        raise Refusal(400, error="invalid_argument", message=str(error)) from error
+    except tenantry.Error as error:
+        logging.getLogger(__name__).warning("no decision: %s", error)
+        raise Refusal(503, error="unavailable") from error
+    if not decision.allowed:
+        raise Refusal(403, error="forbidden", reasons=decision.reasons)
+    return decision
+
+
+def require(operation: str, *, current: bool = False) -> Callable[[View], View]:
+    """Check before a synchronous view. The parameter "org" of its URL names the tenant."""
 
     def decorate(view: View) -> View:
         @wraps(view)
         def guarded(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
-            if not request.user.is_authenticated:
-                return JsonResponse({"error": "unauthenticated"}, status=401)
-            try:
-                answer = authorize(str(kwargs["org"]), operation, str(request.user.pk))
-            except redis.RedisError as error:
-                if str(error).startswith("tenant:"):  # no tenant can have this name
-                    return JsonResponse({"error": "invalid_argument"}, status=400)
-                logging.getLogger(__name__).warning("no decision: %s", error)
-                return JsonResponse({"error": "unavailable"}, status=503)
-            if answer["allowed"]:
-                return view(request, *args, **kwargs)
-            return JsonResponse({"error": "forbidden", "reasons": answer["reasons"]}, status=403)
+            check(request, kwargs["org"], operation, current=current)
+            return view(request, *args, **kwargs)
 
         return guarded
 

@@ -9,3 +9,8 @@ class Member(models.Model):
 
     class Meta:
         unique_together = [("org", "user")]
+
+
+class Document(models.Model):
+    org = models.SlugField()
+    text = models.TextField()

@@ -1,7 +1,11 @@
 import os
 import secrets
 
-GUARD_URL = os.getenv("GUARD_URL", "redis://127.0.0.1:7379")
+TENANTRY = {
+    "nodes": os.getenv("TENANTRY_NODES", "http://127.0.0.1:7070").split(","),
+    "token": os.getenv("TENANTRY_TOKEN"),
+    "ca": os.getenv("TENANTRY_CA"),
+}
 
 # PGHOST, PGPORT, PGUSER, and PGPASSWORD name the server. The tests create the database test_app.
 DATABASES = {
@@ -22,6 +26,7 @@ MIDDLEWARE = [
     "django.contrib.sessions.middleware.SessionMiddleware",
     "django.middleware.csrf.CsrfViewMiddleware",
     "django.contrib.auth.middleware.AuthenticationMiddleware",
+    "app.guard.RefusalMiddleware",
 ]
 ROOT_URLCONF = "app.urls"
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"

@@ -1,14 +1,14 @@
-import multiprocessing
 import socket
+from functools import cache
 from unittest import mock
 
-import redis
+import tenantry
 from django.contrib.auth.models import User
 from django.db import transaction
 from django.test import TransactionTestCase
 
 from . import guard
-from .models import Member
+from .models import Document, Member
 
 
 class EditorTestCase(TransactionTestCase):  # TestCase never commits, so a node would see no rows
@@ -33,11 +33,48 @@ class DocumentTests(EditorTestCase):
     def test_a_role_holds_in_one_organization(self):
         self.assertContains(self.post("globex"), "user_unknown", status_code=403)
 
+    def test_a_row_names_the_tenant(self):
+        ours = Document.objects.create(org="acme", text="our plan")
+        theirs = Document.objects.create(org="globex", text="their plan")
+        self.assertContains(self.client.get(f"/docs/{ours.pk}"), "our plan")
+        self.assertContains(self.client.get(f"/docs/{theirs.pk}"), "user_unknown", status_code=403)
+
     def test_a_node_sees_only_commits(self):
         with transaction.atomic():
             Member.objects.create(org="globex", user=self.ann, role="editor")
             self.assertContains(self.post("globex"), "user_unknown", status_code=403)
         self.assertContains(self.post("globex"), "ok")
+
+
+class InvitationTests(EditorTestCase):
+    def invite(self, username, role):
+        return self.client.post("/acme/members", {"username": username, "role": role})
+
+    def test_a_manager_invites(self):
+        Member.objects.update(role="manager")
+        bob = User.objects.create(username="bob")
+        self.assertContains(self.invite("bob", "editor"), "ok")
+        self.client.force_login(bob)
+        self.assertContains(self.post(), "ok")
+
+    def test_an_editor_does_not(self):
+        response = self.invite("ann", "manager")
+        self.assertContains(response, "operation_not_permitted", status_code=403)
+
+    def test_a_removed_manager_stays_out(self):
+        # "tenantry dev" is never behind. This plays production in the moment after a change.
+        ask = guard.client.authorize
+        remember = cache(ask)
+
+        def behind(*question, current):
+            return ask(*question, current=True) if current else remember(*question)
+
+        Member.objects.update(role="manager")
+        with mock.patch.object(guard.client, "authorize", behind):
+            self.assertContains(self.invite("ann", "manager"), "ok")
+            Member.objects.all().delete()
+            self.assertContains(self.invite("ann", "manager"), "user_unknown", status_code=403)
+        self.assertFalse(Member.objects.exists())
 
 
 class GuardTests(EditorTestCase):
@@ -51,25 +88,12 @@ class GuardTests(EditorTestCase):
     def test_without_a_node(self):
         with socket.socket() as closed:
             closed.bind(("127.0.0.1", 0))
-            nowhere = redis.Redis(*closed.getsockname())
+            nowhere = tenantry.Client(f"http://127.0.0.1:{closed.getsockname()[1]}")
             with mock.patch.object(guard, "client", nowhere), self.assertLogs(guard.__name__):
                 self.assertEqual(self.post().status_code, 503)
 
-    def test_with_a_stale_yes(self):
-        stale = guard.authorize("acme", "docs.write", str(self.ann.pk)) | {"freshness": "stale"}
-        with mock.patch.object(guard.client, "execute_command", return_value=stale):
+    def test_with_a_refused_token(self):
+        refused = tenantry.TokenRefused("not authenticated")
+        with mock.patch.object(guard.client, "authorize", side_effect=refused):
             with self.assertLogs(guard.__name__):
                 self.assertEqual(self.post().status_code, 503)
-
-    def test_after_a_fork(self):
-        def ask(operation, want):
-            for _ in range(100):
-                answer = guard.authorize("acme", operation, str(self.ann.pk))
-                self.assertEqual(answer["allowed"], want)
-
-        self.post()  # opens a connection; two processes on it would get each other's answers
-        child = multiprocessing.get_context("fork").Process(target=ask, args=("billing.pay", False))
-        child.start()
-        ask("docs.write", True)
-        child.join()
-        self.assertEqual(child.exitcode, 0)
