@@ -272,6 +272,13 @@ guest: build ## Compare an application's database with and without Tenantry (SIZ
 	NODE_BINARY=$(CURDIR)/bin/tenantry REQUIRE_POSTGRES=1 \
 	  $(GO_TEST) $(SIZE) -count 1 -run '^TestGuest' ./cmd/tenantry/acceptance
 
+.PHONY: drivers
+drivers: ## Run psycopg, node-postgres, and PDO through "tenantry dev --database-proxy"
+	@bash .ci/prepare-tests $(POSTGRES) php:php-cli /usr/share/doc/php-pgsql:php-pgsql \
+	  $(foreach m,psycopg psycopg2,/usr/lib/python3/dist-packages/$(m):python3-$(m))
+	@bash .ci/npm-install cmd/tenantry/acceptance/knex
+	DRIVERS=1 REQUIRE_POSTGRES=1 $(GO_TEST) -count 1 -v -run '^TestDrivers$$' ./cmd/tenantry
+
 .PHONY: proxies
 proxies: build ## Run docs/gateway.md in nginx and Caddy (PROXIES=traefik, if you have installed it)
 	@bash .ci/prepare-tests caddy $(NGINX)
@@ -321,8 +328,8 @@ macos: ## Build the binary for macOS, without running it
 	GOOS=darwin GOARCH=arm64 go build -buildvcs=false -o bin/darwin/ ./cmd/tenantry
 
 .PHONY: image
-image: build ## Build the image without Docker, and run a node in it
-	@bash .ci/prepare-tests buildah ip:iproute2 jq umoci
+image: build ## Build the image without Docker, and run a node, apply, and a replica in it
+	@bash .ci/prepare-tests buildah ip:iproute2 jq umoci $(POSTGRES)
 	@VERSION='$(VERSION)' COMMIT='$(COMMIT)' bash deploy/checks/image
 
 .PHONY: release-files

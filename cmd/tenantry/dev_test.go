@@ -368,13 +368,19 @@ func TestDjango(t *testing.T) {
 		t.Skip("run make django") //nolint:forbidigo // make test needs no Python
 	}
 	server := postgrestest.New(t)
+	devDatabase{server}.run(t, "postgres",
+		"create role app login createdb password '"+postgrestest.Password+"'")
 	address := freeAddress(t)
-	env := patient.with("PGHOST=127.0.0.1", "PGPORT="+strconv.Itoa(server.Port), "PGUSER=postgres",
+	proxyPort := redistest.FreePort(t)
+	env := patient.with("PGHOST=127.0.0.1", "PGPORT="+strconv.Itoa(server.Port), "PGUSER=app",
+		"PGPASSWORD="+postgrestest.Password,
 		"TENANTRY_LISTEN_RPC="+address, "TENANTRY_LISTEN_ADMIN=127.0.0.1:0",
 		"TENANTRY_NODES=http://"+address, "PYTHONPATH=../../../rpc/client-py")
 	// The node has its own process, because pgx reads the PG variables from there.
 	nodetest.Spawn(t, env, nodetest.Binary(t), "dev", folder+"/tenantry.yaml",
-		"--database", "postgres:///test_app").AwaitOutput(address)
+		"--database", "postgres:///test_app", "--database-proxy", "127.0.0.1:"+proxyPort).
+		AwaitOutput(address)
+	env = env.with("PGPORT=" + proxyPort)
 	for range 2 {
 		suite := exec.CommandContext(t.Context(), python, "-B", "manage.py", "test")
 		suite.Dir = folder

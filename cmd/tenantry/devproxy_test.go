@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
 	"strings"
 	"testing"
@@ -109,6 +110,9 @@ func TestDevReadsInsideTheTransactionOfATest(t *testing.T) {
 // TestDrivers is "make drivers". Each suite uses parameters, and its driver's own transactions.
 func TestDrivers(t *testing.T) {
 	t.Parallel()
+	if os.Getenv("DRIVERS") == "" {
+		t.Skip("run make drivers") //nolint:forbidigo // make test needs no other language
+	}
 	p := startProxiedNode(t)
 	const python = `
 import os, urllib.request

@@ -5,16 +5,19 @@ from unittest import mock
 import tenantry
 from django.contrib.auth.models import User
 from django.db import transaction
-from django.test import TransactionTestCase
+from django.test import TestCase
 
 from . import guard
 from .models import Document, Member
 
 
-class EditorTestCase(TransactionTestCase):  # TestCase never commits, so a node would see no rows
+class EditorTestCase(TestCase):  # It never commits. The node reads inside its transaction.
+    @classmethod
+    def setUpTestData(cls):
+        cls.ann = User.objects.create(username="ann")
+        Member.objects.create(org="acme", user=cls.ann, role="editor")
+
     def setUp(self):
-        self.ann = User.objects.create(username="ann")
-        Member.objects.create(org="acme", user=self.ann, role="editor")
         self.client.force_login(self.ann)
 
     def post(self, org="acme"):
@@ -39,11 +42,12 @@ class DocumentTests(EditorTestCase):
         self.assertContains(self.client.get(f"/docs/{ours.pk}"), "our plan")
         self.assertContains(self.client.get(f"/docs/{theirs.pk}"), "user_unknown", status_code=403)
 
-    def test_a_node_sees_only_commits(self):
+    def test_a_removal_counts_until_it_is_rolled_back(self):
         with transaction.atomic():
-            Member.objects.create(org="globex", user=self.ann, role="editor")
-            self.assertContains(self.post("globex"), "user_unknown", status_code=403)
-        self.assertContains(self.post("globex"), "ok")
+            Member.objects.all().delete()
+            self.assertContains(self.post(), "user_unknown", status_code=403)
+            transaction.set_rollback(True)
+        self.assertContains(self.post(), "ok")
 
 
 class InvitationTests(EditorTestCase):
