@@ -2,4 +2,5 @@
 
 Rails.application.routes.draw do
   post "/:organization_id/docs", to: "documents#create"
+  post "/:organization_id/invitations", to: "invitations#create"
 end
