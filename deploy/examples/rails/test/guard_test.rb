@@ -208,7 +208,8 @@ class SeveralAnswersTest < RequestTestCase
 
   def use_nodes(*names)
     @nodes = names.map { |name| FakeNode.new { name == :frozen ? sleep : REPLIES[name] } }
-    @nodes.zip(names) { |node, name| node.stop if name == :dead }
-    ENV["TENANTRY_URL"] = @nodes.map(&:url).join(", ")
+    urls = @nodes.map(&:url)
+    urls[0] = urls[0].sub(/\d+\z/, "1") if names.first == :dead # nothing listens on port 1
+    ENV["TENANTRY_URL"] = urls.join(", ")
   end
 end
