@@ -36,3 +36,9 @@ ask() { (curl -q --noproxy '*' --silent --show-error --max-time 10 --include "$@
 status() { sed -n '1s/^HTTP[^ ]* \([0-9]*\).*/\1/p' <<<"$1"; }
 header() { sed -n "1,/^\$/s/^$1: //Ip" <<<"$2"; }
 body() { sed '1,/^$/d' <<<"$1"; }
+
+# pause PID stops a process, and waits until all of its threads have stopped.
+pause() {
+  kill -STOP "$1"
+  while grep -qs '^State:.[^T]' /proc/"$1"/task/*/status; do sleep 0.01; done
+}
