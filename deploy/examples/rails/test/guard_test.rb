@@ -43,9 +43,10 @@ class GuardTest < RequestTestCase
   end
 
   test "with a node that cannot read the database" do
-    Membership.connection.execute("lock table memberships")
+    Membership.connection.rename_column :memberships, :role, :title
     write_as :ann
     assert_response :service_unavailable
+    assert_predicate Membership, :exists? # the test's transaction is unharmed
   end
 
   test "with replies of RESP3" do
