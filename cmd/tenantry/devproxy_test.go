@@ -107,6 +107,31 @@ func TestDevReadsInsideTheTransactionOfATest(t *testing.T) {
 	p.connect(t, "postgres").run("drop database app")
 }
 
+// The node's own role sees all rows. A policy that hides some from the tests' role must not turn
+// into a denial.
+func TestRowSecurityOfTheTestsIsAnError(t *testing.T) {
+	t.Parallel()
+	db := devDatabase{postgrestest.New(t)}
+	db.create(t, "int")
+	login := " login password '" + postgrestest.Password + "'"
+	db.run(t, "app", "create role app"+login, "create role reader"+login,
+		"grant select on members to app, reader", "alter table members enable row level security",
+		"create policy nodes on members to reader using (true)",
+		"create policy tenants on members to app using (org::text = current_setting('app.org', true))")
+	port := redistest.FreePort(t)
+	d := startDev(t, file(t, "tenantry.yaml", fileOfProduction),
+		"--database", db.URL("reader", "app"), "--database-proxy", "127.0.0.1:"+port)
+	test := proxiedNode{d, db, port}.connect(t, "app")
+	defer test.close()
+
+	d.authorize().expect(t, 0, "editor", "")
+	test.run("begin; create temporary table notes ()")
+	d.authorize().expect(t, exitUnreachable, "", "unavailable")
+	d.awaitOutput(t, "row security would hide items")
+	test.run("rollback")
+	d.authorize().expect(t, 0, "editor", "")
+}
+
 // TestDrivers is "make drivers". Each suite uses parameters, and its driver's own transactions.
 func TestDrivers(t *testing.T) {
 	t.Parallel()

@@ -50,7 +50,11 @@ type Detour func(ctx context.Context, own *pgconn.PgConn, use func(*pgconn.PgCon
 type inspection struct {
 	*Footprint
 	at time.Time
+	// user has logged the connection in. A [Detour] may have another one, with other policies.
+	user string
 }
+
+func userOf(conn *pgconn.PgConn) string { return conn.ParameterStatus("session_authorization") }
 
 // inspectionTTL bounds the time until reads notice that a view has replaced a table.
 const inspectionTTL = time.Minute
@@ -235,12 +239,14 @@ func (q *Query) inspection() *inspection {
 // only one of the reads that find it expired asks for that.
 func (q *Query) keeps(ctx context.Context, conn *pgconn.PgConn, known *inspection) bool {
 	switch {
+	case known.user != userOf(conn):
+		return false
 	case time.Since(known.at) < inspectionTTL, known.needsCheck(): // then each read asks
 		return true
 	case known.Version == "":
 		return false
 	}
-	renewed := &inspection{known.Footprint, time.Now()}
+	renewed := &inspection{known.Footprint, time.Now(), known.user}
 	isFirst := q.footprints.CompareAndSwap(q.kind.Query(), known, renewed)
 	if !isFirst {
 		return true
@@ -261,7 +267,7 @@ func (q *Query) footprint(ctx context.Context, conn *pgconn.PgConn) (*Footprint,
 	}
 	f, err := InspectQuery(ctx, conn, q.kind)
 	if err == nil {
-		q.footprints.Store(q.kind.Query(), &inspection{f, time.Now()})
+		q.footprints.Store(q.kind.Query(), &inspection{f, time.Now(), userOf(conn)})
 	}
 	return f, true, err
 }

@@ -2,7 +2,7 @@
 // Frameworks roll each test back, so the node's own connections never see its rows.
 //
 // The tests connect to PostgreSQL through the proxy. It passes their messages on, and keeps a
-// ledger for each session: whether a request is under way, and what its transaction has done.
+// ledger for each session: its pending requests, and the work of its transaction.
 //
 // # One read
 //
@@ -31,7 +31,7 @@
 //     empty name, would replace the application's unnamed ones.
 //   - A visit always runs to its end, also after its reader has given up. The server's timeout
 //     bounds that.
-//   - No visit enters a transaction before its first query, because SET TRANSACTION would then fail.
+//   - No visit enters a transaction before its first query. SET TRANSACTION would then fail.
 //   - The proxy never logs in. The server checks each login, and sees the proxy as the client.
 //
 // A [Proxy] is safe for concurrent use. Each session has two goroutines, and each read one.

@@ -49,7 +49,8 @@ func FuzzGreeting(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if !bytes.Contains(data, g) || g.code() == tlsCode || !bytes.Contains(g, []byte(g.database())) {
+		_, database := g.login()
+		if !bytes.Contains(data, g) || g.code() == tlsCode || !bytes.Contains(g, []byte(database)) {
 			t.Fatalf("%q gives %q", data, g)
 		}
 	})

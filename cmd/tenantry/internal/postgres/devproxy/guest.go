@@ -43,12 +43,14 @@ func profileOf(ctx context.Context, own *pgconn.PgConn) (*profile, error) {
 }
 
 // connect returns a connection to [visit.serve]. Package postgres prepares no statements on it.
-func (p *profile) connect(pipe net.Conn) (*pgconn.PgConn, error) {
+func (p *profile) connect(pipe net.Conn, user string) (*pgconn.PgConn, error) {
 	return pgconn.Construct(&pgconn.HijackedConn{
-		Conn:              pipe,
-		ParameterStatuses: map[string]string{"TimeZone": p.zone, "server_encoding": p.serverEncoding},
-		TxStatus:          statusIdle,
-		CustomData:        p.data,
+		Conn: pipe,
+		ParameterStatuses: map[string]string{
+			"TimeZone": p.zone, "server_encoding": p.serverEncoding, "session_authorization": user,
+		},
+		TxStatus:   statusIdle,
+		CustomData: p.data,
 		Config: &pgconn.Config{
 			BuildFrontend: pgproto3.NewFrontend,
 			BuildContextWatcherHandler: func(*pgconn.PgConn) ctxwatch.Handler {

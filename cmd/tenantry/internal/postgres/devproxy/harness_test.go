@@ -130,9 +130,10 @@ func receive[Last pgproto3.BackendMessage](s *setup, conn *pgx.Conn) string {
 	for {
 		message, err := conn.PgConn().ReceiveMessage(s.Context())
 		hosttest.Must(s.T, err)
-		switch m := message.(type) {
-		case Last:
+		if _, isLast := message.(Last); isLast {
 			return strings.Join(rows, " ")
+		}
+		switch m := message.(type) {
 		case *pgproto3.DataRow:
 			rows = append(rows, string(m.Values[0]))
 		case *pgproto3.ErrorResponse:

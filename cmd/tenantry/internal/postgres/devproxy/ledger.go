@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// work is what a transaction has done, as far as the server's answers show it.
+// work describes a transaction, as far as the server's answers show it.
 type work int
 
 const (

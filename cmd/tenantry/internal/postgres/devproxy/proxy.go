@@ -140,7 +140,7 @@ func (p *Proxy) serve(ctx context.Context, app net.Conn) {
 		return
 	}
 
-	s := newSession(first.database(), app, server)
+	s := newSession(first, app, server)
 	p.mu.Lock()
 	p.sessions = append(p.sessions, s)
 	p.mu.Unlock()
@@ -179,28 +179,29 @@ func (g greeting) code() uint32 { return binary.BigEndian.Uint32(g[4:]) }
 
 func (g greeting) body() []byte { return g[8:] }
 
-// database returns the database that a login names.
-func (g greeting) database() string {
+// login returns the user and the database of a login.
+func (g greeting) login() (user, database string) {
 	parameters := make(map[string]string)
 	fields := strings.Split(string(g.body()), "\x00")
 	for i := 0; i+1 < len(fields); i += 2 {
 		parameters[fields[i]] = fields[i+1]
 	}
-	return cmp.Or(parameters["database"], parameters["user"])
+	return parameters["user"], cmp.Or(parameters["database"], parameters["user"])
 }
 
 // readGreeting declines encryption, and returns the login or the request to cancel.
 func readGreeting(app io.ReadWriter) (greeting, error) {
 	for {
-		g := make(greeting, 8)
-		if _, err := io.ReadFull(app, g); err != nil {
+		var start [8]byte
+		if _, err := io.ReadFull(app, start[:]); err != nil {
 			return nil, err
 		}
-		length := binary.BigEndian.Uint32(g)
+		length := binary.BigEndian.Uint32(start[:])
 		if length < 8 || length > maxGreeting {
 			return nil, errNotPostgres
 		}
-		g = append(g, make([]byte, length-8)...)
+		g := make(greeting, length)
+		copy(g, start[:])
 		if _, err := io.ReadFull(app, g.body()); err != nil {
 			return nil, err
 		}

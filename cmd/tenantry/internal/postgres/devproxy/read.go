@@ -46,28 +46,35 @@ func (p *Proxy) Read(ctx context.Context, own *pgconn.PgConn,
 	// The visit has its own goroutine, because it must go on when ctx ends. The pipe ends it.
 	near, far := net.Pipe()
 	defer near.Close()
-	entered := make(chan error, 1)
+	entered := make(chan entry, 1)
 	go p.host(ctx, node, far, entered)
+	var e entry
 	select {
-	case err = <-entered:
+	case e = <-entered:
 	case <-ctx.Done():
-		err = ctx.Err()
+		return ctx.Err()
 	}
-	if errors.Is(err, errUnwritten) {
+	if errors.Is(e.err, errUnwritten) {
 		return use(own)
 	}
-	if err != nil {
-		return err
+	if e.err != nil {
+		return e.err
 	}
-	guest, err := node.connect(near)
+	guest, err := node.connect(near, e.user)
 	if err != nil {
 		return err
 	}
 	return use(guest)
 }
 
+// entry is the user of the transaction that a visit has entered, or why it has entered none.
+type entry struct {
+	user string
+	err  error
+}
+
 // host enters the test's transaction, reports that, and serves a guest until it leaves.
-func (p *Proxy) host(ctx context.Context, node *profile, guest net.Conn, entered chan<- error) {
+func (p *Proxy) host(ctx context.Context, node *profile, guest net.Conn, entered chan<- entry) {
 	defer guest.Close()
 	// Half of the time leaves enough for the read, or for a message that is better than a timeout.
 	patience := time.Minute
@@ -81,15 +88,16 @@ func (p *Proxy) host(ctx context.Context, node *profile, guest net.Conn, entered
 	case p.reading <- struct{}{}:
 		defer func() { <-p.reading }()
 	case <-ctx.Done():
-		entered <- ctx.Err()
 		return
 	}
 	v, err := p.choose(waiting, node)
-	entered <- err
-	if err == nil {
-		v.serve(guest)
-		v.leave()
+	if err != nil {
+		entered <- entry{err: err}
+		return
 	}
+	entered <- entry{user: v.session.user}
+	v.serve(guest)
+	v.leave()
 }
 
 // choose enters the only transaction that has written, or returns errUnwritten.
@@ -97,7 +105,7 @@ func (p *Proxy) choose(waiting context.Context, node *profile) (*visit, error) {
 	var chosen *visit
 	for _, s := range p.candidates() {
 		// A reader that is busy or has failed cannot say whether it has also written. Beside a
-		// writer, it counts as what it seems.
+		// writer, the proxy assumes that it has not.
 		_, done := s.transaction()
 		isBystander := chosen != nil && done == queried
 		if isBystander && len(s.turn) > 0 {

@@ -275,7 +275,8 @@ func TestReadLeavesNothingBehind(t *testing.T) {
 		(select string_agg(name || '=' || setting, ' ') from pg_settings where source = 'session'),
 		current_setting('transaction_read_only'), current_setting('lock_timeout'),
 		(select count(*) from pg_prepared_statements), (select string_agg(name, ' ') from pg_cursors),
-		(select count(*) from pg_locks where pid = pg_backend_pid() and relation = 'pg_tables'::regclass))`
+		(select count(*) from pg_locks where pid = pg_backend_pid()
+			and relation = 'pg_tables'::regclass))`
 	before := s.value(app, state)
 
 	s.expect(members, "Zoë ann")

@@ -13,8 +13,8 @@ import (
 
 // session relays one connection of the application.
 type session struct {
-	database    string
-	app, server net.Conn
+	user, database string
+	app, server    net.Conn
 	// turn has a value while the application has a request under way, or while a visit lasts. A
 	// channel serves those who wait in their order, so neither side starves the other.
 	turn   chan struct{}
@@ -35,9 +35,10 @@ type exchange struct {
 	ready chan struct{} // closes after them
 }
 
-func newSession(database string, app, server net.Conn) *session {
+func newSession(first greeting, app, server net.Conn) *session {
+	user, database := first.login()
 	s := &session{
-		database: database, app: app, server: server,
+		user: user, database: database, app: app, server: server,
 		turn: make(chan struct{}, 1), closed: make(chan struct{}), ledger: newLedger(),
 	}
 	s.turn <- struct{}{} // for the login
@@ -165,7 +166,7 @@ func (s *session) ask(request []byte, each func(frame)) error {
 	}
 }
 
-// transaction returns the status of the transaction, and what it has done.
+// transaction returns the status and the work of the transaction.
 func (s *session) transaction() (byte, work) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
