@@ -7,10 +7,11 @@
 // # One read
 //
 //  1. The test sends BEGIN and INSERT. Then its application asks the node for a decision.
-//  2. [Proxy.Read] takes the session's turn. A further request of the application now waits.
-//  3. It sets a savepoint, and asks whether the transaction has written. If not, it tries the next
-//     session. If no transaction has written, the node reads on its own connection.
-//  4. The node's statements run read-only, with the node's search path and time zone.
+//  2. [Proxy.Read] asks the server which sessions have written. If none has, the node reads on its
+//     own connection.
+//  3. It takes the session's turn, so a further request of the application waits. It sets a
+//     savepoint, and confirms that the transaction has written.
+//  4. The node's statements run read-only, with the node's settings and a running clock.
 //  5. The proxy rolls back to the savepoint, releases it, and returns the turn.
 //
 // # Files
@@ -22,6 +23,7 @@
 //	ledger.go   the state of a session, as its messages show it
 //	read.go     the choice of the transaction
 //	visit.go    the savepoint
+//	profile.go  the node's settings
 //	guest.go    the connection that the node's code uses during a visit
 //
 // # Invariants
@@ -31,7 +33,8 @@
 //     empty name, would replace the application's unnamed ones.
 //   - A visit always runs to its end, also after its reader has given up. The server's timeout
 //     bounds that.
-//   - No visit enters a transaction before its first query. SET TRANSACTION would then fail.
+//   - A visit enters only a transaction that may have written. In one without a query, it would
+//     make SET TRANSACTION fail.
 //   - The proxy never logs in. The server checks each login, and sees the proxy as the client.
 //
 // A [Proxy] is safe for concurrent use. Each session has two goroutines, and each read one.

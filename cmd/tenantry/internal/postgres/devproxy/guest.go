@@ -11,43 +11,16 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
-
-// profileKey holds the [*profile] of a connection of the node.
-const profileKey = "profile for visits"
-
-// profile has the settings of the node's own connection. A visit takes them along, so that a query
-// means the same inside and outside of a test's transaction.
-type profile struct {
-	searchPath, zone, serverEncoding string
-	// data is the CustomData of the guests.
-	data map[string]any
-}
-
-func profileOf(ctx context.Context, own *pgconn.PgConn) (*profile, error) {
-	if known, ok := own.CustomData()[profileKey].(*profile); ok {
-		return known, nil
-	}
-	p := &profile{serverEncoding: own.ParameterStatus("server_encoding"), data: make(map[string]any)}
-	const sql = "select current_setting('search_path'), current_setting('timezone')"
-	err := postgres.Select(ctx, own, sql, nil, func(row [][]byte) error {
-		p.searchPath = string(row[0])
-		p.zone = string(row[1])
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	own.CustomData()[profileKey] = p
-	return p, nil
-}
 
 // connect returns a connection to [visit.serve]. Package postgres prepares no statements on it.
 func (p *profile) connect(pipe net.Conn, user string) (*pgconn.PgConn, error) {
 	return pgconn.Construct(&pgconn.HijackedConn{
 		Conn: pipe,
 		ParameterStatuses: map[string]string{
-			"TimeZone": p.zone, "server_encoding": p.serverEncoding, "session_authorization": user,
+			"TimeZone": p.settings["timezone"], "server_encoding": p.serverEncoding,
+			"session_authorization": user,
 		},
 		TxStatus:   statusIdle,
 		CustomData: p.data,
@@ -102,6 +75,8 @@ func readRequest(guest *pgproto3.Backend) (request []byte, _ error) {
 			if postgres.BoundsTransaction(m.Query) {
 				m.Query = ""
 			}
+			// now() is the start of the test. A plan that it has just ended would still run.
+			m.Query = sqltext.WithStatementClock(m.Query)
 		case *pgproto3.Bind, *pgproto3.Describe, *pgproto3.Execute:
 		case *pgproto3.Sync:
 			return encode(request, m), nil

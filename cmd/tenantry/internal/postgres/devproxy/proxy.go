@@ -40,7 +40,8 @@ const (
 type Proxy struct {
 	listener net.Listener
 	database postgres.Settings
-	name     string // of the node's database
+	name     string   // of the node's database
+	settings []string // the names of those that a visit takes along
 	// reading has a value during a read. One read may hold two turns, so two could deadlock.
 	reading chan struct{}
 
@@ -60,7 +61,7 @@ func Listen(ctx context.Context, address string, database postgres.Settings) (*P
 	}
 	p := &Proxy{
 		listener: listener, database: database, name: cmp.Or(cfg.Database, cfg.User),
-		reading: make(chan struct{}, 1),
+		settings: settingNames(&cfg.Config), reading: make(chan struct{}, 1),
 	}
 	if p.leadsToItself(ctx, &cfg.Config) {
 		_ = listener.Close()

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 )
 
 // refusal says why the node cannot read what a test sees.
@@ -15,8 +17,8 @@ type refusal string
 
 const (
 	errSeveral refusal = "cannot tell which transaction is meant: several connections through " +
-		"--database-proxy have uncommitted writes; end the others, or give each parallel worker its " +
-		"own database and node"
+		"--database-proxy have written or locked rows; end the other transactions, or give each " +
+		"parallel worker its own database and node"
 	errBusy refusal = "cannot read inside the test's transaction: its connection is busy; finish " +
 		"its query, cursor, or COPY before you ask for a decision"
 	errFailed refusal = "cannot read inside the test's transaction: it has failed; roll it back, " +
@@ -35,10 +37,14 @@ func (r refusal) ForCaller() string { return string(r) }
 // node, unless a transaction in the node's database has written.
 func (p *Proxy) Read(ctx context.Context, own *pgconn.PgConn,
 	use func(*pgconn.PgConn) error) error {
-	if len(p.candidates()) == 0 {
+	sessions, err := p.candidates(ctx, own)
+	if err != nil {
+		return err
+	}
+	if len(sessions) == 0 {
 		return use(own)
 	}
-	node, err := profileOf(ctx, own)
+	node, err := profileOf(ctx, own, p.settings)
 	if err != nil {
 		return err
 	}
@@ -47,7 +53,7 @@ func (p *Proxy) Read(ctx context.Context, own *pgconn.PgConn,
 	near, far := net.Pipe()
 	defer near.Close()
 	entered := make(chan entry, 1)
-	go p.host(ctx, node, far, entered)
+	go p.host(ctx, sessions, node, far, entered)
 	var e entry
 	select {
 	case e = <-entered:
@@ -74,7 +80,8 @@ type entry struct {
 }
 
 // host enters the test's transaction, reports that, and serves a guest until it leaves.
-func (p *Proxy) host(ctx context.Context, node *profile, guest net.Conn, entered chan<- entry) {
+func (p *Proxy) host(ctx context.Context, sessions []*session, node *profile, guest net.Conn,
+	entered chan<- entry) {
 	defer guest.Close()
 	// Half of the time leaves enough for the read, or for a message that is better than a timeout.
 	patience := time.Minute
@@ -90,7 +97,7 @@ func (p *Proxy) host(ctx context.Context, node *profile, guest net.Conn, entered
 	case <-ctx.Done():
 		return
 	}
-	v, err := p.choose(waiting, node)
+	v, err := choose(waiting, sessions, node)
 	if err != nil {
 		entered <- entry{err: err}
 		return
@@ -101,20 +108,12 @@ func (p *Proxy) host(ctx context.Context, node *profile, guest net.Conn, entered
 }
 
 // choose enters the only transaction that has written, or returns errUnwritten.
-func (p *Proxy) choose(waiting context.Context, node *profile) (*visit, error) {
+func choose(waiting context.Context, sessions []*session, node *profile) (*visit, error) {
 	var chosen *visit
-	for _, s := range p.candidates() {
-		// A reader that is busy or has failed cannot say whether it has also written. Beside a
-		// writer, the proxy assumes that it has not.
-		_, done := s.transaction()
-		isBystander := chosen != nil && done == queried
-		if isBystander && len(s.turn) > 0 {
-			continue
-		}
-
+	for _, s := range sessions {
 		v, err := enter(waiting, s, node)
 		switch {
-		case errors.Is(err, errUnwritten), err != nil && isBystander:
+		case errors.Is(err, errUnwritten):
 		case chosen == nil && err == nil:
 			chosen = v
 		case chosen == nil:
@@ -133,19 +132,29 @@ func (p *Proxy) choose(waiting context.Context, node *profile) (*visit, error) {
 	return chosen, nil
 }
 
-// candidates returns the sessions that may have uncommitted writes in the node's database. Those
-// that have run a command such as INSERT come first.
-func (p *Proxy) candidates() []*session {
-	var writers, readers []*session
-	for _, s := range p.allSessions() {
+// candidates returns the sessions that may have uncommitted writes in the node's database.
+//
+// The server knows which processes have none, also of those that are busy or have failed. But a
+// pooler makes up the ID of a process. Behind one, only a visit can tell.
+func (p *Proxy) candidates(ctx context.Context, own *pgconn.PgConn) ([]*session, error) {
+	sessions := slices.DeleteFunc(p.allSessions(), func(s *session) bool {
 		_, done := s.transaction()
-		switch {
-		case s.database != p.name:
-		case done == changed:
-			writers = append(writers, s)
-		case done == queried:
-			readers = append(readers, s)
-		}
+		return s.database != p.name || done == untouched
+	})
+	if len(sessions) == 0 {
+		return nil, nil
 	}
-	return slices.Concat(writers, readers)
+
+	isUnwritten := make(map[string]bool)
+	const sql = "select pid from pg_stat_get_activity(null) where backend_xid is null"
+	err := postgres.Select(ctx, own, sql, nil, func(row [][]byte) error {
+		isUnwritten[string(row[0])] = true
+		return nil
+	})
+	sessions = slices.DeleteFunc(sessions, func(s *session) bool {
+		status, done := s.transaction()
+		hasLostWrites := status == statusFailed && done == changed // the test still counts on them
+		return isUnwritten[s.pid()] && !hasLostWrites
+	})
+	return sessions, err
 }

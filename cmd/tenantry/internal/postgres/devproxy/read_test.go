@@ -127,6 +127,10 @@ func TestChoiceOfTheTransaction(t *testing.T) {
 		{name: "a recovered writer", want: "ann bob", connections: [][]string{
 			{"begin", addBob, "savepoint s", "delete from members", fail, "rollback to s"},
 		}},
+		{name: "a failed reader", want: "ann", connections: [][]string{{"begin", "select 1", fail}}},
+		{name: "a temporary table", want: "ann bob", connections: [][]string{
+			{"begin", addBob, "create temporary table members (name text)"},
+		}},
 		{name: "a failure before any work", want: "ann", connections: [][]string{{"begin", fail}}},
 		{name: "a chain", want: "ann", connections: [][]string{
 			{"begin", addBob, "rollback and chain"},
@@ -203,12 +207,18 @@ func TestBusyConnection(t *testing.T) {
 			sleeper.Wait()
 		}
 	}
-	writer := s.connect("begin", addBob, "savepoint s")
 	reader := s.connect("begin", "select 1")
-
 	wake := sleep(reader)
+	s.expect(members, "ann")
+	writer := s.connect("begin", addBob, "savepoint s")
 	s.expect(members, "ann bob")
 	wake()
+
+	s.run(reader, "rollback", "begin", quietWrite)
+	wake = sleep(reader)
+	s.expectError(4*time.Second, members, "its connection is busy") // and not only the other writer
+	wake()
+	s.run(reader, "rollback")
 
 	wake = sleep(writer)
 	s.expectError(4*time.Second, members, "its connection is busy")
@@ -296,22 +306,47 @@ func TestReadLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-func TestReadHasTheSearchPathOfTheNode(t *testing.T) {
+func TestReadHasTheSettingsOfTheNode(t *testing.T) {
 	t.Parallel()
 	s := start(t)
 	s.connect(`create schema "it's"`, `create table "it's".members as select 'zoe' as name`)
-	s = startFor(t, s.server, s.server.URL("app", "postgres")+"&search_path=%22it's%22")
-	s.connect("begin", `insert into "it's".members values ('yan')`)
+	s = startFor(t, s.server, s.server.URL("app", "postgres")+
+		"&search_path=%22it's%22&app.region=eu&options=-c%20app.tier%3Dgold%20--app.mode%3Dtest")
+	s.connect("begin", `insert into "it's".members values ('yan')`, "set app.region = 'us'")
 	s.expect(members, "yan zoe")
+	s.expect("select string_agg(current_setting('app.' || name), ' ') "+
+		"from unnest('{region,tier,mode}'::text[]) name", "eu gold test")
+}
+
+// A test ends a plan at the present moment, which is later than the start of its transaction.
+func TestClockRunsDuringATest(t *testing.T) {
+	t.Parallel()
+	s := start(t)
+	s.connect("begin", "alter table members add ends timestamptz", "select pg_sleep(0.01)",
+		"update members set ends = clock_timestamp() - interval '1 millisecond'")
+	for _, clock := range []string{
+		"now()", "NOW ( )", "current_timestamp", "current_timestamp(3)", "localtimestamp",
+		"transaction_timestamp()", "(select t.now from (select now()) t)",
+		"to_timestamp(extract(epoch from now()))",
+	} {
+		s.expect("select ends < "+clock+" from members group by ends < "+clock, "t")
+	}
+	s.expect("select 'now()' || pg_typeof(localtimestamp(0))", "now()timestamp without time zone")
 }
 
 func TestIsolationCanFollowARead(t *testing.T) {
 	t.Parallel()
 	s := start(t)
-	app := s.connect("begin", "set local work_mem = '1MB'")
-	s.expect(members, "ann")
-	s.run(app, "set transaction isolation level serializable", addBob)
-	s.expect(members, "ann bob")
+	for _, sql := range []string{
+		"set local work_mem = '1MB'", "lock members in share mode", "listen news",
+		addBob + "; rollback and chain", "select 1; rollback; begin",
+	} {
+		app := s.connect("begin", sql)
+		s.expect(members, "ann")
+		s.run(app, "set transaction isolation level serializable", addBob)
+		s.expect(members, "ann bob")
+		s.run(app, "rollback")
+	}
 }
 
 func TestUnnamedStatementAndPortalSurvive(t *testing.T) {
@@ -418,7 +453,10 @@ func TestBehindAPooler(t *testing.T) {
 	t.Parallel()
 	s := start(t)
 	s = startFor(t, s.server, s.server.Pooler(t, "app"))
-	app := s.connect("begin", addBob)
+	app := s.connect("begin isolation level repeatable read", members)
+	hosttest.Must(t, s.server.Exec("postgres", addBob))
+	s.expect(members, "ann bob") // the reader does not count
+	s.run(app, "rollback", "delete from members where name = 'bob'", "begin", addBob)
 	s.expect(members, "ann bob")
 	s.expectError(time.Minute, "select 1/0", "division by zero")
 	s.run(app, "rollback")

@@ -2,6 +2,8 @@ package devproxy
 
 import (
 	"bytes"
+	"encoding/binary"
+	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -171,6 +173,16 @@ func (s *session) transaction() (byte, work) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.ledger.status, s.ledger.work
+}
+
+// pid returns the ID of the server's process, or "" before the login.
+func (s *session) pid() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.key) < 4 {
+		return ""
+	}
+	return fmt.Sprint(binary.BigEndian.Uint32(s.key))
 }
 
 func (s *session) hasKey(key []byte) bool {

@@ -4,11 +4,10 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
-
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
 // ownName names the statement and the portal of a visit.
@@ -46,17 +45,11 @@ func enter(waiting context.Context, s *session, node *profile) (*visit, error) {
 
 	s.quiet.Lock()
 	v := &visit{s}
-	hasWritten, err := v.run(
-		outerSavepoint,
-		"reset all",
-		"reset role",
-		"set local client_encoding = 'UTF8'",
+	hasWritten, err := v.run(slices.Concat([]string{outerSavepoint}, node.statements(), []string{
 		"set local transaction_read_only = on",
-		"set local timezone = "+sqltext.Literal(node.zone),
-		"select pg_catalog.pg_current_xact_id_if_assigned() is not null, "+
-			"pg_catalog.set_config('search_path', "+sqltext.Literal(node.searchPath)+", true)",
+		"select pg_catalog.pg_current_xact_id_if_assigned() is not null",
 		innerSavepoint,
-	)
+	})...)
 	isGone := errors.Is(err, io.ErrUnexpectedEOF) // the server has rolled it back
 	if isGone || (err == nil && !hasWritten) {
 		err = errUnwritten

@@ -151,6 +151,34 @@ func (c code) clockAt(i int) (name string, isMoment bool) {
 	return "", false
 }
 
+// WithStatementClock replaces each moment that stands still during a transaction, such as now(),
+// with the start of the statement. Types and column labels stay. So do names with a schema.
+func WithStatementClock(text string) string {
+	c := parse(text)
+	var b strings.Builder
+	copied := 0
+	for i, t := range c {
+		end := c.skip(i, "now ( )", "transaction_timestamp ( )", "current_timestamp", "localtimestamp")
+		if end == i || c.isAny(i-1, ". as") {
+			continue
+		}
+		typ := "timestamptz"
+		if t.Text == "localtimestamp" {
+			typ = "timestamp"
+		}
+		hasPrecision := end == i+1 && c.has(i+1, "(") && c.isAny(i+2, "0 1 2 3 4 5 6") &&
+			c.has(i+3, ")")
+		if hasPrecision {
+			typ += "(" + c[i+2].Text + ")"
+			end = i + 4
+		}
+		b.WriteString(text[copied:t.Start])
+		b.WriteString("(select pg_catalog.statement_timestamp()::" + typ + " as " + Quote(t.Text) + ")")
+		copied = c[end-1].End
+	}
+	return b.String() + text[copied:]
+}
+
 // The tokens that may stand before and after a whole comparison.
 const (
 	openers = "[ , and or not where on when then else having select return if elsif by"

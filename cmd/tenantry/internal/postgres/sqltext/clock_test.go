@@ -64,3 +64,21 @@ func FuzzClockUses(f *testing.F) {
 		}
 	})
 }
+
+func FuzzStatementClock(f *testing.F) {
+	for _, text := range []string{
+		"select NOW ( /* */ ), current_timestamp(3), localtimestamp", "localtimestamp(now())",
+		`select 'now()', "now"(), my.now(), now, 1 as localtimestamp -- now()`, "now() '",
+	} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		got := sqltext.WithStatementClock(text)
+		if len(sqltext.ClockUses(text)) == 0 && got != text {
+			t.Fatalf("%q has no clock, but becomes %q", text, got)
+		}
+		if again := sqltext.WithStatementClock(got); again != got {
+			t.Fatalf("%q becomes %q, and then %q", text, got, again)
+		}
+	})
+}
