@@ -6,7 +6,7 @@ import base64
 import json
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import Any, Literal, NoReturn
+from typing import Any, Literal, NoReturn, SupportsIndex, overload
 
 from ._errors import Error, InvalidArgument, NotFound, TokenRefused, Unavailable
 
@@ -45,6 +45,16 @@ class Decisions(tuple[Decision, ...]):
     def __bool__(self) -> NoReturn:
         # A plain tuple of denials would be true.
         raise TypeError("a batch is neither allowed nor denied; use all() or any()")
+
+    @overload
+    def __getitem__(self, index: SupportsIndex) -> Decision: ...
+
+    @overload
+    def __getitem__(self, index: slice) -> Decisions: ...
+
+    def __getitem__(self, index: Any) -> Any:
+        found = super().__getitem__(index)
+        return Decisions(found) if isinstance(index, slice) else found
 
 
 @dataclass(frozen=True)

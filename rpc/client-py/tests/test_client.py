@@ -65,6 +65,7 @@ class DemoTests(unittest.TestCase):
         self.assertEqual(batch[0].cost, 5)
         self.assertEqual((any(batch), all(batch)), (True, False))
         self.assertRaisesRegex(TypeError, r"all\(\) or any\(\)", bool, batch)
+        self.assertRaises(TypeError, bool, batch[1:2])
 
     def test_reads(self):
         entry = self.client.get(123, "credit-config", "crm.leads.create", current=True)
