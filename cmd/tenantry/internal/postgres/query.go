@@ -50,7 +50,7 @@ type Detour func(ctx context.Context, own *pgconn.PgConn, use func(*pgconn.PgCon
 type inspection struct {
 	*Footprint
 	at time.Time
-	// user has logged the connection in. A [Detour] may have another one, with other policies.
+	// user is the login of the connection. A [Detour] may have a user with other policies.
 	user string
 }
 

@@ -134,8 +134,8 @@ func choose(waiting context.Context, sessions []*session, node *profile) (*visit
 
 // candidates returns the sessions that may have uncommitted writes in the node's database.
 //
-// The server knows which processes have none, also of those that are busy or have failed. But a
-// pooler makes up the ID of a process. Behind one, only a visit can tell.
+// The server knows whether a process has written, even while it is busy. But a pooler makes up the
+// ID of a process. Behind one, only a visit can tell.
 func (p *Proxy) candidates(ctx context.Context, own *pgconn.PgConn) ([]*session, error) {
 	sessions := slices.DeleteFunc(p.allSessions(), func(s *session) bool {
 		_, done := s.transaction()
