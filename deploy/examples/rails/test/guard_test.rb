@@ -106,7 +106,7 @@ class FailoverTest < RequestTestCase
   setup do
     @nodes = [TenantryNode.new, TenantryNode.new]
     ENV["TENANTRY_URL"] = @nodes.map(&:url).join(",")
-    @first, @second = @nodes.sort_by { |node| Tenantry::Nodes.in_order.index(node.url) }
+    @first, @second = @nodes.sort_by { |fake| Tenantry::Nodes.in_order.index(fake.url) }
     assert_decisions
   end
 
@@ -188,7 +188,7 @@ class SeveralAnswersTest < RequestTestCase
       use_nodes(name, :yes)
       2.times { Tenantry.authorize!(1, "docs.write", 1) }
       Thread.new { Tenantry.authorize!(1, "docs.write", 1) }.join
-      assert_equal([1, 3], @nodes.map { |node| node.questions.size })
+      assert_equal([1, 3], @nodes.map { |fake| fake.questions.size })
     end
   end
 
