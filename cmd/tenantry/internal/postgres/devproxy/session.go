@@ -3,10 +3,10 @@ package devproxy
 import (
 	"bytes"
 	"encoding/binary"
-	"fmt"
 	"io"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -182,7 +182,7 @@ func (s *session) pid() string {
 	if len(s.key) < 4 {
 		return ""
 	}
-	return fmt.Sprint(binary.BigEndian.Uint32(s.key))
+	return strconv.Itoa(int(binary.BigEndian.Uint32(s.key)))
 }
 
 func (s *session) hasKey(key []byte) bool {
