@@ -106,7 +106,7 @@ class FailoverTest < RequestTestCase
   setup do
     @nodes = [TenantryNode.new, TenantryNode.new]
     ENV["TENANTRY_URL"] = @nodes.map(&:url).join(",")
-    @first, @second = @nodes.sort_by { |fake| Tenantry::Nodes.in_order.index(fake.url) }
+    @first, @second = @nodes.sort_by { |one| Tenantry::Nodes.in_order.index(one.url) }
     assert_decisions
   end
 
