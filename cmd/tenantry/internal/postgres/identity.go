@@ -22,7 +22,7 @@ type Identity struct {
 func Identify(ctx context.Context, conn *pgconn.PgConn) (Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	const sql = toPrimary + `select current_user, session_user,
+	const sql = `select current_user, session_user,
 		extract(epoch from pg_postmaster_start_time()) || '/' || current_database()`
 	var id Identity
 	err := Select(ctx, conn, sql, nil, func(row [][]byte) error {

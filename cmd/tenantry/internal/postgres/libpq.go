@@ -127,7 +127,7 @@ func applyTLSVersions(conn *pgx.ConnConfig) error {
 		return errors.New("has an invalid ssl_max_protocol_version; write TLSv1.2 or TLSv1.3, and " +
 			"no less than ssl_min_protocol_version")
 	}
-	for _, attempt := range attemptsOf(conn) {
+	for _, attempt := range Attempts(conn) {
 		if attempt.TLSConfig != nil {
 			attempt.TLSConfig.MinVersion, attempt.TLSConfig.MaxVersion = lowest, highest
 		}
@@ -141,7 +141,7 @@ func applyHostaddr(conn *pgx.ConnConfig) error {
 	if list == "" {
 		return nil
 	}
-	addresses, attempts := strings.Split(list, ","), attemptsOf(conn)
+	addresses, attempts := strings.Split(list, ","), Attempts(conn)
 	for _, attempt := range attempts {
 		// pgx has dropped sslmode for a socket, so a connection to the address would lack TLS.
 		if network, _ := pgconn.NetworkAddress(attempt.Host, attempt.Port); network == "unix" {
@@ -166,8 +166,8 @@ func applyHostaddr(conn *pgx.ConnConfig) error {
 	return nil
 }
 
-// attemptsOf returns the attempts to connect, in their order. The first one is a shallow copy.
-func attemptsOf(conn *pgx.ConnConfig) []*pgconn.FallbackConfig {
+// Attempts returns the attempts to connect, in their order. The first one is a shallow copy.
+func Attempts(conn *pgx.ConnConfig) []*pgconn.FallbackConfig {
 	first := &pgconn.FallbackConfig{Host: conn.Host, Port: conn.Port, TLSConfig: conn.TLSConfig}
 	return append([]*pgconn.FallbackConfig{first}, conn.Fallbacks...)
 }

@@ -45,7 +45,7 @@ func applyPrisma(conn *pgx.ConnConfig) error {
 
 // requireVerification makes each sslmode but disable work as verify-full.
 func requireVerification(conn *pgx.ConnConfig) {
-	attempts := attemptsOf(conn)
+	attempts := Attempts(conn)
 	verified := attempts[:0]
 	for _, attempt := range attempts {
 		if attempt.TLSConfig != nil {

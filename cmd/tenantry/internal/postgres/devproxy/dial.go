@@ -9,6 +9,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 )
 
 // dial connects to the server as the node does, but without a login. It tries the hosts of the URL
@@ -18,7 +20,7 @@ func (p *Proxy) dial(ctx context.Context) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, host := range hosts(&cfg.Config) {
+	for _, host := range postgres.Attempts(cfg) {
 		var conn net.Conn
 		conn, err = dialHost(ctx, &cfg.Config, host)
 		if err == nil {
@@ -26,11 +28,6 @@ func (p *Proxy) dial(ctx context.Context) (net.Conn, error) {
 		}
 	}
 	return nil, err
-}
-
-func hosts(cfg *pgconn.Config) []*pgconn.FallbackConfig {
-	first := &pgconn.FallbackConfig{Host: cfg.Host, Port: cfg.Port, TLSConfig: cfg.TLSConfig}
-	return append([]*pgconn.FallbackConfig{first}, cfg.Fallbacks...)
 }
 
 func dialHost(ctx context.Context, cfg *pgconn.Config,

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
@@ -63,7 +63,7 @@ func Listen(ctx context.Context, address string, database postgres.Settings) (*P
 		listener: listener, database: database, name: cmp.Or(cfg.Database, cfg.User),
 		settings: settingNames(&cfg.Config), reading: make(chan struct{}, 1),
 	}
-	if p.leadsToItself(ctx, &cfg.Config) {
+	if p.leadsToItself(ctx, cfg) {
 		_ = listener.Close()
 		return nil, errors.New("the node's database has the same address; give the node the port of " +
 			"PostgreSQL, and only the tests the port of the proxy")
@@ -72,9 +72,9 @@ func Listen(ctx context.Context, address string, database postgres.Settings) (*P
 }
 
 // leadsToItself finds a DATABASE_URL or PGPORT that was meant only for the tests.
-func (p *Proxy) leadsToItself(ctx context.Context, cfg *pgconn.Config) bool {
+func (p *Proxy) leadsToItself(ctx context.Context, cfg *pgx.ConnConfig) bool {
 	own := netip.MustParseAddrPort(p.Addr())
-	for _, host := range hosts(cfg) {
+	for _, host := range postgres.Attempts(cfg) {
 		if host.Port != own.Port() {
 			continue
 		}
