@@ -124,7 +124,9 @@ func (a *Admission) End(err error) {
 	if !g.cfg.NoBreakers {
 		wasOpen, isOpen = g.breakers.end(a.permit, a.read.Exchange.Progress(), a.breakerError(err))
 	}
-	a.ticket.wasAnswered = !isOriginFailure(err) && Outcome(err) != ReasonCanceled
+	if !isOriginFailure(err) && Outcome(err) != ReasonCanceled {
+		a.ticket.answerTook = time.Since(a.admitted)
+	}
 	// The breakers come first, since they may refuse the read that gets this slot.
 	a.queue.release(a.permit.route.Tenant, a.ticket, isOpen)
 	a.report(err)

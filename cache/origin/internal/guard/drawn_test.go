@@ -213,8 +213,11 @@ func throughFixedLimit(ctx context.Context, g *Guard, r Read,
 	}
 	ctx, cancel := context.WithTimeout(ctx, g.cfg.Timeout)
 	defer cancel()
+	sent := time.Now()
 	err = attempt(ctx)
-	slot.wasAnswered = err == nil
+	if err == nil {
+		slot.answerTook = time.Since(sent)
+	}
 	g.reads.release(r.Route.Tenant, slot, false)
 	return err
 }

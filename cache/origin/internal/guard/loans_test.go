@@ -3,6 +3,7 @@ package guard
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,6 +46,51 @@ func TestLoansLeaveTheShareToBackgroundWork(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The mean latency counts, so a few slow answers are enough.
+func TestLoansFollowTheLatency(t *testing.T) {
+	share, half := testConfig().TenantShare, testConfig().Concurrency/2
+	for name, tt := range map[string]struct {
+		usual, tenth time.Duration
+		least, most  int
+	}{
+		"at once": {ms, ms, share, share + 1},
+		"20 ms":   {20 * ms, 20 * ms, half, half},
+		"uneven":  {ms, 300 * ms, half, half},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := newGuard(t, testConfig())
+				var reads atomic.Int64
+				read := Read{Route: Route{Tenant: "busy"}, Kind: "kind", Exchange: &fakeExchange{}}
+				answer := func(context.Context) error {
+					latency := tt.usual
+					if reads.Add(1)%10 == 0 {
+						latency = tt.tenth
+					}
+					time.Sleep(latency)
+					return nil
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+				defer cancel()
+				var readers sync.WaitGroup
+				for range 100 {
+					readers.Go(func() {
+						for ctx.Err() == nil {
+							_ = g.Do(ctx, read, answer)
+						}
+					})
+				}
+				time.Sleep(time.Second)
+				synctest.Wait()
+				if got := g.Load().InFlight; got < tt.least || got > tt.most {
+					t.Errorf("%d reads in flight, want %d to %d", got, tt.least, tt.most)
+				}
+				readers.Wait()
+			})
+		})
+	}
 }
 
 func TestBackgroundWorkBorrowsNothing(t *testing.T) {

@@ -206,9 +206,7 @@ func (q *queue) free(t *tenantQueue, of ticket) {
 	} else {
 		t.inFlight--
 	}
-	if of.wasAnswered {
-		t.loans.earn(q.cfg.Concurrency)
-	}
+	t.loans.earn(of.answerTook, q.cfg.Concurrency)
 	q.dispatch(t)
 }
 

@@ -88,7 +88,7 @@ func TestQueueInvariants(t *testing.T) {
 			} else if i := rapid.IntRange(0, len(reads)-1).Draw(t, "read"); step == 2 {
 				q.move(reads[i], p)
 			} else {
-				reads[i].ticket.wasAnswered = rapid.Bool().Draw(t, "answered")
+				reads[i].ticket.answerTook = time.Duration(rapid.IntRange(0, 60).Draw(t, "took")) * ms
 				q.cancel(reads[i])
 				reads = slices.Delete(reads, i, i+1)
 			}

@@ -15,7 +15,8 @@ type ticket struct {
 	inFlight     int  // including this read
 	isBackground bool // no caller waits for it
 	isLoan       bool // see [loans]
-	wasAnswered  bool // set at the end of the read
+	// answerTook is set at the end of a read that the origin has answered.
+	answerTook time.Duration
 }
 
 // sample is a response of the origin, or a time-out.
