@@ -98,6 +98,10 @@ func (d *Day) play(ctx context.Context, r *Run, row *Row) error {
 	return nil
 }
 
+// activating makes the days of a process take turns. Six at once overload two cores, so that some
+// decisions fail, and their tenants begin the day cold.
+var activating sync.Mutex
+
 // warmUp makes a decision for each tenant, and waits until the nodes have read all lists again
 // after origin.max_lag.
 func (d *Day) warmUp(ctx context.Context, s *Stage) error {
@@ -114,10 +118,12 @@ func (d *Day) warmUp(ctx context.Context, s *Stage) error {
 	for t := range s.Tenants {
 		tenants = append(tenants, origin.Tenant(t))
 	}
+	activating.Lock()
 	s.Decide(ctx, workload.Traffic{
 		PerSecond: perSecond, Count: len(tenants),
 		Tenant: func(_ *rand.Rand, n int) string { return tenants[n] },
 	})
+	activating.Unlock()
 	return s.awaitLastList(ctx, s.Log.Now(), 5*time.Minute)
 }
 
