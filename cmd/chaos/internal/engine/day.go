@@ -100,7 +100,7 @@ func (d *Day) play(ctx context.Context, r *Run, row *Row) error {
 
 // activating makes the days of a process take turns. Six at once overload two cores, so that some
 // decisions fail, and their tenants begin the day cold.
-var activating sync.Mutex
+var activating sync.Mutex //nolint:gochecknoglobals // all days share the machine
 
 // warmUp makes a decision for each tenant, and waits until the nodes have read all lists again
 // after origin.max_lag.
