@@ -13,8 +13,9 @@ const loanPrice = 20 * time.Millisecond
 // slot back, so two rules leave room for the other tenants:
 //
 //   - The queue lends only while half of its slots are free.
-//   - Only answers earn loans, by the time that they took. So a tenant whose reads hang stays at its
-//     share. So does one whose origin answers at once: more reads would only queue for the processor.
+//   - Only answers earn loans, by the time that they took. So a tenant whose reads hang stays at
+//     its share. So does one whose origin answers at once: more reads would only queue for the
+//     processor.
 //
 // Loans do not count toward the share, which the tenant's background work needs too.
 //
