@@ -2,6 +2,7 @@ package rpc_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -66,6 +67,59 @@ func TestAnotherOwnerStandsInForNoKnownChange(t *testing.T) {
 			}
 		})
 	}
+}
+
+// formerOwner loses a tenant during its first read, but still holds it.
+type formerOwner struct {
+	afterChange
+
+	hasLost *atomic.Bool
+}
+
+func (n formerOwner) Owns(string) bool { return !n.hasLost.Load() }
+
+func (formerOwner) Holds(string) bool { return true }
+
+func (n formerOwner) Read(ctx context.Context, tenant, kind, key string,
+	o cache.ReadOptions) (cache.Answer, error) {
+	n.hasLost.Store(true)
+	return n.Node.Read(ctx, tenant, kind, key, o)
+}
+
+// The former owner knows of a change, so it refuses the owners' provisional value. Its own origin
+// read still counts.
+func TestFormerOwnerAnswersAfterItsKnownChange(t *testing.T) {
+	configure := func(name string, c *rpc.Config) {
+		if name == "n1" {
+			c.Node = formerOwner{afterChange{c.Node}, new(atomic.Bool)}
+		}
+	}
+	bubbleWith(t, 3, configure, func(t *testing.T, ms *members) {
+		asked := ms.all[0]
+		role := cache.Answer{Value: []byte(`{"permissions":["crm.leads.*"]}`), State: cache.Provisional}
+		for _, m := range ms.all {
+			seedAuthorize(m.node)
+			m.node.Set("t", "role", "rep", role)
+		}
+		status := fresh(`{"status":"active","roles":["rep"]}`)
+		status.Source = cache.SourceOrigin
+		asked.node.Set("t", "user-status", "ann", status)
+		role.Source = cache.SourceOrigin
+		asked.node.Set("t", "role", "rep", role)
+
+		a, err := asked.client(t).Authorize(t.Context(), "t", createLead, "ann")
+		if !a.Allowed || err != nil {
+			t.Errorf("got %+v, %v", a, err)
+		}
+		if _, err := asked.client(t).Get(t.Context(), "t", "role", "rep"); err != nil {
+			t.Error(err)
+		}
+
+		asked.node.Fail("t", "role", "rep", down)
+		if _, err := asked.client(t).Get(t.Context(), "t", "role", "rep"); err == nil {
+			t.Error("without the origin, it took the value of an owner")
+		}
+	})
 }
 
 // graceStatus lets a node answer with Ann's status as it does under the grace.

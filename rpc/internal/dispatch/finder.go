@@ -114,6 +114,9 @@ func (f *finder) forward(ctx context.Context, sent Sent, k request.Key,
 	}
 	b = b.AfterOwners()
 	own, ownErr := f.read(ctx, k, b, false)
+	if ownErr == nil && errors.Is(err, errMissedChange) {
+		return own, nil // this node still holds the tenant, and its answer allows for that change
+	}
 	mayLackChange := own.State != cache.Fresh && request.KnowsChange(err)
 	if mayLackChange || (ownErr != nil && !noOwner) {
 		return Result{}, err // the owner knows more about the tenant than this node
