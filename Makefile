@@ -17,7 +17,7 @@ ARGS ?=
 SLOWER ?= 3
 # The newest release and the oldest one that must keep working, each a tag or a commit. The checks
 # compare the Go API and the protos with both, and upgrade nodes from both.
-PREVIOUS ?= 3c76d18b
+PREVIOUS ?= 1801cd4b
 OLDEST ?= e996968
 # The targets that "make ci" or "make release-check" runs. Default: all. .ci/checks lists them.
 CHECKS ?=
