@@ -50,10 +50,15 @@ func newConnections(cfg Config) *connections {
 		defer cancel()
 		return cfg.Dial(ctx, network, address)
 	}
+	// A transport with HTTP/2 writes h2 into its settings, which the caller may share with us.
+	settings := cfg.TLS.Clone()
+	if settings != nil {
+		settings.NextProtos = nil
+	}
 	return &connections{timeout: cfg.Timeout, random: cfg.Random, template: &http.Transport{
 		Protocols:              protocols,
 		DialContext:            dial,
-		TLSClientConfig:        cfg.TLS,
+		TLSClientConfig:        settings,
 		TLSHandshakeTimeout:    cfg.Timeout,
 		DisableCompression:     true,
 		MaxIdleConns:           2 * cfg.Concurrency,

@@ -297,6 +297,28 @@ func TestRedirectToTLS(t *testing.T) {
 	r.Close()
 }
 
+// The caller also uses its TLS settings for HTTP/2, which the reader does not speak.
+func TestSharedTLSSettings(t *testing.T) {
+	secure := httptest.NewUnstartedServer(http.HandlerFunc(
+		func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, `{"id":"x"}`) }))
+	secure.EnableHTTP2 = true
+	secure.TLS = &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
+	secure.StartTLS()
+	defer secure.Close()
+	res, err := secure.Client().Get(secure.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	res.Body.Close()
+
+	settings := secure.Client().Transport.(*http.Transport).TLSClientConfig
+	r := newReader(t, Config{URL: secure.URL, TLS: settings})
+	defer r.Close()
+	if doc, err := r.Get(t.Context(), "123", role, "x", ""); err != nil || doc.Key != "x" {
+		t.Errorf("%+v, %v", doc, err)
+	}
+}
+
 // TestPathTemplates sends a tenant and a key in templates of several forms.
 func TestPathTemplates(t *testing.T) {
 	base := &url.URL{Scheme: "http", Host: "h", Path: "/base"}

@@ -85,7 +85,7 @@ func (f *clientFlags) client() (*client.Client, error) {
 		return nil, err
 	}
 	cfg.Transport = &endpoint.AdminRedirect{Notify: f.noteRedirect, Transport: &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DisableCompression: true, TLSClientConfig: cfg.TLS,
+		Proxy: http.ProxyFromEnvironment, DisableCompression: true, TLSClientConfig: cfg.TLS.Clone(),
 		ForceAttemptHTTP2: true, // a load balancer may refuse HTTP/1.1
 	}}
 	node, err := client.New(cfg)

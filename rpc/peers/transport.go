@@ -36,8 +36,14 @@ func newTransport(cfg Config) *http.Transport {
 	if cfg.Dial == nil {
 		cfg.Dial = (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext
 	}
+	// A transport with HTTP/2 writes h2 into its settings. If this one offered that too, the server
+	// would expect HTTP/2, and get HTTP/1.1.
+	settings := cfg.TLS.Clone()
+	if settings != nil {
+		settings.NextProtos = nil
+	}
 	return &http.Transport{
-		TLSClientConfig: cfg.TLS, TLSHandshakeTimeout: handshakeTimeout,
+		TLSClientConfig: settings, TLSHandshakeTimeout: handshakeTimeout,
 		DisableCompression: true, MaxIdleConnsPerHost: maxIdleConns, IdleConnTimeout: connIdleTimeout,
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, dialTimeout)

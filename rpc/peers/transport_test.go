@@ -213,6 +213,54 @@ func TestRefusedCertificateIsLoggedOnce(t *testing.T) {
 	}
 }
 
+// Streams use HTTP/2, and calls use HTTP/1.1. A stream must not spoil later connections for calls.
+func TestCallsConnectAfterAStreamOverTLS(t *testing.T) {
+	for name, protocols := range map[string][]string{
+		"new settings": nil,
+		"settings that another transport has used": {"h2", "http/1.1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			authority := tlstest.NewAuthority(t.TempDir())
+			s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				w.Header().Set("Protocol", r.Proto)
+			}))
+			s.EnableHTTP2 = true
+			s.TLS = &tls.Config{
+				Certificates: []tls.Certificate{authority.Issue("node").Load()},
+				NextProtos:   []string{"h2", "http/1.1"},
+			}
+			s.StartTLS()
+			defer s.Close()
+			settings := &tls.Config{RootCAs: authority.Pool(), ServerName: "node", NextProtos: protocols}
+			p := New(Config{Self: "n1", TLS: settings, Dial: dialPatiently})
+			defer p.close()
+
+			connect := func(client *http.Client, want string) {
+				t.Helper()
+				client.Transport.(bufferedTransport).next.(*http.Transport).TLSHandshakeTimeout = 0
+				res, err := client.Get(s.URL)
+				if err != nil {
+					t.Fatal(err)
+				}
+				res.Body.Close()
+				if got := res.Header.Get("Protocol"); got != want {
+					t.Errorf("got %s, want %s", got, want)
+				}
+			}
+			connect(p.streams, "HTTP/2.0")
+			connect(p.client, "HTTP/1.1")
+			if !slices.Equal(settings.NextProtos, protocols) {
+				t.Errorf("the caller's settings now have the protocols %q", settings.NextProtos)
+			}
+		})
+	}
+}
+
+// dialPatiently ignores the timeout, which a busy machine may miss.
+func dialPatiently(_ context.Context, network, address string) (net.Conn, error) {
+	return net.Dial(network, address)
+}
+
 // syncBuffer is a log that many goroutines write to.
 type syncBuffer struct {
 	mu  sync.Mutex

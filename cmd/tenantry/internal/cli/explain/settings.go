@@ -63,8 +63,8 @@ func ping(ctx context.Context, cfg client.Config) (*tenantryv1.SessionPong, erro
 		return nil, err
 	}
 	transport := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: cfg.TLS, Protocols: new(http.Protocols),
-		DisableKeepAlives: true,
+		Proxy: http.ProxyFromEnvironment, TLSClientConfig: cfg.TLS.Clone(),
+		Protocols: new(http.Protocols), DisableKeepAlives: true,
 	}
 	transport.Protocols.SetHTTP2(true)
 	transport.Protocols.SetUnencryptedHTTP2(true)
