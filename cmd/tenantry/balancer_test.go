@@ -24,7 +24,7 @@ type balancer struct {
 // withEachBalancer runs a test with two replicas behind each kind of balancer.
 func withEachBalancer(t *testing.T, test func(*fleet, *balancer)) {
 	t.Helper()
-	for name, serve := range map[string]func(*balancer, *testing.T, net.Listener){
+	for name, serve := range map[string]func(*balancer, *fleet, net.Listener){
 		"by connection": (*balancer).spreadConnections, "by request": (*balancer).spreadRequests,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -35,8 +35,8 @@ func withEachBalancer(t *testing.T, test func(*fleet, *balancer)) {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { _ = l.Close() })
-			b := &balancer{url: "http://" + l.Addr().String(), nodes: slices.Clone(f.nodes)}
-			serve(b, t, l)
+			b := &balancer{url: "https://" + l.Addr().String(), nodes: slices.Clone(f.nodes)}
+			serve(b, f, l)
 			test(f, b)
 		})
 	}
@@ -53,10 +53,10 @@ func (b *balancer) next() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.turns++
-	return strings.TrimPrefix(b.nodes[b.turns%len(b.nodes)].URL, "http://")
+	return strings.TrimPrefix(b.nodes[b.turns%len(b.nodes)].URL, "https://")
 }
 
-func (b *balancer) spreadConnections(_ *testing.T, l net.Listener) {
+func (b *balancer) spreadConnections(_ *fleet, l net.Listener) {
 	pipe := func(to, from net.Conn) {
 		_, _ = io.Copy(to, from)
 		_ = to.Close()
@@ -78,19 +78,21 @@ func (b *balancer) spreadConnections(_ *testing.T, l net.Listener) {
 	}()
 }
 
-func (b *balancer) spreadRequests(t *testing.T, l net.Listener) {
+// spreadRequests ends TLS with the certificate of the nodes.
+func (b *balancer) spreadRequests(f *fleet, l net.Listener) {
 	var toNodes http.Protocols
-	toNodes.SetUnencryptedHTTP2(true)
-	fromClients := toNodes
-	fromClients.SetHTTP1(true)
-	s := &http.Server{Protocols: &fromClients, Handler: &httputil.ReverseProxy{
-		Transport: &http.Transport{Protocols: &toNodes},
-		ErrorLog:  log.New(io.Discard, "", 0),
+	toNodes.SetHTTP2(true)
+	silent := log.New(io.Discard, "", 0)
+	trust := f.protection.Access.TLS.Clone() // the transport writes its protocols into it
+	s := &http.Server{ErrorLog: silent, Handler: &httputil.ReverseProxy{
+		Transport: &http.Transport{Protocols: &toNodes, TLSClientConfig: trust},
+		ErrorLog:  silent,
 		Rewrite: func(r *httputil.ProxyRequest) {
-			r.Out.URL.Scheme = "http"
+			r.Out.URL.Scheme = "https"
 			r.Out.URL.Host = b.next()
 		},
 	}}
-	go func() { _ = s.Serve(l) }()
-	t.Cleanup(func() { _ = s.Close() })
+	pair := f.protection.Certificate
+	go func() { _ = s.ServeTLS(l, pair.Cert, pair.Key) }()
+	f.Cleanup(func() { _ = s.Close() })
 }

@@ -81,7 +81,7 @@ func TestReloadKeepsKindsThatWork(t *testing.T) {
 	f.deploy(f.text("as key", "as kye"), "cannot reload the configuration")
 	f.untilPageHas(f.nodes[0], "/readyz", "has no column key")
 	f.deploy(f.text(), reloadedLine)
-	if page := readPage(f.nodes[0].Admin + "/readyz"); strings.Contains(page, "reload") {
+	if page := f.nodes[0].Get("/readyz"); strings.Contains(page, "reload") {
 		t.Errorf("with the old file: %s", page)
 	}
 
@@ -99,8 +99,10 @@ func TestReloadKeepsKindsThatWork(t *testing.T) {
 
 func TestReloadWithoutDatabase(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t, 1)
-	n := f.nodes[0]
+	f := newFleet(t, 0)
+	f.protection = nil // a reload turns the tokens on
+	n := f.start()
+	f.untilClean()
 	role := func(args ...string) result {
 		return tenantry("", append([]string{"get", "--server", n.URL, "1", "role", "member"},
 			args...)...)
@@ -156,7 +158,7 @@ func TestStartWaitsWhileAMemberCanRead(t *testing.T) {
 		f.untilPageHas(n, "/readyz", "cannot read kind user-status, but node n1 can")
 		f.untilPageHas(n, "/readyz", cause)
 		n.AwaitOutput("not ready until")
-		if f.isReady(n) {
+		if n.IsReady() {
 			t.Errorf("ready despite %q", cause)
 		}
 	}
@@ -207,7 +209,7 @@ func TestNodeStartsIfNobodyCanRead(t *testing.T) {
 		f.start().AwaitReady()
 		first.AwaitOutput("node=n2 state=ready") // the next node learns that from the first
 		f.untilPageHas(f.start("//tenantry:", "//tenantri:"), "/readyz", "but node n2 can")
-		if !f.isReady(first) {
+		if !first.IsReady() {
 			t.Error("the first node is no longer ready")
 		}
 	})

@@ -40,12 +40,13 @@ kinds:
 `
 )
 
-// fleet is a cluster of processes with PostgreSQL, and the file that its operator edits.
+// fleet is a cluster of protected nodes with PostgreSQL, and the file that its operator edits.
 type fleet struct {
 	*testing.T
-	database *postgrestest.Server
-	draft    string // path of the file
-	nodes    []*fleetNode
+	database   *postgrestest.Server
+	protection *nodetest.Protection // of the next nodes; nil for plaintext without tokens
+	draft      string               // path of the file
+	nodes      []*fleetNode
 }
 
 // fleetNode has its own copy of the file.
@@ -70,7 +71,7 @@ func newRedis(t *testing.T) string {
 // newFleetOn is newFleet with another first line of the file.
 func newFleetOn(t *testing.T, redis string, nodes int) *fleet {
 	t.Helper()
-	f := &fleet{T: t, database: postgrestest.New(t)}
+	f := &fleet{T: t, database: postgrestest.New(t), protection: nodetest.NewProtection(t)}
 	f.exec(fmt.Sprintf(fleetSchema, postgrestest.Password, fleetTenants))
 	f.draft = file(t, "tenantry.yaml", fmt.Sprintf(fleetConfig, redis,
 		f.database.URL("tenantry", "postgres")))
@@ -137,8 +138,9 @@ func (f *fleet) start(edits ...string) *fleetNode {
 		env = append(env, "TENANTRY_CLUSTER_JOIN="+members[0].gossip,
 			fmt.Sprint("TENANTRY_CLUSTER_EXPECT=", len(members)))
 	}
-	n.Process = nodetest.Rig{Config: config}.Serve(f.T, fmt.Sprint("n", len(f.nodes)), env...)
-	n.Client = nodetest.NewClient(f, client.Config{Nodes: []string{n.URL}, Timeout: time.Minute})
+	rig := nodetest.Rig{Config: config, Protection: f.protection}
+	n.Process = rig.Serve(f.T, fmt.Sprint("n", len(f.nodes)), env...)
+	n.Client = n.Access.NewClient(f, client.Config{Nodes: []string{n.URL}, Timeout: time.Minute})
 	n.AwaitOutput("msg=serving")
 	return n
 }
@@ -166,11 +168,10 @@ func (f *fleet) untilLogged(n *fleetNode, from int, text string) {
 func (f *fleet) untilPageHas(n *fleetNode, path, text string) {
 	f.Helper()
 	until(f.T, path+" has "+text, func() bool {
-		return strings.Contains(readPage(n.Admin+path), text)
+		page, _ := n.Access.Fetch(n.Admin + path)
+		return strings.Contains(page, text)
 	})
 }
-
-func (f *fleet) isReady(n *fleetNode) bool { return answers(n.Admin + "/readyz") }
 
 // untilClean waits until all nodes are ready, have their file in force, and have a proof.
 func (f *fleet) untilClean() {

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 )
@@ -26,7 +25,7 @@ func TestReplicaIsReadyOnceItsQueriesHaveRun(t *testing.T) {
 	} {
 		n.AwaitOutput("not ready until")
 		f.untilPageHas(n, "/readyz", cause)
-		if f.isReady(n) {
+		if n.IsReady() {
 			t.Errorf("ready despite %q", cause)
 		}
 	}
@@ -39,7 +38,7 @@ func TestReplicaIsReadyOnceItsQueriesHaveRun(t *testing.T) {
 	late := f.start()
 	late.AwaitOutput("not ready until")
 	f.untilLogged(running, logged, "cannot read the database")
-	if !f.isReady(running) || f.isReady(late) {
+	if !running.IsReady() || late.IsReady() {
 		t.Error("without the database, only the replica that has read it must be ready")
 	}
 	if err := f.database.Restart(); err != nil {
@@ -103,7 +102,8 @@ func TestReplicaServesNoPeers(t *testing.T) {
 		t.Fatalf("the port of the gossip is not free: %v", err)
 	}
 	_ = l.Close()
-	web := &http.Client{Timeout: time.Minute}
+	transport := &http.Transport{TLSClientConfig: n.Access.TLS}
+	web := &http.Client{Transport: transport, Timeout: time.Minute}
 	defer web.CloseIdleConnections()
 	res, err := web.Post(n.URL+"/tenantry.v1.PeerService/Get", "application/json",
 		strings.NewReader("{}"))
@@ -120,6 +120,7 @@ func TestCommandsAtAReplica(t *testing.T) {
 	t.Parallel()
 	f := newFleetOn(t, noRedis, 1)
 	f.untilBob("docs.read", true)
+	env := variables(f.protection.CommandVariables())
 	server := " --server " + f.nodes[0].URL
 	for _, c := range []struct {
 		command   string
@@ -140,7 +141,7 @@ func TestCommandsAtAReplica(t *testing.T) {
 		{"drain n2" + server, exitNegative, "", "another replica has answered"},
 		{"drain n1" + server, 0, "n1 has left", ""},
 	} {
-		tenantry("", strings.Fields(c.command)...).expect(t, c.status, c.out, c.errs)
+		env.tenantry("", strings.Fields(c.command)...).expect(t, c.status, c.out, c.errs)
 	}
 }
 
@@ -231,7 +232,7 @@ func TestMoveToAClusterAndBack(t *testing.T) {
 // nearClient returns a client with copies, which would call each member that it learns of.
 func (f *fleet) nearClient(url string, log *lockedBuffer) *client.Client {
 	f.Helper()
-	c := nodetest.NewClient(f, client.Config{
+	c := f.protection.Access.NewClient(f, client.Config{
 		Nodes: []string{url}, Route: true, NearCache: client.NearCache{Tenants: []string{"*"}},
 		Timeout: time.Minute, Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})

@@ -94,7 +94,7 @@ func TestMisspelledLabelIsRefusedEverywhere(t *testing.T) {
 			t.Errorf("got %+v", d)
 		}
 		f.untilPageHas(n, "/readyz", cause)
-		if f.isReady(n) {
+		if n.IsReady() {
 			t.Error("the node is ready")
 		}
 		f.deploy(good, "kind=role columns=[title]")

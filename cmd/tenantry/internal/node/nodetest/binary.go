@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -40,7 +41,7 @@ func UseTestBinary(main func()) {
 			return "", err
 		}
 		link := filepath.Join(tb.TempDir(), "tenantry")
-		return link, os.Symlink(self, link)
+		return link, os.Symlink(cmp.Or(os.Getenv("NODE_BINARY"), self), link)
 	}
 }
 

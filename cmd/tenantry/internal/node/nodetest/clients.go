@@ -47,6 +47,16 @@ type Access struct {
 	Token string
 }
 
+// NewClient is [NewClient] for a protected port.
+func (a Access) NewClient(tb testing.TB, cfg client.Config) *client.Client {
+	tb.Helper()
+	cfg.TLS = a.TLS
+	if a.Token != "" {
+		cfg.Token = client.StaticToken(a.Token)
+	}
+	return NewClient(tb, cfg)
+}
+
 // Fetch is [Fetch] for a protected port.
 func (a Access) Fetch(url string) (string, error) {
 	req, err := http.NewRequest(http.MethodGet, url, nil)

@@ -2,9 +2,12 @@
 // acceptance and measure. A [Rig] starts nodes, a [Database] gives them PostgreSQL, and a
 // [GuardedApp] puts them behind a proxy. Each server listens on loopback, and ends with its test.
 //
-// TestMain must call [Main] or [UseTestBinary]. With Main, the first node builds the binary, unless
-// NODE_BINARY names one, such as an earlier release. The paths of the manual assume a test in a
-// folder of cmd/tenantry.
+// A test that restarts a node gives its rig a [Protection], unless plaintext is its subject. The
+// manual recommends that setup, and some faults of TLS show only in new connections.
+//
+// TestMain must call [Main] or [UseTestBinary]. With Main, the first node builds the binary.
+// NODE_BINARY can name another by its absolute path, such as an earlier release. The paths of the
+// manual assume a test in a folder of cmd/tenantry.
 //
 // Under "go test -race", the binary has the race detector too. A data race in a process fails the
 // test that has started it. A script that runs the binary needs [WatchRaces] for that.

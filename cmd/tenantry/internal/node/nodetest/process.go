@@ -27,7 +27,7 @@ type Process struct {
 	Name       string
 	ConfigFile string
 	Client     *client.Client
-	Access     Access // to the admin port
+	Access     Access // to all its ports
 }
 
 // Spawn runs a command with more variables until the end of the test. A data race in it fails the

@@ -25,6 +25,8 @@ type Rig struct {
 	Config string            // YAML with the other keys
 	Env    []string          // more variables
 	Files  int               // that a node may open; default: the limit of this process
+
+	Protection *Protection // default: plaintext without tokens
 }
 
 // Start starts a node, and waits until it is ready.
@@ -49,16 +51,7 @@ func (r Rig) StartCluster(tb testing.TB, size int) (all Cluster) {
 		all = append(all, member(i,
 			"TENANTRY_LISTEN_GOSSIP="+FreeAddress(tb), "TENANTRY_CLUSTER_JOIN="+seed))
 	}
-	for _, n := range all {
-		n.AwaitReady()
-		if size == 1 {
-			break // it may want a token for the next question
-		}
-		Until(tb, n.Name+" has the whole ring", func() bool {
-			res, _ := n.Client.Ring(tb.Context(), "")
-			return len(res.GetRing().GetMembers()) == size
-		})
-	}
+	all.AwaitRing()
 	return all
 }
 
@@ -80,7 +73,13 @@ func (r Rig) StartReplicas(tb testing.TB, size int) (all Cluster) {
 // AwaitReady waits until a node is ready.
 func (p *Process) AwaitReady() {
 	p.TB.Helper()
-	Until(p.TB, p.Name+" is ready", func() bool { return Answers(p.Admin + "/readyz") })
+	Until(p.TB, p.Name+" is ready", p.IsReady)
+}
+
+// IsReady reports whether a node is ready.
+func (p *Process) IsReady() bool {
+	_, err := p.Access.Fetch(p.Admin + "/readyz")
+	return err == nil
 }
 
 // Serve starts a node and does not wait. The variables name its bus, and override the rig's.
@@ -101,10 +100,20 @@ func (r Rig) Serve(tb testing.TB, name string, env ...string) *Process {
 		"TENANTRY_LISTEN_RPC=" + rpc, "TENANTRY_LISTEN_ADMIN=" + admin, "TENANTRY_LISTEN_RESP=" + resp,
 		"TENANTRY_TELEMETRY_LOG_LEVEL=warn", "TENANTRY_TELEMETRY_PPROF=true",
 	}
+	scheme := "http://"
+	var access Access
+	if r.Protection != nil {
+		scheme = "https://"
+		access = r.Protection.Access
+		own = append(own, r.Protection.nodeVariables...)
+	}
 	n := Spawn(tb, slices.Concat(own, r.Env, env), command...)
-	n.URL, n.Admin, n.RESP = "http://"+rpc, "http://"+admin, resp
+	n.URL = scheme + rpc
+	n.Admin = scheme + admin
+	n.RESP = resp
+	n.Access = access
 	n.Name, n.ConfigFile = name, configFile
-	n.Client = NewClient(tb, client.Config{Nodes: []string{n.URL}})
+	n.Client = access.NewClient(tb, client.Config{Nodes: []string{n.URL}})
 	return n
 }
 
@@ -123,6 +132,21 @@ func (p *Process) Deploy(config string) {
 
 // Cluster is the nodes of one ring.
 type Cluster []*Process
+
+// AwaitRing waits until each node is ready and has all in its ring.
+func (c Cluster) AwaitRing() {
+	for _, n := range c {
+		n.TB.Helper()
+		n.AwaitReady()
+		if len(c) == 1 {
+			break // it may want a token for the next question
+		}
+		Until(n.TB, n.Name+" has the whole ring", func() bool {
+			res, _ := n.Client.Ring(n.TB.Context(), "")
+			return len(res.GetRing().GetMembers()) == len(c)
+		})
+	}
+}
 
 // Named returns the node with a name, or nil.
 func (c Cluster) Named(name string) *Process {
