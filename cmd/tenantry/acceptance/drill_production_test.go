@@ -3,13 +3,12 @@ package acceptance
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -101,10 +100,9 @@ func (p *production) writeTokens(end time.Time) {
 `, p.secrets.appHash, end.Format(time.RFC3339), p.secrets.opsHash))
 }
 
-// writeCertificate gives the nodes a new certificate for their clients.
+// writeCertificate gives the nodes a new certificate for their clients and each other.
 func (p *production) writeCertificate(end time.Time) {
-	loopback := []net.IP{net.IPv4(127, 0, 0, 1)}
-	pair := p.secrets.authority.Sign(&x509.Certificate{IPAddresses: loopback, NotAfter: end})
+	pair := nodetest.IssueCertificate(p.secrets.authority, end)
 	p.must(os.Rename(pair.Key, p.path("node.key")))
 	p.must(os.Rename(pair.Cert, p.path("node.pem")))
 }
@@ -225,14 +223,15 @@ func (p *production) deploy(mode string) {
 func (p *production) startCluster() {
 	p.redis = redistest.Start(p.t)
 	gossip := []string{nodetest.FreeAddress(p.t), nodetest.FreeAddress(p.t)}
+	pair := tlstest.Pair{Cert: p.path("node.pem"), Key: p.path("node.key")}
+	protection := nodetest.ProtectPeers(p.secrets.authority, pair)
 	for _, address := range gossip {
-		p.startNode(
-			"TENANTRY_LISTEN_GOSSIP="+address,
-			"TENANTRY_CLUSTER_JOIN="+strings.Join(gossip, ","),
+		p.startNode(slices.Concat(protection, []string{
+			"TENANTRY_LISTEN_GOSSIP=" + address,
+			"TENANTRY_CLUSTER_JOIN=" + strings.Join(gossip, ","),
 			"TENANTRY_CLUSTER_EXPECT=2",
-			"TENANTRY_CLUSTER_PEER_SECRET=the-secret-that-both-nodes-of-the-drill-share",
-			"TENANTRY_REDIS_ADDRESSES="+p.redis.Addr(),
-		)
+			"TENANTRY_REDIS_ADDRESSES=" + p.redis.Addr(),
+		})...)
 	}
 }
 
@@ -282,10 +281,7 @@ func portOf(address string) string { return address[strings.LastIndex(address, "
 func (p *production) awaitReady() {
 	p.t.Helper()
 	for _, n := range p.nodes {
-		nodetest.Until(p.t, n.Name+" is ready", func() bool {
-			_, err := n.Access.Fetch(n.Admin + "/readyz")
-			return err == nil
-		})
+		n.AwaitReady()
 	}
 	nodetest.Until(p.t, "the balancer uses all nodes", func() bool {
 		return p.balancer == nil || nodetest.Answers(p.balancer.Admin+"/all-ready")
