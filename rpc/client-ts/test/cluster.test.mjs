@@ -1,4 +1,4 @@
-// The client against three real nodes. The tests run in order, and the last ones end nodes.
+// The client against three protected nodes. The tests run in order, and the last ones end nodes.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -6,8 +6,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import {
   complaints,
   connect,
+  fetchWithTls,
   near,
   newCertificate,
+  newProtection,
   startDocumentedNginx,
   startNode,
   startOrigin,
@@ -17,24 +19,22 @@ import {
 
 const tenants = Array.from({ length: 20 }, (_, i) => `tenant-${`${i + 1}`.padStart(4, "0")}`);
 const origin = await startOrigin();
-const first = await startNode(origin);
-const joins = { cluster: { join: [first.gossip], drain_linger: "300ms" } };
+const { protect, access } = newProtection();
+const first = await startNode(origin, protect());
+const joins = protect({ cluster: { join: [first.gossip], drain_linger: "300ms" } });
 const nodes = [first, ...(await Promise.all([startNode(origin, joins), startNode(origin, joins)]))];
 const tls = { ca: newCertificate() };
 
-async function ring(tenant) {
-  const response = await fetch(`${first.url}/tenantry.v1.ClusterService/GetRing`, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify({ tenant }),
-  });
-  return response.json();
+function ring(tenant) {
+  const url = `${first.url}/tenantry.v1.ClusterService/GetRing`;
+  const headers = { "content-type": "application/json", authorization: `Bearer ${access.token}` };
+  return fetchWithTls(url, { method: "POST", headers, ...access.tls }, JSON.stringify({ tenant }));
 }
 await until(async () => (await ring()).ring.members.length === 3);
 
 /** Calls with and without copies during a fault. Each call must succeed. */
 async function survives(t, urls, fault) {
-  const clients = [connect(t, urls), connect(t, urls, { nearCache: undefined })];
+  const clients = [connect(t, urls, access), connect(t, urls, { ...access, nearCache: undefined })];
   const pass = () =>
     Promise.all(
       clients.flatMap((c) =>
@@ -59,7 +59,8 @@ async function survives(t, urls, fault) {
 }
 
 test("each tenant goes to its primary, unless routing is off", async (t) => {
-  const [routed, plain] = [connect(t, first.url), connect(t, first.url, { route: false })];
+  const routed = connect(t, first.url, access);
+  const plain = connect(t, first.url, { ...access, route: false });
   for (const tenant of tenants) {
     const [primary] = (await ring(tenant)).owners;
     let user = 0; // a new user makes the client choose again
@@ -71,7 +72,10 @@ test("each tenant goes to its primary, unless routing is off", async (t) => {
 });
 
 test("with members out of reach, copies work and one line says why", async (t) => {
-  const c = connect(t, await startDocumentedNginx(first), { tls }); // the members have no TLS
+  const a = await startNode(origin);
+  const b = await startNode(origin, { cluster: { join: [a.gossip] } });
+  t.after(() => Promise.all([stop(a.process), stop(b.process)]));
+  const c = connect(t, await startDocumentedNginx(b), { tls }); // the members have no TLS
   await Promise.all(tenants.map((tenant) => near(() => c.get(tenant, "role", "admin"))));
   await until(() => complaints(c).length > 0); // calls do not wait for a slow ring or member
   assert.equal(complaints(c).length, 1);
@@ -100,7 +104,8 @@ test("a frozen node costs no call", async (t) => {
 
 test("a killed node costs no call, and a watch goes on", async (t) => {
   const urls = nodes.map((node) => node.url);
-  const watch = connect(t, urls).watch(123, { proofs: true, signal: AbortSignal.timeout(60_000) });
+  const client = connect(t, urls, access);
+  const watch = client.watch(123, { proofs: true, signal: AbortSignal.timeout(60_000) });
   await watch.next();
   const [primary] = (await ring("123")).owners;
   await survives(t, urls, () => stop(nodes.find((node) => node.name === primary).process));

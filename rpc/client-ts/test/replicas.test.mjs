@@ -1,4 +1,4 @@
-// The client against two real replicas (`redis.mode: none`) behind one address.
+// The client against two protected replicas (`redis.mode: none`) behind one address.
 
 import assert from "node:assert/strict";
 import net from "node:net";
@@ -10,11 +10,14 @@ import {
   connect,
   listen,
   near,
+  newProtection,
   startNode,
   startOrigin,
   stop,
   until,
 } from "./servers.mjs";
+
+const { protect, access } = newProtection();
 
 function kindsWith(permission) {
   const role = { items: { member: { permissions: [permission] } } };
@@ -23,14 +26,15 @@ function kindsWith(permission) {
 }
 
 const startReplica = (name, permission) =>
-  startNode({}, { node: { name }, redis: { mode: "none" }, kinds: kindsWith(permission) });
+  startNode({}, protect({ node: { name }, redis: { mode: "none" }, kinds: kindsWith(permission) }));
 
 /** Returns the URL of a balancer, which asks `choose` for the node of its nth connection. */
-function startBalancer(t, choose) {
+async function startBalancer(t, choose) {
   let connections = 0;
   const forward = (socket) =>
     pipeline(socket, net.connect(choose(connections++).port, "127.0.0.1"), socket, () => {});
-  return listen(t, net.createServer(forward));
+  const url = await listen(t, net.createServer(forward));
+  return url.replace("http:", "https:");
 }
 
 for (const names of [
@@ -41,7 +45,7 @@ for (const names of [
     // The replicas disagree, so each answer shows where it comes from.
     const replicas = [await startReplica(names[0], "one"), await startReplica(names[1], "two")];
     // The first connection is the session. All other calls reach the second replica.
-    const client = connect(t, await startBalancer(t, (n) => replicas[Math.min(n, 1)]));
+    const client = connect(t, await startBalancer(t, (n) => replicas[Math.min(n, 1)]), access);
     const read = () => client.getRolePermissions(1, "member");
 
     assert.deepEqual((await near(read)).value, ["one"]);
@@ -58,10 +62,10 @@ for (const names of [
 test("a move to a cluster and back fails no decision", async (t) => {
   const origin = await startOrigin();
   const serving = [await startReplica("a", "one"), await startReplica("b", "one")];
-  const client = connect(t, await startBalancer(t, (n) => serving[n % 2]));
+  const client = connect(t, await startBalancer(t, (n) => serving[n % 2]), access);
   const decide = (options) => client.permits(1, "one", "ann", options);
   const startMember = (...join) =>
-    startNode(origin, { kinds: kindsWith("one"), cluster: { join } });
+    startNode(origin, protect({ kinds: kindsWith("one"), cluster: { join } }));
   const replaceOldest = async (node) => {
     serving.push(node);
     await stop(serving.shift().process, "SIGTERM");

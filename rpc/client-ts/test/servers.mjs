@@ -1,12 +1,14 @@
 // Real servers for tests, on free ports of 127.0.0.1. They end with the process.
 
 import { execFileSync, spawn } from "node:child_process";
-import { randomInt } from "node:crypto";
+import { randomBytes, randomInt } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import https from "node:https";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { createClient } from "@tenantry/client";
@@ -183,18 +185,53 @@ export async function startNode(origin, config, binary = tenantry, usedPort = un
   };
   node.start = async () => {
     node.process = await start(port, binary, ["serve", "--config", `${name}.yaml`]);
-    if (!config?.tls) await until(async () => (await fetch(`${node.admin}/readyz`)).ok);
+    const readyz = `${node.admin}/readyz`;
+    if (config?.tls) {
+      const ca = readFileSync(join(folder, config.tls.cert));
+      await until(async () => (await fetchWithTls(readyz, { ca })).ready);
+    } else {
+      await until(async () => (await fetch(readyz)).ok);
+    }
     return node;
   };
   return node.start();
 }
 
-/** Writes tenantry.pem and tenantry.key for the name localhost, and returns the certificate. */
-export function newCertificate() {
-  const key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tenantry.key";
-  const names = "-subj /CN=test -addext subjectAltName=DNS:localhost,DNS:tenantry-node";
-  run("openssl", ...`req -x509 -days 2 ${key} ${names} -out tenantry.pem`.split(" "));
-  return readFileSync(join(folder, "tenantry.pem"));
+/** Returns the JSON of a response with any status. The options are those of `https.request`. */
+export async function fetchWithTls(url, options, body = undefined) {
+  const request = https.request(url, { agent: false, servername: "localhost", ...options });
+  const [response] = await once(request.end(body), "response");
+  return json(response);
+}
+
+/** Writes FILE.pem and FILE.key for localhost and further names, and returns the certificate. */
+export function newCertificate(file = "tenantry", ...further) {
+  const key = `-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ${file}.key`;
+  const hosts = ["DNS:localhost", "DNS:tenantry-node", ...further].join(",");
+  const names = `-subj /CN=test -addext subjectAltName=${hosts}`;
+  run("openssl", ...`req -x509 -days 2 ${key} ${names} -out ${file}.pem`.split(" "));
+  return readFileSync(join(folder, `${file}.pem`));
+}
+
+/**
+ * Returns the setup of docs/security.md, for tests that restart a node. `protect` adds tokens, TLS,
+ * and encrypted gossip to the configuration of a node. `access` has the options of its clients.
+ */
+export function newProtection() {
+  const ca = newCertificate("protected", "IP:127.0.0.1");
+  const files = { cert: "protected.pem", key: "protected.key" };
+  const forPeers = {
+    tls: { ...files, ca: files.cert },
+    secret_keys: [randomBytes(32).toString("base64")],
+    peer_secret: randomBytes(32).toString("base64"),
+  };
+  const protect = (config = {}) => ({
+    ...config,
+    tls: files,
+    auth: { mode: "tokens", tokens_file: "tokens.yaml" },
+    cluster: { ...config.cluster, ...forPeers },
+  });
+  return { protect, access: { tls: { ca }, token: newToken("protected", "*") } };
 }
 
 export function newToken(name, tenants) {

@@ -9,6 +9,7 @@ import {
   connect,
   folder,
   newCertificate,
+  newProtection,
   startNode,
   startOrigin,
   stop,
@@ -155,16 +156,18 @@ describe("a reused address", { concurrency: true }, () => {
 test("real nodes with the same name and address", async (t) => {
   const [origin, staging] = await Promise.all([startOrigin(), startOrigin()]);
   await staging.put("123/roles/admin", '{"permissions":["staging"]}');
-  const seed = await startNode(origin);
-  const member = await startNode(origin, { cluster: { join: [seed.gossip] } });
-  const client = connect(t, seed.url, { nearCache: undefined });
+  // Both clusters have the same certificate and token, so those do not give the stranger away.
+  const { protect, access } = newProtection();
+  const seed = await startNode(origin, protect());
+  const member = await startNode(origin, protect({ cluster: { join: [seed.gossip] } }));
+  const client = connect(t, seed.url, { ...access, nearCache: undefined });
   let i = 0;
   await until(async () => {
     await client.get(`tenant-${i++}`, "role", "admin").catch(() => {});
     return client.stats().sessions === 2;
   });
   await Promise.all([stop(seed.process), stop(member.process)]);
-  await startNode(staging, {}, undefined, member.port);
+  await startNode(staging, protect(), undefined, member.port);
   await assert.rejects(client.getRolePermissions(123, "admin"), { code: "unavailable" });
   await seed.start();
   const { value } = await until(() => client.getRolePermissions(123, "admin"));
