@@ -77,6 +77,20 @@ class Site:
     def sql(self, statement):
         run("psql", "-X", "-v", "ON_ERROR_STOP=1", "-c", statement, self.database)
 
+    def create_secrets(self) -> str:
+        """Write ca.pem, node.pem, node.key, and tokens.yaml. Return a token for tenant 1."""
+        issue = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+        # The authority lacks keyUsage, as those of many clusters do.
+        run(*f"{issue} -subj /CN=ca -keyout ca.key -out ca.pem".split(), cwd=self.folder)
+        leaf = (
+            f"{issue} -subj /CN=node -keyout node.key -out node.pem -CA ca.pem -CAkey ca.key "
+            "-addext basicConstraints=critical,CA:FALSE "
+            "-addext subjectAltName=IP:127.0.0.1,DNS:tenantry-node"
+        )
+        run(*leaf.split(), cwd=self.folder)
+        new_token = "token new --name app --tenants 1 --file tokens.yaml"
+        return run(BINARY, *new_token.split(), cwd=self.folder)
+
     def migrate(self, settings):
         """Write the file of the nodes, and create a database in which Ann edits for tenant 1."""
         (self.folder / "tenantry.yaml").write_text(FILE % self.database + settings)

@@ -137,16 +137,7 @@ class ProtectedReplicaTests(unittest.TestCase):
     def setUpClass(cls):
         cls.site = Site(cls.addClassCleanup)
         folder = cls.site.folder
-        issue = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-        # The authority lacks keyUsage, as those of many clusters do.
-        run(*f"{issue} -subj /CN=ca -keyout ca.key -out ca.pem".split(), cwd=folder)
-        leaf = (
-            f"{issue} -subj /CN=node -keyout node.key -out node.pem -CA ca.pem -CAkey ca.key "
-            "-addext basicConstraints=critical,CA:FALSE -addext subjectAltName=IP:127.0.0.1"
-        )
-        run(*leaf.split(), cwd=folder)
-        new_token = "token new --name app --tenants 1 --file tokens.yaml"
-        cls.token = run(BINARY, *new_token.split(), cwd=folder)
+        cls.token = cls.site.create_secrets()
         cls.site.migrate(
             "redis: {mode: none}\n"
             "tls: {cert: node.pem, key: node.key, client_ca: ca.pem, client_auth: require}\n"
