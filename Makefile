@@ -254,7 +254,7 @@ library-python: build ## Install the Python library, and test it with real nodes
 
 .PHONY: guides
 guides: ## Install the last commit, run its demo, and follow the guides (needs root or sudo)
-	@bash .ci/prepare-tests ip:iproute2 node:nodejs npm $(NGINX)
+	@bash .ci/prepare-tests ip:iproute2 node:nodejs npm openssl $(NGINX)
 	@AS_ROOT='$(AS_ROOT)' bash cmd/tenantry/acceptance/guides/run
 
 .PHONY: postgres-guide
