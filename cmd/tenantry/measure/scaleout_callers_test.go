@@ -3,6 +3,7 @@ package measure
 import (
 	"bufio"
 	"bytes"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
@@ -25,6 +26,7 @@ type protocol struct {
 	address        func(*nodetest.Process) string
 	appendQuestion func(b []byte, q scaleQuestion) []byte
 	readAnswer     func(*bufio.Reader) (scaleAnswer, error)
+	logIn          func(c *connection, token string) error
 }
 
 // scaleAnswer is a decision. A number is -1 if the answer lacks it.
@@ -36,14 +38,28 @@ type scaleAnswer struct {
 
 func overREST() protocol {
 	return protocol{
-		name: "rest", depth: 1, callers: 256, readAnswer: readREST,
-		address: func(n *nodetest.Process) string { return strings.TrimPrefix(n.URL, "http://") },
+		name: "rest", depth: 1, callers: 256, readAnswer: readREST, logIn: logInREST,
+		address: func(n *nodetest.Process) string {
+			_, address, _ := strings.Cut(n.URL, "://")
+			return address
+		},
 		appendQuestion: func(b []byte, q scaleQuestion) []byte {
 			const request = "GET /api/authorize/op.%d?userId=%d HTTP/1.1\r\nHost: localhost\r\n" +
 				"X-Tenant-Id: %d\r\n\r\n"
 			return fmt.Appendf(b, request, q.operation, q.userID(), q.tenant)
 		},
 	}
+}
+
+// logInREST adds the token to each later request.
+func logInREST(c *connection, token string) error {
+	appendRequest := c.appendQuestion
+	lastHeader := "Authorization: Bearer " + token + "\r\n\r\n"
+	c.appendQuestion = func(b []byte, q scaleQuestion) []byte {
+		b = bytes.TrimSuffix(appendRequest(b, q), []byte("\r\n"))
+		return append(b, lastHeader...)
+	}
+	return nil
 }
 
 // overGateway asks as nginx does.
@@ -71,7 +87,7 @@ func gatewayConfig() string {
 
 func overRedis() protocol {
 	return protocol{
-		name: "redis", depth: 1, callers: 256, readAnswer: readRedis,
+		name: "redis", depth: 1, callers: 256, readAnswer: readRedis, logIn: logInRedis,
 		address: func(n *nodetest.Process) string { return n.RESP },
 		appendQuestion: func(b []byte, q scaleQuestion) []byte {
 			b = append(b, "*4\r\n"...)
@@ -85,6 +101,17 @@ func overRedis() protocol {
 			return b
 		},
 	}
+}
+
+func logInRedis(c *connection, token string) error {
+	if _, err := fmt.Fprintf(c, "*2\r\n$4\r\nAUTH\r\n$%d\r\n%s\r\n", len(token), token); err != nil {
+		return err
+	}
+	reply, err := c.in.ReadString('\n')
+	if err == nil && reply != "+OK\r\n" {
+		err = fmt.Errorf("the reply to AUTH is %q", reply)
+	}
+	return err
 }
 
 func overPipelines() protocol {
@@ -195,12 +222,21 @@ type connection struct {
 }
 
 func (p protocol) dial(b *testing.B, n *nodetest.Process) *connection {
-	conn, err := new(net.Dialer).DialContext(b.Context(), "tcp", p.address(n))
+	dial := new(net.Dialer).DialContext
+	if n.Access.TLS != nil {
+		dial = (&tls.Dialer{Config: n.Access.TLS}).DialContext
+	}
+	conn, err := dial(b.Context(), "tcp", p.address(n))
 	if err != nil {
 		b.Fatal(err)
 	}
 	c := &connection{Conn: conn, protocol: p}
 	c.in = bufio.NewReader(c)
+	if n.Access.Token != "" {
+		if err := p.logIn(c, n.Access.Token); err != nil {
+			b.Fatal(err)
+		}
+	}
 	return c
 }
 

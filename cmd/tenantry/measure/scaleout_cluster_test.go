@@ -30,7 +30,9 @@ type scaleCluster struct {
 	failed, notFresh atomic.Int64 // calls without a decision, and with one that is not fresh
 }
 
-func startScaleCluster(b *testing.B, l *scaleLoad, size int, hasCopies bool) *scaleCluster {
+// startScaleCluster takes a protection only for a load with a preset.
+func startScaleCluster(b *testing.B, l *scaleLoad, size int, hasCopies bool,
+	protection *nodetest.Protection) *scaleCluster {
 	c := &scaleCluster{
 		scaleOrigin: newScaleOrigin(l.population), b: b, name: fmt.Sprint(size, "-on"),
 		next: l.questions(), hasCopies: hasCopies, usage: make(map[string]*scaleUsage),
@@ -54,7 +56,7 @@ func startScaleCluster(b *testing.B, l *scaleLoad, size int, hasCopies bool) *sc
 		c.commit = c.debitSilently
 	}
 	c.nodes = nodetest.Rig{
-		Redis: bus, Origin: nodetest.StartOrigin(b, c.scaleOrigin), Env: env,
+		Redis: bus, Origin: nodetest.StartOrigin(b, c.scaleOrigin), Env: env, Protection: protection,
 		Config: fmt.Sprintf("kinds: {preset: %s}\n%s", l.preset, l.config),
 	}.StartCluster(b, size)
 	return c

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // scaleLoad is a case of BenchmarkScaleOut.
@@ -53,12 +54,39 @@ func BenchmarkScaleOut(b *testing.B) {
 	b.Run("cold-tenants", func(b *testing.B) { firstSeconds(b, false) })
 }
 
+// BenchmarkScaleOutProtected compares two clusters under the uneven load of BenchmarkScaleOut. One
+// has tokens, TLS for clients and between nodes, and encrypted gossip. The handshakes of the
+// callers precede the measurement.
+func BenchmarkScaleOutProtected(b *testing.B) {
+	l := scaleLoads()[1]
+	size := testsize.Choose(3, 8)
+	plaintext := startScaleCluster(b, l, size, true, nil)
+	protected := startScaleCluster(b, l, size, true, nodetest.NewProtection(b))
+	l.takeTurns(b, []*scaleCluster{plaintext, protected})
+
+	b.ReportMetric(0, "ns/op")
+	way := l.bursts()[0].way()
+	for name, c := range map[string]*scaleCluster{"plaintext": plaintext, "protected": protected} {
+		u := c.usage[way]
+		b.ReportMetric(l.capacity(u)/l.capacity(plaintext.usage[way]), name)
+		b.ReportMetric(u.microsOfAll()/u.decisions, name+"-µs")
+		b.ReportMetric(100*u.forwards/u.decisions, name+"-forwards")
+	}
+	b.ReportMetric(float64(plaintext.failed.Load()+protected.failed.Load()), "failed")
+}
+
 func (l *scaleLoad) run(b *testing.B) {
-	clusters := []*scaleCluster{startScaleCluster(b, l, 2, true)}
+	clusters := []*scaleCluster{startScaleCluster(b, l, 2, true, nil)}
 	for _, size := range l.sizes {
 		clusters = append(clusters,
-			startScaleCluster(b, l, size, true), startScaleCluster(b, l, size, false))
+			startScaleCluster(b, l, size, true, nil), startScaleCluster(b, l, size, false, nil))
 	}
+	l.takeTurns(b, clusters)
+	l.report(b, clusters)
+}
+
+// takeTurns loads the tenants, and measures each cluster once in each round.
+func (l *scaleLoad) takeTurns(b *testing.B, clusters []*scaleCluster) {
 	for _, c := range clusters {
 		c.activate()
 	}
@@ -77,7 +105,6 @@ func (l *scaleLoad) run(b *testing.B) {
 			}
 		}
 	}
-	l.report(b, clusters)
 }
 
 // report compares each cluster with the first one, which has two nodes.
@@ -133,7 +160,7 @@ func firstSeconds(b *testing.B, isLoaded bool) {
 	var worst []float64
 	var failed int64
 	for b.Loop() {
-		c := startScaleCluster(b, l, testsize.Choose(3, 8), true)
+		c := startScaleCluster(b, l, testsize.Choose(3, 8), true, nil)
 		if isLoaded {
 			c.activate()
 		}
