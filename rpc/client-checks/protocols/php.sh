@@ -24,25 +24,29 @@ export TENANTRY_TOKEN
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=127.0.0.1 \
   -addext subjectAltName=IP:127.0.0.1 -keyout "$folder/key.pem" -out "$folder/cert.pem" 2>/dev/null
 
-# start_node ADDRESS [YAML] returns when the node can decide. Its process is $!.
+declare -A pids # by address
+
+# start_node ADDRESS returns when the node can decide.
 start_node() {
-  local port=${1##*:} tls=()
-  [[ $1 != tls:* ]] || tls=(--tls --cacert "$folder/cert.pem")
+  local port=${1##*:} tls=() section=
+  if [[ $1 == tls:* ]]; then
+    tls=(--tls --cacert "$folder/cert.pem")
+    section="tls: {cert: $folder/cert.pem, key: $folder/key.pem}"
+  fi
   cat >"$folder/$port.yaml" <<YAML
 listen: {rpc: "127.0.0.1:0", admin: "127.0.0.1:0", gossip: "127.0.0.1:0", resp: "127.0.0.1:$port"}
 auth: {mode: tokens, tokens_file: "$folder/tokens.yaml"}
 redis: {addresses: ["127.0.0.1:$redis"], namespace: php$port}
 origin: {url: "$origin"}
-${2:-}
+$section
 YAML
   env -i bin/tenantry serve --config "$folder/$port.yaml" >"$folder/$port.log" 2>&1 &
+  pids[$1]=$!
   REDISCLI_AUTH=$TENANTRY_TOKEN await redis-cli -e -p "$port" "${tls[@]}" \
     tenantry.authorize 123 crm.leads.create user-1
 }
 start_node "$first"
-first_pid=$!
-start_node "$second" "tls: {cert: $folder/cert.pem, key: $folder/key.pem}"
-second_pid=$!
+start_node "$second"
 
 declare -A fakes workers
 php "$sources/fake.php" >"$folder/fakes" &
@@ -121,25 +125,30 @@ everywhere "its yes misses the next request" '^(no|error .*out of step.) no$' \
   "$late&users=stranger,stranger"
 
 everywhere "the workers connect" '^yes$' "nodes=$first&users=user-1"
-pause "$first_pid"
+pause "${pids[$first]}"
 everywhere "a frozen node is an error" '^error' "nodes=$first&users=user-1"
-kill -CONT "$first_pid"
+kill -CONT "${pids[$first]}"
 everywhere "then a stranger is denied" '^no yes$' "nodes=$first&users=stranger,user-1"
 
-pause "$first_pid"
+pause "${pids[$first]}"
 everywhere "the second node replaces a frozen one" '^yes no$' "$both&users=user-1,stranger"
-pause "$second_pid"
+pause "${pids[$second]}"
 everywhere "two frozen nodes are an error" '^error' "$both&users=user-1"
-kill -CONT "$first_pid" "$second_pid"
+kill -CONT "${pids[$first]}" "${pids[$second]}"
 everywhere "both come back" '^no yes$' "$both&users=stranger,user-1"
 
-for signal in TERM KILL; do
-  kill "-$signal" "$first_pid"
-  {
-    everywhere "no decision is lost after SIG$signal" '^yes no$' "$both&users=user-1,stranger"
-    wait "$first_pid" || true
-  } 2>/dev/null # hides the shell's notice
-  start_node "$first"
-  first_pid=$!
-  everywhere "a restart loses none either" '^yes no$' "nodes=$first&users=user-1,stranger"
-done
+# restart WHAT ADDRESS OTHER ends the node that the workers ask first, and starts it again.
+restart() {
+  local signal users=users=user-1,stranger
+  for signal in TERM KILL; do
+    kill "-$signal" "${pids[$2]}"
+    {
+      everywhere "$1: no decision is lost after SIG$signal" '^yes no$' "nodes=$2,$3&$users"
+      wait "${pids[$2]}" || true
+    } 2>/dev/null # hides the shell's notice
+    start_node "$2"
+    everywhere "$1: a restart loses none either" '^yes no$' "nodes=$2&$users"
+  done
+}
+restart plaintext "$first" "$second"
+restart TLS "$second" "$first"

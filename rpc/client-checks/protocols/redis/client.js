@@ -1,14 +1,16 @@
-// client.js LIBRARY PORT PASSWORD answers each command on its input with a line of JSON.
+// client.js LIBRARY PORT PASSWORD CA answers each command on its input with a line of JSON.
+import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { Redis } from "ioredis";
 import { BasicClientSideCache, createClient } from "redis";
 
-const [library, port, password] = process.argv.slice(2);
+const [library, port, password, caFile] = process.argv.slice(2);
+const ca = readFileSync(caFile);
 const isIORedis = library === "ioredis";
 const clientSideCache = new BasicClientSideCache({ ttl: 600_000 });
 const client = isIORedis
-  ? new Redis({ port, password, lazyConnect: true })
-  : createClient({ socket: { port }, password, RESP: 3, clientSideCache });
+  ? new Redis({ port, password, tls: { ca }, lazyConnect: true })
+  : createClient({ socket: { port, tls: true, ca }, password, RESP: 3, clientSideCache });
 
 // Both libraries repeat a connection that fails, also with a wrong password.
 let connected = false;

@@ -1,11 +1,14 @@
-"""client.py PORT PASSWORD answers each command on its input with a line of JSON."""
+"""client.py PORT PASSWORD CA answers each command on its input with a line of JSON."""
 
 import json
 import sys
 
 import redis
 
-client = redis.Redis(port=int(sys.argv[1]), password=sys.argv[2], decode_responses=True)
+port, password, ca = sys.argv[1:]
+client = redis.Redis(
+    port=int(port), password=password, ssl=True, ssl_ca_certs=ca, decode_responses=True
+)
 for line in sys.stdin:
     name, *keys = line.split()
     try:

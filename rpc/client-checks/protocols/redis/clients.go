@@ -13,6 +13,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
+
+	"github.com/tenantry/tenantry/rpc/server/tlstest"
 )
 
 // client is a library, or redis-cli.
@@ -27,8 +29,8 @@ type client struct {
 // run runs a command, such as "get KEY", and returns its reply as JSON.
 type run func(command string) (string, error)
 
-// connect connects to a port of 127.0.0.1. An error may also come from the first command.
-type connect func(port, password string) (run, error)
+// connect connects to a port of 127.0.0.1 with TLS. An error may also come from the first command.
+type connect func(port, password string, ca *tlstest.Authority) (run, error)
 
 func clients() []*client {
 	const folder = "rpc/client-checks/protocols/redis/"
@@ -46,10 +48,10 @@ func clients() []*client {
 const timeout = 20 * time.Second
 
 // redisCLI starts a process for each command. In a script, redis-cli ends when its connection does.
-func redisCLI(port, password string) (run, error) {
+func redisCLI(port, password string, ca *tlstest.Authority) (run, error) {
 	return func(command string) (string, error) {
-		args := append([]string{"--json", "-p", port}, strings.Fields(command)...)
-		cmd := exec.Command("redis-cli", args...)
+		flags := []string{"--json", "-p", port, "--tls", "--cacert", ca.File}
+		cmd := exec.Command("redis-cli", append(flags, strings.Fields(command)...)...)
 		cmd.Env = append(os.Environ(), "REDISCLI_AUTH="+password)
 		reply, err := cmd.CombinedOutput()
 		return checkReply(string(reply), err)
@@ -58,8 +60,8 @@ func redisCLI(port, password string) (run, error) {
 
 // process starts a process that answers each line of its input with a line. It ends with this one.
 func process(command ...string) connect {
-	return func(port, password string) (run, error) {
-		cmd := exec.Command(command[0], append(command[1:], port, password)...)
+	return func(port, password string, ca *tlstest.Authority) (run, error) {
+		cmd := exec.Command(command[0], append(command[1:], port, password, ca.File)...)
 		in, inErr := cmd.StdinPipe()
 		out, outErr := cmd.StdoutPipe()
 		cmd.Stderr = os.Stderr
@@ -84,9 +86,9 @@ func checkReply(reply string, err error) (string, error) {
 	return reply, err
 }
 
-func goRedis(port, password string) (run, error) {
+func goRedis(port, password string, ca *tlstest.Authority) (run, error) {
 	c := redis.NewClient(&redis.Options{
-		Addr: "127.0.0.1:" + port, Password: password,
+		Addr: "127.0.0.1:" + port, Password: password, TLSConfig: trust(ca),
 		ClientSideCacheConfig: &redis.ClientSideCacheConfig{MaxStaleness: 10 * time.Minute},
 	})
 	return func(command string) (string, error) {
@@ -104,9 +106,9 @@ func goRedis(port, password string) (run, error) {
 	}, nil
 }
 
-func connectRueidis(port, password string) (run, error) {
+func connectRueidis(port, password string, ca *tlstest.Authority) (run, error) {
 	c, err := rueidis.NewClient(rueidis.ClientOption{
-		InitAddress: []string{"127.0.0.1:" + port}, Password: password,
+		InitAddress: []string{"127.0.0.1:" + port}, Password: password, TLSConfig: trust(ca),
 	})
 	if err != nil {
 		return nil, err

@@ -32,7 +32,7 @@ type check struct {
 func checks() []check {
 	return []check{
 		{name: "connect", run: func(n *node, c *client) (err error) {
-			if c.do, err = c.connect(n.resp, n.token); err == nil {
+			if c.do, err = c.connect(n.resp, n.token, n.authority); err == nil {
 				_, err = c.do("ping")
 			}
 			return err
@@ -77,7 +77,7 @@ func eventuallyCurrent(n *node, c *client) error {
 }
 
 func refused(n *node, c *client) error {
-	do, err := c.connect(n.resp, "wrong")
+	do, err := c.connect(n.resp, "wrong", n.authority)
 	if err == nil {
 		_, err = do("get " + key)
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
@@ -18,6 +19,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/tenantry/tenantry/rpc/server/tlstest"
 )
 
 // namespace is the first part of the channels. Another node uses the same Redis.
@@ -28,6 +31,7 @@ type node struct {
 	bus         *redis.Client
 	admin, resp string // ports
 	token       string
+	authority   *tlstest.Authority
 	args        []string
 	cmd         *exec.Cmd
 	cost        atomic.Int64 // and the version of the item
@@ -38,11 +42,13 @@ const key = "123:credit-config:crm.leads.create"
 
 func (n *node) value() string { return fmt.Sprintf(`{"cost":%d}`, n.cost.Load()) }
 
-// newNode writes the configuration of a node that needs a token, and starts the node.
+// newNode writes the configuration of a node with TLS and tokens, and starts the node.
 func newNode(folder, redisPort, rpc, admin, resp string) (*node, error) {
 	bus := redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + redisPort})
 	n := &node{bus: bus, admin: admin, resp: resp}
 	n.cost.Store(1)
+	n.authority = tlstest.NewAuthority(folder)
+	pair := n.authority.Issue("127.0.0.1", "localhost")
 	origin := httptest.NewServer(http.HandlerFunc(n.serveOrigin))
 	tokens, file := filepath.Join(folder, "tokens.yaml"), filepath.Join(folder, "clients.yaml")
 	token, err := exec.Command("bin/tenantry", "token", "new", "--name", "clients", "--tenants", "123",
@@ -55,10 +61,11 @@ func newNode(folder, redisPort, rpc, admin, resp string) (*node, error) {
 	text := fmt.Sprintf(`
 listen:
   {rpc: "127.0.0.1:%s", admin: "127.0.0.1:%s", resp: "127.0.0.1:%s", gossip: "127.0.0.1:0"}
+tls: {cert: %q, key: %q}
 auth: {mode: tokens, tokens_file: %q}
 redis: {addresses: ["127.0.0.1:%s"], namespace: %s}
 origin: {url: %q}
-`, rpc, admin, resp, tokens, redisPort, namespace, origin.URL)
+`, rpc, admin, resp, pair.Cert, pair.Key, tokens, redisPort, namespace, origin.URL)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return nil, err
 	}
@@ -141,9 +148,10 @@ func (n *node) reads() (int, error) {
 
 // get reads a page of the admin port.
 func (n *node) get(path string) (string, error) {
-	r, _ := http.NewRequest(http.MethodGet, "http://127.0.0.1:"+n.admin+path, nil)
+	r, _ := http.NewRequest(http.MethodGet, "https://127.0.0.1:"+n.admin+path, nil)
 	r.Header.Set("Authorization", "Bearer "+n.token)
-	res, err := http.DefaultClient.Do(r)
+	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: trust(n.authority)}
+	res, err := transport.RoundTrip(r)
 	if err != nil {
 		return "", err
 	}
@@ -157,6 +165,8 @@ func (n *node) get(path string) (string, error) {
 	}
 	return body.String(), nil
 }
+
+func trust(a *tlstest.Authority) *tls.Config { return &tls.Config{RootCAs: a.Pool()} }
 
 // eventually repeats an action until it succeeds, or returns its last error.
 func eventually(do func() error) error {
