@@ -198,6 +198,19 @@ func TestWatchFails(t *testing.T) {
 	})
 }
 
+// Nodes up to 0.7.0 report a dropped tenant as moved.
+func TestNoNodeTakesAMovedFeed(t *testing.T) {
+	withFeed(t, func(f *fixture) {
+		start := f.startRead()
+		f.tried = []string{""} // the only node
+		moved := &tenantryv1.FollowUpdate{Id: f.id, Moved: true}
+		f.respond(&tenantryv1.FollowResponse{Updates: []*tenantryv1.FollowUpdate{moved}})
+		f.wantHeard("reset")
+		f.wantCovered("n1", start, false)
+		f.wantCovered("n1", f.startRead(), false)
+	})
+}
+
 func TestResetDuringARead(t *testing.T) {
 	withFeed(t, func(f *fixture) {
 		start := f.startRead()

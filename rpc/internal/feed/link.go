@@ -36,8 +36,9 @@ type placement struct {
 	astray  bool // another node answered the latest read
 }
 
-// attach starts a watch at the next node that may have the tenant. After the last one, the feed
-// waits for the next check.
+// attach starts a watch at the next node that may have the tenant. After the last one, the copies
+// go, and the feed waits for the next check. Nodes up to 0.7.0 report a drop as a move, so it shows
+// only here, or in the reset of a new activation.
 func (f *Feed) attach(now time.Time) {
 	for _, at := range f.hub.cfg.Dispatcher.Watches().Holders(f.tenant) {
 		if !slices.Contains(f.tried, at.ID) {
@@ -48,6 +49,7 @@ func (f *Feed) attach(now time.Time) {
 		}
 	}
 	f.retryAt(now)
+	f.lose(now)
 	f.begin()
 }
 
@@ -65,8 +67,8 @@ func (f *Feed) detach() {
 	}
 }
 
-// ended handles the end of the watch. If the tenant has only moved, its copies stay, unless
-// the next node has other definitions.
+// ended handles the end of the watch. The copies stay only if the tenant has moved, and the next
+// node goes on from the position, with the same definitions.
 func (f *Feed) ended(moved bool, now time.Time) {
 	delete(f.link.feeds, f.id)
 	if f.link = nil; moved {
