@@ -3,6 +3,7 @@ package shard
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -26,6 +27,9 @@ var errExporterInDoubt = errors.New("the other node had a doubt during the expor
 
 // errOtherBus reports that this node has not seen the last mark of the exporter.
 var errOtherBus = errors.New("the other node may follow another Redis server")
+
+// errBeforeDrop reports that the exporter has data from before this node dropped the tenant.
+var errBeforeDrop = fmt.Errorf("the export predates a drop: %w", ErrNotHeld)
 
 func (l *loader) handleImport(ctx context.Context, todo task) {
 	if todo.from != nil {
@@ -114,6 +118,9 @@ func (l *loader) importKinds(ctx context.Context, t *tenant, from *Peer,
 	pull := func(keep keepFunc) (cache.ExportResult, error) {
 		count := func(k *cache.Kind, entries []cache.ExportedEntry) error {
 			l.metrics.countTransferred(directionIn, entries)
+			if l.tenants.predatesDrop(t.name, oldestEntry(entries)) {
+				return errBeforeDrop
+			}
 			return keep(k, entries)
 		}
 		end, err := l.peers.Export(ctx, *from, t.name, kinds, count)
@@ -122,6 +129,8 @@ func (l *loader) importKinds(ctx context.Context, t *tenant, from *Peer,
 			return end, err
 		case !end.Consistent:
 			return end, errExporterInDoubt
+		case l.tenants.predatesDrop(t.name, oldestList(end.Lists)): // it may be empty
+			return end, errBeforeDrop
 		}
 		return end, t.conn.checkExport(ctx, end.Mark)
 	}
@@ -130,6 +139,20 @@ func (l *loader) importKinds(ctx context.Context, t *tenant, from *Peer,
 		_, _, err = t.cache.Import(ctx, kinds, pull)
 	}
 	return err
+}
+
+func oldestEntry(entries []cache.ExportedEntry) (age time.Duration) {
+	for i := range entries {
+		age = max(age, entries[i].Age)
+	}
+	return age
+}
+
+func oldestList(lists []cache.ExportedList) (age time.Duration) {
+	for _, list := range lists {
+		age = max(age, list.Age)
+	}
+	return age
 }
 
 // checkExport returns an error if the exporter's fence says too little about this connection.

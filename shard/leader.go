@@ -108,6 +108,8 @@ func (l *loader) askLeaders(ctx context.Context, t *tenant, leaders []Peer,
 		}
 		hadDoubt := errors.Is(err, ErrNotHeld) || errors.Is(err, errExporterInDoubt) // since its reply
 		switch {
+		case errors.Is(err, errBeforeDrop): // asking again would bring the same lists
+			continue
 		case hadDoubt, err == nil && reply.Loading:
 			return duty.Pending
 		case err != nil:

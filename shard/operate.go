@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
@@ -218,8 +219,10 @@ func (n *Node) findCached(name, kind string) (*tenant, *cache.Kind, error) {
 
 // Drop deactivates a tenant and reports whether it was active. It also forgets that the
 // origin does not know the tenant. Reads in progress are answered. The next read activates
-// the tenant again. A preloaded tenant is activated at once.
+// the tenant again. A preloaded tenant is activated at once. For 30 s, the tenant imports
+// nothing that another node has read before the call.
 func (n *Node) Drop(tenant string) (active bool) {
+	n.dropped.add(strings.Clone(tenant))
 	n.unknown.remove(tenant)
 	t := n.lookup(tenant)
 	if t == nil {

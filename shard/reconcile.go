@@ -24,6 +24,7 @@ func (n *Node) runReconciler(ctx context.Context) {
 			n.reconcile()
 			n.unknown.sweep(now)
 			n.refuted.sweep(now)
+			n.dropped.sweep(now)
 		case <-ctx.Done():
 			return
 		}

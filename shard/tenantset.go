@@ -25,6 +25,7 @@ type tenantSet struct {
 	active      atomic.Int64
 	unknown     unknownTenants
 	refuted     unknownTenants // until their next activation; see noteItem
+	dropped     unknownTenants // by an operator; see tenantSet.predatesDrop
 	placement   *placement
 	cache       *cache.Cache
 	bus         bus
@@ -225,6 +226,17 @@ func (s *tenantSet) noteItem(name string) {
 		s.refuted.add(strings.Clone(name))
 		s.unknown.remove(name)
 	}
+}
+
+// predatesDrop reports whether data of that age is from before a recent [Node.Drop] of its tenant.
+// An import of it would undo the drop:
+//
+//  1. An operator's call drops the tenant here.
+//  2. A read activates it again, and it imports from the other owner.
+//  3. The call reaches the other owner, which then imports the old entries back.
+func (s *tenantSet) predatesDrop(name string, age time.Duration) bool {
+	left := s.dropped.remaining(name)
+	return left > 0 && age > unknownTTL-left
 }
 
 // Active returns the number of active tenants.
