@@ -73,6 +73,9 @@
 // their messages are its released types, and because a watch needs much of the node. It activates
 // and announces its tenant, and uses the kinds, the auditor, and the marks of the bus.
 //
+// A watch ends with its tenant's activation. After a handoff, it may go on at another owner. Each
+// other deactivation ends it with [ErrDropped], and with it all copies of the tenant's entries.
+//
 // # Goroutines
 //
 // [Node.Run] starts these and waits for them:

@@ -249,7 +249,7 @@ func (n *Node) Run(ctx context.Context) error {
 	running.Go(func() { n.runReconciler(ctx) })
 	running.Wait()
 	n.Drain()
-	n.deactivateAll()
+	n.releaseAll()
 	return nil
 }
 

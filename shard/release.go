@@ -146,7 +146,7 @@ func (r *releaser) tryRelease(t *lostTenant, owners int, s ownerStates, now time
 	default:
 		return false
 	}
-	r.tenants.deactivate(t.tenant)
+	r.tenants.release(t.tenant)
 	return true
 }
 
@@ -230,7 +230,8 @@ func (r *releaser) askOwner(ctx context.Context, q *ownerQuery) {
 	for i, t := range q.tenants {
 		offers[i] = Activity{
 			Tenant: t.name, Idle: t.cache.LastRead(), InDoubt: !t.isCurrent(),
-			OnlyListedKinds: !t.cache.HasEntries(r.kinds.Load().unlisted), Watches: int(t.watches.Load()),
+			OnlyListedKinds: !t.cache.HasEntries(r.kinds.Load().unlisted),
+			Watches:         int(t.watchers.Load()),
 		}
 	}
 	states, err := r.peers.States(ctx, q.to, offers)

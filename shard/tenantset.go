@@ -186,7 +186,8 @@ func (s *tenantSet) awaitActivation(name string) *tenant {
 }
 
 // deactivate stops following a tenant and frees its entries. Reads that have already
-// found the tenant go to the origin. It reports whether this call ended the activation.
+// found the tenant go to the origin, and its watches end with [ErrDropped]. It reports whether this
+// call ended the activation.
 func (s *tenantSet) deactivate(t *tenant) bool {
 	if !t.drain(s.cache.Now()) {
 		return false
@@ -204,10 +205,17 @@ func (s *tenantSet) deactivate(t *tenant) bool {
 	return true
 }
 
-// deactivateAll also waits for the activations in progress.
-func (s *tenantSet) deactivateAll() {
+// release deactivates a tenant that other nodes go on with. Its watches may continue there, so
+// copies of its entries stay.
+func (s *tenantSet) release(t *tenant) {
+	t.hasMoved.Store(true)
+	s.deactivate(t)
+}
+
+// releaseAll also waits for the activations in progress.
+func (s *tenantSet) releaseAll() {
 	for _, t := range s.byName.Range {
-		s.deactivate(t)
+		s.release(t)
 	}
 }
 

@@ -3,6 +3,7 @@ package shard
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -16,6 +17,9 @@ var (
 	ErrUnknownTenant = errors.New("the origin does not know the tenant")
 	// ErrNoBus reports a watch at a node that [Node.KeepsNothing].
 	ErrNoBus = errors.New("this node has no bus, so it learns of no change")
+	// ErrDropped ends the watches of a tenant that this node has deactivated without a handoff. Copies
+	// of its entries must go. It wraps [ErrNotHeld].
+	ErrDropped = fmt.Errorf("the tenant was dropped: %w", ErrNotHeld)
 )
 
 const (
@@ -80,8 +84,8 @@ type WatchOptions struct {
 // one at least each second. An error of send ends the watch.
 //
 // Other errors: [*UnknownKindError], [ErrNotCached], [ErrWatchLimit], [ErrUnknownTenant],
-// [ErrTenantLimit], [ErrNoBus], the error of ctx, and [ErrNotHeld] if the tenant is not active
-// here, or no longer. Ask another owner then.
+// [ErrTenantLimit], [ErrNoBus], the error of ctx, [ErrDropped], and [ErrNotHeld] if the tenant is
+// not active here, or has moved. Ask another owner after the last two.
 func (n *Node) Watch(ctx context.Context, tenant string, o WatchOptions,
 	send func(*Update) error) error {
 	w, err := n.newWatcher(tenant, o)
@@ -171,10 +175,7 @@ func (n *Node) newWatcher(tenant string, o WatchOptions) (*watcher, error) {
 		n.watchRefused(tenant)
 		return nil, ErrWatchLimit
 	}
-	if watches == 1 { // the other owners keep the changes, too
-		w.tenant.announceAgain()
-		n.announce(w.tenant)
-	}
+	n.countWatcher(w.tenant)
 	if n.auditor != nil {
 		n.auditor.Follow(w.tenant.cache, 1)
 	}
@@ -185,8 +186,19 @@ func (n *Node) newWatcher(tenant string, o WatchOptions) (*watcher, error) {
 	return w, nil
 }
 
+// countWatcher counts a new watcher. The first one makes the other owners keep the changes too, so
+// that it can go on there.
+func (n *Node) countWatcher(t *tenant) {
+	watchers := t.watchers.Add(1)
+	if watchers == 1 {
+		t.announceAgain()
+		n.announce(t)
+	}
+}
+
 func (w *watcher) close() {
 	w.hold.end()
+	w.tenant.watchers.Add(-1)
 	if w.isUse {
 		w.tenant.watches.Add(-1)
 	}
@@ -227,8 +239,10 @@ func (w *watcher) find() (*Update, error) {
 		}
 		changes, next, loss, more := w.tenant.cache.Changes(w.at.Position, watchBatch)
 		switch {
-		case loss == cache.LossClosed:
+		case loss == cache.LossClosed && w.tenant.hasMoved.Load():
 			return nil, ErrNotHeld
+		case loss == cache.LossClosed:
+			return nil, ErrDropped
 		case !w.begun:
 			w.begun = true
 			return w.begin(WatchPosition{next, mark}, age, proven), nil

@@ -87,7 +87,7 @@ func TestWatch(t *testing.T) {
 		f.bus.call(func() { f.node.Confirmed(0, "t") }) // events were lost until now
 		f.wantUpdates(all, "reset 2", "nothing")
 		f.node.Drop("t")
-		f.wantUpdates(all, ErrNotHeld.Error())
+		f.wantUpdates(all, ErrDropped.Error())
 		all.close()
 		users.close()
 	})

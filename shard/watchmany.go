@@ -163,6 +163,7 @@ func (s *watchSet) newWatcher(c *WatchCommand) (*watcher, error) {
 	if t == nil {
 		return nil, ErrNotHeld
 	}
+	n.countWatcher(t)
 	return &watcher{node: n, tenant: t, from: c.From, started: n.Now()}, nil
 }
 

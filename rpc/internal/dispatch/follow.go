@@ -145,7 +145,7 @@ func (f *follow) sendUpdates(updates []shard.WatchUpdate) error {
 		}
 		switch {
 		case u.Err != nil:
-			moved := errors.Is(u.Err, shard.ErrNotHeld) || errors.Is(u.Err, errMoved)
+			moved := isElsewhere(u.Err) && !errors.Is(u.Err, shard.ErrDropped)
 			res.Updates = append(res.Updates, &tenantryv1.FollowUpdate{Id: u.ID, Moved: moved})
 		case u.Copies != nil:
 			res.Updates = append(res.Updates, f.copies(u))

@@ -105,7 +105,7 @@ func (w *watch) goOn(ctx context.Context, err error) (again bool, _ error) {
 		return false, w.sendErr
 	case errors.Is(err, errOtherOwner):
 		return true, nil
-	case !errors.Is(err, errMoved) && !errors.Is(err, shard.ErrNotHeld):
+	case !isElsewhere(err):
 		return false, err
 	case !w.started && time.Since(w.begin) > firstWatchTimeout:
 		return false, peers.ErrNoOwner
@@ -132,6 +132,11 @@ var (
 	// errOtherOwner means that another owner may understand the position.
 	errOtherOwner = errors.New("the node does not understand the position")
 )
+
+// isElsewhere reports whether a watch has ended because its node does not have the tenant.
+func isElsewhere(err error) bool {
+	return errors.Is(err, errMoved) || errors.Is(err, shard.ErrNotHeld)
+}
 
 // watch is a Watch in progress.
 type watch struct {
@@ -189,11 +194,24 @@ func (w *watch) followHere(ctx context.Context) error {
 	if w.agreed.Conflicts(w.ownDefinition()) {
 		return shard.ErrNotHeld
 	}
-	return w.node.Watch(ctx, w.request.GetTenant(), shard.WatchOptions{
+	err := w.node.Watch(ctx, w.request.GetTenant(), shard.WatchOptions{
 		Kinds:     w.request.GetKinds(),
 		From:      decodePosition(w.position, w.definitions.Current().Kinds()),
 		Evictions: w.request.GetEvictions(),
 	}, w.sendUpdate)
+	if w.started && errors.Is(err, shard.ErrDropped) {
+		return cmp.Or(w.sendDrop(), err)
+	}
+	return err
+}
+
+// sendDrop sends the reset for a dropped tenant. The next owner may still have the tenant, and
+// would go on without one.
+func (w *watch) sendDrop() error {
+	reset := &tenantryv1.WatchResponse_Reset{Cause: tenantryv1.WatchResponse_Reset_CAUSE_MOVED}
+	return w.forward(&tenantryv1.WatchResponse{
+		Position: w.position, Node: w.reads.name, What: &tenantryv1.WatchResponse_Reset_{Reset_: reset},
+	}, time.Now())
 }
 
 // followThere sends the changes from another node. An error that every node would return ends the

@@ -3,7 +3,8 @@
 // cache has a hub of its own, so that it delays no client's changes.
 //
 // A client may keep a value only if [Feed.Covers] it. From then on, its [Follower] hears of each
-// change. If the feed's proof gets too old, the follower gets a reset.
+// change. The follower gets a reset if the feed's proof gets too old, if its node drops the tenant,
+// or if no node takes the feed. Copies outlast only a move to another owner.
 //
 // A feed has no goroutine and no timer. The [Hub] has one link to each node whose tenants it
 // follows, this node included, and one goroutine that checks all proofs. They run while anybody

@@ -1,8 +1,8 @@
 // Package hot keeps copies of the inputs of decisions that this node often forwards (C17).
 //
 // A copy is a FRESH answer of an owner that the tenant's feed covers. It ends with its TTL, with a
-// change that brings no FRESH value, and with the feed's proof. Only decisions read copies, so
-// nobody copies a copy.
+// change that brings no FRESH value, with the feed's proof, and when the owner drops the tenant.
+// Only decisions read copies, so nobody copies a copy.
 //
 //	cold ── 8 forwarded yeses within 10 s ──▶ hot ── far more changes than hits ──▶ resting
 //	 ▲                                         │                                      │

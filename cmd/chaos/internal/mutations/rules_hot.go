@@ -1,6 +1,10 @@
 package mutations
 
-import "github.com/tenantry/tenantry/cmd/chaos/internal/engine"
+import (
+	"slices"
+
+	"github.com/tenantry/tenantry/cmd/chaos/internal/engine"
+)
 
 const (
 	hotTenant = "rpc/internal/hot/tenant.go"
@@ -80,7 +84,33 @@ func hotMutations() []mutation {
 			[]edit{always("cache/changes.go", "id.kind.Debited")},
 			inNodes("TestChangeEndsACopy"),
 		},
-	}, hotCostMutations()...)
+	}, slices.Concat(hotDropMutations(), hotCostMutations())...)
+}
+
+// hotDropMutations let copies outlast a drop of their tenant, or end them with its move.
+func hotDropMutations() []mutation {
+	return []mutation{
+		{
+			"hot-drop-as-move", "C17: a drop at the owner ends all copies of the tenant",
+			[]edit{always("shard/watch.go", "w.tenant.hasMoved.Load()")},
+			inNodes("TestDropEndsAllCopies"),
+		},
+		{
+			"hot-no-taker", "C17: copies end if no owner takes their feed",
+			[]edit{before("rpc/internal/feed/link.go", "f.retryAt(now)\n", "f.retryAt(now); return")},
+			unitTest{"rpc/internal/feed", "TestNoNodeTakesAMovedFeed"},
+		},
+		{
+			"hot-drop-undone", "C7: a dropped tenant imports nothing from before its drop",
+			[]edit{never("shard/tenantset.go", "age > unknownTTL-left")},
+			inNodes("TestDroppedEntriesDoNotReturn"),
+		},
+		{
+			"hot-move-as-drop", "Hot cache: copies outlast a move",
+			[]edit{skip("shard/tenantset.go", "t.hasMoved.Store(true)")},
+			inNodes("TestMoveKeepsAllCopies"),
+		},
+	}
 }
 
 // hotCostMutations break the rules that bound its costs.

@@ -86,7 +86,7 @@ func valueMutations() []mutation {
 	return []mutation{
 		{
 			"overtaken-hold", "Libraries: no proof overtakes a change that waits for its value",
-			[]edit{before("shard/watch.go", "switch {\n\t\tcase loss == cache.LossClosed:",
+			[]edit{before("shard/watch.go", "switch {\n\t\tcase loss == cache.LossClosed &&",
 				"if w.holdsBack(changes, now) && w.proofDue <= now { return w.proof(age, proven), nil }")},
 			order,
 		},
