@@ -314,7 +314,7 @@ limits:
   tenant_requests_per_second: 0
   # a tenant's maximum burst; 0: the requests of one second
   tenant_request_burst: 0
-  # a tenant's maximum concurrent origin reads; 0: 8, and more for callers while half of origin.concurrency is free
+  # a tenant's maximum concurrent origin reads; 0: 8, and more for callers while the origin answers within a quarter of origin.timeout and half of origin.concurrency is free
   tenant_origin_concurrency: 0
   # a tenant's maximum watches at each node
   tenant_watches: 10000

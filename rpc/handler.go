@@ -133,6 +133,9 @@ type Config struct {
 	// If that function returns 0, a tenant has TenantOriginShare reads, and may borrow up to half of
 	// OriginConcurrency. Default: one read.
 	TenantOriginShare, OriginConcurrency int
+	// OriginTimeout limits a read of the origin. Batches borrow only while their reads take less than
+	// a quarter of it. Default: 2 s.
+	OriginTimeout time.Duration
 	// ResponseBytes returns the largest size of the values in all responses that clients have not read
 	// yet. A tenant may use half of it. Default: no limit.
 	ResponseBytes func() int64
@@ -275,6 +278,7 @@ func NewHandler(cfg Config) *Handler {
 		Bound: cfg.Bound, Rates: rates, Registerer: cfg.Registerer,
 		Origin: limit.Origin{
 			Limit: cfg.TenantOriginConcurrency, Share: cfg.TenantOriginShare, Slots: cfg.OriginConcurrency,
+			Timeout: cmp.Or(cfg.OriginTimeout, 2*time.Second),
 		},
 	})
 	forLibraries := d

@@ -253,7 +253,8 @@ type Config struct {
 	// TenantConcurrency returns a tenant's limit of reads in flight. The same limit applies to the
 	// tenant's passthroughs. It is called for each read. The limit should be well below Concurrency,
 	// since a tenant whose paths hang occupies that many slots. The default of 0 allows [TenantShare]
-	// reads, and more for callers while the origin answers them and half of all slots are free.
+	// reads, and more for callers while half of all slots are free and the origin answers within a
+	// quarter of Timeout.
 	TenantConcurrency func(tenant string) int
 	// MaxWaiting limits the reads of callers that wait for a slot. As many background reads may wait
 	// in addition. Further reads fail at once. Default 64 × Concurrency.

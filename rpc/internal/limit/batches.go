@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"time"
 )
 
 // Batches bounds the reads of all batches of a tenant that wait for the origin. Without it, they
@@ -22,9 +23,12 @@ type places chan struct{}
 
 // batchReads is the room of one tenant.
 type batchReads struct {
-	own   places
-	spare places // nil if the tenant has a limit
-	users int    // reads that hold room or wait for it
+	own places
+	// earned has an element for each spare place that the tenant may take. It is nil if the tenant has
+	// a limit. Only quick reads earn one: a slow origin lends no slots, so further reads would run
+	// out of time in its queue.
+	earned chan struct{}
+	users  int // reads that hold room or wait for it
 }
 
 // Origin says how many reads may be at the origin at once.
@@ -33,6 +37,8 @@ type Origin struct {
 	Limit func(tenant string) int
 	// A tenant with a limit of 0 has Share reads, and may borrow up to half of all Slots.
 	Share, Slots int
+	// Timeout limits a read. The origin lends slots while it answers within a quarter of that.
+	Timeout time.Duration
 }
 
 // NewBatches returns a bound.
@@ -64,12 +70,14 @@ func (b *Batches) Begin() *Batch {
 func (b *Batch) Enter(ctx context.Context, tenant string) (leave func(), err error) {
 	entered, err := b.wait(ctx, b.batches.join(tenant))
 	if err != nil {
-		b.batches.part(tenant)
+		b.batches.part(tenant, false)
 		return nil, err
 	}
+	began := time.Now()
 	return func() {
+		wasQuick := time.Since(began) < b.batches.origin.Timeout/4
+		b.batches.part(tenant, wasQuick)
 		<-entered
-		b.batches.part(tenant)
 	}, nil
 }
 
@@ -89,8 +97,20 @@ func (b *Batch) wait(ctx context.Context, reads *batchReads) (places, error) {
 	select {
 	case reads.own <- struct{}{}:
 		return reads.own, nil
-	case reads.spare <- struct{}{}:
-		return reads.spare, nil
+	case <-reads.earned:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	select {
+	case b.batches.spare <- struct{}{}:
+		return b.batches.spare, nil
+	default:
+	}
+	select {
+	case reads.own <- struct{}{}:
+		return reads.own, nil
+	case b.batches.spare <- struct{}{}:
+		return b.batches.spare, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -105,8 +125,8 @@ func (b *Batches) join(tenant string) *batchReads {
 	reads := b.tenants[tenant]
 	if reads == nil {
 		reads = &batchReads{own: make(places, roomFor(slots))}
-		if limit == 0 {
-			reads.spare = b.spare
+		if limit == 0 && b.spare != nil {
+			reads.earned = make(chan struct{}, cap(b.spare))
 		}
 		b.tenants[tenant] = reads
 	}
@@ -114,12 +134,20 @@ func (b *Batches) join(tenant string) *batchReads {
 	return reads
 }
 
-func (b *Batches) part(tenant string) {
+func (b *Batches) part(tenant string, wasQuick bool) {
 	b.mu.Lock()
-	defer b.mu.Unlock()
 	reads := b.tenants[tenant]
+	needsSpare := reads.users > cap(reads.own)
 	reads.users--
 	if reads.users == 0 {
 		delete(b.tenants, tenant)
+	}
+	b.mu.Unlock()
+
+	if wasQuick && needsSpare {
+		select {
+		case reads.earned <- struct{}{}:
+		default:
+		}
 	}
 }

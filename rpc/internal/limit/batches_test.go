@@ -47,28 +47,50 @@ func TestBatchesTakeTurns(t *testing.T) {
 	})
 }
 
-// Tenants without a limit share the places up to half of the origin's slots.
+// Tenants without a limit share the places up to half of the origin's slots, while reads are quick.
 func TestBatchesShareSparePlaces(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		limits := map[string]int{"limited": 8}
-		batches := NewBatches(Origin{Limit: func(t string) int { return limits[t] }, Share: 8, Slots: 64})
-		for _, tt := range []struct {
-			tenant string
-			want   int32
-		}{{"limited", 12}, {"first", 32}, {"second", 12}} {
-			var entered atomic.Int32
-			batch := batches.Begin()
-			for range 100 {
-				go func() {
-					if _, err := batch.Enter(t.Context(), tt.tenant); err == nil {
-						entered.Add(1)
+	for name, tt := range map[string]struct {
+		tenants []string
+		latency time.Duration
+		want    int32
+	}{
+		"one tenant":    {[]string{"first"}, 100 * time.Millisecond, 32},
+		"two tenants":   {[]string{"first", "second"}, 100 * time.Millisecond, 44},
+		"with a limit":  {[]string{"limited"}, 100 * time.Millisecond, 12},
+		"a slow origin": {[]string{"first"}, 700 * time.Millisecond, 12},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				limits := map[string]int{"limited": 8}
+				batches := NewBatches(Origin{
+					Limit: func(t string) int { return limits[t] }, Share: 8, Slots: 64,
+					Timeout: 2 * time.Second,
+				})
+				var inside atomic.Int32
+				var reads sync.WaitGroup
+				for _, tenant := range tt.tenants {
+					batch := batches.Begin()
+					for range 500 {
+						reads.Go(func() {
+							leave, err := batch.Enter(t.Context(), tenant)
+							if err != nil {
+								t.Error(err)
+								return
+							}
+							inside.Add(1)
+							time.Sleep(tt.latency)
+							inside.Add(-1)
+							leave()
+						})
 					}
-				}()
-			}
-			synctest.Wait()
-			if got := entered.Load(); got != tt.want {
-				t.Errorf("%s: %d reads have entered, want %d", tt.tenant, got, tt.want)
-			}
-		}
-	})
+				}
+				time.Sleep(5 * tt.latency)
+				synctest.Wait()
+				if got := inside.Load(); got != tt.want {
+					t.Errorf("%d reads have a place, want %d", got, tt.want)
+				}
+				reads.Wait()
+			})
+		})
+	}
 }

@@ -8,13 +8,13 @@
 //
 // Invariants:
 //
-//   - Latency alone holds back no caller, and no estimate refuses one.
+//   - Latency alone holds back no caller within its tenant's share, and no estimate refuses one.
 //   - The context's demand sets the order: callers, whose lists and items alternate, background
 //     work that is nearly overdue, other background work, audits. Tenants take turns within a
 //     priority. Background work gets every tenth turn. Audits leave only while half of the slots
 //     are free.
 //   - A tenant with a limit never exceeds it. The callers of any other may borrow beyond its share,
-//     while half of the slots are free (loans.go).
+//     while half of the slots are free and the origin answers well within the time-out (loans.go).
 //   - A read has its full time-out when it leaves. Before that, the read of a caller waits for at
 //     most one time-out, and other reads until their context ends.
 //   - Later pages of a [List] are never refused.

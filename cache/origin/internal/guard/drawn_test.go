@@ -116,6 +116,7 @@ type day struct {
 	nodes   int
 	workers int // 0: any number
 	profile profile
+	limit   int         // of each tenant; 0: its share, and loans
 	reads   []drawnRead // of callers, in order of time
 	backlog []drawnRead // background work, all due at the start
 }
@@ -232,7 +233,12 @@ func (d *day) play(t *testing.T, through send) played {
 	p := played{
 		outcomes: make([]outcome, len(d.reads)), origin: newOrigin(d.workers, 0), began: time.Now(),
 	}
-	guards := newGuards(t, d.nodes)
+	cfg := testConfig()
+	cfg.TenantConcurrency = func(string) int { return d.limit }
+	guards := make([]*Guard, d.nodes)
+	for i := range guards {
+		guards[i] = newGuard(t, cfg)
+	}
 	do := func(r *drawnRead) (o outcome) {
 		x := &fakeExchange{}
 		o.limit = guards[r.node].Load().Limit

@@ -206,7 +206,7 @@ func (q *queue) free(t *tenantQueue, of ticket) {
 	} else {
 		t.inFlight--
 	}
-	t.loans.earn(of.answerTook, q.cfg.Concurrency)
+	t.loans.earn(of.answerTook, q.cfg.Timeout)
 	q.dispatch(t)
 }
 

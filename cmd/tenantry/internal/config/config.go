@@ -205,7 +205,7 @@ type Limits struct {
 	HotBytes                Size                `yaml:"hot_bytes" default:"varies" min:"0B" max:"1TiB" doc:"maximum memory of the hot cache, which answers decisions that a node would often forward; 0B: off; the default is at most 1/32 of limits.memory"`
 	TenantRequestsPerSecond int                 `yaml:"tenant_requests_per_second" min:"0" max:"10000000" doc:"a tenant's rate limit at each node; 0: no limit"`
 	TenantRequestBurst      int                 `yaml:"tenant_request_burst" min:"0" max:"10000000" doc:"a tenant's maximum burst; 0: the requests of one second"`
-	TenantOriginConcurrency int                 `yaml:"tenant_origin_concurrency" min:"0" max:"10000" doc:"a tenant's maximum concurrent origin reads; 0: 8, and more for callers while half of origin.concurrency is free"`
+	TenantOriginConcurrency int                 `yaml:"tenant_origin_concurrency" min:"0" max:"10000" doc:"a tenant's maximum concurrent origin reads; 0: 8, and more for callers while the origin answers within a quarter of origin.timeout and half of origin.concurrency is free"`
 	TenantWatches           int                 `yaml:"tenant_watches" min:"1" max:"10000000" doc:"a tenant's maximum watches at each node"`
 	Overrides               map[string]Override `yaml:"overrides" doc:"limits by name or prefix, such as {test-*: {tenant_bytes: 64MiB}}"`
 }
@@ -216,7 +216,7 @@ type Override struct {
 	TenantBytes             *Size `yaml:"tenant_bytes" min:"64KiB" max:"1TiB" doc:"maximum memory"`
 	TenantRequestsPerSecond *int  `yaml:"tenant_requests_per_second" min:"0" max:"10000000" doc:"rate limit; 0: no limit"`
 	TenantRequestBurst      *int  `yaml:"tenant_request_burst" min:"0" max:"10000000" doc:"maximum burst; 0: the requests of one second"`
-	TenantOriginConcurrency *int  `yaml:"tenant_origin_concurrency" min:"0" max:"10000" doc:"maximum concurrent origin reads; 0: 8, and more while the node has room"`
+	TenantOriginConcurrency *int  `yaml:"tenant_origin_concurrency" min:"0" max:"10000" doc:"maximum concurrent origin reads; 0: 8, and more while the node has room and the origin is fast"`
 }
 
 // Auth configures the authentication of clients.

@@ -28,6 +28,7 @@ type crmService struct {
 
 	mu      sync.Mutex
 	tenants map[string]*crmTenant
+	latency time.Duration
 }
 
 type crmTenant struct {
@@ -69,6 +70,7 @@ func withCRM(t *testing.T, nodes int, file string, test func(c *testCluster, s *
 	inBubble(t, nodes, func(c *testCluster) {
 		s := &crmService{
 			bus: c.bus, workers: make(chan struct{}, 1000), tenants: make(map[string]*crmTenant),
+			latency: crmLatency,
 		}
 		go http.Serve(c.outside.listen(crmAddr), s)
 		test(c, s)
@@ -100,6 +102,13 @@ func (s *crmService) limitWorkers(n int) {
 	for range cap(s.workers) - n {
 		s.workers <- struct{}{}
 	}
+}
+
+// setLatency sets the time that further requests take a worker.
+func (s *crmService) setLatency(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.latency = d
 }
 
 // edit calls a function with the service locked.
@@ -258,7 +267,9 @@ func (t *crmTenant) respond(path, knownTag string) (status int, tag string, body
 func (s *crmService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	tenant, path, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/api/tenants/"), "/")
 	var hangs bool
+	var latency time.Duration
 	s.edit(tenant, func(t *crmTenant) {
+		latency = s.latency
 		t.inFlight++
 		t.load.add(crmLoad{mostInFlight: t.inFlight})
 		hangs = t.hangs && strings.HasSuffix(path, "/credits")
@@ -270,14 +281,14 @@ func (s *crmService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	s.workers <- struct{}{}
 	defer func() { <-s.workers }()
-	time.Sleep(crmLatency / 2)
+	time.Sleep(latency / 2)
 	var status int
 	var tag string
 	var body []byte
 	s.edit(tenant, func(t *crmTenant) {
 		status, tag, body = t.respond(path, r.Header.Get("If-None-Match"))
 	})
-	time.Sleep(crmLatency / 2)
+	time.Sleep(latency / 2)
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("ETag", tag)
 	w.WriteHeader(status)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -133,6 +134,58 @@ func TestLargeBatchUsesFreeSlots(t *testing.T) {
 				}
 				return err
 			}).wantAllWithin(c, 32*crmLatency) // eight slots would take 63 round trips
+		}
+	})
+}
+
+// Eight reads of the busy tenant keep each of these origins busy for less than the timeout.
+func TestBusyTenantSparesSmallOrigin(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		nodes, workers int
+		latency        time.Duration
+	}{
+		{1, 4, 300 * time.Millisecond},
+		{2, 4, 200 * time.Millisecond},
+		{2, 8, 250 * time.Millisecond},
+	} {
+		t.Run(fmt.Sprintf("%d nodes, %d workers", tt.nodes, tt.workers), func(t *testing.T) {
+			withCRM(t, tt.nodes, "", func(c *testCluster, s *crmService) {
+				s.warmUp(c, 1000, "large", "small")
+				s.limitWorkers(tt.workers)
+				s.setLatency(tt.latency)
+				decide := c.askAnyNode()
+				var flood sync.WaitGroup
+				flood.Go(func() {
+					atRate(100, 10*time.Second, func(i int) error { return wantYes(decide, "large", i) })
+				})
+				neighbor := func(i int) error { return wantYes(decide, "small", i) }
+				atRate(4, 10*time.Second, neighbor).wantAllWithin(c, defaults.Origin.Timeout)
+				flood.Wait()
+			})
+		})
+	}
+}
+
+// A slow origin lends no slots. The items wait in their batch, where they do not run out of time.
+func TestLargeBatchWaitsForSlowOrigin(t *testing.T) {
+	withCRM(t, 1, "", func(c *testCluster, s *crmService) {
+		s.warmUp(c, 1000, "large")
+		s.setLatency(800 * time.Millisecond)
+		var keys []client.Item
+		for user := range 50 {
+			keys = append(keys, client.Item{Kind: "credit-balance", Key: crmUserName(1 + user)})
+		}
+		ctx, cancel := context.WithTimeout(c.Context(), 10*time.Second)
+		defer cancel()
+		results, err := c.nodes[0].client.BatchGet(ctx, "large", keys...)
+		if err != nil {
+			c.Fatal(err)
+		}
+		for i, r := range results {
+			if r.Err != nil {
+				c.Errorf("item %d: %v", i, r.Err)
+			}
 		}
 	})
 }
