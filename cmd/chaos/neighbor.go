@@ -21,6 +21,9 @@ bare server, so that the processor is as busy. Exit status 1 if a read had a wro
 if their 99th percentile is more than 1.5 times as long as before, or if more than 2 % fewer reads
 are from memory. The rates leave idle time on two cores.
 
+In small-origin, the flood and the cache misses of a second tenant share four workers of the
+origin, which take 300 ms for a request. Exit status 1 also if one of those misses failed.
+
 Floods: ` + strings.Join(flood.Names(), ", ") + `.`,
 		example: "  chaos neighbor\n  chaos neighbor --hold 1s --slower 0 -o json",
 		flags:   "hold slower faults",
@@ -36,9 +39,10 @@ Floods: ` + strings.Join(flood.Names(), ", ") + `.`,
 			Steps:  engine.Floods,
 			Derive: engine.CompareWithBare,
 			Columns: "quiet p99 ms, p99 ms, times p99, quiet hits %, hits %, reads, errors, refused, " +
-				"node CPU, resident MB",
+				"misses, failed misses, node CPU, resident MB",
 			Checks: []engine.Check{
 				engine.AtMost("errors", 0), engine.AtMost("fewer hits", 2), notSlower,
+				engine.AtMost("failed misses", 0),
 			},
 		},
 	}

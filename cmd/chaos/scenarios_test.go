@@ -50,7 +50,7 @@ func TestChecksCanFail(t *testing.T) {
 			"reads": 999, "failed": 1, "errors": 1, "rings after s": -1,
 		}},
 		{neighborCommand(), "resets", map[string]float64{"times p99": 1.5}, map[string]float64{
-			"times p99": 1.6, "errors": 1, "fewer hits": 2.1,
+			"times p99": 1.6, "errors": 1, "fewer hits": 2.1, "failed misses": 1,
 		}},
 		{fiftyCommand(), "kill a zone", map[string]float64{"reads": 1}, map[string]float64{
 			"reads": 0, "unanswered": 1, "wrong channels": 1, "without subscriber": 1,

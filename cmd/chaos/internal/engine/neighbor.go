@@ -3,12 +3,19 @@ package engine
 import (
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/tenantry/tenantry/cmd/chaos/internal/flood"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 )
 
 // Floods returns steps that flood the only node in the ways that Settings.Faults names, each for
@@ -37,9 +44,46 @@ func Floods(r *Run) []Step {
 				return nil
 			}}
 		}
-		steps = append(steps, run("", &bare), run(f.Name, &node), Wait("", restTime))
+		flooded := run(f.Name, &node)
+		if f.Name == flood.SmallOrigin {
+			flooded = withMisses(flooded)
+		}
+		steps = append(steps, run("", &bare), flooded, Wait("", restTime))
 	}
 	return steps
+}
+
+// missInterval is the time between two reads of [withMisses]. They need a third of the workers.
+const missInterval = 225 * time.Millisecond
+
+// withMisses adds a second tenant to a step, whose reads need the same workers as the flood. The
+// row gets the values "misses" and "failed misses".
+func withMisses(step Step) Step {
+	return Step{Name: step.Name, Do: func(ctx context.Context, r *Run, row *Row) error {
+		client := r.Cluster.NewClient(new(http.Transport))
+		defer client.CloseIdleConnections()
+		node := tenantryv1connect.NewCacheServiceClient(client, r.Cluster.Nodes()[0].URL)
+		var g errgroup.Group
+		g.Go(func() error { return step.Do(ctx, r, row) })
+		misses := int64(r.Hold / missInterval)
+		var failed atomic.Int64
+		for n := range misses {
+			testbed.Sleep(ctx, missInterval)
+			g.Go(func() error {
+				_, err := node.Get(ctx, &tenantryv1.GetRequest{
+					Tenant: origin.Greedy(1), Kind: "user", Key: flood.WorkKey(n),
+				})
+				if err != nil {
+					failed.Add(1)
+				}
+				return nil
+			})
+		}
+		err := g.Wait()
+		row.Set("misses", float64(misses))
+		row.Set("failed misses", float64(failed.Load()))
+		return err
+	}}
 }
 
 // balanceTime is the TTL of balances. After it, they expire all the time, and not all at once.

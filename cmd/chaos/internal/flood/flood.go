@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -39,7 +40,7 @@ type Flood struct {
 }
 
 // All returns all kinds of misuse, first by a tenant, then by a client.
-func All() []Flood { return append(tenants(), clients()...) }
+func All() []Flood { return slices.Concat(tenants(), []Flood{smallOrigin()}, clients()) }
 
 // Names returns the names of all kinds of misuse.
 func Names() (names []string) {
@@ -83,6 +84,18 @@ func tenants() []Flood {
 		}
 		running.Wait()
 	}})
+}
+
+// SmallOrigin names the flood that asks for more than the few workers of an origin can do.
+const SmallOrigin = "small-origin"
+
+// WorkKey returns the key of a user that takes one of those workers; see [origin.Greedy].
+func WorkKey(n int64) string { return fmt.Sprintf("work-%d", n) }
+
+func smallOrigin() Flood {
+	return Flood{SmallOrigin, func(ctx context.Context, t Target) {
+		t.send(ctx, 100, 100, numbered(func(n int64) string { return get(origin.Greedy(0), WorkKey(n)) }))
+	}}
 }
 
 // clients returns the floods of one client.

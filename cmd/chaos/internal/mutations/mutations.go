@@ -44,7 +44,8 @@ func mutations() []mutation {
 		hotMutations(), replayMutations(), peekMutations(), surveyMutations(), replicaMutations(),
 		disputeMutations(), decisionMutations(), currentMutations(), timeMutations(), cacheMutations(),
 		shortcutMutations(), confirmMutations(), queueMutations(), spellingMutations(),
-		postgresMutations(), deriveMutations(), changeMutations(), graceMutations(), retryMutations())
+		postgresMutations(), deriveMutations(), changeMutations(), graceMutations(), retryMutations(),
+		loanMutations())
 }
 
 // errUncontrolled means that a check is wrong, so that its mutation proves nothing.

@@ -47,9 +47,14 @@ type workers struct {
 func (o *Origin) SetLimit(l Limit) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.workers.setLimit(l)
+}
+
+func (w *workers) setLimit(l Limit) {
 	free := make([]history.Time, l.Workers)
-	copy(free, o.workers.free)
-	o.workers.Limit, o.workers.free = l, free
+	copy(free, w.free)
+	w.Limit = l
+	w.free = free
 }
 
 // admit returns the time at which a worker begins a request, or false if the rate is too high.

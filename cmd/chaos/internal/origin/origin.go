@@ -38,10 +38,11 @@ type Origin struct {
 	storage   atomic.Pointer[Storage]
 	text      string // for greedy tenants
 
-	mu       sync.Mutex
-	requests []request
-	lists    []listRead
-	workers  workers
+	mu        sync.Mutex
+	requests  []request
+	lists     []listRead
+	workers   workers
+	smallPool workers // for greedy tenants
 }
 
 // item is the constant part of an item.
