@@ -392,12 +392,13 @@ promise-http: build ## Check the promise briefly with an HTTP origin, also on a 
 	@bash rpc/client-ts/build
 	$(PROMISE) --nodes 3 --faults node-kill,node-stop,bus-cut,bus-deaf-one,redis-restart,origin-500 \
 	  --faults origin-late,replayed-events,peer-cut $(ARGS)
+	$(PROMISE) --nodes 3 --plaintext --faults node-kill,peer-cut $(ARGS)
 
 .PHONY: promise-postgres
 promise-postgres: build ## Check the promise briefly with PostgreSQL, also on a busy machine
 	@bash .ci/prepare-tests $(POSTGRES)
 	@bash rpc/client-ts/build
-	$(PROMISE) --nodes 2 --origin postgres --faults relay-kill,relay-freeze,truncate \
+	$(PROMISE) --nodes 3 --origin postgres --faults relay-kill,relay-freeze,truncate \
 	  --faults trigger-off,format-upgrade,postgres-restore,redis-restart $(ARGS)
 	$(PROMISE) --nodes 2 --origin postgres --redis none --confirm-no \
 	  --faults relay-freeze,origin-cut-one $(ARGS)

@@ -23,6 +23,11 @@ Exit status 1 if an answer broke the promise, or if too few answers were fresh. 
 also if a running node did not answer a read while the origin worked. The output has the seed
 and the shortest history of a violation. Exit status 2 if the run itself failed.
 
+Nodes have tokens, TLS for clients and between nodes, and encrypted gossip, unless you add
+--plaintext. After the last fault, all must become ready, reach each other, and report nothing as
+degraded. Their load on the origin must return to twice its lowest level between faults, or less.
+Exit status 1 also if that takes longer than --heal. That holds for the other commands too.
+
 Clients ask for current answers right after some changes. These answers have a bound of 0. Exit
 status 1 also if a protocol had none.
 
@@ -34,8 +39,9 @@ With --for 0, each fault occurs once. kinds-restart and kinds-reload occur only 
 --grace adds the fault blackout, in which no node reaches the origin or Redis until the grace is
 over. Exit status 1 also if no read has used the grace.
 
-With --only-promise, timeouts and the share of hits do not count, so the machine may have other
-load. Exit status 1 only for a violation, a failed write, or too few answers to judge.
+With --only-promise, timeouts, the share of hits, and the load on the origin do not count, so the
+machine may be busy. Exit status 1 only for a violation, a failed write, a cluster that does not
+heal, or too few answers to judge.
 
 With --origin postgres, the items are in a real PostgreSQL, and writers use only SQL. A fresh answer
 may be one bound behind the COMMIT. Exit status 1 also if a write failed or was blocked, or if a
@@ -82,7 +88,7 @@ With --redis none, the nodes are replicas, and the libraries reach them through 
 				"unproven s",
 			Checks: []engine.Check{
 				engine.FreshFromMemory, engine.EnoughToJudge, engine.ReadCopies, engine.Decided,
-				engine.UsedHotCache, engine.UsedLibraries, engine.Wrote,
+				engine.UsedLibraries, engine.Wrote,
 				unlessOnlyPromise(engine.AnsweredMost),
 				unlessOnlyPromise(answeredByCluster), unlessOnlyPromise(engine.ProvenAgain),
 				unlessOnlyPromise(engine.OutlastedBrokenReload),

@@ -14,11 +14,12 @@ func librariesCommand() command {
 TypeScript library, and values change. Restarts all nodes one by one, stops one for a while, and
 kills one. Exit status 1 if an answer was wrong, or if any call of a library failed.`,
 		example: "  chaos libraries\n  chaos libraries --nodes 5 --libraries 20000 -o json",
-		flags:   "hold quiet settle redis libraries saas",
+		flags:   "hold quiet settle redis libraries saas hot-decisions",
 		nodes:   []int{3}, tenants: []int{100}, minNodes: 2,
 		settings: func(s *engine.Settings) {
 			s.Hold, s.Quiet, s.Settle = 6*time.Second, 3*time.Second, 30*time.Second
 			s.Libraries, s.LiveBalances, s.Writes, s.Reads, s.Readers = 8000, true, 20, 40, 8
+			s.HotDecisions = hotDecisions
 		},
 		Scenario: engine.Scenario{
 			Warm: true,

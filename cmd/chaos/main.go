@@ -28,7 +28,7 @@ import (
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 
 // errFailed means that the nodes ran but failed.
-var errFailed = errors.New("an answer broke the promise, or a limit was missed")
+var errFailed = errors.New("an answer broke the promise, a limit was missed, or a fault has stayed")
 
 // run returns the exit status: 0 if the nodes passed, 1 if they failed, 2 if the run itself did.
 func run(args []string, out, errs io.Writer) int {
@@ -142,6 +142,8 @@ func addFlags(f *pflag.FlagSet, s *engine.Settings, o *options) {
 	f.IntVar(&s.Audits, "audits", s.Audits, "telemetry.audit_per_second of the nodes")
 	f.BoolVar(&s.LiveBalances, "live-balances", s.LiveBalances, "balances as in crm-live, not crm")
 	f.BoolVar(&s.EventBalances, "event-balances", false, "balances as in crm-events, not crm-live")
+	f.BoolVar(&s.Plaintext, "plaintext", s.Plaintext, "use no tokens, TLS, or keys for the gossip")
+	f.DurationVar(&s.Heal, "heal", s.Heal, "longest time until the cluster is healthy in the end")
 	f.StringVar(&s.RedisServer, "redis-server", s.RedisServer, "binary of Redis or Valkey")
 	f.StringVar(&s.Binary, "binary", "bin/tenantry", "path of the node's binary")
 	f.StringVar(&o.keep, "keep", "", "folder for configurations and logs (default: a temporary one)")
@@ -154,7 +156,7 @@ func addSpecialFlags(f *pflag.FlagSet, s *engine.Settings) {
 	f.StringVar(&s.OriginType, "origin", s.OriginType, "the origin: http or postgres")
 	f.StringVar(&s.PostgresBin, "postgres-bin", "", "folder with the programs of another PostgreSQL")
 	f.StringVar(&s.PgBouncer, "pgbouncer", "", "binary of a PgBouncer for the nodes (default none)")
-	f.BoolVar(&s.Secure, "tls", s.Secure, "encrypt the connections of clients, and those to Redis")
+	f.BoolVar(&s.MutualTLS, "tls", s.MutualTLS, "also use TLS to Redis, and certificates of clients")
 	f.Float64Var(&s.Decisions, "decisions", s.Decisions, "calls of Authorize per second, in addition")
 	f.Float64Var(&s.HotDecisions, "hot-decisions", s.HotDecisions,
 		"further ones for a few tenants, with three or more nodes")
@@ -241,8 +243,11 @@ func (c *command) validate(s *engine.Settings, o options) error {
 	if modes := testbed.RedisModes(); !slices.Contains(modes, s.Redis) {
 		return fmt.Errorf("--redis must be one of %s", strings.Join(modes, ", "))
 	}
-	if s.Secure && s.Redis != testbed.Standalone {
+	if s.MutualTLS && s.Redis != testbed.Standalone {
 		return errors.New("--tls needs --redis standalone")
+	}
+	if s.MutualTLS && s.Plaintext {
+		return errors.New("--plaintext works without --tls, and not for the commands secure and alerts")
 	}
 	changesKinds := slices.ContainsFunc(slices.Concat(s.Faults, s.MoreFaults), nemesis.ChangesKinds)
 	if changesKinds && !s.LiveBalances {

@@ -33,6 +33,7 @@ Floods: ` + strings.Join(flood.Names(), ", ") + `.`,
 			s.Hold, s.Slower, s.Items, s.Hot = 10*time.Second, 1.5, 17, 5
 			s.Writes, s.Reads, s.Readers = 10, 200, 24
 			s.Direct, s.Options, s.Files = true, flood.Limits, flood.Files
+			s.Plaintext = true // the floods and the bare server speak no TLS
 		},
 		Scenario: engine.Scenario{
 			Warm: true, Fill: true,

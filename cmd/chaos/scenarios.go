@@ -20,11 +20,15 @@ func defaults(changes ...func(*engine.Settings)) (s engine.Settings) {
 	s.MaxLag, s.Audits = testbed.DefaultMaxLag, testbed.DefaultAudits
 	s.Redis, s.RedisServer = testbed.Standalone, "redis-server"
 	s.OriginType = testbed.HTTP
+	s.Heal = 3 * time.Minute // a node names some faults of PostgreSQL for a minute after their end
 	for _, change := range changes {
 		change(&s)
 	}
 	return s
 }
+
+// hotDecisions is a rate that puts some tenants into the hot caches of up to six nodes.
+const hotDecisions = 150
 
 // direct saves the CPU time of the proxies, for a scenario in which no link fails.
 func direct(s *engine.Settings) { s.Direct = s.Redis == testbed.Standalone }
@@ -199,11 +203,12 @@ kills one, and stops one for a while. Exit status 1 if an answer was wrong, if a
 not answer a read, if a read took more than a second after the kill, or if a channel has too many
 or too few subscribers in the end.`,
 		example: "  chaos e2e\n  chaos e2e --nodes 3 --quiet 5s -o json",
-		flags:   "hold quiet hot settle slowest redis",
+		flags:   "hold quiet hot settle slowest redis hot-decisions",
 		nodes:   []int{5}, tenants: []int{200}, minNodes: 2,
 		settings: func(s *engine.Settings) {
 			s.Hold, s.Quiet, s.Settle = 10*time.Second, 15*time.Second, 30*time.Second
 			s.Slowest, s.Hot = time.Second, 50
+			s.HotDecisions = hotDecisions
 			s.TTL, s.MaxStale = time.Minute, 5*time.Second
 		},
 		variant: direct,
@@ -231,7 +236,7 @@ func fastAfterKill(r *engine.Run, row *engine.Row) string {
 
 // rolling completes a command whose nodes join and leave without a failure.
 func rolling(c command, steps func(*engine.Run) []engine.Step) command {
-	c.flags += " quiet hot items settle slower handover redis"
+	c.flags += " quiet hot items settle slower handover redis hot-decisions"
 	c.minNodes, c.variant = 2, direct
 	change := c.settings
 	c.settings = func(s *engine.Settings) {
@@ -318,7 +323,10 @@ The default size is for two cores. Nodes import as fast as they can, so a larger
 all processes that share their cores.`,
 		example: "  chaos move\n  chaos move --nodes 5 --tenants 2000 --items 17 -o json",
 		nodes:   []int{3}, tenants: []int{100},
-		settings: func(s *engine.Settings) { s.Quiet, s.Slower, s.Items = 10*time.Second, 3, 3 },
+		settings: func(s *engine.Settings) {
+			s.Quiet, s.Slower, s.Items = 10*time.Second, 3, 3
+			s.HotDecisions = hotDecisions
+		},
 	}, func(r *engine.Run) []engine.Step {
 		return []engine.Step{engine.Add(), engine.Drain(2), engine.Restart("restart all", r.Binary)}
 	})
@@ -332,6 +340,9 @@ func upgradeCommand() command {
 the new version, one by one, and then as the previous one. Exit status 1 for the reasons of "chaos
 move", except that reads may be slower. With --preset, also if the nodes read many lists again.
 
+The cluster must heal after each of the two steps. Under cluster.tls, a node of 0.7.0 or older can
+lose its calls to other nodes for good. That is excused for a previous node that shows this bug.
+
 With --origin postgres, the new version first migrates the outbox. No write may fail, and all nodes
 must rely on their proofs again after each step.`,
 		example: "  chaos upgrade --previous bin/tenantry-previous --nodes 5 --tenants 2000 -o json",
@@ -339,10 +350,11 @@ must rely on their proofs again after each step.`,
 		nodes:   []int{3}, tenants: []int{300},
 		settings: func(s *engine.Settings) {
 			s.Decisions, s.Current, s.LiveBalances, s.Older = 50, 10, true, true
-			s.HotDecisions = 150
+			s.HotDecisions = hotDecisions
 		},
 	}, func(r *engine.Run) []engine.Step {
 		up := engine.Restart("upgrade", r.Binary)
+		up.Heals = true
 		back := engine.Restart("go back", r.Previous)
 		if r.OriginType != testbed.Postgres {
 			return []engine.Step{up, back}
@@ -377,11 +389,12 @@ func splitCommand() command {
 and restores them. Clients read through all nodes. Exit status 1 if an answer was wrong or
 missing, or if the halves do not form two rings, or one ring again, in time.`,
 		example: "  chaos split\n  chaos split --nodes 6 --hold 1m -o json",
-		flags:   "hold quiet hot settle",
+		flags:   "hold quiet hot settle hot-decisions",
 		nodes:   []int{4}, tenants: []int{200}, minNodes: 2,
 		settings: func(s *engine.Settings) {
 			s.Hold, s.Quiet, s.Settle = 40*time.Second, 15*time.Second, 30*time.Second
 			s.Hot, s.TTL, s.MaxStale = 50, time.Minute, 5*time.Second
+			s.HotDecisions = hotDecisions
 		},
 		Scenario: engine.Scenario{
 			Warm: true,
@@ -457,9 +470,11 @@ suspected another one, or if a node answered a stranger.`,
 		flags:   "quiet settle",
 		nodes:   []int{3}, tenants: []int{100}, minNodes: 2,
 		settings: func(s *engine.Settings) {
-			s.Secure, s.Quiet, s.Settle, s.Readers = true, time.Second, 30*time.Second, 16
+			s.Quiet, s.Settle, s.Readers = time.Second, 30*time.Second, 16
+			s.MutualTLS = true
+			s.PlaintextCalls = true
+			s.HotDecisions = hotDecisions
 		},
-		variant: direct,
 		Scenario: engine.Scenario{
 			Warm: true,
 			Steps: func(r *engine.Run) []engine.Step {
@@ -503,7 +518,7 @@ that short faults wake nobody.`,
 		flags:   "settle",
 		nodes:   []int{3}, tenants: []int{20}, minNodes: 3,
 		settings: func(s *engine.Settings) {
-			s.Secure, s.Settle = true, time.Minute
+			s.MutualTLS, s.Settle = true, time.Minute
 			s.Writes, s.Reads, s.Readers = 20, 100, 16
 			s.TTL = 8 * time.Second // the origin is soon missed
 			// After the grace, a yes is stale for the whole range of an expression. So stale yeses

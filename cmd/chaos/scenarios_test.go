@@ -162,6 +162,7 @@ func TestWrongArguments(t *testing.T) {
 		"bad-day --rows dorp": "redis-down", "bad-day --clients far": "plain or near",
 		"mutations --only leese":        "lease",
 		"handoff --tls --redis cluster": "standalone",
+		"secure --plaintext":            "works without --tls",
 		"--redis none":                  "needs --origin postgres",
 		"--origin mysql":                "http or postgres",
 		"--pgbouncer pgbouncer":         "need --origin postgres",

@@ -163,13 +163,23 @@ func (d *decision) checkInput(entry int32, explains func(history.Commit) bool) (
 // Undecidable reports whether a current request, or a decision with a max_age, may fail although
 // the origin works. It may be unable to use the value of a recent event, and takes nothing STALE.
 // An origin with a newer value looks like a late one.
-func (c *Checker) Undecidable(r *history.Read) (disputed bool) {
-	var items []*history.Item
-	if r.Decision != 0 && !r.Unconstrained() {
-		items = c.log.InputsOf(r)
-	} else if r.Current {
-		items = append(items, c.log.ItemOf(r))
+func (c *Checker) Undecidable(r *history.Read) bool {
+	switch {
+	case r.Decision != 0 && !r.Unconstrained():
+		return c.mayBeDisputed(r, c.log.InputsOf(r)...)
+	case r.Current:
+		return c.mayBeDisputed(r, c.log.ItemOf(r))
 	}
+	return false
+}
+
+// MayWait reports whether a decision may wait for the end of a dispute, which takes seconds.
+func (c *Checker) MayWait(r *history.Read) bool {
+	return r.Decision != 0 && c.mayBeDisputed(r, c.log.InputsOf(r)...)
+}
+
+// mayBeDisputed reports whether the origin had replaced the value of an item's recent event.
+func (c *Checker) mayBeDisputed(r *history.Read, items ...*history.Item) (disputed bool) {
 	for _, item := range items {
 		item.View(func(commits []history.Commit, all []history.Event) {
 			disputed = disputed || slices.ContainsFunc(all, func(e history.Event) bool {

@@ -116,6 +116,8 @@ type Limits struct {
 	Fresh float64
 	// Settle is the longest time until the cluster has adapted to a change.
 	Settle time.Duration
+	// Heal is the longest time after the last step until the cluster is healthy; 0 means no check.
+	Heal time.Duration
 	// Slowest is the longest duration of a read after a node was killed.
 	Slowest time.Duration
 	// Slower is the largest factor between the 99th percentiles during a change and before it; 0
@@ -123,7 +125,7 @@ type Limits struct {
 	Slower float64
 	// Slack is the number of MB by which memory may grow in addition to the usual limit.
 	Slack float64
-	// OnlyPromise judges no timeouts and no shares of hits, because a busy machine changes them.
+	// OnlyPromise judges no timeouts, shares of hits, or loads, because a busy machine changes them.
 	OnlyPromise bool
 }
 
@@ -143,7 +145,8 @@ type Run struct {
 	violations []*checker.Violation // the first ones
 	stalls     stalls
 	metrics    metrics
-	hot        hotCount
+	samples    samples
+	healings   []Healing
 	rows       []*Row
 	faults     []history.Fault // of the whole run, once it has ended
 	prometheus *testbed.Prometheus
@@ -276,8 +279,8 @@ func (r *Run) execute(ctx context.Context) (err error) {
 	if r.hasCustomers() {
 		g.Go(func() error { readers.RunCustomers(ctx, r.Seed); return nil })
 	}
-	if r.HotDecisions > 0 {
-		g.Go(func() error { r.hot.watch(ctx, r.Cluster); return nil })
+	if r.HotDecisions > 0 || r.judgesLoad() {
+		g.Go(func() error { r.samples.watch(ctx, r.Cluster, r.Log); return nil })
 	}
 	g.Go(func() error { r.stalls.watch(ctx, r.Log); return nil })
 	g.Go(func() error {

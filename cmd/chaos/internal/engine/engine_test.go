@@ -38,6 +38,26 @@ func addStep(r *Run, name string, begin, end time.Duration) *Row {
 	return row
 }
 
+// The event of the first commit is late, so the origin contradicts it.
+func TestDecisionInDisputeIsNotTimed(t *testing.T) {
+	for isLate, want := range map[bool]float64{false: 2, true: 0} {
+		r := newTestRun(Scenario{})
+		addStep(r, "kill", time.Nanosecond, time.Minute)
+		q := read(time.Second, 3*time.Second)
+		q.Decision = r.Log.AddDecision(new(history.Decision))
+		if isLate {
+			item := r.Log.Entries[q.Entry].Item
+			r.Origin.Commit(item, false)
+			r.Log.PublishStarted(item, history.Event{Commit: 0, Sets: true})
+			r.Log.PublishAcked(item, history.Event{Commit: 0, Sets: true})
+		}
+		r.Log.Append([]history.Read{q})
+		if got := newReport([]*Run{r}).Rows[0].Values["slowest s"]; got != want {
+			t.Errorf("late event %v: the slowest took %v s, want %v", isLate, got, want)
+		}
+	}
+}
+
 func TestStepsCountTheirReads(t *testing.T) {
 	r := newTestRun(Scenario{})
 	addStep(r, "start", time.Second, 2*time.Second)

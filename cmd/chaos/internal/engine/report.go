@@ -49,6 +49,8 @@ type Report struct {
 	OldestCopies map[string]float64 `json:"oldest_copies,omitempty"`
 	// Excused are the FRESH reads beyond the bound that a broken assumption explains.
 	Excused checker.Excuses `json:"excused"`
+	// Healings are the waits for a healthy cluster.
+	Healings []Healing `json:"healings,omitempty"`
 	// Missed are the failed checks.
 	Missed []string `json:"missed,omitempty"`
 	// Unanswered describes the first reads that failed for no known reason.
@@ -119,6 +121,7 @@ func newReport(runs []*Run) *Report {
 	}
 	res.Missed = append(res.Missed, first.missedCurrent(res)...)
 	res.Missed = append(res.Missed, first.missedGrace(res)...)
+	res.Missed = append(res.Missed, first.missedHot()...)
 	return res
 }
 
@@ -163,10 +166,11 @@ func (r *summary) addTo(res *Report) {
 	for name := range strings.FieldsSeq("decisions allowed forwarded audited lagging disagreed") {
 		res.Totals[name] += int(r.sum(name))
 	}
-	res.Totals[hotDecisions] += int(r.hot.sum)
+	res.Totals[hotDecisions] += int(r.samples.hot.sum)
 	res.Totals[graceMetric] += int(r.sum(graceMetric))
 	res.Seconds = max(res.Seconds, r.Log.Now().Seconds())
 	res.Excused.Add(r.checker.Excused)
+	res.Healings = append(res.Healings, r.healings...)
 	for rule, n := range r.broken {
 		res.Violations[string(rule)] += n
 	}
@@ -233,8 +237,18 @@ func (r *summary) measureAge(q *history.Read, oldest, oldestUnannounced *float64
 	})
 }
 
-// Passed reports whether no answer broke a rule and all checks succeeded.
-func (r *Report) Passed() bool { return len(r.Violations) == 0 && len(r.Missed) == 0 }
+// Passed reports whether no answer broke a rule, all checks succeeded, and the cluster has healed.
+func (r *Report) Passed() bool {
+	return len(r.Violations) == 0 && len(r.Missed) == 0 && len(r.Unhealed()) == 0
+}
+
+// Unhealed returns the troubles that have stayed.
+func (r *Report) Unhealed() (all []string) {
+	for _, h := range r.Healings {
+		all = append(all, h.Broken...)
+	}
+	return all
+}
 
 // Add adds the report of another run.
 func (r *Report) Add(other *Report) {
@@ -255,6 +269,7 @@ func (r *Report) Add(other *Report) {
 	r.OldestFresh = max(r.OldestFresh, other.OldestFresh)
 	r.OldestUnannounced = max(r.OldestUnannounced, other.OldestUnannounced)
 	r.Rows = append(r.Rows, other.Rows...)
+	r.Healings = append(r.Healings, other.Healings...)
 	r.Missed = append(r.Missed, other.Missed...)
 	r.Unanswered = append(r.Unanswered, other.Unanswered...)
 	r.Histories = append(r.Histories, other.Histories...)
@@ -331,6 +346,9 @@ func (r *Report) printFindings(out io.Writer) {
 	}
 	if len(r.Confirmed) > 0 {
 		fmt.Fprintln(out, "confirmed noes checked:", r.Confirmed)
+	}
+	for _, h := range r.Healings {
+		h.print(out)
 	}
 	for _, missed := range r.Missed {
 		fmt.Fprintln(out, "MISSED ", missed)

@@ -21,7 +21,8 @@ import (
 //	node was down      failed for this reason
 //	machine stalled    not judged for this reason
 //	errors             failed for no known reason, or not FRESH although another node had a proof
-//	slowest s, p50 ms, p99 ms        durations of the others; a batch counts once
+//	slowest s, p50 ms, p99 ms        durations of the others, except decisions that may wait for
+//	                                 a dispute; a batch counts once
 //	critical %, reference %          answered reads by class
 //	hits %                           reads without constraints that did not need the origin
 //	fresh hits                       the FRESH ones of them
@@ -148,6 +149,9 @@ func (r *summary) judge(row *Row, q *history.Read) bool {
 		isLost := !q.Answered() || r.missedProof(q)
 		if isLost && !r.originFailed(q) && !r.checker.Undecidable(q) {
 			v["errors"]++
+		}
+		if r.checker.MayWait(q) {
+			break
 		}
 		took := (q.Done - q.Sent).Seconds()
 		v["slowest s"] = max(v["slowest s"], took)

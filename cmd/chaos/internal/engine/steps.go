@@ -27,15 +27,24 @@ type Step struct {
 	// Moves means that tenants move. The step counts as a fault, and lasts until every channel has
 	// its subscribers for the time Settings.Quiet.
 	Moves bool
+	// Heals means that the cluster must be healthy before the next step. The last step always does.
+	Heals bool
 	Do    func(ctx context.Context, r *Run, row *Row) error
 }
 
 // play performs the steps.
 func (r *Run) play(ctx context.Context) error {
-	if err := r.measure(ctx, newRow("")); err != nil {
+	if r.HotDecisions > 0 {
+		r.awaitHotTenants(ctx)
+	}
+	if r.judgesLoad() { // a short run would have no sample before its first fault
+		r.await(ctx, func() bool { return len(r.samples.loads()) > 0 })
+	}
+	if err := r.measure(ctx, newRow("")); err != nil && ctx.Err() == nil {
 		return err
 	}
-	for _, step := range r.scenario.Steps(r) {
+	steps := r.scenario.Steps(r)
+	for i, step := range steps {
 		row := newRow(step.Name)
 		row.Begin = r.Log.Now()
 		if step.Node > 0 {
@@ -52,6 +61,9 @@ func (r *Run) play(ctx context.Context) error {
 		}
 		if err == nil {
 			err = r.measure(ctx, row)
+		}
+		if err == nil && r.Heal > 0 && (step.Heals || i == len(steps)-1) {
+			r.awaitHealing(ctx, step.Name)
 		}
 		if ctx.Err() != nil {
 			return nil //nolint:nilerr // the run ended early, which causes errors

@@ -2,6 +2,8 @@ package library
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"log/slog"
 	"strings"
@@ -24,6 +26,14 @@ type Config struct {
 	Nodes     []string `json:"nodes"`
 	Route     bool     `json:"route"`
 	TimeoutMs int64    `json:"timeoutMs"`
+	// Token and TLS are zero for nodes in plaintext.
+	Token string `json:"token,omitempty"`
+	TLS   TLS    `json:"tls,omitzero"`
+}
+
+// TLS has the authorities of the nodes, as PEM.
+type TLS struct {
+	CA string `json:"ca"`
 }
 
 // Call is a call of a client.
@@ -62,7 +72,11 @@ type goClient struct{ client *client.Client }
 
 // StartGo starts a client of the Go library.
 func StartGo(cfg Config) (Client, error) {
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(cfg.TLS.CA))
 	c, err := client.New(client.Config{
+		Token: client.StaticToken(cfg.Token),
+		TLS:   &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots},
 		Nodes: cfg.Nodes, Route: cfg.Route, NearCache: client.NearCache{Tenants: []string{"*"}},
 		Timeout: time.Duration(cfg.TimeoutMs) * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
 	})

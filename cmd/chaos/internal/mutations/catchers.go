@@ -96,6 +96,46 @@ func (t trial) catch(ctx context.Context, m *mutants, o *Options,
 	return v, err
 }
 
+// healing catches a mutation that breaks no promise: after one fault, the cluster does not heal.
+type healing trial
+
+func (healing) program() string { return "" }
+
+func (t healing) catch(ctx context.Context, m *mutants, o *Options, name string) (verdict, error) {
+	s := o.Defaults
+	brief(&s)
+	t.settings(&s)
+	s.Faults = strings.Fields(t.fault)
+	s.For = 0
+	s.OnlyPromise = true
+	s.Heal = 20 * time.Second
+
+	s.Binary = o.Binary
+	report, err := runTrial(ctx, o.Scenario, s)
+	if err != nil {
+		return verdict{}, err
+	}
+	if broken := report.Unhealed(); len(broken) > 0 {
+		return verdict{}, fmt.Errorf("%w: %s", errUncontrolled, broken[0])
+	}
+
+	s.Binary = m.binary("")
+	s.Environment = []string{mutationVariable + "=" + name}
+	v := verdict{caught: true, summary: fmt.Sprintf("caught with %d of %[1]d seeds", o.Seeds)}
+	for seed := range o.Seeds {
+		s.Seed = uint64(seed + 1)
+		report, err := runTrial(ctx, o.Scenario, s)
+		if err != nil {
+			return verdict{}, err
+		}
+		if len(report.Unhealed()) == 0 {
+			return verdict{summary: fmt.Sprintf("NOT caught with seed %d", s.Seed)}, nil
+		}
+		v.evidence = strings.Join(report.Unhealed(), "\n") + "\n"
+	}
+	return v, nil
+}
+
 // catching returns the rules that catch a mutation. Others may be broken in passing.
 func catching() []checker.Rule {
 	return []checker.Rule{
@@ -119,6 +159,7 @@ func runTrial(ctx context.Context, scenario engine.Scenario,
 func brief(s *engine.Settings) {
 	s.Nodes, s.Tenants, s.Calm = 1, 30, false
 	s.Audits, s.MaxLag = 0, 0
+	s.Heal = 0
 	s.For, s.Hold, s.Quiet = 2*time.Minute, 1200*time.Millisecond, 300*time.Millisecond
 	s.Heartbeat, s.ProofTTL = 100*time.Millisecond, 300*time.Millisecond
 	s.Bound = 1300 * time.Millisecond

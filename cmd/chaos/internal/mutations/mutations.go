@@ -22,7 +22,7 @@ type mutation struct {
 	by         catcher
 }
 
-// catcher is a [trial] or a [unitTest].
+// catcher is a [trial], a [healing], or a [unitTest].
 type catcher interface {
 	// program returns the argument of [mutants.build].
 	program() string
@@ -40,7 +40,8 @@ type verdict struct {
 // mutations returns every mutation, those with the longest trials first. Choose short texts that
 // survive a rewrite of the code around them: TestMutationsApply fails when one no longer occurs.
 func mutations() []mutation {
-	return slices.Concat(modeMutations(), lagMutations(), busMutations(), nearMutations(),
+	return slices.Concat(healMutations(),
+		modeMutations(), lagMutations(), busMutations(), nearMutations(),
 		hotMutations(), replayMutations(), peekMutations(), surveyMutations(), replicaMutations(),
 		disputeMutations(), decisionMutations(), currentMutations(), timeMutations(), cacheMutations(),
 		shortcutMutations(), confirmMutations(), queueMutations(), spellingMutations(),

@@ -18,10 +18,10 @@ type callers struct {
 	ports map[string]string
 }
 
-func (c *callers) stream(conn net.Conn) (string, []byte, bool) {
+func (c *callers) stream(conn net.Conn) (string, bool) {
 	b := make([]byte, 1)
 	_, err := io.ReadFull(conn, b)
-	return string(b), b, err == nil && string(b) != "?"
+	return string(b), err == nil && string(b) != "?"
 }
 
 func (c *callers) datagram(from net.Addr) (string, bool) {
@@ -64,22 +64,24 @@ func call(t *testing.T, g *proxy.Proxy) net.Conn {
 	return c
 }
 
+func callAs(t *testing.T, g *proxy.Proxy, name string) net.Conn {
+	c := call(t, g)
+	io.WriteString(c, name)
+	return c
+}
+
 func TestDisconnectsOneCaller(t *testing.T) {
 	here := goleak.IgnoreCurrent()
 	t.Cleanup(func() { goleak.VerifyNone(t, here) })
 	g, _ := startIdentifying(t, echo(t))
-	a, b := call(t, g), call(t, g)
-	for _, c := range []struct {
-		conn net.Conn
-		text string
-	}{{a, "a: hello"}, {b, "b: hello"}} {
-		if got := sends(c.conn, c.text, long); got != c.text {
-			t.Fatalf("got %q, sent %q", got, c.text)
+	a, b := callAs(t, g, "a"), callAs(t, g, "b")
+	for _, c := range []net.Conn{a, b} {
+		if got := sends(c, "hello", long); got != "hello" {
+			t.Fatalf("got %q", got)
 		}
 	}
 	g.SetFrom("a", proxy.Fault{Disconnect: true})
-	again := call(t, g)
-	io.WriteString(again, "a")
+	again := callAs(t, g, "a")
 	for _, cut := range []net.Conn{a, again} {
 		cut.SetReadDeadline(time.Now().Add(long))
 		if n, err := cut.Read(make([]byte, 1)); err == nil {
@@ -103,8 +105,8 @@ func TestRefusesUnknownCallers(t *testing.T) {
 
 func TestFreezesOneCaller(t *testing.T) {
 	g, _ := startIdentifying(t, echo(t))
-	a := call(t, g)
-	sends(a, "a", long)
+	a := callAs(t, g, "a")
+	sends(a, "hello", long)
 	g.SetFrom("a", proxy.Fault{FreezeUp: true, FreezeDown: true})
 	if got := sends(a, "frozen", short); got != "" {
 		t.Fatalf("got %q while frozen", got)
@@ -120,7 +122,7 @@ func TestClosesSilentConnections(t *testing.T) {
 	t.Cleanup(func() { goleak.VerifyNone(t, here) })
 	g, _ := startIdentifying(t, echo(t))
 	call(t, g)
-	sends(call(t, g), "a", long)
+	sends(callAs(t, g, "a"), "hello", long)
 }
 
 // arrives returns the next datagram, or nothing after a timeout.

@@ -40,8 +40,8 @@ type Fault struct {
 
 // Identify finds the names of callers. The proxy refuses unknown ones.
 type Identify struct {
-	// Stream returns the caller of a connection, and the data that it read from it.
-	Stream func(net.Conn) (caller string, data []byte, ok bool)
+	// Stream returns the caller of a connection.
+	Stream func(net.Conn) (caller string, ok bool)
 	// Datagram returns the caller that sends from an address; nil if the server takes only streams.
 	Datagram func(net.Addr) (caller string, ok bool)
 }
@@ -247,13 +247,11 @@ func (p *Proxy) serve(c *conn) {
 	if !p.update(c, func() { p.conns[c] = struct{}{} }) {
 		return // the server must not notice
 	}
-	client := c.client
 	if p.identify.Stream != nil {
-		caller, data, ok := p.identify.Stream(client)
+		caller, ok := p.identify.Stream(c.client)
 		if !ok || !p.update(c, func() { c.caller = caller }) {
 			return
 		}
-		client = &prefixedConn{client, data}
 	}
 	dialer := net.Dialer{Timeout: dialTimeout}
 	server, err := dialer.DialContext(context.Background(), "tcp", p.targetOf(c))
@@ -261,25 +259,9 @@ func (p *Proxy) serve(c *conn) {
 		return
 	}
 	var wg sync.WaitGroup
-	wg.Go(func() { p.pump(c, client, server, true) })
-	wg.Go(func() { p.pump(c, server, client, false) })
+	wg.Go(func() { p.pump(c, c.client, server, true) })
+	wg.Go(func() { p.pump(c, server, c.client, false) })
 	wg.Wait()
-}
-
-// prefixedConn returns data that was already read from the connection before the rest.
-type prefixedConn struct {
-	net.Conn
-
-	prefix []byte
-}
-
-func (c *prefixedConn) Read(p []byte) (int, error) {
-	if len(c.prefix) == 0 {
-		return c.Conn.Read(p)
-	}
-	n := copy(p, c.prefix)
-	c.prefix = c.prefix[n:]
-	return n, nil
 }
 
 // chunk is data in transit.

@@ -95,9 +95,9 @@ func (c *Cluster) startBus(ctx context.Context) error {
 // newProxy starts a proxy whose callers are source addresses.
 func (b *Bus) newProxy(target string) (*proxy.Proxy, error) {
 	p, err := proxy.StartIdentifying(target, proxy.Identify{
-		Stream: func(c net.Conn) (string, []byte, bool) {
+		Stream: func(c net.Conn) (string, bool) {
 			host, _, err := net.SplitHostPort(c.RemoteAddr().String())
-			return host, nil, err == nil
+			return host, err == nil
 		},
 	})
 	if err == nil {

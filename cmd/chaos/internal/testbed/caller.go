@@ -1,49 +1,52 @@
 package testbed
 
 import (
-	"bufio"
-	"bytes"
-	"io"
 	"net"
-	"net/http"
-	"strings"
-
-	"golang.org/x/net/http2"
-	"golang.org/x/net/http2/hpack"
-
-	"github.com/tenantry/tenantry/rpc/peers"
+	"slices"
 )
 
-// callerOf returns the node that calls another one, or "" for a client. The first request of a
-// connection contains the name, and a connection belongs to one caller.
-func callerOf(c net.Conn) (name string, data []byte, ok bool) {
-	var seen bytes.Buffer
-	in := bufio.NewReader(io.TeeReader(io.LimitReader(c, 64<<10), &seen))
-	if start, _ := in.Peek(len(http2.ClientPreface)); string(start) == http2.ClientPreface {
-		_, _ = in.Discard(len(start))
-		name, ok = callerOfStream(in)
-	} else if req, err := http.ReadRequest(in); err == nil {
-		name, ok = req.Header.Get(peers.NodeHeader), true
+// senderOf returns the node that sends gossip datagrams from an address.
+func (c *Cluster) senderOf(from net.Addr) (name string, ok bool) {
+	for _, n := range c.Nodes() {
+		if from.String() == n.gossip {
+			return n.Name, true
+		}
 	}
-	return name, seen.Bytes(), ok
+	return "", false
 }
 
-// callerOfStream reads frames of HTTP/2 up to the first request.
-func callerOfStream(in io.Reader) (name string, ok bool) {
-	frames := http2.NewFramer(nil, in)
-	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
-	for {
-		frame, err := frames.ReadFrame()
-		if err != nil {
-			return "", false
-		}
-		if headers, ok := frame.(*http2.MetaHeadersFrame); ok {
-			for _, f := range headers.Fields {
-				if strings.EqualFold(f.Name, peers.NodeHeader) {
-					name = f.Value
-				}
-			}
-			return name, true
+// callerOf returns the node whose process has the other end of a connection, or "" for a client. It
+// asks the kernel, because TLS hides the data. It reports false if the other end is closed.
+func (c *Cluster) callerOf(conn net.Conn) (name string, ok bool) {
+	socket, err := otherEnd(conn)
+	if err != nil {
+		return "", false
+	}
+	for _, n := range c.Nodes() {
+		if slices.Contains(n.process.openFiles(), socket) {
+			return n.Name, true
 		}
 	}
+	return "", true
+}
+
+// checkCallers returns an error if this machine cannot find the other end of a connection.
+func checkCallers() error {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = l.Close() }()
+	client, err := net.Dial("tcp", l.Addr().String()) //nolint:noctx // loopback answers at once
+	if err != nil {
+		return err
+	}
+	defer func() { _ = client.Close() }()
+	server, err := l.Accept()
+	if err != nil {
+		return err
+	}
+	defer func() { _ = server.Close() }()
+	_, err = otherEnd(server)
+	return err
 }

@@ -2,6 +2,7 @@ package testbed
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"math/rand/v2"
 	"net/http"
 )
@@ -15,18 +16,35 @@ type Identity struct {
 // SetIdentity changes the identity of the clients from [Cluster.NewClient].
 func (s *Secrets) SetIdentity(i Identity) { s.identity.Store(&i) }
 
-// Identity returns the identity of the clients from [Cluster.NewClient].
-func (s *Secrets) Identity() Identity { return *s.identity.Load() }
+// Identity returns the identity of the clients from [Cluster.NewClient]. In plaintext, it is the
+// zero value.
+func (s *Secrets) Identity() Identity {
+	if i := s.identity.Load(); i != nil {
+		return *i
+	}
+	return Identity{}
+}
 
-// NewClient returns a client of the nodes. With [Config.Secure] it has the current identity, and
+// ClientCA returns the authorities that clients trust, as PEM; empty in plaintext.
+func (s *Secrets) ClientCA() string { return string(s.trusted) }
+
+// ClientTLS returns new settings for a client with the current identity; nil in plaintext.
+func (c *Cluster) ClientTLS() *tls.Config {
+	if c.cfg.Plaintext {
+		return nil
+	}
+	return c.Secrets.clientTLS("", c.Secrets.Identity)
+}
+
+// NewClient returns a client of the nodes, with the current identity. With [Config.MutualTLS] it
 // opens new connections all the time.
 func (c *Cluster) NewClient(t *http.Transport) *http.Client {
-	if !c.cfg.Secure {
+	if c.cfg.Plaintext {
 		return &http.Client{Transport: t}
 	}
+	t.TLSClientConfig = c.ClientTLS()
 	return &http.Client{Transport: &identified{
-		Transport: c.Secrets.encrypt(t, "", c.Secrets.Identity), identity: c.Secrets.Identity,
-		restless: true,
+		Transport: t, identity: c.Secrets.Identity, restless: c.cfg.MutualTLS,
 	}}
 }
 
@@ -34,21 +52,20 @@ func (c *Cluster) NewClient(t *http.Transport) *http.Client {
 // node; empty means the host of the URL.
 func (s *Secrets) NewClientAs(i Identity, server string) *http.Client {
 	identity := func() Identity { return i }
-	return &http.Client{Transport: &identified{
-		Transport: s.encrypt(new(http.Transport), server, identity), identity: identity,
-	}}
+	t := &http.Transport{TLSClientConfig: s.clientTLS(server, identity)}
+	return &http.Client{Transport: &identified{Transport: t, identity: identity}}
 }
 
-func (s *Secrets) encrypt(t *http.Transport, server string,
-	identity func() Identity) *http.Transport {
-	t.TLSClientConfig = &tls.Config{
-		MinVersion: tls.VersionTLS12, RootCAs: s.trusted, ServerName: server,
+func (s *Secrets) clientTLS(server string, identity func() Identity) *tls.Config {
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(s.trusted)
+	return &tls.Config{
+		MinVersion: tls.VersionTLS12, RootCAs: roots, ServerName: server,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			certificate := identity().Certificate
 			return &certificate, nil
 		},
 	}
-	return t
 }
 
 // identified sends a token with each request.

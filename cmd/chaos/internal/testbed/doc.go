@@ -2,7 +2,10 @@
 // the origin in this process. Each node reaches Redis and the origin through a proxy. Nodes also
 // reach the gossip and rpc ports of other nodes through proxies. Clients connect directly.
 //
+// By default, nodes are protected as in docs/security.md. The proxies pass TLS on unread, and learn
+// from the kernel which node calls.
+//
 // The processes of a [Cluster] end with [Cluster.Close], or with this process. Call the methods
 // of a [Cluster] and of a [Node] from one goroutine at a time. Exceptions are [Cluster.Nodes],
-// [Cluster.Running], [Node.Metrics], and [Node.Ready].
+// [Cluster.Running], [Node.Metrics], [Node.PID], and [Node.Ready].
 package testbed

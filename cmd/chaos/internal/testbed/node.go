@@ -103,15 +103,12 @@ func (n *Node) open() error {
 	if !c.cfg.HasRing() {
 		return nil
 	}
-	identify := proxy.Identify{Stream: callerOf}
-	if c.cfg.Secure {
-		identify = proxy.Identify{} // it cannot read the calls
-	}
-	if n.rpcProxy, err = proxy.StartIdentifying(n.rpc, identify); err != nil {
+	n.rpcProxy, err = proxy.StartIdentifying(n.rpc, proxy.Identify{Stream: c.callerOf})
+	if err != nil {
 		return err
 	}
 	n.gossipProxy, err = proxy.StartIdentifying(n.gossip, proxy.Identify{
-		Stream: c.dialerOf, Datagram: c.senderOf,
+		Stream: c.callerOf, Datagram: c.senderOf,
 	})
 	return err
 }
@@ -130,6 +127,9 @@ func (n *Node) configure() error {
 }
 
 func (n *Node) writeConfig() error { return n.cluster.write(n.Name+".yaml", n.config()) }
+
+// PID returns the ID of the node's process; 0 if it has none.
+func (n *Node) PID() int { return int(n.process.pid.Load()) }
 
 // Use sets the binary for the next start.
 func (n *Node) Use(binary string) { n.process.path = binary }
@@ -186,10 +186,7 @@ origin: {%s%s%s%s}
 	if cfg.Gateway {
 		text += gatewaySection
 	}
-	text += cfg.Options
-	if cfg.Secure {
-		text += securePorts
-	}
+	text += cfg.Options + protectedPorts(cfg)
 	if !cfg.HasRing() {
 		return text
 	}
@@ -445,10 +442,10 @@ func (n *Node) getAdmin(ctx context.Context, path string) (*http.Response, error
 
 // url returns the URL of a node's port.
 func (c *Cluster) url(at string) string {
-	if c.cfg.Secure {
-		return "https://" + at
+	if c.cfg.Plaintext {
+		return "http://" + at
 	}
-	return "http://" + at
+	return "https://" + at
 }
 
 // close ends the node and its proxies.

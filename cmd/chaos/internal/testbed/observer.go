@@ -4,7 +4,7 @@ import "github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
 
 // expectSubscribers lets the history record reconnects, if the proxies can see them.
 func (c *Cluster) expectSubscribers() {
-	if c.cfg.Direct || c.cfg.Secure {
+	if c.cfg.Direct || c.cfg.MutualTLS {
 		return
 	}
 	c.log.ExpectSubscribers(func() int { return max(1, min(DefaultReplicas, len(c.Running()))) })

@@ -55,7 +55,7 @@ func TestProxiesRecordReconnects(t *testing.T) {
 
 // Without a view of the bus, the first reconnect would never end.
 func TestUnseenBusHasNoReconnects(t *testing.T) {
-	for name, cfg := range map[string]Config{"direct": {Direct: true}, "TLS": {Secure: true}} {
+	for name, cfg := range map[string]Config{"direct": {Direct: true}, "TLS": {MutualTLS: true}} {
 		c := &Cluster{cfg: cfg, log: history.NewLog(nil)}
 		c.log.Add(&history.Item{Tenant: "acme"})
 		c.expectSubscribers()

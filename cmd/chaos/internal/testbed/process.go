@@ -1,7 +1,6 @@
 package testbed
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -135,50 +133,4 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	case <-ctx.Done():
 		return false
 	}
-}
-
-// senderOf returns the node that sends gossip datagrams from an address.
-func (c *Cluster) senderOf(from net.Addr) (name string, ok bool) {
-	for _, n := range c.Nodes() {
-		if from.String() == n.gossip {
-			return n.Name, true
-		}
-	}
-	return "", false
-}
-
-// dialerOf returns the node whose process owns the other end of a gossip stream. The search takes
-// seconds on a busy machine with thousands of connections, so it runs only during a fault.
-func (c *Cluster) dialerOf(conn net.Conn) (name string, data []byte, ok bool) {
-	if !c.gossipFault.Load() {
-		return "", nil, true
-	}
-	c.identifying.Lock()
-	defer c.identifying.Unlock()
-	socket := socketOf(conn.RemoteAddr().String())
-	for _, n := range c.Nodes() {
-		if slices.Contains(n.process.openFiles(), socket) {
-			return n.Name, nil, true
-		}
-	}
-	return "", nil, false
-}
-
-// socketOf returns the socket of this machine that is bound to an IPv4 address, in the notation
-// of /proc/PID/fd; empty if it is closed.
-func socketOf(addr string) string {
-	local := procAddress(addr)
-	table, err := os.Open("/proc/net/tcp")
-	if err != nil {
-		return ""
-	}
-	defer func() { _ = table.Close() }()
-	const localField, inodeField = 1, 9
-	for lines := bufio.NewScanner(table); lines.Scan(); {
-		f := strings.Fields(lines.Text())
-		if len(f) > inodeField && f[localField] == local && f[inodeField] != "0" {
-			return "socket:[" + f[inodeField] + "]"
-		}
-	}
-	return ""
 }

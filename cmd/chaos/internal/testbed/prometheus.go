@@ -66,7 +66,7 @@ scrape_configs:
   - job_name: tenantry
     static_configs: [{targets: ["%s"]}]
 `, rules, strings.Join(targets, `", "`))
-	if c.cfg.Secure {
+	if !c.cfg.Plaintext {
 		text += fmt.Sprintf(`    scheme: https
     authorization: {credentials: %q}
     tls_config: {ca_file: %q}

@@ -76,7 +76,7 @@ func (c *Cluster) newServer(name string, args []string) (*redisServer, error) {
 		Addr: s.at, MaxRetries: -1, DialerRetries: 1, ReadTimeout: time.Minute,
 		WriteTimeout: time.Minute, ContextTimeoutEnabled: true, PoolSize: 64, PoolTimeout: time.Minute,
 	}
-	if c.cfg.Secure {
+	if c.cfg.MutualTLS {
 		options.Password, options.TLSConfig = redisPassword, c.Secrets.redisTLS()
 	}
 	s.client = redis.NewClient(options)

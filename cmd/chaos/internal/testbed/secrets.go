@@ -18,8 +18,8 @@ import (
 	"github.com/tenantry/tenantry/rpc/server/tlstest"
 )
 
-// Secrets are the certificates, keys, and tokens of a cluster with [Config.Secure]. Change the
-// exported fields with [Cluster.ChangeSecrets].
+// Secrets are the certificates, keys, and tokens of a cluster. Change the exported fields with
+// [Cluster.ChangeSecrets].
 type Secrets struct {
 	// Authorities are those that nodes trust. Next is one for later. Clients trust both.
 	Authorities []*tlstest.Authority
@@ -36,7 +36,7 @@ type Secrets struct {
 	EncryptCalls bool
 
 	identity atomic.Pointer[Identity] // of clients
-	trusted  *x509.CertPool           // by clients
+	trusted  []byte                   // the authorities of clients, as PEM
 	redis    *tlstest.Authority       // nil: no encryption
 	bus      tlstest.Pair             // the certificate of all clients of Redis
 	versions int                      // of the files
@@ -49,11 +49,21 @@ const (
 	redisPassword = "chaos"
 	// mounted is a symbolic link to the folder with the current files, as Kubernetes mounts secrets.
 	mounted = "secrets"
-	// securePorts are the keys of a node that protect its ports.
-	securePorts = `auth: {mode: tokens, tokens_file: secrets/tokens.yaml}
-tls: {cert: secrets/cert.pem, key: secrets/key.pem, client_ca: secrets/ca.pem, client_auth: require}
-`
 )
+
+// protectedPorts returns the keys of a node that protect its ports.
+func protectedPorts(cfg *Config) string {
+	const format = `auth: {mode: tokens, tokens_file: secrets/tokens.yaml}
+tls: {cert: secrets/cert.pem, key: secrets/key.pem%s}
+`
+	switch {
+	case cfg.Plaintext:
+		return ""
+	case cfg.MutualTLS:
+		return fmt.Sprintf(format, ", client_ca: secrets/ca.pem, client_auth: require")
+	}
+	return fmt.Sprintf(format, "")
+}
 
 // createSecrets creates the first secrets.
 func (c *Cluster) createSecrets() error {
@@ -63,10 +73,12 @@ func (c *Cluster) createSecrets() error {
 		return err
 	}
 	s, token := &c.Secrets, NewSecret()
-	s.trusted = x509.NewCertPool()
-	s.trusted.AppendCertsFromPEM(both)
-	s.redis = tlstest.NewAuthority(c.cfg.Dir)
-	s.bus = IssueNode(s.redis, CertificateTTL)
+	s.trusted = both
+	s.EncryptCalls = !c.cfg.PlaintextCalls
+	if c.cfg.MutualTLS {
+		s.redis = tlstest.NewAuthority(c.cfg.Dir)
+		s.bus = IssueNode(s.redis, CertificateTTL)
+	}
 	s.SetIdentity(Identity{authority.Issue("client").Load(), token})
 	return c.ChangeSecrets(func(s *Secrets) {
 		s.Authorities, s.Next = []*tlstest.Authority{authority}, next

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -58,7 +57,7 @@ type Config struct {
 	MaxOutage, Grace time.Duration
 	// Preset is kinds.preset; empty means a file with the kinds of the history.
 	Preset string
-	// Redis is one of [RedisModes]. Secure and Direct need [Standalone].
+	// Redis is one of [RedisModes]. MutualTLS and Direct need [Standalone].
 	Redis string
 	// RedisServer is the name or path of the server's binary.
 	RedisServer string
@@ -79,7 +78,7 @@ type Config struct {
 	Environment []string
 	// Files is the number of files that each node may open; 0 means as many as this process.
 	Files int
-	// RESP opens a port for the Redis protocol on each node. It does not work with Secure.
+	// RESP opens a port for the Redis protocol on each node.
 	RESP bool
 	// Gateway gives each node the route /current. ConfirmNo is decisions.confirm_no.
 	Gateway, ConfirmNo bool
@@ -93,9 +92,13 @@ type Config struct {
 	Poll time.Duration
 	// RelaxedProofs is origin.postgres.relaxed_proofs.
 	RelaxedProofs bool
-	// Secure encrypts all connections except those to the origin, and clients need a token. Calls
-	// between nodes begin in plaintext; see [Secrets]. Their proxies do not distinguish callers.
-	Secure bool
+	// Plaintext turns off what docs/security.md recommends: tokens, TLS for clients and between nodes,
+	// and the encryption of the gossip.
+	Plaintext bool
+	// MutualTLS also requires certificates of clients, and encrypts the connections to Redis.
+	MutualTLS bool
+	// PlaintextCalls leaves out cluster.tls, until [Secrets.EncryptCalls] is set.
+	PlaintextCalls bool
 }
 
 // HasRing reports whether the nodes know of each other.
@@ -109,21 +112,19 @@ type Cluster struct {
 	Bus   *Bus
 	// Database is nil unless the origin is [Postgres].
 	Database *Database
-	// Secrets is the zero value without Config.Secure.
+	// Secrets is the zero value with Config.Plaintext.
 	Secrets Secrets
 	// StartTime is the time from the start of the processes to their common ring.
 	StartTime time.Duration
 
-	cfg         Config
-	log         *history.Log
-	definition  history.Definitions // for the next configuration of a node
-	ports       ports
-	label       string // keeps clusters apart that reuse each other's ports
-	nodes       atomic.Pointer[[]*Node]
-	gossipFault atomic.Bool // streams need their caller only then
-	identifying sync.Mutex  // one search for a socket at a time
-	redis       *redisServer
-	publishers  atomic.Pointer[redisServer] // the server that publishers use
+	cfg        Config
+	log        *history.Log
+	definition history.Definitions // for the next configuration of a node
+	ports      ports
+	label      string // keeps clusters apart that reuse each other's ports
+	nodes      atomic.Pointer[[]*Node]
+	redis      *redisServer
+	publishers atomic.Pointer[redisServer] // the server that publishers use
 	// These count the calls of StartWrongServer and DemoteRedis.
 	wrongServers, demotions int
 	originAt                string
@@ -140,7 +141,12 @@ func New(ctx context.Context, cfg Config, log *history.Log, o *origin.Origin) (*
 	c := &Cluster{cfg: cfg, log: log, label: fmt.Sprintf("chaos-%x", rand.Uint64())}
 	c.definition = history.Plain
 	c.nodes.Store(&[]*Node{})
-	if cfg.Secure {
+	if cfg.HasRing() && !cfg.Direct {
+		if err := checkCallers(); err != nil {
+			return c, fmt.Errorf("the proxies cannot tell the nodes apart: %w", err)
+		}
+	}
+	if !cfg.Plaintext {
 		if err := c.createSecrets(); err != nil {
 			return c, err
 		}
@@ -305,9 +311,8 @@ const (
 	Both
 )
 
-// SetGossip sets a fault of the gossip between some nodes and the others. Only one can be active.
+// SetGossip sets a fault of the gossip between some nodes and the others.
 func (c *Cluster) SetGossip(some []*Node, d Direction, f proxy.Fault) {
-	c.gossipFault.Store(f != proxy.Fault{})
 	c.between(some, d, func(from, to *Node) { to.gossipProxy.SetFrom(from.Name, f) })
 }
 
@@ -317,11 +322,12 @@ func (c *Cluster) SetCalls(some []*Node, d Direction, f proxy.Fault) {
 	c.between(some, d, func(from, to *Node) { to.rpcProxy.SetFrom(from.Name, f) })
 }
 
-// Reconnect breaks the calls between nodes of a cluster with Config.Secure. New ones work.
+// Reconnect breaks the connections for calls between nodes. New ones work. It has no effect with
+// Config.Direct.
 func (c *Cluster) Reconnect() {
 	for _, n := range c.Nodes() {
-		n.rpcProxy.Set(proxy.Fault{Disconnect: true})
-		n.rpcProxy.Set(proxy.Fault{})
+		c.SetCalls([]*Node{n}, To, proxy.Fault{Disconnect: true})
+		c.SetCalls([]*Node{n}, To, proxy.Fault{})
 	}
 }
 

@@ -30,7 +30,16 @@ const deciders = 18
 // decider asks for decisions over one protocol.
 type decider struct {
 	*reader
-	redis map[string]*redis.Client // by address
+	redis map[login]*redis.Client
+}
+
+// login identifies a client of the Redis protocol. A new token needs a new connection. So does a new
+// process of the node: under TLS, go-redis finds a closed connection only by a command. By default,
+// it repeats that command, but the deciders repeat none.
+type login struct {
+	address string
+	pid     int
+	token   string
 }
 
 func (r *Readers) runDecider(ctx context.Context, n int, random *rand.Rand,
@@ -45,7 +54,7 @@ func (r *Readers) runDecider(ctx context.Context, n int, random *rand.Rand,
 
 func (r *Readers) newDecider(protocol history.Protocol, random *rand.Rand,
 	entries map[string][]int32) *decider {
-	d := &decider{r.newReader(protocol, random, entries), make(map[string]*redis.Client)}
+	d := &decider{r.newReader(protocol, random, entries), make(map[login]*redis.Client)}
 	d.timeout *= 2 // the roles follow the status, and the origin may be slow for both
 	return d
 }
@@ -62,11 +71,14 @@ func (r *decider) close() {
 func (r *reader) newDecision(tenant, about string) (history.Read, *history.Decision,
 	*tenantryv1.AuthorizeRequest) {
 	entries := r.entries[tenant]
-	randomKey := func() (key string) {
-		for key = tenant; key == tenant; { // the key of the plan
-			key = r.Log.Entries[entries[r.rand.IntN(len(entries))]].Key
+	randomKey := func() string {
+		for {
+			key := r.Log.Entries[entries[r.rand.IntN(len(entries))]].Key
+			isPlan := key == tenant
+			if !isPlan && (r.onlyKeys == nil || slices.Contains(r.onlyKeys, key)) {
+				return key
+			}
 		}
-		return key
 	}
 	entry := func(kind, key string) int32 {
 		return entries[slices.IndexFunc(entries, func(e int32) bool {
@@ -195,6 +207,7 @@ func (r *reader) authorizeOverHTTP(ctx context.Context, node *testbed.Node,
 	header := http.Header{"X-Tenant-Id": {m.GetTenant()}}
 	if r.protocol == history.Gateway {
 		path = "/v1/gateway"
+		header.Set("Tenantry-Token", r.Cluster.Secrets.Identity().Token)
 		header.Set("X-User", m.GetUserId())
 		header.Set("X-Original-Method", http.MethodGet)
 		header.Set("X-Original-Uri", "/current")
@@ -258,21 +271,22 @@ func (r *decider) getOverRedis(ctx context.Context, node *testbed.Node, tenant s
 // command returns the reply to a command of the Redis protocol, or records an error.
 func (r *decider) command(ctx context.Context, node *testbed.Node, q *history.Read,
 	args ...any) map[any]any {
-	if r.redis[node.RESP] == nil {
-		r.redis[node.RESP] = redis.NewClient(&redis.Options{
+	to := login{node.RESP, node.PID(), r.Cluster.Secrets.Identity().Token}
+	if r.redis[to] == nil {
+		r.redis[to] = redis.NewClient(&redis.Options{
 			Addr: node.RESP, MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true,
-			ReadTimeout: -1,
+			ReadTimeout: -1, TLSConfig: r.Cluster.ClientTLS(), Password: to.token,
 		})
 	}
 	if q.Current {
 		args = append(args, "CURRENT")
 	}
-	reply, err := r.redis[node.RESP].Do(ctx, args...).Result()
+	reply, err := r.redis[to].Do(ctx, args...).Result()
 	if err != nil && !errors.Is(err, redis.Nil) {
 		q.Result, q.Error = resultOfRedis(err), r.Log.AddError(err.Error())
 		// After failed dials, a client does not dial for a second.
-		_ = r.redis[node.RESP].Close()
-		delete(r.redis, node.RESP)
+		_ = r.redis[to].Close()
+		delete(r.redis, to)
 		return nil
 	}
 	fields, _ := reply.(map[any]any)

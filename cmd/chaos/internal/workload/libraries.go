@@ -39,7 +39,7 @@ type Libraries []*application
 // second only the balancer. The caller closes the result, also after an error.
 func (r *Readers) StartLibraries(seed uint64) (all Libraries, _ error) {
 	timeout := max(libraryTimeout, 2*r.Timeout)
-	cfg := library.Config{TimeoutMs: timeout.Milliseconds()}
+	cfg := r.libraryConfig(timeout)
 	start := map[history.Protocol]func(library.Config) (library.Client, error){
 		history.GoLibrary: library.StartGo, history.TypeScript: library.StartTypeScript,
 	}
@@ -61,6 +61,15 @@ func (r *Readers) StartLibraries(seed uint64) (all Libraries, _ error) {
 		}
 	}
 	return all, nil
+}
+
+// libraryConfig returns the configuration of a library without its addresses.
+func (r *Readers) libraryConfig(timeout time.Duration) library.Config {
+	secrets := &r.Cluster.Secrets
+	return library.Config{
+		TimeoutMs: timeout.Milliseconds(), Token: secrets.Identity().Token,
+		TLS: library.TLS{CA: secrets.ClientCA()},
+	}
 }
 
 // Run makes calls until ctx ends.

@@ -50,6 +50,8 @@ type Readers struct {
 	Older bool
 	// ProofTTL, Bound, and MaxLag are the settings of the nodes.
 	ProofTTL, Bound, MaxLag time.Duration
+
+	onlyKeys []string // of the users and operations of decisions; nil means all
 }
 
 // readTimeout is short, so that few requests wait for a node that is stopped.
@@ -75,6 +77,7 @@ func (r *Readers) Run(ctx context.Context, seed uint64) {
 		hot := *r
 		hot.Tenant = r.CopiedTenant
 		hot.Decisions = r.HotDecisions
+		hot.onlyKeys = []string{"k0", "k1", "k2"} // so that copies get hits between two restarts
 		for n := range deciders {
 			wg.Go(func() { hot.runDecider(ctx, n, rand.New(rand.NewPCG(seed, uint64(n)+2e5)), entries) })
 		}

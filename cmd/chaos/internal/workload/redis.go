@@ -39,7 +39,7 @@ type goRedis struct {
 func newGoRedis(r *copyReader) *goRedis {
 	return &goRedis{copyReader: r, client: redis.NewClient(&redis.Options{
 		Addr: r.home.RESP, DialTimeout: redisConnectTimeout, ReadTimeout: readTimeout, MaxRetries: -1,
-		PoolSize:              1,
+		PoolSize: 1, TLSConfig: r.Cluster.ClientTLS(), Password: r.Cluster.Secrets.Identity().Token,
 		ClientSideCacheConfig: &redis.ClientSideCacheConfig{MaxStaleness: history.GoRedisMaxStaleness},
 	})}
 }
@@ -76,6 +76,7 @@ func (c *rueidisCache) connect() (err error) {
 		InitAddress: []string{c.home.RESP}, ForceSingleClient: true, DisableRetry: true,
 		ConnWriteTimeout: history.RueidisTimeout, ReadBufferEachConn: 1 << 14,
 		WriteBufferEachConn: 1 << 14, PipelineMultiplex: -1, // one connection, also for PING
+		TLSConfig: c.Cluster.ClientTLS(), Password: c.Cluster.Secrets.Identity().Token,
 	}
 	o.Dialer.Timeout, o.Dialer.KeepAlive = redisConnectTimeout, history.RueidisInterval
 	c.client, err = rueidis.NewClient(o)

@@ -37,10 +37,8 @@ func (r *Readers) NewService(near bool) (s *Service, err error) {
 	if !near {
 		return s, nil
 	}
-	cfg := library.Config{TimeoutMs: libraryTimeout.Milliseconds()}
-	for _, n := range r.Cluster.Nodes() {
-		cfg.Nodes = append(cfg.Nodes, n.URL)
-	}
+	cfg := r.libraryConfig(libraryTimeout)
+	cfg.Nodes = r.Cluster.NodeURLs()
 	s.reader.protocol = history.GoLibrary
 	s.library, err = library.StartGo(cfg)
 	return s, err

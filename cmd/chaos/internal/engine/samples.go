@@ -1,0 +1,90 @@
+package engine
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
+)
+
+const sampleInterval = 2 * time.Second
+
+// samples follows two counters of the nodes during a run.
+type samples struct {
+	hot, requests counter // only for watch, until it has returned
+
+	mu        sync.Mutex
+	intervals []originLoad
+}
+
+// originLoad is the rate of all nodes' requests to the origin between two samples.
+type originLoad struct {
+	begin, end history.Time
+	perSecond  float64
+}
+
+// watch reads the metrics of each node now and then, until ctx ends.
+func (s *samples) watch(ctx context.Context, cluster *testbed.Cluster, log *history.Log) {
+	wasComplete := s.read(ctx, cluster)
+	begin := log.Now()
+	for testbed.Sleep(ctx, sampleInterval) {
+		before := s.requests.sum
+		isComplete := s.read(ctx, cluster)
+		end := log.Now()
+		if wasComplete && isComplete {
+			s.add(originLoad{begin, end, (s.requests.sum - before) / (end - begin).Seconds()})
+		}
+		wasComplete = isComplete
+		begin = end
+	}
+}
+
+// read reports whether all running nodes have answered. One may be frozen.
+func (s *samples) read(ctx context.Context, cluster *testbed.Cluster) (isComplete bool) {
+	isComplete = true
+	for _, n := range cluster.Running() {
+		asking, cancel := context.WithTimeout(ctx, sampleInterval)
+		values, err := n.Metrics(asking)
+		cancel()
+		if err != nil {
+			isComplete = false
+			continue
+		}
+		s.hot.add(n.Name, values["tenantry_hot_decisions_total"])
+		s.requests.add(n.Name, values["tenantry_origin_requests_total"])
+	}
+	return isComplete
+}
+
+func (s *samples) add(l originLoad) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.intervals = append(s.intervals, l)
+}
+
+// loads returns the intervals so far, the oldest first.
+func (s *samples) loads() []originLoad {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.intervals)
+}
+
+// counter adds up a counter of the nodes, also of the processes that a fault has ended.
+type counter struct {
+	last map[string]float64 // by node
+	sum  float64
+}
+
+func (c *counter) add(node string, total float64) {
+	if c.last == nil {
+		c.last = make(map[string]float64)
+	}
+	if total < c.last[node] { // a new process
+		c.last[node] = 0
+	}
+	c.sum += total - c.last[node]
+	c.last[node] = total
+}

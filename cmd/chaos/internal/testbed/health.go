@@ -1,0 +1,88 @@
+package testbed
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
+)
+
+// Trouble is a sign that a running node has not recovered.
+type Trouble struct {
+	Node *Node
+	Text string
+	// IsUnreachable means that the node cannot call another one.
+	IsUnreachable bool
+}
+
+// Troubles asks the running nodes. It returns nothing if all are ready, report nothing as degraded,
+// have one ring, and can call each other. A node without a proof is degraded.
+func (c *Cluster) Troubles(ctx context.Context) []Trouble {
+	const timeout = 10 * time.Second // for the questions to one node
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	running := c.Running()
+	byNode := make([][]Trouble, len(running))
+	var asking sync.WaitGroup
+	for i, n := range running {
+		asking.Go(func() { byNode[i] = n.troubles(ctx, running) })
+	}
+	asking.Wait()
+	return slices.Concat(byNode...)
+}
+
+func (n *Node) troubles(ctx context.Context, running []*Node) (all []Trouble) {
+	add := func(isUnreachable bool, format string, args ...any) {
+		all = append(all, Trouble{n, fmt.Sprintf(format, args...), isUnreachable})
+	}
+	service := tenantryv1connect.NewClusterServiceClient(&n.cluster.admin, n.URL)
+	state, err := service.GetNode(ctx, &tenantryv1.GetNodeRequest{})
+	if err != nil {
+		add(false, "does not answer: %v", err)
+		return all
+	}
+	if !state.GetReady() {
+		add(false, "is not ready: %s", strings.Join(state.GetReasons(), "; "))
+	}
+	for _, text := range state.GetDegraded() {
+		add(strings.Contains(text, " is unreachable at "), "is degraded: %s", text)
+	}
+	if !n.cluster.cfg.HasRing() {
+		return all
+	}
+
+	res, err := service.GetRing(ctx, &tenantryv1.GetRingRequest{})
+	if err != nil {
+		add(false, "shows no ring: %v", err)
+		return all
+	}
+	var got, want []string
+	for _, m := range res.GetRing().GetMembers() {
+		got = append(got, m.GetName())
+	}
+	for _, other := range running {
+		want = append(want, other.Name)
+	}
+	slices.Sort(got)
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
+		add(false, "has a ring of %v, want %v", got, want)
+		return all
+	}
+
+	// The node's own probes take seconds to notice a failure. These calls take the path of reads.
+	for _, name := range want {
+		if _, err := service.GetNode(ctx, &tenantryv1.GetNodeRequest{Node: name}); err != nil {
+			add(true, "cannot call %s: %v", name, err)
+		}
+	}
+	return all
+}
+
+// Runs reports whether the node has a binary as its program.
+func (n *Node) Runs(binary string) bool { return n.process.path == binary }
