@@ -204,7 +204,7 @@ func toActivities(tenants []*tenant) []Activity {
 	list := make([]Activity, len(tenants))
 	for i, t := range tenants {
 		list[i] = Activity{
-			Tenant: t.name, Idle: t.cache.LastRead(), Watches: int(t.watchers.Load()),
+			Tenant: t.name, Idle: t.cache.LastRead(), Watches: int(t.allWatches.Load()),
 		}
 	}
 	return list

@@ -182,6 +182,7 @@ func (n *Node) dropDeleted(t *tenant) {
 	n.deactivate(t)
 	if lag := n.cache.PromisedLag(); lag > 0 {
 		time.AfterFunc(lag, func() {
+			n.dropped.add(t.name) // the other owners have timers of their own
 			if again := n.lookup(t.name); again != nil {
 				n.deactivate(again)
 			}

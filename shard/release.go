@@ -231,7 +231,7 @@ func (r *releaser) askOwner(ctx context.Context, q *ownerQuery) {
 		offers[i] = Activity{
 			Tenant: t.name, Idle: t.cache.LastRead(), InDoubt: !t.isCurrent(),
 			OnlyListedKinds: !t.cache.HasEntries(r.kinds.Load().unlisted),
-			Watches:         int(t.watchers.Load()),
+			Watches:         int(t.allWatches.Load()),
 		}
 	}
 	states, err := r.peers.States(ctx, q.to, offers)

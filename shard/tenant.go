@@ -46,8 +46,8 @@ type tenant struct {
 	wasRead atomic.Bool
 	// watches is the number of open watches on this node.
 	watches atomic.Int32
-	// watchers also counts the watches of hot caches.
-	watchers atomic.Int32
+	// allWatches also counts the watches of hot caches.
+	allWatches atomic.Int32
 	// hasMoved is set by [tenantSet.release].
 	hasMoved atomic.Bool
 

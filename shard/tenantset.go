@@ -25,7 +25,7 @@ type tenantSet struct {
 	active      atomic.Int64
 	unknown     unknownTenants
 	refuted     unknownTenants // until their next activation; see noteItem
-	dropped     unknownTenants // by an operator; see tenantSet.predatesDrop
+	dropped     unknownTenants // see tenantSet.predatesDrop
 	placement   *placement
 	cache       *cache.Cache
 	bus         bus
@@ -236,8 +236,8 @@ func (s *tenantSet) noteItem(name string) {
 	}
 }
 
-// predatesDrop reports whether data of that age is from before a recent [Node.Drop] of its tenant.
-// An import of it would undo the drop:
+// predatesDrop reports whether data of that age is from before a recent drop of its tenant, by an
+// operator or after a deletion. An import of it would undo the drop:
 //
 //  1. An operator's call drops the tenant here.
 //  2. A read activates it again, and it imports from the other owner.

@@ -189,8 +189,8 @@ func (n *Node) newWatcher(tenant string, o WatchOptions) (*watcher, error) {
 // countWatcher counts a new watcher. The first one makes the other owners keep the changes too, so
 // that it can go on there.
 func (n *Node) countWatcher(t *tenant) {
-	watchers := t.watchers.Add(1)
-	if watchers == 1 {
+	watches := t.allWatches.Add(1)
+	if watches == 1 {
 		t.announceAgain()
 		n.announce(t)
 	}
@@ -198,7 +198,7 @@ func (n *Node) countWatcher(t *tenant) {
 
 func (w *watcher) close() {
 	w.hold.end()
-	w.tenant.watchers.Add(-1)
+	w.tenant.allWatches.Add(-1)
 	if w.isUse {
 		w.tenant.watches.Add(-1)
 	}

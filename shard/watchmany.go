@@ -16,7 +16,7 @@ type WatchCommand struct {
 	// Renewals adds updates with the entries that the node verifies again.
 	Renewals bool
 	// ReportsReads is set if the caller sends Reads. The watch itself is then no use of the tenant: it
-	// activates none, keeps none active, and counts against no limit.
+	// activates none here, keeps none active, and counts against no limit.
 	ReportsReads bool
 	// Request takes the place of all other fields, and so does Reads.
 	Request *CopyRequest

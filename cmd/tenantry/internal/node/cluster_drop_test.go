@@ -13,6 +13,7 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/shard"
+	"github.com/tenantry/tenantry/subscriber"
 )
 
 // These tests check that copies end when an owner drops their tenant, and outlast its move.
@@ -218,6 +219,30 @@ func TestDroppedEntriesDoNotReturn(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Each owner drops a deleted tenant again when the origin has caught up. One has got the event late.
+func TestDeletedEntriesDoNotReturn(t *testing.T) {
+	withHotCluster(t, unaudited, 1, func(h *hotCluster) {
+		deleted := &subscriber.Event{Tenant: h.tenant, TenantDeleted: true}
+		secondDrop := time.Now().Add(h.second.cache.PromisedLag())
+		h.second.shard.Event(deleted)
+		time.Sleep(time.Second)
+		h.owner.shard.Event(deleted)
+
+		time.Sleep(oneHop)
+		h.authorize(0, 1, "") // the origin lags, and fills both owners again
+		h.activateAt(h.second)
+		time.Sleep(time.Until(secondDrop) + oneHop)
+		h.suspendSilently()
+		h.activateAt(h.second)
+
+		time.Sleep(time.Second)
+		for range 30 {
+			h.wantSuspended()
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
 }
 
 // After a drop, the second owner still imports what the first one has read since.

@@ -1648,8 +1648,8 @@ type TenantActivity struct {
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Time since its last request on that node.
 	Idle *durationpb.Duration `protobuf:"bytes,2,opt,name=idle,proto3" json:"idle,omitempty"`
-	// Number of open watches on that node. A watched tenant is not idle, and the
-	// other owners keep its changes, so that a watch can go on there.
+	// Number of open watches on that node, with those of hot caches. The other owners
+	// keep the tenant's changes, so that a watch can go on there.
 	Watches       uint32 `protobuf:"varint,3,opt,name=watches,proto3" json:"watches,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
