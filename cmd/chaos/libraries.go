@@ -19,7 +19,7 @@ kills one. Exit status 1 if an answer was wrong, or if any call of a library fai
 		settings: func(s *engine.Settings) {
 			s.Hold, s.Quiet, s.Settle = 6*time.Second, 3*time.Second, 30*time.Second
 			s.Libraries, s.LiveBalances, s.Writes, s.Reads, s.Readers = 8000, true, 20, 40, 8
-			s.HotDecisions = hotDecisions
+			addHotTenants(s)
 		},
 		Scenario: engine.Scenario{
 			Warm: true,

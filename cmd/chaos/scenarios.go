@@ -30,6 +30,13 @@ func defaults(changes ...func(*engine.Settings)) (s engine.Settings) {
 // hotDecisions is a rate that puts some tenants into the hot caches of up to six nodes.
 const hotDecisions = 150
 
+// addHotTenants adds decisions to a scenario of reads. They get the timeout of the libraries: one
+// in a dispute waits 2 s at an owner, and as long at the next if it loses the first.
+func addHotTenants(s *engine.Settings) {
+	s.HotDecisions = hotDecisions
+	s.DecisionTimeout = 5 * time.Second
+}
+
 // direct saves the CPU time of the proxies, for a scenario in which no link fails.
 func direct(s *engine.Settings) { s.Direct = s.Redis == testbed.Standalone }
 
@@ -208,7 +215,7 @@ or too few subscribers in the end.`,
 		settings: func(s *engine.Settings) {
 			s.Hold, s.Quiet, s.Settle = 10*time.Second, 15*time.Second, 30*time.Second
 			s.Slowest, s.Hot = time.Second, 50
-			s.HotDecisions = hotDecisions
+			addHotTenants(s)
 			s.TTL, s.MaxStale = time.Minute, 5*time.Second
 		},
 		variant: direct,
@@ -325,7 +332,7 @@ all processes that share their cores.`,
 		nodes:   []int{3}, tenants: []int{100},
 		settings: func(s *engine.Settings) {
 			s.Quiet, s.Slower, s.Items = 10*time.Second, 3, 3
-			s.HotDecisions = hotDecisions
+			addHotTenants(s)
 		},
 	}, func(r *engine.Run) []engine.Step {
 		return []engine.Step{engine.Add(), engine.Drain(2), engine.Restart("restart all", r.Binary)}
@@ -394,7 +401,7 @@ missing, or if the halves do not form two rings, or one ring again, in time.`,
 		settings: func(s *engine.Settings) {
 			s.Hold, s.Quiet, s.Settle = 40*time.Second, 15*time.Second, 30*time.Second
 			s.Hot, s.TTL, s.MaxStale = 50, time.Minute, 5*time.Second
-			s.HotDecisions = hotDecisions
+			addHotTenants(s)
 		},
 		Scenario: engine.Scenario{
 			Warm: true,
@@ -473,7 +480,7 @@ suspected another one, or if a node answered a stranger.`,
 			s.Quiet, s.Settle, s.Readers = time.Second, 30*time.Second, 16
 			s.MutualTLS = true
 			s.PlaintextCalls = true
-			s.HotDecisions = hotDecisions
+			addHotTenants(s)
 		},
 		Scenario: engine.Scenario{
 			Warm: true,

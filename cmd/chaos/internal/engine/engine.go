@@ -74,8 +74,9 @@ type Load struct {
 	// Writes and Reads are requests per second. Readers is the number of concurrent readers.
 	Writes, Reads float64
 	Readers       int
-	// Timeout limits a request; 0 means 1.5 s.
-	Timeout time.Duration
+	// Timeout limits a request; 0 means 1.5 s. A decision gets twice that, or DecisionTimeout if
+	// that is longer.
+	Timeout, DecisionTimeout time.Duration
 	// Copies is the number of reads per second through near caches, in addition to Reads.
 	Copies float64
 	// Decisions is the number of calls of Authorize per second, in addition to Reads.
@@ -138,19 +139,21 @@ type Run struct {
 	// Index is the index of this run among Count parallel ones.
 	Index, Count int
 
-	scenario   *Scenario
-	checker    *checker.Checker
-	checked    int // reads
-	broken     map[checker.Rule]int
-	violations []*checker.Violation // the first ones
-	stalls     stalls
-	metrics    metrics
-	samples    samples
-	healings   []Healing
-	rows       []*Row
-	faults     []history.Fault // of the whole run, once it has ended
-	prometheus *testbed.Prometheus
-	alerts     map[string]string // expressions by name
+	scenario       *Scenario
+	checker        *checker.Checker
+	checked        int // reads
+	broken         map[checker.Rule]int
+	violations     []*checker.Violation // the first ones
+	stalls         stalls
+	metrics        metrics
+	samples        samples
+	cold           []string // nodes that had no hot tenant before the first step
+	previousHasBug bool     // see sharesTLSSettings
+	healings       []Healing
+	rows           []*Row
+	faults         []history.Fault // of the whole run, once it has ended
+	prometheus     *testbed.Prometheus
+	alerts         map[string]string // expressions by name
 }
 
 // Execute runs a scenario and reports the result. An error means that the cluster did not work,
@@ -200,6 +203,11 @@ func (r *Run) start(ctx context.Context) (err error) {
 	}
 	if err := os.MkdirAll(r.Dir, 0o700); err != nil {
 		return err
+	}
+	if r.Previous != "" {
+		if r.previousHasBug, err = sharesTLSSettings(ctx, r.Previous); err != nil {
+			return err
+		}
 	}
 	cfg := r.Config
 	cfg.Gateway = r.Current > 0 && !r.Older
@@ -308,6 +316,7 @@ func (r *Run) readers(perSecond float64) *workload.Readers {
 	return &workload.Readers{
 		Log: r.Log, Origin: r.Origin, Cluster: r.Cluster, Count: r.Readers, PerSecond: perSecond,
 		ProofTTL: r.ProofTTL, Bound: r.Bound, MaxLag: r.MaxLag, Timeout: r.Timeout,
+		DecisionTimeout: r.DecisionTimeout,
 		CopiedTenant: func(random *rand.Rand) string {
 			return origin.Tenant(random.IntN(min(copiedTenants, r.Tenants)))
 		},

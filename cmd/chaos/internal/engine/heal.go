@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -51,7 +52,7 @@ func (r *Run) awaitHealing(ctx context.Context, step string) {
 func (r *Run) judgeHealing(troubles []testbed.Trouble, begin history.Time) (h Healing) {
 	for _, t := range troubles {
 		text := t.Node.Name + " " + t.Text
-		if t.IsUnreachable && r.hasSharedTLSBug(t.Node, troubles) {
+		if t.IsUnreachable && r.showsKnownBug(t.Node, troubles) {
 			h.Excused = append(h.Excused, text)
 		} else {
 			h.Broken = append(h.Broken, text)
@@ -71,7 +72,7 @@ func (r *Run) judgeHealing(troubles []testbed.Trouble, begin history.Time) (h He
 	h.EarlierLoad = earlier
 	switch {
 	case last.begin < begin:
-		h.Broken = append(h.Broken, "the load on the origin is unknown: a node shows no metrics")
+		h.Broken = append(h.Broken, "the load on the origin is unknown: no new sample covers all nodes")
 	case h.Load > maxLoadFactor*earlier+loadSlack:
 		h.Broken = append(h.Broken, fmt.Sprintf(
 			"the origin gets %.0f requests a second, and got %.0f earlier", h.Load, earlier))
@@ -107,10 +108,20 @@ func lowestCalmLoad(loads []originLoad, faults []history.Fault,
 	return slices.Min(calm), true
 }
 
-// hasSharedTLSBug reports whether a node runs the previous release, and shows this bug of 0.7.0
-// and older: after its first stream, it negotiates HTTP/2 for calls, and speaks HTTP/1.1.
-func (r *Run) hasSharedTLSBug(n *testbed.Node, troubles []testbed.Trouble) bool {
-	if r.Previous == "" || !n.Runs(r.Previous) {
+// sharesTLSSettings reports whether a binary has this bug of 0.7.0 and older: under cluster.tls and
+// after its first stream, it negotiates HTTP/2 for calls, and speaks HTTP/1.1.
+func sharesTLSSettings(ctx context.Context, binary string) (bool, error) {
+	out, err := exec.CommandContext(ctx, binary, "version").Output()
+	if err != nil {
+		return false, fmt.Errorf("%s version: %w", binary, err)
+	}
+	_, release, isNamed := strings.Cut(string(out), "(release ") // since 0.7.0
+	return !isNamed || strings.HasPrefix(release, "0.7.0)"), nil
+}
+
+// showsKnownBug reports whether a node has the bug of [sharesTLSSettings], and its symptoms.
+func (r *Run) showsKnownBug(n *testbed.Node, troubles []testbed.Trouble) bool {
+	if !r.previousHasBug || r.Plaintext || !n.Runs(r.Previous) {
 		return false
 	}
 	return slices.ContainsFunc(troubles, func(t testbed.Trouble) bool {

@@ -73,6 +73,10 @@ func TestOnlyAKnownBugOfThePreviousReleaseIsExcused(t *testing.T) {
 	} {
 		r := newTestRun(Scenario{})
 		r.Previous = "previous"
+		if got := r.judgeHealing(c.troubles, 0).Excused; len(got) > 0 {
+			t.Errorf("%s: a release without the bug gets the excuses %q", c.name, got)
+		}
+		r.previousHasBug = true
 		if got := r.judgeHealing(c.troubles, 0).Broken; len(got) != c.broken {
 			t.Errorf("%s: got %q, want %d troubles", c.name, got, c.broken)
 		}

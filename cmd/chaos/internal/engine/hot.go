@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
@@ -21,16 +22,18 @@ func (s *Settings) forwards() bool { return s.HasRing() && s.Nodes > replicas }
 // awaitHotTenants returns when each node has a tenant in its hot cache, or after a minute. Only then
 // does a fault meet the streams between the nodes.
 func (r *Run) awaitHotTenants(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	waiting, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	for _, n := range r.Cluster.Running() {
-		for testbed.Sleep(ctx, settleInterval) {
-			m, err := n.Metrics(ctx)
+	cold := r.Cluster.Running()
+	for len(cold) > 0 && testbed.Sleep(waiting, settleInterval) {
+		cold = slices.DeleteFunc(cold, func(n *testbed.Node) bool {
+			m, err := n.Metrics(waiting)
 			tenants, hasHotCache := m["tenantry_hot_tenants"] // an older release has none
-			if err == nil && (tenants > 0 || !hasHotCache) {
-				break
-			}
-		}
+			return err == nil && (tenants > 0 || !hasHotCache)
+		})
+	}
+	for _, n := range cold {
+		r.cold = append(r.cold, n.Name)
 	}
 }
 
@@ -39,6 +42,9 @@ func (r *Run) awaitHotTenants(ctx context.Context) {
 func (r *Run) missedHot() []string {
 	if r.HotDecisions == 0 {
 		return nil
+	}
+	if len(r.cold) > 0 && !r.OnlyPromise {
+		return []string{fmt.Sprintf("no tenant got into the hot caches of %v", r.cold)}
 	}
 	least := 0.2
 	switch {

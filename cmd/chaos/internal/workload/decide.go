@@ -55,7 +55,8 @@ func (r *Readers) runDecider(ctx context.Context, n int, random *rand.Rand,
 func (r *Readers) newDecider(protocol history.Protocol, random *rand.Rand,
 	entries map[string][]int32) *decider {
 	d := &decider{r.newReader(protocol, random, entries), make(map[login]*redis.Client)}
-	d.timeout *= 2 // the roles follow the status, and the origin may be slow for both
+	// The roles follow the status, and the origin may be slow for both.
+	d.timeout = max(2*d.timeout, r.DecisionTimeout)
 	return d
 }
 

@@ -33,8 +33,9 @@ type Readers struct {
 	Cluster *testbed.Cluster
 	// Tenant returns the tenant to read next.
 	Tenant func(*rand.Rand) string
-	// Timeout limits a request; 0 means 1.5 s.
-	Timeout time.Duration
+	// Timeout limits a request; 0 means 1.5 s. A decision gets twice that, or DecisionTimeout if
+	// that is longer.
+	Timeout, DecisionTimeout time.Duration
 	// Count is the number of readers. Each sends one request at a time.
 	Count int
 	// PerSecond is the number of requests of all readers per second. A batch is one request.
