@@ -19,8 +19,8 @@ const (
 // forwards reports whether some nodes lack a tenant.
 func (s *Settings) forwards() bool { return s.HasRing() && s.Nodes > replicas }
 
-// awaitHotTenants returns when each node has a tenant in its hot cache, or after a minute. Only then
-// does a fault meet the streams between the nodes.
+// awaitHotTenants returns when each node has a tenant in its hot cache, or after a minute. Only
+// then does a fault meet the streams between the nodes.
 func (r *Run) awaitHotTenants(ctx context.Context) {
 	waiting, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

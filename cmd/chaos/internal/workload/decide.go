@@ -33,9 +33,9 @@ type decider struct {
 	redis map[login]*redis.Client
 }
 
-// login identifies a client of the Redis protocol. A new token needs a new connection. So does a new
-// process of the node: under TLS, go-redis finds a closed connection only by a command. By default,
-// it repeats that command, but the deciders repeat none.
+// login identifies a client of the Redis protocol. A new token needs a new connection. So does a
+// new process of the node: under TLS, go-redis finds a closed connection only by a command. By
+// default, it repeats that command, but the deciders repeat none.
 type login struct {
 	address string
 	pid     int

@@ -221,7 +221,7 @@ func TestDroppedEntriesDoNotReturn(t *testing.T) {
 	}
 }
 
-// Each owner drops a deleted tenant again when the origin has caught up. One has got the event late.
+// Each owner drops a deleted tenant again when the origin has caught up. One gets the event late.
 func TestDeletedEntriesDoNotReturn(t *testing.T) {
 	withHotCluster(t, unaudited, 1, func(h *hotCluster) {
 		deleted := &subscriber.Event{Tenant: h.tenant, TenantDeleted: true}
