@@ -205,7 +205,8 @@ func (r *Run) start(ctx context.Context) (err error) {
 		return err
 	}
 	if r.Previous != "" {
-		if r.previousHasBug, err = sharesTLSSettings(ctx, r.Previous); err != nil {
+		r.previousHasBug, err = sharesTLSSettings(ctx, r.Previous)
+		if err != nil {
 			return err
 		}
 	}

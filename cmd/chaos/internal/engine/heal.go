@@ -23,7 +23,7 @@ type Healing struct {
 	// Load and EarlierLoad are requests to the origin per second; 0 if the run does not judge them.
 	Load        float64 `json:"load,omitempty"`
 	EarlierLoad float64 `json:"earlier_load,omitempty"`
-	// Broken are the troubles that have stayed. Excused are those of a previous release's known bug.
+	// Broken are the troubles that have stayed. Excused ones come from a previous release's bug.
 	Broken  []string `json:"broken,omitempty"`
 	Excused []string `json:"excused,omitempty"`
 }

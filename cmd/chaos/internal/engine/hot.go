@@ -28,7 +28,7 @@ func (r *Run) awaitHotTenants(ctx context.Context) {
 	for len(cold) > 0 && testbed.Sleep(waiting, settleInterval) {
 		cold = slices.DeleteFunc(cold, func(n *testbed.Node) bool {
 			m, err := n.Metrics(waiting)
-			tenants, hasHotCache := m["tenantry_hot_tenants"] // an older release has none
+			tenants, hasHotCache := m["tenantry_hot_tenants"] // older releases lack it
 			return err == nil && (tenants > 0 || !hasHotCache)
 		})
 	}

@@ -128,7 +128,7 @@ func (n *Node) configure() error {
 
 func (n *Node) writeConfig() error { return n.cluster.write(n.Name+".yaml", n.config()) }
 
-// PID returns the ID of the node's process; 0 if it has none.
+// PID returns the ID of the node's process; 0 unless it runs.
 func (n *Node) PID() int { return int(n.process.pid.Load()) }
 
 // Use sets the binary for the next start.

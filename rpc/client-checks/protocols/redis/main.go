@@ -32,7 +32,8 @@ type check struct {
 func checks() []check {
 	return []check{
 		{name: "connect", run: func(n *node, c *client) (err error) {
-			if c.do, err = c.connect(n.resp, n.token, n.authority); err == nil {
+			c.do, err = c.connect(n.resp, n.token, n.authority)
+			if err == nil {
 				_, err = c.do("ping")
 			}
 			return err
