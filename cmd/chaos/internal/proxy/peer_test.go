@@ -12,35 +12,31 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
 )
 
-// callers identifies streams by their first byte, and datagrams by their port.
+// callers identifies streams and datagrams by their port.
 type callers struct {
 	mu    sync.Mutex
 	ports map[string]string
 }
 
-func (c *callers) stream(conn net.Conn) (string, bool) {
-	b := make([]byte, 1)
-	_, err := io.ReadFull(conn, b)
-	return string(b), err == nil && string(b) != "?"
-}
+func (c *callers) stream(conn net.Conn) (string, bool) { return c.datagram(conn.RemoteAddr()) }
 
 func (c *callers) datagram(from net.Addr) (string, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	name, ok := c.ports[from.String()]
+	name, ok := c.ports[from.Network()+from.String()]
 	return name, ok
 }
 
-// socket opens a socket that sends datagrams as a caller.
-func (c *callers) socket(t *testing.T, g *proxy.Proxy, name string) net.Conn {
-	s, err := net.Dial("udp", g.Addr())
+// dial opens a socket of a caller.
+func (c *callers) dial(t *testing.T, g *proxy.Proxy, network, name string) net.Conn {
+	c.mu.Lock() // the proxy may ask before Dial returns
+	defer c.mu.Unlock()
+	s, err := net.Dial(network, g.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.ports[s.LocalAddr().String()] = name
+	c.ports[network+s.LocalAddr().String()] = name
 	return s
 }
 
@@ -64,24 +60,18 @@ func call(t *testing.T, g *proxy.Proxy) net.Conn {
 	return c
 }
 
-func callAs(t *testing.T, g *proxy.Proxy, name string) net.Conn {
-	c := call(t, g)
-	io.WriteString(c, name)
-	return c
-}
-
 func TestDisconnectsOneCaller(t *testing.T) {
 	here := goleak.IgnoreCurrent()
 	t.Cleanup(func() { goleak.VerifyNone(t, here) })
-	g, _ := startIdentifying(t, echo(t))
-	a, b := callAs(t, g, "a"), callAs(t, g, "b")
+	g, known := startIdentifying(t, echo(t))
+	a, b := known.dial(t, g, "tcp", "a"), known.dial(t, g, "tcp", "b")
 	for _, c := range []net.Conn{a, b} {
 		if got := sends(c, "hello", long); got != "hello" {
 			t.Fatalf("got %q", got)
 		}
 	}
 	g.SetFrom("a", proxy.Fault{Disconnect: true})
-	again := callAs(t, g, "a")
+	again := known.dial(t, g, "tcp", "a")
 	for _, cut := range []net.Conn{a, again} {
 		cut.SetReadDeadline(time.Now().Add(long))
 		if n, err := cut.Read(make([]byte, 1)); err == nil {
@@ -95,8 +85,9 @@ func TestDisconnectsOneCaller(t *testing.T) {
 
 func TestRefusesUnknownCallers(t *testing.T) {
 	g, _ := startIdentifying(t, echo(t))
+	g.SetFrom("a", proxy.Fault{Disconnect: true})
 	c := call(t, g)
-	io.WriteString(c, "? hello")
+	io.WriteString(c, "hello")
 	c.SetReadDeadline(time.Now().Add(long))
 	if n, err := c.Read(make([]byte, 1)); err == nil {
 		t.Fatalf("got %d bytes", n)
@@ -104,8 +95,8 @@ func TestRefusesUnknownCallers(t *testing.T) {
 }
 
 func TestFreezesOneCaller(t *testing.T) {
-	g, _ := startIdentifying(t, echo(t))
-	a := callAs(t, g, "a")
+	g, known := startIdentifying(t, echo(t))
+	a := known.dial(t, g, "tcp", "a")
 	sends(a, "hello", long)
 	g.SetFrom("a", proxy.Fault{FreezeUp: true, FreezeDown: true})
 	if got := sends(a, "frozen", short); got != "" {
@@ -120,9 +111,9 @@ func TestFreezesOneCaller(t *testing.T) {
 func TestClosesSilentConnections(t *testing.T) {
 	here := goleak.IgnoreCurrent()
 	t.Cleanup(func() { goleak.VerifyNone(t, here) })
-	g, _ := startIdentifying(t, echo(t))
+	g, known := startIdentifying(t, echo(t))
 	call(t, g)
-	sends(callAs(t, g, "a"), "hello", long)
+	sends(known.dial(t, g, "tcp", "a"), "hello", long)
 }
 
 // arrives returns the next datagram, or nothing after a timeout.
@@ -143,8 +134,7 @@ func TestDatagrams(t *testing.T) {
 	}
 	t.Cleanup(func() { target.Close() })
 	g, c := startIdentifying(t, target.LocalAddr().String())
-	a, b, nobody := c.socket(t, g, "a"), c.socket(t, g, "b"), call(t, g)
-	io.WriteString(nobody, "?")
+	a, b := c.dial(t, g, "udp", "a"), c.dial(t, g, "udp", "b")
 	for _, step := range []struct {
 		what  string
 		fault proxy.Fault

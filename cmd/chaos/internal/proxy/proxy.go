@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 )
@@ -38,9 +40,10 @@ type Fault struct {
 	DropMessages bool
 }
 
-// Identify finds the names of callers. The proxy refuses unknown ones.
+// Identify finds the names of callers. The proxy refuses unknown ones: their datagrams always,
+// and their connections during a fault.
 type Identify struct {
-	// Stream returns the caller of a connection.
+	// Stream returns the caller of a connection. It may be slow, so only a fault calls it.
 	Stream func(net.Conn) (caller string, ok bool)
 	// Datagram returns the caller that sends from an address; nil if the server takes only streams.
 	Datagram func(net.Addr) (caller string, ok bool)
@@ -71,8 +74,10 @@ type conn struct {
 	client net.Conn
 	server net.Conn // nil until the proxy has connected to the server
 	caller string
-	pubsub bool
-	passed int64 // bytes to the client since the fault began
+	// isKnown means that Identify.Stream has been asked, and isRefused that it found no caller.
+	isKnown, isRefused bool
+	pubsub             bool
+	passed             int64 // bytes to the client since the fault began
 
 	waiting *time.Timer // runs while the client waits for a response; see Proxy.OnSlow
 }
@@ -138,16 +143,51 @@ func (p *Proxy) Set(f Fault) { p.SetFrom("", f) }
 // datagrams, which FreezeUp freezes.
 func (p *Proxy) SetFrom(caller string, f Fault) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	p.faults[caller] = f
 	p.notify()
+	open := slices.Collect(maps.Keys(p.conns))
+	p.mu.Unlock()
+	for _, c := range open {
+		p.findCaller(c)
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for c := range p.conns {
 		if c.caller == caller {
-			if c.passed = 0; p.disconnects(c) {
-				c.close()
-			}
+			c.passed = 0
+		}
+		if p.disconnects(c) {
+			c.close()
 		}
 	}
+}
+
+// findCaller identifies a connection, unless no caller has a fault.
+func (p *Proxy) findCaller(c *conn) {
+	p.mu.Lock()
+	isNeeded := p.identify.Stream != nil && !c.isKnown && p.hasFault()
+	p.mu.Unlock()
+	if !isNeeded {
+		return
+	}
+	caller, ok := p.identify.Stream(c.client)
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c.caller = caller
+	c.isKnown = true
+	c.isRefused = !ok
+}
+
+// hasFault reports whether any caller has a fault. Callers hold mu.
+func (p *Proxy) hasFault() bool {
+	for _, f := range p.faults {
+		if f != (Fault{}) {
+			return true
+		}
+	}
+	return false
 }
 
 // OnSlow calls slow whenever a client has sent data, and has got none within the patience. It calls
@@ -215,7 +255,9 @@ func (p *Proxy) targetOf(c *conn) string {
 }
 
 // disconnects reports whether a connection must not exist now. Callers hold mu.
-func (p *Proxy) disconnects(c *conn) bool { return p.closed || p.faultOf(c).Disconnect }
+func (p *Proxy) disconnects(c *conn) bool {
+	return p.closed || c.isRefused || p.faultOf(c).Disconnect
+}
 
 func (p *Proxy) accept() {
 	for {
@@ -247,11 +289,9 @@ func (p *Proxy) serve(c *conn) {
 	if !p.update(c, func() { p.conns[c] = struct{}{} }) {
 		return // the server must not notice
 	}
-	if p.identify.Stream != nil {
-		caller, ok := p.identify.Stream(c.client)
-		if !ok || !p.update(c, func() { c.caller = caller }) {
-			return
-		}
+	p.findCaller(c)
+	if !p.update(c, func() {}) {
+		return
 	}
 	dialer := net.Dialer{Timeout: dialTimeout}
 	server, err := dialer.DialContext(context.Background(), "tcp", p.targetOf(c))

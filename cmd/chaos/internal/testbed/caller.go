@@ -2,7 +2,7 @@ package testbed
 
 import (
 	"net"
-	"slices"
+	"sync"
 )
 
 // senderOf returns the node that sends gossip datagrams from an address.
@@ -22,12 +22,30 @@ func (c *Cluster) callerOf(conn net.Conn) (name string, ok bool) {
 	if err != nil {
 		return "", false
 	}
-	for _, n := range c.Nodes() {
-		if slices.Contains(n.process.openFiles(), socket) {
-			return n.Name, true
+	return c.sockets.owner(socket, c.Nodes()), true
+}
+
+// sockets remembers the open files of the nodes. Reading them takes milliseconds, and the start of
+// a fault asks about hundreds of connections.
+type sockets struct {
+	mu     sync.Mutex
+	owners map[string]string
+}
+
+// owner returns the node that has a socket, or "".
+func (s *sockets) owner(socket string, nodes []*Node) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if name, ok := s.owners[socket]; ok {
+		return name
+	}
+	s.owners = make(map[string]string)
+	for _, n := range nodes {
+		for _, file := range n.process.openFiles() {
+			s.owners[file] = n.Name
 		}
 	}
-	return "", true
+	return s.owners[socket]
 }
 
 // checkCallers returns an error if this machine cannot find the other end of a connection.

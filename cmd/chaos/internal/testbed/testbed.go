@@ -124,6 +124,7 @@ type Cluster struct {
 	label      string // keeps clusters apart that reuse each other's ports
 	nodes      atomic.Pointer[[]*Node]
 	redis      *redisServer
+	sockets    sockets
 	publishers atomic.Pointer[redisServer] // the server that publishers use
 	// These count the calls of StartWrongServer and DemoteRedis.
 	wrongServers, demotions int
