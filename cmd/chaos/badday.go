@@ -30,6 +30,7 @@ type badDayOptions struct {
 	watch                 time.Duration
 	slack                 float64
 	timeline, limitWarmUp bool
+	plaintext             bool
 }
 
 func badDayCommand() *cobra.Command {
@@ -68,6 +69,7 @@ Rows:` + rows.String(),
 	f.Float64Var(&o.slack, "slack", 0,
 		"seconds that are added to each goal in seconds, for a machine with other load")
 	f.BoolVar(&o.timeline, "timeline", false, "print each second of each row")
+	f.BoolVar(&o.plaintext, "plaintext", false, plaintextHelp)
 	f.BoolVar(&o.limitWarmUp, "limit-warm-up", false,
 		"limit the origin's workers also while the tenants become active")
 	f.StringVar(&o.binary, "binary", "bin/tenantry", "path of the node's binary")
@@ -162,6 +164,7 @@ func (o *badDayOptions) play(ctx context.Context, r *dayRun, dir string) (*engin
 	day, s := usualDay(o.tenants)
 	day.Near, day.LimitWarmUp = r.near, o.limitWarmUp
 	s.Binary, s.Seed, s.Dir = o.binary, o.seed, filepath.Join(dir, r.name)
+	s.Plaintext = o.plaintext
 	r.change(&day, &s)
 	if o.watch > 0 {
 		day.Watch = min(day.Watch, o.watch)

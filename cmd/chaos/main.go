@@ -122,6 +122,8 @@ func (c *command) cobra() *cobra.Command {
 	return cmd
 }
 
+const plaintextHelp = "use no tokens, TLS, or keys for the gossip"
+
 // addFlags adds the flags that all commands have.
 func addFlags(f *pflag.FlagSet, s *engine.Settings, o *options) {
 	f.IntSliceVar(&o.nodes, "nodes", o.nodes, "number of nodes; a run for each")
@@ -142,7 +144,7 @@ func addFlags(f *pflag.FlagSet, s *engine.Settings, o *options) {
 	f.IntVar(&s.Audits, "audits", s.Audits, "telemetry.audit_per_second of the nodes")
 	f.BoolVar(&s.LiveBalances, "live-balances", s.LiveBalances, "balances as in crm-live, not crm")
 	f.BoolVar(&s.EventBalances, "event-balances", false, "balances as in crm-events, not crm-live")
-	f.BoolVar(&s.Plaintext, "plaintext", s.Plaintext, "use no tokens, TLS, or keys for the gossip")
+	f.BoolVar(&s.Plaintext, "plaintext", s.Plaintext, plaintextHelp)
 	f.DurationVar(&s.Heal, "heal", s.Heal, "longest time until the cluster is healthy in the end")
 	f.StringVar(&s.RedisServer, "redis-server", s.RedisServer, "binary of Redis or Valkey")
 	f.StringVar(&s.Binary, "binary", "bin/tenantry", "path of the node's binary")
