@@ -2,7 +2,6 @@ package testbed
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"math/rand/v2"
 	"net/http"
 )
@@ -26,7 +25,7 @@ func (s *Secrets) Identity() Identity {
 }
 
 // ClientCA returns the authorities that clients trust, as PEM; empty in plaintext.
-func (s *Secrets) ClientCA() string { return string(s.trusted) }
+func (s *Secrets) ClientCA() string { return s.clientCA }
 
 // ClientTLS returns new settings for a client with the current identity; nil in plaintext.
 func (c *Cluster) ClientTLS() *tls.Config {
@@ -57,10 +56,8 @@ func (s *Secrets) NewClientAs(i Identity, server string) *http.Client {
 }
 
 func (s *Secrets) clientTLS(server string, identity func() Identity) *tls.Config {
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(s.trusted)
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, RootCAs: roots, ServerName: server,
+		MinVersion: tls.VersionTLS12, RootCAs: s.trusted, ServerName: server,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			certificate := identity().Certificate
 			return &certificate, nil

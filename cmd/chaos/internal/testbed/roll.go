@@ -21,7 +21,7 @@ func (c *Cluster) RollKinds(ctx context.Context, change func(*Node, context.Cont
 		}
 		changed := c.log.Redefine(n.Number, c.definition)
 		var err error
-		if n.process.pid.Load() == 0 { // a temporary node may return
+		if n.PID() == 0 { // a temporary node may return
 			err = n.writeConfig()
 		} else {
 			err = change(n, context.WithoutCancel(ctx))

@@ -36,7 +36,8 @@ type Secrets struct {
 	EncryptCalls bool
 
 	identity atomic.Pointer[Identity] // of clients
-	trusted  []byte                   // the authorities of clients, as PEM
+	trusted  *x509.CertPool           // by clients
+	clientCA string                   // the same, as PEM
 	redis    *tlstest.Authority       // nil: no encryption
 	bus      tlstest.Pair             // the certificate of all clients of Redis
 	versions int                      // of the files
@@ -73,7 +74,9 @@ func (c *Cluster) createSecrets() error {
 		return err
 	}
 	s, token := &c.Secrets, NewSecret()
-	s.trusted = both
+	s.trusted = x509.NewCertPool()
+	s.trusted.AppendCertsFromPEM(both)
+	s.clientCA = string(both)
 	s.EncryptCalls = !c.cfg.PlaintextCalls
 	if c.cfg.MutualTLS {
 		s.redis = tlstest.NewAuthority(c.cfg.Dir)

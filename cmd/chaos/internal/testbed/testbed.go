@@ -269,7 +269,7 @@ func (c *Cluster) AddNode(ctx context.Context) (*Node, error) {
 // AddTemporary starts a node beyond the configured number. It reuses one that has ended.
 func (c *Cluster) AddTemporary(ctx context.Context) (*Node, error) {
 	for _, n := range c.Nodes()[c.cfg.Nodes:] {
-		if n.process.pid.Load() == 0 {
+		if n.PID() == 0 {
 			return n, n.Start(ctx)
 		}
 	}
