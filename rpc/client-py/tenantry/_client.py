@@ -64,7 +64,7 @@ class Client:
             _token_text(token)  # A wrong setting fails at the start.
         self._token = token
         self._timeout = timeout
-        self._router = Router([Node(url, tls) for url in urls])
+        self._router = Router([Node(url, tls, timeout) for url in urls])
 
     def authorize(
         self,

@@ -16,7 +16,8 @@ import ssl
 import threading
 import time
 from collections import deque
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import Any, cast
 from urllib.parse import urlsplit
 
@@ -27,6 +28,15 @@ _MAX_RESPONSE_BYTES = 256 << 20
 _MAX_IDLE_CONNECTIONS = 64
 # A firewall may drop an idle connection without notice.
 _MAX_IDLE_SECONDS = 60
+# A request is repeated after this silence on a kept connection, or a quarter of a shorter timeout.
+_SILENCE_SECONDS = 1.0
+# After a late answer, silence means little. For this time, repeats wait _SLOW_FACTOR times as long.
+_SLOW_SECONDS = 5
+_SLOW_FACTOR = 3
+# Two connections take turns of this length. A selector would also wake up for the records of TLS.
+_TURN_SECONDS = 0.01
+# TCP repeats its first packet after this time too, but a balancer sends that to the same node.
+_REDIAL_SECONDS = 1.0
 
 _URL = re.compile(r"https?://([\w.-]+|\[[\da-f:.]+\])(:\d+)?(/[\w.~%/-]*)?", re.ASCII | re.I)
 
@@ -34,7 +44,7 @@ _URL = re.compile(r"https?://([\w.-]+|\[[\da-f:.]+\])(:\d+)?(/[\w.~%/-]*)?", re.
 class Node:
     """An address, and its idle connections. A connection serves one call at a time."""
 
-    def __init__(self, url: str, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, url: str, tls: ssl.SSLContext | None, timeout: float) -> None:
         try:
             if not _URL.fullmatch(url):
                 raise ValueError("not a plain URL")
@@ -52,6 +62,8 @@ class Node:
         self._idle: deque[_Connection] = deque()
         self._lookup: _Lookup | None = None
         self._failures = 0
+        self._silence = min(_SILENCE_SECONDS, timeout / 4)
+        self._slow_until = -math.inf
 
     def post(self, method: str, token: str, body: bytes, deadline: float) -> tuple[int, bytes]:
         """Return the status and the body of the response, or raise a NodeFault."""
@@ -66,12 +78,14 @@ class Node:
         request = "\r\n".join(lines).encode() + b"\r\n\r\n" + body
 
         try:
-            connection = self._take_idle()
-            if connection:
+            kept = self._take_idle()
+            if kept:
                 # The node may close an idle connection just as the request sets out.
                 with suppress(ConnectionError, ssl.SSLError):
-                    return self._exchange(connection, request, deadline)
-            return self._exchange(_Connection(self._connect(deadline)), request, deadline)
+                    connection = self._send_on_kept(kept, request, deadline)
+                    return self._receive(connection, deadline)
+            connection = self._send_on_new(request, deadline)
+            return self._receive(connection, deadline)
         except (OSError, ValueError, http.client.HTTPException) as cause:
             self._failures += 1
             self.close()  # The idle connections probably lead to the same process.
@@ -81,13 +95,43 @@ class Node:
         while connection := self._pop():
             connection.sock.close()
 
-    def _exchange(self, connection: _Connection, data: bytes, deadline: float) -> tuple[int, bytes]:
-        try:
-            response = connection.exchange(data, deadline)
-        except BaseException:
-            # The next question on this connection would get the late reply.
-            connection.sock.close()
-            raise
+    def _send_on_new(self, request: bytes, deadline: float) -> _Connection:
+        connection = _Connection(self._connect(deadline))
+        with _closed_on_error(connection):
+            connection.send(request, deadline)
+        return connection
+
+    def _send_on_kept(self, kept: _Connection, request: bytes, deadline: float) -> _Connection:
+        """Send a request, and return the connection that has the answer.
+
+        If a node's machine vanishes, its connections only go silent, and a balancer has more nodes.
+        So this also asks on a new connection. The first request stays, as the node may be slow.
+        """
+        is_slow = time.monotonic() < self._slow_until
+        silence = self._silence * (_SLOW_FACTOR if is_slow else 1)
+        with _closed_on_error(kept):
+            kept.send(request, deadline)
+            while not kept.await_answer(silence, deadline):
+                # A dial that hangs must leave time to read the first answer.
+                halfway = deadline - _time_left(deadline) / 2
+                try:
+                    new = self._send_on_new(request, halfway)
+                    with _closed_on_error(new):
+                        winner = _race(kept, new, deadline)
+                except OSError:
+                    continue  # A node that shuts down refuses connections, and still answers.
+                if winner is new:
+                    kept.sock.close()
+                    self.close()  # Each idle connection to that machine would delay another call.
+                else:
+                    new.sock.close()
+                    self._slow_until = time.monotonic() + _SLOW_SECONDS
+                return winner
+        return kept
+
+    def _receive(self, connection: _Connection, deadline: float) -> tuple[int, bytes]:
+        with _closed_on_error(connection):
+            response = connection.receive(deadline)
         if connection.is_reusable and len(self._idle) < _MAX_IDLE_CONNECTIONS:
             self._idle.append(connection)
         else:
@@ -110,12 +154,15 @@ class Node:
     def _connect(self, deadline: float) -> socket.socket:
         addresses = deque(self._resolve(deadline))
         addresses.rotate(-self._failures)  # A frozen node still accepts connections.
+        redial = _REDIAL_SECONDS
         while True:
-            family, kind, protocol, _, address = addresses.popleft()
+            candidate = addresses.popleft()
+            family, kind, protocol, _, address = candidate
+            share = _time_left(deadline) / (2 if addresses else 1)
             sock = None
             try:
                 sock = socket.socket(family, kind, protocol)
-                sock.settimeout(_time_left(deadline) / (2 if addresses else 1))
+                sock.settimeout(min(share, redial))
                 sock.connect(address)
                 sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 if not self._tls:
@@ -125,6 +172,10 @@ class Node:
             except OSError as error:
                 if sock:
                     sock.close()
+                if isinstance(error, socket.timeout):
+                    # A balancer may still list a vanished node. It picks again for a new socket.
+                    addresses.append(candidate)
+                    redial *= 2
                 if not addresses or isinstance(error, ssl.SSLError):
                     raise
 
@@ -172,6 +223,7 @@ class _Connection:
         self.sock = sock
         self.is_reusable = False
         self._pid = os.getpid()
+        self._head = b""  # The bytes of the response that await_answer has read.
         self._used_at = time.monotonic()
 
     def is_ready(self) -> bool:
@@ -185,14 +237,27 @@ class _Connection:
             return isinstance(error, (BlockingIOError, ssl.SSLWantReadError))
         return False
 
-    def exchange(self, request: bytes, deadline: float) -> tuple[int, bytes]:
+    def send(self, request: bytes, deadline: float) -> None:
         while request:
             self.sock.settimeout(_time_left(deadline))
             sent = self.sock.send(request)
             request = request[sent:]
 
+    def await_answer(self, seconds: float, deadline: float) -> bool:
+        """Report whether the response begins within some seconds. Raise after the deadline."""
+        self.sock.settimeout(min(seconds, _time_left(deadline)))
+        try:
+            self._head = self.sock.recv(io.DEFAULT_BUFFER_SIZE)
+        except socket.timeout:
+            return False
+        if not self._head:
+            raise ConnectionResetError("the connection was closed without a response")
+        return True
+
+    def receive(self, deadline: float) -> tuple[int, bytes]:
         body = bytearray()
-        reader = cast(socket.socket, _Reader(self.sock, deadline))
+        reader = cast(socket.socket, _Reader(self.sock, self._head, deadline))
+        self._head = b""
         with http.client.HTTPResponse(reader, method="POST") as response:
             response.begin()
             while chunk := response.read(1 << 16):
@@ -210,8 +275,9 @@ class _Connection:
 class _Reader(io.RawIOBase):
     """Stands in for the socket of an HTTPResponse, and gives all its reads one deadline."""
 
-    def __init__(self, sock: socket.socket, deadline: float) -> None:
+    def __init__(self, sock: socket.socket, head: bytes, deadline: float) -> None:
         self._sock = sock
+        self._head = io.BytesIO(head)
         self._deadline = deadline
 
     def makefile(self, mode: str) -> io.BufferedReader:
@@ -221,8 +287,33 @@ class _Reader(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
+        count = self._head.readinto(buffer)
+        if count:
+            return count
         self._sock.settimeout(_time_left(self._deadline))
         return self._sock.recv_into(buffer)
+
+
+@contextmanager
+def _closed_on_error(connection: _Connection) -> Iterator[None]:
+    try:
+        yield
+    except BaseException:
+        # The next question on this connection would get the late reply.
+        connection.sock.close()
+        raise
+
+
+def _race(kept: _Connection, new: _Connection, deadline: float) -> _Connection:
+    """Return the connection whose response begins first. Raise if the new one fails."""
+    while True:
+        try:
+            if kept.await_answer(_TURN_SECONDS, deadline):
+                return kept
+        except OSError:
+            return new
+        if new.await_answer(_TURN_SECONDS, deadline):
+            return new
 
 
 def _time_left(deadline: float) -> float:

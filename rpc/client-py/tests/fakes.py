@@ -2,9 +2,11 @@
 
 import base64
 import json
+import socket
 import threading
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from socketserver import BaseRequestHandler, ThreadingTCPServer
 
 
 def answer(state="FRESH", **fields):
@@ -56,9 +58,15 @@ def hang_up(handler):
 class Fake(ThreadingHTTPServer):
     """Sends its replies in turn, and repeats the last. Each is a response, bytes, or a function."""
 
-    def __init__(self, test, *replies):
+    request_queue_size = 128
+
+    def __init__(self, test, *replies, tls=None):
         super().__init__(("127.0.0.1", 0), _Handler)
-        self.url = f"http://127.0.0.1:{self.server_port}"
+        if tls:
+            self.socket = tls.wrap_socket(
+                self.socket, server_side=True, do_handshake_on_connect=False
+            )
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}"
         self.replies = list(replies)
         self.requests = []
         self.ports = set()
@@ -71,7 +79,7 @@ class _Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def handle(self):
-        with suppress(ConnectionError):
+        with suppress(OSError):
             super().handle()
 
     def do_POST(self):
@@ -84,3 +92,44 @@ class _Handler(BaseHTTPRequestHandler):
             reply(self)
         else:
             self.wfile.write(reply if isinstance(reply, bytes) else wire(*reply))
+
+
+class Balancer(ThreadingTCPServer):
+    """Picks a backend for each connection, as a Service of Kubernetes does."""
+
+    daemon_threads = True
+    request_queue_size = 128
+
+    def __init__(self, test, backend):
+        super().__init__(("127.0.0.1", 0), _Relay)
+        self.url = f"{backend.url.rpartition(':')[0]}:{self.server_address[1]}"
+        self.backend = backend
+        self.vanished = set()
+        threading.Thread(target=self.serve_forever, args=(0.005,), daemon=True).start()
+        test.addCleanup(self.server_close)
+        test.addCleanup(self.shutdown)
+
+    def replace(self, backend):
+        """Let the connections of the present backend go silent, and give new ones to another."""
+        self.vanished.add(self.backend)
+        self.backend = backend
+
+
+class _Relay(BaseRequestHandler):
+    def handle(self):
+        backend = self.server.backend
+        with socket.create_connection(backend.server_address) as inner:
+            answers = threading.Thread(
+                target=self.copy, args=(backend, inner, self.request), daemon=True
+            )
+            answers.start()
+            self.copy(backend, self.request, inner)
+            answers.join()
+
+    def copy(self, backend, source, target):
+        with suppress(OSError):
+            while data := source.recv(1 << 16):
+                if backend not in self.server.vanished:
+                    target.sendall(data)
+        with suppress(OSError):
+            target.shutdown(socket.SHUT_WR)

@@ -18,7 +18,9 @@ import tenantry
 
 class ConnectionTests(unittest.TestCase):
     def client(self, nodes, timeout=60):
-        client = tenantry.Client(nodes, timeout=timeout)
+        # A busy machine must not look like a vanished node.
+        with mock.patch("tenantry._node._SILENCE_SECONDS", 30):
+            client = tenantry.Client(nodes, timeout=timeout)
         self.addCleanup(client.close)
         return client
 

@@ -34,9 +34,10 @@ class RetryTests(unittest.TestCase):
     def setUp(self):
         self.fakes = [Fake(self) for _ in range(4)]
         # A busy machine must not look like a frozen node.
-        patient = mock.patch("tenantry._retry._PATIENCE", 30)
-        patient.start()
-        self.addCleanup(patient.stop)
+        for name in ("_retry._PATIENCE", "_node._SILENCE_SECONDS"):
+            patient = mock.patch(f"tenantry.{name}", 30)
+            patient.start()
+            self.addCleanup(patient.stop)
 
     def client(self, *replies):
         for fake, reply in zip(self.fakes, replies):
