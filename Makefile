@@ -249,7 +249,8 @@ libraries: build ## Check the TypeScript client, install it and the Go library, 
 
 .PHONY: library-python
 library-python: build ## Install the Python library, and test it with real nodes (PYTHON=python3.13)
-	@bash .ci/prepare-tests openssl $(POSTGRES) $(PIP)
+	@bash .ci/prepare-tests openssl $(POSTGRES) $(PIP) \
+	  $(foreach m,gevent gunicorn,/usr/lib/python3/dist-packages/$(m):python3-$(m))
 	@bash rpc/client-checks/python '$(or $(PYTHON),/usr/bin/python3)' $(ARGS)
 
 .PHONY: guides

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import ssl
 import time
 from collections.abc import Callable, Iterable
 from decimal import Decimal
@@ -16,6 +15,7 @@ from ._answers import Decision, Decisions, Entry, Outcome, parse
 from ._errors import Error, InvalidArgument, Unavailable
 from ._node import Node
 from ._retry import Router
+from ._tls import TLS
 
 Id = Union[str, int, UUID]
 """A tenant, a user, or a key. Nodes get its text, as PostgreSQL prints it."""
@@ -56,7 +56,7 @@ class Client:
 
         tls = None
         if any(url.lower().startswith("https:") for url in urls):
-            tls = _tls_context(ca, cert, key)
+            tls = TLS(ca, cert, key)
         elif ca or cert or key:
             raise InvalidArgument("nodes: ca, cert, and key need https:// URLs")
 
@@ -206,29 +206,3 @@ def _token_text(token: object) -> str:
     if not isinstance(token, str) or not re.fullmatch(r"[!-~]*", token.strip()):
         raise InvalidArgument("token: must be one word of ASCII, without the prefix Bearer")
     return token.strip()
-
-
-def _tls_context(
-    ca: str | os.PathLike[str] | None,
-    cert: str | os.PathLike[str] | None,
-    key: str | os.PathLike[str] | None,
-) -> ssl.SSLContext:
-    if key and not cert:
-        raise InvalidArgument("key: needs cert")
-    # This verifies the chain and the host name. From Python 3.13 on, create_default_context also
-    # refuses an authority without keyUsage, which nodes and the other libraries accept.
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    try:
-        if ca:
-            context.load_verify_locations(ca)
-        else:
-            context.load_default_certs()
-    except (OSError, TypeError) as error:
-        raise InvalidArgument(f"ca: must be the path of a PEM file ({error})") from error
-    try:
-        if cert:
-            context.load_cert_chain(cert, key or None, password="")  # It must never prompt.
-    except (OSError, TypeError) as error:
-        raise InvalidArgument(f"cert, key: must be the paths of PEM files ({error})") from error
-    return context

@@ -23,6 +23,7 @@ from urllib.parse import urlsplit
 
 from ._answers import NodeFault
 from ._errors import InvalidArgument
+from ._tls import TLS
 
 _MAX_RESPONSE_BYTES = 256 << 20
 _MAX_IDLE_CONNECTIONS = 64
@@ -44,12 +45,12 @@ _URL = re.compile(r"https?://([\w.-]+|\[[\da-f:.]+\])(:\d+)?(/[\w.~%/-]*)?", re.
 class Node:
     """An address, and its idle connections. A connection serves one call at a time."""
 
-    def __init__(self, url: str, tls: ssl.SSLContext | None, timeout: float) -> None:
+    def __init__(self, url: str, tls: TLS | None, timeout: float) -> None:
         try:
             if not _URL.fullmatch(url):
                 raise ValueError("not a plain URL")
             parts = urlsplit(url)
-            self._host = (parts.hostname or "").encode("idna")
+            self._host = (parts.hostname or "").encode("idna").decode()
             self._port = parts.port or (443 if parts.scheme == "https" else 80)
         except ValueError:
             # The message leaves out the URL, which may have a password.
@@ -168,7 +169,7 @@ class Node:
                 if not self._tls:
                     return sock
                 sock.settimeout(_time_left(deadline))  # It holds for the whole handshake.
-                return self._tls.wrap_socket(sock, server_hostname=self._host.decode())
+                return self._tls.wrap(sock, self._host)
             except OSError as error:
                 if sock:
                     sock.close()
@@ -181,39 +182,38 @@ class Node:
 
     def _resolve(self, deadline: float) -> list[Any]:
         try:
-            return socket.getaddrinfo(
-                self._host, self._port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
-            )
+            return _addresses(self._host, self._port, socket.AI_NUMERICHOST)
         except socket.gaierror:
             pass  # The host is a name.
         # Calls share a lookup, so that threads do not pile up while DNS hangs.
         lookup = self._lookup
-        if lookup is None or not lookup.is_alive():
+        if lookup is None or not lookup.thread.is_alive():
             lookup = _Lookup(self._host, self._port)
             try:
-                lookup.start()
+                lookup.thread.start()
             except RuntimeError as error:
                 raise OSError(f"no thread for DNS: {error}") from error
             self._lookup = lookup
-        lookup.join(_time_left(deadline))
+        lookup.thread.join(_time_left(deadline))
         if not lookup.addresses:
             raise OSError(f"DNS: {lookup.problem}")
         return lookup.addresses
 
 
-class _Lookup(threading.Thread):
+class _Lookup:
     """Resolves a name. It needs a thread, because getaddrinfo has no timeout."""
 
-    def __init__(self, host: bytes, port: int) -> None:
-        super().__init__(name="tenantry-dns", daemon=True)
+    def __init__(self, host: str, port: int) -> None:
+        # A subclass of Thread would miss the patches that gevent applies after the import.
+        self.thread = threading.Thread(target=self._run, name="tenantry-dns", daemon=True)
         self.host = host
         self.port = port
         self.addresses: list[Any] = []
         self.problem = "timed out"
 
-    def run(self) -> None:
+    def _run(self) -> None:
         try:
-            self.addresses = socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM)
+            self.addresses = _addresses(self.host, self.port, 0)
         except OSError as error:
             self.problem = str(error)
 
@@ -234,7 +234,7 @@ class _Connection:
             self.sock.settimeout(0)
             self.sock.recv(1)
         except OSError as error:
-            return isinstance(error, (BlockingIOError, ssl.SSLWantReadError))
+            return isinstance(error, (BlockingIOError, ssl.SSLWantReadError)) or _is_timeout(error)
         return False
 
     def send(self, request: bytes, deadline: float) -> None:
@@ -248,8 +248,10 @@ class _Connection:
         self.sock.settimeout(min(seconds, _time_left(deadline)))
         try:
             self._head = self.sock.recv(io.DEFAULT_BUFFER_SIZE)
-        except socket.timeout:
-            return False
+        except OSError as error:
+            if _is_timeout(error):
+                return False
+            raise
         if not self._head:
             raise ConnectionResetError("the connection was closed without a response")
         return True
@@ -294,6 +296,11 @@ class _Reader(io.RawIOBase):
         return self._sock.recv_into(buffer)
 
 
+def _addresses(host: str, port: int, flags: int) -> list[Any]:
+    # The replacements of gevent and eventlet need text, and have other names for the arguments.
+    return socket.getaddrinfo(host, port, socket.AF_UNSPEC, socket.SOCK_STREAM, 0, flags)
+
+
 @contextmanager
 def _closed_on_error(connection: _Connection) -> Iterator[None]:
     try:
@@ -323,8 +330,13 @@ def _time_left(deadline: float) -> float:
     return left
 
 
+def _is_timeout(error: Exception) -> bool:
+    is_from_eventlet = isinstance(error, ssl.SSLError) and error.args == ("timed out",)
+    return is_from_eventlet or isinstance(error, socket.timeout)
+
+
 def _explain(cause: Exception) -> str:
-    if isinstance(cause, socket.timeout):
+    if _is_timeout(cause):
         return "did not answer in time; check the node, or raise timeout"
     if isinstance(cause, ssl.SSLError):
         return f"failed in TLS ({cause}); check https://, the host name, ca, cert, and key"

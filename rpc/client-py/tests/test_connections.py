@@ -58,7 +58,7 @@ class ConnectionTests(unittest.TestCase):
         done = threading.Event()
         self.addCleanup(done.set)
 
-        def hang(host, port, type, flags=0):
+        def hang(host, port, family, kind, protocol, flags):
             if not flags:
                 done.wait()
             raise socket.gaierror("no such name")
