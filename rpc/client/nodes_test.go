@@ -2,7 +2,10 @@ package client_test
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,6 +17,7 @@ import (
 
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/rpc/rpctest"
+	"github.com/tenantry/tenantry/rpc/server/tlstest"
 )
 
 // testNodes is a client with three nodes in memory.
@@ -218,6 +222,38 @@ func TestTLS(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", test.url, err, test.want)
 		}
 		c.Close()
+	}
+}
+
+func TestIntermediateAuthorityAndFinalDot(t *testing.T) {
+	dir := t.TempDir()
+	intermediate := tlstest.NewAuthority(dir).Sign(&x509.Certificate{
+		Subject: pkix.Name{CommonName: "intermediate"}, IsCA: true, BasicConstraintsValid: true,
+	}).Load()
+	// The node shares the key of its issuer, which no verifier minds.
+	template := &x509.Certificate{DNSNames: []string{"node.test"}, NotAfter: time.Now().Add(time.Hour)}
+	leaf, err := x509.CreateCertificate(rand.Reader, template, intermediate.Leaf,
+		intermediate.Leaf.PublicKey, intermediate.PrivateKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := httptest.NewUnstartedServer(http.HandlerFunc(answerEmpty))
+	s.TLS = &tls.Config{Certificates: []tls.Certificate{{
+		Certificate: [][]byte{leaf, intermediate.Leaf.Raw}, PrivateKey: intermediate.PrivateKey,
+	}}}
+	s.StartTLS()
+	defer s.Close()
+
+	// ServerName stands in for the host of the URL, which would need DNS.
+	settings := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "node.test."}
+	settings.RootCAs.AddCert(intermediate.Leaf)
+	c, err := client.New(client.Config{Nodes: []string{s.URL}, TLS: settings, Timeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := c.Members(t.Context()); err != nil {
+		t.Error(err)
 	}
 }
 

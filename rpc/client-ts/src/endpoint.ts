@@ -42,7 +42,8 @@ export class Endpoint {
   ) {
     this.url = address.href.replace(/\/+$/, "");
     if (address.protocol === "https:") {
-      const name = settings.servername ?? hostOf(configured);
+      // A final dot is only for DNS. Nodes refuse it in a handshake.
+      const name = (settings.servername ?? hostOf(configured)).replace(/\.$/, "");
       this.#tls = {
         secureContext: settings.secureContext,
         servername: net.isIP(name) ? "" : name,

@@ -1,7 +1,7 @@
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
 import { invalid } from "./errors.js";
 import { idText } from "./names.js";
-import type { ClientOptions, Logger, OnDecision } from "./types.js";
+import type { ClientOptions, Logger, OnDecision, TlsOptions } from "./types.js";
 
 /** The options of a client, checked and with their defaults. */
 export interface Settings {
@@ -37,7 +37,7 @@ export function toSettings(options: ClientOptions): Settings {
   return {
     urls: nodes.map(parseUrl),
     token,
-    secureContext: tls && createSecureContext(tls as SecureContextOptions),
+    secureContext: tls && toSecureContext(tls),
     servername: tls?.servername,
     nearTenants: nearCache ? parseTenants(nearCache) : [],
     nearBytes: checkNumber("nearCache.bytes", nearCache?.bytes ?? 64 << 20, 1, 2 ** 40),
@@ -72,6 +72,12 @@ export function checkOptions(options: object | undefined, known: readonly string
     if (known.includes(key)) continue;
     throw invalid(key, `is not an option; choose from ${known.join(", ")}`);
   }
+}
+
+function toSecureContext(tls: TlsOptions): SecureContext {
+  // As in Go and curl, `ca` need not be a root. Node.js ignores this before 20.18 and 22.9.
+  const allowPartialTrustChain = Boolean(tls.ca);
+  return createSecureContext({ allowPartialTrustChain, ...tls } as SecureContextOptions);
 }
 
 function parseUrl(text: string, index: number): URL {

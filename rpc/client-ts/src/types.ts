@@ -69,6 +69,7 @@ export interface DecisionRecord {
 
 /** These have the meaning that they have in `tls.connect` of Node.js. */
 export interface TlsOptions {
+  /** The authorities to trust. An intermediate one needs Node.js 20.18, 22.9, or newer. */
   ca?: string | Uint8Array | (string | Uint8Array)[] | undefined;
   cert?: string | Uint8Array | undefined;
   key?: string | Uint8Array | undefined;
