@@ -147,6 +147,7 @@ func (a *connLimiter) accept() (*conn, error) {
 func (a *connLimiter) admit(accepted net.Conn) *conn {
 	c := &conn{Conn: accepted, limiter: a}
 	c.markWaiting(time.Now())
+	c.stayEnd.Store(stayFrom(time.Since(a.started)))
 	if tcp, ok := accepted.(*net.TCPConn); ok {
 		_ = tcp.SetWriteBuffer(writeBuffer) // best effort
 	}
@@ -334,6 +335,7 @@ type conn struct {
 	header       atomic.Int64 // bytes that have arrived since then, without a call or a body
 	ended        atomic.Int64 // calls
 	resets       atomic.Int64 // calls that the client has canceled, of the last resetWindow
+	stayEnd      atomic.Int64 // nanoseconds after limiter.started; see [Server.MoveCallers]
 	unused       atomic.Bool  // net/http waits for its first request
 
 	deadlineSetAt time.Time // only writes use it, and they do not overlap

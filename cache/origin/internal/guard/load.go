@@ -24,6 +24,9 @@ func (g *Guard) Congested() bool {
 	return mayQueue && !q.isSilent()
 }
 
+// IsDown reports whether the breaker of the whole origin is open.
+func (g *Guard) IsDown() bool { return g.breakers.isDown() }
+
 // maxSilence is the longest time between two responses of a busy origin.
 const maxSilence = 700 * time.Millisecond
 

@@ -27,10 +27,14 @@ type host struct {
 	onClose func(address string)
 	crashed chan struct{}
 	crash   func()
+
+	mu    sync.Mutex
+	dials map[string]int // by address
 }
 
 func (n *network) newHost(ip string) *host {
 	h := &host{network: n, ip: ip, onClose: func(string) {}, crashed: make(chan struct{})}
+	h.dials = make(map[string]int)
 	h.bind(ip + ":50000")
 	h.crash = sync.OnceFunc(func() {
 		for _, port := range h.ports {
@@ -51,11 +55,20 @@ func (h *host) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	if _, ok := h.network.listeners.Load(address); !ok {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
+	h.mu.Lock()
+	h.dials[address]++
+	h.mu.Unlock()
 	timeout := time.Minute
 	if deadline, ok := ctx.Deadline(); ok {
 		timeout = time.Until(deadline)
 	}
 	return h.ports[0].DialTimeout(address, timeout)
+}
+
+func (h *host) dialsTo(address string) int {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.dials[address]
 }
 
 func (h *host) listen(address string) net.Listener {

@@ -1,0 +1,85 @@
+package server
+
+import (
+	"math/rand/v2"
+	"net/http"
+	"time"
+)
+
+// A connection is due to move after minStay plus up to staySpread. Without the spread, callers that
+// connected together after a restart would always reconnect together.
+const (
+	minStay    = 30 * time.Second
+	staySpread = 20 * time.Second
+)
+
+// reconnectHeader replaces "Connection: close" in HTTP/2. In a response, it asks the caller to use a
+// new connection for its next calls. In a request, it says that the caller prefers a GOAWAY.
+const reconnectHeader = "Tenantry-Reconnect"
+
+// Moves tells a [Server] when to move its callers. All functions are required, and must return
+// soon.
+type Moves struct {
+	// IsExempt reports whether the caller of a request has no other server to go to.
+	IsExempt func(*http.Request) bool
+	// IsDraining reports whether the server is about to stop.
+	IsDraining func() bool
+	// IsPaused reports whether a move could harm callers now. It does not affect a drain.
+	IsPaused func() bool
+}
+
+// MoveCallers makes callers connect again every 30 to 50 s. A TCP balancer picks a server once for
+// each connection, so an added server would otherwise get no calls. While the server drains, each
+// answer over HTTP/1.1 ends its connection, so that no request crosses the final close.
+//
+// Only an answer moves a caller, and calls that have begun go on. Call MoveCallers before Run.
+// Default: callers stay.
+func (s *Server) MoveCallers(m Moves) {
+	next := s.http.Handler
+	s.http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if m.isDue(r) {
+			askToReconnect(w, r)
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// isDue reports whether the answer to a request should move its caller.
+func (m *Moves) isDue(r *http.Request) bool {
+	// HTTP/2 gets one GOAWAY, when the server stops. Until the balancer notices the drain, callers come
+	// back here, and they repeat a refused call only once.
+	if r.ProtoMajor == 1 && m.IsDraining() {
+		return !m.IsExempt(r)
+	}
+	hasEnded := connOf(r.Context()).renewStay()
+	return hasEnded && !m.IsExempt(r) && !m.IsPaused()
+}
+
+// askToReconnect sets a header of the response.
+//
+// In HTTP/2, net/http turns "Connection: close" into a GOAWAY, and refuses the calls that cross it.
+// gRPC's libraries repeat those. Other clients and proxies fail them, and a request does not show
+// whether a proxy has sent it. So a caller must ask for the GOAWAY.
+func askToReconnect(w http.ResponseWriter, r *http.Request) {
+	if r.ProtoMajor == 1 || r.Header.Get(reconnectHeader) == "true" {
+		w.Header().Set("Connection", "close")
+		return
+	}
+	w.Header().Set(reconnectHeader, "true")
+}
+
+// stayFrom returns the end of a stay that begins at a time. Both count from the start of the limiter.
+func stayFrom(begin time.Duration) int64 {
+	return int64(begin + minStay + rand.N(staySpread))
+}
+
+// renewStay reports whether the stay of a connection has ended, and then begins another one. So the
+// connections that outlast a pause do not move together after it.
+func (c *conn) renewStay() bool {
+	now := time.Since(c.limiter.started)
+	end := c.stayEnd.Load()
+	if int64(now) < end {
+		return false
+	}
+	return c.stayEnd.CompareAndSwap(end, stayFrom(now))
+}
