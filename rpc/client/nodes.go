@@ -73,6 +73,7 @@ type node struct {
 	member *session.Session // nil unless its address comes from the ring
 	// avoidUntil is a [time.Duration] since nodes.started. It is 0 after an answer.
 	avoidUntil atomic.Int64
+	reconnect  reconnect
 }
 
 // parseNodes checks the URLs of the nodes.
@@ -157,6 +158,7 @@ func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Resp
 	out, u := req.WithContext(ctx), *req.URL
 	u.Scheme, u.Host, u.Path = to.url.Scheme, to.url.Host, to.url.Path+u.Path
 	out.URL, out.Host, out.Header = &u, u.Host, header
+	out.Close = to.reconnect.take()
 	var err error
 	if out.Body, err = req.GetBody(); err != nil { // Connect sets GetBody, except for client streams
 		return nil, err
@@ -180,6 +182,7 @@ func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Resp
 		}
 	}
 	to.avoidUntil.Store(0)
+	to.reconnect.note(res.Header, time.Since(n.started))
 	// Go's TLS servers refuse plain HTTP with a response of HTTP/1.0.
 	if res.StatusCode == http.StatusBadRequest && !res.ProtoAtLeast(1, 1) {
 		_ = res.Body.Close()
