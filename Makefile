@@ -442,10 +442,11 @@ drill-replicas: ## Run the drill with two replicas, without Redis
 	@$(MAKE) drill REDIS=none
 
 .PHONY: e2e
-e2e: build ## Let nodes come, go, and fail under load, and read the alerts (ARGS='--nodes 3')
+e2e: build ## Let nodes come, go, and fail, also behind a balancer, and read the alerts (ARGS='--nodes 3')
 	@bash .ci/prepare-tests prometheus
 	go run ./cmd/chaos e2e $(ARGS)
 	go run ./cmd/chaos move --slower $(SLOWER) $(ARGS)
+	go run ./cmd/chaos balancer $(ARGS)
 	go run ./cmd/chaos alerts $(ARGS)
 
 .PHONY: e2e-tls

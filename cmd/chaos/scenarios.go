@@ -45,7 +45,7 @@ func commands() []command {
 	return []command{
 		chaosCommand(), soakCommand(), recoveryCommand(), wakeCommand(), e2eCommand(), moveCommand(),
 		upgradeCommand(), handoffCommand(), splitCommand(), scaleCommand(), secureCommand(),
-		alertsCommand(), neighborCommand(), librariesCommand(), fiftyCommand(),
+		alertsCommand(), neighborCommand(), librariesCommand(), fiftyCommand(), balancerCommand(),
 	}
 }
 

@@ -35,6 +35,8 @@ func TestChecksCanFail(t *testing.T) {
 			"slowest s": 1.1, "errors": 1, "wrong channels": 1,
 		}},
 		{e2eCommand(), "start", map[string]float64{"slowest s": 2}, nil},
+		{balancerCommand(), engine.Shared, map[string]float64{"kept calls": 1, "least share %": 67},
+			map[string]float64{"kept calls": 0, "kept failed": 1, "least share %": 66, "errors": 1}},
 		{moveCommand(), "drain", moved, map[string]float64{
 			"times p99": 3.1, "handed over": 0, "entries taken": 0, "checks of subscribers": 0,
 			"without subscriber": 1, "wrong channels": 1, "errors": 1,

@@ -44,6 +44,8 @@ type Row struct {
 	durations []float64    // of requests, for p50 and p99
 	shares    map[string]share
 	others    map[string]int // critical answers that were not FRESH from memory
+
+	firstFailure error // of the calls behind a balancer
 }
 
 func newRow(name string) *Row {

@@ -2,6 +2,7 @@ package testbed
 
 import (
 	"math/rand/v2"
+	"sync/atomic"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
 )
@@ -10,13 +11,28 @@ import (
 // so the session of a library and its calls may reach different ones.
 func (c *Cluster) startBalancer() (err error) {
 	c.balancer, err = proxy.StartBalancer(func() string {
-		nodes := c.Running()
-		if len(nodes) == 0 {
-			nodes = c.Nodes()
-		}
+		nodes := c.balanced()
 		return nodes[rand.IntN(len(nodes))].rpc
 	})
 	return err
+}
+
+// StartService starts a TCP balancer that gives the ready nodes a connection each, in turn. The
+// caller closes it.
+func (c *Cluster) StartService() (*proxy.Proxy, error) {
+	var turn atomic.Uint32
+	return proxy.StartBalancer(func() string {
+		nodes := c.balanced()
+		return nodes[int(turn.Add(1))%len(nodes)].rpc
+	})
+}
+
+// balanced returns the nodes among which a balancer chooses.
+func (c *Cluster) balanced() []*Node {
+	if nodes := c.Running(); len(nodes) > 0 {
+		return nodes
+	}
+	return c.Nodes()
 }
 
 // LibraryURLs returns the addresses in the configuration of a library.
