@@ -10,6 +10,10 @@ const MAX_STREAMS = 100;
 const WINDOW_BYTES = 4 << 20;
 /** Bounds the buffers of a connection. With the default of 10, large responses refuse new streams. */
 const MEMORY_MB = 1024;
+/** How a node asks for a new connection, so that a load balancer can pick another node. */
+const RECONNECT_HEADER = "tenantry-reconnect";
+/** A younger connection ignores that. A proxy passes it on for each of its own connections. */
+const MIN_AGE_MS = 10_000;
 
 /** Without a response, the server has not seen the request. */
 type Outcome = Response | "no http2" | "refused";
@@ -72,6 +76,10 @@ export class Http2Connection {
     }
     if (!stream) return "no http2";
     stream.on("close", () => this.#leave());
+    stream.on("response", (fields) => {
+      const isOldEnough = performance.now() - this.opened >= MIN_AGE_MS;
+      if (fields[RECONNECT_HEADER] && isOldEnough) this.retire();
+    });
     if (request.body) stream.end(request.body);
     return responseOf(stream);
   }
