@@ -5,5 +5,7 @@
 // bound, the client that uses the most is refused first.
 // Streams may be quiet for as long as both sides like.
 //
+// Behind a TCP balancer, [Server.MoveCallers] spreads busy callers over all servers.
+//
 // A [Server] serves once. All its goroutines end before [Server.Run] returns.
 package server
