@@ -13,6 +13,7 @@ import (
 // its end, and everything that it sends. receive.go has everything that it receives.
 type attachment struct {
 	*conn
+	began      time.Time
 	kinds      *kindSet
 	link       link
 	queue      *queue // from the reader to the dispatcher
@@ -76,7 +77,7 @@ var (
 
 func newAttachment(c *conn, to link) *attachment {
 	a := &attachment{
-		conn: c, kinds: c.kinds.Load(), link: to,
+		conn: c, kinds: c.kinds.Load(), link: to, began: time.Now(),
 		beatChannel: c.names.prefix + beatTenant + ":" + token(),
 		markChannel: c.names.prefix + markTenant,
 		queue:       &queue{maxItems: c.cfg.QueueEvents, maxBytes: c.cfg.QueueBytes, wake: c.wake},
@@ -173,7 +174,8 @@ const maxWatchInterval = 250 * time.Millisecond
 
 // watchEchoes ends the attachment when an echo is overdue. A PING may take ProofTTL. A beat may
 // take a heartbeat less: the next beat may return and prove, although the server has lost messages
-// since the one before. So each loss is noticed within ProofTTL.
+// since the one before. So each loss is noticed within ProofTTL. It also raises the
+// [secondDoubt].
 func (a *attachment) watchEchoes(ctx context.Context) {
 	tick := time.NewTicker(min(a.cfg.Heartbeat/4, maxWatchInterval))
 	defer tick.Stop()
@@ -185,6 +187,9 @@ func (a *attachment) watchEchoes(ctx context.Context) {
 			}
 			if a.beats.overdue(now) {
 				a.fail(CauseBeat, fmt.Errorf("beat: %w", errOverdue))
+			}
+			if a.isSecondDoubtDue(now) {
+				a.fail(CauseTopology, errSecondDoubt)
 			}
 		case <-ctx.Done():
 			return

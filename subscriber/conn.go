@@ -118,6 +118,9 @@ func (c *conn) runAttachment(ctx context.Context) (wasLive bool, err error) {
 	// If the server never answered, no event can be lost.
 	lost, ok := errors.AsType[*attachmentError](err)
 	if ok && a.dispatcher.answered && ctx.Err() == nil {
+		if a.hasLeftLiveServer(lost.cause) {
+			c.secondDoubt.schedule()
+		}
 		c.handler.Doubt(c.id, lost.cause)
 	}
 	return wasLive, err

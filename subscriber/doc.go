@@ -41,6 +41,9 @@
 // returns, both connections are at the same master, or in the same cluster. The connection of the
 // subscriptions is never replaced.
 //
+// Publishers may stay at a server that the address has left. So a subscriber that leaves a server
+// that still answers doubts again a minute later, and its marks tell the others (move.go).
+//
 // If replicas are allowed, a replica must have a live link to its master. Its beats only prove up
 // to the time when it last heard from its master. That also holds for a chain, because each replica
 // passes on the stream of the first master unchanged. One loss stays unnoticed: if a replica loses

@@ -1,6 +1,7 @@
 package subscriber
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -95,6 +96,18 @@ func (l *pendingEchoes) overdue(now time.Time) bool {
 	return false
 }
 
+// missesBefore reports whether an expected echo from before a time has not returned.
+func (l *pendingEchoes) missesBefore(t time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, e := range l.echoes {
+		if e.expected && !e.returned && e.sent.Before(t) {
+			return true
+		}
+	}
+	return false
+}
+
 // token returns a random text of 26 characters that cannot be guessed.
 func token() string { return rand.Text() }
 
@@ -135,7 +148,8 @@ func (a *attachment) sendBeat(ctx context.Context) bool {
 	defer cancel()
 	b := beat{channel: a.beatChannel, token: id}
 	if note := a.nextNote(); !a.marksDenied.Load() && (note != "" || a.markDue(sent)) {
-		b.markChannel, b.mark = a.markChannel, id+note
+		b.markChannel = a.markChannel
+		b.mark = id + cmp.Or(note, a.secondDoubt.announcement())
 	}
 	state, err := a.link.Beat(ctx, b)
 	if err != nil {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 )
 
 // This file follows a message from the socket to the [Handler]: the attachment's reader puts it
@@ -77,7 +75,9 @@ type dispatcher struct {
 	replies int64
 	// lastProof is the time of the newest proof. It is zero until the attachment is live.
 	lastProof time.Time
-	events    *deliverer
+	// lastPing is when the newest PING that has returned was sent.
+	lastPing time.Time
+	events   *deliverer
 	// heldUntil is set while a fence that has its proof waits for missing sequence numbers. It is
 	// released when they have arrived, and then at the latest.
 	heldUntil time.Time
@@ -149,7 +149,8 @@ func (d *dispatcher) dispatch(ctx context.Context, item *queued) {
 	case itemBeat:
 		d.onBeat(item.payload)
 	case itemMark:
-		d.handler.Mark(d.id, xxhash.Sum64String(item.payload))
+		d.secondDoubt.adopt(item.payload)
+		d.handler.Mark(d.id, d.numberOf(item.payload))
 		d.passNote(item.payload)
 	default:
 		d.onReply(item)
@@ -246,6 +247,7 @@ func (d *dispatcher) onPong(e echo, ok bool) {
 	if !ok {
 		return
 	}
+	d.lastPing = e.sent
 	if d.replies < e.replies {
 		d.fail(CauseReconnect, errMissingReply)
 		return

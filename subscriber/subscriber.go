@@ -29,6 +29,7 @@ type Subscriber struct {
 	attachments *semaphore.Weighted
 	locator     locator
 	extraChecks extraChecks
+	secondDoubt secondDoubt
 	// deniedLines limits the log lines about denied tenants, whose names come from clients.
 	deniedLines rate.Sometimes
 

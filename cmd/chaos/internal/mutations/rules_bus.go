@@ -18,6 +18,16 @@ func busMutations() []mutation {
 			trial{"bus-deaf", fewTenants},
 		},
 		{
+			"second-doubt", "C5: a node that has left a live server doubts again",
+			[]edit{never("subscriber/conn.go", "a.hasLeftLiveServer(lost.cause)")},
+			unitTest{"cmd/tenantry/internal/node", "TestMovedBusCausesSecondDoubt"},
+		},
+		{
+			"second-doubt-import", "C7: no import undoes the second doubt",
+			[]edit{swap("subscriber/move.go", "^number", "number")},
+			unitTest{"cmd/tenantry/internal/node", "TestImportDoesNotUndoSecondDoubt"},
+		},
+		{
 			"role", "C0: only a master gives proofs",
 			[]edit{never("subscriber/server.go", "!r.cfg.AllowReplica")},
 			trial{"bus-demoted", wrongBus("")},

@@ -2,6 +2,7 @@ package node
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -107,6 +108,12 @@ func (o *fakeOrigin) readCount() int {
 type fakeBus struct {
 	delay atomic.Int64 // added to the usual one
 	pings atomic.Int64
+	// server numbers the master that new connections reach, and publisher the one that gets the
+	// events. Masters pass on nothing to each other.
+	server, publisher atomic.Int64
+	pinned            atomic.Pointer[string] // see pin
+	// lookup, unless it is nil, returns the error of each new connection.
+	lookup atomic.Pointer[func(context.Context) error]
 
 	mu      sync.Mutex
 	conns   map[*busConn]bool
@@ -118,6 +125,7 @@ type busConn struct {
 	net.Conn
 
 	ip       string
+	server   int64
 	channels map[string]bool
 	unsent   []byte
 	poke     chan struct{}
@@ -131,6 +139,9 @@ func (b *fakeBus) serve(l net.Listener) {
 		}
 		c := &busConn{Conn: conn, channels: make(map[string]bool), poke: make(chan struct{}, 1)}
 		c.ip, _, _ = net.SplitHostPort(conn.RemoteAddr().String())
+		if ip := b.pinned.Load(); ip == nil || *ip != c.ip {
+			c.server = b.server.Load()
+		}
 		b.mu.Lock()
 		b.conns[c] = true
 		if b.refused[c.ip] {
@@ -206,7 +217,7 @@ func (b *fakeBus) execute(c *busConn, name string, args []string) {
 		b.pings.Add(1)
 		c.send([]any{"pong", args[0]})
 	case "publish":
-		c.send(b.deliver(args[0], args[1]))
+		c.send(b.deliver(c.server, args[0], args[1]))
 	case "subscribe":
 		for _, channel := range args {
 			c.channels[channel] = true
@@ -240,9 +251,9 @@ func (c *busConn) send(reply any) {
 }
 
 // deliver sends a message to its subscribers. The caller holds mu.
-func (b *fakeBus) deliver(channel, message string) (receivers int) {
+func (b *fakeBus) deliver(server int64, channel, message string) (receivers int) {
 	for c := range b.conns {
-		if c.channels[channel] {
+		if c.server == server && c.channels[channel] {
 			c.send([]any{"message", channel, message})
 			receivers++
 		}
@@ -253,7 +264,7 @@ func (b *fakeBus) deliver(channel, message string) (receivers int) {
 func (b *fakeBus) publish(tenant, topic, event string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.deliver("crm:"+tenant+":"+topic, event)
+	b.deliver(b.publisher.Load(), "crm:"+tenant+":"+topic, event)
 }
 
 // announce publishes a version of a tenant's items. The event sets the cost, and invalidates the

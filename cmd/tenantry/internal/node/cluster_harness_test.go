@@ -250,6 +250,7 @@ func (c *testCluster) startNamed(name string, number int) *testNode {
 		ended: make(chan struct{}), serving: true,
 	}
 	env := n.host.environment()
+	env.Dial = c.bus.withLookup(env.Dial)
 	env.Rings = c.rings
 	env.Random = c.random(fmt.Sprint("node ", len(c.started())))
 	var err error

@@ -1,0 +1,109 @@
+package subscriber
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// In a move, the address of [ModeStandalone] leads to another server while the old one lives on:
+//
+//  1. The nodes follow the address, doubt, and verify their data.
+//  2. A publisher keeps its connection. The old server acknowledges events that no node gets.
+//  3. The old server ends, and the publisher follows. No node sees a sign of the lost events.
+//
+// So the nodes doubt a second time, after step 3.
+
+const (
+	// secondDoubtDelay covers the 30 s that Kubernetes gives a pod to end.
+	secondDoubtDelay = time.Minute
+	// sameMove is how far the times of two nodes may differ for one move. Without it, the delay of
+	// each mark would put the doubt off.
+	sameMove = 5 * time.Second
+	// dueStart separates the token of a mark from the milliseconds until the second doubt. It is not
+	// noteStart, so older subscribers see a mark like any other.
+	dueStart = "+"
+)
+
+var errSecondDoubt = errors.New("reconnecting, because the address moved a minute ago, " +
+	"and the old server may have taken events since")
+
+// secondDoubt is the time of a subscriber's second doubt. Each attachment that began before that
+// time ends then. Only the last move counts, because its doubt covers the earlier ones.
+type secondDoubt struct {
+	mu  sync.Mutex
+	due time.Time // zero before the first move
+}
+
+func (s *secondDoubt) dueAt() time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.due
+}
+
+// schedule records a move that this subscriber has seen.
+func (s *secondDoubt) schedule() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.due = time.Now().Add(secondDoubtDelay)
+}
+
+// announcement returns the end of a mark while the doubt is to come, and otherwise "". It reaches
+// the nodes that did not see the move, such as one that has started since.
+func (s *secondDoubt) announcement() string {
+	left := time.Until(s.dueAt())
+	if left <= 0 {
+		return ""
+	}
+	return dueStart + strconv.FormatInt(left.Milliseconds(), 10)
+}
+
+// adopt takes the time from a mark that announces an unknown move.
+func (s *secondDoubt) adopt(mark string) {
+	_, text, _ := strings.Cut(mark, dueStart)
+	if text == "" || strings.Contains(mark, noteStart) {
+		return
+	}
+	millis, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || millis < 0 || millis > secondDoubtDelay.Milliseconds() {
+		return
+	}
+	due := time.Now().Add(time.Duration(millis) * time.Millisecond)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if due.After(s.due.Add(sameMove)) {
+		s.due = due
+	}
+}
+
+// hasLeftLiveServer reports whether the attachment has ended although its server still answered.
+// A server that dies, freezes, or restarts answers no PING that was sent after the missing beat.
+// One that was demoted goes on acknowledging events.
+func (a *attachment) hasLeftLiveServer(cause Cause) bool {
+	if _, hasOneAddress := a.link.(*endpointLink); !hasOneAddress {
+		return false
+	}
+	isOvertaken := cause == CauseBeat && a.beats.missesBefore(a.dispatcher.lastPing)
+	return isOvertaken || cause == CauseRole
+}
+
+// isSecondDoubtDue reports whether the attachment must end for the second doubt.
+func (a *attachment) isSecondDoubtDue(now time.Time) bool {
+	due := a.secondDoubt.dueAt()
+	return a.began.Before(due) && !now.Before(due)
+}
+
+// numberOf returns the number of a mark for the [Handler]. It differs before and after the second
+// doubt, which the nodes do not have at the same moment. So a node that has had it takes no entries
+// from a node that has not (C7).
+func (a *attachment) numberOf(mark string) uint64 {
+	number := xxhash.Sum64String(mark)
+	if a.began.Before(a.secondDoubt.dueAt()) {
+		return ^number
+	}
+	return number
+}
