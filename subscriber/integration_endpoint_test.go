@@ -19,6 +19,24 @@ type endpoint struct {
 	accepted atomic.Int64
 	// While silent is set, new connections lead nowhere, as behind a NAT without free ports.
 	silent atomic.Bool
+	// The connections up to number dead drop all data, and dropped counts it.
+	dead, dropped atomic.Int64
+}
+
+// lossy is a connection of an endpoint.
+type lossy struct {
+	net.Conn
+
+	endpoint *endpoint
+	number   int64
+}
+
+func (c lossy) Write(data []byte) (int, error) {
+	if c.number > c.endpoint.dead.Load() {
+		return c.Conn.Write(data)
+	}
+	c.endpoint.dropped.Add(int64(len(data)))
+	return len(data), nil
 }
 
 func startEndpoint(t *testing.T, target *redistest.Server) *endpoint {
@@ -32,14 +50,14 @@ func startEndpoint(t *testing.T, target *redistest.Server) *endpoint {
 	pipe := func(to, from net.Conn) { _, _ = io.Copy(to, from); _ = to.Close() }
 	wg.Go(func() {
 		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
-			e.accepted.Add(1)
+			number := e.accepted.Add(1)
 			if e.silent.Load() {
 				wg.Go(func() { _, _ = io.Copy(io.Discard, client); _ = client.Close() })
 			} else if server, err := net.Dial("tcp", e.target.Load().Addr()); err != nil {
 				_ = client.Close()
 			} else {
-				wg.Go(func() { pipe(client, server) })
-				wg.Go(func() { pipe(server, client) })
+				wg.Go(func() { pipe(lossy{client, e, number}, server) })
+				wg.Go(func() { pipe(lossy{server, e, number}, client) })
 			}
 		}
 	})

@@ -145,12 +145,25 @@ func (p *pool) grow(addr string) {
 // askOn uses a connection, and keeps it if it works. If it does not, the others to the same server
 // are suspect too.
 func (p *pool) askOn(ctx context.Context, conn *redisConn, commands ...args) ([]*redis.Cmd, error) {
+	// After a timeout, the kernel must not deliver these commands late and out of order.
+	conn.discardOnClose(true)
 	replies, err := conn.ask(ctx, commands...)
-	p.with(conn.addr, func(s *pooled) { s.idle = append(s.idle, conn) })
+	conn.discardOnClose(err != nil)
+	p.put(conn)
 	if err != nil || redis.IsAuthError(replies[0].Err()) {
 		p.drop(func(addr string, _ *pooled) bool { return addr == conn.addr })
 	}
 	return replies, err
+}
+
+// put adds an idle connection.
+func (p *pool) put(conn *redisConn) {
+	p.with(conn.addr, func(s *pooled) { s.idle = append(s.idle, conn) })
+}
+
+func (p *pool) hasIdle(addr string) (has bool) {
+	p.with(addr, func(s *pooled) { has = len(s.idle) > 0 })
+	return has
 }
 
 // answer is the result of a poll at one server.

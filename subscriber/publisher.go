@@ -22,7 +22,8 @@ import (
 // the same number and text, which is harmless. On a sharded bus, the order holds for each tenant.
 //
 // The Publisher looks for its servers again after each Heartbeat and each failure. In a cluster,
-// Redis counts only the subscribers of the server that took the event.
+// Redis counts only the subscribers of the server that took the event. In [ModeStandalone], it
+// keeps a working connection while DNS fails, for up to a minute after the last lookup.
 type Publisher struct {
 	cfg        Config
 	disconnect func()
@@ -44,7 +45,8 @@ type Publisher struct {
 
 // NewPublisher returns a publisher. It does no I/O and starts nothing. Of cfg it uses the
 // connection settings, Namespace, Source, and MaxEventBytes. Each attempt may take ProofTTL for
-// finding the servers, for dialing, for writing, and for reading.
+// finding the servers. It gives up a silent connection after a third of ProofTTL, or up to ProofTTL
+// for large events.
 func NewPublisher(cfg Config) (*Publisher, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -56,6 +58,7 @@ func NewPublisher(cfg Config) (*Publisher, error) {
 	}
 	p.open, p.cancel = context.WithCancel(context.Background())
 	r := newRouter(cfg)
+	r.retries = true
 	p.sendBatch, p.disconnect = r.send, r.close
 	return p, nil
 }
@@ -119,7 +122,7 @@ func (p *Publisher) Announce(ctx context.Context, tenant, topic string,
 // Publish publishes a message on a tenant's channel as it is, and returns the number of
 // subscribers. Prefer [Publisher.Announce], which numbers the events.
 //
-// Publish retries until a master has acknowledged the message, with pauses of up to 2 s. The answer
+// Publish retries until a master has acknowledged the message, with pauses of up to 1 s. The answer
 // of a replica does not count, because its master does not get the message ([ErrWrongServer]).
 //
 // It gives up only with [ErrChannel], [ErrOversized], or the server's NOPERM, which are final, when
@@ -164,6 +167,8 @@ const (
 	maxBatch = window
 	// maxBatchBytes limits the messages of a batch. A larger message is sent alone.
 	maxBatchBytes = 1 << 20
+	// maxRetryDelay limits the time from the start of a failed attempt to the next one.
+	maxRetryDelay = time.Second
 )
 
 // pendingEvent is an event that Redis has not acknowledged yet.
@@ -264,6 +269,7 @@ func (p *Publisher) flush() {
 			p.pause(time.Until(retryAt))
 			continue
 		}
+		began := time.Now()
 		p.sendBatch(p.open, batch)
 		failures := p.settle(batch)
 		switch {
@@ -271,8 +277,8 @@ func (p *Publisher) flush() {
 		case len(failures) == 0:
 			backoff = minBackoff
 		default:
-			retryAt = time.Now().Add(p.cfg.jitter(backoff))
-			backoff = min(2*backoff, maxBackoff)
+			retryAt = began.Add(p.cfg.jitter(backoff))
+			backoff = min(2*backoff, maxRetryDelay)
 		}
 		for slot := range failures {
 			held[slot] = true

@@ -172,10 +172,10 @@ func TestPublisherSurvivesLongOutage(t *testing.T) {
 		}
 		returned := publishAll(t.Context(), p, "1", "2")
 		slices.Sort(returned)
-		if !slices.Equal(returned, []string{"1", "2"}) || time.Since(end) > maxBackoff {
+		if !slices.Equal(returned, []string{"1", "2"}) || time.Since(end) > time.Second {
 			t.Errorf("returned %q, %v after the outage", returned, time.Since(end))
 		}
-		if attempts := len(s.batches); attempts > 3600 {
+		if attempts := len(s.batches); attempts > 2*3600 {
 			t.Errorf("%d attempts in an hour", attempts)
 		}
 	})
@@ -224,7 +224,7 @@ func TestPublishEndsWithContext(t *testing.T) {
 	withPublisher(t, func(t *testing.T, p *Publisher, s *fakeServer) {
 		s.latency = 300 * time.Millisecond
 		s.fail = func(attempt int, _ string) error {
-			if attempt < 3 {
+			if attempt < 4 {
 				return io.EOF
 			}
 			return nil

@@ -95,6 +95,18 @@ func (r *redisConn) Close() error {
 	return err
 }
 
+// discardOnClose says whether closing the socket discards the data that has not arrived yet.
+func (r *redisConn) discardOnClose(discard bool) {
+	socket, ok := r.socket.(*net.TCPConn)
+	switch {
+	case !ok:
+	case discard:
+		_ = socket.SetLinger(0)
+	default:
+		_ = socket.SetLinger(-1)
+	}
+}
+
 // args is a command with its arguments.
 type args []any
 

@@ -2,7 +2,9 @@ package subscriber
 
 import (
 	"context"
+	"errors"
 	"maps"
+	"net"
 	"slices"
 	"time"
 
@@ -14,9 +16,15 @@ type router struct {
 	cfg     Config
 	locator locator
 	pool    *pool
+	// retries is set if the caller sends a failed batch again. The router then gives up early.
+	retries bool
 
 	route   route
 	expires time.Time // of the route
+	// resolved is when the address of [ModeStandalone] last led to a new connection.
+	resolved time.Time
+	// waitsForDNS is set while a failed lookup leaves the router without a connection.
+	waitsForDNS bool
 }
 
 func newRouter(cfg Config) *router {
@@ -64,7 +72,10 @@ func (r *router) refresh(ctx context.Context) (err error) {
 		return nil
 	}
 	if r.cfg.Mode == ModeStandalone { // the same address may lead to another server
-		r.pool.dropAll()
+		if err := r.reconnect(ctx); err != nil {
+			return err
+		}
+		now = time.Now() // a lookup that times out must leave time for events
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.ProofTTL)
 	defer cancel()
@@ -74,11 +85,60 @@ func (r *router) refresh(ctx context.Context) (err error) {
 	return err
 }
 
+// reconnect replaces the connection to the address of [ModeStandalone].
+//
+// While DNS fails, it keeps a working connection, as the nodes do. The name may have moved
+// meanwhile, so it does that only as long as their [secondDoubt] would come after the events.
+func (r *router) reconnect(ctx context.Context) error {
+	addr := r.cfg.Addresses[0]
+	began := time.Now()
+	timeout := r.cfg.attemptTimeout(0)
+	if r.waitsForDNS { // it may only be slow
+		timeout = r.cfg.ProofTTL
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	conn, err := dialConn(ctx, r.cfg, addr, addr, nil)
+	isCovered := time.Since(r.resolved) < secondDoubtDelay
+	if isDNSOutage(err) && isCovered && r.pool.hasIdle(addr) {
+		return nil
+	}
+	r.pool.dropAll()
+	r.waitsForDNS = isDNSOutage(err)
+	if err != nil {
+		return err
+	}
+	r.pool.put(conn)
+	r.resolved = began
+	return nil
+}
+
+// isDNSOutage reports whether a lookup got no answer. "No such name" is an answer.
+func isDNSOutage(err error) bool {
+	lookup, ok := errors.AsType[*net.DNSError](err)
+	return ok && !lookup.IsNotFound
+}
+
+// attemptTimeout is how long a publisher waits for a connection, or for the replies to messages of
+// this size. By default, that is 1 s, and up to 3 s for a full batch. A new connection is faster
+// than a silent one, whose retransmissions can pause for longer than the outage took.
+func (c Config) attemptTimeout(size int) time.Duration {
+	share := float64(min(size, maxBatchBytes)) / maxBatchBytes
+	return time.Duration(float64(c.ProofTTL) * (1 + 2*share) / 3)
+}
+
 // sendTo sends events in one round trip, and checks the role of the server.
 func (r *router) sendTo(ctx context.Context, addr string, events []*pendingEvent) {
 	commands := append(make([]args, 0, 1+len(events)), hello())
+	size := 0
 	for _, e := range events {
 		commands = append(commands, args{r.cfg.publishCommand(), e.channel, e.message})
+		size += len(e.message)
+	}
+	if r.retries {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, r.cfg.attemptTimeout(size))
+		defer cancel()
 	}
 	replies, err := r.pool.ask(ctx, addr, commands...)
 	if err == nil {

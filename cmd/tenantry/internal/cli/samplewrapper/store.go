@@ -399,7 +399,7 @@ const (
 	publishTimeout = 2 * time.Second
 	// The pause between attempts doubles from minPause to maxPause.
 	minPause = 100 * time.Millisecond
-	maxPause = 5 * time.Second
+	maxPause = 500 * time.Millisecond
 	// giveUpAfter is the age at which an event is dropped. By then, the TTL of all readers has
 	// expired.
 	giveUpAfter = time.Hour
