@@ -6,6 +6,7 @@ import http from "node:http";
 import { join } from "node:path";
 import { test } from "node:test";
 import { build } from "esbuild";
+import { testPublisher } from "./publishers.mjs";
 import {
   folder,
   freePort,
@@ -114,3 +115,24 @@ for (const [way, node, env] of [
     await both(503, (response) => response.headers.has("retry-after"));
   });
 }
+
+testPublisher("the outbox on Express", async (port) => {
+  const { connectBus } = await import(installed("express/dist/bus.js"));
+  const { publish } = await import(installed("express/dist/outbox.js"));
+  const send = connectBus(`redis://127.0.0.1:${port}`);
+  // The outbox is a table in memory. A commit deletes the rows that its transaction has read.
+  const table = new Set();
+  const connect = () => {
+    const rows = [...table];
+    const query = (sql) => {
+      if (sql === "commit") for (const row of rows) table.delete(row);
+      return { rows };
+    };
+    return { query, release() {} };
+  };
+  return async (version) => {
+    const row = { channel: "crm:acme:users", event: JSON.stringify({ version }) };
+    table.add(row);
+    await until(() => publish({ connect }, send).then(() => !table.has(row)));
+  };
+});

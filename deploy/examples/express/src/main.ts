@@ -1,8 +1,8 @@
 import { setTimeout } from "node:timers/promises";
 import { createClient } from "@tenantry/client";
 import express from "express";
-import { Redis } from "ioredis";
 import { actionRoutes } from "./actions.js";
+import { connectBus } from "./bus.js";
 import { connect } from "./database.js";
 import { originRoutes } from "./origin.js";
 import { publish } from "./outbox.js";
@@ -16,16 +16,15 @@ const {
 const client = createClient({ nodes: [TENANTRY_SERVER] });
 const pool = connect(5);
 const outboxPool = connect(2); // a slow Redis must not take the connections of reads
-const redis = new Redis(REDIS_URL, { commandTimeout: 1000, enableOfflineQueue: false });
-redis.on("error", (error) => console.error(`Redis: ${error.message}`));
+const send = connectBus(REDIS_URL);
 
 express()
   .use(originRoutes(pool))
-  .use(actionRoutes(pool, client, () => publish(outboxPool, redis)))
+  .use(actionRoutes(pool, client, () => publish(outboxPool, send)))
   .listen(Number(PORT), "127.0.0.1");
 
 // Events remain after a crash, or while Redis is down.
 for (;;) {
-  await setTimeout(1000);
-  await publish(outboxPool, redis);
+  await setTimeout(250);
+  await publish(outboxPool, send);
 }

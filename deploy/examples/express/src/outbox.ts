@@ -1,5 +1,5 @@
-import type { Redis } from "ioredis";
 import type pg from "pg";
+import type { Send } from "./bus.js";
 import { transaction } from "./database.js";
 
 const batchSize = 100;
@@ -27,7 +27,7 @@ export async function announce(
  * Publishes the committed events. One that fails stays for the next call. Events may repeat or
  * overtake each other, which their versions make harmless.
  */
-export async function publish(pool: pg.Pool, redis: Redis): Promise<void> {
+export async function publish(pool: pg.Pool, send: Send): Promise<void> {
   try {
     let sent = batchSize;
     while (sent === batchSize) {
@@ -40,7 +40,7 @@ export async function publish(pool: pg.Pool, redis: Redis): Promise<void> {
            select channel, event from sent order by id`,
           [batchSize],
         );
-        await Promise.all(rows.map((row) => redis.publish(row.channel, row.event)));
+        await Promise.all(rows.map((row) => send(row.channel, row.event)));
         return rows.length;
       });
     }
