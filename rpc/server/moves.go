@@ -13,8 +13,8 @@ const (
 	staySpread = 20 * time.Second
 )
 
-// reconnectHeader replaces "Connection: close" in HTTP/2. In a response, it asks the caller to use a
-// new connection for its next calls. In a request, it says that the caller prefers a GOAWAY.
+// reconnectHeader replaces "Connection: close" in HTTP/2. In a response, it asks the caller to use
+// a new connection for its next calls. In a request, it says that the caller prefers a GOAWAY.
 const reconnectHeader = "Tenantry-Reconnect"
 
 // Moves tells a [Server] when to move its callers. All functions are required, and must return
@@ -46,8 +46,8 @@ func (s *Server) MoveCallers(m Moves) {
 
 // isDue reports whether the answer to a request should move its caller.
 func (m *Moves) isDue(r *http.Request) bool {
-	// HTTP/2 gets one GOAWAY, when the server stops. Until the balancer notices the drain, callers come
-	// back here, and they repeat a refused call only once.
+	// A drain sends HTTP/2 no early GOAWAY. Until the balancer notices the drain, callers would come
+	// back for the next one, and gRPC repeats a refused call only once.
 	if r.ProtoMajor == 1 && m.IsDraining() {
 		return !m.IsExempt(r)
 	}
@@ -68,7 +68,7 @@ func askToReconnect(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(reconnectHeader, "true")
 }
 
-// stayFrom returns the end of a stay that begins at a time. Both count from the start of the limiter.
+// stayFrom returns the end of a stay. Both times count from the start of the limiter.
 func stayFrom(begin time.Duration) int64 {
 	return int64(begin + minStay + rand.N(staySpread))
 }

@@ -98,7 +98,8 @@ func libraryOver(isHTTP2 bool) connectFunc {
 		transport := &http.Transport{DialContext: b.dial, Protocols: new(http.Protocols)}
 		transport.Protocols.SetHTTP1(!isHTTP2)
 		transport.Protocols.SetUnencryptedHTTP2(isHTTP2)
-		c, err := client.New(client.Config{Nodes: []string{"http://10.96.0.1:7070"}, Transport: transport})
+		nodes := []string{"http://10.96.0.1:7070"}
+		c, err := client.New(client.Config{Nodes: nodes, Transport: transport})
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -239,6 +240,9 @@ func TestSessionsAndPeersKeepTheirConnections(t *testing.T) {
 		}
 	})
 }
+
+// KeepsCallers serves the external tests, which cannot wait for a connection to grow old.
+func (n *Node) KeepsCallers() bool { return n.moves().IsPaused() }
 
 func TestCallersStayWhileTheOriginIsDown(t *testing.T) {
 	withCRM(t, 1, "kinds: {preset: crm}", func(c *testCluster, s *crmService) {

@@ -45,11 +45,15 @@ func TestGraceWithPostgres(t *testing.T) {
 	s.followChanges()
 	s.untilCached("a")
 	s.untilCached("b")
+	s.until("callers may move", func() bool { return !s.node.KeepsCallers() })
 
 	t.Log("a reload sets the grace during an outage")
 	s.exec("revoke select (status) on members from tenantry")
 	s.database.Stop()
 	s.untilLevel("b", "stale")
+	if !s.node.KeepsCallers() {
+		t.Error("callers move during the outage")
+	}
 	s.loaded.Coherence.Grace = 5 * time.Minute
 	if err := s.node.Reload(&s.loaded); err != nil {
 		t.Fatal(err)
