@@ -7,10 +7,12 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,9 +29,18 @@ type keyServer struct {
 	issuer   *issuer // nil: the server is down
 	redirect string
 	requests int
+	// lookupTime, unless it is nil, is the time after which each lookup fails.
+	lookupTime atomic.Pointer[time.Duration]
 }
 
 func (s *keyServer) RoundTrip(req *http.Request) (*http.Response, error) {
+	if takes := s.lookupTime.Load(); takes != nil {
+		select {
+		case <-time.After(*takes):
+		case <-req.Context().Done():
+		}
+		return nil, &net.DNSError{Err: "server misbehaving", Name: req.Host, IsTemporary: true}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests++
@@ -193,6 +204,27 @@ func TestKeysStayWhileTheServerIsDown(t *testing.T) {
 			t.Errorf("counted %v successful requests", n)
 		}
 	})
+}
+
+func TestKeysStayWhileLookupsFail(t *testing.T) {
+	for name, takes := range map[string]time.Duration{"at once": 0, "hanging": time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			i := newIssuer(t)
+			inBubble(t, i, func(t *testing.T, r running) {
+				r.server.lookupTime.Store(&takes)
+				token := i.sign(t, "ES256", nil)
+				time.Sleep(refreshInterval + time.Minute)
+				began := time.Now()
+				r.expect(t, "known key", token, nil)
+				if took := time.Since(began); took > 0 || !r.Ready() {
+					t.Errorf("the call takes %v, and ready is %t", took, r.Ready())
+				}
+				if !strings.Contains(r.log.String(), "cannot get the keys") {
+					t.Error("the log does not name the failure")
+				}
+			})
+		})
+	}
 }
 
 func TestNoKeysAtTheStart(t *testing.T) {
