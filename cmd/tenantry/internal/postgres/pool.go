@@ -52,7 +52,6 @@ func Open(s Settings) (*Pool, error) {
 	}
 	cfg.ConnConfig = conn
 	cfg.MaxConns = int32(s.Connections)
-	cfg.MaxConnLifetimeJitter = cfg.MaxConnLifetime / 4
 	cfg.PingTimeout = s.Timeout / 2
 	if s.IsDisposable {
 		cfg.MaxConnIdleTime = disposableIdle

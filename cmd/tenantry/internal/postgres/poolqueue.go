@@ -32,7 +32,7 @@ const (
 // the application needs the server's connections too.
 //
 // A spare connects in the background, and each caller takes the first connection that is free. So a
-// slow or full server fails no caller that the open connections can serve.
+// slow or full server fails no caller that the open connections can serve. Nor does a DNS outage.
 type Pool struct {
 	// Pool has the kept connections. Its own methods bypass the queue and the spares.
 	*pgxpool.Pool
@@ -41,14 +41,14 @@ type Pool struct {
 	turns     chan struct{} // has a value for each kept connection that is taken
 	offers    chan *spare   // unbuffered; idle spares wait to send
 	closed    chan struct{}
-	running   sync.WaitGroup // the spares
+	running   sync.WaitGroup // the spares, and the renewal
 
 	mu          sync.Mutex
 	isClosed    bool
 	spares      []*spare
 	queued      int
 	queuedSince time.Time
-	refusal     error // the last one of a full server
+	refusal     error // the last one of a full server, or of DNS
 	refusedAt   time.Time
 }
 
@@ -62,17 +62,22 @@ type spare struct {
 func newPool(cfg *pgxpool.Config) (*Pool, error) {
 	maxSpares := max(0, cfg.MaxConns-KeptConnections)
 	cfg.MaxConns -= maxSpares
+	lifetime := cfg.MaxConnLifetime
+	cfg.MaxConnLifetime = 0 // pgx would close a connection that it cannot replace
+	watchLookups(cfg)
 	kept, err := pgxpool.NewWithConfig(context.Background(), cfg)
 	if err != nil {
 		return nil, err
 	}
-	return &Pool{
+	p := &Pool{
 		Pool:      kept,
 		maxSpares: int(maxSpares),
 		turns:     make(chan struct{}, cfg.MaxConns),
 		offers:    make(chan *spare),
 		closed:    make(chan struct{}),
-	}, nil
+	}
+	p.running.Go(func() { p.renewEvery(lifetime) })
+	return p, nil
 }
 
 // Borrow returns a connection, and the function that gives it back.
@@ -82,7 +87,7 @@ func (p *Pool) Borrow(ctx context.Context) (_ *pgconn.PgConn, giveBack func(), _
 		if err != nil {
 			return nil, nil, p.explainWait(err)
 		}
-		conn, err := source.Acquire(ctx)
+		conn, err := p.acquire(ctx, source)
 		if err == nil {
 			giveBack = func() {
 				conn.Release()
@@ -92,7 +97,7 @@ func (p *Pool) Borrow(ctx context.Context) (_ *pgconn.PgConn, giveBack func(), _
 		}
 		p.noteRefusal(err)
 		open, _ := p.count()
-		if open == 0 || !isServerFull(err) {
+		if open == 0 || !isRefusal(err) {
 			end(err)
 			return nil, nil, p.explainWait(err)
 		}
@@ -209,6 +214,11 @@ func (p *Pool) offer(s *spare) {
 	}
 }
 
+// isRefusal reports whether an error prevents new connections, but spares the open ones.
+func isRefusal(err error) bool {
+	return isServerFull(err) || isLookupFailure(err)
+}
+
 // isServerFull reports whether the server or a pooler has no room for another connection.
 func isServerFull(err error) bool {
 	const tooManyConnections = "53300"
@@ -221,7 +231,7 @@ func isServerFull(err error) bool {
 }
 
 func (p *Pool) noteRefusal(err error) {
-	if !isServerFull(err) {
+	if !isRefusal(err) {
 		return
 	}
 	p.mu.Lock()

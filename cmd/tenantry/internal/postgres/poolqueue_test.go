@@ -21,6 +21,8 @@ type fakeServer struct {
 	setUp time.Duration // of a connection
 
 	limit, open, attempts atomic.Int32
+	// lookup returns the error of DNS. Nil: each lookup succeeds.
+	lookup atomic.Pointer[func(context.Context) error]
 }
 
 // withFakeServer runs a test with a pool of eight connections.
@@ -29,11 +31,12 @@ func withFakeServer(t *testing.T, test func(*fakeServer)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeServer{T: t}
 		s.limit.Store(100)
-		cfg, err := pgxpool.ParseConfig("postgres://node@127.0.0.1/app?sslmode=disable")
+		cfg, err := pgxpool.ParseConfig("postgres://node@db/app?sslmode=disable")
 		if err != nil {
 			t.Fatal(err)
 		}
 		cfg.MaxConns = 8
+		cfg.ConnConfig.LookupFunc = s.lookUp
 		cfg.ConnConfig.DialFunc = func(context.Context, string, string) (net.Conn, error) {
 			client, server := net.Pipe()
 			go s.serve(server, s.setUp)
@@ -46,6 +49,15 @@ func withFakeServer(t *testing.T, test func(*fakeServer)) {
 		defer s.pool.Close()
 		test(s)
 	})
+}
+
+func (s *fakeServer) lookUp(ctx context.Context, _ string) ([]string, error) {
+	if lookup := s.lookup.Load(); lookup != nil {
+		if err := (*lookup)(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return []string{"127.0.0.1"}, nil
 }
 
 func (s *fakeServer) serve(conn net.Conn, setUp time.Duration) {
