@@ -12,31 +12,41 @@ import (
 )
 
 const (
-	// maxPoolAge is the longest time for which a connection gets requests. Each pool ends up to a
-	// fifth earlier, so that nodes do not connect in step.
+	// maxPoolAge is the longest time for which a connection gets requests, unless lookups fail. Each
+	// pool ends up to a fifth earlier, so that nodes do not connect in step.
 	maxPoolAge = 30 * time.Second
-	// minPoolAge limits the handshakes that an origin with a lagging replica causes.
+	// minPoolAge limits the handshakes that a lagging replica or a lasting error causes.
 	minPoolAge = time.Second
+	// maxIdleTime is much longer than maxPoolAge, because the next request may find DNS down.
+	maxIdleTime = 10 * time.Minute
 )
 
 // connections sends requests over a pool of connections, and replaces the whole pool from time to
-// time. net/http keeps a busy connection forever, although the origin's name may have moved.
+// time. net/http keeps a busy connection forever, although the origin's name may have moved, or its
+// balancer may have dropped the server.
+//
+// A pool that has ended stays in use while lookups fail. No address is remembered, because another
+// server may inherit it, and would then get the token.
 type connections struct {
 	// template is cloned for each pool, and sends nothing itself.
 	template *http.Transport
+	dialer   *dialer
 	timeout  time.Duration // of a read
 	random   rand.Source
 
 	mu      sync.Mutex
-	current *pool // nil: the next request starts one
+	current *pool     // nil: the next request starts one
+	end     time.Time // of current
+	renewal *renewal  // nil: none is running
 }
 
-// pool has the connections that were opened since its start.
-type pool struct {
-	*http.Transport
-
-	start time.Time
-	end   time.Time // guarded by the mutex of connections
+// renewal is an attempt to open the first connection of the next pool.
+type renewal struct {
+	// awaited is the time until which requests wait. It is zero while lookups fail: the renewal then
+	// only tests DNS, because no request may be there to take its connection.
+	awaited time.Time
+	cancel  context.CancelFunc
+	done    chan struct{}
 }
 
 func newConnections(cfg Config) *connections {
@@ -45,73 +55,151 @@ func newConnections(cfg Config) *connections {
 	if cfg.Dial == nil {
 		cfg.Dial = (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext
 	}
-	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
-		defer cancel()
-		return cfg.Dial(ctx, network, address)
-	}
 	// A transport with HTTP/2 writes h2 into its settings, which the caller may share with us.
 	settings := cfg.TLS.Clone()
 	if settings != nil {
 		settings.NextProtos = nil
 	}
-	return &connections{timeout: cfg.Timeout, random: cfg.Random, template: &http.Transport{
-		Protocols:              protocols,
-		DialContext:            dial,
-		TLSClientConfig:        settings,
-		TLSHandshakeTimeout:    cfg.Timeout,
-		DisableCompression:     true,
-		MaxIdleConns:           2 * cfg.Concurrency,
-		MaxIdleConnsPerHost:    2 * cfg.Concurrency,
-		IdleConnTimeout:        maxPoolAge,
-		MaxResponseHeaderBytes: 64 << 10,
-	}}
+	most := 2 * cfg.Concurrency // reads and passthroughs
+	return &connections{
+		dialer:  &dialer{connect: cfg.Dial, timeout: cfg.Timeout},
+		timeout: cfg.Timeout,
+		random:  cfg.Random,
+		template: &http.Transport{
+			Protocols:              protocols,
+			TLSClientConfig:        settings,
+			TLSHandshakeTimeout:    cfg.Timeout,
+			DisableCompression:     true,
+			MaxConnsPerHost:        most, // also limits the dials that outlive their requests
+			MaxIdleConns:           most,
+			MaxIdleConnsPerHost:    most,
+			IdleConnTimeout:        maxIdleTime,
+			MaxResponseHeaderBytes: 64 << 10,
+		},
+	}
 }
 
 // RoundTrip implements [http.RoundTripper].
 func (c *connections) RoundTrip(req *http.Request) (*http.Response, error) {
 	sent := time.Now()
-	p := c.pool(sent)
+	p := c.awaitPool(req.Context())
 	resp, err := p.RoundTrip(req)
 	// A machine that vanishes resets nothing. Each idle connection would cost a read to find that out.
 	wasSilent := err != nil && time.Since(sent) >= c.timeout/2
 
 	c.mu.Lock()
-	if wasSilent && p == c.current {
-		c.current = nil
-	}
 	isRetired := p != c.current
+	if wasSilent && !isRetired {
+		c.end = sent
+	}
 	c.mu.Unlock()
 	if isRetired {
-		p.CloseIdleConnections() // also those that become idle later, unless another request begins
+		p.close()
 	}
 	return resp, err
 }
 
-// pool returns the current pool, or a new one if that has ended.
-func (c *connections) pool(now time.Time) *pool {
+// awaitPool returns the pool for a request. It waits a little for the successor of a pool that has
+// ended.
+func (c *connections) awaitPool(ctx context.Context) *pool {
+	p, r := c.pool(time.Now())
+	if r == nil || !time.Now().Before(r.awaited) {
+		return p
+	}
+	select {
+	case <-r.done:
+	case <-time.After(time.Until(r.awaited)):
+	case <-ctx.Done():
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.current == nil { // the reader was closed meanwhile
+		return p
+	}
+	return c.current
+}
+
+// pool returns the current pool. If that has ended, it also returns the renewal, if one is running.
+func (c *connections) pool(now time.Time) (*pool, *renewal) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := c.current
+	if p == nil {
+		return c.startPoolLocked(now), nil
+	}
+	isSick := now.Sub(p.start) >= minPoolAge && p.isSick(now)
+	if now.Before(c.end) && !isSick {
+		return p, nil
+	}
+	address, isConnected := p.connectedTo()
+	if !isConnected { // there is nothing to keep
+		go p.close() // a dial may still succeed
+		return c.startPoolLocked(now), nil
+	}
+	if c.renewal != nil || c.dialer.pause() > 0 {
+		return p, c.renewal
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), c.dialer.timeout)
+	r := &renewal{cancel: cancel, done: make(chan struct{})}
+	if c.dialer.lookupError() == nil {
+		r.awaited = now.Add(c.dialer.timeout / 4) // the lookup may hang
+	}
+	c.renewal = r
+	go c.renew(ctx, r, address)
+	return p, r
+}
+
+// renew replaces the current pool, unless the lookup fails. Any other error replaces it too: the
+// name no longer leads to its servers.
+func (c *connections) renew(ctx context.Context, r *renewal, address string) {
+	defer close(r.done)
+	defer r.cancel()
+	conn, err := c.dialer.dial(ctx, address)
+
 	c.mu.Lock()
 	old := c.current
-	if old != nil && now.Before(old.end) {
-		c.mu.Unlock()
-		return old
+	isWanted := c.renewal == r
+	if isWanted {
+		c.renewal = nil
 	}
-	age := maxPoolAge - guard.Jitter(c.random, maxPoolAge/5)
-	p := &pool{Transport: c.template.Clone(), start: now, end: now.Add(age)}
-	c.current = p
+	replaces := isWanted && !r.awaited.IsZero() && !isLookupFailure(err)
+	if replaces {
+		c.startPoolLocked(time.Now()).adopt(conn, address)
+	}
 	c.mu.Unlock()
-	if old != nil {
-		old.CloseIdleConnections()
+
+	switch {
+	case replaces:
+		old.close()
+	case conn != nil:
+		_ = conn.Close()
 	}
-	return p
+}
+
+func (c *connections) startPoolLocked(now time.Time) *pool {
+	c.cancelRenewalLocked()
+	c.current = newPool(c.template, c.dialer, now)
+	c.end = now.Add(maxPoolAge - guard.Jitter(c.random, maxPoolAge/5))
+	return c.current
+}
+
+func (c *connections) cancelRenewalLocked() {
+	if c.renewal != nil {
+		c.renewal.cancel()
+		c.renewal = nil
+	}
 }
 
 // retireSoon ends the current pool as early as minPoolAge allows. It does no I/O.
 func (c *connections) retireSoon() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if p := c.current; p != nil {
-		p.end = p.start.Add(minPoolAge)
+	if c.current == nil {
+		return
+	}
+	if soon := c.current.start.Add(minPoolAge); soon.Before(c.end) {
+		c.end = soon
 	}
 }
 
@@ -120,8 +208,9 @@ func (c *connections) close() {
 	c.mu.Lock()
 	p := c.current
 	c.current = nil
+	c.cancelRenewalLocked()
 	c.mu.Unlock()
 	if p != nil {
-		p.CloseIdleConnections()
+		p.close()
 	}
 }

@@ -54,7 +54,7 @@ func TestConnectionsRetire(t *testing.T) {
 	} {
 		inBubble(t, Config{}, nil, func(t *testing.T, r *Reader, _ *memoryNetwork) {
 			var d deployments
-			r.transport.template.DialContext = func(context.Context, string, string) (net.Conn, error) {
+			r.transport.dialer.connect = func(context.Context, string, string) (net.Conn, error) {
 				client, server := net.Pipe()
 				go d.serve(server)
 				return client, nil

@@ -38,6 +38,8 @@
 // read, and canceling a read costs only its own connection. For small responses, a pool of such
 // connections is also faster than one HTTP/2 connection. Requests ask for no compression. A
 // response that is compressed anyway is decoded, and its limit also applies to the decoded bytes.
-// All connections retire together: after 30 s at most, after a read that got no response, and after
-// [Reader.Contradicted].
+//
+// All connections retire together: after 30 s at most, after a read that got no response, after
+// half a second in which one of them gave only errors, and after [Reader.Contradicted]. A goroutine
+// opens the next connection first. While its lookup fails, the old ones stay ([Reader.Degraded]).
 package origin

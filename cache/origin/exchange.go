@@ -27,9 +27,10 @@ type exchange struct {
 	parse          func(response) error // nil for a passthrough
 
 	// The attempts set these.
-	progress guard.Progress
-	response *observedResponse // nil: none
-	header   http.Header       // of the last final response, also of a 304 or 404
+	progress   guard.Progress
+	connection *connection       // nil: none
+	response   *observedResponse // nil: none
+	header     http.Header       // of the last final response, also of a 304 or 404
 }
 
 // guarded describes the exchange to the guard.

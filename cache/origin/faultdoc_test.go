@@ -117,7 +117,7 @@ func (f *faultyOrigin) start(t *testing.T) *Reader {
 		cfg.URL, f.healthy = "https://example.com", secure.Listener.Addr().String()
 	}
 	r := newReader(t, cfg)
-	r.transport.template.DialContext = f.dialContext
+	r.transport.dialer.connect = f.dialContext
 	r.transport.template.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 	r.transport.template.DisableKeepAlives = true
 	return r

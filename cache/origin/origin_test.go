@@ -265,7 +265,7 @@ func inLoggingBubble(t *testing.T, cfg Config, logger *slog.Logger, h http.Handl
 		go func() { _ = server.Serve(network) }()
 		cfg.URL = "http://origin"
 		r := newLoggingReader(t, cfg, logger)
-		r.transport.template.DialContext = network.dial
+		r.transport.dialer.connect = network.dial
 		test(t, r, network)
 		r.Close()
 		_ = server.Close()

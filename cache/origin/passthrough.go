@@ -218,7 +218,12 @@ func (s *stream) open(x *exchange) (resp *http.Response, err error) {
 	w, a := s.watchdog, s.admission
 	err = a.Retry(w.ctx, w.resumed.Add(w.timeout), func() error {
 		s.started = time.Now()
-		if resp, err = x.forward(w.ctx); err == nil {
+		resp, err = x.forward(w.ctx)
+		// A 4xx may be the right answer to the client's request, or a sick server's answer to all.
+		if err != nil || resp.StatusCode < http.StatusBadRequest {
+			x.judgeConnection(w.ctx, err)
+		}
+		if err == nil {
 			return nil
 		}
 		err = guard.Classify(w.ctx, err)

@@ -139,6 +139,16 @@ func (r *Reader) Close() { r.transport.close() }
 // does not wait.
 func (r *Reader) Contradicted() { r.transport.retireSoon() }
 
+// Degraded returns a text for operators while lookups of the origin's name fail, or nothing. The
+// reader keeps its connections meanwhile.
+func (r *Reader) Degraded() []string {
+	err := r.transport.dialer.lookupError()
+	if err == nil {
+		return nil
+	}
+	return []string{"cannot look up the origin, keeping open connections: " + err.Error()}
+}
+
 // Get implements [cache.Origin]. A fault that wraps [ErrName] means that the tenant or key is
 // invalid.
 func (r *Reader) Get(ctx context.Context, tenant string, ck *cache.Kind, key,
@@ -272,7 +282,8 @@ type Config struct {
 	TenantRefused func(tenant string)
 	// Faults gets the failed reads. Default: a new log.
 	Faults *faults.Log
-	// Dial opens a connection. Its context ends after Timeout. Default: a [net.Dialer].
+	// Dial opens a connection. Its context ends within Timeout. A [net.DNSError] tells the reader that
+	// the lookup has failed. Default: a [net.Dialer].
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Random decides when connections retire, and the pause before a page is read again. It must be
 	// safe for concurrent use. Default: the global source of math/rand/v2.

@@ -27,6 +27,12 @@ const maxRedirects = 3
 
 // attempt sends the request, and reads and parses the response.
 func (x *exchange) attempt(ctx context.Context) error {
+	err := x.read(ctx)
+	x.judgeConnection(ctx, err)
+	return err
+}
+
+func (x *exchange) read(ctx context.Context) error {
 	resp, at, err := x.follow(ctx)
 	if err != nil {
 		return err
@@ -37,6 +43,18 @@ func (x *exchange) attempt(ctx context.Context) error {
 		return err
 	}
 	return x.parse(received)
+}
+
+// judgeConnection tells the connection of an attempt whether its answer was usable.
+func (x *exchange) judgeConnection(ctx context.Context, err error) {
+	f, isFault := errors.AsType[*cache.FaultError](guard.Classify(ctx, err))
+	switch {
+	case x.connection == nil:
+	case !isFault:
+		x.connection.succeeded(x.route)
+	case f.Reason != reasonCanceled:
+		x.connection.failed(x.route)
+	}
 }
 
 // maxAge keeps sums of ages and instants from overflowing.
@@ -63,8 +81,15 @@ func responseAge(h http.Header) time.Duration {
 // the URL it came from.
 func (x *exchange) follow(ctx context.Context) (*http.Response, *url.URL, error) {
 	x.progress, x.response = guard.Progress{}, nil
+	x.connection = nil
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GotConn: func(httptrace.GotConnInfo) { x.progress.Connected = true },
+		GotConn: func(info httptrace.GotConnInfo) {
+			x.progress.Connected = true
+			x.connection = connectionOf(info.Conn)
+			if x.connection != nil {
+				x.connection.closeIfUseless()
+			}
+		},
 	})
 	at := x.to.url
 	for range maxRedirects + 1 {

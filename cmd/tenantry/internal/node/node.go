@@ -439,7 +439,8 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 		degraded = append(degraded, n.changes.Degraded()...)
 	}
 	return ready, reasons, slices.Concat(degraded, n.overload(), n.refusals.degraded(),
-		n.gatewayTrouble(), n.queryFailures.get(), n.keptKinds.get(), n.ignoredExceptions())
+		n.gatewayTrouble(), n.queryFailures.get(), n.keptKinds.get(), n.ignoredExceptions(),
+		n.origin.Degraded())
 }
 
 // RingMembers returns the number of members in the ring.
