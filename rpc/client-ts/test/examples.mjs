@@ -116,10 +116,10 @@ for (const [way, node, env] of [
   });
 }
 
-testPublisher("the outbox on Express", async (port) => {
+testPublisher("the outbox on Express", async (host, port) => {
   const { connectBus } = await import(installed("express/dist/bus.js"));
   const { publish } = await import(installed("express/dist/outbox.js"));
-  const send = connectBus(`redis://127.0.0.1:${port}`);
+  const send = connectBus(`redis://${host}:${port}`);
   // The outbox is a table in memory. A commit deletes the rows that its transaction has read.
   const table = new Set();
   const connect = () => {

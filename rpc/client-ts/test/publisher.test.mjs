@@ -6,8 +6,8 @@ import { inRepository } from "./servers.mjs";
 
 const [, sample] = readFileSync(inRepository("docs/events.md"), "utf8").match(/```js\n(.*?)```/s);
 
-testPublisher("the manual's publisher", async (port) => {
-  process.env.REDIS_HOST = "127.0.0.1";
+testPublisher("the manual's publisher", async (host, port) => {
+  process.env.REDIS_HOST = host;
   process.env.REDIS_PORT = port;
   delete process.env.REDIS_USERNAME;
   delete process.env.REDIS_PASSWORD;

@@ -1,6 +1,7 @@
 // Checks a publisher behind a TCP balancer, with two real Redis servers.
 
 import assert from "node:assert/strict";
+import dns from "node:dns";
 import net from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -18,9 +19,14 @@ async function startRedis(t) {
   return { port, versions };
 }
 
-/** Leads each new connection to `target`. One that has lost data stays silent. */
+/**
+ * Leads each new connection to `target`. One that has lost data stays silent. Each host name leads
+ * to the balancer, unless `lookup` answers in place of DNS.
+ */
 async function startBalancer(t, target) {
-  const balancer = { target, drops: false, silenced: 0 };
+  const balancer = { target, drops: false, silenced: 0, lookup: undefined };
+  const { lookup } = dns;
+  t.mock.method(dns, "lookup", (_, ...rest) => (balancer.lookup ?? lookup)("127.0.0.1", ...rest));
   const server = net.createServer((client) => {
     const redis = net.connect(balancer.target.port, "127.0.0.1");
     let isSilent = false;
@@ -41,8 +47,8 @@ async function startBalancer(t, target) {
 }
 
 /**
- * `connect(port)` returns a function that publishes a version on crm:acme:users, in the order of
- * the calls, and resolves when Redis has acknowledged it.
+ * `connect(host, port)` returns a function that publishes a version on crm:acme:users, in the order
+ * of the calls, and resolves when Redis has acknowledged it.
  */
 export function testPublisher(name, connect) {
   const options = { timeout: 60_000 };
@@ -52,7 +58,7 @@ export function testPublisher(name, connect) {
     const old = await startRedis(t);
     const next = await startRedis(t);
     const balancer = await startBalancer(t, old);
-    const publish = await connect(balancer.port);
+    const publish = await connect("redis.test", balancer.port);
     await publish(1);
     balancer.target = next;
     let version = 1;
@@ -68,7 +74,7 @@ export function testPublisher(name, connect) {
   test(`${name} replaces silent connections`, options, async (t) => {
     const redis = await startRedis(t);
     const balancer = await startBalancer(t, redis);
-    const publish = await connect(balancer.port);
+    const publish = await connect("redis.test", balancer.port);
     await publish(1);
     balancer.drops = true;
     const published = Promise.all([publish(2), publish(3), publish(4)]);
@@ -80,4 +86,30 @@ export function testPublisher(name, connect) {
     await until(() => redis.versions.includes(4));
     assert.deepEqual([...new Set(redis.versions)], [1, 2, 3, 4]);
   });
+
+  const outages = {
+    fail: (done) => setImmediate(done, Object.assign(new Error("no DNS"), { code: "EAI_AGAIN" })),
+    hang: () => {},
+  };
+  for (const [outage, answer] of Object.entries(outages)) {
+    test(`${name} keeps its connection while lookups ${outage}`, options, async (t) => {
+      const old = await startRedis(t);
+      const next = await startRedis(t);
+      const balancer = await startBalancer(t, old);
+      const publish = await connect("redis.test", balancer.port);
+      await publish(1);
+      let lookups = 0;
+      balancer.lookup = (...parameters) => {
+        lookups++;
+        answer(parameters.at(-1));
+      };
+      let version = 1;
+      while (lookups < 2) await publish(++version);
+      await until(() => old.versions.includes(version), 10_000);
+
+      balancer.target = next;
+      balancer.lookup = undefined;
+      while (next.versions.length === 0) await publish(++version);
+    });
+  }
 }
