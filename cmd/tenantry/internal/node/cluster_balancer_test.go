@@ -242,7 +242,7 @@ func TestSessionsAndPeersKeepTheirConnections(t *testing.T) {
 }
 
 // KeepsCallers serves the external tests, which cannot wait for a connection to grow old.
-func (n *Node) KeepsCallers() bool { return n.moves().IsPaused() }
+func (n *Node) KeepsCallers() bool { return n.keepsCallers() }
 
 func TestCallersStayWhileTheOriginIsDown(t *testing.T) {
 	withCRM(t, 1, "kinds: {preset: crm}", func(c *testCluster, s *crmService) {
@@ -268,4 +268,43 @@ func TestCallersStayWhileTheOriginIsDown(t *testing.T) {
 			c.Errorf("%d of %d callers have moved after the outage", after-before, before)
 		}
 	})
+}
+
+func TestCallersStayWhileDNSIsDown(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		failure     net.DNSError
+		hangs, stay bool
+	}{
+		"SERVFAIL":     {failure: net.DNSError{IsTemporary: true}, stay: true},
+		"silence":      {failure: net.DNSError{IsTimeout: true}, hangs: true, stay: true},
+		"no such name": {failure: net.DNSError{IsNotFound: true}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCRM(t, 1, "kinds: {preset: crm}", func(c *testCluster, s *crmService) {
+				s.add("acme", 1)
+				b := newRoundRobin(c)
+				b.keepCalling(libraryOver(false))
+				time.Sleep(27 * time.Second) // the first caller is due 3 s later
+				answer := func(ctx context.Context) error {
+					if tc.hangs {
+						<-ctx.Done()
+					}
+					return &tc.failure
+				}
+				c.network.dns.Store(&answer)
+				before, _ := b.take()
+				time.Sleep(time.Minute)
+				during, _ := b.take()
+				if stayed := during == before; stayed != tc.stay {
+					c.Errorf("%d callers have moved meanwhile", during-before)
+				}
+				c.network.dns.Store(nil)
+				time.Sleep(time.Minute)
+				if after, _ := b.take(); after-during < before {
+					c.Errorf("%d of %d callers have moved afterward", after-during, before)
+				}
+			})
+		})
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -16,6 +17,15 @@ type network struct {
 	*clustertest.Network
 
 	listeners sync.Map // the open ones, by address
+	// dns replaces the resolver that nodes test, unless it is nil.
+	dns atomic.Pointer[func(context.Context) error]
+}
+
+func (n *network) lookUp(ctx context.Context, host string) ([]string, error) {
+	if answer := n.dns.Load(); answer != nil {
+		return nil, (*answer)(ctx)
+	}
+	return []string{host}, nil
 }
 
 // host is a machine in a network.
@@ -81,7 +91,7 @@ func (h *host) listen(address string) net.Listener {
 func (h *host) environment() Environment {
 	return Environment{
 		Listen: func(_, address string) (net.Listener, error) { return h.listen(address), nil },
-		Gossip: h.bind(h.ip + ":7946"), Dial: h.dial,
+		Gossip: h.bind(h.ip + ":7946"), Dial: h.dial, LookupHost: h.network.lookUp,
 	}
 }
 

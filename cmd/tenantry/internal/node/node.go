@@ -71,6 +71,7 @@ type Node struct {
 	warnings       warnings
 	queryFailures  troubles
 	databaseIsWarm atomic.Bool
+	lacksDNS       atomic.Bool
 	keptKinds      troubles // why a reload waits
 	unreadable     troubles // why the start waits
 
@@ -116,6 +117,8 @@ type Environment struct {
 	// Dial connects to other nodes, to Redis, and to an HTTP origin. The clients of PostgreSQL, of an
 	// issuer's keys, and of a collector have their own dialers.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// LookupHost tests whether DNS answers. No connection uses its result.
+	LookupHost func(ctx context.Context, host string) ([]string, error)
 	// Random decides jitter and evictions, but no secret or ID. It must be safe for concurrent use.
 	Random rand.Source
 	// Rings lets the nodes of one process build each ring only once.
@@ -133,6 +136,9 @@ type Environment struct {
 func New(cfg *config.Config, version string, log *slog.Logger, env Environment) (*Node, error) {
 	if env.Listen == nil {
 		env.Listen = net.Listen
+	}
+	if env.LookupHost == nil {
+		env.LookupHost = net.DefaultResolver.LookupHost
 	}
 	if cfg.IsDev { // it has no port, so no other node can join
 		env.Gossip = new(memberlist.MockNetwork).NewTransport("dev")
@@ -460,7 +466,7 @@ func (n *Node) runWith(ctx context.Context, more ...func(context.Context) error)
 	g, inner := errgroup.WithContext(inner)
 	tasks := append(n.role.tasks(), n.bus.Run, n.cache.Run, n.memory.run, n.auth.Run, n.admin.Run,
 		n.history.Run, n.auditor.Run, n.endUsers.Run, n.decisions.Run, n.probeQueries, n.logExpiries,
-		n.handler.Run)
+		n.handler.Run, n.watchDNS)
 	if n.traces != nil {
 		tasks = append(tasks, n.traces.Run)
 	}
