@@ -64,21 +64,32 @@ func (p *pool) with(addr string, f func(*pooled)) {
 
 // ask is [redisConn.ask] on any connection to addr. The server may get the commands twice.
 func (p *pool) ask(ctx context.Context, addr string, commands ...args) ([]*redis.Cmd, error) {
+	return p.askWithin(ctx, addr, p.cfg.ProofTTL, commands...)
+}
+
+// askWithin is ask with a timeout for each step: dialing, TLS, the login, writing, and reading. One
+// timeout for all steps would never let a new connection reach a distant server.
+func (p *pool) askWithin(ctx context.Context, addr string, timeout time.Duration,
+	commands ...args) ([]*redis.Cmd, error) {
 	conn, err := p.take(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
 	if conn != nil {
+		conn.timeout = timeout
 		replies, err := p.askOn(ctx, conn, commands...)
 		p.with(addr, func(s *pooled) { s.busy--; s.wake() })
 		if err == nil || isTimeout(err) { // otherwise the server may have closed an idle connection
 			return replies, err
 		}
 	}
-	conn, err = dialConn(ctx, p.cfg, addr, addr, nil)
+	dialing, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	conn, err = dialConn(dialing, p.cfg, addr, addr, nil)
 	if err != nil {
 		return nil, err
 	}
+	conn.timeout = timeout
 	return p.askOn(ctx, conn, commands...)
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
@@ -43,6 +44,8 @@ type redisConn struct {
 	socket net.Conn
 	dialed atomic.Bool
 	client *redis.Client
+	// timeout limits each step of ask. It is ProofTTL, unless the caller shortens it.
+	timeout time.Duration
 	// answered is set once ask has had a reply.
 	answered bool
 }
@@ -68,7 +71,7 @@ func dialConn(ctx context.Context, c Config, addr, target string,
 	if err != nil {
 		return nil, err
 	}
-	r := &redisConn{cfg: c, addr: addr, socket: socket}
+	r := &redisConn{cfg: c, addr: addr, socket: socket, timeout: c.ProofTTL}
 	opt := connOptions(c)
 	opt.Addr, opt.Dialer, opt.OnConnect = target, r.dialOnce, onConnect
 	r.client = redis.NewClient(opt)
@@ -84,6 +87,8 @@ func (r *redisConn) dialOnce(ctx context.Context, _, _ string) (net.Conn, error)
 	if r.dialed.Swap(true) {
 		return nil, errNoReconnect
 	}
+	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
 	return r.cfg.secure(ctx, r.socket, r.addr)
 }
 
@@ -116,7 +121,11 @@ func hello() args { return args{"HELLO", "2"} }
 // error, such as the end of ctx, the connection is unusable.
 func (r *redisConn) ask(ctx context.Context, commands ...args) ([]*redis.Cmd, error) {
 	defer context.AfterFunc(ctx, func() { _ = r.socket.Close() })()
-	pipe := r.client.Pipeline()
+	client := r.client
+	if r.timeout != r.cfg.ProofTTL {
+		client = client.WithTimeout(r.timeout)
+	}
+	pipe := client.Pipeline()
 	replies := make([]*redis.Cmd, len(commands))
 	for i, command := range commands {
 		replies[i] = pipe.Do(ctx, command...)

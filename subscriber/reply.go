@@ -29,8 +29,6 @@ func (c Config) secure(ctx context.Context, socket net.Conn, addr string) (net.C
 			return verify(s)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.ProofTTL)
-	defer cancel()
 	encrypted := tls.Client(socket, conf)
 	if err := encrypted.HandshakeContext(ctx); err != nil {
 		_ = socket.Close()

@@ -119,9 +119,9 @@ func isDNSOutage(err error) bool {
 	return ok && !lookup.IsNotFound
 }
 
-// attemptTimeout is how long a publisher waits for a connection, or for the replies to messages of
-// this size. By default, that is 1 s, and up to 3 s for a full batch. A new connection is faster
-// than a silent one, whose retransmissions can pause for longer than the outage took.
+// attemptTimeout is how long a publisher waits for each step in sending messages of this size. By
+// default, that is 1 s, and up to 3 s for a full batch. A new connection is faster than a silent
+// one, whose retransmissions can pause for longer than the outage took.
 func (c Config) attemptTimeout(size int) time.Duration {
 	share := float64(min(size, maxBatchBytes)) / maxBatchBytes
 	return time.Duration(float64(c.ProofTTL) * (1 + 2*share) / 3)
@@ -135,12 +135,11 @@ func (r *router) sendTo(ctx context.Context, addr string, events []*pendingEvent
 		commands = append(commands, args{r.cfg.publishCommand(), e.channel, e.message})
 		size += len(e.message)
 	}
+	timeout := r.cfg.ProofTTL
 	if r.retries {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, r.cfg.attemptTimeout(size))
-		defer cancel()
+		timeout = r.cfg.attemptTimeout(size)
 	}
-	replies, err := r.pool.ask(ctx, addr, commands...)
+	replies, err := r.pool.askWithin(ctx, addr, timeout, commands...)
 	if err == nil {
 		err = checkPublishing(addr, replies[0])
 	}

@@ -3,6 +3,10 @@ package subscriber
 import (
 	"bufio"
 	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
 	"io"
 	"net"
 	"strings"
@@ -117,4 +121,83 @@ func TestPublisherWaitsForSlowDNS(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// distantConn delays each reply by a round trip.
+type distantConn struct {
+	net.Conn
+
+	roundTrip time.Duration
+	hasAsked  bool
+}
+
+func (c *distantConn) Write(data []byte) (int, error) {
+	c.hasAsked = true
+	return c.Conn.Write(data)
+}
+
+func (c *distantConn) Read(data []byte) (int, error) {
+	if c.hasAsked {
+		time.Sleep(c.roundTrip)
+	}
+	c.hasAsked = false
+	return c.Conn.Read(data)
+}
+
+// selfSigned returns the settings of a server and of a client that trusts it.
+func selfSigned(t *testing.T, version uint16) (server, client *tls.Config) {
+	t.Helper()
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	template := &x509.Certificate{DNSNames: []string{"redis"}, NotAfter: time.Now().Add(time.Hour)}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	certificate, err := x509.ParseCertificate(der)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server = &tls.Config{
+		Certificates:           []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}},
+		MaxVersion:             version,
+		SessionTicketsDisabled: true, // a pipe has no buffer for them
+	}
+	client = &tls.Config{ServerName: "redis", RootCAs: x509.NewCertPool()}
+	client.RootCAs.AddCert(certificate)
+	return server, client
+}
+
+// TLS, the login, and the events take more than a second together, but the server is never silent
+// for that long.
+func TestPublisherReachesADistantServer(t *testing.T) {
+	for name, c := range map[string]struct {
+		version   uint16
+		roundTrip time.Duration
+	}{
+		"TLS 1.2, 300 ms": {tls.VersionTLS12, 300 * time.Millisecond},
+		"TLS 1.3, 300 ms": {tls.VersionTLS13, 300 * time.Millisecond},
+		"TLS 1.3, 900 ms": {tls.VersionTLS13, 900 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				serverTLS, clientTLS := selfSigned(t, c.version)
+				dial := func(context.Context, string, string) (net.Conn, error) {
+					client, server := net.Pipe()
+					go acknowledge(tls.Server(server, serverTLS), func() bool { return true })
+					return &distantConn{Conn: client, roundTrip: c.roundTrip}, nil
+				}
+				p, err := NewPublisher(Config{Dial: dial, TLS: clientTLS, Password: "secret"})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer time.Sleep(time.Second) // a delayed read ends
+				defer p.Close()
+				ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+				defer cancel()
+				if _, err := p.Publish(ctx, "a", "roles", nil); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
 }
