@@ -261,7 +261,7 @@ func (l *fakeLink) Beat(_ context.Context, b beat) (serverState, error) {
 	if faults.beatErr == nil && !faults.forbidBeats && !faults.dropBeats && l.channels[b.channel] {
 		for _, command := range b.commands() {
 			if channel := command[1].(string); l.channels[channel] {
-				l.held = append(l.held, queued{channel: channel, payload: b.token})
+				l.held = append(l.held, queued{channel: channel, payload: command[2].(string)})
 			}
 		}
 		l.flush()

@@ -1,0 +1,89 @@
+package subscriber
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"pgregory.net/rapid"
+)
+
+// No mark puts the doubt off by more than its delay, or brings it forward.
+func FuzzAdopt(f *testing.F) {
+	for _, mark := range []string{
+		"", "T", "T+", "T+0", "T+60000", "T+60001", "T+-1", "T++5", "T note+5", "T+9223372036854775807",
+	} {
+		f.Add(mark)
+	}
+	f.Fuzz(func(t *testing.T, mark string) {
+		var s secondDoubt
+		began := time.Now()
+		s.adopt(mark)
+		due := s.dueAt()
+		isInRange := !due.Before(began) && time.Until(due) <= secondDoubtDelay
+		if !due.IsZero() && !isInRange {
+			t.Errorf("the doubt is due in %v", time.Until(due))
+		}
+
+		s.schedule()
+		scheduled := s.dueAt()
+		s.adopt(mark)
+		if s.dueAt().Before(scheduled) {
+			t.Error("the mark has brought the doubt forward")
+		}
+	})
+}
+
+// Nodes see moves at any time, and exchange a mark each second. The delays of the marks do not
+// add up, so each node doubts about a minute after the last move.
+func TestMarksSpreadTheSecondDoubtAndEnd(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		rapid.SyncTest(t, func(t *rapid.T) {
+			nodes := make([]secondDoubt, rapid.IntRange(2, 5).Draw(t, "nodes"))
+			anyNode := rapid.IntRange(0, len(nodes)-1)
+			sendMark := func(from *secondDoubt) {
+				mark := token() + from.announcement()
+				time.Sleep(time.Duration(rapid.IntRange(1, 300).Draw(t, "delay")) * time.Millisecond)
+				for i := range nodes {
+					nodes[i].adopt(mark)
+				}
+				time.Sleep(time.Second)
+			}
+			var moved time.Time
+			for range rapid.IntRange(1, 4).Draw(t, "moves") {
+				witness := &nodes[anyNode.Draw(t, "witness")]
+				moved = time.Now()
+				witness.schedule()
+				sendMark(witness)
+				for range rapid.IntRange(0, 80).Draw(t, "marks") {
+					sendMark(&nodes[anyNode.Draw(t, "sender")])
+				}
+			}
+			for time.Since(moved) < 2*secondDoubtDelay {
+				sendMark(&nodes[anyNode.Draw(t, "sender")])
+			}
+			for i := range nodes {
+				after := nodes[i].dueAt().Sub(moved)
+				if (after - secondDoubtDelay).Abs() > 2*sameMove {
+					t.Errorf("node %d doubts %v after the last move", i, after)
+				}
+			}
+		})
+	})
+}
+
+// The subscriber gets its own announcements too, and reconnects for the doubt.
+func TestAnnouncedDoubtComesOnce(t *testing.T) {
+	bubble(t, Config{}, func(t *testing.T, b *fakeBus, _ *Subscriber, r *recorder) {
+		synctest.Wait()
+		b.send("crm:~mark", token()+dueStart+"30000")
+		time.Sleep(29 * time.Second)
+		if n := r.count("doubt"); n != 0 {
+			t.Errorf("%d doubts before the time", n)
+		}
+		time.Sleep(10 * time.Minute)
+		if n := r.count("doubt"); n != 1 {
+			t.Errorf("%d doubts, want 1", n)
+		}
+	})
+}
