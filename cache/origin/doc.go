@@ -40,6 +40,7 @@
 // response that is compressed anyway is decoded, and its limit also applies to the decoded bytes.
 //
 // All connections retire together: after 30 s at most, after a read that got no response, after
-// half a second in which one of them gave only errors, and after [Reader.Contradicted]. A goroutine
-// opens the next connection first. While its lookup fails, the old ones stay ([Reader.Degraded]).
+// half a second in which one of them gave only errors other than 429, and after
+// [Reader.Contradicted]. A goroutine opens the next connection first. While its lookup fails, the
+// old ones stay ([Reader.Degraded]).
 package origin

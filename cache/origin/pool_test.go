@@ -186,7 +186,6 @@ var sicknesses = map[string]http.HandlerFunc{
 	"502":             answerWith(502, "{}"),
 	"503":             answerWith(503, "{}"),
 	"504":             answerWith(504, "{}"),
-	"429":             answerWith(429, "{}"),
 	"401":             answerWith(401, "{}"),
 	"404 with HTML":   answerWith(404, "<h1>no route</h1>"),
 	"garbage":         answerWith(200, "<h1>welcome</h1>"),
@@ -297,7 +296,7 @@ func TestOneTenantLeavesADroppedPod(t *testing.T) {
 
 func TestLastingErrorOfOneTenant(t *testing.T) {
 	const lasts = 5 * time.Second
-	for _, name := range []string{"500", "503", "429", "401", "garbage"} {
+	for _, name := range []string{"500", "503", "401", "garbage"} {
 		for situation, c := range map[string]struct{ others, most int }{
 			"beside others": {8, 9 + int(lasts/time.Second)},
 			"alone":         {0, 1 + int(lasts/minPoolAge)},
@@ -326,6 +325,33 @@ func TestLastingErrorOfOneTenant(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// Handshakes would add to the load of an origin that asks for less.
+func TestThrottlingOriginKeepsItsConnections(t *testing.T) {
+	const tenants = 48
+	for name, capacity := range map[string]int64{"some reads": 8, "all reads": 0} {
+		t.Run(name, func(t *testing.T) {
+			behindBalancer(t, 1, func(b *balanced) {
+				var busy atomic.Int64
+				var throttle http.HandlerFunc = func(w http.ResponseWriter, _ *http.Request) {
+					place := busy.Add(1)
+					defer busy.Add(-1)
+					if place > capacity {
+						w.WriteHeader(http.StatusTooManyRequests)
+						return
+					}
+					time.Sleep(podLatency)
+					writeJSON(w, "{}")
+				}
+				b.pods[0].sickness.Store(&throttle)
+				b.keepReading(maxPoolAge/2, 200*time.Millisecond, tenants, reads["item"])
+				if got := b.handshakeCount(); got > tenants {
+					b.Errorf("%d handshakes, want at most %d", got, tenants)
+				}
+			})
+		})
 	}
 }
 

@@ -52,7 +52,10 @@ func (x *exchange) judgeConnection(ctx context.Context, err error) {
 	case x.connection == nil:
 	case !isFault:
 		x.connection.succeeded(x.route)
-	case f.Reason != reasonCanceled:
+	case f.Reason == reasonCanceled:
+	case f.Reason == reasonThrottled:
+		// Handshakes would add load. A busy server also recovers once its balancer drops it.
+	default:
 		x.connection.failed(x.route)
 	}
 }
