@@ -245,6 +245,11 @@ func TestReadsLeaveADroppedPodProperty(t *testing.T) {
 			}
 			return b.get(fmt.Sprint("t", count.Add(1)))
 		}
+		limit := 2 * time.Second
+		if isOneTenant {
+			// The first probe may reach the healthy pod. The route's breaker then opens a second time.
+			limit += time.Second
+		}
 		var failed int
 		behindBalancer(t, seed, func(b *balanced) {
 			b.setEndpoints(0, 1)
@@ -252,11 +257,11 @@ func TestReadsLeaveADroppedPodProperty(t *testing.T) {
 			b.pods[0].sickness.Store(&sickness)
 			b.keepReading(delay, pause, width, read)
 			b.setEndpoints(1)
-			b.keepReading(2*time.Second, pause, width, read)
+			b.keepReading(limit, pause, width, read)
 			failed = b.keepReading(2*time.Second, pause, width, read)
 		})
 		if failed > 0 {
-			rt.Errorf("%d reads fail after 2 s", failed)
+			rt.Errorf("%d reads fail after %v", failed, limit)
 		}
 	})
 }
