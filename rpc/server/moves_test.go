@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// mover is a server that moves its callers, except those of the path /peer. The path /stream sends
-// a byte each second.
+// mover is a server that moves its callers. The path /peer is exempt, and /stream sends a byte each
+// second.
 type mover struct {
 	*pipes
 

@@ -12,8 +12,8 @@ import (
 const meanStay = 40 * time.Second
 
 // BenchmarkReconnect measures what it costs a node with TLS and one thread to move its 256 busy
-// callers. That is less than the noise between two runs. So each round measures both parts: the CPU
-// time for connecting all callers, their first calls, and closing, and that of their other calls.
+// callers. That is less than the noise between two runs. So each round measures both parts: all
+// callers connect, call once, and close, and in between they call as fast as they can.
 func BenchmarkReconnect(b *testing.B) {
 	c := startScaleCluster(b, scaleLoads()[0], 2, true, nodetest.NewProtection(b))
 	c.activate()

@@ -79,7 +79,7 @@ type connectFunc func(b *roundRobin) (call func(ctx context.Context) error)
 func (b *roundRobin) keepCalling(connect connectFunc) {
 	ctx, cancel := context.WithCancel(b.Context())
 	var callers sync.WaitGroup
-	b.cleanups = append(b.cleanups, cancel, callers.Wait) // before those of the clients
+	b.cleanups = append(b.cleanups, cancel, callers.Wait) // before the clients close
 	for range 24 {
 		call := connect(b)
 		callers.Go(func() {
