@@ -37,12 +37,53 @@ type Moves struct {
 func (s *Server) MoveCallers(m Moves) {
 	next := s.http.Handler
 	s.http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if m.isDue(r) {
-			askToReconnect(w, r)
-		}
-		next.ServeHTTP(w, r)
+		moving := &movingWriter{ResponseWriter: w, request: r, moves: &m}
+		next.ServeHTTP(moving, r)
+		moving.decide() // the handler may have written nothing
 	})
 }
+
+// movingWriter decides about a move just before the header leaves. A call may begin before a drain,
+// and be the last one that its connection gets in.
+type movingWriter struct {
+	http.ResponseWriter
+
+	request    *http.Request
+	moves      *Moves
+	hasDecided bool
+}
+
+func (w *movingWriter) decide() {
+	if w.hasDecided {
+		return
+	}
+	w.hasDecided = true
+	if w.moves.isDue(w.request) {
+		askToReconnect(w.Header(), w.request)
+	}
+}
+
+func (w *movingWriter) WriteHeader(status int) {
+	w.decide()
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *movingWriter) Write(p []byte) (int, error) {
+	w.decide()
+	return w.ResponseWriter.Write(p)
+}
+
+// Flush implements [http.Flusher].
+func (w *movingWriter) Flush() { _ = w.FlushError() }
+
+// FlushError is what [http.ResponseController] calls.
+func (w *movingWriter) FlushError() error {
+	w.decide()
+	return http.NewResponseController(w.ResponseWriter).Flush()
+}
+
+// Unwrap is for [http.ResponseController].
+func (w *movingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // isDue reports whether the answer to a request should move its caller.
 func (m *Moves) isDue(r *http.Request) bool {
@@ -60,12 +101,12 @@ func (m *Moves) isDue(r *http.Request) bool {
 // In HTTP/2, net/http turns "Connection: close" into a GOAWAY, and refuses the calls that cross it.
 // gRPC's libraries repeat those. Other clients and proxies fail them, and a request does not show
 // whether a proxy has sent it. So a caller must ask for the GOAWAY.
-func askToReconnect(w http.ResponseWriter, r *http.Request) {
+func askToReconnect(h http.Header, r *http.Request) {
 	if r.ProtoMajor == 1 || r.Header.Get(reconnectHeader) == "true" {
-		w.Header().Set("Connection", "close")
+		h.Set("Connection", "close")
 		return
 	}
-	w.Header().Set(reconnectHeader, "true")
+	h.Set(reconnectHeader, "true")
 }
 
 // stayFrom returns the end of a stay. Both times count from the start of the limiter.

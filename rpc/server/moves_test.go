@@ -15,7 +15,7 @@ import (
 )
 
 // mover is a server that moves its callers. The path /peer is exempt, and /stream sends a byte each
-// second.
+// second. The paths below /slow answer after 5 s.
 type mover struct {
 	*pipes
 
@@ -39,7 +39,18 @@ func withMover(t *testing.T, test func(t *testing.T, m *mover)) {
 	})
 }
 
+var waysToAnswer = map[string]func(http.ResponseWriter){
+	"nothing": func(http.ResponseWriter) {},
+	"status":  func(w http.ResponseWriter) { w.WriteHeader(http.StatusNoContent) },
+	"body":    func(w http.ResponseWriter) { io.WriteString(w, "{}") },
+	"flush":   func(w http.ResponseWriter) { w.(http.Flusher).Flush() },
+}
+
 func serveBytes(w http.ResponseWriter, r *http.Request) {
+	if way, isSlow := strings.CutPrefix(r.URL.Path, "/slow/"); isSlow {
+		time.Sleep(5 * time.Second)
+		waysToAnswer[way](w)
+	}
 	for r.URL.Path == "/stream" {
 		w.Write([]byte{0})
 		http.NewResponseController(w).Flush()
@@ -120,6 +131,19 @@ func TestDrainEndsEachConnection(t *testing.T) {
 			t.Errorf("a new connection ends after %v, want with its first answer", got)
 		}
 	})
+}
+
+func TestDrainEndsTheConnectionOfAnEarlierCall(t *testing.T) {
+	for way := range waysToAnswer {
+		t.Run(way, func(t *testing.T) {
+			withMover(t, func(t *testing.T, m *mover) {
+				time.AfterFunc(time.Second, func() { m.isDraining.Store(true) })
+				if got := m.stay(t, "/slow/"+way, time.Hour); got != 5*time.Second {
+					t.Errorf("the connection ends after %v, want with its first answer", got)
+				}
+			})
+		})
+	}
 }
 
 func TestExemptCallersStay(t *testing.T) {
