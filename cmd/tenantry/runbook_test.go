@@ -48,12 +48,13 @@ func readyzMessages(t *testing.T) []string {
 	}
 	// These texts take ways that the search does not follow, as within an error.
 	for files, names := range map[string]string{
-		"internal/node/readable.go":          "compareWithMembers",
-		"internal/kinds/stamp.go":            "CheckStamp",
-		"internal/kinds/except.go":           "Advice",
-		"internal/postgres/probe.go":         "failurePrefix",
-		repository + "/cache/origin/rows.go": "ErrNoConnection",
-		repository + "/rpc/peers/prober.go":  "round",
+		"internal/node/readable.go":            "compareWithMembers",
+		"internal/kinds/stamp.go":              "CheckStamp",
+		"internal/kinds/except.go":             "Advice",
+		"internal/postgres/probe.go":           "failurePrefix",
+		repository + "/cache/origin/rows.go":   "ErrNoConnection",
+		repository + "/cache/origin/reader.go": "Degraded",
+		repository + "/rpc/peers/prober.go":    "round",
 		"internal/postgres/outbox/*.go": "failure prove doubtAltered drain passTimes decode explain " +
 			"inspect cover problemsOf uncompared",
 	} {
