@@ -163,7 +163,7 @@ func (c *connections) renew(ctx context.Context, r *renewal, address string) {
 	if isWanted {
 		c.renewal = nil
 	}
-	replaces := isWanted && !r.awaited.IsZero() && !isLookupFailure(err)
+	replaces := isWanted && !r.awaited.IsZero() && !guard.IsLookupFailure(err)
 	if replaces {
 		c.startPoolLocked(time.Now()).adopt(conn, address)
 	}

@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/origin/internal/guard"
 )
 
 const (
@@ -34,7 +36,7 @@ func (d *dialer) dial(ctx context.Context, address string) (net.Conn, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.failure = nil
-	if isLookupFailure(err) {
+	if guard.IsLookupFailure(err) {
 		d.failure = err
 		d.failedAt = time.Now()
 	}
@@ -59,10 +61,4 @@ func (d *dialer) pause() time.Duration {
 		return 0
 	}
 	return max(0, lookupPause-time.Since(d.failedAt))
-}
-
-// isLookupFailure reports whether DNS gave no answer. "No such name" is an answer.
-func isLookupFailure(err error) bool {
-	dns, ok := errors.AsType[*net.DNSError](err)
-	return ok && !dns.IsNotFound
 }

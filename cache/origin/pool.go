@@ -103,7 +103,7 @@ func (p *pool) dial(ctx context.Context, _, address string) (net.Conn, error) {
 			return p.track(conn, address), nil
 		}
 		_, isConnected = p.connectedTo()
-		if !isConnected || !isLookupFailure(err) {
+		if !isConnected || !guard.IsLookupFailure(err) {
 			return nil, err
 		}
 		if ctx.Err() != nil {

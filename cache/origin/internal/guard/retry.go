@@ -64,8 +64,8 @@ func isTransient(err error) bool {
 // isBrokenConn excludes errors that the next connection would meet, too: an unknown host name, an
 // untrusted certificate, a server that speaks another protocol.
 func isBrokenConn(err error) bool {
-	if dns, ok := errors.AsType[*net.DNSError](err); ok {
-		return !dns.IsNotFound
+	if IsLookupFailure(err) {
+		return true
 	}
 	for _, broken := range []error{
 		io.EOF, io.ErrUnexpectedEOF, syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.EPIPE,
@@ -75,6 +75,12 @@ func isBrokenConn(err error) bool {
 		}
 	}
 	return false
+}
+
+// IsLookupFailure reports whether DNS gave no answer. "No such name" is an answer.
+func IsLookupFailure(err error) bool {
+	dns, ok := errors.AsType[*net.DNSError](err)
+	return ok && !dns.IsNotFound
 }
 
 // retryBudget keeps retries from multiplying the load on an origin in trouble. Each read earns a

@@ -2,13 +2,12 @@ package node
 
 import (
 	"context"
-	"errors"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/server"
 )
@@ -39,8 +38,7 @@ func (n *Node) watchDNS(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, lookupInterval)
 		defer cancel()
 		_, err := n.env.LookupHost(ctx, host)
-		failure, ok := errors.AsType[*net.DNSError](err)
-		return ok && !failure.IsNotFound
+		return postgres.IsLookupFailure(err)
 	}
 	poll(ctx, lookupInterval, func() bool {
 		n.lacksDNS.Store(slices.ContainsFunc(hosts, getsNoAnswer))

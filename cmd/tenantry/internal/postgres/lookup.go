@@ -19,8 +19,8 @@ const (
 	renewalPause = 10 * time.Second
 )
 
-// isLookupFailure reports whether DNS gave no answer. "No such name" is an answer.
-func isLookupFailure(err error) bool {
+// IsLookupFailure reports whether DNS gave no answer. "No such name" is an answer.
+func IsLookupFailure(err error) bool {
 	dns, ok := errors.AsType[*net.DNSError](err)
 	return ok && !dns.IsNotFound
 }
@@ -62,7 +62,7 @@ func (p *Pool) acquire(ctx context.Context, source *pgxpool.Pool) (*pgxpool.Conn
 		}
 	}
 	conn, err := source.Acquire(context.WithValue(ctx, onSlowLookup{}, giveUp))
-	if cause := context.Cause(ctx); err != nil && isLookupFailure(cause) {
+	if cause := context.Cause(ctx); err != nil && IsLookupFailure(cause) {
 		return nil, cause
 	}
 	return conn, err
@@ -108,7 +108,7 @@ func (p *Pool) lookupsFail(ctx context.Context) bool {
 		if network, _ := pgconn.NetworkAddress(host, 0); network == "unix" {
 			continue
 		}
-		if _, err := conn.LookupFunc(ctx, host); isLookupFailure(err) {
+		if _, err := conn.LookupFunc(ctx, host); IsLookupFailure(err) {
 			return true
 		}
 	}

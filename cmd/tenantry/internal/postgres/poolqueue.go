@@ -216,7 +216,7 @@ func (p *Pool) offer(s *spare) {
 
 // isRefusal reports whether an error prevents new connections, but spares the open ones.
 func isRefusal(err error) bool {
-	return isServerFull(err) || isLookupFailure(err)
+	return isServerFull(err) || IsLookupFailure(err)
 }
 
 // isServerFull reports whether the server or a pooler has no room for another connection.
