@@ -8,13 +8,10 @@ import { performance } from "node:perf_hooks";
 import { test } from "node:test";
 import { connectNodeAdapter } from "@connectrpc/connect-node";
 import { EntitlementService } from "../dist/gen/tenantry/v1/entitlement_pb.js";
-import { connect, folder, listen, run } from "./servers.mjs";
+import { connect, folder, listen, newCertificate } from "./servers.mjs";
 
-const key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout node.key";
-const name = "-subj /CN=node -addext subjectAltName=IP:127.0.0.1";
-run("openssl", ...`req -x509 ${key} ${name} -out node.pem`.split(" "));
-const read = (file) => readFileSync(join(folder, file), "utf8");
-const files = { cert: read("node.pem"), key: read("node.key") };
+const cert = newCertificate("node", "IP:127.0.0.1");
+const files = { cert, key: readFileSync(join(folder, "node.key")) };
 
 test("the client connects again when an answer asks for that", async (t) => {
   const connections = [];
