@@ -110,6 +110,8 @@ type Config struct {
 	// Version of the binary, Zone, and Address (host:port of the rpc port) describe the node in
 	// ListMembers if it has no cluster. Default: empty.
 	Version, Zone, Address string
+	// Release is the release of the binary in ListMembers, such as "0.8.0". Default: unknown.
+	Release string
 	// ProofTTL and Bound are the settings of the cache. Defaults: 3 s and 4 s.
 	ProofTTL, Bound time.Duration
 	// AdminAddress is host:port of the admin port. Default: unknown.
@@ -318,7 +320,8 @@ func NewHandler(cfg Config) *Handler {
 		},
 		Peers: cfg.Peers, TenantRate: cfg.TenantRate, AdminAddress: cfg.AdminAddress,
 		Describe: cfg.Describe, History: cfg.History, Load: cfg.Load, Middleware: m,
-		ShowsIDs: cfg.ProcessID != "", Replica: cfg.Replica,
+		ShowsIDs: cfg.ProcessID != "", Replica: cfg.Replica, Release: cfg.Release,
+		Readiness: cfg.Readiness,
 	})
 	cache := &cacheService{dispatcher: d, toError: m.ToError, middleware: m}
 	peer := &peerService{

@@ -222,6 +222,37 @@ func TestRefusedChangeIsNotForwarded(t *testing.T) {
 	})
 }
 
+func TestMembersTellReleaseAndTroubles(t *testing.T) {
+	var all []rpc.Member
+	for _, name := range []string{"n1", "n2", "n3"} {
+		all = append(all, rpc.Member{Name: name})
+	}
+	configure := func(name string, c *rpc.Config) {
+		c.Members = func() []rpc.Member { return all }
+		c.Release = "release of " + name
+	}
+	bubbleWith(t, 3, configure, func(t *testing.T, ms *members) {
+		ms.all[0].node.SetReadiness(nil, []string{"slow"})
+		ms.all[1].node.SetReadiness([]string{"cut off"}, []string{"not UTF-8: \xff"})
+		ms.all[2].Kill()
+		res, err := ms.all[0].cluster().ListMembers(t.Context(), &tenantryv1.ListMembersRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := []*tenantryv1.Member{
+			{Name: "n1", Epoch: 40, Release: "release of n1", Degraded: []string{"slow"}},
+			{
+				Name: "n2", Epoch: 41, Release: "release of n2", Reasons: []string{"cut off"},
+				Degraded: []string{"not UTF-8: \uFFFD"},
+			},
+			{Name: "n3", Unreachable: true},
+		}
+		if diff := cmp.Diff(want, res.GetMembers(), protocmp.Transform()); diff != "" {
+			t.Error(diff)
+		}
+	})
+}
+
 func TestListMembersOfCluster(t *testing.T) {
 	var all []rpc.Member
 	for i := range 4 {

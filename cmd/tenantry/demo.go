@@ -72,7 +72,9 @@ func (d *demoFlags) run(c *cobra.Command) error {
 	defer lines.Close()
 	out := logs.New(c.OutOrStdout(), func(uint64) {})
 	defer out.Close()
-	d.Logger, d.Version = log, thisBuild().version
+	d.Logger = log
+	d.Version = thisBuild().version
+	d.Release = release
 	if d.traffic {
 		d.Report = func(r *load.Result, changes int64) { writeTraffic(out, r, changes) }
 	}

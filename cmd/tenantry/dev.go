@@ -81,7 +81,7 @@ func (d *devFlags) run(c *cobra.Command) error {
 	out, errs := logs.Streams(c.OutOrStdout(), c.ErrOrStderr())
 	log, lines := startLog(&cfg.Telemetry, r.Level(), errs)
 	defer lines.Close()
-	env := node.Environment{Decisions: out, FormatDecision: appendDevLine}
+	env := node.Environment{Release: release, Decisions: out, FormatDecision: appendDevLine}
 	var proxyAddress string
 	if c.Flags().Changed("database-proxy") {
 		proxy, stop, err := d.startProxy(c.Context(), cfg)

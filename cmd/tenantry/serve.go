@@ -90,7 +90,8 @@ func serve(ctx context.Context, env environment, file string, insecure bool,
 	log, lines := startLog(&cfg.Telemetry, r.Level(), errs)
 	defer lines.Close()
 	node.LogNotices(log, cfg)
-	n, err := node.New(cfg, thisBuild().version, log, node.Environment{Decisions: out})
+	process := node.Environment{Release: release, Decisions: out}
+	n, err := node.New(cfg, thisBuild().version, log, process)
 	if err != nil {
 		return &exitError{exitUsage, err}
 	}

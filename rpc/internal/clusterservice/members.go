@@ -3,6 +3,7 @@ package clusterservice
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -64,6 +65,9 @@ func (s *Service) ListMembers(ctx context.Context,
 		message.ActiveTenants, message.LoadingTenants = own.GetActiveTenants(), own.GetLoadingTenants()
 		message.AdminAddress, message.Unreachable = own.GetAdminAddress(), own.GetUnreachable()
 		message.Load = own.GetLoad()
+		message.Release = own.GetRelease()
+		message.Reasons = own.GetReasons()
+		message.Degraded = own.GetDegraded()
 		message.Epoch = cmp.Or(own.GetEpoch(), m.Epoch)
 		res.Members = append(res.Members, message)
 	}
@@ -75,12 +79,27 @@ func (s *Service) aboutSelf() *tenantryv1.Member {
 	self := s.node.Member()
 	m := &tenantryv1.Member{
 		ActiveTenants: uint64(self.ActiveTenants), LoadingTenants: uint64(self.LoadingTenants),
-		AdminAddress: s.adminAddress, Epoch: s.epoch(),
+		AdminAddress: s.adminAddress, Epoch: s.epoch(), Release: s.release,
+	}
+	if s.readiness != nil {
+		_, reasons, degraded := s.readiness.Readiness()
+		m.Reasons = validTexts(reasons)
+		m.Degraded = validTexts(degraded)
 	}
 	if s.load != nil {
 		m.Load = s.load()
 	}
 	return m
+}
+
+// validTexts replaces invalid UTF-8. A text may quote the error of another server, and one bad byte
+// would fail the whole response.
+func validTexts(texts []string) []string {
+	var valid []string
+	for _, text := range texts {
+		valid = append(valid, strings.ToValidUTF8(text, "\uFFFD"))
+	}
+	return valid
 }
 
 // askMembers returns what only the other members know about themselves.

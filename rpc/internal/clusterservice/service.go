@@ -54,11 +54,20 @@ type membership interface {
 	Ring() (r *ring.Ring, members []shard.Peer, changed <-chan struct{})
 }
 
+// readiness is the source of /readyz.
+type readiness interface {
+	Readiness() (ready bool, reasons, degraded []string)
+}
+
 // Config configures the service. Node, Name and Epoch are required.
 type Config struct {
 	Node  Node
 	Name  string
 	Epoch func() uint64
+	// Readiness tells the troubles of this node. Default: unknown.
+	Readiness readiness
+	// Release is the release of the binary. Default: unknown.
+	Release string
 	// Members returns the members of the cluster. Default: only Self.
 	Members func() []Member
 	// Self describes this node if it has no cluster.
@@ -105,6 +114,8 @@ type Service struct {
 	middleware   *request.Middleware
 	tenantRate   request.RateLimit // nil: no limits
 	adminAddress string
+	release      string
+	readiness    readiness // nil: unknown
 	showsIDs     bool
 	isReplica    bool
 	describeNode func() *tenantryv1.GetNodeResponse               // nil: unimplemented
@@ -118,7 +129,7 @@ func New(cfg Config) *Service {
 		node: cfg.Node, name: cfg.Name, epoch: cfg.Epoch, members: cfg.Members, drain: cfg.Drain,
 		tenantRate: cfg.TenantRate, adminAddress: cfg.AdminAddress, describeNode: cfg.Describe,
 		history: cfg.History, load: cfg.Load, middleware: cfg.Middleware, showsIDs: cfg.ShowsIDs,
-		isReplica: cfg.Replica,
+		isReplica: cfg.Replica, release: cfg.Release, readiness: cfg.Readiness,
 	}
 	if cfg.Peers != nil {
 		s.clients = cfg.Peers

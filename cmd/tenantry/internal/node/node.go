@@ -110,6 +110,8 @@ type bus interface {
 
 // Environment is what a node gets from the process around it. The zero value is the real machine.
 type Environment struct {
+	// Release is the release of the binary, such as "0.8.0". The list of members shows it.
+	Release string
 	// Listen binds the ports of listen.rpc, listen.admin, and listen.resp.
 	Listen func(network, address string) (net.Listener, error)
 	// Gossip replaces the sockets of listen.gossip.
@@ -296,7 +298,7 @@ func (n *Node) newHandler(cfg *config.Config, version string, admin *rpc.AdminCo
 		Version:        version, ProofTTL: cfg.Coherence.ProofTTL, Bound: cfg.Coherence.Bound,
 		Drain: n.drain, Describe: n.describe, Load: n.currentLoad,
 		History: n.historyMessage, Auditor: n.auditor, LimitShare: n.limits.share,
-		HotBytes: n.limits.hotBytes,
+		HotBytes: n.limits.hotBytes, Release: n.env.Release,
 	}
 	if cfg.Telemetry.OnRPCPort {
 		c.Telemetry = admin

@@ -634,7 +634,14 @@ type Member struct {
 	// The listed node did not answer for this call.
 	Unreachable bool `protobuf:"varint,14,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
 	// Absent if the listed node is unreachable or too old.
-	Load          *NodeLoad `protobuf:"bytes,15,opt,name=load,proto3" json:"load,omitempty"`
+	Load *NodeLoad `protobuf:"bytes,15,opt,name=load,proto3" json:"load,omitempty"`
+	// Release of the binary, such as "0.8.0". Empty if the listed node did not answer, or
+	// if it or the answering node is older than 0.8.0. So are `reasons` and `degraded`.
+	Release string `protobuf:"bytes,16,opt,name=release,proto3" json:"release,omitempty"`
+	// As in GetNodeResponse.
+	Reasons []string `protobuf:"bytes,17,rep,name=reasons,proto3" json:"reasons,omitempty"`
+	// As in GetNodeResponse.
+	Degraded      []string `protobuf:"bytes,18,rep,name=degraded,proto3" json:"degraded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -770,6 +777,27 @@ func (x *Member) GetUnreachable() bool {
 func (x *Member) GetLoad() *NodeLoad {
 	if x != nil {
 		return x.Load
+	}
+	return nil
+}
+
+func (x *Member) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
+}
+
+func (x *Member) GetReasons() []string {
+	if x != nil {
+		return x.Reasons
+	}
+	return nil
+}
+
+func (x *Member) GetDegraded() []string {
+	if x != nil {
+		return x.Degraded
 	}
 	return nil
 }
@@ -3125,7 +3153,7 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\vknown_epoch\x18\x01 \x01(\x06R\n" +
 	"knownEpoch\":\n" +
 	"\x11WatchRingResponse\x12%\n" +
-	"\x04ring\x18\x01 \x01(\v2\x11.tenantry.v1.RingR\x04ring\"\x96\x05\n" +
+	"\x04ring\x18\x01 \x01(\v2\x11.tenantry.v1.RingR\x04ring\"\xe6\x05\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x1f\n" +
@@ -3143,7 +3171,10 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\x0floading_tenants\x18\f \x01(\x04R\x0eloadingTenants\x12#\n" +
 	"\radmin_address\x18\r \x01(\tR\fadminAddress\x12 \n" +
 	"\vunreachable\x18\x0e \x01(\bR\vunreachable\x12)\n" +
-	"\x04load\x18\x0f \x01(\v2\x15.tenantry.v1.NodeLoadR\x04load\"\x89\x01\n" +
+	"\x04load\x18\x0f \x01(\v2\x15.tenantry.v1.NodeLoadR\x04load\x12\x18\n" +
+	"\arelease\x18\x10 \x01(\tR\arelease\x12\x18\n" +
+	"\areasons\x18\x11 \x03(\tR\areasons\x12\x1a\n" +
+	"\bdegraded\x18\x12 \x03(\tR\bdegraded\"\x89\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSTATE_JOINING\x10\x01\x12\x0f\n" +

@@ -43,8 +43,8 @@ type Config struct {
 	Tenants int
 	// Latency is the time that the origin adds to each read.
 	Latency time.Duration
-	// Version is the version that the nodes report.
-	Version string
+	// Version and Release describe the binary in the list of members.
+	Version, Release string
 	// Report gets the reads and the number of changes every five seconds. If it is nil, the traffic
 	// is a tenth as high.
 	Report func(reads *load.Result, changes int64)
@@ -130,7 +130,8 @@ func (c *Cluster) createNodes() error {
 		return err
 	}
 	for i := range c.cfg.Nodes {
-		n, err := node.New(c.config(i), c.cfg.Version, c.cfg.Logger, node.Environment{Rings: rings})
+		env := node.Environment{Release: c.cfg.Release, Rings: rings}
+		n, err := node.New(c.config(i), c.cfg.Version, c.cfg.Logger, env)
 		if err != nil {
 			return err
 		}
