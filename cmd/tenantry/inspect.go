@@ -21,59 +21,6 @@ import (
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
-func membersCommand(env environment) *cobra.Command {
-	return queryCommand(env, &cobra.Command{
-		Use:   "members",
-		Short: "List the nodes of the cluster",
-		Long: `List the nodes of the cluster as one node sees them. With redis.mode none, a
-replica lists only itself.
-
-TENANTS counts the active tenants of a node. While a node drains, these are the
-tenants that it still has to hand over. LOADING counts those whose data is not
-complete yet.
-
-ORIGIN shows the node's reads of the origin and their current limit. WAITING
-counts reads that wait for their turn. RECOVERY counts the lists that the node
-must still read, for tenants that are loading or in doubt (may have missed an
-event).`,
-		Example: "  tenantry members",
-		Args:    cobra.NoArgs,
-	}, func(
-		ctx context.Context, n *client.Client, _ []string,
-	) (*tenantryv1.ListMembersResponse, error) {
-		return n.Members(ctx)
-	}, printMembers)
-}
-
-func printMembers(w io.Writer, all *tenantryv1.ListMembersResponse) error {
-	page := newTable(w)
-	page.row("MEMBER", "STATE", "BUS", "TENANTS", "LOADING", "ZONE", "ADDRESS", "VERSION",
-		"ORIGIN", "WAITING", "RECOVERY")
-	for _, m := range all.GetMembers() {
-		bus := "lost"
-		switch {
-		case all.GetEpoch() == rpc.ReplicaEpoch:
-			bus = "none"
-		case m.GetBusLive():
-			bus = "live"
-		}
-		state := strings.ToLower(strings.TrimPrefix(m.GetState().String(), "STATE_"))
-		reads, waiting, recovery := loadCells(m.GetLoad())
-		page.row(m.GetName(), state, bus, countText(m.GetActiveTenants()),
-			countText(m.GetLoadingTenants()), printableCell(m.GetZone()),
-			printableCell(m.GetRpcAddress()), printableCell(m.GetVersion()), reads, waiting, recovery)
-	}
-	return page.Flush()
-}
-
-func loadCells(l *tenantryv1.NodeLoad) (reads, waiting, recovery string) {
-	if l == nil {
-		return "-", "-", "-"
-	}
-	reads = fmt.Sprintf("%d/%d", l.GetOriginInFlight(), l.GetOriginLimit())
-	return reads, countText(uint64(l.GetOriginWaiting())), countText(uint64(l.GetRecoveryLists()))
-}
-
 func ringCommand(env environment) *cobra.Command {
 	var tenant string
 	return queryCommand(env, &cobra.Command{

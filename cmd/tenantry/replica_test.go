@@ -128,6 +128,7 @@ func TestCommandsAtAReplica(t *testing.T) {
 		out, errs string
 	}{
 		{"members" + server, 0, "ready  none", showsOneReplica},
+		{"members" + server, 0, "  " + release + "\n", showsOneReplica},
 		{"ring 1" + server, 0, "each replica answers for every tenant", showsOneReplica},
 		{"tenants" + server, 0, "n1", showsOneReplica},
 		{"tenant 1" + server, 0, "user-status", showsOneReplica},

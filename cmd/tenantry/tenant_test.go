@@ -52,6 +52,7 @@ func TestInspectCommands(t *testing.T) {
 	}
 	ask("tenants -o json").expect(t, 0, `"tenant": "123"`, "")
 	ask("members").expect(t, 0, "node-1  ready  live ", "")
+	ask("members").expect(t, 0, "  "+release+"\n", "")
 	ask("members -o json").expect(t, 0, `"state": "STATE_READY"`, "")
 	t.Run("invalidate", s.checkInvalidate)
 	t.Run("sort", s.checkSortedTenants)
