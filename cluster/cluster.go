@@ -20,6 +20,7 @@ type Cluster struct {
 	metrics     *metrics
 	members     *memberTable
 	schedule    *joinSchedule
+	seeds       *seedWatch
 	name        *nameClaim
 	strangers   *strangers
 	rejectLog   *rejectLog
@@ -27,7 +28,8 @@ type Cluster struct {
 	metaChanged chan struct{} // signals that this node's metadata must be sent
 	formed      chan struct{}
 	ran         atomic.Bool
-	announced   atomic.Value // string: this node's metadata as memberlist holds it
+	announced   atomic.Value           // string: this node's metadata as memberlist holds it
+	closedPort  atomic.Pointer[string] // a text of Troubles, or nil
 
 	keyring memberlist.Keyring // empty: no encryption
 
@@ -56,6 +58,7 @@ func New(cfg Config) (*Cluster, error) {
 		rejectLog: rejects, gossipLog: newGossipLog(cfg.Logger, members.suspect, rejects.add),
 		metaChanged: make(chan struct{}, 1), formed: make(chan struct{}),
 		strangers: &strangers{byMark: make(map[mark]*stranger)},
+		seeds:     &seedWatch{join: cfg.Join, members: members},
 	}
 	return c, c.SetKeys(cfg.Keys)
 }
@@ -85,6 +88,8 @@ func (c *Cluster) Run(ctx context.Context) error {
 	wg.Go(func() { c.logEvents(inner) })
 	wg.Go(func() { c.awaitFormed(inner, j.tried) })
 	wg.Go(func() { j.run(inner) })
+	var dials sync.WaitGroup // a dial ends only when the transport is shut down
+	dials.Go(func() { c.watchPorts(inner, list.Ping) })
 	c.sendMetadata(ctx, list.UpdateNode)
 	stop()
 	wg.Wait()
@@ -92,6 +97,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	err = list.Shutdown()
 	j.attempts.Wait()
 	c.awaitProbes(list)
+	dials.Wait()
 	return err
 }
 

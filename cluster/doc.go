@@ -32,6 +32,10 @@
 //     members, and members that died within the last day.
 //   - A seed may be a load balancer, which connects a node to any node, even to itself. So a node
 //     that starts contacts it about once a second, until separate groups have most likely met.
+//   - [Cluster.Troubles] reports faults that show only after a restart, because probes need only
+//     UDP, and joins need TCP and a seed. The other members report a closed TCP port, not its own
+//     node. The seeds are no trouble for a member that is a seed itself, for a node whose seeds
+//     lead only to itself, and for the last node after the others have left.
 //   - Left means that a member announced the state Leaving before it disappeared. memberlist does
 //     not tell its users whether a member left or died, nor whom it suspects. Suspicions are parsed
 //     from its log, and concern only probes of this node.
@@ -39,8 +43,9 @@
 // # Goroutines
 //
 // [Cluster.Run] starts memberlist's goroutines and its own, and waits for all of them. They accept
-// streams, join other members, log, and detect that the cluster has formed. Only a suspicion timer
-// of memberlist may fire later. It changes what Members returns, and starts nothing.
+// streams, join other members, check ports, log, and detect that the cluster has formed. Only a
+// suspicion timer of memberlist may fire later. It changes what Members returns, and starts
+// nothing.
 //
 // memberlist calls the delegate with its lock held. The delegate changes the member table or
 // signals another goroutine, also through Greet. It never calls memberlist, logs, or waits.

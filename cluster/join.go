@@ -21,6 +21,7 @@ type joiner struct {
 	members   *memberTable
 	transport *transport
 	schedule  *joinSchedule
+	seeds     *seedWatch
 	name      *nameClaim
 	join      joinFunc
 	random    *rand.Rand
@@ -37,7 +38,7 @@ func newJoiner(c *Cluster, join joinFunc) *joiner {
 	return &joiner{
 		cfg: &c.cfg, log: c.cfg.Logger, metrics: c.metrics, members: c.members, transport: c.transport,
 		schedule: c.schedule, name: c.name, join: join, tried: make(chan struct{}),
-		random: rand.New(c.cfg.Random),
+		random: rand.New(c.cfg.Random), seeds: c.seeds,
 	}
 }
 
@@ -76,11 +77,14 @@ func (j *joiner) sweep(ctx context.Context) (wait time.Duration) {
 	if owner, taken := j.name.beginSweep(); taken {
 		recheck, extra = true, append(extra, owner)
 	}
-	targets, unresolved := j.targets(ctx, recheck, extra)
-	reached, err := j.contact(ctx, targets)
+	seeds, unresolved := j.resolveSeeds(ctx)
+	targets := j.targets(seeds, recheck, extra)
+	errs, err := j.contact(ctx, targets)
 	if ctx.Err() != nil {
 		return 0
 	}
+	j.recordSeeds(seeds, targets, errs, unresolved)
+	reached := len(targets) - len(errs)
 	if j.members.isAlone() {
 		reached = 0 // a load balancer has connected this node to itself
 	}
@@ -104,11 +108,16 @@ func (j *joiner) logSweep(reached int, err error) {
 	}
 }
 
-// contact tries all targets, maxConcurrentJoins at a time. It returns how many it reached, and the
-// last error. It skips a waiting target that an earlier exchange has made a live member. Each
-// exchange carries all members, and the seeds may be the whole cluster.
-func (j *joiner) contact(ctx context.Context, targets []netip.AddrPort) (reached int, last error) {
-	results := make(chan error, len(targets))
+// contact tries all targets, maxConcurrentJoins at a time. It returns the error of each that
+// failed, and the last one. It skips a waiting target that an earlier exchange has made a live
+// member. Each exchange carries all members, and the seeds may be the whole cluster.
+func (j *joiner) contact(ctx context.Context,
+	targets []netip.AddrPort) (failed map[netip.AddrPort]error, last error) {
+	type result struct {
+		at  netip.AddrPort
+		err error
+	}
+	results := make(chan result, len(targets))
 	slots := make(chan struct{}, maxConcurrentJoins)
 	live, _ := j.members.addresses()
 	for _, at := range targets {
@@ -117,28 +126,28 @@ func (j *joiner) contact(ctx context.Context, targets []netip.AddrPort) (reached
 			select {
 			case slots <- struct{}{}:
 				if optional && j.members.isLive(at) {
-					results <- nil
+					results <- result{at, nil}
 				} else {
-					results <- j.attempt(at)
+					results <- result{at, j.attempt(at)}
 				}
 				<-slots
 			case <-ctx.Done():
 			}
 		})
 	}
+	failed = make(map[netip.AddrPort]error)
 	for range targets {
 		select {
-		case err := <-results:
-			if err == nil {
-				reached++
-			} else {
-				last = err
+		case r := <-results:
+			if r.err != nil {
+				failed[r.at] = r.err
+				last = r.err
 			}
 		case <-ctx.Done():
-			return reached, last
+			return failed, last
 		}
 	}
-	return reached, last
+	return failed, last
 }
 
 func (j *joiner) attempt(at netip.AddrPort) error {
@@ -158,13 +167,9 @@ func (j *joiner) attempt(at netip.AddrPort) error {
 }
 
 // targets returns the addresses to contact: seeds that are not live members, some members that
-// died, the extra addresses and, with recheck, some live members. The error lists the seeds that
-// cannot be resolved.
-func (j *joiner) targets(ctx context.Context, recheck bool,
-	extra []netip.AddrPort) ([]netip.AddrPort, error) {
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
-	defer cancel()
-	seeds, err := j.resolveSeeds(ctx)
+// died, the extra addresses and, with recheck, some live members.
+func (j *joiner) targets(seeds []netip.AddrPort, recheck bool,
+	extra []netip.AddrPort) []netip.AddrPort {
 	live, dead := j.members.addresses()
 	isLive := make(map[netip.AddrPort]bool)
 	for _, at := range live {
@@ -181,19 +186,25 @@ func (j *joiner) targets(ctx context.Context, recheck bool,
 		}
 	}
 	// Nodes that start together begin with different seeds.
-	add(j.ownShare(j.sample(seeds, len(seeds)), len(live)), isLive)
+	seeds = j.sample(slices.Clone(seeds), len(seeds))
+	if !j.seeds.needsAll() {
+		seeds = j.ownShare(seeds, len(live))
+	}
+	add(seeds, isLive)
 	add(j.ownShare(j.sample(dead, maxDeadPerSweep), len(live)), isLive)
 	add(extra, nil)
 	if some := j.sample(live, maxDeadPerSweep); recheck && len(some) > 0 {
 		add(some[:1], nil)
 		add(j.ownShare(some[1:], len(live)), nil)
 	}
-	return targets, err
+	return targets
 }
 
 // resolveSeeds resolves all seeds concurrently. It returns the addresses that it found even if some
 // lookups fail.
 func (j *joiner) resolveSeeds(ctx context.Context) (all []netip.AddrPort, failed error) {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
 	found := make([][]netip.AddrPort, len(j.cfg.Join))
 	errs := make([]error, len(j.cfg.Join))
 	var wg sync.WaitGroup

@@ -42,6 +42,8 @@ type transport struct {
 	ready     chan struct{} // closed when streams may be accepted
 	stopped   chan struct{} // closed to end the pumps
 	pumps     sync.WaitGroup
+	// failedDials delivers the address of a failed dial, if a receiver is waiting.
+	failedDials chan string
 
 	mu      sync.Mutex
 	closed  bool
@@ -56,6 +58,7 @@ func newTransport(inner memberlist.NodeAwareTransport, bind string, advertise ne
 		accepted: make(chan net.Conn), packets: make(chan *memberlist.Packet),
 		ready: make(chan struct{}), stopped: make(chan struct{}),
 		open: make(map[io.Closer]struct{}), inbound: make(map[string]int),
+		failedDials: make(chan string),
 	}
 }
 
@@ -140,6 +143,10 @@ func (t *transport) DialAddressTimeout(to memberlist.Address,
 	timeout time.Duration) (net.Conn, error) {
 	conn, err := t.dial(to, timeout)
 	if err != nil {
+		select {
+		case t.failedDials <- to.Addr:
+		default:
+		}
 		return nil, err
 	}
 	s := newStream(conn, t)
