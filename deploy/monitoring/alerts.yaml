@@ -146,6 +146,16 @@ groups:
       description: "{{ $labels.instance }} sees {{ $value }} ready nodes, but more are ready."
       runbook_url: docs/runbook.md#tenantrymembersmissing
 
+  - alert: TenantryMembersUnreachable
+    # One node must miss members without a break. Brief failures in a rolling restart do not add up.
+    expr: max by (namespace, service, job) (min_over_time(tenantry_unreachable_members[5m])) > 0
+    for: 5m
+    labels: {severity: ticket}
+    annotations:
+      summary: Nodes see each other, but cannot call each other
+      description: "A node of {{ $labels.job }} cannot call {{ $value }} of the ready nodes at their rpc port."
+      runbook_url: docs/runbook.md#tenantrymembersunreachable
+
   - alert: TenantryOriginFails
     expr: |
       sum by (namespace, service, job, instance) (

@@ -176,6 +176,33 @@ tests:
         eval_time: 10m
         exp_samples: [{labels: '{alertname="TenantryMembersMissing", severity="ticket"}', value: 1}]
 
+  # A firewall closes the rpc port from minute 10 to minute 30. The cluster gets one alert.
+  - name: TenantryMembersUnreachable
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x40'}
+      - {series: 'tenantry_unreachable_members{job="tenantry",instance="a"}', values: '0x9 2x19 0x10'}
+      - {series: 'tenantry_unreachable_members{job="tenantry",instance="b"}', values: '0x9 1x19 0x10'}
+      - {series: 'tenantry_unreachable_members{job="tenantry",instance="c"}', values: '0x40'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 18m, exp_samples: []}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="TenantryMembersUnreachable", severity="ticket"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: []}
+
+  # At each scrape, some node misses a member that has just stopped.
+  - name: a long rolling restart
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - series: 'tenantry_unreachable_members{job="tenantry",instance="a"}'
+        values: '0 1 1 0 0 1 1 0 0 1 1 0 0 1 1 0 0 1 1 0 0 1 1 0 0 0x5'
+      - series: 'tenantry_unreachable_members{job="tenantry",instance="b"}'
+        values: '0 0 0 1 1 0 0 1 1 0 0 1 1 0 0 1 1 0 0 1 1 0 0 1 1 0x5'
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m, exp_samples: []}
+
   - name: TenantryOriginFails
     interval: 1m
     input_series:
