@@ -379,6 +379,7 @@ monitoring: build ## Test the rules of the alerts, and the queries of the dashbo
 	@bash .ci/prepare-tests ip:iproute2 jq prometheus
 	promtool check rules deploy/monitoring/alerts.yaml
 	promtool test rules deploy/monitoring/alerts_test.yaml
+	go test -count 1 -run TestDashboard ./cmd/tenantry
 	$(AS_ROOT) unshare --net --pid --fork --kill-child bash deploy/checks/dashboard
 
 ##@ The promise under faults

@@ -59,7 +59,7 @@ func checkNames(t *testing.T, place, query string, known map[string][]string) {
 		}
 		grouped = append(grouped, labels...)
 	}
-	for _, m := range regexp.MustCompile(`(?:by|on) \(([^)]*)\)`).FindAllStringSubmatch(query, -1) {
+	for _, m := range regexp.MustCompile(`(?:by|on) \(([^)]+)\)`).FindAllStringSubmatch(query, -1) {
 		for label := range strings.SplitSeq(m[1], ", ") {
 			if !slices.Contains(grouped, label) {
 				t.Errorf("%s: no metric has the label %s", place, label)
