@@ -14,6 +14,8 @@ func FuzzFrames(f *testing.F) {
 	f.Add(encode(nil, &pgproto3.Query{String: "copy"}, &pgproto3.CopyInResponse{}, &pgproto3.Sync{},
 		&pgproto3.CopyDone{}, &pgproto3.CommandComplete{}, &pgproto3.ReadyForQuery{TxStatus: 'T'}))
 	f.Add(encode(nil, &pgproto3.AuthenticationSASL{AuthMechanisms: []string{"A-PLUS", "A"}}))
+	f.Add(encode(nil, &pgproto3.Parse{}, &pgproto3.Query{}, &pgproto3.ErrorResponse{},
+		&pgproto3.Query{}, &pgproto3.Sync{}, &pgproto3.ReadyForQuery{TxStatus: 'E'}))
 	f.Add([]byte("Z\x00\x00\x00\x04Q\x00\x00\x00\x03"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var passed []byte
