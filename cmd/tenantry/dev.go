@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"strings"
@@ -84,7 +85,7 @@ func (d *devFlags) run(c *cobra.Command) error {
 	env := node.Environment{Release: release, Decisions: out, FormatDecision: appendDevLine}
 	var proxyAddress string
 	if c.Flags().Changed("database-proxy") {
-		proxy, stop, err := d.startProxy(c.Context(), cfg)
+		proxy, stop, err := d.startProxy(c.Context(), cfg, log)
 		if err != nil {
 			return &exitError{exitUsage, fmt.Errorf("--database-proxy: %w", err)}
 		}
@@ -102,8 +103,8 @@ func (d *devFlags) run(c *cobra.Command) error {
 }
 
 // startProxy relays the connections of the tests until stop is called.
-func (d *devFlags) startProxy(ctx context.Context,
-	cfg *config.Config) (_ *devproxy.Proxy, stop func(), _ error) {
+func (d *devFlags) startProxy(ctx context.Context, cfg *config.Config,
+	log *slog.Logger) (_ *devproxy.Proxy, stop func(), _ error) {
 	var address config.Address
 	err := address.UnmarshalText([]byte(d.proxy))
 	if err != nil || !address.Loopback() {
@@ -118,6 +119,11 @@ func (d *devFlags) startProxy(ctx context.Context,
 	proxy, err := devproxy.Listen(ctx, string(address), cfg.Origin.Database())
 	if err != nil {
 		return nil, nil, err
+	}
+	proxy.OnOtherDatabase = func(written, read string) {
+		note := fmt.Sprintf("the tests use %s, and the node reads %s; correct --database, or start "+
+			"one node for each parallel worker", printableCell(written), printableCell(read))
+		log.Warn("tests write to a database that this node does not read", "note", note)
 	}
 
 	ctx, cancel := context.WithCancel(ctx)

@@ -107,6 +107,26 @@ func TestDevReadsInsideTheTransactionOfATest(t *testing.T) {
 	p.connect(t, "postgres").run("drop database app")
 }
 
+func TestDevNamesTheOtherDatabaseOfATest(t *testing.T) {
+	t.Parallel()
+	p := startProxiedNode(t)
+	admin := p.connect(t, "postgres")
+	defer admin.close()
+	admin.run("create database app_1")
+	admin.run("create database \"red\x1b[31m\n\"")
+	for _, database := range []string{"app", "app_1", "app_1", "red%1B%5B31m%0A"} {
+		test := p.connect(t, database)
+		test.run("begin; create table notes (n int); insert into notes values (1)")
+		test.close()
+	}
+
+	p.awaitOutput(t, "the tests use app_1, and the node reads app; correct --database", "[31m")
+	log := p.errs.String()
+	if strings.Count(log, "tests write to a database") != 2 || strings.Contains(log, "\x1b") {
+		t.Errorf("the node logs:\n%q", log)
+	}
+}
+
 // The node's own role sees all rows. A policy that hides some from the tests' role must not turn
 // into a denial.
 func TestRowSecurityOfTheTestsIsAnError(t *testing.T) {

@@ -16,15 +16,16 @@
 //
 // # Files
 //
-//	proxy.go    the listener, the first packet of a connection, and requests to cancel
-//	dial.go     connections to the server
-//	frames.go   the boundaries of messages
-//	session.go  the relay of one connection, and its turn
-//	ledger.go   the state of a session, as its messages show it
-//	read.go     the choice of the transaction
-//	visit.go    the savepoint
-//	profile.go  the node's settings
-//	guest.go    the connection that the node's code uses during a visit
+//	proxy.go      the listener, the first packet of a connection, and requests to cancel
+//	dial.go       connections to the server
+//	frames.go     the boundaries of messages
+//	session.go    the relay of one connection, and its turn
+//	ledger.go     the state of a session, as its messages show it
+//	read.go       the choice of the transaction
+//	elsewhere.go  writes to a database that the node does not read
+//	visit.go      the savepoint
+//	profile.go    the node's settings
+//	guest.go      the connection that the node's code uses during a visit
 //
 // # Invariants
 //

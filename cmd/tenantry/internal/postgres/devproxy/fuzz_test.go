@@ -25,6 +25,7 @@ func FuzzFrames(f *testing.F) {
 			for f := range frames(scanner.Bytes()) {
 				l.request(f)
 				l.response(f)
+				writesRows(f)
 				withoutChannelBinding(f)
 				passed = append(passed, f...)
 			}

@@ -34,6 +34,8 @@ type setup struct {
 	server *postgrestest.Server
 	proxy  *devproxy.Proxy
 	node   *postgres.Database
+	// otherDatabases gets the calls of OnOtherDatabase.
+	otherDatabases chan string
 }
 
 func start(t *testing.T) *setup {
@@ -48,11 +50,13 @@ func startFor(t *testing.T, server *postgrestest.Server, url string) *setup {
 	t.Helper()
 	proxy, err := devproxy.Listen(t.Context(), "127.0.0.1:0", hosttest.Settings(url))
 	hosttest.Must(t, err)
+	others := make(chan string, 100)
+	proxy.OnOtherDatabase = func(written, read string) { others <- written + ", not " + read }
 	var running sync.WaitGroup
 	running.Go(func() { proxy.Run(t.Context()) })
 	t.Cleanup(running.Wait)
 	node := &postgres.Database{Pool: hosttest.Open(t, url), Detour: proxy.Read}
-	return &setup{T: t, server: server, proxy: proxy, node: node}
+	return &setup{T: t, server: server, proxy: proxy, node: node, otherDatabases: others}
 }
 
 func (s *setup) url(database string) string {

@@ -38,6 +38,11 @@ const (
 
 // Proxy leads an application's connections to the server of the node's database.
 type Proxy struct {
+	// OnOtherDatabase reports that tests write rows to another database than the node reads. It is
+	// called once for each of the first 16 such databases, and must not block. It may be nil. Set it
+	// before [Proxy.Run].
+	OnOtherDatabase func(written, read string)
+
 	listener net.Listener
 	database postgres.Settings
 	name     string   // of the node's database
@@ -47,6 +52,7 @@ type Proxy struct {
 
 	mu       sync.Mutex
 	sessions []*session
+	reported map[string]bool // the other databases, by name
 }
 
 // Listen binds an address, so that it fails at once if the port is in use. [Proxy.Run] releases it.
@@ -62,6 +68,7 @@ func Listen(ctx context.Context, address string, database postgres.Settings) (*P
 	p := &Proxy{
 		listener: listener, database: database, name: cmp.Or(cfg.Database, cfg.User),
 		settings: settingNames(&cfg.Config), reading: make(chan struct{}, 1),
+		reported: make(map[string]bool),
 	}
 	if p.leadsToItself(ctx, cfg) {
 		_ = listener.Close()
@@ -145,7 +152,7 @@ func (p *Proxy) serve(ctx context.Context, app net.Conn) {
 	p.mu.Lock()
 	p.sessions = append(p.sessions, s)
 	p.mu.Unlock()
-	s.run()
+	s.run(p.noteWrite)
 	p.mu.Lock()
 	p.sessions = slices.DeleteFunc(p.sessions, func(other *session) bool { return other == s })
 	p.mu.Unlock()

@@ -47,14 +47,15 @@ func newSession(first greeting, app, server net.Conn) *session {
 	return s
 }
 
-// run relays until one side ends, and then closes both.
-func (s *session) run() {
+// run relays until one side ends, and then closes both. It calls onWrite whenever the application
+// writes rows.
+func (s *session) run(onWrite func(database string)) {
 	var requests sync.WaitGroup
 	requests.Go(func() {
 		s.relayRequests()
 		_ = s.server.Close()
 	})
-	s.relayResponses()
+	s.relayResponses(onWrite)
 	close(s.closed)
 	_ = s.server.Close()
 	_ = s.app.Close()
@@ -103,15 +104,19 @@ func (s *session) admit(f frame) bool {
 	return true
 }
 
-func (s *session) relayResponses() {
+func (s *session) relayResponses(onWrite func(database string)) {
 	var out []byte
 	scanner := newScanner(s.server)
 	for scanner.Scan() {
 		out = out[:0]
 		for f := range frames(scanner.Bytes()) {
-			if s.note(f) {
-				out = append(out, withoutChannelBinding(f)...)
+			if !s.note(f) {
+				continue
 			}
+			if writesRows(f) {
+				onWrite(s.database)
+			}
+			out = append(out, withoutChannelBinding(f)...)
 		}
 		if len(out) == 0 {
 			continue
