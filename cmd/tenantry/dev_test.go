@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -408,7 +409,7 @@ func TestDevLineStaysOneLine(t *testing.T) {
 	})
 }
 
-// TestDjango is "make django". Each run of the suite creates its database, and drops it.
+// TestDjango is "make django". The suite creates its databases, and starts its nodes.
 func TestDjango(t *testing.T) {
 	t.Parallel()
 	const folder = "../../deploy/examples/django"
@@ -419,24 +420,21 @@ func TestDjango(t *testing.T) {
 	server := postgrestest.New(t)
 	devDatabase{server}.run(t, "postgres",
 		"create role app login createdb password '"+postgrestest.Password+"'")
-	address := freeAddress(t)
-	proxyPort := redistest.FreePort(t)
+	path := filepath.Dir(nodetest.Binary(t)) + ":" + os.Getenv("PATH")
 	env := patient.with("PGHOST=127.0.0.1", "PGPORT="+strconv.Itoa(server.Port), "PGUSER=app",
-		"PGPASSWORD="+postgrestest.Password,
-		"TENANTRY_LISTEN_RPC="+address, "TENANTRY_LISTEN_ADMIN=127.0.0.1:0",
-		"TENANTRY_NODES=http://"+address, "PYTHONPATH=../../../rpc/client-py")
-	// The node has its own process, because pgx reads the PG variables from there.
-	nodetest.Spawn(t, env, nodetest.Binary(t), "dev", folder+"/tenantry.yaml",
-		"--database", "postgres:///test_app", "--database-proxy", "127.0.0.1:"+proxyPort).
-		AwaitOutput(address)
-	env = env.with("PGPORT=" + proxyPort)
-	for range 2 {
-		suite := exec.CommandContext(t.Context(), python, "-B", "manage.py", "test")
+		"PGPASSWORD="+postgrestest.Password, "PATH="+path, "PYTHONPATH=../../../rpc/client-py")
+	for workers, clones := range map[string]int{"1": 0, "2": 2} {
+		suite := exec.CommandContext(t.Context(), python, "-B", "manage.py", "test",
+			"--parallel", workers)
 		suite.Dir = folder
 		suite.Env = append(suite.Environ(), env...)
+		suite.WaitDelay = 10 * time.Second // a node that outlives the suite keeps its output open
 		out, err := suite.CombinedOutput()
 		if err != nil || strings.Contains(string(out), "Ran 0 tests") {
-			t.Fatalf("%v\n%s", err, out)
+			t.Fatalf("--parallel %s: %v\n%s", workers, err, out)
+		}
+		if got := strings.Count(string(out), "Cloning test database"); got != clones {
+			t.Errorf("--parallel %s clones %d databases; want %d", workers, got, clones)
 		}
 		t.Logf("%s", out)
 	}

@@ -5,13 +5,13 @@ from unittest import mock
 import tenantry
 from django.contrib.auth.models import User
 from django.db import transaction
-from django.test import TestCase
 
 from . import guard
 from .models import Document, Member
+from .testcase import NodeTestCase
 
 
-class EditorTestCase(TestCase):  # It never commits. The node reads inside its transaction.
+class EditorTestCase(NodeTestCase):  # It never commits. The node reads inside its transaction.
     @classmethod
     def setUpTestData(cls):
         cls.ann = User.objects.create(username="ann")
