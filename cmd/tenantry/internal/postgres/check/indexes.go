@@ -8,7 +8,13 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/derive"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/queryplan"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
+)
+
+const (
+	lacksIndex    = "a read scans all of %s, because no index fits %.200s; %s"
+	generalRemedy = "create one, or rewrite that condition"
 )
 
 // indexes reports the tables that a read scans without an index.
@@ -53,14 +59,17 @@ func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 		}
 		if !isJudged {
 			reported = append(reported, t.name)
-			c.add("postgres.query", "a read scans all of %s, because no index fits %.200s; create one, "+
-				"or rewrite that condition", t.name, condition)
+			remedy, err := remedyOfJoin(ctx, conn, &s, condition)
+			if err != nil {
+				return err
+			}
+			c.add("postgres.query", lacksIndex, t.name, condition, remedy)
 		}
 	}
 	if len(c.found) > earlier {
 		return nil
 	}
-	return c.sentPlans(ctx, conn)
+	return c.sentPlans(ctx, conn, plan)
 }
 
 // hasIndexes reports whether a condition of a plan compares only indexed columns of a table. A plan
@@ -84,12 +93,22 @@ func hasIndexes(table *derive.Relation, alias, condition string) bool {
 var computes = regexp.MustCompile(`\w\(|[-+*/<>~@&|]`)
 
 // sentPlans notes the large tables that a node scans. Statistics change by themselves, so they must
-// not fail a deployment.
-func (c *check) sentPlans(ctx context.Context, conn *pgconn.PgConn) error {
+// not fail a deployment. The plan uses each index that it can.
+func (c *check) sentPlans(ctx context.Context, conn *pgconn.PgConn, plan *queryplan.Node) error {
 	tables, err := c.query.LargeScans(ctx, conn)
+	if err != nil || len(tables) == 0 {
+		return err
+	}
+	flagged, err := c.flags(ctx, conn, plan)
+	if err != nil {
+		return err
+	}
 	for _, table := range tables {
+		if slices.Contains(flagged, table) {
+			continue
+		}
 		c.note("a read scans all of %s with today's statistics, also for a small tenant; run "+
 			"analyze, or take the tenant from a column of the largest table", table)
 	}
-	return err
+	return nil
 }

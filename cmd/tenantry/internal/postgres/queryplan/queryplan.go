@@ -36,6 +36,8 @@ type Node struct {
 type Scan struct {
 	Schema, Table, Alias string
 	Index, IndexCond     string
+	// Own is the condition with which the scan itself drops rows.
+	Own string
 	// filter is a condition that drops rows after the scan, and differs from read to read.
 	filter string
 	Rows   float64 // an estimate
@@ -52,7 +54,10 @@ func (n *Node) Scans(filter string) (all []Scan) {
 	}
 	if n.Table != "" {
 		index := n.indexScan()
-		all = append(all, Scan{n.Schema, n.Table, n.Alias, index.Index, index.IndexCond, filter, n.Rows})
+		all = append(all, Scan{
+			Schema: n.Schema, Table: n.Table, Alias: n.Alias, Index: index.Index,
+			IndexCond: index.IndexCond, Own: n.Filter, filter: filter, Rows: n.Rows,
+		})
 	}
 	for i := range n.Plans {
 		all = append(all, n.Plans[i].Scans(filter)...)
