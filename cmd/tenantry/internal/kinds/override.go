@@ -73,11 +73,14 @@ type overlay struct {
 	kinds *yaml.Node
 	keys  map[*yaml.Node]string // of each kind in messages
 	slips []string              // of the file, without those of the overrides
+	// overridden has the names of the kinds that a user changes. Presets have overrides too.
+	overridden map[string]bool
 }
 
 func newOverlay(file string, data []byte, layers []Overrides, isOptIn bool) *overlay {
 	o := &overlay{Document: strictyaml.Parse(file, data), keys: map[*yaml.Node]string{}}
 	o.slips = o.Slips()
+	o.overridden = make(map[string]bool)
 	if o.kinds = strictyaml.Member(o.Root, "kinds"); o.kinds.Kind != yaml.SequenceNode {
 		return o // the decoder reports it
 	}
@@ -92,6 +95,7 @@ func newOverlay(file string, data []byte, layers []Overrides, isOptIn bool) *ove
 		for _, name := range slices.Sorted(maps.Keys(layer)) {
 			if patch := layer[name].patch; patch.Node != nil {
 				o.apply(name, o.Adopt(patch))
+				o.overridden[name] = o.overridden[name] || !isBuiltIn(patch.Source)
 			}
 		}
 		if describes {
@@ -208,6 +212,7 @@ func (o *overlay) err() error {
 		for i, kind := range o.kinds.Content {
 			if rest, ok := strings.CutPrefix(p.Key, strictyaml.Index("kinds", i)); ok {
 				problems.All[n].Key = o.keys[kind] + rest
+				problems.All[n].Text += o.inheritedAt(kind, strings.TrimPrefix(rest, "."), p.Place)
 			}
 		}
 	}

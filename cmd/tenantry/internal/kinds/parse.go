@@ -50,6 +50,7 @@ func Parse(file string, data []byte, o Options, layers ...Overrides) (*Set, erro
 	if err != nil {
 		return nil, err
 	}
+	p.overridden = doc.overridden
 	set := p.set(spec.Kinds)
 	if err := doc.err(); err != nil {
 		return nil, err
@@ -77,6 +78,7 @@ type parser struct {
 	event, doc, body compilers
 	options          Options
 	names            map[string]string // name of a kind → its key in the file
+	overridden       map[string]bool   // see overlay
 	topics           map[string]*topic
 	warnings         []string
 	cacheWarnings    []string // the warnings that concern only caching
@@ -136,6 +138,7 @@ func (p *parser) kind(id int, spec *kindSpec) *Kind {
 	p.defaults(at, spec)
 	k := &Kind{spec: *spec, cache: cacheKind(id, spec)}
 	k.place = func(key string) string { return p.r.Place(at + "." + key) }
+	k.inherited = p.inherited(at, spec)
 	event, doc, docKey := p.event.withKey, p.doc.withKey, p.doc.withKey
 	if spec.Origin.List != "" {
 		docKey = p.doc.plain
@@ -571,4 +574,20 @@ func (p *parser) checkPath(key, path string, one bool) {
 	if err := origin.CheckPath(path, one); err != nil {
 		p.r.Add(key, "%v", err)
 	}
+}
+
+// checkName returns the problem with the name of a kind or topic, or "".
+func checkName(name string) string {
+	problem := fmt.Sprintf("%.70q is not a valid name; "+
+		"write 1 to 64 letters, digits, '.', '_', and '-', but not '.' or '..'", name)
+	if len(name) < 1 || len(name) > 64 || name == "." || name == ".." {
+		return problem
+	}
+	for _, c := range []byte(name) {
+		letter := c|0x20 >= 'a' && c|0x20 <= 'z'
+		if !letter && (c < '0' || c > '9') && c != '.' && c != '_' && c != '-' {
+			return problem
+		}
+	}
+	return ""
 }

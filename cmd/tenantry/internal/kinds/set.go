@@ -76,7 +76,8 @@ func (s *Set) Origin() []origin.Kind {
 		o := &k.spec.Origin
 		all[i] = origin.Kind{
 			Name: k.spec.Name, ItemPath: o.One, ListPath: o.List, Document: k, For: k.forRead,
-			KeyName: k.spec.Document.Key, Definition: k.cache.Definition, PerTenant: k.spec.PerTenant,
+			KeyName:    k.spec.Document.Key + k.Inherited("document.key"),
+			Definition: k.cache.Definition, PerTenant: k.spec.PerTenant,
 			Absent: origin.Absence{Status: o.Absent.Status, Body: o.Absent.Body},
 		}
 		if k.summed() != "" {
@@ -146,15 +147,19 @@ func (s *Set) Changes(e *subscriber.Event) ([]subscriber.Change, error) {
 	m := newEvent(e, s.envelope != nil)
 	changes := make([]subscriber.Change, 0, len(followers))
 	var missing error
+	var isExplained bool // missing shows an inherited expression
 	for _, k := range followers {
 		c, err := k.change(m, e)
 		switch {
 		case err == nil:
 			changes = append(changes, c)
 		case errors.Is(err, errMissing):
-			missing = rejectKey(&k.spec, err)
+			if !isExplained {
+				missing = rejectKey(&k.spec, k.explain("event.key", err))
+				isExplained = k.Inherited("event.key") != ""
+			}
 		default:
-			return nil, rejectKey(&k.spec, err)
+			return nil, rejectKey(&k.spec, k.explain("event.key", err))
 		}
 	}
 	if len(changes) == 0 {
@@ -172,16 +177,17 @@ func (s *Set) Unmet(k *Kind, e *subscriber.Event) (key string, err error) {
 	m := newEvent(e, s.envelope != nil)
 	c, err := k.change(m, e)
 	if err != nil {
-		return "event.key", fmt.Errorf("%s: %w", k.spec.Event.Key, err)
+		return "event.key", fmt.Errorf("%s: %w", k.spec.Event.Key, k.explain("event.key", err))
 	}
 	if c.Effect != subscriber.Invalidate || k.event.value == nil || e.NamesRemoval() {
 		return "", nil
 	}
 	if k.event.sets != nil && !k.event.sets.isTrue(m) {
-		return "event.sets", errNotSet
+		return "event.sets", k.explain("event.sets", errNotSet)
 	}
 	_, err = k.event.value.json(m)
-	return "event.value" + memberOf(err), err
+	key = "event.value" + memberOf(err)
+	return key, k.explain(key, err)
 }
 
 // errNotSet is the reason of [Set.Unmet] if a kind does not want the value of an event.
@@ -236,6 +242,7 @@ type Kind struct {
 	tables   []Table
 	// lacksTables is set only with [Options.IsDraft].
 	lacksTables bool
+	inherited   map[string]string // see Inherited
 
 	onWarning   func(Warning)          // may be nil
 	onException func(UnnamedException) // may be nil
@@ -433,17 +440,19 @@ func (k reading) Map(doc []byte) (key string, value []byte, version uint64, vers
 	}
 	m := newDocument(doc, k.about)
 	if key, err = k.document.keyOf(m); err != nil {
-		return "", nil, 0, false, fmt.Errorf("the document's key: %w", err)
+		return "", nil, 0, false, fmt.Errorf("the document's key: %w", k.explain("document.key", err))
 	}
 	key = k.spec.KeyCase.Fold(key)
 	m.key = cmp.Or(m.key, key)
 	if value, err = k.document.valueOf(m); err != nil {
+		err = k.explain("document.value"+memberOf(err), err)
 		return key, nil, 0, false, fmt.Errorf("the document's value: %w", err)
 	}
 	if k.document.valid != nil && !k.document.valid.isTrue(m) {
-		return key, nil, 0, false, errInvalid
+		return key, nil, 0, false, k.explain("document.valid", errInvalid)
 	}
 	if version, versioned, err = k.document.versionOf(m); err != nil {
+		err = k.explain("document.version", err)
 		return key, nil, 0, false, fmt.Errorf("the document's version: %w", err)
 	}
 	k.reportWarnings(k.about.tenant, m.key, value)
@@ -576,20 +585,4 @@ func rejectKey(kind *kindSpec, err error) *subscriber.RefusedError {
 	return &subscriber.RefusedError{
 		Reason: reason, Detail: fmt.Sprintf("key of kind %s, %s: %v", kind.Name, kind.Event.Key, err),
 	}
-}
-
-// checkName returns the problem with the name of a kind or topic, or "".
-func checkName(name string) string {
-	problem := fmt.Sprintf("%.70q is not a valid name; "+
-		"write 1 to 64 letters, digits, '.', '_', and '-', but not '.' or '..'", name)
-	if len(name) < 1 || len(name) > 64 || name == "." || name == ".." {
-		return problem
-	}
-	for _, c := range []byte(name) {
-		letter := c|0x20 >= 'a' && c|0x20 <= 'z'
-		if !letter && (c < '0' || c > '9') && c != '.' && c != '_' && c != '-' {
-			return problem
-		}
-	}
-	return ""
 }
