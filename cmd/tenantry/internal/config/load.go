@@ -94,6 +94,7 @@ func (o Options) Parse(file string, data []byte, environ []string) (*Config, err
 	if !r.Given("limits.hot_bytes") {
 		c.Limits.HotBytes = c.Limits.defaultHotBytes(o.container)
 	}
+	c.Slips = append(c.Slips, c.sizeSlips(r, o.container)...)
 	c.dropDefaultURL(r)
 	c.check(r)
 	if o.Running != nil && r.Err() == nil {
