@@ -94,6 +94,7 @@ test("a join, a drain, and a kill appear promptly", async (t) => {
   await shared.ready("c");
   await shows(page, ".verdict", "3 nodes, all ready", promptly);
   await shows(page, ".ring .name", "c", promptly);
+  await shows(page, ".nodes td", /^\d+\.\d+\.\d+ \S+$/); // the release and the commit
 
   await page.goto(`${shared.nodes.a.url}#/nodes/c`);
   await page.getByRole("button", { name: "Drain…" }).click();
@@ -513,7 +514,7 @@ test("a replica shows no cluster, and says how far an action reaches", async (t)
 
   await page.goto(`${node.url}#/nodes/one`);
   await shows(page, ".lead", "All is well");
-  await shows(page, ".rows", /Bus\s*none/);
+  await shows(page, ".rows", /Version\s*\d+\.\d+\.\d+ /);
   await showsNoCluster("node");
 
   database.stop();
@@ -649,7 +650,7 @@ test("an origin that is down is named", async (t) => {
   await shows(page, ".head .state", "fault");
   await page.goto(`${shared.nodes.a.url}#/`);
   await shows(page, ".incidents", /origin/i);
-  await shows(page, ".verdict.bad", "The origin does not respond");
+  await shows(page, ".verdict.bad", "The origin does not answer");
 });
 
 test("an overloaded origin is named, with its limit and the rest of the recovery", async (t) => {
@@ -669,6 +670,61 @@ test("an overloaded origin is named, with its limit and the rest of the recovery
   await shows(page, ".meter", /Reads of the origin.*11\s+of 12/s);
   await shows(page, ".rows", /overloaded.*340.*1,600\slists of 400\stenants left/s);
   if (process.env.IMAGES) await page.screenshot({ path: `${process.env.IMAGES}/load.png` });
+});
+
+test("of several troubles, the headline names the worst, and a list the others", async (t) => {
+  const page = await open(t, "about:blank", { elsewhere: true, bypassCSP: true });
+  const member = (name, more) => ({
+    name,
+    state: "STATE_READY",
+    busLive: true,
+    version: "1801cd4b",
+    release: "0.8.0",
+    activeTenants: "412",
+    ...more,
+  });
+  const peer = "peer node-4 is unreachable at 10.0.2.4:7070: i/o timeout";
+  const origin = "the origin does not answer";
+  const members = [
+    member("node-1", { degraded: [peer, origin] }),
+    member("node-2", { degraded: [peer, origin, "this node has reached no seed"] }),
+    member("node-3", { busLive: false, reasons: ["bus connection 0 is not live: i/o timeout"] }),
+    member("node-4", { unreachable: true, release: undefined, activeTenants: undefined }),
+    member("node-5", { state: "STATE_DRAINING", reasons: ["draining"] }),
+    member("node-6", { release: undefined, version: "d1a23688" }),
+  ];
+  const names = members.map(({ name }) => ({ name }));
+  const rings = [6, 4].map((n) => {
+    const owners = Array.from({ length: 12 }, (_, i) => i % n);
+    const ring = { epoch: `${n}`, replicas: 1, partitions: 12, members: names.slice(0, n), owners };
+    const json = Buffer.from(JSON.stringify({ ring }));
+    const head = Buffer.alloc(5);
+    head.writeUInt32BE(json.length, 1);
+    return Buffer.concat([head, json]);
+  });
+  await page.route(/ListMembers/, (r) => r.fulfill({ json: { node: "node-1", members } }));
+  await page.route(/GetHistory/, (r) => r.fulfill({ json: { node: "node-1" } }));
+  await page.route(/ListTenants/, (r) => r.fulfill({ json: {} }));
+  await page.route(/WatchRing/, (r) =>
+    r.fulfill({ contentType: "application/connect+json", body: Buffer.concat(rings) }),
+  );
+  await page.goto(shared.nodes.a.url);
+  await shows(page, ".verdict.bad h1", /^\s*The origin\s+does not answer\.\s*$/);
+  assert.deepEqual(await page.locator(".verdict li").allInnerTexts(), [
+    `node-4 does not answer. ${peer}`,
+    "node-2 has reached no seed.",
+    "node-3 has no connection to Redis. Redis connection 0 is not live: i/o timeout",
+    "node-5 is draining.",
+  ]);
+  await shows(page, ".verdict .summary", /3 of 6\snodes are ready/);
+  await shows(page, ".ring", /67\s%\s*of the ring got\s*a new primary/);
+  await shows(page, ".nodes tr", /node-4\s*no answer\s*25\s%\s*–\s*–/);
+  assert.doesNotMatch(await page.locator("main").innerText(), /\bbus\b/i);
+
+  await page.addScriptTag({ path: axe });
+  const { violations } = await page.evaluate(() => axe.run(".verdict"));
+  assert.deepEqual(violations, []);
+  if (process.env.IMAGES) await page.screenshot({ path: `${process.env.IMAGES}/troubles.png` });
 });
 
 test("axe finds nothing serious, and no view is too wide", async (t) => {

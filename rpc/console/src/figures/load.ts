@@ -24,13 +24,13 @@ export function recovery(load?: Load): string {
   return `${lists} of ${plural(load.recoveryTenants, "tenant")} left`;
 }
 
-/** overload returns the end of a sentence about the origin, or "" if it keeps up. */
-export function overload(members: { load?: Load }[]): string {
-  if (!members.some((m) => m.load?.originOverloaded)) return "";
+/** overload returns the words about the origin, or nothing if it keeps up. */
+export function overload(members: { load?: Load }[]) {
+  if (!members.some((m) => m.load?.originOverloaded)) return undefined;
   const sum = (field: "originWaiting" | "recoveryLists") =>
     members.reduce((total, m) => total + (m.load?.[field] ?? 0), 0);
   const [reads, lists] = [sum("originWaiting"), sum("recoveryLists")];
   const queue = reads ? `: ${plural(reads, "read")} ${reads === 1 ? "waits" : "wait"}` : "";
-  const left = lists ? `The recovery needs ${plural(lists, "more list")}. ` : "";
-  return ` is overloaded${queue}. ${left}`;
+  const detail = lists ? `the recovery needs ${plural(lists, "more list")}` : "";
+  return { predicate: `is overloaded${queue}`, detail };
 }

@@ -19,7 +19,7 @@ class Cluster {
   /** Its GetNodeResponse, or null before the first answer. */
   self = $state.raw(null);
   ring = $state.raw(null);
-  /** Partitions that moved with the last change of the ring: {from, to, count}. */
+  /** Partitions that got a new primary with the last change of the ring: {from, to, count}. */
   moves = $state.raw([]);
   history = $state.raw(null);
   /** Summaries of the tenants in trouble. Null: the token may not list tenants. */
@@ -166,8 +166,7 @@ function movesBetween(before, after) {
       const [from, to] = key.split("\n");
       return { from, to, count };
     })
-    .sort((a, b) => b.count - a.count)
-    .slice(0, 40);
+    .sort((a, b) => b.count - a.count);
 }
 
 /** byTenant joins the rows of a tenant, which has one for each node. */
@@ -258,6 +257,9 @@ export function quantile(q, buckets, bounds) {
 
 /** lacksBus reports whether a member needs a bus, and has none. */
 export const lacksBus = (m) => !m.busLive && !cluster.self?.dev && !cluster.isReplica;
+
+/** hasFigures reports whether a member has told its numbers of tenants. */
+export const hasFigures = (m) => !m.unreachable && m.state !== "dead" && m.state !== "left";
 
 /** isSilent reports whether a member that should answer does not. */
 export const isSilent = (m) =>

@@ -1,8 +1,8 @@
 // What the nodes report about PostgreSQL, in words. The patterns match texts of /readyz.
 
-const noConnection = "no connection to the database";
-const noProof = "no proof of the database's changes";
-const failedQuery = /^the query of kind (\S+) fails/;
+export const noConnection = "no connection to the database";
+export const noProof = "no proof of the database's changes";
+export const failedQuery = /^the query of kind (\S+) fails/;
 
 export interface Trouble {
   node: string;

@@ -49,24 +49,28 @@ const tenantLimits = {
   watches: "watches",
 };
 
+/** withRedis names Redis in a text of /readyz, which calls it the bus. */
+export const withRedis = (text) => text.replace(/\bbus(?= connection)|(?<=\bthis )bus\b/g, "Redis");
+
 /** problem explains a text of /readyz. A tenant at its limit is no problem of the node. */
 export function problem(text) {
   const limit = text.match(/^refusing work: limit of (.+) reached$/)?.[1];
   if (tenantLimits[limit])
     return { ofNode: false, text: `A tenant reached its limit of ${tenantLimits[limit]}.` };
   if (limit) text = `it refuses work at its limit of ${limit.replaceAll("_", " ")}`;
+  text = withRedis(text);
   return { ofNode: true, text: `${text[0].toUpperCase()}${text.slice(1)}.` };
 }
 
 const doubts = {
-  connection: "A connection to the bus failed.",
-  reconnect: "The bus confirmed other channels than the node asked for.",
-  pong: "The bus did not answer a ping in time.",
-  beat: "A heartbeat did not come back over the bus in time.",
+  connection: "A connection to Redis failed.",
+  reconnect: "Redis confirmed other channels than the node asked for.",
+  pong: "Redis did not answer a ping in time.",
+  beat: "A heartbeat did not come back through Redis in time.",
   overflow: "Events came faster than the node could take them.",
   role: "The Redis server is no longer the master.",
   link: "A link between two servers of the Redis Cluster broke.",
-  topology: "The servers, masters, or slots of the bus changed.",
+  topology: "The servers, masters, or slots of Redis changed.",
   kinds: "The configured kinds changed.",
   refused: "An event was refused.",
   sequence: "An event is missing from a sequence.",

@@ -14,7 +14,7 @@ export const words = {
   limit: "Concurrent reads of the origin. A node adapts their limit to what the origin can serve.",
   waiting: "Reads that wait for their turn at the origin. Those of clients go first.",
   recovery: "The lists that a node still needs for tenants that are loading or in doubt.",
-  bus: "Redis pub/sub, which carries the events.",
+  redis: "Its pub/sub carries the events. Metrics, alerts, and logs call it the bus.",
   event: "A message that says what changed, from a publisher or a trigger.",
   lag: "The time from a change until the nodes have applied its event. Triggers do not count.",
   doubt:
@@ -31,7 +31,7 @@ export const words = {
   process: "All memory that the node uses, including that of its tenants.",
   provisional:
     "Not confirmed by the origin yet: set by an event without a version, or kept while it fails.",
-  stale: "Possibly out of date, because an event may be lost or the origin does not respond.",
+  stale: "Possibly out of date, because an event may be lost or the origin does not answer.",
   memory: "Answers that needed no request to the origin.",
   requests: "Calls of your applications. Calls between nodes and those of this page do not count.",
   decisions: "Whether users may run operations. Those that a library makes itself do not count.",

@@ -1,6 +1,7 @@
 <script>
-  // Each arc is a member, as long as its share of the tenants. Lines show what moves.
+  // Each arc is a member, as long as its share of the tenants. Lines show the last change.
   import { isSilent, lacksBus, shares } from "../lib/cluster.svelte.js";
+  import { ailment } from "../lib/findings.ts";
   import { percent, plural } from "../lib/format.js";
 
   let { ring, members, moves, selected = $bindable("") } = $props();
@@ -8,6 +9,7 @@
   const radius = 92;
   const circle = 2 * Math.PI * radius;
   const maxLabels = 10;
+  const maxLines = 40;
   const places = new Map(); // the last place of each member, also of those that have left
 
   const arcs = $derived.by(() => {
@@ -33,7 +35,8 @@
     if (!m) return { tone: "good" };
     if (isSilent(m)) return { tone: "bad", note: "no answer" };
     if (m.state === "draining") return { tone: "busy", note: "draining" };
-    if (lacksBus(m)) return { tone: "warn", note: "no bus" };
+    if (lacksBus(m)) return { tone: "warn", note: "no Redis" };
+    if (ailment(m)) return { tone: "warn", note: ailment(m) };
     return { tone: "good" };
   }
 
@@ -92,7 +95,7 @@
       </text>
     {/if}
   {/each}
-  {#each moves as m (m.from + "\n" + m.to)}
+  {#each moves.slice(0, maxLines) as m (m.from + "\n" + m.to)}
     {#if places.has(m.from) && places.has(m.to)}
       <path
         class="move"
@@ -104,7 +107,8 @@
   <circle class="middle" r="56" />
   {#if moved}
     <text class="big" y="0">{percent(moved, total, 0)}</text>
-    <text class="small" y="18">of the tenants move</text>
+    <text class="small" y="18">of the ring got</text>
+    <text class="small" y="32">a new primary</text>
   {:else if ring}
     <text class="big" y="0">{arcs.length}</text>
     <text class="small" y="18">{plural(arcs.length, "node").split("\u00a0")[1]} in the ring</text>

@@ -1,7 +1,14 @@
 <script>
   import { recovery, waiting } from "../figures/load.ts";
   import { call } from "../lib/api.js";
-  import { cluster, isSilent, loadHistory, shares, tick } from "../lib/cluster.svelte.js";
+  import {
+    cluster,
+    hasFigures,
+    isSilent,
+    loadHistory,
+    shares,
+    tick,
+  } from "../lib/cluster.svelte.js";
   import { causes, databaseTrouble } from "../lib/database.ts";
   import { originIsDown, problem } from "../lib/explain.js";
   import { bytes, count, percent, plural, seconds, span } from "../lib/format.js";
@@ -52,6 +59,7 @@
     if (member.state === "left") return ["muted", "left"];
     if (member.state === "dead" || member.state === "suspect") return ["bad", member.state];
     if (isSilent(member)) return ["bad", "no answer"];
+    if (member.state === "ready" && node?.reasons?.length) return ["warn", "not ready"];
     if (member.state === "ready" && problems.some((p) => p.ofNode)) return ["warn", "degraded"];
     return [{ ready: "good" }[member.state] ?? "busy", member.state];
   });
@@ -176,16 +184,18 @@
   <section class="card">
     <h2>Facts</h2>
     <dl class="rows">
-      <dt><Word term="bus">Bus</Word></dt>
-      <dd>
-        {#if cluster.self?.dev || cluster.isReplica}
-          <State tone="muted">none</State>
-        {:else if member && member.state !== "left" && !isSilent(member)}
-          <State tone={member.busLive ? "good" : "bad"}>{member.busLive ? "live" : "lost"}</State>
-        {:else}
-          <State tone="muted">unknown</State>
-        {/if}
-      </dd>
+      {#if !cluster.isReplica}
+        <dt><Word term="redis">Redis</Word></dt>
+        <dd>
+          {#if cluster.self?.dev}
+            <State tone="muted">none</State>
+          {:else if member && member.state !== "left" && !isSilent(member)}
+            <State tone={member.busLive ? "good" : "bad"}>{member.busLive ? "live" : "lost"}</State>
+          {:else}
+            <State tone="muted">unknown</State>
+          {/if}
+        </dd>
+      {/if}
       <dt><Word term="origin">Origin</Word></dt>
       <dd><State tone={origin[0]}>{origin[1]}</State></dd>
       <dt><Word term="waiting">Waiting reads</Word></dt>
@@ -193,13 +203,17 @@
       <dt><Word term="recovery">Recovery</Word></dt>
       <dd>{recovery(member?.load)}</dd>
       <dt><Word term="tenant">Tenants</Word></dt>
-      <dd>{count(member?.tenants)}{member?.loading ? `, ${count(member.loading)} loading` : ""}</dd>
+      {#if member && hasFigures(member)}
+        <dd>{count(member.tenants)}{member.loading ? `, ${count(member.loading)} loading` : ""}</dd>
+      {:else}
+        <dd>–</dd>
+      {/if}
       {#if !cluster.isReplica}
         <dt><Word term="share">Share</Word></dt>
         <dd>{share === undefined ? "not in the ring" : percent(share, 1, 1)}</dd>
       {/if}
       <dt>Version</dt>
-      <dd>{member?.version ?? "–"}</dd>
+      <dd>{member?.release} <span class="muted">{member?.version ?? "–"}</span></dd>
       <dt>RPC</dt>
       <dd><code>{member?.rpcAddress ?? "–"}</code></dd>
       {#if !cluster.isReplica}

@@ -1,6 +1,7 @@
 <script>
   import Audit from "../audit/Audit.svelte";
-  import { cluster, isSilent, lacksBus, shares } from "../lib/cluster.svelte.js";
+  import { cluster, hasFigures, isSilent, lacksBus, shares } from "../lib/cluster.svelte.js";
+  import { ailment } from "../lib/findings.ts";
   import { count, percent, span, seconds } from "../lib/format.js";
   import { visit } from "../lib/visit.svelte.js";
   import { verdict } from "../lib/verdict.js";
@@ -8,6 +9,7 @@
   import Incidents from "../parts/Incidents.svelte";
   import Ring from "../parts/Ring.svelte";
   import State from "../parts/State.svelte";
+  import Verdict from "../parts/Verdict.svelte";
   import Word from "../parts/Word.svelte";
 
   const few = 12;
@@ -19,8 +21,8 @@
   );
   const digits = $derived(cluster.members?.length > 50 ? 1 : 0);
   const part = $derived(shares(cluster.ring));
-  const trouble = (m) =>
-    isSilent(m) ? 0 : m.state === "left" ? 3 : m.state !== "ready" || lacksBus(m) ? 1 : 2;
+  const isWell = (m) => m.state === "ready" && !lacksBus(m) && !ailment(m);
+  const trouble = (m) => (isSilent(m) ? 0 : m.state === "left" ? 3 : isWell(m) ? 2 : 1);
   // A large cluster begins with the members that need a look.
   const members = $derived.by(() => {
     const list = (cluster.members ?? []).filter(
@@ -32,21 +34,14 @@
   function mark(m) {
     if (m.state === "dead" || m.state === "suspect") return ["bad", m.state];
     if (isSilent(m) || (visit.lostSince && m.name === cluster.node)) return ["bad", "no answer"];
-    if (m.state === "ready" && lacksBus(m)) return ["warn", "no bus"];
+    if (m.state === "ready" && lacksBus(m)) return ["warn", "no Redis"];
     if (m.state === "ready" && m.load?.originOverloaded) return ["warn", "origin busy"];
+    if (ailment(m)) return ["warn", ailment(m)];
     return [{ ready: "good", joining: "busy", draining: "busy" }[m.state] ?? "muted", m.state];
   }
 </script>
 
-<h1 class="verdict {says?.tone ?? ''}" aria-live="polite">
-  {#if says}
-    {#each says.parts as p, i (i)}{#if p.href}<a href={p.href} title={p.title}>
-          {p.text}
-        </a>{:else}{p.text}{/if}{/each}
-  {:else}
-    Asking the cluster…
-  {/if}
-</h1>
+<Verdict says={says || undefined} />
 
 <div class="pair" class:pending={!says}>
   {#if cluster.isReplica}
@@ -78,6 +73,7 @@
         <tbody>
           {#each all ? members : members.slice(0, few) as m (m.name)}
             {@const [tone, text] = mark(m)}
+            {@const moving = m.state === "draining" ? m.tenants : m.loading}
             <tr
               class:selected={selected === m.name}
               onpointerenter={() => (selected = m.name)}
@@ -88,11 +84,11 @@
               {#if !cluster.isReplica}
                 <td class="n">{part.has(m.name) ? percent(part.get(m.name), 1, digits) : "–"}</td>
               {/if}
-              <td class="n">{count(m.tenants)}</td>
+              <td class="n">{hasFigures(m) ? count(m.tenants) : "–"}</td>
               {#if !cluster.isReplica}
-                <td class="n wide">{count(m.state === "draining" ? m.tenants : m.loading)}</td>
+                <td class="n wide">{hasFigures(m) ? count(moving) : "–"}</td>
               {/if}
-              <td class="wide muted">{m.version}</td>
+              <td class="wide">{m.release} <span class="muted">{m.version}</span></td>
             </tr>
           {:else}
             {#each [1, 2, 3] as i (i)}<tr class="wait"><td colspan="6">&nbsp;</td></tr>{/each}

@@ -84,14 +84,14 @@
     if (open.length) return fault(open[0]);
     if (!t.proofAge && !cluster.isReplica)
       return (
-        "The bus is not live, so answers count as fresh only for a short time. " +
+        "Redis is not connected, so answers count as fresh only for a short time. " +
         "Kinds that follow PostgreSQL stay fresh without it."
       );
     if (t.doubtful) return "Events may be lost. The nodes verify the data again.";
     if (short(t.state) !== "live") return "The nodes load its data.";
     if (cluster.isReplica) return "All is well. Kinds with tables follow each commit.";
     if (followsDatabase(t)) return "All is well. The database proves that no commit is missing.";
-    return `All is well. The bus proved ${span(seconds(t.proofAge))} ago that no event is missing.`;
+    return `All is well. Redis proved ${span(seconds(t.proofAge))} ago that no event is missing.`;
   });
 
   async function drop() {
