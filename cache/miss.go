@@ -53,6 +53,10 @@ func (m *miss) resolve(ctx context.Context) (Answer, error) {
 	if m.options.NeedsProof && m.grace() > 0 && m.tenant.cache.outages.isGeneral(m.kind, m.arrival) {
 		return Answer{}, m.giveUp(ctx)
 	}
+	item := itemKey{m.kind, m.key}
+	if refusal := m.tenant.cache.probeAlone(ctx, m.tenant.name, item, &m.options); refusal != nil {
+		return m.fallBack(refusal)
+	}
 	defer m.leaveList()
 	if refusal := m.awaitList(ctx); refusal != nil {
 		return m.fallBack(refusal)

@@ -64,6 +64,13 @@ type CongestedOrigin interface {
 	Congested() bool
 }
 
+// BreakingOrigin is an [Origin] with circuit breakers.
+type BreakingOrigin interface {
+	// Refusal returns a [*FaultError] while a breaker for the items of a kind is open, or else nil.
+	// Get may then still send a read, as a probe.
+	Refusal(tenant string, kind *Kind) error
+}
+
 // ListResult describes a finished list read.
 type ListResult struct {
 	// ETag is the ETag of a list of one page.
@@ -86,12 +93,16 @@ type fullOrigin struct {
 		page func([]Document, time.Duration) error) (ListResult, error)
 	contradicted func()
 	congested    func() bool
+	refusal      func(tenant string, kind *Kind) error
 }
 
 // adapt supplies the methods that an origin lacks.
 func adapt(o Origin) fullOrigin {
 	plain := plainOrigin{o, make(chan struct{}, maxPlainReads)}
-	full := fullOrigin{plain.get, plain.listPages, func() {}, func() bool { return false }}
+	full := fullOrigin{
+		get: plain.get, listPages: plain.listPages, contradicted: func() {},
+		congested: func() bool { return false }, refusal: func(string, *Kind) error { return nil },
+	}
 	if paged, ok := o.(PagedOrigin); ok {
 		full.listPages = paged.ListPages
 	}
@@ -100,6 +111,9 @@ func adapt(o Origin) fullOrigin {
 	}
 	if congested, ok := o.(CongestedOrigin); ok {
 		full.congested = congested.Congested
+	}
+	if breaking, ok := o.(BreakingOrigin); ok {
+		full.refusal = breaking.Refusal
 	}
 	if _, ok := o.(demand.Guarded); ok {
 		full.get = o.Get

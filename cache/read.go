@@ -112,6 +112,9 @@ type ReadOptions struct {
 	RowsUnchanged bool
 	// OnlyPublished lets a Current read miss the unpublished changes of a kind with OptionalEvents.
 	OnlyPublished bool
+	// HasOtherSource says that the caller can ask elsewhere if the origin fails. So it does not wait
+	// for the probe of an open breaker.
+	HasOtherSource bool
 }
 
 // tooOld reports whether the origin's answer may precede MinVersion. An absence has no version. It
@@ -315,6 +318,9 @@ func (c *Cache) ReadThrough(ctx context.Context, tenant string, kind *Kind, key 
 
 func (c *Cache) readUncached(ctx context.Context, tenant string, kind *Kind, key string,
 	o *ReadOptions) (Answer, error) {
+	if refusal := c.probeAlone(ctx, tenant, itemKey{kind, key}, o); refusal != nil {
+		return Answer{}, &UnavailableError{RetryAfter: retryAfter(refusal), Err: refusal}
+	}
 	request := c.newItemRequest(demand.Item)
 	doc, err := request.get(ctx, tenant, itemKey{kind, key}, "")
 	if errors.Is(err, ErrAbsent) {

@@ -67,6 +67,20 @@ func (r *itemRequest) leaveQueue() {
 	}
 }
 
+// probeAlone returns the fault of an open breaker to a caller with another source, or else nil. The
+// read goes on without that caller, because only a response closes the breaker.
+func (c *Cache) probeAlone(ctx context.Context, tenant string, item itemKey, o *ReadOptions) error {
+	if !o.HasOtherSource {
+		return nil
+	}
+	refusal := c.origin.refusal(tenant, item.kind)
+	if refusal != nil {
+		ctx = context.WithoutCancel(ctx)
+		c.reads.start(func() { _, _ = c.newItemRequest(demand.Item).get(ctx, tenant, item, "") })
+	}
+	return refusal
+}
+
 // Congested reports whether reads wait for the origin right now. A second request for the same
 // answer would then only add to its load.
 func (c *Cache) Congested() bool { return c.origin.congested() }

@@ -38,19 +38,18 @@ func (r *Reader) Load() Load {
 // origin that answers. Audits do not count, nor do reads that wait only for their tenant's limit.
 func (r *Reader) Congested() bool { return r.guard.Congested() || r.database.Congested() }
 
-// IsDown reports whether the service or the database fails as a whole, and not only for some
-// tenants. That lasts until a read gets a response.
-func (r *Reader) IsDown() bool { return r.guard.IsDown() || r.database.IsDown() }
-
 // HasRoom reports whether optional work may read an item now. It may if over half of the current
 // limit is free, in total and for the tenant, the origin has refused nothing lately, and no breaker
 // is near its limit.
 func (r *Reader) HasRoom(tenant string, kind *cache.Kind) bool {
-	g := r.guard
+	return r.guardOf(kind).HasRoom(guard.Route{Tenant: tenant, Kind: kind.ID})
+}
+
+func (r *Reader) guardOf(kind *cache.Kind) *guard.Guard {
 	if r.kinds.Load().find(kind).Rows != nil {
-		g = r.database
+		return r.database
 	}
-	return g.HasRoom(guard.Route{Tenant: tenant, Kind: kind.ID})
+	return r.guard
 }
 
 // Sampled returns the counter of requests to the origin. It is cheap to read.

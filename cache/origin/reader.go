@@ -40,12 +40,15 @@ type Reader struct {
 	searches   searches
 	transport  *connections
 	sender     http.RoundTripper // transport, as [Config.Wrap] wraps it
+	// answered is the last request that the service has answered, or nil.
+	answered atomic.Pointer[http.Request]
 }
 
 var (
 	_ cache.PagedOrigin     = (*Reader)(nil)
 	_ cache.MovingOrigin    = (*Reader)(nil)
 	_ cache.CongestedOrigin = (*Reader)(nil)
+	_ cache.BreakingOrigin  = (*Reader)(nil)
 	_ demand.Guarded        = (*Reader)(nil)
 )
 
@@ -138,16 +141,6 @@ func (r *Reader) Close() { r.transport.close() }
 // have moved to another deployment, so within a second all reads take new connections. Contradicted
 // does not wait.
 func (r *Reader) Contradicted() { r.transport.retireSoon() }
-
-// Degraded returns a text for operators while lookups of the origin's name fail, or nothing. The
-// reader keeps its connections meanwhile.
-func (r *Reader) Degraded() []string {
-	err := r.transport.dialer.lookupError()
-	if err == nil {
-		return nil
-	}
-	return []string{"cannot look up the origin, keeping open connections: " + err.Error()}
-}
 
 // Get implements [cache.Origin]. A fault that wraps [ErrName] means that the tenant or key is
 // invalid.

@@ -96,9 +96,13 @@ func (x *exchange) follow(ctx context.Context) (*http.Response, *url.URL, error)
 	})
 	at := x.to.url
 	for range maxRedirects + 1 {
-		resp, err := x.reader.sender.RoundTrip(x.httpRequest(ctx, at))
+		req := x.httpRequest(ctx, at)
+		resp, err := x.reader.sender.RoundTrip(req)
 		if err != nil {
 			return nil, nil, err
+		}
+		if resp.StatusCode < http.StatusInternalServerError {
+			x.reader.answered.Store(req)
 		}
 		// A transport of [Config.Wrap] may answer without a connection.
 		x.progress, x.response = guard.Progress{Connected: true, Answered: true}, observe(resp)

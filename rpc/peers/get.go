@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
@@ -381,7 +382,12 @@ func (r *Read) awaitOrigin(ctx context.Context, owner int) {
 		r.originCtx, r.cancelWaits = beginWait(ctx, r.request.GetTenant())
 	}
 	to := r.owners[owner]
-	to.getFromOrigin(r.originCtx, pendingRead{r, owner})
+	read := r.request
+	if r.next < len(r.owners) {
+		read = proto.CloneOf(read) // a call for memory may be encoding it
+		read.HasOtherSource = true
+	}
+	to.getFromOrigin(r.originCtx, read, pendingRead{r, owner})
 	r.pending++
 	r.hedgeTimer.Reset(to.health.originHedgeDelay())
 }

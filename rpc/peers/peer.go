@@ -135,8 +135,8 @@ func failAll(pending []pendingRead, err error) {
 
 // getFromOrigin requests an answer that needs the origin. Each such read has its own call.
 // The call ends with ctx or when the node stops responding to pings.
-func (p *peer) getFromOrigin(ctx context.Context, r pendingRead) {
-	if !p.peers.tasks.tryGo(func() { r.finish(p.callOrigin(ctx, r.read.request)) }) {
+func (p *peer) getFromOrigin(ctx context.Context, read *tenantryv1.PeerRead, r pendingRead) {
+	if !p.peers.tasks.tryGo(func() { r.finish(p.callOrigin(ctx, read)) }) {
 		r.finish(readOutcome{err: errClosed})
 	}
 }

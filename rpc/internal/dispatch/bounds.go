@@ -36,7 +36,8 @@ type Bounds struct {
 	minVersion uint64
 	after      token
 
-	onlyPublished bool
+	onlyPublished  bool
+	hasOtherSource bool
 }
 
 var errTokenMismatch = request.InvalidField("after", "is the token of another entry")
@@ -65,6 +66,7 @@ func ParsePeerBounds(read *tenantryv1.PeerRead, keys ...request.Key) (Bounds, er
 	}
 	b, err := ParseBounds(maxAge, read.GetMinVersion(), read.GetAfter(), keys...)
 	b.decision, b.bothSides = read.GetForDecision(), read.GetBothSides()
+	b.hasOtherSource = read.GetHasOtherSource()
 	if waited := time.Duration(read.GetWaitedUs()) * time.Microsecond; waited > 0 {
 		b.arrival = time.Now().Add(-waited)
 	}
@@ -75,6 +77,7 @@ func ParsePeerBounds(read *tenantryv1.PeerRead, keys ...request.Key) (Bounds, er
 // toPeer gives a forwarded read these bounds, except for the token. It sends no time (C12).
 func (b *Bounds) toPeer(read *tenantryv1.PeerRead) {
 	read.MinVersion, read.ForDecision, read.BothSides = b.minVersion, b.decision, b.bothSides
+	read.HasOtherSource = b.hasOtherSource
 	if b.hasMaxAge {
 		read.MaxAge = durationpb.New(b.maxAge)
 	}
@@ -205,6 +208,7 @@ func (f *finder) readOptions(k request.Key, b Bounds) (opts cache.ReadOptions, e
 	opts.NeedsProof = b.needsProof
 	opts.RowsUnchanged = b.hasPeeked
 	opts.OnlyPublished = b.onlyPublished
+	opts.HasOtherSource = b.hasOtherSource
 	if s := b.after.lookup(k); s != nil {
 		err = s.applyTo(f.processID, f.node.Now(), &opts)
 	}

@@ -55,6 +55,11 @@ func joinSides(event *cache.Answer, origin *Result, opts cache.ReadOptions) (Res
 func (f *finder) readUnpeeked(ctx context.Context, k request.Key, b Bounds,
 	opts cache.ReadOptions, mayForward, recent bool) (res Result, err error) {
 	fromOrigin := func(ctx context.Context) (Result, error) { return f.readOrigin(ctx, k, opts) }
+	fromOriginFirst := func(ctx context.Context) (Result, error) {
+		first := opts
+		first.HasOtherSource = true
+		return f.readOrigin(ctx, k, first)
+	}
 	fromOwners := func(ctx context.Context) (Result, error) { return f.insistOnOwners(ctx, k, b) }
 	if !mayForward {
 		return fromOrigin(ctx)
@@ -68,13 +73,13 @@ func (f *finder) readUnpeeked(ctx context.Context, k request.Key, b Bounds,
 	case len(others) == 0:
 		return fromOrigin(ctx)
 	case mayKnowMore:
-		res, err = failOver(ctx, fromOrigin, fromOwners, f.node.Congested)
+		res, err = failOver(ctx, fromOriginFirst, fromOwners, f.node.Congested)
 	case !recent && f.node.DefersToLeader(k.Tenant, k.Kind, k.Key, opts):
 		return f.readFromLeader(ctx, k, b, fromOrigin)
 	default:
 		kept := newReserve()
 		verified := kept.holding(fromOwners, isStandIn)
-		res, err = kept.orBetter(hedge(ctx, fromOrigin, verified, f.node.Congested))
+		res, err = kept.orBetter(hedge(ctx, fromOriginFirst, verified, f.node.Congested))
 	}
 	if err != nil || !res.StandsIn {
 		return res, err
@@ -153,6 +158,7 @@ func isUnverified(res *Result) bool { return res.State == cache.Stale || isStand
 // that owner is slow or cannot reach the origin.
 func (f *finder) readFromLeader(ctx context.Context, k request.Key, b Bounds,
 	fromOrigin readFunc) (Result, error) {
+	b.hasOtherSource = true
 	fromLeader := func(ctx context.Context) (Result, error) {
 		res, err := f.readFromOwners(ctx, k, b)
 		// The feed of this node may have passed a change that the leader has yet to apply.

@@ -107,6 +107,15 @@ func (b *breakers) delayLocked(rt Route) time.Duration {
 // isDown reports whether the breaker of the host is open.
 func (b *breakers) isDown() bool { return b.host.breaker.IsOpen() }
 
+// isOpen reports whether a read of the route would be rejected, or be a probe or a trial.
+func (b *breakers) isOpen(rt Route) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.forget(time.Now())
+	e := b.routes[rt]
+	return b.isDown() || (e != nil && e.Value.(*routeBreaker).breaker.IsOpen())
+}
+
 // isCalm reports whether the route is far from opening its breaker.
 func (b *breakers) isCalm(rt Route) bool {
 	b.mu.Lock()
@@ -256,6 +265,7 @@ type hostBreaker struct {
 	unavailableSince time.Time
 	trials           int // in flight
 	responses        uint64
+	last             Contact
 }
 
 func newHostBreaker() hostBreaker {
@@ -320,9 +330,13 @@ func (h *hostBreaker) end(p permit, reached Progress, err error) {
 		h.unreachable = false
 		h.unavailableSince = time.Time{}
 		h.responses++
+		h.last = Contact{At: time.Now()}
 		clear(h.failingTenants)
 		h.breaker.Close()
 		h.breaker.RecordSuccess()
+	}
+	if result != ReasonCanceled && h.breaker.IsOpen() {
+		h.last = Contact{At: time.Now(), Err: err}
 	}
 }
 

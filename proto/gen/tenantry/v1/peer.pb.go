@@ -258,9 +258,12 @@ type PeerRead struct {
 	Current *PeerCurrent `protobuf:"bytes,15,opt,name=current,proto3" json:"current,omitempty"`
 	// The request had been at the calling node for at least this many microseconds.
 	// A proof that began since then counts for it. Releases up to 0.4.0 ignore it.
-	WaitedUs      uint32 `protobuf:"varint,16,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WaitedUs uint32 `protobuf:"varint,16,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"`
+	// The calling node can still ask elsewhere. So the read does not wait for the
+	// probe of an open circuit breaker. Releases up to 0.7.0 ignore it.
+	HasOtherSource bool `protobuf:"varint,17,opt,name=has_other_source,json=hasOtherSource,proto3" json:"has_other_source,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PeerRead) Reset() {
@@ -389,6 +392,13 @@ func (x *PeerRead) GetWaitedUs() uint32 {
 		return x.WaitedUs
 	}
 	return 0
+}
+
+func (x *PeerRead) GetHasOtherSource() bool {
+	if x != nil {
+		return x.HasOtherSource
+	}
+	return false
 }
 
 // PeerCurrent marks a read whose client asked for a current answer.
@@ -2477,7 +2487,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x06R\x05epoch\x12+\n" +
 	"\x05reads\x18\x03 \x03(\v2\x15.tenantry.v1.PeerReadR\x05reads\x12\x17\n" +
 	"\ano_wait\x18\x04 \x01(\bR\x06noWait\x12\x18\n" +
-	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\xe8\x03\n" +
+	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\x92\x04\n" +
 	"\bPeerRead\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
@@ -2497,7 +2507,8 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"tracestate\x18\x0e \x01(\tR\n" +
 	"tracestate\x122\n" +
 	"\acurrent\x18\x0f \x01(\v2\x18.tenantry.v1.PeerCurrentR\acurrent\x12\x1b\n" +
-	"\twaited_us\x18\x10 \x01(\rR\bwaitedUs\"A\n" +
+	"\twaited_us\x18\x10 \x01(\rR\bwaitedUs\x12(\n" +
+	"\x10has_other_source\x18\x11 \x01(\bR\x0ehasOtherSource\"A\n" +
 	"\vPeerCurrent\x122\n" +
 	"\amax_age\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\"\xc1\x02\n" +
 	"\fPeerQuestion\x122\n" +

@@ -129,6 +129,18 @@ func (m *PeerRead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.HasOtherSource {
+		i--
+		if m.HasOtherSource {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x88
+	}
 	if m.WaitedUs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.WaitedUs))
 		i--
@@ -758,6 +770,9 @@ func (m *PeerRead) SizeVT() (n int) {
 	}
 	if m.WaitedUs != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.WaitedUs))
+	}
+	if m.HasOtherSource {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1514,6 +1529,26 @@ func (m *PeerRead) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 17:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field HasOtherSource", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.HasOtherSource = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

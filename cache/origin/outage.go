@@ -1,0 +1,58 @@
+package origin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/origin/internal/guard"
+)
+
+// IsDown reports whether the service or the database fails as a whole, and not only for some
+// tenants. That lasts until a read gets a response.
+func (r *Reader) IsDown() bool { return r.guard.IsDown() || r.database.IsDown() }
+
+// Refusal implements [cache.BreakingOrigin].
+func (r *Reader) Refusal(tenant string, kind *cache.Kind) error {
+	return r.guardOf(kind).Refusal(guard.Route{Tenant: tenant, Kind: kind.ID})
+}
+
+// failureMemory is how long a failure is worth a report. Without reads, a breaker stays open after
+// the origin has recovered.
+const failureMemory = time.Minute
+
+// Degraded returns texts for operators: that the service does not answer, and that lookups of its
+// name fail. The reader keeps its connections during the latter.
+func (r *Reader) Degraded() (texts []string) {
+	last := r.guard.LastContact()
+	if r.base != nil && last.Err != nil && time.Since(last.At) < failureMemory {
+		texts = append(texts,
+			fmt.Sprintf("the origin does not answer at %s: %.200s", r.base.Host, last.Err))
+	}
+	if err := r.transport.dialer.lookupError(); err != nil {
+		texts = append(texts, "cannot look up the origin, keeping open connections: "+err.Error())
+	}
+	return texts
+}
+
+// Responds reports whether the service responds at all, or true if there is none. Unless a read has
+// just had a response, it sends HEAD to the last URL that had one, or else to [Config.URL]. Any
+// status will do, except those that a proxy sends in place of the service.
+func (r *Reader) Responds(ctx context.Context) bool {
+	last := r.guard.LastContact()
+	if r.base == nil || (last.Err == nil && time.Since(last.At) < r.cfg.Timeout) {
+		return true
+	}
+	toBase := &http.Request{URL: r.base, Header: http.Header{"User-Agent": {"tenantry"}}}
+	req := cmp.Or(r.answered.Load(), toBase).Clone(ctx)
+	req.Method = http.MethodHead
+	resp, err := r.transport.RoundTrip(req)
+	if err != nil {
+		return false
+	}
+	defer resp.Body.Close()
+	return resp.StatusCode < http.StatusBadGateway || resp.StatusCode > http.StatusGatewayTimeout
+}
