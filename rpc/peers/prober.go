@@ -3,8 +3,10 @@ package peers
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -26,13 +28,14 @@ const (
 // hide this fault, because they fall back to the origin.
 //
 // Each round calls the members that are new or failing, and one other member in turn. So the cost
-// in a healthy cluster does not grow with its size.
+// in a healthy cluster does not grow with its size. If no call succeeds, this node may be the one
+// that is cut off, and the next round calls all.
 type Prober struct {
 	peers   *Peers
 	members func() []shard.Peer
 
 	mu          sync.Mutex
-	unreachable []string
+	unreachable map[string]string // texts by the name of the member
 }
 
 // NewProber returns a prober of the ready members, except this node.
@@ -49,7 +52,14 @@ func NewProber(p *Peers, members func() []shard.Peer) *Prober {
 func (p *Prober) Unreachable() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.Clone(p.unreachable)
+	return slices.Sorted(maps.Values(p.unreachable))
+}
+
+// IsUnreachable reports whether [Prober.Unreachable] has the member with this name.
+func (p *Prober) IsUnreachable(name string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.unreachable[name] != ""
 }
 
 // Run probes until ctx ends.
@@ -74,21 +84,31 @@ func (p *Prober) round(ctx context.Context, turn int, before map[string]int) map
 	})
 	errs := make([]error, len(members))
 	var calls sync.WaitGroup
+	var hasAnswer atomic.Bool
 	for i, m := range members {
 		if n, known := before[m.ID]; !known || n > 0 || i == turn%len(members) || p.peers.isDown(m.ID) {
-			calls.Go(func() { errs[i] = p.probe(ctx, &m) })
+			calls.Go(func() {
+				errs[i] = p.probe(ctx, &m)
+				if errs[i] == nil {
+					hasAnswer.Store(true)
+				}
+			})
 		}
 	}
 	calls.Wait()
 
 	failures := make(map[string]int, len(members))
-	var unreachable []string
+	unreachable := make(map[string]string)
 	for i, m := range members {
-		if errs[i] == nil {
+		switch {
+		case errs[i] != nil:
+			failures[m.ID] = before[m.ID] + 1
+		case hasAnswer.Load(): // otherwise it counts as new
 			failures[m.ID] = 0
-		} else if failures[m.ID] = before[m.ID] + 1; failures[m.ID] >= maxFailures {
-			unreachable = append(unreachable,
-				fmt.Sprintf("peer %s is unreachable at %s: %.200s", m.Name, m.URL, errs[i]))
+		}
+		if failures[m.ID] >= maxFailures {
+			unreachable[m.Name] = fmt.Sprintf("peer %s is unreachable at %s: %.200s", m.Name, m.URL,
+				errs[i])
 		}
 	}
 	p.mu.Lock()

@@ -63,3 +63,17 @@ func TestProberFollowsChanges(t *testing.T) {
 		after(21*time.Second, 1)
 	})
 }
+
+func TestProberCallsAllIfNoneAnswers(t *testing.T) {
+	inBubble(t, 21, func(t *testing.T, c *cluster) {
+		p := c.probe(func(*cluster) {})
+		sleep(t.Context(), 3500*time.Millisecond)
+		for _, n := range c.nodes {
+			n.Freeze()
+		}
+		sleep(t.Context(), 7*time.Second)
+		if got := p.Unreachable(); len(got) != 21 || !p.IsUnreachable("o21") {
+			t.Errorf("got %q, want all members", got)
+		}
+	})
+}
