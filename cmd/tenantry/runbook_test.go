@@ -54,7 +54,9 @@ func readyzMessages(t *testing.T) []string {
 		"internal/kinds/except.go":             "Advice",
 		"internal/postgres/probe.go":           "failurePrefix",
 		repository + "/cache/origin/rows.go":   "ErrNoConnection",
-		repository + "/cache/origin/reader.go": "Degraded",
+		repository + "/cache/origin/outage.go": "Degraded",
+		repository + "/cluster/troubles.go":    "checkPort trouble",
+		"internal/node/isolation.go":           "describeIsolation",
 		repository + "/rpc/peers/prober.go":    "round",
 		"internal/postgres/outbox/*.go": "failure prove doubtAltered drain passTimes decode explain " +
 			"inspect cover problemsOf uncompared",
@@ -67,7 +69,8 @@ func readyzMessages(t *testing.T) []string {
 		s.found = append(s.found, other.found...)
 	}
 	// Not messages: SQL, JSON, the ends of messages, and a warning of the log.
-	others := regexp.MustCompile(`^(\s*select |null$|run "|%w by about|when no node|it covers fewer)`)
+	others := regexp.MustCompile(`^(\s*select |null$|run "|%w by about|when no node|` +
+		`it covers fewer|is alone$|would be alone|, and answers within)`)
 	return slices.DeleteFunc(s.found, others.MatchString)
 }
 

@@ -38,9 +38,12 @@ func (c *testCluster) ownedBy(primary, second *testNode) string {
 }
 
 // tenantOf returns the name of a tenant with these owners.
-func tenantOf(primary, second *testNode) string {
+func tenantOf(primary, second *testNode) string { return tenantNamed("t", primary, second) }
+
+// tenantNamed is tenantOf for a name with a prefix.
+func tenantNamed(prefix string, primary, second *testNode) string {
 	for i := 0; ; i++ {
-		tenant := fmt.Sprint("t", i)
+		tenant := fmt.Sprint(prefix, i)
 		r, _, _ := primary.shard.Ring()
 		if slices.Equal(r.Names(r.Owners(r.Partition(tenant))), []string{primary.name, second.name}) {
 			return tenant

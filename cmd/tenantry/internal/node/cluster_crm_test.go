@@ -77,6 +77,7 @@ func withCRM(t *testing.T, nodes int, file string, test func(c *testCluster, s *
 	}, func(cfg *config.Config) {
 		cfg.Origin.URL = "http://" + crmAddr
 		cfg.Kinds = parsed.Kinds
+		cfg.Coherence.Grace = parsed.Coherence.Grace
 		cfg.Limits = parsed.Limits
 		cfg.Tenants = parsed.Tenants
 		cfg.Decisions = parsed.Decisions

@@ -10,6 +10,8 @@
 // A [Reloader] keeps the kinds until each changed query has passed a trial. A starting node stays
 // out of the ring while it cannot read a kind that a ready member can.
 //
+// [Node.Readiness] collects the troubles of all parts, for /readyz, the console, and the log.
+//
 // With redis.mode none, a node is a replica. It has no gossip, no ring, and a bus within the
 // process. It learns of changes only from the outbox, and is ready once all its queries have run.
 //

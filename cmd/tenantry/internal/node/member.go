@@ -119,7 +119,7 @@ func (m *member) readiness() (ready bool, reasons, degraded []string) {
 	if by, taken := m.cluster.NameConflict(); taken {
 		ready, reasons = false, append(reasons, "node.name is that of the node at "+by.String())
 	}
-	return ready, reasons, append(degraded, m.prober.Unreachable()...)
+	return ready, reasons, slices.Concat(degraded, m.cluster.Troubles(), m.prober.Unreachable())
 }
 
 func ringSize(tenants *shard.Node) int {

@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -72,8 +71,9 @@ type Node struct {
 	queryFailures  troubles
 	databaseIsWarm atomic.Bool
 	lacksDNS       atomic.Bool
-	keptKinds      troubles // why a reload waits
-	unreadable     troubles // why the start waits
+	isolation      atomic.Pointer[isolation] // nil unless the node is cut off
+	keptKinds      troubles                  // why a reload waits
+	unreadable     troubles                  // why the start waits
 
 	name               string
 	started            time.Time
@@ -424,33 +424,6 @@ func (n *Node) Register(c prometheus.Collector) { n.registry.MustRegister(c) }
 // WrapAdmin puts a handler in front of the admin port's. Call it before Run.
 func (n *Node) WrapAdmin(wrap func(http.Handler) http.Handler) { n.admin.Wrap(wrap) }
 
-// Readiness implements [rpc.Readiness]. A node that cannot verify tokens must not get requests.
-func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
-	if n.settings.Load().cfg.IsDev && !n.shard.Leaving() { // it has nothing to wait for
-		return true, nil, slices.Concat(n.gatewayTrouble(), n.ignoredExceptions())
-	}
-	ready, reasons, degraded = n.role.readiness()
-	if !n.auth.Ready() {
-		ready, reasons = false, append(reasons, "the keys of auth.jwt.jwks are not available yet")
-	}
-	if n.database != nil && !n.databaseIsWarm.Load() {
-		ready, reasons = false, append(reasons, "connecting to the database")
-	}
-	unreadable := n.unreadable.get() // they keep the node out of the ring
-	reasons = append(reasons, unreadable...)
-	mayBeUntested := n.member != nil && len(unreadable) == 0 // a member starts without its database
-	if err := n.mislabeled(); err != nil && mayBeUntested {
-		ready = false
-		reasons = append(reasons, err.Error())
-	}
-	if n.changes != nil {
-		degraded = append(degraded, n.changes.Degraded()...)
-	}
-	return ready, reasons, slices.Concat(degraded, n.overload(), n.refusals.degraded(),
-		n.gatewayTrouble(), n.queryFailures.get(), n.keptKinds.get(), n.ignoredExceptions(),
-		n.origin.Degraded())
-}
-
 // RingMembers returns the number of members in the ring.
 func (n *Node) RingMembers() int { return ringSize(n.shard) }
 
@@ -468,7 +441,7 @@ func (n *Node) runWith(ctx context.Context, more ...func(context.Context) error)
 	g, inner := errgroup.WithContext(inner)
 	tasks := append(n.role.tasks(), n.bus.Run, n.cache.Run, n.memory.run, n.auth.Run, n.admin.Run,
 		n.history.Run, n.auditor.Run, n.endUsers.Run, n.decisions.Run, n.probeQueries, n.logExpiries,
-		n.handler.Run, n.watchDNS)
+		n.handler.Run, n.watchDNS, n.watchIsolation, n.logTroubles)
 	if n.traces != nil {
 		tasks = append(tasks, n.traces.Run)
 	}

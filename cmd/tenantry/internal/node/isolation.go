@@ -1,0 +1,111 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/tenantry/tenantry/cluster"
+)
+
+// A node that has lost Redis is unready while another node has it. That rule needs the gossip. This
+// file covers a node that has lost the others too, and the origin: it would fail each request that
+// its load balancer sends.
+
+const (
+	isolationInterval = 500 * time.Millisecond
+	// reachTimeout bounds the test of the origin.
+	reachTimeout = 2 * time.Second
+	// lossSpread is the longest time between the signs of one cut: a dead member, and a lost bus.
+	lossSpread = 15 * time.Second
+)
+
+// isolation describes a node that is cut off.
+type isolation struct {
+	since        time.Time
+	lost, others int // members
+}
+
+// watchIsolation keeps n.isolation current until ctx ends. It tests the origin by itself, because
+// an unready node has no callers whose reads would show a recovery.
+func (n *Node) watchIsolation(ctx context.Context) error {
+	if n.member == nil {
+		return nil
+	}
+	var hadBusAt time.Time
+	poll(ctx, isolationInterval, func() bool {
+		if n.shard.BusLive() {
+			hadBusAt = time.Now()
+			n.isolation.Store(nil)
+			return false
+		}
+		lost, reached := n.member.countLost(hadBusAt.Add(-lossSpread))
+		if lost <= reached || n.reachesOrigin(ctx) {
+			n.isolation.Store(nil)
+			return false
+		}
+		now := &isolation{since: time.Now(), lost: lost, others: lost + reached}
+		if before := n.isolation.Load(); before != nil {
+			now.since = before.since
+		}
+		n.isolation.Store(now)
+		return false
+	})
+	return nil
+}
+
+// countLost counts the other members that this node has lost, and those that it reaches. Members
+// that died before a time were probably replaced. They count only if no other is left.
+func (m *member) countLost(since time.Time) (lost, reached int) {
+	earlier := 0
+	for _, other := range m.cluster.Members() {
+		switch {
+		case other.Self, other.Status == cluster.Left:
+		case other.Status == cluster.Dead && other.Since.Before(since):
+			earlier++
+		case other.Status != cluster.Alive, m.prober.IsUnreachable(other.Name):
+			lost++
+		default:
+			reached++
+		}
+	}
+	if reached == 0 {
+		lost += earlier
+	}
+	return lost, reached
+}
+
+// reachesOrigin reports whether the service and the database respond, as far as the node has them.
+func (n *Node) reachesOrigin(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
+	defer cancel()
+	if n.database != nil && n.database.Pool.Ping(ctx) != nil {
+		return false
+	}
+	return n.origin.Responds(ctx)
+}
+
+// describeIsolation returns the trouble of a node that is cut off, or "". Within the grace period
+// it must stay ready, because the last node of a large outage looks the same from inside.
+func (n *Node) describeIsolation() (text string, isInGrace bool) {
+	cut := n.isolation.Load()
+	if cut == nil {
+		return "", false
+	}
+	isInGrace = time.Since(cut.since) < n.graceOfUsers()
+	grace := ""
+	if isInGrace {
+		grace = ", and answers within its grace period"
+	}
+	return fmt.Sprintf("this node is cut off%s: it has lost Redis, the origin, and %d of %d other "+
+		"nodes", grace, cut.lost, cut.others), isInGrace
+}
+
+// graceOfUsers returns how long the grace period keeps decisions working.
+func (n *Node) graceOfUsers() time.Duration {
+	s := n.settings.Load()
+	if users := s.kinds.Kind("user-status"); users != nil {
+		return min(s.cfg.Coherence.Grace, users.Cache().MaxStale)
+	}
+	return s.cfg.Coherence.Grace
+}
