@@ -287,7 +287,8 @@ func (t *Trial) tryItem(ctx context.Context, k *kinds.Kind, key string, l *list)
 		step.Note = k.Place("postgres.query") + ": the item has several rows; this shows only the last"
 	}
 	if expression := k.DocumentVersion(); expression != "" && !doc.Versioned && k.Query() == "" {
-		step.Note = k.Place("document.version") + ": the document has no version in " + expression
+		step.Note = k.Place("document.version") + ": the document has no version in " + expression +
+			k.Inherited("document.version")
 	}
 	if k.Cache().Class == cache.OnDemand {
 		step.Kept = "nothing: on-demand"
@@ -303,8 +304,8 @@ func (t *Trial) tryItem(ctx context.Context, k *kinds.Kind, key string, l *list)
 // nil.
 func checkItem(k *kinds.Kind, doc, listed *cache.Document) error {
 	if doc.Key == "" && k.DocumentKey() != "" {
-		return fmt.Errorf("the document's key is missing: %s; a node cannot check which item this is",
-			k.DocumentKey())
+		return fmt.Errorf("the document's key is missing: %s; a node cannot check which item this is%s",
+			k.DocumentKey(), k.Inherited("document.key"))
 	}
 	isSame := listed != nil && listed.Key == doc.Key && listed.Version == doc.Version
 	if isSame && !bytes.Equal(doc.Value, listed.Value) {
