@@ -91,7 +91,7 @@ type shown struct {
 func TestDashboardTiles(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("promtool"); err != nil {
-		t.Skip(`promtool is missing; "make monitoring" installs it, and runs this test`)
+		t.Skip("run make monitoring") //nolint:forbidigo // make test needs no Prometheus
 	}
 	const (
 		ready  = `tenantry_ready{%s} 1`

@@ -43,24 +43,24 @@ def run_node() -> Iterator[tuple[str, str]]:
     for key in ("RPC", "ADMIN", "RESP"):
         env[f"TENANTRY_LISTEN_{key}"] = ":0"  # The system chooses, so workers never collide.
     command = "tenantry dev tenantry.yaml --database postgres:// --database-proxy 127.0.0.1:0"
-    node = subprocess.Popen(command.split(), env=env, stderr=subprocess.PIPE, text=True)
+    process = subprocess.Popen(command.split(), env=env, stderr=subprocess.PIPE, text=True)
 
     def abort(*_: object) -> None:  # After a failure, Django may end a worker without its cleanups.
-        node.kill()
+        process.kill()
         os._exit(1)
 
     previous = signal.signal(signal.SIGTERM, abort)
     try:
-        yield read_addresses(node)
+        yield read_addresses(process)
     finally:
-        node.kill()
-        sys.stderr.write(node.communicate()[1])
+        process.kill()
+        sys.stderr.write(process.communicate()[1])
         signal.signal(signal.SIGTERM, previous)
 
 
-def read_addresses(node: subprocess.Popen[str]) -> tuple[str, str]:
+def read_addresses(process: subprocess.Popen[str]) -> tuple[str, str]:
     output = ""
-    for line in node.stderr or ():
+    for line in process.stderr or ():
         output += line
         found = re.search(r"database proxy +\S+:(\d+)\n.*--server (\S+)\n\n", output, re.DOTALL)
         if found:
