@@ -23,53 +23,33 @@ import (
 func (c *check) flags(ctx context.Context, conn *pgconn.PgConn,
 	plan *queryplan.Node) (tables []string, _ error) {
 	for _, s := range plan.Scans("") {
-		if s.Own == "" || s.IndexCond != "" {
+		if s.IndexCond != "" {
+			continue
+		}
+		isLarge, err := isLarge(ctx, conn, &s)
+		if err != nil {
+			return nil, err
+		}
+		if !isLarge {
 			continue
 		}
 		t, err := describeFlagged(ctx, conn, &s)
 		if err != nil {
 			return nil, err
 		}
-		isLarge, err := isLarge(ctx, conn, &s)
-		if err != nil {
-			return nil, err
-		}
+		join := s.Unindexed("")
 		isCommon := t.rows > 0 && s.Rows > t.rows/2
-		if !isLarge || isCommon {
+		switch {
+		case t.flagInOr(join) != "":
+			c.note(lacksIndex, t.name, join, t.remedyOfJoin(join))
+		case s.Own != "" && !isCommon:
+			c.note(lacksIndex, t.name, t.unqualified(s.Own), t.remedyOfFlag(s.Own))
+		default:
 			continue
 		}
-		remedy := generalRemedy
-		if index := t.partialIndex(s.Own); index != "" {
-			remedy = "if few rows meet it, run: " + index
-		}
-		c.note(lacksIndex, t.name, t.unqualified(s.Own), remedy)
 		tables = append(tables, t.name)
 	}
 	return tables, nil
-}
-
-// remedyOfJoin returns the advice for a join's condition without an index. If it has a flag as one
-// side of an OR, an index of the flag is rarely enough.
-func remedyOfJoin(ctx context.Context, conn *pgconn.PgConn, s *queryplan.Scan,
-	condition string) (string, error) {
-	t, err := describeFlagged(ctx, conn, s)
-	if err != nil {
-		return "", err
-	}
-	isFlag := func(side string) bool { return t.isConstant(side) && t.firstColumn(side) != "" }
-	for _, part := range operands(condition, "and") {
-		sides := operands(part, "or")
-		i := slices.IndexFunc(sides, isFlag)
-		if len(sides) == 1 || i < 0 {
-			continue
-		}
-		remedy := "give each side of the OR its own branch of a union"
-		if index := t.partialIndex(sides[i]); index != "" {
-			remedy += ", and run: " + index
-		}
-		return remedy, nil
-	}
-	return generalRemedy, nil
 }
 
 // flaggedTable has the facts for a partial index on the table of a scan.
@@ -119,6 +99,45 @@ func describeFlagged(ctx context.Context, conn *pgconn.PgConn,
 	return t, err
 }
 
+// remedyOfFlag returns the advice for a condition with which a scan itself drops rows.
+func (t *flaggedTable) remedyOfFlag(condition string) string {
+	index := t.partialIndex(condition)
+	if index == "" {
+		return generalRemedy
+	}
+	return "if few rows meet it, run: " + index
+}
+
+// remedyOfJoin returns the advice for a join's condition without an index. If it has a flag as one
+// side of an OR, an index of the flag is rarely enough.
+func (t *flaggedTable) remedyOfJoin(condition string) string {
+	flag := t.flagInOr(condition)
+	if flag == "" {
+		return generalRemedy
+	}
+	remedy := "give each side of the OR its own branch of a union"
+	if index := t.partialIndex(flag); index != "" {
+		remedy += ", and run: " + index
+	}
+	return remedy
+}
+
+// flagInOr returns the first flag that is one side of an OR in a condition, or "".
+func (t *flaggedTable) flagInOr(condition string) string {
+	for _, part := range operands(condition, "and") {
+		sides := operands(part, "or")
+		if len(sides) == 1 || t.isConstant(part) {
+			continue
+		}
+		for _, side := range sides {
+			if t.isConstant(side) && t.firstColumn(side) != "" {
+				return side
+			}
+		}
+	}
+	return ""
+}
+
 // partialIndex returns the statement that creates an index for the constant parts of a condition.
 // It returns "" if PostgreSQL may refuse that index, or has it already.
 func (t *flaggedTable) partialIndex(condition string) string {
@@ -149,7 +168,7 @@ func (t *flaggedTable) isConstant(condition string) bool {
 func (t *flaggedTable) isImmutable(condition string) bool {
 	functions := []string{"lower", "upper", "btrim", "coalesce"}
 	settings := []string{"current_user", "current_role", "session_user", "user", "current_schema"}
-	tokens, _ := sqltext.Tokens("(" + condition + " )))")
+	tokens, _ := sqltext.Tokens("(" + condition + " )))") // each token has its neighbors
 	for i := 1; i+2 < len(tokens); i++ {
 		name := tokens[i]
 		next := tokens[i+1]

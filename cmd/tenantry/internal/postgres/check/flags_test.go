@@ -93,6 +93,23 @@ func TestCheckAdvisesAPartialIndex(t *testing.T) {
 	expect(either, union)
 }
 
+// The first branch reaches the users by an index, so the scan of the second is only a note.
+func TestCheckAdvisesAUnionForAFlagBesideAJoin(t *testing.T) {
+	t.Parallel()
+	h := hosttest.New(t, flagged+"; analyze", "autovacuum=off")
+	const (
+		all = "select team as tenant, u.id as key from seats join users u on u.id = user_id " +
+			"union all select t.id, u.id from teams t cross join users u " +
+			"left join seats s on s.team = t.id and s.user_id = u.id where "
+		want = "note: a read scans all of users…its own branch of a union, " +
+			"and run: create index on users (id) where is_staff"
+	)
+	got := h.ScanFindings(all+"is_staff or s.team is not null", "")
+	if !hosttest.Matches(got, want) {
+		t.Errorf("got %s", got)
+	}
+}
+
 // Most users are active, so their status is no flag.
 func TestCheckAdvisesAnalyzeForOldStatistics(t *testing.T) {
 	t.Parallel()

@@ -59,11 +59,11 @@ func (c *check) indexes(ctx context.Context, conn *pgconn.PgConn) error {
 		}
 		if !isJudged {
 			reported = append(reported, t.name)
-			remedy, err := remedyOfJoin(ctx, conn, &s, condition)
+			flagged, err := describeFlagged(ctx, conn, &s)
 			if err != nil {
 				return err
 			}
-			c.add("postgres.query", lacksIndex, t.name, condition, remedy)
+			c.add("postgres.query", lacksIndex, t.name, condition, flagged.remedyOfJoin(condition))
 		}
 	}
 	if len(c.found) > earlier {
