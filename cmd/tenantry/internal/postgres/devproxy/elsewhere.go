@@ -1,6 +1,9 @@
 package devproxy
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // maxOtherDatabases limits the reports. Some frameworks create a database for each test.
 const maxOtherDatabases = 16
@@ -9,13 +12,16 @@ const maxOtherDatabases = 16
 //
 // A framework creates, clones, and drops its databases from one such as postgres or template1. That
 // writes no rows. The name alone proves nothing, because tests may also run in postgres.
+//
+// A procedure counts, because few only read. A function that writes looks like any SELECT.
 func writesRows(f frame) bool {
 	switch f.kind() {
 	case 'G': // CopyInResponse; the tag COPY also ends a read
 		return true
 	case 'C': // CommandComplete
-		command, _, _ := strings.Cut(string(f.body()), " ")
-		return command == "INSERT" || command == "UPDATE" || command == "DELETE" || command == "MERGE"
+		tag := strings.TrimSuffix(string(f.body()), "\x00")
+		command, _, _ := strings.Cut(tag, " ")
+		return slices.Contains([]string{"INSERT", "UPDATE", "DELETE", "MERGE", "CALL"}, command)
 	default:
 		return false
 	}

@@ -56,6 +56,10 @@ func TestWriteToAnotherDatabaseIsReportedOnce(t *testing.T) {
 			statements: []string{table + "delete from notes"}, want: []string{"other, not app"}},
 		{name: "a COPY", node: "app", test: "other",
 			statements: []string{table + "copy notes from stdin"}, want: []string{"other, not app"}},
+		{name: "a procedure", node: "app", test: "other", statements: []string{
+			table + "create procedure pg_temp.add() language sql as 'insert into notes values (1)'",
+			"call pg_temp.add()",
+		}, want: []string{"other, not app"}},
 		{name: "only reads", node: "app", test: "other",
 			statements: []string{"select 1", "copy (select 1) to stdout"}},
 		{name: "a clone from postgres", node: "app", test: "postgres", statements: []string{
