@@ -28,9 +28,8 @@ func (c *Config) sizeSlips(r *strictyaml.Report, container Size) (all []string) 
 		if size <= 0 || size >= least {
 			return
 		}
-		example := size << 20
-		hasUnit := size%(1<<10) == 0
-		if hasUnit || (memory > 0 && example > memory/2) {
+		example := size << 20 // the writer probably meant MiB
+		if example >= 1<<30 || (memory > 0 && example > memory/2) {
 			example = usual
 		}
 		note(key, "is only %d bytes, so %s; write a larger size with its unit, such as %s", size, harm,

@@ -19,6 +19,7 @@ func TestSlipsInSizes(t *testing.T) {
 
 		{"limits: {hot_bytes: 64}", 0, "t.yaml:1: limits.hot_bytes: is only 64 bytes.* 64MiB"},
 		{"limits: {hot_bytes: 2KiB}", 0, ".*is only 2048 bytes.* 32MiB"},
+		{"limits: {hot_bytes: 4000}", 0, ".*is only 4000 bytes.* 32MiB"},
 		{"limits: {hot_bytes: 500, memory: 256MiB}", 0, ".*is only 500 bytes.* 8MiB"},
 		{"limits: {response_bytes: 256}", 0, ".*response_bytes: is only 256 bytes.* 256MiB"},
 
