@@ -209,6 +209,43 @@ func TestKindsTryExplainsTypos(t *testing.T) {
 	}
 }
 
+func TestKindsTryShowsAnInheritedKeyAndVersion(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/users/ann") {
+			http.NotFound(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"id":"ann"}`)
+	}))
+	defer server.Close()
+	try := func(override string) string {
+		config := file(t, "t.yaml", "kinds: {preset: crm, overrides: {user: "+override+"}}")
+		return patient.tenantry("", "kinds", "try", "--config", config, "--origin", server.URL,
+			"--tenant", "t", "--key", "user=ann").out
+	}
+
+	got := try("{ttl: 1m}")
+	for _, want := range []string{
+		"which item this is; the override inherits `doc.userId` from the preset; " +
+			"to replace it, set kinds.overrides.user.document.key to your own expression\n",
+		"no version in doc.version; the override inherits `doc.version` from the preset; " +
+			"to remove it, set kinds.overrides.user.document.version to null\n",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("no %q in\n%s", want, got)
+		}
+	}
+
+	got = try("{document: {key: doc.name, version: doc.revision}}")
+	for _, want := range []string{"which item this is\n", "no version in doc.revision\n"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("no %q in\n%s", want, got)
+		}
+	}
+}
+
 func TestKindsTryUsage(t *testing.T) {
 	t.Parallel()
 	good := file(t, "good.yaml", tryKinds)
