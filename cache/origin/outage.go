@@ -20,15 +20,15 @@ func (r *Reader) Refusal(tenant string, kind *cache.Kind) error {
 	return r.guardOf(kind).Refusal(guard.Route{Tenant: tenant, Kind: kind.ID})
 }
 
-// failureMemory is how long a failure is worth a report. Without reads, a breaker stays open after
+// outageMemory is how long an outage is worth a report. Without reads, a breaker stays open after
 // the origin has recovered.
-const failureMemory = time.Minute
+const outageMemory = time.Minute
 
 // Degraded returns texts for operators: that the service does not answer, and that lookups of its
 // name fail. The reader keeps its connections during the latter.
 func (r *Reader) Degraded() (texts []string) {
 	last := r.guard.LastContact()
-	if r.base != nil && last.Err != nil && time.Since(last.At) < failureMemory {
+	if r.base != nil && last.IsOutage && time.Since(last.At) < outageMemory {
 		texts = append(texts,
 			fmt.Sprintf("the origin does not answer at %s: %.200s", r.base.Host, last.Err))
 	}
@@ -38,12 +38,17 @@ func (r *Reader) Degraded() (texts []string) {
 	return texts
 }
 
-// Responds reports whether the service responds at all, or true if there is none. Unless a read has
-// just had a response, it sends HEAD to the last URL that had one, or else to [Config.URL]. Any
-// status will do, except those that a proxy sends in place of the service.
-func (r *Reader) Responds(ctx context.Context) bool {
+// HasJustResponded reports whether the last read got a response, within [Config.Timeout] from now.
+func (r *Reader) HasJustResponded() bool {
 	last := r.guard.LastContact()
-	if r.base == nil || (last.Err == nil && time.Since(last.At) < r.cfg.Timeout) {
+	return last.Err == nil && time.Since(last.At) < r.cfg.Timeout
+}
+
+// Responds reports whether the service responds at all. Without a service, it returns true. If no
+// read shows the answer, it sends HEAD to the last URL that worked, or else to [Config.URL].
+// Any status will do except 502 to 504, which a proxy sends in place of the service.
+func (r *Reader) Responds(ctx context.Context) bool {
+	if r.base == nil || r.HasJustResponded() {
 		return true
 	}
 	toBase := &http.Request{URL: r.base, Header: http.Header{"User-Agent": {"tenantry"}}}

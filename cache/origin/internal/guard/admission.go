@@ -58,6 +58,10 @@ var errBreakerOpen = errors.New("not sent: recent reads failed, or the origin as
 
 func (g *Guard) openFault(kind string, delay time.Duration) error {
 	g.metrics.open(kind)
+	return openRefusal(delay)
+}
+
+func openRefusal(delay time.Duration) error {
 	f := refusal(ReasonOpen, errBreakerOpen)
 	f.RetryAfter = delay
 	return f

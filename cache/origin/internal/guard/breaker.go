@@ -335,8 +335,9 @@ func (h *hostBreaker) end(p permit, reached Progress, err error) {
 		h.breaker.Close()
 		h.breaker.RecordSuccess()
 	}
-	if result != ReasonCanceled && h.breaker.IsOpen() {
-		h.last = Contact{At: time.Now(), Err: err}
+	hasNoResponse := !reached.Answered || troubleOf(err) == Unavailable
+	if result != ReasonCanceled && hasNoResponse {
+		h.last.fail(err, h.breaker.IsOpen())
 	}
 }
 

@@ -24,31 +24,6 @@ func (g *Guard) Congested() bool {
 	return mayQueue && !q.isSilent()
 }
 
-// IsDown reports whether the breaker of the whole origin is open.
-func (g *Guard) IsDown() bool { return g.breakers.isDown() }
-
-// Refusal returns the fault of a read that an open breaker rejects, even if the next read is to be
-// its probe. It returns nil while the breakers of the route are closed.
-func (g *Guard) Refusal(rt Route) error {
-	if !g.breakers.isOpen(rt) {
-		return nil
-	}
-	return refusal(ReasonOpen, errBreakerOpen)
-}
-
-// Contact is the end of a read.
-type Contact struct {
-	At  time.Time
-	Err error // nil after a response
-}
-
-// LastContact returns the last response, or the last failure while [Guard.IsDown].
-func (g *Guard) LastContact() Contact {
-	g.breakers.mu.Lock()
-	defer g.breakers.mu.Unlock()
-	return g.breakers.host.last
-}
-
 // maxSilence is the longest time between two responses of a busy origin.
 const maxSilence = 700 * time.Millisecond
 
