@@ -121,6 +121,7 @@ func TestTokenOfCombinedAnswer(t *testing.T) {
 				}
 				for _, r := range reads {
 					r.Options.BothSides = false
+					r.Options.HasOtherSource = false
 					if r.Key != "none" && r.Options != want[m.peer.Name] { // an absent role has no version
 						t.Errorf("%s: got %+v", m.peer.Name, r)
 					}

@@ -77,6 +77,7 @@ func withCRM(t *testing.T, nodes int, file string, test func(c *testCluster, s *
 	}, func(cfg *config.Config) {
 		cfg.Origin.URL = "http://" + crmAddr
 		cfg.Kinds = parsed.Kinds
+		cfg.Origin.Timeout = parsed.Origin.Timeout
 		cfg.Coherence.Grace = parsed.Coherence.Grace
 		cfg.Limits = parsed.Limits
 		cfg.Tenants = parsed.Tenants
@@ -266,6 +267,10 @@ func (t *crmTenant) respond(path, knownTag string) (status int, tag string, body
 
 // ServeHTTP reads its data halfway through the latency.
 func (s *crmService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/" {
+		http.NotFound(w, r)
+		return
+	}
 	tenant, path, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/api/tenants/"), "/")
 	var hangs bool
 	var latency time.Duration

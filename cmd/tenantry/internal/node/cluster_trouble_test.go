@@ -114,16 +114,44 @@ func TestCutOffNodeIsReadyWithinItsGrace(t *testing.T) {
 	}
 }
 
+func TestLossOfTheMembersRenewsNoGrace(t *testing.T) {
+	withCRM(t, 3, "coherence: {grace: 1m}", func(c *testCluster, s *crmService) {
+		n := c.nodes[0]
+		s.warmUp(c, 5, tenantOf(n, c.nodes[1]))
+		c.network.Partition(addresses(n), []string{busAddr, crmAddr})
+		time.Sleep(2 * time.Minute)
+		c.cutOff(c.nodes[:1])
+		time.Sleep(unreadyWithin)
+		if n.isReady() {
+			c.Error(n.Readiness())
+		}
+	})
+}
+
+func TestSlowOriginIsNotLost(t *testing.T) {
+	withCRM(t, 2, "origin: {timeout: 10s}", func(c *testCluster, s *crmService) {
+		s.warmUp(c, 5, tenantOf(c.nodes[0], c.nodes[1]))
+		s.setLatency(3 * time.Second)
+		c.cutOff(c.nodes[:1], busAddr)
+		time.Sleep(unreadyWithin)
+		c.wantReadyFor(2*time.Minute, c.nodes[0])
+	})
+}
+
 func TestAllStayReadyWithoutRedisAndOrigin(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name                string
 		size, before, after int // nodes, and those that crash before and with the outage
+		pause               time.Duration
+		closesRPC           bool
 	}{
-		{"one node", 1, 0, 0},
-		{"six nodes", 6, 0, 0},
-		{"most have died earlier", 6, 4, 0},
-		{"one of three dies", 3, 0, 1},
+		{name: "one node", size: 1},
+		{name: "six nodes", size: 6},
+		{name: "most have died earlier", size: 6, before: 4, pause: 30 * time.Second},
+		{name: "the other has died long ago", size: 2, before: 1, pause: 6 * time.Minute},
+		{name: "one of three dies", size: 3, after: 1},
+		{name: "the rpc ports are closed", size: 3, closesRPC: true, pause: 30 * time.Second},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			withCRM(t, tt.size, "", func(c *testCluster, s *crmService) {
@@ -131,7 +159,12 @@ func TestAllStayReadyWithoutRedisAndOrigin(t *testing.T) {
 				for _, n := range c.nodes[:tt.before] {
 					c.crash(n)
 				}
-				time.Sleep(30 * time.Second)
+				for _, n := range c.nodes {
+					if tt.closesRPC {
+						c.network.Partition(addresses(c.nodes...), []string{n.RPC()})
+					}
+				}
+				time.Sleep(tt.pause)
 				c.network.Partition(addresses(c.nodes...), []string{busAddr, crmAddr})
 				for _, n := range c.nodes[:tt.after] {
 					c.crash(n)
@@ -198,7 +231,8 @@ func TestNoCallerWaitsForTheProbeOfALeader(t *testing.T) {
 		c.bus.refuse(leader)
 		c.bus.refuse(second)
 		c.network.Partition(addresses(leader), []string{crmAddr})
-		atRate(20, 10*time.Second, func(i int) error { return wantYes(c.ask(leader.client), tenant, i%20) })
+		decide := c.ask(leader.client)
+		atRate(20, 10*time.Second, func(i int) error { return wantYes(decide, tenant, i%20) })
 		for range 5 {
 			time.Sleep(time.Minute)
 			request := func(int) error {
@@ -232,6 +266,29 @@ func TestFirstCallerAfterAnOutageGetsAnAnswer(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The reads of one tenant open no breaker for the whole origin.
+func TestSilentOriginOfOneTenantIsATrouble(t *testing.T) {
+	withCRM(t, 1, "", func(c *testCluster, s *crmService) {
+		n := c.nodes[0]
+		s.warmUp(c, 1000, "a", "b")
+		s.edit("a", func(t *crmTenant) { t.hangs = true })
+		ask := func(tenants ...string) {
+			atRate(10, 15*time.Second, func(i int) error {
+				return wantYes(c.ask(n.client), tenants[i%len(tenants)], i)
+			})
+		}
+		ask("a", "b")
+		if n.says("the origin does not answer") {
+			c.Error("while it answers another tenant:", n.origin.Degraded())
+		}
+		s.setLatency(time.Minute)
+		ask("a")
+		if !n.says("the origin does not answer") {
+			c.Error(n.Readiness())
+		}
+	})
 }
 
 func TestOldFailureOfTheOriginIsNoTrouble(t *testing.T) {

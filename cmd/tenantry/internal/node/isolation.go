@@ -14,16 +14,16 @@ import (
 
 const (
 	isolationInterval = 500 * time.Millisecond
-	// reachTimeout bounds the test of the origin.
-	reachTimeout = 2 * time.Second
 	// lossSpread is the longest time between the signs of one cut: a dead member, and a lost bus.
 	lossSpread = 15 * time.Second
+	// loneSpread is that time for a node that has no member left.
+	loneSpread = 5 * time.Minute
 )
 
 // isolation describes a node that is cut off.
 type isolation struct {
-	since        time.Time
-	lost, others int // members
+	since        time.Time // when it last had the bus or the origin
+	lost, others int       // members
 }
 
 // watchIsolation keeps n.isolation current until ctx ends. It tests the origin by itself, because
@@ -32,38 +32,45 @@ func (n *Node) watchIsolation(ctx context.Context) error {
 	if n.member == nil {
 		return nil
 	}
-	var hadBusAt time.Time
+	var hadBusAt, hadSourceAt time.Time
 	poll(ctx, isolationInterval, func() bool {
-		if n.shard.BusLive() {
+		var cut *isolation
+		lost, reached := n.member.countLost(hadBusAt)
+		switch {
+		case n.shard.BusLive():
 			hadBusAt = time.Now()
-			n.isolation.Store(nil)
-			return false
+			hadSourceAt = hadBusAt
+		case lost <= reached:
+			hasProof := n.database != nil && !n.cache.LacksCommitProof()
+			if hasProof || n.origin.HasJustResponded() {
+				hadSourceAt = time.Now()
+			}
+		case n.reachesOrigin(ctx):
+			hadSourceAt = time.Now()
+		default:
+			cut = &isolation{since: hadSourceAt, lost: lost, others: lost + reached}
 		}
-		lost, reached := n.member.countLost(hadBusAt.Add(-lossSpread))
-		if lost <= reached || n.reachesOrigin(ctx) {
-			n.isolation.Store(nil)
-			return false
-		}
-		now := &isolation{since: time.Now(), lost: lost, others: lost + reached}
-		if before := n.isolation.Load(); before != nil {
-			now.since = before.since
-		}
-		n.isolation.Store(now)
+		n.isolation.Store(cut)
 		return false
 	})
 	return nil
 }
 
-// countLost counts the other members that this node has lost, and those that it reaches. Members
-// that died before a time were probably replaced. They count only if no other is left.
-func (m *member) countLost(since time.Time) (lost, reached int) {
+// countLost counts the other members that this node has lost, and those that it reaches. It leaves
+// out members that died well before it lost the bus.
+func (m *member) countLost(hadBusAt time.Time) (lost, reached int) {
 	earlier := 0
 	for _, other := range m.cluster.Members() {
+		// The gossip of a large cluster is slow to give up each member. But one that has announced the
+		// loss of its own bus is only behind a closed rpc port.
+		isSilent := other.BusLive && m.prober.IsUnreachable(other.Name)
+		ahead := hadBusAt.Sub(other.Since)
 		switch {
 		case other.Self, other.Status == cluster.Left:
-		case other.Status == cluster.Dead && other.Since.Before(since):
+		case other.Status == cluster.Dead && ahead > loneSpread:
+		case other.Status == cluster.Dead && ahead > lossSpread:
 			earlier++
-		case other.Status != cluster.Alive, m.prober.IsUnreachable(other.Name):
+		case other.Status != cluster.Alive, isSilent:
 			lost++
 		default:
 			reached++
@@ -77,7 +84,7 @@ func (m *member) countLost(since time.Time) (lost, reached int) {
 
 // reachesOrigin reports whether the service and the database respond, as far as the node has them.
 func (n *Node) reachesOrigin(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, n.settings.Load().cfg.Origin.Timeout)
 	defer cancel()
 	if n.database != nil && n.database.Pool.Ping(ctx) != nil {
 		return false
