@@ -464,6 +464,19 @@ test("a user's permissions show each part as decisions read it", async (t) => {
   await shows(page, ".user", /Roles\s*Unknown.*sso.*Balance\s*Unavailable/s);
 });
 
+test("a late list of keys leaves a field alone that has the focus", async (t) => {
+  await shared.read("a", "123");
+  const page = await open(t, `${shared.nodes.a.url}#/tenants/123`);
+  let release;
+  const hasFocus = new Promise((resolve) => (release = resolve));
+  await page.route(/ListKeys/, (r) => hasFocus.then(() => r.fulfill({ json: { keys: ["ann"] } })));
+  await page.getByLabel("Permissions").check();
+  await page.getByLabel("User").focus();
+  release();
+  await page.locator("datalist option[value=ann]").waitFor({ state: "attached" });
+  assert.equal(await page.getByLabel("User").inputValue(), "user-1");
+});
+
 test("a replica shows no cluster, and says how far an action reaches", async (t) => {
   const cluster = new Cluster();
   const database = await cluster.database(

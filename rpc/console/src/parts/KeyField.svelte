@@ -19,7 +19,7 @@
   let listed = $state.raw<string[]>([]);
   const keys = $derived([...new Set([...listed, ...also])].sort(compare));
   let more = $state(false);
-  let chosen = false; // by a person, so no list replaces it
+  let chosen = false; // a person has entered the field, so no list replaces its text
 
   // A cold tenant has no complete kind, so a look at its page does not activate it.
   const kind = $derived(from?.complete && from.kind);
@@ -41,7 +41,7 @@
   });
 </script>
 
-<div class="long" oninput={() => (chosen = true)}>
+<div class="long" onfocusin={() => (chosen = true)}>
   <label>
     {label}<input
       bind:value
