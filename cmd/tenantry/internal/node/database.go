@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -146,16 +145,4 @@ func (n *Node) warmDatabase(ctx context.Context) {
 	defer cancel()
 	n.database.Warm(ctx, s.kinds)
 	n.databaseIsWarm.Store(true)
-}
-
-// troubles holds texts for /readyz. It is safe for concurrent use.
-type troubles struct{ texts atomic.Pointer[[]string] }
-
-func (t *troubles) set(texts ...string) { t.texts.Store(&texts) }
-
-func (t *troubles) get() []string {
-	if texts := t.texts.Load(); texts != nil {
-		return *texts
-	}
-	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 )
 
@@ -40,6 +41,18 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 	return ready, reasons, slices.Concat(degraded, n.overload(), n.refusals.degraded(),
 		n.gatewayTrouble(), n.queryFailures.get(), n.keptKinds.get(), n.ignoredExceptions(),
 		n.origin.Degraded())
+}
+
+// troubles holds texts for /readyz. It is safe for concurrent use.
+type troubles struct{ texts atomic.Pointer[[]string] }
+
+func (t *troubles) set(texts ...string) { t.texts.Store(&texts) }
+
+func (t *troubles) get() []string {
+	if texts := t.texts.Load(); texts != nil {
+		return *texts
+	}
+	return nil
 }
 
 // troubleInterval is the time between two looks at the troubles. The log has those that last.
