@@ -59,5 +59,5 @@ func (r *Reader) Responds(ctx context.Context) bool {
 		return false
 	}
 	defer resp.Body.Close()
-	return resp.StatusCode < http.StatusBadGateway || resp.StatusCode > http.StatusGatewayTimeout
+	return statusError(resp.StatusCode).Trouble() != guard.Unavailable
 }
