@@ -107,13 +107,14 @@ func (b *breakers) delayLocked(rt Route) time.Duration {
 // isDown reports whether the breaker of the host is open.
 func (b *breakers) isDown() bool { return b.host.breaker.IsOpen() }
 
-// isOpen reports whether a read of the route would be rejected, or be a probe or a trial.
-func (b *breakers) isOpen(rt Route) bool {
+// isOpen reports whether a read of the route would be rejected, or be a probe or a trial. It also
+// returns the result of [breakers.delay].
+func (b *breakers) isOpen(rt Route) (isOpen bool, delay time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.forget(time.Now())
+	delay = b.delayLocked(rt)
 	e := b.routes[rt]
-	return b.isDown() || (e != nil && e.Value.(*routeBreaker).breaker.IsOpen())
+	return b.isDown() || (e != nil && e.Value.(*routeBreaker).breaker.IsOpen()), delay
 }
 
 // isCalm reports whether the route is far from opening its breaker.

@@ -11,10 +11,11 @@ func (g *Guard) IsDown() bool { return g.breakers.isDown() }
 // Refusal returns the fault of a read that an open breaker rejects, even if the next read is to be
 // its probe. It returns nil while the breakers of the route are closed.
 func (g *Guard) Refusal(rt Route) error {
-	if !g.breakers.isOpen(rt) {
+	isOpen, delay := g.breakers.isOpen(rt)
+	if !isOpen {
 		return nil
 	}
-	return openRefusal(g.breakers.delay(rt))
+	return openRefusal(delay)
 }
 
 // Contact is the end of a read.
