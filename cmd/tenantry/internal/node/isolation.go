@@ -34,12 +34,15 @@ func (n *Node) watchIsolation(ctx context.Context) error {
 	}
 	var hadBusAt, hadSourceAt time.Time
 	poll(ctx, isolationInterval, func() bool {
+		if n.shard.BusLive() {
+			hadBusAt = time.Now()
+			hadSourceAt = hadBusAt
+			n.isolation.Store(nil)
+			return false
+		}
 		var cut *isolation
 		lost, reached := n.member.countLost(hadBusAt)
 		switch {
-		case n.shard.BusLive():
-			hadBusAt = time.Now()
-			hadSourceAt = hadBusAt
 		case lost <= reached:
 			hasProof := n.database != nil && !n.cache.LacksCommitProof()
 			if hasProof || n.origin.HasJustResponded() {
