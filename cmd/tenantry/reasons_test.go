@@ -5,11 +5,9 @@ import (
 	"go/parser"
 	"go/token"
 	"maps"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -24,11 +22,7 @@ var otherReasons = regexp.MustCompile(`_test\.go$|/cmd/(chaos|internal)/|/measur
 // TestDocsHaveEachReason compares the reasons in docs/faults.md with the code.
 func TestDocsHaveEachReason(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(filepath.Join(repository, "docs", "faults.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, tables, _ := strings.Cut(string(page), "\n## Reasons\n")
+	_, tables, _ := strings.Cut(readFile(t, "docs/faults.md"), "\n## Reasons\n")
 	tables, _, _ = strings.Cut(tables, "\n## ")
 	documented := make(map[string]bool)
 	for _, cell := range regexp.MustCompile("(?m)^\\| `[^|]*").FindAllString(tables, -1) {
@@ -172,8 +166,7 @@ func (s reasonSearch) search(pkg string, n ast.Node) {
 	case *ast.FuncDecl:
 		s.addResults(pkg, n)
 	case *ast.BasicLit:
-		text, _ := strconv.Unquote(n.Value)
-		for _, reason := range reasonInJSON.FindAllStringSubmatch(text, -1) {
+		for _, reason := range reasonInJSON.FindAllStringSubmatch(text(n), -1) {
 			s.found[reason[1]] = true
 		}
 	}
@@ -222,8 +215,8 @@ func (s reasonSearch) addResults(pkg string, f *ast.FuncDecl) {
 func (s reasonSearch) add(pkg string, e ast.Expr) {
 	switch e := e.(type) {
 	case *ast.BasicLit:
-		if text, _ := strconv.Unquote(e.Value); reasonWord.MatchString(text) {
-			s.found[text] = true
+		if word := text(e); reasonWord.MatchString(word) {
+			s.found[word] = true
 		}
 	case *ast.CallExpr:
 		if name := lastName(e.Fun); name == "string" || name == "Or" {
