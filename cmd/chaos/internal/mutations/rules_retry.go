@@ -4,7 +4,9 @@ package mutations
 func retryMutations() []mutation {
 	const retryFile = "rpc/internal/retry/retry.go"
 	const libraryFile = "rpc/client/retry.go"
+	const missFile = "rpc/internal/dispatch/miss.go"
 	const library = "rpc/client"
+	cases := unitTest{"rpc", "TestBetterAnswer"}
 	return []mutation{
 		{
 			"owner-stands-in", "C18: an owner that is cut off asks the other",
@@ -15,6 +17,40 @@ func retryMutations() []mutation {
 			"forwarder-stands-in", "C18: a forwarder asks the next owner for more than a stand-in",
 			[]edit{swap("rpc/peers/peer.go", "r.GetStandsIn()", "false")},
 			unitTest{"rpc", "TestOwnerThatIsCutOffAsksTheOther"},
+		},
+		{
+			"worse-owner", "C18: a forwarder keeps the better of two owners' answers",
+			[]edit{always("rpc/peers/get.go", "held == nil")}, cases,
+		},
+		{
+			"worse-stand-in", "C18: another owner's answer replaces a stand-in only if it is better",
+			[]edit{never(missFile, "other.State >= own.State")}, cases,
+		},
+		{
+			"lagging-failover", "C18: after an event, a decision leaves only an origin that fails",
+			[]edit{always(missFile, "request.IsOriginUnavailable(err)")}, cases,
+		},
+		{
+			"forgotten-grace", "C18: an answer that was held back beats a worse one",
+			[]edit{never(missFile, "kept.State < res.State")}, cases,
+		},
+		{
+			"hasty-grace", "C18: another owner's grace waits for this node's read",
+			[]edit{never(missFile, "isWeak(&res)")}, cases,
+		},
+		{
+			"own-knowledge", "C18: a node takes no answer that it knows to be old",
+			[]edit{never("rpc/internal/dispatch/owners.go",
+				"f.node.IsKnownOld(k.Tenant, k.Kind, k.Key, res.Answer)")},
+			cases,
+		},
+		{
+			"forwarders-read", "C18: a forwarder's own read must be FRESH after a known change",
+			[]edit{never("rpc/internal/dispatch/finder.go", "request.KnowsChange(err)")}, cases,
+		},
+		{
+			"forwarders-verdict", "C18: a forwarder's own verdict must be FRESH after a known change",
+			[]edit{never("rpc/internal/entitlement/decide.go", "request.KnowsChange(err)")}, cases,
 		},
 		{
 			"twins-grace", "C18: only a FRESH answer replaces a known change",

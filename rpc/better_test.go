@@ -1,0 +1,274 @@
+package rpc_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tenantry/tenantry/cache"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
+	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/client"
+)
+
+// TestBetterAnswer runs the cases in testdata/better, which say how a node chooses between its own
+// outcome and the other owners' (C18). Each line is a comment, or
+//
+//	REQUEST: THIS NODE | OWNER A [| OWNER B]... -> RESULT
+//
+// The request is about Ann's status. It is a read, a batch of reads, a decision, or a batch of
+// decisions ("decisions"), and may be current. The other inputs are fresh on all nodes.
+//
+// This node has a role:
+//
+//	forwarder  is no owner
+//	holder     is no owner, but still has the tenant
+//	owner      is an owner
+//	follower   is an owner, and A reads the tenant's lists
+//
+// Each node has one of these for Ann, who is active unless the word "no" follows:
+//
+//	fresh      the origin's answer
+//	event      a provisional value from an event
+//	dispute    the same, but the origin shows the opposite
+//	grace      a provisional stand-in, because the origin fails
+//	stale      a stale stand-in
+//	lagging    a stale value from an origin that works
+//	cold       no value, and the origin fails
+//	changed    the same, and the node knows of a change
+//	behind     no value, because the origin lags behind an event
+//	refused    no value, because the tenant has too many origin reads
+//	dead       the node does not answer
+//
+// Further words describe a node:
+//
+//	after 1s   its outcome takes this long
+//	recent     it has just had an event for Ann
+//	knows      it knows that a value from before the outage is old
+//	congested  its reads queue for the origin
+//	0.6        it runs that release, and does not say that a value stands in
+//	0.1        it runs that release, and knows no decisions
+//
+// The result is a level with "yes" or "no" and the node that it names, or the reason of an error.
+// A node that decides names the last other node that gave it an input. "after" gives the wait, if
+// there is one.
+func TestBetterAnswer(t *testing.T) {
+	files, _ := filepath.Glob("testdata/better/*.txt")
+	if len(files) == 0 {
+		t.Fatal("no cases")
+	}
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for n, line := range strings.Split(string(text), "\n") {
+			if line == "" || strings.HasPrefix(line, "#") {
+				continue
+			}
+			given, want, _ := strings.Cut(line, " -> ")
+			if got := runCase(t, given); got != want {
+				t.Errorf("%s:%d: got %q, want %q", file, n+1, got, want)
+			}
+		}
+	}
+}
+
+// runCase returns the result of a case.
+func runCase(t *testing.T, given string) (result string) {
+	t.Helper()
+	request, cluster, _ := strings.Cut(given, ":")
+	var nodes []*scriptedNode
+	for words := range strings.SplitSeq(cluster, "|") {
+		nodes = append(nodes, newScriptedNode(t, strings.Fields(words)))
+	}
+	script := func(name string, c *rpc.Config) {
+		n := nodes[name[1]-'1']
+		n.Node = c.Node
+		c.Node = n
+	}
+	bubbleWith(t, len(nodes), script, func(t *testing.T, ms *members) {
+		for i, m := range ms.all {
+			m.node.Set("acme", "role", "reader", fresh(`{"permissions":["docs.read"]}`))
+			switch n := nodes[i]; {
+			case n.is("dead"):
+				m.Kill()
+			case n.is("0.1"):
+				ms.downgrade(m, n)
+			}
+		}
+		began := time.Now()
+		result = ms.all[0].askAboutAnn(t.Context(), strings.Fields(request))
+		if took := time.Since(began).Round(100 * time.Millisecond); took > 0 {
+			result += fmt.Sprint(" after ", took.Seconds(), "s")
+		}
+	})
+	return result
+}
+
+// askAboutAnn sends the request of a case, and describes the result.
+func (m *member) askAboutAnn(ctx context.Context, words []string) string {
+	current := words[0] == "current"
+	switch words[len(words)-1] {
+	case "read":
+		res, err := m.cache().Get(ctx, &tenantryv1.GetRequest{
+			Tenant: "acme", Kind: "user-status", Key: "ann", Current: current,
+		})
+		return describeResult(isActive(res.GetValue()), res.GetFreshness(), err)
+	case "batch":
+		res, err := m.cache().BatchGet(ctx, &tenantryv1.BatchGetRequest{
+			Tenant: "acme", Current: current,
+			Items: []*tenantryv1.BatchGetItem{{Kind: "user-status", Key: "ann"}},
+		})
+		if err != nil {
+			return describeResult(false, nil, err)
+		}
+		item := res.GetResults()[0]
+		if e := item.GetError(); e != nil {
+			return e.GetReason()
+		}
+		item.Freshness.Node = cmp.Or(item.GetFreshness().GetNode(), res.GetNode())
+		return describeResult(isActive(item.GetValue()), item.GetFreshness(), nil)
+	case "decision":
+		res, err := m.entitlement().Authorize(ctx, &tenantryv1.AuthorizeRequest{
+			Tenant: "acme", Operation: "docs.read", UserId: "ann", SkipCredits: true, Current: current,
+		})
+		return describeResult(res.GetAllowed(), res.GetFreshness(), err)
+	case "decisions":
+		decisions := tenantryv1connect.NewDecisionServiceClient(m.http, m.url)
+		res, err := decisions.AuthorizeMany(ctx, &tenantryv1.AuthorizeManyRequest{
+			Tenant: "acme", Operations: []string{"docs.read"}, UserId: "ann", SkipCredits: true,
+			Current: current,
+		})
+		if err != nil {
+			return describeResult(false, nil, err)
+		}
+		res.Freshness.Node = "" // each input may come from another node
+		return describeResult(res.GetResults()[0].GetAllowed(), res.GetFreshness(), nil)
+	}
+	return "an unknown request"
+}
+
+func isActive(status []byte) bool { return strings.Contains(string(status), "active") }
+
+func describeResult(isYes bool, f *tenantryv1.Freshness, err error) string {
+	if err != nil {
+		return client.Reason(err)
+	}
+	verdict := map[bool]string{true: " yes", false: " no"}[isYes]
+	names := map[string]string{"n1": " from here", "n2": " from A", "n3": " from B", "n4": " from C"}
+	return strings.ToLower(f.GetState().String()) + verdict + names[f.GetNode()]
+}
+
+// scriptedNode is a node of a case.
+type scriptedNode struct {
+	rpc.Node
+
+	words  []string
+	answer cache.Answer
+	err    error
+	delay  time.Duration
+}
+
+func newScriptedNode(t *testing.T, words []string) *scriptedNode {
+	t.Helper()
+	n := &scriptedNode{words: words}
+	value := []byte(`{"status":"active","roles":["reader"]}`)
+	opposite := []byte(`{"status":"suspended","roles":["reader"]}`)
+	if n.is("no") {
+		value, opposite = opposite, value
+	}
+	a := &n.answer
+	a.Value = value
+	a.Source = cache.SourceOrigin
+	for i, word := range words {
+		switch word {
+		case "event", "dispute":
+			a.State = cache.Provisional
+			a.Source = cache.SourceEvent
+		case "grace":
+			a.State = cache.Provisional
+			a.StandsIn = !n.is("0.6") && !n.is("0.1")
+		case "stale":
+			a.State = cache.Stale
+			a.StandsIn = !n.is("0.6") && !n.is("0.1")
+		case "lagging":
+			a.State = cache.Stale
+		case "cold", "changed":
+			fault := &cache.FaultError{Reason: word}
+			n.err = &cache.UnavailableError{Err: fault, KnowsChange: word == "changed"}
+		case "behind":
+			n.err = cache.ErrBehind
+		case "refused":
+			n.err = &cache.FaultError{Reason: "tenant_reads"}
+		case "after":
+			n.delay, _ = time.ParseDuration(words[i+1])
+		case "forwarder", "holder", "owner", "follower", "fresh", "dead", "no", "recent", "knows",
+			"congested", "0.6", "0.1", n.delay.String():
+		default:
+			t.Fatalf("unknown word %q in %q", word, words)
+		}
+	}
+	if n.is("dispute") {
+		a.Origin = &cache.Side{Value: opposite}
+	}
+	return n
+}
+
+func (n *scriptedNode) is(word string) bool { return slices.Contains(n.words, word) }
+
+func (n *scriptedNode) Owns(string) bool  { return !n.is("forwarder") && !n.is("holder") }
+func (n *scriptedNode) Holds(string) bool { return !n.is("forwarder") }
+func (n *scriptedNode) Congested() bool   { return n.is("congested") }
+
+func (n *scriptedNode) HasRecentEvent(_, _, key string) bool {
+	return key == "ann" && n.is("recent")
+}
+
+func (n *scriptedNode) IsKnownOld(_, _, key string, _ cache.Answer) bool {
+	return key == "ann" && n.is("knows")
+}
+
+func (n *scriptedNode) DefersToLeader(_, _, _ string, _ cache.ReadOptions) bool {
+	return n.is("follower")
+}
+
+// ReadCached has Ann's status only if an event has set it.
+func (n *scriptedNode) ReadCached(tenant, kind, key string,
+	o cache.ReadOptions) (cache.Answer, bool, error) {
+	if key != "ann" {
+		return n.Node.ReadCached(tenant, kind, key, o)
+	}
+	return n.answer, n.is("event") && n.delay == 0, nil
+}
+
+func (n *scriptedNode) Read(ctx context.Context, tenant, kind, key string,
+	o cache.ReadOptions) (cache.Answer, error) {
+	if key != "ann" {
+		return n.Node.Read(ctx, tenant, kind, key, o)
+	}
+	select {
+	case <-time.After(n.delay):
+	case <-ctx.Done():
+		return cache.Answer{}, ctx.Err()
+	}
+	a := n.answer
+	switch {
+	case n.err != nil:
+		return cache.Answer{}, n.err
+	case a.StandsIn && !o.Current.IsZero(): // a current read takes no stand-in
+		return cache.Answer{}, &cache.UnavailableError{Err: &cache.FaultError{Reason: "cold"}}
+	case a.Origin != nil && o.Decision && !o.BothSides:
+		return cache.Answer{}, cache.ErrBehind
+	case !o.BothSides:
+		a.Origin = nil
+	}
+	return a, nil
+}
