@@ -119,7 +119,7 @@ func improve[Req, Res any](ctx context.Context, c *call,
 	askOthers(ctx, c, method, req, func(other *Res, otherErr error) (isBetter, wantsMore bool) {
 		knowledge := detailOf[*tenantryv1.Knowledge](otherErr)
 		held.NeedsFresh = held.NeedsFresh || knowledge.GetOfChange()
-		if !held.YieldsTo(freshnessOf(other, otherErr).GetState()) || allowsMore(other, res) {
+		if !held.YieldsTo(grade(freshnessOf(other, otherErr))) || allowsMore(other, res) {
 			return false, true
 		}
 		res = other
@@ -142,13 +142,20 @@ func weaknessOf(res any, err error) (_ retry.Outcome, isWeak bool) {
 	// A decision uses no value that is known to be old, but a read may get one.
 	verdicts := verdictsOf(res)
 	isRead := verdicts == nil
-	stale := retry.Outcome{State: tenantryv1.Freshness_STALE, NeedsFresh: isRead}
+	stale := retry.Outcome{Grade: retry.Stale, NeedsFresh: isRead}
 	return stale, isRead || slices.Contains(verdicts, true)
 }
 
 // failure describes an error. An older node does not tell what it knows.
 func failure(k *tenantryv1.Knowledge) retry.Outcome {
-	return retry.Outcome{NeedsFresh: k == nil || k.GetOfChange()}
+	o := retry.OfError(k)
+	o.NeedsFresh = o.NeedsFresh || k == nil
+	return o
+}
+
+// grade describes an answer. A node does not tell a library why an answer is PROVISIONAL.
+func grade(f *tenantryv1.Freshness) retry.Outcome {
+	return retry.OfAnswer(f.GetState(), false, false)
 }
 
 // verdictsOf returns whether a response allows each of its operations, or nil for a read.
@@ -201,7 +208,7 @@ func (c *call) improveItems(ctx context.Context, asked *tenantryv1.BatchGetReque
 			r := results[places[n]]
 			// A stale value comes without knowledge, so only a FRESH one replaces it.
 			held := failure(r.GetError().GetKnowledge())
-			isTaken := isWeakItem(r) && held.YieldsTo(other.GetFreshness().GetState())
+			isTaken := isWeakItem(r) && held.YieldsTo(grade(other.GetFreshness()))
 			knowsMore := !held.NeedsFresh && other.GetError().GetKnowledge().GetOfChange()
 			if isTaken || knowsMore {
 				results[places[n]] = other

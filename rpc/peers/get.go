@@ -44,7 +44,15 @@ type Answer struct {
 	StandsIn bool
 }
 
-func (a *Answer) state() tenantryv1.Freshness_State { return a.Result.GetFreshness().GetState() }
+// outcome grades the answer or its error.
+func (a *Answer) outcome() retry.Outcome {
+	f := a.Result.GetFreshness()
+	if f == nil {
+		return retry.OfError(a.Result.GetError().GetKnowledge())
+	}
+	// Only the node knows whether a verdict rests on an event, so all but its stand-ins may.
+	return retry.OfAnswer(f.GetState(), true, a.StandsIn)
+}
 
 // ErrNoOwner means that no owner has an answer. The caller should read the origin itself.
 var ErrNoOwner = errors.New("no owner of the tenant answers")
@@ -164,6 +172,7 @@ type Read struct {
 	originCtx   context.Context    //nolint:containedctx // of the calls that need the origin
 	cancelWaits context.CancelFunc // cancels originCtx
 	fallback    *Answer            // the best retryable error or stand-in so far
+	held        retry.Outcome      // of fallback
 	impatience  <-chan time.Time   // fires when a stand-in has waited long enough
 	conflicts   bool               // see isConflict
 }
@@ -323,8 +332,7 @@ func (r *Read) accept(ctx context.Context, o *readOutcome) bool {
 	default:
 		r.hold(ctx, o)
 	}
-	hasStandIn := r.impatience != nil
-	if !hasStandIn || (r.next < len(r.owners) && r.owners[r.next].retries.Allows()) {
+	if !r.held.StandsIn || (r.next < len(r.owners) && r.owners[r.next].retries.Allows()) {
 		r.askNext()
 	}
 	return false
@@ -333,45 +341,33 @@ func (r *Read) accept(ctx context.Context, o *readOutcome) bool {
 // isFinal reports whether an owner's answer or error ends the read.
 func (r *Read) isFinal(a *Answer) bool {
 	e := a.Result.GetError()
-	hasStandIn := r.impatience != nil
 	switch {
 	case isRetryable(e):
 		return r.isStrict() && e.GetReason() == "too_old" // see hedge
 	case a.Result.GetFreshness() == nil: // a refusal
-		return !hasStandIn
-	case a.StandsIn:
-		return false
-	case hasStandIn && a.state() == tenantryv1.Freshness_PROVISIONAL:
-		return true // it may come from an event that the first owner has missed
+		return !r.held.StandsIn
 	}
-	return r.beatsFallback(a)
-}
-
-// beatsFallback reports whether an answer or error is better than the earlier outcomes.
-func (r *Read) beatsFallback(a *Answer) bool {
-	held := r.fallback
-	if held == nil {
-		return true
-	}
-	// Only decisions use no stand-in that is known to be old.
-	mayBeOld := held.StandsIn && !r.request.GetForDecision()
-	knowsChange := held.Result.GetError().GetKnowledge().GetOfChange()
-	return retry.Outcome{State: held.state(), NeedsFresh: mayBeOld || knowsChange}.YieldsTo(a.state())
+	return !a.StandsIn && r.held.YieldsTo(a.outcome())
 }
 
 // hold keeps the best outcome for the case that no other owner has a final one.
 func (r *Read) hold(ctx context.Context, o *readOutcome) {
-	a := &o.answer
-	hasStandIn := r.impatience != nil
+	outcome := o.answer.outcome()
+	if outcome.StandsIn && !r.request.GetForDecision() {
+		// A read may get a STALE value that its owner knows to be old. The grace of another owner may
+		// have the same value, so it is no better.
+		outcome.Grade = retry.Bridged
+	}
 	// The caller must learn that an owner knows of a change.
-	addsKnowledge := !hasStandIn && a.Result.GetError().GetKnowledge().GetOfChange()
+	addsKnowledge := !r.held.StandsIn && outcome.NeedsFresh
 	switch {
-	case r.beatsFallback(a), addsKnowledge:
-		r.fallback = new(*a)
-	case hasStandIn:
+	case r.held.YieldsTo(outcome), addsKnowledge:
+		r.fallback = new(o.answer)
+		r.held = outcome
+	case r.held.StandsIn:
 		r.owners[o.owner].retries.Waste()
 	}
-	if r.fallback.StandsIn && !hasStandIn {
+	if r.held.StandsIn && r.impatience == nil {
 		r.impatience = time.After(retry.Within(ctx, retry.OwnerPatience))
 	}
 }

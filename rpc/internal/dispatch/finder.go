@@ -2,13 +2,11 @@ package dispatch
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/request"
-	"github.com/tenantry/tenantry/rpc/peers"
 )
 
 // finder finds an entry: on this node, on another, or at the origin. It knows no callers, limits,
@@ -107,18 +105,13 @@ func (f *finder) readOrigin(ctx context.Context, k request.Key,
 func (f *finder) forward(ctx context.Context, sent Sent, k request.Key,
 	b Bounds) (Result, error) {
 	res, err := f.awaitEntry(ctx, sent, k, b)
-	noOwner := errors.Is(err, peers.ErrNoOwner)
 	isStrict := b.decision || b.IsCurrent() // the owner may know an event that the origin lacks
 	if err == nil || !request.IsUnavailable(err) || (isStrict && !request.IsOriginUnavailable(err)) {
 		return res, err
 	}
 	b = b.AfterOwners()
 	own, ownErr := f.read(ctx, k, b, false)
-	if ownErr == nil && errors.Is(err, errMissedChange) {
-		return own, nil // this node still holds the tenant, and its answer allows for that change
-	}
-	mayLackChange := own.State != cache.Fresh && request.KnowsChange(err)
-	if mayLackChange || (ownErr != nil && !noOwner) {
+	if !GradeError(err).YieldsTo(grade(&own, ownErr)) {
 		return Result{}, err // the owner knows more about the tenant than this node
 	}
 	if ownErr != nil && request.IsUnavailable(ownErr) {

@@ -58,7 +58,7 @@ func (b *FreshnessBuffer) fill(a *cache.Answer, now time.Time) *tenantryv1.Fresh
 	b.age.Seconds, b.age.Nanos = int64(age/time.Second), int32(age%time.Second)
 	b.asOf.Seconds, b.asOf.Nanos = asOf.Unix(), int32(asOf.Nanosecond())
 	m := &b.message
-	m.State = tenantryv1.Freshness_State(a.State) + 1
+	m.State = toState(a.State)
 	m.Source = tenantryv1.Freshness_Source(a.Source) + 1
 	m.Age, m.AsOf = &b.age, &b.asOf
 	return m

@@ -78,7 +78,7 @@ func (f *finder) readUnpeeked(ctx context.Context, k request.Key, b Bounds,
 		return f.readFromLeader(ctx, k, b, fromOrigin)
 	default:
 		kept := newReserve()
-		verified := kept.holding(fromOwners, isStandIn)
+		verified := kept.holding(fromOwners, isBridged)
 		res, err = kept.orBetter(hedge(ctx, fromOriginFirst, verified, f.node.Congested))
 	}
 	if err != nil || !res.StandsIn {
@@ -97,7 +97,7 @@ func (f *finder) improve(ctx context.Context, k request.Key, b Bounds, own *Resu
 	ctx, cancel := context.WithTimeout(ctx, retry.Within(ctx, retry.OwnerPatience))
 	defer cancel()
 	other, err := f.readFromOwners(ctx, k, b)
-	if err != nil || (isUnverified(&other) && other.State >= own.State) {
+	if !grade(own, nil).YieldsTo(grade(&other, err)) {
 		budget.Waste()
 		return *own
 	}
@@ -108,7 +108,8 @@ func (f *finder) improve(ctx context.Context, k request.Key, b Bounds, own *Resu
 func failOver(ctx context.Context, first, second readFunc, congested func() bool) (Result, error) {
 	res, err := first(ctx)
 	if err != nil && request.IsOriginUnavailable(err) && !congested() {
-		if other, otherErr := second(ctx); otherErr == nil {
+		other, otherErr := second(ctx)
+		if grade(&res, err).YieldsTo(grade(&other, otherErr)) {
 			return other, nil
 		}
 	}
@@ -139,20 +140,17 @@ func (r reserve) holding(read readFunc, isWeak func(*Result) bool) readFunc {
 func (r reserve) orBetter(res Result, err error) (Result, error) {
 	select {
 	case kept := <-r:
-		if err != nil || kept.State < res.State {
-			return kept, nil //nolint:nilerr // the reserve is for this failure
+		if grade(&res, err).YieldsTo(grade(&kept, nil)) {
+			return kept, nil
 		}
 	default:
 	}
 	return res, err
 }
 
-// isStandIn reports whether an answer is PROVISIONAL because the origin fails.
-func isStandIn(res *Result) bool {
-	return res.State == cache.Provisional && res.Source != cache.SourceEvent && res.Origin == nil
-}
+func isBridged(res *Result) bool { return grade(res, nil).Grade == retry.Bridged }
 
-func isUnverified(res *Result) bool { return res.State == cache.Stale || isStandIn(res) }
+func isWeak(res *Result) bool { return grade(res, nil).IsWeak() }
 
 // readFromLeader asks the owner that reads the tenant's lists. This node reads the origin too if
 // that owner is slow or cannot reach the origin.
@@ -166,7 +164,7 @@ func (f *finder) readFromLeader(ctx context.Context, k request.Key, b Bounds,
 		return res, err
 	}
 	kept := newReserve()
-	verified := kept.holding(fromLeader, isUnverified)
+	verified := kept.holding(fromLeader, isWeak)
 	return kept.orBetter(hedge(ctx, verified, fromOrigin, f.node.Congested))
 }
 
@@ -240,7 +238,7 @@ func hedge(ctx context.Context, first, second readFunc, congested func() bool) (
 			firstErr = o.err
 			running--
 		case o := <-secondDone:
-			if o.err == nil {
+			if retry.OfError(nil).YieldsTo(grade(&o.res, o.err)) {
 				return o.res, nil
 			}
 			running--

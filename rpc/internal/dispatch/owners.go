@@ -63,21 +63,31 @@ func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 		return Result{}, peers.ErrOtherDefinition
 	}
 	res, err := resultFromPeer(&a, b)
-	mayBeInGrace := res.State == cache.Provisional && res.Origin == nil
-	mayLackChange := mayBeInGrace || res.State == cache.Stale
 	switch {
-	case mayLackChange && f.node.IsKnownOld(k.Tenant, k.Kind, k.Key, res.Answer):
+	case err != nil:
+		return Result{}, err
+	case f.rulesOut(k, &res):
 		return Result{}, &cache.UnavailableError{
 			RetryAfter: time.Second, Err: errMissedChange, KnowsChange: true,
 		}
 	case !b.decision || a.ForDecision || res.State != cache.Stale:
-		return res, err
+		return res, nil
 	case res.Source == cache.SourceOrigin || b.hasMaxAge && b.maxAge == 0:
 		return Result{}, cache.ErrTooOld // the origin may lag behind an event
 	}
 	// An older node serves an entry that an event declared old, unless it must read the origin.
 	b.maxAge, b.hasMaxAge = 0, true
 	return f.readFromOwners(ctx, k, b)
+}
+
+// rulesOut reports whether this node knows of a change that another node's answer may lack.
+func (f *finder) rulesOut(k request.Key, res *Result) bool {
+	knowsChange := retry.Outcome{Grade: retry.Failed, NeedsFresh: true}
+	hasBothSides := res.State == cache.Provisional && res.Origin != nil
+	if hasBothSides || knowsChange.YieldsTo(grade(res, nil)) {
+		return false
+	}
+	return f.node.IsKnownOld(k.Tenant, k.Kind, k.Key, res.Answer)
 }
 
 // showsOtherDefinition reports whether the answer of a node that tells no hash reveals a conflict.

@@ -8,7 +8,6 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
@@ -204,8 +203,7 @@ func (s *Service) awaitOwners(ctx context.Context, q *Question,
 		return s.decideHere(ctx, q.afterOwners(), true)
 	case request.IsOriginUnavailable(err):
 		own, ownErr := s.decideHere(ctx, q.afterOwners(), false)
-		mayLackChange := own.Freshness.State != cache.Fresh && request.KnowsChange(err)
-		if ownErr == nil && !mayLackChange {
+		if ownErr == nil && dispatch.GradeError(err).YieldsTo(own.Freshness.Grade()) {
 			return own, nil
 		}
 	}

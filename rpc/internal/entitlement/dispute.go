@@ -31,7 +31,7 @@ type attempt struct {
 // read reads an input from the source. It is safe for concurrent use.
 func (a *attempt) read(k request.Key) (dispatch.Result, error) {
 	res, err := a.source(k)
-	if err != nil && request.KnowsChange(err) {
+	if err != nil && request.KnowledgeOf(err).GetOfChange() {
 		a.changed.Store(new(err))
 	}
 	return res, err

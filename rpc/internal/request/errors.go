@@ -301,9 +301,8 @@ func IsOriginUnavailable(err error) bool {
 		e.Reason != reasonInvalidValue
 }
 
-// KnowsChange reports whether a node fails because it knows of a change or a dispute. Only a FRESH
-// answer may replace such an error.
-func KnowsChange(err error) bool { return asError(err).Knowledge.GetOfChange() }
+// KnowledgeOf returns what the node that fails knows of a change or a dispute, or nil.
+func KnowledgeOf(err error) *tenantryv1.Knowledge { return asError(err).Knowledge }
 
 // IsRefusal reports whether an error concerns the identity, the permission, or the names in a
 // request.

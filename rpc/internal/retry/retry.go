@@ -5,30 +5,7 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
-
-	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
-
-// Outcome describes what a node has said.
-type Outcome struct {
-	// State is the freshness of an answer. It is unspecified for an error.
-	State tenantryv1.Freshness_State
-	// NeedsFresh is set if the node may know of a change that another node has missed.
-	NeedsFresh bool
-}
-
-// YieldsTo reports whether another node's answer with some freshness takes the place of o. An
-// unspecified or unknown state never does.
-func (o Outcome) YieldsTo(other tenantryv1.Freshness_State) bool {
-	isError := o.State == tenantryv1.Freshness_STATE_UNSPECIFIED
-	switch {
-	case other < tenantryv1.Freshness_FRESH, other > tenantryv1.Freshness_STALE:
-		return false
-	case o.NeedsFresh && other != tenantryv1.Freshness_FRESH:
-		return false
-	}
-	return isError || other < o.State
-}
 
 // OwnerPatience is how long a node holds an answer back for another owner's.
 const OwnerPatience = time.Second

@@ -11,33 +11,23 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 
-const (
-	none  = tenantryv1.Freshness_STATE_UNSPECIFIED
-	fresh = tenantryv1.Freshness_FRESH
-	stale = tenantryv1.Freshness_STALE
-)
-
 // However many nodes answer, the caller ends with the best answer that the first outcome permits.
 func TestRetriesEndWithTheBestPermittedAnswer(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		first := Outcome{
-			State:      rapid.SampledFrom([]tenantryv1.Freshness_State{none, 2, stale}).Draw(t, "state"),
-			NeedsFresh: rapid.Bool().Draw(t, "needs fresh"),
-		}
+		first := OfError(&tenantryv1.Knowledge{OfChange: rapid.Bool().Draw(t, "knows a change")})
 		held := first
-		want := first.State
+		want := Failed
 		for _, n := range rapid.SliceOf(rapid.Int32Range(-1, 5)).Draw(t, "others") {
-			other := tenantryv1.Freshness_State(n)
+			other := OfAnswer(tenantryv1.Freshness_State(n), false, false)
 			if held.YieldsTo(other) {
-				held.State = other
+				held = other
 			}
-			isPermitted := other == fresh || (!first.NeedsFresh && other > fresh && other <= stale)
-			if isPermitted && (want == none || other < want) {
-				want = other
+			if other.Grade == Fresh || !first.NeedsFresh {
+				want = max(want, other.Grade)
 			}
 		}
-		if held.State != want {
-			t.Fatalf("got %v, want %v", held.State, want)
+		if held.Grade != want {
+			t.Fatalf("got %v, want %v", held.Grade, want)
 		}
 	})
 }

@@ -20,11 +20,11 @@ func retryMutations() []mutation {
 		},
 		{
 			"worse-owner", "C18: a forwarder keeps the better of two owners' answers",
-			[]edit{always("rpc/peers/get.go", "held == nil")}, cases,
+			[]edit{always("rpc/peers/get.go", "r.held.YieldsTo(outcome)")}, cases,
 		},
 		{
 			"worse-stand-in", "C18: another owner's answer replaces a stand-in only if it is better",
-			[]edit{never(missFile, "other.State >= own.State")}, cases,
+			[]edit{always(missFile, "grade(own, nil).YieldsTo(grade(&other, err))")}, cases,
 		},
 		{
 			"lagging-failover", "C18: after an event, a decision leaves only an origin that fails",
@@ -32,7 +32,7 @@ func retryMutations() []mutation {
 		},
 		{
 			"forgotten-grace", "C18: an answer that was held back beats a worse one",
-			[]edit{never(missFile, "kept.State < res.State")}, cases,
+			[]edit{never(missFile, "grade(&res, err).YieldsTo(grade(&kept, nil))")}, cases,
 		},
 		{
 			"hasty-grace", "C18: another owner's grace waits for this node's read",
@@ -46,15 +46,19 @@ func retryMutations() []mutation {
 		},
 		{
 			"forwarders-read", "C18: a forwarder's own read must be FRESH after a known change",
-			[]edit{never("rpc/internal/dispatch/finder.go", "request.KnowsChange(err)")}, cases,
+			[]edit{always("rpc/internal/dispatch/finder.go",
+				"GradeError(err).YieldsTo(grade(&own, ownErr))")},
+			cases,
 		},
 		{
 			"forwarders-verdict", "C18: a forwarder's own verdict must be FRESH after a known change",
-			[]edit{never("rpc/internal/entitlement/decide.go", "request.KnowsChange(err)")}, cases,
+			[]edit{always("rpc/internal/entitlement/decide.go",
+				"dispatch.GradeError(err).YieldsTo(own.Freshness.Grade())")},
+			cases,
 		},
 		{
 			"twins-grace", "C18: only a FRESH answer replaces a known change",
-			[]edit{never(retryFile, "o.NeedsFresh")},
+			[]edit{never("rpc/internal/retry/outcome.go", "o.NeedsFresh")},
 			unitTest{"rpc", "TestForwarderTakesNoGraceForAKnownChange"},
 		},
 		{
