@@ -7,6 +7,7 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
 )
 
 // HasTenant reports whether this node may read a tenant from its memory: it is an owner, or it
@@ -62,6 +63,17 @@ func AwaitVerdict(ctx context.Context, sent Sent,
 		Age: localAge(f.GetAge().AsDuration(), a.Took, b), Node: a.Node, epoch: a.Epoch,
 		token: f.GetToken(), isCurrent: f.GetCurrent(),
 	}, nil
+}
+
+// AfterOwners goes on after the owners' reply to a question. If they cannot decide, this node does.
+// Decide may read the inputs from the owners only with mayForward.
+func AfterOwners[T any](ctx context.Context, d *Dispatcher, tenant string, first Reply[T],
+	decide func(ctx context.Context, mayForward bool) Reply[T]) Reply[T] {
+	ask := func(ctx context.Context, _ source, earlier retry.Outcome) Reply[T] {
+		return decide(ctx, earlier.Grade == retry.Silent)
+	}
+	p := planFor(situation{forwards: true, mayKnowMore: true})
+	return executor[T]{p, d.finder, tenant, ask}.resume(ctx, first)
 }
 
 // CombinedFreshness is the freshness of an answer made of several entries.

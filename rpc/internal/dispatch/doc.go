@@ -3,6 +3,7 @@
 //
 //   - [Dispatcher] admits reads, and counts and describes their answers.
 //   - Its finder chooses the source of each entry. finder.read shows the order.
+//   - For a miss, planFor names two sources, and an executor keeps the better of their replies.
 //   - [Watches] follows the changes of a tenant from owner to owner.
 //
 // A forwarded call is never forwarded again (C8). A node that forwards does not activate the

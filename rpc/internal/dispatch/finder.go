@@ -29,8 +29,9 @@ func (f *finder) hasTenant(tenant string) bool { return f.isLocal(tenant) || f.n
 //  2. an owner, if this node is not one and may forward
 //  3. a previous holder, while this node still loads the tenant
 //  4. the owner that reads the tenant's lists, if a list is the way to the entry
-//  5. the origin, and another owner if the origin is slow or fails, even if memory can stand in
+//  5. the origin
 //
+// [planFor] gives 2, 4, and 5 a second source, for the case that they are slow or fail.
 // A current read skips 1, 3, and 4. In step 5, the node waits for a proof, and then tries memory.
 func (f *finder) read(ctx context.Context, k request.Key, b Bounds,
 	mayForward bool) (Result, error) {
@@ -99,25 +100,4 @@ func (f *finder) readOrigin(ctx context.Context, k request.Key,
 	}
 	a, err := f.node.Read(ctx, k.Tenant, k.Kind, k.Key, opts)
 	return Result{Answer: a, isCurrent: !opts.Current.IsZero()}, err
-}
-
-// forward waits for the owners. If none of them can answer, this node reads the entry itself.
-func (f *finder) forward(ctx context.Context, sent Sent, k request.Key,
-	b Bounds) (Result, error) {
-	res, err := f.awaitEntry(ctx, sent, k, b)
-	isStrict := b.decision || b.IsCurrent() // the owner may know an event that the origin lacks
-	if err == nil || !request.IsUnavailable(err) || (isStrict && !request.IsOriginUnavailable(err)) {
-		return res, err
-	}
-	b = b.AfterOwners()
-	own, ownErr := f.read(ctx, k, b, false)
-	if !GradeError(err).YieldsTo(grade(&own, ownErr)) {
-		return Result{}, err // the owner knows more about the tenant than this node
-	}
-	if ownErr != nil && request.IsUnavailable(ownErr) {
-		if res, err := f.insistOnOwners(ctx, k, b); err == nil {
-			return res, nil
-		}
-	}
-	return own, ownErr
 }

@@ -84,7 +84,7 @@ func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 func (f *finder) rulesOut(k request.Key, res *Result) bool {
 	knowsChange := retry.Outcome{Grade: retry.Failed, NeedsFresh: true}
 	hasBothSides := res.State == cache.Provisional && res.Origin != nil
-	if hasBothSides || knowsChange.YieldsTo(grade(res, nil)) {
+	if hasBothSides || knowsChange.YieldsTo(res.outcome()) {
 		return false
 	}
 	return f.node.IsKnownOld(k.Tenant, k.Kind, k.Key, res.Answer)

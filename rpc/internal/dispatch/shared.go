@@ -47,19 +47,22 @@ type sharedRead struct {
 	done  chan struct{} // closed when the other fields are set
 
 	hasOutcome bool // false: its caller has left
-	outcome
-	ended time.Time
+	res        Result
+	err        error
+	ended      time.Time
 }
 
+type readFunc func(context.Context) (Result, error)
+
 // read returns the outcome of a recent read of the key that began after a time, or else calls
-// source.
+// read.
 func (s *sharedReads) read(ctx context.Context, k sharedKey, after time.Time,
-	source readFunc) (Result, error) {
+	read readFunc) (Result, error) {
 	for {
 		arrived := time.Now()
 		r, isFirst := s.join(k, after)
 		if isFirst {
-			return s.run(ctx, k, r, source)
+			return s.run(ctx, k, r, read)
 		}
 		if !r.began.After(after) {
 			select {
@@ -109,9 +112,9 @@ func (s *sharedReads) join(k sharedKey, after time.Time) (r *sharedRead, isFirst
 }
 
 func (s *sharedReads) run(ctx context.Context, k sharedKey, r *sharedRead,
-	source readFunc) (Result, error) {
+	read readFunc) (Result, error) {
 	defer s.finish(k, r)
-	r.res, r.err = source(ctx)
+	r.res, r.err = read(ctx)
 	r.ended = time.Now()
 	r.hasOutcome = ctx.Err() == nil
 	return r.res, r.err

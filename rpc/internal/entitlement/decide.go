@@ -2,7 +2,6 @@ package entitlement
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -13,7 +12,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
-	"github.com/tenantry/tenantry/rpc/peers"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
 )
 
 // Question is a request for a decision.
@@ -188,26 +187,39 @@ func (s *Service) checkAmounts(q *Question, d *Decision) error {
 // awaitOwners lets an owner decide. If none can, this node decides.
 func (s *Service) awaitOwners(ctx context.Context, q *Question,
 	sent dispatch.Sent) (Decision, error) {
-	v, freshness, err := dispatch.AwaitVerdict(ctx, sent, q.Bounds)
-	switch {
-	case err == nil:
-		d := Decision{Verdict: decision.Verdict{
-			Reasons: v.GetReasons(), Cost: v.GetCreditCost(), Available: v.GetAvailableCredits(),
-			Role: v.GetRole(), Roles: v.GetRoles(),
-		}, Freshness: freshness}
-		if !v.GetNamesRoles() {
-			s.nameRoles(ctx, q, &d.Verdict)
-		}
-		return d, nil
-	case errors.Is(err, peers.ErrOlderOwner), errors.Is(err, peers.ErrNoOwner):
-		return s.decideHere(ctx, q.afterOwners(), true)
-	case request.IsOriginUnavailable(err):
-		own, ownErr := s.decideHere(ctx, q.afterOwners(), false)
-		if ownErr == nil && dispatch.GradeError(err).YieldsTo(own.Freshness.Grade()) {
-			return own, nil
-		}
+	first := toReply(s.awaitVerdict(ctx, q, sent))
+	if first.Grade == retry.Fresh { // nearly all questions end here, and allocate no executor
+		return first.Value, nil
 	}
-	return Decision{}, err // the owner knows more about the tenant than this node
+	own := func(ctx context.Context, mayForward bool) dispatch.Reply[Decision] {
+		return toReply(s.decideHere(ctx, q.afterOwners(), mayForward))
+	}
+	r := dispatch.AfterOwners(ctx, s.dispatcher, q.Tenant, first, own)
+	return r.Value, r.Err
+}
+
+// awaitVerdict returns the decision of an owner.
+func (s *Service) awaitVerdict(ctx context.Context, q *Question,
+	sent dispatch.Sent) (Decision, error) {
+	v, freshness, err := dispatch.AwaitVerdict(ctx, sent, q.Bounds)
+	if err != nil {
+		return Decision{}, err
+	}
+	d := Decision{Verdict: decision.Verdict{
+		Reasons: v.GetReasons(), Cost: v.GetCreditCost(), Available: v.GetAvailableCredits(),
+		Role: v.GetRole(), Roles: v.GetRoles(),
+	}, Freshness: freshness}
+	if !v.GetNamesRoles() {
+		s.nameRoles(ctx, q, &d.Verdict)
+	}
+	return d, nil
+}
+
+func toReply(d Decision, err error) dispatch.Reply[Decision] {
+	if err != nil {
+		return dispatch.Failure[Decision](err)
+	}
+	return dispatch.Reply[Decision]{Outcome: d.Freshness.Outcome(), Value: d}
 }
 
 // DecideForPeer decides a question that another node has admitted. With noWait, it returns

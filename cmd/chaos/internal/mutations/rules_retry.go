@@ -4,13 +4,14 @@ package mutations
 func retryMutations() []mutation {
 	const retryFile = "rpc/internal/retry/retry.go"
 	const libraryFile = "rpc/client/retry.go"
-	const missFile = "rpc/internal/dispatch/miss.go"
+	const executorFile = "rpc/internal/dispatch/executor.go"
+	const planFile = "rpc/internal/dispatch/plan.go"
 	const library = "rpc/client"
 	cases := unitTest{"rpc", "TestBetterAnswer"}
 	return []mutation{
 		{
 			"owner-stands-in", "C18: an owner that is cut off asks the other",
-			[]edit{always("rpc/internal/dispatch/miss.go", "!res.StandsIn")},
+			[]edit{always(executorFile, "!best.StandsIn")},
 			unitTest{"rpc", "TestOwnerThatIsCutOffAsksTheOther"},
 		},
 		{
@@ -24,19 +25,19 @@ func retryMutations() []mutation {
 		},
 		{
 			"worse-stand-in", "C18: another owner's answer replaces a stand-in only if it is better",
-			[]edit{always(missFile, "grade(own, nil).YieldsTo(grade(&other, err))")}, cases,
+			[]edit{always(executorFile, "best.YieldsTo(other.Outcome)")}, cases,
 		},
 		{
 			"lagging-failover", "C18: after an event, a decision leaves only an origin that fails",
-			[]edit{always(missFile, "request.IsOriginUnavailable(err)")}, cases,
+			[]edit{never(planFile, "s.forwards && s.mayKnowMore")}, cases,
 		},
 		{
-			"forgotten-grace", "C18: an answer that was held back beats a worse one",
-			[]edit{never(missFile, "grade(&res, err).YieldsTo(grade(&kept, nil))")}, cases,
+			"ignored-second", "C18: the second source's answer beats a worse one",
+			[]edit{never(executorFile, "first.YieldsTo(second.Outcome)")}, cases,
 		},
 		{
 			"hasty-grace", "C18: another owner's grace waits for this node's read",
-			[]edit{never(missFile, "isWeak(&res)")}, cases,
+			[]edit{never(executorFile, "e.first == origin")}, cases,
 		},
 		{
 			"own-knowledge", "C18: a node takes no answer that it knows to be old",
@@ -45,16 +46,20 @@ func retryMutations() []mutation {
 			cases,
 		},
 		{
-			"forwarders-read", "C18: a forwarder's own read must be FRESH after a known change",
-			[]edit{always("rpc/internal/dispatch/finder.go",
-				"GradeError(err).YieldsTo(grade(&own, ownErr))")},
-			cases,
+			"hedged-event", "C18: after an event, a decision stays with an origin that is slow",
+			[]edit{{planFile, "case s.mayKnowMore:", "case !BROKEN && s.mayKnowMore:"}}, cases,
 		},
 		{
-			"forwarders-verdict", "C18: a forwarder's own verdict must be FRESH after a known change",
-			[]edit{always("rpc/internal/entitlement/decide.go",
-				"dispatch.GradeError(err).YieldsTo(own.Freshness.Grade())")},
-			cases,
+			"weak-leader", "C18: a follower reads the origin after a weak answer of the leader",
+			[]edit{never(executorFile, "first.IsWeak()")}, cases,
+		},
+		{
+			"forwarders-read", "C18: a forwarder's own answer must be FRESH after a known change",
+			[]edit{swap("rpc/internal/dispatch/reply.go", "request.KnowledgeOf(err)", "nil")}, cases,
+		},
+		{
+			"forwarders-verdict", "C18: a forwarder decides if its owners cannot",
+			[]edit{always("rpc/internal/entitlement/decide.go", "first.Grade == retry.Fresh")}, cases,
 		},
 		{
 			"twins-grace", "C18: only a FRESH answer replaces a known change",

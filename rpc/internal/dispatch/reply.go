@@ -12,30 +12,36 @@ import (
 
 // This file describes answers and errors to package retry, which compares them.
 
-// grade describes the outcome of a read.
-func grade(res *Result, err error) retry.Outcome {
+// toReply describes the outcome of a read.
+func toReply(res Result, err error) Reply[Result] {
 	if err != nil {
-		return GradeError(err)
+		return Failure[Result](err)
 	}
-	isFromEvent := res.Source == cache.SourceEvent || res.Origin != nil
-	return retry.OfAnswer(toState(res.State), isFromEvent, res.StandsIn)
+	return Reply[Result]{Outcome: res.outcome(), Value: res}
 }
 
-// Grade describes a decision.
-func (c *CombinedFreshness) Grade() retry.Outcome {
+func (r *Result) outcome() retry.Outcome {
+	isFromEvent := r.Source == cache.SourceEvent || r.Origin != nil
+	return retry.OfAnswer(toState(r.State), isFromEvent, r.StandsIn)
+}
+
+// Outcome describes a decision.
+func (c *CombinedFreshness) Outcome() retry.Outcome {
 	return retry.OfAnswer(toState(c.State), true, c.StandsIn)
 }
 
-// GradeError describes an error.
-func GradeError(err error) retry.Outcome {
+// Failure describes an error.
+func Failure[T any](err error) Reply[T] {
+	r := Reply[T]{Err: err}
 	_, isFromPeer := errors.AsType[*request.Error](err)
 	switch {
 	case errors.Is(err, peers.ErrNoOwner), errors.Is(err, peers.ErrOlderOwner):
-		return retry.Outcome{}
 	case isFromPeer:
-		return retry.OfError(request.KnowledgeOf(err))
+		r.Outcome = retry.OfError(request.KnowledgeOf(err))
+	default: // finder.rulesOut applies the knowledge of this node
+		r.Outcome = retry.OfError(nil)
 	}
-	return retry.OfError(nil) // see finder.awaitEntry for the knowledge of this node
+	return r
 }
 
 // toState converts a state. The protobuf enum starts at 1 instead of 0.

@@ -41,11 +41,11 @@ func TestMissAsksNoOwnerTwice(t *testing.T) {
 		f := finder{node: newOwner{defers: c.defers}}
 		ctx := request.WithCaller(t.Context(), &c.caller)
 		var got []byte
-		for _, p := range f.holdersToPeek(ctx, request.Key{}, cache.ReadOptions{}, !c.caller.IsNode) {
+		for _, p := range f.holdersToAsk(ctx, request.Key{}, cache.ReadOptions{}, !c.caller.IsNode) {
 			got = append(got, p.Name...)
 		}
 		if string(got) != c.want {
-			t.Errorf("%+v: it peeks at %s", c, got)
+			t.Errorf("%+v: it asks %s", c, got)
 		}
 	}
 }

@@ -1,0 +1,147 @@
+package dispatch
+
+import (
+	"context"
+	"time"
+
+	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
+)
+
+// hedgeDelay is how long the first source may take before it counts as slow. Most origin reads take
+// less.
+const hedgeDelay = 400 * time.Millisecond
+
+// Reply is what one source has said: an entry, a decision, or an error.
+type Reply[T any] struct {
+	retry.Outcome
+
+	Value T
+	Err   error
+}
+
+// executor runs a [plan], and returns the better reply (C18).
+type executor[T any] struct {
+	plan
+
+	finder *finder
+	tenant string
+	// ask asks one source. Earlier is the outcome that the caller has so far.
+	ask func(ctx context.Context, from source, earlier retry.Outcome) Reply[T]
+}
+
+// run asks the first source, and the second if the plan says so.
+func (e executor[T]) run(ctx context.Context) Reply[T] {
+	if e.when < ifSlow {
+		return e.resume(ctx, e.ask(ctx, e.first, retry.Outcome{}))
+	}
+	best, unheard := e.race(ctx)
+	return e.improve(ctx, best, unheard)
+}
+
+// resume goes on after the reply of the first source.
+func (e executor[T]) resume(ctx context.Context, first Reply[T]) Reply[T] {
+	if e.fallsShort(&first) {
+		return e.better(first, e.ask(ctx, e.second, first.Outcome))
+	}
+	return e.improve(ctx, first, e.second)
+}
+
+// race asks the first source, and the second once the first is slow or falls short. It also returns
+// a source that has not replied, or nobody.
+func (e executor[T]) race(ctx context.Context) (best Reply[T], unheard source) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	slow := time.NewTicker(hedgeDelay)
+	defer slow.Stop()
+	firstDone := e.start(ctx, e.first)
+	var secondDone <-chan Reply[T]
+	for {
+		select {
+		case <-slow.C:
+			// In a congestion, the first source is slow because it queues. The second would add to that.
+			if secondDone == nil && !e.finder.node.Congested() {
+				secondDone = e.start(ctx, e.second)
+			}
+		case first := <-firstDone:
+			if !e.fallsShort(&first) {
+				return first, e.second
+			}
+			if secondDone == nil {
+				secondDone = e.start(ctx, e.second)
+			}
+			return e.better(first, <-secondDone), nobody
+		case second := <-secondDone:
+			// This node may still reach the origin, although another owner does not.
+			awaitsOrigin := second.Grade == retry.Bridged && e.first == origin
+			if second.Err != nil || awaitsOrigin {
+				return e.better(<-firstDone, second), nobody
+			}
+			return second, nobody
+		}
+	}
+}
+
+// start asks a source in a goroutine. A panic becomes the error of the reply.
+func (e executor[T]) start(ctx context.Context, from source) <-chan Reply[T] {
+	done := make(chan Reply[T], 1) // has room: nobody may be waiting any more
+	go func() {
+		defer request.Recover(func(err error) { done <- Failure[T](err) })
+		done <- e.ask(ctx, from, retry.Outcome{})
+	}()
+	return done
+}
+
+// fallsShort reports whether the reply of the first source triggers the second.
+func (e executor[T]) fallsShort(first *Reply[T]) bool {
+	switch {
+	case first.Err == nil:
+		return e.when >= ifWeak && first.IsWeak()
+	case first.Grade == retry.Silent:
+		return e.when > never
+	case e.when >= ifUnavailable:
+		return request.IsUnavailable(first.Err)
+	case e.when == ifOriginFails:
+		return request.IsOriginUnavailable(first.Err)
+	case e.when == ifOriginIsDown:
+		return request.IsOriginUnavailable(first.Err) && !e.finder.node.Congested()
+	}
+	return false
+}
+
+// improve asks a source that has not replied, if the best reply is a stand-in. Its node may be the
+// only one that cannot reach the origin. The caller has an answer, so the wait is short, and
+// useless ones have a budget.
+func (e executor[T]) improve(ctx context.Context, best Reply[T], unheard source) Reply[T] {
+	if !best.StandsIn || unheard == nobody {
+		return best
+	}
+	others := e.finder.node.OtherOwners(e.tenant)
+	if len(others) == 0 {
+		return best
+	}
+	budget := e.finder.peers.Retries(&others[0])
+	if !budget.Allows() {
+		return best
+	}
+	ctx, cancel := context.WithTimeout(ctx, retry.Within(ctx, retry.OwnerPatience))
+	defer cancel()
+	other := e.ask(ctx, unheard, best.Outcome)
+	if best.YieldsTo(other.Outcome) {
+		return other
+	}
+	budget.Waste()
+	return best
+}
+
+// better returns the better of two replies. Of two equal ones, it prefers the first error, and the
+// answer of this node.
+func (e executor[T]) better(first, second Reply[T]) Reply[T] {
+	if first.Err == nil && e.second == origin {
+		first, second = second, first
+	}
+	if first.YieldsTo(second.Outcome) {
+		return second
+	}
+	return first
+}
