@@ -98,7 +98,7 @@ func (t *Tenant) Sample(kind *Kind, key string) (_ Sample, ok bool) {
 // sample implements [Tenant.Sample]. Callers hold the tenant's mutex.
 func (s *store) sample(key string) (_ Sample, ok bool) {
 	doubts, e := s.tenant.Generation(), s.lookup(key)
-	a, ok := s.peek(key, &ReadOptions{})
+	a, ok := s.readUncounted(key, &ReadOptions{})
 	if !ok {
 		return Sample{Generation: doubts}, false
 	}

@@ -60,7 +60,7 @@ func (m *miss) rememberSides(s *store) (a Answer, ok bool) {
 	}
 	plain := m.options
 	plain.Decision = false
-	a, ok = s.peek(m.key, &plain)
+	a, ok = s.readUncounted(m.key, &plain)
 	a.TTL = 0
 	return a, ok && m.addSide(&a, true, s.claims.side(m.key))
 }

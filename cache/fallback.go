@@ -86,7 +86,7 @@ func (m *miss) lastResort(why trouble) (a standIn, ok bool) {
 	if s == nil {
 		return a, false
 	}
-	a.Answer, ok = s.peek(m.key, &m.options)
+	a.Answer, ok = s.readUncounted(m.key, &m.options)
 	if ok {
 		return a, true
 	}

@@ -71,7 +71,7 @@ func (m *miss) joinList(ctx context.Context) *lists.Fetch {
 	if l == nil {
 		return nil
 	}
-	if _, ok := l.store.peek(m.key, &m.options); ok {
+	if _, ok := l.store.readUncounted(m.key, &m.options); ok {
 		return nil
 	}
 	if !l.isSmall() {

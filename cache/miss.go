@@ -187,7 +187,7 @@ func (m *miss) remember() (a Answer, ok bool) {
 	}
 	if !m.waited {
 		ok = s.read(m.key, &m.options, &a)
-	} else if a, ok = s.peek(m.key, &m.options); ok {
+	} else if a, ok = s.readUncounted(m.key, &m.options); ok {
 		m.count(resultMiss)
 	}
 	if ok {

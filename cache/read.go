@@ -249,10 +249,10 @@ func (t *Tenant) Peek(kind *Kind, key string) (a Answer, ok bool) {
 	if s == nil {
 		return a, false
 	}
-	return s.peek(key, &ReadOptions{})
+	return s.readUncounted(key, &ReadOptions{})
 }
 
-func (s *store) peek(key string, o *ReadOptions) (a Answer, ok bool) {
+func (s *store) readUncounted(key string, o *ReadOptions) (a Answer, ok bool) {
 	proof := s.bus.lastProof()
 	e := s.lookup(key)
 	now := s.now()

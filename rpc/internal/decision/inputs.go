@@ -75,13 +75,13 @@ func (q *Question) Dependents(in Input, document Document, o Options) (inputs []
 }
 
 // SkipsBalance reports whether nobody should wait for the balance: the caller does not get it, and
-// the operation is known to be free. Peek must fail rather than wait.
+// the operation is known to be free. LookUp must fail rather than wait.
 func (q *Question) SkipsBalance(o Options,
-	peek func(Input) (document Document, exists bool, err error)) bool {
+	lookUp func(Input) (document Document, exists bool, err error)) bool {
 	if !q.HidesBalance || !q.Type.ChecksBalance() {
 		return false
 	}
-	config, exists, err := peek(Input{KindCreditConfig, q.Operation})
+	config, exists, err := lookUp(Input{KindCreditConfig, q.Operation})
 	if err != nil {
 		return false
 	}

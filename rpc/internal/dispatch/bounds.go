@@ -21,23 +21,27 @@ type BoundedRequest interface {
 
 // Bounds limit how old an answer may be. A token limits only the reads of the entries that
 // it names. The zero value has no limits.
+//
+// The fields have the names of [cache.ReadOptions], which says what each does in the cache.
 type Bounds struct {
 	maxAge     time.Duration
-	hasMaxAge  bool
-	decision   bool
-	bothSides  bool
-	library    bool
-	passive    bool
-	shared     bool // see [sharedReads]
-	needsProof bool
-	hasPeeked  bool
-	current    bool
-	arrival    time.Time // zero unless the request is current, or may have waited for its turn
 	minVersion uint64
 	after      token
+	arrival    time.Time // zero unless the request is current, or may have waited for its turn
 
-	onlyPublished  bool
-	hasOtherSource bool
+	hasMaxAge      bool // 0 is a maximum age too
+	current        bool // the caller must see its own writes, up to arrival
+	decision       bool // a yes depends on the value, so it must not be known to be old
+	bothSides      bool // the caller weighs both sides of a dispute, and need not wait for its end
+	noActivation   bool // the user has chosen the tenant, and may have invented it
+	needsProof     bool // the second try of a no: without a proof, the first no stands
+	rowsUnchanged  bool // the outbox has shown no changed row, which saves that proof
+	onlyPublished  bool // the no is not about a balance, so that needs no new read
+	hasOtherSource bool // the caller can ask elsewhere, and should not wait for a probe
+
+	// The cache knows nothing of these. They choose the sources of a miss.
+	library bool // a library may decide from the answer, so it is as strict as a decision
+	shared  bool // no owner has answered, and all their callers now come here; see [sharedReads]
 }
 
 var errTokenMismatch = request.InvalidField("after", "is the token of another entry")
@@ -134,10 +138,10 @@ func (b *Bounds) OnlyPublished() Bounds {
 	return second
 }
 
-// AfterPeek returns the bounds for a second try after [Dispatcher.RowsUnchanged].
-func (b *Bounds) AfterPeek() Bounds {
+// WithRowsUnchanged returns the bounds for a second try after [Dispatcher.RowsUnchanged].
+func (b *Bounds) WithRowsUnchanged() Bounds {
 	second := *b
-	second.hasPeeked = true
+	second.rowsUnchanged = true
 	return second
 }
 
@@ -178,7 +182,7 @@ func (b *Bounds) ForLibrary() Bounds {
 // WithoutActivation returns the bounds for a read that activates no tenant on this node.
 func (b *Bounds) WithoutActivation() Bounds {
 	passive := *b
-	passive.passive = true
+	passive.noActivation = true
 	return passive
 }
 
@@ -201,12 +205,12 @@ func (b *Bounds) HasToken() bool { return len(b.after.states) > 0 }
 func (f *finder) readOptions(k request.Key, b Bounds) (opts cache.ReadOptions, err error) {
 	opts.MaxAge, opts.HasMaxAge, opts.MinVersion = b.maxAge, b.hasMaxAge, b.minVersion
 	opts.Decision, opts.BothSides = b.decision, b.bothSides
-	opts.NoActivation = b.passive
+	opts.NoActivation = b.noActivation
 	if b.current {
 		opts.Current = b.arrival
 	}
 	opts.NeedsProof = b.needsProof
-	opts.RowsUnchanged = b.hasPeeked
+	opts.RowsUnchanged = b.rowsUnchanged
 	opts.OnlyPublished = b.onlyPublished
 	opts.HasOtherSource = b.hasOtherSource
 	if s := b.after.lookup(k); s != nil {

@@ -107,7 +107,7 @@ func (s *Service) standsWithoutProof(ctx context.Context, q Question, no *Decisi
 	if !s.dispatcher.RowsUnchanged(ctx, q.Tenant, kindsBehind(no.Reasons)) {
 		return false
 	}
-	q.Bounds = q.Bounds.AfterPeek()
+	q.Bounds = q.Bounds.WithRowsUnchanged()
 	again, err := try(ctx, &q, false)
 	return err == nil && slices.Equal(again.Reasons, no.Reasons)
 }

@@ -104,21 +104,21 @@ func (s *Service) applyToCopies(q *Question, r *hot.Reader,
 // inputsByCopies returns the inputs of a question, as far as the copies name them.
 func (s *Service) inputsByCopies(q *Question, r *hot.Reader) (keys []request.Key) {
 	keyOf := func(in decision.Input) request.Key { return s.names.Key(q.key(in.Kind, in.Key)) }
-	peek := func(in decision.Input) (decision.Document, bool, error) {
+	lookUp := func(in decision.Input) (decision.Document, bool, error) {
 		res, ok := r.Read(keyOf(in))
 		if !ok {
 			return decision.Document{}, false, ErrNotInMemory
 		}
 		return decision.Document{JSON: res.Value}, !res.Absent, nil
 	}
-	status, isMember, _ := peek(q.status())
+	status, isMember, _ := lookUp(q.status())
 	if q.statusFirst && !isMember {
 		return []request.Key{keyOf(q.status())}
 	}
 	options := s.settings().Options
 	inputs := q.AppendInputs(make([]decision.Input, 0, usualInputs), options)
 	inputs = append(inputs, q.Dependents(q.status(), status, options)...)
-	skipsBalance := q.SkipsBalance(options, peek)
+	skipsBalance := q.SkipsBalance(options, lookUp)
 	for _, in := range inputs {
 		isSkipped := skipsBalance && in.Kind == decision.KindCreditBalance
 		if !isSkipped && request.ValidateKey("key", in.Key) == nil {

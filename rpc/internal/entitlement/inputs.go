@@ -113,11 +113,11 @@ func (s *Service) skippingBalance(q *Question, o decision.Options, read readInpu
 		return res, nil
 	}
 	var cost dispatch.Input
-	peek := func(name decision.Input) (decision.Document, bool, error) {
+	lookUp := func(name decision.Input) (decision.Document, bool, error) {
 		cost = s.input(q, fromMemory, name)
 		return decision.Document{JSON: cost.Value}, !cost.Absent, cost.Err
 	}
-	if !q.SkipsBalance(o, peek) {
+	if !q.SkipsBalance(o, lookUp) {
 		return read
 	}
 	return func(k request.Key) (dispatch.Result, error) {
