@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"errors"
 	"time"
 
 	"github.com/tenantry/tenantry/cache/internal/table"
@@ -45,11 +46,33 @@ func (m *miss) fallBack(fault error) (Answer, error) {
 		return a, nil
 	}
 	m.count(resultFailed)
+	return Answer{}, m.unavailable(fault)
+}
+
+// unavailable returns the error of a miss that has no substitute.
+func (m *miss) unavailable(fault error) error {
+	err := &UnavailableError{RetryAfter: retryAfter(fault), Err: fault}
 	oldest := Answer{State: Provisional, Age: m.kind.MaxStale} // that another node could have
-	return Answer{}, &UnavailableError{
-		RetryAfter: retryAfter(fault), Err: fault,
-		KnowsChange: m.tenant.IsKnownOld(m.kind, m.key, oldest),
+	if m.tenant.IsKnownOld(m.kind, m.key, oldest) {
+		err.KnowsChange = true
+		err.ChangeAge = m.tenant.changeAge(m.kind, m.key)
 	}
+	return err
+}
+
+var errNotAsked = errors.New("the origin was not asked")
+
+// LastResort returns what [Tenant.Read] would return in an outage of the origin, and never waits.
+// It does not count as a read. The error is an [*UnavailableError].
+func (t *Tenant) LastResort(kind *Kind, key string, o ReadOptions) (Answer, error) {
+	if kind.Items != nil {
+		return t.readItem(kind, key, &o)
+	}
+	m := &miss{tenant: t, kind: kind, key: key, options: o, isDown: true}
+	if a, ok := m.lastResort(failing); ok {
+		return a.Answer, nil
+	}
+	return Answer{}, m.unavailable(errNotAsked)
 }
 
 // substitute returns the best value that memory may serve in place of the origin's, and counts it.
@@ -96,6 +119,9 @@ func (m *miss) lastResort(why trouble) (a standIn, ok bool) {
 	}
 	a.fill(e, now)
 	a.StandsIn = why.isOfOrigin() && !e.InDispute()
+	if a.StandsIn {
+		a.Silence = s.silence(e, now)
+	}
 	outage := why == slow || why == failing
 	outlasts := outage && s.outlasts(e, now) && s.isProven(e.Generation, proof, now)
 	if !outlasts {

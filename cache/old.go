@@ -1,6 +1,10 @@
 package cache
 
-import "github.com/tenantry/tenantry/cache/internal/table"
+import (
+	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/table"
+)
 
 // This file says which values are known to be old (C9). A mere doubt makes none so.
 
@@ -71,4 +75,32 @@ func (t *Tenant) IsKnownOld(kind *Kind, key string, a Answer) bool {
 		return s.isVoid(e)
 	}
 	return s.isKnownOld(e)
+}
+
+// changeAge returns the time since the last change of an item that this node knows of, at least. A
+// dispute goes on, so it has no age.
+func (t *Tenant) changeAge(kind *Kind, key string) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.stores.get(kind)
+	if s == nil || s.claims.get(key) != nil {
+		return 0
+	}
+	at, _ := s.claims.lastEvent(key)
+	if p := s.past.Load(); p != nil && p.change.Load() != nil {
+		at = max(at, p.change.Load().at)
+	}
+	if at == 0 { // something other than an event has made the entry old
+		return 0
+	}
+	return s.now().Sub(at)
+}
+
+// silence returns [Answer.Silence] for an entry.
+func (s *store) silence(e *entry, now instant) time.Duration {
+	heardUntil := s.lastProofIn(e.Generation)
+	if e.Source != table.FromEvent {
+		heardUntil = max(heardUntil, e.Verified.Add(-s.lag().Promised))
+	}
+	return max(now.Sub(heardUntil), time.Nanosecond)
 }

@@ -65,6 +65,9 @@ type Answer struct {
 	// StandsIn is set if the value is from memory because the origin fails, and is not in dispute. The
 	// state is then never FRESH.
 	StandsIn bool
+	// Silence is for how long the node may have missed changes of a value that stands in. It is at
+	// least 1 ns, or 0 if that is unknown.
+	Silence time.Duration
 	// TTL is the time until the entry expires, or until its second read is due. It is 0 unless events
 	// keep the value current: a copy would not learn of a change.
 	TTL time.Duration
@@ -168,6 +171,8 @@ type UnavailableError struct {
 	// KnowsChange is set if the node knows of a change that another node's value may lack, unless that
 	// is FRESH.
 	KnowsChange bool
+	// ChangeAge is for how long the node has known of that change, at least.
+	ChangeAge time.Duration
 }
 
 func (e *UnavailableError) Error() string { return "no usable value: " + e.Err.Error() }

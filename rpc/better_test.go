@@ -52,6 +52,9 @@ import (
 //	after 1s   its outcome takes this long
 //	recent     it has just had an event for Ann
 //	knows      it knows that a value from before the outage is old
+//	hears      it has missed no event; otherwise it has lost Redis a minute ago
+//	heard      its stand-in is from an event of ten seconds ago
+//	old        the change that it knows of is an hour old
 //	congested  its reads queue for the origin
 //	0.6        it runs that release, and does not say that a value stands in
 //	0.1        it runs that release, and knows no decisions
@@ -203,7 +206,11 @@ func newScriptedNode(t *testing.T, words []string) *scriptedNode {
 			a.State = cache.Stale
 		case "cold", "changed":
 			fault := &cache.FaultError{Reason: word}
-			n.err = &cache.UnavailableError{Err: fault, KnowsChange: word == "changed"}
+			err := &cache.UnavailableError{Err: fault, KnowsChange: word == "changed"}
+			if n.is("old") {
+				err.ChangeAge = time.Hour
+			}
+			n.err = err
 		case "behind":
 			n.err = cache.ErrBehind
 		case "refused":
@@ -211,10 +218,21 @@ func newScriptedNode(t *testing.T, words []string) *scriptedNode {
 		case "after":
 			n.delay, _ = time.ParseDuration(words[i+1])
 		case "forwarder", "holder", "owner", "follower", "fresh", "dead", "no", "recent", "knows",
-			"congested", "0.6", "0.1", n.delay.String():
+			"hears", "heard", "old", "congested", "0.6", "0.1", n.delay.String():
 		default:
 			t.Fatalf("unknown word %q in %q", word, words)
 		}
+	}
+	switch {
+	case !a.StandsIn:
+	case n.is("hears"):
+		a.Silence = time.Nanosecond
+	default:
+		a.Silence = time.Minute
+	}
+	if n.is("heard") {
+		a.Source = cache.SourceEvent
+		a.Age = 10 * time.Second
 	}
 	if n.is("dispute") {
 		a.Origin = &cache.Side{Value: opposite}
@@ -259,6 +277,23 @@ func (n *scriptedNode) Read(ctx context.Context, tenant, kind, key string,
 	case <-ctx.Done():
 		return cache.Answer{}, ctx.Err()
 	}
+	return n.outcome(o)
+}
+
+// LastResort has the outcome at once, unless that is from the origin.
+func (n *scriptedNode) LastResort(tenant, kind, key string,
+	o cache.ReadOptions) (cache.Answer, error) {
+	switch {
+	case key != "ann":
+		a, _, err := n.Node.ReadCached(tenant, kind, key, o)
+		return a, err
+	case n.answer.StandsIn, n.is("changed"):
+		return n.outcome(o)
+	}
+	return cache.Answer{}, &cache.UnavailableError{Err: &cache.FaultError{Reason: "cold"}}
+}
+
+func (n *scriptedNode) outcome(o cache.ReadOptions) (cache.Answer, error) {
 	a := n.answer
 	switch {
 	case n.err != nil:

@@ -122,49 +122,63 @@ func (b *peerBatch) read(ctx context.Context, i int) {
 		defer func() { request.EndPeerRead(span, read, p) }()
 	}
 	defer request.Recover(func(err error) { b.fail(i, err) })
+	answer := b.readEntry
 	if read.GetQuestion() != nil {
-		b.decide(ctx, i, read)
-		return
+		answer = b.decide
 	}
-	k := request.Key{Tenant: read.GetTenant(), Kind: read.GetKind(), Key: read.GetKey()}
-	res, found, err := b.readEntry(ctx, k, read)
-	if err == nil && !found {
-		p.Result, p.Deferred = nil, true
-		return
-	}
-	if err == nil && !read.GetForDecision() { // the node that decides counts the decision
-		b.dispatcher.CountForPeer()
-	}
-	b.set(i, k, &res, err)
-	p.StandsIn = res.StandsIn
-	p.LeftMs = uint64(res.TTL / time.Millisecond)
-	if res.Origin != nil {
-		p.OriginSide = &tenantryv1.PeerSide{Value: res.Origin.Value, Absent: res.Origin.Absent}
+	p.Deferred = !answer(ctx, i, read, b.request.GetNoWait())
+	switch {
+	case !p.Deferred:
+	case read.GetLastResort(): // with which no read waits
+		answer(ctx, i, read, false)
+	default:
+		p.Result = nil
 	}
 }
 
-// decide fills result i with the answer to a question.
-func (b *peerBatch) decide(ctx context.Context, i int, read *tenantryv1.PeerRead) {
+// decide fills result i with the answer to a question, unless that would wait despite noWait.
+func (b *peerBatch) decide(ctx context.Context, i int, read *tenantryv1.PeerRead,
+	noWait bool) (ok bool) {
 	p := &b.peerResults[i]
-	switch d, err := b.decisions.DecideForPeer(ctx, read, b.request.GetNoWait()); {
+	switch d, err := b.decisions.DecideForPeer(ctx, read, noWait); {
 	case errors.Is(err, entitlement.ErrNotInMemory):
-		p.Result, p.Deferred = nil, true
+		return false
 	case err != nil:
 		b.fail(i, err)
 	default:
 		p.Result.Freshness = d.Freshness.ToItem(&b.freshness[i], b.now)
-		p.StandsIn = d.Freshness.StandsIn
+		setStandIn(p, d.Freshness.StandsIn, d.Freshness.Silence)
 		p.Verdict = &tenantryv1.PeerVerdict{
 			Reasons: d.Reasons, CreditCost: d.Cost, AvailableCredits: d.Available,
 			Role: d.Role, Roles: d.Roles, NamesRoles: true,
 		}
 	}
+	return true
 }
 
-// readEntry reads from this node. It returns found false for an entry that needs the origin
-// if the calling node does not want to wait for it.
-func (b *peerBatch) readEntry(ctx context.Context, k request.Key,
-	read *tenantryv1.PeerRead) (res dispatch.Result, found bool, err error) {
+// readEntry fills result i with an entry of this node, unless that would wait despite noWait.
+func (b *peerBatch) readEntry(ctx context.Context, i int, read *tenantryv1.PeerRead,
+	noWait bool) (ok bool) {
+	p := &b.peerResults[i]
+	k := request.Key{Tenant: read.GetTenant(), Kind: read.GetKind(), Key: read.GetKey()}
+	res, found, err := b.find(ctx, k, read, noWait)
+	if err == nil && !found {
+		return false
+	}
+	if err == nil && !read.GetForDecision() && !p.Deferred { // the node that decides counts it
+		b.dispatcher.CountForPeer()
+	}
+	b.set(i, k, &res, err)
+	setStandIn(p, res.StandsIn, res.Silence)
+	p.LeftMs = uint64(res.TTL / time.Millisecond)
+	if res.Origin != nil {
+		p.OriginSide = &tenantryv1.PeerSide{Value: res.Origin.Value, Absent: res.Origin.Absent}
+	}
+	return true
+}
+
+func (b *peerBatch) find(ctx context.Context, k request.Key, read *tenantryv1.PeerRead,
+	noWait bool) (res dispatch.Result, found bool, err error) {
 	if err := k.Validate("key"); err != nil {
 		return dispatch.Result{}, false, err
 	}
@@ -172,11 +186,18 @@ func (b *peerBatch) readEntry(ctx context.Context, k request.Key,
 	if err != nil {
 		return dispatch.Result{}, false, err
 	}
-	if b.request.GetNoWait() {
+	if noWait {
 		return b.dispatcher.ReadCached(k, bounds)
 	}
 	res, err = b.dispatcher.Read(ctx, k, bounds)
 	return res, true, err
+}
+
+func setStandIn(p *tenantryv1.PeerResult, standsIn bool, silence time.Duration) {
+	p.StandsIn = standsIn
+	if standsIn && silence > 0 {
+		p.SilenceMs = uint64(silence/time.Millisecond) + 1
+	}
 }
 
 // finish returns the results. It defers those that the response has no room for.

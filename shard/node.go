@@ -387,6 +387,16 @@ func (n *Node) IsKnownOld(tenant, kind, key string, a cache.Answer) bool {
 	return k != nil && t != nil && t.cache.IsKnownOld(k, key, a)
 }
 
+// LastResort is [cache.Tenant.LastResort]. It activates no tenant.
+func (n *Node) LastResort(tenant, kind, key string, o cache.ReadOptions) (cache.Answer, error) {
+	k := n.kinds.Load().byName[kind]
+	t := n.lookup(tenant)
+	if k == nil || t == nil {
+		return cache.Answer{}, &cache.UnavailableError{Err: ErrNotHeld}
+	}
+	return t.cache.LastResort(k, key, o)
+}
+
 // Congested reports whether reads of this node wait for the origin right now.
 func (n *Node) Congested() bool { return n.cache.Congested() }
 

@@ -116,16 +116,22 @@ func improve[Req, Res any](ctx context.Context, c *call,
 	if !isWeak {
 		return res, err
 	}
+	seen := []*Res{res}
 	askOthers(ctx, c, method, req, func(other *Res, otherErr error) (isBetter, wantsMore bool) {
-		knowledge := detailOf[*tenantryv1.Knowledge](otherErr)
-		held.NeedsFresh = held.NeedsFresh || knowledge.GetOfChange()
-		if !held.YieldsTo(grade(freshnessOf(other, otherErr))) || allowsMore(other, res) {
+		outcome := grade(freshnessOf(other, otherErr))
+		if outcome.Grade == retry.Failed {
+			outcome = retry.OfError(detailOf[*tenantryv1.Knowledge](otherErr), time.Now())
+		}
+		outcome.Denies = allowsMore(res, other)
+		isDenied := slices.ContainsFunc(seen, func(r *Res) bool { return allowsMore(other, r) })
+		seen = append(seen, other)
+		if isDenied || !held.YieldsTo(outcome) {
 			return false, true
 		}
 		res = other
 		err = otherErr
 		held, isWeak = weaknessOf(res, err)
-		return true, isWeak
+		return outcome.Grade > retry.Failed, isWeak
 	})
 	return res, err
 }
@@ -141,16 +147,18 @@ func weaknessOf(res any, err error) (_ retry.Outcome, isWeak bool) {
 	}
 	// A decision uses no value that is known to be old, but a read may get one.
 	verdicts := verdictsOf(res)
-	isRead := verdicts == nil
-	stale := retry.Outcome{Grade: retry.Stale, NeedsFresh: isRead}
-	return stale, isRead || slices.Contains(verdicts, true)
+	if verdicts == nil {
+		return retry.OnlyFreshReplaces(retry.Stale), true
+	}
+	return retry.Outcome{Grade: retry.Stale}, slices.Contains(verdicts, true)
 }
 
 // failure describes an error. An older node does not tell what it knows.
 func failure(k *tenantryv1.Knowledge) retry.Outcome {
-	o := retry.OfError(k)
-	o.NeedsFresh = o.NeedsFresh || k == nil
-	return o
+	if k == nil || k.GetOfChange() {
+		return retry.OnlyFreshReplaces(retry.Failed)
+	}
+	return retry.Outcome{Grade: retry.Failed}
 }
 
 // grade describes an answer. A node does not tell a library why an answer is PROVISIONAL.
@@ -173,10 +181,10 @@ func verdictsOf(res any) (allowed []bool) {
 	return allowed
 }
 
-// allowsMore reports whether a response allows an operation that an earlier one has denied. That is
+// allowsMore reports whether a response allows an operation that another one has denied. Each is
 // nil after an error.
 func allowsMore[Res any](later, earlier *Res) bool {
-	if earlier == nil {
+	if later == nil || earlier == nil {
 		return false
 	}
 	was := verdictsOf(earlier)
@@ -209,7 +217,7 @@ func (c *call) improveItems(ctx context.Context, asked *tenantryv1.BatchGetReque
 			// A stale value comes without knowledge, so only a FRESH one replaces it.
 			held := failure(r.GetError().GetKnowledge())
 			isTaken := isWeakItem(r) && held.YieldsTo(grade(other.GetFreshness()))
-			knowsMore := !held.NeedsFresh && other.GetError().GetKnowledge().GetOfChange()
+			knowsMore := held.ChangedAt.IsZero() && other.GetError().GetKnowledge().GetOfChange()
 			if isTaken || knowsMore {
 				results[places[n]] = other
 			}

@@ -136,6 +136,8 @@ func TestSecondReplicaReplacesAWeakOutcome(t *testing.T) {
 		{"stale", "suspended", "FRESH false"},
 		{"stale", "grace", "PROVISIONAL true"},
 		{"stale", "cold", "STALE true"},
+		{"stale", "changed", "unavailable"},
+		{"stale", "stale-no", "STALE false"},
 		{"cold", "fresh", "FRESH true"},
 		{"cold", "grace", "PROVISIONAL true"},
 		{"cold", "cold", "unavailable"},
@@ -158,6 +160,27 @@ func TestSecondReplicaReplacesAWeakOutcome(t *testing.T) {
 					}
 				})
 			})
+		}
+	}
+}
+
+// The order of the two further replicas is up to the library.
+func TestThirdReplicaUndoesNoRefusal(t *testing.T) {
+	for _, first := range []string{"stale", "cold"} {
+		for _, refusal := range []string{"changed", "stale-no"} {
+			for refuser := 1; refuser <= 2; refuser++ {
+				withReplicas(t, func(rs *replicas) {
+					lib := rs.client(3, client.Config{NearCache: everyTenant})
+					a, _ := lib.Authorize(rs.Context(), "acme", "leads.create", "ann")
+					holder := int(a.Freshness.GetNode()[1] - '0')
+					rs.all[holder].know(first)
+					rs.all[(holder+refuser)%3].know(refusal)
+					rs.all[(holder+3-refuser)%3].know("stale")
+					if a, _ := lib.Authorize(rs.Context(), "acme", "leads.create", "ann"); a.Allowed {
+						rs.Errorf("%s, and %s at replica +%d: %+v", first, refusal, refuser, a)
+					}
+				})
+			}
 		}
 	}
 }
@@ -185,6 +208,7 @@ func TestReadsAskASecondReplica(t *testing.T) {
 	for _, c := range []struct{ first, second, want string }{
 		{"stale", "fresh", "FRESH"},
 		{"stale", "grace", "STALE"}, // the first may know of a change
+		{"stale", "changed", "STALE"},
 		{"cold", "grace", "PROVISIONAL"},
 		{"changed", "fresh", "FRESH"},
 		{"changed", "grace", "STATE_UNSPECIFIED"},

@@ -111,7 +111,7 @@ func TestQueueOfNodeIsLimited(t *testing.T) {
 		c.nodes[0].Freeze()
 		to := c.peer(&c.owners[0])
 		outcomes := make(chan readOutcome, maxQueuedReads+1)
-		read := pendingRead{read: &Read{request: newRead(), outcomes: outcomes}}
+		read := pendingRead{read: &Read{outcomes: outcomes}, request: newRead()}
 		to.getCached(read)
 		synctest.Wait() // the call is in flight
 		for range maxQueuedReads {

@@ -42,16 +42,26 @@ type Answer struct {
 	Definition uint64
 	// StandsIn is set if the origin fails the node, which has answered from memory.
 	StandsIn bool
+	// HeardUntil is a time up to which the node of a stand-in has missed no change. It may be zero.
+	HeardUntil time.Time
+	// Others has the values of all weak answers, if a read for both sides has got no better one.
+	Others []*tenantryv1.PeerSide
 }
 
-// outcome grades the answer or its error.
+// outcome grades the answer or its error, which has just arrived.
 func (a *Answer) outcome() retry.Outcome {
 	f := a.Result.GetFreshness()
 	if f == nil {
-		return retry.OfError(a.Result.GetError().GetKnowledge())
+		return retry.OfError(a.Result.GetError().GetKnowledge(), time.Now())
 	}
 	// Only the node knows whether a verdict rests on an event, so all but its stand-ins may.
-	return retry.OfAnswer(f.GetState(), true, a.StandsIn)
+	o := retry.OfAnswer(f.GetState(), true, a.StandsIn)
+	o.Denies = len(a.Verdict.GetReasons()) > 0
+	o.HeardUntil = a.HeardUntil
+	if a.StandsIn && a.Verdict == nil && f.GetSource() == tenantryv1.Freshness_EVENT {
+		return o.WithOldEvent(time.Now().Add(-f.GetAge().AsDuration()))
+	}
+	return o
 }
 
 // ErrNoOwner means that no owner has an answer. The caller should read the origin itself.
@@ -136,7 +146,7 @@ func (p *Peers) AwaitOwner(ctx context.Context, owners []shard.Peer) bool {
 	return true
 }
 
-// Retries returns the budget for asking a node although another answer stands in.
+// Retries returns the budget for a node's origin reads while another answer stands in.
 func (p *Peers) Retries(to *shard.Peer) *retry.Budget { return p.peer(to).retries }
 
 // reachable returns the peers for those owners that are not known to be down.
@@ -171,10 +181,9 @@ type Read struct {
 	hedgeTimer  *time.Timer        // fires when the current owner is slow
 	originCtx   context.Context    //nolint:containedctx // of the calls that need the origin
 	cancelWaits context.CancelFunc // cancels originCtx
-	fallback    *Answer            // the best retryable error or stand-in so far
-	held        retry.Outcome      // of fallback
-	impatience  <-chan time.Time   // fires when a stand-in has waited long enough
 	conflicts   bool               // see isConflict
+	held        holding
+	impatience  <-chan time.Time // fires when a stand-in has waited long enough
 }
 
 func (r *Read) isQuestion() bool { return r.request.GetQuestion() != nil }
@@ -182,6 +191,13 @@ func (r *Read) isQuestion() bool { return r.request.GetQuestion() != nil }
 // AllowHedge says that no event concerns the read. So it may leave an owner that is slow to read
 // the origin, even if it is current or for a decision. Call it before [Read.Await].
 func (r *Read) AllowHedge() { r.mayHedge = true }
+
+// HoldStandIn says that the caller has a stand-in already. Call it before [Group.Send].
+func (r *Read) HoldStandIn(own retry.Outcome) {
+	r.held.callers = own
+	r.held.hadStandIn = true
+	r.request.LastResort = true
+}
 
 func (r *Read) isStrict() bool {
 	return r.request.GetForDecision() || r.request.GetCurrent() != nil
@@ -207,7 +223,7 @@ func (r *Read) IsAnswered() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	a := &r.first.answer
-	if a.Result == nil || r.hasOlderRules(a) {
+	if a.Result == nil || r.first.deferred || r.hasOlderRules(a) {
 		return false
 	}
 	if a.Verdict != nil && !a.Verdict.GetNamesRoles() {
@@ -266,6 +282,9 @@ func (r *Read) run(ctx context.Context) (Answer, error) {
 		return r.first.answer, nil
 	}
 	for r.pending > 0 {
+		if r.impatience == nil && r.held.hadStandIn {
+			r.impatience = time.After(retry.Within(ctx, retry.OwnerPatience))
+		}
 		select {
 		case o := <-outcomes:
 			if r.accept(ctx, &o) {
@@ -275,15 +294,21 @@ func (r *Read) run(ctx context.Context) (Answer, error) {
 			r.hedge()
 		case <-r.impatience:
 			r.owners[r.next-1].retries.Waste()
-			return *r.fallback, nil
+			return r.settle()
 		case <-ctx.Done():
 			return Answer{}, ctx.Err()
 		}
 	}
-	if r.fallback != nil {
-		return *r.fallback, nil
-	}
-	if r.conflicts {
+	return r.settle()
+}
+
+// settle ends a read that has no final answer.
+func (r *Read) settle() (Answer, error) {
+	switch {
+	case r.held.answer != nil:
+		r.held.answer.Others = r.held.values
+		return *r.held.answer, nil
+	case r.conflicts:
 		return Answer{}, ErrOtherDefinition
 	}
 	return Answer{}, ErrNoOwner
@@ -294,7 +319,12 @@ func (r *Read) askNext() {
 	if r.next == len(r.owners) {
 		return
 	}
-	r.owners[r.next].getCached(pendingRead{r, r.next})
+	read := r.request
+	if r.held.hadStandIn {
+		read = proto.CloneOf(read) // a call for memory may be encoding it
+		read.LastResort = true
+	}
+	r.owners[r.next].getCached(pendingRead{r, read, r.next})
 	r.next++
 	r.pending++
 }
@@ -318,23 +348,33 @@ func (r *Read) hedge() {
 
 // accept reports whether an outcome is the final answer. Otherwise it continues: with the
 // origin if the owner deferred the read, else with the next owner.
+//
+// After a stand-in, each owner says what it has in memory, because only that owner may know of a
+// change. The budget limits their origin reads.
 func (r *Read) accept(ctx context.Context, o *readOutcome) bool {
 	r.pending--
+	budget := r.owners[o.owner].retries
 	switch {
 	case o.deferred:
-		r.awaitOrigin(ctx, o.owner)
-		return false
+		if o.answer.Result != nil {
+			r.held.add(&o.answer, r.request)
+		}
+		if !r.held.standsIn() || budget.Allows() {
+			r.awaitOrigin(ctx, o.owner)
+			return false
+		}
 	case o.err != nil:
 		r.peers.metrics.countFault(o.err)
 		r.conflicts = r.conflicts || isConflict(o.err)
 	case r.isFinal(&o.answer):
 		return true
 	default:
-		r.hold(ctx, o)
+		if r.held.standsIn() {
+			budget.Waste()
+		}
+		r.held.add(&o.answer, r.request)
 	}
-	if !r.held.StandsIn || (r.next < len(r.owners) && r.owners[r.next].retries.Allows()) {
-		r.askNext()
-	}
+	r.askNext()
 	return false
 }
 
@@ -345,31 +385,11 @@ func (r *Read) isFinal(a *Answer) bool {
 	case isRetryable(e):
 		return r.isStrict() && e.GetReason() == "too_old" // see hedge
 	case a.Result.GetFreshness() == nil: // a refusal
-		return !r.held.StandsIn
+		return !r.held.hadStandIn
+	case a.Result.GetFreshness().GetState() == tenantryv1.Freshness_FRESH:
+		return true
 	}
-	return !a.StandsIn && r.held.YieldsTo(a.outcome())
-}
-
-// hold keeps the best outcome for the case that no other owner has a final one.
-func (r *Read) hold(ctx context.Context, o *readOutcome) {
-	outcome := o.answer.outcome()
-	if outcome.StandsIn && !r.request.GetForDecision() {
-		// A read may get a STALE value that its owner knows to be old. The grace of another owner may
-		// have the same value, so it is no better.
-		outcome.Grade = retry.Bridged
-	}
-	// The caller must learn that an owner knows of a change.
-	addsKnowledge := !r.held.StandsIn && outcome.NeedsFresh
-	switch {
-	case r.held.YieldsTo(outcome), addsKnowledge:
-		r.fallback = new(o.answer)
-		r.held = outcome
-	case r.held.StandsIn:
-		r.owners[o.owner].retries.Waste()
-	}
-	if r.held.StandsIn && r.impatience == nil {
-		r.impatience = time.After(retry.Within(ctx, retry.OwnerPatience))
-	}
+	return !a.StandsIn && r.held.outcome.YieldsTo(a.outcome())
 }
 
 // awaitOrigin asks an owner to read the origin.
@@ -379,11 +399,13 @@ func (r *Read) awaitOrigin(ctx context.Context, owner int) {
 	}
 	to := r.owners[owner]
 	read := r.request
-	if r.next < len(r.owners) {
+	hasNext := r.next < len(r.owners)
+	if hasNext || read.GetLastResort() {
 		read = proto.CloneOf(read) // a call for memory may be encoding it
-		read.HasOtherSource = true
+		read.HasOtherSource = read.GetHasOtherSource() || hasNext
+		read.LastResort = false
 	}
-	to.getFromOrigin(r.originCtx, read, pendingRead{r, owner})
+	to.getFromOrigin(r.originCtx, pendingRead{r, read, owner})
 	r.pending++
 	r.hedgeTimer.Reset(to.health.originHedgeDelay())
 }

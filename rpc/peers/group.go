@@ -43,11 +43,11 @@ func (p *Peers) Add(g *Group, owners []shard.Peer, read *tenantryv1.PeerRead) *R
 	g.left.Add(1)
 	for i := range g.shares {
 		if s := &g.shares[i]; s.to == first {
-			s.reads = append(s.reads, pendingRead{r, 0})
+			s.reads = append(s.reads, pendingRead{r, read, 0})
 			return r
 		}
 	}
-	g.shares = append(g.shares, share{first, []pendingRead{{r, 0}}})
+	g.shares = append(g.shares, share{first, []pendingRead{{r, read, 0}}})
 	return r
 }
 

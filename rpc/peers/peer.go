@@ -45,7 +45,7 @@ type peer struct {
 	health *health
 	reads  batcher[pendingRead]
 	peeks  peekBatchers
-	// retries limits the reads that come here because another node's answer only stands in.
+	// retries limits the node's origin reads while another node's answer stands in.
 	retries *retry.Budget
 	// spelling is the spelling of this node in the headers of the clients.
 	spelling Spelling
@@ -57,8 +57,9 @@ type peer struct {
 
 // pendingRead is a read that waits for the outcome of a call.
 type pendingRead struct {
-	read  *Read
-	owner int // index of the called node in Read.owners
+	read    *Read
+	request *tenantryv1.PeerRead
+	owner   int // index of the called node in Read.owners
 }
 
 // finish delivers an outcome.
@@ -71,7 +72,7 @@ func (r *pendingRead) finish(o readOutcome) {
 type readOutcome struct {
 	owner    int
 	answer   Answer
-	deferred bool // the node needs the origin for it
+	deferred bool // the node needs the origin for it; answer may have its last resort
 	err      error
 }
 
@@ -108,7 +109,7 @@ func (p *peer) callCached(pending []pendingRead) {
 	}
 	reads := make([]*tenantryv1.PeerRead, len(pending))
 	for i := range pending {
-		reads[i] = pending[i].read.request
+		reads[i] = pending[i].request
 	}
 	ctx, cancel := context.WithTimeout(p.peers.tasks.ctx, cachedTimeout)
 	defer cancel()
@@ -135,8 +136,8 @@ func failAll(pending []pendingRead, err error) {
 
 // getFromOrigin requests an answer that needs the origin. Each such read has its own call.
 // The call ends with ctx or when the node stops responding to pings.
-func (p *peer) getFromOrigin(ctx context.Context, read *tenantryv1.PeerRead, r pendingRead) {
-	if !p.peers.tasks.tryGo(func() { r.finish(p.callOrigin(ctx, read)) }) {
+func (p *peer) getFromOrigin(ctx context.Context, r pendingRead) {
+	if !p.peers.tasks.tryGo(func() { r.finish(p.callOrigin(ctx, r.request)) }) {
 		r.finish(readOutcome{err: errClosed})
 	}
 }
@@ -194,20 +195,27 @@ func (p *peer) toOutcome(read *tenantryv1.PeerRead, res *tenantryv1.PeerServiceG
 	switch {
 	case definition.Hash(r.GetDefinitionHash()).Conflicts(definition.Hash(read.GetDefinitionHash())):
 		return readOutcome{err: ErrOtherDefinition}
-	case r.GetDeferred():
+	case r.GetDeferred() && r.GetResult() == nil:
 		return readOutcome{deferred: true}
 	case !isValidResult(r.GetResult()),
 		// A missing verdict has no reasons, so it would be a yes.
 		read.GetQuestion() != nil && r.GetVerdict() == nil && r.GetResult().GetError() == nil:
 		return readOutcome{err: errInvalidResponse}
 	}
-	left := time.Duration(min(r.GetLeftMs(), uint64(maxDuration/time.Millisecond))) * time.Millisecond
-	return readOutcome{answer: Answer{
+	a := Answer{
 		Result: r.GetResult(), Node: res.GetNode(), Epoch: res.GetEpoch(), Took: took,
-		TTL: max(0, left-took), Verdict: r.GetVerdict(), ForDecision: r.GetForDecision(),
-		Rules: res.GetRules(), OriginSide: r.GetOriginSide(), Definition: r.GetDefinitionHash(),
-		StandsIn: r.GetStandsIn(),
-	}}
+		TTL: max(0, fromMillis(r.GetLeftMs())-took), Verdict: r.GetVerdict(),
+		ForDecision: r.GetForDecision(), Rules: res.GetRules(), OriginSide: r.GetOriginSide(),
+		Definition: r.GetDefinitionHash(), StandsIn: r.GetStandsIn(),
+	}
+	if r.GetSilenceMs() > 0 {
+		a.HeardUntil = time.Now().Add(-took).Add(-fromMillis(r.GetSilenceMs()))
+	}
+	return readOutcome{answer: a, deferred: r.GetDeferred()}
+}
+
+func fromMillis(n uint64) time.Duration {
+	return time.Duration(min(n, uint64(maxDuration/time.Millisecond))) * time.Millisecond
 }
 
 // isValidResult reports whether a result has a known freshness. Of the errors, only

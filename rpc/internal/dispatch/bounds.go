@@ -40,8 +40,9 @@ type Bounds struct {
 	hasOtherSource bool // the caller can ask elsewhere, and should not wait for a probe
 
 	// The cache knows nothing of these. They choose the sources of a miss.
-	library bool // a library may decide from the answer, so it is as strict as a decision
-	shared  bool // no owner has answered, and all their callers now come here; see [sharedReads]
+	library    bool // a library may decide from the answer, so it is as strict as a decision
+	lastResort bool // another node has a stand-in, and asks only what this one has in memory
+	shared     bool // no owner has answered, and all their callers now come here; see [sharedReads]
 }
 
 var errTokenMismatch = request.InvalidField("after", "is the token of another entry")
@@ -71,6 +72,7 @@ func ParsePeerBounds(read *tenantryv1.PeerRead, keys ...request.Key) (Bounds, er
 	b, err := ParseBounds(maxAge, read.GetMinVersion(), read.GetAfter(), keys...)
 	b.decision, b.bothSides = read.GetForDecision(), read.GetBothSides()
 	b.hasOtherSource = read.GetHasOtherSource()
+	b.lastResort = read.GetLastResort()
 	if waited := time.Duration(read.GetWaitedUs()) * time.Microsecond; waited > 0 {
 		b.arrival = time.Now().Add(-waited)
 	}

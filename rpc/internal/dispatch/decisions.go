@@ -1,7 +1,9 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
@@ -73,7 +75,7 @@ func AfterOwners[T any](ctx context.Context, d *Dispatcher, tenant string, first
 		return decide(ctx, earlier.Grade == retry.Silent)
 	}
 	p := planFor(situation{forwards: true, mayKnowMore: true})
-	return executor[T]{p, d.finder, tenant, ask}.resume(ctx, first)
+	return executor[T]{plan: p, finder: d.finder, tenant: tenant, ask: ask}.resume(ctx, first)
 }
 
 // CombinedFreshness is the freshness of an answer made of several entries.
@@ -89,7 +91,9 @@ type CombinedFreshness struct {
 
 	// StandsIn is set if an entry stands in for the origin's, and none is in dispute. Only
 	// [Dispatcher.Combine] sets it.
-	StandsIn  bool
+	StandsIn bool
+	// Silence is the longest [cache.Answer.Silence] of the entries that stand in or are STALE.
+	Silence   time.Duration
 	isCurrent bool // all entries have the same bounds
 }
 
@@ -113,7 +117,10 @@ func (d *Dispatcher) Combine(inputs []Input, withToken bool) (c CombinedFreshnes
 			c.Node, c.epoch = in.Remote.Node, in.Remote.Epoch
 		}
 		c.StandsIn = c.StandsIn || in.StandsIn
-		hasDispute = hasDispute || in.Origin != nil
+		hasDispute = hasDispute || in.IsInDispute()
+		if in.StandsIn || in.State == cache.Stale {
+			c.Silence = max(c.Silence, cmp.Or(in.Silence, math.MaxInt64))
+		}
 	}
 	c.StandsIn = c.StandsIn && !hasDispute
 	return c

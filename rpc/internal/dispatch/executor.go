@@ -28,6 +28,8 @@ type executor[T any] struct {
 	tenant string
 	// ask asks one source. Earlier is the outcome that the caller has so far.
 	ask func(ctx context.Context, from source, earlier retry.Outcome) Reply[T]
+	// join gives a weak reply the value of a weak one that it has beaten. It may be nil.
+	join func(kept, beaten Reply[T]) Reply[T]
 }
 
 // run asks the first source, and the second if the plan says so.
@@ -70,14 +72,17 @@ func (e executor[T]) race(ctx context.Context) (best Reply[T], unheard source) {
 			if secondDone == nil {
 				secondDone = e.start(ctx, e.second)
 			}
-			return e.better(first, <-secondDone), nobody
+			return e.betterOfRace(first, <-secondDone), nobody
 		case second := <-secondDone:
 			// This node may still reach the origin, although another owner does not.
 			awaitsOrigin := second.Grade == retry.Bridged && e.first == origin
 			if second.Err != nil || awaitsOrigin {
-				return e.better(<-firstDone, second), nobody
+				return e.betterOfRace(<-firstDone, second), nobody
 			}
-			return second, nobody
+			if e.first == origin {
+				return second, memory
+			}
+			return second, e.first
 		}
 	}
 }
@@ -110,38 +115,29 @@ func (e executor[T]) fallsShort(first *Reply[T]) bool {
 }
 
 // improve asks a source that has not replied, if the best reply is a stand-in. Its node may be the
-// only one that cannot reach the origin. The caller has an answer, so the wait is short, and
-// useless ones have a budget.
+// only one that cannot reach the origin, or that has missed a change.
 func (e executor[T]) improve(ctx context.Context, best Reply[T], unheard source) Reply[T] {
-	if !best.StandsIn || unheard == nobody {
+	if !best.StandsIn || unheard == nobody || unheard == sharedOrigin {
 		return best
 	}
-	others := e.finder.node.OtherOwners(e.tenant)
-	if len(others) == 0 {
-		return best
-	}
-	budget := e.finder.peers.Retries(&others[0])
-	if !budget.Allows() {
-		return best
-	}
-	ctx, cancel := context.WithTimeout(ctx, retry.Within(ctx, retry.OwnerPatience))
-	defer cancel()
-	other := e.ask(ctx, unheard, best.Outcome)
-	if best.YieldsTo(other.Outcome) {
-		return other
-	}
-	budget.Waste()
-	return best
+	return e.better(best, e.ask(ctx, unheard, best.Outcome))
 }
 
-// better returns the better of two replies. Of two equal ones, it prefers the first error, and the
-// answer of this node.
-func (e executor[T]) better(first, second Reply[T]) Reply[T] {
+// betterOfRace prefers the first of two equal errors, and this node's of two equal answers.
+func (e executor[T]) betterOfRace(first, second Reply[T]) Reply[T] {
 	if first.Err == nil && e.second == origin {
-		first, second = second, first
+		return e.better(second, first)
 	}
-	if first.YieldsTo(second.Outcome) {
-		return second
+	return e.better(first, second)
+}
+
+// better returns the better of two replies, or else the first.
+func (e executor[T]) better(kept, other Reply[T]) Reply[T] {
+	if kept.YieldsTo(other.Outcome) {
+		kept, other = other, kept
 	}
-	return first
+	if e.join != nil && kept.IsWeak() && other.IsWeak() {
+		return e.join(kept, other)
+	}
+	return kept
 }

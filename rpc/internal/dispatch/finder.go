@@ -39,6 +39,9 @@ func (f *finder) read(ctx context.Context, k request.Key, b Bounds,
 	if err != nil {
 		return Result{}, err
 	}
+	if b.lastResort {
+		return f.readLastResort(k, opts)
+	}
 	if f.peers == nil { // alone: Read also answers from memory
 		return f.readOrigin(ctx, k, opts)
 	}
@@ -89,6 +92,12 @@ func (f *finder) confirmElsewhere(ctx context.Context, k request.Key, b Bounds,
 		forAll.arrival = time.Now() // the other callers may have arrived later than this one
 		return f.read(ctx, k, forAll, mayForward)
 	})
+}
+
+// readLastResort returns what this node would answer if the origin failed. It never waits.
+func (f *finder) readLastResort(k request.Key, opts cache.ReadOptions) (Result, error) {
+	a, err := f.node.LastResort(k.Tenant, k.Kind, k.Key, opts)
+	return Result{Answer: a}, err
 }
 
 // readOrigin reads an entry from the origin, or from memory if another read has just filled it.

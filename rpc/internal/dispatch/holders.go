@@ -1,7 +1,6 @@
 package dispatch
 
 import (
-	"bytes"
 	"context"
 	"slices"
 
@@ -54,20 +53,4 @@ func satisfies(a *cache.Answer, opts *cache.ReadOptions) bool {
 		return false
 	}
 	return a.AsOf >= opts.ReadBy
-}
-
-// joinSides answers a decision with an event that only another node has received. That node does
-// not say whether the origin contradicts it, so this node has read that side itself.
-func joinSides(event *cache.Answer, origin *Result, opts cache.ReadOptions) (Result, error) {
-	isSame := event.Absent == origin.Absent && bytes.Equal(event.Value, origin.Value)
-	isNewer := event.Versioned && origin.Versioned && origin.Version > event.Version
-	switch {
-	case isSame, isNewer:
-		return *origin, nil
-	case !opts.BothSides:
-		return Result{}, cache.ErrBehind
-	}
-	event.Origin = &cache.Side{Value: origin.Value, Absent: origin.Absent}
-	event.State = max(event.State, origin.State)
-	return Result{Answer: *event}, nil
 }

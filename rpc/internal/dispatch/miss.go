@@ -46,7 +46,7 @@ func (f *finder) readMiss(ctx context.Context, k request.Key, b Bounds, opts cac
 		s.hasLeader = f.node.DefersToLeader(k.Tenant, k.Kind, k.Key, opts)
 	}
 	r := miss{f, k, b, opts, planFor(s)}.executor().run(ctx)
-	if !isHeld || r.Err != nil || r.Value.Origin != nil {
+	if !isHeld || r.Err != nil || r.Value.IsInDispute() {
 		return r.Value, r.Err
 	}
 	return joinSides(&held, &r.Value, opts)
@@ -65,7 +65,11 @@ func (f *finder) forward(ctx context.Context, sent Sent, k request.Key,
 }
 
 func (m miss) executor() executor[Result] {
-	return executor[Result]{m.plan, m.finder, m.key.Tenant, m.ask}
+	e := executor[Result]{plan: m.plan, finder: m.finder, tenant: m.key.Tenant, ask: m.ask}
+	if m.bounds.bothSides {
+		e.join = joinWeak
+	}
+	return e
 }
 
 // ask asks one source for the entry.
@@ -77,6 +81,8 @@ func (m miss) ask(ctx context.Context, from source, earlier retry.Outcome) Reply
 			m.options.HasOtherSource = true
 		}
 		return toReply(f.readOrigin(ctx, m.key, m.options))
+	case from == memory:
+		return toReply(f.readLastResort(m.key, m.options))
 	case from == sharedOrigin && m.plan.second == sharedOrigin && earlier.Grade == retry.Silent:
 		// No owner has replied. One that was only busy may be back when the origin has failed.
 		m.plan = plan{sharedOrigin, owners, ifUnavailable}
@@ -85,15 +91,12 @@ func (m miss) ask(ctx context.Context, from source, earlier retry.Outcome) Reply
 		return toReply(f.read(ctx, m.key, m.bounds.AfterOwners(), false))
 	case from == leader:
 		m.bounds.hasOtherSource = true
-		r := toReply(f.readFromOwners(ctx, m.key, m.bounds))
+		r := toReply(f.readAfter(ctx, m.key, m.bounds, earlier))
 		// The feed of this node may have passed a change that the leader has yet to apply.
 		r.Value.TTL = 0
-		if r.Err != nil {
-			r.Outcome = retry.OfError(nil)
-		}
 		return r
 	case earlier.StandsIn:
-		return toReply(f.readFromOwners(ctx, m.key, m.bounds))
+		return toReply(f.readAfter(ctx, m.key, m.bounds, earlier))
 	}
 	return toReply(f.insistOnOwners(ctx, m.key, m.bounds))
 }

@@ -64,6 +64,7 @@ type FullNode interface {
 	definer
 	eventKnower
 	changeKnower
+	lastResorter
 	missAdvisor
 	manyWatcher
 	rowKnower
@@ -82,6 +83,10 @@ type eventKnower interface {
 
 type changeKnower interface {
 	IsKnownOld(tenant, kind, key string, a cache.Answer) bool
+}
+
+type lastResorter interface {
+	LastResort(tenant, kind, key string, o cache.ReadOptions) (cache.Answer, error)
 }
 
 type missAdvisor interface {
@@ -123,6 +128,7 @@ func Adapt(n Node) FullNode {
 		definer:      ownOr[definer](n, d),
 		eventKnower:  ownOr[eventKnower](n, d),
 		changeKnower: ownOr[changeKnower](n, d),
+		lastResorter: ownOr[lastResorter](n, d),
 		missAdvisor:  ownOr[missAdvisor](n, d),
 		manyWatcher:  ownOr[manyWatcher](n, d),
 		rowKnower:    ownOr[rowKnower](n, d),
@@ -137,6 +143,7 @@ type adapted struct {
 	definer
 	eventKnower
 	changeKnower
+	lastResorter
 	missAdvisor
 	manyWatcher
 	rowKnower
@@ -168,6 +175,15 @@ func (defaults) HasRecentEvent(_, _, _ string) bool                      { retur
 func (defaults) IsKnownOld(_, _, _ string, _ cache.Answer) bool          { return false }
 func (defaults) DefersToLeader(_, _, _ string, _ cache.ReadOptions) bool { return false }
 func (defaults) Congested() bool                                         { return false }
+
+// LastResort has only what memory knows to be current.
+func (d defaults) LastResort(tenant, kind, key string, o cache.ReadOptions) (cache.Answer, error) {
+	a, ok, err := d.node.ReadCached(tenant, kind, key, o)
+	if err == nil && !ok {
+		err = &cache.UnavailableError{Err: shard.ErrNotHeld}
+	}
+	return a, err
+}
 
 // AwaitLists has no list, so the caller reads the origin.
 func (defaults) AwaitLists(context.Context, shard.Activity,

@@ -21,7 +21,6 @@ import (
 type peerReader interface {
 	Add(g *peers.Group, owners []shard.Peer, read *tenantryv1.PeerRead) *peers.Read
 	AwaitOwner(ctx context.Context, owners []shard.Peer) bool
-	Retries(to *shard.Peer) *retry.Budget
 	Peek(ctx context.Context, from []shard.Peer, tenant string, d shard.KindVersion,
 		key string) (a cache.Answer, ok bool)
 	Keys(ctx context.Context, owners []shard.Peer,
@@ -40,6 +39,18 @@ type PeerAnswer struct {
 // readFromOwners asks the other owners of a tenant.
 func (f *finder) readFromOwners(ctx context.Context, k request.Key, b Bounds) (Result, error) {
 	return f.awaitEntry(ctx, f.sendAlone(ctx, k, b), k, b)
+}
+
+// readAfter is readFromOwners for a caller who may have a stand-in already.
+func (f *finder) readAfter(ctx context.Context, k request.Key, b Bounds,
+	earlier retry.Outcome) (Result, error) {
+	var hop Hop
+	sent := f.addEntry(ctx, &hop, k, b)
+	if earlier.StandsIn {
+		sent.read.HoldStandIn(earlier)
+	}
+	hop.Send(ctx)
+	return f.awaitEntry(ctx, sent, k, b)
 }
 
 // sendAlone sends a read in a hop of its own.
@@ -82,9 +93,8 @@ func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 
 // rulesOut reports whether this node knows of a change that another node's answer may lack.
 func (f *finder) rulesOut(k request.Key, res *Result) bool {
-	knowsChange := retry.Outcome{Grade: retry.Failed, NeedsFresh: true}
-	hasBothSides := res.State == cache.Provisional && res.Origin != nil
-	if hasBothSides || knowsChange.YieldsTo(res.outcome()) {
+	hasBothSides := res.State == cache.Provisional && res.IsInDispute()
+	if hasBothSides || retry.OnlyFreshReplaces(retry.Failed).YieldsTo(res.outcome()) {
 		return false
 	}
 	return f.node.IsKnownOld(k.Tenant, k.Kind, k.Key, res.Answer)
@@ -125,6 +135,10 @@ func resultFromPeer(a *peers.Answer, b Bounds) (res Result, err error) {
 		Value: result.GetValue(), Absent: result.GetError() != nil, Age: age,
 		State: cache.State(fresh.GetState() - 1), Source: cache.Source(fresh.GetSource() - 1),
 		Version: fresh.GetVersion(), Versioned: fresh.Version != nil, TTL: a.TTL,
+		StandsIn: a.StandsIn,
+	}
+	if !a.HeardUntil.IsZero() {
+		res.Silence = time.Since(a.HeardUntil)
 	}
 	if side := a.OriginSide; side != nil {
 		res.Origin = &cache.Side{Value: side.GetValue(), Absent: side.GetAbsent()}
@@ -134,6 +148,11 @@ func resultFromPeer(a *peers.Answer, b Bounds) (res Result, err error) {
 	}
 	if t, err := decodeToken(fresh.GetToken()); err == nil && len(t.states) == 1 {
 		res.Remote.state = t.states[0]
+	}
+	for _, other := range a.Others {
+		if err := res.addSide(cache.Side{Value: other.GetValue(), Absent: other.GetAbsent()}); err != nil {
+			return Result{}, err
+		}
 	}
 	return res, nil
 }

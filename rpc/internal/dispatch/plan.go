@@ -7,6 +7,8 @@ const (
 	nobody source = iota
 	// origin is the origin, through the cache of this node.
 	origin
+	// memory is what this node would answer if the origin failed.
+	memory
 	// sharedOrigin is the origin for a node that does not have the tenant; see [sharedReads].
 	sharedOrigin
 	// owners are the other owners, one after the other.

@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"errors"
+	"time"
 
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
@@ -22,7 +23,14 @@ func toReply(res Result, err error) Reply[Result] {
 
 func (r *Result) outcome() retry.Outcome {
 	isFromEvent := r.Source == cache.SourceEvent || r.Origin != nil
-	return retry.OfAnswer(toState(r.State), isFromEvent, r.StandsIn)
+	o := retry.OfAnswer(toState(r.State), isFromEvent, r.StandsIn)
+	if r.Silence > 0 {
+		o.HeardUntil = time.Now().Add(-r.Silence)
+	}
+	if r.StandsIn && r.Source == cache.SourceEvent {
+		return o.WithOldEvent(time.Now().Add(-r.Age))
+	}
+	return o
 }
 
 // Outcome describes a decision.
@@ -33,13 +41,12 @@ func (c *CombinedFreshness) Outcome() retry.Outcome {
 // Failure describes an error.
 func Failure[T any](err error) Reply[T] {
 	r := Reply[T]{Err: err}
-	_, isFromPeer := errors.AsType[*request.Error](err)
 	switch {
 	case errors.Is(err, peers.ErrNoOwner), errors.Is(err, peers.ErrOlderOwner):
-	case isFromPeer:
-		r.Outcome = retry.OfError(request.KnowledgeOf(err))
-	default: // finder.rulesOut applies the knowledge of this node
-		r.Outcome = retry.OfError(nil)
+	case errors.Is(err, errMissedChange): // the own answer of this node allows for that change
+		r.Grade = retry.Failed
+	default:
+		r.Outcome = retry.OfError(request.KnowledgeOf(err), time.Now())
 	}
 	return r
 }

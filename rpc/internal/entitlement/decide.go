@@ -251,5 +251,8 @@ func (s *Service) DecideForPeer(ctx context.Context, read *tenantryv1.PeerRead,
 	if noWait {
 		return s.decideFromMemory(q)
 	}
+	if read.GetLastResort() { // a second try of a no would wait
+		return s.decideFromReads(ctx, q, false)
+	}
 	return s.decideHere(ctx, q, false)
 }

@@ -1,13 +1,15 @@
 package entitlement
 
 import (
+	"cmp"
 	"slices"
 	"sync"
-	"sync/atomic"
+	"time"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
 )
 
 // While an event and the origin disagree about an input, a decision says yes only if both would
@@ -24,15 +26,30 @@ type decideFunc func(read readInput) (Decision, error)
 type attempt struct {
 	source   readInput        // returns both sides of an input in dispute
 	decisive []dispatch.Input // inputs whose sides lead to different verdicts
-	// changed has the error of an input whose change the node knows, or nil.
-	changed atomic.Pointer[error]
+
+	mu      sync.Mutex
+	changed time.Time // the last change of an input that another node may have missed, or zero
+	cause   error     // of an input with such a change, or nil
 }
 
 // read reads an input from the source. It is safe for concurrent use.
 func (a *attempt) read(k request.Key) (dispatch.Result, error) {
 	res, err := a.source(k)
-	if err != nil && request.KnowledgeOf(err).GetOfChange() {
-		a.changed.Store(new(err))
+	var changed time.Time
+	switch {
+	case err != nil:
+		changed = retry.OfError(request.KnowledgeOf(err), time.Now()).ChangedAt
+	case res.Source == cache.SourceEvent:
+		changed = time.Now().Add(-res.Age)
+	}
+	if changed.IsZero() {
+		return res, err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.cause = cmp.Or(err, a.cause)
+	if changed.After(a.changed) {
+		a.changed = changed
 	}
 	return res, err
 }
@@ -40,11 +57,10 @@ func (a *attempt) read(k request.Key) (dispatch.Result, error) {
 // explain returns the error of an attempt. The rules stop at the first input that is missing, but
 // the caller must learn of each known change, or it would take another node's grace.
 func (a *attempt) explain(err error) error {
-	changed := a.changed.Load()
-	if err == nil || changed == nil || !request.IsOriginUnavailable(err) {
+	if err == nil || a.changed.IsZero() || !request.IsOriginUnavailable(err) {
 		return err
 	}
-	return *changed
+	return request.WithChange(cmp.Or(a.cause, err), time.Since(a.changed))
 }
 
 // weigh runs decide once, or for each side of the inputs in dispute.
@@ -137,7 +153,7 @@ func (s *sides) weigh(from int) (Decision, error) {
 		s.inputs[i].onOriginSide = false
 
 		isYes := otherErr == nil && other.Allowed()
-		if isYes != wasYes {
+		if isYes != wasYes && s.inputs[i].IsInDispute() {
 			s.attempt.noteDecisive(&s.inputs[i].Input)
 		}
 		d, err = stricter(d, err, other, otherErr)

@@ -279,6 +279,9 @@ func asUnavailable(err error) *Error {
 	if isUnavailable {
 		e.Retry = cmp.Or(unavailable.RetryAfter, e.Retry)
 		e.Knowledge = &tenantryv1.Knowledge{OfChange: unavailable.KnowsChange}
+		if unavailable.ChangeAge > 0 {
+			e.Knowledge.Age = durationpb.New(unavailable.ChangeAge)
+		}
 	}
 	return e
 }
@@ -303,6 +306,14 @@ func IsOriginUnavailable(err error) bool {
 
 // KnowledgeOf returns what the node that fails knows of a change or a dispute, or nil.
 func KnowledgeOf(err error) *tenantryv1.Knowledge { return asError(err).Knowledge }
+
+// WithChange returns an error whose node has known of a change for some time.
+func WithChange(err error, age time.Duration) error {
+	e := *asError(err)
+	e.Knowledge = &tenantryv1.Knowledge{OfChange: true, Age: durationpb.New(age)}
+	e.Cause = err
+	return &e
+}
 
 // IsRefusal reports whether an error concerns the identity, the permission, or the names in a
 // request.

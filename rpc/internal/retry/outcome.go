@@ -1,6 +1,11 @@
 package retry
 
-import tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+import (
+	"math"
+	"time"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+)
 
 // Grade says how far an outcome can be trusted. A higher grade is better.
 type Grade uint8
@@ -25,8 +30,15 @@ type Outcome struct {
 	Grade Grade
 	// StandsIn is set if the answer is from memory because the origin fails its node.
 	StandsIn bool
-	// NeedsFresh is set if the node may know of a change that another node has missed.
-	NeedsFresh bool
+	// Denies is set for a decision that says no.
+	Denies bool
+	// ChangedAt is the last change that the node knows of, and that another may have missed. The zero
+	// time stands for none.
+	ChangedAt time.Time
+	// HeardUntil is a time up to which the node of an answer has missed no change. It may be zero.
+	HeardUntil time.Time
+
+	isOldEvent bool // see [Outcome.WithOldEvent]
 }
 
 // OfAnswer grades an answer. A state that this release does not know counts as an error.
@@ -45,9 +57,26 @@ func OfAnswer(state tenantryv1.Freshness_State, isFromEvent, standsIn bool) Outc
 	return o
 }
 
+// WithOldEvent returns the outcome of a stand-in whose value is from an event.
+func (o Outcome) WithOldEvent(at time.Time) Outcome {
+	o.ChangedAt = at
+	o.isOldEvent = true
+	return o
+}
+
 // OfError grades an error by the knowledge that comes with it, which may be nil.
-func OfError(k *tenantryv1.Knowledge) Outcome {
-	return Outcome{Grade: Failed, NeedsFresh: k.GetOfChange()}
+func OfError(k *tenantryv1.Knowledge, arrival time.Time) Outcome {
+	o := Outcome{Grade: Failed}
+	if k.GetOfChange() {
+		o.ChangedAt = arrival.Add(-k.GetAge().AsDuration())
+	}
+	return o
+}
+
+// OnlyFreshReplaces returns an outcome that knows of a later change than any other does. A library
+// needs no more, because nodes do not tell it until when they have heard of changes.
+func OnlyFreshReplaces(g Grade) Outcome {
+	return Outcome{Grade: g, ChangedAt: time.Unix(math.MaxUint32, 0)}
 }
 
 // IsWeak reports whether an answer is STALE or bridges an outage.
@@ -55,8 +84,42 @@ func (o Outcome) IsWeak() bool { return o.Grade == Stale || o.Grade == Bridged }
 
 // YieldsTo reports whether another outcome takes the place of o (C18).
 func (o Outcome) YieldsTo(other Outcome) bool {
-	if o.NeedsFresh {
-		return other.Grade == Fresh
+	switch {
+	case o.Denies && other.isWeakYes():
+		return false
+	case other.Denies && o.isWeakYes():
+		return true
+	case o.rulesOut(other):
+		return false
+	case other.rulesOut(o):
+		return true
 	}
 	return other.Grade > o.Grade
+}
+
+// Consider returns the outcome that stays, and whether that is the other one. It remembers the
+// change and the denial of both, so that the order of three or more outcomes allows nothing.
+func (o Outcome) Consider(other Outcome) (kept Outcome, isOther bool) {
+	dropped := other
+	kept = o
+	isOther = o.YieldsTo(other)
+	if isOther {
+		kept, dropped = other, o
+	}
+	kept.Denies = kept.Denies || dropped.Denies
+	if dropped.ChangedAt.After(kept.ChangedAt) {
+		kept.ChangedAt = dropped.ChangedAt
+	}
+	return kept, isOther
+}
+
+func (o Outcome) isWeakYes() bool { return o.IsWeak() && !o.Denies }
+
+// rulesOut reports whether o knows of a change that the other's node may have missed. An event that
+// is still PROVISIONAL there is later than one that only stands in.
+func (o Outcome) rulesOut(other Outcome) bool {
+	if other.Grade == Fresh || other.Grade == FromEvent && o.isOldEvent {
+		return false
+	}
+	return o.ChangedAt.After(other.ChangedAt) && !other.HeardUntil.After(o.ChangedAt)
 }

@@ -5,32 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"pgregory.net/rapid"
-
-	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
-
-// However many nodes answer, the caller ends with the best answer that the first outcome permits.
-func TestRetriesEndWithTheBestPermittedAnswer(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		first := OfError(&tenantryv1.Knowledge{OfChange: rapid.Bool().Draw(t, "knows a change")})
-		held := first
-		want := Failed
-		for _, n := range rapid.SliceOf(rapid.Int32Range(-1, 5)).Draw(t, "others") {
-			other := OfAnswer(tenantryv1.Freshness_State(n), false, false)
-			if held.YieldsTo(other) {
-				held = other
-			}
-			if other.Grade == Fresh || !first.NeedsFresh {
-				want = max(want, other.Grade)
-			}
-		}
-		if held.Grade != want {
-			t.Fatalf("got %v, want %v", held.Grade, want)
-		}
-	})
-}
 
 func TestBudgetCountsOnlyWaste(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -6,6 +6,7 @@ func retryMutations() []mutation {
 	const libraryFile = "rpc/client/retry.go"
 	const executorFile = "rpc/internal/dispatch/executor.go"
 	const planFile = "rpc/internal/dispatch/plan.go"
+	const outcomeFile = "rpc/internal/retry/outcome.go"
 	const library = "rpc/client"
 	cases := unitTest{"rpc", "TestBetterAnswer"}
 	return []mutation{
@@ -21,11 +22,11 @@ func retryMutations() []mutation {
 		},
 		{
 			"worse-owner", "C18: a forwarder keeps the better of two owners' answers",
-			[]edit{always("rpc/peers/get.go", "r.held.YieldsTo(outcome)")}, cases,
+			[]edit{swap(outcomeFile, "o.YieldsTo(other)", "true")}, cases,
 		},
 		{
 			"worse-stand-in", "C18: another owner's answer replaces a stand-in only if it is better",
-			[]edit{always(executorFile, "best.YieldsTo(other.Outcome)")}, cases,
+			[]edit{always(executorFile, "kept.YieldsTo(other.Outcome)")}, cases,
 		},
 		{
 			"lagging-failover", "C18: after an event, a decision leaves only an origin that fails",
@@ -33,11 +34,11 @@ func retryMutations() []mutation {
 		},
 		{
 			"ignored-second", "C18: the second source's answer beats a worse one",
-			[]edit{never(executorFile, "first.YieldsTo(second.Outcome)")}, cases,
+			[]edit{never(executorFile, "kept.YieldsTo(other.Outcome)")}, cases,
 		},
 		{
 			"hasty-grace", "C18: another owner's grace waits for this node's read",
-			[]edit{never(executorFile, "e.first == origin")}, cases,
+			[]edit{never(executorFile, "second.Grade == retry.Bridged")}, cases,
 		},
 		{
 			"own-knowledge", "C18: a node takes no answer that it knows to be old",
@@ -63,17 +64,33 @@ func retryMutations() []mutation {
 		},
 		{
 			"twins-grace", "C18: only a FRESH answer replaces a known change",
-			[]edit{never("rpc/internal/retry/outcome.go", "o.NeedsFresh")},
+			[]edit{never(outcomeFile, "o.ChangedAt.After(other.ChangedAt)")},
 			unitTest{"rpc", "TestForwarderTakesNoGraceForAKnownChange"},
 		},
 		{
+			"heard-change", "C18: a change says nothing against a node that has heard of it",
+			[]edit{never(outcomeFile, "other.HeardUntil.After(o.ChangedAt)")}, cases,
+		},
+		{
+			"overruled-denial", "C18: a weak yes never beats a denial",
+			[]edit{never(outcomeFile, "o.IsWeak() && !o.Denies")}, cases,
+		},
+		{
+			"one-stand-in", "C18: a decision weighs the stand-ins of both owners",
+			[]edit{never(executorFile, "e.join != nil")}, cases,
+		},
+		{
+			"late-knowledge", "C18: after a stand-in, an owner says at once what it has in memory",
+			[]edit{never("rpc/peers/get.go", "o.answer.Result != nil")}, cases,
+		},
+		{
 			"hidden-change", "C18: the error of a decision tells of each known change",
-			[]edit{always("rpc/internal/entitlement/dispute.go", "changed == nil")},
+			[]edit{always("rpc/internal/entitlement/dispute.go", "a.changed.IsZero()")},
 			unitTest{library, "TestSecondReplicaReplacesAWeakOutcome"},
 		},
 		{
 			"retried-denial", "C18: a retry allows nothing that a node has denied",
-			[]edit{never(libraryFile, "allowsMore(other, res)")},
+			[]edit{never(libraryFile, "allowsMore(other, r)")},
 			unitTest{library, "TestRetryAllowsNoDeniedOperationOfABatch"},
 		},
 		{

@@ -678,7 +678,10 @@ type Knowledge struct {
 	// The node knows of a change or a dispute that affects the request. Another node may
 	// have missed that, so only its FRESH answer counts. If false, an answer from that
 	// node's grace period counts too.
-	OfChange      bool `protobuf:"varint,1,opt,name=of_change,json=ofChange,proto3" json:"of_change,omitempty"`
+	OfChange bool `protobuf:"varint,1,opt,name=of_change,json=ofChange,proto3" json:"of_change,omitempty"`
+	// The node has known of that change for at least this long. Another node that still
+	// heard events after that has not missed it. Nodes before 0.8.0 do not set it.
+	Age           *durationpb.Duration `protobuf:"bytes,2,opt,name=age,proto3" json:"age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -718,6 +721,13 @@ func (x *Knowledge) GetOfChange() bool {
 		return x.OfChange
 	}
 	return false
+}
+
+func (x *Knowledge) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
 }
 
 type WatchRequest struct {
@@ -1157,9 +1167,10 @@ const file_tenantry_v1_cache_proto_rawDesc = "" +
 	"\vretry_delay\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"retryDelay\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x124\n" +
-	"\tknowledge\x18\x05 \x01(\v2\x16.tenantry.v1.KnowledgeR\tknowledge\"(\n" +
+	"\tknowledge\x18\x05 \x01(\v2\x16.tenantry.v1.KnowledgeR\tknowledge\"U\n" +
 	"\tKnowledge\x12\x1b\n" +
-	"\tof_change\x18\x01 \x01(\bR\bofChange\"\x86\x02\n" +
+	"\tof_change\x18\x01 \x01(\bR\bofChange\x12+\n" +
+	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\"\x86\x02\n" +
 	"\fWatchRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x128\n" +
 	"\x05kinds\x18\x02 \x03(\tB\"\xbaH\x1f\x92\x01\x1c\"\x1ar\x182\x16^[A-Za-z0-9._-]{1,64}$R\x05kinds\x12\x1a\n" +
@@ -1248,25 +1259,26 @@ var file_tenantry_v1_cache_proto_depIdxs = []int32{
 	8,  // 7: tenantry.v1.BatchGetResult.error:type_name -> tenantry.v1.BatchGetError
 	15, // 8: tenantry.v1.BatchGetError.retry_delay:type_name -> google.protobuf.Duration
 	9,  // 9: tenantry.v1.BatchGetError.knowledge:type_name -> tenantry.v1.Knowledge
-	12, // 10: tenantry.v1.WatchResponse.change:type_name -> tenantry.v1.WatchResponse.Change
-	13, // 11: tenantry.v1.WatchResponse.reset:type_name -> tenantry.v1.WatchResponse.Reset
-	14, // 12: tenantry.v1.WatchResponse.proof:type_name -> tenantry.v1.WatchResponse.Proof
-	0,  // 13: tenantry.v1.WatchResponse.Change.effect:type_name -> tenantry.v1.WatchResponse.Change.Effect
-	16, // 14: tenantry.v1.WatchResponse.Change.freshness:type_name -> tenantry.v1.Freshness
-	1,  // 15: tenantry.v1.WatchResponse.Reset.cause:type_name -> tenantry.v1.WatchResponse.Reset.Cause
-	15, // 16: tenantry.v1.WatchResponse.Proof.age:type_name -> google.protobuf.Duration
-	15, // 17: tenantry.v1.WatchResponse.Proof.elapsed:type_name -> google.protobuf.Duration
-	2,  // 18: tenantry.v1.CacheService.Get:input_type -> tenantry.v1.GetRequest
-	4,  // 19: tenantry.v1.CacheService.BatchGet:input_type -> tenantry.v1.BatchGetRequest
-	10, // 20: tenantry.v1.CacheService.Watch:input_type -> tenantry.v1.WatchRequest
-	3,  // 21: tenantry.v1.CacheService.Get:output_type -> tenantry.v1.GetResponse
-	6,  // 22: tenantry.v1.CacheService.BatchGet:output_type -> tenantry.v1.BatchGetResponse
-	11, // 23: tenantry.v1.CacheService.Watch:output_type -> tenantry.v1.WatchResponse
-	21, // [21:24] is the sub-list for method output_type
-	18, // [18:21] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	15, // 10: tenantry.v1.Knowledge.age:type_name -> google.protobuf.Duration
+	12, // 11: tenantry.v1.WatchResponse.change:type_name -> tenantry.v1.WatchResponse.Change
+	13, // 12: tenantry.v1.WatchResponse.reset:type_name -> tenantry.v1.WatchResponse.Reset
+	14, // 13: tenantry.v1.WatchResponse.proof:type_name -> tenantry.v1.WatchResponse.Proof
+	0,  // 14: tenantry.v1.WatchResponse.Change.effect:type_name -> tenantry.v1.WatchResponse.Change.Effect
+	16, // 15: tenantry.v1.WatchResponse.Change.freshness:type_name -> tenantry.v1.Freshness
+	1,  // 16: tenantry.v1.WatchResponse.Reset.cause:type_name -> tenantry.v1.WatchResponse.Reset.Cause
+	15, // 17: tenantry.v1.WatchResponse.Proof.age:type_name -> google.protobuf.Duration
+	15, // 18: tenantry.v1.WatchResponse.Proof.elapsed:type_name -> google.protobuf.Duration
+	2,  // 19: tenantry.v1.CacheService.Get:input_type -> tenantry.v1.GetRequest
+	4,  // 20: tenantry.v1.CacheService.BatchGet:input_type -> tenantry.v1.BatchGetRequest
+	10, // 21: tenantry.v1.CacheService.Watch:input_type -> tenantry.v1.WatchRequest
+	3,  // 22: tenantry.v1.CacheService.Get:output_type -> tenantry.v1.GetResponse
+	6,  // 23: tenantry.v1.CacheService.BatchGet:output_type -> tenantry.v1.BatchGetResponse
+	11, // 24: tenantry.v1.CacheService.Watch:output_type -> tenantry.v1.WatchResponse
+	22, // [22:25] is the sub-list for method output_type
+	19, // [19:22] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_cache_proto_init() }

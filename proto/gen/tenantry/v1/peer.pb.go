@@ -262,8 +262,12 @@ type PeerRead struct {
 	// The calling node can still ask elsewhere. So the read does not wait for the
 	// probe of an open circuit breaker. Releases up to 0.7.0 ignore it.
 	HasOtherSource bool `protobuf:"varint,17,opt,name=has_other_source,json=hasOtherSource,proto3" json:"has_other_source,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The calling node has a stand-in, and only this node may know that it is wrong. So a
+	// deferred result also has what this node would answer if its origin failed. Only
+	// with no_wait. Releases up to 0.7.0 ignore it.
+	LastResort    bool `protobuf:"varint,18,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeerRead) Reset() {
@@ -397,6 +401,13 @@ func (x *PeerRead) GetWaitedUs() uint32 {
 func (x *PeerRead) GetHasOtherSource() bool {
 	if x != nil {
 		return x.HasOtherSource
+	}
+	return false
+}
+
+func (x *PeerRead) GetLastResort() bool {
+	if x != nil {
+		return x.LastResort
 	}
 	return false
 }
@@ -700,7 +711,8 @@ func (x *PeerServiceGetResponse) GetRules() uint32 {
 
 type PeerResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The result for the client, without node and epoch. Absent if deferred.
+	// The result for the client, without node and epoch. Absent if deferred, except for
+	// last_resort.
 	Result *BatchGetResult `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
 	// The read needs the origin. Repeat it without no_wait.
 	Deferred bool `protobuf:"varint,2,opt,name=deferred,proto3" json:"deferred,omitempty"`
@@ -720,7 +732,10 @@ type PeerResult struct {
 	DefinitionHash uint64 `protobuf:"fixed64,8,opt,name=definition_hash,json=definitionHash,proto3" json:"definition_hash,omitempty"`
 	// The answer rests on a value from memory in place of the failing origin's, and on no
 	// dispute. Another owner may have a better one. Releases before 0.7.0 do not set it.
-	StandsIn      bool `protobuf:"varint,9,opt,name=stands_in,json=standsIn,proto3" json:"stands_in,omitempty"`
+	StandsIn bool `protobuf:"varint,9,opt,name=stands_in,json=standsIn,proto3" json:"stands_in,omitempty"`
+	// The node may have missed the changes of this many milliseconds. Only with stands_in.
+	// 0 means any change, as from releases up to 0.7.0.
+	SilenceMs     uint64 `protobuf:"varint,10,opt,name=silence_ms,json=silenceMs,proto3" json:"silence_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -816,6 +831,13 @@ func (x *PeerResult) GetStandsIn() bool {
 		return x.StandsIn
 	}
 	return false
+}
+
+func (x *PeerResult) GetSilenceMs() uint64 {
+	if x != nil {
+		return x.SilenceMs
+	}
+	return 0
 }
 
 // PeerSide is the origin's side of a dispute.
@@ -2487,7 +2509,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x06R\x05epoch\x12+\n" +
 	"\x05reads\x18\x03 \x03(\v2\x15.tenantry.v1.PeerReadR\x05reads\x12\x17\n" +
 	"\ano_wait\x18\x04 \x01(\bR\x06noWait\x12\x18\n" +
-	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\x92\x04\n" +
+	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\xb3\x04\n" +
 	"\bPeerRead\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
@@ -2508,7 +2530,9 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"tracestate\x122\n" +
 	"\acurrent\x18\x0f \x01(\v2\x18.tenantry.v1.PeerCurrentR\acurrent\x12\x1b\n" +
 	"\twaited_us\x18\x10 \x01(\rR\bwaitedUs\x12(\n" +
-	"\x10has_other_source\x18\x11 \x01(\bR\x0ehasOtherSource\"A\n" +
+	"\x10has_other_source\x18\x11 \x01(\bR\x0ehasOtherSource\x12\x1f\n" +
+	"\vlast_resort\x18\x12 \x01(\bR\n" +
+	"lastResort\"A\n" +
 	"\vPeerCurrent\x122\n" +
 	"\amax_age\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\"\xc1\x02\n" +
 	"\fPeerQuestion\x122\n" +
@@ -2538,7 +2562,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2\x17.tenantry.v1.PeerResultR\aresults\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x06R\x05epoch\x12\x14\n" +
-	"\x05rules\x18\x04 \x01(\rR\x05rules\"\xe1\x02\n" +
+	"\x05rules\x18\x04 \x01(\rR\x05rules\"\x80\x03\n" +
 	"\n" +
 	"PeerResult\x123\n" +
 	"\x06result\x18\x01 \x01(\v2\x1b.tenantry.v1.BatchGetResultR\x06result\x12\x1a\n" +
@@ -2550,7 +2574,10 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\vorigin_side\x18\a \x01(\v2\x15.tenantry.v1.PeerSideR\n" +
 	"originSide\x12'\n" +
 	"\x0fdefinition_hash\x18\b \x01(\x06R\x0edefinitionHash\x12\x1b\n" +
-	"\tstands_in\x18\t \x01(\bR\bstandsIn\"8\n" +
+	"\tstands_in\x18\t \x01(\bR\bstandsIn\x12\x1d\n" +
+	"\n" +
+	"silence_ms\x18\n" +
+	" \x01(\x04R\tsilenceMs\"8\n" +
 	"\bPeerSide\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
 	"\x06absent\x18\x02 \x01(\bR\x06absent\"f\n" +

@@ -129,6 +129,18 @@ func (m *PeerRead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.LastResort {
+		i--
+		if m.LastResort {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x90
+	}
 	if m.HasOtherSource {
 		i--
 		if m.HasOtherSource {
@@ -551,6 +563,11 @@ func (m *PeerResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SilenceMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SilenceMs))
+		i--
+		dAtA[i] = 0x50
+	}
 	if m.StandsIn {
 		i--
 		if m.StandsIn {
@@ -774,6 +791,9 @@ func (m *PeerRead) SizeVT() (n int) {
 	if m.HasOtherSource {
 		n += 3
 	}
+	if m.LastResort {
+		n += 3
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -921,6 +941,9 @@ func (m *PeerResult) SizeVT() (n int) {
 	}
 	if m.StandsIn {
 		n += 2
+	}
+	if m.SilenceMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.SilenceMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1549,6 +1572,26 @@ func (m *PeerRead) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.HasOtherSource = bool(v != 0)
+		case 18:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field LastResort", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.LastResort = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2487,6 +2530,25 @@ func (m *PeerResult) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.StandsIn = bool(v != 0)
+		case 10:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SilenceMs", wireType)
+			}
+			m.SilenceMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SilenceMs |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
