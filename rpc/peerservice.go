@@ -147,7 +147,9 @@ func (b *peerBatch) decide(ctx context.Context, i int, read *tenantryv1.PeerRead
 		b.fail(i, err)
 	default:
 		p.Result.Freshness = d.Freshness.ToItem(&b.freshness[i], b.now)
-		setStandIn(p, d.Freshness.StandsIn, d.Freshness.Silence)
+		if d.Freshness.StandsIn {
+			setStandIn(p, d.Freshness.Silence, d.Freshness.IsSettled)
+		}
 		p.Verdict = &tenantryv1.PeerVerdict{
 			Reasons: d.Reasons, CreditCost: d.Cost, AvailableCredits: d.Available,
 			Role: d.Role, Roles: d.Roles, NamesRoles: true,
@@ -169,7 +171,9 @@ func (b *peerBatch) readEntry(ctx context.Context, i int, read *tenantryv1.PeerR
 		b.dispatcher.CountForPeer()
 	}
 	b.set(i, k, &res, err)
-	setStandIn(p, res.StandsIn, res.Silence)
+	if res.StandsIn {
+		setStandIn(p, res.Silence, b.dispatcher.IsSettled(k))
+	}
 	p.LeftMs = uint64(res.TTL / time.Millisecond)
 	if res.Origin != nil {
 		p.OriginSide = &tenantryv1.PeerSide{Value: res.Origin.Value, Absent: res.Origin.Absent}
@@ -193,9 +197,10 @@ func (b *peerBatch) find(ctx context.Context, k request.Key, read *tenantryv1.Pe
 	return res, true, err
 }
 
-func setStandIn(p *tenantryv1.PeerResult, standsIn bool, silence time.Duration) {
-	p.StandsIn = standsIn
-	if standsIn && silence > 0 {
+func setStandIn(p *tenantryv1.PeerResult, silence time.Duration, isSettled bool) {
+	p.StandsIn = true
+	p.IsSettled = isSettled
+	if silence > 0 {
 		p.SilenceMs = uint64(silence/time.Millisecond) + 1
 	}
 }

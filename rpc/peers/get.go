@@ -42,6 +42,8 @@ type Answer struct {
 	Definition uint64
 	// StandsIn is set if the origin fails the node, which has answered from memory.
 	StandsIn bool
+	// IsSettled is set for a stand-in if no owner has told of an event that the origin may not show.
+	IsSettled bool
 	// HeardUntil is a time up to which the node of a stand-in has missed no change. It may be zero.
 	HeardUntil time.Time
 	// Others has the values of all weak answers, if a read for both sides has got no better one.
@@ -307,6 +309,7 @@ func (r *Read) settle() (Answer, error) {
 	switch {
 	case r.held.answer != nil:
 		r.held.answer.Others = r.held.values
+		r.held.answer.IsSettled = !r.held.isUnsettled
 		return *r.held.answer, nil
 	case r.conflicts:
 		return Answer{}, ErrOtherDefinition

@@ -12,7 +12,8 @@ type holding struct {
 	callers retry.Outcome          // see [Read.HoldStandIn]
 	values  []*tenantryv1.PeerSide // see [Answer.Others]
 
-	hadStandIn bool // even if an error has taken its place
+	hadStandIn  bool // even if an error has taken its place
+	isUnsettled bool // see [Answer.IsSettled]
 }
 
 // standsIn reports whether the caller would now end with a stand-in.
@@ -30,6 +31,7 @@ func (h *holding) add(a *Answer, read *tenantryv1.PeerRead) {
 		outcome.Grade = retry.Bridged
 	}
 	h.hadStandIn = h.hadStandIn || outcome.StandsIn
+	h.isUnsettled = h.isUnsettled || outcome.IsWeak() && !a.IsSettled
 	var isBetter bool
 	if h.outcome, isBetter = h.outcome.Consider(outcome); isBetter {
 		h.answer = new(*a)

@@ -206,7 +206,7 @@ func (p *peer) toOutcome(read *tenantryv1.PeerRead, res *tenantryv1.PeerServiceG
 		Result: r.GetResult(), Node: res.GetNode(), Epoch: res.GetEpoch(), Took: took,
 		TTL: max(0, fromMillis(r.GetLeftMs())-took), Verdict: r.GetVerdict(),
 		ForDecision: r.GetForDecision(), Rules: res.GetRules(), OriginSide: r.GetOriginSide(),
-		Definition: r.GetDefinitionHash(), StandsIn: r.GetStandsIn(),
+		Definition: r.GetDefinitionHash(), StandsIn: r.GetStandsIn(), IsSettled: r.GetIsSettled(),
 	}
 	if r.GetSilenceMs() > 0 {
 		a.HeardUntil = time.Now().Add(-took).Add(-fromMillis(r.GetSilenceMs()))

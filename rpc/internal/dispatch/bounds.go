@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"math"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -43,6 +44,8 @@ type Bounds struct {
 	library    bool // a library may decide from the answer, so it is as strict as a decision
 	lastResort bool // another node has a stand-in, and asks only what this one has in memory
 	shared     bool // no owner has answered, and all their callers now come here; see [sharedReads]
+
+	originFailed *atomic.Bool // see [Bounds.ForManyReads]
 }
 
 var errTokenMismatch = request.InvalidField("after", "is the token of another entry")
@@ -186,6 +189,14 @@ func (b *Bounds) WithoutActivation() Bounds {
 	passive := *b
 	passive.noActivation = true
 	return passive
+}
+
+// ForManyReads returns the bounds for one of several reads of a request. They share a flag, so that
+// the request waits only once for an origin that fails this node as it fails the owners.
+func (b *Bounds) ForManyReads(originFailed *atomic.Bool) Bounds {
+	one := *b
+	one.originFailed = originFailed
+	return one
 }
 
 // AfterOwners returns the bounds for the reads that replace the answer of an owner.

@@ -24,6 +24,11 @@ func (d *Dispatcher) RowsUnchanged(ctx context.Context, tenant string, kinds []s
 	return d.node.RowsUnchanged(ctx, tenant, kinds)
 }
 
+// IsSettled reports whether the origin lags behind no event that this node has had for an entry.
+func (d *Dispatcher) IsSettled(k request.Key) bool {
+	return !d.node.HasRecentEvent(k.Tenant, k.Kind, k.Key)
+}
+
 // Caches reports whether nodes keep the entries of a kind.
 func (d *Dispatcher) Caches(kind string) bool {
 	_, ok := d.node.Definition(kind)
@@ -63,19 +68,19 @@ func AwaitVerdict(ctx context.Context, sent Sent,
 	return a.Verdict, CombinedFreshness{
 		State: cache.State(f.GetState() - 1), Source: cache.Source(f.GetSource() - 1),
 		Age: localAge(f.GetAge().AsDuration(), a.Took, b), Node: a.Node, epoch: a.Epoch,
-		token: f.GetToken(), isCurrent: f.GetCurrent(),
+		token: f.GetToken(), isCurrent: f.GetCurrent(), StandsIn: a.StandsIn, IsSettled: a.IsSettled,
 	}, nil
 }
 
-// AfterOwners goes on after the owners' reply to a question. If they cannot decide, this node does.
-// Decide may read the inputs from the owners only with mayForward.
-func AfterOwners[T any](ctx context.Context, d *Dispatcher, tenant string, first Reply[T],
+// AfterOwners goes on after the owners' reply to a question. If they cannot decide, or lack the
+// origin, this node does. Decide may read the inputs from the owners only with mayForward.
+func AfterOwners[T any](ctx context.Context, d *Dispatcher, first Reply[T],
 	decide func(ctx context.Context, mayForward bool) Reply[T]) Reply[T] {
 	ask := func(ctx context.Context, _ source, earlier retry.Outcome) Reply[T] {
 		return decide(ctx, earlier.Grade == retry.Silent)
 	}
 	p := planFor(situation{forwards: true, mayKnowMore: true})
-	return executor[T]{plan: p, finder: d.finder, tenant: tenant, ask: ask}.resume(ctx, first)
+	return executor[T]{plan: p, finder: d.finder, ask: ask}.resume(ctx, first)
 }
 
 // CombinedFreshness is the freshness of an answer made of several entries.
@@ -89,9 +94,10 @@ type CombinedFreshness struct {
 	epoch  uint64        // of Node
 	token  []byte
 
-	// StandsIn is set if an entry stands in for the origin's, and none is in dispute. Only
-	// [Dispatcher.Combine] sets it.
+	// StandsIn is set if an entry stands in for the origin's, and none is in dispute.
 	StandsIn bool
+	// IsSettled is set with StandsIn if [Dispatcher.IsSettled] holds for all entries.
+	IsSettled bool
 	// Silence is the longest [cache.Answer.Silence] of the entries that stand in or are STALE.
 	Silence   time.Duration
 	isCurrent bool // all entries have the same bounds
@@ -123,6 +129,10 @@ func (d *Dispatcher) Combine(inputs []Input, withToken bool) (c CombinedFreshnes
 		}
 	}
 	c.StandsIn = c.StandsIn && !hasDispute
+	c.IsSettled = c.StandsIn
+	for i := 0; i < len(inputs) && c.IsSettled; i++ {
+		c.IsSettled = d.IsSettled(inputs[i].Key)
+	}
 	return c
 }
 

@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -24,8 +25,8 @@ type Reply[T any] struct {
 type executor[T any] struct {
 	plan
 
-	finder *finder
-	tenant string
+	finder       *finder
+	originFailed *atomic.Bool // see [Bounds.ForManyReads]; may be nil
 	// ask asks one source. Earlier is the outcome that the caller has so far.
 	ask func(ctx context.Context, from source, earlier retry.Outcome) Reply[T]
 	// join gives a weak reply the value of a weak one that it has beaten. It may be nil.
@@ -117,10 +118,34 @@ func (e executor[T]) fallsShort(first *Reply[T]) bool {
 // improve asks a source that has not replied, if the best reply is a stand-in. Its node may be the
 // only one that cannot reach the origin, or that has missed a change.
 func (e executor[T]) improve(ctx context.Context, best Reply[T], unheard source) Reply[T] {
-	if !best.StandsIn || unheard == nobody || unheard == sharedOrigin {
+	switch {
+	case !best.StandsIn, unheard == nobody:
 		return best
+	case unheard == sharedOrigin:
+		return e.tryOrigin(ctx, best)
 	}
 	return e.better(best, e.ask(ctx, unheard, best.Outcome))
+}
+
+// tryOrigin reads the origin on a node that is no owner, after the owners' stand-in. The node hears
+// no events, so only a FRESH result counts. The caller has an answer, so the wait is short, and
+// useless reads have a budget.
+func (e executor[T]) tryOrigin(ctx context.Context, standIn Reply[T]) Reply[T] {
+	budget := e.finder.originRetries
+	hasFailed := e.originFailed != nil && e.originFailed.Load()
+	if !standIn.IsSettled || hasFailed || !budget.Allows() {
+		return standIn
+	}
+	ctx, cancel := context.WithTimeout(ctx, retry.Within(ctx, retry.OwnerPatience))
+	defer cancel()
+	if own := e.ask(ctx, sharedOrigin, standIn.Outcome); own.Grade == retry.Fresh {
+		return own
+	}
+	budget.Waste()
+	if e.originFailed != nil {
+		e.originFailed.Store(true)
+	}
+	return standIn
 }
 
 // betterOfRace prefers the first of two equal errors, and this node's of two equal answers.

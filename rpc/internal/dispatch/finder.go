@@ -7,16 +7,18 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
 )
 
 // finder finds an entry: on this node, on another, or at the origin. It knows no callers, limits,
 // or counters.
 type finder struct {
-	node        FullNode
-	peers       peerReader // nil: this node is alone
-	definitions *definition.Source
-	processID   uint64 // in the tokens of this node
-	shared      sharedReads
+	node          FullNode
+	peers         peerReader // nil: this node is alone
+	definitions   *definition.Source
+	processID     uint64 // in the tokens of this node
+	shared        sharedReads
+	originRetries *retry.Budget // see [executor.tryOrigin]
 }
 
 func (f *finder) isLocal(tenant string) bool { return f.peers == nil || f.node.Owns(tenant) }

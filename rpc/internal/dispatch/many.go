@@ -106,15 +106,16 @@ func (d *Dispatcher) admitMany(ctx context.Context, b *Batch) (local bool, err e
 type many struct {
 	Batch
 
-	dispatcher *Dispatcher
-	call       *limit.Call
-	turns      *limit.Batch
-	begin      time.Time
-	forwarded  bool
-	items      []Item
-	again      []int        // places of the dropped values
-	large      atomic.Int64 // size of the large values so far
-	tooLarge   atomic.Pointer[error]
+	dispatcher   *Dispatcher
+	call         *limit.Call
+	turns        *limit.Batch
+	begin        time.Time
+	forwarded    bool
+	items        []Item
+	again        []int        // places of the dropped values
+	large        atomic.Int64 // size of the large values so far
+	tooLarge     atomic.Pointer[error]
+	originFailed atomic.Bool // see [Bounds.ForManyReads]
 }
 
 // maxHop bounds the reads of one batch that are on their way to owners at the same time.
@@ -229,7 +230,7 @@ func (m *many) parse(i int) (k request.Key, b Bounds, err error) {
 	if b.IsCurrent() { // one proof serves all items
 		b.arrival = m.begin
 	}
-	return k, b, err
+	return k, b.ForManyReads(&m.originFailed), err
 }
 
 // measure fails the items beyond MaxBytes. It returns the size of the other values.

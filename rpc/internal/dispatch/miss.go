@@ -65,7 +65,8 @@ func (f *finder) forward(ctx context.Context, sent Sent, k request.Key,
 }
 
 func (m miss) executor() executor[Result] {
-	e := executor[Result]{plan: m.plan, finder: m.finder, tenant: m.key.Tenant, ask: m.ask}
+	e := executor[Result]{plan: m.plan, finder: m.finder, ask: m.ask}
+	e.originFailed = m.bounds.originFailed
 	if m.bounds.bothSides {
 		e.join = joinWeak
 	}

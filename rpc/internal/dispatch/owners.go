@@ -34,6 +34,7 @@ type PeerAnswer struct {
 	Definition definition.Hash // of the kind at that node
 	freshness  *tenantryv1.Freshness
 	state      keyState // from its token
+	isSettled  bool     // see [peers.Answer]
 }
 
 // readFromOwners asks the other owners of a tenant.
@@ -145,6 +146,7 @@ func resultFromPeer(a *peers.Answer, b Bounds) (res Result, err error) {
 	}
 	res.Remote = &PeerAnswer{
 		Node: a.Node, Epoch: a.Epoch, Definition: definition.Hash(a.Definition), freshness: fresh,
+		isSettled: a.IsSettled,
 	}
 	if t, err := decodeToken(fresh.GetToken()); err == nil && len(t.states) == 1 {
 		res.Remote.state = t.states[0]

@@ -12,6 +12,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/limit"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
 	"github.com/tenantry/tenantry/rpc/peers"
 )
 
@@ -62,7 +63,7 @@ func New(cfg Config) *Dispatcher {
 	}
 	d.finder = &finder{
 		node: cfg.Node, definitions: definitions, processID: newProcessID(),
-		shared: sharedReads{period: cfg.Bound / 4},
+		shared: sharedReads{period: cfg.Bound / 4}, originRetries: retry.NewBudget(),
 	}
 	d.watches = &Watches{node: cfg.Node, definitions: definitions, reads: d}
 	if cfg.Peers != nil {

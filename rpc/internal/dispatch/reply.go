@@ -24,6 +24,7 @@ func toReply(res Result, err error) Reply[Result] {
 func (r *Result) outcome() retry.Outcome {
 	isFromEvent := r.Source == cache.SourceEvent || r.Origin != nil
 	o := retry.OfAnswer(toState(r.State), isFromEvent, r.StandsIn)
+	o.IsSettled = r.Remote != nil && r.Remote.isSettled
 	if r.Silence > 0 {
 		o.HeardUntil = time.Now().Add(-r.Silence)
 	}
@@ -35,7 +36,9 @@ func (r *Result) outcome() retry.Outcome {
 
 // Outcome describes a decision.
 func (c *CombinedFreshness) Outcome() retry.Outcome {
-	return retry.OfAnswer(toState(c.State), true, c.StandsIn)
+	o := retry.OfAnswer(toState(c.State), true, c.StandsIn)
+	o.IsSettled = c.IsSettled
+	return o
 }
 
 // Failure describes an error.

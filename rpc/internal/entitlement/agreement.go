@@ -23,7 +23,11 @@ const (
 // the freshness.
 func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 	freshness *dispatch.CombinedFreshness, run func(*attempt) error) error {
-	source := s.reader(ctx, q.Bounds.WithBothSides(), mayForward)
+	bounds := q.Bounds.WithBothSides()
+	if mayForward && !s.dispatcher.IsLocal(q.Tenant) {
+		bounds = bounds.ForManyReads(new(atomic.Bool))
+	}
+	source := s.reader(ctx, bounds, mayForward)
 	if q.onDemand != nil {
 		source = s.readOnce(q.onDemand, source)
 	}

@@ -194,7 +194,7 @@ func (s *Service) awaitOwners(ctx context.Context, q *Question,
 	own := func(ctx context.Context, mayForward bool) dispatch.Reply[Decision] {
 		return toReply(s.decideHere(ctx, q.afterOwners(), mayForward))
 	}
-	r := dispatch.AfterOwners(ctx, s.dispatcher, q.Tenant, first, own)
+	r := dispatch.AfterOwners(ctx, s.dispatcher, first, own)
 	return r.Value, r.Err
 }
 

@@ -30,6 +30,8 @@ type Outcome struct {
 	Grade Grade
 	// StandsIn is set if the answer is from memory because the origin fails its node.
 	StandsIn bool
+	// IsSettled is set for a stand-in if the origin lags behind no event that its node has received.
+	IsSettled bool
 	// Denies is set for a decision that says no.
 	Denies bool
 	// ChangedAt is the last change that the node knows of, and that another may have missed. The zero

@@ -84,6 +84,18 @@ func retryMutations() []mutation {
 			[]edit{never("rpc/peers/get.go", "o.answer.Result != nil")}, cases,
 		},
 		{
+			"idle-third-node", "C18: a forwarder reads the origin if its owners cannot",
+			[]edit{always(executorFile, "!standIn.IsSettled")}, cases,
+		},
+		{
+			"hasty-third-node", "C18: but not while the origin may lag behind an event",
+			[]edit{never(executorFile, "!standIn.IsSettled")}, cases,
+		},
+		{
+			"weak-third-node", "C18: and it takes only a FRESH result",
+			[]edit{swap(executorFile, "own.Grade == retry.Fresh", "own.Err == nil")}, cases,
+		},
+		{
 			"hidden-change", "C18: the error of a decision tells of each known change",
 			[]edit{always("rpc/internal/entitlement/dispute.go", "a.changed.IsZero()")},
 			unitTest{library, "TestSecondReplicaReplacesAWeakOutcome"},

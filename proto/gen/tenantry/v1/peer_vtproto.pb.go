@@ -563,6 +563,16 @@ func (m *PeerResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.IsSettled {
+		i--
+		if m.IsSettled {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x58
+	}
 	if m.SilenceMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SilenceMs))
 		i--
@@ -944,6 +954,9 @@ func (m *PeerResult) SizeVT() (n int) {
 	}
 	if m.SilenceMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.SilenceMs))
+	}
+	if m.IsSettled {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2549,6 +2562,26 @@ func (m *PeerResult) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 11:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field IsSettled", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.IsSettled = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
