@@ -29,6 +29,7 @@ type crmService struct {
 	mu      sync.Mutex
 	tenants map[string]*crmTenant
 	latency time.Duration
+	proxies map[string]*originProxy // by the IP address of a node; see failFor
 }
 
 type crmTenant struct {
@@ -70,7 +71,7 @@ func withCRM(t *testing.T, nodes int, file string, test func(c *testCluster, s *
 	inBubble(t, nodes, func(c *testCluster) {
 		s := &crmService{
 			bus: c.bus, workers: make(chan struct{}, 1000), tenants: make(map[string]*crmTenant),
-			latency: crmLatency,
+			latency: crmLatency, proxies: make(map[string]*originProxy),
 		}
 		go http.Serve(c.outside.listen(crmAddr), s)
 		test(c, s)
@@ -111,6 +112,18 @@ func (s *crmService) setLatency(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.latency = d
+}
+
+// failFor passes further requests of some nodes to a handler. The proxy counts them.
+func (s *crmService) failFor(fault http.HandlerFunc, nodes ...*testNode) *originProxy {
+	proxy := new(originProxy)
+	proxy.set(fault)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, n := range nodes {
+		s.proxies[n.host.ip] = proxy
+	}
+	return proxy
 }
 
 // edit calls a function with the service locked.
@@ -267,6 +280,14 @@ func (t *crmTenant) respond(path, knownTag string) (status int, tag string, body
 
 // ServeHTTP reads its data halfway through the latency.
 func (s *crmService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	ip, _, _ := strings.Cut(r.RemoteAddr, ":")
+	s.mu.Lock()
+	proxy := s.proxies[ip]
+	s.mu.Unlock()
+	if proxy != nil {
+		proxy.ServeHTTP(w, r)
+		return
+	}
 	if r.URL.Path == "/" {
 		http.NotFound(w, r)
 		return
