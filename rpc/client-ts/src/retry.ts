@@ -1,6 +1,7 @@
 // A node may be the only one that is cut off from the origin, or that lacks a tenant in an outage.
 // So if it has no answer, or only a stale yes or value, a call asks other nodes. A denial and an
-// absence always stand. Nodes and the Go library have the same rule in rpc/internal/retry.
+// absence always stand. A stale yes gives way to a denial, and to an error that reports a change.
+// Nodes and the Go library have the same rule in rpc/internal/retry.
 
 import { performance } from "node:perf_hooks";
 import type { Call } from "./calls.js";
@@ -101,10 +102,18 @@ function isWeak(held: Decided): boolean {
   return held.some((decision) => decision.allowed && decision.freshness.state === "stale");
 }
 
-/** Reports whether some decisions allow an operation that earlier ones have denied. */
-function allowsMore(later: Decision[], earlier: Decided): boolean {
-  if (earlier instanceof TenantryError) return false;
-  return later.some((decision, i) => decision.allowed && !earlier[i]?.allowed);
+/** Reports whether one outcome allows an operation that another denies. */
+function allowsMore(one: Decided, other: Decided): boolean {
+  if (one instanceof TenantryError || other instanceof TenantryError) return false;
+  return one.some((decision, i) => decision.allowed && !other[i]?.allowed);
+}
+
+/** Reports whether an outcome takes the place of an error or a stale yes. */
+function overrules(other: Decided, held: Decided): boolean {
+  if (other instanceof TenantryError) return knowsChange.get(other) === true;
+  // A decision uses no value that is known to be old, so a provisional one beats a stale one.
+  const isNewer = other.every(({ freshness }) => replaces(freshness, held, false));
+  return isNewer || allowsMore(held, other);
 }
 
 /** Lets a node decide, and others if its outcome is weak. The decisions share one freshness. */
@@ -124,16 +133,16 @@ export async function decideAtNodes(
     if (error instanceof TenantryError) return error;
     throw error;
   });
-  let needsFresh = false; // a decision uses no value that is known to be old
+  // A denial binds later answers, even if its own outcome is not held.
+  const seen = [held];
   const consider = (other: Decided): Progress => {
-    if (other instanceof TenantryError) {
-      needsFresh ||= knowsChange.get(other) === true;
-      return { isBetter: false, wantsMore: true };
-    }
-    const isNewer = other.every(({ freshness }) => replaces(freshness, held, needsFresh));
-    const isBetter = isNewer && !allowsMore(other, held);
-    if (isBetter) held = other;
-    return { isBetter, wantsMore: isWeak(held) };
+    const undoesDenial = seen.some((earlier) => allowsMore(other, earlier));
+    const isTaken = overrules(other, held) && !undoesDenial;
+    // A second error helps no caller, so it uses up the budget.
+    const failsAgain = held instanceof TenantryError && other instanceof TenantryError;
+    seen.push(other);
+    if (isTaken) held = other;
+    return { isBetter: isTaken && !failsAgain, wantsMore: isWeak(held) };
   };
   if (isWeak(held)) await trip.retry(send, consider);
   if (held instanceof TenantryError) throw held;
@@ -157,11 +166,10 @@ export async function improveReads(trip: Trip, items: BatchGetItem[], results: R
     return readMany(trip.tenant, weakItems)(endpoint, options);
   };
   await trip.retry(send, (others) => {
-    const progress = { isBetter: false, wantsMore: others instanceof TenantryError };
-    if (others instanceof TenantryError) return progress;
+    const progress = { isBetter: false, wantsMore: false };
     for (const [n, place] of places.entries()) {
       const held = results[place] as Result;
-      const other = others[n] as Result;
+      const other = others instanceof TenantryError ? others : (others[n] as Result);
       const isError = held instanceof TenantryError;
       if (other instanceof TenantryError) {
         if (isError && knowsChange.get(other)) results[place] = other;

@@ -235,3 +235,125 @@ test("with confirm_no, a node decides a batch without any yes again", async (t) 
   node.authorizeMany = () => ({ results, freshness: { state: 1 } }); // it may have older rules
   assert.deepEqual(await ask("other", "another"), [false, false]);
 });
+
+/**
+ * Starts three replicas, and returns a function that makes a call with a new client. Each request
+ * gets the next outcome, whichever replica it reaches. An outcome names some knowledge. For a batch,
+ * it may add the verdicts, as in "stale: yes no".
+ */
+async function takeTurns(t) {
+  let outcomes;
+  let seen;
+  const next = () => {
+    const outcome = outcomes[seen.length];
+    seen.push(outcome);
+    const [how, list] = outcome.split(": ");
+    const { state, allowed, failure } = knowledge[how];
+    const verdicts = list?.split(" ").map((word) => word === "yes") ?? [allowed];
+    return { state, failure, verdicts, failsCall: list === "whole call" };
+  };
+  const authorizeMany = () => {
+    const { state, failure, verdicts } = next();
+    if (!state) throw toConnectError(failure);
+    return { results: verdicts.map((allowed) => ({ allowed })), freshness: { state }, rules: 3 };
+  };
+  const authorize = () => {
+    const { results, ...rest } = authorizeMany();
+    return { ...results[0], ...rest };
+  };
+  const batchGet = () => {
+    const { state, failure, failsCall } = next();
+    if (failsCall) throw toConnectError(failure);
+    if (state) return { results: [{ value: Buffer.from("{}"), freshness: { state } }] };
+    return { results: [{ error: { code: "unavailable", reason: "connect", knowledge: failure } }] };
+  };
+  const urls = [];
+  for (const name of ["a", "b", "c"]) {
+    const node = await startReplica(t, name);
+    Object.assign(node, { authorize, authorizeMany, batchGet });
+    urls.push(node.url);
+  }
+  return async (order, call) => {
+    outcomes = order;
+    seen = [];
+    const client = connect(t, urls.slice(0, order.length), { tls, nearCache: undefined });
+    const got = await call(client).catch((error) => error.code);
+    await client.close();
+    return { got, seen };
+  };
+}
+
+function summarize(decisions) {
+  const verdicts = decisions.map(({ allowed }) => (allowed ? "yes" : "no"));
+  return `${decisions[0].freshness.state}: ${verdicts.join(" ")}`;
+}
+
+const decideOne = async (client) => summarize([await client.authorize("t", OPERATION, "ann")]);
+const decideTwo = async (client) => summarize(await client.authorizeMany("t", ["a", "b"], "ann"));
+
+async function readItem(client) {
+  const [item] = await client.batchGet("t", [{ kind: "user", key: "ann" }]);
+  return item.freshness?.state ?? item.code;
+}
+
+async function checkOrders(t, call, cases) {
+  const run = await takeTurns(t);
+  for (const row of cases) {
+    const order = row.slice(0, -1);
+    await t.test(order.join(", then "), async () => {
+      const { got } = await run(order, call);
+      assert.equal(got, row.at(-1));
+    });
+  }
+}
+
+test("a stale yes gives way to a change or a denial", (t) =>
+  checkOrders(t, decideOne, [
+    ["stale", "changed", "unavailable"],
+    ["stale", "changed", "grace", "unavailable"],
+    ["stale", "changed", "stale no", "unavailable"],
+    ["stale", "changed", "fresh", "fresh: yes"],
+    ["cold", "stale", "changed", "unavailable"],
+    ["stale", "0.6.0", "stale: yes"],
+    ["stale", "stale no", "fresh", "stale: no"],
+    ["stale", "0.6.0", "stale no", "stale: no"],
+    ["changed", "stale no", "fresh", "unavailable"],
+  ]));
+
+test("a batch keeps the denials of all replicas", (t) =>
+  checkOrders(t, decideTwo, [
+    ["stale: yes yes", "stale: yes no", "stale: yes no"],
+    ["stale: yes yes", "stale: yes no", "fresh: yes yes", "stale: yes no"],
+    ["stale: yes no", "stale: no yes", "stale: yes no"],
+    ["stale: yes no", "stale: no yes", "fresh: yes no", "stale: yes no"],
+    ["stale: yes no", "changed", "fresh: yes yes", "unavailable"],
+    ["stale: yes no", "changed", "fresh: yes no", "fresh: yes no"],
+  ]));
+
+test("a change keeps a stale value, and sticks to an error", (t) =>
+  checkOrders(t, readItem, [
+    ["stale", "changed", "grace", "stale"],
+    ["stale", "changed", "fresh", "fresh"],
+    ["changed", "cold", "grace", "unavailable"],
+    ["cold", "changed", "stale", "unavailable"],
+    ["cold", "changed: whole call", "grace", "unavailable"],
+    ["cold", "changed: whole call", "fresh", "fresh"],
+    ["cold", "cold: whole call", "grace", "provisional"],
+  ]));
+
+test("in any order, only a fresh yes may follow a change or a denial", async (t) => {
+  const run = await takeTurns(t);
+  const refusals = ["changed", "stale no", "suspended"];
+  const all = ["stale", "grace", "fresh", "cold", ...refusals];
+  let orders = [[]];
+  for (let length = 1; length <= 3; length++) {
+    orders = orders.flatMap((order) => all.map((outcome) => [...order, outcome]));
+    for (const order of orders) {
+      const { got, seen } = await run(order, decideOne);
+      const isRefused = seen.some((outcome) => refusals.includes(outcome));
+      const isUnprovenYes = got === "stale: yes" || got === "provisional: yes";
+      assert.notEqual(seen.length, 0);
+      assert.ok(!(isRefused && isUnprovenYes), `${seen.join(", then ")} gave ${got}`);
+    }
+  }
+});
