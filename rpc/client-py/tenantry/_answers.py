@@ -16,6 +16,8 @@ LEVELS: tuple[Freshness, ...] = ("fresh", "provisional", "stale")
 
 # With these reasons, a node says nothing about the data, so any other node may answer.
 _NODE_FAULTS = ("busy", "no_keys", "no_owner", "canceled")
+# A Knowledge detail starts with these bytes if of_change is true.
+_OF_CHANGE = b"\x08\x01"
 
 
 @dataclass(frozen=True)
@@ -78,6 +80,8 @@ class Outcome:
     """An error has none, unless it is an absence."""
     yields_to: Freshness | None = None
     """The worst answer of another node that may replace this one. With None, it stands."""
+    knows_change: bool = False
+    """The node has failed, and knows of a change that another node may have missed."""
 
 
 def parse(url: str, request: dict[str, Any], status: int, body: bytes) -> Outcome:
@@ -164,8 +168,10 @@ def _failure(url: str, response: dict[str, Any]) -> Outcome:
     if code == "resource_exhausted":
         return Outcome(error)  # A limit holds, although another node has room.
     # An empty Knowledge says that the node knows of no change. Nodes before 0.7.0 send none.
-    lacks_only_data = details.get("tenantry.v1.Knowledge") == b""
-    return Outcome(error, yields_to="stale" if lacks_only_data else "fresh")
+    knowledge = details.get("tenantry.v1.Knowledge")
+    yields_to: Freshness = "stale" if knowledge == b"" else "fresh"
+    knows_change = knowledge is not None and knowledge.startswith(_OF_CHANGE)
+    return Outcome(error, yields_to=yields_to, knows_change=knows_change)
 
 
 def _old_node(url: str) -> NodeFault:

@@ -2,7 +2,8 @@
 
 A node may be the only one that is cut off from the origin, or that lacks a tenant in an outage. So
 if it has no answer, or only a stale yes or value, a call asks other nodes. A denial and an absence
-always stand. Nodes and the Go library have the same rule in rpc/internal/retry.
+always stand. A stale yes gives way to a denial, and to an error that reports a change. Nodes and
+the Go library have the same rule in rpc/internal/retry.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ class Router:
 
     def _improve(self, ask: Ask, held: Outcome, others: list[Node], deadline: float) -> Outcome:
         deadline = min(deadline, time.monotonic() + _PATIENCE)
-        needed = _needed_rank(held)
+        seen = [held]
         for node in others[:_MAX_RETRIES]:
             now = time.monotonic()
             if now >= deadline or self._budget_full_at - now > _BURST / _PER_SECOND:
@@ -56,16 +57,14 @@ class Router:
                 node.failed_at = time.monotonic()
                 self._waste_budget()
                 continue
-            is_fresh_enough = other.freshness in LEVELS[: needed + 1]
-            if is_fresh_enough and not _allows_more(other, held):
+            if _replaces(other, held, seen):
                 held = other
             else:
                 self._waste_budget()
             if held.yields_to is None:
                 node.failed_at = -math.inf
                 break
-            # If any node knows of a change, the next one's grace must not bring the old right back.
-            needed = min(needed, _needed_rank(other))
+            seen.append(other)
         return held
 
     def _waste_budget(self) -> None:
@@ -106,12 +105,20 @@ def _first_outcome(ask: Ask, untried: list[Node], deadline: float) -> tuple[Node
     raise Unavailable(". ".join(map(str, faults.values())), first.reason) from first.__cause__
 
 
-def _needed_rank(outcome: Outcome) -> int:
-    return LEVELS.index(outcome.yields_to or "stale")
-
-
-def _allows_more(later: Outcome, earlier: Outcome) -> bool:
-    """Report whether an outcome allows an operation that an earlier one has denied."""
-    if not isinstance(later.result, Decisions) or not isinstance(earlier.result, Decisions):
+def _replaces(other: Outcome, held: Outcome, seen: list[Outcome]) -> bool:
+    """Report whether an outcome takes the place of the held one. Seen has all earlier outcomes."""
+    if any(_allows_more(other, earlier) for earlier in seen):
         return False
-    return any(new and not old for new, old in zip(later.result, earlier.result))
+    # If any node knows of a change, the next one's grace must not bring the old right back.
+    needed = min(LEVELS.index(earlier.yields_to or "stale") for earlier in seen)
+    is_fresh_enough = other.freshness in LEVELS[: needed + 1]
+    is_stale_yes = isinstance(held.result, Decisions)  # All other decisions end the retries.
+    refuses = other.knows_change or _allows_more(held, other)
+    return is_fresh_enough or (is_stale_yes and refuses)
+
+
+def _allows_more(one: Outcome, other: Outcome) -> bool:
+    """Report whether one outcome allows an operation that another denies."""
+    if not isinstance(one.result, Decisions) or not isinstance(other.result, Decisions):
+        return False
+    return any(mine and not theirs for mine, theirs in zip(one.result, other.result))

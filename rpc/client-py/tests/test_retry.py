@@ -93,11 +93,49 @@ class RetryTests(unittest.TestCase):
                 got = self.outcome(decide, [*weak, yes("PROVISIONAL")])
                 self.assertEqual(got == "provisional yes", KNOWS_CHANGE not in weak)
 
+    def test_a_stale_yes_gives_way_to_a_change_or_a_denial(self):
+        stale = yes("STALE")
+        cases = {
+            "a change": (stale, KNOWS_CHANGE, "too_old"),
+            "a change, then a grace": (stale, KNOWS_CHANGE, yes("PROVISIONAL"), "too_old"),
+            "a change, then a stale denial": (stale, KNOWS_CHANGE, no("STALE"), "too_old"),
+            "a change, then a fresh yes": (stale, KNOWS_CHANGE, yes(), "fresh yes"),
+            "not to a lack of data": (stale, LACKS_DATA, "stale"),
+            "not to an old node's error": (stale, OF_OLD_NODE, "stale"),
+            "a stale denial": (stale, no("STALE"), yes(), "stale no"),
+            "an old node's error, then a denial": (stale, OF_OLD_NODE, no("STALE"), "stale no"),
+        }
+        self.check(decide, cases)
+
+    def test_a_retry_allows_nothing_that_any_node_has_denied(self):
+        self.assertEqual(self.outcome(decide, [KNOWS_CHANGE, no("STALE"), yes()]), "too_old")
+        stale = batch("STALE", True, False)
+        same = batch("FRESH", True, False)
+        cases = {
+            "a change, then more": (stale, KNOWS_CHANGE, batch("FRESH", True, True), "too_old"),
+            "a change, then the same": (stale, KNOWS_CHANGE, same, [True, False]),
+            "the denial of a refused batch": (stale, batch("STALE", False, True), same, "stale"),
+        }
+        self.check(decide_two, cases)
+
+    def test_in_any_order_only_a_fresh_yes_may_follow_a_change_or_a_denial(self):
+        refusals = [KNOWS_CHANGE, no("STALE"), no()]
+        replies = [yes("STALE"), yes("PROVISIONAL"), yes(), LACKS_DATA, *refusals]
+        for length in (1, 2, 3):
+            for order in itertools.product(replies, repeat=length):
+                with self.subTest(order=order):
+                    got = self.outcome(decide, order)
+                    seen = [reply for reply, fake in zip(order, self.fakes) if fake.requests]
+                    if any(reply in refusals for reply in seen):
+                        # The client turns a stale yes into an error with the reason "stale".
+                        self.assertNotIn(got, ("stale", "provisional yes"))
+
     def test_batches(self):
         stale = batch("STALE", True, False)
         cases = {
             "the same": (stale, batch("FRESH", True, False), [True, False]),
             "fewer rights": (stale, batch("FRESH", False, False), [False, False]),
+            "fewer stale rights": (stale, batch("STALE", False, False), [False, False]),
             "more rights": (stale, batch("FRESH", True, True), "stale"),
             "denials": (batch("STALE", False, False), batch("FRESH", True, True), [False, False]),
             "a missing result": (batch("FRESH", True), "unreachable"),
@@ -110,6 +148,8 @@ class RetryTests(unittest.TestCase):
             "a fresh value replaces a stale one": (value("STALE", "1"), value("FRESH", "2"), 2),
             "a grace does not": (value("STALE", "1"), value("PROVISIONAL", "2"), 1),
             "a fresh absence does": (value("STALE", "1"), ABSENT, "absent"),
+            "a change does not": (value("STALE", "1"), KNOWS_CHANGE, value("PROVISIONAL", "2"), 1),
+            "a change sticks": (LACKS_DATA, KNOWS_CHANGE, value("STALE", "2"), "connect"),
             "an absence stands": (ABSENT, value("FRESH", "2"), "absent"),
             "no data, then a stale value": (LACKS_DATA, value("STALE", "2"), 2),
             "a change, then an older absence": (KNOWS_CHANGE, ABSENT_IN_GRACE, "too_old"),
