@@ -9,7 +9,7 @@ import (
 const (
 	hotTenant = "rpc/internal/hot/tenant.go"
 	hotReader = "rpc/internal/hot/reader.go"
-	hotCopies = "rpc/internal/entitlement/copies.go"
+	hotCopies = "rpc/internal/entitlement/hotcache.go"
 )
 
 func inNodes(test string) unitTest { return unitTest{"cmd/tenantry/internal/node", test} }

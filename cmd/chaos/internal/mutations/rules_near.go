@@ -59,12 +59,12 @@ func nearMutations() []mutation {
 		},
 		{
 			"blind-renewal", "Libraries: a renewal holds only for the same value",
-			[]edit{swap("rpc/internal/dispatch/copies.go", "append(text, value...)", "text")},
+			[]edit{swap("rpc/internal/dispatch/followcopies.go", "append(text, value...)", "text")},
 			unitTest{"rpc/internal/dispatch", "TestDigestsDiffer"},
 		},
 		{
 			"long-renewal", "C13: a renewal ends when a check is overdue",
-			[]edit{swap("cache/copies.go", "s.copyTTL(e, proof, now)", "e.Expires.Sub(now)")},
+			[]edit{swap("cache/offers.go", "s.copyTTL(e, proof, now)", "e.Expires.Sub(now)")},
 			unitTest{"cache", "TestCopiesAreThoseOfReads"},
 		},
 		{
