@@ -38,7 +38,7 @@ func (d *docs) report(file string, line int, format string, args ...any) {
 }
 
 // TestDocs checks every page: links with their headings, make targets, commands with their flags,
-// tests, variables, and configurations.
+// tests, variables, and configurations. In docs/design.md, it also checks names from the code.
 func TestDocs(t *testing.T) {
 	t.Parallel()
 	d := newDocs(t)
@@ -49,6 +49,8 @@ func TestDocs(t *testing.T) {
 		}
 		d.page(file, string(text))
 	}
+	design := filepath.Join(repository, "docs", "design.md")
+	d.walkthroughs(design, readFile(t, "docs/design.md"), declaredNames(t))
 	for _, m := range d.mistakes {
 		t.Error(m)
 	}
