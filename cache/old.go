@@ -83,7 +83,7 @@ func (t *Tenant) changeAge(kind *Kind, key string) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.stores.get(kind)
-	if s == nil || s.claims.get(key) != nil {
+	if s == nil || s.table.Get(key).InDispute() {
 		return 0
 	}
 	at, _ := s.claims.lastEvent(key)
