@@ -112,6 +112,7 @@ func runCase(t *testing.T, given string) (result string) {
 		if took := time.Since(began).Round(100 * time.Millisecond); took > 0 {
 			result += fmt.Sprint(" after ", took.Seconds(), "s")
 		}
+		time.Sleep(time.Minute) // an origin read outlives its caller
 	})
 	return result
 }

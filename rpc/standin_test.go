@@ -105,6 +105,7 @@ func TestForwarderTakesNoGraceForAKnownChange(t *testing.T) {
 func TestStandInWaitsBrieflyForTheOtherOwner(t *testing.T) {
 	for i, asked := range []string{"a forwarder", "the first owner"} {
 		bubble(t, 3, func(t *testing.T, ms *members) {
+			ms.all[0].know("cold")
 			ms.all[1].know("grace")
 			ms.all[2].know("fresh")
 			ms.all[2].node.Wait = func(ctx context.Context, _ rpctest.Entry) { <-ctx.Done() }
@@ -135,6 +136,7 @@ func TestOutageOfAllOwnersAddsFewReads(t *testing.T) {
 					}
 				}
 			}
+			ms.all[0].know("cold")
 			ms.all[1].know("grace")
 			ms.all[2].know("fresh")
 			askAll("FRESH true") // useful retries have no limit

@@ -10,5 +10,6 @@
 // tenant.
 //
 // All three are safe for concurrent use. Their goroutines end before the call that started
-// them returns, except for a read that lost against another: that one ends with its context.
+// them returns, with two exceptions. A read that lost against another ends with its context, and
+// a shared read with the origin's timeout.
 package dispatch

@@ -46,46 +46,42 @@ type sharedRead struct {
 	began time.Time
 	done  chan struct{} // closed when the other fields are set
 
-	hasOutcome bool // false: its caller has left
-	res        Result
-	err        error
-	ended      time.Time
+	res   Result
+	err   error
+	ended time.Time
 }
 
 type readFunc func(context.Context) (Result, error)
 
 // read returns the outcome of a recent read of the key that began after a time, or else calls
-// read.
+// read. That call outlives its caller, as the reads of the cache do. Otherwise no circuit breaker
+// would open for an origin that hangs while its callers are impatient.
 func (s *sharedReads) read(ctx context.Context, k sharedKey, after time.Time,
 	read readFunc) (Result, error) {
-	for {
+	for ctx.Err() == nil {
 		arrived := time.Now()
 		r, isFirst := s.join(k, after)
 		if isFirst {
-			return s.run(ctx, k, r, read)
-		}
-		if !r.began.After(after) {
+			go s.run(context.WithoutCancel(ctx), k, r, read)
+		} else if !r.began.After(after) {
 			select {
 			case <-time.After(sharedSpacing - time.Since(r.began)):
-				continue
 			case <-ctx.Done():
-				return Result{}, ctx.Err()
 			}
+			continue
 		}
 		select {
 		case <-r.done:
-		case <-ctx.Done():
-			return Result{}, ctx.Err()
-		}
-		if r.hasOutcome {
 			res := r.res
 			res.Age += max(0, arrived.Sub(r.ended))
 			return res, r.err
+		case <-ctx.Done():
 		}
 	}
+	return Result{}, ctx.Err()
 }
 
-// join returns the read of a key. The first caller runs it. A read that began too early for the
+// join returns the read of a key. The first caller starts it. A read that began too early for the
 // caller keeps its place for sharedSpacing.
 func (s *sharedReads) join(k sharedKey, after time.Time) (r *sharedRead, isFirst bool) {
 	s.mu.Lock()
@@ -111,13 +107,11 @@ func (s *sharedReads) join(k sharedKey, after time.Time) (r *sharedRead, isFirst
 	return r, true
 }
 
-func (s *sharedReads) run(ctx context.Context, k sharedKey, r *sharedRead,
-	read readFunc) (Result, error) {
+func (s *sharedReads) run(ctx context.Context, k sharedKey, r *sharedRead, read readFunc) {
 	defer s.finish(k, r)
+	defer request.Recover(func(err error) { r.err = err })
 	r.res, r.err = read(ctx)
 	r.ended = time.Now()
-	r.hasOutcome = ctx.Err() == nil
-	return r.res, r.err
 }
 
 // finish wakes the callers that wait. Later ones get only a recent value: the response of an HTTP
@@ -129,7 +123,7 @@ func (s *sharedReads) finish(k sharedKey, r *sharedRead) {
 	if s.reads[k] != r {
 		return
 	}
-	isRecent := r.hasOutcome && r.err == nil && r.res.Age < s.period
+	isRecent := r.err == nil && r.res.Age < s.period
 	if isRecent && s.bytes+len(r.res.Value) <= maxSharedBytes {
 		s.bytes += len(r.res.Value)
 	} else {
