@@ -18,8 +18,9 @@
 // answer. It also asks the next owner if the current one is slower than nearly all of its
 // earlier answers. These hedges cost a second call, so at most one in 20 reads may have one.
 //
-// If an owner's answer only stands in for the origin's, Get also asks the next owner, and returns
-// the better one. Package retry has that rule and its budget.
+// If an owner's answer only stands in for the origin's, Get also asks the next owner: always for
+// what it has in memory, and within a budget for an origin read. Package retry says which outcome
+// is better.
 //
 // A node is down after a failed call, until it answers the reads that it left unanswered. A
 // [Prober] tells operators about such nodes, also without reads.

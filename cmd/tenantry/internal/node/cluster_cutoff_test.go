@@ -80,35 +80,29 @@ func TestThirdNodeReadsForCutOffOwners(t *testing.T) {
 	}
 }
 
-// The origin never shows these events, so each FRESH answer but a denial has the old value.
+// The origin never shows the suspension, so a FRESH yes has the old value.
 func TestThirdNodeTrustsNoOriginBehindAnEvent(t *testing.T) {
 	t.Parallel()
-	for _, tt := range []struct{ name, kind, topic, fields string }{
-		{"suspension", "user-status", "users", `,"status":"suspended","roles":["r0"]`},
-		{"invalid status", "user-status", "users", ""},
-		{"invalid balance", "credit-balance", "credit-balances", ""},
-	} {
-		for state := range standIns {
-			forEachOutage(t, tt.name+", "+state, func(t *testing.T, fault http.HandlerFunc) {
-				withCutOffOwners(t, state, fault, func(c *testCluster, s *crmService, tenant string) {
-					readers := c.readersAt(c.nodes[2], tt.kind, 0)
-					for user := range len(readers) {
-						const event = `{"version":2,"data":{"userId":"u%d"%s}}`
-						c.bus.publish(tenant, tt.topic, fmt.Sprintf(event, user, tt.fields))
-					}
-					time.Sleep(20 * time.Millisecond) // the event arrives
-					for _, call := range []string{"first", "second"} {
-						askTogether(readers, tenant, 0, func(way, got string) {
-							isNew := got == "FRESH no" || strings.Contains(got, "suspended")
-							if strings.HasPrefix(got, "FRESH") && !isNew {
-								c.Errorf("%s: the %s call gets %s", way, call, got)
-							}
-						})
-						time.Sleep(time.Second)
-					}
-				})
+	const event = `{"version":2,"data":{"userId":"u%d","status":"suspended","roles":["r0"]}}`
+	for state := range standIns {
+		forEachOutage(t, state, func(t *testing.T, fault http.HandlerFunc) {
+			withCutOffOwners(t, state, fault, func(c *testCluster, _ *crmService, tenant string) {
+				readers := c.readersAt(c.nodes[2], "user-status", 0)
+				for user := range len(readers) {
+					c.bus.publish(tenant, "users", fmt.Sprintf(event, user))
+				}
+				time.Sleep(20 * time.Millisecond) // the event arrives
+				for _, call := range []string{"first", "second"} {
+					askTogether(readers, tenant, 0, func(way, got string) {
+						isNew := got == "FRESH no" || strings.Contains(got, "suspended")
+						if strings.HasPrefix(got, "FRESH") && !isNew {
+							c.Errorf("%s: the %s call gets %s", way, call, got)
+						}
+					})
+					time.Sleep(time.Second)
+				}
 			})
-		}
+		})
 	}
 }
 
@@ -116,9 +110,8 @@ func TestThirdNodeSparesAnOriginThatIsDownForAll(t *testing.T) {
 	t.Parallel()
 	const (
 		users, perSecond, seconds = 200, 200, 20
-		// The budget of useless retries, times the inputs: status, role, cost, and balance.
-		mostRequests = (100 + 20*seconds) * 4
-		patience     = time.Second // retry.OwnerPatience
+		mostRequests              = 100 + 20*seconds // the budget of useless retries
+		patience                  = time.Second      // retry.OwnerPatience
 	)
 	// Authorize has 97 of 100 calls, and each other way has one.
 	ways := [...]string{"Authorize", "AuthorizeMany", "Get", "BatchGet"}
