@@ -24,7 +24,8 @@ import (
 //	REQUEST: THIS NODE | OWNER A [| OWNER B]... -> RESULT
 //
 // The request is about Ann's status. It is a read, a batch of reads, a decision, or a batch of
-// decisions ("decisions"), and may be current. The other inputs are fresh on all nodes.
+// decisions ("decisions"), and may be current. A "late" one follows 300 others, which may have used
+// up a budget. The other inputs are fresh on all nodes.
 //
 // This node has a role:
 //
@@ -106,6 +107,9 @@ func runCase(t *testing.T, given string) (result string) {
 			case n.is("0.1"):
 				ms.downgrade(m, n)
 			}
+		}
+		for i := 0; i < 300 && strings.HasPrefix(request, "late"); i++ {
+			ms.all[0].askAboutAnn(t.Context(), strings.Fields(request))
 		}
 		began := time.Now()
 		result = ms.all[0].askAboutAnn(t.Context(), strings.Fields(request))
