@@ -54,8 +54,7 @@ func (m *miss) unavailable(fault error) error {
 	err := &UnavailableError{RetryAfter: retryAfter(fault), Err: fault}
 	oldest := Answer{State: Provisional, Age: m.kind.MaxStale} // that another node could have
 	if m.tenant.IsKnownOld(m.kind, m.key, oldest) {
-		err.KnowsChange = true
-		err.ChangeAge = m.tenant.changeAge(m.kind, m.key)
+		err.ChangeAge, err.KnowsChange = m.tenant.changeAge(m.kind, m.key)
 	}
 	return err
 }

@@ -26,3 +26,18 @@ func TestLastResortSaysWhatTheNodeHasHeard(t *testing.T) {
 		}
 	})
 }
+
+// A node that joins during an outage must not end the grace of the other owner.
+func TestUnverifiedImportIsNoChange(t *testing.T) {
+	withRelayedCosts(t, Critical, func(f *fixture) {
+		f.origin.fail(errOutage)
+		f.tenant.DoubtKinds([]*Kind{f.cost})
+		time.Sleep(10 * time.Second)
+		joined := f.join()
+		joined.takeOver(f)
+		_, err := joined.tenant.LastResort(f.cost, "0", ReadOptions{Decision: true})
+		if e, ok := errors.AsType[*UnavailableError](err); !ok || e.KnowsChange {
+			f.Errorf("got %#v", err)
+		}
+	})
+}

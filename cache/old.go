@@ -77,23 +77,27 @@ func (t *Tenant) IsKnownOld(kind *Kind, key string, a Answer) bool {
 	return s.isKnownOld(e)
 }
 
-// changeAge returns the time since the last change of an item that this node knows of, at least. A
-// dispute goes on, so it has no age.
-func (t *Tenant) changeAge(kind *Kind, key string) time.Duration {
+// changeAge returns the time since the last change of an item, at least. A dispute goes on, so it
+// has no age. A stub or an unverified import alone is no sign of a change.
+func (t *Tenant) changeAge(kind *Kind, key string) (age time.Duration, hasChanged bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.stores.get(kind)
-	if s == nil || s.table.Get(key).InDispute() {
-		return 0
+	if s == nil {
+		return 0, false
+	}
+	e := s.table.Get(key)
+	if e.InDispute() {
+		return 0, true
 	}
 	at, _ := s.claims.lastEvent(key)
 	if p := s.past.Load(); p != nil && p.change.Load() != nil {
 		at = max(at, p.change.Load().at)
 	}
-	if at == 0 { // something other than an event has made the entry old
-		return 0
+	if at == 0 && !e.Is(table.Outdated) { // an import may bring that state without its event
+		return 0, false
 	}
-	return s.now().Sub(at)
+	return s.now().Sub(at), true
 }
 
 // silence returns [Answer.Silence] for an entry.

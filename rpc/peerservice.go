@@ -127,11 +127,11 @@ func (b *peerBatch) read(ctx context.Context, i int) {
 		answer = b.decide
 	}
 	p.Deferred = !answer(ctx, i, read, b.request.GetNoWait())
-	switch {
-	case !p.Deferred:
-	case read.GetLastResort(): // with which no read waits
-		answer(ctx, i, read, false)
-	default:
+	if !p.Deferred {
+		return
+	}
+	hasLastResort := read.GetLastResort() && answer(ctx, i, read, false) // its reads never wait
+	if !hasLastResort {
 		p.Result = nil
 	}
 }

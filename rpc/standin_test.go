@@ -125,6 +125,20 @@ func TestStandInWaitsBrieflyForTheOtherOwner(t *testing.T) {
 	}
 }
 
+// A batch of decisions reads the status, and then the role.
+func TestThirdNodeWaitsOnceForTheOrigin(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, ms *members) {
+		ms.all[0].node.Wait = func(ctx context.Context, _ rpctest.Entry) { <-ctx.Done() }
+		ms.all[1].know("grace")
+		ms.all[2].know("grace")
+		began := time.Now()
+		got := ms.all[0].askAboutAnn(t.Context(), []string{"decisions"})
+		if took := time.Since(began); got != "provisional yes" || took != retry.OwnerPatience {
+			t.Errorf("%s after %v", got, took)
+		}
+	})
+}
+
 func TestOutageOfAllOwnersAddsFewReads(t *testing.T) {
 	const decisions = 1000
 	for i, asked := range []string{"a forwarder", "the first owner"} {

@@ -186,6 +186,7 @@ type Read struct {
 	conflicts   bool               // see isConflict
 	held        holding
 	impatience  <-chan time.Time // fires when a stand-in has waited long enough
+	retries     []*retry.Budget  // of the owners that were asked for the origin despite a stand-in
 }
 
 func (r *Read) isQuestion() bool { return r.request.GetQuestion() != nil }
@@ -295,7 +296,6 @@ func (r *Read) run(ctx context.Context) (Answer, error) {
 		case <-r.hedgeTimer.C:
 			r.hedge()
 		case <-r.impatience:
-			r.owners[r.next-1].retries.Waste()
 			return r.settle()
 		case <-ctx.Done():
 			return Answer{}, ctx.Err()
@@ -304,8 +304,11 @@ func (r *Read) run(ctx context.Context) (Answer, error) {
 	return r.settle()
 }
 
-// settle ends a read that has no final answer.
+// settle ends a read that has no final answer. So its retries were useless.
 func (r *Read) settle() (Answer, error) {
+	for _, budget := range r.retries {
+		budget.Waste()
+	}
 	switch {
 	case r.held.answer != nil:
 		r.held.answer.Others = r.held.values
@@ -352,33 +355,41 @@ func (r *Read) hedge() {
 // accept reports whether an outcome is the final answer. Otherwise it continues: with the
 // origin if the owner deferred the read, else with the next owner.
 //
-// After a stand-in, each owner says what it has in memory, because only that owner may know of a
-// change. The budget limits their origin reads.
+// After a stand-in, each other owner says at once what it has in memory, because it may be the only
+// one that knows of a change.
 func (r *Read) accept(ctx context.Context, o *readOutcome) bool {
 	r.pending--
-	budget := r.owners[o.owner].retries
 	switch {
+	case o.deferred && !r.held.hadStandIn:
+		r.awaitOrigin(ctx, o.owner)
+		return false
 	case o.deferred:
 		if o.answer.Result != nil {
 			r.held.add(&o.answer, r.request)
 		}
-		if !r.held.standsIn() || budget.Allows() {
-			r.awaitOrigin(ctx, o.owner)
-			return false
-		}
+		r.retry(ctx, o.owner)
 	case o.err != nil:
 		r.peers.metrics.countFault(o.err)
 		r.conflicts = r.conflicts || isConflict(o.err)
 	case r.isFinal(&o.answer):
 		return true
 	default:
-		if r.held.standsIn() {
-			budget.Waste()
-		}
 		r.held.add(&o.answer, r.request)
 	}
 	r.askNext()
 	return false
+}
+
+// retry asks an owner to read the origin. While the caller has an answer, that needs the budget.
+func (r *Read) retry(ctx context.Context, owner int) {
+	if r.held.standsIn() {
+		budget := r.owners[owner].retries
+		if !budget.Allows() {
+			return
+		}
+		r.retries = append(r.retries, budget)
+	}
+	r.awaitOrigin(ctx, owner)
 }
 
 // isFinal reports whether an owner's answer or error ends the read.

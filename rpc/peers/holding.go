@@ -5,7 +5,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/retry"
 )
 
-// holding is what a [Read] keeps for the case that no owner has a final answer.
+// holding has the outcomes of a [Read], for the case that no owner has a final answer.
 type holding struct {
 	answer  *Answer                // the best retryable error or stand-in so far, or nil
 	outcome retry.Outcome          // of answer

@@ -13,7 +13,7 @@ import (
 // less.
 const hedgeDelay = 400 * time.Millisecond
 
-// Reply is what one source has said: an entry, a decision, or an error.
+// Reply is the result of one source: an entry, a decision, or an error.
 type Reply[T any] struct {
 	retry.Outcome
 
@@ -29,7 +29,7 @@ type executor[T any] struct {
 	originFailed *atomic.Bool // see [Bounds.ForManyReads]; may be nil
 	// ask asks one source. Earlier is the outcome that the caller has so far.
 	ask func(ctx context.Context, from source, earlier retry.Outcome) Reply[T]
-	// join gives a weak reply the value of a weak one that it has beaten. It may be nil.
+	// join gives a weak reply the value of one that it has beaten. It may be nil.
 	join func(kept, beaten Reply[T]) Reply[T]
 }
 
@@ -161,7 +161,7 @@ func (e executor[T]) better(kept, other Reply[T]) Reply[T] {
 	if kept.YieldsTo(other.Outcome) {
 		kept, other = other, kept
 	}
-	if e.join != nil && kept.IsWeak() && other.IsWeak() {
+	if e.join != nil && kept.IsWeak() {
 		return e.join(kept, other)
 	}
 	return kept

@@ -62,7 +62,12 @@ func (f *finder) sendAlone(ctx context.Context, k request.Key, b Bounds) Sent {
 	return sent
 }
 
-var errMissedChange = errors.New("the origin fails, and the other owner may have missed a change")
+// missedChangeError replaces an answer that [finder.rulesOut]. Its value may still deny.
+type missedChangeError struct{ value cache.Side }
+
+func (*missedChangeError) Error() string {
+	return "the origin fails, and the other owner may have missed a change"
+}
 
 // awaitEntry finishes a read that was sent to the owners.
 func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
@@ -80,7 +85,7 @@ func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 		return Result{}, err
 	case f.rulesOut(k, &res):
 		return Result{}, &cache.UnavailableError{
-			RetryAfter: time.Second, Err: errMissedChange, KnowsChange: true,
+			RetryAfter: time.Second, Err: &missedChangeError{sideOf(&res.Answer)}, KnowsChange: true,
 		}
 	case !b.decision || a.ForDecision || res.State != cache.Stale:
 		return res, nil
@@ -152,7 +157,8 @@ func resultFromPeer(a *peers.Answer, b Bounds) (res Result, err error) {
 		res.Remote.state = t.states[0]
 	}
 	for _, other := range a.Others {
-		if err := res.addSide(cache.Side{Value: other.GetValue(), Absent: other.GetAbsent()}); err != nil {
+		side := cache.Side{Value: other.GetValue(), Absent: other.GetAbsent()}
+		if err := res.addSide(side); err != nil {
 			return Result{}, err
 		}
 	}

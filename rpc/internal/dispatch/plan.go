@@ -7,7 +7,7 @@ const (
 	nobody source = iota
 	// origin is the origin, through the cache of this node.
 	origin
-	// memory is what this node would answer if the origin failed.
+	// memory is the last resort of this node.
 	memory
 	// sharedOrigin is the origin for a node that does not have the tenant; see [sharedReads].
 	sharedOrigin

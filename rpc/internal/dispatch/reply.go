@@ -44,9 +44,10 @@ func (c *CombinedFreshness) Outcome() retry.Outcome {
 // Failure describes an error.
 func Failure[T any](err error) Reply[T] {
 	r := Reply[T]{Err: err}
+	_, isRuledOut := errors.AsType[*missedChangeError](err)
 	switch {
 	case errors.Is(err, peers.ErrNoOwner), errors.Is(err, peers.ErrOlderOwner):
-	case errors.Is(err, errMissedChange): // the own answer of this node allows for that change
+	case isRuledOut: // that says nothing against the answer of this node
 		r.Grade = retry.Failed
 	default:
 		r.Outcome = retry.OfError(request.KnowledgeOf(err), time.Now())

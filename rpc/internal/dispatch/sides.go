@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"bytes"
+	"errors"
 
 	"github.com/tenantry/tenantry/cache"
 )
@@ -30,12 +31,19 @@ func joinSides(event *cache.Answer, origin *Result, opts cache.ReadOptions) (Res
 
 // joinWeak is [executor.join] for an input of a decision. Nobody knows which value is right.
 func joinWeak(kept, beaten Reply[Result]) Reply[Result] {
-	err := kept.Value.addSide(sideOf(&beaten.Value.Answer))
-	if err == nil && beaten.Value.Origin != nil {
-		err = kept.Value.addSide(*beaten.Value.Origin)
+	var sides []cache.Side
+	if ruledOut, ok := errors.AsType[*missedChangeError](beaten.Err); ok {
+		sides = append(sides, ruledOut.value)
+	} else if beaten.Err == nil {
+		sides = append(sides, sideOf(&beaten.Value.Answer))
 	}
-	if err != nil {
-		return Failure[Result](err)
+	if beaten.Value.Origin != nil {
+		sides = append(sides, *beaten.Value.Origin)
+	}
+	for _, side := range sides {
+		if err := kept.Value.addSide(side); err != nil {
+			return Failure[Result](err)
+		}
 	}
 	return kept
 }

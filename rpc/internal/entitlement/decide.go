@@ -248,11 +248,13 @@ func (s *Service) DecideForPeer(ctx context.Context, read *tenantryv1.PeerRead,
 	if err != nil {
 		return d, err
 	}
-	if noWait {
+	switch {
+	case noWait:
 		return s.decideFromMemory(q)
+	case !read.GetLastResort():
+		return s.decideHere(ctx, q, false)
+	case s.mayBeInvented(q): // a stranger would wait for its turn
+		return d, ErrNotInMemory
 	}
-	if read.GetLastResort() { // a second try of a no would wait
-		return s.decideFromReads(ctx, q, false)
-	}
-	return s.decideHere(ctx, q, false)
+	return s.decideFromReads(ctx, q, false) // without a second try of a no, which would wait
 }

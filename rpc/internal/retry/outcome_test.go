@@ -66,7 +66,7 @@ func TestNoOrderAllowsAgainstAKnownChange(t *testing.T) {
 	})
 }
 
-// The caller gets a FRESH answer if there is one. Without a change or a denial, the best grade wins.
+// A FRESH answer always wins. Without a change or a denial, the best grade does.
 func TestNoOrderLosesAGoodAnswer(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		outcomes := drawOutcomes(t)

@@ -46,6 +46,7 @@ func mutations() []mutation {
 		disputeMutations(), decisionMutations(), currentMutations(), timeMutations(), cacheMutations(),
 		shortcutMutations(), confirmMutations(), queueMutations(), spellingMutations(),
 		postgresMutations(), deriveMutations(), changeMutations(), graceMutations(), retryMutations(),
+		outageMutations(),
 		loanMutations())
 }
 

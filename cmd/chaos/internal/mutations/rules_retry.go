@@ -68,6 +68,36 @@ func retryMutations() []mutation {
 			unitTest{"rpc", "TestForwarderTakesNoGraceForAKnownChange"},
 		},
 		{
+			"hidden-change", "C18: the error of a decision tells of each known change",
+			[]edit{always("rpc/internal/entitlement/dispute.go", "a.changed.IsZero()")},
+			unitTest{library, "TestSecondReplicaReplacesAWeakOutcome"},
+		},
+		{
+			"retried-denial", "C18: a retry allows nothing that a node has denied",
+			[]edit{never(libraryFile, "allowsMore(other, r)")},
+			unitTest{library, "TestRetryAllowsNoDeniedOperationOfABatch"},
+		},
+		{
+			"endless-retries", "C18: useless retries have a budget",
+			[]edit{always(retryFile, "b.left.Tokens() >= 1")},
+			unitTest{library, "TestRetriesHaveABudget"},
+		},
+		{
+			"cold-replica", "Libraries: the replica that gave the copies goes first",
+			[]edit{never("rpc/client/internal/session/pool.go", "s.shelf == holder")},
+			unitTest{library, "TestOutageAsksTheReplicaThatGaveTheCopies"},
+		},
+	}
+}
+
+// outageMutations break the rules for the stand-ins of owners that have lost the origin.
+func outageMutations() []mutation {
+	const executorFile = "rpc/internal/dispatch/executor.go"
+	const outcomeFile = "rpc/internal/retry/outcome.go"
+	cases := unitTest{"rpc", "TestBetterAnswer"}
+	spares := inNodes("TestThirdNodeSparesAnOriginThatIsDownForAll")
+	return []mutation{
+		{
 			"heard-change", "C18: a change says nothing against a node that has heard of it",
 			[]edit{never(outcomeFile, "other.HeardUntil.After(o.ChangedAt)")}, cases,
 		},
@@ -96,24 +126,13 @@ func retryMutations() []mutation {
 			[]edit{swap(executorFile, "own.Grade == retry.Fresh", "own.Err == nil")}, cases,
 		},
 		{
-			"hidden-change", "C18: the error of a decision tells of each known change",
-			[]edit{always("rpc/internal/entitlement/dispute.go", "a.changed.IsZero()")},
-			unitTest{library, "TestSecondReplicaReplacesAWeakOutcome"},
+			"patient-batch", "C18: a request waits for only one useless origin read",
+			[]edit{never(executorFile, "e.originFailed.Load()")},
+			unitTest{"rpc", "TestThirdNodeWaitsOnceForTheOrigin"},
 		},
 		{
-			"retried-denial", "C18: a retry allows nothing that a node has denied",
-			[]edit{never(libraryFile, "allowsMore(other, r)")},
-			unitTest{library, "TestRetryAllowsNoDeniedOperationOfABatch"},
-		},
-		{
-			"endless-retries", "C18: useless retries have a budget",
-			[]edit{always(retryFile, "b.left.Tokens() >= 1")},
-			unitTest{library, "TestRetriesHaveABudget"},
-		},
-		{
-			"cold-replica", "Libraries: the replica that gave the copies goes first",
-			[]edit{never("rpc/client/internal/session/pool.go", "s.shelf == holder")},
-			unitTest{library, "TestOutageAsksTheReplicaThatGaveTheCopies"},
+			"canceled-read", "C18: a shared read outlives its caller, so that a breaker can open",
+			[]edit{swap("rpc/internal/dispatch/shared.go", "context.WithoutCancel(ctx)", "ctx")}, spares,
 		},
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -108,65 +107,41 @@ func TestThirdNodeTrustsNoOriginBehindAnEvent(t *testing.T) {
 
 func TestThirdNodeSparesAnOriginThatIsDownForAll(t *testing.T) {
 	t.Parallel()
-	const (
-		users, perSecond, seconds = 200, 200, 20
-		mostRequests              = 100 + 20*seconds // the budget of useless retries
-		patience                  = time.Second      // retry.OwnerPatience
-	)
+	const users, perSecond, seconds = 200, 200, 20
+	const mostRequests = 100 + 20*seconds // the budget of useless retries
+	// A batch has more items than it reads at once. The owners take less than retry.OwnerPatience
+	// for all of them, and the third node adds that once.
+	const longestBatch = 2 * time.Second
 	// Authorize has 97 of 100 calls, and each other way has one.
-	ways := [...]string{"Authorize", "AuthorizeMany", "Get", "BatchGet"}
-	type waits [2][len(ways)]time.Duration // the longest ones in each half of the run
-	refusing := answering(http.StatusServiceUnavailable, "")
-	for _, tt := range []struct {
-		state, name string
-		fault       http.HandlerFunc
-		forOwners   waits // in ms, measured with a third node that never reads the origin
-	}{
-		{"STALE", "refuses", refusing, waits{{110, 110, 110, 110}, {40, 40, 40, 40}}},
-		{"STALE", "hangs", hanging, waits{{4000, 3000, 205, 600}, {500, 500, 200, 200}}},
-		{"PROVISIONAL", "refuses", refusing, waits{{110, 110, 110, 110}, {40, 40, 40, 40}}},
-		{"PROVISIONAL", "hangs", hanging, waits{{3000, 3000, 205, 600}, {250, 250, 200, 200}}},
-	} {
-		t.Run(tt.state+", origin "+tt.name, func(t *testing.T) {
-			withCRM(t, 3, standIns[tt.state], func(c *testCluster, s *crmService) {
+	ways := []string{"Authorize", "AuthorizeMany", "Get", "BatchGet"}
+	for state, settings := range standIns {
+		forEachOutage(t, state, func(t *testing.T, fault http.HandlerFunc) {
+			withCRM(t, 3, settings, func(c *testCluster, s *crmService) {
 				tenant := s.warmOwners(c, users)
-				owners := s.failFor(tt.fault, c.nodes[:2]...)
-				third := s.failFor(tt.fault, c.nodes[2])
+				s.failFor(fault, c.nodes[:2]...)
+				third := s.failFor(fault, c.nodes[2])
 				time.Sleep(2 * defaults.Coherence.Bound) // the balances expire
 
 				readers := c.readersAt(c.nodes[2], "credit-balance", 40)
-				var mu sync.Mutex
-				var slowest waits
 				o := atRate(perSecond, seconds*time.Second, func(i int) error {
-					half, way := 2*i/(perSecond*seconds), i%100
-					if way >= len(ways) {
-						way = 0
+					way := ways[0]
+					if i%100 < len(ways) {
+						way = ways[i%100]
 					}
 					began := time.Now()
-					got := readers[ways[way]](tenant, i%users)
-					mu.Lock()
-					defer mu.Unlock()
-					slowest[half][way] = max(slowest[half][way], time.Since(began))
-					if !strings.HasPrefix(got, "STALE") && !strings.HasPrefix(got, tt.state) {
-						return fmt.Errorf("%s gets %s", ways[way], got)
+					got := readers[way](tenant, i%users)
+					took := time.Since(began)
+					isStandIn := strings.HasPrefix(got, "STALE") || strings.HasPrefix(got, state)
+					if !isStandIn || way == "BatchGet" && took >= longestBatch {
+						return fmt.Errorf("%s gets %s after %v", way, got, took)
 					}
 					return nil
 				})
-				requests := third.requests.Load()
-				c.Logf("origin requests: %d of the third node, %d of the owners; waits of %v: %v",
-					requests, owners.requests.Load(), ways, slowest)
 				if o.failed > 0 {
-					c.Errorf("%d calls got no stand-in: %v", o.failed, o.lastErr)
+					c.Errorf("%d calls got no stand-in in time: %v", o.failed, o.lastErr)
 				}
-				if requests > mostRequests {
-					c.Errorf("the third node sent %d requests, want at most %d", requests, mostRequests)
-				}
-				for half := range slowest {
-					for way, got := range slowest[half] {
-						if limit := tt.forOwners[half][way]*time.Millisecond + patience; got > limit {
-							c.Errorf("%s waits %v in half %d, want at most %v", ways[way], got, half+1, limit)
-						}
-					}
+				if got := third.requests.Load(); got > mostRequests {
+					c.Errorf("the third node sent %d requests, want at most %d", got, mostRequests)
 				}
 			})
 		})

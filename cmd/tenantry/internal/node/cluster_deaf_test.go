@@ -49,7 +49,7 @@ func verdictOf(a client.Authorization, err error) string {
 	return a.Freshness.GetState().String() + " no"
 }
 
-// failureOf counts a limit as unavailable, because reads that hang use up those of the tenant.
+// failureOf counts a limit as unavailable, because reads that hang fill the tenant's limit.
 func failureOf(err error) string {
 	if _, ok := errors.AsType[*client.UnavailableError](err); ok || errors.Is(err, client.ErrLimit) {
 		return "unavailable"
@@ -139,7 +139,7 @@ func TestDeafOwnerAllowsNobodyAgainstAnEvent(t *testing.T) {
 			}
 			time.Sleep(3500 * time.Millisecond)
 		}
-		for ann := anns; ann < bobs; ann++ {
+		for ann := range bobs {
 			if event == "value" {
 				s.changeUser(tenant, ann, func(u *crmUser) { u.isSuspended = true })
 			} else {
