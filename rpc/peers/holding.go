@@ -32,8 +32,9 @@ func (h *holding) add(a *Answer, read *tenantryv1.PeerRead) {
 	}
 	h.hadStandIn = h.hadStandIn || outcome.StandsIn
 	h.isUnsettled = h.isUnsettled || outcome.IsWeak() && !a.IsSettled
-	var isBetter bool
-	if h.outcome, isBetter = h.outcome.Consider(outcome); isBetter {
+	kept, isBetter := h.outcome.Consider(outcome)
+	h.outcome = kept
+	if isBetter {
 		h.answer = new(*a)
 	}
 	if !outcome.IsWeak() || !read.GetBothSides() {
