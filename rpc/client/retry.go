@@ -189,7 +189,7 @@ func allowsMore[Res any](later, earlier *Res) bool {
 	}
 	was := verdictsOf(earlier)
 	for i, isAllowed := range verdictsOf(later) {
-		if isAllowed && !was[i] {
+		if isAllowed && i < len(was) && !was[i] {
 			return true
 		}
 	}
