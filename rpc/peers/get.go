@@ -47,7 +47,8 @@ type Answer struct {
 	// HeardUntil is a time up to which the node of a stand-in has missed no change. It may be zero.
 	HeardUntil time.Time
 	// Others has the values of all weak answers, if a read for both sides has got no better one.
-	Others []*tenantryv1.PeerSide
+	// It may be nil. A slice in its place would keep answers from being compared.
+	Others *[]*tenantryv1.PeerSide
 }
 
 // outcome grades the answer or its error, which has just arrived.
@@ -311,7 +312,7 @@ func (r *Read) settle() (Answer, error) {
 	}
 	switch {
 	case r.held.answer != nil:
-		r.held.answer.Others = r.held.values
+		r.held.answer.Others = &r.held.values
 		r.held.answer.IsSettled = !r.held.isUnsettled
 		return *r.held.answer, nil
 	case r.conflicts:

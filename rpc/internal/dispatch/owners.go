@@ -156,7 +156,10 @@ func resultFromPeer(a *peers.Answer, b Bounds) (res Result, err error) {
 	if t, err := decodeToken(fresh.GetToken()); err == nil && len(t.states) == 1 {
 		res.Remote.state = t.states[0]
 	}
-	for _, other := range a.Others {
+	if a.Others == nil {
+		return res, nil
+	}
+	for _, other := range *a.Others {
 		side := cache.Side{Value: other.GetValue(), Absent: other.GetAbsent()}
 		if err := res.addSide(side); err != nil {
 			return Result{}, err
