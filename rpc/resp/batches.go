@@ -49,7 +49,7 @@ func (rd *reader) readNames(names [][]byte) (items []dispatch.Item, err error) {
 		tenants[i] = keys[i].Tenant
 	}
 	start := rd.near.prepare(slices.Compact(tenants)...)
-	items, err = rd.readKeys(keys)
+	items, err = rd.readKeys(keys, !rd.near.on)
 	for i := range items {
 		rd.near.track(names[i], keys[i], &items[i].Result, start)
 	}
@@ -57,17 +57,22 @@ func (rd *reader) readNames(names [][]byte) (items []dispatch.Item, err error) {
 }
 
 // readKeys reads entries of any tenants. The error of one is the error of all.
-func (rd *reader) readKeys(keys []request.Key) (items []dispatch.Item, err error) {
+func (rd *reader) readKeys(keys []request.Key,
+	takesCopies bool) (items []dispatch.Item, err error) {
 	if len(keys) == 0 {
 		return nil, nil
+	}
+	batch := dispatch.Batch{
+		Tenant: keys[0].Tenant, Len: len(keys), Key: func(i int) request.Key { return keys[i] },
+	}
+	if !takesCopies {
+		batch.Bounds = func(int, request.Key) (b dispatch.Bounds, _ error) { return b.WithoutCopy(), nil }
 	}
 	rd.forget()
 	ctx, room := rd.server.track(rd.caller.ctx)
 	defer rd.w.hold(room)
 	err = rd.w.wait(ctx, func(ctx context.Context) (err error) {
-		items, err = rd.server.Dispatcher.ReadMany(ctx, dispatch.Batch{
-			Tenant: keys[0].Tenant, Len: len(keys), Key: func(i int) request.Key { return keys[i] },
-		})
+		items, err = rd.server.Dispatcher.ReadMany(ctx, batch)
 		return err
 	})
 	for i := range items {

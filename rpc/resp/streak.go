@@ -3,6 +3,7 @@ package resp
 import (
 	"bytes"
 
+	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
@@ -13,6 +14,8 @@ type streak struct {
 	length int
 	prefix []byte // TENANT:KIND: of the last GET, a part of the input; nil: none
 	key    request.Key
+	// hasTenant is false if only the hot cache can have the key.
+	hasTenant bool
 }
 
 // extendStreak answers a command if it is a plain GET of a small value in memory. It leaves all
@@ -23,7 +26,7 @@ func (c *conn) extendStreak(args [][]byte) bool {
 		return false
 	}
 	entry := &c.reads.current.entry
-	if !c.server.Dispatcher.ReadSmall(&c.streak.key, nil, entry) {
+	if !c.streak.read(c.server.Dispatcher, entry) {
 		c.reads.missed = true
 		return false
 	}
@@ -33,6 +36,13 @@ func (c *conn) extendStreak(args [][]byte) bool {
 		c.w.flush(answering)
 	}
 	return true
+}
+
+func (s *streak) read(d *dispatch.Dispatcher, entry *dispatch.Result) (ok bool) {
+	if s.hasTenant {
+		return d.ReadSmall(&s.key, nil, entry)
+	}
+	return d.ReadSmallCopy(&s.key, entry)
 }
 
 // isPlain reports whether a GET needs nothing but its reply.
@@ -51,7 +61,11 @@ func (c *conn) admitToStreak(name []byte) bool {
 	}
 	written, err := parseKey(name)
 	c.streak.prefix, *k = name[:len(name)-len(written.Key)], s.Requests.Names.Key(written)
-	return err == nil && s.Dispatcher.AdmitsAll(c.caller.ctx, k.Tenant)
+	if err != nil || !s.Dispatcher.AdmitsAll(c.caller.ctx, k.Tenant) {
+		return false
+	}
+	c.streak.hasTenant = s.Dispatcher.HasTenant(k.Tenant)
+	return true
 }
 
 // endStreak counts the GETs of the streak.

@@ -139,7 +139,7 @@ func (t *transaction) watch(args [][]byte) error {
 		}
 	}
 	t.near.follow(tenants)
-	items, err := t.reads.readKeys(keys)
+	items, err := t.reads.readKeys(keys, false)
 	if err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (t *transaction) watch(args [][]byte) error {
 // misses a value that has changed back, so it asks both.
 func (t *transaction) hasChanged() bool {
 	keys := slices.Collect(maps.Keys(t.watched))
-	items, err := t.reads.readKeys(keys)
+	items, err := t.reads.readKeys(keys, false)
 	for i := range items {
 		before := t.watched[keys[i]]
 		if stateOf(&items[i].Answer) != before.state || t.near.tracker.changedSince(keys[i], before.at) {

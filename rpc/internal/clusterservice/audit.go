@@ -159,6 +159,7 @@ func (s *Audit) InvalidateKind(ctx context.Context,
 	if err := cmp.Or(validateInvalidation(&what), s.admit(ctx, what.Tenant)); err != nil {
 		return nil, err
 	}
+	defer s.cluster.forgetCopies(what.Tenant)
 	nodes, err := s.cluster.invalidate(ctx, what.Tenant,
 		func() (bool, error) { return s.auditor.Invalidate(what.Tenant, what.Kind, what.Keys) },
 		func(ctx context.Context, to shard.Peer) ([]string, error) {

@@ -65,6 +65,9 @@ func (s *Audit) auditOwners(ctx context.Context, req *tenantryv1.AuditTenantRequ
 			return ctx.Err()
 		}
 		m := sumProgress(owners)
+		if m.Report != nil {
+			s.cluster.forgetCopies(req.GetTenant())
+		}
 		if err := send(m); err != nil || m.Report != nil {
 			return err
 		}

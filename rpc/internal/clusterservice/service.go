@@ -93,6 +93,9 @@ type Config struct {
 	History  func(samples int) *tenantryv1.GetHistoryResponse
 	// Load returns the work of this node at the origin. Default: unknown.
 	Load func() *tenantryv1.NodeLoad
+	// ForgetCopies ends some copies of the hot cache, or without keys all of the tenant. It follows
+	// each repair, because the feed may bring that only after the operator's next read. Default: none.
+	ForgetCopies func(tenant string, keys ...request.Key)
 }
 
 // Service shows operators the cluster and its tenants, and lets them act on both.
@@ -121,6 +124,7 @@ type Service struct {
 	describeNode func() *tenantryv1.GetNodeResponse               // nil: unimplemented
 	history      func(samples int) *tenantryv1.GetHistoryResponse // nil: unimplemented
 	load         func() *tenantryv1.NodeLoad                      // nil: unknown
+	forgetCopies func(tenant string, keys ...request.Key)
 }
 
 // New returns the service of a node.
@@ -130,6 +134,10 @@ func New(cfg Config) *Service {
 		tenantRate: cfg.TenantRate, adminAddress: cfg.AdminAddress, describeNode: cfg.Describe,
 		history: cfg.History, load: cfg.Load, middleware: cfg.Middleware, showsIDs: cfg.ShowsIDs,
 		isReplica: cfg.Replica, release: cfg.Release, readiness: cfg.Readiness,
+		forgetCopies: cfg.ForgetCopies,
+	}
+	if s.forgetCopies == nil {
+		s.forgetCopies = func(string, ...request.Key) {}
 	}
 	if cfg.Peers != nil {
 		s.clients = cfg.Peers
@@ -151,6 +159,7 @@ func (s *Service) InvalidateEntry(ctx context.Context,
 	if err := request.AuthorizeTenant(ctx, k.Tenant, auth.ScopeAdmin); err != nil {
 		return nil, err
 	}
+	defer s.forgetCopies(k.Tenant, k)
 	nodes, err := s.invalidate(ctx, k.Tenant,
 		func() (bool, error) { return s.node.Invalidate(k.Tenant, k.Kind, k.Key) },
 		func(ctx context.Context, to shard.Peer) ([]string, error) {
@@ -194,6 +203,7 @@ func (s *Service) DropTenant(ctx context.Context,
 	if err := request.AuthorizeTenant(ctx, tenant, auth.ScopeAdmin); err != nil {
 		return nil, err
 	}
+	defer s.forgetCopies(tenant)
 	active := s.node.Drop(tenant)
 	nodes, err := s.apply(ctx, active, s.others(ctx, s.node.Peers),
 		func(ctx context.Context, to shard.Peer) ([]string, error) {

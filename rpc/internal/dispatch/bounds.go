@@ -42,6 +42,7 @@ type Bounds struct {
 
 	// The cache knows nothing of these. They choose the sources of a miss.
 	library    bool // a library may decide from the answer, so it is as strict as a decision
+	noCopy     bool // the hot cache must not answer
 	lastResort bool // another node has a stand-in, and asks only what this one has in memory
 	shared     bool // no owner has answered, and all their callers now come here; see [sharedReads]
 
@@ -183,6 +184,17 @@ func (b *Bounds) ForLibrary() Bounds {
 	strict.library = true
 	return strict
 }
+
+// WithoutCopy returns the bounds for a client that learns of changes from another feed than the hot
+// cache does. A copy may lack a change that the client has heard of.
+func (b *Bounds) WithoutCopy() Bounds {
+	direct := *b
+	direct.noCopy = true
+	return direct
+}
+
+// isPlain reports whether the hot cache may answer a read.
+func (b *Bounds) isPlain() bool { return !b.LimitsAge() && !b.decision && !b.library && !b.noCopy }
 
 // WithoutActivation returns the bounds for a read that activates no tenant on this node.
 func (b *Bounds) WithoutActivation() Bounds {

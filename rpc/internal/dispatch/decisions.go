@@ -47,7 +47,7 @@ type Input struct {
 // into no response, so it reserves no memory.
 func (d *Dispatcher) ReadInput(ctx context.Context, k request.Key, b Bounds,
 	mayForward bool) (Result, error) {
-	return d.finder.read(ctx, k, b.ForDecision(), mayForward)
+	return d.read(ctx, k, b.ForDecision(), mayForward)
 }
 
 // AwaitVerdict finishes a question that was sent to the owners. The error is the owner's, or one of
@@ -140,12 +140,8 @@ func (d *Dispatcher) Combine(inputs []Input, withToken bool) (c CombinedFreshnes
 func (d *Dispatcher) tokenOf(inputs []Input) []byte {
 	token := appendToken(make([]byte, 0, tokenHeader+len(inputs)*maxKeyStateSize))
 	for i := range inputs {
-		switch in := &inputs[i]; {
-		case in.Err != nil:
-		case in.Remote != nil:
-			token = extendToken(token, &in.Remote.state)
-		default:
-			token = extendToken(token, new(keyStateOf(d.finder.processID, in.Key, &in.Answer)))
+		if in := &inputs[i]; in.Err == nil {
+			token = extendToken(token, new(d.stateOf(in.Key, &in.Result)))
 		}
 	}
 	return token

@@ -2,6 +2,7 @@
 // at the origin.
 //
 //   - [Dispatcher] admits reads, and counts and describes their answers.
+//   - It gives plain reads the copies of the hot cache, and shows that cache the answers of owners.
 //   - Its finder chooses the source of each entry. finder.read shows the order.
 //   - For a miss, planFor names two sources, and an executor keeps the better of their replies.
 //   - [Watches] follows the changes of a tenant from owner to owner.

@@ -38,7 +38,7 @@ func (d *Dispatcher) FreshnessIn(buf *FreshnessBuffer, k request.Key,
 // of another node's answer is passed on.
 func (d *Dispatcher) ItemFreshness(buf *FreshnessBuffer, k request.Key, res *Result,
 	now time.Time) *tenantryv1.Freshness {
-	if res.Remote != nil {
+	if res.Remote != nil && !res.isCopy() {
 		return res.Remote.freshness
 	}
 	m := buf.fill(&res.Answer, now)
@@ -47,8 +47,16 @@ func (d *Dispatcher) ItemFreshness(buf *FreshnessBuffer, k request.Key, res *Res
 		buf.version = res.Version
 		m.Version = &buf.version
 	}
-	m.Token = appendToken(buf.token[:0], keyStateOf(d.finder.processID, k, &res.Answer))
+	m.Token = appendToken(buf.token[:0], d.stateOf(k, res))
 	return m
+}
+
+// stateOf returns the state of an answer for a token. Only the node that read it can compare it.
+func (d *Dispatcher) stateOf(k request.Key, res *Result) keyState {
+	if res.Remote != nil {
+		return res.Remote.state
+	}
+	return keyStateOf(d.finder.processID, k, &res.Answer)
 }
 
 // fill sets all fields except version, token, and node. The protobuf enums start at 1 instead of 0.
@@ -66,7 +74,7 @@ func (b *FreshnessBuffer) fill(a *cache.Answer, now time.Time) *tenantryv1.Fresh
 
 // AnsweredBy returns the node that answered, and the epoch of its ring. Nil is this node.
 func (d *Dispatcher) AnsweredBy(remote *PeerAnswer) (node string, epoch uint64) {
-	if remote != nil {
+	if remote != nil && !remote.isCopy {
 		return remote.Node, remote.Epoch
 	}
 	return d.name, d.epoch()

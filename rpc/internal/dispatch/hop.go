@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 	"slices"
+	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -19,15 +20,21 @@ type Hop = peers.Group
 // Sent is a read or a question in a [Hop]. Its span ends when it is finished, which must happen
 // once. The zero value stands for one that is in no hop.
 type Sent struct {
-	read *peers.Read
-	span trace.Span
+	read  *peers.Read
+	span  trace.Span
+	start time.Time
+	// copied takes the place of all other fields if the hot cache has answered.
+	copied *Result
 }
 
 // IsZero reports whether it is in no hop.
-func (s Sent) IsZero() bool { return s.read == nil }
+func (s Sent) IsZero() bool { return s.read == nil && s.copied == nil }
+
+// Start returns a time before it left this node.
+func (s Sent) Start() time.Time { return s.start }
 
 // IsAnswered reports whether finishing takes no time.
-func (s Sent) IsAnswered() bool { return !s.IsZero() && s.read.IsAnswered() }
+func (s Sent) IsAnswered() bool { return s.copied != nil || (s.read != nil && s.read.IsAnswered()) }
 
 // await finishes with the answer of an owner.
 func (s Sent) await(ctx context.Context) (peers.Answer, error) {
@@ -38,16 +45,19 @@ func (s Sent) await(ctx context.Context) (peers.Answer, error) {
 
 // abandon finishes without an answer.
 func (s Sent) abandon() {
-	if !s.IsZero() {
+	if s.read != nil {
 		request.EndForward(s.span, "", context.Canceled)
 	}
 }
 
-// AddRead adds a read to a hop if it goes straight to an owner. [Dispatcher.ReadInBatch] finishes
-// it in both cases.
+// AddRead adds a read to a hop if it goes straight to an owner, unless the hot cache answers it.
+// [Dispatcher.ReadInBatch] finishes it in all cases.
 func (d *Dispatcher) AddRead(ctx context.Context, hop *Hop, k request.Key, b Bounds) Sent {
 	if _, err := d.finder.readOptions(k, b); err != nil || !d.Forwards(ctx, k.Tenant) {
 		return Sent{}
+	}
+	if res, ok := d.readCopy(k, &b); ok {
+		return Sent{copied: new(res)}
 	}
 	return d.finder.addEntry(ctx, hop, k, b)
 }
@@ -79,12 +89,13 @@ func (d *Dispatcher) AddQuestion(ctx context.Context, hop *Hop, tenant string,
 func (f *finder) add(ctx context.Context, hop *Hop, read *tenantryv1.PeerRead, b Bounds) Sent {
 	b.toPeer(read)
 	read.DefinitionHash = uint64(f.definitions.Current().Read(read))
+	start := time.Now()
 	span := request.StartForward(ctx, read)
 	sent := f.peers.Add(hop, f.node.OtherOwners(read.GetTenant()), read)
 	if b.IsCurrent() && !slices.ContainsFunc(kindsOf(read), f.node.MayHaveEvents) {
 		sent.AllowHedge()
 	}
-	return Sent{sent, span}
+	return Sent{read: sent, span: span, start: start}
 }
 
 // kindsOf returns the kinds that the answer to a read or a question may depend on.

@@ -35,6 +35,7 @@ type PeerAnswer struct {
 	freshness  *tenantryv1.Freshness
 	state      keyState // from its token
 	isSettled  bool     // see [peers.Answer]
+	isCopy     bool     // only state is set; see [Result.ToCopy]
 }
 
 // readFromOwners asks the other owners of a tenant.

@@ -30,18 +30,25 @@ func (d *Dispatcher) ReadInBatch(ctx context.Context, batch *limit.Batch, sent S
 // readInTurn reads an entry of a batch. It waits for the batch's turn only if it needs the origin.
 func (d *Dispatcher) readInTurn(ctx context.Context, batch *limit.Batch, sent Sent, k request.Key,
 	b Bounds) (Result, error) {
+	if sent.copied != nil {
+		return *sent.copied, nil
+	}
 	if !sent.IsZero() {
 		if batch != nil && !sent.IsAnswered() {
 			ctx = peers.ShareWaits(ctx, batch)
 		}
-		return d.finder.forward(ctx, sent, k, b)
+		res, err := d.finder.forward(ctx, sent, k, b)
+		if err == nil {
+			d.copies.Observe(k, res, sent.start, b.isPlain())
+		}
+		return res, err
 	}
 	mayForward := !request.IsForwarded(ctx)
 	if batch == nil {
-		return d.finder.read(ctx, k, b, mayForward)
+		return d.read(ctx, k, b, mayForward)
 	}
 	if !d.IsLocal(k.Tenant) {
-		return d.finder.read(peers.ShareWaits(ctx, batch), k, b, mayForward)
+		return d.read(peers.ShareWaits(ctx, batch), k, b, mayForward)
 	}
 	if res, ok, err := d.ReadCached(k, b); ok || err != nil {
 		return res, err
@@ -51,5 +58,5 @@ func (d *Dispatcher) readInTurn(ctx context.Context, batch *limit.Batch, sent Se
 		return Result{}, err
 	}
 	defer leave()
-	return d.finder.read(ctx, k, b, mayForward)
+	return d.read(ctx, k, b, mayForward)
 }

@@ -128,8 +128,7 @@ func (s *Service) DecideCached(q *Question) (d Decision, ok bool) {
 type Sent struct {
 	dispatch.Sent
 
-	at    time.Time
-	fills []fill
+	spares []dispatch.Spare
 }
 
 // Add adds an admitted question to a hop if an owner must decide it. [Service.Decide] finishes it
@@ -138,12 +137,12 @@ func (s *Service) Add(ctx context.Context, hop *dispatch.Hop, q *Question) Sent 
 	if !s.dispatcher.Forwards(ctx, q.Tenant) {
 		return Sent{}
 	}
-	fills := s.addFills(hop, q) // first, so that the owner's verdict is not older than they are
+	spares := s.addSpares(hop, q) // first, so that the owner's verdict is not older than they are
 	sent := s.dispatcher.AddQuestion(ctx, hop, q.Tenant, &tenantryv1.PeerQuestion{
 		Type: tenantryv1.PeerQuestion_Type(q.Type) + 1, Operation: q.Operation, UserId: q.User,
 		Quantity: q.Quantity.String(), StatusFirst: q.statusFirst, HidesBalance: q.HidesBalance,
 	}, q.Bounds)
-	return Sent{sent, time.Now(), fills}
+	return Sent{sent, spares}
 }
 
 // Decide decides a question after its hop was sent. It may wait for another node and for the

@@ -128,48 +128,13 @@ func (s *Service) inputsByCopies(q *Question, r *hot.Reader) (keys []request.Key
 	return keys
 }
 
-// fill is the read of an input that has no copy.
-type fill struct {
-	*hot.Fill
-
-	read dispatch.Spare
-}
-
-// addFills adds the reads of a question's missing inputs to its hop.
-func (s *Service) addFills(hop *dispatch.Hop, q *Question) (fills []fill) {
+// addSpares adds the reads of a question's missing inputs to its hop.
+func (s *Service) addSpares(hop *dispatch.Hop, q *Question) []dispatch.Spare {
 	r := s.copies.Reader(q.Tenant, time.Now())
 	if r == nil || !r.Tenant.AllowsFill() {
 		return nil
 	}
-	for _, k := range s.inputsByCopies(q, r) {
-		if f := r.Claim(k); f != nil {
-			fills = append(fills, fill{f, s.dispatcher.AddSpare(hop, k)})
-		}
-	}
-	return fills
-}
-
-func (s *Service) finishFills(fills []fill) {
-	for _, f := range fills {
-		res, ok := s.dispatcher.FinishSpare(f.read)
-		f.Finish(&res, ok)
-	}
-}
-
-// filling returns a function that reads as read does, and keeps the answers of owners as copies.
-func (s *Service) filling(tenant string, read readInput) readInput {
-	r := s.copies.Reader(tenant, time.Now())
-	if r == nil {
-		return read
-	}
-	return func(k request.Key) (dispatch.Result, error) {
-		f := r.Claim(k)
-		res, err := read(k)
-		if f != nil {
-			f.Finish(&res, err == nil)
-		}
-		return res, err
-	}
+	return s.dispatcher.AddSpares(hop, s.inputsByCopies(q, r))
 }
 
 // countForward counts a question that went to the owners.
@@ -182,32 +147,23 @@ func (s *Service) countForward(q *Question, isYes bool, f *dispatch.CombinedFres
 // answer can overtake the feed, and the caller must not get the older one next:
 //
 //  1. An event suspends Ann. The owner applies it, and sends the change.
-//  2. A current question gets the owner's no.
+//  2. A question that lacks the copy of its cost gets the owner's no.
 //  3. The next question finds Ann's copy, because the change is still on its way.
 func (s *Service) dropContradicted(q *Question, owners *decision.Verdict, askedAt time.Time) {
-	now := time.Now()
-	r := s.copies.Reader(q.Tenant, now)
+	r := s.copies.Reader(q.Tenant, time.Now())
 	if r == nil {
 		return
 	}
 	own, _, err := s.applyToCopies(q, r, make([]dispatch.Input, 0, usualInputs))
 	switch {
-	case err != nil:
-		// The copies have no verdict. But a caller who asked for new data must not get a yes next.
-		if q.Bounds.LimitsAge() && !owners.Allowed() {
-			r.Tenant.Drop(s.inputsByCopies(q, r), now)
-		}
+	case err != nil: // the copies have no verdict
 	case !agreeButForBalance(&own, owners):
-		r.Tenant.Drop(s.inputsByCopies(q, r), now)
+		r.Tenant.Drop(s.inputsByCopies(q, r), time.Time{})
 	case own.Available != owners.Available && !q.HidesBalance:
 		// A busy wallet differs in each answer. If the questions that went out for want of its copy
 		// dropped the next one, it would never have any.
-		until := askedAt
-		if q.Bounds.LimitsAge() {
-			until = now
-		}
 		isOther := func(k request.Key) bool { return k.Kind != decision.KindCreditBalance }
-		r.Tenant.Drop(slices.DeleteFunc(s.inputsByCopies(q, r), isOther), until)
+		r.Tenant.Drop(slices.DeleteFunc(s.inputsByCopies(q, r), isOther), askedAt)
 	}
 }
 
@@ -216,15 +172,34 @@ func agreeButForBalance(a, b *decision.Verdict) bool {
 		slices.Equal(a.Reasons, b.Reasons) && slices.Equal(a.Roles, b.Roles)
 }
 
+// dropOutdated drops the copies that may be older than the inputs of an owner's decision. It is for
+// a caller who has asked for new data, also if the copies have no verdict, or the same one.
+func (s *Service) dropOutdated(q *Question, owners *dispatch.CombinedFreshness) {
+	r := s.copies.Reader(q.Tenant, time.Now())
+	if r == nil {
+		s.copies.Forget(q.Tenant) // they may count again with the next proof
+		return
+	}
+	isAsNew := func(k request.Key) bool {
+		copied, _ := r.Read(k)
+		return !owners.MayOutdate(k, &copied)
+	}
+	r.Tenant.Drop(slices.DeleteFunc(s.inputsByCopies(q, r), isAsNew), time.Time{})
+}
+
 // decideAtOwners finishes a question that was sent to the owners, and learns from the answer.
 func (s *Service) decideAtOwners(ctx context.Context, q *Question, sent Sent) (Decision, error) {
 	d, err := s.awaitOwners(ctx, q, sent.Sent)
-	s.finishFills(sent.fills)
-	if err == nil {
-		s.dropContradicted(q, &d.Verdict, sent.at)
-		s.countForward(q, d.Allowed(), &d.Freshness)
+	s.dispatcher.FinishSpares(sent.spares)
+	if err != nil {
+		return d, err
 	}
-	return d, err
+	if q.Bounds.LimitsAge() {
+		s.dropOutdated(q, &d.Freshness)
+	}
+	s.dropContradicted(q, &d.Verdict, sent.Start())
+	s.countForward(q, d.Allowed(), &d.Freshness)
+	return d, nil
 }
 
 // learnFromMany learns from the verdicts that the entries of owners have led to.

@@ -79,7 +79,7 @@ func anyOf(verdicts []decision.Verdict) (v decision.Verdict) {
 func (s *Service) decideMany(ctx context.Context, q Question, operations []string,
 	a *attempt) (all Decisions, err error) {
 	settings := s.settings()
-	known := s.readAhead(ctx, q, settings.Options, operations, s.filling(q.Tenant, a.read))
+	known := s.readAhead(ctx, q, settings.Options, operations, a.read)
 	if err := ctx.Err(); err != nil {
 		return all, err
 	}

@@ -11,30 +11,38 @@ const (
 	freeWaste, freeChanges = 16, 256
 )
 
-// account weighs the costs of a tenant's copies against the forwards that they save.
+// account weighs the fills of a pool against the forwards that its copies save.
 type account struct {
-	hits, forwards atomic.Int64 // decisions
-	firstFills     atomic.Int64 // of entries that had no copy before
+	hits, forwards atomic.Int64 // requests
 	// waste counts the fills that brought no copy, and the copies that ended before their time.
-	waste   atomic.Int64
-	changes atomic.Int64 // of the tenant, with or without a copy
+	waste atomic.Int64
 }
 
 // allowsFill reports whether the hits pay for the waste. A fill that lasts is free, so a large
-// tenant misses only once for each user.
+// tenant misses only at first.
 func (a *account) allowsFill() bool {
 	return a.waste.Load() < freeWaste+a.hits.Load()*hitWorth+a.forwards.Load()/forwardsPerTry
 }
 
-// paysForChanges reports whether the hits pay for following the tenant. First fills count as hits,
-// because a large tenant has few until its users return.
-func (a *account) paysForChanges() bool {
-	return a.changes.Load() < freeChanges+(a.hits.Load()+a.firstFills.Load())*hitWorth
+func (a *account) age() { halve(&a.hits, &a.forwards, &a.waste) }
+
+// changeAccount weighs the changes of a tenant against its hits.
+type changeAccount struct {
+	count      atomic.Int64 // with or without a copy
+	firstFills atomic.Int64 // of entries that had no copy before
 }
 
-// age halves the weight of the past.
-func (a *account) age() {
-	for _, n := range []*atomic.Int64{&a.hits, &a.forwards, &a.firstFills, &a.waste, &a.changes} {
+// isPaidBy reports whether some hits pay for following the tenant. First fills count as hits,
+// because a large tenant has few until its users return.
+func (a *changeAccount) isPaidBy(hits int64) bool {
+	return a.count.Load() < freeChanges+(hits+a.firstFills.Load())*hitWorth
+}
+
+func (a *changeAccount) age() { halve(&a.count, &a.firstFills) }
+
+// halve halves the weight of the past.
+func halve(counters ...*atomic.Int64) {
+	for _, n := range counters {
 		n.Add(-(n.Load() + 1) / 2)
 	}
 }

@@ -6,8 +6,8 @@ import (
 )
 
 type metrics struct {
-	decisions, evictions prometheus.Counter
-	kept, refused        prometheus.Counter
+	decisions, reads, evictions prometheus.Counter
+	kept, refused               prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer, s *Store) metrics {
@@ -27,6 +27,10 @@ func newMetrics(reg prometheus.Registerer, s *Store) metrics {
 		decisions: f.NewCounter(prometheus.CounterOpts{
 			Name: "tenantry_hot_decisions_total",
 			Help: "Decisions that this node made from its hot cache, in place of forwarding them.",
+		}),
+		reads: f.NewCounter(prometheus.CounterOpts{
+			Name: "tenantry_hot_reads_total",
+			Help: "Entries that this node returned from its hot cache, in place of forwarding their reads.",
 		}),
 		evictions: f.NewCounter(prometheus.CounterOpts{
 			Name: "tenantry_hot_evictions_total", Help: "Copies that limits.hot_bytes had no room for.",

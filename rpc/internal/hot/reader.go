@@ -19,7 +19,43 @@ const (
 	maxReportedKeys = 1024
 )
 
-// Reader reads the copies for one request. It is not safe for concurrent use.
+// proven returns a hot tenant whose copies count at the given time, or nil.
+func (s *Store) proven(tenant string, now time.Time) *Tenant {
+	t, isHot := s.byName.Load(tenant)
+	if !isHot || !t.feed.IsProven(now) || !t.IsValid() {
+		return nil
+	}
+	return t
+}
+
+// Read implements [dispatch.Copies].
+func (s *Store) Read(k request.Key, maxBytes int) (_ dispatch.Result, ok bool) {
+	now := time.Now()
+	t := s.proven(k.Tenant, now)
+	if t == nil {
+		return dispatch.Result{}, false
+	}
+	found := t.slot(feed.Entry{Kind: k.Kind, Key: k.Key})
+	e := found.copyAt(now)
+	if e == nil || len(e.Value) > maxBytes {
+		return dispatch.Result{}, false
+	}
+	t.pools[forReads].account.hits.Add(1)
+	s.metrics.reads.Inc()
+	t.reads.add([]*slot{found}, now, t.began)
+	return e.resultAt(now), true
+}
+
+// resultAt returns a copy with its age and the rest of its TTL.
+func (e *entry) resultAt(now time.Time) dispatch.Result {
+	elapsed := max(0, now.Sub(e.at))
+	res := e.Result
+	res.Age += elapsed
+	res.TTL -= elapsed
+	return res
+}
+
+// Reader reads the inputs of one request for decisions. It is not safe for concurrent use.
 type Reader struct {
 	Tenant *Tenant
 
@@ -34,8 +70,8 @@ func (s *Store) Reader(tenant string, now time.Time) *Reader {
 	if s == nil {
 		return nil
 	}
-	t, isHot := s.byName.Load(tenant)
-	if !isHot || !t.feed.IsProven(now) || !t.IsValid() {
+	t := s.proven(tenant, now)
+	if t == nil {
 		return nil
 	}
 	r := &Reader{Tenant: t, now: now}
@@ -43,23 +79,21 @@ func (s *Store) Reader(tenant string, now time.Time) *Reader {
 	return r
 }
 
-// Read returns the copy of an entry, if it has one.
+// Read returns the copy of an input, if it has one.
 func (r *Reader) Read(k request.Key) (_ dispatch.Result, ok bool) {
 	s := r.Tenant.slot(feed.Entry{Kind: k.Kind, Key: k.Key})
-	e := s.copyAt(r.now)
+	e := s.inputAt(r.now)
 	if e == nil {
 		return dispatch.Result{}, false
 	}
 	r.used = append(r.used, s)
-	res := e.Result
-	res.Age += max(0, r.now.Sub(e.at))
-	return res, true
+	return e.resultAt(r.now), true
 }
 
 // CountHit counts a request that the copies have answered, with its number of decisions.
 func (r *Reader) CountHit(decisions int) {
 	t := r.Tenant
-	t.account.hits.Add(1)
+	t.pools[forDecisions].account.hits.Add(1)
 	t.store.metrics.decisions.Add(float64(decisions))
 	t.reads.add(r.used, r.now, t.began)
 }

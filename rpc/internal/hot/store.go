@@ -3,7 +3,6 @@ package hot
 import (
 	"context"
 	"maps"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -47,8 +46,9 @@ type Store struct {
 	budget     func() int64
 	metrics    metrics
 
-	heat   heat
-	heated chan string
+	heat    heat
+	repeats repeats
+	heated  chan string
 
 	byName *xsync.Map[string, *Tenant]
 	slots  *xsync.Map[slotName, *slot]
@@ -57,8 +57,10 @@ type Store struct {
 	// The hub's lock guards the rest.
 	tenants []*Tenant
 	resting map[string]time.Time // until
+	slotsOf [uses]int
 	// These are of the latest tick, or nil. The coldest tenant yields to one newcomer.
-	largest, coldest *Tenant
+	largest [uses]*pool
+	coldest *Tenant
 }
 
 // New returns an empty store. It keeps no copies unless [Store.Run] runs.
@@ -85,11 +87,15 @@ func (s *Store) CountForward(tenant string, heats bool) {
 		return
 	}
 	if t, isHot := s.byName.Load(tenant); isHot {
-		t.account.forwards.Add(1)
-		return
+		t.pools[forDecisions].account.forwards.Add(1)
+	} else if heats {
+		s.warm(tenant)
 	}
-	becomesHot := heats && s.heat.count(tenant, time.Now())
-	if !becomesHot {
+}
+
+// warm counts a forward that copies could have saved. Enough of them make a cold tenant hot.
+func (s *Store) warm(tenant string) {
+	if !s.heat.count(tenant, time.Now()) {
 		return
 	}
 	select {
@@ -151,8 +157,12 @@ func (s *Store) follow(name string) {
 		return
 	}
 	t := &Tenant{
-		store: s, name: name, feed: f, definitions: s.dispatcher.Definitions().Decisions(),
+		store: s, name: name, feed: f, definitions: s.dispatcher.Definitions(),
 		index: len(s.tenants), began: now, agedAt: now, hitAt: now,
+	}
+	for u := range uses {
+		t.pools[u].tenant = t
+		t.pools[u].use = u
 	}
 	f.Add(t)
 	s.tenants = append(s.tenants, t)
@@ -192,13 +202,13 @@ func (s *Store) tick() {
 	defer s.hub.Unlock()
 	now := time.Now()
 	maps.DeleteFunc(s.resting, func(_ string, until time.Time) bool { return now.After(until) })
-	s.largest = nil
+	s.largest = [uses]*pool{}
 	s.coldest = nil
 	for _, t := range slices.Clone(s.tenants) {
 		t.review(now)
 		isUseless := now.Sub(t.hitAt) >= idleTime || !t.IsValid() || s.dispatcher.HasTenant(t.name)
 		switch {
-		case !t.account.paysForChanges():
+		case !t.changes.isPaidBy(t.hits()):
 			s.resting[t.name] = now.Add(idleTime)
 			s.end(t)
 		case isUseless, len(s.tenants) > s.maxTenants():
@@ -207,37 +217,19 @@ func (s *Store) tick() {
 			s.rank(t, now)
 		}
 	}
-	if s.largest != nil {
-		s.fit(s.largest)
+	if len(s.tenants) > 0 {
+		s.fit(s.tenants[0])
 	}
 }
 
 // rank compares a tenant with the largest and the coldest one so far. A new tenant has had no time
 // for hits.
 func (s *Store) rank(t *Tenant, now time.Time) {
-	s.largest = larger(t, s.largest)
-	isColder := s.coldest == nil || t.account.hits.Load() < s.coldest.account.hits.Load()
+	for u := range uses {
+		s.largest[u] = larger(&t.pools[u], s.largest[u])
+	}
+	isColder := s.coldest == nil || t.hits() < s.coldest.hits()
 	if isColder && now.Sub(t.began) >= heatPeriod {
 		s.coldest = t
 	}
-}
-
-// fit evicts until the store is within its budget. Large tenants lose their copies first, so none
-// can keep the others out.
-func (s *Store) fit(grown *Tenant) {
-	for s.bytes.Load() > s.budget() && s.slots.Size() > 0 {
-		victim := larger(grown, s.largest)
-		for range samples {
-			victim = larger(victim, s.tenants[rand.IntN(len(s.tenants))])
-		}
-		victim.evict()
-	}
-}
-
-// larger returns the tenant whose copies have more memory. The second one may be nil.
-func larger(a, b *Tenant) *Tenant {
-	if b != nil && b.copyBytes > a.copyBytes {
-		return b
-	}
-	return a
 }

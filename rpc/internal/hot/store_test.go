@@ -2,12 +2,15 @@ package hot
 
 import (
 	"bytes"
+	"math"
 	"runtime"
+	"slices"
 	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"pgregory.net/rapid"
 
 	"github.com/tenantry/tenantry/cache"
@@ -53,13 +56,11 @@ func withTenant(t *testing.T, test func(f *fixture)) {
 
 func role(name string) request.Key { return request.Key{Tenant: "t", Kind: "role", Key: name} }
 
-func answer(value []byte, ttl time.Duration) *dispatch.Result {
-	return &dispatch.Result{
+func answer(value []byte, ttl time.Duration) dispatch.Result {
+	return dispatch.Result{
 		Answer: cache.Answer{Value: value, TTL: ttl}, Remote: &dispatch.PeerAnswer{Node: "n1"},
 	}
 }
-
-func (f *fixture) claim(k request.Key) *Fill { return f.Reader(k.Tenant, time.Now()).Claim(k) }
 
 func (f *fixture) read(k request.Key) (dispatch.Result, bool) {
 	return f.Reader(k.Tenant, time.Now()).Read(k)
@@ -93,7 +94,7 @@ func TestEachDecisionChecksTheProof(t *testing.T) {
 
 func TestCopyCountsFromBeforeItsRead(t *testing.T) {
 	withTenant(t, func(f *fixture) {
-		fill := f.claim(role("a"))
+		fill := f.Claim(role("a"))
 		time.Sleep(time.Second)
 		fill.Finish(answer([]byte("1"), 2*time.Second), true)
 		if res, ok := f.read(role("a")); !ok || res.Age != time.Second {
@@ -108,15 +109,84 @@ func TestCopyCountsFromBeforeItsRead(t *testing.T) {
 
 func TestDropEndsAPendingFill(t *testing.T) {
 	withTenant(t, func(f *fixture) {
-		fill := f.claim(role("a"))
-		if f.claim(role("a")) != nil {
+		fill := f.Claim(role("a"))
+		if f.Claim(role("a")) != nil {
 			t.Error("the entry has two fills")
 		}
-		f.Reader("t", time.Now()).Tenant.Drop([]request.Key{role("a")}, time.Now())
+		time.Sleep(time.Millisecond)
+		f.Forget("t", role("a"))
 		fill.Finish(answer([]byte("1"), time.Hour), true)
 		if _, ok := f.read(role("a")); ok {
 			t.Error("a read from before the drop has become a copy")
 		}
+	})
+}
+
+// The second owner may lack the change that has ended the copy.
+func TestOtherOwnerUndoesNoDrop(t *testing.T) {
+	withTenant(t, func(f *fixture) {
+		time.Sleep(time.Minute)
+		f.Claim(role("a")).Finish(answer([]byte("1"), time.Hour), true)
+		f.Forget("t", role("a"))
+		time.Sleep(time.Second)
+		old := answer([]byte("1"), time.Hour)
+		old.Remote.Node = "n2"
+		f.Observe(role("a"), old, time.Now(), true)
+		if _, ok := f.Read(role("a"), math.MaxInt); ok {
+			t.Error("the answer of another owner has become a copy")
+		}
+	})
+}
+
+// Reads of one entry overlap at an owner, and end in any order. The feed brings no change.
+func TestNoCopyIsOlderThanAnEarlierAnswer(t *testing.T) {
+	type read struct {
+		start   time.Time
+		version uint64
+		isPlain bool
+	}
+	rapid.Check(t, func(t *rapid.T) {
+		rapid.SyncTest(t, func(t *rapid.T) {
+			f, stop := newFixture("t")
+			defer stop()
+			var reads []read
+			var latest, shown uint64
+			begin := func(isPlain bool) {
+				time.Sleep(time.Millisecond)
+				reads = append(reads, read{time.Now(), latest, isPlain})
+			}
+			end := func(i int) {
+				time.Sleep(time.Millisecond)
+				res := answer([]byte(strconv.FormatUint(reads[i].version, 10)), time.Hour)
+				f.Observe(role("a"), res, reads[i].start, reads[i].isPlain)
+				shown = max(shown, reads[i].version)
+				reads = slices.Delete(reads, i, i+1)
+			}
+			t.Repeat(map[string]func(*rapid.T){
+				"change": func(*rapid.T) { latest++ },
+				"begin":  func(t *rapid.T) { begin(rapid.Bool().Draw(t, "plain")) },
+				"end": func(t *rapid.T) {
+					if len(reads) > 0 {
+						end(rapid.IntRange(0, len(reads)-1).Draw(t, "read"))
+					}
+				},
+				"": func(t *rapid.T) {
+					res, ok := f.Read(role("a"), math.MaxInt)
+					if got, _ := strconv.ParseUint(string(res.Value), 10, 64); ok && got < shown {
+						t.Fatalf("the copy has version %d, and a caller has got %d", got, shown)
+					}
+				},
+			})
+			for range len(reads) + 3 { // some read is always on its way
+				begin(true)
+				begin(true)
+				end(0)
+				end(0)
+			}
+			if _, ok := f.Read(role("a"), math.MaxInt); !ok {
+				t.Error("a value that no longer changes gets no copy")
+			}
+		})
 	})
 }
 
@@ -127,7 +197,7 @@ func TestStoreKeepsItsBudget(t *testing.T) {
 			f, stop := newFixture(tenants...)
 			defer stop()
 			f.room = rapid.Int64Range(12<<10, 32<<10).Draw(t, "budget")
-			var pending []*Fill
+			var pending []dispatch.Fill
 			key := func() request.Key {
 				k := role(strconv.Itoa(rapid.IntRange(0, 30).Draw(t, "key")))
 				k.Tenant = rapid.SampledFrom(tenants).Draw(t, "tenant")
@@ -136,7 +206,7 @@ func TestStoreKeepsItsBudget(t *testing.T) {
 			value := func() []byte { return make([]byte, rapid.IntRange(1, 9000).Draw(t, "size")) }
 			t.Repeat(map[string]func(*rapid.T){
 				"claim": func(*rapid.T) {
-					if fill := f.claim(key()); fill != nil {
+					if fill := f.Claim(key()); fill != nil {
 						pending = append(pending, fill)
 					}
 				},
@@ -146,6 +216,17 @@ func TestStoreKeepsItsBudget(t *testing.T) {
 					}
 					pending = nil
 				},
+				"read": func(*rapid.T) {
+					k, res := key(), answer(value(), time.Hour)
+					f.Observe(k, res, time.Now(), true)
+					f.Observe(k, res, time.Now(), true)
+				},
+				"age": func(*rapid.T) {
+					f.hub.Lock()
+					defer f.hub.Unlock()
+					f.tenants[0].age(time.Now())
+				},
+				"forget":  func(*rapid.T) { f.Forget(key().Tenant) },
 				"replace": func(*rapid.T) { f.change(key(), value()) },
 				"end":     func(*rapid.T) { f.change(key(), nil) },
 				"hit":     func(*rapid.T) { f.Reader(key().Tenant, time.Now()).CountHit(1) },
@@ -161,13 +242,17 @@ func TestStoreKeepsItsBudget(t *testing.T) {
 
 func (f *fixture) wantRightCounts(t *rapid.T) {
 	want := int64(len(f.tenants) * tenantBytes)
+	var slotsOf [uses]int
 	for name, s := range f.slots.All() {
+		if slotsOf[s.pool.use]++; s.pool.slots[s.index] != s {
+			t.Fatalf("%v is not in its pool", s.name)
+		}
 		want += int64(slotBytes + len(name.Key))
 		if e := s.copy.Load(); e != nil {
 			want += int64(cap(e.Value))
 		}
 	}
-	if got := f.bytes.Load(); got != want || got > f.room {
+	if got := f.bytes.Load(); got != want || got > f.room || slotsOf != f.slotsOf {
 		t.Fatalf("the store counts %d bytes, and has %d", got, want)
 	}
 }
@@ -182,7 +267,7 @@ func TestCountedBytesCoverTheHeap(t *testing.T) {
 	withTenant(t, func(f *fixture) {
 		before := heap()
 		for i := range 30_000 {
-			f.claim(role(strconv.Itoa(i))).Finish(answer(bytes.Repeat([]byte("1"), 50), time.Hour), true)
+			f.Claim(role(strconv.Itoa(i))).Finish(answer(bytes.Repeat([]byte("1"), 50), time.Hour), true)
 		}
 		used, counted := heap()-before, f.bytes.Load()
 		if used > counted || used < counted*8/10 {
@@ -191,7 +276,7 @@ func TestCountedBytesCoverTheHeap(t *testing.T) {
 	})
 }
 
-func TestOnlyFrequentYesesHeatATenant(t *testing.T) {
+func TestOnlyFrequentForwardsHeatATenant(t *testing.T) {
 	var h heat
 	now := time.Now()
 	for range 100 {
@@ -210,4 +295,20 @@ func TestOnlyFrequentYesesHeatATenant(t *testing.T) {
 	if !isHot || len(h.counts) > maxCounted {
 		t.Errorf("among many tenants, the busy one is hot: %v; %d are counted", isHot, len(h.counts))
 	}
+}
+
+func TestScanOfAHotTenantEndsItsFills(t *testing.T) {
+	withTenant(t, func(f *fixture) {
+		const reads = 10_000
+		f.room = 64 << 10
+		for i := range reads {
+			f.Observe(role(strconv.Itoa(i)), answer([]byte("1"), time.Hour), time.Now(), true)
+		}
+		if evictions := testutil.ToFloat64(f.metrics.evictions); evictions > reads*2/100 {
+			t.Errorf("%d reads have caused %v evictions", reads, evictions)
+		}
+		if f.Claim(role("a")) == nil {
+			t.Error("the scan has ended the fills of decisions too")
+		}
+	})
 }

@@ -9,6 +9,8 @@ import (
 const (
 	hotTenant = "rpc/internal/hot/tenant.go"
 	hotReader = "rpc/internal/hot/reader.go"
+	hotFill   = "rpc/internal/hot/fill.go"
+	hotPool   = "rpc/internal/hot/pool.go"
 	hotCopies = "rpc/internal/entitlement/hotcache.go"
 )
 
@@ -20,12 +22,12 @@ func hotMutations() []mutation {
 	return append([]mutation{
 		{
 			"hot-lost-change", "C17: a change ends a copy",
-			[]edit{before(hotTenant, "t.account.changes.Add(1)", "return")},
+			[]edit{before(hotTenant, "t.changes.count.Add(1)", "return")},
 			trial{"", hotCaches},
 		},
 		{
 			"hot-lost-reset", "C17: a doubt ends all copies of the tenant",
-			[]edit{before(hotTenant, "for _, s := range t.slots {", "return")},
+			[]edit{before(hotTenant, "for u := range t.pools {\n\t\tfor _, s", "return")},
 			inNodes("TestChangeEndsACopy"),
 		},
 		{
@@ -40,12 +42,12 @@ func hotMutations() []mutation {
 		},
 		{
 			"hot-late-start", "C17: a copy's age and TTL count from before its read",
-			[]edit{swap(hotTenant, "&entry{res.ToCopy(), f.start}", "&entry{res.ToCopy(), now}")},
+			[]edit{swap(hotFill, "&entry{res.ToCopy(), start, u}", "&entry{res.ToCopy(), time.Now(), u}")},
 			inStore("TestCopyCountsFromBeforeItsRead"),
 		},
 		{
 			"hot-uncovered", "C17: only a FRESH answer that the feed covers becomes a copy",
-			[]edit{always(hotTenant, "t.feed.Covers(s.name, res, f.start, now)")},
+			[]edit{always(hotFill, "t.feed.Covers(s.name, res, start, time.Now())")},
 			inNodes("TestOnlyFreshValuesAreCopied"),
 		},
 		{
@@ -65,9 +67,9 @@ func hotMutations() []mutation {
 			inNodes("TestOwnersVerdictOvertakesTheFeed"),
 		},
 		{
-			"hot-pending-fill", "C17: it also drops their fills",
-			[]edit{skip(hotTenant, "t.feed.Outdate(s.name, now)")},
-			inStore("TestDropEndsAPendingFill"),
+			"hot-pending-fill", "C17: no owner that is behind brings them back",
+			[]edit{skip(hotFill, "t.feed.Outdate(s.name, now)")},
+			inStore("TestOtherOwnerUndoesNoDrop"),
 		},
 		{
 			"hot-older-change", "C17: a change replaces no value that may be newer",
@@ -84,7 +86,7 @@ func hotMutations() []mutation {
 			[]edit{always("cache/changes.go", "id.kind.Debited")},
 			inNodes("TestChangeEndsACopy"),
 		},
-	}, slices.Concat(hotDropMutations(), hotCostMutations())...)
+	}, slices.Concat(hotDropMutations(), hotCostMutations(), hotReadMutations())...)
 }
 
 // hotDropMutations let copies outlast a drop of their tenant, or end them with its move.
@@ -128,18 +130,18 @@ func hotCostMutations() []mutation {
 		},
 		{
 			"hot-waste", "Hot cache: hits pay for the fills that come to nothing",
-			[]edit{always(hotTenant, "t.account.allowsFill()")},
+			[]edit{always(hotTenant, "t.pools[forDecisions].account.allowsFill()")},
 			inNodes("TestUselessCopiesCostLittle"),
 		},
 		{
 			"hot-flood", "Hot cache: hits pay for the changes",
-			[]edit{always("rpc/internal/hot/store.go", "t.account.paysForChanges()")},
+			[]edit{always("rpc/internal/hot/store.go", "t.changes.isPaidBy(t.hits())")},
 			inNodes("TestFloodOfChangesEndsTheFeed"),
 		},
 		{
 			"hot-unfair", "Hot cache: the largest tenant loses copies first",
-			[]edit{swap("rpc/internal/hot/store.go", "b.copyBytes > a.copyBytes",
-				"b.copyBytes > 0 && (a.copyBytes == 0 || b.copyBytes < a.copyBytes)")},
+			[]edit{swap(hotPool, "b.bytes > a.bytes",
+				"b.bytes > 0 && (a.bytes == 0 || b.bytes < a.bytes)")},
 			inNodes("TestLargeTenantKeepsNoOtherOut"),
 		},
 		{

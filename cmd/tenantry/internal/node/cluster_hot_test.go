@@ -153,7 +153,6 @@ func TestStrictQuestionsGoToAnOwner(t *testing.T) {
 			"a denial":            func() reply { return h.authorize(0, 0, "") },
 			"a current batch":     func() reply { return h.authorizeMany(0, "&current=true", 1) },
 			"a denied batch":      func() reply { return h.authorizeMany(0, "", 0) },
-			"a plain read":        func() reply { return h.send(h.tenant, "/api/roles/r0/permissions", "") },
 		} {
 			var r reply
 			if h.forwardsDuring(func() { r = ask() }) == 0 || r.status != http.StatusOK {
@@ -284,9 +283,9 @@ func TestOwnersBalanceOvertakesTheFeed(t *testing.T) {
 	})
 }
 
-func TestCopiesEndWithinTheBound(t *testing.T) {
-	t.Parallel()
-	for name, fault := range map[string]func(*hotCluster){
+// feedFaults returns ways to keep changes from the hot cache.
+func feedFaults() map[string]func(*hotCluster) {
+	return map[string]func(*hotCluster){
 		"the feed stands still": func(h *hotCluster) { h.owner.feedDelay.Store(int64(9 * time.Second)) },
 		"the owner crashes":     func(h *hotCluster) { h.crash(h.owner) },
 		"the owner is frozen":   func(h *hotCluster) { go h.pause(h.owner, 8*time.Second) },
@@ -295,7 +294,12 @@ func TestCopiesEndWithinTheBound(t *testing.T) {
 		"the owners are out of reach": func(h *hotCluster) {
 			h.network.Partition(addresses(h.front), addresses(h.owner, h.second))
 		},
-	} {
+	}
+}
+
+func TestCopiesEndWithinTheBound(t *testing.T) {
+	t.Parallel()
+	for name, fault := range feedFaults() {
 		t.Run(name, func(t *testing.T) {
 			withHotCluster(t, crmLive, 1, func(h *hotCluster) {
 				h.heatUser(0)

@@ -1,0 +1,111 @@
+package mutations
+
+const (
+	readBounds = "rpc/internal/dispatch/bounds.go"
+	readCopies = "rpc/internal/dispatch/copies.go"
+)
+
+// hotReadMutations break the rules for the copies that plain reads get.
+func hotReadMutations() []mutation {
+	newerValue := inNodes("TestNewerValueEndsACopy")
+	return append([]mutation{
+		{
+			"copy-bounded", "C17: a read that limits the age goes to an owner",
+			[]edit{never(readBounds, "b.LimitsAge()")},
+			newerValue,
+		},
+		{
+			"copy-session", "C17: a library's session gets no copy",
+			[]edit{always(readBounds, "!b.library")},
+			newerValue,
+		},
+		{
+			"copy-tracked", "C17: a Redis client with a near cache gets no copy",
+			[]edit{skip("rpc/resp/reads.go", "r.tracks = rd.near.on")},
+			newerValue,
+		},
+		{
+			"copy-peer", "C17: another node gets no copy",
+			[]edit{skip(readCopies, "b = b.WithoutCopy()")},
+			inNodes("TestPeerGetsNoCopy"),
+		},
+		{
+			"copy-overtaken", "C17: an answer with another value ends the copy",
+			[]edit{always(hotFill, "digest == s.digest")},
+			newerValue,
+		},
+		{
+			"copy-overtaken-in-hop", "C17: so does one in a batch or a pipeline",
+			[]edit{skip("rpc/internal/dispatch/turns.go",
+				"d.copies.Observe(k, res, sent.start, b.isPlain())")},
+			inNodes("TestPipelineDoesNotStepBack"),
+		},
+		{
+			"copy-older-answer", "C17: no earlier read brings that copy back",
+			[]edit{never(hotFill, "start.Before(s.learnedAt)")},
+			inStore("TestNoCopyIsOlderThanAnEarlierAnswer"),
+		},
+		{
+			"copy-after-verdict", "C17: a decision that limits the age ends older copies of its inputs",
+			[]edit{skip(hotCopies, "s.dropOutdated(q, &d.Freshness)")},
+			inNodes("TestCurrentDecisionEndsTheCopyOfItsBalance"),
+		},
+		{
+			"copy-after-repair", "C17: an operator's repair ends the copies at the node that was asked",
+			[]edit{always("rpc/internal/clusterservice/service.go", "s.forgetCopies == nil")},
+			inNodes("TestRepairEndsACopy"),
+		},
+		{
+			"copy-as-input", "C17: a decision uses no copy of a plain read",
+			[]edit{always(hotTenant, "e.use == forDecisions")},
+			inNodes("TestDecisionUsesNoCopyOfAPlainRead"),
+		},
+		{
+			"copy-reload", "C17: a reload of any kind ends the copies",
+			[]edit{swap(hotTenant, "t.definitions.Equal(t.store.dispatcher.Definitions())",
+				"t.definitions.Decisions() == t.store.dispatcher.Definitions().Decisions()")},
+			inNodes("TestReloadEndsTheCopiesOfReads"),
+		},
+		{
+			"copy-whole-ttl", "C17: a copy tells what is left of its TTL",
+			[]edit{skip(hotReader, "res.TTL -= elapsed")},
+			inNodes("TestCopyHasAnHonestAgeAndTTL"),
+		},
+	}, hotReadCostMutations()...)
+}
+
+// hotReadCostMutations break the rules that bound the costs of those copies.
+func hotReadCostMutations() []mutation {
+	return []mutation{
+		{
+			"copy-unknown-keys", "Hot cache: an unknown key heats no tenant, and takes no room",
+			[]edit{never(hotFill, "res.Absent")},
+			inNodes("TestUnknownKeysTakeNoRoom"),
+		},
+		{
+			"copy-scan", "Hot cache: only a key that comes again heats a tenant",
+			[]edit{always(hotFill, "s.repeats.has(k)")},
+			inNodes("TestUselessReadsHeatNoTenant"),
+		},
+		{
+			"copy-evicts-inputs", "Hot cache: the inputs of decisions go last",
+			[]edit{swap(hotPool, "s.slotsOf[forReads] == 0", "s.slotsOf[forDecisions] > 0")},
+			inNodes("TestProfilesKeepNoInputOut"),
+		},
+		{
+			"copy-idle-inputs", "Hot cache: an input without a copy keeps no other out",
+			[]edit{never(hotTenant, "s.inputAt(now) == nil")},
+			inNodes("TestIdleInputsMakeRoom"),
+		},
+		{
+			"copy-waste", "Hot cache: hits pay for the copies of reads that come to nothing",
+			[]edit{swap(hotFill, "wantsCopy && account.allowsFill()", "wantsCopy")},
+			inStore("TestScanOfAHotTenantEndsItsFills"),
+		},
+		{
+			"copy-unreported", "Hot cache: owners learn of the plain reads of copies",
+			[]edit{skip(hotReader, "t.reads.add([]*slot{found}, now, t.began)")},
+			inNodes("TestOwnerCountsTheReadsOfCopies"),
+		},
+	}
+}

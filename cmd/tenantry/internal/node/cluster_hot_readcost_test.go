@@ -1,0 +1,110 @@
+package node
+
+import (
+	"testing"
+	"time"
+)
+
+// These tests check what the copies for plain reads cost.
+
+func TestUselessReadsHeatNoTenant(t *testing.T) {
+	t.Parallel()
+	for name, read := range map[string]func(p *profiles, i int){
+		"an unknown key": func(p *profiles, _ int) { p.send(p.tenant, "/api/users/nobody", "") },
+		"a scan":         func(p *profiles, i int) { p.read(i, "") },
+		"a maximum age":  func(p *profiles, _ int) { p.read(0, "?maxAge=1h") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withProfiles(t, unaudited, func(p *profiles) {
+				for i := range 200 {
+					read(p, i)
+					time.Sleep(time.Millisecond)
+				}
+				if p.front.metric("tenantry_hot_tenants") > 0 {
+					p.Error("the tenant is hot")
+				}
+			})
+		})
+	}
+}
+
+func TestUnknownKeysTakeNoRoom(t *testing.T) {
+	withProfiles(t, unaudited, func(p *profiles) {
+		p.heatProfile()
+		before := p.front.metric("tenantry_hot_bytes")
+		for i := range 100 {
+			p.send(p.tenant, "/api/users/no"+crmUserName(i/2), "")
+		}
+		if after := p.front.metric("tenantry_hot_bytes"); after != before {
+			p.Errorf("the hot cache has grown from %d to %d bytes", before, after)
+		}
+	})
+}
+
+// The profiles are ten times as large as the hot cache, and a few popular ones pay for all fills.
+func TestProfilesKeepNoInputOut(t *testing.T) {
+	const budget, users = 128 << 10, 40
+	withProfiles(t, unaudited+"limits: {hot_bytes: 128KiB}", func(p *profiles) {
+		p.padding.Store(8 << 10)
+		scan := func() {
+			for i := range 3 * 160 {
+				p.read(i/3, "")
+			}
+			if bytes := p.front.metric("tenantry_hot_bytes"); bytes > budget {
+				p.Fatalf("the hot cache has %d bytes", bytes)
+			}
+		}
+		decideAll := func() {
+			for user := range users {
+				p.authorize(user, 1, "")
+			}
+		}
+		p.heatProfile()
+		scan()
+		decideAll()
+		p.heat(decideAll)
+		evictions := p.front.metric("tenantry_hot_evictions_total")
+		scan()
+		evictions = p.front.metric("tenantry_hot_evictions_total") - evictions
+		if forwards := p.forwardsDuring(decideAll); forwards > 0 || evictions < 100 {
+			p.Errorf("%d decisions were forwarded after %d evictions; want 0 after many",
+				forwards, evictions)
+		}
+	})
+}
+
+// Under crm, the copy of a balance lasts 5 s.
+func TestIdleInputsMakeRoom(t *testing.T) {
+	withProfiles(t, noAudits+"limits: {hot_bytes: 32KiB}", func(p *profiles) {
+		p.padding.Store(4 << 10)
+		p.heatUser(0)
+		for user := range 50 {
+			p.send(p.tenant, "/api/credits/check/crm.leads.action1?userId="+crmUserName(user), "")
+		}
+		read := func() { p.read(0, "") }
+		p.await(3*time.Minute, "the profile has a copy", func() bool {
+			p.authorize(0, 1, "&skipCredits=true")
+			time.Sleep(time.Second)
+			return p.forwardsDuring(read) == 0
+		})
+	})
+}
+
+func TestOwnerCountsTheReadsOfCopies(t *testing.T) {
+	withProfiles(t, unaudited, func(p *profiles) {
+		hits := func() uint64 {
+			time.Sleep(2 * time.Second)
+			return p.owner.shard.Describe(p.tenant).Hits
+		}
+		p.heatProfile()
+		before := hits()
+		forwards := p.forwardsDuring(func() {
+			for range 300 {
+				p.read(0, "")
+			}
+		})
+		if got := hits() - before; got != 300 || forwards > 0 {
+			p.Errorf("the owner has counted %d hits, with %d forwards; want 300 and 0", got, forwards)
+		}
+	})
+}
