@@ -279,8 +279,6 @@ func cpuWithChildren(p *nodetest.Process) (total time.Duration) {
 	return total
 }
 
-func profileFolder() string { return os.Getenv("PROFILES") }
-
 // profile writes the statements that PostgreSQL gets in a period, and each node's CPU profile.
 func (s *costSide) profile(period time.Duration) {
 	const statements = `
@@ -290,28 +288,12 @@ func (s *costSide) profile(period time.Duration) {
 		from pg_stat_statements where query not like '%pg_sleep%'
 		order by total_plan_time + total_exec_time desc`
 	prefix := filepath.Join(profileFolder(), filepath.Base(s.b.Name())) + "-" + s.name
-	if err := os.MkdirAll(profileFolder(), 0o750); err != nil {
-		s.b.Error(err)
-		return
-	}
-	var nodes sync.WaitGroup
-	defer nodes.Wait()
-	for _, n := range s.nodes {
-		nodes.Go(func() {
-			seconds := min(period.Seconds(), 30) // fetch has a timeout
-			page, err := nodetest.Fetch(fmt.Sprint(n.Admin, "/debug/pprof/profile?seconds=", seconds))
-			if err == nil {
-				err = os.WriteFile(prefix+"-"+n.Name+".pprof", []byte(page), 0o600)
-			}
-			if err != nil {
-				s.b.Error(err)
-			}
-		})
-	}
+	wait := profileNodes(s.b, s.nodes, prefix, period)
+	defer wait()
 	server := s.database.Server
-	wait := fmt.Sprintf("do 'begin perform pg_stat_statements_reset(), pg_sleep(%g); end'",
+	sleep := fmt.Sprintf("do 'begin perform pg_stat_statements_reset(), pg_sleep(%g); end'",
 		period.Seconds())
-	psql := exec.Command(server.Program("psql"), "-XqA", "-F", "\t", "-c", wait, "-c", statements,
+	psql := exec.Command(server.Program("psql"), "-XqA", "-F", "\t", "-c", sleep, "-c", statements,
 		"-o", prefix+".tsv", server.URL("postgres", "postgres"))
 	if out, err := psql.CombinedOutput(); err != nil {
 		s.b.Errorf("psql: %v\n%s", err, out)

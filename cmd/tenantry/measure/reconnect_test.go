@@ -25,7 +25,7 @@ func BenchmarkReconnect(b *testing.B) {
 	for b.Loop() {
 		before := node.CPU()
 		conns := c.dial(load)
-		c.run(&burst{protocol: load.protocol, decisions: len(conns)}, conns)
+		c.run(&burst{protocol: load.protocol, answers: len(conns)}, conns)
 
 		began := time.Now()
 		connected := node.CPU()

@@ -44,10 +44,23 @@ func TestReport(t *testing.T) {
 	}
 }
 
+func TestReportOfAPart(t *testing.T) {
+	const results = "BenchmarkScaleOut/reads-loop/profiles-2 3 110 8-on-µs 100 8-off-µs " +
+		"0 8-on-copies 75 hot-tenants 0 failed\n"
+	out, err := runReport(t, "SMALL=", results, "ScaleOut$", "/reads-loop/profiles")
+	if err != nil || !strings.Contains(out, "110 100 1.1 goal <= 1.05 SHORT") {
+		t.Errorf("the report of a part ends with %v, and should have a short goal:\n%s", err, out)
+	}
+	out, err = runReport(t, "SMALL=", results, "ScaleOut$")
+	if err == nil || !strings.Contains(out, "NO RESULT from BenchmarkScaleOut/reads/get") {
+		t.Errorf("the whole report ends with %v, and should miss the other parts:\n%s", err, out)
+	}
+}
+
 // runReport returns the words of a report.
-func runReport(t *testing.T, variable, results, only string) (string, error) {
+func runReport(t *testing.T, variable, results string, selection ...string) (string, error) {
 	file := nodetest.WriteFile(t, "results", results)
-	c := exec.CommandContext(t.Context(), "bash", "report", file, only)
+	c := exec.CommandContext(t.Context(), "bash", append([]string{"report", file}, selection...)...)
 	c.Env = append(os.Environ(), variable)
 	out, err := c.CombinedOutput()
 	return strings.Join(strings.Fields(string(out)), " "), err

@@ -18,7 +18,7 @@ import (
 // This file has the clients of BenchmarkScaleOut. They are bare, because they share the cores with
 // up to 16 nodes.
 
-// protocol is a way to ask for decisions.
+// protocol is a way to ask for decisions or profiles.
 type protocol struct {
 	name string
 	// A connection sends depth questions at once. One node alone gets callers connections.
@@ -29,10 +29,11 @@ type protocol struct {
 	logIn          func(c *connection, token string) error
 }
 
-// scaleAnswer is a decision. A number is -1 if the answer lacks it.
+// scaleAnswer is a decision or a profile. A number is -1 if the answer lacks it.
 type scaleAnswer struct {
 	isAllowed, isFresh bool
 	cost, balance      int
+	profile            []byte // nil: the user does not exist
 	failure            string // of the node
 }
 
@@ -90,17 +91,20 @@ func overRedis() protocol {
 		name: "redis", depth: 1, callers: 256, readAnswer: readRedis, logIn: logInRedis,
 		address: func(n *nodetest.Process) string { return n.RESP },
 		appendQuestion: func(b []byte, q scaleQuestion) []byte {
-			b = append(b, "*4\r\n"...)
-			for _, word := range []string{
-				"TENANTRY.AUTHORIZE", strconv.Itoa(q.tenant), "op." + strconv.Itoa(q.operation),
-				strconv.Itoa(q.userID()),
-			} {
-				b = strconv.AppendInt(append(b, '$'), int64(len(word)), 10)
-				b = append(b, "\r\n"+word+"\r\n"...)
-			}
-			return b
+			return appendCommand(b, "TENANTRY.AUTHORIZE", strconv.Itoa(q.tenant),
+				"op."+strconv.Itoa(q.operation), strconv.Itoa(q.userID()))
 		},
 	}
+}
+
+func appendCommand(b []byte, words ...string) []byte {
+	b = strconv.AppendInt(append(b, '*'), int64(len(words)), 10)
+	b = append(b, "\r\n"...)
+	for _, word := range words {
+		b = strconv.AppendInt(append(b, '$'), int64(len(word)), 10)
+		b = append(b, "\r\n"+word+"\r\n"...)
+	}
+	return b
 }
 
 func logInRedis(c *connection, token string) error {
@@ -119,6 +123,37 @@ func overPipelines() protocol {
 	p.name = "pipelines"
 	p.depth = 16
 	p.callers = 8
+	return p
+}
+
+// overProfileRoute reads profiles over REST.
+func overProfileRoute() protocol {
+	p := overREST()
+	p.name = "profiles"
+	p.readAnswer = readProfileRoute
+	p.appendQuestion = func(b []byte, q scaleQuestion) []byte {
+		const request = "GET /api/users/%d HTTP/1.1\r\nHost: localhost\r\nX-Tenant-Id: %d\r\n\r\n"
+		return fmt.Appendf(b, request, q.user, q.tenant)
+	}
+	return p
+}
+
+// overGet reads profiles as a Redis client does.
+func overGet() protocol {
+	p := overRedis()
+	p.name = "get"
+	p.readAnswer = readGet
+	p.appendQuestion = func(b []byte, q scaleQuestion) []byte {
+		return appendCommand(b, "GET", strconv.Itoa(q.tenant)+":user:"+strconv.Itoa(q.user))
+	}
+	return p
+}
+
+func overGetPipelines() protocol {
+	get := overGet()
+	p := overPipelines()
+	p.readAnswer = get.readAnswer
+	p.appendQuestion = get.appendQuestion
 	return p
 }
 
@@ -198,6 +233,44 @@ func readRedis(r *bufio.Reader) (a scaleAnswer, _ error) {
 	a.cost = numberAfter(reply, " credit_cost ")
 	a.balance = numberAfter(reply, " available_credits ")
 	return a, nil
+}
+
+func readProfileRoute(r *bufio.Reader) (a scaleAnswer, _ error) {
+	response, err := readHTTP(r)
+	if err != nil {
+		return a, err
+	}
+	head, body, _ := bytes.Cut(response, []byte("\r\n\r\n"))
+	status := numberAfter(head, "HTTP/1.1 ")
+	isAbsent := status == 404 && bytes.Contains(body, []byte(`"reason":"absent"`))
+	if status == 200 {
+		a.profile = body
+	} else if !isAbsent {
+		a.failure = string(response)
+	}
+	a.isFresh = bytes.Contains(head, []byte("Tenantry-Freshness: fresh"))
+	return a, nil
+}
+
+// readGet takes each value as fresh. GET does not tell, and its callers rely on the bound.
+func readGet(r *bufio.Reader) (a scaleAnswer, _ error) {
+	line, err := r.ReadSlice('\n')
+	if err != nil {
+		return a, err
+	}
+	if line[0] != '$' {
+		a.failure = string(line)
+		return a, nil
+	}
+	a.isFresh = true
+	size := numberAfter(line, "$")
+	if size < 0 {
+		return a, nil
+	}
+	value := make([]byte, size+len("\r\n"))
+	_, err = io.ReadFull(r, value)
+	a.profile = value[:size]
+	return a, err
 }
 
 // numberAfter returns the whole number after a label, or -1.

@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tenantry/tenantry/cmd/internal/testsize"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -24,24 +26,39 @@ type scaleCluster struct {
 	hasCopies bool
 	nodes     nodetest.Cluster
 	next      func() scaleQuestion
-	commit    debitFunc
+	commit    commitFunc
+	verify    verifyFunc
+	bulk      protocol               // loads and warms the tenants
 	usage     map[string]*scaleUsage // by the way of a burst
 
-	failed, notFresh atomic.Int64 // calls without a decision, and with one that is not fresh
+	failed, notFresh atomic.Int64 // calls without an answer, and with one that is not fresh
+}
+
+// verifyFunc compares an answer with the origin. sent is the time of the question.
+type verifyFunc func(q scaleQuestion, a *scaleAnswer, sent time.Time) error
+
+// newScaleCluster returns a cluster without nodes, and the variables for them.
+func newScaleCluster(b *testing.B, p population, size int,
+	hasCopies bool) (c *scaleCluster, env []string) {
+	c = &scaleCluster{
+		scaleOrigin: newScaleOrigin(p), b: b, name: fmt.Sprint(size, "-on"),
+		hasCopies: hasCopies, usage: make(map[string]*scaleUsage),
+	}
+	env = []string{"GOMAXPROCS=1"}
+	if !hasCopies {
+		c.name = fmt.Sprint(size, "-off")
+		env = append(env, "TENANTRY_LIMITS_HOT_BYTES=0")
+	}
+	return c, env
 }
 
 // startScaleCluster takes a protection only for a load with a preset.
 func startScaleCluster(b *testing.B, l *scaleLoad, size int, hasCopies bool,
 	protection *nodetest.Protection) *scaleCluster {
-	c := &scaleCluster{
-		scaleOrigin: newScaleOrigin(l.population), b: b, name: fmt.Sprint(size, "-on"),
-		next: l.questions(), hasCopies: hasCopies, usage: make(map[string]*scaleUsage),
-	}
-	env := []string{"GOMAXPROCS=1"}
-	if !hasCopies {
-		c.name = fmt.Sprint(size, "-off")
-		env = append(env, "TENANTRY_LIMITS_HOT_BYTES=0")
-	}
+	c, env := newScaleCluster(b, l.population, size, hasCopies)
+	c.next = l.questions()
+	c.verify = c.verifyDecision
+	c.bulk = overRedis()
 	bus := redistest.Start(b)
 	if l.preset == "" {
 		var d *nodetest.Database
@@ -75,6 +92,16 @@ func (c *scaleCluster) activate() {
 	})
 }
 
+// activateClusters activates the tenants of each cluster, and waits until the nodes are at rest.
+func activateClusters(clusters []*scaleCluster) {
+	for _, c := range clusters {
+		c.activate()
+	}
+	if testsize.IsLarge() { // nodes read the lists of a new tenant once more
+		<-time.After(config.Default().Origin.MaxLag + 3*time.Second)
+	}
+}
+
 func (c *scaleCluster) metric(name string) (sum float64) {
 	for _, n := range c.nodes {
 		sum += n.MetricOrZero(name)
@@ -82,14 +109,17 @@ func (c *scaleCluster) metric(name string) (sum float64) {
 	return sum
 }
 
-// burst describes some load. It ends after the time, or else after the decisions.
+// burst describes some load. It ends after the time, or else after the answers.
 type burst struct {
 	protocol
 
 	atOneNode bool
 	time      time.Duration
-	decisions int
-	hasDebits bool
+	answers   int
+	// With changeEvery, the origin changes the item of one in that many answers.
+	changeEvery int64
+	// leadIn is the time of the same load before a measurement.
+	leadIn time.Duration
 }
 
 // way names the protocol, and the nodes that get the callers.
@@ -116,36 +146,36 @@ func (c *scaleCluster) dial(load *burst) (conns []*connection) {
 
 // tally is the outcome of a burst.
 type tally struct {
-	decisions int
-	received  int // bytes
-	slowest   time.Duration
+	answers  int
+	received int // bytes
+	slowest  time.Duration
 }
 
 // run sends a burst as fast as the nodes answer, and verifies each answer. Each node gets the same
-// number of decisions, as it would behind a balancer.
+// number of questions, as it would behind a balancer.
 func (c *scaleCluster) run(load *burst, conns []*connection) (sum tally) {
-	debits := make(chan scaleQuestion, 64)
-	var debiting errgroup.Group
-	debiting.Go(func() error { return c.commitDebits(debits) })
+	changes := make(chan scaleQuestion, 64)
+	var committing errgroup.Group
+	committing.Go(func() error { return c.commitChanges(changes) })
 
 	var mu sync.Mutex
 	var callers errgroup.Group
 	turns := newTurns(len(conns), load)
 	for _, conn := range conns {
 		callers.Go(func() error {
-			own, err := c.call(conn, load, turns, debits)
+			own, err := c.call(conn, load, turns, changes)
 			mu.Lock()
 			defer mu.Unlock()
-			sum.decisions += own.decisions
+			sum.answers += own.answers
 			sum.received += own.received
 			sum.slowest = max(sum.slowest, own.slowest)
 			return err
 		})
 	}
 	err := callers.Wait()
-	close(debits)
+	close(changes)
 	if err == nil {
-		err = debiting.Wait()
+		err = committing.Wait()
 	}
 	if err != nil {
 		c.b.Fatalf("%s over %s: %v", c.name, load.name, err)
@@ -156,13 +186,14 @@ func (c *scaleCluster) run(load *burst, conns []*connection) (sum tally) {
 // turns gives all callers the same number of calls. After the time of a burst, that is the number
 // of the fastest one.
 type turns struct {
-	end  time.Time
-	most atomic.Int64
+	end     time.Time
+	most    atomic.Int64
+	answers atomic.Int64 // of all callers, in a burst with changes
 }
 
 func newTurns(callers int, load *burst) *turns {
 	t := &turns{end: time.Now().Add(load.time)}
-	t.most.Store(int64(load.decisions / load.depth / callers))
+	t.most.Store(int64(load.answers / load.depth / callers))
 	return t
 }
 
@@ -179,7 +210,7 @@ func (t *turns) allows(call int64) bool {
 }
 
 func (c *scaleCluster) call(conn *connection, load *burst, turns *turns,
-	debits chan<- scaleQuestion) (t tally, _ error) {
+	changes chan<- scaleQuestion) (t tally, _ error) {
 	questions, answers := make([]scaleQuestion, load.depth), make([]scaleAnswer, load.depth)
 	conn.received = 0
 	for call := int64(1); turns.allows(call); call++ {
@@ -192,12 +223,16 @@ func (c *scaleCluster) call(conn *connection, load *burst, turns *turns,
 		}
 		t.slowest = max(t.slowest, time.Since(sent))
 		for i, q := range questions {
-			if err := c.verify(q, &answers[i]); err != nil {
+			if err := c.check(q, &answers[i], sent); err != nil {
 				return t, err
 			}
-			t.decisions++
-			if load.hasDebits && t.decisions%10 == 0 {
-				debits <- q
+			t.answers++
+			if load.changeEvery == 0 {
+				continue
+			}
+			number := turns.answers.Add(1)
+			if number%load.changeEvery == 0 {
+				changes <- q
 			}
 		}
 	}
@@ -205,8 +240,8 @@ func (c *scaleCluster) call(conn *connection, load *burst, turns *turns,
 	return t, nil
 }
 
-// verify compares an answer with the origin. A balance may lack the latest debits.
-func (c *scaleCluster) verify(q scaleQuestion, a *scaleAnswer) error {
+// check counts a failure of the node, and verifies any other answer.
+func (c *scaleCluster) check(q scaleQuestion, a *scaleAnswer, sent time.Time) error {
 	if a.failure != "" {
 		if c.failed.Add(1) == 1 {
 			fmt.Printf("progress: the first failure of %s is %q\n", c.name, a.failure)
@@ -216,6 +251,11 @@ func (c *scaleCluster) verify(q scaleQuestion, a *scaleAnswer) error {
 	if !a.isFresh {
 		c.notFresh.Add(1)
 	}
+	return c.verify(q, a, sent)
+}
+
+// verifyDecision is the [verifyFunc] for decisions. A balance may lack the latest debits.
+func (c *scaleCluster) verifyDecision(q scaleQuestion, a *scaleAnswer, _ time.Time) error {
 	_, debits := c.payer(q)
 	isCostRight := a.cost == q.cost() || !a.isAllowed
 	isBalanceRight := a.balance == -1 ||
@@ -226,12 +266,12 @@ func (c *scaleCluster) verify(q scaleQuestion, a *scaleAnswer) error {
 	return nil
 }
 
-// commitDebits commits the debits in their order, until the channel is closed.
-func (c *scaleCluster) commitDebits(debits <-chan scaleQuestion) (err error) {
-	for first := range debits {
+// commitChanges commits the changes in their order, until the channel is closed.
+func (c *scaleCluster) commitChanges(changes <-chan scaleQuestion) (err error) {
+	for first := range changes {
 		asked := []scaleQuestion{first}
-		for range len(debits) {
-			asked = append(asked, <-debits)
+		for range len(changes) {
+			asked = append(asked, <-changes)
 		}
 		if err == nil {
 			err = c.commit(c.b.Context(), asked)
@@ -243,8 +283,9 @@ func (c *scaleCluster) commitDebits(debits <-chan scaleQuestion) (err error) {
 // scaleUsage is the work of a cluster during some bursts. One is too short to find the busiest
 // node, because a garbage collection would decide it.
 type scaleUsage struct {
-	decisions, forwards, bytes float64
-	micros                     []float64 // the CPU time of each node
+	answers, forwards, bytes float64
+	hotReads                 float64   // entries from the hot cache
+	micros                   []float64 // the CPU time of each node
 }
 
 // measure runs a burst over open connections, and adds its work.
@@ -256,8 +297,12 @@ func (c *scaleCluster) measure(load *burst) {
 	}
 	conns := c.dial(load)
 	defer closeAll(conns)
-	c.run(&burst{protocol: load.protocol, decisions: len(conns) * load.depth}, conns)
+	leadIn := *load
+	leadIn.time = load.leadIn
+	leadIn.answers = len(conns) * load.depth
+	c.run(&leadIn, conns)
 
+	sum.hotReads -= c.metric("tenantry_hot_reads_total")
 	sum.forwards -= c.metric("tenantry_forwards_total")
 	sum.bytes -= c.written()
 	before := c.cpuOfEach()
@@ -267,7 +312,8 @@ func (c *scaleCluster) measure(load *burst) {
 	}
 	sum.bytes += c.written() - float64(t.received)
 	sum.forwards += c.metric("tenantry_forwards_total")
-	sum.decisions += float64(t.decisions)
+	sum.hotReads += c.metric("tenantry_hot_reads_total")
+	sum.answers += float64(t.answers)
 }
 
 func (u *scaleUsage) microsOfAll() (sum float64) {
@@ -277,15 +323,18 @@ func (u *scaleUsage) microsOfAll() (sum float64) {
 	return sum
 }
 
-// warm asks each node about each user, until at most 1 % are forwarded or nothing improves. A node
-// at its limit gets as many questions within seconds, and the nodes here share two cores.
-func (c *scaleCluster) warm() {
-	var questions []scaleQuestion
-	for tenant := range c.tenants {
-		for i := range max(c.usersOf(tenant), scaleOperations) {
-			questions = append(questions, scaleQuestion{tenant, i % c.usersOf(tenant), i % scaleOperations})
-		}
+// capacity returns the answers that a cluster could give in a microsecond. Under an even load, all
+// nodes count as equally busy. Otherwise the busiest one sets the limit.
+func (u *scaleUsage) capacity(isEven bool) float64 {
+	if isEven {
+		return u.answers * float64(len(u.micros)) / u.microsOfAll()
 	}
+	return u.answers / slices.Max(u.micros)
+}
+
+// warm asks each node the questions, until at most 1 % are forwarded or nothing improves. A node
+// at its limit gets as many questions within seconds, and the nodes here share two cores.
+func (c *scaleCluster) warm(questions []scaleQuestion) {
 	for range 4 { // for the heat of a tenant, its users, their roles, and a check
 		before := c.metric("tenantry_forwards_total")
 		for _, n := range c.nodes {
@@ -300,13 +349,14 @@ func (c *scaleCluster) warm() {
 
 // askAll asks a node some questions in pipelines, and verifies the answers.
 func (c *scaleCluster) askAll(n *nodetest.Process, questions []scaleQuestion, depth int) {
-	conn := overRedis().dial(c.b, n)
+	conn := c.bulk.dial(c.b, n)
 	defer conn.Close()
 	answers := make([]scaleAnswer, depth)
 	for some := range slices.Chunk(questions, depth) {
+		sent := time.Now()
 		err := conn.ask(some, answers)
 		for i := 0; i < len(some) && err == nil; i++ {
-			err = c.verify(some[i], &answers[i])
+			err = c.check(some[i], &answers[i], sent)
 		}
 		if err != nil {
 			c.b.Fatal(err)

@@ -60,13 +60,10 @@ func (p population) questions() func() scaleQuestion {
 	if p.isEven() {
 		return func() scaleQuestion { return scaleQuestion{rand.N(p.tenants), rand.N(p.users), 0} }
 	}
-	shares := make([]float64, p.tenants) // of the tenants from 1 up to each
-	for rank := 1; rank < p.tenants; rank++ {
-		shares[rank] = shares[rank-1] + 1/float64(rank)
-	}
+	rank := zipfRanks(p.tenants - 1)
 	return func() (q scaleQuestion) {
 		if rand.Float64() >= 0.3 {
-			q.tenant = sort.SearchFloat64s(shares, (1-rand.Float64())*shares[p.tenants-1])
+			q.tenant = rank()
 		}
 		q.user = rand.N(p.usersOf(q.tenant))
 		q.operation = rand.N(scaleOperations - 1)
@@ -75,6 +72,26 @@ func (p population) questions() func() scaleQuestion {
 		}
 		return q
 	}
+}
+
+// zipfRanks returns a function that draws a rank from 1 to last. Rank n has the weight 1/n. The
+// function is safe for concurrent use.
+func zipfRanks(last int) func() int {
+	shares := make([]float64, last+1) // of the ranks from 1 up to each
+	for rank := 1; rank <= last; rank++ {
+		shares[rank] = shares[rank-1] + 1/float64(rank)
+	}
+	return func() int { return sort.SearchFloat64s(shares, (1-rand.Float64())*shares[last]) }
+}
+
+// everybody returns questions about each user and each operation.
+func (p population) everybody() (questions []scaleQuestion) {
+	for tenant := range p.tenants {
+		for i := range max(p.usersOf(tenant), scaleOperations) {
+			questions = append(questions, scaleQuestion{tenant, i % p.usersOf(tenant), i % scaleOperations})
+		}
+	}
+	return questions
 }
 
 // scaleOrigin has the balances. Each debit takes one credit, and raises the version.
@@ -162,8 +179,8 @@ func (o *scaleOrigin) table(tenant int, list string) (count int, document func(n
 	return 0, nil
 }
 
-// debitFunc commits a debit for each question.
-type debitFunc func(ctx context.Context, asked []scaleQuestion) error
+// commitFunc commits a change for each question, such as a debit.
+type commitFunc func(ctx context.Context, asked []scaleQuestion) error
 
 // debit takes a credit from the payer of a question, and returns the new version of the balance.
 func (o *scaleOrigin) debit(q scaleQuestion) int64 {
@@ -171,7 +188,7 @@ func (o *scaleOrigin) debit(q scaleQuestion) int64 {
 	return debits.Add(1) + 1
 }
 
-// debitSilently is the [debitFunc] of a service that publishes no balances.
+// debitSilently is the [commitFunc] of a service that publishes no balances.
 func (o *scaleOrigin) debitSilently(_ context.Context, asked []scaleQuestion) error {
 	for _, q := range asked {
 		o.debit(q)
@@ -180,7 +197,7 @@ func (o *scaleOrigin) debitSilently(_ context.Context, asked []scaleQuestion) er
 }
 
 // publishing returns a function that publishes the new balances.
-func (o *scaleOrigin) publishing(bus *redis.Client) debitFunc {
+func (o *scaleOrigin) publishing(bus *redis.Client) commitFunc {
 	return func(ctx context.Context, asked []scaleQuestion) error {
 		events := bus.Pipeline()
 		for _, q := range asked {
@@ -205,7 +222,7 @@ const scaleRows = `
 	analyze`
 
 // startDatabase starts PostgreSQL with the same data. Its debits commit one by one.
-func (o *scaleOrigin) startDatabase(b *testing.B) (*nodetest.Database, debitFunc) {
+func (o *scaleOrigin) startDatabase(b *testing.B) (*nodetest.Database, commitFunc) {
 	rows := fmt.Sprintf(scaleRows, o.tenants, o.users, o.topUsers, userStride, scaleCredits)
 	schema := nodetest.ReadTestdata(b, "crm.sql") + rows
 	d := nodetest.NewDatabase(b, schema, nodetest.ReadTestdata(b, "crm.yaml"), "max_connections=300")

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
@@ -46,10 +45,17 @@ func scaleLoads() []*scaleLoad {
 // the number of nodes, divided by the time of all for a decision. Under the others, it is the
 // inverse of the time of the busiest node. "forwards" and "bytes" are for 100 decisions and for
 // one. The bytes are all that nodes send to anybody but their callers.
+//
+// The cases that begin with "reads" have plain reads in place of decisions. For them, SIZES names
+// the sizes besides two nodes, such as "3 8", and PROFILES names a folder for CPU profiles.
 func BenchmarkScaleOut(b *testing.B) {
 	for _, l := range scaleLoads() {
 		b.Run(l.name, l.run)
 	}
+	b.Run("reads", evenReads)
+	b.Run("reads-zipf", zipfReads)
+	b.Run("reads-once", singleReads)
+	b.Run("reads-loop", loopingReads)
 	b.Run("cold-path", func(b *testing.B) { firstSeconds(b, true) })
 	b.Run("cold-tenants", func(b *testing.B) { firstSeconds(b, false) })
 }
@@ -68,9 +74,9 @@ func BenchmarkScaleOutProtected(b *testing.B) {
 	way := l.bursts()[0].way()
 	for name, c := range map[string]*scaleCluster{"plaintext": plaintext, "protected": protected} {
 		u := c.usage[way]
-		b.ReportMetric(l.capacity(u)/l.capacity(plaintext.usage[way]), name)
-		b.ReportMetric(u.microsOfAll()/u.decisions, name+"-µs")
-		b.ReportMetric(100*u.forwards/u.decisions, name+"-forwards")
+		b.ReportMetric(u.capacity(l.isEven())/plaintext.usage[way].capacity(l.isEven()), name)
+		b.ReportMetric(u.microsOfAll()/u.answers, name+"-µs")
+		b.ReportMetric(100*u.forwards/u.answers, name+"-forwards")
 	}
 	b.ReportMetric(float64(plaintext.failed.Load()+protected.failed.Load()), "failed")
 }
@@ -87,18 +93,12 @@ func (l *scaleLoad) run(b *testing.B) {
 
 // takeTurns loads the tenants, and measures each cluster once in each round.
 func (l *scaleLoad) takeTurns(b *testing.B, clusters []*scaleCluster) {
-	for _, c := range clusters {
-		c.activate()
-	}
-	if testsize.IsLarge() { // nodes read the lists of a new tenant once more
-		<-time.After(config.Default().Origin.MaxLag + 3*time.Second)
-	}
-
+	activateClusters(clusters)
 	for round := 1; b.Loop(); round++ {
 		fmt.Printf("progress: %s, round %d\n", l.name, round)
 		for _, c := range clusters {
 			if l.keepsCopies(c) {
-				c.warm()
+				c.warm(l.everybody())
 			}
 			for _, load := range l.bursts() {
 				c.measure(load)
@@ -110,17 +110,24 @@ func (l *scaleLoad) takeTurns(b *testing.B, clusters []*scaleCluster) {
 // report compares each cluster with the first one, which has two nodes.
 func (l *scaleLoad) report(b *testing.B, clusters []*scaleCluster) {
 	b.ReportMetric(0, "ns/op")
-	var failed, notFresh int64
 	for _, c := range clusters {
 		for way, u := range c.usage {
 			name := way + "-" + c.name
-			b.ReportMetric(l.capacity(u)/l.capacity(clusters[0].usage[way]), name)
-			b.ReportMetric(u.microsOfAll()/u.decisions, name+"-µs")
-			b.ReportMetric(100*u.forwards/u.decisions, name+"-forwards")
-			b.ReportMetric(u.bytes/u.decisions, name+"-bytes")
+			b.ReportMetric(u.capacity(l.isEven())/clusters[0].usage[way].capacity(l.isEven()), name)
+			b.ReportMetric(u.microsOfAll()/u.answers, name+"-µs")
+			b.ReportMetric(100*u.forwards/u.answers, name+"-forwards")
+			b.ReportMetric(u.bytes/u.answers, name+"-bytes")
 		}
-		notFresh += c.notFresh.Load()
-		failed += c.failed.Load()
+	}
+	reportFailures(b, clusters)
+}
+
+// reportFailures reports the failed calls and the answers that were not fresh, and resets both.
+func reportFailures(b *testing.B, clusters []*scaleCluster) {
+	var failed, notFresh int64
+	for _, c := range clusters {
+		notFresh += c.notFresh.Swap(0)
+		failed += c.failed.Swap(0)
 	}
 	b.ReportMetric(float64(failed), "failed")
 	b.ReportMetric(float64(notFresh), "not-fresh")
@@ -133,18 +140,10 @@ func (l *scaleLoad) bursts() (all []*burst) {
 			all = append(all,
 				&burst{protocol: p, time: round / 2, atOneNode: true}, &burst{protocol: p, time: round / 2})
 		} else {
-			all = append(all, &burst{protocol: p, time: round * 3, hasDebits: true})
+			all = append(all, &burst{protocol: p, time: round * 3, changeEvery: 10})
 		}
 	}
 	return all
-}
-
-// capacity returns the decisions that a cluster could make in a microsecond.
-func (l *scaleLoad) capacity(u *scaleUsage) float64 {
-	if l.isEven() {
-		return u.decisions * float64(len(u.micros)) / u.microsOfAll()
-	}
-	return u.decisions / slices.Max(u.micros)
 }
 
 // keepsCopies reports whether a cluster can be warmed. Under crm, a balance lasts only 5 s.
@@ -171,7 +170,7 @@ func firstSeconds(b *testing.B, isLoaded bool) {
 		for range testsize.Choose(2, 10) {
 			began := time.Now()
 			t := c.run(load, conns)
-			rates = append(rates, float64(t.decisions)/time.Since(began).Seconds())
+			rates = append(rates, float64(t.answers)/time.Since(began).Seconds())
 			slowest = max(slowest, t.slowest)
 		}
 		worst = append(worst, 100*slices.Min(rates)/rates[len(rates)-1])
