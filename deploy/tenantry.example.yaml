@@ -308,7 +308,7 @@ limits:
   node_bytes: 0B
   # maximum size of the values in unread responses, where JSON counts four times; 0B: an eighth of limits.memory, or 256MiB without it
   response_bytes: 0B
-  # maximum memory of the hot cache, which answers decisions that a node would often forward; 0B: off; the default is at most 1/32 of limits.memory
+  # maximum memory of the hot cache, which answers reads and decisions that a node would often forward; 0B: off; the default is at most 1/32 of limits.memory
   # hot_bytes: 32MiB
   # a tenant's rate limit at each node; 0: no limit
   tenant_requests_per_second: 0

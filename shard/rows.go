@@ -73,6 +73,12 @@ func (n *Node) MayHaveEvents(kind string) bool {
 	return k != nil && !k.NoEvents && (k.HasTopics || !k.Relayed)
 }
 
+// HearsOfChanges reports whether events or triggers announce the changes of a cached kind.
+func (n *Node) HearsOfChanges(kind string) bool {
+	k := n.kinds.Load().byName[kind]
+	return k != nil && !k.NoEvents && k.Class != cache.OnDemand
+}
+
 // changed is [tenant.doubt] for kinds that are known to have changed.
 func (t *tenant) changed(kinds []*cache.Kind) {
 	t.cache.KindsChanged(kinds)

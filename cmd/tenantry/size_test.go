@@ -103,6 +103,9 @@ func TestSizeOfTheOrigin(t *testing.T) {
 			map[string]float64{"originBalances": 30}},
 		{"", "kinds: {overrides: {credit-balance: {enabled: false}}}",
 			map[string]float64{"originBalances": 0}},
+		{"--reads 200000 --entries 10", // plain reads alone
+			"kinds: {overrides: {user-status: {enabled: false}, credit-config: {enabled: false}}}",
+			map[string]float64{"nodeCopies": 100}},
 		{"--active 100", "decisions: {payer: tenant}", map[string]float64{"originBalances": 40}},
 		{"--active 900", "origin: {max_lag: 5m}\nkinds: {overrides: {role: {ttl: 15m}}}",
 			map[string]float64{"originRecovery": 60, "originRefreshes": 2.5}},

@@ -193,9 +193,6 @@ func (b *Bounds) WithoutCopy() Bounds {
 	return direct
 }
 
-// isPlain reports whether the hot cache may answer a read.
-func (b *Bounds) isPlain() bool { return !b.LimitsAge() && !b.decision && !b.library && !b.noCopy }
-
 // WithoutActivation returns the bounds for a read that activates no tenant on this node.
 func (b *Bounds) WithoutActivation() Bounds {
 	passive := *b

@@ -67,21 +67,30 @@ func (d *Dispatcher) read(ctx context.Context, k request.Key, b Bounds,
 	}
 	// Other inputs reach the caller only as a verdict, which the hot cache sees instead.
 	if err == nil && (!b.decision || b.LimitsAge()) {
-		d.copies.Observe(k, res, start, b.isPlain())
+		d.copies.Observe(k, res, start, d.isPlain(k.Kind, &b))
 	}
 	return res, err
 }
 
+// isPlain reports whether the hot cache may answer a read.
+func (d *Dispatcher) isPlain(kind string, b *Bounds) bool {
+	needsOwner := b.LimitsAge() || b.decision || b.library || b.noCopy
+	return !needsOwner && d.node.HearsOfChanges(kind)
+}
+
 // readCopy returns the copy of an entry, if the read is plain.
 func (d *Dispatcher) readCopy(k request.Key, b *Bounds) (res Result, ok bool) {
-	if !b.isPlain() {
+	if !d.isPlain(k.Kind, b) {
 		return res, false
 	}
 	return d.copies.Read(k, math.MaxInt)
 }
 
-// ReadSmallCopy is [Dispatcher.ReadSmall] for a plain read of a tenant that this node lacks.
+// ReadSmallCopy is [Dispatcher.ReadSmall] for a read without bounds, of a tenant that this node lacks.
 func (d *Dispatcher) ReadSmallCopy(k *request.Key, res *Result) (ok bool) {
+	if !d.isPlain(k.Kind, &Bounds{}) {
+		return false
+	}
 	*res, ok = d.copies.Read(*k, limit.SmallValue)
 	if ok {
 		d.answers.count(&res.Answer)

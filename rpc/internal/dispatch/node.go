@@ -69,6 +69,7 @@ type FullNode interface {
 	manyWatcher
 	rowKnower
 	commitProver
+	changeHearer
 	keeper
 	ListLeader
 }
@@ -108,6 +109,8 @@ type commitProver interface {
 	MayHaveEvents(kind string) bool
 }
 
+type changeHearer interface{ HearsOfChanges(kind string) bool }
+
 type keeper interface{ KeepsNothing() bool }
 
 // ListLeader reads lists for other owners.
@@ -133,6 +136,7 @@ func Adapt(n Node) FullNode {
 		manyWatcher:  ownOr[manyWatcher](n, d),
 		rowKnower:    ownOr[rowKnower](n, d),
 		commitProver: ownOr[commitProver](n, d),
+		changeHearer: ownOr[changeHearer](n, d),
 		keeper:       ownOr[keeper](n, d),
 		ListLeader:   ownOr[ListLeader](n, d),
 	}
@@ -148,6 +152,7 @@ type adapted struct {
 	manyWatcher
 	rowKnower
 	commitProver
+	changeHearer
 	keeper
 	ListLeader
 }
@@ -164,7 +169,8 @@ type defaults struct{ node Node }
 
 func (defaults) Definitions() shard.Definitions { return shard.Definitions{} }
 
-func (defaults) KeepsNothing() bool { return false }
+func (defaults) KeepsNothing() bool         { return false }
+func (defaults) HearsOfChanges(string) bool { return false }
 
 func (defaults) LacksCommitProof() bool    { return false }
 func (defaults) MayHaveEvents(string) bool { return true }

@@ -39,7 +39,7 @@ func (d *Dispatcher) readInTurn(ctx context.Context, batch *limit.Batch, sent Se
 		}
 		res, err := d.finder.forward(ctx, sent, k, b)
 		if err == nil {
-			d.copies.Observe(k, res, sent.start, b.isPlain())
+			d.copies.Observe(k, res, sent.start, d.isPlain(k.Kind, &b))
 		}
 		return res, err
 	}

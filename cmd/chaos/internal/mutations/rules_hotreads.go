@@ -1,9 +1,6 @@
 package mutations
 
-const (
-	readBounds = "rpc/internal/dispatch/bounds.go"
-	readCopies = "rpc/internal/dispatch/copies.go"
-)
+const readCopies = "rpc/internal/dispatch/copies.go"
 
 // hotReadMutations break the rules for the copies that plain reads get.
 func hotReadMutations() []mutation {
@@ -11,12 +8,12 @@ func hotReadMutations() []mutation {
 	return append([]mutation{
 		{
 			"copy-bounded", "C17: a read that limits the age goes to an owner",
-			[]edit{never(readBounds, "b.LimitsAge()")},
+			[]edit{swap(readCopies, "b.LimitsAge() || b.decision", "b.decision")},
 			newerValue,
 		},
 		{
 			"copy-session", "C17: a library's session gets no copy",
-			[]edit{always(readBounds, "!b.library")},
+			[]edit{never(readCopies, "b.library")},
 			newerValue,
 		},
 		{
@@ -30,6 +27,11 @@ func hotReadMutations() []mutation {
 			inNodes("TestPeerGetsNoCopy"),
 		},
 		{
+			"copy-no-events", "C17: a plain read of a kind without events goes to an owner",
+			[]edit{always(readCopies, "d.node.HearsOfChanges(kind)")},
+			inNodes("TestKindWithoutEventsGetsNoCopy"),
+		},
+		{
 			"copy-overtaken", "C17: an answer with another value ends the copy",
 			[]edit{always(hotFill, "digest == s.digest")},
 			newerValue,
@@ -37,7 +39,7 @@ func hotReadMutations() []mutation {
 		{
 			"copy-overtaken-in-hop", "C17: so does one in a batch or a pipeline",
 			[]edit{skip("rpc/internal/dispatch/turns.go",
-				"d.copies.Observe(k, res, sent.start, b.isPlain())")},
+				"d.copies.Observe(k, res, sent.start, d.isPlain(k.Kind, &b))")},
 			inNodes("TestPipelineDoesNotStepBack"),
 		},
 		{

@@ -202,7 +202,7 @@ type Limits struct {
 	Memory                  Size                `yaml:"memory" min:"0B" max:"64TiB" doc:"maximum memory of the process, at least 64MiB; 0B: nine tenths of the container's limit, if any"`
 	NodeBytes               Size                `yaml:"node_bytes" min:"0B" max:"16TiB" doc:"maximum memory of all tenants, at least 1MiB; 0B: nearly half of limits.memory, or 1GiB without it"`
 	ResponseBytes           Size                `yaml:"response_bytes" min:"0B" max:"1TiB" doc:"maximum size of the values in unread responses, where JSON counts four times; 0B: an eighth of limits.memory, or 256MiB without it"`
-	HotBytes                Size                `yaml:"hot_bytes" default:"varies" min:"0B" max:"1TiB" doc:"maximum memory of the hot cache, which answers decisions that a node would often forward; 0B: off; the default is at most 1/32 of limits.memory"`
+	HotBytes                Size                `yaml:"hot_bytes" default:"varies" min:"0B" max:"1TiB" doc:"maximum memory of the hot cache, which answers reads and decisions that a node would often forward; 0B: off; the default is at most 1/32 of limits.memory"`
 	TenantRequestsPerSecond int                 `yaml:"tenant_requests_per_second" min:"0" max:"10000000" doc:"a tenant's rate limit at each node; 0: no limit"`
 	TenantRequestBurst      int                 `yaml:"tenant_request_burst" min:"0" max:"10000000" doc:"a tenant's maximum burst; 0: the requests of one second"`
 	TenantOriginConcurrency int                 `yaml:"tenant_origin_concurrency" min:"0" max:"10000" doc:"a tenant's maximum concurrent origin reads; 0: 8, and more for callers while the origin answers within a quarter of origin.timeout and half of origin.concurrency is free"`

@@ -407,11 +407,33 @@ func TestDecisionUsesNoCopyOfAPlainRead(t *testing.T) {
 	})
 }
 
+func TestKindWithoutEventsGetsNoCopy(t *testing.T) {
+	t.Parallel()
+	for _, override := range []string{"{topics: [], event: null}", "{class: on-demand}"} {
+		file := noAudits + "kinds: {preset: crm-live, overrides: {user: " + override + "}}"
+		t.Run(override, func(t *testing.T) {
+			withProfiles(t, file, func(p *profiles) {
+				p.heatUser(0)
+				send := p.dialRedis()
+				forwards := p.forwardsDuring(func() {
+					for range 10 {
+						p.read(0, "")
+						send("GET " + p.key(0))
+					}
+				})
+				if forwards < 20 {
+					p.Errorf("%d of 20 reads were forwarded", forwards)
+				}
+			})
+		})
+	}
+}
+
 func TestReloadEndsTheCopiesOfReads(t *testing.T) {
 	withProfiles(t, unaudited, func(p *profiles) {
 		p.heatProfile()
 		other, err := config.Parse("c.yaml",
-			[]byte("kinds: {preset: crm-live, overrides: {user: {class: on-demand}}}"), nil)
+			[]byte("kinds: {preset: crm-live, overrides: {user: {document: {value: doc.notes}}}}"), nil)
 		if err != nil {
 			p.Fatal(err)
 		}

@@ -8,31 +8,32 @@ import (
 // The hot cache, as package rpc/internal/hot has it.
 const (
 	hotTenantBytes = 1024
-	copyBytes      = 500 // beyond the key and the value
-	// hotRate is the least rate of decisions at a node for which it copies a tenant.
+	copyBytes      = 540 // beyond the key and the value
+	// hotRate is the least rate of reads at a node for which it copies a tenant.
 	hotRate = 0.8
-	// changesPerHit is the number of events for each decision up to which it keeps the copies.
+	// changesPerHit is the number of events for each read up to which it keeps the copies.
 	changesPerHit = 4
 )
 
-// copies describes the decisions that a node makes from its hot cache, in place of forwarding them.
+// copies describes the reads that a node answers from its hot cache, in place of forwarding them.
 type copies struct {
 	share   float64
 	formula string
 }
 
-// copiesOn estimates the copies if each read is a decision, and the tenants follow Zipf's law.
+// copiesOn estimates the copies if the tenants follow Zipf's law. With a balance, it takes each
+// read for a decision with credits.
 func (l *Load) copiesOn(nodes int) copies {
 	perNode := float64(l.Reads) / float64(nodes)
 	switch {
 	case l.cfg.Limits.HotBytes == 0:
 		return copies{formula: "limits.hot_bytes is 0"}
-	case !l.decides:
-		return copies{formula: "the kinds have no inputs of decisions"}
-	case l.balance != nil && l.balance.TTL < decisionPause:
+	case !l.decides && !l.hasChanges:
+		return copies{formula: "the kinds have no events, and no inputs of decisions"}
+	case l.decides && l.balance != nil && l.balance.TTL < decisionPause:
 		return copies{formula: "balances expire too soon; the presets crm-events and crm-live keep them"}
 	case float64(l.Events) > changesPerHit*perNode:
-		return copies{formula: "a node has far more events than decisions"}
+		return copies{formula: "a node has far more events than reads"}
 	}
 	foreign := 1 - float64(l.owners(nodes))/float64(nodes)
 	tenantBytes := hotTenantBytes + float64(l.Entries)*(copyBytes+float64(l.Bytes))
@@ -45,7 +46,7 @@ func (l *Load) copiesOn(nodes int) copies {
 	if fit < min(busy, float64(l.Active)) {
 		c.formula += "; limits.hot_bytes has room for no more"
 	}
-	if l.cfg.Decisions.ConfirmNo {
+	if l.decides && l.cfg.Decisions.ConfirmNo {
 		c.share *= 1 - l.Noes/100
 	}
 	return c

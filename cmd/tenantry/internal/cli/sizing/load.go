@@ -52,11 +52,12 @@ type Load struct {
 	maxLag time.Duration // 0 if no list can lag
 	// relayed is the number of lists whose changes come from triggers. A loss of Redis costs them
 	// almost no reads.
-	relayed   int
-	hasTables bool
-	decides   bool          // the kinds have users or costs
-	queries   []*cache.Kind // the kinds with a query and tables
-	balance   *cache.Kind   // nil unless decisions read it on demand
+	relayed    int
+	hasTables  bool
+	hasChanges bool          // events or triggers keep a cached kind current
+	decides    bool          // the kinds have users or costs
+	queries    []*cache.Kind // the kinds with a query and tables
+	balance    *cache.Kind   // nil unless decisions read it on demand
 }
 
 // Check reports all flags with a value that no cluster has.
@@ -113,6 +114,7 @@ func (l *Load) Configure(cfg *config.Config) error {
 	var withoutLag int
 	for _, k := range set.Cache() {
 		l.hasTables = l.hasTables || k.Relayed
+		l.hasChanges = l.hasChanges || (!k.NoEvents && k.Class != cache.OnDemand)
 		l.decides = l.decides || k.Name == "user-status" || k.Name == "credit-config"
 		if k.IsQueried() {
 			l.queries = append(l.queries, k)
