@@ -312,3 +312,29 @@ func TestScanOfAHotTenantEndsItsFills(t *testing.T) {
 		}
 	})
 }
+
+func TestExpiredInputsMakeRoom(t *testing.T) {
+	withTenant(t, func(f *fixture) {
+		f.room = 32 << 10
+		for i := range 60 {
+			f.Claim(role(strconv.Itoa(i))).Finish(answer([]byte("1"), time.Second), true)
+		}
+		isKept := func() bool {
+			for range 2 {
+				f.Observe(role("large"), answer(make([]byte, 4<<10), time.Hour), time.Now(), true)
+			}
+			_, ok := f.Read(role("large"), math.MaxInt)
+			return ok
+		}
+		if isKept() {
+			t.Fatal("a plain read has evicted inputs")
+		}
+		time.Sleep(idleTime)
+		f.hub.Lock()
+		f.tenants[0].review(time.Now())
+		f.hub.Unlock()
+		if !isKept() {
+			t.Error("inputs without a copy keep the value out")
+		}
+	})
+}

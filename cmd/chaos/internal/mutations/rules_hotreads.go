@@ -97,7 +97,7 @@ func hotReadCostMutations() []mutation {
 		{
 			"copy-idle-inputs", "Hot cache: an input without a copy keeps no other out",
 			[]edit{never(hotTenant, "s.inputAt(now) == nil")},
-			inNodes("TestIdleInputsMakeRoom"),
+			inStore("TestExpiredInputsMakeRoom"),
 		},
 		{
 			"copy-waste", "Hot cache: hits pay for the copies of reads that come to nothing",

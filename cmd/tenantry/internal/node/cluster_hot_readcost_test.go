@@ -73,23 +73,6 @@ func TestProfilesKeepNoInputOut(t *testing.T) {
 	})
 }
 
-// Under crm, the copy of a balance lasts 5 s.
-func TestIdleInputsMakeRoom(t *testing.T) {
-	withProfiles(t, noAudits+"limits: {hot_bytes: 32KiB}", func(p *profiles) {
-		p.padding.Store(4 << 10)
-		p.heatUser(0)
-		for user := range 50 {
-			p.send(p.tenant, "/api/credits/check/crm.leads.action1?userId="+crmUserName(user), "")
-		}
-		read := func() { p.read(0, "") }
-		p.await(3*time.Minute, "the profile has a copy", func() bool {
-			p.authorize(0, 1, "&skipCredits=true")
-			time.Sleep(time.Second)
-			return p.forwardsDuring(read) == 0
-		})
-	})
-}
-
 func TestOwnerCountsTheReadsOfCopies(t *testing.T) {
 	withProfiles(t, unaudited, func(p *profiles) {
 		hits := func() uint64 {

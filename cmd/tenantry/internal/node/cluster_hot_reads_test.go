@@ -298,6 +298,8 @@ func TestNewerValueEndsACopy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withProfiles(t, unaudited, func(p *profiles) {
+				// A read that had to wait for the near caches' feed would let the other one catch up.
+				p.dialRedis()(tracking, "GET "+p.key(9))
 				p.outdateCopy()
 				if got := read(p); !p.isLatest(got) {
 					p.Fatalf("want version 3, got %s", got)
