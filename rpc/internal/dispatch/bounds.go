@@ -42,7 +42,7 @@ type Bounds struct {
 
 	// The cache knows nothing of these. They choose the sources of a miss.
 	library    bool // a library may decide from the answer, so it is as strict as a decision
-	noCopy     bool // the hot cache must not answer
+	needsOwner bool // the hot cache must not answer
 	lastResort bool // another node has a stand-in, and asks only what this one has in memory
 	shared     bool // no owner has answered, and all their callers now come here; see [sharedReads]
 
@@ -189,7 +189,7 @@ func (b *Bounds) ForLibrary() Bounds {
 // cache does. A copy may lack a change that the client has heard of.
 func (b *Bounds) WithoutCopy() Bounds {
 	direct := *b
-	direct.noCopy = true
+	direct.needsOwner = true
 	return direct
 }
 

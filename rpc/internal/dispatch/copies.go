@@ -64,9 +64,7 @@ func (d *Dispatcher) read(ctx context.Context, k request.Key, b Bounds,
 	res, err := d.finder.read(ctx, k, b, mayForward)
 	if fill != nil {
 		fill.Finish(res, err == nil)
-	}
-	// Other inputs reach the caller only as a verdict, which the hot cache sees instead.
-	if err == nil && (!b.decision || b.LimitsAge()) {
+	} else if err == nil {
 		d.copies.Observe(k, res, start, d.isPlain(k.Kind, &b))
 	}
 	return res, err
@@ -74,8 +72,8 @@ func (d *Dispatcher) read(ctx context.Context, k request.Key, b Bounds,
 
 // isPlain reports whether the hot cache may answer a read.
 func (d *Dispatcher) isPlain(kind string, b *Bounds) bool {
-	needsOwner := b.LimitsAge() || b.decision || b.library || b.noCopy
-	return !needsOwner && d.node.HearsOfChanges(kind)
+	isStrict := b.LimitsAge() || b.decision || b.library || b.needsOwner
+	return !isStrict && d.node.HearsOfChanges(kind)
 }
 
 // readCopy returns the copy of an entry, if the read is plain.
@@ -158,22 +156,3 @@ func (r *Result) ToCopy() Result {
 }
 
 func (r *Result) isCopy() bool { return r.Remote != nil && r.Remote.isCopy }
-
-// MayOutdate reports whether a decision may rest on another state of an entry than a copy has. The
-// copy is the zero value if there is none.
-func (c *CombinedFreshness) MayOutdate(k request.Key, copied *Result) bool {
-	t, err := decodeToken(c.token)
-	if err != nil || len(t.states) == 0 {
-		return true
-	}
-	state := t.lookup(k)
-	switch {
-	case state == nil:
-		return false
-	case copied.Remote == nil:
-		return true
-	case state.versioned && copied.Versioned:
-		return state.version != copied.Version
-	}
-	return *state != copied.Remote.state
-}

@@ -144,47 +144,29 @@ func (s *Service) countForward(q *Question, isYes bool, f *dispatch.CombinedFres
 }
 
 // dropContradicted drops the copies that lead to another verdict than an owner has just given. That
-// answer can overtake the feed, and the caller must not get the older one next:
-//
-//  1. An event suspends Ann. The owner applies it, and sends the change.
-//  2. A question that lacks the copy of its cost gets the owner's no.
-//  3. The next question finds Ann's copy, because the change is still on its way.
-func (s *Service) dropContradicted(q *Question, owners *decision.Verdict, askedAt time.Time) {
-	r := s.copies.Reader(q.Tenant, time.Now())
-	if r == nil {
-		return
+// answer can overtake the feed, and the caller must not get the older one next.
+func (s *Service) dropContradicted(q *Question, owners *Decision, askedAt time.Time) {
+	s.copies.Raise(q.Tenant, &owners.Freshness)
+	var own decision.Verdict
+	hasVerdict := false
+	if r := s.copies.Reader(q.Tenant, time.Now()); r != nil {
+		own, _, hasVerdict = s.verdictOfCopies(q, r, make([]dispatch.Input, 0, usualInputs))
 	}
-	own, _, err := s.applyToCopies(q, r, make([]dispatch.Input, 0, usualInputs))
+	hasOtherBalance := own.Available != owners.Available && !q.HidesBalance
 	switch {
-	case err != nil: // the copies have no verdict
-	case !agreeButForBalance(&own, owners):
-		r.Tenant.Drop(s.inputsByCopies(q, r), time.Time{})
-	case own.Available != owners.Available && !q.HidesBalance:
+	case hasVerdict && !agreeButForBalance(&own, &owners.Verdict),
+		q.Bounds.LimitsAge() && (!hasVerdict || hasOtherBalance):
+		s.copies.DropOlder(q.Tenant, &owners.Freshness, time.Now())
+	case hasVerdict && hasOtherBalance:
 		// A busy wallet differs in each answer. If the questions that went out for want of its copy
 		// dropped the next one, it would never have any.
-		isOther := func(k request.Key) bool { return k.Kind != decision.KindCreditBalance }
-		r.Tenant.Drop(slices.DeleteFunc(s.inputsByCopies(q, r), isOther), askedAt)
+		s.copies.DropOlder(q.Tenant, &owners.Freshness, askedAt)
 	}
 }
 
 func agreeButForBalance(a, b *decision.Verdict) bool {
 	return a.Cost == b.Cost && a.Role == b.Role &&
 		slices.Equal(a.Reasons, b.Reasons) && slices.Equal(a.Roles, b.Roles)
-}
-
-// dropOutdated drops the copies that may be older than the inputs of an owner's decision. It is for
-// a caller who has asked for new data, also if the copies have no verdict, or the same one.
-func (s *Service) dropOutdated(q *Question, owners *dispatch.CombinedFreshness) {
-	r := s.copies.Reader(q.Tenant, time.Now())
-	if r == nil {
-		s.copies.Forget(q.Tenant) // they may count again with the next proof
-		return
-	}
-	isAsNew := func(k request.Key) bool {
-		copied, _ := r.Read(k)
-		return !owners.MayOutdate(k, &copied)
-	}
-	r.Tenant.Drop(slices.DeleteFunc(s.inputsByCopies(q, r), isAsNew), time.Time{})
 }
 
 // decideAtOwners finishes a question that was sent to the owners, and learns from the answer.
@@ -194,21 +176,7 @@ func (s *Service) decideAtOwners(ctx context.Context, q *Question, sent Sent) (D
 	if err != nil {
 		return d, err
 	}
-	if q.Bounds.LimitsAge() {
-		s.dropOutdated(q, &d.Freshness)
-	}
-	s.dropContradicted(q, &d.Verdict, sent.Start())
+	s.dropContradicted(q, &d, sent.Start())
 	s.countForward(q, d.Allowed(), &d.Freshness)
 	return d, nil
-}
-
-// learnFromMany learns from the verdicts that the entries of owners have led to.
-func (s *Service) learnFromMany(q Question, operations []string, all *Decisions,
-	askedAt time.Time) {
-	for i, operation := range operations {
-		q.Operation = operation
-		s.dropContradicted(&q, &all.Verdicts[i], askedAt)
-	}
-	whole := anyOf(all.Verdicts)
-	s.countForward(&q, whole.Allowed(), &all.Freshness)
 }

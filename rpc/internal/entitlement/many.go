@@ -2,7 +2,6 @@ package entitlement
 
 import (
 	"context"
-	"time"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
@@ -37,14 +36,13 @@ func (s *Service) answerMany(ctx context.Context, q Question,
 			return all, nil
 		}
 	}
-	askedAt := time.Now()
 	d, err := s.confirming(ctx, &q, !request.IsForwarded(ctx), s.tryMany(operations))
 	if err != nil {
 		return Decisions{}, err
 	}
 	all = Decisions{d.batch, d.Freshness}
 	if isForOwners {
-		s.learnFromMany(q, operations, &all, askedAt)
+		s.countForward(&q, d.Allowed(), &d.Freshness)
 	}
 	return all, nil
 }

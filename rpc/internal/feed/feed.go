@@ -145,9 +145,8 @@ func (f *Feed) ChangedSince(e Entry, since time.Time) bool { return f.changes[e]
 // Bytes returns about the memory of the remembered changes.
 func (f *Feed) Bytes() int64 { return int64(len(f.changes)) * changeBytes }
 
-// Outdate makes the feed cover no value of an entry that was read before now. It is for a change
-// that the caller has learned of in another way.
-func (f *Feed) Outdate(e Entry, now time.Time) { f.remember(e, now) }
+// Node returns the node whose changes these are.
+func (f *Feed) Node() string { return f.node }
 
 // ReportReads tells the node of the reads that copies have served. A feed that moves loses them.
 func (f *Feed) ReportReads(reads []*tenantryv1.FollowReads) {

@@ -11,7 +11,7 @@ const (
 	freeWaste, freeChanges = 16, 256
 )
 
-// account weighs the fills of a pool against the forwards that its copies save.
+// account weighs the fills of one sort of requests against the forwards that copies save them.
 type account struct {
 	hits, forwards atomic.Int64 // requests
 	// waste counts the fills that brought no copy, and the copies that ended before their time.

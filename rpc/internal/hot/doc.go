@@ -13,8 +13,8 @@
 // forwarded, and the reads of its missing inputs travel in the same call. So a fill has no call, no
 // goroutine, and no wait of its own, and it never reaches the origin.
 //
-// A tenant has one [pool] for the inputs of decisions, and one for all other copies. The [account]
-// of each limits the fills that come to nothing.
+// Decisions and plain reads each have an [account], which limits the fills that come to nothing. A
+// full store evicts by [rank]. The [floor] of an entry keeps its copies from going back.
 //
 // Owners learn of the reads that copies have served, for their statistics, evictions, refreshes,
 // and audits.

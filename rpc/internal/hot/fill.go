@@ -5,7 +5,6 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
-	"github.com/tenantry/tenantry/rpc/internal/feed"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
@@ -17,17 +16,15 @@ const refillAfter = 250 * time.Millisecond
 // fill is the read of an input at an owner.
 type fill struct {
 	tenant *Tenant
-	slot   *slot
+	key    request.Key
 	start  time.Time
-	isNew  bool
 }
 
 // Claim implements [dispatch.Copies]. It returns nil if the input has a copy or a fill, or if the
 // tenant's fills do not pay.
 func (s *Store) Claim(k request.Key) dispatch.Fill {
 	t := s.proven(k.Tenant, time.Now())
-	name := feed.Entry{Kind: k.Kind, Key: k.Key}
-	if t == nil || !t.AllowsFill() || t.slot(name).inputAt(time.Now()) != nil {
+	if t == nil || !t.AllowsFill() || t.slot(k).inputAt(time.Now()) != nil {
 		return nil
 	}
 	s.hub.Lock()
@@ -36,147 +33,159 @@ func (s *Store) Claim(k request.Key) dispatch.Fill {
 		return nil
 	}
 	now := time.Now()
-	f := &fill{tenant: t, slot: t.slot(name), start: now}
-	if f.slot == nil {
-		f.slot = t.addSlot(name, now)
-		f.isNew = true
+	found := t.slot(k)
+	if found == nil {
+		found = t.addSlot(k, now)
 	}
-	if now.Sub(f.slot.askedAt) < refillAfter {
+	if now.Sub(found.askedAt) < refillAfter {
 		return nil
 	}
-	f.slot.askedAt = now
-	t.pools[forDecisions].take(f.slot)
+	found.askedAt = now
+	found.isInput = true
+	t.pools[forDecisions].take(found)
 	s.fit(t)
-	return f
+	return &fill{t, k, now}
 }
 
 // Finish keeps the answer of the read, if there is one and the feed covers it.
 func (f *fill) Finish(res dispatch.Result, isAnswered bool) {
-	t, s := f.tenant, f.slot
-	account := &t.pools[forDecisions].account
+	t := f.tenant
 	t.store.hub.Lock()
 	defer t.store.hub.Unlock()
-	if !isAnswered || t.slot(s.name) != s || !t.mayKeep(s, &res, f.start) {
-		account.waste.Add(1)
-		t.store.metrics.refused.Inc()
+	s := t.slot(f.key)
+	if s != nil && isAnswered {
+		t.learn(s, &res, f.start, true)
+	}
+	if s.inputAt(time.Now()) != nil {
 		return
 	}
-	if f.isNew {
-		t.changes.firstFills.Add(1)
+	t.decisions.waste.Add(1)
+	t.store.metrics.refused.Inc()
+	if s != nil && s.setAt.IsZero() {
+		t.pools[valueless].take(s)
 	}
-	t.keep(s, &res, f.start, forDecisions)
 }
 
 // Observe implements [dispatch.Copies]. The first plain read of a value gives it a slot, and the
 // next answer becomes its copy. So a key that is read once costs little, and an unknown one nothing.
 func (s *Store) Observe(k request.Key, res dispatch.Result, start time.Time, isPlain bool) {
 	wantsCopy := isPlain && res.Remote != nil && res.State == cache.Fresh && res.TTL > 0 && !res.Absent
-	t, isHot := s.byName.Load(k.Tenant)
-	if !isHot {
-		if wantsCopy && s.budget() > 0 && s.repeats.has(k) {
+	t := s.hot(k.Tenant)
+	if t == nil {
+		if wantsCopy && s.hasRoomForReads() && s.repeats.has(k) {
 			s.warm(k.Tenant)
 		}
 		return
 	}
-	account := &t.pools[forReads].account
 	if isPlain {
-		account.forwards.Add(1)
+		t.plainReads.forwards.Add(1)
 	}
-	name := feed.Entry{Kind: k.Kind, Key: k.Key}
-	wantsSlot := wantsCopy && account.allowsFill()
-	if !wantsSlot && t.slot(name) == nil {
+	wantsSlot := wantsCopy && t.plainReads.allowsFill()
+	if !wantsSlot && t.slot(k) == nil {
 		return
 	}
-	digest := digestOf(&res)
 	s.hub.Lock()
 	defer s.hub.Unlock()
-	switch slot := t.slot(name); {
-	case slot != nil:
-		t.learn(slot, &res, digest, start)
+	switch found := t.slot(k); {
+	case found != nil:
+		t.learn(found, &res, start, false)
 	case wantsSlot && !t.hasEnded:
-		t.addSlot(name, time.Now()).digest = digest
+		t.addSlot(k, time.Now())
 		s.fit(t)
 	}
 }
 
-// learn takes an answer that a caller gets. It can overtake the feed, and the caller must not get an
-// older copy next:
-//
-//  1. An event changes Ann's profile. The owner applies it, and sends the change.
-//  2. A current read gets the new profile.
-//  3. A plain read finds the copy, because the change is still on its way.
-func (t *Tenant) learn(s *slot, res *dispatch.Result, digest uint64, start time.Time) {
+// learn takes an answer whose read began after start. Afterward, the slot has no older value.
+func (t *Tenant) learn(s *slot, res *dispatch.Result, start time.Time, isFill bool) {
 	now := time.Now()
-	if digest == s.digest && s.copyAt(now) != nil {
+	state := res.OwnerState()
+	isLatest := s.floor.admits(state, start)
+	s.floor.raise(state, now)
+
+	old := s.copyAt(now)
+	isAsGood := old != nil && (old.hasValueOf(res) || old.OwnerState().IsAtLeast(state))
+	if isAsGood && (old.isInput || !isFill) {
 		return
 	}
-	isKept := t.pools[forReads].account.allowsFill() && t.mayKeep(s, res, start)
-	if digest != s.digest {
-		t.drop(s, now)
-		s.digest = digest
+	coveredFrom := start
+	if old != nil && state.IsAtLeast(old.OwnerState()) {
+		coveredFrom = now // a later change would have ended that copy
 	}
-	if !isKept {
-		return
+	isPaid := isFill || old != nil || t.accountOf(s).allowsFill()
+	if isLatest && isPaid && t.mayKeep(s, res, coveredFrom) {
+		// A plain read of the origin can be FRESH where the read of an input is not.
+		isInput := isFill || (s.isInput && res.Source != cache.SourceOrigin)
+		t.keep(s, &entry{res.ToCopy(), start, isInput})
+	} else if old != nil && !isAsGood {
+		t.drop(s)
 	}
+}
+
+// mayKeep reports whether an answer may become a copy. Another owner than the feed's may be behind
+// the floor.
+func (t *Tenant) mayKeep(s *slot, res *dispatch.Result, start time.Time) bool {
+	isSmall := int64(len(res.Value)) <= t.store.budget()/tenantsShare
+	return res.Remote != nil && isSmall && t.feed.Covers(s.name, res, start, time.Now()) &&
+		res.Remote.Node == t.feed.Node()
+}
+
+func (t *Tenant) keep(s *slot, e *entry) {
 	if s.setAt.IsZero() {
 		t.changes.firstFills.Add(1)
 	}
-	t.keep(s, res, start, forReads)
-}
-
-// mayKeep reports whether an answer may become a copy. Its read began after start.
-func (t *Tenant) mayKeep(s *slot, res *dispatch.Result, start time.Time) bool {
-	isSmall := int64(len(res.Value)) <= t.store.budget()/tenantsShare
-	isLatest := !start.Before(s.learnedAt)
-	return res.Remote != nil && isSmall && isLatest && t.feed.Covers(s.name, res, start, time.Now())
-}
-
-func (t *Tenant) keep(s *slot, res *dispatch.Result, start time.Time, u use) {
-	s.learnedAt = time.Now()
-	t.set(s, &entry{res.ToCopy(), start, u})
-	t.store.fit(t)
+	t.set(s, e)
 	t.store.metrics.kept.Inc()
 }
 
-// drop ends the copy of a slot, and its fills in progress.
-func (t *Tenant) drop(s *slot, now time.Time) {
-	t.feed.Outdate(s.name, now)
-	s.learnedAt = now
-	if s.copy.Load() != nil {
-		s.askedAt = time.Time{}
-		t.set(s, nil)
-	}
+// Raise tells the store that a caller gets a decision with some inputs. No older state of them
+// becomes a copy. The store may be nil.
+func (s *Store) Raise(tenant string, inputs *dispatch.CombinedFreshness) {
+	s.eachInput(tenant, inputs, func(found *slot, state dispatch.State) {
+		found.floor.raise(state, time.Now())
+	})
 }
 
-// Drop ends the copies of some entries, and their fills in progress. It is for an owner's answer
-// that has overtaken the feed. If until is not zero, later copies stay.
-func (t *Tenant) Drop(keys []request.Key, until time.Time) {
-	t.store.hub.Lock()
-	defer t.store.hub.Unlock()
-	now := time.Now()
-	for _, k := range keys {
-		s := t.slot(feed.Entry{Kind: k.Kind, Key: k.Key})
-		if s != nil && (until.IsZero() || !s.setAt.After(until)) {
-			t.drop(s, now)
+// DropOlder ends the copies that may be older than the inputs of a decision. Those that arrived
+// after the given time stay. The store may be nil.
+func (s *Store) DropOlder(tenant string, inputs *dispatch.CombinedFreshness, until time.Time) {
+	s.eachInput(tenant, inputs, func(found *slot, state dispatch.State) {
+		e := found.copy.Load()
+		if e != nil && !e.OwnerState().IsAtLeast(state) && !found.setAt.After(until) {
+			found.tenant.drop(found)
+		}
+	})
+}
+
+func (s *Store) eachInput(tenant string, inputs *dispatch.CombinedFreshness,
+	visit func(*slot, dispatch.State)) {
+	if s.hot(tenant) == nil {
+		return
+	}
+	states := inputs.States()
+	s.hub.Lock()
+	defer s.hub.Unlock()
+	for _, state := range states {
+		if found, ok := s.slots.Load(state.EntryID()); ok {
+			visit(found, state)
 		}
 	}
 }
 
-// Forget ends the copies of some entries of a tenant, or without keys all of them. The store may be
-// nil.
+// Forget ends the copies of some entries of a tenant, or without keys all of them. That includes
+// the reads and changes that are on their way. The store may be nil.
 func (s *Store) Forget(tenant string, keys ...request.Key) {
-	if s == nil {
-		return
-	}
-	t, isHot := s.byName.Load(tenant)
-	if !isHot {
-		return
-	}
-	if len(keys) > 0 {
-		t.Drop(keys, time.Time{})
+	t := s.hot(tenant)
+	if t == nil {
 		return
 	}
 	s.hub.Lock()
 	defer s.hub.Unlock()
-	t.Reset()
+	if len(keys) == 0 {
+		t.Reset()
+	}
+	for _, k := range keys {
+		if found := t.slot(k); found != nil {
+			t.release(found)
+		}
+	}
 }

@@ -1,13 +1,13 @@
 package hot
 
 import (
-	"hash/maphash"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
@@ -51,7 +51,7 @@ type repeats [1 << 15]atomic.Uint32
 
 // has reports whether a key is among the recent ones, and adds it.
 func (r *repeats) has(k request.Key) bool {
-	hash := maphash.Comparable(seed, k)
+	hash := dispatch.EntryID(k)
 	mark := uint32(hash>>32) | 1
 	return r[hash%uint64(len(r))].Swap(mark) == mark
 }

@@ -20,8 +20,8 @@ func newMetrics(reg prometheus.Registerer, s *Store) metrics {
 	}, func() float64 { return float64(s.byName.Size()) })
 	fills := f.NewCounterVec(prometheus.CounterOpts{
 		Name: "tenantry_hot_fills_total",
-		Help: "Entries that the hot cache asked an owner for, by outcome: kept, or refused " +
-			"(not in the owner's memory, not fresh, or changed meanwhile).",
+		Help: "Answers of owners for the hot cache, by outcome: kept, or refused (a decision's input " +
+			"was not in the owner's memory, not fresh, or changed meanwhile).",
 	}, []string{"outcome"})
 	return metrics{
 		decisions: f.NewCounter(prometheus.CounterOpts{

@@ -5,29 +5,28 @@ import (
 	"slices"
 )
 
-// use says who needs a copy. A full store evicts in this order.
-type use int
+// rank says what a slot is good for. A full store evicts in this order.
+type rank int
 
 const (
-	forReads     use = iota // only plain reads
-	forDecisions            // plain reads use these copies too
-	uses
+	valueless    rank = iota // an unknown user, or another item that may not exist
+	forReads                 // only plain reads need it
+	forDecisions             // plain reads use these copies too
+	ranks
 )
 
-// pool has the slots of one tenant and one use. The hub's lock guards all but the account.
+// pool has the slots of one tenant and one rank. The hub's lock guards it.
 type pool struct {
-	account account
-	tenant  *Tenant
-	use     use
-	slots   []*slot
-	bytes   int64
+	tenant *Tenant
+	rank   rank
+	slots  []*slot
+	bytes  int64
 }
 
 func (p *pool) add(s *slot) {
 	s.pool = p
 	s.index = len(p.slots)
 	p.slots = append(p.slots, s)
-	p.tenant.store.slotsOf[p.use]++
 	p.charge(s.bytes)
 }
 
@@ -39,19 +38,23 @@ func (p *pool) remove(s *slot) {
 	if last == 0 {
 		p.slots = nil
 	}
-	p.tenant.store.slotsOf[p.use]--
 	p.charge(-s.bytes)
 }
 
 // take moves a slot of the same tenant into this pool.
 func (p *pool) take(s *slot) {
-	s.pool.remove(s)
-	p.add(s)
+	if s.pool != p {
+		s.pool.remove(s)
+		p.add(s)
+	}
 }
 
 func (p *pool) charge(bytes int64) {
 	p.bytes += bytes
 	p.tenant.charge(bytes)
+	store := p.tenant.store
+	store.bytesOf[p.rank].Add(bytes)
+	store.largest[p.rank] = larger(p, store.largest[p.rank])
 }
 
 // evict removes the slot that was unused longest among a few, if the pool has any.
@@ -67,24 +70,28 @@ func (p *pool) evict() {
 		}
 	}
 	p.tenant.release(victim)
-	p.account.waste.Add(1)
+	p.tenant.accountOf(victim).waste.Add(1)
 	p.tenant.store.metrics.evictions.Inc()
 }
 
-// fit evicts until the store is within its budget. The inputs of decisions go last. Large tenants
-// lose their copies first, so none can keep the others out.
+// fit evicts until the store is within its budget. Within a rank, large tenants lose their copies
+// first, so none can keep the others out.
 func (s *Store) fit(grown *Tenant) {
-	for s.bytes.Load() > s.budget() && s.slots.Size() > 0 {
-		u := forReads
-		if s.slotsOf[forReads] == 0 {
-			u = forDecisions
+	for r := range ranks {
+		for s.bytes.Load() > s.budget() && s.bytesOf[r].Load() > 0 {
+			victim := larger(&grown.pools[r], s.largest[r])
+			for range samples {
+				victim = larger(victim, &s.tenants[rand.IntN(len(s.tenants))].pools[r])
+			}
+			victim.evict()
 		}
-		victim := larger(&grown.pools[u], s.largest[u])
-		for range samples {
-			victim = larger(victim, &s.tenants[rand.IntN(len(s.tenants))].pools[u])
-		}
-		victim.evict()
 	}
+}
+
+// hasRoomForReads reports whether one more tenant with a copy would evict no input of a decision.
+func (s *Store) hasRoomForReads() bool {
+	evictable := s.bytesOf[valueless].Load() + s.bytesOf[forReads].Load()
+	return s.bytes.Load()-evictable+tenantBytes+slotBytes <= s.budget()
 }
 
 // larger returns the pool that has more memory. The second one may be nil.

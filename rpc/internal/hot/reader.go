@@ -7,7 +7,6 @@ import (
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
-	"github.com/tenantry/tenantry/rpc/internal/feed"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
@@ -21,8 +20,8 @@ const (
 
 // proven returns a hot tenant whose copies count at the given time, or nil.
 func (s *Store) proven(tenant string, now time.Time) *Tenant {
-	t, isHot := s.byName.Load(tenant)
-	if !isHot || !t.feed.IsProven(now) || !t.IsValid() {
+	t := s.hot(tenant)
+	if t == nil || !t.feed.IsProven(now) || !t.IsValid() {
 		return nil
 	}
 	return t
@@ -35,12 +34,12 @@ func (s *Store) Read(k request.Key, maxBytes int) (_ dispatch.Result, ok bool) {
 	if t == nil {
 		return dispatch.Result{}, false
 	}
-	found := t.slot(feed.Entry{Kind: k.Kind, Key: k.Key})
+	found := t.slot(k)
 	e := found.copyAt(now)
 	if e == nil || len(e.Value) > maxBytes {
 		return dispatch.Result{}, false
 	}
-	t.pools[forReads].account.hits.Add(1)
+	t.plainReads.hits.Add(1)
 	s.metrics.reads.Inc()
 	t.reads.add([]*slot{found}, now, t.began)
 	return e.resultAt(now), true
@@ -67,9 +66,6 @@ type Reader struct {
 // Reader returns a reader, or nil unless the tenant is hot and its copies count at the given time.
 // The store may be nil.
 func (s *Store) Reader(tenant string, now time.Time) *Reader {
-	if s == nil {
-		return nil
-	}
 	t := s.proven(tenant, now)
 	if t == nil {
 		return nil
@@ -81,7 +77,7 @@ func (s *Store) Reader(tenant string, now time.Time) *Reader {
 
 // Read returns the copy of an input, if it has one.
 func (r *Reader) Read(k request.Key) (_ dispatch.Result, ok bool) {
-	s := r.Tenant.slot(feed.Entry{Kind: k.Kind, Key: k.Key})
+	s := r.Tenant.slot(k)
 	e := s.inputAt(r.now)
 	if e == nil {
 		return dispatch.Result{}, false
@@ -93,7 +89,7 @@ func (r *Reader) Read(k request.Key) (_ dispatch.Result, ok bool) {
 // CountHit counts a request that the copies have answered, with its number of decisions.
 func (r *Reader) CountHit(decisions int) {
 	t := r.Tenant
-	t.pools[forDecisions].account.hits.Add(1)
+	t.decisions.hits.Add(1)
 	t.store.metrics.decisions.Add(float64(decisions))
 	t.reads.add(r.used, r.now, t.began)
 }

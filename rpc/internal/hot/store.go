@@ -50,16 +50,16 @@ type Store struct {
 	repeats repeats
 	heated  chan string
 
-	byName *xsync.Map[string, *Tenant]
-	slots  *xsync.Map[slotName, *slot]
-	bytes  atomic.Int64
+	byName  *xsync.Map[string, *Tenant]
+	slots   *xsync.Map[uint64, *slot] // by [dispatch.EntryID]
+	bytes   atomic.Int64
+	bytesOf [ranks]atomic.Int64 // of the slots
 
 	// The hub's lock guards the rest.
 	tenants []*Tenant
 	resting map[string]time.Time // until
-	slotsOf [uses]int
-	// These are of the latest tick, or nil. The coldest tenant yields to one newcomer.
-	largest [uses]*pool
+	// These are exact after a tick, or nil. The coldest tenant yields to one newcomer.
+	largest [ranks]*pool
 	coldest *Tenant
 }
 
@@ -73,22 +73,28 @@ func New(cfg Config) *Store {
 		budget:     cfg.Budget,
 		heated:     make(chan string, maxHeated),
 		byName:     xsync.NewMap[string, *Tenant](),
-		slots:      xsync.NewMap[slotName, *slot](),
+		slots:      xsync.NewMap[uint64, *slot](),
 		resting:    make(map[string]time.Time),
 	}
 	s.metrics = newMetrics(cfg.Registerer, s)
 	return s
 }
 
+// hot returns a hot tenant, or nil. The store may be nil.
+func (s *Store) hot(tenant string) *Tenant {
+	if s == nil {
+		return nil
+	}
+	t, _ := s.byName.Load(tenant)
+	return t
+}
+
 // CountForward counts a decision that went to an owner. Only a yes that copies could have given
 // heats a tenant, so strangers cannot. The store may be nil.
 func (s *Store) CountForward(tenant string, heats bool) {
-	if s == nil || s.budget() == 0 {
-		return
-	}
-	if t, isHot := s.byName.Load(tenant); isHot {
-		t.pools[forDecisions].account.forwards.Add(1)
-	} else if heats {
+	if t := s.hot(tenant); t != nil {
+		t.decisions.forwards.Add(1)
+	} else if heats && s != nil && s.budget() > 0 {
 		s.warm(tenant)
 	}
 }
@@ -160,9 +166,8 @@ func (s *Store) follow(name string) {
 		store: s, name: name, feed: f, definitions: s.dispatcher.Definitions(),
 		index: len(s.tenants), began: now, agedAt: now, hitAt: now,
 	}
-	for u := range uses {
-		t.pools[u].tenant = t
-		t.pools[u].use = u
+	for r := range ranks {
+		t.pools[r] = pool{tenant: t, rank: r}
 	}
 	f.Add(t)
 	s.tenants = append(s.tenants, t)
@@ -202,7 +207,7 @@ func (s *Store) tick() {
 	defer s.hub.Unlock()
 	now := time.Now()
 	maps.DeleteFunc(s.resting, func(_ string, until time.Time) bool { return now.After(until) })
-	s.largest = [uses]*pool{}
+	s.largest = [ranks]*pool{}
 	s.coldest = nil
 	for _, t := range slices.Clone(s.tenants) {
 		t.review(now)
@@ -214,7 +219,7 @@ func (s *Store) tick() {
 		case isUseless, len(s.tenants) > s.maxTenants():
 			s.end(t)
 		default:
-			s.rank(t, now)
+			s.compare(t, now)
 		}
 	}
 	if len(s.tenants) > 0 {
@@ -222,11 +227,11 @@ func (s *Store) tick() {
 	}
 }
 
-// rank compares a tenant with the largest and the coldest one so far. A new tenant has had no time
+// compare compares a tenant with the largest and the coldest one so far. A new tenant has had no time
 // for hits.
-func (s *Store) rank(t *Tenant, now time.Time) {
-	for u := range uses {
-		s.largest[u] = larger(&t.pools[u], s.largest[u])
+func (s *Store) compare(t *Tenant, now time.Time) {
+	for r := range ranks {
+		s.largest[r] = larger(&t.pools[r], s.largest[r])
 	}
 	isColder := s.coldest == nil || t.hits() < s.coldest.hits()
 	if isColder && now.Sub(t.began) >= heatPeriod {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"math"
 	"runtime"
-	"slices"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -138,58 +137,6 @@ func TestOtherOwnerUndoesNoDrop(t *testing.T) {
 	})
 }
 
-// Reads of one entry overlap at an owner, and end in any order. The feed brings no change.
-func TestNoCopyIsOlderThanAnEarlierAnswer(t *testing.T) {
-	type read struct {
-		start   time.Time
-		version uint64
-		isPlain bool
-	}
-	rapid.Check(t, func(t *rapid.T) {
-		rapid.SyncTest(t, func(t *rapid.T) {
-			f, stop := newFixture("t")
-			defer stop()
-			var reads []read
-			var latest, shown uint64
-			begin := func(isPlain bool) {
-				time.Sleep(time.Millisecond)
-				reads = append(reads, read{time.Now(), latest, isPlain})
-			}
-			end := func(i int) {
-				time.Sleep(time.Millisecond)
-				res := answer([]byte(strconv.FormatUint(reads[i].version, 10)), time.Hour)
-				f.Observe(role("a"), res, reads[i].start, reads[i].isPlain)
-				shown = max(shown, reads[i].version)
-				reads = slices.Delete(reads, i, i+1)
-			}
-			t.Repeat(map[string]func(*rapid.T){
-				"change": func(*rapid.T) { latest++ },
-				"begin":  func(t *rapid.T) { begin(rapid.Bool().Draw(t, "plain")) },
-				"end": func(t *rapid.T) {
-					if len(reads) > 0 {
-						end(rapid.IntRange(0, len(reads)-1).Draw(t, "read"))
-					}
-				},
-				"": func(t *rapid.T) {
-					res, ok := f.Read(role("a"), math.MaxInt)
-					if got, _ := strconv.ParseUint(string(res.Value), 10, 64); ok && got < shown {
-						t.Fatalf("the copy has version %d, and a caller has got %d", got, shown)
-					}
-				},
-			})
-			for range len(reads) + 3 { // some read is always on its way
-				begin(true)
-				begin(true)
-				end(0)
-				end(0)
-			}
-			if _, ok := f.Read(role("a"), math.MaxInt); !ok {
-				t.Error("a value that no longer changes gets no copy")
-			}
-		})
-	})
-}
-
 func TestStoreKeepsItsBudget(t *testing.T) {
 	tenants := []string{"a", "b", "c"}
 	rapid.Check(t, func(t *rapid.T) {
@@ -242,18 +189,23 @@ func TestStoreKeepsItsBudget(t *testing.T) {
 
 func (f *fixture) wantRightCounts(t *rapid.T) {
 	want := int64(len(f.tenants) * tenantBytes)
-	var slotsOf [uses]int
-	for name, s := range f.slots.All() {
-		if slotsOf[s.pool.use]++; s.pool.slots[s.index] != s {
+	var bytesOf [ranks]int64
+	for _, s := range f.slots.All() {
+		if bytesOf[s.pool.rank] += s.bytes; s.pool.slots[s.index] != s {
 			t.Fatalf("%v is not in its pool", s.name)
 		}
-		want += int64(slotBytes + len(name.Key))
+		want += int64(slotBytes + len(s.name.Key))
 		if e := s.copy.Load(); e != nil {
 			want += int64(cap(e.Value))
 		}
 	}
-	if got := f.bytes.Load(); got != want || got > f.room || slotsOf != f.slotsOf {
+	if got := f.bytes.Load(); got != want || got > f.room {
 		t.Fatalf("the store counts %d bytes, and has %d", got, want)
+	}
+	for r, want := range bytesOf {
+		if got := f.bytesOf[r].Load(); got != want {
+			t.Fatalf("rank %d counts %d bytes, and has %d", r, got, want)
+		}
 	}
 }
 
@@ -270,6 +222,7 @@ func TestCountedBytesCoverTheHeap(t *testing.T) {
 			f.Claim(role(strconv.Itoa(i))).Finish(answer(bytes.Repeat([]byte("1"), 50), time.Hour), true)
 		}
 		used, counted := heap()-before, f.bytes.Load()
+		t.Log(used, counted)
 		if used > counted || used < counted*8/10 {
 			t.Errorf("the store counts %d bytes, and uses %d", counted, used)
 		}

@@ -1,19 +1,16 @@
 package hot
 
 import (
-	"hash/maphash"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/feed"
+	"github.com/tenantry/tenantry/rpc/internal/request"
 )
-
-// slotBytes is about the memory of a slot and its copy, besides the key and the value.
-const slotBytes = 520
 
 // Tenant is a hot tenant.
 type Tenant struct {
@@ -22,51 +19,17 @@ type Tenant struct {
 	feed        *feed.Feed
 	definitions definition.Set // when it became hot
 	began       time.Time
-	pools       [uses]pool
-	changes     changeAccount
 	reads       reads
 
+	decisions, plainReads account
+	changes               changeAccount
+
 	// The hub's lock guards the rest.
+	pools         [ranks]pool
 	index         int // in Store.tenants
 	bytes         int64
 	agedAt, hitAt time.Time
 	hasEnded      bool
-}
-
-// slotName identifies a slot in the store.
-type slotName struct {
-	tenant *Tenant
-	feed.Entry
-}
-
-// slot is the place for the copy of an entry that a caller has needed. It outlasts its copies, so
-// that a change can bring the next one. A busy wallet changes during each read, and could get a
-// copy in no other way.
-type slot struct {
-	name feed.Entry
-	copy atomic.Pointer[entry] // nil: none
-	// reportAt is the time from which the next read is reported with its key, in nanoseconds since
-	// the tenant began. It also tells evictions how long ago the slot was in use.
-	reportAt atomic.Int64
-
-	// The hub's lock guards the rest.
-	pool    *pool
-	index   int // in its pool
-	bytes   int64
-	digest  uint64    // of the latest copy, or of a later answer
-	askedAt time.Time // for a fill; zero after a change
-	setAt   time.Time // when it got its copy
-	// learnedAt is when this node last learned of the entry in another way than from the feed. A
-	// change or a read that began earlier may have an older value.
-	learnedAt time.Time
-}
-
-// entry is a copy. Its age and its TTL count from the time at.
-type entry struct {
-	dispatch.Result
-
-	at  time.Time
-	use use // a plain read can be FRESH where the read of an input is not
 }
 
 // IsValid reports whether the configuration still permits the copies. A decision checks it again
@@ -76,47 +39,80 @@ func (t *Tenant) IsValid() bool {
 }
 
 // AllowsFill reports whether the tenant's decisions pay for another fill.
-func (t *Tenant) AllowsFill() bool { return t.pools[forDecisions].account.allowsFill() }
+func (t *Tenant) AllowsFill() bool { return t.decisions.allowsFill() }
 
 // hits returns the recent requests that copies have answered.
-func (t *Tenant) hits() int64 {
-	return t.pools[forReads].account.hits.Load() + t.pools[forDecisions].account.hits.Load()
+func (t *Tenant) hits() int64 { return t.decisions.hits.Load() + t.plainReads.hits.Load() }
+
+func (t *Tenant) accountOf(s *slot) *account {
+	if s.isInput {
+		return &t.decisions
+	}
+	return &t.plainReads
 }
 
-func (t *Tenant) slot(e feed.Entry) *slot {
-	s, _ := t.store.slots.Load(slotName{t, e})
+func (t *Tenant) key(e feed.Entry) request.Key {
+	return request.Key{Tenant: t.name, Kind: e.Kind, Key: e.Key}
+}
+
+// slot returns the slot of one of the tenant's entries, or nil.
+func (t *Tenant) slot(k request.Key) *slot {
+	s, ok := t.store.slots.Load(dispatch.EntryID(k))
+	if !ok || s.tenant != t || s.name != (feed.Entry{Kind: k.Kind, Key: k.Key}) {
+		return nil
+	}
 	return s
 }
 
-func (t *Tenant) addSlot(name feed.Entry, now time.Time) *slot {
-	// They may be parts of a large request.
-	name.Kind = strings.Clone(name.Kind)
-	name.Key = strings.Clone(name.Key)
-	s := &slot{name: name, learnedAt: now}
+func (t *Tenant) addSlot(k request.Key, now time.Time) *slot {
+	id := dispatch.EntryID(k)
+	if other, collides := t.store.slots.Load(id); collides {
+		other.tenant.release(other)
+	}
+	// The names may be parts of a large request.
+	name := feed.Entry{Kind: strings.Clone(k.Kind), Key: strings.Clone(k.Key)}
+	s := &slot{tenant: t, name: name, floor: unknownFloor(now)}
 	s.reportAt.Store(int64(now.Sub(t.began)))
 	t.pools[forReads].add(s)
-	t.store.slots.Store(slotName{t, name}, s)
-	t.set(s, nil)
+	t.resize(s, 0)
+	t.store.slots.Store(id, s)
 	return s
 }
 
-// set replaces the copy of a slot. It may be nil.
+// set gives a slot a copy. That may evict any slot.
 func (t *Tenant) set(s *slot, e *entry) {
-	bytes := int64(slotBytes + len(s.name.Key))
-	if e != nil {
-		bytes += int64(cap(e.Value))
-		s.setAt = time.Now()
-		s.digest = digestOf(&e.Result)
-	}
+	s.isInput = s.isInput || e.isInput
+	s.setAt = time.Now()
 	s.copy.Store(e)
+	t.resize(s, cap(e.Value))
+	t.pools[rankOf(s, e)].take(s)
+	t.store.fit(t)
+}
+
+// rankOf ranks a copy. Anybody can invent a user, but all users may need the absence of a cost.
+func rankOf(s *slot, e *entry) rank {
+	isOfUser := s.name.Kind == decision.KindUserStatus || s.name.Kind == decision.KindCreditBalance
+	switch {
+	case e.Absent && (isOfUser || !s.isInput):
+		return valueless
+	case s.isInput:
+		return forDecisions
+	}
+	return forReads
+}
+
+// drop ends the copy of a slot.
+func (t *Tenant) drop(s *slot) {
+	s.askedAt = time.Time{}
+	s.copy.Store(nil)
+	t.resize(s, 0)
+}
+
+func (t *Tenant) resize(s *slot, valueBytes int) {
+	bytes := int64(slotBytes + len(s.name.Key) + valueBytes)
 	s.pool.charge(bytes - s.bytes)
 	s.bytes = bytes
 }
-
-var seed = maphash.MakeSeed()
-
-// digestOf tells the states of an entry apart.
-func digestOf(res *dispatch.Result) uint64 { return maphash.Bytes(seed, res.Value) + res.Version }
 
 func (t *Tenant) charge(bytes int64) {
 	t.bytes += bytes
@@ -126,15 +122,14 @@ func (t *Tenant) charge(bytes int64) {
 // Change implements [feed.Follower].
 func (t *Tenant) Change(c *feed.Change) {
 	t.changes.count.Add(1)
-	s := t.slot(c.Entry)
+	s := t.slot(t.key(c.Entry))
 	if s == nil {
 		return
 	}
-	if c.Fresh != nil && !c.At.Before(s.learnedAt) {
+	if c.Fresh != nil {
 		res, ok := dispatch.ResultOfChange(c.Fresh, c.TTL)
-		if ok {
-			t.set(s, &entry{res.ToCopy(), c.At, s.pool.use})
-			t.store.fit(t)
+		if ok && s.floor.admits(res.OwnerState(), c.At) {
+			t.set(s, &entry{res.ToCopy(), c.At, s.isInput})
 			return
 		}
 	}
@@ -142,28 +137,27 @@ func (t *Tenant) Change(c *feed.Change) {
 		return
 	}
 	if s.copy.Load() != nil {
-		s.pool.account.waste.Add(1)
+		t.accountOf(s).waste.Add(1)
 	}
-	s.askedAt = time.Time{}
-	t.set(s, nil)
+	t.drop(s)
 }
 
 // Reset implements [feed.Follower].
 func (t *Tenant) Reset() {
-	for u := range t.pools {
-		for _, s := range slices.Backward(t.pools[u].slots) {
+	for r := range ranks {
+		for _, s := range slices.Backward(t.pools[r].slots) {
 			t.release(s)
 		}
 	}
 }
 
 func (t *Tenant) release(s *slot) {
-	t.store.slots.Delete(slotName{t, s.name})
+	t.store.slots.Delete(dispatch.EntryID(t.key(s.name)))
 	s.copy.Store(nil)
 	s.pool.remove(s)
 }
 
-// review reports the tenant's reads, and brings its account and its memory up to date.
+// review reports the tenant's reads, and brings its accounts and its memory up to date.
 func (t *Tenant) review(now time.Time) {
 	if reads := t.reads.take(); len(reads) > 0 {
 		t.feed.ReportReads(reads)
@@ -172,40 +166,23 @@ func (t *Tenant) review(now time.Time) {
 	if now.Sub(t.agedAt) >= idleTime {
 		t.age(now)
 	}
-	copies := t.pools[forReads].bytes + t.pools[forDecisions].bytes
-	t.charge(tenantBytes + t.feed.Bytes() + copies - t.bytes)
+	bytes := tenantBytes + t.feed.Bytes()
+	for r := range ranks {
+		bytes += t.pools[r].bytes
+	}
+	t.charge(bytes - t.bytes)
 }
 
 // age lets the past count less. An input whose copy has ended no longer keeps other copies out.
 func (t *Tenant) age(now time.Time) {
 	t.agedAt = now
+	t.decisions.age()
+	t.plainReads.age()
 	t.changes.age()
-	for u := range t.pools {
-		t.pools[u].account.age()
-	}
 	for _, s := range slices.Backward(t.pools[forDecisions].slots) {
 		if s.inputAt(now) == nil {
+			s.isInput = false
 			t.pools[forReads].take(s)
 		}
 	}
-}
-
-// copyAt returns the copy of a slot, or nil if it has expired. The slot may be nil.
-func (s *slot) copyAt(now time.Time) *entry {
-	if s == nil {
-		return nil
-	}
-	e := s.copy.Load()
-	if e == nil || now.Sub(e.at) >= e.TTL {
-		return nil
-	}
-	return e
-}
-
-// inputAt is copyAt for a decision.
-func (s *slot) inputAt(now time.Time) *entry {
-	if e := s.copyAt(now); e != nil && e.use == forDecisions {
-		return e
-	}
-	return nil
 }

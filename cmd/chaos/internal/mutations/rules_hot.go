@@ -10,6 +10,7 @@ const (
 	hotTenant = "rpc/internal/hot/tenant.go"
 	hotReader = "rpc/internal/hot/reader.go"
 	hotFill   = "rpc/internal/hot/fill.go"
+	hotSlot   = "rpc/internal/hot/slot.go"
 	hotPool   = "rpc/internal/hot/pool.go"
 	hotCopies = "rpc/internal/entitlement/hotcache.go"
 )
@@ -27,7 +28,7 @@ func hotMutations() []mutation {
 		},
 		{
 			"hot-lost-reset", "C17: a doubt ends all copies of the tenant",
-			[]edit{before(hotTenant, "for u := range t.pools {\n\t\tfor _, s", "return")},
+			[]edit{before(hotTenant, "for r := range ranks {\n\t\tfor _, s", "return")},
 			inNodes("TestChangeEndsACopy"),
 		},
 		{
@@ -37,12 +38,13 @@ func hotMutations() []mutation {
 		},
 		{
 			"hot-no-ttl", "C17: a copy ends with its TTL",
-			[]edit{never(hotTenant, "now.Sub(e.at) >= e.TTL")},
+			[]edit{never(hotSlot, "now.Sub(e.at) >= e.TTL")},
 			inNodes("TestCopyEndsWithItsTTL"),
 		},
 		{
 			"hot-late-start", "C17: a copy's age and TTL count from before its read",
-			[]edit{swap(hotFill, "&entry{res.ToCopy(), start, u}", "&entry{res.ToCopy(), time.Now(), u}")},
+			[]edit{swap(hotFill, "&entry{res.ToCopy(), start, isInput}",
+				"&entry{res.ToCopy(), now, isInput}")},
 			inStore("TestCopyCountsFromBeforeItsRead"),
 		},
 		{
@@ -63,17 +65,17 @@ func hotMutations() []mutation {
 		},
 		{
 			"hot-overtaken", "C17: an owner's other verdict drops the copies",
-			[]edit{always(hotCopies, "agreeButForBalance(&own, owners)")},
+			[]edit{always(hotCopies, "agreeButForBalance(&own, &owners.Verdict)")},
 			inNodes("TestOwnersVerdictOvertakesTheFeed"),
 		},
 		{
 			"hot-pending-fill", "C17: no owner that is behind brings them back",
-			[]edit{skip(hotFill, "t.feed.Outdate(s.name, now)")},
+			[]edit{always(hotFill, "res.Remote.Node == t.feed.Node()")},
 			inStore("TestOtherOwnerUndoesNoDrop"),
 		},
 		{
 			"hot-older-change", "C17: a change replaces no value that may be newer",
-			[]edit{never(hotTenant, "c.At.Before(s.learnedAt)")},
+			[]edit{always(hotTenant, "s.floor.admits(res.OwnerState(), c.At)")},
 			inNodes("TestOwnersVerdictOvertakesTheFeed"),
 		},
 		{
@@ -130,7 +132,7 @@ func hotCostMutations() []mutation {
 		},
 		{
 			"hot-waste", "Hot cache: hits pay for the fills that come to nothing",
-			[]edit{always(hotTenant, "t.pools[forDecisions].account.allowsFill()")},
+			[]edit{always(hotTenant, "t.decisions.allowsFill()")},
 			inNodes("TestUselessCopiesCostLittle"),
 		},
 		{

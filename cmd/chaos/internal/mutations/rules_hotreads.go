@@ -1,5 +1,7 @@
 package mutations
 
+import "github.com/tenantry/tenantry/cmd/chaos/internal/engine"
+
 const readCopies = "rpc/internal/dispatch/copies.go"
 
 // hotReadMutations break the rules for the copies that plain reads get.
@@ -18,7 +20,7 @@ func hotReadMutations() []mutation {
 		},
 		{
 			"copy-tracked", "C17: a Redis client with a near cache gets no copy",
-			[]edit{skip("rpc/resp/reads.go", "r.tracks = rd.near.on")},
+			[]edit{skip("rpc/resp/reads.go", "r.isTracked = rd.near.on")},
 			newerValue,
 		},
 		{
@@ -33,7 +35,7 @@ func hotReadMutations() []mutation {
 		},
 		{
 			"copy-overtaken", "C17: an answer with another value ends the copy",
-			[]edit{always(hotFill, "digest == s.digest")},
+			[]edit{always(hotFill, "old.hasValueOf(res)")},
 			newerValue,
 		},
 		{
@@ -44,13 +46,23 @@ func hotReadMutations() []mutation {
 		},
 		{
 			"copy-older-answer", "C17: no earlier read brings that copy back",
-			[]edit{never(hotFill, "start.Before(s.learnedAt)")},
+			[]edit{always(hotFill, "s.floor.admits(state, start)")},
 			inStore("TestNoCopyIsOlderThanAnEarlierAnswer"),
 		},
 		{
 			"copy-after-verdict", "C17: a decision that limits the age ends older copies of its inputs",
-			[]edit{skip(hotCopies, "s.dropOutdated(q, &d.Freshness)")},
+			[]edit{never(hotCopies, "(!hasVerdict || hasOtherBalance)")},
 			inNodes("TestCurrentDecisionEndsTheCopyOfItsBalance"),
+		},
+		{
+			"copy-changed-back", "C17: so does a verdict that the copies agree with, for later changes",
+			[]edit{skip(hotCopies, "s.copies.Raise(q.Tenant, &owners.Freshness)")},
+			inNodes("TestValueThatChangesBackKeepsItsCopy"),
+		},
+		{
+			"copy-lost-change", "C17: a change ends the copy of a plain read",
+			[]edit{before(hotTenant, "t.changes.count.Add(1)", "return")},
+			trial{"", hotReads},
 		},
 		{
 			"copy-after-repair", "C17: an operator's repair ends the copies at the node that was asked",
@@ -59,7 +71,7 @@ func hotReadMutations() []mutation {
 		},
 		{
 			"copy-as-input", "C17: a decision uses no copy of a plain read",
-			[]edit{always(hotTenant, "e.use == forDecisions")},
+			[]edit{always(hotSlot, "e.isInput")},
 			inNodes("TestDecisionUsesNoCopyOfAPlainRead"),
 		},
 		{
@@ -91,8 +103,23 @@ func hotReadCostMutations() []mutation {
 		},
 		{
 			"copy-evicts-inputs", "Hot cache: the inputs of decisions go last",
-			[]edit{swap(hotPool, "s.slotsOf[forReads] == 0", "s.slotsOf[forDecisions] > 0")},
+			[]edit{swap(hotTenant, "rankOf(s, e)", "forReads")},
 			inNodes("TestProfilesKeepNoInputOut"),
+		},
+		{
+			"copy-strangers", "Hot cache: unknown users go first",
+			[]edit{swap(hotTenant, "isOfUser || !s.isInput", "!s.isInput")},
+			inNodes("TestUnknownUsersPushOutNoValue"),
+		},
+		{
+			"copy-tenants", "Hot cache: plain reads heat a tenant only if that evicts no input",
+			[]edit{always(hotFill, "s.hasRoomForReads()")},
+			inNodes("TestTenantsOfReadsPushOutNoInput"),
+		},
+		{
+			"copy-busy-wallet", "Hot cache: a later state replaces a copy, also during changes",
+			[]edit{skip(hotFill, "coveredFrom = now")},
+			inNodes("TestBusyWalletGetsItsCopyBack"),
 		},
 		{
 			"copy-idle-inputs", "Hot cache: an input without a copy keeps no other out",
@@ -101,7 +128,7 @@ func hotReadCostMutations() []mutation {
 		},
 		{
 			"copy-waste", "Hot cache: hits pay for the copies of reads that come to nothing",
-			[]edit{swap(hotFill, "wantsCopy && account.allowsFill()", "wantsCopy")},
+			[]edit{swap(hotFill, "wantsCopy && t.plainReads.allowsFill()", "wantsCopy")},
 			inStore("TestScanOfAHotTenantEndsItsFills"),
 		},
 		{
@@ -110,4 +137,11 @@ func hotReadCostMutations() []mutation {
 			inNodes("TestOwnerCountsTheReadsOfCopies"),
 		},
 	}
+}
+
+// hotReads is hotCaches with plain reads in place of decisions.
+func hotReads(s *engine.Settings) {
+	hotCaches(s)
+	s.HotDecisions = 0
+	s.HotReads = 300
 }

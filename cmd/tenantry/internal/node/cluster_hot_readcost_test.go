@@ -73,6 +73,55 @@ func TestProfilesKeepNoInputOut(t *testing.T) {
 	})
 }
 
+func TestUnknownUsersPushOutNoValue(t *testing.T) {
+	withProfiles(t, unaudited+"limits: {hot_bytes: 128KiB}", func(p *profiles) {
+		p.padding.Store(1 << 10)
+		readAll := func() {
+			for user := range 40 {
+				p.read(user, "")
+			}
+		}
+		p.heatProfile()
+		readAll()
+		p.heat(readAll)
+		p.heatUser(0)
+		for i := range 400 {
+			p.authorize(0, 1, "")
+			p.authorize(1000+i, 1, "")
+		}
+		evictions := p.front.metric("tenantry_hot_evictions_total")
+		if forwards := p.forwardsDuring(readAll); forwards > 0 || evictions == 0 {
+			p.Errorf("%d profiles were forwarded after %d evictions; want 0 after some", forwards, evictions)
+		}
+	})
+}
+
+// The inputs of one tenant fill most of the hot cache.
+func TestTenantsOfReadsPushOutNoInput(t *testing.T) {
+	const users = 45
+	withHotCluster(t, unaudited+"limits: {hot_bytes: 64KiB}", users, func(h *hotCluster) {
+		others := h.foreignTenants(15)
+		h.service.warmUp(h.testCluster, 1, others...)
+		decideAll := func() {
+			for user := range users {
+				h.authorize(user, 1, "")
+			}
+		}
+		h.heatUser(0)
+		decideAll()
+		h.heat(decideAll)
+		for range 12 {
+			for _, tenant := range others {
+				h.send(tenant, "/api/users/u0", "")
+				time.Sleep(time.Millisecond)
+			}
+		}
+		if forwards := h.forwardsDuring(decideAll); forwards > 0 {
+			h.Errorf("%d of %d decisions were forwarded", forwards, users)
+		}
+	})
+}
+
 func TestOwnerCountsTheReadsOfCopies(t *testing.T) {
 	withProfiles(t, unaudited, func(p *profiles) {
 		hits := func() uint64 {

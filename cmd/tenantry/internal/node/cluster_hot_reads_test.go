@@ -379,9 +379,7 @@ func TestRepairEndsACopy(t *testing.T) {
 // The copies lack the role, so they have no verdict to compare.
 func TestCurrentDecisionEndsTheCopyOfItsBalance(t *testing.T) {
 	withProfiles(t, unaudited, func(p *profiles) {
-		balance := func() string {
-			return p.send(p.tenant, "/v1/tenants/"+p.tenant+"/entries/credit-balance/u0", "").body
-		}
+		balance := func() string { return p.entry("credit-balance/u0").body }
 		p.heat(func() { balance() })
 		p.heat(func() { p.send(p.tenant, "/api/credits/check/crm.leads.action1?userId=u0", "") })
 		p.owner.feedDelay.Store(int64(lateFeed))
@@ -398,8 +396,7 @@ func TestCurrentDecisionEndsTheCopyOfItsBalance(t *testing.T) {
 
 func TestDecisionUsesNoCopyOfAPlainRead(t *testing.T) {
 	withProfiles(t, unaudited, func(p *profiles) {
-		const cost = "/entries/credit-config/crm.leads.action1"
-		read := func() { p.send(p.tenant, "/v1/tenants/"+p.tenant+cost, "") }
+		read := func() { p.entry("credit-config/crm.leads.action1") }
 		ask := func() { p.send(p.tenant, "/api/credits/check/crm.leads.action1", "") }
 		p.heat(read)
 		got := [...]int{p.forwardsDuring(ask), p.forwardsDuring(ask), p.forwardsDuring(read)}

@@ -8,7 +8,7 @@ import (
 // The hot cache, as package rpc/internal/hot has it.
 const (
 	hotTenantBytes = 1024
-	copyBytes      = 540 // beyond the key and the value
+	copyBytes      = 620 // beyond the key and the value
 	// hotRate is the least rate of reads at a node for which it copies a tenant.
 	hotRate = 0.8
 	// changesPerHit is the number of events for each read up to which it keeps the copies.
