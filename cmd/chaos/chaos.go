@@ -31,8 +31,9 @@ Exit status 1 also if that takes longer than --heal. That holds for the other co
 Clients ask for current answers right after some changes. These answers have a bound of 0. Exit
 status 1 also if a protocol had none.
 
-With three or more nodes, a few tenants get many decisions. Exit status 1 also if hot caches made
-too few of them.
+With three or more nodes, a few tenants get many decisions and reads. Exit status 1 also if hot
+caches gave too few of the decisions, or of the plain reads. For nodes without a hot cache, set
+--hot-decisions and --hot-reads to 0.
 
 With --for 0, each fault occurs once. kinds-restart and kinds-reload occur only if you name them.
 
@@ -63,7 +64,7 @@ With --redis none, the nodes are replicas, and the libraries reach them through 
   chaos --nodes 3 --origin postgres --redis none --confirm-no`,
 		flags: "for hold quiet hot faults fresh overlap resyncs redis decisions libraries saas " +
 			"origin postgres-bin pgbouncer settle only-promise more-faults current confirm-no ends " +
-			"null-tenants poll relaxed-proofs busy-wallets grace hot-decisions",
+			"null-tenants poll relaxed-proofs busy-wallets grace hot-decisions hot-reads",
 		nodes: []int{1}, tenants: []int{1000},
 		settings: func(s *engine.Settings) {
 			s.Calm, s.For, s.Hold, s.Quiet = false, 10*time.Minute, 6*time.Second, 14*time.Second
@@ -71,6 +72,7 @@ With --redis none, the nodes are replicas, and the libraries reach them through 
 			s.Copies, s.Decisions, s.Libraries, s.LiveBalances = 8000, 150, 6000, true
 			s.TTL, s.MaxStale, s.Resyncs, s.Fresh = time.Minute, 5*time.Second, 1500, 99.9
 			s.HotDecisions = 300
+			s.HotReads = 200
 			s.Settle, s.Current = 20*time.Second, 30
 			s.Poll = 250 * time.Millisecond // as with the preset postgres
 			s.RelaxedProofs = true

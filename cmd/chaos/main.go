@@ -162,6 +162,8 @@ func addSpecialFlags(f *pflag.FlagSet, s *engine.Settings) {
 	f.Float64Var(&s.Decisions, "decisions", s.Decisions, "calls of Authorize per second, in addition")
 	f.Float64Var(&s.HotDecisions, "hot-decisions", s.HotDecisions,
 		"further ones for a few tenants, with three or more nodes")
+	f.Float64Var(&s.HotReads, "hot-reads", s.HotReads,
+		"further requests per second for entries of a few tenants, with three or more nodes")
 	f.Float64Var(&s.Libraries, "libraries", s.Libraries,
 		"calls per second through the Go and TypeScript libraries, in addition; needs Node.js")
 	f.IntVar(&s.Current, "current", s.Current, "percentage of changes that current requests follow")

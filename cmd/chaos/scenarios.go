@@ -210,7 +210,7 @@ kills one, and stops one for a while. Exit status 1 if an answer was wrong, if a
 not answer a read, if a read took more than a second after the kill, or if a channel has too many
 or too few subscribers in the end.`,
 		example: "  chaos e2e\n  chaos e2e --nodes 3 --quiet 5s -o json",
-		flags:   "hold quiet hot settle slowest redis hot-decisions",
+		flags:   "hold quiet hot settle slowest redis hot-decisions hot-reads",
 		nodes:   []int{5}, tenants: []int{200}, minNodes: 2,
 		settings: func(s *engine.Settings) {
 			s.Hold, s.Quiet, s.Settle = 10*time.Second, 15*time.Second, 30*time.Second
@@ -243,7 +243,7 @@ func fastAfterKill(r *engine.Run, row *engine.Row) string {
 
 // rolling completes a command whose nodes join and leave without a failure.
 func rolling(c command, steps func(*engine.Run) []engine.Step) command {
-	c.flags += " quiet hot items settle slower handover redis hot-decisions"
+	c.flags += " quiet hot items settle slower handover redis hot-decisions hot-reads"
 	c.minNodes, c.variant = 2, direct
 	change := c.settings
 	c.settings = func(s *engine.Settings) {
@@ -396,7 +396,7 @@ func splitCommand() command {
 and restores them. Clients read through all nodes. Exit status 1 if an answer was wrong or
 missing, or if the halves do not form two rings, or one ring again, in time.`,
 		example: "  chaos split\n  chaos split --nodes 6 --hold 1m -o json",
-		flags:   "hold quiet hot settle hot-decisions",
+		flags:   "hold quiet hot settle hot-decisions hot-reads",
 		nodes:   []int{4}, tenants: []int{200}, minNodes: 2,
 		settings: func(s *engine.Settings) {
 			s.Hold, s.Quiet, s.Settle = 40*time.Second, 15*time.Second, 30*time.Second

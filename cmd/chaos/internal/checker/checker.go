@@ -93,6 +93,9 @@ func (c *Checker) Check(r *history.Read) *Violation {
 	if r.State == history.Provisional && r.Source == history.SourceNear {
 		return &Violation{Rule: RuleState, Read: *r, Commit: -1}
 	}
+	if r.Protocol == history.RESP && r.State == history.NoState && r.Answered() {
+		return c.checkWithoutState(r)
+	}
 	if r.Decision != 0 && r.Answered() {
 		return c.checkDecision(r)
 	}
@@ -115,6 +118,20 @@ func (c *Checker) Check(r *history.Read) *Violation {
 	default:
 		return nil
 	}
+}
+
+// checkWithoutState checks a reply of GET or MGET, or a null. It passes if any state justifies it.
+// FRESH comes last, so that only an answer without another justification counts as excused.
+func (c *Checker) checkWithoutState(r *history.Read) (v *Violation) {
+	guess := *r
+	for _, guess.State = range []history.State{history.Stale, history.Provisional, history.Fresh} {
+		v = c.Check(&guess)
+		if v == nil {
+			return nil
+		}
+	}
+	v.Read = *r
+	return v
 }
 
 // checkValue compares a value with its commit.

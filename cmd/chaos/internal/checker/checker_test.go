@@ -124,6 +124,40 @@ func TestCopiesOfRedisClients(t *testing.T) {
 	})
 }
 
+// A reply of GET may be STALE or PROVISIONAL without saying so.
+func TestRepliesWithoutAState(t *testing.T) {
+	tell(t, func(s *story) {
+		reply := func(number uint32) history.Read {
+			r := s.value(number)
+			r.Protocol = history.RESP
+			r.State = history.NoState
+			r.Source = history.NoSource
+			r.Age = 0
+			return r
+		}
+		s.at(10 * time.Second)
+		s.change(2, false, 0)
+		s.at(10*time.Second + bound)
+		s.verdict("the old value at the bound", reply(1), "")
+		s.at(10*time.Second + bound + instant)
+		s.verdict("the old value after the bound", reply(1), checker.RuleFresh)
+		s.verdict("the new value", reply(4), "")
+		s.verdict("a value of another item", reply(2), checker.RuleForeign)
+		null := reply(0)
+		null.Result = history.Absent
+		s.verdict("a null for an existing item", null, checker.RuleNotAbsent)
+		overREST := reply(4)
+		overREST.Protocol = history.REST
+		s.verdict("another protocol", overREST, checker.RuleState)
+
+		s.Begin(history.Fault{Type: "bus-cut", Loses: true})()
+		s.at(10*time.Second + bound + maxStale)
+		s.verdict("the old value may be STALE after a lost event", reply(1), "")
+		s.at(10*time.Second + bound + maxStale + instant)
+		s.verdict("but not beyond max_stale", reply(1), checker.RuleFresh)
+	})
+}
+
 func TestEventOfALaterChangeCounts(t *testing.T) {
 	tell(t, func(s *story) {
 		s.at(10 * time.Second)

@@ -45,6 +45,9 @@
 // counts from the next reply on its connection, which follows the invalidation of an answer that
 // was not FRESH.
 //
+// An answer from a hot cache has the same rules as an owner's answer. A reply of GET or MGET has no
+// state. It breaks the promise if it would do so with each state.
+//
 // While a change of kinds rolls over the nodes, each node answers with its own definition, and a
 // decision uses only one. Copies with the old one end within the bound after the last node.
 //

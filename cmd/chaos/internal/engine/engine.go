@@ -84,6 +84,9 @@ type Load struct {
 	// HotDecisions are further ones for a few tenants, so that nodes decide from their hot caches.
 	// They need a cluster that forwards.
 	HotDecisions float64
+	// HotReads are further requests per second for the entries of those tenants, so that nodes answer
+	// plain reads from their hot caches. They need such a cluster too.
+	HotReads float64
 	// Libraries is the number of reads and decisions per second through the client libraries.
 	Libraries float64
 	// Current is the percentage of changes that requests for current answers follow at once.
@@ -212,7 +215,7 @@ func (r *Run) start(ctx context.Context) (err error) {
 	}
 	cfg := r.Config
 	cfg.Gateway = r.Current > 0 && !r.Older
-	cfg.RESP = r.Copies > 0 || r.Decisions+r.HotDecisions > 0 || r.Current > 0
+	cfg.RESP = r.Copies > 0 || r.Decisions > 0 || r.hasHotTenants() || r.Current > 0
 	cfg.View = r.replacesView()
 	cfg.Binary = cmp.Or(r.Previous, r.Binary)
 	r.Cluster, err = testbed.New(ctx, cfg, r.Log, r.Origin)
@@ -235,6 +238,7 @@ func newRun(sc *Scenario, s Settings, index, count int) *Run {
 	s.Hot = min(cmp.Or(s.Hot, s.Tenants), s.Tenants)
 	if !s.forwards() {
 		s.HotDecisions = 0
+		s.HotReads = 0
 	}
 	r := &Run{
 		Settings: s, Index: index, Count: count, scenario: sc,
@@ -271,6 +275,7 @@ func (r *Run) execute(ctx context.Context) (err error) {
 	readers := r.readers(r.Reads)
 	readers.Copies, readers.Decisions, readers.Older = r.Copies, r.Decisions, r.Older
 	readers.HotDecisions = r.HotDecisions
+	readers.HotReads = r.HotReads
 	var libraries workload.Libraries
 	defer func() { err = errors.Join(err, libraries.Close()) }()
 	if r.Libraries > 0 {
@@ -288,7 +293,7 @@ func (r *Run) execute(ctx context.Context) (err error) {
 	if r.hasCustomers() {
 		g.Go(func() error { readers.RunCustomers(ctx, r.Seed); return nil })
 	}
-	if r.HotDecisions > 0 || r.judgesLoad() {
+	if r.hasHotTenants() || r.judgesLoad() {
 		g.Go(func() error { r.samples.watch(ctx, r.Cluster, r.Log); return nil })
 	}
 	g.Go(func() error { r.stalls.watch(ctx, r.Log); return nil })
@@ -338,7 +343,7 @@ func (r *Run) writer() *workload.Writer {
 		Silent: !r.Calm && (r.For == 0 || r.TTL < r.For), Churn: r.Churn, Database: r.Cluster.Database,
 		Ends: r.Ends, Wallets: r.Origin.BusyWallets(min(r.BusyWallets, r.Tenants)),
 		Choose: func(random *rand.Rand) int {
-			if r.Copies+r.Libraries > 0 && random.IntN(100) < copiedShare {
+			if r.Copies+r.Libraries+r.HotReads > 0 && random.IntN(100) < copiedShare {
 				return random.IntN(all / r.Tenants * min(copiedTenants, r.Tenants))
 			}
 			if hot == all || random.IntN(100) < 2*hotShare {

@@ -172,6 +172,7 @@ func TestCutOffNodeExcusesNothingThatAnotherKnows(t *testing.T) {
 	stale := func(q *history.Read) { q.State = history.Stale }
 	inGrace := func(q *history.Read) { q.State = history.Provisional }
 	failed := func(q *history.Read) { q.Result = history.Unavailable }
+	bare := func(q *history.Read) { q.State = history.NoState }
 	for _, c := range []struct {
 		name, redis, node string
 		change            func(*history.Read)
@@ -179,6 +180,7 @@ func TestCutOffNodeExcusesNothingThatAnotherKnows(t *testing.T) {
 	}{
 		{"a stale owner", testbed.Standalone, "n1", stale, 1},
 		{"an owner's grace", testbed.Standalone, "n1", inGrace, 1},
+		{"a reply of GET", testbed.Standalone, "n1", bare, 0},
 		{"all owners", testbed.Standalone, "", stale, 0},
 		{"a stale replica", testbed.NoRedis, "n1", stale, 1},
 		{"a failing replica", testbed.NoRedis, "n1", failed, 1},

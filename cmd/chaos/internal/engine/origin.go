@@ -47,6 +47,9 @@ func (r *summary) missedProof(q *history.Read) bool {
 	if q.State == history.Fresh || !isCritical || r.OriginType != testbed.Postgres || r.Overlap {
 		return false
 	}
+	if q.State == history.NoState { // a reply of GET may be FRESH
+		return false
+	}
 	isDenial := q.Result == history.Absent || (q.Decision != 0 && !r.Log.DecisionOf(q).Allowed)
 	if isDenial && q.Protocol == history.Gateway { // it names no freshness
 		return false

@@ -9,14 +9,17 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/nemesis"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 
 // awaitProofs returns when each of the nodes relies on its proof again, or after Settings.Settle.
 // The row of the last fault gets the longest of these waits as "unproven s".
 //
 // A node without a proof is FRESH from memory too, for one bound after each query. So a quarter of
-// a node's critical answers must be older than that.
-func (r *Run) awaitProofs(ctx context.Context, nodes int) {
+// a node's critical answers must be older than that. Only the answers of owners count. A copy in a
+// hot cache names the node that has it, but rests on the proof of another.
+func (r *Run) awaitProofs(ctx context.Context, nodes int,
+	getRing func(context.Context) (*tenantryv1.Ring, error)) {
 	const sample = 100 // answers of a node
 	begin, next := r.Log.Now(), r.Log.Len()
 	answers, proven := make(map[uint8]share), make(map[uint8]bool)
@@ -24,9 +27,16 @@ func (r *Run) awaitProofs(ctx context.Context, nodes int) {
 		if !testbed.Sleep(ctx, checkInterval/2) {
 			return
 		}
+		ring, err := getRing(ctx) // it may still change after a fault
+		if err != nil {
+			continue
+		}
 		for q := range r.Log.Reads(next) {
 			next++
 			if q.Sent < begin || q.By == 0 || !r.showsMemory(&q) || r.justChanged(&q) {
+				continue
+			}
+			if !testbed.Owns(ring, q.By, r.Log.ItemOf(&q).Tenant) {
 				continue
 			}
 			s := answers[q.By]
@@ -69,7 +79,7 @@ func ThenProven(s Step) Step {
 			return err
 		}
 		testbed.Sleep(ctx, r.Bound)
-		r.awaitProofs(ctx, len(r.Cluster.Running()))
+		r.awaitProofs(ctx, len(r.Cluster.Running()), r.Cluster.Ring)
 		return nil
 	}
 	return s

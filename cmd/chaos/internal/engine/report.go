@@ -32,7 +32,8 @@ type Report struct {
 	// Totals has the numbers of decisions (decisions, allowed, forwarded, hot decisions) and of the
 	// auditors' samples (audited, lagging, disagreed). A node that a fault restarts forgets its
 	// samples. The client libraries have their own: library answers, library decisions, library
-	// failed. With a grace: grace reads, grace decisions, grace metric.
+	// failed. With a grace: grace reads, grace decisions, grace metric. With hot tenants: foreign
+	// reads, hot reads.
 	Totals map[string]int `json:"totals"`
 	// Failures are the reads without an answer by their result.
 	Failures map[string]int `json:"failures"`
@@ -166,7 +167,11 @@ func (r *summary) addTo(res *Report) {
 	for name := range strings.FieldsSeq("decisions allowed forwarded audited lagging disagreed") {
 		res.Totals[name] += int(r.sum(name))
 	}
-	res.Totals[hotDecisions] += int(r.samples.hot.sum)
+	res.Totals[hotDecisions] += int(r.samples.hotDecisions.sum)
+	if r.hasHotTenants() {
+		res.Totals[hotReads] += int(r.samples.hotReads.sum)
+		res.Totals[foreignReads] += int(r.foreign(plainReads))
+	}
 	res.Totals[graceMetric] += int(r.sum(graceMetric))
 	res.Seconds = max(res.Seconds, r.Log.Now().Seconds())
 	res.Excused.Add(r.checker.Excused)
@@ -328,6 +333,10 @@ func (r *Report) printFindings(out io.Writer) {
 	if t["decisions"] > 0 {
 		fmt.Fprintf(out, "decisions: %d checked, %d allowed, at least %d forwarded, %d from hot caches\n",
 			t["decisions"], t["allowed"], t["forwarded"], t[hotDecisions])
+	}
+	if t[foreignReads] > 0 {
+		fmt.Fprintf(out, "plain reads: about %d at other nodes than owners, %d from hot caches (%d %%)\n",
+			t[foreignReads], t[hotReads], 100*t[hotReads]/t[foreignReads])
 	}
 	if t[graceReads] > 0 {
 		fmt.Fprintf(out, "grace: %d reads and %d decisions needed it; running nodes counted %d uses\n",

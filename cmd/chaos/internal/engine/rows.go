@@ -16,6 +16,7 @@ import (
 //
 //	reads, fresh, provisional, stale, failed
 //	copies             reads of copies in near caches; the other values leave them out
+//	plain reads        answered reads without constraints
 //	decisions          answered calls of Authorize, and of these: allowed, denied, forwarded
 //	answered meanwhile with overlapping faults: answered during this one, alone or not
 //	node was down      failed for this reason
@@ -95,7 +96,11 @@ func (r *summary) count(row *Row, q *history.Read) {
 		v["failed"]++
 	}
 	row.addShare(map[bool]string{true: "critical %", false: "reference %"}[critical], q.Answered())
-	if q.Answered() && q.Unconstrained() && q.Protocol != history.REST {
+	isPlain := q.Answered() && q.Unconstrained()
+	if isPlain {
+		v[plainReads]++
+	}
+	if isPlain && q.Protocol != history.REST && !q.Hot {
 		row.addShare("hits %", q.Source != history.SourceOrigin)
 		if isFromMemory(q) {
 			v[freshHits]++
@@ -190,10 +195,11 @@ func (r *Row) addShare(name string, part bool) {
 }
 
 // showsMemory reports whether a read should be FRESH from memory, and would show it. REST answers
-// have no source, and near caches ask for what has just changed.
+// have no source, and near caches ask for what has just changed. Hot reads ask for the tenants that
+// change most.
 func (r *Run) showsMemory(q *history.Read) bool {
 	return r.Log.KindOf(q).Critical && q.Unconstrained() && q.Decision == 0 &&
-		q.Protocol != history.REST && q.Protocol <= history.Batch
+		q.Protocol != history.REST && q.Protocol <= history.Batch && !q.Hot
 }
 
 func isFromMemory(q *history.Read) bool {

@@ -12,9 +12,9 @@ import (
 
 const sampleInterval = 2 * time.Second
 
-// samples follows two counters of the nodes during a run.
+// samples follows some counters of the nodes during a run.
 type samples struct {
-	hot, requests counter // only for watch, until it has returned
+	hotDecisions, hotReads, requests counter // only for watch, until it has returned
 
 	mu        sync.Mutex
 	intervals []originLoad
@@ -53,7 +53,8 @@ func (s *samples) read(ctx context.Context, cluster *testbed.Cluster) (isComplet
 			isComplete = false
 			continue
 		}
-		s.hot.add(n.Name, values["tenantry_hot_decisions_total"])
+		s.hotDecisions.add(n.Name, values["tenantry_hot_decisions_total"])
+		s.hotReads.add(n.Name, values["tenantry_hot_reads_total"])
 		s.requests.add(n.Name, values["tenantry_origin_requests_total"])
 	}
 	return isComplete

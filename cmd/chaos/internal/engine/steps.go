@@ -34,7 +34,7 @@ type Step struct {
 
 // play performs the steps.
 func (r *Run) play(ctx context.Context) error {
-	if r.HotDecisions > 0 {
+	if r.hasHotTenants() {
 		r.awaitHotTenants(ctx)
 	}
 	if r.judgesLoad() { // a short run would have no sample before its first fault
@@ -321,7 +321,9 @@ func Faults() Step {
 		n := r.nemesis()
 		n.Faults = r.chosenFaults()
 		if r.OriginType == testbed.Postgres {
-			n.AwaitRecovery = func(ctx context.Context) { r.awaitProofs(ctx, len(r.Cluster.Running())) }
+			n.AwaitRecovery = func(ctx context.Context) {
+				r.awaitProofs(ctx, len(r.Cluster.Running()), r.Cluster.Ring)
+			}
 		}
 		// A run that is long enough must inject every fault.
 		if r.For >= time.Duration(len(n.Faults))*(r.Hold+r.Quiet) {

@@ -187,6 +187,8 @@ const (
 
 	// Gateway is forward authentication, as a reverse proxy uses it.
 	Gateway
+	// RESP is the Redis protocol without a near cache. Only a value of TENANTRY.GET has a state.
+	RESP
 
 	// GoLibrary and TypeScript are the client libraries. They choose the node themselves.
 	GoLibrary
@@ -206,7 +208,7 @@ func NearCaches() []Protocol { return []Protocol{GoRedis, Rueidis, Events, Watch
 func (p Protocol) String() string {
 	return [...]string{
 		"rest", "connect", "grpc", "batch", "go-redis", "rueidis", "events", "watch", "gateway",
-		"go", "typescript",
+		"resp", "go", "typescript",
 	}[p]
 }
 
@@ -268,6 +270,8 @@ type Read struct {
 	AfterGrant bool
 	// KnowsReplicas marks a call of a library that has the address of each replica.
 	KnowsReplicas bool
+	// Hot marks one of the extra reads that keep a few tenants in the hot caches.
+	Hot bool
 }
 
 // IsCurrent reports whether the answer must be current.

@@ -27,7 +27,7 @@ import (
 // deciders is the number of concurrent decisions.
 const deciders = 18
 
-// decider asks for decisions over one protocol.
+// decider asks for decisions over one protocol. It can also read over the Redis protocol.
 type decider struct {
 	*reader
 	redis map[login]*redis.Client
@@ -266,40 +266,70 @@ func (r *decider) getOverRedis(ctx context.Context, node *testbed.Node, tenant s
 	q := r.newRead(entry, false)
 	fields := r.command(ctx, node, &q, "TENANTRY.GET", r.nameOf(tenant, entry))
 	q.Done = r.Log.Now()
-	setFreshness(&q, responseOf(fields).GetFreshness())
-	age, _ := fields["age_ms"].(int64)
-	q.Age = time.Duration(age+1) * time.Millisecond
-	if value, ok := fields["value"].(string); ok {
-		r.setValue(&q, []byte(value), nil)
+	if fields != nil {
+		r.setRedisReply(&q, fields)
 	} else if q.Answered() {
 		q.Result, q.State = history.Absent, history.Fresh
 	}
 	r.reads = append(r.reads, q)
 }
 
+// setRedisReply records the reply for one entry: a null, a value, or the map of TENANTRY.GET.
+func (r *reader) setRedisReply(q *history.Read, reply any) {
+	switch reply := reply.(type) {
+	case nil:
+		q.Result = history.Absent
+	case string:
+		r.setValue(q, []byte(reply), nil)
+	case map[any]any:
+		value, _ := reply["value"].(string)
+		age, _ := reply["age_ms"].(int64)
+		version, _ := reply["version"].(int64)
+		r.setValue(q, []byte(value), responseOf(reply).GetFreshness())
+		q.Age = time.Duration(age+1) * time.Millisecond
+		q.Version = uint32(version)
+	default:
+		q.Result = history.Malformed
+	}
+}
+
 // command returns the reply to a command of the Redis protocol, or records an error.
 func (r *decider) command(ctx context.Context, node *testbed.Node, q *history.Read,
 	args ...any) map[any]any {
-	to := login{node.RESP, node.PID(), r.Cluster.Secrets.Identity().Token}
-	if r.redis[to] == nil {
-		r.redis[to] = redis.NewClient(&redis.Options{
-			Addr: node.RESP, MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true,
-			ReadTimeout: -1, TLSConfig: r.Cluster.ClientTLS(), Password: to.token,
-		})
-	}
+	to := r.loginAt(node)
 	if q.Current {
 		args = append(args, "CURRENT")
 	}
-	reply, err := r.redis[to].Do(ctx, args...).Result()
+	reply, err := r.redisClient(to).Do(ctx, args...).Result()
 	if err != nil && !errors.Is(err, redis.Nil) {
 		q.Result, q.Error = resultOfRedis(err), r.Log.AddError(err.Error())
-		// After failed dials, a client does not dial for a second.
-		_ = r.redis[to].Close()
-		delete(r.redis, to)
+		r.disconnect(to)
 		return nil
 	}
 	fields, _ := reply.(map[any]any)
 	return fields
+}
+
+func (r *decider) loginAt(node *testbed.Node) login {
+	return login{node.RESP, node.PID(), r.Cluster.Secrets.Identity().Token}
+}
+
+func (r *decider) redisClient(to login) *redis.Client {
+	if r.redis[to] == nil {
+		r.redis[to] = redis.NewClient(&redis.Options{
+			Addr: to.address, MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true,
+			ReadTimeout: -1, TLSConfig: r.Cluster.ClientTLS(), Password: to.token,
+		})
+	}
+	return r.redis[to]
+}
+
+// disconnect drops a client after an error. After failed dials, it would not dial for a second.
+func (r *decider) disconnect(to login) {
+	if c := r.redis[to]; c != nil {
+		_ = c.Close()
+		delete(r.redis, to)
+	}
 }
 
 func resultOfRedis(err error) history.Result {

@@ -47,6 +47,8 @@ type Readers struct {
 	// Decisions is the number of calls of Authorize per second, in addition. So is HotDecisions, for
 	// the tenants of CopiedTenant.
 	Decisions, HotDecisions float64
+	// HotReads is the number of further requests per second for entries of those tenants.
+	HotReads float64
 	// Older leaves out the options that older nodes do not know.
 	Older bool
 	// Reconnects is for a Service, whose pods end without notice. After a failed decision, the caller
@@ -86,6 +88,11 @@ func (r *Readers) Run(ctx context.Context, seed uint64) {
 			wg.Go(func() { hot.runDecider(ctx, n, rand.New(rand.NewPCG(seed, uint64(n)+2e5)), entries) })
 		}
 	}
+	if r.HotReads > 0 {
+		for n := range hotReaders {
+			wg.Go(func() { r.runHotReader(ctx, n, rand.New(rand.NewPCG(seed, uint64(n)+3e5)), entries) })
+		}
+	}
 	if r.Copies > 0 {
 		wg.Go(func() { r.runCopies(ctx, seed, entries) })
 	}
@@ -97,6 +104,7 @@ type reader struct {
 	*Readers
 	protocol history.Protocol
 	current  bool // all requests ask for current answers
+	hot      bool // see [history.Read.Hot]
 	timeout  time.Duration
 	rand     *rand.Rand
 	entries  map[string][]int32 // by tenant
@@ -215,6 +223,7 @@ func (r *reader) client(n *testbed.Node) tenantryv1connect.CacheServiceClient {
 // newRead returns the record of a request. Some have a max_age or a min_version.
 func (r *reader) newRead(entry int32, constrained bool) history.Read {
 	q := history.Read{Entry: entry, Protocol: r.protocol, MaxAge: history.NoMaxAge, Current: r.current}
+	q.Hot = r.hot
 	if !constrained {
 		return q
 	}
@@ -366,15 +375,21 @@ func resultOf(code connect.Code) history.Result {
 	}
 }
 
-// get reads an entry over REST.
+// get reads an entry over REST. Half of the hot reads of users and roles take a route under /api.
 func (r *reader) get(ctx context.Context, node *testbed.Node, tenant string, entry int32) {
 	q := r.newRead(entry, false)
-	url := node.URL + "/v1/tenants/" + tenant + "/entries/" + r.Log.KindOf(&q).Name + "/" +
-		r.Log.Entries[entry].Key
+	kind := r.Log.KindOf(&q).Name
+	key := r.Log.Entries[entry].Key
+	url := node.URL + "/v1/tenants/" + tenant + "/entries/" + kind + "/" + key
+	var header http.Header
+	if route := routeOf(kind, key); q.Hot && route != "" && r.rand.IntN(2) == 0 {
+		url = node.URL + route
+		header = http.Header{"X-Tenant-Id": {tenant}}
+	}
 	if q.Current {
 		url += "?current=true"
 	}
-	_, body := r.exchange(ctx, &q, url, nil)
+	_, body := r.exchange(ctx, &q, url, header)
 	if q.Result == history.Value {
 		r.setValue(&q, body, nil)
 	}
