@@ -121,12 +121,13 @@ func TestDropEndsAPendingFill(t *testing.T) {
 	})
 }
 
-// The second owner may lack the change that has ended the copy.
+// The second owner may lack the change that the first has shown.
 func TestOtherOwnerUndoesNoDrop(t *testing.T) {
 	withTenant(t, func(f *fixture) {
 		time.Sleep(time.Minute)
 		f.Claim(role("a")).Finish(answer([]byte("1"), time.Hour), true)
-		f.Forget("t", role("a"))
+		time.Sleep(time.Second)
+		f.Observe(role("a"), answer([]byte("2"), time.Hour), time.Now(), false)
 		time.Sleep(time.Second)
 		old := answer([]byte("1"), time.Hour)
 		old.Remote.Node = "n2"
@@ -222,7 +223,6 @@ func TestCountedBytesCoverTheHeap(t *testing.T) {
 			f.Claim(role(strconv.Itoa(i))).Finish(answer(bytes.Repeat([]byte("1"), 50), time.Hour), true)
 		}
 		used, counted := heap()-before, f.bytes.Load()
-		t.Log(used, counted)
 		if used > counted || used < counted*8/10 {
 			t.Errorf("the store counts %d bytes, and uses %d", counted, used)
 		}
@@ -288,6 +288,28 @@ func TestExpiredInputsMakeRoom(t *testing.T) {
 		f.hub.Unlock()
 		if !isKept() {
 			t.Error("inputs without a copy keep the value out")
+		}
+	})
+}
+
+func TestAbsentUsersGoFirst(t *testing.T) {
+	withTenant(t, func(f *fixture) {
+		f.room = 32 << 10
+		absence := answer(nil, time.Hour)
+		absence.Absent = true
+		unpriced := request.Key{Tenant: "t", Kind: "credit-config", Key: "a"}
+		f.Claim(unpriced).Finish(absence, true)
+		for range 2 {
+			f.Observe(role("a"), answer([]byte("1"), time.Hour), time.Now(), true)
+		}
+		for i := range 100 {
+			f.Reader("t", time.Now()).CountHit(1)
+			user := request.Key{Tenant: "t", Kind: "user-status", Key: strconv.Itoa(i)}
+			f.Claim(user).Finish(absence, true)
+		}
+		_, hasValue := f.Read(role("a"), math.MaxInt)
+		if _, hasInput := f.read(unpriced); !hasValue || !hasInput {
+			t.Errorf("the value has stayed: %v, and the absent cost: %v", hasValue, hasInput)
 		}
 	})
 }

@@ -109,6 +109,11 @@ func hotReadCostMutations() []mutation {
 		{
 			"copy-strangers", "Hot cache: unknown users go first",
 			[]edit{swap(hotTenant, "isOfUser || !s.isInput", "!s.isInput")},
+			inStore("TestAbsentUsersGoFirst"),
+		},
+		{
+			"copy-empty-slots", "Hot cache: so do the inputs that no owner has in memory",
+			[]edit{skip(hotFill, "t.pools[valueless].take(s)")},
 			inNodes("TestUnknownUsersPushOutNoValue"),
 		},
 		{

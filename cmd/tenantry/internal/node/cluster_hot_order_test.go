@@ -106,7 +106,7 @@ func TestStrictDecisionKeepsEqualCopies(t *testing.T) {
 // The wallet changes during each call to the owner. One current read overtakes its copy.
 func TestBusyWalletGetsItsCopyBack(t *testing.T) {
 	t.Parallel()
-	for _, delay := range []time.Duration{2 * time.Millisecond, 20 * time.Millisecond} {
+	for _, delay := range []time.Duration{2 * time.Millisecond, 60 * time.Millisecond} {
 		t.Run(fmt.Sprint(delay), func(t *testing.T) {
 			withHotCluster(t, unaudited, 1, func(h *hotCluster) {
 				h.service.edit(h.tenant, func(t *crmTenant) { t.users[0].credits = 1e6 })
