@@ -374,6 +374,7 @@ type Evictions struct {
 
 	// The tenant's mutex guards the rest.
 	wakeForDebit func()
+	reportsReads bool
 	keys         []KeyChange
 	next         *Evictions // of the same tenant
 }
@@ -405,6 +406,24 @@ func (v *Evictions) NotifyOfDebits(wake func()) {
 	v.tenant.mu.Lock()
 	defer v.tenant.mu.Unlock()
 	v.wakeForDebit = wake
+}
+
+// ExpectReads says that the reader of [Tenant.Notify] calls [Tenant.NoteCopyReads]. Otherwise each
+// balance that it may have copied counts as in use.
+func (v *Evictions) ExpectReads() {
+	v.tenant.mu.Lock()
+	defer v.tenant.mu.Unlock()
+	v.reportsReads = true
+}
+
+// hidesReads reports whether near caches may answer reads of which the tenant never learns.
+func (w *watchers) hidesReads() bool {
+	for v := w.evicted; v != nil; v = v.next {
+		if !v.reportsReads {
+			return true
+		}
+	}
+	return false
 }
 
 // Take returns the evictions since the last call. They have no position.

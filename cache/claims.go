@@ -256,8 +256,8 @@ func (set *claimSet) prune() {
 	set.planPrune(now)
 }
 
-// hasEnded reports whether a claim is of no more use. It lasts as long as its dispute. A read in
-// flight may have begun before the end, and still needs it.
+// hasEnded reports whether a claim is of no more use. It lasts as long as its dispute, unless no
+// read is planned to end that. A read in flight may have begun before the end, and still needs it.
 func (set *claimSet) hasEnded(key string, c *openClaim, now instant) bool {
 	s := set.store
 	if s.lag().MayLag(c.Last(), now) || s.list.load != nil || s.isInFlight(key) {
@@ -265,7 +265,7 @@ func (set *claimSet) hasEnded(key string, c *openClaim, now instant) bool {
 	}
 	switch e := s.table.Get(key); {
 	case e.InDispute():
-		return false
+		return s.isUnused(e) && now >= e.Expires
 	case e.IsValid(): // it knows whether the origin has shown its version; see reopen
 		return true
 	}

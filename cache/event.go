@@ -165,6 +165,17 @@ func dueBy(e *entry, at instant) instant {
 	return at
 }
 
+// checkAt returns the time of the event's confirmation. It shares an earlier check, unless nobody
+// has asked for the balance. That check may be long overdue, and a debit must count at once.
+func (ev *event) checkAt() instant {
+	kind := ev.store.kind
+	at := ev.at.Add(kind.ConfirmAfter)
+	if kind.checksOnDemand() && !ev.old.WasAsked() {
+		return at
+	}
+	return dueBy(ev.old, at)
+}
+
 // floorFromEvent reports whether the origin has yet to show the version of an event.
 func floorFromEvent(old *entry, version uint64) bool {
 	return old == nil || old.FloorFromEvent || version > old.HighestVersion()
@@ -174,7 +185,7 @@ func floorFromEvent(old *entry, version uint64) bool {
 func (ev *event) draft() table.Draft {
 	s := ev.store
 	return table.Draft{
-		Key: ev.Key, Due: dueBy(ev.old, ev.at.Add(s.kind.ConfirmAfter)),
+		Key: ev.Key, Due: ev.checkAt(),
 		Head: table.Head{
 			State: table.Provisional, Next: due.Confirm, Source: table.FromEvent,
 			Version: ev.Version, Versioned: ev.Versioned, Floor: max(ev.old.HighestVersion(), ev.Version),

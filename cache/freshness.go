@@ -118,7 +118,7 @@ func (c *Cache) staleLimits(k *Kind, o *ReadOptions) staleLimits {
 // canServeStale reports whether an entry may be served as STALE. Callers hold the tenant's mutex.
 func (s *store) canServeStale(l staleLimits, e *entry, now instant) bool {
 	switch {
-	case e.State == table.Stub, s.isVoid(e):
+	case e.State == table.Stub, s.isVoid(e), s.hasLapsed(e, now):
 		return false
 	case !e.IsValid(): // later proofs do not apply to this value
 		return l.knownOld && now.Sub(e.Verified) <= l.maxStale

@@ -223,6 +223,16 @@ func isCurrentForExport(s *store, e *entry, now instant) bool {
 
 // exportEntry converts an entry. An entry that may not even be served STALE becomes a stub.
 func exportEntry(s *store, e *entry, now instant) ExportedEntry {
+	if s.hasLapsed(e, now) {
+		hasRecentEvent := s.tenant.HasRecentEvent(s.kind, e.Key())
+		mayBeSide := e.IsValid() && hasRecentEvent // of a dispute with a late origin
+		if !mayBeSide {
+			return ExportedEntry{
+				Key: e.Key(), Form: FormStub, Floor: e.HighestVersion(), Current: true,
+				Unsettled: e.FloorFromEvent || hasRecentEvent,
+			}
+		}
+	}
 	mayLag := e.Next == due.Second || (e.AwaitsRecheck() && !e.InDispute())
 	if !e.IsValid() {
 		mayLag = e.FloorFromEvent || s.tenant.HasRecentEvent(s.kind, e.Key())

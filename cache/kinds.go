@@ -72,7 +72,8 @@ type Kind struct {
 	// gives its proofs, and a doubt of a bus connection does not concern it.
 	Relayed bool
 	// Debited marks a kind that changes with most uses, such as a balance. Near caches may hear of a
-	// Relayed change a moment later, together with its value.
+	// Relayed change a moment later, together with its value. If the kind is a Reference, an event
+	// is confirmed only when somebody asks for its item.
 	Debited bool
 	// HasTopics marks a kind with events on the bus. It matters only for a Relayed one.
 	HasTopics bool

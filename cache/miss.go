@@ -32,7 +32,9 @@ type miss struct {
 func (m *miss) read(ctx context.Context) (Answer, error) {
 	m.tenant.touch(m.arrival)
 	m.noteExpiry()
+	m.tenant.noteAsked(m.kind, m.key)
 	a, err := m.resolve(ctx)
+	m.tenant.noteAsked(m.kind, m.key) // the entry may be new
 	switch {
 	case err != nil || !m.waited || a.Source != SourceMemory:
 	case a.State == Provisional: // the origin contradicts it
@@ -133,7 +135,7 @@ func (m *miss) await(ctx context.Context, f *flight) (_ Answer, done bool, _ err
 }
 
 // noteExpiry counts the miss for the adaptive TTL if its cause is an expired entry. Absent items do
-// not count, because their TTL does not adapt.
+// not count, because their TTL does not adapt. Nor does that of a deferred balance.
 func (m *miss) noteExpiry() {
 	t, s := m.tenant, m.tenant.stores.get(m.kind)
 	if s == nil || m.kind.Class != Reference || t.cache.adaptiveTTL.Load().Max == 0 {
@@ -142,7 +144,8 @@ func (m *miss) noteExpiry() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := s.table.Get(m.key)
-	if s.adaptive != nil && e.IsValid() && !e.Absent && m.arrival >= e.Expires {
+	hasExpired := e.IsValid() && !e.Absent && m.arrival >= e.Expires
+	if s.adaptive != nil && hasExpired && !s.isDeferred(e) {
 		s.adaptive.misses++
 	}
 }

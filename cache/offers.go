@@ -7,8 +7,8 @@ import (
 	"github.com/tenantry/tenantry/cache/internal/table"
 )
 
-// This file finds entries for near caches that have not read them. That changes nothing, and counts
-// as no read. Only the reads that another node reports count.
+// This file finds entries for near caches that have not read them. That counts as no read, but a
+// copied balance is in use. Only the reads that another node reports count.
 
 const (
 	// A tenant is small if the wanted kinds have at most smallEntries entries, with smallBytes of keys
@@ -60,6 +60,9 @@ func (t *Tenant) Copies(kinds []*Kind) (copies []Copy, isLoaded bool) {
 	}
 	if bytes > smallBytes {
 		return nil, true
+	}
+	for i := range copies {
+		t.noteAsked(copies[i].Kind, copies[i].Key)
 	}
 	return copies, true
 }

@@ -74,7 +74,7 @@ func (t *Tenant) IsKnownOld(kind *Kind, key string, a Answer) bool {
 	if a.State == Stale {
 		return s.isVoid(e)
 	}
-	return s.isKnownOld(e)
+	return s.isKnownOld(e) || s.hasLapsed(e, s.now())
 }
 
 // changeAge returns the time since the last change of an item, at least. A dispute goes on, so it

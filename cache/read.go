@@ -236,6 +236,9 @@ func (s *store) read(key string, o *ReadOptions, a *Answer) bool {
 	a.TTL = s.copyTTL(e, proof, now)
 	if isOwn {
 		s.table.MarkRead(e)
+		if s.kind.checksOnDemand() {
+			s.noteAsked(e, now)
+		}
 		if s.isAging(e, now) {
 			rereader{s}.planRefresh(e, now)
 		}

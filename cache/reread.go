@@ -15,6 +15,7 @@ import (
 //
 // The entries are the truth, and the queue only their alarm clock: a read starts only if its entry
 // still needs it. Each entry that waits for a check has a planned read, or a read in flight.
+// Only an unused balance has neither (balance.go).
 type rereader struct{ store *store }
 
 func (r rereader) read(key string, why due.Reason, at instant) due.Read {
@@ -108,6 +109,8 @@ func (r rereader) Start(turn due.Turn) (started bool) {
 	case s.isClosed():
 	case turn.Reason == due.Review:
 		s.claims.prune()
+	case turn.Reason == due.Resume:
+		r.resume(turn.Key)
 	case turn.Reason == due.Refresh:
 		started = r.refresh(&turn)
 	case turn.Reason.IsCheck():
@@ -147,6 +150,10 @@ func (r rereader) check(turn *due.Turn) (started bool) {
 	}
 	if f, _ := s.tenant.flights.find(itemKey{s.kind, turn.Key}, isCheck); f != nil {
 		return false // its end follows up
+	}
+	if s.isUnused(e) {
+		s.deferCheck(e)
+		return false
 	}
 	if r.tryLeader(turn, e) {
 		return true

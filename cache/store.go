@@ -74,6 +74,7 @@ func (s *store) lag() late.Rule {
 // only way into the table. It returns nil if the entry does not fit.
 func (s *store) put(d *table.Draft) *entry {
 	old, e := s.table.Put(d)
+	s.inheritAsk(old, e)
 	s.noteFilled(d.Generation)
 	s.tenant.watchers.noteReplaced(s.kind, old, d)
 	s.tenant.watchers.noteVerified(s, old, d)

@@ -290,6 +290,9 @@ func (w *watcher) nextChange() *Update {
 		if c.Reread && w.hold.wake == nil { // other clients read what is invalidated
 			continue
 		}
+		if w.hold.wake == nil { // a cache needs only the values that it has copied
+			w.tenant.cache.NoteWatched(c.Kind, c.Key)
+		}
 		u := &Update{Position: w.at, Change: c}
 		if a, ok := w.tenant.cache.Peek(c.Kind, c.Key); ok {
 			u.Value = &a

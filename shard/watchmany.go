@@ -144,6 +144,7 @@ func (s *watchSet) apply(commands []WatchCommand) {
 		w.hold.wake = wake
 		w.evictions = w.tenant.cache.Notify(wake)
 		if c.ReportsReads {
+			w.evictions.ExpectReads()
 			w.evictions.NotifyOfDebits(func() { s.wakeSoon(id) })
 		}
 		if c.Renewals {

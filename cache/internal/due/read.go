@@ -23,6 +23,7 @@ const (
 	Load            // a list is missing, or in doubt
 	Page            // a further request of a List that has had its turn
 	Review          // no read: the reader looks at its state again
+	Resume          // no read: somebody asks for an item whose check has waited for that
 )
 
 // IsCheck reports whether the reason follows an event.
@@ -46,6 +47,7 @@ func (r Reason) class() class {
 	return [...]class{
 		Confirm: checks, Recheck: checks, Rollback: checks, Expiry: reviews, Review: reviews,
 		Second: renewals, Refresh: renewals, List: renewals, Page: pages, Load: loads, Doubt: doubts,
+		Resume: reviews,
 	}[r]
 }
 

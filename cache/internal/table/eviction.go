@@ -53,7 +53,7 @@ const (
 // epoch.
 const (
 	usedBit        = 1 // read since it is in memory
-	refreshUnit    = 2 // multiplied by the number of refresh attempts
+	refreshUnit    = 2 // multiplied by the number of refresh attempts; see also asked.go
 	refreshBits    = ghostTag &^ usedBit
 	ghostTag       = 1<<frequencyShift - 1 // in a ghost: bits of the hash
 	frequencyShift = 13

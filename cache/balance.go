@@ -1,0 +1,122 @@
+package cache
+
+import (
+	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/table"
+)
+
+// Each owner gets the events of all balances, but its callers use few of them. So the check of a
+// balance waits until somebody asks for it (C4):
+//
+//  1. An event sets a balance that nobody has asked for lately. The entry is Provisional.
+//  2. After 0.2 s its check is due. The node reads nothing, and shortens the TTL to 4.2 s.
+//  3. A caller within that time gets the event's value, and starts the check.
+//  4. A later caller misses, and waits for the origin. The value has lapsed: it stands in for
+//     nothing, and is only the event's side of a dispute.
+//
+// The TTL is the limit because an outage gives a check a new time. The origin may have been up
+// when the check was due, and would have exposed a replayed top-up.
+
+const (
+	// askWindow is how long a balance is in use after a read. A debit soon follows its decision.
+	askWindow = 10 * time.Second
+	// watchedAskWindow replaces it while the tenant is watched. A hot cache reports a key only
+	// every 10 s, and a watch must see the last recheck of an event.
+	watchedAskWindow = 30 * time.Second
+)
+
+// checksOnDemand reports whether the checks of a kind wait for a caller. Critical balances are
+// checked at once, because they must outlast an outage.
+func (k *Kind) checksOnDemand() bool { return k.Debited && k.Class == Reference }
+
+// NoteWatched records that a watch has passed on a change of an item. If that is a balance, the
+// node confirms it as if a caller had asked for it.
+func (t *Tenant) NoteWatched(kind *Kind, key string) { t.noteAsked(kind, key) }
+
+// noteAsked is [store.noteAsked] for a key. It needs no lock.
+func (t *Tenant) noteAsked(kind *Kind, key string) {
+	s := t.stores.get(kind)
+	if s == nil || !kind.checksOnDemand() {
+		return
+	}
+	if e := s.table.Get(key); e != nil {
+		s.noteAsked(e, s.now())
+	}
+}
+
+// noteAsked records that somebody uses a balance, and resumes its check. It needs no lock.
+func (s *store) noteAsked(e *entry, now instant) {
+	isFirst := e.MarkAsked(now)
+	if isFirst && e.AwaitsCheck() {
+		r := rereader{s}
+		r.queue().PlanBy(r.read(e.Key(), due.Resume, now))
+	}
+}
+
+// resume plans the check of an entry again.
+func (r rereader) resume(key string) {
+	if e := r.store.table.Get(key); e.AwaitsCheck() {
+		r.planCheck(e, e.Due())
+	}
+}
+
+// inheritAsk keeps a balance in use when an entry replaces another. Each may be nil. No copy
+// outlasts the old entry, so its use ends soon after its TTL.
+func (s *store) inheritAsk(old, e *entry) {
+	if !s.kind.checksOnDemand() || old == nil || e == nil {
+		return
+	}
+	if e.Verified < old.Expires.Add(watchedAskWindow) {
+		e.InheritAsk(old)
+	}
+}
+
+// isUnused reports whether an entry is a balance that nobody has asked for lately.
+func (s *store) isUnused(e *entry) bool {
+	if !s.kind.checksOnDemand() {
+		return false
+	}
+	w := &s.tenant.watchers
+	switch {
+	case !e.WasAsked():
+		return true
+	case w.hidesReads():
+		return false
+	case w.history != nil:
+		return e.SinceAsked(s.now()) > watchedAskWindow
+	}
+	return e.SinceAsked(s.now()) > askWindow
+}
+
+// deferCheck leaves the due check of an unused balance to its next caller.
+func (s *store) deferCheck(e *entry) {
+	e.ForgetAsk()
+	if e.State == table.Disputed { // nothing keeps the origin's side current
+		s.claims.keepSide(e.Key(), nil)
+	}
+	d := e.Draft()
+	d.Expires = min(d.Expires, s.uncheckedUntil(e))
+	s.put(&d)
+}
+
+// uncheckedUntil returns the end of the trust in a value that gets no check.
+func (s *store) uncheckedUntil(e *entry) instant {
+	return e.Verified.Add(s.kind.checkDelay() + s.bound())
+}
+
+// isDeferred reports whether an entry has the value of an event, and deferCheck has limited it.
+// The entry may be nil. It needs no lock.
+func (s *store) isDeferred(e *entry) bool {
+	if e == nil || !s.kind.checksOnDemand() {
+		return false
+	}
+	isUnconfirmed := e.Source == table.FromEvent && e.State != table.Trusted
+	return isUnconfirmed && e.Expires <= s.uncheckedUntil(e)
+}
+
+// hasLapsed reports whether a deferred value is past its limit. It needs no lock.
+func (s *store) hasLapsed(e *entry, now instant) bool {
+	return s.isDeferred(e) && now >= e.Expires
+}
