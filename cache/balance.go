@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"context"
 	"time"
 
 	"github.com/tenantry/tenantry/cache/internal/due"
@@ -14,7 +15,8 @@ import (
 //  2. After 0.2 s its check is due. The node reads nothing, and shortens the TTL to 4.2 s.
 //  3. A caller within that time gets the event's value, and starts the check.
 //  4. A later caller misses, and waits for the origin. The value has lapsed: it stands in for
-//     nothing, and is only the event's side of a dispute.
+//     nothing, and is only the event's side of a dispute. If the leader has the same value as
+//     FRESH, the caller takes that answer.
 //
 // The TTL is the limit because an outage gives a check a new time. The origin may have been up
 // when the check was due, and would have exposed a replayed top-up.
@@ -119,4 +121,43 @@ func (s *store) isDeferred(e *entry) bool {
 // hasLapsed reports whether a deferred value is past its limit. It needs no lock.
 func (s *store) hasLapsed(e *entry, now instant) bool {
 	return s.isDeferred(e) && now >= e.Expires
+}
+
+// peekLeader spares the caller of a lapsed balance the wait for the origin, if the leader knows
+// that the value is right. The channel may be nil, and receives at most one answer.
+func (m *miss) peekLeader() <-chan Answer {
+	t, c := m.tenant, m.tenant.cache
+	s := t.stores.get(m.kind)
+	if s == nil || !m.kind.checksOnDemand() || m.options.hasBounds() {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := s.table.Get(m.key)
+	sent := s.now()
+	if !e.Is(table.Provisional) || !s.hasLapsed(e, sent) || !c.leader.Exists(t.name) {
+		return nil
+	}
+	select {
+	case c.peeks <- struct{}{}:
+	default:
+		return nil
+	}
+	answer := make(chan Answer, 1)
+	c.reads.start(func() {
+		defer func() { <-c.peeks }()
+		ctx, cancel := context.WithTimeout(c.running, s.bound()/4)
+		defer cancel()
+		a, ok := c.leader.Peek(ctx, t.name, s.kind, e.Key())
+		isOlder := a.Versioned && a.Version < e.HighestVersion()
+		if !ok || a.State != Fresh || isOlder || !e.Has(a.Value, a.Absent) {
+			return
+		}
+		a.Source = SourcePeer
+		a.AsOf = max(1, time.Duration(sent)-a.Age)
+		a.ReadBy = c.Now()
+		a.TTL = 0 // the events of this node do not keep it current
+		answer <- a
+	})
+	return answer
 }

@@ -61,13 +61,17 @@
 //
 // Later events share a planned Confirm or Rollback, even if they make the entry Outdated.
 //
+// The check of a reference balance that nobody has asked for lately waits for the next caller. The
+// entry then expires 4.2 s after its event, and each further event gets its own time (balance.go).
+//
 // A vague claim and a lower event also shorten the TTL, so that the promise holds. A doubt,
 // or a read near the end of the TTL, plans a read without a mark in the entry (walk.go, ttl.go).
 //
 // The lists of a database are refreshed only while somebody uses the tenant (refresh.go).
 //
 // A check that finds the origin down gets a new time. So during an outage, the value of an event
-// counts until its TTL ends, and then as fallback.go says.
+// counts until its TTL ends, and then as fallback.go says. A balance whose check has waited
+// stands in for nothing.
 //
 // # A miss
 //

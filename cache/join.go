@@ -35,7 +35,7 @@ func listForMiss(t *Tenant, kind *Kind, o *ReadOptions) *listState {
 		return nil
 	}
 	s.list.want()
-	if o.HasMaxAge || o.MinVersion > 0 || o.AsOf > 0 || o.ReadBy > 0 || o.wantsCurrent() {
+	if o.hasBounds() {
 		return nil
 	}
 	return &s.list

@@ -20,6 +20,7 @@ type miss struct {
 	list    <-chan struct{}  // closed at the end of a slow list that may answer the read, or nil
 	ended   chan struct{}    // closed at the end of a miss that has joined a list, or nil
 	soft    <-chan time.Time // see [miss.softTimeout]
+	peeked  <-chan Answer    // see [miss.peekLeader]
 
 	// A decision sets these when it begins to wait for an origin that is behind.
 	deadline <-chan time.Time
@@ -76,6 +77,7 @@ func (m *miss) resolve(ctx context.Context) (Answer, error) {
 // awaitFlights reads the item, until a flight or memory has an answer.
 func (m *miss) awaitFlights(ctx context.Context) (Answer, error) {
 	m.soft = m.softTimeout()
+	m.peeked = m.peekLeader()
 	for {
 		f, joined, a := m.join(ctx)
 		if f == nil {
@@ -111,6 +113,9 @@ func (m *miss) await(ctx context.Context, f *flight) (_ Answer, done bool, _ err
 			m.list = nil
 			m.soft = m.softTimeout()
 			return Answer{}, false, nil
+		case a := <-m.peeked: // the flight goes on, and confirms the entry
+			m.count(resultMiss)
+			return a, true, nil
 		case <-m.soft:
 			m.waited = true
 			if a, ok := m.afterSoftTimeout(); ok {

@@ -120,6 +120,11 @@ type ReadOptions struct {
 	HasOtherSource bool
 }
 
+// hasBounds reports whether the read may reject a FRESH answer.
+func (o *ReadOptions) hasBounds() bool {
+	return o.HasMaxAge || o.MinVersion > 0 || o.AsOf > 0 || o.ReadBy > 0 || o.wantsCurrent()
+}
+
 // tooOld reports whether the origin's answer may precede MinVersion. An absence has no version. It
 // is the latest state, unless it comes from an HTTP cache.
 func (o *ReadOptions) tooOld(a *Answer, cached bool) bool {

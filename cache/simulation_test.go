@@ -105,6 +105,7 @@ func newSimNode(t *testing.T, r *rapid.T, configure ...func(*Config)) *simNode {
 	n.cost.TTL, n.user.TTL = time.Minute, 30*time.Second
 	n.cost.Listed = rapid.Bool().Draw(r, "cost is listed")
 	n.cost.CheckEvents = rapid.Bool().Draw(r, "cost grants access")
+	n.user.Debited = rapid.Bool().Draw(r, "user is a balance")
 	for i, k := range []*Kind{n.cost, n.cost, n.user, n.other} {
 		n.items = append(n.items, &item{
 			kind: k, key: fmt.Sprint("k", i), cameLate: map[string]bool{}, carried: map[string]bool{},
@@ -170,6 +171,7 @@ func (n *simNode) run(actions []func()) {
 	for _, node := range n.nodes() {
 		node.settle()
 	}
+	n.neglectBalance()
 }
 
 // startIn starts a node and, in some histories, a client that reads until the context reading ends.
@@ -193,7 +195,7 @@ func (n *simNode) startIn(ctx, reading context.Context, running *sync.WaitGroup)
 	n.tenant.BeginGeneration()
 }
 
-// settle waits until all faults are over. All entries must then be confirmed.
+// settle waits until all faults are over. All entries but unused balances must then be confirmed.
 func (n *simNode) settle() {
 	time.Sleep(time.Minute) // longer than any fault
 	n.readAll()
@@ -207,7 +209,8 @@ func (n *simNode) settle() {
 		if s == nil {
 			continue
 		}
-		if e := s.table.Get(h.key); e.AwaitsCheck() && e.Next != due.Expiry {
+		e := s.table.Get(h.key)
+		if e.AwaitsCheck() && e.Next != due.Expiry && !s.isUnused(e) {
 			n.r.Fatalf("%s %s is not confirmed", h.kind.Name, h.key)
 		}
 	}

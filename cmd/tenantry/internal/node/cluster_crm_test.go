@@ -38,6 +38,7 @@ type crmTenant struct {
 	statusEdits, balanceEdits int
 	hangs                     bool // its balances get no response
 	inFlight                  int
+	balanceReads              int // of single balances
 	load                      crmLoad
 }
 
@@ -298,6 +299,9 @@ func (s *crmService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.edit(tenant, func(t *crmTenant) {
 		latency = s.latency
 		t.inFlight++
+		if strings.HasSuffix(path, "/credits") {
+			t.balanceReads++
+		}
 		t.load.add(crmLoad{mostInFlight: t.inFlight})
 		hangs = t.hangs && strings.HasSuffix(path, "/credits")
 	})

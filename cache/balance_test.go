@@ -1,0 +1,298 @@
+package cache
+
+import (
+	"testing"
+	"time"
+)
+
+// uncheckedLimit is how long the value of an event counts without a check.
+const uncheckedLimit = 200*time.Millisecond + promisedBound
+
+var errOpenBreaker = &FaultError{Reason: reasonOpen, Err: errDown, Outage: true, NotSent: true}
+
+// withBalance makes the reference kind a balance. The origin has 0 credits in version 7.
+func withBalance(t *testing.T, test func(f *fixture)) {
+	t.Helper()
+	inBubble(t, nil, func(f *fixture) {
+		f.user.Debited = true
+		f.origin.put("user", "u", doc("0", 7))
+		f.prove(time.Minute)
+		test(f)
+	})
+}
+
+// setBalance applies an event. Version 0 means unversioned.
+func (f *fixture) setBalance(credits string, version uint64) {
+	f.tenant.Apply(Change{
+		Kind: f.user, Key: "u", Effect: Set, Value: []byte(credits),
+		Version: version, Versioned: version > 0,
+	})
+}
+
+func (f *fixture) wantBalanceReads(want int) {
+	f.Helper()
+	if got := f.origin.count("user", "u"); got != want {
+		f.Errorf("got %d reads of the balance, want %d", got, want)
+	}
+}
+
+const unavailableBalance = "*cache.UnavailableError"
+
+func TestUnusedBalanceCostsNoRead(t *testing.T) {
+	for name, events := range map[string]func(f *fixture){
+		"a value": func(f *fixture) {
+			f.setBalance("0", 0)
+		},
+		"a version": func(f *fixture) {
+			f.setBalance("0", 7)
+		},
+		"a duplicate": func(f *fixture) {
+			f.setBalance("0", 7)
+			f.prove(time.Second)
+			f.setBalance("0", 7)
+		},
+		"a late one": func(f *fixture) {
+			f.setBalance("0", 7)
+			f.prove(time.Second)
+			f.setBalance("5", 6)
+		},
+		"a key": func(f *fixture) {
+			f.setBalance("5", 0)
+			f.invalidate(f.user, "u", 0)
+		},
+		"a deletion": func(f *fixture) {
+			f.tenant.Apply(Change{Kind: f.user, Key: "u", Effect: Remove})
+		},
+		"a doubt": func(f *fixture) {
+			f.setBalance("0", 0)
+			f.tenant.Doubt()
+			f.tenant.PlanRevalidation()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBalance(t, func(f *fixture) {
+				events(f)
+				f.prove(time.Minute)
+				f.wantBalanceReads(0)
+				if claims := len(f.tenant.stores.get(f.user).claims.byKey); claims > 0 {
+					f.Errorf("%d claims are left", claims)
+				}
+				f.want(f.user, "u", "0 fresh origin")
+				f.prove(time.Minute)
+				f.want(f.user, "u", "0 fresh memory")
+				f.wantBalanceReads(1)
+			})
+		})
+	}
+}
+
+func TestOnlyReferenceBalancesWaitForACaller(t *testing.T) {
+	inBubble(t, nil, func(f *fixture) {
+		f.cost.Debited = true
+		f.origin.put("cost", "u", doc("0", 0))
+		f.origin.put("user", "u", doc("0", 0))
+		f.set("u", "0", 0)
+		f.setBalance("0", 0)
+		f.prove(time.Second)
+		f.wantPeek(f.cost, "u", "0 fresh memory")
+		f.wantPeek(f.user, "u", "0 fresh memory")
+	})
+}
+
+func TestFirstCallerStartsTheCheckOfABalance(t *testing.T) {
+	withBalance(t, func(f *fixture) {
+		f.setBalance("0", 0)
+		f.prove(time.Second)
+		f.want(f.user, "u", "0 provisional event")
+		f.prove(time.Millisecond)
+		f.want(f.user, "u", "0 fresh memory")
+		f.wantBalanceReads(1)
+	})
+}
+
+func TestBalanceInUseIsConfirmedAtOnce(t *testing.T) {
+	hotCache := func(f *fixture) {
+		f.tenant.KeepChanges(time.Hour)
+		f.tenant.Notify(func() {}).ExpectReads()
+	}
+	nearCache := func(f *fixture) { f.tenant.Notify(func() {}) }
+	for name, tt := range map[string]struct {
+		watch func(f *fixture)
+		pause time.Duration // between the read and the event
+		reads int
+	}{
+		"read lately":                {func(*fixture) {}, 8 * time.Second, 1},
+		"read long ago":              {func(*fixture) {}, 12 * time.Second, 0},
+		"hot cache, reported lately": {hotCache, 25 * time.Second, 1},
+		"hot cache, not reported":    {hotCache, 32 * time.Second, 0},
+		"near cache with a copy":     {nearCache, 4 * time.Minute, 1},
+		"near cache without one":     {nearCache, 7 * time.Minute, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBalance(t, func(f *fixture) {
+				tt.watch(f)
+				f.want(f.user, "u", "0 fresh origin")
+				f.prove(tt.pause)
+				f.origin.put("user", "u", doc("5", 8))
+				f.setBalance("5", 0)
+				f.prove(250 * time.Millisecond)
+				f.wantBalanceReads(1 + tt.reads)
+			})
+		})
+	}
+}
+
+func TestOfferedBalanceIsInUse(t *testing.T) {
+	withBalance(t, func(f *fixture) {
+		f.want(f.user, "u", "0 fresh origin")
+		f.entry(f.user, "u").ForgetAsk() // as after an import
+		f.tenant.Notify(func() {})
+		f.tenant.Copies([]*Kind{f.user})
+		f.setBalance("0", 0)
+		f.prove(250 * time.Millisecond)
+		f.wantBalanceReads(2)
+	})
+}
+
+func TestDebitOfAnUnusedBalanceCountsAtOnce(t *testing.T) {
+	withBalance(t, func(f *fixture) {
+		f.origin.put("user", "u", doc("100", 0)) // it lags
+		for range 100 {
+			f.setBalance("50", 0)
+			f.prove(time.Second)
+		}
+		f.setBalance("0", 0)
+		f.prove(4 * time.Second)
+		f.wantBalanceReads(0)
+		f.wantWith(f.user, "u", onBothSides, "0 provisional event")
+	})
+}
+
+// The origin has 0 credits, and an old top-up arrives again.
+func TestReplayedBalanceLapses(t *testing.T) {
+	faults := map[string]error{"outage": errOutage, "open breaker": errOpenBreaker}
+	for name, fault := range faults {
+		for _, firstCall := range []time.Duration{time.Second, uncheckedLimit - 1, time.Minute} {
+			t.Run(name+", first caller after "+firstCall.String(), func(t *testing.T) {
+				withBalance(t, func(f *fixture) {
+					f.cache.SetGrace(time.Hour)
+					f.setBalance("100", 0)
+					f.prove(firstCall)
+					f.origin.fail(fault)
+					if firstCall < uncheckedLimit {
+						f.wantWith(f.user, "u", onBothSides, "100 provisional event")
+						f.prove(uncheckedLimit - firstCall)
+					}
+					for range 20 {
+						f.wantNoBalance()
+						f.prove(time.Second)
+					}
+				})
+			})
+		}
+	}
+}
+
+func (f *fixture) wantNoBalance() {
+	f.Helper()
+	f.wantPeek(f.user, "u", "nothing")
+	for _, o := range []ReadOptions{{}, onBothSides} {
+		f.wantWith(f.user, "u", o, unavailableBalance)
+		if got := describe(f.tenant.LastResort(f.user, "u", o)); got != unavailableBalance {
+			f.Fatalf("last resort: got %q", got)
+		}
+	}
+	if !f.tenant.IsKnownOld(f.user, "u", Answer{State: Provisional}) {
+		f.Fatal("the grace of another node may stand in")
+	}
+}
+
+func TestLapsedBalanceWaitsForASlowOrigin(t *testing.T) {
+	withBalance(t, func(f *fixture) {
+		f.setBalance("100", 0)
+		f.prove(time.Minute)
+		f.origin.delay(time.Second)
+		f.want(f.user, "u", "0 fresh origin")
+	})
+}
+
+func TestBalanceInUseOutlastsAFailedCheck(t *testing.T) {
+	withBalance(t, func(f *fixture) {
+		f.want(f.user, "u", "0 fresh origin")
+		f.origin.fail(errOutage)
+		f.setBalance("100", 0)
+		for range 30 {
+			f.prove(2 * time.Second)
+			f.wantWith(f.user, "u", onBothSides, "100 provisional event")
+		}
+	})
+}
+
+func TestLateCheckOfABalanceBeginsADispute(t *testing.T) {
+	for name, tt := range map[string]struct {
+		version uint64
+		after   time.Duration
+	}{
+		"within max_lag":            {0, 6 * time.Second},
+		"a version beyond max_lag":  {8, time.Minute},
+		"a version, before its TTL": {8, 4 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBalance(t, func(f *fixture) {
+				f.setBalance("100", tt.version)
+				f.prove(tt.after)
+				a, err := f.read(f.user, "u", onBothSides)
+				if err != nil || string(a.Value) != "100" || a.Origin == nil {
+					f.Fatalf("got %+v, %v; want both sides", a, err)
+				}
+				f.prove(time.Minute)
+				if claims := len(f.tenant.stores.get(f.user).claims.byKey); claims > 0 {
+					f.Errorf("%d claims are left of a dispute that nobody asks about", claims)
+				}
+			})
+		})
+	}
+}
+
+func TestLapsedBalanceIsExportedWithoutItsValue(t *testing.T) {
+	withBalance(t, func(f *fixture) {
+		f.setBalance("100", 8)
+		f.prove(time.Minute)
+		x := exportEntry(f.tenant.stores.get(f.user), f.entry(f.user, "u"), f.cache.clock.Now())
+		if x.Form != FormStub || x.Floor != 8 || !x.Unsettled {
+			f.Errorf("got %+v, want a stub with the version of the event", x)
+		}
+	})
+}
+
+func TestLeaderConfirmsALapsedBalance(t *testing.T) {
+	for name, tt := range map[string]struct {
+		event   string
+		options ReadOptions
+		want    string
+	}{
+		"the same value": {"0", ReadOptions{}, "0 fresh peer"},
+		"another value":  {"100", ReadOptions{}, "100 fresh origin"},
+		"a maximum age":  {"0", ReadOptions{HasMaxAge: true}, "0 fresh origin"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBalance(t, func(f *fixture) {
+				leader := f.cache.NewTenant("leader", f.bus)
+				leader.BeginGeneration()
+				f.prove(time.Minute)
+				if _, err := leader.Read(f.Context(), f.user, "u", ReadOptions{}); err != nil {
+					f.Fatal(err)
+				}
+				f.cache.Follow(simLeader{leader})
+				f.origin.put("user", "u", doc(tt.event, 8))
+				f.origin.delay(100 * time.Millisecond)
+				f.setBalance(tt.event, 0)
+				f.prove(time.Minute)
+				f.wantWith(f.user, "u", tt.options, tt.want)
+				f.prove(time.Second)
+				f.want(f.user, "u", tt.event+" fresh memory")
+				f.wantBalanceReads(2)
+			})
+		})
+	}
+}
