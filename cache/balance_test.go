@@ -164,7 +164,9 @@ func TestDebitOfAnUnusedBalanceCountsAtOnce(t *testing.T) {
 		f.setBalance("0", 0)
 		f.prove(4 * time.Second)
 		f.wantBalanceReads(0)
-		f.wantWith(f.user, "u", onBothSides, "0 provisional event")
+		if a, ok := f.tenant.ReadCached(f.user, "u", onBothSides); !ok || string(a.Value) != "0" {
+			f.Errorf("got %+v, %t; want 0 from memory", a, ok)
+		}
 	})
 }
 
