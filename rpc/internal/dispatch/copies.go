@@ -84,7 +84,7 @@ func (d *Dispatcher) readCopy(k request.Key, b *Bounds) (res Result, ok bool) {
 	return d.copies.Read(k, math.MaxInt)
 }
 
-// ReadSmallCopy is [Dispatcher.ReadSmall] for a read without bounds, of a tenant that this node lacks.
+// ReadSmallCopy is [Dispatcher.ReadSmall] without bounds, for a tenant that this node lacks.
 func (d *Dispatcher) ReadSmallCopy(k *request.Key, res *Result) (ok bool) {
 	if !d.isPlain(k.Kind, &Bounds{}) {
 		return false

@@ -9,9 +9,9 @@
 //	 ▲                                       │                                      │
 //	 └───────── a minute without a hit ──────┴────────────── a minute ──────────────┘
 //
-// A plain read that misses is forwarded, and its answer may become a copy. A decision that misses is
-// forwarded, and the reads of its missing inputs travel in the same call. So a fill has no call, no
-// goroutine, and no wait of its own, and it never reaches the origin.
+// A plain read that misses is forwarded, and its answer may become a copy. A decision that misses
+// is forwarded, and the reads of its missing inputs travel in the same call. So a fill has no call,
+// no goroutine, and no wait of its own, and it never reaches the origin.
 //
 // Decisions and plain reads each have an [account], which limits the fills that come to nothing. A
 // full store evicts by [rank]. The [floor] of an entry keeps its copies from going back.

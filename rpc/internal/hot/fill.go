@@ -67,7 +67,7 @@ func (f *fill) Finish(res dispatch.Result, isAnswered bool) {
 }
 
 // Observe implements [dispatch.Copies]. The first plain read of a value gives it a slot, and the
-// next answer becomes its copy. So a key that is read once costs little, and an unknown one nothing.
+// next answer becomes its copy. So a single read costs little, and an unknown key nothing.
 func (s *Store) Observe(k request.Key, res dispatch.Result, start time.Time, isPlain bool) {
 	wantsCopy := isPlain && res.Remote != nil && res.State == cache.Fresh && res.TTL > 0 && !res.Absent
 	t := s.hot(k.Tenant)

@@ -227,8 +227,8 @@ func (s *Store) tick() {
 	}
 }
 
-// compare compares a tenant with the largest and the coldest one so far. A new tenant has had no time
-// for hits.
+// compare notes whether a tenant is the largest or the coldest one so far. A new tenant has had no
+// time for hits.
 func (s *Store) compare(t *Tenant, now time.Time) {
 	for r := range ranks {
 		s.largest[r] = larger(&t.pools[r], s.largest[r])
