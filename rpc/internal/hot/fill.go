@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
@@ -113,12 +114,17 @@ func (t *Tenant) learn(s *slot, res *dispatch.Result, start time.Time, isFill bo
 	}
 	isPaid := isFill || old != nil || t.accountOf(s).allowsFill()
 	if isLatest && isPaid && t.mayKeep(s, res, coveredFrom) {
-		// A plain read of the origin can be FRESH where the read of an input is not.
-		isInput := isFill || (s.isInput && res.Source != cache.SourceOrigin)
+		isInput := isFill || (s.isInput && servesAsInput(res))
 		t.keep(s, &entry{res.ToCopy(), start, isInput})
 	} else if old != nil && !isAsGood {
 		t.drop(s)
 	}
+}
+
+// servesAsInput reports whether the read of an input would have got the same answer. A plain read
+// of the origin can be FRESH where that one is not, and an old node may leave members out.
+func servesAsInput(res *dispatch.Result) bool {
+	return res.Source != cache.SourceOrigin && res.Remote.Definition != definition.Untold
 }
 
 // mayKeep reports whether an answer may become a copy. Another owner than the feed's may be behind

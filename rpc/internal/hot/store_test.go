@@ -14,6 +14,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/feed"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -312,4 +313,28 @@ func TestAbsentUsersGoFirst(t *testing.T) {
 			t.Errorf("the value has stayed: %v, and the absent cost: %v", hasValue, hasInput)
 		}
 	})
+}
+
+func TestWhichPlainAnswersReplaceAnInput(t *testing.T) {
+	for name, c := range map[string]struct {
+		source     cache.Source
+		definition definition.Hash
+		want       bool
+	}{
+		"from memory":      {cache.SourceMemory, 7, true},
+		"from the origin":  {cache.SourceOrigin, 7, false},
+		"from an old node": {cache.SourceMemory, definition.Untold, false},
+	} {
+		withTenant(t, func(f *fixture) {
+			f.Claim(role("a")).Finish(answer([]byte("1"), time.Hour), true)
+			time.Sleep(time.Second)
+			res := answer([]byte("2"), time.Hour)
+			res.Source = c.source
+			res.Remote.Definition = c.definition
+			f.Observe(role("a"), res, time.Now(), false)
+			if _, got := f.read(role("a")); got != c.want {
+				t.Errorf("%s: decisions use it: %v", name, got)
+			}
+		})
+	}
 }

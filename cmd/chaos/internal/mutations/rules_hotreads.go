@@ -75,6 +75,11 @@ func hotReadMutations() []mutation {
 			inNodes("TestDecisionUsesNoCopyOfAPlainRead"),
 		},
 		{
+			"copy-replaces-input", "C17: unless it replaces an input, from the memory of an owner",
+			[]edit{always(hotFill, "servesAsInput(res)")},
+			inStore("TestWhichPlainAnswersReplaceAnInput"),
+		},
+		{
 			"copy-reload", "C17: a reload of any kind ends the copies",
 			[]edit{swap(hotTenant, "t.definitions.Equal(t.store.dispatcher.Definitions())",
 				"t.definitions.Decisions() == t.store.dispatcher.Definitions().Decisions()")},
