@@ -165,12 +165,13 @@ func dueBy(e *entry, at instant) instant {
 	return at
 }
 
-// checkAt returns the time of the event's confirmation. It shares an earlier check, unless nobody
-// has asked for the balance. That check may be long overdue, and a debit must count at once.
+// checkAt returns the time of the event's confirmation. It shares an earlier check, unless that one
+// waits or has waited for a caller. It may be long overdue, and a debit must count at once.
 func (ev *event) checkAt() instant {
 	kind := ev.store.kind
 	at := ev.at.Add(kind.ConfirmAfter)
-	if kind.checksOnDemand() && !ev.old.WasAsked() {
+	hasWaited := ev.store.isDeferred(ev.old) && ev.old.Due() < ev.at
+	if kind.checksOnDemand() && (hasWaited || !ev.old.WasAsked()) {
 		return at
 	}
 	return dueBy(ev.old, at)
