@@ -114,7 +114,7 @@ func (s *store) isDeferred(e *entry) bool {
 	if e == nil || !s.kind.checksOnDemand() {
 		return false
 	}
-	isUnconfirmed := e.Source == table.FromEvent && e.State != table.Trusted
+	isUnconfirmed := e.Source == table.FromEvent && (e.State != table.Trusted || e.AwaitsCheck())
 	return isUnconfirmed && e.Expires <= s.uncheckedUntil(e)
 }
 

@@ -24,3 +24,17 @@ func TestDebitDuringALateCheckCountsAtOnce(t *testing.T) {
 		})
 	}
 }
+
+// The top-up was rolled back. Only the check that the lower event has caused would show that.
+func TestBalanceWithADeferredRecheckLapses(t *testing.T) {
+	withBalance(t, func(f *fixture) {
+		f.cache.SetGrace(time.Hour)
+		f.want(f.user, "u", "0 fresh origin")
+		f.setBalance("100", 8)
+		f.prove(time.Minute)
+		f.setBalance("0", 7)
+		f.prove(time.Minute)
+		f.origin.fail(errOutage)
+		f.wantNoBalance()
+	})
+}
