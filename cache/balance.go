@@ -33,6 +33,11 @@ const (
 // checked at once, because they must outlast an outage.
 func (k *Kind) checksOnDemand() bool { return k.Debited && k.Class == Reference }
 
+// mayDefer reports whether checks may wait. With a short TTL, nothing would tell which ones have.
+func (s *store) mayDefer() bool {
+	return s.kind.checksOnDemand() && s.kind.TTL/10*9 > s.uncheckedFor()
+}
+
 // NoteWatched records that a watch has passed on a change of an item. If that is a balance, the
 // node confirms it as if a caller had asked for it.
 func (t *Tenant) NoteWatched(kind *Kind, key string) { t.noteAsked(kind, key) }
@@ -77,7 +82,7 @@ func (s *store) inheritAsk(old, e *entry) {
 
 // isUnused reports whether an entry is a balance that nobody has asked for lately.
 func (s *store) isUnused(e *entry) bool {
-	if !s.kind.checksOnDemand() {
+	if !s.mayDefer() {
 		return false
 	}
 	w := &s.tenant.watchers
@@ -99,23 +104,21 @@ func (s *store) deferCheck(e *entry) {
 		s.claims.keepSide(e.Key(), nil)
 	}
 	d := e.Draft()
-	d.Expires = min(d.Expires, s.uncheckedUntil(e))
+	d.Expires = min(d.Expires, e.Verified.Add(s.uncheckedFor()))
 	s.put(&d)
 }
 
-// uncheckedUntil returns the end of the trust in a value that gets no check.
-func (s *store) uncheckedUntil(e *entry) instant {
-	return e.Verified.Add(s.kind.checkDelay() + s.bound())
-}
+// uncheckedFor returns how long a value counts that gets no check.
+func (s *store) uncheckedFor() time.Duration { return s.kind.checkDelay() + s.bound() }
 
 // isDeferred reports whether an entry has the value of an event, and deferCheck has limited it.
 // The entry may be nil. It needs no lock.
 func (s *store) isDeferred(e *entry) bool {
-	if e == nil || !s.kind.checksOnDemand() {
+	if e == nil || !s.mayDefer() {
 		return false
 	}
 	isUnconfirmed := e.Source == table.FromEvent && (e.State != table.Trusted || e.AwaitsCheck())
-	return isUnconfirmed && e.Expires <= s.uncheckedUntil(e)
+	return isUnconfirmed && e.Expires <= e.Verified.Add(s.uncheckedFor())
 }
 
 // hasLapsed reports whether a deferred value is past its limit. It needs no lock.

@@ -195,6 +195,36 @@ func TestReplayedBalanceLapses(t *testing.T) {
 	}
 }
 
+// A check of the first replay would have exposed the second.
+func TestSecondReplayOfABalanceLapses(t *testing.T) {
+	withBalance(t, func(f *fixture) {
+		f.setBalance("100", 0)
+		f.prove(3 * time.Second)
+		f.origin.fail(errOutage)
+		f.prove(time.Minute)
+		f.setBalance("100", 0)
+		f.wantWith(f.user, "u", onBothSides, "100 provisional event")
+		f.prove(uncheckedLimit)
+		f.wantNoBalance()
+	})
+}
+
+func TestBalanceWithAShortTTLKeepsItsGrace(t *testing.T) {
+	withBalance(t, func(f *fixture) {
+		f.user.TTL = 3 * time.Second
+		f.cache.SetGrace(time.Hour)
+		f.want(f.user, "u", "0 fresh origin")
+		f.origin.fail(errOutage)
+		f.setBalance("100", 0)
+		for range 10 {
+			f.prove(time.Second)
+			if a, err := f.read(f.user, "u", onBothSides); err != nil || a.State != Provisional {
+				f.Fatalf("got %+v, %v", a, err)
+			}
+		}
+	})
+}
+
 func (f *fixture) wantNoBalance() {
 	f.Helper()
 	f.wantPeek(f.user, "u", "nothing")

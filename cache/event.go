@@ -168,10 +168,9 @@ func dueBy(e *entry, at instant) instant {
 // checkAt returns the time of the event's confirmation. It shares an earlier check, unless that one
 // waits or has waited for a caller. It may be long overdue, and a debit must count at once.
 func (ev *event) checkAt() instant {
-	kind := ev.store.kind
-	at := ev.at.Add(kind.ConfirmAfter)
+	at := ev.at.Add(ev.store.kind.ConfirmAfter)
 	hasWaited := ev.store.isDeferred(ev.old) && ev.old.Due() < ev.at
-	if kind.checksOnDemand() && (hasWaited || !ev.old.WasAsked()) {
+	if ev.store.mayDefer() && (hasWaited || !ev.old.WasAsked()) {
 		return at
 	}
 	return dueBy(ev.old, at)
@@ -185,13 +184,17 @@ func floorFromEvent(old *entry, version uint64) bool {
 // draft returns the event as a Provisional entry without a value.
 func (ev *event) draft() table.Draft {
 	s := ev.store
+	expires := s.expiry(ev.at, false)
+	if s.isDeferred(ev.old) { // its check might have begun a dispute
+		expires = min(expires, ev.at.Add(s.uncheckedFor()))
+	}
 	return table.Draft{
 		Key: ev.Key, Due: ev.checkAt(),
 		Head: table.Head{
 			State: table.Provisional, Next: due.Confirm, Source: table.FromEvent,
 			Version: ev.Version, Versioned: ev.Versioned, Floor: max(ev.old.HighestVersion(), ev.Version),
 			FloorFromEvent: ev.Versioned && floorFromEvent(ev.old, ev.Version),
-			Generation:     s.generation(), Verified: ev.at, Expires: s.expiry(ev.at, false),
+			Generation:     s.generation(), Verified: ev.at, Expires: expires,
 		},
 	}
 }
