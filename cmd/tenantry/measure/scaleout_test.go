@@ -25,12 +25,17 @@ func scaleLoads() []*scaleLoad {
 	uneven := population{tenants: testsize.Choose(20, 1000), users: 20, topUsers: 2000}
 	wallets := uneven
 	wallets.hasWallets = true
-	all := testsize.Choose([]int{3}, []int{3, 4, 8, 16})
+	few := testsize.Choose([]int{3}, []int{3, 4, 8})
 	eight := testsize.Choose([]int{3}, []int{8})
+	// Sixteen nodes run by themselves. The background work of all sizes would overload two cores.
+	sixteen := testsize.Choose([]int{3}, []int{16})
 	rest := []protocol{overREST()}
+	all := []protocol{overREST(), overRedis(), overPipelines()}
 	return []*scaleLoad{
-		{even, "even", "crm-live", "", all, []protocol{overREST(), overRedis(), overPipelines()}},
-		{uneven, "uneven", "crm-live", "", all, rest},
+		{even, "even", "crm-live", "", few, all},
+		{uneven, "uneven", "crm-live", "", few, rest},
+		{even, "even-large", "crm-live", "", sixteen, all},
+		{uneven, "uneven-large", "crm-live", "", sixteen, rest},
 		{uneven, "gateway", "crm-live", gatewayConfig(), eight, []protocol{overGateway()}},
 		{wallets, "wallets", "crm-live", "decisions: {payer: tenant}", eight, rest},
 		{uneven, "crm", "crm", "", eight, rest},
