@@ -24,6 +24,7 @@ type scaleCluster struct {
 	b         *testing.B
 	name      string // its size, and "on" or "off" for the hot cache
 	hasCopies bool
+	owners    int // of each tenant
 	nodes     nodetest.Cluster
 	next      func() scaleQuestion
 	commit    commitFunc
@@ -42,7 +43,7 @@ func newScaleCluster(b *testing.B, p population, size int,
 	hasCopies bool) (c *scaleCluster, env []string) {
 	c = &scaleCluster{
 		scaleOrigin: newScaleOrigin(p), b: b, name: fmt.Sprint(size, "-on"),
-		hasCopies: hasCopies, usage: make(map[string]*scaleUsage),
+		hasCopies: hasCopies, owners: 2, usage: make(map[string]*scaleUsage),
 	}
 	env = []string{"GOMAXPROCS=1"}
 	if !hasCopies {
@@ -79,7 +80,7 @@ func startScaleCluster(b *testing.B, l *scaleLoad, size int, hasCopies bool,
 	return c
 }
 
-// activate asks once for each tenant, and waits until both owners have loaded all.
+// activate asks once for each tenant, and waits until its owners have loaded all.
 func (c *scaleCluster) activate() {
 	questions := make([]scaleQuestion, c.tenants)
 	for tenant := range questions {
@@ -87,7 +88,7 @@ func (c *scaleCluster) activate() {
 	}
 	c.askAll(c.nodes[0], questions, 10)
 	nodetest.Until(c.b, "all tenants are live", func() bool {
-		return c.metric("tenantry_active_tenants") == float64(2*c.tenants) &&
+		return c.metric("tenantry_active_tenants") == float64(c.owners*c.tenants) &&
 			c.metric("tenantry_loading_tenants") == 0
 	})
 }

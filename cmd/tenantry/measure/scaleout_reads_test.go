@@ -1,12 +1,9 @@
 package measure
 
 import (
-	"cmp"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -43,9 +40,13 @@ func newReadData(profileBytes int) readData {
 func comparedSize() int { return testsize.Choose(3, 8) }
 
 // evenReads reads small profiles that never change. Each is equally likely.
-func evenReads(b *testing.B) {
+func evenReads(b *testing.B, sizes []int) {
 	d := newReadData(smallProfile)
-	clusters := d.startSizes(b)
+	clusters := d.startSizes(b, sizes)
+	if slices.Max(sizes) == comparedSize() {
+		clusters = append(clusters, d.startUnsharded(b))
+	}
+	loadProfiles(clusters)
 	for _, c := range clusters {
 		c.next = d.questions()
 	}
@@ -60,9 +61,10 @@ func evenReads(b *testing.B) {
 
 // zipfReads reads large profiles by Zipf's law. Each hundredth read changes its profile, so the
 // most popular ones also change most often.
-func zipfReads(b *testing.B) {
+func zipfReads(b *testing.B, sizes []int) {
 	d := newReadData(largeProfile)
-	clusters := d.startSizes(b)
+	clusters := d.startSizes(b, sizes)
+	loadProfiles(clusters)
 	rank := zipfRanks(d.tenants * d.users)
 	for _, c := range clusters {
 		c.next = func() scaleQuestion { return d.nthProfile(rank() - 1) }
@@ -146,22 +148,28 @@ func (d readData) start(b *testing.B, size int, hasCopies bool) *scaleCluster {
 	return c
 }
 
-// startSizes starts two nodes, and a cluster of each further size. SIZES replaces those sizes.
-func (d readData) startSizes(b *testing.B) []*scaleCluster {
-	sizes := strings.Fields(cmp.Or(os.Getenv("SIZES"), testsize.Choose("3", "3 4 8 16")))
+// startSizes starts two nodes, and a cluster of each further size. If the largest is the compared
+// size, it also runs without a hot cache.
+func (d readData) startSizes(b *testing.B, sizes []int) []*scaleCluster {
 	clusters := []*scaleCluster{d.start(b, 2, true)}
-	for _, word := range sizes {
-		size, err := strconv.Atoi(word)
-		if err != nil || size <= len(clusters[len(clusters)-1].nodes) {
-			b.Fatal(`SIZES: write rising numbers above 2, such as "3 8"`)
-		}
+	for _, size := range sizes {
 		clusters = append(clusters, d.start(b, size, true))
-		if size == comparedSize() {
-			clusters = append(clusters, d.start(b, size, false))
-		}
 	}
-	loadProfiles(clusters)
+	if slices.Max(sizes) == comparedSize() {
+		clusters = append(clusters, d.start(b, comparedSize(), false))
+	}
 	return clusters
+}
+
+// startUnsharded starts a cluster whose nodes each own every tenant. They neither forward nor copy,
+// so their capacity is the most that nodes can show on a shared machine.
+func (d readData) startUnsharded(b *testing.B) *scaleCluster {
+	size := comparedSize()
+	d.config = fmt.Sprintf("ring: {replicas: %d}", size)
+	c := d.start(b, size, false)
+	c.name = fmt.Sprint(size, "-unsharded")
+	c.owners = size
+	return c
 }
 
 // startPair starts a cluster with a hot cache, and then one without.
@@ -171,7 +179,7 @@ func (d readData) startPair(b *testing.B) []*scaleCluster {
 	return pair
 }
 
-// loadProfiles brings the profiles of the population into the memory of both owners.
+// loadProfiles brings the profiles of the population into the memory of their owners.
 func loadProfiles(clusters []*scaleCluster) {
 	activateClusters(clusters)
 	for _, c := range clusters {

@@ -27,7 +27,6 @@ func scaleLoads() []*scaleLoad {
 	wallets.hasWallets = true
 	few := testsize.Choose([]int{3}, []int{3, 4, 8})
 	eight := testsize.Choose([]int{3}, []int{8})
-	// Sixteen nodes run by themselves. The background work of all sizes would overload two cores.
 	sixteen := testsize.Choose([]int{3}, []int{16})
 	rest := []protocol{overREST()}
 	all := []protocol{overREST(), overRedis(), overPipelines()}
@@ -45,20 +44,25 @@ func scaleLoads() []*scaleLoad {
 
 // BenchmarkScaleOut compares the capacity of larger clusters with two nodes, with the hot cache
 // and without. Each node has one thread. All clusters of a load run side by side, and take turns.
+// Sixteen nodes have their own cases, because the background work of all would overload two cores.
 //
 // The nodes share the machine, so the capacity follows from CPU time. Under the even load, it is
 // the number of nodes, divided by the time of all for a decision. Under the others, it is the
 // inverse of the time of the busiest node. "forwards" and "bytes" are for 100 decisions and for
 // one. The bytes are all that nodes send to anybody but their callers.
 //
-// The cases that begin with "reads" have plain reads in place of decisions. For them, SIZES names
-// the sizes besides two nodes, such as "3 8", and PROFILES names a folder for CPU profiles.
+// The cases that begin with "reads" have plain reads in place of decisions. For them, PROFILES
+// names a folder for CPU profiles.
 func BenchmarkScaleOut(b *testing.B) {
 	for _, l := range scaleLoads() {
 		b.Run(l.name, l.run)
 	}
-	b.Run("reads", evenReads)
-	b.Run("reads-zipf", zipfReads)
+	few := testsize.Choose([]int{3}, []int{3, 4, 8})
+	large := testsize.Choose([]int{3}, []int{8, 16})
+	b.Run("reads", func(b *testing.B) { evenReads(b, few) })
+	b.Run("reads-large", func(b *testing.B) { evenReads(b, large) })
+	b.Run("reads-zipf", func(b *testing.B) { zipfReads(b, few) })
+	b.Run("reads-zipf-large", func(b *testing.B) { zipfReads(b, large) })
 	b.Run("reads-once", singleReads)
 	b.Run("reads-loop", loopingReads)
 	b.Run("cold-path", func(b *testing.B) { firstSeconds(b, true) })
