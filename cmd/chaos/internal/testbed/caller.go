@@ -3,6 +3,7 @@ package testbed
 import (
 	"net"
 	"sync"
+	"time"
 )
 
 // senderOf returns the node that sends gossip datagrams from an address.
@@ -30,15 +31,19 @@ func (c *Cluster) callerOf(conn net.Conn) (name string, ok bool) {
 type sockets struct {
 	mu     sync.Mutex
 	owners map[string]string
+	read   time.Time // when the last reading began
 }
 
-// owner returns the node that has a socket, or "".
+// owner returns the node that has a socket, or "". Callers that wait together share one reading.
+// Otherwise new connections could arrive faster than they are identified.
 func (s *sockets) owner(socket string, nodes []*Node) string {
+	asked := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if name, ok := s.owners[socket]; ok {
+	if name, ok := s.owners[socket]; ok || s.read.After(asked) {
 		return name
 	}
+	s.read = time.Now()
 	s.owners = make(map[string]string)
 	for _, n := range nodes {
 		for _, file := range n.process.openFiles() {
