@@ -15,6 +15,7 @@ func withBalance(t *testing.T, test func(f *fixture)) {
 	t.Helper()
 	inBubble(t, nil, func(f *fixture) {
 		f.user.Debited = true
+		f.origin.delay(time.Millisecond) // or a resumed check could end before its caller misses
 		f.origin.put("user", "u", doc("0", 7))
 		f.prove(time.Minute)
 		test(f)
@@ -74,7 +75,7 @@ func TestUnusedBalanceCostsNoRead(t *testing.T) {
 				events(f)
 				f.prove(time.Minute)
 				f.wantBalanceReads(0)
-				if claims := len(f.tenant.stores.get(f.user).claims.byKey); claims > 0 {
+				if claims := f.balanceClaims(); claims > 0 {
 					f.Errorf("%d claims are left", claims)
 				}
 				f.want(f.user, "u", "0 fresh origin")
@@ -104,7 +105,7 @@ func TestFirstCallerStartsTheCheckOfABalance(t *testing.T) {
 		f.setBalance("0", 0)
 		f.prove(time.Second)
 		f.want(f.user, "u", "0 provisional event")
-		f.prove(time.Millisecond)
+		f.prove(2 * time.Millisecond)
 		f.want(f.user, "u", "0 fresh memory")
 		f.wantBalanceReads(1)
 	})
@@ -278,12 +279,19 @@ func TestLateCheckOfABalanceBeginsADispute(t *testing.T) {
 					f.Fatalf("got %+v, %v; want both sides", a, err)
 				}
 				f.prove(time.Minute)
-				if claims := len(f.tenant.stores.get(f.user).claims.byKey); claims > 0 {
+				if claims := f.balanceClaims(); claims > 0 {
 					f.Errorf("%d claims are left of a dispute that nobody asks about", claims)
 				}
 			})
 		})
 	}
+}
+
+// balanceClaims returns the number of open claims for balances.
+func (f *fixture) balanceClaims() int {
+	f.tenant.mu.Lock()
+	defer f.tenant.mu.Unlock()
+	return len(f.tenant.stores.get(f.user).claims.byKey)
 }
 
 func TestLapsedBalanceIsExportedWithoutItsValue(t *testing.T) {
