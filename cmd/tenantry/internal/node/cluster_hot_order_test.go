@@ -60,12 +60,7 @@ func TestValueThatChangesBackKeepsItsCopy(t *testing.T) {
 				if r := ask(h); r.isYes() || r.status != http.StatusOK {
 					h.Fatal(r.body)
 				}
-				for i := range 200 {
-					if h.authorize(0, 1, "").isYes() {
-						h.Fatalf("a yes %d ms after a current no", 10*i)
-					}
-					time.Sleep(10 * time.Millisecond)
-				}
+				h.wantNoYes(2 * time.Second)
 			})
 		})
 	}

@@ -55,7 +55,7 @@ func (p *profiles) serve(w http.ResponseWriter, r *http.Request) {
 		strings.Repeat("x", int(p.padding.Load())), user, p.version.Load())
 }
 
-// change changes the profiles, and announces that of u0.
+// change raises the version of all profiles, and publishes an event for u0.
 func (p *profiles) change() {
 	event := fmt.Sprintf(`{"version":%d,"data":{"userId":"u0"}}`, p.version.Add(1))
 	p.bus.publish(p.tenant, "users", event)
@@ -186,14 +186,7 @@ func TestHotTenantIsReadFromCopies(t *testing.T) {
 					p.heat(func() { read() })
 					hits := p.front.metric("tenantry_hot_reads_total")
 					answers := p.front.metric("tenantry_answers_total")
-					forwards := p.forwardsDuring(func() {
-						for range 10 {
-							if got := varying.ReplaceAllString(read(), ""); got != want {
-								p.Fatalf("copies answer\n%.300s\nand the owner\n%.300s", got, want)
-							}
-							time.Sleep(time.Second)
-						}
-					})
+					forwards := p.repeatAnswer(read, want, varying)
 					hits = p.front.metric("tenantry_hot_reads_total") - hits
 					answers = p.front.metric("tenantry_answers_total") - answers
 					others := p.front.metric("tenantry_active_tenants")

@@ -100,14 +100,7 @@ func TestHotTenantIsDecidedFromCopies(t *testing.T) {
 				want := varying.ReplaceAllString(ask(), "")
 				h.heat(func() { ask() })
 				hits := h.front.metric("tenantry_hot_decisions_total")
-				forwards := h.forwardsDuring(func() {
-					for range 10 {
-						if got := varying.ReplaceAllString(ask(), ""); got != want {
-							h.Errorf("copies answer\n%s\nand the owner\n%s", got, want)
-						}
-						time.Sleep(time.Second)
-					}
-				})
+				forwards := h.repeatAnswer(ask, want, varying)
 				hits = h.front.metric("tenantry_hot_decisions_total") - hits
 				if active := h.front.metric("tenantry_active_tenants"); forwards+active > 0 || hits < 10 {
 					h.Errorf("%d forwards, %d active tenants, and %d decisions from copies; want 0, 0, and 10",
@@ -254,12 +247,7 @@ func TestOwnersVerdictOvertakesTheFeed(t *testing.T) {
 				if r := askOwner(h); !strings.Contains(r.body, "user_inactive") {
 					h.Fatalf("the owner says %s", r.body)
 				}
-				for i := range 100 {
-					if h.authorize(0, 1, "").isYes() {
-						h.Fatalf("a yes %d ms after the owner's no", 10*i)
-					}
-					time.Sleep(10 * time.Millisecond)
-				}
+				h.wantNoYes(time.Second)
 			})
 		})
 	}
@@ -406,4 +394,30 @@ func TestCopiesKeepThePromise(t *testing.T) {
 			h.Errorf("copies gave only %d answers", hits)
 		}
 	})
+}
+
+// repeatAnswer asks once a second for 10 s, and returns the number of forwards. Each answer must
+// equal the owner's, apart from its varying parts.
+func (h *hotCluster) repeatAnswer(ask func() string, want string, varying *regexp.Regexp) int {
+	h.Helper()
+	return h.forwardsDuring(func() {
+		for range 10 {
+			if got := varying.ReplaceAllString(ask(), ""); got != want {
+				h.Fatalf("copies answer\n%.2000s\nand the owner\n%.2000s", got, want)
+			}
+			time.Sleep(time.Second)
+		}
+	})
+}
+
+// wantNoYes asks for the first user every 10 ms, after the owner has denied that user.
+func (h *hotCluster) wantNoYes(period time.Duration) {
+	h.Helper()
+	const pause = 10 * time.Millisecond
+	for waited := time.Duration(0); waited < period; waited += pause {
+		if h.authorize(0, 1, "").isYes() {
+			h.Fatalf("a yes %v after the owner's no", waited)
+		}
+		time.Sleep(pause)
+	}
 }
