@@ -139,8 +139,8 @@ func (m *miss) await(ctx context.Context, f *flight) (_ Answer, done bool, _ err
 	}
 }
 
-// noteExpiry counts the miss for the adaptive TTL if its cause is an expired entry. Absent items do
-// not count, because their TTL does not adapt. Nor does that of a deferred balance.
+// noteExpiry counts the miss for the adaptive TTL if its cause is an expired entry. Absent items
+// and deferred balances do not count, because their TTLs do not adapt.
 func (m *miss) noteExpiry() {
 	t, s := m.tenant, m.tenant.stores.get(m.kind)
 	if s == nil || m.kind.Class != Reference || t.cache.adaptiveTTL.Load().Max == 0 {

@@ -113,7 +113,7 @@ func singleReads(b *testing.B) {
 }
 
 // loopingReads scans profiles that the owners have in memory, and the hot cache has no room for.
-// These reads are cheaper than those of [singleReads], so useless copies weigh more. The hot cache
+// They cost less than [singleReads], which wait for the origin, so waste shows more. The hot cache
 // is small, because ten times its default would take minutes to load.
 func loopingReads(b *testing.B) {
 	d := newReadData(largeProfile)

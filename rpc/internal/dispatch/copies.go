@@ -31,7 +31,7 @@ type Fill interface {
 	Finish(res Result, isAnswered bool)
 }
 
-// noCopies stands for the hot cache of a node that has none.
+// noCopies implements [Copies] for a node without a hot cache.
 type noCopies struct{}
 
 func (noCopies) Read(request.Key, int) (Result, bool)         { return Result{}, false }
@@ -96,8 +96,8 @@ func (d *Dispatcher) ReadSmallCopy(k *request.Key, res *Result) (ok bool) {
 	return ok
 }
 
-// Spare is a fill that travels along with a question. It costs no call of its own, and gets only
-// what the first owner has in memory.
+// Spare is a fill that travels along with a question. It costs no call of its own. The first
+// owner answers it only from memory.
 type Spare struct {
 	fill Fill
 	read *peers.Read

@@ -33,7 +33,7 @@ func (r *Result) OwnerState() State {
 
 // States returns the states of the inputs of a decision.
 func (c *CombinedFreshness) States() []State {
-	t, _ := decodeToken(c.token) // an invalid one has none
+	t, _ := decodeToken(c.token) // an invalid token has no states
 	states := make([]State, len(t.states))
 	for i, s := range t.states {
 		states[i] = State{s}

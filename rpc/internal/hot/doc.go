@@ -1,9 +1,9 @@
 // Package hot keeps copies of the entries that this node often reads at other nodes (C17).
 //
-// A copy is a FRESH answer of an owner that the tenant's feed covers. It ends with its TTL, with a
-// change that brings no FRESH value, with an answer that has another value, with the feed's proof,
-// and when the owner drops the tenant. Only decisions and plain reads get copies, so nobody copies
-// a copy.
+// A copy is a FRESH answer of an owner that the tenant's feed covers. It ends when its TTL or the
+// feed's proof expires, or when the owner drops the tenant. A change without a FRESH value ends it
+// too, and so does an answer with a different value. Only decisions and plain reads get copies, so
+// nobody copies a copy.
 //
 //	cold ── 8 needless forwards in 10 s ──▶ hot ── far more changes than hits ──▶ resting
 //	 ▲                                       │                                      │

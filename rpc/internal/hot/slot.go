@@ -65,8 +65,8 @@ func (s *slot) inputAt(now time.Time) *entry {
 	return nil
 }
 
-// floor is what callers have got of an entry from owners. An answer can overtake the feed, and the
-// caller must not get an older copy next:
+// floor records the newest state of an entry that owners have sent to callers. An answer can
+// overtake the feed, and the caller must not get an older copy next:
 //
 //  1. An event suspends Ann. The owner applies it, and sends the change.
 //  2. A current request gets the owner's answer.

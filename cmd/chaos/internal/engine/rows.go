@@ -195,8 +195,8 @@ func (r *Row) addShare(name string, part bool) {
 }
 
 // showsMemory reports whether a read should be FRESH from memory, and would show it. REST answers
-// have no source, and near caches ask for what has just changed. Hot reads ask for the tenants that
-// change most.
+// have no source, and near caches read items that have just changed. Hot reads go to the tenants
+// that change most.
 func (r *Run) showsMemory(q *history.Read) bool {
 	return r.Log.KindOf(q).Critical && q.Unconstrained() && q.Decision == 0 &&
 		q.Protocol != history.REST && q.Protocol <= history.Batch && !q.Hot
