@@ -41,6 +41,8 @@ nfpms:
       - {src: deploy/systemd/tenantry.service, dst: /usr/lib/systemd/system/tenantry.service}
       - {src: deploy/tenantry.example.yaml, dst: /usr/share/doc/tenantry/}
       - {src: docs/*.md, dst: /usr/share/doc/tenantry/docs/}
+      - {src: DESIGN.md, dst: /usr/share/doc/tenantry/}
+      - {src: deploy/create-certificates, dst: /usr/share/doc/tenantry/deploy/}
       - {src: deploy/monitoring/alerts.yaml, dst: /usr/share/doc/tenantry/deploy/monitoring/}
       - {src: bin/LICENSES, dst: /usr/share/doc/tenantry/copyright}
       - {src: bin/completions/tenantry.bash, dst: /usr/share/bash-completion/completions/tenantry}

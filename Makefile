@@ -34,8 +34,8 @@ EVENTS ?= .
 REDIS ?= standalone
 # A folder with public cache traces for "make eviction". Default: only generated loads.
 TRACES ?=
-# The folder to which "make eviction" writes performance.md and its plot.
-DOCS ?= docs
+# The folder to which "make eviction" writes its plot.
+DOCS ?= bin
 # How long each fuzz target runs.
 FUZZTIME ?= 5s
 # With 1, "make test" draws as many random queries and numbers as "make full-size".
@@ -87,7 +87,7 @@ REPLICA_TRIAL := --nodes 3 --origin postgres --redis none --confirm-no --tenants
   --reads 300 --decisions 50 --copies 2000 --libraries 1000 --quiet 11s --fresh 99
 # TestMemory and TestDrill need an idle machine, TestSweep more time, TestProxies more servers, and
 # TestGuest Knex. The other tests need loopback addresses beyond 127.0.0.1, which macOS lacks.
-SKIP := -skip '^(TestMemory|TestDrill|TestSweep|TestProxies|TestGuest.*$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestSecurityPage))$$'
+SKIP := -skip '^(TestMemory|TestDrill|TestSweep|TestProxies|TestGuest.*$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestGuideProtectsThreeNodes))$$'
 
 ##@ Start here
 
@@ -238,7 +238,7 @@ lint-ruby: ## Check all Ruby with RuboCop
 ##@ Clients and guides
 
 .PHONY: clients
-clients: build ## Run docs/languages.md and other clients (UPDATE=1 writes the table in docs/redis.md)
+clients: build ## Run the examples of docs/languages.md, and other clients
 	@bash rpc/client-checks/protocols/run
 
 .PHONY: libraries
@@ -255,7 +255,7 @@ library-python: build ## Install the Python library, and test it with real nodes
 
 .PHONY: guides
 guides: ## Install the last commit, run its demo, and follow the guides (needs root or sudo)
-	@bash .ci/prepare-tests ip:iproute2 node:nodejs npm openssl $(NGINX)
+	@bash .ci/prepare-tests ip:iproute2 node:nodejs npm openssl
 	@AS_ROOT='$(AS_ROOT)' bash cmd/tenantry/acceptance/guides/run
 
 .PHONY: postgres-guide
@@ -438,7 +438,7 @@ split: build ## Split a cluster into halves and heal it (ARGS='--nodes 6')
 ##@ Restarts and upgrades
 
 .PHONY: drill
-drill: build ## Count the decisions that ordinary events cost (EVENTS=failover; UPDATE=1 writes docs/performance.md)
+drill: build ## Count the decisions that ordinary events cost (EVENTS=failover)
 	@bash .ci/prepare-tests $(POSTGRES) $(POOLERS) $(HAPROXY) $(NGINX) pgrep:procps prometheus
 	@bash rpc/client-ts/build
 	cd rpc/client-ts && node_modules/.bin/tsc --ignoreConfig --strict --module nodenext --types node \
@@ -556,10 +556,9 @@ tenants: build ## Measure a node with 100,000 tenants beside one with a tenth (T
 	  bash cmd/tenantry/measure/run ManyTenants
 
 .PHONY: eviction
-eviction: ## Compare hit ratios with other policies, for docs/performance.md (TRACES=DIR)
-	@[[ $(DOCS) -ef docs ]] || install -D -m 644 docs/performance.md $(DOCS)/performance.md
-	cd cmd/tenantry/measure/eviction && go run . $(ARGS) -page '$(abspath $(DOCS))/performance.md' \
-		-plot '$(abspath $(DOCS))/eviction.svg' \
+eviction: ## Compare hit ratios with other policies (TRACES=DIR)
+	@mkdir -p '$(DOCS)'
+	cd cmd/tenantry/measure/eviction && go run . $(ARGS) -plot '$(abspath $(DOCS))/eviction.svg' \
 		'$(if $(filter-out /%,$(firstword $(TRACES))),$(CURDIR)/)$(TRACES)'
 
 .PHONY: console-cost

@@ -38,7 +38,7 @@ func (d *docs) report(file string, line int, format string, args ...any) {
 }
 
 // TestDocs checks every page: links with their headings, make targets, commands with their flags,
-// tests, variables, and configurations. In docs/design.md, it also checks names from the code.
+// tests, variables, and configurations. In DESIGN.md, it also checks names from the code.
 func TestDocs(t *testing.T) {
 	t.Parallel()
 	d := newDocs(t)
@@ -49,8 +49,8 @@ func TestDocs(t *testing.T) {
 		}
 		d.page(file, string(text))
 	}
-	design := filepath.Join(repository, "docs", "design.md")
-	d.walkthroughs(design, readFile(t, "docs/design.md"), declaredNames(t))
+	design := filepath.Join(repository, "DESIGN.md")
+	d.walkthroughs(design, readFile(t, "DESIGN.md"), declaredNames(t))
 	for _, m := range d.mistakes {
 		t.Error(m)
 	}
@@ -71,7 +71,7 @@ func TestDocsIndexHasEachPage(t *testing.T) {
 func TestDocsFindsMistakes(t *testing.T) {
 	t.Parallel()
 	const page = `# A page
-[good](design.md#words) [gone](gone.md) [no such heading](design.md#wards)
+[good](../DESIGN.md#words) [gone](gone.md) [no such heading](../DESIGN.md#wards)
 [here](#a-page), [again](#a-page-1), [not a heading](#a-comment), [a reference][]
 [plain](http://example.com) [no host](https:///x) [good](https://example.com/x)
 
@@ -102,7 +102,7 @@ tls: {secret: x}
 	d.page(file, strings.ReplaceAll(page, "~", "`"))
 	want := []string{
 		"docs/page.md:2: no file docs/gone.md",
-		"docs/page.md:2: no heading #wards in docs/design.md",
+		"docs/page.md:2: no heading #wards in DESIGN.md",
 		"docs/page.md:3: no heading #a-comment in docs/page.md",
 		"docs/page.md:4: http://example.com is not an https URL",
 		"docs/page.md:4: https:///x is not an https URL",

@@ -12,12 +12,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/google/go-cmp/cmp"
 )
 
-// TestLogKeys compares the keys and messages in docs/operations.md with those that the code logs.
-func TestLogKeys(t *testing.T) {
+// TestSurfaceLog compares the keys that the code logs with the recorded ones, and its messages with
+// those in docs/operations.md.
+func TestSurfaceLog(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile(filepath.Join(repository, "docs", "operations.md"))
 	if err != nil {
@@ -42,18 +41,7 @@ func TestLogKeys(t *testing.T) {
 			return true
 		})
 	}
-	documented := map[string]bool{}
-	_, table, _ := strings.Cut(string(page), "\n| key | type |")
-	table, _, _ = strings.Cut(table, "\n\n")
-	for _, row := range regexp.MustCompile("(?m)^\\| (`[^|]*)\\|").FindAllStringSubmatch(table, -1) {
-		for _, key := range regexp.MustCompile("`(\\w+)`").FindAllStringSubmatch(row[1], -1) {
-			documented[key[1]] = true
-		}
-	}
-	sorted := func(m map[string]bool) []string { return slices.Sorted(maps.Keys(m)) }
-	if diff := cmp.Diff(sorted(keys), sorted(documented)); diff != "" {
-		t.Errorf("keys in the code (-), and in docs/operations.md (+):\n%s", diff)
-	}
+	compareSurface(t, "log-keys.txt", slices.Sorted(maps.Keys(keys)))
 	row := regexp.MustCompile(`(?m)^\|[^|]+\| (info|warn|error)`)
 	for _, cells := range row.FindAllString(string(page), -1) {
 		for _, m := range span.FindAllStringSubmatch(cells, -1) {

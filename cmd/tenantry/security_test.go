@@ -17,58 +17,69 @@ import (
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
-// TestSecurityPage runs the commands of docs/security.md as a new user would, from the certificates
-// to a cluster of three nodes.
-func TestSecurityPage(t *testing.T) {
+// TestGuideProtectsThreeNodes runs the commands of docs/adapt.md as a new user would, from the
+// tokens to a cluster of three nodes.
+func TestGuideProtectsThreeNodes(t *testing.T) {
 	t.Parallel()
-	script := scriptOfSection(t, "security.md", "## Set up TLS and tokens")
-	// The last node is ready before the others know it.
-	script += "until [ $(tenantry members --token-file ops.token | " +
-		"grep -c ' ready ') = 3 ]; do :; done\necho all nodes are ready\n"
-
 	// All ports of a random loopback address are free.
 	host := fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(255), 1+rand.IntN(254))
 	redis := redistest.Start(t).Addr()
 	start(t, "sample-wrapper", "--listen", host+":9000", "--redis", redis)
 	until(t, "the origin serves", func() bool { return answers("http://" + host + ":9000/") })
-	commands := strings.NewReplacer("127.0.0.1:6379", redis, "127.0.0.1", host, "localhost", host).
+
+	// The last node is ready before the others know it.
+	script := `echo 'origin: {url: "http://127.0.0.1:9000", timeout: 1m}' > tenantry.yaml
+		` + scriptOfSection(t, "adapt.md", "## 6. Run three protected nodes") + `
+		start 7070; start 7080; start 7090
+		until [ $(tenantry members | grep -c ' ready ') = 3 ]; do :; done
+		tenantry check 123 crm.leads.create --token-file app.token
+		tenantry check 123 crm.leads.create --token-file prometheus.token || echo is refused`
+	script = strings.NewReplacer("127.0.0.1", host, "10.0.0.1", host, "localhost", host).
 		Replace(script)
 
-	out := runScript(t, commands, "TENANTRY_LISTEN_RPC="+host+":7070",
-		"TENANTRY_LISTEN_ADMIN="+host+":7071", "TENANTRY_LISTEN_GOSSIP="+host+":7946",
-		"TENANTRY_ORIGIN_TIMEOUT=1m")
-	for _, want := range []string{
-		"tenantry.yaml: valid", `"creditCost":2.5`, "crm.leads.create costs 2.5", "all nodes are ready",
-	} {
+	out := runScript(t, script, "TENANTRY_REDIS_ADDRESSES="+redis)
+	for _, want := range []string{"cluster.yaml: valid", "crm.leads.create costs 2.5", "is refused"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the output has no %q:\n%s", want, out)
 		}
 	}
 }
 
-// Python verifies certificates as "openssl verify -x509_strict" does, since its version 3.13.
-func TestManualCertificatesPassStrictClients(t *testing.T) {
+// Each script must succeed. Python verifies certificates as "openssl verify -x509_strict" does,
+// since its version 3.13.
+func TestCreateCertificates(t *testing.T) {
 	t.Parallel()
-	const verify = `openssl verify -x509_strict -CAfile ca.pem -purpose sslserver \
-		-verify_hostname localhost node.pem
-		openssl verify -x509_strict -CAfile ca.pem -purpose sslclient node.pem
+	const functions = `create() { "$CHECKOUT/deploy/create-certificates" "$@"; }
+		verify() { openssl verify -x509_strict -CAfile ca.pem "$@" node.pem; }
+		fails() { if "$@"; then return 1; fi; }
 	`
-	const keyUsage = `-addext "keyUsage=critical,keyCertSign,cRLSign"`
-	created := scriptOfSection(t, "security.md", "### 1. Create certificates")
-	withoutKeyUsage := strings.Replace(created, keyUsage, "", 1)
-	const refuse = "if openssl verify -x509_strict -CAfile ca.pem node.pem; then exit 1; fi\n"
-	for name, commands := range map[string]string{
-		"security.md": created,
-		"postgres.md": scriptOfSection(t, "postgres.md", "### Create tokens and a certificate"),
-		"an authority that is issued again": withoutKeyUsage + refuse +
-			scriptOfSection(t, "security.md", "## Rotation"),
+	upgrades := readFile(t, "docs/upgrades.md")
+	reissue := regexp.MustCompile("openssl req -x509 -key [^`]+").FindString(upgrades)
+	for name, script := range map[string]string{
+		"for servers and clients": `create a.example '*.b.example' 10.0.0.1 fd00::1
+			verify -purpose sslclient -verify_hostname tenantry-node
+			for name in localhost a.example x.b.example; do
+				verify -purpose sslserver -verify_hostname $name
+			done
+			for address in 127.0.0.1 10.0.0.1 fd00::1; do verify -verify_ip $address; done
+			fails verify -verify_hostname c.example`,
+		"keys are private": `umask 022; create
+			[[ $(find ca.key node.key -perm 600 | wc -l) -eq 2 ]]`,
+		"a renewal keeps the authority": `create; cp ca.pem old-ca.pem; cp node.pem old.pem
+			create; verify; cmp ca.pem old-ca.pem; fails cmp node.pem old.pem`,
+		"a wrong host changes nothing": `create; cp node.pem old.pem; cp node.key old.key
+			for host in a.example:7070 a,DNS:b https://a --help '' 10.0.0.300; do
+				fails create "$host"
+			done
+			cmp node.pem old.pem; cmp node.key old.key`,
+		"an authority without its key stays": `create; rm ca.key; fails create; verify`,
+		"an old authority is issued again": `openssl req -x509 -newkey ec -nodes -out ca.pem \
+				-pkeyopt ec_paramgen_curve:P-256 -subj '/CN=tenantry authority' -keyout ca.key
+			create; fails verify
+			` + reissue + `
+			verify`,
 	} {
-		t.Run(name, func(t *testing.T) {
-			out := runScript(t, commands+verify)
-			if strings.Count(out, "node.pem: OK") != 2 {
-				t.Errorf("the certificate does not pass as a server and as a client:\n%s", out)
-			}
-		})
+		t.Run(name, func(t *testing.T) { runScript(t, functions+script) })
 	}
 }
 
@@ -97,6 +108,10 @@ func scriptOfSection(t *testing.T, file, heading string) string {
 // tenantry. Nothing that the commands start outlives them.
 func runScript(t *testing.T, commands string, env ...string) string {
 	t.Helper()
+	checkout, err := filepath.Abs(repository)
+	if err != nil {
+		t.Fatal(err)
+	}
 	dir := t.TempDir()
 	bin := filepath.Dir(nodetest.Binary(t))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -104,7 +119,8 @@ func runScript(t *testing.T, commands string, env ...string) string {
 	c := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c",
 		"trap 'for job in $(jobs -p); do kill -9 $job; done; wait' EXIT\n"+commands)
 	c.Dir = dir
-	c.Env = append(append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH")), env...)
+	c.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "CHECKOUT="+checkout)
+	c.Env = append(c.Env, env...)
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGKILL) }
 	nodetest.WatchRaces(t, c)

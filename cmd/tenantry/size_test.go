@@ -17,8 +17,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/sizing"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/shard/ring"
@@ -26,6 +24,7 @@ import (
 )
 
 // TestSizingPage runs the commands of docs/sizing.md and compares their output with the page.
+// A line "…" stands for any lines.
 func TestSizingPage(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile(filepath.Join(repository, "docs", "sizing.md"))
@@ -39,8 +38,10 @@ func TestSizingPage(t *testing.T) {
 	}
 	for _, e := range examples {
 		got := tenantry("", strings.Fields(strings.ReplaceAll(e[1], "\\\n", " "))...)
-		if diff := cmp.Diff(e[2], got.out); diff != "" || got.status != 0 {
-			t.Errorf("tenantry %s: status %d, %s(-page +output):\n%s", e[1], got.status, got.errs, diff)
+		shown := strings.ReplaceAll(regexp.QuoteMeta(e[2]), "…\n", "(?s:.*)\n")
+		if !regexp.MustCompile("^"+shown+"$").MatchString(got.out) || got.status != 0 {
+			t.Errorf("tenantry %s: status %d, and the page shows other output:\n%s%s", e[1], got.status,
+				got.out, got.errs)
 		}
 	}
 }

@@ -59,7 +59,7 @@ type Config struct {
 	NearCache NearCache
 	// Timeout bounds the wait for the answer of a call, and the wait for Token before it. The error is
 	// an [*UnavailableError]. Watch and AuditTenant have no timeout. Default: 5 s with sessions, and
-	// none without.
+	// none without. To get a stale decision while the origin hangs, allow over twice origin.timeout.
 	Timeout time.Duration
 	// Logger gets a warning if reads take a slower way than configured, and if middleware has no
 	// answer. Default: [slog.Default].

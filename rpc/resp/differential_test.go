@@ -16,8 +16,8 @@ import (
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
-// The commands of TestSameAsRedis. Each KEY becomes a random key. They avoid the differences that
-// docs/redis.md lists.
+// The commands of TestSameAsRedis. Each KEY becomes a random key. They avoid the intended
+// differences from Redis.
 var (
 	commonCommands = []string{
 		"GET KEY", "get KEY", "GET KEY", "MGET KEY KEY KEY", "EXISTS KEY KEY", "STRLEN KEY", "TYPE KEY",

@@ -1,6 +1,7 @@
 package acceptance
 
 import (
+	"cmp"
 	"io"
 	"net/http"
 	"regexp"
@@ -25,6 +26,7 @@ func TestSweep(t *testing.T) {
 	run("first-file", sweepFirstFile)
 	run("recipes", sweepRecipes)
 	run("adapted-service", sweepAdaptedService)
+	run("own-kinds", sweepOwnKinds)
 	run("authentication", sweepAuthentication)
 	run("gateway", sweepGateway)
 }
@@ -122,6 +124,46 @@ func sweepRecipes(t *testing.T) {
 }
 
 func sweepAdaptedService(t *testing.T) {
+	tables := map[string][]string{
+		"members": {
+			`{"id":"ann","state":"active","role_ids":["sales"]}`,
+			`{"id":"bob","state":"active","role_ids":[]}`,
+			`{"id":"eve","state":"suspended","role_ids":["sales"]}`,
+		},
+		"roles":   {`{"id":"sales","permissions":["crm.leads.*"]}`},
+		"prices":  {`{"id":"crm.leads.create","credits":2.5}`},
+		"wallets": {`{"id":"ann","credits":1}`},
+	}
+	bodies := make(map[string]string)
+	for name, rows := range tables {
+		path := "/v1/orgs/acme/" + name
+		bodies[path] = `{"data":[` + strings.Join(rows, ",") + `],"last_page":1}`
+		for _, row := range rows {
+			id := strings.Split(row, `"`)[3]
+			bodies[path+"/"+id] = `{"data":` + row + "}"
+		}
+	}
+	service := func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		if bodies[r.URL.Path] == "" {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		io.WriteString(w, cmp.Or(bodies[r.URL.Path], "{}"))
+	}
+	file := nodetest.ManualBlock(t, "adapt.md", "# tenantry.yaml")
+	file = strings.Replace(file, "service.token", nodetest.WriteFile(t, "token", "secret"), 1)
+	sweep{
+		files:  map[string]string{"tenantry.yaml": file},
+		origin: nodetest.StartOrigin(t, http.HandlerFunc(service)),
+		yes:    may("acme", "ann", "crm.leads.read"),
+		nos: []probe{
+			may("acme", "ann", "crm.leads.create"), may("acme", "bob", "crm.leads.read"),
+			may("acme", "eve", "crm.leads.read"), may("other", "ann", "crm.leads.read"),
+		},
+	}.run(t)
+}
+
+func sweepOwnKinds(t *testing.T) {
 	bodies := map[string]string{
 		"/v1/members": `[{"id":7,"state":"active","role_ids":[1]},{"id":8,"state":"active",` +
 			`"role_ids":null},{"id":9,"state":"left","role_ids":[1]}]`,
@@ -138,11 +180,14 @@ func sweepAdaptedService(t *testing.T) {
 		}
 		io.WriteString(w, `{"data":`+bodies[r.URL.Path]+"}")
 	}
-	config, _, _ := strings.Cut(nodetest.ManualBlock(t, "adapt.md", "# tenantry.yaml"), "kinds:")
+	const config = `origin: {headers: {X-Org: "{tenant}"}, max_outage: 1h}
+decisions: {payer: tenant, unpriced: free}
+kinds: {file: kinds.yaml}
+`
 	sweep{
 		files: map[string]string{
-			"tenantry.yaml": config + "kinds: {file: kinds.yaml}\n",
-			"kinds.yaml":    nodetest.ManualBlock(t, "adapt.md", "# kinds.yaml"),
+			"tenantry.yaml": config,
+			"kinds.yaml":    nodetest.ReadTestdata(t, "own-kinds.yaml"),
 		},
 		origin: nodetest.StartOrigin(t, http.HandlerFunc(service)),
 		yes:    may("acme", "7", "crm.leads.read"),

@@ -4,12 +4,12 @@
 # shellcheck shell=bash
 gen=rpc/client-checks/protocols/gen # where Node.js and Go find the libraries
 
-# block HEADING [N] prints the first block of code below a heading, or the Nth.
+# block HEADING prints the first block of code below a heading.
 block() {
-  awk -v heading="$1" -v wanted="${2:-1}" '
+  awk -v heading="$1" '
     /^#/ && !inside { found = $0 ~ "^#+ " heading "$" }
     found && inside && /^```$/ { inside = 0 }
-    found && inside && count == wanted
+    found && inside && count == 1
     found && /^```./ { inside = 1; count++ }' docs/languages.md
 }
 

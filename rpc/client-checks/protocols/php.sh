@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# php.sh FOLDER REDIS_PORT ORIGIN PORT PORT lints the guard for PHP in docs/languages.md, and runs
+# php.sh FOLDER REDIS_PORT ORIGIN PORT PORT lints deploy/examples/php/Guard.php, and runs
 # it in workers of "php -S". It starts two nodes with tokens on the ports, and the second has TLS.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/expect.sh"
@@ -10,8 +10,7 @@ sources=rpc/client-checks/protocols/php
 mkdir "$folder"
 trap '{ kill -KILL $(jobs -p) || true; wait; } 2>/dev/null' EXIT
 
-export GUARD=$folder/Guard.php
-block PHP >"$GUARD"
+export GUARD=$PWD/deploy/examples/php/Guard.php
 contains "the guard compiles" "No syntax errors" "$(php -l "$GUARD" 2>&1)"
 equal "the style is PSR-12" "" "$(phpcs -q --standard=PSR12 "$GUARD" "$sources" 2>&1)"
 
@@ -82,7 +81,7 @@ everywhere() {
 connection() { REDISCLI_AUTH=$TENANTRY_TOKEN redis-cli -p "${first##*:}" client id; }
 
 both=nodes=$first,$second
-usage=$(block PHP 2 | sed "s/127.0.0.1:7379/$first/")
+usage=$(block PHP | sed "s/127.0.0.1:7379/$first/")
 equal "the example runs" '[true,false]' \
   "$(php -r "require '$GUARD'; $usage"' echo json_encode([$mayWrite, $mayInvite]);' 2>&1)"
 everywhere "an owner may, and a stranger may not" '^yes no$' "nodes=$first&users=user-1,stranger"

@@ -1,7 +1,7 @@
 // Package duty decides who reads the lists of a tenant.
 //
 // A list is all items of one kind and tenant, as the origin sends them. A doubt is a sign that an
-// event may be lost, and a list is current until the next one. docs/design.md defines the other
+// event may be lost, and a list is current until the next one. DESIGN.md defines the other
 // words, and the rules C0 to C16.
 //
 // Each owner of a tenant needs its lists, and the origin should serve each list once. So the first

@@ -1,4 +1,4 @@
-// Package checker decides whether a recorded answer keeps the promise of docs/design.md. It
+// Package checker decides whether a recorded answer keeps the promise of DESIGN.md. It
 // reads the history and imports nothing of the product.
 //
 // Take a version v of an item. Let r be the time when its successor was committed, a the time

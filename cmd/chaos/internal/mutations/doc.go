@@ -1,5 +1,5 @@
 // Package mutations shows that the checker and the tests catch a node that breaks a rule of
-// docs/design.md. [Options.Run] does the work of "chaos mutations".
+// DESIGN.md. [Options.Run] does the work of "chaos mutations".
 //
 // A mutation has edits that break one rule, and a catcher that must notice it: a trial of real
 // nodes, or a unit test. A correct node must pass the same run. The edits reach the compiler as an

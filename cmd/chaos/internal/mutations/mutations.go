@@ -15,7 +15,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/engine"
 )
 
-// mutation breaks one rule of docs/design.md in the source of a node.
+// mutation breaks one rule of DESIGN.md in the source of a node.
 type mutation struct {
 	name, rule string
 	edits      []edit

@@ -1,5 +1,5 @@
 // Package near keeps copies of a tenant's answers in an application, and knows which are still
-// current. It applies the rules in docs/clients.md. The application follows the changes of
+// current. It applies the rules in DESIGN.md. The application follows the changes of
 // the tenant, and tells the cache of each message.
 package near
 

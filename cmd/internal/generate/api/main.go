@@ -31,10 +31,10 @@ const (
 
 // services are in the order of the page. PeerService and SessionService are missing, because only
 // nodes and libraries call them.
-var services = []string{
-	"CacheService", "EntitlementService", "DecisionService", "KeyService", "ClusterService",
-	"AuditService",
-}
+var services = []string{"CacheService", "EntitlementService", "DecisionService", "KeyService"}
+
+// operatorServices are behind the commands and the console, so the page has only their methods.
+var operatorServices = []string{"ClusterService", "AuditService"}
 
 func main() {
 	if len(os.Args) != 2 {
@@ -86,17 +86,23 @@ func write(image []byte) (string, error) {
 	}
 	r := &reference{anchors: make(map[protoreflect.FullName]string)}
 	var all []protoreflect.ServiceDescriptor
-	for _, name := range services {
+	for _, name := range slices.Concat(services, operatorServices) {
 		d, err := files.FindDescriptorByName(protoreflect.FullName(pkg + name))
 		if err != nil {
 			return "", err
 		}
 		all = append(all, d.(protoreflect.ServiceDescriptor))
-		r.collect(all[len(all)-1])
 	}
-	r.contents(all)
-	for _, s := range all {
+	detailed := all[:len(services)]
+	for _, s := range detailed {
+		r.collect(s)
+	}
+	r.contents(detailed)
+	for _, s := range detailed {
 		r.service(s)
+	}
+	for _, s := range all[len(services):] {
+		r.overview(s)
 	}
 	r.WriteString("\n## Types\n")
 	for _, d := range r.types {
@@ -155,7 +161,18 @@ func (r *reference) service(s protoreflect.ServiceDescriptor) {
 	}
 }
 
-// contents links to every method.
+// overview lists the methods of a service, each with the first sentence of its comment.
+func (r *reference) overview(s protoreflect.ServiceDescriptor) {
+	r.heading("##", string(s.Name()), s)
+	fmt.Fprintf(r, "\n[The proto](../proto/%s) describes the fields.\n\n", s.ParentFile().Path())
+	for i := range s.Methods().Len() {
+		text := strings.ReplaceAll(comment(s.Methods().Get(i)), "\n", " ")
+		sentence, _, _ := strings.Cut(text+" ", ". ")
+		r.listItem(sentence + ".")
+	}
+}
+
+// contents links to the methods.
 func (r *reference) contents(all []protoreflect.ServiceDescriptor) {
 	r.WriteString("\n## Methods\n\n| service | methods |\n| --- | --- |\n")
 	for _, s := range all {

@@ -322,47 +322,19 @@ const (
 	shapesEnd = "<!-- end of shapes -->\n"
 )
 
-// onlyType matches a shape that adds nothing but the name of a type.
-var onlyType = regexp.MustCompile(`^"eventType":"([^"]+)"$`)
-
-// writeShapes lists shapes below their effects. The names of types share one line.
-func writeShapes(b *strings.Builder, heading string, shapes []shape) {
-	var effects []string
-	examples, types := make(map[string][]string), make(map[string][]string)
-	for _, c := range shapes {
-		effect, _, _ := strings.Cut(c.want, ", version") // the example shows the number
-		effect, _, _ = strings.Cut(effect, ", sequence")
-		if !slices.Contains(effects, effect) {
-			effects = append(effects, effect)
-		}
-		if m := onlyType.FindStringSubmatch(c.message); m != nil {
-			types[effect] = append(types[effect], code(m[1]))
-			continue
-		}
-		examples[effect] = append(examples[effect], c.name+": "+code(c.message))
-	}
-	fmt.Fprintf(b, "\n### %s\n", heading)
-	for _, effect := range effects {
-		lines := examples[effect]
-		if names := types[effect]; names != nil {
-			lines = slices.Insert(lines, 0, "`eventType`: "+strings.Join(names, ", "))
-		}
-		fmt.Fprintf(b, "\n**%s**\n\n- %s\n", effect, strings.Join(lines, "\n- "))
-	}
-}
-
-// TestEventsPage compares the tables in docs/formats.md with the shapes above.
+// TestEventsPage compares the table in docs/formats.md with the shapes that need an envelope.
 func TestEventsPage(t *testing.T) {
 	const file = "../../../../docs/formats.md"
 	var b strings.Builder
-	writeShapes(&b, "Accepted", acceptedShapes())
-	b.WriteString("\n### Accepted with an envelope\n\n| | event | `kinds.envelope` | effect |\n" +
-		"| --- | --- | --- | --- |\n")
+	b.WriteString("| publisher | event | `kinds.envelope` |\n| --- | --- | --- |\n")
+	var envelopes []string
 	for _, c := range configuredShapes() {
-		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n", c.name, code(c.message), code(c.envelope), c.want)
+		if slices.Contains(envelopes, c.envelope) {
+			continue
+		}
+		envelopes = append(envelopes, c.envelope)
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", c.name, code(c.message), code(c.envelope))
 	}
-	writeShapes(&b, "Refused", refusedShapes())
-	b.WriteByte('\n')
 
 	data, err := os.ReadFile(file)
 	if err != nil {

@@ -34,6 +34,7 @@ type shape struct {
 	// wantOne and wantList are what a client gets: ok, 404, or the reason of a 503. A list that is ok
 	// answers for every key.
 	wantOne, wantList string
+	lacksNext         bool // the list has more pages, and its kind has no next
 }
 
 const (
@@ -202,7 +203,7 @@ func pageShapes() []shape {
 		{name: "a next page, but the kind has no `next`", list: "items: body.items",
 			page: first(`"next":"{list}?page=2"`), wantOne: ok, wantList: "malformed"},
 		{name: "a cursor under an unusual name, but the kind has no `next`", list: "items: body.items",
-			page: first(`"continuation_token":"a"`), wantOne: ok, wantList: partial},
+			page: first(`"continuation_token":"a"`), wantOne: ok, wantList: partial, lacksNext: true},
 		{name: "a single page that omits its cursor", list: items("{token: body.continuation_token}"),
 			page: first(`"size":1`), wantOne: ok, wantList: ok},
 		{name: "a path per page", list: items("body.next"), page: first(`"next":"{list}/page/2"`),
@@ -228,7 +229,7 @@ func pageShapes() []shape {
 			page: first(`"next":"http://internal{list}?page=2"`), next: last(`"next":null`), wantOne: ok,
 			wantList: ok},
 		{name: "a total, but the kind has no `next`", list: "items: body.items", page: first(`"total":2`),
-			wantOne: ok, wantList: partial},
+			wantOne: ok, wantList: partial, lacksNext: true},
 		{name: "a next page of another list", list: items("body.next"),
 			page: first(`"next":"/other?page=2"`), wantOne: ok, wantList: "redirect"},
 		{name: "the same page again", list: items("body.next"), page: first(`"next":"{list}"`),
@@ -395,8 +396,8 @@ func (c *shape) kinds(n int) string {
 `, n, document, settings(c.one), settings(c.list))
 }
 
-// TestOrigins sends each shape to a node, and checks what a client gets. The result is a part of
-// docs/formats.md: the test compares it, and updates it if UPDATE=1 is set.
+// TestOrigins sends each shape to a node, and checks what a client gets. The settings stand in
+// docs/formats.md: the test compares them, and updates them if UPDATE=1 is set.
 func TestOrigins(t *testing.T) {
 	var all []shape
 	for _, g := range shapes() {
@@ -486,52 +487,40 @@ func (s *stack) listOutcomes() map[string]string {
 	return all
 }
 
-// originsTable lists the shapes of each group below their outcomes.
+// originsTable lists the settings that work, each with its first shape.
 func originsTable() string {
 	var b strings.Builder
 	for _, g := range shapes() {
-		var outcomes []string
-		items := make(map[string][]string)
+		var rows []string
+		isListed := map[string]bool{"": true}
 		for _, c := range g.shapes {
-			outcome := resultText(c.wantOne)
-			if c.wantList != c.wantOne {
-				outcome = "an item: " + outcome + "; a list: " + resultText(c.wantList)
+			if c.works() && !isListed[c.settings()] {
+				isListed[c.settings()] = true
+				rows = append(rows, "- "+c.name+": `"+c.settings()+"`\n")
 			}
-			if items[outcome] == nil {
-				outcomes = append(outcomes, outcome)
-			}
-			items[outcome] = append(items[outcome], c.withSettings())
 		}
-		fmt.Fprintf(&b, "\n### %s\n", g.name)
-		for _, outcome := range outcomes {
-			fmt.Fprintf(&b, "\n**%s**\n\n- %s\n", outcome, strings.Join(items[outcome], "\n- "))
+		if rows != nil {
+			fmt.Fprintf(&b, "\n### %s\n\n%s", g.name, strings.Join(rows, ""))
 		}
 	}
 	return b.String() + "\n"
 }
 
-// withSettings returns the name of the shape, and the settings of its kind.
-func (c *shape) withSettings() string {
-	settings := c.one
-	if c.list != "" && c.list != c.one {
-		settings = strings.TrimPrefix(settings+", "+c.list, ", ")
+// settings joins the settings for the item and for the list.
+func (c *shape) settings() string {
+	if c.list == "" || c.list == c.one {
+		return c.one
 	}
-	if settings == "" {
-		return c.name
-	}
-	return c.name + ", with `" + settings + "`"
+	return strings.TrimPrefix(c.one+", "+c.list, ", ")
 }
 
-func resultText(want string) string {
-	switch want {
-	case ok:
-		return "accepted"
-	case partial:
-		return "proves no absence"
-	case absent, "absent":
-		return "does not exist"
+// works reports whether the settings are advice, and no example of a mistake.
+func (c *shape) works() bool {
+	if c.wantOne == absent {
+		return true
 	}
-	return "refused as `" + want + "`"
+	isWhole := c.wantList == ok || c.wantList == absent
+	return c.wantOne == ok && (isWhole || (c.wantList == partial && !c.lacksNext))
 }
 
 func compareOrigins(t *testing.T, want string) {

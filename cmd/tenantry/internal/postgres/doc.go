@@ -1,6 +1,6 @@
 // Package postgres reads the items of kinds from PostgreSQL. Package cache/origin queues the reads,
 // and turns the rows into documents. This page is also the map of the packages below.
-// docs/design.md defines kind, item, and proof.
+// DESIGN.md defines kind, item, and proof.
 //
 // # Packages
 //

@@ -1,7 +1,9 @@
 // Eviction compares the hit ratio of Tenantry's cache with other policies at equal bytes. It drives
-// the cache itself, not a model of it. It writes the table and the plot of docs/performance.md.
+// the cache itself, not a model of it. It prints a table, and writes a plot. Items have 100 to
+// 1,000 bytes. Tenantry pays its real overhead for each entry, and the others 118 bytes.
 //
-// The argument is a folder with public traces, or empty.
+// The argument is a folder with public traces, or empty. They have the formats of the ARC and LIRS
+// papers (.arc.gz, .lirs.gz), or of Caffeine's simulator (.corda.gz).
 package main
 
 import (
@@ -9,7 +11,6 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -25,8 +26,7 @@ type result struct {
 
 func main() {
 	log.SetFlags(0)
-	page := flag.String("page", "docs/performance.md", "the page whose table is replaced")
-	plot := flag.String("plot", "docs/eviction.svg", "the file for the plot")
+	plot := flag.String("plot", "eviction.svg", "the file for the plot")
 	reads := flag.Uint64("reads", 500_000, "the number of reads in each generated load")
 	flag.Parse()
 	if *reads == 0 {
@@ -45,9 +45,7 @@ func main() {
 		log.Printf("%s: %d reads", l.name, len(l.items))
 		results[i] = run(l)
 	}
-	if err := writePage(*page, table(results)); err != nil {
-		log.Fatal(err)
-	}
+	fmt.Print(table(results))
 	if err := os.WriteFile(*plot, svg(results), 0o644); err != nil {
 		log.Fatal(err)
 	}
@@ -97,17 +95,4 @@ func table(results []result) string {
 		fmt.Fprintf(&b, " × %.2f |\n", means[0]/slices.Max(means[1:]))
 	}
 	return b.String()
-}
-
-// writePage replaces the table of loads on a page.
-func writePage(file, table string) error {
-	page, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	at := regexp.MustCompile(`(?m)^\| load \|.*\n(\|.*\n)+`).FindIndex(page)
-	if at == nil {
-		return fmt.Errorf("%s has no table of loads", file)
-	}
-	return os.WriteFile(file, slices.Concat(page[:at[0]], []byte(table), page[at[1]:]), 0o644)
 }

@@ -1,6 +1,5 @@
 // Command redis reads from a node with clients of the Redis protocol, changes the data, and breaks
-// connections. It compares the results with the table in docs/redis.md. With UPDATE=1, it writes
-// the table.
+// connections. It prints a line for each check and client.
 //
 // The arguments are a folder for files, the port of a Redis, and free ports for the node: rpc,
 // admin, and the Redis protocol.
@@ -12,14 +11,13 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9/logging"
 )
 
-// check is a column of the table.
+// check is one test of a client.
 type check struct {
 	name string
 	// near means that the check is for near caches.
@@ -133,25 +131,15 @@ func main() {
 		log.Fatal(err)
 	}
 	all := clients()
-	header, line := "| client |", "| --- |"
-	rows := make([]string, len(all))
 	for _, check := range checks() {
-		header, line = header+" "+check.name+" |", line+" --- |"
 		if check.before != nil {
 			if err := before(n, all, &check); err != nil {
 				log.Fatalf("%s: %v", check.name, err)
 			}
 		}
-		for i, c := range all {
-			rows[i] += " " + check.result(n, c) + " |"
+		for _, c := range all {
+			check.report(n, c)
 		}
-	}
-	table := header + "\n" + line + "\n"
-	for i, c := range all {
-		table += "| " + c.name + " |" + rows[i] + "\n"
-	}
-	if err := compare(table); err != nil {
-		fmt.Println("FAILED  docs/redis.md:", err)
 	}
 }
 
@@ -167,34 +155,14 @@ func before(n *node, all []*client, check *check) error {
 	return check.before(n)
 }
 
-// result runs the check for a client, and returns its cell of the table.
-func (check *check) result(n *node, c *client) string {
+// report runs the check for a client, and prints the result.
+func (check *check) report(n *node, c *client) {
 	if check.near && !c.near {
-		return "–"
+		return
 	}
 	if err := check.run(n, c); err != nil {
 		fmt.Printf("FAILED  %s: %s: %s\n", c.name, check.name, strings.ReplaceAll(err.Error(), "\n", " "))
-		return "no"
+		return
 	}
 	fmt.Printf("ok      %s: %s\n", c.name, check.name)
-	return "✓"
-}
-
-// compare compares the table in docs/redis.md, or writes it.
-func compare(table string) error {
-	const file = "docs/redis.md"
-	page, err := os.ReadFile(file)
-	if err != nil {
-		return err
-	}
-	old := regexp.MustCompile(`(?m)^\| client \|.*\n(\|.*\n)+`).Find(page)
-	switch {
-	case old == nil:
-		return errors.New("there is no table of clients")
-	case string(old) == table:
-		return nil
-	case os.Getenv("UPDATE") == "":
-		return errors.New("the table is old; UPDATE=1 make clients writes it")
-	}
-	return os.WriteFile(file, []byte(strings.Replace(string(page), string(old), table, 1)), 0o644)
 }

@@ -1,4 +1,4 @@
-// One sentence for each word, as docs/design.md defines it.
+// One sentence for each word, as DESIGN.md defines it.
 
 export const words = {
   tenant: "One customer of yours. Nodes own, follow, and limit each tenant by itself.",

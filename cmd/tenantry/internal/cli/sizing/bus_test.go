@@ -1,7 +1,6 @@
 package sizing_test
 
 import (
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -10,38 +9,42 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 )
 
-// TestSizingPage compares the table of the sharded bus with the formulas.
-func TestSizingPage(t *testing.T) {
-	page, err := os.ReadFile("../../../../../docs/sizing.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for name, c := range map[string]struct{ nodes, seconds int }{
-		"100 nodes": {100, 1}, "1,000 nodes": {1000, 1}, "1,000 nodes, `heartbeat: 2s`": {1000, 2},
+// Each node adds 100 events a second. A row has the shards, and each master's share of a core and
+// its clients.
+func TestShardedBus(t *testing.T) {
+	for _, c := range []struct {
+		nodes     int
+		heartbeat time.Duration
+		want      string
+	}{
+		{100, time.Second, "3 | 13 % | 1400"},
+		{1000, time.Second, "16 | 64 % | 4000"},
+		{1000, 2 * time.Second, "16 | 37 % | 4000"},
 	} {
-		l := sizing.Bus{Nodes: c.nodes, Events: 100 * c.nodes, Redis: &config.Redis{
-			Mode: "cluster", Sharded: true, Connections: 16,
-			Heartbeat: time.Duration(c.seconds) * time.Second,
+		bus := sizing.Bus{Nodes: c.nodes, Events: 100 * c.nodes, Redis: &config.Redis{
+			Mode: "cluster", Sharded: true, Connections: 16, Heartbeat: c.heartbeat,
 		}}
-		cells := []string{name}
-		for _, r := range l.Results() {
-			cells = append(cells, r.Text)
-		}
-		if row := "| " + strings.Join(cells, " | ") + " |"; !strings.Contains(string(page), row) {
-			t.Errorf("the page lacks the row %s", row)
+		if got := texts(bus.Results()); got != c.want {
+			t.Errorf("%d nodes, a heartbeat of %v: got %s, want %s", c.nodes, c.heartbeat, got, c.want)
 		}
 	}
 }
 
-func TestMeshOnSizingPage(t *testing.T) {
-	page, err := os.ReadFile("../../../../../docs/sizing.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, r := range sizing.Mesh(10) {
-		row := "| " + r.Text + " | " + sizing.Mesh(100)[i].Text + " | " + sizing.Mesh(1000)[i].Text + " |"
-		if !strings.Contains(strings.ReplaceAll(string(page), ",", ""), row) {
-			t.Errorf("the page lacks the row %s", row)
+// A row has the gossip and the connections of each node.
+func TestMesh(t *testing.T) {
+	for nodes, want := range map[int]string{
+		10: "0.7 KB/s | 54", 100: "1.6 KB/s | 594", 1000: "6.7 KB/s | 5994",
+	} {
+		if got := texts(sizing.Mesh(nodes)); got != want {
+			t.Errorf("%d nodes: got %s, want %s", nodes, got, want)
 		}
 	}
+}
+
+func texts(results []sizing.Result) string {
+	var all []string
+	for _, r := range results {
+		all = append(all, r.Text)
+	}
+	return strings.Join(all, " | ")
 }

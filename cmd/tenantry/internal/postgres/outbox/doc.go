@@ -1,5 +1,5 @@
 // Package outbox brings the changes of PostgreSQL tables to the nodes, and proves that none is
-// missing (rule C14 in docs/design.md). [Apply] and [Migration] install the triggers and the
+// missing (rule C14 in DESIGN.md). [Apply] and [Migration] install the triggers and the
 // outbox, [Check] verifies them, and a [Follower] runs in each node. Package postgres explains how
 // a query leads to its triggers, and defines an entry: the rule for which items a changed row
 // affects.

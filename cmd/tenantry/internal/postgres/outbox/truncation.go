@@ -13,7 +13,8 @@ import (
 // declares values old, which ends their grace. The catalog tells them apart: a rewrite counts the
 // rows, and a TRUNCATE forgets their number. If ANALYZE or VACUUM has counted them since the last
 // proof, it may have been either. PostgreSQL 14 reports these two late or never, so there each new
-// file counts as a TRUNCATE.
+// file counts as a TRUNCATE. A TRUNCATE looks like a rewrite if its transaction refills the table
+// and then builds an index.
 //
 // The refresh of a materialized view counts as a TRUNCATE. A concurrent one keeps the file, so the
 // version of the view's row stands for it.
