@@ -102,6 +102,46 @@ func TestKindsTryWithOrdinaryData(t *testing.T) {
 	}
 }
 
+func TestKindsTryReadsThePayersBalance(t *testing.T) {
+	t.Parallel()
+	const base = "/api/tenants/t/"
+	for payer, test := range map[string]struct{ key, want string }{
+		"user":    {"ann", "item ann"},
+		"tenant":  {"t", "item t"},
+		"account": {"70", "add --key credit-balance=KEY"},
+	} {
+		t.Run(payer, func(t *testing.T) {
+			wallet := base + "users/" + test.key + "/credits"
+			origin := serveRoutes(t, map[string]string{
+				base + "user-status":    `[{"userId":"ann","status":"active","roles":["r"],"account":70}]`,
+				base + "roles":          `[{"roleId":"r","permissions":["op"]}]`,
+				base + "credit-configs": `[{"operationCode":"op","creditCost":1}]`,
+				wallet:                  `{"userId":"` + test.key + `","availableCredits":3}`,
+			})
+			config := file(t, "c.yaml", "decisions: {payer: "+payer+`}
+kinds:
+  preset: crm-events
+  overrides:
+    user-status:
+      origin: {one: null}
+      document: {value: {account: doc.account}}
+      event: {value: {account: event.data.account}}
+    role: {origin: {one: null}}
+    credit-config: {origin: {one: null}}
+    config: {enabled: false}
+    user: {enabled: false}
+`)
+			got := patient.tenantry("", "kinds", "try", "--config", config, "--tenant", "t",
+				"--origin", origin)
+			got.expect(t, 0, "it costs 1 of 3 credits", "")
+			_, balance, _ := strings.Cut(got.out, "\ncredit-balance\n")
+			if !strings.Contains(balance, test.want) {
+				t.Errorf("the report on the balance has no %q:\n%s", test.want, got.out)
+			}
+		})
+	}
+}
+
 func TestKindsTryWithoutAnItemRoute(t *testing.T) {
 	t.Parallel()
 	kinds := file(t, "k.yaml", tryKinds)

@@ -571,7 +571,12 @@ func (p *parser) checkPath(key, path string, one bool) {
 	if !p.r.Given(key) || p.r.HasProblem(key) {
 		return
 	}
-	if err := origin.CheckPath(path, one); err != nil {
+	err := origin.CheckPath(path, one)
+	switch {
+	case err == nil:
+	case one && origin.CheckPath(path, false) == nil:
+		p.r.Add(key, "%v; if each tenant has only one item, set per_tenant: true", err)
+	default:
 		p.r.Add(key, "%v", err)
 	}
 }

@@ -260,6 +260,14 @@ func (t *Trial) keyOf(k *kinds.Kind, listed *cache.Document) string {
 	if k.Cache().ListOnly { // the list is empty or has failed, and would only do so again
 		return ""
 	}
+	if k.Name() == kindBalance { // its events may name a user, who need not be the payer
+		switch t.rules.Options.Payer {
+		case rpc.PayerTenant:
+			return t.tenant
+		case rpc.PayerAccount:
+			return ""
+		}
+	}
 	return t.listed[k.EventKey()]
 }
 
