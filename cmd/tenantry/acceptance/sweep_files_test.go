@@ -1,7 +1,6 @@
 package acceptance
 
 import (
-	"cmp"
 	"io"
 	"net/http"
 	"regexp"
@@ -123,6 +122,19 @@ func sweepRecipes(t *testing.T) {
 	}
 }
 
+// startService returns the URL of an origin with JSON. An empty body stands for a missing item.
+func startService(t *testing.T, bodyOf func(*http.Request) string) string {
+	return nodetest.StartOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		body := bodyOf(r)
+		if body == "" {
+			w.WriteHeader(http.StatusNotFound)
+			body = "{}"
+		}
+		io.WriteString(w, body)
+	}))
+}
+
 func sweepAdaptedService(t *testing.T) {
 	tables := map[string][]string{
 		"members": {
@@ -131,7 +143,7 @@ func sweepAdaptedService(t *testing.T) {
 			`{"id":"eve","state":"suspended","role_ids":["sales"]}`,
 		},
 		"roles":   {`{"id":"sales","permissions":["crm.leads.*"]}`},
-		"prices":  {`{"id":"crm.leads.create","credits":2.5}`},
+		"prices":  {`{"id":"crm.leads.create","credits":2.5}`, `{"id":"crm.leads.read","credits":0}`},
 		"wallets": {`{"id":"ann","credits":1}`},
 	}
 	bodies := make(map[string]string)
@@ -143,18 +155,11 @@ func sweepAdaptedService(t *testing.T) {
 			bodies[path+"/"+id] = `{"data":` + row + "}"
 		}
 	}
-	service := func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		if bodies[r.URL.Path] == "" {
-			w.WriteHeader(http.StatusNotFound)
-		}
-		io.WriteString(w, cmp.Or(bodies[r.URL.Path], "{}"))
-	}
 	file := nodetest.ManualBlock(t, "adapt.md", "# tenantry.yaml")
 	file = strings.Replace(file, "service.token", nodetest.WriteFile(t, "token", "secret"), 1)
 	sweep{
 		files:  map[string]string{"tenantry.yaml": file},
-		origin: nodetest.StartOrigin(t, http.HandlerFunc(service)),
+		origin: startService(t, func(r *http.Request) string { return bodies[r.URL.Path] }),
 		yes:    may("acme", "ann", "crm.leads.read"),
 		nos: []probe{
 			may("acme", "ann", "crm.leads.create"), may("acme", "bob", "crm.leads.read"),
@@ -171,14 +176,11 @@ func sweepOwnKinds(t *testing.T) {
 		"/v1/prices": `[{"action":"crm.leads.create","credits":0.1}]`,
 		"/v1/wallet": `{"credits":0}`,
 	}
-	service := func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
+	bodyOf := func(r *http.Request) string {
 		if r.Header.Get("X-Org") != "acme" || bodies[r.URL.Path] == "" {
-			w.WriteHeader(http.StatusNotFound)
-			io.WriteString(w, "{}")
-			return
+			return ""
 		}
-		io.WriteString(w, `{"data":`+bodies[r.URL.Path]+"}")
+		return `{"data":` + bodies[r.URL.Path] + "}"
 	}
 	const config = `origin: {headers: {X-Org: "{tenant}"}, max_outage: 1h}
 decisions: {payer: tenant, unpriced: free}
@@ -189,7 +191,7 @@ kinds: {file: kinds.yaml}
 			"tenantry.yaml": config,
 			"kinds.yaml":    nodetest.ReadTestdata(t, "own-kinds.yaml"),
 		},
-		origin: nodetest.StartOrigin(t, http.HandlerFunc(service)),
+		origin: startService(t, bodyOf),
 		yes:    may("acme", "7", "crm.leads.read"),
 		nos: []probe{
 			may("acme", "7", "crm.leads.create"), may("acme", "8", "crm.leads.read"),
