@@ -514,7 +514,7 @@ func (c *shape) settings() string {
 	return strings.TrimPrefix(c.one+", "+c.list, ", ")
 }
 
-// works reports whether the settings are advice, and no example of a mistake.
+// works reports whether the settings suit the response. Some shapes show wrong settings.
 func (c *shape) works() bool {
 	if c.wantOne == absent {
 		return true

@@ -260,7 +260,8 @@ func (t *Trial) keyOf(k *kinds.Kind, listed *cache.Document) string {
 	if k.Cache().ListOnly { // the list is empty or has failed, and would only do so again
 		return ""
 	}
-	if k.Name() == kindBalance { // its events may name a user, who need not be the payer
+	// The payer is the key of a balance. The fallback below would return a user ID.
+	if k.Name() == kindBalance {
 		switch t.rules.Options.Payer {
 		case rpc.PayerTenant:
 			return t.tenant
