@@ -13,7 +13,6 @@ import (
 // its end, and everything that it sends. receive.go has everything that it receives.
 type attachment struct {
 	*conn
-	began      time.Time
 	kinds      *kindSet
 	link       link
 	queue      *queue // from the reader to the dispatcher
@@ -77,7 +76,7 @@ var (
 
 func newAttachment(c *conn, to link) *attachment {
 	a := &attachment{
-		conn: c, kinds: c.kinds.Load(), link: to, began: time.Now(),
+		conn: c, kinds: c.kinds.Load(), link: to,
 		beatChannel: c.names.prefix + beatTenant + ":" + token(),
 		markChannel: c.names.prefix + markTenant,
 		queue:       &queue{maxItems: c.cfg.QueueEvents, maxBytes: c.cfg.QueueBytes, wake: c.wake},
@@ -86,7 +85,7 @@ func newAttachment(c *conn, to link) *attachment {
 		fences:      fences{due: c.echoDue},
 		ended:       make(chan struct{}),
 	}
-	a.dispatcher = &dispatcher{attachment: a, events: &deliverer{
+	a.dispatcher = &dispatcher{attachment: a, verifiedSince: time.Now(), events: &deliverer{
 		names: c.names, kinds: a.kinds, follows: c.subscriptions.follows, handler: c.handler,
 		metrics: c.metrics,
 	}}
@@ -174,8 +173,7 @@ const maxWatchInterval = 250 * time.Millisecond
 
 // watchEchoes ends the attachment when an echo is overdue. A PING may take ProofTTL. A beat may
 // take a heartbeat less: the next beat may return and prove, although the server has lost messages
-// since the one before. So each loss is noticed within ProofTTL. It also raises the
-// [secondDoubt].
+// since the one before. So each loss is noticed within ProofTTL.
 func (a *attachment) watchEchoes(ctx context.Context) {
 	tick := time.NewTicker(min(a.cfg.Heartbeat/4, maxWatchInterval))
 	defer tick.Stop()
@@ -187,9 +185,6 @@ func (a *attachment) watchEchoes(ctx context.Context) {
 			}
 			if a.beats.overdue(now) {
 				a.fail(CauseBeat, fmt.Errorf("beat: %w", errOverdue))
-			}
-			if a.isSecondDoubtDue(now) {
-				a.fail(CauseTopology, errSecondDoubt)
 			}
 		case <-ctx.Done():
 			return

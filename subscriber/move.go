@@ -1,7 +1,6 @@
 package subscriber
 
 import (
-	"errors"
 	"strconv"
 	"strings"
 	"sync"
@@ -29,11 +28,8 @@ const (
 	dueStart = "+"
 )
 
-var errSecondDoubt = errors.New("reconnecting, because the address moved a minute ago, " +
-	"and the old server may have taken events since")
-
 // secondDoubt is the time of a subscriber's second doubt. Each attachment that began before that
-// time ends then. Only the last move counts, because its doubt covers the earlier ones.
+// time doubts then. Only the last move counts, because its doubt covers the earlier ones.
 type secondDoubt struct {
 	mu  sync.Mutex
 	due time.Time // zero before the first move
@@ -91,18 +87,26 @@ func (a *attachment) hasLeftLiveServer(cause Cause) bool {
 	return isOvertaken || cause == CauseRole
 }
 
-// isSecondDoubtDue reports whether the attachment must end for the second doubt.
-func (a *attachment) isSecondDoubtDue(now time.Time) bool {
-	due := a.secondDoubt.dueAt()
-	return a.began.Before(due) && !now.Before(due)
+// raiseSecondDoubt raises the second doubt if it is due. The connection stays, because a reconnect
+// would lose events, and a late origin could then hide their changes.
+func (d *dispatcher) raiseSecondDoubt() {
+	now := time.Now()
+	due := d.secondDoubt.dueAt()
+	if !d.verifiedSince.Before(due) || now.Before(due) {
+		return
+	}
+	d.verifiedSince = now
+	d.log.Info("verifying all data again, because the address of the bus moved a minute ago, "+
+		"and the old server may have taken events since", "conn", d.id)
+	d.handler.Doubt(d.id, CauseTopology)
 }
 
 // numberOf returns the number of a mark for the [Handler]. It differs before and after the second
 // doubt, which the nodes do not have at the same moment. So a node that has had it takes no entries
 // from a node that has not (C7).
-func (a *attachment) numberOf(mark string) uint64 {
+func (d *dispatcher) numberOf(mark string) uint64 {
 	number := xxhash.Sum64String(mark)
-	if a.began.Before(a.secondDoubt.dueAt()) {
+	if d.verifiedSince.Before(d.secondDoubt.dueAt()) {
 		return ^number
 	}
 	return number

@@ -72,7 +72,7 @@ func TestMarksSpreadTheSecondDoubtAndEnd(t *testing.T) {
 	})
 }
 
-// The subscriber gets its own announcements too, and reconnects for the doubt.
+// The subscriber gets its own announcements too.
 func TestAnnouncedDoubtComesOnce(t *testing.T) {
 	bubble(t, Config{}, func(t *testing.T, b *fakeBus, _ *Subscriber, r *recorder) {
 		synctest.Wait()
@@ -84,6 +84,27 @@ func TestAnnouncedDoubtComesOnce(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		if n := r.count("doubt"); n != 1 {
 			t.Errorf("%d doubts, want 1", n)
+		}
+	})
+}
+
+// A reconnect would lose the events of its gap. The reads after the doubt do not make up for them
+// if the origin is late.
+func TestSecondDoubtLosesNoEvent(t *testing.T) {
+	bubble(t, Config{}, func(t *testing.T, b *fakeBus, s *Subscriber, r *recorder) {
+		s.Follow("a")
+		synctest.Wait()
+		b.send("crm:~mark", token()+dueStart+"1000")
+		const events = 3000
+		for range events {
+			b.send("crm:a:roles", `{"data":{"key":"k"}}`)
+			time.Sleep(time.Millisecond)
+		}
+		synctest.Wait()
+		for line, want := range map[string]int{"event": events, "doubt topology": 1, "confirmed": 1} {
+			if got := r.count(line); got != want {
+				t.Errorf("%s: %d times, want %d", line, got, want)
+			}
 		}
 	})
 }

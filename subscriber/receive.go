@@ -75,6 +75,8 @@ type dispatcher struct {
 	replies int64
 	// lastProof is the time of the newest proof. It is zero until the attachment is live.
 	lastProof time.Time
+	// verifiedSince is when the attachment began, or when it had its last [secondDoubt].
+	verifiedSince time.Time
 	// lastPing is when the newest PING that has returned was sent.
 	lastPing time.Time
 	events   *deliverer
@@ -280,6 +282,7 @@ func (d *dispatcher) onBeat(token string) {
 // prove reports a proof, unless a newer one was reported. The first proof makes the connection
 // live.
 func (d *dispatcher) prove(e echo) {
+	d.raiseSecondDoubt()
 	if !d.subscriptions.allConfirmed() {
 		return
 	}
