@@ -168,7 +168,10 @@ full-size: ## Run all tests with full sizes, also for chaos
 .PHONY: race
 race: ## Run the short tests under the race detector, also for chaos (needs a C compiler)
 	@bash .ci/prepare-tests $(C_COMPILER)
-	@bash .ci/race $(TEST_TIMEOUT) $(PACKAGES) ./cmd/chaos/... ./cmd/internal/...
+	@bash .ci/race $(TEST_TIMEOUT) \
+	  $$(go list $(PACKAGES) ./cmd/chaos/... ./cmd/internal/... | grep -v '/node$$')
+	@# Its simulated clusters fill two cores, so this package runs alone.
+	@bash .ci/race $(TEST_TIMEOUT) ./cmd/tenantry/internal/node
 
 .PHONY: race-core
 race-core: ## Do the same only for cache, cluster, shard, subscriber, rpc, and nodetest

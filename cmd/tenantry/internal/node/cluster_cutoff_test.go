@@ -107,8 +107,9 @@ func TestThirdNodeTrustsNoOriginBehindAnEvent(t *testing.T) {
 
 func TestThirdNodeSparesAnOriginThatIsDownForAll(t *testing.T) {
 	t.Parallel()
-	const users, perSecond, seconds = 200, 200, 20
-	const mostRequests = 100 + 20*seconds // the budget of useless retries
+	const users, perSecond = 200, 200
+	duration := rounds(20 * time.Second)
+	mostRequests := 100 + 20*int64(duration.Seconds()) // the budget of useless retries
 	// A batch has more items than it reads at once. The owners take less than retry.OwnerPatience
 	// for all of them, and the third node adds that once.
 	const longestBatch = 2 * time.Second
@@ -123,7 +124,7 @@ func TestThirdNodeSparesAnOriginThatIsDownForAll(t *testing.T) {
 				time.Sleep(2 * defaults.Coherence.Bound) // the balances expire
 
 				readers := c.readersAt(c.nodes[2], "credit-balance", 40)
-				o := atRate(perSecond, seconds*time.Second, func(i int) error {
+				o := atRate(perSecond, duration, func(i int) error {
 					way := ways[0]
 					if i%100 < len(ways) {
 						way = ways[i%100]

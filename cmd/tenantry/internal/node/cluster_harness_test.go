@@ -153,6 +153,15 @@ func TestMain(m *testing.M) {
 // small reports whether tests use their small sizes: with -short, and under the race detector.
 func small() bool { return testing.Short() || raceEnabled }
 
+// rounds returns how often a test repeats a step, or how long it lets time pass. Under the race
+// detector that is a fifth: it costs eight times as much, and more of the same shows no new race.
+func rounds[T int | time.Duration](n T) T {
+	if raceEnabled {
+		return n / 5
+	}
+	return n
+}
+
 // inBubble runs a test with a cluster of size nodes, in parallel with other tests. It begins when
 // all nodes are in the ring.
 func inBubble(t *testing.T, size int, test func(c *testCluster), options ...Option) {

@@ -148,7 +148,7 @@ func TestRefillOfUnusedBalancesCostsNoRead(t *testing.T) {
 						l.refill()
 						l.pass(time.Second)
 						l.refill()
-						l.pass(12 * time.Minute)
+						l.pass(rounds(12 * time.Minute))
 					})
 					l.wantReads(1, func() { l.want(l.first, 1, "allowed FRESH, waits") })
 				})
@@ -176,7 +176,7 @@ func TestUnusedBalancesCostNoReadInAHandoff(t *testing.T) {
 }
 
 func TestDebitWithoutAVersionCostsOneRead(t *testing.T) {
-	const debits = 20
+	debits := rounds(20)
 	for _, pause := range []time.Duration{time.Second, 5 * time.Second, time.Minute} {
 		t.Run(fmt.Sprint("every ", pause), func(t *testing.T) {
 			withLedger(t, func(l *ledger) {
@@ -293,9 +293,9 @@ func TestCopiedBalanceIsConfirmedAtOnce(t *testing.T) {
 				l.decide(s.library, 0)
 				l.pass(time.Second)
 			}
-			l.wantReads(10, func() {
+			l.wantReads(rounds(10), func() {
 				l.refill()
-				for i := range 10 {
+				for i := range rounds(10) {
 					l.pass(time.Minute)
 					l.change(0, 900-i)
 					l.pass(500 * time.Millisecond)
