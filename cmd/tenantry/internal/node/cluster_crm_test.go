@@ -302,10 +302,14 @@ func (s *crmService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(path, "/credits") {
 			t.balanceReads++
 		}
-		t.load.add(crmLoad{mostInFlight: t.inFlight})
 		hangs = t.hangs && strings.HasSuffix(path, "/credits")
 	})
 	defer s.edit(tenant, func(t *crmTenant) { t.inFlight-- })
+	// A read that timed out and the one that takes its slot get here in the same instant, in any
+	// order. So the count is taken after that instant.
+	time.AfterFunc(time.Nanosecond, func() {
+		s.edit(tenant, func(t *crmTenant) { t.load.add(crmLoad{mostInFlight: t.inFlight}) })
+	})
 	if hangs {
 		<-r.Context().Done()
 		return

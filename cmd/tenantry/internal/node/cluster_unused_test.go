@@ -148,7 +148,8 @@ func TestRefillOfUnusedBalancesCostsNoRead(t *testing.T) {
 						l.refill()
 						l.pass(time.Second)
 						l.refill()
-						l.pass(rounds(12 * time.Minute))
+						l.pass(5 * time.Minute) // the balances expire
+						l.pass(rounds(7 * time.Minute))
 					})
 					l.wantReads(1, func() { l.want(l.first, 1, "allowed FRESH, waits") })
 				})
