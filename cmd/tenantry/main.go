@@ -51,12 +51,22 @@ func (e *exitError) Unwrap() error { return e.err }
 func main() {
 	logging.Disable() // go-redis logs every failed dial; package subscriber logs what matters
 
-	// The first SIGINT or SIGTERM cancels the command's context. The second ends the process.
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop)
+	ctx := untilSignal()
 	trimLibpqVariables()
 	env := environment{variables: os.Environ(), catchHangups: catchHangups}
 	os.Exit(run(ctx, env, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+}
+
+// untilSignal returns a context that the first SIGINT or SIGTERM cancels. By then, a second signal
+// ends the process.
+func untilSignal() context.Context {
+	caught, stopCatching := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, cancel := context.WithCancelCause(context.Background())
+	context.AfterFunc(caught, func() {
+		stopCatching()
+		cancel(context.Cause(caught))
+	})
+	return ctx
 }
 
 func catchHangups() <-chan os.Signal {
