@@ -403,9 +403,9 @@ func TestMetricsOfRestartedNodes(t *testing.T) {
 	m.add("n2", map[string]float64{events: 3, tenants: 1})
 	m.add("n1", map[string]float64{events: 12, tenants: 3})
 	m.add("n1", map[string]float64{events: 15, tenants: 0})
-	m.forget("n1")
-	m.add("n1", map[string]float64{events: 4, tenants: 2})
-	if diff := cmp.Diff(map[string]float64{events: 3 + 5 + 4, tenants: 3}, m.take()); diff != "" {
+	m.add("n1", map[string]float64{events: 4, tenants: 2, processStart: 60})
+	want := map[string]float64{events: 3 + 5 + 4, tenants: 3, processStart: 60}
+	if diff := cmp.Diff(want, m.take()); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

@@ -19,10 +19,16 @@ type metrics struct {
 	increase map[string]float64            // of counters since the last call of take
 }
 
+// processStart is the metric that tells the processes of a node apart.
+const processStart = "process_start_time_seconds"
+
 // add adds the latest metrics of a node.
 func (m *metrics) add(node string, values map[string]float64) {
 	if m.last == nil {
 		m.last, m.increase = make(map[string]map[string]float64), make(map[string]float64)
+	}
+	if values[processStart] != m.last[node][processStart] {
+		delete(m.last, node)
 	}
 	for name, v := range values {
 		if strings.Contains(name, "_total") {
@@ -31,9 +37,6 @@ func (m *metrics) add(node string, values map[string]float64) {
 	}
 	m.last[node] = values
 }
-
-// forget drops the metrics of a node whose process has ended.
-func (m *metrics) forget(node string) { delete(m.last, node) }
 
 // take returns the increases of counters since the last call, and the sums of other metrics.
 func (m *metrics) take() map[string]float64 {

@@ -290,7 +290,6 @@ func (r *Run) drain(ctx context.Context, n *testbed.Node, row *Row) error {
 	for {
 		select {
 		case err := <-ended:
-			r.metrics.forget(n.Name)
 			return err
 		case <-time.After(settleInterval):
 			if r.metrics.last[n.Name]["tenantry_active_tenants"] > 0 {
