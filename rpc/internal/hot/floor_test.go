@@ -132,7 +132,9 @@ func TestNoCopyIsOlderThanAnEarlierAnswer(t *testing.T) {
 			r.tenants[0].plainReads.hits.Add(1000)
 			r.tenants[0].decisions.hits.Add(1000)
 			r.begin(true, false)
-			for range len(r.reads) + 4 { // some read is always on its way
+			// Some read is always on its way. At worst, the last one so far brings the slot, and the
+			// next one its floor. The first read that begins after that waits behind all others.
+			for range 2*len(r.reads) + 2 {
 				r.begin(true, false)
 				for n := len(r.reads); len(r.reads) == n; r.check(t) {
 					r.advance(0)
