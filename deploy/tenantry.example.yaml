@@ -248,7 +248,7 @@ decisions:
 gateway:
   # caller of /v1/gateway: nginx, traefik, caddy, envoy, or ingress-nginx; default: off
   proxy: ""
-  # where a request names its tenant; set one key; default: the gateway decides for the user's only tenant
+  # where a request names its tenant; set one key; default: the route's wildcard {tenant}, or else the user's only tenant
   tenant_from:
     # wildcard that holds the tenant in each guarded route, such as tenant for /orgs/{tenant}/leads
     wildcard: ""
@@ -272,7 +272,7 @@ gateway:
     audience_claim: aud
     # URL or file with the issuer's public keys (JWKS)
     jwks: ""
-    # claim or path with the user's tenant; several need tenant_from
+    # claim or path with the user's tenant; if it has several, the request must name one
     tenant_claim: tenants
     # claim with the user's ID
     user_claim: sub

@@ -92,12 +92,12 @@ func (t *gatewayTry) run(c *cobra.Command, args []string) error {
 		fmt.Fprintln(c.ErrOrStderr(), "note: "+text)
 	}
 
-	e := settings.Explain(words[0], words[1], header)
+	e := settings.Explain(words[0], words[1], header, cfg.Tenants.Case.Fold)
 	tried := triedRequest{Route: e.Route.Pattern, OtherRoute: e.Rival, Refused: e.Refusal}
 	if e.Refusal == "" {
 		tried.Operation, tried.SkipCredits = e.Route.Operation, e.Route.SkipCredits
 		tried.Current = e.Route.Current
-		tried.Public, tried.Tenant = e.Route.Public, cfg.Tenants.Case.Fold(e.Tenant)
+		tried.Public, tried.Tenant = e.Route.Public, e.Tenant
 	}
 	if t.output == "json" {
 		err = printJSON(c.OutOrStdout(), tried)
@@ -134,7 +134,7 @@ func (r *triedRequest) print(w io.Writer) error {
 		operation = "none: the route is public"
 	}
 	if r.Operation != "" && tenant == "" {
-		tenant = "the user's own, because gateway.tenant_from is not set"
+		tenant = "the user's own, because the request names none"
 	}
 	page := newTable(w)
 	for _, row := range [][2]string{

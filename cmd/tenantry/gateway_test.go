@@ -24,11 +24,12 @@ func TestGatewayTry(t *testing.T) {
 		{inPath, []string{"GET /orgs/t/sizes/alerts"}, 1, "other route  GET /orgs/{tenant}/{id}/", ""},
 		{inPath, []string{"GET /", "-H", "X-HTTP-Method: PUT"}, 1, "method_refused", ""},
 		{inPath, []string{"/"}, 2, "", "pass a method and a path"},
-		{inHost, []string{"GET https://u.example" + alerts}, 0, "tenant     u\n", ""},
-		{inHost, []string{"GET " + alerts, "-H", "host: u.example"}, 0, "tenant     u\n", ""},
+		{inHost, []string{"GET https://t.example" + alerts}, 0, "tenant     t\n", ""},
+		{inHost, []string{"GET " + alerts, "-H", "host: t.example"}, 0, "tenant     t\n", ""},
+		{inHost, []string{"GET https://u.example" + alerts}, 1, "tenant_mismatch", ""},
 		{inHost, []string{"GET " + alerts}, 1, "tenant_missing", ""},
-		{"header: X-T", []string{"GET " + alerts, "-H", "x-t: u"}, 0, "tenant     u\n", ""},
-		{"", []string{"GET " + alerts}, 0, "the user's own", "set gateway.tenant_from"},
+		{"header: X-T", []string{"GET " + alerts, "-H", "x-t: t"}, 0, "tenant     t\n", ""},
+		{"", []string{"GET " + alerts}, 0, "tenant     t\n", ""},
 	} {
 		conf := file(t, "c.yaml", "tenants: {case: lower}\ngateway:\n  proxy: nginx\n"+
 			"  tenant_header: O\n  user_header: U\n  tenant_from: {"+c.from+"}"+routes)

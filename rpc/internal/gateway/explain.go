@@ -3,6 +3,7 @@ package gateway
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/tenantry/tenantry/rpc/auth"
@@ -12,8 +13,8 @@ import (
 type Explanation struct {
 	// Route is the zero value if none was found.
 	Route Route
-	// Tenant is the one that the request names, before its letter case is folded. It is empty for a
-	// public route, and without [Settings.TenantFrom].
+	// Tenant is the one that the request names. It is empty for a public route, and if the request
+	// has no place for one.
 	Tenant string
 	// Refusal is the reason of the 403 that each user gets, or empty.
 	Refusal string
@@ -22,8 +23,9 @@ type Explanation struct {
 }
 
 // Explain reads a request as the gateway does. It neither identifies a user nor decides. Target is
-// a path with its query, or a whole URL.
-func (s *Settings) Explain(method, target string, header http.Header) Explanation {
+// a path with its query, or a whole URL. Fold returns the one spelling of a tenant.
+func (s *Settings) Explain(method, target string, header http.Header,
+	fold func(tenant string) string) Explanation {
 	c := clientRequest{method: method, host: header.Get("Host"), target: target, header: header}
 	if !strings.HasPrefix(target, "/") && strings.Count(target, "/") == 2 { // a URL without a path
 		target += "/"
@@ -34,7 +36,7 @@ func (s *Settings) Explain(method, target string, header http.Header) Explanatio
 	m := s.route(&c)
 	var e Explanation
 	if m.refused == "" && !m.route.Public {
-		e.Tenant, m.refused = s.TenantFrom.tenantOf(&c, &m)
+		e.Tenant, m.refused = s.TenantFrom.tenantOf(&c, &m, fold)
 	}
 	e.Refusal = string(m.refused)
 	if m.route != nil {
@@ -49,7 +51,8 @@ func (s *Settings) Explain(method, target string, header http.Header) Explanatio
 // ExplainUser returns the tenants that the caller of a valid token may act in. It returns nil with
 // [Settings.MembershipInData]. The error is the [auth.RefusedError] of a 401, with advice.
 func (s *Settings) ExplainUser(c *auth.Caller) (tenants []string, _ error) {
-	id, err := s.identityOf(c)
+	hasTenant := func(r *route) bool { return !r.Public && r.tenantByName >= 0 }
+	id, err := s.identityOf(c, s.Routes != nil && slices.ContainsFunc(s.Routes.all, hasTenant))
 	if err == nil {
 		return id.tenants, nil
 	}

@@ -122,7 +122,7 @@ func (h *Handler) guard(ctx context.Context, r *http.Request, s *Settings) (p pa
 	if refused != "" {
 		return passage{question: q, refused: refused}, nil
 	}
-	id, err := s.identifyUser(ctx, credentials)
+	id, err := s.identifyUser(ctx, credentials, m.hasTenant)
 	q.User = id.user
 	if err != nil {
 		return p, err
@@ -130,14 +130,14 @@ func (h *Handler) guard(ctx context.Context, r *http.Request, s *Settings) (p pa
 	if id.user != strings.TrimSpace(id.user) { // the header of the answer would name another user
 		return p, request.InvalidField("user", "begins or ends with white space")
 	}
-	named, refused := s.TenantFrom.tenantOf(&c, &m)
+	named, refused := s.TenantFrom.tenantOf(&c, &m, h.middleware.Names.Tenant)
 	if refused != "" {
 		return passage{question: q, refused: refused}, nil
 	}
 	p.user = id.user
 	p.tenant, p.refused = id.tenant(named, &h.middleware.Names)
 	if p.refused != "" {
-		q.Tenant = h.middleware.Names.Tenant(named)
+		q.Tenant = named
 		return p, nil
 	}
 

@@ -66,14 +66,15 @@ func (s *Settings) credentials(sent http.Header) (http.Header, refusal) {
 
 // identifyUser returns the identity in the credentials. If only the tenant is the problem, the
 // error comes with the user, for the log.
-func (s *Settings) identifyUser(ctx context.Context, credentials http.Header) (identity, error) {
+func (s *Settings) identifyUser(ctx context.Context, credentials http.Header,
+	pathHasTenant bool) (identity, error) {
 	if s.EndUser != nil {
 		// This context does not leave here, so the user's token opens nothing.
 		asUser, err := request.Identify(ctx, s.EndUser, credentials)
 		if err != nil {
 			return identity{}, err
 		}
-		return s.identityOf(request.CallerFromContext(asUser))
+		return s.identityOf(request.CallerFromContext(asUser), pathHasTenant)
 	}
 	user, tenant := only(credentials, s.UserHeader), only(credentials, s.TenantHeader)
 	switch {
@@ -88,7 +89,7 @@ func (s *Settings) identifyUser(ctx context.Context, credentials http.Header) (i
 }
 
 // identityOf returns the identity in a valid token.
-func (s *Settings) identityOf(c *auth.Caller) (identity, error) {
+func (s *Settings) identityOf(c *auth.Caller, pathHasTenant bool) (identity, error) {
 	if c.Name == "" {
 		return identity{}, request.Unauthenticated(errNoUser)
 	}
@@ -97,7 +98,7 @@ func (s *Settings) identityOf(c *auth.Caller) (identity, error) {
 		return id, nil
 	}
 	names := c.Tenants.Patterns()
-	if len(names) > 1 && !s.TenantFrom.isSet() {
+	if len(names) > 1 && !pathHasTenant && !s.TenantFrom.isSet() {
 		return id, request.Unauthenticated(errSeveralTenants)
 	}
 	for _, name := range names {
@@ -111,9 +112,8 @@ func (s *Settings) identityOf(c *auth.Caller) (identity, error) {
 	return id, nil
 }
 
-// tenant returns the folded tenant to decide for. Named is the one in the request, or empty.
+// tenant returns the folded tenant to decide for. Named is the request's, also folded, or empty.
 func (id *identity) tenant(named string, names *request.Names) (string, refusal) {
-	named = names.Tenant(named)
 	if id.tenants == nil {
 		return named, ""
 	}

@@ -10,11 +10,13 @@ type match struct {
 	route   *route
 	refused refusal
 	rival   *route // the other route, for twoRoutes and otherRoute
-	tenant  string // the text in the wildcard for the tenant
+	// tenant is the text in the wildcard for the tenant, if hasTenant says that the route has one.
+	tenant    string
+	hasTenant bool
 }
 
 // find returns the route of a request. Target is the path as the client has sent it, with its
-// query. TenantWildcard may be empty.
+// query. TenantWildcard is [TenantSource.Wildcard].
 func (rs *Routes) find(method, target, tenantWildcard string) match {
 	raw, query, _ := strings.Cut(target, "?")
 	path, refused := decodePath(raw)
@@ -42,9 +44,18 @@ func (rs *Routes) find(method, target, tenantWildcard string) match {
 		m.refused = otherRoute
 		return m
 	}
-	if i := m.route.position(tenantWildcard); i >= 0 {
-		m.tenant = strings.TrimSuffix(split(path)[i], m.route.segments[i].text)
+	i := m.route.tenantPosition(tenantWildcard)
+	if i < 0 || m.route.Public {
+		return m
 	}
+	parts := split(path)[:i+1]
+	// An application that decodes the path first would find another segment in the tenant's place.
+	if strings.Contains(strings.Join(parts, "/"), innerSlash) {
+		m.refused = encodedSyntax
+		return m
+	}
+	m.tenant = strings.TrimSuffix(parts[i], m.route.segments[i].text)
+	m.hasTenant = true
 	return m
 }
 
@@ -169,8 +180,8 @@ func (c *choice) isRival(l leaf) bool {
 	if found.Public {
 		return false
 	}
-	i, j := found.position(c.tenantWildcard), other.position(c.tenantWildcard)
-	return i != j || (i >= 0 && found.segments[i] != other.segments[j])
+	i, j := found.tenantPosition(c.tenantWildcard), other.tenantPosition(c.tenantWildcard)
+	return i != j || (i >= 0 && found.segments[i].text != other.segments[j].text)
 }
 
 // hasLost reports whether a rival matches the path itself. Then it is only more general.

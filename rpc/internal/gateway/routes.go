@@ -75,6 +75,24 @@ type route struct {
 
 	index   int   // in the list
 	slashed []int // the positions of the wildcards in EncodedSlashes
+	// tenantByName is the position of the first wildcard that matches [tenantName], or -1.
+	tenantByName int
+}
+
+// tenantName matches the wildcards that hold the tenant without a setting. Others, such as {org},
+// may hold a slug that the identity does not have.
+var tenantName = regexp.MustCompile(`(?i)^tenant([_-]?id)?$`)
+
+// noWildcard is a name that no wildcard has.
+const noWildcard = "-"
+
+// tenantPosition returns the index of the wildcard with the tenant, or -1. Configured is
+// [TenantSource.Wildcard].
+func (r *route) tenantPosition(configured string) int {
+	if configured != "" {
+		return r.position(configured)
+	}
+	return r.tenantByName
 }
 
 // RouteError is a mistake in a list of routes.
@@ -112,6 +130,9 @@ func (rs *Routes) add(given *Route, index int) error {
 		return err
 	}
 	r := &route{Route: *given, pattern: p, index: index}
+	r.tenantByName = slices.IndexFunc(p.segments, func(s segment) bool {
+		return tenantName.MatchString(s.name)
+	})
 	for name := range strings.FieldsSeq(r.EncodedSlashes) {
 		position := r.position(name)
 		if position < 0 {
@@ -144,7 +165,7 @@ func (rs *Routes) checkReachable(r *route) error {
 		path += "{rest}"
 	}
 	path = anyWildcard.ReplaceAllString(strings.TrimSuffix(path, "{$}"), "0x0")
-	found := rs.find(cmp.Or(r.method, http.MethodGet), path, "")
+	found := rs.find(cmp.Or(r.method, http.MethodGet), path, noWildcard)
 	switch found.refused {
 	case "", noRoute, twoRoutes: // another method or a longer path may still reach it
 		return nil

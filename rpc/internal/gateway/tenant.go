@@ -7,8 +7,9 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
-// TenantSource says where a request names its tenant. Set at most one field. With the zero value,
-// the tenant is the user's only one.
+// TenantSource says where a request names its tenant. Set at most one field. Unless that is
+// Wildcard, a route's wildcard {tenant} or {tenant_id} names the tenant too. If a request names
+// none, the tenant is the user's only one.
 type TenantSource struct {
 	// Wildcard is the name of a wildcard in each guarded route; see [Routes.CheckTenantWildcard].
 	Wildcard string
@@ -19,34 +20,47 @@ type TenantSource struct {
 }
 
 const (
-	noTenant    refusal = "tenant_missing: the host or header of gateway.tenant_from has no tenant"
+	noTenant    refusal = "tenant_missing: the path, host, or header has no tenant in its place"
 	otherHost   refusal = "request_refused: X-Forwarded-Host or Forwarded names another host"
 	otherTenant refusal = "tenant_mismatch: the request names another tenant than the identity"
+	twoTenants  refusal = "tenant_mismatch: the path names another tenant than the host or header"
 )
 
 func (t TenantSource) isSet() bool { return t != TenantSource{} }
 
-// tenantOf returns the tenant that a request names. It is empty without a source.
-func (t TenantSource) tenantOf(c *clientRequest, m *match) (tenant string, _ refusal) {
+// tenantOf returns the folded tenant that a request names. It is empty if the request has no place
+// for one.
+func (t TenantSource) tenantOf(c *clientRequest, m *match,
+	fold func(tenant string) string) (string, refusal) {
+	named := make([]string, 0, 2)
+	if m.hasTenant {
+		named = append(named, m.tenant)
+	}
 	switch {
-	case t.Wildcard != "":
-		tenant = m.tenant
 	case t.Header != "":
-		tenant = only(c.header, t.Header)
+		named = append(named, only(c.header, t.Header))
 	case t.Host == "":
-		return "", ""
 	case namesOtherHost(c):
 		return "", otherHost
 	default:
-		tenant = t.inHost(c.host)
+		named = append(named, t.inHost(c.host))
 	}
-	if tenant == "" {
-		return "", noTenant
+
+	var agreed string
+	for _, tenant := range named {
+		if tenant == "" {
+			return "", noTenant
+		}
+		if err := request.ValidateTenant("tenant", tenant); err != nil {
+			return "", refusal("invalid_argument: " + err.Error())
+		}
+		tenant = fold(tenant)
+		if agreed != "" && tenant != agreed {
+			return "", twoTenants
+		}
+		agreed = tenant
 	}
-	if err := request.ValidateTenant("tenant", tenant); err != nil {
-		return "", refusal("invalid_argument: " + err.Error())
-	}
-	return tenant, ""
+	return agreed, ""
 }
 
 func (t TenantSource) inHost(host string) string {

@@ -20,7 +20,7 @@ func FuzzOriginalURL(f *testing.F) {
 	}
 	plain := regexp.MustCompile(`^https?://([\w-]+)\.example\.com\.?(:\d*)?(/|$)`)
 	f.Fuzz(func(t *testing.T, url string) {
-		e := s.Explain(http.MethodGet, url, nil)
+		e := s.Explain(http.MethodGet, url, nil, strings.ToLower)
 		m := plain.FindStringSubmatch(strings.ToLower(url))
 		if e.Refusal == "" && (m == nil || m[1] != e.Tenant) {
 			t.Errorf("%q passes for the tenant %q", url, e.Tenant)

@@ -34,11 +34,14 @@ func (s *Settings) Warnings() (all []string) {
 			}
 			continue
 		}
+		if r.tenantPosition(s.TenantFrom.Wildcard) >= 0 {
+			continue
+		}
 		for _, part := range r.segments {
 			if !warned[part.name] && s.mayBeUncheckedTenant(part.name) {
 				warned[part.name] = true
-				warn("does not compare {%s} with the user's tenant; if it is a tenant, set "+
-					"gateway.tenant_from: {wildcard: %[1]s}, or else rename it", part.name)
+				warn("does not compare {%s} with the user's tenant; if it is a tenant, call it "+
+					"{tenant} or set gateway.tenant_from: {wildcard: %[1]s}, or else rename it", part.name)
 			}
 		}
 	}

@@ -18,7 +18,7 @@ import (
 // Gateway configures the guard of applications behind a reverse proxy.
 type Gateway struct {
 	Proxy        string     `yaml:"proxy" doc:"caller of /v1/gateway: nginx, traefik, caddy, envoy, or ingress-nginx; default: off"`
-	TenantFrom   TenantFrom `yaml:"tenant_from" doc:"where a request names its tenant; set one key; default: the gateway decides for the user's only tenant"`
+	TenantFrom   TenantFrom `yaml:"tenant_from" doc:"where a request names its tenant; set one key; default: the route's wildcard {tenant}, or else the user's only tenant"`
 	Membership   string     `yaml:"membership" doc:"token: the identity must name the request's tenant; data: the user's status in that tenant decides, so user IDs must be unique across tenants" oneof:"token|data"`
 	TenantHeader string     `yaml:"tenant_header" doc:"the proxy's header with the tenant; it must replace the client's"`
 	UserHeader   string     `yaml:"user_header" doc:"the proxy's header with the user; it must replace the client's"`
@@ -41,7 +41,7 @@ type EndUserJWT struct {
 	Audience      strictyaml.Texts `yaml:"audience" doc:"accepted audiences of the application; a token needs one"`
 	AudienceClaim string           `yaml:"audience_claim" doc:"claim with the audience; client_id for Cognito"`
 	JWKS          FileOrURL        `yaml:"jwks" doc:"URL or file with the issuer's public keys (JWKS)"`
-	TenantClaim   string           `yaml:"tenant_claim" doc:"claim or path with the user's tenant; several need tenant_from"`
+	TenantClaim   string           `yaml:"tenant_claim" doc:"claim or path with the user's tenant; if it has several, the request must name one"`
 	UserClaim     string           `yaml:"user_claim" doc:"claim with the user's ID"`
 }
 

@@ -117,7 +117,7 @@ func TestAudiencesInAVariable(t *testing.T) {
 func TestGatewayWarnings(t *testing.T) {
 	for route, want := range map[string]string{
 		"GET /": "{$} for this path alone, or {rest...}", "/a/{id}/": "ends with a slash",
-		"/{tenant}": "tenant_from: {wildcard: tenant}", "/{org_id}": "tenant_from",
+		"/{tenant}": "", "/{tenantId}/{team}": "", "/{org_id}": "tenant_from: {wildcard: org_id}",
 		"/{parentOrgId}": "tenant_from", "/{AccountSid}.json": "tenant_from",
 		"/{$}": "", "/{rest...}": "", "/orgs/{id}": "", "/{forgotten}/{steamId}": "",
 	} {
