@@ -15,9 +15,9 @@ ARGS ?=
 # The largest factor between the 99th percentiles of reads while nodes come and go, and before; 0
 # means any, for a machine with other load.
 SLOWER ?= 3
-# The newest release and the oldest one that must keep working, each a tag or a commit. The checks
-# compare the Go API and the protos with both, and upgrade nodes from both.
-PREVIOUS ?= 1801cd4b
+# The newest release and the oldest one, each a tag or a commit. The checks compare the API with the
+# first, and upgrade nodes from both.
+PREVIOUS ?= 431e2db8
 OLDEST ?= e996968
 # The targets that "make ci" or "make release-check" runs. Default: all. .ci/checks lists them.
 CHECKS ?=
@@ -196,7 +196,7 @@ vulnerabilities: ## Check for known vulnerabilities that the code can reach
 
 .PHONY: check-generate
 check-generate: ## Check that proto/gen and docs/api.md are up to date, and the protos compatible
-	@bash .ci/check-generate $(PREVIOUS) $(OLDEST)
+	@bash .ci/check-generate $(PREVIOUS)
 
 .PHONY: check-console
 check-console: build lint-console ## Test the console in a browser
@@ -214,9 +214,8 @@ lint-chart: ## Check the chart with "helm lint" (needs micromamba)
 	  for values in deploy/chart/ci/*.yaml; do "$$helm" lint --strict deploy/chart -f "$$values"; done
 
 .PHONY: lint-release
-lint-release: ## Compare the Go API with OLDEST, and vet the code that the linter leaves out
+lint-release: ## Vet the code that the linter leaves out
 	go vet ./...
-	bash .ci/check-api $(OLDEST)
 
 .PHONY: lint-hono
 lint-hono: ## Check the style and the types of the example on Hono

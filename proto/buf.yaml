@@ -15,3 +15,7 @@ lint:
     ENUM_VALUE_PREFIX: [tenantry/v1/freshness.proto]
 breaking:
   use: [FILE] # the strictest rules: generated code stays compatible in every language
+  ignore: # only nodes call these, and "make upgrade" runs them beside the last release
+    - tenantry/v1/feed.proto
+    - tenantry/v1/lists.proto
+    - tenantry/v1/peer.proto

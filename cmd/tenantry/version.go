@@ -15,7 +15,7 @@ import (
 )
 
 // release is the release that this source belongs to, or leads to. A checkout may have no tag.
-const release = "0.8.0"
+const release = "0.9.0"
 
 // The linker sets both (make build). Read them with thisBuild.
 var version, commit string //nolint:gochecknoglobals // as above

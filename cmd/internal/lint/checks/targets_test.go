@@ -35,12 +35,12 @@ func TestHelpListsEachTarget(t *testing.T) {
 	}
 }
 
-// The list does not grow, because new targets are no part of the promise of compatibility.
+// The list has the targets that the manual of the last release shows.
 func TestPromisedTargetsStay(t *testing.T) {
 	targets := makeTargets(t)
 	for target := range strings.FieldsSeq(read(t, "testdata/promised-targets")) {
 		if !slices.Contains(targets, target) {
-			t.Errorf("the target %s is gone, but docs/upgrades.md promises that it stays", target)
+			t.Errorf("the target %s is gone, but the manual of the last release shows it", target)
 		}
 	}
 }
