@@ -36,7 +36,9 @@ type AuthorizeManyRequest struct {
 	// As in GetRequest.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
 	// As in GetRequest.
-	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
+	Current bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
+	// As in AuthorizeRequest. One STALE yes fails the whole call.
+	AcceptStale   *durationpb.Duration `protobuf:"bytes,14,opt,name=accept_stale,json=acceptStale,proto3" json:"accept_stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -118,6 +120,13 @@ func (x *AuthorizeManyRequest) GetCurrent() bool {
 		return x.Current
 	}
 	return false
+}
+
+func (x *AuthorizeManyRequest) GetAcceptStale() *durationpb.Duration {
+	if x != nil {
+		return x.AcceptStale
+	}
+	return nil
 }
 
 type AuthorizeManyResponse struct {
@@ -281,7 +290,7 @@ var File_tenantry_v1_decision_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_decision_proto_rawDesc = "" +
 	"\n" +
-	"\x1atenantry/v1/decision.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1btenantry/v1/freshness.proto\"\x9e\x03\n" +
+	"\x1atenantry/v1/decision.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1btenantry/v1/freshness.proto\"\xe6\x03\n" +
 	"\x14AuthorizeManyRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12F\n" +
 	"\auser_id\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x06userId\x12W\n" +
@@ -292,7 +301,8 @@ const file_tenantry_v1_decision_proto_rawDesc = "" +
 	"\bquantity\x18\x05 \x01(\tH\x00R\bquantity\x88\x01\x01\x12<\n" +
 	"\amax_age\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x18\n" +
-	"\acurrent\x18\r \x01(\bR\acurrentB\v\n" +
+	"\acurrent\x18\r \x01(\bR\acurrent\x12F\n" +
+	"\faccept_stale\x18\x0e \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\vacceptStaleB\v\n" +
 	"\t_quantity\"\x9f\x01\n" +
 	"\x15AuthorizeManyResponse\x12:\n" +
 	"\aresults\x18\x01 \x03(\v2 .tenantry.v1.AuthorizeManyResultR\aresults\x124\n" +
@@ -332,15 +342,16 @@ var file_tenantry_v1_decision_proto_goTypes = []any{
 }
 var file_tenantry_v1_decision_proto_depIdxs = []int32{
 	3, // 0: tenantry.v1.AuthorizeManyRequest.max_age:type_name -> google.protobuf.Duration
-	2, // 1: tenantry.v1.AuthorizeManyResponse.results:type_name -> tenantry.v1.AuthorizeManyResult
-	4, // 2: tenantry.v1.AuthorizeManyResponse.freshness:type_name -> tenantry.v1.Freshness
-	0, // 3: tenantry.v1.DecisionService.AuthorizeMany:input_type -> tenantry.v1.AuthorizeManyRequest
-	1, // 4: tenantry.v1.DecisionService.AuthorizeMany:output_type -> tenantry.v1.AuthorizeManyResponse
-	4, // [4:5] is the sub-list for method output_type
-	3, // [3:4] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	3, // 1: tenantry.v1.AuthorizeManyRequest.accept_stale:type_name -> google.protobuf.Duration
+	2, // 2: tenantry.v1.AuthorizeManyResponse.results:type_name -> tenantry.v1.AuthorizeManyResult
+	4, // 3: tenantry.v1.AuthorizeManyResponse.freshness:type_name -> tenantry.v1.Freshness
+	0, // 4: tenantry.v1.DecisionService.AuthorizeMany:input_type -> tenantry.v1.AuthorizeManyRequest
+	1, // 5: tenantry.v1.DecisionService.AuthorizeMany:output_type -> tenantry.v1.AuthorizeManyResponse
+	5, // [5:6] is the sub-list for method output_type
+	4, // [4:5] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_decision_proto_init() }

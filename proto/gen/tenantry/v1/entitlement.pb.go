@@ -40,7 +40,9 @@ type CheckCreditsRequest struct {
 	// As in GetRequest.
 	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
 	// As in GetRequest.
-	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
+	Current bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
+	// As in AuthorizeRequest.
+	AcceptStale   *durationpb.Duration `protobuf:"bytes,14,opt,name=accept_stale,json=acceptStale,proto3" json:"accept_stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -129,6 +131,13 @@ func (x *CheckCreditsRequest) GetCurrent() bool {
 		return x.Current
 	}
 	return false
+}
+
+func (x *CheckCreditsRequest) GetAcceptStale() *durationpb.Duration {
+	if x != nil {
+		return x.AcceptStale
+	}
+	return nil
 }
 
 type CheckCreditsResponse struct {
@@ -234,7 +243,12 @@ type AuthorizeRequest struct {
 	// As in GetRequest.
 	After []byte `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
 	// As in GetRequest.
-	Current       bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
+	Current bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
+	// Accept a STALE yes up to this age. Any other STALE yes fails with unavailable, and
+	// the reason stale. Nodes before 0.9.0 ignore the field, and send each STALE yes.
+	//
+	// REST: `acceptStale=5m`
+	AcceptStale   *durationpb.Duration `protobuf:"bytes,14,opt,name=accept_stale,json=acceptStale,proto3" json:"accept_stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -323,6 +337,13 @@ func (x *AuthorizeRequest) GetCurrent() bool {
 		return x.Current
 	}
 	return false
+}
+
+func (x *AuthorizeRequest) GetAcceptStale() *durationpb.Duration {
+	if x != nil {
+		return x.AcceptStale
+	}
+	return nil
 }
 
 type AuthorizeResponse struct {
@@ -1176,7 +1197,7 @@ var File_tenantry_v1_entitlement_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	"\n" +
-	"\x1dtenantry/v1/entitlement.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1btenantry/v1/freshness.proto\"\xb8\x03\n" +
+	"\x1dtenantry/v1/entitlement.proto\x12\vtenantry.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1btenantry/v1/freshness.proto\"\x80\x04\n" +
 	"\x13CheckCreditsRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12K\n" +
 	"\toperation\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\toperation\x12I\n" +
@@ -1186,7 +1207,8 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	"\amax_age\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x14\n" +
 	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
-	"\acurrent\x18\r \x01(\bR\acurrentB\v\n" +
+	"\acurrent\x18\r \x01(\bR\acurrent\x12F\n" +
+	"\faccept_stale\x18\x0e \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\vacceptStaleB\v\n" +
 	"\t_quantity\"\xed\x01\n" +
 	"\x14CheckCreditsResponse\x12\x1c\n" +
 	"\toperation\x18\x01 \x01(\tR\toperation\x12\x1f\n" +
@@ -1196,7 +1218,7 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	"can_afford\x18\x03 \x01(\bR\tcanAfford\x12+\n" +
 	"\x11available_credits\x18\x04 \x01(\tR\x10availableCredits\x124\n" +
 	"\tfreshness\x18\x05 \x01(\v2\x16.tenantry.v1.FreshnessR\tfreshness\x12\x14\n" +
-	"\x05rules\x18\x06 \x01(\rR\x05rules\"\xa4\x03\n" +
+	"\x05rules\x18\x06 \x01(\rR\x05rules\"\xec\x03\n" +
 	"\x10AuthorizeRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x12F\n" +
 	"\auser_id\x18\x02 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x06userId\x12K\n" +
@@ -1206,7 +1228,8 @@ const file_tenantry_v1_entitlement_proto_rawDesc = "" +
 	"\amax_age\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\x06maxAge\x12\x14\n" +
 	"\x05after\x18\f \x01(\fR\x05after\x12\x18\n" +
-	"\acurrent\x18\r \x01(\bR\acurrentB\v\n" +
+	"\acurrent\x18\r \x01(\bR\acurrent\x12F\n" +
+	"\faccept_stale\x18\x0e \x01(\v2\x19.google.protobuf.DurationB\b\xbaH\x05\xaa\x01\x022\x00R\vacceptStaleB\v\n" +
 	"\t_quantity\"\x8b\x02\n" +
 	"\x11AuthorizeResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x18\n" +
@@ -1324,38 +1347,40 @@ var file_tenantry_v1_entitlement_proto_goTypes = []any{
 }
 var file_tenantry_v1_entitlement_proto_depIdxs = []int32{
 	14, // 0: tenantry.v1.CheckCreditsRequest.max_age:type_name -> google.protobuf.Duration
-	15, // 1: tenantry.v1.CheckCreditsResponse.freshness:type_name -> tenantry.v1.Freshness
-	14, // 2: tenantry.v1.AuthorizeRequest.max_age:type_name -> google.protobuf.Duration
-	15, // 3: tenantry.v1.AuthorizeResponse.freshness:type_name -> tenantry.v1.Freshness
-	14, // 4: tenantry.v1.GetRolePermissionsRequest.max_age:type_name -> google.protobuf.Duration
-	15, // 5: tenantry.v1.GetRolePermissionsResponse.freshness:type_name -> tenantry.v1.Freshness
-	14, // 6: tenantry.v1.GetUserStatusRequest.max_age:type_name -> google.protobuf.Duration
-	15, // 7: tenantry.v1.GetUserStatusResponse.freshness:type_name -> tenantry.v1.Freshness
-	14, // 8: tenantry.v1.GetUserProfileRequest.max_age:type_name -> google.protobuf.Duration
-	15, // 9: tenantry.v1.GetUserProfileResponse.freshness:type_name -> tenantry.v1.Freshness
-	14, // 10: tenantry.v1.GetHierarchyRequest.max_age:type_name -> google.protobuf.Duration
-	15, // 11: tenantry.v1.GetHierarchyResponse.freshness:type_name -> tenantry.v1.Freshness
-	14, // 12: tenantry.v1.GetConfigRequest.max_age:type_name -> google.protobuf.Duration
-	15, // 13: tenantry.v1.GetConfigResponse.freshness:type_name -> tenantry.v1.Freshness
-	0,  // 14: tenantry.v1.EntitlementService.CheckCredits:input_type -> tenantry.v1.CheckCreditsRequest
-	2,  // 15: tenantry.v1.EntitlementService.Authorize:input_type -> tenantry.v1.AuthorizeRequest
-	4,  // 16: tenantry.v1.EntitlementService.GetRolePermissions:input_type -> tenantry.v1.GetRolePermissionsRequest
-	6,  // 17: tenantry.v1.EntitlementService.GetUserStatus:input_type -> tenantry.v1.GetUserStatusRequest
-	8,  // 18: tenantry.v1.EntitlementService.GetUserProfile:input_type -> tenantry.v1.GetUserProfileRequest
-	10, // 19: tenantry.v1.EntitlementService.GetHierarchy:input_type -> tenantry.v1.GetHierarchyRequest
-	12, // 20: tenantry.v1.EntitlementService.GetConfig:input_type -> tenantry.v1.GetConfigRequest
-	1,  // 21: tenantry.v1.EntitlementService.CheckCredits:output_type -> tenantry.v1.CheckCreditsResponse
-	3,  // 22: tenantry.v1.EntitlementService.Authorize:output_type -> tenantry.v1.AuthorizeResponse
-	5,  // 23: tenantry.v1.EntitlementService.GetRolePermissions:output_type -> tenantry.v1.GetRolePermissionsResponse
-	7,  // 24: tenantry.v1.EntitlementService.GetUserStatus:output_type -> tenantry.v1.GetUserStatusResponse
-	9,  // 25: tenantry.v1.EntitlementService.GetUserProfile:output_type -> tenantry.v1.GetUserProfileResponse
-	11, // 26: tenantry.v1.EntitlementService.GetHierarchy:output_type -> tenantry.v1.GetHierarchyResponse
-	13, // 27: tenantry.v1.EntitlementService.GetConfig:output_type -> tenantry.v1.GetConfigResponse
-	21, // [21:28] is the sub-list for method output_type
-	14, // [14:21] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	14, // 1: tenantry.v1.CheckCreditsRequest.accept_stale:type_name -> google.protobuf.Duration
+	15, // 2: tenantry.v1.CheckCreditsResponse.freshness:type_name -> tenantry.v1.Freshness
+	14, // 3: tenantry.v1.AuthorizeRequest.max_age:type_name -> google.protobuf.Duration
+	14, // 4: tenantry.v1.AuthorizeRequest.accept_stale:type_name -> google.protobuf.Duration
+	15, // 5: tenantry.v1.AuthorizeResponse.freshness:type_name -> tenantry.v1.Freshness
+	14, // 6: tenantry.v1.GetRolePermissionsRequest.max_age:type_name -> google.protobuf.Duration
+	15, // 7: tenantry.v1.GetRolePermissionsResponse.freshness:type_name -> tenantry.v1.Freshness
+	14, // 8: tenantry.v1.GetUserStatusRequest.max_age:type_name -> google.protobuf.Duration
+	15, // 9: tenantry.v1.GetUserStatusResponse.freshness:type_name -> tenantry.v1.Freshness
+	14, // 10: tenantry.v1.GetUserProfileRequest.max_age:type_name -> google.protobuf.Duration
+	15, // 11: tenantry.v1.GetUserProfileResponse.freshness:type_name -> tenantry.v1.Freshness
+	14, // 12: tenantry.v1.GetHierarchyRequest.max_age:type_name -> google.protobuf.Duration
+	15, // 13: tenantry.v1.GetHierarchyResponse.freshness:type_name -> tenantry.v1.Freshness
+	14, // 14: tenantry.v1.GetConfigRequest.max_age:type_name -> google.protobuf.Duration
+	15, // 15: tenantry.v1.GetConfigResponse.freshness:type_name -> tenantry.v1.Freshness
+	0,  // 16: tenantry.v1.EntitlementService.CheckCredits:input_type -> tenantry.v1.CheckCreditsRequest
+	2,  // 17: tenantry.v1.EntitlementService.Authorize:input_type -> tenantry.v1.AuthorizeRequest
+	4,  // 18: tenantry.v1.EntitlementService.GetRolePermissions:input_type -> tenantry.v1.GetRolePermissionsRequest
+	6,  // 19: tenantry.v1.EntitlementService.GetUserStatus:input_type -> tenantry.v1.GetUserStatusRequest
+	8,  // 20: tenantry.v1.EntitlementService.GetUserProfile:input_type -> tenantry.v1.GetUserProfileRequest
+	10, // 21: tenantry.v1.EntitlementService.GetHierarchy:input_type -> tenantry.v1.GetHierarchyRequest
+	12, // 22: tenantry.v1.EntitlementService.GetConfig:input_type -> tenantry.v1.GetConfigRequest
+	1,  // 23: tenantry.v1.EntitlementService.CheckCredits:output_type -> tenantry.v1.CheckCreditsResponse
+	3,  // 24: tenantry.v1.EntitlementService.Authorize:output_type -> tenantry.v1.AuthorizeResponse
+	5,  // 25: tenantry.v1.EntitlementService.GetRolePermissions:output_type -> tenantry.v1.GetRolePermissionsResponse
+	7,  // 26: tenantry.v1.EntitlementService.GetUserStatus:output_type -> tenantry.v1.GetUserStatusResponse
+	9,  // 27: tenantry.v1.EntitlementService.GetUserProfile:output_type -> tenantry.v1.GetUserProfileResponse
+	11, // 28: tenantry.v1.EntitlementService.GetHierarchy:output_type -> tenantry.v1.GetHierarchyResponse
+	13, // 29: tenantry.v1.EntitlementService.GetConfig:output_type -> tenantry.v1.GetConfigResponse
+	23, // [23:30] is the sub-list for method output_type
+	16, // [16:23] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_entitlement_proto_init() }

@@ -738,7 +738,10 @@ type PeerResult struct {
 	SilenceMs uint64 `protobuf:"varint,10,opt,name=silence_ms,json=silenceMs,proto3" json:"silence_ms,omitempty"`
 	// The origin lags behind no event that this node has received for the answer. So the
 	// calling node may read the origin itself. Only with stands_in, and since 0.8.0.
-	IsSettled     bool `protobuf:"varint,11,opt,name=is_settled,json=isSettled,proto3" json:"is_settled,omitempty"`
+	IsSettled bool `protobuf:"varint,11,opt,name=is_settled,json=isSettled,proto3" json:"is_settled,omitempty"`
+	// The node knows that each lower version of the entry is old. Only with an error, or with
+	// an answer that is not FRESH. Releases before 0.9.0 send 0.
+	Floor         uint64 `protobuf:"varint,12,opt,name=floor,proto3" json:"floor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -848,6 +851,13 @@ func (x *PeerResult) GetIsSettled() bool {
 		return x.IsSettled
 	}
 	return false
+}
+
+func (x *PeerResult) GetFloor() uint64 {
+	if x != nil {
+		return x.Floor
+	}
+	return 0
 }
 
 // PeerSide is the origin's side of a dispute.
@@ -2572,7 +2582,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2\x17.tenantry.v1.PeerResultR\aresults\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x06R\x05epoch\x12\x14\n" +
-	"\x05rules\x18\x04 \x01(\rR\x05rules\"\x9f\x03\n" +
+	"\x05rules\x18\x04 \x01(\rR\x05rules\"\xb5\x03\n" +
 	"\n" +
 	"PeerResult\x123\n" +
 	"\x06result\x18\x01 \x01(\v2\x1b.tenantry.v1.BatchGetResultR\x06result\x12\x1a\n" +
@@ -2589,7 +2599,8 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"silence_ms\x18\n" +
 	" \x01(\x04R\tsilenceMs\x12\x1d\n" +
 	"\n" +
-	"is_settled\x18\v \x01(\bR\tisSettled\"8\n" +
+	"is_settled\x18\v \x01(\bR\tisSettled\x12\x14\n" +
+	"\x05floor\x18\f \x01(\x04R\x05floor\"8\n" +
 	"\bPeerSide\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
 	"\x06absent\x18\x02 \x01(\bR\x06absent\"f\n" +
