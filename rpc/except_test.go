@@ -8,7 +8,7 @@ import (
 	"github.com/tenantry/tenantry/rpc"
 )
 
-func TestOlderLibraryDecidesFromNoInnerStar(t *testing.T) {
+func TestOlderLibraryDecidesFromNoException(t *testing.T) {
 	inSession(t, func(c *rpc.Config) {
 		c.Decisions = func() rpc.DecisionOptions { return rpc.DecisionOptions{Exceptions: true} }
 	}, func(s *rawSession) {
@@ -25,17 +25,18 @@ func TestOlderLibraryDecidesFromNoInnerStar(t *testing.T) {
 			}
 		}
 		req := readsOf("t", "a")
-		s.node.Set("t", "role", "a", lasting(`{"except":["crm.*"]}`))
+		req.Rules = 3
+		s.node.Set("t", "role", "a", lasting(`{"except":[]}`))
 		expect(req, tenantryv1.Freshness_FRESH, true)
 
 		time.Sleep(time.Second)
-		s.node.Publish("t", "role", "a", lasting(`{"except":["crm.*.delete"]}`))
+		s.node.Publish("t", "role", "a", lasting(`{"except":["crm.Delete"]}`))
 		s.want("drop t a")
 		time.Sleep(time.Second)
 		expect(req, tenantryv1.Freshness_PROVISIONAL, false)
 		req.Reads[0].Keep = false
 		expect(req, tenantryv1.Freshness_FRESH, false)
-		req.Reads[0].Keep, req.Rules = true, 3
+		req.Reads[0].Keep, req.Rules = true, 4
 		expect(req, tenantryv1.Freshness_FRESH, true)
 	})
 }

@@ -38,3 +38,7 @@ func (r Rules) Authorize(tenant, operation, user string, skipCredits bool,
 func (r Rules) Check(kind, key string, value []byte) error {
 	return decision.Document{JSON: value}.Check(decision.Input{Kind: kind, Key: key}, r.Options)
 }
+
+// Truth reads a JSON value as decisions read the field unlimited. A missing or null value is false.
+// One that is neither clearly true nor clearly false is not ok.
+func Truth(value []byte) (truth, ok bool) { return decision.Truth(value) }

@@ -46,7 +46,7 @@ func (c *Client) RolePermissions(ctx context.Context, tenant,
 	if err != nil {
 		return nil, nil, err
 	}
-	if permissions, ok := decision.Texts(decision.Field(entry.Value, "permissions")); ok {
+	if permissions, ok := decision.Names(decision.Field(entry.Value, "permissions")); ok {
 		return nilIfEmpty(permissions), entry.Freshness, nil
 	}
 	res, err := unary(ctx, &call, c.entitlement.GetRolePermissions,

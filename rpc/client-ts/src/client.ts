@@ -234,6 +234,7 @@ export class Client {
     }
     return this.#getAs(tenant, "credit-balance", payer, options, (json) => {
       const wallet = parseWallet(json);
+      if (terms.unlimited && wallet?.unlimited === undefined) return undefined;
       return wallet?.unlimited && terms.unlimited ? "Infinity" : wallet?.text || undefined;
     });
   }

@@ -2,6 +2,7 @@
 // undefined if a field is missing or has a wrong value.
 
 import { type Amount, parseAmount, wholeNumber, ZERO } from "./amount.js";
+import { type Exception, parseException } from "./except.js";
 import type { UserStatus } from "./types.js";
 
 /** Like a node, it takes roles that are missing or null for none, and skips empty ones. */
@@ -21,20 +22,21 @@ export function parseAccount(json: string): string | undefined {
 }
 
 export function parsePermissions(json: string): string[] | undefined {
-  return texts(JSON.parse(json)?.permissions);
+  return namesOf(JSON.parse(json)?.permissions);
 }
 
 /** A role or a plan. */
 export interface Grant {
   permissions: string[];
   /** Undefined if the member is not usable. That matters only if the rules read it. */
-  except: string[] | undefined;
+  except: Exception[] | undefined;
 }
 
 export function parseGrant(json: string): Grant | undefined {
   const document = JSON.parse(json) ?? {};
-  const permissions = texts(document.permissions);
-  return permissions && { permissions, except: texts(document.except ?? []) };
+  const permissions = namesOf(document.permissions);
+  const except = namesOf(document.except ?? null)?.flatMap(parseException);
+  return permissions && { permissions, except };
 }
 
 export function parseCost(json: string): Amount | undefined {
@@ -47,13 +49,14 @@ export function parseBalance(json: string): Amount | undefined {
 
 /** A credit-balance. Only an unlimited one may have no credits, and then its text is empty. */
 export interface Wallet extends Amount {
-  unlimited: boolean;
+  /** Undefined if the member is not usable. That matters only if the rules read it. */
+  unlimited: boolean | undefined;
 }
 
 export function parseWallet(json: string): Wallet | undefined {
   const credits = parseBalance(json);
   const document = JSON.parse(json) ?? {};
-  const unlimited = document.unlimited === true;
+  const unlimited = truth(rawField(json, "unlimited"));
   const hasNone = (document.availableCredits ?? null) === null;
   if (!credits && !(unlimited && hasNone)) return undefined;
   const { text, sign, digits, exponent } = credits ?? { ...ZERO, text: "" };
@@ -65,6 +68,21 @@ function parseIds(json = "null"): unknown {
   const quote = (token: string) =>
     token.startsWith('"') ? token : JSON.stringify(wholeNumber(token) ?? false);
   return JSON.parse(json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, quote));
+}
+
+/** Reads JSON that means true or false, such as 1, "t", or "No". */
+function truth(json = "null"): boolean | undefined {
+  if (json === "null") return false;
+  const word: string = (json.startsWith('"') ? JSON.parse(json) : json).toLowerCase();
+  const meaning = wholeNumber(word) ?? word;
+  if (["true", "t", "yes", "y", "on", "1"].includes(meaning)) return true;
+  return ["false", "f", "no", "n", "off", "0"].includes(meaning) ? false : undefined;
+}
+
+/** Returns permissions or exceptions. SQL aggregates no rows to null, or to [null]. */
+function namesOf(value: unknown): string[] | undefined {
+  if (value === null) return [];
+  return Array.isArray(value) ? texts(value.filter((name) => name !== null)) : undefined;
 }
 
 /** Returns an array of strings. Like a node, it replaces halves of surrogate pairs. */

@@ -1,14 +1,22 @@
 // The rules of rpc/internal/decision. Both pass its testdata/cases.json.
 
 import { type Amount, affords, times, ZERO } from "./amount.js";
-import { parseAccount, parseCost, parseGrant, parseStatus, parseWallet } from "./documents.js";
+import {
+  parseAccount,
+  parseCost,
+  parseGrant,
+  parseStatus,
+  parseWallet,
+  type Wallet,
+} from "./documents.js";
 import type { Input } from "./entry.js";
 import { unavailable } from "./errors.js";
+import { excepts } from "./except.js";
 import { covers, isKey } from "./names.js";
 import type { Decision, Freshness, Payer, Reason, StaleOptions, UserStatus } from "./types.js";
 
 /** The version of these rules. */
-export const RULES = 3;
+export const RULES = 4;
 /** A node with another version in its pongs decides by itself. */
 export const SESSION_RULES = 2;
 
@@ -224,27 +232,7 @@ function permits(input: Input | undefined, operation: string, hasExceptions: boo
   if (!grant) return grant;
   if (!hasExceptions) return covers(grant.permissions, operation);
   if (!grant.except) return undefined;
-  return covers(grant.permissions, operation) && !grant.except.some((e) => excepts(e, operation));
-}
-
-/**
- * Reports whether an exception covers an operation. Each "*" stands for any text. The first match
- * of each part leaves the most room for the rest, so one pass is enough.
- */
-function excepts(exception: string, operation: string): boolean {
-  let star = exception.indexOf("*");
-  if (star < 0) return exception === operation;
-  if (!operation.startsWith(exception.slice(0, star))) return false;
-  let rest = operation.slice(star);
-  for (;;) {
-    const start = star + 1;
-    star = exception.indexOf("*", start);
-    if (star < 0) return rest.endsWith(exception.slice(start));
-    const part = exception.slice(start, star);
-    const found = rest.indexOf(part);
-    if (found < 0) return false;
-    rest = rest.slice(found + part.length);
-  }
+  return covers(grant.permissions, operation) && !excepts(grant.except, operation);
 }
 
 function checkPlan(q: Question, inputs: Inputs, d?: Notes): Verdict {
@@ -270,8 +258,7 @@ function checkCredits(q: Question, inputs: Inputs, d?: Notes): Verdict {
   if (q.type === "price" || (q.type === "afford" && !isPriced)) return isPriced;
 
   const payer = payerOf(q, inputs);
-  const wallet =
-    typeof payer === "string" ? parsed(inputs.get("credit-balance", payer), parseWallet) : payer;
+  const wallet = typeof payer === "string" ? walletOf(payer, inputs) : payer;
   const isFree = cost?.sign === 0;
   const maySkip = q.hidesBalance === true || inputs.final;
   if (wallet === undefined) return isFree && maySkip ? true : undefined;
@@ -286,6 +273,13 @@ function checkCredits(q: Question, inputs: Inputs, d?: Notes): Verdict {
   if (affords(wallet, cost)) return true;
   d?.reasons.push(tooFewCredits(cost.text, wallet.text));
   return false;
+}
+
+/** Returns a balance. Null and undefined are as in `parsed`. */
+function walletOf(payer: string, inputs: Inputs): Wallet | null | undefined {
+  const wallet = parsed(inputs.get("credit-balance", payer), parseWallet);
+  const isUnclear = wallet && inputs.terms.unlimited && wallet.unlimited === undefined;
+  return isUnclear ? undefined : wallet;
 }
 
 /** Returns the cost of the whole quantity. Null and undefined are as in `parsed`. */

@@ -103,7 +103,7 @@ func (s service) GetUserStatus(_ context.Context,
 func (s service) GetRolePermissions(_ context.Context,
 	req *tenantryv1.GetRolePermissionsRequest) (*tenantryv1.GetRolePermissionsResponse, error) {
 	value, err := s.read(req, decision.KindRole, req.GetRoleId())
-	all, _ := decision.Texts(decision.Field(value, "permissions"))
+	all, _ := decision.Names(decision.Field(value, "permissions"))
 	return &tenantryv1.GetRolePermissionsResponse{Permissions: all, Freshness: s.freshness(req)}, err
 }
 

@@ -39,7 +39,7 @@ func FuzzJSON(f *testing.F) {
 	f.Add([]byte(`[{"a":1}]`))
 	f.Add([]byte(`{"a":["\`))
 	f.Fuzz(func(t *testing.T, document []byte) {
-		if Texts(Field(document, "a")); !json.Valid(document) {
+		if Names(Field(document, "a")); !json.Valid(document) {
 			return
 		}
 		var fields map[string]json.RawMessage
@@ -50,9 +50,10 @@ func FuzzJSON(f *testing.F) {
 				t.Fatalf("%q: got %s, want %s", name, value, fields[name])
 			}
 			var want []*string
-			wantOK := json.Unmarshal(value, &want) == nil && want != nil && !slices.Contains(want, nil)
+			wantOK := json.Unmarshal(value, &want) == nil
+			want = slices.DeleteFunc(want, func(name *string) bool { return name == nil })
 			same := func(a string, b *string) bool { return a == *b }
-			if got, ok := Texts(value); ok != wantOK || ok && !slices.EqualFunc(got, want, same) {
+			if got, ok := Names(value); ok != wantOK || ok && !slices.EqualFunc(got, want, same) {
 				t.Fatalf("%s: got %q, %v", value, got, ok)
 			}
 		}

@@ -119,8 +119,10 @@ func grantFields(document []byte) (permissions, except []byte) {
 func (d Document) permits(in Input, operation string, hasExceptions bool) (bool, error) {
 	if d.Fields != "" {
 		permissions, except := d.Fields.grant()
-		isExcepted := hasExceptions && listExcepts(except, operation)
-		return !isExcepted && listCovers(permissions, operation), nil
+		if !listCovers(permissions, operation) {
+			return false, nil
+		}
+		return !hasExceptions || !listExcepts(except, operation), nil
 	}
 	permissions, except := grantFields(d.JSON)
 	isCovered, ok := anyCovers(permissions, operation)
@@ -130,14 +132,13 @@ func (d Document) permits(in Input, operation string, hasExceptions bool) (bool,
 	if !hasExceptions || isNull(except) {
 		return isCovered, nil
 	}
-	isExcepted := false
-	ok = eachText(except, func(exception []byte) {
-		isExcepted = isExcepted || excepts(string(exception), operation)
+	ok = eachName(except, func(exception []byte) {
+		isCovered = isCovered && !excepts(string(exception), operation)
 	})
 	if !ok {
 		return false, &UnusableError{in.Kind, in.Key, "except"}
 	}
-	return isCovered && !isExcepted, nil
+	return isCovered, nil
 }
 
 func listCovers(permissions packed.List, operation string) bool {
@@ -151,7 +152,7 @@ func listCovers(permissions packed.List, operation string) bool {
 
 // anyCovers reports whether an element of a JSON array of strings covers an operation.
 func anyCovers(array []byte, operation string) (isCovered, ok bool) {
-	ok = eachText(array, func(permission []byte) {
+	ok = eachName(array, func(permission []byte) {
 		isCovered = isCovered || covers(permission, operation)
 	})
 	return isCovered, ok
@@ -199,16 +200,21 @@ func (d Document) balance(key string, mayBeUnlimited bool) (b balance, _ error) 
 		}
 		return b, nil
 	}
-	var credits []byte
-	unlimited := false
+	var credits, mark []byte
 	eachField(d.JSON, func(name, value []byte) {
 		switch string(name) {
 		case "availableCredits":
 			credits = value
 		case "unlimited":
-			unlimited = mayBeUnlimited && string(value) == "true"
+			if mayBeUnlimited {
+				mark = value
+			}
 		}
 	})
+	unlimited, ok := Truth(mark)
+	if !ok {
+		return balance{}, &UnusableError{KindCreditBalance, key, "unlimited"}
+	}
 	if unlimited && isNull(credits) {
 		return balance{unlimited: true}, nil
 	}

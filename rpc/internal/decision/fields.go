@@ -50,11 +50,11 @@ func packGrant(document []byte) Fields {
 	permissions, except := grantFields(document)
 	var list []byte
 	add := func(text []byte) { list = packed.Append(list, text) }
-	if !eachText(permissions, add) {
+	if !eachName(permissions, add) {
 		return ""
 	}
 	list = packed.Append(nil, list)
-	if !isNull(except) && !eachText(except, add) {
+	if !isNull(except) && !eachName(except, add) {
 		return ""
 	}
 	return Fields(list)

@@ -69,22 +69,24 @@ func unquote(value []byte, knownPlain bool) (text []byte, ok bool) {
 	return []byte(s), err == nil
 }
 
-// Texts returns the texts of a JSON array of strings.
-func Texts(array []byte) (texts []string, ok bool) {
-	texts = []string{}
-	ok = eachText(array, func(text []byte) { texts = append(texts, string(text)) })
-	return texts, ok
+// Names returns the permissions or the exceptions in a JSON value.
+func Names(array []byte) (names []string, ok bool) {
+	names = []string{}
+	ok = eachName(array, func(name []byte) { names = append(names, string(name)) })
+	return names, ok
 }
 
-// eachText visits the elements of a JSON array, and reports whether it is an array of strings.
-func eachText(array []byte, visit func(text []byte)) bool {
+// eachName visits the strings of a JSON array, and reports whether it has nothing else. SQL
+// aggregates no rows to null, or to [null] after an outer join, so those pass as no names. A
+// missing value does not.
+func eachName(array []byte, visit func(name []byte)) bool {
 	plain := isPlain(array)
-	return eachElement(array, func(element []byte) bool {
-		text, ok := unquote(element, plain)
+	return string(array) == "null" || eachElement(array, func(element []byte) bool {
+		name, ok := unquote(element, plain)
 		if ok {
-			visit(text)
+			visit(name)
 		}
-		return ok
+		return ok || string(element) == "null"
 	})
 }
 

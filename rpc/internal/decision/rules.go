@@ -8,7 +8,7 @@ import (
 const (
 	// Rules is the version of the rules. A node takes no verdict from an owner with older ones. Raise
 	// it whenever the same documents may lead to another verdict.
-	Rules = 3
+	Rules = 4
 	// SessionRules is the version in a pong. A client decides by itself only if it has the same. Raise
 	// it with Rules, unless [Options.Misleads] finds each document on which the versions differ.
 	SessionRules = 2
@@ -57,4 +57,20 @@ func (o Options) MinRules() uint32 {
 func (s *Settings) isActive(status string) bool {
 	return slices.Contains(s.Active, status) ||
 		slices.ContainsFunc(s.Active, func(a string) bool { return strings.EqualFold(a, status) })
+}
+
+// Misleads reports whether older rules may find another verdict in a document. Before version 4, an
+// exception covers fewer operations, and only true is unlimited. Null permissions mislead nobody,
+// because a client asks a node about a document that it cannot use.
+func (o Options) Misleads(rules uint32, kind string, document []byte) (misleads bool) {
+	switch {
+	case rules >= 4:
+	case kind == KindRole && o.Exceptions, kind == KindPlan && o.Plan:
+		eachName(Field(document, "except"), func([]byte) { misleads = true })
+	case kind == KindCreditBalance && o.Unlimited:
+		value := Field(document, "unlimited")
+		isUnlimited, ok := Truth(value)
+		misleads = !ok || isUnlimited != (string(value) == "true")
+	}
+	return misleads
 }

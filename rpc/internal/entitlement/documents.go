@@ -1,6 +1,7 @@
 package entitlement
 
 import (
+	"bytes"
 	"encoding/json"
 
 	"github.com/tenantry/tenantry/rpc/internal/decision"
@@ -39,21 +40,28 @@ func ParseUserStatus(k request.Key, value []byte) (UserStatus, error) {
 	if u.Roles, ok = decision.Roles(u.RawRoles); !ok {
 		return u, request.InvalidValue(k, "roles")
 	}
-	if sent, ok := decision.Texts(u.RawRoles); !ok || len(sent) != len(u.Roles) {
+	sent, ok := decision.Names(u.RawRoles)
+	if !ok || len(sent) != len(u.Roles) || mayHaveNull(u.RawRoles) {
 		u.RawRoles, _ = json.Marshal(u.Roles) // strings always marshal
 	}
 	return u, nil
 }
 
-// ParsePermissions parses the permissions of a role. Raw is how the origin sent them.
+// mayHaveNull reports whether a list must be encoded again, because callers expect only strings.
+func mayHaveNull(list []byte) bool { return bytes.Contains(list, []byte("null")) }
+
+// ParsePermissions parses the permissions of a role. Raw is their JSON array.
 func ParsePermissions(k request.Key, value []byte) (permissions []string, raw json.RawMessage,
 	err error) {
 	raw = decision.Field(value, "permissions")
-	permissions, ok := decision.Texts(raw)
+	permissions, ok := decision.Names(raw)
 	if !ok {
 		return nil, nil, request.InvalidValue(k, "permissions")
 	}
-	return permissions, raw, nil
+	if mayHaveNull(raw) {
+		raw, err = json.Marshal(permissions)
+	}
+	return permissions, raw, err
 }
 
 // ParseConfig returns the value of a config, which may be any JSON.

@@ -37,14 +37,23 @@ func decisionMutations() []mutation {
 		},
 		{
 			"inner-star", "Decisions: each star in an exception stands for any text",
-			[]edit{before("rpc/internal/decision/except.go", "if !hasStar {\n\t\treturn part == operation",
-				`if exception != "" { return false }`)},
-			unitTest{"rpc/internal/decision", "TestStarsInExceptionsOnlyNarrowAccess"},
+			[]edit{skip("rpc/internal/decision/except.go", "hasStar = true")},
+			unitTest{"rpc/internal/decision", "TestExceptionsMatchLikeARegularExpression"},
 		},
 		{
-			"inner-star-copy", "Libraries: an older one decides from no exception with an inner star",
-			[]edit{always("rpc/internal/decision/except.go", "rules >= 3")},
-			unitTest{"rpc", "TestOlderLibraryDecidesFromNoInnerStar"},
+			"exception-case", "Decisions: an exception ignores ASCII case",
+			[]edit{swap("rpc/internal/decision/except.go", "c - 'A' + 'a'", "c")},
+			unitTest{"rpc/internal/decision", "TestExceptionsMatchLikeARegularExpression"},
+		},
+		{
+			"joined-exceptions", "Decisions: each of several exceptions in one text counts",
+			[]edit{always("rpc/internal/decision/except.go", "isOneWord(exception)")},
+			unitTest{"rpc/internal/decision", "TestSlipsInAnExceptionNeverAllow"},
+		},
+		{
+			"exception-copy", "Libraries: an older one decides from no exception",
+			[]edit{always("rpc/internal/decision/rules.go", "rules >= 4")},
+			unitTest{"rpc", "TestOlderLibraryDecidesFromNoException"},
 		},
 		{
 			"inexact-decimals", "Kinds: sums, differences, and products of decimals are exact",

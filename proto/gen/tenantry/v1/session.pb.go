@@ -87,11 +87,11 @@ type SessionRequest struct {
 	// Asks for a pong. Count up from 1. Send one every 250 ms to keep the lease, and at
 	// least every 10 s to keep the session.
 	Ping uint64 `protobuf:"varint,3,opt,name=ping,proto3" json:"ping,omitempty"`
-	// Version of the client's rules, the same in each request. In version 3, each star in
-	// `except` stands for any text.
+	// Version of the client's rules, the same in each request. In version 4, an exception
+	// ignores ASCII case and white space, and `unlimited` has more spellings.
 	//
-	// Older rules would misread a role or plan with a star before the end of an
-	// exception. So below 3, a read with `keep` gets such a document as PROVISIONAL at
+	// Older rules would misread a role or plan with an exception, or such a
+	// balance. So below 4, a read with `keep` gets such a document as PROVISIONAL at
 	// best, and no drop brings it.
 	Rules uint32 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
 	// Asks for renewals, the same in each request. They keep a tenant active, so release
@@ -178,7 +178,7 @@ type SessionRead struct {
 	// Optional W3C trace context.
 	Traceparent string `protobuf:"bytes,5,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	// Allows the node to send SessionInputs. Set it in each read for a decision, if there
-	// is room for all inputs of the tenant. It needs `keep` and version 3 of the rules.
+	// is room for all inputs of the tenant. It needs `keep` and version 4 of the rules.
 	//
 	// The node chooses when to send them. They count as part of this read.
 	AllInputs bool `protobuf:"varint,6,opt,name=all_inputs,json=allInputs,proto3" json:"all_inputs,omitempty"`
@@ -1010,7 +1010,7 @@ type SessionPong struct {
 	// Version 1 reads `status` and `roles` of `user-status`, `permissions` of `role`,
 	// `cost` of `credit-config`, and `availableCredits` of `credit-balance`. Version 2
 	// adds quantities and `options`, and a cost of 0 needs no balance. A node with
-	// version 3 says 2 here, because clients of both versions may decide. See `rules` in
+	// version 4 says 2 here, because clients from version 2 on may decide. See `rules` in
 	// SessionRequest.
 	Rules uint32 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
 	// All of `kinds.active_statuses`. Letter case does not matter.

@@ -1,7 +1,7 @@
 // Collects the entries that decisions about a user read. "tenantry explain" has the same report,
 // and its package (cmd/tenantry/internal/cli/explain) has the cases for both.
 
-import { amount, identifier, isKey, type Members, parse, roleKeys, texts } from "./values.ts";
+import { amount, identifier, isKey, type Members, names, parse, roleKeys, truth } from "./values.ts";
 
 /** Settings are DecisionSettings, and the kinds of GetNodeResponse. */
 export interface Settings {
@@ -140,8 +140,8 @@ async function readPlan(source: Source): Promise<Part> {
 
 /** grant describes a role or a plan. */
 function grant(members: Members, hasExceptions = false): Part | string {
-  const permissions = texts(members.permissions);
-  const except = texts(members.except ?? []);
+  const permissions = names(members.permissions);
+  const except = names(members.except ?? null);
   if (!permissions) return "permissions";
   if (!except && hasExceptions) return "except";
   const part: Part = { state: "found", permissions };
@@ -158,7 +158,9 @@ async function readBalance(source: Source, key: string): Promise<Part> {
   if (!source.hasCosts && !source.kinds?.includes("credit-balance")) return unused;
   const part = await read(source, "credit-balance", key, (members) => {
     const found: Part = { state: "found", availableCredits: amount(members.availableCredits) };
-    if (members.unlimited === true) {
+    const isMarked = truth(members.unlimited);
+    if (isMarked === undefined && source.options?.unlimited) return "unlimited";
+    if (isMarked) {
       if (source.options?.unlimited) found.unlimited = true;
       else note(found, "decisions ignore that it is marked unlimited");
     }

@@ -2,7 +2,7 @@
 
 import { call, type CallError, text } from "../lib/api.js";
 import { readReport, type Report, type Result } from "./report.ts";
-import { isKey, maxRoles, parse, roleKeys, texts } from "./values.ts";
+import { isKey, maxRoles, names, parse, roleKeys } from "./values.ts";
 
 /** getAll returns a result for each key. A batch also tells how fresh an absence is. */
 async function getAll(tenant: string, kind: string, keys: string[]): Promise<Result[]> {
@@ -46,9 +46,9 @@ export async function userOperations(tenant: string, user: string): Promise<stri
 const maxOperations = 1000;
 
 async function operationsOf(tenant: string, roles: string[]): Promise<string[]> {
-  const names = (await getAll(tenant, "role", roles))
+  const operations = (await getAll(tenant, "role", roles))
     .map((result) => parse(result.value ?? "{}"))
-    .flatMap((role) => [...(texts(role.permissions) ?? []), ...(texts(role.except) ?? [])]);
+    .flatMap((role) => [...(names(role.permissions) ?? []), ...(names(role.except) ?? [])]);
   const isOperation = (name: string) => isKey(name) && !name.includes("*");
-  return [...new Set(names)].filter(isOperation).slice(0, maxOperations);
+  return [...new Set(operations)].filter(isOperation).slice(0, maxOperations);
 }

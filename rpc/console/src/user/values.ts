@@ -19,8 +19,14 @@ export function parse(json: string): Members {
 }
 
 /** texts returns an array of strings, or undefined for any other value. */
-export function texts(value: unknown): string[] | undefined {
+function texts(value: unknown): string[] | undefined {
   return Array.isArray(value) && value.every((v) => typeof v === "string") ? value : undefined;
+}
+
+/** names returns permissions or exceptions. Null stands for none. */
+export function names(value: unknown): string[] | undefined {
+  if (value === null) return [];
+  return Array.isArray(value) ? texts(value.filter((name) => name !== null)) : undefined;
 }
 
 const decimal = /^(-?)(0|[1-9]\d*)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/;
@@ -44,6 +50,15 @@ export function identifier(value: unknown): string | undefined {
   const zeros = whole.length + Number(exponent) - digits.length;
   if (zeros < 0 || zeros > maxZeros) return undefined;
   return sign + digits.replace(/^0+/, "") + "0".repeat(zeros);
+}
+
+/** truth reads a value such as true, 1, or "f". It returns undefined for an unclear one. */
+export function truth(value: unknown): boolean | undefined {
+  if (value == null || typeof value === "boolean") return value === true;
+  const number = amount(value);
+  const word = identifier(number ? new Digits(number) : value)?.toLowerCase() ?? "";
+  if (["true", "t", "yes", "y", "on", "1"].includes(word)) return true;
+  return ["false", "f", "no", "n", "off", "0"].includes(word) ? false : undefined;
 }
 
 export const maxRoles = 200;

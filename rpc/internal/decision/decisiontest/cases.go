@@ -1,6 +1,7 @@
 package decisiontest
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"os"
@@ -45,6 +46,7 @@ func Cases(t testing.TB, path string) (all []Case) {
 		Documents               map[string]string
 		Cases                   []struct {
 			Name, Type, Quantity string
+			Operation            string
 			Options              options
 			Documents            map[string]string
 			Unavailable          []string
@@ -65,7 +67,8 @@ func Cases(t testing.TB, path string) (all []Case) {
 		c.Names = in.Names
 		c.Settings = decision.Settings{Active: file.Active, Options: in.Options.parse()}
 		c.Question = decision.Question{
-			Type: types[in.Type], Tenant: file.Tenant, Operation: file.Operation, User: file.User,
+			Type: types[in.Type], Tenant: file.Tenant, User: file.User,
+			Operation: cmp.Or(in.Operation, file.Operation),
 		}
 		c.Question.Quantity, err = decision.ParseQuantity(in.Quantity)
 		if err != nil && in.Quantity != "" {

@@ -197,13 +197,13 @@ func (r *reader) plan(ctx context.Context, key string) Part {
 
 // setGrant sets the permissions and exceptions of a role or a plan.
 func (p *Part) setGrant(members map[string]json.RawMessage, hasExceptions bool) {
-	_ = json.Unmarshal(members["permissions"], &p.Permissions)
+	p.Permissions = names(members["permissions"])
 	hasInnerStar := func(s string) bool { return strings.Contains(strings.TrimSuffix(s, "*"), "*") }
 	if slices.ContainsFunc(p.Permissions, hasInnerStar) {
 		p.note("a star is a wildcard only at the end of a permission")
 	}
-	var except []string
-	if json.Unmarshal(members["except"], &except) != nil || len(except) == 0 {
+	except := names(members["except"])
+	if len(except) == 0 {
 		return
 	}
 	if hasExceptions {
@@ -211,6 +211,21 @@ func (p *Part) setGrant(members map[string]json.RawMessage, hasExceptions bool) 
 	} else {
 		p.note("decisions ignore its exceptions: " + strings.Join(except, ", "))
 	}
+}
+
+// names returns the strings of an array, without its nulls. It returns none for any other value.
+func names(array json.RawMessage) []string {
+	var elements []*string
+	if json.Unmarshal(array, &elements) != nil {
+		return nil
+	}
+	all := []string{}
+	for _, name := range elements {
+		if name != nil {
+			all = append(all, *name)
+		}
+	}
+	return all
 }
 
 const noCosts = "no operation has a cost"
@@ -229,7 +244,7 @@ func (r *reader) balance(ctx context.Context, key string) Part {
 		}
 		return unused
 	}
-	isMarked := string(members["unlimited"]) == "true"
+	isMarked, _ := rpc.Truth(members["unlimited"])
 	p.Unlimited = isMarked && r.rules.Options.Unlimited
 	if isMarked && !p.Unlimited {
 		p.note("decisions ignore that it is marked unlimited")

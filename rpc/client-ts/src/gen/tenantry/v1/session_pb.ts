@@ -49,11 +49,11 @@ export type SessionRequest = Message<"tenantry.v1.SessionRequest"> & {
   ping: bigint;
 
   /**
-   * Version of the client's rules, the same in each request. In version 3, each star in
-   * `except` stands for any text.
+   * Version of the client's rules, the same in each request. In version 4, an exception
+   * ignores ASCII case and white space, and `unlimited` has more spellings.
    *
-   * Older rules would misread a role or plan with a star before the end of an
-   * exception. So below 3, a read with `keep` gets such a document as PROVISIONAL at
+   * Older rules would misread a role or plan with an exception, or such a
+   * balance. So below 4, a read with `keep` gets such a document as PROVISIONAL at
    * best, and no drop brings it.
    *
    * @generated from field: uint32 rules = 4;
@@ -115,7 +115,7 @@ export type SessionRead = Message<"tenantry.v1.SessionRead"> & {
 
   /**
    * Allows the node to send SessionInputs. Set it in each read for a decision, if there
-   * is room for all inputs of the tenant. It needs `keep` and version 3 of the rules.
+   * is room for all inputs of the tenant. It needs `keep` and version 4 of the rules.
    *
    * The node chooses when to send them. They count as part of this read.
    *
@@ -536,7 +536,7 @@ export type SessionPong = Message<"tenantry.v1.SessionPong"> & {
    * Version 1 reads `status` and `roles` of `user-status`, `permissions` of `role`,
    * `cost` of `credit-config`, and `availableCredits` of `credit-balance`. Version 2
    * adds quantities and `options`, and a cost of 0 needs no balance. A node with
-   * version 3 says 2 here, because clients of both versions may decide. See `rules` in
+   * version 4 says 2 here, because clients from version 2 on may decide. See `rules` in
    * SessionRequest.
    *
    * @generated from field: uint32 rules = 4;
