@@ -10,10 +10,11 @@
 //     query. Names for which that is impossible are rejected before any I/O ([ErrName]).
 //   - Requests go only to the configured host, and never through a proxy. A redirect is followed
 //     only if it still names the same tenant and key. It may change http to https, but not back.
-//     Links to further pages stay on the same scheme, host, port, and list.
+//     Links to further pages stay on the same scheme, host, port, and list. Links and
+//     redirects keep the filters in the query of the kind's path ([Kind.CursorHasFilters]).
 //   - By default, only a 404 or 410 with a JSON body means that an item does not exist ([Absence]).
 //     A proxy's error page is a fault. So is a body that is truncated, too large, nested too
-//     deeply, not UTF-8, not JSON, or about another key.
+//     deeply, not UTF-8, not JSON, about another key, or refused by [Kind.Check].
 //   - Everything is bounded: the time, bytes, and pages of each read, the reads in flight and in
 //     the queue (in total and per tenant), and the failures that are remembered.
 //   - The reads in flight follow the origin's capacity. Reads of callers leave first.

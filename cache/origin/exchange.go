@@ -24,6 +24,7 @@ type exchange struct {
 	maxBytes       int64                // of the body
 	maxDepth       int                  // of the body's nesting
 	isLaterPage    bool                 // of a list, so it must exist
+	isAmended      bool                 // its query has filters that the origin's link lacked
 	parse          func(response) error // nil for a passthrough
 
 	// The attempts set these.

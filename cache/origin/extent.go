@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
@@ -27,20 +28,27 @@ type extent struct {
 func (e *extent) addPage(k *kind, resp response) {
 	h := resp.header
 	e.pages++
-	e.total = 0
 	e.ends = e.pages > 1 || len(h.Values("X-Next-Page")) > 0 || pageRelation.MatchString(h.Get("Link"))
-	_, ofRange, _ := strings.Cut(h.Get("Content-Range"), "/")
-	e.totalUnknown = ofRange == "*"
-	for _, text := range []string{h.Get("X-Total-Count"), h.Get("X-Total"), ofRange} {
-		if total, err := strconv.Atoi(text); err == nil {
-			e.total, e.ends = max(e.total, total), e.ends || total == e.count
-		}
-	}
+	e.totalUnknown = strings.HasSuffix(h.Get("Content-Range"), "/*")
+	total, hasTotal := headerTotal(h)
+	e.total = total
+	e.ends = e.ends || (hasTotal && total == e.count)
 	if k.Extent != nil {
 		total, ends := k.Extent(resp.body, e.count)
 		e.total, e.ends = max(e.total, total), e.ends || ends
 	}
 	e.largestTotal = max(e.largestTotal, e.total)
+}
+
+// headerTotal returns the largest total that a header names.
+func headerTotal(h http.Header) (total int, ok bool) {
+	_, ofRange, _ := strings.Cut(h.Get("Content-Range"), "/")
+	for _, text := range []string{h.Get("X-Total-Count"), h.Get("X-Total"), ofRange} {
+		if n, err := strconv.Atoi(text); err == nil {
+			total, ok = max(total, n), true
+		}
+	}
+	return total, ok
 }
 
 // pageRelation finds a link that only a server with pages sends.

@@ -68,6 +68,7 @@ func (r *Reader) ListPages(ctx context.Context, tenant string, ck *cache.Kind, e
 		reader: r, kind: k.about(tenant, ""), route: rt,
 		guard: r.guard.BeginList(r.cfg.ListTimeout), bytesLeft: r.cfg.MaxListBytes,
 		keys: make(map[string]struct{}), visited: make(map[string]struct{}),
+		filters: filtersOf(k.list.query, tenant),
 	}
 	etag = entityTag(etag)
 	for n := range r.cfg.MaxPages {
@@ -111,6 +112,8 @@ type listRead struct {
 	visited   map[string]struct{} // request URIs of all pages so far
 	path      string              // of the first page, after redirects
 	extent    extent
+	filters   []filter
+	isAmended bool // the link to the current page lacked a filter
 }
 
 type listPage struct {
@@ -124,11 +127,14 @@ func (l *listRead) read(ctx context.Context, to target, etag string) (p listPage
 	x := &exchange{
 		reader: l.reader, kind: l.kind.kind, route: l.route, to: to, etag: etag,
 		maxBytes: min(l.bytesLeft, l.reader.cfg.MaxBytes), maxDepth: maxDepth + 1,
-		isLaterPage: len(l.visited) > 0,
+		isLaterPage: len(l.visited) > 0, isAmended: l.isAmended,
 	}
 	l.visited[to.url.RequestURI()] = struct{}{}
 	x.parse = func(resp response) error {
 		l.bytesLeft -= int64(len(resp.body))
+		if err := l.kind.check(l.route.Tenant, "", resp); err != nil {
+			return err
+		}
 		if p.docs, err = l.parse(resp.body); err != nil {
 			return err
 		}
@@ -160,7 +166,7 @@ func (l *listRead) judge(isSnapshot bool) (gap, ignored cache.Gap) {
 	return cache.NoGap, gap
 }
 
-// hasNextPage reports whether the header of a 304 may name another page.
+// hasNextPage reports whether a header may name another page.
 func hasNextPage(h http.Header) bool {
 	link, err := nextLink(h.Values("Link"))
 	return link != "" || err != nil || h.Get("X-Next-Page") != ""
@@ -237,11 +243,11 @@ func advice(key string, body []byte, fits func(member []byte) bool) string {
 	return ""
 }
 
-// next returns the URL of the next page, or nil. Its path must be that of the list or below it: the
-// origin may choose the page, but not the list.
+// next returns the URL of the next page, or nil. Its path must be that of the list or below it,
+// and its query keeps the filters: the origin may choose the page, but not the list.
 func (l *listRead) next(resp response) (*url.URL, error) {
 	l.path = cmp.Or(l.path, resp.url.EscapedPath())
-	link, err := l.nextLink(resp)
+	link, isOwn, err := l.nextLink(resp)
 	if err != nil {
 		return nil, fault(reasonMalformed, "next page: %w", err)
 	}
@@ -257,6 +263,13 @@ func (l *listRead) next(resp response) (*url.URL, error) {
 		return nil, fault(reasonRedirect, "next page: %.200q is not part of the same list", link)
 	}
 	to.Scheme, to.Host = resp.url.Scheme, resp.url.Host
+	query, err := l.filtered(to.RawQuery, isOwn)
+	if err != nil {
+		return nil, fault(reasonRedirect, "next page: its link %w than origin.list; correct the link, "+
+			"or name the parameters that change in origin.next", err)
+	}
+	l.isAmended = query != to.RawQuery
+	to.RawQuery = query
 	if _, ok := l.visited[to.RequestURI()]; ok {
 		return nil, fault(reasonMalformed, "next page: %.200q was already read", link)
 	}
@@ -264,37 +277,55 @@ func (l *listRead) next(resp response) (*url.URL, error) {
 	return to, nil
 }
 
-// nextLink returns the relative or absolute URL of the next page, or "".
-func (l *listRead) nextLink(resp response) (string, error) {
+// filtered returns the query of the next page with the filters of the list.
+func (l *listRead) filtered(query string, isOwn bool) (string, error) {
+	if !isOwn && !l.kind.CursorHasFilters {
+		return withFilters(query, l.filters)
+	}
+	// The query stays as it is, but it must not name another tenant. The kind itself may extend a
+	// filter that has more than the tenant, as in "org eq 'acme' and id gt 7".
+	for _, f := range l.filters {
+		if f.isTenant || (f.hasTenant && !isOwn) {
+			if _, err := f.isIn(parameters(query)); err != nil {
+				return "", err
+			}
+		}
+	}
+	return query, nil
+}
+
+// nextLink returns the relative or absolute URL of the next page, or "". It reports whether the
+// kind has chosen the parameters that differ from those of this page.
+func (l *listRead) nextLink(resp response) (link string, isOwn bool, err error) {
 	if l.kind.envelope != nil {
 		link, query, err := l.kind.envelope.Next(resp.body, len(l.visited), l.extent.count)
 		if len(query) > 0 {
 			link = "?" + replaceParameters(resp.url.RawQuery, query)
 		}
 		if link != "" || err != nil {
-			return link, err
+			return link, len(query) > 0, err
 		}
 	}
-	link, err := nextLink(resp.header.Values("Link"))
+	link, err = nextLink(resp.header.Values("Link"))
 	if link != "" || err != nil {
-		return link, err
+		return link, false, err
 	}
 	if page := resp.header.Get("X-Next-Page"); page != "" {
-		return "?" + replaceParameters(resp.url.RawQuery, map[string]string{"page": page}), nil
+		link = "?" + replaceParameters(resp.url.RawQuery, map[string]string{"page": page})
 	}
-	return "", nil
+	return link, false, nil
 }
 
 // replaceParameters sets parameters of a query and leaves the text of the others unchanged.
-func replaceParameters(query string, parameters map[string]string) string {
-	pairs := slices.DeleteFunc(strings.Split(query, "&"), func(pair string) bool {
-		name, _, _ := strings.Cut(pair, "=")
-		name, _ = url.QueryUnescape(name)
-		_, replaced := parameters[name]
-		return replaced || pair == ""
-	})
-	for _, name := range slices.Sorted(maps.Keys(parameters)) {
-		pairs = append(pairs, queryEscape(name)+"="+queryEscape(parameters[name]))
+func replaceParameters(query string, values map[string]string) string {
+	var pairs []string
+	for _, p := range parameters(query) {
+		if _, isReplaced := values[p.name]; !isReplaced {
+			pairs = append(pairs, p.text)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		pairs = append(pairs, queryEscape(name)+"="+queryEscape(values[name]))
 	}
 	return strings.Join(pairs, "&")
 }

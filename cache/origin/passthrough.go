@@ -93,6 +93,9 @@ func (r *Reader) passthroughTarget(k *kind, tenant string, segments []string,
 	if err := checkQuery(rawQuery); err != nil {
 		return target{}, err
 	}
+	if err := k.item.checkAddition(rawQuery); err != nil {
+		return target{}, err
+	}
 	to, err := k.item.expand(r.base, tenant, segments...)
 	if err == nil && rawQuery != "" {
 		to.url.RawQuery = strings.TrimPrefix(to.url.RawQuery+"&"+rawQuery, "&")

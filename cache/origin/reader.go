@@ -176,10 +176,16 @@ func (r *Reader) Get(ctx context.Context, tenant string, ck *cache.Kind, key,
 	}
 	var doc cache.Document
 	x.parse = func(resp response) (err error) {
+		if err := k.check(tenant, key, resp); err != nil {
+			return err
+		}
 		doc, err = k.about(tenant, key).parseItem(resp, key, ck.Class == cache.OnDemand)
 		return err
 	}
 	err = r.guard.Do(ctx, x.guarded(), x.attempt)
+	if errors.Is(err, cache.ErrNotModified) && hasNextPage(x.header) {
+		return r.Get(ctx, tenant, ck, key, "") // a validator covers only its own page
+	}
 	doc.Age = responseAge(x.header)
 	return doc, err
 }
@@ -399,6 +405,12 @@ type Kind struct {
 	// LacksNext says that Envelope finds the documents of a list, but does not know where a body names
 	// its next page. Such a list has [cache.GapEnvelope] unless a response shows its end.
 	LacksNext bool
+	// CursorHasFilters says that a link to the next page needs nothing of the query of ListPath.
+	// Otherwise the reader adds the parameters that the link lacks.
+	CursorHasFilters bool
+	// Check fails for a response that must not be parsed, although its status says success. Nil: the
+	// status decides.
+	Check func(Reply) error
 	// For returns Document and Envelope for one read, if they depend on its tenant or key. The key of
 	// a list is empty. Nil: they do not.
 	For func(tenant, key string) (Mapping, Envelope)
@@ -406,6 +418,18 @@ type Kind struct {
 	Absent Absence
 	// Header is like [Config.Header] and replaces its headers.
 	Header func() http.Header
+}
+
+// Reply is a response with status 200 or 203, for [Kind.Check].
+type Reply struct {
+	// Tenant and Key name the item. The key is empty for a page of a list.
+	Tenant, Key string
+	// Body is one JSON value, or empty.
+	Body []byte
+	// HasNext says that a header may name a next page.
+	HasNext bool
+	// Total is the number of elements on all pages, according to the headers, or 0.
+	Total int
 }
 
 // Mapping parses the JSON text of one document of the origin.
@@ -437,6 +461,21 @@ type kind struct {
 	gapWarning sync.Once
 
 	items, lists *batcher // nil without Batch
+}
+
+// check applies [Kind.Check] to a response.
+func (k *kind) check(tenant, key string, resp response) error {
+	if k.Check == nil {
+		return nil
+	}
+	total, _ := headerTotal(resp.header)
+	err := k.Check(Reply{
+		Tenant: tenant, Key: key, Body: resp.body, HasNext: hasNextPage(resp.header), Total: total,
+	})
+	if err != nil {
+		return fault(reasonMalformed, "%w", err)
+	}
+	return nil
 }
 
 // kindSet is the kinds of a reader. It is immutable.

@@ -158,7 +158,8 @@ func copyHeader(to, from http.Header, tenant string) {
 }
 
 // redirect returns the URL that resp redirects to, or nil if it is not a redirect. It must be on
-// the same host and still name the same item. It may change http to https, but not back.
+// the same host and still name the same item, and it keeps the filters of the request. It may
+// change http to https, but not back.
 func (t target) redirect(at *url.URL, resp *http.Response) (*url.URL, error) {
 	switch resp.StatusCode {
 	case http.StatusMovedPermanently, http.StatusFound, http.StatusSeeOther,
@@ -176,6 +177,9 @@ func (t target) redirect(at *url.URL, resp *http.Response) (*url.URL, error) {
 	}
 	if !t.isItem(to) {
 		return nil, fault(reasonRedirect, "redirect to another item, %.200q", to.RequestURI())
+	}
+	if to.RawQuery, err = withFilters(to.RawQuery, filtersOf(t.url.RawQuery, "")); err != nil {
+		return nil, fault(reasonRedirect, "redirect %w", err)
 	}
 	if at.Scheme == "https" {
 		to.Scheme, to.Host = at.Scheme, at.Host

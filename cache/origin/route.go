@@ -18,6 +18,10 @@ func (x *exchange) listError(status int, err error) error {
 	route := fmt.Sprintf("GET %.120s", x.to.url.EscapedPath())
 	absent := errors.Is(err, cache.ErrAbsent)
 	switch {
+	case x.isAmended && (absent || mayLackRoute(status)):
+		return fault(reasonStatus, "%w for a later page, to whose link the node has added the query of "+
+			"origin.list; only if the link's cursor holds that query, set origin.cursor_has_filters: true",
+			statusError(status))
 	case x.isLaterPage && (absent || mayLackRoute(status)):
 		return fault(reasonStatus, "%w for a later page of the list", statusError(status))
 	case absent:

@@ -57,6 +57,8 @@ type template struct {
 	path, query string
 	// fixed is the length of the path before the first segment with a placeholder.
 	fixed int
+	// quotesKey says that the key stands between apostrophes, as in OData's Users('{key}').
+	quotesKey bool
 }
 
 // CheckPath returns the mistake in a path template, or nil. The template of an item must contain
@@ -96,6 +98,8 @@ func parseTemplate(text string, item bool) (template, error) {
 	if i := strings.IndexByte(t.path, '{'); i >= 0 {
 		t.fixed = strings.LastIndexByte(t.path[:i], '/')
 	}
+	before, _, _ := strings.Cut(text, keyPlaceholder)
+	t.quotesKey = (strings.Count(before, "'")+strings.Count(before, "%27"))%2 == 1
 	return t, nil
 }
 
@@ -171,6 +175,12 @@ type target struct {
 
 // expand fills in the template. A passthrough has several segments in place of the key.
 func (t template) expand(base *url.URL, tenant string, key ...string) (target, error) {
+	if t.quotesKey {
+		var err error
+		if key, err = doubleApostrophes(key); err != nil {
+			return target{}, err
+		}
+	}
 	escaped := make([]string, len(key))
 	for i, k := range key {
 		escaped[i] = url.PathEscape(k)
@@ -191,6 +201,20 @@ func (t template) expand(base *url.URL, tenant string, key ...string) (target, e
 		err = fmt.Errorf("%w: path %q would change on its way", ErrName, u.RawPath)
 	}
 	return target{url: &u, item: path[t.fixed:], query: inQuery}, err
+}
+
+// doubleApostrophes keeps a key within its quotes. Percent-encoding does not, because servers decode
+// before they parse: the key "x' or id eq 'ann" would read Ann.
+func doubleApostrophes(key []string) ([]string, error) {
+	doubled := make([]string, len(key))
+	for i, k := range key {
+		if strings.Contains(k, `\'`) { // where a backslash escapes, the second one would end the quotes
+			return nil, fmt.Errorf("%w: key %.80q cannot stand between apostrophes; write the kind's "+
+				"path without them, as in Users/{key}", ErrName, k)
+		}
+		doubled[i] = strings.ReplaceAll(k, "'", "''")
+	}
+	return doubled, nil
 }
 
 // queryEscape writes a space as %20, which every server understands.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -42,6 +43,9 @@ func definition(spec *kindSpec, aliases map[string][]string, o *Options) uint64 
 	}
 	if o.TenantInHeader || spec.Origin.Headers.NameTenant() {
 		text = append(text, tenantPlaceholder...) // older nodes send the braces, and get other data
+	}
+	if strings.Contains(spec.Origin.List, "?") {
+		text = append(text, '?') // older nodes may drop the query, and hold items of other tenants
 	}
 	return xxhash.Sum64(text)
 }

@@ -160,6 +160,8 @@ func (p *parser) kind(id int, spec *kindSpec) *Kind {
 		k.response.items = p.expression(at+".origin.items", p.body.plain, spec.Origin.Items)
 		k.response.next = p.value(at+".origin.next", p.body.plain, spec.Origin.Next)
 		k.response.isWhole = spec.Origin.Next.Single == "null"
+		k.failure = p.expression(at+".origin.error", p.body.plain, spec.Origin.Error, cel.BoolType)
+		k.paging = newPaging(spec)
 	}
 	if k.HasItems() {
 		if p.r.Err() == nil { // its expressions have compiled
@@ -316,6 +318,10 @@ type originSpec struct {
 	Next     valueSpec `yaml:"next" doc:"URL of the next page, or {parameter: expression} for its query, over body, page, and count; default: the Link header" json:",omitzero"`
 	Absent   Absent    `yaml:"absent" doc:"responses that mean that an item does not exist; default: origin.absent of the node" json:",omitzero"`
 	Headers  Headers   `yaml:"headers" doc:"headers of requests about the kind, beside origin.headers of the node" json:",omitzero"`
+
+	CursorHasFilters bool   `yaml:"cursor_has_filters" doc:"the cursor in a link to the next page holds the query of the list, so a node does not add it" json:",omitzero"`
+	Error            string `yaml:"error" doc:"whether a response with status 200 reports an error, over body; default: fields such as errors" json:",omitzero"`
+	Whole            bool   `yaml:"whole" doc:"each item is whole, even if its response seems to name a next page" json:",omitzero"`
 }
 
 // valueSpec is one expression, or one for each member of an object, in the order of the file.
@@ -501,7 +507,7 @@ func keysOfKept() []string {
 	return []string{
 		"topics", "event", "document", "ttl", "negative_ttl", "max_stale", "confirm_after", "bulk",
 		"origin.list", "origin.snapshot", "origin.document", "origin.items", "origin.next", "key_case",
-		"per_tenant", "postgres",
+		"per_tenant", "postgres", "origin.cursor_has_filters", "origin.error", "origin.whole",
 	}
 }
 
@@ -560,11 +566,15 @@ func (p *parser) checkList(at string, spec *kindSpec) {
 		p.require(at+".document.key", "the key of the item in documents, such as doc.id")
 		return
 	}
-	for _, key := range []string{".origin.snapshot", ".origin.items", ".origin.next"} {
-		if p.r.Given(at+key) && (spec.Origin.Snapshot || key != ".origin.snapshot") {
+	needsList := func(key string, isSet bool) {
+		if isSet {
 			p.r.Add(at+key, "has no effect without origin.list; add that, or remove this")
 		}
 	}
+	needsList(".origin.snapshot", spec.Origin.Snapshot)
+	needsList(".origin.items", p.r.Given(at+".origin.items"))
+	needsList(".origin.next", p.r.Given(at+".origin.next"))
+	needsList(".origin.cursor_has_filters", spec.Origin.CursorHasFilters)
 }
 
 func (p *parser) checkPath(key, path string, one bool) {

@@ -114,7 +114,9 @@ func (s *Set) UsesPostgres() bool {
 // checkQuery checks the query of a kind, and puts it in place of the kind's paths and document.key.
 func (p *parser) checkQuery(at string, spec *kindSpec) {
 	key := at + ".postgres.query"
-	for _, unused := range []string{"document", "items", "next", "absent", "headers"} {
+	for _, unused := range []string{
+		"document", "items", "next", "absent", "headers", "cursor_has_filters", "error", "whole",
+	} {
 		if p.r.Given(at + ".origin." + unused) {
 			p.note(at, spec, "origin."+unused, "origin."+unused+" has no effect with postgres.query")
 		}

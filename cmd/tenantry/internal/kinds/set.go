@@ -79,6 +79,7 @@ func (s *Set) Origin() []origin.Kind {
 			KeyName:    k.spec.Document.Key + k.Inherited("document.key"),
 			Definition: k.cache.Definition, PerTenant: k.spec.PerTenant,
 			Absent: origin.Absence{Status: o.Absent.Status, Body: o.Absent.Body},
+			Check:  k.checkReply, CursorHasFilters: o.CursorHasFilters,
 		}
 		if k.summed() != "" {
 			all[i].Sum = k.sum
@@ -239,6 +240,8 @@ type Kind struct {
 	event    eventMapping
 	document documentMapping
 	response responseEnvelope
+	failure  *expression // origin.error; nil: the usual signs
+	paging   *paging     // nil: each item counts as whole
 	tables   []Table
 	// lacksTables is set only with [Options.IsDraft].
 	lacksTables bool
@@ -444,6 +447,9 @@ func (k reading) Map(doc []byte) (key string, value []byte, version uint64, vers
 	}
 	key = k.spec.KeyCase.Fold(key)
 	m.key = cmp.Or(m.key, key)
+	if err := k.paging.check(doc); err != nil {
+		return key, nil, 0, false, err
+	}
 	if value, err = k.document.valueOf(m); err != nil {
 		err = k.explain("document.value"+memberOf(err), err)
 		return key, nil, 0, false, fmt.Errorf("the document's value: %w", err)
