@@ -203,6 +203,12 @@ func (set *claimSet) concerning(r *result) *late.Claim {
 		return &open.Claim
 	}
 	s := set.store
+	plain := set.get(PlainForm(r.key)) // the origin may take both keys for one item
+	if plain != nil && s.lag().MayLag(plain.Last(), r.start) {
+		c := new(late.Claim)
+		c.NoteVague(plain.Last())
+		return c
+	}
 	if !s.lag().MayLack(set.forgotten, r.start, r.cached) {
 		return nil
 	}

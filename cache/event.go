@@ -56,6 +56,12 @@ func (t *Tenant) Apply(c Change) Outcome {
 	if s == nil || c.Kind.Class == OnDemand {
 		return OutcomeIgnoredOld
 	}
+	s.invalidateSpellings(c.Key)
+	return s.apply(c)
+}
+
+func (s *store) apply(c Change) Outcome {
+	t := s.tenant
 	ev := event{Change: c, store: s, at: s.now()}
 	heard := ev.describe()
 	news := s.claims.hear(c.Key, &heard)

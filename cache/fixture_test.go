@@ -223,6 +223,9 @@ func (t *Tenant) recount() int64 {
 	n += int64(len(*t.stores.byID.Load())) * slotSize
 	for s := range t.stores.all {
 		n += storeSize + s.table.Charged() + int64(len(s.list.tag.ETag)) + s.past.Load().bytes()
+		if index := s.spellings(); index != nil {
+			n += index.bytes
+		}
 		for key, c := range s.claims.byKey {
 			n += claimSize + int64(len(key)) + c.other.size()
 		}

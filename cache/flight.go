@@ -125,6 +125,7 @@ func newFlight(t *Tenant, item itemKey, p demand.Priority) *flight {
 	f.wantedAt = f.start
 	f.request.onSend = f.restart
 	if s := t.stores.ensure(item.kind); s != nil {
+		s.noteSpelling(item.key)
 		f.generation = s.generation()
 		e := s.table.Get(item.key)
 		f.startFloor = e.HighestVersion()

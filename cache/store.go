@@ -75,6 +75,9 @@ func (s *store) lag() late.Rule {
 func (s *store) put(d *table.Draft) *entry {
 	old, e := s.table.Put(d)
 	s.inheritAsk(old, e)
+	if e.IsValid() {
+		s.noteSpelling(d.Key)
+	}
 	s.noteFilled(d.Generation)
 	s.tenant.watchers.noteReplaced(s.kind, old, d)
 	s.tenant.watchers.noteVerified(s, old, d)
@@ -113,6 +116,8 @@ func (s *store) Evicted(key string) {
 type storeSet struct {
 	tenant *Tenant
 	byID   atomic.Pointer[[]atomic.Pointer[store]] // a longer slice replaces it
+	// spellings stands here because few stores have any, and a store has no room for a pointer.
+	spellings map[*store]*spellings
 }
 
 // get returns the store of a kind, or nil if it does not exist yet or no longer.
@@ -163,5 +168,7 @@ func (set *storeSet) remove(s *store) {
 	t.account.Remove(&s.table)
 	t.account.Charge(-storeSize - int64(len(s.list.tag.ETag)) - s.claims.bytes)
 	t.account.Charge(-s.past.Load().bytes())
+	s.dropSpellings()
+	delete(set.spellings, s)
 	rereader{s}.cancel("", due.Doubt) // all other reads are due soon
 }

@@ -85,7 +85,7 @@
 //	runReleaser     hands over tenants that this node no longer owns
 //	queue.process   2 workers for imports, 32 for missing lists, 64 that wait for a leader
 //	runReconciler   scans all tenants each second, and skips those that rest
-//	sharedFences    two for each connection of the bus; they rest without current reads
+//	sharedFences    two for each connection and its wide twin; they rest without current reads
 //
 // Calls to several nodes and the lists of a tenant run in goroutines that end with them. The bus
 // calls the methods of [subscriber.Handler]. They never wait.
@@ -99,6 +99,6 @@
 //
 // The generation of a tenant is an atomic counter in package cache. tenant.mu guards the
 // generations of its loads. Each remaining mutex stands above the fields it guards, and no
-// code calls out while it holds one. Only the bucket lock and census.mu are held during other
-// calls: those to the cache and to the bus that must happen in order.
+// code calls out while it holds one. Only the bucket lock, census.mu, channels.mu, and wideConns.mu
+// are held during other calls: those to the cache and to the bus that must happen in order.
 package shard

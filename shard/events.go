@@ -44,7 +44,7 @@ type busConn struct {
 
 	bus    bus
 	number int
-	marks  marks
+	marks  *marks
 	census census
 	// Current reads share these. Only proofs notice a switched address.
 	fences, proofs *sharedFences
@@ -77,7 +77,7 @@ func (c *busConn) proofAge(now time.Duration) (age time.Duration, proven bool) {
 	return now - time.Duration(at), at != 0
 }
 
-func (c *busConn) fence(ctx context.Context) error { return c.bus.Fence(ctx, c.number) }
+func (c *busConn) fence(ctx context.Context) error { return c.fences.fence(ctx, c.number) }
 
 // isReplicated reports whether events may arrive through another server than the one that
 // answers a fence, as at a replica. A fence then proves too little.
@@ -96,16 +96,21 @@ var (
 	_ subscriber.DenialHandler = (*Node)(nil)
 )
 
-// Confirmed implements [subscriber.Handler]. It begins a generation of the tenant and
-// queues its lists.
+// Confirmed implements [subscriber.Handler].
 func (n *Node) Confirmed(_ int, name string) {
-	t := n.awaitActivation(name)
-	if t == nil {
+	for _, t := range n.channels.confirmed(name) {
+		n.beginGeneration(t)
+	}
+}
+
+// beginGeneration begins a generation of a subscribed tenant, and queues its lists.
+func (n *Node) beginGeneration(t *tenant) {
+	if n.awaitActivation(t.name) != t {
 		return // deactivated meanwhile
 	}
 	if t.isDenied() {
 		t.setDenied(false)
-		n.faults.Succeeded(name, "", sourceBus, "")
+		n.faults.Succeeded(t.name, "", sourceBus, "")
 	}
 	if !t.conn.isProven() {
 		t.conn.progressAt.Store(int64(n.Now()))
@@ -133,7 +138,14 @@ const sourceBus = "bus"
 // Denied implements [subscriber.DenialHandler]. A tenant that was confirmed on an earlier
 // connection starts again without a generation, so that no proof counts for it (C1).
 func (n *Node) Denied(_ int, name string) {
-	if t := n.awaitActivation(name); t != nil && t.currentState() != Subscribing {
+	for _, t := range n.channels.denied(name) {
+		n.beginGeneration(t)
+	}
+	t := n.awaitActivation(name)
+	if t == nil { // only a plain form, or deactivated meanwhile
+		return
+	}
+	if t.currentState() != Subscribing {
 		idle := t.cache.LastRead()
 		n.deactivate(t)
 		n.activateIf(name, idle, announced{}, func() bool { return true })
@@ -149,6 +161,7 @@ func (n *Node) Denied(_ int, name string) {
 
 // Event implements [subscriber.Handler]. It applies the changes of an event.
 func (n *Node) Event(e *subscriber.Event) {
+	n.passToSpellings(e)
 	t := n.lookup(e.Tenant)
 	if t == nil {
 		return
@@ -165,7 +178,6 @@ func (n *Node) Event(e *subscriber.Event) {
 		if kind == nil { // a reload has just removed it; a replayed round does not wait for reloads
 			continue
 		}
-		n.spellings.checkKey(t, kind, c.Key)
 		outcome := t.cache.Apply(cache.Change{
 			Kind: kind, Key: c.Key, Effect: effectOf(c.Effect), Value: c.Value,
 			Version: e.Version, Versioned: e.Versioned, Reread: e.Topic == subscriber.RowsTopic,
@@ -259,6 +271,7 @@ func (n *Node) reportGap(tenant, topic string) {
 
 // doubtTenant raises the generation of some kinds of one tenant, or else of all.
 func (n *Node) doubtTenant(name string, kinds []*cache.Kind, cause subscriber.Cause) {
+	n.doubtSpellings(name, kinds)
 	if t := n.lookup(name); t != nil {
 		n.metrics.doubt(cause)
 		t.doubt(kinds)
@@ -270,6 +283,7 @@ func (n *Node) doubtTenant(name string, kinds []*cache.Kind, cause subscriber.Ca
 func (n *Node) Doubt(conn int, cause subscriber.Cause) {
 	n.metrics.doubt(cause)
 	n.conns[conn].doubt(n.Now())
+	n.wide.doubt(conn, n.Now())
 	if cause != subscriber.CauseOverflow {
 		n.conns[conn].marks.noteReconnect()
 	}
@@ -315,4 +329,5 @@ func (n *Node) reportDoubts() {
 // Proof implements [subscriber.Handler].
 func (n *Node) Proof(conn int, sent time.Time) {
 	n.conns[conn].prove(sent, n.Now()-time.Since(sent))
+	n.wide.prove(conn, sent, n.Now())
 }

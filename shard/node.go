@@ -29,9 +29,6 @@ type Config struct {
 	Cache *cache.Cache
 	// Preload names tenants that are active from the start and never idle.
 	Preload []string
-	// FoldedTenants says that each tenant has one spelling. Otherwise the node warns of names that
-	// differ only in letter case.
-	FoldedTenants bool
 	// FoldTenant returns the one spelling of a tenant. The node activates no other spelling, which
 	// other nodes may name. Default: names stay as they are.
 	FoldTenant func(tenant string) string
@@ -170,15 +167,30 @@ func New(cfg Config) *Node {
 // the first read.
 func (n *Node) SetBus(b bus) {
 	n.bus = b
-	prove := b.Fence
+	n.channels.bus = b
+	fence := fenceFunc(b.Fence)
+	prove := fence
 	if p, ok := b.(prover); ok {
 		prove = p.Prove
 	}
-	for i := range b.Status() {
-		c := &busConn{BusState: n.cache.NewBusState(), bus: b, number: i}
-		c.fences, c.proofs = newSharedFences(c, b.Fence), newSharedFences(c, prove)
-		n.conns = append(n.conns, c)
+	count := len(b.Status())
+	for i := range count {
+		n.addConn(i, new(marks), fence, prove)
 	}
+	if count > 1 {
+		for i := range count {
+			n.addConn(i, n.conns[i].marks, fence.throughAll(count), prove.throughAll(count))
+		}
+		n.wide.twins = n.conns[count:]
+		n.wide.proofs = make([]time.Time, count)
+	}
+}
+
+func (n *Node) addConn(number int, m *marks, fence, prove fenceFunc) {
+	c := &busConn{BusState: n.cache.NewBusState(), bus: n.bus, number: number, marks: m}
+	c.fences = newSharedFences(c, fence)
+	c.proofs = newSharedFences(c, prove)
+	n.conns = append(n.conns, c)
 }
 
 // SetLimits replaces ActiveTenants, ActivationsPerSecond, and ResyncPerSecond of the [Config]. If
@@ -269,9 +281,6 @@ func (n *Node) Read(ctx context.Context, tenant, kind, key string,
 	}
 	if t != nil {
 		a, err = t.cache.Read(ctx, k, key, o)
-		if (a.Absent || a.Source == cache.SourceOrigin) && k.Class != cache.OnDemand {
-			n.spellings.checkKey(t, k, key)
-		}
 		if a.Source == cache.SourceOrigin && isListed(k) && t.isDoubtful() {
 			n.loader.enqueue(t, true)
 		}
@@ -296,9 +305,7 @@ func (n *Node) ReadCached(tenant, kind, key string,
 	if t == nil {
 		return a, false, nil
 	}
-	if a, ok = t.cache.ReadCached(k, key, o); a.Absent {
-		n.spellings.checkKey(t, k, key)
-	}
+	a, ok = t.cache.ReadCached(k, key, o)
 	return a, ok, nil
 }
 

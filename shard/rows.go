@@ -27,7 +27,12 @@ func (n *Node) ItemsChanged(tenant, kind string, keys []string) {
 // KindChanged declares a kind of a tenant old, and reads its list again. The empty kind stands for
 // all relayed kinds.
 func (n *Node) KindChanged(tenant, kind string) {
-	if t, kinds := n.lookup(tenant), n.relayed(kind); t != nil && len(kinds) > 0 {
+	kinds := n.relayed(kind)
+	if len(kinds) == 0 {
+		return
+	}
+	n.doubtSpellings(tenant, kinds)
+	if t := n.lookup(tenant); t != nil {
 		t.changed(kinds)
 		n.loader.enqueue(t, false)
 	}

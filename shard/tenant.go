@@ -39,6 +39,7 @@ func (s State) String() string {
 // Times use the clock of [Node.Now]. 0 means never.
 type tenant struct {
 	name  string
+	forms []string      // its other plain forms, whose channels it follows too
 	cache *cache.Tenant // counts the current generation; needs no lock here
 	rest  rest
 	conn  *busConn
@@ -62,6 +63,8 @@ type tenant struct {
 	counted    counted
 	imports    *importState  // nil: no node has offered the tenant, or been asked for it
 	history    *eventHistory // nil: no events yet
+	// laterDoubts has the timers of [tenant.doubtLater].
+	laterDoubts map[*cache.Kind]*time.Timer
 }
 
 func (t *tenant) currentState() State {

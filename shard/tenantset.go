@@ -29,7 +29,9 @@ type tenantSet struct {
 	placement   *placement
 	cache       *cache.Cache
 	bus         bus
-	conns       []*busConn // by number
+	conns       []*busConn // by number, and then their wide twins
+	wide        wideConns
+	channels    channels
 	preload     map[string]bool
 	maxActive   atomic.Int64
 	maxWatches  atomic.Int64  // of a tenant
@@ -38,7 +40,6 @@ type tenantSet struct {
 	idleTimeout time.Duration
 	idleSearch  idleSearch
 	metrics     *metrics
-	spellings   *spellings
 	fold        func(tenant string) string
 	refused     func(tenant string)
 }
@@ -48,8 +49,9 @@ func newTenantSet(cfg *Config, p *placement, m *metrics) *tenantSet {
 		byName: xsync.NewMap[string, *tenant](), placement: p, cache: cfg.Cache,
 		preload: make(map[string]bool), activations: newLimiter(cfg.ActivationsPerSecond),
 		idleTimeout: cfg.IdleTimeout, metrics: m, refused: cfg.ActivationRefused,
-		spellings: newSpellings(cfg), fold: cfg.FoldTenant, sorted: newSortedTenants(),
+		fold: cfg.FoldTenant, sorted: newSortedTenants(),
 	}
+	s.channels.byName = make(map[string]*followedName)
 	s.maxActive.Store(int64(cfg.ActiveTenants))
 	s.maxWatches.Store(int64(cfg.TenantWatches))
 	for _, name := range cfg.Preload {
@@ -109,9 +111,10 @@ func (s *tenantSet) activateIf(name string, idle time.Duration, known announced,
 		if refused = !s.admit(name, allow); refused {
 			return nil, xsync.CancelOp
 		}
-		conn := s.conns[s.bus.Conn(name)]
+		forms := s.otherForms(name)
+		conn := s.connFor(name, forms)
 		t := &tenant{
-			name: name, cache: s.cache.NewTenant(name, conn.BusState), conn: conn,
+			name: name, forms: forms, cache: s.cache.NewTenant(name, conn.BusState), conn: conn,
 			pinned: s.preload[name], state: Subscribing, stateSince: s.cache.Now(), announced: known,
 		}
 		t.exists = s.refuted.has(name)
@@ -123,15 +126,13 @@ func (s *tenantSet) activateIf(name string, idle time.Duration, known announced,
 		}
 		t.recount() // nobody else has the tenant yet
 		s.sorted.add(t)
-		s.bus.Follow(name)
+		s.channels.follow(t)
 		return t, xsync.UpdateOp
 	})
 	s.idleSearch.mu.Unlock()
 	if refused {
 		s.metrics.refused.Inc()
 		s.refused(name)
-	} else if t != nil {
-		s.spellings.checkTenant(name)
 	}
 	return t
 }
@@ -196,7 +197,7 @@ func (s *tenantSet) deactivate(t *tenant) bool {
 		if current != t {
 			return current, xsync.CancelOp
 		}
-		s.bus.Unfollow(t.name)
+		s.channels.unfollow(t)
 		s.sorted.remove(t)
 		return nil, xsync.DeleteOp
 	})

@@ -139,13 +139,14 @@ const (
 	CauseSequence   Cause = "sequence"   // a sequence has a gap, or fell
 	CauseLink       Cause = "link"       // a link between two servers of a cluster is new or missing
 	CauseTopology   Cause = "topology"   // the servers of the bus have changed, or are not certain
+	CauseSpelling   Cause = "spelling"   // an event of acme may concern ACME too
 )
 
 // Causes returns all causes.
 func Causes() []Cause {
 	return []Cause{
 		CauseConnection, CauseReconnect, CausePong, CauseBeat, CauseOverflow, CauseRole, CauseKinds,
-		CauseRefused, CauseSequence, CauseLink, CauseTopology,
+		CauseRefused, CauseSequence, CauseLink, CauseTopology, CauseSpelling,
 	}
 }
 

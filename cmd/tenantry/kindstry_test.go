@@ -191,3 +191,33 @@ func TestKindsTryWithACutList(t *testing.T) {
 			"thing="+test.key).expect(t, test.status, test.want, "")
 	}
 }
+
+func TestKindsTryWithAnOriginThatIgnoresCase(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch path := r.URL.Path; {
+		case strings.EqualFold(path, "/acme/ann"), path == "/org_2AbC/user_2AbC":
+			fmt.Fprint(w, `{"status":"active"}`)
+		default:
+			http.Error(w, "{}", http.StatusNotFound)
+		}
+	}))
+	t.Cleanup(server.Close)
+	kinds := file(t, "k.yaml", `kinds:
+  - {name: thing, class: reference, ttl: 1m, origin: {one: "/{tenant}/{key}"},
+     topics: [{name: things}], event: {key: event.data.id}}
+`)
+	for _, test := range []struct {
+		tenant, key string
+		status      int
+		want        string
+	}{
+		{"Acme", "ann", 1, "the origin takes aCME for Acme"},
+		{"acme", "Ann", 1, "set key_case of the kind"},
+		{"acme", "ann", 0, "set tenants.case"},
+		{"org_2AbC", "user_2AbC", 0, "active"},
+	} {
+		patient.tenantry("", "kinds", "try", kinds, "--origin", server.URL, "--tenant", test.tenant,
+			"--key", "thing="+test.key).expect(t, test.status, test.want, "")
+	}
+}

@@ -149,5 +149,20 @@ func spellingMutations() []mutation {
 			[]edit{never("shard/tenantset.go", "s.fold(name) != name")},
 			unitTest{"shard", "TestOnlyOwnSpellingIsActivated"},
 		},
+		{
+			"plain-tenant", "C1: the events of acme put ACME in doubt",
+			[]edit{skip("shard/events.go", "n.passToSpellings(e)")},
+			unitTest{"shard", "TestChangeReachesOtherSpellingsOfItsTenant"},
+		},
+		{
+			"plain-connection", "C5: a doubt of the connection of acme concerns ACME",
+			[]edit{skip("shard/events.go", "n.wide.doubt(conn, n.Now())")},
+			unitTest{"shard", "TestSpellingRestsOnEachOfItsConnections"},
+		},
+		{
+			"plain-key", "C2: an event of ann invalidates ANN",
+			[]edit{skip("cache/event.go", "s.invalidateSpellings(c.Key)")},
+			unitTest{"cache", "TestEventReachesOtherSpellingsOfItsKey"},
+		},
 	}
 }

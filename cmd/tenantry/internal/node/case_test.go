@@ -8,12 +8,14 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redis/rueidis"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -94,24 +96,91 @@ auth: {mode: tokens, tokens_file: `+tokens+`}`), nil)
 		value, _ := get().ToString()
 		return !strings.Contains(value, "crm.leads")
 	})
-	if s.node.TenantState(tenant) != "cold" || strings.Contains(s.logs.String(), "spellings") {
+	if s.node.TenantState(tenant) != "cold" {
 		t.Errorf("the other spelling is a tenant of its own:\n%s", s.logs)
 	}
 }
 
-func TestSpellingsAreNamed(t *testing.T) {
-	redis := redistest.Start(t)
-	for path, setting := range map[string]string{
-		"Tenant-0001/entries/role/r":                          "tenants.case",
-		"A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11/entries/role/r": "tenants.case",
-		"tenant-0001/entries/role/Sales-Manager":              "key_case",
-	} {
-		s := newStack(t, redis, patient)
-		s.activate("tenant-0001")
-		before := s.logs.String()
-		s.get("/v1/tenants/"+path, "")
-		if strings.Contains(before, setting) || !strings.Contains(s.logs.String(), setting) {
-			t.Errorf("%s must make the log name %s:\n%s", path, setting, s.logs)
+// The origin takes each of these names for tenant 7 or acme, and user ann.
+func TestOtherSpellingIsDeniedWithinTheBound(t *testing.T) {
+	t.Parallel()
+	s := newStack(t, redistest.Start(t), patientReads, node.WithoutAudits)
+	var status atomic.Value
+	status.Store("active")
+	s.origin.replace(func(w http.ResponseWriter, r *http.Request) {
+		// This document repeats the key of the request, and the list of users is missing.
+		switch kind, key, _ := strings.Cut(strings.SplitN(r.URL.Path, "/", 5)[4], "/"); {
+		case kind == "user-status" && key != "":
+			fmt.Fprintf(w, `{"userId":%q,"status":%q,"roles":["r"]}`, key, status.Load())
+		case kind == "user-status":
+			http.Error(w, "{}", http.StatusNotFound)
+		case kind == "roles" && key != "":
+			fmt.Fprint(w, `{"roleId":"r","permissions":["*"]}`)
+		case kind == "roles":
+			fmt.Fprint(w, `[{"roleId":"r","permissions":["*"]}]`)
+		default:
+			fmt.Fprint(w, "[]")
 		}
+	})
+	askers := [][2]string{
+		{"ACME", "ann"}, {"Acme", "ann"}, {"aCmE", "ANN"}, {"acme", "Ann"},
+		{"007", "ann"}, {"07", "ann"}, {"7.0", "ann"}, {"7-acme", "ann"},
+	}
+	ask := func(asker [2]string) answer {
+		return s.get("/api/authorize/read?skipCredits=true&userId="+asker[1], asker[0])
+	}
+	for _, asker := range askers {
+		s.until(asker[0]+" is live and allows", func() bool {
+			isLive := s.ready() && s.node.TenantState(asker[0]) == "live"
+			return strings.Contains(ask(asker).body, `"allowed":true`) && isLive
+		})
+	}
+
+	status.Store("suspended")
+	for _, tenant := range []string{"acme", "7"} {
+		s.publishEvent("crm:"+tenant+":users", `{"data":{"userId":"ann"}}`)
+	}
+	time.Sleep(config.Default().Coherence.Bound) // sleep: the promise allows old answers so long
+	for _, asker := range askers {
+		if a := ask(asker); !strings.Contains(a.body, `"allowed":false`) {
+			t.Errorf("%v: %d %s", asker, a.status, a.body)
+		}
+	}
+}
+
+func TestNameWithCapitalsCostsNoReads(t *testing.T) {
+	t.Parallel()
+	for name, channels := range map[string][]any{
+		"all channels":      {"allchannels"},
+		"only its channels": {"resetchannels", "&crm:~*", "&crm:org_2AbC:*"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			redis := redistest.Start(t)
+			command := append([]any{"ACL", "SETUSER", "default"}, channels...)
+			if err := redis.Client().Do(t.Context(), command...).Err(); err != nil {
+				t.Fatal(err)
+			}
+			s := newStack(t, redis, patient, withoutRereads)
+			s.origin.replace(func(w http.ResponseWriter, r *http.Request) {
+				if strings.HasSuffix(r.URL.Path, "/credit-configs") {
+					fmt.Fprint(w, `[{"operationCode":"crm.leads.create","creditCost":2}]`)
+					return
+				}
+				fmt.Fprint(w, "[]")
+			})
+			s.until("the node is ready", s.ready)
+			s.activate("org_2AbC")
+
+			// Only a proof lets a current read come from memory.
+			const path = "/v1/tenants/org_2AbC/entries/credit-config/crm.leads.create?current=true"
+			s.until("a current read needs no origin", func() bool {
+				before := len(s.origin.all())
+				return s.get(path, "").freshness == "fresh" && len(s.origin.all()) == before
+			})
+			if doubts := s.metric(`tenantry_doubts_total{cause="spelling"}`); doubts != "0" {
+				t.Errorf("%s doubts", doubts)
+			}
+		})
 	}
 }

@@ -121,7 +121,7 @@ func (n *Node) newShard(cfg *config.Config, set *kinds.Set) *shard.Node {
 		exists = n.origin.TenantExists
 	}
 	tenants := shard.Config{
-		Exists: exists, FoldedTenants: cfg.Tenants.Case.Folds(), FoldTenant: cfg.Tenants.Case.Fold,
+		Exists: exists, FoldTenant: cfg.Tenants.Case.Fold,
 		Kinds: set.Cache(), KindsOfTopic: n.kindsOfTopic, Cache: n.cache,
 		Preload: cfg.Tenants.Preload, IdleTimeout: cfg.Tenants.IdleTimeout,
 		ActiveTenants: cfg.Limits.ActiveTenants, ActivationsPerSecond: cfg.Limits.ActivationsPerSecond,

@@ -25,7 +25,7 @@ import (
 // Step is a row of the report.
 type Step struct {
 	Kind string `json:"kind"`
-	// Step is "headers", "list", "items", "item KEY", or "event TOPIC".
+	// Step is "headers", "list", "items", "item KEY", "spelling NAME", or "event TOPIC".
 	Step string `json:"step"`
 	Came string `json:"came"`
 	Kept string `json:"kept"`
@@ -59,6 +59,8 @@ type Trial struct {
 	values map[string]map[string][]byte
 	warned map[kinds.Mistake][]string // kinds and permissions
 	steps  []Step
+
+	hasTriedTenantCase bool
 }
 
 // New returns a trial with the origin reader of a node. The caller closes it.
@@ -179,7 +181,13 @@ func (t *Trial) tryKind(ctx context.Context, k *kinds.Kind) error {
 		})
 		return nil
 	}
-	return t.tryItem(ctx, k, key, &l)
+	if err := t.tryItem(ctx, k, key, &l); err != nil {
+		return err
+	}
+	if value := t.values[k.Name()][key]; value != nil {
+		t.trySpellings(ctx, k, key, value)
+	}
+	return nil
 }
 
 // list holds a trial's findings about the list of a kind.
