@@ -167,6 +167,10 @@ func (n *Node) Event(e *subscriber.Event) {
 		return
 	}
 	n.metrics.lag(e.OccurredAt)
+	if err := n.admitRounded(t, e); err != nil {
+		n.Refused(e.Tenant, e.Topic, err)
+		return
+	}
 	n.reportEvent(e)
 	if e.TenantDeleted {
 		n.dropDeleted(t)

@@ -47,6 +47,8 @@ type Change struct {
 	// Value is the canonical JSON value of a Set. With another effect, it is nil or a value that no
 	// read returns: a node only compares it with the origin's.
 	Value []byte
+	// Rounding says whether Key may stand for another key.
+	Rounding Rounding
 }
 
 // Effect is how an event changes an entry.
