@@ -158,10 +158,10 @@ func TestTablesFollowTheirView(t *testing.T) {
 	p.write("derived again")
 	p.expectText("changed.team")
 
-	p.exec(`create function is_allowed(int) returns bool language plpgsql stable
-		as 'begin return true; end';
-		create or replace view people as select team tenant, id key from members where is_allowed(id)`)
-	const note = "Cannot see which tables the function is_allowed reads"
+	p.exec(`create materialized view allowed as select 7 as id;
+		create or replace view people as select team tenant, id key from members
+		where id in (table allowed)`)
+	const note = "allowed can have no trigger"
 	p.exec(p.run("postgres migration").out)
 	p.run("postgres check").expect(t, 0, note, "")
 	p.write("derived again")

@@ -32,7 +32,8 @@ func (n *Node) newChanges(cfg *config.Config,
 		Pool: pool, Schema: cfg.Origin.Postgres.Outbox, Tenants: cfg.Tenants.Case,
 		Poll: cfg.Origin.Postgres.Poll, RelaxedProofs: cfg.Origin.Postgres.RelaxedProofs,
 		ProofTTL: cfg.Coherence.ProofTTL, Prove: n.cache.ProveCommits, SetZone: n.database.SetZone,
-		Node: soleOwner{n.shard}, Logger: n.log, Registerer: n.registry,
+		ForgetCatalog: n.database.ForgetCatalog,
+		Node:          soleOwner{n.shard}, Logger: n.log, Registerer: n.registry,
 	}
 	if publisher == nil {
 		return &changes{outbox.New(c), pool.Close}, nil

@@ -44,7 +44,7 @@
 //
 // # What a query depends on
 //
-// Five mechanisms find that out. "Commands" are "postgres tables", "apply", and "check". An
+// Six mechanisms find that out. "Commands" are "postgres tables", "apply", and "check". An
 // inspection (outbox/catalog.go) is a node's test of its set-up, at its start and when its kinds,
 // the outbox's SQL, or a footprint change. After a failed one, the node has no proof for any kind
 // with tables, and asks the database instead of its memory.
@@ -77,6 +77,11 @@
 //	depend/plan.go     shows, but that has no   entries, as in   check. For a table behind a view,
 //	                   entry                    inspections      nodes also have no proof.
 //
+//	Blind spots:       data that no trigger     in commands and  A function that it cannot read is
+//	depend/            can watch: foreign       inspections      a blind spot. Nodes then have no
+//	blindspots.go      tables, dynamic SQL,                      proof, and the check has a note.
+//	                   files, and the catalog
+//
 // Entries and times go into the file, and columns into the triggers. Footprint and plan notice a
 // database that no longer fits them. A person who writes entries by hand may know better, so a node
 // only warns if those differ from the derived ones.
@@ -90,6 +95,7 @@
 //	batch.go, batchplan.go             many reads in one statement, and the settings for its plan
 //	shape.go                           which queries, types, and names may join a batch
 //	footprint.go, zone.go              the row security and the time zone of a read
+//	padding.go                         the spaces at the end of a char(n)
 //	probe.go, labels.go                whether a node can serve a kind, for /readyz and reloads
 //	errors.go, finding.go              advice for errors of the server, and the result of a check
 //	select.go, planner.go              statements and plans for depend and check

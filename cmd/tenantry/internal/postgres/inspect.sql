@@ -62,7 +62,8 @@ with recursive used(class, id, reader, caller, depth, names) as (
     where used.class = tableoid and oid = used.id
     union all
     select 'pg_proc'::regclass, castfunc, false, 0 from pg_cast
-    where used.class = 'pg_type'::regclass and castsource = used.id) as next(class, id, is_read, depth)
+    where used.class = 'pg_type'::regclass and used.id in (castsource, casttarget)
+  ) as next(class, id, is_read, depth)
   -- A type may lead to a view, which nobody reads.
   where next.id >= 16384 and (used.reader <> 0 or v.oid is null) and next.class in (
     'pg_class'::regclass, 'pg_proc'::regclass, 'pg_type'::regclass, 'pg_operator'::regclass)

@@ -28,16 +28,12 @@ func (q *Query) labelsKey() labelsKey {
 // DroppedColumns returns the columns that the kind drops, or a [LabelError].
 func (q *Query) DroppedColumns(ctx context.Context,
 	conn *pgconn.PgConn) (dropped []string, err error) {
-	var described *pgconn.StatementDescription
-	err = yieldToLocks(ctx, func() (_ bool, err error) {
-		described, err = describe(ctx, conn, q.kind.Query())
-		return false, err
-	})
+	fields, err := q.describeFields(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
 	var columns []kinds.Column
-	for _, f := range described.Fields {
+	for _, f := range fields {
 		columns = append(columns, kinds.Column{Label: f.Name, MayBeList: mayBeList(f)})
 	}
 	dropped, err = q.kind.CheckLabels(columns)
@@ -45,6 +41,20 @@ func (q *Query) DroppedColumns(ctx context.Context,
 		return nil, LabelError{err}
 	}
 	return dropped, nil
+}
+
+// describeFields returns the columns of the query. It reads no row.
+func (q *Query) describeFields(ctx context.Context,
+	conn *pgconn.PgConn) ([]pgconn.FieldDescription, error) {
+	var described *pgconn.StatementDescription
+	err := yieldToLocks(ctx, func() (_ bool, err error) {
+		described, err = describe(ctx, conn, q.kind.Query())
+		return false, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return described.Fields, nil
 }
 
 // mayBeList rules out the usual scalars. An array of the application's type has no known ID.

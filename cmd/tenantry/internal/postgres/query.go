@@ -35,6 +35,7 @@ type Database struct {
 	Detour Detour
 
 	footprints sync.Map // of *inspection, by query
+	padded     sync.Map // of the columns with padding, as []string, by query
 	shapes     sync.Map // of *shape, by shapeKey
 	labels     sync.Map // of LabelError, or of nil once they have passed, by labelsKey
 	// refusers has the types of the parameters, as []uint32, of each statement that refused a name.
@@ -58,6 +59,9 @@ func userOf(conn *pgconn.PgConn) string { return conn.ParameterStatus("session_a
 
 // inspectionTTL bounds the time until reads notice that a view has replaced a table.
 const inspectionTTL = time.Minute
+
+// ForgetCatalog makes later reads inspect their queries again, as after a migration.
+func (d *Database) ForgetCatalog() { d.footprints.Clear() }
 
 // Close closes the pool. It does nothing for a nil database.
 func (d *Database) Close() {
@@ -168,7 +172,7 @@ func (q *Query) pass(values [][]byte, tenant, key string,
 	if !isAsked || values[1] == nil { // an outer join may leave a row without a key
 		return nil
 	}
-	return row(rowKey, values[2])
+	return row(rowKey, q.Document(values))
 }
 
 // Names returns the tenant and the key of a row, as nodes spell them.
@@ -266,6 +270,9 @@ func (q *Query) footprint(ctx context.Context, conn *pgconn.PgConn) (*Footprint,
 		return known.Footprint, false, nil
 	}
 	f, err := InspectQuery(ctx, conn, q.kind)
+	if err == nil {
+		err = q.learnPadding(ctx, conn)
+	}
 	if err == nil {
 		q.footprints.Store(q.kind.Query(), &inspection{f, time.Now(), userOf(conn)})
 	}

@@ -136,7 +136,7 @@ func (c *check) sample(ctx context.Context, conn *pgconn.PgConn) error {
 			c.note("no client can ask for the tenant %.80q; a name has 1 to 64 "+
 				"letters, digits, '.', '_', and '-'", tenant)
 		}
-		value, err := c.kind.Value(tenant, key, row[2])
+		value, err := c.kind.Value(tenant, key, c.query.Document(row))
 		c.noteRoles(tenant, key, value)
 		c.kind.EachWarning(tenant, key, value, c.noteMistake)
 		if err != nil && !unusable {

@@ -38,13 +38,14 @@ func (c *check) duplicatesAmong(ctx context.Context, conn *pgconn.PgConn, rows s
 		}
 		tenant, key := c.query.Names(row)
 		seen := items[[2]string{tenant, key}]
-		seen.Add(c.kind, tenant, key, row[2])
+		document := c.query.Document(row)
+		seen.Add(c.kind, tenant, key, document)
 		items[[2]string{tenant, key}] = seen
 		var fault string
 		switch {
 		case seen.AreAmbiguous():
 			fault = "different documents"
-		case c.lacksPermissions(tenant, key, row[2]):
+		case c.lacksPermissions(tenant, key, document):
 			fault = "no usable list of permissions"
 		default:
 			return nil

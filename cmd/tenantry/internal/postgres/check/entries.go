@@ -71,10 +71,6 @@ func (c *check) entries(ctx context.Context, conn *pgconn.PgConn) error {
 
 // unwatched reports a table that no trigger watches.
 func (c *check) unwatched(t depend.Unwatched) {
-	if !t.CanHaveTriggers {
-		c.note("%s is no ordinary table, so its changes stay unseen until the ttl ends", t.Name)
-		return
-	}
 	entry := ""
 	if t.Right != nil {
 		entry = ": " + t.Right.String()

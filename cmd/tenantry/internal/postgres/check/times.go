@@ -113,7 +113,8 @@ func (c *check) clock(ctx context.Context, conn *pgconn.PgConn) error {
 	for _, use := range needs {
 		subject := cmp.Or(use.Inside, "the query") + " uses " + use.Clock.Clock
 		if use.IsPartial {
-			c.uncovered(fmt.Sprintf("%s near `%.200s`", subject, use.Excerpt), depend.ClockAdvice)
+			c.uncovered(fmt.Sprintf("%s near `%.200s`", subject, use.Excerpt),
+				depend.ClockAdvice+depend.ComputedTimeAdvice)
 		}
 		for _, t := range use.Times {
 			isGiven := c.kind.HasPeriod(t.Time)
@@ -145,6 +146,6 @@ func (c *check) uncovered(use, remedy string) {
 	if c.kind.HasOwnTTL() {
 		c.note(format, use, ttl, remedy)
 	} else {
-		c.add("postgres.query", format+", or give the kind its own ttl", use, ttl, remedy)
+		c.add("postgres.query", format+"; or give the kind its own ttl", use, ttl, remedy)
 	}
 }

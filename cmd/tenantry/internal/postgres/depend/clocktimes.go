@@ -18,6 +18,12 @@ const ClockAdvice = "use a form such as s.ends_at > now(), " +
 	"coalesce(s.ends_at, 'infinity') + interval '3 days' > now() without months, current_date, " +
 	"or date_trunc('month', now()), and qualify its columns"
 
+// ComputedTimeAdvice continues [ClockAdvice] in messages. Comments in a file lack it, because their
+// stamp would take other words for a new note.
+const ComputedTimeAdvice = "; for a computed time, compare a stored generated column with an " +
+	"index, as after: alter table s add ends_at timestamptz generated always as " +
+	"(to_timestamp(seconds)) stored; create index on s (ends_at)"
+
 // ClockNeed has the times that a use of the clock needs. NeedsUTC counts for both sides of it.
 type ClockNeed struct {
 	derive.Clock

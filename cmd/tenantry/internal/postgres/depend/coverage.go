@@ -60,7 +60,7 @@ func CoverOn(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (Coverage,
 		k.HasTables(a.tablesByPaths(derived, a.Basic)) // of 0.4.0
 	if len(derived.Uncovered) > 0 && !k.HasOwnTTL() && k.Cache().Class != cache.OnDemand {
 		c.Obstacle = fmt.Sprintf("no times cover %s; give the kind its own ttl, or %s",
-			derived.Uncovered[0], ClockAdvice)
+			derived.Uncovered[0], ClockAdvice+ComputedTimeAdvice)
 	}
 	c.NewNotes = derived.notesBeyond(k.Stamp())
 	if !c.IsExact {

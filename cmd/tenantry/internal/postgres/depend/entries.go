@@ -127,8 +127,7 @@ func (d *Derivation) entry(r *Relation) *Entry {
 			"the whole kind.", r.SQL)
 		return &e
 	}
-	if !r.IsTable {
-		d.note("%s can have no trigger, so its changes stay unseen until the ttl ends.", r.SQL)
+	if !r.IsTable { // see FindBlindness
 		return &e
 	}
 	d.Entries = append(d.Entries, e)
@@ -142,23 +141,11 @@ func (d *Derivation) find(r *Relation) *Entry {
 	return nil
 }
 
-// runsText matches the compiled functions that are known to run a query from a text.
-var runsText = regexp.MustCompile(`^(dblink|crosstab\d?|connectby|ts_stat|\w+_to_xml\w*)$`)
-
 // addFunctions adds each table that the body of a function names.
 func (a *Analysis) addFunctions(ctx context.Context, d *Derivation) error {
-	const unseen = "Cannot see which tables the function %s reads. Add any that are missing here."
-	for _, call := range a.Calls {
-		if runsText.MatchString(call.Name) {
-			d.note(unseen, call.Name)
-		}
-	}
 	for _, f := range a.objects {
 		if f.Type != typeFunction {
 			continue
-		}
-		if !f.IsImmutable {
-			d.note(unseen, f.Name)
 		}
 		for _, o := range f.reach(a.objects) {
 			if o.Type != typeTable {

@@ -112,11 +112,10 @@ func TestDerivedEntries(t *testing.T) {
 func TestDerivationSaysWhatItLacks(t *testing.T) {
 	h := hosttest.New(t, hosttest.AppSchema)
 	for rest, want := range map[string]string{
-		", role_names(id) from seats s":                "Cannot see which tables the function role_names",
+		", role_names(id) from seats s":                "The function role_names may read any row",
 		" from seats s, roles":                         "all tenants read the whole kind",
 		" from seats s join roles using (team)":        "its tenant read the whole kind",
 		" from seats s, frozen":                        "each refresh makes all tenants read",
-		" from seats s, pg_class":                      "stay unseen until the ttl ends",
 		" from frozen s":                               "no table that can have a trigger",
 		" from seats s, roles where boss = roles.id":   "create index on seats (boss)",
 		" from seats s where ends = now()":             "No times cover now()",

@@ -26,6 +26,8 @@ type object struct {
 	SetsZone, SetsUTC bool
 	// IsImmutable is set for a function that promises to read no table.
 	IsImmutable bool
+	// Language is the language of a function.
+	Language string
 
 	words []string // of the SQL
 }
@@ -35,7 +37,16 @@ const typeTable, typeFunction = "table", "function"
 
 func (o *object) names(name string) bool { return slices.Contains(o.words, name) }
 
-func objectsOf(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (all []*object, err error) {
+func objectsOf(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) ([]*object, error) {
+	f, err := postgres.InspectQuery(ctx, conn, k) // the footprint of the reads may be outdated
+	if err != nil {
+		return nil, err
+	}
+	return objectsIn(ctx, conn, f)
+}
+
+func objectsIn(ctx context.Context, conn *pgconn.PgConn,
+	f *postgres.Footprint) (all []*object, err error) {
 	const sql = `
 		select json_build_object('Type', case relkind when 'v' then 'view' else 'table' end,
 			'Schema', nspname, 'Name', relname,
@@ -54,13 +65,10 @@ func objectsOf(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (all []*
 				select name from unnest(proargnames, proargmodes) as p(name, mode) where mode <> 'i'
 				union select attname from pg_class r join pg_attribute on attrelid = r.oid
 				where reltype = prorettype and relkind = 'c'),
+			'Language', (select lanname from pg_language where oid = prolang),
 			'SetsUTC', proconfig::text ~* 'timezone=utc[,}]',
 			'IsImmutable', provolatile = 'i', 'SetsZone', proconfig::text ~* 'timezone=(?!utc[,}])')
 		from pg_proc where oid = any($1::oid[]) and prolang > 13`
-	f, err := postgres.InspectQuery(ctx, conn, k) // the footprint of the reads may be outdated
-	if err != nil {
-		return nil, err
-	}
 	if f.Version == "" { // the catalog is closed
 		return nil, nil
 	}

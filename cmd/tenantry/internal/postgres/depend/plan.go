@@ -84,7 +84,8 @@ func describeTable(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind,
 			select oid from scanned
 			union select inhparent from pg_inherits join family on inhrelid = family.oid
 		)
-		select coalesce(pg_partition_root(c.oid), c.oid::regclass), c.relkind = 'r',
+		select coalesce(pg_partition_root(c.oid), c.oid::regclass),
+			c.relkind = 'r' and c.oid >= 16384,
 			exists (select from family join pg_class f using (oid)
 				join pg_namespace n on n.oid = f.relnamespace
 				join json_to_recordset($3) as watched("Schema" name, "Name" name) on "Name" = f.relname

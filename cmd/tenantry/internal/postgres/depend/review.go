@@ -33,8 +33,7 @@ type Judgment struct {
 
 // Unwatched is a table without an entry.
 type Unwatched struct {
-	Name            string
-	CanHaveTriggers bool
+	Name string
 	// Right is its derived entry, or nil.
 	Right *Entry
 }
@@ -73,7 +72,10 @@ func (a *Analysis) Review(ctx context.Context) (*Review, error) {
 		return nil, err
 	}
 	for _, t := range tables {
-		u := Unwatched{Name: t.name, CanHaveTriggers: t.canHaveTriggers}
+		if !t.canHaveTriggers { // a materialized view needs none, and the others are blind spots
+			continue
+		}
+		u := Unwatched{Name: t.name}
 		for i, e := range derived.Entries {
 			if e.relation.SQL == t.name {
 				u.Right = &derived.Entries[i]

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/depend"
 )
@@ -23,6 +24,9 @@ type catalog struct {
 	triggers   []trigger
 	// problems say why changes that concern the kinds may not reach the outbox.
 	problems []postgres.Finding
+	// blind has the kinds whose queries read data that no trigger can watch. They cost the proof too,
+	// but no migration repairs them.
+	blind []postgres.Finding
 	// isPartial is set if a query could not be planned, which may pass by itself.
 	isPartial bool
 	// expires is the time for another inspection, or zero.
@@ -50,11 +54,13 @@ func (d database) inspect(ctx context.Context, set *followed, s *status,
 				return err
 			}
 			c.footprints[k.Name()] = f
-			if !f.IsIndirect {
-				return nil
+			var table string
+			err = c.addBlindness(ctx, conn, k)
+			if err == nil && f.IsIndirect {
+				table, err = depend.Hidden(ctx, conn, k)
 			}
 			found := postgres.Finding{Kind: k.Name(), Place: k.Place("postgres.tables")}
-			switch table, err := depend.Hidden(ctx, conn, k); {
+			switch {
 			case err != nil:
 				c.isPartial = true
 				found.Text = fmt.Sprintf("cannot find the tables of kind %s: %v", k.Name(),
@@ -98,6 +104,25 @@ func (d database) inspect(ctx context.Context, set *followed, s *status,
 		c.problems = append(c.problems, found...)
 	}
 	return c, nil
+}
+
+// addBlindness records a kind whose blind spots have no entries.
+func (c *catalog) addBlindness(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) error {
+	b, err := depend.FindBlindness(ctx, conn, k)
+	if err != nil || !b.CostsProof() {
+		return err
+	}
+	text := fmt.Sprintf("kind %s %s, where no trigger sees a change; read only tables of this "+
+		"database, with static SQL, or add a mapping for each table behind that to postgres.tables, "+
+		"and remove postgres.derived", k.Name(), strings.Join(b.Spots, ", and "))
+	c.blind = append(c.blind,
+		postgres.Finding{Kind: k.Name(), Place: k.Place("postgres.query"), Text: text})
+	return nil
+}
+
+// isBlind reports whether changes of a kind may stay unseen because of a blind spot.
+func (c *catalog) isBlind(kind string) bool {
+	return slices.ContainsFunc(c.blind, func(f postgres.Finding) bool { return f.Kind == kind })
 }
 
 // open returns the kinds whose look-ups may run under row security. After a problem, the database

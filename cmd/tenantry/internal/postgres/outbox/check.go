@@ -48,6 +48,10 @@ func Check(ctx context.Context, pool *postgres.Pool, set *kinds.Set, schema stri
 	return found, ctx.Err()
 }
 
+// costWithoutProof begins the note about a blind spot. Answers stay right, so it fails no check.
+const costWithoutProof = "nodes have no proof, so they read each item in use again once per " +
+	"coherence.bound, for all kinds with tables, and near caches keep nothing: "
+
 func failure(err error) []postgres.Finding { return []postgres.Finding{{Text: err.Error()}} }
 
 func (d database) problems(ctx context.Context, set *followed, sources []source,
@@ -66,6 +70,11 @@ func (d database) problems(ctx context.Context, set *followed, sources []source,
 		if err := d.query(ctx, inSchema(d.schema, tryLookRights), nil); err != nil {
 			return failure(err)
 		}
+	}
+	for _, f := range c.blind {
+		f.Text = costWithoutProof + f.Text
+		f.IsNote = true
+		all = append(all, f)
 	}
 	open := c.open()
 	for _, source := range sources {

@@ -89,7 +89,9 @@ func (d database) addCoverage(ctx context.Context, c, last *catalog, k *kinds.Ki
 func (p *prover) followCoverage(last, now *catalog) {
 	for kind, c := range now.coverage {
 		before := last.coverage[kind]
-		if before.problem != "" && c.problem == "" {
+		isRepaired := before.problem != "" && c.problem == ""
+		seesAgain := last.isBlind(kind) && !now.isBlind(kind)
+		if isRepaired || seesAgain {
 			p.cfg.Node.DoubtEverywhere(kind)
 		}
 		for _, text := range c.warnings {

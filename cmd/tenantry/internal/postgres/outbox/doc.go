@@ -33,6 +33,8 @@
 //
 // # Words
 //
+//	blind spot A way in which a query reads data that no trigger can watch, such as a foreign table
+//	           or dynamic SQL, unless a person has added entries for the tables behind it.
 //	bus        Redis pub/sub. A node with "redis.mode: none" has no bus.
 //	doubt      A sign that cached values may be out of date. The node reads them again. If the
 //	           database fails meanwhile, they still serve for the grace period. A change is
@@ -95,8 +97,8 @@
 //     tenants.case. It then waits until it has handled all that Redis has acknowledged. Otherwise
 //     it replays the rounds.
 //  4. Judge. The last inspection must show that all triggers are in order, that no view hides a
-//     table without a trigger, and that derived entries still follow from their query and the
-//     catalog. Then t is proven.
+//     table without a trigger, that no query has a blind spot, and that derived entries still
+//     follow from their query and the catalog. Then t is proven.
 //
 // The survey skips what cannot have changed. If no transaction has ended on the server since the
 // last survey, it reads neither the rows nor the catalog. Otherwise one hash covers all footprints,

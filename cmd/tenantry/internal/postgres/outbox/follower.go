@@ -39,6 +39,8 @@ type Config struct {
 	Prove func(before time.Time)
 	// SetZone gets the time zone that later reads must use, or "".
 	SetZone func(name string)
+	// ForgetCatalog tells later reads that a footprint has changed.
+	ForgetCatalog func()
 
 	Node       node
 	Publisher  publisher

@@ -200,6 +200,9 @@ func (p *prover) prove(ctx context.Context, set *followed) error {
 	if problems := p.catalog.problems; len(problems) > 0 {
 		return errors.New(problems[0].Text)
 	}
+	if blind := p.catalog.blind; len(blind) > 0 {
+		return errors.New(blind[0].Text)
+	}
 	return timesErr
 }
 
@@ -231,6 +234,11 @@ func (p *prover) doubtAltered(ctx context.Context, set *followed, s *status, app
 		return errMigrated
 	}
 	known := p.catalog.footprints
+	for kind, f := range now.footprints {
+		if known[kind] != nil && known[kind].Version != f.Version {
+			p.cfg.ForgetCatalog() // before the doubts, whose reads need the new types of columns
+		}
+	}
 	p.followCoverage(&p.catalog, &now)
 	p.catalog = now
 	if isOther {

@@ -255,7 +255,7 @@ func (r *rig) nodeOn(bus *fakeBus) *testNode {
 	n.prover = &prover{Follower: New(Config{
 		Pool: r.pool(), Schema: DefaultSchema, ProofTTL: 3 * time.Second, Prove: func(time.Time) {},
 		Poll: DefaultPoll, Node: n, Publisher: bus, Logger: slog.New(slog.DiscardHandler),
-		SetZone: func(string) {},
+		SetZone: func(string) {}, ForgetCatalog: func() {},
 	})}
 	if bus != nil {
 		n.SetBus(bus)
