@@ -179,6 +179,7 @@ linters:
             - $gostd
             - connectrpc.com/connect
             - github.com/cespare/xxhash/v2
+            - github.com/tenantry/tenantry/internal/realtime
             - github.com/tenantry/tenantry/proto/gen/tenantry
             - github.com/tenantry/tenantry/rpc/client
             - github.com/tenantry/tenantry/rpc/internal/decision

@@ -176,7 +176,7 @@ func (b *BusState) Doubted() <-chan struct{} {
 func (b *BusState) Prove(sent time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if p := int64(b.clock.At(sent)); p > b.proof.Load() {
+	if p := int64(b.clock.Earliest(sent)); p > b.proof.Load() {
 		b.proof.Store(p)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/tenantry/tenantry/internal/realtime"
 )
 
 // endpoint is the [locator] of [ModeStandalone]: one address, which may lead to another server at
@@ -89,7 +91,11 @@ func (l *endpointLink) Beat(ctx context.Context, b beat) (serverState, error) {
 }
 
 func (l *endpointLink) provesUntil() time.Time {
-	return l.checked.Load().Add(l.cfg.DialInterval - l.cfg.Heartbeat)
+	checked := *l.checked.Load()
+	if realtime.Slept(checked, time.Now()) > 0 { // the delay may have passed meanwhile
+		return checked
+	}
+	return checked.Add(l.cfg.DialInterval - l.cfg.Heartbeat)
 }
 
 // noteCheck records the start of a check. Checks may overtake each other.

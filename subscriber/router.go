@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/tenantry/tenantry/internal/realtime"
 )
 
 // router takes the batches of a [Publisher] to their servers, one batch at a time.
@@ -68,7 +70,7 @@ func (e *pendingEvent) needsRetry() bool { return e.err != nil && !redis.IsPermi
 // connections and acknowledge events that no node gets.
 func (r *router) refresh(ctx context.Context) (err error) {
 	now := time.Now()
-	if now.Before(r.expires) {
+	if now.Before(r.expires) && realtime.Slept(r.expires, now) == 0 {
 		return nil
 	}
 	if r.cfg.Mode == ModeStandalone { // the same address may lead to another server
@@ -99,7 +101,7 @@ func (r *router) reconnect(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := dialConn(ctx, r.cfg, addr, addr, nil)
-	isCovered := time.Since(r.resolved) < secondDoubtDelay
+	isCovered := realtime.Since(r.resolved) < secondDoubtDelay
 	if isDNSOutage(err) && isCovered && r.pool.hasIdle(addr) {
 		return nil
 	}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/tenantry/tenantry/internal/realtime"
 )
 
 // This file finds out which servers a Redis Cluster has. No single server knows that for certain:
@@ -187,7 +189,7 @@ func (s *surveyor) survey(ctx context.Context, after time.Time) (*topology, erro
 	case <-ctx.Done():
 		return nil, topologyError("the servers of the cluster do not answer: %w", ctx.Err())
 	}
-	if s.last.began.After(after) {
+	if s.last.began.After(after) && realtime.Slept(s.last.began, time.Now()) == 0 {
 		return s.last, nil
 	}
 	t, err := s.askAll(ctx, s.pool.poll)

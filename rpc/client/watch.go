@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/tenantry/tenantry/internal/realtime"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client/internal/session"
 )
@@ -118,15 +119,20 @@ func (c *Client) watchOnce(ctx context.Context, req *tenantryv1.WatchRequest,
 		return false, false, t.explain(ctx, err)
 	}
 	defer func() { _ = stream.Close() }()
-	for stream.Receive() {
+	for last := begin; stream.Receive(); {
 		stalled.Stop() // while the loop handles the message
+		now := time.Now()
+		if realtime.Slept(last, now) > 0 { // the ages of this stream's proofs would lack that time
+			return received, false, nil
+		}
+		last = now
 		m := stream.Msg()
 		if err := t.checkName(m, nil); err != nil {
 			return received, false, err
 		}
 		received, req.Position = true, m.GetPosition()
 		if p := m.GetProof(); p.GetElapsed() != nil { // it may have waited on its way
-			p.Age = durationpb.New(time.Since(begin) - p.GetElapsed().AsDuration() + p.GetAge().AsDuration())
+			p.Age = durationpb.New(now.Sub(begin) - p.GetElapsed().AsDuration() + p.GetAge().AsDuration())
 		}
 		if m.GetWhat() != nil && !yield(m, nil) {
 			return true, true, nil

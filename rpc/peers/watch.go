@@ -3,14 +3,19 @@ package peers
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/tenantry/tenantry/internal/realtime"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/shard"
 )
+
+// errSlept ends a watch, because the ages of its proofs would lack the time of the sleep.
+var errSlept = errors.New("this machine has slept")
 
 // Watch passes the messages of a watch on another node to receive, until one of them fails. The
 // other node sends a message each second, so a frozen one is noticed.
@@ -29,10 +34,15 @@ func (p *Peers) Watch(ctx context.Context, at shard.Peer, req *tenantryv1.WatchR
 		return to.streamError(ctx, err)
 	}
 	defer func() { _ = stream.Close() }()
-	for stream.Receive() {
+	for last := begin; stream.Receive(); {
 		received()
+		now := time.Now()
+		if realtime.Slept(last, now) > 0 {
+			return errSlept
+		}
+		last = now
 		if p := stream.Msg().GetProof(); p.GetElapsed() != nil { // it may have waited on its way
-			elapsed := time.Since(begin)
+			elapsed := now.Sub(begin)
 			p.Age = durationpb.New(elapsed - p.GetElapsed().AsDuration() + p.GetAge().AsDuration())
 			p.Elapsed = durationpb.New(elapsed)
 		}

@@ -195,7 +195,8 @@ func (q *Queue) set(p *planned, r *Read) {
 	if r.Reason == Confirm { // a list replaces it before its time
 		q.count(p)
 	}
-	if p.index == 0 {
+	// The timer of Run stands still while the machine sleeps, so it may be long overdue.
+	if p.index == 0 || q.future[0].At <= q.clock.Now() {
 		q.poke()
 	}
 }

@@ -49,7 +49,7 @@ func (r reader) Start(t Turn) bool {
 func run(t *testing.T, plan func(f *fixture)) *fixture {
 	f := new(fixture)
 	synctest.Test(t, func(t *testing.T) {
-		f.Queue = New(clock.New(), rand.New(rand.NewPCG(1, 2)))
+		f.Queue = New(clock.New(time.Now()), rand.New(rand.NewPCG(1, 2)))
 		f.began = f.clock.Now()
 		f.SetPace(100)
 		plan(f)

@@ -13,6 +13,8 @@ import { toFreshness, toMs, toText } from "./wire.js";
 const SILENCE_MS = 5000;
 const MIN_RETRY_MS = 100;
 const MAX_RETRY_MS = 5000;
+/** A larger jump of the wall clock may be a sleep of the machine, which `began` does not count. */
+const MIN_SLEEP_MS = 50;
 
 const effects: Record<number, Change["effect"]> = {
   [Effect.SET]: "set",
@@ -23,6 +25,8 @@ const effects: Record<number, Change["effect"]> = {
 /** A stream whose first message has arrived. */
 interface Stream {
   began: number;
+  /** How far the wall clock was ahead of the monotonic one at the last message. */
+  skew: number;
   first: WatchResponse | undefined;
   rest: AsyncIterator<WatchResponse>;
   abort(): void;
@@ -51,6 +55,9 @@ export async function* watch(
       try {
         stream = await call(open(tenant, position, options), signal);
         for (let m = stream.first; m && !signal.aborted; m = await next(stream)) {
+          const before = stream.skew;
+          stream.skew = Date.now() - performance.now();
+          if (stream.skew - before > MIN_SLEEP_MS) break; // its proofs would look too new
           [position, pause] = [m.position, MIN_RETRY_MS];
           const event = toEvent(m, stream.began);
           if (event && (event.type !== "proof" || options.proofs)) yield event;
@@ -78,6 +85,7 @@ function open(tenant: string, position: Uint8Array, options: WatchOptions): Send
   };
   return async (endpoint, { headers, signal }) => {
     const began = performance.now();
+    const skew = Date.now() - began;
     const controller = new AbortController();
     const abort = () => controller.abort();
     signal.addEventListener("abort", abort);
@@ -90,7 +98,7 @@ function open(tenant: string, position: Uint8Array, options: WatchOptions): Send
       abort();
       throw error;
     }
-    return { began, first, rest, abort };
+    return { began, skew, first, rest, abort };
   };
 }
 

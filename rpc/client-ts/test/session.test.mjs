@@ -82,6 +82,23 @@ test("no copy counts after a blocked event loop or a suspended machine", async (
   assert.equal((await authorize()).freshness.source, "memory");
 });
 
+test("a watch passes on no proof from before a sleep of the machine", async (t) => {
+  const cert = newCertificate();
+  const node = await scriptedNode(t, { cert, key: readFileSync(`${folder}/tenantry.key`) });
+  const client = connect(t, node.url, { tls: { ca: cert, servername: "localhost" } });
+  let streams = 0;
+  node.watch = async function* () {
+    const position = Buffer.from([++streams]);
+    for (let i = 0; i < 2; i++) yield { position, what: { case: "proof", value: {} } };
+  };
+  const watch = client.watch("t", { proofs: true });
+  const first = (await watch.next()).value;
+  const later = Date.now() + 3_600_000;
+  t.mock.method(Date, "now", () => later);
+  assert.notEqual((await watch.next()).value.position, first.position);
+  await watch.return();
+});
+
 test("a caller that joins a sent read takes only a kept result", async (t) => {
   for (const keepMs of [0n, 60_000n]) {
     const { node, client, get, nextRead } = await setUp(t);

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/internal/realtime"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
@@ -115,6 +116,7 @@ func (f *follow) handle(ctx context.Context, req *tenantryv1.FollowRequest) erro
 // respond sends a response whose ages count from the given time.
 func (f *follow) respond(at time.Time, res *tenantryv1.FollowResponse) error {
 	res.Clock = f.offset.Load() + int64(at.Sub(f.begin))
+	res.Clock -= int64(realtime.Slept(at, time.Now())) // the offset may be from after that sleep
 	f.sending <- struct{}{}
 	defer func() { <-f.sending }()
 	if f.at.ID == "" {

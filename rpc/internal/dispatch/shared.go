@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/internal/realtime"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
@@ -87,11 +88,11 @@ func (s *sharedReads) join(k sharedKey, after time.Time) (r *sharedRead, isFirst
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r = s.reads[k]
-	life := s.period // the timer is late if the process was stopped
+	life := s.period // the timer is late if the process was stopped, or the machine has slept
 	if r != nil && !r.began.After(after) {
 		life = sharedSpacing
 	}
-	if r != nil && time.Since(r.began) < life {
+	if r != nil && realtime.Since(r.began) < life {
 		return r, false
 	}
 	if s.reads == nil {

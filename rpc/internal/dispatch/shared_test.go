@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/internal/realtime/realtimetest"
 )
 
 func TestLaterCallersShareOnlyRecentValues(t *testing.T) {
@@ -92,5 +93,15 @@ func TestNewReadsAreSharedAndPaced(t *testing.T) {
 				t.Errorf("seed %d: got %d reads, want at most %d", seed, reads.Load(), most)
 			}
 		})
+	}
+}
+
+// A bubble has only one clock, so this test runs in real time.
+func TestNobodySharesAReadFromBeforeASleep(t *testing.T) {
+	s := &sharedReads{period: time.Minute}
+	r, _ := s.join(sharedKey{}, time.Time{})
+	r.began = realtimetest.BeforeSleep(r.began, time.Minute)
+	if _, isFirst := s.join(sharedKey{}, time.Time{}); !isFirst {
+		t.Error("the caller shares the read")
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tenantry/tenantry/internal/realtime"
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
@@ -120,7 +121,7 @@ func (s *strangers) recall(k request.Key, notBefore time.Time) (_ dispatch.Resul
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a, ok := s.absent[k]
-	a.result.Age = time.Since(a.verified)
+	a.result.Age = realtime.Since(a.verified)
 	return a.result, ok && a.result.Age < strangerMemory && a.verified.After(notBefore)
 }
 

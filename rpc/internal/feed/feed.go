@@ -158,7 +158,7 @@ func (f *Feed) ReportReads(reads []*tenantryv1.FollowReads) {
 // IsProven reports whether the followers have had all changes up to a valid proof. It needs no
 // lock. Call it before reading a copy, because the hub's reset is late after a pause.
 func (f *Feed) IsProven(now time.Time) bool {
-	return max(0, int64(now.Sub(f.created))) < f.provenUntil.Load()
+	return !f.hub.hasSlept(now) && max(0, int64(now.Sub(f.created))) < f.provenUntil.Load()
 }
 
 func (f *Feed) isLive(now time.Time) bool { return now.Sub(f.proven) <= f.hub.cfg.ProofTTL }

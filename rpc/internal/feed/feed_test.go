@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/internal/realtime/realtimetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -37,22 +39,27 @@ type fixture struct {
 // background, because the hub has no user.
 func withFeed(t *testing.T, test func(f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		hub := NewHub(Config{
-			Requests:   new(request.Middleware),
-			Dispatcher: dispatch.New(dispatch.Config{Node: dispatch.Adapt(rpctest.Alone{}), Name: "n1"}),
-			ProofTTL:   proofTTL, Bound: bound,
-		})
-		f := &fixture{t: t, Feed: &Feed{
-			hub: hub, tenant: "t", ready: make(chan struct{}), followers: map[Follower]struct{}{},
-		}}
-		hub.feeds, hub.links = map[string]*Feed{"t": f.Feed}, map[string]*link{}
-		f.link = &link{hub: hub, begin: time.Now(), feeds: map[uint64]*Feed{1: f.Feed}}
-		f.id = 1
-		f.Add(f)
-		f.proofFrom("n1", 0)
+		f := newFixture(t)
 		f.pass(time.Minute)
 		test(f)
 	})
+}
+
+func newFixture(t *testing.T) *fixture {
+	hub := NewHub(Config{
+		Requests:   new(request.Middleware),
+		Dispatcher: dispatch.New(dispatch.Config{Node: dispatch.Adapt(rpctest.Alone{}), Name: "n1"}),
+		ProofTTL:   proofTTL, Bound: bound,
+	})
+	f := &fixture{t: t, Feed: &Feed{
+		hub: hub, tenant: "t", ready: make(chan struct{}), followers: map[Follower]struct{}{},
+	}}
+	hub.feeds, hub.links = map[string]*Feed{"t": f.Feed}, map[string]*link{}
+	f.link = &link{hub: hub, begin: time.Now(), feeds: map[uint64]*Feed{1: f.Feed}}
+	f.id = 1
+	f.Add(f)
+	f.proofFrom("n1", 0)
+	return f
 }
 
 func (f *fixture) Change(c *Change) {
@@ -366,4 +373,38 @@ func TestReportsFitIntoRequests(t *testing.T) {
 			t.Errorf("%d of 20 reports were sent", sent)
 		}
 	})
+}
+
+// A bubble has only one clock, so this test runs in real time.
+func TestSleepEndsAllCopies(t *testing.T) {
+	f := newFixture(t)
+	h := f.hub
+	h.spelling = h.cfg.Requests.Names.OwnSpelling()
+	h.kinds = h.cfg.Dispatcher.Definitions().Kinds()
+	h.running = new(sync.WaitGroup)
+	h.users = 1
+	h.stop = func() {}
+	defer h.leave() // the check starts the feed again
+	now := time.Now()
+	f.created = now
+	f.setProof(now)
+	if !f.IsProven(now) {
+		t.Fatal("the feed has no proof")
+	}
+
+	h.checked.Store(new(realtimetest.BeforeSleep(now, time.Minute)))
+	if f.IsProven(now) {
+		t.Error("the hot cache may use its copies")
+	}
+	if lease := h.Lease(); lease != 0 {
+		t.Errorf("libraries get a lease of %v", lease)
+	}
+
+	h.check()
+	h.Lock()
+	defer h.Unlock()
+	f.wantHeard("reset")
+	if f.IsProven(now) {
+		t.Error("the check has kept the old proof")
+	}
 }

@@ -4,11 +4,13 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/tenantry/tenantry/internal/realtime"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -43,6 +45,8 @@ type Config struct {
 type Hub struct {
 	cfg    Config
 	resets prometheus.Counter
+	// checked is the time of the last check. [Feed.IsProven] reads it without the lock.
+	checked atomic.Pointer[time.Time]
 
 	sync.Mutex
 	users   int
@@ -50,8 +54,7 @@ type Hub struct {
 	stop    context.CancelFunc
 	feeds   map[string]*Feed // by tenant
 	links   map[string]*link // by the ID of their peer
-	checked time.Time
-	scanAt  time.Time // until then, no proof ends and no feed needs its next try
+	scanAt  time.Time        // until then, no proof ends and no feed needs its next try
 	// spelling and kinds describe this node at the last check.
 	spelling peers.Spelling
 	kinds    definition.Hash
@@ -60,6 +63,7 @@ type Hub struct {
 // NewHub returns a hub without feeds.
 func NewHub(cfg Config) *Hub {
 	h, metrics := &Hub{cfg: cfg}, promauto.With(cfg.Registerer)
+	h.checked.Store(new(time.Now()))
 	h.resets = metrics.NewCounter(prometheus.CounterOpts{
 		Name: "tenantry_feed_resets_total",
 		Help: "Times that clients had to drop their copies of a tenant, because changes may be missing.",
@@ -80,7 +84,8 @@ func (h *Hub) Use() (done func()) {
 	defer h.Unlock()
 	if h.users++; h.users == 1 {
 		ctx, stop := context.WithCancel(context.Background())
-		h.running, h.stop, h.checked = new(sync.WaitGroup), stop, time.Now()
+		h.running, h.stop = new(sync.WaitGroup), stop
+		h.checked.Store(new(time.Now()))
 		h.spelling = h.cfg.Requests.Names.OwnSpelling()
 		h.kinds = h.cfg.Dispatcher.Definitions().Kinds()
 		h.feeds, h.links = make(map[string]*Feed), make(map[string]*link)
@@ -134,8 +139,12 @@ func (h *Hub) Lookup(tenant string) *Feed { return h.feeds[tenant] }
 // Lease returns how much longer all copies stay within the bound if their followers hear nothing
 // more. At the last check, each feed with copies had a proof that was at most ProofTTL old.
 func (h *Hub) Lease() time.Duration {
-	return max(0, h.cfg.Bound-h.cfg.ProofTTL-time.Since(h.checked))
+	return max(0, h.cfg.Bound-h.cfg.ProofTTL-realtime.Since(*h.checked.Load()))
 }
+
+// hasSlept reports whether the machine has slept since the last check. The times of feeds and of
+// their copies have not counted that, so no proof holds until the next check has reset them all.
+func (h *Hub) hasSlept(now time.Time) bool { return realtime.Slept(*h.checked.Load(), now) > 0 }
 
 func (h *Hub) run(ctx context.Context) {
 	ticker := time.NewTicker(checkInterval)
@@ -156,14 +165,14 @@ func (h *Hub) check() {
 	defer h.Unlock()
 	now := time.Now()
 	spelling, kinds := h.cfg.Requests.Names.OwnSpelling(), h.cfg.Dispatcher.Definitions().Kinds()
-	if spelling != h.spelling || kinds != h.kinds {
+	if spelling != h.spelling || kinds != h.kinds || h.hasSlept(now) {
 		h.spelling, h.kinds = spelling, kinds
 		h.restart(now)
 	}
 	if !now.Before(h.scanAt) {
 		h.scan(now)
 	}
-	h.checked = now
+	h.checked.Store(&now)
 }
 
 // scanBy makes the first check from the given time on visit all feeds.

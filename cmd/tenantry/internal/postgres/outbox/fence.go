@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/tenantry/tenantry/internal/realtime"
 )
 
 var errNoProof = errors.New("the node has no proof of the database's changes")
@@ -168,7 +170,7 @@ func (p *proofs) failure(ttl time.Duration) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case time.Since(p.proven) <= ttl:
+	case realtime.Since(p.proven) <= ttl:
 		return nil
 	case p.err != nil:
 		return p.err

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
+	"github.com/tenantry/tenantry/internal/realtime"
 )
 
 // A TRUNCATE and a rewrite both give a table a new file, and both are a doubt. But only a TRUNCATE
@@ -38,7 +38,8 @@ func (p *prover) noteTruncated(ctx context.Context, all footprints) error {
 	for kind, f := range all {
 		values = append(values, fmt.Sprintf("(%s, %s)", sqltext.Literal(kind), sqltext.Literal(f.IDs)))
 	}
-	sql := fmt.Sprintf(filesSQL, time.Since(p.proofs.newest()).Seconds(), strings.Join(values, ", "))
+	sinceProof := realtime.Since(p.proofs.newest())
+	sql := fmt.Sprintf(filesSQL, sinceProof.Seconds(), strings.Join(values, ", "))
 	files := make(map[string]string)
 	truncated := make(map[string]bool)
 	err := p.db.query(ctx, sql, func(row [][]byte) error {
