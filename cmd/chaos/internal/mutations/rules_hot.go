@@ -27,6 +27,16 @@ func hotMutations() []mutation {
 			trial{"", hotCaches},
 		},
 		{
+			"sleeping-cache", "C12: values age while the machine sleeps",
+			[]edit{swap("cache/internal/clock/clock.go", "max(0, step)", "0")},
+			unitTest{"cache", "TestSleepEndsFreshness"},
+		},
+		{
+			"sleeping-feed", "C12: a sleep of the machine ends all copies",
+			[]edit{never("rpc/internal/feed/hub.go", "realtime.Slept(*h.checked.Load(), now) > 0")},
+			unitTest{"rpc/internal/feed", "TestSleepEndsAllCopies"},
+		},
+		{
 			"hot-lost-reset", "C17: a doubt ends all copies of the tenant",
 			[]edit{before(hotTenant, "for r := range ranks {\n\t\tfor _, s", "return")},
 			inNodes("TestChangeEndsACopy"),

@@ -174,6 +174,11 @@ func catalogMutations() []mutation {
 			unitTest{outboxPackage, "TestNewTableBehindAView"},
 		},
 		{
+			"blind-spot", "C14: a query that reads data without any trigger gives no proof",
+			[]edit{never(outboxPackage+"/proof.go", "len(blind) > 0")},
+			unitTest{outboxPackage, "TestChangedDatabaseGetsABlindSpot"},
+		},
+		{
 			"mute-trigger", "C14: a trigger that may not write gives no proof",
 			[]edit{never(outboxPackage+"/catalog.go", "s.Mute")},
 			unitTest{outboxPackage, "TestOutboxWithAnotherOwner"},

@@ -103,7 +103,6 @@ func TestNewTableBehindAView(t *testing.T) {
 	for _, step := range []struct{ rest, table string }{
 		{"left join status using (id)", ""},  // no plan reads it
 		{"join status using (id)", "status"}, // the query has this word
-		{"where exists (select from pg_enum)", ""},
 		{"where not is_banned(id)", "bans"},
 		{"where id not in (select member from bans)", "bans"},
 	} {
