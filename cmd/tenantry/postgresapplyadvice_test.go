@@ -16,11 +16,10 @@ func TestApplySaysWhatDynamicSQLCosts(t *testing.T) {
 	got.expect(t, 0, "nodes have no proof, so they read each item in use again", "")
 	got.expect(t, 0, "calls the function is_banned with dynamic SQL", "")
 
-	// The derived mappings happen to be complete. Without the stamp, a person answers for them.
-	p.removeStamp()
+	p.edit(membersEntry, membersEntry+"\n          bans: {key: changed.member}")
 	got = p.apply("--write")
-	got.expect(t, 0, "fits", "must have each table")
-	if strings.Contains(got.out, "no proof") || strings.Contains(p.text(), "derived:") {
+	got.expect(t, 0, "fits", "keeps its tables")
+	if strings.Contains(got.out, "no proof") {
 		t.Errorf("got %+v for\n%s", got, p.text())
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
@@ -63,13 +62,6 @@ func (d *draft) update(ctx context.Context, database *postgres.Database, k *kind
 	if err == nil && len(k.Tables()) > 0 {
 		coverage, err = depend.Cover(ctx, database, k)
 	}
-	var blindness depend.Blindness
-	if err == nil && isByHand {
-		err = database.Step(ctx, func(ctx context.Context, conn *pgconn.PgConn) (err error) {
-			blindness, err = depend.FindBlindness(ctx, conn, k)
-			return err
-		})
-	}
 
 	switch {
 	case err != nil && isByHand && !hasOtherQuery:
@@ -81,10 +73,6 @@ func (d *draft) update(ctx context.Context, database *postgres.Database, k *kind
 	case !isByHand:
 		d.remarkOnKept(k, derived)
 		d.updateComments(k, derived)
-	case blindness.IsMapped && !hasOtherQuery && len(coverage.Lacks) == 0:
-		// With a stamp, the entries would no longer count as a person's.
-		d.remark(k, "keeps its tables, which must have each table that it reads where it %s",
-			strings.Join(blindness.Spots, ", and "))
 	case coverage.IsExact && coverage.Obstacle == "" && d.hasAllOf(k):
 		d.remark(k, "keeps its tables, which get a stamp")
 		if k.HasTables(derived.Tables()) {

@@ -158,7 +158,7 @@ func TestTablesFollowTheirView(t *testing.T) {
 	p.write("derived again")
 	p.expectText("changed.team")
 
-	p.exec(`create materialized view allowed as select 7 as id;
+	p.exec(`create materialized view allowed as select 7 as id; create index on allowed (id);
 		create or replace view people as select team tenant, id key from members
 		where id in (table allowed)`)
 	const note = "allowed can have no trigger"

@@ -20,33 +20,24 @@ import (
 //go:embed blindspots.sql
 var blindSpotsSQL string
 
-// Blindness describes the data that a query may read without any trigger seeing its changes.
-type Blindness struct {
-	// Spots has a phrase for each way to such data, such as "reads the foreign table bans".
-	Spots []string
-	// IsMapped is set if a person has added entries for the tables behind all spots.
-	IsMapped bool
-}
-
-// CostsProof reports whether changes of the kind may stay unseen.
-func (b Blindness) CostsProof() bool { return len(b.Spots) > 0 && !b.IsMapped }
-
-// FindBlindness returns the blind spots of a kind. It reads no rows, and needs no right to any.
+// BlindSpots returns a phrase for each way in which a query may read data that no trigger watches,
+// such as "reads the foreign table bans". It returns none if a person has added entries for the
+// tables behind them all. It reads no rows, and needs no right to any.
 //
 // Nothing shows which tables lie behind a spot. So an entry counts as theirs if a person has
 // written it, and the visible SQL has no use for it. Each unwatched relation needs one such entry.
 // All functions together need one, because they may read the same table.
-func FindBlindness(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (Blindness, error) {
+func BlindSpots(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) ([]string, error) {
 	if k.Query() == "" {
-		return Blindness{}, nil
+		return nil, nil
 	}
 	f, err := postgres.InspectQuery(ctx, conn, k)
 	if err != nil {
-		return Blindness{}, err
+		return nil, err
 	}
 	objects, err := objectsIn(ctx, conn, f)
 	if err != nil {
-		return Blindness{}, err
+		return nil, err
 	}
 	s := &spotSearch{conn: conn, kind: k, objects: objects}
 	s.readSQL(k.Query())
@@ -55,22 +46,24 @@ func FindBlindness(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (Bli
 	}
 	if f.Version != "" { // or else the catalog is closed
 		if err := s.askCatalog(ctx, f); err != nil {
-			return Blindness{}, err
+			return nil, err
 		}
 	}
 
 	slices.Sort(s.relations)
 	slices.Sort(s.calls)
-	b := Blindness{Spots: slices.Compact(slices.Concat(s.relations, s.calls))}
-	if len(b.Spots) == 0 || k.HasDerivedTables() {
-		return b, nil
+	spots := slices.Compact(slices.Concat(s.relations, s.calls))
+	if len(spots) == 0 || k.HasDerivedTables() {
+		return spots, nil
 	}
 	spare, err := s.countSpareEntries(ctx)
-	b.IsMapped = spare >= len(s.relations)+min(1, len(s.calls))
-	return b, err
+	if err != nil || spare >= len(s.relations)+min(1, len(s.calls)) {
+		return nil, err
+	}
+	return spots, nil
 }
 
-// spotSearch is one run of [FindBlindness].
+// spotSearch is one run of [BlindSpots].
 type spotSearch struct {
 	conn    *pgconn.PgConn
 	kind    *kinds.Kind
@@ -133,7 +126,7 @@ func (s *spotSearch) askCatalog(ctx context.Context, f *postgres.Footprint) erro
 			s.calls = append(s.calls, "calls the compiled function "+spot.Name)
 			continue
 		}
-		// A footprint also has each table whose name is only that of a column.
+		// A footprint also has a table if the query only uses a column of that name.
 		if spot.Type != "catalog" && !spot.IsChild {
 			a, err := analysis()
 			if err != nil {

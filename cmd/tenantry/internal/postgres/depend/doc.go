@@ -5,7 +5,7 @@
 //	Derive          the entries, times, comments, and stamp for a file
 //	Cover           whether the entries of a file still name each change
 //	Hidden          a table without an entry behind a view or a function
-//	FindBlindness   data that no trigger can watch, such as a foreign table
+//	BlindSpots      data that no trigger can watch, such as a foreign table
 //	Analyze         the details that package check needs
 //	NeedsUTC        the zone of a read in "tenantry dev", where a kind has no times yet
 //
@@ -19,7 +19,7 @@
 //	clock.go, clocktimes.go             the uses of the clock, and the times that cover them
 //	draft.go                            NeedsUTC
 //	coverage.go, plan.go                Cover, and Hidden
-//	blindspots.go, blindspots.sql       FindBlindness
+//	blindspots.go, blindspots.sql       BlindSpots
 //	review.go, comparison.go            how a person's entry differs from the derived one
 //
 // Invariants:

@@ -127,7 +127,7 @@ func (d *Derivation) entry(r *Relation) *Entry {
 			"the whole kind.", r.SQL)
 		return &e
 	}
-	if !r.IsTable { // see FindBlindness
+	if !r.IsTable { // see BlindSpots
 		return &e
 	}
 	d.Entries = append(d.Entries, e)

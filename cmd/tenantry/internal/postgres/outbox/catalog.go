@@ -55,7 +55,7 @@ func (d database) inspect(ctx context.Context, set *followed, s *status,
 			}
 			c.footprints[k.Name()] = f
 			var table string
-			err = c.addBlindness(ctx, conn, k)
+			err = c.addBlindSpots(ctx, conn, k)
 			if err == nil && f.IsIndirect {
 				table, err = depend.Hidden(ctx, conn, k)
 			}
@@ -106,15 +106,15 @@ func (d database) inspect(ctx context.Context, set *followed, s *status,
 	return c, nil
 }
 
-// addBlindness records a kind whose blind spots have no entries.
-func (c *catalog) addBlindness(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) error {
-	b, err := depend.FindBlindness(ctx, conn, k)
-	if err != nil || !b.CostsProof() {
+// addBlindSpots records a kind whose blind spots have no entries.
+func (c *catalog) addBlindSpots(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) error {
+	spots, err := depend.BlindSpots(ctx, conn, k)
+	if err != nil || len(spots) == 0 {
 		return err
 	}
 	text := fmt.Sprintf("kind %s %s, where no trigger sees a change; read only tables of this "+
-		"database, with static SQL, or add a mapping for each table behind that to postgres.tables, "+
-		"and remove postgres.derived", k.Name(), strings.Join(b.Spots, ", and "))
+		"database, with static SQL, or add a mapping for each table behind that to postgres.tables",
+		k.Name(), strings.Join(spots, ", and "))
 	c.blind = append(c.blind,
 		postgres.Finding{Kind: k.Name(), Place: k.Place("postgres.query"), Text: text})
 	return nil

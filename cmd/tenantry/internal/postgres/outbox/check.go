@@ -63,18 +63,18 @@ func (d database) problems(ctx context.Context, set *followed, sources []source,
 	if err != nil {
 		return failure(err)
 	}
+	for _, f := range c.blind {
+		f.Text = costWithoutProof + f.Text
+		f.IsNote = true
+		all = append(all, f)
+	}
 	if len(c.problems) > 0 {
-		return c.problems
+		return append(all, c.problems...)
 	}
 	if len(timedKinds(set.Set)) > 0 {
 		if err := d.query(ctx, inSchema(d.schema, tryLookRights), nil); err != nil {
 			return failure(err)
 		}
-	}
-	for _, f := range c.blind {
-		f.Text = costWithoutProof + f.Text
-		f.IsNote = true
-		all = append(all, f)
 	}
 	open := c.open()
 	for _, source := range sources {
