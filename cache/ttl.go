@@ -77,7 +77,10 @@ type ttlState struct {
 // ttl returns the TTL in effect. Callers hold the tenant's mutex.
 func (s *store) ttl() time.Duration {
 	limits := s.tenant.cache.adaptiveTTL.Load()
-	if s.adaptive == nil || limits.Max == 0 {
+	switch {
+	case s.kind.EndsAtBound():
+		return min(s.kind.TTL, s.bound())
+	case s.adaptive == nil, limits.Max == 0:
 		return s.kind.TTL
 	}
 	return time.Duration(limits.clamp(s.adaptive.factor) * float64(s.kind.TTL))
@@ -117,5 +120,17 @@ func (s *store) expiry(verified instant, absent bool) instant {
 		ttl = s.kind.NegativeTTL
 	}
 	jitter := (s.tenant.cache.random.Float64() - 0.5) * 0.2
-	return verified.Add(ttl + time.Duration(jitter*float64(ttl)))
+	ttl += time.Duration(jitter * float64(ttl))
+	if s.kind.EndsAtBound() {
+		ttl = min(ttl, s.bound())
+	}
+	return verified.Add(ttl)
 }
+
+// briefTTL is the TTL of balances under the preset crm.
+const briefTTL = 5 * time.Second
+
+// EndsAtBound reports whether an entry of the kind lasts at most [Config.Bound], whatever the
+// jitter and the adaptive TTL. Its changes may go unpublished, so only that keeps the promise. An
+// operator who chooses a longer TTL relies on events instead.
+func (k *Kind) EndsAtBound() bool { return k.OptionalEvents && k.TTL <= briefTTL }

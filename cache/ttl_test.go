@@ -135,3 +135,41 @@ func TestListedEntriesExpireAtDifferentTimes(t *testing.T) {
 		}
 	})
 }
+
+func TestUnpublishedChangeShowsWithinTheBound(t *testing.T) {
+	inBubble(t, withAdaptiveTTL, func(f *fixture) {
+		f.withoutLag()
+		f.user.TTL, f.user.OptionalEvents = 5*time.Second, true
+		bound := f.cache.cfg.Bound
+		for i := range adaptWindow {
+			credits := fmt.Sprint(i)
+			f.origin.put("user", "u", doc(credits, 0))
+			f.want(f.user, "u", credits+" fresh origin")
+			if a, err := f.read(f.user, "u", ReadOptions{}); err != nil || a.TTL > bound {
+				f.Fatalf("a copy may last for %v: %v", a.TTL, err)
+			}
+			for range 3 { // the misses outnumber the hits, so the adaptive TTL would rise
+				time.Sleep(bound)
+				f.bus.Prove(time.Now())
+				f.want(f.user, "u", credits+" fresh origin")
+			}
+			time.Sleep(bound)
+			f.bus.Prove(time.Now())
+		}
+		if got := f.tenant.Stats().Kinds[f.user.ID].TTL; got != bound {
+			f.Errorf("the TTL in effect is %v", got)
+		}
+	})
+}
+
+func TestLongerTTLOfAKindWithOptionalEventsStays(t *testing.T) {
+	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.user.TTL, f.user.OptionalEvents = time.Minute, true
+		f.origin.put("user", "u", doc("1", 0))
+		f.want(f.user, "u", "1 fresh origin")
+		time.Sleep(30 * time.Second)
+		f.bus.Prove(time.Now())
+		f.want(f.user, "u", "1 fresh memory")
+	})
+}

@@ -25,6 +25,9 @@ func isReadOnDemand(k *cache.Kind) bool {
 // A balance lasts for at most the given time, and the user's next decision reads it again.
 func (p *Plan) balanceReads(limit time.Duration) (reads float64, formula string) {
 	l := p.load
+	if l.balance.EndsAtBound() {
+		limit = min(limit, l.cfg.Coherence.Bound)
+	}
 	lasts := min(l.balance.TTL, limit).Seconds()
 	if l.balance.Class == cache.OnDemand {
 		lasts = 0
