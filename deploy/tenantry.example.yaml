@@ -237,7 +237,7 @@ decisions:
   # payer: user
   # an operation without a cost: deny or free; default with saas and postgres: free
   # unpriced: deny
-  # the tenant's plan (its entitlements) must cover the operation; default with postgres, if the kind plan exists: true
+  # the tenant's plan (its entitlements) must cover the operation; default with a kind plan, as in saas: true
   # plan: false
   # a balance marked unlimited covers any cost; default with saas, postgres, or a payer other than user: true
   # unlimited: false

@@ -57,14 +57,14 @@ func TestExplainFollowsTheConfiguration(t *testing.T) {
 		gone    = "  fresh\nrole gone: does not exist\n  fresh\n"
 		noPlan  = "plan: not used\n  note: decisions.plan is off\n"
 		plan    = "plan:\n  permits *\n  except  sso\n  fresh\n"
-		fromCRM = status + gone + noPlan + "balance of user bob: 2.5 credits\n  fresh\n"
+		fromCRM = status + except + gone + noPlan + "balance of user bob: 2.5 credits\n  fresh\n"
 	)
 	for _, c := range []struct{ name, config, tenant, want string }{
 		{"crm", "", "acme", fromCRM},
 		{"crm-live", "kinds: {preset: crm-live}", "acme", fromCRM},
 		{
 			"saas", "kinds: {preset: saas}", "acme",
-			status + except + gone + noPlan + "balance of account 7: unlimited\n  fresh\n",
+			status + except + gone + plan + "balance of account 7: unlimited\n  fresh\n",
 		},
 		{
 			"a tenant in another spelling has a plan, and pays",

@@ -82,7 +82,7 @@ func TestKindsTryWithOrdinaryData(t *testing.T) {
 		base + "credit-configs":  `[{"operationCode":"op199","creditCost":"0.1"}]`,
 		base + "credit-balances": `[{"accountId":70,"availableCredits":3}]`,
 	})
-	config := file(t, "c.yaml", `kinds:
+	const text = `kinds:
   preset: saas
   overrides:
     user-status: {origin: {one: null}}
@@ -91,9 +91,15 @@ func TestKindsTryWithOrdinaryData(t *testing.T) {
     credit-balance: {origin: {one: null}}
     config: {enabled: false}
     user: {enabled: false}
-`)
-	got := patient.tenantry("", "kinds", "try", "--config", config, "--tenant", "t",
-		"--origin", origin, "-o", "json")
+`
+	try := func(text string) result {
+		return patient.tenantry("", "kinds", "try", "--config", file(t, "c.yaml", text), "--tenant", "t",
+			"--origin", origin, "-o", "json")
+	}
+	if got := try(text); got.status == 0 || !strings.Contains(got.out, "decisions: {plan: false}") {
+		t.Errorf("with plans: %+v", got)
+	}
+	got := try(text + "decisions: {plan: false}")
 	var report struct{ Decision kindstry.Decision }
 	err := json.Unmarshal([]byte(got.out), &report)
 	if d := report.Decision; err != nil || got.status != 0 || !d.Allowed || d.User != "2" ||

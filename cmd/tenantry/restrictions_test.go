@@ -30,9 +30,8 @@ func TestPrintedDefaultsFitEachPreset(t *testing.T) {
 	}
 }
 
-func TestIgnoredPlanIsNoted(t *testing.T) {
+func TestCopyOfThePresetKeepsItsPlans(t *testing.T) {
 	t.Parallel()
-	const ignored = "decisions ignore the kind plan"
 	const rules = "rules in force: status active, roles on, exceptions on, plan on, nobody pays\n"
 	f := newFleet(t, 0)
 	rewrite(t, f.draft, f.text()+withPlan)
@@ -43,14 +42,12 @@ func TestIgnoredPlanIsNoted(t *testing.T) {
 	shown := tenantry("", "kinds", "show", f.draft).out
 	head, _, _ := strings.Cut(f.text(), "  overrides:")
 	rewrite(t, f.draft, head+"  file: "+file(t, "kinds.yaml", shown)+"\n")
-	tenantry("", "config", "check", f.draft).expect(t, 0, ignored, "")
-	tenantry("", "postgres", "check", f.draft).expect(t, 0, ignored, "")
-	n := f.start()
-	n.AwaitOutput(ignored)
-	n.AwaitOutput("plan off")
+	tenantry("", "config", "check", f.draft).expect(t, 0, "plan on", "")
 
 	advice := regexp.MustCompile(`decisions: {.*}\n`).FindString(shown)
-	f.deploy(advice+f.text(), "plan on")
+	rewrite(t, f.draft, advice+f.text())
+	n := f.start()
+	n.AwaitReady()
 	f.untilBob("docs.read", false)
 	if d, err := n.Client.Authorize(t.Context(), "2", "docs.read", "bob"); err != nil || !d.Allowed {
 		t.Errorf("a tenant with a plan: %+v, %v", d, err)
@@ -132,7 +129,7 @@ func TestQueryThatFindsNobodyNeedsARestart(t *testing.T) {
 	f.untilBob("docs.read", true)
 }
 
-func TestIgnoredExceptionSaysWhatToWrite(t *testing.T) {
+func TestExceptionsAndPlansCountWithoutASetting(t *testing.T) {
 	t.Parallel()
 	const (
 		base = "/api/tenants/1/"
@@ -144,31 +141,18 @@ func TestIgnoredExceptionSaysWhatToWrite(t *testing.T) {
 		base + "roles/editor": role, base + "roles": "[" + role + "]",
 		base + "credit-configs/docs.write": `{"creditCost":0}`, "404": "{}",
 	})
-	advice := regexp.MustCompile(`under kinds.overrides, write (role: {.*}}})`)
-	for name, kinds := range map[string]string{
-		"crm":             "preset: crm",
-		"crm-live":        "preset: crm-live",
-		"whole documents": "file: " + file(t, "kinds.yaml", wholeRoles(t)),
+	for _, test := range []struct{ name, kinds, reason string }{
+		{"crm", "preset: crm", "operation_not_permitted"},
+		{"crm-live", "preset: crm-live", "operation_not_permitted"},
+		{"whole documents", "file: " + file(t, "kinds.yaml", wholeRoles(t)), "operation_not_permitted"},
+		{"saas", "preset: saas", "not_in_plan"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			text := fmt.Sprintf("origin: {url: %q}\nkinds:\n  %s\n", origin, kinds)
+		t.Run(test.name, func(t *testing.T) {
+			text := fmt.Sprintf("origin: {url: %q}\nkinds:\n  %s\n", origin, test.kinds)
 			d := startDev(t, file(t, "tenantry.yaml", text))
-			d.authorize().expect(t, 0, "yes", "")
-			d.awaitOutput(t, "exceptions off", "decisions ignore an exception")
-			found := advice.FindStringSubmatch(readPage(d.admin + "/readyz"))
-			if found == nil {
-				t.Fatal("/readyz has no advice")
-			}
-			tried := patient.tenantry("", "kinds", "try", "--config", d.file, "--tenant", "1")
-			if !strings.Contains(tried.out, found[0]) {
-				t.Errorf("kinds try has no advice: %+v", tried)
-			}
-
-			rewrite(t, d.file, text+"  overrides:\n    "+found[1])
-			d.awaitOutput(t, "exceptions on")
-			d.authorize().expect(t, 1, "operation_not_permitted", "")
-			if page := readPage(d.admin + "/readyz"); advice.MatchString(page) {
-				t.Errorf("after the advice: %s", page)
+			d.authorize().expect(t, 1, test.reason, "")
+			if page := readPage(d.admin + "/readyz"); strings.Contains(page, "except") {
+				t.Errorf("/readyz warns: %s", page)
 			}
 		})
 	}

@@ -25,8 +25,8 @@ export type Preset = "crm" | "crm-events" | "crm-live" | "saas" | "postgres";
 
 export interface FakeOptions {
   /**
-   * The `kinds.preset` of your nodes. With "postgres", all tenants need a plan once one has a plan.
-   * Default: the rules of "crm", plus exceptions and unlimited balances.
+   * The `kinds.preset` of your nodes. With "saas", all tenants need a plan. With "postgres", they
+   * do once one has a plan. Default: the rules of "crm", plus unlimited balances.
    */
   preset?: Preset | undefined;
   /** Works as in `createClient`. Each record is local. */
@@ -38,16 +38,16 @@ const CRM: Terms = {
   payer: "user",
   freeUnpriced: false,
   plan: false,
-  exceptions: false,
+  exceptions: true,
   unlimited: false,
 };
-const NO_PRESET: Terms = { ...CRM, exceptions: true, unlimited: true };
+const NO_PRESET: Terms = { ...CRM, unlimited: true };
 const SAAS: Terms = { ...NO_PRESET, payer: "account", freeUnpriced: true };
 const PRESETS: Record<Preset, Terms> = {
   crm: CRM,
   "crm-events": CRM,
   "crm-live": CRM,
-  saas: SAAS,
+  saas: { ...SAAS, plan: true },
   postgres: { ...SAAS, payer: "tenant" },
 };
 
@@ -113,7 +113,7 @@ export class FakeClient extends Client {
     return this.set(tenant, "role", roleId, grant(permissions, except));
   }
 
-  /** Sets a tenant's plan. It counts with "postgres", or after `setDecisions({ plan: true })`. */
+  /** Sets a tenant's plan. It counts with "saas", "postgres", or `setDecisions({ plan: true })`. */
   setPlan(tenant: Id, permissions: string[], except?: string[] | number): this {
     return this.set(tenant, "plan", tenant, grant(permissions, except));
   }
@@ -222,7 +222,7 @@ class Memory implements Backend {
       ...defaults,
       payer: payer ?? defaults.payer,
       freeUnpriced: unpriced ? unpriced === "free" : defaults.freeUnpriced,
-      plan: plan ?? (this.preset === "postgres" && this.#hasPlans),
+      plan: plan ?? (this.preset === "postgres" ? this.#hasPlans : defaults.plan),
     };
   }
 

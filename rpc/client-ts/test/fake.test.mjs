@@ -56,7 +56,7 @@ for (const [preset, names, decisions = {}] of [
     for (const name of names) parts[name].fill(fake);
     const all = Object.assign({}, ...names.map((name) => parts[name].overrides));
     // A file must not have members that its kinds ignore.
-    const ignored = preset.startsWith("crm") ? ["except", "account", "unlimited"] : [];
+    const ignored = preset.startsWith("crm") ? ["account", "unlimited"] : [];
     const overrides = JSON.parse(JSON.stringify(all), (k, v) =>
       ignored.includes(k) ? undefined : v,
     );

@@ -57,8 +57,8 @@ type preset struct {
 }
 
 // SetPreset makes the fake decide like nodes with a kinds.preset: "crm", "crm-events", "crm-live",
-// "saas", or "postgres". It panics for any other name. With "postgres", all tenants need a plan
-// once one has a plan. Without a preset, the fake has the rules of "crm", plus exceptions and
+// "saas", or "postgres". It panics for any other name. With "saas", all tenants need a plan. With
+// "postgres", they do once one has a plan. Without a preset, the fake has the rules of "crm", plus
 // unlimited balances.
 func (f *Fake) SetPreset(name string) {
 	var p preset
@@ -67,8 +67,10 @@ func (f *Fake) SetPreset(name string) {
 	}
 	switch name {
 	case "crm", "crm-events", "crm-live":
+		p.options.Exceptions = true
 	case "saas":
 		p.options = saas
+		p.options.Plan = true
 	case "postgres":
 		p.options = saas
 		p.options.Payer = PayerTenant
@@ -84,7 +86,7 @@ func (f *Fake) settings() decision.Settings {
 	o := decision.Options{Exceptions: true, Unlimited: true}
 	if p := f.preset.Load(); p != nil {
 		o = p.options
-		o.Plan = p.detectsPlans && f.hasPlans.Load()
+		o.Plan = o.Plan || (p.detectsPlans && f.hasPlans.Load())
 	}
 	if d := f.decisions.Load(); d != nil {
 		o.Payer = d.Payer
@@ -152,7 +154,7 @@ func (f *Fake) SetExceptions(tenant, role string, except ...string) {
 }
 
 // SetPlan sets the permissions of a tenant's plan. It counts with [Decisions.Plan], or with the
-// preset postgres.
+// presets saas and postgres.
 func (f *Fake) SetPlan(tenant string, permissions ...string) {
 	f.Set(tenant, decision.KindPlan, tenant,
 		map[string]any{"permissions": append([]string{}, permissions...)})

@@ -36,6 +36,7 @@ func (c *Config) check(r *strictyaml.Report) {
 		k.replica(c, set)
 	}
 	if set != nil {
+		c.derivePlan(r, set)
 		k.decisions(&c.Decisions, set)
 		k.costs(c, set)
 		k.sources(c, set)

@@ -15,7 +15,7 @@ import (
 type Decisions struct {
 	Payer     string `yaml:"payer" default:"varies" oneof:"user|account|tenant" doc:"key of the paying balance: user, account (from the user's status), or tenant; default with the preset saas: account, with postgres: tenant"`
 	Unpriced  string `yaml:"unpriced" default:"varies" oneof:"deny|free" doc:"an operation without a cost: deny or free; default with saas and postgres: free"`
-	Plan      bool   `yaml:"plan" default:"varies" doc:"the tenant's plan (its entitlements) must cover the operation; default with postgres, if the kind plan exists: true"`
+	Plan      bool   `yaml:"plan" default:"varies" doc:"the tenant's plan (its entitlements) must cover the operation; default with a kind plan, as in saas: true"`
 	Unlimited bool   `yaml:"unlimited" default:"varies" doc:"a balance marked unlimited covers any cost; default with saas, postgres, or a payer other than user: true"`
 	ConfirmNo bool   `yaml:"confirm_no" default:"varies" doc:"look for newer data before each denial, so a new permission counts at once; default with postgres: true"`
 }
@@ -70,29 +70,32 @@ func (c *Config) derivePostgresDefaults(r *strictyaml.Report) {
 	if !r.Given("origin.postgres.relaxed_proofs") {
 		c.Origin.Postgres.RelaxedProofs = !r.Given("origin.postgres.poll")
 	}
-	if !r.Given("decisions.plan") {
-		c.Decisions.Plan = c.Kinds.Overrides.Enables(kindPlan)
+}
+
+// derivePlan enforces plans if the kinds have them. Outside of the presets, a kind of that name may
+// be something else, such as a price list.
+func (c *Config) derivePlan(r *strictyaml.Report, set *kinds.Set) {
+	plan := set.Kind(kindPlan)
+	if plan == nil || r.Given("decisions.plan") {
+		return
 	}
+	isWholeRow := plan.Query() != "" && plan.MayHaveMember("permissions")
+	hasPermissions := isWholeRow || plan.NamesMember("permissions")
+	c.Decisions.Plan = c.Kinds.isSaaS() || (plan.PerTenant() && hasPermissions)
 }
 
 // DecisionOptions returns the options of the rules for the kinds of this configuration.
-//
-// The exceptions of a role count if its kind names them. In whole documents they count only if the
-// configuration asks for anything of the newer rules, because the member may have another meaning.
 func (c *Config) DecisionOptions(set *kinds.Set) rpc.DecisionOptions {
 	d := &c.Decisions
 	o := rpc.DecisionOptions{
 		FreeUnpriced: d.Unpriced == unpricedOK, Plan: d.Plan, Unlimited: d.Unlimited,
+		Exceptions: set.Kind(kindRole) != nil,
 	}
 	switch d.Payer {
 	case payerAccount:
 		o.Payer = rpc.PayerAccount
 	case payerTenant:
 		o.Payer = rpc.PayerTenant
-	}
-	if role := set.Kind(kindRole); role != nil {
-		isNew := c.Kinds.isSaaS() || o != (rpc.DecisionOptions{})
-		o.Exceptions = role.NamesMember("except") || (isNew && role.MayHaveMember("except"))
 	}
 	return o
 }
@@ -163,11 +166,6 @@ func (c *Config) DecisionWarnings(set *kinds.Set) []string {
 	if lacks(kindCost, kindBalance) && !c.Kinds.Overrides.Disables(kindCost) {
 		all = append(all, "credit-balance has credits, but no credit-config has costs, so each "+
 			"operation is free; describe credit-config, or write credit-config: {enabled: false}")
-	}
-	plan := set.Kind(kindPlan)
-	if plan != nil && (plan.Query() != "" || plan.HasItems()) && !c.Decisions.Plan {
-		all = append(all, "decisions ignore the kind plan, so a tenant without a plan is allowed; "+
-			"set decisions.plan to true, or remove the kind")
 	}
 	balance := set.Kind(kindBalance)
 	if balance != nil && balance.NamesMember("unlimited") && !c.Decisions.Unlimited {

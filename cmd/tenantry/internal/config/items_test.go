@@ -130,7 +130,6 @@ func TestIgnoredInputsAreNoted(t *testing.T) {
 		"paln: {items: {}}":           "decisions ignore the kind paln",
 		"credit-confg: {items: {}}":   "name it credit-config",
 		"credit-balance: {items: {}}": "each operation is free",
-		"user-status: {items: {}}\n    plan: {items: {}}\ndecisions: {plan: false}": "the kind plan",
 	} {
 		if got := describeKinds("postgres", override); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", override, got, want)

@@ -30,7 +30,6 @@ func TestNotesAboutOverrides(t *testing.T) {
 		"          select 1 as tenant,\n            1 as key\n          from t -- all\n          where a"
 	for _, tt := range []struct{ override, want string }{
 		{user, `t.yaml:8: kind user-status: YAML joins the lines of the query`},
-		{role("permissions: ['*'], except: [a.b a.c]"), `the exception "a.b a.c" names one operation`},
 		{role("permissions: [a.b a.c]"), `the permission "a.b a.c" names one operation`},
 		{role("permissions: [docs.*], except: [doc.delete]"), `exception "doc.delete" excepts nothing`},
 	} {

@@ -135,9 +135,9 @@ func TestReloadEndsARestrictionOnlyIfTheFileSaysSo(t *testing.T) {
 		{mutual, jwt + mutual, accepted},
 		{jwt + mutual + "  client_auth: require", jwt + mutual, "without a certificate"},
 		{jwt + mutual + "  client_auth: require", jwt + mutual + "  client_auth: request", accepted},
-		{saas + "decisions: {plan: true}", saas, "decisions.plan: is missing"},
+		{saas + "decisions: {plan: true}", saas, accepted},
 		{saas + "decisions: {plan: true}", saas + "decisions: {plan: false}", accepted},
-		{saas, "{}", accepted}, // its plan was no input
+		{saas, "{}", "decisions.plan: is missing"},
 		{roles + plan, roles, "kinds.overrides.plan: is missing"},
 		{roles + plan, roles + "    plan: {enabled: no}", accepted},
 		{roles + plan + "decisions: {plan: true}", roles + plan, accepted},

@@ -20,21 +20,24 @@ kinds:
       list: /api/tenants/{tenant}/credit-configs
     ttl: 1h
 
-  # The permissions of a role.
+  # The permissions of a role. Null means none. The value also gets the field
+  # except, if the origin sends exceptions.
   - name: role
     class: critical
     topics: [{name: roles, aliases: [role-changed]}]
     event:
       key: event.data.roleId
       sets: >-
-        type(event.data.permissions) == list
-        && event.data.permissions.all(p, type(p) == string)
-      value: {permissions: event.data.permissions}
+        event.data.permissions == null || type(event.data.permissions) == list
+        && event.data.permissions.all(p, type(p) == string || p == null)
+      value: {permissions: ids(event.data.permissions)}
     document:
       key: doc.roleId
       version: doc.version
-      valid: type(doc.permissions) == list && doc.permissions.all(p, type(p) == string)
-      value: {permissions: doc.permissions}
+      valid: >-
+        doc.permissions == null || type(doc.permissions) == list
+        && doc.permissions.all(p, type(p) == string || p == null)
+      value: {permissions: ids(doc.permissions)}
     origin:
       one: /api/tenants/{tenant}/roles/{key}
       list: /api/tenants/{tenant}/roles
@@ -93,7 +96,8 @@ kinds:
     origin: {one: "/api/tenants/{tenant}/hierarchy/{key}"}
     ttl: 15m
 
-  # The credits of a user. They change with each operation.
+  # The credits of a user. They change with each operation, maybe without an
+  # event. So an entry also ends at coherence.bound, unless ttl is above 5s.
   - name: credit-balance
     class: reference
     topics: [{name: credit-balances, aliases: [credit-balance-changed]}]

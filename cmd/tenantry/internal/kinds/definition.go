@@ -47,6 +47,9 @@ func definition(spec *kindSpec, aliases map[string][]string, o *Options) uint64 
 	if strings.Contains(spec.Origin.List, "?") {
 		text = append(text, '?') // older nodes may drop the query, and hold items of other tenants
 	}
+	if spec.addsExceptionsOfDocuments() || spec.addsExceptionsOfEvents() {
+		text = append(text, exceptMember...) // the values of older nodes lack the exceptions
+	}
 	return xxhash.Sum64(text)
 }
 

@@ -169,23 +169,23 @@ func envelopes() map[string]kinds.Envelope {
 	return all
 }
 
-// TestDefinitionIsStable compares the hashes of the presets with their hashes in 0.2.0. With a new
-// value, an upgrade reads that kind from the origin again. Only the balances of crm may differ,
-// because they last for 5 s.
+// TestDefinitionIsStable compares the hashes of the presets with those of the last release that
+// changed them. With a new value, an upgrade reads that kind from the origin again. Only the
+// balances of crm may differ, because they last for seconds.
 func TestDefinitionIsStable(t *testing.T) {
 	for _, c := range []struct {
 		preset, overrides string
 		want              map[string]uint64
 	}{
 		{"crm", "{}", map[string]uint64{
-			"credit-config": 0x732079b255bc26a5, "role": 0x2d5c4d53f0c4a38f,
+			"credit-config": 0x732079b255bc26a5, "role": 0x4651d9cbb6ab385c,
 			"user-status": 0xcdfcfa5ce30a1ea3, "config": 0xdfb040b79f6d1178,
 			"user": 0xbb9f9966bda3e88d, "hierarchy": 0x9204b57b121d7313,
 		}},
-		{"saas", "{}", map[string]uint64{ // as in 0.3.0
-			"role": 0x14a1f802f2aea221, "user-status": 0x3a77ceee05c497ae,
-			"credit-balance": 0xb22d3d933b1904e0,
-			"plan":           0xcd6f57c6b083caad, // the plans of 0.3.0 lack except
+		{"saas", "{}", map[string]uint64{
+			"role": 0xc4bab6afe1489797, "user-status": 0x3a77ceee05c497ae,
+			"credit-balance": 0x31560238c85b8d03,
+			"plan":           0xc5df0de3fb412e55,
 		}},
 		{"crm-live", "{}", map[string]uint64{
 			"user-status": 0xcdfcfa5ce30a1ea3, "credit-balance": 0x8402f2eb4f57a802,
@@ -209,5 +209,25 @@ func TestDefinitionIsStable(t *testing.T) {
 				t.Errorf("%s %s, %s: %#x, want %#x", c.preset, c.overrides, kind, got, want)
 			}
 		}
+	}
+}
+
+// A stored copy of the preset has the expressions of 0.8.0, whose nodes drop the exceptions.
+func TestRolesWithoutExceptionsAreNotImported(t *testing.T) {
+	const old = `role: {
+  event: {value: {permissions: event.data.permissions}, sets: "type(event.data.permissions) == list
+    && event.data.permissions.all(p, type(p) == string)"},
+  document: {value: {permissions: doc.permissions},
+    valid: "type(doc.permissions) == list && doc.permissions.all(p, type(p) == string)"}}`
+	layer, err := overrides(old)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := kinds.Preset("crm", kinds.Options{Aliases: true}, layer)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s.Kind("role").Cache().Definition == 0x2d5c4d53f0c4a38f {
+		t.Error("the role has the definition of 0.8.0")
 	}
 }

@@ -18,7 +18,7 @@ func (k *Kind) Value(tenant, key string, doc []byte) ([]byte, error) {
 	if err == nil {
 		return value, nil
 	}
-	read, _ := k.spec.Document.members()
+	read, _ := k.spec.documentMembers()
 	for _, example := range []string{
 		"permissions: [docs.read]", "status: active, roles: [member]", "creditCost: 2.5",
 		"availableCredits: 100",
@@ -33,22 +33,32 @@ func (k *Kind) Value(tenant, key string, doc []byte) ([]byte, error) {
 // Unread returns the rest of a sentence about a member that the kind drops, or "". It also reports
 // whether the member seems meant to narrow access.
 func (k *Kind) Unread(member string) (text string, widens bool) {
-	read, isAll := k.spec.Document.members()
+	read, isAll := k.spec.documentMembers()
 	if isAll || slices.Contains(read, member) {
 		return "", false
 	}
 	text = fmt.Sprintf("has no effect, because the kind reads only %s; correct or remove it, or add "+
 		"it to document.value", strings.Join(read, ", "))
 	narrows := narrowing.MatchString(member) || IsTypo(member, exceptMember)
-	return text, k.grantsPermissions() && narrows
+	return text, k.spec.grantsPermissions() && narrows
 }
 
-// DocumentMembers returns the members of a document that the kind's expressions name.
+// DocumentMembers returns the members of a document that the kind reads by name.
 func (k *Kind) DocumentMembers() []string { return k.document.members }
 
 var documentMember = regexp.MustCompile(`\bdoc\b(?:\.\??(\w+)|\[\??["']([^"']+)["']\])?`)
 
-// members returns the members of a document that the kind reads, and whether it may read any.
+// documentMembers returns the members of a document that the kind reads, and whether it may read
+// any.
+func (spec *kindSpec) documentMembers() (names []string, isAll bool) {
+	names, isAll = spec.Document.members()
+	if spec.addsExceptionsOfDocuments() {
+		names = append(names, exceptMember)
+	}
+	return names, isAll
+}
+
+// members is [kindSpec.documentMembers] for the expressions alone.
 func (d *documentSpec) members() (names []string, isAll bool) {
 	names = membersRead(documentMember, d.Value, d.Valid, d.Value.Single, d.Version)
 	return names, !d.Value.given() || slices.Contains(names, "")

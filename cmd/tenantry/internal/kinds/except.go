@@ -1,83 +1,62 @@
 package kinds
 
 import (
-	"fmt"
+	"bytes"
 	"slices"
 )
 
+// A role or a plan whose value dropped the field except would permit too much. So each keeps it,
+// unless its expressions deal with the field themselves.
+
 const exceptMember = "except"
 
-// UnnamedException is a role or a plan that has come with exceptions, although its kind does not
-// name them.
-//
-// The presets for crm name none. That would take another definition of role than earlier
-// releases have, so nodes would share no roles during an upgrade.
-type UnnamedException struct {
-	Kind        *Kind
-	Tenant, Key string
-
-	isKept bool // as a part of a whole document
+// addsExceptions reports whether a value of the kind gets the exceptions of its source. Read has
+// the members of the source that expressions name.
+func (spec *kindSpec) addsExceptions(value valueSpec, read []string) bool {
+	isNamed := slices.ContainsFunc(value.Members, func(m memberSpec) bool {
+		return m.Name == exceptMember
+	})
+	isHandled := isNamed || slices.Contains(read, exceptMember)
+	return spec.grantsPermissions() && value.given() && !isHandled
 }
 
-// IsIgnored reports whether decisions miss the exceptions, given whether a role's exceptions count.
-func (e UnnamedException) IsIgnored(countInRoles bool) bool {
-	isRead := countInRoles || e.Kind.Name() == "plan"
-	return !e.isKept || !isRead
+func (spec *kindSpec) addsExceptionsOfEvents() bool {
+	return spec.addsExceptions(spec.Event.Value, spec.Event.members())
 }
 
-// Advice says what to write. It names no tenant.
-func (e UnnamedException) Advice() string {
-	return fmt.Sprintf("the origin sends except in a %s, but decisions ignore it, and allow those "+
-		"operations; under kinds.overrides, write %s", e.Kind.Name(), e.Kind.overrideForExceptions())
+func (spec *kindSpec) addsExceptionsOfDocuments() bool {
+	read, _ := spec.Document.members()
+	return spec.addsExceptions(spec.Document.Value, read)
 }
 
-// OnUnnamedException is [Set.OnWarning] for an [UnnamedException].
-func (s *Set) OnUnnamedException(report func(UnnamedException)) {
-	for _, k := range s.kinds {
-		if k.grantsPermissions() && !k.NamesMember(exceptMember) {
-			k.onException = report
-		}
-	}
-}
-
-// reportException looks for exceptions in the object at a path of a document or an event. Read has
-// the members that the kind reads there.
-func (k *Kind) reportException(m *input, value []byte, read []string, path ...string) {
-	if k.onException == nil {
-		return
-	}
+// withExceptions adds the member except of the object at a path of a message to a value. A value
+// without exceptions keeps its bytes. A member of a wrong type is added too, so that decisions
+// refuse it.
+func withExceptions(value []byte, m *input, path ...string) []byte {
 	sent, _ := m.lookup(append(path, exceptMember))
-	if !hasExceptions(sent) {
-		return
+	var except bytes.Buffer
+	compact(&except, sent)
+	if isNothing(except.Bytes()) || value[0] != '{' {
+		return value
 	}
-	_, err := lookup(value, []string{exceptMember})
-	isKept := err == nil
-	isApplied := !isKept && slices.Contains(read, exceptMember) // by an expression
-	if !isApplied {
-		k.onException(UnnamedException{Kind: k, Tenant: m.tenant, Key: m.key, isKept: isKept})
+	if _, err := lookup(value, []string{exceptMember}); err == nil {
+		return value
 	}
+	object := value[:len(value)-1]
+	if len(object) > len("{") {
+		object = append(object, ',')
+	}
+	return slices.Concat(object, []byte(`"except":`), except.Bytes(), []byte("}"))
 }
 
-// hasExceptions reports whether JSON is a list or a text that is not empty.
-func hasExceptions(raw []byte) bool {
-	if len(raw) <= len("[]") {
-		return false
+// isNothing reports whether compact JSON is missing, or one of the ways to send no exceptions.
+func isNothing(except []byte) bool {
+	switch string(except) {
+	case "", "null", "[]", "[null]", "{}", `""`, "false":
+		return true
 	}
-	return raw[0] == '"' || (raw[0] == '[' && raw[space(raw, 1)] != ']')
+	return false
 }
 
-// overrideForExceptions returns the entry of kinds.overrides that makes exceptions count.
-func (k *Kind) overrideForExceptions() string {
-	value := func(v valueSpec, source string) string {
-		members := fmt.Sprintf("except: 'has(%s) && %[1]s != null ? %[1]s : []'", source+".except")
-		if len(v.Members) == 0 {
-			members = "permissions: " + source + ".permissions, " + members
-		}
-		return "{value: {" + members + "}}"
-	}
-	keys := "document: " + value(k.spec.Document.Value, "doc")
-	if k.spec.Event.Value.given() {
-		keys += ", event: " + value(k.spec.Event.Value, "event.data")
-	}
-	return k.spec.Name + ": {" + keys + "}"
-}
+// OnUnnamedException never reports anything, because no kind drops exceptions.
+func (s *Set) OnUnnamedException(func()) {}

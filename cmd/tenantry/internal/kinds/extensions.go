@@ -10,6 +10,8 @@ import (
 	"cel.dev/cel-go/common/types/ref"
 	"cel.dev/cel-go/common/types/traits"
 	"cel.dev/cel-go/ext"
+
+	"github.com/tenantry/tenantry/rpc"
 )
 
 // No deadline interrupts a function, only a loop. So the functions of CEL's extensions get
@@ -183,4 +185,19 @@ func idOf(v ref.Val) ref.Val {
 		return v
 	}
 	return types.String(id)
+}
+
+// booleanFunction reads a flag as decisions read the field unlimited.
+const booleanFunction = "boolean"
+
+func boolean(v ref.Val) ref.Val {
+	var text bytes.Buffer
+	if err := encodeValue(&text, v); err != nil {
+		return types.WrapErr(err)
+	}
+	truth, ok := rpc.Truth(text.Bytes())
+	if !ok {
+		return types.NewErr("%.40s is neither true nor false; send a boolean", text.Bytes())
+	}
+	return types.Bool(truth)
 }

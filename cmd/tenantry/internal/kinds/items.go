@@ -134,7 +134,7 @@ func (p *parser) checkMembers(at string, k *Kind, key string) {
 			p.r.Add(at+"."+place, "%s", text)
 		case text != "":
 			p.note(at, &k.spec, place, fmt.Sprintf("the field %.80q %s", name, text))
-		case name == "permissions" || name == "except":
+		case name == "permissions":
 			if strings.Contains(fmt.Sprint(doc[name]), ",") {
 				p.note(at, &k.spec, place, name+" has a comma within quotes; quote each one by itself")
 			}

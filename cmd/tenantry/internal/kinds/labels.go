@@ -19,8 +19,8 @@ type Column struct {
 // CheckLabels returns the labels of the columns that the kind drops. It fails if one of them
 // resembles a missing member: a query with "deny as excpet" runs, but excepts nothing.
 func (k *Kind) CheckLabels(columns []Column) (dropped []string, err error) {
-	read, isAll := k.spec.Document.members()
-	if isAll && !k.grantsPermissions() {
+	read, isAll := k.spec.documentMembers()
+	if isAll && !k.spec.grantsPermissions() {
 		return nil, nil
 	}
 	if isAll {

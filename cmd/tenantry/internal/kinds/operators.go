@@ -21,6 +21,7 @@ func functions() []cel.EnvOption {
 	all := []cel.EnvOption{
 		unary(decimalFunction, decimal),
 		unary(idsFunction, ids),
+		unary(booleanFunction, boolean),
 		unary(exactPrefix+operators.Negate, negate),
 		unary(exactPrefix+overloads.TypeConvertInt, truncate(types.IntType)),
 		unary(exactPrefix+overloads.TypeConvertUint, truncate(types.UintType)),

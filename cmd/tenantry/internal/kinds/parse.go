@@ -147,7 +147,9 @@ func (p *parser) kind(id int, spec *kindSpec) *Kind {
 	k.event.sets = p.expression(at+".event.sets", event, spec.Event.Sets, cel.BoolType)
 	k.event.value = p.value(at+".event.value", event, spec.Event.Value)
 	k.event.members = spec.Event.members()
-	k.document.members, _ = spec.Document.members()
+	k.event.addsExceptions = spec.addsExceptionsOfEvents()
+	k.document.members, _ = spec.documentMembers()
+	k.document.addsExceptions = spec.addsExceptionsOfDocuments()
 	k.tables = p.tables(at, spec)
 	p.warnAboutComments(at, &written)
 	k.document.version = p.expression(at+".document.version", doc, spec.Document.Version,

@@ -1,5 +1,5 @@
-# The preset saas: these overrides, laid over crm-live. Accounts pay, roles have
-# exceptions, and a tenant may have a plan.
+# The preset saas: these overrides, laid over crm-live. Accounts pay, and each
+# tenant needs a plan.
 overrides:
   # A wrong account or exception stays in the value, so that decisions refuse it.
   user-status:
@@ -26,40 +26,42 @@ overrides:
       key: event.data.accountId
       value:
         availableCredits: >-
-          has(event.data.unlimited) && event.data.unlimited == true
+          has(event.data.unlimited) && boolean(event.data.unlimited)
           && (!has(event.data.availableCredits) || event.data.availableCredits == null)
           ? null : decimal(event.data.availableCredits)
-        unlimited: has(event.data.unlimited) && event.data.unlimited == true
+        unlimited: has(event.data.unlimited) && boolean(event.data.unlimited)
     document:
       key: doc.accountId
       value:
         availableCredits: >-
-          has(doc.unlimited) && doc.unlimited == true
+          has(doc.unlimited) && boolean(doc.unlimited)
           && (!has(doc.availableCredits) || doc.availableCredits == null)
           ? null : decimal(doc.availableCredits)
-        unlimited: has(doc.unlimited) && doc.unlimited == true
+        unlimited: has(doc.unlimited) && boolean(doc.unlimited)
     origin:
       one: /api/tenants/{tenant}/credit-balances/{key}
 
-  # The operations that a tenant has paid for. Decisions read it with decisions.plan.
+  # The operations that a tenant has paid for.
   plan:
     class: critical
     per_tenant: true
     topics: [{name: plans}]
     event:
       sets: >-
-        type(event.data.permissions) == list
-        && event.data.permissions.all(p, type(p) == string)
+        event.data.permissions == null || type(event.data.permissions) == list
+        && event.data.permissions.all(p, type(p) == string || p == null)
       value:
-        permissions: event.data.permissions
+        permissions: ids(event.data.permissions)
         except: >-
           has(event.data) && has(event.data.except) && event.data.except != null
           ? event.data.except : []
     document:
       version: doc.version
-      valid: type(doc.permissions) == list && doc.permissions.all(p, type(p) == string)
+      valid: >-
+        doc.permissions == null || type(doc.permissions) == list
+        && doc.permissions.all(p, type(p) == string || p == null)
       value:
-        permissions: doc.permissions
+        permissions: ids(doc.permissions)
         except: "has(doc.except) && doc.except != null ? doc.except : []"
     origin: {one: "/api/tenants/{tenant}/plan"}
     ttl: 1h

@@ -247,8 +247,7 @@ type Kind struct {
 	lacksTables bool
 	inherited   map[string]string // see Inherited
 
-	onWarning   func(Warning)          // may be nil
-	onException func(UnnamedException) // may be nil
+	onWarning func(Warning) // may be nil
 }
 
 type eventMapping struct {
@@ -256,6 +255,8 @@ type eventMapping struct {
 	sets    *expression // nil: the event sets the value if it has one
 	value   *value      // nil: the event always invalidates
 	members []string    // of event.data that these read
+
+	addsExceptions bool
 }
 
 type documentMapping struct {
@@ -263,7 +264,9 @@ type documentMapping struct {
 	version *expression // nil: documents have no version
 	valid   *expression // nil: every document with a value is valid
 	value   *value      // nil: the whole document
-	members []string    // of doc that these name
+	members []string    // of doc that the kind reads
+
+	addsExceptions bool
 }
 
 // Name returns the name of the kind.
@@ -354,7 +357,6 @@ func (k *Kind) change(m *input, e *subscriber.Event) (subscriber.Change, error) 
 	case hasValue:
 		c.Effect, c.Value = subscriber.Set, v
 		k.reportWarnings(e.Tenant, key, v)
-		k.reportException(m, v, k.event.members, dataMember)
 	default:
 		c.Value = k.expectedBalance(e)
 	}
@@ -397,6 +399,9 @@ func (e *eventMapping) set(m *input) ([]byte, bool) {
 		return nil, false
 	}
 	v, err := e.value.json(m)
+	if err == nil && e.addsExceptions {
+		v = withExceptions(v, m, dataMember)
+	}
 	return v, err == nil
 }
 
@@ -462,7 +467,6 @@ func (k reading) Map(doc []byte) (key string, value []byte, version uint64, vers
 		return key, nil, 0, false, fmt.Errorf("the document's version: %w", err)
 	}
 	k.reportWarnings(k.about.tenant, m.key, value)
-	k.reportException(m, value, k.document.members)
 	return key, value, version, versioned, nil
 }
 
@@ -481,12 +485,16 @@ func (d *documentMapping) keyOf(m *input) (string, error) {
 }
 
 func (d *documentMapping) valueOf(m *input) ([]byte, error) {
-	if d.value != nil {
-		return d.value.json(m)
+	if d.value == nil {
+		var b bytes.Buffer
+		compact(&b, m.raw)
+		return b.Bytes(), nil
 	}
-	var b bytes.Buffer
-	compact(&b, m.raw)
-	return b.Bytes(), nil
+	v, err := d.value.json(m)
+	if err == nil && d.addsExceptions {
+		v = withExceptions(v, m)
+	}
+	return v, err
 }
 
 func (d *documentMapping) versionOf(m *input) (version uint64, versioned bool, err error) {

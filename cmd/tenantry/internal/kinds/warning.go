@@ -17,7 +17,6 @@ const (
 	Negation                 // such as -crm.leads.delete
 	InnerStar                // such as crm.*.read
 	SpacedPermission         // such as "docs.read docs.write"
-	SpacedException          // such as "docs.delete docs.purge"
 	IdleException            // such as doc.delete beside the permission docs.*
 
 	// Mistakes is the length of an array with an element for each of them.
@@ -64,17 +63,20 @@ func hasStraySpace(text string) bool {
 	return operations > 1 || strings.TrimSpace(text) != text
 }
 
-// mistakeOfException returns the mistake in an exception. A wrong one widens access, so all white
-// space is suspect, unless the permissions have such names too.
+// mistakeOfException returns the mistake in an exception. Decisions give several meanings to one
+// with blanks, commas, or semicolons, so only a single word of ASCII is judged. The permissions are
+// in lowercase.
 func mistakeOfException(exception string, permissions []string) Mistake {
-	isNarrowed := func(permission string) bool { return mayNarrow(exception, permission) }
-	switch {
-	case hasStraySpace(exception), hasSpace(exception) && !slices.ContainsFunc(permissions, hasSpace):
-		return SpacedException
-	case !slices.ContainsFunc(permissions, isNarrowed):
-		return IdleException
+	mayBeBlankOrSeparator := func(c rune) bool { return c <= ' ' || c > '~' || c == ',' || c == ';' }
+	if strings.ContainsFunc(exception, mayBeBlankOrSeparator) {
+		return NoMistake
 	}
-	return NoMistake
+	exception = strings.ToLower(exception)
+	isNarrowed := func(permission string) bool { return mayNarrow(exception, permission) }
+	if slices.ContainsFunc(permissions, isNarrowed) {
+		return NoMistake
+	}
+	return IdleException
 }
 
 // mayNarrow reports whether an exception and a permission may cover the same operation. It ignores
@@ -100,7 +102,7 @@ type Warning struct {
 
 // String returns the advice as a sentence.
 func (w Warning) String() string {
-	if w.Mistake == SpacedException || w.Mistake == IdleException {
+	if w.Mistake == IdleException {
 		return "the exception " + w.Advice()
 	}
 	return "the permission " + w.Advice()
@@ -111,7 +113,7 @@ func (w Warning) Advice() string {
 	switch w.Mistake {
 	case Negation:
 		return fmt.Sprintf("%.80q denies nothing; put the operation into the field except", w.Permission)
-	case SpacedPermission, SpacedException:
+	case SpacedPermission:
 		return fmt.Sprintf("%.80q names one operation, with white space in its name; put a comma "+
 			"between two operations, or remove the space", w.Permission)
 	case IdleException:
@@ -135,7 +137,7 @@ func (s *Set) OnWarning(report func(Warning)) {
 	}
 }
 
-func (k *Kind) grantsPermissions() bool { return k.spec.Name == "role" || k.spec.Name == "plan" }
+func (spec *kindSpec) grantsPermissions() bool { return spec.Name == "role" || spec.Name == "plan" }
 
 func (k *Kind) reportWarnings(tenant, key string, value []byte) {
 	if k.onWarning != nil {
@@ -148,7 +150,7 @@ const maxComparedBytes = 1 << 20
 
 // EachWarning reports the first permission or exception with each mistake in a canonical value.
 func (k *Kind) EachWarning(tenant, key string, value []byte, report func(Warning)) {
-	if !k.grantsPermissions() {
+	if !k.spec.grantsPermissions() {
 		return
 	}
 	seen := [Mistakes]bool{NoMistake: true}
@@ -159,8 +161,9 @@ func (k *Kind) EachWarning(tenant, key string, value []byte, report func(Warning
 		}
 	}
 	permissions := textsOf(value, "permissions")
-	for _, permission := range permissions {
+	for i, permission := range permissions {
 		note(permission, MistakeOf(permission))
+		permissions[i] = strings.ToLower(permission)
 	}
 	compared := 0
 	for _, exception := range textsOf(value, "except") {

@@ -46,7 +46,7 @@ type startTest struct {
 	*testCluster
 
 	ofMembers, ofNew originProxy
-	change           Option // of n3
+	change           Option // of n3, and of a later n4
 }
 
 // withMembers runs a test with members that hold the cost and the user "a" of some tenants.
@@ -71,7 +71,7 @@ func withMembers(t *testing.T, tenants int, test func(s *startTest)) {
 		test(s)
 	}, WithoutAudits, func(cfg *config.Config) {
 		cfg.Origin.URL = "http://" + membersProxy
-		if cfg.Node.Name == "n3" {
+		if cfg.Node.Name == "n3" || cfg.Node.Name == "n4" {
 			cfg.Origin.URL = "http://" + newProxy
 			s.change(cfg)
 		}

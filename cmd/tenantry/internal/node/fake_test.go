@@ -46,12 +46,14 @@ func newFake(preset string) *clienttest.Fake {
 }
 
 func TestFakeDecidesLikeANode(t *testing.T) {
-	saasOnly := strings.NewReplacer(
-		", except: [docs.delete]", "", ", account: org", "", ", unlimited: true", "")
+	saasOnly := strings.NewReplacer(", account: org", "", ", unlimited: true", "")
 	for _, preset := range kinds.Presets() {
 		items := fakeItems
 		if strings.HasPrefix(preset, "crm") { // a file must not have members that its kinds ignore
 			items = saasOnly.Replace(items)
+		}
+		if preset == kinds.SaaS { // the tenant has no plan
+			items += "    plan: {items: {}}\n"
 		}
 		t.Run(preset, func(t *testing.T) { compareFake(t, newFake(preset), preset+items) })
 	}

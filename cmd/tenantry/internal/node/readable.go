@@ -33,11 +33,17 @@ func (n *Node) awaitReadable(ctx context.Context) bool {
 	}
 	defer n.unreadable.set()
 	service := &originCheck{origin: n.origin, member: n.member, log: n.log}
+	plans := &planCheck{origin: n.origin, member: n.member, log: n.log}
 	check := func(ctx context.Context) error {
 		if err := n.compareQueries(ctx); err != nil {
 			return err
 		}
-		return service.run(ctx, n.settings.Load())
+		s := n.settings.Load()
+		if err := service.run(ctx, s); err != nil {
+			return err
+		}
+		originWorks := len(service.passed) > 0
+		return plans.run(ctx, s, originWorks)
 	}
 	if n.member == nil {
 		if n.database == nil {

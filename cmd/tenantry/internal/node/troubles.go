@@ -13,7 +13,7 @@ import (
 // list of members, the console, and the log repeat its texts.
 func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 	if n.settings.Load().cfg.IsDev && !n.shard.Leaving() { // it has nothing to wait for
-		return true, nil, slices.Concat(n.gatewayTrouble(), n.ignoredExceptions())
+		return true, nil, n.gatewayTrouble()
 	}
 	ready, reasons, degraded = n.role.readiness()
 	if !n.auth.Ready() { // it cannot verify tokens
@@ -39,8 +39,7 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 		degraded = append(degraded, n.changes.Degraded()...)
 	}
 	return ready, reasons, slices.Concat(degraded, n.overload(), n.refusals.degraded(),
-		n.gatewayTrouble(), n.queryFailures.get(), n.keptKinds.get(), n.ignoredExceptions(),
-		n.origin.Degraded())
+		n.gatewayTrouble(), n.queryFailures.get(), n.keptKinds.get(), n.origin.Degraded())
 }
 
 // troubles holds texts for /readyz. It is safe for concurrent use.

@@ -16,9 +16,6 @@ const warningLine = 10 * time.Minute
 type warnings struct {
 	log   *slog.Logger
 	paces [kinds.Mistakes]warningPace
-
-	exceptions    sync.Map // of kinds.UnnamedException, by the definition of its kind
-	exceptionPace warningPace
 }
 
 func (w *warnings) report(found kinds.Warning) {
@@ -31,7 +28,7 @@ func (w *warnings) report(found kinds.Warning) {
 	switch found.Mistake {
 	case kinds.Negation:
 		log.Warn("a permission with a sign of negation denies nothing")
-	case kinds.SpacedPermission, kinds.SpacedException:
+	case kinds.SpacedPermission:
 		log.Warn("white space does not separate operations")
 	case kinds.IdleException:
 		log.Warn("an exception matches no permission")

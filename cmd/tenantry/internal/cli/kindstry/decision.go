@@ -228,17 +228,11 @@ func (t *Trial) warn(w kinds.Warning) {
 	t.steps = append(t.steps, Step{Kind: w.Kind, Step: "item " + w.Key, Note: note})
 }
 
-// warnOfException notes the first item of a kind whose exceptions decisions ignore.
-func (t *Trial) warnOfException(e kinds.UnnamedException) {
-	note := e.Advice()
-	isNoted := slices.ContainsFunc(t.steps, func(s Step) bool { return s.Note == note })
-	if e.IsIgnored(t.rules.Options.Exceptions) && !isNoted {
-		t.steps = append(t.steps, Step{Kind: e.Kind.Name(), Step: "item " + e.Key, Note: note})
-	}
-}
+var errNoPlan = errors.New("the origin has no plan for this tenant, so each request is denied; " +
+	"check the path, or write decisions: {plan: false} if the service has no plans")
 
-// isUnusedPlan reports whether a kind is the plan, and its route may be missing.
-func (t *Trial) isUnusedPlan(k *kinds.Kind, err error) bool {
-	return k.Name() == kindPlan && k.PerTenant() && !t.rules.Options.Plan &&
-		(errors.Is(err, cache.ErrAbsent) || mayLackRoute(err))
+// isMissingPlan reports whether a kind is the plan, and the origin lacks the item or its route.
+func isMissingPlan(k *kinds.Kind, err error) bool {
+	isMissing := errors.Is(err, cache.ErrAbsent) || mayLackRoute(err)
+	return k.Name() == kindPlan && k.PerTenant() && isMissing
 }

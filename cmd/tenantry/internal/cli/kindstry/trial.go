@@ -74,7 +74,6 @@ func New(cfg *config.Config, tenant string) (t *Trial, err error) {
 		return nil, err
 	}
 	t.set.OnWarning(t.warn)
-	t.set.OnUnnamedException(t.warnOfException)
 	t.rules = rpc.Rules{ActiveStatuses: cfg.Kinds.ActiveStatuses, Options: cfg.DecisionOptions(t.set)}
 	if t.reader, err = node.NewOrigin(cfg, t, t.faults, slog.New(slog.DiscardHandler)); err != nil {
 		return nil, err
@@ -290,8 +289,10 @@ func (t *Trial) tryItem(ctx context.Context, k *kinds.Kind, key string, l *list)
 	received.count = 0
 	doc, err := t.reader.Get(ctx, t.tenant, k.Cache(), key, "")
 	switch {
-	case t.isUnusedPlan(k, err):
-		step.Kept = "nothing: the origin has no plan, and only decisions.plan needs one"
+	case isMissingPlan(k, err) && t.rules.Options.Plan:
+		return t.add(k, step, path, errNoPlan)
+	case isMissingPlan(k, err):
+		step.Kept = "nothing: the origin has no plan, and decisions.plan is off"
 		return t.add(k, step, path, nil)
 	case isListed && (errors.Is(err, cache.ErrAbsent) || mayLackRoute(err)):
 		return t.add(k, step, path, errNoItemRoute(k, err))

@@ -22,12 +22,8 @@ func (c *check) unread(ctx context.Context, conn *pgconn.PgConn) error {
 		return nil
 	}
 	for _, label := range dropped {
-		text, widens := c.kind.Unread(label)
-		if widens && !c.kind.NamesMember("except") { // no label would help
-			c.add("postgres.query", "the column %q %s", label, text)
-		} else {
-			c.note("the column %q %s", label, text)
-		}
+		text, _ := c.kind.Unread(label)
+		c.note("the column %q %s", label, text)
 	}
 	return err
 }
