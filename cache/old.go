@@ -77,6 +77,23 @@ func (t *Tenant) IsKnownOld(kind *Kind, key string, a Answer) bool {
 	return s.isKnownOld(e) || s.hasLapsed(e, s.now())
 }
 
+// Floor returns a version of an item below which each one is known to be old, or 0.
+func (t *Tenant) Floor(kind *Kind, key string) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	s := t.stores.get(kind)
+	if s == nil {
+		return 0
+	}
+	e := s.table.Get(key)
+	floor := e.HighestVersion()
+	isRemoved := floor > 0 && e.Absent && e.Is(table.Trusted, table.Provisional)
+	if isRemoved { // a removal may have no version of its own, and ends the last one
+		return max(floor, floor+1)
+	}
+	return floor
+}
+
 // changeAge returns the time since the last change of an item, at least. A dispute goes on, so it
 // has no age. A stub or an unverified import alone is no sign of a change.
 func (t *Tenant) changeAge(kind *Kind, key string) (age time.Duration, hasChanged bool) {

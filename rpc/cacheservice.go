@@ -97,7 +97,7 @@ func checkBatch(req *tenantryv1.BatchGetRequest) error {
 		return request.InvalidField("items", "more than "+strconv.Itoa(MaxBatchItems))
 	}
 	if age := req.GetMaxAge(); age != nil {
-		if _, err := request.ParseMaxAge(age); err != nil {
+		if _, err := request.ParseDuration("max_age", age); err != nil {
 			return err
 		}
 	}

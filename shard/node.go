@@ -394,6 +394,22 @@ func (n *Node) IsKnownOld(tenant, kind, key string, a cache.Answer) bool {
 	return k != nil && t != nil && t.cache.IsKnownOld(k, key, a)
 }
 
+// Floor is [cache.Tenant.Floor]. It activates no tenant.
+func (n *Node) Floor(tenant, kind, key string) uint64 {
+	k := n.kinds.Load().byName[kind]
+	t := n.lookup(tenant)
+	if k == nil || t == nil {
+		return 0
+	}
+	return t.cache.Floor(k, key)
+}
+
+// IsCritical reports whether a kind has the class [cache.Critical].
+func (n *Node) IsCritical(kind string) bool {
+	k := n.kinds.Load().byName[kind]
+	return k != nil && k.Class == cache.Critical
+}
+
 // LastResort is [cache.Tenant.LastResort]. It activates no tenant.
 func (n *Node) LastResort(tenant, kind, key string, o cache.ReadOptions) (cache.Answer, error) {
 	k := n.kinds.Load().byName[kind]

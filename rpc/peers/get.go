@@ -44,6 +44,8 @@ type Answer struct {
 	StandsIn bool
 	// IsSettled is set for a stand-in if no owner has told of an event that the origin may not show.
 	IsSettled bool
+	// Floor says that an owner knows each lower version of the entry to be old. An error has it too.
+	Floor uint64
 	// HeardUntil is a time up to which the node of a stand-in has missed no change. It may be zero.
 	HeardUntil time.Time
 	// Others has the values of all weak answers, if a read for both sides has got no better one.
@@ -55,12 +57,18 @@ type Answer struct {
 func (a *Answer) outcome() retry.Outcome {
 	f := a.Result.GetFreshness()
 	if f == nil {
-		return retry.OfError(a.Result.GetError().GetKnowledge(), time.Now())
+		o := retry.OfError(a.Result.GetError().GetKnowledge(), time.Now())
+		o.Floor = a.Floor
+		return o
 	}
 	// Only the node knows whether a verdict rests on an event, so all but its stand-ins may.
 	o := retry.OfAnswer(f.GetState(), true, a.StandsIn)
 	o.Denies = len(a.Verdict.GetReasons()) > 0
 	o.HeardUntil = a.HeardUntil
+	o.Floor = a.Floor
+	if f.Version != nil {
+		o = o.WithVersion(f.GetVersion())
+	}
 	if a.StandsIn && a.Verdict == nil && f.GetSource() == tenantryv1.Freshness_EVENT {
 		return o.WithOldEvent(time.Now().Add(-f.GetAge().AsDuration()))
 	}
@@ -78,8 +86,12 @@ var ErrOtherDefinition = fmt.Errorf("%w with the definitions of this node", ErrN
 // should read the entries.
 var ErrOlderOwner = errors.New("the owner of the tenant does not decide for other nodes")
 
+// ErrOwnersDiffer means that one owner's stand-in denies, and another's origin allows. That origin
+// may be a replica that is stuck. The caller should read the entries, which have versions.
+var ErrOwnersDiffer = errors.New("the owners of the tenant differ in a verdict")
+
 // Get sends a read or a question to the owners of its tenant, in the given order. It returns
-// [ErrNoOwner], [ErrOlderOwner], or the error of ctx.
+// [ErrNoOwner], [ErrOlderOwner], [ErrOwnersDiffer], or the error of ctx.
 func (p *Peers) Get(ctx context.Context, owners []shard.Peer,
 	read *tenantryv1.PeerRead) (Answer, error) {
 	var g Group
@@ -172,6 +184,7 @@ type Read struct {
 	owners     []*peer
 	isForOlder bool // a question that the first owner cannot answer
 	mayHedge   bool // see [Read.AllowHedge]
+	onlyMemory bool // see [Read.OnlyFromMemory]
 
 	mu       sync.Mutex
 	first    readOutcome // arrived before Await
@@ -201,6 +214,13 @@ func (r *Read) HoldStandIn(own retry.Outcome) {
 	r.held.callers = own
 	r.held.hadStandIn = true
 	r.request.LastResort = true
+}
+
+// OnlyFromMemory makes each owner say what it has in memory, and none read the origin. Call it
+// before [Group.Send].
+func (r *Read) OnlyFromMemory() {
+	r.HoldStandIn(retry.Outcome{})
+	r.onlyMemory = true
 }
 
 func (r *Read) isStrict() bool {
@@ -264,7 +284,15 @@ func (r *Read) Await(ctx context.Context) (a Answer, err error) {
 		return Answer{}, ErrOlderOwner
 	}
 	r.peers.metrics.countGet(a, err, r.hedged)
+	if err == nil && r.held.outcome.Denies && a.isFreshYes() {
+		return Answer{}, ErrOwnersDiffer
+	}
 	return a, err
+}
+
+func (a *Answer) isFreshYes() bool {
+	isFresh := a.Result.GetFreshness().GetState() == tenantryv1.Freshness_FRESH
+	return isFresh && a.Verdict != nil && len(a.Verdict.GetReasons()) == 0
 }
 
 // run goes on where the group has stopped.
@@ -314,6 +342,7 @@ func (r *Read) settle() (Answer, error) {
 	case r.held.answer != nil:
 		r.held.answer.Others = &r.held.values
 		r.held.answer.IsSettled = !r.held.isUnsettled
+		r.held.answer.Floor = r.held.outcome.Floor
 		return *r.held.answer, nil
 	case r.conflicts:
 		return Answer{}, ErrOtherDefinition
@@ -383,6 +412,9 @@ func (r *Read) accept(ctx context.Context, o *readOutcome) bool {
 
 // retry asks an owner to read the origin. While the caller has an answer, that needs the budget.
 func (r *Read) retry(ctx context.Context, owner int) {
+	if r.onlyMemory {
+		return
+	}
 	if r.held.standsIn() {
 		budget := r.owners[owner].retries
 		if !budget.Allows() {
@@ -401,8 +433,6 @@ func (r *Read) isFinal(a *Answer) bool {
 		return r.isStrict() && e.GetReason() == "too_old" // see hedge
 	case a.Result.GetFreshness() == nil: // a refusal
 		return !r.held.hadStandIn
-	case a.Result.GetFreshness().GetState() == tenantryv1.Freshness_FRESH:
-		return true
 	}
 	return !a.StandsIn && r.held.outcome.YieldsTo(a.outcome())
 }

@@ -207,6 +207,7 @@ func (p *peer) toOutcome(read *tenantryv1.PeerRead, res *tenantryv1.PeerServiceG
 		TTL: max(0, fromMillis(r.GetLeftMs())-took), Verdict: r.GetVerdict(),
 		ForDecision: r.GetForDecision(), Rules: res.GetRules(), OriginSide: r.GetOriginSide(),
 		Definition: r.GetDefinitionHash(), StandsIn: r.GetStandsIn(), IsSettled: r.GetIsSettled(),
+		Floor: max(r.GetFloor(), r.GetResult().GetFreshness().GetVersion()),
 	}
 	if r.GetSilenceMs() > 0 {
 		a.HeardUntil = time.Now().Add(-took).Add(-fromMillis(r.GetSilenceMs()))

@@ -45,6 +45,7 @@ type Bounds struct {
 	needsOwner bool // the hot cache must not answer
 	lastResort bool // another node has a stand-in, and asks only what this one has in memory
 	shared     bool // no owner has answered, and all their callers now come here; see [sharedReads]
+	asksFloor  bool // see [Bounds.WithOwnersFloor]
 
 	originFailed *atomic.Bool // see [Bounds.ForManyReads]
 }
@@ -57,7 +58,7 @@ func ParseBounds(maxAge *durationpb.Duration, minVersion uint64, after []byte,
 	b.minVersion = minVersion
 	if maxAge != nil {
 		b.hasMaxAge = true
-		if b.maxAge, err = request.ParseMaxAge(maxAge); err != nil {
+		if b.maxAge, err = request.ParseDuration("max_age", maxAge); err != nil {
 			return b, err
 		}
 	}
@@ -213,6 +214,14 @@ func (b *Bounds) AfterOwners() Bounds {
 	after := *b
 	after.shared = true
 	return after
+}
+
+// WithOwnersFloor returns the bounds for the inputs of a decision that replaces the owners'. Their
+// verdict or error names no versions, so each input that this node reads itself asks for its floor.
+func (b *Bounds) WithOwnersFloor() Bounds {
+	with := *b
+	with.asksFloor = true
+	return with
 }
 
 // LimitsAge reports whether the client asks for more than a FRESH answer.

@@ -29,6 +29,12 @@ func (d *Dispatcher) IsSettled(k request.Key) bool {
 	return !d.node.HasRecentEvent(k.Tenant, k.Kind, k.Key)
 }
 
+// Floor returns a version of an entry below which this node knows each one to be old, or 0.
+func (d *Dispatcher) Floor(k request.Key) uint64 { return d.node.Floor(k.Tenant, k.Kind, k.Key) }
+
+// IsCritical reports whether a kind has the class critical.
+func (d *Dispatcher) IsCritical(kind string) bool { return d.node.IsCritical(kind) }
+
 // Caches reports whether nodes keep the entries of a kind.
 func (d *Dispatcher) Caches(kind string) bool {
 	_, ok := d.node.Definition(kind)
@@ -47,7 +53,14 @@ type Input struct {
 // into no response, so it reserves no memory.
 func (d *Dispatcher) ReadInput(ctx context.Context, k request.Key, b Bounds,
 	mayForward bool) (Result, error) {
-	return d.read(ctx, k, b.ForDecision(), mayForward)
+	res, err := d.read(ctx, k, b.ForDecision(), mayForward)
+	if err == nil && b.asksFloor && res.Versioned {
+		err = d.finder.checkOwnersFloor(ctx, k, &res)
+	}
+	if err != nil {
+		return Result{}, err
+	}
+	return res, nil
 }
 
 // AwaitVerdict finishes a question that was sent to the owners. The error is the owner's, or one of

@@ -138,7 +138,8 @@ func (e executor[T]) tryOrigin(ctx context.Context, standIn Reply[T]) Reply[T] {
 	}
 	ctx, cancel := context.WithTimeout(ctx, retry.Within(ctx, retry.OwnerPatience))
 	defer cancel()
-	if own := e.ask(ctx, sharedOrigin, standIn.Outcome); own.Grade == retry.Fresh {
+	own := e.ask(ctx, sharedOrigin, standIn.Outcome)
+	if own.Grade == retry.Fresh && standIn.YieldsTo(own.Outcome) {
 		return own
 	}
 	budget.Waste()

@@ -71,6 +71,8 @@ type FullNode interface {
 	commitProver
 	changeHearer
 	keeper
+	floorKnower
+	classKnower
 	ListLeader
 }
 
@@ -113,6 +115,12 @@ type changeHearer interface{ HearsOfChanges(kind string) bool }
 
 type keeper interface{ KeepsNothing() bool }
 
+type floorKnower interface {
+	Floor(tenant, kind, key string) uint64
+}
+
+type classKnower interface{ IsCritical(kind string) bool }
+
 // ListLeader reads lists for other owners.
 type ListLeader interface {
 	AwaitLists(ctx context.Context, tenant shard.Activity,
@@ -138,6 +146,8 @@ func Adapt(n Node) FullNode {
 		commitProver: ownOr[commitProver](n, d),
 		changeHearer: ownOr[changeHearer](n, d),
 		keeper:       ownOr[keeper](n, d),
+		floorKnower:  ownOr[floorKnower](n, d),
+		classKnower:  ownOr[classKnower](n, d),
 		ListLeader:   ownOr[ListLeader](n, d),
 	}
 }
@@ -154,6 +164,8 @@ type adapted struct {
 	commitProver
 	changeHearer
 	keeper
+	floorKnower
+	classKnower
 	ListLeader
 }
 
@@ -171,6 +183,9 @@ func (defaults) Definitions() shard.Definitions { return shard.Definitions{} }
 
 func (defaults) KeepsNothing() bool         { return false }
 func (defaults) HearsOfChanges(string) bool { return false }
+
+func (defaults) Floor(_, _, _ string) uint64 { return 0 }
+func (defaults) IsCritical(string) bool      { return false }
 
 func (defaults) LacksCommitProof() bool    { return false }
 func (defaults) MayHaveEvents(string) bool { return true }

@@ -35,6 +35,7 @@ type PeerAnswer struct {
 	freshness  *tenantryv1.Freshness
 	state      keyState // from its token
 	isSettled  bool     // see [peers.Answer]
+	floor      uint64   // see [peers.Answer]
 	isCopy     bool     // only state is set; see [Result.ToCopy]
 }
 
@@ -70,6 +71,32 @@ func (*missedChangeError) Error() string {
 	return "the origin fails, and the other owner may have missed a change"
 }
 
+// floorError is the error of an owner that knows a floor of the entry.
+type floorError struct {
+	error
+
+	floor uint64
+}
+
+func (e *floorError) Unwrap() error { return e.error }
+
+// checkOwnersFloor returns an error unless the owners confirm that they know of no higher version.
+// They answer from memory.
+func (f *finder) checkOwnersFloor(ctx context.Context, k request.Key, own *Result) error {
+	var hop Hop
+	sent := f.addEntry(ctx, &hop, k, Bounds{})
+	sent.read.OnlyFromMemory()
+	hop.Send(ctx)
+	a, err := sent.await(ctx)
+	if err != nil {
+		return err
+	}
+	if own.outcome().YieldsTo(retry.OfFloor(a.Floor)) {
+		return cache.ErrBehind
+	}
+	return nil
+}
+
 // awaitEntry finishes a read that was sent to the owners.
 func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 	b Bounds) (Result, error) {
@@ -100,6 +127,9 @@ func (f *finder) awaitEntry(ctx context.Context, sent Sent, k request.Key,
 
 // rulesOut reports whether this node knows of a change that another node's answer may lack.
 func (f *finder) rulesOut(k request.Key, res *Result) bool {
+	if res.Versioned && res.outcome().YieldsTo(retry.OfFloor(f.node.Floor(k.Tenant, k.Kind, k.Key))) {
+		return true
+	}
 	hasBothSides := res.State == cache.Provisional && res.IsInDispute()
 	if hasBothSides || retry.OnlyFreshReplaces(retry.Failed).YieldsTo(res.outcome()) {
 		return false
@@ -129,7 +159,7 @@ func (f *finder) insistOnOwners(ctx context.Context, k request.Key, b Bounds) (R
 func resultFromPeer(a *peers.Answer, b Bounds) (res Result, err error) {
 	result := a.Result
 	if e := result.GetError(); e != nil && e.GetCode() != connect.CodeNotFound.String() {
-		return Result{}, request.FromBatch(e)
+		return Result{}, &floorError{request.FromBatch(e), a.Floor}
 	}
 	fresh := result.GetFreshness()
 	if err := markCurrent(fresh, b); err != nil {
@@ -152,7 +182,7 @@ func resultFromPeer(a *peers.Answer, b Bounds) (res Result, err error) {
 	}
 	res.Remote = &PeerAnswer{
 		Node: a.Node, Epoch: a.Epoch, Definition: definition.Hash(a.Definition), freshness: fresh,
-		isSettled: a.IsSettled,
+		isSettled: a.IsSettled, floor: a.Floor,
 	}
 	if t, err := decodeToken(fresh.GetToken()); err == nil && len(t.states) == 1 {
 		res.Remote.state = t.states[0]

@@ -24,7 +24,13 @@ func toReply(res Result, err error) Reply[Result] {
 func (r *Result) outcome() retry.Outcome {
 	isFromEvent := r.Source == cache.SourceEvent || r.Origin != nil
 	o := retry.OfAnswer(toState(r.State), isFromEvent, r.StandsIn)
-	o.IsSettled = r.Remote != nil && r.Remote.isSettled
+	if r.Versioned {
+		o = o.WithVersion(r.Version)
+	}
+	if r.Remote != nil {
+		o.IsSettled = r.Remote.isSettled
+		o.Floor = max(o.Floor, r.Remote.floor)
+	}
 	if r.Silence > 0 {
 		o.HeardUntil = time.Now().Add(-r.Silence)
 	}
@@ -46,11 +52,15 @@ func Failure[T any](err error) Reply[T] {
 	r := Reply[T]{Err: err}
 	_, isRuledOut := errors.AsType[*missedChangeError](err)
 	switch {
-	case errors.Is(err, peers.ErrNoOwner), errors.Is(err, peers.ErrOlderOwner):
+	case errors.Is(err, peers.ErrNoOwner), errors.Is(err, peers.ErrOlderOwner),
+		errors.Is(err, peers.ErrOwnersDiffer):
 	case isRuledOut: // that says nothing against the answer of this node
 		r.Grade = retry.Failed
 	default:
 		r.Outcome = retry.OfError(request.KnowledgeOf(err), time.Now())
+	}
+	if e, ok := errors.AsType[*floorError](err); ok {
+		r.Floor = e.floor
 	}
 	return r
 }

@@ -221,6 +221,9 @@ func asError(err error) *Error {
 // ReasonTenantRate is the reason of the error for a tenant over its [RateLimit].
 const ReasonTenantRate = "tenant_rate"
 
+// ReasonStale is the reason of the error in place of a STALE answer.
+const ReasonStale = "stale"
+
 // ReasonWatchLimit is the reason of [shard.ErrWatchLimit].
 const ReasonWatchLimit = "watch_limit"
 

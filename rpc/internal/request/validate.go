@@ -76,13 +76,13 @@ func ValidateKey(field, key string) error {
 	return nil
 }
 
-// ParseMaxAge reads a max_age that is not nil.
-func ParseMaxAge(d *durationpb.Duration) (time.Duration, error) {
+// ParseDuration reads a field with a duration. Nil is 0.
+func ParseDuration(field string, d *durationpb.Duration) (time.Duration, error) {
 	if d.GetNanos() <= -1e9 || d.GetNanos() >= 1e9 {
-		return 0, InvalidField("max_age", "is not a duration")
+		return 0, InvalidField(field, "is not a duration")
 	}
 	if d.GetSeconds() < 0 || d.GetNanos() < 0 {
-		return 0, InvalidField("max_age", "negative")
+		return 0, InvalidField(field, "negative")
 	}
 	return d.AsDuration(), nil // saturates: about 292 years
 }

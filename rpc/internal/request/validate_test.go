@@ -77,7 +77,7 @@ func TestMaxAge(t *testing.T) {
 		{&durationpb.Duration{Seconds: 1, Nanos: 2e9 - 1}, 0, false},
 		{&durationpb.Duration{Seconds: 5, Nanos: -1}, 0, false},
 	} {
-		got, err := ParseMaxAge(test.d)
+		got, err := ParseDuration("max_age", test.d)
 		if got != test.want || (err == nil) != test.ok {
 			t.Errorf("%v: got %v, %v", test.d, got, err)
 		}

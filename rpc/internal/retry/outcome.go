@@ -39,7 +39,12 @@ type Outcome struct {
 	ChangedAt time.Time
 	// HeardUntil is a time up to which the node of an answer has missed no change. It may be zero.
 	HeardUntil time.Time
+	// Floor says that the node knows each lower version of the entry to be old. It is 0 for a
+	// decision, whose inputs are compared one by one.
+	Floor uint64
 
+	version    uint64 // see [Outcome.WithVersion]
+	hasVersion bool
 	isOldEvent bool // see [Outcome.WithOldEvent]
 }
 
@@ -66,6 +71,18 @@ func (o Outcome) WithOldEvent(at time.Time) Outcome {
 	return o
 }
 
+// WithVersion returns the outcome of a read whose answer has a version.
+func (o Outcome) WithVersion(version uint64) Outcome {
+	o.version = version
+	o.hasVersion = true
+	o.Floor = max(o.Floor, version)
+	return o
+}
+
+// OfFloor returns the outcome of a node that says nothing but its floor. Only an answer below that
+// yields to it.
+func OfFloor(floor uint64) Outcome { return Outcome{Floor: floor} }
+
 // OfError grades an error by the knowledge that comes with it, which may be nil.
 func OfError(k *tenantryv1.Knowledge, arrival time.Time) Outcome {
 	o := Outcome{Grade: Failed}
@@ -87,6 +104,12 @@ func (o Outcome) IsWeak() bool { return o.Grade == Stale || o.Grade == Bridged }
 // YieldsTo reports whether another outcome takes the place of o (C18).
 func (o Outcome) YieldsTo(other Outcome) bool {
 	switch {
+	case o.isBelow(other) && other.isBelow(o): // both are old, and a FRESH one would hide that
+		return other.Grade != Fresh && (other.version > o.version || o.Grade == Fresh)
+	case other.isBelow(o): // even if it is FRESH: its node may read a replica that is stuck
+		return false
+	case o.isBelow(other):
+		return true
 	case o.Denies && other.isWeakYes():
 		return false
 	case other.Denies && o.isWeakYes():
@@ -100,7 +123,8 @@ func (o Outcome) YieldsTo(other Outcome) bool {
 }
 
 // Consider returns the outcome that stays, and whether that is the other one. It remembers the
-// change and the denial of both, so that the order of three or more outcomes allows nothing.
+// change, the floor, and the denial of both, so that the order of three or more outcomes allows
+// nothing.
 func (o Outcome) Consider(other Outcome) (kept Outcome, isOther bool) {
 	dropped := other
 	kept = o
@@ -109,6 +133,7 @@ func (o Outcome) Consider(other Outcome) (kept Outcome, isOther bool) {
 		kept, dropped = other, o
 	}
 	kept.Denies = kept.Denies || dropped.Denies
+	kept.Floor = max(kept.Floor, dropped.Floor)
 	if dropped.ChangedAt.After(kept.ChangedAt) {
 		kept.ChangedAt = dropped.ChangedAt
 	}
@@ -116,6 +141,9 @@ func (o Outcome) Consider(other Outcome) (kept Outcome, isOther bool) {
 }
 
 func (o Outcome) isWeakYes() bool { return o.IsWeak() && !o.Denies }
+
+// isBelow reports whether the other's node knows that the version of o is old.
+func (o Outcome) isBelow(other Outcome) bool { return o.hasVersion && o.version < other.Floor }
 
 // rulesOut reports whether o knows of a change that the other's node may have missed. An event that
 // is still PROVISIONAL there is later than one that only stands in.

@@ -46,6 +46,26 @@ func drawOutcomes(t *rapid.T) []Outcome {
 	return rapid.SliceOfN(rapid.Custom(drawOutcome), 1, 5).Draw(t, "outcomes")
 }
 
+func TestNoOrderTakesALowerVersion(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		outcomes := drawOutcomes(t)
+		var highest uint64
+		for i, o := range outcomes {
+			version := rapid.Uint64Range(1, 3).Draw(t, "version")
+			highest = max(highest, version)
+			o.Denies = false // only reads have versions
+			o.Floor = version
+			if o.Grade != Failed {
+				o = o.WithVersion(version)
+			}
+			outcomes[i] = o
+		}
+		if chosen := choose(outcomes); chosen.hasVersion && chosen.version < highest {
+			t.Fatalf("got %+v, although a node knows of version %d", chosen, highest)
+		}
+	})
+}
+
 func TestNoOrderAllowsAgainstAKnownChange(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		outcomes := drawOutcomes(t)
