@@ -219,7 +219,9 @@ func TestAuthorizeFreshness(t *testing.T) {
 		h.node.Set("t", part.kind, part.key, cache.Answer{
 			Value: []byte(part.value), State: cache.Stale, Age: 9 * time.Second,
 		})
-		got, err := e.Authorize(t.Context(), authorize("ann", "crm.leads.create"))
+		req := authorize("ann", "crm.leads.create")
+		req.AcceptStale = durationpb.New(time.Minute)
+		got, err := e.Authorize(t.Context(), req)
 		f := got.GetFreshness()
 		if err != nil || f.GetState() != tenantryv1.Freshness_STALE ||
 			f.GetAge().AsDuration() != 9*time.Second || f.Version != nil || f.GetNode() != "n1" {

@@ -70,7 +70,7 @@ func objectOf(members ...string) string { return "{" + strings.Join(members, ","
 const lead = `"resource":{"type":"lead","id":"7"}`
 
 func TestAuthZENEvaluation(t *testing.T) {
-	const onlyStale = "503 the answer is yes, but it rests on stale values"
+	const onlyStale = "503 the answer is yes, but it rests on stale values; check the origin"
 	h := serveGateway(t, rpc.Gateway{})
 	ann, create := subject("ann"), action("crm.leads.create")
 	route := func(method, id string) string {

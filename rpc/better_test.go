@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
@@ -25,7 +27,7 @@ import (
 //
 // The request is about Ann's status. It is a read, a batch of reads, a decision, or a batch of
 // decisions ("decisions"), and may be current. A "late" one follows 300 others, which may have used
-// up a budget. The other inputs are fresh on all nodes.
+// up a budget. The other inputs are fresh on all nodes. A decision accepts a stale yes.
 //
 // This node has a role:
 //
@@ -51,6 +53,7 @@ import (
 // Further words describe a node:
 //
 //	after 1s   its outcome takes this long
+//	v1, v2, v3 the version of its value, or the highest one that it knows of
 //	recent     it has just had an event for Ann
 //	knows      it knows that a value from before the outage is old
 //	hears      it has missed no event; otherwise it has lost Redis a minute ago
@@ -147,13 +150,14 @@ func (m *member) askAboutAnn(ctx context.Context, words []string) string {
 	case "decision":
 		res, err := m.entitlement().Authorize(ctx, &tenantryv1.AuthorizeRequest{
 			Tenant: "acme", Operation: "docs.read", UserId: "ann", SkipCredits: true, Current: current,
+			AcceptStale: durationpb.New(time.Hour),
 		})
 		return describeResult(res.GetAllowed(), res.GetFreshness(), err)
 	case "decisions":
 		decisions := tenantryv1connect.NewDecisionServiceClient(m.http, m.url)
 		res, err := decisions.AuthorizeMany(ctx, &tenantryv1.AuthorizeManyRequest{
 			Tenant: "acme", Operations: []string{"docs.read"}, UserId: "ann", SkipCredits: true,
-			Current: current,
+			Current: current, AcceptStale: durationpb.New(time.Hour),
 		})
 		if err != nil {
 			return describeResult(false, nil, err)
@@ -220,6 +224,9 @@ func newScriptedNode(t *testing.T, words []string) *scriptedNode {
 			n.err = cache.ErrBehind
 		case "refused":
 			n.err = &cache.FaultError{Reason: "tenant_reads"}
+		case "v1", "v2", "v3":
+			a.Version = uint64(word[1] - '0')
+			a.Versioned = true
 		case "after":
 			n.delay, _ = time.ParseDuration(words[i+1])
 		case "forwarder", "holder", "owner", "follower", "fresh", "dead", "no", "recent", "knows",
@@ -257,6 +264,14 @@ func (n *scriptedNode) HasRecentEvent(_, _, key string) bool {
 
 func (n *scriptedNode) IsKnownOld(_, _, key string, _ cache.Answer) bool {
 	return key == "ann" && n.is("knows")
+}
+
+// Floor is 0 for a node that has yet to read its fresh answer.
+func (n *scriptedNode) Floor(_, _, key string) uint64 {
+	if key != "ann" || n.is("fresh") {
+		return 0
+	}
+	return n.answer.Version
 }
 
 func (n *scriptedNode) DefersToLeader(_, _, _ string, _ cache.ReadOptions) bool {

@@ -172,7 +172,7 @@ func TestRESTCombinedAnswerHasGreatestAge(t *testing.T) {
 	h.node.Set("123", "credit-balance", "u", cache.Answer{
 		Value: []byte(`{"availableCredits":1}`), Age: 9 * time.Second,
 	})
-	res, _ := h.get(t, "/api/credits/check/op?userId=u", "X-Tenant-Id", "123")
+	res, _ := h.get(t, "/api/credits/check/op?userId=u&acceptStale=1m", "X-Tenant-Id", "123")
 	if res.Header.Get("Tenantry-Freshness") != "stale" || res.Header.Get("Age") != "9" {
 		t.Errorf("got %v", res.Header)
 	}
@@ -214,7 +214,7 @@ func TestRESTRefusesParameters(t *testing.T) {
 	const (
 		credits, authorize = "/api/credits/check/op", "/api/authorize/op"
 		entry              = "/v1/tenants/t/entries/user/u"
-		onlyUser           = "; this path has only userId, quantity, maxAge, current"
+		onlyUser           = "; this path has only userId, quantity, acceptStale, maxAge, current"
 		none               = "; this path has only maxAge, current"
 	)
 	for _, test := range []struct{ target, problem string }{
@@ -234,7 +234,7 @@ func TestRESTRefusesParameters(t *testing.T) {
 			`query: has a ";"; write "&" between parameters, and "%3B" in a value`},
 		{authorize + "?userId=u1&skip_credits=true",
 			`query: unknown parameter "skip_credits"; this path has only userId, skipCredits, ` +
-				"quantity, maxAge, current"},
+				"quantity, acceptStale, maxAge, current"},
 		{authorize + "?userId=u1&skipCredits=yes", "skipCredits: is not true or false"},
 		{authorize + "?userId=&skipCredits=true", "userId: empty"},
 		{authorize + "?skipCredits=true", "userId: missing"},

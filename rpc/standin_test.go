@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
@@ -50,6 +51,7 @@ func (m *member) know(how string) {
 func (m *member) mayRead(ctx context.Context) string {
 	res, err := m.entitlement().Authorize(ctx, &tenantryv1.AuthorizeRequest{
 		Tenant: "acme", Operation: "docs.read", UserId: "ann", SkipCredits: true,
+		AcceptStale: durationpb.New(time.Hour),
 	})
 	if err != nil {
 		return connect.CodeOf(err).String()

@@ -33,11 +33,15 @@ func boundFlags(c *cobra.Command) func(*client.Client) *client.Client {
 	}
 }
 
-// decisionFlags adds boundFlags and --quantity to a command. The result applies them to a client.
+// decisionFlags adds boundFlags, --quantity, and --accept-stale to a command. The result applies
+// them to a client.
 func decisionFlags(c *cobra.Command) func(*client.Client) *client.Client {
 	bounded := boundFlags(c)
 	quantity := c.Flags().String("quantity", "", "`NUMBER` by which to multiply the cost")
+	acceptStale := c.Flags().Duration("accept-stale", 0,
+		"accept a stale yes up to this age (default: it is an error)")
 	return func(n *client.Client) *client.Client {
+		n = n.WithAcceptStale(*acceptStale)
 		if !c.Flags().Changed("quantity") {
 			return bounded(n)
 		}

@@ -67,7 +67,7 @@ groups:
     for: 5m
     labels: {severity: page}
     annotations:
-      summary: Most allowed decisions are stale, so middleware and gateways answer 503
+      summary: Most allowed decisions are stale, so they get 503
       description: "{{ $value | humanizePercentage }} of the allowed decisions in {{ $labels.job }} are stale, or have become errors."
       runbook_url: docs/runbook.md#tenantrydecisionsstale
 

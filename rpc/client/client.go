@@ -105,6 +105,8 @@ type Client struct {
 	maxAge   *durationpb.Duration // nil: no limit
 	quantity *string              // nil: none
 	current  bool
+	// acceptStale is the greatest age of a stale yes that is still an answer. 0 accepts none.
+	acceptStale time.Duration
 }
 
 // isBounded reports whether calls ask for more than a copy can give.
@@ -199,6 +201,16 @@ func (c *Client) WithCurrent() *Client {
 	bounded := *c
 	bounded.current = true
 	return &bounded
+}
+
+// WithAcceptStale returns a client whose decisions accept a stale yes up to an age, as with
+// [AcceptStale]. It is cheap, and shares the connections and the copies of c:
+//
+//	buttons, err := c.WithAcceptStale(time.Hour).AuthorizeMany(ctx, tenant, operations, user)
+func (c *Client) WithAcceptStale(age time.Duration) *Client {
+	tolerant := *c
+	tolerant.acceptStale = age
+	return &tolerant
 }
 
 // WithQuantity returns a client whose decisions multiply each cost exactly by a decimal number

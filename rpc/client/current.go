@@ -72,7 +72,7 @@ func isStale(f *tenantryv1.Freshness) bool { return f.GetState() == tenantryv1.F
 
 func notCurrent() *tenantryv1.BatchGetResult {
 	return &tenantryv1.BatchGetResult{Error: &tenantryv1.BatchGetError{
-		Code: connect.CodeUnavailable.String(), Reason: "stale",
+		Code: connect.CodeUnavailable.String(), Reason: reasonStale,
 		Message: "the node has no current answer, because the origin fails or is behind; retry",
 	}}
 }

@@ -10,8 +10,11 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/cache"
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/rpc/client/clienttest"
@@ -24,9 +27,12 @@ const (
 		`"availableCredits":2}`
 )
 
-// withoutCurrent makes a node ignore the field current of unary requests, as 0.3.0 does.
+// withoutCurrent makes a node ignore the field current of unary requests, and send each stale yes,
+// as 0.3.0 does.
 func withoutCurrent(node http.Handler) http.Handler {
 	unset := protowire.AppendVarint(protowire.AppendTag(nil, 13, protowire.VarintType), 0)
+	accepts, _ := proto.Marshal(&tenantryv1.AuthorizeRequest{AcceptStale: durationpb.New(time.Hour)})
+	unset = append(unset, accepts...)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = io.NopCloser(io.MultiReader(r.Body, bytes.NewReader(unset))) // the last value wins
 		r.ContentLength += int64(len(unset))

@@ -44,10 +44,13 @@ func (c *call) checkCredits(ctx context.Context, q *decision.Question) (Credits,
 	client := c.client
 	res, err := askNode(ctx, c, q, client.entitlement.CheckCredits, &tenantryv1.CheckCreditsRequest{
 		Tenant: q.Tenant, Operation: q.Operation, UserId: q.User, Quantity: client.quantity,
-		MaxAge: client.maxAge, Current: client.current,
+		MaxAge: client.maxAge, Current: client.current, AcceptStale: client.acceptedAge(),
 	})
 	if errors.Is(err, errNoStands) {
 		return creditsOf(&v, f)
+	}
+	if res.GetCanAfford() && q.Type != decision.Price {
+		err = client.checkYes(res.GetFreshness())
 	}
 	if err != nil {
 		return Credits{}, err
@@ -125,8 +128,8 @@ func (a Authorization) Has(code DenialCode) bool {
 }
 
 // Authorize returns whether a user may perform an operation now. If it cannot read all the data
-// that it needs, it returns an [*UnavailableError], never a denial. The other errors are the
-// same as for [Client.Get], without [ErrNotFound].
+// that it needs, it returns an [*UnavailableError], never a denial. A stale yes is such an error
+// too, with [ErrStale]. The other errors are the same as for [Client.Get], without [ErrNotFound].
 func (c *Client) Authorize(ctx context.Context, tenant, operation,
 	user string) (Authorization, error) {
 	return c.authorize(ctx, tenant, operation, user, false)
@@ -162,6 +165,7 @@ func (c *call) authorize(ctx context.Context, q *decision.Question) (Authorizati
 	res, err := askNode(ctx, c, q, client.entitlement.Authorize, &tenantryv1.AuthorizeRequest{
 		Tenant: q.Tenant, Operation: q.Operation, UserId: q.User, SkipCredits: skipCredits,
 		Quantity: client.quantity, MaxAge: client.maxAge, Current: client.current,
+		AcceptStale: client.acceptedAge(),
 	})
 	if errors.Is(err, errNoStands) {
 		return own, nil
@@ -179,6 +183,11 @@ func (c *call) authorize(ctx context.Context, q *decision.Question) (Authorizati
 	case slices.ContainsFunc(a.Reasons, decision.IsAboutCredits): // an older node checks them anyway
 		a.Reasons = slices.DeleteFunc(a.Reasons, decision.IsAboutCredits)
 		a.Allowed = len(a.Reasons) == 0
+	}
+	if a.Allowed {
+		if err := client.checkYes(a.Freshness); err != nil {
+			return Authorization{}, err
+		}
 	}
 	return a, nil
 }
@@ -221,7 +230,7 @@ func (c *call) authorizeMany(ctx context.Context, q *decision.Question,
 	req := &tenantryv1.AuthorizeManyRequest{
 		Tenant: q.Tenant, Operations: operations, UserId: q.User,
 		SkipCredits: q.Type == decision.Permit, Quantity: c.client.quantity,
-		MaxAge: c.client.maxAge, Current: c.client.current,
+		MaxAge: c.client.maxAge, Current: c.client.current, AcceptStale: c.client.acceptedAge(),
 	}
 	var res *tenantryv1.AuthorizeManyResponse
 	if c.confirms {
@@ -231,6 +240,11 @@ func (c *call) authorizeMany(ctx context.Context, q *decision.Question,
 	}
 	if errors.Is(err, errNoStands) {
 		return own, nil
+	}
+	if slices.Contains(verdictsOf(res), true) {
+		if err := c.client.checkYes(res.GetFreshness()); err != nil {
+			return nil, err
+		}
 	}
 	for _, r := range res.GetResults() {
 		all = append(all, Authorization{

@@ -30,8 +30,8 @@ var (
 	ErrLimit = errors.New("limit exceeded")
 	// ErrClosed means that the client had sessions, and [Client.Close] has ended them.
 	ErrClosed = errors.New("the client is closed")
-	// ErrStale is the cause of the [*UnavailableError] of [Client.Allowed] for a stale yes. See
-	// [AcceptStale].
+	// ErrStale is the cause of the [*UnavailableError] of a decision for a stale yes. See
+	// [AcceptStale] and [Client.WithAcceptStale].
 	ErrStale = errors.New("the request is allowed, but the answer may be out of date")
 )
 
@@ -79,6 +79,9 @@ func wrapError(err error) error {
 		return err
 	}
 	switch code := e.Code(); {
+	case code == connect.CodeUnavailable && Reason(err) == reasonStale:
+		cause := &callError{e.Message(), []error{ErrStale, err}}
+		return &UnavailableError{RetryAfter: retryDelay(e), Err: cause}
 	case code == connect.CodeUnavailable:
 		return &UnavailableError{RetryAfter: retryDelay(e), Err: err}
 	case sentinel(code) != nil:

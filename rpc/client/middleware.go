@@ -13,7 +13,6 @@ import (
 
 	"connectrpc.com/connect"
 
-	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 )
 
@@ -33,19 +32,8 @@ func SkipCredits() DecisionOption { return func(p *policy) { p.skipCredits = tru
 // oldest input, which can be a whole TTL before a fault began.
 func AcceptStale(age time.Duration) DecisionOption { return func(p *policy) { p.maxStale = age } }
 
-func (p *policy) accepts(f *tenantryv1.Freshness) bool {
-	switch f.GetState() {
-	case tenantryv1.Freshness_FRESH, tenantryv1.Freshness_PROVISIONAL:
-		return true
-	case tenantryv1.Freshness_STALE:
-		return p.maxStale > 0 && f.GetAge().AsDuration() <= p.maxStale
-	}
-	return false
-}
-
-// Allowed is [Client.Authorize] as a boolean, which is false with each error. A stale yes is no
-// answer: it returns an [*UnavailableError] with [ErrStale]. Without [Config.Timeout], it waits at
-// most 5 s.
+// Allowed is [Client.Authorize] as a boolean, which is false with each error. Without
+// [Config.Timeout], it waits at most 5 s.
 func (c *Client) Allowed(ctx context.Context, tenant, operation, user string,
 	options ...DecisionOption) (bool, error) {
 	p := c.policyOf(options)
@@ -57,14 +45,14 @@ func (c *Client) Allowed(ctx context.Context, tenant, operation, user string,
 // policyOf applies options. They take a pointer, which would cost each call an allocation.
 func (c *Client) policyOf(options []DecisionOption) policy {
 	if len(options) == 0 {
-		return policy{}
+		return policy{maxStale: c.acceptStale}
 	}
 	p, ok := c.policies.Get().(*policy)
 	if !ok {
 		p = new(policy)
 	}
 	defer c.policies.Put(p)
-	*p = policy{}
+	*p = policy{maxStale: c.acceptStale}
 	for _, o := range options {
 		o(p)
 	}
@@ -85,16 +73,15 @@ func (c *Client) enforce(ctx context.Context, tenant, operation, user string,
 			return Authorization{Allowed: allowed}, nil
 		}
 	}
+	if p.maxStale != c.acceptStale {
+		call.client = c.WithAcceptStale(p.maxStale)
+	}
 	if c.timeout == 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, defaultTimeout, errTimeout)
 		defer cancel()
 	}
 	a, err := call.authorize(ctx, &q)
-	if a.Allowed && !p.accepts(a.Freshness) {
-		a = Authorization{Freshness: a.Freshness}
-		err = &UnavailableError{RetryAfter: defaultRetry, Err: ErrStale}
-	}
 	call.record(ctx, &q, &a, err)
 	return a, err
 }

@@ -52,7 +52,7 @@ func TestMiddlewareFailsClosed(t *testing.T) {
 			expect("ann", stale)
 			expect("ann", stale, client.AcceptStale(59*time.Second))
 			expect("ann", yes, client.AcceptStale(time.Minute))
-			c.authorize(lib, true, false)
+			c.authorize(lib.WithAcceptStale(time.Minute), true, false)
 			balance("0", cache.Stale)
 			expect("ann", "403")
 			expect("ann", "200", client.SkipCredits())

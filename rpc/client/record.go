@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/time/rate"
 
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
 )
@@ -76,6 +77,9 @@ func (c *call) record(ctx context.Context, q *decision.Question, a *Authorizatio
 		r.Outcome = decisionlog.Error
 		r.Reasons = []string{recordedReason(q, err)}
 		r.Local = r.Local || !isLoggedByNode(err)
+		if errors.Is(err, ErrStale) {
+			r.Freshness = "stale"
+		}
 	case a.Allowed:
 		r.Outcome = decisionlog.Yes
 		r.Role = a.Role
@@ -153,8 +157,6 @@ func (r *recorder) report(record DecisionRecord) {
 
 func recordedReason(q *decision.Question, err error) string {
 	switch {
-	case errors.Is(err, ErrStale):
-		return "stale"
 	case errors.Is(err, ErrClosed):
 		return "closed"
 	case errors.Is(err, context.Canceled):
@@ -169,8 +171,10 @@ func recordedReason(q *decision.Question, err error) string {
 // question.
 func isLoggedByNode(err error) bool {
 	switch Reason(err) {
-	case "", reasonOldNode, "stale", "busy", "no_keys":
+	case "", reasonOldNode, "busy", "no_keys":
 		return false
+	case reasonStale: // this process refuses for an older node, and adds no knowledge
+		return detailOf[*tenantryv1.Knowledge](err) != nil
 	}
 	return !errors.Is(err, ErrUnauthenticated)
 }

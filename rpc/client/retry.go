@@ -117,6 +117,7 @@ func improve[Req, Res any](ctx context.Context, c *call,
 		return res, err
 	}
 	seen := []*Res{res}
+	needsFresh := false
 	askOthers(ctx, c, method, req, func(other *Res, otherErr error) (isBetter, wantsMore bool) {
 		outcome := grade(freshnessOf(other, otherErr))
 		if outcome.Grade == retry.Failed {
@@ -125,6 +126,12 @@ func improve[Req, Res any](ctx context.Context, c *call,
 		outcome.Denies = allowsMore(res, other)
 		isDenied := slices.ContainsFunc(seen, func(r *Res) bool { return allowsMore(other, r) })
 		seen = append(seen, other)
+		if needsFresh {
+			held = retry.OnlyFreshReplaces(held.Grade)
+		}
+		if cause, isWeakError := weaknessOf(other, otherErr); isWeakError && otherErr != nil {
+			needsFresh = needsFresh || !cause.ChangedAt.IsZero()
+		}
 		if isDenied || !held.YieldsTo(outcome) {
 			return false, true
 		}
@@ -140,7 +147,7 @@ func improve[Req, Res any](ctx context.Context, c *call,
 func weaknessOf(res any, err error) (_ retry.Outcome, isWeak bool) {
 	if err != nil {
 		isUnavailable := connect.CodeOf(err) == connect.CodeUnavailable && !isNodeFailure(err)
-		return failure(detailOf[*tenantryv1.Knowledge](err)), isUnavailable
+		return failure(Reason(err), detailOf[*tenantryv1.Knowledge](err)), isUnavailable
 	}
 	if !isStale(freshnessOf(res, nil)) {
 		return retry.Outcome{}, false
@@ -154,8 +161,9 @@ func weaknessOf(res any, err error) (_ retry.Outcome, isWeak bool) {
 }
 
 // failure describes an error. An older node does not tell what it knows.
-func failure(k *tenantryv1.Knowledge) retry.Outcome {
-	if k == nil || k.GetOfChange() {
+func failure(reason string, k *tenantryv1.Knowledge) retry.Outcome {
+	isAboutData := !slices.Contains([]string{"busy", "no_keys", "no_owner"}, reason)
+	if (k == nil && isAboutData) || k.GetOfChange() {
 		return retry.OnlyFreshReplaces(retry.Failed)
 	}
 	return retry.Outcome{Grade: retry.Failed}
@@ -215,9 +223,10 @@ func (c *call) improveItems(ctx context.Context, asked *tenantryv1.BatchGetReque
 		for n, other := range res.GetResults() {
 			r := results[places[n]]
 			// A stale value comes without knowledge, so only a FRESH one replaces it.
-			held := failure(r.GetError().GetKnowledge())
+			held := itemFailure(r)
 			isTaken := isWeakItem(r) && held.YieldsTo(grade(other.GetFreshness()))
-			knowsMore := held.ChangedAt.IsZero() && other.GetError().GetKnowledge().GetOfChange()
+			isWeakError := other.GetError() != nil && isWeakItem(other)
+			knowsMore := held.ChangedAt.IsZero() && isWeakError && !itemFailure(other).ChangedAt.IsZero()
 			if isTaken || knowsMore {
 				results[places[n]] = other
 			}
@@ -227,6 +236,10 @@ func (c *call) improveItems(ctx context.Context, asked *tenantryv1.BatchGetReque
 		return isBetter, wantsMore
 	}
 	askOthers(ctx, c, c.client.cache.BatchGet, req, consider)
+}
+
+func itemFailure(r *tenantryv1.BatchGetResult) retry.Outcome {
+	return failure(r.GetError().GetReason(), r.GetError().GetKnowledge())
 }
 
 // isWeakItem reports whether another node may have a better result for a read.

@@ -107,9 +107,11 @@ func (rs *replicas) holder(lib *client.Client) (holder, other *replica) {
 	return rs.all[1], rs.all[0]
 }
 
-// askEveryWay describes the outcomes of the methods that decide. They must be the same.
+// askEveryWay describes the outcomes of the methods that decide. They must be the same. It accepts
+// a stale yes.
 func askEveryWay(t *testing.T, lib *client.Client) string {
 	t.Helper()
+	lib = lib.WithAcceptStale(time.Hour)
 	describe := func(a client.Authorization, err error) string {
 		if isUnavailable(err) {
 			return "unavailable"
@@ -240,6 +242,7 @@ func TestRetryAllowsNoDeniedOperationOfABatch(t *testing.T) {
 		lib := rs.client(2, client.Config{Sessions: true})
 		first, second := rs.holder(lib)
 		first.know("stale")
+		lib = lib.WithAcceptStale(time.Hour)
 		operations := []string{"leads.create", "deals.create"}
 		all, err := lib.PermitsMany(rs.Context(), "acme", operations, "ann")
 		if err != nil || !all[0].Allowed || all[1].Allowed || all[0].Freshness.GetState() != 1 {
@@ -275,7 +278,7 @@ func TestFirstOutcomeOutlastsAFrozenSecondReplica(t *testing.T) {
 		second.host.Freeze()
 		ctx, cancel := context.WithTimeout(rs.Context(), 200*time.Millisecond)
 		defer cancel()
-		a, err := lib.Authorize(ctx, "acme", "leads.create", "ann")
+		a, err := lib.WithAcceptStale(time.Hour).Authorize(ctx, "acme", "leads.create", "ann")
 		if !a.Allowed || ctx.Err() != nil {
 			rs.Errorf("got %+v, %v; the context has %v", a, err, ctx.Err())
 		}

@@ -79,12 +79,15 @@ func (rd *reader) readKeys(keys []request.Key,
 		if items[i].Err != nil {
 			return nil, items[i].Err
 		}
+		if err := rd.refuseStale(keys[i].Kind, &items[i].Answer); err != nil {
+			return nil, err
+		}
 	}
 	return items, err
 }
 
 const usageOfMany = "write TENANTRY.AUTHORIZEMANY tenant user [SKIPCREDITS] [QUANTITY number] " +
-	"[MAXAGE milliseconds] [CURRENT] OPERATIONS operation ..."
+	"[MAXAGE milliseconds] [ACCEPTSTALE milliseconds] [CURRENT] OPERATIONS operation ..."
 
 // authorizeMany answers TENANTRY.AUTHORIZEMANY TENANT USER, its options, and OPERATIONS with their
 // names.

@@ -37,6 +37,7 @@ const (
 	allKeys                      // all arguments are keys
 	sendsValue                   // the reply of the query contains the value
 	saysOK                       // the handler leaves the reply OK to its caller
+	showsState                   // the reply of the query shows if a value is not fresh
 )
 
 func (cmd *command) keysOf(args [][]byte) [][]byte {
@@ -75,9 +76,9 @@ func newCommands(m *request.Middleware) commandTable {
 	ask("get", 2, oneKey|sendsValue, (*query).parseEntry, replyValue)
 	ask("strlen", 2, oneKey, (*query).parseEntry, replyLength)
 	ask("type", 2, oneKey, (*query).parseEntry, replyType)
-	ask("ttl", 2, oneKey, (*query).parseEntry, replyTTL(time.Second))
-	ask("pttl", 2, oneKey, (*query).parseEntry, replyTTL(time.Millisecond))
-	ask("tenantry.get", -2, oneKey|sendsValue, (*query).parseGet, replyEntry)
+	ask("ttl", 2, oneKey|showsState, (*query).parseEntry, replyTTL(time.Second))
+	ask("pttl", 2, oneKey|showsState, (*query).parseEntry, replyTTL(time.Millisecond))
+	ask("tenantry.get", -2, oneKey|sendsValue|showsState, (*query).parseGet, replyEntry)
 	ask("tenantry.check", -3, 0, (*query).parseCheck, replyCheck)
 	ask("tenantry.authorize", -4, 0, (*query).parseAuthorize, replyAuthorize)
 	reads := on(func(c *conn) *reader { return &c.reads })

@@ -22,6 +22,7 @@ func fill(n *rpctest.Node) {
 	stale := fresh("4")
 	stale.State = cache.Stale
 	n.Set("123", "role", "stale", stale)
+	n.Set("123", "user", "stale", stale)
 	fail(n)
 	n.Fail("123", "rule", "x", &shard.UnknownKindError{Kind: "rule", Known: []string{"role"}})
 	n.Set("123", "user-status", "u1", fresh(`{"status":"active","roles":["r1"]}`))

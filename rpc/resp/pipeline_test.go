@@ -67,7 +67,7 @@ func TestNoPushOutlivesItsCaller(t *testing.T) {
 	updates := feed(node)
 	for _, change := range []string{"RESET", "HELLO 2", "AUTH two"} {
 		c := h.dialTracking(t, "")
-		c.want("GET 123:role:stale\r\n"+change, invalidate("123:role:stale")) // ahead of both replies
+		c.want("GET 123:user:stale\r\n"+change, invalidate("123:user:stale")) // ahead of both replies
 		if got := c.reply() + c.reply() + c.pipeline("PING"); strings.Contains(got, "123") {
 			t.Errorf("%s: %s", change, got)
 		}

@@ -28,8 +28,8 @@ type query struct {
 type way struct {
 	decides, takesBounds, hasMaxAge, current bool
 
-	maxAge     time.Duration
-	minVersion uint64
+	maxAge, acceptStale time.Duration
+	minVersion          uint64
 }
 
 func (w *way) bounds(arrival time.Time) dispatch.Bounds {
@@ -46,6 +46,7 @@ func (w *way) bounds(arrival time.Time) dispatch.Bounds {
 func (q *query) asked(arrival time.Time) entitlement.Question {
 	asked := entitlement.Question{
 		Question: q.question, UserField: "user", Bounds: q.bounds(arrival), SkipsToken: true,
+		AcceptStale: q.acceptStale,
 	}
 	asked.Tenant = q.key.Tenant
 	asked.Source.Via = decisionlog.ViaRedis
@@ -89,7 +90,7 @@ func (q *query) parseCheck(args [][]byte) error {
 		q.question.Type, q.question.User, args = decision.Afford, string(args[0]), args[1:]
 	}
 	return q.parseOptions(args, "write TENANTRY.CHECK tenant operation [user] [QUANTITY number] "+
-		"[MAXAGE milliseconds] [CURRENT]")
+		"[MAXAGE milliseconds] [ACCEPTSTALE milliseconds] [CURRENT]")
 }
 
 func isCurrent(arg []byte) bool { return is(arg, "CURRENT") }
@@ -101,7 +102,7 @@ func (q *query) parseAuthorize(args [][]byte) error {
 		Type: decision.Authorize, Operation: string(args[2]), User: string(args[3]),
 	}
 	return q.parseOptions(args[4:],
-		"write SKIPCREDITS, CURRENT, QUANTITY and a number, or MAXAGE and milliseconds")
+		"write SKIPCREDITS, CURRENT, QUANTITY and a number, or MAXAGE or ACCEPTSTALE and milliseconds")
 }
 
 func (q *query) parseOptions(args [][]byte, usage string) error {
@@ -132,14 +133,20 @@ func (q *query) parseOption(name, value []byte, usage string) (err error) {
 	case is(name, "QUANTITY") && q.decides && q.question.Quantity == (decision.Quantity{}):
 		q.question.Quantity, err = entitlement.ParseQuantity(new(string(value)))
 	case is(name, "MAXAGE") && ok:
-		n = min(n, math.MaxInt64/int64(time.Millisecond))
-		q.hasMaxAge, q.maxAge = true, time.Duration(n)*time.Millisecond
+		q.hasMaxAge, q.maxAge = true, milliseconds(n)
+	case is(name, "ACCEPTSTALE") && ok && q.decides:
+		q.acceptStale = milliseconds(n)
 	case is(name, "MINVERSION") && ok && !q.decides:
 		q.minVersion = uint64(n)
 	default:
 		return request.InvalidField("options", usage)
 	}
 	return err
+}
+
+// milliseconds saturates at about 292 years.
+func milliseconds(n int64) time.Duration {
+	return time.Duration(min(n, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 }
 
 // is reports whether an argument is a word in any case.

@@ -3,6 +3,7 @@ package resp
 import (
 	"bytes"
 
+	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
@@ -26,7 +27,7 @@ func (c *conn) extendStreak(args [][]byte) bool {
 		return false
 	}
 	entry := &c.reads.current.entry
-	if !c.streak.read(c.server.Dispatcher, entry) {
+	if !c.streak.read(c.server.Dispatcher, entry) || entry.State == cache.Stale {
 		c.reads.missed = true
 		return false
 	}

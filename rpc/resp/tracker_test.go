@@ -150,7 +150,7 @@ func TestTrackingOnlyFreshValues(t *testing.T) {
 
 // An answer that is not fresh stands between two invalidations, if the client may keep it.
 func TestInvalidationsAroundAnswerThatIsNotFresh(t *testing.T) {
-	const name = "123:role:x"
+	const name = "123:user:x"
 	push := invalidate(name)
 	for _, mode := range []struct{ options, caching, push string }{
 		{"", "", push},
@@ -159,8 +159,8 @@ func TestInvalidationsAroundAnswerThatIsNotFresh(t *testing.T) {
 		{" OPTOUT", "", push},
 		{" OPTOUT", "NO", ""},
 		{" BCAST", "", push},
-		{" BCAST PREFIX 123:role:", "", push},
-		{" BCAST PREFIX 123:user:", "", ""},
+		{" BCAST PREFIX 123:user:", "", push},
+		{" BCAST PREFIX 123:role:", "", ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			h := serveInBubble(t, nil)
@@ -184,7 +184,7 @@ func TestInvalidationsAroundAnswerThatIsNotFresh(t *testing.T) {
 				for value, ttl := range map[string]string{"1": ":0", "_": ":-2"} {
 					a := fresh(value)
 					a.State, a.Absent = state, value == "_"
-					h.node.Set("123", "role", "x", a)
+					h.node.Set("123", "user", "x", a)
 					want("GET "+name, mode.push, value, mode.push)
 					want("PTTL "+name, mode.push, ttl, mode.push)
 					want("MGET 123:role:b "+name, mode.push, "*[2 "+value+"]", mode.push)
@@ -207,9 +207,9 @@ func TestNoInvalidationInsideOfLargeTransaction(t *testing.T) {
 		c := h.dialTracking(t, "")
 		c.want("MULTI", "+OK")
 		c.want("GET 123:role:x", "+QUEUED")
-		c.want("GET 123:role:stale", "+QUEUED")
+		c.want("GET 123:user:stale", "+QUEUED")
 		c.want("EXEC", "*["+large+" 4]")
-		c.wantPush(invalidate("123:role:stale"))
+		c.wantPush(invalidate("123:user:stale"))
 	})
 }
 
@@ -307,9 +307,9 @@ func TestInvalidationDuringTransaction(t *testing.T) {
 	goOn := make(chan struct{})
 	node.Wait = func(context.Context, rpctest.Entry) { <-goOn }
 	c := h.dialTracking(t, "")
-	c.send("GET 123:role:stale\r\nMULTI\r\nTYPE 123:role:b\r\nGET 123:role:slow\r\nEXEC\r\n")
-	c.wantPush(invalidate("123:role:stale"))
-	for _, want := range []string{"4", "+OK", "+QUEUED", "+QUEUED", invalidate("123:role:stale")} {
+	c.send("GET 123:user:stale\r\nMULTI\r\nTYPE 123:role:b\r\nGET 123:role:slow\r\nEXEC\r\n")
+	c.wantPush(invalidate("123:user:stale"))
+	for _, want := range []string{"4", "+OK", "+QUEUED", "+QUEUED", invalidate("123:user:stale")} {
 		if got := c.reply(); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -381,10 +381,10 @@ func TestInvalidationDuringPipeline(t *testing.T) {
 	c := h.dialTracking(t, "")
 	c.want("GET 123:role:b", "2")
 	const pings = 8000
-	c.send("GET 123:role:stale\r\n" + strings.Repeat("PING\r\n", pings))
-	c.wantPush(invalidate("123:role:stale")) // ahead of the reply
+	c.send("GET 123:user:stale\r\n" + strings.Repeat("PING\r\n", pings))
+	c.wantPush(invalidate("123:user:stale")) // ahead of the reply
 	for range pings / 2 {
-		if c.reply() == invalidate("123:role:stale") {
+		if c.reply() == invalidate("123:user:stale") {
 			return
 		}
 	}

@@ -44,7 +44,7 @@ final class Guard
             $question[] = 'CURRENT';
         }
         $end = hrtime(true) / 1e9 + self::DEADLINE;
-        $levels = ['fresh', 'provisional', 'stale']; // an answer counts if it has such a freshness
+        $needsFresh = false;
         $problems = [];
         $untried = count($this->addresses);
         foreach ($this->addresses as $address) {
@@ -66,16 +66,12 @@ final class Guard
                     break;
                 }
                 if (str_starts_with($problem, 'TRYAGAIN')) {
-                    $levels = ['fresh']; // this node may know of a change that others have missed
+                    $needsFresh = true; // this node may know of a change that others have missed
                 }
                 continue;
             }
-            $allowed = $answer['allowed'] === 1;
-            if ($allowed) {
-                $levels = array_diff($levels, ['stale']);
-            }
-            if (in_array($answer['freshness'], $levels, true)) {
-                return $allowed;
+            if (!$needsFresh || $answer['freshness'] === 'fresh') {
+                return $answer['allowed'] === 1;
             }
             $problems[] = "$address: the answer is {$answer['freshness']}";
         }

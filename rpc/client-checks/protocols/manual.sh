@@ -23,7 +23,7 @@ build_go() {
     cat <<'GO'
 package main
 
-import ("context"; "errors"; "fmt"; "log"; "os"; "time"; "github.com/redis/go-redis/v9")
+import ("context"; "fmt"; "log"; "os"; "time"; "github.com/redis/go-redis/v9")
 
 func main() {
 	if err := run(context.Background()); err != nil { log.Fatal(err) }

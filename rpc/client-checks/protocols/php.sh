@@ -107,7 +107,7 @@ error stale
 error text
 no no yes
 no stale_no yes
-yes stale provisional
+yes stale yes
 no stale no yes
 yes error yes
 error error provisional

@@ -29,7 +29,7 @@ class Decision:
     reasons: list[str]
     """Each reason for a denial, as "code: text for people"."""
     freshness: Freshness
-    """Only a denial can be "stale"."""
+    """A yes is "stale" only with `accept_stale`."""
     role: str | None = None
     """The role that permits an allowed operation."""
     cost: Decimal | None = None
@@ -82,6 +82,8 @@ class Outcome:
     """The worst answer of another node that may replace this one. With None, it stands."""
     knows_change: bool = False
     """The node has failed, and knows of a change that another node may have missed."""
+    age: float = 0
+    """The seconds since the oldest input of a decision was verified."""
 
 
 def parse(url: str, request: dict[str, Any], status: int, body: bytes) -> Outcome:
@@ -122,7 +124,8 @@ def _answer(url: str, request: dict[str, Any], response: dict[str, Any]) -> Outc
             raise ValueError("the results are for other operations")
     decisions = Decisions(_decision(result, freshness) for result in results)
     is_stale_yes = is_stale and any(decisions)
-    return Outcome(decisions, freshness, "provisional" if is_stale_yes else None)
+    age = float(response["freshness"].get("age", "0s").removesuffix("s"))
+    return Outcome(decisions, freshness, "provisional" if is_stale_yes else None, age=age)
 
 
 def _decision(result: dict[str, Any], freshness: Freshness) -> Decision:

@@ -23,6 +23,7 @@ Id = Union[str, int, UUID]
 _MAX_ID_BYTES = 512
 _MAX_OPERATIONS = 200
 _MAX_TIMEOUT = 24 * 60 * 60
+_MAX_STALE = 365 * 24 * 60 * 60
 
 
 class Client:
@@ -75,6 +76,7 @@ class Client:
         *,
         quantity: int | float | Decimal | str | None = None,
         skip_credits: bool = False,
+        accept_stale: float = 0,
     ) -> Decision:
         """Decide whether a user may run an operation. An unknown user or operation is a denial.
 
@@ -82,15 +84,16 @@ class Client:
             current: See each earlier change. Use it for requests that grant rights or move money.
             quantity: Multiplies the cost.
             skip_credits: Check only the status, the roles, and the plan.
+            accept_stale: Accept a stale yes whose data is at most this many seconds old.
 
         Raises:
             Unavailable: There is no answer, or only a stale yes.
             InvalidArgument: An argument is invalid, such as a user that is empty or None.
             TokenRefused: The token is wrong, or does not cover the tenant.
         """
-        request = _question(tenant, user, current, quantity, skip_credits)
+        request = _question(tenant, user, current, quantity, skip_credits, accept_stale)
         request["operation"] = _text("operation", operation)
-        return self._decide("EntitlementService/Authorize", request)[0]
+        return self._decide("EntitlementService/Authorize", request, accept_stale)[0]
 
     def authorize_many(
         self,
@@ -101,14 +104,15 @@ class Client:
         *,
         quantity: int | float | Decimal | str | None = None,
         skip_credits: bool = False,
+        accept_stale: float = 0,
     ) -> Decisions:
         """Decide up to 200 operations, each as `authorize` does. One error fails all."""
         listed = list(operations) if _is_collection(operations) else []
         if not 0 < len(listed) <= _MAX_OPERATIONS:
             raise InvalidArgument(f"operations: must be a list of 1 to {_MAX_OPERATIONS} names")
-        request = _question(tenant, user, current, quantity, skip_credits)
+        request = _question(tenant, user, current, quantity, skip_credits, accept_stale)
         request["operations"] = [_text("operations", operation) for operation in listed]
-        return self._decide("DecisionService/AuthorizeMany", request)
+        return self._decide("DecisionService/AuthorizeMany", request, accept_stale)
 
     def get(self, tenant: Id, kind: str, key: Id, current: bool = False) -> Entry:
         """Read an item, or raise NotFound. Other errors are as in `authorize`.
@@ -134,10 +138,12 @@ class Client:
     def __exit__(self, *exception: object) -> None:
         self.close()
 
-    def _decide(self, method: str, request: dict[str, Any]) -> Decisions:
+    def _decide(self, method: str, request: dict[str, Any], accept_stale: float) -> Decisions:
         outcome = self._call(method, request)
         decisions = cast(Decisions, outcome.result)
-        if outcome.freshness == "stale" and any(decisions):
+        is_accepted = accept_stale > 0 and outcome.age <= accept_stale
+        # Nodes before 0.9.0 send each stale yes.
+        if outcome.freshness == "stale" and any(decisions) and not is_accepted:
             raise Unavailable("allowed but stale; check the origin of the nodes", "stale")
         return decisions
 
@@ -157,7 +163,7 @@ class Client:
 
 
 def _question(
-    tenant: Id, user: Id, current: bool, quantity: object, skip_credits: bool
+    tenant: Id, user: Id, current: bool, quantity: object, skip_credits: bool, accept_stale: float
 ) -> dict[str, Any]:
     request = {
         "tenant": _text("tenant", tenant),
@@ -169,6 +175,11 @@ def _question(
         quantity = str(quantity)
     if quantity is not None:
         request["quantity"] = _text("quantity", quantity)
+    is_number = isinstance(accept_stale, (int, float)) and not isinstance(accept_stale, bool)
+    if not is_number or not 0 <= accept_stale <= _MAX_STALE:
+        raise InvalidArgument("accept_stale: must be seconds, from 0 up to a year")
+    if accept_stale > 0:
+        request["acceptStale"] = f"{accept_stale:.9f}s"
     return request
 
 

@@ -2,8 +2,8 @@
 
 A node may be the only one that is cut off from the origin, or that lacks a tenant in an outage. So
 if it has no answer, or only a stale yes or value, a call asks other nodes. A denial and an absence
-always stand. A stale yes gives way to a denial, and to an error that reports a change. Nodes and
-the Go library have the same rule in rpc/internal/retry.
+always stand. A stale yes gives way to a denial, and to an error that reports a change. All
+libraries run the cases in rpc/internal/retry/testdata.
 """
 
 from __future__ import annotations

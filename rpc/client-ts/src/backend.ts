@@ -4,6 +4,7 @@ import type { Question, Terms } from "./rules.js";
 import type {
   AgeOptions,
   CallOptions,
+  CostOptions,
   Decision,
   ReadOptions,
   Stats,
@@ -17,10 +18,10 @@ export interface Backend {
   readMany(tenant: string, keys: Key[], options?: AgeOptions): Promise<(Entry | TenantryError)[]>;
   /** Returns the body for an on-demand kind. */
   pass(tenant: string, kind: OnDemandKind, path: string, options?: PassOptions): Promise<string>;
-  decide(question: Question, options?: AgeOptions): Decision | Promise<Decision>;
+  decide(question: Question, options?: CostOptions): Decision | Promise<Decision>;
   /** Works like `decide`, but may reduce a fresh decision to a boolean. */
-  allows?(question: Question, options?: AgeOptions): boolean | Decision | Promise<Decision>;
-  decideMany(question: Question, operations: string[], options?: AgeOptions): Promise<Decision[]>;
+  allows?(question: Question, options?: CostOptions): boolean | Decision | Promise<Decision>;
+  decideMany(question: Question, operations: string[], options?: CostOptions): Promise<Decision[]>;
   /** Returns the settings of decisions, or undefined if no session tells them. */
   terms?(tenant: string, options?: CallOptions): Terms | Promise<Terms | undefined>;
   watch(tenant: string, options: WatchOptions): AsyncIterable<WatchEvent>;

@@ -5,6 +5,7 @@ import {
   parseCost,
   parsePermissions,
   parseStatus,
+  parseValue,
   parseWallet,
 } from "./documents.js";
 import type { Entry } from "./entry.js";
@@ -12,7 +13,7 @@ import { invalid, TenantryError, unavailable } from "./errors.js";
 import { checkKey, idText, quantityOf } from "./names.js";
 import { Recorder } from "./recorder.js";
 import { Remote } from "./remote.js";
-import { absent, isAllowed, MAX_OPERATIONS, type Question } from "./rules.js";
+import { absent, MAX_OPERATIONS, type Question } from "./rules.js";
 import { checkOptions, toSettings } from "./settings.js";
 import type {
   AgeOptions,
@@ -30,6 +31,7 @@ import type {
   OnDecision,
   OperationDecision,
   ReadOptions,
+  StaleOptions,
   Stats,
   UserStatus,
   WatchEvent,
@@ -39,10 +41,10 @@ import type {
 const CALL = ["timeoutMs", "signal", "traceparent"];
 const AGE = ["maxAgeMs", "current", ...CALL];
 const READ = [...AGE, "minVersion", "after"];
-const COST = ["quantity", ...AGE];
+const PERMIT = [...AGE, "acceptStaleMs"];
+const COST = ["quantity", ...PERMIT];
 const CREDITS = ["userId", "skipBalanceIfFree", ...COST];
 const MANY = ["skipCredits", ...COST];
-const ALLOWED = [...MANY, "acceptStaleMs"];
 const PASS = ["query", ...CALL];
 const WATCH = ["kinds", "keysOnly", "from", "proofs", "signal"];
 
@@ -57,6 +59,7 @@ export function createClient(options: ClientOptions): Client {
 
 /**
  * Reads entries and decides. Methods reject with a {@link TenantryError}, which never means "no".
+ * Each decision rejects for a stale yes, unless `acceptStaleMs` covers its age.
  * A client without open calls or watches does not keep the process alive.
  *
  * Create it with {@link createClient}. The class serves as a token for dependency injection:
@@ -78,15 +81,15 @@ export class Client {
 
   /**
    * Reports whether the user is active, has a role for the operation, and can afford it. This is
-   * the method for an `if`. It rejects for a stale yes. With `skipCredits`, it ignores credits.
+   * the method for an `if`. With `skipCredits`, it ignores credits.
    */
   async allowed(tenant: Id, operation: Id, userId: Id, options?: AllowedOptions): Promise<boolean> {
-    checkOptions(options, ALLOWED);
+    checkOptions(options, MANY);
     const type = options?.skipCredits === true ? "permit" : "authorize";
     const q = this.#question(type, tenant, operation, userId, options);
     q.hidesBalance = true;
     const answer = this.#decider.allows?.(q, options) ?? this.#decider.decide(q, options);
-    return typeof answer === "boolean" ? answer : isAllowed(await answer, options);
+    return typeof answer === "boolean" ? answer : (await answer).allowed;
   }
 
   /**
@@ -135,8 +138,13 @@ export class Client {
    * **The result is an object, so `if (await client.permits(…))` passes for a no.** Test its
    * property `allowed`, or call {@link allowed} with `skipCredits`.
    */
-  async permits(tenant: Id, operation: Id, userId: Id, options?: AgeOptions): Promise<Decision> {
-    checkOptions(options, AGE);
+  async permits(
+    tenant: Id,
+    operation: Id,
+    userId: Id,
+    options?: AgeOptions & StaleOptions,
+  ): Promise<Decision> {
+    checkOptions(options, PERMIT);
     return this.#decider.decide(this.#question("permit", tenant, operation, userId), options);
   }
 
@@ -222,7 +230,8 @@ export class Client {
     checkKey("userId", q.user);
     const terms = await this.#backend.terms?.(q.tenant, options);
     if (!terms) {
-      const { available, freshness } = await this.#backend.decide(q, options);
+      const asRead = { ...options, acceptStaleMs: Number.POSITIVE_INFINITY }; // it grants nothing
+      const { available, freshness } = await this.#backend.decide(q, asRead);
       if (available === undefined) throw noPayer(q.user, freshness);
       return { value: available, freshness };
     }
@@ -240,7 +249,8 @@ export class Client {
   }
 
   getConfig<T = unknown>(tenant: Id, name: Id, options?: ReadOptions): Promise<Answer<T>> {
-    return this.#getAs<T>(tenant, "config", name, options, (json) => JSON.parse(json)?.value);
+    const parse = (json: string) => parseValue<{ value?: T } | null>(json)?.value;
+    return this.#getAs<T>(tenant, "config", name, options, parse);
   }
 
   getUserProfile<T = Record<string, unknown>>(tenant: Id, userId: Id, options?: ReadOptions) {
@@ -330,7 +340,7 @@ export class Client {
       options,
     );
     try {
-      return JSON.parse(body || "null");
+      return parseValue<T>(body || "null");
     } catch (cause) {
       throw unavailable(
         "invalid_value",
@@ -353,6 +363,6 @@ function toDocument<T>(
 ): Document<T> | TenantryError {
   if (entry instanceof TenantryError) return entry;
   const { json, freshness } = entry;
-  if (json !== undefined) return { value: JSON.parse(json), json, freshness };
+  if (json !== undefined) return { value: parseValue<T>(json), json, freshness };
   return new TenantryError("not_found", absent(kind, key), { reason: "absent", freshness });
 }

@@ -1,10 +1,9 @@
 import { performance } from "node:perf_hooks";
 import { type Client, createClient } from "./client.js";
 import { isCurrent } from "./current.js";
-import { hasCode, type TenantryError } from "./errors.js";
+import { hasCode, type TenantryError, unavailable } from "./errors.js";
 import { checkName, idText } from "./names.js";
-import { enforced } from "./recorder.js";
-import { isAllowed } from "./rules.js";
+import { mayGrant } from "./stale.js";
 import type { ClientOptions, CurrentOptions, Freshness, Id, StaleOptions } from "./types.js";
 
 /** The tenant, and either the options of a new client or a client to share. */
@@ -63,10 +62,10 @@ export class SmartCRMConsumer {
    */
   async checkCredits(operationCode: Id, userId: Id, options?: OptionsOrIndex): Promise<boolean> {
     const { current } = this.#bounds(options);
-    const bounds = enforced({ userId, current, skipBalanceIfFree: true }, this.#stale);
+    const bounds = { userId, current, skipBalanceIfFree: true, ...this.#stale };
     const asked = this.client.checkCredits(this.tenantId, operationCode, bounds);
     const decision = await this.#count("critical", asked);
-    return decision !== undefined && isAllowed(decision, this.#stale);
+    return decision?.allowed ?? false;
   }
 
   /** Returns the cost for display. The client's method of this name has the exact digits. */
@@ -83,9 +82,14 @@ export class SmartCRMConsumer {
     return credits && Number(credits.value);
   }
 
+  /** It rejects for a stale role, because a plain list cannot say that it is stale. */
   async getRolePermissions(roleId: Id, options?: OptionsOrIndex): Promise<string[] | null> {
     const asked = this.client.getRolePermissions(this.tenantId, roleId, this.#bounds(options));
-    return (await this.#count("critical", asked))?.value ?? null;
+    const role = await this.#count("critical", asked);
+    if (!role) return null;
+    if (mayGrant(role.freshness, this.#stale)) return role.value;
+    const problem = `the role is stale and ${role.freshness.ageMs} ms old`;
+    throw unavailable("stale", `${problem}; retry, or set acceptStaleMs`);
   }
 
   async getUserProfile<T = Record<string, unknown>>(

@@ -5,6 +5,23 @@ import { type Amount, parseAmount, wholeNumber, ZERO } from "./amount.js";
 import { type Exception, parseException } from "./except.js";
 import type { UserStatus } from "./types.js";
 
+/** Matches each string and each number of valid JSON. */
+const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+
+/**
+ * Parses any value for the application. An integer that a number cannot hold for sure, such as a
+ * 64-bit ID, becomes a string with all digits. It throws like JSON.parse.
+ */
+export function parseValue<T = unknown>(json: string): T {
+  const value = JSON.parse(json);
+  if (!/\d{16}/.test(json)) return value; // 2^53 has 16 digits
+  const exact = json.replace(TOKENS, (token) => {
+    const digits = /^(-?\d{16,})(?:\.0+)?$/.exec(token)?.[1];
+    return digits && !Number.isSafeInteger(Number(digits)) ? `"${digits}"` : token;
+  });
+  return exact === json ? value : JSON.parse(exact);
+}
+
 /** Like a node, it takes roles that are missing or null for none, and skips empty ones. */
 export function parseStatus(json: string): UserStatus | undefined {
   const { status, roles } = JSON.parse(json) ?? {};
@@ -67,7 +84,7 @@ export function parseWallet(json: string): Wallet | undefined {
 function parseIds(json = "null"): unknown {
   const quote = (token: string) =>
     token.startsWith('"') ? token : JSON.stringify(wholeNumber(token) ?? false);
-  return JSON.parse(json.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g, quote));
+  return JSON.parse(json.replace(TOKENS, quote));
 }
 
 /** Reads JSON that means true or false, such as 1, "t", or "No". */

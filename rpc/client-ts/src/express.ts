@@ -15,7 +15,6 @@ import {
 } from "./gate.js";
 import { quantityOf } from "./names.js";
 import { readQuery } from "./query.js";
-import { isAllowed } from "./rules.js";
 import { checkOptions } from "./settings.js";
 import type {
   AgeOptions,
@@ -73,7 +72,7 @@ export function requireOperation(
  */
 export function tenantry(options: EndpointOptions): Middleware {
   checkOptions(options, ["client", "tenant", "userId", "acceptStaleMs", "current"]);
-  const { client } = options;
+  const { client, acceptStaleMs } = options;
   const isAlwaysCurrent = isCurrent(options);
   if (typeof options.tenant !== "function") throw invalid("tenant", "must be a function");
   const serve = replyToErrors(client, async (req: Request, res: Response) => {
@@ -93,11 +92,11 @@ export function tenantry(options: EndpointOptions): Middleware {
       const { json, freshness } = await client.getUserProfile(tenant, key, age);
       return new Reply(200, json, freshness);
     }
-    const asked: CostOptions & { userId?: Id } = age;
+    const asked: CostOptions & { userId?: Id } = { ...age, acceptStaleMs };
     if (query.has("quantity")) asked.quantity = quantityOf(query.get("quantity")).text;
     if (options.userId) asked.userId = (await identified(() => options.userId?.(req, res))) as Id;
     else if (query.has("userId")) asked.userId = query.get("userId") as Id;
-    return creditsReply(key, await client.checkCredits(tenant, key, asked), options);
+    return creditsReply(key, await client.checkCredits(tenant, key, asked));
   });
   return middleware(serve);
 }
@@ -119,7 +118,7 @@ function parseMaxAge(text: unknown): AgeOptions {
   return { maxAgeMs };
 }
 
-function creditsReply(operation: string, decision: Decision, options: StaleOptions): Reply {
+function creditsReply(operation: string, decision: Decision): Reply {
   const { cost, available, freshness } = decision;
   const [reason] = decision.reasons;
   if (reason?.code === "operation_not_configured") {
@@ -132,7 +131,7 @@ function creditsReply(operation: string, decision: Decision, options: StaleOptio
   const fields = [
     `"operation":${JSON.stringify(operation)}`,
     `"creditCost":${cost}`,
-    `"canAfford":${isAllowed(decision, options)}`,
+    `"canAfford":${decision.allowed}`,
   ];
   if (available) fields.push(`"availableCredits":${available}`);
   return new Reply(200, `{${fields.join()}}`, freshness);

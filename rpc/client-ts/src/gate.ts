@@ -5,8 +5,6 @@ import type { Client } from "./client.js";
 import { isCurrent } from "./current.js";
 import { hasCode, invalid, TenantryError } from "./errors.js";
 import { checkKey, idText, quantityOf } from "./names.js";
-import { enforced } from "./recorder.js";
-import { isAllowed } from "./rules.js";
 import { checkOptions, checkTimeout } from "./settings.js";
 import type { AllowedOptions, CostOptions, Decision, Freshness, Id, Quantity } from "./types.js";
 import { maxAge } from "./wire.js";
@@ -72,18 +70,19 @@ export function gate<R, C>(
   const method = options.skipCredits === true ? "permits" : "authorize";
   const limits = {
     maxAgeMs: options.maxAgeMs,
+    acceptStaleMs: options.acceptStaleMs,
     current: isCurrent(options),
     timeoutMs: options.timeoutMs,
   };
   return replyToErrors(client, async (request: R, context: C) => {
     const { tenant, userId } = (await identified(() => identify(request, context))) ?? {};
     if ((tenant ?? "") === "" || (userId ?? "") === "") return unauthenticated();
-    const asked: CostOptions = enforced({ ...limits }, options);
+    const asked: CostOptions = { ...limits };
     if (quantity !== undefined) {
       asked.quantity = typeof quantity === "function" ? await quantity(request, context) : quantity;
     }
     const decision = await client[method](tenant as Id, operation, userId as Id, asked);
-    if (isAllowed(decision, options)) return decision;
+    if (decision.allowed) return decision;
     const reasons = decision.reasons.map(({ code, text }) => `${code}: ${text}`);
     return new Reply(403, { error: "forbidden", reasons }, decision.freshness);
   });

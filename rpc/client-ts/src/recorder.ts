@@ -2,33 +2,15 @@
 
 import { performance } from "node:perf_hooks";
 import type { Backend, Decider } from "./backend.js";
-import { TenantryError } from "./errors.js";
-import { isStaleYes, type Question } from "./rules.js";
-import type {
-  AgeOptions,
-  AllowedOptions,
-  Decision,
-  DecisionRecord,
-  Logger,
-  OnDecision,
-  StaleOptions,
-} from "./types.js";
+import { knowsChange, TenantryError } from "./errors.js";
+import type { Question } from "./rules.js";
+import type { AgeOptions, Decision, DecisionRecord, Logger, OnDecision } from "./types.js";
 
 const LOG_PAUSE_MS = 10_000;
 const TRACEPARENT = /^[\da-f]{2}-(?!0{32})([\da-f]{32})-[\da-f]{16}-[\da-f]{2}$/;
 
 /** With these reasons, no node has read the question, or this process has made the error. */
-const UNLOGGED = ["unreachable", "closed", "old_node", "stale", "busy", "no_keys"];
-
-// A guard and its client may come from two copies of this package.
-const ENFORCED = Symbol.for("@tenantry/client.enforced");
-
-type Options = AgeOptions & { [ENFORCED]?: StaleOptions };
-
-/** Marks the options of a call whose caller turns a stale yes into an error, as the record will. */
-export function enforced<T extends AgeOptions>(options: T, stale: StaleOptions): T {
-  return Object.defineProperty(options, ENFORCED, { value: stale });
-}
+const UNLOGGED = ["unreachable", "closed", "old_node", "busy", "no_keys"];
 
 /** The part of a record that follows from the answer. */
 type Outcome = Pick<DecisionRecord, "outcome"> & Partial<DecisionRecord>;
@@ -43,12 +25,15 @@ export class Recorder implements Decider {
     private readonly logger: Logger,
   ) {}
 
-  allows(q: Question, options?: AllowedOptions): Promise<Decision> {
-    return this.#decide(q, options, options ?? {});
-  }
-
-  decide(q: Question, options?: Options): Promise<Decision> {
-    return this.#decide(q, options, options?.[ENFORCED]);
+  async decide(q: Question, options?: AgeOptions): Promise<Decision> {
+    try {
+      const decision = await this.backend.decide(q, options);
+      this.#report(q, q.operation, options, outcomeOf(decision));
+      return decision;
+    } catch (error) {
+      this.reportError(q, [q.operation], options, error);
+      throw error;
+    }
   }
 
   async decideMany(q: Question, operations: string[], options?: AgeOptions): Promise<Decision[]> {
@@ -66,17 +51,6 @@ export class Recorder implements Decider {
 
   reportError(q: Question, operations: string[], options: AgeOptions | undefined, error: unknown) {
     for (const operation of operations) this.#report(q, operation, options, failureOf(error));
-  }
-
-  async #decide(q: Question, options?: AgeOptions, stale?: StaleOptions): Promise<Decision> {
-    try {
-      const decision = await this.backend.decide(q, options);
-      this.#report(q, q.operation, options, outcomeOf(decision, stale));
-      return decision;
-    } catch (error) {
-      this.reportError(q, [q.operation], options, error);
-      throw error;
-    }
   }
 
   /** It never throws. A price has no user, so it is no decision. */
@@ -110,12 +84,9 @@ export class Recorder implements Decider {
   }
 }
 
-function outcomeOf(decision: Decision, stale?: StaleOptions): Outcome {
+function outcomeOf(decision: Decision): Outcome {
   const { allowed, role, roles, reasons, cost } = decision;
   const { state: freshness, node } = decision.freshness;
-  if (stale && isStaleYes(decision, stale)) {
-    return { outcome: "error", reasons: ["stale"], freshness, node, local: true };
-  }
   const outcome: Outcome = { outcome: allowed ? "yes" : "no" };
   if (role) outcome.role = role;
   if (!allowed) outcome.reasons = [...new Set(reasons.map(({ code }) => code))];
@@ -132,5 +103,10 @@ function failureOf(error: unknown): Outcome {
     return { outcome: "error", reasons: ["canceled"], local: true };
   const outcome: Outcome = { outcome: "error", reasons: [error.reason] };
   if (error.code === "unauthenticated" || UNLOGGED.includes(error.reason)) outcome.local = true;
+  if (error.reason === "stale") {
+    outcome.freshness = "stale";
+    // This process refuses for an older node, and adds no knowledge.
+    if (!knowsChange.has(error)) outcome.local = true;
+  }
   return outcome;
 }

@@ -23,9 +23,11 @@ import {
   type Terms,
 } from "./rules.js";
 import type { Settings } from "./settings.js";
+import { refuseStale } from "./stale.js";
 import type {
   AgeOptions,
   CallOptions,
+  CostOptions,
   Decision,
   ReadOptions,
   Stats,
@@ -259,7 +261,7 @@ export class Remote implements Backend {
     router: Router,
     call: Call,
     q: Question,
-    options: AgeOptions | undefined,
+    options: CostOptions | undefined,
     ask: (bounds: AgeOptions | undefined) => requests.Ask<Decision[]>,
   ): Promise<Decision[]> {
     q.atNode = true;
@@ -267,7 +269,9 @@ export class Remote implements Backend {
     const results = await askCurrent(options, (bounds) =>
       decideAtNodes(new Trip(router, call, q.tenant), ask(bounds), inSession),
     );
-    return results.map(orThrow);
+    const decisions = results.map(orThrow);
+    refuseStale(q, decisions, options);
+    return decisions;
   }
 
   /** Runs after the call that found the no, so that its end cannot turn the no into an error. */

@@ -12,8 +12,8 @@ import type { BatchGetItem } from "./gen/tenantry/v1/cache_pb.js";
 import { checkKey } from "./names.js";
 import type { Judge } from "./question.js";
 import { checksRoles, notConfigured, type Question, tooFewCredits } from "./rules.js";
-import type { AgeOptions, Decision, Freshness, Reason, ReasonCode } from "./types.js";
-import { maxAge, toEntry, toFreshness } from "./wire.js";
+import type { CostOptions, Decision, Freshness, Reason, ReasonCode } from "./types.js";
+import { acceptStale, maxAge, toEntry, toFreshness } from "./wire.js";
 
 export function readMany(tenant: string, items: BatchGetItem[]): Send<(Entry | TenantryError)[]> {
   return async (endpoint, options) => {
@@ -44,7 +44,7 @@ function oldNode(url: string): TenantryError {
 /** Lets a node decide. It takes no answer from rules before `minRules`. */
 export function ask(
   q: Question,
-  bounds: AgeOptions | undefined,
+  bounds: CostOptions | undefined,
   minRules: () => number,
 ): Ask<Decision> {
   // Version 1 of the rules ignores what it does not know, and does not name itself.
@@ -59,6 +59,7 @@ export function ask(
     quantity: q.quantity?.text,
     maxAge: maxAge(bounds),
     current: isCurrent(bounds),
+    acceptStale: acceptStale(bounds),
   };
   if (checksRoles(q)) {
     return async ({ entitlement, url }, options) => {
@@ -98,7 +99,7 @@ export function ask(
 export function askMany(
   q: Question,
   operations: string[],
-  bounds: AgeOptions | undefined,
+  bounds: CostOptions | undefined,
   minRules = 0,
 ): Ask<Decision[]> {
   const request = {
@@ -109,6 +110,7 @@ export function askMany(
     quantity: q.quantity?.text,
     maxAge: maxAge(bounds),
     current: isCurrent(bounds),
+    acceptStale: acceptStale(bounds),
   };
   return async ({ decisions, url }, options) => {
     const m = await decisions.authorizeMany(request, options).catch((cause) => {

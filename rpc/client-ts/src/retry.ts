@@ -1,7 +1,7 @@
 // A node may be the only one that is cut off from the origin, or that lacks a tenant in an outage.
 // So if it has no answer, or only a stale yes or value, a call asks other nodes. A denial and an
 // absence always stand. A stale yes gives way to a denial, and to an error that reports a change.
-// Nodes and the Go library have the same rule in rpc/internal/retry.
+// All libraries run the cases in rpc/internal/retry/testdata.
 
 import { performance } from "node:perf_hooks";
 import type { Call } from "./calls.js";
@@ -95,6 +95,12 @@ function replaces({ state }: Freshness, held: unknown, needsFresh: boolean): boo
   return RANKS[state] < (needsFresh ? RANKS.provisional : RANKS.stale);
 }
 
+/** Reports whether the node of an error knows of a change, or does not tell what it knows. */
+function mayKnowChange(outcome: unknown): boolean {
+  if (!(outcome instanceof TenantryError) || outcome.code !== "unavailable") return false;
+  return !isNodeFault(outcome) && knowsChange.get(outcome) !== false;
+}
+
 type Decided = Decision[] | TenantryError;
 
 function isWeak(held: Decided): boolean {
@@ -109,10 +115,10 @@ function allowsMore(one: Decided, other: Decided): boolean {
 }
 
 /** Reports whether an outcome takes the place of an error or a stale yes. */
-function overrules(other: Decided, held: Decided): boolean {
+function overrules(other: Decided, held: Decided, needsFresh: boolean): boolean {
   if (other instanceof TenantryError) return knowsChange.get(other) === true;
   // A decision uses no value that is known to be old, so a provisional one beats a stale one.
-  const isNewer = other.every(({ freshness }) => replaces(freshness, held, false));
+  const isNewer = other.every(({ freshness }) => replaces(freshness, held, needsFresh));
   return isNewer || allowsMore(held, other);
 }
 
@@ -137,7 +143,7 @@ export async function decideAtNodes(
   const seen = [held];
   const consider = (other: Decided): Progress => {
     const undoesDenial = seen.some((earlier) => allowsMore(other, earlier));
-    const isTaken = overrules(other, held) && !undoesDenial;
+    const isTaken = overrules(other, held, seen.some(mayKnowChange)) && !undoesDenial;
     // A second error helps no caller, so it uses up the budget.
     const failsAgain = held instanceof TenantryError && other instanceof TenantryError;
     seen.push(other);
@@ -172,7 +178,7 @@ export async function improveReads(trip: Trip, items: BatchGetItem[], results: R
       const other = others instanceof TenantryError ? others : (others[n] as Result);
       const isError = held instanceof TenantryError;
       if (other instanceof TenantryError) {
-        if (isError && knowsChange.get(other)) results[place] = other;
+        if (isError && mayKnowChange(other)) results[place] = other;
       } else if (isWeakResult(held) && replaces(other.freshness, held, !isError)) {
         results[place] = other;
         progress.isBetter = true;

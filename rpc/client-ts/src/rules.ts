@@ -10,10 +10,9 @@ import {
   type Wallet,
 } from "./documents.js";
 import type { Input } from "./entry.js";
-import { unavailable } from "./errors.js";
 import { excepts } from "./except.js";
 import { covers, isKey } from "./names.js";
-import type { Decision, Freshness, Payer, Reason, StaleOptions, UserStatus } from "./types.js";
+import type { Decision, Freshness, Payer, Reason, UserStatus } from "./types.js";
 
 /** The version of these rules. */
 export const RULES = 4;
@@ -315,18 +314,4 @@ export function notConfigured(q: Question): Reason {
 export function tooFewCredits(cost: string, available: string): Reason {
   const text = `${cost.slice(0, 40)} credits needed, ${available.slice(0, 40)} available`;
   return { code: "credits_insufficient", text };
-}
-
-/** Reports whether a decision is a stale yes whose age the options do not accept. */
-export function isStaleYes(decision: Decision, options: StaleOptions | undefined): boolean {
-  const { state, ageMs } = decision.freshness;
-  const isAccepted = ageMs < (options?.acceptStaleMs ?? 0);
-  return decision.allowed && state === "stale" && !isAccepted;
-}
-
-/** Reduces a decision to a boolean. A stale yes is no answer, unless the options accept its age. */
-export function isAllowed(decision: Decision, options: StaleOptions | undefined): boolean {
-  if (!isStaleYes(decision, options)) return decision.allowed;
-  const { ageMs } = decision.freshness;
-  throw unavailable("stale", `allowed, but stale and ${ageMs} ms old; retry, or set acceptStaleMs`);
 }

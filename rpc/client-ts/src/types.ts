@@ -114,14 +114,14 @@ export interface ReadOptions extends AgeOptions {
 }
 
 export interface StaleOptions {
-  /** Accepts a stale yes up to this age. Default: a stale yes counts as no answer. */
+  /** Accepts a stale yes up to this age. Default: a stale yes rejects with the reason "stale". */
   acceptStaleMs?: number;
 }
 
 /** A decimal number above 0. A string keeps all its digits. */
 export type Quantity = number | string | bigint;
 
-export interface CostOptions extends AgeOptions {
+export interface CostOptions extends AgeOptions, StaleOptions {
   /** Multiplies the cost exactly. If the property is there, it must not be undefined. */
   quantity?: Quantity;
 }
@@ -131,7 +131,7 @@ export interface DecisionOptions extends CostOptions {
   skipCredits?: boolean;
 }
 
-export interface AllowedOptions extends DecisionOptions, StaleOptions {}
+export interface AllowedOptions extends DecisionOptions {}
 
 /** The key of the balance that pays: the user, the account in the user's status, or the tenant. */
 export type Payer = "user" | "account" | "tenant";
@@ -158,7 +158,10 @@ export interface Answer<T> {
 }
 
 export interface Document<T = unknown> extends Answer<T> {
-  /** The text of the value. It has all digits of numbers that `value` rounds. */
+  /**
+   * The text of the value. In `value`, an integer beyond ±(2^53 - 1) is a string with all digits.
+   * Long fractions are exact only here.
+   */
   json: string;
 }
 
@@ -240,6 +243,7 @@ export interface Change {
   key: string;
   /** With "invalidated", the node does not send the new value: read it. */
   effect: "set" | "invalidated" | "removed" | "confirmed";
+  /** As in a {@link Document}. */
   value?: unknown;
   json?: string;
   freshness?: Freshness;

@@ -1,5 +1,6 @@
 import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
+import { parseValue } from "./documents.js";
 import { closed, hasCode } from "./errors.js";
 import type { Send } from "./failover.js";
 import {
@@ -121,7 +122,7 @@ function toEvent(m: WatchResponse, began: number): WatchEvent | undefined {
         kind,
         key,
         effect: effects[effect] ?? "invalidated",
-        ...(json && { value: JSON.parse(json), json }),
+        ...(json && { value: parseValue(json), json }),
         freshness: freshness && toFreshness(freshness, m.node),
         position,
       };

@@ -15,7 +15,7 @@ import type { Extra, Offer } from "./keeper.js";
 import { checkKey, checkName, idText } from "./names.js";
 import { ActiveStatuses, SESSION_RULES, type Terms } from "./rules.js";
 import { checkNumber } from "./settings.js";
-import type { AgeOptions, Freshness, ReadOptions } from "./types.js";
+import type { AgeOptions, Freshness, ReadOptions, StaleOptions } from "./types.js";
 
 const MAX_AGE_MS = 1e12;
 const MAX_TOKEN_LENGTH = 344; // 256 bytes in base64
@@ -93,6 +93,12 @@ export function toExtra(m: SessionCopy, node: string, since: number): Extra {
 export function maxAge(options: AgeOptions | undefined): Duration | undefined {
   if (options?.maxAgeMs === undefined) return undefined;
   return durationFromMs(Math.floor(checkNumber("maxAgeMs", options.maxAgeMs, 0, MAX_AGE_MS)));
+}
+
+/** Returns the field `accept_stale` of a question. */
+export function acceptStale(options: StaleOptions | undefined): Duration | undefined {
+  const ms = options?.acceptStaleMs ?? 0;
+  return ms > 0 ? durationFromMs(Math.floor(Math.min(ms, MAX_AGE_MS))) : undefined;
 }
 
 /** Checks a read, and returns its message. */

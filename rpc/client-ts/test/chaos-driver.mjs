@@ -18,6 +18,7 @@ function send(message) {
 
 async function answer(line) {
   const { id, method, args, ...options } = JSON.parse(line);
+  if (method !== "get") options.acceptStaleMs = 24 * 3_600_000; // the checker judges the age
   if (Object.keys(options).length > 0) args.push(options);
   try {
     const { json, allowed, reasons, cost, available, freshness } = await client[method](...args);

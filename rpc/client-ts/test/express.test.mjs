@@ -211,6 +211,15 @@ test("a boolean is never a stale yes, unless an option accepts it", async () => 
   );
 });
 
+test("the consumer returns no stale permissions, unless an option accepts them", async () => {
+  const client = newFake().setState("stale", 5000);
+  const read = (options) =>
+    new SmartCRMConsumer({ client, tenantId: 1, ...options }).getRolePermissions("sales");
+  await assert.rejects(read({}), { code: "unavailable", reason: "stale" });
+  await assert.rejects(read({ acceptStaleMs: 4000 }), { reason: "stale" });
+  assert.ok((await read({ acceptStaleMs: 6000 })).length > 0);
+});
+
 test("the fake has watches", async () => {
   const client = newFake();
   const watch = client.watch(1, { kinds: ["role"] });

@@ -108,6 +108,10 @@ test("a stale yes is recorded as its caller sees it", async () => {
   const commonJS = createRequire(import.meta.url)("@tenantry/client/fetch");
   for (const ask of [
     (o) => client.allowed(1, "docs.write", "ann", o),
+    (o) => client.authorize(1, "docs.write", "ann", o),
+    (o) => client.permits(1, "docs.write", "ann", o),
+    (o) => client.authorizeMany(1, ["docs.write"], "ann", o),
+    (o) => client.checkCredits(1, "docs.write", { userId: "ann", ...o }),
     (o) => guard(client, "docs.write", identify, o)(() => {})(),
     (o) => commonJS.guard(client, "docs.write", identify, o)(() => {})(),
     (o) => new SmartCRMConsumer({ client, tenantId: 1, ...o }).checkCredits("docs.write", "ann"),
@@ -119,6 +123,7 @@ test("a stale yes is recorded as its caller sees it", async () => {
   }
   const traceId = "a".repeat(32);
   await client.authorize(1, "docs.write", "ann", {
+    acceptStaleMs: 6000,
     traceparent: `00-${traceId}-${"b".repeat(16)}-01`,
   });
   assert.deepEqual(records, [

@@ -11,6 +11,7 @@ import { connect, folder, near, newCertificate, until } from "./servers.mjs";
 const cert = newCertificate();
 const tls = { ca: cert, servername: "localhost" };
 const OPERATION = "crm.leads.create";
+const TOLERANT = { acceptStaleMs: 3_600_000 };
 
 /** What a replica has: a state of freshness and a verdict, or its knowledge in an error. */
 const knowledge = {
@@ -101,8 +102,9 @@ async function decide(client) {
       ({ allowed, freshness }) => `${freshness.state} ${allowed}`,
       (error) => error.code,
     );
-  const one = await describe(client.authorize("t", OPERATION, "ann"));
-  const many = await describe(client.authorizeMany("t", [OPERATION], "ann").then(([d]) => d));
+  const one = await describe(client.authorize("t", OPERATION, "ann", TOLERANT));
+  const all = client.authorizeMany("t", [OPERATION], "ann", TOLERANT);
+  const many = await describe(all.then(([d]) => d));
   assert.equal(many, one);
   return one;
 }
@@ -133,6 +135,20 @@ for (const [name, options] of [
   });
 }
 
+test("a question tells the node which age it accepts", async (t) => {
+  const node = await scriptedNode(t, { cert, key: readFileSync(`${folder}/tenantry.key`) });
+  const seconds = [];
+  node.authorize = ({ acceptStale }) => {
+    seconds.push(acceptStale?.seconds);
+    return { allowed: true, freshness: { state: 1 }, rules: 100 };
+  };
+  const client = connect(t, node.url, { tls, nearCache: undefined });
+  for (const acceptStaleMs of [undefined, 0, 9000, Number.POSITIVE_INFINITY]) {
+    await client.allowed("t", OPERATION, "ann", { acceptStaleMs });
+  }
+  assert.deepEqual(seconds, [undefined, undefined, 9n, 1_000_000_000n]);
+});
+
 test("reads ask a second replica", async (t) => {
   const { first, second, client } = await setUp(t);
   const describe = (result) => result.freshness?.state ?? result.code;
@@ -154,7 +170,7 @@ test("a retry allows no denied operation of a batch", async (t) => {
   const { first, second, client } = await setUp(t);
   first.denied = ["other"];
   await tell(client, [first, "stale"], [second, "fresh"]);
-  const [yes, no] = await client.authorizeMany("t", [OPERATION, "other"], "ann");
+  const [yes, no] = await client.authorizeMany("t", [OPERATION, "other"], "ann", TOLERANT);
   assert.deepEqual([yes.allowed, no.allowed, no.freshness.state], [true, false, "stale"]);
 });
 
@@ -175,7 +191,7 @@ test("the first outcome outlasts a frozen second replica", async (t) => {
   const { first, second, client } = await setUp(t);
   await tell(client, [first, "stale"]);
   second.held = [];
-  assert.equal((await client.authorize("t", OPERATION, "ann")).freshness.state, "stale");
+  assert.equal((await client.authorize("t", OPERATION, "ann", TOLERANT)).freshness.state, "stale");
 });
 
 test("an outage asks the replica that gave the copies", async (t) => {

@@ -24,6 +24,8 @@ type Question struct {
 	Source    decisionlog.Source
 	// SkipsToken saves the token of the answer, for a protocol that has no place for it.
 	SkipsToken bool
+	// AcceptStale is the greatest age of a STALE yes that is still an answer. 0 accepts none.
+	AcceptStale time.Duration
 
 	statusFirst bool      // see [Service.EnforceMembership]
 	onDemand    *sync.Map // see [Service.readOnce]; nil without a second try
@@ -39,9 +41,12 @@ func (q *Question) status() decision.Input {
 }
 
 // afterOwners returns the question for a node that decides in place of the owners.
-func (q *Question) afterOwners() *Question {
+func (q *Question) afterOwners(mayForward bool) *Question {
 	own := *q
 	own.Bounds = q.Bounds.AfterOwners()
+	if !mayForward { // a forwarded read brings the floor along
+		own.Bounds = own.Bounds.WithOwnersFloor()
+	}
 	return &own
 }
 
@@ -121,7 +126,7 @@ func (s *Service) DecideCached(q *Question) (d Decision, ok bool) {
 		return s.decideFromCopies(q)
 	}
 	d, err := s.decideFromMemory(q)
-	return d, err == nil && s.checkAmounts(q, &d) == nil
+	return d, err == nil && s.checkAnswer(q, &d) == nil
 }
 
 // Sent is a question in a hop. The zero value stands for one that is in no hop.
@@ -156,7 +161,15 @@ func (s *Service) Decide(ctx context.Context, q *Question, sent Sent) (d Decisio
 	if err != nil {
 		return d, err
 	}
-	return d, s.checkAmounts(q, &d)
+	return d, s.checkAnswer(q, &d)
+}
+
+// checkAnswer returns the error that a client gets in place of a decision, or nil.
+func (s *Service) checkAnswer(q *Question, d *Decision) error {
+	if err := s.checkAmounts(q, d); err != nil {
+		return err
+	}
+	return q.refuseStale(&d.Freshness, d.Verdict)
 }
 
 // NotConfiguredError is the cause of an error for an operation without a credit-config.
@@ -191,7 +204,7 @@ func (s *Service) awaitOwners(ctx context.Context, q *Question,
 		return first.Value, nil
 	}
 	own := func(ctx context.Context, mayForward bool) dispatch.Reply[Decision] {
-		return toReply(s.decideHere(ctx, q.afterOwners(), mayForward))
+		return toReply(s.decideHere(ctx, q.afterOwners(mayForward), mayForward))
 	}
 	r := dispatch.AfterOwners(ctx, s.dispatcher, first, own)
 	return r.Value, r.Err

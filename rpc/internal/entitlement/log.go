@@ -65,7 +65,7 @@ func NewLog(cfg LogConfig, node string, reg prometheus.Registerer) *Log {
 		failed: decisions.WithLabelValues(decisionlog.Error),
 		staleYeses: promauto.With(reg).NewCounter(prometheus.CounterOpts{
 			Name: "tenantry_stale_yeses_total",
-			Help: "Decisions that were allowed but stale. Middleware and gateways answer 503.",
+			Help: "Decisions that were allowed but stale. They get 503 without accept_stale.",
 		}),
 		drafts: sync.Pool{New: func() any { return new(draft) }},
 	}

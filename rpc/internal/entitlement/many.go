@@ -44,7 +44,7 @@ func (s *Service) answerMany(ctx context.Context, q Question,
 	if isForOwners {
 		s.countForward(&q, d.Allowed(), &d.Freshness)
 	}
-	return all, nil
+	return all, q.refuseStale(&all.Freshness, all.Verdicts...)
 }
 
 // tryMany returns a function that decides a whole batch. [anyOf] gives its verdict.

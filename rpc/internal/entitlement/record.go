@@ -18,7 +18,7 @@ func (s *Service) Record(ctx context.Context, q *Question, d *Decision, err erro
 	if q.Type == decision.Price {
 		return
 	}
-	if d.Freshness.State == cache.Stale && d.Allowed() { // also if Enforce has made it an error
+	if d.Freshness.State == cache.Stale && d.Allowed() { // also if it has become an error
 		s.log.staleYeses.Inc()
 	}
 	if err != nil && !lacksAmount(q, d, err) {
@@ -69,7 +69,7 @@ func (s *Service) recordMany(ctx context.Context, q Question, operations []strin
 	d := Decision{Freshness: all.Freshness}
 	for i, operation := range operations {
 		q.Operation = operation
-		if err == nil {
+		if all.Verdicts != nil { // a refused STALE yes has them too
 			d.Verdict = all.Verdicts[i]
 		}
 		s.Record(ctx, &q, &d, err)

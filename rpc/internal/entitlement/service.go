@@ -47,6 +47,7 @@ func (s *Service) SetLog(log *Log) { s.log = log }
 type boundedRequest interface {
 	GetMaxAge() *durationpb.Duration
 	GetCurrent() bool
+	GetAcceptStale() *durationpb.Duration
 }
 
 // newQuestion adds the options of a request to its question.
@@ -55,6 +56,9 @@ func newQuestion(question decision.Question, quantity *string, req boundedReques
 	q = Question{Question: question, UserField: "user_id"}
 	q.Source.Via = decisionlog.ViaRPC
 	if q.Quantity, err = ParseQuantity(quantity); err != nil {
+		return q, err
+	}
+	if q.AcceptStale, err = request.ParseDuration("accept_stale", req.GetAcceptStale()); err != nil {
 		return q, err
 	}
 	q.Bounds, err = dispatch.ParseBounds(req.GetMaxAge(), 0, after)

@@ -10,7 +10,7 @@ import (
 // contain the right name, be its beginning, or have one typing error.
 func Misspells(name, right string) bool {
 	a, b := letters(name), letters(right)
-	if right == "current" { // names such as currentPage have long been ignored
+	if right == "current" || right == "acceptStale" { // currentPage and accept are other names
 		return isTypo([]rune(a), []rune(b))
 	}
 	return strings.Contains(a, b) || len(a) >= 4 && strings.HasPrefix(b, a) ||

@@ -60,7 +60,9 @@ func readOperations(body io.Reader, parameters url.Values) (operations []string,
 
 // addMember adds a string, a number, or a boolean to the parameters. A number keeps its digits.
 func addMember(parameters url.Values, name string, value json.RawMessage) error {
-	known := []string{paramUser, paramSkipCredits, paramQuantity, paramMaxAge, paramCurrent}
+	known := []string{
+		paramUser, paramSkipCredits, paramQuantity, paramMaxAge, paramCurrent, paramAcceptStale,
+	}
 	if !slices.Contains(known, name) {
 		// Without a user, the request fails anyway.
 		for _, right := range known[1:] {

@@ -24,6 +24,11 @@ func (h *Handler) question(ctx context.Context, r *http.Request,
 			return q, err
 		}
 	}
+	acceptStale, err := parseDuration(r.Form, paramAcceptStale)
+	if err != nil {
+		return q, err
+	}
+	q.AcceptStale = acceptStale.AsDuration()
 	bounds, err := parseBounds(r.Form)
 	if err != nil {
 		return q, err

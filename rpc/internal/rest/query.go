@@ -23,6 +23,7 @@ const (
 	paramQuantity    = "quantity"
 	paramMaxAge      = "maxAge"
 	paramCurrent     = "current"
+	paramAcceptStale = "acceptStale"
 )
 
 // parseQuery returns the parameters of a query. It ignores unknown ones, as far as package
@@ -148,7 +149,7 @@ func parseBool(query url.Values, name string) (bool, error) {
 
 // parseBounds returns a request with the bounds in a query.
 func parseBounds(query url.Values) (*tenantryv1.GetRequest, error) {
-	maxAge, err := parseMaxAge(query)
+	maxAge, err := parseDuration(query, paramMaxAge)
 	if err != nil {
 		return nil, err
 	}
@@ -156,14 +157,14 @@ func parseBounds(query url.Values) (*tenantryv1.GetRequest, error) {
 	return &tenantryv1.GetRequest{MaxAge: maxAge, Current: current}, err
 }
 
-// parseMaxAge returns the maximum age in a query, or nil.
-func parseMaxAge(query url.Values) (*durationpb.Duration, error) {
-	if !query.Has(paramMaxAge) {
+// parseDuration returns a duration in a query, or nil.
+func parseDuration(query url.Values, name string) (*durationpb.Duration, error) {
+	if !query.Has(name) {
 		return nil, nil
 	}
-	age, err := time.ParseDuration(query.Get(paramMaxAge))
+	age, err := time.ParseDuration(query.Get(name))
 	if err != nil || age < 0 {
-		return nil, request.InvalidField(paramMaxAge, "write a duration, such as 0s, 500ms, or 1m")
+		return nil, request.InvalidField(name, "write a duration, such as 0s, 500ms, or 1m")
 	}
 	return durationpb.New(age), nil
 }

@@ -18,10 +18,12 @@ import (
 func New(m *request.Middleware, d *dispatch.Dispatcher, s *entitlement.Service, p Proxy,
 	node string) *Handler {
 	h := &Handler{middleware: m, dispatcher: d, entitlement: s, proxy: p, node: node}
-	h.handleJSON("/api/credits/check/{operation}", h.credits, paramUser, paramQuantity)
+	h.handleJSON("/api/credits/check/{operation}", h.credits, paramUser, paramQuantity,
+		paramAcceptStale)
 	h.handleJSON("/api/authorize/{operation}", h.authorize, paramUser, paramSkipCredits,
-		paramQuantity)
-	h.handleJSON("POST /api/authorize", h.authorizeMany, paramSkipCredits, paramQuantity)
+		paramQuantity, paramAcceptStale)
+	h.handleJSON("POST /api/authorize", h.authorizeMany, paramSkipCredits, paramQuantity,
+		paramAcceptStale)
 	h.handleJSON("/api/users/{userId}", h.document(entitlement.KindUser, "userId", nil))
 	h.handleJSON("/api/users/{userId}/status",
 		h.document(entitlement.KindUserStatus, "userId", userStatus))

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/tenantry/tenantry/cmd/chaos/internal/library"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
@@ -246,6 +247,7 @@ func retryStaleYes(ctx context.Context, r *Run) error {
 		for isStaleYes := true; isStaleYes; {
 			res, _ := node.Authorize(ctx, &tenantryv1.AuthorizeRequest{
 				Tenant: origin.Tenant(i % r.Tenants), UserId: "k1", Operation: "k1", SkipCredits: true,
+				AcceptStale: durationpb.New(library.AcceptStale),
 			})
 			isStaleYes = res.GetAllowed() && res.GetFreshness().GetState() == tenantryv1.Freshness_STALE
 		}

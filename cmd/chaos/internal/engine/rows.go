@@ -142,6 +142,12 @@ func (r *summary) countDecision(row *Row, q *history.Read) {
 	}
 }
 
+// isStaleReply reports whether a node has refused a STALE entry, because a reply of the Redis
+// protocol could not say so. In other protocols, that entry is an answer.
+func (r *summary) isStaleReply(q *history.Read) bool {
+	return strings.Contains(r.Log.ErrorOf(q), "TRYAGAIN the entry is stale")
+}
+
 // judge counts a failure or the duration of a read. It returns false if the node was down.
 func (r *summary) judge(row *Row, q *history.Read) bool {
 	v, down := row.Values, r.Log.WasDown(q) || r.arrivedTooLate(q)
@@ -153,7 +159,7 @@ func (r *summary) judge(row *Row, q *history.Read) bool {
 	case q.Result != history.Unreachable && r.stalls.excuse(q):
 		v["machine stalled"]++
 	default:
-		isLost := !q.Answered() || r.missedProof(q)
+		isLost := (!q.Answered() && !r.isStaleReply(q)) || r.missedProof(q)
 		if isLost && !r.originFailed(q) && !r.checker.Undecidable(q) {
 			v["errors"]++
 		}

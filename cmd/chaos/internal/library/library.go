@@ -21,6 +21,10 @@ type Client interface {
 	Close() error
 }
 
+// AcceptStale is the age of a stale yes that the clients of a run accept. It exceeds each
+// max_stale, so the checker sees and judges all stale answers. chaos-driver.mjs has it too.
+const AcceptStale = 24 * time.Hour
+
 // Config configures a client.
 type Config struct {
 	Nodes     []string `json:"nodes"`
@@ -80,7 +84,10 @@ func StartGo(cfg Config) (Client, error) {
 		Nodes: cfg.Nodes, Route: cfg.Route, NearCache: client.NearCache{Tenants: []string{"*"}},
 		Timeout: time.Duration(cfg.TimeoutMs) * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
 	})
-	return goClient{c}, err
+	if err != nil {
+		return nil, err
+	}
+	return goClient{c.WithAcceptStale(AcceptStale)}, nil
 }
 
 func (g goClient) Close() error {

@@ -126,6 +126,19 @@ func outageMutations() []mutation {
 			[]edit{swap(executorFile, "own.Grade == retry.Fresh", "own.Err == nil")}, cases,
 		},
 		{
+			"stuck-replica", "C18: a lower version never beats a higher one",
+			[]edit{never(outcomeFile, "o.hasVersion && o.version < other.Floor")}, cases,
+		},
+		{
+			"unchecked-input", "C18: a forwarder's own inputs must reach the floors of the owners",
+			[]edit{never("rpc/internal/dispatch/decisions.go", "b.asksFloor")}, cases,
+		},
+		{
+			"stale-yes", "C9: a STALE yes needs a field in the request",
+			[]edit{always("rpc/internal/entitlement/stale.go", "f.State != cache.Stale")},
+			unitTest{"rpc", "TestStaleYesNeedsAField"},
+		},
+		{
 			"patient-batch", "C18: a request waits for only one useless origin read",
 			[]edit{never(executorFile, "e.originFailed.Load()")},
 			unitTest{"rpc", "TestThirdNodeWaitsOnceForTheOrigin"},

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/library"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
@@ -100,7 +101,7 @@ func (r *reader) newDecision(tenant, about string) (history.Read, *history.Decis
 	}
 	m := &tenantryv1.AuthorizeRequest{
 		Tenant: tenant, UserId: user, Operation: operation, SkipCredits: d.SkipCredits,
-		Current: q.Current,
+		Current: q.Current, AcceptStale: durationpb.New(library.AcceptStale),
 	}
 	if d.SaaS = origin.IsSaaS(r.Log.Kinds); d.SaaS {
 		d.Plan, d.Balance = entry(origin.KindPlan, tenant), entry("credit-balance", origin.Account(user))
@@ -192,7 +193,7 @@ func (r *reader) authorizeMany(ctx context.Context, node *testbed.Node,
 	res, err := client.AuthorizeMany(ctx, &tenantryv1.AuthorizeManyRequest{
 		Tenant: m.GetTenant(), UserId: m.GetUserId(), Operations: []string{m.GetOperation()},
 		SkipCredits: m.GetSkipCredits(), Quantity: m.Quantity, MaxAge: m.GetMaxAge(),
-		Current: m.GetCurrent(),
+		Current: m.GetCurrent(), AcceptStale: m.GetAcceptStale(),
 	})
 	if err != nil {
 		r.setError(q, err)
@@ -256,6 +257,9 @@ func (r *decider) authorizeOverRedis(ctx context.Context, node *testbed.Node,
 	}
 	if m.GetMaxAge() != nil {
 		args = append(args, "MAXAGE", 0)
+	}
+	if !r.Older {
+		args = append(args, "ACCEPTSTALE", library.AcceptStale.Milliseconds())
 	}
 	return responseOf(r.command(ctx, node, q, args...))
 }

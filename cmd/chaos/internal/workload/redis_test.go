@@ -36,15 +36,17 @@ func serveNotFresh(t *testing.T) (address string, names []string) {
 	node.Set("123", "role", "b", cache.Answer{Value: []byte("2"), TTL: time.Hour})
 	for key, a := range map[string]cache.Answer{
 		"provisional":         {State: cache.Provisional, Value: []byte("1")},
-		"stale":               {State: cache.Stale, Value: []byte("1")},
 		"provisional-absence": {State: cache.Provisional, Absent: true},
-		"stale-absence":       {State: cache.Stale, Absent: true},
 		"unproven":            {State: cache.Fresh, Value: []byte("1")},
 		"unproven-absence":    {State: cache.Fresh, Absent: true},
 	} {
 		node.Set("123", "role", key, a)
 		names = append(names, "123:role:"+key)
 	}
+	// A stale role would be an error.
+	node.Set("123", "user", "stale", cache.Answer{State: cache.Stale, Value: []byte("1")})
+	node.Set("123", "user", "stale-absence", cache.Answer{State: cache.Stale, Absent: true})
+	names = append(names, "123:user:stale", "123:user:stale-absence")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/library"
@@ -92,7 +93,10 @@ func (s *Service) decide(ctx context.Context, node *testbed.Node, status int32,
 	tenant := r.Log.ItemOf(&q).Tenant
 	user, operation := r.Log.Entries[status].Key, r.Log.Entries[d.Cost].Key
 	if s.library == nil {
-		m := &tenantryv1.AuthorizeRequest{Tenant: tenant, UserId: user, Operation: operation}
+		m := &tenantryv1.AuthorizeRequest{
+			Tenant: tenant, UserId: user, Operation: operation,
+			AcceptStale: durationpb.New(library.AcceptStale),
+		}
 		res := r.authorize(ctx, node, m, &q)
 		r.setDecision(&q, d, res)
 		r.Log.Append([]history.Read{q})

@@ -57,13 +57,16 @@ func failureOf(err error) string {
 	return err.Error()
 }
 
+// authorizer accepts a stale yes, so that a test sees which answer the nodes have chosen.
 func (c *testCluster) authorizer(to *client.Client) asker {
+	to = to.WithAcceptStale(time.Hour)
 	return func(tenant string, user int) string {
 		return verdictOf(to.Authorize(c.Context(), tenant, crmOperationName(1), crmUserName(user)))
 	}
 }
 
 func (c *testCluster) batchAuthorizer(to *client.Client) asker {
+	to = to.WithAcceptStale(time.Hour)
 	return func(tenant string, user int) string {
 		operations := []string{crmOperationName(1), crmOperationName(2)}
 		all, err := to.AuthorizeMany(c.Context(), tenant, operations, crmUserName(user))

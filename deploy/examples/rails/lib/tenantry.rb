@@ -33,11 +33,11 @@ module Tenantry
       @command = command
       @queue = Nodes.in_order
       @asked = []
-      @levels = %w[fresh provisional stale] # an answer counts if it has such a freshness
+      @needs_fresh = false
       @problems = []
     end
 
-    # Returns a denial, or a yes that is not stale.
+    # Returns the first answer that counts.
     def answer
       started = now
       while @queue.any? && now - started < LAST_ATTEMPT
@@ -62,14 +62,13 @@ module Tenantry
       return refuse("the reply is not a decision; check TENANTRY_URL") unless answer
 
       freshness = answer["freshness"]
-      @levels -= ["stale"] if answer["allowed"]
-      @levels.include?(freshness) ? answer : refuse("the answer is #{freshness}")
+      !@needs_fresh || freshness == "fresh" ? answer : refuse("the answer is #{freshness}")
     rescue Redis::CommandError => e
       raise InvalidTenant, e.message if e.message.start_with?("ERR tenant:")
       raise Unavailable, e.message if e.message.start_with?("THROTTLED")
 
       # This node may know of a change that the others have missed.
-      @levels = ["fresh"]
+      @needs_fresh = true
       refuse(e.message)
     rescue *BROKEN => e
       requeue(url, e)
@@ -134,8 +133,8 @@ module Tenantry
     end
   end
 
-  # Returns only after a yes that is not stale. Otherwise it raises. With current, the answer shows
-  # every earlier change.
+  # Returns only after a yes. Otherwise it raises. With current, the answer shows every earlier
+  # change.
   def self.authorize!(tenant, operation, user, current: false)
     # Without to_s, the client would spread an array over several arguments.
     command = ["TENANTRY.AUTHORIZE", tenant.to_s, operation.to_s, user.to_s]

@@ -143,7 +143,7 @@ class SeveralAnswersTest < RequestTestCase
   REPLIES = {
     yes: FakeNode.answer(true, "fresh"),
     provisional_yes: FakeNode.answer(true, "provisional"),
-    stale_yes: FakeNode.answer(true, "stale"),
+    stale_yes: RuntimeError.new("TRYAGAIN the answer is yes, but it rests on stale values"),
     no: FakeNode.answer(false, "fresh"),
     stale_no: FakeNode.answer(false, "stale"),
     error: RuntimeError.new("TRYAGAIN the origin is behind; retry in 1s"),
@@ -162,7 +162,6 @@ class SeveralAnswersTest < RequestTestCase
     %i[no yes] => :forbidden,
     %i[stale_no yes] => :forbidden,
     %i[stale_yes yes] => :created,
-    %i[stale_yes provisional_yes] => :created,
     %i[stale_yes no yes] => :forbidden,
     %i[stale_yes stale_yes] => :service_unavailable,
     %i[error yes] => :created,

@@ -50,6 +50,6 @@ func (a *alarms) checkStale(before, after *totals, now time.Time) {
 		return
 	}
 	a.staleAt = now
-	a.log.Error("most decisions are a stale yes, which middleware and gateways refuse",
+	a.log.Error("most decisions are a stale yes, which gets 503",
 		"refused", int(stale))
 }
