@@ -163,3 +163,22 @@ func wholeRoles(t *testing.T) string {
 	const overrides = "role: {document: {value: null}, event: {sets: null, value: null}}"
 	return tenantry("", "kinds", "show", file(t, "c.yaml", "kinds: {overrides: {"+overrides+"}}")).out
 }
+
+func TestNullPermissionsOfAQueryPermitNothing(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 0)
+	f.exec(`create table roles (org int, name text, permissions text[], primary key (org, name));
+		insert into roles values (1, 'member', null), (2, 'member', '{NULL}')`)
+	f.changeQuery(roleItems, "      postgres:\n        query: select org as tenant, name as key, "+
+		"permissions from roles\n")
+	tenantry("", "postgres", "check", f.draft).expect(t, 0, "", "")
+
+	n := f.start()
+	n.AwaitReady()
+	for _, tenant := range []string{"1", "2"} {
+		d, err := n.Client.Authorize(t.Context(), tenant, "docs.read", "bob")
+		if err != nil || d.Allowed || d.Denials()[0].Code != "operation_not_permitted" {
+			t.Errorf("tenant %s: got %+v, %v", tenant, d, err)
+		}
+	}
+}
