@@ -322,7 +322,8 @@ func TestEntitlements(t *testing.T) {
 		credits, err = e.CheckCredits(t.Context(), &tenantryv1.CheckCreditsRequest{
 			Tenant: "t", Operation: "op", After: f.GetToken(),
 		})
-		if err != nil || !credits.GetCanAfford() || credits.GetAvailableCredits() != "" {
+		if err != nil || credits.GetCanAfford() || credits.GetCreditCost() == "" ||
+			credits.GetAvailableCredits() != "" {
 			t.Errorf("without a user: %v, %v", credits, err)
 		}
 		_, err = e.CheckCredits(t.Context(), &tenantryv1.CheckCreditsRequest{

@@ -251,7 +251,7 @@ func (f *clientFlags) printCredits(c *cobra.Command, operation, user string,
 		fmt.Fprintln(c.ErrOrStderr(), freshnessText(credits.Freshness))
 		fmt.Fprintln(c.OutOrStdout(), creditsText(operation, user, credits))
 	}
-	return negativeUnless(credits.CanAfford)
+	return negativeUnless(credits.CanAfford || user == "") // a price is no denial
 }
 
 // negativeUnless ends the command with exitNegative if the printed answer is no.

@@ -113,7 +113,12 @@ func ask(ctx context.Context, c *client.Client, q decision.Question, many bool) 
 		user := map[decision.Type]string{decision.Afford: q.User}[q.Type]
 		credits, err = c.CheckCredits(ctx, q.Tenant, q.Operation, user)
 		a.Allowed, a.Cost, a.Available = credits.CanAfford, credits.Cost, credits.Available
-		if !a.Allowed {
+		switch {
+		case q.Type == decision.Price && credits.CanAfford:
+			return outcome{Error: "a yes without a user"}
+		case q.Type == decision.Price: // its cases state only the cost
+			a.Allowed = true
+		case !a.Allowed:
 			a.Reasons = []string{"credits_insufficient"}
 		}
 	}

@@ -21,10 +21,10 @@ type Credits struct {
 	Freshness       *tenantryv1.Freshness
 }
 
-// CheckCredits returns the cost of an operation and, unless user is empty, whether the user can
-// afford it. The errors are the same as for [Client.Get]. [ErrNotFound] has the [Reason]
-// "operation_not_configured" for an unknown operation, and "absent" for a missing balance.
-// A check reserves nothing: the origin still debits.
+// CheckCredits returns the cost of an operation and whether the user can afford it. If user is
+// empty, it returns the cost, and CanAfford is false. The errors are the same as for [Client.Get].
+// [ErrNotFound] has the [Reason] "operation_not_configured" for an unknown operation, and "absent"
+// for a missing balance. A check reserves nothing: the origin still debits.
 func (c *Client) CheckCredits(ctx context.Context, tenant, operation,
 	user string) (Credits, error) {
 	call, q := call{client: c, tenant: tenant}, decision.ForCredits(tenant, operation, user)
@@ -39,7 +39,7 @@ func (c *call) checkCredits(ctx context.Context, q *decision.Question) (Credits,
 	}
 	v, f := c.decide(ctx, q)
 	if f != nil && !c.confirms {
-		return creditsOf(&v, f)
+		return creditsOf(q, &v, f)
 	}
 	client := c.client
 	res, err := askNode(ctx, c, q, client.entitlement.CheckCredits, &tenantryv1.CheckCreditsRequest{
@@ -47,9 +47,10 @@ func (c *call) checkCredits(ctx context.Context, q *decision.Question) (Credits,
 		MaxAge: client.maxAge, Current: client.current, AcceptStale: client.acceptedAge(),
 	})
 	if errors.Is(err, errNoStands) {
-		return creditsOf(&v, f)
+		return creditsOf(q, &v, f)
 	}
-	if res.GetCanAfford() && q.Type != decision.Price {
+	canAfford := res.GetCanAfford() && q.Type != decision.Price // older nodes say yes to a price
+	if canAfford {
 		err = client.checkYes(res.GetFreshness())
 	}
 	if err != nil {
@@ -57,12 +58,13 @@ func (c *call) checkCredits(ctx context.Context, q *decision.Question) (Credits,
 	}
 	return Credits{
 		Cost: res.GetCreditCost(), Available: res.GetAvailableCredits(),
-		CanAfford: res.GetCanAfford(), Freshness: res.GetFreshness(),
+		CanAfford: canAfford, Freshness: res.GetFreshness(),
 	}, nil
 }
 
 // creditsOf returns a verdict of this process as a node would.
-func creditsOf(v *decision.Verdict, f *tenantryv1.Freshness) (Credits, error) {
+func creditsOf(q *decision.Question, v *decision.Verdict,
+	f *tenantryv1.Freshness) (Credits, error) {
 	switch {
 	case v.Cost == "":
 		return Credits{},
@@ -70,7 +72,7 @@ func creditsOf(v *decision.Verdict, f *tenantryv1.Freshness) (Credits, error) {
 	case v.Text(decision.NoBalance) != "":
 		return Credits{}, nodeError(connect.CodeNotFound, "absent", v.Text(decision.NoBalance), f)
 	}
-	return Credits{v.Cost, v.Available, v.Allowed(), f}, nil
+	return Credits{v.Cost, v.Available, q.CanAfford(v), f}, nil
 }
 
 // Authorization is the result of [Client.Authorize] and [Client.Permits].

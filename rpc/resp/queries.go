@@ -208,7 +208,7 @@ func replyCheck(w *replies, r *read) {
 	w.pair("operation", r.question.Operation)
 	w.pair("credit_cost", d.Cost)
 	w.text("can_afford")
-	w.boolean(d.Allowed())
+	w.boolean(r.question.CanAfford(&d.Verdict))
 	w.pair("available_credits", d.Available)
 	w.freshness(d.Freshness.State, d.Freshness.Source, d.Freshness.Age)
 }

@@ -150,7 +150,7 @@ export class Client {
 
   /**
    * Returns the cost of an operation, and whether the user can afford it. Without the property
-   * `userId`, it only checks that the operation has a cost. A check reserves nothing. With
+   * `userId`, it returns the cost with a no, `user_unknown`. A check reserves nothing. With
    * `skipBalanceIfFree`, a cost of 0 waits for no balance, so `available` may be missing.
    *
    * **The result is an object, so `if (await client.checkCredits(…))` passes for a no.** Test its
@@ -162,13 +162,17 @@ export class Client {
     options: CostOptions & { userId?: Id; skipBalanceIfFree?: boolean } = {},
   ): Promise<Decision> {
     checkOptions(options, CREDITS);
-    // An undefined user must not get the yes of a mere price.
+    // An undefined user is a mistake, and no question for a price.
     if ("userId" in options) {
       const q = this.#question("afford", tenant, operation, options.userId, options);
       q.hidesBalance = options.skipBalanceIfFree === true;
       return this.#decider.decide(q, options);
     }
-    return this.#decider.decide(this.#question("price", tenant, operation, "", options), options);
+    const q = this.#question("price", tenant, operation, "", options);
+    const price = await this.#decider.decide(q, options);
+    if (!price.allowed) return price;
+    const noUser = { code: "user_unknown", text: "the question names no user" } as const;
+    return { ...price, allowed: false, reasons: [noUser] };
   }
 
   /** Reads an entry of any kind. Nothing checks the type T. A missing item is `not_found`. */

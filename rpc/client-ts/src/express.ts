@@ -127,11 +127,13 @@ function creditsReply(operation: string, decision: Decision): Reply {
   if (reason?.code === "balance_unknown") {
     return new Reply(404, { error: reason.text, reason: "absent" }, freshness);
   }
+  // Like the route of a node, it says true without a user. Only a price has this reason.
+  const canAfford = decision.allowed || reason?.code === "user_unknown";
   // JSON.stringify cannot write a number with all its digits.
   const fields = [
     `"operation":${JSON.stringify(operation)}`,
     `"creditCost":${cost}`,
-    `"canAfford":${decision.allowed}`,
+    `"canAfford":${canAfford}`,
   ];
   if (available) fields.push(`"availableCredits":${available}`);
   return new Reply(200, `{${fields.join()}}`, freshness);

@@ -81,8 +81,9 @@ export function ask(
       const skipBalanceIfFree = q.hidesBalance === true;
       const m = await entitlement.checkCredits({ ...request, skipBalanceIfFree }, options);
       checkRules(url, m.rules);
-      const reasons = m.canAfford ? [] : [tooFewCredits(m.creditCost, m.availableCredits)];
-      return toDecision(m.canAfford, reasons, toFreshness(m.freshness), m);
+      const passes = m.canAfford || q.type === "price"; // as in the rules: the cost exists
+      const reasons = passes ? [] : [tooFewCredits(m.creditCost, m.availableCredits)];
+      return toDecision(passes, reasons, toFreshness(m.freshness), m);
     } catch (cause) {
       const { code, reason, message, freshness } = diagnose(url, cause);
       if (code !== "not_found" || !freshness) throw cause;

@@ -82,3 +82,15 @@ test("the fake refuses an unknown preset", () => {
     assert.throws(() => new FakeClient(options), { code: "invalid_argument" });
   }
 });
+
+test("a price without a user is no yes, from a node and from the fake", async (t) => {
+  const fake = new FakeClient().setCost(1, "docs.print", 2);
+  const overrides = { "credit-config": { items: { "docs.print": { creditCost: 2 } } } };
+  const node = await startNode(origin, { kinds: { overrides } });
+  t.after(() => stop(node.process));
+  const clients = [fake, connect(t, node.url), connect(t, node.url, { nearCache: undefined })];
+  for (const client of clients) {
+    const { allowed, cost, reasons } = await client.checkCredits(1, "docs.print");
+    assert.deepEqual([allowed, cost, reasons[0].code], [false, "2", "user_unknown"]);
+  }
+});

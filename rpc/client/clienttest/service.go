@@ -176,7 +176,7 @@ func (s service) CheckCredits(_ context.Context,
 		return nil, failure(connect.CodeNotFound, "absent", v.Text(decision.NoBalance))
 	}
 	return &tenantryv1.CheckCreditsResponse{
-		CanAfford: v.Allowed(), CreditCost: v.Cost, AvailableCredits: v.Available,
+		CanAfford: q.CanAfford(&v), CreditCost: v.Cost, AvailableCredits: v.Available,
 		Freshness: s.freshness(req), Rules: decision.Rules,
 	}, nil
 }

@@ -81,6 +81,10 @@ func ForCredits(tenant, operation, user string) Question {
 	return q
 }
 
+// CanAfford reports whether a verdict says that the user can pay. A question for a price has no
+// user, so an ID that was lost on its way gets no yes.
+func (q *Question) CanAfford(v *Verdict) bool { return q.Type != Price && v.Allowed() }
+
 // A reason begins with one of these codes. A colon and a text for people follow.
 const (
 	UserUnknown   = "user_unknown"

@@ -80,7 +80,7 @@ func (s *Service) CheckCredits(ctx context.Context,
 		return nil, err
 	}
 	return &tenantryv1.CheckCreditsResponse{
-		Operation: req.GetOperation(), CreditCost: d.Cost, CanAfford: d.Allowed(),
+		Operation: req.GetOperation(), CreditCost: d.Cost, CanAfford: q.CanAfford(&d.Verdict),
 		AvailableCredits: d.Available, Freshness: d.Freshness.ToProto(s.dispatcher),
 		Rules: decision.Rules,
 	}, nil

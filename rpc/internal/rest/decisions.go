@@ -107,6 +107,8 @@ func (h *Handler) credits(ctx context.Context, r *http.Request,
 	if err != nil {
 		return jsonResponse{}, err
 	}
+	// Without a user, this route says true, like the CRM endpoint that it replaces. An empty user is
+	// an invalid parameter.
 	return combined(&d.Freshness, struct {
 		Operation        string      `json:"operation"`
 		CreditCost       json.Number `json:"creditCost"`

@@ -27,7 +27,7 @@ type CheckCreditsRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Tenant    string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Operation string                 `protobuf:"bytes,2,opt,name=operation,proto3" json:"operation,omitempty"`
-	// Optional. Without it, the response has only the cost, and can_afford is true.
+	// Optional. Without it, the response has only the cost, and can_afford is false.
 	UserId string `protobuf:"bytes,3,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
 	// Multiplies the cost exactly. A decimal number above 0 with at most 64 digits, such
 	// as "0.5". Check `rules` in the response.

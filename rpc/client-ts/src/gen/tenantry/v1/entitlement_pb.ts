@@ -31,7 +31,7 @@ export type CheckCreditsRequest = Message<"tenantry.v1.CheckCreditsRequest"> & {
   operation: string;
 
   /**
-   * Optional. Without it, the response has only the cost, and can_afford is true.
+   * Optional. Without it, the response has only the cost, and can_afford is false.
    *
    * @generated from field: string user_id = 3;
    */
