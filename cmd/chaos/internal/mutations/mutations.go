@@ -47,7 +47,7 @@ func mutations() []mutation {
 		shortcutMutations(), confirmMutations(), queueMutations(), spellingMutations(),
 		postgresMutations(), deriveMutations(), changeMutations(), graceMutations(), retryMutations(),
 		outageMutations(), balanceMutations(),
-		loanMutations())
+		originMutations(), loanMutations())
 }
 
 // errUncontrolled means that a check is wrong, so that its mutation proves nothing.

@@ -22,6 +22,9 @@
 // the number with the same digits. string(x) returns the digits of a whole number, also of 7.0 and
 // 7e0. A key may be a whole number, and a version may be a string with one.
 //
+// An event is refused if its key has lost digits in a double, and only invalidates if an ID in its
+// value may have; see rounded.go.
+//
 // Expressions may use tenant, and key where it is known. They have CEL's extensions for lists,
 // strings, and comprehensions, with the limits of extensions.go.
 //

@@ -28,11 +28,12 @@ func newPaging(spec *kindSpec) *paging {
 		return nil
 	}
 	texts := []string{spec.Origin.Document, spec.Document.Valid, spec.Document.Value.Single}
+	texts = append(texts, exceptMember) // it counts even if no expression names it
 	for _, m := range spec.Document.Value.Members {
 		texts = append(texts, m.Expression)
 	}
 	if !spec.Document.Value.given() { // decisions read the document itself
-		texts = append(texts, "permissions except roles")
+		texts = append(texts, "permissions roles")
 	}
 	p := &paging{words: make(map[string]bool), hasTotals: grantsAccess(spec.Name)}
 	for _, name := range word.FindAllString(strings.Join(texts, " "), -1) {

@@ -57,9 +57,18 @@ func (s *Set) removePrevious(e *subscriber.Event,
 	before := newMessage(e.Raw)
 	before.data, before.tenant = data, e.Tenant
 	for _, c := range changes {
-		if key, err := s.Kind(c.Kind).eventKey(e.Tenant, before); err == nil && key != c.Key {
-			changes = append(changes, subscriber.Change{Kind: c.Kind, Key: key, Effect: subscriber.Remove})
+		k := s.Kind(c.Kind)
+		key, err := k.eventKey(e.Tenant, before)
+		if err != nil || key == c.Key {
+			continue
 		}
+		rounding, err := k.keyRounding(key, before)
+		if err != nil {
+			return nil, rejectKey(&k.spec, err)
+		}
+		changes = append(changes, subscriber.Change{
+			Kind: c.Kind, Key: key, Effect: subscriber.Remove, Rounding: rounding,
+		})
 	}
 	return changes, nil
 }

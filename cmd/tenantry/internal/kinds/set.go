@@ -186,7 +186,10 @@ func (s *Set) Unmet(k *Kind, e *subscriber.Event) (key string, err error) {
 	if k.event.sets != nil && !k.event.sets.isTrue(m) {
 		return "event.sets", k.explain("event.sets", errNotSet)
 	}
-	_, err = k.event.value.json(m)
+	v, err := k.event.value.json(m)
+	if err == nil && k.usesRoundedID(m, v) {
+		return "event.value", ErrRoundedValue
+	}
 	key = "event.value" + memberOf(err)
 	return key, k.explain(key, err)
 }
@@ -346,8 +349,11 @@ func (k *Kind) change(m *input, e *subscriber.Event) (subscriber.Change, error) 
 	}
 	m.key = key
 	c := subscriber.Change{Kind: k.spec.Name, Key: key, Effect: subscriber.Invalidate}
+	if c.Rounding, err = k.keyRounding(key, m); err != nil {
+		return subscriber.Change{}, err
+	}
 	v, ok := k.event.set(m)
-	hasValue := ok && !k.usesPlaceholder(m, v)
+	hasValue := ok && !k.usesPlaceholder(m, v) && !k.usesRoundedID(m, v)
 	switch {
 	case e.Deleted:
 		if c.Effect = subscriber.Remove; hasValue && e.Versioned {

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/tenantry/tenantry/subscriber"
 )
 
 // Report is the output of events check.
@@ -67,6 +69,7 @@ func (t *Topic) advise() {
 			t.Advice = append(t.Advice, fmt.Sprintf(format, n))
 		}
 	}
+	add(t.judgeRounded(), "%d have a key that may be rounded: "+subscriber.RoundingAdvice)
 	for _, reason := range slices.Sorted(maps.Keys(t.Refused)) {
 		add(t.Refused[reason], "%d refused as "+reason+consequence(reason)+": "+remedy(reason))
 	}
@@ -119,7 +122,7 @@ func consequence(reason string) string {
 func remedy(reason string) string {
 	switch reason {
 	case "bad_key":
-		return "a key has 1 to 512 bytes of text without control characters"
+		return "a key has 1 to 512 bytes of text without control characters, and is no rounded number"
 	case "bad_tenant":
 		return "a tenant has 1 to 64 letters, digits, '.', '_', and '-', spelled as tenants.case says"
 	case "foreign_tenant":

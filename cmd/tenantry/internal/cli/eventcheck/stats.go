@@ -66,6 +66,8 @@ type Topic struct {
 
 	// Similar is a topic of the kinds with nearly this name.
 	Similar string `json:"similar,omitempty"`
+
+	rounded roundedKeys
 }
 
 // Example is the first event with a problem.
@@ -101,6 +103,7 @@ func (s *stats) add(m subscriber.Message, now time.Time) {
 		return
 	}
 	row.accept(m, e, s.set)
+	row.rounded.add(m, e)
 	s.addGaps(s.sequences.Take(e, now))
 }
 
@@ -201,7 +204,7 @@ func (t *Topic) accept(m subscriber.Message, e *subscriber.Event, set *kinds.Set
 	}
 	if invalidating {
 		t.Invalidating++
-		t.addExample("no value", m, "")
+		t.addExample("no value", m, roundedValue(e, set))
 	}
 }
 

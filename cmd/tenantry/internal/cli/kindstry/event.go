@@ -91,9 +91,13 @@ func (t *Trial) eventStep(k *kinds.Kind, e *subscriber.Event) Step {
 	default:
 		step.Kept = "nothing: the next read asks the origin"
 	}
+	if c.Rounding == subscriber.LooksRounded {
+		step.Note = "a node refuses this key unless it holds it, because it may be rounded; " +
+			subscriber.RoundingAdvice
+	}
 	switch {
 	case err == nil:
-	case key == "event.sets":
+	case key == "event.sets", errors.Is(err, kinds.ErrRoundedValue):
 		step.Note = fmt.Sprintf("%s: %v", k.Place(key), err)
 	default:
 		step.Problem, step.Place = fmt.Sprintf("the event's value: %v", err), k.Place(key)
