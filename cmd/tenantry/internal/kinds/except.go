@@ -57,6 +57,3 @@ func isNothing(except []byte) bool {
 	}
 	return false
 }
-
-// OnUnnamedException never reports anything, because no kind drops exceptions.
-func (s *Set) OnUnnamedException(func()) {}

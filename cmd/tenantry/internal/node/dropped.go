@@ -7,5 +7,3 @@ func (n *Node) warnOfColumns(k *kinds.Kind, columns []string) {
 	n.log.Warn("a kind drops columns of its query; correct or remove them", "kind", k.Name(),
 		"columns", columns, "reads", k.DocumentMembers())
 }
-
-func (n *Node) warnOfException() {}

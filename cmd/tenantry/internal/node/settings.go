@@ -29,7 +29,6 @@ func (n *Node) load(cfg *config.Config) (s *settings, err error) {
 		return nil, err
 	}
 	s.kinds.OnWarning(n.warnings.report)
-	s.kinds.OnUnnamedException(n.warnOfException)
 	s.decisions = cfg.DecisionOptions(s.kinds)
 	s.credentials, err = loadAuth(&cfg.Auth, cfg.Tenants.Case, n.auth.Keys())
 	if err != nil {
