@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"bytes"
 	"github.com/tenantry/tenantry/cache/internal/due"
 	"github.com/tenantry/tenantry/cache/internal/late"
 	"github.com/tenantry/tenantry/cache/internal/table"
@@ -62,6 +63,11 @@ func (t *Tenant) Apply(c Change) Outcome {
 
 func (s *store) apply(c Change) Outcome {
 	t := s.tenant
+	if s.liftsRestriction(&c) {
+		c.Effect = Invalidate
+		c.Value = nil
+		c.Reread = true
+	}
 	ev := event{Change: c, store: s, at: s.now()}
 	heard := ev.describe()
 	news := s.claims.hear(c.Key, &heard)
@@ -87,6 +93,16 @@ func (s *store) apply(c Change) Outcome {
 	s.noteChange(c.Key) // also an old event: a copy somewhere else may be older than the entry here
 	t.watchers.fit()
 	return outcome
+}
+
+// liftsRestriction reports whether the value of a change lacks the [Kind.Restriction] of the entry.
+func (s *store) liftsRestriction(c *Change) bool {
+	if c.Effect != Set || s.kind.Restriction == "" {
+		return false
+	}
+	old, restriction := s.table.Get(c.Key), []byte(s.kind.Restriction)
+	isRestricted := old != nil && bytes.Contains(old.Value(), restriction)
+	return isRestricted && !bytes.Contains(c.Value, restriction)
 }
 
 // event is a change on its way into a store.

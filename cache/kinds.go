@@ -68,6 +68,10 @@ type Kind struct {
 	// CheckEvents gives an event with a value and a version one origin read in the background, because
 	// its transaction may have been rolled back. It needs [Config.MaxLag].
 	CheckEvents bool
+	// Restriction is a text that a value has if it withholds something, such as the exceptions of a
+	// role. An event that would remove it only invalidates, because its publisher may send too few
+	// fields. It may be empty.
+	Restriction string
 	// Relayed marks a kind whose changes come from the outbox of a database. [Cache.ProveCommits]
 	// gives its proofs, and a doubt of a bus connection does not concern it.
 	Relayed bool

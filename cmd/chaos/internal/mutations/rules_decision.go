@@ -56,6 +56,16 @@ func decisionMutations() []mutation {
 			unitTest{"rpc", "TestOlderLibraryDecidesFromNoException"},
 		},
 		{
+			"omitted-exceptions", "Decisions: an event without exceptions removes none",
+			[]edit{never("cache/event.go", "s.liftsRestriction(&c)")},
+			unitTest{"cache", "TestOnlyTheOriginLiftsARestriction"},
+		},
+		{
+			"unpublished-debit", "Decisions: a balance under crm lasts at most the bound",
+			[]edit{never("cache/ttl.go", "k.OptionalEvents")},
+			unitTest{"cache", "TestUnpublishedChangeShowsWithinTheBound"},
+		},
+		{
 			"inexact-decimals", "Kinds: sums, differences, and products of decimals are exact",
 			[]edit{always("cmd/tenantry/internal/kinds/arithmetic.go", "!ends")},
 			unitTest{"cmd/tenantry/internal/kinds", "TestExactNumbers"},

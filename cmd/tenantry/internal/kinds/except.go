@@ -8,7 +8,11 @@ import (
 // A role or a plan whose value dropped the field except would permit too much. So each keeps it,
 // unless its expressions deal with the field themselves.
 
-const exceptMember = "except"
+const (
+	exceptMember = "except"
+	// someExceptions is a part of each compact value whose list of exceptions begins with one.
+	someExceptions = `"except":["`
+)
 
 // addsExceptions reports whether a value of the kind gets the exceptions of its source. Read has
 // the members of the source that expressions name.

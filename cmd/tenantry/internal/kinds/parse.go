@@ -188,6 +188,9 @@ func cacheKind(id int, spec *kindSpec) *cache.Kind {
 		HasTopics:   len(spec.Topics) > 0,
 		CheckEvents: grantsAccess(spec.Name),
 	}
+	if spec.grantsPermissions() {
+		k.Restriction = someExceptions
+	}
 	// The service of the preset crm need not publish balances. Copies of its file mean the same.
 	isAsInCRM := k.Debited && k.Class == cache.Reference && !spec.Event.Value.given()
 	k.OptionalEvents = isAsInCRM && !k.Relayed && spec.Postgres.Query == ""
