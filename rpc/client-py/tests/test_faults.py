@@ -55,11 +55,12 @@ class FaultTests(unittest.TestCase):
         self.assertTrue(client.authorize(1, "docs.write", "ann"))
 
         run("dropdb", "--force", site.database)
-        with self.assertRaisesRegex(tenantry.Unavailable, "allowed but stale"):
+        with self.assertRaisesRegex(tenantry.Unavailable, "rests on stale values"):
             deadline = time.monotonic() + PATIENT
             while client.authorize(1, "docs.write", "ann") and time.monotonic() < deadline:
                 time.sleep(0.1)
         self.assertEqual(client.get(1, "user-status", "ann").freshness, "stale")
+        self.assertTrue(client.authorize(1, "docs.write", "ann", accept_stale=3600))
         self.assertRaises(tenantry.Unavailable, client.authorize, 2, "docs.write", "ann")
 
     def check_faults(self, site, settings, nodes):

@@ -4,13 +4,16 @@ import { EventEmitter, on } from "node:events";
 import { type Backend, type Key, newStats } from "./backend.js";
 import { Client } from "./client.js";
 import { isCurrent, notCurrent } from "./current.js";
+import { parseValue } from "./documents.js";
 import type { Entry } from "./entry.js";
 import { closed, invalid, TenantryError, unavailable } from "./errors.js";
 import { checkKey, checkName, idText } from "./names.js";
 import { ActiveStatuses, absent, decideAll, type Question, type Terms } from "./rules.js";
 import { checkOnDecision, checkOptions } from "./settings.js";
+import { refuseStale } from "./stale.js";
 import type {
   AgeOptions,
+  CostOptions,
   Decision,
   Freshness,
   Id,
@@ -124,7 +127,7 @@ export class FakeClient extends Client {
 
   /**
    * Sets the freshness of all answers. With "unavailable", all calls fail. With "stale", current
-   * ones do.
+   * ones do, and each yes without `acceptStaleMs`.
    */
   setState(state: Freshness["state"] | "unavailable", ageMs = 0): this {
     this.#memory.state = state;
@@ -153,7 +156,7 @@ class Memory implements Backend {
       "change",
       tenant,
       { type: "change", kind, key, effect, position: "" },
-      { value, json },
+      { value: json && parseValue(json), json },
     );
   }
 
@@ -181,7 +184,7 @@ class Memory implements Backend {
     return decision as Decision;
   }
 
-  async decideMany(q: Question, operations: string[], options?: AgeOptions): Promise<Decision[]> {
+  async decideMany(q: Question, operations: string[], options?: CostOptions): Promise<Decision[]> {
     for (const operation of operations) checkKey("operations", operation);
     const decisions = decideAll(q, operations, {
       terms: this.terms(),
@@ -191,6 +194,7 @@ class Memory implements Backend {
     });
     if (!decisions) throw unavailable("invalid_value", "an input does not fit the preset");
     this.#stats.localDecisions += decisions.length;
+    refuseStale(q, decisions, options);
     return decisions;
   }
 

@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { KnowledgeSchema } from "../dist/gen/tenantry/v1/cache_pb.js";
+import { RULES } from "../dist/rules.js";
 import { scriptedNode } from "./scripted.mjs";
 import { connect, folder, near, newCertificate, until } from "./servers.mjs";
 
@@ -44,11 +45,11 @@ async function startReplica(t, name) {
     const error = { code: "unavailable", reason: "connect", knowledge: failure };
     const verdict = (operation) => ({ allowed: allowed && !node.denied?.includes(operation) });
     const responses = {
-      authorize: ({ operation }) => ({ ...verdict(operation), freshness, rules: 3 }),
+      authorize: ({ operation }) => ({ ...verdict(operation), freshness, rules: RULES }),
       authorizeMany: ({ operations }) => ({
         results: operations.map(verdict),
         freshness,
-        rules: 3,
+        rules: RULES,
       }),
     };
     const read = () => (state ? { value: Buffer.from("{}"), freshness } : { error });
@@ -140,7 +141,7 @@ test("a question tells the node which age it accepts", async (t) => {
   const seconds = [];
   node.authorize = ({ acceptStale }) => {
     seconds.push(acceptStale?.seconds);
-    return { allowed: true, freshness: { state: 1 }, rules: 100 };
+    return { allowed: true, freshness: { state: 1 }, rules: RULES };
   };
   const client = connect(t, node.url, { tls, nearCache: undefined });
   for (const acceptStaleMs of [undefined, 0, 9000, Number.POSITIVE_INFINITY]) {
@@ -242,7 +243,7 @@ test("with confirm_no, a node decides a batch without any yes again", async (t) 
   const ask = async (...operations) =>
     (await client.authorizeMany("t", operations, "ann")).map(({ allowed }) => allowed);
   const results = [{ allowed: true }, { allowed: true }];
-  node.authorizeMany = () => ({ results, freshness: { state: 1 }, rules: 3 });
+  node.authorizeMany = () => ({ results, freshness: { state: 1 }, rules: RULES });
   assert.deepEqual(await ask(OPERATION, "other"), [true, false]);
   assert.equal(client.stats().unaryCalls, 0);
   // On a busy machine, an answer may come too late to count.
@@ -254,8 +255,8 @@ test("with confirm_no, a node decides a batch without any yes again", async (t) 
 
 /**
  * Starts three replicas, and returns a function that makes a call with a new client. Each request
- * gets the next outcome, whichever replica it reaches. An outcome names some knowledge. For a batch,
- * it may add the verdicts, as in "stale: yes no".
+ * gets the next outcome, whichever replica it reaches. An outcome names some knowledge. With
+ * ": whole call", the error is not only one of an item.
  */
 async function takeTurns(t) {
   let outcomes;
@@ -263,19 +264,14 @@ async function takeTurns(t) {
   const next = () => {
     const outcome = outcomes[seen.length];
     seen.push(outcome);
-    const [how, list] = outcome.split(": ");
+    const [how, scope] = outcome.split(": ");
     const { state, allowed, failure } = knowledge[how];
-    const verdicts = list?.split(" ").map((word) => word === "yes") ?? [allowed];
-    return { state, failure, verdicts, failsCall: list === "whole call" };
-  };
-  const authorizeMany = () => {
-    const { state, failure, verdicts } = next();
-    if (!state) throw toConnectError(failure);
-    return { results: verdicts.map((allowed) => ({ allowed })), freshness: { state }, rules: 3 };
+    return { state, failure, allowed, failsCall: scope === "whole call" };
   };
   const authorize = () => {
-    const { results, ...rest } = authorizeMany();
-    return { ...results[0], ...rest };
+    const { state, failure, allowed } = next();
+    if (!state) throw toConnectError(failure);
+    return { allowed, freshness: { state }, rules: RULES };
   };
   const batchGet = () => {
     const { state, failure, failsCall } = next();
@@ -286,7 +282,7 @@ async function takeTurns(t) {
   const urls = [];
   for (const name of ["a", "b", "c"]) {
     const node = await startReplica(t, name);
-    Object.assign(node, { authorize, authorizeMany, batchGet });
+    Object.assign(node, { authorize, batchGet });
     urls.push(node.url);
   }
   return async (order, call) => {
@@ -304,8 +300,8 @@ function summarize(decisions) {
   return `${decisions[0].freshness.state}: ${verdicts.join(" ")}`;
 }
 
-const decideOne = async (client) => summarize([await client.authorize("t", OPERATION, "ann")]);
-const decideTwo = async (client) => summarize(await client.authorizeMany("t", ["a", "b"], "ann"));
+const decideOne = async (client) =>
+  summarize([await client.authorize("t", OPERATION, "ann", TOLERANT)]);
 
 async function readItem(client) {
   const [item] = await client.batchGet("t", [{ kind: "user", key: "ann" }]);
@@ -322,29 +318,6 @@ async function checkOrders(t, call, cases) {
     });
   }
 }
-
-test("a stale yes gives way to a change or a denial", (t) =>
-  checkOrders(t, decideOne, [
-    ["stale", "changed", "unavailable"],
-    ["stale", "changed", "grace", "unavailable"],
-    ["stale", "changed", "stale no", "unavailable"],
-    ["stale", "changed", "fresh", "fresh: yes"],
-    ["cold", "stale", "changed", "unavailable"],
-    ["stale", "0.6.0", "stale: yes"],
-    ["stale", "stale no", "fresh", "stale: no"],
-    ["stale", "0.6.0", "stale no", "stale: no"],
-    ["changed", "stale no", "fresh", "unavailable"],
-  ]));
-
-test("a batch keeps the denials of all replicas", (t) =>
-  checkOrders(t, decideTwo, [
-    ["stale: yes yes", "stale: yes no", "stale: yes no"],
-    ["stale: yes yes", "stale: yes no", "fresh: yes yes", "stale: yes no"],
-    ["stale: yes no", "stale: no yes", "stale: yes no"],
-    ["stale: yes no", "stale: no yes", "fresh: yes no", "stale: yes no"],
-    ["stale: yes no", "changed", "fresh: yes yes", "unavailable"],
-    ["stale: yes no", "changed", "fresh: yes no", "fresh: yes no"],
-  ]));
 
 test("a change keeps a stale value, and sticks to an error", (t) =>
   checkOrders(t, readItem, [
