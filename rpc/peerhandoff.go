@@ -41,7 +41,8 @@ func (s *peerService) Export(ctx context.Context, req *tenantryv1.ExportRequest,
 	if req.GetBackground() {
 		ctx = shard.InBackground(ctx)
 	}
-	end, err := s.node.Export(ctx, req.GetTenant(), wanted, size, exportStream{s.name, stream})
+	asked := shard.ExportRequest{Tenant: req.GetTenant(), DoubtDue: req.GetDoubtDue()}
+	end, err := s.node.Export(ctx, asked, wanted, size, exportStream{s.name, stream})
 	if err != nil {
 		return err
 	}

@@ -36,7 +36,7 @@ type peerNode interface {
 	// Export writes a tenant to another node.
 	//
 	// Errors: shard.ErrNotHeld, and the errors of to and ctx.
-	Export(ctx context.Context, tenant string, wanted []shard.KindVersion, pageBytes int,
+	Export(ctx context.Context, req shard.ExportRequest, wanted []shard.KindVersion, pageBytes int,
 		to shard.ExportWriter) (cache.ExportResult, error)
 	// TakeOver activates tenants that this node owns, so that the named node can release them.
 	// It returns the states of all tenants.

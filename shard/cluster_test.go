@@ -487,7 +487,7 @@ func (c fakeClient) Tenants(ctx context.Context, of Peer, page func([]Activity))
 	return node.ActiveTenants(func(tenants []Activity) error { page(tenants); return nil })
 }
 
-func (c fakeClient) Export(ctx context.Context, from Peer, tenant string, kinds []*cache.Kind,
+func (c fakeClient) Export(ctx context.Context, from Peer, req ExportRequest, kinds []*cache.Kind,
 	keep func(*cache.Kind, []cache.ExportedEntry) error) (cache.ExportResult, error) {
 	callCtx, cancel := context.WithTimeout(ctx, c.exportTimeout(from.ID))
 	defer cancel()
@@ -499,14 +499,14 @@ func (c fakeClient) Export(ctx context.Context, from Peer, tenant string, kinds 
 		return cache.ExportResult{}, err
 	}
 	c.mu.Lock()
-	c.exports = append(c.exports, tenant)
+	c.exports = append(c.exports, req.Tenant)
 	breaks := c.breaksExports[from.ID]
 	c.mu.Unlock()
 	wanted := make([]KindVersion, len(kinds))
 	for i, k := range kinds {
 		wanted[i] = KindVersion{k.Name, k.Definition}
 	}
-	end, err := node.Export(ctx, tenant, wanted, 1000, exportWriter{kinds, keep})
+	end, err := node.Export(ctx, req, wanted, 1000, exportWriter{kinds, keep})
 	if breaks && err == nil {
 		err = errUnreachable
 	}

@@ -288,7 +288,7 @@ func (n *Node) Doubt(conn int, cause subscriber.Cause) {
 	n.metrics.doubt(cause)
 	n.conns[conn].doubt(n.Now())
 	n.wide.doubt(conn, n.Now())
-	if cause != subscriber.CauseOverflow {
+	if !n.conns[conn].status().Live { // a connection that stays has the same server
 		n.conns[conn].marks.noteReconnect()
 	}
 	if cause != subscriber.CauseKinds { // the log already has the reload

@@ -12,8 +12,8 @@ import (
 )
 
 // ErrFenceTooWeak reports that the receiver must revalidate the exported entries. The
-// fence does not prove enough on a replicated bus, such as a replica. All nodes share
-// the bus, so no other node can do better.
+// fence does not prove enough on a replicated bus, such as a replica, or before a second
+// doubt. All nodes share the bus, so no other node can do better.
 var ErrFenceTooWeak = errors.New("the bus cannot prove that exported entries are current")
 
 // ErrNotHeld reports that a node cannot export a tenant, because it is not live there or in
@@ -43,6 +43,13 @@ type KindVersion struct {
 	Hash uint64
 }
 
+// ExportRequest asks another node for the entries of a tenant.
+type ExportRequest struct {
+	Tenant string
+	// DoubtDue is [subscriber.ConnStatus.DoubtDue] at the receiver, after its import has begun.
+	DoubtDue bool
+}
+
 // ExportWriter receives an export. An error of its methods ends the export.
 type ExportWriter interface {
 	// Begin receives the kinds that follow, once the fence has ended. If proven is false,
@@ -56,9 +63,9 @@ type ExportWriter interface {
 // about pageBytes. It exports the wanted kinds that both nodes define in the same way, apart from
 // those whose list is not current.
 // Errors: [ErrNotHeld], any error of to, and the error of ctx.
-func (h *handoff) Export(ctx context.Context, tenant string, wanted []KindVersion, pageBytes int,
-	to ExportWriter) (end cache.ExportResult, err error) {
-	t, kinds := h.tenants.lookup(tenant), h.matchingKinds(wanted)
+func (h *handoff) Export(ctx context.Context, req ExportRequest, wanted []KindVersion,
+	pageBytes int, to ExportWriter) (end cache.ExportResult, err error) {
+	t, kinds := h.tenants.lookup(req.Tenant), h.matchingKinds(wanted)
 	if t == nil || t.refusesExport(t.exportable(kinds)) { // a refusal needs no proof
 		return end, ErrNotHeld
 	}
@@ -68,12 +75,16 @@ func (h *handoff) Export(ctx context.Context, tenant string, wanted []KindVersio
 		return end, err
 	}
 	defer slot.release()
+	// Before its second doubt, this node may have old values. They must not undo that doubt at the
+	// receiver. The status comes before the fence, which waits for a doubt that is under way.
+	isBehind := t.conn.status().DoubtDue && !req.DoubtDue
 	kinds, generation, err := t.fence(ctx, kinds)
 	if err != nil {
 		return end, err
 	}
-	mark := t.conn.marks.last()
-	err = slot.send(func() error { return to.Begin(kinds, !t.conn.isReplicated()) })
+	mark := t.conn.marks.last().mark
+	proven := !isBehind && !t.conn.isReplicated()
+	err = slot.send(func() error { return to.Begin(kinds, proven) })
 	if err != nil {
 		return end, err
 	}

@@ -22,7 +22,7 @@ func TestFrozenReceiversDoNotBlockExports(t *testing.T) {
 		f.wait(time.Second)
 		d, _ := f.node.Definition("cost")
 		export := func(to ExportWriter) error {
-			_, err := f.node.Export(f.Context(), "t", []KindVersion{d}, 1, to)
+			_, err := f.node.Export(f.Context(), ExportRequest{Tenant: "t"}, []KindVersion{d}, 1, to)
 			return err
 		}
 		frozen := blockingWriter{make(chan struct{})}

@@ -54,7 +54,7 @@ type peerClient interface {
 	Tenants(ctx context.Context, of Peer, page func([]Activity)) error
 	// Export requests the entries of a tenant; see [Node.Export]. It fails if the node stops
 	// sending.
-	Export(ctx context.Context, from Peer, tenant string, kinds []*cache.Kind,
+	Export(ctx context.Context, from Peer, req ExportRequest, kinds []*cache.Kind,
 		keep func(*cache.Kind, []cache.ExportedEntry) error) (cache.ExportResult, error)
 }
 

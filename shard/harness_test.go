@@ -257,7 +257,12 @@ func (b *fakeBus) setReplicated() {
 
 // reconnect raises a doubt and confirms all followed tenants again.
 func (b *fakeBus) reconnect() {
-	b.call(func() { b.node.Doubt(0, subscriber.CauseConnection) })
+	b.call(func() {
+		status := b.Status()[0]
+		b.setStatus(subscriber.ConnStatus{})
+		b.node.Doubt(0, subscriber.CauseConnection)
+		b.setStatus(status)
+	})
 	for _, name := range b.tenants() {
 		b.call(func() { b.node.Confirmed(0, name) })
 	}

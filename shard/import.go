@@ -123,7 +123,8 @@ func (l *loader) importKinds(ctx context.Context, t *tenant, from *Peer,
 			}
 			return keep(k, entries)
 		}
-		end, err := l.peers.Export(ctx, *from, t.name, kinds, count)
+		req := ExportRequest{Tenant: t.name, DoubtDue: t.conn.status().DoubtDue}
+		end, err := l.peers.Export(ctx, *from, req, kinds, count)
 		switch {
 		case err != nil:
 			return end, err

@@ -22,20 +22,32 @@ const maxMarks = 128
 type markArrival struct {
 	mark uint64
 	at   time.Duration
+	// isDoubtDue is [subscriber.ConnStatus.DoubtDue] at that time.
+	isDoubtDue bool
 }
 
-func (m *marks) add(mark uint64, now time.Duration) {
+func (m *marks) add(a markArrival) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.ring[m.number%maxMarks] = markArrival{mark, now}
+	m.ring[m.number%maxMarks] = a
 	m.number++
 }
 
-// last returns the last mark, or 0.
-func (m *marks) last() uint64 {
+// last returns the last mark, or the zero value.
+func (m *marks) last() markArrival {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.ring[(m.number+maxMarks-1)%maxMarks].mark
+	return m.ring[(m.number+maxMarks-1)%maxMarks]
+}
+
+// position returns the mark at which a watch may go on at another node, or 0. There is none before
+// a second doubt: the other node may have had its own already, and would never send the reset.
+func (m *marks) position() uint64 {
+	last := m.last()
+	if last.isDoubtDue {
+		return 0
+	}
+	return last.mark
 }
 
 // age returns the time since a mark first arrived.
@@ -82,4 +94,7 @@ func (c *busConn) sharesBus(ctx context.Context, mark uint64) bool {
 }
 
 // Mark implements [subscriber.Handler].
-func (n *Node) Mark(conn int, mark uint64) { n.conns[conn].marks.add(mark, n.Now()) }
+func (n *Node) Mark(conn int, mark uint64) {
+	c := n.conns[conn]
+	c.marks.add(markArrival{mark: mark, at: n.Now(), isDoubtDue: c.status().DoubtDue})
+}

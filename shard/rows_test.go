@@ -141,7 +141,8 @@ func TestExportFencesCommits(t *testing.T) {
 		expect := func(want ...string) {
 			f.Helper()
 			var got exportedKinds
-			_, err := f.node.Export(f.Context(), "t", []KindVersion{{Kind: "cost"}, {Kind: "role"}}, 1, &got)
+			wanted := []KindVersion{{Kind: "cost"}, {Kind: "role"}}
+			_, err := f.node.Export(f.Context(), ExportRequest{Tenant: "t"}, wanted, 1, &got)
 			if err != nil || !slices.Equal(got, want) {
 				f.Errorf("exported %v, %v; want %v", got, err, want)
 			}

@@ -230,7 +230,7 @@ func (w *watcher) find() (*Update, error) {
 			return u, nil
 		}
 		// What is loaded before the changes is not newer than they are.
-		doubted, mark := w.tenant.conn.Doubted(), w.tenant.conn.marks.last()
+		doubted, mark := w.tenant.conn.Doubted(), w.tenant.conn.marks.position()
 		age, proven := w.tenant.cache.ProofAge()
 		now := w.node.Now()
 		if !w.begun && !proven && now-w.started < firstProofTimeout {

@@ -147,7 +147,7 @@ func TestResumeWatchOfOtherNode(t *testing.T) {
 	testNode(t, Config{}, func(f *fixture) {
 		f.node.ReceiveActivity([]Activity{{Tenant: "t", Watches: 1}})
 		f.wait(10 * time.Second)
-		mark := f.node.conns[0].marks.last()
+		mark := f.node.conns[0].marks.position()
 		f.event("t", "user", "later", "1")
 		f.wait(2 * time.Second)
 		w := f.watch("t", &WatchPosition{Mark: mark})
@@ -158,7 +158,7 @@ func TestResumeWatchOfOtherNode(t *testing.T) {
 		f.wantUpdates(w, "reset 1", "nothing")
 		w.close()
 		f.wait(5 * time.Minute)
-		w = f.watch("t", &WatchPosition{Mark: f.node.conns[0].marks.last()})
+		w = f.watch("t", &WatchPosition{Mark: f.node.conns[0].marks.position()})
 		f.wantUpdates(w, "reset 1")
 		w.close()
 	})

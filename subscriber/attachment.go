@@ -13,7 +13,6 @@ import (
 // its end, and everything that it sends. receive.go has everything that it receives.
 type attachment struct {
 	*conn
-	kinds      *kindSet
 	link       link
 	queue      *queue // from the reader to the dispatcher
 	dispatcher *dispatcher
@@ -71,12 +70,11 @@ var (
 	errMissingReply    = errors.New("a subscription reply is missing")
 	errOverflow        = errors.New("more replies than commands")
 	errOverdue         = errors.New("no reply in time")
-	errReplaced        = errors.New("reconnecting, because the kinds have changed")
 )
 
 func newAttachment(c *conn, to link) *attachment {
 	a := &attachment{
-		conn: c, kinds: c.kinds.Load(), link: to,
+		conn: c, link: to,
 		beatChannel: c.names.prefix + beatTenant + ":" + token(),
 		markChannel: c.names.prefix + markTenant,
 		queue:       &queue{maxItems: c.cfg.QueueEvents, maxBytes: c.cfg.QueueBytes, wake: c.wake},
@@ -85,8 +83,8 @@ func newAttachment(c *conn, to link) *attachment {
 		fences:      fences{due: c.echoDue},
 		ended:       make(chan struct{}),
 	}
-	a.dispatcher = &dispatcher{attachment: a, verifiedSince: time.Now(), events: &deliverer{
-		names: c.names, kinds: a.kinds, follows: c.subscriptions.follows, handler: c.handler,
+	a.dispatcher = &dispatcher{attachment: a, events: &deliverer{
+		names: c.names, kinds: &c.kinds, follows: c.subscriptions.follows, handler: c.handler,
 		metrics: c.metrics,
 	}}
 	return a
@@ -98,7 +96,6 @@ func (a *attachment) run(parent context.Context) error {
 	ctx, cancel := context.WithCancelCause(parent)
 	a.cancel = cancel
 	context.AfterFunc(ctx, func() { defer close(a.ended); _ = a.link.Close() })
-	defer context.AfterFunc(a.kinds.inUse, func() { a.fail(CauseKinds, errReplaced) })()
 	if a.sendBeat(ctx) && a.sendPing(ctx) { // first of all, the server must be the bus
 		a.metrics.connects.Inc()
 		a.runGoroutines(parent, ctx)
@@ -109,7 +106,8 @@ func (a *attachment) run(parent context.Context) error {
 }
 
 func (a *attachment) runGoroutines(parent, ctx context.Context) {
-	a.subscriptions.reset(len(a.kinds.topics))
+	a.subscriptions.reset()
+	a.lacksProof.Store(true)
 	a.current.Store(a)
 	defer a.current.Store(nil)
 	var wg sync.WaitGroup
@@ -139,11 +137,10 @@ func (a *attachment) sendCommands(ctx context.Context) {
 	defer retry.Stop()
 	for {
 		for c, ok := a.subscriptions.next(); ok; c, ok = a.subscriptions.next() {
-			send := a.link.Unsubscribe
-			if c.subscribe {
-				send = a.link.Subscribe
+			if !a.command(ctx, a.link.Unsubscribe, a.names.channels(c.tenant, c.unsubscribe)...) {
+				return
 			}
-			if !a.command(ctx, send, a.names.channels(c.tenant, a.kinds.topics)...) {
+			if !a.command(ctx, a.link.Subscribe, a.names.channels(c.tenant, c.subscribe)...) {
 				return
 			}
 		}
@@ -160,6 +157,9 @@ func (a *attachment) sendCommands(ctx context.Context) {
 // command sends a subscription command. It returns false if that fails.
 func (a *attachment) command(ctx context.Context, send func(context.Context, ...string) error,
 	channels ...string) bool {
+	if len(channels) == 0 { // such an UNSUBSCRIBE would end all subscriptions
+		return true
+	}
 	if err := send(ctx, channels...); err != nil {
 		a.fail(CauseConnection, err)
 		return false

@@ -25,8 +25,8 @@ type conn struct {
 
 	// current is the running attachment, or nil.
 	current atomic.Pointer[attachment]
-	// channels is the number of subscribed channels.
-	channels atomic.Int64
+	// lacksProof is set from the start of an attachment, or from new kinds, until the next proof.
+	lacksProof atomic.Bool
 	// published is whether the server acknowledged the last beat.
 	published atomic.Bool
 
@@ -34,6 +34,8 @@ type conn struct {
 	state ConnStatus // without the numbers
 	// refused has the words of the reason while the bus does not permit a part of the check.
 	refused string
+	// verifiedSince is when the last attachment began, or when it had its last [secondDoubt].
+	verifiedSince time.Time
 }
 
 func newConn(s *Subscriber, id int) *conn {
@@ -42,7 +44,7 @@ func newConn(s *Subscriber, id int) *conn {
 		commandsDue: make(chan struct{}, 1), echoDue: make(chan struct{}, 1),
 		wake: make(chan struct{}, 1),
 	}
-	c.subscriptions = newSubscriptions(len(s.kinds.Load().topics), c.commandsDue, c.wake)
+	c.subscriptions = newSubscriptions(s.kinds.Load().topics, c.commandsDue, c.wake)
 	return c
 }
 
@@ -65,7 +67,7 @@ func (c *conn) run(ctx context.Context) {
 		if wasLive {
 			backoff, logged = minBackoff, nil
 		}
-		if reason := reasonOf(err); !slices.Contains(logged, reason) && causeOf(err) != CauseKinds {
+		if reason := reasonOf(err); !slices.Contains(logged, reason) {
 			c.log.Warn("bus connection lost", "conn", c.id, "error", err)
 			logged = append(logged[max(0, len(logged)-maxReasons):], reason)
 		}
@@ -106,14 +108,9 @@ func (c *conn) runAttachment(ctx context.Context) (wasLive bool, err error) {
 	if err != nil {
 		return c.setLive(false, err), err
 	}
-	if err := c.attachments.Acquire(ctx, 1); err != nil {
-		_ = to.Close()
-		return false, err
-	}
-	defer c.attachments.Release(1)
+	c.noteVerified()
 	a := newAttachment(c, to)
 	err = a.run(ctx)
-	c.channels.Store(0)
 	wasLive = c.setLive(false, err)
 	// If the server never answered, no event can be lost.
 	lost, ok := errors.AsType[*attachmentError](err)
@@ -169,16 +166,32 @@ func (c *conn) setServer(server *serverState) {
 
 func (c *conn) status() ConnStatus {
 	tenants, denial := c.subscriptions.len(), c.denial()
+	channels := c.subscribedChannels()
+	isDue := c.isDoubtDue()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	status := c.state
-	status.Tenants, status.Channels = tenants, int(c.channels.Load())
+	status.Tenants, status.Channels = tenants, channels
+	status.DoubtDue = isDue
 	if status.Weakness == nil {
 		status.Weakness = denial
 	} else if denial != nil {
 		status.Weakness = fmt.Errorf("%w; %w", status.Weakness, denial)
 	}
 	return status
+}
+
+// subscribedChannels counts the channels of the confirmed tenants, and the one of the beats.
+func (c *conn) subscribedChannels() int {
+	a := c.current.Load()
+	if a == nil {
+		return 0
+	}
+	n := c.subscriptions.channels()
+	if a.beatState.Load() == beatSubscribed {
+		n++
+	}
+	return n
 }
 
 // denial returns an error if tenants are denied. It has no names, because the status may be public.

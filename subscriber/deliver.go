@@ -1,12 +1,15 @@
 package subscriber
 
-import "time"
+import (
+	"sync/atomic"
+	"time"
+)
 
 // deliverer decodes the messages of an attachment, passes them to the [Handler], and follows their
 // sequence numbers. Only the dispatcher uses it.
 type deliverer struct {
 	names     naming
-	kinds     Kinds
+	kinds     *atomic.Pointer[kindSet]
 	follows   func(tenant string) bool
 	handler   fullHandler
 	metrics   *metrics
@@ -17,8 +20,8 @@ type deliverer struct {
 func (d *deliverer) onMessage(item *queued) {
 	d.metrics.messages.Inc()
 	d.metrics.lastTime.SetToCurrentTime()
-	tenant, topic, ok := d.names.parse(item.channel)
-	if !ok || !d.follows(tenant) {
+	tenant, topic, ok := d.parse(item.channel)
+	if !ok {
 		return
 	}
 	if topic == RowsTopic {
@@ -28,10 +31,17 @@ func (d *deliverer) onMessage(item *queued) {
 	d.onEvent(tenant, topic, item.payload)
 }
 
+// parse splits a channel, and reports whether its messages are wanted. Those of a tenant or a topic
+// that has gone arrive until the server has the UNSUBSCRIBE.
+func (d *deliverer) parse(channel string) (tenant, topic string, isWanted bool) {
+	tenant, topic, ok := d.names.parse(channel)
+	return tenant, topic, ok && hasTopic(d.kinds.Load().topics, topic) && d.follows(tenant)
+}
+
 // onEvent decodes an event and delivers it. Its sequence number never holds it back, and may only
 // raise a doubt afterward.
 func (d *deliverer) onEvent(tenant, topic, message string) {
-	e, err := decode(tenant, topic, message, d.kinds)
+	e, err := decode(tenant, topic, message, d.kinds.Load())
 	if err != nil {
 		d.refuse(tenant, topic, err)
 		return
@@ -43,8 +53,8 @@ func (d *deliverer) onEvent(tenant, topic, message string) {
 }
 
 func (d *deliverer) onOversized(item *queued) {
-	tenant, topic, ok := d.names.parse(item.channel)
-	if ok && d.follows(tenant) {
+	tenant, topic, ok := d.parse(item.channel)
+	if ok {
 		err := refusal("oversized", "%d bytes", item.size)
 		err.MayDeleteTenant = true
 		d.refuse(tenant, topic, err)

@@ -64,10 +64,10 @@
 //     values would then count as current.
 //   - A tenant is confirmed when its last command was SUBSCRIBE and every reply has arrived (C1).
 //     An unexpected reply, or a PONG that overtakes a reply, ends the attachment.
-//   - All attachments use the same kinds. [Subscriber.Replace] ends them first, so the kinds that
-//     have decoded an event are still in use when the handler gets it.
-//   - No proof is given before all tenants that were followed at the start of the attachment are
-//     confirmed, or denied by an ACL.
+//   - All attachments use the same kinds. [Subscriber.Replace] pauses their dispatchers, so the
+//     kinds that have decoded an event are still in use when the handler gets it.
+//   - No proof is given before all tenants that were followed at the start of the attachment, or at
+//     the last Replace, are confirmed, or denied by an ACL.
 //   - A fence is a wait for the next proof. Callers that ask in the meantime share the next fence.
 //   - A missing sequence number may arrive up to 200 ms late. Events are handled at once, whatever
 //     their number. A doubt restarts the sequences that it concerns, so that one loss is not

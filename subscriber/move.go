@@ -5,8 +5,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/cespare/xxhash/v2"
 )
 
 // In a move, the address of [ModeStandalone] leads to another server while the old one lives on:
@@ -15,14 +13,16 @@ import (
 //  2. A publisher keeps its connection. The old server acknowledges events that no node gets.
 //  3. The old server ends, and the publisher follows. No node sees a sign of the lost events.
 //
-// So the nodes doubt a second time, after step 3.
+// So the nodes doubt a second time, after step 3. They do not do so at the same moment, so
+// [ConnStatus.DoubtDue] says which of them may still have the old values (C7).
 
 const (
 	// secondDoubtDelay covers the 30 s that Kubernetes gives a pod to end.
 	secondDoubtDelay = time.Minute
 	// sameMove is how far the times of two nodes may differ for one move. Without it, the delay of
-	// each mark would put the doubt off.
-	sameMove = 5 * time.Second
+	// each mark would put the doubt off. With a heartbeat it stays below the bound, because a copy
+	// relies on no node being further behind another.
+	sameMove = 2 * time.Second
 	// dueStart separates the token of a mark from the milliseconds until the second doubt. It is not
 	// noteStart, so older subscribers see a mark like any other.
 	dueStart = "+"
@@ -90,24 +90,26 @@ func (a *attachment) hasLeftLiveServer(cause Cause) bool {
 // raiseSecondDoubt raises the second doubt if it is due. The connection stays, because a reconnect
 // would lose events, and a late origin could then hide their changes.
 func (d *dispatcher) raiseSecondDoubt() {
-	now := time.Now()
-	due := d.secondDoubt.dueAt()
-	if !d.verifiedSince.Before(due) || now.Before(due) {
+	if !d.isDoubtDue() || time.Now().Before(d.secondDoubt.dueAt()) {
 		return
 	}
-	d.verifiedSince = now
+	d.noteVerified() // first: whoever finds the doubt due can rely on a later generation
 	d.log.Info("verifying all data again, because the address of the bus moved a minute ago, "+
 		"and the old server may have taken events since", "conn", d.id)
 	d.handler.Doubt(d.id, CauseTopology)
 }
 
-// numberOf returns the number of a mark for the [Handler]. It differs before and after the second
-// doubt, which the nodes do not have at the same moment. So a node that has had it takes no entries
-// from a node that has not (C7).
-func (d *dispatcher) numberOf(mark string) uint64 {
-	number := xxhash.Sum64String(mark)
-	if d.verifiedSince.Before(d.secondDoubt.dueAt()) {
-		return ^number
-	}
-	return number
+// isDoubtDue reports whether the connection has yet to raise a second doubt.
+func (c *conn) isDoubtDue() bool {
+	due := c.secondDoubt.dueAt()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.verifiedSince.Before(due)
+}
+
+// noteVerified records that all tenants of the connection are about to begin a generation.
+func (c *conn) noteVerified() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.verifiedSince = time.Now()
 }

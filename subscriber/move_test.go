@@ -74,16 +74,16 @@ func TestMarksSpreadTheSecondDoubtAndEnd(t *testing.T) {
 
 // The subscriber gets its own announcements too.
 func TestAnnouncedDoubtComesOnce(t *testing.T) {
-	bubble(t, Config{}, func(t *testing.T, b *fakeBus, _ *Subscriber, r *recorder) {
+	bubble(t, Config{}, func(t *testing.T, b *fakeBus, s *Subscriber, r *recorder) {
 		synctest.Wait()
 		b.send("crm:~mark", token()+dueStart+"30000")
 		time.Sleep(29 * time.Second)
-		if n := r.count("doubt"); n != 0 {
-			t.Errorf("%d doubts before the time", n)
+		if n := r.count("doubt"); n != 0 || !s.Status()[0].DoubtDue {
+			t.Errorf("%d doubts before the time, status %+v", n, s.Status())
 		}
 		time.Sleep(10 * time.Minute)
-		if n := r.count("doubt"); n != 1 {
-			t.Errorf("%d doubts, want 1", n)
+		if n := r.count("doubt"); n != 1 || s.Status()[0].DoubtDue {
+			t.Errorf("%d doubts, want 1, status %+v", n, s.Status())
 		}
 	})
 }

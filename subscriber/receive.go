@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 // This file follows a message from the socket to the [Handler]: the attachment's reader puts it
@@ -75,8 +77,6 @@ type dispatcher struct {
 	replies int64
 	// lastProof is the time of the newest proof. It is zero until the attachment is live.
 	lastProof time.Time
-	// verifiedSince is when the attachment began, or when it had its last [secondDoubt].
-	verifiedSince time.Time
 	// lastPing is when the newest PING that has returned was sent.
 	lastPing time.Time
 	events   *deliverer
@@ -90,6 +90,7 @@ type dispatcher struct {
 func (d *dispatcher) run(parent, ctx context.Context) {
 	for {
 		batch, open := d.queue.take()
+		d.dispatching.RLock()
 		for i := range batch {
 			if parent.Err() != nil {
 				break
@@ -101,6 +102,7 @@ func (d *dispatcher) run(parent, ctx context.Context) {
 		if ctx.Err() == nil {
 			d.releaseFence()
 		}
+		d.dispatching.RUnlock()
 		if len(batch) > 0 {
 			continue
 		}
@@ -152,7 +154,7 @@ func (d *dispatcher) dispatch(ctx context.Context, item *queued) {
 		d.onBeat(item.payload)
 	case itemMark:
 		d.secondDoubt.adopt(item.payload)
-		d.handler.Mark(d.id, d.numberOf(item.payload))
+		d.handler.Mark(d.id, xxhash.Sum64String(item.payload))
 		d.passNote(item.payload)
 	default:
 		d.onReply(item)
@@ -172,12 +174,8 @@ func (d *dispatcher) onReply(item *queued) {
 	switch {
 	case !o.expected:
 		d.fail(CauseReconnect, errUnexpectedReply)
-	case item.kind == itemSubscribed:
-		d.channels.Add(1)
 	case item.kind == itemDenied && item.payload != "":
 		d.deny(tenant, item.payload, o.wasDenied)
-	case !o.wasDenied:
-		d.channels.Add(-1)
 	}
 	if o.confirmed {
 		d.confirm(tenant)
@@ -195,7 +193,6 @@ func (d *dispatcher) onControlReply(item *queued) {
 	case item.kind == itemDenied:
 		d.fail(CauseConnection, fmt.Errorf("subscribe to heartbeats: %s", item.payload))
 	case d.beatState.CompareAndSwap(beatSubscribing, beatSubscribed):
-		d.channels.Add(1)
 		poke(d.echoDue) // from now on, beats return
 	default:
 		d.fail(CauseReconnect, errUnexpectedReply)
@@ -205,6 +202,7 @@ func (d *dispatcher) onControlReply(item *queued) {
 // deny reports a tenant whose channels the server does not permit.
 func (d *dispatcher) deny(tenant, reason string, again bool) {
 	d.handler.Denied(d.id, tenant)
+	d.requestProof()
 	if again {
 		return
 	}
@@ -212,7 +210,6 @@ func (d *dispatcher) deny(tenant, reason string, again bool) {
 		d.log.Warn("the bus does not permit the channels of a tenant", "tenant", tenant,
 			"grant", "&"+d.names.start(tenant)+"*", "error", reason)
 	})
-	d.requestFirstProof()
 }
 
 // repeatConfirmations confirms the tenants that were followed again while they were confirmed.
@@ -228,17 +225,17 @@ func (d *dispatcher) repeatConfirmations(ctx context.Context) {
 
 // confirm reports a confirmed tenant.
 func (d *dispatcher) confirm(tenant string) {
-	for _, topic := range d.kinds.topics {
+	for _, topic := range d.kinds.Load().topics {
 		d.events.sequences.forget(streamKey{tenant, topic})
 	}
 	d.handler.Confirmed(d.id, tenant)
 	d.subscriptions.endConfirm()
-	d.requestFirstProof()
+	d.requestProof()
 }
 
-// requestFirstProof requests an echo when no tenant blocks the first proof anymore.
-func (d *dispatcher) requestFirstProof() {
-	if d.lastProof.IsZero() && d.subscriptions.allConfirmed() {
+// requestProof requests an echo when no tenant blocks the missing proof anymore.
+func (d *dispatcher) requestProof() {
+	if d.lacksProof.Load() && d.subscriptions.allConfirmed() {
 		poke(d.echoDue)
 	}
 }
@@ -292,6 +289,7 @@ func (d *dispatcher) prove(e echo) {
 	}
 	if !e.proves.Before(d.lastProof) {
 		d.lastProof = e.proves
+		d.lacksProof.Store(false)
 		d.handler.Proof(d.id, e.proves)
 	}
 	if d.heldUntil.IsZero() && d.fences.reached(e.sent) {

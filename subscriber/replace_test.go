@@ -30,7 +30,7 @@ func (k namedKinds) Changes(e *Event) ([]Change, error) {
 	return changes, err
 }
 
-func TestReplaceReconnectsWithNewTopics(t *testing.T) {
+func TestReplaceSubscribesToNewTopics(t *testing.T) {
 	bubble(t, Config{Connections: 2}, func(t *testing.T, b *fakeBus, s *Subscriber, r *recorder) {
 		s.Follow("a")
 		synctest.Wait()
@@ -67,6 +67,50 @@ func TestReplaceReconnectsWithNewTopics(t *testing.T) {
 	})
 }
 
+// A late origin would hide the change of a lost event.
+func TestReplaceLosesNoEvent(t *testing.T) {
+	for name, topics := range map[string][]string{
+		"same topics": {"roles", "users"}, "one more": {"roles", "sites", "users"},
+		"one less": {"roles"}, "another": {"roles", "sites"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, Config{}, func(t *testing.T, b *fakeBus, s *Subscriber, r *recorder) {
+				s.Follow("a")
+				synctest.Wait()
+				r.take()
+				const events = 500
+				for i := range events {
+					b.send("crm:a:roles", simpleEvent)
+					if i == events/2 {
+						s.Replace(namedKinds{topics: topics}, func() {})
+					}
+					time.Sleep(time.Millisecond)
+				}
+				synctest.Wait()
+				want := map[string]int{"event": events, "doubt": 1, "confirmed": 1, "proof": 1}
+				for line, n := range want {
+					if got := r.count(line); got < n || (got > n && line != "proof") {
+						t.Errorf("%s: %d times, want %d", line, got, n)
+					}
+				}
+			})
+		})
+	}
+}
+
+// The new kinds would refuse it, and that would cost another doubt.
+func TestReplaceIgnoresEventOfOldTopic(t *testing.T) {
+	bubble(t, Config{}, func(t *testing.T, b *fakeBus, s *Subscriber, r *recorder) {
+		s.Follow("a")
+		synctest.Wait()
+		s.Replace(namedKinds{topics: []string{"sites"}}, func() { b.send("crm:a:roles", simpleEvent) })
+		synctest.Wait()
+		if n := r.count("event") + r.count("refused"); n != 0 {
+			t.Errorf("the handler got %q", r.take())
+		}
+	})
+}
+
 func TestReplaceWithoutAttachment(t *testing.T) {
 	kinds := namedKinds{topics: []string{"sites"}}
 	replace := func(t *testing.T, s *Subscriber) {
@@ -82,8 +126,8 @@ func TestReplaceWithoutAttachment(t *testing.T) {
 			s.Follow("a")
 			b.stop()
 			time.Sleep(time.Minute)
-			r.take()
 			replace(t, s)
+			r.take()
 			b.set(func() { b.refuseDials = false })
 			time.Sleep(3 * time.Second)
 			r.expect(t, "confirmed a", "proof")

@@ -11,7 +11,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 )
 
@@ -25,8 +24,8 @@ type Subscriber struct {
 	log     *slog.Logger
 	metrics *metrics
 	conns   []*conn
-	// attachments has a unit for each attachment, so that Replace can wait for the end of all.
-	attachments *semaphore.Weighted
+	// dispatching is held for reading during each step of a dispatcher, and for writing by Replace.
+	dispatching sync.RWMutex
 	locator     locator
 	extraChecks extraChecks
 	secondDoubt secondDoubt
@@ -49,7 +48,7 @@ func New(cfg Config, kinds Kinds, h Handler, logger *slog.Logger,
 	}
 	s := &Subscriber{
 		cfg: cfg, names: cfg.naming(), created: time.Now(), log: logger,
-		attachments: semaphore.NewWeighted(maxConnections), locator: newLocator(cfg),
+		locator:     newLocator(cfg),
 		deniedLines: rate.Sometimes{First: 10, Interval: time.Second}, extraChecks: newExtraChecks(),
 		unsentNotes: make(chan string, maxUnsentNotes), unreadNotes: make(chan string, maxUnreadNotes),
 	}
@@ -97,29 +96,33 @@ func (s *Subscriber) Run(ctx context.Context) error {
 type kindSet struct {
 	Kinds
 	topics []string // sorted, without duplicates
-
-	inUse   context.Context //nolint:containedctx // ends when the kinds are replaced
-	replace context.CancelFunc
 }
 
 func newKindSet(kinds Kinds) *kindSet {
-	s := &kindSet{Kinds: kinds, topics: distinct(kinds.Topics())}
-	s.inUse, s.replace = context.WithCancel(context.Background())
-	return s
+	return &kindSet{Kinds: kinds, topics: distinct(kinds.Topics())}
 }
 
-// Replace replaces the kinds, whose topics must pass [CheckTopics]. It ends all attachments, waits
-// until the handler has learned of their doubts, and calls apply. Then the attachments begin again
-// and subscribe to the new topics. So the handler gets no event during apply, none of the old kinds
-// after it, and none of the new ones before.
+// Replace replaces the kinds, whose topics must pass [CheckTopics], between two messages of each
+// queue. It reports a doubt of each connection, and calls apply. So the handler gets no event
+// during apply, none of the old kinds after it, and none of the new ones before. Each tenant is
+// confirmed again when it has the new topics, and the next proof comes after that.
+//
+// The connections stay, so the topics that stay lose no event. A reconnect would lose some, and a
+// late origin could then hide their changes.
 //
 // Replace may be called before, during, and after Run, but not by the handler. Calls must not
 // overlap.
 func (s *Subscriber) Replace(kinds Kinds, apply func()) {
-	s.kinds.Load().replace()
-	_ = s.attachments.Acquire(context.Background(), maxConnections)
-	defer s.attachments.Release(maxConnections)
-	s.kinds.Store(newKindSet(kinds))
+	s.dispatching.Lock()
+	defer s.dispatching.Unlock()
+	set := newKindSet(kinds)
+	s.kinds.Store(set)
+	for _, c := range s.conns {
+		s.handler.Doubt(c.id, CauseKinds)
+		c.subscriptions.resubscribe(set.topics)
+		c.lacksProof.Store(true)
+		poke(c.echoDue) // for a connection without tenants
+	}
 	apply()
 }
 
@@ -156,11 +159,10 @@ func (s *Subscriber) Connections() int { return len(s.conns) }
 // confirmed (C1), otherwise nil.
 func (s *Subscriber) Channels(tenant string) []string {
 	c := s.conns[s.Conn(tenant)]
-	attachment := c.current.Load()
-	if attachment == nil || !c.subscriptions.isConfirmed(tenant) {
+	if c.current.Load() == nil || !c.subscriptions.isConfirmed(tenant) {
 		return nil
 	}
-	return s.names.channels(tenant, attachment.kinds.topics)
+	return s.names.channels(tenant, s.kinds.Load().topics)
 }
 
 // ConnStatus is the state of a connection.
@@ -186,6 +188,9 @@ type ConnStatus struct {
 	// Unordered is true in a cluster. Two subscribers may then get events and marks in different
 	// orders, up to ProofTTL apart.
 	Unordered bool
+	// DoubtDue is true from a move of the bus until its second doubt. The old server may take events
+	// meanwhile, which no proof covers.
+	DoubtDue bool
 }
 
 // Status returns the state of each connection, by its number.
@@ -199,9 +204,9 @@ func (s *Subscriber) Status() []ConnStatus {
 
 // channels returns the number of subscribed channels.
 func (s *Subscriber) channels() float64 {
-	var n int64
+	var n int
 	for _, c := range s.conns {
-		n += c.channels.Load()
+		n += c.subscribedChannels()
 	}
 	return float64(n)
 }

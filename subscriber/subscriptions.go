@@ -1,6 +1,7 @@
 package subscriber
 
 import (
+	"slices"
 	"strings"
 	"sync"
 )
@@ -14,9 +15,9 @@ type subscriptions struct {
 	// commandsDue pokes the writer, wake the dispatcher.
 	commandsDue, wake chan<- struct{}
 
-	mu       sync.Mutex
-	channels int // of each tenant, 1 to maxCommandChannels
-	tenants  map[string]subscription
+	mu      sync.Mutex
+	topics  *[]string // of each tenant, 1 to maxCommandChannels
+	tenants map[string]subscription
 	// dirty lists tenants that may need a command, toConfirm those whose confirmation must be
 	// repeated. A tenant is at most once in each.
 	dirty, toConfirm []string
@@ -26,6 +27,8 @@ type subscriptions struct {
 	pendingReplies int
 	// unconfirmed is the number of subscriptions with blocksProofs.
 	unconfirmed int
+	// subscribed is the number of confirmed subscriptions.
+	subscribed int
 	// confirming is the tenant whose confirmation is being handled. Until that ends, no command is
 	// sent for it, so that the confirmation stays true.
 	confirming string
@@ -33,7 +36,8 @@ type subscriptions struct {
 
 // subscription is the state of one tenant on a connection.
 type subscription struct {
-	pending int32 // replies to its commands that have not arrived
+	topics  *[]string // of its last command if that was SUBSCRIBE, and else nil
+	pending int32     // replies to its commands that have not arrived
 	flags   flags
 }
 
@@ -41,10 +45,10 @@ type flags uint8
 
 const (
 	wanted        flags = 1 << iota // it is followed
-	subscribeSent                   // its last command was SUBSCRIBE
+	subscribeSent                   // its last command was SUBSCRIBE, and needs no repetition
 	inDirty                         // it is in dirty
 	inToConfirm                     // it is in toConfirm
-	// blocksProofs: it was followed at the start of the attachment and is not confirmed yet.
+	// blocksProofs: it was followed at the last reset or resubscribe, and is not confirmed yet.
 	blocksProofs
 	denied // the server has refused its last SUBSCRIBE
 )
@@ -56,9 +60,17 @@ func (s subscription) confirmed() bool {
 	return s.pending == 0 && s.has(subscribeSent) && !s.has(denied)
 }
 
-func newSubscriptions(channels int, commandsDue, wake chan<- struct{}) *subscriptions {
+// needsCommand reports whether the last command is no longer right.
+func (s subscription) needsCommand() bool {
+	if s.has(wanted) {
+		return !s.has(subscribeSent)
+	}
+	return s.topics != nil
+}
+
+func newSubscriptions(topics []string, commandsDue, wake chan<- struct{}) *subscriptions {
 	return &subscriptions{
-		channels: channels, commandsDue: commandsDue, wake: wake, tenants: make(map[string]subscription),
+		topics: &topics, commandsDue: commandsDue, wake: wake, tenants: make(map[string]subscription),
 		denied: make(map[string]struct{}),
 	}
 }
@@ -90,9 +102,9 @@ func (r *subscriptions) unfollow(tenant string) {
 	r.put(tenant, r.markDirty(tenant, r.unblockProofs(s)))
 }
 
-// markDirty adds the tenant to dirty if its last command is no longer right.
+// markDirty adds the tenant to dirty if it needs a command.
 func (r *subscriptions) markDirty(tenant string, s subscription) subscription {
-	if s.has(wanted) != s.has(subscribeSent) && !s.has(inDirty) {
+	if s.needsCommand() && !s.has(inDirty) {
 		s.flags |= inDirty
 		r.dirty = append(r.dirty, tenant)
 		poke(r.commandsDue)
@@ -110,6 +122,12 @@ func (r *subscriptions) unblockProofs(s subscription) subscription {
 
 // put stores a subscription, or deletes it if it is empty.
 func (r *subscriptions) put(tenant string, s subscription) {
+	if r.tenants[tenant].confirmed() {
+		r.subscribed--
+	}
+	if s.confirmed() {
+		r.subscribed++
+	}
 	if s.pending == 0 && s.flags&^denied == 0 {
 		delete(r.denied, tenant)
 		delete(r.tenants, tenant)
@@ -118,12 +136,12 @@ func (r *subscriptions) put(tenant string, s subscription) {
 	r.tenants[tenant] = s
 }
 
-// reset starts an attachment, in which each tenant has the given number of channels. Nothing is
-// subscribed, and every followed tenant needs a command and blocks proofs.
-func (r *subscriptions) reset(channels int) {
+// reset starts an attachment. Nothing is subscribed, and every followed tenant needs a command and
+// blocks proofs.
+func (r *subscriptions) reset() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.channels = channels
+	r.subscribed = 0
 	clear(r.denied)
 	old := r.tenants
 	r.tenants = make(map[string]subscription, len(old))
@@ -138,11 +156,29 @@ func (r *subscriptions) reset(channels int) {
 	poke(r.commandsDue)
 }
 
-// command subscribes to the channels of a tenant, or unsubscribes from them. Each tenant has its
-// own, because Redis refuses a whole command for one forbidden channel, or for two slots.
+// resubscribe replaces the topics within an attachment. As after a reset, every followed tenant
+// needs a command and blocks proofs. But the channels that stay lose no message, because a repeated
+// SUBSCRIBE changes nothing at the server.
+func (r *subscriptions) resubscribe(topics []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.topics = &topics
+	for tenant, s := range r.tenants {
+		if s.has(wanted) && !s.has(blocksProofs) {
+			s.flags |= blocksProofs
+			r.unconfirmed++
+		}
+		s.flags &^= subscribeSent
+		r.put(tenant, r.markDirty(tenant, s))
+	}
+}
+
+// command unsubscribes from some topics of a tenant, and then subscribes to all of them or to none.
+// Each tenant has its own, because Redis refuses a whole command for one forbidden channel, or for
+// two slots.
 type command struct {
-	tenant    string
-	subscribe bool
+	tenant                 string
+	unsubscribe, subscribe []string
 }
 
 // next returns the next command and counts it as sent. It returns false if none is due. commandsDue
@@ -159,17 +195,35 @@ func (r *subscriptions) next() (command, bool) {
 		}
 		s := r.tenants[tenant]
 		s.flags &^= inDirty
-		if s.has(wanted) == s.has(subscribeSent) {
+		if !s.needsCommand() {
 			r.put(tenant, s)
 			continue
 		}
-		s.flags ^= subscribeSent
-		s.pending += int32(r.channels)
-		r.pendingReplies += r.channels
+		c, before := command{tenant: tenant}, s.topics
+		s.topics = nil
+		s.flags &^= subscribeSent
+		if s.has(wanted) {
+			s.topics = r.topics
+			s.flags |= subscribeSent
+			c.subscribe = *r.topics
+		}
+		if before != nil {
+			stays := func(topic string) bool { return hasTopic(c.subscribe, topic) }
+			c.unsubscribe = slices.DeleteFunc(slices.Clone(*before), stays)
+		}
+		replies := len(c.unsubscribe) + len(c.subscribe)
+		s.pending += int32(replies)
+		r.pendingReplies += replies
 		r.put(tenant, s)
-		return command{tenant, s.has(subscribeSent)}, true
+		return c, true
 	}
 	return command{}, false
+}
+
+// hasTopic searches sorted topics.
+func hasTopic(topics []string, topic string) bool {
+	_, found := slices.BinarySearch(topics, topic)
+	return found
 }
 
 // outcome is the meaning of a subscription reply.
@@ -290,6 +344,13 @@ func (r *subscriptions) allConfirmed() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.unconfirmed == 0
+}
+
+// channels returns the number of channels of the confirmed tenants.
+func (r *subscriptions) channels() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.subscribed * len(*r.topics)
 }
 
 // len returns the number of tenants that are followed or still being unsubscribed.

@@ -3,6 +3,7 @@ package subscriber
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -13,18 +14,17 @@ import (
 type subscriptionsModel struct {
 	*subscriptions
 
-	replies    []string        // on their way, by tenant
-	kinds      []itemKind      // of these replies
-	forbidden  string          // a tenant outside the ACL
-	subscribed map[string]bool // at the server, after those replies
+	replies    []string           // on their way, by tenant
+	kinds      []itemKind         // of these replies
+	forbidden  string             // a tenant outside the ACL
+	server     map[streamKey]bool // the channels at the server, after those replies
 	wanted     map[string]bool
 	unreported map[string]bool // followed without a confirmation since then
 }
 
-const modelChannels = 3
-
 func newTestSubscriptions(channels int) *subscriptions {
-	return newSubscriptions(channels, make(chan struct{}, 1), make(chan struct{}, 1))
+	topics := strings.Split("abcdefghij"[:channels], "")
+	return newSubscriptions(topics, make(chan struct{}, 1), make(chan struct{}, 1))
 }
 
 func drawTenant(t *rapid.T) string { return rapid.StringMatching("[a-e]").Draw(t, "tenant") }
@@ -47,19 +47,26 @@ func (m *subscriptionsModel) write(t *rapid.T) {
 	if !ok {
 		return
 	}
-	kind := itemUnsubscribed
-	switch {
-	case c.subscribe && m.subscribed[c.tenant]:
-		t.Fatalf("%s: subscribed twice", c.tenant)
-	case c.subscribe && m.forbidden == c.tenant:
-		kind = itemDenied
-	case c.subscribe:
-		kind = itemSubscribed
+	for _, topic := range c.unsubscribe {
+		if m.wanted[c.tenant] && slices.Contains(*m.topics, topic) {
+			t.Fatalf("%s: left the topic %s, which stays", c.tenant, topic)
+		}
+		delete(m.server, streamKey{c.tenant, topic})
+		m.replies, m.kinds = append(m.replies, c.tenant), append(m.kinds, itemUnsubscribed)
 	}
-	m.subscribed[c.tenant] = kind == itemSubscribed
-	for range modelChannels {
+	for _, topic := range c.subscribe {
+		kind := itemDenied
+		if m.forbidden != c.tenant {
+			kind = itemSubscribed
+			m.server[streamKey{c.tenant, topic}] = true
+		}
 		m.replies, m.kinds = append(m.replies, c.tenant), append(m.kinds, kind)
 	}
+}
+
+func (m *subscriptionsModel) isSubscribed(tenant string) bool {
+	isMissing := func(topic string) bool { return !m.server[streamKey{tenant, topic}] }
+	return !slices.ContainsFunc(*m.topics, isMissing)
 }
 
 func (m *subscriptionsModel) receive(t *rapid.T) {
@@ -81,7 +88,7 @@ func (m *subscriptionsModel) receive(t *rapid.T) {
 }
 
 func (m *subscriptionsModel) confirm(t *rapid.T, tenant string) {
-	if !m.wanted[tenant] || !m.subscribed[tenant] {
+	if !m.wanted[tenant] || !m.isSubscribed(tenant) {
 		t.Fatalf("%s: confirmed, but not followed or not subscribed", tenant)
 	}
 	if slices.Contains(m.replies, tenant) {
@@ -98,10 +105,21 @@ func (m *subscriptionsModel) repeatConfirmation(t *rapid.T) {
 }
 
 func (m *subscriptionsModel) reconnect(*rapid.T) {
-	m.reset(modelChannels)
-	m.replies, m.kinds, m.subscribed = nil, nil, map[string]bool{}
+	m.reset()
+	m.replies, m.kinds, m.server = nil, nil, map[streamKey]bool{}
 	for tenant := range m.wanted {
 		m.unreported[tenant] = true
+	}
+}
+
+func (m *subscriptionsModel) replaceTopics(t *rapid.T) {
+	topics := rapid.StringMatching("[a-d]{1,4}").Draw(t, "topics")
+	m.resubscribe(distinct(strings.Split(topics, "")))
+	for tenant := range m.wanted {
+		m.unreported[tenant] = true
+	}
+	if len(m.wanted) > 0 && m.allConfirmed() {
+		t.Fatal("no tenant blocks the proofs")
 	}
 }
 
@@ -124,8 +142,11 @@ func (m *subscriptionsModel) finish(t *rapid.T) {
 	if m.len() != len(m.wanted) {
 		t.Fatalf("%d subscriptions for %d tenants", m.len(), len(m.wanted))
 	}
+	if want := len(m.wanted) * len(*m.topics); len(m.server) != want || m.channels() != want {
+		t.Fatalf("the server has %v, and %d channels are counted, want %d", m.server, m.channels(), want)
+	}
 	for tenant := range m.wanted {
-		if !m.subscribed[tenant] {
+		if !m.isSubscribed(tenant) {
 			t.Fatalf("%s is not subscribed", tenant)
 		}
 	}
@@ -134,14 +155,15 @@ func (m *subscriptionsModel) finish(t *rapid.T) {
 func TestSubscriptionsConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := &subscriptionsModel{
-			subscriptions: newTestSubscriptions(modelChannels),
-			subscribed:    map[string]bool{}, wanted: map[string]bool{}, unreported: map[string]bool{},
+			subscriptions: newTestSubscriptions(3),
+			server:        map[streamKey]bool{}, wanted: map[string]bool{}, unreported: map[string]bool{},
 		}
 		t.Repeat(map[string]func(*rapid.T){
 			"follow": m.follow, "unfollow": m.unfollow, "write": m.write, "receive": m.receive,
 			"repeat confirmation": m.repeatConfirmation, "reconnect": m.reconnect,
-			"forbid": func(t *rapid.T) { m.forbidden = drawTenant(t) },
-			"retry":  func(*rapid.T) { m.retryDenied() },
+			"replace topics": m.replaceTopics,
+			"forbid":         func(t *rapid.T) { m.forbidden = drawTenant(t) },
+			"retry":          func(*rapid.T) { m.retryDenied() },
 		})
 		m.finish(t)
 	})
@@ -172,7 +194,7 @@ func TestNoCommandWhileConfirming(t *testing.T) {
 		t.Errorf("command %v before endConfirm", c)
 	}
 	s.endConfirm()
-	if c, ok := s.next(); !ok || c.subscribe {
+	if c, ok := s.next(); !ok || len(c.unsubscribe) != 1 {
 		t.Errorf("command %v after endConfirm, want UNSUBSCRIBE", c)
 	}
 }

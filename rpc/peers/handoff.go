@@ -112,8 +112,9 @@ func (p *peer) streamError(ctx context.Context, err error) error {
 // Export imports a tenant from a node, and passes each page to store. It returns
 // [shard.ErrNotHeld] if the tenant is not live on that node. It returns
 // [shard.ErrFenceTooWeak], after the last page, if the receiver must revalidate everything.
-func (p *Peers) Export(ctx context.Context, from shard.Peer, tenant string, kinds []*cache.Kind,
-	store func(*cache.Kind, []cache.ExportedEntry) error) (cache.ExportResult, error) {
+func (p *Peers) Export(ctx context.Context, from shard.Peer, asked shard.ExportRequest,
+	kinds []*cache.Kind, store func(*cache.Kind, []cache.ExportedEntry) error,
+) (cache.ExportResult, error) {
 	exporter := p.peer(&from)
 	if !exporter.health.up() {
 		return cache.ExportResult{}, errDown
@@ -121,7 +122,8 @@ func (p *Peers) Export(ctx context.Context, from shard.Peer, tenant string, kind
 	ctx, received, stop := withStreamTimeout(ctx)
 	defer stop()
 	req := &tenantryv1.ExportRequest{
-		Node: p.cfg.Self, Tenant: tenant, Background: shard.IsBackground(ctx),
+		Node: p.cfg.Self, Tenant: asked.Tenant, DoubtDue: asked.DoubtDue,
+		Background: shard.IsBackground(ctx),
 	}
 	s := &importStream{kinds: make(map[string]*cache.Kind), store: store}
 	for _, k := range kinds {

@@ -19,6 +19,8 @@ import (
 	"github.com/tenantry/tenantry/shard"
 )
 
+var exportOfAcme = shard.ExportRequest{Tenant: "acme"}
+
 // scriptedNode is a node whose responses a test sets.
 type scriptedNode struct {
 	tenantryv1connect.UnimplementedPeerServiceHandler
@@ -141,7 +143,7 @@ func TestExportPreservesEntries(t *testing.T) {
 			got = append(got, page...)
 			return nil
 		}
-		result, err := p.Export(t.Context(), node, "acme", []*cache.Kind{kind}, store)
+		result, err := p.Export(t.Context(), node, exportOfAcme, []*cache.Kind{kind}, store)
 		if diff := cmp.Diff(sent, got); diff != "" || err != nil {
 			t.Error(err, diff)
 		}
@@ -218,7 +220,7 @@ func TestInvalidExportIsNeverConsistent(t *testing.T) {
 func exportRoles(
 	t *testing.T, p *Peers, node shard.Peer, storeErr error,
 ) (cache.ExportResult, error) {
-	return p.Export(t.Context(), node, "acme", []*cache.Kind{{Name: "role"}},
+	return p.Export(t.Context(), node, exportOfAcme, []*cache.Kind{{Name: "role"}},
 		func(*cache.Kind, []cache.ExportedEntry) error { return storeErr })
 }
 
@@ -287,7 +289,8 @@ func TestExportMayExceedResponseLimit(t *testing.T) {
 	}}
 	testScripted(t, s, func(t *testing.T, p *Peers, node shard.Peer, _ *rpctest.Host) {
 		got := 0
-		result, err := p.Export(t.Context(), node, "acme", []*cache.Kind{{Name: "role", Definition: 3}},
+		result, err := p.Export(t.Context(), node, exportOfAcme,
+			[]*cache.Kind{{Name: "role", Definition: 3}},
 			func(_ *cache.Kind, page []cache.ExportedEntry) error {
 				got += len(page)
 				return nil

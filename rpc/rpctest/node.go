@@ -464,7 +464,7 @@ func (Alone) ReceiveActivity([]shard.Activity) {}
 func (Alone) Peek(string, shard.KindVersion, string) (a cache.Answer, ok bool) { return a, false }
 
 // Export returns [shard.ErrNotHeld].
-func (Alone) Export(context.Context, string, []shard.KindVersion, int,
+func (Alone) Export(context.Context, shard.ExportRequest, []shard.KindVersion, int,
 	shard.ExportWriter) (cache.ExportResult, error) {
 	return cache.ExportResult{}, shard.ErrNotHeld
 }

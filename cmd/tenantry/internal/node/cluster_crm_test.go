@@ -183,6 +183,15 @@ func (s *crmService) changeUser(tenant string, user int, change func(*crmUser)) 
 	})
 }
 
+// changeSilently suspends a user without an event.
+func (s *crmService) changeSilently(tenant string, user int) {
+	s.edit(tenant, func(t *crmTenant) {
+		t.users[user].isSuspended = true
+		t.users[user].statusVersion++
+		t.statusEdits++
+	})
+}
+
 // publish needs mu.
 func (s *crmService) publish(tenant, topic string, version int, document []byte) {
 	event := fmt.Sprintf(`{"version":%d,"data":%s}`, version+1, document)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tenantry/tenantry/cache"
 )
 
 // These tests move the address of the bus to another master, while the publisher stays behind.
@@ -65,13 +67,27 @@ func (h *hotCluster) wantDoubts(want int) {
 
 func (h *hotCluster) wantSuspendedEverywhere() {
 	h.Helper()
+	h.wantAllSuspended(1)
+}
+
+// wantAllSuspended asks each node about the first users.
+func (h *hotCluster) wantAllSuspended(users int) {
+	h.Helper()
 	for _, n := range h.serving() {
-		at := *h
-		at.front = n
-		if r := at.authorize(0, 1, ""); !strings.Contains(r.body, "user_inactive") {
-			h.Errorf("%s answers %s", n.name, r.body)
+		for user := range users {
+			if r := h.at(n).authorize(user, 1, ""); !strings.Contains(r.body, "user_inactive") {
+				h.Errorf("%s answers for user %d: %s", n.name, user, r.body)
+				break
+			}
 		}
 	}
+}
+
+// at returns the cluster with another node in front.
+func (h *hotCluster) at(n *testNode) *hotCluster {
+	at := *h
+	at.front = n
+	return &at
 }
 
 func TestMovedBusCausesSecondDoubt(t *testing.T) {
@@ -144,25 +160,50 @@ func TestNewNodesInheritSecondDoubt(t *testing.T) {
 	})
 }
 
-// One owner sees the move later, so it still has the old value when the other has doubted.
+// One owner sees the move later, so it still has the old values when the other has doubted:
+//
+//  1. A mark arrives, so the next beats and fences carry none.
+//  2. The early owner has its second doubt.
+//  3. A miss starts an import at once, which ends before the next mark.
 func TestImportDoesNotUndoSecondDoubt(t *testing.T) {
 	t.Parallel()
+	const users = 24
+	miss := cache.ReadOptions{HasMaxAge: true}
 	for late := range 2 {
 		t.Run(fmt.Sprint("owner ", late), func(t *testing.T) {
-			withHotCluster(t, unaudited, 10, func(h *hotCluster) {
-				n := []*testNode{h.owner, h.second}[late]
-				h.bus.pin(n)
-				time.AfterFunc(4*time.Second, h.bus.unpin)
+			withHotCluster(t, unaudited, users, func(h *hotCluster) {
+				owners := []*testNode{h.owner, h.second}
+				h.bus.pin(owners[late])
+				time.AfterFunc(2500*time.Millisecond, h.bus.unpin)
+				moved := time.Now()
 				h.loseSuspension()
-				for range 45 {
-					time.Sleep(time.Second)
-					h.authorize(0, 1, "")
+				for user := 1; user < users; user++ {
+					h.service.changeSilently(h.tenant, user)
 				}
+				// In a bubble, all nodes beat at full seconds.
+				time.Sleep(time.Until(moved.Truncate(time.Second).Add(58900 * time.Millisecond)))
+				for second := range 8 {
+					h.bus.sendMark(fmt.Sprint("mark", second))
+					next := time.Now().Add(time.Second)
+					for time.Until(next) > 500*time.Millisecond {
+						_, _ = owners[1-late].shard.Read(h.Context(), h.tenant, "user-status", "u0", miss)
+						time.Sleep(20 * time.Millisecond)
+					}
+					time.Sleep(time.Until(next))
+				}
+				time.Sleep(30 * time.Second)
 				h.wantDoubts(2)
-				h.wantSuspendedEverywhere()
+				h.wantAllSuspended(users)
 			})
 		})
 	}
+}
+
+// sendMark acts as a node that beats at another time than those of the test.
+func (b *fakeBus) sendMark(token string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.deliver(b.server.Load(), "crm:~mark", token)
 }
 
 // pin leads the new connections of a node to the first master, until unpin.

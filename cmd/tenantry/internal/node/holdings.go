@@ -162,7 +162,7 @@ func (m *member) keyOf(ctx context.Context, h holding, k *kinds.Kind) (key strin
 		return "", err
 	}
 	theirs := []*cache.Kind{{Name: h.kind, Definition: definition}}
-	end, err := m.peers.Export(ctx, h.member, h.tenant, theirs,
+	end, err := m.peers.Export(ctx, h.member, shard.ExportRequest{Tenant: h.tenant}, theirs,
 		func(_ *cache.Kind, page []cache.ExportedEntry) error {
 			for i := range page {
 				if page[i].Form != cache.FormAbsent {

@@ -95,7 +95,6 @@ func TestKindsReload(t *testing.T) {
 		!strings.Contains(a.body, "unknown kind") {
 		t.Errorf("the removed kind: %+v", a)
 	}
-	s.until("the node follows the bus again", s.ready)
 	entry("person", "user-1")
 	s.until("a new kind gets events", func() bool {
 		s.publishEvent("crm:123:people", `{"version":99,"data":{"id":"user-1","name":"Zoe"}}`)
@@ -105,11 +104,12 @@ func TestKindsReload(t *testing.T) {
 	if n := s.origin.count("/api/tenants/123/roles/admin"); n > 1 {
 		t.Errorf("%d reads of an unchanged item, want at most its revalidation", n)
 	}
-	after := s.metric("tenantry_bus_connects_total")
-	if after == connects {
-		t.Errorf("the bus did not reconnect: %s connects", after)
+	if got := s.metric("tenantry_bus_connects_total"); got != connects {
+		t.Errorf("%s connects after the reload, want %s", got, connects)
 	}
 
+	const doubts = `tenantry_doubts_total{cause="kinds"}`
+	before := s.metric(doubts)
 	file.write("# a comment\n" + text + person)
 	if err := s.node.Reload(cfg); err != nil {
 		t.Fatal(err)
@@ -118,8 +118,8 @@ func TestKindsReload(t *testing.T) {
 	if err := s.node.Reload(cfg); err == nil {
 		t.Error("an invalid kinds file was accepted")
 	}
-	if got := s.metric("tenantry_bus_connects_total"); got != after || !s.ready() {
-		t.Errorf("%s connects after a comment and a mistake, want %s", got, after)
+	if got := s.metric(doubts); got != before || !s.ready() {
+		t.Errorf("%s doubts after a comment and a mistake, want %s", got, before)
 	}
 	if got := value("credit-config", "crm.leads.create"); got != changed {
 		t.Errorf("a mistake changed the value to %s", got)

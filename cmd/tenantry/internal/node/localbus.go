@@ -95,8 +95,8 @@ func (b *localBus) Unfollow(tenants ...string) {
 	}
 }
 
-// Replace acts like the reconnect of [subscriber.Subscriber.Replace]. The doubt ends the copies of
-// libraries, and the new generation covers a round that was applied while the kinds changed.
+// Replace acts like [subscriber.Subscriber.Replace]. The doubt ends the copies of libraries,
+// and the new generation covers a round that was applied while the kinds changed.
 func (b *localBus) Replace(_ subscriber.Kinds, replace func()) {
 	b.handling.Lock()
 	b.handler.Doubt(0, subscriber.CauseKinds)

@@ -113,8 +113,8 @@ func (s *settings) withKindsOf(other *settings) *settings {
 func (n *Node) replace(s *settings, replaceOrigin func()) {
 	before := n.Rules()
 	if replaceOrigin != nil {
-		// The bus reconnects, so that no event meets kinds that have not decoded it. Entries of
-		// unchanged kinds stay.
+		// The bus pauses, so that no event meets kinds that have not decoded it. Entries of unchanged
+		// kinds stay.
 		n.bus.Replace(busKinds{s.kinds}, func() {
 			if n.changes != nil {
 				n.changes.SetKinds(s.kinds)

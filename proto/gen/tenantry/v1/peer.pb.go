@@ -1370,7 +1370,10 @@ type ExportRequest struct {
 	PageBytes uint32 `protobuf:"varint,4,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
 	// Nobody waits for the entries, so the fence may wait for the next regular proof of
 	// the database. Releases before 0.5.0 ignore it.
-	Background    bool `protobuf:"varint,5,opt,name=background,proto3" json:"background,omitempty"`
+	Background bool `protobuf:"varint,5,opt,name=background,proto3" json:"background,omitempty"`
+	// The address of the bus has moved, and the caller has yet to verify its data a second
+	// time. Only such a caller can use the entries of a node that has not done so either.
+	DoubtDue      bool `protobuf:"varint,6,opt,name=doubt_due,json=doubtDue,proto3" json:"doubt_due,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1436,6 +1439,13 @@ func (x *ExportRequest) GetPageBytes() uint32 {
 func (x *ExportRequest) GetBackground() bool {
 	if x != nil {
 		return x.Background
+	}
+	return false
+}
+
+func (x *ExportRequest) GetDoubtDue() bool {
+	if x != nil {
+		return x.DoubtDue
 	}
 	return false
 }
@@ -2196,7 +2206,8 @@ type ExportResponse_Start struct {
 	// The kinds in this export. Kinds with a different definition are left out.
 	Kinds []*KindDefinition `protobuf:"bytes,2,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	// The fence proved only that the exporter is in sync with its own Redis
-	// server. The receiver revalidates everything.
+	// server, or that server may have missed events since a move. The receiver
+	// revalidates everything.
 	Revalidate    bool `protobuf:"varint,3,opt,name=revalidate,proto3" json:"revalidate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2646,7 +2657,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x06_floor\"M\n" +
 	"\x0eKindDefinition\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
-	"\x0fdefinition_hash\x18\x02 \x01(\x06R\x0edefinitionHash\"\xad\x01\n" +
+	"\x0fdefinition_hash\x18\x02 \x01(\x06R\x0edefinitionHash\"\xca\x01\n" +
 	"\rExportRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x121\n" +
@@ -2655,7 +2666,8 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"page_bytes\x18\x04 \x01(\rR\tpageBytes\x12\x1e\n" +
 	"\n" +
 	"background\x18\x05 \x01(\bR\n" +
-	"background\"\xb7\x06\n" +
+	"background\x12\x1b\n" +
+	"\tdoubt_due\x18\x06 \x01(\bR\bdoubtDue\"\xb7\x06\n" +
 	"\x0eExportResponse\x129\n" +
 	"\x05start\x18\x01 \x01(\v2!.tenantry.v1.ExportResponse.StartH\x00R\x05start\x126\n" +
 	"\x04page\x18\x02 \x01(\v2 .tenantry.v1.ExportResponse.PageH\x00R\x04page\x123\n" +
