@@ -28,7 +28,7 @@ type Observer interface {
 // Sample is a FRESH answer that only events keep current.
 type Sample struct {
 	Answer
-	// Generation is the tenant's generation at the time of the answer.
+	// Generation is [Tenant.EventGeneration] at the time of the answer.
 	Generation uint64
 	// Unsettled is set if the value is from just after a doubt or a handover, when the origin may have
 	// lagged behind a missed event. It gets a second read.
@@ -97,7 +97,7 @@ func (t *Tenant) Sample(kind *Kind, key string) (_ Sample, ok bool) {
 
 // sample implements [Tenant.Sample]. Callers hold the tenant's mutex.
 func (s *store) sample(key string) (_ Sample, ok bool) {
-	doubts, e := s.tenant.Generation(), s.lookup(key)
+	doubts, e := s.tenant.EventGeneration(), s.lookup(key)
 	a, ok := s.readUncounted(key, &ReadOptions{})
 	if !ok {
 		return Sample{Generation: doubts}, false

@@ -116,7 +116,7 @@ func (i *importTarget) addEntry(x *ExportedEntry) {
 		return
 	case i.hasBetter(old, x):
 		return
-	case x.Form == FormStub:
+	case x.Form == FormStub, i.isDistrusted(x.Age):
 		i.addStub(old, x)
 	default:
 		i.addValue(old, x)
@@ -349,6 +349,12 @@ func (i *importTarget) agedStart(age time.Duration) instant {
 	return i.Start.Add(-min(age, clock.Past/2))
 }
 
+// isDistrusted reports whether the exporter's data of that age may lack a change that the audit has
+// found; see [Tenant.Distrust].
+func (i *importTarget) isDistrusted(age time.Duration) bool {
+	return i.store.isDistrusted(i.agedStart(age))
+}
+
 // end ends the loads. If the export was consistent, its current entries are now known to be current
 // here, too.
 func (i *importJob) end(end ExportResult,
@@ -367,13 +373,14 @@ func (i *importJob) end(end ExportResult,
 		target.renew()
 	}
 	for _, k := range end.Kinds {
-		if target := i.targets[k]; target != nil {
+		target := i.targets[k]
+		if target != nil && !target.isDistrusted(target.exportedList(&end).Age) {
 			imported = append(imported, k)
 			target.adoptSchedule(&end)
 		}
 	}
 	for _, k := range end.Complete {
-		if target := i.targets[k.Kind]; target != nil {
+		if target := i.targets[k.Kind]; target != nil && !target.isDistrusted(k.Age) {
 			target.finishComplete(k)
 		}
 	}

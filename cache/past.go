@@ -34,9 +34,10 @@ func (all *pastGenerations) add(p pastGeneration, limit int) {
 
 // past is a store's memory of its doubts and failures. Most stores need none.
 type past struct {
-	generations pastGenerations
-	change      atomic.Pointer[kindChange] // the last one, or nil
-	failedAt    instant                    // the end of the last origin read if it failed, or else 0
+	generations  pastGenerations
+	change       atomic.Pointer[kindChange] // the last one, or nil
+	failedAt     instant                    // the end of the last origin read if it failed, or else 0
+	distrustedAt atomic.Int64               // an instant; see [Tenant.Distrust]
 }
 
 // bytes returns the size of a past, which may be nil.

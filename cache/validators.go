@@ -14,7 +14,7 @@ import (
 // validator returns the ETag for the next read of an entry, or "". The entry may be nil.
 func (s *store) validator(e *entry) string {
 	mayLackEvent := !e.Is(table.Trusted) || e.AwaitsCheck()
-	if e == nil || mayLackEvent || s.tenant.cache.hasWeakTags(s.kind) {
+	if e == nil || mayLackEvent || s.isDistrusted(e.Verified) || s.tenant.cache.hasWeakTags(s.kind) {
 		return ""
 	}
 	return e.ETag()

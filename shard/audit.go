@@ -10,6 +10,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/shard/internal/audit"
+	"github.com/tenantry/tenantry/subscriber"
 )
 
 // The results of an [Auditor].
@@ -37,12 +38,13 @@ type AuditConfig struct {
 	Registerer prometheus.Registerer
 }
 
-// Auditor compares the FRESH answers of a node with the origin, and heals those that disagree on
-// every owner (C11). It is safe for concurrent use.
+// Auditor compares the FRESH answers of a node with the origin. If one disagrees, every owner
+// drops it and verifies its kind (C11). It is safe for concurrent use.
 type Auditor struct {
 	node     *Node
 	audit    *audit.Auditor
 	healer   *healer
+	verifier *verifier
 	sampling bool
 	full     chan struct{} // one for each running CompareTenant
 }
@@ -55,15 +57,33 @@ var ErrAuditLimit = errors.New("4 full audits are running on this node; try agai
 
 // NewAuditor returns the auditor of a node. Call it at most once, before [Node.Run].
 func NewAuditor(n *Node, cfg AuditConfig) *Auditor {
-	h := newHealer(n.PossibleHolders, cfg.Invalidate, n.log)
+	a := &Auditor{
+		node: n, healer: newHealer(n.PossibleHolders, cfg.Invalidate, n.log),
+		sampling: cfg.PerSecond > 0, full: make(chan struct{}, maxFullAudits),
+	}
+	a.verifier = newVerifier(a.verifyEverywhere)
 	n.auditor = audit.New(audit.Config{
 		Cache: n.cache, PerSecond: cfg.PerSecond, MaxLag: cfg.MaxLag, HasRoom: cfg.HasRoom,
-		Heal: h.add, Logger: n.log, Registerer: cfg.Registerer,
+		Heal: a.heal, Logger: n.log, Registerer: cfg.Registerer,
 	})
 	n.auditor.ExportKinds(n.kinds.Load().cached)
-	return &Auditor{
-		node: n, audit: n.auditor, healer: h, sampling: cfg.PerSecond > 0,
-		full: make(chan struct{}, maxFullAudits),
+	a.audit = n.auditor
+	return a
+}
+
+// heal acts on a finding. The entry goes at once, and the rest of its kind waits for its turn.
+func (a *Auditor) heal(d *audit.Disagreement) {
+	a.healer.add(Invalidation{
+		Tenant: d.Tenant, Kind: d.Kind, Keys: []string{d.Key},
+		Unconditional: d.Served.String() == d.Origin.String(),
+	})
+	a.verifier.add(tenantKind{d.Tenant, d.Kind}, d.At)
+}
+
+func (a *Auditor) verifyEverywhere(k tenantKind) {
+	what := Invalidation{Tenant: k.tenant, Kind: k.kind, Verify: true}
+	if _, err := a.Invalidate(what); err == nil { // or a reload has removed the kind
+		a.healer.add(what)
 	}
 }
 
@@ -72,6 +92,7 @@ func (a *Auditor) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	running.Go(func() { a.audit.Run(ctx) })
 	running.Go(func() { a.healer.run(ctx) })
+	running.Go(func() { a.verifier.run(ctx) })
 	running.Wait()
 	return nil
 }
@@ -122,19 +143,33 @@ func (a *Auditor) CompareTenant(ctx context.Context, tenant string,
 }
 
 // Invalidate discards entries of a kind on this node; see [cache.Tenant.Discard]. Without keys, it
-// discards the whole kind and reads its list again. It reports whether the tenant is active.
+// discards or verifies the whole kind, and reads its list again. It reports whether the tenant is
+// active.
 //
 // Errors: [*UnknownKindError], [ErrNotCached].
-func (a *Auditor) Invalidate(tenant, kind string, keys []string) (active bool, err error) {
-	t, k, err := a.node.findCached(tenant, kind)
+func (a *Auditor) Invalidate(what Invalidation) (active bool, err error) {
+	t, k, err := a.node.findCached(what.Tenant, what.Kind)
 	if t == nil {
 		return false, err
 	}
-	for _, key := range keys {
+	for _, key := range what.Keys {
 		t.cache.Discard(k, key)
 	}
-	if len(keys) == 0 {
+	switch {
+	case what.Verify:
+		a.verifier.begin(tenantKind{t.name, k.Name})
+		a.node.metrics.doubt(subscriber.CauseAudit)
+		t.distrust(k)
+	case len(what.Keys) == 0:
 		t.cache.DiscardKind(k)
 	}
 	return true, nil
+}
+
+// distrust is [tenant.doubt] for a kind that has changed without events.
+func (t *tenant) distrust(k *cache.Kind) {
+	t.cache.Distrust(k)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.recount()
 }

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/tenantry/tenantry/shard/internal/audit"
 )
 
 // Invalidation names entries that another node must read again.
@@ -17,6 +15,9 @@ type Invalidation struct {
 	Keys []string
 	// Unconditional is set if the origin may confirm the old ETags, because no version has changed.
 	Unconditional bool
+	// Verify has the whole kind verified at the origin, in place of discarding it; see
+	// [cache.Tenant.Distrust].
+	Verify bool
 }
 
 // MaxInvalidatedKeys limits the keys of an [Invalidation].
@@ -33,7 +34,7 @@ const (
 
 type invalidateFunc = func(context.Context, Peer, Invalidation) ([]string, error)
 
-// healer invalidates the entries that disagreed on the other holders of their tenants.
+// healer passes the findings of the audit on to the other holders of their tenants.
 type healer struct {
 	holders    func(tenant string) []Peer
 	invalidate invalidateFunc
@@ -57,12 +58,10 @@ func newHealer(holders func(string) []Peer, invalidate invalidateFunc, log *slog
 	}
 }
 
-func (h *healer) add(d *audit.Disagreement) {
-	for _, to := range h.holders(d.Tenant) {
-		h.enqueue(&heal{to: to, since: time.Now(), Invalidation: Invalidation{
-			Tenant: d.Tenant, Kind: d.Kind, Keys: []string{d.Key},
-			Unconditional: d.Served.String() == d.Origin.String(),
-		}})
+func (h *healer) add(what Invalidation) {
+	for _, to := range h.holders(what.Tenant) {
+		what.Keys = slices.Clone(what.Keys) // each call collects further keys
+		h.enqueue(&heal{to: to, since: time.Now(), Invalidation: what})
 	}
 }
 
@@ -71,7 +70,7 @@ func (h *healer) enqueue(next *heal) {
 	h.mu.Lock()
 	all := h.pending[next.to.ID]
 	i := slices.IndexFunc(all, func(o *heal) bool {
-		return o.Tenant == next.Tenant && o.Kind == next.Kind &&
+		return o.Tenant == next.Tenant && o.Kind == next.Kind && o.Verify == next.Verify &&
 			o.Unconditional == next.Unconditional && len(o.Keys)+len(next.Keys) <= MaxInvalidatedKeys
 	})
 	if i >= 0 {

@@ -141,6 +141,7 @@ const (
 	CauseSequence   Cause = "sequence"   // a sequence has a gap, or fell
 	CauseLink       Cause = "link"       // a link between two servers of a cluster is new or missing
 	CauseTopology   Cause = "topology"   // the servers of the bus have changed, or are not certain
+	CauseAudit      Cause = "audit"      // the audit has found a change without an event
 	CauseSpelling   Cause = "spelling"   // an event of acme may concern ACME too
 )
 
@@ -148,7 +149,7 @@ const (
 func Causes() []Cause {
 	return []Cause{
 		CauseConnection, CauseReconnect, CausePong, CauseBeat, CauseOverflow, CauseRole, CauseKinds,
-		CauseRefused, CauseSequence, CauseLink, CauseTopology, CauseSpelling,
+		CauseRefused, CauseSequence, CauseLink, CauseTopology, CauseAudit, CauseSpelling,
 	}
 }
 

@@ -29,7 +29,7 @@ func LacksAudit(err error) bool {
 func (p *Peers) Invalidate(ctx context.Context, to shard.Peer,
 	what shard.Invalidation) (nodes []string, err error) {
 	res, err := p.Audit(to).InvalidateKind(ctx, &tenantryv1.InvalidateKindRequest{
-		Tenant: what.Tenant, Kind: what.Kind, Keys: what.Keys,
+		Tenant: what.Tenant, Kind: what.Kind, Keys: what.Keys, Verify: what.Verify,
 	})
 	if !LacksAudit(err) {
 		return res.GetNodes(), err

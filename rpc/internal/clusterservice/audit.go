@@ -155,13 +155,14 @@ func (s *Audit) InvalidateKind(ctx context.Context,
 	req *tenantryv1.InvalidateKindRequest) (*tenantryv1.InvalidateKindResponse, error) {
 	what := shard.Invalidation{
 		Tenant: req.GetTenant(), Kind: req.GetKind(), Keys: req.GetKeys(), Unconditional: true,
+		Verify: req.GetVerify(),
 	}
 	if err := cmp.Or(validateInvalidation(&what), s.admit(ctx, what.Tenant)); err != nil {
 		return nil, err
 	}
 	defer s.cluster.forgetCopies(what.Tenant)
 	nodes, err := s.cluster.invalidate(ctx, what.Tenant,
-		func() (bool, error) { return s.auditor.Invalidate(what.Tenant, what.Kind, what.Keys) },
+		func() (bool, error) { return s.auditor.Invalidate(what) },
 		func(ctx context.Context, to shard.Peer) ([]string, error) {
 			return s.cluster.clients.Invalidate(ctx, to, what)
 		})

@@ -23,7 +23,7 @@ type Config struct {
 	MaxLag time.Duration
 	// HasRoom reports whether the origin can take a read without delaying one of a client.
 	HasRoom func(tenant string, kind *cache.Kind) bool
-	// Heal invalidates an entry on the other owners. It must not wait.
+	// Heal invalidates an entry on the other owners, and has its kind verified. It must not wait.
 	Heal       func(*Disagreement)
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer

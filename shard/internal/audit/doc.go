@@ -6,7 +6,7 @@
 //
 //	lagging     an event came shortly before or after it, or an event may be lost
 //	volatile    every differing field changes again with each read
-//	disagreed   nothing explains it; the entry is invalidated on every owner
+//	disagreed   nothing explains it; every owner invalidates the entry and verifies its kind
 //
 // An origin commits before its event arrives, so a verdict first waits for that event.
 //

@@ -195,7 +195,7 @@ func (l *ledger) record(d *Disagreement) (isNew bool) {
 		l.log.Warn("audit found an answer that disagreed with the origin", "tenant", d.Tenant,
 			"kind", d.Kind, "key", d.Key, "served_version", d.Served.String(),
 			"origin_version", d.Origin.String(), "cause", d.Cause, "left_out", l.leftOut.Swap(0),
-			"now", "invalidating it on every owner")
+			"now", "invalidating it, and verifying its kind, on every owner")
 	default:
 		l.leftOut.Add(1)
 	}

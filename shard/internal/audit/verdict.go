@@ -59,7 +59,7 @@ func (a *Auditor) patience(kind *cache.Kind) time.Duration {
 func (a *Auditor) isExcused(c *comparison) bool {
 	_, proven := c.tenant.ProofAge()
 	switch {
-	case !proven, c.tenant.Generation() != c.served.Generation, c.served.Unsettled:
+	case !proven, c.tenant.EventGeneration() != c.served.Generation, c.served.Unsettled:
 		return true // the event may be lost
 	case c.kind.Class == cache.Reference && c.kind.TTL < restTime: // the TTL takes the place of events
 		return true

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
@@ -23,6 +24,10 @@ func (n *testNode) hideAuditService(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if n.lacksAuditService.Load() && strings.HasPrefix(r.URL.Path, "/tenantry.v1.AuditService/") {
 			http.NotFound(w, r)
+			return
+		}
+		if n.refusesAudit.Load() && strings.HasPrefix(r.URL.Path, "/tenantry.v1.AuditService/") {
+			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -132,6 +137,104 @@ func TestAuditHealsWatches(t *testing.T) {
 				return
 			}
 		}
+	})
+}
+
+// suspendAllSilently suspends users without events, and leaves the ETag of their list as it is.
+func (h *hotCluster) suspendAllSilently(first, end int) {
+	h.service.edit(h.tenant, func(t *crmTenant) {
+		for user := first; user < end; user++ {
+			t.users[user].isSuspended = true
+		}
+	})
+}
+
+// awaitFinding has one node compare a user with the origin, and waits for its verdict.
+func (h *hotCluster) awaitFinding(n *testNode, user int) {
+	h.Helper()
+	const findings = "tenantry_audit_stale_total"
+	before := n.metric(findings)
+	_, err := n.auditor.Compare(h.Context(), h.tenant, "user-status", crmUserName(user))
+	if err != nil {
+		h.Fatal(err)
+	}
+	h.await(30*time.Second, "a finding", func() bool { return n.metric(findings) > before })
+}
+
+func TestFindingVerifiesItsKind(t *testing.T) {
+	t.Parallel()
+	const users = 100
+	for finder, name := range []string{"first owner", "second owner"} {
+		t.Run(name, func(t *testing.T) {
+			withHotCluster(t, unaudited, users, func(h *hotCluster) {
+				copies := h.holdCopiesAt(h.front, h.owner)
+				delete(copies, "the hot cache") // its gauge is late, so the answers must show it
+				h.suspendAllSilently(0, users)
+				h.awaitFinding([]*testNode{h.owner, h.second}[finder], users-1)
+				time.Sleep(defaults.Coherence.Bound)
+				h.wantLost(copies, true)
+				h.wantAllSuspended(users)
+			})
+		})
+	}
+}
+
+// The other owner does not hear of the finding, and offers its old values.
+func TestFindingHoldsAgainstTheOtherOwner(t *testing.T) {
+	const users = 20
+	withHotCluster(t, unaudited, users, func(h *hotCluster) {
+		h.suspendAllSilently(0, users)
+		h.owner.refusesAudit.Store(true)
+		h.awaitFinding(h.second, users-1)
+		time.Sleep(2 * time.Minute)
+		for user := range users {
+			key := crmUserName(user)
+			a, _, _ := h.second.shard.ReadCached(h.tenant, "user-status", key, cache.ReadOptions{})
+			if strings.Contains(string(a.Value), "active") {
+				h.Fatalf("%s: %s", key, a.Value)
+			}
+		}
+	})
+}
+
+func TestFindingDuringThePauseWaits(t *testing.T) {
+	const users = 20
+	withHotCluster(t, unaudited, users, func(h *hotCluster) {
+		h.suspendAllSilently(0, 1)
+		h.awaitFinding(h.owner, 0)
+		end := time.Now().Add(time.Minute + defaults.Coherence.Bound)
+		time.Sleep(15 * time.Second) // the second read ends
+		h.suspendAllSilently(1, users)
+		h.awaitFinding(h.owner, 1)
+		time.Sleep(5 * time.Second)
+		h.wantVerifications(1)
+		time.Sleep(time.Until(end))
+		h.wantVerifications(2)
+		h.wantAllSuspended(users)
+	})
+}
+
+// wantVerifications compares the doubts of both owners.
+func (h *hotCluster) wantVerifications(want int) {
+	h.Helper()
+	for _, n := range []*testNode{h.owner, h.second} {
+		if got := n.metric("tenantry_doubts_total"); got != want {
+			h.Errorf("%s has %d doubts, want %d", n.name, got, want)
+		}
+	}
+}
+
+// The verification after the first finding excuses none of the others, and covers them all.
+func TestFullAuditVerifiesOnce(t *testing.T) {
+	const users = 50
+	withHotCluster(t, unaudited, users, func(h *hotCluster) {
+		h.suspendAllSilently(0, users)
+		r, err := h.owner.auditor.CompareTenant(h.Context(), h.tenant, func(shard.AuditProgress) {})
+		if got := r.Kinds["user-status"].Disagreed; err != nil || got != users {
+			h.Errorf("%d disagreements: %v", got, err)
+		}
+		time.Sleep(3 * time.Minute)
+		h.wantVerifications(1)
 	})
 }
 

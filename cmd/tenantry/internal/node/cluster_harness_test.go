@@ -78,9 +78,11 @@ type testNode struct {
 	ended  chan struct{}
 	// lacksAuditService makes the node answer as an older release does.
 	lacksAuditService atomic.Bool
-	mustHandOver      atomic.Bool
-	peerDelay         atomic.Int64 // see delayPeers
-	feedDelay         atomic.Int64 // see delayFeeds
+	// refusesAudit makes those calls fail.
+	refusesAudit atomic.Bool
+	mustHandOver atomic.Bool
+	peerDelay    atomic.Int64 // see delayPeers
+	feedDelay    atomic.Int64 // see delayFeeds
 
 	mu       sync.Mutex
 	serving  bool

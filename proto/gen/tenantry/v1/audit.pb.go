@@ -405,7 +405,10 @@ type InvalidateKindRequest struct {
 	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Kind   string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Empty means the whole kind.
-	Keys          []string `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
+	Keys []string `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
+	// Verifies the whole kind at the origin, as after a finding of the audit. Its entries can
+	// still stand in during an outage, and no known version is forgotten.
+	Verify        bool `protobuf:"varint,4,opt,name=verify,proto3" json:"verify,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -459,6 +462,13 @@ func (x *InvalidateKindRequest) GetKeys() []string {
 		return x.Keys
 	}
 	return nil
+}
+
+func (x *InvalidateKindRequest) GetVerify() bool {
+	if x != nil {
+		return x.Verify
+	}
+	return false
 }
 
 type InvalidateKindResponse struct {
@@ -932,11 +942,12 @@ const file_tenantry_v1_audit_proto_rawDesc = "" +
 	"\x04kind\x18\x02 \x01(\tB\x1d\xbaH\x1ar\x182\x16^[A-Za-z0-9._-]{1,64}$R\x04kind\x12?\n" +
 	"\x03key\x18\x03 \x01(\tB-\xbaH*r( \x01(\x80\x042\x1a^[^\\x00-\\x1f\\x7f-\\x{9f}]*$Z\x01.Z\x02..R\x03key\"Q\n" +
 	"\x14CompareEntryResponse\x129\n" +
-	"\vcomparisons\x18\x01 \x03(\v2\x17.tenantry.v1.ComparisonR\vcomparisons\"\xa7\x01\n" +
+	"\vcomparisons\x18\x01 \x03(\v2\x17.tenantry.v1.ComparisonR\vcomparisons\"\xbf\x01\n" +
 	"\x15InvalidateKindRequest\x12<\n" +
 	"\x06tenant\x18\x01 \x01(\tB$\xbaH!r\x1f2\x16^[A-Za-z0-9._-]{1,64}$Z\x01.Z\x02..R\x06tenant\x121\n" +
 	"\x04kind\x18\x02 \x01(\tB\x1d\xbaH\x1ar\x182\x16^[A-Za-z0-9._-]{1,64}$R\x04kind\x12\x1d\n" +
-	"\x04keys\x18\x03 \x03(\tB\t\xbaH\x06\x92\x01\x03\x10\xe8\aR\x04keys\".\n" +
+	"\x04keys\x18\x03 \x03(\tB\t\xbaH\x06\x92\x01\x03\x10\xe8\aR\x04keys\x12\x16\n" +
+	"\x06verify\x18\x04 \x01(\bR\x06verify\".\n" +
 	"\x16InvalidateKindResponse\x12\x14\n" +
 	"\x05nodes\x18\x01 \x03(\tR\x05nodes\"\xde\x01\n" +
 	"\vAuditReport\x12.\n" +
