@@ -139,6 +139,16 @@ func anyRelayed(kinds []*Kind) bool {
 // has reports whether a kind is in use.
 func (s *kindSet) has(k *Kind) bool { return k.ID < len(s.byID) && s.byID[k.ID] == k }
 
+// cachedAs returns the kind in use with a name, or nil if there is none or it is never kept.
+func (s *kindSet) cachedAs(name string) *Kind {
+	for _, k := range s.inUse {
+		if k.Name == name && k.Class != OnDemand {
+			return k
+		}
+	}
+	return nil
+}
+
 // replaced returns the next set, and the kinds in use in the order of next. An unchanged kind keeps
 // its pointer. The others get their IDs.
 func (s *kindSet) replaced(next []*Kind) (*kindSet, []*Kind) {
@@ -169,7 +179,8 @@ func (s *kindSet) replaced(next []*Kind) (*kindSet, []*Kind) {
 
 // ReplaceKinds replaces the kinds and returns those in use, in the order of next. A kind whose
 // fields are all unchanged keeps its pointer and its entries. The entries of changed and removed
-// kinds are freed. Their old pointers stay valid: reads go to the origin, and nothing is kept.
+// kinds are freed. Their old pointers stay valid: reads go to the origin, and nothing is kept. A
+// changed kind keeps what events have said about its items (C3).
 //
 // It sets the IDs of next, which nobody may use before it returns. All tenants must be in doubt
 // from before the call until their channels are confirmed again (C1). Calls must not overlap.
@@ -181,9 +192,14 @@ func (c *Cache) ReplaceKinds(next []*Kind) []*Kind {
 		t := tenantOf(a)
 		t.mu.Lock()
 		for s := range t.stores.all {
-			if !kinds.has(s.kind) {
-				t.retiredReads += s.reads.sum()
-				t.stores.remove(s)
+			if kinds.has(s.kind) {
+				continue
+			}
+			t.retiredReads += s.reads.sum()
+			legacy := s.legacy()
+			t.stores.remove(s)
+			if successor := kinds.cachedAs(s.kind.Name); successor != nil {
+				t.inherit(successor, &legacy)
 			}
 		}
 		t.mu.Unlock()

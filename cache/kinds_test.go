@@ -57,6 +57,66 @@ func TestChangedKindIsEmptyAndOthersStay(t *testing.T) {
 	})
 }
 
+// The origin lags behind an event from before the reload.
+func TestChangedKindKeepsWhatEventsSaid(t *testing.T) {
+	changes := map[string]func(*Kind){
+		"definition": func(k *Kind) { k.Definition++ },
+		"TTL":        func(k *Kind) { k.TTL *= 2 },
+		"class":      func(k *Kind) { k.Class = Reference },
+	}
+	events := map[string]struct {
+		send    func(*fixture)
+		earlier time.Duration // than the reload
+	}{
+		"value":             {func(f *fixture) { f.set("k", "new", 6) }, time.Second},
+		"no version":        {func(f *fixture) { f.set("k", "new", 0) }, time.Second},
+		"only a version":    {func(f *fixture) { f.invalidate(f.cost, "k", 6) }, time.Second},
+		"deletion":          {func(f *fixture) { f.remove(6) }, time.Second},
+		"claim has ended":   {func(f *fixture) { f.set("k", "new", 6) }, time.Minute},
+		"item is not there": {func(f *fixture) { f.origin.delete("cost", "k"); f.set("k", "new", 6) }, 0},
+	}
+	for changeName, change := range changes {
+		for name, e := range events {
+			t.Run(changeName+", "+name, func(t *testing.T) {
+				withOld(t, nil, func(f *fixture) {
+					f.load()
+					e.send(f)
+					f.pass(e.earlier)
+					next := *f.cost
+					change(&next)
+					f.cost = f.replaceKinds(&next, f.user)[0]
+					f.checkCharges()
+					f.load()
+					if a, err := f.read(f.cost, "k", ReadOptions{}); err == nil && a.State == Fresh {
+						f.Errorf("got %s from the late origin", describe(a, err))
+					}
+					f.catchUp("new")
+					f.pass(time.Minute)
+					if a, err := f.read(f.cost, "k", ReadOptions{}); string(a.Value) != "new" {
+						f.Errorf("got %s after the origin has caught up", describe(a, err))
+					}
+				})
+			})
+		}
+	}
+}
+
+// An event with only a key contradicts no value, so the first read after it needs a recheck.
+func TestChangedKindKeepsItsRechecks(t *testing.T) {
+	withOld(t, nil, func(f *fixture) {
+		f.load()
+		f.invalidate(f.cost, "k", 0)
+		f.pass(time.Second)
+		f.cost = f.replaceKinds(changed(f.cost), f.user)[0]
+		f.want(f.cost, "k", "old fresh origin")
+		f.catchUp("new")
+		f.pass(2 * time.Second)
+		if a, err := f.read(f.cost, "k", ReadOptions{}); string(a.Value) != "new" {
+			f.Errorf("got %s, 3 s after the event", describe(a, err))
+		}
+	})
+}
+
 // TestOldKindKeepsNothing changes a kind while an origin read, a list read, an import, and a
 // confirmation of it are in flight.
 func TestOldKindKeepsNothing(t *testing.T) {

@@ -24,8 +24,28 @@ func busMutations() []mutation {
 		},
 		{
 			"second-doubt-import", "C7: no import undoes the second doubt",
-			[]edit{swap("subscriber/move.go", "^number", "number")},
+			[]edit{never("shard/export.go", "t.conn.status().DoubtDue && !req.DoubtDue")},
 			unitTest{"cmd/tenantry/internal/node", "TestImportDoesNotUndoSecondDoubt"},
+		},
+		{
+			"second-doubt-watch", "C5: no watch escapes the second doubt by moving",
+			[]edit{never("shard/marks.go", "last.isDoubtDue")},
+			unitTest{"shard", "TestWatchHasNoMarkBeforeSecondDoubt"},
+		},
+		{
+			"reload-claims", "C3: the claims of a kind outlast its reload",
+			[]edit{never("cache/kinds.go", "successor != nil")},
+			unitTest{"cache", "TestChangedKindKeepsWhatEventsSaid"},
+		},
+		{
+			"audit-import", "C11: no import undoes the verification after a finding",
+			[]edit{never("cache/import.go", "i.store.isDistrusted(i.agedStart(age))")},
+			unitTest{"cache", "TestImportDoesNotUndoDistrust"},
+		},
+		{
+			"audit-kind", "C11: a finding has its whole kind verified",
+			[]edit{always("shard/verify.go", "foundAt.Before(v.paused[k])")},
+			unitTest{"cmd/tenantry/internal/node", "TestFindingVerifiesItsKind"},
 		},
 		{
 			"role", "C0: only a master gives proofs",
