@@ -112,7 +112,7 @@ func filtersOf(query, tenant string) []filter {
 	return all
 }
 
-// isIn reports whether a query has the filter as it is. It fails if the query has another value.
+// isIn reports whether a query has the filter as it is. It fails for a different value.
 // The error quotes no value, which may be a secret.
 func (f *filter) isIn(query []parameter) (bool, error) {
 	var found []parameter
@@ -128,7 +128,7 @@ func (f *filter) isIn(query []parameter) (bool, error) {
 		// Frameworks write True for true, and an empty value for one that they have lost.
 		means := func(own parameter) bool { return strings.EqualFold(own.value, p.value) }
 		if p.value != "" && !slices.ContainsFunc(f.pairs, means) {
-			return false, fmt.Errorf("has another value for the parameter %.80q", p.name)
+			return false, fmt.Errorf("changes the parameter %.80q", p.name)
 		}
 	}
 	isSame := func(a, b parameter) bool { return a.name == b.name && a.value == b.value }

@@ -92,7 +92,9 @@ func TestNextPageKeepsFilters(t *testing.T) {
 
 func TestRedirectKeepsFilters(t *testing.T) {
 	k := Kind{ItemPath: "/old/{tenant}/m/{key}?is=active", ListPath: "/old/{tenant}/m?is=active"}
-	for query, want := range map[string]string{"": "ok", "?is=active": "ok", "?is=all": reasonRedirect} {
+	for query, want := range map[string]string{
+		"": "ok", "?is=active": "ok", "?is=all": reasonRedirect,
+	} {
 		r, requests := serveKind(t, k, func(w http.ResponseWriter, req *http.Request) {
 			switch rest, isOld := strings.CutPrefix(req.URL.Path, "/old"); {
 			case isOld:

@@ -243,8 +243,8 @@ func advice(key string, body []byte, fits func(member []byte) bool) string {
 	return ""
 }
 
-// next returns the URL of the next page, or nil. Its path must be that of the list or below it,
-// and its query keeps the filters: the origin may choose the page, but not the list.
+// next returns the URL of the next page, or nil. The origin may choose the page, but not the list.
+// So the URL stays at or below the list's path, and keeps its filters.
 func (l *listRead) next(resp response) (*url.URL, error) {
 	l.path = cmp.Or(l.path, resp.url.EscapedPath())
 	link, isOwn, err := l.nextLink(resp)
@@ -265,7 +265,7 @@ func (l *listRead) next(resp response) (*url.URL, error) {
 	to.Scheme, to.Host = resp.url.Scheme, resp.url.Host
 	query, err := l.filtered(to.RawQuery, isOwn)
 	if err != nil {
-		return nil, fault(reasonRedirect, "next page: its link %w than origin.list; correct the link, "+
+		return nil, fault(reasonRedirect, "next page: its link %w of origin.list; correct the link, "+
 			"or name the parameters that change in origin.next", err)
 	}
 	l.isAmended = query != to.RawQuery
@@ -295,7 +295,7 @@ func (l *listRead) filtered(query string, isOwn bool) (string, error) {
 }
 
 // nextLink returns the relative or absolute URL of the next page, or "". It reports whether the
-// kind has chosen the parameters that differ from those of this page.
+// kind itself has chosen the changed parameters.
 func (l *listRead) nextLink(resp response) (link string, isOwn bool, err error) {
 	if l.kind.envelope != nil {
 		link, query, err := l.kind.envelope.Next(resp.body, len(l.visited), l.extent.count)

@@ -203,8 +203,8 @@ func (t template) expand(base *url.URL, tenant string, key ...string) (target, e
 	return target{url: &u, item: path[t.fixed:], query: inQuery}, err
 }
 
-// doubleApostrophes keeps a key within its quotes. Percent-encoding does not, because servers decode
-// before they parse: the key "x' or id eq 'ann" would read Ann.
+// doubleApostrophes keeps a key within its quotes. Percent-encoding does not, because servers
+// decode before they parse: the key "x' or id eq 'ann" would read Ann.
 func doubleApostrophes(key []string) ([]string, error) {
 	doubled := make([]string, len(key))
 	for i, k := range key {

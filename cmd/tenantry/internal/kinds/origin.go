@@ -19,6 +19,22 @@ import (
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 )
 
+// originSpec says how a kind is read over HTTP.
+type originSpec struct {
+	One      string    `yaml:"one" doc:"path of an item, with {tenant} and {key}; without it, a node searches the list"`
+	List     string    `yaml:"list" doc:"path of the list of all items, with {tenant}"`
+	Snapshot bool      `yaml:"snapshot" doc:"the pages of a list are one consistent view"`
+	Document string    `yaml:"document" doc:"document in the response about an item, an expression over body; default: the whole body" json:",omitzero"`
+	Items    string    `yaml:"items" doc:"list of documents in a page, over body; default: the whole body" json:",omitzero"`
+	Next     valueSpec `yaml:"next" doc:"URL of the next page, or {parameter: expression} for its query, over body, page, and count; default: the Link header" json:",omitzero"`
+	Absent   Absent    `yaml:"absent" doc:"responses that mean that an item does not exist; default: origin.absent of the node" json:",omitzero"`
+	Headers  Headers   `yaml:"headers" doc:"headers of requests about the kind, beside origin.headers of the node" json:",omitzero"`
+
+	CursorHasFilters bool   `yaml:"cursor_has_filters" doc:"the cursor in a link to the next page holds the query of the list, so a node does not add it" json:",omitzero"`
+	Error            string `yaml:"error" doc:"whether a response with status 200 reports an error, over body; default: fields such as errors" json:",omitzero"`
+	Whole            bool   `yaml:"whole" doc:"each item is whole, even if its response seems to name a next page" json:",omitzero"`
+}
+
 // Absent says which responses of the origin mean that an item does not exist.
 type Absent struct {
 	Status []int  `yaml:"status" min:"200" max:"499" doc:"statuses that mean that an item does not exist; 200 stands for a document that is null or empty"`

@@ -219,12 +219,12 @@ func TestPagesStayWithTenant(t *testing.T) {
 	const link, asItIs = "next: body.next", "next: body.next, cursor_has_filters: true"
 	for _, c := range []struct{ name, settings, next, want string }{
 		{"a link without the tenant", link, "/list?page=2", "[ann bob]"},
-		{"a link to another tenant", link, "/list?org=other&page=2", "another value"},
+		{"a link to another tenant", link, "/list?org=other&page=2", "changes the parameter"},
 		{"a parameter", "next: {page: body.next}", "2", "[ann bob]"},
-		{"a parameter in place of the tenant", "next: {org: body.next}", "2", "another value"},
+		{"a parameter in place of the tenant", "next: {org: body.next}", "2", "changes the parameter"},
 		{"a cursor that takes no filter", link, "/list?cursor=x", "set origin.cursor_has_filters"},
 		{"that cursor with its setting", asItIs, "/list?cursor=x", "[ann bob]"},
-		{"another tenant with that setting", asItIs, "/list?org=other&page=2", "another value"},
+		{"another tenant with that setting", asItIs, "/list?org=other&page=2", "changes the parameter"},
 	} {
 		set := kindWith(t, "user-status", "items: body.data, "+c.settings)
 		got := newService(t, set, func(w http.ResponseWriter, r *http.Request) {
@@ -245,7 +245,7 @@ func TestPagesStayWithTenant(t *testing.T) {
 	}
 }
 
-// Whatever else a body has, an error or a next page at its top is never overlooked.
+// An error or a next page at the top of a body counts beside any other JSON.
 func FuzzReply(f *testing.F) {
 	for _, seed := range []string{
 		`null`, `[{"rel":1}]`, `{"meta":{"total":"3","code":{}},"v":[[]]}`, `{"next":{},"":0}`,

@@ -142,7 +142,7 @@ func TestNoRoundedKeyIsExact(t *testing.T) {
 
 // A rounded key is noticed beside any other JSON.
 func FuzzRoundedKey(f *testing.F) {
-	for _, seed := range []string{`"\""`, `"1e\\"`, `[-1e99999999999999999999,0e400]`, `{"1e15":true}`} {
+	for _, seed := range []string{`"\""`, `"1e\\"`, `[-1e9999999999999999,0e400]`, `{"1e15":true}`} {
 		f.Add(seed)
 	}
 	s := keyedBy(f, "string(event.data.id)")

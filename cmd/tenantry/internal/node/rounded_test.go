@@ -26,7 +26,7 @@ func TestRoundedIDSuspendsItsUser(t *testing.T) {
 		{"JavaScript, then a string", []string{ann}, ann, `"` + bob + `"`, true},
 		{"the digits of the double", []string{ann}, ann, "653247040368672768", true},
 		{"an exact ID that looks rounded", []string{bob}, bob, bob, false},
-		{"a rounded ID that is another user's", []string{ann, bob}, ann, bob, false},
+		{"a rounded ID that names a second user", []string{ann, bob}, ann, bob, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := newStack(t, redistest.Start(t), patient)

@@ -41,7 +41,7 @@ func (s *stats) report() *Report {
 		r.Elsewhere, r.Namespace = s.elsewhere, s.namespace()
 	}
 	for _, topic := range r.Topics {
-		topic.advise()
+		topic.advise(s.judgeRounded(topic))
 		r.Bytes += topic.Bytes
 		r.Refused += topic.AllRefused()
 	}
@@ -61,15 +61,15 @@ func (t *Topic) AllRefused() (n uint64) {
 	return n
 }
 
-// advise sets Advice and Verdict.
-func (t *Topic) advise() {
+// advise sets Advice and Verdict. Rounded is the number of events whose keys seem rounded.
+func (t *Topic) advise(rounded uint64) {
 	t.Advice = []string{}
 	add := func(n uint64, format string) {
 		if n > 0 {
 			t.Advice = append(t.Advice, fmt.Sprintf(format, n))
 		}
 	}
-	add(t.judgeRounded(), "%d have a key that may be rounded: "+subscriber.RoundingAdvice)
+	add(rounded, "%d have a key that may be rounded: "+subscriber.RoundingAdvice)
 	for _, reason := range slices.Sorted(maps.Keys(t.Refused)) {
 		add(t.Refused[reason], "%d refused as "+reason+consequence(reason)+": "+remedy(reason))
 	}

@@ -17,11 +17,15 @@ type roundedKeys struct {
 	example Example
 }
 
-// add counts an event that the kinds accept.
-func (r *roundedKeys) add(m subscriber.Message, e *subscriber.Event) {
+// addRounded counts an event that the kinds accept.
+func (s *stats) addRounded(t *Topic, m subscriber.Message, e *subscriber.Event) {
 	if len(e.Changes) == 0 || len(e.Changes[0].Key) < len("9007199254740992") {
 		return
 	}
+	if s.rounded[t] == nil {
+		s.rounded[t] = new(roundedKeys)
+	}
+	r := s.rounded[t]
 	r.long++
 	c := &e.Changes[0]
 	if c.Rounding == subscriber.LooksRounded {
@@ -39,9 +43,9 @@ func (r *roundedKeys) add(m subscriber.Message, e *subscriber.Event) {
 
 // judgeRounded returns the number of events whose keys seem rounded, and counts those that a node
 // would refuse. Call it once, after the last event.
-func (t *Topic) judgeRounded() uint64 {
-	r := &t.rounded
-	if r.alike*2 <= r.long {
+func (s *stats) judgeRounded(t *Topic) uint64 {
+	r := s.rounded[t]
+	if r == nil || r.alike*2 <= r.long {
 		return 0
 	}
 	if r.refused > 0 {

@@ -36,6 +36,7 @@ type stats struct {
 	samples       []subscriber.Message
 	elsewhere     []string // channels of other namespaces
 	topics        map[string]*Topic
+	rounded       map[*Topic]*roundedKeys
 	sequences     subscriber.Sequences
 	events        uint64
 	interruptions []string
@@ -66,8 +67,6 @@ type Topic struct {
 
 	// Similar is a topic of the kinds with nearly this name.
 	Similar string `json:"similar,omitempty"`
-
-	rounded roundedKeys
 }
 
 // Example is the first event with a problem.
@@ -79,7 +78,10 @@ type Example struct {
 }
 
 func newStats(set *kinds.Set, envelope kinds.Envelope) *stats {
-	return &stats{set: set, envelope: envelope, topics: make(map[string]*Topic)}
+	return &stats{
+		set: set, envelope: envelope, topics: make(map[string]*Topic),
+		rounded: make(map[*Topic]*roundedKeys),
+	}
 }
 
 // add counts one message.
@@ -103,7 +105,7 @@ func (s *stats) add(m subscriber.Message, now time.Time) {
 		return
 	}
 	row.accept(m, e, s.set)
-	row.rounded.add(m, e)
+	s.addRounded(row, m, e)
 	s.addGaps(s.sequences.Take(e, now))
 }
 
