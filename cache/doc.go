@@ -114,7 +114,7 @@
 //   - A list and an import hold a lease of every key. Imported entries are known to be current only
 //     after all of them have arrived and neither node had a doubt.
 //   - A kind is its pointer. Once a kind has been replaced, nothing is kept for its old pointer. A
-//     read with one pointer never returns a value of another. Its claims live on (legacy.go).
+//     read with one pointer never returns a value of another. Its claims live on (carryover.go).
 //
 // # Concurrency
 //

@@ -139,7 +139,7 @@ func anyRelayed(kinds []*Kind) bool {
 // has reports whether a kind is in use.
 func (s *kindSet) has(k *Kind) bool { return k.ID < len(s.byID) && s.byID[k.ID] == k }
 
-// cachedAs returns the kind in use with a name, or nil if there is none or it is never kept.
+// cachedAs returns the cached kind in use with a name, or nil.
 func (s *kindSet) cachedAs(name string) *Kind {
 	for _, k := range s.inUse {
 		if k.Name == name && k.Class != OnDemand {
@@ -196,10 +196,10 @@ func (c *Cache) ReplaceKinds(next []*Kind) []*Kind {
 				continue
 			}
 			t.retiredReads += s.reads.sum()
-			legacy := s.legacy()
+			carryover := s.carryover()
 			t.stores.remove(s)
 			if successor := kinds.cachedAs(s.kind.Name); successor != nil {
-				t.inherit(successor, &legacy)
+				t.inherit(successor, &carryover)
 			}
 		}
 		t.mu.Unlock()

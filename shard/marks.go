@@ -40,8 +40,8 @@ func (m *marks) last() markArrival {
 	return m.ring[(m.number+maxMarks-1)%maxMarks]
 }
 
-// position returns the mark at which a watch may go on at another node, or 0. There is none before
-// a second doubt: the other node may have had its own already, and would never send the reset.
+// position returns the mark at which a watch may go on at another node, or 0. It is 0 before a
+// second doubt. The other node may have had its own already, and would never send the reset.
 func (m *marks) position() uint64 {
 	last := m.last()
 	if last.isDoubtDue {

@@ -63,7 +63,7 @@ func (v *verifier) run(ctx context.Context) {
 			return
 		}
 		for _, k := range v.due() {
-			v.begin(k)
+			v.begin(k) // also if the tenant has left this node
 			v.verify(k)
 		}
 	}

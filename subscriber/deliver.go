@@ -31,8 +31,8 @@ func (d *deliverer) onMessage(item *queued) {
 	d.onEvent(tenant, topic, item.payload)
 }
 
-// parse splits a channel, and reports whether its messages are wanted. Those of a tenant or a topic
-// that has gone arrive until the server has the UNSUBSCRIBE.
+// parse splits a channel, and reports whether its messages are wanted. A removed tenant or topic
+// still gets messages until the server has the UNSUBSCRIBE.
 func (d *deliverer) parse(channel string) (tenant, topic string, isWanted bool) {
 	tenant, topic, ok := d.names.parse(channel)
 	return tenant, topic, ok && hasTopic(d.kinds.Load().topics, topic) && d.follows(tenant)

@@ -93,7 +93,7 @@ func (d *dispatcher) raiseSecondDoubt() {
 	if !d.isDoubtDue() || time.Now().Before(d.secondDoubt.dueAt()) {
 		return
 	}
-	d.noteVerified() // first: whoever finds the doubt due can rely on a later generation
+	d.noteVerified() // first, so that a new generation follows each status with DoubtDue
 	d.log.Info("verifying all data again, because the address of the bus moved a minute ago, "+
 		"and the old server may have taken events since", "conn", d.id)
 	d.handler.Doubt(d.id, CauseTopology)

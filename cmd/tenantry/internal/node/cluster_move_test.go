@@ -199,7 +199,7 @@ func TestImportDoesNotUndoSecondDoubt(t *testing.T) {
 	}
 }
 
-// sendMark acts as a node that beats at another time than those of the test.
+// sendMark acts as a node whose beats are out of step with the others.
 func (b *fakeBus) sendMark(token string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

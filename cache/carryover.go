@@ -2,7 +2,7 @@ package cache
 
 import "strings"
 
-// A changed kind loses its entries, because its values may have another shape. But the origin may
+// A changed kind loses its entries, because its values may have a new shape. But the origin may
 // still lag behind an event:
 //
 //  1. An event suspends a user.
@@ -12,8 +12,8 @@ import "strings"
 // So the new store begins like one whose entries were all evicted. The digests in a claim may no
 // longer match any value. Versions then decide, and without them the dispute ends after MaxLag.
 
-// legacy is what a store knows of changes, apart from its values.
-type legacy struct {
+// carryover is a store's knowledge of changes, without its values.
+type carryover struct {
 	claims    map[string]*openClaim
 	forgotten instant
 	// floors has the versions that only an event has shown. They outlast their claims.
@@ -21,25 +21,27 @@ type legacy struct {
 	past   *past // may be nil
 }
 
-func (s *store) legacy() legacy {
-	l := legacy{claims: s.claims.byKey, forgotten: s.claims.forgotten, past: s.past.Load()}
-	l.floors = make(map[string]uint64)
+func (s *store) carryover() carryover {
+	c := carryover{
+		claims: s.claims.byKey, forgotten: s.claims.forgotten, floors: make(map[string]uint64),
+		past: s.past.Load(),
+	}
 	for e := range s.table.All {
 		if e.FloorFromEvent {
-			l.floors[strings.Clone(e.Key())] = e.HighestVersion()
+			c.floors[strings.Clone(e.Key())] = e.HighestVersion()
 		}
 	}
-	return l
+	return c
 }
 
-// inherit passes a legacy to the store of a kind. Callers hold mu.
-func (t *Tenant) inherit(k *Kind, l *legacy) {
+// inherit passes a carryover to the store of a kind. Callers hold mu.
+func (t *Tenant) inherit(k *Kind, from *carryover) {
 	s := t.stores.ensure(k)
 	if s == nil {
 		return
 	}
-	s.claims.forgotten = l.forgotten
-	for key, old := range l.claims {
+	s.claims.forgotten = from.forgotten
+	for key, old := range from.claims {
 		c := s.claims.open(key, old.Last())
 		if c == nil {
 			s.claims.forgotten = max(s.claims.forgotten, old.Last())
@@ -48,12 +50,12 @@ func (t *Tenant) inherit(k *Kind, l *legacy) {
 		*c = *old
 		c.other = nil // a value of the old kind
 	}
-	for key, floor := range l.floors {
+	for key, floor := range from.floors {
 		s.putStub(key, floor, true)
 	}
-	if l.past != nil {
+	if from.past != nil {
 		p := s.ensurePast()
-		p.change.Store(l.past.change.Load())
-		p.distrustedAt.Store(l.past.distrustedAt.Load())
+		p.change.Store(from.past.change.Load())
+		p.distrustedAt.Store(from.past.distrustedAt.Load())
 	}
 }
