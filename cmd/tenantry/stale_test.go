@@ -27,7 +27,7 @@ func TestCommandsFailForAStaleYes(t *testing.T) {
 	defer server.Close()
 	for _, command := range []string{"authorize t op", "authorize t op op", "check t op"} {
 		args := append(strings.Fields(command), "--user", "ann", "--server", server.URL)
-		tenantry("", args...).expect(t, 2, "", "stale")
+		tenantry("", args...).expect(t, 3, "", "stale")
 		tenantry("", append(args, "--accept-stale", "1m")...).expect(t, 0, "yes", "stale")
 	}
 }
