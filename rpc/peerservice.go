@@ -174,6 +174,9 @@ func (b *peerBatch) readEntry(ctx context.Context, i int, read *tenantryv1.PeerR
 	if res.StandsIn {
 		setStandIn(p, res.Silence, b.dispatcher.IsSettled(k))
 	}
+	if err != nil || res.State != cache.Fresh {
+		p.Floor = b.dispatcher.Floor(k)
+	}
 	p.LeftMs = uint64(res.TTL / time.Millisecond)
 	if res.Origin != nil {
 		p.OriginSide = &tenantryv1.PeerSide{Value: res.Origin.Value, Absent: res.Origin.Absent}
