@@ -95,7 +95,7 @@ func TestSizeOfTheOrigin(t *testing.T) {
 			"originRecovery": 6, "originRecoveryRequests": 360, "originPeak": 90, "originActivations": 0.05,
 		}},
 		{"--reads 50000 --active 630", "{}", map[string]float64{
-			"originBalances": 33_333.333, "originReads": 33_333.333 + 1 + 370.0*8/7200 + 200 + 110,
+			"originBalances": 35_714.286, "originReads": 35_714.286 + 1 + 370.0*8/7200 + 200 + 110,
 		}},
 		{"", "kinds: {preset: crm-live}", map[string]float64{"originBalances": 0}},
 		{"", "kinds: {preset: crm-events}",
@@ -107,7 +107,7 @@ func TestSizeOfTheOrigin(t *testing.T) {
 		{"--reads 200000 --entries 10", // plain reads alone
 			"kinds: {overrides: {user-status: {enabled: false}, credit-config: {enabled: false}}}",
 			map[string]float64{"nodeCopies": 100}},
-		{"--active 100", "decisions: {payer: tenant}", map[string]float64{"originBalances": 40}},
+		{"--active 100", "decisions: {payer: tenant}", map[string]float64{"originBalances": 50}},
 		{"--active 900", "origin: {max_lag: 5m}\nkinds: {overrides: {role: {ttl: 15m}}}",
 			map[string]float64{"originRecovery": 60, "originRefreshes": 2.5}},
 		{"", "origin: {postgres: {url: 'postgres://db/app'}}\n" +

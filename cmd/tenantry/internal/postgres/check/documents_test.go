@@ -24,7 +24,7 @@ func TestCheckOfDocuments(t *testing.T) {
 		query("2 as tenant"):                `role "admin", but the kind role has no such key`,
 		query("null as tenant"):             "rows without a tenant",
 		query("1 as tenant, 1 as name"):     "document.value true",
-		query("1 as tenant, 1 as excepts"):  "document.value false",
+		query("1 as tenant, 1 as excepts"):  `alias it as "except"`,
 		"items: {admin: {permissions: []}}": `the user "3" has the role "sales"`,
 
 		strings.Replace(query("1 as tenant"), "*", "a.b a.c", 1): `permission "a.b a.c" names one`,
