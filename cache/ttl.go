@@ -130,7 +130,7 @@ func (s *store) expiry(verified instant, absent bool) instant {
 // briefTTL is the TTL of balances under the preset crm.
 const briefTTL = 5 * time.Second
 
-// EndsAtBound reports whether an entry of the kind lasts at most [Config.Bound], whatever the
-// jitter and the adaptive TTL. Its changes may go unpublished, so only that keeps the promise. An
-// operator who chooses a longer TTL relies on events instead.
+// EndsAtBound reports whether an entry of the kind lasts at most [Config.Bound], even with jitter
+// and an adaptive TTL. Its changes may go unpublished, so only that keeps the promise. An operator
+// who chooses a longer TTL relies on events instead.
 func (k *Kind) EndsAtBound() bool { return k.OptionalEvents && k.TTL <= briefTTL }

@@ -169,9 +169,8 @@ func envelopes() map[string]kinds.Envelope {
 	return all
 }
 
-// TestDefinitionIsStable compares the hashes of the presets with those of the last release that
-// changed them. With a new value, an upgrade reads that kind from the origin again. Only the
-// balances of crm may differ, because they last for seconds.
+// TestDefinitionIsStable records the hashes of the presets. With a new value, an upgrade reads that
+// kind from the origin again. Only the balances of crm may differ, because they last for seconds.
 func TestDefinitionIsStable(t *testing.T) {
 	for _, c := range []struct {
 		preset, overrides string

@@ -24,7 +24,7 @@ var errNoPlans = errors.New("this node enforces plans, unlike the ready nodes, a
 	"for their tenants, so it would deny every request; give the tenants their plans, or write " +
 	"decisions: {plan: false}")
 
-// planCheck stops the first node that would enforce plans, if the service has none. The members
+// planCheck stops the first node that would enforce plans, if the service lacks them. The members
 // read no plans, so an [originCheck] has no item to compare. One plan of any of their tenants is
 // enough, because the others may have canceled theirs.
 type planCheck struct {
