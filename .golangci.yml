@@ -93,6 +93,8 @@ linters:
             - {pkg: github.com/tenantry/tenantry/cache/internal/lists, desc: "dependencies point down: see cache/doc.go"}
         subscriber:
           files: ["${base-path}/subscriber/**"]
+          list-mode: lax
+          allow: [github.com/tenantry/tenantry/cache/realtime] # it imports nothing of the product
           deny:
             - *no-cmd
             - *no-rpc
@@ -179,7 +181,7 @@ linters:
             - $gostd
             - connectrpc.com/connect
             - github.com/cespare/xxhash/v2
-            - github.com/tenantry/tenantry/internal/realtime
+            - github.com/tenantry/tenantry/cache/realtime
             - github.com/tenantry/tenantry/proto/gen/tenantry
             - github.com/tenantry/tenantry/rpc/client
             - github.com/tenantry/tenantry/rpc/internal/decision

@@ -54,8 +54,8 @@ dockers_v2:
     tags: ["{{.Version}}", "{{if not .Prerelease}}latest{{end}}"]
     dockerfile: deploy/Dockerfile
     build_args: {VERSION: "{{.Summary}}", COMMIT: "{{.FullCommit}}"}
-    extra_files: [Makefile, go.mod, go.sum, cache, cluster, cmd, deploy/release/licenses, internal,
-      proto, rpc, shard, subscriber]
+    extra_files: [Makefile, go.mod, go.sum, cache, cluster, cmd, deploy/release/licenses, proto,
+      rpc, shard, subscriber]
 
 sboms:
   - artifacts: binary

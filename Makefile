@@ -75,8 +75,7 @@ FIXED := $$(go list ./... | grep -v /client-checks/protocols/redis)
 
 # The packages of the product, the slowest first. "make full-size" adds all others.
 PACKAGES := ./cmd/tenantry/internal/postgres/outbox ./cmd/tenantry ./cmd/tenantry/internal/node \
-  ./subscriber/... ./shard/... ./cmd/tenantry/internal/... ./cache/... ./cluster/... ./rpc/... \
-  ./internal/...
+  ./subscriber/... ./shard/... ./cmd/tenantry/internal/... ./cache/... ./cluster/... ./rpc/...
 # Four packages and four tests of each run at once, because many mostly wait.
 GO_TEST := go test -p 4 -parallel 4 -vet=off -timeout $(TEST_TIMEOUT)
 SIZE := -short

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache/internal/clock"
-	"github.com/tenantry/tenantry/internal/realtime/realtimetest"
+	"github.com/tenantry/tenantry/cache/realtime/realtimetest"
 )
 
 // A bubble has only one clock, so these tests run in real time. They wait for nothing.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/tenantry/tenantry/internal/realtime"
+	"github.com/tenantry/tenantry/cache/realtime"
 )
 
 // endpoint is the [locator] of [ModeStandalone]: one address, which may lead to another server at

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenantry/tenantry/internal/realtime/realtimetest"
+	"github.com/tenantry/tenantry/cache/realtime/realtimetest"
 )
 
 func TestSleepEndsTheDelayOfAnAddressCheck(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/tenantry/tenantry/internal/realtime"
+	"github.com/tenantry/tenantry/cache/realtime"
 )
 
 // This file finds out which servers a Redis Cluster has. No single server knows that for certain:

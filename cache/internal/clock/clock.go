@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tenantry/tenantry/internal/realtime"
+	"github.com/tenantry/tenantry/cache/realtime"
 )
 
 // Instant is a time in nanoseconds. Zero stands for no time, and is older than any bound.

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/tenantry/tenantry/internal/realtime/realtimetest"
+	"github.com/tenantry/tenantry/cache/realtime/realtimetest"
 )
 
 // jumpBy lets the wall clock jump, and the next check come due.

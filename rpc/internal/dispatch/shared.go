@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
-	"github.com/tenantry/tenantry/internal/realtime"
+	"github.com/tenantry/tenantry/cache/realtime"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )

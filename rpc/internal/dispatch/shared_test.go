@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
-	"github.com/tenantry/tenantry/internal/realtime/realtimetest"
+	"github.com/tenantry/tenantry/cache/realtime/realtimetest"
 )
 
 func TestLaterCallersShareOnlyRecentValues(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tenantry/tenantry/internal/realtime"
+	"github.com/tenantry/tenantry/cache/realtime"
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"

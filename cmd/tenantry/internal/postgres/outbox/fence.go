@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tenantry/tenantry/internal/realtime"
+	"github.com/tenantry/tenantry/cache/realtime"
 )
 
 var errNoProof = errors.New("the node has no proof of the database's changes")

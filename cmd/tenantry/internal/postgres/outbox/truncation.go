@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/tenantry/tenantry/cache/realtime"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
-	"github.com/tenantry/tenantry/internal/realtime"
 )
 
 // A TRUNCATE and a rewrite both give a table a new file, and both are a doubt. But only a TRUNCATE

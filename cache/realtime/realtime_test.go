@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tenantry/tenantry/internal/realtime/realtimetest"
+	"github.com/tenantry/tenantry/cache/realtime/realtimetest"
 )
 
 func TestOnlyAJumpAheadIsSleep(t *testing.T) {
