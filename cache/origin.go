@@ -82,8 +82,6 @@ type ListResult struct {
 	PageSize int
 	// Gap says why the list may lack items. It is not valid with ErrNotModified.
 	Gap Gap
-	// IgnoredGap is a gap that only deserves a warning. The list counts as whole.
-	IgnoredGap Gap
 }
 
 // fullOrigin is an [Origin] with the methods of all optional interfaces.

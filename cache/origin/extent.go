@@ -22,6 +22,7 @@ type extent struct {
 	total, largestTotal int
 	// The last page has said that it is the last one, or that the total is unknown.
 	ends, totalUnknown bool
+	hidesNext          bool // of the last page
 }
 
 // addPage reads the header and the body of a page, whose documents count already.
@@ -37,6 +38,7 @@ func (e *extent) addPage(k *kind, resp response) {
 		total, ends := k.Extent(resp.body, e.count)
 		e.total, e.ends = max(e.total, total), e.ends || ends
 	}
+	e.hidesNext = k.HidesNext != nil && k.HidesNext(resp.body, e.count)
 	e.largestTotal = max(e.largestTotal, e.total)
 }
 
@@ -69,7 +71,7 @@ func (e *extent) gap(k *kind, isSnapshot bool) cache.Gap {
 		return cache.GapUnknownTotal
 	case isUsualLimit(e.count), (e.count > 0 && k.list.asksFor(e.count)):
 		return cache.GapUsualLength
-	case k.LacksNext: // also without documents: a filter can empty a page that has a successor
+	case e.hidesNext: // also without documents: a filter can empty a page that has a successor
 		return cache.GapEnvelope
 	}
 	return cache.NoGap

@@ -81,7 +81,7 @@ func (r *Reader) ListPages(ctx context.Context, tenant string, ck *cache.Kind, e
 			result.ETag = entityTag(p.header.Get("ETag"))
 		}
 		if p.next == nil {
-			result.Gap, result.IgnoredGap = l.judge(ck.Snapshot)
+			result.Gap = l.extent.gap(k, ck.Snapshot)
 		}
 		if err := page(p.docs, result.Age); err != nil || p.next == nil {
 			return result, err
@@ -149,21 +149,6 @@ func (l *listRead) read(ctx context.Context, to target, etag string) (p listPage
 		return l.read(ctx, to, "")
 	}
 	return p, err
-}
-
-// judge returns the gap of a list that has ended. Most envelopes are whole, so a kind with only a
-// list gets a warning for one. With a gap, all its unknown keys would be unavailable.
-func (l *listRead) judge(isSnapshot bool) (gap, ignored cache.Gap) {
-	k := l.kind.kind
-	gap = l.extent.gap(k, isSnapshot)
-	if gap != cache.GapEnvelope || k.ItemPath != "" {
-		return gap, cache.NoGap
-	}
-	k.gapWarning.Do(func() {
-		l.reader.log.Warn("list may lack items", "tenant", l.route.Tenant, "kind", k.Name,
-			"error", gap.String(), "now", "missing keys count as absent, because there is no origin.one")
-	})
-	return cache.NoGap, gap
 }
 
 // hasNextPage reports whether a header may name another page.

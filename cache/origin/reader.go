@@ -13,7 +13,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -402,9 +401,9 @@ type Kind struct {
 	// least, and whether it ends here unless the page names another. Count is the number of documents
 	// so far. Nil: bodies say nothing.
 	Extent func(body []byte, count int) (total int, ends bool)
-	// LacksNext says that Envelope finds the documents of a list, but does not know where a body names
-	// its next page. Such a list has [cache.GapEnvelope] unless a response shows its end.
-	LacksNext bool
+	// HidesNext reports whether a body may name a next page that Envelope does not find. Such a list
+	// has [cache.GapEnvelope] unless a response shows its end. Nil: no body does.
+	HidesNext func(body []byte, count int) bool
 	// CursorHasFilters says that a link to the next page needs nothing of the query of ListPath.
 	// Otherwise the reader adds the parameters that the link lacks.
 	CursorHasFilters bool
@@ -446,7 +445,6 @@ type kind struct {
 
 	item, list template
 	pageSize   atomic.Int64 // documents in the longest page so far
-	gapWarning sync.Once
 
 	items, lists *batcher // nil without Batch
 }

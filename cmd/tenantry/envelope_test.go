@@ -35,7 +35,9 @@ func TestKindsTryNotesEnvelopes(t *testing.T) {
 	for _, test := range []struct{ name, settings, list, note string }{
 		{"a route for items", withItems, pageWithCursor, "each missing key costs a request"},
 		{"an empty first page", withItems, `{"data":[],"from":"b"}`, "each missing key costs a request"},
-		{"only a list", onlyList, pageWithCursor, "missing keys count as absent"},
+		{"nothing but the list", onlyList, `{"success":true,"data":[{"id":"a"}],"errors":[]}`, ""},
+		{"nothing but an empty list", onlyList, `{"data":[]}`, ""},
+		{"a nested list", "items: body.data.things", `{"data":{"things":[{"id":"a"}]}}`, ""},
 		{"declared as whole", onlyList + ", next: 'null'", pageWithCursor, ""},
 		{"a total", onlyList, `{"data":[{"id":"a"}],"total":1}`, ""},
 		{"no more pages", onlyList, `{"data":[{"id":"a"}],"has_more":false}`, ""},
@@ -52,15 +54,17 @@ func TestKindsTryNotesEnvelopes(t *testing.T) {
 	}
 }
 
-func TestEnvelopeWithoutItemRouteWarnsOnce(t *testing.T) {
+// A price on the second page must not pass for an operation without a price.
+func TestEnvelopeWithoutItemRouteProvesNoAbsence(t *testing.T) {
 	t.Parallel()
-	d := startDev(t, fileForList(t, "items: body.data", pageWithCursor))
-	for _, tenant := range []string{"1", "2", "3"} {
-		namedHost("localhost").expect(t, d.server+"/v1/tenants/"+tenant+"/entries/thing/b",
-			http.StatusNotFound, "")
-	}
-	d.awaitOutput(t, "origin.next to 'null'")
-	if log := d.errs.String(); strings.Count(log, "list may lack items") != 1 {
-		t.Errorf("want one warning:\n%s", log)
+	for _, page := range []string{
+		pageWithCursor, `{"data":[],"from":"b"}`, `{"data":[{"id":"a"}],"meta":{"resume":7}}`,
+	} {
+		config := fileForList(t, "items: body.data", page)
+		patient.tenantry("", "kinds", "try", "--config", config, "--tenant", "t").
+			expect(t, 1, "origin.next to 'null'", "")
+		d := startDev(t, config)
+		namedHost("localhost").expect(t, d.server+"/v1/tenants/1/entries/thing/b",
+			http.StatusServiceUnavailable, "list_incomplete")
 	}
 }

@@ -323,6 +323,36 @@ func (e *responseEnvelope) extent(body []byte, count int) (total int, ends bool)
 	return total, ends || isLast || e.findsNext(body, count)
 }
 
+// hidesNext reports whether a page may name its successor in a member that the kind does not know.
+// Where that doubt only costs a request, each envelope is suspect. But a kind with only a list
+// fails for each unknown key, so it trusts an envelope that holds nothing else.
+func (k *Kind) hidesNext(body []byte, count int) bool {
+	if k.response.items == nil || k.response.next != nil {
+		return false
+	}
+	lists := min(count, 1) // an empty list is blank
+	return !k.cache.ListOnly || countContents(body) > lists
+}
+
+// countContents returns the number of arrays and scalars in nested objects. It leaves out blank
+// ones, and the members that only describe the response.
+func countContents(value []byte) (n int) {
+	if isBlank(value) {
+		return 0
+	}
+	if value[0] != '{' {
+		return 1
+	}
+	for quoted, member := range members(value) {
+		switch plainName(quoted) {
+		case "success", "ok", "status", "code", "message", "object", "count", "timestamp", "requestid":
+		default:
+			n += countContents(member)
+		}
+	}
+	return n
+}
+
 // findsNext reports whether origin.next has a result for a first page, even an empty one. A missing
 // member ends a list too, but it may be misspelled.
 func (e *responseEnvelope) findsNext(body []byte, count int) bool {

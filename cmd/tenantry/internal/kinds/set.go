@@ -86,7 +86,7 @@ func (s *Set) Origin() []origin.Kind {
 		}
 		if k.response != (responseEnvelope{}) {
 			all[i].Envelope, all[i].Extent = &k.response, k.response.extent
-			all[i].LacksNext = k.response.items != nil && k.response.next == nil
+			all[i].HidesNext = k.hidesNext
 		}
 	}
 	return all

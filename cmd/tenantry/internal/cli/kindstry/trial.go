@@ -221,9 +221,6 @@ func (t *Trial) tryList(ctx context.Context, k *kinds.Kind, l *list) error {
 	switch {
 	case err == nil && came == 0 && k.Query() != "":
 		step.Note = k.Place("postgres.query") + ": the query has no row with this tenant"
-	case result.IgnoredGap != cache.NoGap:
-		step.Note = fmt.Sprintf("%s: missing keys count as absent, but the list may lack items: %s",
-			k.Place("origin.list"), result.IgnoredGap)
 	case err != nil, l.gap == cache.NoGap:
 	case k.Cache().ListOnly:
 		err = fmt.Errorf("a missing key is unavailable, because the list may lack items: %s", l.gap)
