@@ -17,7 +17,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
-// seedStale makes ann's decisions STALE and 8 s old. She may create leads, and cannot afford "vast".
+// seedStale makes ann's decisions STALE and 8 s old. She may create leads, but not "vast".
 func seedStale(n *rpctest.Node) {
 	seedAuthorize(n)
 	for operation, value := range map[string]string{
@@ -115,7 +115,8 @@ func TestStaleYesInTheBodyOfABatch(t *testing.T) {
 			t.Errorf("%s: got %d %s, want %d", body, res.StatusCode, got, want)
 		}
 	}
-	if res, got := h.get(t, "/api/credits/check/vast", "X-Tenant-Id", "t"); res.StatusCode != 200 {
+	res, got := h.get(t, "/api/credits/check/vast", "X-Tenant-Id", "t")
+	if res.StatusCode != http.StatusOK {
 		t.Errorf("a stale price gets %d %s", res.StatusCode, got)
 	}
 }

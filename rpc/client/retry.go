@@ -117,7 +117,7 @@ func improve[Req, Res any](ctx context.Context, c *call,
 		return res, err
 	}
 	seen := []*Res{res}
-	needsFresh := false
+	needsFresh := false // a further node may know of a change, even if its error is not held
 	askOthers(ctx, c, method, req, func(other *Res, otherErr error) (isBetter, wantsMore bool) {
 		outcome := grade(freshnessOf(other, otherErr))
 		if outcome.Grade == retry.Failed {
