@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
@@ -29,7 +30,7 @@ func TestRoundedIDSuspendsItsUser(t *testing.T) {
 		{"a rounded ID that names a second user", []string{ann, bob}, ann, bob, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s := newStack(t, redistest.Start(t), patient)
+			s := newStack(t, redistest.Start(t), patient, node.WithoutAudits)
 			var isSuspended atomic.Bool
 			document := func(user string) string {
 				status := "active"
