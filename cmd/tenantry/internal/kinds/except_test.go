@@ -83,7 +83,7 @@ func TestNullPermissionsAreNone(t *testing.T) {
 		wantValue(t, saas, "role", sent, want+`,"except":[]}`)
 		wantValue(t, saas, "plan", sent, want+`,"except":[]}`)
 	}
-	for _, sent := range []string{`"permisions":null`, `"permissions":[1]`, `"permissions":""`} {
+	for _, sent := range []string{`"grants":null`, `"permissions":[1]`, `"permissions":""`} {
 		wantValue(t, crm, "role", sent, "")
 		wantValue(t, saas, "plan", sent, "")
 	}
