@@ -163,7 +163,7 @@ func TestNewNodesInheritSecondDoubt(t *testing.T) {
 // One owner sees the move later, so it still has the old values when the other has doubted:
 //
 //  1. A mark arrives, so the next beats and fences carry none.
-//  2. The early owner has its second doubt.
+//  2. The fence of a current read gives the early owner its second doubt.
 //  3. A miss starts an import at once, which ends before the next mark.
 func TestImportDoesNotUndoSecondDoubt(t *testing.T) {
 	t.Parallel()
@@ -173,20 +173,24 @@ func TestImportDoesNotUndoSecondDoubt(t *testing.T) {
 		t.Run(fmt.Sprint("owner ", late), func(t *testing.T) {
 			withHotCluster(t, unaudited, users, func(h *hotCluster) {
 				owners := []*testNode{h.owner, h.second}
+				early := owners[1-late].shard
+				// In a bubble, all nodes beat at full seconds. So the owners notice a second apart.
+				moved := time.Now().Truncate(time.Second).Add(1400 * time.Millisecond)
+				time.Sleep(time.Until(moved))
 				h.bus.pin(owners[late])
-				time.AfterFunc(2500*time.Millisecond, h.bus.unpin)
-				moved := time.Now()
+				time.AfterFunc(1500*time.Millisecond, h.bus.unpin)
 				h.loseSuspension()
 				for user := 1; user < users; user++ {
 					h.service.changeSilently(h.tenant, user)
 				}
-				// In a bubble, all nodes beat at full seconds.
-				time.Sleep(time.Until(moved.Truncate(time.Second).Add(58900 * time.Millisecond)))
+				time.Sleep(time.Until(moved.Add(58500 * time.Millisecond)))
 				for second := range 8 {
 					h.bus.sendMark(fmt.Sprint("mark", second))
 					next := time.Now().Add(time.Second)
 					for time.Until(next) > 500*time.Millisecond {
-						_, _ = owners[1-late].shard.Read(h.Context(), h.tenant, "user-status", "u0", miss)
+						current := cache.ReadOptions{Current: time.Now()}
+						_, _ = early.Read(h.Context(), h.tenant, "role", "r0", current)
+						_, _ = early.Read(h.Context(), h.tenant, "user-status", "u0", miss)
 						time.Sleep(20 * time.Millisecond)
 					}
 					time.Sleep(time.Until(next))
