@@ -2,6 +2,7 @@ package cache
 
 import (
 	"bytes"
+
 	"github.com/tenantry/tenantry/cache/internal/due"
 	"github.com/tenantry/tenantry/cache/internal/late"
 	"github.com/tenantry/tenantry/cache/internal/table"
