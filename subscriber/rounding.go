@@ -15,4 +15,4 @@ const (
 )
 
 // RoundingAdvice ends each message about a rounded ID.
-const RoundingAdvice = "Lua and JavaScript round long numbers, so keep IDs in strings from the start"
+const RoundingAdvice = "Lua and JavaScript round long numbers, so keep IDs in strings throughout"

@@ -51,7 +51,6 @@ func readyzMessages(t *testing.T) []string {
 		"internal/node/readable.go":            "cannotRead compareQueries",
 		"internal/node/origincheck.go":         "awaitMembers",
 		"internal/kinds/stamp.go":              "CheckStamp",
-		"internal/kinds/except.go":             "Advice",
 		"internal/postgres/probe.go":           "failurePrefix",
 		repository + "/cache/origin/rows.go":   "ErrNoConnection",
 		repository + "/cache/origin/outage.go": "Degraded",
@@ -59,7 +58,7 @@ func readyzMessages(t *testing.T) []string {
 		"internal/node/isolation.go":           "describeIsolation",
 		repository + "/rpc/peers/prober.go":    "round",
 		"internal/postgres/outbox/*.go": "failure prove doubtAltered drain passTimes decode explain " +
-			"inspect cover problemsOf uncompared",
+			"inspect cover problemsOf uncompared addBlindSpots",
 	} {
 		other := messageSearch{declared: make(map[string][]ast.Node)}
 		other.parse(t, files)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -33,7 +34,7 @@ func (q *Query) learnPadding(ctx context.Context, conn *pgconn.PgConn) error {
 	if err != nil {
 		return err
 	}
-	paddedTypes := []string{fmt.Sprint(pgtype.BPCharOID), fmt.Sprint(pgtype.BPCharArrayOID)}
+	paddedTypes := []string{strconv.Itoa(pgtype.BPCharOID), strconv.Itoa(pgtype.BPCharArrayOID)}
 	var userTypes [][]byte
 	for _, f := range fields {
 		if f.DataTypeOID >= firstUserID {
@@ -54,7 +55,7 @@ func (q *Query) learnPadding(ctx context.Context, conn *pgconn.PgConn) error {
 	var columns []string
 	for _, f := range fields {
 		isName := f.Name == "tenant" || f.Name == "key" // documents lack them
-		if !isName && slices.Contains(paddedTypes, fmt.Sprint(f.DataTypeOID)) {
+		if !isName && slices.Contains(paddedTypes, strconv.Itoa(int(f.DataTypeOID))) {
 			columns = append(columns, f.Name)
 		}
 	}
