@@ -357,7 +357,7 @@ test("with confirm_no, only a usable answer of a node replaces a no", async (t) 
   const ask = (options) => client.authorize("t", "other", "ann", options);
   await near(ask);
   assert.equal(client.stats().unaryCalls, 0);
-  const yes = { allowed: true, rules: 3, freshness: { state: 1 } };
+  const yes = { allowed: true, rules: 4, freshness: { state: 1 } };
   node.authorize = () => yes;
   node.pong.confirmNo = true;
   await until(async () => (await ask()).allowed);
@@ -366,7 +366,7 @@ test("with confirm_no, only a usable answer of a node replaces a no", async (t) 
   assert.ok(await client.allowed("t", "crm.leads.create", "ann"));
   const faults = [
     () => ({ ...yes, freshness: { state: 3 } }),
-    () => ({ ...yes, rules: 2 }),
+    () => ({ ...yes, rules: 3 }),
     () => Promise.reject(new Error("refused")),
     () => new Promise(() => {}),
   ];
