@@ -19,6 +19,8 @@ SLOWER ?= 3
 # first, and upgrade nodes from both.
 PREVIOUS ?= 431e2db8
 OLDEST ?= e996968
+# The lists of the presets whose kinds have changed since PREVIOUS, so that an upgrade reads them.
+CHANGED ?= roles
 # The targets that "make ci" or "make release-check" runs. Default: all. .ci/checks lists them.
 CHECKS ?=
 # The target at which one of them continues.
@@ -477,8 +479,8 @@ upgrade: build ## Upgrade nodes from PREVIOUS under load, and go back (PREVIOUS=
 	@bash .ci/prepare-tests $(POSTGRES)
 	@bash .ci/build-previous $(PREVIOUS) bin/tenantry-previous
 	go run ./cmd/chaos upgrade --previous bin/tenantry-previous $(ARGS)
-	go run ./cmd/chaos upgrade --previous bin/tenantry-previous --preset --tenants 40 \
-	  --reads 40 --writes 5 --decisions 15 $(ARGS)
+	go run ./cmd/chaos upgrade --previous bin/tenantry-previous --preset --changed '$(CHANGED)' \
+	  --tenants 40 --reads 40 --writes 5 --decisions 15 $(ARGS)
 	go run ./cmd/chaos upgrade --previous bin/tenantry-previous --origin postgres --tenants 20 \
 	  --items 3 --reads 40 --writes 5 --decisions 15 $(ARGS)
 

@@ -192,6 +192,8 @@ func addSpecialFlags(f *pflag.FlagSet, s *engine.Settings) {
 	f.Float64Var(&s.Slack, "slack", s.Slack, "MB by which memory may grow in addition")
 	f.StringVar(&s.Previous, "previous", "", "path of the previous version's binary (required)")
 	f.BoolVar(&s.BuiltIn, "preset", false, "use each binary's preset crm-live, not a kinds file")
+	f.StringSliceVar(&s.Changed, "changed", nil,
+		"lists whose kinds differ between those presets on purpose, such as roles")
 	f.DurationVar(&s.Handover, "handover", s.Handover, "warm_timeout and drain_timeout of the nodes")
 	f.DurationVar(&s.Settle, "settle", s.Settle, "longest time until the cluster has adapted")
 	f.DurationVar(&s.Slowest, "slowest", s.Slowest, "longest read after a node was killed")

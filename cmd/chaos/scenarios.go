@@ -264,8 +264,8 @@ func rolling(c command, steps func(*engine.Run) []engine.Step) command {
 		},
 		Derive: compareWithStart,
 		Columns: stepColumns + ", times p99, tenants taken, handed over, handed over/s, " +
-			"failed handoffs, entries taken, MB taken, emptied s, CPU s, origin lists, origin items, " +
-			"usual items, fewest subscribers, without subscriber",
+			"failed handoffs, entries taken, MB taken, emptied s, CPU s, origin lists, " +
+			"changed lists, origin items, usual items, fewest subscribers, without subscriber",
 		Checks: []engine.Check{
 			engine.AtMost("errors", 0), engine.AtMost("wrong channels", 0),
 			engine.AtMost("without subscriber", 0), notSlower, movedTenants, staysWarm, engine.Wrote,
@@ -308,13 +308,17 @@ func movedTenants(_ *engine.Run, row *engine.Row) string {
 	return ""
 }
 
-// staysWarm fails if two versions no longer hand over a kind of their presets. One such kind costs
-// about four lists for each tenant. Usual changes cost less than one.
+// staysWarm fails if two versions no longer hand over a kind of their presets, unless the release
+// has changed it on purpose. One such kind costs up to four lists for each tenant. Usual changes
+// cost less than one.
 func staysWarm(r *engine.Run, row *engine.Row) string {
 	if !r.BuiltIn || row.Name == "start" {
 		return ""
 	}
-	return engine.AtMost("origin lists", float64(2*r.Tenants))(r, row)
+	changed := row.Values["changed lists"]
+	return cmp.Or(
+		engine.AtMost("changed lists", float64(4*len(r.Changed)*r.Tenants))(r, row),
+		engine.AtMost("origin lists", changed+float64(2*r.Tenants))(r, row))
 }
 
 func moveCommand() command {
@@ -353,7 +357,7 @@ lose its calls to other nodes for good. That is excused for a previous node that
 With --origin postgres, the new version first migrates the outbox. No write may fail, and all nodes
 must rely on their proofs again after each step.`,
 		example: "  chaos upgrade --previous bin/tenantry-previous --nodes 5 --tenants 2000 -o json",
-		flags:   "previous preset decisions libraries origin postgres-bin pgbouncer current",
+		flags:   "previous preset changed decisions libraries origin postgres-bin pgbouncer current",
 		nodes:   []int{3}, tenants: []int{300},
 		settings: func(s *engine.Settings) {
 			s.Decisions, s.Current, s.LiveBalances, s.Older = 50, 10, true, true

@@ -118,6 +118,22 @@ func TestUpgradeOfPresetsStaysWarm(t *testing.T) {
 	}
 }
 
+func TestChangedKindHasItsOwnLimit(t *testing.T) {
+	r := &engine.Run{}
+	r.BuiltIn, r.Tenants, r.Changed = true, 40, []string{"roles"}
+	for _, c := range []struct {
+		changed, others float64
+		isWarm          bool
+	}{{160, 80, true}, {161, 0, false}, {0, 81, false}} {
+		row := &engine.Row{Name: "upgrade", Values: map[string]float64{
+			"changed lists": c.changed, "origin lists": c.changed + c.others,
+		}}
+		if m := staysWarm(r, row); (m == "") != c.isWarm {
+			t.Errorf("%+v: missed %q", c, m)
+		}
+	}
+}
+
 func TestHandoffRates(t *testing.T) {
 	first := &engine.Row{Name: "start", Values: map[string]float64{
 		"p99 ms": 10, "measured s": 5, "origin items": 50,

@@ -101,6 +101,8 @@ type Load struct {
 	SaaS bool
 	// BuiltIn replaces the kinds file, TTL, and MaxStale with each binary's own preset crm-live.
 	BuiltIn bool
+	// Changed has the lists whose kinds differ between those presets on purpose, such as roles.
+	Changed []string
 	// Paged gives the lists of all tenants two pages.
 	Paged bool
 	// Older means that nodes may lack the options of decisions.

@@ -109,6 +109,9 @@ func (r *Run) measure(ctx context.Context, row *Row) error {
 	}
 	lists, items, balances := r.Origin.Requests(row.Begin, now)
 	row.Set("origin lists", float64(lists))
+	if len(r.Changed) > 0 {
+		row.Set("changed lists", float64(r.Origin.Lists(r.Changed, row.Begin, now)))
+	}
 	row.Set("origin items", float64(items))
 	row.Set("origin balances", float64(balances))
 	row.Set("events", float64(r.publishedSince(row.Begin)))

@@ -57,6 +57,7 @@ type item struct {
 type request struct {
 	at            history.Time
 	list, balance bool
+	collection    string // of a list, such as roles
 	// These need a [Limit].
 	queued          time.Duration
 	wasted, refused bool
@@ -166,6 +167,18 @@ func (o *Origin) Requests(from, to history.Time) (lists, items, balances int) {
 	return lists, items, balances
 }
 
+// Lists returns the number of requests for the lists of some collections, from one time to another.
+func (o *Origin) Lists(collections []string, from, to history.Time) (n int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, r := range o.requests {
+		if r.at > from && r.at <= to && slices.Contains(collections, r.collection) {
+			n++
+		}
+	}
+	return n
+}
+
 // Peak returns the most requests within a second that ended from one time to another: for lists,
 // and in all.
 func (o *Origin) Peak(from, to history.Time) (lists, all int) {
@@ -197,10 +210,15 @@ func (o *Origin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		o.serveGreedy(w, r, list)
 		return
 	}
+	var collection string
+	if list {
+		collection = strings.Clone(path[strings.LastIndex(path, "/")+1:])
+	}
 	o.mu.Lock()
 	number := len(o.requests)
 	o.requests = append(o.requests, request{
 		at: o.log.Now(), list: list, balance: strings.HasSuffix(path, "/credits"),
+		collection: collection,
 	})
 	o.mu.Unlock()
 	tenant, _, _ := strings.Cut(strings.TrimPrefix(path, "/api/tenants/"), "/")
