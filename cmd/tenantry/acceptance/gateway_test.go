@@ -204,7 +204,7 @@ func (g *guardedApp) checkBrowser(proxy string) {
 }
 
 func checkTenantInHost(t *testing.T, name string) {
-	g := startGuardedApp(t, name, "{wildcard: tenant}", `{host: "{tenant}.example.com"}`,
+	g := startGuardedApp(t, name, "routes:", "tenant_from: {host: '{tenant}.example.com'}\n  routes:",
 		"/orgs/{tenant}", "")
 	proxy, user := g.StartProxy(g.Node.URL), g.Login("123", "user-1")
 	const line, own, other = "GET /leads/7", "123.example.com", "124.example.com"
@@ -236,7 +236,8 @@ func checkTenantInHost(t *testing.T, name string) {
 }
 
 func checkTenantInHeader(t *testing.T, name string) {
-	g := startGuardedApp(t, name, "{wildcard: tenant}", "{header: X-Tenant-Id}", "/orgs/{tenant}", "")
+	g := startGuardedApp(t, name, "routes:", "tenant_from: {header: X-Tenant-Id}\n  routes:",
+		"/orgs/{tenant}", "")
 	proxy, user := g.StartProxy(g.Node.URL), g.Login("123", "user-1")
 	const line, own = "GET /leads/7", "X-Tenant-Id: 123"
 	g.expect(proxy, mayRead, line, user, own)
