@@ -14,7 +14,8 @@ func serveRoutes(t *testing.T, g rpc.Gateway, list ...rpc.Route) *harness {
 		list[i].Operation = "crm.leads.create"
 	}
 	var err error
-	if g.Routes, err = rpc.NewRoutes(list); err != nil {
+	g.Routes, err = rpc.NewRoutes(list)
+	if err != nil {
 		t.Fatal(err)
 	}
 	return serveGateway(t, g, func(c *rpc.Config) { c.Gateway = func() *rpc.Gateway { return &g } })

@@ -178,7 +178,8 @@ func (t target) redirect(at *url.URL, resp *http.Response) (*url.URL, error) {
 	if !t.isItem(to) {
 		return nil, fault(reasonRedirect, "redirect to another item, %.200q", to.RequestURI())
 	}
-	if to.RawQuery, err = withFilters(to.RawQuery, filtersOf(t.url.RawQuery, "")); err != nil {
+	to.RawQuery, err = withFilters(to.RawQuery, filtersOf(t.url.RawQuery, ""))
+	if err != nil {
 		return nil, fault(reasonRedirect, "redirect %w", err)
 	}
 	if at.Scheme == "https" {

@@ -58,7 +58,8 @@ func ParseBounds(maxAge *durationpb.Duration, minVersion uint64, after []byte,
 	b.minVersion = minVersion
 	if maxAge != nil {
 		b.hasMaxAge = true
-		if b.maxAge, err = request.ParseDuration("max_age", maxAge); err != nil {
+		b.maxAge, err = request.ParseDuration("max_age", maxAge)
+		if err != nil {
 			return b, err
 		}
 	}

@@ -58,7 +58,8 @@ func newQuestion(question decision.Question, quantity *string, req boundedReques
 	if q.Quantity, err = ParseQuantity(quantity); err != nil {
 		return q, err
 	}
-	if q.AcceptStale, err = request.ParseDuration("accept_stale", req.GetAcceptStale()); err != nil {
+	q.AcceptStale, err = request.ParseDuration("accept_stale", req.GetAcceptStale())
+	if err != nil {
 		return q, err
 	}
 	q.Bounds, err = dispatch.ParseBounds(req.GetMaxAge(), 0, after)

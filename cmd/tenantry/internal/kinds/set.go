@@ -349,7 +349,8 @@ func (k *Kind) change(m *input, e *subscriber.Event) (subscriber.Change, error) 
 	}
 	m.key = key
 	c := subscriber.Change{Kind: k.spec.Name, Key: key, Effect: subscriber.Invalidate}
-	if c.Rounding, err = k.keyRounding(key, m); err != nil {
+	c.Rounding, err = k.keyRounding(key, m)
+	if err != nil {
 		return subscriber.Change{}, err
 	}
 	v, ok := k.event.set(m)

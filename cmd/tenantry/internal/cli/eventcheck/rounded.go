@@ -33,7 +33,8 @@ func (s *stats) addRounded(t *Topic, m subscriber.Message, e *subscriber.Event) 
 	} else if !kinds.HasRoundedSpelling(c.Key) {
 		return
 	}
-	if r.alike++; r.alike == 1 {
+	r.alike++
+	if r.alike == 1 {
 		r.example = Example{
 			"rounded key", shorten(m.Channel), shorten("the key " + c.Key + " may be rounded"),
 			shorten(m.Payload),
