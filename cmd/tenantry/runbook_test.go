@@ -69,7 +69,7 @@ func readyzMessages(t *testing.T) []string {
 	}
 	// Not messages: SQL, JSON, the ends of messages, and a warning of the log.
 	others := regexp.MustCompile(`^(\s*select |null$|run "|%w by about|when no node|` +
-		`it covers fewer|is alone$|would be alone|, and answers within)`)
+		`it covers fewer|is alone$|would be alone|, and $|, and answers within)`)
 	return slices.DeleteFunc(s.found, others.MatchString)
 }
 
