@@ -131,6 +131,6 @@ func (s *store) expiry(verified instant, absent bool) instant {
 const briefTTL = 5 * time.Second
 
 // EndsAtBound reports whether an entry of the kind lasts at most [Config.Bound], even with jitter
-// and an adaptive TTL. Its changes may go unpublished, so only that keeps the promise. An operator
-// who chooses a longer TTL relies on events instead.
+// and an adaptive TTL. Its changes may go unpublished, so only that keeps the promise. With a
+// longer TTL, the kind relies on events instead.
 func (k *Kind) EndsAtBound() bool { return k.OptionalEvents && k.TTL <= briefTTL }

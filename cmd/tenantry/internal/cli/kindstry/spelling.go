@@ -60,7 +60,7 @@ func (t *Trial) addSpelling(k *kinds.Kind, name, cure string) {
 func hasCapitals(name string) bool { return strings.ContainsFunc(name, unicode.IsUpper) }
 
 // mayHaveCapitals reports whether names like this one may have capitals. Numbers and lowercase
-// UUIDs have none.
+// UUIDs never do.
 func mayHaveCapitals(name string) bool {
 	isGenerated := strings.ContainsAny(name, "0123456789") &&
 		strings.Trim(name, "0123456789abcdef-") == ""
