@@ -508,6 +508,11 @@ bad-day: build ## Show that nodes spare a limited origin after faults (ARGS='--r
 	@bash .ci/prepare-tests
 	go run ./cmd/chaos bad-day $(ARGS)
 
+.PHONY: overload
+overload: build ## Show that nodes with a CPU quota survive peaks (ARGS='--rows peak'; needs root or sudo)
+	@bash .ci/prepare-tests $(POSTGRES)
+	go run -exec '$(AS_ROOT)' ./cmd/chaos overload $(ARGS)
+
 .PHONY: recovery
 recovery: build ## Measure how a node with up to 10,000 tenants recovers (ARGS='--tenants 100')
 	@bash .ci/prepare-tests

@@ -66,7 +66,7 @@ func (c *Cluster) newNode() (*Node, error) {
 	return n, err
 }
 
-// open chooses the node's ports and starts its proxies.
+// open chooses the node's ports, creates its cgroup, and starts its proxies.
 func (n *Node) open() error {
 	c := n.cluster
 	for _, at := range []*string{&n.rpc, &n.admin, &n.gossip} {
@@ -85,6 +85,11 @@ func (n *Node) open() error {
 		n.RESP = net.JoinHostPort("127.0.0.1", port)
 	}
 	var err error
+	if c.cfg.Quota > 0 {
+		if n.process.cgroup, err = NewCgroup(c.cfg.Quota); err != nil {
+			return err
+		}
+	}
 	if c.redis != nil {
 		if n.Bus, err = proxy.Start(c.redis.at); err != nil {
 			return err
@@ -130,6 +135,9 @@ func (n *Node) writeConfig() error { return n.cluster.write(n.Name+".yaml", n.co
 
 // PID returns the ID of the node's process; 0 unless it runs.
 func (n *Node) PID() int { return int(n.process.pid.Load()) }
+
+// AdminURL returns the address of the node's admin port.
+func (n *Node) AdminURL() string { return n.cluster.url(n.admin) }
 
 // Use sets the binary for the next start.
 func (n *Node) Use(binary string) { n.process.path = binary }
@@ -433,7 +441,7 @@ func (n *Node) Ready(ctx context.Context) bool {
 }
 
 func (n *Node) getAdmin(ctx context.Context, path string) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.cluster.url(n.admin)+path, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.AdminURL()+path, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -451,6 +459,9 @@ func (c *Cluster) url(at string) string {
 // close ends the node and its proxies.
 func (n *Node) close() {
 	n.process.kill()
+	if n.process.cgroup != nil {
+		n.process.cgroup.Remove()
+	}
 	for _, p := range []*proxy.Proxy{n.Bus, n.Origin, n.rpcProxy, n.gossipProxy} {
 		if p != nil {
 			p.Close()

@@ -20,6 +20,7 @@ type process struct {
 	args           []string
 	environment    []string     // in addition to the one of this process
 	files          int          // that it may open; 0: as many as this process
+	cgroup         *Cgroup      // nil: the one of this process
 	stdout         *os.File     // nil: the log
 	cmd            *exec.Cmd    // nil unless it runs
 	pid            atomic.Int64 // 0 unless it runs
@@ -34,10 +35,9 @@ func (p *process) start() error {
 	defer func() { _ = out.Close() }()
 	// Without a context: kill and terminate end it.
 	cmd := exec.CommandContext(context.Background(), p.path, p.args...) //nolint:gosec // a flag
-	if p.files > 0 {
-		limited := fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, p.files)
+	if limits := p.limits(); limits != "" {
 		cmd = exec.CommandContext(context.Background(), "sh", //nolint:gosec // the same
-			append([]string{"-c", limited, p.path}, p.args...)...)
+			append([]string{"-c", limits + `exec "$0" "$@"`, p.path}, p.args...)...)
 	}
 	cmd.Dir, cmd.Stdout, cmd.Stderr = p.dir, out, out
 	if p.stdout != nil {
@@ -51,6 +51,17 @@ func (p *process) start() error {
 	p.cmd = cmd
 	p.pid.Store(int64(cmd.Process.Pid))
 	return nil
+}
+
+// limits returns the shell commands that precede the program, which reads its limits at its start.
+func (p *process) limits() (commands string) {
+	if p.files > 0 {
+		commands += fmt.Sprintf("ulimit -n %d && ", p.files)
+	}
+	if p.cgroup != nil {
+		commands += fmt.Sprintf("echo $$ > '%s/cgroup.procs' && ", p.cgroup.dir)
+	}
+	return commands
 }
 
 func (p *process) signal(s syscall.Signal) {

@@ -78,6 +78,8 @@ type Config struct {
 	Environment []string
 	// Files is the number of files that each node may open; 0 means as many as this process.
 	Files int
+	// Quota is the CPU time of each node, in cores; 0 means no limit. See [Cgroup].
+	Quota float64
 	// RESP opens a port for the Redis protocol on each node.
 	RESP bool
 	// Gateway gives each node the route /current. ConfirmNo is decisions.confirm_no.
