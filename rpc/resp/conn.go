@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"syscall"
@@ -75,8 +76,13 @@ func (c *conn) run() {
 // sends the replies when nothing more has arrived, so that a busy client gets many at once.
 func (c *conn) serveSocket(raw syscall.RawConn) {
 	var err error
+	var n, size int // of the last read
 	receive := func(fd uintptr) (done bool) { // Close waits for it, so it must not block
-		read := func(p []byte) (int, error) { return syscall.Read(int(fd), p) }
+		read := func(p []byte) (_ int, err error) {
+			size = len(p)
+			n, err = syscall.Read(int(fd), p)
+			return n, err
+		}
 		if err = c.in.receive(read, c.caller.isKnown); c.busy || !errors.Is(err, syscall.EAGAIN) {
 			return true
 		}
@@ -87,7 +93,7 @@ func (c *conn) serveSocket(raw syscall.RawConn) {
 		if errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EINTR) {
 			err = c.finish()
 		} else {
-			err = c.answer(err)
+			err = c.answer(cmp.Or(err, c.socket.AwaitTurn(n, size)))
 		}
 	}
 }

@@ -105,6 +105,10 @@ func (c *Conn) End() {
 	c.markWaiting(time.Now().Add(activeBonus))
 }
 
+// AwaitTurn must follow each read from [Conn.Raw] of n bytes into a buffer of that size. It waits
+// while the process lacks CPU time. After an error, the connection is closed.
+func (c *Conn) AwaitTurn(n, size int) error { return c.awaitTurn(n, size) }
+
 // Report reports that the client has reached a limit.
 func (c *Conn) Report(limit Limit) { c.report(limit) }
 

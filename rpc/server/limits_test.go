@@ -222,7 +222,7 @@ func TestCanceledCallDoesNotRun(t *testing.T) {
 // HTTP/2 asks for the parts of a frame one by one. The system gets one call for many.
 func TestFramesAreReadAhead(t *testing.T) {
 	client, accepted := net.Pipe()
-	c := &conn{Conn: accepted}
+	c := &conn{Conn: accepted, limiter: newConnLimiter(nil)}
 	go func() { _, _ = client.Write([]byte("frame one, frame two")) }() // returns when all is read
 	for _, want := range []string{"frame", " one, ", "frame two"} {
 		p := make([]byte, len(want))

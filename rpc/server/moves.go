@@ -92,8 +92,9 @@ func (m *Moves) isDue(r *http.Request) bool {
 	if r.ProtoMajor == 1 && m.IsDraining() {
 		return !m.IsExempt(r)
 	}
-	hasEnded := connOf(r.Context()).renewStay()
-	return hasEnded && !m.IsExempt(r) && !m.IsPaused()
+	// In a congestion, a caller may not get in again. Those who are left out try other servers.
+	c := connOf(r.Context())
+	return c.renewStay() && !c.limiter.congestion.lasts() && !m.IsExempt(r) && !m.IsPaused()
 }
 
 // askToReconnect sets a header of the response.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/peers"
+	"github.com/tenantry/tenantry/rpc/server"
 )
 
 type callerKey struct{}
@@ -99,6 +100,7 @@ func (m *Middleware) Identify(ctx context.Context, header http.Header) (context.
 	if !m.secrets.contains(sent) || m.AcceptPeer != nil && !m.AcceptPeer(ctx) {
 		return nil, Unauthenticated(nil)
 	}
+	server.Trust(ctx)
 	return WithCaller(ctx, &auth.Caller{
 		Name: nodePrefix + header.Get(peers.NodeHeader), Tenants: auth.AllTenants(),
 		Scope: auth.ScopeRead | auth.ScopeAdmin, IsNode: true,

@@ -44,7 +44,7 @@ func knownLimits() map[string][]server.Limit {
 		},
 		"client": {
 			server.LimitCalls, server.LimitArriving, server.LimitBodies, server.LimitConnections,
-			server.LimitHeaders, server.LimitFiles, server.LimitResets,
+			server.LimitHeaders, server.LimitFiles, server.LimitResets, server.LimitCPU,
 			resp.LimitCommands, resp.LimitPushes,
 		},
 	}

@@ -1,0 +1,62 @@
+package server
+
+import (
+	"net"
+	"os"
+	"syscall"
+)
+
+// control calls f with the file descriptor of a socket, unless it is closed or has none.
+func control(socket any, f func(fd int)) {
+	if s, ok := socket.(syscall.Conn); ok {
+		if raw, err := s.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { f(int(fd)) })
+		}
+	}
+}
+
+// setBacklog sets how many connections the system queues. It ignores further attempts, and their
+// callers repeat them after a second.
+func setBacklog(l net.Listener, n int) { control(l, func(fd int) { _ = syscall.Listen(fd, n) }) }
+
+// peekBytes returns the first bytes that have arrived, and leaves them to the next read.
+func peekBytes(c net.Conn) (first []byte) {
+	control(c, func(fd int) {
+		buffer := make([]byte, readBuffer)
+		n, _, _ := syscall.Recvfrom(fd, buffer, syscall.MSG_PEEK)
+		first = buffer[:max(n, 0)]
+	})
+	return first
+}
+
+// pollerProbe is a pipe that waits in line with the sockets. Go asks for ready sockets only when it
+// has little else to do, so its run queue is short again and again, however many of them wait.
+type pollerProbe struct{ from, to *os.File }
+
+// pass returns when Go has noticed the sockets that are ready now. Without a pipe, as when the
+// process has too many open files, it returns at once.
+func (p *pollerProbe) pass() {
+	if p.from == nil {
+		p.from, p.to, _ = os.Pipe()
+	}
+	raw, err := p.from.SyscallConn()
+	if err != nil {
+		return
+	}
+	var message [1]byte
+	isSent := false
+	_ = raw.Read(func(fd uintptr) (isDone bool) {
+		if isSent {
+			_, _ = syscall.Read(int(fd), message[:])
+			return true
+		}
+		isSent = true
+		_, err := p.to.Write(message[:])
+		return err != nil
+	})
+}
+
+func (p *pollerProbe) close() {
+	_, _ = p.from.Close(), p.to.Close() // both may be nil
+	*p = pollerProbe{}
+}

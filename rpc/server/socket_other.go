@@ -1,0 +1,13 @@
+//go:build !linux
+
+package server
+
+import (
+	"net"
+	"time"
+)
+
+// Only Linux tells the age of a connection. Elsewhere, its wait counts from when it is accepted.
+func inspect(net.Conn) (waited time.Duration, hasLeft bool) { return 0, false }
+
+func unreadBytes(c net.Conn) int { return len(peekBytes(c)) }
