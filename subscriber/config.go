@@ -92,6 +92,9 @@ type Config struct {
 
 	// Dial opens a connection. Its context ends after ProofTTL. Default: a [net.Dialer].
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// CPUWait returns how long the work of this process waits for a CPU. While that is long, the
+	// server is not blamed for a timeout. It must not wait. Default: no wait.
+	CPUWait func() time.Duration
 	// Random decides the delay before another attempt. It must be safe for concurrent use. Default:
 	// the global source of math/rand/v2.
 	Random rand.Source
@@ -229,6 +232,9 @@ func (c Config) dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 	return c.Dial(ctx, "tcp", address)
 }
+
+// isStarved reports whether this process alone can use up the time of a beat.
+func (c Config) isStarved() bool { return c.CPUWait != nil && c.CPUWait() > c.patience()/2 }
 
 // jitter makes half of a delay random, so that processes do not retry in step.
 func (c Config) jitter(delay time.Duration) time.Duration {

@@ -106,11 +106,12 @@ func (c *conn) runAttachment(ctx context.Context) (wasLive bool, err error) {
 	to, err := c.locator.dial(dialing, c.id)
 	cancel()
 	if err != nil {
+		err = c.explainDelay(err)
 		return c.setLive(false, err), err
 	}
 	c.noteVerified()
 	a := newAttachment(c, to)
-	err = a.run(ctx)
+	err = c.explainDelay(a.run(ctx))
 	wasLive = c.setLive(false, err)
 	// If the server never answered, no event can be lost.
 	lost, ok := errors.AsType[*attachmentError](err)
@@ -121,6 +122,15 @@ func (c *conn) runAttachment(ctx context.Context) (wasLive bool, err error) {
 		c.handler.Doubt(c.id, lost.cause)
 	}
 	return wasLive, err
+}
+
+// explainDelay names the cause of a timeout that this process may have caused.
+func (c *conn) explainDelay(err error) error {
+	isLate := isTimeout(err) || errors.Is(err, errOverdue)
+	if isLate && c.cfg.isStarved() {
+		return fmt.Errorf("%w, while this node lacked CPU time", err)
+	}
+	return err
 }
 
 // setLive records the state, and the error unless it is nil. It returns the previous state.

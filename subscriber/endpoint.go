@@ -85,9 +85,20 @@ func (l *endpointLink) Beat(ctx context.Context, b beat) (serverState, error) {
 	}
 	if failure := l.failure.Load(); failure != nil {
 		state.weaken(fmt.Errorf("cannot open a new connection, so a switched address stays unnoticed; "+
-			"check the password, maxclients, and redis.dial_interval: %w", *failure))
+			"check %s: %w", suspectsOf(*failure), *failure))
 	}
 	return state, err
+}
+
+// suspectsOf names what may keep a new connection from working, while the open ones do.
+func suspectsOf(failure error) string {
+	switch {
+	case redis.IsAuthError(failure):
+		return "the password"
+	case isTimeout(failure):
+		return "the network, DNS, and redis.dial_interval"
+	}
+	return "maxclients and redis.dial_interval"
 }
 
 func (l *endpointLink) provesUntil() time.Time {
@@ -157,16 +168,20 @@ func (s *Subscriber) checkAddress(ctx context.Context, timeout time.Duration) (t
 	published, err := publishChecks(ctx, s.cfg, checks)
 	took := time.Since(began)
 	wokeLate := took > timeout+s.cfg.patience()/2
+	isOwnFault := !published && took >= timeout && (wokeLate || s.cfg.isStarved())
 	for _, c := range checks {
 		if errors.Is(err, ErrWrongServer) {
 			c.attachment.fail(CauseRole, err)
+			continue
+		}
+		if isOwnFault { // it says nothing about the address, and gives no proof
 			continue
 		}
 		c.link.setFailure(err)
 		switch {
 		case published:
 			c.attachment.expectBeat(c.token, began)
-		case took >= timeout && (wokeLate || !c.link.wasQuickSince(began)):
+		case took >= timeout && !c.link.wasQuickSince(began):
 		default:
 			timedOut = took >= timeout
 			c.link.noteCheck(began)

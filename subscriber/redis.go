@@ -150,7 +150,7 @@ func (r *redisConn) explainSilence(err error) error {
 	case r.answered:
 	case r.cfg.TLS == nil && (errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)):
 		return fmt.Errorf("%w; if %s needs TLS, write rediss:// or set redis.tls.enabled", err, r.addr)
-	case r.cfg.TLS != nil && isTimeout(err):
+	case r.cfg.TLS != nil && isTimeout(err) && !r.cfg.isStarved():
 		return fmt.Errorf("%w; if %s has no TLS, write redis:// and unset redis.tls", err, r.addr)
 	}
 	return err
