@@ -209,10 +209,11 @@ func (l *listLoad) end(end ListResult, err error, isLastTry bool) (again bool) {
 	return false
 }
 
-// fail records a list that has ended with an error. One that is absent or too large gets no retry.
+// fail records a list that has ended with an error. One that is absent, too large, or too slow gets
+// no retry.
 func (l *listLoad) fail(err error) {
 	s := l.store
-	if s.kind.Bulk && s.list.isTooLarge(err) {
+	if s.kind.Bulk && s.list.isTooSlow(err) {
 		err = fmt.Errorf("%w: %w", ErrListTooLong, err)
 	}
 	if errors.Is(err, ErrAbsent) || errors.Is(err, ErrListTooLong) || hasReason(err, reasonOversized) {

@@ -157,8 +157,12 @@ var ErrAbsent = errors.New("the origin has no such item")
 var ErrNotModified = errors.New("not modified since the given ETag")
 
 // ErrListTooLong is the cause of a [FaultError] if the pages of a list arrive, but take too long
-// together. A retry would end in the same way.
-var ErrListTooLong = errors.New("the list has too many pages for its time limit")
+// together. A retry would end in the same way. A bulk list that always times out has it too.
+var ErrListTooLong = errors.New("the list does not arrive in time")
+
+// ErrStarved is the cause of a [FaultError] with the reason timeout if this process has waited long
+// for a CPU. The origin may have answered in time.
+var ErrStarved = errors.New("this node lacked the CPU time to read the origin")
 
 // FaultError is an origin read without an answer.
 type FaultError struct {

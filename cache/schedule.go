@@ -44,7 +44,7 @@ type ListState struct {
 	// Fetching is set while this node reads the list.
 	Fetching bool
 	// Err is the error of the last list. Unless Failures is set, a retry would end in the same way:
-	// the error matches [ErrAbsent], or the list is too large.
+	// the error matches [ErrAbsent], or the list is too large or too slow.
 	Err error
 	// Failures counts the failed lists in a row. RetryAt is the end of the delay after the last one.
 	Failures int
@@ -176,13 +176,13 @@ func (l *listState) renewAfter(event instant) {
 	}
 }
 
-// maxBulkTimeouts is the number of failures after which a bulk list may count as too large.
+// maxBulkTimeouts is the number of failures after which a bulk list may count as too slow.
 const maxBulkTimeouts = 3
 
-// isTooLarge reports whether a bulk list cannot succeed. Such a list changes too fast, or the
+// isTooSlow reports whether a bulk list cannot succeed. Such a list changes too fast, or the
 // origin serves all other lists and has never finished this one in time.
-func (l *listState) isTooLarge(err error) bool {
-	if !hasReason(err, reasonTimeout) {
+func (l *listState) isTooSlow(err error) bool {
+	if !hasReason(err, reasonTimeout) || errors.Is(err, ErrStarved) {
 		return errors.Is(err, ErrOverflow)
 	}
 	for other := range l.store.tenant.stores.all {

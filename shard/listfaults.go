@@ -15,15 +15,15 @@ import (
 // sourceLoad is the source of the faults of the loader.
 const sourceLoad = "load"
 
-// reportList reports the result of a list. One that is too large waits for its next refresh, and
-// its other items are read on demand.
+// reportList reports the result of a list. One that is too large or too slow waits for its next
+// refresh, and its other items are read on demand.
 func (l *loader) reportList(ctx context.Context, t *tenant, k *cache.Kind, err error) {
 	switch s := t.cache.ListState(k); {
 	case err == nil:
 		l.reportListed(t, k)
 	case errors.Is(err, cache.ErrAbsent), ctx.Err() != nil:
 	case s.Err != nil && s.Failures == 0:
-		l.reportTooLarge(t, k, err)
+		l.reportGivenUp(t, k, s.Err)
 	default:
 		l.metrics.failedLoads.Inc()
 		l.log.Log(ctx, levelOf(err), "cannot load a list, retrying", "tenant", t.name,
@@ -31,13 +31,25 @@ func (l *loader) reportList(ctx context.Context, t *tenant, k *cache.Kind, err e
 	}
 }
 
-func (l *loader) reportTooLarge(t *tenant, k *cache.Kind, err error) {
-	f, log := l.faults.Failed(faults.Fault{
-		Tenant: t.name, Kind: k.Name, Source: sourceLoad, Reason: "list_too_large", Text: err.Error(),
+// reportGivenUp reports a list that gets no retry. A time-out says nothing about its size.
+func (l *loader) reportGivenUp(t *tenant, k *cache.Kind, err error) {
+	isSlow := errors.Is(err, cache.ErrListTooLong)
+	reason := "list_too_large"
+	if isSlow {
+		reason = "list_too_slow"
+	}
+	f, isDue := l.faults.Failed(faults.Fault{
+		Tenant: t.name, Kind: k.Name, Source: sourceLoad, Reason: reason, Text: err.Error(),
 	})
-	if log {
-		l.log.Warn("list is too large", "tenant", t.name, "kind", k.Name, "reason", f.Reason,
-			"error", f.Text, "left_out", f.LeftOut, "now", "reading the other items one by one")
+	if !isDue {
+		return
+	}
+	log := l.log.With("tenant", t.name, "kind", k.Name, "reason", f.Reason, "error", f.Text,
+		"left_out", f.LeftOut, "now", "reading the other items one by one")
+	if isSlow {
+		log.Warn("list takes too long")
+	} else {
+		log.Warn("list is too large")
 	}
 }
 
@@ -50,7 +62,7 @@ func (l *loader) checkLists(ctx context.Context, t *tenant, becomesLive bool) (k
 		case errors.Is(s.Err, cache.ErrAbsent):
 			absent[k] = s.Err
 		case becomesLive && s.Err != nil && s.Failures == 0: // a miss may have read it
-			l.reportTooLarge(t, k, s.Err)
+			l.reportGivenUp(t, k, s.Err)
 		}
 	}
 	if len(absent) > 0 && !l.checkAbsent(ctx, t, absent) {
@@ -101,7 +113,7 @@ func (l *loader) reportNoList(t *tenant, k *cache.Kind, err error) {
 	}
 }
 
-// reportListed ends the faults of reportNoList and reportTooLarge.
+// reportListed ends the faults of reportNoList and reportGivenUp.
 func (l *loader) reportListed(t *tenant, k *cache.Kind) {
 	for _, f := range l.faults.Succeeded(t.name, k.Name, sourceLoad, "") {
 		l.log.Info("origin has the list now", "tenant", t.name, "kind", k.Name, "reason", f.Reason,

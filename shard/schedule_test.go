@@ -71,6 +71,7 @@ func TestTenantWithTooLargeListBecomesLive(t *testing.T) {
 		{"balance", cache.ErrOverflow, Live},
 		{"balance", slow, Live},
 		{"role", slow, Loading},
+		{"balance", &cache.FaultError{Reason: "timeout", Err: cache.ErrStarved}, Loading},
 		{"balance", errDown, Loading},
 	} {
 		cfg := withBalances()
@@ -143,4 +144,24 @@ func TestSecondReadDoesNotWaitForOtherTenants(t *testing.T) {
 			f.Errorf("read only %v", lists)
 		}
 	})
+}
+
+func TestOnlyItsSizeMakesAListTooLarge(t *testing.T) {
+	for want, err := range map[string]error{
+		`"list is too large"`:   &cache.FaultError{Reason: "oversized", Err: errors.New("1,001 pages")},
+		`"list takes too long"`: &cache.FaultError{Reason: "timeout", Err: errors.New("no answer")},
+	} {
+		var log strings.Builder
+		cfg := withBalances()
+		cfg.Preload = nil
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		testNode(t, cfg, func(f *fixture) {
+			f.origin.fail(err, "balance")
+			f.read("acme", "cost", "a")
+			f.wait(time.Minute)
+		})
+		if strings.Count(log.String(), `msg="list `) != 1 || !strings.Contains(log.String(), want) {
+			t.Errorf("want %s, got:\n%s", want, &log)
+		}
+	}
 }

@@ -213,7 +213,7 @@ func (b *batcher) attempt(ctx context.Context, own *batch) error {
 	began := time.Now()
 	err := own.read(ctx)
 	took := time.Since(began)
-	err = guard.Classify(ctx, first.classify(err))
+	err = first.reader.database.Blame(guard.Classify(ctx, first.classify(err)))
 	outcome := guard.Outcome(err)
 	isUnreachable := outcome == guard.ReasonConnect || outcome == reasonTimeout
 	switch {

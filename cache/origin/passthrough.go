@@ -229,7 +229,7 @@ func (s *stream) open(x *exchange) (resp *http.Response, err error) {
 		if err == nil {
 			return nil
 		}
-		err = guard.Classify(w.ctx, err)
+		err = s.reader.guard.Blame(guard.Classify(w.ctx, err))
 		a.Count(w.ctx, s.started, err)
 		return err
 	})
@@ -284,6 +284,7 @@ func (s *stream) Close() error {
 // end frees everything that the stream holds. Only the first call has an effect.
 func (s *stream) end(err error) {
 	s.once.Do(func() {
+		err = s.reader.guard.Blame(err)
 		s.mu.Lock()
 		s.err = err
 		s.mu.Unlock()

@@ -195,6 +195,9 @@ func (s *surfaceCluster) readyz(node int) string {
 	var all []string
 	for _, reason := range slices.Concat(answer.Reasons, answer.Degraded) {
 		text, _, _ := strings.Cut(reason, ": ")
+		if text == "this node lacks CPU time" { // it depends on the machine
+			continue
+		}
 		text = regexp.MustCompile(`\d+`).ReplaceAllString(text, "N")
 		all = append(all, text)
 		if !slices.Contains(s.reasons, text) {

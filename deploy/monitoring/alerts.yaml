@@ -124,6 +124,16 @@ groups:
       description: "{{ $labels.instance }} has no proof of the outbox. The origin gets almost every read of kinds with tables."
       runbook_url: docs/runbook.md#tenantrychangesunproven
 
+  - alert: TenantryCPUOverloaded
+    # It pages, because callers that get no connection count in no other alert.
+    expr: avg_over_time(tenantry_cpu_overloaded[3m]) > 0.5
+    for: 3m
+    labels: {severity: page}
+    annotations:
+      summary: A node lacks CPU time
+      description: "{{ $labels.instance }} has more work than CPU time. Its callers wait or are refused."
+      runbook_url: docs/runbook.md#tenantrycpuoverloaded
+
   - alert: TenantryNodeNotReady
     expr: (tenantry_ready or 0 * up{job=~".*tenantry.*"}) == 0
     for: 10m
@@ -159,7 +169,7 @@ groups:
   - alert: TenantryOriginFails
     expr: |
       sum by (namespace, service, job, instance) (
-        rate(tenantry_origin_requests_total{outcome!~"ok|absent|not_modified|not_sent"}[5m]))
+        rate(tenantry_origin_requests_total{outcome!~"ok|absent|not_modified|not_sent|cpu"}[5m]))
       / sum by (namespace, service, job, instance) (rate(tenantry_origin_requests_total[5m])) > 0.1
     for: 10m
     labels: {severity: ticket}
@@ -178,11 +188,12 @@ groups:
 
   - alert: TenantryOriginQueue
     # The origin is overloaded for a quarter of the time, or reads of some tenants get no turn. A
-    # recovery of a few minutes stays silent.
+    # recovery of a few minutes stays silent. So does a node that lacks the CPU time for its reads.
     expr: |
       max by (namespace, service, job, instance) (avg_over_time(tenantry_origin_overloaded[5m])) > 0.25
       or sum by (namespace, service, job, instance) (
         increase(tenantry_origin_requests_total{outcome="not_sent"}[5m])) > 0
+      unless on (namespace, service, job, instance) avg_over_time(tenantry_cpu_overloaded[3m]) > 0.5
     for: 10m
     labels: {severity: ticket}
     annotations:

@@ -203,6 +203,33 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m, exp_samples: []}
 
+  # The node's reads time out and queue up, but no alert blames the origin.
+  - name: TenantryCPUOverloaded
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x40'}
+      - {series: 'tenantry_cpu_overloaded{job="tenantry",instance="a"}', values: '0x4 1x20 0x14'}
+      - {series: 'tenantry_origin_requests_total{job="tenantry",instance="a",outcome="ok"}', values: '0+50x40'}
+      - {series: 'tenantry_origin_requests_total{job="tenantry",instance="a",outcome="cpu"}', values: '0x4 50+50x20 1050x14'}
+      - {series: 'tenantry_origin_requests_total{job="tenantry",instance="a",outcome="not_sent"}', values: '0x4 5+5x20 105x14'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 8m, exp_samples: []}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="TenantryCPUOverloaded", severity="page"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 28m, exp_samples: []}
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[40m]))
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="TenantryCPUOverloaded"}', value: 1}]
+
+  - name: short peaks that take all CPU time
+    interval: 1m
+    input_series:
+      - {series: 'tenantry_ready{job="tenantry",instance="a"}', values: '1x30'}
+      - {series: 'tenantry_cpu_overloaded{job="tenantry",instance="a"}', values: '0x5 1 1 0x5 1 1 0x14'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m, exp_samples: []}
+
   - name: TenantryOriginFails
     interval: 1m
     input_series:

@@ -87,7 +87,7 @@ func (a *Admission) run(ctx context.Context, timeout time.Duration,
 	deadline, _ := ctx.Deadline()
 	err := a.Retry(ctx, deadline, func() error {
 		sent := time.Now()
-		err := Classify(ctx, attempt(ctx))
+		err := a.guard.Blame(Classify(ctx, attempt(ctx)))
 		a.wasStalled = time.Since(deadline) > a.guard.cfg.Timeout/8
 		a.Count(ctx, sent, err)
 		a.observe(sent, a.breakerError(err))
@@ -143,11 +143,12 @@ func (a *Admission) End(err error) {
 }
 
 // breakerError returns the result for the breakers and the queue. Some time-outs do not prove that
-// the origin hangs: a page may have had only the last moment of its list, and a stalled process may
-// have missed the response.
+// the origin hangs: a page may have had only the last moment of its list, and a stalled or starved
+// process may have missed the response.
 func (a *Admission) breakerError(err error) error {
 	isShort := time.Since(a.admitted) < a.guard.cfg.Timeout/2
-	if Outcome(err) == ReasonTimeout && (isShort || a.wasStalled) {
+	isOwn := isShort || a.wasStalled || errors.Is(err, cache.ErrStarved)
+	if Outcome(err) == ReasonTimeout && isOwn {
 		return Fault(ReasonCanceled, "%w", ErrTimeout)
 	}
 	return err

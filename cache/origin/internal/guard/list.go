@@ -86,7 +86,7 @@ func (l *List) tooLong() error {
 	f := Fault(ReasonTimeout, "%w: %d pages in %v; serve larger pages", cache.ErrListTooLong,
 		l.pages, l.limit)
 	f.Outage = false // the origin answers
-	return f
+	return l.guard.Blame(f)
 }
 
 // try reads the page with one slot.

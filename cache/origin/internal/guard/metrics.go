@@ -2,11 +2,13 @@ package guard
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/internal/demand"
 )
 
@@ -28,7 +30,8 @@ func newMetrics(exemplar func(context.Context) prometheus.Labels, reads *queue,
 			Help: "Requests to the origin, by kind and outcome: ok, absent, not_modified, " +
 				"or the reason of the fault. Each page of a list and each retry counts. " +
 				"Two outcomes count reads that were not sent: not_sent (no free slot in this node) " +
-				"and open (the circuit breaker is open).",
+				"and open (the circuit breaker is open). A timeout counts as cpu while this node lacks " +
+				"CPU time.",
 		}, []string{"kind", "outcome"}),
 		retries: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "tenantry_origin_retries_total",
@@ -59,7 +62,11 @@ func (m *metrics) open(kind string) { m.requests.WithLabelValues(kind, ReasonOpe
 func (m *metrics) retried(kind string) { m.retries.WithLabelValues(kind).Inc() }
 
 func (m *metrics) read(ctx context.Context, kind string, started time.Time, err error) {
-	m.requests.WithLabelValues(kind, Outcome(err)).Inc()
+	outcome := Outcome(err)
+	if errors.Is(err, cache.ErrStarved) {
+		outcome = outcomeStarved
+	}
+	m.requests.WithLabelValues(kind, outcome).Inc()
 	var labels prometheus.Labels
 	if m.exemplar != nil {
 		labels = m.exemplar(ctx)

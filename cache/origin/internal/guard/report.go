@@ -36,7 +36,7 @@ func (a *Admission) report(err error) {
 		}
 		return
 	}
-	if f.Reason == ReasonCanceled {
+	if f.Reason == ReasonCanceled || errors.Is(f, cache.ErrStarved) { // no fault of the origin
 		return
 	}
 	details := a.read.Exchange.Details()
@@ -86,6 +86,9 @@ func (a *Admission) consequence(err error) string {
 func (g *Guard) reportNotSent(kind string, rt Route, err error) {
 	fault, _ := errors.AsType[*cache.FaultError](err)
 	if fault.Reason != ReasonThrottled && fault.Reason != ReasonTenantReads {
+		return
+	}
+	if g.cfg.isStarved() { // this process holds the slots for so long, and not the origin
 		return
 	}
 	if fault.Reason == ReasonTenantReads {

@@ -116,14 +116,22 @@ func (q *queue) refusal(w *waiter) error {
 
 // overload records that a caller's read found no room. The caller holds mu.
 func (q *queue) overload() error {
-	q.overloadedAt = time.Now()
+	q.noteOverload()
 	return errQueueFull
+}
+
+// noteOverload blames the origin for a full queue, unless this process is too slow to empty it. The
+// caller holds mu.
+func (q *queue) noteOverload() {
+	if !q.cfg.isStarved() {
+		q.overloadedAt = time.Now()
+	}
 }
 
 // noteWait records the end of a wait. The caller holds mu.
 func (q *queue) noteWait(w *waiter) {
 	isFull := q.inFlight >= q.slots() || q.pace.isOn()
 	if w.priority >= demand.Item && isFull && time.Since(w.since) >= q.cfg.Timeout/2 {
-		q.overloadedAt = time.Now()
+		q.noteOverload()
 	}
 }

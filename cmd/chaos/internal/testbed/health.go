@@ -55,6 +55,9 @@ func (n *Node) troubles(ctx context.Context, client *http.Client, running []*Nod
 		add(false, "is not ready: %s", strings.Join(state.GetReasons(), "; "))
 	}
 	for _, text := range state.GetDegraded() {
+		if strings.HasPrefix(text, "this node lacks CPU time") { // the machine or the load, and no fault
+			continue
+		}
 		add(strings.Contains(text, " is unreachable at "), "is degraded: %s", text)
 	}
 	if !hasRing {

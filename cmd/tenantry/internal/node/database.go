@@ -86,7 +86,7 @@ func NewOrigin(cfg *config.Config, set originKinds, f *faults.Log,
 		return nil, err
 	}
 	refusals := newRefusals(log, prometheus.NewRegistry())
-	reader, err := newOrigin(cfg, Environment{}, set, database, limits, e, refusals, f, log, nil)
+	reader, err := newOrigin(cfg, Environment{}, set, database, limits, e, refusals, f, nil, log, nil)
 	if err != nil {
 		database.Close()
 		return nil, err

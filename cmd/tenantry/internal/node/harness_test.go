@@ -193,8 +193,19 @@ func (s *stack) until(what string, condition func() bool) {
 }
 
 func (s *stack) ready() bool {
-	ready, _, degraded := s.node.Readiness()
+	ready, degraded := s.readiness()
 	return ready && len(degraded) == 0
+}
+
+// readiness leaves out a lack of CPU time, because the node shares its process with other tests.
+func (s *stack) readiness() (ready bool, degraded []string) {
+	ready, _, all := s.node.Readiness()
+	for _, text := range all {
+		if !strings.HasPrefix(text, "this node lacks CPU time") {
+			degraded = append(degraded, text)
+		}
+	}
+	return ready, degraded
 }
 
 // activate reads an entry of a tenant, and waits until the tenant is live and the node ready.

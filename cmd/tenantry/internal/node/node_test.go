@@ -200,7 +200,7 @@ func TestRedisRestarts(t *testing.T) {
 	s.activate("123")
 	s.redis.Stop()
 	s.until("the node notices the lost bus", func() bool {
-		ready, _, degraded := s.node.Readiness()
+		ready, degraded := s.readiness()
 		return ready && len(degraded) > 0
 	})
 	s.expectCost("2.5", "fresh")

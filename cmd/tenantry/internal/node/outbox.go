@@ -93,6 +93,7 @@ func (n *Node) connectRedis(cfg *config.Config, set *kinds.Set) error {
 		redis.Dial = n.dialWithHint
 	}
 	redis.Random = n.env.Random
+	redis.CPUWait = n.cpu.wait
 	var handler subscriber.Handler = n.shard
 	if cfg.Origin.Postgres.Enabled() {
 		publisher, err := subscriber.NewRoundPublisher(redis)

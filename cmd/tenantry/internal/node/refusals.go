@@ -95,6 +95,9 @@ func (r *refusals) tenant(limit server.Limit) func(tenant string) {
 // report is a [server.RefusedFunc].
 func (r *refusals) report(limit server.Limit, client func() string) {
 	r.total.WithLabelValues(string(limit)).Inc()
+	if limit == server.LimitCPU { // it hits clients at random, and [cpuWatch] reports the shortage
+		return
+	}
 	now := time.Now()
 	r.mu.Lock()
 	l := r.limits[limit]

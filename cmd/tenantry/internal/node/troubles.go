@@ -38,8 +38,10 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 	if n.changes != nil {
 		degraded = append(degraded, n.changes.Degraded()...)
 	}
-	return ready, reasons, slices.Concat(degraded, n.overload(), n.refusals.degraded(),
-		n.gatewayTrouble(), n.queryFailures.get(), n.keptKinds.get(), n.origin.Degraded())
+	// A lack of CPU time comes first, because it may be the cause of the others.
+	return ready, reasons, slices.Concat(n.cpu.degraded(), degraded, n.overload(),
+		n.refusals.degraded(), n.gatewayTrouble(), n.queryFailures.get(), n.keptKinds.get(),
+		n.origin.Degraded())
 }
 
 // troubles holds texts for /readyz. It is safe for concurrent use.
