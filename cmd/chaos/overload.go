@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -27,6 +28,8 @@ type overloadRow struct {
 func overloadRows() []overloadRow {
 	return []overloadRow{
 		{"peak", "a node gets a multiple of its capacity, and then half of it", playPeaks},
+		{"flood", "one tenant floods three nodes, far beyond its rate limit", playFloods},
+		{"burst", "1,000 patient callers connect at once to a node without a quota", playBursts},
 	}
 }
 
@@ -35,6 +38,7 @@ type overloadTrial struct {
 	rows, ways    []string
 	factors       []float64
 	binary, keep  string
+	previous      string
 	quota         float64
 	memory        int // MiB
 	timeout, peak time.Duration
@@ -74,7 +78,7 @@ Rows:` + lists.String(),
 	}
 	f := cmd.Flags()
 	f.StringSliceVar(&t.rows, "rows", nil, "names of the rows (default all)")
-	f.StringSliceVar(&t.ways, "ways", nil, "names of the ways (default: all for peak, else http1)")
+	f.StringSliceVar(&t.ways, "ways", nil, "names of the ways (default: each row chooses)")
 	f.Float64SliceVar(&t.factors, "factors", []float64{1, 2, 5, 10}, "peaks, in capacities")
 	f.DurationVar(&t.peak, "peak", 10*time.Second, "duration of a peak, in whole seconds")
 	f.DurationVar(&t.timeout, "timeout", time.Second, "time after which a caller gives up")
@@ -82,6 +86,7 @@ Rows:` + lists.String(),
 	f.IntVar(&t.memory, "memory", 256, "limits.memory of each node, in MiB")
 	f.BoolVar(&t.plaintext, "plaintext", false, plaintextHelp)
 	f.StringVar(&t.binary, "binary", "bin/tenantry", "path of the node's binary")
+	f.StringVar(&t.previous, "previous", "", "binary of a release to compare the peaks with")
 	f.StringVar(&t.keep, "keep", "", "folder for configurations and logs (default: a temporary one)")
 	return cmd
 }
@@ -125,6 +130,7 @@ func (t *overloadTrial) run(ctx context.Context) (err error) {
 		}
 		defer func() { _ = os.RemoveAll(t.keep) }()
 	}
+	debug.SetGCPercent(400) // frequent collections would delay the start of a peak
 	var broken error
 	for _, r := range overloadRows() {
 		if len(t.rows) > 0 && !slices.Contains(t.rows, r.name) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/overload"
@@ -16,24 +17,50 @@ const (
 	afterPeak = healWithin + 2*time.Second
 )
 
+// peakSeries is a peak for each factor, with one binary and one way.
+type peakSeries struct {
+	way        overload.Way
+	isPrevious bool // it has no goals
+	capacity   float64
+	shares     []float64 // of the capacity, in percent
+}
+
+func (s *peakSeries) name() string {
+	if s.isPrevious {
+		return s.way.Name + " previous"
+	}
+	return s.way.Name
+}
+
 func playPeaks(ctx context.Context, t *overloadTrial) error {
+	var all []*peakSeries
 	for _, way := range t.waysOr(overload.Ways()...) {
-		if err := t.peaksOver(ctx, way); err != nil {
-			return fmt.Errorf("%s: %w", way.Name, err)
+		all = append(all, &peakSeries{way: way})
+		if t.previous != "" {
+			all = append(all, &peakSeries{way: way, isPrevious: true})
 		}
 	}
+	for _, s := range all {
+		if err := t.playSeries(ctx, s); err != nil {
+			return fmt.Errorf("%s: %w", s.name(), err)
+		}
+	}
+	t.printShares(all)
 	return nil
 }
 
-// peaksOver plays a peak for each factor. They share a node as long as it recovers.
-func (t *overloadTrial) peaksOver(ctx context.Context, way overload.Way) error {
-	bed, err := startWarm(ctx, t.config("peak "+way.Name, 1))
+// playSeries keeps its node as long as that recovers.
+func (t *overloadTrial) playSeries(ctx context.Context, s *peakSeries) error {
+	cfg := t.config("peak "+s.name(), 1)
+	if s.isPrevious {
+		cfg.Binary = t.previous
+	}
+	bed, err := startWarm(ctx, cfg)
 	if err != nil {
 		return err
 	}
 	defer bed.Close()
-	capacity, err := t.capacity(ctx, bed, way)
-	if err != nil {
+	if s.capacity, err = t.capacity(ctx, bed, s.way); err != nil {
 		return err
 	}
 	hasHealed := true
@@ -43,39 +70,65 @@ func (t *overloadTrial) peaksOver(ctx context.Context, way overload.Way) error {
 				return err
 			}
 		}
-		if hasHealed, err = t.onePeak(ctx, bed, way, capacity, factor); err != nil {
+		if hasHealed, err = t.playPeak(ctx, bed, s, factor); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (t *overloadTrial) onePeak(ctx context.Context, bed *overload.Bed, way overload.Way,
-	capacity, factor float64) (hasHealed bool, _ error) {
-	pool := bed.NewPool(way, t.timeout) // the connections of an earlier peak would spare handshakes
+func (t *overloadTrial) playPeak(ctx context.Context, bed *overload.Bed, s *peakSeries,
+	factor float64) (hasHealed bool, _ error) {
+	pool := bed.NewPool(s.way, t.timeout) // the connections of an earlier peak would spare handshakes
 	defer pool.Close()
 	if err := pool.Connect(ctx); err != nil {
 		return false, err
 	}
 	result := pool.Offer(ctx,
-		overload.Phase{Rate: factor * capacity, For: t.peak},
-		overload.Phase{Rate: capacity / 2, For: afterPeak})
+		overload.Phase{Rate: factor * s.capacity, For: t.peak},
+		overload.Phase{Rate: s.capacity / 2, For: afterPeak})
 	memory, err := bed.PeakMemory()
 	if err != nil {
 		return false, err
 	}
 	peak := result.Between(0, t.peak)
 	served := result.ServedRate(0, t.peak)
+	share := math.Floor(100 * served / s.capacity)
 	healed := result.HealedAfter(t.peak)
-	t.record(fmt.Sprintf("peak %s %gx", way.Name, factor), result,
-		measured("capacity", math.Round(capacity)),
+	s.shares = append(s.shares, share)
+	cells := []cell{
+		measured("capacity", math.Round(s.capacity)),
 		measured("offered/s", math.Round(float64(peak.Offered())/t.peak.Seconds())),
 		measured("served/s", math.Round(served)),
-		measured("of capacity %", math.Floor(100*served/capacity)).atLeast(90*min(factor, 1)),
+		measured("of capacity %", share).atLeast(90 * min(factor, 1)),
 		measured("healed s", healed).atMost(healWithin.Seconds()),
 		measured("MiB", math.Ceil(memory)).atMost(float64(t.memory)),
 		measured("refused", peak[overload.Refused]+peak[overload.Closed]),
 		measured("timed out", peak[overload.TimedOut]),
-		measured("failed", peak[overload.Failed]))
+		measured("failed", peak[overload.Failed]),
+	}
+	if s.isPrevious {
+		for i := range cells {
+			cells[i].goal = nil
+		}
+	}
+	t.record(fmt.Sprintf("peak %s %gx", s.name(), factor), result, cells...)
 	return !math.IsInf(healed, 1), ctx.Err()
+}
+
+// printShares prints the table of docs/performance.md, from which a test draws the plot.
+func (t *overloadTrial) printShares(all []*peakSeries) {
+	fmt.Fprint(t.out, "\n| way in | capacity |")
+	for _, factor := range t.factors {
+		fmt.Fprintf(t.out, " %g × |", factor)
+	}
+	fmt.Fprintf(t.out, "\n| --- | ---: |%s\n", strings.Repeat(" ---: |", len(t.factors)))
+	for _, s := range all {
+		fmt.Fprintf(t.out, "| %s | %.0f/s |", s.name(), s.capacity)
+		for _, share := range s.shares {
+			fmt.Fprintf(t.out, " %.0f %% |", share)
+		}
+		fmt.Fprintln(t.out)
+	}
+	fmt.Fprintln(t.out)
 }

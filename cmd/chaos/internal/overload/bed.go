@@ -22,6 +22,8 @@ type Config struct {
 
 	// Tenants is the number of tenants. Each has Items users, roles, costs, and balances.
 	Tenants, Items int
+	// SpareTenants follow them at the origin, and are in no [Bed.Question].
+	SpareTenants int
 }
 
 // Bed is a running cluster with its origin. No item changes.
@@ -60,8 +62,8 @@ func Start(ctx context.Context, cfg Config) (_ *Bed, err error) {
 		cfg.MaxOutage = time.Hour // it must end with the proof
 	}
 	b := &Bed{Config: cfg, Log: history.NewLog(origin.Kinds(time.Hour, 5*time.Minute, true))}
-	b.Origin = origin.New(b.Log, cfg.Tenants, cfg.Items, 0)
-	if err := b.sockets.setLimit(); err != nil {
+	b.Origin = origin.New(b.Log, cfg.Tenants+cfg.SpareTenants, cfg.Items, 0)
+	if err := b.sockets.reserve(); err != nil {
 		return nil, err
 	}
 	b.Cluster, err = testbed.New(ctx, cfg.Config, b.Log, b.Origin)
@@ -146,4 +148,16 @@ func (b *Bed) Restart(ctx context.Context) error {
 		}
 	}
 	return b.Warm(ctx)
+}
+
+// Logged returns how often the logs of all nodes have a text.
+func (b *Bed) Logged(text string) (n int, _ error) {
+	for _, node := range b.Nodes() {
+		log, err := os.ReadFile(filepath.Join(b.Config.Dir, node.Name+".log"))
+		if err != nil {
+			return 0, err
+		}
+		n += strings.Count(string(log), text)
+	}
+	return n, nil
 }

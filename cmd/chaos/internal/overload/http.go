@@ -78,7 +78,11 @@ func newEndpoint(b *Bed, node *testbed.Node, transports ...transport) *endpoint 
 }
 
 func (e *endpoint) exchange(req *http.Request) (status int, body []byte, err error) {
-	res, err := e.transports[e.turn.Add(1)%uint64(len(e.transports))].RoundTrip(req)
+	return exchange(e.transports[e.turn.Add(1)%uint64(len(e.transports))], req)
+}
+
+func exchange(t transport, req *http.Request) (status int, body []byte, err error) {
+	res, err := t.RoundTrip(req)
 	if err != nil {
 		return 0, nil, err
 	}

@@ -6,18 +6,10 @@ import (
 	"time"
 )
 
-// Phase is a period with a constant number of requests a second. One with a For of 0 sends all its
-// Rate requests at once.
+// Phase is a period with a constant number of requests a second.
 type Phase struct {
 	Rate float64
 	For  time.Duration
-}
-
-func (p Phase) requests() int {
-	if p.For == 0 {
-		return int(p.Rate)
-	}
-	return int(p.Rate * p.For.Seconds())
 }
 
 const (
@@ -47,8 +39,9 @@ func offer(ctx context.Context, phases []Phase, timeout time.Duration,
 
 	var requests sync.WaitGroup
 	for _, p := range phases {
-		for n := 0; n < p.requests() && ctx.Err() == nil; n++ {
-			due := result.length + p.For*time.Duration(n)/time.Duration(p.requests())
+		count := int(p.Rate * p.For.Seconds())
+		for n := 0; n < count && ctx.Err() == nil; n++ {
+			due := result.length + p.For*time.Duration(n)/time.Duration(count)
 			if wait := due - time.Since(begin); wait > 0 {
 				time.Sleep(max(wait, minSleep))
 			}

@@ -22,7 +22,7 @@ const (
 	Served Outcome = iota
 	// Refused is an answer that names a limit of the node or of the tenant.
 	Refused
-	// Closed means that the connection ended without an answer.
+	// Closed means that the node refused the connection, or ended it without an answer.
 	Closed
 	// TimedOut means that the caller gave up, perhaps during its dial.
 	TimedOut
@@ -58,9 +58,9 @@ func outcomeOf(err error, isLate bool) Outcome {
 	switch {
 	case has("busy", "limit exceeded", "503 (Service Unavailable)"):
 		return Refused
-	case has("EOF", "connection reset", "broken pipe", "GOAWAY", "server closed", "connection lost"):
+	case has("connection refused", "connection reset", "broken pipe", "EOF", "GOAWAY", "closed"):
 		return Closed
-	case has("deadline exceeded", "i/o timeout"): // of a dial that an earlier request began
+	case has("deadline exceeded", "timeout"): // of a pool, or of a dial that an earlier request began
 		return TimedOut
 	}
 	return Failed
@@ -167,7 +167,7 @@ func (r *Result) Print(out io.Writer) {
 			return
 		}
 		fmt.Fprintf(w, "  %s\t", name)
-		for _, s := range r.between(0, max(r.length, time.Second)) {
+		for _, s := range r.between(0, r.length) {
 			fmt.Fprintf(w, "%d\t", value(s.due))
 		}
 		fmt.Fprintln(w)

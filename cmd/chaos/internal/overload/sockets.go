@@ -20,12 +20,21 @@ type sockets struct {
 	open  atomic.Int64
 }
 
-func (s *sockets) setLimit() error {
+// reserve sets the limit, and makes room in the table of files. Each time that Linux grows that
+// table, all threads that open a file wait, on a busy machine for hundreds of milliseconds.
+func (s *sockets) reserve() error {
 	const most = 20_000 // Linux has 28,232 local ports for one address
 	var files syscall.Rlimit
-	err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files)
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
+		return err
+	}
 	s.limit = int64(min(most, files.Cur/10*9))
-	return err
+	last, _, errno := syscall.Syscall(syscall.SYS_FCNTL, uintptr(syscall.Stderr),
+		syscall.F_DUPFD_CLOEXEC, uintptr(s.limit))
+	if errno != 0 {
+		return errno
+	}
+	return syscall.Close(int(last))
 }
 
 // dialFunc returns a connection to an address.

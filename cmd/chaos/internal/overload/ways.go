@@ -41,8 +41,8 @@ func Ways() []Way {
 		HTTP1(), Plain(), http2(1), http2(4), http2(32),
 		{"grpc", "grpc-go with one connection", openGRPC},
 		{"gateway", "forward auth over HTTP/1.1, as a proxy asks", openGateway},
-		{"redis", "go-redis with a pool of 10,000 connections", openRedis},
-		{"sessions", "the Go library with sessions, and without a near cache", openSessions},
+		Redis(),
+		{"sessions", "the Go library reads a user over its session, without a near cache", openSessions},
 	}
 }
 
@@ -111,15 +111,19 @@ func (c grpcCaller) decide(ctx context.Context, q Question) error {
 
 func (c grpcCaller) close() { _ = c.conn.Close() }
 
+// Redis is the way of the Redis protocol.
+func Redis() Way { return Way{"redis", "go-redis with a pool of 5,000 connections", openRedis} }
+
 type redisCaller struct{ client *redis.Client }
 
 func openRedis(b *Bed, node *testbed.Node, timeout time.Duration) caller {
-	const connections = 10_000
+	const connections = 5000
 	return redisCaller{redis.NewClient(&redis.Options{
 		Addr: node.RESP, Password: b.Secrets.Identity().Token,
 		Dialer:   b.sockets.dialer(b.clientTLS(), timeout),
 		PoolSize: connections, MaxConcurrentDials: connections,
-		MaxRetries: -1, DialerRetries: 1, // the load has a fixed rate
+		PoolTimeout: timeout / 10,         // or a request gets a connection just before it gives up
+		MaxRetries:  -1, DialerRetries: 1, // the load has a fixed rate
 		DialTimeout: timeout, ContextTimeoutEnabled: true,
 		ReadBufferSize: 1 << 10, WriteBufferSize: 1 << 10,
 	})}
@@ -155,12 +159,13 @@ func openSessions(b *Bed, node *testbed.Node, _ time.Duration) caller {
 	return sessionCaller{c}
 }
 
+// decide only reads the user. The library sends a decision as a call of its own, as over HTTP/2.
 func (c sessionCaller) decide(ctx context.Context, q Question) error {
-	a, err := c.client.Authorize(ctx, q.Tenant, operation, q.User)
-	if err != nil {
+	entry, err := c.client.Get(ctx, q.Tenant, "user-status", q.User)
+	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return err
 	}
-	return checkFreshness(a.Freshness)
+	return checkFreshness(entry.Freshness)
 }
 
 func (c sessionCaller) close() { c.client.Close() }
