@@ -65,6 +65,8 @@ func (b *Bed) clientTLS(protocols ...string) *tls.Config {
 	if config != nil {
 		config.ServerName = "127.0.0.1"
 		config.NextProtos = protocols
+		// Nodes choose the first anyway. By default, each dial would also compute a key for P-384.
+		config.CurvePreferences = []tls.CurveID{tls.X25519MLKEM768, tls.X25519}
 	}
 	return config
 }

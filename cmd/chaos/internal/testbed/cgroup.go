@@ -20,8 +20,8 @@ type Cgroup struct {
 // quotaPeriod is the period of the quota in microseconds, as in Kubernetes.
 const quotaPeriod = 100_000
 
-// NewCgroup returns an empty cgroup with a quota in cores. It has the highest weight, so that the
-// load generator cannot take the quota away. Call [Cgroup.Remove] when its processes have ended.
+// NewCgroup returns an empty cgroup with a quota in cores. It has four times the usual weight, so
+// that the load generator cannot take the quota away. Call [Cgroup.Remove] when it is empty again.
 func NewCgroup(cores float64) (*Cgroup, error) {
 	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
@@ -48,9 +48,9 @@ func newCgroup(root, own string, cores float64) (*Cgroup, error) {
 	period := strconv.Itoa(quotaPeriod)
 	if g.isV1 {
 		err = errors.Join(g.write("cpu.cfs_period_us", period), g.write("cpu.cfs_quota_us", quota),
-			g.write("cpu.shares", "262144"))
+			g.write("cpu.shares", "4096"))
 	} else {
-		err = errors.Join(g.write("cpu.max", quota+" "+period), g.write("cpu.weight", "10000"))
+		err = errors.Join(g.write("cpu.max", quota+" "+period), g.write("cpu.weight", "400"))
 	}
 	if err != nil {
 		g.Remove()
