@@ -28,6 +28,9 @@ Nodes have tokens, TLS for clients and between nodes, and encrypted gossip, unle
 degraded. Their load on the origin must return to twice its lowest level between faults, or less.
 Exit status 1 also if that takes longer than --heal. That holds for the other commands too.
 
+While the machine has no idle time, a node that lacks CPU time may refuse calls. They count as
+"shed", and not as errors. Exit status 1 also if that happens to more than 5 % of the calls.
+
 Clients ask for current answers right after some changes. These answers have a bound of 0. Exit
 status 1 also if a protocol had none.
 
@@ -76,6 +79,7 @@ With --redis none, the nodes are replicas, and the libraries reach them through 
 			s.Settle, s.Current = 20*time.Second, 30
 			s.Poll = 250 * time.Millisecond // as with the preset postgres
 			s.RelaxedProofs = true
+			s.MayRefuse = true
 		},
 		variant: func(s *engine.Settings) {
 			if s.OnlyPromise {
@@ -86,12 +90,12 @@ With --redis none, the nodes are replicas, and the libraries reach them through 
 			Steps: func(*engine.Run) []engine.Step { return []engine.Step{engine.Faults()} },
 			Place: engine.ByFault,
 			Columns: "times, " + answers + ", decisions, copies, critical %, reference %, " +
-				"from memory %, node was down, machine stalled, errors, slowest s, library failed, " +
-				"unproven s",
+				"from memory %, node was down, machine stalled, shed, errors, slowest s, " +
+				"library failed, unproven s",
 			Checks: []engine.Check{
 				engine.FreshFromMemory, engine.EnoughToJudge, engine.ReadCopies, engine.Decided,
 				engine.UsedLibraries, engine.Wrote,
-				unlessOnlyPromise(engine.AnsweredMost),
+				unlessOnlyPromise(engine.AnsweredMost), unlessOnlyPromise(engine.FewShed),
 				unlessOnlyPromise(answeredByCluster), unlessOnlyPromise(engine.ProvenAgain),
 				unlessOnlyPromise(engine.OutlastedBrokenReload),
 			},

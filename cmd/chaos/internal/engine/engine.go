@@ -133,6 +133,8 @@ type Limits struct {
 	Slack float64
 	// OnlyPromise judges no timeouts, shares of hits, or loads, because a busy machine changes them.
 	OnlyPromise bool
+	// MayRefuse counts the calls that a node refuses on a full machine apart from errors.
+	MayRefuse bool
 }
 
 // Run is a running scenario.
@@ -150,6 +152,7 @@ type Run struct {
 	broken         map[checker.Rule]int
 	violations     []*checker.Violation // the first ones
 	stalls         stalls
+	full           []period // in which the machine had no idle time, once the run has ended
 	metrics        metrics
 	samples        samples
 	cold           []string // nodes that had no hot tenant before the first step
@@ -295,7 +298,10 @@ func (r *Run) execute(ctx context.Context) (err error) {
 	if r.hasCustomers() {
 		g.Go(func() error { readers.RunCustomers(ctx, r.Seed); return nil })
 	}
-	if r.hasHotTenants() || r.judgesLoad() {
+	if r.MayRefuse {
+		g.Go(func() error { r.full = watchMachine(ctx, r.Log); return nil })
+	}
+	if r.hasHotTenants() || r.judgesLoad() || r.MayRefuse {
 		g.Go(func() error { r.samples.watch(ctx, r.Cluster, r.Log); return nil })
 	}
 	g.Go(func() error { r.stalls.watch(ctx, r.Log); return nil })

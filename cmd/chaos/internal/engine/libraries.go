@@ -25,7 +25,11 @@ func (r *summary) addLibraryCall(q *history.Read, res *Report) {
 		v["library failed"]++
 		res.Totals["library failed"]++
 		hadNoData := r.allWereDown(*q) || r.originFailed(q) || r.checker.Undecidable(q)
-		if !hadNoData && !r.stalls.excuse(q) {
+		switch {
+		case hadNoData, r.stalls.excuse(q):
+		case r.wasShed(q):
+			v[shed]++
+		default:
 			if v["errors"]++; len(res.Unanswered) < maxUnanswered {
 				res.Unanswered = append(res.Unanswered, r.describeFailure(q)+r.describeInputs(q))
 			}

@@ -21,6 +21,7 @@ import (
 //	answered meanwhile with overlapping faults: answered during this one, alone or not
 //	node was down      failed for this reason
 //	machine stalled    not judged for this reason
+//	shed               refused for lack of CPU time, see [Run.wasShed]
 //	errors             failed for no known reason, or not FRESH although another node had a proof
 //	slowest s, p50 ms, p99 ms        durations of the others, except decisions that may wait for
 //	                                 a dispute; a batch counts once
@@ -148,7 +149,8 @@ func (r *summary) isStaleReply(q *history.Read) bool {
 	return strings.Contains(r.Log.ErrorOf(q), "TRYAGAIN the entry is stale")
 }
 
-// judge counts a failure or the duration of a read. It returns false if the node was down.
+// judge counts a failure or the duration of a read. It returns false if the node was down, or
+// had no CPU time for the read.
 func (r *summary) judge(row *Row, q *history.Read) bool {
 	v, down := row.Values, r.Log.WasDown(q) || r.arrivedTooLate(q)
 	switch {
@@ -161,6 +163,10 @@ func (r *summary) judge(row *Row, q *history.Read) bool {
 	default:
 		isLost := (!q.Answered() && !r.isStaleReply(q)) || r.missedProof(q)
 		if isLost && !r.originFailed(q) && !r.checker.Undecidable(q) {
+			if r.wasShed(q) {
+				v[shed]++
+				return false
+			}
 			v["errors"]++
 		}
 		if r.checker.MayWait(q) {

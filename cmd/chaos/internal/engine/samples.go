@@ -14,7 +14,8 @@ const sampleInterval = 2 * time.Second
 
 // samples follows some counters of the nodes during a run.
 type samples struct {
-	hotDecisions, hotReads, requests counter // only for watch, until it has returned
+	hotDecisions, hotReads, requests counter             // only for watch, until it has returned
+	congestions                      map[int]*congestion // likewise, by the index of the node
 
 	mu        sync.Mutex
 	intervals []originLoad
@@ -28,11 +29,12 @@ type originLoad struct {
 
 // watch reads the metrics of each node now and then, until ctx ends.
 func (s *samples) watch(ctx context.Context, cluster *testbed.Cluster, log *history.Log) {
-	wasComplete := s.read(ctx, cluster)
+	s.congestions = make(map[int]*congestion)
+	wasComplete := s.read(ctx, cluster, log)
 	begin := log.Now()
 	for testbed.Sleep(ctx, sampleInterval) {
 		before := s.requests.sum
-		isComplete := s.read(ctx, cluster)
+		isComplete := s.read(ctx, cluster, log)
 		end := log.Now()
 		if wasComplete && isComplete {
 			s.add(originLoad{begin, end, (s.requests.sum - before) / (end - begin).Seconds()})
@@ -43,7 +45,8 @@ func (s *samples) watch(ctx context.Context, cluster *testbed.Cluster, log *hist
 }
 
 // read reports whether all running nodes have answered. One may be frozen.
-func (s *samples) read(ctx context.Context, cluster *testbed.Cluster) (isComplete bool) {
+func (s *samples) read(ctx context.Context, cluster *testbed.Cluster,
+	log *history.Log) (isComplete bool) {
 	isComplete = true
 	for _, n := range cluster.Running() {
 		asking, cancel := context.WithTimeout(ctx, sampleInterval)
@@ -56,6 +59,10 @@ func (s *samples) read(ctx context.Context, cluster *testbed.Cluster) (isComplet
 		s.hotDecisions.add(n.Name, values["tenantry_hot_decisions_total"])
 		s.hotReads.add(n.Name, values["tenantry_hot_reads_total"])
 		s.requests.add(n.Name, values["tenantry_origin_requests_total"])
+		if s.congestions[n.Number] == nil {
+			s.congestions[n.Number] = new(congestion)
+		}
+		s.congestions[n.Number].add(log.Now(), values)
 	}
 	return isComplete
 }
