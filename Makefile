@@ -84,10 +84,9 @@ SIZE := -short
 # The trials of the gate. Nodes have their default times, so a fault must outlast the bound of 4 s.
 PROMISE := go run ./cmd/chaos --only-promise --for 0 --hold 6s --quiet 2s --tenants 40 --hot 6 \
   --writes 20 --reads 200 --readers 24 --decisions 30 --copies 2000 --libraries 500
-# Each replica loads all tenants, and customers add misses. All faults fit into ten minutes. The
-# rates leave the database room on two cores, for the times when all replicas read everything again.
+# Each replica loads all tenants, and customers add misses. All faults fit into ten minutes.
 REPLICA_TRIAL := --nodes 3 --origin postgres --redis none --confirm-no --tenants 100 --hot 25 \
-  --reads 150 --decisions 50 --copies 1000 --libraries 500 --quiet 11s --fresh 99
+  --reads 300 --decisions 50 --copies 2000 --libraries 1000 --quiet 11s --fresh 99
 # TestMemory and TestDrill need an idle machine, TestSweep more time, TestProxies more servers, and
 # TestGuest Knex. The other tests need loopback addresses beyond 127.0.0.1, which macOS lacks.
 SKIP := -skip '^(TestMemory|TestDrill|TestSweep|TestProxies|TestGuest.*$(if $(filter Darwin,$(shell uname)),|TestAdvertise|TestClusterHostNames.*|TestCompose|TestGuideProtectsThreeNodes))$$'
