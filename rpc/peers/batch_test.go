@@ -50,10 +50,10 @@ func TestConcurrentReadsShareCalls(t *testing.T) {
 		}
 		for i := range defaultConcurrentCalls {
 			// The first read finds an idle node, and the others find only slow calls.
-			read(1, time.Duration(i)*slowCall+callTime+transit)
-			time.Sleep(slowCall)
+			read(1, time.Duration(i)*minSlowCall+callTime+transit)
+			time.Sleep(minSlowCall)
 		}
-		read(2500, callTime+3*slowCall+3*transit)
+		read(2500, callTime+3*minSlowCall+3*transit)
 		reads.Wait()
 		got := batchSizes(c.nodes[0].takeCalls())
 		slices.Sort(got[4:])
@@ -83,22 +83,22 @@ func TestSlowCallDelaysOtherReadsOnlyBriefly(t *testing.T) {
 			ctx context.Context, _ *tenantryv1.PeerServiceGetRequest,
 		) *tenantryv1.PeerResult {
 			if hung.CompareAndSwap(false, true) {
-				sleep(ctx, cachedTimeout/2)
+				sleep(ctx, minPatience/2)
 			}
 			return valueResult("o1")
 		})
 		var first sync.WaitGroup
-		first.Go(func() { c.wantAnswer("o1", cachedTimeout/2+transit) })
+		first.Go(func() { c.wantAnswer("o1", minPatience/2+transit) })
 		synctest.Wait()
 		start := time.Now()
-		c.wantAnswer("o1", slowCall+transit)
-		if took := time.Since(start); took != slowCall+transit {
-			t.Errorf("took %v, want %v: the first call was not slow yet", took, slowCall+transit)
+		c.wantAnswer("o1", minSlowCall+transit)
+		if took := time.Since(start); took != minSlowCall+transit {
+			t.Errorf("took %v, want %v: the first call was not slow yet", took, minSlowCall+transit)
 		}
-		time.Sleep(slowCall)
+		time.Sleep(minSlowCall)
 		for range 10 {
 			c.wantAnswer("o1", transit)
-			time.Sleep(slowCall)
+			time.Sleep(minSlowCall)
 		}
 		first.Wait()
 	})

@@ -104,9 +104,9 @@ const (
 	// maxBatch is the maximum number of items in a call, as the protocol defines it. Further items
 	// wait for the next call.
 	maxBatch = 1000
-	// slowCall is the time after which a call is slow, so that another one may start. In a
+	// minSlowCall is the least time after which a call is slow, so that another one may start. In a
 	// typical network, calls take a fraction of it.
-	slowCall = time.Millisecond
+	minSlowCall = time.Millisecond
 )
 
 // batcher combines concurrent requests to a node into calls. If no call is in flight, a
@@ -115,6 +115,7 @@ const (
 type batcher[T any] struct {
 	// call makes one call for up to maxBatch items and delivers their results.
 	call      func(items []T)
+	slowCall  func() time.Duration // needed if maxCalls is above 1
 	tasks     *tasks
 	maxCalls  int // concurrent calls
 	maxQueued int // items
@@ -149,8 +150,11 @@ func (b *batcher[T]) reserveCall() bool {
 	if b.inFlight >= b.maxCalls {
 		return false
 	}
-	wait := slowCall - time.Since(b.lastCall)
-	if b.inFlight == 0 || wait <= 0 {
+	var wait time.Duration
+	if b.inFlight > 0 {
+		wait = b.slowCall() - time.Since(b.lastCall)
+	}
+	if wait <= 0 {
 		b.inFlight++
 		return true
 	}

@@ -164,15 +164,21 @@ func (p *Peers) AwaitOwner(ctx context.Context, owners []shard.Peer) bool {
 // Retries returns the budget for a node's origin reads while another answer stands in.
 func (p *Peers) Retries(to *shard.Peer) *retry.Budget { return p.peer(to).retries }
 
-// reachable returns the peers for those owners that are not known to be down.
+// reachable returns the peers for those owners that are not known to be down. The late ones come
+// last.
 func (p *Peers) reachable(owners []shard.Peer) []*peer {
 	up := make([]*peer, 0, len(owners))
+	var late []*peer
 	for i := range owners {
-		if to := p.peer(&owners[i]); to.health.up() {
+		switch to := p.peer(&owners[i]); {
+		case !to.health.up():
+		case to.health.isLate():
+			late = append(late, to)
+		default:
 			up = append(up, to)
 		}
 	}
-	return up
+	return append(up, late...)
 }
 
 // Read reads one entry from one owner after another. It waits for a slow owner, but also asks the
@@ -313,6 +319,8 @@ func (r *Read) run(ctx context.Context) (Answer, error) {
 	if hasFirst && r.accept(ctx, &r.first) {
 		return r.first.answer, nil
 	}
+	lateTimer := time.NewTimer(r.owners[0].health.untilLate())
+	defer lateTimer.Stop()
 	for r.pending > 0 {
 		if r.impatience == nil && r.held.hadStandIn {
 			r.impatience = time.After(retry.Within(ctx, retry.OwnerPatience))
@@ -324,6 +332,10 @@ func (r *Read) run(ctx context.Context) (Answer, error) {
 			}
 		case <-r.hedgeTimer.C:
 			r.hedge()
+		case <-lateTimer.C:
+			if r.next < len(r.owners) {
+				lateTimer.Reset(r.leaveLateOwner())
+			}
 		case <-r.impatience:
 			return r.settle()
 		case <-ctx.Done():
@@ -380,6 +392,20 @@ func (r *Read) hedge() {
 	case r.originCtx != nil:
 		r.hedgeTimer.Reset(minOriginHedge)
 	}
+}
+
+// leaveLateOwner asks the next owner, without the budget, if the current one may be frozen. If the
+// next one is slow too, the cause is probably a peak, which more calls would feed. It returns the
+// time until the next check.
+func (r *Read) leaveLateOwner() time.Duration {
+	if left := r.owners[r.next-1].health.untilLate(); left > 0 {
+		return left
+	}
+	if !r.owners[r.next].health.isPrompt() {
+		return maxHedge
+	}
+	r.askNext()
+	return minPatience
 }
 
 // accept reports whether an outcome is the final answer. Otherwise it continues: with the

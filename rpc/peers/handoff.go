@@ -71,6 +71,7 @@ func (p *Peers) States(ctx context.Context, to shard.Peer,
 
 // Tenants passes all tenants that are active on a node to page, a page at a time.
 func (p *Peers) Tenants(ctx context.Context, of shard.Peer, page func([]shard.Activity)) error {
+	p.awaitConnection(ctx, &of)
 	from := p.peer(&of)
 	ctx, received, stop := withStreamTimeout(ctx)
 	defer stop()
@@ -100,10 +101,10 @@ func withStreamTimeout(ctx context.Context) (_ context.Context, received, stop f
 	return ctx, func() { timer.Reset(streamTimeout) }, func() { timer.Stop(); cancel(nil) }
 }
 
-// streamError returns errStalled if the stream timed out, and marks the node as down.
+// streamError returns errStalled if the stream timed out.
 func (p *peer) streamError(ctx context.Context, err error) error {
 	if err != nil && errors.Is(context.Cause(ctx), errStalled) {
-		p.health.callFailed(errStalled)
+		p.health.timedOut(streamTimeout, errStalled)
 		return errStalled
 	}
 	return err

@@ -350,8 +350,8 @@ func testExportsShareConnection(t *testing.T) {
 		return nil
 	}}
 	_, handler := tenantryv1connect.NewPeerServiceHandler(s)
-	transport, network := servePipes(t, handler)
-	p, stop := startPeers(t, Config{Transport: transport})
+	network := servePipes(t, handler)
+	p, stop := startPeers(t, Config{Dial: network.dial})
 	defer stop()
 	for range 20 {
 		result, err := exportRoles(t, p, shard.Peer{ID: "o1-1", URL: "http://o1"}, nil)
@@ -359,7 +359,7 @@ func testExportsShareConnection(t *testing.T) {
 			t.Fatal(result, err)
 		}
 	}
-	if n := network.dials.Load(); n > 2 { // one may belong to a ping
+	if n := network.dials.Load(); n != 1 {
 		t.Errorf("%d connections", n)
 	}
 }

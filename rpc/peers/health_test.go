@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"pgregory.net/rapid"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/shard"
@@ -20,18 +21,18 @@ func TestFrozenOwnerIsSkipped(t *testing.T) {
 		c.nodes[0].Freeze()
 		start := time.Now()
 		c.wantAnswer("o2", 10*transit) // by a hedge
-		for time.Since(start) < cachedTimeout {
-			c.wantAnswer("o2", cachedTimeout+transit) // the hedge budget may be empty
+		for time.Since(start) < minPatience {
+			c.wantAnswer("o2", minPatience+transit) // the hedge budget may be empty
 		}
 		c.nodes[0].Requests()
 		for range 100 {
-			c.wantAnswer("o2", transit) // the first owner is known to be down
+			c.wantAnswer("o2", transit) // the first owner is known to be late
 		}
 		if requests := c.nodes[0].Requests(); len(requests) > 1 { // a ping
 			t.Error(requests)
 		}
 		c.nodes[0].Work(transit)
-		time.Sleep(pingInterval + pingTimeout + transit)
+		time.Sleep(pingInterval + transit)
 		c.wantAnswer("o1", transit)
 	})
 }
@@ -39,8 +40,95 @@ func TestFrozenOwnerIsSkipped(t *testing.T) {
 func TestFrozenOwnerDelaysOneReadWithoutHedgeBudget(t *testing.T) {
 	inBubble(t, 2, func(_ *testing.T, c *cluster) {
 		c.nodes[0].Freeze()
-		c.wantAnswer("o2", cachedTimeout+transit)
+		c.wantAnswer("o2", minPatience+transit)
 		c.wantAnswer("o2", transit)
+	})
+}
+
+func TestBusyOwnerStaysUp(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		c.warmUp()
+		for _, took := range []time.Duration{550 * time.Millisecond, 1100 * time.Millisecond} {
+			c.nodes[0].Work(took)
+			c.wantAnswer("o1", took)
+		}
+	})
+}
+
+func TestStarvedNodeWaitsLonger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, func(cfg *Config) {
+			cfg.CPUWait = func() time.Duration { return 90 * time.Millisecond }
+		})
+		defer c.stop()
+		c.warmUp()
+		c.nodes[0].Work(2 * time.Second)
+		c.wantAnswer("o1", 2*time.Second)
+		c.nodes[0].Freeze()
+		c.wantAnswer(ErrNoOwner.Error(), callTimeout)
+		c.wantAnswer(ErrNoOwner.Error(), 0)
+	})
+}
+
+func TestSlowCallCancelsNoOthers(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		c.nodes[0].answerWith(originValue("origin", 2*callTimeout))
+		calls.Go(func() { c.wantAnswer("origin", 2*callTimeout+2*transit) })
+		time.Sleep(10 * transit)
+		c.nodes[0].answerWith(slowValue(time.Hour))
+		calls.Go(func() { c.wantAnswer(ErrNoOwner.Error(), callTimeout) })
+		time.Sleep(10 * transit)
+		c.nodes[0].alwaysAnswer(valueResult("o1"))
+		for range 50 {
+			c.wantAnswer("o1", maxHedge)
+			time.Sleep(callTimeout / 30)
+		}
+	})
+}
+
+// slowValue answers each read after the given time.
+func slowValue(took time.Duration) answerFunc {
+	return func(ctx context.Context, _ *tenantryv1.PeerServiceGetRequest) *tenantryv1.PeerResult {
+		sleep(ctx, took)
+		return valueResult("slow")
+	}
+}
+
+// All owners become slow at once, as in a peak. They answer each read, and get hardly more of them.
+func TestSlowOwnersGetNoMoreReads(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		took := time.Duration(rapid.IntRange(1, 590).Draw(rt, "milliseconds")) * time.Millisecond
+		pause := time.Duration(rapid.IntRange(1, 20).Draw(rt, "pause")) * time.Millisecond
+		const sent = 200
+		var lost atomic.Int64
+		var received int
+		inBubble(t, 2, func(t *testing.T, c *cluster) {
+			c.warmUp()
+			for _, node := range c.nodes {
+				node.takeCalls()
+				node.Work(took)
+			}
+			var reads sync.WaitGroup
+			for i := range sent {
+				owners := []shard.Peer{c.owners[i%2], c.owners[1-i%2]}
+				reads.Go(func() {
+					if _, err := c.Get(t.Context(), owners, newRead()); err != nil {
+						lost.Add(1)
+					}
+				})
+				time.Sleep(pause)
+			}
+			reads.Wait()
+			time.Sleep(callTimeout)
+			for _, call := range append(c.nodes[0].takeCalls(), c.nodes[1].takeCalls()...) {
+				received += len(call.GetReads())
+			}
+		})
+		if lost.Load() > 0 || received > sent*5/4 {
+			rt.Errorf("of %d reads, %d were lost, and the owners got %d", sent, lost.Load(), received)
+		}
 	})
 }
 
@@ -48,7 +136,7 @@ func TestUnusedNodesThatAreDownGetNoPings(t *testing.T) {
 	inBubble(t, 2, func(t *testing.T, c *cluster) {
 		c.nodes[0].Freeze()
 		c.nodes[1].Kill()
-		c.wantAnswer(ErrNoOwner.Error(), cachedTimeout)
+		c.wantAnswer(ErrNoOwner.Error(), downFactor*minPatience)
 		for range 100 {
 			c.wantAnswer(ErrNoOwner.Error(), 0)
 		}
@@ -117,13 +205,13 @@ func TestNodeStaysDownUntilItAnswersReads(t *testing.T) {
 			return valueResult("late")
 		})
 		c.budget.saved.Store(0)
-		c.wantAnswer("o2", cachedTimeout+2*transit)
+		c.wantAnswer("o2", minPatience+2*transit)
 		for range 1000 {
 			c.wantAnswer("o2", transit)
 			time.Sleep(9 * time.Millisecond)
 		}
 		c.nodes[0].alwaysAnswer(valueResult("o1"))
-		time.Sleep(pingInterval + pingTimeout + transit)
+		time.Sleep(pingInterval + callTimeout + transit)
 		c.wantAnswer("o1", transit)
 		c.nodes[0].Requests()
 		time.Sleep(time.Minute)
@@ -144,7 +232,7 @@ func TestQueuedReadsFailWhenNodeGoesDown(t *testing.T) {
 			reads.Go(func() { _ = c.get(t.Context()) })
 		}
 		reads.Wait()
-		if took := time.Since(start); took != cachedTimeout {
+		if took := time.Since(start); took != downFactor*minPatience {
 			t.Errorf("took %v, want one timeout for all reads", took)
 		}
 	})
@@ -169,7 +257,7 @@ func TestOnlyRepliesShowThatNodeIsUp(t *testing.T) {
 }
 
 func TestHedgeDelayFollowsLatency(t *testing.T) {
-	h := newHealth(newTasks(), nil, nil, nil)
+	h := newHealth(newTasks(), nil, nil, nil, nil)
 	if h.hedgeDelay() != maxHedge {
 		t.Error("without samples", h.hedgeDelay())
 	}
@@ -204,6 +292,17 @@ func TestHedgeDelayFollowsLatency(t *testing.T) {
 	}
 	if h.originHedgeDelay() != minOriginHedge {
 		t.Error("typical origin", h.originHedgeDelay())
+	}
+}
+
+func TestCallsAreSlowOnlyBeyondTheirVariation(t *testing.T) {
+	distant, busy := newHealth(newTasks(), nil, nil, nil, nil), newHealth(newTasks(), nil, nil, nil, nil)
+	for i := range 100 {
+		distant.recordCached(10 * time.Millisecond)
+		busy.recordCached(time.Duration(1+i%2*18) * time.Millisecond)
+	}
+	if distant.slowCall() != minSlowCall || busy.slowCall() < 19*time.Millisecond {
+		t.Errorf("%v for a distant node, %v for a busy one", distant.slowCall(), busy.slowCall())
 	}
 }
 

@@ -63,7 +63,7 @@ func TestGetAsksNextOwnerIfOriginIsUnreachable(t *testing.T) {
 			func(n *fakeNode) { n.answerWith(originUnreachable) }, "o3", 2*maxOriginHedge + 3*transit,
 		},
 		"second is frozen": {
-			func(n *fakeNode) { n.Freeze() }, "o3", maxOriginHedge + cachedTimeout + 2*transit,
+			func(n *fakeNode) { n.Freeze() }, "o3", maxOriginHedge + minPatience + 2*transit,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

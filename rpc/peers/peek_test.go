@@ -63,7 +63,7 @@ func TestPeekAcceptsOnlyCurrentEntries(t *testing.T) {
 		if got, took := peek(); got != "none" || took > 2*peekTimeout {
 			t.Errorf("frozen node: %s after %v", got, took)
 		}
-		time.Sleep(pingInterval + pingTimeout)
+		time.Sleep(pingInterval + downFactor*minPatience)
 		if got, took := peek(); got != "none" || took > 0 {
 			t.Errorf("node known to be down: %s after %v", got, took)
 		}

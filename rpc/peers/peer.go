@@ -18,15 +18,9 @@ import (
 	"github.com/tenantry/tenantry/shard"
 )
 
-const (
-	// cachedTimeout limits calls that are answered from memory. A node that takes longer is
-	// down or frozen.
-	cachedTimeout = 300 * time.Millisecond
-	// maxQueuedReads limits the reads that wait for a node. A node answers hundreds of
-	// thousands of reads per second, so a longer queue means that it has stopped. Further reads
-	// go to the next owner.
-	maxQueuedReads = 20_000
-)
+// maxQueuedReads limits the reads that wait for a node. A node answers hundreds of thousands of
+// reads per second, so a longer queue means that it has stopped. Further reads go to the next owner.
+const maxQueuedReads = 20_000
 
 var (
 	errDown            = errors.New("node is down")
@@ -85,10 +79,10 @@ func newPeer(p *Peers, node shard.Peer, spelling Spelling) *peer {
 		url: node.URL, header: http.Header{"Content-Type": {contentType}}, transport: p.cachedTransport,
 	}
 	auth.setHeaders(to.cached.header)
-	to.health = newHealth(p.tasks, to.ping, func() bool { return p.contains(to) },
+	to.health = newHealth(p.tasks, to.ping, func() bool { return p.contains(to) }, p.cfg.CPUWait,
 		p.cfg.Logger.With("node", node.Name, "url", node.URL))
 	to.reads = batcher[pendingRead]{
-		call: to.callCached, tasks: p.tasks,
+		call: to.callCached, slowCall: to.health.slowCall, tasks: p.tasks,
 		maxCalls: p.cfg.MaxConcurrentCalls, maxQueued: maxQueuedReads,
 	}
 	return to
@@ -111,11 +105,12 @@ func (p *peer) callCached(pending []pendingRead) {
 	for i := range pending {
 		reads[i] = pending[i].request
 	}
-	ctx, cancel := context.WithTimeout(p.peers.tasks.ctx, cachedTimeout)
-	defer cancel()
+	ctx, end := p.health.expectAnswer()
+	defer end()
 	start := time.Now()
 	res, err := p.cached.get(ctx, p.getRequest(reads, true))
 	if err != nil {
+		err = downOr(ctx, err)
 		p.health.readsFailed(reads, err)
 		failAll(pending, err)
 		return
@@ -148,10 +143,8 @@ func (p *peer) callOrigin(ctx context.Context, read *tenantryv1.PeerRead) readOu
 	start := time.Now()
 	res, err := p.client.Get(ctx, p.getRequest([]*tenantryv1.PeerRead{read}, false))
 	switch {
-	case err != nil && errors.Is(context.Cause(ctx), errDown):
-		return readOutcome{err: errDown}
 	case err != nil:
-		return readOutcome{err: err}
+		return readOutcome{err: downOr(ctx, err)}
 	case len(res.GetResults()) != 1:
 		return readOutcome{err: errInvalidResponse}
 	}

@@ -79,9 +79,16 @@ func (p *Prober) Run(ctx context.Context) error {
 
 // round takes and returns the failures in a row, by the ID of the member.
 func (p *Prober) round(ctx context.Context, turn int, before map[string]int) map[string]int {
-	members := slices.DeleteFunc(slices.Clone(p.members()), func(m shard.Peer) bool {
-		return !m.Ready || m.Name == p.peers.cfg.Self
-	})
+	var members []shard.Peer
+	for _, m := range p.members() {
+		switch {
+		case m.Name == p.peers.cfg.Self:
+		case m.Ready:
+			members = append(members, m)
+		default: // once it is ready, callers may leave it no room for a connection
+			p.peers.connect(&m)
+		}
+	}
 	errs := make([]error, len(members))
 	var calls sync.WaitGroup
 	var hasAnswer atomic.Bool

@@ -13,9 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -24,98 +22,12 @@ import (
 	"github.com/tenantry/tenantry/shard"
 )
 
-// pipes is a listener in memory, so that net/http can run in a bubble.
-type pipes struct {
-	conns  chan net.Conn
-	closed chan struct{}
-	dials  atomic.Int64
-}
-
-// servePipes returns the default transport, with connections that lead to h.
-func servePipes(t *testing.T, h http.Handler) (*http.Transport, *pipes) {
-	p := &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
-	server := &http.Server{Handler: h, ConnContext: func(ctx context.Context,
-		c net.Conn) context.Context {
-		return context.WithValue(ctx, connKey{}, c)
-	}}
-	go func() { _ = server.Serve(p) }()
-	t.Cleanup(func() { _ = server.Close() })
-	return newTransport(Config{Dial: p.dial}), p
-}
-
-// connKey finds the connection in the context of a request.
-type connKey struct{}
-
-func (p *pipes) dial(context.Context, string, string) (net.Conn, error) {
-	p.dials.Add(1)
-	here, there := net.Pipe()
-	select {
-	case p.conns <- there:
-		return here, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (p *pipes) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.conns:
-		return c, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (p *pipes) Close() error   { close(p.closed); return nil }
-func (p *pipes) Addr() net.Addr { return &net.TCPAddr{} }
-
-func TestGetRetriesOnClosedIdleConnection(t *testing.T) {
-	synctest.Test(t, testGetRetriesOnClosedIdleConnection)
-}
-
-func testGetRetriesOnClosedIdleConnection(t *testing.T) {
-	var node *fakeNode
-	var mu sync.Mutex
-	used, closed := make(map[net.Conn]bool), 0
-	// The server closes each connection instead of answering its second request.
-	transport, _ := servePipes(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		conn := r.Context().Value(connKey{}).(net.Conn)
-		mu.Lock()
-		reused := used[conn]
-		if used[conn] = true; reused {
-			closed++
-		}
-		mu.Unlock()
-		if !reused {
-			node.ServeHTTP(w, r)
-			return
-		}
-		_ = conn.Close()
-	}))
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Transport = transport })
-	defer c.stop()
-	node = c.nodes[0]
-	enough := func() bool {
-		mu.Lock()
-		defer mu.Unlock()
-		return closed >= 5
-	}
-	for !enough() {
-		if got := answerText(c.Get(t.Context(), c.owners, newRead())); got != "o1" {
-			t.Fatal(got)
-		}
-	}
-	for _, call := range node.takeCalls() {
-		if _, sent := call.header["Idempotency-Key"]; sent {
-			t.Error("the server received the Idempotency-Key header")
-		}
-	}
-}
-
 func TestRealConnections(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Transport = nil })
-	server := httptest.NewServer(c.nodes[0])
+	server := httptest.NewUnstartedServer(c.nodes[0])
+	server.Config.Protocols = allProtocols()
+	server.Start()
 	defer server.Close()
 	listen := func() net.Listener {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -141,12 +53,12 @@ func TestRealConnections(t *testing.T) {
 			if got == "o1" && took < within {
 				return
 			}
-			if took < cachedTimeout || time.Now().After(end) {
+			if took < minPatience || time.Now().After(end) {
 				t.Fatalf("got %q after %v", got, took)
 			}
 		}
 	}
-	expectFailover(refusing, 1, cachedTimeout)
+	expectFailover(refusing, 1, minPatience)
 	expectFailover(silent, 20, 10*time.Second)
 	c.stop()
 	got := answerText(c.Get(t.Context(), owners[1:], newRead()))
@@ -183,6 +95,7 @@ func TestRefusedCertificateIsLoggedOnce(t *testing.T) {
 			Certificates: []tls.Certificate{test.server.Issue("node").Load()},
 			ClientAuth:   tls.RequireAndVerifyClientCert, ClientCAs: cluster.Pool(),
 		}
+		s.EnableHTTP2 = true
 		s.StartTLS()
 		var log syncBuffer
 		poll := time.Tick(10 * time.Millisecond)
@@ -213,8 +126,8 @@ func TestRefusedCertificateIsLoggedOnce(t *testing.T) {
 	}
 }
 
-// Streams use HTTP/2, and calls use HTTP/1.1. A stream must not spoil later connections for calls.
-func TestCallsConnectAfterAStreamOverTLS(t *testing.T) {
+// A connection for HTTP/2 must not spoil later ones for HTTP/1.1.
+func TestProtocolsShareNoTLSSettings(t *testing.T) {
 	for name, protocols := range map[string][]string{
 		"new settings": nil,
 		"settings that another transport has used": {"h2", "http/1.1"},
@@ -232,13 +145,16 @@ func TestCallsConnectAfterAStreamOverTLS(t *testing.T) {
 			s.StartTLS()
 			defer s.Close()
 			settings := &tls.Config{RootCAs: authority.Pool(), ServerName: "node", NextProtos: protocols}
-			p := New(Config{Self: "n1", TLS: settings, Dial: dialPatiently})
-			defer p.close()
-
-			connect := func(client *http.Client, want string) {
+			d := dialer{dial: new(net.Dialer).DialContext, tls: settings}
+			connect := func(in lane, want string) {
 				t.Helper()
-				client.Transport.(bufferedTransport).next.(*http.Transport).TLSHandshakeTimeout = 0
-				res, err := client.Get(s.URL)
+				to := route{endpoint{"https", s.Listener.Addr().String()}, in}
+				conn, err := d.open(t.Context(), to, time.Hour)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer conn.Close()
+				res, err := newClient(conn).Get(s.URL)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -247,18 +163,13 @@ func TestCallsConnectAfterAStreamOverTLS(t *testing.T) {
 					t.Errorf("got %s, want %s", got, want)
 				}
 			}
-			connect(p.streams, "HTTP/2.0")
-			connect(p.client, "HTTP/1.1")
+			connect(callLane, "HTTP/2.0")
+			connect(expressLane, "HTTP/1.1")
 			if !slices.Equal(settings.NextProtos, protocols) {
 				t.Errorf("the caller's settings now have the protocols %q", settings.NextProtos)
 			}
 		})
 	}
-}
-
-// dialPatiently ignores the timeout, which a busy machine may miss.
-func dialPatiently(_ context.Context, network, address string) (net.Conn, error) {
-	return net.Dial(network, address)
 }
 
 // syncBuffer is a log that many goroutines write to.

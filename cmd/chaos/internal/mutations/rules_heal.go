@@ -3,8 +3,8 @@ package mutations
 // healMutations leave each answer right, and the cluster broken.
 func healMutations() []mutation {
 	return []mutation{{
-		"shared-tls", "Peers: calls and streams have TLS settings of their own",
-		[]edit{swap("rpc/peers/transport.go", "cfg.TLS.Clone()", "cfg.TLS")},
+		"one-dial", "Peers: a node connects again after its connection has ended",
+		[]edit{swap("rpc/peers/pool.go", "insists || len(l.waiters) > 0", "true")},
 		healing{"node-kill", hotCaches},
 	}}
 }

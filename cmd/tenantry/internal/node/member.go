@@ -70,6 +70,7 @@ func (m *member) join(gossip cluster.Config, calls peers.Config, rings *ring.Sha
 	}
 	m.changes = m.cluster.Changes()
 	calls.Self, calls.Epoch = gossip.Name, m.shard.Epoch
+	calls.Members = m.Alive
 	m.secret = calls.Secret
 	m.peers = peers.New(calls)
 	m.prober = peers.NewProber(m.peers, m.Alive)
