@@ -30,6 +30,9 @@ func overloadRows() []overloadRow {
 		{"peak", "a node gets a multiple of its capacity, and then half of it", playPeaks},
 		{"flood", "one tenant floods three nodes, far beyond its rate limit", playFloods},
 		{"burst", "1,000 patient callers connect at once to a node without a quota", playBursts},
+		{"join", "a fourth node joins at half of the capacity", playJoin},
+		{"peak-join", "it joins at twice the capacity", playJoinInPeak},
+		{"cold", "five nodes start cold under load, in plaintext and protected", playColdStarts},
 	}
 }
 
