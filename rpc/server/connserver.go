@@ -28,7 +28,10 @@ func NewConnServer(l net.Listener, serve func(context.Context, *Conn)) *ConnServ
 // ShareLimits makes the connections count toward the limit of another server, so that either port
 // can use what the other one does not need. Refusals go to the observer of that server. Call it
 // before Run.
-func (s *ConnServer) ShareLimits(with *Server) { s.listener.connSet = with.listener.connSet }
+func (s *ConnServer) ShareLimits(with *Server) {
+	s.listener.connSet = with.listener.connSet
+	s.listener.addDoor()
+}
 
 // Scale returns the part of a limit that applies now; see [Server.ScaleLimits].
 func (s *ConnServer) Scale(limit int64) int64 { return s.listener.scale(limit) }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"math"
 	"net"
 	"os"
 	"syscall"
@@ -15,9 +16,22 @@ func control(socket any, f func(fd int)) {
 	}
 }
 
-// setBacklog sets how many connections the system queues. It ignores further attempts, and their
-// callers repeat them after a second.
-func setBacklog(l net.Listener, n int) { control(l, func(fd int) { _ = syscall.Listen(fd, n) }) }
+// stopListening makes the system refuse connections, also those in its queue. Only Linux can.
+func stopListening(l *net.TCPListener) {
+	control(l, func(fd int) { _ = syscall.Shutdown(fd, syscall.SHUT_RD) })
+}
+
+// listen undoes stopListening.
+func listen(l *net.TCPListener) (err error) {
+	control(l, func(fd int) {
+		// A socket loses a port that the system has chosen, but still knows its number.
+		if address, err := syscall.Getsockname(fd); err == nil {
+			_ = syscall.Bind(fd, address) // fails if it still has the port
+		}
+		err = os.NewSyscallError("listen", syscall.Listen(fd, math.MaxInt32)) // the system has a maximum
+	})
+	return err
+}
 
 // peekBytes returns the first bytes that have arrived, and leaves them to the next read.
 func peekBytes(c net.Conn) (first []byte) {

@@ -24,3 +24,13 @@ func unreadBytes(c net.Conn) (n int) {
 	control(c, func(fd int) { n, _ = unix.IoctlGetInt(fd, unix.SIOCINQ) })
 	return n
 }
+
+// queueLength returns how many connections wait until they are accepted.
+func queueLength(l *net.TCPListener) (n int) {
+	control(l, func(fd int) {
+		if info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
+			n = int(info.Unacked)
+		}
+	})
+	return n
+}

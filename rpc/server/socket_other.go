@@ -11,3 +11,5 @@ import (
 func inspect(net.Conn) (waited time.Duration, hasLeft bool) { return 0, false }
 
 func unreadBytes(c net.Conn) int { return len(peekBytes(c)) }
+
+func queueLength(*net.TCPListener) int { return 0 }
