@@ -185,6 +185,6 @@
 // # Goroutines
 //
 // [Follower.Run] has four: one proves, one peeks, one polls the outbox while the node owns the
-// reserved name, and one applies the changes that affect all tenants. All methods are safe for
-// concurrent use.
+// reserved name, and one applies the changes that affect all tenants. Each round has one more while
+// it is published. All methods are safe for concurrent use.
 package outbox

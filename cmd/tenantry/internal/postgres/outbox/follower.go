@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -145,6 +144,7 @@ func (f *Follower) Run(ctx context.Context) error {
 			f.shared.apply(f.cfg.Node)
 		case <-ctx.Done():
 			running.Wait()
+			f.relay.publishing.Wait()
 			return nil
 		}
 	}
@@ -240,11 +240,10 @@ func (f *Follower) Degraded() (faults []string) {
 	if o := f.relay.outbox.Load(); o != nil {
 		faults = append(faults, harmsOf(o.format, !f.hasBus())...)
 	}
-	if round, ok := f.ended.lastMissed(); ok {
-		faults = append(faults, fmt.Sprintf("round %d of the outbox did not come over this bus, so "+
-			"its changes showed later; if that goes on, replicas or a cluster with another Redis or "+
-			"namespace use the same outbox: unless you are moving between them, give them their own "+
-			"origin.postgres.outbox", round))
+	for _, l := range []*lapses{&f.relay.unpublished, &f.ended.absent} {
+		if text, ok := l.lasting(); ok {
+			faults = append(faults, text)
+		}
 	}
 	if n := f.relay.notice.Load(); n != nil && time.Since(n.at) < noticeTime {
 		faults = append(faults, n.text)

@@ -15,6 +15,7 @@ const (
 
 type metrics struct {
 	rows, unnamed prometheus.Counter
+	unpublished   prometheus.Counter
 	replayed      prometheus.Counter
 	backlog       prometheus.Gauge
 	doubts        *prometheus.CounterVec
@@ -29,6 +30,10 @@ func newMetrics(reg prometheus.Registerer, f *Follower) *metrics {
 		unnamed: with.NewCounter(prometheus.CounterOpts{
 			Name: "tenantry_outbox_unnamed_rounds_total",
 			Help: "Rounds with a failed trigger or expression, after which all tenants read a kind again.",
+		}),
+		unpublished: with.NewCounter(prometheus.CounterOpts{
+			Name: "tenantry_outbox_unpublished_rounds_total",
+			Help: "Rounds that this node failed to publish on the bus. All nodes then replay them.",
 		}),
 		replayed: with.NewCounter(prometheus.CounterOpts{
 			Name: "tenantry_outbox_replayed_rounds_total",

@@ -320,6 +320,7 @@ func (p *prover) cameOverBus(ctx context.Context, last position) bool {
 			return false
 		}
 	}
+	p.ended.absent.forgive(1)
 	return p.fence(ctx) == nil && isIntact()
 }
 
@@ -354,11 +355,11 @@ func (p *prover) withBusLimit(ctx context.Context) (context.Context, context.Can
 // may overtake each other.
 type endedRounds struct {
 	arrived chan struct{} // capacity 1
+	absent  lapses        // the rounds that an intact bus did not deliver
 
-	mu       sync.Mutex
-	rounds   map[position]kinds.Case // with the relay's spelling of tenants
-	missed   position                // the last round that an intact bus did not deliver
-	missedAt time.Time
+	mu     sync.Mutex
+	rounds map[position]kinds.Case // with the relay's spelling of tenants
+	missed position                // the last absent round
 }
 
 // maxEnded limits the rounds while there is no proof. The others count as missing.
@@ -373,8 +374,8 @@ func (e *endedRounds) add(p position, spelling kinds.Case) {
 	if len(e.rounds) < maxEnded && len(p.Epoch)+len(spelling) <= maxKeyBytes {
 		e.rounds[p] = spelling
 	}
-	if p == e.missed { // it was only late
-		e.missedAt = time.Time{}
+	if p.Epoch == e.missed.Epoch && p.Round <= e.missed.Round { // the relay is only late
+		e.absent.forgive(lapseWeight)
 	}
 	poke(e.arrived)
 }
@@ -408,14 +409,12 @@ func (e *endedRounds) forget(upTo position) {
 func (e *endedRounds) miss(p position) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if _, ended := e.rounds[p]; !ended {
-		e.missed, e.missedAt = p, time.Now()
+	if _, ended := e.rounds[p]; ended {
+		return
 	}
-}
-
-// lastMissed returns a round that went missing lately.
-func (e *endedRounds) lastMissed() (round int64, ok bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.missed.Round, time.Since(e.missedAt) < noticeTime
+	e.missed = p
+	e.absent.report(fmt.Sprintf("round %d of the outbox did not come over this bus, so "+
+		"its changes showed later; if that goes on, replicas or a cluster with another Redis or "+
+		"namespace use the same outbox: unless you are moving between them, give them their own "+
+		"origin.postgres.outbox", p.Round))
 }

@@ -85,11 +85,13 @@ func TestSecondCluster(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	n, staging := r.node(), r.nodeOn(new(fakeBus))
-	r.exec("update members set status = 'x' where id = 1")
-	staging.expect("a/member/1")
-	n.expect("a/member/1")
-	if faults := strings.Join(n.Degraded(), "\n"); !strings.Contains(faults, "another Redis") {
-		t.Errorf("/readyz says %q", faults)
+	for i, want := range []bool{false, false, true} {
+		r.exec("update members set status = concat(status, 'x') where id = 1")
+		staging.expect("a/member/1")
+		n.expect("a/member/1")
+		if faults := strings.Join(n.Degraded(), "\n"); strings.Contains(faults, "another Redis") != want {
+			t.Errorf("after %d rounds of the other cluster, /readyz says %q", i+1, faults)
+		}
 	}
 }
 

@@ -3,7 +3,9 @@ package outbox
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"math"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +31,9 @@ type relay struct {
 	notice atomic.Pointer[notice]
 	// emptied is the start of the last proof, or the end of the last round of any node.
 	emptied atomic.Pointer[time.Time]
+	// publishing has the rounds on their way to the bus, and unpublished those that did not arrive.
+	publishing  sync.WaitGroup
+	unpublished lapses
 	// idle is the snapshot of the last poll that found nothing to do. Only polls use it.
 	idle string
 }
@@ -152,10 +157,36 @@ func (f *Follower) publish(ctx context.Context, r *round) {
 	for tenant, own := range changes {
 		byTenant[tenant] = encode(message{Format: messageFormat, Changes: own})
 	}
-	ctx, cancel := context.WithTimeout(ctx, f.interval())
-	defer cancel()
-	if err := f.cfg.Publisher.Publish(ctx, byTenant, end); err != nil && f.isLive() {
-		f.report("cannot publish a round of the outbox, so its changes show later: " + err.Error())
+
+	// A proof cannot wait long. But to give up would close the connection to Redis, and a node that
+	// lacks CPU time would be too slow for each new one too. So the round goes on alone.
+	done := make(chan struct{})
+	f.relay.publishing.Go(func() {
+		defer close(done)
+		ctx, cancel := context.WithTimeout(ctx, f.cfg.ProofTTL)
+		defer cancel()
+		f.notePublished(f.cfg.Publisher.Publish(ctx, byTenant, end))
+	})
+	select {
+	case <-done:
+	case <-time.After(f.interval()):
+	}
+}
+
+func (f *Follower) notePublished(err error) {
+	if err == nil {
+		f.relay.unpublished.forgive(1)
+		return
+	}
+	f.metrics.unpublished.Inc()
+	if errors.Is(err, context.Canceled) || !f.isLive() { // the node ends, or reports the bus itself
+		return
+	}
+	lasts := f.relay.unpublished.report(
+		"cannot publish a round of the outbox, so its changes show later: " + err.Error())
+	if lasts {
+		f.cfg.Logger.Warn("cannot publish rounds of the outbox", "error", err,
+			"now", "nodes replay them from the database")
 	}
 }
 
