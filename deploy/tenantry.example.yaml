@@ -177,8 +177,8 @@ origin:
     password: ""
     # file with the password
     password_file: ""
-    # size of the connection pool for reads
-    connections: 8
+    # most connections for reads; default: a tenth of those that the server allows, from 2 to 8
+    # connections: 8
     # schema of the outbox, beginning with tenantry_; each cluster needs its own
     outbox: tenantry_outbox
     # privileges of the nodes' role: columns (only those in use), or tables (the whole tables in use, which also covers a column that a migration replaces)

@@ -34,6 +34,9 @@ const (
 	gatherItems, gatherLists = 10 * time.Millisecond, 50 * time.Millisecond
 	// gatherCallers is that time for callers. They wait only while a batch is in flight.
 	gatherCallers = 2 * time.Millisecond
+	// gatherLagging replaces these times while the database lacks CPU time. A statement costs it far
+	// more than a further read in one.
+	gatherLagging = 100 * time.Millisecond
 	// A tenant whose read was slow or has failed reads alone for isolationTime.
 	isolationTime = 30 * time.Second
 	maxIsolated   = 1024
@@ -161,7 +164,11 @@ func (b *batcher) awaitOthers(ctx context.Context, p *passenger) {
 		d.Sent() // the tenant's next due read waits for this; the start is noted again later
 	case isBusy:
 		wait = gatherCallers
-	default:
+	}
+	if p.reader.cfg.DatabaseLags() {
+		wait = gatherLagging
+	}
+	if wait == 0 {
 		return
 	}
 	select {
@@ -210,16 +217,21 @@ func (b *batcher) end(of *batch) {
 func (b *batcher) attempt(ctx context.Context, own *batch) error {
 	first := own.passengers[0]
 	own.boarding.Wait()
+	limit := first.batchLimit()
 	began := time.Now()
-	err := own.read(ctx)
+	err := own.read(ctx, limit)
+	if longer := first.batchLimit(); longer > limit && isCanceledByServer(err) { // a lag has begun
+		limit = longer
+		err = own.read(ctx, limit)
+	}
 	took := time.Since(began)
 	err = first.reader.database.Blame(guard.Classify(ctx, first.classify(err)))
 	outcome := guard.Outcome(err)
 	isUnreachable := outcome == guard.ReasonConnect || outcome == reasonTimeout
 	switch {
 	case err == nil:
-		b.grow(len(own.passengers), took, first.batchLimit())
-	case isUnreachable && took > first.reader.cfg.Timeout/2:
+		b.grow(len(own.passengers), took, limit)
+	case isUnreachable && took > limit+first.reader.cfg.Timeout*3/8, outcome == reasonThrottled:
 		own.fault = err
 	case outcome == reasonTimeout && len(own.passengers) > 1:
 		b.shrink(len(own.passengers))
@@ -237,7 +249,7 @@ func (b *batcher) attempt(ctx context.Context, own *batch) error {
 }
 
 // read runs the statement. All its rows together may have the size of one list.
-func (b *batch) read(ctx context.Context) error {
+func (b *batch) read(ctx context.Context, limit time.Duration) error {
 	bytes := new(int64)
 	reads := make([]BatchRead, len(b.passengers))
 	for i, p := range b.passengers {
@@ -245,7 +257,7 @@ func (b *batch) read(ctx context.Context) error {
 		reads[i] = BatchRead{Tenant: p.route.Tenant, Key: p.key, Row: p.add}
 	}
 	first := b.passengers[0]
-	if err := first.kind.Batch(ctx, first.batchLimit(), reads); err != nil {
+	if err := first.kind.Batch(ctx, limit, reads); err != nil {
 		return err
 	}
 	for i, p := range b.passengers {
@@ -254,8 +266,14 @@ func (b *batch) read(ctx context.Context) error {
 	return nil
 }
 
-// batchLimit is the longest time for which one read of a batch can hold the others.
-func (q *query) batchLimit() time.Duration { return q.reader.cfg.Timeout / 8 }
+// batchLimit is the longest time for which one read of a batch can hold the others. If the
+// database lacks CPU time, good batches are slow too, and their reads would cost far more alone.
+func (q *query) batchLimit() time.Duration {
+	if q.reader.cfg.DatabaseLags() {
+		return q.reader.cfg.Timeout / 2
+	}
+	return q.reader.cfg.Timeout / 8
+}
 
 // shrink follows a batch that took too long. The query may be slow for all tenants.
 func (b *batcher) shrink(reads int) {

@@ -26,6 +26,7 @@ type batchedDatabase struct {
 	perRead          time.Duration
 	isFrozen         bool
 	trouble          error
+	lags             atomic.Bool // and then only one connection is usable
 	version          atomic.Int64
 	batches, singles atomic.Int64
 }
@@ -36,7 +37,13 @@ func withBatches(t *testing.T, test func(*batchedDatabase)) {
 		d := &batchedDatabase{T: t, perRead: 10 * time.Microsecond, faults: faults.New()}
 		d.kind = &cache.Kind{Name: "sql", TTL: time.Hour, NoLag: true, Listed: true, Snapshot: true}
 		kinds := []origin.Kind{{Name: "sql", Rows: d.rows, Batch: d.batch, Document: wholeDocument{}}}
-		cfg := origin.Config{Connections: 4, Faults: d.faults}
+		cfg := origin.Config{Connections: 4, Faults: d.faults, DatabaseLags: d.lags.Load}
+		cfg.UsableConnections = func() int {
+			if d.lags.Load() {
+				return 1
+			}
+			return cfg.Connections
+		}
 		var err error
 		d.reader, err = origin.New(cfg, kinds, slog.New(slog.DiscardHandler), nil)
 		if err != nil {
@@ -137,6 +144,66 @@ func (d *batchedDatabase) expectStatements(batches, singles int64) {
 	if b, s := d.batches.Swap(0), d.singles.Swap(0); b != batches || s != singles {
 		d.Errorf("%d batches and %d single statements, want %d and %d", b, s, batches, singles)
 	}
+}
+
+// arrive lets n callers of different tenants arrive one by one. None may fail.
+func (d *batchedDatabase) arrive(n int, every time.Duration) {
+	var wg sync.WaitGroup
+	for i := range n {
+		wg.Go(func() {
+			if err := d.get(d.Context(), demand.Item, fmt.Sprint(i)); err != nil {
+				d.Error(err)
+			}
+		})
+		time.Sleep(every)
+	}
+	wg.Wait()
+}
+
+func TestLaggingDatabaseGetsFewStatements(t *testing.T) {
+	withBatches(t, func(d *batchedDatabase) {
+		d.arrive(40, 30*time.Millisecond)
+		d.expectStatements(40, 0)
+		d.lags.Store(true)
+		d.arrive(40, 30*time.Millisecond)
+		d.expectStatements(10, 0)
+	})
+}
+
+func TestReadsBeyondTheUsableConnectionsShareAStatement(t *testing.T) {
+	withBatches(t, func(d *batchedDatabase) {
+		d.lags.Store(true)
+		d.perRead = 450 * time.Millisecond
+		d.arrive(3, 200*time.Millisecond) // the second and the third wait for the first
+		d.expectStatements(2, 0)
+	})
+}
+
+func TestBatchOutlastsTheStartOfALag(t *testing.T) {
+	withBatches(t, func(d *batchedDatabase) {
+		d.perRead = 50 * time.Millisecond
+		time.AfterFunc(100*time.Millisecond, func() { d.lags.Store(true) })
+		d.burst(10)
+		d.expectStatements(2, 0)
+	})
+}
+
+func TestSlowTenantIsIsolatedDuringALag(t *testing.T) {
+	withBatches(t, func(d *batchedDatabase) {
+		d.lags.Store(true)
+		for range 2 {
+			d.batches.Store(0)
+			d.singles.Store(0)
+			var wg sync.WaitGroup
+			wg.Go(func() {
+				time.Sleep(time.Millisecond)
+				_ = d.get(d.Context(), demand.Background, "slow")
+			})
+			d.burst(10)
+			wg.Wait()
+		}
+		d.expectStatements(2, 1) // the timeout has halved the batches
+	})
 }
 
 // onSent is an observer.

@@ -24,6 +24,10 @@ type Rows func(ctx context.Context, tenant, key string,
 // ErrNoConnection means that a read got no connection to the database.
 var ErrNoConnection = errors.New("no connection to the database")
 
+// ErrPoolBusy, beside [ErrNoConnection], means that other reads had the open connections for too
+// long. That says nothing about the database, so it counts for no breaker.
+var ErrPoolBusy = errors.New("all open connections are busy")
+
 // getRow is [Reader.Get] for a kind in a database.
 func (r *Reader) getRow(ctx context.Context, rt guard.Route, k *kind,
 	key string) (cache.Document, error) {
@@ -228,8 +232,11 @@ func (q *query) parse(key string, text []byte) cache.Document {
 
 // classify turns the errors of the database into faults. The guard does so for all others.
 func (q *query) classify(err error) error {
-	var sent interface{ SQLState() string }
-	if !errors.As(err, &sent) {
+	if errors.Is(err, ErrPoolBusy) {
+		return &cache.FaultError{Reason: reasonThrottled, Err: err, Outage: true, NotSent: true}
+	}
+	sent, isSent := errors.AsType[serverError](err)
+	if !isSent {
 		q.progress.Connected = !errors.Is(err, ErrNoConnection)
 		return err
 	}
@@ -243,6 +250,17 @@ func (q *query) classify(err error) error {
 		return fault(reasonTimeout, "%w", err)
 	}
 	return fault(reasonStatus, "%w", cause)
+}
+
+// serverError is in the chain of each error that the database has sent.
+type serverError interface {
+	error
+	SQLState() string
+}
+
+func isCanceledByServer(err error) bool {
+	sent, isSent := errors.AsType[serverError](err)
+	return isSent && sent.SQLState() == queryCanceled
 }
 
 // Values of SQLSTATE.

@@ -59,6 +59,7 @@ func TestDatabaseFaults(t *testing.T) {
 	}{
 		{refused(sqlError("28P01")), "connect", true, 1},
 		{refused(sqlError("53300")), "status", true, 3},
+		{refused(origin.ErrPoolBusy), "throttled", true, 1},
 		{sqlError("57P01"), "status", true, 3},
 		{sqlError("57014"), "timeout", true, 1},
 		{sqlError("42703"), "status", false, 1},
@@ -97,6 +98,25 @@ func TestDatabaseOutageSparesHTTP(t *testing.T) {
 		}
 		if attempts != 5 {
 			t.Errorf("%d reads tried the database, but its breaker opens after 5", attempts)
+		}
+	})
+}
+
+func TestBusyPoolOpensNoBreaker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		attempts := 0
+		r := mixedReader(t, func(ctx context.Context, _, _ string, _ func(string, []byte) error) error {
+			attempts++
+			<-ctx.Done()
+			return fmt.Errorf("%w: %w: %w", origin.ErrNoConnection, origin.ErrPoolBusy, ctx.Err())
+		})
+		kind := &cache.Kind{Name: "sql"}
+		for i := range 50 {
+			tenant := fmt.Sprint(i % 6)
+			_, _ = r.Get(t.Context(), tenant, kind, "k", "")
+			if r.IsDown() || r.Refusal(tenant, kind) != nil || attempts != i+1 {
+				t.Fatalf("a breaker is open after %d reads", attempts)
+			}
 		}
 	})
 }

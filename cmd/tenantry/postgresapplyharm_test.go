@@ -115,10 +115,14 @@ func TestApplyNotesConnectionLimit(t *testing.T) {
 	p.apply("--write").expect(t, 0, "fits", "")
 
 	p.exec("alter role node connection limit 30")
+	if got := p.apply(""); got.status != 0 || strings.Contains(got.out, busy) {
+		t.Errorf("the default follows the limit, but got %+v", got)
+	}
+	p.edit("postgres: {", "postgres: {connections: 8, ")
 	p.apply("").expect(t, 0, "note: the CONNECTION LIMIT of role node is 30, and "+busy, "")
 	p.exec("alter database postgres connection limit 20")
 	p.apply("").expect(t, 0, "note: the CONNECTION LIMIT of database postgres is 20", "")
-	p.edit("postgres: {", "postgres: {connections: 4, ")
+	p.edit("connections: 8", "connections: 4")
 	if got := p.apply(""); got.status != 0 || strings.Contains(got.out, busy) {
 		t.Errorf("three nodes with 6 connections fit, but got %+v", got)
 	}

@@ -146,6 +146,9 @@ func (a *Admission) End(err error) {
 // the origin hangs: a page may have had only the last moment of its list, and a stalled or starved
 // process may have missed the response.
 func (a *Admission) breakerError(err error) error {
+	if f, ok := errors.AsType[*cache.FaultError](err); ok && f.NotSent { // it has waited in this node
+		return Fault(ReasonCanceled, "%w", f.Err)
+	}
 	isShort := time.Since(a.admitted) < a.guard.cfg.Timeout/2
 	isOwn := isShort || a.wasStalled || errors.Is(err, cache.ErrStarved)
 	if Outcome(err) == ReasonTimeout && isOwn {

@@ -96,6 +96,8 @@ func (o Options) Parse(file string, data []byte, environ []string) (*Config, err
 	}
 	c.Slips = append(c.Slips, c.sizeSlips(r, o.container)...)
 	c.dropDefaultURL(r)
+	c.Origin.Postgres.HasDefaultConnections = c.Origin.Postgres.Enabled() &&
+		!r.Given("origin.postgres.connections")
 	c.check(r)
 	if o.Running != nil && r.Err() == nil {
 		checker{r}.lostKeys(o.Running, c)

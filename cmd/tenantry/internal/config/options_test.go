@@ -63,3 +63,16 @@ func TestDatabaseReplacesURLAndPassword(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyDefaultConnectionsFollowTheServer(t *testing.T) {
+	const text = `origin: {postgres: {url: "postgres://me@localhost/test"}}`
+	for variable, want := range map[string]int{"": 2, "TENANTRY_ORIGIN_POSTGRES_CONNECTIONS=8": 8} {
+		c, err := config.Options{}.Parse("f", []byte(text), []string{variable})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Origin.Database().Ceiling(20); got != want {
+			t.Errorf("with %q: %d of 20 connections, want %d", variable, got, want)
+		}
+	}
+}

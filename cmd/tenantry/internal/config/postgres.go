@@ -20,12 +20,15 @@ type Postgres struct {
 	URLFile      File          `yaml:"url_file" doc:"file with the URL"`
 	Password     Secret        `yaml:"password" doc:"password, instead of one in the URL"`
 	PasswordFile File          `yaml:"password_file" doc:"file with the password"`
-	Connections  int           `yaml:"connections" min:"1" max:"1000" doc:"size of the connection pool for reads"`
+	Connections  int           `yaml:"connections" default:"varies" min:"1" max:"1000" doc:"most connections for reads; default: a tenth of those that the server allows, from 2 to 8"`
 	Outbox       string        `yaml:"outbox" doc:"schema of the outbox, beginning with tenantry_; each cluster needs its own"`
 	Grants       outbox.Grants `yaml:"grants" oneof:"columns|tables" doc:"privileges of the nodes' role: columns (only those in use), or tables (the whole tables in use, which also covers a column that a migration replaces)"`
 	Poll         time.Duration `yaml:"poll" default:"varies" min:"1ms" max:"1h" doc:"time between polls of the outbox; a longer time delays commits, at most until the next proof; default with the preset postgres: 250ms"`
 
 	RelaxedProofs bool `yaml:"relaxed_proofs" default:"varies" doc:"make half as many regular proofs while Redis is healthy; default with the preset postgres, unless poll is set: true"`
+
+	// HasDefaultConnections says that nobody has set Connections. This is not a key.
+	HasDefaultConnections bool
 }
 
 // PostgresURL is the URL of a database. Every form of printing masks one that may have a password.
@@ -67,7 +70,10 @@ func (o *Origin) Database() postgres.Settings {
 		}
 		return strings.TrimSpace(url), password, nil
 	}
-	return postgres.Settings{Source: source, Connections: p.Connections, Timeout: o.Timeout}
+	return postgres.Settings{
+		Source: source, Timeout: o.Timeout,
+		Connections: p.Connections, FollowsLimit: p.HasDefaultConnections,
+	}
 }
 
 func (k checker) postgres(p *Postgres) {

@@ -52,35 +52,56 @@ func (q *Query) batchOn(ctx context.Context, conn *pgconn.PgConn, limit time.Dur
 	if err != nil {
 		return err
 	}
-	f := s.footprint
-
 	hasKeys := reads[0].Key != "" && !q.kind.PerTenant()
 	var asked []*origin.BatchRead
-	var tenants, keys []string
 	for i, r := range reads {
 		if s.tenant.holds(r.Tenant) && (!hasKeys || s.key.holds(r.Key)) {
 			asked = append(asked, &reads[i])
-			tenants = append(tenants, r.Tenant)
-			keys = append(keys, r.Key)
 		}
 	}
 	if len(asked) == 0 {
 		return nil
 	}
+	return q.runBatch(ctx, conn, limit, s, hasKeys, asked)
+}
 
+// warmBatches plans the statements of batches on a connection. It runs them for no read.
+func (q *Query) warmBatches(ctx context.Context, conn *pgconn.PgConn) error {
+	s, err := q.shape(ctx, conn)
+	if err != nil || s.byTenant.sql == "" {
+		return err
+	}
+	if q.kind.Cache().Listed || q.kind.PerTenant() {
+		err = q.runBatch(ctx, conn, serverLimit(ctx, 95), s, false, nil)
+	}
+	if err == nil && !q.kind.PerTenant() {
+		err = q.runBatch(ctx, conn, serverLimit(ctx, 95), s, true, nil)
+	}
+	return err
+}
+
+// runBatch makes the reads whose names the shape holds.
+func (q *Query) runBatch(ctx context.Context, conn *pgconn.PgConn, limit time.Duration, s *shape,
+	hasKeys bool, asked []*origin.BatchRead) error {
+	f := s.footprint
 	t := transaction{settings: f.settings(), limit: limit}
 	plan, err := planOf(ctx, conn, t, s.statement(hasKeys))
 	if err != nil {
 		return err
 	}
 	// A plain statement is quicker to plan, but a list may need the settings.
-	isBetterAlone := len(reads) == 1 && preparedOn(conn) == nil &&
-		(reads[0].Key != "" || plan.settings == nil)
+	isBetterAlone := len(asked) == 1 && preparedOn(conn) == nil &&
+		(asked[0].Key != "" || plan.settings == nil)
 	if plan.isUnfit || isBetterAlone {
 		return nil
 	}
 	t.settings = append(t.settings, plan.settings...)
 
+	var tenants, keys []string
+	for _, r := range asked {
+		tenants = append(tenants, r.Tenant)
+		keys = append(keys, r.Key)
+	}
 	rows := statement{sql: plan.sql, parameters: [][]byte{s.tenant.array(tenants)}}
 	if hasKeys {
 		rows.parameters = append(rows.parameters, s.key.array(keys))

@@ -57,7 +57,7 @@ func (p *Pool) acquire(ctx context.Context, source *pgxpool.Pool) (*pgxpool.Conn
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	giveUp := func(host string) {
-		if open, _ := p.count(); open > 0 {
+		if p.open() > 0 {
 			cancel(&net.DNSError{Err: "no answer yet", Name: host, IsTimeout: true})
 		}
 	}

@@ -21,6 +21,8 @@ type Settings struct {
 	Source func() (url, password string, err error)
 	// Connections is the maximum number of connections.
 	Connections int
+	// FollowsLimit lowers that maximum at a server with few connections; see [Settings.Ceiling].
+	FollowsLimit bool
 	// Timeout limits the time to connect to one host, unless the URL has connect_timeout.
 	Timeout time.Duration
 	// IsDisposable is for a database that a test suite drops and makes again. An open connection
@@ -51,7 +53,6 @@ func Open(s Settings) (*Pool, error) {
 		return nil, err
 	}
 	cfg.ConnConfig = conn
-	cfg.MaxConns = int32(s.Connections)
 	cfg.PingTimeout = s.Timeout / 2
 	if s.IsDisposable {
 		cfg.MaxConnIdleTime = disposableIdle
@@ -65,7 +66,7 @@ func Open(s Settings) (*Pool, error) {
 		}
 		return nil
 	}
-	return newPool(cfg)
+	return newPool(cfg, s)
 }
 
 // Parse returns the settings of the next connection.

@@ -20,6 +20,9 @@ type fakeServer struct {
 	pool  *Pool
 	setUp time.Duration // of a connection
 
+	// The server answers BEGIN after beginTakes, and ends each read by its timeout after readTakes.
+	beginTakes, readTakes time.Duration
+
 	limit, open, attempts atomic.Int32
 	// lookup returns the error of DNS. Nil: each lookup succeeds.
 	lookup atomic.Pointer[func(context.Context) error]
@@ -35,14 +38,13 @@ func withFakeServer(t *testing.T, test func(*fakeServer)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		cfg.MaxConns = 8
 		cfg.ConnConfig.LookupFunc = s.lookUp
 		cfg.ConnConfig.DialFunc = func(context.Context, string, string) (net.Conn, error) {
 			client, server := net.Pipe()
 			go s.serve(server, s.setUp)
 			return client, nil
 		}
-		s.pool, err = newPool(cfg)
+		s.pool, err = newPool(cfg, Settings{Connections: 8})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -63,12 +65,12 @@ func (s *fakeServer) lookUp(ctx context.Context, _ string) ([]string, error) {
 func (s *fakeServer) serve(conn net.Conn, setUp time.Duration) {
 	defer conn.Close()
 	backend := pgproto3.NewBackend(conn, conn)
-	_, _ = backend.ReceiveStartupMessage()
-	s.attempts.Add(1)
-	select {
-	case <-time.After(setUp):
-	case <-s.Context().Done():
+	first, _ := backend.ReceiveStartupMessage()
+	if _, isCancel := first.(*pgproto3.CancelRequest); isCancel {
+		return
 	}
+	s.attempts.Add(1)
+	s.pause(setUp)
 	open := s.open.Add(1)
 	if open > s.limit.Load() {
 		s.open.Add(-1)
@@ -78,14 +80,33 @@ func (s *fakeServer) serve(conn net.Conn, setUp time.Duration) {
 	}
 	defer s.open.Add(-1)
 	backend.Send(new(pgproto3.AuthenticationOk))
-	for {
-		backend.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
-		_ = backend.Flush()
+	backend.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
+	for backend.Flush() == nil {
 		message, _ := backend.Receive()
-		if _, isPing := message.(*pgproto3.Query); !isPing {
+		switch message.(type) {
+		case nil, *pgproto3.Terminate:
 			return
+		case *pgproto3.Query: // a ping or a rollback
+			backend.Send(new(pgproto3.EmptyQueryResponse))
+			backend.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
+		case *pgproto3.Flush:
+			s.pause(s.beginTakes)
+			backend.Send(new(pgproto3.ParseComplete))
+			backend.Send(new(pgproto3.BindComplete))
+			backend.Send(new(pgproto3.NoData))
+			backend.Send(&pgproto3.CommandComplete{CommandTag: []byte("BEGIN")})
+		case *pgproto3.Sync:
+			s.pause(s.readTakes)
+			backend.Send(&pgproto3.ErrorResponse{Severity: "ERROR", Code: queryCanceled})
+			backend.Send(&pgproto3.ReadyForQuery{TxStatus: 'E'})
 		}
-		backend.Send(new(pgproto3.EmptyQueryResponse))
+	}
+}
+
+func (s *fakeServer) pause(d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-s.Context().Done():
 	}
 }
 

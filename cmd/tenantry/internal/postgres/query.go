@@ -87,7 +87,9 @@ func (d *Database) Warm(ctx context.Context, set *kinds.Set) {
 			q := &Query{d, k}
 			_ = q.requireLabels(ctx, conn.Conn().PgConn())
 			_ = q.read(ctx, conn.Conn().PgConn(), nil, q.noRows())
-			_, _ = q.shape(ctx, conn.Conn().PgConn())
+			if err := q.warmBatches(ctx, conn.Conn().PgConn()); err != nil {
+				q.forget(conn.Conn().PgConn(), err)
+			}
 		}
 	}
 }

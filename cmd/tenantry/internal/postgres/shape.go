@@ -176,7 +176,7 @@ func (p *parameter) array(names []string) []byte {
 	for i, name := range names {
 		_, value := p.matches("", name)
 		value = strings.ReplaceAll(value, `\`, `\\`)
-		elements[i] = strings.ReplaceAll(value, `"`, `\"`)
+		elements[i] = `"` + strings.ReplaceAll(value, `"`, `\"`) + `"`
 	}
-	return []byte(`{"` + strings.Join(elements, `","`) + `"}`)
+	return []byte("{" + strings.Join(elements, ",") + "}")
 }

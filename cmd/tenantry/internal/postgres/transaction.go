@@ -3,9 +3,11 @@ package postgres
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -157,18 +159,29 @@ func (t transaction) run(ctx context.Context, conn *pgconn.PgConn,
 		// The server would fail the read for one row that is not UTF-8. The node refuses only that item.
 		settings = append(slices.Clip(settings), "client_encoding=SQL_ASCII")
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	if err := ctx.Err(); err != nil {
+		return false, err
+	}
+	meter := lagMeterOf(conn)
+	var hasBegun atomic.Bool
+	late, cancel := withLateness(ctx, func() bool {
+		return meter != nil && (hasBegun.Load() || meter.lags())
+	})
 	defer cancel()
 	all = slices.Concat([]statement{
 		{sql: beginRead},
 		{sql: rules(conn, t.limit, settings), row: unfit},
 	}, all, []statement{{sql: commitRead}})
-	pipeline := conn.StartPipeline(ctx)
+	pipeline := conn.StartPipeline(late)
 	t.prepared.expire(pipeline)
-	for _, s := range all {
+	for i, s := range all {
 		t.prepared.send(pipeline, s)
+		if i == 0 && meter != nil {
+			pipeline.SendFlushRequest() // or the answer to BEGIN would wait for all others
+		}
 	}
 
+	sent := time.Now()
 	err = pipeline.Sync()
 	for done := 0; err == nil && done < len(all); {
 		var result any
@@ -186,11 +199,18 @@ func (t transaction) run(ctx context.Context, conn *pgconn.PgConn,
 		}
 		_, closeErr := rows.Close()
 		err = cmp.Or(err, closeErr)
+		if done == 0 && err == nil && meter != nil {
+			meter.add(time.Since(sent))
+			hasBegun.Store(true)
+		}
 		done++
 	}
 	err = cmp.Or(err, pipeline.Close())
 	if err != nil && !conn.IsClosed() {
-		_ = conn.Exec(ctx, rollbackRead).Close() // after an error, the pool drops the connection
+		_ = conn.Exec(late, rollbackRead).Close() // after an error, the pool drops the connection
+	}
+	if errors.Is(err, context.Canceled) {
+		return hasRows, cmp.Or(ctx.Err(), err) // the reason why late has ended
 	}
 	if hasState(err, negativeOffset) {
 		return hasRows, ErrStandby
