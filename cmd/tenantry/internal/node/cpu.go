@@ -13,12 +13,16 @@ const (
 	// cpuInterval is the time between two samples. A quota stops a process for the end of each 100 ms,
 	// so the samples must fall on all parts of that period.
 	cpuInterval = 137 * time.Millisecond
+	// calmCPUInterval applies until a sample is late. Each one wakes up an idle process.
+	calmCPUInterval = 637 * time.Millisecond
 	// A sample is late if it waits for longCPUWait.
 	longCPUWait = 10 * time.Millisecond
 	// cpuRound is the shortest time that one verdict covers. A pause of any length is one round.
 	cpuRound = time.Second
 	// A shortage begins after cpuRounds more busy rounds than calm ones, and ends in the same way.
 	cpuRounds = 3
+	// startRounds more may be busy at the start, which takes all CPU time that the node can get.
+	startRounds = 5
 )
 
 // cpuWatch tells whether the node lacks CPU time. It measures how late a goroutine runs that was
@@ -34,7 +38,7 @@ type cpuWatch struct {
 	isShort  atomic.Bool
 
 	round cpuSamples
-	level int // busy rounds minus calm ones, from 0 to cpuRounds
+	level int // busy rounds minus calm ones, up to cpuRounds; below 0 only at the start
 }
 
 // cpuSamples sums up the samples of a round.
@@ -44,7 +48,7 @@ type cpuSamples struct {
 }
 
 func newCPUWatch(reg prometheus.Registerer) *cpuWatch {
-	w := &cpuWatch{started: time.Now()}
+	w := &cpuWatch{started: time.Now(), level: -startRounds}
 	wait := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "tenantry_cpu_wait_seconds",
 		Help: "Mean time for which due work waited for a CPU in the last second. It includes the " +
@@ -72,7 +76,7 @@ func (w *cpuWatch) run(ctx context.Context, isCongested func() bool) error {
 	timer := time.NewTimer(cpuInterval)
 	defer timer.Stop()
 	for last := time.Since(w.started); ; {
-		due := last.Truncate(cpuInterval) + cpuInterval
+		due := w.nextAfter(last)
 		w.due.Store(int64(due))
 		timer.Reset(due - last)
 		select {
@@ -85,6 +89,16 @@ func (w *cpuWatch) run(ctx context.Context, isCongested func() bool) error {
 		w.record(now-last, now-due, isCongested())
 		last = now
 	}
+}
+
+// nextAfter returns when the next sample is due. It keeps to a fixed grid, because a pause always
+// ends at the same part of a quota's period.
+func (w *cpuWatch) nextAfter(last time.Duration) time.Duration {
+	interval := cpuInterval
+	if w.level == 0 && w.round.late == 0 {
+		interval = calmCPUInterval
+	}
+	return last.Truncate(interval) + interval
 }
 
 // record adds a sample that took some time since the one before, and waited for a part of it.

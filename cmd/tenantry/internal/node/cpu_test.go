@@ -21,7 +21,7 @@ import (
 func sampleFor(w *cpuWatch, d, runs, phase time.Duration) (ever, atEnd bool) {
 	const period = 100 * time.Millisecond
 	for last := time.Duration(0); last < d; {
-		due := last.Truncate(cpuInterval) + cpuInterval
+		due := w.nextAfter(last)
 		now := due
 		if inPeriod := (due + phase) % period; inPeriod >= runs {
 			now += period - inPeriod
@@ -42,15 +42,20 @@ func TestShortageOfCPUFollowsAQuota(t *testing.T) {
 		}
 		w := newCPUWatch(prometheus.NewRegistry())
 		runs, phase := draw("runs", 1, 25), draw("phase", 0, 99)
+		atStart, _ := sampleFor(w, draw("start", 0, 6000), runs, phase)
+		afterStart, _ := sampleFor(w, 5*time.Second, always, phase)
+		if atStart || afterStart {
+			t.Fatal("a shortage because of the start")
+		}
 		if ever, _ := sampleFor(w, draw("calm", 0, 5000), draw("ample", 80, 100), phase); ever {
 			t.Fatal("a shortage with spare time")
 		}
-		inBurst, _ := sampleFor(w, draw("burst", 0, 1500), runs, phase)
+		inBurst, _ := sampleFor(w, draw("burst", 0, 1200), runs, phase)
 		afterBurst, _ := sampleFor(w, 4*time.Second, always, phase)
 		if inBurst || afterBurst {
 			t.Fatal("a shortage because of a burst")
 		}
-		if _, atEnd := sampleFor(w, draw("peak", 5000, 60_000), runs, phase); !atEnd {
+		if _, atEnd := sampleFor(w, draw("peak", 6500, 60_000), runs, phase); !atEnd {
 			t.Fatal("no shortage in a peak")
 		}
 		if _, atEnd := sampleFor(w, 4500*time.Millisecond, always, phase); atEnd {
@@ -65,7 +70,7 @@ func TestOnePauseIsNoShortageOfCPU(t *testing.T) {
 	if w.wait() < time.Minute {
 		t.Errorf("work waits %v right after the pause", w.wait())
 	}
-	ever, _ := sampleFor(w, 2*time.Second, 100*time.Millisecond, 0)
+	ever, _ := sampleFor(w, 3*time.Second, 100*time.Millisecond, 0)
 	if ever || w.wait() != 0 {
 		t.Errorf("shortage: %t; work waits %v", ever, w.wait())
 	}
