@@ -33,6 +33,8 @@ func overloadRows() []overloadRow {
 		{"join", "a fourth node joins at half of the capacity", playJoin},
 		{"peak-join", "it joins at twice the capacity", playJoinInPeak},
 		{"cold", "five nodes start cold under load, in plaintext and protected", playColdStarts},
+		{"database", "five cold nodes load 200 tenants from a small PostgreSQL", playSmallDatabase},
+		{"slots", "two replicas share 20 connections with the application", playFewConnections},
 	}
 }
 

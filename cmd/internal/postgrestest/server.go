@@ -268,20 +268,35 @@ func (s *Server) Freeze(meanwhile func()) error {
 	}
 	defer s.process.Signal(syscall.SIGCONT)
 	// Each child has a process group of its own, so no single signal reaches all.
-	children, err := exec.Command("pgrep", "-P", strconv.Itoa(s.process.Pid)).Output()
+	children, err := s.Children()
 	if err != nil {
-		return fmt.Errorf("pgrep: %w", err)
+		return err
 	}
-	for child := range strings.FieldsSeq(string(children)) {
-		pid, err := strconv.Atoi(child)
-		if err != nil {
-			return fmt.Errorf("pgrep: %w", err)
-		}
+	for _, pid := range children {
 		_ = syscall.Kill(pid, syscall.SIGSTOP)
 		defer syscall.Kill(pid, syscall.SIGCONT)
 	}
 	meanwhile()
 	return nil
+}
+
+// PID returns the ID of the running server's first process.
+func (s *Server) PID() int { return s.process.Pid }
+
+// Children returns the IDs of its other processes.
+func (s *Server) Children() (pids []int, _ error) {
+	children, err := exec.Command("pgrep", "-P", strconv.Itoa(s.PID())).Output()
+	if err != nil {
+		return nil, fmt.Errorf("pgrep: %w", err)
+	}
+	for child := range strings.FieldsSeq(string(children)) {
+		pid, err := strconv.Atoi(child)
+		if err != nil {
+			return nil, fmt.Errorf("pgrep: %w", err)
+		}
+		pids = append(pids, pid)
+	}
+	return pids, nil
 }
 
 // Close stops the server and removes its data.
