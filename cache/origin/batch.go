@@ -48,8 +48,8 @@ const (
 // the others along as its passengers. So the guard counts statements, and keeps its order and its
 // bounds. No read joins a statement that has begun (C2, C16).
 //
-// A batch has only an eighth of the time-out. If it fails, each read has a statement of its own.
-// That shows which tenant is the cause, and isolates it from later batches.
+// A batch has only a part of the time-out. If it fails, each read has a statement of its own. That
+// shows which tenant is the cause, and isolates it from later batches.
 type batcher struct {
 	most   int
 	gather time.Duration

@@ -8,6 +8,7 @@
 //
 // Invariants:
 //
+//   - No more reads leave than a database has usable connections, unless it is down.
 //   - Latency alone holds back no caller within its tenant's share, and no estimate refuses one.
 //   - The context's demand sets the order: callers, whose lists and items alternate, background
 //     work that is nearly overdue, other background work, audits. Tenants take turns within a

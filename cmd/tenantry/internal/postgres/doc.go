@@ -90,6 +90,7 @@
 //
 //	pool.go, libpq.go, prisma.go       the URL and the connections
 //	poolqueue.go                       the queue for connections, and when a pool grows or shrinks
+//	ceiling.go, lag.go                 how far it may grow: the server's limit, and its CPU time
 //	transaction.go, prepared.go        the settings of all transactions, and prepared statements
 //	query.go, spelling.go, misfit.go   the statement for one item or list, and how names compare
 //	batch.go, batchplan.go             many reads in one statement, and the settings for its plan
