@@ -75,9 +75,11 @@ GORELEASER := go run github.com/goreleaser/goreleaser/v2@v2.18.2
 # The packages for "go fix". One program predates its rules.
 FIXED := $$(go list ./... | grep -v /client-checks/protocols/redis)
 
-# The packages of the product, the slowest first. "make full-size" adds all others.
+# The packages of the product, the slowest first, and the short form of "make overload". "make
+# full-size" adds all others.
 PACKAGES := ./cmd/tenantry/internal/postgres/outbox ./cmd/tenantry ./cmd/tenantry/internal/node \
-  ./subscriber/... ./shard/... ./cmd/tenantry/internal/... ./cache/... ./cluster/... ./rpc/...
+  ./subscriber/... ./shard/... ./cmd/tenantry/internal/... ./cache/... ./cluster/... ./rpc/... \
+  ./cmd/chaos/internal/overload
 # Four packages and four tests of each run at once, because many mostly wait.
 GO_TEST := go test -p 4 -parallel 4 -vet=off -timeout $(TEST_TIMEOUT)
 SIZE := -short
