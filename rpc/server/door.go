@@ -66,6 +66,9 @@ func (d *door) step() error {
 	case d.entered >= d.batch:
 		d.entered = 0
 		d.poller.pass()
+		if t := d.congestion.turns; t.isActive.Load() { // the last batch may still wait there
+			t.await(1)
+		}
 		if d.isHopeless() {
 			d.congestion.note()
 		}

@@ -31,7 +31,7 @@ const (
 	// each caller would get its answer just after it has given up.
 	lateTurn = 250 * time.Millisecond
 	// lastTurn is the longest wait.
-	lastTurn = 2 * time.Second
+	lastTurn = time.Second
 )
 
 var errCongested = errors.New("the server lacks CPU time")
@@ -44,8 +44,11 @@ type turns struct {
 	runnable   func() int // goroutines that wait for a processor
 	processors int
 
-	reads    atomic.Int64
-	isActive atomic.Bool // the goroutine of run exists; changes only with mu
+	reads atomic.Int64
+	// unstarted counts the calls that HTTP/2 connections have read. They start one by one, so the
+	// run queue does not show them.
+	unstarted atomic.Int64
+	isActive  atomic.Bool // the goroutine of run exists; changes only with mu
 
 	mu      sync.Mutex
 	waiting []*turn // the oldest first
@@ -69,7 +72,9 @@ func runnableGoroutines() int {
 }
 
 // room returns how many more goroutines may wait for a processor.
-func (t *turns) room() int { return maxRunnable*t.processors - t.runnable() }
+func (t *turns) room() int {
+	return maxRunnable*t.processors - t.runnable() - int(t.unstarted.Load())
+}
 
 // mustWait counts a read of n bytes, and reports whether it needs a turn.
 func (t *turns) mustWait(n int) bool {
@@ -103,7 +108,8 @@ func (t *turns) run() {
 	for {
 		now, room := time.Now(), t.room()
 		if shares := int(now.Sub(credited) / minShare); shares > 0 {
-			credit, credited = min(credit+shares*t.processors, maxRunnable), now
+			// A long time is the pause of a process with a quota.
+			credit, credited = min(credit+min(shares, 2)*t.processors, maxRunnable), now
 		}
 		if room > 0 {
 			credit = room
@@ -129,19 +135,12 @@ func (t *turns) handOut(calls int, now time.Time) (rest int, isOver bool) {
 		t.isActive.Store(false)
 		return 0, true
 	}
-	for len(t.waiting) > 0 {
+	for len(t.waiting) > 0 && calls > 0 {
 		next, waited := t.waiting[0], now.Sub(t.waiting[0].since)
-		switch {
-		case waited >= lastTurn: // it needs no room, because most of these end at once
-			t.waiting = t.waiting[1:]
-			close(next.begin)
-			continue
-		case calls <= 0:
-			return calls, false
-		case waited >= lateTurn:
+		if waited >= lateTurn && waited < lastTurn {
 			last := len(t.waiting) - 1
 			next, t.waiting = t.waiting[last], t.waiting[:last]
-		default:
+		} else {
 			t.waiting = t.waiting[1:]
 		}
 		close(next.begin)
@@ -156,33 +155,51 @@ func (c *conn) awaitTurn(n, size int) error {
 	if c.limiter.congestion == nil || n <= 0 || c.isTrusted.Load() {
 		return nil
 	}
-	t := c.limiter.congestion.turns
-	// A turn lasts until all has been read. Otherwise each wait would be short, and their sum long.
-	hasTurn, hasMore := c.turnLeft > 0, n == size
-	if !hasTurn {
-		c.turnLeft = turnBytes
-	}
-	if c.turnLeft -= n; !hasMore {
-		c.turnLeft = 0
-	}
-	if hasTurn || !t.mustWait(n) {
+	if c.turnLeft > 0 {
+		c.turnLeft -= n
 		return nil
 	}
-	calls := 1 + n/callBytes
-	if hasMore {
-		calls += unreadBytes(c.Conn) / callBytes
+	// A turn covers all that has arrived. Otherwise each wait would be short, and their sum long.
+	c.turnLeft = 0
+	if n == size {
+		c.turnLeft = min(unreadBytes(c.Conn), turnBytes)
 	}
-	waited := t.await(min(calls, turnBytes/callBytes))
-	if waited < lateTurn {
-		return nil
+	t, calls := c.limiter.congestion.turns, 1+min(n+c.turnLeft, turnBytes)/callBytes
+	if t.mustWait(n + c.turnLeft) {
+		waited := t.await(calls)
+		c.hasWaited.Store(true)
+		if debug && calls > 12 {
+			println("DOOR turn", time.Now().UnixMilli()%100000, c.RemoteAddr().String(), "waited", waited.Milliseconds(), "calls", calls, "unread", unreadBytes(c.Conn), "runnable", t.runnable(), "len", t.length())
+		}
+		if waited >= lateTurn && c.isTooLate(waited, n) {
+			_ = c.Close()
+			c.report(LimitCPU)
+			return errCongested
+		}
 	}
+	if c.isHTTP2.Load() && c.unstarted.Add(int64(calls)) > 0 {
+		t.unstarted.Add(int64(calls))
+	}
+	return nil
+}
+
+// isTooLate reports whether nobody wants the answers to the n bytes that have waited.
+func (c *conn) isTooLate(waited time.Duration, n int) bool {
 	c.limiter.congestion.note()
 	// In HTTP/2, callers give up and keep the connection. Only the pile of their calls shows that.
 	_, hasLeft := inspect(c.Conn)
-	if hasLeft || waited >= lastTurn && unreadBytes(c.Conn) >= readBuffer {
-		_ = c.Close()
-		c.report(LimitCPU)
-		return errCongested
+	return hasLeft || waited >= lastTurn && n+unreadBytes(c.Conn) >= readBuffer
+}
+
+// endTurn records that the connection has started all calls that it has read.
+func (c *conn) endTurn() {
+	if c.unstarted.Load() > 0 {
+		c.resetUnstarted(0)
 	}
-	return nil
+}
+
+func (c *conn) resetUnstarted(calls int64) {
+	if before := c.unstarted.Swap(calls); before > 0 {
+		c.limiter.congestion.turns.unstarted.Add(-before)
+	}
 }
