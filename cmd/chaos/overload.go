@@ -191,12 +191,15 @@ func startWarm(ctx context.Context, cfg overload.Config) (*overload.Bed, error) 
 	return bed, nil
 }
 
+// capacityFor is the duration of a measurement of the capacity.
+const capacityFor = 3 * time.Second
+
 // capacity returns the decisions a second that patient callers get from all nodes together.
 func (t *overloadTrial) capacity(ctx context.Context, bed *overload.Bed,
 	way overload.Way) (float64, error) {
 	pool := bed.NewPool(way, time.Minute)
 	defer pool.Close()
-	return pool.Capacity(ctx, 3*time.Second)
+	return pool.Capacity(ctx, capacityFor)
 }
 
 // record prints the seconds of a load, and adds a line to the tables.

@@ -20,8 +20,8 @@ const (
 // peakSeries is a peak for each factor, with one binary and one way.
 type peakSeries struct {
 	way        overload.Way
-	isPrevious bool // it has no goals
-	capacity   float64
+	isPrevious bool      // it has no goals
+	capacity   float64   // the mean
 	shares     []float64 // of the capacity, in percent
 }
 
@@ -60,9 +60,6 @@ func (t *overloadTrial) playSeries(ctx context.Context, s *peakSeries) error {
 		return err
 	}
 	defer bed.Close()
-	if s.capacity, err = t.capacity(ctx, bed, s.way); err != nil {
-		return err
-	}
 	hasHealed := true
 	for _, factor := range t.factors {
 		if !hasHealed {
@@ -81,23 +78,26 @@ func (t *overloadTrial) playPeak(ctx context.Context, bed *overload.Bed, s *peak
 	factor float64) (hasHealed bool, _ error) {
 	pool := bed.NewPool(s.way, t.timeout) // the connections of an earlier peak would spare handshakes
 	defer pool.Close()
-	if err := pool.Connect(ctx); err != nil {
+	// The speed of a shared machine changes within a minute, so each peak has its own yardstick.
+	capacity, err := pool.Capacity(ctx, capacityFor)
+	if err != nil {
 		return false, err
 	}
+	s.capacity += capacity / float64(len(t.factors))
 	result := pool.Offer(ctx,
-		overload.Phase{Rate: factor * s.capacity, For: t.peak},
-		overload.Phase{Rate: s.capacity / 2, For: afterPeak})
+		overload.Phase{Rate: factor * capacity, For: t.peak},
+		overload.Phase{Rate: capacity / 2, For: afterPeak})
 	memory, err := bed.PeakMemory()
 	if err != nil {
 		return false, err
 	}
 	peak := result.Between(0, t.peak)
 	served := result.ServedRate(0, t.peak)
-	share := math.Floor(100 * served / s.capacity)
+	share := math.Floor(100 * served / capacity)
 	healed := result.HealedAfter(t.peak)
 	s.shares = append(s.shares, share)
 	cells := []cell{
-		measured("capacity", math.Round(s.capacity)),
+		measured("capacity", math.Round(capacity)),
 		measured("offered/s", math.Round(float64(peak.Offered())/t.peak.Seconds())),
 		measured("served/s", math.Round(served)),
 		measured("of capacity %", share).atLeast(90 * min(factor, 1)),
