@@ -164,12 +164,11 @@ func (b *batcher) awaitOthers(ctx context.Context, p *passenger) {
 		d.Sent() // the tenant's next due read waits for this; the start is noted again later
 	case isBusy:
 		wait = gatherCallers
+	default:
+		return
 	}
 	if p.reader.cfg.DatabaseLags() {
 		wait = gatherLagging
-	}
-	if wait == 0 {
-		return
 	}
 	select {
 	case <-time.After(min(wait, p.batchLimit())):

@@ -160,13 +160,18 @@ func (d *batchedDatabase) arrive(n int, every time.Duration) {
 	wg.Wait()
 }
 
-func TestLaggingDatabaseGetsFewStatements(t *testing.T) {
+func TestCallersGatherWhileALaggingDatabaseIsBusy(t *testing.T) {
 	withBatches(t, func(d *batchedDatabase) {
-		d.arrive(40, 30*time.Millisecond)
-		d.expectStatements(40, 0)
 		d.lags.Store(true)
-		d.arrive(40, 30*time.Millisecond)
-		d.expectStatements(10, 0)
+		d.arrive(10, 30*time.Millisecond)
+		d.expectStatements(10, 0) // each finds nothing in flight
+
+		d.perRead = 40 * time.Millisecond
+		began := time.Now()
+		d.arrive(2, 30*time.Millisecond)
+		if took, want := time.Since(began), (30+100+40)*time.Millisecond; took != want {
+			t.Errorf("the second caller has its answer after %v, want %v", took, want)
+		}
 	})
 }
 

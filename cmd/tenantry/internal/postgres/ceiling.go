@@ -77,7 +77,7 @@ func (c *ceiling) learn(ctx context.Context, conn *pgconn.PgConn) error {
 	ctx, cancel := context.WithTimeout(ctx, c.settings.Timeout)
 	defer cancel()
 	limit, _, err := LowestLimit(ctx, conn, userOf(conn))
-	if IsDenied(err) { // the catalog is closed
+	if State(err) != "" && !IsCanceled(err) { // the catalog may be closed
 		limit, err = math.MaxInt, nil
 	}
 	if err != nil {

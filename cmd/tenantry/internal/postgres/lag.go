@@ -21,7 +21,8 @@ const (
 
 // lagMeter tells whether a server lacks CPU time. It has the times in which the server has answered
 // the BEGIN of reads. That statement takes no work and no lock, so a slow query or a locked table
-// does not delay it. Distance delays each one alike.
+// does not delay it. Distance delays each one alike. A node without CPU time also measures a lag,
+// and has no use for more connections either.
 //
 // A server that lags gains nothing from more connections. Each new session costs it as much as
 // dozens of reads, and each further statement makes the others slower.
