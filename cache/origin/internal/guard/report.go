@@ -36,7 +36,8 @@ func (a *Admission) report(err error) {
 		}
 		return
 	}
-	if f.Reason == ReasonCanceled || errors.Is(f, cache.ErrStarved) { // no fault of the origin
+	isOwn := errors.Is(f, cache.ErrStarved) || (f.NotSent && g.cfg.isStarved())
+	if f.Reason == ReasonCanceled || isOwn {
 		return
 	}
 	details := a.read.Exchange.Details()

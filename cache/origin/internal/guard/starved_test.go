@@ -75,6 +75,18 @@ func TestStarvedNodeStillBlamesTheOrigin(t *testing.T) {
 	}
 }
 
+// A starved node holds its connections to a database for long, so other reads get none.
+func TestBusyPoolOfAStarvedNodeIsNoFault(t *testing.T) {
+	for wait, want := range map[time.Duration]int{0: 1, time.Second: 0} {
+		cfg := configWithCPUWait(wait)
+		read := Read{Route: Route{Tenant: "a"}, Exchange: &fakeExchange{}}
+		newGuard(t, cfg).Report(read, refusal(ReasonThrottled, errors.New("busy")))
+		if got := cfg.Faults.Of("a"); len(got) != want {
+			t.Errorf("with a wait of %v: %v", wait, got)
+		}
+	}
+}
+
 func TestListOfAStarvedNodeIsNotTooLong(t *testing.T) {
 	for wait, want := range map[time.Duration]error{
 		0: cache.ErrListTooLong, time.Second: cache.ErrStarved,
