@@ -2,8 +2,11 @@ package server
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"net"
 	"net/http"
+	"strings"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -39,5 +42,26 @@ func TestRunReturnsListenerError(t *testing.T) {
 	_ = l.Close()
 	if err := New(l, http.NotFoundHandler(), nil).Run(t.Context()); err == nil {
 		t.Error("no error")
+	}
+}
+
+// The response has no length, so a client reads it until the connection ends.
+func TestLargeHeaderGetsItsWholeError(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan error)
+	go func() { done <- New(l, http.NotFoundHandler(), nil).Run(t.Context()) }()
+	t.Cleanup(func() { <-done })
+	conn, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	fmt.Fprintf(conn, "GET / HTTP/1.1\r\nHost: n1\r\nCookie: %s\r\n\r\n", strings.Repeat("a", 80_000))
+	got, err := io.ReadAll(conn)
+	if err != nil || !strings.HasPrefix(string(got), "HTTP/1.1 431") {
+		t.Errorf("got %q, %v", got, err)
 	}
 }
