@@ -34,6 +34,7 @@ func withFollower(t *testing.T, test func(f fixture)) {
 		defer hub.Use()()
 		service := New(Config{Requests: requests, Dispatcher: d, Feeds: hub, Scale: all})
 		s := &session{Service: service, out: newOutbox(&service.unsent), tenants: map[string]*follower{}}
+		s.backlog = newBacklog(&service.unbegun)
 		f, _ := s.follow("t", time.Now())
 		time.Sleep(time.Second)
 		test(fixture{f, t})

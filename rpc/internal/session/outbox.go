@@ -105,7 +105,7 @@ func (o *outbox) exceeds(bytes int) bool {
 	return bytes >= maxUnsent || (bytes >= minUnsent && !o.all.allows(bytes))
 }
 
-// awaitRoom waits while the outbox is full. Only one goroutine may call it.
+// awaitRoom waits while the outbox is full.
 func (o *outbox) awaitRoom(ctx context.Context) error {
 	for o.isFull() {
 		o.flush()
@@ -115,6 +115,7 @@ func (o *outbox) awaitRoom(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+	notify(o.drained) // another goroutine may wait too
 	return nil
 }
 

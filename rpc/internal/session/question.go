@@ -52,7 +52,7 @@ func (s *session) ask(ctx context.Context, m *tenantryv1.SessionRead) {
 	result := &tenantryv1.SessionResult{Id: m.GetId()}
 	event := &tenantryv1.SessionEvent{What: &tenantryv1.SessionEvent_Result{Result: result}}
 	if !s.waiters.enter(tenant) {
-		s.endQuestion(&call, result, errWaiting)
+		s.endCall(&call, result, errWaiting)
 		s.out.add(event, nil)
 		return
 	}
@@ -61,7 +61,7 @@ func (s *session) ask(ctx context.Context, m *tenantryv1.SessionRead) {
 		if call.IsRecorded() {
 			call.Describe(append(request.ReadAttributes(nil, answer), request.TenantAttribute(tenant))...)
 		}
-		s.endQuestion(&call, result, err)
+		s.endCall(&call, result, err)
 		s.out.add(event, func() { s.waiters.leave(tenant) })
 		s.out.flush()
 	})
@@ -93,8 +93,8 @@ func (s *session) decide(ctx context.Context, tenant string, m *tenantryv1.Sessi
 	}
 }
 
-// endQuestion counts a question, and gives its result the error, if there is one.
-func (s *session) endQuestion(call *request.Call, result *tenantryv1.SessionResult, err error) {
+// endCall counts a call, and gives its result the error, if there is one.
+func (s *session) endCall(call *request.Call, result *tenantryv1.SessionResult, err error) {
 	if err == nil {
 		call.End(0)
 		return

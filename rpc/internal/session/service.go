@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -43,8 +44,9 @@ type Config struct {
 
 // Service implements SessionService.
 type Service struct {
-	cfg                       Config
-	unsent, waiting, followed budget
+	cfg                                Config
+	unbegun, unsent, waiting, followed budget
+	turns                              turns
 
 	reads                                 *request.Method
 	questions                             questionMethods
@@ -78,6 +80,8 @@ func New(cfg Config) *Service {
 	}, []string{"type"})
 	return &Service{
 		cfg:       cfg,
+		turns:     turns{places: make(chan struct{}, runtime.GOMAXPROCS(0))},
+		unbegun:   budget{limit: maxAllBacklog, scale: cfg.Scale},
 		unsent:    budget{limit: maxAllUnsent, scale: cfg.Scale},
 		waiting:   budget{limit: maxAllWaiting, scale: cfg.Scale},
 		followed:  budget{limit: maxAllFollowed, scale: cfg.Scale},
@@ -105,6 +109,7 @@ func (s *Service) Session(ctx context.Context,
 		Produce: func(ctx context.Context, send func(*tenantryv1.SessionResponse) error) error {
 			one := &session{
 				Service: s, out: newOutbox(&s.unsent), tenants: make(map[string]*follower),
+				backlog:     newBacklog(&s.unbegun),
 				waiters:     waiters{all: &s.waiting, byTenant: make(map[string]int)},
 				definitions: s.cfg.Dispatcher.Definitions(), options: s.cfg.Settings().Options,
 			}
@@ -117,6 +122,7 @@ func (s *Service) Session(ctx context.Context,
 type session struct {
 	*Service
 
+	backlog *backlog
 	out     *outbox
 	waiters waiters
 	running sync.WaitGroup
@@ -140,9 +146,13 @@ func (s *session) run(ctx context.Context, receive func() (*tenantryv1.SessionRe
 	ctx, end := context.WithCancelCause(request.WithoutTrace(ctx))
 	defer end(nil)
 	s.running.Go(func() {
+		var worker sync.WaitGroup
+		worker.Go(func() { end(s.work(ctx)) })
 		end(request.ReceiveAll(ctx, receive, func(req *tenantryv1.SessionRequest) error {
 			return s.handle(ctx, req)
 		}))
+		worker.Wait()
+		s.backlog.clear()
 		s.releaseAll()
 		s.out.close()
 	})
@@ -156,6 +166,7 @@ func (s *session) run(ctx context.Context, receive func() (*tenantryv1.SessionRe
 	return context.Cause(ctx)
 }
 
+// handle answers a ping at once, and leaves the reads to [session.work].
 func (s *session) handle(ctx context.Context, req *tenantryv1.SessionRequest) error {
 	if len(req.GetReads()) > maxItems || len(req.GetRelease()) > maxItems {
 		return request.LimitExceeded("1000 reads or releases in a request; split it")
@@ -167,18 +178,12 @@ func (s *session) handle(ctx context.Context, req *tenantryv1.SessionRequest) er
 	}
 	if req.GetPing() != 0 {
 		s.pong(req.GetPing())
+		s.out.flush()
 	}
-	for _, r := range req.GetReads() {
-		if err := s.out.awaitRoom(ctx); err != nil {
-			return err
-		}
-		if r.GetQuestion() != nil {
-			s.ask(ctx, r)
-		} else {
-			s.read(ctx, r)
-		}
+	s.backlog.add(req.GetReads(), time.Now())
+	if err := s.backlog.awaitRoom(ctx); err != nil {
+		return err
 	}
-	s.out.flush()
 	return s.out.awaitRoom(ctx)
 }
 
