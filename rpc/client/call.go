@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,6 +30,8 @@ type call struct {
 	asked     askedNodes
 	confirms  bool // this process has said no, and a node must decide again
 	atNode    bool // a request to a node gave the outcome
+	hasEarned bool // it has added to the budget for retries
+	lostReads bool // a session has ended or stalled with its reads
 	allInputs bool // its reads ask for all inputs of the tenant
 }
 
@@ -131,16 +134,44 @@ func (c *call) read(ctx context.Context, reads []session.Read) bool {
 	ctx, span := c.client.tracer.Start(ctx, "tenantry.v1.SessionService/Session",
 		trace.WithSpanKind(trace.SpanKindClient))
 	defer span.End()
+	c.earn()
 	last, complete := c.pool.Read(ctx, session.Request{
 		Tenant: c.tenant, Reads: reads, Keep: c.client.sessions.kept.has(c.tenant),
 		Traceparent: traceparent(ctx), Only: c.only, AllInputs: c.allInputs,
 	})
 	c.asked.reader = last
+	c.lostReads = last != nil && !complete && ctx.Err() == nil
+	for i := range reads {
+		if last != nil && reads[i].Result.GetError().GetReason() == reasonBusy {
+			c.client.nodes.overloads.of(last.Address.URL).overloaded.note()
+		}
+	}
 	if !complete {
 		span.SetStatus(codes.Error, "")
 	}
 	c.client.warnOfShortage()
 	return complete
+}
+
+// earn counts the call for the budget, once.
+func (c *call) earn() {
+	if !c.hasEarned {
+		c.hasEarned = true
+		c.client.nodes.overloads.earn()
+	}
+}
+
+// admitRetry reports whether the call may send a further request, and counts it. The arguments are
+// those of [sendTo].
+func (c *call) admitRetry(s *session.Session, to *node) bool {
+	n := c.client.nodes
+	switch {
+	case s != nil:
+		return n.overloads.admitRetry(s.Address.URL)
+	case to != nil:
+		return n.overloads.admitRetry(to.url)
+	}
+	return n.overloads.admitRetry(n.order()[0].url)
 }
 
 // unary calls a method without side effects, whose response has a freshness.
@@ -154,6 +185,7 @@ func unary[Req, Res any](ctx context.Context, c *call,
 // firstAnswer calls a method without side effects, until a node answers.
 func firstAnswer[Req, Res any](ctx context.Context, c *call,
 	method func(context.Context, *Req) (*Res, error), req *Req) (res *Res, err error) {
+	c.earn()
 	c.atNode = true
 	c.asked.reader = nil // it may know more now
 	if c.client.sessions == nil {
@@ -162,11 +194,17 @@ func firstAnswer[Req, Res any](ctx context.Context, c *call,
 	}
 	ctx, cancel := c.withDeadline(ctx)
 	defer cancel()
+	if c.lostReads {
+		err = errNoRetry()
+	}
 	// After the nodes with sessions come the configured ones. A single one may be a load balancer.
 	for left := max(2, len(c.client.nodes.all)); ; c.client.counts.failovers.Add(1) {
 		s := c.pick(ctx, c.asked.sessions)
 		if s == nil {
 			left--
+		}
+		if err != nil && !c.admitRetry(s, nil) {
+			return nil, err
 		}
 		res, err = sendTo(ctx, c, s, nil, method, req)
 		if left == 0 || ctx.Err() != nil || !isNodeFailure(err) {
@@ -221,7 +259,7 @@ func isNodeFailure(err error) bool {
 	case connect.CodeCanceled: // its session has stalled
 		return true
 	case connect.CodeUnavailable: // a proxy may send JSON too, but no reason
-		return Reason(err) == "" || Reason(err) == reasonOldNode
+		return slices.Contains([]string{"", reasonOldNode, reasonBusy}, Reason(err))
 	case connect.CodeInternal: // such as a request that Connect cannot encode
 		return false
 	}

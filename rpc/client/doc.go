@@ -15,6 +15,9 @@
 // asks up to two others. A denial stands. If the node knows of a change, only a FRESH answer
 // replaces its error.
 //
+// A client does not feed a peak. Retries at an overloaded node have a budget of a tenth of the
+// calls. The default transport bounds its dials, and excess calls wait in this process.
+//
 // An [*UnavailableError] is never a denial. It contains the time until a retry makes sense.
 // [Client.Require] and [Client.Allowed] fail closed. Package clienttest has a fake for tests.
 //

@@ -29,6 +29,7 @@ type nodes struct {
 	transport http.RoundTripper
 	members   http.RoundTripper // for addresses from the ring; nil: transport
 	repeater  repeater
+	overloads overloads
 	started   time.Time
 }
 
@@ -42,6 +43,7 @@ func newNodes(config *Config) (*nodes, error) {
 		n.token = withoutLineEnd(config.Token)
 	}
 	n.repeater.places = make(chan struct{}, maxRepeats)
+	n.repeater.overloads = &n.overloads
 	if n.transport == nil {
 		n.transport = newTransport(config.TLS)
 	}
@@ -180,16 +182,29 @@ func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Resp
 		return nil, err
 	}
 	var res *http.Response
-	if pool, ok := transport.(*http.Transport); ok && t.onlyReads && !t.once {
-		res, err = n.repeater.roundTrip(pool, out)
-	} else {
+	at, began := n.overloads.of(to.url), time.Now()
+	switch pool, isPool := transport.(*http.Transport); {
+	case !isPool:
 		res, err = transport.RoundTrip(out)
+	case t.onlyReads && !t.once:
+		res, err = n.repeater.roundTrip(pool, at, out)
+	default:
+		res, err = at.pacer.roundTrip(pool, out)
 	}
 	if err != nil {
-		if !errors.Is(ctx.Err(), context.Canceled) { // the caller did not give up
+		waited := time.Since(began)
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) && waited >= minSilence {
+			at.overloaded.note()
+		}
+		// To avoid a node that is only slow would overload the others.
+		if !errors.Is(ctx.Err(), context.Canceled) && !at.answered.isWithin(waited) {
 			n.avoid(to)
 		}
 		return nil, fmt.Errorf("%s: %w", to.url, err)
+	}
+	at.answered.note()
+	if err := refusalOf(res); err != nil {
+		return nil, err
 	}
 	if to.member != nil {
 		if err := to.member.CheckHeader(res.Header); err != nil {

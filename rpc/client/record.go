@@ -171,7 +171,7 @@ func recordedReason(q *decision.Question, err error) string {
 // question.
 func isLoggedByNode(err error) bool {
 	switch Reason(err) {
-	case "", reasonOldNode, "busy", "no_keys":
+	case "", reasonOldNode, reasonBusy, "no_keys":
 		return false
 	case reasonStale: // this process refuses for an older node, and adds no knowledge
 		return detailOf[*tenantryv1.Knowledge](err) != nil

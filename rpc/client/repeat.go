@@ -24,8 +24,9 @@ const (
 // for example while this process was frozen. So if a used connection fails or stays silent, the
 // repeater also asks on a new one. The first request goes on, because the node may only be slow.
 type repeater struct {
-	places   chan struct{}             // one for each open repeat
-	lastSlow atomic.Pointer[time.Time] // the time of the last late answer
+	places    chan struct{} // one for each open repeat
+	overloads *overloads
+	slow      moment // the last late answer
 	// dead is the last connection that lost to a new one. With HTTP/2, the transport may go on using
 	// it until a ping fails, so its requests are repeated at once.
 	dead atomic.Pointer[net.Conn]
@@ -33,16 +34,19 @@ type repeater struct {
 
 // roundTrip returns the earlier response, or the error of the first request. The caller must end
 // the context of req after the call.
-func (r *repeater) roundTrip(t *http.Transport, req *http.Request) (*http.Response, error) {
+func (r *repeater) roundTrip(t *http.Transport, at *address,
+	req *http.Request) (*http.Response, error) {
 	// Connect has one reader for all bodies, and frees the message when the call ends.
 	message := make([]byte, req.ContentLength)
 	if _, err := io.ReadFull(req.Body, message); err != nil {
 		return nil, err
 	}
 	var (
-		timer    *time.Timer
-		reused   atomic.Pointer[net.Conn] // nil if the first request has a new connection
-		answered atomic.Bool
+		timer     *time.Timer
+		reused    atomic.Pointer[net.Conn] // nil if the first request has a new connection
+		answered  atomic.Bool
+		hasFailed atomic.Bool // the first request
+		began     = time.Now()
 	)
 	trace := &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) {
 		if c.Reused {
@@ -62,7 +66,9 @@ func (r *repeater) roundTrip(t *http.Transport, req *http.Request) (*http.Respon
 		if reused.Load() == nil {
 			return
 		}
-		res, err := r.onNewConnection(t, second)
+		res, err := r.onNewConnection(t, at, second, func() bool {
+			return !hasFailed.Load() && at.answered.isWithin(time.Since(began))
+		})
 		if err != nil {
 			return
 		}
@@ -74,13 +80,14 @@ func (r *repeater) roundTrip(t *http.Transport, req *http.Request) (*http.Respon
 		repeated <- res
 	}
 	timer = time.AfterFunc(r.patience(req.Context()), repeat)
-	res, err := t.RoundTrip(first)
+	res, err := at.pacer.roundTrip(t, first)
+	hasFailed.Store(err != nil)
 	isLate := !timer.Stop()
 	switch {
 	case err == nil && !answered.Swap(true):
 		stopSecond()
 		if isLate {
-			r.lastSlow.Store(new(time.Now()))
+			r.slow.note()
 			r.dead.Store(nil)
 		}
 		return res, nil
@@ -93,8 +100,10 @@ func (r *repeater) roundTrip(t *http.Transport, req *http.Request) (*http.Respon
 	if !ok {
 		return nil, err
 	}
-	r.dead.Store(reused.Load())
-	t.CloseIdleConnections() // they have probably died too
+	if !at.isOverloaded() { // or the connection was only slow
+		r.dead.Store(reused.Load())
+		t.CloseIdleConnections() // they have probably died too
+	}
 	return res, nil
 }
 
@@ -104,22 +113,29 @@ func (r *repeater) patience(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		patience = max(minRepeatAfter, min(patience, time.Until(deadline)/(slowFactor+1)))
 	}
-	if slow := r.lastSlow.Load(); slow != nil && time.Since(*slow) < slowTime {
+	if r.slow.isWithin(slowTime) {
 		patience *= slowFactor
 	}
 	return patience
 }
 
-func (r *repeater) onNewConnection(t *http.Transport, req *http.Request) (*http.Response, error) {
+// onNewConnection sends a repeat. IsQueued reports whether the node answers others meanwhile.
+func (r *repeater) onNewConnection(t *http.Transport, at *address, req *http.Request,
+	isQueued func() bool) (*http.Response, error) {
 	select {
 	case r.places <- struct{}{}:
 		defer func() { <-r.places }()
 	case <-req.Context().Done():
 		return nil, req.Context().Err()
 	}
+	isOverloaded := at.isOverloaded() || r.slow.isWithin(overloadTime)
+	if isOverloaded && (isQueued() || !r.overloads.spend()) {
+		return nil, errNoRetry()
+	}
 	t = t.Clone()
 	t.DisableKeepAlives = true
-	return t.RoundTrip(req)
+	// It needs no place, because the first request has one.
+	return at.pacer.newTicket(req).send(t, req, time.Now())
 }
 
 // withBody returns a copy of a request that can end alone.

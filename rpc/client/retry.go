@@ -94,6 +94,9 @@ func askOthers[Req, Res any](ctx context.Context, c *call,
 		if (s == nil && to == nil) || ctx.Err() != nil || !budget.Allows() {
 			return
 		}
+		if !c.admitRetry(s, to) {
+			return
+		}
 		worse := c.asked.nodes
 		c.client.counts.failovers.Add(1)
 		isBetter, wantsMore := consider(sendTo(ctx, c, s, to, method, req))
@@ -146,7 +149,8 @@ func improve[Req, Res any](ctx context.Context, c *call,
 // weaknessOf reports whether another node may have a better outcome.
 func weaknessOf(res any, err error) (_ retry.Outcome, isWeak bool) {
 	if err != nil {
-		isUnavailable := connect.CodeOf(err) == connect.CodeUnavailable && !isNodeFailure(err)
+		isUnavailable := connect.CodeOf(err) == connect.CodeUnavailable &&
+			(!isNodeFailure(err) || Reason(err) == reasonBusy)
 		return failure(Reason(err), detailOf[*tenantryv1.Knowledge](err)), isUnavailable
 	}
 	if !isStale(freshnessOf(res, nil)) {
@@ -162,7 +166,7 @@ func weaknessOf(res any, err error) (_ retry.Outcome, isWeak bool) {
 
 // failure describes an error. An older node does not tell what it knows.
 func failure(reason string, k *tenantryv1.Knowledge) retry.Outcome {
-	isAboutData := !slices.Contains([]string{"busy", "no_keys", "no_owner"}, reason)
+	isAboutData := !slices.Contains([]string{reasonBusy, "no_keys", "no_owner"}, reason)
 	if (k == nil && isAboutData) || k.GetOfChange() {
 		return retry.OnlyFreshReplaces(retry.Failed)
 	}

@@ -34,25 +34,33 @@ func TestRetryCasesOfAllLibraries(t *testing.T) {
 		given, want, _ := strings.Cut(line, " -> ")
 		call, replies, _ := strings.Cut(given, ": ")
 		synctest.Test(t, func(t *testing.T) {
-			lib := clientOfReplies(t, strings.Split(replies, " | "))
-			if got := describeCall(t.Context(), lib, call); got != want {
-				t.Errorf("%s: got %q, want %q", given, got, want)
+			script := &replyScript{replies: strings.Split(replies, " | ")}
+			lib, calls := clientOfReplies(t, script), 1
+			if call == "peak" {
+				call, calls = "decision", 300
+			}
+			for range calls {
+				if got := describeCall(t.Context(), lib, call); got != want {
+					t.Fatalf("%s: got %q, want %q", given, got, want)
+				}
+			}
+			if script.requests > calls+calls/10+20 {
+				t.Errorf("%s: %d requests", given, script.requests)
 			}
 		})
 	}
 }
 
 // clientOfReplies returns a client with a node for each reply.
-func clientOfReplies(t *testing.T, replies []string) *client.Client {
+func clientOfReplies(t *testing.T, script *replyScript) *client.Client {
 	t.Helper()
-	script := &replyScript{replies: replies}
 	mux := http.NewServeMux()
 	mux.Handle(tenantryv1connect.NewCacheServiceHandler(script))
 	mux.Handle(tenantryv1connect.NewEntitlementServiceHandler(script))
 	mux.Handle(tenantryv1connect.NewDecisionServiceHandler(script))
 	network := new(rpctest.Network)
 	config := client.Config{Transport: network}
-	for i := range replies {
+	for i := range script.replies {
 		network.Serve(fmt.Sprint("n", i), mux)
 		config.Nodes = append(config.Nodes, fmt.Sprint("http://n", i))
 	}
@@ -98,11 +106,13 @@ type replyScript struct {
 	tenantryv1connect.UnimplementedCacheServiceHandler
 	tenantryv1connect.UnimplementedEntitlementServiceHandler
 
-	replies []string
+	replies  []string
+	requests int
 }
 
 // next returns the freshness and the other words of an answer, or an error.
 func (s *replyScript) next() (*tenantryv1.Freshness, []string, error) {
+	s.requests++
 	words := strings.Fields(s.replies[0])
 	if len(s.replies) > 1 {
 		s.replies = s.replies[1:]

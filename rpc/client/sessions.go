@@ -46,7 +46,9 @@ func newSessions(config *Config, n *nodes, log *slog.Logger) (*sessions, error) 
 	s := &sessions{kept: kept, store: near.NewStore(cmp.Or(config.NearCache.Bytes, defaultNearBytes))}
 	s.hasStaticToken = isStatic(config.Token)
 	s.life, s.end = context.WithCancel(context.Background())
-	pools := session.Config{Dial: n.dial, Store: s.store, Logger: log}
+	pools := session.Config{
+		Dial: n.dial, AdmitRetry: n.overloads.admitRetry, Store: s.store, Logger: log,
+	}
 	for _, to := range n.all {
 		pools.Nodes = append(pools.Nodes, to.url)
 		if config.Route && pools.MemberScheme != "https" { // a token for TLS never travels without

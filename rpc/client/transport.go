@@ -35,7 +35,7 @@ func newTransport(settings *tls.Config) *http.Transport {
 		ForceAttemptHTTP2:   true,
 		HTTP2:               &http.HTTP2Config{SendPingTimeout: pingTime, PingTimeout: pingTime},
 		Proxy:               http.ProxyFromEnvironment,
-		DialContext:         (&net.Dialer{Timeout: dialTimeout}).DialContext,
+		DialContext:         inTurn(new(net.Dialer).DialContext),
 		TLSClientConfig:     settings.Clone(), // the transport adds its protocols
 		TLSHandshakeTimeout: dialTimeout,
 		MaxIdleConnsPerHost: maxIdleConns,

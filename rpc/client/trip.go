@@ -76,6 +76,9 @@ func (c *shared) supervise(next connect.UnaryFunc) connect.UnaryFunc {
 		if err == nil {
 			return res, nil
 		}
+		if t.to != nil && Reason(err) == reasonBusy {
+			c.nodes.overloads.of(t.to.url).overloaded.note()
+		}
 		// A node knows the deadline in whole milliseconds, so it may give up a moment earlier.
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < 2*time.Millisecond &&
 			connect.CodeOf(err) == connect.CodeDeadlineExceeded {

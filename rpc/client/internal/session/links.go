@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	minRedial, maxRedial = 100 * time.Millisecond, 5 * time.Second
+	// The pause between two dials is short, because a node takes far fewer calls without sessions.
+	minRedial, maxRedial = 100 * time.Millisecond, 2 * time.Second
 	// The first calls wait up to startTime for any session, and then up to settleTime for the others.
 	startTime, settleTime = time.Second, 250 * time.Millisecond
 	ringTimeout           = 2 * time.Second

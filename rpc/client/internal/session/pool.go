@@ -85,6 +85,9 @@ func (p *Pool) Read(ctx context.Context, req Request) (last *Session, complete b
 		if s == nil || (req.Only != nil && s != req.Only) {
 			return last, false
 		}
+		if last != nil && !p.config.AdmitRetry(s.Address.URL) {
+			return last, false
+		}
 		if last, complete = s, s.read(ctx, req); complete || ctx.Err() != nil {
 			return last, complete
 		}

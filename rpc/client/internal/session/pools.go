@@ -32,8 +32,10 @@ type Config struct {
 	// MemberScheme is the scheme of members that Nodes does not name. Empty: pools do not call them.
 	MemberScheme string
 	Dial         func(ctx context.Context, to Address, token string) (Conn, error)
-	Store        *near.Store
-	Logger       *slog.Logger
+	// AdmitRetry reports whether a read that has lost its session may go to another node.
+	AdmitRetry func(to *url.URL) bool
+	Store      *near.Store
+	Logger     *slog.Logger
 }
 
 // Address is the address of a node.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/client/internal/line"
 )
 
 // Takes reports whether the session can carry the questions of a tenant. Their other names must be
@@ -16,6 +17,7 @@ func (s *Session) Takes(tenant string) bool {
 // ends or stalls.
 func (s *Session) Ask(ctx context.Context, m *tenantryv1.SessionRead) *tenantryv1.SessionResult {
 	a := &attempt{oversize: m.SizeVT() / maxReadBytes, done: make(chan struct{})}
+	a.lateAt = line.LateAt(ctx)
 	a.message.Tenant = m.Tenant
 	a.message.Traceparent = m.Traceparent
 	a.message.Question = m.Question

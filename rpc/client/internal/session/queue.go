@@ -1,30 +1,46 @@
 package session
 
-import "slices"
+import (
+	"time"
+
+	"github.com/tenantry/tenantry/rpc/client/internal/line"
+)
+
+// minWindow is the smallest limit for the sent reads of a session.
+const minWindow = 64
 
 // queue holds the reads of a session until they are sent. It admits only a share of the reads of a
 // tenant at a time, so that a tenant whose origin hangs leaves room for the others.
 type queue struct {
-	ready    []*attempt       // admitted, and not yet sent
-	shares   map[string]share // of the tenants with admitted reads
-	admitted int              // ready or sent
+	ready    line.Line[*attempt] // admitted, and not yet sent
+	shares   map[string]share    // of the tenants with admitted reads
+	admitted int                 // ready or sent
+	// window limits the sent reads. It shrinks while the node is busy, because a refusal costs the
+	// node nearly as much as an answer.
+	window int
 }
 
 // share has the reads of one tenant.
 type share struct {
 	admitted int
-	parked   []*attempt
+	parked   line.Line[*attempt]
 }
 
-func newQueue() queue { return queue{shares: make(map[string]share)} }
+func newQueue() queue { return queue{shares: make(map[string]share), window: maxSent} }
+
+// narrow counts a read that the node has refused as busy.
+func (q *queue) narrow() { q.window = max(q.window-1, minWindow) }
+
+// widen runs at each tick.
+func (q *queue) widen() { q.window = min(q.window+q.window/4, maxSent) }
 
 // hasRoom allows a tenant a third as many reads as the session has left, and at least one.
 func (q *queue) hasRoom(s *share) bool {
-	return s.admitted == 0 || 3*s.admitted < maxSent-q.admitted
+	return s.admitted == 0 || 3*s.admitted < q.window-q.admitted
 }
 
 func (q *queue) admit(s *share, a *attempt) {
-	q.ready = append(q.ready, a)
+	q.ready.Push(a)
 	q.admitted++
 	s.admitted++
 }
@@ -33,12 +49,12 @@ func (q *queue) admit(s *share, a *attempt) {
 func (q *queue) add(a *attempt) bool {
 	s := q.shares[a.message.Tenant]
 	switch {
-	case len(q.ready)+len(s.parked) >= maxQueued:
+	case q.ready.Len()+s.parked.Len() >= maxQueued:
 		return false
-	case len(s.parked) == 0 && q.hasRoom(&s):
+	case s.parked.Len() == 0 && q.hasRoom(&s):
 		q.admit(&s, a)
 	default:
-		s.parked = append(s.parked, a)
+		s.parked.Push(a)
 	}
 	q.shares[a.message.Tenant] = s
 	return true
@@ -47,16 +63,14 @@ func (q *queue) add(a *attempt) bool {
 // take passes up to limit reads to send. A large question counts as several. It skips the ones
 // whose callers have left.
 func (q *queue) take(limit int, send func(*attempt)) {
-	n := 0
-	for ; n < len(q.ready) && limit > 0; n++ { // leave may add more
-		if a := q.ready[n]; a.isAbandoned() {
+	for now := time.Now(); q.ready.Len() > 0 && limit > 0; { // leave may add more
+		if a := q.ready.Pop(now); a.isAbandoned() {
 			q.leave(a.message.Tenant)
 		} else {
 			send(a)
 			limit -= 1 + a.oversize
 		}
 	}
-	q.ready = slices.Delete(q.ready, 0, n)
 }
 
 // leave gives the place of an admitted read to the next ones of its tenant.
@@ -64,9 +78,8 @@ func (q *queue) leave(tenant string) {
 	s := q.shares[tenant]
 	q.admitted--
 	s.admitted--
-	for len(s.parked) > 0 && q.hasRoom(&s) {
-		q.admit(&s, s.parked[0])
-		s.parked[0], s.parked = nil, s.parked[1:]
+	for s.parked.Len() > 0 && q.hasRoom(&s) {
+		q.admit(&s, s.parked.Pop(time.Now()))
 	}
 	if s.admitted == 0 {
 		delete(q.shares, tenant)
@@ -75,19 +88,23 @@ func (q *queue) leave(tenant string) {
 	}
 }
 
-// prune frees the parked reads whose callers have left.
+// prune frees the reads whose callers have left.
 func (q *queue) prune() {
 	for tenant, s := range q.shares {
-		s.parked = slices.DeleteFunc(s.parked, (*attempt).isAbandoned)
+		s.parked.Remove((*attempt).isAbandoned)
 		q.shares[tenant] = s
+	}
+	for _, a := range q.ready.Remove((*attempt).isAbandoned) {
+		q.leave(a.message.Tenant)
 	}
 }
 
 // reset forgets all reads, and returns the ones that were not sent.
 func (q *queue) reset() []*attempt {
-	unsent := q.ready
+	all := func(*attempt) bool { return true }
+	unsent := q.ready.Remove(all)
 	for _, s := range q.shares {
-		unsent = append(unsent, s.parked...)
+		unsent = append(unsent, s.parked.Remove(all)...)
 	}
 	*q = newQueue()
 	return unsent

@@ -15,6 +15,7 @@ import (
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
+	"github.com/tenantry/tenantry/rpc/client/internal/line"
 	"github.com/tenantry/tenantry/rpc/client/internal/near"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 )
@@ -31,6 +32,11 @@ const (
 	restAfter = 2 * time.Second
 	restLease = 2*tick + 200*time.Millisecond
 )
+
+// After maxUnheard requests without a response, reads gather until one comes, or for gatherTime. A
+// request costs a node far more than one more read in it. The last of them has a ping, because all
+// their reads may wait for the origin.
+const maxUnheard, gatherTime = 8, 20 * time.Millisecond
 
 // These limits keep a session within the node's.
 const (
@@ -61,6 +67,7 @@ func (r *Read) fits(tenant string) bool {
 // attempt is a read in one session.
 type attempt struct {
 	message   tenantryv1.SessionRead
+	lateAt    time.Time
 	sent      near.Instant
 	released  bool // its tenant was released after it was sent
 	oversize  int  // of a question, in multiples of maxReadBytes
@@ -69,18 +76,21 @@ type attempt struct {
 	abandoned atomic.Bool   // its caller has left
 }
 
+// LateAt is for [line.Line].
+func (a *attempt) LateAt() time.Time { return a.lateAt }
+
 func (a *attempt) isAbandoned() bool { return a.abandoned.Load() }
 
 // Session is one stream to a node.
 type Session struct {
 	Address Address
 
-	pool   *Pool
-	conn   Conn
-	shelf  *near.Shelf
-	wake   chan struct{} // for the sender
-	silent atomic.Int32  // ticks since the last message
-	live   atomic.Bool   // the node answers; changes under mu
+	pool        *Pool
+	conn        Conn
+	shelf       *near.Shelf
+	wake, heard chan struct{} // for the sender
+	silent      atomic.Int32  // ticks since the last message
+	live        atomic.Bool   // the node answers; changes under mu
 	// proven is the last lease with a proof from the database, or nil.
 	proven atomic.Pointer[near.Lease]
 	// process is the ID of the node, or empty. It is set before the session opens.
@@ -106,7 +116,8 @@ type stream = connect.BidiStreamForClient[tenantryv1.SessionRequest, tenantryv1.
 func newSession(p *Pool, to Address, conn Conn) *Session {
 	return &Session{
 		Address: to, pool: p, conn: conn, shelf: p.config.Store.NewShelf(),
-		wake: make(chan struct{}, 1), out: outbox{reads: newQueue(), ping: true},
+		wake: make(chan struct{}, 1), heard: make(chan struct{}, 1),
+		out:  outbox{reads: newQueue(), ping: true},
 		sent: make(map[uint64]*attempt), onStall: make(map[*func()]struct{}),
 	}
 }
@@ -164,6 +175,7 @@ func (s *Session) keepTime(ctx context.Context) error {
 		}
 		s.mu.Lock()
 		s.out.ping = true
+		s.out.reads.widen()
 		s.out.reads.prune()
 		if n%sweepTicks == 0 {
 			s.sweep()
@@ -231,6 +243,7 @@ func (s *Session) OnStall(f func()) (stop func()) {
 // read sends the reads without a result, and reports whether all have one now.
 func (s *Session) read(ctx context.Context, req Request) (complete bool) {
 	attempts := make([]attempt, len(req.Reads))
+	lateAt := line.LateAt(ctx)
 	defer func() {
 		for i := 0; !complete && i < len(attempts); i++ {
 			attempts[i].abandoned.Store(true)
@@ -241,6 +254,7 @@ func (s *Session) read(ctx context.Context, req Request) (complete bool) {
 			m := &a.message
 			m.Tenant, m.Item, m.Keep, m.Traceparent = req.Tenant, &r.Item, req.Keep, req.Traceparent
 			m.AllInputs = req.AllInputs
+			a.lateAt = lateAt
 			if a.done = make(chan struct{}); !s.enqueue(a) {
 				return false
 			}
@@ -268,14 +282,15 @@ func (s *Session) enqueue(a *attempt) bool {
 	return s.live.Load() && s.out.reads.add(a)
 }
 
-// send sends everything that waits, without a timer. The receiver learns the cause of an error.
+// send sends everything that waits. The receiver learns the cause of an error.
 func (s *Session) send(ctx context.Context, stream *stream) {
 	req := &tenantryv1.SessionRequest{Rules: decision.Rules, Renewals: true}
-	for {
+	for unheard := 0; ; {
 		if s.fill(req) {
 			if stream.Send(req) != nil {
 				return
 			}
+			unheard = s.gather(unheard + 1)
 			continue
 		}
 		select {
@@ -284,6 +299,29 @@ func (s *Session) send(ctx context.Context, stream *stream) {
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// gather waits if the node is behind. It returns the number of requests since the last response.
+func (s *Session) gather(unheard int) int {
+	select {
+	case <-s.heard:
+		return 0
+	default:
+	}
+	if unheard == maxUnheard-1 {
+		s.mu.Lock()
+		s.out.ping = true
+		s.mu.Unlock()
+	}
+	if unheard < maxUnheard {
+		return unheard
+	}
+	select {
+	case <-s.heard:
+		return 0
+	case <-time.After(gatherTime):
+		return unheard
 	}
 }
 
@@ -303,7 +341,7 @@ func (s *Session) fill(req *tenantryv1.SessionRequest) bool {
 	if req.Release, out.release = out.release[:n], out.release[n:]; len(out.release) > 0 {
 		return true // no read may overtake the release of its tenant
 	}
-	out.reads.take(min(maxBatch, maxSent-len(s.sent)), func(a *attempt) {
+	out.reads.take(min(maxBatch, out.reads.window-len(s.sent)), func(a *attempt) {
 		out.lastID++
 		a.message.Id, a.sent, s.sent[out.lastID] = out.lastID, now, a
 		req.Reads = append(req.Reads, &a.message)
@@ -321,6 +359,7 @@ func (s *Session) receive(stream *stream, opened func()) error {
 			return err
 		}
 		s.silent.Store(0)
+		poke(s.heard)
 		for _, event := range res.GetEvents() {
 			switch e := event.GetWhat().(type) {
 			case *tenantryv1.SessionEvent_Result:
@@ -385,6 +424,9 @@ func (s *Session) finish(m *tenantryv1.SessionResult) {
 		return
 	}
 	delete(s.sent, m.GetId())
+	if m.GetResult().GetError().GetReason() == "busy" {
+		s.out.reads.narrow()
+	}
 	s.out.reads.leave(a.message.Tenant)
 	if a.message.Keep { // under mu, so that no release comes between
 		if a.released {
@@ -393,7 +435,7 @@ func (s *Session) finish(m *tenantryv1.SessionResult) {
 		item := a.message.Item
 		s.shelf.Keep(s.pool.key(a.message.Tenant, item.Kind, item.Key), m, a.sent)
 	}
-	if len(s.out.reads.ready) > 0 { // they may have waited for this place
+	if s.out.reads.ready.Len() > 0 { // they may have waited for this place
 		poke(s.wake)
 	}
 	s.mu.Unlock()
