@@ -1,5 +1,5 @@
 import { performance } from "node:perf_hooks";
-import { closed, unavailable } from "./errors.js";
+import { closed, type TenantryError, unavailable } from "./errors.js";
 import { checkTimeout } from "./settings.js";
 import type { CallOptions } from "./types.js";
 
@@ -10,6 +10,10 @@ export class Call {
   readonly traceparent: string;
   /** The error of a timeout names this. */
   waitsFor = "the token function";
+  /** It has added to the budget for retries. */
+  hasEarned = false;
+  /** Set if a session has refused or lost its read. The next request is a retry. */
+  lost: TenantryError | undefined;
   #ended = false;
   #abort: AbortController | undefined;
 
@@ -20,6 +24,15 @@ export class Call {
     this.deadline = this.began + timeoutMs;
     // The standard says to ignore an invalid trace context.
     this.traceparent = traceparent && /^[\da-f-]{55}$/.test(traceparent) ? traceparent : "";
+  }
+
+  get hasEnded(): boolean {
+    return this.#ended;
+  }
+
+  /** After this time, it lets newer calls pass in a line. */
+  get lateAt(): number {
+    return this.began + this.timeoutMs / 4;
   }
 
   /** Throws if the caller no longer waits. */

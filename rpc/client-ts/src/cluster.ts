@@ -3,6 +3,7 @@ import { describe } from "./diagnosis.js";
 import { Endpoint, headersOf } from "./endpoint.js";
 import type { Ring, RingMember } from "./gen/tenantry/v1/cluster_pb.js";
 import { Identity } from "./identity.js";
+import type { OverloadBudget } from "./overload.js";
 import type { Session } from "./session.js";
 import type { Settings } from "./settings.js";
 import type { Warnings } from "./warnings.js";
@@ -42,11 +43,12 @@ export class Cluster {
   constructor(
     private readonly settings: Settings,
     private readonly warnings: Warnings,
+    private readonly overloads: OverloadBudget,
     private readonly onChange: () => void,
   ) {
     for (const url of settings.urls) {
       const place = Math.floor(Math.random() * (this.configured.length + 1));
-      this.configured.splice(place, 0, new Endpoint(url, url, settings));
+      this.configured.splice(place, 0, new Endpoint(url, url, settings, overloads));
     }
   }
 
@@ -159,7 +161,9 @@ export class Cluster {
     const configured = this.configured.find((e) => e.url === url.origin);
     if (configured) return configured;
     let endpoint = this.members.find((m) => m.name === member.name)?.endpoint;
-    if (endpoint?.url !== url.origin) endpoint = new Endpoint(url, from.configured, this.settings);
+    if (endpoint?.url !== url.origin) {
+      endpoint = new Endpoint(url, from.configured, this.settings, this.overloads);
+    }
     endpoint.identity = new Identity(member, ring, endpoint.identity);
     return endpoint;
   }

@@ -26,6 +26,9 @@ export function diagnose(url: string, cause: unknown): TenantryError {
   if (cause instanceof TenantryError) return cause;
   const error = ConnectError.from(cause);
   const reason = firstField(error, "google.rpc.ErrorInfo"); // each error of a node has one
+  if (!reason && isRefusal(error)) {
+    return unavailable("busy", `${url} is overloaded; try again later, or add a node`, cause);
+  }
   if (!reason || error.code === Code.Unimplemented || error.metadata.has(ADMIN_HEADER)) {
     return unavailable("unreachable", `${url} ${explain(url, error)}`, cause);
   }
@@ -40,6 +43,12 @@ export function diagnose(url: string, cause: unknown): TenantryError {
   const [knowledge] = error.findDetails(KnowledgeSchema);
   if (knowledge) knowsChange.set(diagnosed, knowledge.ofChange);
   return diagnosed;
+}
+
+/** Reports whether a node has refused a request before it knew the protocol. */
+function isRefusal({ code, metadata }: ConnectError): boolean {
+  const isJson = metadata.get("content-type") === "application/json";
+  return code === Code.Unavailable && isJson && metadata.has("retry-after");
 }
 
 /** Adds the address and the next step to a node's message about the token. */

@@ -12,6 +12,7 @@ import { EntitlementService } from "./gen/tenantry/v1/entitlement_pb.js";
 import type { Request, Response } from "./http.js";
 import { startHttp2 } from "./http2.js";
 import { checkingNames, type Identity } from "./identity.js";
+import { Overload, type OverloadBudget } from "./overload.js";
 import { Pool } from "./pool.js";
 import type { Settings } from "./settings.js";
 
@@ -26,6 +27,7 @@ export class Endpoint {
   readonly cluster;
   readonly entitlement;
   readonly decisions;
+  readonly overload: Overload;
   /** Unary calls prefer other addresses until this time. */
   avoidUntil = 0;
   /** Undefined for a configured address, where any process may answer. */
@@ -39,7 +41,9 @@ export class Endpoint {
     readonly address: URL,
     readonly configured: URL,
     settings: Settings,
+    budget: OverloadBudget,
   ) {
+    this.overload = new Overload(budget);
     this.url = address.href.replace(/\/+$/, "");
     if (address.protocol === "https:") {
       // A final dot is only for DNS. Nodes refuse it in a handshake.
@@ -52,7 +56,7 @@ export class Endpoint {
     }
     this.#to = { host: hostOf(address), port: Number(address.port || (this.#tls ? 443 : 80)) };
     const patience = Math.min(PATIENCE_MS, settings.timeoutMs / 4);
-    this.#pool = new Pool(address.origin, this.#to, this.#tls, patience);
+    this.#pool = new Pool(address.origin, this.#to, this.#tls, patience, this.overload);
     const transport = createTransport({
       ...this.#common(),
       httpClient: (request) => this.#call(request),

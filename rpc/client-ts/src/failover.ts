@@ -3,6 +3,7 @@ import type { Call } from "./calls.js";
 import { diagnose } from "./diagnosis.js";
 import { type Endpoint, headersOf } from "./endpoint.js";
 import { isNodeFault, type TenantryError, unavailable } from "./errors.js";
+import { MIN_SILENCE_MS } from "./overload.js";
 import type { Router } from "./router.js";
 import { type Session, TICK_MS } from "./session.js";
 
@@ -31,11 +32,12 @@ export async function unary<T>(
 ): Promise<T> {
   const { stats } = router.shared;
   const attempts = (endpoint: Endpoint) => tried.filter((e) => e === endpoint).length;
-  let failure: TenantryError | undefined;
+  let failure = call.lost;
   for (;;) {
     const session = await router.route(call, tenant);
     const [endpoint, next] = candidates(router, session).sort((a, b) => attempts(a) - attempts(b));
     if (!endpoint || attempts(endpoint) === 2) throw failure;
+    if (failure && !endpoint.overload.admitRetry()) throw failure;
     tried.push(endpoint);
     const abort = call.attempt();
     const watched = session?.endpoint === endpoint && session.answers ? session : undefined;
@@ -52,6 +54,7 @@ export async function unary<T>(
       return result;
     } catch (cause) {
       failure = abort.signal.aborted ? silent(endpoint) : diagnose(endpoint.url, cause);
+      noteOverload(endpoint, call, failure);
       if (!isNodeFault(failure)) throw failure;
       endpoint.avoidUntil = performance.now() + AVOID_MS;
       stats.failovers++;
@@ -59,6 +62,14 @@ export async function unary<T>(
       clearInterval(watchdog);
     }
   }
+}
+
+/** Notes a failure if it shows that a node is overloaded. */
+export function noteOverload(endpoint: Endpoint, call: Call, failure: TenantryError): void {
+  // A timer may fire a moment early.
+  const hasTimedOut = call.hasEnded && performance.now() > call.deadline - 2;
+  const isSlow = hasTimedOut && call.timeoutMs >= MIN_SILENCE_MS;
+  if (isSlow || failure.reason === "busy") endpoint.overload.note();
 }
 
 /** Returns the addresses for a request, the best first. */

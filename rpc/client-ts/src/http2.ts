@@ -2,7 +2,7 @@ import { once } from "node:events";
 import * as http2 from "node:http2";
 import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
-import * as tls from "node:tls";
+import type * as tls from "node:tls";
 import { type Attempt, IDLE_MS, type Request, type Response, toHeaders } from "./http.js";
 
 /** Most servers allow at least this many streams on a connection. */
@@ -37,8 +37,13 @@ export class Http2Connection {
   #retired = false;
   #idle: NodeJS.Timeout | undefined;
 
-  constructor(origin: string, options: tls.ConnectionOptions, onClose: () => void) {
-    const socket = tls.connect({ ...options, ALPNProtocols: ["h2", "http/1.1"] });
+  /** The socket must offer both versions of HTTP. `onRoom` runs when a request has ended. */
+  constructor(
+    origin: string,
+    socket: tls.TLSSocket,
+    onClose: () => void,
+    private readonly onRoom: () => void,
+  ) {
     this.#socket = socket;
     const retire = () => this.retire();
     socket.setMaxListeners(0); // each request waits for the handshake
@@ -99,6 +104,7 @@ export class Http2Connection {
 
   #leave(): void {
     this.#streams--;
+    this.onRoom();
     if (this.#streams > 0) return;
     this.#socket.unref();
     if (this.#retired) this.close();

@@ -5,13 +5,15 @@ import type { TenantryError } from "./errors.js";
 import type { BatchGetItem } from "./gen/tenantry/v1/cache_pb.js";
 import type { SessionRead, SessionRequest, SessionResult } from "./gen/tenantry/v1/session_pb.js";
 import type { Keeper } from "./keeper.js";
+import { Line } from "./line.js";
 import { RULES } from "./rules.js";
 
 // Both stay within the limits of a node.
 const MAX_PER_REQUEST = 500;
 const MAX_OPEN_READS = 4000;
-/** A tenant whose origin hangs leaves room for the others. */
-const MAX_PER_TENANT = 1000;
+const MIN_OPEN_READS = 64;
+/** A tenant gets this part of the open reads, so one whose origin hangs leaves room for others. */
+const TENANT_SHARE = 1 / 4;
 
 /** Undefined means that the session gave no answer, so the caller tries again. */
 export type Outcome = Entry | TenantryError | undefined;
@@ -74,13 +76,22 @@ function toMessage(id: number, request: Request): SessionRead {
   };
 }
 
+function newLine(): Line<Request> {
+  return new Line((request) => request.call.lateAt);
+}
+
 /** The reads and releases of a session, from their start until the node has handled them. */
 export class Outbox {
   #lastId = 0;
-  readonly #waiting: Request[] = [];
+  /**
+   * Limits the open reads. It shrinks while the node is busy, because a refusal costs the node
+   * nearly as much as an answer.
+   */
+  #window = MAX_OPEN_READS;
+  readonly #waiting = newLine();
   readonly #open = new Map<number, Request>();
   /** For each busy tenant, the number of its reads, and the ones beyond its share. */
-  readonly #shares = new Map<string, { count: number; parked: Request[] }>();
+  readonly #shares = new Map<string, { count: number; parked: Line<Request> }>();
   readonly #releases: string[] = [];
   /** For each released tenant, the ID of the last read before the release. */
   readonly #released = new Map<string, number>();
@@ -90,13 +101,19 @@ export class Outbox {
   }
 
   get #room(): number {
-    return Math.min(MAX_PER_REQUEST, MAX_OPEN_READS - this.#open.size);
+    return Math.min(MAX_PER_REQUEST, this.#window - this.#open.size);
   }
 
   add(read: Request): void {
-    const share = this.#shares.get(read.tenant) ?? { count: 0, parked: [] };
+    const share = this.#shares.get(read.tenant) ?? { count: 0, parked: newLine() };
     this.#shares.set(read.tenant, share);
-    (++share.count > MAX_PER_TENANT ? share.parked : this.#waiting).push(read);
+    const hasRoom = share.count++ - share.parked.length < this.#window * TENANT_SHARE;
+    (hasRoom ? this.#waiting : share.parked).push(read);
+  }
+
+  /** Counts a read that the node has refused as busy. */
+  narrow(): void {
+    this.#window = Math.max(this.#window - 1, MIN_OPEN_READS);
   }
 
   release(tenant: string): void {
@@ -109,8 +126,10 @@ export class Outbox {
     return id <= (this.#released.get(tenant) ?? 0);
   }
 
-  /** Forgets the releases that concern no open read. */
-  prune(): void {
+  /** Widens the window. It forgets the calls that have ended, and releases without an open read. */
+  tick(): void {
+    this.#window = Math.min(Math.ceil(this.#window * 1.25), MAX_OPEN_READS);
+    this.#dismiss((read) => read.call.hasEnded);
     const [oldest = this.#lastId + 1] = this.#open.keys();
     for (const [tenant, id] of this.#released) if (id < oldest) this.#released.delete(tenant);
   }
@@ -120,12 +139,15 @@ export class Outbox {
     const now = performance.now();
     const release = this.#releases.splice(0, MAX_PER_REQUEST);
     const reads: SessionRead[] = [];
-    for (const read of this.#waiting.splice(0, this.#releases.length > 0 ? 0 : this.#fitting())) {
-      if (now > read.call.deadline) {
+    for (let room = this.#releases.length > 0 ? 0 : this.#room; room > 0; ) {
+      const read = this.#waiting.pop(now);
+      if (!read) break;
+      if (read.call.hasEnded || now > read.call.deadline) {
         read.settle(undefined);
         this.#leave(read);
         continue;
       }
+      room -= weightOf(read);
       if (read instanceof Read) read.sent = now;
       this.#open.set(++this.#lastId, read);
       reads.push(toMessage(this.#lastId, read));
@@ -156,32 +178,27 @@ export class Outbox {
   /** Sends all callers away. Open reads still count against the limit of the node. */
   abandon(): void {
     for (const read of this.#open.values()) read.settle(undefined);
-    for (let read = this.#waiting.pop(); read; read = this.#waiting.pop()) {
+    this.#dismiss(() => true);
+  }
+
+  /** Sends the callers of some unsent reads away. */
+  #dismiss(matches: (read: Request) => boolean): void {
+    for (const share of this.#shares.values()) {
+      for (const read of share.parked.remove(matches)) {
+        share.count--;
+        read.settle(undefined);
+      }
+    }
+    for (const read of this.#waiting.remove(matches)) {
       read.settle(undefined);
       this.#leave(read);
     }
-    for (const share of this.#shares.values()) {
-      share.count -= share.parked.length;
-      for (const read of share.parked.splice(0)) read.settle(undefined);
-    }
-  }
-
-  /** Returns how many of the waiting reads fit into the next request. */
-  #fitting(): number {
-    let count = 0;
-    let room = this.#room;
-    for (const request of this.#waiting) {
-      if (room <= 0) break;
-      room -= weightOf(request);
-      count++;
-    }
-    return count;
   }
 
   /** Gives the place of a read to the next one of its tenant. */
   #leave({ tenant }: Request): void {
     const share = this.#shares.get(tenant);
-    const next = share?.parked.shift();
+    const next = share?.parked.pop();
     if (next) this.#waiting.push(next);
     if (share && --share.count === 0) this.#shares.delete(tenant);
   }

@@ -2,17 +2,19 @@ import * as http from "node:http";
 import * as https from "node:https";
 import type { Socket } from "node:net";
 import { performance } from "node:perf_hooks";
-import type { ConnectionOptions } from "node:tls";
+import { type ConnectionOptions, connect } from "node:tls";
+import { Dials } from "./dials.js";
 import { type Attempt, IDLE_MS, type Request, type Response, toHeaders } from "./http.js";
 import { Http2Connection } from "./http2.js";
+import { Sleepers } from "./line.js";
+import { MIN_SILENCE_MS, OVERLOAD_MS, type Overload } from "./overload.js";
+import { Window } from "./window.js";
 
-/** Bounds the requests that wait for their responses. Others wait for their turn. */
-const MAX_OPEN = 256;
 /** After a late answer, silence means little. For SLOW_MS, repeats wait SLOW_FACTOR times as long. */
 const SLOW_MS = 5000;
 const SLOW_FACTOR = 3;
-/** A request that ends sooner without an answer says nothing about its connection. */
-const MIN_SILENCE_MS = 100;
+/** While requests wait for a connection, the pool looks this often whether it may dial. */
+const REDIAL_MS = 50;
 /** A server without HTTP/2 is asked again after this time. */
 const HTTP1_MS = 60_000;
 /** A proxy refuses the last requests of each connection that it retires. They go to the next. */
@@ -27,10 +29,16 @@ export class Pool {
   readonly #agent: http.Agent;
   /** Opens a connection for each request. */
   readonly #onceAgent: http.Agent;
-  readonly #waiting = new Set<() => void>();
+  readonly #dials: Dials;
+  readonly #awaitTurn = new Sleepers();
+  readonly #awaitConnection = new Sleepers();
+  #redial: NodeJS.Timeout | undefined;
+  readonly #window = new Window();
+  /** The requests that wait for their responses. Others wait for their turn. */
   #open = 0;
   #http1Until = 0;
-  #slowUntil = 0;
+  /** The time of the last late answer. */
+  #slow = Number.NEGATIVE_INFINITY;
 
   /** `patienceMs` is the silence on a used connection after which a request is repeated. */
   constructor(
@@ -38,21 +46,34 @@ export class Pool {
     private readonly to: { host: string; port: number },
     private readonly tls: ConnectionOptions | undefined,
     private readonly patienceMs: number,
+    private readonly overload: Overload,
   ) {
     const Agent = tls ? https.Agent : http.Agent;
     this.#agent = new Agent({ ...tls, keepAlive: true, timeout: IDLE_MS });
     this.#onceAgent = new Agent({ ...tls });
+    this.#dials = new Dials(overload, () => this.#awaitConnection.wake());
+    this.#agent.on("free", () => this.#awaitConnection.wake());
+    for (const agent of [this.#agent, this.#onceAgent]) {
+      const dial = agent.createConnection.bind(agent);
+      agent.createConnection = (...args) => this.#dials.watch(dial(...args) as Socket);
+    }
   }
 
   async send(request: Request, signal: AbortSignal): Promise<Response> {
-    if (this.#open < MAX_OPEN) this.#open++;
-    else await this.#awaitTurn(signal);
+    const lateAt = performance.now() + this.patienceMs;
+    if (this.#open < this.#window.limit) this.#open++;
+    else await this.#awaitTurn.sleep(lateAt, signal);
+    const sent = performance.now();
+    let isAnswered = false;
     try {
-      return await this.#sendOrRepeat(request, signal);
+      const response = await this.#sendOrRepeat(request, signal, lateAt);
+      isAnswered = true;
+      this.#dials.answered = performance.now();
+      return response;
     } finally {
-      const [next] = this.#waiting;
-      if (next) next();
-      else this.#open--;
+      this.#learn(sent, isAnswered, signal.aborted);
+      this.#open--;
+      while (this.#open < this.#window.limit && this.#awaitTurn.wake()) this.#open++;
     }
   }
 
@@ -62,16 +83,14 @@ export class Pool {
     for (const connection of this.#http2) connection.close();
   }
 
-  #awaitTurn(signal: AbortSignal): Promise<void> {
-    return new Promise((resolve, reject) => {
-      signal.throwIfAborted();
-      const turn = () => {
-        this.#waiting.delete(turn);
-        resolve();
-      };
-      this.#waiting.add(turn);
-      signal.addEventListener("abort", () => this.#waiting.delete(turn) && reject(signal.reason));
-    });
+  /** Adapts the window to the outcome of a request. */
+  #learn(sent: number, isAnswered: boolean, isAborted: boolean): void {
+    const now = performance.now();
+    const isLate = now - sent > Math.max(this.patienceMs, MIN_SILENCE_MS);
+    const lacksCpu = this.#dials.haveFailedLately && this.#dials.isAlive;
+    const wasQueued = !isAnswered && isAborted && !this.#window.isOvertaken(sent);
+    if (isLate && (lacksCpu || wasQueued)) this.#window.narrow(this.#open);
+    else if (isAnswered) this.#window.answer(sent, now, isLate);
   }
 
   /**
@@ -79,43 +98,60 @@ export class Pool {
    * if a used connection fails or stays silent, this also asks on a new one. The first attempt goes
    * on, because the node may only be slow.
    */
-  async #sendOrRepeat(request: Request, signal: AbortSignal): Promise<Response> {
+  async #sendOrRepeat(request: Request, signal: AbortSignal, lateAt: number): Promise<Response> {
     const began = performance.now();
-    const patience = this.patienceMs * (began < this.#slowUntil ? SLOW_FACTOR : 1);
+    const patience = this.patienceMs * (began - this.#slow < SLOW_MS ? SLOW_FACTOR : 1);
     const first = childOf(signal);
     let timer: NodeJS.Timeout | undefined;
     let onReuse: Attempt["onReuse"];
+    let hasFailed = false;
+    let hasHeard = () => false;
+    // A slow node sends other answers, or takes no new connection in place of this one.
+    const retireIfDead = () => {
+      if (!hasHeard() && !this.#dials.haveFailedLately) this.#retire(began);
+    };
     const silence = new Promise<undefined>((resolve) => {
       onReuse = (socket) => {
+        const { bytesRead } = socket;
+        hasHeard = () => socket.bytesRead > bytesRead;
         timer ??= onSilence(socket, patience, () => resolve(undefined));
       };
     });
-    const answer = this.#attempt(request, { signal: first.signal, onReuse });
+    const answer = this.#attempt(request, { signal: first.signal, onReuse }, lateAt);
     try {
       const response = await Promise.race([answer, silence]);
       if (response) return response;
     } catch (error) {
       if (!timer) throw error; // the connection was new
+      hasFailed = true;
       if (signal.aborted) {
-        if (performance.now() - began >= MIN_SILENCE_MS) this.#retire(began);
+        if (performance.now() - began >= MIN_SILENCE_MS) retireIfDead();
         throw error;
       }
     } finally {
       clearInterval(timer);
     }
 
+    const isOverloaded = this.overload.lasts || performance.now() - this.#slow < OVERLOAD_MS;
+    const isQueued = !hasFailed && this.#dials.answered > began;
+    if (isOverloaded && (isQueued || !this.overload.budget.spend())) {
+      return answer.catch((error) => {
+        retireIfDead();
+        throw error;
+      });
+    }
     const second = childOf(signal);
-    const repeated = this.#attempt(request, { signal: second.signal, newerThan: began });
+    const repeated = this.#attempt(request, { signal: second.signal, newerThan: began }, lateAt);
     const [response, loser] = await Promise.any([
       answer.then((response) => [response, second] as const),
       repeated.then((response) => [response, first] as const),
     ]).catch(({ errors }) => {
-      this.#retire(began);
+      retireIfDead();
       throw errors[1];
     });
     loser.abort();
-    if (loser === first) this.#retire(began);
-    else this.#slowUntil = performance.now() + SLOW_MS;
+    if (loser === first) retireIfDead();
+    else this.#slow = performance.now();
     return response;
   }
 
@@ -125,23 +161,73 @@ export class Pool {
     for (const connection of this.#http2) if (connection.opened < before) connection.retire();
   }
 
-  async #attempt(request: Request, attempt: Attempt): Promise<Response> {
-    attempt.signal.throwIfAborted();
-    for (let refusals = 0; this.tls && performance.now() >= this.#http1Until; refusals++) {
-      const outcome = await this.#http2Connection(attempt).send(request, attempt);
-      if (outcome === "no http2") this.#http1Until = performance.now() + HTTP1_MS;
-      else if (outcome !== "refused") return outcome;
-      else if (refusals === MAX_REFUSALS) throw new Error("the server refuses each stream");
+  async #attempt(request: Request, attempt: Attempt, lateAt: number): Promise<Response> {
+    for (let refusals = 0; refusals <= MAX_REFUSALS; ) {
+      attempt.signal.throwIfAborted();
+      while (!this.#mayStart(attempt)) await this.#sleep(lateAt, attempt.signal);
+      try {
+        if (!this.#speaksHttp2) return await this.#sendHttp1(request, attempt);
+        const connection = this.#freeHttp2(attempt) ?? this.#dialHttp2();
+        const outcome = await connection.send(request, attempt);
+        if (outcome === "no http2") this.#http1Until = performance.now() + HTTP1_MS;
+        else if (outcome === "refused") refusals++;
+        else return outcome;
+      } catch (error) {
+        // An overloaded node refuses new connections, and goes on with the open ones.
+        const isRefused = (error as { code?: string }).code === "ECONNREFUSED";
+        if (!isRefused || !this.#dials.isAlive || attempt.newerThan !== undefined) throw error;
+        await this.#sleep(lateAt, attempt.signal);
+      }
     }
-    return this.#sendHttp1(request, attempt);
+    throw new Error("the server refuses each stream");
   }
 
-  #http2Connection({ newerThan = 0 }: Attempt): Http2Connection {
+  get #speaksHttp2(): boolean {
+    return this.tls !== undefined && performance.now() >= this.#http1Until;
+  }
+
+  /** Reports whether an attempt has a free connection, or may dial. */
+  #mayStart(attempt: Attempt): boolean {
+    const isIdle = (sockets: Socket[] | undefined) => sockets?.some((socket) => !socket.destroyed);
+    const hasConnection = this.#speaksHttp2
+      ? this.#freeHttp2(attempt) !== undefined
+      : attempt.newerThan === undefined && Object.values(this.#agent.freeSockets).some(isIdle);
+    let mustWait = false;
+    try {
+      mustWait = !hasConnection && !this.#dials.hasRoom();
+      return !mustWait;
+    } finally {
+      if (!mustWait) this.#awaitConnection.wake(); // the next one may fare the same
+    }
+  }
+
+  #sleep(lateAt: number, signal: AbortSignal): Promise<void> {
+    if (!this.#redial) this.#wakeLater();
+    return this.#awaitConnection.sleep(lateAt, signal);
+  }
+
+  #wakeLater(): void {
+    this.#redial = setTimeout(() => {
+      this.#redial = undefined;
+      if (this.#awaitConnection.wake()) this.#wakeLater();
+    }, REDIAL_MS).unref();
+  }
+
+  #freeHttp2({ newerThan = 0 }: Attempt): Http2Connection | undefined {
     for (const connection of this.#http2) {
       if (connection.hasRoom && connection.opened >= newerThan) return connection;
     }
-    const connection = new Http2Connection(this.origin, { ...this.to, ...this.tls }, () =>
-      this.#http2.delete(connection),
+    return undefined;
+  }
+
+  #dialHttp2(): Http2Connection {
+    const socket = connect({ ...this.to, ...this.tls, ALPNProtocols: ["h2", "http/1.1"] });
+    this.#dials.watch(socket);
+    const connection = new Http2Connection(
+      this.origin,
+      socket,
+      () => this.#http2.delete(connection),
+      () => this.#awaitConnection.wake(),
     );
     this.#http2.add(connection);
     return connection;

@@ -4,7 +4,8 @@ import { performance } from "node:perf_hooks";
 import type { Call } from "./calls.js";
 import type { TenantCopies } from "./copies.js";
 import type { Entry } from "./entry.js";
-import { isNodeFault, TenantryError } from "./errors.js";
+import { isNodeFault, TenantryError, unavailable } from "./errors.js";
+import { noteOverload } from "./failover.js";
 import type { BatchGetItem } from "./gen/tenantry/v1/cache_pb.js";
 import { type Outcome, Read } from "./outbox.js";
 import { Trip } from "./retry.js";
@@ -42,17 +43,24 @@ export async function readInSession(
     const routed = router.route(call, tenant);
     const session = routed instanceof Promise ? await routed : routed;
     if (!session || (only && session !== only)) break;
+    if (attempt > 0 && !session.endpoint.overload.admitRetry()) break;
     call.waitsFor = session.endpoint.url;
     const copies = mode === "plain" ? undefined : router.copiesAt(session, tenant);
     const read = new Read(call, tenant, item, copies, mode === "input");
     const outcome = await (copies && mode !== "bounded"
       ? share(router, copies, read)
       : send(router, session, read));
-    if (outcome instanceof TenantryError && isNodeFault(outcome)) break;
+    if (outcome instanceof TenantryError && isNodeFault(outcome)) {
+      noteOverload(session.endpoint, call, outcome);
+      call.lost = outcome;
+      break;
+    }
     if (outcome) {
       tried.push(session.endpoint);
       return outcome;
     }
+    call.check(); // it has left the session unsent
+    call.lost = unavailable("unreachable", `${call.waitsFor} ended the session without an answer`);
     router.shared.stats.failovers++;
   }
   return undefined;

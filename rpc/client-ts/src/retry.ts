@@ -9,7 +9,7 @@ import { diagnose } from "./diagnosis.js";
 import { type Endpoint, headersOf } from "./endpoint.js";
 import type { Entry } from "./entry.js";
 import { hasCode, isNodeFault, knowsChange, TenantryError } from "./errors.js";
-import { ATTEMPT_MS, AVOID_MS, candidates, type Send, unary } from "./failover.js";
+import { ATTEMPT_MS, AVOID_MS, candidates, noteOverload, type Send, unary } from "./failover.js";
 import type { BatchGetItem } from "./gen/tenantry/v1/cache_pb.js";
 import { judgeIn } from "./question.js";
 import { type Ask, readMany } from "./requests.js";
@@ -48,7 +48,7 @@ export class Trip {
     const end = began + Math.min(ATTEMPT_MS, ((this.call.deadline - began) * 3) / 4);
     for (let n = 0; n < MAX_RETRIES && performance.now() < end; n++) {
       const endpoint = this.#next();
-      if (!endpoint || !retries.allows()) return;
+      if (!endpoint || !retries.allows() || !endpoint.overload.admitRetry()) return;
       const worse = this.tried.filter((tried) => tried !== endpoint);
       stats.failovers++;
       const { isBetter, wantsMore } = consider(await this.#attempt(endpoint, send, end));
@@ -78,7 +78,9 @@ export class Trip {
       const headers = headersOf(router.token, call.traceparent);
       return await send(endpoint, { headers, signal: abort.signal });
     } catch (cause) {
-      return diagnose(endpoint.url, cause);
+      const failure = diagnose(endpoint.url, cause);
+      noteOverload(endpoint, call, failure);
+      return failure;
     } finally {
       clearTimeout(timer);
     }

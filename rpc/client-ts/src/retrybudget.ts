@@ -9,12 +9,19 @@ const PER_SECOND = 20;
  * another. If the origin is down for all, the load hardly grows.
  */
 export class RetryBudget {
-  #left = BURST;
+  #left: number;
   #filled = performance.now();
+
+  constructor(
+    private readonly burst = BURST,
+    private readonly perSecond = PER_SECOND,
+  ) {
+    this.#left = burst;
+  }
 
   allows(): boolean {
     const now = performance.now();
-    this.#left = Math.min(BURST, this.#left + ((now - this.#filled) / 1000) * PER_SECOND);
+    this.#left = Math.min(this.burst, this.#left + ((now - this.#filled) / 1000) * this.perSecond);
     this.#filled = now;
     return this.#left >= 1;
   }

@@ -6,13 +6,15 @@ import { TenantCopies } from "./copies.js";
 import { describe, explainSession, isOutage } from "./diagnosis.js";
 import type { Endpoint } from "./endpoint.js";
 import type { SessionPong } from "./gen/tenantry/v1/session_pb.js";
+import type { OverloadBudget } from "./overload.js";
 import type { RetryBudget } from "./retrybudget.js";
 import { Session, type SessionListener } from "./session.js";
 import type { Stats } from "./types.js";
 import type { Warnings } from "./warnings.js";
 
 const MIN_REDIAL_MS = 100;
-const MAX_REDIAL_MS = 5000;
+/** It is short, because a node takes far fewer calls without sessions. */
+const MAX_REDIAL_MS = 2000;
 // A call waits this many ticks for a new session, before it takes a slower way.
 const MEMBER_PATIENCE = 2;
 const CONFIGURED_PATIENCE = 4;
@@ -26,6 +28,7 @@ export interface Shared {
   warnings: Warnings;
   stats: Stats;
   retries: RetryBudget;
+  overloads: OverloadBudget;
 }
 
 /** The latest session to an address. */
@@ -69,6 +72,8 @@ export class Router implements SessionListener {
   /** Returns the session for a tenant, or undefined if the call must be unary. */
   route(call: Call, tenant: string): Session | undefined | Promise<Session | undefined> {
     call.check();
+    if (!call.hasEarned) this.shared.overloads.earn();
+    call.hasEarned = true;
     const choice = this.#choose(tenant, true);
     return choice === "wait" ? this.#await(call, tenant) : choice;
   }

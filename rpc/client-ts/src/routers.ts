@@ -3,6 +3,7 @@ import { newStats } from "./backend.js";
 import { Budget } from "./budget.js";
 import { Cluster } from "./cluster.js";
 import { closed, unavailable } from "./errors.js";
+import { OverloadBudget } from "./overload.js";
 import { RetryBudget } from "./retrybudget.js";
 import { Router, type Shared } from "./router.js";
 import { TICK_MS } from "./session.js";
@@ -26,11 +27,12 @@ export class Routers {
   constructor(private readonly settings: Settings) {
     const stats = newStats();
     const warnings = new Warnings(settings.logger);
-    const cluster = new Cluster(settings, warnings, () => {
+    const overloads = new OverloadBudget();
+    const cluster = new Cluster(settings, warnings, overloads, () => {
       for (const router of this.#byToken.values()) router.ringChanged();
     });
     const budget = new Budget(settings.nearBytes, stats, settings.logger);
-    this.shared = { stats, warnings, cluster, budget, retries: new RetryBudget() };
+    this.shared = { stats, warnings, cluster, budget, overloads, retries: new RetryBudget() };
   }
 
   /** Returns the router for the caller's token. */

@@ -30,6 +30,13 @@ const REST_TICKS = 8;
 const REST_LEASE_MS = 2 * TICK_MS + 200;
 /** A larger jump of the wall clock may be a suspend, which the TTLs of copies did not count. */
 const SUSPEND_MS = 1000;
+/**
+ * After MAX_UNHEARD requests without a response, reads gather until one comes, or for GATHER_MS. A
+ * request costs a node far more than one more read in it. The last of them has a ping, because all
+ * their reads may wait for the origin.
+ */
+const MAX_UNHEARD = 8;
+const GATHER_MS = 20;
 /** A longer time between two ticks means that the process was frozen. */
 const FROZEN_MS = 2000;
 
@@ -66,6 +73,8 @@ export class Session {
   readonly #tenants = new Map<string, Keeper[]>();
   readonly #connection: Connection;
   #wake: (() => void) | undefined;
+  #unheard = 0;
+  #endGathering: (() => void) | undefined;
   readonly #began = performance.now();
   /** The last tick on the wall clock, which also runs while a machine is suspended. */
   #ticked = Date.now();
@@ -79,6 +88,8 @@ export class Session {
   ) {
     const heard = () => {
       this.quiet = 0;
+      this.#unheard = 0;
+      this.#endGathering?.();
     };
     this.#connection = endpoint.connect(heard, (cause) => this.#fail(cause));
     this.#receive(token).catch((cause) => this.#fail(cause));
@@ -119,7 +130,7 @@ export class Session {
     const limit = this.lease.renewed < this.#thawed ? SILENT_TICKS : DEAD_TICKS;
     if (this.quiet >= limit) this.close(new Error(`no answer in ${limit * TICK_MS} ms`));
     else if (this.quiet >= SILENT_TICKS && this.answers) this.#enter("silent");
-    this.#outbox.prune();
+    this.#outbox.tick();
     if (idle < REST_TICKS || !this.#maySkipPing()) this.#flush();
   }
 
@@ -157,15 +168,27 @@ export class Session {
 
   async *#requests(): AsyncGenerator<SessionRequest> {
     while (this.state !== "closed") {
-      const due = performance.now() - this.lease.asked >= PING_MS;
+      const isLast = this.#unheard === MAX_UNHEARD - 1;
+      const due = isLast || performance.now() - this.lease.asked >= PING_MS;
       if (due || this.#outbox.hasWork) {
         yield this.#outbox.next(due ? this.lease.ping() : 0n);
+        if (++this.#unheard >= MAX_UNHEARD) await this.#gather();
       } else {
         await new Promise<void>((resolve) => {
           this.#wake = resolve;
         });
       }
     }
+  }
+
+  async #gather(): Promise<void> {
+    let timer: NodeJS.Timeout | undefined;
+    await new Promise<void>((resolve) => {
+      this.#endGathering = resolve;
+      timer = setTimeout(resolve, GATHER_MS).unref();
+    });
+    clearTimeout(timer);
+    this.#endGathering = undefined;
   }
 
   async #receive(token: string): Promise<void> {
@@ -190,6 +213,7 @@ export class Session {
 
   #result(m: SessionResult): void {
     const id = Number(m.id);
+    if (m.result?.error?.reason === "busy") this.#outbox.narrow();
     const read = this.#outbox.take(id);
     if (!(read instanceof Read)) {
       read?.settle(m);

@@ -57,7 +57,11 @@ async function describe(client, call) {
 test("the retry cases of all libraries", async (t) => {
   // The replies come in turn, whichever node gets the request. The last one repeats.
   let replies = [];
-  const next = () => (replies.length > 1 ? replies.shift() : replies[0]).split(" ");
+  let requests = 0;
+  const next = () => {
+    requests++;
+    return (replies.length > 1 ? replies.shift() : replies[0]).split(" ");
+  };
   const urls = [];
   for (let i = 0; i < 4; i++) {
     const node = await scriptedNode(t, { cert, key: readFileSync(`${folder}/tenantry.key`) });
@@ -76,10 +80,15 @@ test("the retry cases of all libraries", async (t) => {
       replies = given.split(" | ");
       const tls = { ca: cert, servername: "localhost" };
       const client = connect(t, urls.slice(0, replies.length), { tls, nearCache: undefined });
-      const got = await describe(client, call).catch(({ code }) =>
-        code === "not_found" ? "absent" : code,
-      );
-      assert.equal(got, want);
+      const [each, calls] = call === "peak" ? ["decision", 300] : [call, 1];
+      requests = 0;
+      for (let i = 0; i < calls; i++) {
+        const got = await describe(client, each).catch(({ code }) =>
+          code === "not_found" ? "absent" : code,
+        );
+        assert.equal(got, want);
+      }
+      assert.ok(requests <= calls + calls / 10 + 20, `${requests} requests`);
     });
   }
 });
