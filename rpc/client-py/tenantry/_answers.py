@@ -97,6 +97,8 @@ def parse(url: str, request: dict[str, Any], status: int, body: bytes) -> Outcom
         advice = "use the rpc port of a node (7070 by default), or check the proxy's route"
         if status == 400 and url.startswith("http:"):
             advice = "if it needs TLS, use an https:// URL"
+        elif status == 431:
+            advice = "the headers are too large, so check the token"
         message = f"{url} did not answer like a node (HTTP {status}); {advice}"
         raise NodeFault(message, "unreachable") from None
 
@@ -143,6 +145,8 @@ def _decision(result: dict[str, Any], freshness: Freshness) -> Decision:
 
 
 def _failure(url: str, response: dict[str, Any]) -> Outcome:
+    if response.get("reason") == "busy":  # The node has not looked at the protocol.
+        raise NodeFault(f"{url}: {response['error']}", "busy")
     code = response["code"]
     message = response.get("message", code)
     # Details are binary protobuf. Only their first field matters here: a tag, and then a small

@@ -11,9 +11,10 @@ from decimal import Decimal
 from typing import Any, Union, cast
 from uuid import UUID
 
-from ._answers import Decision, Decisions, Entry, Outcome, parse
+from ._answers import Decision, Decisions, Entry, NodeFault, Outcome, parse
 from ._errors import Error, InvalidArgument, Unavailable
 from ._node import Node
+from ._overload import Budget
 from ._retry import Router
 from ._tls import TLS
 
@@ -65,7 +66,8 @@ class Client:
             _token_text(token)  # A wrong setting fails at the start.
         self._token = token
         self._timeout = timeout
-        self._router = Router([Node(url, tls, timeout) for url in urls])
+        budget = Budget()
+        self._router = Router([Node(url, tls, timeout, budget) for url in urls], budget)
 
     def authorize(
         self,
@@ -154,7 +156,12 @@ class Client:
 
         def ask(node: Node, end: float) -> Outcome:
             status, response = node.post(method, token, body, end)
-            return parse(node.url, request, status, response)
+            try:
+                return parse(node.url, request, status, response)
+            except NodeFault as fault:
+                if fault.reason == "busy":
+                    node.note_overload()
+                raise
 
         outcome = self._router.call(ask, deadline)
         if isinstance(outcome.result, Error):

@@ -16,13 +16,14 @@ import ssl
 import threading
 import time
 from collections import deque
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, cast
 from urllib.parse import urlsplit
 
 from ._answers import NodeFault
 from ._errors import InvalidArgument
+from ._overload import OVERLOAD_SECONDS, Budget, Dials
 from ._tls import TLS
 
 _MAX_RESPONSE_BYTES = 256 << 20
@@ -38,6 +39,15 @@ _SLOW_FACTOR = 3
 _TURN_SECONDS = 0.01
 # TCP repeats its first packet after this time too, but a balancer sends that to the same node.
 _REDIAL_SECONDS = 1.0
+# A call without a connection looks for one after these pauses. They grow, so new calls go first.
+_MIN_PAUSE_SECONDS = 0.002
+_MAX_PAUSE_SECONDS = 0.05
+# A timeout after a shorter wait says nothing about the node.
+_MIN_SILENCE_SECONDS = 0.1
+# For this time after an answer, a refused dial does not mean that the node is gone.
+_ALIVE_SECONDS = 1.0
+# A server has ended a connection.
+_CLOSED = (ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError)
 
 _URL = re.compile(r"https?://([\w.-]+|\[[\da-f:.]+\])(:\d+)?(/[\w.~%/-]*)?", re.ASCII | re.I)
 
@@ -45,7 +55,7 @@ _URL = re.compile(r"https?://([\w.-]+|\[[\da-f:.]+\])(:\d+)?(/[\w.~%/-]*)?", re.
 class Node:
     """An address, and its idle connections. A connection serves one call at a time."""
 
-    def __init__(self, url: str, tls: TLS | None, timeout: float) -> None:
+    def __init__(self, url: str, tls: TLS | None, timeout: float, budget: Budget) -> None:
         try:
             if not _URL.fullmatch(url):
                 raise ValueError("not a plain URL")
@@ -64,7 +74,20 @@ class Node:
         self._lookup: _Lookup | None = None
         self._failures = 0
         self._silence = min(_SILENCE_SECONDS, timeout / 4)
-        self._slow_until = -math.inf
+        self._budget = budget
+        self._dials = Dials()
+        self._connections: set[_Connection] = set()  # Some may be closed.
+        self._answered_at = -math.inf
+        self._slow_at = -math.inf  # of the last late answer
+        self._overloaded_at = -math.inf
+
+    def note_overload(self) -> None:
+        """Note a busy, a timeout, or a new connection that the node did not take."""
+        self._overloaded_at = time.monotonic()
+
+    def admit_retry(self) -> bool:
+        """Report whether a call may send a further request to this node, and count it."""
+        return not _is_within(self._overloaded_at, OVERLOAD_SECONDS) or self._budget.spend()
 
     def post(self, method: str, token: str, body: bytes, deadline: float) -> tuple[int, bytes]:
         """Return the status and the body of the response, or raise a NodeFault."""
@@ -78,29 +101,89 @@ class Node:
             lines.append(f"Authorization: Bearer {token}")
         request = "\r\n".join(lines).encode() + b"\r\n\r\n" + body
 
+        began = time.monotonic()
         try:
-            kept = self._take_idle()
-            if kept:
-                # The node may close an idle connection just as the request sets out.
-                with suppress(ConnectionError, ssl.SSLError):
-                    connection = self._send_on_kept(kept, request, deadline)
-                    return self._receive(connection, deadline)
-            connection = self._send_on_new(request, deadline)
-            return self._receive(connection, deadline)
+            return self._exchange(request, deadline)
         except (OSError, ValueError, http.client.HTTPException) as cause:
-            self._failures += 1
-            self.close()  # The idle connections probably lead to the same process.
+            if _is_timeout(cause) and time.monotonic() - began >= _MIN_SILENCE_SECONDS:
+                self.note_overload()
+            if self._answered_at < began:
+                self._failures += 1
+                self.close()  # The idle connections probably lead to the same process.
             raise NodeFault(f"{self.url} {_explain(cause)}", "unreachable") from cause
 
     def close(self) -> None:
         while connection := self._pop():
             connection.sock.close()
 
-    def _send_on_new(self, request: bytes, deadline: float) -> _Connection:
-        connection = _Connection(self._connect(deadline))
-        with _closed_on_error(connection):
-            connection.send(request, deadline)
+    def _exchange(self, request: bytes, deadline: float) -> tuple[int, bytes]:
+        connection = self._acquire(deadline, self._take_idle)
+        if connection.is_reusable:
+            try:
+                winner = self._send_on_kept(connection, request, deadline)
+                return self._receive(winner, deadline)
+            except (ConnectionError, ssl.SSLError):
+                # The node may close an idle connection just as the request sets out.
+                if not self.admit_retry():
+                    raise
+            connection = self._acquire(deadline, lambda: None)
+        self._send_on_new(connection, request, deadline)
+        return self._receive(connection, deadline)
+
+    def _acquire(self, deadline: float, take_idle: Callable[[], _Connection | None]) -> _Connection:
+        """Return an idle connection, or a new one when it is the turn of this call."""
+        halfway = deadline - _time_left(deadline) / 2
+        pause = _MIN_PAUSE_SECONDS
+        while True:
+            try:
+                connection = take_idle() or self._dial(deadline)
+                if connection:
+                    return connection
+            except _CLOSED:
+                # An overloaded node refuses new connections, and goes on with the open ones. A late
+                # request would lose one of them at its timeout.
+                if not self._is_alive() or time.monotonic() > halfway:
+                    raise
+            time.sleep(min(pause, _time_left(deadline)))
+            pause = min(2 * pause, _MAX_PAUSE_SECONDS)
+
+    def _is_alive(self) -> bool:
+        """Report whether the address has connections that get answers."""
+        self._forget_closed()
+        return bool(self._connections) and _is_within(self._answered_at, _ALIVE_SECONDS)
+
+    def _forget_closed(self) -> None:
+        self._connections -= {c for c in self._connections.copy() if c.sock.fileno() < 0}
+
+    def _dial(self, deadline: float) -> _Connection | None:
+        """Connect, unless other calls have all turns."""
+        if not self._dials.has_room():
+            return None
+        try:
+            with self._dials.turn():
+                connection = _Connection(self._connect(deadline))
+        except _CLOSED as cause:
+            self._fail_dial(cause)
+            raise
+        self._forget_closed()
+        self._connections.add(connection)
         return connection
+
+    def _fail_dial(self, cause: OSError) -> None:
+        self._dials.fail(cause)
+        if self._is_alive() or not isinstance(cause, ConnectionRefusedError):  # or it is gone
+            self.note_overload()
+
+    def _send_on_new(self, connection: _Connection, request: bytes, deadline: float) -> None:
+        """Send a request, and wait until its response begins."""
+        try:
+            with _closed_on_error(connection):
+                connection.send(request, deadline)
+                while not connection.await_answer(math.inf, deadline):
+                    pass
+        except _CLOSED as cause:
+            self._fail_dial(cause)
+            raise
 
     def _send_on_kept(self, kept: _Connection, request: bytes, deadline: float) -> _Connection:
         """Send a request, and return the connection that has the answer.
@@ -108,16 +191,25 @@ class Node:
         If a node's machine vanishes, its connections only go silent, and a balancer has more nodes.
         So this also asks on a new connection. The first request stays, as the node may be slow.
         """
-        is_slow = time.monotonic() < self._slow_until
+        began = time.monotonic()
+        is_slow = _is_within(self._slow_at, _SLOW_SECONDS)
         silence = self._silence * (_SLOW_FACTOR if is_slow else 1)
         with _closed_on_error(kept):
             kept.send(request, deadline)
             while not kept.await_answer(silence, deadline):
+                if _is_within(max(self._slow_at, self._overloaded_at), OVERLOAD_SECONDS):
+                    is_queued = self._answered_at > began
+                    if is_queued or not self._budget.spend():
+                        continue
                 # A dial that hangs must leave time to read the first answer.
                 halfway = deadline - _time_left(deadline) / 2
                 try:
-                    new = self._send_on_new(request, halfway)
+                    new = self._dial(halfway)
+                    if not new:
+                        silence = min(silence, _MAX_PAUSE_SECONDS)
+                        continue
                     with _closed_on_error(new):
+                        new.send(request, halfway)
                         winner = _race(kept, new, deadline)
                 except OSError:
                     continue  # A node that shuts down refuses connections, and still answers.
@@ -126,13 +218,14 @@ class Node:
                     self.close()  # Each idle connection to that machine would delay another call.
                 else:
                     new.sock.close()
-                    self._slow_until = time.monotonic() + _SLOW_SECONDS
+                    self._slow_at = time.monotonic()
                 return winner
         return kept
 
     def _receive(self, connection: _Connection, deadline: float) -> tuple[int, bytes]:
         with _closed_on_error(connection):
             response = connection.receive(deadline)
+        self._answered_at = time.monotonic()
         if connection.is_reusable and len(self._idle) < _MAX_IDLE_CONNECTIONS:
             self._idle.append(connection)
         else:
@@ -321,6 +414,10 @@ def _race(kept: _Connection, new: _Connection, deadline: float) -> _Connection:
             return new
         if new.await_answer(_TURN_SECONDS, deadline):
             return new
+
+
+def _is_within(moment: float, seconds: float) -> bool:
+    return time.monotonic() - moment < seconds
 
 
 def _time_left(deadline: float) -> float:

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from ._answers import LEVELS, Decisions, NodeFault, Outcome
 from ._errors import Unavailable
 from ._node import Node
+from ._overload import Allowance, Budget
 
 # Only time shows a frozen node. These seconds outlast the default of origin.timeout.
 _PATIENCE = 2.5
@@ -30,11 +31,13 @@ Ask = Callable[[Node, float], Outcome]
 class Router:
     """Stays with a node until it fails. A race between threads only changes the next choice."""
 
-    def __init__(self, nodes: list[Node]) -> None:
+    def __init__(self, nodes: list[Node], budget: Budget) -> None:
         self.nodes = nodes
-        self._budget_full_at = -math.inf
+        self._budget = budget
+        self._useless = Allowance(_BURST, _PER_SECOND)
 
     def call(self, ask: Ask, deadline: float) -> Outcome:
+        self._budget.earn()
         untried = sorted(self.nodes, key=lambda node: node.failed_at)
         node, outcome = _first_outcome(ask, untried, deadline)
         if outcome.yields_to is None:
@@ -48,27 +51,23 @@ class Router:
         deadline = min(deadline, time.monotonic() + _PATIENCE)
         seen = [held]
         for node in others[:_MAX_RETRIES]:
-            now = time.monotonic()
-            if now >= deadline or self._budget_full_at - now > _BURST / _PER_SECOND:
+            if time.monotonic() >= deadline or not self._useless.allows() or not node.admit_retry():
                 break
             try:
                 other = ask(node, deadline)
             except NodeFault:
                 node.failed_at = time.monotonic()
-                self._waste_budget()
+                self._useless.waste()
                 continue
             if _replaces(other, held, seen):
                 held = other
             else:
-                self._waste_budget()
+                self._useless.waste()
             if held.yields_to is None:
                 node.failed_at = -math.inf
                 break
             seen.append(other)
         return held
-
-    def _waste_budget(self) -> None:
-        self._budget_full_at = max(self._budget_full_at, time.monotonic()) + 1 / _PER_SECOND
 
 
 def _first_outcome(ask: Ask, untried: list[Node], deadline: float) -> tuple[Node, Outcome]:
@@ -78,7 +77,7 @@ def _first_outcome(ask: Ask, untried: list[Node], deadline: float) -> tuple[Node
     # Each address gets two attempts, because a load balancer has more nodes.
     for node in untried * 2:
         now = time.monotonic()
-        if now >= deadline:
+        if now >= deadline or (faults and not node.admit_retry()):
             break
         if node in untried:
             untried.remove(node)

@@ -55,6 +55,7 @@ def describe(client: tenantry.Client, call: str) -> str:
 # A busy machine must not look like a frozen node.
 @mock.patch("tenantry._retry._PATIENCE", 30)
 @mock.patch("tenantry._node._SILENCE_SECONDS", 30)
+@mock.patch("tenantry._node.OVERLOAD_SECONDS", 600)
 class RetryCases(unittest.TestCase):
     def test_the_cases_of_all_libraries(self) -> None:
         fakes = [Fake(self) for _ in range(4)]
@@ -66,9 +67,14 @@ class RetryCases(unittest.TestCase):
             replies = [reply(text) for text in texts.split(" | ")]
             for fake in fakes:
                 fake.replies = replies  # They share the list, so the replies come in turn.
+                fake.requests.clear()
             urls = [fake.url for fake in fakes[: len(replies)]]
             with self.subTest(given), tenantry.Client(urls, timeout=60) as client:
-                self.assertEqual(describe(client, call), want)
+                call, calls = ("decision", 300) if call == "peak" else (call, 1)
+                for _ in range(calls):
+                    self.assertEqual(describe(client, call), want)
+                requests = sum(len(fake.requests) for fake in fakes)
+                self.assertLessEqual(requests, calls + calls // 10 + 20)
 
     def test_a_stale_yes_counts_only_up_to_the_accepted_age(self) -> None:
         stale = yes("STALE")
