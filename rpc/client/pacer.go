@@ -91,7 +91,8 @@ func (t *ticket) send(transport *http.Transport, req *http.Request,
 			return res, err
 		}
 		req = req.WithContext(req.Context())
-		if req.Body, err = req.GetBody(); err != nil {
+		req.Body, err = req.GetBody()
+		if err != nil {
 			return nil, err
 		}
 	}
