@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"runtime"
 	"sync"
 	"time"
 )
@@ -16,6 +17,9 @@ const (
 	dialTimeout = 2 * time.Second
 	// attemptTimeout bounds each further attempt, and so the number of their sockets.
 	attemptTimeout = 300 * time.Millisecond
+	// pollInterval is how often a busy Go process looks at its sockets. An earlier attempt would
+	// mostly open a second connection.
+	pollInterval = 10 * time.Millisecond
 	// handshakeTimeout suits a node that lacks CPU time. A new handshake would only add to its work.
 	handshakeTimeout = 5 * time.Second
 
@@ -48,6 +52,10 @@ func (d dialer) open(ctx context.Context, to route, pause time.Duration) (*http.
 	settings := d.tls.Clone()
 	if settings != nil {
 		settings.NextProtos = nil
+	}
+	if settings != nil && settings.CurvePreferences == nil {
+		// Nodes choose the first. By default, a key for P-384 would double the CPU time of a dial.
+		settings.CurvePreferences = []tls.CurveID{tls.X25519MLKEM768, tls.X25519, tls.CurveP384}
 	}
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(to.lane == expressLane)
@@ -113,10 +121,17 @@ func (d dialer) connect(ctx context.Context, address string, pause time.Duration
 		select {
 		case r := <-results:
 			return r.conn, r.err
-		case <-time.After(withJitter(pause)):
-			attempts.Go(func() { attempt(attemptTimeout) })
+		case <-time.After(withJitter(max(pause, pollInterval))):
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
+		}
+		// A timer's goroutine skips the queue, in which an attempt that has succeeded may wait.
+		runtime.Gosched()
+		select {
+		case r := <-results:
+			return r.conn, r.err
+		default:
+			attempts.Go(func() { attempt(attemptTimeout) })
 		}
 	}
 }

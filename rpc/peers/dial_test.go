@@ -30,12 +30,12 @@ func TestConnect(t *testing.T) {
 		},
 		"a congested node has room for a moment": {
 			takes: func(start time.Duration) time.Duration {
-				if start >= 500*time.Millisecond && start < 500*time.Millisecond+2*shortDialPause {
+				if start >= 500*time.Millisecond && start < 500*time.Millisecond+2*pollInterval {
 					return 0
 				}
 				return never
 			},
-			within: 500*time.Millisecond + 2*shortDialPause, wantAccepted: 1,
+			within: 500*time.Millisecond + 2*pollInterval, wantAccepted: 1,
 		},
 		"a dead process refuses": {
 			takes:   func(time.Duration) time.Duration { return 0 },
@@ -52,7 +52,7 @@ func TestConnect(t *testing.T) {
 				var sockets, accepted atomic.Int64
 				d := dialer{dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 					defer sockets.Add(-1)
-					if n := sockets.Add(1); n > int64(attemptTimeout/shortDialPause)+2 {
+					if n := sockets.Add(1); n > int64(attemptTimeout/pollInterval)+2 {
 						t.Errorf("%d sockets", n)
 					}
 					sleep(ctx, test.takes(time.Since(began)))

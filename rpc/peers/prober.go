@@ -86,7 +86,7 @@ func (p *Prober) round(ctx context.Context, turn int, before map[string]int) map
 		case m.Ready:
 			members = append(members, m)
 		default: // once it is ready, callers may leave it no room for a connection
-			p.peers.connect(&m)
+			p.peers.connect(&m, callLane)
 		}
 	}
 	errs := make([]error, len(members))

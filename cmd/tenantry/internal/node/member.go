@@ -162,6 +162,7 @@ func (m *member) warm(ctx context.Context) error {
 	case <-ctx.Done():
 		return nil
 	}
+	m.peers.Connect()
 	unique := func() bool { _, taken := m.cluster.NameConflict(); return !taken }
 	if poll(ctx, statusInterval, unique) && m.awaitReadable(ctx) {
 		m.shard.Warm(ctx, m.timeouts.warm)
