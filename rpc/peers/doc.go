@@ -22,12 +22,19 @@
 // what it has in memory, and within a budget for an origin read. Package retry says which outcome
 // is better.
 //
-// A node is down after a failed call, until it answers the reads that it left unanswered. A
-// [Prober] tells operators about such nodes, also without reads.
+// A node that owes answers and gives none for 300 ms is late, and reads prefer another owner. It is
+// down after twice that time or a failed call, until it answers the reads that it left unanswered.
+// Both times grow under load. A [Prober] tells operators about such nodes, also without reads.
+//
+// # Connections
+//
+// A node has up to three connections to another: HTTP/2 for calls, HTTP/2 for watches and feeds, and
+// HTTP/1.1 for reads from memory. It opens one more for each 100 calls or streams that are open at
+// once. No timeout of a caller opens or closes a connection.
 //
 // # Concurrency
 //
 // Everything but a [Group] is safe for concurrent use. Each call in flight has a goroutine, and
-// so has each node that gets pings because it is down or because calls wait for it. All of them
-// end with [Peers.Run].
+// so has each node that gets pings because it is down or because calls wait for it, and each dial.
+// All of them end with [Peers.Run].
 package peers
