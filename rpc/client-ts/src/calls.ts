@@ -1,7 +1,11 @@
 import { performance } from "node:perf_hooks";
+import { Code, ConnectError } from "@connectrpc/connect";
 import { closed, type TenantryError, unavailable } from "./errors.js";
 import { checkTimeout } from "./settings.js";
 import type { CallOptions } from "./types.js";
+
+/** No caller sees it. In a peak, a new error for each request would take much of the CPU time. */
+const ENDED = new ConnectError("the call has ended", Code.Canceled);
 
 /** One call of the application, over all its attempts. Times come from performance.now(). */
 export class Call {
@@ -49,7 +53,7 @@ export class Call {
 
   end(): void {
     this.#ended = true;
-    this.#abort?.abort();
+    this.#abort?.abort(ENDED);
   }
 }
 

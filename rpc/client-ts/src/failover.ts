@@ -53,6 +53,11 @@ export async function unary<T>(
       router.answered(endpoint);
       return result;
     } catch (cause) {
+      if (call.hasEnded) {
+        noteOverload(endpoint, call);
+        endpoint.avoidUntil = performance.now() + AVOID_MS;
+        throw cause; // the caller has its error
+      }
       failure = abort.signal.aborted ? silent(endpoint) : diagnose(endpoint.url, cause);
       noteOverload(endpoint, call, failure);
       if (!isNodeFault(failure)) throw failure;
@@ -65,11 +70,11 @@ export async function unary<T>(
 }
 
 /** Notes a failure if it shows that a node is overloaded. */
-export function noteOverload(endpoint: Endpoint, call: Call, failure: TenantryError): void {
+export function noteOverload(endpoint: Endpoint, call: Call, failure?: TenantryError): void {
   // A timer may fire a moment early.
   const hasTimedOut = call.hasEnded && performance.now() > call.deadline - 2;
   const isSlow = hasTimedOut && call.timeoutMs >= MIN_SILENCE_MS;
-  if (isSlow || failure.reason === "busy") endpoint.overload.note();
+  if (isSlow || failure?.reason === "busy") endpoint.overload.note();
 }
 
 /** Returns the addresses for a request, the best first. */
