@@ -78,7 +78,8 @@ type SessionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Each gets one result, in any order, and counts as one request of its tenant. At
 	// most 4,096 reads of a tenant may wait, fewer on a full node. Further ones fail with
-	// resource_exhausted.
+	// resource_exhausted. A node without CPU time takes newer reads first, lets pongs pass
+	// them, and fails old ones with the reason `busy`. Send fewer at once then.
 	Reads []*SessionRead `protobuf:"bytes,1,rep,name=reads,proto3" json:"reads,omitempty"`
 	// Tenants that need no more drops. The client first deletes their copies, and keeps
 	// no results of its earlier requests for them. The node handles releases before

@@ -25,7 +25,8 @@ export type SessionRequest = Message<"tenantry.v1.SessionRequest"> & {
   /**
    * Each gets one result, in any order, and counts as one request of its tenant. At
    * most 4,096 reads of a tenant may wait, fewer on a full node. Further ones fail with
-   * resource_exhausted.
+   * resource_exhausted. A node without CPU time takes newer reads first, lets pongs pass
+   * them, and fails old ones with the reason `busy`. Send fewer at once then.
    *
    * @generated from field: repeated tenantry.v1.SessionRead reads = 1;
    */
