@@ -76,7 +76,7 @@ func (c *conn) run() {
 // sends the replies when nothing more has arrived, so that a busy client gets many at once.
 func (c *conn) serveSocket(raw syscall.RawConn) {
 	var err error
-	var n, size int // of the last read
+	var n, size int                           // of the last read
 	receive := func(fd uintptr) (done bool) { // Close waits for it, so it must not block
 		read := func(p []byte) (_ int, err error) {
 			size = len(p)
@@ -149,7 +149,9 @@ func (c *conn) answer(err error) error {
 	c.lap = time.Since(c.server.started)
 	c.reads.arrival = c.server.started.Add(c.lap)
 	var args [][]byte
-	for err == nil && c.w.err == nil {
+	commands := 0
+	c.w.isFlood = false
+	for ; err == nil && c.w.err == nil; commands++ {
 		if args, err = c.in.next(); args == nil {
 			break
 		}
@@ -165,6 +167,9 @@ func (c *conn) answer(err error) error {
 	if err != nil {
 		c.w.failure(err.Error())
 		return err
+	}
+	if c.w.isFlood && commands == 1 { // a pipeline may have commands of other tenants
+		time.Sleep(c.socket.CountFlood())
 	}
 	c.reads.forget() // a later command needs a later read
 	c.reads.current = read{}

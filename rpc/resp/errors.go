@@ -31,6 +31,7 @@ func (r *replies) fail(m *request.Middleware, err error) connect.Code {
 	}
 	e := m.ToError(err)
 	r.failure(describe(e))
+	r.isFlood = e.Delay > 0
 	return e.Code
 }
 

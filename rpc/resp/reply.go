@@ -15,6 +15,8 @@ import (
 type replies struct {
 	buffer []byte
 	resp3  bool
+	// isFlood is set by the refusal of a tenant that keeps exceeding its limit.
+	isFlood bool
 }
 
 func (r *replies) number(kind byte, n int64) {

@@ -112,6 +112,9 @@ func (c *Conn) End() {
 // while the process lacks CPU time. After an error, the connection is closed.
 func (c *Conn) AwaitTurn(n, size int) error { return c.awaitTurn(n, size) }
 
+// CountFlood is like the function [CountFlood].
+func (c *Conn) CountFlood() time.Duration { return c.limiter.congestion.countFlood() }
+
 // Report reports that the client has reached a limit.
 func (c *Conn) Report(limit Limit) { c.report(limit) }
 

@@ -2,6 +2,7 @@ package server
 
 import (
 	"errors"
+	"math"
 	"net"
 	"os"
 	"slices"
@@ -11,7 +12,7 @@ import (
 const (
 	// A selection waits in steps of lookPause. If those fill less than a quarter of a lookWindow, it
 	// has waited for a processor in the rest. A window spans two periods of a CPU quota.
-	lookPause  = 5 * time.Millisecond
+	lookPause  = 10 * time.Millisecond
 	lookWindow = 200 * time.Millisecond
 	// maxHeld is how many connections it takes from the system's queue at once.
 	maxHeld = 64
@@ -38,11 +39,12 @@ const (
 type selection struct {
 	door *door
 
-	held               []heldConn
-	isShut             bool
-	isSaturated, isFed bool // in the last window
-	window             window
-	opens, owes        moment // when to listen again, and when to let one in without room
+	held        []heldConn
+	isShut      bool
+	room        int64 // entries of this window
+	floodedAt   time.Time
+	window      window
+	opens, owes moment // when to listen again, and when to let one in without room
 }
 
 // heldConn is a connection that waits for room, or for its first bytes.
@@ -67,14 +69,16 @@ func (m moment) hasReached(other moment) bool {
 type window struct {
 	moment
 
+	floods int64 // until then
+
 	entries, refusals int64
 	idle              time.Duration // in which the selection has wanted no processor
 	flushed, opens    int
 }
 
 func newSelection(d *door) *selection {
-	s := &selection{door: d, isSaturated: true}
-	s.window.moment = s.now()
+	s := &selection{door: d}
+	s.window = window{moment: s.now(), floods: d.congestion.floods.Load()}
 	return s
 }
 
@@ -82,7 +86,7 @@ func (s *selection) now() moment { return moment{time.Now(), s.door.congestion.t
 
 // isFull reports whether the open connections use all CPU time.
 func (s *selection) isFull() bool {
-	return s.isSaturated && s.isFed || s.door.congestion.turns.isActive.Load()
+	return s.window.entries >= s.room || s.door.congestion.turns.isActive.Load()
 }
 
 // step lets up to a batch of connections in.
@@ -113,14 +117,27 @@ func (s *selection) judge() {
 	if took < lookWindow {
 		return
 	}
-	s.isSaturated, s.isFed = w.idle < took/4, reads >= entryReads*max(w.entries, 1)
+	floods := s.door.congestion.floods.Load()
+	if floods-w.floods > reads/4 {
+		s.floodedAt = now.time
+	}
+	switch isFlooded := now.time.Sub(s.floodedAt) < 2*floodDelay; {
+	case isFlooded && w.idle > took*2/3:
+		// More connections would mostly bring more refusals. If those used up the CPU time, other
+		// callers would wait, need more connections themselves, and hardly get any.
+		s.room = max(2, reads/refusalReads)
+	case isFlooded, w.idle < took/4 && reads >= entryReads*max(w.entries, 1):
+		s.room = 0
+	default:
+		s.room = math.MaxInt64
+	}
 	if w.refusals*refusalReads > reads {
 		s.door.congestion.note()
 	}
 	if debug {
-		println("DOOR", took.Milliseconds(), "idle", w.idle.Milliseconds(), "reads", reads, "entries", w.entries, "refusals", w.refusals, "opens", w.opens, "flushed", w.flushed, "turns", s.door.congestion.turns.length())
+		println("DOOR", took.Milliseconds(), "idle", w.idle.Milliseconds(), "reads", reads, "entries", w.entries, "floods", floods-w.floods, "refusals", w.refusals, "opens", w.opens, "flushed", w.flushed, "turns", s.door.congestion.turns.length())
 	}
-	s.window = window{moment: now}
+	s.window = window{moment: now, floods: floods}
 }
 
 // collect listens, and takes the first connections of the system's queue. It stops listening if

@@ -166,12 +166,7 @@ func (c *conn) awaitTurn(n, size int) error {
 	}
 	t, calls := c.limiter.congestion.turns, 1+min(n+c.turnLeft, turnBytes)/callBytes
 	if t.mustWait(n + c.turnLeft) {
-		waited := t.await(calls)
-		c.hasWaited.Store(true)
-		if debug && calls > 12 {
-			println("DOOR turn", time.Now().UnixMilli()%100000, c.RemoteAddr().String(), "waited", waited.Milliseconds(), "calls", calls, "unread", unreadBytes(c.Conn), "runnable", t.runnable(), "len", t.length())
-		}
-		if waited >= lateTurn && c.isTooLate(waited, n) {
+		if waited := t.await(calls); waited >= lateTurn && c.isTooLate(waited, n) {
 			_ = c.Close()
 			c.report(LimitCPU)
 			return errCongested

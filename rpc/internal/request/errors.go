@@ -20,6 +20,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/peers"
+	"github.com/tenantry/tenantry/rpc/server"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -34,7 +35,7 @@ type Error struct {
 	Reason string
 	// Retry is the delay before the caller should try again. Default: not sent.
 	Retry time.Duration
-	// Delay is how long the protocols on HTTP hold the error back. The Redis protocol must not wait,
+	// Delay is how long the protocols on HTTP hold the error back. The Redis protocol seldom waits,
 	// because tenants share a connection.
 	Delay time.Duration
 	// Freshness of an absent item, or nil.
@@ -55,13 +56,13 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Cause }
 
-// holdBack waits for Delay, or until ctx ends.
+// holdBack waits for Delay, or longer while the node lacks CPU time, or until ctx ends.
 func (e *Error) holdBack(ctx context.Context) {
 	if e.Delay == 0 {
 		return
 	}
 	select {
-	case <-time.After(e.Delay):
+	case <-time.After(max(e.Delay, server.CountFlood(ctx))):
 	case <-ctx.Done():
 	}
 }
