@@ -16,7 +16,7 @@ import (
 )
 
 // A call may ask again after a failure. That is free at a node that keeps up, so a dead or frozen
-// node costs no call. At an overloaded node, it needs the budget, so a peak grows by a tenth at most.
+// node costs no call. At an overloaded node, it needs the budget, so a peak grows by only a tenth.
 
 const (
 	// overloadTime is how long a node counts as overloaded after the last sign.

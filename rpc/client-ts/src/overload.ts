@@ -1,5 +1,5 @@
 // A call may ask again after a failure. That is free at a node that keeps up, so a dead or frozen
-// node costs no call. At an overloaded node, it needs the budget, so a peak grows by a tenth at most.
+// node costs no call. At an overloaded node, it needs the budget, so a peak grows by only a tenth.
 
 import { performance } from "node:perf_hooks";
 

@@ -15,8 +15,8 @@ const (
 	minBacklog, maxBacklog, maxAllBacklog = 64 << 10, 4 << 20, 128 << 20
 	// readBytes is about the memory of a read beyond its encoding.
 	readBytes = 320
-	// A read is late after lateAfter, and is refused after refuseAfter.
-	lateAfter, refuseAfter = 250 * time.Millisecond, 2 * time.Second
+	// A read is late after lateAfter, and is refused after the default timeout of the libraries.
+	lateAfter, refuseAfter = 250 * time.Millisecond, 5 * time.Second
 	// lateShare is the number of timely reads that may pass between two late ones.
 	lateShare = 31
 )
