@@ -40,7 +40,8 @@ func run(args []string, out, errs io.Writer) int {
 	for _, c := range all[1:] {
 		root.AddCommand(c.cobra())
 	}
-	root.AddCommand(badDayCommand(), overloadCommand(), mutationsCommand(), bareCommand(), podCommand())
+	root.AddCommand(badDayCommand(), overloadCommand(), mutationsCommand())
+	root.AddCommand(bareCommand(), podCommand())
 	root.SetArgs(args)
 	root.SetOut(out)
 	root.SetErr(errs)

@@ -66,8 +66,8 @@ func overloadCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "overload",
 		Short: "Show that nodes with a CPU quota serve their capacity in a peak, and recover",
-		Long: `Runs each node in a cgroup with a CPU quota, which needs Linux and root. Its capacity is what
-32 patient callers get. Then requests leave at fixed times, whether or not earlier ones have an
+		Long: `Runs each node in a cgroup with a CPU quota, which needs Linux and root. Its capacity is
+what 32 patient callers get. Then requests leave at fixed times, whether or not earlier ones have an
 answer. A caller gives up after the timeout, which closes a connection of HTTP/1.1 or Redis.
 
 Prints the outcomes of the requests of each second, and a table for each row. "unsent" counts the
@@ -130,7 +130,8 @@ func (t *overloadTrial) run(ctx context.Context) (err error) {
 		return err
 	}
 	if t.keep == "" {
-		if t.keep, err = os.MkdirTemp("", "chaos"); err != nil {
+		t.keep, err = os.MkdirTemp("", "chaos")
+		if err != nil {
 			return err
 		}
 		defer func() { _ = os.RemoveAll(t.keep) }()
@@ -148,7 +149,7 @@ func (t *overloadTrial) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	isMet := t.table.print(t.out)
+	isMet := t.table.write(t.out)
 	if broken == nil && !isMet {
 		return errFailed
 	}

@@ -53,7 +53,8 @@ func (t *overloadTrial) join(ctx context.Context, name string, factor float64) (
 	testbed.Sleep(ctx, testbed.DefaultMaxLag+2*time.Second) // nodes read new tenants once more
 	way := t.waysOr(overload.HTTP1())[0]
 	var j joined
-	if j.capacity, err = t.capacity(ctx, bed, way); err != nil {
+	j.capacity, err = t.capacity(ctx, bed, way)
+	if err != nil {
 		return nil, err
 	}
 	pool := bed.NewPool(way, t.timeout)
@@ -148,7 +149,8 @@ func (t *overloadTrial) coldStart(ctx context.Context, name string,
 
 	stopCounting := countConnections(ctx, bed)
 	began := bed.Log.Now()
-	s := &started{Result: pool.Offer(ctx, overload.Phase{Rate: coldRate * nodes * t.quota, For: coldFor})}
+	load := overload.Phase{Rate: coldRate * nodes * t.quota, For: coldFor}
+	s := &started{Result: pool.Offer(ctx, load)}
 	lists, items, _ := bed.Origin.Requests(began, bed.Log.Now())
 	s.lost = measured("lost %", s.Total().LostPercent())
 	s.reads = measured("origin reads", lists+items)

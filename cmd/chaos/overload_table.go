@@ -47,8 +47,8 @@ type tableLine struct {
 
 func (t *table) add(name string, cells []cell) { t.lines = append(t.lines, tableLine{name, cells}) }
 
-// print repeats the headings whenever the columns change. It reports whether all goals were met.
-func (t *table) print(out io.Writer) (isMet bool) {
+// write repeats the headings whenever the columns change. It reports whether all goals were met.
+func (t *table) write(out io.Writer) (isMet bool) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	var headings, missed []string
 	for _, line := range t.lines {

@@ -21,7 +21,7 @@ func TestOverloadFailsAtEachGoal(t *testing.T) {
 		var results table
 		var out strings.Builder
 		results.add("peak", []cell{c.cell})
-		isMet := results.print(&out)
+		isMet := results.write(&out)
 		if isMet != (c.missed == "") || !strings.Contains(out.String(), c.missed) {
 			t.Errorf("%v: met is %t, with the output %q", c.cell, isMet, &out)
 		}

@@ -37,7 +37,8 @@ const (
 type period struct{ begin, end history.Time }
 
 func anyOverlaps(periods []period, begin, end history.Time) bool {
-	return slices.ContainsFunc(periods, func(p period) bool { return p.begin <= end && begin <= p.end })
+	overlaps := func(p period) bool { return p.begin <= end && begin <= p.end }
+	return slices.ContainsFunc(periods, overlaps)
 }
 
 // wasShed reports whether a call shows all three signs.

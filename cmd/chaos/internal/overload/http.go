@@ -203,7 +203,8 @@ func (p *plainPool) send(c *plainConn, req *http.Request) (*http.Response, error
 // exchange returns a response whose body is in memory.
 func (c *plainConn) exchange(req *http.Request) (_ *http.Response, err error) {
 	again := *req
-	if again.Body, err = req.GetBody(); err != nil {
+	again.Body, err = req.GetBody()
+	if err != nil {
 		return nil, err
 	}
 	if err := again.Write(c); err != nil {

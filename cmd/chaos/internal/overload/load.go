@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
 // Phase is a period with a constant number of requests a second.
@@ -43,7 +45,9 @@ func offer(ctx context.Context, phases []Phase, timeout time.Duration,
 		for n := 0; n < count && ctx.Err() == nil; n++ {
 			due := result.length + p.For*time.Duration(n)/time.Duration(count)
 			if wait := due - time.Since(begin); wait > 0 {
-				time.Sleep(max(wait, minSleep))
+				if !testbed.Sleep(ctx, max(wait, minSleep)) {
+					break
+				}
 			}
 			requests.Go(func() { send(due) })
 		}

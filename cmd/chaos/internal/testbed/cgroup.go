@@ -104,6 +104,6 @@ func (g *Cgroup) Remove() {
 		if err := os.Remove(g.dir); err == nil || errors.Is(err, os.ErrNotExist) {
 			return
 		}
-		time.Sleep(pollInterval)
+		time.Sleep(pollInterval) //nolint:forbidigo // an interrupted run must clean up too
 	}
 }

@@ -86,7 +86,8 @@ func (n *Node) open() error {
 	}
 	var err error
 	if c.cfg.Quota > 0 {
-		if n.process.cgroup, err = NewCgroup(c.cfg.Quota); err != nil {
+		n.process.cgroup, err = NewCgroup(c.cfg.Quota)
+		if err != nil {
 			return err
 		}
 	}
