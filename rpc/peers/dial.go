@@ -88,9 +88,10 @@ func asClosed(err error) error {
 // connect starts attempts until the first one succeeds or is refused.
 //
 // The system of a congested node may drop a SYN, and TCP repeats it only after a second. With a
-// distant node, the first attempt wins. The others end before TCP's handshake does, so the node does
-// not see them.
-func (d dialer) connect(ctx context.Context, address string, pause time.Duration) (net.Conn, error) {
+// distant node, the first attempt wins. The others end before TCP's handshake does, so the node
+// does not see them.
+func (d dialer) connect(ctx context.Context, address string,
+	pause time.Duration) (net.Conn, error) {
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
 	ctx, cancel := context.WithTimeoutCause(ctx, dialTimeout, errDialTimeout)

@@ -28,9 +28,9 @@
 //
 // # Connections
 //
-// A node has up to three connections to another: HTTP/2 for calls, HTTP/2 for watches and feeds, and
-// HTTP/1.1 for reads from memory. It opens one more for each 100 calls or streams that are open at
-// once. No timeout of a caller opens or closes a connection.
+// A node has up to three connections to another: HTTP/2 for calls, HTTP/2 for watches and feeds,
+// and HTTP/1.1 for reads from memory. It opens one more for each 100 calls or streams that are open
+// at once. No timeout of a caller opens or closes a connection.
 //
 // # Concurrency
 //

@@ -300,8 +300,8 @@ func isReply(err error) bool {
 }
 
 // watch returns a context for a call that may take long. The context ends with ctx, and with
-// the cause errDown when the node goes down or Peers is closed. The node gets pings until the caller
-// calls stop.
+// the cause errDown when the node goes down or Peers is closed. The node gets pings until the
+// caller calls stop.
 func (h *health) watch(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	h.mu.Lock()

@@ -296,7 +296,8 @@ func TestHedgeDelayFollowsLatency(t *testing.T) {
 }
 
 func TestCallsAreSlowOnlyBeyondTheirVariation(t *testing.T) {
-	distant, busy := newHealth(newTasks(), nil, nil, nil, nil), newHealth(newTasks(), nil, nil, nil, nil)
+	distant := newHealth(newTasks(), nil, nil, nil, nil)
+	busy := newHealth(newTasks(), nil, nil, nil, nil)
 	for i := range 100 {
 		distant.recordCached(10 * time.Millisecond)
 		busy.recordCached(time.Duration(1+i%2*18) * time.Millisecond)

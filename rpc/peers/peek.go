@@ -28,7 +28,7 @@ func (p *Peers) Peek(ctx context.Context, from []shard.Peer, tenant string, d sh
 	item := &tenantryv1.PeekItem{Kind: d.Kind, Key: key, DefinitionHash: d.Hash}
 	for i := range from {
 		to := p.peer(&from[i])
-		if !to.health.up() || ctx.Err() != nil {
+		if !to.health.up() || ctx.Err() != nil || to.peeks.isFutile(tenant) {
 			continue
 		}
 		if a, ok := to.peek(ctx, tenant, item); ok {
@@ -63,6 +63,21 @@ func (p *Peers) PeekLeader(ctx context.Context, at shard.Peer, tenant string, d 
 type peekBatchers struct {
 	mu       sync.Mutex
 	byTenant map[string]*peekBatcher
+	timedOut bool // the last call
+}
+
+// isFutile reports whether the node has been too slow for a peek, and is asked about another
+// tenant. A further call would only cost both nodes CPU time, and delay the read of the origin.
+func (b *peekBatchers) isFutile(tenant string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.timedOut && len(b.byTenant) > 0 && b.byTenant[tenant] == nil
+}
+
+func (b *peekBatchers) record(timedOut bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.timedOut = timedOut
 }
 
 type peekBatcher struct {
@@ -138,6 +153,7 @@ func (p *peer) callPeek(tenant string, pending []pendingPeek) {
 	defer stop()
 	start := time.Now()
 	res, err := p.client.Peek(ctx, req)
+	p.peeks.record(err != nil && ctx.Err() != nil)
 	switch {
 	case err == nil:
 	case ctx.Err() == nil:

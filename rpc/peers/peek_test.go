@@ -125,3 +125,28 @@ func TestPeekAtBusyNode(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowNodeGetsOnePeekAtATime(t *testing.T) {
+	var calls, delay atomic.Int64
+	s := &scriptedNode{peek: func(*tenantryv1.PeekRequest) (*tenantryv1.PeekResponse, error) {
+		calls.Add(1)
+		time.Sleep(time.Duration(delay.Load()))
+		return new(tenantryv1.PeekResponse), nil
+	}}
+	testScripted(t, s, func(t *testing.T, p *Peers, node shard.Peer, _ *rpctest.Host) {
+		for _, step := range []struct {
+			delay time.Duration
+			want  int64
+		}{{2 * peekTimeout, 10}, {2 * peekTimeout, 1}, {peekTimeout / 2, 1}, {peekTimeout / 2, 10}} {
+			delay.Store(int64(step.delay))
+			for i := range 10 {
+				go p.Peek(t.Context(), []shard.Peer{node}, fmt.Sprint(i), shard.KindVersion{}, "a")
+				synctest.Wait()
+			}
+			time.Sleep(time.Second)
+			if got := calls.Swap(0); got != step.want {
+				t.Errorf("%d calls that take %v, want %d", got, step.delay, step.want)
+			}
+		}
+	})
+}

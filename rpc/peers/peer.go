@@ -19,7 +19,8 @@ import (
 )
 
 // maxQueuedReads limits the reads that wait for a node. A node answers hundreds of thousands of
-// reads per second, so a longer queue means that it has stopped. Further reads go to the next owner.
+// reads per second, so a longer queue means that it has stopped. Further reads go to the next
+// owner.
 const maxQueuedReads = 20_000
 
 var (

@@ -41,8 +41,8 @@ const (
 	expressLane
 )
 
-// pool keeps the connections to other nodes. Unlike an [http.Transport], it dials for a node and not
-// for a call: one dial at a time, which goes on when its callers leave. A lane gets another
+// pool keeps the connections to other nodes. Unlike an [http.Transport], it dials for a node and
+// not for a call: one dial at a time, which goes on when its callers leave. A lane gets another
 // connection only if all its streams are in use.
 type pool struct {
 	dialer   dialer

@@ -325,3 +325,16 @@ func TestDeadNodeGetsFewAttempts(t *testing.T) {
 		}
 	})
 }
+
+func TestConnectOpensEachLaneOnce(t *testing.T) {
+	overPipes(t, true, func(t *testing.T, c *cluster, p *pipes) {
+		c.Connect()
+		synctest.Wait()
+		before := p.dials.Load()
+		c.Connect()
+		c.wantAnswer("o1", 0)
+		if after := p.dials.Load(); before != 3 || after != 3 {
+			t.Errorf("%d connections before the first call, and %d after it", before, after)
+		}
+	})
+}
