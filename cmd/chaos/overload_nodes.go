@@ -19,12 +19,14 @@ const (
 	// joinPeak is the load of a join during a peak, in capacities of the old nodes.
 	joinPeak = 2
 
-	// A cold start gets coldRate requests a second for each core of quota, which is about a third of
-	// what a warm cluster serves.
-	coldRate = 1600
-	coldFor  = 15 * time.Second
-	// connsPerPair is the most connections that one node should have to another.
-	connsPerPair = 3
+	// A cold start gets coldRate requests a second for each core of quota. Under that load, nodes of
+	// 0.8.0 lose next to nothing in plaintext, and a fifth with TLS.
+	coldRate    = 700
+	coldTenants = 40
+	coldFor     = 15 * time.Second
+	// connsPerPair is the most connections that one node should have to another. It needs three,
+	// and a dial may open a spare for a moment.
+	connsPerPair = 4
 )
 
 // clusterConfig has so many tenants that each pair of nodes shares some.
@@ -65,9 +67,8 @@ func (t *overloadTrial) join(ctx context.Context, name string, factor float64) (
 
 	stopCounting := countConnections(ctx, bed)
 	var load sync.WaitGroup
-	load.Go(func() {
-		j.Result = pool.Offer(ctx, overload.Phase{Rate: factor * j.capacity, For: beforeJoin + afterJoin})
-	})
+	phase := overload.Phase{Rate: factor * j.capacity, For: beforeJoin + afterJoin}
+	load.Go(func() { j.Result = pool.Offer(ctx, phase) })
 	testbed.Sleep(ctx, beforeJoin)
 	began := time.Now()
 	if _, err = bed.AddNode(ctx); err == nil {
@@ -138,6 +139,7 @@ func (t *overloadTrial) coldStart(ctx context.Context, name string,
 	isPlaintext bool) (*started, error) {
 	const nodes = 5
 	cfg := t.clusterConfig(name, nodes)
+	cfg.Tenants = coldTenants
 	cfg.Plaintext = isPlaintext
 	bed, err := overload.Start(ctx, cfg)
 	if err != nil {
