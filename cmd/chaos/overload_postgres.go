@@ -109,7 +109,8 @@ func playFewConnections(ctx context.Context, t *overloadTrial) error {
 	pool := bed.NewPool(overload.HTTP1(), databasePatience)
 	defer pool.Close()
 	loaded := make(chan *overload.Result, 1)
-	go func() { loaded <- pool.Offer(ctx, overload.Phase{Rate: databaseRate, For: 8 * time.Second}) }()
+	load := overload.Phase{Rate: databaseRate, For: 8 * time.Second}
+	go func() { loaded <- pool.Offer(ctx, load) }()
 	testbed.Sleep(ctx, 4*time.Second)
 	got, err := bed.Database.ConnectApplication(ctx, wanted)
 	result := <-loaded

@@ -14,6 +14,7 @@ func TestCeilingFollowsTheServersLimit(t *testing.T) {
 	t.Parallel()
 	server := postgrestest.New(t)
 	hosttest.Must(t, server.Exec("postgres", hosttest.Schema))
+	url := server.URL("node", "postgres")
 	for _, tt := range []struct {
 		limit        int // of the role; max_connections is 100
 		followsLimit bool
@@ -22,7 +23,7 @@ func TestCeilingFollowsTheServersLimit(t *testing.T) {
 		sql := fmt.Sprint("alter role node connection limit ", tt.limit)
 		hosttest.Must(t, server.Exec("postgres", sql))
 		pool, err := postgres.Open(postgres.Settings{
-			Source:      func() (string, string, error) { return server.URL("node", "postgres"), "", nil },
+			Source:      func() (string, string, error) { return url, "", nil },
 			Connections: 8, FollowsLimit: tt.followsLimit, Timeout: time.Minute,
 		})
 		hosttest.Must(t, err)

@@ -248,7 +248,8 @@ func testFullPool(t *testing.T, d *postgres.Database) {
 		defer giveBack()
 	}
 	got := d.Probe(t.Context(), hosttest.Kind(t, byID, "", ""), time.Millisecond)
-	if len(got) != 1 || !hosttest.Matches(got[0], "…all open connections are busy (2)…origin.postgres.connections") {
+	const want = "…all open connections are busy (2)…origin.postgres.connections"
+	if len(got) != 1 || !hosttest.Matches(got[0], want) {
 		t.Errorf("Probe returns %q", got)
 	}
 }

@@ -89,8 +89,8 @@ func TestSecondCluster(t *testing.T) {
 		r.exec("update members set status = concat(status, 'x') where id = 1")
 		staging.expect("a/member/1")
 		n.expect("a/member/1")
-		if faults := strings.Join(n.Degraded(), "\n"); strings.Contains(faults, "another Redis") != want {
-			t.Errorf("after %d rounds of the other cluster, /readyz says %q", i+1, faults)
+		if isDegradedBy(n.Follower, "another Redis") != want {
+			t.Errorf("after %d rounds of the other cluster, /readyz says %q", i+1, n.Degraded())
 		}
 	}
 }
