@@ -24,8 +24,8 @@ type Rows func(ctx context.Context, tenant, key string,
 // ErrNoConnection means that a read got no connection to the database.
 var ErrNoConnection = errors.New("no connection to the database")
 
-// ErrPoolBusy, beside [ErrNoConnection], means that other reads had the open connections for too
-// long. That says nothing about the database, so it counts for no breaker.
+// ErrPoolBusy comes beside [ErrNoConnection] if other reads had the open connections for too long.
+// That says nothing about the database, so it counts for no breaker.
 var ErrPoolBusy = errors.New("all open connections are busy")
 
 // getRow is [Reader.Get] for a kind in a database.
