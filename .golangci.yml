@@ -221,7 +221,9 @@ linters:
             - *no-rpc-root
             - {pkg: github.com/tenantry/tenantry/rpc/internal, desc: "dependencies point down: see rpc/doc.go"}
         rpc-server:
-          files: ["${base-path}/rpc/server/*.go", "!$test"]
+          files: ["${base-path}/rpc/server/*.go", "${base-path}/rpc/server/internal/**", "!$test"]
+          list-mode: lax
+          allow: [github.com/tenantry/tenantry/rpc/server/internal]
           deny:
             - {pkg: github.com/tenantry/tenantry, desc: "this package does not know Tenantry"}
         # PostgreSQL: check, outbox -> depend -> postgres. Tests may compare one with another.

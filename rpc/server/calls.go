@@ -93,8 +93,7 @@ func (l *callLimiter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer c.end()
 	}
 	if r.ProtoMajor == 2 {
-		l.conns.congestion.countCall()
-		c.conn.isHTTP2.Store(true)
+		c.conn.turn.CountCall()
 		w = &deadlineWriter{ResponseWriter: w}
 		defer c.conn.countReset(r.Context())
 	}
@@ -212,7 +211,7 @@ func (b *incomingBody) reserve(n int64) bool {
 // must bound the time between two messages. Do not call it during a Read.
 func NextMessage(body io.Reader) {
 	if b, ok := body.(*incomingBody); ok {
-		b.limiter.conns.congestion.countCall()
+		b.conn.turn.CountCall()
 		if b.releaseBytes(); !b.arrived {
 			b.arrive()
 			b.deadline(time.Time{})

@@ -26,8 +26,8 @@ func NewConnServer(l net.Listener, serve func(context.Context, *Conn)) *ConnServ
 }
 
 // ShareLimits makes the connections count toward the limit of another server, so that either port
-// can use what the other one does not need. Refusals go to the observer of that server. Call it
-// before Run.
+// can use what the other one does not need. Both shed load together, and refusals go to the
+// observer of that server. Call it before Run.
 func (s *ConnServer) ShareLimits(with *Server) {
 	s.listener.connSet = with.listener.connSet
 	s.listener.addDoor()
@@ -107,13 +107,6 @@ func (c *Conn) End() {
 	c.calls.Add(-1)
 	c.markWaiting(time.Now().Add(activeBonus))
 }
-
-// AwaitTurn must follow each read from [Conn.Raw] of n bytes into a buffer of that size. It waits
-// while the process lacks CPU time. After an error, the connection is closed.
-func (c *Conn) AwaitTurn(n, size int) error { return c.awaitTurn(n, size) }
-
-// CountFlood is like the function [CountFlood].
-func (c *Conn) CountFlood() time.Duration { return c.limiter.congestion.countFlood() }
 
 // Report reports that the client has reached a limit.
 func (c *Conn) Report(limit Limit) { c.report(limit) }

@@ -5,6 +5,8 @@
 // bound, the client that uses the most is refused first.
 // Streams may be quiet for as long as both sides like.
 //
+// With [Server.ShedLoad], more calls than it has CPU time for do not slow a server down.
+//
 // Behind a TCP balancer, [Server.MoveCallers] spreads busy callers over all servers.
 //
 // A [Server] serves once. All its goroutines end before [Server.Run] returns.

@@ -222,7 +222,7 @@ func TestCanceledCallDoesNotRun(t *testing.T) {
 // HTTP/2 asks for the parts of a frame one by one. The system gets one call for many.
 func TestFramesAreReadAhead(t *testing.T) {
 	client, accepted := net.Pipe()
-	c := &conn{Conn: accepted, limiter: newConnLimiter(nil)}
+	c := &conn{Conn: accepted}
 	go func() { _, _ = client.Write([]byte("frame one, frame two")) }() // returns when all is read
 	for _, want := range []string{"frame", " one, ", "frame two"} {
 		p := make([]byte, len(want))
@@ -357,6 +357,29 @@ func TestResetsAreLimited(t *testing.T) {
 		}
 		if _ = get(t, c, "/").Body.Close(); p.dials.Load() != 2 {
 			t.Error("the connection stayed open")
+		}
+	})
+}
+
+// Nodes cancel calls whenever another owner has answered first.
+func TestTrustedConnectionMayCancel(t *testing.T) {
+	inBubble(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		Trust(r.Context())
+		<-r.Context().Done()
+	}), func(t *testing.T, p *pipes) {
+		c, stop := p.client2()
+		defer stop()
+		for range resetWindow + 1 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			req, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://x/", nil)
+			if res, err := c.Do(req); err == nil {
+				_ = res.Body.Close()
+			}
+			cancel()
+			synctest.Wait()
+		}
+		if p.dials.Load() != 1 {
+			t.Errorf("%d connections", p.dials.Load())
 		}
 	})
 }

@@ -94,7 +94,7 @@ func (m *Moves) isDue(r *http.Request) bool {
 	}
 	// In a congestion, a caller may not get in again. Those who are left out try other servers.
 	c := connOf(r.Context())
-	return c.renewStay() && !c.limiter.congestion.lasts() && !m.IsExempt(r) && !m.IsPaused()
+	return c.renewStay() && !c.turn.Congestion.Lasts() && !m.IsExempt(r) && !m.IsPaused()
 }
 
 // askToReconnect sets a header of the response.

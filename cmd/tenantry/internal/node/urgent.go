@@ -11,18 +11,17 @@ import (
 	"github.com/tenantry/tenantry/rpc/peers"
 )
 
-// urgentMarks are in the first bytes of the connections of other nodes, and of probes in plaintext.
-var urgentMarks = [][]byte{
-	[]byte(config.NodeName), // in a TLS handshake
-	[]byte(peers.SecretHeader),
-	hpack.AppendHuffmanString(nil, strings.ToLower(peers.SecretHeader)),
-	[]byte(" /readyz"), []byte(" /healthz"),
-}
-
-// isUrgent reports whether a new connection gets in while the node lacks CPU time. A caller that
-// forges a mark gains only a handshake. Its requests wait like all others.
-func isUrgent(first []byte) bool {
-	return slices.ContainsFunc(urgentMarks, func(mark []byte) bool {
-		return bytes.Contains(first, mark)
-	})
+// urgency returns the test of whether a new connection gets in while the node lacks CPU time. It
+// knows other nodes, and probes in plaintext, by their first bytes. A caller that forges those gains
+// only a handshake, because its requests wait like all others.
+func urgency() func(first []byte) bool {
+	marks := [][]byte{
+		[]byte(config.NodeName), // in a TLS handshake
+		[]byte(peers.SecretHeader),
+		hpack.AppendHuffmanString(nil, strings.ToLower(peers.SecretHeader)),
+		[]byte(" /readyz"), []byte(" /healthz"),
+	}
+	return func(first []byte) bool {
+		return slices.ContainsFunc(marks, func(mark []byte) bool { return bytes.Contains(first, mark) })
+	}
 }

@@ -1,4 +1,4 @@
-package server
+package shed
 
 import (
 	"math"
@@ -36,7 +36,7 @@ func listen(l *net.TCPListener) (err error) {
 // peekBytes returns the first bytes that have arrived, and leaves them to the next read.
 func peekBytes(c net.Conn) (first []byte) {
 	control(c, func(fd int) {
-		buffer := make([]byte, readBuffer)
+		buffer := make([]byte, pileBytes)
 		n, _, _ := syscall.Recvfrom(fd, buffer, syscall.MSG_PEEK)
 		first = buffer[:max(n, 0)]
 	})
