@@ -73,7 +73,11 @@ func (d *door) step() error {
 		if t := d.congestion.turns; t.isActive.Load() {
 			t.await(1)
 		}
-		if d.late.count > 0 && d.late.isHopeless(queueLength(d.TCPListener)) {
+		if d.late.count == 0 {
+			break
+		}
+		queued := queueLength(d.TCPListener)
+		if d.late.isHopeless(queued) || queued > d.batch && d.congestion.isRecent() {
 			d.congestion.note()
 			d.beginSelection(0)
 		}

@@ -20,9 +20,9 @@ const (
 	entryReads = 12
 	// Without room, one connection gets in after owedReads reads. A look at one takes heldReads, and
 	// a reset by the system resetReads. So each of the three costs about 2 % of the CPU time.
-	owedReads  = 500
-	heldReads  = 10
-	resetReads = 4
+	owedReads  = 1000
+	heldReads  = 25
+	resetReads = 8
 	// maxShut bounds the time until the next entry, and the next look.
 	maxShut = 2 * time.Second
 	// Fewer connections than one for each fewReads reads do no harm.
