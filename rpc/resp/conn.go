@@ -169,7 +169,7 @@ func (c *conn) answer(err error) error {
 		return err
 	}
 	if c.w.isFlood && commands == 1 { // a pipeline may have commands of other tenants
-		time.Sleep(c.socket.CountFlood())
+		time.Sleep(c.socket.CountFlood()) //nolint:forbidigo // a second at most
 	}
 	c.reads.forget() // a later command needs a later read
 	c.reads.current = read{}

@@ -42,8 +42,8 @@ func Trust(ctx context.Context) {
 	}
 }
 
-// CountFlood tells the server that a call was refused because its client keeps exceeding a limit. It
-// returns how long to hold the refusal back: 0 without a congestion, and outside of a [Server].
+// CountFlood tells the server that a call was refused because its client keeps exceeding a limit.
+// It returns how long to hold the refusal back: 0 without a congestion, and outside of a [Server].
 func CountFlood(ctx context.Context) time.Duration {
 	if c, ok := ctx.Value(connKey{}).(*conn); ok {
 		return c.turn.Congestion.CountFlood()

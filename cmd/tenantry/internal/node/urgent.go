@@ -12,8 +12,8 @@ import (
 )
 
 // urgency returns the test of whether a new connection gets in while the node lacks CPU time. It
-// knows other nodes, and probes in plaintext, by their first bytes. A caller that forges those gains
-// only a handshake, because its requests wait like all others.
+// knows other nodes, and probes in plaintext, by their first bytes. A caller that forges those
+// gains only a handshake, because its requests wait like all others.
 func urgency() func(first []byte) bool {
 	marks := [][]byte{
 		[]byte(config.NodeName), // in a TLS handshake

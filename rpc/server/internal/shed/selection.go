@@ -84,7 +84,7 @@ func (s *selection) isFull() bool {
 func (s *selection) step() error {
 	s.door.poller.pass()
 	if s.isFull() {
-		time.Sleep(lookPause)
+		time.Sleep(lookPause) //nolint:forbidigo // Accept has no context
 		s.window.idle += lookPause
 	}
 	now := s.now()

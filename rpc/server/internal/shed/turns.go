@@ -57,7 +57,7 @@ func newTurns() *turns {
 func runnableGoroutines() int {
 	sample := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
 	metrics.Read(sample)
-	return int(sample[0].Value.Uint64()) //nolint:gosec // a number of goroutines
+	return int(sample[0].Value.Uint64())
 }
 
 // room returns how many more calls may wait for a processor.
@@ -101,7 +101,7 @@ func (t *turns) run() {
 		if room > 0 {
 			runtime.Gosched() // to those that have got a turn
 		} else {
-			time.Sleep(turnPause)
+			time.Sleep(turnPause) //nolint:forbidigo // it ends with the last waiter
 		}
 	}
 }
