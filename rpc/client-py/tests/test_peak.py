@@ -87,9 +87,12 @@ class PeakTests(unittest.TestCase):
         fake = Fake(self, yes(), after_a_refusal)
         client = self.client(fake.url)
         self.assertTrue(is_served(client))
-        with mock.patch("socket.socket.connect", refuse), ThreadPoolExecutor(8) as threads:
-            with mock.patch("tenantry._node._ALIVE_SECONDS", 600):
-                self.assertTrue(all(threads.map(is_served, [client] * 50)))
+        with (
+            mock.patch("socket.socket.connect", refuse),
+            mock.patch("tenantry._node._ALIVE_SECONDS", 600),
+            ThreadPoolExecutor(8) as threads,
+        ):
+            self.assertTrue(all(threads.map(is_served, [client] * 50)))
         self.assertEqual(len(fake.requests), 51)
 
     def test_a_timeout_keeps_the_connections_that_get_answers(self) -> None:
