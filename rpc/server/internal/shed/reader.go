@@ -64,7 +64,7 @@ func (r *Reader) After(n, size int) bool {
 		r.left = min(unreadBytes(r.Conn), turnBytes)
 	}
 	t, calls := r.Congestion.turns, 1+min(n+r.left, turnBytes)/callBytes
-	if t.mustWait(n + r.left) {
+	if r.Congestion.mustWait(n + r.left) {
 		if waited := t.await(calls); waited >= lateTurn {
 			r.Congestion.note()
 			if r.isForsaken(waited, n) {

@@ -12,7 +12,10 @@ const (
 	// maxRunnable is the number of goroutines that may wait for each processor. CockroachDB's
 	// admission control has the same.
 	maxRunnable = 32
-	// That number is read after sampleReads reads for each processor, and after each read of
+	// Without a congestion, small reads begin to wait only at calmRunnable. A wait costs CPU time,
+	// and a few hundred callers that await their answers do no harm.
+	calmRunnable = 256
+	// The queue is measured after sampleReads reads for each processor, and after each read of
 	// sampleBytes.
 	sampleReads = 4
 	sampleBytes = 1 << 10
@@ -66,9 +69,16 @@ func (t *turns) room() int {
 }
 
 // mustWait counts a read of n bytes, and reports whether it needs a turn.
-func (t *turns) mustWait(n int) bool {
-	isSampled := t.reads.Add(1)%int64(sampleReads*t.processors) == 0 || n >= sampleBytes
-	return t.isActive.Load() || isSampled && t.room() < 0
+func (c *Congestion) mustWait(n int) bool {
+	t := c.turns
+	isSampled := t.reads.Add(1)%int64(sampleReads*t.processors) == 0
+	switch {
+	case t.isActive.Load():
+		return true
+	case n >= sampleBytes || isSampled && c.Lasts():
+		return t.room() < 0
+	}
+	return isSampled && t.runnable() > calmRunnable*t.processors
 }
 
 // await returns when a connection may start this many calls, and how long it has waited.

@@ -18,22 +18,31 @@ func withQueue(isUrgent func([]byte) bool) (*Congestion, *atomic.Int64) {
 	return c, queue
 }
 
-func TestReadsDoNotWaitWhileTheQueueIsShort(t *testing.T) {
-	c, queue := withQueue(nil)
-	queue.Store(2 * maxRunnable)
-	for range 100 {
-		if c.turns.mustWait(sampleBytes) {
-			t.Fatal("a read waits")
-		}
-	}
-	queue.Add(1)
-	if !c.turns.mustWait(sampleBytes) {
-		t.Error("a large read does not wait")
-	}
-	for reads := 1; !c.turns.mustWait(1); reads++ {
-		if reads == 2*sampleReads {
-			t.Fatalf("%d small reads have not waited", reads)
-		}
+func TestReadsWaitOnlyBehindALongQueue(t *testing.T) {
+	for name, tc := range map[string]struct {
+		bytes, limit int
+		congestion   time.Duration
+	}{
+		"large reads":                 {sampleBytes, maxRunnable, 0},
+		"small reads":                 {1, calmRunnable, 0},
+		"small reads in a congestion": {1, maxRunnable, time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, queue := withQueue(nil)
+			c.end.Store(int64(tc.congestion))
+			anyWaits := func() (waits bool) {
+				for range 2 * sampleReads {
+					waits = c.mustWait(tc.bytes) || waits
+				}
+				return waits
+			}
+			if queue.Store(2 * int64(tc.limit)); anyWaits() {
+				t.Error("a read waits at the limit")
+			}
+			if queue.Add(1); !anyWaits() {
+				t.Error("no read waits beyond the limit")
+			}
+		})
 	}
 }
 
