@@ -122,10 +122,9 @@ func (c *Conn) Raw() syscall.RawConn {
 }
 
 // CloseWrite tells the client that nothing follows. The client can still send.
-func (c *Conn) CloseWrite() error { return c.conn.CloseWrite() }
-
-// CloseWrite also serves net/http, which calls it after an error such as too large a header.
-// Without it, a client that reads the response to its end gets a reset.
+//
+// net/http calls it too, after an error such as too large a header. Without it, a client that reads
+// the response to its end gets a reset.
 func (c *conn) CloseWrite() error {
 	if socket, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return socket.CloseWrite()
