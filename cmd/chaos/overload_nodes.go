@@ -29,7 +29,7 @@ const (
 	connsPerPair = 4
 )
 
-// clusterConfig has so many tenants that each pair of nodes shares some.
+// clusterConfig has enough tenants for each pair of nodes to share some.
 func (t *overloadTrial) clusterConfig(name string, nodes int) overload.Config {
 	cfg := t.config(name, nodes)
 	cfg.Tenants, cfg.Items = 200, 2

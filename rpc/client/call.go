@@ -161,8 +161,8 @@ func (c *call) earn() {
 	}
 }
 
-// admitRetry reports whether the call may send a further request, and counts it. The arguments are
-// those of [sendTo].
+// admitRetry reports whether the call may send a further request, and counts it. It takes the same
+// arguments as [sendTo].
 func (c *call) admitRetry(s *session.Session, to *node) bool {
 	n := c.client.nodes
 	switch {

@@ -11,8 +11,8 @@ import (
 // probeTimeout is the timeout of the Helm chart's readiness probe.
 const probeTimeout = 2 * time.Second
 
-// Probe asks each of some URLs for /readyz once a second. Each probe opens a new connection, as
-// those of Kubernetes do.
+// Probe asks each of some URLs for /readyz once a second. Each probe opens a new connection, like
+// a Kubernetes probe.
 func (b *Bed) Probe(ctx context.Context, urls []string, period time.Duration) *Result {
 	transport := b.transport("http/1.1", probeTimeout)
 	transport.DisableKeepAlives = true

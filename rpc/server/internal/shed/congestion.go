@@ -18,8 +18,8 @@ const (
 	maxFloodDelay = time.Second
 )
 
-// Congestion is what the listeners and connections of a process share. A nil Congestion sheds
-// nothing.
+// Congestion holds the shared state of a process's listeners and connections. A nil Congestion
+// sheds nothing.
 type Congestion struct {
 	turns    *turns
 	isUrgent func(first []byte) bool

@@ -85,7 +85,7 @@ func (r *Reader) isForsaken(waited time.Duration, n int) bool {
 	return hasLeft || waited >= lastTurn && n+unreadBytes(r.Conn) >= pileBytes
 }
 
-// Close must follow that of the connection. A read that returns later counts nothing.
+// Close frees the reader's room. Close the connection first, so that later reads count nothing.
 func (r *Reader) Close() { r.resetUnstarted(math.MinInt64) }
 
 func (r *Reader) resetUnstarted(calls int64) {

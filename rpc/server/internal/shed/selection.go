@@ -64,7 +64,7 @@ func (m moment) hasReached(other moment) bool {
 	return m.reads >= other.reads || !m.time.Before(other.time)
 }
 
-// window is what has happened since its start.
+// window counts the entries, refusals, and idle time since its start.
 type window struct {
 	start             moment
 	entries, refusals int64

@@ -8,7 +8,7 @@ import (
 const (
 	// A lapse outweighs lapseWeight successes. So the score also rises if every second round fails.
 	lapseWeight = 2
-	// lastingScore is that of three lapses in a row.
+	// Three lapses in a row reach lastingScore.
 	lastingScore = 3 * lapseWeight
 	// maxScore limits the successes that end a lasting fault.
 	maxScore = lastingScore + lapseWeight
