@@ -10,9 +10,6 @@ import (
 const (
 	// congestionMemory is how long a congestion lasts after its last sign.
 	congestionMemory = time.Second
-	// A congestion that has ended within relapseTime returns at the first late connections. A load
-	// near the capacity makes it come and go.
-	relapseTime = 10 * time.Second
 	// maxFloodDelay is the longest time for which a refusal keeps a connection of a flood busy, at no
 	// cost. The flood opens more connections, but few of those get in.
 	maxFloodDelay = time.Second
@@ -37,11 +34,6 @@ func New(isUrgent func(first []byte) bool) *Congestion {
 // Lasts reports whether callers have lately waited long, or have been refused.
 func (c *Congestion) Lasts() bool {
 	return c != nil && int64(time.Since(c.started)) < c.end.Load()
-}
-
-func (c *Congestion) isRecent() bool {
-	end := c.end.Load()
-	return end != 0 && time.Since(c.started) < time.Duration(end)+relapseTime
 }
 
 // note records a sign of congestion.

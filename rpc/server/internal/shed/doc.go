@@ -8,7 +8,7 @@
 //   - A [Reader] waits for a turn while Go's run queue is long. That queue has no priorities, so
 //     heartbeats and probes would otherwise wait behind all calls.
 //   - A door paces new connections, and refuses nobody in a burst.
-//   - In a [Congestion], a selection takes over. It lets in as many connections as keep the
+//   - Once its queue is hopeless, a selection takes over. It lets in as many connections as keep the
 //     processors busy, and stops listening for most of the time.
 //
 // No rule needs to know the quota of the process, or what a call costs. Only Linux tells how long

@@ -1,7 +1,6 @@
 package shed
 
 import (
-	"math"
 	"net"
 	"slices"
 	"time"
@@ -13,12 +12,20 @@ const (
 	// A connection is late after it has waited for lateEntry. That is longer than the pause of a
 	// process that has used up its quota.
 	lateEntry = 150 * time.Millisecond
-	// A queue that still grows is no burst once it would take longer than maxQueueTime.
+	// Up to burstConns connections that arrive within burstTime get in, however slow the process is.
+	burstConns = 1024
+	burstTime  = time.Second
+	// Beyond that, a queue that still grows is hopeless if its callers give up, or would wait for
+	// longer than maxQueueTime.
 	maxQueueTime = 3 * time.Second
+	// Within relapseTime after a selection, the first late connections begin the next one. A load
+	// near the capacity makes it come and go.
+	relapseTime = 10 * time.Second
 )
 
 // door is a listener on which each batch of new connections waits behind the requests of the open
-// ones. It refuses nobody until there is a congestion. Then a [selection] takes over.
+// ones. It refuses nobody until its queue is hopeless. Then a [selection] takes over, for as long as
+// the congestion lasts.
 type door struct {
 	*net.TCPListener
 
@@ -30,14 +37,16 @@ type door struct {
 	entered   int        // connections of this batch
 	ready     []net.Conn // they have got in
 	late      lateness
-	selection *selection // nil without a congestion
+	selection *selection // nil while everybody gets in
+	selected  time.Time  // when the last one ended
 }
 
 // lateness describes a row of late connections.
 type lateness struct {
-	count  int
-	since  time.Time // when the first one was accepted, so a freeze before that does not count
-	queued int       // the last length of the system's queue
+	count      int
+	since      time.Time // when the first one was accepted, so a freeze before that does not count
+	queued     int       // the last length of the system's queue
+	hasLeavers bool      // a caller has given up
 }
 
 // Accept returns the next connection that gets in. Calls must not overlap.
@@ -57,40 +66,41 @@ func (d *door) Accept() (net.Conn, error) {
 }
 
 func (d *door) step() error {
-	switch isCongested := d.congestion.Lasts(); {
-	case isCongested && d.selection == nil: // others have seen the sign, and it may be an old one
-		d.beginSelection(math.MaxInt64)
-	case isCongested:
+	switch {
+	case d.selection != nil && d.congestion.Lasts():
 		return d.selection.step()
 	case d.selection != nil:
 		if err := d.selection.end(); err != nil {
 			return err
 		}
-		d.selection = nil
+		d.selection, d.selected = nil, time.Now()
 	case d.entered >= d.batch:
-		d.entered = 0
-		d.poller.pass()
-		if t := d.congestion.turns; t.isActive.Load() {
-			t.await(1)
-		}
-		if d.late.count == 0 {
-			break
-		}
-		queued := queueLength(d.TCPListener)
-		if d.late.isHopeless(queued) || queued > d.batch && d.congestion.isRecent() {
-			d.congestion.note()
-			d.beginSelection(0)
-		}
+		d.endBatch()
 	default:
 		return d.acceptInOrder()
 	}
 	return nil
 }
 
-// beginSelection lets this many connections in until the selection has measured the load.
-func (d *door) beginSelection(room int64) {
-	d.late = lateness{}
-	d.selection = &selection{door: d, room: room}
+// endBatch lets the open connections go first, and then looks at the queue of the new ones.
+func (d *door) endBatch() {
+	d.entered = 0
+	d.poller.pass()
+	if t := d.congestion.turns; t.isActive.Load() {
+		t.await(1)
+	}
+	if d.late.count == 0 {
+		return
+	}
+	queued := queueLength(d.TCPListener)
+	if d.late.isHopeless(queued) || queued > d.batch && time.Since(d.selected) < relapseTime {
+		d.beginSelection()
+	}
+}
+
+func (d *door) beginSelection() {
+	d.congestion.note()
+	d.late, d.selection = lateness{}, &selection{door: d}
 	d.selection.window.start = d.selection.now()
 }
 
@@ -113,20 +123,19 @@ func (d *door) acceptInOrder() error {
 		d.ready = append(d.ready, c)
 		return nil
 	}
-	// A balancer's check sends nothing, and leaves at once.
-	if unreadBytes(c) > 0 && time.Since(d.late.since) > lateEntry {
-		d.congestion.note()
-		d.beginSelection(0)
+	if unreadBytes(c) > 0 { // a balancer's check sends nothing, and leaves at once
+		d.late.hasLeavers = true
 	}
 	_ = c.Close()
 	return nil
 }
 
-// isHopeless takes the length of the system's queue, and reports whether it still grows and is too
-// long already.
+// isHopeless takes the length of the system's queue.
 func (l *lateness) isHopeless(queued int) bool {
-	before := l.queued
+	isGrowing, lasted := queued >= l.queued, time.Since(l.since)
 	l.queued = queued
-	each := time.Since(l.since) / time.Duration(l.count)
-	return queued >= before && time.Duration(queued)*each > maxQueueTime
+	if !isGrowing || lasted < burstTime && queued <= burstConns {
+		return false
+	}
+	return l.hasLeavers || lasted/time.Duration(l.count)*time.Duration(queued) > maxQueueTime
 }

@@ -63,7 +63,8 @@ func call(d *door, word string) error {
 	return receive(c)
 }
 
-// These connections have waited as after a freeze, and some callers have left meanwhile.
+// These connections have waited as after a freeze, and some callers have left meanwhile. The open
+// connections have waited too.
 func TestBurstGetsIn(t *testing.T) {
 	c, _ := withQueue(nil)
 	d := guarded(t, c, func(net.Addr) { t.Error("a refusal") })
@@ -80,6 +81,7 @@ func TestBurstGetsIn(t *testing.T) {
 		}
 	}
 	time.Sleep(2 * lateTurn) // sleep: the system measures the age of a connection
+	c.note()
 	echo(t, d)
 	for _, conn := range waiting {
 		if err := receive(conn); err != nil {
@@ -94,7 +96,7 @@ func TestCongestionRefusesAllButUrgentConnections(t *testing.T) {
 	d := guarded(t, c, func(net.Addr) { closed.Add(1) })
 	c.turns.reads.Store(1 << 20)
 	c.turns.isActive.Store(true) // open connections wait
-	c.note()
+	d.beginSelection()
 	echo(t, d)
 
 	// No read pays for the looks, so the door soon stops listening.

@@ -37,20 +37,25 @@ func TestRoomOfTheNextWindow(t *testing.T) {
 	}
 }
 
-// Each of these has let ten late connections in within 100 ms.
 func TestBurstIsNoPeak(t *testing.T) {
+	const short, long = burstTime / 2, burstTime
 	for name, tc := range map[string]struct {
-		before, now int
-		isHopeless  bool
+		lasted                 time.Duration // for 100 late connections
+		before, now            int
+		hasLeavers, isHopeless bool
 	}{
-		"a long queue shrinks": {4000, 3999, false},
-		"a short queue grows":  {10, 100, false},
-		"a long queue grows":   {300, 400, true},
-		"a queue stays full":   {4096, 4096, true},
+		"a long queue shrinks":        {lasted: long, before: 4000, now: 3999, hasLeavers: true},
+		"a short queue grows":         {lasted: long, before: 10, now: 100},
+		"its callers give up":         {long, 10, 100, true, true},
+		"a long queue grows":          {long, 300, 400, false, true},
+		"a burst still arrives":       {lasted: short, before: 300, now: burstConns, hasLeavers: true},
+		"more than a burst arrives":   {short, 300, burstConns + 1, false, true},
+		"a fast node gets as much":    {lasted: short / 10, before: 300, now: 4000},
+		"the system's queue was full": {short, 4096, 4096, false, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := lateness{count: 10, since: time.Now().Add(-100 * time.Millisecond), queued: tc.before}
+				l := lateness{100, time.Now().Add(-tc.lasted), tc.before, tc.hasLeavers}
 				if l.isHopeless(tc.now) != tc.isHopeless {
 					t.Errorf("hopeless: %v", !tc.isHopeless)
 				}
