@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/overload"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
 // overloadRow is an event that overloads nodes.
@@ -192,8 +193,12 @@ func startWarm(ctx context.Context, cfg overload.Config) (*overload.Bed, error) 
 	return bed, nil
 }
 
-// capacityFor is the duration of a measurement of the capacity.
-const capacityFor = 3 * time.Second
+const (
+	// capacityFor is the duration of a measurement of the capacity.
+	capacityFor = 3 * time.Second
+	// Within rereadTime, nodes read their new tenants once more.
+	rereadTime = testbed.DefaultMaxLag + 2*time.Second
+)
 
 // capacity returns the decisions a second that patient callers get from all nodes together.
 func (t *overloadTrial) capacity(ctx context.Context, bed *overload.Bed,

@@ -52,7 +52,7 @@ func (t *overloadTrial) join(ctx context.Context, name string, factor float64) (
 		return nil, err
 	}
 	defer bed.Close()
-	testbed.Sleep(ctx, testbed.DefaultMaxLag+2*time.Second) // nodes read new tenants once more
+	testbed.Sleep(ctx, rereadTime)
 	way := t.waysOr(overload.HTTP1())[0]
 	var j joined
 	j.capacity, err = t.capacity(ctx, bed, way)

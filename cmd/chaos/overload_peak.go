@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/overload"
+	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
 )
 
 const (
@@ -60,6 +63,13 @@ func (t *overloadTrial) playSeries(ctx context.Context, s *peakSeries) error {
 		return err
 	}
 	defer bed.Close()
+	cfg.Dir += "-twin"
+	twin, err := startWarm(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer twin.Close()
+	testbed.Sleep(ctx, rereadTime)
 	hasHealed := true
 	for _, factor := range t.factors {
 		if !hasHealed {
@@ -67,40 +77,51 @@ func (t *overloadTrial) playSeries(ctx context.Context, s *peakSeries) error {
 				return err
 			}
 		}
-		if hasHealed, err = t.playPeak(ctx, bed, s, factor); err != nil {
+		if hasHealed, err = t.playPeak(ctx, bed, twin, s, factor); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (t *overloadTrial) playPeak(ctx context.Context, bed *overload.Bed, s *peakSeries,
+// playPeak measures the capacity twice, because the speed of a shared machine changes within
+// seconds. The node's own sets the load. That of its twin, during the peak, is the yardstick.
+func (t *overloadTrial) playPeak(ctx context.Context, bed, twin *overload.Bed, s *peakSeries,
 	factor float64) (hasHealed bool, _ error) {
-	pool := bed.NewPool(s.way, t.timeout) // the connections of an earlier peak would spare handshakes
+	// The connections of an earlier peak would spare handshakes.
+	pool, patient := bed.NewPool(s.way, t.timeout), twin.NewPool(s.way, t.timeout)
 	defer pool.Close()
-	// The speed of a shared machine changes within a minute, so each peak has its own yardstick.
-	capacity, err := pool.Capacity(ctx, capacityFor)
+	defer patient.Close()
+	if err := patient.Connect(ctx); err != nil {
+		return false, err
+	}
+	before, err := pool.Capacity(ctx, capacityFor)
 	if err != nil {
+		return false, err
+	}
+	var capacity float64
+	var unmeasured error
+	var measuring sync.WaitGroup
+	measuring.Go(func() { capacity, unmeasured = patient.Capacity(ctx, t.peak) })
+	result := pool.Offer(ctx,
+		overload.Phase{Rate: factor * before, For: t.peak},
+		overload.Phase{Rate: before / 2, For: afterPeak})
+	measuring.Wait()
+	memory, err := bed.PeakMemory()
+	if err = errors.Join(err, unmeasured); err != nil {
 		return false, err
 	}
 	s.capacity += capacity / float64(len(t.factors))
-	result := pool.Offer(ctx,
-		overload.Phase{Rate: factor * capacity, For: t.peak},
-		overload.Phase{Rate: capacity / 2, For: afterPeak})
-	memory, err := bed.PeakMemory()
-	if err != nil {
-		return false, err
-	}
 	peak := result.Between(0, t.peak)
-	served := result.ServedRate(0, t.peak)
-	share := math.Floor(100 * served / capacity)
+	offered, served := float64(peak.Offered())/t.peak.Seconds(), result.ServedRate(0, t.peak)
+	share := math.Floor(100 * served / min(capacity, offered))
 	healed := result.HealedAfter(t.peak)
 	s.shares = append(s.shares, share)
 	cells := []cell{
 		measured("capacity", math.Round(capacity)),
-		measured("offered/s", math.Round(float64(peak.Offered())/t.peak.Seconds())),
+		measured("offered/s", math.Round(offered)),
 		measured("served/s", math.Round(served)),
-		measured("of capacity %", share).atLeast(90 * min(factor, 1)),
+		measured("of capacity %", share).atLeast(90),
 		measured("healed s", healed).atMost(healWithin.Seconds()),
 		measured("MiB", math.Ceil(memory)).atMost(float64(t.memory)),
 		measured("refused", peak[overload.Refused]+peak[overload.Closed]),
