@@ -79,9 +79,6 @@ func (r *Run) stepOf(q *history.Read) *Row {
 	return nil
 }
 
-// warmTime is the time until clients have read every tenant once. Reads from memory count after it.
-const warmTime = 10 * time.Second
-
 // count counts a read.
 func (r *summary) count(row *Row, q *history.Read) {
 	v, critical := row.Values, r.Log.KindOf(q).Critical
@@ -107,7 +104,7 @@ func (r *summary) count(row *Row, q *history.Read) {
 			v[freshHits]++
 		}
 	}
-	if !r.judge(row, q) || !r.showsMemory(q) || q.Sent < warmTime {
+	if !r.judge(row, q) || !r.showsMemory(q) || q.Sent < r.samples.start.end() {
 		return
 	}
 	v["critical"]++

@@ -16,6 +16,7 @@ const sampleInterval = 2 * time.Second
 type samples struct {
 	hotDecisions, hotReads, requests counter             // only for watch, until it has returned
 	congestions                      map[int]*congestion // likewise, by the index of the node
+	start                            coldStart           // likewise
 
 	mu        sync.Mutex
 	intervals []originLoad
@@ -26,6 +27,28 @@ type originLoad struct {
 	begin, end history.Time
 	perSecond  float64
 }
+
+// warmTime is the time until clients have read every tenant once.
+const warmTime = 10 * time.Second
+
+// coldStart finds the time from which reads should come from memory. On a full machine, nodes still
+// load their first tenants after warmTime.
+type coldStart struct {
+	loadsUntil history.Time
+	isOver     bool
+}
+
+func (c *coldStart) add(now history.Time, loading float64) {
+	switch {
+	case c.isOver:
+	case loading > 0:
+		c.loadsUntil = now + sampleInterval
+	default:
+		c.isOver = now >= warmTime
+	}
+}
+
+func (c *coldStart) end() history.Time { return max(warmTime, c.loadsUntil) }
 
 // watch reads the metrics of each node now and then, until ctx ends.
 func (s *samples) watch(ctx context.Context, cluster *testbed.Cluster, log *history.Log) {
@@ -48,6 +71,7 @@ func (s *samples) watch(ctx context.Context, cluster *testbed.Cluster, log *hist
 func (s *samples) read(ctx context.Context, cluster *testbed.Cluster,
 	log *history.Log) (isComplete bool) {
 	isComplete = true
+	var loading float64
 	for _, n := range cluster.Running() {
 		asking, cancel := context.WithTimeout(ctx, sampleInterval)
 		values, err := n.Metrics(asking)
@@ -56,6 +80,7 @@ func (s *samples) read(ctx context.Context, cluster *testbed.Cluster,
 			isComplete = false
 			continue
 		}
+		loading += values["tenantry_loading_tenants"]
 		s.hotDecisions.add(n.Name, values["tenantry_hot_decisions_total"])
 		s.hotReads.add(n.Name, values["tenantry_hot_reads_total"])
 		s.requests.add(n.Name, values["tenantry_origin_requests_total"])
@@ -64,6 +89,7 @@ func (s *samples) read(ctx context.Context, cluster *testbed.Cluster,
 		}
 		s.congestions[n.Number].add(log.Now(), values)
 	}
+	s.start.add(log.Now(), loading)
 	return isComplete
 }
 
