@@ -37,7 +37,10 @@ const (
 	maxOriginHedge = 500 * time.Millisecond
 )
 
-var errSilent = errors.New("node is silent")
+var (
+	errSilent = errors.New("node is silent")
+	errSlow   = errors.New("node answers too slowly")
+)
 
 // health tracks whether a node responds, and how fast. It pings the node while the node is
 // down and while calls wait for it.
@@ -47,6 +50,9 @@ var errSilent = errors.New("node is silent")
 //
 //	late  Reads prefer another owner. That is cheap, and calls go on.
 //	down  All calls end, and reads may fall back to the origin. A refused call has the same effect.
+//
+// Behind a slow link, a node is never silent, because the answers to earlier calls keep arriving.
+// So it is also down while its usual answer is too slow.
 type health struct {
 	tasks *tasks
 	// ping calls the node. It repeats unanswered reads, if there are any.
@@ -160,6 +166,12 @@ func (h *health) checkSilence() {
 	}
 }
 
+// isTooSlow reports whether reads are better off without a node whose answers take this long.
+func (h *health) isTooSlow(took time.Duration) bool {
+	const limit = downFactor * minPatience
+	return took > limit && took > limit+cpuWaitFactor*h.cpuWait()
+}
+
 // timedOut records that a call got nothing for the given time. The node is down, unless it has
 // answered another call meanwhile.
 func (h *health) timedOut(after time.Duration, err error) {
@@ -197,8 +209,13 @@ func (h *health) responded() {
 func (h *health) recordCached(took time.Duration) {
 	h.mu.Lock()
 	h.cachedLatency.add(took)
+	usual := h.cachedLatency.mean
 	h.mu.Unlock()
-	h.responded()
+	if h.isTooSlow(min(took, usual)) {
+		h.callFailed(errSlow)
+	} else {
+		h.responded()
+	}
 }
 
 // recordOrigin records an answer that needed the origin.
@@ -376,11 +393,13 @@ func (h *health) pingOnce() {
 		ctx, end = context.WithTimeout(h.tasks.ctx, callTimeout)
 	}
 	defer end()
-	if err := h.ping(ctx, unanswered); err != nil && !isReply(err) {
+	began := time.Now()
+	switch err := h.ping(ctx, unanswered); {
+	case err != nil && !isReply(err):
 		h.answerFailed(downOr(ctx, err))
-		return
+	case isUp || !h.isTooSlow(time.Since(began)):
+		h.responded()
 	}
-	h.responded()
 }
 
 // downOr returns errDown if that has ended the context of a call, and otherwise err.

@@ -55,6 +55,29 @@ func TestBusyOwnerStaysUp(t *testing.T) {
 	})
 }
 
+// The link gets slower step by step, so the owner is never silent for long.
+func TestOwnerBehindSlowLinkIsDownUntilItIsQuickAgain(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		c.warmUp()
+		var reads sync.WaitGroup
+		for took := minPatience; took <= maxPatience; took += 10 * time.Millisecond {
+			c.nodes[0].Work(took)
+			reads.Go(func() { _, _ = c.Get(t.Context(), c.owners, newRead()) })
+			time.Sleep(maxHedge)
+		}
+		reads.Wait()
+		for range 50 {
+			c.wantAnswer(ErrNoOwner.Error(), 0)
+			time.Sleep(maxHedge)
+		}
+		c.nodes[0].Work(transit)
+		time.Sleep(maxPatience + 2*pingInterval)
+		for range 10 {
+			c.wantAnswer("o1", transit)
+		}
+	})
+}
+
 func TestStarvedNodeWaitsLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(cfg *Config) {
@@ -273,9 +296,9 @@ func TestHedgeDelayFollowsLatency(t *testing.T) {
 	if d := h.hedgeDelay(); d < 21*time.Millisecond || d > 25*time.Millisecond {
 		t.Error("slow node", d)
 	}
-	h.recordCached(time.Hour)
+	h.recordCached(5 * maxHedge)
 	if h.hedgeDelay() != maxHedge {
-		t.Error("after an hour", h.hedgeDelay())
+		t.Error("after a very slow answer", h.hedgeDelay())
 	}
 
 	if h.originHedgeDelay() != maxOriginHedge {
