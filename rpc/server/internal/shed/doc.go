@@ -8,9 +8,9 @@
 //   - A [Reader] waits for a turn while Go's run queue is long. That queue has no priorities, so
 //     heartbeats and probes would otherwise wait behind all calls.
 //   - A door paces new connections, and refuses nobody in a burst.
-//   - Once its queue is hopeless, a selection takes over. It lets in as many connections as keep the
-//     processors busy, and stops listening for most of the time.
+//   - Once its queue is hopeless, a selection takes over. It lets in as many connections as keep
+//     the processors busy, and stops listening for most of the time.
 //
 // No rule needs to know the quota of the process, or what a call costs. Only Linux tells how long
-// connections have waited, and can stop listening. Other systems close what does not get in.
+// connections have waited, so on other systems the door refuses nobody.
 package shed

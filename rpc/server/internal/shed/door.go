@@ -24,8 +24,8 @@ const (
 )
 
 // door is a listener on which each batch of new connections waits behind the requests of the open
-// ones. It refuses nobody until its queue is hopeless. Then a [selection] takes over, for as long as
-// the congestion lasts.
+// ones. It refuses nobody until its queue is hopeless. Then a [selection] takes over, for as long
+// as the congestion lasts.
 type door struct {
 	*net.TCPListener
 

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Only Linux tells the age of a connection. Elsewhere, its wait counts from when it is accepted.
+// Only Linux tells the age of a connection. Elsewhere, none is late.
 func inspect(net.Conn) (waited time.Duration, hasLeft bool) { return 0, false }
 
 func unreadBytes(c net.Conn) int { return len(peekBytes(c)) }
