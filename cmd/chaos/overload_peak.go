@@ -85,7 +85,8 @@ func (t *overloadTrial) playSeries(ctx context.Context, s *peakSeries) error {
 }
 
 // playPeak measures the capacity twice, because the speed of a shared machine changes within
-// seconds. The node's own sets the load. That of its twin, during the peak, is the yardstick.
+// seconds. It derives the load from the node's capacity before the peak. It compares the served
+// rate with the twin's capacity during the peak.
 func (t *overloadTrial) playPeak(ctx context.Context, bed, twin *overload.Bed, s *peakSeries,
 	factor float64) (hasHealed bool, _ error) {
 	// The connections of an earlier peak would spare handshakes.
