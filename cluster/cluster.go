@@ -122,11 +122,16 @@ func (c *Cluster) startGossip() (*memberlist.Memberlist, error) {
 // sendMetadata sends this node's metadata to the others after each change, until ctx ends. Changes
 // during a send are combined. memberlist drops an update if it refutes an accusation at the same
 // time, as it does after a restart. No exchange repairs that, so the update is repeated.
+//
+// It is also repeated while most members are silent, because they use up its copies. The survivors
+// of an outage would otherwise learn of a change only with the next full exchange.
 func (c *Cluster) sendMetadata(ctx context.Context, update updateFunc) {
 	for {
 		select {
 		case <-c.metaChanged:
-			c.updateNode(update)
+			for sent := 0; sent <= c.members.silentPerAlive() && ctx.Err() == nil; sent++ {
+				c.updateNode(update)
+			}
 			if meta := c.members.selfMeta(); c.announced.Load() != string(meta.encode()) {
 				signal(c.metaChanged)
 			}

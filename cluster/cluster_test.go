@@ -138,6 +138,22 @@ func TestMetadataReachesAllMembers(t *testing.T) {
 	})
 }
 
+func TestMetadataReachesTheLastSurvivor(t *testing.T) {
+	inBubble(t, func(t *testing.T, net *clustertest.Network) {
+		nodes := startCluster(t, net, 9, Config{})
+		for _, n := range nodes[2:] {
+			n.endpoint.Crash()
+		}
+		within(t, 30*time.Second, "the others are dead", func() bool { return allPresent(nodes[:2], 2) })
+		for epoch := uint64(1); epoch <= 40; epoch++ {
+			nodes[0].SetEpoch(epoch)
+			within(t, 3*time.Second, "the other survivor sees the change", func() bool {
+				return nodes[1].member("n1").Epoch == epoch
+			})
+		}
+	})
+}
+
 func TestChangesAreCombined(t *testing.T) {
 	inBubble(t, func(t *testing.T, net *clustertest.Network) {
 		n := start(t, net, 1, Config{})

@@ -168,6 +168,25 @@ func (t *memberTable) countAlive() (n int) {
 	return n
 }
 
+// silentPerAlive returns how many members get gossip without an answer, for each other member that
+// is alive.
+func (t *memberTable) silentPerAlive() int {
+	silent, alive := 0, 0
+	for _, m := range t.list() {
+		switch {
+		case m.Self:
+		case m.Status == Alive:
+			alive++
+		case m.Status == Suspect, m.Status == Dead && time.Since(m.Since) < gossipToTheDeadTime:
+			silent++
+		}
+	}
+	if alive == 0 {
+		return 0
+	}
+	return silent / alive
+}
+
 // isAlone reports whether this node knows no other member, not even a former one.
 func (t *memberTable) isAlone() bool { return len(t.list()) == 1 }
 
