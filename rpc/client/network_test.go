@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"io"
@@ -207,6 +208,35 @@ func TestIdleConnectionsThatDied(t *testing.T) {
 			readUntil(t, c, func(e client.Entry) bool { return !isNear(e.Freshness) })
 			calls.Wait()
 			decide()
+		})
+	}
+}
+
+// The dial of a canceled call goes on, and leaves a connection that no call has used.
+func TestUnusedConnectionThatDied(t *testing.T) {
+	for name, resets := range map[string]bool{"in silence": false, "with resets": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := serve(t, liveHandler(), true, true)
+			r := startRelay(t, s, time.Hour)
+			c := new(logBuffer).client(t, client.Config{
+				Nodes: []string{r.url}, TLS: trusting(s), Timeout: 20 * time.Second,
+			})
+			ctx, cancel := context.WithCancel(t.Context())
+			returned, dialed := make(chan struct{}), make(chan struct{})
+			_, _ = c.Get(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+				TLSHandshakeStart: func() { cancel(); <-returned },
+				TLSHandshakeDone:  func(tls.ConnectionState, error) { close(dialed) },
+			}), "acme", "role", "rep")
+			close(returned)
+			<-dialed
+			time.Sleep(100 * time.Millisecond) // sleep: no event tells that HTTP/2 has its settings
+
+			r.resets.Store(resets)
+			r.lost.Store(r.accepted.Load())
+			if _, err := c.Get(t.Context(), "acme", "role", "rep"); err != nil {
+				t.Error(err)
+			}
 		})
 	}
 }

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"io"
 	"net"
 	"net/http"
@@ -44,18 +45,23 @@ func (r *repeater) roundTrip(t *http.Transport, at *address,
 	var (
 		timer     *time.Timer
 		reused    atomic.Pointer[net.Conn] // nil if the first request has a new connection
+		hasOwn    atomic.Bool              // the first request has finished a TLS handshake
 		answered  atomic.Bool
 		hasFailed atomic.Bool // the first request
 		began     = time.Now()
 	)
-	trace := &httptrace.ClientTrace{GotConn: func(c httptrace.GotConnInfo) {
-		if c.Reused {
-			reused.Store(&c.Conn)
-		}
-		if dead := r.dead.Load(); dead != nil && *dead == c.Conn && timer.Stop() {
-			timer.Reset(0)
-		}
-	}}
+	trace := &httptrace.ClientTrace{
+		TLSHandshakeDone: func(tls.ConnectionState, error) { hasOwn.Store(true) },
+		GotConn: func(c httptrace.GotConnInfo) {
+			// HTTP/2 calls a connection new at its first use, even if an earlier request dialed it.
+			if c.Reused || req.URL.Scheme == "https" && !hasOwn.Load() {
+				reused.Store(&c.Conn)
+			}
+			if dead := r.dead.Load(); dead != nil && *dead == c.Conn && timer.Stop() {
+				timer.Reset(0)
+			}
+		},
+	}
 	first, stopFirst := withBody(httptrace.WithClientTrace(req.Context(), trace), req, message)
 	second, stopSecond := withBody(req.Context(), req, message)
 
