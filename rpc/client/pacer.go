@@ -83,12 +83,19 @@ func (t *ticket) send(transport *http.Transport, req *http.Request,
 		GotConn: func(httptrace.GotConnInfo) { t.at.pacer.gotConn(t) },
 	})
 	req = req.WithContext(context.WithValue(ctx, ticketKey{}, t))
+	began := time.Now()
 	for {
 		res, err := transport.RoundTrip(req)
-		// An overloaded node refuses new connections, and goes on with the open ones.
-		isHopeless := err != nil && time.Now().After(lateAt) && t.at.isOverloaded()
-		if !errors.Is(err, errNoFreeConnection) || isHopeless {
+		if !errors.Is(err, errNoFreeConnection) {
 			return res, err
+		}
+		// An overloaded node refuses new connections, and goes on with the open ones.
+		if time.Now().After(lateAt) && t.at.isOverloaded() {
+			return nil, err
+		}
+		// A request that gets a connection in its last moments would time out, and close it.
+		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < deadline.Sub(began)/4 {
+			return nil, err
 		}
 		req = req.WithContext(req.Context())
 		req.Body, err = req.GetBody()

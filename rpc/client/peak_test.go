@@ -184,7 +184,7 @@ func TestOpenConnectionsServeWhileDialsFail(t *testing.T) {
 			offer(t, 80, 1, read)
 			capacity := 20 * int(p.dials.Load())
 			p.dial.Store(new(dialFaults[name]))
-			if served := offer(t, 5*capacity, 5, read); served < 5*capacity*9/10 {
+			if served := offer(t, 5*capacity, 5, read); served < 5*capacity {
 				t.Errorf("a dial %s: %d calls are served, want %d", name, served, 5*capacity)
 			}
 		})
