@@ -176,7 +176,7 @@ func alertFaults() map[string]func(ctx context.Context, r *Run) error {
 		"old-version": announceVersion, "missing-version": announceMissingVersion,
 		"tenants-limited": limitTenants, "database-silent": silenceDatabase,
 		"memory-limited": limitMemory, "origin-busy": occupyOrigin, "silent-change": readClock,
-		"log-unread": closeDecisionLog,
+		"log-unread": closeDecisionLog, "cpu-limited": limitCPU,
 	}
 }
 
@@ -338,6 +338,17 @@ func occupyOrigin(ctx context.Context, r *Run) error {
 
 // limitMemory restarts a node with a memory limit that it exceeds.
 func limitMemory(ctx context.Context, r *Run) error { return runWith(ctx, r, "GOMEMLIMIT=32MiB") }
+
+// limitCPU stops a node for most of each 100 ms, as a quota does. That needs no root.
+func limitCPU(ctx context.Context, r *Run) error {
+	n := r.Cluster.Nodes()[0]
+	for testbed.Sleep(ctx, 20*time.Millisecond) {
+		n.Stop()
+		testbed.Sleep(ctx, 80*time.Millisecond)
+		n.Continue()
+	}
+	return nil
+}
 
 // silenceDatabase restarts a node with a table in a database that never answers.
 func silenceDatabase(ctx context.Context, r *Run) error {
