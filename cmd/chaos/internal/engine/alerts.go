@@ -271,19 +271,25 @@ func announceVersion(ctx context.Context, r *Run) error {
 	return nil
 }
 
-// announceMissingVersion announces versions that the origin never shows, and reads their item.
+// announceMissingVersion announces versions that the origin never shows, and reads their items. It
+// takes several, because the writers may have deleted one, which then has no version.
 func announceMissingVersion(ctx context.Context, r *Run) error {
 	tenant, client := origin.Tenant(0), r.Cluster.NewClient(new(http.Transport))
 	defer client.CloseIdleConnections()
 	node := tenantryv1connect.NewCacheServiceClient(client, r.Cluster.Nodes()[0].URL)
+	keys := []string{"k0", "k1", "k2"}
 	for version := 1900; ctx.Err() == nil; version++ { // those of the origin begin at 1000
-		message := fmt.Sprintf(`{"version":%d,"data":{"name":"k1"}}`, version)
-		err := r.Cluster.Publish(ctx, origin.ChannelOf(tenant, "configs"), message)
-		if err != nil && ctx.Err() == nil {
-			return err
+		for _, key := range keys {
+			message := fmt.Sprintf(`{"version":%d,"data":{"name":%q}}`, version, key)
+			err := r.Cluster.Publish(ctx, origin.ChannelOf(tenant, "configs"), message)
+			if err != nil && ctx.Err() == nil {
+				return err
+			}
 		}
 		for end := r.Log.Now() + 3*r.MaxLag; r.Log.Now() < end && testbed.Sleep(ctx, queryInterval); {
-			_, _ = node.Get(ctx, &tenantryv1.GetRequest{Tenant: tenant, Kind: "config", Key: "k1"})
+			for _, key := range keys {
+				_, _ = node.Get(ctx, &tenantryv1.GetRequest{Tenant: tenant, Kind: "config", Key: key})
+			}
 		}
 	}
 	return nil
