@@ -4,7 +4,8 @@ package mutations
 func healMutations() []mutation {
 	return []mutation{{
 		"one-dial", "Peers: a node connects again after its connection has ended",
-		[]edit{swap("rpc/peers/pool.go", "insists || len(l.waiters) > 0", "true")},
+		[]edit{before("rpc/peers/pool.go", "return !l.isDialing",
+			"defer func() { l.isDialing = true }()")},
 		healing{"node-kill", hotCaches},
 	}}
 }
