@@ -10,6 +10,6 @@ tool (
 
 require (
 	connectrpc.com/connect v1.21.1 // indirect
-	github.com/planetscale/vtprotobuf v0.6.1-0.20240319094008-0393e58bdf10 // indirect
+	github.com/planetscale/vtprotobuf v0.6.2 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )
