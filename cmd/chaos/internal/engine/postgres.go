@@ -60,15 +60,15 @@ func (r *Run) awaitProofs(ctx context.Context, nodes int,
 	row.Set(unproven, max(row.Values[unproven], (r.Log.Now()-begin).Round(time.Millisecond).Seconds()))
 }
 
-// Migrate returns a step that gives the outbox the format of Settings.Binary.
-func Migrate() Step {
-	return Step{Name: Migration, Do: func(ctx context.Context, r *Run, _ *Row) error {
+// Migrate returns a step that gives the outbox the format of a binary.
+func Migrate(name, binary string) Step {
+	return Step{Name: name, Do: func(ctx context.Context, r *Run, _ *Row) error {
 		defer r.Log.Begin(history.Fault{Type: Migration, Loses: true})()
-		return r.Cluster.Database.Apply(ctx, r.Binary)
+		return r.Cluster.Database.Apply(ctx, binary)
 	}}
 }
 
-// Migration is the name of the step [Migrate].
+// Migration is the fault of the step [Migrate].
 const Migration = "migrate"
 
 // ThenProven extends a step until all nodes rely on a proof from after it. See [ProvenAgain].

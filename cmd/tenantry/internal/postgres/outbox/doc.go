@@ -50,8 +50,8 @@
 //
 // Logical replication sends a commit before it is visible, does not know the tenant of a deleted
 // row, and needs server settings. A trigger reads no other table and waits for no lock, so it
-// cannot fail a write. The outbox is unlogged, and has no sequence or key, so that it does not
-// disturb the application.
+// cannot fail a write. The outbox is unlogged, and has no serial column or key, so that it does not
+// disturb the application. While no node empties it, the writers bound it (sql/overflow.sql).
 //
 // No row trigger sees a TRUNCATE or a replaced view. The footprint reveals those. A new version of
 // it is only a doubt, but a TRUNCATE counts as a change (truncation.go).
@@ -72,8 +72,8 @@
 //
 // No transaction is open while a relay publishes, so a relay that dies or freezes blocks nobody.
 // The end of its round never comes over the bus, and the nodes replay the round. The database has
-// limited room for the keys of past rounds (sql/replay.sql). Once they are gone, a round counts as
-// a change of whole kinds of its tenants.
+// limited room for the keys of past rounds (sql/replay.sql), and nodes delete them after a minute
+// (expiry.go). Once they are gone, a round counts as a change of whole kinds of its tenants.
 //
 // A node without a bus applies the rounds that it takes, and replays the others at each poll.
 //
@@ -172,15 +172,20 @@
 //
 // The format is the version of the outbox's SQL. Each one lacks what the later ones add:
 //
+//	5  bounds the rows of serializable writers, and lets backups read. This package installs it.
 //	4  adds the seal, lulls, the keys of past rounds, surveys, and cursors (news.go). Its dumps
-//	   hold no object IDs. This package installs it.
+//	   hold no object IDs.
 //	3  adds peeks, and skips updates that change no compared column.
 //	2  takes the ID of a row from its transaction.
 //	1  takes that ID from a sequence.
 //
-// The status of an outbox names the oldest format that a node must know, and an older node has no
-// proof. Format 4 only adds to the interface, so its status says 3. The true format is in a second
-// field, and in the function installation(). [Apply] never lowers it.
+// The status of an outbox names the oldest format that a node must know, which is 3, and in a second
+// field the newest interface, which is 4. A node has no proof if it does not know both. The function
+// installation() returns the true format.
+//
+// [Apply] refuses an outbox whose installation() begins with "select" and a later format, because
+// newer nodes would lose functions that they call. Format 5 has none of those, and writes "values".
+// So in a rollback, the apply of 0.8.0 installs format 4 again.
 //
 // # Goroutines
 //

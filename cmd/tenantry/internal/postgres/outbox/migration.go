@@ -57,7 +57,7 @@ const (
 func inSchema(schema, sql string) string { return strings.ReplaceAll(sql, DefaultSchema, schema) }
 
 const (
-	upHead = `-- Tenantry: the outbox tenantry_outbox, format 4, for PostgreSQL 14 or later.
+	upHead = `-- Tenantry: the outbox tenantry_outbox, format 5, for PostgreSQL 14 or later.
 -- Run this as the owner of the tables. It is one statement, which works as a whole or changes
 -- nothing. It can run twice, and replaces older formats. It locks the tables last, for a moment.
 `
@@ -85,7 +85,7 @@ func Migration(set *kinds.Set, o Options) string {
 func (o Options) statement(set *kinds.Set, rules []rule, mode values) string {
 	sources := sourcesOf(rules)
 	v := values{
-		"format":            strconv.Itoa(format4),
+		"format":            strconv.Itoa(format5),
 		"role":              sqltext.Literal(o.Role),
 		"table advice":      sqltext.Literal(postgres.TableAdvice),
 		"column advice":     sqltext.Literal(postgres.ColumnAdvice),

@@ -25,7 +25,7 @@ begin
         'grant select, insert, delete on tenantry_outbox.looks, tenantry_outbox.written to %1$s', reader);
     elsif may_look and not pg_has_role(reader, current_user, 'usage') then
       execute format('revoke insert (source, new_row) on tenantry_outbox.outbox from %1$s;'
-        'revoke select, insert, delete on tenantry_outbox.looks, tenantry_outbox.written from %1$s', reader);
+        'revoke insert, delete on tenantry_outbox.looks, tenantry_outbox.written from %1$s', reader);
     end if;
     if is_intact then
       changes := changes || format('granted the use of the outbox to %s', reader);

@@ -1,6 +1,12 @@
 {{parts/declare.sql}}
 begin
 {{parts/attempt.sql}}
+declare
+  trusted constant regrole[] := '{}';
+  backup regrole;
+begin
+{{parts/distrust.sql}}
+end;
 surplus := rights;
 {{parts/revoke.sql}}
 -- Another outbox inherits the rights that are left, so the last one takes them back.

@@ -117,11 +117,12 @@ if not is_intact then
 end if;
 {{access.sql}}
 {{parts/record.sql}}
+{{backups.sql}}
 
 -- This also gives the outbox a new version, so nodes inspect it and doubt everything.
 if changes <> '{}' then
   execute format('create or replace function tenantry_outbox.installation(out format int, out seal text) '
-    'language sql stable as %L', format('select {{format}}, %L', {{parts/seal.sql}}));
+    'language sql stable as %L', format('values ({{format}}, %L)', {{parts/seal.sql}}));
   -- A new partition needs its trigger's function. The others have only the rights of their caller.
   grant execute on all functions in schema tenantry_outbox to public;
 end if;

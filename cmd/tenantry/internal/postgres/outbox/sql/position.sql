@@ -69,15 +69,6 @@ begin
   perform pg_advisory_xact_lock(hashtext('tenantry_outbox'), 2);
 end $$;
 
--- An estimate of the rows in the outbox.
-create function tenantry_outbox.size() returns bigint language plpgsql as $$
-declare
-  outbox regclass := 'tenantry_outbox.outbox';
-begin
-  return pg_stat_get_live_tuples(outbox) + pg_stat_get_xact_tuples_inserted(outbox)
-    - pg_stat_get_xact_tuples_deleted(outbox);
-end $$;
-
 -- Some pages of the outbox, by chance. Calling random() would disturb a writer's setseed().
 create function tenantry_outbox.sample(pages int, out low tid, out high tid) language plpgsql as $$
 declare
@@ -88,30 +79,6 @@ begin
   high := format('(%s,0)', page + pages);
 end $$;
 
--- Bounds an outbox that no node empties. It replaces some rows with one that concerns everything.
--- That row has the lowest ID, which is never done, so no proof can pass it. Rows that a relay is
--- about to take stay, because the relay would wait for the writer.
-create function tenantry_outbox.shed() returns void
-language plpgsql set enable_seqscan = off set enable_tidscan = on set jit = off as $$
-declare
-  pages record;
-begin
-  if current_setting('transaction_isolation') = 'serializable' then
-    return; -- a read could make the transaction fail at its commit
-  end if;
-  if tenantry_outbox.size() < 2000000 then
-    return;
-  end if;
-  pages := tenantry_outbox.sample(256);
-  with gone as (
-    delete from tenantry_outbox.outbox where ctid = any(array(
-      select ctid from tenantry_outbox.outbox
-      where ctid >= pages.low and ctid < pages.high and at < clock_timestamp() - interval '2 s'
-      for update skip locked))
-    returning 1)
-  insert into tenantry_outbox.outbox (xid) select 1 from gone having count(*) > 0;
-end $$;
-
 -- Keeps the counter usable and the outbox cheap to poll. Usually it writes nothing.
 create function tenantry_outbox.tidy() returns void language plpgsql set jit = off as $$
 declare
@@ -119,6 +86,8 @@ declare
   pages record := tenantry_outbox.sample(32);
   fetched bigint;
 begin
+  perform tenantry_outbox.cover_skips();
+
   -- A new life tells the nodes that commits may be gone.
   if not exists (select from tenantry_outbox.latest) then
     perform tenantry_outbox.take_turn();

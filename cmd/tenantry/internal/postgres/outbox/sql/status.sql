@@ -19,7 +19,7 @@ begin
   end if;
   return coalesce(progress, case when is_check then jsonb '{"format": 3}' end) || (
     select jsonb_build_object(
-      'installed', {{format}}, 'snapshot', snapshot,
+      'installed', 4, 'snapshot', snapshot,
       'backlog', case when backlog < 1000 then backlog else greatest(backlog, tenantry_outbox.size()) end,
       'mute', bool_or(is_mute),
       'version', concat_ws('/',

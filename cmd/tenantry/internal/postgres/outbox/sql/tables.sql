@@ -1,6 +1,6 @@
 -- The tables are unlogged, so no publication has them. A crash or a promotion empties them, which
--- begins a new epoch anyway. They have no sequence, which would change the writer's lastval(), and
--- no constraint that a restore could violate.
+-- begins a new epoch anyway. They have no serial column, which would change the writer's lastval(),
+-- and no constraint that a restore could violate.
 
 -- One row for each changed row, with the columns that name its items. A row without any concerns
 -- all items of its source. Vacuum must not truncate the table, because that would block writers.
@@ -70,6 +70,16 @@ if to_regclass('tenantry_outbox.written') is null then
 end if;
 if to_regclass('tenantry_outbox.written_in_order') is null then
   create index written_in_order on tenantry_outbox.written (round);
+end if;
+
+-- The time at which a writer last left out its rows, and how far the rounds cover that (overflow.sql).
+-- The suspects are the transactions that were open then, and had not ended at the last look.
+if to_regclass('tenantry_outbox.covered') is null then
+  create unlogged table tenantry_outbox.covered (last_skip bigint, suspects int8multirange)
+  with (vacuum_truncate = false);
+end if;
+if to_regclass('tenantry_outbox.last_skip') is null then
+  create sequence tenantry_outbox.last_skip owned by tenantry_outbox.covered.last_skip;
 end if;
 
 -- The last round, unless a restore has written it: its IDs may belong to another server.

@@ -39,6 +39,14 @@ begin
         new_values := null;
     end;
   end;
+  if current_setting('transaction_isolation') = 'serializable' then
+    begin
+      if tenantry_outbox.skips() then
+        return null;
+      end if;
+    exception when others then null;
+    end;
+  end if;
   -- Inside of a block that catches errors, each row would cost a transaction ID.
   insert into tenantry_outbox.outbox (source, old_row, new_row)
   values ('{{id}}' || spared, old_values, nullif(new_values, old_values)) returning ctid into place;

@@ -10,7 +10,7 @@ begin
     reader := (select oid from pg_catalog.pg_roles where rolname = entry ->> 'reader');
     neighbor := (
       select min(relnamespace) from pg_catalog.pg_class, aclexplode(relacl)
-      where relname = 'outbox' and relnamespace = any(neighbors)
+      where relname = 'outbox' and relnamespace = any(neighbors) and privilege_type = 'DELETE'
         and grantee not in (0, relowner) and pg_has_role(grantee, reader, 'usage'));
     if neighbor is not null and entry ->> 'schema_name' is distinct from 'tenantry_outbox' then
       if reader <> all(warned) then
