@@ -94,7 +94,9 @@ linters:
         subscriber:
           files: ["${base-path}/subscriber/**"]
           list-mode: lax
-          allow: [github.com/tenantry/tenantry/cache/realtime] # it imports nothing of the product
+          allow: # these import nothing of the product
+            - github.com/tenantry/tenantry/cache/dns
+            - github.com/tenantry/tenantry/cache/realtime
           deny:
             - *no-cmd
             - *no-rpc

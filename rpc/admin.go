@@ -35,6 +35,9 @@ type AdminConfig struct {
 	// RPCAddress is the address of the rpc port, in [AddressHeader] of each response.
 	RPCAddress string
 	Metrics    prometheus.Gatherer
+	// OperatorMetrics replaces Metrics for callers with [auth.ScopeAdmin] for all tenants. Default:
+	// Metrics.
+	OperatorMetrics prometheus.Gatherer
 	// Authenticate finds the caller of /metrics and /debug/pprof/. The other paths are for everybody.
 	Authenticate auth.Authenticate
 	// Recognize finds the caller of /readyz, which may be unknown.
@@ -44,8 +47,8 @@ type AdminConfig struct {
 	// Services is the handler of the rpc port. The console calls its services through the admin port.
 	// Default: no services.
 	Services http.Handler
-	// RefuseServices returns why a request may not call the services, or an empty text. The services
-	// authenticate the caller themselves. Default: they accept every request.
+	// RefuseServices returns why a request may not see the data of tenants, or an empty text. The
+	// services authenticate the caller themselves. Default: they accept every request.
 	RefuseServices func(*http.Request) string
 }
 
@@ -91,7 +94,18 @@ func NewAdmin(cfg AdminConfig) http.Handler {
 func (cfg *AdminConfig) serveMetrics(limit int) http.Handler {
 	anyCaller := func(context.Context) error { return nil }
 	options := promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: limit}
-	return cfg.only(anyCaller, promhttp.HandlerFor(cfg.Metrics, options))
+	public := promhttp.HandlerFor(cfg.Metrics, options)
+	whole := public
+	if cfg.OperatorMetrics != nil {
+		whole = promhttp.HandlerFor(cfg.OperatorMetrics, options)
+	}
+	return cfg.only(anyCaller, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if request.AuthorizeOperator(r.Context()) == nil {
+			whole.ServeHTTP(w, r)
+		} else {
+			public.ServeHTTP(w, r)
+		}
+	}))
 }
 
 // only serves the callers that authorize accepts.
@@ -107,7 +121,7 @@ func (cfg *AdminConfig) only(authorize func(context.Context) error,
 			rest.WriteError(w, e)
 			return
 		}
-		next.ServeHTTP(w, r)
+		next.ServeHTTP(w, r.WithContext(ctx))
 	})
 }
 
@@ -115,19 +129,25 @@ func (cfg *AdminConfig) only(authorize func(context.Context) error,
 // pages of other origins may call only that one.
 func (cfg *AdminConfig) serveServices() http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if cfg.RefuseServices != nil {
-			if reason := cfg.RefuseServices(r); reason != "" {
-				rest.WriteError(w, &request.Error{
-					Code: connect.CodePermissionDenied, Reason: "unprotected", Message: reason,
-				})
-				return
-			}
+		if reason := cfg.refusal(r); reason != "" {
+			rest.WriteError(w, &request.Error{
+				Code: connect.CodePermissionDenied, Reason: "unprotected", Message: reason,
+			})
+			return
 		}
 		r.Header.Del(peers.SecretHeader)
 		r.Header.Del("Origin")
 		r.Header.Del("Accept-Encoding") // a compressor takes more memory than all that many pages need
 		cfg.Services.ServeHTTP(w, r)
 	}
+}
+
+// refusal calls RefuseServices, if there is one.
+func (cfg *AdminConfig) refusal(r *http.Request) string {
+	if cfg.RefuseServices == nil {
+		return ""
+	}
+	return cfg.RefuseServices(r)
 }
 
 // AddressHeader is the header by which clients recognize the admin port.
@@ -144,22 +164,25 @@ const maxFaults = 16
 // serveReadyz responds with 200 or 503 and the reasons.
 func (cfg *AdminConfig) serveReadyz() http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		ready, reasons, degraded := cfg.Readiness.Readiness()
-		status := http.StatusOK
-		if !ready {
-			status = http.StatusServiceUnavailable
-		}
-		var shown []json.RawMessage
-		var load json.RawMessage
 		ctx, err := request.Identify(r.Context(), cfg.Recognize, r.Header)
-		if err == nil && request.AuthorizeOperator(ctx) == nil {
+		isOperator := err == nil && request.AuthorizeOperator(ctx) == nil
+		readiness := cfg.Readiness.PublicReadiness
+		var shown []json.RawMessage
+		if isOperator && cfg.refusal(r) == "" {
+			readiness = cfg.Readiness.Readiness
 			for _, f := range cfg.Faults.Recent(maxFaults) {
 				text, _ := protojson.Marshal(clusterservice.FaultMessage(&f, ""))
 				shown = append(shown, text)
 			}
-			if cfg.Load != nil {
-				load, _ = protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(cfg.Load())
-			}
+		}
+		var load json.RawMessage
+		if isOperator && cfg.Load != nil {
+			load, _ = protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(cfg.Load())
+		}
+		ready, reasons, degraded := readiness()
+		status := http.StatusOK
+		if !ready {
+			status = http.StatusServiceUnavailable
 		}
 		body, _ := rest.Marshal(struct {
 			Ready    bool              `json:"ready"`

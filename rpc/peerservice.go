@@ -16,6 +16,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -122,6 +123,9 @@ func (b *peerBatch) read(ctx context.Context, i int) {
 		defer func() { request.EndPeerRead(span, read, p) }()
 	}
 	defer request.Recover(func(err error) { b.fail(i, err) })
+	if patience := time.Duration(read.GetPatienceMs()) * time.Millisecond; patience > 0 {
+		ctx = retry.WithLastCall(ctx, time.Now().Add(patience))
+	}
 	answer := b.readEntry
 	if read.GetQuestion() != nil {
 		answer = b.decide

@@ -12,6 +12,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/tenantry/tenantry/cache/dns"
 )
 
 // Mode says how to find the servers of the bus.
@@ -228,7 +230,7 @@ func (c Config) dial(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.ProofTTL)
 	defer cancel()
 	if c.Dial == nil {
-		return new(net.Dialer).DialContext(ctx, "tcp", address)
+		return dns.Dial(ctx, "tcp", address)
 	}
 	return c.Dial(ctx, "tcp", address)
 }

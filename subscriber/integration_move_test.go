@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/tenantry/tenantry/cache/dns/dnstest"
 	"github.com/tenantry/tenantry/subscriber"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -183,4 +184,20 @@ func TestRedisAnnouncesSecondDoubt(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRedisPublisherWhileAShortNameFails(t *testing.T) {
+	t.Parallel()
+	dnstest.InPod(t, func(pod *dnstest.Pod) {
+		server := redistest.Start(t)
+		at := listenAt(t, server)
+		cfg := config(strings.Replace(server.Addr(), "127.0.0.1", "service", 1))
+		cfg.ProofTTL = 9 * time.Second
+		p := newPublisher(t, cfg)
+		announce(t, p, "before")
+		pod.IsDown.Store(true)
+		time.Sleep(cfg.Heartbeat) // sleep: until the next lookup
+		announce(t, p, "meanwhile")
+		at.awaitLine(t, "event a meanwhile")
+	})
 }

@@ -2,14 +2,13 @@ package subscriber
 
 import (
 	"context"
-	"errors"
 	"maps"
-	"net"
 	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/tenantry/tenantry/cache/dns"
 	"github.com/tenantry/tenantry/cache/realtime"
 )
 
@@ -102,23 +101,17 @@ func (r *router) reconnect(ctx context.Context) error {
 	defer cancel()
 	conn, err := dialConn(ctx, r.cfg, addr, addr, nil)
 	isCovered := realtime.Since(r.resolved) < secondDoubtDelay
-	if isDNSOutage(err) && isCovered && r.pool.hasIdle(addr) {
+	if dns.IsOutage(err) && isCovered && r.pool.hasIdle(addr) {
 		return nil
 	}
 	r.pool.dropAll()
-	r.waitsForDNS = isDNSOutage(err)
+	r.waitsForDNS = dns.IsOutage(err)
 	if err != nil {
 		return err
 	}
 	r.pool.put(conn)
 	r.resolved = began
 	return nil
-}
-
-// isDNSOutage reports whether a lookup got no answer. "No such name" is an answer.
-func isDNSOutage(err error) bool {
-	lookup, ok := errors.AsType[*net.DNSError](err)
-	return ok && !lookup.IsNotFound
 }
 
 // attemptTimeout is how long a publisher waits for each step in sending messages of this size. By

@@ -3,11 +3,11 @@ package origin
 import (
 	"context"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"sync"
 	"time"
 
+	"github.com/tenantry/tenantry/cache/dns"
 	"github.com/tenantry/tenantry/cache/origin/internal/guard"
 )
 
@@ -53,7 +53,7 @@ func newConnections(cfg Config) *connections {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	if cfg.Dial == nil {
-		cfg.Dial = (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext
+		cfg.Dial = dns.Dial
 	}
 	// A transport with HTTP/2 writes h2 into its settings, which the caller may share with us.
 	settings := cfg.TLS.Clone()
@@ -163,7 +163,7 @@ func (c *connections) renew(ctx context.Context, r *renewal, address string) {
 	if isWanted {
 		c.renewal = nil
 	}
-	replaces := isWanted && !r.awaited.IsZero() && !guard.IsLookupFailure(err)
+	replaces := isWanted && !r.awaited.IsZero() && !dns.IsOutage(err)
 	if replaces {
 		c.startPoolLocked(time.Now()).adopt(conn, address)
 	}

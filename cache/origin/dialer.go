@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tenantry/tenantry/cache/origin/internal/guard"
+	"github.com/tenantry/tenantry/cache/dns"
 )
 
 const (
@@ -36,7 +36,7 @@ func (d *dialer) dial(ctx context.Context, address string) (net.Conn, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.failure = nil
-	if guard.IsLookupFailure(err) {
+	if dns.IsOutage(err) {
 		d.failure = err
 		d.failedAt = time.Now()
 	}

@@ -3,13 +3,17 @@ package origin
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/tenantry/tenantry/cache/dns/dnstest"
 )
 
 // lookupFailures are the ways in which DNS gives no answer.
@@ -190,5 +194,33 @@ func TestLookupsComeAndGoProperty(t *testing.T) {
 		if failed > 0 || stale > 0 {
 			rt.Errorf("%d reads fail, and %d connections to the old address stay", failed, stale)
 		}
+	})
+}
+
+func TestConnectionsStayWhileAShortNameFails(t *testing.T) {
+	dnstest.InPod(t, func(pod *dnstest.Pod) {
+		service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = w.Write([]byte("{}"))
+		}))
+		defer service.Close()
+		cfg := Config{URL: strings.Replace(service.URL, "127.0.0.1", "service", 1), Timeout: time.Minute}
+		c := newConnections(cfg.withDefaults())
+		defer c.close()
+		read := func() {
+			t.Helper()
+			res, err := (&http.Client{Transport: c}).Get(cfg.URL)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, _ = io.Copy(io.Discard, res.Body)
+			res.Body.Close()
+		}
+		read()
+		pod.IsDown.Store(true)
+		c.retireSoon()
+		for c.dialer.lookupError() == nil {
+			read()
+		}
+		read()
 	})
 }

@@ -12,16 +12,20 @@ import (
 )
 
 // IsDown reports whether the service or the database fails as a whole, and not only for some
-// tenants. That lasts until a read gets a response.
-func (r *Reader) IsDown() bool { return r.guard.IsDown() || r.database.IsDown() }
+// tenants. That lasts until a read gets a response, or none has failed for outageMemory.
+func (r *Reader) IsDown() bool { return isDown(r.guard) || isDown(r.database) }
+
+func isDown(g *guard.Guard) bool {
+	return g.IsDown() && time.Since(g.LastContact().At) < outageMemory
+}
 
 // Refusal implements [cache.BreakingOrigin].
 func (r *Reader) Refusal(tenant string, kind *cache.Kind) error {
 	return r.guardOf(kind).Refusal(guard.Route{Tenant: tenant, Kind: kind.ID})
 }
 
-// outageMemory is how long an outage is worth a report. Without reads, a breaker stays open after
-// the origin has recovered.
+// outageMemory is how long an outage counts. Without reads, a breaker stays open after the origin
+// has recovered.
 const outageMemory = time.Minute
 
 // Degraded returns texts for operators: that the service does not answer, and that lookups of its

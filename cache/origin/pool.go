@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tenantry/tenantry/cache/dns"
 	"github.com/tenantry/tenantry/cache/origin/internal/guard"
 )
 
@@ -103,7 +104,7 @@ func (p *pool) dial(ctx context.Context, _, address string) (net.Conn, error) {
 			return p.track(conn, address), nil
 		}
 		_, isConnected = p.connectedTo()
-		if !isConnected || !guard.IsLookupFailure(err) {
+		if !isConnected || !dns.IsOutage(err) {
 			return nil, err
 		}
 		if ctx.Err() != nil {

@@ -301,6 +301,6 @@ groups:
     annotations:
       summary: A token expires soon, or has expired
       description: >-
-        The token {{ $labels.name }} of {{ $labels.job }}
+        {{ with $labels.name }}The token {{ . }}{{ else }}A token{{ end }} of {{ $labels.job }}
         {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}.
       runbook_url: docs/runbook.md#tenantrytokenexpires

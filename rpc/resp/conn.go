@@ -176,6 +176,9 @@ func (c *conn) answer(err error) error {
 	if c.w.out.holdsPushes() || len(c.w.rooms) > 0 {
 		c.w.flush(answering) // a client may never pause
 	}
+	if c.socket.MustLeave() && !c.tx.open {
+		return errQuit
+	}
 	return c.w.err
 }
 

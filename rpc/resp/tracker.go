@@ -143,6 +143,8 @@ func (f *trackedTenant) Change(change *feed.Change) {
 	}
 	id := change.Entry
 	if !change.Evicted {
+		// The client may read on another connection, which takes copies.
+		f.tracker.Dispatcher.ForgetCopies(f.name, request.Key{Tenant: f.name, Kind: id.Kind, Key: id.Key})
 		for c, prefixes := range f.broadcast {
 			if name := changedName(f.name, id, prefixes); name != "" && c.byName[name] == nil {
 				f.tracker.push(c, name)
@@ -158,6 +160,7 @@ func (f *trackedTenant) Change(change *feed.Change) {
 // all that it has.
 func (f *trackedTenant) Reset() {
 	t := f.tracker
+	t.Dispatcher.ForgetCopies(f.name)
 	names := make(map[*nearCache][]string)
 	for _, entries := range f.tracked {
 		for _, e := range slices.Backward(entries) { // remove moves the last one

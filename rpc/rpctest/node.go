@@ -476,3 +476,6 @@ func (Alone) TakeOver(_ string, tenants []shard.Activity) []shard.State {
 
 // ActiveTenants passes nothing to the function.
 func (Alone) ActiveTenants(func([]shard.Activity) error) error { return nil }
+
+// PublicReadiness returns the same texts as Readiness.
+func (n *Node) PublicReadiness() (ready bool, reasons, degraded []string) { return n.Readiness() }

@@ -24,7 +24,10 @@ type Moves struct {
 	IsExempt func(*http.Request) bool
 	// IsDraining reports whether the server is about to stop.
 	IsDraining func() bool
-	// IsPaused reports whether a move could harm callers now. It does not affect a drain.
+	// IsCutOff reports whether the server has no answers, although others may have. Nothing would
+	// ever end its connections, so the callers of all protocols must leave.
+	IsCutOff func() bool
+	// IsPaused reports whether a move could harm callers now. It affects neither of those two.
 	IsPaused func() bool
 }
 
@@ -35,6 +38,7 @@ type Moves struct {
 // Only an answer moves a caller, and calls that have begun go on. Call MoveCallers before Run.
 // Default: callers stay.
 func (s *Server) MoveCallers(m Moves) {
+	s.listener.isCutOff = m.IsCutOff
 	next := s.http.Handler
 	s.http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		moving := &movingWriter{ResponseWriter: w, request: r, moves: &m}
@@ -58,8 +62,11 @@ func (w *movingWriter) decide() {
 		return
 	}
 	w.hasDecided = true
-	if w.moves.isDue(w.request) {
-		askToReconnect(w.Header(), w.request)
+	switch r := w.request; {
+	case w.moves.mustEnd(r):
+		w.Header().Set("Connection", "close")
+	case w.moves.isDue(r):
+		askToReconnect(w.Header(), r)
 	}
 }
 
@@ -85,13 +92,29 @@ func (w *movingWriter) FlushError() error {
 // Unwrap is for [http.ResponseController].
 func (w *movingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-// isDue reports whether the answer to a request should move its caller.
-func (m *Moves) isDue(r *http.Request) bool {
+// mustEnd reports whether the answer to a request should end its connection, whatever the caller
+// prefers.
+func (m *Moves) mustEnd(r *http.Request) bool {
+	if r.ProtoMajor == 1 {
+		return (m.IsDraining() || m.IsCutOff()) && !m.IsExempt(r)
+	}
 	// A drain sends HTTP/2 no early GOAWAY. Until the balancer notices the drain, callers would come
 	// back for the next one, and gRPC repeats a refused call only once.
-	if r.ProtoMajor == 1 && m.IsDraining() {
-		return !m.IsExempt(r)
-	}
+	return connOf(r.Context()).MustLeave() && !m.IsExempt(r)
+}
+
+// cutOffStay keeps a caller that comes back from losing each further call with its connection.
+const cutOffStay = 2 * time.Second
+
+// MustLeave reports whether a connection with concurrent calls should end after its next answer; see
+// [Moves.IsCutOff].
+func (c *conn) MustLeave() bool {
+	l := c.limiter
+	return l.isCutOff != nil && l.isCutOff() && time.Since(l.started)-c.opened >= cutOffStay
+}
+
+// isDue reports whether the answer to a request should move its caller.
+func (m *Moves) isDue(r *http.Request) bool {
 	// In a congestion, a caller may not get in again. Those who are left out try other servers.
 	c := connOf(r.Context())
 	return c.renewStay() && !c.turn.Congestion.Lasts() && !m.IsExempt(r) && !m.IsPaused()

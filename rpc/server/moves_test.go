@@ -19,7 +19,7 @@ import (
 type mover struct {
 	*pipes
 
-	isDraining, isPaused atomic.Bool
+	isDraining, isCutOff, isPaused atomic.Bool
 }
 
 func withMover(t *testing.T, test func(t *testing.T, m *mover)) {
@@ -28,7 +28,7 @@ func withMover(t *testing.T, test func(t *testing.T, m *mover)) {
 		s := New(m.pipes, http.HandlerFunc(serveBytes), nil)
 		s.MoveCallers(Moves{
 			IsExempt:   func(r *http.Request) bool { return r.URL.Path == "/peer" },
-			IsDraining: m.isDraining.Load, IsPaused: m.isPaused.Load,
+			IsDraining: m.isDraining.Load, IsCutOff: m.isCutOff.Load, IsPaused: m.isPaused.Load,
 		})
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup

@@ -26,16 +26,19 @@ func (s *Service) GetNode(ctx context.Context,
 	if _, err := request.AuthorizeScope(ctx, auth.ScopeRead); err != nil {
 		return nil, err
 	}
+	withDetails := getsDetails(ctx, req.GetWithDetails())
 	if name := req.GetNode(); name != "" && name != s.name {
 		return askMember(ctx, s, name,
 			func(ctx context.Context, c clusterClient) (*tenantryv1.GetNodeResponse, error) {
-				return c.GetNode(ctx, req)
+				return c.GetNode(ctx, &tenantryv1.GetNodeRequest{Node: name, WithDetails: withDetails})
 			})
 	}
 	if s.describeNode == nil {
 		return nil, request.Unimplemented("GetNode")
 	}
-	return s.describeNode(), nil
+	res := s.describeNode()
+	res.Ready, res.Reasons, res.Degraded = s.troubles(withDetails)
+	return res, nil
 }
 
 // askMember calls the member with this name.
@@ -78,11 +81,7 @@ func (s *Service) GetHistory(ctx context.Context,
 	res.Faults = slices.DeleteFunc(res.GetFaults(), func(f *tenantryv1.Fault) bool {
 		return f.GetTenant() != "" && !caller.Tenants.Contains(f.GetTenant())
 	})
-	if caller.Scope&auth.ScopeAdmin == 0 {
-		for _, f := range res.GetFaults() {
-			f.Text = "" // it may contain addresses and data of the origin
-		}
-	}
+	hideFaultTexts(ctx, res.GetFaults())
 	return res, nil
 }
 

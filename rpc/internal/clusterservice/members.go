@@ -3,7 +3,6 @@ package clusterservice
 import (
 	"cmp"
 	"context"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -43,22 +42,26 @@ const countTimeout = time.Second
 
 // ListMembers returns the members as this node sees them. Another node gets only this one.
 func (s *Service) ListMembers(ctx context.Context,
-	_ *tenantryv1.ListMembersRequest) (*tenantryv1.ListMembersResponse, error) {
+	req *tenantryv1.ListMembersRequest) (*tenantryv1.ListMembersResponse, error) {
 	if _, err := request.AuthorizeScope(ctx, auth.ScopeRead); err != nil {
 		return nil, err
 	}
 	res := &tenantryv1.ListMembersResponse{Node: s.name, Epoch: s.epoch()}
+	withDetails := getsDetails(ctx, req.GetWithDetails())
 	var known map[string]*tenantryv1.Member
 	if !request.IsForwarded(ctx) {
+		ask := func(ctx context.Context) map[string]*tenantryv1.Member {
+			return s.askMembers(ctx, withDetails)
+		}
 		var ok bool
-		if known, ok = s.asked.get(ctx, membersSharedFor, s.askMembers); !ok {
+		if known, ok = s.asked[withDetails].get(ctx, membersSharedFor, ask); !ok {
 			return nil, ctx.Err()
 		}
 	}
 	for _, m := range s.members() {
 		message, own := m.message(), known[m.Name]
 		if m.Name == s.name {
-			own = s.aboutSelf()
+			own = s.aboutSelf(withDetails)
 		} else if request.IsForwarded(ctx) {
 			continue
 		}
@@ -75,42 +78,28 @@ func (s *Service) ListMembers(ctx context.Context,
 }
 
 // aboutSelf returns what only this node knows about itself.
-func (s *Service) aboutSelf() *tenantryv1.Member {
+func (s *Service) aboutSelf(withDetails bool) *tenantryv1.Member {
 	self := s.node.Member()
 	m := &tenantryv1.Member{
 		ActiveTenants: uint64(self.ActiveTenants), LoadingTenants: uint64(self.LoadingTenants),
 		AdminAddress: s.adminAddress, Epoch: s.epoch(), Release: s.release,
 	}
-	if s.readiness != nil {
-		_, reasons, degraded := s.readiness.Readiness()
-		m.Reasons = validTexts(reasons)
-		m.Degraded = validTexts(degraded)
-	}
+	_, m.Reasons, m.Degraded = s.troubles(withDetails)
 	if s.load != nil {
 		m.Load = s.load()
 	}
 	return m
 }
 
-// validTexts replaces invalid UTF-8. A text may quote the error of another server, and one bad byte
-// would fail the whole response.
-func validTexts(texts []string) []string {
-	var valid []string
-	for _, text := range texts {
-		valid = append(valid, strings.ToValidUTF8(text, "\uFFFD"))
-	}
-	return valid
-}
-
 // askMembers returns what only the other members know about themselves.
-func (s *Service) askMembers(ctx context.Context) map[string]*tenantryv1.Member {
+func (s *Service) askMembers(ctx context.Context, withDetails bool) map[string]*tenantryv1.Member {
 	known := make(map[string]*tenantryv1.Member)
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	others := s.others(ctx, s.node.Peers)
 	answers, errs := forEachPeer(ctx, s, others,
 		func(ctx context.Context, c clusterClient) (*tenantryv1.ListMembersResponse, error) {
-			return c.ListMembers(ctx, &tenantryv1.ListMembersRequest{})
+			return c.ListMembers(ctx, &tenantryv1.ListMembersRequest{WithDetails: withDetails})
 		})
 	for i, res := range answers {
 		known[others[i].Name] = &tenantryv1.Member{Unreachable: errs[i] != nil}

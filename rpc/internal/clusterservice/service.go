@@ -57,6 +57,7 @@ type membership interface {
 // readiness is the source of /readyz.
 type readiness interface {
 	Readiness() (ready bool, reasons, degraded []string)
+	PublicReadiness() (ready bool, reasons, degraded []string)
 }
 
 // Config configures the service. Node, Name and Epoch are required.
@@ -109,9 +110,9 @@ type Service struct {
 	name    string
 	epoch   func() uint64
 	members func() []Member
-	drain   func()         // nil: this node cannot drain
-	clients clusterClients // nil: there are no other nodes
-	asked   shared[map[string]*tenantryv1.Member]
+	drain   func()                                          // nil: this node cannot drain
+	clients clusterClients                                  // nil: there are no other nodes
+	asked   map[bool]*shared[map[string]*tenantryv1.Member] // by whether they have details
 	tops    [shard.ByTrouble + 1]shared[[]shard.Summary]
 
 	middleware   *request.Middleware
@@ -135,6 +136,7 @@ func New(cfg Config) *Service {
 		history: cfg.History, load: cfg.Load, middleware: cfg.Middleware, showsIDs: cfg.ShowsIDs,
 		isReplica: cfg.Replica, release: cfg.Release, readiness: cfg.Readiness,
 		forgetCopies: cfg.ForgetCopies,
+		asked:        map[bool]*shared[map[string]*tenantryv1.Member]{false: {}, true: {}},
 	}
 	if s.forgetCopies == nil {
 		s.forgetCopies = func(string, ...request.Key) {}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -43,11 +44,7 @@ func (s *Service) GetTenant(ctx context.Context,
 	default:
 		res = s.describeOnOwners(ctx, req)
 	}
-	if request.AuthorizeTenant(ctx, tenant, auth.ScopeAdmin) != nil {
-		for _, f := range res.GetFaults() {
-			f.Text = "" // it may contain addresses and data of the origin
-		}
-	}
+	hideFaultTexts(ctx, res.GetFaults())
 	return res, nil
 }
 
@@ -303,8 +300,9 @@ func FaultMessage(f *faults.Fault, node string) *tenantryv1.Fault {
 		text += "; response " + f.Response
 	}
 	return &tenantryv1.Fault{
-		Node: node, Tenant: f.Tenant, Kind: f.Kind, Reason: f.Reason, Text: text,
-		Age: duration(time.Since(f.Last)), Failures: uint32(f.Failures), Over: f.Over,
+		Node: node, Tenant: f.Tenant, Kind: f.Kind, Reason: f.Reason,
+		Text: strings.ToValidUTF8(text, "\uFFFD"),
+		Age:  duration(time.Since(f.Last)), Failures: uint32(f.Failures), Over: f.Over,
 	}
 }
 

@@ -16,6 +16,9 @@ import (
 // still holds the tenant.
 func (d *Dispatcher) HasTenant(tenant string) bool { return d.finder.hasTenant(tenant) }
 
+// OriginTimeout returns the limit of one origin read.
+func (d *Dispatcher) OriginTimeout() time.Duration { return d.originTimeout }
+
 // IsActive reports whether a tenant is active on this node.
 func (d *Dispatcher) IsActive(tenant string) bool { return d.node.Holds(tenant) }
 

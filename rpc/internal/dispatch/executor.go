@@ -76,7 +76,7 @@ func (e executor[T]) race(ctx context.Context) (best Reply[T], unheard source) {
 			return e.betterOfRace(first, <-secondDone), nobody
 		case second := <-secondDone:
 			// This node may still reach the origin, although another owner does not.
-			awaitsOrigin := second.Grade == retry.Bridged && e.first == origin
+			awaitsOrigin := (second.Grade == retry.Bridged || second.StandsIn) && e.first == origin
 			if second.Err != nil || awaitsOrigin {
 				return e.betterOfRace(<-firstDone, second), nobody
 			}

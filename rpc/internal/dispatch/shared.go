@@ -10,6 +10,7 @@ import (
 	"github.com/tenantry/tenantry/cache/realtime"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/internal/retry"
 )
 
 // The bounds of sharedReads. Further callers read the origin alone.
@@ -63,7 +64,7 @@ func (s *sharedReads) read(ctx context.Context, k sharedKey, after time.Time,
 		arrived := time.Now()
 		r, isFirst := s.join(k, after)
 		if isFirst {
-			go s.run(context.WithoutCancel(ctx), k, r, read)
+			go s.run(retry.WithLastCall(context.WithoutCancel(ctx), time.Time{}), k, r, read)
 		} else if !r.began.After(after) {
 			select {
 			case <-time.After(sharedSpacing - time.Since(r.began)):

@@ -2,6 +2,7 @@ package entitlement
 
 import (
 	"context"
+	"time"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
@@ -36,9 +37,11 @@ func (s *Service) answerMany(ctx context.Context, q Question,
 			return all, nil
 		}
 	}
+	ctx, cancel := s.WithDeadline(ctx, time.Now())
+	defer cancel()
 	d, err := s.confirming(ctx, &q, !request.IsForwarded(ctx), s.tryMany(operations))
 	if err != nil {
-		return Decisions{}, err
+		return Decisions{}, explainLate(ctx, err)
 	}
 	all = Decisions{d.batch, d.Freshness}
 	if isForOwners {

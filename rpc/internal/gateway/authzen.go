@@ -174,7 +174,7 @@ func (h *Handler) decideAll(ctx context.Context, tenant string, b *batch,
 			return nil, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, entitlement.Patience)
+	ctx, cancel := h.decisions.WithDeadline(ctx, time.Now())
 	defer cancel()
 	dispatch.Parallel(ctx, tenant, len(results), func(i int) {
 		if results[i].needsDecision {

@@ -267,6 +267,9 @@ func asUnavailable(err error) *Error {
 	}
 	if isFault {
 		e.Reason = fault.Reason
+		if fault.Reason == "malformed" || fault.Reason == "mismatch" {
+			e.Message = "the origin's response does not fit the kind, and no cached value may be served"
+		}
 		e.Message += ": " + fault.Reason
 		e.Retry = cmp.Or(fault.RetryAfter, e.Retry)
 		if fault.Reason == reasonTenantReads {

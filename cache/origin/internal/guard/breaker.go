@@ -32,6 +32,9 @@ type Route struct {
 	List   bool
 }
 
+// Trial is the [Route.Kind] of all kinds that are not in force. Their results are not reported.
+const Trial = -2
+
 // breakers reject reads that the origin would probably not answer. There is one breaker for the
 // whole host, and one for each route that failed recently. An open breaker admits one read per
 // delay as a probe. It does not wait for the previous probe, so a probe that hangs or is canceled

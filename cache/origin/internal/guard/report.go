@@ -27,6 +27,9 @@ func (rt Route) source() string {
 // report records and logs a failed read, and the end of the failures.
 func (a *Admission) report(err error) {
 	g, rt := a.guard, a.permit.route
+	if rt.Kind == Trial {
+		return
+	}
 	f, failed := errors.AsType[*cache.FaultError](err)
 	if !failed {
 		for _, f := range g.cfg.Faults.Succeeded(rt.Tenant, a.read.Kind, rt.source(), a.read.Key) {

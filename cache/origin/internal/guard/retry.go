@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"sync"
 	"syscall"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/failsafe-go/failsafe-go/retrypolicy"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/dns"
 )
 
 const (
@@ -64,7 +64,7 @@ func isTransient(err error) bool {
 // isBrokenConn excludes errors that the next connection would meet, too: an unknown host name, an
 // untrusted certificate, a server that speaks another protocol.
 func isBrokenConn(err error) bool {
-	if IsLookupFailure(err) {
+	if dns.IsOutage(err) {
 		return true
 	}
 	for _, broken := range []error{
@@ -75,12 +75,6 @@ func isBrokenConn(err error) bool {
 		}
 	}
 	return false
-}
-
-// IsLookupFailure reports whether DNS gave no answer. "No such name" is an answer.
-func IsLookupFailure(err error) bool {
-	dns, ok := errors.AsType[*net.DNSError](err)
-	return ok && !dns.IsNotFound
 }
 
 // retryBudget keeps retries from multiplying the load on an origin in trouble. Each read earns a

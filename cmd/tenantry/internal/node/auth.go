@@ -4,10 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"net"
 	"net/http"
-	"net/url"
-	"strings"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
@@ -101,31 +98,6 @@ func (n *Node) refuseConsole(r *http.Request) string {
 		return "choose a client certificate in your browser, because tls.client_ca is set"
 	}
 	return ""
-}
-
-// isLoopbackName reports whether the Host of a request names this machine. A port on loopback needs
-// this test too, because a web page can point its own name at 127.0.0.1 (DNS rebinding).
-func isLoopbackName(host string) bool {
-	name := (&url.URL{Host: host}).Hostname()
-	name = strings.TrimSuffix(strings.ToLower(name), ".")
-	return config.Address(net.JoinHostPort(name, "80")).Loopback()
-}
-
-// requireLoopbackName refuses requests with a foreign Host. It exempts the gateway's route, because
-// proxies send the application's name there.
-func requireLoopbackName(next http.Handler) http.Handler {
-	const text = "tenantry dev answers only if the header Host is localhost or a loopback address; " +
-		"call it by such a name, or start it with --insecure"
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		isGateway := strings.HasPrefix(r.URL.Path+"/", "/v1/gateway/")
-		isNameless := r.Host == "" // a health check in HTTP/1.0, and never a browser
-		if isGateway || isNameless || isLoopbackName(r.Host) {
-			next.ServeHTTP(w, r)
-			return
-		}
-		refuse(w, http.StatusForbidden, `{"error":"`+text+`","reason":"unprotected",`+
-			`"code":"permission_denied","message":"`+text+`"}`)
-	})
 }
 
 // refuse answers a request of any protocol. In the body, REST clients read the error, and Connect

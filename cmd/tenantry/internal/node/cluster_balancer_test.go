@@ -2,12 +2,14 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"maps"
 	"net"
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,6 +27,8 @@ import (
 // roundRobin gives the ready nodes a connection each, in turn, as a Service does.
 type roundRobin struct {
 	*testCluster
+
+	mayFail atomic.Bool // calls
 
 	mu     sync.Mutex
 	dials  int
@@ -84,7 +88,7 @@ func (b *roundRobin) keepCalling(connect connectFunc) {
 		call := connect(b)
 		callers.Go(func() {
 			for ; ctx.Err() == nil; time.Sleep(500 * time.Millisecond) {
-				if err := call(context.WithoutCancel(ctx)); err != nil {
+				if err := call(context.WithoutCancel(ctx)); err != nil && !b.mayFail.Load() {
 					b.Errorf("a call fails: %v", err)
 					return
 				}
@@ -268,6 +272,53 @@ func TestCallersStayWhileTheOriginIsDown(t *testing.T) {
 			c.Errorf("%d of %d callers have moved after the outage", after-before, before)
 		}
 	})
+}
+
+func TestCallersMoveAgainAfterAnOutageWithoutReads(t *testing.T) {
+	withCRM(t, 1, "kinds: {preset: crm}", func(c *testCluster, s *crmService) {
+		s.add("acme", 1)
+		n := c.nodes[0]
+		c.network.listeners.Delete(crmAddr)
+		for i := 0; i < 100 && !n.KeepsCallers(); i++ {
+			role := n.settings.Load().kinds.Kind("role").Cache()
+			n.origin.Get(c.Context(), fmt.Sprint("t", i), role, "r0", "")
+		}
+		if !n.KeepsCallers() {
+			c.Fatal("callers move during the outage")
+		}
+		c.network.listeners.Store(crmAddr, nil)
+		c.await(2*time.Minute, "callers move", func() bool { return !n.KeepsCallers() })
+	})
+}
+
+func TestCallersLeaveANodeThatIsCutOff(t *testing.T) {
+	t.Parallel()
+	for name, connect := range map[string]connectFunc{
+		"HTTP 1.1": libraryOver(false), "HTTP 2": libraryOver(true), "gRPC": grpcWith(),
+		"go-redis": redisWith(0),
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCRM(t, 3, "kinds: {preset: crm}", func(c *testCluster, s *crmService) {
+				s.add("acme", 1)
+				b, cut := newRoundRobin(c), c.nodes[0]
+				b.mayFail.Store(true)
+				b.keepCalling(connect)
+				time.Sleep(5 * time.Second)
+				c.cutOff(c.nodes[:1], busAddr, crmAddr)
+				c.await(unreadyWithin, "unready", func() bool { return !cut.isReady() })
+				if _, writes := b.take(); writes[cut.name] == 0 {
+					c.Fatalf("the node had no callers: %v", writes)
+				}
+				time.Sleep(10 * time.Second)
+				b.take()
+				b.mayFail.Store(false)
+				time.Sleep(5 * time.Second)
+				if _, writes := b.take(); writes[cut.name] > 0 {
+					c.Errorf("callers stay: %v", writes)
+				}
+			})
+		})
+	}
 }
 
 func TestCallersStayWhileDNSIsDown(t *testing.T) {

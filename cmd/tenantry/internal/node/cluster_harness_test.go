@@ -83,6 +83,8 @@ type testNode struct {
 	mustHandOver atomic.Bool
 	peerDelay    atomic.Int64 // see delayPeers
 	feedDelay    atomic.Int64 // see delayFeeds
+	// delaysNextFeed gives the feeds that begin from now on a delay of their own.
+	delaysNextFeed atomic.Bool
 
 	mu       sync.Mutex
 	serving  bool

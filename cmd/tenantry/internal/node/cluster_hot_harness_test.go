@@ -124,7 +124,7 @@ func (h *hotCluster) reload(n *testNode, change func(*config.Config)) {
 	h.Helper()
 	cfg := n.settings.Load().cfg
 	change(&cfg)
-	if err := n.Reload(&cfg); err != nil {
+	if err := n.ReloadWhole(h.Context(), &cfg); err != nil {
 		h.Fatal(err)
 	}
 }
@@ -149,7 +149,12 @@ func (n *testNode) metric(name string) int {
 func (n *testNode) delayFeeds(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "FeedPeerService/") {
-			w = slowWriter{w, &n.feedDelay, r.Context().Done()}
+			delay := &n.feedDelay
+			if n.delaysNextFeed.Load() {
+				delay = new(atomic.Int64)
+				delay.Store(int64(100 * time.Millisecond))
+			}
+			w = slowWriter{w, delay, r.Context().Done()}
 		}
 		next.ServeHTTP(w, r)
 	})

@@ -138,8 +138,10 @@ func (s *startTest) wantWaiting(n *testNode, texts ...string) {
 			s.Errorf("the reasons lack %q", text)
 		}
 	}
-	if strings.Contains(strings.Join(reasons, "\n"), "t0") {
-		s.Error("the reasons name a tenant")
+	_, reasons, _ = n.PublicReadiness()
+	if public := strings.Join(reasons, "\n"); strings.Contains(public, "t0") ||
+		!strings.Contains(public, "change cluster.label") {
+		s.Errorf("the public reasons name a tenant, or no way out: %s", public)
 	}
 	if lines := strings.Count(n.logs.String(), "not ready until"); lines < 1 || lines > 4 {
 		s.Errorf("the log says %d times why the node waits", lines)
@@ -211,7 +213,7 @@ func TestStartWaitsForOneWrongKind(t *testing.T) {
 				s.wantWaiting(n, "this node cannot read kind "+typo.kind)
 
 				s.change = func(*config.Config) {}
-				if err := n.Reload(s.config(n.name, n.host.ip)); err != nil {
+				if err := n.ReloadWhole(s.Context(), s.config(n.name, n.host.ip)); err != nil {
 					s.Fatal(err)
 				}
 				s.wantReady(n, 5*time.Second)

@@ -2,10 +2,17 @@ package node
 
 import (
 	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/faults"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
 )
 
 // cutOff drops the packets between some nodes and the other nodes, and to the given servers.
@@ -330,4 +337,36 @@ func TestCauseOf(t *testing.T) {
 			t.Errorf("causeOf(%q) = %q, want %q", text, got, want)
 		}
 	}
+}
+
+func TestTroublesOfAnotherNodeHaveNoDetailsForATenant(t *testing.T) {
+	operator, operatorHash := tokens.Generate()
+	tenant, tenantHash := tokens.Generate()
+	file := filepath.Join(t.TempDir(), "tokens.yaml")
+	const entries = `tokens: [{name: a, sha256: %s, tenants: ["*"], scope: admin},
+  {name: b, sha256: %s, tenants: [acme], scope: admin}]`
+	text := fmt.Appendf(nil, entries, operatorHash, tenantHash)
+	if err := os.WriteFile(file, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	inBubble(t, 2, func(c *testCluster) {
+		c.nodes[1].queryFailures.set("the query of kind user fails: \xff ann@example.com")
+		c.nodes[1].faults.Failed(faults.Fault{Source: "origin", Text: "\xff ann@example.com"})
+		c.nodes[1].faults.Failed(faults.Fault{Tenant: "acme", Text: "\xff ann@example.com"})
+		h := &hotCluster{testCluster: c, front: c.nodes[0]}
+		for method, body := range map[string]string{
+			"ListMembers": `{"withDetails":true}`, "GetNode": `{"node":"n2","withDetails":true}`,
+			"GetHistory": "{}", "GetTenant": `{"node":"n2","tenant":"acme"}`,
+		} {
+			for _, token := range []string{operator, tenant, operator} {
+				r := h.send("", "/tenantry.v1.ClusterService/"+method, body, "Authorization", "Bearer "+token)
+				if r.status != http.StatusOK || strings.Contains(r.body, "ann@") != (token == operator) {
+					c.Errorf("%s for the operator %t: %d %.300s", method, token == operator, r.status, r.body)
+				}
+			}
+		}
+	}, func(cfg *config.Config) {
+		cfg.Auth.Mode = "tokens"
+		cfg.Auth.TokensFile = config.File(file)
+	})
 }

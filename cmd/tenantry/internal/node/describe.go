@@ -15,14 +15,13 @@ import (
 	"github.com/tenantry/tenantry/rpc"
 )
 
-// describe returns the state of this node for operators.
+// describe returns the state of this node for operators, except for its readiness.
 func (n *Node) describe() *tenantryv1.GetNodeResponse {
 	m := &tenantryv1.GetNodeResponse{
 		Node: n.name, Uptime: durationpb.New(time.Since(n.started).Round(time.Second)),
 		Memory: uint64(readMemory().used), MemoryLimit: uint64(n.limits.current.Load().Memory),
 		TenantBytes: uint64(n.cache.Bytes()), TenantBytesLimit: uint64(n.memory.budget()),
 	}
-	m.Ready, m.Reasons, m.Degraded = n.Readiness()
 	open, limit := n.rpc.Connections()
 	m.Connections, m.ConnectionsLimit = uint32(open), uint32(limit)
 

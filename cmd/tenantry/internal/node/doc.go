@@ -7,7 +7,7 @@
 // [Node.Run] holds the order of the shutdown. The node stops being ready and leaves the ring, hands
 // its tenants over, and finishes the requests in flight. Only then does it stop everything else.
 //
-// A [Reloader] keeps the kinds until each changed query has passed a trial. A starting node stays
+// A [Reloader] keeps the kinds until each changed one has passed a trial. A starting node stays
 // out of the ring while it cannot read a kind that a ready member can.
 //
 // [Node.Readiness] collects the troubles of all parts, for /readyz, the console, and the log.

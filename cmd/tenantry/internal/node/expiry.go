@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -16,17 +17,26 @@ import (
 // expiryMetrics shows the time left for the certificates and tokens in force.
 type expiryMetrics struct {
 	settings             func() *settings
+	namesTokens          bool // a name may be that of a customer
 	certificates, tokens *prometheus.Desc
 }
 
-func newExpiryMetrics(settings func() *settings) *expiryMetrics {
+// withExpiries returns all metrics of the node, for operators or for other callers.
+func (n *Node) withExpiries(isForOperators bool) prometheus.Gatherer {
+	expiries := prometheus.NewRegistry()
+	expiries.MustRegister(newExpiryMetrics(n.settings.Load, isForOperators))
+	return prometheus.Gatherers{n.registry, expiries}
+}
+
+func newExpiryMetrics(settings func() *settings, namesTokens bool) *expiryMetrics {
 	return &expiryMetrics{
-		settings: settings,
+		settings: settings, namesTokens: namesTokens,
 		certificates: prometheus.NewDesc("tenantry_certificate_expiry_seconds",
 			"Time until a certificate in use expires, by the key that names its file.",
 			[]string{"key"}, nil),
 		tokens: prometheus.NewDesc("tenantry_token_expiry_seconds",
-			"Time until a token of auth.tokens_file expires, by its name. Negative after that.",
+			"Time until a token of auth.tokens_file expires. Negative after that. Without the scope "+
+				"admin for all tenants, only the first one shows, with an empty name.",
 			[]string{"name"}, nil),
 	}
 }
@@ -46,8 +56,12 @@ func (m *expiryMetrics) Collect(all chan<- prometheus.Metric) {
 	for _, e := range slices.Concat(s.encryption.Expiries, s.cfg.Origin.DatabaseExpiries()) {
 		send(m.certificates, e.Key, e.End)
 	}
-	for name, end := range s.tokenEnds {
-		send(m.tokens, name, end)
+	if m.namesTokens {
+		for name, end := range s.tokenEnds {
+			send(m.tokens, name, end)
+		}
+	} else if ends := slices.Collect(maps.Values(s.tokenEnds)); len(ends) > 0 {
+		send(m.tokens, "", slices.MinFunc(ends, time.Time.Compare))
 	}
 }
 

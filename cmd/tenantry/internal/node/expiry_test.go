@@ -25,7 +25,7 @@ func (s *encryptedStack) encryptedMetrics(token string) string {
 
 func TestTokenExpires(t *testing.T) {
 	t.Parallel()
-	token, lasting := tokensEntry("prometheus", "tenants: [none]")
+	token, lasting := tokensEntry("operator", `tenants: ["*"], scope: admin`)
 	_, old := tokensEntry("old", "tenants: [acme], expires: 2020-01-01")
 	file := filepath.Join(writeFiles(t, map[string]string{"t": "tokens:\n" + lasting + old}), "t")
 	s := newEncryptedStack(t, func(s *encryptedStack) {

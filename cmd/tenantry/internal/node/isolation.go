@@ -95,6 +95,12 @@ func (n *Node) reachesOrigin(ctx context.Context) bool {
 	return n.origin.Responds(ctx)
 }
 
+// isCutOff reports whether this node is unready because of its isolation.
+func (n *Node) isCutOff() bool {
+	cut := n.isolation.Load()
+	return cut != nil && time.Since(cut.since) >= n.graceOfUsers()
+}
+
 // describeIsolation returns the trouble of a node that is cut off, or "". Within the grace period
 // it must stay ready, because the last node of a large outage looks the same from inside.
 func (n *Node) describeIsolation() (text string, isInGrace bool) {
@@ -102,7 +108,7 @@ func (n *Node) describeIsolation() (text string, isInGrace bool) {
 	if cut == nil {
 		return "", false
 	}
-	isInGrace = time.Since(cut.since) < n.graceOfUsers()
+	isInGrace = !n.isCutOff()
 	grace := ""
 	if isInGrace {
 		grace = ", and answers within its grace period"

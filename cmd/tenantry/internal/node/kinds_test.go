@@ -84,7 +84,7 @@ func TestKindsReload(t *testing.T) {
 	text = file.change(text, "name: hierarchy\n", "name: tree\n")
 	file.write(text + person)
 	connects := s.metric("tenantry_bus_connects_total")
-	if err := s.node.Reload(cfg); err != nil {
+	if err := s.node.ReloadWhole(t.Context(), cfg); err != nil {
 		t.Fatal(err)
 	}
 	const changed = `{"cost":2.5,"code":"crm.leads.create"}`

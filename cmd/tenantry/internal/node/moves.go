@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
+	"github.com/tenantry/tenantry/cache/dns"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/server"
 )
@@ -17,7 +17,9 @@ const lookupInterval = time.Second
 
 // moves tells the rpc port when a load balancer should pick another node for a caller.
 func (n *Node) moves() server.Moves {
-	return server.Moves{IsExempt: isFromPeer, IsDraining: n.shard.Leaving, IsPaused: n.keepsCallers}
+	return server.Moves{
+		IsExempt: isFromPeer, IsDraining: n.shard.Leaving, IsCutOff: n.isCutOff, IsPaused: n.keepsCallers,
+	}
 }
 
 // isFromPeer reports whether a request claims to come from another node. The handler checks that.
@@ -26,7 +28,7 @@ func isFromPeer(r *http.Request) bool { return r.Header.Get(peers.SecretHeader) 
 // keepsCallers reports whether a move could cost a caller its answers. Without the origin, another
 // replica may not have its tenants. Without DNS, it may not find any node again.
 func (n *Node) keepsCallers() bool {
-	lacksOrigin := n.origin.IsDown() || n.cache.LacksCommitProof()
+	lacksOrigin := n.origin.IsDown() || n.changes != nil && n.changes.LacksDatabase()
 	return lacksOrigin || n.lacksDNS.Load()
 }
 
@@ -38,7 +40,7 @@ func (n *Node) watchDNS(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, lookupInterval)
 		defer cancel()
 		_, err := n.env.LookupHost(ctx, host)
-		return postgres.IsLookupFailure(err)
+		return dns.IsOutage(err)
 	}
 	poll(ctx, lookupInterval, func() bool {
 		n.lacksDNS.Store(slices.ContainsFunc(hosts, getsNoAnswer))

@@ -18,15 +18,9 @@ import (
 // memberPatience is how long a node waits for members that do not answer, or name no item.
 const memberPatience = 15 * time.Second
 
-// originCheck tests the HTTP origin of a starting node with items of the ready members. A kind
-// fails after these steps:
-//
-//  1. This node cannot read one of their items, or the origin says that it does not exist.
-//  2. A member finds one of up to [maxItems] items at its origin.
-//  3. This node cannot read that item either.
-//
-// The failure then lasts until this node reads an item. So an outage that begins later does not
-// admit a node with a mistake.
+// originCheck tests the HTTP origin of a starting node with items of the ready members, who are the
+// witness of [compareWithWitness]. A failure lasts until this node reads an item. So an outage that
+// begins later does not admit a node with a mistake.
 type originCheck struct {
 	origin *origin.Reader
 	member *member
@@ -44,7 +38,7 @@ type failedKind struct {
 	err   error
 }
 
-// kindResult is the result of the steps for a kind. The zero value lets the node start.
+// kindResult is the result of a kind's test. The zero value lets the node start.
 type kindResult struct {
 	hasPassed bool // this node has read an item
 	failed    *failedKind
@@ -94,8 +88,7 @@ func (c *originCheck) run(ctx context.Context, s *settings) error {
 
 // skips reports whether a kind needs no test. Members hold no items of an on-demand kind.
 func (c *originCheck) skips(k *kinds.Kind) bool {
-	hasOtherSource := k.Query() != "" || k.HasItems()
-	return hasOtherSource || k.Cache().Class == cache.OnDemand || slices.Contains(c.passed, k)
+	return !isOfService(k) || slices.Contains(c.passed, k)
 }
 
 // awaitMembers makes the node wait for members that leave a test open, but not forever: nothing
@@ -116,28 +109,21 @@ func (c *originCheck) awaitMembers(untested []*kinds.Kind, silence error) error 
 	return fmt.Errorf("this node has not tested its origin yet: %w", silence)
 }
 
-// testKind takes the three steps.
+// testKind tests a kind with up to [maxItems] items.
 func (c *originCheck) testKind(ctx context.Context, s *settings, k *kinds.Kind,
 	holdings []holding) kindResult {
 	items, err := c.member.pickItems(ctx, k, holdings)
 	if len(items) == 0 {
 		return kindResult{silence: err}
 	}
-	failure := c.read(ctx, k, items[0])
-	if failure == nil {
-		return kindResult{hasPassed: true}
+	e := compareWithWitness(items, func(item heldItem) error { return c.read(ctx, k, item) },
+		func() (*heldItem, error) { return c.member.findAny(ctx, items, s.cfg.Origin.Timeout) })
+	if e.found == nil {
+		return kindResult{hasPassed: e.failure == nil, silence: e.silence}
 	}
-	found, err := c.member.findAny(ctx, items, s.cfg.Origin.Timeout)
-	if found == nil {
-		return kindResult{silence: err}
-	}
-	if c.read(ctx, k, *found) == nil {
-		return kindResult{hasPassed: true}
-	}
-	c.log.Warn("a member finds an item that this node cannot read", "node", found.member.Name,
-		"tenant", found.tenant, "kind", k.Name(), "key", found.key, "error", failure)
-	reason := cannotRead(k, found.member, publicCause(failure))
-	return kindResult{failed: &failedKind{k, items, reason}}
+	c.log.Warn("a member finds an item that this node cannot read", "node", e.found.member.Name,
+		"tenant", e.found.tenant, "kind", k.Name(), "key", e.found.key, "error", e.failure)
+	return kindResult{failed: &failedKind{k, items, cannotRead(k, e.found.member, e.failure)}}
 }
 
 // stillFails tries the next item of the failed kind. It costs the origin one or two reads.
@@ -164,19 +150,4 @@ func (c *originCheck) read(ctx context.Context, k *kinds.Kind, item heldItem) er
 		return nil
 	}
 	return err
-}
-
-// publicCause describes a failure for /readyz, which needs no token. So it leaves out texts that
-// may quote a tenant, a key, or a response.
-func publicCause(failure error) error {
-	cause := cache.ErrAbsent.Error()
-	if fault, ok := errors.AsType[*cache.FaultError](failure); ok {
-		switch fault.Reason {
-		case "connect", "timeout", "status", "throttled":
-			cause = fault.Error()
-		default:
-			cause = "origin " + fault.Reason + " (the log has details)"
-		}
-	}
-	return errors.New(cause + "; compare origin.* and the kind with that node's")
 }

@@ -120,8 +120,8 @@ func (n *Node) compareQueries(ctx context.Context) error {
 		for _, other := range n.member.readyOthers() {
 			switch can, err := n.canRead(ctx, other, k, failure); {
 			case err != nil: // the gossip soon removes a dead member
-				return fmt.Errorf("this node cannot read kind %s, and node %s may, but has not said so "+
-					"(%w): %w", k.Name(), other.Name, err, failure)
+				return fmt.Errorf("this node cannot read kind %s, and node %s may, but has not said "+
+					"so: %w: %w", k.Name(), other.Name, err, failure)
 			case can:
 				return cannotRead(k, other, failure)
 			}
@@ -130,10 +130,12 @@ func (n *Node) compareQueries(ctx context.Context) error {
 	return nil
 }
 
-// cannotRead explains that a kind fails on this node, and not on a member.
+// cannotRead explains that a kind fails on this node, and not on a member. The advice precedes the
+// details, so that everybody gets it.
 func cannotRead(k *kinds.Kind, other shard.Peer, failure error) error {
-	return fmt.Errorf("this node cannot read kind %s, but node %s can: %w", k.Name(), other.Name,
-		failure)
+	return fmt.Errorf("this node cannot read kind %s, but node %s can; compare origin.* and the kind "+
+		"with that node's, and if its origin is the wrong one, change cluster.label here: %w",
+		k.Name(), other.Name, failure)
 }
 
 // canRead reports whether a member can read a kind that fails on this node. An error means that
@@ -151,7 +153,8 @@ func (n *Node) canRead(ctx context.Context, other shard.Peer, k *kinds.Kind,
 	if isAlike && errors.Is(failure, postgres.ErrNoUsableItem) {
 		return false, nil // it has the same rows, which its probes do not read
 	}
-	state, err := n.member.peers.Cluster(other).GetNode(ctx, &tenantryv1.GetNodeRequest{})
+	req := &tenantryv1.GetNodeRequest{WithDetails: true}
+	state, err := n.member.peers.Cluster(other).GetNode(ctx, req)
 	if err != nil {
 		return false, err
 	}

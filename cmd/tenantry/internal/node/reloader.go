@@ -175,7 +175,7 @@ func (r *Reloader) reload(ctx context.Context, requested bool) {
 	defer r.level.Set(level)
 	if isUntried {
 		keys := r.setRunning(untried.inForce)
-		r.log.Info("trying the changed queries, the other changes apply", "keys", keys, "files", files)
+		r.log.Info("trying the changed kinds, the other changes apply", "keys", keys, "files", files)
 		if r.trial.failure == "" {
 			r.node.explainKeptKinds(untried)
 		}
@@ -204,7 +204,7 @@ func (r *Reloader) tried(err error) {
 	r.node.explainKeptKinds(err)
 }
 
-// endTrial records that no kinds wait for the database anymore. Cause is for /readyz, or nil.
+// endTrial records that no kinds wait for the origin anymore. Cause is for /readyz, or nil.
 func (r *Reloader) endTrial(cause error) {
 	r.trial.stop()
 	r.trial = trial{}

@@ -47,7 +47,7 @@ func (n *Node) load(cfg *config.Config) (s *settings, err error) {
 // them or, if it returns an error, none. [config.ReloadableKeys] lists them. All other keys are
 // ignored. Calls must not overlap.
 //
-// Reload never waits for the database. If a query has changed, it keeps the kinds and the settings
+// Reload never waits for the origin. If a kind needs a trial, it keeps the kinds and the settings
 // that depend on them, applies the rest, and returns an [*untriedError].
 func (n *Node) Reload(cfg *config.Config) error {
 	s, err := n.load(cfg)
@@ -69,12 +69,16 @@ func (n *Node) Reload(cfg *config.Config) error {
 		return err
 	}
 	var replaceOrigin func()
+	var try func(context.Context) error
 	if !s.kinds.Equal(current.kinds) {
 		all, err := kindsOfOrigin(s.kinds, n.database, n.log)
 		if err != nil {
 			return err
 		}
 		if replaceOrigin, err = n.origin.PrepareKinds(all); err != nil {
+			return err
+		}
+		if try, err = n.trialOf(s, current, all); err != nil {
 			return err
 		}
 	}
@@ -84,17 +88,14 @@ func (n *Node) Reload(cfg *config.Config) error {
 			return fmt.Errorf("cluster.secret_keys: %w", err)
 		}
 	}
-	changed := changedQueries(s.kinds, current.kinds)
-	if len(changed) == 0 || cfg.IsDev { // tests must not pass with an outdated query
+	if try == nil {
 		n.replace(s, replaceOrigin)
 		return nil
 	}
 	meanwhile := s.withKindsOf(current)
 	n.apply(meanwhile)
 	return &untriedError{
-		inForce: &meanwhile.cfg,
-		try:     func(ctx context.Context) error { return n.tryQueries(ctx, changed, current) },
-		finish:  func() { n.replace(s, replaceOrigin) },
+		inForce: &meanwhile.cfg, try: try, finish: func() { n.replace(s, replaceOrigin) },
 	}
 }
 

@@ -9,24 +9,58 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
 )
 
-// untriedError means that a reload has kept the kinds, because it changes a query. The next reload
-// voids it.
+// untriedError means that a reload has kept the kinds, because it changes how one is read. The next
+// reload voids it.
 type untriedError struct {
 	// inForce is the part of the reload that the node has applied.
 	inForce *config.Config
-	// try returns why a changed query cannot serve, or nil.
+	// try returns why a changed kind cannot serve, or nil.
 	try func(context.Context) error
 	// finish applies the rest.
 	finish func()
 }
 
-func (*untriedError) Error() string { return "waiting for the database" }
+func (*untriedError) Error() string { return "waiting for the origin" }
+
+// kindError is the failure of a kind in a trial.
+type kindError struct {
+	kind string
+	err  error
+}
+
+func (e *kindError) Error() string { return e.err.Error() }
+func (e *kindError) Unwrap() error { return e.err }
+
+// trialOf returns a function that tries the changed kinds of a reload, or nil if none needs that.
+// All are the next kinds for the origin.
+func (n *Node) trialOf(next, current *settings,
+	all []origin.Kind) (func(context.Context) error, error) {
+	queries := changedQueries(next.kinds, current.kinds)
+	paths := changedPaths(next.kinds, current.kinds)
+	if len(queries)+len(paths) == 0 || next.cfg.IsDev { // tests must not pass with an outdated kind
+		return nil, nil //nolint:nilnil // nothing to try
+	}
+	reader, err := n.origin.ForTrial(all)
+	if err != nil {
+		return nil, err
+	}
+	service := &serviceTrial{node: n, reader: reader, next: next, current: current}
+	return func(ctx context.Context) error {
+		for _, k := range paths {
+			if err := service.try(ctx, k); err != nil {
+				return &kindError{k.Name(), fmt.Errorf("kind %s: %w", k.Name(), err)}
+			}
+		}
+		return n.tryQueries(ctx, queries, current)
+	}, nil
+}
 
 // changedQueries returns the kinds with a query that is not in force, or that read other columns.
 func changedQueries(next, current *kinds.Set) (changed []*kinds.Kind) {
@@ -55,7 +89,8 @@ func (n *Node) tryQueries(ctx context.Context, changed []*kinds.Kind, current *s
 			}
 		}
 		if err != nil {
-			return fmt.Errorf("%s: %w", filepath.Base(k.Place("postgres.query")), err)
+			place := filepath.Base(k.Place("postgres.query"))
+			return &kindError{k.Name(), fmt.Errorf("%s: %w", place, err)}
 		}
 	}
 	return nil
@@ -82,10 +117,14 @@ func (n *Node) explainKeptKinds(cause error) {
 		n.keptKinds.set()
 		return
 	}
-	n.keptKinds.set("a reload keeps the old kinds until its queries run: " + cause.Error())
+	awaited := "the new ones work"
+	if failure, ok := errors.AsType[*kindError](cause); ok {
+		awaited = "the new kind " + failure.kind + " works"
+	}
+	n.keptKinds.set("a reload keeps the old kinds until " + awaited + ": " + cause.Error())
 }
 
-// trial tries the queries of a reload again and again. It has its own goroutine, so that a database
+// trial tries the kinds of a reload again and again. It has its own goroutine, so that an origin
 // that hangs delays no other reload. The zero value is stopped.
 type trial struct {
 	results chan error // nil while it is stopped
@@ -107,7 +146,8 @@ func (t *trial) start(ctx context.Context, try func(context.Context) error, pass
 			began := time.Now()
 			err := try(ctx)
 			pause := pollInterval
-			if errors.Is(err, postgres.ErrNobody) { // that try may have scanned a large table
+			// Such a try may have scanned a large table, or read large lists.
+			if errors.Is(err, postgres.ErrNobody) || errors.Is(err, errMisfit) {
 				pause = max(pause, 10*time.Since(began))
 			}
 			results <- err

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	trying    = "trying the changed queries"
+	trying    = "trying the changed kinds"
 	keptKinds = "cannot reload the kinds"
 )
 

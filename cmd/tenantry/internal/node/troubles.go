@@ -12,6 +12,17 @@ import (
 // Readiness implements [rpc.Readiness]. It is the one source of the node's troubles: /readyz, the
 // list of members, the console, and the log repeat its texts.
 func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
+	return n.readiness(func(texts []string) []string { return texts })
+}
+
+// PublicReadiness implements [rpc.Readiness].
+func (n *Node) PublicReadiness() (ready bool, reasons, degraded []string) {
+	return n.readiness(withoutDetails)
+}
+
+// readiness passes each text that may quote the origin through show. PostgreSQL quotes rows in its
+// errors, and those of a service have keys and parts of documents.
+func (n *Node) readiness(show func([]string) []string) (ready bool, reasons, degraded []string) {
 	if n.settings.Load().cfg.IsDev && !n.shard.Leaving() { // it has nothing to wait for
 		return true, nil, n.gatewayTrouble()
 	}
@@ -23,7 +34,7 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 		ready, reasons = false, append(reasons, "connecting to the database")
 	}
 	unreadable := n.unreadable.get() // they keep the node out of the ring
-	reasons = append(reasons, unreadable...)
+	reasons = append(reasons, show(unreadable)...)
 	mayBeUntested := n.member != nil && len(unreadable) == 0 // a member starts without its database
 	if err := n.mislabeled(); err != nil && mayBeUntested {
 		ready = false
@@ -36,12 +47,39 @@ func (n *Node) Readiness() (ready bool, reasons, degraded []string) {
 		reasons = append(reasons, text)
 	}
 	if n.changes != nil {
-		degraded = append(degraded, n.changes.Degraded()...)
+		degraded = append(degraded, show(n.changes.Degraded())...)
 	}
 	// A lack of CPU time comes first, because it may be the cause of the others.
-	return ready, reasons, slices.Concat(n.cpu.degraded(), degraded, n.overload(),
-		n.refusals.degraded(), n.gatewayTrouble(), n.queryFailures.get(), n.keptKinds.get(),
-		n.origin.Degraded())
+	degraded = slices.Concat(n.cpu.degraded(), degraded, n.overload(), n.refusals.degraded(),
+		n.gatewayTrouble(), show(n.queryFailures.get()), show(n.keptKinds.get()),
+		show(n.origin.Degraded()))
+	return ready, validTexts(reasons), validTexts(degraded)
+}
+
+// errorCode matches the parts of a detail that help, and tell nothing about the data.
+var errorCode = regexp.MustCompile(`SQLSTATE [0-9A-Z]{5}|status \d{3}\b`)
+
+// withoutDetails ends each text at its cause, which is all before the first colon.
+func withoutDetails(texts []string) (public []string) {
+	for _, text := range texts {
+		if cause, detail, ok := strings.Cut(text, ": "); ok {
+			text = cause + ": the log has the details"
+			if code := errorCode.FindString(detail); code != "" {
+				text += " (" + code + ")"
+			}
+		}
+		public = append(public, text)
+	}
+	return public
+}
+
+// validTexts replaces invalid UTF-8 in place. One bad byte from another server would fail a whole
+// response.
+func validTexts(texts []string) []string {
+	for i, text := range texts {
+		texts[i] = strings.ToValidUTF8(text, "\uFFFD")
+	}
+	return texts
 }
 
 // troubles holds texts for /readyz. It is safe for concurrent use.

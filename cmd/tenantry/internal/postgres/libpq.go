@@ -14,6 +14,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tenantry/tenantry/cache/dns"
 )
 
 // applyLibpq handles the parameters of libpq, up to PostgreSQL 18, that pgx does not know. pgx
@@ -35,6 +37,7 @@ func applyLibpq(conn *pgx.ConnConfig) error {
 	if fallback != "" && conn.RuntimeParams["application_name"] == "" {
 		conn.RuntimeParams["application_name"] = fallback
 	}
+	conn.LookupFunc = dns.LookupHost
 	if err := applyKeepalives(conn); err != nil {
 		return err
 	}

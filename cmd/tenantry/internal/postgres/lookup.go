@@ -2,7 +2,6 @@ package postgres
 
 import (
 	"context"
-	"errors"
 	"math/rand/v2"
 	"net"
 	"time"
@@ -10,6 +9,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/tenantry/tenantry/cache/dns"
 )
 
 const (
@@ -18,12 +19,6 @@ const (
 	// renewalPause is the time until a pool repeats the lookup for its renewal.
 	renewalPause = 10 * time.Second
 )
-
-// IsLookupFailure reports whether DNS gave no answer. "No such name" is an answer.
-func IsLookupFailure(err error) bool {
-	dns, ok := errors.AsType[*net.DNSError](err)
-	return ok && !dns.IsNotFound
-}
 
 // onSlowLookup is the key of a func(host string) in the context of a new connection.
 type onSlowLookup struct{}
@@ -62,7 +57,7 @@ func (p *Pool) acquire(ctx context.Context, source *pgxpool.Pool) (*pgxpool.Conn
 		}
 	}
 	conn, err := source.Acquire(context.WithValue(ctx, onSlowLookup{}, giveUp))
-	if cause := context.Cause(ctx); err != nil && IsLookupFailure(cause) {
+	if cause := context.Cause(ctx); err != nil && dns.IsOutage(cause) {
 		return nil, cause
 	}
 	return conn, err
@@ -108,7 +103,7 @@ func (p *Pool) lookupsFail(ctx context.Context) bool {
 		if network, _ := pgconn.NetworkAddress(host, 0); network == "unix" {
 			continue
 		}
-		if _, err := conn.LookupFunc(ctx, host); IsLookupFailure(err) {
+		if _, err := conn.LookupFunc(ctx, host); dns.IsOutage(err) {
 			return true
 		}
 	}

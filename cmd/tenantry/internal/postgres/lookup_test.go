@@ -6,6 +6,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/dns/dnstest"
 )
 
 // lookupTakes returns a lookup that ends with an error, which may be nil, after some time.
@@ -86,6 +88,24 @@ func TestNoSuchNameFailsTheRead(t *testing.T) {
 		err = s.read(0)
 		if !errors.As(err, new(*net.DNSError)) || errors.Is(err, context.DeadlineExceeded) {
 			s.Errorf("got %v, want no such host at once", err)
+		}
+	})
+}
+
+func TestPoolKnowsThatAShortNameFails(t *testing.T) {
+	t.Parallel()
+	dnstest.InPod(t, func(pod *dnstest.Pod) {
+		source := func() (url, password string, err error) { return "postgres://app@service/app", "", nil }
+		pool, err := Open(Settings{Source: source, Connections: 1, Timeout: time.Minute})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer pool.Close()
+		for _, isDown := range []bool{false, true} {
+			pod.IsDown.Store(isDown)
+			if pool.lookupsFail(t.Context()) != isDown {
+				t.Errorf("DNS is down: %t, and the pool says otherwise", isDown)
+			}
 		}
 	})
 }

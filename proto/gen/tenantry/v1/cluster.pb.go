@@ -894,7 +894,9 @@ func (x *NodeLoad) GetRecoveryLists() uint32 {
 }
 
 type ListMembersRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in GetNodeRequest.
+	WithDetails   bool `protobuf:"varint,1,opt,name=with_details,json=withDetails,proto3" json:"with_details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -927,6 +929,13 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
 	return file_tenantry_v1_cluster_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ListMembersRequest) GetWithDetails() bool {
+	if x != nil {
+		return x.WithDetails
+	}
+	return false
 }
 
 type ListMembersResponse struct {
@@ -1629,7 +1638,10 @@ func (x *GetTenantResponse) GetRequestsPerSecondLimit() uint32 {
 type GetNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty means the node that receives the call.
-	Node          string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// Only for calls between nodes. A client gets the details of `reasons` and `degraded`
+	// if it has the scope `admin` for all tenants, because they may quote any tenant's data.
+	WithDetails   bool `protobuf:"varint,2,opt,name=with_details,json=withDetails,proto3" json:"with_details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1669,6 +1681,13 @@ func (x *GetNodeRequest) GetNode() string {
 		return x.Node
 	}
 	return ""
+}
+
+func (x *GetNodeRequest) GetWithDetails() bool {
+	if x != nil {
+		return x.WithDetails
+	}
+	return false
 }
 
 type GetNodeResponse struct {
@@ -2336,7 +2355,7 @@ type Fault struct {
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	// A stable word, such as "timeout".
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The last failure. Empty without the scope `admin`.
+	// The last failure. Empty without the scope `admin` for all tenants.
 	Text string `protobuf:"bytes,5,opt,name=text,proto3" json:"text,omitempty"`
 	// Time since the last failure.
 	Age      *durationpb.Duration `protobuf:"bytes,6,opt,name=age,proto3" json:"age,omitempty"`
@@ -3191,8 +3210,9 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\x0eorigin_waiting\x18\x03 \x01(\rR\roriginWaiting\x12+\n" +
 	"\x11origin_overloaded\x18\x04 \x01(\bR\x10originOverloaded\x12)\n" +
 	"\x10recovery_tenants\x18\x05 \x01(\rR\x0frecoveryTenants\x12%\n" +
-	"\x0erecovery_lists\x18\x06 \x01(\rR\rrecoveryLists\"\x14\n" +
-	"\x12ListMembersRequest\"n\n" +
+	"\x0erecovery_lists\x18\x06 \x01(\rR\rrecoveryLists\"7\n" +
+	"\x12ListMembersRequest\x12!\n" +
+	"\fwith_details\x18\x01 \x01(\bR\vwithDetails\"n\n" +
 	"\x13ListMembersResponse\x12-\n" +
 	"\amembers\x18\x01 \x03(\v2\x13.tenantry.v1.MemberR\amembers\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
@@ -3266,9 +3286,10 @@ const file_tenantry_v1_cluster_proto_rawDesc = "" +
 	"\x05nodes\x18\x19 \x03(\v2\x1a.tenantry.v1.TenantSummaryR\x05nodes\x12*\n" +
 	"\x06faults\x18\x1a \x03(\v2\x12.tenantry.v1.FaultR\x06faults\x12%\n" +
 	"\x0emissing_owners\x18\x1b \x03(\tR\rmissingOwners\x129\n" +
-	"\x19requests_per_second_limit\x18\x1c \x01(\rR\x16requestsPerSecondLimit\"$\n" +
+	"\x19requests_per_second_limit\x18\x1c \x01(\rR\x16requestsPerSecondLimit\"G\n" +
 	"\x0eGetNodeRequest\x12\x12\n" +
-	"\x04node\x18\x01 \x01(\tR\x04node\"\x96\x04\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12!\n" +
+	"\fwith_details\x18\x02 \x01(\bR\vwithDetails\"\x96\x04\n" +
 	"\x0fGetNodeResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12\x18\n" +

@@ -265,7 +265,10 @@ type PeerRead struct {
 	// The calling node has a stand-in, and only this node may know that it is wrong. So a
 	// deferred result also has what this node would answer if its origin failed. Only
 	// with no_wait. Releases up to 0.7.0 ignore it.
-	LastResort    bool `protobuf:"varint,18,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
+	LastResort bool `protobuf:"varint,18,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
+	// The time that the decision has left for the origin, in milliseconds. After it, the
+	// read ends as if the origin had timed out. 0 means no limit.
+	PatienceMs    uint32 `protobuf:"varint,19,opt,name=patience_ms,json=patienceMs,proto3" json:"patience_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -410,6 +413,13 @@ func (x *PeerRead) GetLastResort() bool {
 		return x.LastResort
 	}
 	return false
+}
+
+func (x *PeerRead) GetPatienceMs() uint32 {
+	if x != nil {
+		return x.PatienceMs
+	}
+	return 0
 }
 
 // PeerCurrent marks a read whose client asked for a current answer.
@@ -2540,7 +2550,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x06R\x05epoch\x12+\n" +
 	"\x05reads\x18\x03 \x03(\v2\x15.tenantry.v1.PeerReadR\x05reads\x12\x17\n" +
 	"\ano_wait\x18\x04 \x01(\bR\x06noWait\x12\x18\n" +
-	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\xb3\x04\n" +
+	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\xd4\x04\n" +
 	"\bPeerRead\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
@@ -2563,7 +2573,9 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\twaited_us\x18\x10 \x01(\rR\bwaitedUs\x12(\n" +
 	"\x10has_other_source\x18\x11 \x01(\bR\x0ehasOtherSource\x12\x1f\n" +
 	"\vlast_resort\x18\x12 \x01(\bR\n" +
-	"lastResort\"A\n" +
+	"lastResort\x12\x1f\n" +
+	"\vpatience_ms\x18\x13 \x01(\rR\n" +
+	"patienceMs\"A\n" +
 	"\vPeerCurrent\x122\n" +
 	"\amax_age\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\"\xc1\x02\n" +
 	"\fPeerQuestion\x122\n" +

@@ -129,6 +129,13 @@ func (m *PeerRead) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.PatienceMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.PatienceMs))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x98
+	}
 	if m.LastResort {
 		i--
 		if m.LastResort {
@@ -808,6 +815,9 @@ func (m *PeerRead) SizeVT() (n int) {
 	}
 	if m.LastResort {
 		n += 3
+	}
+	if m.PatienceMs != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.PatienceMs))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1629,6 +1639,25 @@ func (m *PeerRead) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				}
 			}
 			m.LastResort = bool(v != 0)
+		case 19:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field PatienceMs", wireType)
+			}
+			m.PatienceMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.PatienceMs |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

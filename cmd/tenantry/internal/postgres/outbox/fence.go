@@ -163,6 +163,15 @@ func (p *proofs) newest() time.Time {
 	return p.proven
 }
 
+// LacksDatabase reports whether there is no proof because the database fails or is slow.
+func (f *Follower) LacksDatabase() bool {
+	if len(f.kinds.Load().rules) == 0 {
+		return false
+	}
+	err := f.proofs.failure(f.cfg.ProofTTL)
+	return err != nil && !errors.As(err, new(findingError))
+}
+
 var errSlow = errors.New("the database has not answered in time, or the relay is behind")
 
 // failure returns why there is no valid proof, or nil.

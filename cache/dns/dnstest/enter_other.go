@@ -1,0 +1,11 @@
+//go:build !linux
+
+package dnstest
+
+import "testing"
+
+func enter(t *testing.T, _ string) bool {
+	t.Helper()
+	t.Skip("only Linux has mount namespaces")
+	return false
+}

@@ -1,0 +1,38 @@
+package clusterservice
+
+import (
+	"context"
+
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/request"
+)
+
+// getsDetails reports whether the caller gets the texts that may quote the origin. An error about one
+// tenant may quote the row of another. A node says whether it asks for such a caller.
+func getsDetails(ctx context.Context, isAskedByNode bool) bool {
+	if request.IsForwarded(ctx) {
+		return isAskedByNode
+	}
+	return request.AuthorizeOperator(ctx) == nil
+}
+
+// hideFaultTexts empties the texts of faults, unless the caller is an operator or a node.
+func hideFaultTexts(ctx context.Context, faults []*tenantryv1.Fault) {
+	if request.AuthorizeOperator(ctx) == nil {
+		return
+	}
+	for _, f := range faults {
+		f.Text = ""
+	}
+}
+
+// troubles returns the readiness of this node.
+func (s *Service) troubles(withDetails bool) (ready bool, reasons, degraded []string) {
+	switch {
+	case s.readiness == nil:
+		return false, nil, nil
+	case withDetails:
+		return s.readiness.Readiness()
+	}
+	return s.readiness.PublicReadiness()
+}
