@@ -300,8 +300,11 @@ func notSlower(r *engine.Run, row *engine.Row) string {
 
 // movedTenants fails a step that moved nothing, because it would prove nothing.
 func movedTenants(_ *engine.Run, row *engine.Row) string {
+	if row.Name == "start" || strings.HasPrefix(row.Name, engine.Migration) {
+		return ""
+	}
 	for _, name := range []string{"handed over", "entries taken", "checks of subscribers"} {
-		if row.Name != "start" && row.Name != engine.Migration && row.Values[name] == 0 {
+		if row.Values[name] == 0 {
 			return name + ": 0, want more"
 		}
 	}
@@ -371,8 +374,8 @@ No write may fail, and all nodes must rely on their proofs again after each step
 			return []engine.Step{up, back}
 		}
 		return []engine.Step{
-			engine.ThenProven(engine.Migrate("migrate", r.Binary)), engine.ThenProven(up),
-			engine.ThenProven(back), engine.ThenProven(engine.Migrate("migrate back", r.Previous)),
+			engine.ThenProven(engine.Migrate("", r.Binary)), engine.ThenProven(up),
+			engine.ThenProven(back), engine.ThenProven(engine.Migrate(" back", r.Previous)),
 		}
 	})
 }

@@ -2,6 +2,7 @@ package clusterservice
 
 import (
 	"context"
+	"strings"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/request"
@@ -30,9 +31,21 @@ func hideFaultTexts(ctx context.Context, faults []*tenantryv1.Fault) {
 func (s *Service) troubles(withDetails bool) (ready bool, reasons, degraded []string) {
 	switch {
 	case s.readiness == nil:
-		return false, nil, nil
 	case withDetails:
-		return s.readiness.Readiness()
+		ready, reasons, degraded = s.readiness.Readiness()
+	default:
+		ready, reasons, degraded = s.readiness.PublicReadiness()
 	}
-	return s.readiness.PublicReadiness()
+	return ready, validTexts(reasons), validTexts(degraded)
+}
+
+// validText replaces invalid UTF-8. A text may quote the error of another server, and one bad byte
+// would fail the whole response.
+func validText(text string) string { return strings.ToValidUTF8(text, "\uFFFD") }
+
+func validTexts(texts []string) (valid []string) {
+	for _, text := range texts {
+		valid = append(valid, validText(text))
+	}
+	return valid
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -301,7 +300,7 @@ func FaultMessage(f *faults.Fault, node string) *tenantryv1.Fault {
 	}
 	return &tenantryv1.Fault{
 		Node: node, Tenant: f.Tenant, Kind: f.Kind, Reason: f.Reason,
-		Text: strings.ToValidUTF8(text, "\uFFFD"),
+		Text: validText(text),
 		Age:  duration(time.Since(f.Last)), Failures: uint32(f.Failures), Over: f.Over,
 	}
 }

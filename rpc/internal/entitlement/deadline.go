@@ -40,9 +40,13 @@ func (s *Service) WithDeadline(ctx context.Context,
 
 // explainLate tells the end of [Service.WithDeadline] from that of the caller's own deadline.
 func explainLate(ctx context.Context, err error) error {
-	if errors.Is(err, context.DeadlineExceeded) && !request.IsUnavailable(err) &&
-		errors.Is(context.Cause(ctx), errLate) {
+	if isDeadline(err) && errors.Is(context.Cause(ctx), errLate) {
 		return errLate
 	}
 	return err
+}
+
+// isDeadline reports whether a context has ended a decision, and no timeout of the origin.
+func isDeadline(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) && !request.IsUnavailable(err)
 }

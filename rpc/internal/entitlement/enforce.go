@@ -8,8 +8,11 @@ func (s *Service) Enforce(ctx context.Context, q *Question) (Decision, error) {
 	q.SkipsToken = true
 	q.HidesBalance = true
 	d, err := s.answer(ctx, q)
-	if err != nil {
-		return Decision{Freshness: d.Freshness}, err
+	switch {
+	case err == nil:
+		return d, nil
+	case isDeadline(err): // a proxy sets none, so it is one of this node
+		return Decision{}, errLate
 	}
-	return d, nil
+	return Decision{Freshness: d.Freshness}, err
 }

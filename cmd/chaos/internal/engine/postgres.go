@@ -61,14 +61,14 @@ func (r *Run) awaitProofs(ctx context.Context, nodes int,
 }
 
 // Migrate returns a step that gives the outbox the format of a binary.
-func Migrate(name, binary string) Step {
-	return Step{Name: name, Do: func(ctx context.Context, r *Run, _ *Row) error {
+func Migrate(suffix, binary string) Step {
+	return Step{Name: Migration + suffix, Do: func(ctx context.Context, r *Run, _ *Row) error {
 		defer r.Log.Begin(history.Fault{Type: Migration, Loses: true})()
 		return r.Cluster.Database.Apply(ctx, binary)
 	}}
 }
 
-// Migration is the fault of the step [Migrate].
+// Migration begins the name of the step [Migrate].
 const Migration = "migrate"
 
 // ThenProven extends a step until all nodes rely on a proof from after it. See [ProvenAgain].

@@ -18,8 +18,8 @@ func changeMutations() []mutation {
 			}},
 		},
 		{
-			"reload-untried", "a reload tries each changed query first",
-			[]edit{always(node+"/settings.go", "len(changed) == 0")},
+			"reload-untried", "a reload tries each changed kind first",
+			[]edit{always(node+"/settings.go", "try == nil")},
 			unitTest{command, "TestReloadKeepsKindsThatWork"},
 		},
 		{

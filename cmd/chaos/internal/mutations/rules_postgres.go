@@ -217,8 +217,18 @@ func positionMutations() []mutation {
 		},
 		{
 			"shed-row", "C14: no proof passes the row that replaces others",
-			inMigration("position.sql", "select 1 from gone", "select txid_current() from gone"),
+			inMigration("overflow.sql", "select 1 from gone", "select txid_current() from gone"),
 			unitTest{outboxPackage, "TestOutboxWithoutRelayIsBounded"},
+		},
+		{
+			"skip-uncovered", "C14: a writer that leaves out its row changes everything",
+			inMigration("position.sql", "perform tenantry_outbox.cover_skips();", ""),
+			unitTest{outboxPackage, "TestSkipWithWrongStatistics"},
+		},
+		{
+			"skip-open", "C14: so does one that commits after the outbox is empty",
+			inMigration("overflow.sql", " and not suspects && tenantry_outbox.ended()", ""),
+			unitTest{outboxPackage, "TestSkipsChangeEverything"},
 		},
 		{
 			"prepared-transaction", "C14: a prepared transaction from before a crash ends in a doubt",

@@ -139,8 +139,10 @@ func (s *startTest) wantWaiting(n *testNode, texts ...string) {
 		}
 	}
 	_, reasons, _ = n.PublicReadiness()
-	if public := strings.Join(reasons, "\n"); strings.Contains(public, "t0") ||
-		!strings.Contains(public, "change cluster.label") {
+	public := strings.Join(reasons, "\n")
+	hasWayOut := strings.Contains(public, "change cluster.label") ||
+		strings.Contains(public, "{plan: false}")
+	if strings.Contains(public, "t0") || !hasWayOut {
 		s.Errorf("the public reasons name a tenant, or no way out: %s", public)
 	}
 	if lines := strings.Count(n.logs.String(), "not ready until"); lines < 1 || lines > 4 {

@@ -50,10 +50,9 @@ func (n *Node) readiness(show func([]string) []string) (ready bool, reasons, deg
 		degraded = append(degraded, show(n.changes.Degraded())...)
 	}
 	// A lack of CPU time comes first, because it may be the cause of the others.
-	degraded = slices.Concat(n.cpu.degraded(), degraded, n.overload(), n.refusals.degraded(),
-		n.gatewayTrouble(), show(n.queryFailures.get()), show(n.keptKinds.get()),
-		show(n.origin.Degraded()))
-	return ready, validTexts(reasons), validTexts(degraded)
+	return ready, reasons, slices.Concat(n.cpu.degraded(), degraded, n.overload(),
+		n.refusals.degraded(), n.gatewayTrouble(), show(n.queryFailures.get()),
+		show(n.keptKinds.get()), show(n.origin.Degraded()))
 }
 
 // errorCode matches the parts of a detail that help, and tell nothing about the data.
@@ -62,7 +61,8 @@ var errorCode = regexp.MustCompile(`SQLSTATE [0-9A-Z]{5}|status \d{3}\b`)
 // withoutDetails ends each text at its cause, which is all before the first colon.
 func withoutDetails(texts []string) (public []string) {
 	for _, text := range texts {
-		if cause, detail, ok := strings.Cut(text, ": "); ok {
+		cause, detail, ok := strings.Cut(text, ": ")
+		if ok && text != errNoPlans.Error() { // its colon is a part of the advice
 			text = cause + ": the log has the details"
 			if code := errorCode.FindString(detail); code != "" {
 				text += " (" + code + ")"
@@ -71,15 +71,6 @@ func withoutDetails(texts []string) (public []string) {
 		public = append(public, text)
 	}
 	return public
-}
-
-// validTexts replaces invalid UTF-8 in place. One bad byte from another server would fail a whole
-// response.
-func validTexts(texts []string) []string {
-	for i, text := range texts {
-		texts[i] = strings.ToValidUTF8(text, "\uFFFD")
-	}
-	return texts
 }
 
 // troubles holds texts for /readyz. It is safe for concurrent use.
