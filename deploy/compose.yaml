@@ -8,6 +8,7 @@ name: tenantry
 
 x-node: &node
   image: tenantry
+  pull_policy: never # no registry has this image; the service "wrapper" builds it
   # Nodes listen beyond loopback, and would refuse to without authentication. Here only the
   # containers of this file and this host can reach them. docs/security.md protects a real cluster.
   command: [serve, --insecure]
@@ -48,6 +49,7 @@ services:
 
   wrapper:
     image: tenantry
+    pull_policy: build
     build: {context: .., dockerfile: deploy/Dockerfile}
     command: [sample-wrapper, --listen, ":9000", --redis, "redis:6379"]
     ports: ["127.0.0.1:7073:9000"]

@@ -97,6 +97,7 @@ type composeService struct {
 	Image, Hostname string
 	Command, Ports  []string
 	Environment     map[string]string
+	PullPolicy      string `yaml:"pull_policy"`
 }
 
 // TestCompose runs the containers of deploy/compose.yaml that have the image of this project, as
@@ -130,6 +131,9 @@ func TestCompose(t *testing.T) {
 	addresses := strings.NewReplacer(names...)
 	for name, s := range compose.Services {
 		if s.Image == "tenantry" {
+			if s.PullPolicy != "never" && s.PullPolicy != "build" {
+				t.Errorf("%s would pull an image that is not published", name)
+			}
 			startContainer(t, s, addresses.Replace(name+":"), addresses)
 		}
 	}

@@ -13,9 +13,12 @@ func TestNoUnpublishedAddress(t *testing.T) {
 	t.Parallel()
 	unpublished := regexp.MustCompile(
 		`(?:https?://(?:pkg\.go\.dev/)?github\.com|ghcr\.io)/tenantry\S*`)
-	// The chart's default stays for compatibility, and a release would push its image there.
+	// The chart refuses this name, and a release would push its image there.
 	const image = "ghcr.io/tenantry/tenantry"
-	allowed := map[string]string{"deploy/chart/values.yaml": image, ".goreleaser.yaml": image + "]"}
+	allowed := map[string]string{
+		"deploy/chart/templates/_checks.tpl": image + `"`,
+		".goreleaser.yaml":                   image + "]",
+	}
 	for _, path := range files(t, "") {
 		name := nameInRepository(path)
 		if strings.HasSuffix(name, "_test.go") {

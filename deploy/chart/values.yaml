@@ -66,9 +66,9 @@ insecure: false
 # config.kinds.file: [{configMap: {name: my-kinds}}]
 files: []
 
-# No image is published. Build one as in docs/install.md#image, and name your own registry here.
+# No image is published. Build one as in docs/install.md#image, and push it to your own registry.
 image:
-  repository: ghcr.io/tenantry/tenantry
+  repository: "" # required, such as registry.example.com/tenantry
   tag: "" # default: the appVersion of the chart
 
 # Requests and limits of the container. By default the memory follows config.limits.node_bytes. With a

@@ -1,4 +1,5 @@
 # cert-manager issues the certificates for clients and nodes.
+image: {repository: registry.example.com/tenantry}
 config:
   redis: {addresses: ["redis:6379"]}
   origin: {url: "http://wrapper:9000"}

@@ -1,4 +1,4 @@
-# One small node without protection, for a cluster on your own machine.
+# One small node without protection, for a cluster on your own machine. Add image.repository.
 replicas: 1
 config:
   redis: {addresses: ["redis:6379"]}

@@ -1,4 +1,5 @@
 # Only what an installation needs.
+image: {repository: registry.example.com/tenantry}
 config:
   redis: {addresses: ["redis:6379"]}
   origin: {url: "http://wrapper:9000"}

@@ -1,4 +1,5 @@
 # Two replicas on PostgreSQL, without Redis.
+image: {repository: registry.example.com/tenantry}
 replicas: 2
 config:
   redis: {mode: none}

@@ -1,4 +1,5 @@
 # Every credential is in a Secret that exists before the installation.
+image: {repository: registry.example.com/tenantry}
 config:
   redis:
     addresses: ["redis:6380"]

@@ -1,4 +1,5 @@
 # Redis Sentinel, with a password for the servers and one for the sentinels.
+image: {repository: registry.example.com/tenantry}
 replicas: 1
 insecure: true
 config:

@@ -1,4 +1,5 @@
 # A sharded bus, whose URL is in a Secret.
+image: {repository: registry.example.com/tenantry}
 replicas: 1
 insecure: true
 config:

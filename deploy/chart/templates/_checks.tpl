@@ -1,3 +1,18 @@
+{{/* Fails unless the user names an image. The owner of a default name could read all secrets. */}}
+{{- define "tenantry.checkImage" -}}
+{{- $repository := (.Values.image).repository | default "" }}
+{{- $advice := print "Build the image as in docs/install.md#image, and push it to your registry. "
+  "Set image.repository to its name, such as registry.example.com/tenantry." }}
+{{- if not $repository }}
+{{- fail (print "No image of Tenantry is published. " $advice) }}
+{{- end }}
+{{- /* "helm upgrade --reuse-values" keeps this default of the charts up to 0.8.0. */}}
+{{- if eq $repository "ghcr.io/tenantry/tenantry" }}
+{{- fail (printf "No image is published at %s, the default of earlier charts. %s"
+  $repository $advice) }}
+{{- end }}
+{{- end }}
+
 {{/* Fails for the addresses and modes that a node would refuse at its next start. */}}
 {{- define "tenantry.checkConfig" -}}
 {{- $config := include "tenantry.config" . | fromYaml }}

@@ -28,7 +28,7 @@ labels:
 {{- end }}
 
 {{- define "tenantry.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{ (.Values.image).repository }}:{{ (.Values.image).tag | default .Chart.AppVersion }}
 {{- end }}
 
 {{- define "tenantry.containerSecurity" -}}
@@ -177,6 +177,7 @@ need none. Telemetry stands apart as in earlier charts, whose checksum is then t
 {{- end }}
 
 {{- define "tenantry.check" -}}
+{{- include "tenantry.checkImage" . }}
 {{- $name := include "tenantry.name" . }}
 {{- $first := ternary "[a-z0-9]" "[a-z]" (semverCompare ">=1.36.0-0" .Capabilities.KubeVersion.Version) }}
 {{- if not (regexMatch (printf "^%s([-a-z0-9]*[a-z0-9])?$" $first) $name) }}
