@@ -4,7 +4,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  # Helm prints the logs of all pods with this job's name, so each revision has its own.
+  # Each revision has its own name, so that an automatic rollback does not replace a failed job.
   name: {{ include "tenantry.name" . }}-check-{{ .Release.Revision }}
   {{- include "tenantry.metadata" . | nindent 2 }}
   annotations:
@@ -16,13 +16,9 @@ metadata:
     {{- else }}
     helm.sh/hook: pre-upgrade
     {{- end }}
-    helm.sh/hook-output-log-policy: hook-failed
-    {{- /* Argo CD and older versions of Helm print no log, so a failed job stays for its TTL. */}}
-    {{- if and .Release.IsUpgrade (semverCompare ">=3.18.0-0" .Capabilities.HelmVersion.Version) }}
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded,hook-failed
-    {{- else }}
+    {{- /* A failed job stays for its TTL, with its log. Do not ask Helm to print that log: Flux's
+    helm-controller 1.4 to 1.6 crashes on it, and later ones and Terraform discard it. */}}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    {{- end }}
 spec:
   # The second attempt replaces a pod on a lost machine. A podFailurePolicy would wait for that pod.
   backoffLimit: 1
