@@ -106,8 +106,8 @@ func (m *Moves) mustEnd(r *http.Request) bool {
 // cutOffStay keeps a caller that comes back from losing each further call with its connection.
 const cutOffStay = 2 * time.Second
 
-// MustLeave reports whether a connection with concurrent calls should end after its next answer; see
-// [Moves.IsCutOff].
+// MustLeave reports whether a connection with concurrent calls should end after its next answer;
+// see [Moves.IsCutOff].
 func (c *conn) MustLeave() bool {
 	l := c.limiter
 	return l.isCutOff != nil && l.isCutOff() && time.Since(l.started)-c.opened >= cutOffStay

@@ -8,8 +8,8 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
-// getsDetails reports whether the caller gets the texts that may quote the origin. An error about one
-// tenant may quote the row of another. A node says whether it asks for such a caller.
+// getsDetails reports whether the caller gets the texts that may quote the origin. An error about
+// one tenant may quote the row of another. A node says whether it asks for such a caller.
 func getsDetails(ctx context.Context, isAskedByNode bool) bool {
 	if request.IsForwarded(ctx) {
 		return isAskedByNode

@@ -7,9 +7,9 @@ import (
 
 type lastCallKey struct{}
 
-// WithLastCall returns a context whose reads stop waiting for the origin at a time, on each node, and
-// take what memory has in its place. The context goes on, so that this answer still arrives. The zero
-// time removes the last call.
+// WithLastCall returns a context whose reads stop waiting for the origin at a time, on each node,
+// and take what memory has in its place. The context goes on, so that this answer still arrives.
+// The zero time removes the last call.
 func WithLastCall(ctx context.Context, t time.Time) context.Context {
 	return context.WithValue(ctx, lastCallKey{}, t)
 }

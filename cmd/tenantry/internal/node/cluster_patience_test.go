@@ -86,8 +86,8 @@ func TestDecisionHasOneDeadline(t *testing.T) {
 	}
 }
 
-// The first owner has nothing, and takes a timeout to say so. The second would take one for the user,
-// and another for the roles.
+// The first owner has nothing, and takes a timeout to say so. The second would take one for the
+// user, and another for the roles.
 func TestMemoryStandsInAtTheDeadline(t *testing.T) {
 	withHotCluster(t, crmLive, 3, func(h *hotCluster) {
 		h.at(h.second).authorize(0, 1, "")

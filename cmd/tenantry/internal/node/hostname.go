@@ -58,9 +58,9 @@ func refuseForeignNames(next http.Handler, text string,
 	})
 }
 
-// isFromBrowser reports whether a browser may have sent a request. Over plain HTTP, a page can avoid
-// or change each sign but one: it cannot remove Accept-Language. The fetch of Node.js sends that too,
-// but with Sec-Fetch-Mode, which a page cannot add.
+// isFromBrowser reports whether a browser may have sent a request. Over plain HTTP, a page can
+// avoid or change each sign but one: it cannot remove Accept-Language. The fetch of Node.js sends
+// that too, but with Sec-Fetch-Mode, which a page cannot add.
 func isFromBrowser(r *http.Request) bool {
 	if !r.ProtoAtLeast(1, 1) { // the default of nginx
 		return false

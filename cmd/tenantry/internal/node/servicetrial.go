@@ -118,8 +118,8 @@ func (t *serviceTrial) try(ctx context.Context, k *kinds.Kind) error {
 // readFunc returns why an item, or the list of its tenant, cannot be read.
 type readFunc func(context.Context, heldItem) error
 
-// judge compares a read with that of the kind in force. Without such a witness, each failure counts.
-// But a new kind may have no items yet, unless all users would then be denied.
+// judge compares a read with that of the kind in force. Without such a witness, each failure
+// counts. But a new kind may have no items yet, unless all users would then be denied.
 func judge(ctx context.Context, k *kinds.Kind, items []heldItem, read, witness readFunc) evidence {
 	e := compareWithWitness(items, func(item heldItem) error { return read(ctx, item) },
 		func() (found *heldItem, outage error) {
@@ -185,8 +185,8 @@ func newProbe(r *origin.Reader, s *settings, k *kinds.Kind) *probe {
 	return &probe{r, rpc.Rules{Options: s.decisions}, k, make(map[string]string)}
 }
 
-// item reads an item as a decision would. It prefers a key from the kind's own list, so a reload may
-// give such a kind other keys.
+// item reads an item as a decision would. It prefers a key from the kind's own list, so a reload
+// may give such a kind other keys.
 func (p *probe) item(ctx context.Context, item heldItem) error {
 	k := p.kind
 	key := k.KeyCase().Fold(item.key)

@@ -179,9 +179,9 @@
 //	2  takes the ID of a row from its transaction.
 //	1  takes that ID from a sequence.
 //
-// The status of an outbox names the oldest format that a node must know, which is 3, and in a second
-// field the newest interface, which is 4. A node has no proof if it does not know both. The function
-// installation() returns the true format.
+// The status of an outbox names the oldest format that a node must know, which is 3, and in a
+// second field the newest interface, which is 4. A node has no proof if it does not know both. The
+// function installation() returns the true format.
 //
 // [Apply] refuses an outbox whose installation() begins with "select" and a later format, because
 // newer nodes would lose functions that they call. Format 5 has none of those, and writes "values".
