@@ -357,8 +357,8 @@ move", except that reads may be slower. With --preset, also if the nodes read ma
 The cluster must heal after each of the two steps. Under cluster.tls, a node of 0.7.0 or older can
 lose its calls to other nodes for good. That is excused for a previous node that shows this bug.
 
-With --origin postgres, the new version first migrates the outbox, and the previous one does so last.
-No write may fail, and all nodes must rely on their proofs again after each step.`,
+With --origin postgres, the new version migrates the outbox first, and the previous one last. No
+write may fail, and all nodes must rely on their proofs again after each step.`,
 		example: "  chaos upgrade --previous bin/tenantry-previous --nodes 5 --tenants 2000 -o json",
 		flags:   "previous preset changed decisions libraries origin postgres-bin pgbouncer current",
 		nodes:   []int{3}, tenants: []int{300},

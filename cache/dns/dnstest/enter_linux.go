@@ -17,7 +17,7 @@ func enter(t *testing.T, conf string) bool {
 	t.Helper()
 	if file := os.Getenv(confVariable); file != "" {
 		if err := syscall.Mount(file, "/etc/resolv.conf", "", syscall.MS_BIND, ""); err != nil {
-			t.Skipf("cannot replace /etc/resolv.conf: %v", err)
+			skip(t, err)
 		}
 		return true
 	}
@@ -37,8 +37,14 @@ func enter(t *testing.T, conf string) bool {
 	case errors.As(err, new(*exec.ExitError)):
 		t.Fatalf("in the pod:\n%s", out)
 	case err != nil:
-		t.Skipf("this system gives the test no mount namespace: %v", err)
+		skip(t, err)
 	}
 	t.Logf("in the pod:\n%s", out)
 	return false
+}
+
+func skip(t *testing.T, cause error) {
+	t.Helper()
+	//nolint:forbidigo // containers and some distributions forbid it, and nothing can be installed
+	t.Skipf("this system gives the test no mount namespace: %v", cause)
 }

@@ -6,6 +6,6 @@ import "testing"
 
 func enter(t *testing.T, _ string) bool {
 	t.Helper()
-	t.Skip("only Linux has mount namespaces")
+	t.Skip("only Linux has mount namespaces") //nolint:forbidigo // nothing can be installed
 	return false
 }

@@ -23,7 +23,8 @@ func isLoopbackName(host string) bool {
 }
 
 // guardName protects the handler of a port from such pages.
-func (n *Node) guardName(cfg *config.Config, listen config.Address, next http.Handler) http.Handler {
+func (n *Node) guardName(cfg *config.Config, listen config.Address,
+	next http.Handler) http.Handler {
 	switch {
 	case cfg.LocalOnly:
 		const text = "tenantry dev answers only if the header Host is localhost or a loopback " +

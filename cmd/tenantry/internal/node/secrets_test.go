@@ -97,12 +97,14 @@ func TestPageUnderAForeignNameIsRefused(t *testing.T) {
 		header    []string
 		isRefused bool
 	}{
-		"Chrome":         {[]string{"Host", name, "User-Agent", "Mozilla/5.0"}, true},
-		"a POST":         {[]string{"Host", name, "Origin", "http://" + name}, true},
-		"a disguise":     {[]string{"Host", name, "User-Agent", "curl", "Accept-Language", ""}, true},
-		"localhost":      {[]string{"Host", "localhost:7070", "User-Agent", "Mozilla/5.0"}, false},
-		"a program":      {[]string{"Host", name}, false},
-		"Node.js":        {[]string{"Host", name, "Accept-Language", "*", "Sec-Fetch-Mode", "cors"}, false},
+		"Chrome":     {[]string{"Host", name, "User-Agent", "Mozilla/5.0"}, true},
+		"a POST":     {[]string{"Host", name, "Origin", "http://" + name}, true},
+		"a disguise": {[]string{"Host", name, "User-Agent", "curl", "Accept-Language", ""}, true},
+		"localhost":  {[]string{"Host", "localhost:7070", "User-Agent", "Mozilla/5.0"}, false},
+		"a program":  {[]string{"Host", name}, false},
+		"Node.js": {
+			[]string{"Host", name, "Accept-Language", "*", "Sec-Fetch-Mode", "cors"}, false,
+		},
 		"a listed page":  {[]string{"Host", name, "Origin", "https://app.example"}, false},
 		"a listed proxy": {[]string{"Host", "app.example", "User-Agent", "Mozilla/5.0"}, false},
 	} {

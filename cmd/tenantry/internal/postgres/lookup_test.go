@@ -95,7 +95,7 @@ func TestNoSuchNameFailsTheRead(t *testing.T) {
 func TestPoolKnowsThatAShortNameFails(t *testing.T) {
 	t.Parallel()
 	dnstest.InPod(t, func(pod *dnstest.Pod) {
-		source := func() (url, password string, err error) { return "postgres://app@service/app", "", nil }
+		source := func() (string, string, error) { return "postgres://app@service/app", "", nil }
 		pool, err := Open(Settings{Source: source, Connections: 1, Timeout: time.Minute})
 		if err != nil {
 			t.Fatal(err)

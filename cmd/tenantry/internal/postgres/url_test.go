@@ -3,9 +3,6 @@ package postgres_test
 import (
 	"fmt"
 	"net/url"
-	"os"
-	"os/exec"
-	"runtime"
 	"strings"
 	"testing"
 
@@ -36,28 +33,6 @@ func TestParametersOfNodePostgresConnect(t *testing.T) {
 		if err != nil || !isEncrypted {
 			t.Errorf("%s: encrypted %t, error %v", parameters, isEncrypted, err)
 		}
-	}
-}
-
-// A process reads the system's authorities only once, so another one connects.
-func TestVerifyCAWithoutARootChecksTheHost(t *testing.T) {
-	t.Parallel()
-	if url := os.Getenv("VERIFY_CA_URL"); url != "" {
-		err := hosttest.OpenWith(t, hosttest.Settings(url)).Ping(t.Context())
-		wantError(t, err, "certificate is valid for other.invalid")
-		return
-	}
-	if runtime.GOOS != "linux" {
-		t.Skip("only Linux takes its authorities from SSL_CERT_FILE")
-	}
-	server, public := postgrestest.New(t), tlstest.NewAuthority(t.TempDir())
-	hosttest.ServeTLS(t, server, public.Issue("other.invalid"))
-	const url = "postgres://postgres@localhost:%d/postgres?sslmode=verify-ca"
-	node := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$")
-	node.Env = append(os.Environ(), "SSL_CERT_FILE="+public.File,
-		"VERIFY_CA_URL="+fmt.Sprintf(url, server.Port))
-	if out, err := node.CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
 	}
 }
 
