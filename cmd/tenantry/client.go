@@ -120,6 +120,7 @@ func (f *clientFlags) config() (cfg client.Config, err error) {
 		return cfg, fmt.Errorf("cannot use the token: %w", err)
 	}
 	cfg.Nodes, cfg.Token = []string{f.server}, client.StaticToken(text)
+	cfg.Timeout = max(f.timeout, 0) // or the library's default would cut a longer --timeout short
 	cfg.TLS, err = f.tls.Load()
 	return cfg, err
 }

@@ -6,9 +6,11 @@ import (
 	"encoding/pem"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/tenantry/tenantry/rpc"
 )
@@ -134,5 +136,22 @@ func TestAdminPortGetsNoTokenForAnotherHost(t *testing.T) {
 		expect(t, 2, "", "is the admin port of a node; pass its rpc port with --server "+plain.URL)
 	if n.calls.Load() != 0 {
 		t.Error("the other host received the token")
+	}
+}
+
+func TestTimeoutFlagReachesTheLibrary(t *testing.T) {
+	var left atomic.Int64 // milliseconds
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/DropTenant") {
+			ms, _ := strconv.ParseInt(r.Header.Get("Connect-Timeout-Ms"), 10, 64)
+			left.Store(ms)
+		}
+		w.Header().Set("Content-Type", "application/proto")
+	}))
+	defer s.Close()
+	tenantry("", "invalidate", "123", "--all", "--server", s.URL, "--timeout", "1h").
+		expect(t, 0, "not active", "")
+	if got := time.Duration(left.Load()) * time.Millisecond; got < 30*time.Minute {
+		t.Errorf("the call has %v, want about an hour", got)
 	}
 }

@@ -27,8 +27,9 @@ const defaultTimeout = 5 * time.Second
 // Config configures a [Client]. Only Nodes is required.
 type Config struct {
 	// Nodes are the URLs of one or more nodes, such as "https://10.0.0.1:7070". Any node answers for
-	// all tenants. Calls spread over the nodes, and avoid a node for 5 s after it did not answer. If a
-	// node has no value, or only a stale one or a stale yes, a read or a decision also asks others.
+	// all tenants. Calls spread over the nodes, and avoid a node for 5 s after it did not answer. A
+	// read or a decision also asks others if its node fails, is silent for 1 s, has no value, or has
+	// only a stale one or a stale yes. Any other call goes on only if it cannot connect.
 	Nodes []string
 	// Token returns the bearer token. The client calls it for each call, with the context of the call,
 	// so it should cache a token that takes time to get. If it fails, the call does not reach a node
@@ -49,17 +50,17 @@ type Config struct {
 	TracerProvider trace.TracerProvider
 
 	// Sessions sends reads over one stream to each of the Nodes, and prefers the owners of a tenant.
-	// If a node fails or is silent for 1 s, its reads and decisions go to the next. Route and
-	// NearCache turn it on too.
+	// Route and NearCache turn it on too.
 	Sessions bool
 	// Route also calls the members that Nodes does not name, so that no read takes a hop. They get
 	// the token. With https, their certificates must name a host of Nodes, or their own address.
 	Route bool
 	// NearCache keeps copies of entries in this process, and decides from them.
 	NearCache NearCache
-	// Timeout bounds the wait for the answer of a call, and the wait for Token before it. The error is
-	// an [*UnavailableError]. Watch and AuditTenant have no timeout. Default: 5 s with sessions, and
-	// none without. To get a stale decision while the origin hangs, allow over twice origin.timeout.
+	// Timeout bounds the wait for the answer of a call at all nodes together, and the wait for Token
+	// before it. The error is an [*UnavailableError]. The deadline of a context can shorten it, but
+	// not extend it. Watch, AuditTenant, and FollowStop are streams, and run until their context ends.
+	// Default: 5 s. To get a stale decision while the origin hangs, allow over twice origin.timeout.
 	Timeout time.Duration
 	// Logger gets a warning if reads take a slower way than configured, and if middleware has no
 	// answer. Default: [slog.Default].
@@ -122,7 +123,7 @@ type shared struct {
 	cluster     tenantryv1connect.ClusterServiceClient
 	audit       tenantryv1connect.AuditServiceClient
 	keys        tenantryv1connect.KeyServiceClient
-	timeout     time.Duration // 0: none
+	timeout     time.Duration
 	retries     *retry.Budget
 	tracer      trace.Tracer
 	log         *slog.Logger
@@ -147,9 +148,9 @@ func New(config Config) (*Client, error) {
 		return nil, errors.New("negative Timeout; use 0 for the default")
 	}
 	c := &Client{shared: &shared{
-		nodes: n, timeout: config.Timeout, tracer: newTracer(config.TracerProvider),
+		nodes: n, timeout: cmp.Or(config.Timeout, defaultTimeout),
 		log: cmp.Or(config.Logger, slog.Default()), noAnswer: rate.Sometimes{Interval: 10 * time.Second},
-		retries: retry.NewBudget(),
+		retries: retry.NewBudget(), tracer: newTracer(config.TracerProvider),
 	}}
 	if config.OnDecision != nil {
 		c.recorder = &recorder{
@@ -161,7 +162,7 @@ func New(config Config) (*Client, error) {
 		if c.sessions, err = newSessions(&config, n, c.log); err != nil {
 			return nil, err
 		}
-		c.timeout = cmp.Or(c.timeout, defaultTimeout)
+		n.hasSessions = true
 	}
 	if c.sessions != nil || config.Transport == nil { // it has connections of its own
 		c.closed = countOpen(strings.Join(config.Nodes, " "), c.log)
@@ -249,7 +250,8 @@ type Stats struct {
 	LocalDecisions, RemoteDecisions uint64
 	// SessionReads and UnaryCalls went to nodes. A decision that travels in a session counts as both.
 	SessionReads, UnaryCalls uint64
-	// Failovers counts how often a call went on because its node failed, or had no good answer.
+	// Failovers counts how often a call went on because its node failed, was silent, or had no good
+	// answer.
 	Failovers uint64
 	// Drops are copies that a node deleted or replaced. Evictions made room for other copies.
 	Drops, Evictions uint64

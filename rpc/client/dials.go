@@ -173,6 +173,10 @@ func (c *countedConn) Write(p []byte) (int, error) {
 }
 
 func (c *countedConn) Close() error {
+	// The client closes the connection of a hedge that has lost. That is no failure of the node.
+	if !c.hasBegun.Swap(true) {
+		c.began(nil)
+	}
 	c.ended()
 	return c.Conn.Close()
 }

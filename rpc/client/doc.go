@@ -3,13 +3,16 @@
 //
 // With [Config.NearCache], it keeps copies and decides in this process. With [Config.Route], it
 // asks an owner of the tenant for the rest. Both use sessions: one stream to each node, which
-// carries reads, drops of copies, and a lease of at most 1 s. Such a client repeats a read or a
-// decision at the next node if one fails. Its goroutines run from the first read until
-// [Client.Close].
+// carries reads, drops of copies, and a lease of at most 1 s. Its goroutines run from the first
+// read until [Client.Close].
 //
 // Without sessions, each call is an HTTP request, and no goroutines run between calls besides those
 // of the connections. A read whose used connection fails, or is silent for 1 s, is repeated on a
-// new one. No client repeats a call that changes something.
+// new one.
+//
+// A call ends after [Config.Timeout], which is 5 s by default. If a node fails or is silent for
+// 1 s, a read or a decision asks the next one. Without a session, it keeps waiting for the silent
+// node too, which may only be slow. No client repeats a call that changes something.
 //
 // If a node is unavailable for want of the origin, or has only a stale yes or value, each client
 // asks up to two others. A denial stands. If the node knows of a change, only a FRESH answer

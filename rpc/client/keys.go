@@ -37,6 +37,5 @@ func (c *Client) listKeys(ctx context.Context,
 	if err := call.begin(ctx); err != nil {
 		return nil, err
 	}
-	res, err := firstAnswer(ctx, &call, c.keys.ListKeys, req)
-	return res, wrapError(err)
+	return unary(ctx, &call, c.keys.ListKeys, req)
 }

@@ -32,8 +32,7 @@ func SkipCredits() DecisionOption { return func(p *policy) { p.skipCredits = tru
 // oldest input, which can be a whole TTL before a fault began.
 func AcceptStale(age time.Duration) DecisionOption { return func(p *policy) { p.maxStale = age } }
 
-// Allowed is [Client.Authorize] as a boolean, which is false with each error. Without
-// [Config.Timeout], it waits at most 5 s.
+// Allowed is [Client.Authorize] as a boolean, which is false with each error.
 func (c *Client) Allowed(ctx context.Context, tenant, operation, user string,
 	options ...DecisionOption) (bool, error) {
 	p := c.policyOf(options)
@@ -76,11 +75,6 @@ func (c *Client) enforce(ctx context.Context, tenant, operation, user string,
 	if p.maxStale != c.acceptStale {
 		call.client = c.WithAcceptStale(p.maxStale)
 	}
-	if c.timeout == 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, defaultTimeout, errTimeout)
-		defer cancel()
-	}
 	a, err := call.authorize(ctx, &q)
 	call.record(ctx, &q, &a, err)
 	return a, err
@@ -111,27 +105,11 @@ func (c *Client) Require(operation string, identify func(*http.Request) (tenant,
 // RequireWith is [Client.Require] with an identify that may fail, such as a read of an API key.
 // A request gets 401 if the error is or wraps [ErrNotFound], and 503 for any other error. The
 // response never has the error's text. Return [ErrStale] to refuse a stale value.
-//
-// Without [Config.Timeout], the context of the request that identify gets ends after 5 s.
 func (c *Client) RequireWith(operation string,
 	identify func(*http.Request) (tenant, user string, err error),
 	options ...DecisionOption) func(http.Handler) http.Handler {
 	checkGuard("RequireWith", operation, identify != nil)
-	if c.timeout != 0 {
-		return c.guard(operation, options, identify)
-	}
-	return c.guard(operation, options, func(r *http.Request) (string, string, error) {
-		ctx, cancel := context.WithTimeoutCause(r.Context(), defaultTimeout, errTimeout)
-		defer cancel()
-		limited := r.WithContext(ctx)
-		tenant, user, err := identify(limited)
-		// Identify may have read the body, which the handler needs too.
-		r.Body = limited.Body
-		r.Form = limited.Form
-		r.PostForm = limited.PostForm
-		r.MultipartForm = limited.MultipartForm
-		return tenant, user, err
-	})
+	return c.guard(operation, options, identify)
 }
 
 func (c *Client) guard(operation string, options []DecisionOption,

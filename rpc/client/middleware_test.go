@@ -114,7 +114,7 @@ func TestRequireWithRefusesEachErrorOfIdentify(t *testing.T) {
 	}
 }
 
-func TestRequireWithLimitsOnlyTheTimeOfIdentify(t *testing.T) {
+func TestRequireWithPassesTheRequestOn(t *testing.T) {
 	inCluster(t, 1, nil, func(c *cluster) {
 		lib := c.client(client.Config{})
 		identify := func(r *http.Request) (string, string, error) {

@@ -31,6 +31,9 @@ type nodes struct {
 	repeater  repeater
 	overloads overloads
 	started   time.Time
+
+	hasStaticToken bool
+	hasSessions    bool
 }
 
 func newNodes(config *Config) (*nodes, error) {
@@ -41,6 +44,7 @@ func newNodes(config *Config) (*nodes, error) {
 	n := &nodes{all: all, transport: config.Transport, started: time.Now()}
 	if config.Token != nil {
 		n.token = withoutLineEnd(config.Token)
+		n.hasStaticToken = isStatic(config.Token)
 	}
 	n.repeater.places = make(chan struct{}, maxRepeats)
 	n.repeater.overloads = &n.overloads
@@ -147,10 +151,10 @@ func (n *nodes) Do(req *http.Request) (res *http.Response, err error) {
 
 // order returns the nodes in random rotation, with the avoided ones last.
 func (n *nodes) order() []*node {
-	now, first := int64(time.Since(n.started)), rand.IntN(len(n.all))
+	first := rand.IntN(len(n.all))
 	order, avoided := make([]*node, 0, len(n.all)), []*node(nil)
 	for i := range n.all {
-		if to := n.all[(first+i)%len(n.all)]; to.avoidUntil.Load() > now {
+		if to := n.all[(first+i)%len(n.all)]; n.isAvoided(to) {
 			avoided = append(avoided, to)
 		} else {
 			order = append(order, to)
@@ -160,6 +164,11 @@ func (n *nodes) order() []*node {
 }
 
 func (n *nodes) avoid(to *node) { to.avoidUntil.Store(int64(time.Since(n.started) + avoidTime)) }
+
+func (n *nodes) isAvoided(to *node) bool {
+	until := to.avoidUntil.Load()
+	return until != 0 && until > int64(time.Since(n.started))
+}
 
 // send sends a call to one node, and notes whether it answers.
 func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Response, error) {
@@ -186,6 +195,9 @@ func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Resp
 	switch pool, isPool := transport.(*http.Transport); {
 	case !isPool:
 		res, err = transport.RoundTrip(out)
+		if err == nil && t.onlyReads && time.Since(began) > repeatAfter {
+			n.repeater.slow.note() // as the repeater does, so that hedges wait longer
+		}
 	case t.onlyReads && !t.once:
 		res, err = n.repeater.roundTrip(pool, at, out)
 	default:
@@ -202,7 +214,7 @@ func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Resp
 		}
 		return nil, fmt.Errorf("%s: %w", to.url, err)
 	}
-	at.answered.note()
+	at.noteAnswer(time.Since(began))
 	if err := refusalOf(res); err != nil {
 		return nil, err
 	}
@@ -221,7 +233,8 @@ func (n *nodes) send(req *http.Request, header http.Header, t *trip) (*http.Resp
 			fmt.Errorf("%s needs TLS; use an https URL", to.url))
 	}
 	// The admin port answers the console's calls. Programs without sessions may rely on that.
-	if t.response = res; t.planned && res.Header.Get(adminHeader) != "" {
+	t.response = res
+	if t.planned && n.hasSessions && res.Header.Get(adminHeader) != "" {
 		_ = res.Body.Close()
 		n.avoid(to)
 		return nil, connect.NewError(connect.CodeInvalidArgument, errors.New("wrong port"))

@@ -43,16 +43,32 @@ type overloads struct {
 type address struct {
 	overloaded moment // by a busy, a timeout, or a new connection that it did not take
 	answered   moment
+	late       moment // its last answer, if that took over repeatAfter
 	pacer      *pacer
 	dialer     *dialer
 }
 
 func (a *address) isOverloaded() bool { return a.overloaded.isWithin(overloadTime) }
 
+// noteAnswer records a response, and how long it took.
+func (a *address) noteAnswer(took time.Duration) {
+	a.answered.note()
+	if took > repeatAfter {
+		a.late.note()
+	} else {
+		a.late.forget()
+	}
+}
+
+// isPrompt reports whether nothing suggests that a further request would wait.
+func (a *address) isPrompt() bool { return !a.isOverloaded() && !a.late.isWithin(overloadTime) }
+
 // moment is the time of an event. The zero value is long ago.
 type moment struct{ at atomic.Pointer[time.Time] }
 
 func (m *moment) note() { m.at.Store(new(time.Now())) }
+
+func (m *moment) forget() { m.at.Store(nil) }
 
 func (m *moment) isWithin(d time.Duration) bool {
 	at := m.at.Load()

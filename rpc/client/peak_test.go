@@ -114,6 +114,16 @@ func (p *port) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
+func (p *port) connect(ctx context.Context) (net.Conn, error) {
+	p.dials.Add(1)
+	if dial := p.dial.Load(); dial != nil {
+		return (*dial)(ctx)
+	}
+	own, other := net.Pipe()
+	p.conns <- other
+	return own, nil
+}
+
 // atPort runs a test in a bubble, with a client that has the default transport.
 func atPort(t *testing.T, h http.HandlerFunc, test func(*testing.T, *port, nthCall)) {
 	synctest.Test(t, func(t *testing.T) {
@@ -125,13 +135,7 @@ func atPort(t *testing.T, h http.HandlerFunc, test func(*testing.T, *port, nthCa
 		})}
 		go s.Serve(p)
 		transport := client.NewTransport(func(ctx context.Context, _, _ string) (net.Conn, error) {
-			p.dials.Add(1)
-			if dial := p.dial.Load(); dial != nil {
-				return (*dial)(ctx)
-			}
-			own, other := net.Pipe()
-			p.conns <- other
-			return own, nil
+			return p.connect(ctx)
 		})
 		lib := new(logBuffer).client(t, client.Config{Nodes: []string{"http://n0"}, Transport: transport})
 		test(t, p, func(ctx context.Context, _ int) error {

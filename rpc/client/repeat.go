@@ -113,7 +113,8 @@ func (r *repeater) roundTrip(t *http.Transport, at *address,
 	return res, nil
 }
 
-// patience returns the time before a repeat. It leaves most of the call's time for the answer.
+// patience returns the time before a repeat or a hedge. It leaves most of the call's time for the
+// answer.
 func (r *repeater) patience(ctx context.Context) time.Duration {
 	patience := repeatAfter
 	if deadline, ok := ctx.Deadline(); ok {

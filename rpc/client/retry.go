@@ -122,7 +122,7 @@ func improve[Req, Res any](ctx context.Context, c *call,
 	seen := []*Res{res}
 	needsFresh := false // a further node may know of a change, even if its error is not held
 	askOthers(ctx, c, method, req, func(other *Res, otherErr error) (isBetter, wantsMore bool) {
-		outcome := grade(freshnessOf(other, otherErr))
+		outcome := gradeResponse(other, otherErr)
 		if outcome.Grade == retry.Failed {
 			outcome = retry.OfError(detailOf[*tenantryv1.Knowledge](otherErr), time.Now())
 		}
@@ -176,6 +176,26 @@ func failure(reason string, k *tenantryv1.Knowledge) retry.Outcome {
 // grade describes an answer. A node does not tell a library why an answer is PROVISIONAL.
 func grade(f *tenantryv1.Freshness) retry.Outcome {
 	return retry.OfAnswer(f.GetState(), false, false)
+}
+
+// gradeResponse describes the outcome of a request. A batch is as good as its worst answer.
+func gradeResponse(res any, err error) retry.Outcome {
+	if err != nil {
+		return grade(freshnessOf(res, err))
+	}
+	worst := retry.Outcome{Grade: retry.Fresh}
+	switch m := res.(type) {
+	case *tenantryv1.ListKeysResponse: // it has no freshness
+		return worst
+	case *tenantryv1.BatchGetResponse:
+		for _, r := range m.GetResults() {
+			if f := r.GetFreshness(); f != nil {
+				worst.Grade = min(worst.Grade, grade(f).Grade)
+			}
+		}
+		return worst
+	}
+	return grade(freshnessOf(res, nil))
 }
 
 // verdictsOf returns whether a response allows each of its operations, or nil for a read.

@@ -261,8 +261,9 @@ func TestTimeout(t *testing.T) {
 				}
 			}
 		}
-		if _, err := c.client(client.Config{}).UserProfile(c.Context(), "acme", "slow"); err != nil {
-			c.Errorf("without a timeout: %v", err)
+		patient := c.client(client.Config{Timeout: 9 * time.Second})
+		if _, err := patient.UserProfile(c.Context(), "acme", "slow"); err != nil {
+			c.Errorf("with a longer timeout: %v", err)
 		}
 	})
 }

@@ -19,10 +19,9 @@ const defaultNearBytes = 64 << 20
 
 // sessions holds the sessions and the copies of a client.
 type sessions struct {
-	pools          *session.Pools
-	store          *near.Store
-	kept           tenantSet
-	hasStaticToken bool
+	pools *session.Pools
+	store *near.Store
+	kept  tenantSet
 	// warned is set after the log has named the size that the copies need.
 	warned atomic.Bool
 	life   context.Context //nolint:containedctx // it ends with the client, not with a call
@@ -44,7 +43,6 @@ func newSessions(config *Config, n *nodes, log *slog.Logger) (*sessions, error) 
 			"it counts bytes, so write 64 << 20 for 64 MiB", "bytes", size)
 	}
 	s := &sessions{kept: kept, store: near.NewStore(cmp.Or(config.NearCache.Bytes, defaultNearBytes))}
-	s.hasStaticToken = isStatic(config.Token)
 	s.life, s.end = context.WithCancel(context.Background())
 	pools := session.Config{
 		Dial: n.dial, AdmitRetry: n.overloads.admitRetry, Store: s.store, Logger: log,
