@@ -59,7 +59,8 @@ type Config struct {
 	NearCache NearCache
 	// Timeout bounds the wait for the answer of a call at all nodes together, and the wait for Token
 	// before it. The error is an [*UnavailableError]. The deadline of a context can shorten it, but
-	// not extend it. Watch, AuditTenant, and FollowStop are streams, and run until their context ends.
+	// not extend it; [Client.BatchGet] has an exception. Watch, AuditTenant, and FollowStop are
+	// streams, and run until their context ends.
 	// Default: 5 s. To get a stale decision while the origin hangs, allow over twice origin.timeout.
 	Timeout time.Duration
 	// Logger gets a warning if reads take a slower way than configured, and if middleware has no
@@ -115,23 +116,24 @@ func (c *Client) isBounded() bool { return c.maxAge != nil || c.current }
 
 // shared is the part of a client that [Client.WithMaxAge] does not copy.
 type shared struct {
-	nodes       *nodes
-	sessions    *sessions // nil: all calls are unary
-	cache       tenantryv1connect.CacheServiceClient
-	entitlement tenantryv1connect.EntitlementServiceClient
-	decisions   tenantryv1connect.DecisionServiceClient
-	cluster     tenantryv1connect.ClusterServiceClient
-	audit       tenantryv1connect.AuditServiceClient
-	keys        tenantryv1connect.KeyServiceClient
-	timeout     time.Duration
-	retries     *retry.Budget
-	tracer      trace.Tracer
-	log         *slog.Logger
-	closed      func()         // for the count of open clients; may be nil
-	noAnswer    rate.Sometimes // limits the log lines of middleware
-	recorder    *recorder      // nil: no records
-	policies    sync.Pool      // of *policy
-	counts      struct{ hits, misses, local, remote, unary, failovers atomic.Uint64 }
+	nodes        *nodes
+	sessions     *sessions // nil: all calls are unary
+	cache        tenantryv1connect.CacheServiceClient
+	entitlement  tenantryv1connect.EntitlementServiceClient
+	decisions    tenantryv1connect.DecisionServiceClient
+	cluster      tenantryv1connect.ClusterServiceClient
+	audit        tenantryv1connect.AuditServiceClient
+	keys         tenantryv1connect.KeyServiceClient
+	timeout      time.Duration
+	isTimeoutSet bool // by Config.Timeout
+	retries      *retry.Budget
+	tracer       trace.Tracer
+	log          *slog.Logger
+	closed       func()         // for the count of open clients; may be nil
+	noAnswer     rate.Sometimes // limits the log lines of middleware
+	recorder     *recorder      // nil: no records
+	policies     sync.Pool      // of *policy
+	counts       struct{ hits, misses, local, remote, unary, failovers atomic.Uint64 }
 }
 
 // New returns a client. It does not connect yet. The error names a wrong field of the
@@ -148,7 +150,7 @@ func New(config Config) (*Client, error) {
 		return nil, errors.New("negative Timeout; use 0 for the default")
 	}
 	c := &Client{shared: &shared{
-		nodes: n, timeout: cmp.Or(config.Timeout, defaultTimeout),
+		nodes: n, timeout: cmp.Or(config.Timeout, defaultTimeout), isTimeoutSet: config.Timeout > 0,
 		log: cmp.Or(config.Logger, slog.Default()), noAnswer: rate.Sometimes{Interval: 10 * time.Second},
 		retries: retry.NewBudget(), tracer: newTracer(config.TracerProvider),
 	}}

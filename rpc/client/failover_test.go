@@ -350,6 +350,9 @@ func TestDefaultTimeout(t *testing.T) {
 				}
 				for _, deadline := range []time.Duration{time.Hour, 2 * time.Second} {
 					ctx, cancel := context.WithTimeout(s.Context(), deadline)
+					if name == "BatchGet" && deadline == time.Hour { // it would wait for that hour
+						ctx = s.Context()
+					}
 					began, want := time.Now(), min(deadline, 5*time.Second)
 					err := call(ctx, s.lib)
 					cancel()
@@ -364,6 +367,20 @@ func TestDefaultTimeout(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestBatchMayUseALongerDeadline(t *testing.T) {
+	inCluster(t, 1, nil, func(c *cluster) {
+		c.hosts["n0"].Work(8 * time.Second)
+		for timeout, wantsAnswer := range map[time.Duration]bool{0: true, 5 * time.Second: false} {
+			ctx, cancel := context.WithTimeout(c.Context(), 10*time.Second)
+			err := readsAndDecisions["BatchGet"](ctx, c.client(client.Config{Timeout: timeout}))
+			cancel()
+			if (err == nil) != wantsAnswer {
+				c.Errorf("with the Timeout %v: got %v", timeout, err)
+			}
+		}
+	})
 }
 
 func TestWatchTriesEachAddress(t *testing.T) {
