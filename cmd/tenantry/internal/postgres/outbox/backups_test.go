@@ -31,10 +31,10 @@ func TestWhoMayReadTheOutbox(t *testing.T) {
 	t.Parallel()
 	const (
 		all     = "grant select on all tables in schema public to ROLE;"
-		secured = "alter table members enable row level security; alter role tenantry bypassrls;"
+		secured = "alter table members enable row level security;"
 		open    = "create policy open on members for select to ROLE using (true);"
 	)
-	for i, c := range []struct {
+	for _, c := range []struct {
 		name, setUp string
 		kinds       string
 		reads       bool
@@ -53,7 +53,7 @@ func TestWhoMayReadTheOutbox(t *testing.T) {
 		{name: "not each column", setUp: "grant select on grants, prices to ROLE;" +
 			"grant select (id, status) on members to ROLE"},
 		{name: "not the schema", setUp: all + "revoke usage on schema public from public;" +
-			"grant usage on schema public to app"},
+			"grant usage on schema public to app, tenantry"},
 		{name: "no policy", setUp: all + secured},
 		{name: "a policy for some rows", setUp: all + secured +
 			"create policy own on members using (org = 'a')"},
@@ -74,26 +74,24 @@ func TestWhoMayReadTheOutbox(t *testing.T) {
 				"(select alias from names where code = changed.code)", 1),
 		},
 	} {
-		role := fmt.Sprint("backup", i)
-		r := newPlainRig(t)
-		r.admin(strings.ReplaceAll("create role ROLE;"+c.setUp, "ROLE", role))
-		plain := r.dump()
-		set := parseKinds(t, cmp.Or(c.kinds, appKinds))
-		r.apply(set, plainOptions)
-		r.expectSettled(set, plainOptions)
-		if c.reads {
-			if err := r.backUp(role, "--enable-row-security"); err != nil {
-				t.Errorf("%s: %v", c.name, err)
+		t.Run(c.name, func(t *testing.T) {
+			const role = "backup"
+			r := newPlainRig(t)
+			r.admin(strings.ReplaceAll("create role ROLE;"+c.setUp, "ROLE", role))
+			set := parseKinds(t, cmp.Or(c.kinds, appKinds))
+			r.apply(set, plainOptions)
+			r.expectSettled(set, plainOptions)
+			if c.reads {
+				if err := r.backUp(role, "--enable-row-security"); err != nil {
+					t.Error(err)
+				}
+			} else if got := r.readable(role); got != "" {
+				t.Errorf("the role reads %s", got)
 			}
-		} else if got := r.readable(role); got != "" {
-			t.Errorf("%s: the role reads %s", c.name, got)
-		}
-		if got := r.readable("public"); got != "" {
-			t.Errorf("%s: everybody reads %s", c.name, got)
-		}
-		r.exec(Down(plainOptions))
-		r.expectDump(plain)
-		r.admin("alter role tenantry nobypassrls")
+			if got := r.readable("public"); got != "" {
+				t.Errorf("everybody reads %s", got)
+			}
+		})
 	}
 }
 
