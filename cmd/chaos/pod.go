@@ -42,6 +42,7 @@ func podSettings(service *testbed.Service) engine.Settings {
 	s.Decisions = 50
 	s.Libraries = 200
 	s.LiveBalances = true
+	s.MeetsPrevious = true
 	s.BuiltIn = service.Database == ""
 	if service.Database != "" {
 		s.OriginType = testbed.Postgres

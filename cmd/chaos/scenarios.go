@@ -364,6 +364,7 @@ write may fail, and all nodes must rely on their proofs again after each step.`,
 		nodes:   []int{3}, tenants: []int{300},
 		settings: func(s *engine.Settings) {
 			s.Decisions, s.Current, s.LiveBalances, s.Older = 50, 10, true, true
+			s.MeetsPrevious = true
 			s.HotDecisions = hotDecisions
 		},
 	}, func(r *engine.Run) []engine.Step {

@@ -107,6 +107,8 @@ type Load struct {
 	Paged bool
 	// Older means that nodes may lack the options of decisions.
 	Older bool
+	// MeetsPrevious means that nodes may run the previous release.
+	MeetsPrevious bool
 	// SlowOrigin is the part of the origin's answers, per thousand, that are slow.
 	SlowOrigin int
 	// TTL and MaxStale apply to the critical kinds.
@@ -279,6 +281,7 @@ func (r *Run) execute(ctx context.Context) (err error) {
 	}
 	readers := r.readers(r.Reads)
 	readers.Copies, readers.Decisions, readers.Older = r.Copies, r.Decisions, r.Older
+	readers.MeetsPrevious = r.MeetsPrevious
 	readers.HotDecisions = r.HotDecisions
 	readers.HotReads = r.HotReads
 	var libraries workload.Libraries

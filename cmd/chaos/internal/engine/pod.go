@@ -115,6 +115,7 @@ func (p *pod) call(ctx context.Context) error {
 	readers.Decisions = p.Decisions
 	readers.HotDecisions = p.HotDecisions
 	readers.Reconnects = true
+	readers.MeetsPrevious = p.MeetsPrevious
 	libraries, err := readers.StartLibraries(p.Seed, history.GoLibrary)
 	defer func() { _ = libraries.Close() }() // the Go library cannot fail
 	if err != nil {

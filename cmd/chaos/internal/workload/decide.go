@@ -258,7 +258,7 @@ func (r *decider) authorizeOverRedis(ctx context.Context, node *testbed.Node,
 	if m.GetMaxAge() != nil {
 		args = append(args, "MAXAGE", 0)
 	}
-	if !r.Older {
+	if !r.MeetsPrevious {
 		args = append(args, "ACCEPTSTALE", library.AcceptStale.Milliseconds())
 	}
 	return responseOf(r.command(ctx, node, q, args...))
