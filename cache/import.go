@@ -299,6 +299,7 @@ func (i *importTarget) addValue(old *entry, x *ExportedEntry) {
 		d.Generation = old.Generation // its past proofs still count
 	}
 	e := s.put(&d)
+	i.recheckAfterEvent(e)
 	if e != nil && x.Current {
 		i.current = append(i.current, e)
 	}

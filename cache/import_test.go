@@ -44,6 +44,49 @@ func TestLaterReadBeatsAnImport(t *testing.T) {
 	}
 }
 
+// An item is restored, or deleted and created again, while its old value is on its way in a load.
+// The old value has the higher version, and must not outlive the bound.
+func TestVersionGoesBackDuringALoad(t *testing.T) {
+	restore := func(f *fixture) {
+		f.origin.put("cost", "a", doc("new", 1))
+		f.set("a", "new", 1)
+	}
+	for name, load := range map[string]func(from, to *fixture){
+		"an import": func(from, to *fixture) {
+			to.importWith(from, func(page int) {
+				if page == 0 {
+					restore(to)
+				}
+			})
+		},
+		"a list": func(_, to *fixture) {
+			to.origin.put("cost", "a", doc("old", 7))
+			to.origin.delay(2 * time.Second)
+			var loading sync.WaitGroup
+			loading.Go(to.load)
+			time.Sleep(500 * time.Millisecond)
+			to.origin.delay(0)
+			restore(to)
+			loading.Wait()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inPairBubble(t, nil, func(from, to *fixture) {
+				from.withoutLag()
+				to.withoutLag()
+				to.withoutSchedule()
+				from.origin.put("cost", "a", doc("old", 7))
+				from.load()
+				from.prove(5 * time.Second)
+				to.prove(5 * time.Second)
+				load(from, to)
+				to.prove(promisedBound)
+				to.wantPeek(to.cost, "a", "new fresh memory")
+			})
+		})
+	}
+}
+
 // A complete import removes an entry only if this node has verified it before the exporter's list
 // read.
 func TestLaterReadBeatsCompleteness(t *testing.T) {

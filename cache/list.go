@@ -146,11 +146,24 @@ func (l *listLoad) offer(r *result) {
 	r.listed = true
 	s.claims.judge(r)
 	kept, _ := r.fill(s)
+	l.recheckAfterEvent(kept)
 	rereader{s}.followUp(r, nil)
-	l.inexact = l.inexact || kept == nil || r.verdict.RecheckAt != 0
+	l.inexact = l.inexact || kept == nil || r.verdict.RecheckAt != 0 || l.HasChanged(r.key)
 	if r.lacksVersion() {
 		l.lacksVersion = r.key
 	}
+}
+
+// recheckAfterEvent follows the storing of an entry, which may be nil. If its version has beaten an
+// event during the load, that event is usually late. But the item may also have been restored or
+// created again since the load began, so the origin must say which.
+func (l *listLoad) recheckAfterEvent(e *entry) {
+	if !e.IsValid() || !l.HasChanged(e.Key()) {
+		return
+	}
+	s, d := l.store, e.Draft()
+	s.suspect(&d, e, l.Start)
+	s.put(&d)
 }
 
 // imply offers a result that follows from the list as a whole.
