@@ -62,9 +62,17 @@ func (s *store) noteAsked(e *entry, now instant) {
 	}
 }
 
-// resume plans the check of an entry again.
+// resume plans the check of an entry again. If it has waited for a caller, it is due only now, so
+// that the next event can share it.
 func (r rereader) resume(key string) {
-	if e := r.store.table.Get(key); e.AwaitsCheck() {
+	s := r.store
+	switch e := s.table.Get(key); {
+	case !e.AwaitsCheck():
+	case s.isDeferred(e) && e.Due() < s.now():
+		d := e.Draft()
+		d.Due = s.now()
+		s.put(&d)
+	default:
 		r.planCheck(e, e.Due())
 	}
 }

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"strconv"
 	"testing"
 	"time"
 )
@@ -168,6 +169,25 @@ func TestDebitOfAnUnusedBalanceCountsAtOnce(t *testing.T) {
 		if a, ok := f.tenant.ReadCached(f.user, "u", onBothSides); !ok || string(a.Value) != "0" {
 			f.Errorf("got %+v, %t; want 0 from memory", a, ok)
 		}
+	})
+}
+
+// A caller has started the check, and the origin is slow.
+func TestDebitsDoNotPutOffTheCheckOfABalance(t *testing.T) {
+	withBalance(t, func(f *fixture) {
+		f.setBalance("500", 0)
+		f.prove(time.Second)
+		f.origin.delay(2 * time.Second)
+		f.want(f.user, "u", "500 provisional event")
+		asked := f.cache.clock.Now()
+		for credits := 499; credits > 490; credits-- {
+			f.pass(100 * time.Millisecond)
+			f.setBalance(strconv.Itoa(credits), 0)
+		}
+		if delay := f.entry(f.user, "u").Due().Sub(asked); delay > 0 {
+			f.Errorf("the check is due %v after the call, so it would never be overdue", delay)
+		}
+		f.prove(time.Minute)
 	})
 }
 

@@ -189,11 +189,10 @@ func dueBy(e *entry, at instant) instant {
 }
 
 // checkAt returns the time of the event's confirmation. It shares an earlier check, unless that one
-// waits or has waited for a caller. It may be long overdue, and a debit must count at once.
+// waits for a caller. It may be long overdue, and a debit must count at once.
 func (ev *event) checkAt() instant {
 	at := ev.at.Add(ev.store.kind.ConfirmAfter)
-	hasWaited := ev.store.isDeferred(ev.old) && ev.old.Due() < ev.at
-	if ev.store.mayDefer() && (hasWaited || !ev.old.WasAsked()) {
+	if ev.store.mayDefer() && !ev.old.WasAsked() {
 		return at
 	}
 	return dueBy(ev.old, at)

@@ -31,12 +31,12 @@ func balanceMutations() []mutation {
 		},
 		{
 			"balance-debit", "C4: each debit of an unused balance counts without a read",
-			[]edit{never("cache/event.go", "(hasWaited || !ev.old.WasAsked())")},
+			[]edit{never("cache/event.go", "!ev.old.WasAsked()")},
 			unitTest{"cache", "TestDebitOfAnUnusedBalanceCountsAtOnce"},
 		},
 		{
 			"balance-late-debit", "C4: a debit does not share a check that has waited",
-			[]edit{never("cache/event.go", "ev.old.Due() < ev.at")},
+			[]edit{never("cache/balance.go", "e.Due() < s.now()")},
 			unitTest{"cache", "TestDebitDuringALateCheckCountsAtOnce"},
 		},
 		{
