@@ -75,3 +75,21 @@ func TestMissSparesACongestedOriginItsItem(t *testing.T) {
 		})
 	}
 }
+
+// The origin was restored, and an old event arrives again. Its check finds a lower version.
+func TestLowerResultExtendsNoUnconfirmedValue(t *testing.T) {
+	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.withoutSchedule()
+		f.origin.put("cost", "k", doc("old", 9))
+		f.prove(time.Minute)
+		f.want(f.cost, "k", "old fresh origin")
+		f.origin.put("cost", "k", doc("new", 3))
+		f.origin.delay(2500 * time.Millisecond)
+		f.set("k", "late", 0)
+		f.pass(f.cost.ConfirmAfter + promisedBound)
+		f.wantPeek(f.cost, "k", "nothing")
+		f.pass(2 * time.Second)
+		f.wantPeek(f.cost, "k", "new fresh memory")
+	})
+}

@@ -100,7 +100,7 @@ func (r *result) fill(s *store) (kept *entry, outdated bool) {
 		return nil, true
 	case r.isBelow(old) && !r.lowersFloor(old):
 		if !old.AwaitsRecheck() || old.Next == due.Expiry {
-			s.recheck(old, s.now().Add(s.kind.checkDelay()))
+			s.recheckLower(old)
 		}
 		return nil, true
 	}
@@ -122,6 +122,14 @@ func (s *store) recheck(e *entry, at instant) {
 	if e.State == table.Trusted {
 		s.tenant.watchers.dropCopies(s.kind, d.Key)
 	}
+}
+
+// recheckLower follows the first result below the floor of an entry. It has confirmed nothing, so
+// the entry lasts no longer than if its check had not come.
+func (s *store) recheckLower(e *entry) {
+	d := e.Draft()
+	d.Expires = min(d.Expires, s.overdueAt(e))
+	s.recheck(d.Entry(), s.now().Add(s.kind.checkDelay()))
 }
 
 // draft returns the result as a trusted entry.
