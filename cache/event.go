@@ -344,13 +344,8 @@ func (ev *event) applyLower(heard *late.Event) {
 	d := old.Draft()
 	d.FloorFromEvent = false // the origin may have gone back
 	if old.IsValid() && !heard.RepeatsValue() {
-		s.suspect(&d, old, heard.Published)
+		d.Next, d.Due = due.Recheck, dueBy(old, ev.at.Add(late.MinRetry))
+		d.Expires = min(d.Expires, heard.Published.Add(s.bound()))
 	}
 	s.put(&d)
-}
-
-// suspect gives the draft of an entry a recheck, because it may be wrong since the given time.
-func (s *store) suspect(d *table.Draft, e *entry, since instant) {
-	d.Next, d.Due = due.Recheck, dueBy(e, s.now().Add(late.MinRetry))
-	d.Expires = min(d.Expires, since.Add(s.bound()))
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache/internal/due"
+	"github.com/tenantry/tenantry/cache/internal/late"
 	"github.com/tenantry/tenantry/cache/internal/lists"
 	"github.com/tenantry/tenantry/cache/internal/table"
 )
@@ -161,9 +162,8 @@ func (l *listLoad) recheckAfterEvent(e *entry) {
 	if !e.IsValid() || !l.HasChanged(e.Key()) {
 		return
 	}
-	s, d := l.store, e.Draft()
-	s.suspect(&d, e, l.Start)
-	s.put(&d)
+	s := l.store
+	s.recheckUntil(e, dueBy(e, s.now().Add(late.MinRetry)), l.Start.Add(s.bound()))
 }
 
 // imply offers a result that follows from the list as a whole.

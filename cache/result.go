@@ -100,7 +100,8 @@ func (r *result) fill(s *store) (kept *entry, outdated bool) {
 		return nil, true
 	case r.isBelow(old) && !r.lowersFloor(old):
 		if !old.AwaitsRecheck() || old.Next == due.Expiry {
-			s.recheckLower(old)
+			// The result confirms nothing, so the entry lasts no longer than without it.
+			s.recheckUntil(old, s.now().Add(s.kind.checkDelay()), s.overdueAt(old))
 		}
 		return nil, true
 	}
@@ -115,21 +116,17 @@ func (r *result) lowersFloor(old *entry) bool {
 }
 
 // recheck makes an entry wait for a recheck. Its copies do not know that, so they end.
-func (s *store) recheck(e *entry, at instant) {
+func (s *store) recheck(e *entry, at instant) { s.recheckUntil(e, at, e.Expires) }
+
+// recheckUntil is recheck for an entry that must also expire by the given end.
+func (s *store) recheckUntil(e *entry, at, end instant) {
 	d := e.Draft()
 	d.Next, d.Due = due.Recheck, at
+	d.Expires = min(d.Expires, end)
 	s.put(&d)
 	if e.State == table.Trusted {
 		s.tenant.watchers.dropCopies(s.kind, d.Key)
 	}
-}
-
-// recheckLower follows the first result below the floor of an entry. It has confirmed nothing, so
-// the entry lasts no longer than if its check had not come.
-func (s *store) recheckLower(e *entry) {
-	d := e.Draft()
-	d.Expires = min(d.Expires, s.overdueAt(e))
-	s.recheck(d.Entry(), s.now().Add(s.kind.checkDelay()))
 }
 
 // draft returns the result as a trusted entry.
