@@ -2,12 +2,15 @@ package limit
 
 import (
 	"fmt"
+	"math"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
 	"github.com/puzpuzpuz/xsync/v4"
+	"golang.org/x/time/rate"
 
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
@@ -27,18 +30,32 @@ const maxRatedTenants = 100_000
 type Rates struct {
 	limit   request.RateLimit
 	refused func(tenant string)
-	started time.Time
 	tenants atomic.Pointer[generations]
 }
 
-// usage is about one tenant. Refusals counts those without a delay.
-type usage struct{ requests, refusals bucket }
+// usage is about one tenant.
+type usage struct {
+	perSecond, burst int
 
-// bucket is a token bucket.
-type bucket struct {
-	// fullAt is when the whole burst will be available again, in nanoseconds after [Rates.started].
-	// Each request moves it by the time in which the tenant may send one.
-	fullAt atomic.Int64
+	// mu makes each take one step. It also keeps the times in order: a limiter that gets an earlier
+	// time than before grants the tokens since then twice.
+	mu       sync.Mutex
+	requests *rate.Limiter
+	refusals *rate.Limiter // counts those without a delay
+}
+
+func newUsage(perSecond, burst int) *usage {
+	quick := min(perSecond, maxQuickRefusals)
+	return &usage{
+		perSecond: perSecond,
+		burst:     burst,
+		requests:  rate.NewLimiter(rate.Limit(perSecond), burst),
+		refusals:  rate.NewLimiter(rate.Limit(quick), min(burst, maxQuickRefusals)),
+	}
+}
+
+func (u *usage) hasLimit(perSecond, burst int) bool {
+	return u.perSecond == perSecond && u.burst == burst
 }
 
 // generations holds the tenants. When current is full, it replaces previous.
@@ -46,7 +63,7 @@ type generations struct{ current, previous *xsync.Map[string, *usage] }
 
 // NewRates returns a limiter. Refused is called for each refused request.
 func NewRates(limit request.RateLimit, refused func(tenant string)) *Rates {
-	r := &Rates{limit: limit, refused: refused, started: time.Now()}
+	r := &Rates{limit: limit, refused: refused}
 	r.tenants.Store(&generations{newUsages(), newUsages()})
 	return r
 }
@@ -72,8 +89,7 @@ func (r *Rates) Take(tenant string, n int) error {
 	if perSecond <= 0 {
 		return nil
 	}
-	u := r.usage(tenant)
-	wait := r.take(&u.requests, n, perSecond, burst)
+	wait, isQuick := r.usage(tenant, perSecond, burst).take(n)
 	if wait == 0 {
 		return nil
 	}
@@ -82,39 +98,55 @@ func (r *Rates) Take(tenant string, n int) error {
 		Code: connect.CodeResourceExhausted, Reason: request.ReasonTenantRate, Retry: wait,
 		Message: fmt.Sprintf("limit exceeded: %d requests per second of tenant %s", perSecond, tenant),
 	}
-	quick := min(perSecond, maxQuickRefusals)
-	if r.take(&u.refusals, 1+n/10, quick, min(burst, maxQuickRefusals)) > 0 {
+	if !isQuick {
 		e.Delay = refusalDelay * time.Duration(max(1, n/100)) // a large batch takes long to decode
 	}
 	return e
 }
 
-// take counts n requests, or returns the time until there is room for them.
-func (r *Rates) take(b *bucket, n, perSecond, burst int) time.Duration {
-	duration := func(n int) int64 { return int64(n) * int64(time.Second) / int64(perSecond) }
-	for {
-		before := b.fullAt.Load()
-		now := int64(time.Since(r.started))
-		begin := max(before, now)
-		if wait := begin + duration(min(n, burst)) - now - duration(burst); wait > 0 {
-			return time.Duration(wait)
-		}
-		if b.fullAt.CompareAndSwap(before, begin+duration(n)) {
-			return 0
-		}
+// take counts n requests, or returns the time until there is room for them. IsQuick is set if
+// the refusal needs no delay.
+func (u *usage) take(n int) (wait time.Duration, isQuick bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	now := time.Now()
+	if allow(u.requests, now, n) {
+		return 0, false
 	}
+	missing := float64(min(n, u.burst)) - u.requests.TokensAt(now)
+	wait = time.Duration(math.Ceil(missing * float64(time.Second) / float64(u.perSecond)))
+	return wait, allow(u.refusals, now, 1+n/10)
 }
 
-func (r *Rates) usage(tenant string) *usage {
+// allow is [rate.Limiter.AllowN], but lends the tokens beyond the burst.
+func allow(l *rate.Limiter, now time.Time, n int) bool {
+	burst := l.Burst()
+	if !l.AllowN(now, min(n, burst)) {
+		return false
+	}
+	for rest := n - burst; rest > 0; rest -= burst {
+		l.ReserveN(now, min(rest, burst))
+	}
+	return true
+}
+
+// usage returns the usage of a tenant. Under a changed limit, the tenant begins with a full burst.
+func (r *Rates) usage(tenant string, perSecond, burst int) *usage {
 	g := r.tenants.Load()
-	if u, ok := g.current.Load(tenant); ok {
+	u, ok := g.current.Load(tenant)
+	if ok && u.hasLimit(perSecond, burst) {
 		return u
 	}
-	u, ok := g.previous.Load(tenant)
-	if !ok {
-		u = new(usage)
-	}
-	u, _ = g.current.LoadOrStore(strings.Clone(tenant), u) // the name may be a part of a whole request
+	name := strings.Clone(tenant) // it may be a part of a whole request
+	u, _ = g.current.Compute(name, func(u *usage, ok bool) (*usage, xsync.ComputeOp) {
+		if !ok {
+			u, ok = g.previous.Load(tenant)
+		}
+		if !ok || !u.hasLimit(perSecond, burst) {
+			u = newUsage(perSecond, burst)
+		}
+		return u, xsync.UpdateOp
+	})
 	if g.current.Size() >= maxRatedTenants/2 {
 		r.tenants.CompareAndSwap(g, &generations{newUsages(), g.current})
 	}

@@ -57,6 +57,24 @@ func TestRefusalsSlowDown(t *testing.T) {
 	})
 }
 
+func TestRatesFollowAChangedLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := 100
+		r := NewRates(func(string) (int, int) { return limit, limit }, func(string) {})
+		for _, limit = range []int{100, 2, 50} {
+			allowed := 0
+			for range 1000 {
+				if r.Take("a", 1) == nil {
+					allowed++
+				}
+			}
+			if allowed != limit {
+				t.Errorf("a limit of %d allowed %d requests", limit, allowed)
+			}
+		}
+	})
+}
+
 // Many other tenants appear. A busy one is not forgotten, and the memory is bounded.
 func TestRatesForgetsSilentTenants(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

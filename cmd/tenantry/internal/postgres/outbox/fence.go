@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/tenantry/tenantry/cache/realtime"
 )
 
@@ -70,15 +72,23 @@ const (
 
 // pace is a token bucket for the proofs or peeks that callers ask for. Each costs at least a
 // spacing, and twice its duration, so that a slow database spends at most half of its time on them.
-type pace struct{ due time.Time }
+type pace struct {
+	micros *rate.Limiter // a token is a microsecond; nil before the first use
+}
 
 // after returns the earliest start of the next one. A regular proof that has not waited for it
 // clears the debt. Idle time earns a burst, whose members follow each other without a pause.
 func (p *pace) after(start time.Time, took, spacing time.Duration, burst int) time.Time {
-	cost := max(2*took, spacing)
-	credit := min(max(start.Sub(p.due), 0), time.Duration(burst)*cost)
-	p.due = start.Add(cost - credit)
-	return p.due
+	const perSecond = rate.Limit(time.Second / time.Microsecond)
+	cost := int(max(2*took, spacing).Microseconds())
+	switch {
+	case p.micros == nil:
+		p.micros = rate.NewLimiter(perSecond, burst*cost)
+	case p.micros.TokensAt(start) < 0:
+		p.micros = rate.NewLimiter(perSecond, 0)
+	}
+	p.micros.SetBurstAt(start, burst*cost)
+	return start.Add(p.micros.ReserveN(start, cost).DelayFrom(start))
 }
 
 // attempt is one try of a proof.
