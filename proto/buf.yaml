@@ -8,7 +8,6 @@ lint:
   use: [STANDARD]
   ignore:
     - buf # an unchanged copy of protovalidate's rules
-    - grpc # an unchanged copy of the standard health protocol
   ignore_only:
     # The published names, such as FRESH and MEMORY, have no prefix. They cannot clash,
     # because their enums are nested in Freshness.
@@ -19,3 +18,4 @@ breaking:
     - tenantry/v1/feed.proto
     - tenantry/v1/lists.proto
     - tenantry/v1/peer.proto
+    - grpc # 0.8.0 has a copy of the health protocol, which nodes take from grpc-go

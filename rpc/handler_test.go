@@ -19,10 +19,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/tenantry/tenantry/cache/faults"
-	healthv1 "github.com/tenantry/tenantry/proto/gen/grpc/health/v1"
-	"github.com/tenantry/tenantry/proto/gen/grpc/health/v1/healthv1connect"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
@@ -124,31 +123,43 @@ func TestDeadlineExceeded(t *testing.T) {
 	})
 }
 
+func healthClient(c connect.HTTPClient, url string, options ...connect.ClientOption,
+) *connect.Client[healthv1.HealthCheckRequest, healthv1.HealthCheckResponse] {
+	return connect.NewClient[healthv1.HealthCheckRequest, healthv1.HealthCheckResponse](c, url,
+		options...)
+}
+
 func TestHealth(t *testing.T) {
 	h := serve(t, nil)
 	for _, w := range protocols() {
-		c := healthv1connect.NewHealthClient(w.http(t), h.url, w.options...)
+		c := healthClient(w.http(t), h.url+healthv1.Health_Check_FullMethodName, w.options...)
+		check := func(service string) (healthv1.HealthCheckResponse_ServingStatus, error) {
+			res, err := c.CallUnary(t.Context(),
+				connect.NewRequest(&healthv1.HealthCheckRequest{Service: service}))
+			if err != nil {
+				return healthv1.HealthCheckResponse_UNKNOWN, err
+			}
+			return res.Msg.GetStatus(), nil
+		}
 		h.node.SetReadiness(nil, nil)
 		for _, service := range []string{"", "tenantry.v1.CacheService"} {
-			res, err := c.Check(t.Context(), &healthv1.HealthCheckRequest{Service: service})
-			if err != nil || res.GetStatus() != healthv1.HealthCheckResponse_SERVING {
-				t.Errorf("%s %q: %v, %v", w.name, service, res, err)
+			if status, err := check(service); status != healthv1.HealthCheckResponse_SERVING {
+				t.Errorf("%s %q: %v, %v", w.name, service, status, err)
 			}
 		}
-		_, err := c.Check(t.Context(), &healthv1.HealthCheckRequest{Service: "x"})
+		_, err := check("x")
 		wantCode(t, err, connect.CodeNotFound, "service")
 		h.node.SetReadiness([]string{"bus"}, nil)
-		res, err := c.Check(t.Context(), &healthv1.HealthCheckRequest{})
-		if err != nil || res.GetStatus() != healthv1.HealthCheckResponse_NOT_SERVING {
-			t.Errorf("%s not ready: %v, %v", w.name, res, err)
+		if status, err := check(""); status != healthv1.HealthCheckResponse_NOT_SERVING {
+			t.Errorf("%s not ready: %v, %v", w.name, status, err)
 		}
 	}
 }
 
 func TestStopEndsStreams(t *testing.T) {
 	h := serve(t, nil)
-	stream, err := healthv1connect.NewHealthClient(h2c(t), h.url,
-		connect.WithGRPC()).Watch(t.Context(), &healthv1.HealthCheckRequest{})
+	c := healthClient(h2c(t), h.url+healthv1.Health_Watch_FullMethodName, connect.WithGRPC())
+	stream, err := c.CallServerStream(t.Context(), connect.NewRequest(&healthv1.HealthCheckRequest{}))
 	if err != nil {
 		t.Fatal(err)
 	}

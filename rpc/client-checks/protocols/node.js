@@ -6,7 +6,6 @@ import { setTimeout as pause } from "node:timers/promises";
 import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { durationMs, timestampMs } from "@bufbuild/protobuf/wkt";
-import { Health, HealthCheckResponse_ServingStatus as Serving } from "./gen/grpc/health/v1/health_pb.js";
 import { CacheService } from "./gen/tenantry/v1/cache_pb.js";
 import { ClusterService, TenantState } from "./gen/tenantry/v1/cluster_pb.js";
 import { EntitlementService } from "./gen/tenantry/v1/entitlement_pb.js";
@@ -116,11 +115,11 @@ const checks = {
     await rejects(entitlements.authorize({ tenant, userId: "user-1" }), Code.InvalidArgument, /^operation: /);
   },
 
-  "a stream": async ({ health, signal }) => {
+  "a stream": async ({ cache, signal }) => {
     // It ends with the test. Leaving the loop ends neither a request over
     // HTTP/1.1 nor a deadline's timer, and both keep the process.
-    for await (const { status } of health.watch({ service: "tenantry.v1.CacheService" }, { signal, timeoutMs: 0 })) {
-      return assert.equal(status, Serving.SERVING);
+    for await (const { what } of cache.watch({ tenant }, { signal, timeoutMs: 0 })) {
+      return assert.match(what.case, /^(proof|reset)$/);
     }
     assert.fail("it ended without a message");
   },
@@ -132,7 +131,6 @@ for (const [name, way] of Object.entries(ways)) {
     cache: createClient(CacheService, way.transport),
     entitlements: createClient(EntitlementService, way.transport),
     cluster: createClient(ClusterService, way.transport),
-    health: createClient(Health, way.transport),
   };
   for (const [what, check] of Object.entries(checks)) test(`${name}: ${what}`, { timeout: 15_000 }, ({ signal }) => check({ ...context, signal }));
 }
